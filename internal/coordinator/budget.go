@@ -17,7 +17,7 @@ import (
 const (
 	// budgetInterval is how often usage is compared with the budgets.
 	budgetInterval = 2 * time.Second
-	// causeBudget ends an attempt whose tenant or organization has used up its budget.
+	// causeBudget is the stop cause of an attempt whose tenant or organization has used up its budget.
 	causeBudget scheduler.Cause = "budget"
 )
 
@@ -35,10 +35,10 @@ type budgets struct {
 	due       time.Time
 }
 
-// budgetVerdict is zero for a gang that may run.
+// budgetVerdict describes an exhausted budget. It is the zero value for a gang that may run.
 type budgetVerdict struct {
 	why  string
-	stop bool // running gangs too
+	stop bool // also stop running gangs, instead of only holding queued ones
 }
 
 func (b *budgets) verdict(s *gang.Spec) budgetVerdict {
@@ -48,13 +48,13 @@ func (b *budgets) verdict(s *gang.Spec) budgetVerdict {
 	return b.exhausted[s.Tenant]
 }
 
-// Exhausted says which budget keeps a gang from running, or returns "".
+// Exhausted describes the budget that keeps a gang from running, or returns "".
 func (b *budgets) Exhausted(g *gangs.Gang) string { return b.verdict(g.Spec()).why }
 
 func (b *budgets) blocks(g *gangs.Gang) bool { return b.Exhausted(g) != "" }
 
-// enforce keeps the gangs of tenants without budget queued, and stops those that run.
-// They continue when the budget renews or is raised.
+// enforce holds the queued gangs of tenants that have exhausted a budget, and stops their running gangs. The gangs
+// continue when the budget renews or is raised.
 func (b *budgets) enforce() {
 	if b.step.Now().Before(b.due) {
 		return
@@ -81,7 +81,8 @@ func (b *budgets) enforce() {
 	}
 }
 
-// exhaustedBudgets counts what was charged in each budget's period, and what running gangs have used.
+// exhaustedBudgets returns the exhausted budgets, by tenant. Usage is the amount charged in the budget's period, plus
+// the uncharged usage of running gangs.
 func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
 	rules := b.cfg.Policy
 	if !rules.HasBudgets() {
@@ -97,22 +98,22 @@ func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
 		return byPeriod[period]
 	}
 	out := make(map[string]budgetVerdict)
-	note := func(tenant string, budget policy.Budget, why string) {
+	record := func(tenant string, budget policy.Budget, why string) {
 		if why != "" {
 			out[tenant] = budgetVerdict{cmp.Or(out[tenant].why, why), out[tenant].stop || !budget.KeepRunning}
 		}
 	}
-	own := func(tenant string, budget policy.Budget) {
+	checkTenant := func(tenant string, budget policy.Budget) {
 		if budget.IsSet() {
-			note(tenant, budget, budget.Exhausted(used(budget.Period)[tenant], b.step.Now(), "tenant", tenant))
+			record(tenant, budget, budget.Exhausted(used(budget.Period)[tenant], b.step.Now(), "tenant", tenant))
 		}
 	}
 	for tenant, t := range rules.Tenants {
-		own(tenant, t.Budget)
+		checkTenant(tenant, t.Budget)
 	}
 	if budget := rules.Defaults.Budget; budget.IsSet() {
 		for tenant := range used(budget.Period) {
-			own(tenant, rules.Tenant(tenant).Budget)
+			checkTenant(tenant, rules.Tenant(tenant).Budget)
 		}
 	}
 	shared := make(map[string]policy.Amount)
@@ -123,7 +124,7 @@ func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
 	}
 	for _, t := range b.cfg.Rules.Tenants {
 		budget := rules.Organizations[t.Organization]
-		note(t.Name, budget, budget.Exhausted(shared[t.Organization], b.step.Now(), "organization", t.Organization))
+		record(t.Name, budget, budget.Exhausted(shared[t.Organization], b.step.Now(), "organization", t.Organization))
 	}
 	return out
 }

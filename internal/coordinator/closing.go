@@ -11,16 +11,16 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// endLane closes a lane: gracefully if its gang has finished, and otherwise by killing its processes.
-// A lane whose keeper was never admitted closes at once.
+// endLane closes a lane: gracefully if its gang has finished, and otherwise by killing its processes. A lane whose
+// keeper was never admitted closes immediately.
 func (st *stopper) endLane(l *lanes.Lane, why string) {
-	if st.lanes.BeginClose(l, why, fateOf(st.gangs.OfRun(l.Run()))) {
+	if st.lanes.BeginClose(l, why, dispositionOf(st.gangs.OfRun(l.Run()))) {
 		st.closed(l)
 	}
 }
 
-// fateOf says what becomes of a gang whose attempt ends. g may be nil.
-func fateOf(g *gangs.Gang) lanes.RunFate {
+// dispositionOf returns what happens next to a gang whose attempt is ending. g may be nil.
+func dispositionOf(g *gangs.Gang) lanes.RunFate {
 	switch {
 	case g == nil:
 		return lanes.RunAborted
@@ -54,13 +54,13 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 		st.gangs.Avoid(g, l.Node())
 	}
 	st.blameLoss(l, why)
-	st.lost(l, why)
+	st.failLost(l, why)
 	st.endLane(l, why)
 	st.lostDeadlines(l)
 }
 
-// lostDeadlines detaches the gang of a lost lane once the keeper's lease, if any, has expired,
-// so that a gang with a writable volume never runs twice at once.
+// lostDeadlines applies the deadlines of a lost lane. It detaches the lane's gang only after the keeper's lease, if
+// any, has expired, so that two attempts of a gang with a writable volume never run concurrently.
 func (st *stopper) lostDeadlines(l *lanes.Lane) {
 	reachable := l.Connected() && !st.nodes.Silent(l.UUIDs())
 	if reachable {
@@ -81,8 +81,8 @@ func (st *stopper) lostDeadlines(l *lanes.Lane) {
 	}
 }
 
-// closed handles a lane whose processes are gone. Its gang is settled before its GPUs are freed,
-// so that a requeued gang has its old position when they are reassigned.
+// closed handles a lane whose processes are gone. It settles the gang before it frees the GPUs, so that a requeued
+// gang is back at its old queue position when the GPUs are reassigned.
 func (st *stopper) closed(l *lanes.Lane) {
 	if st.lanes.Closed(l) {
 		st.settleRun(l.Run())
@@ -114,8 +114,8 @@ func (st *stopper) abandon(l *lanes.Lane) {
 	st.settleRun(l.Run())
 }
 
-// dropNode forgets a node that has left Nomad, once none of its GPUs is in use. Its host's reports
-// are kept, because the node may only have left gangd's node pool, and may return.
+// dropNode deletes a node that was removed from Nomad, once none of its GPUs is in use. Its host's reports are kept,
+// because the node may only have left gangd's node pool, and may return.
 func (st *stopper) dropNode(id string) {
 	known := st.engine.Cluster().Node(id)
 	if !st.nodes.Removed(id) || known == nil || known.Used() != 0 {
@@ -126,6 +126,6 @@ func (st *stopper) dropNode(id string) {
 		return
 	}
 	st.nodes.Forget(id)
-	st.step.Lanes.WakeAll() // its idle lanes close
+	st.step.Lanes.WakeAll() // so that the node's idle lanes close
 	st.pools.NodeChanged(id)
 }

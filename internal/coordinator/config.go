@@ -25,9 +25,9 @@ type Config struct {
 	Fence  gang.Fence
 	// Weights configures the distribution of pinned versions.
 	Weights weights.Settings
-	// Capacity has the pools with which the term begins.
+	// Capacity holds the autoscaling pools at the start of the term.
 	Capacity capacity.Config
-	// RequiredCheck says when GPUs must pass a check.
+	// RequiredCheck specifies when GPUs must pass a check.
 	RequiredCheck check.Requirement
 	// SealKey verifies the terms that keepers claim to have seen.
 	SealKey gang.SealKey
@@ -35,16 +35,16 @@ type Config struct {
 	ReadyTimeout time.Duration
 	// BlobOutageTimeout is how long a result waits on its node for the blob store.
 	BlobOutageTimeout time.Duration
-	// Lease is the least time that a keeper waits for a leader before it pauses a run that can write shared storage.
+	// Lease is the minimum time that a keeper waits for a leader before it pauses a run that can write to shared storage.
 	Lease time.Duration
 	// LaneIdle is how long a lane stays open without a gang; 0 disables idle lanes.
 	LaneIdle time.Duration
 	// MaxQueue limits the queued gangs. MaxFinished limits the ended gangs that are not archived.
 	MaxQueue, MaxFinished int
-	// MaxOpening limits the lanes that Nomad has been asked for and has not placed; 0 is unlimited.
+	// MaxOpening limits the lanes that were submitted to Nomad and are not placed yet; 0 is unlimited.
 	MaxOpening int
-	// Retention is how long unused learned times and the quarantines of replaced GPUs are kept. With 0,
-	// those and the usage history are kept forever.
+	// Retention is how long unused learned timings and the quarantines of replaced GPUs are kept. If it is 0, they
+	// and the usage history are kept forever.
 	Retention time.Duration
 	// Applied records each round of the engine. It may be nil.
 	Applied feed.Recorder
@@ -77,5 +77,5 @@ func (c *Core) reconfigure(in msg.Reconfigure) {
 	}
 	c.ledger.SetHalfLife(c.cfg.Rules.HalfLife)
 	c.engine.Report(scheduler.Reconfigure{Rules: c.cfg.Rules}, "reconfigure scheduler")
-	c.estimator.ReportLoads() // for models whose configured load is gone
+	c.estimator.ReportLoads() // for models that no longer have a configured load time
 }

@@ -32,8 +32,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Core is the state of one term of one leader. Its components own that state;
-// its own methods are the transitions that involve several of them.
+// Core is the leader's state machine for one term. Its components own the state, and its methods are the transitions
+// that involve several components. The state changes only within Step.
 type Core struct {
 	cfg           *Config
 	step          *step.Step
@@ -76,12 +76,12 @@ type Core struct {
 	forecasts     *view.Forecasts
 	drains        *drainGuard
 
-	// restoredAt is when this term read its records.
+	// restoredAt is when this term loaded its records from Consul.
 	restoredAt time.Time
-	// outranked is set once the epoch has been raised, which ends this term.
-	outranked bool
-	// answers are sent once the engine has decided.
-	answers []gangsAnswer
+	// epochRaised is set once this leader has raised the epoch, which ends its term.
+	epochRaised bool
+	// replies are the pending replies, which are sent after the engine has made this step's decisions.
+	replies []pendingReply
 }
 
 // Engine returns the engine's rules and a snapshot of its state. Call it between two steps.
@@ -94,9 +94,9 @@ func (c *Core) Cluster() *cluster.Cluster { return c.engine.Cluster() }
 
 // Step applies the inputs in order. The engine then decides once for all of them,
 // because each decision considers the whole cluster.
-func (c *Core) Step(now time.Time, happened ...msg.Input) msg.Effects {
+func (c *Core) Step(now time.Time, inputs ...msg.Input) msg.Effects {
 	return c.step.Run(now, func() {
-		for _, in := range happened {
+		for _, in := range inputs {
 			c.step.Reserve()
 			c.dispatch(in)
 		}
@@ -104,7 +104,7 @@ func (c *Core) Step(now time.Time, happened ...msg.Input) msg.Effects {
 		c.queue.AdvancePipelines(c.stopper.endQueued)
 		c.conclude()
 		c.lanes.Dispatch(c.cfg.MaxOpening)
-		c.answer()
+		c.sendReplies()
 	})
 }
 
@@ -188,7 +188,7 @@ func (c *Core) dispatch(in msg.Input) {
 		c.strays.Removed(in.Lane)
 	case msg.LaneBlocked:
 		if l := c.lanes.Get(in.Lane); l != nil && c.lanes.Blocked(l, in) && c.launcher.takenPort(l) == "" {
-			c.closeIdleBeside(l)
+			c.closeIdleOnNode(l)
 		}
 	case msg.TemplatePlacement:
 		c.templateNodes.Update(in)
@@ -249,25 +249,25 @@ func (c *Core) dispatch(in msg.Input) {
 	}
 }
 
-// conclude runs the engine until no event is pending. Carrying out a decision can cause more events.
+// conclude runs the engine until no event is pending. Executing a decision can cause more events.
 func (c *Core) conclude() {
 	c.checks.WithholdNew()
 	for c.caches.Flush(); c.engine.Undecided(); c.caches.Flush() {
 		c.strays.HoldGangs(c.queue.Delay)
 		for _, d := range c.engine.Conclude() {
 			c.step.Reserve()
-			c.carryOut(d)
+			c.execute(d)
 		}
 	}
 }
 
-func (c *Core) carryOut(d scheduler.Decision) {
+func (c *Core) execute(d scheduler.Decision) {
 	switch d := d.(type) {
 	case scheduler.Start:
 		c.launcher.launch(d)
 	case scheduler.Stop:
 		switch g := c.gangs.Active(msg.Run{Gang: d.ID, Attempt: d.Attempt}); {
-		case g == nil: // it is already ending, which frees its GPUs
+		case g == nil: // the attempt is already ending, which frees its GPUs
 		case c.checkpoints.WorthSaving(g, d):
 			c.checkpoints.SaveAndStop(g, d)
 		default:

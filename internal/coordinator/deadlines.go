@@ -14,8 +14,8 @@ import (
 const (
 	// defaultOutageTimeout applies if Config.BlobOutageTimeout is zero.
 	defaultOutageTimeout = time.Hour
-	// downloadOutageTimeout is shorter, because a gang that has not run loses nothing by
-	// returning to the queue.
+	// downloadOutageTimeout limits the wait for the blob store before a run. It is shorter than defaultOutageTimeout,
+	// because a gang that has not run loses nothing by returning to the queue.
 	downloadOutageTimeout = 5 * time.Minute
 )
 
@@ -24,7 +24,7 @@ func (c *Core) tick() {
 	c.lanes.ExpireDeleted()
 	c.endFailoverGrace()
 	c.nodes.SweepHosts()
-	c.probes.CheckNodes(c.stopper.probed)
+	c.probes.CheckNodes(c.stopper.probeFinished)
 	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
@@ -80,7 +80,7 @@ func (c *Core) laneDeadlines(l *lanes.Lane) {
 		c.launcher.variableUnreadable(l)
 	case (l.State() == gang.LaneClosing || l.Yielding()) && l.Connected() && l.CloseOverdue(c.step.Now()):
 		c.stopper.abandon(l)
-	case l.State() == gang.LaneIdle && l.Gang() == "" && c.step.Deciding(): // until then its node may not have reported
+	case l.State() == gang.LaneIdle && l.Gang() == "" && c.step.Deciding(): // before the leader is deciding, the node may not have reported
 		if why := c.warmups.closeReason(l); why != "" {
 			c.stopper.closeIdle(l, why)
 		}
@@ -106,7 +106,7 @@ func (c *Core) silentTooLong(l *lanes.Lane) {
 
 // gangDeadlines applies an active gang's deadlines. nextGangCheck must cover each of them.
 func (c *Core) gangDeadlines(g *gangs.Gang) {
-	c.stopper.leaveShutdown(g)
+	c.stopper.stopForShutdown(g)
 	if c.gangs.Active(g.Run()) == nil {
 		return
 	}
@@ -114,7 +114,7 @@ func (c *Core) gangDeadlines(g *gangs.Gang) {
 	switch {
 	case c.storeDeadline(g):
 	case g.Paced():
-		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g)+maxSleep) // it may be asleep when its turn comes
+		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g)+maxSleep) // its timer may be up to maxSleep away when its lanes are dispatched
 	case g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
 		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
 	case g.State() == gang.Launching && c.step.Now().After(g.ReadyBy()):
@@ -127,7 +127,7 @@ func (c *Core) gangDeadlines(g *gangs.Gang) {
 			c.checkpoints.Deadlines(g)
 		}
 		if g.State() == gang.Running {
-			c.watchdog.judgeSilence(g)
+			c.watchdog.checkHang(g)
 		}
 		if g.State() == gang.Running {
 			c.watchdog.unresponsiveDeadline(g)
@@ -168,14 +168,14 @@ func (c *Core) autoscale() {
 	if !c.pools.Due() {
 		return
 	}
-	// Nomad lists a terminated machine as down for a day. If it returns, it is added again.
+	// Nomad lists a terminated machine as down for a day, so remove it now. If it returns, it is added again.
 	for _, id := range c.nodes.IDs() {
 		if c.pools.PoolOf(id) != nil && c.nodes.Observe(id).Down {
 			c.removeNode(id)
 		}
 	}
 	c.conclude() // a gang that can start now is not demand for more nodes
-	c.step.Cut() // the pools' records get a transaction of their own
+	c.step.Cut() // write the pools' records in a separate transaction
 	c.pools.PlanRound()
 	c.step.Cut()
 }

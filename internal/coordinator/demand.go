@@ -38,7 +38,7 @@ func (d *demand) ForEngine(g *gangs.Gang) scheduler.Gang {
 	return out
 }
 
-// nodeSets names the node sets to which a gang is restricted.
+// nodeSets returns the names of the node sets to which a gang is restricted.
 func (d *demand) nodeSets(g *gangs.Gang) []string {
 	cached := d.caches.Track(d.step.Now(), g.ID(), g.Spec())
 	return slices.Concat(cached, d.templateNodes.SetsOf(g.Spec()), d.namedNodes.SetsOf(g.ID(), g.Spec()), d.pools.SpotSets(g.ID()))
@@ -46,9 +46,9 @@ func (d *demand) nodeSets(g *gangs.Gang) []string {
 
 // Fits reports whether a gang could run on the GPUs that are in service, if they were idle.
 func (d *demand) Fits(g *gangs.Gang) bool {
-	asked := g.ForEngine()
-	asked.Within = slices.Concat(d.templateNodes.SetsOf(g.Spec()), d.namedNodes.SetsOf(g.ID(), g.Spec()), d.pools.SpotSets(g.ID()))
-	return d.engine.CouldRun(asked, g.SmallestSize())
+	request := g.ForEngine()
+	request.Within = slices.Concat(d.templateNodes.SetsOf(g.Spec()), d.namedNodes.SetsOf(g.ID(), g.Spec()), d.pools.SpotSets(g.ID()))
+	return d.engine.CouldRun(request, g.SmallestSize())
 }
 
 // Held reports whether the engine must not start a gang.
@@ -56,12 +56,12 @@ func (d *demand) Held(g *gangs.Gang) bool {
 	return g.Held() || len(g.LostWriters()) > 0 || d.budgets.blocks(g) || g.IsCheck()
 }
 
-// Arrived counts a gang as traffic when it first becomes eligible to start.
+// Arrived records a gang's arrival for the forecast, when the gang first becomes eligible to start.
 func (d *demand) Arrived(g *gangs.Gang) {
 	d.forecasts.Arrived(d.ForForecast(g), d.step.Now())
 }
 
-// ForForecast is ForEngine without side effects, and so without the weights' node sets.
+// ForForecast is like ForEngine, but has no side effects. It therefore omits the node sets for cached weights.
 func (d *demand) ForForecast(g *gangs.Gang) scheduler.Gang {
 	out := g.ForEngine()
 	out.Spec = d.estimator.Complete(g.Spec())

@@ -10,14 +10,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// relieveDisk applies a driver plugin's report on its disk, and stops the offender.
+// relieveDisk applies a driver plugin's disk pressure report, and stops the gang that filled the disk, if any.
 func (st *stopper) relieveDisk(uuids []string, p nodes.DiskPressure) {
 	st.disks.SetHost(uuids, p, st.lanes.Get(p.Lane))
 	if p.Problem == "" {
 		return
 	}
 	onNode := st.lanes.Holding(uuids)
-	// Idle lanes close with the next tick, which may free enough. The node reports again.
+	// Spare the offender if the node has idle lanes. They close on the next tick, which may free enough space, and
+	// the node then reports again.
 	p.Offender = p.Offender && !slices.ContainsFunc(onNode, func(l *lanes.Lane) bool {
 		return l.Gang() == "" && l.Connected() && !l.Abandoned() && (l.State() == gang.LaneIdle || l.State() == gang.LaneClosing)
 	})
@@ -29,7 +30,8 @@ func (st *stopper) relieveDisk(uuids []string, p nodes.DiskPressure) {
 	}
 }
 
-// blameDisk corrects the cause of a failed attempt that met disk pressure, once all its lanes have reported.
+// blameDisk corrects the cause of an attempt that failed under disk pressure. It is called after all of the attempt's
+// lanes have reported.
 func (st *stopper) blameDisk(g *gangs.Gang) {
 	switch kind, why, l := st.disks.Explain(g); {
 	case kind == "" || !g.SpentRetry() || g.EndedAttempt().Failure == string(failure.DiskExceeded):

@@ -13,26 +13,27 @@ import (
 )
 
 const (
-	// holdAfter spares Nomad a job for a short upload.
+	// holdAfter is how long a node must have been uploading before it gets a hold job, so that short uploads need none.
 	holdAfter = time.Second
-	// holdPlacedAfter is how long after a lane has closed that job should be running.
+	// holdPlacedAfter is the time after a lane has closed by which the hold job should be running.
 	holdPlacedAfter = holdAfter + 3*time.Second
 )
 
-// drainGuard makes a drain wait for a node's uploads. Nomad waits only for allocations, and places none
-// on a node that is draining, so a node with uploads must already have one:
+// drainGuard makes a drain wait for a node's uploads. Nomad waits only for allocations, and places none on a node
+// that is draining, so a node with uploads must already have one:
 //
-//   - The driver plugin keeps a closed lane's allocation running until the uploads end. The guard
-//     postpones the purge that would stop it, if the node is draining.
-//   - A node that has uploads and no open lane gets a job that ends with them. The purge also waits
-//     for that job, unless a gang may need the lane's GPUs.
-//   - A node with a local save gets that job at once. The save's gang is queued, so no closed lane's allocation stays.
+//   - The driver plugin keeps a closed lane's allocation running until the uploads end. If the node is draining, the
+//     guard postpones the purge that would stop the allocation.
+//   - A node that has uploads and no open lane gets a hold job, which exits when the uploads end. The purge also
+//     waits for that job, unless a gang may need the lane's GPUs.
+//   - A node with a local save gets the hold job immediately. The save's gang is queued and may need the GPUs, so no
+//     closed lane's allocation is kept.
 type drainGuard struct {
 	step  *step.Step
 	nodes *nodes.Registry
 	lanes *lanes.Index
 	queue *gangs.Queue
-	// uploading has the hosts with uploads, by their first GPU.
+	// uploading holds the hosts with pending uploads, by the UUID of their first GPU.
 	uploading map[string]*uploadingHost
 }
 
@@ -44,7 +45,7 @@ type uploadingHost struct {
 	hasSave bool
 }
 
-// driverUp follows a host's uploads.
+// driverUp records a host's pending uploads.
 func (d *drainGuard) driverUp(in msg.DriverUp) {
 	if len(in.UUIDs) == 0 {
 		return
@@ -60,7 +61,7 @@ func (d *drainGuard) driverUp(in msg.DriverUp) {
 	d.uploading[key].hasSave = slices.ContainsFunc(in.Uploads, func(u msg.PendingUpload) bool { return u.SaveStep > 0 })
 }
 
-// holdNodes gives the job to the nodes that need it.
+// holdNodes starts a hold job on each node that needs one.
 func (d *drainGuard) holdNodes() {
 	for _, key := range step.SortedKeys(d.uploading) {
 		h := d.uploading[key]
@@ -83,7 +84,7 @@ func (d *drainGuard) needsHold(h *uploadingHost) bool {
 
 func isOpen(l *lanes.Lane) bool { return l.State() != gang.LaneClosed }
 
-// keepsAllocation reports whether a closed lane's allocation must stay for now.
+// keepsAllocation reports whether the purge of a closed lane's allocation must be postponed.
 func (d *drainGuard) keepsAllocation(l *lanes.Lane) bool {
 	if l.DelaysDrain() && !d.step.Deciding() { // its node has yet to report to this leader
 		return true

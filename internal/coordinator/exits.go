@@ -13,10 +13,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A program's own exit is final. Its keeper records the exit on the node's disk, and the driver
-// plugin reports it in the keeper's place once that is gone. A stop that comes later changes nothing.
+// A program's own exit is final: a later stop does not change the outcome. The keeper records the exit on the node's
+// disk, and the driver plugin reports it on the keeper's behalf once the keeper is gone.
 
-// exitsReported takes the reports of a host's keepers that have exited without reaching this leader.
+// exitsReported handles the recorded exits of a host's keepers that exited without reaching this leader.
 func (c *Core) exitsReported(uuids []string, exits []msg.RecordedExit) {
 	holders := c.lanes.Holding(uuids)
 	for _, l := range holders {
@@ -34,7 +34,7 @@ func (c *Core) exitsReported(uuids []string, exits []msg.RecordedExit) {
 	}
 }
 
-// isExitOf reports whether an exit is that of a lane's current run, and not of its previous one.
+// isExitOf reports whether an exit belongs to a lane's current run, rather than to its previous one.
 func isExitOf(exit msg.RecordedExit, l *lanes.Lane) bool {
 	ofRun := func(report any) bool {
 		in, ok := report.(msg.KeeperReport)
@@ -43,8 +43,8 @@ func isExitOf(exit msg.RecordedExit, l *lanes.Lane) bool {
 	return slices.ContainsFunc(exit.Reports, ofRun)
 }
 
-// applyExitsOnceAllKnown waits for the silent members of an active attempt. Hosts reconnect in any
-// order, and a silent member may have failed first, or may be lost.
+// applyExitsOnceAllKnown applies a run's recorded exits, unless the attempt is active and has a silent member. Hosts
+// reconnect in any order, and the silent member may have failed first, or may be lost.
 func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
 	g := c.gangs.OfRun(run)
 	if g == nil {
@@ -52,7 +52,7 @@ func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
 	}
 	unknown := func(l *lanes.Lane) bool {
 		if l.HeldExit() != nil {
-			return l.Connected() // the keeper's own reports may be on their way
+			return l.Connected() // the keeper's own reports may still be in flight
 		}
 		return g.Unfinished(l) && l.Allocation() != "" && (!l.Connected() || c.nodes.Silent(l.UUIDs()))
 	}
@@ -61,8 +61,8 @@ func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
 	}
 }
 
-// applyExits applies the recorded exits of a gang's members, and closes their lanes. Failures come
-// first and in the order of their times, because the earliest decides the exit code.
+// applyExits applies the recorded exits of a gang's members, and closes their lanes. Failures are applied first, in
+// time order, because the earliest one determines the exit code.
 func (c *Core) applyExits(g *gangs.Gang) {
 	var failed, others []msg.RecordedExit
 	for _, l := range g.Lanes() {
@@ -106,7 +106,8 @@ func (c *Core) awaitsRecordedExit(l *lanes.Lane) bool {
 	return undecided && l.Allocation() != "" && !c.nodes.DriverReachable(l.UUIDs())
 }
 
-// applyPostponedEnd applies Nomad's report of a lane's end, if that has waited for the driver plugin.
+// applyPostponedEnd applies Nomad's report that a lane's allocation has ended, if the report was postponed to wait
+// for the driver plugin.
 func (c *Core) applyPostponedEnd(l *lanes.Lane) {
 	if l.HeldExit() != nil {
 		return
@@ -116,7 +117,8 @@ func (c *Core) applyPostponedEnd(l *lanes.Lane) {
 	}
 }
 
-// applyKnownEnd stops waiting for further reports about a silent lane, and reports whether that has closed it.
+// applyKnownEnd stops waiting for further reports about a silent lane, and applies the ones that have arrived. It
+// reports whether the lane is now closed.
 func (c *Core) applyKnownEnd(l *lanes.Lane) bool {
 	if l.HeldExit() != nil {
 		c.lanes.Disconnect(l)
@@ -128,7 +130,7 @@ func (c *Core) applyKnownEnd(l *lanes.Lane) bool {
 	return l.State() == gang.LaneClosed
 }
 
-// programFailed handles the failure of an ordinary program by its exit or crash.
+// programFailed handles an ordinary program that crashed or exited with an error.
 func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode int) {
 	g := c.gangs.OfRun(run)
 	if g == nil {
@@ -148,8 +150,9 @@ func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode in
 	c.gangs.RecordExit(g, exitCode)
 }
 
-// stoppedAfterItsFailure reports whether a failure that arrives now must have preceded gangd's stop. A keeper
-// reports none that follows its own order to stop, but a member can fail because a peer was stopped.
+// stoppedAfterItsFailure reports whether a failure that is reported now must have happened before gangd stopped the
+// attempt. A keeper does not report failures after its own stop order, but a member can fail because a peer was
+// stopped.
 func stoppedAfterItsFailure(g *gangs.Gang) bool {
 	a := g.EndedAttempt()
 	if g.State() != gang.Preempting || !g.AllProgramsExited() || a == nil {
@@ -159,8 +162,8 @@ func stoppedAfterItsFailure(g *gangs.Gang) bool {
 	return a.Cause != "" && !hostIsEnding
 }
 
-// awaitsDriver reports whether a finishing gang has a node whose keepers are connected while its driver
-// plugin is not, as during an upgrade of Nomad. The node has the files, and uploads them when that returns.
+// awaitsDriver reports whether a finishing gang has a node whose keepers are connected while its driver plugin is
+// not, as during an upgrade of Nomad. The node still has the files, and uploads them when the plugin returns.
 func (c *Core) awaitsDriver(g *gangs.Gang) bool {
 	return slices.ContainsFunc(g.Members(), func(m gang.Member) bool {
 		uuids := c.engine.UUIDs(m)
@@ -168,12 +171,12 @@ func (c *Core) awaitsDriver(g *gangs.Gang) bool {
 	})
 }
 
-// uploadIsLost reports whether files that the store lacks are gone with their node.
+// uploadIsLost reports whether the files that are missing from the blob store were lost with their node.
 func (c *Core) uploadIsLost(g *gangs.Gang) bool {
 	return c.results.UploadLost(g, c.lanes.LostAfter(g)) && !c.liveness.InOutage() && !c.awaitsDriver(g)
 }
 
-// uploadLost runs a finished gang again, because the only copy of its files is gone.
+// uploadLost restarts a finished gang, because the only copy of its files is gone.
 func (st *stopper) uploadLost(g *gangs.Gang, cause error) {
 	why := fmt.Sprintf("its files were lost with a node before they were uploaded: %v", cause)
 	st.results.Abandon(g)

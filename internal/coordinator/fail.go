@@ -13,19 +13,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Fail ends the current attempt as package failure prescribes. The lane is where the
-// failure was observed, and may be nil. Whether retries are exhausted is decided once the
-// processes are gone, because later reports can still correct the cause.
-func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane) {
-	st.gangs.DeductPause(g, of != nil)
+// Fail ends the current attempt, and applies package failure's verdict. culprit is the lane in which the failure was
+// observed, or nil. Whether the retries are exhausted is decided only after the processes are gone, because later
+// reports can still correct the cause.
+func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, culprit *lanes.Lane) {
+	st.gangs.DeductPause(g, culprit != nil)
 	if mayBeSymptom(kind) && st.checkpoints.RestartKilled(g) {
 		return
 	}
-	kind, why, of = st.rootCause(g, kind, why, of)
+	kind, why, culprit = st.rootCause(g, kind, why, culprit)
 	kind, why = st.reclaims.Reclassify(g, kind, why, st.checkpoints.StartupStep(g))
-	next, target := st.queue.Fail(g, kind, why, of, st.checkpoints.StartupStep(g))
+	next, target := st.queue.Fail(g, kind, why, culprit, st.checkpoints.StartupStep(g))
 	st.probes.AttemptFailed(g)
-	st.stop(g, next, target, why, of)
+	st.stop(g, next, target, why, culprit)
 }
 
 // failLane fails the active attempt in a lane, if there is one.
@@ -35,9 +35,9 @@ func (st *stopper) failLane(l *lanes.Lane, kind failure.Kind, why string) {
 	}
 }
 
-// failOrAcquit fails the attempt in a lane for a cause that spends no retry. If a peer's
-// error has already ended the attempt, it corrects the cause and refunds the retry.
-func (st *stopper) failOrAcquit(l *lanes.Lane, kind failure.Kind, why string) {
+// failOrRefund fails the attempt in a lane for a cause that spends no retry. If a peer's error has already ended the
+// attempt, it corrects the cause and refunds the retry.
+func (st *stopper) failOrRefund(l *lanes.Lane, kind failure.Kind, why string) {
 	if g := st.gangs.OfRun(l.Run()); st.gangs.Active(l.Run()) != nil {
 		st.Fail(g, kind, why, l)
 	} else if g != nil && g.CauseGuessed() {
@@ -45,10 +45,10 @@ func (st *stopper) failOrAcquit(l *lanes.Lane, kind failure.Kind, why string) {
 	}
 }
 
-// rootCause replaces a symptom by a cause that is known independently of the gang.
-func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane) (failure.Kind, string, *lanes.Lane) {
+// rootCause replaces a symptom, such as a crash, with an external cause if one is known. Otherwise it returns its arguments.
+func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, culprit *lanes.Lane) (failure.Kind, string, *lanes.Lane) {
 	if g.PastMaxRun(st.step.Now()) && (kind.Verdict().Response == failure.Retry && kind != failure.ResultLost || kind == failure.LeaderUnavailable) {
-		return failure.Fatal, fmt.Sprintf("exceeded max_run of %s; %s", g.Spec().MaxRun, why), of
+		return failure.Fatal, fmt.Sprintf("exceeded max_run of %s; %s", g.Spec().MaxRun, why), culprit
 	}
 	if l, _ := st.shuttingDown(g); l != nil && kind.Verdict().Response == failure.Retry {
 		return failure.NodeShutdown, fmt.Sprintf("%s is shutting down; %s", st.nodes.Name(l.Node()), why), l
@@ -56,7 +56,7 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *l
 	if l := st.liveness.SuspectMember(g); l != nil && mayBeSymptom(kind) {
 		kind = st.lossKind(l)
 		why = st.describeLoss(l, st.liveness.DescribeSilence(l)) + "; " + why
-		of = l
+		culprit = l
 		if l.Allocation() == "" {
 			kind = failure.NodeExcluded
 		}
@@ -66,19 +66,19 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *l
 		why = why + "; the gang had been paused for lack of a leader, which can trigger a program's own timeouts"
 	}
 	if l := g.UnresponsiveMember(); l != nil && mayBeSymptom(kind) {
-		kind, why, of = st.blameUnresponsive(g, l, why)
+		kind, why, culprit = st.blameUnresponsive(g, l, why)
 	}
-	kind = st.blameSwitch(g, kind, of)
-	if of != nil && !g.BadModel() && kind.Verdict().Response == failure.Retry && st.lanes.TakeRefusal(of, g.Run()) {
+	kind = st.blameSwitch(g, kind, culprit)
+	if culprit != nil && !g.BadModel() && kind.Verdict().Response == failure.Retry && st.lanes.TakeRefusal(culprit, g.Run()) {
 		kind = failure.AfterRefusal
 	}
 	if l := g.WaitingForStore(); l != nil && g.State() == gang.Launching && mayBeSymptom(kind) { // its peers gave up on the rendezvous
 		return failure.BlobUnavailable, why + "; " + l.DescribeStoreWait(st.nodes.Name), l
 	}
-	if of != nil && of.EndedIdle() && !g.BadModel() && mayBeSymptom(kind) && failure.LaneEnded.Streak(g.Attempts()) < maxEndedLanes {
+	if culprit != nil && culprit.EndedIdle() && !g.BadModel() && mayBeSymptom(kind) && failure.LaneEnded.Streak(g.Attempts()) < maxEndedLanes {
 		kind = failure.LaneEnded
 	}
-	return kind, why, of
+	return kind, why, culprit
 }
 
 // mayBeSymptom reports whether a failure is a crash or a stall, which a fault outside the gang can cause.
@@ -97,18 +97,20 @@ func (st *stopper) blameUnresponsive(g *gangs.Gang, l *lanes.Lane, why string) (
 		l.Unresponsive().Index, l.Member(), st.nodes.Name(l.Node()), st.step.Now().Sub(l.Unresponsive().Since).Round(time.Second), why), l
 }
 
-// blameSwitch acquits a gang whose lane broke while it switched: the gang has not run anything there.
-func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, of *lanes.Lane) failure.Kind {
-	switching := of != nil && (of.Switching() || of.Switched() && of.Awaited()) // a new leader cannot tell until the keeper reconnects
+// blameSwitch returns SwitchFailed if a lane broke while it was switching models, and otherwise kind. Such a failure
+// is not the gang's fault, because the gang has not run anything in the lane.
+func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, culprit *lanes.Lane) failure.Kind {
+	switching := culprit != nil && (culprit.Switching() || culprit.Switched() && culprit.Awaited()) // a new leader cannot tell until the keeper reconnects
 	broke := kind == failure.NotReady || kind == failure.RunnerFailed || kind == failure.NodeLost
 	if !switching || !broke || g.State() != gang.Launching || g.BadModel() {
 		return kind
 	}
-	st.lanes.AbortSwitch(of)
+	st.lanes.AbortSwitch(culprit)
 	return failure.SwitchFailed
 }
 
-// lossKind attributes the loss of a member. A keeper with a writable volume stops its run if gangd is absent.
+// lossKind classifies the loss of a member. A keeper with a writable volume stops its run if it cannot reach a
+// leader, which counts as LeaderUnavailable.
 func (st *stopper) lossKind(l *lanes.Lane) failure.Kind {
 	absent := l.Awaited() || !l.Connected() && st.liveness.InOutage()
 	if absent && st.lanes.Lease(l) > 0 && st.reclaims.TakenNode(gang.Placement{{Node: l.Node()}}) == "" {
@@ -121,13 +123,13 @@ func (st *stopper) describeLoss(l *lanes.Lane, why string) string {
 	return fmt.Sprintf("member %d on %s was lost: %s", l.Member(), st.nodes.Name(l.Node()), why)
 }
 
-// unfit fails the attempt in a lane that will not become ready. The gang then avoids the node.
-func (st *stopper) unfit(l *lanes.Lane, why string) {
+// failNotReady fails the attempt in a lane that will not become ready. The gang then avoids the node.
+func (st *stopper) failNotReady(l *lanes.Lane, why string) {
 	st.failLane(l, failure.NotReady, fmt.Sprintf("member %d was not ready: %s", l.Member(), why))
 }
 
-// lost ends the attempt of a busy lane that is gone.
-func (st *stopper) lost(l *lanes.Lane, why string) {
+// failLost ends the attempt of a busy lane that is gone.
+func (st *stopper) failLost(l *lanes.Lane, why string) {
 	g := st.gangs.Active(l.Run())
 	if g == nil || l.Stage() >= lanes.Done {
 		return
@@ -175,10 +177,11 @@ func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
 	}
 }
 
-// invalid handles a node that rejected a lane's template. One node may have another plugin version, or lack
-// a value or program that the template names. A second rejection fails the gang, because each further attempt
-// could preempt others. The same node counts again in a later attempt, which returns there only as a last resort.
-func (st *stopper) invalid(l *lanes.Lane, what, why string) {
+// templateRejected handles a node that rejected a lane's template. The first rejection is tolerated, because one node
+// may have a different plugin version, or lack a value or program that the template names. A second rejection fails
+// the gang, because each further attempt could preempt other gangs. A rejection by the same node in a later attempt
+// also counts, because the gang returns there only as a last resort.
+func (st *stopper) templateRejected(l *lanes.Lane, what, why string) {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil {
 		return
@@ -194,7 +197,7 @@ func (st *stopper) invalid(l *lanes.Lane, what, why string) {
 	st.Fail(g, failure.TemplateBroken, fmt.Sprintf("template %s: %s %s: %s", g.Template(), who, what, why), l)
 }
 
-// checkpointRejected ends an attempt that refuses its checkpoint, without spending a retry.
+// checkpointRejected ends an attempt whose runner rejected its checkpoint, without spending a retry.
 func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) {
 	kind, why := st.checkpoints.Rejected(g, l.Node(), why)
 	if g.CauseGuessed() { // a peer's error has already ended the attempt
@@ -204,8 +207,9 @@ func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) 
 	st.stop(g, gang.Preempting, "", why, l)
 }
 
-// probed continues a gang that has waited for a network probe. A failure by an isolated node spends no retry.
-func (st *stopper) probed(g *gangs.Gang, isolated string) {
+// probeFinished settles a gang that was waiting for a network probe. isolated is the reason if an isolated node
+// caused the failure, which then spends no retry.
+func (st *stopper) probeFinished(g *gangs.Gang, isolated string) {
 	if isolated != "" {
 		st.gangs.Acquit(g, nil, failure.NodeUnreachable, isolated)
 	}
@@ -227,12 +231,12 @@ func (st *stopper) evacuate(uuids []string, why gang.Quarantine) {
 		}
 		g := st.gangs.Active(l.Run())
 		if g == nil {
-			continue // an idle lane closes with the next tick
+			continue // an idle lane closes on the next tick
 		}
 		if why.Lane == "" && g.State() == gang.Running {
 			st.gangs.DiscardResults(g, 1)
 		}
-		cause := gang.WithoutQuotes(why.Why) // it may quote another tenant's runner
+		cause := gang.WithoutQuotes(why.Why) // the reason may quote another tenant's runner
 		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{u}), l.Member(), st.nodes.Name(l.Node()), cause), l)
 	}
 }

@@ -124,10 +124,10 @@ func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
 			switch d := news.(type) {
 			case scheduler.CallOff:
 				d.ID = id
-				w.core.carryOut(d)
+				w.core.execute(d)
 			case scheduler.Stop:
 				d.ID = id
-				w.core.carryOut(d)
+				w.core.execute(d)
 			}
 			w.until(4, "the second attempt", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
 			if g.Failures() != 1 || !strings.Contains(g.Attempts()[0].Why, "XID 79") {

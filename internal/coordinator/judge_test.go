@@ -103,7 +103,7 @@ func btoi(b bool) int {
 func TestAProgramThatIsWrongTakesNoGPUsAway(t *testing.T) {
 	w := ready(t, 401, 2, 2)
 	id := w.still(simSpec(2, 2))
-	for attempt := 1; attempt <= maxWrong; attempt++ {
+	for attempt := 1; attempt <= maxWrongAttempts; attempt++ {
 		w.told(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
 		if got := len(w.inQuarantine()); got != 2 {
 			t.Fatalf("after attempt %d, %d GPUs are in quarantine", attempt, got)
@@ -217,7 +217,7 @@ func TestWhoDoesNotStopHung(t *testing.T) {
 	}
 	g := w.core.gangs.Get(id)
 	lanes := slices.Clone(g.Lanes())
-	w.core.watchdog.judge(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
+	w.core.watchdog.handleFinding(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
 	w.tell(msg.Tick{})
 	if g.State() != gang.Recovering || len(g.Avoid()) > 0 {
 		t.Fatalf("it is %s, and avoids %v", g.State(), g.Avoid())

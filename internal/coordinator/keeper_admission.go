@@ -9,14 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// admit answers a keeper's request for admission. A lane admits one allocation, only while it is
-// opening, and stores it first. A keeper that was admitted before may reconnect.
+// admit handles a keeper's admission request. A lane admits only one allocation, and only while it is opening. The
+// allocation is stored before the keeper gets the response. A keeper that was admitted before may reconnect.
 func (c *Core) admit(in msg.KeeperAdmit) {
-	if in.Allocation == "" { // in a lane's record, that means that no keeper was admitted
+	if in.Allocation == "" { // in a lane's record, an empty ID means that no keeper was admitted
 		c.step.Act(msg.RefuseLane{To: in.Keeper, Reason: "missing allocation ID"})
 		return
 	}
-	c.outrank(in)
+	c.raiseEpoch(in)
 	if c.lanes.Get(in.Lane) == nil {
 		c.admitStray(in)
 		return
@@ -28,7 +28,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	c.templates.Started(l.Template())
 	c.applyExitsOnceAllKnown(l.Run()) // before the keeper repeats its own reports
 	switch {
-	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
+	case c.cfg.Fence.Before(in.Term.Fence) && !c.epochRaised:
 		// The keeper would refuse every order, so only Nomad can stop it.
 		c.step.Note("stopping a lane that claims an unverified later term; the node may be compromised",
 			"lane", l.ID(), "node", c.nodes.Name(l.Node()), "keeper_term", in.Term, "term", c.cfg.Fence)
@@ -37,7 +37,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 		c.step.Note("a lost lane has reconnected; stopping it", "lane", l.ID(), "node", c.nodes.Name(l.Node()))
 		c.stopper.endLane(l, l.Why())
 	case in.Run.Gang != "" && in.Run != l.Run() && (in.State == msg.KeeperBusy || in.State == msg.KeeperIdle && l.State() == gang.LaneBusy):
-		c.runsAnother(l, in)
+		c.runMismatch(l, in)
 	case c.launcher.readmitSwitched(l, in):
 	case l.Gang() == "" && l.State() == gang.LaneIdle && in.State == msg.KeeperIdle:
 		c.step.Act(msg.AdmitLane{To: l.Keeper()})
@@ -49,8 +49,8 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	}
 }
 
-// admitStray answers a keeper whose run has no record. If a snapshot restore has brought back an
-// earlier attempt of its gang, that one ends.
+// admitStray handles a keeper whose run has no record. If a snapshot restore has brought back an earlier attempt of
+// the same gang, that earlier attempt is stopped.
 func (c *Core) admitStray(in msg.KeeperAdmit) {
 	c.strays.Admit(in)
 	if g := c.gangs.Get(in.Run.Gang); g != nil && c.gangs.Active(g.Run()) != nil && c.strays.Runs(g) {
@@ -58,28 +58,29 @@ func (c *Core) admitStray(in msg.KeeperAdmit) {
 	}
 }
 
-// resumeLane thaws the ranks of an active attempt, once any successor without a record has had time to report.
+// resumeLane resumes the paused ranks of an active attempt. It first gives lanes without a record time to report,
+// because they may be running a later attempt.
 func (c *Core) resumeLane(l *lanes.Lane) {
 	if (!c.strays.Listed() || c.strays.Unreported() != "") && c.step.Now().Sub(c.restoredAt) < lanes.FailoverGrace {
 		return
 	}
 	g := c.gangs.Active(l.Run())
 	c.step.Note("resuming a paused lane", "lane", l.ID(), "gang", g.ID(), "since", l.PausedAt())
-	c.gangs.Resumed(g, l.PausedAt()) // the order follows this write, so a deposed leader cannot send it
+	c.gangs.Resumed(g, l.PausedAt()) // the order is sent after this write commits, so a deposed leader cannot send it
 	c.lanes.Resume(l, g.KeeperMaxRun())
 }
 
-// outrank raises the epoch if a keeper has seen a later term, and so would refuse this one's orders. That
-// happens after a Consul snapshot is restored to new servers, whose indexes are lower. The write ends this
-// term, and makes the next one the latest. A leader that was merely deposed cannot commit it.
+// raiseEpoch raises the epoch if a keeper has seen a later term, and would therefore refuse this term's orders. That
+// happens after a Consul snapshot is restored to new servers, whose indexes are lower. The write ends this term, and
+// makes the next term the latest. A leader that was merely deposed cannot commit the write.
 //
-// The keeper must present the term's seal, which only a leader can create. Otherwise a compromised node
-// could end every term. Once the epoch is raised, the same seal has no further effect.
-func (c *Core) outrank(in msg.KeeperAdmit) {
-	if c.outranked || !c.cfg.Fence.Before(in.Term.Fence) || !c.cfg.SealKey.Proves(in.Term) {
+// The keeper must present the term's seal, which only a leader can create. Otherwise a compromised node could end
+// every term. Once the epoch is raised, the same seal has no further effect.
+func (c *Core) raiseEpoch(in msg.KeeperAdmit) {
+	if c.epochRaised || !c.cfg.Fence.Before(in.Term.Fence) || !c.cfg.SealKey.Proves(in.Term) {
 		return
 	}
-	c.outranked = true
+	c.epochRaised = true
 	epoch := max(in.Term.Epoch, c.cfg.Fence.Epoch) + 1
 	c.step.Note("Consul snapshot restore detected: a keeper has seen a later term; raising the epoch and stepping down",
 		"lane", in.Lane, "keeper_term", in.Term, "term", c.cfg.Fence, "epoch", epoch)
@@ -87,9 +88,9 @@ func (c *Core) outrank(in msg.KeeperAdmit) {
 	c.step.Write(gang.Batch{{Key: gang.EpochKey, Value: strconv.AppendUint(nil, epoch, 10)}})
 }
 
-// runsAnother handles a lane that runs, or has run, another attempt than its record says. The
-// recorded gang is requeued. The lane ends, unless it is busy with work newer than the records.
-func (c *Core) runsAnother(l *lanes.Lane, in msg.KeeperAdmit) {
+// runMismatch handles a lane that is running, or has run, a different attempt from the one in its record. The
+// recorded gang is requeued. The lane is closed, unless it is busy with work that is newer than the records.
+func (c *Core) runMismatch(l *lanes.Lane, in msg.KeeperAdmit) {
 	why := fmt.Sprintf("lane %s on %s is running an attempt that does not match its record in Consul", l.ID(), c.nodes.Name(l.Node()))
 	newer := in.State == msg.KeeperBusy && l.Purge() == lanes.PurgeNone && !c.strays.Superseded(in.Run)
 	c.lanes.Retire(l)

@@ -77,7 +77,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.lanes.ObserveClocks(l, in)
 	case msg.KeeperDiskPressure:
 		if c.disks.Observe(l, in.Pressure) {
-			c.lanes.Retire(l) // only closing it deletes its files
+			c.lanes.Retire(l) // its files are deleted only when it closes
 		}
 	case msg.KeeperResult:
 		c.result(l, in)
@@ -90,7 +90,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	case msg.KeeperEnded:
 		c.endedRun(l, in)
 	case msg.KeeperRefused:
-		c.refused(l, in)
+		c.orderRefused(l, in)
 	case msg.KeeperClosed:
 		c.keeperClosed(l, in)
 	default:
@@ -114,7 +114,7 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	}
 	g := c.gangs.Active(in.Run)
 	if g == nil {
-		if l.Yielding() && in.Result && in.Err != "" { // a yield waits for the upload
+		if l.Yielding() && in.Result && in.Err != "" { // a yield would wait for the blocked upload
 			c.stopper.endLane(l, l.YieldReason())
 		}
 		return
@@ -151,7 +151,7 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	}
 	where := fmt.Sprintf("member %d on %s", l.Member(), c.nodes.Name(l.Node()))
 	if in.Outcome == msg.OutcomeYielded || l.Yielding() && in.Outcome == msg.OutcomeSucceeded {
-		if g := c.gangs.Active(in.Run); g != nil { // a snapshot restore has erased the stop
+		if g := c.gangs.Active(in.Run); g != nil { // a snapshot restore has erased the stop request
 			c.stopper.stop(g, gang.Preempting, "", where+" left the run, but Consul has no record of a stop request", l)
 		}
 		if l.Run() == in.Run {
@@ -184,10 +184,10 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 // doneEarly frees the lane of a member that finishes before its peers, as while member 0 decodes a video.
 func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
 	if g.State() == gang.Running && l.Member() == 0 {
-		c.step.Notify(g.ID()) // its workers may never exit
+		c.step.Notify(g.ID()) // the other members may never exit
 	}
 	if g.Spec().LoadTogether {
-		return // another gang that took this lane alone would unload the model from all
+		return // another gang that took only this lane would unload the model from all the lanes
 	}
 	if g.Plain() || l.Resets() {
 		return // its other members may run for days, and must remain preemptible
@@ -198,9 +198,9 @@ func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
 	}
 }
 
-// refused handles a rejected order. A keeper rejects a stop if its run has already ended,
-// but the lane must still be vacated or closed.
-func (c *Core) refused(l *lanes.Lane, in msg.KeeperRefused) {
+// orderRefused handles an order that a keeper rejected. A keeper rejects a stop if its run has already ended, but the
+// lane must still be vacated or closed.
+func (c *Core) orderRefused(l *lanes.Lane, in msg.KeeperRefused) {
 	switch {
 	case l.Yielding() && l.Run() == in.Run:
 		c.stopper.vacated(l)
@@ -211,7 +211,7 @@ func (c *Core) refused(l *lanes.Lane, in msg.KeeperRefused) {
 	}
 }
 
-// published handles the outcome of a publication. The gang holds no GPUs while that is retried.
+// published handles the result of publishing a gang's manifest. The gang holds no GPUs while a publication is retried.
 func (c *Core) published(in msg.Published) {
 	switch g := c.gangs.OfRun(in.Run); {
 	case g == nil || g.State() != gang.Finishing:
@@ -225,7 +225,7 @@ func (c *Core) published(in msg.Published) {
 		c.stopper.uploadLost(g, in.Err)
 	default:
 		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {
-			for _, m := range g.Members() { // one of them may have lost its mount
+			for _, m := range g.Members() { // one of the nodes may have lost its mount
 				c.probes.SuspectStore(m.Node)
 			}
 		}
@@ -237,15 +237,15 @@ func (c *Core) published(in msg.Published) {
 func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	c.lanes.Retire(l)
 	if in.NoProgram {
-		c.stopper.invalid(l, "could not start its program", in.Reason)
+		c.stopper.templateRejected(l, "could not start its program", in.Reason)
 	}
 	switch {
 	case in.ByNomad:
 		c.stopper.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.Member(), c.nodes.Name(l.Node()), in.Reason))
 	case l.State() == gang.LaneOpening || l.State() == gang.LaneIdle:
-		c.stopper.unfit(l, fmt.Sprintf("lane on %s closed: %s", c.nodes.Name(l.Node()), in.Reason))
+		c.stopper.failNotReady(l, fmt.Sprintf("lane on %s closed: %s", c.nodes.Name(l.Node()), in.Reason))
 	default:
-		c.stopper.lost(l, in.Reason)
+		c.stopper.failLost(l, in.Reason)
 	}
 	c.stopper.closed(l)
 	c.applyPostponedEnd(l)
@@ -268,7 +268,7 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	if in.Class != msg.ClassPeerLost && !in.Refusal && l.Run() == in.Run {
 		c.lanes.Retire(l)
 	}
-	if in.Class == gang.ClassExit && in.ExitCode != 0 { // only a keeper sets the code, so the message is its own
+	if in.Class == gang.ClassExit && in.ExitCode != 0 { // only a keeper sets the code, so the message is the keeper's
 		c.programFailed(l, in.Run, fmt.Sprintf("rank %d: %s", in.Rank, in.Message), in.ExitCode)
 		return
 	}
@@ -321,13 +321,13 @@ func (c *Core) rankExit(l *lanes.Lane, in msg.KeeperRankExit) {
 	}
 }
 
-// gpusNotFree handles a keeper that started no ranks because its GPUs were not free. The node is
-// to blame, also if the gang's other members gave up waiting first.
+// gpusNotFree handles a keeper that started no ranks because its GPUs were not free. The node is to blame, even if
+// the gang's other members timed out first.
 func (c *Core) gpusNotFree(l *lanes.Lane, in msg.KeeperError) {
 	c.lanes.Retire(l)
 	c.nodes.Withhold(l.UUIDs(), step.Clip(in.Message))
 	if l.Run() == in.Run {
-		c.stopper.failOrAcquit(l, failure.GPUsNotFree, fmt.Sprintf("node %s: %s", c.nodes.Name(l.Node()), in.Message))
+		c.stopper.failOrRefund(l, failure.GPUsNotFree, fmt.Sprintf("node %s: %s", c.nodes.Name(l.Node()), in.Message))
 	}
 }
 
@@ -338,7 +338,7 @@ func (c *Core) mountHung(l *lanes.Lane, in msg.KeeperError) {
 		return
 	}
 	mounts := strings.Join(c.nodes.HungMounts(l.UUIDs()), ", ")
-	c.stopper.failOrAcquit(l, failure.MountHung, fmt.Sprintf("mount %s does not respond on %s: %s", mounts, c.nodes.Name(l.Node()), in.Message))
+	c.stopper.failOrRefund(l, failure.MountHung, fmt.Sprintf("mount %s does not respond on %s: %s", mounts, c.nodes.Name(l.Node()), in.Message))
 }
 
 // weightsUnusable handles a lane whose keeper found a version evicted, modified or discarded.
@@ -352,12 +352,12 @@ func (c *Core) weightsUnusable(l *lanes.Lane, message string) {
 	if c.gangs.OfRun(l.Run()) == nil {
 		c.stopper.closeIdle(l, why)
 	} else {
-		c.stopper.failOrAcquit(l, failure.WeightsUnusable, why)
+		c.stopper.failOrRefund(l, failure.WeightsUnusable, why)
 	}
 }
 
-// parkingOOM handles an OOM kill that parked models may have caused, and reports whether it did.
-// The next attempt runs without any, so an OOM kill in that one counts as usual.
+// parkingOOM handles an OOM kill if parked models may have caused it, and reports whether it handled the kill. The
+// next attempt runs without parked models, so an OOM kill in that attempt counts as an ordinary failure.
 func (c *Core) parkingOOM(l *lanes.Lane, in msg.KeeperRankExit) bool {
 	g := c.gangs.OfRun(l.Run())
 	if !in.OOMKilled || !l.HoldsOtherModels() || g == nil || g.PreviousFailure() == failure.ParkingOOM {
@@ -365,6 +365,6 @@ func (c *Core) parkingOOM(l *lanes.Lane, in msg.KeeperRankExit) bool {
 	}
 	why := fmt.Sprintf(`rank %d on %s was OOM-killed while its lane held parked models: increase the template's "memory", or reduce its "park_memory"`,
 		in.Rank, c.nodes.Name(l.Node()))
-	c.stopper.failOrAcquit(l, failure.ParkingOOM, why)
+	c.stopper.failOrRefund(l, failure.ParkingOOM, why)
 	return true
 }

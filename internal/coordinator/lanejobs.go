@@ -12,7 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// blockedAfter is how long Nomad may fail to place a lane, because the previous allocation may still be ending.
+// blockedAfter is how long a lane may stay blocked in Nomad before its attempt fails. The previous allocation on its
+// GPUs may still be ending.
 const blockedAfter = 5 * time.Second
 
 // listLaneJobs reconciles the lanes with Nomad's complete list of their parent jobs.
@@ -43,8 +44,8 @@ func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 	}
 }
 
-// laneJob applies the state of a lane's allocation. Updates often arrive after the lane is forgotten.
-// Only a live allocation is then a stray: a deposed leader's call can reopen a purged lane.
+// laneJob applies the state of a lane's allocation. Updates often arrive after the lane was deleted. Only a live
+// allocation is then treated as a stray, because a deposed leader's call can reopen a purged lane.
 func (c *Core) laneJob(j msg.LaneJob) {
 	l := c.lanes.Get(j.Lane)
 	if l == nil {
@@ -86,7 +87,7 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 	c.lanes.AllocationEnded(l)
 	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.Node()), j.Message)
 	if j.Invalid {
-		c.stopper.invalid(l, "rejected its config", why)
+		c.stopper.templateRejected(l, "rejected its config", why)
 	}
 	switch g := c.gangs.Active(l.Run()); {
 	case l.State() == gang.LaneClosed:
@@ -97,7 +98,7 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 	case j.Stopped:
 		c.stopper.endedByNomad(l, why)
 	case !j.Failed && !j.Lost && l.State() == gang.LaneBusy && l.Awaited():
-		// A busy lane exits with 0 only if it is stopped, as by a shutdown that no leader heard of.
+		// A busy lane exits with 0 only if it was stopped, for example by a shutdown that was not reported to any leader.
 		c.stopper.endedByNomad(l, why)
 	case j.Lost && g != nil:
 		c.stopper.Fail(g, failure.NodeExcluded, why, l)
@@ -105,24 +106,24 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 		// Its keeper gives up when no leader admits it, as during a Consul outage.
 		c.stopper.Fail(g, failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
 	case l.State() == gang.LaneOpening || l.State() == gang.LaneIdle:
-		c.stopper.unfit(l, why)
+		c.stopper.failNotReady(l, why)
 	case g == nil && !l.Connected() && !l.Awaited(): // its keeper died without a last report
 		c.stopper.blameLoss(l, why)
 	default:
-		c.stopper.lost(l, why)
+		c.stopper.failLost(l, why)
 	}
 	c.pools.LaneInterrupted(l)
 	c.stopper.awaitLostWriter(l) // Nomad does not wait for processes that hang in a write
 	c.stopper.closed(l)
 }
 
-// laneJobGone handles a lane whose Nomad job was stopped or purged. Its gang leaves even if the
-// keeper still runs, as it does when only the parent job is stopped.
+// laneJobGone handles a lane whose Nomad job was stopped or purged. Its gang is requeued even if the keeper is still
+// running, which happens when only the parent job is stopped.
 func (c *Core) laneJobGone(l *lanes.Lane) {
 	const why = "Nomad job was stopped or purged"
 	c.lanes.Retire(l)
 	if l.Gang() == "" {
-		c.stopper.closeIdle(l, why) // Nomad may give its GPUs to others
+		c.stopper.closeIdle(l, why) // Nomad may give its GPUs to other jobs
 		return
 	}
 	c.pools.LaneInterrupted(l)
@@ -148,22 +149,22 @@ func (c *Core) laneOpened(in msg.LaneOpened) {
 	switch {
 	case g == nil || l.State() != gang.LaneOpening:
 	case errors.Is(in.Err, msg.ErrTemplateVersion) && l.TemplateVersion() != 0:
-		// Forget the missing version, or the retry could use it before Nomad reports the next.
+		// Drop the missing version, or the retry could use it again before Nomad reports the next one.
 		c.templates.ForgetVersion(l.Template(), l.TemplateVersion())
 		c.stopper.Fail(g, failure.TemplateChanged, fmt.Sprintf("template %s changed while lanes were opening: %v", l.Template(), in.Err), nil)
 	case errors.Is(in.Err, msg.ErrGangDenied):
 		c.stopper.Fail(g, failure.Fatal, in.Err.Error(), nil)
 	case errors.Is(in.Err, msg.ErrTemplate):
 		c.stopper.Fail(g, failure.TemplateUnavailable, templates.Unavailable(g.Template(), in.Err), nil)
-	case errors.Is(in.Err, msg.ErrTemplateVersion): // of the newest, which cannot be gone
-		c.stopper.unfit(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.Node()), in.Err))
+	case errors.Is(in.Err, msg.ErrTemplateVersion): // the lane requested the newest version, which cannot be gone
+		c.stopper.failNotReady(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.Node()), in.Err))
 	default:
 		c.launcher.notOpened(g, l, in.Err)
 	}
 }
 
-// closeIdleBeside closes the idle lanes on the node of a blocked lane. They hold CPU and memory that the engine counts as free.
-func (c *Core) closeIdleBeside(l *lanes.Lane) {
+// closeIdleOnNode closes the idle lanes on the node of a blocked lane. They hold CPU and memory that the engine counts as free.
+func (c *Core) closeIdleOnNode(l *lanes.Lane) {
 	for _, o := range c.lanes.All() {
 		if o.Node() == l.Node() {
 			c.stopper.closeIdle(o, "CPU and memory are needed for another gang")

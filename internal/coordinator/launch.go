@@ -23,7 +23,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// launcher takes an attempt from the engine's decision through the start barrier.
+// launcher starts attempts. It handles everything from the engine's start decision until all members have passed the
+// start barrier.
 type launcher struct {
 	cfg         *Config
 	step        *step.Step
@@ -43,7 +44,7 @@ type launcher struct {
 	estimator   *estimates.Estimator
 }
 
-// launch begins an attempt: it records the placement, and opens the lanes in parallel.
+// launch starts an attempt: it records the placement, and opens the lanes in parallel.
 func (ln *launcher) launch(d scheduler.Start) {
 	g := ln.gangs.Get(d.ID)
 	if g == nil || d.Attempt != g.Attempt()+1 {
@@ -99,7 +100,7 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 		ln.stopper.endLane(l, "gang was stopped")
 		return
 	}
-	if in.State == msg.KeeperIdle && ln.endedInPart(g) {
+	if in.State == msg.KeeperIdle && ln.requeueIfPartlyRun(g) {
 		return
 	}
 	if in.State != msg.KeeperBusy && in.Run != g.Run() && ln.lanes.TooOldFor(l, g.ID()) {
@@ -107,10 +108,10 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 		return
 	}
 	switch {
-	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets(): // the latter may have missed its admission
+	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets(): // an idle keeper that resets may have missed its admission
 		ln.admitToLoad(g, l)
 	case in.State == msg.KeeperBusy:
-		ln.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // it may have missed an update
+		ln.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // the keeper may have missed an update of max_run
 	default:
 		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
 	}
@@ -128,7 +129,7 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	}
 }
 
-// admitToLoad lets a keeper start its runner, unless it has to wait for member 0's.
+// admitToLoad lets a keeper start its runner, unless the keeper has to wait for member 0's keeper to connect.
 func (ln *launcher) admitToLoad(g *gangs.Gang, l *lanes.Lane) {
 	openedFor := g.MemberRun(l, l.Member())
 	if !ln.lanes.SetRendezvous(l, &openedFor) {
@@ -139,7 +140,7 @@ func (ln *launcher) admitToLoad(g *gangs.Gang, l *lanes.Lane) {
 	ln.step.Act(msg.AdmitLane{To: l.Keeper(), OpenedFor: &openedFor})
 }
 
-// admitWaiting admits the keepers that have connected before member 0's.
+// admitWaiting admits the keepers that connected before member 0's keeper.
 func (ln *launcher) admitWaiting(g *gangs.Gang) {
 	for _, l := range g.Lanes() {
 		if l.AwaitsFirst() {
@@ -159,10 +160,10 @@ func allReached(g *gangs.Gang, stage lanes.Stage) bool {
 	return !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < stage })
 }
 
-// startMembers is the start barrier. Once all lanes are ready it starts member 0, and once that has
-// reported its port, the others. An unacknowledged order is repeated when the keeper reconnects.
+// startMembers implements the start barrier. Once all lanes are ready, it starts member 0. Once member 0 has reported
+// its port, it starts the other members. An unacknowledged order is resent when the keeper reconnects.
 func (ln *launcher) startMembers(g *gangs.Gang) {
-	if !allReached(g, lanes.Ready) || ln.endedInPart(g) || !ln.checkpointSettled(g) {
+	if !allReached(g, lanes.Ready) || ln.requeueIfPartlyRun(g) || !ln.checkpointSettled(g) {
 		return
 	}
 	ln.gangs.MembersReady(g)
@@ -222,7 +223,7 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 		return
 	}
 	load := ln.lanes.Accepted(l, in)
-	if l.Together().Member == 0 { // the others may be ready before the model is
+	if l.Together().Member == 0 { // other members may be ready before the shared model is loaded
 		ln.estimator.Loaded(g, load)
 	}
 	if l.Member() == 0 {
@@ -230,7 +231,7 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	}
 	if allReached(g, lanes.Accepted) && ln.gangs.Start(g) {
 		if g.Plain() && ln.gangs.ClaimFirstStep(g) {
-			ln.stats.Stepped(g) // it will report no step
+			ln.stats.Stepped(g) // a plain program reports no steps
 		}
 		ln.engine.Report(scheduler.Began{ID: g.ID(), Attempt: g.Attempt()}, "report gang start to scheduler")
 		ln.checkpoints.Report(g)
@@ -248,9 +249,10 @@ func (ln *launcher) finishWarmup(g *gangs.Gang) {
 	ln.stopper.finish(g)
 }
 
-// endedInPart requeues a launching gang if only some of its lanes report that they have already run this
-// attempt, and reports whether it did. Those only repeat their outcome, so the others would wait forever.
-func (ln *launcher) endedInPart(g *gangs.Gang) bool {
+// requeueIfPartlyRun requeues a launching gang if some of its lanes, but not all, report that they have already run
+// this attempt. It reports whether it did. Those lanes only repeat their outcome, so the other lanes would wait
+// forever.
+func (ln *launcher) requeueIfPartlyRun(g *gangs.Gang) bool {
 	ended := func(l *lanes.Lane) bool { return l.LastRun() == g.Run() }
 	begins := func(l *lanes.Lane) bool { return l.Connected() && l.Stage() < lanes.Accepted && !ended(l) }
 	if g.State() != gang.Launching || !slices.ContainsFunc(g.Lanes(), ended) || !slices.ContainsFunc(g.Lanes(), begins) {
@@ -260,8 +262,8 @@ func (ln *launcher) endedInPart(g *gangs.Gang) bool {
 	return true
 }
 
-// checkpointSettled reports whether the members may start. It fails a gang that was to continue
-// another's work, and has no checkpoint left.
+// checkpointSettled reports whether the checkpoint to resume from is known, so that the members may start. It fails a
+// gang that has resume_from and no usable checkpoint left.
 func (ln *launcher) checkpointSettled(g *gangs.Gang) bool {
 	if why, _ := ln.checkpoints.Awaited(g); why != "" {
 		return false
@@ -273,7 +275,7 @@ func (ln *launcher) checkpointSettled(g *gangs.Gang) bool {
 	return true
 }
 
-// continueStart resumes the start barrier after a checkpoint lookup. g is nil if no attempt waited for it.
+// continueStart resumes the start barrier after a checkpoint lookup. g is nil if no attempt was waiting for the lookup.
 func (ln *launcher) continueStart(g *gangs.Gang) {
 	if g == nil {
 		return
@@ -282,8 +284,8 @@ func (ln *launcher) continueStart(g *gangs.Gang) {
 	ln.startMembers(g)
 }
 
-// prefetchAll has all members download the checkpoint and inputs at the same time, so that no rank waits
-// for a peer's download in its rendezvous. It reports whether the members can start.
+// prefetchAll orders all members to download the checkpoint and inputs concurrently, so that no rank waits for a
+// peer's download during its rendezvous. It reports whether the members can start.
 func (ln *launcher) prefetchAll(g *gangs.Gang) bool {
 	if g.Resumed() == nil && !g.Spec().TakesOutputs() {
 		return true

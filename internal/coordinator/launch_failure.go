@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// noRoomFor is the backoff of a node on which Nomad could not place a lane.
-	noRoomFor = time.Minute
+	// placementBackoff is the backoff of a node on which Nomad could not place a lane.
+	placementBackoff = time.Minute
 	// maxPortCollisions is how many consecutive attempts may find a fixed port taken. Each may
 	// preempt other gangs, and the scheduler cannot tell whether the port will ever be free.
 	maxPortCollisions = 5
-	// maxVolumeMismatches is the same for a host volume: nodes do not list their volumes' capabilities.
+	// maxVolumeMismatches is how many consecutive attempts may find a host volume incompatible. Nodes do not list
+	// their volumes' capabilities.
 	maxVolumeMismatches = 5
 	// maxEndedLanes is how many consecutive attempts may find their warm lane dead without spending a retry.
 	maxEndedLanes = 3
@@ -28,7 +29,7 @@ const (
 		`or grant the path with "nomad acl policy apply -namespace"; see docs/operate/templates.md#secrets`
 )
 
-// notReady ends the start barrier. The time that Nomad took to start a lane is not the gang's fault.
+// notReady handles a timeout of the start barrier. The time that Nomad took to start a lane does not count against the gang.
 func (ln *launcher) notReady(g *gangs.Gang) {
 	if ln.switchTimedOut(g) {
 		return
@@ -68,8 +69,8 @@ func (ln *launcher) notReady(g *gangs.Gang) {
 		ln.cfg.readyTimeout(g), strings.Join(late, ", "), g.ReadyTimeoutSetting()), blame)
 }
 
-// outdatedKeeper requeues a gang away from a node whose keeper would run it incorrectly. This is not a
-// failure of the gang, which waits with growing pauses for an upgraded node.
+// outdatedKeeper requeues a gang to keep it off a node whose keeper would run it incorrectly. This is not the gang's
+// failure. The gang waits for an upgraded node, with increasing backoff.
 func (ln *launcher) outdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
 	ln.lanes.Retire(l)
 	why := fmt.Sprintf("the keeper on node %s is older than release %s: upgrade its gangd-driver", ln.nodes.Name(l.Node()), gang.MinNodeRelease)
@@ -79,16 +80,16 @@ func (ln *launcher) outdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
 	ln.stopper.Fail(g, failure.NodeUnfit, why, l)
 }
 
-// notOpened handles Nomad's failure to open a lane, as during an outage of its servers. Neither the
-// gang nor the node is at fault, but both back off to limit the attempts meanwhile.
+// notOpened handles Nomad's failure to open a lane, as during an outage of its servers. Neither the gang nor the node
+// is at fault, but both back off to limit the attempts during the outage.
 func (ln *launcher) notOpened(g *gangs.Gang, l *lanes.Lane, err error) {
 	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", ln.nodes.Name(l.Node()), err)
 	ln.health.BackOff(l.Node(), failure.NomadPause, why)
 	ln.stopper.Fail(g, failure.NomadUnavailable, why, l)
 }
 
-// notPlaced ends an attempt for which Nomad has found no place. The node backs off only
-// if the lanes of other templates would fare no better.
+// notPlaced ends an attempt with a lane that Nomad could not place. The node backs off only if Nomad could not place
+// the lanes of other templates there either.
 func (ln *launcher) notPlaced(l *lanes.Lane) {
 	why := fmt.Sprintf("Nomad could not place the allocation on %s: %s", ln.nodes.Name(l.Node()), l.BlockedWhy())
 	kind := failure.NodeFull
@@ -101,7 +102,7 @@ func (ln *launcher) notPlaced(l *lanes.Lane) {
 		kind = failure.TemplateMismatch
 		ln.templates.RecordFault(l.Template(), why, "correct the template, or add a constraint that selects suitable nodes")
 	} else {
-		ln.health.BackOff(l.Node(), noRoomFor, "Nomad could not place a lane on this node: "+l.BlockedWhy())
+		ln.health.BackOff(l.Node(), placementBackoff, "Nomad could not place a lane on this node: "+l.BlockedWhy())
 		if strings.Contains(l.BlockedWhy(), "devices") { // a stranded allocation may hold only these GPUs
 			ln.nodes.AddFaults(l.UUIDs())
 		}
@@ -117,7 +118,7 @@ func overridesFailure(g *gangs.Gang, why string) (failure.Kind, string) {
 	}
 	why += "; a dynamic host volume must be ready, in gangd's namespace, and have a capability with the gang's access_mode and attachment_mode"
 	switch {
-	case o.HasExclusiveVolume(): // the other writer will end
+	case o.HasExclusiveVolume(): // never fatal, because the other writer will finish
 		why += ", and no other writer"
 	case failure.NodeUnfit.Streak(g.Attempts())+1 >= maxVolumeMismatches:
 		return failure.Fatal, why
@@ -149,8 +150,8 @@ func (ln *launcher) portFailure(g *gangs.Gang, l *lanes.Lane, name string) (fail
 	return failure.Fatal, fmt.Sprintf("%s, and %d attempts in a row found a port taken: choose another port, or 0 for a free one", why, maxPortCollisions)
 }
 
-// variableUnreadable fails a gang long before its ready_timeout, unless another lane shows
-// that the same template can start.
+// variableUnreadable fails a gang whose lane cannot read a Nomad variable, without waiting for ready_timeout. It does
+// nothing if another lane has started from the same template version.
 func (ln *launcher) variableUnreadable(l *lanes.Lane) {
 	problem := fmt.Sprintf("Nomad variable %s is missing or access is denied", l.MissingVariable())
 	g := ln.gangs.Active(l.Run())

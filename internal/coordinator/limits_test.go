@@ -166,7 +166,7 @@ func TestANodeWithoutRoomIsLeftAlone(t *testing.T) {
 		t.Errorf("the node is %q: %s", status.State, status.Why)
 	}
 	w.until(2, "the first one's success", func() bool { return w.state(first) == gang.Succeeded })
-	w.now = w.now.Add(noRoomFor)
+	w.now = w.now.Add(placementBackoff)
 	w.until(2, "the next one's success", func() bool { return w.state(next) == gang.Succeeded })
 }
 

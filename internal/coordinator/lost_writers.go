@@ -5,8 +5,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// awaitLostWriter precedes giving up on a lane whose keeper has not reported its end. If the gang's tier asks for that,
-// the restart waits, because a node that regains its file server sends its cached writes, even those of killed processes.
+// awaitLostWriter must be called before giving up on a lane whose keeper has not reported its exit. It delays the
+// gang's restart if the tier sets lost_writer_wait. A node that reconnects to its file server flushes its cached
+// writes, even those of killed processes.
 func (st *stopper) awaitLostWriter(l *lanes.Lane) {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil || !l.MayWriteToFileServer() {

@@ -17,8 +17,8 @@ func (c *Core) ranksDone(l *lanes.Lane, in msg.KeeperRanksDone) {
 	}
 }
 
-// followMemberZero completes a running member if member 0 has ended its gang. Nothing is stored for this,
-// because a keeper that reconnects repeats KeeperAccepted and KeeperRanksDone.
+// followMemberZero completes a running member if the gang ends with member 0, and member 0 has succeeded. Nothing is
+// stored for this, because a keeper that reconnects repeats KeeperAccepted and KeeperRanksDone.
 func (c *Core) followMemberZero(l *lanes.Lane) {
 	if g := c.gangs.Active(l.Run()); g != nil && l.Member() > 0 && l.Stage() == lanes.Accepted && g.EndedByMemberZero() {
 		c.step.Act(msg.CompleteRun{To: l.Keeper(), Run: l.Run()})

@@ -24,15 +24,16 @@ func (ln *launcher) orderSwitch(g *gangs.Gang, l *lanes.Lane, ranking []string) 
 	ln.lanes.OrderSwitch(l, g.MemberRun(l, l.Member()), ranking, ln.cfg.readyTimeout(g))
 }
 
-// adoptModel follows the keeper of a lane without a gang, or closes the lane.
+// adoptModel updates the record of a lane without a gang to the model that its keeper reports. It closes the lane if
+// that version is unknown.
 func (ln *launcher) adoptModel(l *lanes.Lane, model string) {
 	if l.Gang() == "" && l.State() == gang.LaneIdle && model != l.Model() && !ln.lanes.AdoptModel(l, model, ln.cfg.ReadyTimeout) {
 		ln.stopper.closeIdle(l, "its keeper reports the unknown model version "+model)
 	}
 }
 
-// readmitSwitched admits the keeper of a lane that has switched before and runs nothing, and reports
-// whether it did. The keeper's state does not tell which model is active.
+// readmitSwitched admits the keeper of a lane that has switched models before and is not running a gang, and reports
+// whether it did. The keeper's state does not show which model is active.
 func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 	if !l.Switched() || l.State() != gang.LaneIdle || in.State != msg.KeeperIdle && in.State != msg.KeeperLoading {
 		return false
@@ -45,7 +46,7 @@ func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 		}
 	case g == nil || ln.lanes.TooOldFor(l, g.ID()):
 		return false
-	case !ln.endedInPart(g):
+	case !ln.requeueIfPartlyRun(g):
 		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
 		ln.lanes.OrderLost(l)
 		ln.orderSwitch(g, l, nil)
@@ -60,7 +61,7 @@ func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
 	g := ln.awaitedBy(l)
 	switch {
 	case !ln.lanes.ModelActive(l, in.Model):
-		return // even for the right model: the keeper is about to leave it
+		return // even for the right model: the keeper is about to switch away from it
 	case in.Model == l.Model():
 	case g != nil:
 		ln.orderSwitch(g, l, nil)
@@ -81,7 +82,7 @@ func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
 	ln.ready(l)
 }
 
-// parkingReported stores a report, and reconciles the lane's model with its keeper's.
+// parkingReported stores a keeper's parking report, and reconciles the lane's recorded model with the keeper's.
 func (ln *launcher) parkingReported(l *lanes.Lane, in msg.KeeperParking) {
 	switch g := ln.awaitedBy(l); {
 	case !ln.lanes.ObserveParking(l, in):
@@ -118,18 +119,19 @@ func (ln *launcher) failSwitch(g *gangs.Gang, l *lanes.Lane, in msg.KeeperSwitch
 	case in.Class == weights.ErrorClass && l.Pins() != "":
 		ln.stopper.Fail(g, failure.WeightsUnusable, why, l)
 	case in.Class == msg.ClassBadModel || !in.Closing:
-		// A new lane would do no better, and would let any tenant evict the parked models.
+		// Blame the model. A new lane would fail too, and opening one would let any tenant evict the parked models.
 		ln.gangs.BlameModel(g)
 		if in.Class == msg.ClassBadModel {
-			ln.stopper.invalid(l, "could not load model "+l.Model(), why)
+			ln.stopper.templateRejected(l, "could not load model "+l.Model(), why)
 		}
-		ln.stopper.unfit(l, why)
+		ln.stopper.failNotReady(l, why)
 	default:
 		ln.stopper.Fail(g, failure.SwitchFailed, why, l)
 	}
 }
 
-// switchTimedOut ends the start barrier if a lane is still switching, and reports whether it did.
+// switchTimedOut fails an attempt whose start barrier timed out while a lane was still switching models, and reports
+// whether it did.
 func (ln *launcher) switchTimedOut(g *gangs.Gang) bool {
 	var late *lanes.Lane
 	for _, l := range g.Lanes() {

@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// warmUp bounds the wait for nodes to report after a failover. They notice a stopped leader
-// about a second after it has lost the lock.
+// warmUp limits the wait for nodes to report after a failover. Nodes notice a stopped leader about a second after it
+// has lost the lock.
 const warmUp = 2500 * time.Millisecond
 
 func (c *Core) driverUp(in msg.DriverUp) {
@@ -26,7 +26,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	in.Problem = step.Clip(in.Problem)
 	c.exitsReported(in.UUIDs, in.Exits)
 	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
-		c.closeVanished(in.UUIDs, in.LiveLanes) // while the shutdown still explains their loss
+		c.closeVanished(in.UUIDs, in.LiveLanes) // before the shutdown is cleared, so that it explains the lanes' loss
 	}
 	c.nodes.DriverUp(nodes.Driver(in))
 	c.wakeHolders(in.UUIDs...)
@@ -35,7 +35,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	c.probes.DriverUp(in)
 	c.strays.Expect(in.LiveLanes)
 	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {
-		c.leaveExcludedNode(in.UUIDs, problem)
+		c.requeueFromExcludedNode(in.UUIDs, problem)
 	}
 	c.stopper.relieveDisk(in.UUIDs, in.Disk)
 	if in.LiveLanes != nil {
@@ -86,7 +86,7 @@ func (c *Core) removeNode(id string) {
 	}
 }
 
-// unreported names a node or lane that has not reported in this term, or returns "".
+// unreported describes a node or lane that has not reported in this term, or returns "".
 func (c *Core) unreported() string {
 	if missing := c.nodes.Unreported(); missing != "" {
 		return missing
@@ -99,14 +99,14 @@ func (c *Core) unreported() string {
 	return c.strays.Unreported()
 }
 
-// beginDeciding hands the queue to the engine once the nodes have reported. Otherwise a small gang
-// could overtake a large one whose nodes are late, or get new lanes although idle ones exist.
+// beginDeciding submits the queue to the engine once the nodes have reported. Without the wait, a small gang could
+// overtake a large one whose nodes are late, or get new lanes although idle ones exist.
 func (c *Core) beginDeciding() {
 	if c.restoredAt.IsZero() || c.step.Deciding() || !c.nodes.Listed() {
 		return
 	}
 	if missing := c.unreported(); missing != "" {
-		// The gang of a lane without a record would run twice.
+		// Wait longer for a lane without a record, because its gang would otherwise run twice.
 		if waited := c.step.Now().Sub(c.restoredAt); waited < warmUp || waited < lanes.FailoverGrace && c.strays.Unreported() != "" {
 			return
 		}
@@ -116,15 +116,16 @@ func (c *Core) beginDeciding() {
 	c.queue.EnqueueAll()
 }
 
-// endFailoverGrace lets gangs preempt others, although nodes with idle GPUs are still missing.
+// endFailoverGrace stops waiting for nodes that have not reconnected. Gangs may then preempt others, even though the
+// missing nodes may have idle GPUs.
 func (c *Core) endFailoverGrace() {
 	if !c.restoredAt.IsZero() && c.step.Now().Sub(c.restoredAt) >= lanes.FailoverGrace {
 		c.nodes.EndFailoverGrace()
 	}
 }
 
-// gpuFailed restarts the gang on an unhealthy GPU elsewhere. A checkpoint of a step that all
-// ranks have completed may still be committed.
+// gpuFailed restarts the gang that is using a failed GPU on other GPUs. A checkpoint of a step that all ranks have
+// completed may still be committed.
 func (c *Core) gpuFailed(gpu msg.GPUView) {
 	l := c.lanes.Holder(gpu.UUID)
 	if l == nil {
@@ -142,23 +143,23 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 	c.confirmLostWriters(uuids, live)
 	for _, l := range c.lanes.Holding(uuids) {
 		if l.Awaited() && !c.strays.Listed() {
-			continue // Nomad may know a better reason, such as a drain; the list is repeated
+			continue // Nomad may know a better reason, such as a drain; the plugin repeats its list
 		}
 		if l.Allocation() != "" && !l.Connected() && l.HeldExit() == nil && !slices.Contains(live, l.ID()) {
 			c.lanes.Retire(l)
 			c.pools.LaneInterrupted(l)
 			const why = "its processes are gone from the node"
 			c.stopper.blameLoss(l, why)
-			c.stopper.lost(l, why)
+			c.stopper.failLost(l, why)
 			c.stopper.closed(l)
 		}
 	}
 }
 
-// leaveExcludedNode requeues the gangs that were about to start on a node whose self-check
-// has failed, or that is under disk pressure. Once a keeper is admitted, the gang's own code may
-// be what fills the disk, so blameDisk decides.
-func (c *Core) leaveExcludedNode(uuids []string, problem string) {
+// requeueFromExcludedNode requeues the gangs that were about to start on a node that failed its self-check or is
+// under disk pressure. It skips admitted keepers: their gang's own code may be filling the disk, so blameDisk
+// decides.
+func (c *Core) requeueFromExcludedNode(uuids []string, problem string) {
 	for _, l := range c.lanes.Holding(uuids) {
 		if l.State() == gang.LaneOpening && l.Allocation() == "" {
 			c.stopper.failLane(l, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.Member(), c.nodes.Name(l.Node()), problem))

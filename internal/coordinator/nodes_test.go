@@ -41,7 +41,7 @@ func TestTheStateOfANode(t *testing.T) {
 		{cluster.NodeReady, func(w *world) { w.tell(msg.DriverUp{UUIDs: uuids(w), Spot: true}) }},
 		{cluster.NodeUnknown, func(w *world) { w.tell(msg.DriverDown{UUIDs: uuids(w)}) }},
 		{cluster.NodeUnknown, nomad(func(v *msg.NodeView) { v.Devices = nil })},
-		{cluster.NodeFull, func(w *world) { w.core.health.BackOff(w.nodes[0].id, noRoomFor, "memory exhausted") }},
+		{cluster.NodeFull, func(w *world) { w.core.health.BackOff(w.nodes[0].id, placementBackoff, "memory exhausted") }},
 	} {
 		w := ready(t, 50, 1, 1)
 		c.befell(w)

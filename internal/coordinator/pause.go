@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// saveAndStop pauses or cancels a gang: after a last save if it is running, and otherwise at once.
+// saveAndStop pauses or cancels a gang. A running gang saves a last checkpoint first, and any other gang stops immediately.
 func (c *Core) saveAndStop(in msg.StopRequest) {
 	g := c.gangs.Get(in.ID)
 	if g != nil && in.Action == gang.StopCancel && (g.State() == gang.Cancelled || g.Target() == gang.Cancelled) {
@@ -37,7 +37,7 @@ func (c *Core) saveAndStop(in msg.StopRequest) {
 	case g.State() == gang.Launching:
 		c.stopper.Preempt(g, scheduler.Stop{Cause: checkpoints.CauseRequested}, scheduler.Graceful)
 	}
-	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, err})
+	c.replies = append(c.replies, pendingReply{in.Reply, []*gangs.Gang{g}, err})
 }
 
 func (c *Core) checkStop(g *gangs.Gang, in msg.StopRequest) error {
@@ -61,16 +61,16 @@ func (c *Core) checkStop(g *gangs.Gang, in msg.StopRequest) error {
 	case !g.CanSave() && !in.Force:
 		return gang.RefuseField("checkpoint", "it has no checkpoint block, so it would start over; force the pause (-force) to accept that")
 	}
-	return mayRelease(in.By, g) // amending an operator's request could make it time out
+	return checkRelease(in.By, g) // a tenant that amended an operator's request could make it time out
 }
 
-// pausing reports whether a gang is held, but has yet to return to the queue.
+// pausing reports whether a gang is held, but has not returned to the queue yet.
 func pausing(g *gangs.Gang) bool {
 	return g != nil && g.Held() && g.State().Placed() && g.PendingStop().Action != gang.StopCancel
 }
 
-// setHeld holds or releases a gang. A release withdraws a pending pause, unless that is forced:
-// then the gang still stops, and is requeued without a hold.
+// setHeld holds or releases a gang. A release withdraws a pending pause. If the pause is forced, the gang still
+// stops, and is requeued without a hold.
 func (c *Core) setHeld(g *gangs.Gang, held bool, by gang.Actor) {
 	c.queue.SetHeld(g, held, by)
 	if !held && !g.PendingStop().Force {

@@ -16,8 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/forecast"
 )
 
-// DryRun is a checked submission with a copy of the scheduler's state. It shares nothing
-// mutable with the Core.
+// DryRun holds a validated submission and a copy of the scheduler's state. It shares nothing mutable with the Core.
 type DryRun struct {
 	now     time.Time
 	rules   scheduler.Config
@@ -31,9 +30,9 @@ type DryRun struct {
 	autoscaled bool
 }
 
-// Precheck applies the limits and policy that accepting a submission would, and changes nothing.
-// It precedes work that a refused submission must not cause, such as pulling an image.
-// It refuses a submission that was already accepted, which Submit then replays.
+// Precheck checks a submission against the limits and the policy, and changes nothing. Call it before work that a
+// refused submission must not cause, such as pulling an image. It also refuses a submission that was already
+// accepted, which Submit then replays.
 func (v View) Precheck(in msg.SubmitRequest) error {
 	c := v.core.admission
 	if earlier, err := c.gangs.Replay(in.Specs); earlier != nil || err != nil {
@@ -46,9 +45,9 @@ func (v View) Precheck(in msg.SubmitRequest) error {
 	return v.core.provisional(err)
 }
 
-// DryRun refuses a submission as accepting it would, but changes nothing.
+// DryRun validates a submission in the same way as Submit, and prepares a simulation of it. It changes nothing.
 func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
-	if !v.Deciding() { // the engine has neither the queue nor all nodes yet
+	if !v.Deciding() { // the engine does not have the queue or all the nodes yet
 		return nil, step.ErrReconciling
 	}
 	b, all, err := v.core.admission.checkDry(in)
@@ -63,7 +62,7 @@ func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
 	return b.DryRun, nil
 }
 
-// checkDry checks a submission, and returns its gangs without accepting them.
+// checkDry validates a submission, and returns its gangs without accepting them.
 func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gang, error) {
 	if err := ad.checkLimits(in.Specs); err != nil {
 		return nil, nil, err
@@ -91,7 +90,7 @@ func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gan
 	return b, gangs, err
 }
 
-// Plan runs the scheduler on the copy until expired says to stop. Call it once.
+// Plan runs the scheduler on the copied state, and stops early if expired returns true. Call it once.
 func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
 	in := forecast.Submission{Candidates: d.candidates, Arrays: d.arrays}
 	for _, name := range step.SortedKeys(d.sets) {
@@ -114,7 +113,7 @@ type dryRunBuilder struct {
 	*admitter
 	expansion *gangs.Expansion
 	evaluated map[string]*nodesets.Set // by name
-	// tracked holds the result of track.
+	// tracked caches the results of track.
 	tracked map[gang.Dependency]string
 }
 
@@ -171,12 +170,12 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
 	b.candidates = append(b.candidates, c)
 }
 
-// expect makes dependants wait for a gang.
+// expect registers a gang that has not ended, so that its dependents wait for it in the simulation.
 func (b *dryRunBuilder) expect(g *gangs.Gang) {
 	b.arrays[g.ID()] = cmp.Or(g.Array(), new(gang.ArrayElement)).ID
 }
 
-// track follows the existing gangs of a dependency. It returns why that can never be met, or "".
+// track registers the existing gangs of a dependency. It returns why the dependency can never be met, or "".
 func (b *dryRunBuilder) track(d gang.Dependency) string {
 	broken, known := b.tracked[d]
 	if known {

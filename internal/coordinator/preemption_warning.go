@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// largeLoss is the least run time that a preemption must destroy for the gang's owner to be warned.
+// largeLoss is the minimum run time that a preemption must destroy for the gang's owner to be warned.
 const largeLoss = 15 * time.Minute
 
-// warnOfLoss tells the owner how to protect a gang, after the first preemption that destroys much of its work.
-// It must precede the stop, while the engine still knows the attempt's progress.
+// warnOfLoss records a warning that explains how to protect a gang, on the first preemption that destroys much of its
+// work. It must be called before the stop, while the engine still knows the attempt's progress.
 func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode) {
 	preemptor := st.gangs.Get(d.For)
 	if preemptor == nil || g.PreemptionWarning() != "" {
@@ -35,7 +35,7 @@ func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mo
 	// Tenants read this text, so it does not name the preemptor.
 	warning := fmt.Sprintf("attempt %d lost %s of work to a preemption, and the gang may never finish while the cluster is busy; to protect it, %s",
 		g.Attempt(), wholeMinutes(lost), strings.Join(st.lossRemedies(g, preemptor), ", or "))
-	if preemptor.Tier() == g.Tier() && st.lacksTrueEstimate(g) {
+	if preemptor.Tier() == g.Tier() && st.lacksAccurateEstimate(g) {
 		warning += "; also set an accurate estimate, because a gang that runs longer than expected can be preempted by its own tier"
 	}
 	st.gangs.WarnOfPreemption(g, warning)
@@ -59,8 +59,8 @@ func (st *stopper) lossRemedies(g, preemptor *gangs.Gang) []string {
 	return remedies
 }
 
-// lacksTrueEstimate reports whether a running gang has no estimate, or has run past it.
-func (st *stopper) lacksTrueEstimate(g *gangs.Gang) bool {
+// lacksAccurateEstimate reports whether a running gang has no estimate, or has run past it.
+func (st *stopper) lacksAccurateEstimate(g *gangs.Gang) bool {
 	estimate := st.estimator.Complete(g.Spec()).ExpectedRun()
 	return estimate == 0 || st.engine.Done(g.ID(), st.step.Now()) > estimate
 }

@@ -16,7 +16,7 @@ import (
 func (w parkWorld) decidePreload(model, evict string) []msg.PreloadModel {
 	place := gang.Member{Node: w.l.Node(), GPUs: w.l.GPUs()}
 	w.transition(func() {
-		w.core.carryOut(scheduler.Preload{Place: place, Model: w.l.LaneKeyOf(model), Evict: w.l.LaneKeyOf(evict)})
+		w.core.execute(scheduler.Preload{Place: place, Model: w.l.LaneKeyOf(model), Evict: w.l.LaneKeyOf(evict)})
 	})
 	w.tell(msg.Tick{})
 	return taken[msg.PreloadModel](w)

@@ -92,7 +92,7 @@ func TestCancelOrder_SaysWhetherTheGangRestarts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w, id, keepers := runWithoutProgramRetry(t)
 			w.tell(c.input(w, id, keepers[0]))
-			if got := fateOf(w.core.gangs.Get(id)) == lanes.RunRestarts; got != c.restarts {
+			if got := dispositionOf(w.core.gangs.Get(id)) == lanes.RunRestarts; got != c.restarts {
 				t.Errorf("restarts: %t", got)
 			}
 		})

@@ -62,7 +62,7 @@ func (w *world) onlyQuarantine() gang.Quarantine {
 func TestQuarantine_GangOnAllGPUsRunsUntilItsProgramIsBlamed(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	id := w.still(tenantSpec("alice", 8))
-	for range maxWrong {
+	for range maxWrongAttempts {
 		w.diverge(id, 1)
 		w.wantQuarantined("after a NaN")
 		w.await(id, gang.Running)
@@ -263,11 +263,11 @@ func TestQuarantine_BlamedProgramLeavesNoGPUAwaitingACheck(t *testing.T) {
 	w := ready(t, 15, 1, 2)
 	w.require(check.OnQuarantine)
 	id := w.still(tenantSpec("alice", 2))
-	for range maxWrong {
+	for range maxWrongAttempts {
 		w.diverge(id, 1)
 		w.await(id, gang.Running)
 	}
-	if got := w.inQuarantine(); len(got) != maxWrong {
+	if got := w.inQuarantine(); len(got) != maxWrongAttempts {
 		t.Fatalf("%v are quarantined; want one GPU for each wrong result", got)
 	}
 	w.diverge(id, 1)

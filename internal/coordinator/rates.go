@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// submissionRates holds a token bucket for each tenant that has submitted lately. The buckets
-// are not stored, so a new leader starts with full ones.
+// submissionRates holds a token bucket for each tenant that has submitted recently. The buckets are not stored, so a
+// new leader starts with full ones.
 type submissionRates map[string]*rate.Limiter
 
 // check refuses a submission that exceeds the rate of one of its tenants.
@@ -29,7 +29,7 @@ func (r submissionRates) check(rules policy.Rules, specs []gang.Spec, now time.T
 	return nil
 }
 
-// count charges an accepted submission once to each of its tenants.
+// count takes one token from each tenant of an accepted submission.
 func (r submissionRates) count(rules policy.Rules, specs []gang.Spec, now time.Time) {
 	counted := make(map[*rate.Limiter]bool)
 	for i := range specs {
@@ -40,7 +40,7 @@ func (r submissionRates) count(rules policy.Rules, specs []gang.Spec, now time.T
 	}
 }
 
-// bucket returns nil for a gang without a limit. A changed limit gets a new bucket.
+// bucket returns the token bucket of a gang's tenant, or nil if no limit applies. A changed limit gets a new bucket.
 func (r submissionRates) bucket(rules policy.Rules, s *gang.Spec) *rate.Limiter {
 	perMinute := rules.Tenant(s.Tenant).SubmissionsPerMinute
 	if perMinute == 0 || !policy.Governs(s) {

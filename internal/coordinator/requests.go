@@ -12,26 +12,26 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// gangsAnswer is an answer that shows gangs as they are once the engine has decided.
-type gangsAnswer struct {
+// pendingReply is a reply with gang statuses, which are read after the engine has made this step's decisions.
+type pendingReply struct {
 	reply int
 	gangs []*gangs.Gang
 	err   error
 }
 
-func (c *Core) answer() {
-	if len(c.answers) == 0 {
+func (c *Core) sendReplies() {
+	if len(c.replies) == 0 {
 		return
 	}
 	reasons := c.engine.Explainer(c.step.Now())
-	for _, a := range c.answers {
+	for _, a := range c.replies {
 		out := msg.Answer{Reply: a.reply, Err: a.err}
 		for _, g := range a.gangs {
 			out.Statuses = append(out.Statuses, c.reader.Describe(g, true, reasons))
 		}
 		c.step.Act(out)
 	}
-	c.answers = nil
+	c.replies = nil
 }
 
 // submit accepts all gangs of a request or none.
@@ -44,11 +44,11 @@ func (c *Core) submit(in msg.SubmitRequest) {
 			err = c.provisional(err)
 		}
 	}
-	c.answers = append(c.answers, gangsAnswer{in.Reply, accepted, err})
+	c.replies = append(c.replies, pendingReply{in.Reply, accepted, err})
 }
 
-// provisional turns a new leader's refusal into a request to retry. Until the nodes have reported, it
-// knows them only from Nomad, which may not list their GPUs yet.
+// provisional turns a new leader's refusal into a retryable error. Until the nodes have reported, the leader knows
+// them only from Nomad, which may not list their GPUs yet.
 func (c *Core) provisional(err error) error {
 	if !c.step.Deciding() && errors.As(err, new(*gang.RefusedError)) {
 		return fmt.Errorf("accept gangs: %w", step.ErrReconciling)
@@ -56,8 +56,8 @@ func (c *Core) provisional(err error) error {
 	return err
 }
 
-// hold holds a queued gang, or releases one that is queued or pausing. A forced release also ends the wait for
-// lost writers. It succeeds in any state, because that wait can end by itself at any moment.
+// hold holds a queued gang, or releases a gang that is queued or pausing. A forced release also ends the wait for
+// lost writers. A forced release succeeds in any state, because that wait can end by itself at any moment.
 func (c *Core) hold(in msg.HoldRequest) {
 	g, err := c.queue.Waiting(in.ID)
 	if errors.Is(err, gang.ErrNotWaiting) && !in.Held {
@@ -67,12 +67,12 @@ func (c *Core) hold(in msg.HoldRequest) {
 			err = nil
 		case in.Force:
 			c.queue.WaiveWriters(g)
-			c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
+			c.replies = append(c.replies, pendingReply{in.Reply, []*gangs.Gang{g}, nil})
 			return
 		}
 	}
 	if err == nil && !in.Held {
-		err = mayRelease(in.By, g)
+		err = checkRelease(in.By, g)
 	}
 	if err != nil {
 		verb := "release"
@@ -86,7 +86,7 @@ func (c *Core) hold(in msg.HoldRequest) {
 		c.queue.WaiveWriters(g)
 	}
 	c.setHeld(g, in.Held, in.By)
-	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
+	c.replies = append(c.replies, pendingReply{in.Reply, []*gangs.Gang{g}, nil})
 }
 
 func (c *Core) reorder(in msg.ReorderRequest) {
@@ -98,18 +98,18 @@ func (c *Core) reorder(in msg.ReorderRequest) {
 		c.step.Reply(in.Reply, fmt.Errorf("reorder gang %s: %w", in.ID, err))
 		return
 	}
-	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
+	c.replies = append(c.replies, pendingReply{in.Reply, []*gangs.Gang{g}, nil})
 }
 
-// mayRelease keeps tenants from releasing an operator's hold.
-func mayRelease(by gang.Actor, all ...*gangs.Gang) error {
+// checkRelease returns an error if a tenant tries to release an operator's hold.
+func checkRelease(by gang.Actor, all ...*gangs.Gang) error {
 	if by != gang.ByOperator && slices.ContainsFunc(all, func(g *gangs.Gang) bool { return g.OperatorHold() && !g.State().Terminal() }) {
 		return gang.ErrOperatorHold
 	}
 	return nil
 }
 
-// cancel ends a queued gang at once, and a placed one when its processes are gone.
+// cancel ends a queued gang immediately, and a placed gang when its processes are gone.
 func (c *Core) cancel(in msg.CancelRequest) {
 	g := c.gangs.Get(in.ID)
 	if g == nil {
@@ -117,17 +117,17 @@ func (c *Core) cancel(in msg.CancelRequest) {
 		return
 	}
 	err := c.stopper.cancel(g)
-	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, err})
+	c.replies = append(c.replies, pendingReply{in.Reply, []*gangs.Gang{g}, err})
 }
 
 func (c *Core) changeArray(in msg.ArrayRequest) error {
 	if !c.step.Deciding() {
 		return step.ErrReconciling
 	}
-	if err := mayRelease(in.By, c.gangs.Elements(in.ID)...); err != nil && in.Action == gang.ReleaseArray {
+	if err := checkRelease(in.By, c.gangs.Elements(in.ID)...); err != nil && in.Action == gang.ReleaseArray {
 		return fmt.Errorf("release array %s: %w", in.ID, err)
 	}
-	// Backwards, so that a failover between two transactions frees no slot for a later element.
+	// Iterate backward, so that a failover between two transactions does not free a slot for a later element.
 	for _, g := range slices.Backward(c.gangs.Elements(in.ID)) {
 		c.step.Reserve()
 		switch {
@@ -152,7 +152,8 @@ func (c *Core) redact(id gang.ID) error {
 	return nil
 }
 
-// startQuarantine lets a gang that has the GPU continue: nothing shows that its results are wrong.
+// startQuarantine quarantines a GPU on an operator's request. A gang that is using the GPU continues, because nothing
+// shows that its results are wrong.
 func (c *Core) startQuarantine(in msg.QuarantineRequest) error {
 	if node, _, _ := c.nodes.Locate(in.UUID); node == "" {
 		return gang.RefuseField("gpu", "no node has a GPU with UUID %q", in.UUID)
@@ -161,8 +162,8 @@ func (c *Core) startQuarantine(in msg.QuarantineRequest) error {
 	return nil
 }
 
-// endQuarantine releases a GPU on request. If it was held for an abandoned lane, all GPUs of that lane are
-// released. That is safe because the node itself starts nothing beside the remaining processes.
+// endQuarantine releases a GPU on request. If the GPU was quarantined for an abandoned lane, all GPUs of that lane
+// are released. That is safe because the node itself refuses to start ranks while the old processes remain.
 func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
 	q, err := c.health.Find(in.GPU)
 	by := "operator"

@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// restore loads the previous term's records. Lanes keep their GPUs, interrupted opens and
-// closes are repeated, which is idempotent, and the other keepers are expected to reconnect.
+// restore loads the previous term's records. Lanes keep their GPUs. Interrupted opens and closes are repeated, which
+// is idempotent. The keepers of all other lanes are expected to reconnect.
 func (c *Core) restore(in msg.Restored) {
 	c.gangs.SetDamaged(in.Damaged)
 	c.restoredAt = c.step.Now()
@@ -36,7 +36,7 @@ func (c *Core) restore(in msg.Restored) {
 	}
 	c.gate.Restore(in.Checks)
 	c.health.Restore(in.Quarantines)
-	c.health.Release(func(q gang.Quarantine) bool { // those of abandoned lanes that have since ended
+	c.health.Release(func(q gang.Quarantine) bool { // the quarantines of abandoned lanes that have since ended
 		return q.Lane != "" && (c.lanes.Get(q.Lane) == nil || c.lanes.Get(q.Lane).Freed())
 	})
 	c.adopt()
@@ -110,7 +110,8 @@ func (c *Core) restorePlaced(g *gangs.Gang) {
 	c.stopper.settle(g)
 }
 
-// endLanes repeats the closing of a gang's lanes, which takes several transactions for a large gang.
+// endLanes closes a gang's lanes again after a failover. For a large gang, closing takes several transactions and may
+// have been interrupted.
 func (c *Core) endLanes(g *gangs.Gang) {
 	for _, l := range g.Lanes() {
 		c.stopper.endLane(l, g.Why())
@@ -141,7 +142,8 @@ func (c *Core) adopt() {
 	}
 }
 
-// adoption describes an attempt, given its lanes that hold GPUs. It returns false if the gang is unknown.
+// adoption builds the engine's Adopt event for an attempt from its lanes that hold GPUs. It returns false if the gang
+// is unknown.
 func (c *Core) adoption(r msg.Run, lanes []*lanes.Lane) (scheduler.Adopt, bool) {
 	g := c.gangs.Get(r.Gang)
 	if g == nil {

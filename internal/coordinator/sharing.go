@@ -7,8 +7,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// shareNodes lets a Nomad job's members share nodes if it may use too few. It counts the nodes that pools can add.
-// Without pools it counts those in service, or all if those do not suffice.
+// shareNodes lets the members of a Nomad job share nodes if too few nodes are eligible for the job. With autoscaling
+// pools, it counts the nodes that they can add. Without pools, it counts the nodes in service, or all known nodes if
+// those are not enough.
 func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) error {
 	if !spec.MayShareNodes() {
 		return nil
@@ -19,14 +20,15 @@ func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) error {
 	if poolGPUs, _ := ad.pools.LargestPoolNode(spec); poolGPUs > 0 {
 		pack(spec, acceptable)
 	} else if ad.engine.Cluster().ExpectsNode(spec.GPU, sets.Has) && !inService(*spec) {
-		return step.ErrReconciling // the shape is stored for good, and the late node may change it
+		return step.ErrReconciling // the shape is stored permanently, and the late node could change it
 	} else if !pack(spec, inService) && !pack(spec, known) && pack(spec, acceptable) {
 		return gang.NameRefused(spec.Name, ad.refuseUneven(spec, sets))
 	}
 	return nil
 }
 
-// refuseUneven refuses a job that its nodes cannot run although they have enough GPUs. One that lacks nodes waits, as in Nomad.
+// refuseUneven refuses a job whose eligible nodes have enough GPUs, but cannot each hold an equal part of it. A job
+// that simply lacks nodes waits, as in Nomad.
 func (ad *admitter) refuseUneven(spec *gang.Spec, sets nodesets.Sets) error {
 	if !ad.engine.FitsUnevenly(*spec, sets.Has) {
 		return nil
@@ -35,8 +37,8 @@ func (ad *admitter) refuseUneven(spec *gang.Spec, sets nodesets.Sets) error {
 		"change its count, resources or constraints", spec.Members())
 }
 
-// pack reports whether a gang fits. If its members must share nodes for that, it sets MembersPerNode for the
-// fewest nodes: spread over all of them, the gang would wait for every one.
+// pack reports whether a gang fits. If it fits only when members share nodes, pack sets MembersPerNode to use the
+// fewest nodes. A gang that was spread over all the nodes would have to wait for every one of them.
 func pack(spec *gang.Spec, fits func(gang.Spec) bool) bool {
 	if fits(*spec) {
 		return true

@@ -9,16 +9,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// leaveShutdown requeues a gang that holds up a host's shutdown, after a save if it can make one.
-// Unlike with a spot notice, the host waits for its gangs, so the others stop at once.
-func (st *stopper) leaveShutdown(g *gangs.Gang) {
+// stopForShutdown requeues a gang that is delaying a host's shutdown, after a save if the gang can save. A gang that
+// cannot save stops immediately, because the host waits for its gangs, unlike after a spot notice.
+func (st *stopper) stopForShutdown(g *gangs.Gang) {
 	if l, by := st.shuttingDown(g); l != nil && !st.checkpoints.MustStop(g) && !g.OnlyUploadsLeft() {
 		st.step.Reserve()
 		st.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: checkpoints.CauseShutdown, By: by})
 	}
 }
 
-// shuttingDown returns a lane that the gang needs on a host that is shutting down, or nil, and its deadline for saves.
+// shuttingDown returns an unfinished lane of the gang whose host is shutting down, and the host's deadline for saves.
+// The lane is nil if there is none.
 func (st *stopper) shuttingDown(g *gangs.Gang) (*lanes.Lane, time.Time) {
 	for _, l := range g.Lanes() {
 		if by := st.nodes.ShutdownBy(l.UUIDs()); !by.IsZero() && g.Unfinished(l) {

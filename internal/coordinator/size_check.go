@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// RefusedSizes returns a refusal for each gang that its template, its tier, its tenant's quota or the idle cluster
-// cannot run at its size. It changes nothing.
+// RefusedSizes returns a refusal for each gang whose size exceeds what its template, its tier, its tenant's quota or
+// the idle cluster allows. It changes nothing.
 func (v View) RefusedSizes(specs []gang.Spec, template msg.Template) ([]gang.SizeRefusal, error) {
 	ad := v.core.admission
 	var refusals []gang.SizeRefusal
@@ -21,7 +21,7 @@ func (v View) RefusedSizes(specs []gang.Spec, template msg.Template) ([]gang.Siz
 			return nil, err
 		}
 	}
-	if len(refusals) == len(specs) && !ad.step.Deciding() { // it may not know the nodes yet
+	if len(refusals) == len(specs) && !ad.step.Deciding() { // the leader may not know the nodes yet
 		return nil, fmt.Errorf("check gang sizes: the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
 	}
 	return refusals, nil

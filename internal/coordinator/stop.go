@@ -22,7 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// stopper ends attempts and closes lanes. It is the lowest layer of the transitions that span owners.
+// stopper ends attempts and closes lanes. It is the lowest layer of the transitions that involve several components.
 type stopper struct {
 	step        *step.Step
 	engine      *feed.Engine
@@ -44,10 +44,10 @@ type stopper struct {
 	warmups     *warmupAdapter
 }
 
-// stop ends a gang's current attempt. Preempting and Recovering lead back to the queue, and
-// Stopping leads to target. of is the lane that caused the stop, or nil.
-func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *lanes.Lane) {
-	st.gangs.DeductPause(g, of != nil)
+// stop ends a gang's current attempt, and moves the gang to the state to. From Preempting and Recovering the gang
+// returns to the queue, and from Stopping it goes to target. culprit is the lane that caused the stop, or nil.
+func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, culprit *lanes.Lane) {
+	st.gangs.DeductPause(g, culprit != nil)
 	if g.PendingStop().Action == gang.StopCancel && to != gang.Stopping {
 		to = gang.Stopping
 		target = gang.Cancelled
@@ -57,7 +57,7 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 		target = gang.Failed
 		why += "; cannot retry because the specification is missing from Consul"
 	}
-	if !st.gangs.Stop(g, to, target, why, of) {
+	if !st.gangs.Stop(g, to, target, why, culprit) {
 		return
 	}
 	st.checkpoints.Stopped(g)
@@ -67,7 +67,7 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 	st.settle(g)
 }
 
-// Preempt carries out a stop decision, and requeues the gang.
+// Preempt executes a stop decision, and requeues the gang.
 func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode) {
 	if mode == scheduler.Hard && !st.keepsLanes(g, d) {
 		st.gangs.KillOnStop(g)
@@ -90,7 +90,7 @@ func (st *stopper) keepsLanes(g *gangs.Gang, d scheduler.Stop) bool {
 	case !g.Plain():
 		return true // the engine counts on its weights staying loaded
 	case by != nil && by.Spec().LaneKey() != g.Spec().LaneKey():
-		return false // the preemptor would wait for their reset, and then close them
+		return false // the preemptor would wait for the lanes to reset, and then close them
 	}
 	return g.Spec().Profile != ""
 }
@@ -140,9 +140,9 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 // vacate removes a stopping gang from one of its lanes, and keeps the lane open if possible.
 func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	switch {
-	case l.Run() != g.Run(): // it has left
+	case l.Run() != g.Run(): // the gang has already left the lane
 	case l.Switching() && l.Order() == lanes.OrderNone:
-		st.vacated(l) // it runs nothing, and finishes its switch for the next gang
+		st.vacated(l) // the lane is running nothing, and finishes its switch for the next gang
 	case g.Kills() || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
 		st.endLane(l, why)
 	case l.Stage() == lanes.Done || l.Order() == lanes.OrderNone:
@@ -153,8 +153,8 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	}
 }
 
-// vacated makes a lane idle once its ranks have left the run. The gang is requeued in the same step,
-// so it has its old position when the GPUs are reassigned, and may get its lanes back.
+// vacated makes a lane idle once its ranks have ended the run. The gang is requeued in the same step, so it is back
+// at its old queue position when the GPUs are reassigned, and may get its lanes back.
 func (st *stopper) vacated(l *lanes.Lane) {
 	switch {
 	case l.Gang() == "":
@@ -165,8 +165,9 @@ func (st *stopper) vacated(l *lanes.Lane) {
 	}
 }
 
-// hasten applies a cancel's time limit to a gang that is waiting for its ranks after a refusal.
-func (st *stopper) hasten(g *gangs.Gang) {
+// shortenTeardown applies a cancel's time limit to a gang that is waiting for its ranks to stop after a runner
+// refused the request.
+func (st *stopper) shortenTeardown(g *gangs.Gang) {
 	if !st.gangs.Hasten(g) {
 		return
 	}
@@ -189,7 +190,7 @@ func (st *stopper) finish(g *gangs.Gang) {
 	st.engine.Ending(g.Run())
 	for _, l := range g.Lanes() {
 		switch {
-		case l.Run() != g.Run(): // it was done early
+		case l.Run() != g.Run(): // its member finished early
 		case st.lanes.Reusable(l):
 			st.vacated(l)
 		default:
@@ -206,7 +207,7 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 	case !g.State().Placed():
 		st.endQueued(g, gang.Cancelled, "cancelled while queued")
 	case g.State() == gang.Stopping:
-		st.hasten(g) // it is already failing
+		st.shortenTeardown(g) // it is already failing
 	case g.State() == gang.Finishing && !st.results.AwaitsResult(g):
 		return fmt.Errorf("cancel gang %s: its work is done, and its result is being stored: %w", g.ID(), gang.ErrTerminal)
 	case g.State() == gang.Finishing:
@@ -218,14 +219,14 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 	return nil
 }
 
-// settleRun is settle for the gang of a run, if that is its current attempt.
+// settleRun settles the gang of a run, if the run is the gang's current attempt.
 func (st *stopper) settleRun(r msg.Run) {
 	if g := st.gangs.OfRun(r); g != nil {
 		st.settle(g)
 	}
 }
 
-// settle moves a gang on once all its lanes are closed, detached or abandoned.
+// settle requeues, fails or completes a stopping or finishing gang, once all its lanes are closed, detached or abandoned.
 func (st *stopper) settle(g *gangs.Gang) {
 	for _, l := range g.Lanes() {
 		if l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned() {
@@ -261,7 +262,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 	}
 }
 
-// end takes a gang that holds no GPUs to a terminal state.
+// end moves a gang that holds no GPUs to a terminal state.
 func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	if g.State().Placed() {
 		st.probes.AttemptOver(g)

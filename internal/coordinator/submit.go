@@ -56,8 +56,8 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 			return nil, err
 		}
 		g := gangs.New(spec, ad.gangs.NextSeq(ad.step.Now())+uint64(i)*gang.SeqStep, ad.step.Now())
-		if there := ad.gangs.Get(g.ID()); there != nil && spec.Video != "" && len(in.Specs) == 1 {
-			return []*gangs.Gang{there}, nil // a repeated request
+		if existing := ad.gangs.Get(g.ID()); existing != nil && spec.Video != "" && len(in.Specs) == 1 {
+			return []*gangs.Gang{existing}, nil // a repeated request
 		}
 		if ad.gangs.IsDamaged(g.ID()) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse(
@@ -85,7 +85,7 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 	return accepted, nil
 }
 
-// checkLimits refuses a submission if the leader cannot take more gangs now.
+// checkLimits refuses a submission if the leader cannot accept more gangs now.
 func (ad *admitter) checkLimits(specs []gang.Spec) error {
 	if !ad.nodes.Listed() {
 		return fmt.Errorf("accept gangs: %w", step.ErrReconciling)
@@ -103,8 +103,8 @@ func (ad *admitter) checkLimits(specs []gang.Spec) error {
 	return ad.engine.CheckTenants(ad.step.Now(), tenants...)
 }
 
-// checkGang refuses a new gang that could never run or that policy forbids, and otherwise completes
-// its record. earlier are the gangs before it in its submission.
+// checkGang refuses a new gang that could never run or that policy forbids, and otherwise completes its record.
+// earlier holds the preceding gangs of the same submission.
 func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitRequest, earlier []gang.Spec) error {
 	t := in.Templates[spec.Template]
 	if err := ad.namedNodes.Check(&spec); err != nil {
@@ -126,8 +126,8 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	return gang.NameRefused(spec.Name, ad.checkResources(g.Spec()))
 }
 
-// checkFit refuses a gang that the idle cluster could not run, and otherwise returns the GPUs of each member.
-// It scales the members' CPU and memory to those.
+// checkFit refuses a gang that the idle cluster could not run, and otherwise returns the GPUs per member. It scales
+// each member's CPU and memory to that number.
 func (ad *admitter) checkFit(spec *gang.Spec, t msg.Template) (perNode int, err error) {
 	perNode, err = ad.pools.Check(*spec)
 	if err != nil || t.NeedPerGPU == (gang.Need{}) {
@@ -139,8 +139,8 @@ func (ad *admitter) checkFit(spec *gang.Spec, t msg.Template) (perNode int, err 
 	return perNode, err
 }
 
-// checkResume keeps a checkpoint that a tenant's code may have written from ranks that run as root by default, or as the service user.
-// Loading one can run code, as pickle does.
+// checkResume refuses to load a checkpoint that a tenant's code may have written into ranks that run as root by
+// default, or as the service user. Loading a checkpoint can execute code, as it does with pickle.
 func (ad *admitter) checkResume(g, source *gangs.Gang, t msg.Template) error {
 	if t.RunAsTenant || t.User != "" {
 		return nil
@@ -156,8 +156,8 @@ func (ad *admitter) checkResume(g, source *gangs.Gang, t msg.Template) error {
 		`use the template of gang %s, or ask an operator to set run_as = "tenant"`, g.Template(), source.ID())
 }
 
-// applyPolicy checks a new gang against its tenant's limits and budget. earlier are the gangs
-// before it in the same submission.
+// applyPolicy checks a new gang against its tenant's limits and budget. earlier holds the preceding gangs of the same
+// submission.
 func (ad *admitter) applyPolicy(spec *gang.Spec, earlier []gang.Spec) error {
 	if why := ad.budgets.verdict(spec).why; why != "" {
 		return policy.OverBudget.Refuse("", "%s", why)
@@ -174,7 +174,7 @@ func (ad *admitter) applyPolicy(spec *gang.Spec, earlier []gang.Spec) error {
 	return ad.cfg.Policy.Apply(spec, others)
 }
 
-// checkResources applies the tenant's limits per GPU. Cores count as those of the fastest node.
+// checkResources applies the tenant's per-GPU resource limits. Cores are converted to MHz at the speed of the fastest node.
 func (ad *admitter) checkResources(spec *gang.Spec) error {
 	coreMHz := 0
 	if spec.Overrides != nil && spec.Overrides.Resources.Cores > 0 {
@@ -185,13 +185,13 @@ func (ad *admitter) checkResources(spec *gang.Spec) error {
 	return ad.cfg.Policy.CheckResources(spec, coreMHz)
 }
 
-// prepare applies the template that was read for a submission, which may be ahead of Nomad's
-// events. It derives a missing gpus_per_node from the nodes that the gang may use.
+// prepare applies the template that was read for a submission, which may be newer than Nomad's events. It derives a
+// missing gpus_per_node from the nodes that the gang may use.
 func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) error {
 	if read.Requirements == nil {
 		return nil
 	}
-	ad.templateNodes.SetsOf(&gang.Spec{Template: spec.Template}) // the gang's own set waits until it is accepted
+	ad.templateNodes.SetsOf(&gang.Spec{Template: spec.Template}) // the gang's own set is defined only after the gang is accepted
 	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, NeedPerGPU: read.NeedPerGPU, Requirements: *read.Requirements})
 	if spec.GPUsPerNode == 0 {
 		ad.derivePerNode(spec, ad.templateNodes.PeekAll(spec))
@@ -215,7 +215,8 @@ func (ad *admitter) derivePerNode(spec *gang.Spec, sets nodesets.Sets) {
 	spec.GPUsPerNode = spec.PerNode(largest)
 }
 
-// checkUser refuses a gang that needs a Unix user and cannot get it. earlier counts the gangs before it in its submission.
+// checkUser refuses a gang that needs a Unix user and cannot get one. earlier is the number of preceding gangs in the
+// same submission.
 func (ad *admitter) checkUser(s gang.Spec, t msg.Template, earlier int) error {
 	if _, own := s.OwnImage(); own {
 		return gang.NameRefused(s.Name, ad.userIDs.CheckRange(s.Tenant, earlier))
@@ -230,7 +231,7 @@ func (ad *admitter) checkUser(s gang.Spec, t msg.Template, earlier int) error {
 	return gang.NameRefused(s.Name, ad.userIDs.Check(s.Tenant))
 }
 
-// assignUsers fixes the Unix user of accepted gangs, so that all attempts can use the same files.
+// assignUsers assigns a permanent Unix user to each accepted gang, so that all its attempts can use the same files.
 func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg.Template) {
 	for _, g := range accepted {
 		var user gang.UnixUser
@@ -247,7 +248,7 @@ func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg
 		}
 		ad.gangs.AssignUser(g, user, first)
 		if newUser || newRange {
-			ad.step.Cut() // the assignment is durable before the gang
+			ad.step.Cut() // store the assignment before the gang
 		}
 	}
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxSleep bounds every timer, so a change that sets a more distant deadline need not wake anything.
+// maxSleep is the longest interval of any timer, so a change that sets a more distant deadline does not need to reset
+// the timer.
 const maxSleep = rankhealth.CheckInterval
 
-// deadlines applies the deadlines of the lanes and gangs whose timers are due. Healthy ones sleep until
-// their next deadline or change. Those in a transition or in trouble are checked on every tick.
+// deadlines applies the deadlines of the lanes and gangs whose timers are due. A healthy lane or gang is not checked
+// until its next deadline or change. One that is in a transition or has a problem is checked on every tick.
 func (c *Core) deadlines() {
 	for _, id := range c.step.Lanes.Take(c.step.Now()) {
 		if l := c.lanes.Get(id); l != nil {
@@ -58,7 +59,7 @@ func (c *Core) nextLaneCheck(l *lanes.Lane) time.Time {
 	return l.NextDeadline(c.step.Now().Add(maxSleep))
 }
 
-// nextGangCheck is the same for gangDeadlines.
+// nextGangCheck returns a time before which gangDeadlines does nothing, or zero for the next tick.
 func (c *Core) nextGangCheck(g *gangs.Gang) time.Time {
 	limit := c.step.Now().Add(maxSleep)
 	switch awaited, _ := c.checkpoints.Awaited(g); {
@@ -71,14 +72,14 @@ func (c *Core) nextGangCheck(g *gangs.Gang) time.Time {
 	return time.Time{}
 }
 
-// wakeHolders has the next tick check the lanes on these GPUs.
+// wakeHolders schedules a check of the lanes on these GPUs for the next tick.
 func (c *Core) wakeHolders(uuids ...string) {
 	for _, l := range c.lanes.Holding(uuids) {
 		c.step.Lanes.Wake(l.ID())
 	}
 }
 
-// auditTimers scans all lanes and their gangs, and reports a fault if one has no timer or has slept through a deadline.
+// auditTimers scans all lanes and their gangs, and reports a fault if one has no timer or has missed a deadline.
 func (c *Core) auditTimers() {
 	for _, l := range c.lanes.All() {
 		if g := c.gangs.Active(l.Run()); !c.step.Lanes.Has(l.ID()) || g != nil && !c.step.Gangs.Has(g.ID()) {

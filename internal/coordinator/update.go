@@ -39,8 +39,8 @@ func (ad *admitter) update(in msg.UpdateRequest) error {
 	return nil
 }
 
-// updatable returns the gangs to which an update applies. A placed gang keeps its tier, because it
-// was given its GPUs and is charged under it.
+// updatable returns the gangs to which an update applies. A placed gang cannot change its tier, because it got its
+// GPUs under that tier and is charged under it.
 func (ad *admitter) updatable(in msg.UpdateRequest) ([]*gangs.Gang, error) {
 	all := slices.DeleteFunc(slices.Clone(ad.gangs.Elements(in.ID)), func(g *gangs.Gang) bool { return g.State().Terminal() })
 	switch {
@@ -72,7 +72,7 @@ func (ad *admitter) updated(g *gangs.Gang, u gang.Update) (gang.Spec, error) {
 			return spec, err
 		}
 	}
-	// A new estimate alone does not bring a gang under limits that were set after it was accepted.
+	// Changing only the estimate does not subject a gang to limits that were set after it was accepted.
 	if u.MaxRun != nil || spec.Tier != g.Spec().Tier {
 		if err := ad.cfg.Policy.ApplyTier(&spec); err != nil {
 			return spec, err
@@ -104,7 +104,7 @@ func (ad *admitter) respecify(g *gangs.Gang, spec *gang.Spec) {
 	}
 	for _, l := range g.Lanes() {
 		if spec.MaxRun != old.MaxRun && l.Connected() && l.Run() == g.Run() && l.Order() == lanes.OrderRun {
-			ad.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // others are told when they reconnect
+			ad.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // other keepers get the new limit when they reconnect
 		}
 	}
 }

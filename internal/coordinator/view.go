@@ -20,8 +20,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// View is the read-only API of a Core. It is valid between two steps, on the goroutine that calls Step.
-// Package view describes gangs, lanes and nodes. The methods here collect what the services report.
+// View is the read-only API of a Core. It is valid between two steps, on the goroutine that calls Step. The embedded
+// Reader describes gangs, lanes and nodes. View's own methods read the Core's other components.
 type View struct {
 	*view.Reader
 	core *Core
@@ -33,7 +33,7 @@ func (c *Core) View() View { return View{c.reader, c} }
 // Tokens lists the tokens, without their hashes.
 func (v View) Tokens() []auth.Token { return v.core.tokens.List() }
 
-// Unannounced returns up to limit endings that wait to be announced.
+// Unannounced returns up to limit ended gangs and arrays whose webhook events are not stored yet.
 func (v View) Unannounced(limit int) []gang.Ending { return v.core.gangs.Unannounced(limit) }
 
 // Windows lists the maintenance windows by start time.
@@ -45,7 +45,7 @@ func (v View) SilenceExpected() bool { return v.core.pools.AllLeaving() }
 // Pools returns the capacity plan. The error wraps gang.ErrNotNow until this leader has one.
 func (v View) Pools() (gang.Pools, error) { return v.core.pools.Status() }
 
-// OverBudget says which budget a tenant has used up, or returns "".
+// OverBudget describes the budget that a tenant has used up, or returns "".
 func (v View) OverBudget(tenant string) string { return v.core.budgets.exhausted[tenant].why }
 
 // Conditions lists the ongoing problems that only the leader can see.
@@ -69,7 +69,7 @@ func (v View) Conditions() []gang.Condition {
 	)
 }
 
-// constraintConditions reports templates that allow fewer nodes than their queued gangs need.
+// constraintConditions returns a condition for each template that allows fewer nodes than its queued gangs need.
 func (v View) constraintConditions() (out []gang.Condition) {
 	t := v.core.templateNodes
 	stuck := make(map[string]view.Affected)
@@ -81,7 +81,7 @@ func (v View) constraintConditions() (out []gang.Condition) {
 	}
 	for _, template := range step.SortedKeys(stuck) {
 		if len(v.core.pools.AllowedPools(t.Placement(template).Requirements)) > 0 {
-			continue // more nodes can be ordered
+			continue // the autoscaler can add more nodes
 		}
 		s := t.TemplateSet(template)
 		out = append(out, gang.Condition{
@@ -97,7 +97,7 @@ func (v View) constraintConditions() (out []gang.Condition) {
 // EngineCounts returns the engine's counters for this term.
 func (v View) EngineCounts() scheduler.Counts { return v.core.engine.Counts() }
 
-// Weights describes a version.
+// Weights returns the nodes, gangs and lanes that hold or use the version with this digest.
 func (v View) Weights(digest string) weights.Status {
 	s := weights.Status{Digest: digest, Nodes: v.core.caches.Tree().Nodes(digest)}
 	for _, g := range v.core.gangs.All() {
@@ -115,7 +115,8 @@ func (v View) Weights(digest string) weights.Status {
 	return s
 }
 
-// Warmth counts the lanes of the rollout of a NAME@VERSION. It is zero unless that has been declared.
+// Warmth counts the lanes in the rollout of a model, given as NAME@VERSION. It returns zero unless that version has
+// been declared.
 func (v View) Warmth(model string) catalog.Warmth {
 	return v.core.warmups.planner.Warmth(v.core.warmups.state(), model)
 }
@@ -146,15 +147,16 @@ func (v View) Inherited(source gang.ID) bool { return v.core.gangs.Inherited(sou
 // Census is the leader's inventory, which `gangd doctor` compares with the cluster.
 type Census struct {
 	Lanes []gang.Lane
-	// Templates are those of queued gangs.
+	// Templates holds the templates that queued gangs use.
 	Templates map[string]bool
-	// Results are those of the gangs that ended last, at most censusResults.
+	// Results holds the results of the most recently ended gangs, at most censusResults.
 	Results map[gang.ID]gang.Artifact
 
 	Conditions []gang.Condition
 
 	Installation gang.Installation
-	// Orphans are its live lanes that have no record. Withheld nodes run those, or foreign ones.
+	// Orphans are this installation's live lanes that have no record. Withheld lists the nodes that run orphans or
+	// another installation's lanes.
 	Orphans  map[gang.LaneID]msg.Run
 	Withheld []string
 }
@@ -177,12 +179,12 @@ func (v View) Census() Census {
 	return out
 }
 
-// reconnectWithin bounds how long a healthy node takes to find a new leader. The link may
-// spend 4 s on another agent, and then back off for 2 s.
+// reconnectWithin is the longest time that a healthy node takes to find a new leader. The link may spend 4 s on
+// another agent, and then back off for 2 s.
 const reconnectWithin = 10 * time.Second
 
-// Reconnecting reports whether nodes or keepers may still be on their way to this leader.
-// Until then, their absence is no sign of a fault.
+// Reconnecting reports whether nodes or keepers may still be reconnecting to this leader. During that time, their
+// absence does not indicate a fault.
 func (v View) Reconnecting() bool {
 	c := v.core
 	unknown := func(n *cluster.Node) bool { return n.State == cluster.NodeUnknown }
@@ -190,7 +192,7 @@ func (v View) Reconnecting() bool {
 		(!c.nodes.Listed() || !c.strays.Listed() || c.strays.Unreported() != "" || slices.ContainsFunc(c.engine.Cluster().Nodes(), unknown))
 }
 
-// Usage returns the ledger for a report outside the loop.
+// Usage returns a snapshot of the ledger, which is safe to use outside the leader's loop.
 func (v View) Usage() ledger.Snapshot { return v.core.lanes.Usage() }
 
 // Goodput returns the goodput of the last hour, and the GPU time of this term by use.

@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// warmupAdapter describes gangs and lanes to the planner.
+// warmupAdapter describes gangs and lanes to the warm-up planner.
 type warmupAdapter struct {
 	cfg       *Config
 	step      *step.Step
@@ -97,7 +97,7 @@ func (w *warmupAdapter) succeeded(yield func(*gang.Spec) bool) {
 	}
 }
 
-// closeReason says why an idle lane closes now, or returns "".
+// closeReason returns why an idle lane should close now, or "".
 func (w *warmupAdapter) closeReason(l *lanes.Lane) string {
 	return warmups.CloseReason(w.lanes.Outdated(l), !w.step.Now().Before(l.IdleUntil()), w.cfg.LaneIdle, func() bool {
 		minWarm := w.engine.Model(l.Model()).MinWarm
@@ -106,7 +106,7 @@ func (w *warmupAdapter) closeReason(l *lanes.Lane) string {
 	})
 }
 
-// reconcile submits the warm-up gangs that the targets lack, and cancels the queued ones that none needs.
+// reconcile submits the warm-up gangs that the planner's targets need, and cancels the queued ones that are no longer needed.
 func (w *warmupAdapter) reconcile(end func(*gangs.Gang, gang.State, string)) {
 	if !w.step.Deciding() || !w.planner.Due(w.step.Now()) {
 		return

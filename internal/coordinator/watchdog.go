@@ -26,15 +26,17 @@ import (
 )
 
 const (
-	// maxWrong is how many attempts may compute wrong results before the program is blamed.
-	maxWrong = 2
-	// unresponsiveLimit is how long a gang without progress reports runs on an unresponsive GPU.
+	// maxWrongAttempts is how many attempts may compute wrong results before the program is blamed.
+	maxWrongAttempts = 2
+	// unresponsiveLimit is how long a gang that reports no progress may run on an unresponsive GPU.
 	unresponsiveLimit = 5 * time.Minute
-	// maxUnresponsive consecutive attempts spend no retry. The next does, because a program can hang GPUs.
+	// maxUnresponsive is how many consecutive attempts may fail on an unresponsive GPU without spending a retry. The
+	// next one spends a retry, because a program can hang GPUs.
 	maxUnresponsive = 3
 )
 
-// watchdog follows the progress of running gangs, and stops those that hang, idle, straggle or compute wrong results.
+// watchdog monitors the progress of running gangs, and stops gangs that hang, sit idle, have a straggler or compute
+// wrong results.
 type watchdog struct {
 	cfg         *Config
 	step        *step.Step
@@ -50,28 +52,28 @@ type watchdog struct {
 	stats       *stats.Stats
 	estimator   *estimates.Estimator
 
-	// restoredAt is when this term read its records.
+	// restoredAt is when this term loaded its records from Consul.
 	restoredAt time.Time
 }
 
-func (wd *watchdog) judge(g *gangs.Gang, f rankhealth.Finding) {
+func (wd *watchdog) handleFinding(g *gangs.Gang, f rankhealth.Finding) {
 	switch f.Kind {
 	case rankhealth.Hang:
-		wd.hangs(g, f)
+		wd.stopHung(g, f)
 	case rankhealth.Slow:
-		wd.slow(g, f)
+		wd.migrateSlow(g, f)
 	case rankhealth.Corrupt:
-		wd.wrong(g, f.Step, f.Ranks, f.Why, nil)
+		wd.stopWrong(g, f.Step, f.Ranks, f.Why, nil)
 	}
 }
 
-// judgeSilence checks whether a gang has made no progress for too long.
-func (wd *watchdog) judgeSilence(g *gangs.Gang) {
+// checkHang stops a gang that has made no progress for too long.
+func (wd *watchdog) checkHang(g *gangs.Gang) {
 	if !g.ReportsActivity() {
-		wd.judge(g, wd.gangs.Watch(g).Silence(wd.step.Now(), wd.busy(g)))
+		wd.handleFinding(g, wd.gangs.Watch(g).Silence(wd.step.Now(), wd.busy(g)))
 	} else if f := wd.gangs.Watch(g).Inactivity(wd.step.Now(), wd.step.Now().Sub(g.RunBegan()), wd.busy(g)); f.Kind == rankhealth.Hang {
 		f.Why += "; " + g.LastOutput()
-		wd.judge(g, f)
+		wd.handleFinding(g, f)
 	}
 }
 
@@ -83,9 +85,9 @@ func (wd *watchdog) busy(g *gangs.Gang) rankhealth.Busy {
 	return wd.checkpoints.Busy(g)
 }
 
-// hangs stops a hung gang. If a rank is behind, its node is blamed. Otherwise
-// gangs.Table.BlameHang may find the culprit when the ranks are stopped.
-func (wd *watchdog) hangs(g *gangs.Gang, f rankhealth.Finding) {
+// stopHung stops a hung gang. If a rank is behind, its node is blamed. Otherwise gangs.Table.BlameHang may find the
+// culprit when the ranks are stopped.
+func (wd *watchdog) stopHung(g *gangs.Gang, f rankhealth.Finding) {
 	if len(f.Ranks) > 0 {
 		if l, _ := g.LocateRank(f.Ranks[0]); l != nil {
 			wd.stopper.Fail(g, failure.RunnerFailed, f.Why, l)
@@ -96,9 +98,9 @@ func (wd *watchdog) hangs(g *gangs.Gang, f rankhealth.Finding) {
 	wd.stopper.Fail(g, failure.RanksStalled, f.Why, nil)
 }
 
-// slow migrates a gang off a straggler GPU, if another is free and the remaining steps repay the move.
-// A gang migrates only once: if it is slow again, its program is the cause.
-func (wd *watchdog) slow(g *gangs.Gang, f rankhealth.Finding) {
+// migrateSlow migrates a gang off a straggler GPU, if another GPU is free and the time saved on the remaining steps
+// exceeds the cost of the move. A gang migrates only once: if it is slow again, its program is the cause.
+func (wd *watchdog) migrateSlow(g *gangs.Gang, f rankhealth.Finding) {
 	l, uuids := g.LocateRank(f.Ranks[0])
 	moved := slices.ContainsFunc(g.Attempts(), func(a gang.Attempt) bool { return a.Cause == string(checkpoints.CauseStraggler) })
 	if l == nil || moved || !g.CanSave() || wd.checkpoints.InGrace(g) {
@@ -142,9 +144,10 @@ func (wd *watchdog) canMove(l *lanes.Lane) bool {
 	})
 }
 
-// wrong ends an attempt whose results are wrong from a given step, without spending a retry. It reports
-// the GPUs of the given ranks, and discards the checkpoints since that step. See maxWrong for the limit.
-func (wd *watchdog) wrong(g *gangs.Gang, from int, ranks []int, why string, of *lanes.Lane) {
+// stopWrong ends an attempt whose results are wrong from the step from, without spending a retry. It reports the GPUs
+// of the given ranks to package health, and discards the checkpoints since that step. After maxWrongAttempts such
+// attempts, it fails the gang instead.
+func (wd *watchdog) stopWrong(g *gangs.Gang, from int, ranks []int, why string, culprit *lanes.Lane) {
 	before := 0
 	for _, a := range g.Attempts() {
 		if a.WrongFrom > 0 && a.N != g.Attempt() {
@@ -153,27 +156,27 @@ func (wd *watchdog) wrong(g *gangs.Gang, from int, ranks []int, why string, of *
 	}
 	why = fmt.Sprintf("%s; detected at step %d", why, g.FastestStep())
 	wd.gangs.DiscardResults(g, from)
-	if before >= maxWrong {
+	if before >= maxWrongAttempts {
 		wd.health.ProgramBlamed(g.ID())
 		wd.gangs.KillOnStop(g)
-		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts also computed wrong results; check the program and its params", why, before), of)
+		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts also computed wrong results; check the program and its params", why, before), culprit)
 		return
 	}
 	run := g.Run()
 	if suspect := wd.suspectGPUs(g, ranks, why); suspect != nil {
-		of = suspect
+		culprit = suspect
 	}
 	switch {
-	case g.Run() != run: // the quarantine has already restarted it
+	case g.Run() != run: // the quarantine has already restarted the gang
 	case wd.gangs.Active(run) != nil:
-		wd.stopper.Fail(g, failure.WrongResult, why, of)
-	case g.CauseGuessed() && of != nil:
-		wd.gangs.Acquit(g, of, failure.WrongResult, why)
+		wd.stopper.Fail(g, failure.WrongResult, why, culprit)
+	case g.CauseGuessed() && culprit != nil:
+		wd.gangs.Acquit(g, culprit, failure.WrongResult, why)
 	}
 }
 
-// suspectGPUs reports the GPUs of the ranks that computed wrong results, and returns the last of their lanes.
-// Placement prefers other GPUs from now on. If the suspects stay in service, the gang also avoids their nodes.
+// suspectGPUs reports the GPUs of the ranks that computed wrong results to package health, and returns the last of
+// their lanes. Placement then prefers other GPUs. If the GPUs are not quarantined, the gang also avoids their nodes.
 func (wd *watchdog) suspectGPUs(g *gangs.Gang, ranks []int, why string) *lanes.Lane {
 	var suspects []*lanes.Lane
 	var uuids []string
@@ -183,7 +186,7 @@ func (wd *watchdog) suspectGPUs(g *gangs.Gang, ranks []int, why string) *lanes.L
 			uuids = append(uuids, ofRank...)
 		}
 	}
-	if len(suspects) == 0 { // it could be any of them
+	if len(suspects) == 0 { // any of the gang's GPUs could be faulty
 		for _, l := range g.Lanes() {
 			wd.nodes.AddFaults(l.UUIDs())
 		}
@@ -216,7 +219,7 @@ func (wd *watchdog) wrongResult(g *gangs.Gang, l *lanes.Lane, in msg.KeeperError
 	default:
 		suspects = []int{in.Rank}
 	}
-	wd.wrong(g, from, suspects, why, l)
+	wd.stopWrong(g, from, suspects, why, l)
 }
 
 // steps records the progress of a lane's ranks.
@@ -227,7 +230,7 @@ func (wd *watchdog) steps(l *lanes.Lane, in msg.KeeperStep) {
 	}
 }
 
-// rankStep records a rank's progress out of n steps, and compares it with its peers.
+// rankStep records a rank's progress out of n steps, and compares the rank with its peers.
 func (wd *watchdog) rankStep(l *lanes.Lane, run msg.Run, n int, in msg.RankStep) {
 	g := wd.gangs.Active(run)
 	if g == nil || !wd.gangs.ObserveRank(g, in.Rank, l) || in.I <= g.StepsOf(in.Rank) {
@@ -244,16 +247,17 @@ func (wd *watchdog) rankStep(l *lanes.Lane, run msg.Run, n int, in msg.RankStep)
 	if wd.gangs.Advance(g, n, in) {
 		wd.checkpoints.StepDone(g)
 	}
-	wd.judge(g, found)
+	wd.handleFinding(g, found)
 }
 
-// runnerWarning logs and counts a warning, with the GPU that it is about. One that puts the result in doubt stays with the gang.
+// runnerWarning logs and counts a runner's warning, with the GPU that it is about. A warning that puts the result in
+// doubt is also stored in the gang's record.
 func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	g := wd.gangs.OfRun(in.Run)
 	if g == nil || l.Run() != in.Run {
 		return
 	}
-	if code := gang.NoticeCode(in.Class); code.IsValid() { // it concerns the submitter, not the operator
+	if code := gang.NoticeCode(in.Class); code.IsValid() { // a notice is for the submitter, not the operator
 		wd.gangs.AddNotice(g, code, in.Message)
 		return
 	}
@@ -261,7 +265,7 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	case msg.ClassAmbiguousResume, msg.ClassAssumedWeights:
 		wd.gangs.WarnOfOutput(g, in.Message)
 		return
-	case msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged: // their messages vary, and would displace other warnings
+	case msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged: // use a fixed text, because these messages vary and would displace other warnings
 		wd.gangs.WarnOfOutput(g, "the runner reported "+in.Class+", so the result may be wrong: see the gang's log")
 	}
 	args := []any{"gang", g.ID(), "class", step.Clip(in.Class), "rank", in.Suspect}
@@ -272,8 +276,8 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	wd.step.Act(msg.WarningMeasured{Class: in.Class})
 }
 
-// unresponsiveDeadline stops a running gang on an unresponsive GPU if hang detection never would.
-// NVML can stall while GPUs compute, so a timeout alone does not stop a gang that reports progress.
+// unresponsiveDeadline stops a running gang on an unresponsive GPU if hang detection does not cover the gang. NVML
+// can stall while GPUs compute, so an NVML timeout alone does not stop a gang that reports progress.
 func (wd *watchdog) unresponsiveDeadline(g *gangs.Gang) {
 	l := g.UnresponsiveMember()
 	if l == nil || wd.step.Now().Sub(l.Unresponsive().Since) < unresponsiveLimit {
@@ -284,11 +288,11 @@ func (wd *watchdog) unresponsiveDeadline(g *gangs.Gang) {
 	}
 }
 
-// loadAllowance is how long a runner may leave its GPUs idle before its first step, and after its
-// last, unless the gang sets start_timeout or finish_timeout. They cannot raise it under an operator's limit.
+// loadAllowance is how long a runner may leave its GPUs idle before its first step, and after its last, unless the
+// gang sets start_timeout or finish_timeout. If an operator has set an idle limit, those settings cannot raise it.
 const loadAllowance = 15 * time.Minute
 
-// sampled attributes a host's samples to the gangs that held the GPUs throughout their window.
+// sampled attributes a host's samples to the gangs that held the GPUs throughout the sampling window.
 func (wd *watchdog) sampled(in msg.GPUsSampled) {
 	wd.telemetry.Put(wd.step.Now(), in.Report)
 	for _, l := range wd.lanes.Holding(in.UUIDs) {
@@ -303,8 +307,8 @@ func (wd *watchdog) sampled(in msg.GPUsSampled) {
 	}
 }
 
-// watchIdle records a member's sample, and applies the gang's idle timeout. It runs only
-// on a sample, so silence stops nothing.
+// watchIdle records a member's sample, and applies the gang's idle timeout. It runs only when a sample arrives, so
+// missing telemetry never stops a gang.
 func (wd *watchdog) watchIdle(g *gangs.Gang, l *lanes.Lane, sample telemetry.Sample) {
 	w := wd.gangs.GPUWatch(g)
 	for i, other := range g.Lanes() {
@@ -330,14 +334,14 @@ func (wd *watchdog) watchIdle(g *gangs.Gang, l *lanes.Lane, sample telemetry.Sam
 	}
 }
 
-// mayIdle reports whether something other than its program keeps a gang from computing.
+// mayIdle reports whether a gang's GPUs are expected to be idle, for example while it loads or uploads.
 func (wd *watchdog) mayIdle(g *gangs.Gang) bool {
 	switch {
 	case g.State() != gang.Running, wd.busy(g) == rankhealth.Held, wd.liveness.SuspectMember(g) != nil, g.OnlyUploadsLeft(), wd.checkpoints.Uploading(g):
 		return true
 	case g.Plain(): // a keeper that has not reconnected may be uploading
 		return !g.AllKeepersKnown() || wd.step.Now().Sub(g.RunBegan()) < wd.allowance(g, g.Spec().Timeouts.Start)
-	case g.FastestStep() == 0: // after a failover, too
+	case g.FastestStep() == 0: // the allowance restarts after a failover
 		return wd.step.Now().Sub(step.Latest(g.RunBegan(), wd.restoredAt)) < wd.allowance(g, cmp.Or(g.Spec().Timeouts.Start, loadAllowance))
 	case g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps:
 		return wd.step.Now().Sub(g.SteppedAt()) < wd.allowance(g, cmp.Or(g.Spec().Timeouts.Finish, loadAllowance))

@@ -41,13 +41,13 @@ func NewCore(cfg Config) *Core {
 	}
 	c := &Core{cfg: &cfg, step: new(step.Step), forecasts: new(view.Forecasts)}
 	c.stopper = new(stopper)
-	c.demand = new(demand) // owners call these through interfaces; connect fills them in
+	c.demand = new(demand) // components call it and the stopper through interfaces; connect fills both in
 	c.createOwners()
 	c.connect()
 	return c
 }
 
-// createOwners creates the packages that own state, each after those that it uses.
+// createOwners creates the components that own state, each after its dependencies.
 func (c *Core) createOwners() {
 	cfg := c.cfg
 	writes := c.step.Writes()
@@ -87,7 +87,7 @@ func (c *Core) createOwners() {
 		cfg.MaxFinished, cfg.Retention, func(id gang.ID) *gang.Status { return c.reader.Gang(id) })
 }
 
-// connect gives the transitions and the views the owners that they use. None of them refers to the Core.
+// connect wires the transitions and the views to the components that they use. None of them refers to the Core.
 func (c *Core) connect() {
 	samples := new(telemetry.Store)
 	c.budgets = &budgets{cfg: c.cfg, step: c.step, gangs: &c.gangs.Index, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints}

@@ -25,7 +25,7 @@ import (
 
 const planInterval = 2 * time.Second
 
-// Autoscaler feeds the capacity planner and carries out its plans.
+// Autoscaler feeds the capacity planner and executes its plans.
 type Autoscaler struct {
 	*pools.Manager
 	step          *step.Step
@@ -43,14 +43,14 @@ type Autoscaler struct {
 	rules   scheduler.Config
 	// spot mirrors the nodes that onDemandSet excludes. It is nil until the set is first used.
 	spot map[string]bool
-	// restricted are the pending gangs that the engine confines to that set, because their deadlines are near.
+	// restricted holds the pending gangs that the engine confines to onDemandSet, because their deadlines are near.
 	restricted map[gang.ID]bool
-	// nodeSets names all node sets of a gang.
+	// nodeSets returns the names of all node sets of a gang.
 	nodeSets func(*gangs.Gang) []string
 	// listed is when Nomad first sent its full state in this term. A follower's copy may be stale.
 	listed   time.Time
 	nextPlan time.Time
-	// holds has the time of each node's HoldNode, for holdRetry.
+	// holds records when HoldNode was last sent for each node, for holdRetry.
 	holds map[string]time.Time
 	// hasStrays reports whether a node runs lanes that have no record.
 	hasStrays func(node string) bool
@@ -80,7 +80,7 @@ func (a *Autoscaler) HourlyPrice(node string) float64 {
 	return 0
 }
 
-// Reload applies a new configuration, and forgets the pools' learned profiles.
+// Reload applies a new configuration, and discards the pools' learned profiles.
 func (a *Autoscaler) Reload(config capacity.Config) {
 	clear(a.profiles)
 	if reflect.DeepEqual(config, a.Config()) {
@@ -102,7 +102,7 @@ func (a *Autoscaler) NomadListed() {
 	}
 }
 
-// NodeChanged follows a node that the engine has added, updated or removed.
+// NodeChanged handles a node that the engine has added, updated or removed.
 func (a *Autoscaler) NodeChanged(id string) {
 	a.updateCeiling(id)
 	a.updateSpot(id)

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Check is scheduler.Engine.Check with every pool at its maximum.
+// Check is like scheduler.Engine.Check, but assumes that every pool is at its maximum.
 func (a *Autoscaler) Check(spec gang.Spec) (perNode int, err error) {
 	if !a.Enabled() {
 		return a.engine.Check(spec)
@@ -20,7 +20,7 @@ func (a *Autoscaler) Check(spec gang.Spec) (perNode int, err error) {
 	if refusal == nil {
 		return perNode, nil
 	}
-	// The present nodes may be larger or more than configured.
+	// The current nodes may be larger or more numerous than configured.
 	perNode, err = a.engine.Check(spec)
 	if err != nil {
 		return 0, refusal

@@ -15,8 +15,8 @@ import (
 // that shuts down kills its ranks, and their peers fail, before it misses any heartbeat.
 const reclaimWindow = 30 * time.Second
 
-// maxFreeCrashes is how many nodes may vanish under a gang without notice, and without a new checkpoint in
-// between, before that spends retries. A machine that the program has crashed looks like a reclaimed one.
+// maxFreeCrashes is how many of a gang's nodes may vanish without a spot notice, and without a new checkpoint in
+// between, before further losses spend retries. A machine that the program has crashed looks like a reclaimed one.
 const maxFreeCrashes = 5
 
 // Reclaims keeps spot reclaims and scale-in from spending the retries of gangs.
@@ -26,7 +26,7 @@ type Reclaims struct {
 	nodes *nodes.Registry
 	pools *Autoscaler
 
-	// recent are the failures on spot pools within reclaimWindow.
+	// recent holds the failures on spot pools within reclaimWindow.
 	recent map[gang.ID]recentFailure
 }
 
@@ -43,7 +43,7 @@ func NewReclaims(s *step.Step, table *gangs.Table, registry *nodes.Registry, sca
 	return &Reclaims{step: s, gangs: table, nodes: registry, pools: scaler, recent: make(map[gang.ID]recentFailure)}
 }
 
-// TakenNode names a pool node of the placement that is being taken away, or returns "".
+// TakenNode returns the name of a pool node in the placement that is being reclaimed or scaled in, or "".
 func (r *Reclaims) TakenNode(members gang.Placement) string {
 	if !r.pools.Enabled() {
 		return ""
@@ -67,8 +67,8 @@ func (r *Reclaims) TakenNode(members gang.Placement) string {
 	return ""
 }
 
-// Reclassify attributes a failure that would spend a retry to a reclaim, now or once one shows.
-// The checkpoint at startupStep does not count as progress.
+// Reclassify attributes a failure that would spend a retry to a reclaim, if one explains it. It also watches failures
+// on spot nodes, so that Review can refund the retry later. The checkpoint at startupStep does not count as progress.
 func (r *Reclaims) Reclassify(g *gangs.Gang, kind failure.Kind, why string, startupStep int) (failure.Kind, string) {
 	if kind.Verdict().Response != failure.Retry {
 		return kind, why
@@ -102,7 +102,7 @@ func (r *Reclaims) watch(g *gangs.Gang, startupStep int) {
 	r.recent[g.ID()] = recentFailure{g.Attempt(), g.Members(), r.step.Now().Add(reclaimWindow), mayCrashNodes(g, startupStep)}
 }
 
-// Restore resumes the watch after a failover, when the pools of the nodes are not known yet.
+// Restore resumes watching a recovering gang after a failover, when the pools of its nodes are not known yet.
 func (r *Reclaims) Restore(g *gangs.Gang) {
 	if g.State() == gang.Recovering && r.pools.Enabled() {
 		r.watch(g, 0)

@@ -14,7 +14,8 @@ const (
 	restrictOp  = "restrict gangs to on-demand nodes" // names the operation in faults
 )
 
-// Enqueued restricts a gang until the next plan, before a free spot node can take it.
+// Enqueued keeps a new gang with a near deadline off spot nodes until the next plan, so that it does not start on a
+// free one first.
 func (a *Autoscaler) Enqueued(g scheduler.Gang) {
 	if at := g.Spec.DeadlineMillis; at > 0 && a.AvoidsSpot(a.step.Now(), time.UnixMilli(at), max(0, g.Spec.ExpectedRun()-g.Done)) {
 		a.restricted[g.ID] = true
@@ -55,7 +56,7 @@ func (a *Autoscaler) updateSpot(id string) {
 	}
 }
 
-// restrict confines exactly these pending gangs.
+// restrict confines exactly these pending gangs to on-demand nodes.
 func (a *Autoscaler) restrict(ids []gang.ID) {
 	previous := a.restricted
 	a.restricted = make(map[gang.ID]bool, len(ids))

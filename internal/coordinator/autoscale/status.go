@@ -30,8 +30,8 @@ func nodesWouldHelp(code gang.Code) bool {
 	return code != gang.CodeHeld && code != gang.CodeQuota && code != gang.CodeVictims && code != gang.CodeUploading
 }
 
-// Provisions reports whether a pending gang, with this code from the engine, waits for nodes that are
-// ordered, and that should arrive before any GPUs that it has reserved are free.
+// Provisions reports whether a pending gang is waiting for nodes that have been ordered, and that should arrive
+// before its reserved GPUs, if any, are free. code is the engine's wait code.
 func (a *Autoscaler) Provisions(g *gangs.Gang, code gang.Code) bool {
 	ready := a.Current().Waits[g.ID()].Ready
 	if ready.IsZero() || !nodesWouldHelp(code) {
@@ -41,7 +41,7 @@ func (a *Autoscaler) Provisions(g *gangs.Gang, code gang.Code) bool {
 	return reserved.IsZero() || !ready.After(step.Latest(reserved, a.step.Now()))
 }
 
-// Explain says which nodes a pending gang waits for, or why none are ordered.
+// Explain adds to a pending gang's wait reason which nodes it is waiting for, or why none are ordered.
 func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
 	wait, needsNodes := a.Current().Waits[g.ID()]
 	if !needsNodes || !nodesWouldHelp(reason.Code) {
@@ -82,7 +82,7 @@ func (a *Autoscaler) Problems() []gang.Condition {
 	return out
 }
 
-// templateConditions reports templates in use that allow neither a node nor a pool.
+// templateConditions reports the templates in use whose requirements no node and no pool meets.
 func (a *Autoscaler) templateConditions() (out []gang.Condition) {
 	if !a.Enabled() || a.templateNodes.NodeCount() > 0 {
 		return nil // coordinator.View.Conditions covers clusters with nodes

@@ -13,14 +13,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// How long a driver plugin may take to report an upload: after a keeper has spooled the output,
-// and after a lane was interrupted, whose processes must end first.
+// How long a driver plugin may take to report an upload: spooledWait after a keeper has spooled the output, and
+// interruptedWait after a lane was interrupted, because its processes must exit first.
 const spooledWait, interruptedWait = 3 * time.Second, gang.MaxKillTimeout + 10*time.Second
 
-// OutputSpooled suspends scale-in for a lane whose keeper has left files to its node.
+// OutputSpooled suspends the scale-in of a lane's node, because the keeper has spooled files there.
 func (a *Autoscaler) OutputSpooled(l *lanes.Lane) { a.expectUpload(l.Node(), spooledWait) }
 
-// LaneInterrupted suspends scale-in for a lane that ends without its keeper's report, and so may leave files.
+// LaneInterrupted suspends the scale-in of a lane's node, because a lane that ends without its keeper's report may
+// leave files there.
 func (a *Autoscaler) LaneInterrupted(l *lanes.Lane) {
 	if g := a.gangs.Get(l.Gang()); g != nil && g.Spec().Video == "" && l.Allocation() != "" && l.State() != gang.LaneClosed {
 		a.expectUpload(l.Node(), interruptedWait)
@@ -35,13 +36,14 @@ func (a *Autoscaler) expectUpload(node string, within time.Duration) {
 	}
 }
 
-// holdRetry exceeds the time until a new allocation shows as OtherJobs.
+// holdRetry is how long to wait before HoldNode is repeated. It is longer than a new allocation takes to appear in OtherJobs.
 const holdRetry = 5 * time.Minute
 
 // needsHold reports whether the Nomad Autoscaler could select a node whose uploads have failed. Its pool must then keep its size.
 func needsHold(o nodes.Observed) bool { return o.UploadsFailing && !o.OtherJobs }
 
-// holdNodes gives such nodes an allocation, so that the rest of their pools can shrink during days of retries.
+// holdNodes starts a hold job on each node for which needsHold is true, so that the rest of its pool can shrink
+// during days of upload retries.
 func (a *Autoscaler) holdNodes(members []capacity.Node) {
 	maps.DeleteFunc(a.holds, func(_ string, at time.Time) bool { return a.step.Now().Sub(at) > holdRetry })
 	for _, n := range members {

@@ -1,4 +1,5 @@
-// Package blockedjobs chooses the idle lanes that yield to blocked Nomad jobs.
+// Package blockedjobs keeps idle lanes from starving ordinary Nomad jobs: it chooses the idle lanes to close when
+// Nomad cannot place such a job.
 package blockedjobs
 
 import (
@@ -18,15 +19,16 @@ import (
 )
 
 const (
-	// yieldInterval is how often lanes that have become idle are offered to blocked jobs.
+	// yieldInterval is how often idle lanes are checked for blocking a job.
 	yieldInterval = 10 * time.Second
-	// blockedJobsTTL outlasts the period at which Nomad's adapter repeats a list.
+	// blockedJobsTTL is how long a list of blocked jobs stays valid. It is longer than the interval at which the
+	// Nomad adapter repeats the list.
 	blockedJobsTTL = 90 * time.Second
-	// maxIdleLaneChecks bounds the groups that one report examines, because each visits every node.
+	// maxIdleLaneChecks limits the groups that one call to Conditions examines, because each group visits every node.
 	maxIdleLaneChecks = 5
 )
 
-// Tracker chooses the idle lanes that yield to ordinary jobs.
+// Tracker holds the task groups that Nomad cannot place, and chooses the idle lanes to close for them.
 type Tracker struct {
 	step          *step.Step
 	engine        *feed.Engine
@@ -35,7 +37,7 @@ type Tracker struct {
 
 	groups  []msg.BlockedGroup
 	expires time.Time
-	// next is the group whose turn it is. One is examined per tick, because that visits every node.
+	// next is the index of the next group to examine. Only one is examined per tick, because that visits every node.
 	next   int
 	nextAt time.Time
 }
@@ -55,7 +57,7 @@ func (b *Tracker) Set(groups []msg.BlockedGroup) {
 	b.expires = b.step.Now().Add(blockedJobsTTL)
 }
 
-// Yield closes idle lanes where that lets Nomad place a blocked group.
+// Yield closes idle lanes if that lets Nomad place a blocked group.
 func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
 	if b.step.Now().After(b.expires) {
 		b.groups = nil
@@ -75,9 +77,9 @@ func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
 	}
 }
 
-// victims frees one allocation's worth on each of the nodes where that closes the fewest lanes.
-// Nodes that have room already count first, so a job that is blocked for some other reason
-// cannot empty one node after another.
+// victims returns the lanes to close so that the group's allocations fit, one allocation per node. It picks the nodes
+// on which the fewest lanes must close. Nodes that already have capacity count first, so a job that is blocked for
+// another reason cannot empty one node after another.
 func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 	idle := make(map[string][]*lanes.Lane)
 	for _, l := range b.lanes.All() {
@@ -95,7 +97,7 @@ func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 		if p == nil || !n.Schedulable || checker.Unmet(p) != "" || group.MissingDevice(p) != nil {
 			continue
 		}
-		if lanes, fits := b.roomOn(n, group, idle[n.ID]); fits {
+		if lanes, fits := b.victimsOn(n, group, idle[n.ID]); fits {
 			options = append(options, lanes)
 		}
 	}
@@ -103,9 +105,9 @@ func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 	return slices.Concat(options[:min(len(options), group.Count)]...)
 }
 
-// roomOn returns the idle lanes that must close for one allocation. It keeps the most recently used.
-func (b *Tracker) roomOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
-	// To the engine, what idle lanes hold is free.
+// victimsOn returns the idle lanes that must close for one allocation to fit on a node. It keeps the most recently used lanes.
+func (b *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
+	// The engine counts the resources of idle lanes as free.
 	left := n.Left(cluster.Free)
 	gpus := n.Free().Count() - group.GPUs()
 	if gpus < 0 || !n.Holds(left, group.Need) {
@@ -125,7 +127,7 @@ func (b *Tracker) roomOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes
 	return victims, true
 }
 
-// Conditions reports the ordinary jobs that gangd keeps from being placed.
+// Conditions reports the ordinary jobs that Nomad cannot place because of gangd.
 func (b *Tracker) Conditions() []gang.Condition {
 	return slices.Concat(b.blockedByIdleLanes(), b.blockedByGrouping())
 }
@@ -145,7 +147,7 @@ func (b *Tracker) blockedByIdleLanes() (out []gang.Condition) {
 	return out
 }
 
-// blockedByGrouping reports the jobs that only the grouping of GPUs keeps off gangd's nodes.
+// blockedByGrouping reports the jobs that cannot run on gangd's nodes only because of the device plugin's grouping setting.
 func (b *Tracker) blockedByGrouping() (out []gang.Condition) {
 	for _, group := range b.groups {
 		if group.Exhausted || group.GPUs() == 0 {

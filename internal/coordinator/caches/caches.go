@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Caches connects the Stager, which knows nodes by ID, to hosts, which are known by their
-// GPUs and may report before Nomad lists them.
+// Caches connects the Stager, which identifies nodes by ID, to hosts, which are identified by their GPUs and may
+// report before Nomad lists them.
 type Caches struct {
 	*staging.Stager
 	step   *step.Step
@@ -29,7 +29,7 @@ type Caches struct {
 // hostCache is the last report of a connected driver plugin.
 type hostCache struct {
 	msg.CacheReported
-	node string // empty unless the Stager has it
+	node string // the ID under which the Stager has the report, or empty
 }
 
 // New returns empty caches. state looks up the state of a gang.
@@ -49,7 +49,7 @@ func (n *Caches) host(uuids []string) *hostCache {
 	return nil
 }
 
-// Copies lists what a node last reported of its cache.
+// Copies returns the contents of a node's cache, as last reported.
 func (n *Caches) Copies(node string) []weights.Copy {
 	if h := n.byNode[node]; h != nil {
 		return h.Report.Copies
@@ -85,7 +85,7 @@ func (n *Caches) bind(h *hostCache, node string) {
 	}
 }
 
-// Disconnect forgets the cache of the host with these GPUs.
+// Disconnect drops the cache report of the host with these GPUs.
 func (n *Caches) Disconnect(uuids []string) {
 	if h := n.host(uuids); h != nil {
 		n.bind(h, "")
@@ -95,7 +95,7 @@ func (n *Caches) Disconnect(uuids []string) {
 	}
 }
 
-// Flush tells the engine which nodes have gained or lost a version.
+// Flush reports the nodes that have gained or lost a version to the engine.
 func (n *Caches) Flush() {
 	for _, ev := range n.Events() {
 		n.engine.Report(ev, "report cached weights to scheduler")
@@ -110,7 +110,7 @@ func (n *Caches) nodeOfCache(h *hostCache) string {
 	return n.nodes.Current(h.UUIDs)
 }
 
-// NodeChanged follows a change of a node: it may be new, silent or gone.
+// NodeChanged handles a node that may be new, silent or gone.
 func (n *Caches) NodeChanged(spec cluster.Spec) {
 	h := n.byNode[spec.ID]
 	for i := 0; h == nil && i < len(spec.GPUs); i++ {
@@ -124,7 +124,7 @@ func (n *Caches) NodeChanged(spec cluster.Spec) {
 	}
 }
 
-// Observe applies a report, and returns whether a full cache has just failed a queued gang's download.
+// Observe applies a report, and reports whether a queued gang's download has just failed because the cache is full.
 func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 	if len(in.UUIDs) == 0 {
 		return false
@@ -147,8 +147,8 @@ func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 	return full
 }
 
-// Stage orders downloads, and calls fail for gangs that cannot get their weights. It waits for
-// the end of the warm-up, so that a new leader knows the transfers under way.
+// Stage orders downloads, and calls fail for gangs that cannot get their weights. It does nothing until the warm-up
+// is over, so that a new leader knows the transfers in progress.
 func (n *Caches) Stage(fail func(id gang.ID, why string)) {
 	if !n.step.Deciding() {
 		return
@@ -166,7 +166,7 @@ func (n *Caches) Stage(fail func(id gang.ID, why string)) {
 	}
 }
 
-// PrefetchWeights answers a request to download a version ahead of use.
+// PrefetchWeights handles a request to download a version ahead of use.
 func (n *Caches) PrefetchWeights(in msg.PrefetchRequest) {
 	err := step.ErrReconciling
 	if n.step.Deciding() {
@@ -175,7 +175,7 @@ func (n *Caches) PrefetchWeights(in msg.PrefetchRequest) {
 	n.step.Reply(in.Reply, err)
 }
 
-// measureDownloads compares two consecutive reports of a host.
+// measureDownloads returns the download metrics for the time between two consecutive reports of a host.
 func measureDownloads(previous, current weights.Report) (out []msg.Action) {
 	if previous.Secret != current.Secret {
 		return nil // the first report on a connection may repeat what has been counted
@@ -196,7 +196,7 @@ func measureDownloads(previous, current weights.Report) (out []msg.Action) {
 	return out
 }
 
-// Totals counts the copies on all nodes by state, and the bytes that their downloads lack.
+// Totals counts the copies on all nodes by state, and the bytes that remain to be downloaded.
 func (n *Caches) Totals() (copies map[weights.State]int, remaining int64) {
 	copies = make(map[weights.State]int)
 	for _, host := range n.byNode {

@@ -13,27 +13,27 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// A program with protocol "none" does not say when its save is complete, or which ranks take part.
-// Keepers therefore report the state of their directories, and upload only the state that package
-// saves has found to be one whole save.
+// A program with protocol "none" does not report when its save is complete, or which ranks take part. Keepers
+// therefore report the state of their directories, and upload only a state that package saves has recognized as one
+// complete save.
 
 // saveBarrier collects the members' status for one checkpoint.
 type saveBarrier struct {
 	members []*memberStatus // nil until the member reports
 	// passive is true if no signal is due yet.
 	passive bool
-	// probing is true if the members only report their handlers, even if a signal is due.
+	// probing is true if the members only report whether they handle the signal, even if a signal is due.
 	probing bool
-	// verdict is on the members' latest reports; nil until all have settled.
+	// verdict is the evaluation of the members' latest reports. It is nil until all members have settled.
 	verdict *saves.Verdict
-	// occasion is that of the verdict.
+	// occasion is the occasion for which the verdict was computed.
 	occasion saves.Occasion
 	// quietFrom is when the verdict's quiet period began.
 	quietFrom time.Time
 	// urgentQuiet is the quiet period that a preemption would need.
 	urgentQuiet time.Duration
 	released    bool
-	// local is true if it was released for a save that stays on the nodes' disks.
+	// local is true if the barrier was released for a save that stays on the nodes' disks.
 	local bool
 }
 
@@ -79,11 +79,11 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	return order
 }
 
-// mustStop reports whether the attempt ends at g.grace.by, saved or not.
+// mustStop reports whether the attempt ends at g.grace.by, whether or not it has saved.
 func (g *tracked) mustStop() bool { return g.grace.is(graceDeadline) || g.grace.is(graceMaxRun) }
 
-// adoptSave makes the checkpoint in progress the attempt's last, if a new one would take longer
-// or is impossible. A local save does not wait for an upload, and so replaces one.
+// adoptSave makes the checkpoint in progress the attempt's last, if a new one would take longer or is impossible. It
+// reports whether it did. An upload in progress is not adopted for a local save, which is faster.
 func (g *tracked) adoptSave() bool {
 	s := g.saving
 	if s == nil || s.barrier == nil || !s.barrier.released && g.interruption == "" {
@@ -103,12 +103,12 @@ func (k *Manager) SaveStatus(l *lanes.Lane, in msg.KeeperSaveStatus) {
 		return
 	}
 	s.barrier.members[l.Member()] = &memberStatus{in, k.step.Now().Add(-min(in.SettledFor, k.step.Now().Sub(g.RunBegan())))}
-	g.judge()
-	k.noteWarning(g)
+	g.updateVerdict()
+	k.updateWarning(g)
 	k.advanceBarrier(g)
 }
 
-// waitingFor says what keeps the barrier closed besides the quiet period, or returns "".
+// waitingFor returns what keeps the barrier closed, other than the quiet period, or "".
 func (s *saving) waitingFor() string {
 	switch {
 	case s == nil || s.barrier == nil || s.barrier.released:
@@ -121,14 +121,14 @@ func (s *saving) waitingFor() string {
 
 const nothingWritten = "no rank has written a new file to GANGD_CHECKPOINT_DIR"
 
-// ignoredSIGTERM reports whether a program that saves on its own schedule began no last save, and was only sent
-// SIGTERM in case it would. That is no fault: Lightning handles the signal without saving.
+// ignoredSIGTERM reports whether a program that saves on its own schedule started no last save, and was sent SIGTERM
+// only in case it would. That is not an error: Lightning handles the signal without saving.
 func (g *tracked) ignoredSIGTERM() bool {
 	requested := g.handlersReady || g.Spec().CheckpointOptions().StopSignal != ""
 	return g.Newest() != nil && !requested && g.saving.waitingFor() == nothingWritten
 }
 
-// unsettled says why the members' reports cannot be judged yet, or returns "".
+// unsettled returns why the members' reports cannot be evaluated yet, or "".
 func (s *saving) unsettled() string {
 	written := false
 	for member, status := range s.barrier.members {
@@ -147,7 +147,7 @@ func (s *saving) unsettled() string {
 	return ""
 }
 
-// inconsistency says why the members' files may be of different saves, or returns "".
+// inconsistency returns why the members' files may belong to different saves, or "".
 func (b *saveBarrier) inconsistency() string {
 	crashed := b.find(func(m *memberStatus) bool { return m.Crash != "" })
 	if crashed != nil && b.find(func(m *memberStatus) bool { return m.Written && !m.Unanswered }) != nil {
@@ -167,7 +167,7 @@ func (k *Manager) advanceBarrier(g *tracked) {
 		return
 	}
 	if s.barrier.occasion != g.occasion() {
-		g.judge()
+		g.updateVerdict()
 	}
 	b := s.barrier
 	why := s.waitingFor()
@@ -178,7 +178,7 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	case inconsistency != "":
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", inconsistency)
 		k.retrySave(g)
-	case g.waitsInVain(k.step.Now()):
+	case g.cannotSaveInTime(k.step.Now()):
 		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.detail())
 		k.retrySave(g)
 	case why == "":
@@ -187,31 +187,31 @@ func (k *Manager) advanceBarrier(g *tracked) {
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: the program exited, and %s", why)
 		k.retrySave(g)
 	case (g.CheckpointError() == "" || g.warnedOfNoCheckpoint()) && k.step.Now().Sub(s.began) > g.Spec().StallTimeout():
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // endless writes count as progress
+		k.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // endless writes count as progress, so the save would never time out
 	}
 }
 
-// releaseWhenQuiet lifts the barrier of a settled save once no more files are expected.
+// releaseWhenQuiet releases the barrier of a settled save once no more files are expected.
 func (k *Manager) releaseWhenQuiet(g *tracked) {
 	s := g.saving
 	b := g.saving.barrier
 	if k.step.Now().Before(b.quietFrom.Add(b.verdict.Quiet)) {
-		step.Postpone(&s.by, k.step.Now().Add(g.Spec().StallTimeout()))
+		step.Postpone(&s.deadline, k.step.Now().Add(g.Spec().StallTimeout()))
 		return
 	}
 	if b.unrequested() {
-		k.noteOwnSave(g, b.lastSettled(k.step.Now()))
+		k.recordOwnSave(g, b.lastSettled(k.step.Now()))
 	}
 	b.released = true
 	s.doneAt = k.step.Now()
-	s.of.Evidence = evidenceOf(b.verdict)
-	b.local = s.hold && g.savesLocally() && !g.needsNewerThan(&s.of)
+	s.saved.Evidence = evidenceOf(b.verdict)
+	b.local = s.hold && g.savesLocally() && !g.needsNewerThan(&s.saved)
 	if g.wholeStep == 0 && g.Newest() == nil {
 		b.urgentQuiet = 0 // only a first save needs it
 	}
 	g.wholeStep = s.step
-	if s.hold && b.passive { // the save may answer an earlier signal
-		s.of.Unrequested = g.selfSaving()
+	if s.hold && b.passive { // the save may be a response to an earlier signal
+		s.saved.Unrequested = g.selfSaving()
 	} else {
 		k.measureSave(g, s)
 	}
@@ -230,7 +230,7 @@ func evidenceOf(v *saves.Verdict) gang.Evidence {
 	return gang.Inferred
 }
 
-// lastSettled is when the last member with new files settled, or now if none has said so.
+// lastSettled returns when the last member with new files settled, or now if no member has reported new files.
 func (b *saveBarrier) lastSettled(now time.Time) (at time.Time) {
 	for _, status := range b.members {
 		if status != nil && status.Written {
@@ -240,8 +240,8 @@ func (b *saveBarrier) lastSettled(now time.Time) (at time.Time) {
 	return cmp.Or(at, now)
 }
 
-// judge updates the barrier's verdict.
-func (g *tracked) judge() {
+// updateVerdict recomputes the barrier's verdict from the members' reports.
+func (g *tracked) updateVerdict() {
 	b := g.saving.barrier
 	b.verdict = nil
 	b.occasion = g.occasion()
@@ -267,7 +267,7 @@ func (g *tracked) judge() {
 	}
 }
 
-// occasion says what depends on the checkpoint in progress.
+// occasion returns whether the checkpoint in progress is periodic, the attempt's last, or urgent.
 func (g *tracked) occasion() saves.Occasion {
 	switch {
 	case g.mustStop():
@@ -278,7 +278,7 @@ func (g *tracked) occasion() saves.Occasion {
 	return saves.Periodic
 }
 
-// detail is what to append to an error about the save.
+// detail returns a suffix for an error about the save, which explains what the save is waiting for.
 func (s *saving) detail() string {
 	if why := s.waitingFor(); why != "" {
 		return ": " + why

@@ -9,17 +9,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// measureSave learns from a plain program's save, which has just been found whole on the nodes' disks. A
-// preemption during its upload already needs those figures.
+// measureSave records the timings of a plain program's save, which has just been found complete on the nodes' disks.
+// A preemption during its upload already needs them.
 func (k *Manager) measureSave(g *tracked, s *saving) {
 	if !s.barrier.unrequested() {
 		k.gangs.SetWriteTime(g.Gang, max(0, s.barrier.quietFrom.Sub(s.began)))
 	}
 	k.gangs.SetSaveCost(g.Gang, g.saveCost(s))
-	k.report(g.Gang, &s.of)
+	k.report(g.Gang, &s.saved)
 }
 
-// saveCost predicts the time from an order to stop until a plain program's save is whole on the nodes' disks.
+// saveCost predicts the time from a stop order until a plain program's save is complete on the nodes' disks.
 func (g *tracked) saveCost(s *saving) time.Duration {
 	stopSignal := g.Spec().Checkpoint.StopSignal
 	switch {
@@ -28,15 +28,16 @@ func (g *tracked) saveCost(s *saving) time.Duration {
 	case stopSignal != "" && stopSignal != "none":
 		return g.UploadTime() // it saves when stopped; assume that it writes as fast as gangd uploads
 	}
-	// It cannot be asked. Either its last save or its next is within half an interval.
+	// The program cannot be asked to save. Either its last save or its next one is within half an interval.
 	previous := g.Times().Started
-	if i := slices.IndexFunc(g.Saved(), func(o gang.Saved) bool { return o.At < s.of.At }); i >= 0 {
+	if i := slices.IndexFunc(g.Saved(), func(o gang.Saved) bool { return o.At < s.saved.At }); i >= 0 {
 		previous = max(previous, g.Saved()[i].At)
 	}
-	return time.Duration(max(0, s.of.At-previous)) * time.Millisecond / 2
+	return time.Duration(max(0, s.saved.At-previous)) * time.Millisecond / 2
 }
 
-// measureUpload learns from a checkpoint that has just been committed. A runner's stop waits for its upload.
+// measureUpload records the timings of a checkpoint that has just been committed. A runner's save cost includes the
+// upload, because its stop waits for the upload.
 func (k *Manager) measureUpload(g *tracked, s *saving) {
 	upload := k.step.Now().Sub(s.doneAt)
 	k.estimator.Saved(g.Gang, upload)
@@ -48,7 +49,7 @@ func (k *Manager) measureUpload(g *tracked, s *saving) {
 	k.gangs.SetSaveCost(g.Gang, g.saveCost(s))
 }
 
-// Report tells the engine of a running attempt's newest checkpoint, if it has one, and of what the next will cost.
+// Report reports a running attempt's newest checkpoint, if any, to the engine, with the expected cost of the next one.
 func (k *Manager) Report(g *gangs.Gang) { k.report(g, g.Newest()) }
 
 func (k *Manager) report(g *gangs.Gang, s *gang.Saved) {
@@ -61,8 +62,9 @@ func (k *Manager) report(g *gangs.Gang, s *gang.Saved) {
 	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost, Upload: g.UploadTime()})
 }
 
-// WorthSaving reports whether to try a last save before a stop. A plain program's measured cost is too rough to
-// rule that out: it may have a finished save to collect, or answer SIGTERM. The grace period bounds the attempt.
+// WorthSaving reports whether to try a last save before a stop. A plain program's measured cost is too rough to rule
+// out a save: the program may have a finished save to collect, or may respond to SIGTERM. The grace period limits the
+// wait.
 func (k *Manager) WorthSaving(g *gangs.Gang, d scheduler.Stop) bool {
 	return d.Mode == scheduler.Graceful || g.Plain() && g.SaveCost()+g.UploadTime() > 0 || k.track(g).selfSaving()
 }

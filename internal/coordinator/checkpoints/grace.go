@@ -20,12 +20,12 @@ type grace struct {
 	by   time.Time
 	lost *lanes.Lane
 	why  string
-	// unsignalled is true if the attempt ends with the save that it already has.
+	// unsignalled is true if no signal is sent, so that the attempt ends with the save that it already has.
 	unsignalled bool
 
 	// Only for CauseRequested:
 	began   time.Time
-	adopted bool // its save was already in progress
+	adopted bool // the save was already in progress when the stop was requested
 }
 
 // graceKind decides what happens if the state is not saved in time.
@@ -33,8 +33,8 @@ type graceKind int
 
 const (
 	graceDeadline  graceKind = iota // the GPUs are needed: the attempt is killed
-	gracePatient                    // nothing urgent waits for the GPUs: it ends at a later checkpoint
-	graceStraggler                  // it is leaving a slow GPU: the move is abandoned
+	gracePatient                    // nothing urgent waits for the GPUs: the attempt ends at a later checkpoint
+	graceStraggler                  // the gang is migrating off a slow GPU: the migration is abandoned
 	graceGPUFailed                  // a GPU of the lane grace.lost failed: the attempt fails
 	graceMaxRun                     // max_run is over: the gang fails
 )
@@ -42,7 +42,7 @@ const (
 // is reports whether there is a grace period of the given kind.
 func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 
-// hint names the setting that lengthens the grace period, if there is one.
+// hint returns an error suffix that names the setting that lengthens the grace period, or "".
 func (g *grace) hint() string {
 	switch {
 	case g.kind == graceMaxRun:
@@ -55,9 +55,9 @@ func (g *grace) hint() string {
 	return ""
 }
 
-// SaveAndStop carries out the engine's stop after a last checkpoint, if there is time for one.
-func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
-	g := k.track(of)
+// SaveAndStop executes the engine's stop decision after a last checkpoint, if there is time for one.
+func (k *Manager) SaveAndStop(target *gangs.Gang, d scheduler.Stop) {
+	g := k.track(target)
 	optional := d.Optional && d.Mode == scheduler.Graceful
 	patient := optional || d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
 	if g.grace.is(graceMaxRun) && !patient && d.By.Before(g.grace.by) {
@@ -72,23 +72,24 @@ func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 	}
 	if patient && g.CanSave() && g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps {
 		g.grace.by = k.step.Now().Add(g.Spec().StallTimeout())
-		return // all its steps are done: it ends sooner than it would elsewhere
+		return // all its steps are done, so it finishes sooner here than it would elsewhere
 	}
 	if !patient && g.CanSave() && !g.hasTimeToSave(d.By.Sub(k.step.Now())) && k.keepEarlierSave(g) {
 		return
 	}
 	if !g.CanSave() || !k.saveLast(g) || !patient && g.savedBy(k.step.Now()).After(d.By) {
 		if !optional { // otherwise a later checkpoint ends it
-			k.stopper.Preempt(of, d, scheduler.Hard)
+			k.stopper.Preempt(target, d, scheduler.Hard)
 		}
 		return
 	}
 	if patient {
-		g.grace.by = g.saving.by
+		g.grace.by = g.saving.deadline
 	}
 }
 
-// saveLast orders the attempt's last checkpoint, unless a runner already has that order: another would discard its upload.
+// saveLast orders the attempt's last checkpoint, and reports whether one is ordered. It does not repeat the order to
+// a runner, because a second order would discard the upload in progress.
 func (k *Manager) saveLast(g *tracked) bool {
 	return !g.Plain() && g.saving != nil && g.saving.hold || k.save(g, true)
 }
@@ -96,7 +97,7 @@ func (k *Manager) saveLast(g *tracked) bool {
 // endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
 func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
 	if g.needsNewerThan(g.OwnCheckpoint()) {
-		g.grace = nil // AdvanceRequestedStop orders it
+		g.grace = nil // AdvanceRequestedStop orders a newer save
 		return
 	}
 	switch g.grace.kind {
@@ -115,14 +116,15 @@ func (g *tracked) savedBy(now time.Time) time.Time {
 	return now.Add(stillToRun(steps, now.Sub(g.SteppedAt()), g.reportLag(now)) + g.Spec().Checkpoint.Cost)
 }
 
-// stillToRun is the part of the steps after the last reported one that has not already run unreported.
+// stillToRun returns how much of steps, the duration of the steps after the last reported one, remains. Some of them
+// may already have run without being reported.
 func stillToRun(steps, sinceReport, reportLag time.Duration) time.Duration {
 	return steps - min(sinceReport, reportLag, max(steps, 0))
 }
 
 // CancelStop lets an attempt in its grace period continue, unless a GPU has failed or max_run is over.
-func (k *Manager) CancelStop(of *gangs.Gang) {
-	g := k.track(of)
+func (k *Manager) CancelStop(target *gangs.Gang) {
+	g := k.track(target)
 	if g.grace == nil || g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
 		return
 	}
@@ -130,11 +132,11 @@ func (k *Manager) CancelStop(of *gangs.Gang) {
 	k.releaseRanks(g)
 }
 
-// releaseRanks ends the wait of a gang's ranks at the step that is being saved.
+// releaseRanks lets a gang's ranks continue if they are waiting at the step that is being saved.
 func (k *Manager) releaseRanks(g *tracked) {
 	if s := g.saving; s != nil && s.hold {
 		s.hold = false
-		if g.Plain() { // its ranks wait for nothing
+		if g.Plain() { // a plain program's ranks never wait
 			return
 		}
 		for _, l := range g.Lanes() {
@@ -146,7 +148,7 @@ func (k *Manager) releaseRanks(g *tracked) {
 // InGrace reports whether the attempt ends after its next checkpoint.
 func (k *Manager) InGrace(g *gangs.Gang) bool { return k.peek(g).grace != nil }
 
-// MustStop reports whether the attempt ends at a deadline, saved or not.
+// MustStop reports whether the attempt ends at a deadline, whether or not it has saved.
 func (k *Manager) MustStop(g *gangs.Gang) bool { return k.peek(g).mustStop() }
 
 // SavingAtMaxRun reports whether the attempt is in the grace period after max_run.
@@ -166,9 +168,9 @@ func (k *Manager) Preemptors() map[gang.ID]bool {
 // StopReason explains a stop with CauseStraggler or CauseSignalExit.
 func (k *Manager) StopReason(g *gangs.Gang) string { return cmp.Or(k.peek(g).grace, new(grace)).why }
 
-// LeaveStraggler stops an attempt after a checkpoint, and reports whether one could be ordered.
-func (k *Manager) LeaveStraggler(of *gangs.Gang, why string) bool {
-	g := k.track(of)
+// MigrateOffStraggler stops an attempt after a checkpoint, and reports whether the checkpoint could be ordered.
+func (k *Manager) LeaveStraggler(target *gangs.Gang, why string) bool {
+	g := k.track(target)
 	if !k.save(g, true) {
 		return false
 	}
@@ -177,15 +179,16 @@ func (k *Manager) LeaveStraggler(of *gangs.Gang, why string) bool {
 	return true
 }
 
-// GPUFailed fails an attempt. A checkpoint that is being uploaded gets LastSave to become durable first.
-func (k *Manager) GPUFailed(of *gangs.Gang, l *lanes.Lane, why string) {
-	g := k.track(of)
+// GPUFailed fails an attempt. If a checkpoint is being uploaded, it first waits up to LastSave for the checkpoint to
+// become durable.
+func (k *Manager) GPUFailed(target *gangs.Gang, l *lanes.Lane, why string) {
+	g := k.track(target)
 	switch {
 	case g.grace.is(graceGPUFailed): // another GPU failed first
-	case k.Uploading(of) && g.State() == gang.Running:
+	case k.Uploading(target) && g.State() == gang.Running:
 		g.grace = &grace{kind: graceGPUFailed, by: k.step.Now().Add(LastSave), lost: l, why: why}
 	default:
-		k.stopper.Fail(of, failure.GPUFailed, why, l)
+		k.stopper.Fail(target, failure.GPUFailed, why, l)
 	}
 }
 
@@ -194,18 +197,18 @@ const (
 	CauseStraggler scheduler.Cause = "slow"
 	// CauseShutdown ends an attempt with a member on a host that reboots or powers off.
 	CauseShutdown scheduler.Cause = "shutdown"
-	// maxRunGrace is the least time for the last checkpoint after max_run.
+	// maxRunGrace is the minimum time allowed for the last checkpoint after max_run.
 	maxRunGrace = 10 * time.Second
-	// MaxLastSave bounds a last checkpoint, so that a declared cost cannot extend max_run or a budget.
+	// MaxLastSave limits the duration of a last checkpoint, so that a declared cost cannot extend max_run or a budget.
 	MaxLastSave = 15 * time.Minute
-	// maxRunStep bounds the further time in which a runner completes its current step.
+	// maxRunStep limits the additional time that a runner gets after max_run to complete its current step.
 	maxRunStep = time.Minute
 )
 
 // SaveAtMaxRun orders a last checkpoint, since periodic ones may be hours apart. It
 // reports whether the gang should wait for it.
-func (k *Manager) SaveAtMaxRun(of *gangs.Gang) bool {
-	g := k.track(of)
+func (k *Manager) SaveAtMaxRun(target *gangs.Gang) bool {
+	g := k.track(target)
 	switch {
 	case !g.CanSave() || !g.Plain() && !g.Spec().KeepsCheckpoints():
 		return false

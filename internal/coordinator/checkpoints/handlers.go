@@ -20,7 +20,8 @@ const (
 
 func (m *memberStatus) lacksHandler() bool { return m.Unhandled != "" && !m.Exited }
 
-// runsWithHandler is false while the member's directories are busy, because it then does not report exits.
+// runsWithHandler reports whether the member is known to be running with a signal handler. It returns false while the
+// member's directories are busy, because the member does not report exits then.
 func (m *memberStatus) runsWithHandler() bool {
 	return m.HasHandler && !m.Exited && (m.Idle || m.Written)
 }
@@ -32,8 +33,8 @@ func (b *saveBarrier) canSignal() bool {
 	return b.allAnswered() && b.find((*memberStatus).lacksHandler) == nil && b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil
 }
 
-// suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no
-// save is whole without it. It reports whether they have ended.
+// suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no save is
+// complete without that member. It reports whether they have ended.
 func (k *Manager) suspendForFinishedMember(g *tracked) bool {
 	member := slices.IndexFunc(g.Lanes(), g.ProgramEnded)
 	if member < 0 || !g.Plain() {
@@ -48,7 +49,7 @@ func (k *Manager) suspendForFinishedMember(g *tracked) bool {
 	if s := g.saving; s != nil && s.barrier != nil && !s.hold && !s.barrier.released {
 		g.saving = nil
 	}
-	// The other members usually finish soon after, which is no error.
+	// The other members usually finish soon after, so wait before reporting an error.
 	g.memberFinishedAt = cmp.Or(g.memberFinishedAt, k.step.Now())
 	why := fmt.Sprintf("%smember %d has finished, and a checkpoint needs all members", unsentPrefix, member)
 	if k.step.Now().Sub(g.memberFinishedAt) >= g.Spec().StallTimeout() && g.CheckpointError() != why {
@@ -57,8 +58,8 @@ func (k *Manager) suspendForFinishedMember(g *tracked) bool {
 	return true
 }
 
-// awaitHandlers closes a checkpoint that sent no signal once all members have a handler, and holds it
-// while only some do. It reports whether the barrier has nothing more to do.
+// awaitHandlers handles a checkpoint that sent no signal. It drops the checkpoint once all members have a handler,
+// and keeps it open while only some do. It reports whether the caller has nothing more to do for the barrier.
 func (k *Manager) awaitHandlers(g *tracked) bool {
 	s := g.saving
 	b := g.saving.barrier
@@ -78,11 +79,11 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 	if late == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
 		return false
 	}
-	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= plainEvery && !g.signalsSuspended()
+	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= plainInterval && !g.signalsSuspended()
 	if why := step.Clip(unsentPrefix + late.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
 		k.gangs.CheckpointFailed(g.Gang, "%s", why)
 	}
 	s.began = now
-	step.Postpone(&s.by, now.Add(g.Spec().StallTimeout()))
+	step.Postpone(&s.deadline, now.Add(g.Spec().StallTimeout()))
 	return true
 }

@@ -14,22 +14,25 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// The last save of a program that will resume counts once it is whole on the nodes' disks. The attempt then ends,
-// and the nodes upload the save. The leader commits it when all parts are in the blob store, or gives it up as a
-// whole if one is lost. Until then, the gang can start only on the same nodes, and only if no member needs a new file of another.
+// The last save of a program that will resume counts as soon as it is complete on the nodes' disks. The attempt then
+// ends, and the nodes upload the save. The leader commits the save when all parts are in the blob store, or abandons
+// all of it if one part is lost. Until then, the gang can start only on the same nodes, and only if no member needs a
+// new file from another member.
 
-// The pause between two looks at the blob store doubles within these bounds, while a part is neither reported nor stored.
-const firstLookup, longestLookup = 100 * time.Millisecond, 5 * time.Second
+// While a part is neither reported nor stored, the interval between two blob store lookups doubles from
+// minLookupInterval to maxLookupInterval.
+const minLookupInterval, maxLookupInterval = 100 * time.Millisecond, 5 * time.Second
 
-// collectionTime is enough to find and keep a save that is already whole.
+// collectionTime is enough time to find and keep a save that is already complete.
 const collectionTime = 3 * time.Second
 
-// Queue tells the engine about the checkpoints of queued gangs.
+// Queue reports changes in the checkpoints of queued gangs to the engine.
 type Queue interface {
 	CheckpointChanged(*gangs.Gang)
 }
 
-// savesLocally reports whether the attempt's last save may stay on its nodes. It may not if a node or the gang is about to end.
+// savesLocally reports whether the attempt's last save may stay on its nodes. That is not allowed if a node is about
+// to go away, or the gang is about to end.
 func (g *tracked) savesLocally() bool {
 	if !g.Plain() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
 		return false
@@ -41,8 +44,9 @@ func (g *tracked) savesLocally() bool {
 	return g.PendingStop().Action != gang.StopCancel && !slices.ContainsFunc(g.Lanes(), uploadsFirst)
 }
 
-// keepEarlierSave replaces the attempt's last save, for which there is no time, with a collection that sends no
-// signal. The directories may hold a save that is not stored yet. It reports whether that was ordered.
+// keepEarlierSave is used when there is no time for a last save. Instead of sending a signal, it collects the
+// checkpoint directories, which may hold an earlier save that is not stored yet. It reports whether the collection
+// was ordered.
 func (k *Manager) keepEarlierSave(g *tracked) bool {
 	if !g.savesLocally() || g.grace.unsignalled {
 		return false
@@ -52,8 +56,8 @@ func (k *Manager) keepEarlierSave(g *tracked) bool {
 	return k.save(g, true)
 }
 
-// hasTimeToSave reports whether to signal a plain program that must stop so soon. A save that is cut short also
-// takes an earlier one with it that is not stored yet, so that case needs a margin.
+// hasTimeToSave reports whether to signal a plain program that must stop within left. An interrupted save also
+// destroys an earlier save that is not stored yet, so that case needs a margin.
 func (g *tracked) hasTimeToSave(left time.Duration) bool {
 	if g.hasUnstoredSave() {
 		return left >= max(g.WriteTime()*3/2, g.WriteTime()+collectionTime)
@@ -61,43 +65,43 @@ func (g *tracked) hasTimeToSave(left time.Duration) bool {
 	return left >= g.WriteTime()
 }
 
-// hasUnstoredSave reports whether the upload of the attempt's last whole save was abandoned, or has failed.
+// hasUnstoredSave reports whether the upload of the attempt's last complete save was abandoned, or has failed.
 func (g *tracked) hasUnstoredSave() bool {
 	own := g.OwnCheckpoint()
 	return g.wholeStep != 0 && (own == nil || own.Step < g.wholeStep)
 }
 
-// unanswered reports whether no member has begun the save that it was signalled for.
+// unanswered reports whether all members were signaled to save, and none has started.
 func (s *saving) unanswered() bool {
 	return s != nil && s.barrier != nil && !s.barrier.released &&
 		s.barrier.all(func(m *memberStatus) bool { return m.Signalled && m.Unanswered })
 }
 
-// savedLocally ends the attempt whose members have all left their save on their nodes.
+// savedLocally ends an attempt once all its members have completed a local save.
 func (k *Manager) savedLocally(g *tracked) {
 	s := g.saving
 	g.saving = nil
-	if g.needsNewerThan(&s.of) {
-		g.grace = nil // AdvanceRequestedStop orders it
+	if g.needsNewerThan(&s.saved) {
+		g.grace = nil // AdvanceRequestedStop orders a newer save
 	}
-	if !s.hold || g.grace == nil { // the stop was called off, and the next collection uploads the save
+	if !s.hold || g.grace == nil { // the stop was cancelled, and the next collection uploads the save
 		g.passiveAt = k.step.Now()
 		return
 	}
 	cause := g.grace.stop.Cause
-	k.gangs.SavedLocally(g.Gang, s.of, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
+	k.gangs.SavedLocally(g.Gang, s.saved, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
 	k.uploading[g.ID()] = g
 	k.saveSucceeded(g, s)
 	k.endGrace(g, g.stopMode())
 }
 
-// upload follows the upload of one local save. A new leader learns it all again.
+// upload tracks the upload of one local save. It is not stored: a new leader rebuilds it from reports and lookups.
 type upload struct {
 	parts []uploadedPart // by member
 	// lookingUp is true while a CommitLocal is in flight.
-	lookingUp bool
-	lookAt    time.Time
-	pause     time.Duration
+	lookingUp  bool
+	nextLookup time.Time
+	backoff    time.Duration
 }
 
 type uploadedPart struct {
@@ -108,8 +112,8 @@ type uploadedPart struct {
 	seenAt time.Time
 }
 
-// isUnderWay reports whether a node is known to be uploading the part.
-func (p uploadedPart) isUnderWay(now time.Time) bool {
+// inProgress reports whether a node is known to be uploading the part.
+func (p uploadedPart) inProgress(now time.Time) bool {
 	return p.reported && now.Sub(p.seenAt) <= gangs.UploadReportLifetime
 }
 
@@ -137,7 +141,8 @@ func (k *Manager) UploadsReported(node string, uploads []msg.PendingUpload) {
 	}
 }
 
-// applyReport reports whether the node has found that the gang can resume from the save before its upload has ended.
+// applyReport applies a node's list of uploads to one local save. It reports whether the node has found that the gang
+// can resume from the save before the upload has finished.
 func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uploads []msg.PendingUpload) (resumable bool) {
 	for member, home := range save.Nodes {
 		if home != node {
@@ -150,8 +155,8 @@ func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uplo
 		part := &u.parts[member]
 		if part.reported || i >= 0 {
 			part.seenAt = k.step.Now()
-			u.lookAt = time.Time{}
-			u.pause = 0
+			u.nextLookup = time.Time{}
+			u.backoff = 0
 		}
 		part.reported = i >= 0
 		resumable = resumable || i >= 0 && uploads[i].Resumable
@@ -159,7 +164,7 @@ func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uplo
 	return resumable
 }
 
-// CommitUploads tries to commit the local saves of which a part may have reached the blob store.
+// CommitUploads tries to commit each local save for which a new part may have reached the blob store.
 func (k *Manager) CommitUploads() {
 	for _, id := range step.SortedKeys(k.uploading) {
 		g := k.uploading[id]
@@ -170,7 +175,7 @@ func (k *Manager) CommitUploads() {
 		for _, save := range g.LocalSaves() {
 			u := k.uploadOf(g, save)
 			if g.sinceEndOf(save.Attempt, k.step.Now()) > gang.UploadRetryPeriod && !u.lookingUp {
-				k.giveUp(g, save, "its upload did not end in time")
+				k.abandonLocalSave(g, save, "its upload did not end in time")
 			} else if u.needsLookup(k.step.Now()) {
 				u.lookingUp = true
 				k.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: k.fence, Keep: g.Kept()})
@@ -180,12 +185,12 @@ func (k *Manager) CommitUploads() {
 }
 
 func (u *upload) needsLookup(now time.Time) bool {
-	unknown := slices.ContainsFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.isUnderWay(now) })
+	unknown := slices.ContainsFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.inProgress(now) })
 	allStored := !slices.ContainsFunc(u.parts, func(p uploadedPart) bool { return !p.stored })
-	return (unknown || allStored) && !u.lookingUp && !now.Before(u.lookAt)
+	return (unknown || allStored) && !u.lookingUp && !now.Before(u.nextLookup)
 }
 
-// LocalCommitted applies the answer to a CommitLocal. A node may be silent for lostAfter before its part is given up.
+// LocalCommitted applies the response to a CommitLocal. A node may be silent for lostAfter before its part counts as lost.
 func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Gang) time.Duration) {
 	g := k.uploading[in.Gang]
 	if g == nil {
@@ -198,12 +203,12 @@ func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Ga
 	save := g.LocalSaves()[i]
 	u := k.uploadOf(g, save)
 	u.lookingUp = false
-	u.pause = min(max(2*u.pause, firstLookup), longestLookup)
-	u.lookAt = k.step.Now().Add(u.pause)
+	u.backoff = min(max(2*u.backoff, minLookupInterval), maxLookupInterval)
+	u.nextLookup = k.step.Now().Add(u.backoff)
 
 	switch {
 	case errors.Is(in.Err, msg.ErrSaveLost):
-		k.giveUp(g, save, in.Err.Error())
+		k.abandonLocalSave(g, save, in.Err.Error())
 	case in.Err != nil:
 		k.step.Note("failed to commit a local save; will retry", "gang", g.ID(), "attempt", save.Attempt, "error", in.Err)
 		for member := range u.parts {
@@ -213,14 +218,15 @@ func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Ga
 		k.uploaded(g, save)
 	default:
 		limit := max(lostAfter(g.Gang), gangs.MinUploadSilence)
-		if member := u.noteMissing(in.Missing, k.step.Now().Add(-limit)); member >= 0 {
-			k.giveUp(g, save, fmt.Sprintf("the node of member %d has not uploaded its part, nor reported progress for %s", member, limit))
+		if member := u.recordMissing(in.Missing, k.step.Now().Add(-limit)); member >= 0 {
+			k.abandonLocalSave(g, save, fmt.Sprintf("the node of member %d has not uploaded its part, nor reported progress for %s", member, limit))
 		}
 	}
 }
 
-// noteMissing returns a member whose part is missing and was last seen before a time, or -1.
-func (u *upload) noteMissing(missing []int, before time.Time) int {
+// recordMissing records which parts are stored. It returns a member whose part is missing and was last seen before
+// the given time, or -1.
+func (u *upload) recordMissing(missing []int, before time.Time) int {
 	for member := range u.parts {
 		u.parts[member].stored = !slices.Contains(missing, member)
 	}
@@ -233,7 +239,7 @@ func (k *Manager) uploaded(g *tracked, save gang.LocalSave) {
 	k.uploadEnded(g)
 }
 
-// sinceEndOf is the time since an attempt ended, or 0 if the record no longer has it.
+// sinceEndOf returns the time since an attempt ended, or 0 if the record no longer has the attempt.
 func (g *tracked) sinceEndOf(attempt int, now time.Time) time.Duration {
 	for _, a := range g.Attempts() {
 		if a.N == attempt {
@@ -243,19 +249,19 @@ func (g *tracked) sinceEndOf(attempt int, now time.Time) time.Duration {
 	return 0
 }
 
-// giveUp drops a local save. That is an error only if the gang was to resume from it.
-func (k *Manager) giveUp(g *tracked, save gang.LocalSave, why string) {
+// abandonLocalSave drops a local save. It records a checkpoint error only if the gang was going to resume from that save.
+func (k *Manager) abandonLocalSave(g *tracked, save gang.LocalSave, why string) {
 	k.step.Note("giving up a local save", "gang", g.ID(), "attempt", save.Attempt, "why", why)
 	needed := g.LocalSaves()[0].Is(save.Saved) && g.State() != gang.Running
 	k.gangs.ForgetLocalSaves(g.Gang, func(l gang.LocalSave) bool { return l.Is(save.Saved) })
 	if needed {
-		k.noteFallback(g.Gang, save.Saved, why)
+		k.recordFallback(g.Gang, save.Saved, why)
 	}
 	k.uploadEnded(g)
 }
 
 func (k *Manager) uploadEnded(g *tracked) {
-	k.step.Gangs.Wake(g.ID()) // its periodic checkpoints have waited
+	k.step.Gangs.Wake(g.ID()) // its periodic checkpoints were waiting for the upload
 	k.step.Notify(g.ID())
 	k.queue.CheckpointChanged(g.Gang)
 	k.Report(g.Gang)

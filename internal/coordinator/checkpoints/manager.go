@@ -1,4 +1,5 @@
-// Package checkpoints runs the checkpoint protocol, from the order to save until deletion.
+// Package checkpoints runs the leader's side of the checkpoint protocol: it orders saves, commits them, chooses the
+// one to resume from, and deletes them.
 package checkpoints
 
 import (
@@ -19,11 +20,12 @@ import (
 
 // Stopper ends an attempt that has waited for its last checkpoint.
 type Stopper interface {
-	Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane)
+	Fail(g *gangs.Gang, kind failure.Kind, why string, target *lanes.Lane)
 	Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 }
 
-// Manager orders and commits saves, and finds and deletes checkpoints in the blob store.
+// Manager orders and commits saves, and finds and deletes checkpoints in the blob store. It holds the in-memory
+// checkpoint state of each gang. An attempt has at most one save in progress.
 type Manager struct {
 	step      *step.Step
 	engine    *feed.Engine
@@ -35,11 +37,11 @@ type Manager struct {
 	fence   gang.Fence
 	byGang  map[*gangs.Gang]*tracked
 
-	// undropped says when to retry deleting the checkpoints of ended gangs.
-	undropped map[gang.ID]time.Time
-	// unlisted says when to retry a failed listing.
-	unlisted map[gang.ID]time.Time
-	// uploading has the gangs that may have local saves.
+	// deleteRetryAt holds when to retry deleting the checkpoints of each ended gang.
+	deleteRetryAt map[gang.ID]time.Time
+	// listRetryAt holds when to retry each failed listing.
+	listRetryAt map[gang.ID]time.Time
+	// uploading holds the gangs that may have local saves.
 	uploading map[gang.ID]*tracked
 }
 
@@ -47,7 +49,7 @@ type Manager struct {
 func New(s *step.Step, engine *feed.Engine, table *gangs.Table, queue Queue, times *estimates.Estimator, stopper Stopper, fence gang.Fence) *Manager {
 	return &Manager{
 		step: s, engine: engine, gangs: table, queue: queue, estimator: times, stopper: stopper, fence: fence, byGang: make(map[*gangs.Gang]*tracked),
-		undropped: make(map[gang.ID]time.Time), unlisted: make(map[gang.ID]time.Time), uploading: make(map[gang.ID]*tracked),
+		deleteRetryAt: make(map[gang.ID]time.Time), listRetryAt: make(map[gang.ID]time.Time), uploading: make(map[gang.ID]*tracked),
 	}
 }
 
@@ -55,26 +57,26 @@ func New(s *step.Step, engine *feed.Engine, table *gangs.Table, queue Queue, tim
 type checkpointState struct {
 	grace  *grace  // nil unless the attempt ends after its last checkpoint
 	saving *saving // nil if no checkpoint is in progress
-	// writing are the checkpoints whose manifests are being written.
+	// writing holds the checkpoints whose manifests are being written.
 	writing []gang.Saved
 	// saveAt is when the next checkpoint may begin.
 	saveAt time.Time
-	// passiveAt is when one may begin that sends no signal; zero for never.
+	// passiveAt is when the next checkpoint that sends no signal may start. It is zero if none is scheduled.
 	passiveAt time.Time
-	// startupStep is a checkpoint that may hold only what the program writes at every start, or 0.
+	// startupStep is the step of a checkpoint that may hold only files that the program writes at every start, or 0.
 	startupStep int
-	// interruption is set once a rank has exited in response to a checkpoint signal.
+	// interruption is the stop reason, set once a rank has exited in response to a checkpoint signal.
 	interruption string
-	// killedBy has bit N set if that signal, N, killed it.
+	// killedBy has bit N set if checkpoint signal N killed that rank.
 	killedBy uint64
 	// handlersReady is true once all members have had a handler.
 	handlersReady bool
 	// memberFinishedAt is when a member of a plain program was first found to have finished.
 	memberFinishedAt time.Time
-	// wholeStep is the last step whose save was found whole on the nodes' disks, or 0.
+	// wholeStep is the last step whose save was found complete on the nodes' disks, or 0.
 	wholeStep int
-	// answered is true once a signal has led to a checkpoint.
-	answered bool
+	// signalSucceeded is true once a signal has led to a checkpoint.
+	signalSucceeded bool
 }
 
 // tracked is a gang with the state of its checkpoints.
@@ -83,37 +85,38 @@ type tracked struct {
 	checkpointState
 	listing      checkpointListing
 	verification checkpointVerification
-	// uploads are those of its local saves, by their attempt.
+	// uploads holds the uploads of the gang's local saves, by attempt.
 	uploads map[int]*upload
 }
 
-// track returns the state of a gang, or nil for nil.
-func (k *Manager) track(of *gangs.Gang) *tracked {
-	if of == nil {
+// track returns a gang's checkpoint state, which it creates on first use, and wakes the gang's timer. It returns nil
+// for a nil gang.
+func (k *Manager) track(target *gangs.Gang) *tracked {
+	if target == nil {
 		return nil
 	}
-	k.step.Gangs.Wake(of.ID())
-	if k.byGang[of] == nil {
-		k.byGang[of] = &tracked{Gang: of}
+	k.step.Gangs.Wake(target.ID())
+	if k.byGang[target] == nil {
+		k.byGang[target] = &tracked{Gang: target}
 	}
-	return k.byGang[of]
+	return k.byGang[target]
 }
 
-// peek is track for queries. It creates no state, and its result must not be modified.
+// peek is like track, but for queries. It creates no state, and its result must not be modified.
 func (k *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(k.byGang[g], &untracked) }
 
 var untracked tracked
 
-// Forget drops the state of a gang that has left Consul.
+// Remove drops the state of a gang that was deleted from Consul.
 func (k *Manager) Forget(g *gangs.Gang) {
 	delete(k.byGang, g)
 	delete(k.uploading, g.ID())
 }
 
-// Launched begins a new attempt.
+// Launched resets the checkpoint state for a new attempt.
 func (k *Manager) Launched(g *gangs.Gang) {
 	k.track(g).checkpointState = checkpointState{}
-	if strings.HasPrefix(g.CheckpointError(), unsentPrefix) { // about the last attempt's members
+	if strings.HasPrefix(g.CheckpointError(), unsentPrefix) { // that error was about the previous attempt's members
 		k.gangs.CheckpointFailed(g, "")
 	}
 }
@@ -121,9 +124,9 @@ func (k *Manager) Launched(g *gangs.Gang) {
 // Stopped ends the attempt's grace period.
 func (k *Manager) Stopped(g *gangs.Gang) { k.track(g).grace = nil }
 
-// Requeued looks for the checkpoints whose commits were not acknowledged.
-func (k *Manager) Requeued(of *gangs.Gang) {
-	if g := k.track(of); len(g.writing) > 0 {
+// Requeued lists a requeued gang's checkpoints in the blob store if any commit was not acknowledged.
+func (k *Manager) Requeued(target *gangs.Gang) {
+	if g := k.track(target); len(g.writing) > 0 {
 		k.list(g)
 	}
 }
@@ -140,27 +143,27 @@ func (k *Manager) Restored(g *gangs.Gang) {
 }
 
 // RunsPlainProgram schedules the checkpoints of an attempt whose ranks report no steps.
-func (k *Manager) RunsPlainProgram(of *gangs.Gang) {
-	if g := k.track(of); !g.Plain() {
-		k.gangs.RunsPlainProgram(of)
+func (k *Manager) RunsPlainProgram(target *gangs.Gang) {
+	if g := k.track(target); !g.Plain() {
+		k.gangs.RunsPlainProgram(target)
 		g.saveAt = k.step.Now().Add(g.saveEvery())
-		g.passiveAt = k.step.Now().Add(firstLook)
+		g.passiveAt = k.step.Now().Add(firstPollDelay)
 		k.reportSuspension(g)
 	}
 }
 
-// StartupStep is a checkpoint that may hold only what the program writes at every start, or 0.
+// StartupStep returns the step of a checkpoint that may hold only files that the program writes at every start, or 0.
 func (k *Manager) StartupStep(g *gangs.Gang) int { return k.peek(g).startupStep }
 
-// Uploading reports whether the ranks have reached a save, which is not durable yet.
+// Uploading reports whether the ranks have reached the step of a save that is not durable yet.
 func (k *Manager) Uploading(g *gangs.Gang) bool {
 	s := k.peek(g).saving
 	return s != nil && s.phase != saveOrdered
 }
 
-// Busy says whether a checkpoint keeps the ranks from making progress.
-func (k *Manager) Busy(of *gangs.Gang) rankhealth.Busy {
-	switch g := k.peek(of); {
+// Busy returns whether and how a checkpoint keeps the ranks from making progress.
+func (k *Manager) Busy(target *gangs.Gang) rankhealth.Busy {
+	switch g := k.peek(target); {
 	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold:
 		return rankhealth.Held
 	case g.saving != nil && g.FastestStep() >= g.saving.step:

@@ -4,8 +4,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// callOffOverdue gives up an optional stop whose save is overdue. A save that makes progress gets MaxLastSave more.
-func (k *Manager) callOffOverdue(g *tracked) {
+// cancelOverdueStop cancels an optional stop whose save is overdue. A save that is making progress gets up to
+// MaxLastSave longer.
+func (k *Manager) cancelOverdueStop(g *tracked) {
 	if !g.grace.is(gracePatient) || !g.grace.stop.Optional {
 		return
 	}

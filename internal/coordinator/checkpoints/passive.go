@@ -9,15 +9,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Most training frameworks handle no signal, and save on a schedule of their own. For them the
-// leader keeps a checkpoint open until the program has saved, and then opens the next.
+// Most training frameworks handle no signal, and save on their own schedule. For them, the leader keeps a passive
+// checkpoint open until the program has saved, and then opens the next one.
 
 const (
-	// firstLook is when an attempt is first checked for a signal handler and for saves of its own.
-	firstLook = 10 * time.Second
+	// firstPollDelay is how long after its start an attempt is first checked for a signal handler and for unrequested saves.
+	firstPollDelay = 10 * time.Second
 
-	// firstSaveWithin is how long an attempt may run without any checkpoint before that is reported.
-	// Loading data and a first epoch can take most of it.
+	// firstSaveWithin is how long an attempt may run without any checkpoint before the gang's status warns of that.
+	// Loading data and a first epoch can take most of this time.
 	firstSaveWithin = time.Hour
 
 	noCheckpointYet = "no checkpoint yet, so a failure would lose all work: "
@@ -33,9 +33,9 @@ func (b *saveBarrier) unrequested() bool {
 	return b != nil && b.all(func(m *memberStatus) bool { return !m.Signalled || m.Unanswered })
 }
 
-// waitsInVain reports whether a stop with a deadline could only succeed through writes that the program was not
-// asked for and has not begun.
-func (g *tracked) waitsInVain(now time.Time) bool {
+// cannotSaveInTime reports whether waiting for a stop's deadline is pointless: the save could complete in time only
+// through writes that the program was not asked for and has not started.
+func (g *tracked) cannotSaveInTime(now time.Time) bool {
 	b := g.saving.barrier
 	if !g.mustStop() || !b.dormant(now) {
 		return false
@@ -50,7 +50,7 @@ func (g *tracked) waitsInVain(now time.Time) bool {
 	return wholeAt.After(now) && wholeAt.After(g.grace.by)
 }
 
-// dormant reports whether no member owes an answer to a signal, and none has written for a quiet period.
+// dormant reports whether no member has a pending signal to respond to, and no member has written for a quiet period.
 func (b *saveBarrier) dormant(now time.Time) bool {
 	return b.all(func(m *memberStatus) bool {
 		r := m.Evidence // nil while the member writes
@@ -65,26 +65,27 @@ func (b *saveBarrier) dormant(now time.Time) bool {
 // selfSaving reports whether the program is known to save on its own schedule.
 func (g *tracked) selfSaving() bool { return g.Newest() != nil && g.Newest().Unrequested }
 
-// noteOwnSave dates a checkpoint by the program's save, because it lacks the work since.
-func (k *Manager) noteOwnSave(g *tracked, at time.Time) {
-	k.noteSaved(g, at)
+// recordOwnSave dates a checkpoint to the time of the program's own save, because it does not include later work.
+func (k *Manager) recordOwnSave(g *tracked, at time.Time) {
+	k.markSaved(g, at)
 	s := g.saving
-	atStartup := g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < plainEvery
-	s.of.Unrequested = !atStartup || g.selfSaving()
+	atStartup := g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < plainInterval
+	s.saved.Unrequested = !atStartup || g.selfSaving()
 	if atStartup && s.barrier.passive {
 		g.startupStep = s.step
 	}
 }
 
-// schedulePassive arranges to collect the program's next own save at once, unless the gang sets an interval.
+// schedulePassive schedules the collection of the program's next unrequested save as early as possible, unless the
+// gang sets an interval.
 func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
 	if ended.barrier.unrequested() && (g.Spec().Checkpoint.Every == 0 || g.Newest() == nil) {
 		g.passiveAt = earliest
 	}
 }
 
-// awaitOwnSave handles an open checkpoint for which no signal is pending. It reports whether
-// the barrier has nothing more to do.
+// awaitOwnSave handles an open checkpoint for which no signal is pending. It reports whether the caller has nothing
+// more to do for the barrier.
 func (k *Manager) awaitOwnSave(g *tracked) bool {
 	s := g.saving
 	b := g.saving.barrier
@@ -103,7 +104,7 @@ func (k *Manager) awaitOwnSave(g *tracked) bool {
 		g.saving = nil
 	default:
 		s.began = k.step.Now()
-		step.Postpone(&s.by, k.step.Now().Add(g.Spec().StallTimeout()))
+		step.Postpone(&s.deadline, k.step.Now().Add(g.Spec().StallTimeout()))
 	}
 	return true
 }
@@ -119,7 +120,7 @@ func (g *tracked) warnedOfNoCheckpoint() bool {
 	return strings.HasPrefix(g.CheckpointError(), noCheckpointYet)
 }
 
-// stopMode describes the end of an attempt that has nothing more to save.
+// stopMode returns whether the stop of an attempt that has nothing more to save counts as graceful or hard.
 func (g *tracked) stopMode() scheduler.Mode {
 	if g.OwnCheckpoint() != nil && (g.grace == nil || !g.grace.unsignalled) {
 		return scheduler.Graceful
@@ -127,9 +128,9 @@ func (g *tracked) stopMode() scheduler.Mode {
 	return scheduler.Hard
 }
 
-// noteWarning shows the first member's warning. A busy member reports none, so only a
-// settled gang clears it.
-func (k *Manager) noteWarning(g *tracked) {
+// updateWarning copies the first member's warning to the gang's status. A busy member reports no warning, so the
+// warning is cleared only when all members have settled.
+func (k *Manager) updateWarning(g *tracked) {
 	b := g.saving.barrier
 	warning := ""
 	if m := b.find(func(m *memberStatus) bool { return m.Warning != "" }); m != nil {

@@ -8,15 +8,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A pause, or a cancel with a last save, is stored in the gang's record. Its grace period is derived
-// from that on every tick, so it returns after a failover, or when a preemption is called off.
-// It is patient, like a drain's. If the request is forced, it has a deadline, like a preemption's.
+// A pause, or a cancel with a last save, is stored in the gang's record. The grace period is derived from the record
+// on every tick, so it is restored after a failover, or when a preemption is cancelled. Like a drain, the request
+// normally waits for the save (gracePatient). A forced request has a deadline, like a preemption.
 
 const (
 	// CauseRequested ends an attempt that is paused, or cancelled with a last save.
 	CauseRequested scheduler.Cause = "requested"
-	// lastSaveAgain is the least time from the order of a last save that fails to the next.
-	lastSaveAgain = time.Minute
+	// lastSaveRetryInterval is the minimum time between two orders for a last save.
+	lastSaveRetryInterval = time.Minute
 )
 
 var requestedStop = scheduler.Stop{Cause: CauseRequested}
@@ -27,28 +27,28 @@ func (g *grace) requested() bool { return g != nil && g.stop.Cause == CauseReque
 func (k *Manager) SavingOnRequest(g *gangs.Gang) bool { return k.peek(g).grace.requested() }
 
 // AdvanceRequestedStop orders the last save of a gang with a pending stop, and applies the request's deadline.
-func (k *Manager) AdvanceRequestedStop(of *gangs.Gang) {
-	if !of.StopRequested() {
+func (k *Manager) AdvanceRequestedStop(target *gangs.Gang) {
+	if !target.StopRequested() {
 		return
 	}
-	g := k.track(of)
+	g := k.track(target)
 	now := k.step.Now()
-	request := of.PendingStop()
+	request := target.PendingStop()
 	deadline := time.UnixMilli(request.Deadline)
 	switch {
 	case g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun): // it is about to end anyway
 	case g.HasLastSave():
-		k.stopper.Preempt(of, requestedStop, scheduler.Graceful)
+		k.stopper.Preempt(target, requestedStop, scheduler.Graceful)
 	case !request.Force && !now.Before(deadline):
-		k.gangs.StopTimedOut(of)
-		k.CancelRequestedStop(of)
+		k.gangs.StopTimedOut(target)
+		k.CancelRequestedStop(target)
 	case !request.Force:
-		if g.grace == nil || g.grace.requested() && g.saving == nil && now.Sub(g.grace.began) >= lastSaveAgain {
+		if g.grace == nil || g.grace.requested() && g.saving == nil && now.Sub(g.grace.began) >= lastSaveRetryInterval {
 			k.saveOnRequest(g, gracePatient, deadline)
 		}
-	case g.mustStop() && g.grace.unsignalled && g.saving != nil: // Deadlines ends it
+	case g.mustStop() && g.grace.unsignalled && g.saving != nil: // Deadlines ends the attempt
 	case !g.CanSave() || !now.Before(deadline) || g.mustStop() && g.saving == nil:
-		k.stopper.Preempt(of, requestedStop, scheduler.Hard)
+		k.stopper.Preempt(target, requestedStop, scheduler.Hard)
 	case !g.mustStop():
 		k.saveOnRequest(g, graceDeadline, deadline)
 	case g.grace.requested():
@@ -56,7 +56,7 @@ func (k *Manager) AdvanceRequestedStop(of *gangs.Gang) {
 	}
 }
 
-// saveOnRequest begins the grace period. It does nothing before a runner's first step, or after its last.
+// saveOnRequest starts the grace period of a requested stop. It does nothing before a runner's first step, or after its last.
 func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) {
 	previous := g.grace
 	inProgress := g.saving
@@ -70,11 +70,11 @@ func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) 
 	}
 	g.grace.adopted = g.saving == inProgress
 	if kind == gracePatient {
-		g.grace.by = g.saving.by
+		g.grace.by = g.saving.deadline
 	}
 }
 
-// needsNewerThan reports whether a save, which may be nil, predates the request, and the program can make another.
+// needsNewerThan reports whether a save, which may be nil, predates the stop request, and the program can save again.
 func (g *tracked) needsNewerThan(s *gang.Saved) bool {
 	isLast := s != nil && s.At >= g.PendingStop().Since
 	return g.grace.requested() && g.Plain() && !isLast && g.interruption == "" && (g.grace.adopted || g.grace.is(gracePatient))

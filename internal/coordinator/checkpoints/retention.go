@@ -9,24 +9,24 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// dropAgain is the backoff after a failed deletion.
-const dropAgain = time.Minute
+// deleteBackoff is the delay before retrying a failed deletion.
+const deleteBackoff = time.Minute
 
-// GangEnded settles which checkpoints a gang keeps. They then last as long as the gang's other
-// data, or until its retain has passed, and package lifetime deletes them.
-func (k *Manager) GangEnded(of *gangs.Gang) {
-	g := k.track(of)
+// GangEnded decides which checkpoints an ended gang keeps. They last as long as the gang's other data, or until its
+// retain period has passed. Package lifetime then deletes them.
+func (k *Manager) GangEnded(target *gangs.Gang) {
+	g := k.track(target)
 	if !g.Saves() {
 		return
 	}
 	if g.State() == gang.Succeeded || !g.NeedsCheckpoints() {
-		k.gangs.ForgetLocalSaves(of, func(gang.LocalSave) bool { return true })
+		k.gangs.ForgetLocalSaves(target, func(gang.LocalSave) bool { return true })
 	}
 	if g.NeedsCheckpoints() && len(g.writing) > 0 {
 		k.list(g)
 	}
-	k.gangs.RetainCheckpoints(of)
-	k.dropUnneeded(of)
+	k.gangs.RetainCheckpoints(target)
+	k.dropUnneeded(target)
 }
 
 // dropUnneeded deletes the checkpoints that a gang does not keep after its end.
@@ -47,9 +47,9 @@ func (k *Manager) drop(id gang.ID) {
 
 // RetryDeletions repeats the failed deletions that are due.
 func (k *Manager) RetryDeletions() {
-	for _, id := range step.SortedKeys(k.undropped) {
-		if !k.step.Now().Before(k.undropped[id]) {
-			delete(k.undropped, id)
+	for _, id := range step.SortedKeys(k.deleteRetryAt) {
+		if !k.step.Now().Before(k.deleteRetryAt[id]) {
+			delete(k.deleteRetryAt, id)
 			k.drop(id)
 		}
 	}
@@ -58,7 +58,7 @@ func (k *Manager) RetryDeletions() {
 func (k *Manager) SavedDropped(in msg.SavedDropped) {
 	if in.Err != nil {
 		k.step.Note("failed to delete checkpoints of an ended gang; will retry", "gang", in.Gang, "error", in.Err)
-		k.undropped[in.Gang] = k.step.Now().Add(dropAgain)
+		k.deleteRetryAt[in.Gang] = k.step.Now().Add(deleteBackoff)
 		return
 	}
 	if g := k.gangs.Get(in.Gang); g != nil && g.State().Terminal() {

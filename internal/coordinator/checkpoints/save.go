@@ -14,46 +14,47 @@ import (
 )
 
 const (
-	// orderLead allows for the latency of step reports and of the order. The step to save lies beyond it.
+	// orderLead allows for the latency of step reports and of the save order. The step to save must end at least this
+	// far in the future.
 	orderLead = 300 * time.Millisecond
-	// savePause is the pause after a checkpoint that no signal has requested, as a multiple of its upload's duration.
-	savePause = 4
-	// LastSave bounds the wait for a checkpoint that was being uploaded when a GPU failed.
+	// savePauseFactor is the pause after a checkpoint that no signal has requested, as a multiple of its upload's duration.
+	savePauseFactor = 4
+	// LastSave limits the wait for a checkpoint that was being uploaded when a GPU failed.
 	LastSave = time.Second
-	// saveAgain is the backoff after a failed save.
-	saveAgain = 5 * time.Second
-	// plainEvery is the default interval for a plain program, until its cost of saving is known.
-	plainEvery = gang.MinSaveInterval
+	// saveBackoff is the delay before retrying a failed save.
+	saveBackoff = 5 * time.Second
+	// plainInterval is the default checkpoint interval of a plain program, until its cost of saving is known.
+	plainInterval = gang.MinSaveInterval
 )
 
 type savePhase int
 
 const (
 	saveOrdered    savePhase = iota // some ranks have not reached the step
-	saveUploading                   // all have; their shards are becoming durable
+	saveUploading                   // all ranks have reached it, and their shards are being uploaded
 	saveCommitting                  // member 0 is writing the manifest
 )
 
 // saving is a checkpoint in progress.
 type saving struct {
-	phase   savePhase
-	step    int
-	hold    bool // the ranks wait at the step, because the attempt ends there
-	began   time.Time
-	by      time.Time
-	of      gang.Saved    // set once all ranks have completed the step
-	doneAt  time.Time     // when they had
-	shards  [][]msg.Shard // by member
-	barrier *saveBarrier  // for protocol "none"
+	phase    savePhase
+	step     int
+	hold     bool // the ranks wait at the step, because the attempt ends there
+	began    time.Time
+	deadline time.Time
+	saved    gang.Saved    // set once all ranks have completed the step
+	doneAt   time.Time     // when all ranks had completed the step
+	shards   [][]msg.Shard // by member
+	barrier  *saveBarrier  // for protocol "none"
 }
 
-// saveIfDue begins a periodic checkpoint, as often as savePause and the gang's interval allow.
+// saveIfDue starts a periodic checkpoint, as often as savePauseFactor and the gang's interval allow.
 func (k *Manager) saveIfDue(g *tracked) {
 	if !g.CanSave() || k.suspendForFinishedMember(g) {
 		return
 	}
 	if len(g.LocalSaves()) > 0 {
-		return // a checkpoint would compete with that upload, and a save could overwrite its files
+		return // a checkpoint would compete with the local save's upload, and could overwrite its files
 	}
 	if g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!k.step.Now().Before(g.saveAt) || g.passiveDue(k.step.Now())) {
 		k.save(g, false)
@@ -71,7 +72,7 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 	}
 	g.saving = &saving{
 		step: step, hold: hold, began: k.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
-		by: k.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
+		deadline: k.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
 	}
 	if g.Plain() {
 		k.gangs.CountSave(g.Gang, step)
@@ -81,7 +82,7 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 			passive: !hold && k.step.Now().Before(g.saveAt) || hold && g.grace != nil && g.grace.unsignalled,
 			probing: !hold && !g.handlersReady && g.AllKeepersKnown(),
 		}
-		k.noteSaved(g, k.step.Now())
+		k.markSaved(g, k.step.Now())
 	}
 	for _, l := range g.Lanes() {
 		k.step.Act(g.saveOrder(l))
@@ -89,7 +90,7 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 	return true
 }
 
-// saveEvery is the least time from one checkpoint to the next.
+// saveEvery returns the minimum time from one checkpoint to the next.
 func (g *tracked) saveEvery() time.Duration {
 	if g.Spec().Checkpoint == nil {
 		return 0
@@ -99,7 +100,7 @@ func (g *tracked) saveEvery() time.Duration {
 	}
 	every := cmp.Or(g.Spec().Checkpoint.Every, gang.SaveInterval(g.WriteTime()))
 	if g.Resumed() != nil && g.OwnCheckpoint() == nil && g.CheckpointError() != "" {
-		every = min(every, plainEvery) // only two saves in one attempt show that a file is not part of every save
+		every = min(every, plainInterval) // only two saves in one attempt show that a file is not part of every save
 	}
 	return g.signalInterval(every)
 }
@@ -108,7 +109,7 @@ func (g *tracked) saveEvery() time.Duration {
 // last step. It returns 0 before the first report and after the last step.
 func (g *tracked) stepAhead(now time.Time) int {
 	if g.Plain() {
-		if s := g.Newest(); s != nil { // a new leader may have found it since
+		if s := g.Newest(); s != nil { // a new leader may have found a newer checkpoint since the attempt was restored
 			return max(g.FastestStep(), s.Step) + 1
 		}
 		return g.FastestStep() + 1
@@ -129,7 +130,7 @@ func stepsAhead(stepTime, sinceReport, reportLag time.Duration) int {
 	return max(1, int((unreported+orderLead+stepTime-1)/stepTime))
 }
 
-// reportLag is how long the keepers may hold back a completed step.
+// reportLag returns how long the keepers may delay the report of a completed step.
 func (g *tracked) reportLag(now time.Time) time.Duration {
 	every := g.Spec().StepReportInterval()
 	if g.StepTime() >= every || now.Sub(g.RunBegan()) < gang.SteadyAfter {
@@ -139,20 +140,20 @@ func (g *tracked) reportLag(now time.Time) time.Duration {
 }
 
 // StepDone advances or begins a checkpoint after all ranks have completed a step.
-func (k *Manager) StepDone(of *gangs.Gang) {
-	g := k.track(of)
+func (k *Manager) StepDone(target *gangs.Gang) {
+	g := k.track(target)
 	if s := g.saving; s != nil && s.phase == saveOrdered && g.Progress().Step >= s.step {
-		k.noteSaved(g, k.step.Now())
+		k.markSaved(g, k.step.Now())
 	}
 	k.saveIfDue(g)
 }
 
-// noteSaved describes the checkpoint of the state at the given time.
-func (k *Manager) noteSaved(g *tracked, at time.Time) {
+// markSaved moves the save in progress to its upload phase, and records that it holds the state as of the given time.
+func (k *Manager) markSaved(g *tracked, at time.Time) {
 	s := g.saving
 	s.phase = saveUploading
 	s.doneAt = k.step.Now()
-	s.of = gang.Saved{
+	s.saved = gang.Saved{
 		Attempt: g.Attempt(), Step: s.step, Steps: g.Progress().Steps, At: gang.Millis(at), GPUs: g.Members().GPUs(),
 		RunMillis: k.engine.Done(g.ID(), at).Milliseconds(),
 	}
@@ -177,9 +178,9 @@ func (k *Manager) SaveMissed(in msg.KeeperMissed) {
 	k.retrySave(g)
 }
 
-// ResendSave repeats a save for a keeper that has reconnected: the order or its answer may be lost.
-func (k *Manager) ResendSave(of *gangs.Gang, l *lanes.Lane) {
-	g := k.track(of)
+// ResendSave repeats a save order for a keeper that has reconnected, because the order or its response may have been lost.
+func (k *Manager) ResendSave(target *gangs.Gang, l *lanes.Lane) {
+	g := k.track(target)
 	switch s := g.saving; {
 	case s == nil:
 	case s.phase != saveCommitting && s.shards[l.Member()] == nil:
@@ -195,21 +196,21 @@ func (k *Manager) retrySave(g *tracked) {
 	patient := g.grace.is(gracePatient)
 	if g.Plain() { // an immediate retry would fail too
 		g.saving, g.saveAt = nil, k.step.Now().Add(g.saveEvery())
-		k.Report(g.Gang) // the engine may have been told of this save
-		g.schedulePassive(old, k.step.Now().Add(saveAgain))
+		k.Report(g.Gang) // this save may already have been reported to the engine
+		g.schedulePassive(old, k.step.Now().Add(saveBackoff))
 		if g.grace != nil && !patient {
 			k.endGrace(g, scheduler.Hard)
 		}
 		return
 	}
-	if k.step.Now().Before(old.by) && k.save(g, old.hold && !patient) {
+	if k.step.Now().Before(old.deadline) && k.save(g, old.hold && !patient) {
 		g.saving.began = old.began
-		g.saving.by = old.by
+		g.saving.deadline = old.deadline
 		return
 	}
 	k.releaseRanks(g)
 	g.saving = nil
-	g.saveAt = k.step.Now().Add(saveAgain)
+	g.saveAt = k.step.Now().Add(saveBackoff)
 }
 
 // ShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save is local.
@@ -225,22 +226,23 @@ func (k *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 	if slices.ContainsFunc(s.shards, func(shards []msg.Shard) bool { return shards == nil }) {
 		return
 	}
-	if in.Local { // all members have the same template, and so the same answer
+	if in.Local { // all members have the same template, so either all parts are local or none is
 		k.savedLocally(g)
 		return
 	}
 	if s.phase == saveOrdered { // the step has not been reported yet
-		k.noteSaved(g, k.step.Now())
+		k.markSaved(g, k.step.Now())
 	}
 	s.phase = saveCommitting
-	g.writing = append(g.writing[max(0, len(g.writing)-gang.MaxSaved+1):], s.of)
+	g.writing = append(g.writing[max(0, len(g.writing)-gang.MaxSaved+1):], s.saved)
 	k.step.Act(msg.CommitRun{
-		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: k.fence, Saved: s.of, Model: in.Model,
+		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: k.fence, Saved: s.saved, Model: in.Model,
 		Shards: slices.Concat(s.shards...), AddOwn: len(s.shards[0]) == 0, Keep: g.Kept(),
 	})
 }
 
-// Committed applies the result of a commit. It counts even if another save was ordered since, or the attempt has stopped.
+// Committed applies the result of a commit. The checkpoint counts even if another save was ordered since, or the
+// attempt has stopped.
 func (k *Manager) Committed(in msg.KeeperCommitted) {
 	if g := k.track(k.gangs.OfRun(in.Run)); g != nil && !g.State().Terminal() {
 		if i := slices.IndexFunc(g.writing, func(s gang.Saved) bool { return s.Step == in.Step }); i >= 0 {
@@ -268,60 +270,61 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 	}
 }
 
-// saveSucceeded follows a save that is committed or local, and schedules the next.
+// saveSucceeded handles a save that is committed or complete locally, and schedules the next one.
 func (k *Manager) saveSucceeded(g *tracked, s *saving) {
-	pause := savePause * k.step.Now().Sub(s.doneAt)
+	pause := savePauseFactor * k.step.Now().Sub(s.doneAt)
 	g.saveAt = s.began.Add(g.saveEvery())
 	if s.barrier != nil && !s.barrier.unrequested() {
-		k.signalAnswered(g)
+		k.markSignalSucceeded(g)
 	} else {
 		step.Postpone(&g.saveAt, k.step.Now().Add(pause))
 	}
-	g.schedulePassive(s, k.step.Now().Add(max(saveAgain, pause)))
+	g.schedulePassive(s, k.step.Now().Add(max(saveBackoff, pause)))
 	k.gangs.ClearCheckpointError(g.Gang)
 	k.Report(g.Gang)
 	k.step.Notify(g.ID())
 }
 
 // Deadlines enforces the grace period and the stall timeout, and begins a checkpoint that is due.
-func (k *Manager) Deadlines(of *gangs.Gang) {
-	g := k.byGang[of] // track would wake it
+func (k *Manager) Deadlines(target *gangs.Gang) {
+	g := k.byGang[target] // not track, which would wake the gang's timer
 	if g == nil {
-		g = k.track(of)
+		g = k.track(target)
 	}
 	k.advanceBarrier(g)
-	k.callOffOverdue(g)
-	switch left := g.grace; {
-	case left == nil || k.step.Now().Before(left.by):
-	case left.kind == graceStraggler:
-		k.CancelStop(of) // a faster GPU is not worth losing the unsaved work
-	case left.kind == gracePatient:
+	k.cancelOverdueStop(g)
+	switch period := g.grace; {
+	case period == nil || k.step.Now().Before(period.by):
+	case period.kind == graceStraggler:
+		k.CancelStop(target) // a faster GPU is not worth losing the unsaved work
+	case period.kind == gracePatient:
 		k.releaseRanks(g)
 	default:
 		if g.saving != nil && g.mustStop() && !g.ignoredSIGTERM() {
-			k.gangs.CheckpointFailed(of, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), left.hint(), g.saving.detail())
+			k.gangs.CheckpointFailed(target, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), period.hint(), g.saving.detail())
 		}
 		if !g.saving.unanswered() || !g.hasUnstoredSave() || !k.keepEarlierSave(g) {
 			k.endGrace(g, scheduler.Hard)
 		}
 		return
 	}
-	if g.saving != nil && !k.step.Now().Before(g.saving.by) {
+	if g.saving != nil && !k.step.Now().Before(g.saving.deadline) {
 		k.step.Note("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
 		what := "checkpoint save made no progress"
 		if b := g.saving.barrier; b != nil && b.probing && !b.allAnswered() {
-			what = unsentPrefix + "no status from some members" // withdrawn when they report a handler
+			what = unsentPrefix + "no status from some members" // cleared when they report a handler
 		}
-		k.gangs.CheckpointFailed(of, "%s for %s (stall_timeout)%s", what, g.Spec().StallTimeout(), g.saving.detail())
+		k.gangs.CheckpointFailed(target, "%s for %s (stall_timeout)%s", what, g.Spec().StallTimeout(), g.saving.detail())
 		k.reportSuspension(g)
-		g.abandonStalledSave(k.step.Now().Add(saveAgain))
+		g.abandonStalledSave(k.step.Now().Add(saveBackoff))
 	}
 	if g.State() == gang.Running && !k.restartInterrupted(g) {
 		k.saveIfDue(g)
 	}
 }
 
-// abandonStalledSave repeats the checkpoint at the given time, with a signal only if one was due.
+// abandonStalledSave drops the save in progress, and schedules a retry at the given time. The retry sends a signal
+// only if one was due.
 func (g *tracked) abandonStalledSave(retryAt time.Time) {
 	b := g.saving.barrier
 	g.saving = nil
@@ -346,7 +349,7 @@ func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
 	if s == nil || s.shards[l.Member()] != nil {
 		return
 	}
-	step.Postpone(&s.by, deadline)
+	step.Postpone(&s.deadline, deadline)
 	if g.grace.is(gracePatient) || g.grace.is(graceStraggler) { // nothing urgent waits for the GPUs
 		step.Postpone(&g.grace.by, deadline)
 	}
@@ -355,13 +358,13 @@ func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
 
 // NextDeadline returns a time, at most limit, before which Deadlines and AdvanceRequestedStop do
 // nothing for a gang whose members all run.
-func (k *Manager) NextDeadline(of *gangs.Gang, limit time.Time) time.Time {
-	switch g := k.peek(of); {
-	case g.grace != nil || g.interruption != "" || of.StopRequested() || g.saving != nil && (g.saving.hold || g.saving.barrier != nil):
+func (k *Manager) NextDeadline(target *gangs.Gang, limit time.Time) time.Time {
+	switch g := k.peek(target); {
+	case g.grace != nil || g.interruption != "" || target.StopRequested() || g.saving != nil && (g.saving.hold || g.saving.barrier != nil):
 		return time.Time{}
 	case g.saving != nil:
-		return step.Earliest(limit, g.saving.by)
-	case of.CanSave() && len(of.LocalSaves()) == 0:
+		return step.Earliest(limit, g.saving.deadline)
+	case target.CanSave() && len(target.LocalSaves()) == 0:
 		return step.Earliest(limit, g.saveAt, cmp.Or(g.passiveAt, limit))
 	}
 	return limit

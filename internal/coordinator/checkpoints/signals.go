@@ -15,7 +15,7 @@ import (
 const (
 	// CauseSignalExit ends an attempt whose program exited on a periodic checkpoint signal.
 	CauseSignalExit scheduler.Cause = "checkpoint_exit"
-	// longestInterval stands for no periodic checkpoints.
+	// longestInterval is the interval that effectively disables periodic checkpoints.
 	longestInterval = 365 * 24 * time.Hour
 	// maxUnsavedExits is how many attempts are spent to find out whether a program's handler saves.
 	maxUnsavedExits = 2
@@ -38,7 +38,7 @@ func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 	}
 	switch {
 	case g.killedBy != 0:
-	case in.Signal != 0 && !g.answered && (active || g.SpentRetry()):
+	case in.Signal != 0 && !g.signalSucceeded && (active || g.SpentRetry()):
 		g.killedBy = 1 << in.Signal
 		g.interruption = step.Clip(killedPrefix + in.Message)
 		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy)
@@ -50,9 +50,10 @@ func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 	}
 }
 
-// signalAnswered follows the commit of a requested save. Some handlers save and then raise the signal again.
-func (k *Manager) signalAnswered(g *tracked) {
-	g.answered = true
+// markSignalSucceeded records that a signaled save was committed. It stops withholding a signal that killed a rank,
+// because some handlers save and then raise the signal again.
+func (k *Manager) markSignalSucceeded(g *tracked) {
+	g.signalSucceeded = true
 	if g.killedBy != 0 {
 		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()&^g.killedBy)
 		g.killedBy = 0
@@ -62,11 +63,11 @@ func (k *Manager) signalAnswered(g *tracked) {
 
 // RestartKilled ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did.
 // The failures of the other ranks are a consequence, and spend no retry.
-func (k *Manager) RestartKilled(of *gangs.Gang) bool {
-	if k.peek(of).killedBy == 0 || k.InGrace(of) && !k.SavingOnRequest(of) {
+func (k *Manager) RestartKilled(target *gangs.Gang) bool {
+	if k.peek(target).killedBy == 0 || k.InGrace(target) && !k.SavingOnRequest(target) {
 		return false
 	}
-	g := k.track(of)
+	g := k.track(target)
 	g.saving = nil
 	return k.restartInterrupted(g)
 }
@@ -107,7 +108,7 @@ func (g *tracked) signalsSuspended() bool {
 	return saved == 0 && unsaved >= maxUnsavedExits && last == g.Attempt()-1
 }
 
-// reportSuspension adds or removes that notice, and keeps the last save's error.
+// reportSuspension adds the notice of suspended signals to the checkpoint error, or removes it. It keeps the last save's error.
 func (k *Manager) reportSuspension(g *tracked) {
 	switch cause, reported := strings.CutPrefix(g.CheckpointError(), suspendedPrefix); {
 	case reported == g.signalsSuspended():

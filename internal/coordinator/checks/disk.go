@@ -18,19 +18,20 @@ import (
 )
 
 const (
-	// diskEvidenceFor is how long a report of disk pressure explains failures. Nodes repeat it every 20 s.
-	diskEvidenceFor = time.Minute
-	// maxDiskFull consecutive attempts spend no retry. The next does, because a program can fill a disk undetected.
+	// diskEvidenceTTL is how long a report of disk pressure explains failures. Nodes repeat the report every 20 s.
+	diskEvidenceTTL = time.Minute
+	// maxDiskFull is how many consecutive attempts may fail on a full disk without spending a retry. The next one
+	// spends a retry, because a program can fill a disk undetected.
 	maxDiskFull = 3
 )
 
-// Disks remembers the attempts that met disk pressure, and attributes their failures.
+// Disks remembers the attempts that ran under disk pressure, and attributes their failures.
 type Disks struct {
 	step  *step.Step
 	nodes *nodes.Registry
 
 	runs map[msg.Run]diskEvidence
-	// hosts has the largest user of each host under pressure, by its first GPU.
+	// hosts holds the largest disk user of each host under pressure, by the UUID of the host's first GPU.
 	hosts map[string]diskUser
 }
 
@@ -58,15 +59,16 @@ func (d *Disks) Observe(l *lanes.Lane, p nodes.DiskPressure) bool {
 	if offender || !e.offender {
 		e = diskEvidence{lane: l, pressure: p, offender: offender}
 	}
-	e.until = d.step.Now().Add(diskEvidenceFor)
+	e.until = d.step.Now().Add(diskEvidenceTTL)
 	if l.Gang() != "" {
 		d.runs[l.Run()] = e
 	}
 	return offender
 }
 
-// Explain returns the cause of a failure of the gang's attempt, or "" unless that is disk pressure.
-func (d *Disks) Explain(g *gangs.Gang) (kind failure.Kind, why string, of *lanes.Lane) {
+// Explain returns the failure kind, reason and lane if disk pressure explains a failure of the gang's attempt.
+// Otherwise the kind is "".
+func (d *Disks) Explain(g *gangs.Gang) (kind failure.Kind, why string, culprit *lanes.Lane) {
 	e, found := d.runs[g.Run()]
 	if !found {
 		return "", "", nil
@@ -89,7 +91,7 @@ func (d *Disks) Explain(g *gangs.Gang) (kind failure.Kind, why string, of *lanes
 	return "", "", nil
 }
 
-// SetHost records the report of the host with these GPUs. l is the lane that it names, or nil.
+// SetHost records the report of the host with these GPUs. l is the lane that the report names, or nil.
 func (d *Disks) SetHost(uuids []string, p nodes.DiskPressure, l *lanes.Lane) {
 	if len(uuids) == 0 {
 		return
@@ -110,21 +112,22 @@ func (d *Disks) SetHost(uuids []string, p nodes.DiskPressure, l *lanes.Lane) {
 	}
 }
 
-// Expire forgets old evidence.
+// Expire drops evidence that is older than diskEvidenceTTL.
 func (d *Disks) Expire() {
 	maps.DeleteFunc(d.runs, func(_ msg.Run, e diskEvidence) bool { return d.step.Now().After(e.until) })
 }
 
-// ExplainWait adds disk pressure to the reason of a gang that lacks nodes.
+// ExplainWait adds disk pressure to the wait reason of a gang that lacks nodes.
 func (d *Disks) ExplainWait(wait *gang.WaitReason) {
 	lacksNodes := []gang.Code{gang.CodeCapacity, gang.CodeConstraint, gang.CodeFragmented, gang.CodeTopology, gang.CodeGPUModel}
 	if len(d.hosts) > 0 && slices.Contains(lacksNodes, wait.Code) {
-		shortage := strings.TrimSuffix(wait.Detail, scheduler.AwaitsRecovery) // which must stay last
+		shortage := strings.TrimSuffix(wait.Detail, scheduler.AwaitsRecovery) // this suffix must stay last
 		wait.Detail = fmt.Sprintf("%s; disk pressure excludes %d of the cluster's nodes%s", shortage, len(d.hosts), wait.Detail[len(shortage):])
 	}
 }
 
-// Conditions names the largest users. A node's own reason cannot, because all tenants read it.
+// Conditions names the largest disk user of each host under pressure. A node's status cannot name it, because all
+// tenants can read that status.
 func (d *Disks) Conditions() (out []gang.Condition) {
 	for _, uuid := range step.SortedKeys(d.hosts) {
 		if _, node, _ := d.nodes.Locate(uuid); node != "" && d.hosts[uuid].use != "" {

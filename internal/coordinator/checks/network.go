@@ -12,20 +12,21 @@ import (
 )
 
 const (
-	// probePeers leaves two healthy peers even if two others are broken as well.
+	// probePeers is the number of peers in a probe. It leaves two healthy peers even if two others are broken as well.
 	probePeers = 4
-	// ProbeTimeout bounds a probe. Nodes give up on a connection after 2 s.
+	// ProbeTimeout limits the duration of a probe. Nodes give up on a connection after 2 s.
 	ProbeTimeout = 4 * time.Second
-	// ReprobeEvery is the pause between the probes of an isolated node.
+	// ReprobeEvery is the interval between the probes of an isolated node.
 	ReprobeEvery = 10 * time.Second
-	// maxInconclusive probes in a row end a node's isolation, which can no longer be confirmed.
+	// maxInconclusive is how many consecutive inconclusive probes end a node's isolation, which can then no longer be
+	// confirmed.
 	maxInconclusive = 3
 )
 
 // Peer is a node whose driver plugin can take part in a probe.
 type Peer struct {
 	ID, Name string
-	// UUID is that of any of its GPUs.
+	// UUID is the UUID of any of its GPUs.
 	UUID    string
 	Address string
 	// Domains is its place in the topology, widest first.
@@ -40,10 +41,10 @@ type Network struct {
 	lastID   uint64
 }
 
-// probe has a suspect, nodes[0], and its peers all connect to each other.
+// probe is a test in which a suspect, nodes[0], and its peers all connect to each other.
 type probe struct {
 	nodes []Peer
-	// firstID is the check of nodes[0]; the others follow in order.
+	// firstID is the ID of the check of nodes[0]. The other nodes' checks have consecutive IDs.
 	firstID uint64
 	// reached[i][j] is whether node i reached node j; reached[i] is nil until node i answers.
 	reached  [][]bool
@@ -56,8 +57,8 @@ type isolation struct {
 	inconclusive int
 }
 
-// Probe starts a probe of each suspect that is among nodes and has none running. It takes three
-// nodes to tell which one is at fault.
+// Probe starts a probe of each suspect that is among nodes and is not being probed already. It takes at least three
+// nodes to determine which one is at fault.
 func (n *Network) Probe(now time.Time, suspects []string, nodes []Peer) (checks []msg.CheckNode) {
 	if n.probes == nil {
 		n.probes = make(map[string]*probe)
@@ -141,7 +142,7 @@ const (
 	inconclusive
 )
 
-// linked requires both directions, as ranks do.
+// linked reports whether nodes i and j reached each other in both directions, as ranks must.
 func (p *probe) linked(i, j int) bool {
 	return p.reached[i] != nil && p.reached[j] != nil && p.reached[i][j] && p.reached[j][i]
 }
@@ -202,7 +203,7 @@ func (n *Network) conclude(now time.Time, id string, v verdict, why string) {
 	}
 }
 
-// Due lists the isolated nodes that are to be probed again.
+// Due lists the isolated nodes that are due for another probe.
 func (n *Network) Due(now time.Time) (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(n.isolated)) {
 		if n.probes[id] == nil && !now.Before(n.isolated[id].next) {
@@ -215,7 +216,7 @@ func (n *Network) Due(now time.Time) (ids []string) {
 // Probing reports whether a probe of the node is running.
 func (n *Network) Probing(id string) bool { return n.probes[id] != nil }
 
-// Problem says why a node is isolated, or returns "".
+// Problem returns why a node is isolated, or "".
 func (n *Network) Problem(id string) string {
 	if i := n.isolated[id]; i != nil {
 		return i.why

@@ -1,9 +1,9 @@
-// Package checks gathers evidence about nodes and GPUs, on which package health decides.
+// Package checks gathers the evidence about nodes and GPUs on which package health bases its decisions.
 //
-// Probes finds nodes that send heartbeats but cannot run gangs: they cannot reach other nodes or
-// the blob store, or unrelated gangs keep failing on them. Each finding compares a node with others,
-// so that a fault of the whole cluster, or of one job, blames no node. Required runs the required
-// checks of GPUs, and Disks attributes failures to disk pressure.
+// Probes finds nodes that send heartbeats but cannot run gangs: they cannot reach other nodes or the blob store, or
+// unrelated gangs keep failing on them. Each finding compares a node with others, so that no node is blamed for a
+// fault of the whole cluster, or of one job. Required runs the required checks of GPUs, and Disks attributes failures
+// to disk pressure.
 package checks
 
 import (
@@ -25,11 +25,12 @@ import (
 
 const (
 	strikeReviewEvery = time.Second
-	// maxNamedNodes bounds the nodes that one condition lists.
+	// maxNamedNodes limits the nodes that one condition lists.
 	maxNamedNodes = 20
 )
 
-// Probes runs the checks of nodes, and reports their findings to the judge. A new leader gathers its own.
+// Probes runs the checks of nodes, and reports the results to health.Judge. It stores nothing: a new leader gathers
+// its own evidence.
 type Probes struct {
 	step   *step.Step
 	engine *feed.Engine
@@ -40,7 +41,7 @@ type Probes struct {
 	store    Store
 	strikes  Strikes
 	reviewed time.Time
-	// waiting are the failed attempts whose nodes are being probed.
+	// waiting holds the failed attempts whose nodes are being probed.
 	waiting map[gang.ID]*gangs.Gang
 }
 
@@ -70,7 +71,7 @@ func (p *Probes) DriverDown(uuids []string) {
 	}
 }
 
-// SuspectStore checks a node on which a transfer has failed.
+// SuspectStore schedules a blob store check of a node on which a transfer has failed.
 func (p *Probes) SuspectStore(node string) {
 	if n := p.engine.Cluster().Node(node); n != nil {
 		for _, gpu := range n.GPUs {
@@ -83,20 +84,20 @@ func (p *Probes) probe(suspects []string) {
 	if len(suspects) == 0 {
 		return
 	}
-	var able []Peer
+	var reachable []Peer
 	for _, n := range p.engine.Cluster().Nodes() {
 		if len(n.GPUs) == 0 || n.State == cluster.NodeDown {
 			continue
 		}
 		if address := p.nodes.ProbeAddress(n.GPUs[0].UUID); address != "" {
-			able = append(able, Peer{ID: n.ID, Name: n.Name, UUID: n.GPUs[0].UUID, Address: address, Domains: n.Domains})
+			reachable = append(reachable, Peer{ID: n.ID, Name: n.Name, UUID: n.GPUs[0].UUID, Address: address, Domains: n.Domains})
 		}
 	}
-	p.send(p.network.Probe(p.step.Now(), suspects, able))
+	p.send(p.network.Probe(p.step.Now(), suspects, reachable))
 	p.reportNetwork(suspects)
 }
 
-// report gives the judge the outcome of a check. The problem is empty if the node has passed.
+// report passes the outcome of a check to the judge. problem is empty if the node has passed.
 func (p *Probes) report(node string, check cluster.HealthCheck, problem string) {
 	if problem == "" {
 		p.judge.NodePassed(node, check)
@@ -111,7 +112,7 @@ func (p *Probes) reportNetwork(ids []string) {
 	}
 }
 
-// reportStore reports on the node with this GPU.
+// reportStore reports the outcome of a blob store check for the nodes with this GPU.
 func (p *Probes) reportStore(uuid, problem string) {
 	for _, id := range p.nodes.Showing(uuid) {
 		p.report(id, cluster.CheckBlobStore, problem)
@@ -200,8 +201,8 @@ func (p *Probes) reviewStrikes() {
 	}
 }
 
-// CheckNodes sends the checks that are due. It releases each gang whose probes have ended, with the
-// reason if an isolated node caused its failure.
+// CheckNodes sends the checks that are due. It calls release for each gang whose probes have finished, with the
+// reason if an isolated node caused the gang's failure.
 func (p *Probes) CheckNodes(release func(g *gangs.Gang, isolated string)) {
 	p.send(p.store.Due(p.step.Now()))
 	p.reviewStrikes()
@@ -238,7 +239,7 @@ func (p *Probes) isolated(m gang.Member) bool {
 func (p *Probes) NodeChecked(in msg.NodeChecked) {
 	switch {
 	case len(in.Reached) > 0:
-		p.network.Answer(in.ID, in.UUIDs, in.Reached) // judged at the next tick: a wide gang causes thousands
+		p.network.Answer(in.ID, in.UUIDs, in.Reached) // evaluated on the next tick, because a wide gang causes thousands of responses
 	case len(in.UUIDs) > 0:
 		problem := p.store.Answer(p.step.Now(), in.UUIDs[0], in.ID, in.BlobError)
 		if problem != "" {
@@ -248,7 +249,7 @@ func (p *Probes) NodeChecked(in msg.NodeChecked) {
 	}
 }
 
-// Conditions reports the problems that make no node unhealthy.
+// Conditions reports the problems that do not make a node unhealthy.
 func (p *Probes) Conditions() (out []gang.Condition) {
 	for _, s := range p.strikes.Suspects() {
 		if !s.SetAside {

@@ -24,12 +24,12 @@ import (
 const (
 	checkSweepEvery = time.Minute
 	firstCheckRetry = 15 * time.Second
-	// replacedAfter is how long a GPU that no node shows keeps awaiting its check.
+	// replacedAfter is how long a GPU that no node lists keeps awaiting its check.
 	replacedAfter = 7 * 24 * time.Hour
 )
 
-// Required withholds GPUs from the engine until a check gang has succeeded on them. The engine
-// considers them unhealthy, so it holds those gangs, and they are placed here.
+// Required withholds GPUs from the engine until a check gang has succeeded on them. The engine considers those GPUs
+// unhealthy, so check gangs are held in the engine, and Required places them itself.
 type Required struct {
 	step          *step.Step
 	engine        *feed.Engine
@@ -56,7 +56,7 @@ func NewRequired(s *step.Step, engine *feed.Engine, allLanes *lanes.Index, regis
 	}
 }
 
-// Track follows a gang if it is an unfinished check.
+// Track starts tracking a gang if it is an unfinished check.
 func (r *Required) Track(g *gangs.Gang) {
 	if g.IsCheck() && !g.State().Terminal() {
 		r.pending[g.ID()] = g
@@ -76,7 +76,8 @@ func (r *Required) NodeChanged(id string) {
 	}
 }
 
-// WithholdNew must run before the engine decides, so that no gang starts on a GPU that has just joined.
+// WithholdNew requires a check of the new GPUs of changed nodes. It must run before the engine decides, so that no
+// gang starts on a GPU that has just joined.
 func (r *Required) WithholdNew() {
 	if len(r.changed) == 0 {
 		return
@@ -125,7 +126,7 @@ func (r *Required) Run(start func(*gangs.Gang, gang.Placement), end func(*gangs.
 func (r *Required) tryStart(g *gangs.Gang, start func(*gangs.Gang, gang.Placement), end func(*gangs.Gang, gang.State, string)) {
 	n, indexes := r.target(g)
 	if len(indexes) < len(g.Spec().Checks) {
-		delete(r.pending, g.ID()) // the remaining GPUs are due again at once
+		delete(r.pending, g.ID()) // the remaining GPUs are due again immediately
 		end(g, gang.Cancelled, "not all of its GPUs still await a check")
 		return
 	}
@@ -138,7 +139,7 @@ func (r *Required) tryStart(g *gangs.Gang, start func(*gangs.Gang, gang.Placemen
 	start(g, gang.Placement{{Node: n.ID, GPUs: indexes}})
 }
 
-// target returns the node of a check, and the indexes of those of its GPUs that are checkable.
+// target returns the node of a check, and the indexes of the check's GPUs that are checkable.
 func (r *Required) target(g *gangs.Gang) (n *cluster.Node, indexes []int) {
 	n = r.engine.Cluster().Node(r.nodes.Current(g.Spec().Checks))
 	if n == nil {
@@ -152,7 +153,7 @@ func (r *Required) target(g *gangs.Gang) (n *cluster.Node, indexes []int) {
 	return n, indexes
 }
 
-// obstacle says what a queued check waits for, or returns "".
+// obstacle returns what a queued check is waiting for, or "".
 func (r *Required) obstacle(g *gangs.Gang, n *cluster.Node, indexes []int) string {
 	switch {
 	case n == nil:
@@ -194,7 +195,8 @@ func (r *Required) conclude(g *gangs.Gang) {
 	r.nodes.Refresh(g.Spec().Checks)
 }
 
-// retryDelay is as long as the GPUs have waited so far, so it doubles up to the interval.
+// retryDelay returns the delay before a failed check is repeated. It equals the time that the GPUs have waited so
+// far, so it doubles with each failure, up to the interval.
 func (r *Required) retryDelay(g *gangs.Gang) time.Duration {
 	rec, _ := r.gate.Awaits(g.Spec().Checks[0])
 	return min(max(r.step.Now().Sub(time.UnixMilli(rec.Since)), firstCheckRetry), r.interval)
@@ -206,7 +208,7 @@ func (r *Required) Refused(in msg.CheckRefused) {
 	r.step.Reply(in.Reply, nil)
 }
 
-// sweep forgets removed nodes and replaced GPUs.
+// sweep deletes the records of removed nodes and replaced GPUs.
 func (r *Required) sweep() {
 	if r.step.Now().Sub(r.swept).Abs() < checkSweepEvery {
 		return
@@ -220,7 +222,7 @@ func (r *Required) sweep() {
 	})
 }
 
-// DueChecks lists at most one check for each node that is in service and has none yet.
+// DueChecks lists the checks to submit: at most one for each node that is in service and has no pending check.
 func (r *Required) DueChecks() (due []msg.DueCheck) {
 	if r.gate.Empty() || !r.step.Deciding() {
 		return nil
@@ -249,7 +251,7 @@ func (r *Required) byNode() map[string]*gangs.Gang {
 	return out
 }
 
-// WaitReason explains a queued check.
+// WaitReason returns the wait reason of a queued check.
 func (r *Required) WaitReason(g *gangs.Gang) gang.WaitReason {
 	n, indexes := r.target(g)
 	if why := r.obstacle(g, n, indexes); why != "" {

@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	// StoreCheckEvery is the pause after a passed check of the blob store, and StoreRecheckEvery
-	// that after a failed one.
+	// StoreCheckEvery is the interval after a blob store check has passed, and StoreRecheckEvery is the interval
+	// after one has failed.
 	StoreCheckEvery   = 10 * time.Minute
 	StoreRecheckEvery = 10 * time.Second
-	// storeAnswerTimeout is when an unanswered check is repeated. Nodes give up after 20 s.
+	// storeAnswerTimeout is how long to wait for a response before a check is repeated. Nodes give up after 20 s.
 	storeAnswerTimeout = 30 * time.Second
-	// storeBatch bounds the checks of one call to Due, which spreads them out after a failover.
+	// storeBatch limits the checks that one call to Due returns, which spreads them out after a failover.
 	storeBatch = 16
-	// storeWitnesses is how many other hosts check at once when one fails.
+	// storeWitnesses is how many other hosts are checked immediately when one host fails.
 	storeWitnesses = 2
 )
 
-// Store checks that hosts can write to the blob store. Hosts are named by the UUID of their first
-// GPU. The zero value is ready to use.
+// Store checks that hosts can write to the blob store. Hosts are identified by the UUID of their first GPU. The zero
+// value is ready to use.
 //
-// A host is excluded only if another host wrote between two of its failures. When the store is down
-// for all, none is, and gangs start and wait for the store as usual.
+// A host is excluded only if another host wrote successfully between two of its failures. When the store is down for
+// all hosts, none is excluded, and gangs start and wait for the store as usual.
 type Store struct {
-	hosts  []*storeHost // by UUID
+	hosts  []*storeHost // sorted by UUID
 	lastID uint64
 	// lastPassed is the ID of the newest check that passed.
 	lastPassed uint64
@@ -36,10 +36,11 @@ type Store struct {
 type storeHost struct {
 	uuid string
 	due  time.Time
-	// asked is its unanswered check, or 0. passedBefore is lastPassed as of then.
-	asked, passedBefore uint64
-	err                 string
-	// failedAt is lastID as of its first failure in a row.
+	// pendingID is the ID of the host's outstanding check, or 0. passedBefore is the value of lastPassed when that
+	// check was sent.
+	pendingID, passedBefore uint64
+	err                     string
+	// failedAt is the value of lastID at the first of the host's consecutive failures.
 	failedAt uint64
 	excluded bool
 }
@@ -54,29 +55,29 @@ func (s *Store) find(uuid string) (int, bool) {
 	return slices.BinarySearchFunc(s.hosts, uuid, func(h *storeHost, uuid string) int { return cmp.Compare(h.uuid, uuid) })
 }
 
-// Connected makes a new host due.
+// Connected adds a host, if it is new. Its first check is due immediately.
 func (s *Store) Connected(uuid string) {
 	if at, known := s.find(uuid); !known {
 		s.hosts = slices.Insert(s.hosts, at, &storeHost{uuid: uuid})
 	}
 }
 
-// Disconnected forgets a host.
+// Disconnected removes a host.
 func (s *Store) Disconnected(uuid string) {
 	if at, known := s.find(uuid); known {
 		s.hosts = slices.Delete(s.hosts, at, at+1)
 	}
 }
 
-// Suspect makes a host due whose last check passed.
+// Suspect makes a host's next check due immediately, if its last check passed.
 func (s *Store) Suspect(uuid string) {
 	if at, known := s.find(uuid); known {
-		s.hosts[at].hurry()
+		s.hosts[at].expedite()
 	}
 }
 
-func (h *storeHost) hurry() bool {
-	idle := h.err == "" && h.asked == 0
+func (h *storeHost) expedite() bool {
+	idle := h.err == "" && h.pendingID == 0
 	if idle {
 		h.due = time.Time{}
 	}
@@ -94,10 +95,10 @@ func (s *Store) Due(now time.Time) (checks []msg.CheckNode) {
 	slices.SortStableFunc(due, func(a, b *storeHost) int { return a.due.Compare(b.due) })
 	for _, h := range due[:min(len(due), storeBatch)] {
 		s.lastID++
-		h.asked = s.lastID
+		h.pendingID = s.lastID
 		h.passedBefore = s.lastPassed
 		h.due = now.Add(storeAnswerTimeout)
-		checks = append(checks, msg.CheckNode{UUID: h.uuid, ID: h.asked})
+		checks = append(checks, msg.CheckNode{UUID: h.uuid, ID: h.pendingID})
 	}
 	return checks
 }
@@ -110,7 +111,7 @@ func (s *Store) Answer(now time.Time, uuid string, id uint64, err string) (probl
 	}
 	h := s.hosts[at]
 	switch {
-	case id != h.asked || id == 0:
+	case id != h.pendingID || id == 0:
 	case err == "":
 		*h = storeHost{uuid: uuid, due: now.Add(StoreCheckEvery)}
 		s.passed(id)
@@ -118,12 +119,12 @@ func (s *Store) Answer(now time.Time, uuid string, id uint64, err string) (probl
 		if h.err == "" {
 			h.failedAt = s.lastID
 		}
-		h.asked = 0
+		h.pendingID = 0
 		h.err = err
 		h.due = now.Add(StoreRecheckEvery)
 		h.excluded = h.excluded || h.passedBefore > h.failedAt
 		if !h.excluded {
-			s.callWitnesses(at)
+			s.checkOtherHosts(at)
 		}
 	}
 	if h.excluded {
@@ -132,19 +133,19 @@ func (s *Store) Answer(now time.Time, uuid string, id uint64, err string) (probl
 	return ""
 }
 
-// passed has the failing hosts check again, now that the store is known to work.
+// passed records a successful check. It makes the failing hosts due again, because the store is now known to work.
 func (s *Store) passed(id uint64) {
 	s.lastPassed = max(s.lastPassed, id)
 	for _, h := range s.hosts {
-		if h.err != "" && !h.excluded && h.asked == 0 && id > h.failedAt {
+		if h.err != "" && !h.excluded && h.pendingID == 0 && id > h.failedAt {
 			h.due = time.Time{}
 		}
 	}
 }
 
-func (s *Store) callWitnesses(at int) {
+func (s *Store) checkOtherHosts(at int) {
 	for i, called := 1, 0; i < len(s.hosts) && called < storeWitnesses; i++ {
-		if s.hosts[(at+i)%len(s.hosts)].hurry() {
+		if s.hosts[(at+i)%len(s.hosts)].expedite() {
 			called++
 		}
 	}

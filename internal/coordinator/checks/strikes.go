@@ -13,29 +13,30 @@ import (
 const (
 	// StrikeWindow is how long a failure or a success counts.
 	StrikeWindow = time.Hour
-	// SetAsideFor is how long a node takes no gangs because of their failures.
+	// SetAsidePeriod is how long a node takes no gangs after repeated gang failures.
 	SetAsideFor = 10 * time.Minute
-	// minStrikes gangs make a node suspect. It is set aside if they are unrelated.
+	// minStrikes is how many failed gangs make a node suspect. The node is set aside if the gangs are unrelated.
 	minStrikes = 3
-	// maxTracked bounds the gangs, and the workloads, that are remembered.
+	// maxTracked limits the number of gangs, and of workloads, that are remembered.
 	maxTracked = 4096
 )
 
 // Workload groups gangs that may share a bug.
 type Workload struct{ Tenant, Template string }
 
-// Strikes finds nodes on which gangs fail that work elsewhere. The zero value is ready to use.
+// Strikes finds nodes on which gangs fail although they work elsewhere. The zero value is ready to use.
 //
-// A gang counts against the nodes that all its failed attempts have in common, so a gang that
-// fails everywhere counts against none. A success on a node clears it.
+// A gang counts against the nodes that all its failed attempts have in common, so a gang that fails everywhere counts
+// against no node. A success on a node clears the node's strikes.
 type Strikes struct {
-	// tenant is the first that was seen. Once there is another, one alone cannot set a node aside.
+	// tenant is the first tenant that was seen, and shared is set once another appears. A single tenant's gangs then
+	// cannot set a node aside.
 	tenant string
 	shared bool
 
 	gangs     map[gang.ID]*history
 	succeeded map[Workload]time.Time
-	aside     map[string]time.Time // until when
+	aside     map[string]time.Time // when each node that is set aside returns to service
 	suspects  []Suspect
 }
 
@@ -53,7 +54,7 @@ type Suspect struct {
 	Node             string
 	Gangs, Workloads int
 	SetAside         bool
-	// unrelated is true if the gangs are of several tenants, or of several templates of the only tenant.
+	// unrelated is true if the gangs belong to several tenants, or use several templates of the only tenant.
 	unrelated bool
 }
 
@@ -108,8 +109,8 @@ func (s *Strikes) clear(nodes []string) {
 	}
 }
 
-// Review applies the evidence. It returns all suspects, ordered by node. A cluster's only node is
-// never set aside, because nothing shows that gangs fare better elsewhere.
+// Review evaluates the evidence, and returns all suspects, sorted by node. A cluster's only node is never set aside,
+// because nothing shows that gangs would succeed elsewhere.
 func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
 	maps.DeleteFunc(s.gangs, func(_ gang.ID, h *history) bool { return now.Sub(h.last) >= StrikeWindow })
 	maps.DeleteFunc(s.succeeded, func(_ Workload, at time.Time) bool { return now.Sub(at) >= StrikeWindow })
@@ -139,7 +140,8 @@ func (s *Strikes) Suspects() []Suspect { return s.suspects }
 func (s *Strikes) tally() (suspects []Suspect) {
 	byNode := make(map[string]map[Workload]int)
 	for _, h := range s.gangs {
-		// A gang that got no other node has only its workload to show that it could work.
+		// A gang that has not succeeded elsewhere counts only if it failed repeatedly, and another gang of its
+		// workload has succeeded.
 		if _, works := s.succeeded[h.workload]; !h.recovered && !(works && h.failures > 1) {
 			continue
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Estimator measures load, run, step and checkpoint times, and gives the engine those
-// that neither the operator nor the user has declared.
+// Estimator measures load, run, step and checkpoint times. It supplies the engine with the times that neither the
+// operator nor the user has declared.
 type Estimator struct {
 	step   *step.Step
 	engine *feed.Engine
@@ -24,7 +24,7 @@ type Estimator struct {
 	history *timings.History
 }
 
-// New returns an Estimator without history. fence is that of the current term.
+// New returns an Estimator without history. fence identifies the current term.
 func New(s *step.Step, engine *feed.Engine, fence gang.Fence) *Estimator {
 	return &Estimator{step: s, engine: engine, fence: fence, history: timings.New(s.Writes())}
 }
@@ -43,11 +43,11 @@ func (e *Estimator) ReportLoads() {
 	}
 }
 
-// Expire forgets the history that is older than before.
+// Expire deletes the history that is older than before.
 func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 
-// Complete returns the specification with learned values for the times that it omits. It drops a
-// tier's default max_run, which says nothing about the gang, but which the engine would take as its estimate.
+// Complete returns the specification with learned values for the times that it omits. It drops a tier's default
+// max_run, which is no information about the gang, but which the engine would use as its estimate.
 func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
 	spec = e.history.Complete(spec)
 	if spec.DefaultMaxRun && spec.Estimate == 0 {
@@ -57,8 +57,8 @@ func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
 	return spec
 }
 
-// Loaded records a lane's load once it has accepted a run. Only then is it known whether
-// its ranks speak the runner protocol, without which no weights stay loaded.
+// Loaded records a lane's load time once the lane has accepted a run. Only then is it known whether its ranks speak
+// the runner protocol, without which no weights stay loaded.
 func (e *Estimator) Loaded(g *gangs.Gang, took time.Duration) {
 	if took > 0 && !g.Plain() {
 		e.observe(g, timings.Load, took)
@@ -73,7 +73,7 @@ func (e *Estimator) Woke(l *lanes.Lane, took time.Duration) {
 	e.reportWake(class)
 }
 
-// Restored measures a restore once the first step is done. step is that step's duration.
+// Restored records the restore time once the first step is done. step is that step's duration.
 func (e *Estimator) Restored(g *gangs.Gang, step time.Duration) {
 	if g.Resumed() != nil && g.Times().Ready != 0 && g.Fence() == e.fence {
 		e.observe(g, timings.Restore, max(0, e.step.Now().Sub(time.UnixMilli(g.Times().Ready))-step))
@@ -119,7 +119,7 @@ func (e *Estimator) record(class timings.Class, kind timings.Kind, took time.Dur
 	}
 }
 
-// reportLoad updates the engine only on a noticeable change, because that visits every gang.
+// reportLoad reports a load time to the engine only if it has changed noticeably, because the update visits every gang.
 func (e *Estimator) reportLoad(class timings.Class) {
 	key := gang.LoadKey(class.Model, class.Template)
 	load := e.history.Load(class)
@@ -136,7 +136,7 @@ func (e *Estimator) reportLoad(class timings.Class) {
 	e.step.Note("updated model load time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "load", load.Round(time.Millisecond))
 }
 
-// reportWake is like reportLoad. A first sample always counts, because the engine reads 0 as unknown.
+// reportWake is like reportLoad, for wake times. A first sample always counts, because the engine reads 0 as unknown.
 func (e *Estimator) reportWake(class timings.Class) {
 	key := gang.LoadKey(class.Model, class.Template)
 	wake := e.history.Wake(class)

@@ -1,8 +1,7 @@
-// Package failure attributes each kind of failed attempt to one party, and says what
-// follows for the gang.
+// Package failure attributes each kind of failed attempt to one party, and defines the consequences for the gang.
 //
-// No verdict excludes a node for other gangs. That takes evidence from the node itself,
-// or from unrelated gangs (packages checks and health), so a bad job cannot remove healthy nodes.
+// No verdict excludes a node for other gangs. That requires evidence from the node itself, or from unrelated gangs
+// (see packages checks and health), so a bad job cannot remove healthy nodes.
 package failure
 
 import (
@@ -11,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Kind is what was observed. It is stored in gang.Attempt.Failure.
+// Kind is the observed kind of failure. It is stored in gang.Attempt.Failure.
 type Kind string
 
 // Failures of the gang.
@@ -26,7 +25,7 @@ const (
 
 // Failures of the template.
 const (
-	TemplateChanged     Kind = "template_changed"     // the ordered version is gone
+	TemplateChanged     Kind = "template_changed"     // the requested version is gone
 	TemplateUnavailable Kind = "template_unavailable" // stopped, purged or invalid
 	TemplateMismatch    Kind = "template_mismatch"    // it rules out the chosen node
 	TemplateBroken      Kind = "template_broken"      // nodes cannot start it
@@ -36,22 +35,22 @@ const (
 const (
 	NodeLost     Kind = "node_lost"     // the node, keeper or allocation vanished under a member
 	GPUFailed    Kind = "gpu_failed"    // reported by the device plugin
-	WrongResult  Kind = "wrong_result"  // a GPU computed wrong numbers
+	WrongResult  Kind = "wrong_result"  // a GPU computed wrong results
 	NodeExcluded Kind = "node_excluded" // it became unschedulable before the member started
 	NodeUnfit    Kind = "node_unfit"    // it lacks something that this gang needs
-	NodeFull     Kind = "node_full"     // Nomad found no room on it
+	NodeFull     Kind = "node_full"     // Nomad found no free capacity on it
 	PortTaken    Kind = "port_taken"    // a fixed port of this gang is reserved on it
 
 	WeightsUnusable Kind = "weights_unusable"    // its copy of a pinned version was evicted or damaged
 	GPUsNotFree     Kind = gang.ClassGPUsNotFree // something else uses its GPUs, or NVML cannot tell
-	GPUUnresponsive Kind = "gpu_unresponsive"    // it crashed or stalled while NVML timed out for a GPU
+	GPUUnresponsive Kind = "gpu_unresponsive"    // the gang crashed or stalled while NVML timed out for a GPU
 	NodeReclaimed   Kind = "node_reclaimed"      // the cloud or the autoscaler took it from its pool
-	NodeShutdown    Kind = "node_shutdown"       // it crashed or was lost while its host was shutting down
+	NodeShutdown    Kind = "node_shutdown"       // the gang crashed or was lost while its host was shutting down
 	NodeUnreachable Kind = "node_unreachable"    // a probe found it cut off from other nodes
-	DiskFull        Kind = "disk_full"           // it failed while something else had filled the node's disk
+	DiskFull        Kind = "disk_full"           // the gang failed while something else had filled the node's disk
 
 	CheckpointUnreadable Kind = "checkpoint_unreadable" // it found the checkpoint missing or corrupt
-	CheckpointRejected   Kind = "checkpoint_rejected"   // it was the first to refuse an intact checkpoint
+	CheckpointRejected   Kind = "checkpoint_rejected"   // it was the first to reject an intact checkpoint
 )
 
 // Failures of a shared service.
@@ -60,7 +59,7 @@ const (
 	LeaderUnavailable Kind = "leader_unavailable" // a keeper gave up while it had no leader
 	BlobUnavailable   Kind = "blob_unavailable"   // a download failed before the run
 	MountHung         Kind = gang.ClassMountHung  // a network mount blocked the start of a rank
-	ResultLost        Kind = "result_lost"        // the upload of the result was given up
+	ResultLost        Kind = "result_lost"        // the upload of the result was abandoned
 )
 
 // Failures of a lane that parks models. The coordinator keeps the next attempt from repeating them.
@@ -69,7 +68,7 @@ const (
 	ParkingOOM   Kind = "parking_oom"   // a rank was OOM-killed while it held other models
 )
 
-// AfterRefusal is the failure of a lane that refused a run, before the first step of its next one.
+// AfterRefusal is the failure of a lane whose runner refused a run, if it happens before the first step of the lane's next run.
 const AfterRefusal Kind = "after_refusal"
 
 // LaneEnded is the failure of a warm lane whose runner ended before it received the run.
@@ -81,13 +80,13 @@ type Response int
 const (
 	// Retry requeues the gang and spends one of its infra_retries.
 	Retry Response = iota
-	// Requeue makes it schedulable again at once.
+	// Requeue makes the gang schedulable again immediately.
 	Requeue
-	// BackOff requeues it after a pause that grows with consecutive failures of this kind.
+	// BackOff requeues the gang after a delay that grows with consecutive failures of this kind.
 	BackOff
-	// HoldTemplate requeues it, and holds all gangs of the template until that is usable.
+	// HoldTemplate requeues the gang, and holds all gangs of the template until the template is usable.
 	HoldTemplate
-	// Fail ends it.
+	// Fail ends the gang.
 	Fail
 )
 
@@ -97,17 +96,17 @@ type Verdict struct {
 	Response Response
 	// AvoidNode makes this gang, and no other, prefer other nodes.
 	AvoidNode bool
-	// Suspicion decides how firmly, if the failure repeats there.
+	// Suspicion determines how strongly the gang avoids the node if the failure repeats there.
 	Suspicion gang.Suspicion
-	// Pause is the least time before the next attempt.
+	// Pause is the minimum time before the next attempt.
 	Pause time.Duration
 }
 
-// NomadPause limits the calls to Nomad's servers while they fail.
+// NomadPause is the backoff that limits the calls to Nomad's servers while they are failing.
 const NomadPause = 10 * time.Second
 
-// NodeLost, GPUFailed and ResultLost spend a retry although another party failed: a program
-// can provoke them, and must not do so on one node after another without limit.
+// verdicts classifies each kind of failure. NodeLost, GPUFailed and ResultLost spend a retry although another party
+// failed: a program can cause them, and must not do so on one node after another without limit.
 var verdicts = map[Kind]Verdict{
 	RunnerFailed: {Party: gang.PartyGang, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 	RanksStalled: {Party: gang.PartyGang, Response: Retry},

@@ -22,12 +22,12 @@ type Engine struct {
 	record Recorder // may be nil
 
 	taken    scheduler.Together // the events since the last decision
-	refusals []error            // the result of each Tell since then, including nil
-	deferred []scheduler.Event  // pending events of TellLater
+	refusals []error            // the result of each Send since then, including nil
+	deferred []scheduler.Event  // pending events of SendLater
 	version  msg.EngineVersion
 }
 
-// Recorder receives the events of one round, and what the engine decided and refused.
+// Recorder receives the events of one round, with the engine's decisions and errors.
 type Recorder func(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error)
 
 // New returns the feed of a new engine.
@@ -35,7 +35,8 @@ func New(s *step.Step, rules scheduler.Config, record Recorder) *Engine {
 	return &Engine{Engine: scheduler.New(rules), step: s, record: record}
 }
 
-// Tell applies an event to the engine's cluster at once, and returns what the engine refused. Decisions wait for Conclude.
+// Send applies an event to the engine's cluster immediately, and returns an error if the engine refused it. Decisions
+// wait for Conclude.
 func (f *Engine) Tell(ev scheduler.Event) error {
 	f.TellDeferred()
 	refused := f.Take(ev, f.step.Now())
@@ -48,30 +49,30 @@ func (f *Engine) Tell(ev scheduler.Event) error {
 	return refused
 }
 
-// Report is Tell for an event that must not be refused. The format describes it in a fault.
+// Report is like Send, for an event that must not be refused. It reports an error as a fault, which format describes.
 func (f *Engine) Report(ev scheduler.Event, format string, args ...any) {
 	if err := f.Tell(ev); err != nil {
 		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
 	}
 }
 
-// ReportIfKnown is Report for an event whose subject the engine may have forgotten.
+// ReportIfKnown is like Report, but ignores the error if the engine no longer knows the event's subject.
 func (f *Engine) ReportIfKnown(ev scheduler.Event, format string, args ...any) {
 	if err := f.Tell(ev); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
 		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
 	}
 }
 
-// TellLater defers an event until the next other event or tick. It suits checkpoints and progress,
-// which are frequent and not urgent: they cause at most one decision per tick.
+// SendLater defers an event until the next Send or tick. It suits checkpoints and progress, which are frequent and
+// not urgent: they cause at most one decision per tick.
 func (f *Engine) TellLater(ev scheduler.Event) { f.deferred = append(f.deferred, ev) }
 
-// TellDeferred applies the pending events of TellLater.
+// SendDeferred applies the pending events of SendLater.
 func (f *Engine) TellDeferred() {
 	deferred := f.deferred
 	f.deferred = nil
 	for _, ev := range deferred {
-		f.ReportIfKnown(ev, "report to scheduler") // unknown: its records were too damaged to adopt it
+		f.ReportIfKnown(ev, "report to scheduler") // a gang is unknown if its records were too damaged to adopt it
 	}
 }
 
@@ -119,7 +120,7 @@ func (f *Engine) AdvanceClock() {
 
 // Ending reports that an attempt's GPUs will be free soon.
 func (f *Engine) Ending(r msg.Run) {
-	f.ReportIfKnown(scheduler.Ending{ID: r.Gang, Attempt: r.Attempt}, "report gang stop to scheduler") // unknown: all its GPUs are free
+	f.ReportIfKnown(scheduler.Ending{ID: r.Gang, Attempt: r.Attempt}, "report gang stop to scheduler") // an attempt is unknown once all its GPUs are free
 }
 
 // UUIDs returns the GPUs of a placed member, in rank order.

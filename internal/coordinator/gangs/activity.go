@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxLastLines members are quoted in a hang's message, each with up to maxLastLine bytes.
+	// A hang's message quotes the last output of up to maxLastLines members, each with up to maxLastLine bytes.
 	maxLastLines = 3
 	maxLastLine  = 110
 )
@@ -46,12 +46,13 @@ func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
 // ProgramEnded reports whether a member's ranks have succeeded, even if it is still uploading their results.
 func (g *Gang) ProgramEnded(l *lanes.Lane) bool { return !g.Unfinished(l) || g.storing[l.Member()] }
 
-// ReportsActivity reports whether silence means that the program is silent.
+// ReportsActivity reports whether all keepers report the program's activity, so that a lack of reports means that the
+// program is inactive.
 func (g *Gang) ReportsActivity() bool {
 	return g.plain && g.spec.Timeouts.Step > 0 && g.AllKeepersKnown()
 }
 
-// LastOutput quotes what the first members last printed.
+// LastOutput returns the last output lines of the first few members, for an error message.
 func (g *Gang) LastOutput() string {
 	var lines []string
 	for member := range g.lanes {
@@ -80,7 +81,7 @@ func (t *Table) Transferring(l *lanes.Lane, run msg.Run) {
 	}
 }
 
-// ShownIdle is how long the GPUs have been idle, or 0 for the short pauses that every gang has.
+// DisplayedIdle returns how long the GPUs have been idle, or 0 for the short pauses that every gang has.
 func (g *Gang) ShownIdle(now time.Time) time.Duration {
 	if idle := g.gpus.Idle(now); idle >= gang.MinIdleTimeout {
 		return idle
@@ -101,13 +102,13 @@ func (g *Gang) GPUActivity(now time.Time) (a gang.GPUActivity) {
 // Sampled reports whether the attempt's GPUs are being watched.
 func (g *Gang) Sampled() bool { return g.gpus != nil }
 
-// Telemetry is the current total of all members, or nil.
+// Telemetry returns the current total of all members, or nil.
 func (g *Gang) Telemetry(now time.Time) *gang.Telemetry { return g.gpus.Total(now) }
 
-// MemberTelemetry is that of one member.
+// MemberTelemetry returns the current telemetry of member i, or nil.
 func (g *Gang) MemberTelemetry(now time.Time, i int) *gang.Telemetry {
 	return g.gpus.Member(now, i).Total
 }
 
-// IdleWarned reports whether a warning of the idle timeout is in force.
+// IdleWarned reports whether the gang has been warned of its idle timeout, and is still idle.
 func (g *Gang) IdleWarned(now time.Time) bool { return g.gpus.Warned() && g.gpus.Idle(now) != 0 }

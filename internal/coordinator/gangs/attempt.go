@@ -24,7 +24,7 @@ type attempt struct {
 	progress gang.Progress
 
 	ranks       map[int]int   // completed steps, by rank
-	rankEach    bool          // reports show one rank per GPU, rather than one per member
+	rankPerGPU  bool          // reports show one rank per GPU, rather than one per member
 	fastestStep int           // the highest step that any rank has reported
 	steppedAt   time.Time     // when fastestStep was reported
 	stepTime    time.Duration // a moving average
@@ -37,22 +37,22 @@ type attempt struct {
 
 	cause            causeState
 	failure          failure.Kind // empty unless the attempt has failed
-	failedMembers    []int        // those whose ordinary program has failed by itself
-	signalledMembers []int        // those whose program has exited in response to a checkpoint signal
+	failedMembers    []int        // the members whose ordinary program has failed by itself
+	signalledMembers []int        // the members whose program has exited in response to a checkpoint signal
 	badModel         bool         // a switch failed because of the model, not the lane
-	refusedNodes     []string     // it is placed on these only if no other node can run it
+	refusedNodes     []string     // the gang was placed on these only if no other node could run it
 	blamed           []string     // the nodes on which it failed
 	wrongFrom        int          // the first step with wrong results
 	teardown         teardown
 
-	memberZeroDone bool         // its ranks have succeeded
+	memberZeroDone bool         // member 0's ranks have succeeded
 	storing        map[int]bool // the members whose ranks have succeeded, and that upload their results
 
 	storeOutage bool // a member has had to wait for the blob store
 	publication Publication
 }
 
-// resume starts the next attempt, and its reported progress, from the newest checkpoint.
+// resume sets the next attempt to start from the newest checkpoint, and resets the reported progress to match.
 func (g *Gang) resume() {
 	g.progress = gang.Progress{}
 	g.resumed = g.rec.Newest()
@@ -62,7 +62,7 @@ func (g *Gang) resume() {
 	}
 }
 
-// endedAt is now, but never before the attempt began: a new leader's clock may be behind.
+// endedAt returns now in Unix milliseconds, but never a time before the attempt started: a new leader's clock may be behind.
 func (g *Gang) endedAt(now time.Time) int64 {
 	return max(gang.Millis(now), g.rec.Accepted, g.rec.Times.Decided, g.rec.Times.Started)
 }
@@ -96,7 +96,7 @@ func (q *Queue) Launch(g *Gang, d scheduler.Start, fence gang.Fence, laneFor fun
 	return true
 }
 
-// Rejoin gives a restored gang its lanes, and reports whether all of them were stored.
+// Rejoin links a restored gang to its lanes, and reports whether all of them were stored.
 func (t *Table) Rejoin(g *Gang, laneFor func(run msg.Run, member int, m gang.Member, running bool) (*lanes.Lane, bool)) bool {
 	t.step.Gangs.Wake(g.rec.ID)
 	all := true
@@ -108,7 +108,7 @@ func (t *Table) Rejoin(g *Gang, laneFor func(run msg.Run, member int, m gang.Mem
 	return all
 }
 
-// LaneReached implements lanes.Gangs. A gang reaches a stage with its last lane.
+// LaneReached implements lanes.Gangs. A gang reaches a stage when its last lane does.
 func (t *Table) LaneReached(run msg.Run, stage lanes.Stage) {
 	switch g := t.OfRun(run); {
 	case g == nil || g.rec.State != gang.Launching:
@@ -134,7 +134,7 @@ func (t *Table) MembersReady(g *Gang) {
 	t.editLazily(g).Times.Ready = cmp.Or(g.rec.Times.Ready, gang.Millis(t.step.Now()))
 }
 
-// Start makes a gang running, and reports whether the transition is valid.
+// Start moves a gang to the running state, and reports whether the transition is valid.
 func (t *Table) Start(g *Gang) bool {
 	if !t.move(g, gang.Running) {
 		return false
@@ -186,9 +186,9 @@ func (t *Table) countRun(g *Gang) {
 	g.runBegan = time.Time{}
 }
 
-// RecordAttempt stores when and why the current attempt ended, and the allocations that have its logs.
-// of is the lane that caused the end, or nil; it is listed first.
-func (t *Table) RecordAttempt(g *Gang, why string, of *lanes.Lane) {
+// RecordAttempt stores when and why the current attempt ended, and the allocations that have its logs. culprit is the
+// lane that caused the end, or nil; it is listed first.
+func (t *Table) RecordAttempt(g *Gang, why string, culprit *lanes.Lane) {
 	a := gang.Attempt{N: g.rec.Attempt, Decided: g.rec.Times.Decided, Started: g.rec.Times.Started, Ended: g.endedAt(t.step.Now()), Why: why}
 	a.WrongFrom = g.wrongFrom
 	a.Failure = string(g.failure)
@@ -212,11 +212,11 @@ func (t *Table) RecordAttempt(g *Gang, why string, of *lanes.Lane) {
 	if why != "" {
 		a.LostGPUMillis = int64(g.rec.Members.GPUs()) * max(0, a.Ended-kept)
 	}
-	if of != nil {
-		a.Members = append(a.Members, t.attemptMember(of.Member(), of))
+	if culprit != nil {
+		a.Members = append(a.Members, t.attemptMember(culprit.Member(), culprit))
 	}
 	for i, l := range g.lanes {
-		if l != of {
+		if l != culprit {
 			a.Members = append(a.Members, t.attemptMember(i, l))
 		}
 	}

@@ -11,8 +11,8 @@ import (
 
 const avoidanceSweepEvery = 5 * time.Second
 
-// Avoid notes a node on which the current attempt failed. What that means for the next attempt is
-// decided in learnFromAttempt, once the cause is final.
+// Avoid records a node on which the current attempt failed. learnFromAttempt decides the effect on the next attempt,
+// once the cause is final.
 func (t *Table) Avoid(g *Gang, node string) {
 	t.edit(g).Avoid = gang.AddAvoided(g.rec.Avoid, node)
 	if !slices.Contains(g.blamed, node) {
@@ -31,7 +31,7 @@ func (q *Queue) learnFromAttempt(g *Gang) {
 	case g.failure == "": // Nomad preempted it
 		suspicion = gang.Unfit
 	case g.failure == failure.RanksStalled && len(nodes) == 0:
-		nodes = someNodes(g.rec.Members, g.rec.Attempt)
+		nodes = nodesToAvoid(g.rec.Members, g.rec.Attempt)
 	}
 	for _, node := range nodes {
 		q.gangs.edit(g).FailedOn(node, suspicion, q.step.Now())
@@ -40,9 +40,9 @@ func (q *Queue) learnFromAttempt(g *Gang) {
 	q.trackAvoidance(g)
 }
 
-// someNodes picks the nodes to leave after a failure without a culprit. A wide gang leaves
-// other ones after each attempt.
-func someNodes(p gang.Placement, attempt int) (nodes []string) {
+// nodesToAvoid picks the nodes to avoid after a failure without a culprit. A wide gang avoids a different subset
+// after each attempt.
+func nodesToAvoid(p gang.Placement, attempt int) (nodes []string) {
 	p = slices.CompactFunc(slices.Clone(p), func(a, b gang.Member) bool { return a.Node == b.Node })
 	n := min(len(p), gang.MaxAvoided/2)
 	for i := range n {

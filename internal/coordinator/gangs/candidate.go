@@ -15,7 +15,7 @@ import (
 // and Queue.Add stores it.
 func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	spec.Version = gang.SchemaVersion
-	spec.Model = cmp.Or(spec.Model, spec.Template) // the model is never unnamed
+	spec.Model = cmp.Or(spec.Model, spec.Template) // the model always has a name
 	id := gang.NewID(spec.Name, gang.Unique(seq))
 	if spec.Video != "" {
 		id = spec.GangOfVideo()
@@ -27,8 +27,8 @@ func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	}}
 }
 
-// ResumeSource returns the gang that g's resume_from names, or nil. An archived one is among those
-// that were looked up for the submission.
+// ResumeSource returns the gang that g's resume_from names, or nil. An archived gang is taken from lookedUp, which
+// holds the gangs that were looked up for the submission.
 func (t *Table) ResumeSource(g *Gang, lookedUp map[gang.ID]gang.Status) *Gang {
 	if source := t.Get(g.ResumeFrom()); source != nil {
 		return source
@@ -45,7 +45,7 @@ func (t *Table) Inherit(g, source *Gang) error {
 	if id == "" {
 		return nil
 	}
-	// Another tenant's gang gets the same answer as one that does not exist.
+	// Another tenant's gang gets the same error as a gang that does not exist.
 	owned := source != nil && source.rec.Tenant == g.rec.Tenant
 	switch {
 	case owned && !source.rec.State.Terminal():
@@ -65,7 +65,7 @@ func (t *Table) Inherit(g, source *Gang) error {
 	return nil
 }
 
-// Shape fixes the GPUs, CPU and memory of each member of a gang that is being accepted.
+// Shape sets the GPUs, CPU and memory of each member of a gang that is being accepted.
 func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
 	if t.isCandidate(g) {
 		g.rec.PerNode = perNode
@@ -74,7 +74,7 @@ func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
 	}
 }
 
-// AssignUser fixes the Unix user and subordinate IDs of a gang that is being accepted.
+// AssignUser sets the Unix user and subordinate IDs of a gang that is being accepted.
 func (t *Table) AssignUser(g *Gang, user gang.UnixUser, subordinateIDs uint32) {
 	if t.isCandidate(g) {
 		g.spec.RunAs = user
@@ -82,7 +82,8 @@ func (t *Table) AssignUser(g *Gang, user gang.UnixUser, subordinateIDs uint32) {
 	}
 }
 
-// isCandidate guards the changes that only a gang's first write stores.
+// isCandidate reports whether a gang is not stored yet, and reports a fault if it is. It guards changes that only a
+// gang's first write stores.
 func (t *Table) isCandidate(g *Gang) bool {
 	if g.storage != storageNew {
 		t.step.Fault("change gang %s: it is already accepted", g.rec.ID)
@@ -90,7 +91,7 @@ func (t *Table) isCandidate(g *Gang) bool {
 	return g.storage == storageNew
 }
 
-// MaxSpecs bounds the gangs of one submission, so that their records and specifications fit one transaction.
+// MaxSpecs limits the gangs of one submission, so that their records and specifications fit in one transaction.
 const MaxSpecs = gang.MaxBatch / 2
 
 // CheckCount refuses a submission that is empty or exceeds MaxSpecs.
@@ -109,7 +110,7 @@ func CheckSize(specs []gang.Spec) error {
 		g := New(s, math.MaxUint64, time.UnixMilli(0))
 		g.rec.Accepted = math.MaxInt64
 		g.rec.PerNode = s.GPUs
-		g.spec.GPUsPerNode = s.GPUs // at most
+		g.spec.GPUsPerNode = s.GPUs
 		alone := 0
 		if s.InPipeline() {
 			alone = elementBytes + referenceBytes*len(s.After)
@@ -134,9 +135,9 @@ func CheckSize(specs []gang.Spec) error {
 }
 
 const (
-	// maxPipelineBytes bounds how long one submission occupies the writer.
+	// maxPipelineBytes limits the stored size of a pipeline, and thus how long one submission occupies the writer.
 	maxPipelineBytes = 8 << 20
-	// elementBytes and referenceBytes are the most that Expand adds to a gang, and to a dependency.
+	// elementBytes and referenceBytes are the maximum bytes that Expand adds to a gang and to a dependency, respectively.
 	elementBytes, referenceBytes = 256, 24
 )
 

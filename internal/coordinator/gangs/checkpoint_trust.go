@@ -3,14 +3,15 @@ package gangs
 // CheckpointsTrusted reports whether no tenant's code can have written the gang's checkpoints.
 func (g *Gang) CheckpointsTrusted() bool { return g.rec.RootVersion != 0 }
 
-// TrustCheckpoints records that a gang is being accepted for a template version without a user.
+// TrustCheckpoints marks the checkpoints of a gang that is being accepted as trusted, because its template version
+// sets no user.
 func (t *Table) TrustCheckpoints(g *Gang, version uint64) {
 	if g.spec.Checkpoint != nil && t.isCandidate(g) {
 		g.rec.RootVersion = version
 	}
 }
 
-// LaunchedWith ends that trust if an attempt uses another version, which may have a user.
+// LaunchedWith clears the mark of TrustCheckpoints if an attempt uses another template version, which may set a user.
 func (t *Table) LaunchedWith(g *Gang, version uint64) {
 	if g.CheckpointsTrusted() && g.rec.RootVersion != version {
 		t.edit(g).RootVersion = 0

@@ -25,7 +25,7 @@ func (g *Gang) NeedsCheckpoints() bool {
 	return !g.rec.State.Terminal() || g.rec.Final == nil && g.spec.KeepsCheckpoints()
 }
 
-// CheckpointsSettled reports whether the record of an ended gang says exactly which checkpoints it keeps.
+// CheckpointsSettled reports whether the record of an ended gang lists exactly the checkpoints that it keeps.
 func (g *Gang) CheckpointsSettled() bool {
 	if g.NeedsCheckpoints() {
 		return !g.rec.AwaitsListing() && len(g.rec.Local) == 0
@@ -44,8 +44,8 @@ func (g *Gang) OwnCheckpoint() *gang.Saved {
 	return nil
 }
 
-// UnsavedWork is the run time that a running gang would lose if it stopped now. It is 0 while
-// the record may lack checkpoints, such as just after a failover.
+// UnsavedWork returns the run time that a running gang would lose if it stopped now. It returns 0 while the record
+// may lack checkpoints, such as just after a failover.
 func (g *Gang) UnsavedWork(now time.Time) time.Duration {
 	if g.rec.State != gang.Running || g.rec.Unlisted != 0 {
 		return 0
@@ -61,14 +61,15 @@ func (g *Gang) UnsavedWork(now time.Time) time.Duration {
 	return time.Duration(max(0, millis)) * time.Millisecond
 }
 
-// CheckpointFailed records and returns why a save or restore failed. Repeated failures cost Consul nothing.
+// CheckpointFailed records and returns why a save or restore failed. It causes no write to Consul, so repeated
+// failures are cheap.
 func (t *Table) CheckpointFailed(g *Gang, format string, args ...any) string {
 	t.editLazily(g).CheckpointError = step.Clip(fmt.Sprintf(format, args...))
 	t.step.Notify(g.rec.ID)
 	return g.rec.CheckpointError
 }
 
-// ClearCheckpointError withdraws that error. The caller notifies watchers.
+// ClearCheckpointError clears the error that CheckpointFailed recorded. The caller notifies watchers.
 func (t *Table) ClearCheckpointError(g *Gang) { t.editLazily(g).CheckpointError = "" }
 
 // WarnOfCheckpoint replaces the warning about the gang's checkpoints. The caller notifies watchers.
@@ -88,7 +89,7 @@ func (t *Table) Committed(g *Gang, saved ...gang.Saved) {
 	}
 }
 
-// canChooseCheckpoint reports whether no member has been told yet which checkpoint to resume from.
+// canChooseCheckpoint reports whether the checkpoint to resume from has not been sent to any member yet.
 func (g *Gang) canChooseCheckpoint() bool {
 	return !g.rec.State.Placed() || g.rec.State == gang.Launching && g.rec.Times.Ready == 0
 }
@@ -118,7 +119,7 @@ func (t *Table) CheckpointDamaged(g *Gang, s gang.Saved) {
 	g.resume()
 }
 
-// CheckpointVerified makes the checkpoint error the stop reason of an attempt.
+// CheckpointVerified replaces an attempt's stop reason with the current checkpoint error.
 func (t *Table) CheckpointVerified(g *Gang, attempt int) {
 	r := t.edit(g)
 	if i := slices.IndexFunc(r.Attempts, func(a gang.Attempt) bool { return a.N == attempt }); i >= 0 {
@@ -130,8 +131,8 @@ func (t *Table) CheckpointVerified(g *Gang, attempt int) {
 // DisableResizing confines a gang to the size at which it saved its checkpoint.
 func (t *Table) DisableResizing(g *Gang) { t.edit(g).Rigid = true }
 
-// CheckpointRejected records that a node refused the checkpoint, and reports whether that removed it.
-// Otherwise the gang tries another node.
+// CheckpointRejected records that a node rejected the checkpoint, and reports whether the checkpoint was removed as a
+// result. Otherwise the gang tries another node.
 func (t *Table) CheckpointRejected(g *Gang, s gang.Saved, node string) (removed bool) {
 	r := t.edit(g)
 	removed = r.Reject(s, node, slices.Contains(g.refusedNodes, node))
@@ -170,13 +171,13 @@ func (x *Index) Inherited(source gang.ID, now time.Time) bool {
 	})
 }
 
-// FatalSignals has bit N set if the checkpoint signal N has killed a rank.
+// FatalSignals returns a mask with bit N set if checkpoint signal N has killed a rank.
 func (g *Gang) FatalSignals() uint64 { return g.rec.FatalSignals }
 
 // WithholdSignals replaces the gang's FatalSignals.
 func (t *Table) WithholdSignals(g *Gang, signals uint64) { t.edit(g).FatalSignals = signals }
 
-// WriteTime is how long a plain program took to answer the last request to save, or 0.
+// WriteTime returns how long a plain program took to write its last requested save, or 0.
 func (g *Gang) WriteTime() time.Duration { return time.Duration(g.rec.WriteMillis) * time.Millisecond }
 
 // SetWriteTime replaces WriteTime.
@@ -184,10 +185,11 @@ func (t *Table) SetWriteTime(g *Gang, d time.Duration) {
 	t.editLazily(g).WriteMillis = d.Milliseconds()
 }
 
-// UploadTime is how long the nodes took to upload a plain program's last checkpoint, or 0.
+// UploadTime returns how long the nodes took to upload a plain program's last checkpoint, or 0.
 func (g *Gang) UploadTime() time.Duration { return time.Duration(g.rec.UploadSeconds) * time.Second }
 
-// SetUploadTime replaces UploadTime. Like SetSaveCost, it writes the record only for a slow upload that has doubled.
+// SetUploadTime replaces UploadTime. Like SetSaveCost, it writes the record only if the time exceeds slowSave and has
+// doubled since the last write.
 func (t *Table) SetUploadTime(g *Gang, d time.Duration) {
 	edit := t.editLazily
 	if d > max(slowSave, 2*g.storedUploadTime) {
@@ -197,13 +199,14 @@ func (t *Table) SetUploadTime(g *Gang, d time.Duration) {
 	edit(g).UploadSeconds = int(d / time.Second)
 }
 
-// SaveCost is the measured time from an order to stop until the attempt can end, or 0. For a plain program, it omits the upload.
+// SaveCost returns the measured time from a stop order until the attempt can end, or 0. For a plain program, it omits
+// the upload.
 func (g *Gang) SaveCost() time.Duration { return time.Duration(g.rec.SaveSeconds) * time.Second }
 
-// slowSave is the least SaveCost that a default grace period may be too short for.
+// slowSave is the SaveCost above which a default grace period may be too short.
 const slowSave = 5 * time.Second
 
-// SetSaveCost replaces SaveCost. Only a slow save that has doubled is worth a write of its own.
+// SetSaveCost replaces SaveCost. It writes the record only if the cost exceeds slowSave and has doubled since the last write.
 func (t *Table) SetSaveCost(g *Gang, cost time.Duration) {
 	edit := t.editLazily
 	if cost > max(slowSave, 2*g.storedSaveCost) {

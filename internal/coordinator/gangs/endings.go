@@ -11,10 +11,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// SetSubscribers selects the tenants whose endings are recorded from now on.
+// SetSubscribers sets the tenants that get a webhook event when one of their gangs ends.
 func (t *Table) SetSubscribers(tenants []string) { t.subscribers = tenants }
 
-// recordEnding marks a gang that has just ended, if that is to be announced. The mark is in the same
+// recordEnding marks a gang that has just ended as unannounced, if it needs a webhook event. The mark is in the same
 // record as the terminal state, so no failover can separate them.
 func (t *Table) recordEnding(g *Gang) {
 	internal := g.spec.Video != "" || g.spec.Warmup || g.IsCheck()
@@ -31,7 +31,7 @@ func (x *Index) allEnded(id gang.ID) bool {
 	return group.ended == len(group.gangs)
 }
 
-// Announced clears the marks of gangs and arrays, which may then be archived.
+// Announced clears the unannounced marks of gangs and arrays, which may then be archived.
 func (t *Table) Announced(ids []gang.ID) {
 	for _, id := range ids {
 		delete(t.unannounced, id)
@@ -43,7 +43,7 @@ func (t *Table) Announced(ids []gang.ID) {
 	}
 }
 
-// Unannounced returns up to limit endings that wait to be announced.
+// Unannounced returns up to limit ended gangs and arrays whose webhook events are not stored yet.
 func (x *Index) Unannounced(limit int) []gang.Ending {
 	var endings []gang.Ending
 	for _, id := range step.SortedKeys(x.unannounced) {
@@ -76,7 +76,7 @@ func endingOf(elements []*Gang) gang.Ending {
 		e.Elements[g.rec.State]++
 		e.Ended = max(e.Ended, g.rec.Times.Ended)
 	}
-	for _, state := range []gang.State{gang.Failed, gang.Cancelled} { // the order of gang.ArrayState
+	for _, state := range []gang.State{gang.Failed, gang.Cancelled} { // the same precedence as gang.ArrayState
 		if i := slices.IndexFunc(elements, func(g *Gang) bool { return g.rec.State == state }); i >= 0 {
 			e.State = state
 			e.Why = fmt.Sprintf("element %d: %s", elements[i].rec.Array.Index, elements[i].announcedWhy())
@@ -86,11 +86,12 @@ func endingOf(elements []*Gang) gang.Ending {
 	return e
 }
 
-// whySummary matches a reason up to its details, which follow a colon or a parenthesis. A runner's own
-// message follows its class, so of "rank 0: internal: MESSAGE" it keeps "rank 0: internal".
+// whySummary matches a reason up to its details, which follow a colon or a parenthesis. A runner's own message
+// follows its class, so "rank 0: internal: MESSAGE" is shortened to "rank 0: internal".
 var whySummary = regexp.MustCompile(`^(rank \d+: )?[^:(]*`)
 
-// announcedWhy omits the details of a gang with secrets, because they can quote the program's output.
+// announcedWhy returns the reason for a webhook event. It omits the details if the gang has secrets, because they can
+// quote the program's output.
 func (g *Gang) announcedWhy() string {
 	if len(g.spec.SecretNames()) == 0 {
 		return g.rec.Why

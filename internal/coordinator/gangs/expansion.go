@@ -13,7 +13,7 @@ import (
 type Expansion struct {
 	gangs *Index
 	in    msg.SubmitRequest
-	// blocks has an entry for each specification. That of an array has the array's ID.
+	// blocks has one entry for each specification. An array's entry has the array's ID.
 	blocks []*Gang
 
 	// archived holds the request's archived gangs under their own IDs and their arrays'.
@@ -24,7 +24,7 @@ type Expansion struct {
 	recalled map[gang.ID]*gang.Status
 }
 
-// NewExpansion prepares what Expand does, without changing the table.
+// NewExpansion returns the expansion that Expand would apply, without changing the table.
 func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang) *Expansion {
 	x := &Expansion{
 		gangs: &t.Index, in: in, blocks: blocks,
@@ -59,7 +59,7 @@ func (t *Table) Expand(in msg.SubmitRequest, blocks []*Gang) ([]*Gang, error) {
 	return all, nil
 }
 
-// recall copies an archived gang back to Consul for a new dependant.
+// recall copies an archived gang back to Consul, because a new gang depends on it.
 func (t *Table) recall(s *gang.Status) {
 	g := &Gang{rec: s.Record, spec: new(*s.Spec), storage: storageNew}
 	g.spec.Submission = nil // its idempotency key may be in use again
@@ -139,11 +139,12 @@ func (x *Expansion) resolve(g *Gang, d gang.Dependency) (gang.ID, error) {
 	if slices.ContainsFunc(x.in.Unarchived, func(id gang.ID) bool { return x.gangs.Get(id) == nil }) {
 		return "", fmt.Errorf("a dependency has just moved to the archive: %w", gang.ErrNotNow)
 	}
-	// Another tenant's gang gets the same answer as one that does not exist.
+	// Another tenant's gang gets the same error as a gang that does not exist.
 	return "", gang.RefuseField(d.Attribute(), "tenant %q has no gang or array %s, or it has expired", g.rec.Tenant, id)
 }
 
-// claim notes the archived gangs of a dependency. It returns their tenant, or "" if any is missing.
+// claim marks the archived gangs of a dependency for recall. It returns the tenant of the dependency, or "" if any of
+// its gangs is missing.
 func (x *Expansion) claim(id gang.ID) (tenant string) {
 	group := x.gangs.group(id)
 	if len(group.gangs) > 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// causeState says whether the recorded cause of an attempt's end may still be corrected.
+// causeState describes whether the recorded cause of an attempt's end may still be corrected.
 type causeState int
 
 const (
@@ -24,14 +24,14 @@ const (
 // presumedProgress is the run time that counts as progress for a program that manages its own checkpoints.
 const presumedProgress = time.Hour
 
-// Fail applies the verdict on a failure to the gang's retries, backoff and node preferences, and returns the
-// states for Stop. of may be nil. The checkpoint at startupStep does not count as progress.
-func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, startupStep int) (next, target gang.State) {
+// Fail applies a failure's verdict to the gang's retries, backoff and node preferences, and returns the states to
+// pass to Stop. culprit may be nil. The checkpoint at startupStep does not count as progress.
+func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, culprit *lanes.Lane, startupStep int) (next, target gang.State) {
 	verdict := kind.Verdict()
 	g.failure = kind
 	ownFault := kind == failure.RunnerFailed && len(g.failedMembers) > 0
-	if verdict.AvoidNode && of != nil && !ownFault {
-		q.gangs.Avoid(g, of.Node())
+	if verdict.AvoidNode && culprit != nil && !ownFault {
+		q.gangs.Avoid(g, culprit.Node())
 	}
 	next = gang.Preempting
 	pause := verdict.Pause
@@ -56,7 +56,8 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, sta
 	return next, target
 }
 
-// ProgramExited precedes the failure of an attempt by the exit of its ordinary program, for which no node is avoided.
+// ProgramExited records that a member's ordinary program has failed by itself. Call it before Fail, so that the gang
+// does not avoid the node.
 func (t *Table) ProgramExited(g *Gang, member int) {
 	if !slices.Contains(g.failedMembers, member) {
 		g.failedMembers = append(g.failedMembers, member)
@@ -77,14 +78,14 @@ func (g *Gang) AllProgramsExited() bool {
 	return len(slices.Compact(exited)) >= len(g.lanes)
 }
 
-// FailInstead turns the preemption of a gang into the failure of its program, which had come first.
-func (q *Queue) FailInstead(g *Gang, why string, of *lanes.Lane, startupStep int) {
+// FailInstead turns the preemption of a gang into a failure of its program, when the failure happened first.
+func (q *Queue) FailInstead(g *Gang, why string, culprit *lanes.Lane, startupStep int) {
 	if !q.gangs.move(g, gang.Recovering) {
 		return
 	}
 	q.gangs.eraseStop(g)
-	q.Fail(g, failure.RunnerFailed, why, of, startupStep)
-	q.gangs.CorrectCause(g, of, failure.RunnerFailed, why)
+	q.Fail(g, failure.RunnerFailed, why, culprit, startupStep)
+	q.gangs.CorrectCause(g, culprit, failure.RunnerFailed, why)
 }
 
 // SuspectHang records that all ranks have stalled, so that their stop may reveal the culprit.
@@ -117,7 +118,7 @@ func (g *Gang) ProgramFailed() bool {
 // FailsWithoutRetry reports whether retry_program = false ends the gang with this attempt, unless its cause is corrected.
 func (g *Gang) FailsWithoutRetry() bool { return g.spec.NoProgramRetry && g.ProgramFailed() }
 
-// RecordExit adds a rank's exit code to the attempt that it has just ended, unless that has a cause outside the gang.
+// RecordExit adds a rank's exit code to the attempt that has just ended, unless the failure has a cause outside the gang.
 func (t *Table) RecordExit(g *Gang, code int) {
 	if a := g.rec.EndedAttempt(); a == nil || a.Party != gang.PartyGang || code == 0 {
 		return
@@ -127,7 +128,7 @@ func (t *Table) RecordExit(g *Gang, code int) {
 	rec.EndedAttempt().ExitCode = code
 }
 
-// BlameModel records that a switch failed because of the gang's model, and not of its lane.
+// BlameModel records that a switch failed because of the gang's model, rather than its lane.
 func (t *Table) BlameModel(g *Gang) { g.badModel = true }
 
 // invalidStart is where and when a node could not start a gang's template.
@@ -144,13 +145,14 @@ func (t *Table) TemplateRejected(g *Gang, node string) (first string, repeated b
 	return g.firstInvalid.node, g.firstInvalid != this
 }
 
-// DiscardResults records that the attempt's results are wrong from a step on, and drops its checkpoints since.
+// DiscardResults records that the attempt's results are wrong from the given step on, and drops the checkpoints since
+// that step.
 func (t *Table) DiscardResults(g *Gang, from int) {
 	g.wrongFrom = max(1, from)
 	t.edit(g).UnsaveFrom(g.rec.Attempt, g.wrongFrom)
 }
 
-// PreviousFailure is the failure of the previous attempt. It is stored, so it survives a failover.
+// PreviousFailure returns the failure of the previous attempt. It is stored, so it survives a failover.
 func (g *Gang) PreviousFailure() failure.Kind {
 	for _, a := range slices.Backward(g.rec.Attempts) {
 		if a.N < g.rec.Attempt {
@@ -160,8 +162,8 @@ func (g *Gang) PreviousFailure() failure.Kind {
 	return ""
 }
 
-// spendRetry counts a failure against infra_retries. Progress since the previous failure restores the
-// budget. Run time counts only if a node failed: a program that always crashes after a day must still end.
+// spendRetry counts a failure against infra_retries. Progress since the previous failure resets the count. Run time
+// counts as progress only if a node failed, because a program that always crashes after a day must still end.
 func (t *Table) spendRetry(g *Gang, party gang.Party, startupStep int) {
 	r := t.edit(g)
 	step := 0
@@ -190,7 +192,7 @@ func (t *Table) Blame(g *Gang, l *lanes.Lane, why string) {
 	t.Avoid(g, l.Node())
 }
 
-// Acquit replaces a guessed failure with a cause that costs no retry and no backoff.
+// CorrectAndRefund replaces a guessed failure with a cause that costs no retry and no backoff.
 func (t *Table) Acquit(g *Gang, l *lanes.Lane, kind failure.Kind, why string) {
 	t.CorrectCause(g, l, kind, why)
 	t.edit(g).Failures--
@@ -210,13 +212,13 @@ func (t *Table) BlameHang(g *Gang) {
 	}
 }
 
-// Refund attributes a failed attempt to the reclaim of a node, and returns its retry.
+// Refund attributes a failed attempt to the reclaim of a node, and refunds its retry.
 func (t *Table) Refund(g *Gang, attempt int, node string) {
 	i := slices.IndexFunc(g.rec.Attempts, func(a gang.Attempt) bool {
 		return a.N == attempt && a.Failure != "" && failure.Kind(a.Failure).Verdict().Response == failure.Retry
 	})
 	if i < 0 || g.rec.Failures == 0 {
-		return // a better explanation has refunded it already
+		return // another correction has already refunded the retry
 	}
 	rec := t.edit(g)
 	rec.Attempts = slices.Clone(g.rec.Attempts) // statuses share the slice
@@ -233,7 +235,7 @@ func (t *Table) Refund(g *Gang, attempt int, node string) {
 	}
 }
 
-// RecordNotice notes that a node of a failed attempt had a spot notice.
+// RecordNotice records that a node of a failed attempt had a spot notice.
 func (t *Table) RecordNotice(g *Gang, attempt int) {
 	if i := slices.IndexFunc(g.rec.Attempts, func(a gang.Attempt) bool { return a.N == attempt }); i >= 0 {
 		rec := t.edit(g)
@@ -242,7 +244,7 @@ func (t *Table) RecordNotice(g *Gang, attempt int) {
 	}
 }
 
-// ReclaimedWhy is the stop reason of an attempt whose node was reclaimed.
+// ReclaimedWhy returns the stop reason of an attempt whose node was reclaimed.
 func ReclaimedWhy(node, symptom string) string {
 	return step.Clip(fmt.Sprintf("node %s was reclaimed: %s", node, symptom))
 }

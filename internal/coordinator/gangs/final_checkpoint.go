@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// FinalCheckpoint returns what the gang left in its checkpoint directories when it succeeded, or nil.
+// FinalCheckpoint returns the checkpoint that the gang left in its directories when it succeeded, or nil.
 func (g *Gang) FinalCheckpoint() *gang.FinalCheckpoint { return g.rec.Final }
 
 // addFinalPart records whether a member has stored a part of the final checkpoint.
@@ -19,7 +19,7 @@ func (t *Table) addFinalPart(g *Gang, member int, in msg.KeeperResult) {
 	}
 }
 
-// proposedFinal describes the final checkpoint that the members' parts will make, or returns nil without any.
+// proposedFinal describes the final checkpoint to commit from the members' parts. It returns nil if there are no parts.
 func (g *Gang) proposedFinal(now int64) *gang.FinalCheckpoint {
 	if len(g.rec.FinalMembers) == 0 {
 		return nil

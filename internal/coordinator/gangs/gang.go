@@ -1,5 +1,5 @@
-// Package gangs owns the gangs: their records, attempts and indexes. A Gang and an Index only read. The
-// transitions are methods of Table, Queue and Publisher, and each stores what it changes.
+// Package gangs owns the leader's gangs: their records, attempts and indexes. Gang and Index are read-only. The
+// transitions are methods of Table, Queue and Publisher, and each one stores what it changes.
 package gangs
 
 import (
@@ -14,7 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Gang is a gang: its record, its specification and the state of its current attempt.
+// Gang holds a gang's record, its specification and the in-memory state of its current attempt. The record changes
+// only through a Table, Queue or Publisher.
 type Gang struct {
 	rec      gang.Record
 	spec     *gang.Spec
@@ -25,37 +26,37 @@ type Gang struct {
 	inEngine  bool      // it is in the engine's queue
 	// firstInvalid is zero until a node rejects the config, program or model of its template.
 	firstInvalid invalidStart
-	// firstStepCounted is set once the time to first step is measured, or was in an earlier term.
+	// firstStepCounted is set once the time to first step has been measured, in this term or an earlier one.
 	firstStepCounted bool
 	// storedSaveCost is the last SaveCost for which this leader wrote the record.
 	storedSaveCost time.Duration
-	// storedUploadTime is the same for UploadTime.
+	// storedUploadTime is the last UploadTime for which this leader wrote the record.
 	storedUploadTime time.Duration
-	// resumableAtHome is true if the nodes of its newest local save can restore that before the upload has ended.
+	// resumableAtHome is true if the nodes that hold the newest local save can restore it before its upload has finished.
 	resumableAtHome bool
 
 	attempt
 }
 
-// Run names the current attempt.
+// Run identifies the current attempt.
 func (g *Gang) Run() msg.Run { return msg.Run{Gang: g.rec.ID, Attempt: g.rec.Attempt} }
 
 func (g *Gang) Workload() msg.Workload { return msg.Workload{Tier: g.rec.Tier, Tenant: g.rec.Tenant} }
 
-// QueuedFor is the time since the gang last became eligible to start.
+// QueuedFor returns the time since the gang last became eligible to start.
 func (g *Gang) QueuedFor(now time.Time) time.Duration {
 	return max(0, now.Sub(time.UnixMilli(cmp.Or(g.rec.Times.Queued, g.rec.Accepted))))
 }
 
 func (g *Gang) IsCheck() bool { return len(g.spec.Checks) > 0 }
 
-// place orders the queued gangs of one tenant and tier.
-func (g *Gang) place() uint64 { return cmp.Or(g.rec.Order, g.rec.Seq) }
+// queueOrder returns the sort key that orders the queued gangs of one tenant and tier.
+func (g *Gang) queueOrder() uint64 { return cmp.Or(g.rec.Order, g.rec.Seq) }
 
 // ForEngine describes the gang's next attempt to the engine.
 func (g *Gang) ForEngine() scheduler.Gang {
 	out := scheduler.Gang{
-		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
+		ID: g.rec.ID, Seq: g.queueOrder(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
 		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.Lost(),
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
@@ -70,7 +71,7 @@ func (g *Gang) ForEngine() scheduler.Gang {
 	return out
 }
 
-// SmallestSize is the fewest GPUs with which the gang can start.
+// SmallestSize returns the fewest GPUs with which the gang can start.
 func (g *Gang) SmallestSize() int {
 	if only := g.ForEngine().Only; only > 0 {
 		return only
@@ -90,7 +91,7 @@ func (g *Gang) ReadyTimeoutSetting() string {
 	return "start.ready_timeout in the agent configuration, or set ready_timeout in the template's config"
 }
 
-// RunTimeLeft is the remainder of max_run for the next attempt, or 0 for no limit.
+// RunTimeLeft returns the remainder of max_run for the next attempt, or 0 if there is no limit.
 func (g *Gang) RunTimeLeft() time.Duration {
 	if g.spec.MaxRun == 0 {
 		return 0
@@ -98,7 +99,7 @@ func (g *Gang) RunTimeLeft() time.Duration {
 	return max(time.Millisecond, g.spec.MaxRun-time.Duration(g.rec.RunMillis)*time.Millisecond)
 }
 
-// RanFor is the run time of a running gang over all its attempts.
+// RanFor returns the run time of a running gang over all its attempts.
 func (g *Gang) RanFor(now time.Time) time.Duration {
 	return time.Duration(g.rec.RunMillis)*time.Millisecond + now.Sub(g.runBegan)
 }
@@ -110,7 +111,7 @@ func (g *Gang) PastMaxRun(now time.Time) bool {
 // Matches reports whether a selection includes the gang.
 func (g *Gang) Matches(s *gang.Selection) bool { return s.Takes(&g.rec) && s.TakesSpec(g.spec) }
 
-// Cursor is the gang's key in a listing.
+// Cursor returns the gang's key in a listing.
 func (g *Gang) Cursor(o gang.ListOrder, position int) gang.Cursor { return o.Cursor(&g.rec, position) }
 
 // The accessors below return the field of the same name in Gang or gang.Record, or call the record's

@@ -43,7 +43,7 @@ func (x *Index) OfRun(r msg.Run) *Gang {
 	return nil
 }
 
-// Active returns the gang of a run that is launching or running.
+// Active returns the gang whose current attempt is r, if it is launching or running, and otherwise nil.
 func (x *Index) Active(r msg.Run) *Gang {
 	if g := x.OfRun(r); g != nil && (g.rec.State == gang.Launching || g.rec.State == gang.Running) {
 		return g
@@ -71,7 +71,7 @@ func (x *Index) NextSeq(now time.Time) uint64 {
 	return seq
 }
 
-// NonPreemptibleGPUs is the most that a tenant's unfinished non-preemptible gangs can hold at once.
+// NonPreemptibleGPUs returns the most GPUs that a tenant's unfinished non-preemptible gangs can hold at the same time.
 func (x *Index) NonPreemptibleGPUs(tenant string) (gpus int) {
 	elements := make(map[gang.ID]int) // seen so far, by array
 	for _, g := range x.All() {
@@ -141,7 +141,7 @@ func (x *Index) Replay(specs []gang.Spec) ([]*Gang, error) {
 	}
 }
 
-// SubmissionKey is empty unless the gang was submitted with an idempotency key.
+// SubmissionKey returns the idempotency key with which the gang was submitted, or "".
 func (g *Gang) SubmissionKey() string {
 	if g.spec == nil || g.spec.Submission == nil {
 		return ""

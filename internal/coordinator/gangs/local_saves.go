@@ -15,14 +15,15 @@ func (g *Gang) ResumesLocally() bool {
 	return g.resumed != nil && len(g.rec.Local) > 0 && g.rec.Local[0].Is(*g.resumed)
 }
 
-// SavedLocally records a save that is whole on the nodes of the current attempt. leaving is true if the gang
-// has stopped in order to run on other GPUs.
+// SavedLocally records a save that is complete on the nodes of the current attempt. leaving is true if the gang has
+// stopped in order to run on other GPUs.
 func (t *Table) SavedLocally(g *Gang, s gang.Saved, leaving bool) {
 	t.edit(g).SaveLocally(gang.LocalSave{Saved: s, Nodes: g.nodeIDs(), MustUpload: leaving})
 	g.resumableAtHome = false
 }
 
-// ForgetLocalSaves drops the local saves that match. A gang that has not begun to run falls back to the newest that remains.
+// DropLocalSaves drops the local saves that match. A gang that has not started to run falls back to the newest
+// remaining checkpoint.
 func (t *Table) ForgetLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
 	if !slices.ContainsFunc(g.rec.Local, match) {
 		return
@@ -40,16 +41,16 @@ func (t *Table) ForgetLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
 func (t *Table) LocalSaveCommitted(g *Gang, s gang.Saved) {
 	t.Committed(g, s)
 	r := t.edit(g)
-	r.ForgetLocal(func(l gang.LocalSave) bool { return l.Is(s) }) // Committed ignores one that is obsolete
+	r.ForgetLocal(func(l gang.LocalSave) bool { return l.Is(s) }) // Committed does not remove an obsolete save
 	r.ReinstateRejected()
 }
 
-// ResumableAtHome records that the gang can resume from its newest local save on the nodes that have it, and
-// reports whether that is news. The nodes repeat it to a new leader.
+// ResumableAtHome records that the gang can resume from its newest local save on the nodes that hold it, and reports
+// whether that is a change. It is not stored, because the nodes report it again to a new leader.
 func (t *Table) ResumableAtHome(g *Gang) bool {
-	isNews := !g.resumableAtHome
+	changed := !g.resumableAtHome
 	g.resumableAtHome = true
-	return isNews
+	return changed
 }
 
 // AwaitUpload makes the gang wait until its newest local save is in the blob store.
@@ -59,7 +60,8 @@ func (t *Table) AwaitUpload(g *Gang) {
 	r.Local[0].MustUpload = true
 }
 
-// home returns the nodes that have the files of the gang's checkpoint, by member, and whether it can start elsewhere.
+// home returns the nodes that hold the files of the gang's checkpoint, by member, and the upload state, which
+// determines whether the gang can start elsewhere.
 func (g *Gang) home() ([]string, scheduler.Upload) {
 	if len(g.rec.Local) == 0 {
 		return g.rec.Home, scheduler.UploadDone
@@ -71,8 +73,9 @@ func (g *Gang) home() ([]string, scheduler.Upload) {
 	return save.Nodes, scheduler.UploadAwaited
 }
 
-// noteHome follows the end of an attempt. If that has run, its nodes keep copies of its checkpoint directories.
-func (t *Table) noteHome(g *Gang) {
+// recordHome records the nodes of an attempt that has ended. If the attempt has run, they keep copies of its
+// checkpoint directories.
+func (t *Table) recordHome(g *Gang) {
 	if s := g.rec.Newest(); s != nil && s.Evidence != "" && g.rec.Times.Started != 0 {
 		t.edit(g).Home = g.nodeIDs()
 	}

@@ -27,8 +27,9 @@ func (q *Queue) AwaitWriter(g *Gang, writer gang.LostWriter) {
 	q.setLostWriters(g, append(slices.Clip(g.rec.LostWriters), writer))
 }
 
-// ConfirmWriters applies a host's list of the lanes that still have processes or unflushed writes. After a reboot, it has none.
-// A node's removal from Nomad confirms nothing, because Nomad also forgets nodes that are only cut off.
+// ConfirmWriters applies a host's list of the lanes that still have processes or unflushed writes, and ends the waits
+// for its other lanes. After a reboot, the list is empty. A node's removal from Nomad confirms nothing, because Nomad
+// also removes nodes that are merely unreachable.
 func (q *Queue) ConfirmWriters(node string, uuids []string, live []gang.LaneID) {
 	isOnHost := func(uuid string) bool { return slices.Contains(uuids, uuid) }
 	for _, g := range q.AwaitingWriters() {
@@ -77,7 +78,7 @@ func (q *Queue) TrackWriters(g *Gang) {
 	q.awaitingWriters[g.ID()] = g
 }
 
-// DescribeWriterWait says what a gang with lost writers waits for, and how to end the wait.
+// DescribeWriterWait describes what a gang with lost writers is waiting for, and how to end the wait.
 func (q *Queue) DescribeWriterWait(g *Gang) gang.Condition {
 	writer := g.rec.LostWriters[len(g.rec.LostWriters)-1] // it expires last
 	limit := "without a time limit"

@@ -13,7 +13,7 @@ func (g *Gang) LocateRank(rank int) (*lanes.Lane, []string) {
 	if rank < 0 || len(g.lanes) == 0 {
 		return nil, nil
 	}
-	if !g.rankEach && rank < len(g.lanes) {
+	if !g.rankPerGPU && rank < len(g.lanes) {
 		return g.lanes[rank], g.lanes[rank].UUIDs()
 	}
 	each := len(g.lanes[0].GPUs()) // the same for all members
@@ -24,7 +24,7 @@ func (g *Gang) LocateRank(rank int) (*lanes.Lane, []string) {
 	return g.lanes[member], g.lanes[member].UUIDs()[local : local+1]
 }
 
-// MemberRun is the part of a member's run order that is known when its lane opens.
+// MemberRun returns the part of a member's run order that is known when its lane opens.
 func (g *Gang) MemberRun(l *lanes.Lane, member int) msg.StartRun {
 	return msg.StartRun{
 		To: l.Keeper(), Run: g.Run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
@@ -40,7 +40,7 @@ func (g *Gang) Unfinished(l *lanes.Lane) bool { return l.Run() == g.Run() && l.S
 // MemberZeroSucceeded records that member 0 has only its output left to store.
 func (t *Table) MemberZeroSucceeded(g *Gang) { g.memberZeroDone = true }
 
-// EndedByMemberZero reports whether an active gang ends with member 0, and that has succeeded.
+// EndedByMemberZero reports whether an active gang has end_with_member_0, and member 0 has succeeded.
 func (g *Gang) EndedByMemberZero() bool {
 	return g.spec.EndWithMemberZero && (g.memberZeroDone || !g.Unfinished(g.lanes[0]))
 }
@@ -50,8 +50,8 @@ func (g *Gang) AllKeepersKnown() bool {
 	return !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return !l.KeeperKnown() })
 }
 
-// Paced reports whether the gang has a lane that Nomad has not been asked for yet. After a
-// failover, a queued lane may turn out to have been opened by the previous leader.
+// Paced reports whether the gang has a lane that is still waiting to be submitted to Nomad. After a failover, a
+// queued lane may turn out to have been opened by the previous leader.
 func (g *Gang) Paced() bool {
 	return g.rec.State == gang.Launching && slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.Paced() && l.Stage() < lanes.Allocated })
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// maxReordered keeps a reorder within one transaction. A partial one could leave two gangs with the
-// same position, which no leader could restore.
+// maxReordered keeps a reorder within one transaction. A partial reorder could leave two gangs with the same
+// position, which no leader could restore.
 const maxReordered = gang.MaxBatch - 10
 
-// orderBytes is the most that a new position adds to a record.
+// orderBytes is the maximum size that a new position adds to a record.
 const orderBytes = 32
 
 // Waiting returns a queued gang, or the error for a request that needs one.
@@ -64,7 +64,7 @@ func (q *Queue) MoveTo(g *Gang, in msg.ReorderRequest) error {
 		return fmt.Errorf("no queue position while backing off until %s: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)
 	}
 	line := slices.DeleteFunc(slices.Clone(q.gangs.All()), func(o *Gang) bool { return !o.inEngine || o.Workload() != g.Workload() })
-	slices.SortFunc(line, func(a, b *Gang) int { return cmp.Compare(a.place(), b.place()) })
+	slices.SortFunc(line, func(a, b *Gang) int { return cmp.Compare(a.queueOrder(), b.queueOrder()) })
 	from := slices.Index(line, g)
 	to := 0
 	switch {
@@ -97,16 +97,16 @@ func (q *Queue) MoveTo(g *Gang, in msg.ReorderRequest) error {
 	return nil
 }
 
-// exchange moves some[from] to index to, and reassigns the same positions in the new order.
-func (q *Queue) exchange(some []*Gang, from, to int) {
+// exchange moves line[from] to index to, and reassigns the same queue positions in the new order.
+func (q *Queue) exchange(line []*Gang, from, to int) {
 	if from == to {
 		return
 	}
-	places := make([]uint64, len(some))
-	for i, o := range some {
-		places[i] = o.place()
+	places := make([]uint64, len(line))
+	for i, o := range line {
+		places[i] = o.queueOrder()
 	}
-	after := slices.Insert(slices.Delete(slices.Clone(some), from, from+1), to, some[from])
+	after := slices.Insert(slices.Delete(slices.Clone(line), from, from+1), to, line[from])
 	ev := make(scheduler.Reorder, len(after))
 	q.step.Cut()
 	for i, o := range after {

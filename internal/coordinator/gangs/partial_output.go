@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// ExpectPartial records that a member's node uploads what it wrote in an attempt.
+// ExpectPartial records that a member's node is uploading the partial output of an attempt.
 func (t *Table) ExpectPartial(run msg.Run, member int) {
 	t.addPartial(t.OfRun(run), gang.PartialMember{OutputPart: gang.OutputPart{Member: member}, Ended: gang.Millis(t.step.Now())})
 }
@@ -32,7 +32,7 @@ func (t *Table) addPartial(g *Gang, p gang.PartialMember) {
 	}
 }
 
-// withdrawResult turns what members have stored into partial output, which no dependant gets.
+// withdrawResult turns the results that members have stored into partial output, which dependent gangs do not receive.
 func (t *Table) withdrawResult(g *Gang) {
 	r := t.edit(g)
 	for _, o := range r.Outputs {
@@ -48,7 +48,8 @@ func (t *Table) withdrawResult(g *Gang) {
 	r.MoreOutput = false
 }
 
-// ForgetExits makes the files of the members that have succeeded partial output, because their attempt has not.
+// DiscardExits clears the successful exits of an attempt that did not succeed as a whole. The files of those members
+// become partial output.
 func (t *Table) ForgetExits(g *Gang) {
 	r := t.edit(g)
 	for _, member := range r.Uploading {
@@ -59,7 +60,7 @@ func (t *Table) ForgetExits(g *Gang) {
 	r.FinalMembers = nil
 }
 
-// WithdrawSuccess precedes the failure of a finishing gang whose files are lost.
+// WithdrawSuccess clears the members' successful exits. Call it before failing a finishing gang whose files are lost.
 func (t *Table) WithdrawSuccess(g *Gang) {
 	r := t.edit(g)
 	r.Exited = nil

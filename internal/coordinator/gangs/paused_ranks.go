@@ -9,14 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// resumeGrace is how long after a pause a crash is attributed to it. PyTorch's watchdog fires at
-// once, but writes debug data for minutes before it aborts.
+// resumeGrace is how long after a pause a crash is attributed to the pause. PyTorch's watchdog fires immediately, but
+// writes debug data for minutes before it aborts.
 const resumeGrace = 5 * time.Minute
 
-// seenInterval bounds the run time that DeductPause can mistake for a pause.
+// seenInterval is how often RecordRunning writes. It limits the run time that DeductPause can mistake for a pause.
 const seenInterval = 5 * time.Minute
 
-// Resumed ends a member's pause, and deducts it from the run time. The pauses of members overlap.
+// Resumed ends a member's pause, and deducts it from the run time. Overlapping pauses of several members are deducted once.
 func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 	now := t.step.Now()
 	times := &t.edit(g).Times
@@ -30,13 +30,16 @@ func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 	t.GPUWatch(g).Excuse(now)
 }
 
-// DeductPause precedes the end of an attempt that may be paused. If no member has reached this leader, and a lane
-// is gone or nobody has enforced max_run, an outage began at an unknown time: only the time until it was last seen, and a lease, count.
+// DeductPause deducts a possible pause from the run time. Call it before the attempt ends.
+//
+// If no member has reached this leader, and either a lane is gone or max_run has passed without being enforced, an
+// outage began at an unknown time. Only the time until the gang was last seen running, plus one lease, then counts as
+// run time.
 func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	if g.rec.State != gang.Running {
 		return
 	}
-	unheard := laneGone && g.spec.MaxRun > 0 || g.PastMaxRun(t.step.Now())
+	unreported := laneGone && g.spec.MaxRun > 0 || g.PastMaxRun(t.step.Now())
 	known := max(g.rec.Times.Started, g.rec.Times.Resumed, g.rec.SeenRunning)
 	if saved := g.rec.Newest(); saved != nil {
 		known = max(known, saved.At)
@@ -46,14 +49,15 @@ func (t *Table) DeductPause(g *Gang, laneGone bool) {
 			t.Resumed(g, l.PausedAt())
 			return
 		}
-		unheard = unheard && (l.Awaited() && l.WritesVolume() || !g.Unfinished(l))
+		unreported = unreported && (l.Awaited() && l.WritesVolume() || !g.Unfinished(l))
 	}
-	if since := time.UnixMilli(known).Add(g.lanes[0].LostAfter()); unheard && slices.ContainsFunc(g.lanes, g.Unfinished) && since.Before(t.step.Now()) {
+	if since := time.UnixMilli(known).Add(g.lanes[0].LostAfter()); unreported && slices.ContainsFunc(g.lanes, g.Unfinished) && since.Before(t.step.Now()) {
 		t.Resumed(g, since)
 	}
 }
 
-// NoteRunning occasionally stores that a writer with max_run is not paused, for DeductPause in a later term.
+// RecordRunning periodically stores that a gang with max_run and a writable volume is not paused. A later leader's
+// DeductPause uses that time.
 func (t *Table) NoteRunning(g *Gang) {
 	now := t.step.Now()
 	if g.rec.State != gang.Running || g.spec.MaxRun == 0 || now.Sub(time.UnixMilli(max(g.rec.Times.Started, g.rec.SeenRunning))) < seenInterval {
@@ -71,7 +75,8 @@ func (g *Gang) JustResumed(now time.Time) bool {
 	return now.Sub(time.UnixMilli(g.rec.Times.Resumed)) < resumeGrace
 }
 
-// KeeperMaxRun is the max_run for the keepers of the current attempt, who count its pauses. It is nil if unknown.
+// KeeperMaxRun returns the max_run to send to the keepers of the current attempt. It includes the attempt's pauses,
+// because keepers count them as run time. It returns nil if the limit is unknown.
 func (g *Gang) KeeperMaxRun() *time.Duration {
 	switch {
 	case g.SpecLost():

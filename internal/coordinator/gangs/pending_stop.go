@@ -12,18 +12,19 @@ import (
 // PendingStop returns the request to stop after a last save, or the zero value.
 func (g *Gang) PendingStop() gang.PendingStop { return g.rec.PendingStop }
 
-// StopRequested reports whether the gang is running with such a request.
+// StopRequested reports whether the gang is running and has a PendingStop.
 func (g *Gang) StopRequested() bool {
 	return g.rec.State == gang.Running && g.rec.PendingStop.Action != ""
 }
 
-// HasLastSave reports whether a checkpoint holds all the work done before the request.
+// HasLastSave reports whether a checkpoint holds all the work done before the stop request.
 func (g *Gang) HasLastSave() bool {
 	s := g.OwnCheckpoint()
 	return s != nil && s.At >= g.rec.PendingStop.Since
 }
 
-// RequestStop stores a request, or amends the pending one. That stays forced, because its ranks may have had SIGTERM.
+// RequestStop stores a stop request, or amends the pending one. A forced request stays forced, because the ranks may
+// already have received SIGTERM.
 func (t *Table) RequestStop(g *Gang, o gang.StopOptions) {
 	r := t.edit(g)
 	now := t.step.Now()
@@ -52,8 +53,8 @@ func (t *Table) StopTimedOut(g *Gang) {
 	t.WithdrawStop(g)
 }
 
-// noteUnsavedStop records what a gang loses if its attempt ends before the requested save.
-func (t *Table) noteUnsavedStop(g *Gang) {
+// recordUnsavedStop records the work that a gang loses if its attempt ends before the requested save.
+func (t *Table) recordUnsavedStop(g *Gang) {
 	if !g.StopRequested() || g.HasLastSave() {
 		return
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A blocked gang is queued but unknown to the engine, so it has no position, reservation or
-// victims. Everything here follows from the stored records, so a new leader just continues.
+// A blocked gang is queued but unknown to the engine, so it has no position, reservation or victims. All pipeline
+// state is derived from the stored records, so a new leader needs no extra recovery.
 
 // AdvancePipelines unblocks or ends the gangs whose dependencies have changed.
 func (q *Queue) AdvancePipelines(end func(g *Gang, outcome gang.State, why string)) {
@@ -22,7 +22,7 @@ func (q *Queue) AdvancePipelines(end func(g *Gang, outcome gang.State, why strin
 		ids := step.SortedKeys(due)
 		clear(due) // ending a gang can add more
 		for _, id := range ids {
-			q.step.Cut() // a dependency's end is durable before its consequences
+			q.step.Cut() // store a dependency's end before its consequences
 			q.advanceGroup(q.gangs.Elements(id), end)
 		}
 	}
@@ -164,7 +164,7 @@ func (x *Index) BlockedCode(g *Gang) gang.Code {
 	return gang.CodeArrayLimit
 }
 
-// CheckInputs reports why the dependencies of g, which have succeeded, cannot supply its inputs.
+// CheckInputs returns an error if the dependencies of g, which have succeeded, cannot supply its inputs.
 func (x *Index) CheckInputs(g *Gang) error {
 	parts := 0
 	for _, d := range g.spec.After {
@@ -221,7 +221,7 @@ func (x *Index) PipelineRun(g *Gang) *gang.PipelineRun {
 	return run
 }
 
-// KeeperProtocol is the least link protocol of a keeper that can run the gang.
+// KeeperProtocol returns the minimum link protocol version of a keeper that can run the gang.
 func (x *Index) KeeperProtocol(id gang.ID) int {
 	least := gang.MinLinkProtocol
 	g := x.Get(id)

@@ -6,9 +6,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// gangGroup is what a dependency names: one gang, or the elements of an array.
+// gangGroup is the target of a dependency: one gang, or the elements of an array.
 type gangGroup struct {
-	gangs                  []*Gang // those in Consul, by index
+	gangs                  []*Gang // the ones that are in Consul, by array index
 	size, ended, succeeded int
 }
 
@@ -23,7 +23,7 @@ func (group *gangGroup) count(g *Gang, n int) {
 
 func (group *gangGroup) complete() bool { return len(group.gangs) == group.size }
 
-// groupID names the gang's array or, without one, the gang.
+// groupID returns the ID of the gang's array, or the gang's own ID if it is not in an array.
 func (g *Gang) groupID() gang.ID {
 	if g.rec.Array != nil {
 		return g.rec.Array.ID
@@ -31,7 +31,7 @@ func (g *Gang) groupID() gang.ID {
 	return g.rec.ID
 }
 
-// MaxParallel is the concurrency limit of the gang's array, or 0.
+// MaxParallel returns the concurrency limit of the gang's array, or 0.
 func (g *Gang) MaxParallel() int {
 	if g.rec.Array == nil {
 		return 0
@@ -55,9 +55,9 @@ func (x *Index) group(id gang.ID) gangGroup {
 // pipelineIndex tracks arrays and dependencies. It is derived from the gangs' records.
 type pipelineIndex struct {
 	arrays map[gang.ID]*gangGroup
-	// dependants counts live gangs by what they depend on, then by their groupID.
-	dependants map[gang.ID]map[gang.ID]int
-	// due holds the groups whose blocked gangs need another look.
+	// dependents counts live gangs by the ID that they depend on, then by their groupID.
+	dependents map[gang.ID]map[gang.ID]int
+	// due holds the groups whose blocked gangs must be reevaluated.
 	due map[gang.ID]bool
 }
 
@@ -71,29 +71,29 @@ func (x *pipelineIndex) add(g *Gang) {
 		array.count(g, 1)
 	}
 	if !g.rec.State.Terminal() {
-		x.countDependant(g, 1)
+		x.countDependent(g, 1)
 		x.revisit(g)
 	}
 }
 
-func (x *pipelineIndex) countDependant(g *Gang, n int) {
+func (x *pipelineIndex) countDependent(g *Gang, n int) {
 	for _, d := range g.spec.After {
 		id := gang.ID(d.Gang)
-		if x.dependants[id] == nil {
-			x.dependants[id] = make(map[gang.ID]int)
+		if x.dependents[id] == nil {
+			x.dependents[id] = make(map[gang.ID]int)
 		}
-		groups := x.dependants[id]
+		groups := x.dependents[id]
 		groups[g.groupID()] += n
 		if groups[g.groupID()] == 0 {
 			delete(groups, g.groupID())
 		}
 		if len(groups) == 0 {
-			delete(x.dependants, id)
+			delete(x.dependents, id)
 		}
 	}
 }
 
-// revisit notes a change that may unblock g or another element of its array.
+// revisit marks g's group as due, after a change that may unblock g or another element of its array.
 func (x *pipelineIndex) revisit(g *Gang) {
 	if g.rec.Blocked || g.MaxParallel() > 0 {
 		x.due[g.groupID()] = true
@@ -101,9 +101,9 @@ func (x *pipelineIndex) revisit(g *Gang) {
 }
 
 func (x *pipelineIndex) ended(g *Gang) {
-	x.countDependant(g, -1)
+	x.countDependent(g, -1)
 	x.revisit(g)
-	x.revisitDependants(g.rec.ID)
+	x.revisitDependents(g.rec.ID)
 	if g.rec.Array == nil {
 		return
 	}
@@ -111,12 +111,12 @@ func (x *pipelineIndex) ended(g *Gang) {
 	array.count(g, 1)
 	firstFailure := g.rec.State != gang.Succeeded && array.ended == array.succeeded+1
 	if firstFailure || array.ended == len(array.gangs) {
-		x.revisitDependants(g.rec.Array.ID)
+		x.revisitDependents(g.rec.Array.ID)
 	}
 }
 
-func (x *pipelineIndex) revisitDependants(of gang.ID) {
-	for id := range x.dependants[of] {
+func (x *pipelineIndex) revisitDependents(of gang.ID) {
+	for id := range x.dependents[of] {
 		x.due[id] = true
 	}
 }
@@ -136,12 +136,12 @@ func (x *pipelineIndex) remove(g *Gang) {
 // Needed reports whether an ended gang must stay in Consul, for a pipeline or an unannounced ending.
 func (x *Index) Needed(g *Gang) bool { return x.unannounced[g.groupID()] || x.InLivePipeline(g) }
 
-// InLivePipeline reports whether a gang has a live dependant, or a live sibling in its array.
+// InLivePipeline reports whether a gang has a live dependent, or a live sibling in its array.
 func (x *Index) InLivePipeline(g *Gang) bool {
 	array := x.pipelines.arrays[g.groupID()]
-	return x.pipelines.dependants[g.rec.ID] != nil ||
-		array != nil && (array.ended < len(array.gangs) || x.pipelines.dependants[g.groupID()] != nil)
+	return x.pipelines.dependents[g.rec.ID] != nil ||
+		array != nil && (array.ended < len(array.gangs) || x.pipelines.dependents[g.groupID()] != nil)
 }
 
-// Elements returns the gang with an ID or, by index, the elements of the array with that ID.
+// Elements returns the gang with this ID, or the elements of the array with this ID, sorted by index.
 func (x *Index) Elements(id gang.ID) []*Gang { return x.group(id).gangs }

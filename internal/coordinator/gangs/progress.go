@@ -13,12 +13,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// ObserveRank reports whether a rank is in range. One that differs from its member's index shows that each GPU has a rank.
+// ObserveRank reports whether a rank number is in range. A rank that differs from its member's index shows that the
+// gang has one rank per GPU, which is recorded.
 func (t *Table) ObserveRank(g *Gang, rank int, l *lanes.Lane) bool {
 	if rank < 0 || rank >= g.rec.Members.GPUs() {
 		return false
 	}
-	g.rankEach = g.rankEach || rank != l.Member()
+	g.rankPerGPU = g.rankPerGPU || rank != l.Member()
 	return true
 }
 
@@ -31,7 +32,7 @@ func (t *Table) Watch(g *Gang) *rankhealth.Watch {
 	return g.watch
 }
 
-// NextDeadline returns a time, at most limit, before which a running gang cannot hang, reach max_run or need NoteRunning.
+// NextDeadline returns a time, at most limit, before which a running gang cannot hang, reach max_run or need RecordRunning.
 func (t *Table) NextDeadline(g *Gang, limit time.Time) time.Time {
 	if g.spec.MaxRun > 0 {
 		limit = step.Earliest(limit, t.step.Now().Add(g.spec.MaxRun-g.RanFor(t.step.Now())))
@@ -54,7 +55,7 @@ func (t *Table) ObserveStage(l *lanes.Lane, in msg.KeeperStage) {
 	}
 }
 
-// Advance applies a rank's step of n, and reports whether the slowest rank has advanced.
+// Advance records that a rank has completed a step out of n, and reports whether the slowest rank has advanced.
 func (t *Table) Advance(g *Gang, n int, in msg.RankStep) bool {
 	g.ranks[in.Rank] = in.I
 	t.Stepped(g, in.I, in.Took())
@@ -93,8 +94,8 @@ func (t *Table) Stepped(g *Gang, done int, work time.Duration) {
 // StepsOf returns how many steps a rank is known to have completed.
 func (g *Gang) StepsOf(rank int) int { return g.ranks[rank] }
 
-// FirstStep records the time of the attempt's first step, if this is it. A new leader may see a later
-// one first; the time then stays unknown.
+// FirstStep records the time of the attempt's first step if the report includes that step, and reports whether it
+// did. A new leader may see a later step first; the time then stays unknown.
 func (t *Table) FirstStep(g *Gang, in msg.RankStep) bool {
 	first := in.I
 	from := 0
@@ -111,7 +112,8 @@ func (t *Table) FirstStep(g *Gang, in msg.RankStep) bool {
 	return true
 }
 
-// ClaimFirstStep returns true once over all attempts and terms, for measuring the time to the first step.
+// ClaimFirstStep returns true only once per gang, across all attempts and terms, so that the time to first step is
+// measured once.
 func (t *Table) ClaimFirstStep(g *Gang) (first bool) {
 	first = !g.firstStepCounted
 	g.firstStepCounted = true
@@ -137,13 +139,13 @@ func (t *Table) SaveProgressed(g *Gang) {
 }
 
 const (
-	// A pace is measured over at least paceSteps and paceTime. The latter is also the least time
-	// between two corrections of an attempt.
+	// The step rate is measured over at least paceSteps and paceTime. paceTime is also the minimum time between two
+	// corrections of an attempt's expected end.
 	paceSteps = 3
 	paceTime  = 5 * time.Second
-	// minCorrection is the smallest change of an expected end that is worth a decision.
+	// minCorrection is the smallest change of an expected end that is reported to the engine.
 	minCorrection = 5 * time.Second
-	// maxTail bounds the allowance for work after the last step, such as decoding and uploading.
+	// maxTail limits the time allowed for work after the last step, such as decoding and uploading.
 	maxTail = time.Minute
 )
 
@@ -156,7 +158,7 @@ type paceMeter struct {
 	quietUntil time.Time
 }
 
-// remaining records a step, and returns the time for the steps that are left once that is known.
+// remaining records a step, and estimates the time for the remaining steps. It returns false until enough steps were measured.
 func (m *paceMeter) remaining(p gang.Progress, now time.Time) (time.Duration, bool) {
 	if m.firstAt.IsZero() {
 		*m = paceMeter{p.Step, now, now.Add(paceTime)}
@@ -169,8 +171,8 @@ func (m *paceMeter) remaining(p gang.Progress, now time.Time) (time.Duration, bo
 	return time.Duration(min(left, float64(gang.MaxDuration))), true
 }
 
-// correctEnd tells the engine when a gang's steps contradict its expected end. Steps do not show what
-// follows them, so an earlier end takes more evidence than a later one.
+// correctEnd updates a gang's expected end in the engine when its step rate contradicts it. Steps do not show the
+// work that follows them, so moving the end earlier takes more evidence than moving it later.
 func (t *Table) correctEnd(g *Gang) {
 	now := t.step.Now()
 	left, known := g.meter.remaining(g.progress, now)

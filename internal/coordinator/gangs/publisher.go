@@ -10,16 +10,19 @@ import (
 )
 
 const (
-	// The backoff after a failed publication doubles from publishFirst to publishMost, for at least publishWithin.
-	publishFirst, publishMost, publishWithin = time.Second, time.Minute, 24 * time.Hour
-	// The same for files that no node reports, and that the store lacks. At first, their node's report is usually on its way.
-	unreportedFirst, unreportedMost = 20 * time.Millisecond, 5 * time.Second
-	// MinUploadSilence is the least time after which such files are lost. It outlasts a restart of a Nomad client.
+	// The backoff after a failed publication doubles from minPublishBackoff to maxPublishBackoff. Retries continue
+	// for at least publishTimeout.
+	minPublishBackoff, maxPublishBackoff, publishTimeout = time.Second, time.Minute, 24 * time.Hour
+	// This shorter backoff applies to files that are missing from the blob store, and that no node reports. At first,
+	// the node's report is usually in flight.
+	minUnreportedBackoff, maxUnreportedBackoff = 20 * time.Millisecond, 5 * time.Second
+	// MinUploadSilence is the minimum time after which missing, unreported files count as lost. It is longer than a
+	// restart of a Nomad client.
 	MinUploadSilence = time.Minute
 )
 
-// Publisher takes finishing gangs to their success. It waits until nodes have uploaded a gang's
-// files, and then has its manifest written, with backoff after a failure.
+// Publisher completes finishing gangs. It waits until the nodes have uploaded a gang's files, and then requests the
+// write of its manifest, with backoff after a failure.
 type Publisher struct {
 	step        *step.Step
 	gangs       *Table
@@ -38,11 +41,11 @@ type Publication struct {
 	Done bool
 	// Missing is true if the gang's files are not where they should be, and may never be.
 	Missing bool
-	Cause   string // of the latest failure or wait
+	Cause   string // the reason for the latest failure or wait
 
 	retryAt, began time.Time
-	pause          time.Duration // before the latest retry
-	// reportedAt is when a node last reported an upload of the gang, or else began.
+	pause          time.Duration // the backoff before the latest retry
+	// reportedAt is when a node last reported an upload of the gang. It is initially the same as began.
 	reportedAt time.Time
 }
 
@@ -52,7 +55,7 @@ func (p *Publisher) Publish(g *Gang) {
 	p.try(g)
 }
 
-// try has the manifest written, unless the gang must wait for a node.
+// try requests the write of the manifest, unless the gang must wait for a node.
 func (p *Publisher) try(g *Gang) {
 	delete(p.unpublished, g.rec.ID)
 	if g.rec.State != gang.Finishing || g.publication.Done {
@@ -64,7 +67,7 @@ func (p *Publisher) try(g *Gang) {
 	case len(g.rec.Exited) > 0 && !p.step.Deciding(): // the nodes have yet to report
 		s.retryAt = p.step.Now()
 	case uploading && p.sinceEnd(g) < gang.UploadRetryPeriod:
-		s.retryAt = p.step.Now().Add(publishFirst)
+		s.retryAt = p.step.Now().Add(minPublishBackoff)
 		s.reportedAt = u.reportedAt
 		s.Missing = u.Problem != ""
 		g.storeOutage = g.storeOutage || s.Missing
@@ -84,7 +87,7 @@ func (p *Publisher) setCause(g *Gang, cause string) {
 	}
 }
 
-// sinceEnd is the time since the gang's programs ended, across failovers.
+// sinceEnd returns the time since the gang's programs ended, across failovers.
 func (p *Publisher) sinceEnd(g *Gang) time.Duration {
 	if a := g.rec.EndedAttempt(); a != nil {
 		return p.step.Now().Sub(time.UnixMilli(a.Ended))
@@ -119,7 +122,7 @@ func (g *Gang) manifest(now time.Time) msg.Publish {
 	}}
 }
 
-// Complete records the published manifest, which may be that of an earlier run.
+// Complete records the published manifest, which may belong to an earlier run.
 func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
 	if m.Fence != g.rec.Fence || m.Attempt != g.rec.Attempt {
 		p.step.Note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", m.Attempt, "term", m.Fence)
@@ -135,10 +138,10 @@ func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
 	delete(p.unpublished, g.rec.ID)
 }
 
-// Overdue reports whether a failed publication should be given up. A failover restarts the wait for an
-// unavailable store, which may hold the result, but not that for a result that the store lacks.
+// Overdue reports whether to give up on a failed publication. A failover restarts the timeout for an unavailable
+// store, which may hold the result. It does not restart the timeout for a result that is missing from the store.
 func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) bool {
-	limit := max(publishWithin, outageTimeout)
+	limit := max(publishTimeout, outageTimeout)
 	switch {
 	case errors.Is(err, msg.ErrNotUploaded):
 		return p.sinceEnd(g) >= gang.UploadRetryPeriod
@@ -150,7 +153,7 @@ func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) boo
 	return p.step.Now().Sub(g.publication.began) >= limit
 }
 
-// UploadLost reports whether files that the store lacks are lost, because no node has reported them for lostAfter.
+// UploadLost reports whether files that are missing from the store are lost, because no node has reported them for lostAfter.
 func (p *Publisher) UploadLost(g *Gang, lostAfter time.Duration) bool {
 	_, reported := p.uploads.awaited(g.Run(), p.step.Now()) // a node may have returned during the lookup
 	return !reported && p.step.Now().Sub(g.publication.reportedAt) >= max(lostAfter, MinUploadSilence)
@@ -159,32 +162,32 @@ func (p *Publisher) UploadLost(g *Gang, lostAfter time.Duration) bool {
 // Abandon cancels a pending retry.
 func (p *Publisher) Abandon(g *Gang) { delete(p.unpublished, g.rec.ID) }
 
-// AwaitsResult reports that the gang's files are missing, and that no call in flight can still publish them.
+// AwaitsResult reports whether the gang's files are missing, and no call in flight can still publish them.
 func (p *Publisher) AwaitsResult(g *Gang) bool {
 	return g.publication.Missing && p.unpublished[g.rec.ID] != nil
 }
 
-// RetryLater follows a failed publication.
+// RetryLater schedules a retry after a failed publication.
 func (p *Publisher) RetryLater(g *Gang, err error) {
 	s := &g.publication
 	p.unpublished[g.rec.ID] = g
 	if errors.Is(err, msg.ErrNotUploaded) {
-		s.pause = min(max(2*s.pause, unreportedFirst), unreportedMost)
+		s.pause = min(max(2*s.pause, minUnreportedBackoff), maxUnreportedBackoff)
 		s.retryAt = p.step.Now().Add(s.pause)
-		s.Missing = p.step.Now().Sub(s.reportedAt) >= unreportedMost
+		s.Missing = p.step.Now().Sub(s.reportedAt) >= maxUnreportedBackoff
 		if s.Missing {
 			p.setCause(g, err.Error()+", and its node does not report them")
 		}
 		return
 	}
-	s.pause = min(max(2*s.pause, publishFirst), publishMost)
+	s.pause = min(max(2*s.pause, minPublishBackoff), maxPublishBackoff)
 	s.retryAt = p.step.Now().Add(s.pause)
 	s.Missing = errors.Is(err, msg.ErrResultMissing)
 	p.setCause(g, err.Error())
 	p.step.Note("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
 }
 
-// RetryDue continues the publications whose pause is over.
+// RetryDue retries the publications whose backoff has expired.
 func (p *Publisher) RetryDue() {
 	for _, id := range step.SortedKeys(p.unpublished) {
 		if g := p.unpublished[id]; !p.step.Now().Before(g.publication.retryAt) {

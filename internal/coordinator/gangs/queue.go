@@ -31,9 +31,9 @@ type Queue struct {
 	demand    Describer
 
 	inEngine        int               // the length of the engine's queue
-	delayed         map[gang.ID]*Gang // backing off
-	avoiding        map[gang.ID]*Gang // with entries in Avoid that have yet to expire
-	awaitingWriters map[gang.ID]*Gang // with lost writers
+	delayed         map[gang.ID]*Gang // the gangs that are backing off
+	avoiding        map[gang.ID]*Gang // the gangs with entries in Avoid that have not expired
+	awaitingWriters map[gang.ID]*Gang // the gangs with lost writers
 	avoidanceSwept  time.Time
 }
 
@@ -45,10 +45,10 @@ func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.
 	}
 }
 
-// AwaitBackoff keeps a queued gang from the engine until its notBefore.
+// AwaitBackoff keeps a queued gang out of the engine until its notBefore.
 func (q *Queue) AwaitBackoff(g *Gang) { q.delayed[g.rec.ID] = g }
 
-// BackingOff lists, by ID, the gangs that only a backoff keeps from the engine.
+// BackingOff lists, by ID, the gangs that are out of the engine only because of a backoff.
 func (q *Queue) BackingOff() (out []*Gang) {
 	for _, id := range step.SortedKeys(q.delayed) {
 		if g := q.delayed[id]; g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && len(g.rec.LostWriters) == 0 && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
@@ -71,7 +71,7 @@ func (q *Queue) setInEngine(g *Gang, in bool) {
 	g.inEngine = in
 }
 
-// EnqueueAll gives the engine all restored gangs that are ready to be placed.
+// EnqueueAll submits all restored gangs that are ready to be placed to the engine.
 func (q *Queue) EnqueueAll() {
 	var together scheduler.Together
 	for _, g := range q.gangs.All() {
@@ -100,13 +100,13 @@ func (q *Queue) Dequeue(g *Gang) {
 	}
 }
 
-// Resubmit makes the engine decide afresh on a gang in its queue.
+// Resubmit makes the engine reevaluate a gang in its queue.
 func (q *Queue) Resubmit(g *Gang) {
 	q.Dequeue(g)
 	q.enqueue(g)
 }
 
-// CheckpointChanged tells the engine from which checkpoint a gang in its queue resumes now, and where that is.
+// CheckpointChanged reports a queued gang's new checkpoint, and the nodes that hold it, to the engine.
 func (q *Queue) CheckpointChanged(g *Gang) {
 	if g.inEngine {
 		now := g.ForEngine()
@@ -128,7 +128,7 @@ func (q *Queue) EndBackoffs() {
 	}
 }
 
-// Add stores accepted gangs, and gives the engine those that are not blocked.
+// Add stores accepted gangs, and submits the ones that are not blocked to the engine.
 func (q *Queue) Add(accepted []*Gang, read map[string]msg.Template) {
 	var together scheduler.Together
 	for _, g := range accepted {
@@ -142,16 +142,16 @@ func (q *Queue) Add(accepted []*Gang, read map[string]msg.Template) {
 		q.gangs.insert(g)
 		q.templates.Read(g.rec.Template, read[g.rec.Template])
 	}
-	q.gangs.create(accepted) // before anything is decided on them
+	q.gangs.create(accepted) // store them before any decision about them
 	q.engine.Report(together, "queue accepted gangs")
 }
 
-// maxReestimated bounds the work of Reestimate.
+// maxReestimated limits the gangs that one call to Reestimate resubmits.
 const maxReestimated = 1000
 
-// Reestimate resubmits the oldest queued gangs of a class, so that a burst benefits from
-// its own first runs. It skips those that would lose a reservation or a preemption, and adds the
-// latter to preempts.
+// Reestimate resubmits the oldest queued gangs of the same timing class as like, so that a burst benefits from the
+// timings of its first runs. It skips gangs that would lose a reservation, and gangs that have preempted others.
+// preempts holds the latter, and Reestimate adds to it.
 func (q *Queue) Reestimate(like *gang.Spec, preempts map[gang.ID]bool) {
 	var stale []*Gang
 	for _, g := range q.gangs.All() {
@@ -179,13 +179,13 @@ func (q *Queue) Requeue(g *Gang) {
 		q.gangs.RecordAttempt(g, g.rec.Why, nil)
 	}
 	q.learnFromAttempt(g)
-	q.gangs.noteHome(g)
+	q.gangs.recordHome(g)
 	r := q.gangs.edit(g)
 	r.Members = nil
 	r.Times = gang.Times{Queued: gang.Millis(step.Latest(q.step.Now(), g.notBefore))}
 	r.PendingStop = gang.PendingStop{}
 	if r.Held {
-		q.gangs.pipelines.revisit(g) // it gives up its slot in an array
+		q.gangs.pipelines.revisit(g) // a held gang gives up its slot in an array
 	}
 	g.lanes = nil
 	g.ranks = nil
@@ -198,7 +198,7 @@ func (q *Queue) Requeue(g *Gang) {
 	}
 }
 
-// Delay takes a gang from the engine for a time. That is not stored.
+// Delay withdraws a gang from the engine for the given duration. The delay is not stored.
 func (q *Queue) Delay(g *Gang, d time.Duration) {
 	q.Dequeue(g)
 	g.notBefore = q.step.Now().Add(d)

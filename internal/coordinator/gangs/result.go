@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// AddResult stores a member's result at once, because its lane may be gone before the gang finishes.
+// AddResult stores a member's result immediately, because its lane may be gone before the gang finishes.
 func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 	t.addFinalPart(g, member, in)
 	switch {
@@ -31,7 +31,7 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 	}
 }
 
-// MemberExited records that a member's ordinary program has succeeded. That stands even if the attempt is being stopped.
+// MemberExited records that a member's ordinary program has succeeded. The success counts even if the attempt is being stopped.
 func (t *Table) MemberExited(g *Gang, member int, in msg.KeeperResult) {
 	if slices.Contains(g.rec.Exited, member) || g.rec.State == gang.Finishing || !g.rec.State.Placed() {
 		return
@@ -57,10 +57,11 @@ func (g *Gang) SucceededDespiteStop() bool {
 	return g.Restarting() && ended && (a == nil || a.WrongFrom == 0)
 }
 
-// maxOutputWarning bounds the warnings of a record, in bytes. The newest come first.
+// maxOutputWarning limits the warnings in a record, in bytes. The newest come first.
 const maxOutputWarning = 1 << 10
 
-// WarnOfOutput adds a warning that outlasts the attempt and the gang, once.
+// WarnOfOutput adds a warning about the gang's output to its record, where it stays after the gang has ended.
+// Duplicates are ignored.
 func (t *Table) WarnOfOutput(g *Gang, warning string) {
 	warning = step.Clip(warning)
 	if !strings.Contains(g.rec.OutputWarning, warning) {
@@ -69,7 +70,8 @@ func (t *Table) WarnOfOutput(g *Gang, warning string) {
 	}
 }
 
-// AddNotice records that the runner did not use a part of the request. Each attempt repeats its notices, and they are kept once.
+// AddNotice records that the runner did not use a part of the request. Each attempt repeats its notices, so
+// duplicates are ignored.
 func (t *Table) AddNotice(g *Gang, code gang.NoticeCode, message string) {
 	notice := gang.Notice{Code: code, Message: step.Elide(message, gang.MaxNoticeBytes)}
 	if len(g.rec.Notices) >= gang.MaxNotices || slices.Contains(g.rec.Notices, notice) {

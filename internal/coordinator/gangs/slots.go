@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// overFree limits a tenant's queue slots to this multiple of the free slots. One tenant can fill nine tenths
-// of the queue, and slots always remain for another. An organization is limited like one tenant, and its
-// tenants likewise within what it could still take.
-const overFree = 9
+// slotsPerFreeSlot limits a tenant's queue slots to this multiple of the free slots. One tenant can thus fill nine
+// tenths of the queue, and slots always remain for another. An organization is limited like one tenant. Its tenants
+// are limited in the same way, within the slots that the organization could still take.
+const slotsPerFreeSlot = 9
 
 // CheckSlots returns gang.ErrOverloaded if the gangs exceed the queue's limit, or their tenant's share of it.
 func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config) error {
@@ -22,23 +22,23 @@ func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config)
 	if free < 0 {
 		return fmt.Errorf("queue is full: %d gangs are active or await the archive (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
 	}
-	more := make(map[string]int)
+	requested := make(map[string]int)
 	for _, s := range specs {
-		more[s.Tenant] += s.Count()
+		requested[s.Tenant] += s.Count()
 	}
-	for _, tenant := range step.SortedKeys(more) {
-		room := free
-		if org, has, added := x.organizationSlots(rules, tenant, more); org != "" {
-			spare := overFree*(free+1) - has - added
+	for _, tenant := range step.SortedKeys(requested) {
+		available := free
+		if org, used, added := x.organizationSlots(rules, tenant, requested); org != "" {
+			spare := slotsPerFreeSlot*(free+1) - used - added
 			if spare < 0 {
 				return fmt.Errorf("organization %q uses %d of %d queue slots; the rest are reserved for other organizations, and an operator can raise limits.queue: %w",
-					org, has, limit, gang.ErrOverloaded)
+					org, used, limit, gang.ErrOverloaded)
 			}
-			room = min(free, spare/(overFree+1))
+			available = min(free, spare/(slotsPerFreeSlot+1))
 		}
-		if has := x.slots(tenant); has+more[tenant] > overFree*(room+1) {
+		if used := x.slots(tenant); used+requested[tenant] > slotsPerFreeSlot*(available+1) {
 			return fmt.Errorf("tenant %q uses %d of %d queue slots, %d of them for ended gangs that await the archive; "+
-				"the rest are reserved for other tenants: %w", tenant, has, limit, x.kept.byTenant[tenant], gang.ErrOverloaded)
+				"the rest are reserved for other tenants: %w", tenant, used, limit, x.kept.byTenant[tenant], gang.ErrOverloaded)
 		}
 	}
 	return nil
@@ -46,8 +46,8 @@ func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config)
 
 func (x *Index) slots(tenant string) int { return x.live[tenant] + x.kept.byTenant[tenant] }
 
-// organizationSlots returns a tenant's organization, if any, with the queue slots that it has and requests.
-func (x *Index) organizationSlots(rules scheduler.Config, tenant string, more map[string]int) (org string, has, added int) {
+// organizationSlots returns a tenant's organization, if any, with the queue slots that the organization uses and requests.
+func (x *Index) organizationSlots(rules scheduler.Config, tenant string, requested map[string]int) (org string, used, added int) {
 	if len(rules.Organizations) == 0 {
 		return "", 0, 0
 	}
@@ -58,14 +58,14 @@ func (x *Index) organizationSlots(rules scheduler.Config, tenant string, more ma
 	}
 	for _, member := range rules.Tenants {
 		if member.Organization == org {
-			has = has + x.slots(member.Name)
-			added = added + more[member.Name]
+			used = used + x.slots(member.Name)
+			added = added + requested[member.Name]
 		}
 	}
-	return org, has, added
+	return org, used, added
 }
 
-// keptInterval is how often kept gangs are checked for being archivable.
+// keptInterval is how often to check whether kept gangs can be archived.
 const keptInterval = 5 * time.Second
 
 // keptGangs holds ended gangs that stay in Consul for a pipeline, or because archiving is rate-limited.

@@ -12,13 +12,15 @@ func (t *Table) edit(g *Gang) *gang.Record {
 	return t.editLazily(g)
 }
 
-// editLazily is for frequent changes that a new leader can recover or do without. The next edit stores them.
+// editLazily is like edit, but does not cause a write: the next edit stores the change. It is for frequent changes
+// that a new leader can recover or does not need.
 func (t *Table) editLazily(g *Gang) *gang.Record {
 	t.step.Gangs.Wake(g.rec.ID)
 	return &g.rec
 }
 
-// replaceSpec is edit with a new specification. The engine and views share the old one, so it is never modified.
+// replaceSpec is like edit, and also replaces the specification. The engine and views share the old one, so it is
+// never modified.
 func (t *Table) replaceSpec(g *Gang, spec *gang.Spec) *gang.Record {
 	g.spec = spec
 	if g.storage == storageWritten {
@@ -39,7 +41,8 @@ func (g *storedGang) Changes() []gang.Change {
 		return []gang.Change{{Key: gang.RecordKey(g.rec.ID)}, {Key: gang.SpecKey(g.rec.ID)}}
 	case storageReplaced:
 		g.storage = storageWritten
-		// If these fall into two transactions, the gang must have ended before it loses its secrets.
+		// Write the record first. If these changes fall into two transactions, the gang must have ended before it
+		// loses its secrets.
 		return []gang.Change{{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}, {Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec)}}
 	case storageNew:
 		g.storage = storageWritten
@@ -56,7 +59,7 @@ func (g *storedGang) creation() []gang.Change {
 	}
 }
 
-// storageState says what the next write of a gang does.
+// storageState determines what the next write of a gang does.
 type storageState int
 
 const (
@@ -66,8 +69,8 @@ const (
 	storageDeleted                      // delete both
 )
 
-// maxRecordBytes estimates the record's size from above. Encoding it for every charged lane
-// would be quadratic in the gang's width.
+// maxRecordBytes returns an upper estimate of the record's size. Encoding the record for every charged lane would be
+// quadratic in the number of members.
 func (g *Gang) maxRecordBytes() int {
 	const fixed, perMember, perGPU, perOutput, perPartial, perAttempt, perAttemptMember, perWriter = 3 << 10, 90, 3, 190, 350, 900, 200, 250
 	members := max(g.rec.GPUs/max(1, g.rec.PerNode), len(g.rec.Members))
@@ -82,7 +85,7 @@ func (g *Gang) maxRecordBytes() int {
 	return fixed + writers + warnings + memberLists + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }
 
-// outputBytes estimates a list of outputs, of which a few have long warnings.
+// outputBytes estimates the size of a list of n outputs, of which a few have long warnings.
 func outputBytes(n, each int) int { return n*each + min(n, gang.MaxOutputWarnings)*600 }
 
 // create stores new gangs, all or none.

@@ -12,14 +12,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Table owns the gangs. Only its methods, and those of its Queue and Publisher, change them.
+// Table owns the gangs. Only its methods, and those of its Queue and Publisher, change them, so that every change
+// updates the indexes and reaches the step's writes.
 type Table struct {
 	Index
 	step      *step.Step
 	engine    *feed.Engine
 	templates *templates.Registry
 	nodeName  func(id string) string
-	// subscribers are the tenants whose endings are announced.
+	// subscribers are the tenants that get a webhook event when one of their gangs ends.
 	subscribers []string
 }
 
@@ -28,7 +29,7 @@ func NewTable(s *step.Step, engine *feed.Engine, registry *templates.Registry, n
 	return &Table{step: s, engine: engine, templates: registry, nodeName: nodeName, Index: Index{
 		byID: make(map[gang.ID]*Gang), live: make(map[string]int), ownSets: make(nodesets.Own), unannounced: make(map[gang.ID]bool),
 		byKey: make(submissions), versions: make(requestedVersions), kept: keptGangs{byTenant: make(map[string]int)},
-		pipelines: pipelineIndex{arrays: make(map[gang.ID]*gangGroup), dependants: make(map[gang.ID]map[gang.ID]int), due: make(map[gang.ID]bool)},
+		pipelines: pipelineIndex{arrays: make(map[gang.ID]*gangGroup), dependents: make(map[gang.ID]map[gang.ID]int), due: make(map[gang.ID]bool)},
 	}}
 }
 
@@ -43,7 +44,7 @@ func (t *Table) move(g *Gang, to gang.State) bool {
 	return true
 }
 
-// End takes a gang to a terminal state, and reports whether the transition is valid.
+// End moves a gang to a terminal state, and reports whether the transition is valid.
 func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	if g.rec.State.Placed() {
 		t.ForgetExits(g)
@@ -83,7 +84,7 @@ func (t *Table) Redact(g *Gang) {
 	r.RedactMessages()
 	r.Artifact = nil
 	r.Thumbnail = nil
-	r.Outputs = nil // the files are deleted with the video
+	r.Outputs = nil
 }
 
 // insert adds a gang to all indexes.
@@ -134,7 +135,7 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 	}
 	g.rec.UpgradeRetention(g.spec)
 	g.spec.GPUsPerNode = rec.PerNode
-	g.spec.Tier = cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions
+	g.spec.Tier = cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions, so the record's tier wins
 	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
 	if g.rec.State == gang.Running {
 		// Derived from the monotonic clock, so that a later clock change does not count as run time.

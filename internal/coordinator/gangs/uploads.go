@@ -9,19 +9,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// UploadReportLifetime is how long a node's list of uploads counts. A node repeats it every 20 s.
+// UploadReportLifetime is how long a node's list of uploads stays valid. A node repeats it every 20 s.
 const UploadReportLifetime = 45 * time.Second
 
 // quietUpload is how long an upload may take before the gang's status mentions it.
 const quietUpload = 5 * time.Second
 
-// uploadIndex has the uploads that nodes have last reported. It knows a host by its first GPU.
+// uploadIndex holds the uploads that nodes have last reported. Hosts are keyed by the UUID of their first GPU.
 type uploadIndex struct {
 	byHost map[string][]gang.ID
 	byGang map[gang.ID]map[string]nodeUploads
 }
 
-// nodeUploads is what one node has yet to upload of one gang.
+// nodeUploads holds one node's pending uploads for one gang.
 type nodeUploads struct {
 	nodeName   string
 	reportedAt time.Time
@@ -58,7 +58,7 @@ type awaitedUpload struct {
 	reportedAt time.Time
 }
 
-// describe says why a gang has waited for so long, or returns "" if that needs no explanation.
+// describe returns why a gang has waited this long for the upload, or "" if the wait needs no explanation.
 func (u awaitedUpload) describe(waited time.Duration) string {
 	switch {
 	case u.Problem != "":

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// maxRequestedModels and maxRequestedVersions bound requestedVersions.
+	// maxRequestedModels and maxRequestedVersions limit the size of requestedVersions.
 	maxRequestedModels   = 1024
 	maxRequestedVersions = 8
 )
 
-// requestedVersions has the versions that gangs were recently pinned to, by model name, newest
-// request last. The engine and the keepers name a version only by a prefix of its digest.
+// requestedVersions holds the versions that gangs were recently pinned to, by model name, newest request last. It
+// supplies full digests, because the engine and the keepers name a version only by a prefix of its digest.
 type requestedVersions map[string][]requestedVersion
 
 type requestedVersion struct {
@@ -54,8 +54,8 @@ func (t requestedVersions) find(model string) (requestedVersion, bool) {
 	return requestedVersion{}, false
 }
 
-// VersionInUse reports whether a version is the one last requested of its model, or its newest gang
-// has not ended. A version that was replaced or rolled back soon is neither.
+// VersionInUse reports whether a version is the most recently requested one of its model, or its newest gang has not
+// ended. Both soon become false for a version that was replaced or rolled back.
 func (x *Index) VersionInUse(model string) bool {
 	v, known := x.versions.find(model)
 	g := x.Get(v.by)

@@ -12,7 +12,7 @@ const (
 // Totals are in GPU-seconds. Idle, Overhead and Running add up to the capacity.
 type Totals struct {
 	Idle float64
-	// Overhead is held by gangs that are loading, restoring or stopping.
+	// Overhead is the time of GPUs that are held by gangs that are loading, restoring or stopping.
 	Overhead float64
 	Running  float64
 	// Lost is the part of Running that has to be repeated.

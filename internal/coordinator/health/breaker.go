@@ -9,12 +9,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// breakerPercent is the share of the cluster's GPUs at which inferred removals stop.
+// breakerPercent is the percentage of the cluster's GPUs at which inferred removals stop.
 const breakerPercent = 10
 
 // Breaker is the state of the circuit breaker.
 type Breaker struct {
-	// Removed counts the GPUs that are out of service on inference. At Limit, no more are removed.
+	// Removed counts the GPUs that are out of service for inferred faults. At Limit, no more are removed.
 	Removed, Limit int
 	// Open is true above the limit, and at the limit once a removal has been refused.
 	Open bool
@@ -28,8 +28,8 @@ func (j *Judge) Breaker() Breaker {
 	return b
 }
 
-// permits reports whether these GPUs may be removed on inference. The last removal can exceed the
-// limit, so that one quarantined GPU does not keep a broken node of a small cluster in service.
+// permits reports whether the breaker allows these GPUs to be removed for an inferred fault. The last removal can
+// exceed the limit, so that one quarantined GPU does not keep a broken node of a small cluster in service.
 func (j *Judge) permits(uuids []string) bool {
 	removed := j.removed()
 	for _, uuid := range uuids {
@@ -40,7 +40,7 @@ func (j *Judge) permits(uuids []string) bool {
 	return true
 }
 
-// limit is breakerPercent of the cluster's GPUs, or those of its largest node if that is more.
+// limit returns breakerPercent of the cluster's GPUs, or the GPU count of its largest node if that is more.
 func (j *Judge) limit() int {
 	limit := max(1, j.engine.Cluster().GPUs(cluster.Total)*breakerPercent/100)
 	for _, n := range j.engine.Cluster().Nodes() {
@@ -49,7 +49,7 @@ func (j *Judge) limit() int {
 	return limit
 }
 
-// removed returns the UUIDs of the cluster's GPUs that are out of service on inference.
+// removed returns the UUIDs of the cluster's GPUs that are out of service for inferred faults.
 func (j *Judge) removed() map[string]bool {
 	uuids := j.withheldByCheck()
 	for _, q := range j.quarantines.Unordered() {
@@ -73,7 +73,8 @@ func (j *Judge) removed() map[string]bool {
 	return removed
 }
 
-// counts is false for a node that is gone, or that an operator or Nomad has taken out of service anyway.
+// counts reports whether a node's GPUs count toward the breaker. They do not if the node is gone, or if an operator
+// or Nomad has taken it out of service anyway.
 func (j *Judge) counts(node string) bool {
 	n := j.engine.Cluster().Node(node)
 	return n != nil && n.State != cluster.NodeDown && n.State != cluster.NodeDraining && n.State != cluster.NodeIneligible
@@ -101,7 +102,7 @@ func (j *Judge) logBreaker() {
 	j.loggedOpen = b.Open
 }
 
-// Conditions reports an open breaker.
+// Conditions returns a condition if the breaker is open.
 func (j *Judge) Conditions() []gang.Condition {
 	b := j.Breaker()
 	if !b.Open {
@@ -119,7 +120,7 @@ func (j *Judge) Conditions() []gang.Condition {
 	}}
 }
 
-// suspectsInService returns, by node ID, the evidence on which the breaker has deferred a removal.
+// suspectsInService returns the evidence against each node whose removal the breaker has deferred, by node ID.
 func (j *Judge) suspectsInService() map[string]string {
 	suspects := make(map[string]string)
 	for node, uuids := range j.deferredGPUs() {

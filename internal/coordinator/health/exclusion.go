@@ -9,27 +9,27 @@ import (
 )
 
 const (
-	// excludeFor is how long a failed check excludes a node. The checks repeat several times as often.
-	excludeFor = 2 * time.Minute
+	// exclusionTTL is how long a failed check excludes a node. The checks repeat several times within this period.
+	exclusionTTL = 2 * time.Minute
 	// backoff is the cause of an exclusion after a failed launch. It makes a node full, not unhealthy.
 	backoff cluster.HealthCheck = "launch"
 )
 
-// exclusion is inferred evidence that a node cannot run gangs. It is not stored: a new leader gathers its own.
+// exclusion is inferred evidence that a node cannot run gangs. It is not stored: a new leader gathers its own evidence.
 type exclusion struct {
 	cause cluster.HealthCheck
 	why   string
 	until time.Time
-	// applied is false while the breaker defers it.
+	// applied is false while the breaker defers the exclusion.
 	applied bool
 }
 
 // NodeFailed takes a node that has failed a check out of service, as soon as the breaker permits.
 func (j *Judge) NodeFailed(node string, check cluster.HealthCheck, why string) {
-	j.exclude(node, check, why, excludeFor)
+	j.exclude(node, check, why, exclusionTTL)
 }
 
-// NodePassed withdraws NodeFailed.
+// NodePassed ends the exclusion that NodeFailed started for the same check.
 func (j *Judge) NodePassed(node string, check cluster.HealthCheck) {
 	j.endExclusions(node, func(e exclusion) bool { return e.cause == check })
 }
@@ -39,7 +39,7 @@ func (j *Judge) BackOff(node string, pause time.Duration, why string) {
 	j.exclude(node, backoff, why, pause)
 }
 
-// EndBackoff withdraws BackOff, because the node may have room now.
+// EndBackoff ends a node's backoff, because the node may have capacity now.
 func (j *Judge) EndBackoff(node string) {
 	j.endExclusions(node, func(e exclusion) bool { return e.cause == backoff })
 }

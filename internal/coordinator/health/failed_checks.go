@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// CheckFailed records why GPUs did not pass their required check, which is due again at retryAt, in Unix milliseconds.
-// The check itself may be broken, so the GPUs stay out of service only if the breaker permits.
+// CheckFailed records why GPUs did not pass their required check, which is due again at retryAt, in Unix
+// milliseconds. The check itself may be broken, so the GPUs stay out of service only if the breaker permits.
 func (j *Judge) CheckFailed(uuids []string, why string, retryAt int64) {
 	permitted := j.permits(uuids)
 	j.gate.fail(uuids, why, retryAt)
@@ -19,9 +19,9 @@ func (j *Judge) CheckFailed(uuids []string, why string, retryAt int64) {
 	j.nodes.Refresh(uuids)
 }
 
-// resumeChecks withholds deferred GPUs again, a node at a time, until the breaker refuses. Once the
-// check is repaired, all of them are therefore checked. A gang that is using them continues,
-// but delays their check, so idle nodes go first.
+// resumeChecks withholds deferred GPUs again, one node at a time, until the breaker refuses. All of them are
+// therefore checked eventually, once the check is repaired. A gang that is using the GPUs continues, but delays their
+// check, so idle nodes go first.
 func (j *Judge) resumeChecks() {
 	deferred := j.deferredGPUs()
 	order := step.SortedKeys(deferred)
@@ -48,8 +48,8 @@ func (j *Judge) deferredGPUs() map[string][]string {
 	return byNode
 }
 
-// withheldByCheck lists the GPUs that are out of service on inference only because of their required check.
-// It omits those that also have a certain fault, or that an operator has quarantined.
+// withheldByCheck lists the GPUs whose required check is their only reason to be out of service, and counts as an
+// inferred fault. It omits GPUs that also have a definite fault, or that an operator has quarantined.
 func (j *Judge) withheldByCheck() []string {
 	return slices.DeleteFunc(j.gate.inferred(), func(uuid string) bool {
 		why, _ := j.gate.Reason(uuid)

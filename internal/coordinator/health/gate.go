@@ -9,8 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Gate holds the GPUs that take no gangs until they pass a required check, by UUID, and the nodes that have joined, by ID.
-// The operator has asked for these checks, so waiting for one counts as inference only after it has failed, or after an inferred quarantine.
+// Gate holds the GPUs that take no gangs until they pass a required check, by UUID, and the nodes that have joined,
+// by ID. The operator has configured these checks, so a wait counts as an inferred removal only after the check has
+// failed, or after an inferred quarantine.
 type Gate struct {
 	on          []check.Trigger
 	gpus, nodes *writeset.Table[check.Record]
@@ -51,8 +52,8 @@ func (g *Gate) Require(t check.Trigger, uuids []string, now time.Time) {
 	}
 }
 
-// afterQuarantine makes the GPU of a quarantine that has ended await a check, if that is configured.
-// The wait after an inferred quarantine expires too, so that a broken check cannot prolong it forever.
+// afterQuarantine requires a check of a GPU whose quarantine has ended, if that trigger is configured. The wait after
+// an inferred quarantine expires too, so that a broken check cannot prolong it forever.
 func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
 	if !g.Requires(check.OnQuarantine) {
 		return
@@ -66,7 +67,7 @@ func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
 	g.gpus.Put(q.UUID, r)
 }
 
-// Confirm prolongs the expiring waits of GPUs on which a check has run and failed.
+// Confirm extends the waits that have an expiry, for GPUs on which a check has run and failed.
 func (g *Gate) Confirm(uuids []string, now time.Time) {
 	for _, uuid := range uuids {
 		if r, _ := g.gpus.Get(uuid); r.Until != 0 {
@@ -76,7 +77,7 @@ func (g *Gate) Confirm(uuids []string, now time.Time) {
 	}
 }
 
-// inferred lists the GPUs that are withheld after a failed check or an inferred quarantine, in no order.
+// inferred lists the GPUs that are withheld after a failed check or an inferred quarantine, unsorted.
 func (g *Gate) inferred() (uuids []string) {
 	for _, r := range g.gpus.Unordered() {
 		if !r.Deferred && (r.Until != 0 || r.Failure != "") {
@@ -120,8 +121,8 @@ func (g *Gate) expire(now time.Time) []string {
 	return due
 }
 
-// Observe requires a check of the GPUs that a node shows for the first time, and returns them. It
-// exempts those in use, so that enabling the setting does not empty a working cluster.
+// Observe requires a check of the GPUs that a node reports for the first time, and returns them. It exempts GPUs in
+// use, so that enabling the setting does not empty a working cluster.
 func (g *Gate) Observe(node string, uuids []string, inUse func(uuid string) bool, now time.Time) []string {
 	r, _ := g.nodes.Get(node)
 	added := slices.DeleteFunc(slices.Clone(uuids), func(uuid string) bool { return slices.Contains(r.Known, uuid) })
@@ -172,7 +173,7 @@ func (g *Gate) fail(uuids []string, why string, retryAt int64) {
 	}
 }
 
-// Forget deletes the records for which gone is true.
+// DeleteFunc deletes the records for which gone returns true.
 func (g *Gate) Forget(gone func(check.Record) bool) {
 	g.nodes.DeleteFunc(gone)
 	g.gpus.DeleteFunc(gone)

@@ -1,12 +1,12 @@
 // Package health decides which GPUs and nodes gangd takes out of service, why, and for how long.
 //
-// Other packages supply the evidence: checks probes nodes, rankhealth compares the results of
-// ranks, and the launcher reports what Nomad refused. Package nodes applies the decisions.
+// Other packages supply the evidence: checks probes nodes, rankhealth compares the results of ranks, and the launcher
+// reports the lanes that Nomad could not start. Package nodes applies the decisions.
 //
-// A removal is inferred if the evidence could have another cause, such as a diverging program or
-// a broken template. Every inferred removal expires unless its evidence is renewed, and all of
-// them pass one circuit breaker. What a node reports about itself, such as an XID error or a full
-// disk, is a fact. It takes effect in package nodes, without a decision.
+// A removal is inferred if the evidence could have another cause, such as a diverging program or a broken template.
+// Every inferred removal ends unless its evidence is renewed, and one circuit breaker limits all of them. A fault
+// that a node reports about itself, such as an XID error or a full disk, is treated as a fact. Package nodes applies
+// it directly.
 package health
 
 import (
@@ -33,7 +33,7 @@ type Judge struct {
 	fits func(*gangs.Gang) bool
 
 	quarantines *writeset.Table[gang.Quarantine] // by UUID
-	// expired has the quarantines that ended unconfirmed, by UUID. It is not stored.
+	// expired holds the quarantines that expired without confirmation, by UUID. It is not stored.
 	expired    map[string]gang.Quarantine
 	exclusions map[string][]exclusion // by node ID
 
@@ -54,7 +54,7 @@ func NewJudge(s *step.Step, engine *feed.Engine, registry *nodes.Registry, index
 	}
 }
 
-// Tick ends the removals that are due, and applies the exclusions for which that makes room.
+// Tick ends the removals that have expired, and applies the deferred ones that the breaker then permits.
 func (j *Judge) Tick() {
 	j.expireExclusions()
 	if j.step.Now().Sub(j.reviewed).Abs() < reviewEvery {

@@ -22,9 +22,9 @@ func (j *Judge) Restore(records []*gang.Quarantine) {
 // after returns the end of a period that begins now, in Unix milliseconds.
 func (j *Judge) after(period time.Duration) int64 { return gang.Millis(j.step.Now().Add(period)) }
 
-// Quarantine takes GPUs out of service for a certain cause: an operator's request, or processes that
-// cannot be killed. That has no expiry, and the breaker does not apply. A GPU that is already
-// quarantined keeps its first cause, unless an operator overrides an inferred one.
+// Quarantine takes GPUs out of service for a definite cause: an operator's request, or processes that cannot be
+// killed. Such a quarantine has no expiry, and the breaker does not apply. A GPU that is already quarantined keeps
+// its first cause, unless an operator overrides an inferred one.
 func (j *Judge) Quarantine(uuids []string, cause gang.Quarantine) {
 	for _, uuid := range uuids {
 		old, exists := j.quarantines.Get(uuid)
@@ -38,7 +38,7 @@ func (j *Judge) Quarantine(uuids []string, cause gang.Quarantine) {
 	j.nodes.Refresh(uuids)
 }
 
-// record returns the quarantine of a GPU that begins now.
+// record returns a quarantine record for a GPU, starting now.
 func (j *Judge) record(uuid string, cause gang.Quarantine) gang.Quarantine {
 	cause.Version = gang.SchemaVersion
 	cause.UUID = uuid
@@ -60,7 +60,7 @@ func (j *Judge) Release(match func(gang.Quarantine) bool) {
 	j.nodes.Refresh(released)
 }
 
-// ForgetReplaced deletes the quarantines from before a time whose GPUs no node has.
+// DeleteReplaced deletes the quarantines that started before the given time, and whose GPUs no node has.
 func (j *Judge) ForgetReplaced(before time.Time) {
 	j.quarantines.DeleteFunc(func(q gang.Quarantine) bool {
 		return q.Since < gang.Millis(before) && len(j.nodes.Showing(q.UUID)) == 0
@@ -73,9 +73,9 @@ func (j *Judge) Quarantined(uuid string) (string, bool) {
 	return q.Why, ok
 }
 
-// ExplainWait adds the quarantines to the reason of a gang that cannot start until GPUs recover.
+// ExplainWait adds the quarantines to the wait reason of a gang that cannot start until GPUs recover.
 func (j *Judge) ExplainWait(wait *gang.WaitReason) {
-	shortage, needsRecovery := strings.CutSuffix(wait.Detail, scheduler.AwaitsRecovery) // which must stay last
+	shortage, needsRecovery := strings.CutSuffix(wait.Detail, scheduler.AwaitsRecovery) // this suffix must stay last
 	if count := j.quarantines.Len(); count > 0 && (needsRecovery || wait.Code == gang.CodeFragmented) {
 		wait.Detail = fmt.Sprintf("%s; `gangd quarantine` withholds %d of the cluster's GPUs%s", shortage, count, wait.Detail[len(shortage):])
 	}

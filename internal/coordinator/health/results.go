@@ -11,21 +11,21 @@ import (
 )
 
 const (
-	// UnconfirmedFor is how long one tenant's results keep a GPU in quarantine.
+	// UnconfirmedTTL is how long one tenant's wrong results keep a GPU in quarantine.
 	UnconfirmedFor = time.Hour
-	// ConfirmedFor is how long a quarantine lasts after its latest confirmation. It is also how long
-	// another tenant's gang can confirm one that has expired.
+	// ConfirmedTTL is how long a quarantine lasts after its latest confirmation. It is also how long another tenant's
+	// gang can confirm a quarantine that has expired.
 	ConfirmedFor = 24 * time.Hour
 	// renewEvery limits the writes for a health check that keeps failing.
 	renewEvery = time.Hour
 
-	// One tenant's results can keep tenantGPUs in quarantine, or tenantPercent of the cluster if that is more.
+	// One tenant's wrong results can keep at most tenantGPUs in quarantine, or tenantPercent of the cluster if that is more.
 	tenantGPUs    = 2
 	tenantPercent = 1
 )
 
-// WrongResults weighs a gang's wrong results against the GPUs that computed them, and reports whether
-// those are now quarantined. It quarantines all or none, because any of them may be the faulty one.
+// WrongResults decides whether to quarantine the GPUs that computed a gang's wrong results, and reports whether they
+// are now quarantined. It quarantines all or none, because any of them may be the faulty one.
 func (j *Judge) WrongResults(g *gangs.Gang, uuids []string, why string) bool {
 	verdicts := j.verdicts(g, uuids, why)
 	if !j.withinTenantLimit(g.Tenant(), verdicts) {
@@ -36,7 +36,7 @@ func (j *Judge) WrongResults(g *gangs.Gang, uuids []string, why string) bool {
 		return j.refuse(g, uuids, "the health circuit breaker is open")
 	}
 	undo := j.try(verdicts)
-	if j.step.Deciding() && !j.fits(g) { // until then the nodes are unknown, and reviewQuarantines decides later
+	if j.step.Deciding() && !j.fits(g) { // before that, the nodes are unknown, and reviewQuarantines decides later
 		undo()
 		return j.refuse(g, uuids, "the gang would not fit on the remaining GPUs")
 	}
@@ -52,7 +52,7 @@ func (j *Judge) verdicts(g *gangs.Gang, uuids []string, why string) (out []gang.
 		q := j.record(uuid, gang.Quarantine{Why: why, Gang: g.ID(), Attempt: g.Attempt(), Tenant: g.Tenant(), Until: j.after(UnconfirmedFor)})
 		earlier, current := j.quarantines.Get(uuid)
 		if current {
-			q.Since = earlier.Since // identifies its health check
+			q.Since = earlier.Since // Since identifies the quarantine to its health check
 		} else {
 			earlier = j.expired[uuid]
 		}
@@ -86,7 +86,7 @@ func chargedToTenant(q gang.Quarantine) bool {
 	return q.Inferred() && q.ConfirmedBy != gang.ConfirmedByTenant
 }
 
-// try applies quarantines, and returns a function that reverts that within the same step.
+// try applies quarantines, and returns a function that reverts them within the same step.
 func (j *Judge) try(verdicts []gang.Quarantine) (undo func()) {
 	var uuids []string
 	var replaced []gang.Quarantine
@@ -115,19 +115,20 @@ func (j *Judge) refuse(g *gangs.Gang, uuids []string, why string) bool {
 	return false
 }
 
-// ProgramBlamed releases the GPUs that rest on the results of a gang whose program has proved to be wrong.
-// They need no required check: if that were broken, each such gang would take more GPUs out of service.
+// ProgramBlamed ends the quarantines that are based only on the results of a gang whose program has proved to be
+// faulty. The GPUs need no required check: if that check were broken, each such gang would take more GPUs out of
+// service.
 func (j *Judge) ProgramBlamed(id gang.ID) {
 	for uuid, q := range j.quarantines.All() {
-		if q.Gang == id && restsOnResults(q) {
+		if q.Gang == id && basedOnResults(q) {
 			j.quarantines.Delete(uuid)
 			j.nodes.Refresh([]string{uuid})
 		}
 	}
 }
 
-// restsOnResults reports whether programs' results are the only evidence for a quarantine.
-func restsOnResults(q gang.Quarantine) bool {
+// basedOnResults reports whether programs' results are the only evidence for a quarantine.
+func basedOnResults(q gang.Quarantine) bool {
 	return q.Inferred() && q.ConfirmedBy != gang.ConfirmedByCheck
 }
 
@@ -161,7 +162,7 @@ func (j *Judge) reviewQuarantines() {
 			if q.Unconfirmed() {
 				j.expired[uuid] = q
 			}
-		case restsOnResults(q) && j.cannotRun(q.Gang):
+		case basedOnResults(q) && j.cannotRun(q.Gang):
 			j.step.Note("GPU released from quarantine because its gang does not fit without it", "gpu", uuid, "gang", q.Gang)
 			j.step.Reserve()
 			j.quarantines.Delete(uuid) // a required check would keep the gang waiting

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A lane outlives its gang: its runner keeps its weights loaded, so the next matching gang starts at
-// once, without Nomad. The engine counts the GPUs of an idle lane as free and warm.
+// A lane outlives its gang: its runner keeps its weights loaded, so the next matching gang starts immediately,
+// without Nomad. The engine counts the GPUs of an idle lane as free and warm.
 
 // FindIdle returns the idle lane that each member can reuse, or nil for a member that needs a new one.
 func (p *Pool) FindIdle(g Gang, placement gang.Placement) []*Lane {
@@ -41,18 +41,18 @@ func (p *Pool) idleFor(g Gang, m gang.Member) *Lane {
 	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || p.TooOldFor(l, g.Run().Gang) || l.couldRepeatFailure(g):
 	case g.Spec().ReuseScope() == gang.ReuseNever || l.rec.ReuseScope() == gang.ReuseNever:
 	case l.rec.ReuseScope() == gang.ReuseTenant && l.rec.Tenant != g.Tenant():
-	case l.rec.ReuseScope() != gang.ReuseTenant && g.Spec().ReuseScope() == gang.ReuseTenant: // it may have served others
+	case l.rec.ReuseScope() != gang.ReuseTenant && g.Spec().ReuseScope() == gang.ReuseTenant: // the lane may have served other tenants
 	default:
 		return l
 	}
 	return nil
 }
 
-// Reuse gives an idle lane to a member. If the model differs, the lane then needs OrderSwitch.
-// A lane that Resets needs another admission instead.
+// Reuse assigns an idle lane to a member. If the model differs, the caller must then call OrderSwitch. If the lane
+// Resets, its keeper must be admitted again instead.
 func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	if model := g.Spec().Model; model != l.rec.Model {
-		l.load = loadTimer{} // that of another model
+		l.load = loadTimer{} // the measurement was for another model
 		l.parking.change = &modelSwitch{began: p.step.Now(), fromParked: l.HasParked(model)}
 	}
 	p.assign(l, g, member)
@@ -65,7 +65,7 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 		l.stage = Admitted
 	}
 	if !l.Switching() && g.PreviousFailure() == failure.ParkingOOM {
-		p.reportParked(l) // no preloads
+		p.reportParked(l) // disables preloads
 	}
 }
 
@@ -81,7 +81,7 @@ func (l *Lane) Reused() bool { return l.reused }
 // EndedIdle reports whether a warm lane is closing without having accepted its gang's run.
 func (l *Lane) EndedIdle() bool { return l.reused && l.retired() && l.stage < Accepted }
 
-// Create adds a lane for a member. It holds its GPUs from now on, and needs OpenWhenFree.
+// Create adds a lane for a member. The lane holds its GPUs immediately. The caller must then call OpenWhenFree.
 func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane {
 	l := &Lane{rec: gang.Lane{
 		Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneOpening, Node: m.Node, NodeName: nodeName,
@@ -92,7 +92,7 @@ func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane 
 	p.applyParkBudget(l, g.Spec())
 	p.add(l)
 	p.hold(l)
-	p.forgetParked(l)
+	p.clearParked(l)
 	return l
 }
 
@@ -117,7 +117,7 @@ func (p *Pool) assign(l *Lane, g Gang, member int) {
 	if n := p.engine.Cluster().Node(r.Node); n != nil && len(n.GPUs) > 0 {
 		r.GPUHourPrice = p.hourlyPrice(n.ID) / float64(len(n.GPUs)) // by the time of the charge, the node may be gone
 	}
-	l.since = p.step.Now().Add(-time.Duration(p.step.Now().Nanosecond()) % time.Millisecond) // as stored
+	l.since = p.step.Now().Add(-time.Duration(p.step.Now().Nanosecond()) % time.Millisecond) // truncated to milliseconds, like the stored time
 	r.Utilization = gang.Utilization{}
 	l.unsavedMillis = 0
 	l.ignoredStop = false
@@ -129,7 +129,7 @@ func (p *Pool) assign(l *Lane, g Gang, member int) {
 // Vacate makes a lane idle once its ranks have stopped. It reports false if the lane must close instead.
 func (p *Pool) Vacate(l *Lane) bool {
 	if !p.Reusable(l) || l.Resets() && !l.cleared { // a gang that never ran has left its files
-		l.order = min(l.order, OrderRun) // no yield is pending any more
+		l.order = min(l.order, OrderRun) // no yield is pending anymore
 		return false
 	}
 	p.moveTo(l, gang.LaneIdle)
@@ -137,8 +137,8 @@ func (p *Pool) Vacate(l *Lane) bool {
 	return true
 }
 
-// Detach charges a lane's gang, and separates the two. It calls settle before the engine gets the GPUs
-// back, so that a requeued gang has its old queue position by then.
+// Detach charges a lane's gang, and removes the gang from the lane. It calls settle before it returns the GPUs to the
+// engine, so that a requeued gang is back at its old queue position by then.
 func (p *Pool) Detach(l *Lane, settle func(msg.Run)) {
 	p.charge(l)
 	g := p.gangOf(l)
@@ -197,7 +197,7 @@ func (p *Pool) Outdated(l *Lane) string {
 	return warmups.Unusable(p.engine.Cluster().Node(l.rec.Node), l.rec.GPUs)
 }
 
-// ReportCold tells the engine that the weights of a lane are gone.
+// ReportCold reports to the engine that a lane's weights are no longer loaded.
 func (p *Pool) ReportCold(l *Lane) { p.reportWarm(l, "") }
 
 func (p *Pool) reportWarm(l *Lane, model string) {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// chargeBytes bounds the stored size of a lane and its tenant's account.
+// chargeBytes is an upper bound on the stored size of a lane and its tenant's account.
 const chargeBytes = 2 << 10
 
 // charge bills a lane's tenant for the time that it has held its GPUs. The lane, its gang, the account and
@@ -29,7 +29,7 @@ func (p *Pool) charge(l *Lane) {
 	p.ledger.Charge(use)
 }
 
-// use returns what a lane has held since its gang was placed.
+// use returns a lane's usage since its gang was placed.
 func (p *Pool) use(l *Lane) ledger.Use {
 	u := ledger.Use{GPUs: len(l.rec.GPUs), From: l.HeldSince(), Until: p.step.Now(), GPUHourPrice: l.rec.GPUHourPrice, Utilization: l.rec.Utilization}
 	u.Tenant = l.rec.Tenant
@@ -40,15 +40,15 @@ func (p *Pool) use(l *Lane) ledger.Use {
 	return u
 }
 
-// HeldSince is when the lane's gang took it.
+// HeldSince returns when the lane was assigned to its gang.
 func (l *Lane) HeldSince() time.Time {
-	if l.since.IsZero() { // in an earlier term
+	if l.since.IsZero() { // it was assigned in an earlier term
 		return time.UnixMilli(l.rec.Held)
 	}
 	return l.since
 }
 
-// Usage returns the ledger for a report outside the loop.
+// Usage returns a snapshot of the ledger, including uncharged lanes, which is safe to use outside the leader's loop.
 func (p *Pool) Usage() ledger.Snapshot {
 	uncharged := make([]ledger.Use, 0, p.Count())
 	for _, l := range p.All() {
@@ -65,8 +65,9 @@ func (p *Pool) Usage() ledger.Snapshot {
 	return p.ledger.Snapshot(uncharged).WithOrganizations(organizations)
 }
 
-// A lane's utilization is written with its next change, or else once it has gained saveUtilizationAfter
-// and a quarter. That bounds what a failover loses, and a run of a week costs about 30 writes.
+// A lane's utilization is written with the lane's next change. It causes a write by itself only once the unsaved time
+// reaches both saveUtilizationAfter and a quarter of the saved time. That limits what a failover loses, and a run of
+// a week costs about 30 writes.
 const saveUtilizationAfter = 10 * time.Minute
 
 func (p *Pool) AddUtilization(l *Lane, u gang.Utilization) {

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// closeWithin is how long a gang waits for a connected lane to close: a process that hangs in a
-	// system call can outlive any kill. closeSoon applies instead if one of its GPUs has failed.
+	// closeWithin is how long a gang waits for a connected lane to close: a process that hangs in a system call can
+	// outlive any kill. closeSoon applies instead if one of the lane's GPUs has failed.
 	closeWithin, closeSoon = time.Minute, 3 * time.Second
-	// releaseTimeout bounds the wait for Nomad to count a closed lane's GPUs as free.
+	// releaseTimeout limits the wait for Nomad to count a closed lane's GPUs as free.
 	releaseTimeout = 10 * time.Second
-	// lateEvents is how long Nomad may send events about a deleted lane.
-	lateEvents = time.Minute
+	// lateEventWindow is how long Nomad may send events about a deleted lane.
+	lateEventWindow = time.Minute
 )
 
 // Retire prevents any reuse of a lane.
@@ -58,24 +58,24 @@ func (p *Pool) BeginClose(l *Lane, why string, run RunFate) (empty bool) {
 	return false
 }
 
-// RunFate is what becomes of the gang whose lane closes.
+// RunDisposition is what happens next to the gang whose lane closes.
 type RunFate int
 
-// The fates.
+// The values of RunDisposition.
 const (
 	RunAborted  RunFate = iota // it fails or is cancelled
 	RunFinished                // it has succeeded
 	RunRestarts                // it will have another attempt
 )
 
-// AwaitClose starts the close deadline, unless it is running.
+// AwaitClose sets the close deadline, unless it is already set.
 func (p *Pool) AwaitClose(l *Lane) {
 	if l.closeBy.IsZero() {
 		l.closeBy = p.step.Now().Add(closeWithin + l.killGrace)
 	}
 }
 
-// Lose gives up on a lane's keeper. It reports false if the lane is already lost or closed.
+// MarkLost gives up on a lane's keeper. It reports false if the lane is already lost or closed.
 func (p *Pool) Lose(l *Lane, why string) bool {
 	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !p.moveTo(l, gang.LaneLost) {
 		return false
@@ -92,7 +92,7 @@ func (p *Pool) Lose(l *Lane, why string) bool {
 // Abandon records that a lane's processes have outlived the close deadline.
 func (p *Pool) Abandon(l *Lane, why string) { l.health, p.edit(l).Why = laneAbandoned, step.Clip(why) }
 
-// Closed records that a lane's processes are gone, and reports whether that is new.
+// Closed records that a lane's processes are gone. It reports false if the lane was already closed.
 func (p *Pool) Closed(l *Lane) bool {
 	if l.rec.State == gang.LaneClosed || !p.moveTo(l, gang.LaneClosed) {
 		return false
@@ -103,7 +103,7 @@ func (p *Pool) Closed(l *Lane) bool {
 	return true
 }
 
-// ClosedAt is when this leader saw the lane close, or zero.
+// ClosedAt returns when this leader saw the lane close, or zero.
 func (l *Lane) ClosedAt() time.Time { return l.closedAt }
 
 // Release returns a closed lane's GPUs to the engine, and reports whether it did. It waits until Nomad
@@ -122,7 +122,8 @@ func (p *Pool) Release(l *Lane) bool {
 	return true
 }
 
-// Shield stops all orders to a keeper whose work is newer than the lane's record.
+// SuppressOrders marks a keeper as disconnected, so that it gets no orders. It is for a keeper whose work is newer
+// than the lane's record.
 func (p *Pool) Shield(l *Lane) { l.conn = keeperConn{} }
 
 // Disown calls closeLane to delete a lane's record, but leaves its job and its keeper running.
@@ -130,13 +131,13 @@ func (p *Pool) Disown(l *Lane, closeLane func(*Lane)) {
 	l.purge = PurgeDone
 	l.terminal = true
 	closeLane(l)
-	delete(p.forgotten, l.rec.ID)
+	delete(p.deleted, l.rec.ID)
 }
 
-// CloseOverdue reports whether it is time to abandon a lane that was told to stop.
+// CloseOverdue reports whether it is time to abandon a lane that was ordered to stop.
 func (l *Lane) CloseOverdue(now time.Time) bool { return !l.Abandoned() && !now.Before(l.closeBy) }
 
-// Forget drops a closed lane that has left nothing in Nomad.
+// Delete deletes a closed lane, once its GPUs are freed and its Nomad jobs are purged.
 func (p *Pool) Forget(l *Lane) {
 	if l.purge == PurgeDone && l.tenure == tenureFreed {
 		l.tenure = tenureDeleted
@@ -144,11 +145,11 @@ func (p *Pool) Forget(l *Lane) {
 		if at, known := p.position(l.rec.ID); known {
 			p.sorted = slices.Delete(p.sorted, at, at+1)
 		}
-		p.forgotten[l.rec.ID] = pastLane{l.rec.Node, p.step.Now().Add(lateEvents)}
+		p.deleted[l.rec.ID] = deletedLane{l.rec.Node, p.step.Now().Add(lateEventWindow)}
 	}
 }
 
 // ExpireDeleted drops the deleted lanes for which Nomad can send no more events.
 func (p *Pool) ExpireDeleted() {
-	maps.DeleteFunc(p.forgotten, func(_ gang.LaneID, l pastLane) bool { return p.step.Now().After(l.until) })
+	maps.DeleteFunc(p.deleted, func(_ gang.LaneID, l deletedLane) bool { return p.step.Now().After(l.until) })
 }

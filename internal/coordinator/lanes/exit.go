@@ -14,7 +14,7 @@ type heldExit struct {
 // HoldExit keeps the recorded exit of a lane's keeper until it can be applied.
 func (p *Pool) HoldExit(l *Lane, exit msg.RecordedExit) { l.held = heldExit{l.Run(), &exit} }
 
-// HeldExit returns that exit, or nil once the lane has closed or left the run.
+// HeldExit returns the exit that HoldExit has kept, or nil once the lane has closed or left the run.
 func (l *Lane) HeldExit() *msg.RecordedExit {
 	if l.held.run != l.Run() || l.rec.State == gang.LaneClosed {
 		return nil
@@ -22,13 +22,14 @@ func (l *Lane) HeldExit() *msg.RecordedExit {
 	return l.held.exit
 }
 
-// PostponeEnd keeps Nomad's report of a lane's end for later. Its keeper is gone, even if a broken stream has yet to show that.
+// PostponeEnd keeps Nomad's report of a lane's end for later. It disconnects the keeper, which is gone even if its
+// stream has not failed yet.
 func (p *Pool) PostponeEnd(l *Lane, j msg.LaneJob) {
 	l.postponedEnd = &j
 	p.Disconnect(l)
 }
 
-// TakePostponedEnd returns that report, once.
+// TakePostponedEnd returns and clears the report that PostponeEnd has kept.
 func (p *Pool) TakePostponedEnd(l *Lane) (j msg.LaneJob, postponed bool) {
 	if l.postponedEnd == nil {
 		return j, false

@@ -17,11 +17,11 @@ type Index struct {
 	sorted []*Lane // by ID
 	// holders are the lanes that hold each GPU in Nomad, by UUID, newest last.
 	holders map[string][]*Lane
-	// forgotten are deleted lanes for which Nomad may still send events.
-	forgotten map[gang.LaneID]pastLane
+	// deleted holds the deleted lanes for which Nomad may still send events.
+	deleted map[gang.LaneID]deletedLane
 }
 
-type pastLane struct {
+type deletedLane struct {
 	node  string
 	until time.Time
 }
@@ -57,8 +57,8 @@ func (x *Index) newestHolder(l *Lane) bool {
 	return !slices.ContainsFunc(l.rec.UUIDs, func(u string) bool { return x.Holder(u) != l })
 }
 
-// Occupies reports whether the lane's GPUs can be running only its own processes. Those of
-// another lane may still be exiting.
+// Occupies reports whether the lane is the only holder of its GPUs. Otherwise another lane's processes may still be
+// exiting on them.
 func (x *Index) Occupies(l *Lane) bool {
 	return !slices.ContainsFunc(l.rec.UUIDs, func(u string) bool { return len(x.holders[u]) > 1 })
 }
@@ -68,8 +68,8 @@ func (x *Index) Uncharged(id gang.ID) bool {
 	return slices.ContainsFunc(x.sorted, func(l *Lane) bool { return l.rec.Gang == id && !l.rec.Charged })
 }
 
-// RecentlyDeleted returns the node of a lane that was deleted within lateEvents.
+// RecentlyDeleted returns the node of a lane that was deleted within lateEventWindow.
 func (x *Index) RecentlyDeleted(id gang.LaneID) (node string, ok bool) {
-	past, ok := x.forgotten[id]
+	past, ok := x.deleted[id]
 	return past.node, ok
 }

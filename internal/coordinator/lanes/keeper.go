@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// reconnectGrace is the least silence after which a lane is lost. A keeper stops writing to
-	// the blob store within this time, so a lost lane cannot disturb its successor.
+	// reconnectGrace is the minimum silence after which a lane is lost. A keeper stops writing to the blob store
+	// within this time, so a lost lane cannot disturb its successor.
 	reconnectGrace = 3 * time.Second
-	// FailoverGrace replaces it until a keeper has reached the new leader.
+	// FailoverGrace replaces reconnectGrace until a keeper has reached the new leader.
 	FailoverGrace = 10 * time.Second
-	// replayTime lets a keeper that has reconnected report what happened meanwhile.
+	// replayTime is how long a keeper that has reconnected may take to report what happened while it was disconnected.
 	replayTime = time.Second
 	// deposedWithin is how long a leader that has lost Consul may continue to renew leases.
 	deposedWithin = 5 * time.Second
@@ -49,7 +49,7 @@ func (l *Lane) Connected() bool { return l.conn.state == connUp }
 func (p *Pool) Admit(in msg.KeeperAdmit) *Lane {
 	l := p.Get(in.Lane)
 	if l.rec.Allocation == UnknownAllocation && l.rec.State == gang.LaneLost {
-		p.edit(l).Allocation = in.Allocation // lost with the damaged record, and needed to stop the keeper
+		p.edit(l).Allocation = in.Allocation // the ID was lost with the damaged record, and is needed to stop the keeper
 	}
 	switch {
 	case l.rec.State == gang.LaneClosed:
@@ -78,7 +78,7 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 	l.stopTimeout = in.StopTimeout
 	l.together.rendezvousPort = in.RendezvousPort
 	l.parking.target = ""
-	l.parking.unseen = nil // earlier orders have arrived or are lost
+	l.parking.unseen = nil
 	if in.State == msg.KeeperIdle {
 		l.lastRun = in.Run
 	}
@@ -110,16 +110,18 @@ func (p *Pool) ObservePause(l *Lane, in msg.KeeperPaused) {
 	}
 }
 
-// WritesVolume reports whether the keeper pauses its ranks after LostAfter without a leader.
+// WritesVolume reports whether the lane has a writable volume. Its keeper then pauses the ranks after LostAfter
+// without a leader.
 func (l *Lane) WritesVolume() bool { return l.rec.WritesVolume }
 
-// MayWriteToFileServer reports whether the lane has been told to run on a host with a writable network mount, and has not been given up.
+// MayWriteToFileServer reports whether the lane was ordered to run on a host with a writable network mount, and is
+// not lost, closed or abandoned.
 func (l *Lane) MayWriteToFileServer() bool {
 	givenUp := l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || l.Abandoned()
 	return !givenUp && l.order != OrderNone && !l.rec.LocalHost
 }
 
-// PausedAt is zero unless the lane's ranks are known to be frozen.
+// PausedAt returns when the lane's ranks were frozen, or zero unless they are known to be frozen.
 func (l *Lane) PausedAt() time.Time { return l.conn.pausedAt }
 
 // Resume orders a paused lane to continue, with the given max_run.
@@ -128,12 +130,12 @@ func (p *Pool) Resume(l *Lane, maxRun *time.Duration) {
 	p.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: maxRun, Resume: true})
 }
 
-// LostAfter is the lost_after of the lane's current attempt.
+// LostAfter returns the lost_after of the lane's current attempt.
 func (l *Lane) LostAfter() time.Duration {
 	return time.Duration(l.rec.LostAfterMillis) * time.Millisecond
 }
 
-// ReconnectGrace is how long the lane may be silent if it has no work to protect.
+// ReconnectGrace returns how long the lane may be silent if it has no work to protect.
 func (l *Lane) ReconnectGrace() time.Duration {
 	if l.Awaited() {
 		return FailoverGrace
@@ -141,7 +143,7 @@ func (l *Lane) ReconnectGrace() time.Duration {
 	return reconnectGrace
 }
 
-// Lease is how long a keeper runs its gang without gangd; 0 is unlimited.
+// Lease returns how long a keeper runs its gang without contact with a leader; 0 is unlimited.
 func (x *Index) Lease(l *Lane) time.Duration {
 	switch {
 	case !l.rec.Admitted: // its record may be damaged, so a keeper gets time to report
@@ -160,7 +162,7 @@ func (p *Pool) startLease(l *Lane, within time.Duration) {
 	}
 }
 
-// LostAfter returns the setting for a gang's next attempt.
+// LostAfter returns the lost_after for a gang's next attempt.
 func (x *Index) LostAfter(g Gang) time.Duration {
 	return cmp.Or(g.Spec().LostAfter, x.engine.Tier(g.Tier()).LostAfter, gang.DefaultLostAfter(g.Tier()))
 }
@@ -168,7 +170,7 @@ func (x *Index) LostAfter(g Gang) time.Duration {
 // Awaited reports whether the keeper has connected only to earlier leaders.
 func (l *Lane) Awaited() bool { return l.conn.state == connAwaited }
 
-// ConnChanged is when the keeper last connected or disconnected.
+// ConnChanged returns when the keeper last connected or disconnected.
 func (l *Lane) ConnChanged() time.Time { return l.conn.since }
 
 // Replaying reports whether a keeper may still be catching up after it was disconnected.

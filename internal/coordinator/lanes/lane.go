@@ -13,7 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Lane is a lane's record, with the state that this leader has observed.
+// Lane holds a lane's stored record, and the state that this leader has observed in Nomad and from the keeper. Only a
+// Pool changes it.
 type Lane struct {
 	rec       gang.Lane
 	stage     Stage
@@ -24,12 +25,12 @@ type Lane struct {
 	idleUntil time.Time // when it closes unless a gang reuses it
 	closeBy   time.Time // the deadline of an order to close or yield
 
-	// Waiting to be opened.
+	// State while the lane waits to be opened.
 	blocks []*Lane // the lanes that wait for this one to leave Nomad
 	behind int     // the number of lanes that this one waits for
 	paced  bool    // it is in Pool.queue
 
-	// Its jobs in Nomad.
+	// State of its jobs in Nomad.
 	openedAt         time.Time // when they were registered; an older job list may lack them
 	startedAt        time.Time // when its node began to start it; zero until then
 	placedAllocation string    // the allocation that Nomad has reported
@@ -45,13 +46,13 @@ type Lane struct {
 	purgeAt          time.Time // when to retry a failed purge
 	closedAt         time.Time // zero if it closed under another leader
 
-	// Its keeper and GPUs.
+	// State of its keeper and GPUs.
 	conn         keeperConn
 	address      string
 	protocol     int               // 0 until the keeper has connected in this term
 	canReset     bool              // as msg.KeeperAdmit.Resets
 	ports        map[string]uint32 // its gang's ports, by label
-	leaseEnd     time.Time         // when the keeper has stopped the run by itself; zero for never
+	leaseEnd     time.Time         // when the keeper will have stopped the run by itself; zero if it has no lease
 	lastRun      msg.Run           // the keeper's last run, if it was idle when it connected
 	refused      msg.Run           // the last refused run, until the runner proves to be alive
 	load         loadTimer
@@ -60,19 +61,19 @@ type Lane struct {
 	unresponsive UnresponsiveGPU     // zero while NVML answers for all its GPUs
 	clocks       map[string][]string // throttle reasons, by GPU UUID
 
-	// Its current run.
+	// State of its current run.
 	since         time.Time // the monotonic time of assignment; zero if that was in an earlier term
 	unsavedMillis int64     // GPU time measured since AddUtilization last caused a write
 	order         Order
 	port          int
-	rshTicket     string // like port, from the acceptance of member 0; never stored
+	rshTicket     string // like port, it comes from member 0's KeeperAccepted; never stored
 	prefetch      PrefetchState
 	storeWait     StoreWait
 	yieldReason   string        // the reason for OrderYield
 	ignoredStop   bool          // its ranks ignored an order to yield
 	cleared       bool          // its keeper has reported the end of the run
 	stopTimeout   time.Duration // the template's limit for a yield, or 0
-	killGrace     time.Duration // between SIGTERM and SIGKILL
+	killGrace     time.Duration // the time between SIGTERM and SIGKILL
 
 	held heldExit
 	// postponedEnd is nil unless the allocation has ended, and its recorded exit has yet to be applied.
@@ -84,10 +85,10 @@ type Stage int
 
 const (
 	Dispatched Stage = iota + 1 // Nomad has its jobs
-	Allocated                   // and has placed them
+	Allocated                   // Nomad has placed its allocation
 	Admitted                    // its keeper was admitted
 	Ready                       // its ranks are up
-	Accepted                    // and have the order to run
+	Accepted                    // its keeper has accepted the order to run
 	Done                        // its run succeeded
 )
 
@@ -100,7 +101,7 @@ const (
 	PurgeDone
 )
 
-// tenure says which resources a lane still has. It only advances.
+// tenure describes which resources a lane still holds. It only advances.
 type tenure int
 
 const (
@@ -118,7 +119,7 @@ const (
 	OrderYield       // end the run and stay open
 )
 
-// laneHealth only gets worse.
+// laneHealth describes whether a lane can still be used. It never improves.
 type laneHealth int
 
 const (
@@ -132,7 +133,7 @@ func (l *Lane) Yielding() bool  { return l.order == OrderYield }
 func (l *Lane) retired() bool   { return l.health >= laneRetired }
 func (l *Lane) Abandoned() bool { return l.health == laneAbandoned }
 
-// Run names the attempt that has the lane. It is zero for an idle lane.
+// Run identifies the attempt that the lane is assigned to. It is zero for an idle lane.
 func (l *Lane) Run() msg.Run { return msg.Run{Gang: l.rec.Gang, Attempt: l.rec.Attempt} }
 
 // Keeper identifies the admitted keeper.
@@ -147,7 +148,7 @@ func (l *Lane) site() gang.Member { return gang.Member{Node: l.rec.Node, GPUs: l
 // WasAdmitted reports whether a keeper is known to have connected, in any term.
 func (l *Lane) WasAdmitted() bool { return l.rec.Admitted }
 
-// AnyAllocation is the admitted allocation or, before admission, the one that Nomad placed.
+// AnyAllocation returns the admitted allocation or, before admission, the one that Nomad placed.
 func (l *Lane) AnyAllocation() string { return cmp.Or(l.rec.Allocation, l.placedAllocation) }
 
 // Indexes converts UUIDs of the lane's GPUs to their indexes on the node.
@@ -166,8 +167,8 @@ func (l *Lane) Loaded() bool {
 	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.stage >= Ready && !l.Switching()
 }
 
-// Settled reports whether the lane waits for its turn to open, or is running or vacant with a
-// connected keeper and nothing pending.
+// Settled reports whether the lane needs no check on every tick. That is so if it is queued to open, or if it is
+// running or vacant with a connected keeper and nothing pending.
 func (l *Lane) Settled(now time.Time) bool {
 	if l.rec.State == gang.LaneOpening {
 		return l.paced && l.stage < Dispatched

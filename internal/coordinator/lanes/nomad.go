@@ -13,10 +13,10 @@ import (
 const (
 	// placementTimeout is how long a lane that Nomad neither places nor rejects counts against the limit of Dispatch.
 	placementTimeout = 30 * time.Second
-	// PurgeBackoff is the backoff after a failed purge.
+	// PurgeBackoff is the delay before retrying a failed purge.
 	PurgeBackoff = 10 * time.Second
-	// variableGrace is how long a lane may lack a Nomad variable after its client has reported
-	// that. Nomad reports a denied, an absent and a slow read alike.
+	// variableGrace is how long a lane may wait for a Nomad variable after its client has reported the wait. Nomad
+	// reports a denied read, a missing variable and a slow read in the same way.
 	variableGrace = 10 * time.Second
 )
 
@@ -31,7 +31,7 @@ type submittedLane struct {
 	deadline time.Time
 }
 
-// OpenWhenFree opens a lane once the lanes in its way have left Nomad. It closes the idle ones.
+// OpenWhenFree opens a lane once the lanes that hold its GPUs, CPU or memory are gone from Nomad. It closes the idle ones.
 func (p *Pool) OpenWhenFree(l *Lane, closeIdle func(l *Lane, why string)) {
 	await := func(o *Lane, why string) {
 		if o != l && !slices.Contains(o.blocks, l) {
@@ -53,8 +53,8 @@ func (p *Pool) OpenWhenFree(l *Lane, closeIdle func(l *Lane, why string)) {
 	}
 }
 
-// overcommitted returns a node's vacant lanes whose CPU and memory the engine has given to gangs. Lanes
-// with weights are counted first, and close only if Nomad still finds no room.
+// overcommitted returns a node's vacant lanes whose CPU and memory the engine has given to gangs. Lanes with weights
+// are counted first and never returned. They close only if Nomad still cannot place the new lane.
 func (p *Pool) overcommitted(node string) (excess []*Lane) {
 	n := p.engine.Cluster().Node(node)
 	if n == nil {
@@ -102,8 +102,8 @@ func (p *Pool) requestOpen(l *Lane) {
 	l.paced = true
 }
 
-// Dispatch opens queued lanes, so that at most limit (0 for any number) wait in Nomad's evaluation queue,
-// which knows nothing of tiers. Each placement lets the next through, so the rate follows the servers'.
+// Dispatch opens queued lanes, so that at most limit (0 for any number) wait in Nomad's evaluation queue, which knows
+// nothing of tiers. Each placement lets the next lane through, so the rate adapts to Nomad's servers.
 func (p *Pool) Dispatch(limit int) {
 	p.inFlight = slices.DeleteFunc(p.inFlight, func(l submittedLane) bool {
 		evaluated := l.stage >= Allocated || !l.blockedSince.IsZero()
@@ -129,7 +129,7 @@ func (p *Pool) Opened(l *Lane, version uint64) {
 	l.openedAt = p.step.Now()
 }
 
-// Blocked records that Nomad cannot place an opening lane, and reports whether that is new.
+// Blocked records that Nomad cannot place an opening lane. It reports whether this is the first such report.
 func (p *Pool) Blocked(l *Lane, in msg.LaneBlocked) bool {
 	if l.rec.State != gang.LaneOpening || !l.blockedSince.IsZero() {
 		return false
@@ -172,7 +172,7 @@ func (p *Pool) AllocationEnded(l *Lane) {
 	p.Retire(l)
 }
 
-// Preempted records a preemption by Nomad, and reports whether that is new.
+// Preempted records a preemption by Nomad. It reports whether this is the first such report.
 func (p *Pool) Preempted(l *Lane) (first bool) {
 	first = !l.preempted
 	l.preempted = true
@@ -213,7 +213,7 @@ func (p *Pool) Purged(l *Lane, err error) {
 	}
 }
 
-// PostponePurges sets the test for closed lanes whose allocations must keep running.
+// PostponePurges sets the predicate that selects the closed lanes whose allocations must keep running.
 func (p *Pool) PostponePurges(keepsAllocation func(*Lane) bool) { p.keepsAllocation = keepsAllocation }
 
 func (p *Pool) delaysDrain(l *Lane) bool {

@@ -17,10 +17,10 @@ type laneParking struct {
 	// report is nil unless the lane can switch models.
 	report    *gang.Parking
 	noPreload bool
-	// target is the model of the latest report, and active the one that was last reported as ready.
+	// target is the model in the latest report. active is the model that was last reported as ready.
 	target, active string
-	// unseen are the models of the switches that no report has shown yet, oldest first.
-	// Until it is empty, reports predate the latest order.
+	// unseen holds the models of the switch orders that no report has reflected yet, oldest first. While it is not
+	// empty, reports predate the latest order.
 	unseen []string
 	// change is nil unless the lane is waiting to become ready for the model in its record.
 	change *modelSwitch
@@ -29,7 +29,8 @@ type laneParking struct {
 	evicting bool
 }
 
-// expect notes a switch order. The keeper reports only changes.
+// expect records a switch order in unseen. It skips an order that does not change the model, because the keeper
+// reports only changes.
 func (p *laneParking) expect(model string) {
 	last := p.target
 	if n := len(p.unseen); n > 0 {
@@ -55,7 +56,7 @@ func (l *Lane) parked() (models []string) {
 	return models
 }
 
-// ShownParking returns the lane's report, or nil if it cannot switch models or is ending.
+// ParkingReport returns the keeper's latest parking report, or nil if the lane cannot switch models or is ending.
 func (l *Lane) ShownParking() *gang.Parking {
 	if s := l.rec.State; s != gang.LaneOpening && s != gang.LaneIdle && s != gang.LaneBusy {
 		return nil
@@ -69,17 +70,17 @@ func (l *Lane) HasParked(model string) bool {
 	return p != nil && slices.ContainsFunc(p.Models, func(m gang.ParkedModel) bool { return m.Model == model && !m.Loading })
 }
 
-// HasParkedVersion is HasParked for a version of any name.
+// HasParkedVersion is like HasParked, but matches a version by its digest, under any model name.
 func (l *Lane) HasParkedVersion(digest string) bool {
 	p := l.ShownParking()
 	return p != nil && slices.ContainsFunc(p.Models, func(m gang.ParkedModel) bool { return isVersion(m.Model, digest) && !m.Loading })
 }
 
-// reportParked replaces what the engine assumes about a lane's RAM.
+// reportParked reports a lane's parked models to the engine, which replaces the engine's assumptions.
 func (p *Pool) reportParked(l *Lane) {
 	g := p.gangOf(l)
 	if l.parking.report == nil || !p.newestHolder(l) || g != nil && g.Spec().LaneKey() != l.rec.LaneKey() {
-		return // in the last case the engine knows the lane by its gang's key until Detach
+		return // in the last case, the engine knows the lane by its gang's key until Detach
 	}
 	ev := scheduler.Parked{Place: l.site(), Slots: l.parking.report.Slots, NoPreload: !p.mayPreload(l)}
 	for _, m := range l.parking.report.Models {
@@ -91,22 +92,22 @@ func (p *Pool) reportParked(l *Lane) {
 			ev.Models = append(ev.Models, l.rec.LaneKeyOf(m.Model))
 		}
 	}
-	p.tellParked(ev)
+	p.sendParked(ev)
 }
 
-func (p *Pool) tellParked(ev scheduler.Parked) {
+func (p *Pool) sendParked(ev scheduler.Parked) {
 	p.engine.ReportIfKnown(ev, "report parked models on node %s to scheduler", ev.Place.Node)
 }
 
-// forgetParked corrects the engine if a new lane replaces one that it may have meant to switch.
-func (p *Pool) forgetParked(l *Lane) {
+// clearParked resets the engine's parked models when a new lane replaces a lane that the engine may have intended to switch.
+func (p *Pool) clearParked(l *Lane) {
 	if slices.ContainsFunc(p.Holding(l.rec.UUIDs), func(o *Lane) bool { return o.parking.report != nil }) {
 		p.ReportCold(l)
 		p.reportWarm(l, l.rec.LaneKey())
 	}
 }
 
-// ObserveParking stores a report, and returns whether the keeper's model differs from the record's.
+// ObserveParking stores a keeper's report, and reports whether the keeper's model differs from the record's.
 func (p *Pool) ObserveParking(l *Lane, in msg.KeeperParking) (differs bool) {
 	s := &l.parking
 	s.evicting = s.evicting && len(in.Parking.Models) >= len(l.parked())
@@ -128,7 +129,7 @@ func (p *Pool) ObserveParking(l *Lane, in msg.KeeperParking) (differs bool) {
 	return in.Model != l.rec.Model
 }
 
-// applyParkBudget gives a new lane its budget, once that of its template version is known.
+// applyParkBudget sets a new lane's parking budget, once the park_memory of its template version is known.
 func (p *Pool) applyParkBudget(l *Lane, spec *gang.Spec) {
 	bytes, known := p.templates.ParkBytes(l.rec.Template, l.rec.TemplateVersion)
 	if known && bytes != l.rec.ParkBytes && spec.Model != "" && spec.Overrides == nil && spec.Reuse != gang.ReuseNever {
@@ -139,8 +140,8 @@ func (p *Pool) applyParkBudget(l *Lane, spec *gang.Spec) {
 // preloadBackoff is how long a lane gets no preload after one that did not take effect.
 const preloadBackoff = 10 * time.Second
 
-// preloadHold keeps the engine from repeating a preload at once. A report that lacks the model may
-// have crossed the order, or the model may not fit; both are handled alike.
+// preloadHold keeps the engine from repeating a preload immediately. A report may lack the model because it was sent
+// before the order arrived, or because the model does not fit. Both cases are handled alike.
 type preloadHold struct {
 	until time.Time
 	// unless is the model whose appearance in a report ends the hold early.
@@ -152,14 +153,14 @@ func (p *Pool) mayPreload(l *Lane) bool {
 	return !l.parking.noPreload && l.parking.hold.until.IsZero() && (g == nil || g.PreviousFailure() != failure.ParkingOOM)
 }
 
-// Preload carries out the engine's decision, or tells the engine that it had no effect.
+// Preload executes the engine's preload decision, or reports to the engine that it had no effect.
 func (p *Pool) Preload(d scheduler.Preload) {
 	var l *Lane
 	if uuids := p.engine.UUIDs(d.Place); len(uuids) > 0 {
 		l = p.Holder(uuids[0])
 	}
 	if l == nil || l.parking.report == nil {
-		p.tellParked(scheduler.Parked{Place: d.Place, NoPreload: true})
+		p.sendParked(scheduler.Parked{Place: d.Place, NoPreload: true})
 		return
 	}
 	order, ok := p.preloadOrder(l, d)
@@ -195,8 +196,8 @@ func (p *Pool) preloadOrder(l *Lane, d scheduler.Preload) (order msg.PreloadMode
 	return order, state == weights.Ready && !full && p.gangs.VersionInUse(order.Model)
 }
 
-// evictVersions orders lanes to evict their parked versions, which keep space in the node's cache. It
-// reports whether any lane was ordered to. Each gets one chance, so a lane that ignores it is closed.
+// evictVersions orders lanes to evict their parked versions, which occupy space in the node's cache. It reports
+// whether it sent any order. Each lane gets the order only once, so FreeCache closes a lane that ignores it.
 func (p *Pool) evictVersions(lanes []*Lane) (ordered bool) {
 	for _, l := range lanes {
 		evict := slices.DeleteFunc(l.parked(), func(model string) bool { return gang.ModelName(model) == model })

@@ -1,5 +1,5 @@
-// Package lanes owns the lanes: their records, their GPUs and the state of their keepers. A Lane and an Index
-// only read. The transitions are methods of Pool, and each stores what it changes.
+// Package lanes owns the leader's lanes: their records, their GPUs and the state of their keepers. Lane and Index are
+// read-only. The transitions are methods of Pool, and each one stores what it changes.
 package lanes
 
 import (
@@ -18,13 +18,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Config has the settings of the same names in coordinator.Config. They are fixed for a term.
+// Config holds the settings of the same names in coordinator.Config. They are fixed for a term.
 type Config struct {
 	Fence           gang.Fence
 	Lease, LaneIdle time.Duration
 }
 
-// Gang is what the pool reads of a gang.
+// Gang is the part of a gang that the pool reads.
 type Gang interface {
 	Run() msg.Run
 	Tenant() string
@@ -34,11 +34,11 @@ type Gang interface {
 	PreviousFailure() failure.Kind
 }
 
-// Gangs is the owner of the gangs.
+// Gangs is the part of the gang table that the pool uses.
 type Gangs interface {
-	// Occupant returns nil for an unknown gang.
+	// Occupant returns the gang with this ID, or nil if it is unknown.
 	Occupant(gang.ID) Gang
-	// KeeperProtocol is the least link protocol of a keeper that can run a gang.
+	// KeeperProtocol returns the minimum link protocol version of a keeper that can run a gang.
 	KeeperProtocol(gang.ID) int
 	// LaneReached is called for each stage that a lane of the run reaches.
 	LaneReached(msg.Run, Stage)
@@ -50,7 +50,7 @@ type Gangs interface {
 	VersionInUse(model string) bool
 }
 
-// Pool owns the lanes. Only its methods change them.
+// Pool owns the lanes. Only its methods change them, so that every change updates the indexes and reaches the step's writes.
 type Pool struct {
 	Index
 	step        *step.Step
@@ -59,17 +59,17 @@ type Pool struct {
 	caches      *caches.Caches
 	ledger      *ledger.Ledger
 	hourlyPrice func(node string) float64
-	// keepsAllocation may be nil.
+	// keepsAllocation is the predicate from PostponePurges, or nil.
 	keepsAllocation func(*Lane) bool
-	// queue and inFlight pace the lanes that are opening.
+	// queue and inFlight limit the rate at which lanes are submitted to Nomad.
 	queue    []queuedLane // by tier priority, then arrival
 	inFlight []submittedLane
 }
 
-// NewPool returns an empty pool. hourlyPrice is that of a whole node.
+// NewPool returns an empty pool. hourlyPrice returns the price of a whole node.
 func NewPool(cfg Config, s *step.Step, engine *feed.Engine, owner Gangs, registry *templates.Registry, cached *caches.Caches,
 	accounts *ledger.Ledger, hourlyPrice func(node string) float64) *Pool {
-	index := Index{cfg: cfg, engine: engine, byID: make(map[gang.LaneID]*Lane), holders: make(map[string][]*Lane), forgotten: make(map[gang.LaneID]pastLane)}
+	index := Index{cfg: cfg, engine: engine, byID: make(map[gang.LaneID]*Lane), holders: make(map[string][]*Lane), deleted: make(map[gang.LaneID]deletedLane)}
 	return &Pool{Index: index, step: s, gangs: owner, templates: registry, caches: cached, ledger: accounts, hourlyPrice: hourlyPrice}
 }
 
@@ -92,14 +92,15 @@ func (p *Pool) edit(l *Lane) *gang.Lane {
 	return p.editLazily(l)
 }
 
-// editLazily is for changes that a new leader can recover or do without. The next edit stores them.
+// editLazily is like edit, but does not cause a write: the next edit stores the change. It is for changes that a new
+// leader can recover or does not need.
 func (p *Pool) editLazily(l *Lane) *gang.Lane {
 	p.step.Lanes.Wake(l.rec.ID)
 	return &l.rec
 }
 
-// moveTo changes the state, if the transition is valid. A keeper reports the idle state to each
-// leader, so that alone causes no write.
+// moveTo changes the state, if the transition is valid. A change to idle causes no write, because a keeper reports
+// that state to each new leader.
 func (p *Pool) moveTo(l *Lane, to gang.LaneState) bool {
 	if l.rec.State == to {
 		return true

@@ -17,7 +17,7 @@ func (p *Pool) TooOldFor(l *Lane, id gang.ID) bool {
 	return l.KeeperKnown() && l.protocol < gang.LinkProtocol && l.protocol < p.gangs.KeeperProtocol(id)
 }
 
-// VersionConditions names the open lanes whose keepers are too old.
+// VersionConditions returns a condition for each lane that runs a gang with a keeper that is too old.
 func (x *Index) VersionConditions() (out []gang.Condition) {
 	for _, l := range x.All() {
 		if !l.TooOld() || l.rec.Gang == "" || l.rec.State == gang.LaneClosed {
@@ -32,5 +32,6 @@ func (x *Index) VersionConditions() (out []gang.Condition) {
 	return out
 }
 
-// Delivers reports whether the keeper leaves an attempt's files to its node. One of release 0.5 uploads them itself.
+// SpoolsOutput reports whether the keeper leaves the upload of an attempt's files to its node. A keeper of release
+// 0.5 uploads them itself.
 func (l *Lane) Delivers() bool { return l.protocol >= gang.DeliveryProtocol }

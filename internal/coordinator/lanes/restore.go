@@ -73,8 +73,8 @@ func (p *Pool) Occupy(l *Lane) {
 	}
 }
 
-// Rejoin returns the lane of a restored gang's member. If that is gone, or another gang's by now,
-// it returns a closed stand-in and false.
+// Rejoin returns the lane of a restored gang's member. If that lane is gone or now belongs to another gang, it
+// returns a closed placeholder and false.
 func (p *Pool) Rejoin(run msg.Run, member int, m gang.Member, running bool) (l *Lane, stored bool) {
 	l = p.Get(m.Lane)
 	stored = l != nil && l.Run() == run
@@ -93,8 +93,8 @@ func (p *Pool) Rejoin(run msg.Run, member int, m gang.Member, running bool) (l *
 	return l, stored
 }
 
-// RestoreWarmth gives the engine the model of a restored lane that is idle, or has an active gang.
-// It reports whether the lane stays open for the next gang.
+// RestoreWarmth reports the model of a restored lane to the engine, if the lane is idle or has an active gang. It
+// reports whether the lane is idle and stays open for the next gang.
 func (p *Pool) RestoreWarmth(l *Lane, active bool) (idle bool) {
 	idle = l.rec.Gang == "" && l.rec.State == gang.LaneIdle && p.cfg.LaneIdle > 0
 	if idle {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// loadTimer measures a lane's load. It stays zero unless this leader saw the load begin and end.
+// loadTimer measures how long a lane takes to load its model. It stays zero unless this leader saw the load start and end.
 type loadTimer struct {
 	began time.Time
 	took  time.Duration
@@ -25,7 +25,7 @@ const (
 
 func (l *Lane) Prefetching() bool { return l.prefetch == PrefetchOrdered && l.stage < Accepted }
 
-// BeginLoad follows the admission of a new keeper, which now starts its runner.
+// BeginLoad starts the load timer when a new keeper is admitted, and starts its runner.
 func (p *Pool) BeginLoad(l *Lane, spec *gang.Spec) {
 	l.load.began = p.step.Now()
 	p.applyParkBudget(l, spec)
@@ -38,10 +38,10 @@ func (p *Pool) EndLoad(l *Lane) {
 	}
 }
 
-// ReturnedIdle follows the admission of a keeper that waits for its run.
+// ReturnedIdle resets a lane whose keeper has reconnected while it waits for its run.
 func (p *Pool) ReturnedIdle(l *Lane) {
 	l.load.began = time.Time{} // the load ended while the keeper was disconnected
-	l.prefetch = PrefetchNone  // the order or its answer may be lost
+	l.prefetch = PrefetchNone  // the order or its response may have been lost
 }
 
 // Ready records that all ranks are up, and reports whether the lane now waits at the start barrier.
@@ -65,16 +65,16 @@ func (p *Pool) BeginPrefetch(l *Lane, run msg.Run) bool {
 // EndPrefetch records that the checkpoint and the inputs are on the node.
 func (p *Pool) EndPrefetch(l *Lane) { l.prefetch = PrefetchDone }
 
-// Start completes and sends a member's order. leader is the lane of member 0.
-func (p *Pool) Start(l, leader *Lane, order msg.StartRun) {
+// Start completes and sends a member's order. first is the lane of member 0.
+func (p *Pool) Start(l, first *Lane, order msg.StartRun) {
 	l.order, order.Prefetch, order.LostAfter = OrderRun, l.Prefetching(), l.LostAfter()
 	if order.WritesVolume && !l.rec.WritesVolume {
 		p.edit(l).WritesVolume = true
 	}
 	if order.Member > 0 {
-		order.MasterAddress = leader.address
-		order.MasterPort = leader.port
-		order.RshTicket = leader.rshTicket
+		order.MasterAddress = first.address
+		order.MasterPort = first.port
+		order.RshTicket = first.rshTicket
 	}
 	p.step.Act(order)
 }
@@ -108,5 +108,5 @@ func (p *Pool) BeginYield(l *Lane, why string) {
 
 // RunEnded records whether the ranks ignored an order to yield, and had to be killed.
 func (p *Pool) RunEnded(l *Lane, outcome msg.Outcome) {
-	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled && !l.Resets() // that one also closes to abort an upload
+	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled && !l.Resets() // a lane that resets is also cancelled to abort an upload
 }

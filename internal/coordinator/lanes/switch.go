@@ -11,22 +11,22 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A switch is level-triggered. The lane's record names the desired model. While a gang waits for the
-// lane, the order is repeated whenever the keeper may have missed it. Without a gang, the record
-// follows the keeper. The lane stays in state idle throughout.
+// A model switch is level-triggered. The lane's record names the desired model. While a gang waits for the lane, the
+// order is repeated whenever the keeper may have missed it. If the lane has no gang, the record is updated to the
+// keeper's model instead. The lane stays in the idle state throughout.
 
-// maxUnseenSwitches bounds the orders that a lane may be behind.
+// maxUnseenSwitches limits the switch orders that a lane's reports may lag behind.
 const maxUnseenSwitches = 16
 
 // modelSwitch is a switch that has not finished.
 type modelSwitch struct {
-	// run is that of the latest order, or zero if this leader has sent none.
+	// run is the run of the latest order, or zero if this leader has sent none.
 	run     msg.Run
 	ranking []string
 	// began is zero unless this leader changed the lane's model.
 	began      time.Time
 	fromParked bool
-	// readyBy applies once no gang waits for the lane.
+	// readyBy is the deadline of the switch once no gang waits for the lane.
 	readyBy time.Time
 }
 
@@ -53,13 +53,13 @@ func (l *Lane) Ranking(d scheduler.Start, member int) (models []string) {
 	return models
 }
 
-// modelOfKey reports false if the lane cannot switch to a lane key.
+// modelOfKey returns the model of a lane key. It reports false if the lane cannot switch to that key.
 func (l *Lane) modelOfKey(key string) (string, bool) {
 	model := gang.ModelOfLaneKey(key)
 	return model, model != "" && l.rec.LaneKeyOf(model) == key
 }
 
-// OrderSwitch sends or repeats the order. A nil ranking keeps that of an unfinished switch.
+// OrderSwitch sends or repeats a switch order. A nil ranking keeps the ranking of an unfinished switch.
 func (p *Pool) OrderSwitch(l *Lane, run msg.StartRun, ranking []string, timeout time.Duration) {
 	if !l.Switching() {
 		l.parking.change = new(modelSwitch)
@@ -92,7 +92,7 @@ func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
 		m.Took = in.Load
 		l.load = loadTimer{took: in.Load}
 	case s.began.IsZero():
-		return // a replay
+		return // the keeper is repeating its report to a new leader
 	case s.fromParked:
 		m.Source = msg.SourceParked
 	}
@@ -142,7 +142,8 @@ func (p *Pool) ModelActive(l *Lane, model string) bool {
 	return len(l.parking.unseen) == 0
 }
 
-// SwitchFailed applies a keeper's report. It returns false if a later order will get its own answer.
+// SwitchFailed applies a keeper's report of a failed switch. It returns false if the report is stale, because a later
+// order will get its own response.
 func (p *Pool) SwitchFailed(l *Lane, in msg.KeeperSwitchFailed) bool {
 	if in.Closing {
 		p.Retire(l)
@@ -164,8 +165,8 @@ func (p *Pool) AbortSwitch(l *Lane) {
 	p.measureFailedSwitch(l)
 }
 
-// FallbackModel returns the model to which the keeper returns after a failed switch. It reports
-// false if that was evicted; the next report then names the one that the keeper woke instead.
+// FallbackModel returns the model to which the keeper returns after a failed switch. It reports false if that model
+// was evicted; the next report then names the model that the keeper woke instead.
 func (l *Lane) FallbackModel() (string, bool) {
 	p := &l.parking
 	return p.active, p.active != "" && (p.target == p.active || slices.Contains(l.parked(), p.active))
@@ -190,7 +191,7 @@ func ModelDigest(model, pins string) string {
 	return ""
 }
 
-// imageDigest returns the rest of a Pins.Key.
+// imageDigest returns the image's part of a Pins.Key, which follows the model's.
 func imageDigest(model, pins string) string {
 	return strings.TrimPrefix(pins[len(ModelDigest(model, pins)):], "+")
 }
@@ -210,7 +211,8 @@ func (p *Pool) pinsOf(l *Lane, model string) (pins gang.Pins, known bool) {
 	return pins, true
 }
 
-// digestOf falls back to the node's cache, because a lane outlives the gangs that requested its models.
+// digestOf returns the full digest of a model version, or "". It falls back to the node's cache, because a lane
+// outlives the gangs that requested its models.
 func (p *Pool) digestOf(node, model string) string {
 	if digest := p.gangs.VersionDigest(model); digest != "" {
 		return digest

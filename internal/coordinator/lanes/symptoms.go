@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 )
 
-// TrackRefusal remembers a refusal until the lane has completed a step of another run, or has ended one.
-// A runner may exit just after it has refused a gang, when its lane already has the next one.
+// TrackRefusal remembers that a runner refused a run, until the lane has completed a step of another run, or has
+// ended one. A runner may exit just after it has refused a gang, when its lane already has the next gang.
 func (p *Pool) TrackRefusal(l *Lane, in msg.KeeperReport) {
 	switch in := in.(type) {
 	case msg.KeeperError:
@@ -29,7 +29,7 @@ func (p *Pool) TrackRefusal(l *Lane, in msg.KeeperReport) {
 	}
 }
 
-// TakeRefusal reports, once, whether the lane has just refused a run other than the given one.
+// TakeRefusal reports whether the lane has just refused a run other than the given one. If so, it clears the refusal.
 func (p *Pool) TakeRefusal(l *Lane, run msg.Run) bool {
 	if l.refused == (msg.Run{}) || l.refused == run {
 		return false
@@ -72,9 +72,9 @@ func (p *Pool) ObserveUnresponsive(gpus []msg.GPUView) {
 	}
 }
 
-// StoreWait is a member's wait for the blob store. Its keeper repeats it to a new leader.
+// StoreWait is a member's wait for the blob store. It is not stored, because the keeper reports it again to a new leader.
 type StoreWait struct {
-	cause  string // empty unless it waits now
+	cause  string // empty unless the member is waiting now
 	Since  time.Time
 	Result bool // its ranks have finished; stays set after the wait
 	locked bool
@@ -82,7 +82,7 @@ type StoreWait struct {
 
 func (l *Lane) WaitsForStore() bool { return l.storeWait.cause != "" && l.stage < Done }
 
-// ObserveStoreWait applies a keeper's report, and returns whether a wait has begun.
+// ObserveStoreWait applies a keeper's report, and reports whether a new wait has started.
 func (p *Pool) ObserveStoreWait(l *Lane, in msg.KeeperStoreWait) (began bool) {
 	began = in.Err != "" && l.storeWait.cause == ""
 	if began {

@@ -10,16 +10,16 @@ import (
 // With load_together, the runners of all members load one model between them. Their lanes are therefore
 // opened for the same gang, reused in the same order, and useless once one of them has closed.
 
-// togetherState is what a leader knows of such a lane beside its record.
+// togetherState is the in-memory state of a lane whose template has load_together.
 type togetherState struct {
 	rendezvousPort int
-	// awaitsFirst is true while its keeper is not admitted, because member 0's has not connected.
+	// awaitsFirst is true while the keeper's admission waits for member 0's keeper to connect.
 	awaitsFirst bool
 	// broken is true once one of the lanes has begun to close.
 	broken bool
 }
 
-// Together is zero unless the lane's template has load_together.
+// Together returns the lane's place among the lanes that share its model. It is zero unless the template has load_together.
 func (l *Lane) Together() gang.LoadedTogether { return l.rec.Together }
 
 // LoadTogether records that new lanes, in the order of their members, will share one model.
@@ -29,7 +29,7 @@ func (p *Pool) LoadTogether(members []*Lane) {
 	}
 }
 
-// fitTogether reports whether a gang can use these idle lanes side by side. Some may be nil.
+// fitTogether reports whether a gang can use this combination of idle lanes. Some may be nil.
 func fitTogether(spec *gang.Spec, members []*Lane) bool {
 	if !spec.LoadTogether {
 		return !slices.ContainsFunc(members, func(l *Lane) bool { return l != nil && l.rec.Together.Members > 0 })
@@ -42,7 +42,8 @@ func fitTogether(spec *gang.Spec, members []*Lane) bool {
 	return true
 }
 
-// SetRendezvous tells a new lane where the runners meet. It reports false if member 0's keeper has yet to say that.
+// SetRendezvous sets the runners' rendezvous address in a new lane's order. It reports false if member 0's keeper has
+// not reported that address yet.
 func (p *Pool) SetRendezvous(l *Lane, openedFor *msg.StartRun) bool {
 	first := l // a gang of one member may have been submitted before its template had load_together
 	switch {
@@ -63,7 +64,7 @@ func (p *Pool) SetRendezvous(l *Lane, openedFor *msg.StartRun) bool {
 // AwaitsFirst reports whether the keeper is connected, and SetRendezvous has reported false for it.
 func (l *Lane) AwaitsFirst() bool { return l.together.awaitsFirst && l.Connected() }
 
-// breakUp makes the lanes that share a closing lane's model close as soon as they have no gang.
+// breakUp marks the lanes that share a closing lane's model as broken, so that they close as soon as they have no gang.
 func (p *Pool) breakUp(l *Lane) {
 	if l.rec.Together.Members < 2 || l.together.broken {
 		return

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// archived looks for a gang that the core does not have.
+// archived looks up a gang that is not in the core in the archive.
 func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
 	g, err := l.cfg.Archive.Find(ctx, id)
 	if err == nil && g.ID != id {
@@ -21,20 +21,20 @@ func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
 	return g, err
 }
 
-// Redact removes the parameters, inputs and messages of an ended gang from Consul and the archive.
-// It may be repeated, and succeeds for an unknown gang.
+// Redact removes the parameters, inputs and messages of an ended gang from Consul and the archive. It is idempotent,
+// and succeeds for an unknown gang.
 func (l *Loop) Redact(ctx context.Context, id gang.ID) error {
 	if err := l.command(ctx, func(reply int) msg.Input { return msg.RedactRequest{ID: id, Reply: reply} }); err != nil {
 		return err
 	}
-	// After a failover, a gang can be in both.
+	// After a failover, a gang can be in both Consul and the archive.
 	if err := l.cfg.Archive.Redact(ctx, id); err != nil {
 		return fmt.Errorf("redact archived gang %s: %w: %w", id, err, gang.ErrNotNow)
 	}
 	return nil
 }
 
-// noArchive has nothing, and forgets what it is given.
+// noArchive is an Archive that is always empty, and discards all writes.
 type noArchive struct{}
 
 func (noArchive) Keep(context.Context, gang.Status) error { return nil }

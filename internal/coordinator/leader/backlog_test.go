@@ -24,10 +24,10 @@ func TestResultsDoNotWaitForTheArchive(t *testing.T) {
 	aWriter(t, func(b *bench, w *writer, _ <-chan msg.Input) {
 		b.loop.cfg.Archive = stalledArchive{}
 		for i := range 2 * maxCalls {
-			w.do(msg.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
+			w.perform(msg.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
 		}
 		synctest.Wait()
-		w.do(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
+		w.perform(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
 		b.set(func() {
 			if !slices.Contains(b.calls, "publish gangs/sea-00000000.json") {

@@ -15,35 +15,34 @@ import (
 )
 
 const (
-	// maxCalls bounds the calls to Nomad under way, whose agents refuse a client's
-	// connections beyond 100, and as many to the blob store: a result need not wait
-	// for Nomad's servers to come back. What waits for them is bounded by the lanes
-	// and the gangs there are, of which up to maxLeaving wait for the archive.
-	maxCalls = 32
-	callTime = 30 * time.Second
-	// maxVerifies bounds the checkpoints that are read at once.
+	// maxCalls limits the concurrent calls to Nomad, whose agents refuse more than 100 connections from one client.
+	// The blob store has a separate limit of the same size, so that results do not wait for Nomad's servers to
+	// recover. The number of waiting calls is bounded by the number of lanes and gangs, of which the retention
+	// package archives a limited number at a time.
+	maxCalls    = 32
+	callTimeout = 30 * time.Second
+	// maxVerifies limits the checkpoints that are read concurrently.
 	maxVerifies = 4
-	// Calls are tried a few times before the core hears of a failure.
-	callTries = 4
-	callPause = 250 * time.Millisecond
+	// A call is tried up to callTries times before its failure is reported to the core.
+	callTries   = 4
+	callBackoff = 250 * time.Millisecond
 )
 
-// callKey names the lane, or the gang, whose calls run one after another.
+// callKey identifies a lane, gang or other subject whose calls run sequentially.
 type callKey string
 
 func laneCalls(id gang.LaneID) callKey { return callKey("lane/" + id) }
 func gangCalls(id gang.ID) callKey     { return callKey("gang/" + id) }
 
-// call is one call beside the writer.
+// call is one call to Nomad or the blob store, which runs concurrently with the writer.
 type call struct {
-	// purges is the job that it purges, if that is what it does.
-	purges string
-	begun  bool
-	done   chan struct{} // closed at its end
+	// purges is the job that the call purges, or "" for any other call.
+	purges  string
+	started bool
+	done    chan struct{} // closed when the call has finished
 }
 
-// callFor begins the call to Nomad or to the blob store that an action asks for. The core hears how
-// it ended.
+// callFor starts the call to Nomad or the blob store that an action requests. The result is sent to the core as an input.
 func (w *writer) callFor(a msg.Action) {
 	cfg := &w.loop.cfg
 	switch a := a.(type) {
@@ -77,8 +76,8 @@ func (w *writer) callFor(a msg.Action) {
 	case msg.Publish:
 		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
 			key := fmt.Sprintf("gangs/%s.json", a.Run.Gang)
-			stands, err := withRetries(ctx, func() (msg.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
-			return msg.Published{Run: a.Run, Manifest: stands, Err: err}
+			stored, err := withRetries(ctx, func() (msg.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
+			return msg.Published{Run: a.Run, Manifest: stored, Err: err}
 		})
 	case msg.FindSaved:
 		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
@@ -87,12 +86,13 @@ func (w *writer) callFor(a msg.Action) {
 		})
 	case msg.CommitLocal:
 		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
-			missing, err := cfg.Saved.CommitLocal(ctx, a) // the core repeats it
+			missing, err := cfg.Saved.CommitLocal(ctx, a) // no retries here: the core repeats the action
 			return msg.LocalCommitted{Gang: a.Gang, Saved: a.Saved, Missing: missing, Err: err}
 		})
 	case msg.VerifySaved:
 		w.call(callKey("verify/"+a.Run.Gang), &call{}, w.verifies, func(context.Context) msg.Input {
-			// A large checkpoint takes longer than callTime. The store ends a read that stalls.
+			// Use the term's context, because a large checkpoint takes longer than callTimeout. The store aborts a
+			// read that stalls.
 			return msg.SavedVerified{Run: a.Run, Err: cfg.Saved.Verify(w.term.ctx, a.Run.Gang, a.Saved)}
 		})
 	case msg.DropSaved:
@@ -108,14 +108,13 @@ func (w *writer) callFor(a msg.Action) {
 	}
 }
 
-// call runs one call beside the writer, after the last one of the same key. A
-// job that is to be purged already, as Nomad may tell of a stray one again and
-// again, is not purged a second time.
+// call runs f in the background, after the previous call with the same key. It drops a purge if a purge of the same
+// job is already waiting, because Nomad may report a stray job many times.
 func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.Context) msg.Input) {
 	c.done = make(chan struct{})
 	w.mu.Lock()
 	before := w.last[key]
-	if before != nil && !before.begun && c.purges != "" && before.purges == c.purges {
+	if before != nil && !before.started && c.purges != "" && before.purges == c.purges {
 		w.mu.Unlock()
 		return
 	}
@@ -124,12 +123,12 @@ func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.
 	w.calls.Go(func() {
 		defer w.finished(key, c)
 		if before != nil {
-			<-before.done // which has a bound, as this one has
+			<-before.done // every call has a timeout
 		}
-		if !w.begin(c, slots) {
+		if !w.acquire(c, slots) {
 			return
 		}
-		ctx, cancel := context.WithTimeout(w.term.ctx, callTime)
+		ctx, cancel := context.WithTimeout(w.term.ctx, callTimeout)
 		in := f(ctx)
 		cancel()
 		<-slots
@@ -139,8 +138,8 @@ func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.
 	})
 }
 
-// begin waits for a slot; it reports false where the term ends first.
-func (w *writer) begin(c *call, slots chan struct{}) bool {
+// acquire waits for a slot, and marks the call as started. It reports false if the term ends first.
+func (w *writer) acquire(c *call, slots chan struct{}) bool {
 	select {
 	case slots <- struct{}{}:
 	default:
@@ -157,7 +156,7 @@ func (w *writer) begin(c *call, slots chan struct{}) bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	c.begun = true
+	c.started = true
 	return true
 }
 
@@ -170,8 +169,8 @@ func (w *writer) finished(key callKey, c *call) {
 	}
 }
 
-// withRetries calls f until it succeeds, fails permanently, has run callTries
-// times or ctx ends. It returns f's last error, which says more than ctx's.
+// withRetries calls f until it succeeds, fails permanently, has run callTries times or ctx ends. It returns f's last
+// error, which is more informative than ctx's.
 func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err error) {
 	_, _ = backoff.Retry(ctx, func() (T, error) {
 		out, err = f()
@@ -179,7 +178,7 @@ func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err er
 			return out, backoff.Permanent(err)
 		}
 		return out, err
-	}, backoff.WithBackOff(retry.Exponential(callPause, callTime)), backoff.WithMaxTries(callTries))
+	}, backoff.WithBackOff(retry.Exponential(callBackoff, callTimeout)), backoff.WithMaxTries(callTries))
 	return out, err
 }
 
@@ -188,7 +187,7 @@ func permanent(err error) bool {
 		errors.Is(err, msg.ErrNotUploaded) || errors.Is(err, msg.ErrUploadDamaged)
 }
 
-// doWithRetries is withRetries for a call without a result.
+// doWithRetries is like withRetries, for a call without a result.
 func doWithRetries(ctx context.Context, f func() error) error {
 	_, err := withRetries(ctx, func() (struct{}, error) { return struct{}{}, f() })
 	return err

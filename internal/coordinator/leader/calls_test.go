@@ -18,12 +18,12 @@ func TestCallsAreRetriedWithBackoff(t *testing.T) {
 		tries   int
 		took    time.Duration
 	}{
-		"success":                 {nil, callTime, 1, 0},
-		"transient error":         {transient, callTime, callTries, (1 + 2 + 4) * callPause},
-		"invalid template":        {msg.ErrTemplate, callTime, 1, 0},
-		"changed template":        {msg.ErrTemplateVersion, callTime, 1, 0},
-		"conflicting manifest":    {msg.ErrPublished, callTime, 1, 0},
-		"timeout keeps the cause": {transient, 2 * callPause, 2, 2 * callPause},
+		"success":                 {nil, callTimeout, 1, 0},
+		"transient error":         {transient, callTimeout, callTries, (1 + 2 + 4) * callBackoff},
+		"invalid template":        {msg.ErrTemplate, callTimeout, 1, 0},
+		"changed template":        {msg.ErrTemplateVersion, callTimeout, 1, 0},
+		"conflicting manifest":    {msg.ErrPublished, callTimeout, 1, 0},
+		"timeout keeps the cause": {transient, 2 * callBackoff, 2, 2 * callBackoff},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

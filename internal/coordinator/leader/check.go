@@ -9,39 +9,38 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxChecks bounds the reads of templates under way. With maxCalls it is less than the 100
-// connections that a Nomad agent takes of one client: it refuses what comes beyond, as if it
-// were away.
-const maxChecks = 32
+// maxTemplateReads limits the concurrent reads of templates. Together with maxCalls, it stays below the 100
+// connections that a Nomad agent accepts from one client. The agent refuses further connections, as if it were down.
+const maxTemplateReads = 32
 
-// maxNext bounds the templates whose reads have not begun: any name may be submitted, and
-// who submitted it may have left.
-const maxNext = 1024
+// maxPendingReads limits the templates whose reads have not started. A submission can name any template, and its read
+// stays queued even if the caller gives up.
+const maxPendingReads = 1024
 
-// checks reads the templates of submissions. While maxChecks reads are under way, all who
-// wait for the same template share one. It begins after each of them came, so that whoever
-// registers a template can submit a gang of it at once.
-type checks struct {
+// templateReader reads the templates of submissions from Nomad. While maxTemplateReads reads are in progress, all
+// callers that wait for the same template share one read. That read starts after each of them has arrived, so a user
+// can submit a gang immediately after registering its template.
+type templateReader struct {
 	nomad Nomad
 	slots chan struct{}
 
 	mu sync.Mutex
-	// next are the reads that have not begun, by template.
-	next map[string]*check
+	// pending holds the reads that have not started, by template.
+	pending map[string]*templateRead
 }
 
-type check struct {
-	done     chan struct{} // closed once what follows is known
+type templateRead struct {
+	done     chan struct{} // closed once template and err are set
 	template msg.Template
 	err      error
 }
 
-func newChecks(nomad Nomad) *checks {
-	return &checks{nomad: nomad, slots: make(chan struct{}, maxChecks), next: make(map[string]*check)}
+func newTemplateReader(nomad Nomad) *templateReader {
+	return &templateReader{nomad: nomad, slots: make(chan struct{}, maxTemplateReads), pending: make(map[string]*templateRead)}
 }
 
-// template reads one, as Nomad.CheckTemplate does.
-func (c *checks) template(ctx context.Context, name string) (msg.Template, error) {
+// template reads a template, like Nomad.CheckTemplate.
+func (c *templateReader) template(ctx context.Context, name string) (msg.Template, error) {
 	k, err := c.share(name)
 	if err != nil {
 		return msg.Template{}, err
@@ -54,31 +53,31 @@ func (c *checks) template(ctx context.Context, name string) (msg.Template, error
 	}
 }
 
-// share returns the next read of a template: it is for all who come before it begins, whoever
-// of them leaves.
-func (c *checks) share(name string) (*check, error) {
+// share returns the pending read of a template, and queues one if there is none. All callers that arrive before the
+// read starts share it, and no caller's cancellation aborts it.
+func (c *templateReader) share(name string) (*templateRead, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if k := c.next[name]; k != nil {
+	if k := c.pending[name]; k != nil {
 		return k, nil
 	}
-	if len(c.next) == maxNext {
-		return nil, fmt.Errorf("%d template reads from Nomad are already pending: %w", maxNext, gang.ErrOverloaded)
+	if len(c.pending) == maxPendingReads {
+		return nil, fmt.Errorf("%d template reads from Nomad are already pending: %w", maxPendingReads, gang.ErrOverloaded)
 	}
-	k := &check{done: make(chan struct{})}
-	c.next[name] = k
+	k := &templateRead{done: make(chan struct{})}
+	c.pending[name] = k
 	go c.read(name, k)
 	return k, nil
 }
 
-func (c *checks) read(name string, k *check) {
+func (c *templateReader) read(name string, k *templateRead) {
 	defer close(k.done)
 	c.slots <- struct{}{}
 	defer func() { <-c.slots }()
 	c.mu.Lock()
-	delete(c.next, name)
+	delete(c.pending, name)
 	c.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), callTime)
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	k.template, k.err = c.nomad.CheckTemplate(ctx, name)
 }

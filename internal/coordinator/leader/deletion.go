@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// withdrawWithin bounds how long a deletion waits for its gang to leave Consul.
-const withdrawWithin = 10 * time.Second
+// withdrawTimeout limits how long a deletion waits for its gang to be removed from Consul.
+const withdrawTimeout = 10 * time.Second
 
 // Withdraw moves an ended gang to the archive, and then calls remove while no submission can name the
 // gang or its array. The error wraps gang.ErrInUse if the gang has to stay.
@@ -33,7 +33,7 @@ func (l *Loop) Withdraw(ctx context.Context, g *gang.Record, remove func() error
 		return unclaim, err
 	}
 	unclaim, err := backoff.Retry(ctx, try,
-		backoff.WithBackOff(retry.Exponential(10*time.Millisecond, time.Second)), backoff.WithMaxElapsedTime(withdrawWithin))
+		backoff.WithBackOff(retry.Exponential(10*time.Millisecond, time.Second)), backoff.WithMaxElapsedTime(withdrawTimeout))
 	if err != nil {
 		return err
 	}
@@ -57,16 +57,16 @@ func (l *Loop) claimArchived(ctx context.Context, id gang.ID, names []gang.ID) (
 
 // EndedGangs lists the ended gangs that are still in Consul.
 func (l *Loop) EndedGangs(ctx context.Context) (gang.EndedGangs, error) {
-	return ask(ctx, l, coordinator.View.EndedGangs)
+	return readCore(ctx, l, coordinator.View.EndedGangs)
 }
 
 // Inherited reports whether a gang in Consul may still resume from the checkpoints of source.
 func (l *Loop) Inherited(ctx context.Context, source gang.ID) (bool, error) {
-	answer, err := ask(ctx, l, func(v coordinator.View) inheritedAnswer { return inheritedAnswer(v.Inherited(source)) })
+	answer, err := readCore(ctx, l, func(v coordinator.View) inheritedAnswer { return inheritedAnswer(v.Inherited(source)) })
 	return bool(answer), err
 }
 
-// inheritedAnswer has its own type, so that the writer confirms the lock before it is sent.
+// inheritedAnswer is a distinct type, so that the writer confirms the lock before it sends the value.
 type inheritedAnswer bool
 
 // namedGangs returns the gangs and arrays that a submission depends on or resumes from.

@@ -8,20 +8,21 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Subscribe replaces the list of tenants whose gangs' endings are announced. It applies to every later request.
+// Subscribe replaces the list of tenants that get a webhook event when one of their gangs ends. It applies to every
+// later request.
 func (l *Loop) Subscribe(ctx context.Context, tenants []string) error {
 	return l.submitInput(ctx, msg.Subscribers{Tenants: tenants})
 }
 
-// AwaitEndings waits for durable endings, and returns up to limit. It returns the same ones until Announced
-// is called, also in a later term. Only one caller may wait at a time.
+// AwaitEndings waits until gangs or arrays have durably ended, and returns up to limit of them. It returns the same
+// ones until Announced is called, even in a later term. Only one caller may wait at a time.
 func (l *Loop) AwaitEndings(ctx context.Context, limit int) ([]gang.Ending, error) {
 	t := l.leading()
 	if t == nil {
 		return nil, gang.ErrNotLeading
 	}
 	for {
-		endings, err := ask(ctx, l, func(v coordinator.View) []gang.Ending { return v.Unannounced(limit) })
+		endings, err := readCore(ctx, l, func(v coordinator.View) []gang.Ending { return v.Unannounced(limit) })
 		if err != nil || len(endings) > 0 {
 			return endings, err
 		}
@@ -40,7 +41,7 @@ func (l *Loop) Announced(ctx context.Context, ids []gang.ID) error {
 	return l.submitInput(ctx, msg.EndingsAnnounced{IDs: ids})
 }
 
-// submitInput returns once the loop has taken an input, which therefore precedes all later requests and queries.
+// submitInput returns once the loop has received an input, which therefore precedes all later requests and queries.
 func (l *Loop) submitInput(ctx context.Context, in msg.Input) error {
 	t := l.leading()
 	if t == nil {
@@ -56,7 +57,7 @@ func (l *Loop) submitInput(ctx context.Context, in msg.Input) error {
 	}
 }
 
-// loadSubscribers precedes a term's first step, in which a gang can already end.
+// loadSubscribers reads the subscribed tenants. It runs before a term's first step, in which a gang can already end.
 func (l *Loop) loadSubscribers(ctx context.Context) ([]string, error) {
 	if l.cfg.Subscribers == nil {
 		return nil, nil

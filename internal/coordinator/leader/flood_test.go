@@ -46,7 +46,7 @@ func (c *counter) CheckTemplate(context.Context, string) (msg.Template, error) {
 func TestAFloodLeavesNomadItsConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nomad := &counter{takes: 100 - maxCalls, version: 1}
-		c := newChecks(nomad)
+		c := newTemplateReader(nomad)
 		check := func(want uint64) func() {
 			return func() {
 				if found, err := c.template(t.Context(), "ddim"); err != nil || found.Version != want {
@@ -55,7 +55,7 @@ func TestAFloodLeavesNomadItsConnections(t *testing.T) {
 			}
 		}
 		var clients sync.WaitGroup
-		for range maxChecks {
+		for range maxTemplateReads {
 			clients.Go(check(1))
 		}
 		synctest.Wait()
@@ -64,7 +64,7 @@ func TestAFloodLeavesNomadItsConnections(t *testing.T) {
 			clients.Go(check(2))
 		}
 		clients.Wait()
-		if nomad.reads > 2*maxChecks {
+		if nomad.reads > 2*maxTemplateReads {
 			t.Errorf("it was read %d times", nomad.reads)
 		}
 	})
@@ -74,10 +74,10 @@ func TestAFloodLeavesNomadItsConnections(t *testing.T) {
 // that these are too many.
 func TestAFloodOfTemplatesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newChecks(&counter{takes: maxChecks})
+		c := newTemplateReader(&counter{takes: maxTemplateReads})
 		left, leave := context.WithCancel(t.Context())
 		leave()
-		for i := range maxChecks + maxNext {
+		for i := range maxTemplateReads + maxPendingReads {
 			if _, err := c.template(left, fmt.Sprint("template-", i)); !errors.Is(err, context.Canceled) {
 				t.Fatalf("template %d: %v", i, err)
 			}
@@ -106,7 +106,7 @@ func TestWhoWaitsForALoopThatIsBehind(t *testing.T) {
 		began := time.Now()
 		refused := func(want error) {
 			t.Helper()
-			if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(began) > takenWithin {
+			if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(began) > enqueueTimeout {
 				t.Errorf("after %s a submission is told %v", time.Since(began), err)
 			}
 			began = time.Now()

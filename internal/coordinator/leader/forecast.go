@@ -13,11 +13,11 @@ import (
 const (
 	// forecastTime limits the simulation of one forecast. Copying and extrapolating add to it.
 	forecastTime = 100 * time.Millisecond
-	// forecastSpacing keeps forecasts to 1/forecastSpacing of one core.
+	// forecastSpacing limits forecasts to 1/forecastSpacing of one CPU core.
 	forecastSpacing = 50
-	// forecastEvery is the least interval between two refreshes.
+	// forecastEvery is the minimum interval between two refreshes.
 	forecastEvery = 2 * time.Second
-	// forecastAdvance is how far forecasts for new gangs may run ahead of that spacing.
+	// forecastAdvance is how far forecasts for new gangs may run ahead of the schedule that forecastSpacing sets.
 	forecastAdvance = 15 * time.Second
 )
 
@@ -26,7 +26,7 @@ type forecaster struct {
 	cfg  *LoopConfig
 	term *term
 	jobs chan forecastRun
-	// costs returns the time that a job took. It is empty while one runs.
+	// costs carries the duration of the last job. It is empty while a job is running.
 	costs chan time.Duration
 	pace  forecastPace
 }
@@ -36,9 +36,9 @@ type forecastRun struct {
 	began time.Time
 }
 
-// forecastPace spaces forecasts by what they cost.
+// forecastPace spaces forecasts in proportion to their duration.
 type forecastPace struct {
-	// last is when the last forecast began, paid when the pause for all of them ends.
+	// last is when the last forecast started. paid is when the pause for all forecasts so far ends.
 	last, paid time.Time
 }
 
@@ -49,7 +49,7 @@ func (p *forecastPace) charge(cost time.Duration) {
 	p.paid = p.paid.Add(forecastSpacing * cost)
 }
 
-// threshold returns the least need that justifies a forecast now, and false if none does.
+// threshold returns the lowest need that justifies a forecast now. It returns false if no forecast may run.
 func (p *forecastPace) threshold(now time.Time) (view.ForecastNeed, bool) {
 	if now.Before(p.paid) || now.Sub(p.last) < forecastEvery {
 		return view.ForecastMissing, p.paid.Sub(now) <= forecastAdvance
@@ -80,7 +80,7 @@ func (f *forecaster) offer(v coordinator.View) {
 	f.jobs <- forecastRun{v.ForecastJob(), now}
 }
 
-// run works until the term ends.
+// run computes forecasts until the term ends.
 func (f *forecaster) run() {
 	for {
 		select {
@@ -94,20 +94,20 @@ func (f *forecaster) run() {
 				cost = max(cost, time.Second) // limits the log to about one line a minute
 			}
 			f.cfg.Metrics.forecasts.Observe(cost.Seconds())
-			f.term.tell(result)
+			f.term.send(result)
 			f.costs <- cost
 		}
 	}
 }
 
-// compute contains a panic, because a state that is only simulated must not stop the agent.
+// compute runs a job and recovers from a panic, because a bug in a simulation must not stop the agent.
 func (f *forecaster) compute(job *view.ForecastJob) (_ msg.Forecasted, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
-	var began time.Time // of the simulation, after the copy is restored
+	var began time.Time // the start of the simulation, after the copy is restored
 	return job.Run(func() bool {
 		if began.IsZero() {
 			began = time.Now()

@@ -20,7 +20,7 @@ type goodputMetrics struct {
 	lanes   *prometheus.GaugeVec
 	loads   *prometheus.GaugeVec
 
-	counted goodput.Totals             // in this term; belongs to the loop
+	counted goodput.Totals             // the totals already counted in this term; used only by the loop
 	models  map[string]view.ModelStats // last exported
 }
 
@@ -61,7 +61,8 @@ func (m *goodputMetrics) observe(v coordinator.View) {
 	m.setModels(v.Models())
 }
 
-// setModels deletes stale series one by one, so that a concurrent scrape misses no current one.
+// setModels replaces the per-model gauges. It deletes stale series one by one, so that a concurrent scrape misses no
+// current series.
 func (m *goodputMetrics) setModels(models map[string]view.ModelStats) {
 	for name := range m.models {
 		if _, ok := models[name]; !ok {

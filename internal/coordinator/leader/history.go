@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// keyLookupTimeout bounds how long a blob store outage delays a submission.
+// keyLookupTimeout limits how long a blob store outage delays a submission.
 const keyLookupTimeout = 2 * time.Second
 
 var errLeftConsul = errors.New("the submission is no longer in Consul")
@@ -23,11 +23,11 @@ var errLeftConsul = errors.New("the submission is no longer in Consul")
 // meanwhile. If the archive is needed and unavailable, the error wraps gang.ErrNotNow.
 func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
 	sent := specs[0].Submission
-	live, err := ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Submitted(sent.Key) })
+	live, err := readCore(ctx, l, func(v coordinator.View) []gang.Status { return v.Submitted(sent.Key) })
 	if err != nil {
 		return nil, err
 	}
-	if len(live) == gang.CountGangs(specs) { // the core answers once they are durable
+	if len(live) == gang.CountGangs(specs) { // the core replies once they are durable
 		gangs, err := l.request(ctx, func(reply int) msg.Input {
 			return msg.SubmitRequest{Specs: specs, Reply: reply, Rejected: errLeftConsul}
 		})

@@ -11,22 +11,22 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// ImagePinner fixes the versions of the images that gangs name themselves, pulling them if necessary.
-// They stay in the registry at least until release.
+// ImagePinner resolves the images that gangs name themselves to fixed versions, and pulls them if necessary. The
+// versions stay in the registry at least until release is called.
 type ImagePinner interface {
 	PinImages(ctx context.Context, specs []gang.Spec, rules policy.Rules) (release func(), err error)
 }
 
-// pinImages contacts no OCI registry for a submission that policy refuses.
+// pinImages pins the gangs' own images. It checks the policy first, so that a refused submission contacts no OCI registry.
 func (l *Loop) pinImages(ctx context.Context, in msg.SubmitRequest) (release func(), err error) {
 	if l.cfg.Images == nil || !slices.ContainsFunc(in.Specs, hasOwnImage) {
 		return func() {}, nil
 	}
-	// The loop may still read the copy after a caller has left.
+	// Copy the request, because the loop may still read it after the caller has returned.
 	copied := in
 	copied.Specs = slices.Clone(in.Specs)
 	type verdict struct{ refusal error }
-	checked, err := ask(ctx, l, func(v coordinator.View) verdict { return verdict{v.Precheck(copied)} })
+	checked, err := readCore(ctx, l, func(v coordinator.View) verdict { return verdict{v.Precheck(copied)} })
 	err = cmp.Or(err, checked.refusal)
 	if err != nil {
 		return nil, err

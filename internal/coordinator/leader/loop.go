@@ -20,73 +20,72 @@ import (
 
 const (
 	tickEvery = 100 * time.Millisecond
-	// gatherInputs is how long what nodes and Nomad say waits for more, after a step took some in. A large
-	// cluster says a thousand things a second, and each step decides on all of it.
-	gatherInputs = 3 * time.Millisecond
-	// maxInputs and maxEffects bound what waits for the loop and for the
-	// writer.
+	// inputBatchDelay is how long inputs from nodes and Nomad accumulate after a step has processed some. A large
+	// cluster sends a thousand inputs a second, and each step makes decisions for the whole cluster.
+	inputBatchDelay = 3 * time.Millisecond
+	// maxInputs and maxEffects are the queue sizes of the loop and the writer.
 	maxInputs  = 4096
 	maxEffects = 1024
-	// maxTogether bounds what one step takes in. A decision is on the whole cluster: the more
-	// there is to decide on, the fewer decisions it takes.
-	maxTogether = 256
-	// maxBesideRequests bounds the other inputs in a step that answers requests, so that a backlog
-	// of reports delays a request by at most the step in progress.
-	maxBesideRequests = 16
-	// Between two terms an agent rests, so that what ends each at once, as a store
-	// that refuses all writes, is not tried without a pause. The rest doubles,
-	// unless a term was long, or ended as terms do: the lock went to another.
-	restFirst = 100 * time.Millisecond
-	restMost  = 5 * time.Second
-	longTerm  = time.Minute
-	// stuckAfter is how long one turn of the loop may take before the agent steps down. With
-	// 100,000 gangs queued a step takes seconds, and a commit may wait 15 s for Consul.
+	// maxStepInputs limits the inputs of one step. Each decision considers the whole cluster, so larger batches need
+	// fewer decisions under load.
+	maxStepInputs = 256
+	// maxReportsWithRequests limits the other inputs in a step that handles requests, so that a backlog of reports
+	// delays a request by at most the step in progress.
+	maxReportsWithRequests = 16
+	// An agent backs off between two terms, so that a fault that ends every term immediately, such as a store that
+	// refuses all writes, does not cause a busy loop. The backoff doubles from minTermBackoff to maxTermBackoff. It
+	// is reset if a term lasted for longTerm, or ended normally, by the loss of the lock.
+	minTermBackoff = 100 * time.Millisecond
+	maxTermBackoff = 5 * time.Second
+	longTerm       = time.Minute
+	// stuckAfter is how long one iteration of the loop may take before the agent steps down. With 100,000 gangs
+	// queued, a step takes seconds, and a commit may wait 15 s for Consul.
 	stuckAfter = 30 * time.Second
 )
 
-// LoopConfig is what a loop needs.
+// LoopConfig holds a Loop's settings and dependencies.
 type LoopConfig struct {
-	Core  coordinator.Config // Fence and SealKey are filled in with each term
+	Core  coordinator.Config // Fence and SealKey are set for each term
 	Store Store
 	Nomad Nomad
 	Nodes Nodes
 	Blobs Publisher
 	Saved Checkpoints
-	// Archive may be nil: then gangs are forgotten.
+	// Archive stores ended gangs. If it is nil, they are discarded when they are deleted from Consul.
 	Archive Archive
-	// Pinner may be nil: then no gang is pinned.
+	// Pinner pins model and image versions. If it is nil, no gang is pinned.
 	Pinner Pinner
-	// Images may be nil: then a gang's own image is not pinned.
+	// Images pins the images that gangs name themselves. If it is nil, they are not pinned.
 	Images ImagePinner
 	Log    hclog.Logger
 	// Follower, Metrics and Recorder may be nil.
 	Follower Follower
 	Metrics  *Metrics
 	Recorder Recorder
-	// Beside runs for as long as this agent leads, with writes of the same term. It returns when
-	// its context ends. Changed is told of each gang that has, and must not wait. Both may be nil.
+	// WhileLeading runs for as long as this agent leads, and writes under the same term. It must return when its
+	// context ends. Changed is called for each gang whose status has changed, and must not block. Both may be nil.
 	Beside  func(context.Context, Term)
 	Changed func(gang.ID)
-	// Subscribers reads which tenants' endings are announced, as a term begins. It may be nil.
+	// Subscribers is called at the start of a term to read the tenants that get webhook events for ended gangs. It may be nil.
 	Subscribers func(context.Context) ([]string, error)
-	// MaxRequests bounds the requests that wait for an answer at one time; 0
-	// means 1024.
+	// MaxRequests limits the requests that can wait for a reply at the same time; 0 means 1024.
 	MaxRequests int
 }
 
-// Loop campaigns for leadership, and while it leads, runs the core.
+// Loop campaigns for leadership, and runs the core while it leads. Only the loop's goroutine touches the core.
+// Replies and actions are released only after the writes that precede them are durable.
 type Loop struct {
 	cfg LoopConfig
 
-	watchers *mailbox.Watchers[gang.ID]
-	checks   *checks
-	planning chan struct{} // held by the plan in progress
+	watchers  *mailbox.Watchers[gang.ID]
+	templates *templateReader
+	planning  chan struct{} // a semaphore, held by the plan in progress
 
 	claims claims
 
 	recentTemplates *mailbox.Memo[string, msg.Template]
 
-	// prepared: this agent has the records, and could take over at once.
+	// prepared is true while this agent has a copy of the records, and could take over immediately.
 	prepared atomic.Bool
 	waiting  atomic.Pointer[error] // why it declines to lead
 
@@ -94,7 +93,7 @@ type Loop struct {
 	term *term // nil while this agent does not lead
 }
 
-// NewLoop makes a loop; Run runs it.
+// NewLoop returns a Loop. Call Run to start it.
 func NewLoop(cfg LoopConfig) *Loop {
 	if cfg.Metrics == nil {
 		cfg.Metrics = NewMetrics()
@@ -110,12 +109,12 @@ func NewLoop(cfg LoopConfig) *Loop {
 		cfg.MaxRequests = 1024
 	}
 	return &Loop{
-		cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad), planning: make(chan struct{}, 1),
-		recentTemplates: mailbox.NewMemo[string, msg.Template](maxRecentTemplates, recentTemplateLasts),
+		cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), templates: newTemplateReader(cfg.Nomad), planning: make(chan struct{}, 1),
+		recentTemplates: mailbox.NewMemo[string, msg.Template](maxRecentTemplates, recentTemplateTTL),
 	}
 }
 
-// term is one time of leading.
+// term holds the queues and state of one period of leadership.
 type term struct {
 	installation gang.Installation
 
@@ -125,46 +124,45 @@ type term struct {
 	samples chan msg.Input
 	queries chan query
 	replies *mailbox.Replies
-	// requests are those of users. The loop takes them and what nodes and Nomad say in
-	// turn: a flood of submissions holds up nothing else.
+	// requests carries the requests of users. The loop alternates between them and the inputs from nodes and Nomad,
+	// so a flood of submissions delays nothing else.
 	requests chan msg.Input
-	deciding chan struct{}      // closed once the core decides
+	deciding chan struct{}      // closed once the core starts to schedule
 	endings  chan struct{}      // signals a new ending to announce
-	full     func(queue string) // counts
-	watchdog *time.Timer        // reset by each turn of the loop
+	full     func(queue string) // counts a full queue in the metrics
+	watchdog *time.Timer        // reset by each iteration of the loop
 
 	forecasts *forecaster
 	timelines timelines
 }
 
-// query reads the core within the loop; what it returns is delivered once all
-// that came before it is durable.
+// query reads the core on the loop's goroutine. Its result is delivered once all earlier writes are durable.
 type query struct {
 	read  func(coordinator.View) any
 	reply int
 }
 
-// Run campaigns and leads until ctx ends; it then hands over.
+// Run campaigns and leads until ctx ends, and then releases the lock.
 func (l *Loop) Run(ctx context.Context) error {
-	delays := retry.Exponential(restFirst, restMost)
+	delays := retry.Exponential(minTermBackoff, maxTermBackoff)
 	for ctx.Err() == nil {
-		held, seen, err := l.campaign(ctx)
+		held, cache, err := l.campaign(ctx)
 		if err != nil {
 			return nil // ctx has ended
 		}
 		l.cfg.Log.Info("leading", "fence", held.Fence())
 		began := time.Now()
-		reason := l.lead(ctx, held, seen)
+		reason := l.lead(ctx, held, cache)
 		if isClosed(held.Lost()) || time.Since(began) >= longTerm {
-			delays.Reset() // it ended as terms do
+			delays.Reset() // the term ended normally
 		}
-		rest := delays.NextBackOff()
-		l.cfg.Log.Warn("no longer leading", "reason", reason, "backoff", rest)
+		delay := delays.NextBackOff()
+		l.cfg.Log.Warn("no longer leading", "reason", reason, "backoff", delay)
 		l.resign(ctx, held)
 		if errors.Is(reason, errDisplaced) {
 			l.awaitRecords(ctx, held.SealKey())
 		}
-		if retry.Sleep(ctx, rest) != nil {
+		if retry.Sleep(ctx, delay) != nil {
 			break
 		}
 	}
@@ -179,15 +177,15 @@ func (l *Loop) resign(ctx context.Context, held Term) {
 	}
 }
 
-// campaign waits until this agent leads. Until then it follows what the leader
-// writes, and what Nomad shows. It stands for the lock once it has the records: to read
-// them all takes seconds, and another agent may have them already.
-func (l *Loop) campaign(ctx context.Context) (Term, *sights, error) {
+// campaign waits until this agent leads. Meanwhile, it mirrors the leader's records and watches Nomad. It competes
+// for the lock only once it has a copy of the records, because reading them takes seconds, and another agent may have
+// them already.
+func (l *Loop) campaign(ctx context.Context) (Term, *nomadCache, error) {
 	following, stop := context.WithCancel(ctx)
 	defer stop()
-	seen := newSights()
+	cache := newNomadCache()
 	go func() {
-		if err := l.cfg.Nomad.Watch(following, seen.see); err != nil && following.Err() == nil {
+		if err := l.cfg.Nomad.Watch(following, cache.observe); err != nil && following.Err() == nil {
 			l.cfg.Log.Warn("failed to watch Nomad as a follower; will retry on becoming leader", "error", err)
 		}
 	}()
@@ -200,11 +198,11 @@ func (l *Loop) campaign(ctx context.Context) (Term, *sights, error) {
 	l.prepared.Store(true)
 	defer l.prepared.Store(false)
 	held, err := l.cfg.Store.Campaign(ctx)
-	return held, seen, err
+	return held, cache, err
 }
 
-// Observe hands an input to the core, and reports whether this agent leads. It blocks while the
-// loop is behind, except with GPU samples, which are then dropped.
+// Observe sends an input to the core, and reports whether this agent leads. It blocks while the loop is behind,
+// except for GPU samples, which are dropped instead.
 func (l *Loop) Observe(in msg.Input) bool {
 	t := l.leading()
 	if samples, ok := in.(msg.GPUsSampled); ok && t != nil {
@@ -229,18 +227,18 @@ func (t *term) observe(in msg.Input) bool {
 	}
 }
 
-// tell is observe for who does not mind the end of the term.
-func (t *term) tell(in msg.Input) { t.observe(in) }
+// send is like observe, for callers that do not need to know whether the term has ended.
+func (t *term) send(in msg.Input) { t.observe(in) }
 
-// HandOver ends the term of this agent, if it leads: another one may be better placed
-// to. It stands for the lock again after a rest, once it has the records again.
+// HandOver ends this agent's term, if it leads, because another agent may be in a better position to lead. This agent
+// campaigns again after a backoff, once it has a new copy of the records.
 func (l *Loop) HandOver(why string) {
 	if t := l.leading(); t != nil {
 		t.end(errors.New(why))
 	}
 }
 
-// Prepared reports whether this agent could take over as soon as nobody leads.
+// Prepared reports whether this agent could take over as soon as the lock is free.
 func (l *Loop) Prepared() bool { return l.prepared.Load() }
 
 func (l *Loop) leading() *term {
@@ -250,7 +248,7 @@ func (l *Loop) leading() *term {
 }
 
 // lead runs one term, and returns why it ended.
-func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
+func (l *Loop) lead(ctx context.Context, held Term, cache *nomadCache) error {
 	termCtx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	t := &term{
@@ -288,8 +286,8 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 		end(nil)
 		workers.Wait()
 	}()
-	// Only now do the nodes come back: before the records are read nobody can say whose lanes
-	// they speak for, and a node that waits to be let in would be taken for silent.
+	// Let the nodes connect only now. Before the records are loaded, the owners of lanes are unknown, and a node that
+	// was waiting for admission would be considered silent.
 	l.cfg.Nodes.Lead(true, held.SealKey().Seal(held.Fence()))
 
 	effects := make(chan msg.Effects, maxEffects)
@@ -301,20 +299,20 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 		workers.Go(func() { l.cfg.Beside(termCtx, held) })
 	}
 	workers.Go(func() {
-		seen.tell(t.tell)
-		if err := l.cfg.Nomad.Watch(termCtx, t.tell); err != nil && termCtx.Err() == nil {
+		cache.replay(t.send)
+		if err := l.cfg.Nomad.Watch(termCtx, t.send); err != nil && termCtx.Err() == nil {
 			end(fmt.Errorf("watch Nomad: %w", err))
 		}
 	})
-	l.turn(t, held, found, effects)
+	l.runLoop(t, held, found, effects)
 	l.cfg.Metrics.deposed()
 	return context.Cause(termCtx)
 }
 
-// turn is the loop itself.
-func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- msg.Effects) {
+// runLoop runs the event loop until the term ends.
+func (l *Loop) runLoop(t *term, held Term, found initialState, effects chan<- msg.Effects) {
 	s := l.newStepper(t, held, effects)
-	hand(t, held, effects, msg.Effects{Batches: writeset.Pack(found.Repairs)})
+	sendEffects(t, held, effects, msg.Effects{Batches: writeset.Pack(found.Repairs)})
 	s.step(msg.Subscribers{Tenants: found.subscribers}, found.Restored)
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
@@ -330,24 +328,24 @@ func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- msg.Ef
 			began()
 		}
 		t.watchdog.Reset(stuckAfter)
-		select { // requests get every other turn, whatever else waits
+		select { // requests get at least every other step, whatever else is waiting
 		case in := <-t.requests:
 			s.step(t.withRequest(in)...)
 		default:
 		}
 		select {
 		case in := <-inputs:
-			s.step(mailbox.Gather(in, maxTogether, t.inputs, nil)...)
-			if len(inputs) < maxTogether {
+			s.step(mailbox.Gather(in, maxStepInputs, t.inputs, nil)...)
+			if len(inputs) < maxStepInputs {
 				inputs = nil
-				more.Reset(gatherInputs)
+				more.Reset(inputBatchDelay)
 			}
 		case <-more.C:
 			inputs = t.inputs
 		case in := <-t.requests:
 			s.step(t.withRequest(in)...)
 		case q := <-t.queries:
-			hand(t, held, effects, msg.Effects{Actions: []msg.Action{msg.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
+			sendEffects(t, held, effects, msg.Effects{Actions: []msg.Action{msg.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
 		case <-tick.C:
 			s.step(t.tickInputs()...)
 			l.cfg.Metrics.observe(s.core.View())
@@ -388,38 +386,36 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- msg.Effects) *stepp
 	return s
 }
 
-// step has the core take in what has happened, and hands on what follows.
-func (s *stepper) step(happened ...msg.Input) {
-	s.term.timelines.endSubmitted("queue", happened)
+// step applies inputs to the core, and sends the effects to the writer.
+func (s *stepper) step(inputs ...msg.Input) {
+	s.term.timelines.endSubmitted("queue", inputs)
 	began := time.Now()
-	// Time goes on as the monotonic clock has it, without its reading: what is
-	// recorded is all that the core knows of the time. A step of the wall clock
-	// is seen by the next term.
-	out := s.core.Step(s.began.Round(0).UTC().Add(began.Sub(s.began)), happened...)
-	s.cfg.Metrics.stepped(happened, time.Since(began))
+	// The time is the term's start plus the elapsed monotonic time. The monotonic reading is stripped, so that a
+	// recording holds all that the core knows about time. A jump of the wall clock takes effect in the next term.
+	out := s.core.Step(s.began.Round(0).UTC().Add(began.Sub(s.began)), inputs...)
+	s.cfg.Metrics.stepped(inputs, time.Since(began))
 	s.term.timelines.endAnswered("decide", out)
 	if record := s.cfg.Recorder; record != nil && record.WantsBeginning() {
 		record.Begin(s.core.Engine())
 	}
-	if len(out.Batches)+len(out.Actions) > 0 { // a slow commit is not made slower by ticks
-		hand(s.term, s.held, s.effects, out)
+	if len(out.Batches)+len(out.Actions) > 0 { // do not queue empty effects, so that ticks do not pile up behind a slow commit
+		sendEffects(s.term, s.held, s.effects, out)
 	}
 }
 
-// withRequest returns the inputs of a step that answers requests. A few reports come first, because
-// they may free GPUs.
+// withRequest returns the inputs of a step that handles requests. A few reports come first, because they may free GPUs.
 func (t *term) withRequest(first msg.Input) []msg.Input {
 	var reports []msg.Input
 	select {
 	case in := <-t.inputs:
-		reports = mailbox.Gather(in, maxBesideRequests, t.inputs, nil)
+		reports = mailbox.Gather(in, maxReportsWithRequests, t.inputs, nil)
 	default:
 	}
-	return append(reports, mailbox.Gather(first, maxTogether, nil, t.requests)...)
+	return append(reports, mailbox.Gather(first, maxStepInputs, nil, t.requests)...)
 }
 
-// hand gives effects to the writer, and waits while that is behind.
-func hand(t *term, held Term, effects chan<- msg.Effects, out msg.Effects) {
+// sendEffects queues effects for the writer, and blocks while the writer is behind.
+func sendEffects(t *term, held Term, effects chan<- msg.Effects, out msg.Effects) {
 	select {
 	case effects <- out:
 		return

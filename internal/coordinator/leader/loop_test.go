@@ -399,7 +399,7 @@ func TestTermsThatEndAtOnceAreFollowedByARest(t *testing.T) {
 		within(2 * longTerm)
 		for range 5 { // the lock may go to and fro
 			b.loses()
-			if n := within(2 * restFirst); n != 1 {
+			if n := within(2 * minTermBackoff); n != 1 {
 				t.Fatalf("%d terms soon after the lock was lost", n)
 			}
 		}
@@ -467,7 +467,7 @@ func TestLoop_StepsDownOnlyWhenStuck(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		b.wantResigns(t, 2*stuckAfter, 0)
 		free := make(chan struct{})
-		go ask(ctx, b.loop, func(coordinator.View) int { <-free; return 0 })
+		go readCore(ctx, b.loop, func(coordinator.View) int { <-free; return 0 })
 		b.wantResigns(t, stuckAfter-time.Second, 0)
 		b.wantResigns(t, 2*time.Second, 1)
 		if b.loop.Leading() {

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Metrics is what /metrics shows of the coordinator.
+// Metrics holds the coordinator's Prometheus metrics.
 type Metrics struct {
 	steps   prometheus.Histogram
 	inputs  *prometheus.CounterVec
@@ -39,19 +39,19 @@ type Metrics struct {
 	state     *stateMetrics
 	waits     *waitMetrics
 
-	// observed is when the gauges were read last. It belongs to the loop.
+	// observed is when the gauges were last read. Only the loop uses it.
 	observed time.Time
-	// waitsDue defers the waits to the next pass of the loop, so that one pass does not scan the queue twice.
+	// waitsDue defers the wait gauges to the next pass of the loop, so that one pass does not scan the queue twice.
 	waitsDue bool
-	// visited is the number of gangs at that time.
+	// visited is the number of gangs when the gauges were last read.
 	visited int
-	// counted is what the engine of this term had counted by then.
+	// counted holds the engine's counters for this term when the gauges were last read.
 	counted scheduler.Counts
-	// gpuModels are those seen in this term. Their gauges drop to 0 when their last node leaves.
+	// gpuModels holds the GPU models seen in this term. A model's gauges drop to 0 when its last node leaves.
 	gpuModels map[string]bool
 }
 
-// NewMetrics makes the metrics; Register puts them into a registry.
+// NewMetrics returns unregistered metrics. Call Register to export them.
 func NewMetrics() *Metrics {
 	latency := prometheus.ExponentialBuckets(10e-6, 2, 18) // 10 us to 1.3 s
 	workloads := newWorkloadMetrics()
@@ -84,7 +84,7 @@ func NewMetrics() *Metrics {
 	}
 }
 
-// Register puts the metrics into a registry.
+// Register adds the metrics to a registry.
 func (m *Metrics) Register(r prometheus.Registerer) error {
 	parts := append(m.goodput.collectors(), m.workloads.collectors()...)
 	parts = append(parts, &m.pools, m.state, m.waits, m.downloads.bytes, m.downloads.failures, m.warnings)
@@ -97,9 +97,9 @@ func (m *Metrics) Register(r prometheus.Registerer) error {
 	return nil
 }
 
-func (m *Metrics) stepped(happened []msg.Input, took time.Duration) {
+func (m *Metrics) stepped(inputs []msg.Input, took time.Duration) {
 	m.steps.Observe(took.Seconds())
-	for _, in := range happened {
+	for _, in := range inputs {
 		m.inputs.WithLabelValues(reflect.TypeOf(in).Name()).Inc()
 	}
 }
@@ -132,14 +132,13 @@ func (m *Metrics) sample(g view.Gauges, elapsed time.Duration) {
 	m.state.latest.Store(&g)
 }
 
-// observeEvery is how often the gauges are read off the core, which walks over
-// all gangs for it.
+// observeEvery is how often the gauges are read from the core, which visits all gangs.
 const observeEvery = time.Second
 
-// These lengthen that interval for a long queue or a large cluster, to bound its share of the loop.
+// These lengthen observeEvery for a long queue or a large cluster, to limit the gauges' share of the loop's time.
 const observePerGang, observePerNode = 100 * time.Microsecond, 2 * time.Millisecond
 
-// observe reads the gauges off the core; it runs within the loop.
+// observe reads the gauges from the core. It runs on the loop's goroutine.
 func (m *Metrics) observe(v coordinator.View) {
 	if m.waitsDue {
 		m.waitsDue = false
@@ -177,8 +176,7 @@ func (m *Metrics) observe(v coordinator.View) {
 	m.counted = counts
 }
 
-// deposed takes the gauges away: they are for the leader to show, and would be
-// counted twice.
+// deposed clears the gauges. Only the leader exports them, or they would be counted twice.
 func (m *Metrics) deposed() {
 	m.observed = time.Time{}
 	m.counted = scheduler.Counts{}

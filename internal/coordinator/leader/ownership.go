@@ -12,13 +12,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// recheckRecords is how often a displaced agent looks for restored records.
+// recheckRecords is how often a displaced agent checks for restored records.
 const recheckRecords = time.Second
 
 // errDisplaced ends the term of an agent that has no records while its nodes run foreign lanes.
 var errDisplaced = errors.New("the nodes run lanes that have no record here")
 
-var errNomadUnheard = errors.New("there are no records under consul.prefix, so this agent leads only after Nomad has listed its lanes: check nomad.address and nomad.token")
+var errAwaitingNomad = errors.New("there are no records under consul.prefix, so this agent leads only after Nomad has listed its lanes: check nomad.address and nomad.token")
 
 // Waiting returns why this agent declines to lead, or nil.
 func (l *Loop) Waiting() error {
@@ -33,8 +33,8 @@ func (l *Loop) ForeignLane(ctx context.Context, lane gang.LaneID) bool {
 	if t := l.leading(); t == nil || lane.Installation() == t.installation {
 		return false
 	}
-	foreign, _ := askAs(ctx, l, (*term).expectNode, func(v coordinator.View) bool { return v.ForeignLane(lane) })
-	return foreign // after an error the core decides, and ignores a foreign keeper
+	foreign, _ := readCoreAs(ctx, l, (*term).expectNode, func(v coordinator.View) bool { return v.ForeignLane(lane) })
+	return foreign // false after an error, which is safe because the core ignores a foreign keeper
 }
 
 func hasRecords(found recovery.Inheritance) bool {
@@ -47,7 +47,7 @@ func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found recov
 	if hasRecords(found) {
 		return nil
 	}
-	l.waiting.Store(&errNomadUnheard)
+	l.waiting.Store(&errAwaitingNomad)
 	defer l.waiting.Store(nil)
 	var verdict error
 	err := l.watchLanes(ctx, key, func(displaced *gang.Condition) bool {
@@ -83,7 +83,7 @@ func (l *Loop) awaitRecords(ctx context.Context, key gang.SealKey) {
 	}
 }
 
-// restored reports whether the store has another identity, or records.
+// restored reports whether the store now has records, or another seal key.
 func (l *Loop) restored(ctx context.Context, key gang.SealKey) bool {
 	// A failure is retried with the next check.
 	if seal, _ := l.cfg.Store.Load(ctx, gang.SealKeyName); len(seal) > 0 && gang.SealKey(seal[0].Value) != key {
@@ -93,8 +93,8 @@ func (l *Loop) restored(ctx context.Context, key gang.SealKey) bool {
 	return err == nil && hasRecords(*found)
 }
 
-// watchLanes shows Nomad to a core without records, whose effects are discarded. It calls done
-// with that core's verdict once the lanes are listed, and then periodically until done returns true.
+// watchLanes feeds Nomad's events to a core without records, whose effects are discarded. It calls done with that
+// core's Displaced result once the lanes are listed, and then periodically until done returns true.
 func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displaced *gang.Condition) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

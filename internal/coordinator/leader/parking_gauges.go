@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// maxParkedLabels bounds the series of gangd_parked_lanes, because tenants choose model names.
+	// maxParkedLabels limits the series of gangd_parked_lanes, because tenants choose model names.
 	maxParkedLabels = 64
-	// otherParked is no valid model name.
+	// otherParked is the label for all further models. It is not a valid model name.
 	otherParked = "(other)"
 )
 
@@ -32,7 +32,8 @@ func collectParking(out chan<- prometheus.Metric, s *gang.ParkingSummary) {
 	}
 }
 
-// parkedLanesByLabel keeps the names of the models with the most lanes.
+// parkedLanesByLabel counts parked lanes by model. The models with the most lanes keep their names, and the rest
+// share otherParked.
 func parkedLanesByLabel(models []gang.ModelParking) map[string]int {
 	lanes := make(map[string]int)
 	for _, m := range models {

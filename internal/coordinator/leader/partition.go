@@ -7,14 +7,14 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 )
 
-// silenceQueryTimeout bounds how long a stalled leader delays its step-down.
+// silenceQueryTimeout limits how long a stalled leader delays its step-down.
 const silenceQueryTimeout = 500 * time.Millisecond
 
-// HeartbeatsStopped ends the term because no node is heard, unless all nodes were leaving their pools.
+// HeartbeatsStopped ends the term because no node sends heartbeats, unless all nodes were leaving their pools.
 func (l *Loop) HeartbeatsStopped() {
 	ctx, cancel := context.WithTimeout(context.Background(), silenceQueryTimeout)
 	defer cancel()
-	if expected, err := ask(ctx, l, coordinator.View.SilenceExpected); err != nil || !expected {
+	if expected, err := readCore(ctx, l, coordinator.View.SilenceExpected); err != nil || !expected {
 		l.HandOver("no heartbeats from any node: this agent may be partitioned from them")
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Pinner fixes the versions of a gang's model and image. They stay in the registry at least until release.
+// Pinner resolves a gang's model and image to fixed versions. The versions stay in the registry at least until
+// release is called.
 type Pinner interface {
 	Pin(ctx context.Context, spec *gang.Spec, image string) (release func(), err error)
 	// Peek resolves the versions without any effect on the registry.

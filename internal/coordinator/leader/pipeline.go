@@ -31,7 +31,7 @@ func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Sta
 	return all, nil
 }
 
-// ChangeArray applies an action to each element whose state allows it. It may be repeated.
+// ChangeArray applies an action to each element whose state allows it. It is idempotent.
 func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction, by gang.Actor) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.ArrayRequest{ID: id, Action: action, By: by, Reply: reply} })
 }
@@ -40,7 +40,7 @@ func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAct
 // Another tenant's ID takes the same path as an unknown one, even during an outage.
 func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (current, archived []gang.Status, err error) {
 	hidden := func(g gang.Status) bool { return tenant != "" && g.Tenant != tenant }
-	current, err = ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Group(id) })
+	current, err = readCore(ctx, l, func(v coordinator.View) []gang.Status { return v.Group(id) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -57,7 +57,7 @@ func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (curren
 	return nil, archived, err
 }
 
-// missingElements lists the elements of array id that are not present, given one of them or its header.
+// missingElements lists the elements of array id that are not in present. sample is any of its elements, or its header.
 func missingElements(id gang.ID, sample gang.Status, present []gang.Status) (missing []gang.ID) {
 	if sample.ID == id || sample.Spec == nil {
 		return nil

@@ -15,7 +15,7 @@ const (
 	// planTime limits the simulation of one plan, and planWait the wait for other plans.
 	planTime = 3 * time.Second
 	planWait = 10 * time.Second
-	// planSpacing keeps plans to 1/planSpacing of the loop's time.
+	// planSpacing limits plans to 1/planSpacing of the loop's time.
 	planSpacing = 100
 )
 
@@ -41,8 +41,8 @@ func (l *Loop) Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error) {
 		refusal error
 		next    time.Time // earliest start of another plan
 	}
-	// A caller that leaves must not free the slot early.
-	c, err := ask(context.WithoutCancel(ctx), l, func(v coordinator.View) copied {
+	// Ignore cancellation, so that a caller that gives up does not free the slot early.
+	c, err := readCore(context.WithoutCancel(ctx), l, func(v coordinator.View) copied {
 		began := time.Now()
 		run, refusal := v.DryRun(in)
 		return copied{run, refusal, began.Add(min(planWait, planSpacing*time.Since(began)))}

@@ -23,7 +23,7 @@ func poolDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, append([]string{"pool"}, labels...), nil)
 }
 
-// poolMetrics exports one consistent plan, or nothing.
+// poolMetrics exports the gauges of one consistent capacity plan, or none if there is no plan.
 type poolMetrics struct{ latest atomic.Pointer[gang.Pools] }
 
 func (m *poolMetrics) observe(v coordinator.View) {

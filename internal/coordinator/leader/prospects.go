@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	// Inquiries share their reads of at most maxRecentTemplates templates for recentTemplateLasts.
-	maxRecentTemplates  = 256
-	recentTemplateLasts = 5 * time.Second
-	// completeWithin is how long an inquiry waits for templates and model versions before it does without.
-	completeWithin = 100 * time.Millisecond
+	// Inquiries share a cache of up to maxRecentTemplates templates, each for recentTemplateTTL.
+	maxRecentTemplates = 256
+	recentTemplateTTL  = 5 * time.Second
+	// completeTimeout is how long an inquiry waits for templates and model versions before it continues without them.
+	completeTimeout = 100 * time.Millisecond
 )
 
-// Prospects says when gangs should run. The loop only copies, in proportion to the inquiry's size.
+// Prospects estimates when gangs will run. The loop only copies state, in time proportional to the inquiry's size.
 func (l *Loop) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error) {
 	in.Specs = slices.Clone(in.Specs)
 	refused := l.completeSpecs(ctx, in.Specs)
-	job, err := ask(ctx, l, func(v coordinator.View) *view.ProspectJob { return v.Prospects(in) })
+	job, err := readCore(ctx, l, func(v coordinator.View) *view.ProspectJob { return v.Prospects(in) })
 	if err != nil {
 		return gang.Prospects{}, err
 	}
@@ -38,7 +38,7 @@ func (l *Loop) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, 
 // completeSpecs adds what a submission would: the template's defaults, and the model version, which
 // decides whether lanes are warm. It returns the indexes of the specs whose template or model is missing.
 func (l *Loop) completeSpecs(ctx context.Context, specs []gang.Spec) (refused []int) {
-	ctx, cancel := context.WithTimeout(ctx, completeWithin)
+	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
 	for i := range specs {
 		name := specs[i].Template
@@ -54,7 +54,7 @@ func (l *Loop) completeSpecs(ctx context.Context, specs []gang.Spec) (refused []
 	return refused
 }
 
-// RefusedSizes returns a refusal for each gang that can never run at its size. The gangs differ only in that.
+// RefusedSizes returns a refusal for each gang that can never run at its size. The gangs must differ only in size.
 func (l *Loop) RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.SizeRefusal, error) {
 	template, err := l.CheckTemplate(ctx, specs[0].Template)
 	if err != nil {
@@ -64,7 +64,7 @@ func (l *Loop) RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.Size
 		refusals []gang.SizeRefusal
 		err      error
 	}
-	checked, err := ask(ctx, l, func(v coordinator.View) result {
+	checked, err := readCore(ctx, l, func(v coordinator.View) result {
 		refusals, err := v.RefusedSizes(specs, template)
 		return result{refusals, err}
 	})

@@ -15,27 +15,27 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// OverBudget says which budget a tenant has used up, or returns "".
+// OverBudget describes the budget that a tenant has used up, or returns "".
 func (l *Loop) OverBudget(ctx context.Context, tenant string) (string, error) {
 	if !l.coreConfig().Policy.HasBudgets() {
 		return "", nil
 	}
-	return ask(ctx, l, func(v coordinator.View) string { return v.OverBudget(tenant) })
+	return readCore(ctx, l, func(v coordinator.View) string { return v.OverBudget(tenant) })
 }
 
-// Windows lists the maintenance windows that are planned, by their beginning.
+// Windows lists the scheduled maintenance windows by start time.
 func (l *Loop) Windows(ctx context.Context) ([]gang.WindowStatus, error) {
-	return ask(ctx, l, coordinator.View.Windows)
+	return readCore(ctx, l, coordinator.View.Windows)
 }
 
-// Quarantines lists the GPUs in quarantine, the latest first.
+// Quarantines lists the quarantined GPUs, newest first.
 func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error) {
-	return ask(ctx, l, coordinator.View.Quarantines)
+	return readCore(ctx, l, coordinator.View.Quarantines)
 }
 
-// Outlook returns a gang with what is to be expected of it.
+// Outlook returns a gang with its expected start and end.
 func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
-	found, err := ask(ctx, l, func(v coordinator.View) *gang.Outlook { return v.Outlook(id) })
+	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Outlook { return v.Outlook(id) })
 	switch {
 	case err != nil:
 		return gang.Outlook{}, err
@@ -46,22 +46,22 @@ func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
 	return *found, nil
 }
 
-// References returns what live gangs need from the blob store.
+// References returns the objects in the blob store that the gangs in Consul still need.
 func (l *Loop) References(ctx context.Context) (gang.References, error) {
-	return ask(ctx, l, coordinator.View.References)
+	return readCore(ctx, l, coordinator.View.References)
 }
 
-// Shares says who has how much of the cluster.
+// Shares returns each tenant's share of the cluster.
 func (l *Loop) Shares(ctx context.Context) (gang.Shares, error) {
-	return ask(ctx, l, coordinator.View.Shares)
+	return readCore(ctx, l, coordinator.View.Shares)
 }
 
-// ask reads the core for a user.
-func ask[T any](ctx context.Context, l *Loop, read func(coordinator.View) T) (T, error) {
-	return askAs(ctx, l, (*term).expect, read)
+// readCore runs a query against the core on behalf of a user, and returns the result once the state is durable.
+func readCore[T any](ctx context.Context, l *Loop, read func(coordinator.View) T) (T, error) {
+	return readCoreAs(ctx, l, (*term).expect, read)
 }
 
-func askAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan any, error), read func(coordinator.View) T) (T, error) {
+func readCoreAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan any, error), read func(coordinator.View) T) (T, error) {
 	var zero T
 	t := l.leading()
 	if t == nil {
@@ -88,7 +88,7 @@ func askAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan 
 
 // Gang returns one gang, with its specification.
 func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
-	found, err := ask(ctx, l, func(v coordinator.View) *gang.Status { return v.Gang(id) })
+	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Status { return v.Gang(id) })
 	switch {
 	case err != nil:
 		return gang.Status{}, err
@@ -98,28 +98,26 @@ func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
 	return *found, nil
 }
 
-// Statuses returns those of some gangs that this agent knows and that are not in the archive,
-// without specifications.
+// Statuses returns the statuses of the given gangs, without specifications. It omits unknown and archived gangs.
 func (l *Loop) Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error) {
-	return ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Statuses(ids) })
+	return readCore(ctx, l, func(v coordinator.View) []gang.Status { return v.Statuses(ids) })
 }
 
-// Gangs lists the gangs that are wanted: those that live by acceptance, then
-// those that have ended, the latest first. Total counts those beyond the limit
-// too.
+// Gangs lists the gangs that match a selection: live gangs in order of acceptance, then ended gangs, newest first.
+// total also counts the matches beyond the limit.
 func (l *Loop) Gangs(ctx context.Context, want gang.Selection) (gangs []gang.Status, total int, err error) {
-	found, err := ask(ctx, l, func(v coordinator.View) view.Listing { return v.List(want) })
+	found, err := readCore(ctx, l, func(v coordinator.View) view.Listing { return v.List(want) })
 	return found.Gangs, found.Total, err
 }
 
-// Owners are the tenants of those of the gangs that are known.
-func (l *Loop) Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error) {
-	return ask(ctx, l, func(v coordinator.View) map[gang.ID]string { return v.Owners(of) })
+// Owners returns the tenant of each of the given gangs. It omits unknown gangs.
+func (l *Loop) Owners(ctx context.Context, ids map[gang.ID]bool) (map[gang.ID]string, error) {
+	return readCore(ctx, l, func(v coordinator.View) map[gang.ID]string { return v.Owners(ids) })
 }
 
 // Nodes returns the nodes in the order in which they were first seen: all, or only those with these names or IDs.
 func (l *Loop) Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error) {
-	nodes, err := ask(ctx, l, func(v coordinator.View) []cluster.NodeStatus { return v.Nodes(only...) })
+	nodes, err := readCore(ctx, l, func(v coordinator.View) []cluster.NodeStatus { return v.Nodes(only...) })
 	for i := range nodes {
 		for _, g := range nodes[i].GPUs {
 			if age, known := l.cfg.Nodes.Heard(g.UUID); known {
@@ -131,35 +129,34 @@ func (l *Loop) Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus,
 	return nodes, err
 }
 
-// Owns returns an error if a lane, or one of some GPUs, is known to belong to another node than
-// this one, which is given by its name or its ID in Nomad. An agent that does not lead knows no
-// owners, and acts on nothing that it hears.
+// Owns returns an error if the lane, or any of the GPUs, is known to belong to a different node. node is a name or a
+// Nomad node ID. An agent that does not lead returns nil: it knows no owners, and acts on no reports.
 func (l *Loop) Owns(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
-	whose, err := askAs(ctx, l, (*term).expectNode, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
+	mismatch, err := readCoreAs(ctx, l, (*term).expectNode, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
 	switch {
 	case errors.Is(err, gang.ErrNotLeading):
 		return nil
 	case err != nil:
 		return err
-	case whose != "":
-		return errors.New(whose)
+	case mismatch != "":
+		return errors.New(mismatch)
 	}
 	return nil
 }
 
 // Overview summarizes all gangs. It occupies the loop in proportion to their number, so callers cache it.
 func (l *Loop) Overview(ctx context.Context) (gang.Overview, error) {
-	return ask(ctx, l, coordinator.View.Overview)
+	return readCore(ctx, l, coordinator.View.Overview)
 }
 
 // Conditions lists the ongoing problems that only the leader can see.
 func (l *Loop) Conditions(ctx context.Context) ([]gang.Condition, error) {
-	return ask(ctx, l, coordinator.View.Conditions)
+	return readCore(ctx, l, coordinator.View.Conditions)
 }
 
 // Usage reports charged GPU time.
 func (l *Loop) Usage(ctx context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
-	snapshot, err := ask(ctx, l, coordinator.View.Usage)
+	snapshot, err := readCore(ctx, l, coordinator.View.Usage)
 	if err != nil {
 		return gang.UsageReport{}, err
 	}
@@ -168,27 +165,27 @@ func (l *Loop) Usage(ctx context.Context, q gang.UsageQuery) (gang.UsageReport, 
 
 // Finished returns the finished gangs that are still in Consul.
 func (l *Loop) Finished(ctx context.Context) ([]gang.Status, error) {
-	return ask(ctx, l, coordinator.View.Finished)
+	return readCore(ctx, l, coordinator.View.Finished)
 }
 
-// WeightsStatus says where a version is, and what uses it.
+// WeightsStatus returns the nodes that hold a version, and what uses it.
 func (l *Loop) WeightsStatus(ctx context.Context, digest string) (weights.Status, error) {
-	return ask(ctx, l, func(v coordinator.View) weights.Status { return v.Weights(digest) })
+	return readCore(ctx, l, func(v coordinator.View) weights.Status { return v.Weights(digest) })
 }
 
-// Tokens lists the tokens that stand.
+// Tokens lists the valid tokens.
 func (l *Loop) Tokens(ctx context.Context) ([]auth.Token, error) {
-	return ask(ctx, l, coordinator.View.Tokens)
+	return readCore(ctx, l, coordinator.View.Tokens)
 }
 
 // Credentials lists the tokens and node certificates that expire.
 func (l *Loop) Credentials(ctx context.Context) ([]auth.Credential, error) {
-	return ask(ctx, l, coordinator.View.Credentials)
+	return readCore(ctx, l, coordinator.View.Credentials)
 }
 
 // Warmth counts the lanes of the declared rollout of a NAME@VERSION.
 func (l *Loop) Warmth(ctx context.Context, model string) (catalog.Warmth, error) {
-	return ask(ctx, l, func(v coordinator.View) catalog.Warmth { return v.Warmth(model) })
+	return readCore(ctx, l, func(v coordinator.View) catalog.Warmth { return v.Warmth(model) })
 }
 
 const reconnectPoll = 100 * time.Millisecond
@@ -197,12 +194,12 @@ const reconnectPoll = 100 * time.Millisecond
 // After a failover it first waits, for a bounded time, until the nodes have reconnected.
 func (l *Loop) Census(ctx context.Context) (coordinator.Census, error) {
 	for {
-		reconnecting, err := ask(ctx, l, coordinator.View.Reconnecting)
+		reconnecting, err := readCore(ctx, l, coordinator.View.Reconnecting)
 		if err != nil {
 			return coordinator.Census{}, err
 		}
 		if !reconnecting {
-			return ask(ctx, l, coordinator.View.Census)
+			return readCore(ctx, l, coordinator.View.Census)
 		}
 		if err := retry.Sleep(ctx, reconnectPoll); err != nil {
 			return coordinator.Census{}, err
@@ -219,7 +216,7 @@ type poolsAnswer struct {
 
 // Pools returns the capacity plan once it is durable.
 func (l *Loop) Pools(ctx context.Context) (gang.Pools, error) {
-	answer, err := ask(ctx, l, func(v coordinator.View) (a poolsAnswer) {
+	answer, err := readCore(ctx, l, func(v coordinator.View) (a poolsAnswer) {
 		a.pools, a.err = v.Pools()
 		return a
 	})

@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/timeline"
 )
 
-// Submit accepts all gangs or none; what it returns is durable.
+// Submit accepts all gangs or none. The gangs that it returns are durable.
 func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
 	if err := gangs.CheckCount(specs); err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 	if specs[0].Submission == nil || !errors.As(err, new(*gang.RefusedError)) {
 		return accepted, err
 	}
-	// An earlier attempt may have been accepted before its template changed.
+	// An earlier request with the same key may have been accepted before its template changed.
 	return l.request(ctx, func(reply int) msg.Input {
 		return msg.SubmitRequest{Specs: specs, Reply: reply, Rejected: err}
 	})
@@ -111,7 +111,7 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 
 // CheckTemplate returns a template, or a *gang.RefusedError if it is missing or invalid.
 func (l *Loop) CheckTemplate(ctx context.Context, name string) (msg.Template, error) {
-	template, err := l.checks.template(ctx, name)
+	template, err := l.templates.template(ctx, name)
 	switch {
 	case errors.Is(err, msg.ErrTemplate):
 		err = gang.RefuseField("template", "%v", err)
@@ -121,7 +121,7 @@ func (l *Loop) CheckTemplate(ctx context.Context, name string) (msg.Template, er
 	return template, err
 }
 
-// Cancel ends a gang for good.
+// Cancel ends a gang permanently.
 func (l *Loop) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) msg.Input { return msg.CancelRequest{ID: id, Reply: reply} })
 }
@@ -133,7 +133,7 @@ func (l *Loop) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, 
 	})
 }
 
-// Hold keeps a gang that waits from starting, or no longer does.
+// Hold keeps a queued gang from starting or, if held is false, releases it.
 func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
 		return msg.HoldRequest{ID: id, Held: held, By: by, Reply: reply}
@@ -152,20 +152,20 @@ func (l *Loop) Update(ctx context.Context, id gang.ID, update gang.Update) error
 	return l.command(ctx, func(reply int) msg.Input { return msg.UpdateRequest{ID: id, Update: update, Reply: reply} })
 }
 
-// Reorder moves a gang that waits before another of its tenant and tier; where
-// none is named, before or behind all of them.
+// Reorder moves a queued gang before another gang of the same tenant and tier. If before is empty, it moves the gang
+// to the front or, with last, to the back.
 func (l *Loop) Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
 		return msg.ReorderRequest{ID: id, Before: before, Last: last, Reply: reply}
 	})
 }
 
-// PlanWindow plans a maintenance window, or another than before under its name.
+// PlanWindow schedules a maintenance window. It replaces any window of the same name.
 func (l *Loop) PlanWindow(ctx context.Context, w gang.Window) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.WindowRequest{Window: w, Reply: reply} })
 }
 
-// CallWindowOff ends a maintenance window, or one that was to be.
+// CancelWindow cancels a current or future maintenance window.
 func (l *Loop) CallWindowOff(ctx context.Context, name string) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.WindowGoneRequest{Name: name, Reply: reply} })
 }
@@ -175,38 +175,36 @@ func (l *Loop) StartQuarantine(ctx context.Context, uuid, why string) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.QuarantineRequest{UUID: uuid, Why: why, Reply: reply} })
 }
 
-// EndQuarantine gives a GPU free again, which is named by its UUID or the beginning of
-// that.
+// EndQuarantine releases a GPU from quarantine. gpu is a UUID or a unique prefix of one.
 func (l *Loop) EndQuarantine(ctx context.Context, gpu string) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.EndQuarantineRequest{GPU: gpu, Reply: reply} })
 }
 
-// requestOne sends an input that is answered with one gang. Of one that is in the archive
-// too late says what is the matter.
-func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(reply int) msg.Input) (gang.Status, error) {
+// requestOne sends a request whose reply is one gang. If the gang is already archived, the error wraps tooLate.
+func (l *Loop) requestOne(ctx context.Context, id gang.ID, tooLate error, in func(reply int) msg.Input) (gang.Status, error) {
 	statuses, err := l.request(ctx, in)
 	if len(statuses) == 1 {
 		return statuses[0], err
 	}
 	if errors.Is(err, gang.ErrNotFound) {
 		if g, archived := l.archived(ctx, id); archived == nil {
-			return g, fmt.Errorf("gang %s is in state %s: %w", id, g.State, late)
+			return g, fmt.Errorf("gang %s is in state %s: %w", id, g.State, tooLate)
 		}
 	}
 	return gang.Status{}, err
 }
 
-// takenWithin is how long a request waits for the loop. Those that come faster than they can
-// be served are refused then, when nothing was done for them, and none has to wait for long.
-const takenWithin = 2 * time.Second
+// enqueueTimeout is how long a request waits for the loop to receive it. Under overload, requests are refused after
+// this time, before they have had any effect, so that none waits for long.
+const enqueueTimeout = 2 * time.Second
 
-// command is request for an input whose answer has no gangs.
+// command is like request, for an input whose reply has no gangs.
 func (l *Loop) command(ctx context.Context, in func(reply int) msg.Input) error {
 	_, err := l.request(ctx, in)
 	return err
 }
 
-// request sends an input that is answered.
+// request sends an input to the core, and waits for the reply.
 func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gang.Status, error) {
 	t := l.leading()
 	if t == nil {
@@ -218,19 +216,19 @@ func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gan
 	}
 	defer t.replies.Drop(reply)
 	defer t.timelines.track(reply, timeline.From(ctx))()
-	late := time.NewTimer(takenWithin)
-	defer late.Stop()
+	timeout := time.NewTimer(enqueueTimeout)
+	defer timeout.Stop()
 	select {
 	case t.requests <- in(reply):
-	case <-late.C:
-		return nil, t.notTaken()
+	case <-timeout.C:
+		return nil, t.timeoutError()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-t.ctx.Done():
 		return nil, gang.ErrNotLeading
 	}
-	// When the term ends, what is asked may be on its way to Consul. The writer
-	// knows what became of it, and abandons whoever it cannot answer.
+	// Keep waiting if the term ends, because the request may already be on its way to Consul. The writer knows the
+	// outcome, and fails the requests to which it cannot reply.
 	value, err := await(ctx, nil, answer)
 	if err != nil {
 		return nil, err
@@ -239,7 +237,7 @@ func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gan
 	return a.Statuses, a.Err
 }
 
-// expect makes room for an answer to a user.
+// expect reserves a reply slot for a user's request.
 func (t *term) expect() (int, <-chan any, error) {
 	reply, answer, err := t.replies.Expect()
 	if errors.Is(err, gang.ErrOverloaded) {
@@ -248,23 +246,22 @@ func (t *term) expect() (int, <-chan any, error) {
 	return reply, answer, err
 }
 
-// expectNode makes room for an answer to a node, which has a lease to renew: no number of users
-// keeps it waiting. There are as many as there are streams.
+// expectNode reserves a reply slot for a node's request. It ignores MaxRequests, so that users cannot delay a node
+// that has a lease to renew. The number of such requests is bounded by the number of streams.
 func (t *term) expectNode() (int, <-chan any, error) { return t.replies.ExpectAnyway() }
 
-// notTaken says why a request has waited for too long.
-func (t *term) notTaken() error {
+// timeoutError returns the error for a request that has exceeded enqueueTimeout.
+func (t *term) timeoutError() error {
 	select {
 	case <-t.deciding:
 		t.full("requests")
-		return fmt.Errorf("the request waited %s and was not processed: %w", takenWithin, gang.ErrOverloaded)
+		return fmt.Errorf("the request waited %s and was not processed: %w", enqueueTimeout, gang.ErrOverloaded)
 	default:
 		return step.ErrReconciling
 	}
 }
 
-// await takes an answer; it ends with ctx, or, with gang.ErrNotLeading, with the
-// term.
+// await waits for a reply. It fails if ctx ends first, or with gang.ErrNotLeading if ended is closed first.
 func await(ctx context.Context, ended <-chan struct{}, answer <-chan any) (any, error) {
 	select {
 	case value := <-answer:
@@ -279,11 +276,11 @@ func await(ctx context.Context, ended <-chan struct{}, answer <-chan any) (any, 
 	}
 }
 
-// What those are told who wait for an answer at the end of a term: what they
-// asked for was not done, or may have been.
+// The errors for requests that are pending when a term ends. After errTermEnded, the request had no effect. After
+// errOutcomeUnknown, it may have been committed.
 var (
-	errTermEnded = fmt.Errorf("leadership lost before the request completed: %w", gang.ErrNotLeading)
-	errUndecided = fmt.Errorf("leadership lost while the request was being committed; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
+	errTermEnded      = fmt.Errorf("leadership lost before the request completed: %w", gang.ErrNotLeading)
+	errOutcomeUnknown = fmt.Errorf("leadership lost while the request was being committed; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
 )
 
 // Leading reports whether this agent leads.
@@ -308,9 +305,8 @@ func (l *Loop) FailHealthCheck(ctx context.Context, q gang.Quarantine) error {
 	})
 }
 
-// MakeToken makes a token, durably, and returns it with its secret, which is kept
-// nowhere.
-func (l *Loop) MakeToken(ctx context.Context, t auth.Token) (made auth.Token, secret string, err error) {
+// CreateToken stores a new token durably, and returns it with its secret, which is not stored.
+func (l *Loop) MakeToken(ctx context.Context, t auth.Token) (created auth.Token, secret string, err error) {
 	var random [auth.RandomBytes]byte
 	rand.Read(random[:])
 	record, secret := auth.New(t, random)
@@ -320,12 +316,12 @@ func (l *Loop) MakeToken(ctx context.Context, t auth.Token) (made auth.Token, se
 	return record.Token, secret, nil
 }
 
-// RevokeToken ends a token's rights.
+// RevokeToken deletes a token.
 func (l *Loop) RevokeToken(ctx context.Context, id string) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.TokenGoneRequest{ID: id, Reply: reply} })
 }
 
-// Declare tells the core of this term the registry's models, and the lanes that rollouts need.
+// Declare sends the registry's models, and the lanes that rollouts need, to this term's core.
 func (l *Loop) Declare(ctx context.Context, d catalog.Declaration) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.ModelsDeclared{Declaration: d, Reply: reply} })
 }

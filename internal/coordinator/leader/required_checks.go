@@ -31,7 +31,7 @@ func (l *Loop) submitRequiredChecks(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		due, _ := ask(ctx, l, coordinator.View.DueChecks) // fails only while the term starts or ends
+		due, _ := readCore(ctx, l, coordinator.View.DueChecks) // fails only while the term starts or ends
 		maps.DeleteFunc(refused, func(_ string, at time.Time) bool { return time.Since(at) >= refusedCheckDelay })
 		for _, d := range due {
 			if _, recently := refused[d.Node]; recently {
@@ -51,7 +51,7 @@ func (l *Loop) submitRequiredChecks(ctx context.Context) {
 	}
 }
 
-// submitCheck reports a refusal to the core, which shows it with the GPUs.
+// submitCheck submits the gang of a due check. It reports a refusal to the core, which shows it in the GPUs' status.
 func (l *Loop) submitCheck(ctx context.Context, d msg.DueCheck) (accepted bool, err error) {
 	cfg := l.coreConfig()
 	spec := gpucheck.Required(cfg.RequiredCheck.Template, len(d.UUIDs))

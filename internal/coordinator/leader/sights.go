@@ -8,28 +8,27 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-// sights are the nodes and templates as Nomad has shown them while another agent
-// led: a new leader need not wait for Nomad's lists to decide. Lanes are not among
-// them. A list of these that is older than what the last leader wrote would have
-// its newest lanes be gone.
-type sights struct {
+// nomadCache holds the nodes and templates that Nomad reported while another agent led, so that a new leader can
+// schedule without waiting for Nomad's lists. It omits lanes: a list of lanes that is older than the last leader's
+// writes would make the newest lanes appear to be gone.
+type nomadCache struct {
 	mu         sync.Mutex
 	listed     bool
 	nodes      map[string]msg.NodeView
-	templates  map[string]uint64 // their versions
+	templates  map[string]uint64 // the version of each template
 	placements map[string]msg.TemplatePlacement
 }
 
-// maxSeen bounds the templates that are remembered: Nomad has those of others too, and does not tell which are
-// gone. A new leader reads the rest.
-const maxSeen = 10_000
+// maxCachedTemplates limits the cached templates. Nomad also has templates that other installations use, and does not
+// report which ones are gone. A new leader reads the rest from Nomad.
+const maxCachedTemplates = 10_000
 
-func newSights() *sights {
-	return &sights{nodes: make(map[string]msg.NodeView), templates: make(map[string]uint64), placements: make(map[string]msg.TemplatePlacement)}
+func newNomadCache() *nomadCache {
+	return &nomadCache{nodes: make(map[string]msg.NodeView), templates: make(map[string]uint64), placements: make(map[string]msg.TemplatePlacement)}
 }
 
-// see takes in what Nomad shows.
-func (s *sights) see(in msg.Input) {
+// observe applies an event from Nomad.
+func (s *nomadCache) observe(in msg.Input) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch in := in.(type) {
@@ -44,19 +43,19 @@ func (s *sights) see(in msg.Input) {
 	case msg.NodeRemoved:
 		delete(s.nodes, in.ID)
 	case msg.TemplatePlacement:
-		if _, is := s.placements[in.Name]; is || len(s.placements) < maxSeen {
+		if _, ok := s.placements[in.Name]; ok || len(s.placements) < maxCachedTemplates {
 			s.placements[in.Name] = in
 		}
 	case msg.TemplateSeen:
-		if _, is := s.templates[in.Name]; is || len(s.templates) < maxSeen {
+		if _, ok := s.templates[in.Name]; ok || len(s.templates) < maxCachedTemplates {
 			s.templates[in.Name] = in.Version
 		}
 	}
 }
 
-// tell hands all of it on, as Nomad's lists would: the templates first, since what is
-// decided with the nodes needs them. Nothing is told where Nomad was not heard.
-func (s *sights) tell(observe func(msg.Input)) {
+// replay sends the cached state to observe, in the form of Nomad's lists. Templates come first, because the decisions
+// that the node list triggers need them. It sends nothing if Nomad has not listed the nodes.
+func (s *nomadCache) replay(observe func(msg.Input)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.listed {

@@ -17,9 +17,9 @@ import (
 )
 
 func TestWhatAFollowerHasSeenIsToldAsAList(t *testing.T) {
-	s := newSights()
+	s := newNomadCache()
 	var told []msg.Input
-	s.tell(func(in msg.Input) { told = append(told, in) })
+	s.replay(func(in msg.Input) { told = append(told, in) })
 	if len(told) > 0 {
 		t.Errorf("before Nomad was heard it tells %v", told)
 	}
@@ -29,9 +29,9 @@ func TestWhatAFollowerHasSeenIsToldAsAList(t *testing.T) {
 		msg.LaneJobsListed{}, // older than what the leader wrote
 		msg.NodeChanged{Node: msg.NodeView{ID: "a", Ready: true}}, msg.NodeRemoved{ID: "c"}, msg.TemplateSeen{Name: "wan", Version: 9},
 	} {
-		s.see(in)
+		s.observe(in)
 	}
-	s.tell(func(in msg.Input) { told = append(told, in) })
+	s.replay(func(in msg.Input) { told = append(told, in) })
 	want := []msg.Input{msg.TemplateSeen{Name: "ddim", Version: 7}, msg.TemplateSeen{Name: "wan", Version: 9}, msg.NodesListed{Nodes: []msg.NodeView{{ID: "a", Ready: true}, {ID: "b", Ready: true}}}}
 	if !reflect.DeepEqual(told, want) {
 		t.Errorf("it tells %+v, want %+v", told, want)

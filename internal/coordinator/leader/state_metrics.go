@@ -84,7 +84,7 @@ func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *view.Gauges
 		entitled[w.Tenant] = 0
 	}
 	for _, t := range g.Shares.Tenants {
-		if t.Entitled > 0 { // an idle tenant takes no label
+		if t.Entitled > 0 { // an idle tenant does not use up a label value
 			entitled[m.tenants.of(t.Name)] += t.Entitled
 		}
 	}
@@ -117,7 +117,7 @@ func collectFleet(out chan<- prometheus.Metric, g *view.Gauges) {
 		sendGauge(out, nodesDesc, n, string(state))
 	}
 	for _, state := range []cluster.NodeState{cluster.NodeReady, cluster.NodeSilent, cluster.NodeUnhealthy, cluster.NodeUnknown, cluster.NodeDown} {
-		if g.Nodes[state] == 0 { // alerts read these
+		if g.Nodes[state] == 0 { // alerts need these series to exist
 			sendGauge(out, nodesDesc, 0, string(state))
 		}
 	}

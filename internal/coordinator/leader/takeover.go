@@ -12,24 +12,24 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/recovery"
 )
 
-// maxDamages bounds the damaged records that the log names one by one.
-const maxDamages = 100
+// maxLoggedDamages limits the damaged records that are logged individually.
+const maxLoggedDamages = 100
 
-// readWithin is how long a new leader may keep the lock without deciding. 100,000 gangs take 10 s.
-const readWithin = 3 * time.Minute
+// loadTimeout is how long a new leader may hold the lock while it loads the records. 100,000 gangs take 10 s.
+const loadTimeout = 3 * time.Minute
 
-// inheritance is what a term begins with.
-type inheritance struct {
+// initialState is the state with which a term starts.
+type initialState struct {
 	recovery.Inheritance
 	subscribers []string
 }
 
-// load reads what the last term left, and keeps the lock meanwhile.
-func (l *Loop) load(ctx context.Context, held Term) (inheritance, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, readWithin, fmt.Errorf("loading records timed out after %s; stepping down", readWithin))
+// load reads the previous term's records. It fails if the lock is lost meanwhile, or after loadTimeout.
+func (l *Loop) load(ctx context.Context, held Term) (initialState, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, loadTimeout, fmt.Errorf("loading records timed out after %s; stepping down", loadTimeout))
 	defer cancel()
 	type result struct {
-		inheritance
+		initialState
 		err error
 	}
 	done := make(chan result, 1)
@@ -42,15 +42,15 @@ func (l *Loop) load(ctx context.Context, held Term) (inheritance, error) {
 		if err == nil {
 			subscribers, err = l.loadSubscribers(ctx)
 		}
-		done <- result{inheritance{found, subscribers}, err}
+		done <- result{initialState{found, subscribers}, err}
 	}()
 	select {
 	case r := <-done:
-		return r.inheritance, r.err
+		return r.initialState, r.err
 	case <-held.Lost():
-		return inheritance{}, errors.New("lost the leader lock in Consul while loading records")
+		return initialState{}, errors.New("lost the leader lock in Consul while loading records")
 	case <-ctx.Done():
-		return inheritance{}, context.Cause(ctx)
+		return initialState{}, context.Cause(ctx)
 	}
 }
 
@@ -64,19 +64,19 @@ func (l *Loop) read(ctx context.Context) (recovery.Inheritance, error) {
 	}
 	for i, damage := range found.Damages {
 		l.cfg.Metrics.faults.Inc()
-		if i < maxDamages {
+		if i < maxLoggedDamages {
 			l.cfg.Log.Error("skipping corrupt record", "key", damage.Key, "error", damage.Err, "remedy", damage.Then)
 		}
 	}
-	if more := len(found.Damages) - maxDamages; more > 0 {
+	if more := len(found.Damages) - maxLoggedDamages; more > 0 {
 		l.cfg.Log.Error("skipping more corrupt records", "count", more)
 	}
 	return *found, nil
 }
 
-// readFollowed takes what this agent has followed. It returns nil where nothing
-// was, and where a record is damaged: it may have been put right by hand since,
-// which a follower does not hear of.
+// readFollowed returns the records that this agent has mirrored as a follower. It returns nil if there is no
+// Follower, or if a record is damaged: an operator may have repaired it by hand since, and a follower does not see
+// such a write.
 func (l *Loop) readFollowed(ctx context.Context) (*recovery.Inheritance, error) {
 	if l.cfg.Follower == nil {
 		return nil, nil
@@ -105,8 +105,7 @@ func (l *Loop) readAll(ctx context.Context) (*recovery.Inheritance, error) {
 	return &found, err
 }
 
-// DecodeAll fills in KV.Read on all processors, because nothing is scheduled
-// until the records are decoded. It returns its argument.
+// DecodeAll fills in KV.Read on all CPUs, because nothing is scheduled until the records are decoded. It returns its argument.
 func DecodeAll(kvs []recovery.KV) []recovery.KV {
 	const chunk = 256
 	var next atomic.Int64

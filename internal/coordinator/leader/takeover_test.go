@@ -111,7 +111,7 @@ func TestWhatIsRepairedIsWritten(t *testing.T) {
 			b.kv[aLane("0")] = []byte("{")
 		})
 		b.loses()
-		time.Sleep(2 * restFirst) // virtual
+		time.Sleep(2 * minTermBackoff) // virtual
 		synctest.Wait()
 		b.set(func() {
 			if l, err := gang.DecodeLane(aLane("0"), b.kv[aLane("0")]); err != nil || l.State != gang.LaneLost {

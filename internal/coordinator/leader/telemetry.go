@@ -8,11 +8,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxSamples bounds the reports that wait for the next tick: those of 2,000 nodes in 20 s.
+// maxSamples limits the reports that wait for the next tick. It holds 20 s of reports from 2,000 nodes.
 const maxSamples = 4096
 
-// observeSamples never blocks, because heartbeats share the caller's stream. The samples wait
-// for the next tick, and so cause no step of their own.
+// observeSamples queues samples for the next tick, so that they cause no extra step. It never blocks, because
+// heartbeats share the caller's stream.
 func (t *term) observeSamples(in msg.GPUsSampled) {
 	select {
 	case t.samples <- in:
@@ -21,7 +21,7 @@ func (t *term) observeSamples(in msg.GPUsSampled) {
 	}
 }
 
-// tickInputs returns the samples that wait, and a Tick.
+// tickInputs returns the queued samples, followed by a Tick.
 func (t *term) tickInputs() []msg.Input {
 	inputs := make([]msg.Input, 0, len(t.samples)+1)
 	for range cap(inputs) - 1 {
@@ -51,7 +51,7 @@ func newTelemetryDescs(kind, of string, labels ...string) telemetryDescs {
 	}
 }
 
-// send omits what is unknown.
+// send exports the telemetry values that are known.
 func (d telemetryDescs) send(out chan<- prometheus.Metric, t *gang.Telemetry, labels ...string) {
 	if t.Percent != nil {
 		sendGauge(out, d.utilization, float64(*t.Percent)/100, labels...)

@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// Tenants with a tenant block have their own budget, so that others cannot crowd them out.
+	// Tenants with a tenant block have a separate limit, so that other tenants cannot crowd them out.
 	maxConfiguredLabels   = 200
 	maxUnconfiguredLabels = 50
-	// otherTenants is not a valid tenant name.
+	// otherTenants is the label for all further tenants. It is not a valid tenant name.
 	otherTenants = "(other)"
 )
 
-// tenantLabels bounds the values of the tenant label. A tenant that has its own value
-// keeps it until the process exits, so that its counters stay continuous.
+// tenantLabels limits the number of values of the tenant label. A tenant that has its own value keeps it until the
+// process exits, so that its counters stay continuous.
 type tenantLabels struct {
 	mu                       sync.Mutex
 	named                    map[string]bool

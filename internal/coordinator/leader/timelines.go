@@ -11,7 +11,7 @@ import (
 type timelines struct{ byReply sync.Map }
 
 // track keeps a request's timeline, which may be nil, until the returned function is called.
-func (t *timelines) track(reply int, line *timeline.Timeline) (forget func()) {
+func (t *timelines) track(reply int, line *timeline.Timeline) (untrack func()) {
 	t.byReply.Store(reply, line)
 	return func() { t.byReply.Delete(reply) }
 }
@@ -31,7 +31,7 @@ func (t *timelines) endSubmitted(phase string, inputs []msg.Input) {
 	}
 }
 
-// endAnswered ends a phase of each request that the effects answer.
+// endAnswered ends a phase of each request to which the effects reply.
 func (t *timelines) endAnswered(phase string, group ...msg.Effects) {
 	for _, effects := range group {
 		for _, action := range effects.Actions {

@@ -40,7 +40,7 @@ func TestRequest_PassesABacklogOfReports(t *testing.T) {
 		term.inputs <- msg.HostHeard{}
 	}
 	step := term.withRequest(msg.SubmitRequest{})
-	if _, last := step[len(step)-1].(msg.SubmitRequest); !last || len(step) > maxBesideRequests+1 {
+	if _, last := step[len(step)-1].(msg.SubmitRequest); !last || len(step) > maxReportsWithRequests+1 {
 		t.Errorf("the request's step has %d inputs, and ends with %T", len(step), step[len(step)-1])
 	}
 }

@@ -28,16 +28,16 @@ type waitGauges struct {
 	longest            time.Duration
 }
 
-// waitMetrics exports the waiting gangs by reason, and times those that wait beside free GPUs.
+// waitMetrics exports the waiting gangs by reason, and measures how long gangs wait although GPUs are free.
 type waitMetrics struct {
 	tenants *tenantLabels
-	// startableSince belongs to the loop. A gang keeps its time when its reason changes.
+	// startableSince is used only by the loop. A gang keeps its time when its reason changes.
 	startableSince map[gang.ID]time.Time
 	// latest is nil on followers. A stored map is never modified.
 	latest atomic.Pointer[map[view.WaitGroup]waitGauges]
 }
 
-// sample replaces the gauges. Those of groups that have emptied in this term drop to 0.
+// sample replaces the gauges. The gauges of groups that have become empty in this term drop to 0.
 func (m *waitMetrics) sample(waits view.Waits, now time.Time) {
 	gauges := make(map[view.WaitGroup]waitGauges)
 	if previous := m.latest.Load(); previous != nil {
@@ -56,7 +56,7 @@ func (m *waitMetrics) sample(waits view.Waits, now time.Time) {
 	m.latest.Store(&gauges)
 }
 
-// timeStartable returns the gauges of each group, and forgets the gangs that are no longer startable.
+// timeStartable returns the gauges of each group, and drops the timers of gangs that are no longer startable.
 func (m *waitMetrics) timeStartable(waits view.Waits, now time.Time) map[view.WaitGroup]*waitGauges {
 	groups := make(map[view.WaitGroup]*waitGauges, len(waits.Groups))
 	for group, gangs := range waits.Groups {

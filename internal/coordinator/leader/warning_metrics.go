@@ -10,7 +10,7 @@ import (
 
 const otherWarnings = "other"
 
-// warningClasses bound the label, whose values runners choose.
+// warningClasses lists the allowed values of the class label, because runners choose the values.
 var warningClasses = []string{msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged, otherWarnings}
 
 // warningMetrics counts the warnings of runners.

@@ -9,29 +9,29 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Watch sends a gang's status now and whenever it changes, the latest where
-// the reader is slow, and closes the channel after a terminal one, or when ctx
-// or the term ends: who leads next knows how the gang goes on.
+// Watch sends a gang's current status, and then each change. A slow reader skips to the latest status. The channel is
+// closed after a terminal status, or when ctx or the term ends. The caller can then watch the gang on the next
+// leader.
 func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error) {
 	t := l.leading()
 	if t == nil {
 		return nil, gang.ErrNotLeading
 	}
-	poked, forget, err := l.watchers.Add(id)
+	changed, unsubscribe, err := l.watchers.Add(id)
 	if err != nil {
 		l.cfg.Metrics.full("followers")
 		return nil, fmt.Errorf("watch gang %s: limit of %d watchers reached: %w", id, maxWatchers, err)
 	}
 	first, err := l.Gang(ctx, id)
 	if err != nil {
-		forget()
+		unsubscribe()
 		return nil, err
 	}
 	out := make(chan gang.Status, 1)
 	go func() {
 		defer close(out)
-		defer forget()
-		for s, err := first, error(nil); err == nil; s, err = l.news(ctx, t, id, poked) {
+		defer unsubscribe()
+		for s, err := first, error(nil); err == nil; s, err = l.nextStatus(ctx, t, id, changed) {
 			select {
 			case out <- s:
 			case <-ctx.Done():
@@ -47,17 +47,17 @@ func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error
 	return out, nil
 }
 
-// askAgain is the pause of a follower who finds too many requests waiting, as
-// when much changes at once and all followers ask.
-const askAgain = 250 * time.Millisecond
+// watchRetryDelay is how long a watcher waits after its query was refused for overload, as when many gangs change
+// together and all watchers query them.
+const watchRetryDelay = 250 * time.Millisecond
 
-// news waits until a gang has changed, and returns how it stands.
-func (l *Loop) news(ctx context.Context, t *term, id gang.ID, poked <-chan struct{}) (gang.Status, error) {
-	var again <-chan time.Time
+// nextStatus waits until a gang has changed, and returns its status.
+func (l *Loop) nextStatus(ctx context.Context, t *term, id gang.ID, changed <-chan struct{}) (gang.Status, error) {
+	var retry <-chan time.Time
 	for {
 		select {
-		case <-poked:
-		case <-again:
+		case <-changed:
+		case <-retry:
 		case <-ctx.Done():
 			return gang.Status{}, ctx.Err()
 		case <-t.ctx.Done():
@@ -67,9 +67,9 @@ func (l *Loop) news(ctx context.Context, t *term, id gang.ID, poked <-chan struc
 		if !errors.Is(err, gang.ErrOverloaded) {
 			return s, err
 		}
-		again = time.After(askAgain)
+		retry = time.After(watchRetryDelay)
 	}
 }
 
-// maxWatchers bounds those who follow a gang at one time.
+// maxWatchers limits the concurrent watchers of gangs.
 const maxWatchers = 8192

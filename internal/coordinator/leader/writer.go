@@ -14,36 +14,35 @@ import (
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
-// maxGroup bounds how many effects, and how many batches of them, are committed together:
-// nobody is answered before all are.
+// maxGroup limits the sum of the effects and their batches that are committed together, because no reply is sent
+// until all of them are committed.
 const maxGroup = 256
 
-// linger is how long effects for which nobody waits are held back, so that one transaction takes more
-// of them: a gang's record changes five times in its life, and a transaction costs Consul more than what
-// is in it.
+// linger is how long non-urgent effects are delayed, so that more of them share one transaction. A gang's record
+// changes five times in its life, and a transaction's overhead costs Consul more than its contents.
 const linger = 20 * time.Millisecond
 
-// commitEvery is the least time from the beginning of one commit to that of the next, unless a group is full:
-// with more of them Consul and the agent need a quarter more of the processor at 140 submissions a second,
-// and the slowest submissions take longer. Where few come it costs nobody anything.
+// commitEvery is the minimum time between the starts of two commits, unless a group is full. Without it, Consul and
+// the agent use a quarter more CPU at 140 submissions a second, and the slowest submissions take longer. At low load,
+// it adds no delay.
 const commitEvery = 15 * time.Millisecond
 
-// writer makes effects durable, and does what follows, in order. Calls that
-// take time run beside it; those of one lane, or gang, run one after another.
+// writer commits the batches of effects, and then performs their actions, in order. Slow calls run in the background.
+// The calls for one lane or gang run sequentially.
 type writer struct {
 	loop  *Loop
 	term  *term
 	held  Term
-	nomad chan struct{} // has room for maxCalls, as blobs has
+	nomad chan struct{} // a semaphore with maxCalls slots, like blobs
 	blobs chan struct{}
 	// archive has its own slots, so that results do not queue behind a bulk cancellation.
 	archive chan struct{}
-	// warmups has its own too, because a submission may wait for an image's conversion.
+	// warmups has its own slots too, because a submission may wait for an image's conversion.
 	warmups chan struct{}
 	// verifies has few slots, because each call reads a whole checkpoint.
 	verifies chan struct{}
 	calls    sync.WaitGroup
-	next     time.Time // when the next commit may begin
+	next     time.Time // the earliest start of the next commit
 
 	mu   sync.Mutex
 	last map[callKey]*call
@@ -57,8 +56,8 @@ func newWriter(l *Loop, t *term, held Term) *writer {
 	}
 }
 
-// run writes until the term ends, or Commit fails, which ends it. From then on
-// nobody is answered; calls under way may take until they notice.
+// run writes until the term ends, or until Commit fails, which ends the term. It then fails the pending requests, and
+// waits for the calls in progress to return.
 func (w *writer) run(effects <-chan msg.Effects) {
 	w.term.end(w.writeAll(effects))
 	w.term.replies.Abandon(errTermEnded)
@@ -70,8 +69,7 @@ func (w *writer) writeAll(effects <-chan msg.Effects) error {
 		select {
 		case first := <-effects:
 			group := w.gather(first, effects)
-			// Once the term has ended the loop drops effects. What came after one
-			// of them must not be written without it.
+			// Once the term has ended, the loop drops effects. Later effects must not be written without the dropped ones.
 			if w.term.ctx.Err() != nil {
 				return context.Cause(w.term.ctx)
 			}
@@ -84,18 +82,19 @@ func (w *writer) writeAll(effects <-chan msg.Effects) error {
 	}
 }
 
-// gather takes what waits already, so that one transaction serves many, and what comes until the next
-// commit may begin, or, if nobody waits for any of it, for linger.
+// gather returns first and the effects already queued behind it, so that one transaction serves many. If the group
+// has writes, gather also waits for more effects: until the next commit may start if any effect is urgent, and
+// otherwise for linger.
 func (w *writer) gather(first msg.Effects, effects <-chan msg.Effects) []msg.Effects {
 	group := []msg.Effects{first}
-	pressing := presses(first)
-	lingers := time.Now().Add(linger)
+	urgent := isUrgent(first)
+	lingerUntil := time.Now().Add(linger)
 	for n := 1 + len(first.Batches); n < maxGroup; {
-		until := lingers
+		until := lingerUntil
 		switch {
-		case !slices.ContainsFunc(group, writes):
+		case !slices.ContainsFunc(group, needsCommit):
 			until = time.Time{}
-		case pressing:
+		case urgent:
 			until = w.next
 		}
 		next, more := w.await(effects, until)
@@ -103,38 +102,37 @@ func (w *writer) gather(first msg.Effects, effects <-chan msg.Effects) []msg.Eff
 			return group
 		}
 		group = append(group, next)
-		pressing = pressing || presses(next)
+		urgent = urgent || isUrgent(next)
 		n += 1 + len(next.Batches)
 	}
 	return group
 }
 
-// await takes what waits already, or comes by then.
-func (w *writer) await(effects <-chan msg.Effects, then time.Time) (next msg.Effects, found bool) {
+// await returns the next effects, if they are already queued or arrive by the deadline.
+func (w *writer) await(effects <-chan msg.Effects, deadline time.Time) (next msg.Effects, found bool) {
 	select {
 	case next = <-effects:
 		return next, true
 	default:
 	}
-	wait := time.Until(then)
+	wait := time.Until(deadline)
 	if wait <= 0 {
 		return next, false
 	}
-	late := time.NewTimer(wait)
-	defer late.Stop()
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
 	select {
 	case next = <-effects:
 		return next, true
-	case <-late.C:
+	case <-timer.C:
 	case <-w.term.ctx.Done():
 	}
 	return next, false
 }
 
-// presses reports whether somebody waits for effects: who asked, or a lane whose GPUs are idle, or are
-// wanted for another gang. Nobody minds if a checkpoint of a gang that runs on, a result's manifest or
-// a purge comes 20 ms later.
-func presses(e msg.Effects) bool {
+// isUrgent reports whether anything is waiting for the effects: a caller, or a lane whose GPUs are idle or needed for
+// another gang. A periodic checkpoint, a result's manifest or a purge can be 20 ms late without harm.
+func isUrgent(e msg.Effects) bool {
 	return slices.ContainsFunc(e.Actions, func(a msg.Action) bool {
 		switch a := a.(type) {
 		case msg.SaveRun:
@@ -151,13 +149,13 @@ func (w *writer) write(group []msg.Effects) error {
 	for _, e := range group {
 		batches = append(batches, e.Batches...)
 	}
-	if slices.ContainsFunc(group, writes) {
+	if slices.ContainsFunc(group, needsCommit) {
 		w.term.timelines.endAnswered("batch", group...)
 		began := time.Now()
 		w.next = began.Add(commitEvery)
 		committed, err := w.held.Commit(w.term.ctx, batches)
 		if err != nil {
-			w.answer(group, committed)
+			w.replyAfterFailure(group, committed)
 			return fmt.Errorf("write %d batches to Consul: %w", len(batches), err)
 		}
 		w.loop.cfg.Metrics.committed(len(batches), time.Since(began))
@@ -165,20 +163,19 @@ func (w *writer) write(group []msg.Effects) error {
 	}
 	for _, e := range group {
 		for _, a := range e.Actions {
-			w.do(a)
+			w.perform(a)
 		}
 	}
 	return nil
 }
 
-// writes reports whether effects take a transaction.
-func writes(e msg.Effects) bool { return len(e.Batches) > 0 || needsLock(e) }
+// needsCommit reports whether effects need a transaction.
+func needsCommit(e msg.Effects) bool { return len(e.Batches) > 0 || needsLock(e) }
 
-// needsLock reports whether something is to be removed or published by what the core knows, or
-// a census given by which somebody may do that. It needs the lock, also where nothing is written
-// for it: an agent that was stopped for a while takes the lanes of the next leader for strays,
-// gangs that live again for ones that have ended long since, and tries again to publish what
-// the next leader has given up.
+// needsLock reports whether the effects delete or publish something based on the core's state, or return a query
+// result on which a caller may base a deletion. The lock must then be confirmed, even if there is nothing to write.
+// An agent that was suspended for a while would otherwise treat the next leader's lanes as strays, treat live gangs
+// as long ended, and retry publications that the next leader has abandoned.
 func needsLock(e msg.Effects) bool {
 	return slices.ContainsFunc(e.Actions, func(a msg.Action) bool {
 		switch a.(type) {
@@ -187,12 +184,12 @@ func needsLock(e msg.Effects) bool {
 		case msg.RefuseLane: // a new keeper has seen no term, so it cannot tell that this one is stale
 			return true
 		}
-		return isCensus(a)
+		return authorizesDeletion(a)
 	})
 }
 
-// isCensus reports whether the action answers a query on which something may be removed.
-func isCensus(a msg.Action) bool {
+// authorizesDeletion reports whether the action is a query result on which a caller may base a deletion.
+func authorizesDeletion(a msg.Action) bool {
 	d, _ := a.(msg.QueryResult)
 	switch value := d.Value.(type) {
 	case coordinator.Census, gang.References, gang.EndedGangs, inheritedAnswer:
@@ -203,10 +200,9 @@ func isCensus(a msg.Action) bool {
 	return false
 }
 
-// answer tells those who wait for a group whose commit failed what is known. What
-// the first committed batches made is durable, and answered as ever. What came
-// after them may be durable or not, where it was to be written at all.
-func (w *writer) answer(group []msg.Effects, committed int) {
+// replyAfterFailure replies to the requests of a group whose commit failed. The first committed batches are durable,
+// so their requests get normal replies. A later request that had writes gets errOutcomeUnknown.
+func (w *writer) replyAfterFailure(group []msg.Effects, committed int) {
 	for _, e := range group {
 		committed -= len(e.Batches)
 		for _, a := range e.Actions {
@@ -215,10 +211,10 @@ func (w *writer) answer(group []msg.Effects, committed int) {
 				if committed >= 0 {
 					w.term.replies.Give(a.Reply, a)
 				} else if len(e.Batches) > 0 {
-					w.term.replies.Give(a.Reply, errUndecided)
+					w.term.replies.Give(a.Reply, errOutcomeUnknown)
 				}
 			case msg.QueryResult:
-				if committed >= 0 && !isCensus(a) {
+				if committed >= 0 && !authorizesDeletion(a) {
 					w.term.replies.Give(a.Reply, a.Value)
 				}
 			}
@@ -226,8 +222,8 @@ func (w *writer) answer(group []msg.Effects, committed int) {
 	}
 }
 
-// do carries out an action: it tells who is to know, or begins a call.
-func (w *writer) do(a msg.Action) {
+// perform executes an action: it sends an order, reply or notification, or starts a call.
+func (w *writer) perform(a msg.Action) {
 	log := w.loop.cfg.Log
 	switch a := a.(type) {
 	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.CompleteRun, msg.YieldRun, msg.CancelRun, msg.CloseLane,
@@ -236,9 +232,9 @@ func (w *writer) do(a msg.Action) {
 			log.Debug("keeper is disconnected; its state will be reconciled on reconnect", "order", fmt.Sprintf("%T", a))
 		}
 	case msg.OrderDownloads:
-		w.loop.cfg.Nodes.Order(a) // if it is lost, the next report causes another
+		w.loop.cfg.Nodes.Order(a) // if the order is lost, the next report causes another
 	case msg.CheckNode:
-		w.loop.cfg.Nodes.Order(a) // if it is lost, it times out
+		w.loop.cfg.Nodes.Order(a) // if the request is lost, the check times out
 	case msg.Answer:
 		if errors.Is(a.Err, gang.ErrOverloaded) {
 			w.term.full("gangs")

@@ -36,10 +36,10 @@ func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
 		opening := make(chan struct{})
 		b.opening = opening
 		for i := range maxCalls + 10 {
-			w.do(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i)), Job: fmt.Sprint(i)})
+			w.perform(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i)), Job: fmt.Sprint(i)})
 		}
 		synctest.Wait()
-		w.do(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
+		w.perform(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
 		b.set(func() {
 			if b.inNomad != maxCalls || !slices.Equal(b.calls, []string{"publish gangs/sea-00000000.json"}) {
@@ -61,10 +61,10 @@ func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
 		purging := make(chan struct{})
 		b.purging = purging
 		for range 100 {
-			w.do(msg.PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"})
+			w.perform(msg.PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"})
 			synctest.Wait()
 		}
-		w.do(msg.PurgeLane{Lane: "other", Job: "gangd.ddim.n.other"})
+		w.perform(msg.PurgeLane{Lane: "other", Job: "gangd.ddim.n.other"})
 		close(purging)
 		synctest.Wait()
 		// One was under way: what came after it may be news that it missed.
@@ -96,7 +96,7 @@ func TestCallsEndWithTheirTerm(t *testing.T) {
 		opening := make(chan struct{})
 		b.opening = opening
 		for i := range 3 * maxCalls {
-			w.do(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i % (2 * maxCalls))), Job: fmt.Sprint(i)})
+			w.perform(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i % (2 * maxCalls))), Job: fmt.Sprint(i)})
 		}
 		synctest.Wait()
 		w.term.end(context.Canceled)

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// historyMonths are kept before the current one.
+	// historyMonths is how many months are kept before the current one.
 	historyMonths = 12
-	// Model names are free text. Beyond maxTenantMonths records for a tenant in one month, or
-	// half of maxMonths in all, further models share OtherModels. Beyond maxMonths, charges are undated.
+	// Model names are free text, so the number of records is limited. Beyond maxTenantMonths records for a tenant in
+	// one month, or half of maxMonths in total, further models share OtherModels. Beyond maxMonths, charges are
+	// undated.
 	maxTenantMonths = 200
 	maxMonths       = 50_000
 
-	// OtherModels is not a valid model name.
+	// OtherModels groups all further models. It is not a valid model name.
 	OtherModels = "(other)"
 )
 
@@ -25,7 +26,7 @@ func historyStart(now time.Time) time.Time {
 	return time.Date(year, month-historyMonths, 1, 0, 0, 0, 0, time.UTC)
 }
 
-// history itemizes the accounts. Its records commit in the same transaction as theirs.
+// history itemizes the accounts. Its records are committed in the same transaction as the accounts.
 type history struct {
 	months *writeset.Table[*Month]
 	counts map[tenantMonth]int

@@ -60,8 +60,8 @@ func (l *Ledger) Totals() map[string]int64 {
 	return out
 }
 
-// Expire deletes old history, and the accounts that were last charged before it begins, except those
-// to keep. History goes first, so that it never exceeds its account between two transactions.
+// Expire deletes old history. It also deletes the accounts that were last charged before the history starts, unless
+// keep returns true. History is deleted first, so that it never exceeds its account between two transactions.
 func (l *Ledger) Expire(now time.Time, keep func(tenant string) bool) {
 	start := gang.Millis(historyStart(now))
 	unused := func(a gang.Account) bool { return a.At < start && !keep(a.Tenant) }

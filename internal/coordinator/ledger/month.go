@@ -14,7 +14,7 @@ import (
 const (
 	// MonthPrefix starts the keys of Month records in Consul.
 	MonthPrefix = "charges/"
-	// MaxMonthBytes bounds a stored Month with its key.
+	// MaxMonthBytes is an upper bound on the size of a stored Month with its key.
 	MaxMonthBytes = 3 << 10
 
 	monthLayout = "2006-01"
@@ -29,12 +29,12 @@ type Month struct {
 	gang.UsageKey
 	GPUMillis  [31]int64 `json:"gpu_ms_by_day"`
 	CostMicros [31]int64 `json:"cost_by_day,omitzero"`
-	// MeasuredMillis and BusyMillis are those of gang.Utilization.
+	// MeasuredMillis and BusyMillis are the fields of gang.Utilization, by day.
 	MeasuredMillis [31]int64 `json:"measured_by_day,omitzero"`
 	BusyMillis     [31]int64 `json:"busy_by_day,omitzero"`
 }
 
-// monthID hashes the names, which may contain slashes.
+// monthID returns the ID of a Month. It hashes the names, which may contain slashes.
 func monthID(month string, k gang.UsageKey) string {
 	sum := sha256.Sum256([]byte(k.Tenant + "|" + k.Tier + "|" + k.Model))
 	return fmt.Sprintf("%s/%x", month, sum[:12])
@@ -92,7 +92,7 @@ func (u Use) days() iter.Seq2[time.Time, int64] {
 	}
 }
 
-// Months bounds the number of Month records that charging u writes.
+// Months returns an upper bound on the number of Month records that charging u writes.
 func (u Use) Months() int {
 	const shortestMonth = 28 * day
 	return min(historyMonths+1, 2+int(max(0, u.Until.Sub(u.From))/shortestMonth))

@@ -20,7 +20,7 @@ type Snapshot struct {
 	organizations map[string]string // by tenant
 }
 
-// Snapshot copies one pointer per record. uncharged is the use that is still in progress.
+// Snapshot returns a snapshot, which costs one pointer copy per record. uncharged is the use that is still in progress.
 func (l *Ledger) Snapshot(uncharged []Use) Snapshot {
 	return Snapshot{totals: l.Totals(), months: l.history.months.Unordered(), uncharged: uncharged}
 }
@@ -31,8 +31,8 @@ func (s Snapshot) WithOrganizations(byTenant map[string]string) Snapshot {
 	return s
 }
 
-// Report groups the charges. Whatever an account has beyond its months is reported as undated,
-// so an unfiltered report adds up to the accounts.
+// Report groups the charges. Any amount by which an account exceeds its months is reported as undated, so an
+// unfiltered report adds up to the accounts.
 func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
 	groups := grouping{q, s.organizations, make(map[group]gang.UsageRow)}
 	undated := maps.Clone(s.totals)
@@ -112,7 +112,7 @@ func (g *grouping) periodOf(date time.Time) string {
 func (g *grouping) add(period string, key gang.UsageKey, millis, micros int64, used gang.Utilization) {
 	org := g.organizations[key.Tenant]
 	switch {
-	case g.ByTenant, g.ByOrganization && org == "": // a tenant without an organization counts as one
+	case g.ByTenant, g.ByOrganization && org == "": // a tenant without an organization is reported as its own organization
 	case g.ByOrganization:
 		key.Tenant = ""
 	default:

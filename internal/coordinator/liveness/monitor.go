@@ -1,7 +1,7 @@
 // Package liveness decides when a silent lane is suspect or lost.
 //
-// A lane is silent while its host misses heartbeats or its keeper has no stream. Silence alone
-// makes it suspect. It becomes lost when its gang has stopped on other evidence, or after lost_after.
+// A lane is silent while its host misses heartbeats or its keeper has no stream. Silence alone makes the lane
+// suspect. The lane becomes lost when its gang has stopped for another reason, or after lost_after.
 package liveness
 
 import (
@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxOutageDelay bounds how long widespread silence postpones lost_after.
+	// maxOutageDelay limits how long widespread silence postpones lost_after.
 	maxOutageDelay = 30 * time.Minute
 	// outageCheckInterval is how often the silent nodes are counted.
 	outageCheckInterval = time.Second
@@ -40,7 +40,7 @@ func New(s *step.Step, allGangs *gangs.Index, registry *nodes.Registry) *Monitor
 // outageWatch tracks widespread silence, which suggests a fault of the network or of this agent.
 type outageWatch struct {
 	checkedAt time.Time
-	seenAt    time.Time // the last check that found it
+	seenAt    time.Time // the last check that found widespread silence
 }
 
 func (o *outageWatch) active() bool { return !o.seenAt.IsZero() && o.seenAt.Equal(o.checkedAt) }
@@ -56,7 +56,7 @@ func (m *Monitor) InOutage() bool {
 	return m.outage.active()
 }
 
-// silentSince returns the zero time unless the lane is silent.
+// silentSince returns when a lane became silent, or the zero time if it is not silent.
 func (m *Monitor) silentSince(l *lanes.Lane) time.Time {
 	since := m.nodes.SilentSince(l.UUIDs())
 	if l.Allocation() != "" && !l.Connected() && (since.IsZero() || l.ConnChanged().Before(since)) {
@@ -92,7 +92,7 @@ func (m *Monitor) Observed(g *gangs.Gang) bool {
 	})
 }
 
-// lostAt returns when a lane that has been silent since the given time is lost, or the zero time.
+// lostAt returns when a lane that has been silent since the given time counts as lost, or the zero time if it never does.
 func (m *Monitor) lostAt(l *lanes.Lane, since time.Time) time.Time {
 	g := m.gangs.Active(l.Run())
 	switch {
@@ -112,7 +112,7 @@ func (m *Monitor) lostAt(l *lanes.Lane, since time.Time) time.Time {
 	return from.Add(limit)
 }
 
-// DescribeSilence says how and for how long a lane has been silent.
+// DescribeSilence describes how and for how long a lane has been silent.
 func (m *Monitor) DescribeSilence(l *lanes.Lane) string {
 	what := "keeper disconnected"
 	if m.nodes.Silent(l.UUIDs()) {

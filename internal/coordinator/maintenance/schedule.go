@@ -1,4 +1,4 @@
-// Package maintenance owns the maintenance windows.
+// Package maintenance owns the maintenance windows, during which the scheduler keeps gangs off certain nodes.
 package maintenance
 
 import (
@@ -64,7 +64,7 @@ func (m *Schedule) Plan(rec gang.Window) error {
 		return fmt.Errorf("schedule maintenance: %w", err)
 	}
 	m.windows.Put(rec.Name, rec)
-	m.step.Lanes.WakeAll() // it may have begun
+	m.step.Lanes.WakeAll() // the window may already have started
 	return nil
 }
 
@@ -91,33 +91,33 @@ func (m *Schedule) nodesNamed(names []string) ([]string, error) {
 	return slices.Compact(out), nil
 }
 
-// maxDomainsNamed bounds the domains that a refusal lists.
+// maxDomainsNamed limits the domains that an error lists.
 const maxDomainsNamed = 20
 
-// findDomain refuses a domain without nodes. The error lists the valid ones.
+// findDomain returns an error if a domain has no nodes. The error lists the valid domains.
 func (m *Schedule) findDomain(level, name string) error {
 	levels := m.engine.Cluster().Levels()
 	at, known := m.engine.Cluster().Level(level)
 	if !known {
 		return gang.RefuseField("level", "unknown topology level %q; valid levels, widest first: %s", level, strings.Join(levels, ", "))
 	}
-	var there []string
+	var valid []string
 	for _, n := range m.engine.Cluster().Nodes() {
 		if n.Domains[at] == name {
 			return nil
 		}
 		if n.Domains[at] != "" {
-			there = append(there, n.Domains[at])
+			valid = append(valid, n.Domains[at])
 		}
 	}
-	slices.Sort(there)
-	there = slices.Compact(there)
+	slices.Sort(valid)
+	valid = slices.Compact(valid)
 	more := ""
-	if others := len(there) - maxDomainsNamed; others > 0 {
-		there = there[:maxDomainsNamed]
+	if others := len(valid) - maxDomainsNamed; others > 0 {
+		valid = valid[:maxDomainsNamed]
 		more = fmt.Sprintf(" and %d more", others)
 	}
-	return gang.RefuseField("domain", "unknown %s %q; valid values: %s%s", level, name, cmp.Or(strings.Join(there, ", "), "none"), more)
+	return gang.RefuseField("domain", "unknown %s %q; valid values: %s%s", level, name, cmp.Or(strings.Join(valid, ", "), "none"), more)
 }
 
 // Cancel deletes a window. The error wraps gang.ErrNoWindow if it is unknown.
@@ -215,8 +215,8 @@ func (m *Schedule) CoverNewNode(id, name string) {
 	}
 }
 
-// WakeLanes has idle lanes checked when a window begins. It does so for two ticks, because the
-// engine may close the window's nodes only at the end of the first.
+// WakeLanes schedules a check of idle lanes when a window starts. It does so for two ticks, because the engine may
+// close the window's nodes only at the end of the first tick.
 func (m *Schedule) WakeLanes() {
 	for _, w := range m.windows.Unordered() {
 		if from := time.UnixMilli(w.From); from.After(m.ticks[0]) && !from.After(m.step.Now()) {

@@ -2,10 +2,10 @@ package msg
 
 import "github.com/gangd/gangd/internal/gang"
 
-// Subscribers replaces the list of tenants whose gangs' endings are announced.
+// Subscribers replaces the list of tenants that get a webhook event when one of their gangs ends.
 type Subscribers struct{ Tenants []string }
 
-// EndingRecorded says that an ending waits to be announced.
+// EndingRecorded signals that a gang or array has ended, and needs a webhook event.
 type EndingRecorded struct{}
 
 // EndingsAnnounced reports that the webhook events of these gangs and arrays are durable.

@@ -18,10 +18,10 @@ type measured struct{}
 func (measured) action()      {}
 func (measured) measurement() {}
 
-// Workload is the gangs of one tenant in one tier.
+// Workload identifies the gangs of one tenant in one tier.
 type Workload struct{ Tier, Tenant string }
 
-// StartMeasured reports an attempt. It is warm if it neither opened a lane nor switched one's model.
+// StartMeasured reports the start of an attempt. The start is warm if it neither opened a lane nor switched a lane's model.
 type StartMeasured struct {
 	measured
 	Workload
@@ -62,7 +62,7 @@ type DownloadMeasured struct {
 	measured
 	FromOrigin bool
 	Bytes      int64
-	// Fault is empty unless a new one occurred.
+	// Fault is empty unless a new fault occurred.
 	Fault weights.FaultCode
 }
 
@@ -79,7 +79,7 @@ const (
 	SourceDisk   = "disk"
 )
 
-// SwitchMeasured reports the end of a switch. Took is the keeper's own figure if it gave one.
+// SwitchMeasured reports the end of a model switch. Took is the keeper's own measurement, if it reported one.
 type SwitchMeasured struct {
 	measured
 	Source string

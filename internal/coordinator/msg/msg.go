@@ -1,4 +1,5 @@
-// Package msg defines the inputs and actions of the leader's state machine.
+// Package msg defines the inputs and actions of the leader's state machine, so that the coordinator's packages and
+// the leader's I/O loop can share them.
 package msg
 
 import (
@@ -33,7 +34,7 @@ type Run struct {
 	Attempt int
 }
 
-// Restored is the first input of a term: all that Consul holds.
+// Restored is the first input of a term. It holds all the records in Consul.
 type Restored struct {
 	Gangs       []*gang.Record
 	Specs       map[gang.ID]*gang.Spec
@@ -51,7 +52,7 @@ type Restored struct {
 	Damaged []gang.ID
 }
 
-// Tick advances time, several times a second.
+// Tick advances time. It is sent several times a second.
 type Tick struct{}
 
 // Changed notifies watchers that a gang's status has changed.
@@ -60,7 +61,7 @@ type Changed struct{ ID gang.ID }
 // Fault is an internal error, to be logged and counted.
 type Fault struct{ Err error }
 
-// Note is a log message for operators.
+// Log is a log message for operators.
 type Note struct {
 	Text string
 	Args []any
@@ -71,21 +72,21 @@ type Forecasted struct {
 	Result *forecast.Result
 	At     time.Time
 	Covers EngineVersion
-	// Moved are gangs whose expected start differs materially from the previous forecast.
+	// Moved lists the gangs whose expected start differs significantly from the previous forecast.
 	Moved []gang.ID
 }
 
 // EngineVersion identifies a state of the engine within a term.
 type EngineVersion struct {
-	// Joins counts the times that a gang became eligible and did not start at once.
+	// Joins counts the times that a gang became eligible and did not start immediately.
 	Decisions, Joins uint64
 }
 
-// SubmitWarmups submits gangs as a user would, which reads their template and holds their versions.
-// It is answered with WarmupsSubmitted, after any SubmitRequest.
+// SubmitWarmups submits warm-up gangs through the same path as a user's submission, which reads their template and
+// holds their versions. The response is WarmupsSubmitted, which follows any SubmitRequest.
 type SubmitWarmups warmups.Request
 
-// WarmupsSubmitted ends the SubmitWarmups of a Spec.Model.
+// WarmupsSubmitted is the response to SubmitWarmups. Model is the gangs' Spec.Model.
 type WarmupsSubmitted struct {
 	Model string
 	Err   error

@@ -22,23 +22,23 @@ type (
 
 // Events from a host's plugins. GPU UUIDs identify the host.
 type (
-	Inventory  struct{ GPUs []GPUView } // all its GPUs
+	Inventory  struct{ GPUs []GPUView } // lists all of the host's GPUs
 	DriverUp   nodes.Driver             // its driver plugin has connected, or its report has changed
 	DriverDown struct{ UUIDs []string } // its driver plugin is unreachable
-	HostSilent struct{ UUIDs []string } // it has been silent long enough to be suspect
-	HostHeard  struct{ UUIDs []string } // it is no longer silent
+	HostSilent struct{ UUIDs []string } // the host has been silent long enough to be suspect
+	HostHeard  struct{ UUIDs []string } // a silent host is sending heartbeats again
 )
 
-// CheckNode goes to the driver plugin of the host with this GPU, which may answer with NodeChecked.
+// CheckNode requests a check from the driver plugin of the host with this GPU. The plugin may respond with NodeChecked.
 type CheckNode struct {
 	UUID string
 	// ID is unique among the checks of one kind.
 	ID uint64
-	// Peers are the addresses to connect to. A check without any tests the blob store.
+	// Peers are the addresses to connect to. A check without peers tests the blob store.
 	Peers []string
 }
 
-// NodeChecked is the answer of the host with these GPUs. Reached is empty for a check of the blob store.
+// NodeChecked is the response to CheckNode from the host with these GPUs. Reached is empty for a check of the blob store.
 type NodeChecked struct {
 	UUIDs     []string
 	ID        uint64
@@ -61,7 +61,7 @@ type CacheReported struct {
 	Report weights.Report
 }
 
-// OrderDownloads goes to the driver plugin of the host with this GPU.
+// OrderDownloads sends a download order to the driver plugin of the host with this GPU.
 type OrderDownloads struct {
 	UUID  string
 	Order weights.Order

@@ -16,7 +16,7 @@ type OpenLane struct {
 	Node            string
 	UUIDs           []string
 	Job             string
-	// Overrides are those of the gang that the lane is opened for, or nil.
+	// Overrides are the overrides of the gang that the lane is opened for, or nil.
 	Overrides *gang.Overrides
 }
 
@@ -26,10 +26,11 @@ type PurgeLane struct {
 	Job  string
 }
 
-// HoldNode runs a job on a node until its uploads end. It has no answer: Nomad then shows the node with OtherJobs.
+// HoldNode runs a job on a node until the node's uploads end. It has no response: Nomad then reports the node with
+// OtherJobs set.
 type HoldNode struct{ Node string }
 
-// LaneOpened answers OpenLane.
+// LaneOpened is the response to OpenLane.
 type LaneOpened struct {
 	Lane    gang.LaneID
 	Version uint64
@@ -37,24 +38,24 @@ type LaneOpened struct {
 	Err error
 }
 
-// LanePurged answers PurgeLane.
+// LanePurged is the response to PurgeLane.
 type LanePurged struct {
 	Lane gang.LaneID
 	Err  error
 }
 
-// LaneJob is a pinned parent as Nomad shows it, with its newest allocation.
+// LaneJob is the state of a lane's pinned parent job in Nomad, with its newest allocation.
 type LaneJob struct {
 	Job        string
 	Lane       gang.LaneID
 	Allocation string
-	Node       string // of the allocation
+	Node       string // the allocation's node
 	Ended      bool   // the allocation is terminal
 	Failed     bool   // it ended unsuccessfully
 	Ending     bool   // Nomad intends to end it
 	Stopped    bool   // a stop was requested
 	Lost       bool   // Nomad only presumes that it has ended, because the client is down
-	Preempted  bool   // by a job of higher priority, as Message explains; may precede Ended
+	Preempted  bool   // a job of higher priority preempted it, as Message explains; may precede Ended
 	Invalid    bool   // the node rejected the template's config
 	WrongGPUs  bool   // the driver rejected the GPUs that Nomad assigned
 	// MissingVariable is the path of a Nomad variable that the task is waiting for.
@@ -104,7 +105,7 @@ func (g *BlockedGroup) GPUs() (count int) {
 	return count
 }
 
-// MissingDevice returns a request that the node could not serve even if it were empty.
+// MissingDevice returns a device request that the node could not satisfy even if it were empty, or nil.
 func (g *BlockedGroup) MissingDevice(n *feasibility.Node) *feasibility.Device {
 	for i, d := range g.Devices {
 		if !n.Offers(d) {

@@ -10,14 +10,14 @@ import (
 type (
 	AdmitLane struct {
 		To Keeper
-		// OpenedFor tells a new or reset keeper which member it starts its runner for.
+		// OpenedFor describes the member for which a new or reset keeper starts its runner.
 		OpenedFor *StartRun
-		// MaxRun, if set, replaces that of the run in progress.
+		// MaxRun, if set, replaces the max_run of the run in progress.
 		MaxRun *time.Duration
-		// Resume thaws paused ranks.
+		// Resume resumes paused ranks.
 		Resume bool
 	}
-	// RefuseLane ends a keeper that may not run.
+	// RefuseLane terminates a keeper that is not allowed to run.
 	RefuseLane struct {
 		To     Keeper
 		Reason string
@@ -45,22 +45,23 @@ type (
 		Pins               gang.Pins
 		Pipeline           *gang.PipelineRun
 		Checkpoint         gang.CheckpointOptions
-		// KeepFinalCheckpoint has a program's checkpoint directories stored with its result.
+		// KeepFinalCheckpoint stores a program's checkpoint directories with its result.
 		KeepFinalCheckpoint bool
-		// CheckpointsArePartialOutput stores those directories whole after a failure, because no retry is known to
-		// follow. Otherwise the files that the newest checkpoint has are left out.
+		// CheckpointsArePartialOutput stores the complete checkpoint directories as partial output after a failure,
+		// because no retry is known to follow. Otherwise the files that are in the newest checkpoint are omitted.
 		CheckpointsArePartialOutput bool
 		// Resumes means that the gang has a checkpoint block.
 		Resumes bool
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
-		// Accepted is the gang's time of acceptance, which locates its logs.
+		// Accepted is when the gang was accepted, which determines the location of its logs.
 		Accepted int64
 		// Resume is the checkpoint to resume from, or nil.
 		Resume *gang.Saved
-		// Prefetch only downloads that checkpoint and the inputs of Pipeline. It is answered with KeeperPrefetched.
+		// Prefetch makes the keeper only download the Resume checkpoint and the inputs of Pipeline. The response is
+		// KeeperPrefetched.
 		Prefetch bool
-		// SingleUse is true if the lane closes or is reset after this gang, and this one is not a video's.
+		// SingleUse is true if the lane closes or is reset after this gang, and the gang does not generate a video.
 		SingleUse bool
 		// Video is true if the gang generates a video.
 		Video bool
@@ -75,14 +76,14 @@ type (
 		// ParkBytes is set in AdmitLane.OpenedFor, if the lane may park models.
 		ParkBytes int64
 	}
-	// SaveRun orders the ranks to save after a future step and, with Hold, to wait there. It replaces any earlier one.
+	// SaveRun orders the ranks to save after a future step and, with Hold, to wait there. It replaces any earlier SaveRun.
 	SaveRun struct {
 		To   Keeper
 		Run  Run
 		Step int
 		Hold bool
-		// For protocol "none": with Barrier, keepers upload only on Collect. Urgent
-		// means that the attempt ends even if the checkpoint fails.
+		// These fields apply to protocol "none". If Barrier is set, keepers upload only when Collect is set too.
+		// Urgent means that the attempt ends even if the checkpoint fails.
 		Barrier, Collect, Urgent bool
 		// Passive collects the program's own saves, and sends no signal.
 		Passive bool
@@ -90,9 +91,9 @@ type (
 		SelfSaving bool
 		// WithheldSignals is the gang's FatalSignals.
 		WithheldSignals uint64
-		// CommittedStep is that of the attempt's newest checkpoint, or 0.
+		// CommittedStep is the step of the attempt's newest checkpoint, or 0.
 		CommittedStep int
-		// Version is that of the member's KeeperSaveStatus when the barrier was lifted.
+		// Version is the member's KeeperSaveStatus.Version when the barrier was released.
 		Version int64
 		// Local, with Collect, leaves the save on the nodes' disks.
 		Local bool
@@ -118,7 +119,8 @@ type (
 		To     Keeper
 		Run    Run
 		Reason string
-		// Within, if set, is when the keeper kills ranks that have not stopped, unless it has a stop_timeout.
+		// Within, if set, is how long the keeper waits before it kills ranks that have not stopped. A stop_timeout
+		// overrides it.
 		Within time.Duration
 	}
 	CancelRun struct {

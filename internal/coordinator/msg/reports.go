@@ -35,7 +35,7 @@ type KeeperReport interface {
 	Sender() Keeper
 }
 
-// RunOf returns the run of a report that needs a membership check, and zero for other reports.
+// RunOf returns the run of a report whose sender must be a member of that run. It returns zero for other reports.
 func RunOf(in KeeperReport) Run {
 	switch in := in.(type) {
 	case KeeperStage:
@@ -68,7 +68,7 @@ type RankStep struct {
 	Past []rankhealth.Step
 }
 
-// Took is the rank's own work in the step.
+// Took returns the time that the rank spent on its own work in the step.
 func (s RankStep) Took() time.Duration { return time.Duration(s.Millis * float64(time.Millisecond)) }
 
 // Shard is one rank's part of a gang checkpoint, as an object of the blob store.
@@ -86,7 +86,7 @@ type (
 		Keeper
 		Address string
 		State   KeeperState
-		// Run is its current run, or its last one if it is idle. Term is the newest term that it has accepted.
+		// Run is the keeper's current run, or its last run if it is idle. Term is the newest term that it has accepted.
 		Run  Run
 		Term gang.Sealed
 
@@ -107,7 +107,7 @@ type (
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }
-	// KeeperAccepted reports that the run has begun. Mute ranks report no steps.
+	// KeeperAccepted reports that the run has started. Mute is true if the ranks report no steps.
 	KeeperAccepted struct {
 		Keeper
 		Run        Run
@@ -136,7 +136,7 @@ type (
 		Run    Run
 		Step   int
 		Model  string
-		Shards []Shard // empty if member 0 keeps its own
+		Shards []Shard // empty if member 0 adds its own shards at the commit
 		// Local is true if the member's part is on its node's disk instead.
 		Local bool
 	}
@@ -168,11 +168,11 @@ type (
 		Keeper
 		Run                 Run
 		Artifact, Thumbnail *gang.Artifact
-		Warning             string // the entries that a directory lacks
-		Incomplete          bool   // a regular file is among them
+		Warning             string // lists the entries that were omitted from an output directory
+		Incomplete          bool   // one of the omitted entries is a regular file
 		// FinalPart is true if the member has a part of the final checkpoint.
 		FinalPart bool
-		// Exited is true if an ordinary program has succeeded, and Uploading if its node then uploads files.
+		// Exited is true if an ordinary program has succeeded. Uploading is true if its node then uploads files.
 		Exited, Uploading bool
 	}
 	KeeperError struct {
@@ -204,7 +204,7 @@ type (
 		Outcome Outcome
 		Message string
 		Closing bool // the lane closes regardless of further orders
-		// Uploading is true if the node uploads what the run wrote, in the background.
+		// Uploading is true if the node uploads the run's output in the background.
 		Uploading bool
 	}
 	// KeeperRefused rejects an order for a run that the keeper is not running.
@@ -236,8 +236,8 @@ const ClassAmbiguousResume = "ambiguous_resume"
 
 // Classes of gangrun's warnings.
 const (
-	ClassAssumedWeights = "assumed_weights" // the weights may not be those that the gang meant
-	ClassModelChanged   = "model_changed"   // an earlier gang changed them
+	ClassAssumedWeights = "assumed_weights" // the weights may not be the ones that the gang intended
+	ClassModelChanged   = "model_changed"   // an earlier gang modified the weights
 )
 
 // Outcome is how a run ended in one lane.
@@ -254,8 +254,7 @@ const (
 	OutcomeYielded // the run was stopped, and the lane is idle
 )
 
-// KeeperActivity says that a program with protocol "none" has recently printed, or changed
-// its checkpoint directory.
+// KeeperActivity reports that a program with protocol "none" has recently printed output, or changed its checkpoint directory.
 type KeeperActivity struct {
 	Keeper
 	Run Run
@@ -271,17 +270,17 @@ type KeeperSaveStatus struct {
 	Keeper
 	Run  Run
 	Step int
-	// Waiting says why the save is incomplete; it is empty once the member has settled.
+	// Waiting is the reason why the save is incomplete. It is empty once the member has settled.
 	Waiting         string
 	Written, Exited bool
 
-	// Signalled is true if its workers were asked to save, and HasHandler if they could have been.
+	// Signalled is true if the member's workers were sent the checkpoint signal. HasHandler is true if they handle it.
 	Signalled, HasHandler bool
-	// Unhandled says why they cannot be asked.
+	// Unhandled is the reason why the signal cannot be sent to the workers.
 	Unhandled string
 	// Idle is true if no save has begun or is due. Unanswered is true if none has begun since the signal.
 	Idle, Unanswered bool
-	// Crash describes a rank's crash, and Warning why a resume may be incomplete.
+	// Crash describes a rank's crash. Warning explains why a resume may be incomplete.
 	Crash, Warning string
 	// SettledFor is how long ago its new files settled.
 	SettledFor time.Duration
@@ -292,55 +291,54 @@ type KeeperSaveStatus struct {
 	Evidence *saves.Report
 }
 
-// KeeperPaused says that the ranks are frozen until AdmitLane.Resume. Since is by the node's clock.
+// KeeperPaused reports that the ranks are frozen until AdmitLane.Resume. Since uses the node's clock.
 type KeeperPaused struct {
 	Keeper
 	Run   Run
 	Since time.Time
 }
 
-// KeeperRanksDone says that all ranks of member 0 have succeeded. Their output is not stored yet.
+// KeeperRanksDone reports that all ranks of member 0 have succeeded. Their output is not stored yet.
 type KeeperRanksDone struct {
 	Keeper
 	Run Run
 }
 
-// KeeperInterrupted says that a rank has exited in response to a checkpoint signal.
+// KeeperInterrupted reports that a rank has exited in response to a checkpoint signal.
 type KeeperInterrupted struct {
 	Keeper
-	// Signal is that signal if it killed the rank, or 0.
+	// Signal is the checkpoint signal if it killed the rank, or 0.
 	Signal  uint32
 	Run     Run
 	Message string
 }
 
-// KeeperCheckpointProgress says that a lane has recently written, uploaded or downloaded
-// checkpoint data.
+// KeeperCheckpointProgress reports that a lane has recently written, uploaded or downloaded checkpoint data.
 type KeeperCheckpointProgress struct {
 	Keeper
 	Run Run
 }
 
-// KeeperPrefetched answers a StartRun with Prefetch set.
+// KeeperPrefetched is the response to a StartRun with Prefetch set.
 type KeeperPrefetched struct {
 	Keeper
 	Run Run
 	// Err is empty if the checkpoint is on the node.
 	Err string
-	// Unusable means that this attempt cannot use the checkpoint; Damaged, that this node finds it missing or corrupt.
+	// Unusable means that this attempt cannot use the checkpoint. Damaged means that this node found it missing or corrupt.
 	Unusable, Damaged bool
 	// BadInput means that the output of a dependency is missing or corrupt.
 	BadInput bool
 }
 
-// KeeperStoreWait says that a member waits for the blob store or, with an empty Err, no longer does.
+// KeeperStoreWait reports that a member is waiting for the blob store. An empty Err means that the wait is over.
 type KeeperStoreWait struct {
 	Keeper
 	Run Run
 	// Result is set for the upload of the result, and unset for downloads before the run.
 	Result bool
-	// Locked means that it waits for an earlier attempt's lock on the template's checkpoint_dir instead.
-	// With Result, it waits for a file server to take its writes.
+	// Locked means that the member is not waiting for the blob store, but for an earlier attempt's lock on the
+	// template's checkpoint_dir. If Result is also set, it is waiting for a file server to accept its writes.
 	Locked bool
 	Err    string
 }
@@ -371,7 +369,7 @@ type (
 		Model      string
 		Wake, Load time.Duration
 	}
-	// KeeperSwitchFailed answers SwitchModel. Unless the lane is Closing, one of its other models is active.
+	// KeeperSwitchFailed reports that SwitchModel failed. Unless Closing is set, one of the lane's other models is active.
 	KeeperSwitchFailed struct {
 		Keeper
 		Run            Run

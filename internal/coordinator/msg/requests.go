@@ -12,12 +12,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// SubmitRequest submits gangs, all or none. Templates has their validated templates, by name.
+// SubmitRequest submits gangs, all or none. Templates holds their validated templates, by name.
 type SubmitRequest struct {
 	Specs     []gang.Spec
 	Templates map[string]Template
 	Reply     int
-	// Rejected, if set, is the answer unless the request repeats an accepted one.
+	// Rejected, if set, is returned as the error, unless the request repeats an accepted one.
 	Rejected error
 	// Archived and Unarchived are the existing gangs that Specs depend on, as they were looked up.
 	Archived   map[gang.ID]gang.Status
@@ -72,8 +72,8 @@ type UpdateRequest struct {
 	Reply  int
 }
 
-// RedactRequest removes the parameters, inputs, messages, result and checkpoints of a gang that has ended.
-// Once it is answered without an error, this leader no longer writes them to the archive.
+// RedactRequest removes the parameters, inputs, messages, result and checkpoints of a gang that has ended. Once the
+// request has succeeded, this leader no longer writes them to the archive.
 type RedactRequest struct {
 	ID    gang.ID
 	Reply int
@@ -96,7 +96,7 @@ type EndQuarantineRequest struct {
 // HealthCheckFailed reports that the health check has rejected a quarantined GPU.
 type HealthCheckFailed struct {
 	UUID string
-	// Since is that of the quarantine that it tested.
+	// Since is the start time of the quarantine that the check tested.
 	Since int64
 	Reply int
 }
@@ -132,13 +132,13 @@ type (
 	}
 )
 
-// PrefetchRequest is answered once the downloads have been started.
+// PrefetchRequest starts downloads of weights. The reply is sent once they have been started.
 type PrefetchRequest struct {
 	Prefetch weights.Prefetch
 	Reply    int
 }
 
-// ModelsDeclared is the registry's state. A term neither opens nor cancels warm-ups before the first one.
+// ModelsDeclared carries the model registry's state. A leader neither starts nor cancels warm-ups until it has received one.
 type ModelsDeclared struct {
 	catalog.Declaration
 	Reply int
@@ -153,7 +153,7 @@ type Reconfigure struct {
 	ReadyTimeout, BlobOutageTimeout time.Duration
 }
 
-// Answer replies to a request with the current statuses, or with the reason for its refusal.
+// Answer is the reply to a request. It holds the current statuses, or the reason why the request was refused.
 type Answer struct {
 	Reply    int
 	Statuses []gang.Status

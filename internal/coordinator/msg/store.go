@@ -12,7 +12,7 @@ type Publish struct {
 	Manifest Manifest
 }
 
-// Manifest is what a finished gang leaves in the blob store.
+// Manifest describes the result of a finished gang in the blob store.
 type Manifest struct {
 	Gang      gang.ID        `json:"gang"`
 	Attempt   int            `json:"attempt"`
@@ -22,14 +22,14 @@ type Manifest struct {
 	Outputs   []gang.Output  `json:"outputs,omitempty"`
 	// MoreOutput is gang.Record.MoreOutput.
 	MoreOutput bool `json:"more_output,omitempty"`
-	// Uploading are the members whose nodes upload their files. Their outputs are added before the manifest is written.
+	// Uploading lists the members whose nodes upload their files. Their outputs are added before the manifest is written.
 	Uploading []int `json:"-"`
 	// Final is committed from the parts of FinalMembers before the manifest is written.
 	Final        *gang.FinalCheckpoint `json:"final_checkpoint,omitempty"`
 	FinalMembers []int                 `json:"-"`
 }
 
-// Published answers Publish with the manifest that is stored. Err wraps ErrPublished on a conflict.
+// Published is the response to Publish, with the stored manifest. Err wraps ErrPublished on a conflict.
 type Published struct {
 	Run      Run
 	Manifest Manifest
@@ -39,7 +39,7 @@ type Published struct {
 // FindSaved lists the checkpoints of a run, which its gang's record may lack.
 type FindSaved struct{ Run Run }
 
-// SavedFound answers FindSaved with the latest checkpoints, newest first.
+// SavedFound is the response to FindSaved, with the latest checkpoints, newest first.
 type SavedFound struct {
 	Run   Run
 	Saved []gang.Saved
@@ -55,7 +55,7 @@ type CommitLocal struct {
 	Keep    []gang.Saved
 }
 
-// LocalCommitted answers CommitLocal. The checkpoint exists if no member is Missing, and Err is nil.
+// LocalCommitted is the response to CommitLocal. The checkpoint exists if Missing is empty and Err is nil.
 type LocalCommitted struct {
 	Gang    gang.ID
 	Saved   gang.Saved
@@ -71,7 +71,7 @@ type DropSaved struct {
 	Keep *gang.FinalCheckpoint
 }
 
-// SavedDropped answers DropSaved.
+// SavedDropped is the response to DropSaved.
 type SavedDropped struct {
 	Gang gang.ID
 	Err  error
@@ -83,7 +83,7 @@ type VerifySaved struct {
 	Saved gang.Saved
 }
 
-// SavedVerified answers VerifySaved. Err is nil if the checkpoint is intact.
+// SavedVerified is the response to VerifySaved. Err is nil if the checkpoint is intact.
 type SavedVerified struct {
 	Run Run
 	Err error
@@ -92,14 +92,14 @@ type SavedVerified struct {
 // ArchiveGang writes an ended gang to the archive.
 type ArchiveGang struct{ Gang gang.Status }
 
-// GangArchived answers ArchiveGang. The copy is durable if Err is nil.
+// GangArchived is the response to ArchiveGang. The copy is durable if Err is nil.
 type GangArchived struct {
 	Gang gang.ID
 	Err  error
 }
 
-// ArchiveRequest moves an ended gang to the archive ahead of its turn. The answer wraps
-// gang.ErrNotNow until the gang has left Consul, so the request is repeated.
+// ArchiveRequest archives an ended gang early. The reply's error wraps gang.ErrNotNow until the gang has been deleted
+// from Consul, so that the caller retries.
 type ArchiveRequest struct {
 	ID    gang.ID
 	Reply int

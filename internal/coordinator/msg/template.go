@@ -14,7 +14,7 @@ import (
 type Template struct {
 	// Version grows whenever the operator changes the template.
 	Version uint64
-	// Estimate is the default for its gangs, or 0.
+	// Estimate is the default run time estimate of the template's gangs, or 0.
 	Estimate time.Duration
 	// ReadyTimeout limits the time from the decision until all members are ready; 0 if unset.
 	ReadyTimeout time.Duration
@@ -22,13 +22,13 @@ type Template struct {
 	Need gang.Need
 	// NeedPerGPU raises Need in proportion to a member's GPUs.
 	NeedPerGPU gang.Need
-	// Requirements restrict its nodes.
+	// Requirements restrict the nodes on which its lanes can run.
 	Requirements *feasibility.Requirements
 	// RunnerProtocol is true if its ranks speak the runner protocol.
 	RunnerProtocol bool
 	// Image is the OCI reference of the container that its ranks run in, or empty.
 	Image string
-	// Launcher is true if a program of the operator's starts its command.
+	// Launcher is true if its command is started through a launcher program that the operator supplies.
 	Launcher bool
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
@@ -36,11 +36,11 @@ type Template struct {
 	StaticPorts bool
 	// RunAsTenant is true if its ranks run as their tenant's Unix user.
 	RunAsTenant bool
-	// RunAsService is true if they run as gangd's service user.
+	// RunAsService is true if its ranks run as gangd's service user.
 	RunAsService bool
-	// Isolation is what it needs of its nodes' kernels.
+	// Isolation is the isolation that its nodes' kernels must support.
 	Isolation gang.Isolation
-	// User is the task's, or empty.
+	// User is the Nomad task's user, or empty.
 	User string
 	// ParkBytes is its park_memory, or 0.
 	ParkBytes int64
@@ -59,7 +59,7 @@ func (t Template) Fill(s *gang.Spec) {
 	s.MemberNeed = t.MemberNeed(s)
 	s.RunAs = ""
 	s.SubordinateIDs = 0
-	s.Profile = "" // only admission sets them
+	s.Profile = ""
 	s.LoadTogether = t.LoadTogether
 	if t.LoadTogether && s.Video != "" {
 		s.Elastic = nil // a smaller size would have to load the model again
@@ -71,7 +71,7 @@ func (t Template) MemberNeed(s *gang.Spec) gang.Need {
 	return s.Overrides.Need(s.Overrides.ScaleNeed(t.Need, t.NeedPerGPU, s.GPUsPerNode))
 }
 
-// Admit refuses a gang that sets what the template does not allow or would ignore.
+// Admit refuses a gang with settings that the template does not allow or would ignore.
 func (t Template) Admit(s *gang.Spec) error {
 	if t.RunnerProtocol && s.CheckpointOptions() != (gang.CheckpointOptions{}) {
 		return gang.RefuseField("checkpoint", `signal, stop_signal, settle, layout and keep require a template with protocol = "none"; remove them`)
@@ -145,7 +145,7 @@ func (t Template) admitShape(s *gang.Spec) error {
 	return nil
 }
 
-// admitRunAs checks a gang whose template runs as the tenant's user, and keeps its lanes to its tenant.
+// admitRunAs checks a gang whose template runs as the tenant's user, and restricts the reuse of its lanes to its tenant.
 func admitRunAs(s *gang.Spec) error {
 	if s.Video != "" {
 		return gang.RefuseField("template", `a video model's template needs one service user; an operator must remove its run_as = "tenant"`)
@@ -163,7 +163,7 @@ type TemplateSeen struct {
 	Version uint64
 }
 
-// TemplatePlacement is where the members of one version of a template can run.
+// TemplatePlacement describes where the members of one version of a template can run.
 type TemplatePlacement struct {
 	Name         string
 	Version      uint64
@@ -172,10 +172,10 @@ type TemplatePlacement struct {
 	Requirements feasibility.Requirements
 }
 
-// ProbeTemplate reads and validates a template. It is answered with TemplateProbed.
+// ProbeTemplate reads and validates a template. The response is TemplateProbed.
 type ProbeTemplate struct{ Name string }
 
-// TemplateProbed has a template's version, or an error that wraps ErrTemplate if it is unusable.
+// TemplateProbed holds a template's version, or an error that wraps ErrTemplate if the template is unusable.
 type TemplateProbed struct {
 	Name      string
 	Version   uint64
@@ -192,7 +192,7 @@ var ErrTemplateVersion = errors.New("template version changed")
 // ErrTemplateDenied is an ErrTemplate that only an attempt to open a lane reveals.
 var ErrTemplateDenied = fmt.Errorf("%w: permission denied", ErrTemplate)
 
-// ErrGangDenied means that Nomad denies what a gang adds to its template.
+// ErrGangDenied means that Nomad denied permission for a gang's overrides of its template.
 var ErrGangDenied = errors.New("permission denied for the gang's overrides")
 
 func (TemplateSeen) input()      {}

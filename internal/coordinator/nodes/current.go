@@ -4,7 +4,7 @@ package nodes
 func (r *Registry) Current(uuids []string) (id string) {
 	var newest uint64
 	for _, u := range uuids {
-		for _, n := range r.shown[u] {
+		for _, n := range r.byGPU[u] {
 			if !n.gone && !n.view.Down && n.changed > newest {
 				id = n.view.ID
 				newest = n.changed

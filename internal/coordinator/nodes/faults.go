@@ -3,18 +3,17 @@ package nodes
 import "time"
 
 const (
-	// FaultsFor is how long a GPU's fault counts.
+	// FaultTTL is how long a GPU's fault counts.
 	FaultsFor = 24 * time.Hour
-	// maxFaults bounds those that are kept: beyond it the oldest are forgotten.
+	// maxFaults limits the faults that are kept. Beyond it, the oldest are dropped.
 	maxFaults = 1 << 16
 )
 
-// faultLog counts what befell GPUs within FaultsFor, as far as this leader saw
-// it: that they fell ill, or were of a member that was lost. Another leader
-// begins anew.
+// faultLog counts the faults that this leader has seen on each GPU within FaultTTL, such as a GPU becoming unhealthy
+// or its member being lost. It is not stored, so a new leader starts from zero.
 type faultLog struct {
-	told   []fault // oldest first
-	counts map[string]int
+	entries []fault // oldest first
+	counts  map[string]int
 }
 
 type fault struct {
@@ -26,28 +25,28 @@ func (f *faultLog) add(uuid string, at time.Time) {
 	if f.counts == nil {
 		f.counts = make(map[string]int)
 	}
-	if len(f.told) == maxFaults {
-		f.drop()
+	if len(f.entries) == maxFaults {
+		f.dropOldest()
 	}
-	f.told = append(f.told, fault{uuid, at})
+	f.entries = append(f.entries, fault{uuid, at})
 	f.counts[uuid]++
 }
 
-// of is how many a GPU had.
-func (f *faultLog) of(uuid string) int { return f.counts[uuid] }
+// count returns the number of recent faults of a GPU.
+func (f *faultLog) count(uuid string) int { return f.counts[uuid] }
 
-// forget drops those that no longer count, and returns their GPUs.
-func (f *faultLog) forget(now time.Time) (uuids []string) {
-	for len(f.told) > 0 && now.Sub(f.told[0].at) >= FaultsFor {
-		uuids = append(uuids, f.told[0].uuid)
-		f.drop()
+// expire drops the faults that are older than FaultTTL, and returns their GPUs.
+func (f *faultLog) expire(now time.Time) (uuids []string) {
+	for len(f.entries) > 0 && now.Sub(f.entries[0].at) >= FaultsFor {
+		uuids = append(uuids, f.entries[0].uuid)
+		f.dropOldest()
 	}
 	return uuids
 }
 
-func (f *faultLog) drop() {
-	uuid := f.told[0].uuid
-	f.told = f.told[1:]
+func (f *faultLog) dropOldest() {
+	uuid := f.entries[0].uuid
+	f.entries = f.entries[1:]
 	f.counts[uuid]--
 	if f.counts[uuid] == 0 {
 		delete(f.counts, uuid)
@@ -62,5 +61,5 @@ func (r *Registry) AddFaults(uuids []string) {
 	r.Refresh(uuids)
 }
 
-// ExpireFaults drops the faults that are older than FaultsFor.
-func (r *Registry) ExpireFaults() { r.Refresh(r.faults.forget(r.hooks.Now())) }
+// ExpireFaults drops the faults that are older than FaultTTL.
+func (r *Registry) ExpireFaults() { r.Refresh(r.faults.expire(r.hooks.Now())) }

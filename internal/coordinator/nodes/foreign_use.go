@@ -6,18 +6,17 @@ import (
 	"time"
 )
 
-// WithheldFor is how long GPUs take no gangs after a keeper has found them in use, if the device
-// plugin does not report why.
+// WithholdPeriod is how long GPUs take no gangs after a keeper has found them in use, if the device plugin does not report why.
 const WithheldFor = time.Minute
 
 // withholding is a keeper's report that the GPUs of its lane were not free.
 type withholding struct {
-	lane  []string // the UUIDs of all of them
+	lane  []string // the UUIDs of all of the lane's GPUs
 	why   string
 	until time.Time
 }
 
-// foreignUse says why a healthy GPU that no Nomad job holds takes no gangs, or returns "".
+// foreignUse returns why a healthy GPU that no Nomad job holds takes no gangs, or "".
 func (r *Registry) foreignUse(g GPU) string {
 	if g.ForeignUse != "" && (g.ForeignUseCertain || r.hooks.Holder(g.UUID) == nil) {
 		return g.ForeignUse
@@ -37,8 +36,8 @@ func (r *Registry) Withhold(uuids []string, why string) {
 	r.Refresh(uuids)
 }
 
-// releaseExplained ends a withholding once the device plugin names the GPU that caused it. Its
-// report is exact, and ends as soon as the cause does.
+// releaseExplained ends a withholding once the device plugin names the GPU that caused it. The plugin's report is
+// exact, and is cleared as soon as the cause is gone.
 func (r *Registry) releaseExplained(uuids []string) {
 	for _, u := range uuids {
 		w, withheld := r.withheld[u]
@@ -52,7 +51,7 @@ func (w withholding) explainedBy(g GPU) bool {
 	return (g.ForeignUse != "" || !g.Healthy) && slices.Contains(w.lane, g.UUID)
 }
 
-// ExpireWithheld returns the GPUs to service that have been withheld for WithheldFor.
+// ExpireWithheld returns GPUs to service once they have been withheld for WithholdPeriod.
 func (r *Registry) ExpireWithheld() {
 	var expired []string
 	for u, w := range r.withheld {
@@ -61,5 +60,5 @@ func (r *Registry) ExpireWithheld() {
 			expired = append(expired, u)
 		}
 	}
-	r.Refresh(expired) // which sorts the nodes
+	r.Refresh(expired) // Refresh sorts the nodes, so map order does not matter
 }

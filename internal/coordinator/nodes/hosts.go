@@ -10,16 +10,16 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// host is what the processes of a machine say, found by the GPUs it has.
+// host holds what the plugins on one machine have reported. Hosts are identified by their GPUs.
 type host struct {
-	uuids  []string // of all GPUs that it ever had: some may be another host's by now
+	uuids  []string // all GPUs that it has ever had; some may belong to another host by now
 	gpus   []GPU
-	driver bool // its driver plugin can be reached
+	driver bool // its driver plugin is connected
 	silent bool
 	// uploading is Driver.Uploading. Before uploadExpectedBy, the plugin may not know of an upload yet.
 	uploading        bool
 	uploadExpectedBy time.Time
-	// uploadsFailingUntil bounds Driver.UploadsFailing, in case the host falls silent.
+	// uploadsFailingUntil is when Driver.UploadsFailing expires, in case the host falls silent.
 	uploadsFailingUntil time.Time
 	// tooOld is Driver.TooOld.
 	tooOld bool
@@ -29,26 +29,26 @@ type host struct {
 	hungMounts []string
 	// diskPressure is DiskPressure.Problem.
 	diskPressure string
-	// address is empty unless it answers probes.
+	// address is empty unless the host responds to probes.
 	address         string
 	certificate, ca auth.Validity
 	// inventoryDueSince is when inventory became inventoryAwaited.
 	inventory         inventoryState
 	inventoryDueSince time.Time
-	// silentSince is when it became silent last.
+	// silentSince is when the host last became silent.
 	silentSince time.Time
-	// spot: it may be taken away; goneAt is when it will be, as notice says.
+	// spot is true if the host may be reclaimed. After a spot notice, goneAt is the termination time, and notice is the reason.
 	spot   bool
 	goneAt time.Time
 	notice string
 	// shutdownBy is when a host that is shutting down stops its lanes, or zero.
 	shutdownBy time.Time
-	// plugin and clockAhead are as DriverUp has them.
+	// plugin and clockAhead are Driver.Plugin and Driver.ClockAhead.
 	plugin     string
 	clockAhead time.Duration
 }
 
-// inventoryState says whether a report from a host's device plugin is outstanding.
+// inventoryState describes whether a report from a host's device plugin is outstanding.
 type inventoryState int
 
 const (
@@ -57,7 +57,7 @@ const (
 	inventoryOverdue                       // awaited for longer than InventoryTimeout
 )
 
-// host finds the host that has one of the GPUs, or makes it.
+// host returns the host that has any of the GPUs, and creates it if there is none.
 func (r *Registry) host(uuids []string) *host {
 	var h *host
 	for _, u := range uuids {
@@ -74,18 +74,18 @@ func (r *Registry) host(uuids []string) *host {
 			continue
 		}
 		r.hosts[u] = h
-		if !slices.Contains(h.uuids, u) { // else another host had it meanwhile
+		if !slices.Contains(h.uuids, u) { // it is already listed if the GPU moved to another host and back
 			h.uuids = append(h.uuids, u)
 		}
 	}
 	return h
 }
 
-// noticeSlack is how much the way of a notice to gangd may move its time.
+// noticeSlack is how much network latency may shift the termination time of a repeated spot notice.
 const noticeSlack = time.Second
 
-// DriverUp takes in what a host's driver plugin says. A notice that is told again
-// is reckoned anew, and stands as it was first told if that is about the same.
+// DriverUp applies a report from a host's driver plugin. A repeated spot notice keeps its original termination time,
+// unless the reason has changed or the time differs by more than noticeSlack.
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
 	h.driver = true
@@ -122,7 +122,7 @@ func (r *Registry) DriverUp(in Driver) {
 	r.Refresh(in.UUIDs)
 }
 
-// ExpectUpload marks a node as uploading for a time, whatever its driver plugin reports.
+// ExpectUpload marks a node as uploading for the given time, regardless of what its driver plugin reports.
 func (r *Registry) ExpectUpload(id string, within time.Duration) {
 	by := r.hooks.Now().Add(within)
 	if n := r.nodes[id]; n != nil && r.hostOf(n) != nil && by.After(r.hostOf(n).uploadExpectedBy) {
@@ -153,29 +153,28 @@ func (r *Registry) SetInventory(gpus []GPU) (failed []GPU) {
 	return failed
 }
 
-// lastKnown is a GPU as its device plugin told it last, or else as Nomad shows it: what an earlier
-// leader was told of it may not have been acted on.
+// lastKnown returns a GPU as its device plugin last reported it to this leader, or else as Nomad lists it. A failure
+// that was reported to an earlier leader may not have been acted on.
 func (r *Registry) lastKnown(h *host, uuid string) (was GPU) {
 	if i := slices.IndexFunc(h.gpus, func(g GPU) bool { return g.UUID == uuid }); i >= 0 {
 		return h.gpus[i]
 	}
-	for _, n := range r.shown[uuid] {
+	for _, n := range r.byGPU[uuid] {
 		was = n.view.Devices[uuid]
 	}
 	return was
 }
 
-// HostForgotten is for how long nothing is heard of a host before what it said may be
-// forgotten. One that is heard again says it again: its driver plugin with a new stream, since streams
-// that carry nothing are ended soon, and its device plugin within minutes.
+// HostTTL is how long a host must be silent before its reports may be deleted. A host that returns reports again: its
+// driver plugin on a new stream, because idle streams are closed soon, and its device plugin within minutes.
 const HostForgotten = time.Minute
 
-// InventoryTimeout is how long Nomad's word is taken for the GPUs of a host whose device plugin says nothing.
-// It says them again within four minutes (link.RunDevice), and is the only one who tells of failures.
+// InventoryTimeout is how long Nomad's list of a host's GPUs is trusted without a report from the host's device
+// plugin. The plugin repeats its report within four minutes (link.RunDevice), and is the only source of GPU failures.
 const InventoryTimeout = 5 * time.Minute
 
-// missInventories looks for hosts whose device plugins have never reached this leader.
-func (r *Registry) missInventories() {
+// markOverdueInventories marks the hosts whose device plugins have not reported to this leader within InventoryTimeout.
+func (r *Registry) markOverdueInventories() {
 	for _, u := range sortedIDs(r.hosts) {
 		if h := r.hosts[u]; h.inventory == inventoryAwaited && r.hooks.Now().Sub(h.inventoryDueSince) >= InventoryTimeout {
 			h.inventory = inventoryOverdue
@@ -184,16 +183,16 @@ func (r *Registry) missInventories() {
 	}
 }
 
-// SweepHosts looks at all hosts once a minute, and drops what those said whose machines were taken away:
-// nothing is heard of them, and Nomad shows none of their GPUs, which no lane is on.
+// SweepHosts checks all hosts once a minute, and deletes the ones whose machines are gone: the host is silent, Nomad
+// lists none of its GPUs, and no lane holds them.
 func (r *Registry) SweepHosts() {
 	if r.hooks.Now().Before(r.hostsSwept.Add(HostForgotten)) {
 		return
 	}
 	r.hostsSwept = r.hooks.Now()
-	r.missInventories()
+	r.markOverdueInventories()
 	maps.DeleteFunc(r.hosts, func(u string, h *host) bool {
-		return h.silent && !h.driver && r.hooks.Now().Sub(h.silentSince) >= HostForgotten && len(r.shown[u]) == 0 && r.hooks.Holder(u) == nil
+		return h.silent && !h.driver && r.hooks.Now().Sub(h.silentSince) >= HostForgotten && len(r.byGPU[u]) == 0 && r.hooks.Holder(u) == nil
 	})
 	maps.DeleteFunc(r.silent, func(h *host, _ bool) bool {
 		return !slices.ContainsFunc(h.uuids, func(u string) bool { return r.hosts[u] == h })
@@ -209,8 +208,8 @@ func (r *Registry) hostOf(n *node) *host {
 	return nil
 }
 
-// ClockError is how far the clocks of nodes are before this agent's, as the one in the middle
-// has it: a leader whose clock is months ahead would remove what is to stay.
+// ClockError returns the median of how far the nodes' clocks are ahead of this agent's. Callers check it because a
+// leader whose clock is months ahead would delete data too early.
 func (r *Registry) ClockError() time.Duration {
 	var ahead []time.Duration
 	seen := make(map[*host]bool)
@@ -233,7 +232,7 @@ func (r *Registry) DriverDown(uuids []string) {
 	r.Refresh(uuids)
 }
 
-// nomadNoticesWithin bounds how long Nomad shows a terminated node as ready.
+// nomadNoticesWithin is the longest time that Nomad lists a terminated node as ready.
 const nomadNoticesWithin = 5 * time.Minute
 
 // MarkSilent records that the host with these GPUs has missed its heartbeats.
@@ -245,14 +244,14 @@ func (r *Registry) MarkSilent(uuids []string) {
 		r.silent[h] = true
 	}
 	if !h.goneAt.IsZero() && len(uuids) > 0 {
-		for _, n := range r.shown[uuids[0]] {
+		for _, n := range r.byGPU[uuids[0]] {
 			n.terminatedUntil = r.hooks.Now().Add(nomadNoticesWithin)
 		}
 	}
 	r.Refresh(uuids)
 }
 
-// MarkHeard reverses MarkSilent.
+// MarkResponsive reverses MarkSilent.
 func (r *Registry) MarkHeard(uuids []string) {
 	h := r.host(uuids)
 	h.silent = false
@@ -275,8 +274,8 @@ func (r *Registry) Leaving(uuids []string) bool {
 	return false
 }
 
-// ShutdownBy returns when the host with these GPUs stops its lanes to shut down, or the zero time.
-// Unlike Leaving, it does not say that a silent host's processes are gone.
+// ShutdownBy returns when the host with these GPUs stops its lanes to shut down, or the zero time. Unlike Leaving, it
+// does not imply that a silent host's processes are gone.
 func (r *Registry) ShutdownBy(uuids []string) time.Time {
 	if len(uuids) == 0 || r.hosts[uuids[0]] == nil {
 		return time.Time{}
@@ -303,7 +302,7 @@ func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) 
 	return "", 0
 }
 
-// DriverReachable reports whether the driver plugin of the host with these GPUs is connected and heard.
+// DriverReachable reports whether the driver plugin of the host with these GPUs is connected, and the host is not silent.
 func (r *Registry) DriverReachable(uuids []string) bool {
 	return slices.ContainsFunc(uuids, func(u string) bool {
 		h := r.hosts[u]

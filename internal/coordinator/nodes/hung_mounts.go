@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxNamedNodes bounds the nodes that one condition lists. A file server's outage can affect all of them.
+// maxNamedNodes limits the nodes that one condition lists. A file server's outage can affect all nodes.
 const maxNamedNodes = 5
 
 // HungMounts lists the network mounts that do not respond on the host with these GPUs. A silent host has none.

@@ -14,12 +14,12 @@ func TestOnlySoManyFaultsAreKept(t *testing.T) {
 	for i := range maxFaults + 3 {
 		f.add(fmt.Sprint("GPU-", i/2), at)
 	}
-	if len(f.told) != maxFaults || f.of("GPU-0") != 0 || f.of("GPU-1") != 1 || f.of("GPU-2") != 2 {
-		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.told), f.of("GPU-0"), f.of("GPU-1"), f.of("GPU-2"))
+	if len(f.entries) != maxFaults || f.count("GPU-0") != 0 || f.count("GPU-1") != 1 || f.count("GPU-2") != 2 {
+		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.entries), f.count("GPU-0"), f.count("GPU-1"), f.count("GPU-2"))
 	}
-	f.forget(at.Add(FaultsFor))
-	if len(f.told) != 0 || len(f.counts) != 0 {
-		t.Errorf("a day later %d are kept, of %d GPUs", len(f.told), len(f.counts))
+	f.expire(at.Add(FaultsFor))
+	if len(f.entries) != 0 || len(f.counts) != 0 {
+		t.Errorf("a day later %d are kept, of %d GPUs", len(f.entries), len(f.counts))
 	}
 }
 
@@ -40,7 +40,7 @@ func TestAFullNodeIsTriedAgainOnceOthersHoldLess(t *testing.T) {
 	} {
 		now := v
 		c.change(&now)
-		if mayHaveRoom(v, now) != c.want {
+		if mayHaveCapacity(v, now) != c.want {
 			t.Errorf("%s: it may have room now: %t", c.name, !c.want)
 		}
 	}

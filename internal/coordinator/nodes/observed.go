@@ -8,9 +8,9 @@ type Observed struct {
 	State cluster.NodeState
 	// Removed is true if it is no longer in Nomad.
 	Removed bool
-	// Superseded is true if a newer node has its GPUs. The plugins that are heard are then that node's.
+	// Superseded is true if a newer node has its GPUs. Reports from the host's plugins then belong to that node.
 	Superseded bool
-	// Heard is true if its plugins have reached this leader at all.
+	// Reported is true if its plugins have ever reported to this leader.
 	Heard bool
 	// Connected is true while its driver plugin has a stream. Noticed is true after a spot notice.
 	Connected, Silent, Noticed bool
@@ -20,7 +20,7 @@ type Observed struct {
 	UploadsFailing bool
 }
 
-// IDs lists all nodes in order.
+// IDs returns the sorted IDs of all nodes.
 func (r *Registry) IDs() []string { return sortedIDs(r.nodes) }
 
 // Class returns a node's Nomad node class, or "".
@@ -53,7 +53,7 @@ func (r *Registry) Observe(id string) Observed {
 
 func (r *Registry) superseded(n *node) bool {
 	for uuid := range n.view.Devices {
-		for _, other := range r.shown[uuid] {
+		for _, other := range r.byGPU[uuid] {
 			if other != n && !other.gone && other.newer(n) {
 				return true
 			}
@@ -62,11 +62,11 @@ func (r *Registry) superseded(n *node) bool {
 	return false
 }
 
-// RefreshNodes must be called for the nodes that a hook now treats differently.
+// RefreshNodes recomputes the descriptions of nodes. It must be called for every node for which a hook's result has changed.
 func (r *Registry) RefreshNodes(ids []string) {
 	for _, id := range ids {
 		if n := r.nodes[id]; n != nil {
-			r.tell(n)
+			r.publish(n)
 		}
 	}
 }

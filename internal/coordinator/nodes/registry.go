@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Lane is what the registry reads of a lane that holds a GPU.
+// Lane is the part of a lane that the registry reads.
 type Lane interface {
 	ID() gang.LaneID
 	Node() string
@@ -42,20 +42,21 @@ type Hooks struct {
 	Changed func(cluster.Spec)
 }
 
-// Registry owns what is known about nodes, their hosts and their GPUs.
+// Registry holds what is known about nodes, their hosts and their GPUs. It calls Hooks.Changed whenever a node's
+// merged description changes.
 type Registry struct {
 	hooks  Hooks
 	levels int // number of topology levels
 
 	nodes   map[string]*node   // by ID
-	shown   map[string][]*node // by the GPU UUIDs that Nomad lists for them
+	byGPU   map[string][]*node // by the GPU UUIDs that Nomad lists for them
 	changes uint64             // counts updates from Nomad
 	listed  bool
-	// graceOver is false while nodes may still be looking for this leader.
+	// graceOver is false while nodes may still be reconnecting to this leader.
 	graceOver bool
 
 	hosts map[string]*host // by the UUID of each of their GPUs
-	// silent are the silent ones among them. Every lane asks on every tick, and there are usually none.
+	// silent holds the silent hosts. It is checked for every lane on every tick, and is usually empty.
 	silent     map[*host]bool
 	hostsSwept time.Time
 	faults     faultLog
@@ -66,22 +67,21 @@ type Registry struct {
 func New(levels int, hooks Hooks) *Registry {
 	return &Registry{
 		hooks: hooks, levels: levels,
-		nodes: make(map[string]*node), shown: make(map[string][]*node),
+		nodes: make(map[string]*node), byGPU: make(map[string][]*node),
 		hosts: make(map[string]*host), silent: make(map[*host]bool),
 		withheld: make(map[string]withholding),
 	}
 }
 
-// node is a node as Nomad shows it, with the last thing that the engine was
-// told of it.
+// node holds Nomad's view of a node, and the description that was last reported to the engine.
 type node struct {
 	view View
 	gone bool
-	// changed orders nodes by when Nomad told of them last.
-	changed uint64
-	told    cluster.Spec
-	// terminatedUntil is set when it falls silent after a spot notice. A new machine on the same
-	// GPUs would otherwise make it look as if the notice had been withdrawn.
+	// changed orders nodes by their latest update from Nomad.
+	changed   uint64
+	published cluster.Spec
+	// terminatedUntil is set when the node falls silent after a spot notice. A new machine on the same GPUs would
+	// otherwise make it look as if the notice had been withdrawn.
 	terminatedUntil time.Time
 }
 
@@ -103,18 +103,18 @@ func (r *Registry) Set(v View) {
 		n = new(node)
 		r.nodes[v.ID] = n
 	}
-	r.show(n, v)
-	r.tell(n)
+	r.setView(n, v)
+	r.publish(n)
 }
 
-// MayHaveRoom reports whether a node on which Nomad found no room may have some after this update.
+// MayHaveCapacity reports whether a node on which Nomad could not place a lane may have capacity after this update.
 func (r *Registry) MayHaveRoom(update View) bool {
 	n := r.nodes[update.ID]
-	return n != nil && mayHaveRoom(n.view, update)
+	return n != nil && mayHaveCapacity(n.view, update)
 }
 
-// mayHaveRoom is true if other jobs hold less, or something else has changed.
-func mayHaveRoom(before, now View) bool {
+// mayHaveCapacity reports whether other jobs hold fewer resources than before, or anything other than their usage has changed.
+func mayHaveCapacity(before, now View) bool {
 	if now.Foreign.CPUMHz < before.Foreign.CPUMHz || now.Foreign.MemoryMiB < before.Foreign.MemoryMiB || len(now.HeldBy) < len(before.HeldBy) {
 		return true
 	}
@@ -123,13 +123,13 @@ func mayHaveRoom(before, now View) bool {
 	return !reflect.DeepEqual(before, now)
 }
 
-// show notes what Nomad shows of a node. A node that was set up anew has
-// another ID and the same GPUs: whoever else shows them is told again.
-func (r *Registry) show(n *node, v View) {
+// setView records Nomad's view of a node. A reinstalled node has a new ID and the same GPUs, so the other nodes that
+// list those GPUs are refreshed too.
+func (r *Registry) setView(n *node, v View) {
 	r.changes++
 	for u := range n.view.Devices {
 		if _, still := v.Devices[u]; !still {
-			r.hide(n, u)
+			r.unindexGPU(n, u)
 		}
 	}
 	n.view = v
@@ -137,28 +137,28 @@ func (r *Registry) show(n *node, v View) {
 	n.changed = r.changes
 	shared := make(map[string]*node)
 	for u := range v.Devices {
-		if !slices.Contains(r.shown[u], n) {
-			r.shown[u] = append(r.shown[u], n)
+		if !slices.Contains(r.byGPU[u], n) {
+			r.byGPU[u] = append(r.byGPU[u], n)
 		}
-		for _, other := range r.shown[u] {
+		for _, other := range r.byGPU[u] {
 			if other != n {
 				shared[other.view.ID] = other
 			}
 		}
 	}
 	for _, id := range sortedIDs(shared) {
-		r.tell(shared[id])
+		r.publish(shared[id])
 	}
 }
 
-func (r *Registry) hide(n *node, uuid string) {
-	r.shown[uuid] = slices.DeleteFunc(r.shown[uuid], func(o *node) bool { return o == n })
-	if len(r.shown[uuid]) == 0 {
-		delete(r.shown, uuid)
+func (r *Registry) unindexGPU(n *node, uuid string) {
+	r.byGPU[uuid] = slices.DeleteFunc(r.byGPU[uuid], func(o *node) bool { return o == n })
+	if len(r.byGPU[uuid]) == 0 {
+		delete(r.byGPU, uuid)
 	}
 }
 
-// Name is the name of a node, or its ID where none is known.
+// Name returns the name of a node, or its ID if the name is unknown.
 func (r *Registry) Name(id string) string {
 	if n := r.nodes[id]; n != nil && n.view.Name != "" {
 		return n.view.Name
@@ -166,8 +166,8 @@ func (r *Registry) Name(id string) string {
 	return id
 }
 
-// Remove marks a node as removed from Nomad, and reports whether that is new.
-// The node stays in the registry until Forget.
+// Remove marks a node as removed from Nomad, and reports whether it was present before. The node stays in the
+// registry until Delete.
 func (r *Registry) Remove(id string) bool {
 	n := r.nodes[id]
 	if n == nil {
@@ -178,26 +178,26 @@ func (r *Registry) Remove(id string) bool {
 		return false
 	}
 	n.gone = true
-	r.tell(n)
+	r.publish(n)
 	return true
 }
 
-// Removed reports whether a node is removed and not yet forgotten.
+// Removed reports whether a node is removed from Nomad, and not yet deleted.
 func (r *Registry) Removed(id string) bool { return r.nodes[id] != nil && r.nodes[id].gone }
 
-// Forget drops a node for which Removed is true.
+// Delete drops a node for which Removed is true.
 func (r *Registry) Forget(id string) {
 	n := r.nodes[id]
 	delete(r.nodes, id)
 	for u := range n.view.Devices {
-		r.hide(n, u)
+		r.unindexGPU(n, u)
 	}
 }
 
-// Showing returns the IDs of the nodes for which Nomad lists a GPU. There are
-// several if a machine has registered again under a new ID.
+// NodesWithGPU returns the IDs of the nodes for which Nomad lists a GPU. There are several if a machine has
+// registered again under a new ID.
 func (r *Registry) Showing(uuid string) (ids []string) {
-	for _, n := range r.shown[uuid] {
+	for _, n := range r.byGPU[uuid] {
 		ids = append(ids, n.view.ID)
 	}
 	return ids
@@ -205,7 +205,7 @@ func (r *Registry) Showing(uuid string) (ids []string) {
 
 // Locate returns the node ID, node name and index of a GPU, or "" if no node has it.
 func (r *Registry) Locate(uuid string) (id, name string, index int) {
-	for _, n := range r.shown[uuid] {
+	for _, n := range r.byGPU[uuid] {
 		if !n.gone {
 			id = n.view.ID
 			name = cmp.Or(n.view.Name, n.view.ID)
@@ -222,8 +222,8 @@ func (r *Registry) EndFailoverGrace() {
 	}
 	r.graceOver = true
 	for _, id := range sortedIDs(r.nodes) {
-		if n := r.nodes[id]; n.told.Late {
-			r.tell(n)
+		if n := r.nodes[id]; n.published.Late {
+			r.publish(n)
 		}
 	}
 }
@@ -234,9 +234,9 @@ func (r *Registry) Unreported() string {
 	if len(r.nodes) == 0 {
 		return "all nodes"
 	}
-	first := "" // found without sorting: every step of the warm-up asks
+	first := "" // the smallest ID, found without sorting because this runs on every step of the warm-up
 	for id, n := range r.nodes {
-		if (first == "" || id < first) && n.view.Ready && n.view.Eligible && !n.told.Schedulable && n.told.State != cluster.NodeUnhealthy && n.told.State != cluster.NodeDraining {
+		if (first == "" || id < first) && n.view.Ready && n.view.Eligible && !n.published.Schedulable && n.published.State != cluster.NodeUnhealthy && n.published.State != cluster.NodeDraining {
 			first = id
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Silence is widespread if it affects more than this many nodes, and more than this share of all.
+// Silence is widespread if it affects more than widespreadNodes nodes, and more than widespreadPercent of all nodes.
 const (
 	widespreadNodes   = 3
 	widespreadPercent = 30
@@ -50,8 +50,8 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 	return silent > widespreadNodes && 100*silent > widespreadPercent*all
 }
 
-// lostKeeper reports whether the keeper of an open lane has disconnected since the given time. An
-// overloaded leader drops streams at random, so it may still hear another process of the host.
+// lostKeeper reports whether the keeper of an open lane has disconnected since the given time. An overloaded leader
+// drops streams at random, so it may still receive heartbeats from another process of the host.
 func (r *Registry) lostKeeper(n *node, since time.Time) bool {
 	for uuid := range n.view.Devices {
 		l := r.hooks.Holder(uuid)
@@ -75,5 +75,5 @@ func (r *Registry) hasLanes(n *node) bool {
 func (r *Registry) Decommissioned(id string, uuids []string) bool {
 	present := func(n *node) bool { return n != nil && !n.gone }
 	return r.listed && !present(r.nodes[id]) &&
-		!slices.ContainsFunc(uuids, func(u string) bool { return slices.ContainsFunc(r.shown[u], present) })
+		!slices.ContainsFunc(uuids, func(u string) bool { return slices.ContainsFunc(r.byGPU[u], present) })
 }

@@ -10,31 +10,30 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Refresh tells the engine of the nodes that have these GPUs.
+// Refresh recomputes the descriptions of the nodes that have these GPUs, and reports the changes to the engine.
 func (r *Registry) Refresh(uuids []string) {
 	found := make(map[string]*node)
 	for _, u := range uuids {
-		for _, n := range r.shown[u] {
+		for _, n := range r.byGPU[u] {
 			found[n.view.ID] = n
 		}
 	}
 	for _, id := range sortedIDs(found) {
-		r.tell(found[id])
+		r.publish(found[id])
 	}
 }
 
-// tell hands a node to the engine, if what counts has changed.
-func (r *Registry) tell(n *node) {
+// publish reports a node's description to the engine, if the description has changed.
+func (r *Registry) publish(n *node) {
 	spec := r.compose(n)
-	if reflect.DeepEqual(spec, n.told) {
+	if reflect.DeepEqual(spec, n.published) {
 		return
 	}
-	n.told = spec
+	n.published = spec
 	r.hooks.Changed(spec)
 }
 
-// compose makes one description of a node out of Nomad's view and its host's
-// words.
+// compose merges Nomad's view of a node and its host's reports into one description.
 func (r *Registry) compose(n *node) cluster.Spec {
 	spec := cluster.Spec{ID: n.view.ID, Name: n.view.Name, Domains: n.view.Domains, Draining: n.view.Draining,
 		Capacity: n.view.Capacity, CoreMHz: n.view.CoreMHz, Foreign: n.view.Foreign}
@@ -43,11 +42,11 @@ func (r *Registry) compose(n *node) cluster.Spec {
 		for _, g := range h.gpus {
 			spec.GPUs = append(spec.GPUs, r.gpu(n, g))
 		}
-	} else { // what Nomad remembers, until the device plugin speaks again, which may take minutes
+	} else { // use Nomad's list until the device plugin reports again, which may take minutes
 		for _, u := range sortedIDs(n.view.Devices) {
 			spec.GPUs = append(spec.GPUs, r.gpu(n, n.view.Devices[u]))
 		}
-		slices.SortStableFunc(spec.GPUs, func(a, b cluster.GPU) int { return cmp.Compare(a.Index, b.Index) }) // as it will tell them
+		slices.SortStableFunc(spec.GPUs, func(a, b cluster.GPU) int { return cmp.Compare(a.Index, b.Index) }) // the order in which the plugin reports them
 	}
 	if h != nil {
 		spec.Spot = h.spot
@@ -62,13 +61,12 @@ func (r *Registry) compose(n *node) cluster.Spec {
 	return spec
 }
 
-// gpu is a GPU as the engine should see it: in order if its host and Nomad say
-// so. A client tells Nomad's servers of its devices 5 to 10 s after a change
-// (nodeUpdateRetryIntv in client/client.go of Nomad 1.6, and up to as much at
-// random): until then Nomad would not place a lane there.
+// gpu returns a GPU as the engine should see it. It is healthy only if both its host and Nomad report it as healthy.
+// A client reports its devices to Nomad's servers 5 to 10 s after a change (nodeUpdateRetryIntv in client/client.go
+// of Nomad 1.6, plus as much random jitter). Until then, Nomad would not place a lane there.
 func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
-	out := cluster.GPU{UUID: g.UUID, Index: g.Index, Model: g.Model + n.view.Devices[g.UUID].Variant, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Faults: r.faults.of(g.UUID)}
-	if why, is := r.hooks.Quarantined(g.UUID); is {
+	out := cluster.GPU{UUID: g.UUID, Index: g.Index, Model: g.Model + n.view.Devices[g.UUID].Variant, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Faults: r.faults.count(g.UUID)}
+	if why, ok := r.hooks.Quarantined(g.UUID); ok {
 		out.Healthy = false
 		out.Reason = "quarantined: " + why
 	}
@@ -85,21 +83,20 @@ func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
 		out.Healthy = false
 		out.Reason = "held by Nomad job " + job
 		out.Job = job
-	} else if by := r.elsewhere(n, g.UUID); by != "" {
+	} else if by := r.heldElsewhere(n, g.UUID); by != "" {
 		out.Healthy = false
 		out.Reason = by
 	} else if use := r.foreignUse(g); use != "" {
 		out.Healthy = false
 		out.Reason = use
-	} else if why, is := r.hooks.Unchecked(g.UUID); is { // last: a check starts only if this is the GPU's reason
+	} else if why, ok := r.hooks.Unchecked(g.UUID); ok { // last: a check starts only if this is the GPU's reason
 		out.Healthy = false
 		out.Reason = why
 	}
 	return out
 }
 
-// state is that of a node; why says why it may take no new members, and is empty
-// when it may.
+// state returns the state of a node, and why it takes no new members. why is empty if the node is ready.
 func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string) {
 	failed, exclusion := r.hooks.Excluded(n.view.ID)
 	backoff := r.hooks.BackedOff(n.view.ID)
@@ -140,15 +137,15 @@ func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string)
 	return cluster.NodeReady, ""
 }
 
-// elsewhere says who has a GPU that a node shows: a lane that was opened while
-// its node had another ID, or the node that shows it by now; empty for nobody.
-func (r *Registry) elsewhere(n *node, uuid string) string {
+// heldElsewhere returns why a GPU that a node lists is not the node's to use, or "". The GPU may be held by a lost
+// lane or by a lane that was opened under the node's previous ID, or a newer node may list it.
+func (r *Registry) heldElsewhere(n *node, uuid string) string {
 	if l := r.hooks.Holder(uuid); l != nil && l.State() == gang.LaneLost {
 		return fmt.Sprintf("held by lost lane %s until its processes are known to be gone", l.ID())
 	} else if l != nil && l.Node() != n.view.ID {
 		return fmt.Sprintf("held by lane %s under the previous node ID %s", l.ID(), l.Node())
 	}
-	for _, o := range r.shown[uuid] {
+	for _, o := range r.byGPU[uuid] {
 		if o != n && !o.gone && o.newer(n) {
 			return fmt.Sprintf("more recently reported by node %s", o.view.ID)
 		}
@@ -156,7 +153,7 @@ func (r *Registry) elsewhere(n *node, uuid string) string {
 	return ""
 }
 
-// newer reports whether of two nodes with one GPU this one has it.
+// newer reports whether n, rather than o, owns a GPU that both nodes list.
 func (n *node) newer(o *node) bool {
 	if n.view.Ready != o.view.Ready {
 		return n.view.Ready

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// View is a node as Nomad shows it.
+// View is a node as Nomad reports it.
 type View struct {
 	ID   string
 	Name string
@@ -17,38 +17,35 @@ type View struct {
 	Class string
 	// OtherJobs is true if it runs allocations other than lanes and system jobs without devices.
 	OtherJobs bool
-	// Ready: Nomad's status is ready. Down: Nomad has given the node up.
+	// Ready and Down are true if the node's status in Nomad is ready or down, respectively.
 	Ready, Down, Eligible, Draining bool
-	// Domains has one name for each level, widest first.
+	// Domains has one name for each topology level, widest first.
 	Domains []string
-	// Devices are the GPUs that Nomad can pin, by UUID, as it shows them: their
-	// health is seconds old.
+	// Devices are the GPUs that Nomad can assign, by UUID. Their health lags the device plugin's by several seconds.
 	Devices map[string]GPU
-	// Capacity is what the node has for tasks beside GPUs, CoreMHz the CPU of one
-	// of its cores, Foreign what other jobs hold of that; 0 where it is not known.
-	// HeldBy names the job that holds a GPU, by the GPU's UUID.
+	// Capacity is the node's resources for tasks, other than GPUs. Foreign is the part that other jobs hold. CoreMHz
+	// is the speed of one core. Each is 0 if unknown. HeldBy names the job that holds a GPU, by the GPU's UUID.
 	Capacity, Foreign cluster.Room
 	CoreMHz           int
 	HeldBy            map[string]string
-	// Properties are what jobs can select on; nil for a node without GPUs.
+	// Properties are the attributes that jobs' constraints can match. It is nil for a node without GPUs.
 	Properties *feasibility.Node
 	// Versions are empty for a node without GPUs.
 	Versions cluster.NodeVersions
 }
 
-// GPU is a GPU as its device plugin shows it, or showed it to Nomad.
+// GPU is a GPU as its device plugin reports it, either directly or through Nomad.
 type GPU struct {
 	UUID  string
 	Index int
 	Model string
-	// Variant is the suffix of its model. Only Nomad's view has it, where plugins of all versions name the product.
+	// Variant is the suffix of its model. It is set only in Nomad's view, in which plugins of all versions name the product.
 	Variant      string
 	MemoryMiB    int
 	Island, NUMA int
 	Healthy      bool
 	Reason       string
-	// Failed: what runs on it cannot go on. Else an unhealthy GPU only takes nothing
-	// new.
+	// Failed means that work on the GPU cannot continue. An unhealthy GPU that has not failed only takes no new work.
 	Failed bool
 	// Unresponsive means that NVML times out for it. It may still compute.
 	Unresponsive bool
@@ -58,7 +55,7 @@ type GPU struct {
 	ForeignUseCertain bool
 }
 
-// SpotNotice says how long a spot host will still be there, and why not longer.
+// SpotNotice is the time left until a spot host is terminated, and the reason.
 type SpotNotice struct {
 	Left   time.Duration
 	Reason string
@@ -67,7 +64,8 @@ type SpotNotice struct {
 // DiskPressure describes a nearly full file system of allocation directories. It is zero without pressure.
 type DiskPressure struct {
 	Problem string
-	// Lane is the offender or the largest user, and Use what it holds. A Use without a Lane is partial output.
+	// Lane is the offender or the largest user, and Use describes its disk usage. A Use without a Lane describes
+	// partial output.
 	Lane gang.LaneID
 	Use  string
 	// Offender is true if Lane exceeds its reservation, and has filled the disk.
@@ -84,7 +82,8 @@ type Driver struct {
 	Disk    DiskPressure
 	// HungMounts are the network mounts that do not respond.
 	HungMounts []string
-	// LiveLanes are the lanes that have processes or unflushed writes on the host; nil if the plugin does not say.
+	// LiveLanes are the lanes that have processes or unflushed writes on the host. It is nil if the plugin does not
+	// report them.
 	LiveLanes []gang.LaneID
 	// Uploading is true while the host has files or logs left to upload.
 	Uploading bool
@@ -94,16 +93,16 @@ type Driver struct {
 	Exits          []RecordedExit
 	// Address is where ranks reach the host.
 	Address string
-	// Certificate and CA are those with which it connects.
+	// Certificate and CA are the validity periods of the certificates with which the plugin connects.
 	Certificate, CA auth.Validity
-	// Spot hosts may be taken away. Notice is there once it is known when.
+	// Spot is true if the host may be reclaimed. Notice is set once its termination time is known.
 	Spot   bool
 	Notice *SpotNotice
 	// ShuttingDown is true while the host reboots or powers off. Its gangs have ShutdownIn left to save.
 	ShuttingDown bool
 	ShutdownIn   time.Duration
-	// Plugin is the version of the driver plugin; ClockAhead how far the host's clock
-	// is before gangd's. They are for people to see.
+	// Plugin is the version of the driver plugin. ClockAhead is how far the host's clock is ahead of the leader's.
+	// Both are displayed to operators.
 	Plugin     string
 	ClockAhead time.Duration
 }
@@ -112,19 +111,20 @@ type Driver struct {
 type PendingUpload struct {
 	Gang    gang.ID
 	Attempt int
-	// Problem says why it has failed or waits for the store. Failing is true once it has failed, and is retried.
+	// Problem is why the upload has failed or is waiting for the store. Failing is true once it has failed, and is
+	// being retried.
 	Problem string
 	Failing bool
-	// SaveStep is that of a local save of Member, or 0 for the attempt's other files.
+	// SaveStep is the step of a local save of Member, or 0 for the attempt's other files.
 	SaveStep, Member int
 	// Resumable is true if the gang can resume from that save on the same nodes before the upload has ended.
 	Resumable bool
 }
 
-// RecordedExit has the last reports of a keeper that has exited, which no leader may have received.
+// RecordedExit holds the last reports of a keeper that has exited. They may not have reached any leader.
 type RecordedExit struct {
 	Lane    gang.LaneID
 	Reports []any
-	// FailedAt is when a rank failed by the host's clock, or zero.
+	// FailedAt is when a rank failed, according to the host's clock, or zero.
 	FailedAt time.Time
 }

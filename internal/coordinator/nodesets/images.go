@@ -17,7 +17,7 @@ func imageFeatures(runtime gang.ImageRuntime) []feasibility.Feature {
 	return features
 }
 
-// Lacks returns what a node lacks to use a version, or "".
+// Lacks returns the feature that a node lacks to use a pinned version, or "".
 func (t *Constrained) Lacks(node string, pin gang.Pin) string {
 	if t.nodes[node] == nil {
 		return ""

@@ -26,7 +26,7 @@ type Named struct {
 type namedSet struct {
 	names []string
 	ids   []string
-	// users are the gangs that the set was given to. Some may have ended.
+	// users are the gangs that use the set. Some may have ended.
 	users map[gang.ID]bool
 }
 
@@ -86,7 +86,7 @@ func (n *Named) Prune(state func(gang.ID) gang.State) {
 	}
 }
 
-// Check refuses a gang that its nodes could never run. It derives a missing gpus_per_node from them.
+// Check refuses a gang that the nodes that it names could never run. It derives a missing gpus_per_node from them.
 func (n *Named) Check(spec *gang.Spec) error {
 	if len(spec.Nodes) == 0 {
 		return nil

@@ -10,7 +10,7 @@ import (
 // Own counts the unfinished gangs that have their own node requirements, by set name and tenant.
 type Own map[string]map[string]int
 
-// OwnName names a gang's own node set. It is empty for a gang without constraints and volumes.
+// OwnName returns the name of a gang's own node set, or "" for a gang without constraints and volumes.
 func OwnName(spec *gang.Spec) string {
 	if key := spec.Overrides.RequirementsKey(); key != "" {
 		return "gang/" + key
@@ -18,7 +18,7 @@ func OwnName(spec *gang.Spec) string {
 	return ""
 }
 
-// Add adjusts the count for a specification by gangs, which may be negative.
+// Add adds gangs, which may be negative, to the count for a specification.
 func (s Own) Add(spec *gang.Spec, gangs int) {
 	name := OwnName(spec)
 	if name == "" {
@@ -36,8 +36,8 @@ func (s Own) Add(spec *gang.Spec, gangs int) {
 	}
 }
 
-// Check limits a tenant's sets, because each change of a node is evaluated against all of them.
-// earlier are the gangs before this one in its submission.
+// Check limits the number of a tenant's sets, because each change of a node is evaluated against all of them. earlier
+// holds the preceding gangs of the same submission.
 func (s Own) Check(rules policy.Rules, spec *gang.Spec, earlier []gang.Spec) error {
 	name := OwnName(spec)
 	if name == "" || s[name][spec.Tenant] > 0 {

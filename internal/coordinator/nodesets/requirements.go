@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// maxPlacements bounds the templates without gangs whose placement is remembered.
+	// maxPlacements limits the templates without gangs whose placement is remembered.
 	maxPlacements = 10_000
-	// spareSets is how many node sets are kept without gangs.
+	// spareSets is how many unused node sets are kept.
 	spareSets = 64
 	// updateOp names the operation in faults.
 	updateOp = "update a node set"
@@ -30,7 +30,7 @@ const (
 type Constrained struct {
 	engine *feed.Engine
 
-	nodes      map[string]*feasibility.Node // those with GPUs, by ID
+	nodes      map[string]*feasibility.Node // the nodes with GPUs, by ID
 	placements map[string]msg.TemplatePlacement
 	sets       map[string]*Set // by name
 }
@@ -49,7 +49,7 @@ func (t *Constrained) ofTemplate(name string) Restriction {
 	return Restriction{templateSetName(name), name, t.placements[name].Requirements}
 }
 
-// Restrictions returns that of a gang's template, and then any of its own and of its image.
+// Restrictions returns the restriction of a gang's template, followed by any restrictions of the gang itself and of its image.
 func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 	all := []Restriction{t.ofTemplate(spec.Template)}
 	if name := OwnName(spec); name != "" {
@@ -61,7 +61,7 @@ func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 	return all
 }
 
-// Requirements returns all that a gang needs of a node.
+// Requirements returns all of a gang's requirements for a node.
 func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
 	r := t.placements[spec.Template].Requirements
 	own := spec.Overrides.Requirements()
@@ -149,7 +149,7 @@ func (t *Constrained) SetNode(id string, n *feasibility.Node) {
 	}
 }
 
-// Prune drops the sets without gangs, once there are many. The two sets for images stay.
+// Prune drops the unused sets, once there are more than spareSets. The two sets for images stay.
 func (t *Constrained) Prune(templates []string, own Own) {
 	if len(t.sets) <= len(templates)+len(own)+spareSets {
 		return

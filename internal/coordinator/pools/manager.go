@@ -1,5 +1,4 @@
-// Package pools runs the capacity planner for a leader: it stores the planner's state, and
-// holds the plan that is in force.
+// Package pools runs the capacity planner for a leader: it stores the planner's state, and holds the current plan.
 package pools
 
 import (
@@ -16,7 +15,7 @@ import (
 
 var errNoPlan = fmt.Errorf("the leader has no complete view of the pools yet: %w", gang.ErrNotNow)
 
-// Manager is not safe for concurrent use.
+// Manager holds the capacity planner, its stored records and the current plan. It is not safe for concurrent use.
 type Manager struct {
 	config  capacity.Config
 	records *writeset.Table[Record]
@@ -24,7 +23,7 @@ type Manager struct {
 
 	plan   capacity.Plan
 	drains map[string]capacity.Drain // by node ID
-	// withheld is why no counts may be served, or nil.
+	// withheld is the reason why no node counts may be served, or nil.
 	withheld error
 }
 
@@ -44,7 +43,7 @@ func (m *Manager) Restore(config capacity.Config, records []*Record) {
 	m.Configure(config)
 }
 
-// Configure replaces the configuration, and withholds counts until the next Plan. It forgets
+// Configure replaces the configuration, and withholds node counts until the next Plan. It deletes the records of
 // removed pools, whose nodes become fixed capacity.
 func (m *Manager) Configure(config capacity.Config) {
 	m.records.DeleteFunc(func(r Record) bool {
@@ -56,7 +55,7 @@ func (m *Manager) Configure(config capacity.Config) {
 	m.adopt(capacity.Plan{Drains: m.planner.State().Drains()})
 }
 
-// AvoidsSpot reports whether a gang with so much work left should be queued for on-demand nodes only.
+// AvoidsSpot reports whether a gang with this deadline and remaining work should be queued for on-demand nodes only.
 func (m *Manager) AvoidsSpot(now, deadline time.Time, work time.Duration) bool {
 	return m.Enabled() && m.planner.AvoidsSpot(now, deadline, work)
 }
@@ -123,7 +122,7 @@ func (m *Manager) adopt(plan capacity.Plan) (amended []string) {
 	return amended
 }
 
-// Current returns the plan in force. It has no pools before the first round.
+// Current returns the current plan. It has no pools before the first round.
 func (m *Manager) Current() capacity.Plan { return m.plan }
 
 // Amend applies a node's pool and any planned drain to the scheduler's description of it.

@@ -9,7 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
-// profileLifetime is how long an empty pool is judged by its last nodes. Its image may change.
+// profileLifetime is how long an empty pool's last nodes are used to predict its next ones. The pool's machine image
+// may change.
 const profileLifetime = time.Hour
 
 // Profiles predicts whether a pool's next nodes will meet a template's requirements.
@@ -35,7 +36,7 @@ func (p Profiles) Allows(pool *capacity.Pool, r feasibility.Requirements) bool {
 	if slices.ContainsFunc(r.Constraints, feasibility.Constraint.NamesNodes) {
 		return false
 	}
-	r.Drivers = nil // their health changes while a node starts and stops
+	r.Drivers = nil // driver health changes while a node starts and stops
 	nodes := p[pool.Name].nodes
 	if len(nodes) == 0 {
 		nodes = []*feasibility.Node{{Class: pool.NodeClass}}

@@ -9,8 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Status describes the plan in force. It may be published once the write set is committed.
-// The error wraps gang.ErrNotNow.
+// Status describes the current plan. It may be published once the write set is committed. The error wraps gang.ErrNotNow.
 func (m *Manager) Status() (gang.Pools, error) {
 	if m.Enabled() && m.withheld != nil {
 		return gang.Pools{}, m.withheld
@@ -28,7 +27,7 @@ func (m *Manager) Status() (gang.Pools, error) {
 	return out, nil
 }
 
-// Conditions lists what keeps the pools from following the plan. nameOf names a node ID.
+// Conditions lists the problems that keep the pools from following the plan. nameOf returns the name of a node.
 func (m *Manager) Conditions(nameOf func(id string) string) (out []gang.Condition) {
 	cost := 0.0
 	for i, plan := range m.plan.Pools {

@@ -1,9 +1,8 @@
-// Package rankhealth detects hangs, stragglers and wrong results from the step reports of
-// an attempt's ranks. It is values in, values out: time is given to it, and it does
-// nothing about what it finds.
+// Package rankhealth detects hangs, stragglers and wrong results from the step reports of an attempt's ranks. It is
+// pure: the caller passes in the time, and acts on the findings.
 //
-// A gang is a collective: no rank completes a step before all have done their part. So
-// all take the same wall time, a hang stops all of them, and a straggler is known only
-// by the time that it works itself. What a rank computes wrongly is in the next step of
-// all the others: who is to blame is to be told by the first step that was wrong.
+// A gang's ranks synchronize in every step, so no rank completes a step before all have done their part. All ranks
+// therefore take the same wall time, a hang stops all of them, and a straggler shows only in its own compute time.
+// One rank's wrong result spreads to all the others in the next step, so only the first wrong step identifies the
+// culprit.
 package rankhealth

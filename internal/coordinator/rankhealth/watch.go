@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The stages of a run that have bounds of their own. Programs may have others.
+// The stages of a run that have their own timeouts. Programs may report other stages too.
 const (
 	stageLoad       = "load"
 	stageEncodeText = "encode_text"
@@ -21,100 +21,98 @@ const (
 	stageWrite      = "write"
 )
 
-// Step is what a rank tells of a step that it has completed.
+// Step is a rank's report of a completed step.
 type Step struct {
-	// I is its number, from 1.
+	// I is the step's number, starting at 1.
 	I int
-	// Millis is how long the rank worked on it, without its waits for peers where it can
-	// tell them.
+	// Millis is the rank's compute time for the step. It excludes waits for peers, if the rank can measure them.
 	Millis float64
-	// CRC is of what must be equal on all ranks.
+	// CRC is a checksum of the state that must be equal on all ranks.
 	CRC uint32
-	// NotFinite: the rank's numbers are not finite after it.
+	// NotFinite is true if the rank's results contain NaN or infinity after the step.
 	NotFinite bool
 }
 
-// Kind is what a finding is about.
+// Kind is the type of a finding.
 type Kind int
 
-// The kinds; Nothing is that of no finding.
+// The kinds of findings. Nothing means that there is no finding.
 const (
 	Nothing Kind = iota
-	// Hang: nothing has come for longer than it should take.
+	// Hang means that no rank has made progress within the timeout.
 	Hang
-	// Slow: a rank is slower than its peers, again and again.
+	// Slow means that a rank is consistently slower than its peers.
 	Slow
-	// Corrupt: numbers are wrong since a step.
+	// Corrupt means that the results are wrong from some step on.
 	Corrupt
 )
 
-// Finding is what was found.
+// Finding describes a hang, a straggler or wrong results. The zero value means that nothing was found.
 type Finding struct {
 	Kind Kind
-	// Step is the last one that was complete, and of what is corrupt the first that was
-	// wrong.
+	// Step is the last completed step. For Corrupt, it is the first wrong step.
 	Step int
-	// Ranks are to blame; of what is corrupt two are where it is one of them and nobody
-	// can tell which. There are none where nobody stands out.
+	// Ranks are the ranks to blame, or empty if none stands out. For Corrupt, two ranks can mean that one of them is
+	// wrong, and it is unknown which.
 	Ranks []int
-	// Lost is what a slow rank costs in each step.
+	// Lost is the time that a slow rank adds to each step.
 	Lost time.Duration
-	// Why is a sentence.
+	// Why describes the finding in one sentence.
 	Why string
 }
 
-// Busy is what keeps ranks from going on, beside their steps.
+// Busy is the reason, other than their own steps, why ranks may not be making progress.
 type Busy int
 
 const (
-	// Free: nothing does.
+	// Free means that there is no such reason.
 	Free Busy = iota
-	// Saving: they save the state of a step that they have completed.
+	// Saving means that the ranks are saving the state of a completed step.
 	Saving
-	// Held: they wait to be told to go on, or cannot be heard.
+	// Held means that the ranks are waiting for an order to continue, or that their reports cannot reach the leader.
 	Held
 )
 
-// Watch follows one attempt.
+// Watch holds the progress of one attempt's ranks, and the step reports that are not evaluated yet. It evaluates each
+// step at most once, in step order.
 type Watch struct {
-	// Timeouts replace the defaults where they are not zero.
+	// Timeouts override the defaults. A zero field keeps its default.
 	Timeouts gang.HangTimeouts
 
-	world int // at most so many ranks; fewer where each has more than one GPU
+	world int // the maximum number of ranks; there are fewer if each has several GPUs
 	ranks map[int]*rank
 
-	began  time.Time // when the first step was heard of
-	last   time.Time // when something was heard that shows that it goes on
-	saved  time.Time // when a checkpoint last made progress
-	looked time.Time
-	stage  string
-	// done and steps: the most steps that a rank has completed, of all.
+	began     time.Time // when the first step was reported
+	last      time.Time // when the last sign of progress arrived
+	saved     time.Time // when a checkpoint last made progress
+	checkedAt time.Time
+	stage     string
+	// done is the most steps that any rank has completed, and steps is the run's total.
 	done, steps int
-	paces       paces
+	stepTimes   stepTimes
 
-	open []tally // by step
-	// settled is the last step that was judged.
+	open []tally // sorted by step
+	// settled is the last step that was evaluated or skipped.
 	settled int
-	corrupt bool // that was found, once
-	// notFinite is the first step after which a rank was not; 0 for none.
+	corrupt bool // wrong results were found; they are reported only once
+	// notFinite is the first step after which a rank reported NaN or infinity, or 0.
 	notFinite int
 }
 
-// rank is one that has told of a step.
+// rank is the state of a rank that has reported a step.
 type rank struct {
 	done int
-	// slow counts the steps in a row in which it was slower than its peers, and lost sums
-	// what that cost.
+	// slow counts the consecutive steps in which the rank was slower than its peers, and lost is the total delay.
 	slow int
 	lost time.Duration
 }
 
-// New watches an attempt of at most world ranks that begins now.
+// New returns a Watch for an attempt that starts now, with at most world ranks.
 func New(world int, now time.Time) *Watch {
-	return &Watch{world: world, ranks: make(map[int]*rank), last: now, looked: now}
+	return &Watch{world: world, ranks: make(map[int]*rank), last: now, checkedAt: now}
 }
 
-// Stage takes in that a part of the run begins.
+// Stage records the start of a stage of the run.
 func (w *Watch) Stage(now time.Time, stage string) {
 	if stage != w.stage {
 		w.stage = stage
@@ -122,9 +120,8 @@ func (w *Watch) Stage(now time.Time, stage string) {
 	}
 }
 
-// Step takes in the steps that a rank has completed since it last told of any, the
-// oldest first; the run has n in all. It returns what comes of comparing them with those
-// of the other ranks.
+// Step records the steps that a rank has completed since its last report, oldest first. The run has n steps in total.
+// It returns the result of comparing them with the other ranks' steps.
 func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
 	r := w.ranks[number]
 	if r == nil {
@@ -143,11 +140,11 @@ func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
 		if s.NotFinite && (w.notFinite == 0 || s.I < w.notFinite) {
 			w.notFinite = s.I
 		}
-		w.count(number, s)
+		w.addReport(number, s)
 	}
 	if r.done > w.done {
 		if w.done > 0 {
-			w.paces.add(now.Sub(w.last) / time.Duration(r.done-w.done))
+			w.stepTimes.add(now.Sub(w.last) / time.Duration(r.done-w.done))
 		}
 		w.done = r.done
 		w.steps = n
@@ -156,29 +153,29 @@ func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
 	return w.compare(now)
 }
 
-// SaveProgressed notes that checkpoint data is moving, which the ranks may be waiting for.
+// SaveProgressed records that checkpoint data is being transferred, which the ranks may be waiting for.
 func (w *Watch) SaveProgressed(now time.Time) { w.saved = now }
 
-// Active notes a sign of life from a program that reports no steps.
+// Active records a sign of life from a program that reports no steps.
 func (w *Watch) Active(now time.Time) { w.last = now }
 
 // quiet returns the time since the last sign of life. It must be called regularly, and does not
 // count longer gaps between calls.
 func (w *Watch) quiet(now time.Time, busy Busy) time.Duration {
-	if unseen := now.Sub(w.looked); unseen > blink {
-		w.last = w.last.Add(unseen)
+	if gap := now.Sub(w.checkedAt); gap > maxCheckGap {
+		w.last = w.last.Add(gap)
 		if w.last.After(now) {
 			w.last = now
 		}
 	}
-	w.looked = now
+	w.checkedAt = now
 	if busy == Held {
 		w.last = now
 	}
 	return min(now.Sub(w.last), now.Sub(w.saved))
 }
 
-// Inactivity is Silence for a program that reports no steps, and has run for so long.
+// Inactivity is like Silence, for a program that reports no steps. ran is the program's run time so far.
 func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding {
 	quiet := w.quiet(now, busy)
 	if ran <= w.Timeouts.Start || quiet <= w.Timeouts.Step+gang.ActivityInterval {
@@ -187,14 +184,14 @@ func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding 
 	return Finding{Kind: Hang, Why: fmt.Sprintf("no output or checkpoint write from any rank for %s (step_timeout)", w.Timeouts.Step)}
 }
 
-// Silence says whether nothing was heard for too long.
+// Silence returns a Hang finding if no rank has made progress for too long.
 func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 	quiet := w.quiet(now, busy)
-	if quiet <= w.shortestBound() {
-		return Finding{} // no bound is shorter, and to find it takes longer
+	if quiet <= w.shortestTimeout() {
+		return Finding{} // no timeout is shorter, and computing the exact one is more expensive
 	}
-	bound, setting := w.bound()
-	if bound == 0 || quiet <= bound || busy == Saving && quiet <= bound+savingMore {
+	bound, setting := w.timeout()
+	if bound == 0 || quiet <= bound || busy == Saving && quiet <= bound+saveAllowance {
 		return Finding{}
 	}
 	f := Finding{Kind: Hang, Step: w.done, Ranks: w.behind()}
@@ -204,13 +201,13 @@ func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 	}
 	f.Why = fmt.Sprintf("no progress from any rank for %s %s; the limit is %s (%s)", quiet.Round(time.Second), position, bound.Round(time.Second), setting)
 	if len(f.Ranks) > 0 {
-		f.Why += fmt.Sprintf("; lagging: %s", names(f.Ranks))
+		f.Why += fmt.Sprintf("; lagging: %s", formatRanks(f.Ranks))
 	}
 	return f
 }
 
-func (w *Watch) shortestBound() time.Duration {
-	return min(cmp.Or(w.Timeouts.Start, startWithin), cmp.Or(w.Timeouts.Step, hangFloor), cmp.Or(w.Timeouts.Finish, finishWithin))
+func (w *Watch) shortestTimeout() time.Duration {
+	return min(cmp.Or(w.Timeouts.Start, defaultStartTimeout), cmp.Or(w.Timeouts.Step, hangFloor), cmp.Or(w.Timeouts.Finish, defaultFinishTimeout))
 }
 
 // EarliestHang returns a time before which Silence and Inactivity find nothing. It is zero for a program
@@ -219,35 +216,34 @@ func (w *Watch) EarliestHang() time.Time {
 	if w.done == 0 && w.stage == "" && w.Timeouts.Step == 0 {
 		return time.Time{}
 	}
-	return w.last.Add(w.shortestBound())
+	return w.last.Add(w.shortestTimeout())
 }
 
-// NotFiniteSince is the first step after which a rank told of numbers that are not
-// finite; 0 for none.
+// NotFiniteSince returns the first step after which a rank reported NaN or infinity, or 0.
 func (w *Watch) NotFiniteSince() int { return w.notFinite }
 
 // Bounded reports whether Silence would find a hang if the ranks reported nothing more.
 func (w *Watch) Bounded() bool {
-	bound, _ := w.bound()
+	bound, _ := w.timeout()
 	return bound > 0
 }
 
-// bound is how long a gang may be silent at what it does; 0 for ever. One that tells of
-// no step and of no stage that is known here is not judged: it may be a program that
-// never tells anything.
-func (w *Watch) bound() (most time.Duration, setting string) {
+// timeout returns how long the gang may be silent in its current phase, and the name of the setting that controls it.
+// It returns 0, for no limit, if the gang has reported no step and no known stage, because it may be a program that
+// never reports anything.
+func (w *Watch) timeout() (limit time.Duration, setting string) {
 	switch {
 	case w.stage == stageDecode || w.stage == stageWrite || w.done > 0 && w.done == w.steps:
-		return cmp.Or(w.Timeouts.Finish, max(finishWithin, w.Timeouts.Step)), "finish_timeout"
-	case w.done > 0 && w.paces.known():
-		return cmp.Or(w.Timeouts.Step, w.paces.bound()), "step_timeout"
+		return cmp.Or(w.Timeouts.Finish, max(defaultFinishTimeout, w.Timeouts.Step)), "finish_timeout"
+	case w.done > 0 && w.stepTimes.known():
+		return cmp.Or(w.Timeouts.Step, w.stepTimes.timeout()), "step_timeout"
 	case w.done > 0 || w.stage == stageLoad || w.stage == stageEncodeText || w.stage == stageDenoise:
-		return cmp.Or(w.Timeouts.Start, max(startWithin, w.Timeouts.Step)), "start_timeout"
+		return cmp.Or(w.Timeouts.Start, max(defaultStartTimeout, w.Timeouts.Step)), "start_timeout"
 	}
 	return 0, ""
 }
 
-// behind are the ranks that have completed fewer steps than others, if not most have.
+// behind returns the ranks that have completed fewer steps than the fastest rank, or nil if they are the majority.
 func (w *Watch) behind() []int {
 	var out []int
 	for _, number := range slices.Sorted(maps.Keys(w.ranks)) {
@@ -261,8 +257,8 @@ func (w *Watch) behind() []int {
 	return out
 }
 
-// names lists ranks, as in a sentence.
-func names(ranks []int) string {
+// formatRanks formats a list of ranks for a message.
+func formatRanks(ranks []int) string {
 	const named = 8
 	if len(ranks) == 1 {
 		return fmt.Sprintf("rank %d", ranks[0])

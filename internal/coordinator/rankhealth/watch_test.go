@@ -158,15 +158,15 @@ func TestHangs(t *testing.T) {
 	}{
 		{"a program that tells nothing", "", 0, 0, Free, 0},
 		{"one that tells of things that nobody knows", "train", 0, 0, Free, 0},
-		{"the load", stageLoad, 0, 0, Free, startWithin},
-		{"the first step", stageDenoise, 0, 0, Free, startWithin},
-		{"the second step", stageDenoise, 1, time.Minute, Free, startWithin},
+		{"the load", stageLoad, 0, 0, Free, defaultStartTimeout},
+		{"the first step", stageDenoise, 0, 0, Free, defaultStartTimeout},
+		{"the second step", stageDenoise, 1, time.Minute, Free, defaultStartTimeout},
 		{"quick steps", stageDenoise, 5, 50 * time.Millisecond, Free, hangFloor},
 		{"slow steps", stageDenoise, 5, 2 * time.Minute, Free, 20 * time.Minute},
-		{"while it saves", stageDenoise, 5, 50 * time.Millisecond, Saving, hangFloor + savingMore},
+		{"while it saves", stageDenoise, 5, 50 * time.Millisecond, Saving, hangFloor + saveAllowance},
 		{"while it is held", stageDenoise, 5, 50 * time.Millisecond, Held, 0},
-		{"after the last step", stageDenoise, 10, 50 * time.Millisecond, Free, finishWithin},
-		{"while it decodes", stageDecode, 10, 50 * time.Millisecond, Free, finishWithin},
+		{"after the last step", stageDenoise, 10, 50 * time.Millisecond, Free, defaultFinishTimeout},
+		{"while it decodes", stageDecode, 10, 50 * time.Millisecond, Free, defaultFinishTimeout},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := New(1, t0)
@@ -218,7 +218,7 @@ func TestTimeInWhichNobodyLooked(t *testing.T) {
 	if f := w.Silence(now, Free); f.Kind != Nothing {
 		t.Errorf("%+v", f)
 	}
-	if after, _ := silent(w, now, Free); after < hangFloor-blink || after > hangFloor+blink {
+	if after, _ := silent(w, now, Free); after < hangFloor-maxCheckGap || after > hangFloor+maxCheckGap {
 		t.Errorf("found after %s more", after)
 	}
 }
@@ -264,7 +264,7 @@ func TestLiarsCostLittle(t *testing.T) {
 	if len(w.open) > maxOpen+1 {
 		t.Errorf("%d steps are kept", len(w.open))
 	}
-	if got := names([]int{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}); got != "ranks 1, 2, 3, 4, 5, 6, 7, 8 and 2 more" {
+	if got := formatRanks([]int{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}); got != "ranks 1, 2, 3, 4, 5, 6, 7, 8 and 2 more" {
 		t.Error(fmt.Sprint(got))
 	}
 }

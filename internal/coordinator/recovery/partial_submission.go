@@ -13,7 +13,7 @@ const partialPrefix = "submitting/"
 // commits the submission; a new leader that finds it deletes the gangs instead.
 type partialSubmission struct {
 	Version int `json:"v"`
-	// Suffixes are those of the IDs of all its gangs.
+	// Suffixes are the ID suffixes of all its gangs.
 	Suffixes []string `json:"suffixes"`
 }
 

@@ -1,4 +1,4 @@
-// Package recovery decodes the stored records for a new leader, and repairs or sets aside damaged ones.
+// Package recovery decodes the stored records for a new leader, and repairs or skips damaged ones.
 package recovery
 
 import (
@@ -73,10 +73,10 @@ func Reconcile(kvs []KV, now time.Time) (Inheritance, error) {
 			return Inheritance{}, err
 		}
 		if err != nil {
-			out.setAside(kv, err)
+			out.skipDamaged(kv, err)
 			continue
 		}
-		out.take(kv.Key, value)
+		out.add(kv.Key, value)
 	}
 	out.checkSpecs()
 	out.listDamagedGangs()
@@ -85,9 +85,9 @@ func Reconcile(kvs []KV, now time.Time) (Inheritance, error) {
 	for i := range out.Damages {
 		damaged[out.Damages[i].Key] = &out.Damages[i]
 	}
-	has := out.gpuOwners()
+	owners := out.gpuOwners()
 	for _, g := range out.Gangs {
-		out.repair(g, damaged, has)
+		out.repair(g, damaged, owners)
 	}
 	out.upgrade(now)
 	return out, nil
@@ -137,7 +137,7 @@ func decode(kv KV) (any, error) {
 	}
 }
 
-func (h *Inheritance) take(key string, value any) {
+func (h *Inheritance) add(key string, value any) {
 	switch v := value.(type) {
 	case *gang.Record:
 		h.Gangs = append(h.Gangs, v)
@@ -166,13 +166,13 @@ func (h *Inheritance) take(key string, value any) {
 	}
 }
 
-// setAside reports a damaged record, which stays in Consul unchanged.
+// skipDamaged reports a damaged record, which stays in Consul unchanged.
 //
-// A lane without a record holds no GPUs in the engine. If a gang names the lane, repair rebuilds it.
-// Otherwise its GPUs are still never shared: its keeper is refused or its lease expires, its job is purged
-// as a stray, and Nomad reserves the GPUs until the allocation ends. Also, no runner starts on a GPU that
-// has another's processes or memory, so a lane that opens there too early waits or fails.
-func (h *Inheritance) setAside(kv KV, err error) {
+// A lane without a record holds no GPUs in the engine. If a gang names the lane, repair rebuilds it. Otherwise its
+// GPUs are still never shared: its keeper is refused or its lease expires, its job is purged as a stray, and Nomad
+// reserves the GPUs until the allocation ends. Also, no runner starts on a GPU that has another runner's processes or
+// memory, so a lane that opens there too early waits or fails.
+func (h *Inheritance) skipDamaged(kv KV, err error) {
 	then := "repair the record before the next failover, or delete it to discard its contents"
 	if kind, id, _ := strings.Cut(kv.Key, "/"); kind == "gangs" || kind == "specs" {
 		then = fmt.Sprintf("repair the record before the next failover, or delete gangs/%s and specs/%[1]s and resubmit the gang", id)
@@ -180,8 +180,8 @@ func (h *Inheritance) setAside(kv KV, err error) {
 	h.Damages = append(h.Damages, Damage{kv.Key, fmt.Errorf("%w: its %d bytes begin with %.100q", err, len(kv.Value), kv.Value), then})
 }
 
-// checkSpecs sets aside the gangs that need a missing or damaged specification to start. Their lanes
-// are closed, like those of any unknown gang.
+// checkSpecs skips the gangs that cannot start because their specification is missing or damaged. Their lanes are
+// closed, like those of any unknown gang.
 func (h *Inheritance) checkSpecs() {
 	var kept []*gang.Record
 	for _, g := range h.Gangs {
@@ -243,9 +243,9 @@ type gpu struct {
 // gpuOwners assigns each GPU that no lane record claims to the gang that was placed on it last. Earlier
 // gangs have left it: a member that is done releases its lane or its GPUs before its gang ends.
 func (h *Inheritance) gpuOwners() map[gpu]*gang.Record {
-	has := make(map[gpu]*gang.Record)
+	owners := make(map[gpu]*gang.Record)
 	if len(h.Damages) == 0 {
-		return has // only repairs need it
+		return owners // only repairs need it
 	}
 	for _, g := range h.Gangs {
 		if !g.State.Placed() {
@@ -253,8 +253,8 @@ func (h *Inheritance) gpuOwners() map[gpu]*gang.Record {
 		}
 		for _, m := range g.Members {
 			for _, i := range m.GPUs {
-				if last := has[gpu{m.Node, i}]; last == nil || placedBefore(last, g) {
-					has[gpu{m.Node, i}] = g
+				if last := owners[gpu{m.Node, i}]; last == nil || placedBefore(last, g) {
+					owners[gpu{m.Node, i}] = g
 				}
 			}
 		}
@@ -264,13 +264,13 @@ func (h *Inheritance) gpuOwners() map[gpu]*gang.Record {
 			continue
 		}
 		for _, i := range l.GPUs {
-			delete(has, gpu{l.Node, i})
+			delete(owners, gpu{l.Node, i})
 		}
 	}
-	return has
+	return owners
 }
 
-// placedBefore compares terms first, because the clocks of two leaders may differ.
+// placedBefore reports whether g was placed before o. It compares terms first, because the clocks of two leaders may differ.
 func placedBefore(g, o *gang.Record) bool {
 	return g.Fence.Before(o.Fence) || g.Fence == o.Fence && g.Times.Decided < o.Times.Decided
 }
@@ -278,11 +278,11 @@ func placedBefore(g, o *gang.Record) bool {
 // repair rebuilds a gang's damaged lanes as lost: they run nothing, their jobs are purged, and their GPUs
 // are held until the lease expires. A launching or running gang is requeued, because the state of those
 // members is unknown. Its record is written first.
-func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, has map[gpu]*gang.Record) {
+func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, owners map[gpu]*gang.Record) {
 	var rebuilt []gang.Change
 	for i, m := range g.Members {
 		key := gang.LaneKey(m.Node, m.Lane)
-		left := func(index int) bool { return has[gpu{m.Node, index}] != g }
+		left := func(index int) bool { return owners[gpu{m.Node, index}] != g }
 		if damaged[key] == nil || slices.ContainsFunc(m.GPUs, left) {
 			continue
 		}

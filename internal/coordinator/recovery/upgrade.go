@@ -6,11 +6,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// upgrade migrates the records of earlier releases that have to be rewritten in Consul. What needs
-// no write is converted on decoding, by gang.Record.Upgrade.
+// upgrade migrates the records of earlier releases that have to be rewritten in Consul. Conversions that need no
+// write are done on decoding, by gang.Record.Upgrade.
 //
-// Each new leader runs it, and it changes nothing the second time. It raises no record's version,
-// so an agent of the previous release can lead afterwards.
+// Each new leader runs it, and it is idempotent. It raises no record's version, so an agent of the previous release
+// can lead afterward.
 func (h *Inheritance) upgrade(now time.Time) {
 	h.eraseSecrets()
 	h.expireQuarantines(now)
@@ -30,8 +30,8 @@ func (h *Inheritance) eraseSecrets() {
 	}
 }
 
-// expireQuarantines completes the quarantines for wrong results of releases up to 0.4, which have no
-// expiry and no tenant. They last an hour from now, so that a health check can confirm them first.
+// expireQuarantines adds an expiry and a tenant to the wrong-result quarantines of releases up to 0.4, which have
+// neither. They expire an hour from now, so that a health check can confirm them first.
 func (h *Inheritance) expireQuarantines(now time.Time) {
 	tenants := make(map[gang.ID]string)
 	for _, g := range h.Gangs {

@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	// archiveAgain is the backoff after a gang could not be archived.
-	archiveAgain = time.Minute
-	// maxLeaving bounds the gangs that are being archived. Further ones count toward limits.queue,
-	// so a long outage of the archive ends in refused submissions.
-	maxLeaving = 2500
-	// ExpireEvery is how often old records are looked for.
+	// archiveBackoff is the delay before a retry if a gang could not be archived.
+	archiveBackoff = time.Minute
+	// maxArchiving limits the gangs that are being archived. Further ones count toward limits.queue, so a long outage
+	// of the archive eventually causes submissions to be refused.
+	maxArchiving = 2500
+	// ExpireEvery is how often to check for expired records.
 	ExpireEvery = 10 * time.Minute
 	// MaxClockError is the clock skew between the leader and the nodes above which nothing expires.
 	MaxClockError = time.Hour
@@ -54,12 +54,12 @@ type Archiver struct {
 	keepFor     time.Duration
 	status      func(gang.ID) *gang.Status
 
-	// ended is ordered by end time. Its first leaving gangs are being archived.
-	ended   []*gangs.Gang
-	leaving int
-	// unarchived says when to retry the gangs that could not be archived.
-	unarchived map[gang.ID]time.Time
-	expireAt   time.Time // next look for old records
+	// ended is sorted by end time. The gangs in ended[:archiving] are being archived.
+	ended     []*gangs.Gang
+	archiving int
+	// retryAt holds when to retry each gang that could not be archived.
+	retryAt  map[gang.ID]time.Time
+	expireAt time.Time // the next check for expired records
 }
 
 // New returns an Archiver without gangs. status describes a gang for the archive.
@@ -69,7 +69,7 @@ func New(s *step.Step, engine *feed.Engine, table *gangs.Table, allLanes *lanes.
 	return &Archiver{
 		step: s, engine: engine, gangs: table, lanes: allLanes, checkpoints: saves, nodes: registry, ledger: accounts,
 		health: judge, estimator: times, maxFinished: maxFinished, keepFor: keepFor, status: status,
-		unarchived: make(map[gang.ID]time.Time),
+		retryAt: make(map[gang.ID]time.Time),
 	}
 }
 
@@ -98,18 +98,18 @@ func (r *Archiver) ArchiveOld() {
 		return // the names of nodes are not known yet
 	}
 	r.keepNeeded()
-	for ; len(r.ended)-r.leaving > max(1, r.maxFinished); r.leaving++ {
-		r.archive(r.ended[r.leaving])
+	for ; len(r.ended)-r.archiving > max(1, r.maxFinished); r.archiving++ {
+		r.archive(r.ended[r.archiving])
 	}
-	for _, id := range step.SortedKeys(r.unarchived) {
-		if !r.step.Now().Before(r.unarchived[id]) {
-			delete(r.unarchived, id)
+	for _, id := range step.SortedKeys(r.retryAt) {
+		if !r.step.Now().Before(r.retryAt[id]) {
+			delete(r.retryAt, id)
 			r.archive(r.gangs.Get(id))
 		}
 	}
 }
 
-// ArchiveNow begins to archive a gang whatever its age, and returns nil once Consul no longer has it.
+// ArchiveNow starts to archive a gang regardless of its age. It returns nil once the gang is no longer in Consul.
 func (r *Archiver) ArchiveNow(id gang.ID) error {
 	g := r.gangs.Get(id)
 	switch {
@@ -122,31 +122,31 @@ func (r *Archiver) ArchiveNow(id gang.ID) error {
 	case r.gangs.InLivePipeline(g):
 		return fmt.Errorf("%w: its array, or a gang that depends on it, has not ended", gang.ErrInUse)
 	case r.step.Deciding() && !r.gangs.Needed(g) && !r.Archiving(g):
-		r.markLeaving(g)
-		delete(r.unarchived, id)
+		r.markArchiving(g)
+		delete(r.retryAt, id)
 		r.archive(g)
 	}
 	return fmt.Errorf("gang %s has not left Consul yet: %w", id, gang.ErrNotNow)
 }
 
-// markLeaving makes g one of the gangs that are being archived.
-func (r *Archiver) markLeaving(g *gangs.Gang) {
+// markArchiving adds g to the gangs that are being archived.
+func (r *Archiver) markArchiving(g *gangs.Gang) {
 	switch i := slices.Index(r.ended, g); {
 	case i < 0:
 		r.gangs.Unkeep(g)
-	case i < r.leaving:
+	case i < r.archiving:
 		return
 	default:
 		r.ended = slices.Delete(r.ended, i, i+1)
 	}
-	r.ended = slices.Insert(r.ended, r.leaving, g)
-	r.leaving++
+	r.ended = slices.Insert(r.ended, r.archiving, g)
+	r.archiving++
 }
 
 func (r *Archiver) archive(g *gangs.Gang) {
 	// An archived record never changes, so wait until it has the right checkpoints and all usage.
 	if !g.CheckpointsSettled() || r.lanes.Uncharged(g.ID()) {
-		r.unarchived[g.ID()] = r.step.Now().Add(archiveAgain)
+		r.retryAt[g.ID()] = r.step.Now().Add(archiveBackoff)
 		return
 	}
 	r.step.Act(msg.ArchiveGang{Gang: *r.status(g.ID())})
@@ -156,21 +156,21 @@ func (r *Archiver) archive(g *gangs.Gang) {
 func (r *Archiver) GangArchived(in msg.GangArchived) {
 	g := r.gangs.Get(in.Gang)
 	switch {
-	case !slices.Contains(r.ended[:r.leaving], g):
+	case !slices.Contains(r.ended[:r.archiving], g):
 	case in.Err != nil:
-		r.step.Note("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.leaving, "error", in.Err)
-		r.unarchived[in.Gang] = r.step.Now().Add(archiveAgain)
+		r.step.Note("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.archiving, "error", in.Err)
+		r.retryAt[in.Gang] = r.step.Now().Add(archiveBackoff)
 	default:
-		r.forgetGang(g)
+		r.removeGang(g)
 	}
 }
 
-func (r *Archiver) forgetGang(g *gangs.Gang) {
+func (r *Archiver) removeGang(g *gangs.Gang) {
 	i := slices.Index(r.ended, g)
 	r.ended = slices.Delete(r.ended, i, i+1)
-	r.leaving--
-	delete(r.unarchived, g.ID())
-	if r.gangs.Needed(g) { // it has gained a dependant meanwhile
+	r.archiving--
+	delete(r.retryAt, g.ID())
+	if r.gangs.Needed(g) { // a new gang depends on it
 		r.gangs.Keep(g)
 		return
 	}
@@ -184,8 +184,8 @@ func (r *Archiver) Expire() {
 		return
 	}
 	r.expireAt = r.step.Now().Add(ExpireEvery)
-	if wrong := r.nodes.ClockError(); wrong.Abs() > MaxClockError {
-		r.step.Note("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", wrong)
+	if skew := r.nodes.ClockError(); skew.Abs() > MaxClockError {
+		r.step.Note("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", skew)
 		return
 	}
 	before := r.step.Now().Add(-r.keepFor)
@@ -204,14 +204,14 @@ func (r *Archiver) expireUsage() {
 	})
 }
 
-// keepNeeded sets aside the gangs that are due for the archive but must wait, and brings
-// back those that no longer must.
+// keepNeeded sets aside the gangs that are due for the archive but must stay in Consul, and brings back the ones that
+// no longer must.
 func (r *Archiver) keepNeeded() {
-	r.ended = slices.Insert(r.ended, r.leaving, r.gangs.ReleaseKept(maxLeaving-r.leaving)...)
-	next := r.leaving
-	end := max(r.leaving, len(r.ended)-max(1, r.maxFinished))
+	r.ended = slices.Insert(r.ended, r.archiving, r.gangs.ReleaseKept(maxArchiving-r.archiving)...)
+	next := r.archiving
+	end := max(r.archiving, len(r.ended)-max(1, r.maxFinished))
 	for _, g := range r.ended[next:end] {
-		if r.gangs.Needed(g) || next >= maxLeaving {
+		if r.gangs.Needed(g) || next >= maxArchiving {
 			r.gangs.Keep(g)
 		} else {
 			r.ended[next] = g
@@ -223,8 +223,8 @@ func (r *Archiver) keepNeeded() {
 
 // Archiving reports whether a write of g to the archive is in flight.
 func (r *Archiver) Archiving(g *gangs.Gang) bool {
-	_, postponed := r.unarchived[g.ID()]
-	return !postponed && slices.Contains(r.ended[:r.leaving], g)
+	_, postponed := r.retryAt[g.ID()]
+	return !postponed && slices.Contains(r.ended[:r.archiving], g)
 }
 
 // Ended returns the ended gangs by end time. Callers must not modify the slice.

@@ -1,4 +1,5 @@
-// Package step holds the time and collects the writes and actions of one step of the leader's state machine.
+// Package step lets the coordinator's components share one step of the leader's state machine: it holds the step's
+// time, and collects its writes and actions.
 package step
 
 import (
@@ -12,12 +13,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// ErrReconciling refuses a request until the leader is deciding.
+// ErrReconciling is returned for requests that arrive before a new leader has started to schedule.
 var ErrReconciling = fmt.Errorf("the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
 
 // Step holds the time and collects the effects of the current step. The zero value is ready to use.
 type Step struct {
-	// Lanes and Gangs say which ones a tick must check. They outlast the step.
+	// Lanes and Gangs hold the times at which a tick must check each lane and gang. They persist across steps.
 	Lanes Timers[gang.LaneID]
 	Gangs Timers[gang.ID]
 
@@ -37,7 +38,7 @@ func (s *Step) Run(now time.Time, work func()) msg.Effects {
 	return s.out
 }
 
-// Now is the time of the current or latest step.
+// Now returns the time of the current or latest step.
 func (s *Step) Now() time.Time { return s.now }
 
 // Deciding reports whether the warm-up after a failover is over, so that the engine has the queue.
@@ -49,16 +50,17 @@ func (s *Step) BeginDeciding() { s.deciding = true }
 // Notify wakes the watchers of a gang.
 func (s *Step) Notify(id gang.ID) { s.Act(msg.Changed{ID: id}) }
 
-// Reply answers a request.
+// Reply sends the reply to a request.
 func (s *Step) Reply(to int, err error) { s.Act(msg.Answer{Reply: to, Err: err}) }
 
-// Writes is the set to which owners add their modified records.
+// Writes returns the set to which components add their modified records.
 func (s *Step) Writes() *writeset.Set { return &s.writes }
 
-// Write appends a transaction after all that have been cut.
+// Write appends a transaction after the ones that Cut has already produced.
 func (s *Step) Write(batch gang.Batch) { s.out.Batches = append(s.out.Batches, batch) }
 
-// CutBetween is like Cut. If that takes several transactions, it brackets them with those from markers.
+// CutBetween is like Cut. If the records need several transactions, it surrounds them with the begin and commit
+// transactions that markers returns.
 func (s *Step) CutBetween(markers func() (begin, commit gang.Batch)) {
 	first := len(s.out.Batches)
 	s.Cut()
@@ -68,23 +70,24 @@ func (s *Step) CutBetween(markers func() (begin, commit gang.Batch)) {
 	}
 }
 
-// EffectCount changes with each action and each newly modified record.
+// EffectCount returns a number that changes with each action and each newly modified record.
 func (s *Step) EffectCount() int { return len(s.out.Actions) + s.writes.Len() }
 
-// usualRecords bounds the records that most inputs and decisions modify.
+// usualRecords is an upper bound on the records that most inputs and decisions modify.
 const usualRecords = 25
 
 // Reserve keeps the writes of the next input or decision in one transaction.
 func (s *Step) Reserve() { s.ReserveRecords(usualRecords) }
 
-// ReserveRecords keeps the next records in one transaction, by cutting a batch that is too full. A record is up to two changes.
+// ReserveRecords ensures that the given number of further records share one transaction, by calling Cut if the
+// current batch is too full. A record is up to two changes.
 func (s *Step) ReserveRecords(records int) {
 	if s.writes.Len()+records > gang.MaxBatch/2 {
 		s.Cut()
 	}
 }
 
-// Cut ends a batch. The records modified so far are stored atomically, if they fit one transaction.
+// Cut ends the current batch. The records modified so far are stored atomically, if they fit in one transaction.
 func (s *Step) Cut() {
 	records, batches := s.writes.TakeBatches()
 	for _, r := range records {
@@ -95,11 +98,16 @@ func (s *Step) Cut() {
 	s.out.Batches = append(s.out.Batches, batches...)
 }
 
-func (s *Step) Act(a msg.Action)                 { s.out.Actions = append(s.out.Actions, a) }
-func (s *Step) Fault(format string, args ...any) { s.Act(msg.Fault{Err: fmt.Errorf(format, args...)}) }
-func (s *Step) Note(text string, args ...any)    { s.Act(msg.Note{Text: text, Args: args}) }
+// Act adds an action to the step's effects.
+func (s *Step) Act(a msg.Action) { s.out.Actions = append(s.out.Actions, a) }
 
-// orderOf sorts answers and notifications after all other actions.
+// Fault reports an internal error, which the leader logs and counts.
+func (s *Step) Fault(format string, args ...any) { s.Act(msg.Fault{Err: fmt.Errorf(format, args...)}) }
+
+// Log logs a message for operators. args are alternating keys and values.
+func (s *Step) Note(text string, args ...any) { s.Act(msg.Note{Text: text, Args: args}) }
+
+// orderOf returns an action's sort key. Replies and notifications come after all other actions.
 func orderOf(a msg.Action) int {
 	switch a.(type) {
 	case msg.Answer, msg.Changed:

@@ -10,7 +10,7 @@ import (
 type Timers[K ~string] struct {
 	due    map[K]bool
 	later  map[K]time.Time
-	byTime *btree.BTreeG[timer[K]] // the entries of later
+	byTime *btree.BTreeG[timer[K]] // the entries of later, sorted by time
 }
 
 type timer[K ~string] struct {
@@ -52,13 +52,13 @@ func (t *Timers[K]) WakeAll() {
 	}
 }
 
-// Awake reports whether a key is due at any time.
+// Awake reports whether a key is due regardless of the time.
 func (t *Timers[K]) Awake(key K) bool { return t.due[key] }
 
 // Has reports whether a key has a timer.
 func (t *Timers[K]) Has(key K) bool { return t.due[key] || !t.later[key].IsZero() }
 
-// Take removes and returns the keys that are due, in order.
+// Take removes the keys that are due, and returns them sorted.
 func (t *Timers[K]) Take(now time.Time) []K {
 	for len(t.later) > 0 {
 		first, _ := t.byTime.Min()

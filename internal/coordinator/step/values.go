@@ -14,8 +14,8 @@ const (
 	MaxCause = 2000 // bytes of an error that is shown but not stored
 )
 
-// Clip bounds a message that goes into a record. It drops the middle, because a chain of
-// wrapped errors ends with its cause.
+// Clip truncates a message that is stored in a record. It drops the middle, because a chain of wrapped errors ends
+// with its cause.
 func Clip(s string) string { return Elide(s, maxWhy) }
 
 // Elide keeps at most limit bytes from the two ends of s.

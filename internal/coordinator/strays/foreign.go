@@ -14,8 +14,8 @@ func (s *Tracker) ForeignLane(id gang.LaneID) bool {
 	return s.lanes.Get(id) == nil && !s.owns(id)
 }
 
-// Displaced returns the reason why this agent must not lead, or nil: it has no records, and its
-// nodes run foreign lanes. Nodes that followed it would desert their real leader.
+// Displaced returns the reason why this agent must not lead, or nil. The reason is that it has no records, and its
+// nodes run foreign lanes. Nodes that followed it would abandon their real leader.
 func (s *Tracker) Displaced() *gang.Condition {
 	if !s.gangs.Empty() || s.lanes.Count() > 0 {
 		return nil
@@ -55,7 +55,7 @@ func (s *Tracker) Conditions() []gang.Condition {
 	}}
 }
 
-// MissingRecords describes an empty store beside live lanes, which must be sorted.
+// MissingRecords returns the condition for an empty store while Nomad runs the given lanes, which must be sorted.
 func MissingRecords(lanes []gang.LaneID) gang.Condition {
 	return gang.Condition{
 		Where:   "consul",
@@ -72,7 +72,8 @@ func sample(lanes []gang.LaneID) string {
 	return fmt.Sprintf("%s and %d more", lanes[0], len(lanes)-1)
 }
 
-// stopCommand selects jobs by stamp, which spares other installations and keeps the command short.
+// stopCommand returns a shell command that stops the lanes. It selects jobs by installation stamp, which leaves other
+// installations alone and keeps the command short.
 func stopCommand(lanes []gang.LaneID) string {
 	const unstamped = "[0-9a-v]+"
 	var patterns []string

@@ -9,11 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// orphanRecheck is how long a gang that an orphan runs stays out of the queue at a time.
+// orphanRecheck is how long a gang is kept out of the queue at a time, while an orphan is running it.
 const orphanRecheck = time.Second
 
-// gangsOf returns the recorded gangs whose work an orphan does. A gang that the records lack may
-// have been submitted again under a new ID, as a handle does.
+// gangsOf returns the recorded gangs whose work an orphan is doing. A gang that is missing from the records may have
+// been submitted again under a new ID, as a handle does.
 func (s *Tracker) gangsOf(o *orphan) []*gangs.Gang {
 	if g := s.gangs.Get(o.run.Gang); g != nil {
 		return []*gangs.Gang{g}
@@ -23,10 +23,10 @@ func (s *Tracker) gangsOf(o *orphan) []*gangs.Gang {
 
 // replaced reports whether an orphan's gang was submitted again, and has since started or been cancelled.
 func (s *Tracker) replaced(o *orphan) bool {
-	again := s.gangsOf(o)
-	started := slices.ContainsFunc(again, func(g *gangs.Gang) bool { return g.Attempt() > 0 })
-	wanted := slices.ContainsFunc(again, func(g *gangs.Gang) bool { return g.State() != gang.Cancelled })
-	return s.gangs.Get(o.run.Gang) == nil && len(again) > 0 && (started || !wanted)
+	resubmitted := s.gangsOf(o)
+	started := slices.ContainsFunc(resubmitted, func(g *gangs.Gang) bool { return g.Attempt() > 0 })
+	wanted := slices.ContainsFunc(resubmitted, func(g *gangs.Gang) bool { return g.State() != gang.Cancelled })
+	return s.gangs.Get(o.run.Gang) == nil && len(resubmitted) > 0 && (started || !wanted)
 }
 
 // Runs reports whether an orphan does the work of a gang.
@@ -39,7 +39,7 @@ func (s *Tracker) Runs(g *gangs.Gang) bool {
 	return false
 }
 
-// HoldGangs keeps the gangs that orphans run from starting a second time. It precedes each decision.
+// HoldGangs keeps the gangs that orphans are running from starting a second time. Call it before each decision.
 func (s *Tracker) HoldGangs(delay func(*gangs.Gang, time.Duration)) {
 	for _, id := range step.SortedKeys(s.orphans) {
 		for _, g := range s.gangsOf(s.orphans[id]) {

@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Tracker tracks the lanes that have no record. Foreign ones are left alone. This installation's own
-// are orphans, as after a restore of an older snapshot: they are purged once they hold no work.
+// Tracker tracks the lanes that have no record. Lanes of other installations are foreign, and are left alone. This
+// installation's lanes are orphans, as after the restore of an older snapshot, and are purged once they have no work.
 // A node with a live lane of either kind takes no gangs.
 type Tracker struct {
 	step   *step.Step
@@ -31,7 +31,7 @@ type Tracker struct {
 	installation gang.Installation
 	listed       bool // Nomad has listed its jobs in this term
 	orphans      map[gang.LaneID]*orphan
-	nodeOf       map[gang.LaneID]string // of the lanes that Nomad runs
+	nodeOf       map[gang.LaneID]string // the node of each lane that Nomad runs
 	onNode       map[string]map[gang.LaneID]bool
 	purging      map[gang.LaneID]strayPurge
 }
@@ -39,11 +39,11 @@ type Tracker struct {
 // orphan is a lane of this installation that has no record, and may hold work.
 type orphan struct {
 	job string // empty unless Nomad runs it
-	// keeper, run and submission are set once a keeper has said that it is busy.
+	// keeper, run and submission are set once a keeper has reported that it is busy.
 	keeper     msg.Keeper
 	run        msg.Run
 	submission string
-	// paused is true if its ranks are frozen. They stay so, because a later attempt may have run.
+	// paused is true if its ranks are frozen. They are never resumed, because a later attempt may have run.
 	paused bool
 	// silentSince is zero while that keeper is connected.
 	silentSince time.Time
@@ -51,8 +51,8 @@ type orphan struct {
 
 type strayPurge struct {
 	job string
-	// again is when to retry; zero while a call is under way.
-	again time.Time
+	// retryAt is when to retry. It is zero while a call is in flight.
+	retryAt time.Time
 }
 
 // New returns a Tracker that owns the lanes with the stamp of installation.
@@ -79,7 +79,7 @@ func (s *Tracker) Observe(j msg.LaneJob) {
 	case !s.owns(j.Lane) && j.Live():
 		s.place(j.Lane, j.Node)
 	case !s.owns(j.Lane):
-		s.forget(j.Lane)
+		s.untrack(j.Lane)
 	case s.isDuplicate(j):
 	case j.Live() && !deleted:
 		o := s.orphan(j.Lane)
@@ -94,7 +94,7 @@ func (s *Tracker) Observe(j msg.LaneJob) {
 	}
 }
 
-// isDuplicate reports whether an allocation is a second one beside that of a busy orphan.
+// isDuplicate reports whether a job event is about a second allocation of a busy orphan.
 func (s *Tracker) isDuplicate(j msg.LaneJob) bool {
 	o := s.orphans[j.Lane]
 	return o != nil && o.job != "" && o.keeper != msg.Keeper{} && j.Allocation != "" && j.Allocation != o.keeper.Allocation
@@ -106,7 +106,7 @@ func (s *Tracker) Tracks(id gang.LaneID) bool {
 	return placed || s.orphans[id] != nil
 }
 
-// Prune drops the lanes that Nomad's complete list lacks.
+// Prune drops the lanes that are missing from Nomad's complete list.
 func (s *Tracker) Prune(listed map[gang.LaneID]bool) {
 	s.listed = true
 	for _, id := range slices.Concat(step.SortedKeys(s.nodeOf), step.SortedKeys(s.orphans)) {
@@ -126,7 +126,7 @@ func (s *Tracker) orphan(id gang.LaneID) *orphan {
 	return s.orphans[id]
 }
 
-// Admit answers the keeper of a lane that has no record.
+// Admit handles an admission request from the keeper of a lane that has no record.
 func (s *Tracker) Admit(in msg.KeeperAdmit) {
 	if !s.owns(in.Lane) {
 		return // the link rejects it
@@ -144,7 +144,7 @@ func (s *Tracker) Admit(in msg.KeeperAdmit) {
 	}
 	const why = "unknown lane: it was closed, or its record is missing from Consul"
 	s.step.Act(msg.RefuseLane{To: in.Keeper, Reason: why})
-	// Nomad may have started a second allocation beside the one that works.
+	// The refused keeper may be a second allocation. The orphan must then keep running.
 	if o := s.orphans[in.Lane]; o != nil && (o.keeper == in.Keeper || o.keeper == msg.Keeper{} && in.State != msg.KeeperNew) {
 		o.keeper = msg.Keeper{}
 		s.stop(in.Lane, why)
@@ -165,8 +165,8 @@ func (s *Tracker) review(id gang.LaneID) {
 	}
 }
 
-// Superseded reports whether the records rule a run out: they place that attempt or a later one
-// in other lanes, or its gang was cancelled.
+// Superseded reports whether the records rule out a run: they place that attempt or a later one in other lanes, or
+// its gang was cancelled.
 func (s *Tracker) Superseded(r msg.Run) bool {
 	g := s.gangs.Get(r.Gang)
 	return g != nil && (g.Attempt() >= r.Attempt || g.State() == gang.Cancelled)
@@ -193,10 +193,10 @@ func (s *Tracker) ObserveReport(in msg.KeeperReport) {
 	}
 }
 
-// stop ends an orphan. Any other lane is only forgotten.
+// stop terminates an orphan. For any other lane, it only drops the tracker's state.
 func (s *Tracker) stop(id gang.LaneID, why string) {
 	o := s.orphans[id]
-	s.forget(id)
+	s.untrack(id)
 	if o != nil && o.keeper != (msg.Keeper{}) {
 		s.step.Act(msg.RefuseLane{To: o.keeper, Reason: why})
 	}
@@ -217,7 +217,7 @@ func (s *Tracker) place(id gang.LaneID, node string) {
 	s.refresh([]string{node})
 }
 
-func (s *Tracker) forget(id gang.LaneID) {
+func (s *Tracker) untrack(id gang.LaneID) {
 	node := s.nodeOf[id]
 	delete(s.orphans, id)
 	delete(s.nodeOf, id)
@@ -230,25 +230,26 @@ func (s *Tracker) forget(id gang.LaneID) {
 
 func (s *Tracker) purge(id gang.LaneID, job string) {
 	s.step.Note("purging jobs of an unknown lane", "job", job, "lane", id)
-	s.forget(id)
+	s.untrack(id)
 	s.purging[id] = strayPurge{job: job}
 	s.step.Act(msg.PurgeLane{Lane: id, Job: job})
 }
 
-// Purged schedules a retry after a failure, because Nomad reports nothing more of a job that has ended.
+// Purged handles the result of a purge. It schedules a retry after a failure, because Nomad sends no more events for
+// a job that has ended.
 func (s *Tracker) Purged(in msg.LanePurged) {
-	p, is := s.purging[in.Lane]
-	if !is || in.Err == nil {
+	p, ok := s.purging[in.Lane]
+	if !ok || in.Err == nil {
 		delete(s.purging, in.Lane)
 		return
 	}
 	s.purging[in.Lane] = strayPurge{p.job, s.step.Now().Add(lanes.PurgeBackoff)}
 }
 
-// Tick retries failed purges, and stops the orphans that hold back a gang if it was cancelled, or they are paused or lost.
+// Tick retries failed purges. It also stops each orphan that is superseded, or that is blocking a gang and is paused or lost.
 func (s *Tracker) Tick() {
 	for _, id := range step.SortedKeys(s.purging) {
-		if p := s.purging[id]; !p.again.IsZero() && !s.step.Now().Before(p.again) {
+		if p := s.purging[id]; !p.retryAt.IsZero() && !s.step.Now().Before(p.retryAt) {
 			s.purge(id, p.job)
 		}
 	}
@@ -269,7 +270,8 @@ func (s *Tracker) Tick() {
 // Occupies reports whether a node runs lanes that have no record.
 func (s *Tracker) Occupies(node string) bool { return len(s.onNode[node]) > 0 }
 
-// Withhold keeps new gangs off a node that Occupies reports. Nomad's lists do not say which of its GPUs are taken.
+// Withhold keeps new gangs off a node for which Occupies is true. It withholds the whole node, because Nomad's lists
+// do not show which GPUs are taken.
 func (s *Tracker) Withhold(spec *cluster.Spec) {
 	if spec.State == cluster.NodeReady && s.Occupies(spec.ID) {
 		spec.State = cluster.NodeFull
@@ -290,7 +292,7 @@ func (s *Tracker) Expect(live []gang.LaneID) {
 	}
 }
 
-// Unreported names an orphan whose keeper has not said what it runs, or returns "".
+// Unreported describes an orphan whose keeper has not reported its run, or returns "".
 func (s *Tracker) Unreported() string {
 	for _, id := range step.SortedKeys(s.orphans) {
 		if s.orphans[id].keeper == (msg.Keeper{}) {
@@ -309,7 +311,7 @@ func (s *Tracker) OrphanRuns() map[gang.LaneID]msg.Run {
 	return out
 }
 
-// Adopt makes an orphan of a lane whose record is outdated.
+// Adopt starts tracking a lane whose record is outdated as an orphan.
 func (s *Tracker) Adopt(l *lanes.Lane) {
 	s.orphan(l.ID()).job = l.Job()
 	s.place(l.ID(), l.Node())

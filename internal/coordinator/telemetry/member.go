@@ -12,7 +12,7 @@ type Sample struct {
 	// Time is the GPU time that it measures.
 	Time   gang.Utilization
 	Window time.Duration
-	// Idle is true if every GPU answered, and none ran a kernel.
+	// Idle is true if every GPU reported its utilization, and none ran a kernel.
 	Idle bool
 }
 
@@ -41,7 +41,7 @@ const minLoadMiB = 64
 type member struct {
 	latest   Sample
 	received time.Time
-	// idle sums the windows in which it was idle without an excuse, since the gang was last active.
+	// idle is the total of the windows in which the member was idle without an excuse, since the gang was last active.
 	idle    time.Duration
 	peakMiB int
 	done    bool

@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// staleAfter allows two samples to be lost.
+	// staleAfter is the age at which a report is stale. It allows two samples to be lost.
 	staleAfter = 3*gang.SampleInterval + maxDelay
-	// maxDelay is how much later than its predecessor a sample may be, and still adjoin it.
+	// maxDelay is the longest gap between two samples that still count as consecutive.
 	maxDelay = 5 * time.Second
 )
 
 // Report is one round of samples from a host.
 type Report struct {
-	// UUIDs are all GPUs of the host. GPUs has their samples in the same order, or nil for one that did not answer.
+	// UUIDs are all GPUs of the host. GPUs has their samples in the same order, with nil for a GPU that did not respond.
 	UUIDs []string
 	GPUs  []*gang.Telemetry
 	// Window is the period, up to now, that the utilization covers. It is 0 in a plugin's first report.
@@ -34,8 +34,8 @@ func (r *Report) Of(uuid string) *gang.Telemetry {
 	return nil
 }
 
-// Within reports whether the samples, received at now, cover only time after since.
-// Those that do not may show the work of the GPUs' previous gang.
+// Within reports whether the samples, received at now, cover only time after since. Other samples may show the work
+// of the GPUs' previous gang.
 func (r *Report) Within(since, now time.Time) bool {
 	return r.Window > 0 && r.Window < staleAfter && !now.Add(-r.Window).Before(since)
 }

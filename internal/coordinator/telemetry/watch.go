@@ -6,9 +6,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Watch follows the GPUs of one attempt. Idle time grows only on evidence: consecutive samples in
-// which no GPU of any unfinished member ran a kernel. A kernel, a missing GPU or a gap resets it,
-// and so does a failover. The read methods accept a nil Watch.
+// Watch tracks the GPU activity of one attempt. Idle time grows only on evidence: consecutive samples in which no GPU
+// of any unfinished member ran a kernel. A kernel, a missing GPU or a gap resets it, and so does a failover. The read
+// methods accept a nil Watch.
 type Watch struct {
 	members []member
 	// excusedAt is when the gang last had a reason to be idle.
@@ -17,7 +17,7 @@ type Watch struct {
 	warnedAt time.Duration
 }
 
-// NewWatch returns a watch for an attempt with that many members.
+// NewWatch returns a watch for an attempt with the given number of members.
 func NewWatch(members int) *Watch { return &Watch{members: make([]member, members)} }
 
 // Excuse records that the gang cannot compute now. Samples that cover this moment neither add to
@@ -27,7 +27,7 @@ func (w *Watch) Excuse(now time.Time) { w.excusedAt = now }
 // Done stops watching a member that has finished.
 func (w *Watch) Done(member int) { w.members[member].done = true }
 
-// Observe takes in a member's sample.
+// Observe records a member's sample.
 func (w *Watch) Observe(now time.Time, member int, s Sample) {
 	m := &w.members[member]
 	from := now.Add(-s.Window)
@@ -66,7 +66,7 @@ func (w *Watch) Idle(now time.Time) time.Duration {
 	return least
 }
 
-// Verdict is what an idle timeout calls for.
+// Verdict is the action that an idle timeout requires.
 type Verdict int
 
 // The verdicts.
@@ -77,8 +77,8 @@ const (
 	Stop
 )
 
-// Judge applies a timeout, which is 0 for none. It warns once at half of it. If the timeout was
-// lowered meanwhile, the gang still gets a quarter of it between the warning and the stop.
+// Judge applies an idle timeout; 0 disables it. It warns once, at half the timeout. If the timeout was lowered
+// meanwhile, the gang still gets a quarter of the timeout between the warning and the stop.
 func (w *Watch) Judge(now time.Time, timeout time.Duration) Verdict {
 	idle := w.Idle(now)
 	switch due := timeout > 0 && idle >= timeout/2; {
@@ -94,7 +94,7 @@ func (w *Watch) Judge(now time.Time, timeout time.Duration) Verdict {
 	return Continue
 }
 
-// Warned reports whether a warning is in force.
+// Warned reports whether a warning is active.
 func (w *Watch) Warned() bool { return w != nil && w.warnedAt > 0 }
 
 // Member returns a member's current sample, or the zero Sample.

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// faultTTL is how long the doctor reports a fault that nothing has disproved.
+// faultTTL is how long `gangd doctor` reports a fault, unless a lane of the template starts first.
 const faultTTL = 15 * time.Minute
 
 type templateFault struct {
@@ -19,7 +19,7 @@ type templateFault struct {
 	until time.Time
 }
 
-// RecordFault records for the doctor why Nomad did not start a lane of the template.
+// RecordFault records why Nomad did not start a lane of the template, for `gangd doctor`.
 func (r *Registry) RecordFault(template, problem, remedy string) {
 	maps.DeleteFunc(r.faults, func(_ string, old templateFault) bool { return r.step.Now().After(old.until) })
 	condition := gang.Condition{Where: "nomad", Problem: fmt.Sprintf("template %s: %s", template, problem), Remedy: remedy}
@@ -36,7 +36,7 @@ func (r *Registry) Conditions() (out []gang.Condition) {
 	return out
 }
 
-// Started clears the fault of a template, one of whose lanes was admitted.
+// Started clears a template's fault when one of its lanes is admitted.
 func (r *Registry) Started(template string) { delete(r.faults, template) }
 
 // templateProbeInterval is the time between reads of an unavailable template.
@@ -69,7 +69,7 @@ func (r *Registry) Problem(name string) string {
 	return ""
 }
 
-// Seen plans a probe after each change, because Nomad reports a stop as a new version.
+// Seen records a template's version, and schedules a probe if it is new, because Nomad reports a stop as a new version.
 func (r *Registry) Seen(in msg.TemplateSeen) {
 	if k := r.byName[in.Name]; k != nil && in.Version > k.version {
 		r.raiseVersion(k, in.Version)
@@ -77,7 +77,7 @@ func (r *Registry) Seen(in msg.TemplateSeen) {
 	}
 }
 
-// ProbeAll finds the holds of the previous term.
+// ProbeAll schedules a probe of every template, to rediscover the previous leader's holds.
 func (r *Registry) ProbeAll() {
 	for _, k := range r.byName {
 		k.hold.probeAt = r.step.Now()
@@ -95,7 +95,7 @@ func (r *Registry) ProbeDue() {
 	}
 }
 
-// Probed applies the result of a probe. It reports whether that began or ended a hold.
+// Probed applies the result of a probe. It reports whether a hold started or ended.
 func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
 	k := r.byName[in.Name]
 	if k == nil {

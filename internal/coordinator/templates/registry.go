@@ -11,7 +11,7 @@ type Registry struct {
 	step *step.Step
 
 	byName map[string]*template
-	// faults has the last reason why Nomad did not start a lane, by template.
+	// faults holds the last reason why Nomad did not start a lane, by template.
 	faults map[string]templateFault
 }
 
@@ -22,7 +22,7 @@ func New(s *step.Step) *Registry {
 
 type template struct {
 	name string
-	// version is the highest that submissions or Nomad's events have reported, in any order; 0 if unknown.
+	// version is the highest version that submissions or Nomad's events have reported, in any order; 0 if unknown.
 	version uint64
 	gangs   int // unfinished gangs that use it
 	hold    templateHold
@@ -50,7 +50,7 @@ func (r *Registry) Retain(name string) {
 	r.byName[name].gangs++
 }
 
-// Release undoes Retain, and forgets a template with its last gang.
+// Release undoes Retain. It drops a template when its last gang is released.
 func (r *Registry) Release(name string) {
 	if k := r.byName[name]; k != nil {
 		k.gangs--
@@ -76,7 +76,7 @@ func (r *Registry) raiseVersion(k *template, version uint64) {
 	}
 }
 
-// ForgetVersion discards a version that Nomad no longer has.
+// DropVersion discards a version that Nomad no longer has.
 func (r *Registry) ForgetVersion(name string, version uint64) {
 	if k := r.byName[name]; k != nil && k.version == version {
 		k.version = 0

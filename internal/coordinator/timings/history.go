@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// maxClasses bounds the records. The least recently observed class is evicted.
+	// maxClasses limits the records. The least recently observed class is evicted.
 	maxClasses = 4096
-	// maxSamples are kept for each class and kind.
+	// maxSamples is how many samples are kept for each class and kind.
 	maxSamples = 9
-	// minRuns are needed for a run time estimate, which depends on each gang's params.
+	// minRuns is how many runs a run time estimate needs, because run time depends on each gang's params.
 	minRuns = 3
-	// rewriteAfter keeps the stored samples fresh while their median is stable.
+	// rewriteAfter is how often the stored samples are refreshed while their median is stable.
 	rewriteAfter = 10 * time.Minute
 	// noise is a difference too small to matter to scheduling.
 	noise = 250 * time.Millisecond
@@ -147,9 +147,8 @@ func (h *History) Complete(spec *gang.Spec) *gang.Spec {
 	return &out
 }
 
-// saveCost is the rest of the current step plus a save. It uses the fastest samples: too
-// high a cost has a victim stopped without a checkpoint, while too low a cost is bounded by
-// the grace period.
+// saveCost estimates the time for the rest of the current step plus a save. It uses the fastest samples: an
+// overestimate stops a victim without a checkpoint, while the grace period limits the harm of an underestimate.
 func (r *Record) saveCost() time.Duration {
 	if len(r.Samples[Save]) == 0 {
 		return 0

@@ -19,14 +19,14 @@ type Kind string
 // The kinds of samples.
 const (
 	Load    Kind = "load"    // from the start of a lane's ranks until all are ready
-	Wake    Kind = "wake"    // from host RAM to the GPUs; its class is that of a load
+	Wake    Kind = "wake"    // from host RAM to the GPUs; uses the same class as Load
 	Run     Kind = "run"     // a successful gang, at its preferred size and speed 1
 	Step    Kind = "step"    // one step, including the wait for other ranks
 	Save    Kind = "save"    // from a step until its checkpoint is committed
 	Restore Kind = "restore" // downloading and reading a checkpoint
 )
 
-// Class groups gangs whose times should be similar. See LoadClass for that of a load.
+// Class groups gangs whose times should be similar. Load times use the wider class that LoadClass returns.
 type Class struct {
 	Model    string `json:"model"`
 	Template string `json:"template,omitempty"`
@@ -49,7 +49,7 @@ func LoadClass(s *gang.Spec) Class {
 	return Class{Model: s.Model, Template: s.Template}
 }
 
-// id is a hash, because names may contain characters that are special in keys.
+// id returns a hash of the class, because names may contain characters that are special in keys.
 func (c Class) id() string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %d", c.Model, c.Template, c.Tenant, c.Tier, c.GPUs))
 	return fmt.Sprintf("%x", sum[:12])

@@ -31,7 +31,7 @@ func New(writes *writeset.Set) *Store {
 func (s *Store) Restore(records []*auth.Record) {
 	for _, r := range records {
 		s.tokens.Load(r.ID, *r)
-		s.noteExpiry(r.Expires)
+		s.trackExpiry(r.Expires)
 	}
 }
 
@@ -41,7 +41,7 @@ func (s *Store) Create(r auth.Record, now time.Time) error {
 		return fmt.Errorf("create token: %w", err)
 	}
 	s.tokens.Put(r.ID, r)
-	s.noteExpiry(r.Expires)
+	s.trackExpiry(r.Expires)
 	return nil
 }
 
@@ -78,12 +78,12 @@ func (s *Store) Expire(now time.Time) {
 		if r.Expired(now) {
 			s.tokens.Delete(id)
 		} else {
-			s.noteExpiry(r.Expires)
+			s.trackExpiry(r.Expires)
 		}
 	}
 }
 
-func (s *Store) noteExpiry(at int64) {
+func (s *Store) trackExpiry(at int64) {
 	if at != 0 && (s.nextExpiry == 0 || at < s.nextExpiry) {
 		s.nextExpiry = at
 	}

@@ -1,5 +1,5 @@
-// Package userids assigns each tenant a Unix user ID and subordinate IDs of its own. An ID is never
-// reassigned, because the tenant's files on shared storage outlive its gangs.
+// Package userids assigns each tenant a unique Unix user ID and range of subordinate IDs. An ID is never reassigned,
+// because the tenant's files on shared storage outlive its gangs.
 package userids
 
 import (
@@ -17,7 +17,8 @@ const (
 	Prefix = "userids/"
 	// MaxTenants limits the records.
 	MaxTenants = 100_000
-	// MaxRanges omits the first range of subordinate IDs, which is reserved, and the last, which contains -1 and -2.
+	// MaxRanges is the number of ranges of subordinate IDs. It omits the first range, which is reserved, and the
+	// last, which contains -1 and -2.
 	MaxRanges  = (1<<32-gang.FirstSubordinateID)/gang.SubordinateIDs - 2
 	firstRange = gang.FirstSubordinateID + gang.SubordinateIDs
 )
@@ -27,7 +28,8 @@ type Record struct {
 	Version int    `json:"v"`
 	ID      int    `json:"id"`
 	Tenant  string `json:"tenant"`
-	// SubordinateIDs is the first ID of the tenant's range, or 0. Releases ignore it, and never rewrite a record.
+	// SubordinateIDs is the first ID of the tenant's range, or 0. Releases without this field ignore it, and never
+	// rewrite a record.
 	SubordinateIDs uint32 `json:"subordinate_ids,omitempty"`
 }
 
@@ -95,7 +97,8 @@ func (t *Table) Assign(tenant string) (user gang.UnixUser, created bool) {
 	return gang.UnixUser(fmt.Sprintf("%d:%[1]d", id)), !known
 }
 
-// CheckRange refuses a tenant that needs subordinate IDs, if pending other requests could take the last range.
+// CheckRange refuses a tenant that needs subordinate IDs if no range may be left. pending is the number of other
+// requests that could each take one.
 func (t *Table) CheckRange(tenant string, pending int) error {
 	if r, _ := t.records.Get(strconv.Itoa(t.byTenant[tenant])); r.SubordinateIDs == 0 && (len(t.ranges)+pending >= MaxRanges || t.Check(tenant) != nil) {
 		return gang.RefuseField("tenant", "no subordinate IDs are left for this tenant (at most %d tenants can run their own images); use a template's image", MaxRanges)

@@ -112,7 +112,7 @@ type quota struct {
 	gpus       int
 }
 
-// String names its owner.
+// String returns the kind and name of the quota's owner.
 func (q quota) String() string { return q.kind + " " + q.name }
 
 // tightestQuota returns the lower of a tenant's quota and its organization's.

@@ -11,28 +11,28 @@ import (
 )
 
 const (
-	// projectionLasts is how long a forecast that assumed arrivals holds if nothing happens.
-	projectionLasts = time.Minute
-	// maxMoved bounds the gangs whose watchers one forecast wakes.
+	// projectionTTL is how long a forecast that assumed future arrivals stays valid if nothing happens.
+	projectionTTL = time.Minute
+	// maxMoved limits the gangs whose watchers one forecast wakes.
 	maxMoved = 256
 )
 
-// Forecasts holds the latest forecast of the queue, and the traffic for the next one. Forecasts
-// are only shown: no decision depends on them.
+// Forecasts holds the latest forecast of the queue, and the recent arrivals for the next one. Forecasts are only
+// displayed: no decision depends on them.
 type Forecasts struct {
 	arrivals forecast.Arrivals
 	latest   msg.Forecasted
-	// occupancy is by tier.
+	// occupancy caches the running gangs for inquiries, by tier.
 	occupancy map[string]occupancy
 }
 
 // Deliver replaces the latest forecast.
 func (f *Forecasts) Deliver(in msg.Forecasted) { f.latest = in }
 
-// Arrived counts a gang as traffic.
+// Arrived records a gang's arrival for later forecasts.
 func (f *Forecasts) Arrived(g scheduler.Gang, now time.Time) { f.arrivals.Add(g, now) }
 
-// ForecastNeed says how much a new forecast would add.
+// ForecastNeed describes how urgently a new forecast is needed.
 type ForecastNeed int
 
 const (
@@ -41,10 +41,10 @@ const (
 	ForecastMissing                     // a gang has joined the queue
 )
 
-// ForecastNeed reports whether the queue needs a new forecast.
+// ForecastNeed returns how urgently the queue needs a new forecast.
 func (v *Reader) ForecastNeed() ForecastNeed {
 	last := &v.src.Forecasts.latest
-	outdated := last.Result != nil && last.Result.Projected > 0 && v.Now().Sub(last.At) > projectionLasts
+	outdated := last.Result != nil && last.Result.Projected > 0 && v.Now().Sub(last.At) > projectionTTL
 	switch {
 	case !v.Deciding() || v.src.Engine.Version() == last.Covers && !outdated || v.src.Queue.Empty():
 		return ForecastCurrent
@@ -78,8 +78,8 @@ func (v *Reader) ForecastJob() *ForecastJob {
 	return job
 }
 
-// Run computes the forecast, on any goroutine, and simulates until expired says to stop. Call it
-// once. Give the result to the Core even after an error: it then withdraws the previous forecast.
+// Run computes the forecast, on any goroutine, and stops simulating early if expired returns true. Call it once. Pass
+// the result to the Core even after an error: it then withdraws the previous forecast.
 func (j *ForecastJob) Run(expired func() bool) (msg.Forecasted, error) {
 	result, err := forecast.Queue(forecast.State{Rules: j.rules, Snapshot: j.capture.Snapshot(), Now: j.now}, j.traffic, expired)
 	return msg.Forecasted{Result: result, At: j.now, Covers: j.version, Moved: result.Moved(j.previous, maxMoved)}, err

@@ -25,7 +25,7 @@ type Gauges struct {
 	BlobUnwritable int
 	HungMountNodes int
 	Breaker        health.Breaker
-	// Copies counts model versions on nodes. RemainingBytes is what their downloads lack.
+	// Copies counts model versions on nodes. RemainingBytes is what remains to be downloaded.
 	Copies         map[weights.State]int
 	RemainingBytes int64
 	// NodeTelemetry is keyed by node name.
@@ -35,8 +35,8 @@ type Gauges struct {
 	Parking *gang.ParkingSummary
 }
 
-// WorkloadGauges is what a workload waits for and holds. Deferred gangs, such as those that
-// a person holds, do not count as queued. Waits counts those too.
+// WorkloadGauges holds a workload's queued and allocated GPUs. Deferred gangs, such as those that a user has held, do
+// not count as queued. Waits does count them.
 type WorkloadGauges struct {
 	QueuedGangs, QueuedGPUs   int
 	Oldest                    time.Duration
@@ -58,7 +58,7 @@ func (w *WorkloadGauges) Add(o WorkloadGauges) {
 // unavailable ones are on nodes that accept no gangs.
 type GPUStates struct{ Free, Allocated, Foreign, Unhealthy, Quarantined, Unavailable int }
 
-// Gauges visits every gang, lane and GPU.
+// Gauges returns the current gauges. It visits every gang, lane and GPU.
 func (v *Reader) Gauges() Gauges {
 	out := Gauges{
 		Workloads: v.workloadGauges(), Shares: v.src.Engine.Shares(v.Now()),
@@ -128,8 +128,8 @@ func (v *Reader) countGPUs(n *cluster.Node, states *GPUStates) {
 	}
 }
 
-// Only the maxGangGauges largest gangs that were placed gangGaugesAfter ago get their own series.
-// That bounds both the number of series and their churn.
+// Only the maxGangGauges largest gangs that were placed at least gangGaugesAfter ago get their own series. That
+// limits both the number of series and their churn.
 const (
 	maxGangGauges   = 100
 	gangGaugesAfter = 5 * time.Minute
@@ -183,7 +183,7 @@ func (v *Reader) Shares() gang.Shares {
 	for i, o := range s.Organizations {
 		s.Organizations[i].GPUMillis = byOrganization[o.Name]
 	}
-	for name, total := range totals { // the ledger keeps tenants that the engine has forgotten
+	for name, total := range totals { // the ledger keeps tenants that the engine has dropped
 		s.Tenants = append(s.Tenants, gang.TenantShare{Name: name, Weight: 1, GPUMillis: total})
 	}
 	slices.SortFunc(s.Tenants, func(a, b gang.TenantShare) int { return cmp.Compare(a.Name, b.Name) })

@@ -58,8 +58,8 @@ func (v *Reader) List(want gang.Selection) Listing {
 	return out
 }
 
-// refreshCursor follows a cursor's gang as the queue advances. Its old position would skip as
-// many gangs as have started since the previous page.
+// refreshCursor updates a cursor to the current queue position of its gang. The old position would skip as many gangs
+// as have started since the previous page.
 func (v *Reader) refreshCursor(c *gang.Cursor, reasons *scheduler.Explainer) *gang.Cursor {
 	if c == nil || c.Position == 0 {
 		return c

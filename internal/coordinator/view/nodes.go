@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Nodes lists the nodes as an operator sees them.
+// Nodes returns the status of all nodes, or only of those with the given names or IDs.
 func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
 	nodes := v.src.Engine.Cluster().Nodes()
 	out := make([]cluster.NodeStatus, 0, cmp.Or(len(only), len(nodes)))
@@ -46,7 +46,7 @@ func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
 	return out
 }
 
-// Quarantines lists the GPUs in quarantine, the latest first.
+// Quarantines lists the quarantined GPUs, newest first.
 func (v *Reader) Quarantines() []gang.QuarantineStatus {
 	out := []gang.QuarantineStatus{}
 	for _, q := range v.src.Health.Quarantines() {
@@ -57,16 +57,16 @@ func (v *Reader) Quarantines() []gang.QuarantineStatus {
 	return out
 }
 
-// NotOwned describes the first of a lane and GPUs that belongs to a node other than who, or returns "".
-// Just after a failover, only the lanes' records have the names of their nodes.
+// NotOwned checks that a lane and GPUs belong to the node who, which is a name or an ID. It describes the first
+// mismatch, or returns "". Just after a failover, only the lanes' records have the names of their nodes.
 func (v *Reader) NotOwned(who string, lane gang.LaneID, uuids []string) string {
 	is := func(id, name string) bool { return who == id || who == name || who == v.src.Nodes.Name(id) }
 	if l := v.src.Lanes.Get(lane); l != nil && !is(l.Node(), l.NodeName()) {
 		return fmt.Sprintf("lane %s is on %s", lane, v.src.Nodes.Name(l.Node()))
 	}
 	for _, u := range uuids {
-		if shown := v.src.Nodes.Showing(u); len(shown) > 0 && !slices.ContainsFunc(shown, func(id string) bool { return is(id, id) }) {
-			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(shown[0]))
+		if owners := v.src.Nodes.Showing(u); len(owners) > 0 && !slices.ContainsFunc(owners, func(id string) bool { return is(id, id) }) {
+			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(owners[0]))
 		}
 		if l := v.src.Lanes.Holder(u); l != nil && !is(l.Node(), l.NodeName()) {
 			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(l.Node()))

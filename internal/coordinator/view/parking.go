@@ -24,7 +24,7 @@ func (v *Reader) parkingByNode() map[string][]gang.LaneParking {
 	return out
 }
 
-// parkingSummary returns nil if no lane can switch models.
+// parkingSummary totals the parked models of all lanes. It returns nil if no lane can switch models.
 func (v *Reader) parkingSummary() *gang.ParkingSummary {
 	var out gang.ParkingSummary
 	models := make(map[string]*gang.ModelParking)
@@ -59,8 +59,9 @@ func (v *Reader) parkingSummary() *gang.ParkingSummary {
 	return &out
 }
 
-// locateModel returns nil if there is nothing to say, as for a plain command. It counts only lanes that
-// the gang could use, so it reveals nothing about those that other tenants keep to themselves.
+// locateModel returns where a gang's model is loaded, parked or cached, or nil if there is nothing to report, as for
+// a plain command. It counts only lanes that the gang could use, so it reveals nothing about other tenants' private
+// lanes.
 func (v *Reader) locateModel(spec *gang.Spec) *gang.ModelLocation {
 	key := spec.LaneKey()
 	out := gang.ModelLocation{Model: spec.Model, LoadMillis: v.src.Engine.Load(spec.LoadKey()).Milliseconds()}
@@ -86,7 +87,7 @@ func (v *Reader) locateModel(spec *gang.Spec) *gang.ModelLocation {
 	return &out
 }
 
-// hasMembersOf reports whether the gang, at any of its sizes, has members of so many GPUs.
+// hasMembersOf reports whether the gang, at any of its sizes, has members with this number of GPUs.
 func hasMembersOf(spec *gang.Spec, gpus int) bool {
 	return spec.GPUsPerNode == gpus || slices.ContainsFunc(spec.Elastic, func(z gang.Size) bool { return min(z.GPUs, spec.GPUsPerNode) == gpus })
 }

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// A list of more than manyOccupants runs is reused for occupantsLast, although the engine changes.
+	// A list of more than manyOccupants runs is cached for occupantsTTL, even if the engine changes.
 	manyOccupants = 256
-	occupantsLast = time.Second
+	occupantsTTL  = time.Second
 )
 
 // occupancy is the cached result of Explainer.Occupants for one tier. The list is immutable.
@@ -49,11 +49,11 @@ func (o *opening) compute(now time.Time) *gang.Opening {
 	return o.result
 }
 
-// guess is a waiting gang that no forecast covers yet. It is treated like a newcomer of its class.
+// guess is a waiting gang that no forecast covers yet. It is estimated like a new gang of its class.
 type guess struct {
 	id    gang.ID
 	class *opening
-	// starts is its provisional placement in Unix milliseconds, or 0.
+	// starts is its provisional start time in Unix milliseconds, or 0.
 	starts    int64
 	remaining time.Duration
 }
@@ -75,7 +75,7 @@ func (v *Reader) Prospects(in gang.Inquiry) *ProspectJob {
 	return b.job
 }
 
-// Run finishes the answer, on any goroutine. Call it once.
+// Run computes the prospects, on any goroutine. Call it once.
 func (j *ProspectJob) Run() gang.Prospects {
 	out := gang.Prospects{Gangs: j.gangs}
 	for _, o := range j.openings {
@@ -102,7 +102,7 @@ type prospectBuilder struct {
 	job     *ProspectJob
 	reasons *scheduler.Explainer
 	classes map[prospectClass]*opening
-	// outside has the Seq of the gangs that cannot enter the engine, by template. "" stands for all templates.
+	// outside holds the Seq of each gang that cannot enter the engine, by template. The key "" stands for all templates.
 	outside map[string][]uint64
 }
 
@@ -197,7 +197,7 @@ func (b *prospectBuilder) opening(g *gangs.Gang) *opening {
 
 func (b *prospectBuilder) occupants(tier string) []scheduler.Occupant {
 	last, known := b.src.Forecasts.occupancy[tier]
-	if known && b.Now().Sub(last.at) < occupantsLast && (last.covers == b.src.Engine.Version() || len(last.runs) > manyOccupants) {
+	if known && b.Now().Sub(last.at) < occupantsTTL && (last.covers == b.src.Engine.Version() || len(last.runs) > manyOccupants) {
 		return last.runs
 	}
 	if b.src.Forecasts.occupancy == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Reader answers queries between two steps, on the goroutine that runs them.
+// Reader serves queries between two steps, on the goroutine that runs the steps.
 type Reader struct{ src Sources }
 
 // New returns a reader of the sources.
@@ -40,7 +40,7 @@ func (v *Reader) Statuses(ids []gang.ID) []gang.Status {
 	return out
 }
 
-// Group returns the gang with an ID or, by index, the unarchived elements of the array with that ID.
+// Group returns the gang with this ID, or the unarchived elements of the array with this ID, sorted by index.
 func (v *Reader) Group(id gang.ID) []gang.Status {
 	var out []gang.Status
 	reasons := v.src.Engine.Explainer(v.Now())
@@ -88,7 +88,7 @@ func (v *Reader) LaneCount() int { return v.src.Lanes.Count() }
 // Cluster returns the engine's model of the nodes. Callers must not modify it.
 func (v *Reader) Cluster() *cluster.Cluster { return v.src.Engine.Cluster() }
 
-// Rules returns the scheduling policy in force. Callers must not modify it.
+// Rules returns the current scheduling policy. Callers must not modify it.
 func (v *Reader) Rules() scheduler.Config { return *v.src.Rules }
 
 // Finished returns the records and specifications of the finished gangs that are in Consul.
@@ -123,7 +123,7 @@ func (v *Reader) LaneRecords() (out []gang.Lane) {
 	return out
 }
 
-// References returns what the gangs in Consul need from the blob store.
+// References returns the objects in the blob store that the gangs in Consul still need.
 func (v *Reader) References() gang.References {
 	refs := gang.References{Gangs: make(map[gang.ID]bool), Started: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
 	for _, g := range v.src.Gangs.All() {

@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Sources are the read-only methods of the owners that a Reader uses, and the configuration in force.
+// Sources holds the read-only methods of the components that a Reader uses, and the current configuration.
 type Sources struct {
 	Gangs     *gangs.Index
 	Lanes     *lanes.Index

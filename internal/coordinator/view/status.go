@@ -15,7 +15,7 @@ func (v *Reader) Describe(g *gangs.Gang, full bool, reasons *scheduler.Explainer
 	return v.describeInto(g, full, reasons, new(gang.WaitReason))
 }
 
-// describeInto stores any wait reason in wait, so that a list allocates all of them at once.
+// describeInto is like Describe, but stores any wait reason in wait, so that a listing can allocate all of them together.
 func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Explainer, wait *gang.WaitReason) gang.Status {
 	s := gang.Status{Record: g.Record()}
 	if full {
@@ -81,12 +81,12 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 			ms.UUIDs = l.UUIDs()
 			ms.Ports = l.Addresses(g.Spec().Overrides)
 			ms.Done = g.State() == gang.Running && !g.Unfinished(l)
-		} else if g.State() == gang.Running { // it was done early
+		} else if g.State() == gang.Running { // the member finished early
 			ms.LaneState = gang.LaneIdle
 			ms.Allocation = g.Lanes()[i].AnyAllocation()
 			ms.Done = true
 		} else {
-			ms.LaneState = stateOfLeft(l)
+			ms.LaneState = formerLaneState(l)
 			ms.Allocation = g.EndedAttempt().Allocation(i)
 		}
 		s.Lanes = append(s.Lanes, ms)
@@ -95,7 +95,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 	return s
 }
 
-// explainHold says why the engine was told to hold a gang, unless its tenant asked for that.
+// explainHold replaces the wait reason of a held gang with the cause of the hold, unless its tenant requested the hold.
 func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
 	switch {
 	case g.OperatorHold():
@@ -110,7 +110,7 @@ func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
 	}
 }
 
-// nodeName falls back on the gang's attempts for a node that has left the cluster.
+// nodeName returns a node's name. For a node that has left the cluster, it uses the name in the gang's attempts.
 func (v *Reader) nodeName(g *gangs.Gang, id string) string {
 	if name := v.src.Nodes.Name(id); name != id {
 		return name
@@ -125,8 +125,8 @@ func (v *Reader) nodeName(g *gangs.Gang, id string) string {
 	return id
 }
 
-// stateOfLeft returns the state to show for a lane that a gang has left, or "" if another gang is using it.
-func stateOfLeft(l *lanes.Lane) gang.LaneState {
+// formerLaneState returns the state to show for a lane that a gang has left, or "" if another gang is using it.
+func formerLaneState(l *lanes.Lane) gang.LaneState {
 	switch {
 	case l == nil:
 		return gang.LaneClosed
@@ -136,7 +136,7 @@ func stateOfLeft(l *lanes.Lane) gang.LaneState {
 	return l.State()
 }
 
-// storeWaitDetail says why a placed gang waits for the blob store, or returns "".
+// storeWaitDetail returns why a placed gang is waiting for the blob store, or "".
 func (v *Reader) storeWaitDetail(g *gangs.Gang) string {
 	if g.State() == gang.Finishing && g.Publication().Cause != "" {
 		return "waiting to publish the result in the blob store: " + g.Publication().Cause

@@ -72,7 +72,8 @@ func (v *Reader) addActivity(s *gang.Shares) {
 	}
 }
 
-// idleWarning does not change while it is in force, so that watchers are notified once.
+// idleWarning returns a gang's idle warning, or "". The text is constant while the warning is active, so that
+// watchers are notified once.
 func (v *Reader) idleWarning(g *gangs.Gang) string {
 	timeout := v.src.Policy.IdleTimeout(g.Spec())
 	if !g.IdleWarned(v.Now()) || timeout.After == 0 {

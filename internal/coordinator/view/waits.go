@@ -8,14 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// The API gives these waits the code held. The metrics keep that reason for gangs that a person holds.
+// The API reports these waits with the code held. The metrics use that reason only for gangs that a user or operator has held.
 const (
 	ReasonLostWriter    gang.Code = "lost_writer"
 	ReasonRequiredCheck gang.Code = "required_check"
 )
 
-// maxShaped bounds the gangs outside the engine's queue that one call of Waits fits onto the free GPUs.
-// It takes the oldest. Those in the engine's queue share the work by shape, and need no bound.
+// maxShaped limits how many gangs outside the engine's queue one call of Waits tries to fit onto the free GPUs,
+// oldest first. Gangs in the engine's queue share that work by shape, and need no limit.
 const maxShaped = 2000
 
 // WaitGroup identifies the gangs of one workload that wait for the same reason. The reason is a
@@ -25,9 +25,9 @@ type WaitGroup struct {
 	Reason gang.Code
 }
 
-// Waits is every gang that waits. It shares nothing with the core.
+// Waits summarizes all waiting gangs. It shares nothing with the core.
 type Waits struct {
-	// Groups has the number of gangs in each group.
+	// Groups holds the number of gangs in each group.
 	Groups map[WaitGroup]int
 	// Startable lists the gangs for which GPUs are available, and whose wait is not caused by their owner,
 	// a quota, a dependency or a reservation.
@@ -40,7 +40,7 @@ type StartableGang struct {
 	ID gang.ID
 }
 
-// Waits visits every gang, and leaves out warm-ups. It also works while a new leader reconciles.
+// Waits summarizes the waiting gangs, except warm-ups. It visits every gang, and also works while a new leader reconciles.
 func (v *Reader) Waits() Waits {
 	out := Waits{Groups: make(map[WaitGroup]int)}
 	survey := waitSurvey{Reader: v, engine: v.src.Engine.Explainer(v.Now())}
@@ -60,14 +60,14 @@ func (v *Reader) Waits() Waits {
 	return out
 }
 
-// waitSurvey is one call of Waits. It finds the same codes as Describe, but formats no text.
+// waitSurvey is the state of one call of Waits. It finds the same codes as Describe, but formats no text.
 type waitSurvey struct {
 	*Reader
 	engine *scheduler.Explainer
 	shaped int // see maxShaped
 }
 
-// reason is empty for a gang that does not wait.
+// reason returns why a gang is waiting, or "" if it is not.
 func (s *waitSurvey) reason(g *gangs.Gang) gang.Code {
 	switch {
 	case g.State() != gang.Queued:
@@ -117,7 +117,8 @@ func (s *waitSurvey) placedReason(g *gangs.Gang) gang.Code {
 	return ""
 }
 
-// startable names only the waits that are excused. Any other wait counts, including one that a later rule adds.
+// startable reports whether a gang is waiting although it could run. It lists only the waits that are expected, so
+// any other wait counts, including one that a future rule adds.
 func (s *waitSurvey) startable(g *gangs.Gang, reason gang.Code) bool {
 	if s.deferred(g) || reason == gang.CodeReservedOther || reason == gang.CodeMaintenance {
 		return false
@@ -127,16 +128,16 @@ func (s *waitSurvey) startable(g *gangs.Gang, reason gang.Code) bool {
 	}
 	switch g.State() {
 	case gang.Queued, gang.Preempting, gang.Recovering:
-		return s.hasRoom(g)
+		return s.fitsOnFreeGPUs(g)
 	case gang.Launching:
 		return awaitsLane(g)
 	}
 	return false
 }
 
-func (s *waitSurvey) hasRoom(g *gangs.Gang) bool {
+func (s *waitSurvey) fitsOnFreeGPUs(g *gangs.Gang) bool {
 	switch {
-	case !s.Deciding(): // the nodes are unknown, and a leader that never starts anything must not hide that
+	case !s.Deciding(): // the nodes are unknown, but the metrics must reveal a leader that never starts anything
 		return true
 	case g.InEngine():
 		return s.engine.HasRoom(g.ID())
@@ -147,7 +148,8 @@ func (s *waitSurvey) hasRoom(g *gangs.Gang) bool {
 	return s.engine.WouldHaveRoom(s.src.Demand.ForForecast(g))
 }
 
-// awaitsLane reports whether a launching gang lacks a keeper. Once it has them all, it is loading, which is its own work.
+// awaitsLane reports whether a launching gang lacks a keeper. Once it has all its keepers, it is loading, which is
+// the gang's own work.
 func awaitsLane(g *gangs.Gang) bool {
 	for _, l := range g.Lanes() {
 		if l.Stage() < lanes.Admitted {
@@ -157,8 +159,8 @@ func awaitsLane(g *gangs.Gang) bool {
 	return false
 }
 
-// deferred reports whether a gang is not meant to start yet, whatever GPUs are free. A required check
-// waits for particular GPUs, which are not free.
+// deferred reports whether a gang is not meant to start yet, regardless of free GPUs. A required check waits for
+// particular GPUs, which do not count as free.
 func (v *Reader) deferred(g *gangs.Gang) bool {
 	return g.Held() || g.Blocked() || g.IsCheck() || v.src.Budgets.Exhausted(g) != ""
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Lane is what the rules need to know about a lane.
+// Lane is the part of a lane's state that the planner uses.
 type Lane struct {
 	ID                      gang.LaneID
 	Model, Template, Tenant string
@@ -19,11 +19,11 @@ type Lane struct {
 	Together                gang.LoadedTogether
 	State                   gang.LaneState
 	Loaded                  bool    // the model is on its GPUs
-	Gang                    gang.ID // empty if none has it
+	Gang                    gang.ID // empty if the lane has no gang
 	IdleUntil               time.Time
 }
 
-// Unusable says why a lane on these GPUs must not be reused, or returns "". The node is nil if it is gone.
+// Unusable returns why a lane on these GPUs must not be reused, or "". n is nil if the node is gone.
 func Unusable(n *cluster.Node, gpus []int) string {
 	switch {
 	case n != nil && (n.State == cluster.NodeSilent || n.State == cluster.NodeUnknown || n.State == cluster.NodeDown):
@@ -41,7 +41,7 @@ func Unusable(n *cluster.Node, gpus []int) string {
 	return ""
 }
 
-// CloseReason says why an idle lane closes now, or returns "". It calls kept only once lane_idle has expired.
+// CloseReason returns why an idle lane should close now, or "". It calls kept only once lane_idle has expired.
 func CloseReason(unusable string, expired bool, laneIdle time.Duration, kept func() bool) string {
 	if unusable == "" && expired && !kept() {
 		return fmt.Sprintf("idle for %s (lane_idle)", laneIdle)
@@ -69,11 +69,12 @@ type laneUse struct {
 	id        gang.LaneID
 	gang      gang.ID
 	idleUntil time.Time
-	// copy is the same for the lanes that hold one copy of the model.
+	// copy is the same for all lanes that share one loaded copy of the model.
 	copy gang.LaneID
 }
 
-// mostRecentlyUsed selects up to n lanes, those that have a gang first. It splits no copy of the model.
+// mostRecentlyUsed selects about n lanes, starting with those that have a gang. Lanes that share a copy of the model
+// are selected together.
 func mostRecentlyUsed(lanes []laneUse, n int) map[gang.LaneID]bool {
 	slices.SortStableFunc(lanes, func(a, b laneUse) int {
 		return cmp.Or(cmp.Compare(b.gang, a.gang), b.idleUntil.Compare(a.idleUntil))

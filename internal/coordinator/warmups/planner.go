@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// Interval is how often lanes are counted, and those of rollouts are opened.
+	// Interval is how often lanes are counted, and how often lanes are opened for rollouts.
 	Interval = time.Second
-	// MinWarmInterval is longer, so that min_warm does not fight other models for every free GPU.
+	// MinWarmInterval is how often lanes are opened for min_warm. It is longer than Interval, so that min_warm does
+	// not compete with other models for every free GPU.
 	MinWarmInterval = 10 * time.Second
-	// Backoff is the pause after a warm-up gang has failed or a user has cancelled it.
+	// Backoff is the delay after a warm-up gang has failed or a user has cancelled it.
 	Backoff = time.Minute
 	// Withdrawn is the stop reason of the warm-up gangs that gangd cancels itself.
 	Withdrawn = "cancelled because its lane is no longer needed"
@@ -30,8 +31,8 @@ const (
 // Planner keeps as many lanes open as min_warm and rollouts need. It persists nothing: a new leader has the
 // configuration, the registry's declaration, and the records of lanes and gangs.
 type Planner struct {
-	declared *catalog.Declaration // nil until the first one
-	// histories are those of the models that have min_warm or a rollout's target, by name.
+	declared *catalog.Declaration // nil until the first Declare
+	// histories holds the history of each model that has min_warm or a rollout's target, by name.
 	histories   map[string]*modelHistory
 	submissions map[string]submission   // by Spec.Model
 	minimum     map[string]minimumLanes // by model name
@@ -74,13 +75,13 @@ func New() *Planner {
 // Declare replaces the registry's state.
 func (p *Planner) Declare(d catalog.Declaration) {
 	for name, h := range p.histories {
-		h.follow(mainVersion(p.declared, name), mainVersion(&d, name))
+		h.promote(mainVersion(p.declared, name), mainVersion(&d, name))
 	}
 	p.declared = &d
 	p.due = time.Time{}
 }
 
-// Submitted ends the Request of a Spec.Model, and reports whether it was refused for a new reason.
+// Submitted records the outcome of the Request for a Spec.Model, and reports whether it was refused for a new reason.
 func (p *Planner) Submitted(model, refusal string) bool {
 	s, known := p.submissions[model]
 	if known {
@@ -126,7 +127,8 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 	return requests, needed
 }
 
-// Warmth counts the lanes of the rollout of a NAME@VERSION. It is zero unless that has been declared.
+// Warmth counts the lanes in the rollout of a model, given as NAME@VERSION. It returns zero unless that version has
+// been declared.
 func (p *Planner) Warmth(s State, model string) catalog.Warmth {
 	for _, declared := range cmp.Or(p.declared, new(catalog.Declaration)).Warming {
 		if declared.Spec.Model == model {
@@ -158,12 +160,12 @@ func (g Gang) backsOff(now time.Time) bool {
 	return unsuccessful && now.Sub(g.Ended) < Backoff
 }
 
-// supply is what a target already has.
+// supply holds the lanes and queued gangs that a target already has.
 type supply struct {
 	ready   []laneUse
 	opening int
 	queued  []gang.ID // oldest first
-	// failure says why no warm-up gang may be submitted.
+	// failure is the reason why no warm-up gang may be submitted, or "".
 	failure string
 }
 
@@ -173,7 +175,7 @@ func (s State) supplyOf(t target) (have supply) {
 		case !t.counts(l):
 		case l.Loaded:
 			have.ready = append(have.ready, laneUse{l.ID, l.Gang, l.IdleUntil, cmp.Or(l.Together.First, l.ID)})
-		case l.State == gang.LaneOpening || l.State == gang.LaneIdle: // the latter is switching models
+		case l.State == gang.LaneOpening || l.State == gang.LaneIdle: // an idle lane that is not loaded is switching models
 			have.opening++
 		}
 	}
@@ -185,7 +187,7 @@ func (s State) supplyOf(t target) (have supply) {
 		case g.backsOff(s.Now):
 			have.failure = "gang " + string(g.ID) + ": " + g.Why
 		case g.State == gang.Recovering || g.State == gang.Preempting || g.State == gang.Stopping:
-			have.opening++ // its lane is closing, and it will be retried or cause a back-off
+			have.opening++ // its lane is closing, and the gang will be retried or cause a backoff
 		}
 	}
 	if s.LaneIdle == 0 || !t.spec.SharesLanes() {

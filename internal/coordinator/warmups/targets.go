@@ -12,7 +12,7 @@ import (
 const (
 	// historyGangs is how many of a model's successful gangs decide the shape of its warm lanes.
 	historyGangs = 32
-	// VersionStreak is how many of them in a row must use a version to override the registry's.
+	// VersionStreak is how many consecutive gangs must use a version to override the registry's main version.
 	VersionStreak = 8
 )
 
@@ -21,7 +21,7 @@ type target struct {
 	spec    gang.Spec
 	lanes   int
 	rollout bool
-	// tentative is set if the shape is that of a single gang, which must not displace lanes of another.
+	// tentative is set if the shape comes from a single gang. Such a target must not displace lanes of another shape.
 	tentative bool
 }
 
@@ -33,12 +33,12 @@ func (t *target) counts(l Lane) bool {
 	return l.Model == t.spec.Model && !private && (t.tentative || sameShape)
 }
 
-// submitted reports whether a warm-up gang is the target's.
+// submitted reports whether a warm-up gang was submitted for this target.
 func (t *target) submitted(s *gang.Spec) bool {
 	return s.Model == t.spec.Model && s.Template == t.spec.Template && s.GPUs == t.spec.LanesPerLoad()*t.spec.LaneGPUs()
 }
 
-// targets lists those of rollouts and of min_warm. It keeps the histories of exactly their models.
+// targets lists the targets of rollouts and of min_warm. It drops the histories of all other models.
 func (p *Planner) targets(s State) (out []target) {
 	used := make(map[string]bool)
 	history := func(name string) *modelHistory {
@@ -90,7 +90,7 @@ func declaredModel(d *catalog.Declaration, name string) (catalog.Model, bool) {
 	return catalog.Model{}, false
 }
 
-// mainVersion is the Spec.Model that most requests for a name get.
+// mainVersion returns the Spec.Model that most requests for a model name get.
 func mainVersion(d *catalog.Declaration, name string) string {
 	if m, registered := declaredModel(d, name); registered {
 		return m.Pin(m.Main()).String()
@@ -98,7 +98,7 @@ func mainVersion(d *catalog.Declaration, name string) string {
 	return name
 }
 
-// historyOf begins a model's history with the gangs that have already succeeded.
+// historyOf returns a model's history. It initializes a new history from the gangs that have already succeeded.
 func (p *Planner) historyOf(name string, s State) *modelHistory {
 	if p.histories[name] == nil {
 		p.histories[name] = new(modelHistory)
@@ -111,19 +111,19 @@ func (p *Planner) historyOf(name string, s State) *modelHistory {
 	return p.histories[name]
 }
 
-// Succeeded adds a successful gang to its model's history, if that is kept and the gang shares its lanes.
+// Succeeded adds a successful gang to its model's history, if the model has one and the gang shares its lanes.
 func (p *Planner) Succeeded(spec *gang.Spec) {
 	if h := p.histories[gang.ModelName(spec.Model)]; h != nil && !spec.Warmup && spec.SharesLanes() {
 		h.gangs = append(h.gangs[max(0, len(h.gangs)-historyGangs+1):], new(spec.WarmupSpec()))
 	}
 }
 
-// modelHistory has the Spec.WarmupSpec of a model's latest successful gangs, oldest first. The configuration
-// names no template or lane width, and any tenant may name any model, so the most common ones are used.
+// modelHistory holds the Spec.WarmupSpec of a model's latest successful gangs, oldest first. The configuration names
+// no template or lane width, and any tenant may name any model, so the most common ones are used.
 type modelHistory struct{ gangs []*gang.Spec }
 
-// follow credits a newly promoted version with the gangs of the one before it.
-func (h *modelHistory) follow(from, to string) {
+// promote credits a newly promoted version with the gangs of the previous main version.
+func (h *modelHistory) promote(from, to string) {
 	for i := range h.gangs {
 		if h.gangs[i].Model == from {
 			h.gangs[i].Model = to
@@ -144,8 +144,9 @@ func commonPlacement(gangs []*gang.Spec) gang.Spec {
 	})[0]
 }
 
-// complete gives a rollout's gang the node requirements of the model's gangs on its template, where it has none.
-// With load_together, it also gets their most common size, because lanes of another would not serve them.
+// complete fills in the node requirements that a rollout's gang lacks, from the model's past gangs on the same
+// template. With load_together, it also uses their most common size, because lanes of another size would not serve
+// them.
 func (h *modelHistory) complete(spec gang.Spec, state State) gang.Spec {
 	if spec.GPUsPerNode == 0 && state.LargestNode != nil {
 		spec.GPUsPerNode = spec.PerNode(state.LargestNode())
@@ -167,7 +168,7 @@ func (h *modelHistory) complete(spec gang.Spec, state State) gang.Spec {
 	return spec
 }
 
-// largestGroup returns the most gangs that are alike. Of equal groups, it takes the first to reach that size.
+// largestGroup returns the largest group of gangs that are alike. In a tie, it returns the group that reached that size first.
 func largestGroup(gangs []*gang.Spec, alike func(a, b *gang.Spec) bool) (largest []*gang.Spec) {
 	groups := make([][]*gang.Spec, len(gangs)) // by the index of their first gang
 	for _, g := range gangs {

@@ -22,11 +22,11 @@ func (s *Set) Bind(r Record, maxBytes int) {
 // Bound reports whether a record is bound.
 func (s *Set) Bound(r Record) bool { return s.bound[r] }
 
-// CanBind reports whether so many more bytes fit in the bound transaction.
+// CanBind reports whether the given number of additional bytes fits in the bound transaction.
 func (s *Set) CanBind(bytes int) bool { return s.boundBytes+bytes <= gang.MaxBatchBytes }
 
-// TakeBatches empties the set and returns its records and their transactions. Accounts
-// always count as bound. Gangs still precede their lanes.
+// TakeBatches empties the set, and returns its records and their transactions. Accounts are always treated as bound.
+// Gangs are written before their lanes, whether or not they are bound.
 func (s *Set) TakeBatches() ([]Record, []gang.Batch) {
 	bound := s.bound
 	records := s.Take()

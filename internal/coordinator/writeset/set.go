@@ -58,7 +58,7 @@ func (s *Set) Add(r Record) {
 // Len returns the number of modified records.
 func (s *Set) Len() int { return len(s.records) }
 
-// Take empties the set and returns its records by kind, then by first modification.
+// Take empties the set and returns its records, sorted by kind and then by first modification.
 func (s *Set) Take() []Record {
 	records := s.records
 	*s = Set{}

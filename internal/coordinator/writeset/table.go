@@ -84,7 +84,7 @@ func (t *Table[T]) DeleteFunc(match func(T) bool) (ids []string) {
 // Len returns the number of records.
 func (t *Table[T]) Len() int { return len(t.rows) }
 
-// All iterates over the records in order of their IDs.
+// All iterates over the records, sorted by ID.
 func (t *Table[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		for _, id := range slices.Sorted(maps.Keys(t.rows)) {
