@@ -20,7 +20,7 @@ import (
 
 // Stopper ends an attempt that has waited for its last checkpoint.
 type Stopper interface {
-	Fail(g *gangs.Gang, kind failure.Kind, why string, target *lanes.Lane)
+	Fail(g *gangs.Gang, kind failure.Kind, why string, culprit *lanes.Lane)
 	Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 }
 

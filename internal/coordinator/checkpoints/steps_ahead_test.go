@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A steady lane reports the first step that ends a second or more after its last report.
-func TestStepsAhead_OfASteadyLaneIsNeitherMissedNorLate(t *testing.T) {
+// A steady lane reports the first step that ends at least a second after its previous report.
+func TestStepsAhead_SteadyLaneIsNeitherMissedNorLate(t *testing.T) {
 	const latency = 100 * time.Millisecond
 	for _, stepTime := range []time.Duration{7 * time.Millisecond, 50 * time.Millisecond, 400 * time.Millisecond, 990 * time.Millisecond} {
 		nextReport := (time.Second + stepTime - 1) / stepTime * stepTime
@@ -19,7 +19,7 @@ func TestStepsAhead_OfASteadyLaneIsNeitherMissedNorLate(t *testing.T) {
 	}
 }
 
-// Otherwise a save that fits into the grace period would be given up.
+// Otherwise a save that fits into the grace period would be abandoned.
 func TestStillToRun_DoesNotGrowWithTheAgeOfTheReport(t *testing.T) {
 	const stepTime = 50 * time.Millisecond
 	for since := time.Duration(0); since < time.Second; since += 13 * time.Millisecond {

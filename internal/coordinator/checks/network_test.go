@@ -10,13 +10,13 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-// fabric answers probes. Each node's ID is also its UUID and address.
+// fabric is a fake network that responds to probes. Each node's ID is also its UUID and address.
 type fabric struct {
 	Network
-	now     time.Time
-	nodes   []Peer
-	blocked func(from, to string) bool
-	mute    []string
+	now          time.Time
+	nodes        []Peer
+	blocked      func(from, to string) bool
+	unresponsive []string
 }
 
 func newFabric(size int, blocked func(from, to string) bool) *fabric {
@@ -28,14 +28,14 @@ func newFabric(size int, blocked func(from, to string) bool) *fabric {
 	return f
 }
 
-// probe returns all isolated nodes.
+// probe runs one round of probes and returns all isolated nodes.
 func (f *fabric) probe(suspects ...string) (isolated []string) {
 	for _, c := range f.Probe(f.now, suspects, f.nodes) {
 		var reached []bool
 		for _, peer := range c.Peers {
 			reached = append(reached, !f.blocked(c.UUID, peer))
 		}
-		if !slices.Contains(f.mute, c.UUID) {
+		if !slices.Contains(f.unresponsive, c.UUID) {
 			f.Answer(c.ID, []string{c.UUID}, reached)
 		}
 	}
@@ -73,7 +73,7 @@ func TestNetwork_Verdicts(t *testing.T) {
 		"most are cut off":      {5, cutOff("n0", "n1", "n2"), nil, "n0 n1 n2"},
 	} {
 		f := newFabric(c.size, c.blocked)
-		f.mute = c.mute
+		f.unresponsive = c.mute
 		if got := strings.Join(f.probe("n0", "n1", "n2"), " "); got != c.want {
 			t.Errorf("%s: isolated %q, want %q", name, got, c.want)
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// settle answers checks until none is due, and returns the excluded hosts.
+// settle completes checks until none is due, and returns the excluded hosts.
 func (s *Store) settle(t *testing.T, now time.Time, failing ...string) (excluded []string) {
 	t.Helper()
 	for range 100 {

@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// play runs three gangs, which belong to so many tenants in turn.
-func (s *Strikes) play(node string, tenants int, each func(fail, succeed func(nodes ...string))) {
+// runGangs records the outcomes of minStrikes gangs, which are spread over the given number of tenants.
+func (s *Strikes) runGangs(node string, tenants int, each func(fail, succeed func(nodes ...string))) {
 	for i := range minStrikes {
 		id := gang.ID(fmt.Sprint(node, i))
 		w := Workload{fmt.Sprint("tenant", i%tenants), "train"}
@@ -39,7 +39,7 @@ func TestStrikes_Evidence(t *testing.T) {
 		"they recover on the same node":     {3, func(fail, succeed outcome) { fail("a"); succeed("a") }, ""},
 	} {
 		var s Strikes
-		s.play("a", c.tenants, c.each)
+		s.runGangs("a", c.tenants, c.each)
 		if got := summary(s.Review(start, 2)); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -48,8 +48,8 @@ func TestStrikes_Evidence(t *testing.T) {
 
 func TestStrikes_OnlyFreeNodeFailsEverything(t *testing.T) {
 	var s Strikes
-	s.play("a", 2, func(fail, _ func(...string)) { fail("a"); fail("a") })
-	s.play("others", 2, func(_, succeed func(...string)) { succeed("b") })
+	s.runGangs("a", 2, func(fail, _ func(...string)) { fail("a"); fail("a") })
+	s.runGangs("others", 2, func(_, succeed func(...string)) { succeed("b") })
 	if got := summary(s.Review(start, 2)); got != "a:true " {
 		t.Errorf("got %q", got)
 	}
@@ -58,7 +58,7 @@ func TestStrikes_OnlyFreeNodeFailsEverything(t *testing.T) {
 func TestStrikes_Expiry(t *testing.T) {
 	var s Strikes
 	for _, node := range []string{"a", "b"} {
-		s.play(node, 2, func(fail, succeed func(...string)) { fail(node); succeed("c") })
+		s.runGangs(node, 2, func(fail, succeed func(...string)) { fail(node); succeed("c") })
 	}
 	for after, want := range []string{"a:true b:true ", ""} {
 		if got := summary(s.Review(start.Add(time.Duration(after)*SetAsideFor), 2)); got != want {

@@ -23,7 +23,7 @@ func addQueued(table *Table, spec gang.Spec) *Gang {
 	return table.Restore(new(New(spec, table.NextSeq(now), now).Record()), &spec)
 }
 
-func TestAKeyIsKeptUntilAllItsGangsAreArchived(t *testing.T) {
+func TestIdempotencyKey_KeptUntilAllGangsAreArchived(t *testing.T) {
 	var spec gang.Spec
 	spec.Submission = &gang.Submission{Key: "k"}
 	table := emptyTable()

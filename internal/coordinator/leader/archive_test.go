@@ -9,26 +9,26 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// shelf is an archive with one gang.
-type shelf struct {
+// fakeArchive is an archive with one gang.
+type fakeArchive struct {
 	noArchive
-	g    gang.Status
-	away error
+	g   gang.Status
+	err error
 }
 
-func (s shelf) Find(_ context.Context, id gang.ID) (gang.Status, error) {
-	if id != s.g.ID && s.away == nil {
+func (s fakeArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
+	if id != s.g.ID && s.err == nil {
 		return s.noArchive.Find(context.Background(), id)
 	}
-	return s.g, s.away
+	return s.g, s.err
 }
 
-// Whoever asks does not see where a gang is.
-func TestAnArchivedGangIsAnsweredAsBefore(t *testing.T) {
+// Clients cannot tell whether a gang is in Consul or in the archive.
+func TestLoop_ServesArchivedGangs(t *testing.T) {
 	old := gang.Status{}
 	old.ID = "old-00000000"
 	old.State = gang.Succeeded
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		if g, err := b.loop.Gang(ctx, old.ID); err != nil || g.State != gang.Succeeded {
 			t.Errorf("get: %+v, %v", g, err)
 		}
@@ -46,19 +46,19 @@ func TestAnArchivedGangIsAnsweredAsBefore(t *testing.T) {
 		if _, more := <-events; more {
 			t.Error("there are events after the last one")
 		}
-		for what, ask := range map[error]func() (gang.Status, error){
+		for wantErr, request := range map[error]func() (gang.Status, error){
 			gang.ErrTerminal:   func() (gang.Status, error) { return b.loop.Cancel(ctx, old.ID) },
 			gang.ErrNotWaiting: func() (gang.Status, error) { return b.loop.Hold(ctx, old.ID, true, gang.ByTenant) },
 			gang.ErrNotFound:   func() (gang.Status, error) { return b.loop.Gang(ctx, "other-00000000") },
 		} {
-			if _, err := ask(); !errors.Is(err, what) {
-				t.Errorf("%v, not %v", err, what)
+			if _, err := request(); !errors.Is(err, wantErr) {
+				t.Errorf("%v, not %v", err, wantErr)
 			}
 		}
-	}, func(cfg *LoopConfig) { cfg.Archive = shelf{g: old} })
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	}, func(cfg *LoopConfig) { cfg.Archive = fakeArchive{g: old} })
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		if _, err := b.loop.Gang(ctx, old.ID); !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("while the archive is away: %v", err)
 		}
-	}, func(cfg *LoopConfig) { cfg.Archive = shelf{away: errors.New("connection refused")} })
+	}, func(cfg *LoopConfig) { cfg.Archive = fakeArchive{err: errors.New("connection refused")} })
 }

@@ -21,7 +21,7 @@ func (stalledArchive) Keep(ctx context.Context, _ gang.Status) error {
 }
 
 func TestResultsDoNotWaitForTheArchive(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, _ <-chan msg.Input) {
+	withWriter(t, func(b *harness, w *writer, _ <-chan msg.Input) {
 		b.loop.cfg.Archive = stalledArchive{}
 		for i := range 2 * maxCalls {
 			w.perform(msg.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
@@ -43,7 +43,7 @@ func TestManyGangsAreSampledLessOften(t *testing.T) {
 		found.Gangs = append(found.Gangs, &gang.Record{ID: gang.ID(fmt.Sprint(i)), Seq: uint64(i), State: gang.Failed})
 	}
 	m := NewMetrics()
-	core := coordinator.NewCore(newBench().loop.coreConfig())
+	core := coordinator.NewCore(newHarness().loop.coreConfig())
 	start := time.Unix(1_800_000_000, 0)
 	core.Step(start, found)
 	for second, want := range []bool{true, false, true} {

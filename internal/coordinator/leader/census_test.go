@@ -21,8 +21,8 @@ func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
 		{"it disconnects from an established leader", time.Minute, never, 0, cluster.NodeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-				time.Sleep(c.leading) // virtual
+			withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+				time.Sleep(c.leading) // virtual time
 				uuids := []string{"GPU-0"}
 				b.loop.Observe(msg.DriverDown{UUIDs: uuids})
 				defer time.AfterFunc(c.reconnects, func() { b.loop.Observe(msg.DriverUp{UUIDs: uuids}) }).Stop()

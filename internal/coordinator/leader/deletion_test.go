@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestWithdraw_KeepsSubmissionsFromNamingTheGang(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestWithdraw_BlocksSubmissionsThatReferenceTheGang(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		const array gang.ID = "draft-00000000"
 		g := &gang.Record{ID: array.Element(0), Array: &gang.ArrayElement{ID: array}}
 		specs := []gang.Spec{
@@ -35,9 +35,9 @@ func TestWithdraw_KeepsSubmissionsFromNamingTheGang(t *testing.T) {
 	})
 }
 
-func TestADeposedLeaderDoesNotSayWhatIsUnused(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		b.set(func() { b.fail = errors.New("another agent leads") })
+func TestInherited_FailsOnDeposedLeader(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+		b.set(func() { b.commitErr = errors.New("another agent leads") })
 		if _, err := b.loop.Inherited(ctx, "sea-00000000"); !errors.Is(err, gang.ErrNotLeading) {
 			t.Errorf("got %v", err)
 		}

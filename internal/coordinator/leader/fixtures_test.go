@@ -13,8 +13,8 @@ func simSpec(gpus, perNode int) gang.Spec {
 	return gang.Spec{Name: "sim", Template: "ddim", Tenant: "default", Tier: "production", GPUs: gpus, GPUsPerNode: perNode, InfraRetries: 50}
 }
 
-// aGang is what Consul holds of a gang of one member in a state, with its lane.
-func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte {
+// gangRecords returns the Consul records of a single-member gang and its lane, in the given states.
+func gangRecords(name string, state gang.State, lane gang.LaneState) map[string][]byte {
 	spec := simSpec(8, 8)
 	spec.Version = gang.SchemaVersion
 	r := gang.Record{
@@ -34,7 +34,7 @@ func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte
 	return out
 }
 
-// records is what Consul holds, as it is read; a key without a value is gone.
+// records merges the maps into the list that a leader reads from Consul. An empty value deletes its key.
 func records(from ...map[string][]byte) []recovery.KV {
 	all := make(map[string][]byte)
 	for _, m := range from {
@@ -51,6 +51,6 @@ func records(from ...map[string][]byte) []recovery.KV {
 	return out
 }
 
-func aLane(name string) string {
+func laneKeyOf(name string) string {
 	return gang.LaneKey("node-"+name, gang.SealKey("").Installation().LaneID(gang.NewID(name, [5]byte{}), gang.Fence{}, 1, 0))
 }

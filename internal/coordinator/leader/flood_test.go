@@ -15,24 +15,24 @@ import (
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
-// counter is a Nomad agent that refuses connections beyond a number, as a real one does.
-type counter struct {
+// limitedNomad is a fake Nomad agent that refuses connections above a limit, as a real one does.
+type limitedNomad struct {
 	Nomad
-	mu      sync.Mutex
-	takes   int
-	open    int
-	reads   int
-	version uint64
+	mu       sync.Mutex
+	maxConns int
+	open     int
+	reads    int
+	version  uint64
 }
 
-func (c *counter) CheckTemplate(context.Context, string) (msg.Template, error) {
+func (c *limitedNomad) CheckTemplate(context.Context, string) (msg.Template, error) {
 	c.mu.Lock()
 	c.open++
 	c.reads++
-	refused := c.open > c.takes
+	refused := c.open > c.maxConns
 	found := msg.Template{Version: c.version}
 	c.mu.Unlock()
-	time.Sleep(20 * time.Millisecond) // virtual
+	time.Sleep(20 * time.Millisecond) // virtual time
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open--
@@ -42,10 +42,10 @@ func (c *counter) CheckTemplate(context.Context, string) (msg.Template, error) {
 	return found, nil
 }
 
-// However many submit at once, none is told that Nomad is away because the others ask it, too.
-func TestAFloodLeavesNomadItsConnections(t *testing.T) {
+// Concurrent submissions must not exhaust Nomad's connection limit, which would look like a Nomad outage.
+func TestTemplateReader_StaysWithinNomadConnectionLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nomad := &counter{takes: 100 - maxCalls, version: 1}
+		nomad := &limitedNomad{maxConns: 100 - maxCalls, version: 1}
 		c := newTemplateReader(nomad)
 		check := func(want uint64) func() {
 			return func() {
@@ -59,7 +59,7 @@ func TestAFloodLeavesNomadItsConnections(t *testing.T) {
 			clients.Go(check(1))
 		}
 		synctest.Wait()
-		nomad.version = 2 // who comes now has registered it
+		nomad.version = 2 // later callers must see the new version
 		for range 1000 {
 			clients.Go(check(2))
 		}
@@ -70,18 +70,17 @@ func TestAFloodLeavesNomadItsConnections(t *testing.T) {
 	})
 }
 
-// Who submits gangs of templates without number, and does not wait for the answers, is told
-// that these are too many.
-func TestAFloodOfTemplatesIsBounded(t *testing.T) {
+// A client that submits gangs of ever more templates, without waiting for the responses, gets ErrOverloaded.
+func TestTemplateReader_BoundsPendingReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTemplateReader(&counter{takes: maxTemplateReads})
-		left, leave := context.WithCancel(t.Context())
-		leave()
+		c := newTemplateReader(&limitedNomad{maxConns: maxTemplateReads})
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
 		for i := range maxTemplateReads + maxPendingReads {
-			if _, err := c.template(left, fmt.Sprint("template-", i)); !errors.Is(err, context.Canceled) {
+			if _, err := c.template(canceled, fmt.Sprint("template-", i)); !errors.Is(err, context.Canceled) {
 				t.Fatalf("template %d: %v", i, err)
 			}
-			synctest.Wait() // the first are being read
+			synctest.Wait() // the first reads have started
 		}
 		if _, err := c.template(t.Context(), "one more"); !errors.Is(err, gang.ErrOverloaded) {
 			t.Errorf("one more: %v", err)
@@ -89,20 +88,20 @@ func TestAFloodOfTemplatesIsBounded(t *testing.T) {
 		if _, err := c.template(t.Context(), "template-1000"); err != nil {
 			t.Errorf("one that is to be read already: %v", err)
 		}
-		time.Sleep(time.Minute) // virtual: all are read
+		time.Sleep(time.Minute) // virtual time; lets all reads finish
 	})
 }
 
-// A loop that is behind has users come again, and nodes wait for it.
-func TestWhoWaitsForALoopThatIsBehind(t *testing.T) {
+// An overloaded loop tells users to retry, but lets nodes wait.
+func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
-		b := newBench()
-		behind := &term{
+		b := newHarness()
+		stalled := &term{
 			ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1),
 			inputs: make(chan msg.Input), requests: make(chan msg.Input), queries: make(chan query, 1), deciding: make(chan struct{}),
 		}
-		b.loop.term = behind
+		b.loop.term = stalled
 		began := time.Now()
 		refused := func(want error) {
 			t.Helper()
@@ -111,19 +110,19 @@ func TestWhoWaitsForALoopThatIsBehind(t *testing.T) {
 			}
 			began = time.Now()
 		}
-		refused(gang.ErrNotNow) // it has just taken over
-		close(behind.deciding)
+		refused(gang.ErrNotNow) // it has just become the leader
+		close(stalled.deciding)
 		refused(gang.ErrOverloaded)
 
-		go b.loop.Gang(ctx, "sea-00000000") // takes the only place
+		go b.loop.Gang(ctx, "sea-00000000") // fills the query queue
 		synctest.Wait()
 		refused(gang.ErrOverloaded)
 		owns := make(chan error, 1)
 		go func() { owns <- b.loop.Owns(ctx, "node-0", "lane", nil) }()
 		synctest.Wait()
 		for range 2 {
-			q := <-behind.queries
-			behind.replies.Give(q.reply, q.read(coordinator.NewCore(coordinator.Config{}).View()))
+			q := <-stalled.queries
+			stalled.replies.Give(q.reply, q.read(coordinator.NewCore(coordinator.Config{}).View()))
 		}
 		if err := <-owns; err != nil {
 			t.Errorf("a node is told %v", err)

@@ -23,8 +23,8 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// site is the HTTP API of a real loop and archive. Consul keeps two finished gangs.
-type site struct {
+// apiFixture serves the HTTP API from a real loop and archive. Consul keeps two finished gangs.
+type apiFixture struct {
 	*archive.Archive
 	t       *testing.T
 	loop    *Loop
@@ -36,12 +36,12 @@ type site struct {
 
 type leadingLoop struct {
 	*Loop
-	site *site
+	fixture *apiFixture
 }
 
 func (l leadingLoop) Gangs(ctx context.Context, want gang.Selection) ([]gang.Status, int, error) {
-	if l.site.beforeList != nil {
-		defer l.site.beforeList()
+	if l.fixture.beforeList != nil {
+		defer l.fixture.beforeList()
 	}
 	return l.Loop.Gangs(ctx, want)
 }
@@ -51,32 +51,32 @@ func (leadingLoop) Leader() (string, bool) { return "", true }
 
 var errStoreDown = errors.New("connection refused")
 
-func (s *site) Submitted(ctx context.Context, key string) ([]gang.ID, error) {
+func (s *apiFixture) Submitted(ctx context.Context, key string) ([]gang.ID, error) {
 	if s.down.Load() {
 		return nil, errStoreDown
 	}
 	return s.Archive.Submitted(ctx, key)
 }
 
-func (s *site) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error) {
+func (s *apiFixture) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error) {
 	if s.down.Load() {
 		return gang.ArchivePage{}, errStoreDown
 	}
 	return s.Archive.List(ctx, want, until)
 }
 
-func (s *site) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (s *apiFixture) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
 	return s.loop.Replay(ctx, specs)
 }
 
-func onSite(t *testing.T, f func(s *site)) {
+func withAPI(t *testing.T, f func(s *apiFixture)) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	s := &site{Archive: &archive.Archive{Store: store}}
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	s := &apiFixture{Archive: &archive.Archive{Store: store}}
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		s.t = t
 		s.loop = b.loop
 		server, err := api.New(api.Options{Scheduler: leadingLoop{b.loop, s}, Arrays: b.loop, History: s, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
@@ -93,7 +93,7 @@ func onSite(t *testing.T, f func(s *site)) {
 	})
 }
 
-func (s *site) call(method, path, body string, headers ...string) (w *httptest.ResponseRecorder, list client.Gangs) {
+func (s *apiFixture) call(method, path, body string, headers ...string) (w *httptest.ResponseRecorder, list client.Gangs) {
 	w = httptest.NewRecorder()
 	r := httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
@@ -109,7 +109,7 @@ func gangJSON(name, more string) string {
 	return fmt.Sprintf(`{"name": %q, "template": "ddim", "tier": "production", "gpus": 8%s}`, name, more)
 }
 
-func (s *site) submit(name, more string) []client.Gang {
+func (s *apiFixture) submit(name, more string) []client.Gang {
 	w, list := s.call("POST", "/v1/gangs", gangJSON(name, more))
 	if w.Code != http.StatusCreated {
 		s.t.Fatalf("submit %s: %s", name, w.Body)
@@ -117,19 +117,19 @@ func (s *site) submit(name, more string) []client.Gang {
 	return list.Gangs
 }
 
-// cancel returns once the gangs that no longer fit Consul are archived.
-func (s *site) cancel(gangs ...client.Gang) {
+// cancel cancels gangs, and returns once those that exceed Consul's limit are archived.
+func (s *apiFixture) cancel(gangs ...client.Gang) {
 	for _, g := range gangs {
 		if _, err := s.loop.Cancel(s.t.Context(), gang.ID(g.ID)); err != nil {
 			s.t.Fatal(err)
 		}
 	}
-	time.Sleep(10 * time.Second) // virtual
+	time.Sleep(10 * time.Second) // virtual time
 	synctest.Wait()
 }
 
-// names follows all pages of a list.
-func (s *site) names(query string) string {
+// names returns the gang names from all pages of a list.
+func (s *apiFixture) names(query string) string {
 	var names []string
 	for cursor := ""; ; {
 		w, page := s.call("GET", "/v1/gangs?"+query+"&cursor="+cursor, "")
@@ -151,7 +151,7 @@ func (s *site) names(query string) string {
 }
 
 func TestList_MergesConsulAndTheArchive(t *testing.T) {
-	onSite(t, func(s *site) {
+	withAPI(t, func(s *apiFixture) {
 		late := s.submit("late", `, "labels": {"run": "7"}`)
 		s.cancel(s.submit("mine", `, "tenant": "alice", "labels": {"run": "7"}`)...)
 		done := s.submit("done", `, "array": "0-2"`)
@@ -184,7 +184,7 @@ func TestList_MergesConsulAndTheArchive(t *testing.T) {
 }
 
 func TestList_GroupsAnArrayThatIsPartlyArchived(t *testing.T) {
-	onSite(t, func(s *site) {
+	withAPI(t, func(s *apiFixture) {
 		s.cancel(s.submit("first", "")...)
 		e := s.submit("sweep", `, "array": "0-4"`)
 		s.cancel(e[0], e[2], e[4], e[1], e[3])
@@ -197,7 +197,7 @@ func TestList_GroupsAnArrayThatIsPartlyArchived(t *testing.T) {
 }
 
 func TestList_GangsThatMoveAreListedOnce(t *testing.T) {
-	onSite(t, func(s *site) {
+	withAPI(t, func(s *apiFixture) {
 		a := s.submit("a", "")
 		s.cancel(a...)
 		for _, name := range []string{"b", "c", "d"} {
@@ -205,7 +205,7 @@ func TestList_GangsThatMoveAreListedOnce(t *testing.T) {
 		}
 		s.beforeList = func() {
 			s.cancel(s.submit("other", `, "tenant": "bob"`)...)
-			s.submit("next", fmt.Sprintf(`, "after_any": [%q]`, a[0].ID)) // returns a to Consul
+			s.submit("next", fmt.Sprintf(`, "after_any": [%q]`, a[0].ID)) // moves gang a back to Consul
 		}
 		if got := s.names("tenant=default&sort=newest&limit=2&state=finished"); got != "d c b a" {
 			s.t.Errorf("got %q", got)
@@ -214,7 +214,7 @@ func TestList_GangsThatMoveAreListedOnce(t *testing.T) {
 }
 
 func TestList_DuringAnOutage(t *testing.T) {
-	onSite(t, func(s *site) {
+	withAPI(t, func(s *apiFixture) {
 		s.down.Store(true)
 		for query, want := range map[string]client.Incomplete{"state=active": "", "archived=false": "", "": client.ArchiveUnavailable} {
 			if w, list := s.call("GET", "/v1/gangs?"+query, ""); len(list.Gangs) != 1 || list.Incomplete != want {
@@ -225,7 +225,7 @@ func TestList_DuringAnOutage(t *testing.T) {
 }
 
 func TestReplay_OutlastsArchiving(t *testing.T) {
-	onSite(t, func(s *site) {
+	withAPI(t, func(s *apiFixture) {
 		body := "[" + gangJSON("one", "") + "," + gangJSON("sweep", `, "array": "3,5"`) + "]"
 		_, first := s.call("POST", "/v1/gangs", body, "Idempotency-Key", "nightly")
 		replay := func(when string) {
@@ -252,7 +252,7 @@ func TestReplay_OutlastsArchiving(t *testing.T) {
 }
 
 func TestReplay_DuringAnOutage(t *testing.T) {
-	onSite(t, func(s *site) {
+	withAPI(t, func(s *apiFixture) {
 		s.down.Store(true)
 		for _, c := range []struct {
 			key, isNew string

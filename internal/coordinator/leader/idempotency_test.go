@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestASubmissionIsReplayedAfterAFailover(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestSubmit_IsReplayedAfterFailover(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		submit := func(key, digest string) ([]gang.Status, error) {
 			spec := simSpec(8, 8)
 			spec.Submission = &gang.Submission{Key: key, Digest: digest}
@@ -20,10 +20,10 @@ func TestASubmissionIsReplayedAfterAFailover(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.loses()
-		b.decidesAgain(t, ctx)
+		b.loseLock()
+		b.waitForNextTerm(t, ctx)
 		for _, templateErr := range []error{nil, msg.ErrTemplate} {
-			b.set(func() { b.check = templateErr })
+			b.set(func() { b.templateErr = templateErr })
 			again, err := submit("k", "d")
 			if err != nil || len(again) != 2 || again[0].ID != first[0].ID || again[1].ID != first[1].ID {
 				t.Errorf("retry with template error %v: %+v, %v", templateErr, again, err)

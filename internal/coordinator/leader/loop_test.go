@@ -21,34 +21,33 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// bench is a loop with stand-ins around it: they fail when they are told to,
-// which the real parts cannot be made to do.
-type bench struct {
+// harness runs a Loop against fakes of Consul, Nomad, the nodes and the blob store, which can be made to block or fail.
+type harness struct {
 	loop *Loop
 
-	mu      sync.Mutex
-	kv      map[string][]byte
-	terms   uint64
-	hold    chan struct{} // commits wait while it is set
-	deaf    bool          // and do not notice that their term ends
-	fail    error         // the next commit's answer, after so many batches
-	durable int
-	lost    chan struct{} // of the present term
-	calls   []string      // to Nomad, as they end
-	opening chan struct{} // OpenLane waits while it is set
-	purging chan struct{} // PurgeLane, too
-	inNomad int           // calls under way
-	opened  []msg.OpenLane
-	refuse  error // OpenLane's answer where a version is ordered
-	check   error // CheckTemplate's answer
-	orders  []msg.Action
-	resigns int
-	away    error        // Watch's answer, at once
-	log     bytes.Buffer // what is logged as an error
+	mu           sync.Mutex
+	kv           map[string][]byte
+	terms        uint64
+	commitGate   chan struct{} // if set, commits block until it is closed
+	ignoreCancel bool          // blocked commits ignore the end of their term
+	commitErr    error         // the next commit's error, after it has written `durable` batches
+	durable      int
+	lost         chan struct{} // closing it ends the current term
+	calls        []string      // Nomad and blob store calls, in order of completion
+	openGate     chan struct{} // if set, OpenLane blocks until it is closed
+	purgeGate    chan struct{} // the same for PurgeLane
+	inFlight     int           // Nomad calls in flight
+	opened       []msg.OpenLane
+	openErr      error // returned by OpenLane if the order names a template version
+	templateErr  error // returned by CheckTemplate
+	orders       []msg.Action
+	resigns      int
+	watchErr     error        // if set, Watch returns it at once
+	log          bytes.Buffer // error-level log output
 }
 
-func newBench() *bench {
-	b := &bench{kv: make(map[string][]byte)}
+func newHarness() *harness {
+	b := &harness{kv: make(map[string][]byte)}
 	b.loop = NewLoop(LoopConfig{
 		Core: coordinator.Config{
 			Rules:        scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}},
@@ -59,15 +58,15 @@ func newBench() *bench {
 	return b
 }
 
-func (b *bench) Campaign(ctx context.Context) (Term, error) {
+func (b *harness) Campaign(ctx context.Context) (Term, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.terms++
 	b.lost = make(chan struct{})
-	return &benchTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, b.lost}, ctx.Err()
+	return &fakeTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, b.lost}, ctx.Err()
 }
 
-func (b *bench) Load(_ context.Context, prefix string) ([]recovery.KV, error) {
+func (b *harness) Load(_ context.Context, prefix string) ([]recovery.KV, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var out []recovery.KV
@@ -79,32 +78,32 @@ func (b *bench) Load(_ context.Context, prefix string) ([]recovery.KV, error) {
 	return out, nil
 }
 
-type benchTerm struct {
-	*bench
+type fakeTerm struct {
+	*harness
 	fence gang.Fence
 	lost  chan struct{}
 }
 
-func (t *benchTerm) Fence() gang.Fence     { return t.fence }
-func (t *benchTerm) SealKey() gang.SealKey { return "" }
-func (t *benchTerm) Lost() <-chan struct{} { return t.lost }
+func (t *fakeTerm) Fence() gang.Fence     { return t.fence }
+func (t *fakeTerm) SealKey() gang.SealKey { return "" }
+func (t *fakeTerm) Lost() <-chan struct{} { return t.lost }
 
-func (t *benchTerm) Resign(context.Context) error {
+func (t *fakeTerm) Resign(context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.resigns++
 	return nil
 }
 
-func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error) {
+func (t *fakeTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error) {
 	t.mu.Lock()
-	hold := t.hold
-	fail := t.fail
+	hold := t.commitGate
+	fail := t.commitErr
 	durable := t.durable
-	if t.deaf {
+	if t.ignoreCancel {
 		ctx = context.WithoutCancel(ctx)
 	}
-	t.fail = nil
+	t.commitErr = nil
 	t.mu.Unlock()
 	if hold != nil {
 		select {
@@ -120,7 +119,7 @@ func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, erro
 	defer t.mu.Unlock()
 	for _, batch := range batches {
 		for _, c := range batch {
-			if _, there := t.kv[c.Key]; there && c.Create {
+			if _, exists := t.kv[c.Key]; exists && c.Create {
 				return 0, fmt.Errorf("create %s: it is there", c.Key)
 			}
 			if c.Value == nil {
@@ -133,11 +132,11 @@ func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, erro
 	return len(batches), fail
 }
 
-func (b *bench) CheckTemplate(_ context.Context, name string) (msg.Template, error) {
+func (b *harness) CheckTemplate(_ context.Context, name string) (msg.Template, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.check != nil {
-		return msg.Template{}, b.check
+	if b.templateErr != nil {
+		return msg.Template{}, b.templateErr
 	}
 	if name != "ddim" {
 		return msg.Template{}, fmt.Errorf("no job %q: %w", name, msg.ErrTemplate)
@@ -145,27 +144,27 @@ func (b *bench) CheckTemplate(_ context.Context, name string) (msg.Template, err
 	return msg.Template{Version: 7, Estimate: 90 * time.Second, ReadyTimeout: 10 * time.Minute}, nil
 }
 
-func (b *bench) OpenLane(_ context.Context, o msg.OpenLane) (uint64, error) {
-	b.called("open "+o.Job, &b.opening)
+func (b *harness) OpenLane(_ context.Context, o msg.OpenLane) (uint64, error) {
+	b.recordCall("open "+o.Job, &b.openGate)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.opened = append(b.opened, o)
 	if o.TemplateVersion != 0 {
-		return o.TemplateVersion, b.refuse
+		return o.TemplateVersion, b.openErr
 	}
 	return 1, nil
 }
 
-func (b *bench) HoldNode(context.Context, string) error { return nil }
+func (b *harness) HoldNode(context.Context, string) error { return nil }
 
-func (b *bench) PurgeLane(_ context.Context, job string) error {
-	b.called("purge "+job, &b.purging)
+func (b *harness) PurgeLane(_ context.Context, job string) error {
+	b.recordCall("purge "+job, &b.purgeGate)
 	return nil
 }
 
-func (b *bench) called(what string, gate *chan struct{}) {
+func (b *harness) recordCall(what string, gate *chan struct{}) {
 	b.mu.Lock()
-	b.inNomad++
+	b.inFlight++
 	wait := *gate
 	b.mu.Unlock()
 	if wait != nil {
@@ -173,24 +172,24 @@ func (b *bench) called(what string, gate *chan struct{}) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.inNomad--
+	b.inFlight--
 	b.calls = append(b.calls, what)
 }
 
-// Watch shows one node with 8 GPUs.
-func (b *bench) Watch(ctx context.Context, observe func(msg.Input)) error {
+// Watch reports one node with 8 GPUs.
+func (b *harness) Watch(ctx context.Context, observe func(msg.Input)) error {
 	b.mu.Lock()
-	away := b.away
+	watchErr := b.watchErr
 	b.mu.Unlock()
-	if away != nil {
-		return away
+	if watchErr != nil {
+		return watchErr
 	}
-	showNode(observe)
+	observeNode(observe)
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-func showNode(observe func(msg.Input)) {
+func observeNode(observe func(msg.Input)) {
 	v := msg.NodeView{ID: "node-0", Name: "n", Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]msg.GPUView)}
 	var gpus []msg.GPUView
 	var uuids []string
@@ -206,38 +205,38 @@ func showNode(observe func(msg.Input)) {
 	observe(msg.DriverUp{UUIDs: uuids})
 }
 
-func (b *bench) Order(a msg.Action) bool {
+func (b *harness) Order(a msg.Action) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.orders = append(b.orders, a)
 	return true
 }
 
-func (b *bench) Lead(bool, gang.Sealed)             {}
-func (b *bench) Heard(string) (time.Duration, bool) { return time.Second, true }
+func (b *harness) Lead(bool, gang.Sealed)             {}
+func (b *harness) Heard(string) (time.Duration, bool) { return time.Second, true }
 
-func (b *bench) Publish(_ context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
+func (b *harness) Publish(_ context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
 	b.set(func() { b.calls = append(b.calls, "publish "+key) })
 	return m, nil
 }
 
-func (b *bench) set(f func()) {
+func (b *harness) set(f func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f()
 }
 
-// inBubble runs a loop in virtual time until f returns.
-func inBubble(t *testing.T, f func(t *testing.T, ctx context.Context, b *bench), options ...func(*LoopConfig)) {
+// withLoop runs a loop in virtual time until f returns.
+func withLoop(t *testing.T, f func(t *testing.T, ctx context.Context, b *harness), options ...func(*LoopConfig)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		b := newBench()
+		b := newHarness()
 		for _, set := range options {
 			set(&b.loop.cfg)
 		}
 		done := make(chan error, 1)
 		go func() { done <- b.loop.Run(ctx) }()
-		b.decides(t, ctx)
+		b.waitUntilReady(t, ctx)
 		synctest.Wait() // the term's goroutines have read their configuration
 		f(t, ctx, b)
 		cancel()
@@ -247,22 +246,22 @@ func inBubble(t *testing.T, f func(t *testing.T, ctx context.Context, b *bench),
 	})
 }
 
-// decides waits until the loop leads and takes submissions.
-func (b *bench) decides(t *testing.T, ctx context.Context) {
+// waitUntilReady waits until the loop is the leader and accepts submissions.
+func (b *harness) waitUntilReady(t *testing.T, ctx context.Context) {
 	t.Helper()
 	for range 100 {
 		if n, err := b.loop.Nodes(ctx); err == nil && len(n) == 1 && n[0].Free == 8 {
 			return
 		}
-		time.Sleep(100 * time.Millisecond) // virtual
+		time.Sleep(100 * time.Millisecond) // virtual time
 	}
 	t.Fatal("the loop does not begin to decide")
 }
 
-func TestASubmissionIsAnsweredOnceItIsDurable(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestSubmit_RespondsOnlyOnceDurable(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		hold := make(chan struct{})
-		b.set(func() { b.hold = hold })
+		b.set(func() { b.commitGate = hold })
 		answered := make(chan []gang.Status, 1)
 		go func() {
 			statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
@@ -280,7 +279,7 @@ func TestASubmissionIsAnsweredOnceItIsDurable(t *testing.T) {
 		if len(b.calls) > 0 {
 			t.Fatalf("Nomad is called before the intent is written: %v", b.calls)
 		}
-		b.set(func() { b.hold = nil })
+		b.set(func() { b.commitGate = nil })
 		close(hold)
 		id := (<-answered)[0].ID
 		if b.kv[gang.RecordKey(id)] == nil || b.kv[gang.SpecKey(id)] == nil {
@@ -289,14 +288,14 @@ func TestASubmissionIsAnsweredOnceItIsDurable(t *testing.T) {
 	})
 }
 
-func TestWhatIsReadIsDurable(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestLoop_ReadsReturnOnlyDurableState(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8), simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		hold := make(chan struct{})
-		b.set(func() { b.hold = hold })
+		b.set(func() { b.commitGate = hold })
 		go b.loop.Cancel(ctx, statuses[1].ID)
 		synctest.Wait()
 		seen := make(chan gang.Status, 1)
@@ -310,7 +309,7 @@ func TestWhatIsReadIsDurable(t *testing.T) {
 			t.Fatalf("%s is shown before that is durable", s.State)
 		default:
 		}
-		b.set(func() { b.hold = nil })
+		b.set(func() { b.commitGate = nil })
 		close(hold)
 		if s := <-seen; s.State != gang.Cancelled {
 			t.Errorf("it is %s", s.State)
@@ -318,17 +317,17 @@ func TestWhatIsReadIsDurable(t *testing.T) {
 	})
 }
 
-func TestAFailedCommitEndsTheTermAndTheNextOneGoesOn(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestLoop_FailedCommitStartsNewTerm(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		first, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.set(func() { b.fail = errors.New("deposed") })
+		b.set(func() { b.commitErr = errors.New("deposed") })
 		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, gang.ErrNotLeading) {
 			t.Errorf("the submission that was not written is answered with %v", err)
 		}
-		b.decidesAgain(t, ctx)
+		b.waitForNextTerm(t, ctx)
 		all, _, err := b.loop.Gangs(ctx, gang.Selection{Limit: 10})
 		if err != nil || len(all) != 1 || all[0].ID != first[0].ID || all[0].State != gang.Launching {
 			t.Errorf("the next term knows %+v, %v", all, err)
@@ -339,84 +338,83 @@ func TestAFailedCommitEndsTheTermAndTheNextOneGoesOn(t *testing.T) {
 	})
 }
 
-// decidesAgain waits for the next term.
-func (b *bench) decidesAgain(t *testing.T, ctx context.Context) {
+// waitForNextTerm waits until a new term has listed the nodes.
+func (b *harness) waitForNextTerm(t *testing.T, ctx context.Context) {
 	t.Helper()
 	for range 100 {
 		if n, err := b.loop.Nodes(ctx); err == nil && len(n) == 1 {
 			return
 		}
-		time.Sleep(100 * time.Millisecond) // virtual
+		time.Sleep(100 * time.Millisecond) // virtual time
 	}
 	t.Fatal("no next term")
 }
 
-func TestALostLockEndsTheTerm(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestLoop_LostLockEndsTerm(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		b.set(func() { close(b.lost) })
 		synctest.Wait()
-		b.decidesAgain(t, ctx)
+		b.waitForNextTerm(t, ctx)
 		if b.terms != 2 {
 			t.Errorf("%d terms", b.terms)
 		}
 	})
 }
 
-func (b *bench) campaigns() uint64 {
+func (b *harness) campaigns() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.terms
 }
 
-func TestALeaderThatHandsOverStandsForTheLockAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestLoop_CampaignsAgainAfterHandover(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		before := b.campaigns()
 		b.loop.HandOver("it is cut off")
 		synctest.Wait()
-		b.decidesAgain(t, ctx)
+		b.waitForNextTerm(t, ctx)
 		if after := b.campaigns(); after != before+1 {
 			t.Errorf("term %d followed on term %d", after, before)
 		}
 	})
 }
 
-// What ends every term at once, as Nomad's absence, must not make the agent
-// spin.
-func TestTermsThatEndAtOnceAreFollowedByARest(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		within := func(d time.Duration) uint64 { // virtual
+// A failure that ends every term at once, such as a Nomad outage, must not make the agent spin.
+func TestLoop_BacksOffAfterShortTerms(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+		within := func(d time.Duration) uint64 { // counts the terms in d of virtual time
 			before := b.campaigns()
 			time.Sleep(d)
 			synctest.Wait()
 			return b.campaigns() - before
 		}
-		b.set(func() { b.away = errors.New("no servers") })
-		b.loses()
+		b.set(func() { b.watchErr = errors.New("no servers") })
+		b.loseLock()
 		if n := within(time.Minute); n < 10 || n > 20 {
 			t.Errorf("%d terms in a minute, want 6, and then one in 5 s", n)
 		}
-		b.set(func() { b.away = nil })
+		b.set(func() { b.watchErr = nil })
 		within(2 * longTerm)
-		for range 5 { // the lock may go to and fro
-			b.loses()
+		for range 5 { // losing the lock repeatedly causes no backoff
+			b.loseLock()
 			if n := within(2 * minTermBackoff); n != 1 {
 				t.Fatalf("%d terms soon after the lock was lost", n)
 			}
 		}
-		b.set(func() { b.away = errors.New("no servers") })
-		b.loses()
+		b.set(func() { b.watchErr = errors.New("no servers") })
+		b.loseLock()
 		within(time.Minute)
 	})
 }
 
-func TestTheRestBetweenTermsEndsWithTheAgent(t *testing.T) {
+func TestLoop_ShutdownInterruptsBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		b := newBench()
-		b.away = errors.New("no servers")
+		b := newHarness()
+		b.watchErr = errors.New("no servers")
 		done := make(chan error, 1)
 		go func() { done <- b.loop.Run(ctx) }()
-		time.Sleep(time.Minute) // virtual: the rests are long by now
+		time.Sleep(time.Minute) // virtual time; the backoff is now at its maximum
 		synctest.Wait()
 		at := time.Now()
 		cancel()
@@ -426,12 +424,11 @@ func TestTheRestBetweenTermsEndsWithTheAgent(t *testing.T) {
 	})
 }
 
-// A lane that is cancelled while its opening is under way is purged after it:
-// the other way round its jobs would stay.
+// A lane that is canceled while it is being opened is purged afterwards. In the reverse order, its jobs would remain.
 func TestCallsForOneLaneKeepTheirOrder(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		opening := make(chan struct{})
-		b.set(func() { b.opening = opening })
+		b.set(func() { b.openGate = opening })
 		statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
@@ -441,7 +438,7 @@ func TestCallsForOneLaneKeepTheirOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		b.set(func() { b.opening = nil })
+		b.set(func() { b.openGate = nil })
 		close(opening)
 		synctest.Wait()
 		job := gang.LaneJobID("ddim", "node-0", gang.SealKey("").Installation().LaneID(statuses[0].ID, gang.Fence{Epoch: 1, Index: 1}, 1, 0))
@@ -451,8 +448,8 @@ func TestCallsForOneLaneKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// wantResigns checks how often the lock was given up, after some virtual time.
-func (b *bench) wantResigns(t *testing.T, after time.Duration, want int) {
+// wantResigns lets virtual time pass, and then checks how often the lock was released.
+func (b *harness) wantResigns(t *testing.T, after time.Duration, want int) {
 	t.Helper()
 	time.Sleep(after)
 	synctest.Wait()
@@ -464,7 +461,7 @@ func (b *bench) wantResigns(t *testing.T, after time.Duration, want int) {
 }
 
 func TestLoop_StepsDownOnlyWhenStuck(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		b.wantResigns(t, 2*stuckAfter, 0)
 		free := make(chan struct{})
 		go readCore(ctx, b.loop, func(coordinator.View) int { <-free; return 0 })
@@ -474,32 +471,31 @@ func TestLoop_StepsDownOnlyWhenStuck(t *testing.T) {
 			t.Error("the stuck agent still claims to lead")
 		}
 		close(free)
-		b.decidesAgain(t, ctx)
+		b.waitForNextTerm(t, ctx)
 	})
 }
 
-// While Consul elects a leader of its own, commits wait for seconds, and more and
-// more waits for the writer: the lock is kept.
+// During a Consul election, commits block for seconds and effects pile up for the writer. The loop must keep the lock.
 func TestLoop_KeepsTheLockWhileTheWriterWaits(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		hold := make(chan struct{})
-		b.set(func() { b.hold = hold })
-		submitted := b.submits(ctx)
+		b.set(func() { b.commitGate = hold })
+		submitted := b.startSubmit(ctx)
 		for range maxEffects + 100 {
-			b.loop.Observe(msg.CancelRequest{ID: "nobody-00000000"}) // which is answered
+			b.loop.Observe(msg.CancelRequest{ID: "nobody-00000000"}) // each produces a response
 		}
 		synctest.Wait()
 		b.wantResigns(t, 5*time.Second, 0)
-		b.set(func() { b.hold = nil })
+		b.set(func() { b.commitGate = nil })
 		close(hold)
-		if a := answered(t, submitted); a.err != nil {
+		if a := mustRespond(t, submitted); a.err != nil {
 			t.Errorf("the submission: %v", a.err)
 		}
 	})
 }
 
-func TestAWatcherSeesTheEnd(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestWatch_DeliversTerminalState(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8), simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
@@ -528,8 +524,8 @@ func TestAWatcherSeesTheEnd(t *testing.T) {
 	})
 }
 
-func TestWhatIsRefused(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestSubmit_RejectsInvalidSpecs(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		many := make([]gang.Spec, gangs.MaxSpecs+1)
 		for i := range many {
 			many[i] = simSpec(1, 1)

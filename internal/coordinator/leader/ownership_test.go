@@ -14,21 +14,23 @@ import (
 
 var foreignJob = msg.LaneJob{Job: "gangd.ddim.node-0.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "node-0"}
 
-// occupied is a bench whose node runs a foreign lane while runs is set.
-type occupied struct {
-	*bench
-	runs, toldNodes atomic.Bool
+// foreignLaneHarness is a harness whose node runs another installation's lane while runs is set.
+type foreignLaneHarness struct {
+	*harness
+	runs, announced atomic.Bool
 }
 
-func (o *occupied) Lead(leads bool, _ gang.Sealed) { o.toldNodes.CompareAndSwap(false, leads) }
+func (o *foreignLaneHarness) Lead(leads bool, _ gang.Sealed) {
+	o.announced.CompareAndSwap(false, leads)
+}
 
-func (o *occupied) Watch(ctx context.Context, observe func(msg.Input)) error {
-	showNode(func(in msg.Input) {
+func (o *foreignLaneHarness) Watch(ctx context.Context, observe func(msg.Input)) error {
+	observeNode(func(in msg.Input) {
 		if _, is := in.(msg.LaneJobsListed); !is {
 			observe(in)
 		}
 	})
-	for ; ctx.Err() == nil; time.Sleep(time.Second) { // virtual
+	for ; ctx.Err() == nil; time.Sleep(time.Second) { // virtual time
 		var list msg.LaneJobsListed
 		if o.runs.Load() {
 			list.Jobs = append(list.Jobs, foreignJob)
@@ -38,9 +40,9 @@ func (o *occupied) Watch(ctx context.Context, observe func(msg.Input)) error {
 	return ctx.Err()
 }
 
-func runOccupied(t *testing.T, runs bool, f func(*testing.T, *occupied)) {
+func withForeignLane(t *testing.T, runs bool, f func(*testing.T, *foreignLaneHarness)) {
 	synctest.Test(t, func(t *testing.T) {
-		o := &occupied{bench: newBench()}
+		o := &foreignLaneHarness{harness: newHarness()}
 		o.runs.Store(runs)
 		o.loop.cfg.Nomad, o.loop.cfg.Nodes = o, o
 		ctx, cancel := context.WithCancel(t.Context())
@@ -53,17 +55,17 @@ func runOccupied(t *testing.T, runs bool, f func(*testing.T, *occupied)) {
 }
 
 func TestLoop_WaitsWithoutRecords(t *testing.T) {
-	for name, remedy := range map[string]func(*occupied){
-		"lanes stopped": func(o *occupied) { o.runs.Store(false) },
-		"records restored": func(o *occupied) {
+	for name, remedy := range map[string]func(*foreignLaneHarness){
+		"lanes stopped": func(o *foreignLaneHarness) { o.runs.Store(false) },
+		"records restored": func(o *foreignLaneHarness) {
 			record := gang.Record{Version: gang.SchemaVersion, ID: "a-00000000", State: gang.Cancelled}
 			o.set(func() { o.kv[gang.RecordKey(record.ID)] = gang.Encode(&record) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runOccupied(t, true, func(t *testing.T, o *occupied) {
-				if why := o.loop.Waiting(); why == nil || !strings.Contains(why.Error(), "consul snapshot restore") || o.toldNodes.Load() {
-					t.Errorf("waiting: %v; told the nodes that it leads: %v", why, o.toldNodes.Load())
+			withForeignLane(t, true, func(t *testing.T, o *foreignLaneHarness) {
+				if why := o.loop.Waiting(); why == nil || !strings.Contains(why.Error(), "consul snapshot restore") || o.announced.Load() {
+					t.Errorf("waiting: %v; told the nodes that it leads: %v", why, o.announced.Load())
 				}
 				remedy(o)
 				time.Sleep(time.Minute)
@@ -81,7 +83,7 @@ func TestLoop_WaitsWithoutRecords(t *testing.T) {
 }
 
 func TestLoop_StepsDownForForeignLanes(t *testing.T) {
-	runOccupied(t, false, func(t *testing.T, o *occupied) {
+	withForeignLane(t, false, func(t *testing.T, o *foreignLaneHarness) {
 		if !o.loop.Leading() {
 			t.Error("a fresh installation does not lead")
 		}

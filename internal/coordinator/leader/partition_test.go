@@ -9,12 +9,12 @@ import (
 	"github.com/gangd/gangd/internal/fleet/capacity"
 )
 
-func TestSilenceEndsTheTermUnlessThePoolsAreEmpty(t *testing.T) {
+func TestHeartbeatsStopped_EndsTermUnlessPoolsAreEmpty(t *testing.T) {
 	withPool := func(c *LoopConfig) {
 		c.Core.Capacity.Pools = []capacity.Pool{{Name: "a", NodeClass: "a", GPUs: 8, Max: 4, Price: 1, Boot: time.Hour}}
 	}
 	for empty, want := range map[bool]uint64{false: 1, true: 0} {
-		inBubble(t, func(t *testing.T, _ context.Context, b *bench) {
+		withLoop(t, func(t *testing.T, _ context.Context, b *harness) {
 			before := b.campaigns()
 			if empty {
 				b.loop.Observe(msg.NodesListed{})

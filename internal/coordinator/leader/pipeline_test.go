@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-func TestAnArchivedArrayIsFoundByItsTenant(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestArray_ArchivedIsVisibleToItsTenant(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		const id gang.ID = "draft-00000000"
 		store, err := blob.Open(ctx, "file://"+t.TempDir())
 		if err != nil {

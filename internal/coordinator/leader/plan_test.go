@@ -22,8 +22,8 @@ func (v fixedVersion) Peek(_ context.Context, spec *gang.Spec, _ string) error {
 	return nil
 }
 
-func TestPlansRunBesideSubmissions(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestPlan_RunsConcurrentlyWithSubmissions(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		var callers sync.WaitGroup
 		for range 4 {
 			callers.Go(func() {

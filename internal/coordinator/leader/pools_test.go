@@ -33,7 +33,7 @@ func gaugeValues(t *testing.T, c prometheus.Collector, name string) (values []fl
 }
 
 func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		config := capacity.DefaultConfig()
 		config.Pools = []capacity.Pool{{Name: "a", NodeClass: "a", GPUs: 8, GPU: "H100-80GB", Min: 2, Max: 4, Price: 1, Boot: time.Hour}}
 		b.loop.Reconfigure(msg.Reconfigure{Rules: b.loop.coreConfig().Rules, Capacity: config, MaxQueue: 10, ReadyTimeout: time.Minute})
@@ -45,7 +45,7 @@ func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
 		if series := gaugeValues(t, &b.loop.cfg.Metrics.pools, "gangd_pool_wanted_nodes"); len(series) != 1 || series[0] != 2 {
 			t.Errorf("metric of the leader: %v", series)
 		}
-		b.set(func() { b.fail = errors.New("deposed") })
+		b.set(func() { b.commitErr = errors.New("deposed") })
 		if all, err := b.loop.Pools(ctx); !errors.Is(err, gang.ErrNotLeading) {
 			t.Errorf("from a deposed leader: %+v, %v", all, err)
 		}
@@ -57,7 +57,7 @@ func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
 }
 
 func TestGPUGaugesDropWhenTheLastNodeLeaves(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, _ context.Context, b *harness) {
 		time.Sleep(2 * observeEvery)
 		b.loop.Observe(msg.NodesListed{})
 		time.Sleep(2 * observeEvery)

@@ -71,7 +71,7 @@ type Nodes interface {
 // Publisher writes manifests, at most once per key. Publish returns the stored manifest, which is an earlier one of
 // the same gang if one exists.
 type Publisher interface {
-	Publish(ctx context.Context, key string, manifest msg.Manifest) (stands msg.Manifest, err error)
+	Publish(ctx context.Context, key string, manifest msg.Manifest) (stored msg.Manifest, err error)
 }
 
 // Checkpoints accesses the gang checkpoints in the blob store.

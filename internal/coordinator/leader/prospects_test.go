@@ -9,7 +9,7 @@ import (
 )
 
 func TestProspects_NewcomerFollowsTheQueue(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		accepted, err := b.loop.Submit(ctx, slices.Repeat([]gang.Spec{simSpec(8, 8)}, 40))
 		if err != nil {
 			t.Fatal(err)

@@ -12,19 +12,19 @@ import (
 )
 
 func TestReconfigureAppliesToThisTermAndTheNext(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		rules := b.loop.coreConfig().Rules
 		rules.Tenants = []scheduler.Tenant{{Name: simSpec(8, 8).Tenant, MaxGPUs: 4}}
 		b.loop.Reconfigure(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
 		for term := range 2 {
 			var refused *gang.RefusedError
-			if a := answered(t, b.submits(ctx)); !errors.As(a.err, &refused) || refused.Field != "gpus" {
+			if a := mustRespond(t, b.startSubmit(ctx)); !errors.As(a.err, &refused) || refused.Field != "gpus" {
 				t.Errorf("term %d: a gang above the quota gets %v", term, a.err)
 			}
 			if term == 0 {
-				b.loses()
-				b.decidesAgain(t, ctx)
-				b.decides(t, ctx)
+				b.loseLock()
+				b.waitForNextTerm(t, ctx)
+				b.waitUntilReady(t, ctx)
 			}
 		}
 	})

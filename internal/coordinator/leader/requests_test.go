@@ -14,65 +14,65 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// answer is what a request was told.
-type answer struct {
+// response is the result of a request.
+type response struct {
 	gangs []gang.Status
 	err   error
 }
 
-// asks makes a request, and goes on.
-func asks(f func() ([]gang.Status, error)) <-chan answer {
-	out := make(chan answer, 1)
+// startRequest makes a request in the background.
+func startRequest(f func() ([]gang.Status, error)) <-chan response {
+	out := make(chan response, 1)
 	go func() {
 		gangs, err := f()
-		out <- answer{gangs, err}
+		out <- response{gangs, err}
 	}()
-	time.Sleep(commitEvery) // so that it is being written
+	time.Sleep(commitEvery) // so that its commit has started
 	synctest.Wait()
 	return out
 }
 
-// answered returns an answer that has to be there.
-func answered(t *testing.T, of <-chan answer) answer {
+// mustRespond returns a request's response, and fails the test if there is none yet.
+func mustRespond(t *testing.T, pending <-chan response) response {
 	t.Helper()
 	time.Sleep(commitEvery)
 	synctest.Wait()
 	select {
-	case a := <-of:
+	case a := <-pending:
 		return a
 	default:
 		t.Fatal("it waits on")
-		return answer{}
+		return response{}
 	}
 }
 
-func (b *bench) submits(ctx context.Context) <-chan answer {
-	return asks(func() ([]gang.Status, error) { return b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}) })
+func (b *harness) startSubmit(ctx context.Context) <-chan response {
+	return startRequest(func() ([]gang.Status, error) { return b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}) })
 }
 
-func (b *bench) cancels(ctx context.Context, id gang.ID) <-chan answer {
-	return asks(func() ([]gang.Status, error) {
+func (b *harness) startCancel(ctx context.Context, id gang.ID) <-chan response {
+	return startRequest(func() ([]gang.Status, error) {
 		g, err := b.loop.Cancel(ctx, id)
 		return []gang.Status{g}, err
 	})
 }
 
-func (b *bench) reads(ctx context.Context, id gang.ID) <-chan answer {
-	return asks(func() ([]gang.Status, error) {
+func (b *harness) startGet(ctx context.Context, id gang.ID) <-chan response {
+	return startRequest(func() ([]gang.Status, error) {
 		g, err := b.loop.Gang(ctx, id)
 		return []gang.Status{g}, err
 	})
 }
 
-// loses ends the term as Consul does.
-func (b *bench) loses() {
+// loseLock ends the term as if Consul had revoked the lock.
+func (b *harness) loseLock() {
 	b.set(func() { close(b.lost) })
 	synctest.Wait()
 }
 
-func TestAWatchEndsWithItsTerm(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		id := answered(t, b.submits(ctx)).gangs[0].ID
+func TestWatch_EndsWithTerm(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
 		slow, err := b.loop.Watch(ctx, id)
 		if err != nil {
 			t.Fatal(err)
@@ -82,11 +82,11 @@ func TestAWatchEndsWithItsTerm(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-quick
-		b.loses()
+		b.loseLock()
 		if _, open := <-quick; open {
 			t.Error("who waits for news is told some of an ended term")
 		}
-		<-slow // what was sent before may be read
+		<-slow // a status sent earlier can still be read
 		if _, open := <-slow; open {
 			t.Error("who has not read yet is told more of an ended term")
 		}
@@ -96,11 +96,10 @@ func TestAWatchEndsWithItsTerm(t *testing.T) {
 	})
 }
 
-// When much changes at once, all followers ask at once, and there is room for
-// some: the others ask again.
-func TestAFollowerOutlastsAMomentOfTooManyRequests(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		id := answered(t, b.submits(ctx)).gangs[0].ID
+// When many gangs change at once, all watchers query at once and exceed the request limit. They must retry.
+func TestWatch_RetriesWhenOverloaded(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
 		var watches []<-chan gang.Status
 		for range 4 {
 			w, err := b.loop.Watch(ctx, id)
@@ -111,16 +110,16 @@ func TestAFollowerOutlastsAMomentOfTooManyRequests(t *testing.T) {
 			watches = append(watches, w)
 		}
 		hold := make(chan struct{})
-		b.set(func() { b.hold = hold })
-		cancel := b.cancels(ctx, id)
-		b.loop.watchers.Poke(id) // one of them finds room, which it holds
+		b.set(func() { b.commitGate = hold })
+		cancel := b.startCancel(ctx, id)
+		b.loop.watchers.Poke(id) // one watcher gets the last request slot and holds it
 		synctest.Wait()
-		if a := answered(t, b.submits(ctx)); !errors.Is(a.err, gang.ErrOverloaded) {
+		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) {
 			t.Errorf("where there is no room: %v", a.err)
 		}
-		b.set(func() { b.hold = nil })
+		b.set(func() { b.commitGate = nil })
 		close(hold)
-		if a := answered(t, cancel); a.err != nil {
+		if a := mustRespond(t, cancel); a.err != nil {
 			t.Error(a.err)
 		}
 		for i, w := range watches {
@@ -135,19 +134,18 @@ func TestAFollowerOutlastsAMomentOfTooManyRequests(t *testing.T) {
 	}, func(cfg *LoopConfig) { cfg.MaxRequests = 2 })
 }
 
-// Until the commit under way has come to an end nobody knows whether what it
-// writes was done; who only reads need not wait for that.
-func TestWhatIsBeingWrittenWhenATermEndsIsAnsweredTruly(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		id := answered(t, b.submits(ctx)).gangs[0].ID
+// A write gets no response until its commit has finished, because the outcome is unknown before then. Reads fail at once.
+func TestTermEnd_InFlightWriteReportsItsRealOutcome(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
 		hold := make(chan struct{})
 		b.set(func() {
-			b.hold = hold
-			b.deaf = true
+			b.commitGate = hold
+			b.ignoreCancel = true
 		})
-		cancel, read := b.cancels(ctx, id), b.reads(ctx, id)
-		b.loses()
-		if a := answered(t, read); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
+		cancel, read := b.startCancel(ctx, id), b.startGet(ctx, id)
+		b.loseLock()
+		if a := mustRespond(t, read); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("who reads is told %v", a.err)
 		}
 		select {
@@ -156,71 +154,70 @@ func TestWhatIsBeingWrittenWhenATermEndsIsAnsweredTruly(t *testing.T) {
 		default:
 		}
 		close(hold)
-		if a := answered(t, cancel); a.err != nil || a.gangs[0].State != gang.Cancelled {
+		if a := mustRespond(t, cancel); a.err != nil || a.gangs[0].State != gang.Cancelled {
 			t.Errorf("the cancel is durable, and answered with %+v", a)
 		}
 	})
 }
 
-func TestACallToNomadHoldsUpNoAnswerAtTheEndOfATerm(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestTermEnd_NomadCallDoesNotDelayResponses(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		opening := make(chan struct{})
-		b.set(func() { b.opening = opening })
-		id := answered(t, b.submits(ctx)).gangs[0].ID
-		b.set(func() { b.hold = make(chan struct{}) })
-		cancel := b.cancels(ctx, id)
-		behind := b.submits(ctx)
-		b.loses()
-		if a := answered(t, behind); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
+		b.set(func() { b.openGate = opening })
+		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
+		b.set(func() { b.commitGate = make(chan struct{}) })
+		cancel := b.startCancel(ctx, id)
+		behind := b.startSubmit(ctx)
+		b.loseLock()
+		if a := mustRespond(t, behind); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("the submission that nobody began to write is told %v", a.err)
 		}
-		if a := answered(t, cancel); !errors.Is(a.err, gang.ErrNotLeading) || !errors.Is(a.err, gang.ErrOutcomeUnknown) {
+		if a := mustRespond(t, cancel); !errors.Is(a.err, gang.ErrNotLeading) || !errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("the cancel whose commit broke off is told %v", a.err)
 		}
 		b.set(func() {
-			b.hold = nil
-			b.opening = nil
+			b.commitGate = nil
+			b.openGate = nil
 		})
 		close(opening)
 	})
 }
 
-// Of several requests in one transaction those that came first may be durable.
-func TestAFailedCommitIsToldToThoseWhomItConcerns(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+// If a commit of several requests fails, the first ones may still be durable.
+func TestFailedCommit_FailsOnlyUnwrittenRequests(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		hold := make(chan struct{})
-		b.set(func() { b.hold = hold })
-		first := b.submits(ctx)
-		second, third := b.submits(ctx), b.submits(ctx) // wait for the first
-		fourth := b.reads(ctx, "nobody-00000000")
+		b.set(func() { b.commitGate = hold })
+		first := b.startSubmit(ctx)
+		second, third := b.startSubmit(ctx), b.startSubmit(ctx) // queued behind the first
+		fourth := b.startGet(ctx, "nobody-00000000")
 		b.set(func() {
-			b.hold = nil
-			b.fail = errors.New("refused")
+			b.commitGate = nil
+			b.commitErr = errors.New("refused")
 			b.durable = 1
 		})
 		close(hold)
-		for _, durable := range []<-chan answer{first, second} {
-			a := answered(t, durable)
+		for _, durable := range []<-chan response{first, second} {
+			a := mustRespond(t, durable)
 			if a.err != nil || b.kv[gang.RecordKey(a.gangs[0].ID)] == nil {
 				t.Errorf("a durable submission is told %+v", a)
 			}
 		}
-		if a := answered(t, third); !errors.Is(a.err, gang.ErrOutcomeUnknown) {
+		if a := mustRespond(t, third); !errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("the one that was not written is told %v", a.err)
 		}
-		if a := answered(t, fourth); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
+		if a := mustRespond(t, fourth); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("who read what was not written is told %v", a.err)
 		}
 	})
 }
 
-// After its end a term may have dropped effects: what came behind them must not
-// be written.
-func TestNothingIsWrittenAfterTheEndOfATerm(t *testing.T) {
-	for range 50 { // select is fair
-		b := newBench()
+// A term that has ended may have dropped effects, so later effects must not be written.
+func TestWriter_WritesNothingAfterTermEnds(t *testing.T) {
+	for range 50 { // select picks a ready case at random
+		b := newHarness()
 		ctx, end := context.WithCancelCause(t.Context())
-		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1)}, &benchTerm{bench: b})
+		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1)}, &fakeTerm{harness: b})
 		effects := make(chan msg.Effects, 1)
 		effects <- msg.Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
 		end(errors.New("over"))
@@ -231,26 +228,26 @@ func TestNothingIsWrittenAfterTheEndOfATerm(t *testing.T) {
 	}
 }
 
-func TestALimitIsToldApartFromWhatPasses(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		b.set(func() { b.check = errors.New("Nomad does not answer") })
-		if a := answered(t, b.submits(ctx)); !errors.Is(a.err, gang.ErrNotNow) || errors.Is(a.err, gang.ErrOverloaded) || !errors.Is(a.err, b.check) {
+func TestSubmit_DistinguishesOverloadFromOutage(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+		b.set(func() { b.templateErr = errors.New("Nomad does not answer") })
+		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrNotNow) || errors.Is(a.err, gang.ErrOverloaded) || !errors.Is(a.err, b.templateErr) {
 			t.Errorf("while Nomad is away: %v", a.err)
 		}
-		b.set(func() { b.check = nil })
-		if a := answered(t, b.submits(ctx)); a.err != nil {
+		b.set(func() { b.templateErr = nil })
+		if a := mustRespond(t, b.startSubmit(ctx)); a.err != nil {
 			t.Errorf("the first of a queue of one: %v", a.err)
 		}
-		if a := answered(t, b.submits(ctx)); !errors.Is(a.err, gang.ErrOverloaded) || errors.Is(a.err, gang.ErrNotNow) {
+		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) || errors.Is(a.err, gang.ErrNotNow) {
 			t.Errorf("the second: %v", a.err)
 		}
-		if n := b.counted(t, "gangd_queue_full_total"); n != 1 {
+		if n := b.counterValue(t, "gangd_queue_full_total"); n != 1 {
 			t.Errorf("%v times a queue was full, want once", n)
 		}
 	}, func(cfg *LoopConfig) { cfg.Core.MaxQueue = 1 })
 }
 
-func TestALeaderThatStillLearnsSaysSo(t *testing.T) {
+func TestSubmit_ReturnsErrNotNowDuringRecovery(t *testing.T) {
 	c := coordinator.NewCore(coordinator.Config{Rules: scheduler.Config{Levels: []string{"leaf"}}, MaxQueue: 10})
 	c.Step(simStart, msg.Restored{})
 	out := c.Step(simStart, msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}})

@@ -14,8 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// queuedCore is a core with one node, on which the first of n gangs starts, and
-// the others wait for it.
+// queuedCore returns a core with one node and n gangs. The first gang is launching, and the others are queued.
 func queuedCore(tb testing.TB, n int) *coordinator.Core {
 	c := coordinator.NewCore(coordinator.Config{
 		Rules: scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}}, Fence: gang.Fence{Epoch: 1, Index: 1},
@@ -31,7 +30,7 @@ func queuedCore(tb testing.TB, n int) *coordinator.Core {
 		})
 	}
 	c.Step(simStart, in)
-	showNode(func(in msg.Input) { c.Step(simStart, in) })
+	observeNode(func(in msg.Input) { c.Step(simStart, in) })
 	if !c.View().Deciding() {
 		tb.Fatal("it does not decide")
 	}
@@ -40,7 +39,7 @@ func queuedCore(tb testing.TB, n int) *coordinator.Core {
 
 var simStart = time.Unix(1_800_000_000, 0)
 
-func TestAListHasWhatIsWanted(t *testing.T) {
+func TestList_AppliesSelection(t *testing.T) {
 	c := queuedCore(t, 8)
 	for _, id := range []gang.ID{"sim-00000003", "sim-00000001"} {
 		c.Step(simStart, msg.CancelRequest{ID: id})
@@ -71,9 +70,9 @@ func TestAListHasWhatIsWanted(t *testing.T) {
 	}
 }
 
-// A list costs what it shows, and the gauges nothing for each gang: 10,000 of
-// them must not hold up the loop.
-func TestALongQueueIsShownCheaply(t *testing.T) {
+// A list's cost depends only on the gangs that it returns, and the gauges allocate nothing per gang, so 10,000 gangs
+// do not stall the loop.
+func TestList_AllocationsDoNotGrowWithQueue(t *testing.T) {
 	short, long := queuedCore(t, 20), queuedCore(t, 10_000)
 	m := NewMetrics()
 	for _, c := range []struct {
@@ -89,7 +88,7 @@ func TestALongQueueIsShownCheaply(t *testing.T) {
 	} {
 		few := testing.AllocsPerRun(3, func() { c.show(short) })
 		many := testing.AllocsPerRun(3, func() { c.show(long) })
-		if many > few+100 { // the runtime may add some of its own
+		if many > few+100 { // allows for the runtime's own allocations
 			t.Errorf("%s: %v allocations where 10,000 wait, %v where 20 do", c.name, many, few)
 		}
 	}
@@ -141,8 +140,7 @@ func TestGauges(t *testing.T) {
 	expect("in the end", "queued", 0, false)
 }
 
-// BenchmarkGangs lists 10,000 gangs that wait: all, and as many as a list has
-// that says nothing.
+// BenchmarkGangs lists a queue of 10,000 gangs, both in full and with the default limit.
 func BenchmarkGangs(b *testing.B) {
 	c := queuedCore(b, 10_000)
 	for _, limit := range []int{10_000, 1000} {
@@ -157,8 +155,7 @@ func BenchmarkGangs(b *testing.B) {
 	}
 }
 
-// BenchmarkObserve reads the gauges where 10,000 gangs wait, as happens once a
-// second.
+// BenchmarkObserve samples the gauges with 10,000 queued gangs. The leader does this once a second.
 func BenchmarkObserve(b *testing.B) {
 	c := queuedCore(b, 10_000)
 	m := NewMetrics()

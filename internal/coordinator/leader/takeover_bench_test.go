@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// BenchmarkTakeOver measures what a new leader does itself, from records as they lie in
-// Consul to the first decision, with many gangs queued of 50 tenants and 100 shapes.
+// BenchmarkTakeOver measures a new leader's own work, from the raw Consul records to its first decision, with a long
+// queue across 50 tenants.
 func BenchmarkTakeOver(b *testing.B) {
 	for _, queued := range []int{10_000, 100_000} {
 		b.Run(fmt.Sprint(queued), func(b *testing.B) {
@@ -32,13 +32,13 @@ func BenchmarkTakeOver(b *testing.B) {
 			}
 			b.ResetTimer()
 			for range b.N {
-				takeOver(b, records)
+				measureFailover(b, records)
 			}
 		})
 	}
 }
 
-func takeOver(b *testing.B, records []recovery.KV) {
+func measureFailover(b *testing.B, records []recovery.KV) {
 	began := time.Now()
 	lap := func(unit string) {
 		b.ReportMetric(float64(time.Since(began).Milliseconds()), unit)
@@ -62,7 +62,7 @@ func takeOver(b *testing.B, records []recovery.KV) {
 	now := time.Now().Round(0)
 	core.Step(now, found.Restored)
 	lap("restore-ms")
-	showNode(func(in msg.Input) { core.Step(now, in) })
+	observeNode(func(in msg.Input) { core.Step(now, in) })
 	if !core.View().Deciding() {
 		b.Fatal("it does not decide")
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func (b *bench) faults(t *testing.T) float64 { return b.counted(t, "gangd_faults_total") }
+func (b *harness) faults(t *testing.T) float64 { return b.counterValue(t, "gangd_faults_total") }
 
-// counted is the sum of a counter, whatever its labels.
-func (b *bench) counted(t *testing.T, name string) (n float64) {
+// counterValue returns the sum of a counter over all its labels.
+func (b *harness) counterValue(t *testing.T, name string) (n float64) {
 	t.Helper()
 	r := prometheus.NewRegistry()
 	if err := b.loop.cfg.Metrics.Register(r); err != nil {
@@ -37,18 +37,18 @@ func (b *bench) counted(t *testing.T, name string) (n float64) {
 	return n
 }
 
-func TestADamagedRecordIsAFaultThatTheLogNames(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestFailover_LogsAndCountsCorruptRecord(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		b.set(func() {
-			maps.Copy(b.kv, aGang("whole", gang.Queued, ""))
+			maps.Copy(b.kv, gangRecords("whole", gang.Queued, ""))
 			b.kv["gangs/torn-00000000"] = []byte(`{"v":1,"id":"to`)
 		})
-		b.loses()
-		b.decidesAgain(t, ctx)
-		if a := answered(t, b.reads(ctx, "whole-00000000")); a.err != nil {
+		b.loseLock()
+		b.waitForNextTerm(t, ctx)
+		if a := mustRespond(t, b.startGet(ctx, "whole-00000000")); a.err != nil {
 			t.Errorf("the whole gang: %v", a.err)
 		}
-		if a := answered(t, b.reads(ctx, "torn-00000000")); !errors.Is(a.err, gang.ErrNotFound) {
+		if a := mustRespond(t, b.startGet(ctx, "torn-00000000")); !errors.Is(a.err, gang.ErrNotFound) {
 			t.Errorf("the damaged gang: %v", a.err)
 		}
 		if n := b.faults(t); n != 1 {
@@ -65,28 +65,28 @@ func TestADamagedRecordIsAFaultThatTheLogNames(t *testing.T) {
 	})
 }
 
-// The desk asks again for the gang of a video that nobody knows, under the same ID: where that is damaged, it costs
-// the video, and no leader its term.
-func TestTheGangOfAVideoIsAskedForAgainAndIsDamaged(t *testing.T) {
-	for what, spoil := range map[string]func(kv map[string][]byte, id gang.ID){
+// The video API resubmits a video's missing gang under the same ID. If that gang's records are corrupt, only the
+// video fails, and the leader keeps its term.
+func TestFailover_ResubmittingCorruptVideoGangKeepsTerm(t *testing.T) {
+	for what, corrupt := range map[string]func(kv map[string][]byte, id gang.ID){
 		"its record is damaged":        func(kv map[string][]byte, id gang.ID) { kv[gang.RecordKey(id)] = []byte("{") },
 		"its record is deleted":        func(kv map[string][]byte, id gang.ID) { delete(kv, gang.RecordKey(id)) },
 		"its specification is damaged": func(kv map[string][]byte, id gang.ID) { kv[gang.SpecKey(id)] = []byte("{") },
 		"its specification is deleted": func(kv map[string][]byte, id gang.ID) { delete(kv, gang.SpecKey(id)) },
 	} {
 		t.Run(what, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+			withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 				spec := simSpec(8, 8)
 				spec.Name = "video-3o0im9bc6v1k2f8q0a"
 				spec.Video = "video_3o0im9bc6v1k2f8q0a5r7t4s9e"
-				made, err := b.loop.Submit(ctx, []gang.Spec{spec})
+				accepted, err := b.loop.Submit(ctx, []gang.Spec{spec})
 				if err != nil {
 					t.Fatal(err)
 				}
-				b.set(func() { spoil(b.kv, made[0].ID) })
-				b.loses()
-				b.decidesAgain(t, ctx)
-				time.Sleep(time.Minute) // virtual: it learns what runs where
+				b.set(func() { corrupt(b.kv, accepted[0].ID) })
+				b.loseLock()
+				b.waitForNextTerm(t, ctx)
+				time.Sleep(time.Minute) // virtual time; the leader learns what runs where
 				terms := b.campaigns()
 				var refused *gang.RefusedError
 				if _, err := b.loop.Submit(ctx, []gang.Spec{spec}); !errors.As(err, &refused) {
@@ -103,19 +103,19 @@ func TestTheGangOfAVideoIsAskedForAgainAndIsDamaged(t *testing.T) {
 	}
 }
 
-// The next term, too, must find that its GPUs are held.
-func TestWhatIsRepairedIsWritten(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+// The repair must be written, so that the next term also finds the lane's GPUs held.
+func TestFailover_PersistsRepairs(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		b.set(func() {
-			maps.Copy(b.kv, aGang("0", gang.Running, gang.LaneBusy))
-			b.kv[aLane("0")] = []byte("{")
+			maps.Copy(b.kv, gangRecords("0", gang.Running, gang.LaneBusy))
+			b.kv[laneKeyOf("0")] = []byte("{")
 		})
-		b.loses()
-		time.Sleep(2 * minTermBackoff) // virtual
+		b.loseLock()
+		time.Sleep(2 * minTermBackoff) // virtual time
 		synctest.Wait()
 		b.set(func() {
-			if l, err := gang.DecodeLane(aLane("0"), b.kv[aLane("0")]); err != nil || l.State != gang.LaneLost {
-				t.Errorf("the lane's record is %s, %v", b.kv[aLane("0")], err)
+			if l, err := gang.DecodeLane(laneKeyOf("0"), b.kv[laneKeyOf("0")]); err != nil || l.State != gang.LaneLost {
+				t.Errorf("the lane's record is %s, %v", b.kv[laneKeyOf("0")], err)
 			}
 			if r, err := gang.DecodeRecord("gangs/0-00000000", b.kv["gangs/0-00000000"]); err != nil || r.State == gang.Running {
 				t.Errorf("the gang's record is %+v, %v", r, err)
@@ -124,14 +124,13 @@ func TestWhatIsRepairedIsWritten(t *testing.T) {
 	})
 }
 
-// An agent that is too old goes on asking, seldom, and leads once the record is
-// gone.
-func TestAnOlderGangdDoesNotLeadOverNewerRecords(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+// An agent that is too old for a record keeps campaigning with backoff, and leads once the record is gone.
+func TestFailover_RefusesNewerSchema(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		b.set(func() { b.kv["gangs/new-00000000"] = []byte(`{"v":99}`) })
-		b.loses()
+		b.loseLock()
 		before := b.campaigns()
-		time.Sleep(time.Minute) // virtual
+		time.Sleep(time.Minute) // virtual time
 		synctest.Wait()
 		if b.loop.Leading() {
 			t.Error("it leads")
@@ -140,6 +139,6 @@ func TestAnOlderGangdDoesNotLeadOverNewerRecords(t *testing.T) {
 			t.Errorf("%d campaigns in a minute", n)
 		}
 		b.set(func() { delete(b.kv, "gangs/new-00000000") })
-		b.decidesAgain(t, ctx)
+		b.waitForNextTerm(t, ctx)
 	})
 }

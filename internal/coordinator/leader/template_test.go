@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestAGangTakesWhatItsTemplateSays(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+func TestSubmit_AppliesTemplateDefaults(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		own := simSpec(1, 1)
 		own.Estimate = time.Minute
 		specs := []gang.Spec{simSpec(1, 1), own}
@@ -36,15 +36,15 @@ func TestAGangTakesWhatItsTemplateSays(t *testing.T) {
 }
 
 func TestLanesAreOpenedFromTheTemplateThatWasChecked(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		b.set(func() { b.refuse = fmt.Errorf("open lane: %w", msg.ErrTemplateVersion) })
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+		b.set(func() { b.openErr = fmt.Errorf("open lane: %w", msg.ErrTemplateVersion) })
 		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(linger + 2*commitEvery) // until all is written
+		time.Sleep(linger + 2*commitEvery) // until everything is written
 		synctest.Wait()
 		b.set(func() {
-			// The one that is gone is not asked for again.
+			// The retry does not ask for the version that is gone.
 			if len(b.opened) != 2 || b.opened[0].TemplateVersion != 7 || b.opened[1].TemplateVersion != 0 {
 				t.Errorf("opened %+v", b.opened)
 			}

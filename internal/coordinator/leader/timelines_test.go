@@ -13,18 +13,18 @@ import (
 )
 
 func TestSubmit_RecordsWhereItWaited(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		time.Sleep(time.Second)
 		slowConsul := make(chan struct{})
-		b.set(func() { b.hold = slowConsul })
+		b.set(func() { b.commitGate = slowConsul })
 		began := time.Now()
 		ctx = timeline.Begin(ctx)
-		submission := b.submits(ctx)
+		submission := b.startSubmit(ctx)
 		time.Sleep(70 * time.Millisecond)
 		held := time.Since(began).Milliseconds()
 		close(slowConsul)
 		synctest.Wait()
-		if a := answered(t, submission); a.err != nil {
+		if a := mustRespond(t, submission); a.err != nil {
 			t.Fatal(a.err)
 		}
 		want := []string{"check;dur=0.0", "queue;dur=0.0", "decide;dur=0.0", "batch;dur=0.0", fmt.Sprintf("commit;dur=%d.0", held)}
@@ -34,7 +34,7 @@ func TestSubmit_RecordsWhereItWaited(t *testing.T) {
 	})
 }
 
-func TestRequest_PassesABacklogOfReports(t *testing.T) {
+func TestRequest_OvertakesReportBacklog(t *testing.T) {
 	term := &term{inputs: make(chan msg.Input, maxInputs)}
 	for range maxInputs {
 		term.inputs <- msg.HostHeard{}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestDeclare_SubmitsAndWithdrawsWarmups(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		spec, refused := simSpec(8, 8), simSpec(8, 8)
 		spec.Model = "ddim@aaaa"
 		refused.Model = "wan@bbbb"
@@ -19,7 +19,7 @@ func TestDeclare_SubmitsAndWithdrawsWarmups(t *testing.T) {
 			if err := b.loop.Declare(ctx, catalog.Declaration{Warming: targets}); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(3 * time.Second) // the bubble's clock
+			time.Sleep(3 * time.Second) // virtual time
 		}
 		declare(catalog.WarmTarget{Spec: spec, Lanes: 3}, catalog.WarmTarget{Spec: refused, Lanes: 1})
 		if got, err := b.loop.Warmth(ctx, spec.Model); got != (catalog.Warmth{Pending: 3}) || err != nil {

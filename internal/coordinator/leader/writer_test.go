@@ -13,13 +13,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// aWriter is a writer of a term that goes on as long as f.
-func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan msg.Input)) {
+// withWriter calls f with a writer whose term lasts until f returns.
+func withWriter(t *testing.T, f func(b *harness, w *writer, inputs <-chan msg.Input)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench()
+		b := newHarness()
 		ctx, end := context.WithCancelCause(t.Context())
 		inputs := make(chan msg.Input, maxInputs)
-		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, inputs: inputs}, &benchTerm{bench: b})
+		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, inputs: inputs}, &fakeTerm{harness: b})
 		f(b, w, inputs)
 		end(nil)
 		w.calls.Wait()
@@ -29,12 +29,11 @@ func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan msg.Input))
 	})
 }
 
-// Nomad may be away for long: it is asked for so many lanes at a time, and what
-// goes elsewhere does not wait for it.
-func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, inputs <-chan msg.Input) {
+// During a long Nomad outage, concurrent Nomad calls are limited, and calls to other services do not wait for them.
+func TestCalls_AreLimitedPerService(t *testing.T) {
+	withWriter(t, func(b *harness, w *writer, inputs <-chan msg.Input) {
 		opening := make(chan struct{})
-		b.opening = opening
+		b.openGate = opening
 		for i := range maxCalls + 10 {
 			w.perform(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i)), Job: fmt.Sprint(i)})
 		}
@@ -42,8 +41,8 @@ func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
 		w.perform(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
 		b.set(func() {
-			if b.inNomad != maxCalls || !slices.Equal(b.calls, []string{"publish gangs/sea-00000000.json"}) {
-				t.Errorf("%d calls to Nomad are under way, and done is %v", b.inNomad, b.calls)
+			if b.inFlight != maxCalls || !slices.Equal(b.calls, []string{"publish gangs/sea-00000000.json"}) {
+				t.Errorf("%d calls to Nomad are under way, and done is %v", b.inFlight, b.calls)
 			}
 		})
 		close(opening)
@@ -54,12 +53,11 @@ func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
 	})
 }
 
-// Nomad tells of a stray lane with each change of it, whether its servers can be
-// asked to purge it or not.
-func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, inputs <-chan msg.Input) {
+// Nomad reports a stray lane on each of its changes, even while purges are blocked.
+func TestCalls_CoalesceRepeatedPurges(t *testing.T) {
+	withWriter(t, func(b *harness, w *writer, inputs <-chan msg.Input) {
 		purging := make(chan struct{})
-		b.purging = purging
+		b.purgeGate = purging
 		for range 100 {
 			w.perform(msg.PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"})
 			synctest.Wait()
@@ -67,21 +65,21 @@ func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
 		w.perform(msg.PurgeLane{Lane: "other", Job: "gangd.ddim.n.other"})
 		close(purging)
 		synctest.Wait()
-		// One was under way: what came after it may be news that it missed.
+		// The stray is purged twice, because the first purge had started and may have missed later changes.
 		if n := len(inputs); n != 3 {
 			t.Errorf("%d jobs are purged: %v", n, b.calls)
 		}
 	})
 }
 
-// A leader that was stopped for a while tries again what the next one may have given up.
-func TestADeposedLeaderPublishesNothing(t *testing.T) {
+// A leader that was paused may retry actions that its successor has abandoned.
+func TestWriter_DeposedLeaderPerformsNoFencedActions(t *testing.T) {
 	for _, a := range []msg.Action{
 		msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}}, msg.DropSaved{Gang: "sea-00000000"}, msg.PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"},
 		msg.RefuseLane{},
 	} {
-		aWriter(t, func(b *bench, w *writer, inputs <-chan msg.Input) {
-			b.fail = errors.New("another agent leads")
+		withWriter(t, func(b *harness, w *writer, inputs <-chan msg.Input) {
+			b.commitErr = errors.New("another agent leads")
 			err := w.write([]msg.Effects{{Actions: []msg.Action{a}}})
 			synctest.Wait()
 			if err == nil || len(b.calls)+len(inputs) > 0 {
@@ -92,9 +90,9 @@ func TestADeposedLeaderPublishesNothing(t *testing.T) {
 }
 
 func TestCallsEndWithTheirTerm(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, _ <-chan msg.Input) {
+	withWriter(t, func(b *harness, w *writer, _ <-chan msg.Input) {
 		opening := make(chan struct{})
-		b.opening = opening
+		b.openGate = opening
 		for i := range 3 * maxCalls {
 			w.perform(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i % (2 * maxCalls))), Job: fmt.Sprint(i)})
 		}
@@ -108,15 +106,15 @@ func TestCallsEndWithTheirTerm(t *testing.T) {
 	})
 }
 
-// What nobody waits for is written with what comes within a moment, and at once with what somebody
-// does wait for.
+// Effects that nobody waits for linger briefly to share a commit. An effect with a waiter is committed at once,
+// together with them.
 func TestEffectsLinger(t *testing.T) {
 	record := msg.Effects{Batches: []gang.Batch{{{Key: "gangs/a"}}}, Actions: []msg.Action{msg.Changed{ID: "a"}, msg.SaveRun{}}}
 	order := msg.Effects{Batches: []gang.Batch{{{Key: "gangs/b"}}}, Actions: []msg.Action{msg.Changed{ID: "b"}, msg.StartRun{}}}
 	for name, c := range map[string]struct {
-		next  time.Duration // until the next commit may begin
+		next  time.Duration // until the next commit may start
 		first msg.Effects
-		then  []msg.Effects // one each 15 ms
+		then  []msg.Effects // one every 15 ms
 		group int
 		after time.Duration
 	}{
@@ -144,13 +142,13 @@ func TestEffectsLinger(t *testing.T) {
 				if group := w.gather(c.first, effects); len(group) != c.group || time.Since(began) != c.after {
 					t.Errorf("%d are written together after %s, not %d after %s", len(group), time.Since(began), c.group, c.after)
 				}
-				time.Sleep(time.Second) // until all was sent
+				time.Sleep(time.Second) // until all effects were sent
 			})
 		})
 	}
 }
 
-func TestATermThatEndsDoesNotLinger(t *testing.T) {
+func TestWriter_DoesNotLingerAfterTermEnds(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	end()
 	w := &writer{term: &term{ctx: ctx}}

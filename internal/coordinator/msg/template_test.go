@@ -35,7 +35,7 @@ func TestTemplateAdmit_LauncherOwnsDirectoriesAndMounts(t *testing.T) {
 	}
 }
 
-// A runner tells its keeper which rank it is from LOCAL_RANK.
+// A runner reads LOCAL_RANK to identify its rank to the keeper.
 func TestTemplateAdmit_RunnersKeepTheirRankVariables(t *testing.T) {
 	policy := &gang.OverridePolicy{Allow: gang.OverrideNames}
 	for _, runner := range []bool{true, false} {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-func TestOnlySoManyFaultsAreKept(t *testing.T) {
+func TestFaultLog_IsBounded(t *testing.T) {
 	var f faultLog
 	at := time.Unix(0, 0)
 	for i := range maxFaults + 3 {
@@ -23,7 +23,7 @@ func TestOnlySoManyFaultsAreKept(t *testing.T) {
 	}
 }
 
-func TestAFullNodeIsTriedAgainOnceOthersHoldLess(t *testing.T) {
+func TestMayHaveCapacity_WhenForeignUsageDrops(t *testing.T) {
 	v := View{ID: "n", Ready: true, Foreign: cluster.Room{CPUMHz: 500, MemoryMiB: 100}, HeldBy: map[string]string{"GPU-0": "web"}}
 	for _, c := range []struct {
 		name   string

@@ -12,7 +12,7 @@ func TestHangTimeoutSettings(t *testing.T) {
 	short := gang.HangTimeouts{Start: 20 * time.Second, Step: 5 * time.Second, Finish: 40 * time.Second}
 	for _, c := range []struct {
 		timeouts gang.HangTimeouts
-		steps    int // of 10
+		steps    int // completed, out of 10
 		want     time.Duration
 		setting  string
 	}{
@@ -27,7 +27,7 @@ func TestHangTimeoutSettings(t *testing.T) {
 		for i := range c.steps {
 			w.Step(t0, 0, 10, Step{I: i + 1})
 		}
-		if after, f := silent(w, t0, Free); after != c.want+time.Second || !strings.Contains(f.Why, c.setting) {
+		if after, f := waitForFinding(w, t0, Free); after != c.want+time.Second || !strings.Contains(f.Why, c.setting) {
 			t.Errorf("%+v: found after %s: %s", c, after, f.Why)
 		}
 	}

@@ -13,10 +13,9 @@ import (
 
 var t0 = time.Unix(1_800_000_000, 0)
 
-// play lets a gang of some ranks run: spoil changes what each of them tells of its
-// steps, of 40 in all, which take pace each. It returns the first finding, and when it
-// came, in steps since the beginning.
-func play(ranks int, pace time.Duration, spoil func(rank int, s *Step)) (Finding, int) {
+// runSteps simulates 40 steps of a gang, each of which takes pace. mutate changes each rank's reports. It returns the
+// first finding and the step during which it was made.
+func runSteps(ranks int, pace time.Duration, mutate func(rank int, s *Step)) (Finding, int) {
 	w := New(ranks, t0)
 	now := t0
 	w.Stage(now, stageDenoise)
@@ -24,7 +23,7 @@ func play(ranks int, pace time.Duration, spoil func(rank int, s *Step)) (Finding
 		now = now.Add(pace)
 		for r := range ranks {
 			s := Step{I: i, Millis: float64(pace.Milliseconds()), CRC: uint32(i)}
-			spoil(r, &s)
+			mutate(r, &s)
 			if f := w.Step(now, r, 40, s); f.Kind != Nothing {
 				return f, i
 			}
@@ -33,34 +32,34 @@ func play(ranks int, pace time.Duration, spoil func(rank int, s *Step)) (Finding
 	return Finding{}, 0
 }
 
-func TestWhatRanksTellOfTheirSteps(t *testing.T) {
+func TestWatch_FindsCorruptAndSlowRanks(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		ranks int
-		spoil func(rank int, s *Step)
-		kind  Kind
-		blame []int
-		step  int // that the finding is about
-		found int // the step in which it came
-		says  string
+		name   string
+		ranks  int
+		mutate func(rank int, s *Step)
+		kind   Kind
+		blame  []int
+		step   int // the step that the finding is about
+		found  int // the step during which it was made
+		says   string
 	}{
 		{"all is well", 4, func(int, *Step) {}, Nothing, nil, 0, 0, ""},
 		{"numbers of one are not finite, and then all", 4, func(r int, s *Step) { s.NotFinite = r == 2 && s.I == 5 || s.I > 5 }, Corrupt, []int{2}, 5, 5, "rank 2"},
 		{"all at once", 4, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "4 of 4 ranks"},
 		{"one alone", 1, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "1 of 1 ranks"},
-		{"one has another result", 4, func(r int, s *Step) { s.CRC ^= wrong(r == 3 && s.I >= 7) }, Corrupt, []int{3}, 7, 7, "rank 3"},
-		{"two do, each its own", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1"},
-		{"two do, the same", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) }, Corrupt, nil, 1, 1, "8 ranks"},
+		{"one has another result", 4, func(r int, s *Step) { s.CRC ^= oneIf(r == 3 && s.I >= 7) }, Corrupt, []int{3}, 7, 7, "rank 3"},
+		{"two do, each its own", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1"},
+		{"two do, the same", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) }, Corrupt, nil, 1, 1, "8 ranks"},
 		{"each has its own", 4, func(r int, s *Step) { s.CRC = uint32(r) }, Corrupt, nil, 1, 1, "4 ranks"},
-		{"of two nobody can tell", 2, func(r int, s *Step) { s.CRC ^= wrong(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "ranks 0 and 1"},
-		{"one works longer", 4, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "200ms"},
-		{"of two", 2, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 0)) }, Slow, []int{0}, 10, 10, "200ms"},
-		{"one works longer now and then", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(wrong(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
-		{"one works a little longer", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(wrong(r == 1)) }, Nothing, nil, 0, 0, ""},
+		{"of two nobody can tell", 2, func(r int, s *Step) { s.CRC ^= oneIf(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "ranks 0 and 1"},
+		{"one works longer", 4, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "200ms"},
+		{"of two", 2, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 0)) }, Slow, []int{0}, 10, 10, "200ms"},
+		{"one works longer now and then", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(oneIf(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
+		{"one works a little longer", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(oneIf(r == 1)) }, Nothing, nil, 0, 0, ""},
 		{"all do", 4, func(r int, s *Step) { s.Millis *= 5 }, Nothing, nil, 0, 0, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f, found := play(c.ranks, 200*time.Millisecond, c.spoil)
+			f, found := runSteps(c.ranks, 200*time.Millisecond, c.mutate)
 			if f.Kind != c.kind || !slices.Equal(f.Ranks, c.blame) || f.Step != c.step || found != c.found || !strings.Contains(f.Why, c.says) {
 				t.Errorf("found in step %d: %+v", found, f)
 			}
@@ -68,19 +67,18 @@ func TestWhatRanksTellOfTheirSteps(t *testing.T) {
 	}
 }
 
-func wrong(is bool) uint32 {
+func oneIf(is bool) uint32 {
 	if is {
 		return 1
 	}
 	return 0
 }
 
-// The keepers thin reports, and those of one rank may come seconds after those of
-// another: what was first is found all the same.
-func TestReportsOfManyStepsAtOnce(t *testing.T) {
+// Keepers batch reports, and one rank's can arrive seconds after another's. The watch must still find the first bad step.
+func TestWatch_BatchedReports(t *testing.T) {
 	w := New(3, t0)
 	now := t0.Add(time.Second)
-	tell := func(rank, from, to int) Finding {
+	report := func(rank, from, to int) Finding {
 		var steps []Step
 		for i := from; i <= to; i++ {
 			steps = append(steps, Step{I: i, NotFinite: i > 6 || i == 6 && rank == 1})
@@ -89,18 +87,17 @@ func TestReportsOfManyStepsAtOnce(t *testing.T) {
 		return w.Step(now, rank, 40, steps...)
 	}
 	for _, early := range [][3]int{{0, 1, 9}, {2, 1, 8}, {1, 1, 4}} {
-		if f := tell(early[0], early[1], early[2]); f.Kind != Nothing {
+		if f := report(early[0], early[1], early[2]); f.Kind != Nothing {
 			t.Errorf("after %v: %+v", early, f)
 		}
 	}
-	if f := tell(1, 5, 9); f.Kind != Corrupt || f.Step != 6 || !slices.Equal(f.Ranks, []int{1}) {
+	if f := report(1, 5, 9); f.Kind != Corrupt || f.Step != 6 || !slices.Equal(f.Ranks, []int{1}) {
 		t.Errorf("found: %+v", f)
 	}
 }
 
-// A report that is lost, as those are that come while a leader takes over, keeps nothing back:
-// the next step is judged before its state can be saved.
-func TestALostReport(t *testing.T) {
+// A lost report, as during a failover, delays nothing: the next step is evaluated before its state can be saved.
+func TestWatch_LostReport(t *testing.T) {
 	w := New(2, t0)
 	for i := 1; i <= 40; i++ {
 		f := w.Step(t0, 0, 40, Step{I: i})
@@ -117,7 +114,7 @@ func TestALostReport(t *testing.T) {
 	t.Error("nothing is found")
 }
 
-// Where a rank has several GPUs, fewer speak than the gang has GPUs.
+// If a rank has several GPUs, fewer ranks report than the gang has GPUs.
 func TestFewerRanksThanGPUs(t *testing.T) {
 	w := New(16, t0)
 	now := t0
@@ -137,8 +134,8 @@ func TestFewerRanksThanGPUs(t *testing.T) {
 	t.Error("nothing is found")
 }
 
-// silent lets time pass until something is found, and returns how long that took.
-func silent(w *Watch, now time.Time, busy Busy) (time.Duration, Finding) {
+// waitForFinding advances time without any reports until there is a finding, and returns how long that took.
+func waitForFinding(w *Watch, now time.Time, busy Busy) (time.Duration, Finding) {
 	for d := time.Duration(0); d < time.Hour; d += time.Second {
 		if f := w.Silence(now.Add(d), busy); f.Kind != Nothing {
 			return d, f
@@ -151,10 +148,10 @@ func TestHangs(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		stage string
-		steps int // done, of 10
+		steps int // completed, out of 10
 		pace  time.Duration
 		busy  Busy
-		after time.Duration // 0: never
+		after time.Duration // zero means never
 	}{
 		{"a program that tells nothing", "", 0, 0, Free, 0},
 		{"one that tells of things that nobody knows", "train", 0, 0, Free, 0},
@@ -179,7 +176,7 @@ func TestHangs(t *testing.T) {
 			}
 			w.Stage(now, c.stage)
 			w.Silence(now, Free)
-			after, f := silent(w, now, c.busy)
+			after, f := waitForFinding(w, now, c.busy)
 			if after.Truncate(2*time.Second) != c.after || (f.Kind == Hang) != (c.after > 0) || f.Kind == Hang && f.Step != c.steps {
 				t.Errorf("found after %s: %+v", after, f)
 			}
@@ -187,7 +184,7 @@ func TestHangs(t *testing.T) {
 	}
 }
 
-func TestWhoIsBehind(t *testing.T) {
+func TestWatch_HangBlamesLaggingRank(t *testing.T) {
 	w := New(4, t0)
 	now := t0
 	for i := 1; i <= 6; i++ {
@@ -199,14 +196,14 @@ func TestWhoIsBehind(t *testing.T) {
 		}
 		w.Silence(now, Free)
 	}
-	_, f := silent(w, now, Free)
+	_, f := waitForFinding(w, now, Free)
 	if want := "10m1s"; f.Kind != Hang || f.Step != 6 || !strings.Contains(f.Why, want) || !slices.Equal(f.Ranks, []int{2}) {
 		t.Errorf("%+v", f)
 	}
 }
 
-// Who did not look cannot say that nothing came.
-func TestTimeInWhichNobodyLooked(t *testing.T) {
+// A period without checks does not count as silence.
+func TestWatch_IgnoresGapsBetweenChecks(t *testing.T) {
 	w := New(1, t0)
 	now := t0
 	for i := 1; i <= 6; i++ {
@@ -218,14 +215,13 @@ func TestTimeInWhichNobodyLooked(t *testing.T) {
 	if f := w.Silence(now, Free); f.Kind != Nothing {
 		t.Errorf("%+v", f)
 	}
-	if after, _ := silent(w, now, Free); after < hangFloor-maxCheckGap || after > hangFloor+maxCheckGap {
+	if after, _ := waitForFinding(w, now, Free); after < hangFloor-maxCheckGap || after > hangFloor+maxCheckGap {
 		t.Errorf("found after %s more", after)
 	}
 }
 
-// On a busy machine steps of 50 ms take 2 s now and then, on any rank: that is neither a
-// hang nor a straggler.
-func TestABusyMachineIsNoAlarm(t *testing.T) {
+// On a busy machine, steps of 50 ms occasionally take 2 s on any rank. That is neither a hang nor a straggler.
+func TestWatch_ToleratesJitter(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		const ranks, steps = 16, 2000
@@ -252,15 +248,15 @@ func TestABusyMachineIsNoAlarm(t *testing.T) {
 	}
 }
 
-// What a runner that lies can make gangd keep and do is bounded.
-func TestLiarsCostLittle(t *testing.T) {
+// A runner that sends bogus reports can only cause a bounded amount of memory and work.
+func TestWatch_BoundsBogusReports(t *testing.T) {
 	w := New(2, t0)
-	const most = 1 << 40
+	const totalSteps = 1 << 40
 	for i := 1; i <= 100_000; i++ {
-		w.Step(t0, 0, most, Step{I: i})
+		w.Step(t0, 0, totalSteps, Step{I: i})
 	}
-	w.Step(t0, 0, most, Step{I: most})
-	w.Step(t0, 1, most, Step{I: 3})
+	w.Step(t0, 0, totalSteps, Step{I: totalSteps})
+	w.Step(t0, 1, totalSteps, Step{I: 3})
 	if len(w.open) > maxOpen+1 {
 		t.Errorf("%d steps are kept", len(w.open))
 	}
@@ -269,8 +265,8 @@ func TestLiarsCostLittle(t *testing.T) {
 	}
 }
 
-// The watch imports no protocol, and knows its words all the same.
-func TestStagesAreThoseOfTheProtocol(t *testing.T) {
+// This package does not import the protocol, so its stage names are copies that must match.
+func TestStages_MatchRunnerProtocol(t *testing.T) {
 	for ours, theirs := range map[string]string{
 		stageLoad: runner.StageLoad, stageEncodeText: runner.StageEncodeText, stageDenoise: runner.StageDenoise,
 		stageDecode: runner.StageDecode, stageWrite: runner.StageWrite,

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// aGang is what Consul holds of a gang of one member in a state, with its lane.
-func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte {
+// gangRecords returns the Consul records of a single-member gang and its lane, in the given states.
+func gangRecords(name string, state gang.State, lane gang.LaneState) map[string][]byte {
 	spec := gang.Spec{Name: "sim", Template: "ddim", Tenant: "default", Tier: "production", GPUs: 8, GPUsPerNode: 8}
 	spec.Version = gang.SchemaVersion
 	r := gang.Record{
@@ -32,7 +32,7 @@ func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte
 	return out
 }
 
-// records is what Consul holds, as it is read; a key without a value is gone.
+// records merges the maps into the list that a leader reads from Consul. An empty value deletes its key.
 func records(from ...map[string][]byte) []KV {
 	all := make(map[string][]byte)
 	for _, m := range from {
@@ -49,7 +49,7 @@ func records(from ...map[string][]byte) []KV {
 	return out
 }
 
-func aLane(name string) string {
+func laneKeyOf(name string) string {
 	return gang.LaneKey("node-"+name, gang.SealKey("").Installation().LaneID(gang.NewID(name, [5]byte{}), gang.Fence{}, 1, 0))
 }
 
@@ -70,34 +70,34 @@ func (h Inheritance) String() string {
 	return strings.Join(out, ", ")
 }
 
-// Of three gangs one is damaged: it alone pays for it.
-func TestADamagedRecordIsSetAside(t *testing.T) {
+// One of three gangs has a corrupt record, and only that gang is affected.
+func TestReconcile_SkipsCorruptRecord(t *testing.T) {
 	const others = "a queued, c running"
 	for _, c := range []struct {
 		name  string
 		state gang.State
 		lane  gang.LaneState
-		key   string // whose value is damaged
-		value string // "" deletes it
+		key   string // the key to corrupt
+		value string // its new value; "" deletes it
 		want  string
 	}{
 		{"nothing", gang.Running, gang.LaneBusy, "x", "", "a queued, b running, c running, b:busy, c:busy"},
 		{"cut off", gang.Running, gang.LaneBusy, "gangs/b-00000000", `{"v":1,"id":"b-0`, others + ", b:busy, c:busy, aside gangs"},
 		{"of no state", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"asleep","gpus":8}`, others + ", c:busy, aside gangs"},
 		{"without GPUs", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"queued"}`, others + ", c:busy, aside gangs"},
-		{"another's", gang.Queued, "", "gangs/b-00000000", string(aGang("a", gang.Queued, "")["gangs/a-00000000"]), others + ", c:busy, aside gangs"},
+		{"another's", gang.Queued, "", "gangs/b-00000000", string(gangRecords("a", gang.Queued, "")["gangs/a-00000000"]), others + ", c:busy, aside gangs"},
 		{"a specification that is needed", gang.Queued, "", "specs/b-00000000", `{}`, others + ", c:busy, aside specs, aside gangs"},
 		{"no specification", gang.Queued, "", "specs/b-00000000", "", others + ", c:busy, aside gangs"},
 		{"a specification to start again with", gang.Recovering, gang.LaneClosing, "specs/b-00000000", `null`, others + ", b:closing, c:busy, aside specs, aside gangs"},
 		{"a specification that has served", gang.Running, gang.LaneBusy, "specs/b-00000000", `[]`, "a queued, b running, c running, b:busy, c:busy, aside specs"},
-		{"a lane that runs", gang.Running, gang.LaneBusy, aLane("b"), `{"v":1,"gpus":[-1]}`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
-		{"a lane that opens", gang.Launching, gang.LaneOpening, aLane("b"), `nonsense`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
-		{"a lane that has finished", gang.Finishing, gang.LaneClosing, aLane("b"), `nonsense`, "a queued, b finishing, c running, c:busy, b:lost, write lanes, aside lanes"},
-		{"a lane that a gang had which has ended", gang.Succeeded, gang.LaneIdle, aLane("b"), `nonsense`, "a queued, b succeeded, c running, c:busy, aside lanes"},
-		{"a lane that nobody names", gang.Queued, "", aLane("b"), `nonsense`, "a queued, b queued, c running, c:busy, aside lanes"},
+		{"a lane that runs", gang.Running, gang.LaneBusy, laneKeyOf("b"), `{"v":1,"gpus":[-1]}`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
+		{"a lane that opens", gang.Launching, gang.LaneOpening, laneKeyOf("b"), `nonsense`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
+		{"a lane that has finished", gang.Finishing, gang.LaneClosing, laneKeyOf("b"), `nonsense`, "a queued, b finishing, c running, c:busy, b:lost, write lanes, aside lanes"},
+		{"a lane that a gang had which has ended", gang.Succeeded, gang.LaneIdle, laneKeyOf("b"), `nonsense`, "a queued, b succeeded, c running, c:busy, aside lanes"},
+		{"a lane that nobody names", gang.Queued, "", laneKeyOf("b"), `nonsense`, "a queued, b queued, c running, c:busy, aside lanes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Reconcile(records(aGang("a", gang.Queued, ""), aGang("b", c.state, c.lane), aGang("c", gang.Running, gang.LaneBusy),
+			got, err := Reconcile(records(gangRecords("a", gang.Queued, ""), gangRecords("b", c.state, c.lane), gangRecords("c", gang.Running, gang.LaneBusy),
 				map[string][]byte{c.key: []byte(c.value)}), upgradedAt)
 			if err != nil || got.String() != c.want {
 				t.Errorf("got  %v, %v\nwant %s", got, err, c.want)
@@ -106,13 +106,13 @@ func TestADamagedRecordIsSetAside(t *testing.T) {
 	}
 }
 
-// A member that is done early leaves its lane to another gang, and its own still names it:
-// where the lane's record is damaged, the other gang alone pays for it.
-func TestADamagedLaneIsThatOfWhoHadItLast(t *testing.T) {
-	first := aGang("a", gang.Running, gang.LaneBusy)
-	next := aGang("bb", gang.Running, gang.LaneBusy)
+// A member that finishes early passes its lane to another gang, but its own record still names the lane. If the
+// lane's record is corrupt, only the other gang is affected.
+func TestReconcile_CorruptLaneAffectsOnlyItsLatestGang(t *testing.T) {
+	first := gangRecords("a", gang.Running, gang.LaneBusy)
+	next := gangRecords("bb", gang.Running, gang.LaneBusy)
 	key := gang.RecordKey(gang.NewID("bb", [5]byte{}))
-	lane := aLane("a")
+	lane := laneKeyOf("a")
 	r, err := gang.DecodeRecord(key, next[key])
 	if err != nil {
 		t.Fatal(err)
@@ -120,18 +120,18 @@ func TestADamagedLaneIsThatOfWhoHadItLast(t *testing.T) {
 	r.Members[0].Node = "node-a"
 	r.Members[0].Lane = gang.SealKey("").Installation().LaneID(gang.NewID("a", [5]byte{}), gang.Fence{}, 1, 0)
 	r.Times.Decided = 1
-	delete(next, aLane("bb"))
+	delete(next, laneKeyOf("bb"))
 	got, err := Reconcile(records(first, next, map[string][]byte{key: gang.Encode(r), lane: []byte("{")}), upgradedAt)
 	if want := "a running, bb preempting, a:lost, write gangs, write lanes, aside lanes"; err != nil || got.String() != want {
 		t.Errorf("got  %v, %v\nwant %s", got, err, want)
 	}
 }
 
-// A lane that its gang has left is closed where a wider one of the next gang is to be: the GPUs
-// are the next gang's, whoever still names the damaged lane.
-func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
-	first := aGang("a", gang.Finishing, gang.LaneClosing)
-	next := aGang("bb", gang.Launching, gang.LaneOpening)
+// A released lane is closed to make way for the next gang's wider lane. The GPUs then belong to the next gang, even
+// if a record still names the corrupt lane.
+func TestReconcile_CorruptLaneDoesNotClaimReassignedGPUs(t *testing.T) {
+	first := gangRecords("a", gang.Finishing, gang.LaneClosing)
+	next := gangRecords("bb", gang.Launching, gang.LaneOpening)
 	id := gang.NewID("bb", [5]byte{})
 	r, err := gang.DecodeRecord(gang.RecordKey(id), next[gang.RecordKey(id)])
 	if err != nil {
@@ -139,14 +139,14 @@ func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
 	}
 	r.Members[0].Node = "node-a"
 	r.Fence = gang.Fence{Epoch: 1, Index: 1}
-	l, err := gang.DecodeLane(aLane("bb"), next[aLane("bb")])
+	l, err := gang.DecodeLane(laneKeyOf("bb"), next[laneKeyOf("bb")])
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.Node = "node-a"
-	whole := map[string][]byte{gang.RecordKey(id): gang.Encode(r), aLane("a"): []byte("{"), aLane("bb"): nil, gang.LaneKey(l.Node, l.ID): gang.Encode(l)}
+	whole := map[string][]byte{gang.RecordKey(id): gang.Encode(r), laneKeyOf("a"): []byte("{"), laneKeyOf("bb"): nil, gang.LaneKey(l.Node, l.ID): gang.Encode(l)}
 	for _, c := range []struct {
-		name, key string // whose value is lost, too
+		name, key string // another key to corrupt
 		want      string
 	}{
 		{"the next lane's record is whole", "", "a finishing, bb launching, a:opening, aside lanes"},
@@ -162,11 +162,10 @@ func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
 	}
 }
 
-// A later gangd's records are not damaged, and without them this one would know
-// but a part of the truth.
-func TestARecordOfALaterSchemaStopsTheTakeOver(t *testing.T) {
-	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", aLane("b")} {
-		_, err := Reconcile(records(aGang("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":99,"id":{"name":"b"}}`)}), upgradedAt)
+// Records from a newer gangd are not corrupt, and skipping them would give this leader an incomplete state.
+func TestReconcile_FailsOnNewerSchema(t *testing.T) {
+	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", laneKeyOf("b")} {
+		_, err := Reconcile(records(gangRecords("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":99,"id":{"name":"b"}}`)}), upgradedAt)
 		if !errors.Is(err, gang.ErrLaterSchema) || !strings.Contains(err.Error(), key) {
 			t.Errorf("%s: %v", key, err)
 		}

@@ -34,8 +34,8 @@ func storedBy(t *testing.T, release string) map[string][]byte {
 	return stored
 }
 
-// lead writes a new leader's repairs to stored, and checks that the next leader has none.
-func lead(t *testing.T, stored map[string][]byte) Inheritance {
+// applyRepairs writes a new leader's repairs to stored, and checks that the next leader has none.
+func applyRepairs(t *testing.T, stored map[string][]byte) Inheritance {
 	t.Helper()
 	found, err := Reconcile(records(stored), upgradedAt)
 	if err != nil || len(found.Damages) > 0 {
@@ -55,7 +55,7 @@ func TestUpgrade_GivesQuarantinesAnExpiryAndATenant(t *testing.T) {
 	for _, release := range []string{"6e0c557", "2957c51d", "3bb55ab6", "9f687a1c"} {
 		t.Run(release, func(t *testing.T) {
 			stored := storedBy(t, release)
-			found := lead(t, stored)
+			found := applyRepairs(t, stored)
 			if len(found.Quarantines) != 1 || len(found.Repairs) != 1 {
 				t.Fatalf("%d quarantines and %d repairs, want one of each", len(found.Quarantines), len(found.Repairs))
 			}
@@ -75,13 +75,13 @@ func TestUpgrade_ErasesOnlyTheSecretsOfEndedGangs(t *testing.T) {
 	const id, secret = gang.ID("secret-eg4rfoj5"), `"TOKEN":"example"`
 	stored := storedBy(t, "3bb55ab6")
 	hasSecret := func(spec []byte) bool { return bytes.Contains(spec, []byte(secret)) }
-	found := lead(t, stored)
+	found := applyRepairs(t, stored)
 	if !hasSecret(stored[gang.SpecKey(id)]) || !hasSecret(gang.Encode(found.Specs[id])) {
 		t.Fatal("a queued gang lost its secret")
 	}
 	key := gang.RecordKey(id)
 	stored[key] = bytes.Replace(stored[key], []byte(`"state":"queued"`), []byte(`"state":"cancelled"`), 1)
-	found = lead(t, stored)
+	found = applyRepairs(t, stored)
 	if hasSecret(stored[gang.SpecKey(id)]) || hasSecret(gang.Encode(found.Specs[id])) {
 		t.Error("a cancelled gang kept its secret")
 	}

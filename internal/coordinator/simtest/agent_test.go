@@ -15,53 +15,53 @@ import (
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// Times of an agent, as in the packages coordinator and consul.
+// An agent's intervals and timeouts. They mirror those in packages coordinator and consul.
 const (
-	tickEvery    = 100 * time.Millisecond
-	passEvery    = 300 * time.Millisecond
-	unheardLimit = 5 * time.Second
-	restFirst    = 100 * time.Millisecond
-	restMost     = 5 * time.Second
-	retryFirst   = 100 * time.Millisecond
-	retryMost    = 2 * time.Second
-	watchTime    = 30 * time.Second
+	tickInterval         = 100 * time.Millisecond
+	sessionRenewInterval = 300 * time.Millisecond
+	consulSilenceLimit   = 5 * time.Second
+	campaignBackoffMin   = 100 * time.Millisecond
+	campaignBackoffMax   = 5 * time.Second
+	retryMin             = 100 * time.Millisecond
+	retryMax             = 2 * time.Second
+	epochCheckInterval   = 30 * time.Second
 )
 
-// agent is one gangd. It campaigns, and while it believes that it leads, runs the core.
+// agent simulates one gangd process. It campaigns for leadership, and runs the core while it believes that it is the leader.
 type agent struct {
 	w      *world
 	number int
 	place  place
-	// life tells its processes apart: what was meant for one that has died is void.
-	life   int
-	up     bool
-	paused bool
-	later  []func() // what came while it was paused
-	link   server
+	// incarnation counts restarts. Callbacks of an earlier incarnation are dropped.
+	incarnation int
+	up          bool
+	paused      bool
+	deferred    []func() // callbacks that became due while the process was paused
+	link        server
 	// settings override the world's rules after a reload.
 	settings *msg.Reconfigure
 
-	session string
-	free    func()    // what it does once the lock is free
-	heard   time.Time // Consul, last
-	rest    time.Duration
-	term    *term  // nil while it does not lead
-	sees    *agent // who leads, as Consul told it last
-	// reachedNomad and reachedStore are when it could last use them.
+	session           string
+	onLockFree        func()    // called once the lock is free
+	lastConsulContact time.Time // when Consul last responded
+	campaignBackoff   time.Duration
+	term              *term  // nil unless the agent is the leader
+	knownLeader       *agent // the leader, as Consul last reported it
+	// reachedNomad and reachedStore are when the agent could last use Nomad and the blob store.
 	reachedNomad, reachedStore time.Time
 }
 
 func (a *agent) String() string { return fmt.Sprintf("gangd-%d", a.number) }
 func (a *agent) at() place      { return a.place }
 
-func (a *agent) mine(do func()) func() {
-	life := a.life
+func (a *agent) whileAlive(do func()) func() {
+	incarnation := a.incarnation
 	var run func()
 	run = func() {
 		switch {
-		case a.life != life:
+		case a.incarnation != incarnation:
 		case a.paused:
-			a.later = append(a.later, run)
+			a.deferred = append(a.deferred, run)
 		default:
 			do()
 		}
@@ -69,21 +69,21 @@ func (a *agent) mine(do func()) func() {
 	return run
 }
 
-func (a *agent) after(d time.Duration, do func()) { a.w.after(d, a.mine(do)) }
+func (a *agent) after(d time.Duration, do func()) { a.w.after(d, a.whileAlive(do)) }
 
-// start starts its process.
+// start starts the agent's process.
 func (a *agent) start() {
 	a.up = true
-	a.rest = restFirst
+	a.campaignBackoff = campaignBackoffMin
 	a.reachedNomad = a.w.now
 	a.reachedStore = a.w.now
 	a.link = newServer(a)
-	a.campaign(retryFirst)
-	a.turn()
+	a.campaign(retryMin)
+	a.tickLoop()
 	a.handOverInOutages(new(handover.Timer))
 }
 
-// crash ends its process without a word, and restarts it.
+// crash kills the agent's process and restarts it after a random delay.
 func (a *agent) crash() {
 	if !a.up {
 		return
@@ -92,55 +92,54 @@ func (a *agent) crash() {
 	a.w.after(a.w.between(10*time.Millisecond, 4*time.Second), a.start)
 }
 
-// stop ends its process without a word.
+// stop kills the agent's process without any cleanup.
 func (a *agent) stop() {
 	a.w.events++
 	a.w.counts["gangd crashes"]++
-	a.w.note("%s crashes", a)
-	a.life++
+	a.w.logf("%s crashes", a)
+	a.incarnation++
 	if a.term != nil {
 		a.term.over = true
 	}
 	a.up = false
 	a.paused = false
-	a.later = nil
+	a.deferred = nil
 	a.session = ""
-	a.free = nil
+	a.onLockFree = nil
 	a.term = nil
-	a.sees = nil
+	a.knownLeader = nil
 	a.link.die()
 }
 
-// pause stops its process for a time, as SIGSTOP does. All that was due meanwhile comes at
-// once when it wakes.
+// pause suspends the agent's process for d, as SIGSTOP does. Callbacks that became due meanwhile all run when it resumes.
 func (a *agent) pause(d time.Duration) {
 	if !a.up || a.paused {
 		return
 	}
 	a.w.events++
 	a.w.counts["gangd pauses"]++
-	a.w.note("%s is stopped for %v", a, d)
+	a.w.logf("%s is stopped for %v", a, d)
 	a.paused = true
-	life := a.life
+	incarnation := a.incarnation
 	a.w.after(d, func() {
-		if a.life != life {
+		if a.incarnation != incarnation {
 			return
 		}
-		a.w.note("%s wakes", a)
+		a.w.logf("%s wakes", a)
 		a.paused = false
-		later := a.later
-		a.later = nil
-		a.link.woke()
-		for _, do := range later {
+		deferred := a.deferred
+		a.deferred = nil
+		a.link.resumed()
+		for _, do := range deferred {
 			do()
 		}
 	})
 }
 
-// turn is what an agent does again and again.
-func (a *agent) turn() {
-	a.after(tickEvery, a.turn)
-	a.look()
+// tickLoop does the agent's periodic work and reschedules itself.
+func (a *agent) tickLoop() {
+	a.after(tickInterval, a.tickLoop)
+	a.watchLock()
 	a.link.renew()
 	t := a.term
 	if t == nil {
@@ -152,94 +151,94 @@ func (a *agent) turn() {
 	}
 }
 
-// campaign makes a session and takes the lock once it is free.
+// campaign creates a session and acquires the lock once it is free.
 func (a *agent) campaign(wait time.Duration) {
-	again := func(err error) {
-		a.w.note("%s cannot campaign: %v", a, err)
+	retry := func(err error) {
+		a.w.logf("%s cannot campaign: %v", a, err)
 		a.resign()
-		a.after(wait, func() { a.campaign(min(2*wait, retryMost)) })
+		a.after(wait, func() { a.campaign(min(2*wait, retryMax)) })
 	}
 	call(a.w, a, atConsul, a.w.store.open, func(id string, err error) {
 		if err != nil {
-			again(err)
+			retry(err)
 			return
 		}
 		a.session = id
-		a.heard = a.w.now
+		a.lastConsulContact = a.w.now
 		a.keepAlive(id)
-		a.win(id, again)
+		a.acquireLock(id, retry)
 	})
 }
 
-// resign gives its session up, and with it the lock.
+// resign destroys the agent's session, which releases the lock.
 func (a *agent) resign() {
 	if id := a.session; id != "" {
 		a.session = ""
-		a.free = nil
+		a.onLockFree = nil
 		call(a.w, a, atConsul, func() (struct{}, error) { a.w.store.end(id); return struct{}{}, nil }, func(struct{}, error) {})
 	}
 }
 
-// keepAlive has its session live as long as it turns and is heard.
+// keepAlive renews the session for as long as the agent runs and can reach Consul.
 func (a *agent) keepAlive(id string) {
 	if a.session != id {
 		return
 	}
 	if !a.w.net.cut[a.place][atConsul] && !a.w.net.cut[atConsul][a.place] {
-		a.w.store.pass(id)
-		a.heard = a.w.now
+		a.w.store.renew(id)
+		a.lastConsulContact = a.w.now
 	}
-	if t := a.term; t != nil && a.w.now.Sub(a.heard) > unheardLimit {
+	if t := a.term; t != nil && a.w.now.Sub(a.lastConsulContact) > consulSilenceLimit {
 		t.end(errors.New("Consul is not heard"))
 		return
 	}
-	a.after(passEvery, func() { a.keepAlive(id) })
+	a.after(sessionRenewInterval, func() { a.keepAlive(id) })
 }
 
-// taken is what became of the wish to have the lock.
-type taken struct {
-	answer *api.TxnResponse
-	ended  bool // the session has
+// lockResult is the outcome of an attempt to acquire the lock.
+type lockResult struct {
+	response *api.TxnResponse
+	ended    bool // the session has expired
 }
 
-func (a *agent) win(id string, failed func(error)) {
+func (a *agent) acquireLock(id string, failed func(error)) {
 	ops, err := consul.Lock(prefix, id, consul.Identity{Name: a.String()})
 	a.w.must(err)
-	call(a.w, a, atConsul, func() (taken, error) {
+	call(a.w, a, atConsul, func() (lockResult, error) {
 		answer, err := a.w.store.transact(ops)
-		return taken{answer, a.w.store.heard[id].IsZero()}, err
-	}, func(t taken, err error) {
+		return lockResult{answer, a.w.store.renewed[id].IsZero()}, err
+	}, func(t lockResult, err error) {
 		switch {
 		case a.session != id:
 		case err != nil:
 			failed(err)
-		case len(t.answer.Errors) == 0:
-			chain, err := consul.NewChain(prefix, id, t.answer)
+		case len(t.response.Errors) == 0:
+			chain, err := consul.NewChain(prefix, id, t.response)
 			a.w.must(err)
 			a.load(newTerm(a, chain))
 		case t.ended:
 			failed(errors.New("the session has ended"))
 		default:
-			a.free = func() { a.win(id, failed) }
+			a.onLockFree = func() { a.acquireLock(id, failed) }
 		}
 	})
 }
 
-// load reads what the last term left, and begins the next.
+// load reads the records of the previous term and then begins term t.
 func (a *agent) load(t *term) {
-	a.w.note("%s leads, with the fence %v", a, t.chain.Fence())
+	a.w.logf("%s leads, with the fence %v", a, t.chain.Fence())
 	a.term = t
 	var found []recovery.KV
-	var read func(below []string)
-	read = func(below []string) {
-		call(a.w, a, atConsul, func() ([]recovery.KV, error) { return a.w.store.list(below[0]) }, func(kvs []recovery.KV, err error) {
+	var read func(prefixes []string)
+	read = func(prefixes []string) {
+		call(a.w, a, atConsul, func() ([]recovery.KV, error) { return a.w.store.list(prefixes[0]) }, func(kvs []recovery.KV, err error) {
 			switch {
 			case t.over:
 			case err != nil:
 				t.end(fmt.Errorf("take over: %w", err))
-			case len(below) > 1:
+			case len(prefixes) > 1:
 				found = append(found, kvs...)
-				read(below[1:])
+				read(prefixes[1:])
 			default:
 				t.begin(append(found, kvs...))
 			}
@@ -248,58 +247,58 @@ func (a *agent) load(t *term) {
 	read(recovery.Prefixes())
 }
 
-// look notes what Consul tells of the lock, a moment after it is so.
-func (a *agent) look() {
+// watchLock updates the agent's view of the lock, which lags slightly behind Consul.
+func (a *agent) watchLock() {
 	if a.w.store.electing || a.w.net.cut[atConsul][a.place] || !a.up || a.w.store.holder() != "" && a.w.rng.IntN(3) == 0 {
 		return
 	}
-	var now *agent
+	var leader *agent
 	holder := a.w.store.holder()
 	for _, o := range a.w.agents {
 		if holder != "" && o.session == holder {
-			now = o
+			leader = o
 		}
 	}
-	if a.sees != now {
-		a.sees = now
+	if a.knownLeader != leader {
+		a.knownLeader = leader
 		if a.term == nil {
 			a.link.follow()
 		}
 	}
-	if free := a.free; free != nil && holder == "" {
-		a.free = nil
-		free()
+	if onFree := a.onLockFree; onFree != nil && holder == "" {
+		a.onLockFree = nil
+		onFree()
 	}
 	switch t := a.term; {
 	case t == nil:
 	case t.session != holder:
 		t.end(errors.New("the lock in Consul is lost"))
-	case a.w.now.Sub(t.looked) > watchTime && !t.writer.busy:
-		t.looked = a.w.now
-		if !a.w.planted.noLook && t.chain.Outlived(a.w.store.pairs[epochKey], a.w.store.pairs[headKey]) {
+	case a.w.now.Sub(t.epochChecked) > epochCheckInterval && !t.writer.busy:
+		t.epochChecked = a.w.now
+		if !a.w.mutation.noEpochCheck && t.chain.Outlived(a.w.store.pairs[epochKey], a.w.store.pairs[headKey]) {
 			t.end(errors.New("Consul was set back"))
 		}
 	}
 }
 
-// term is one time of leading.
+// term is one period of leadership.
 type term struct {
 	*agent
 	chain   *consul.Chain
 	session string
-	// loaded: the records are read. Until then nobody's word is taken in: all are asked
-	// to say again where they stand.
-	loaded bool
-	core   *coordinator.Core // nil until then
-	tape   *tape             // nil in most plays
-	began  time.Time
-	looked time.Time // for the epoch
-	over   bool
-	writer writer
-	stored *stored
-	// early are inputs from before the core was made.
+	// loaded is true once the records are read. Node reports are ignored until then, because all nodes reconnect and
+	// resend their state afterwards.
+	loaded       bool
+	core         *coordinator.Core // nil until the records are loaded
+	tape         *tape             // nil in most simulations
+	began        time.Time
+	epochChecked time.Time // when the epoch was last checked
+	over         bool
+	writer       writer
+	stored       *stored
+	// early holds the inputs that arrived before the core was created.
 	early []msg.Input
-	// waiting are those that the next step takes in.
+	// waiting holds the inputs for the next step.
 	waiting []msg.Input
 }
 
@@ -324,12 +323,12 @@ func (t *term) begin(records []recovery.KV) {
 	t.link.lead(true, cfg.SealKey.Seal(cfg.Fence))
 	if t.w.taped {
 		t.tape = new(tape)
-		cfg.Applied = t.tape.take
+		cfg.Applied = t.tape.record
 	}
 	t.core = coordinator.NewCore(cfg)
 	t.stored = newStored(found)
 	t.w.must(t.tape.begin(t.core))
-	t.writer.hand(msg.Effects{Batches: repairs})
+	t.writer.enqueue(msg.Effects{Batches: repairs})
 	t.observe(found)
 	t.step() // as in the real loop, no tick precedes the records
 	t.w.nomad.watch(t)
@@ -339,12 +338,12 @@ func (t *term) begin(records []recovery.KV) {
 	t.early = nil
 }
 
-// end ends the term in this process.
+// end ends the term and schedules the agent's next campaign.
 func (t *term) end(why error) {
 	if t.over {
 		return
 	}
-	t.w.note("%s no longer leads: %v", t, why)
+	t.w.logf("%s no longer leads: %v", t, why)
 	t.over = true
 	a := t.agent
 	if a.term != t {
@@ -354,17 +353,17 @@ func (t *term) end(why error) {
 	a.link.lead(false, gang.Sealed{})
 	a.resign()
 	if t.w.now.Sub(t.began) > time.Minute || t.w.store.holder() != t.session {
-		a.rest = restFirst
+		a.campaignBackoff = campaignBackoffMin
 	}
-	rest := a.rest
-	a.rest = min(2*rest, restMost)
-	a.after(rest, func() { a.campaign(retryFirst) })
+	backoff := a.campaignBackoff
+	a.campaignBackoff = min(2*backoff, campaignBackoffMax)
+	a.after(backoff, func() { a.campaign(retryMin) })
 }
 
-// maxWaiting bounds the inputs that a busy loop finds when it has time again.
+// maxWaiting limits the number of inputs in one step.
 const maxWaiting = 10
 
-// observe has the core take an input in, at once or with those that come soon after it.
+// observe passes an input to the core, either at once or batched with those that arrive soon after it.
 func (t *term) observe(in msg.Input) {
 	switch {
 	case t.over:
@@ -373,8 +372,8 @@ func (t *term) observe(in msg.Input) {
 		t.early = append(t.early, in)
 		return
 	}
-	if _, often := in.(msg.KeeperStep); !often {
-		t.w.note("%s < %s", t, told{in})
+	if _, frequent := in.(msg.KeeperStep); !frequent {
+		t.w.logf("%s < %s", t, summary{in})
 	}
 	t.waiting = append(t.waiting, in)
 	if len(t.waiting) == maxWaiting || t.w.rng.IntN(4) > 0 {
@@ -384,11 +383,11 @@ func (t *term) observe(in msg.Input) {
 	}
 }
 
-// step steps the core.
+// step runs one step of the core with the waiting inputs.
 func (t *term) step() {
-	if happened := t.waiting; !t.over && len(happened) > 0 {
+	if inputs := t.waiting; !t.over && len(inputs) > 0 {
 		t.waiting = nil
-		t.writer.hand(t.w.stepped(t, t.core.Step(t.w.now, happened...), happened...))
+		t.writer.enqueue(t.w.afterStep(t, t.core.Step(t.w.now, inputs...), inputs...))
 	}
 }
 
@@ -399,7 +398,7 @@ func (t *term) tick() {
 	out := t.core.Step(t.w.now, msg.Tick{})
 	if len(out.Batches)+len(out.Actions) > 0 {
 		t.w.events++ // a timer fired
-		t.w.note("%s: time has passed", t)
+		t.w.logf("%s: time has passed", t)
 	}
-	t.writer.hand(t.w.stepped(t, out))
+	t.writer.enqueue(t.w.afterStep(t, out))
 }

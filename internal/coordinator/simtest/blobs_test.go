@@ -15,16 +15,14 @@ import (
 	"github.com/gangd/gangd/internal/store/delivery"
 )
 
-// blobs is the blob store: objects that are there whole or not at all, and names that are
-// given once.
+// blobs simulates the blob store. Objects are written atomically, and manifests cannot be overwritten.
 type blobs struct {
 	w *world
-	// results are the manifests of finished gangs, checkpoints those of what they saved, and
-	// shards their parts, both by key.
+	// results holds the manifests of finished gangs. checkpoints and shards hold checkpoint manifests and their shards, by key.
 	results     map[gang.ID]msg.Manifest
 	checkpoints map[string]checkpoint.Manifest
-	shards      map[string]part
-	// ended are the gangs that Consul no longer has, latest what was to be kept of each last.
+	shards      map[string]shardData
+	// ended holds the first archived status of each gang, and latest holds the most recent one.
 	ended, latest map[gang.ID]gang.Status
 	delivered     []delivery.Ref
 	down          bool
@@ -33,10 +31,10 @@ type blobs struct {
 var errStoreDown = errors.New("the store does not answer")
 
 func newBlobs(w *world) *blobs {
-	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]part), ended: make(map[gang.ID]gang.Status), latest: make(map[gang.ID]gang.Status)}
+	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]shardData), ended: make(map[gang.ID]gang.Status), latest: make(map[gang.ID]gang.Status)}
 }
 
-// publish writes the manifest of a result, once, and returns the one that stands.
+// publish writes a result's manifest unless one exists, and returns the stored manifest.
 func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 	if b.down {
 		return m, errStoreDown
@@ -50,8 +48,8 @@ func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 		if string(gang.Encode(was)) == string(gang.Encode(m)) {
 			return m, nil
 		}
-		if !b.w.undone.gangs[m.Gang] {
-			b.w.broken("gang %s has a second result: %+v after %+v", m.Gang, m, was)
+		if !b.w.rolledBack.gangs[m.Gang] {
+			b.w.failf("gang %s has a second result: %+v after %+v", m.Gang, m, was)
 		}
 		b.w.counts["first results that stand"]++
 		return was, nil
@@ -63,7 +61,7 @@ func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 	return m, nil
 }
 
-// archive takes a gang that has ended; what was there before stands.
+// archive stores a finished gang. It does not overwrite an earlier entry in ended.
 func (b *blobs) archive(g gang.Status) error {
 	if b.down {
 		return errStoreDown
@@ -75,7 +73,7 @@ func (b *blobs) archive(g gang.Status) error {
 	return nil
 }
 
-// latestOf is a gang that has ended, as Consul has it, or had it last.
+// latestOf returns a gang's record from Consul, or else its latest archived version.
 func (b *blobs) latestOf(id gang.ID) gang.Record {
 	key := gang.RecordKey(id)
 	if value := b.w.store.value(prefix + key); value != nil {
@@ -86,16 +84,16 @@ func (b *blobs) latestOf(id gang.ID) gang.Record {
 	return b.latest[id].Record
 }
 
-// part is what one rank saves of the state of all.
-type part struct {
+// shardData is one rank's part of a checkpoint.
+type shardData struct {
 	state state
 	rank  int
 }
 
-func (p part) sum() string { return (p.state ^ state(p.rank)<<48).sum() }
+func (p shardData) sum() string { return (p.state ^ state(p.rank)<<48).sum() }
 
 // put stores a rank's shard.
-func (b *blobs) put(p checkpoint.Point, s part) (checkpoint.Shard, error) {
+func (b *blobs) put(p checkpoint.Point, s shardData) (checkpoint.Shard, error) {
 	if b.down {
 		return checkpoint.Shard{}, errStoreDown
 	}
@@ -105,7 +103,7 @@ func (b *blobs) put(p checkpoint.Point, s part) (checkpoint.Shard, error) {
 	return out, nil
 }
 
-// commit writes a manifest, and removes what is older and not to be kept.
+// commit writes a manifest and deletes the older checkpoints that are not in keep.
 func (b *blobs) commit(m checkpoint.Manifest, keep []checkpoint.Point) error {
 	if b.down {
 		return errStoreDown
@@ -126,11 +124,11 @@ func older(p, q checkpoint.Point) bool {
 	return cmp.Or(cmp.Compare(p.Attempt, q.Attempt), cmp.Compare(p.Step, q.Step)) < 0
 }
 
-func home(id gang.ID) string { return "checkpoints/" + string(id) + "/" }
+func checkpointPrefix(id gang.ID) string { return "checkpoints/" + string(id) + "/" }
 
 func pointOf(id gang.ID, key string) checkpoint.Point {
 	p := checkpoint.Point{Gang: id}
-	_, err := fmt.Sscanf(strings.TrimPrefix(key, home(id)), "%d-%d/", &p.Attempt, &p.Step)
+	_, err := fmt.Sscanf(strings.TrimPrefix(key, checkpointPrefix(id)), "%d-%d/", &p.Attempt, &p.Step)
 	if err != nil {
 		panic(err)
 	}
@@ -138,9 +136,9 @@ func pointOf(id gang.ID, key string) checkpoint.Point {
 }
 
 func (b *blobs) remove(id gang.ID, which func(checkpoint.Point) bool) {
-	out := func(key string) bool { return strings.HasPrefix(key, home(id)) && which(pointOf(id, key)) }
+	out := func(key string) bool { return strings.HasPrefix(key, checkpointPrefix(id)) && which(pointOf(id, key)) }
 	maps.DeleteFunc(b.checkpoints, func(key string, _ checkpoint.Manifest) bool { return out(key) })
-	maps.DeleteFunc(b.shards, func(key string, _ part) bool { return out(key) })
+	maps.DeleteFunc(b.shards, func(key string, _ shardData) bool { return out(key) })
 }
 
 func (b *blobs) drop(id gang.ID) error {
@@ -162,17 +160,17 @@ func (b *blobs) committed(run msg.Run) ([]gang.Saved, error) {
 			found = append(found, m.Saved)
 		}
 	}
-	if b.w.planted.noManifest {
-		found = b.begun(run)
+	if b.w.mutation.noManifest {
+		found = b.stepsWithShards(run)
 	}
 	slices.SortFunc(found, func(a, b gang.Saved) int { return cmp.Compare(b.Step, a.Step) })
 	return found[:min(len(found), gang.MaxSaved)], nil
 }
 
-// begun lists the steps of an attempt of which there is any shard.
-func (b *blobs) begun(run msg.Run) (found []gang.Saved) {
+// stepsWithShards lists the steps of an attempt that have at least one shard.
+func (b *blobs) stepsWithShards(run msg.Run) (found []gang.Saved) {
 	for _, key := range slices.Sorted(maps.Keys(b.shards)) {
-		if !strings.HasPrefix(key, home(run.Gang)) {
+		if !strings.HasPrefix(key, checkpointPrefix(run.Gang)) {
 			continue
 		}
 		p := pointOf(run.Gang, key)
@@ -184,13 +182,13 @@ func (b *blobs) begun(run msg.Run) (found []gang.Saved) {
 	return found
 }
 
-// fetch reads a checkpoint, and holds it against its manifest.
+// fetch reads a checkpoint and verifies it against its manifest.
 func (b *blobs) fetch(key string, ranks int) (checkpoint.Manifest, state, error) {
 	if b.down {
 		return checkpoint.Manifest{}, 0, errStoreDown
 	}
-	if b.w.planted.noManifest {
-		return b.gather(key, ranks)
+	if b.w.mutation.noManifest {
+		return b.fetchWithoutManifest(key, ranks)
 	}
 	m, has := b.checkpoints[key]
 	if !has {
@@ -207,7 +205,7 @@ func (b *blobs) fetch(key string, ranks int) (checkpoint.Manifest, state, error)
 	return m, all, nil
 }
 
-// misread is what a faulty node reports about any checkpoint.
+// misread returns the error that a faulty node reports for any checkpoint.
 func (b *blobs) misread() error {
 	b.w.counts["checkpoints misread"]++
 	return fmt.Errorf("%w: %w", checkpoint.ErrUnusable, blob.ErrNotFound)
@@ -221,8 +219,8 @@ func (b *blobs) verify(a msg.VerifySaved) error {
 	return err
 }
 
-// gather takes what shards there are, and what is missing for nothing.
-func (b *blobs) gather(key string, ranks int) (m checkpoint.Manifest, all state, err error) {
+// fetchWithoutManifest reads whatever shards exist. The state is zero if any are missing.
+func (b *blobs) fetchWithoutManifest(key string, ranks int) (m checkpoint.Manifest, all state, err error) {
 	id, _, _ := strings.Cut(strings.TrimPrefix(key, "checkpoints/"), "/")
 	p := pointOf(gang.ID(id), key)
 	m.Gang = p.Gang

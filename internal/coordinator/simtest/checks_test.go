@@ -12,10 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// requiredCheckEvery is as in the package leader.
+// requiredCheckEvery mirrors the interval in package leader.
 const requiredCheckEvery = 2 * time.Second
 
-// checkNode has a driver plugin test the blob store, or connect to other nodes.
+// checkNode makes a driver plugin test the blob store or connect to other nodes.
 func (s *server) checkNode(check msg.CheckNode) {
 	n := s.w.nodeWithGPU(check.UUID)
 	if n == nil || s.hosts[n.number].driver == nil {
@@ -24,7 +24,7 @@ func (s *server) checkNode(check msg.CheckNode) {
 	st := s.hosts[n.number].driver
 	s.w.send(&st.down, func() {
 		result := n.runCheck(check)
-		st.client.say(st, func() { s.hear(link.Checked{UUIDs: n.uuids, Result: result}) })
+		st.client.sendToAgent(st, func() { s.forward(link.Checked{UUIDs: n.uuids, Result: result}) })
 	})
 }
 
@@ -59,7 +59,7 @@ func (w *world) requireChecks(b bug) {
 	w.submitRequiredChecks(b)
 }
 
-// submitRequiredChecks is the leader's loop of the same name.
+// submitRequiredChecks simulates the leader's loop of the same name.
 func (w *world) submitRequiredChecks(b bug) {
 	w.after(requiredCheckEvery, func() { w.submitRequiredChecks(b) })
 	t := w.leader()

@@ -9,35 +9,35 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-// began is when each play begins.
-var began = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+// startTime is the virtual time at which each simulation starts.
+var startTime = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// clock is the time of a play, and what is to happen in it.
+// clock holds a simulation's virtual time and its scheduled callbacks.
 type clock struct {
 	rng *rand.Rand
 	now time.Time
-	due []happening // a heap: what comes first is at its root
-	set uint64      // happenings so far: of two at one time the one that was set first comes first
-	// events are the messages that were delivered, the timers that fired and the processes
-	// that died. What repeats while nothing happens is none: beats, leases, ticks.
+	due []scheduledCall // a min-heap, ordered by time
+	seq uint64          // number of callbacks scheduled so far; breaks ties between equal times
+	// events counts delivered messages, fired timers and process deaths. It excludes idle periodic work: heartbeats,
+	// leases and ticks.
 	events int
-	story  story
+	trace  traceLog
 }
 
-type happening struct {
+type scheduledCall struct {
 	at  time.Time
-	set uint64
+	seq uint64
 	do  func()
 }
 
 func newClock(seed uint64) clock {
-	return clock{rng: rand.New(rand.NewPCG(seed, 1)), now: began}
+	return clock{rng: rand.New(rand.NewPCG(seed, 1)), now: startTime}
 }
 
-// after has something happen.
+// after schedules do to run after d.
 func (c *clock) after(d time.Duration, do func()) {
-	c.set++
-	c.due = append(c.due, happening{c.now.Add(max(d, 0)), c.set, do})
+	c.seq++
+	c.due = append(c.due, scheduledCall{c.now.Add(max(d, 0)), c.seq, do})
 	for i := len(c.due) - 1; i > 0; {
 		parent := (i - 1) / 2
 		if !c.due[i].before(&c.due[parent]) {
@@ -48,19 +48,19 @@ func (c *clock) after(d time.Duration, do func()) {
 	}
 }
 
-func (h *happening) before(o *happening) bool {
+func (h *scheduledCall) before(o *scheduledCall) bool {
 	if h.at.Equal(o.at) {
-		return h.set < o.set
+		return h.seq < o.seq
 	}
 	return h.at.Before(o.at)
 }
 
-// step lets the next thing happen.
+// step advances the clock to the next callback and runs it.
 func (c *clock) step() {
 	next := c.due[0]
 	last := len(c.due) - 1
 	c.due[0] = c.due[last]
-	c.due[last] = happening{}
+	c.due[last] = scheduledCall{}
 	c.due = c.due[:last]
 	for i := 0; ; {
 		least := i
@@ -79,52 +79,52 @@ func (c *clock) step() {
 	next.do()
 }
 
-// pass lets happen what is due within a time.
-func (c *clock) pass(d time.Duration) {
+// runFor runs the callbacks that are due within d.
+func (c *clock) runFor(d time.Duration) {
 	for until := c.now.Add(d); c.due[0].at.Before(until); {
 		c.step()
 	}
 }
 
-// between draws a time.
-func (c *clock) between(least, most time.Duration) time.Duration {
-	return least + time.Duration(c.rng.Int64N(int64(most-least)+1))
+// between returns a random duration in the given range.
+func (c *clock) between(lo, hi time.Duration) time.Duration {
+	return lo + time.Duration(c.rng.Int64N(int64(hi-lo)+1))
 }
 
-// oneIn is true once in n times; never with 0.
+// oneIn returns true with probability 1/n, and never if n is 0.
 func (c *clock) oneIn(n int) bool { return n > 0 && c.rng.IntN(n) == 0 }
 
-// tailLines of a story are told when a rule is broken.
+// tailLines is the number of trace lines that are printed when an invariant is violated.
 const tailLines = 150
 
-// story is the end of what happened. It is put into words only when it is told.
-type story struct {
-	lines [tailLines]line
+// traceLog holds the latest lines of a simulation's trace. Lines are only formatted when they are printed.
+type traceLog struct {
+	lines [tailLines]traceLine
 	n     int
-	// all, if there is one, is given each line in words.
+	// all, if set, receives every formatted line.
 	all func(string)
 }
 
-type line struct {
+type traceLine struct {
 	at     time.Time
 	format string
 	args   []any
 }
 
-func (l line) String() string {
+func (l traceLine) String() string {
 	return l.at.Format("04:05.000000 ") + fmt.Sprintf(l.format, l.args...)
 }
 
-func (c *clock) note(format string, args ...any) {
-	l := line{c.now, format, args}
-	c.story.lines[c.story.n%tailLines] = l
-	c.story.n++
-	if c.story.all != nil {
-		c.story.all(l.String())
+func (c *clock) logf(format string, args ...any) {
+	l := traceLine{c.now, format, args}
+	c.trace.lines[c.trace.n%tailLines] = l
+	c.trace.n++
+	if c.trace.all != nil {
+		c.trace.all(l.String())
 	}
 }
 
-func (s *story) tail() string {
+func (s *traceLog) tail() string {
 	var out strings.Builder
 	for i := max(0, s.n-tailLines); i < s.n; i++ {
 		fmt.Fprintln(&out, s.lines[i%tailLines])
@@ -132,10 +132,10 @@ func (s *story) tail() string {
 	return out.String()
 }
 
-// told is an input of a core, or an action, in words: of what is long, the name does.
-type told struct{ what any }
+// summary formats an input or action of the core for the trace, and abbreviates the long ones.
+type summary struct{ what any }
 
-func (t told) String() string {
+func (t summary) String() string {
 	name := strings.TrimPrefix(fmt.Sprintf("%T", t.what), "msg.")
 	switch x := t.what.(type) {
 	case msg.AdmitLane:

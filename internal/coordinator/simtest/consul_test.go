@@ -19,35 +19,34 @@ const (
 	epochKey  = prefix + "epoch"
 	sealKey   = prefix + "seal"
 	headKey   = prefix + "log/head"
-	// checkTTL is how long a session lives whose agent says nothing.
+	// checkTTL is how long a session survives without renewal.
 	checkTTL = 1500 * time.Millisecond
 )
 
-// store is Consul, as far as gangd relies on it: transactions, one after another, each of
-// which happens whole or not at all; sessions, which end some time after their agent was last
-// heard; and a lock that a session has until it ends.
+// store simulates the parts of Consul that gangd relies on: serialized, atomic transactions; sessions that expire
+// unless they are renewed; and a lock that a session holds until it ends.
 type store struct {
 	w     *world
 	index uint64
 	pairs map[string]*api.KVPair
-	// heard is when each session's agent was heard last.
-	heard map[string]time.Time
-	// electing: its servers have no leader, and answer nobody.
+	// renewed holds the time of each session's last renewal.
+	renewed map[string]time.Time
+	// electing is true while Consul has no leader and fails all requests.
 	electing bool
-	sessions int // so far
+	sessions int // number of sessions created so far
 }
 
 var errElecting = errors.New("500: No cluster leader")
 
 func newStore(w *world) *store {
-	s := &store{w: w, pairs: make(map[string]*api.KVPair), heard: make(map[string]time.Time)}
+	s := &store{w: w, pairs: make(map[string]*api.KVPair), renewed: make(map[string]time.Time)}
 	s.put(epochKey, []byte("1"))
 	s.put(sealKey, []byte("secret"))
 	return s
 }
 
-// goOn is to the index of the next write: others write to Consul, too.
-func (s *store) goOn() { s.index += 1 + s.w.rng.Uint64N(1000) }
+// advanceIndex increases the index by a random amount, because other clients also write to Consul.
+func (s *store) advanceIndex() { s.index += 1 + s.w.rng.Uint64N(1000) }
 
 func (s *store) put(key string, value []byte) *api.KVPair {
 	pair := s.pairs[key]
@@ -60,55 +59,55 @@ func (s *store) put(key string, value []byte) *api.KVPair {
 	return pair
 }
 
-// open makes a session.
+// open creates a session.
 func (s *store) open() (string, error) {
 	if s.electing {
 		return "", errElecting
 	}
 	s.sessions++
 	id := "session-" + strconv.Itoa(s.sessions)
-	s.heard[id] = s.w.now
+	s.renewed[id] = s.w.now
 	s.expire(id)
 	return id, nil
 }
 
 func (s *store) expire(id string) {
-	heard, lives := s.heard[id]
-	if !lives {
+	renewed, alive := s.renewed[id]
+	if !alive {
 		return
 	}
-	if left := heard.Add(checkTTL).Sub(s.w.now); left > 0 || s.electing {
+	if left := renewed.Add(checkTTL).Sub(s.w.now); left > 0 || s.electing {
 		s.w.after(max(left, 10*time.Millisecond), func() { s.expire(id) })
 		return
 	}
 	s.end(id)
 }
 
-func (s *store) pass(id string) {
-	if _, lives := s.heard[id]; lives {
-		s.heard[id] = s.w.now
+func (s *store) renew(id string) {
+	if _, alive := s.renewed[id]; alive {
+		s.renewed[id] = s.w.now
 	}
 }
 
-// end ends a session, and frees what it has locked.
+// end destroys a session and releases its lock.
 func (s *store) end(id string) {
-	if _, lives := s.heard[id]; !lives {
+	if _, alive := s.renewed[id]; !alive {
 		return
 	}
-	delete(s.heard, id)
+	delete(s.renewed, id)
 	if lock := s.pairs[leaderKey]; lock != nil && lock.Session == id {
-		s.goOn()
+		s.advanceIndex()
 		lock.Session = ""
 		lock.ModifyIndex = s.index
 		s.w.events++
-		s.w.note("Consul: %s has ended, and the lock is free", id)
+		s.w.logf("Consul: %s has ended, and the lock is free", id)
 		for _, a := range s.w.agents { // their blocking queries return
-			a.after(s.w.delay(), a.look)
+			a.after(s.w.delay(), a.watchLock)
 		}
 	}
 }
 
-// holder is the session that has the lock; empty for none.
+// holder returns the session that holds the lock, or "" if there is none.
 func (s *store) holder() string {
 	if lock := s.pairs[leaderKey]; lock != nil {
 		return lock.Session
@@ -116,14 +115,14 @@ func (s *store) holder() string {
 	return ""
 }
 
-// list reads all records below a prefix, as they are now.
-func (s *store) list(below string) ([]recovery.KV, error) {
+// list returns all records under a prefix.
+func (s *store) list(keyPrefix string) ([]recovery.KV, error) {
 	if s.electing {
 		return nil, errElecting
 	}
 	var out []recovery.KV
 	for _, key := range slices.Sorted(maps.Keys(s.pairs)) {
-		if strings.HasPrefix(key, prefix+below) {
+		if strings.HasPrefix(key, prefix+keyPrefix) {
 			out = append(out, recovery.KV{Key: strings.TrimPrefix(key, prefix), Value: s.pairs[key].Value})
 		}
 	}
@@ -141,7 +140,7 @@ func (s *store) get(key string) (*api.KVPair, error) {
 	return nil, nil
 }
 
-// value is what lies at a key; nil for nothing.
+// value returns the value of a key, or nil if it does not exist.
 func (s *store) value(key string) []byte {
 	if pair := s.pairs[key]; pair != nil {
 		return pair.Value
@@ -149,37 +148,37 @@ func (s *store) value(key string) []byte {
 	return nil
 }
 
-// transact does all operations, or none.
+// transact applies all operations or none.
 func (s *store) transact(ops api.TxnOps) (*api.TxnResponse, error) {
 	if s.electing {
 		return nil, errElecting
 	}
-	answer := new(api.TxnResponse)
+	response := new(api.TxnResponse)
 	for i, op := range ops {
-		if why := s.refuses(op.KV); why != "" {
-			answer.Errors = append(answer.Errors, &api.TxnError{OpIndex: i, What: why})
+		if why := s.rejection(op.KV); why != "" {
+			response.Errors = append(response.Errors, &api.TxnError{OpIndex: i, What: why})
 		}
 	}
-	if len(answer.Errors) > 0 {
-		return answer, nil
+	if len(response.Errors) > 0 {
+		return response, nil
 	}
-	s.goOn()
+	s.advanceIndex()
 	for _, op := range ops {
-		if pair := s.carryOut(op.KV); pair != nil {
+		if pair := s.apply(op.KV); pair != nil {
 			copied := *pair
 			if op.KV.Verb != api.KVGet && op.KV.Verb != api.KVGetOrEmpty {
 				copied.Value = nil
 			}
-			answer.Results = append(answer.Results, &api.TxnResult{KV: &copied})
+			response.Results = append(response.Results, &api.TxnResult{KV: &copied})
 		}
 	}
 	s.w.committed(ops)
-	return answer, nil
+	return response, nil
 }
 
-// refuses says why an operation cannot be done; no two of a transaction of gangd's are
-// about one key in a way that would matter.
-func (s *store) refuses(op *api.KVTxnOp) string {
+// rejection returns why an operation would fail, or "". It can check each operation on its own, because those in one
+// gangd transaction never conflict.
+func (s *store) rejection(op *api.KVTxnOp) string {
 	pair := s.pairs[op.Key]
 	switch op.Verb {
 	case api.KVCheckSession:
@@ -195,7 +194,7 @@ func (s *store) refuses(op *api.KVTxnOp) string {
 			return "index is stale"
 		}
 	case api.KVLock:
-		if _, lives := s.heard[op.Session]; !lives {
+		if _, alive := s.renewed[op.Session]; !alive {
 			return "invalid session"
 		}
 		if pair != nil && pair.Session != "" && pair.Session != op.Session {
@@ -213,7 +212,7 @@ func (s *store) refuses(op *api.KVTxnOp) string {
 	return ""
 }
 
-func (s *store) carryOut(op *api.KVTxnOp) *api.KVPair {
+func (s *store) apply(op *api.KVTxnOp) *api.KVPair {
 	switch op.Verb {
 	case api.KVSet, api.KVCAS:
 		return s.put(op.Key, op.Value)

@@ -5,21 +5,21 @@ import "time"
 // stopMargin is how long after the kill timeout the driver plugin kills a keeper.
 const stopMargin = 3 * time.Second
 
-// defects are the faults of a node that keeps running.
+// defects holds the faults of a node that keeps running.
 type defects struct {
 	// clientDown is true while the Nomad client is not running.
 	clientDown bool
-	// crashesPrograms is true if every program crashes there, as with a damaged library.
+	// crashesPrograms is true if every program crashes on the node, as with a damaged library.
 	crashesPrograms bool
-	// fabricDown is true if its ranks cannot reach those on other nodes.
+	// fabricDown is true if the node's ranks cannot reach those on other nodes.
 	fabricDown bool
-	// checksFail is true if its network probes and blob store checks fail, although gangs work there.
+	// checksFail is true if the node's network probes and blob store checks fail, although gangs work there.
 	checksFail bool
-	// flushHangs is true if it has cached writes, and cannot reach their file server.
+	// flushHangs is true if the node has cached writes and cannot reach their file server.
 	flushHangs bool
-	// producesNaNs are the GPUs that compute wrong results without any report from NVML.
+	// producesNaNs marks the GPUs that compute wrong results without any report from NVML.
 	producesNaNs [gpusPerNode]bool
-	// foreignUse are the GPUs that a process outside Nomad uses.
+	// foreignUse marks the GPUs that a process outside Nomad uses.
 	foreignUse [gpusPerNode]bool
 }
 

@@ -8,9 +8,9 @@ var checkFaults = []fault{
 	{name: "the checks of most nodes are broken", repairable: true, inject: func(s *scenario) {
 		k := s.runningKeeper()
 		s.oracle.allowSuspects(breakerNodes, forever)
-		setBroken := func(broken bool) {
+		setBroken := func(violated bool) {
 			for _, n := range s.nodes[2:] {
-				n.defects.checksFail = broken
+				n.defects.checksFail = violated
 			}
 		}
 		setBroken(true)

@@ -12,9 +12,9 @@ import (
 // forever is longer than any simulation.
 const forever = 1000 * time.Hour
 
-// setAsideFor is how long a node may take no gangs after unrelated gangs have failed on it. The exclusion
-// lasts ten minutes, and begins once those gangs have succeeded elsewhere.
-const setAsideFor = 15 * time.Minute
+// setAsidePeriod is how long a node may take no gangs after unrelated gangs have failed on it. The exclusion lasts
+// ten minutes, and begins once those gangs have succeeded elsewhere.
+const setAsidePeriod = 15 * time.Minute
 
 // nodeFaults affect one node, or one of its GPUs.
 var nodeFaults = []fault{
@@ -37,7 +37,7 @@ var nodeFaults = []fault{
 	{name: "a node dies and Nomad forgets it", inject: func(s *scenario) {
 		n := s.victimNode()
 		s.killNode(n)
-		s.after(s.between(heartbeat, 3*time.Minute), func() { n.setOutside(true) })
+		s.after(s.between(heartbeatTTL, 3*time.Minute), func() { n.setOutside(true) })
 	}},
 	{name: "a node reboots with new GPUs", inject: func(s *scenario) {
 		n := s.failingNode()
@@ -97,7 +97,7 @@ var nodeFaults = []fault{
 	}},
 	{name: "every program crashes on one node", repairable: true, inject: func(s *scenario) {
 		s.set(&s.failingNode().defects.crashesPrograms)
-		s.oracle.returnsAfter = setAsideFor
+		s.oracle.returnsAfter = setAsidePeriod
 	}},
 	{name: "a spot node is reclaimed", inject: func(s *scenario) {
 		n := s.failingNode()
@@ -112,10 +112,10 @@ var nodeFaults = []fault{
 	}},
 	{name: "a node becomes ineligible", repairable: true, inject: func(s *scenario) {
 		n := s.failingNode()
-		n.closed = true
+		n.ineligible = true
 		n.changed()
 		s.onRepair(func() {
-			n.closed = false
+			n.ineligible = false
 			n.changed()
 		})
 	}},
@@ -167,8 +167,8 @@ func (s *scenario) failingGPU() (*node, int) {
 
 func (s *scenario) failVictimGPU() {
 	n, gpu := s.failingGPU()
-	n.fails(gpu, true)
-	s.onRepair(func() { n.fails(gpu, false) })
+	n.setGPUFailed(gpu, true)
+	s.onRepair(func() { n.setGPUFailed(gpu, false) })
 }
 
 // set makes a condition true until the repair.
@@ -184,12 +184,12 @@ func (n *node) setOutside(outside bool) {
 
 func (n *node) setNotice(notice *linkpb.SpotNotice) {
 	n.notice = notice
-	n.helloAgain()
+	n.resendHello()
 }
 
 func (n *node) setForeignUse(gpu int, used bool) {
 	n.defects.foreignUse[gpu] = used
-	n.fails(gpu, false) // sends the inventory
+	n.setGPUFailed(gpu, false) // sends the inventory
 }
 
 // replaceGPUs boots a node that is down, under the same ID and with other GPUs.

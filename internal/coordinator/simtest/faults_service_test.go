@@ -41,19 +41,19 @@ var serviceFaults = []fault{
 		s.oracle.delay = handoverBound
 	}},
 	{name: "the network loses messages", repairable: true, inject: func(s *scenario) {
-		s.net.loses = 200
-		s.onRepair(func() { s.net.loses = 0 })
+		s.net.lossOneIn = 200
+		s.onRepair(func() { s.net.lossOneIn = 0 })
 	}},
 	{name: "Nomad's event stream keeps breaking", inject: func(s *scenario) {
-		s.troubles.eventsLost = 10
-		s.troubles.eventsTwice = 10
+		s.faultRates.eventsLost = 10
+		s.faultRates.eventsTwice = 10
 	}},
 	{name: "a lane's record is damaged", inject: func(s *scenario) {
 		s.runningVictim()
 		for _, g := range s.oracle.gangs {
 			g.hit = true
 		}
-		s.damage()
+		s.corruptRecord()
 	}},
 	{name: "Consul is restored from a snapshot", inject: func(s *scenario) {
 		s.runningVictim()
@@ -69,7 +69,7 @@ var serviceFaults = []fault{
 		s.after(time.Minute, s.oracle.repair)
 	}},
 	{name: "checkpoints often fail", victim: usesRunner, inject: func(s *scenario) {
-		s.troubles.unsaved = 10
+		s.faultRates.unsaved = 10
 		s.runningKeeper().kill()
 	}},
 	{name: "most nodes are cut off", repairable: true, inject: func(s *scenario) {
@@ -77,7 +77,7 @@ var serviceFaults = []fault{
 		for _, n := range s.nodes[:len(s.nodes)-2] {
 			s.oracle.damageNode(n)
 			for _, to := range append(s.agentPlaces(), atNomad, atBlobs) {
-				s.net.part(n.place, to, true, false)
+				s.net.setCut(n.place, to, true, false)
 			}
 		}
 		s.onRepair(s.net.heal)
@@ -130,17 +130,17 @@ func (s *scenario) beginOutage() {
 	if s.repaired {
 		return
 	}
-	attempt := s.known[string(s.victim.id)]
+	attempt := s.latestAttempt[string(s.victim.id)]
 	s.observeFor(outageObserved)
 	s.after(outageObserved, func() {
 		finished := attempt.from+len(attempt.states) > attempt.steps
-		if !finished && !slices.ContainsFunc(attempt.shares, (*share).needsLeader) {
-			s.broken("gang %s stopped at step %d of %d during the outage", s.victim.id, len(attempt.states)-1, attempt.steps)
+		if !finished && !slices.ContainsFunc(attempt.laneRuns, (*laneRun).needsLeader) {
+			s.failf("gang %s stopped at step %d of %d during the outage", s.victim.id, len(attempt.states)-1, attempt.steps)
 		}
 	})
 }
 
 // needsLeader reports whether the ranks stop without a leader, because they write to a volume.
-func (s *share) needsLeader() bool {
+func (s *laneRun) needsLeader() bool {
 	return s.w.leader() == nil && s.keeper.frozen
 }

@@ -13,7 +13,7 @@ const (
 	storeSilence = 8 * time.Second
 )
 
-// handOverInOutages is the agent's loop of the same name.
+// handOverInOutages simulates the agent's loop of the same name.
 func (a *agent) handOverInOutages(timer *handover.Timer) {
 	a.after(handover.Poll, func() { a.handOverInOutages(timer) })
 	if a.reaches(atNomad) && !a.w.nomad.down {

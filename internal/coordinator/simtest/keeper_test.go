@@ -21,17 +21,17 @@ import (
 
 const (
 	killGrace = 2 * time.Second
-	// freeTimeout and freeRecheck are those of a keeper that waits for its GPUs.
-	freeTimeout = 10 * time.Second
-	freeRecheck = 100 * time.Millisecond
-	lastWords   = 100 * time.Millisecond
+	// freeTimeout and freeRecheck are how long and how often a keeper checks whether its GPUs are free.
+	freeTimeout      = 10 * time.Second
+	freeRecheck      = 100 * time.Millisecond
+	finalReportDelay = 100 * time.Millisecond
 )
 
-// protocols are what the runners of templates speak.
+// protocols maps each template to its runner protocol.
 var protocols = map[string]string{"ddim": taskconfig.ProtocolGangd, "script": taskconfig.ProtocolNone}
 
-// keeper is the process that owns a lane: the real machine, and around it what the
-// package keeper does with processes, streams and the blob store.
+// keeper simulates the process that owns a lane. It runs the real state machine, and simulates package keeper's
+// handling of processes, streams and the blob store.
 type keeper struct {
 	client
 	al      *allocation
@@ -39,28 +39,28 @@ type keeper struct {
 	gpus    []int // by local rank
 	cfg     lane.Config
 	machine *real.Machine
-	said    []*linkpb.KeeperReport // while there is no stream
+	unsent  []*linkpb.KeeperReport // reports buffered while there is no stream
 	armed   time.Time
 	dead    bool
 
 	ranks []*rank
-	// run is the one that the ranks are at.
-	run       *share
+	// run is the ranks' current run.
+	run       *laneRun
 	transfers []*transfer
 	gated     []func() // writes that wait for contact with the leader
 	// transferring is the run of the latest download or result; waited is set while that waits for the store.
 	transferring *linkpb.Run
 	waited       bool
-	// ending: its processes are to end; over: they have, and the machine knows.
+	// ending is true once the lane's processes were told to exit. over is true once they have and the state machine knows it.
 	ending, over bool
 	frozen       bool
-	// suspended is true while its own process is stopped. It handles the backlog when it continues.
+	// suspended is true while the keeper's own process is stopped. It handles the backlog when it continues.
 	suspended bool
 	backlog   []real.Event
 	// preparedFor is the latest admission, and dirty is true until the reset that follows it.
 	preparedFor *linkpb.Run
 	dirty       bool
-	// failedMillis is when a rank of its run first failed.
+	// failedMillis is when a rank of the current run first failed.
 	failedMillis int64
 }
 
@@ -88,19 +88,19 @@ func startKeeper(n *node, al *allocation) {
 	}
 	k.machine = real.New(k.cfg, n.w.now)
 	k.alive = func() bool { return !k.dead && !k.suspended }
-	k.opened = k.greet
-	k.take = k.obey
+	k.opened = k.sendHello
+	k.receive = k.handleOrder
 	al.keeper = k
 	n.keepers = append(n.keepers, k)
-	k.w.note("%s starts", k)
-	k.w.seeKeeper(k)
+	k.w.logf("%s starts", k)
+	k.w.recordKeeperState(k)
 	k.arm()
 	k.connect()
 }
 
 func (k *keeper) String() string { return fmt.Sprintf("keeper %s/%s on %s", k.lane, k.al.id, k.node) }
 func (k *keeper) at() place      { return k.place }
-func (k *keeper) mine(do func()) func() {
+func (k *keeper) whileAlive(do func()) func() {
 	return func() {
 		if !k.dead {
 			do()
@@ -108,10 +108,10 @@ func (k *keeper) mine(do func()) func() {
 	}
 }
 
-func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.mine(do)) }
+func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.whileAlive(do)) }
 
-// greet asks to be admitted, and says again what the agent may not have heard.
-func (k *keeper) greet(st *stream) {
+// sendHello requests admission and resends the reports that the agent may have missed.
+func (k *keeper) sendHello(st *stream) {
 	hello := k.machine.Hello()
 	hello.Resets = true
 	hello.Protocol = link.Protocol
@@ -120,16 +120,16 @@ func (k *keeper) greet(st *stream) {
 	hello.Address = k.node.id
 	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
-	k.say(st, func() {
+	k.sendToAgent(st, func() {
 		st.keeper = name
 		st.admitted = hello.State > linkpb.LaneState_LANE_STATE_NEW
 		st.server.keepers[name] = st
 		k.w.events++
-		st.server.hear(link.KeeperReported{Keeper: name, Report: report})
+		st.server.forward(link.KeeperReported{Keeper: name, Report: report})
 	})
-	said := k.said
-	k.said = nil
-	for _, r := range append(k.machine.Replay(), said...) {
+	unsent := k.unsent
+	k.unsent = nil
+	for _, r := range append(k.machine.Replay(), unsent...) {
 		k.report(r)
 	}
 }
@@ -137,24 +137,24 @@ func (k *keeper) greet(st *stream) {
 func (k *keeper) report(r *linkpb.KeeperReport) {
 	st := k.stream
 	if st == nil {
-		k.said = append(k.said, r)
+		k.unsent = append(k.unsent, r)
 		return
 	}
-	k.say(st, func() {
+	k.sendToAgent(st, func() {
 		k.w.events++
-		st.server.hear(link.KeeperReported{Keeper: st.keeper, Report: r})
+		st.server.forward(link.KeeperReported{Keeper: st.keeper, Report: r})
 	})
 }
 
-// obey takes in what an agent says.
-func (k *keeper) obey(o *linkpb.KeeperOrder) {
+// handleOrder processes an order from an agent.
+func (k *keeper) handleOrder(o *linkpb.KeeperOrder) {
 	if k.dead || k.redirected(o.GetLeader()) {
 		return
 	}
 	k.handle(real.Ordered{Order: o})
 }
 
-// handle has the machine decide, and does what it wants.
+// handle applies an event to the state machine and performs the resulting actions.
 func (k *keeper) handle(e real.Event) {
 	if k.dead {
 		return
@@ -163,7 +163,7 @@ func (k *keeper) handle(e real.Event) {
 		k.backlog = append(k.backlog, e)
 		return
 	}
-	if k.mute() && real.IsStop(e) {
+	if k.noProtocol() && real.IsStop(e) {
 		e = real.Stopping{Cause: e} // the machine already knows of every exit
 	}
 	actions := k.machine.Apply(k.w.now, e)
@@ -174,7 +174,7 @@ func (k *keeper) handle(e real.Event) {
 		}
 		k.perform(a)
 	}
-	k.w.seeKeeper(k)
+	k.w.recordKeeperState(k)
 	k.arm()
 	if gated := k.gated; len(gated) > 0 && k.writable() {
 		k.gated = nil
@@ -184,7 +184,7 @@ func (k *keeper) handle(e real.Event) {
 	}
 }
 
-// arm has time pass for the machine when it is due.
+// arm schedules a tick for the state machine's next deadline.
 func (k *keeper) arm() {
 	by := k.machine.Deadline()
 	if k.dead || by.IsZero() || !k.armed.IsZero() && !by.Before(k.armed) {
@@ -214,7 +214,7 @@ func (k *keeper) perform(a real.Action) {
 	case real.Report:
 		k.report(a.KeeperReport)
 	case real.Tell:
-		k.w.note("%s: %s", k, a.Message)
+		k.w.logf("%s: %s", k, a.Message)
 	case real.Prepare:
 		k.w.checkAdmitted(k)
 		k.checkPrepare(a)
@@ -225,7 +225,7 @@ func (k *keeper) perform(a real.Action) {
 				return checkpoint.Manifest{}, nil // only inputs
 			}
 			m, _, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
-			if err == nil && k.w.oneIn(k.w.troubles.unsaved) {
+			if err == nil && k.w.oneIn(k.w.faultRates.unsaved) {
 				err = k.w.blobs.misread()
 			}
 			return m, err
@@ -239,14 +239,14 @@ func (k *keeper) perform(a real.Action) {
 		k.store(a)
 	case real.Ask:
 		if k.run != nil {
-			k.run.ask(a.Order)
+			k.run.requestSave(a.Order)
 		}
 	case real.Upload:
 		k.upload(a)
 	case real.Commit:
 		k.commit(a)
 	case real.GiveUp:
-		k.giveUp(a.Commits)
+		k.cancelTransfers(a.Commits)
 	case real.Dismiss:
 		if k.run != nil {
 			k.run.cancel()
@@ -267,12 +267,12 @@ func (k *keeper) perform(a real.Action) {
 		k.finish(a.Exit)
 	default:
 		if !k.performParking(a) {
-			k.w.broken("%s has no way to do %T", k, a)
+			k.w.failf("%s has no way to do %T", k, a)
 		}
 	}
 }
 
-// awaitGPUs returns when nobody uses the lane's GPUs, or with an error after a time.
+// awaitGPUs calls then once the lane's GPUs are free, or with an error at the deadline.
 func (k *keeper) awaitGPUs(until time.Time, then func(error)) {
 	if k.ending {
 		return
@@ -292,17 +292,17 @@ func (k *keeper) awaitGPUs(until time.Time, then func(error)) {
 	then(nil)
 }
 
-// spawn starts the ranks: for good, or for one run.
-func (k *keeper) spawn(of runner.Attempt) {
+// spawn starts the ranks, either as a long-lived runner or for one run.
+func (k *keeper) spawn(attempt runner.Attempt) {
 	for local, g := range k.gpus {
 		k.node.users[g] = k
-		k.ranks = append(k.ranks, &rank{keeper: k, local: local, gpu: g, of: of})
+		k.ranks = append(k.ranks, &rank{keeper: k, local: local, gpu: g, attempt: attempt})
 	}
 }
 
-// prepared has a runner that stays load its weights.
+// prepared makes a long-lived runner load its weights.
 func (k *keeper) prepared(err error, parking bool) {
-	if err == nil && !k.mute() {
+	if err == nil && !k.noProtocol() {
 		k.spawn(runner.Attempt{})
 	}
 	k.handle(real.Prepared{Err: err})
@@ -315,18 +315,18 @@ func (k *keeper) prepared(err error, parking bool) {
 	}
 	load := k.w.between(20*time.Millisecond, 800*time.Millisecond)
 	for _, r := range k.ranks {
-		k.after(load+k.w.delay(), func() { r.say(runner.Ready{ModelDigest: "m"}) })
+		k.after(load+k.w.delay(), func() { r.sendToKeeper(runner.Ready{ModelDigest: "m"}) })
 	}
 }
 
-// mute: the lane's runner speaks no protocol, and is started for each run.
-func (k *keeper) mute() bool { return k.cfg.Protocol == taskconfig.ProtocolNone }
+// noProtocol reports whether the lane runs an ordinary program, which is started for each run.
+func (k *keeper) noProtocol() bool { return k.cfg.Protocol == taskconfig.ProtocolNone }
 
-// sweep kills the processes of a run, and says so once none is left.
+// sweep kills the processes of a run, and notifies the state machine once none is left.
 func (k *keeper) sweep(done real.Swept) {
 	for _, r := range slices.Clone(k.ranks) {
 		if !r.hung {
-			r.leave()
+			r.remove()
 		}
 	}
 	if len(k.ranks) > 0 {
@@ -336,7 +336,7 @@ func (k *keeper) sweep(done real.Swept) {
 	k.after(k.w.delay(), func() { k.handle(done) })
 }
 
-// dispatch hands a run to the ranks, with the checkpoint to go on from.
+// dispatch passes a run to the ranks, with the checkpoint to resume from.
 func (k *keeper) dispatch(a real.Dispatch) {
 	run := runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}
 	start := func(from checkpoint.Manifest, at state, err error) {
@@ -358,7 +358,7 @@ func (k *keeper) dispatch(a real.Dispatch) {
 		}
 		k.handle(real.Dispatched{Attempt: run, MasterPort: reserved, Err: err})
 	}
-	if k.mute() {
+	if k.noProtocol() {
 		k.awaitGPUs(k.w.now.Add(freeTimeout), func(err error) {
 			if err == nil {
 				k.spawn(run)
@@ -387,10 +387,10 @@ func (k *keeper) store(a real.Store) {
 	i := slices.IndexFunc(a.Results, func(r runner.Result) bool { return r.Path != "" })
 	if i < 0 {
 		k.after(k.w.delay(), func() {
-			if k.mute() {
+			if k.noProtocol() {
 				k.node.handOver(a.Run)
 			}
-			k.handle(real.Stored{Attempt: run, Uploading: k.mute()})
+			k.handle(real.Stored{Attempt: run, Uploading: k.noProtocol()})
 		})
 		return
 	}
@@ -406,32 +406,32 @@ func (k *keeper) store(a real.Store) {
 	})
 }
 
-// transfer is one to the blob store. It can be given up: it is answered then, and was done
-// or not. It is cut off with its keeper, too.
+// transfer is an upload to the blob store. If it is canceled, it returns an error but may still have taken effect. It
+// also ends when its keeper dies.
 type transfer struct {
-	commit, answered bool
-	answer           func(error)
+	commit, finished bool
+	finish           func(error)
 }
 
-var errGivenUp = errors.New("it was given up")
+var errTransferCanceled = errors.New("it was given up")
 
-func (k *keeper) begin(commit bool, do func() (any, error), answer func(any, error)) {
+func (k *keeper) beginTransfer(commit bool, do func() (any, error), answer func(any, error)) {
 	t := &transfer{commit: commit}
 	finish := func(out any, err error) {
-		if t.answered {
+		if t.finished {
 			return
 		}
-		t.answered = true
+		t.finished = true
 		k.transfers = slices.DeleteFunc(k.transfers, func(o *transfer) bool { return o == t })
 		answer(out, err)
 		k.ended()
 	}
-	t.answer = func(err error) { finish(nil, err) }
+	t.finish = func(err error) { finish(nil, err) }
 	k.transfers = append(k.transfers, t)
 	k.whenWritable(func() {
 		call(k.w, k, atBlobs, func() (any, error) {
-			if t.answered || k.dead {
-				return nil, errGivenUp
+			if t.finished || k.dead {
+				return nil, errTransferCanceled
 			}
 			k.w.checkWrite(k)
 			return do()
@@ -439,18 +439,18 @@ func (k *keeper) begin(commit bool, do func() (any, error), answer func(any, err
 	})
 }
 
-func (k *keeper) giveUp(commits bool) {
+func (k *keeper) cancelTransfers(commits bool) {
 	for _, t := range slices.Clone(k.transfers) {
 		if !t.commit || commits {
-			k.after(k.w.delay(), func() { t.answer(errGivenUp) })
+			k.after(k.w.delay(), func() { t.finish(errTransferCanceled) })
 		}
 	}
 }
 
 func (k *keeper) upload(a real.Upload) {
 	at := checkpoint.Point{Gang: gang.ID(a.Run.GetGang()), Attempt: int(a.Run.GetAttempt()), Step: a.Shard.I}
-	content := k.run.part(a.Shard.I, a.Local)
-	k.begin(false, func() (any, error) { return k.w.blobs.put(at, content) }, func(out any, err error) {
+	content := k.run.shard(a.Shard.I, a.Local)
+	k.beginTransfer(false, func() (any, error) { return k.w.blobs.put(at, content) }, func(out any, err error) {
 		e := real.Uploaded{Attempt: a.Shard.Attempt, Step: a.Shard.I, Local: a.Local, Err: err}
 		if s, ok := out.(checkpoint.Shard); ok {
 			e.Shard = &linkpb.Shard{Rank: uint32(s.Rank), Key: s.Key, Sha256: s.SHA256, Bytes: s.Bytes}
@@ -462,17 +462,17 @@ func (k *keeper) upload(a real.Upload) {
 func (k *keeper) commit(a real.Commit) {
 	m, keep, err := a.Manifest()
 	k.w.must(err)
-	k.begin(true, func() (any, error) { return nil, k.w.blobs.commit(m, keep) }, func(_ any, err error) {
+	k.beginTransfer(true, func() (any, error) { return nil, k.w.blobs.commit(m, keep) }, func(_ any, err error) {
 		k.handle(real.Committed{Attempt: runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}, Step: a.Order.GetStep(), Err: err})
 	})
 }
 
-// end ends the lane's processes: when they obey, or when they are killed.
+// end terminates the lane's processes. They exit on their own, or are killed after the grace period.
 func (k *keeper) end(a real.End) {
 	first := !k.ending
 	k.ending = true
 	if k.run != nil {
-		k.run.leave()
+		k.run.abort()
 	}
 	for _, r := range slices.Clone(k.ranks) {
 		wait := k.w.delay()
@@ -487,22 +487,22 @@ func (k *keeper) end(a real.End) {
 	k.after(2*time.Millisecond, k.ended)
 }
 
-// ended tells the machine once that nothing of the lane is left.
+// ended notifies the state machine, once, that the lane has no processes or transfers left.
 func (k *keeper) ended() {
 	if !k.ending || len(k.ranks) > 0 || k.over {
 		return
 	}
 	if len(k.transfers) > 0 {
-		k.giveUp(true)
+		k.cancelTransfers(true)
 		return
 	}
 	k.over = true
 	k.handle(real.Gone{})
 }
 
-// finish ends the keeper, when its last words have had time to be heard.
+// finish ends the keeper after a delay for its final reports.
 func (k *keeper) finish(exit lane.Exit) {
-	wait := lastWords
+	wait := finalReportDelay
 	if k.stream == nil {
 		wait = time.Second
 	}
@@ -518,14 +518,14 @@ func (k *keeper) kill() {
 	k.node.report(func() { k.w.nomad.taskEnded(k.al, true, "its keeper is gone") })
 }
 
-// die ends the keeper's process, and its ranks with it.
+// die ends the keeper's process and its ranks.
 func (k *keeper) die() {
 	if k.dead {
 		return
 	}
-	k.w.note("%s ends", k)
+	k.w.logf("%s ends", k)
 	for _, r := range slices.Clone(k.ranks) {
-		r.leave()
+		r.remove()
 	}
 	k.dead = true
 	if k.stream != nil {
@@ -533,8 +533,8 @@ func (k *keeper) die() {
 	}
 	k.node.keepers = slices.DeleteFunc(k.node.keepers, func(o *keeper) bool { return o == k })
 	k.node.flushEndedLane(string(k.lane))
-	if k.mute() {
-		k.node.helloAgain()
+	if k.noProtocol() {
+		k.node.resendHello()
 	}
-	k.w.seeKeeper(k)
+	k.w.recordKeeperState(k)
 }

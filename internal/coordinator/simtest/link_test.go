@@ -10,20 +10,21 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// Times of the link, as in the package link. Its longer timeouts for a slow agent are not modelled.
+// The link's intervals and timeouts. They mirror those in package link, whose longer timeouts for a slow agent are
+// not simulated.
 const (
-	renewInterval = 1200 * time.Millisecond
-	deadAfter     = 2700 * time.Millisecond
-	quietRenewals = 4
-	backoffMin    = 50 * time.Millisecond
-	backoffMax    = 2 * time.Second
-	retellFirst   = 2 * time.Second
-	retellMost    = 4 * time.Minute
-	aloneAfter    = 5 * time.Second
-	helloInterval = 20 * time.Second
+	renewInterval  = 1200 * time.Millisecond
+	deadAfter      = 2700 * time.Millisecond
+	quietRenewals  = 4
+	backoffMin     = 50 * time.Millisecond
+	backoffMax     = 2 * time.Second
+	reinventoryMin = 2 * time.Second
+	reinventoryMax = 4 * time.Minute
+	isolatedAfter  = 5 * time.Second
+	helloInterval  = 20 * time.Second
 
-	leaderlessFirst = time.Second
-	leaderlessMost  = 4 * time.Second
+	leaderlessMin = time.Second
+	leaderlessMax = 4 * time.Second
 )
 
 // server is an agent's side of the link.
@@ -33,47 +34,47 @@ type server struct {
 	streams []*stream
 	keepers map[link.Keeper]*stream
 	hosts   []host
-	// No host is suspected before grace; watched is when they were looked at last.
+	// No host is reported silent before grace. watched and renewed are when hosts were last checked and leases last renewed.
 	grace, watched, renewed time.Time
-	heardInTerm             time.Time // zero once it has stepped down for hearing no node
+	lastNodeContact         time.Time // the last contact with any node in this term; zero after stepping down for lack of one
 }
 
-// host is what a server knows of a node.
+// host is a server's state for one node.
 type host struct {
 	known, silent bool
-	heard         time.Time
-	driver        *stream // the newest of its driver plugin
+	lastContact   time.Time
+	driver        *stream // the newest stream of its driver plugin
 }
 
 func newServer(a *agent) server {
 	return server{agent: a, leader: &linkpb.Leader{}, keepers: make(map[link.Keeper]*stream), hosts: make([]host, len(a.w.nodes)), watched: a.w.now}
 }
 
-// stream is one between a process of a node and an agent.
+// stream is a connection between a node's process and an agent.
 type stream struct {
 	client   *client
 	server   *server
 	up, down pipe
-	// Each side holds it for open until it hears otherwise.
-	atNode, atAgent bool
-	heard, since    time.Time // by the node
-	unheard         int       // looks of the agent's at a stream that is dead
-	keeper          link.Keeper
-	admitted        bool
-	// told: a device plugin has told its GPUs to the agent that leads, which ends the stream.
-	told bool
+	// Each side considers the stream open until it learns otherwise.
+	atNode, atAgent     bool
+	lastReceived, since time.Time // when the node last received a message, and when it connected
+	missedRenewals      int       // consecutive renewals at which the stream was dead
+	keeper              link.Keeper
+	admitted            bool
+	// inventorySent is true once a device plugin has reported its GPUs to the leader, which then closes the stream.
+	inventorySent bool
 	// leaving is true while the node waits for the agent to learn of a leader.
 	leaving bool
 }
 
-// tell sends something to the node.
-func (s *server) tell(st *stream, order *linkpb.KeeperOrder) {
+// sendToNode sends a message to the node.
+func (s *server) sendToNode(st *stream, order *linkpb.KeeperOrder) {
 	s.w.send(&st.down, func() {
 		if !st.atNode {
 			return
 		}
-		st.heard = s.w.now
-		st.client.take(order)
+		st.lastReceived = s.w.now
+		st.client.receive(order)
 	})
 }
 
@@ -81,7 +82,7 @@ func leaderOrder(l *linkpb.Leader) *linkpb.KeeperOrder {
 	return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Leader{Leader: l}}
 }
 
-// order sends an order of the core, under the present term.
+// order sends one of the core's orders, with the current term's fence.
 func (s *server) order(to link.Keeper, order *linkpb.KeeperOrder) {
 	order.Fence = s.leader.Fence
 	st := s.keepers[to]
@@ -97,14 +98,13 @@ func (s *server) order(to link.Keeper, order *linkpb.KeeperOrder) {
 	s.w.send(&st.down, func() {
 		if st.atNode {
 			s.w.events++
-			st.heard = s.w.now
-			st.client.take(order)
+			st.lastReceived = s.w.now
+			st.client.receive(order)
 		}
 	})
 }
 
-// lead says to all who leads. An agent that begins to lead ends its streams: all come back
-// and say where they stand.
+// lead announces a change of leadership. A new leader closes its streams, so that all nodes reconnect and resend their state.
 func (s *server) lead(self bool, term gang.Sealed) {
 	s.leader = &linkpb.Leader{Self: self, Fence: link.FenceOf(term), Protocol: link.Protocol}
 	if !self {
@@ -112,25 +112,25 @@ func (s *server) lead(self bool, term gang.Sealed) {
 		return
 	}
 	s.grace = s.w.now.Add(link.SilentAfter + backoffMax)
-	s.heardInTerm = time.Time{}
+	s.lastNodeContact = time.Time{}
 	for _, st := range s.streams {
 		st.client.wait = backoffMin
 		s.drop(st)
 	}
 }
 
-// follow tells what Consul told of who leads.
+// follow sends nodes the leader that Consul last reported.
 func (s *server) follow() {
 	s.leader = &linkpb.Leader{Fence: new(linkpb.Fence), Protocol: link.Protocol}
-	if sees := s.sees; sees != nil && sees != s.agent {
-		s.leader.Address = sees.String()
+	if leader := s.knownLeader; leader != nil && leader != s.agent {
+		s.leader.Address = leader.String()
 	}
 	for _, st := range s.streams {
-		s.tell(st, leaderOrder(s.leader))
+		s.sendToNode(st, leaderOrder(s.leader))
 	}
 }
 
-// renew renews the leases of keepers, whoever leads, and notices streams that are dead.
+// renew renews keepers' leases, whether or not this agent leads, and detects dead streams.
 func (s *server) renew() {
 	if s.w.now.Sub(s.renewed) < renewInterval {
 		return
@@ -138,22 +138,22 @@ func (s *server) renew() {
 	s.renewed = s.w.now
 	for _, st := range append([]*stream(nil), s.streams...) {
 		if st.dead() {
-			st.unheard++
-			if st.unheard > quietRenewals {
+			st.missedRenewals++
+			if st.missedRenewals > quietRenewals {
 				s.closed(st)
 			}
 			continue
 		}
-		st.unheard = 0
+		st.missedRenewals = 0
 		if !st.admitted {
-			s.tell(st, leaderOrder(s.leader))
+			s.sendToNode(st, leaderOrder(s.leader))
 			continue
 		}
-		s.tell(st, &linkpb.KeeperOrder{Fence: s.leader.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(link.Lease.Milliseconds())}}})
+		s.sendToNode(st, &linkpb.KeeperOrder{Fence: s.leader.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(link.Lease.Milliseconds())}}})
 	}
 }
 
-// dead reports whether nothing comes of a stream's other side any more.
+// dead reports whether the agent can no longer receive anything on the stream.
 func (st *stream) dead() bool {
 	return !st.atNode || !st.client.node.up || st.client.w.net.cut[st.up.from][st.up.to]
 }
@@ -164,7 +164,7 @@ func (s *server) drop(st *stream) {
 	s.closed(st)
 }
 
-// closed: a stream has ended; that of a keeper is told, if it is its newest.
+// closed handles the end of a stream. It notifies the core if this was the newest stream of a keeper or driver plugin.
 func (s *server) closed(st *stream) {
 	if !st.atAgent {
 		return
@@ -179,105 +179,103 @@ func (s *server) closed(st *stream) {
 	}
 	if h := &s.hosts[st.client.number]; h.driver == st {
 		h.driver = nil
-		s.hear(link.DriverGone{UUIDs: st.client.uuids})
+		s.forward(link.DriverGone{UUIDs: st.client.uuids})
 	}
 	if s.keepers[st.keeper] == st {
 		delete(s.keepers, st.keeper)
-		st.client.breaks++
-		s.hear(link.KeeperGone{Keeper: st.keeper})
+		st.client.disconnects++
+		s.forward(link.KeeperGone{Keeper: st.keeper})
 	}
 }
 
-// hear hands on what nodes say, if this agent leads.
-func (s *server) hear(e link.Event) {
+// forward passes a node's event to the core if this agent is the leader.
+func (s *server) forward(e link.Event) {
 	if s.term == nil || !s.term.loaded {
 		return
 	}
 	if in := linkadapter.Input(e); in != nil {
-		s.w.planted.heard(s, in)
+		s.w.mutation.beforeInput(s, in)
 		s.term.observe(in)
 	}
 }
 
-// die closes what a dead process had open.
+// die closes the streams of an agent that has died.
 func (s *server) die() {
 	for _, st := range s.streams {
 		st.atAgent = false
 		st.up.closed = true
 		st.down.closed = true
-		if !s.w.net.cut[st.down.from][st.down.to] { // the kernel says so, else it is noticed
+		if !s.w.net.cut[st.down.from][st.down.to] { // the kernel resets the connection; otherwise the node times out
 			s.w.after(s.w.delay(), func() { st.client.lost(st) })
 		}
 	}
 	s.streams = nil
 }
 
-// woke gives everybody time to be heard after the process was stopped.
-func (s *server) woke() { s.grace = s.w.now.Add(link.SilentAfter) }
+// resumed gives all nodes a grace period after the agent's process was paused.
+func (s *server) resumed() { s.grace = s.w.now.Add(link.SilentAfter) }
 
-// heardFrom notes a sign of life of a node.
-func (s *server) heardFrom(n *node) {
+// recordContact records a sign of life from a node.
+func (s *server) recordContact(n *node) {
 	h := &s.hosts[n.number]
 	h.known = true
-	h.heard = s.w.now
-	s.heardInTerm = s.w.now
+	h.lastContact = s.w.now
+	s.lastNodeContact = s.w.now
 	if h.silent {
 		h.silent = false
-		s.hear(link.HostHeard{UUIDs: n.uuids})
+		s.forward(link.HostHeard{UUIDs: n.uuids})
 	}
 }
 
-// watchHosts suspects nodes that say nothing. Their processes beat, which is not played:
-// a stream that is whole is heard.
+// watchHosts reports silent nodes. Heartbeats are not simulated: any intact stream counts as contact.
 func (s *server) watchHosts() {
 	for _, st := range s.streams {
 		if !st.dead() {
-			s.heardFrom(st.client.node)
+			s.recordContact(st.client.node)
 		}
 	}
-	if s.leader.Self && s.w.now.After(s.grace) && !s.heardInTerm.IsZero() && s.w.now.Sub(s.heardInTerm) > aloneAfter {
-		s.heardInTerm = time.Time{}
+	if s.leader.Self && s.w.now.After(s.grace) && !s.lastNodeContact.IsZero() && s.w.now.Sub(s.lastNodeContact) > isolatedAfter {
+		s.lastNodeContact = time.Time{}
 		s.w.counts["leaders that heard no node"]++
 		s.term.end(errors.New("no heartbeats from any node"))
 		return
 	}
 	for i := range s.hosts {
 		h := &s.hosts[i]
-		if s.w.now.Before(s.grace) || !h.known || h.silent || s.w.now.Sub(h.heard) <= link.SilentAfter {
+		if s.w.now.Before(s.grace) || !h.known || h.silent || s.w.now.Sub(h.lastContact) <= link.SilentAfter {
 			continue
 		}
 		h.silent = true
 		s.w.events++
-		s.hear(link.HostSilent{UUIDs: s.w.nodes[i].uuids})
+		s.forward(link.HostSilent{UUIDs: s.w.nodes[i].uuids})
 	}
 }
 
-// client is the side of a process on a node: it keeps one stream open, to the leader
-// where one is known.
+// client is the node's side of the link. It keeps one stream open, to the leader if one is known.
 type client struct {
 	*node
 	alive func() bool
-	// opened says hello, and what follows it.
-	opened  func(*stream)
-	take    func(*linkpb.KeeperOrder)
-	stream  *stream
-	leader  string
-	wait    time.Duration
-	looking bool
-	exited  bool // only for plugins
-	breaks  int  // streams of a keeper that agents saw end
+	// opened sends the hello and the reports that follow it.
+	opened      func(*stream)
+	receive     func(*linkpb.KeeperOrder)
+	stream      *stream
+	leader      string
+	wait        time.Duration
+	connecting  bool
+	exited      bool // only for plugins
+	disconnects int  // number of this keeper's streams that agents saw close
 }
 
-// connect opens a stream as soon as it can.
+// connect opens a stream, and retries with backoff until it succeeds.
 func (c *client) connect() {
-	if c.looking || c.stream != nil {
+	if c.connecting || c.stream != nil {
 		return
 	}
-	c.looking = true
+	c.connecting = true
 	pause := c.w.between(c.wait/2, c.wait)
 	c.wait = min(max(2*c.wait, backoffMin), backoffMax)
 	c.w.after(pause, func() {
-		c.looking = false
+		c.connecting = false
 		if !c.alive() {
 			return
 		}
@@ -292,11 +290,11 @@ func (c *client) connect() {
 			c.connect()
 			return
 		}
-		st := &stream{client: c, server: &to.link, atNode: true, atAgent: true, heard: c.w.now, since: c.w.now,
+		st := &stream{client: c, server: &to.link, atNode: true, atAgent: true, lastReceived: c.w.now, since: c.w.now,
 			up: pipe{from: c.place, to: to.place}, down: pipe{from: to.place, to: c.place}}
 		c.stream = st
 		c.watch(st)
-		c.say(st, func() {
+		c.sendToAgent(st, func() {
 			if !st.atAgent {
 				return
 			}
@@ -304,29 +302,29 @@ func (c *client) connect() {
 				st.server.hosts[c.number].driver = st
 			}
 			st.server.streams = append(st.server.streams, st)
-			st.server.tell(st, leaderOrder(st.server.leader))
+			st.server.sendToNode(st, leaderOrder(st.server.leader))
 		})
 		c.opened(st)
 	})
 }
 
-// say sends something to the agent, which takes it in when it is awake.
-func (c *client) say(st *stream, arrive func()) {
+// sendToAgent sends a message to the agent, which handles it once it is not paused.
+func (c *client) sendToAgent(st *stream, arrive func()) {
 	s := st.server
-	c.w.send(&st.up, s.mine(func() {
+	c.w.send(&st.up, s.whileAlive(func() {
 		if st.atAgent {
-			s.heardFrom(c.node)
+			s.recordContact(c.node)
 			arrive()
 		}
 	}))
 }
 
-// watch ends a stream on which nothing was heard for long.
+// watch closes the stream after deadAfter without a message.
 func (c *client) watch(st *stream) {
-	c.w.after(st.heard.Add(deadAfter).Sub(c.w.now), func() {
+	c.w.after(st.lastReceived.Add(deadAfter).Sub(c.w.now), func() {
 		switch {
 		case c.stream != st || !c.alive():
-		case c.w.now.Sub(st.heard) >= deadAfter:
+		case c.w.now.Sub(st.lastReceived) >= deadAfter:
 			c.close(st)
 			c.connect()
 		default:
@@ -339,17 +337,17 @@ func (c *client) watch(st *stream) {
 func (c *client) close(st *stream) {
 	if c.stream == st {
 		c.stream = nil
-		c.rested(st)
+		c.resetBackoff(st)
 	}
 	if !st.atNode {
 		return
 	}
 	st.atNode = false
 	st.down.closed = true
-	c.w.send(&st.up, st.server.mine(func() { st.server.closed(st) }))
+	c.w.send(&st.up, st.server.whileAlive(func() { st.server.closed(st) }))
 }
 
-// vanish ends a stream without a word, as a machine does that stops.
+// vanish drops the stream without notifying the agent, as a machine crash does.
 func (c *client) vanish() {
 	if st := c.stream; st != nil {
 		st.atNode = false
@@ -358,24 +356,24 @@ func (c *client) vanish() {
 	}
 }
 
-// rested says that a stream which ended was there for long enough to be opened again at once.
-func (c *client) rested(st *stream) {
+// resetBackoff resets the reconnect delay if the closed stream had lasted long enough.
+func (c *client) resetBackoff(st *stream) {
 	if c.w.now.Sub(st.since) > backoffMax {
 		c.wait = backoffMin
 	}
 }
 
-// lost: the agent has ended the stream.
+// lost handles a stream that the agent has closed.
 func (c *client) lost(st *stream) {
 	st.atNode = false
 	st.down.closed = true
 	if c.stream == st {
 		c.stream = nil
-		c.rested(st)
+		c.resetBackoff(st)
 		switch {
 		case !c.alive():
-		case st.told:
-			c.tellLater()
+		case st.inventorySent:
+			c.scheduleInventory()
 		default:
 			c.connect()
 		}
@@ -388,7 +386,7 @@ func (c *client) leaveIfLeaderless(st *stream) {
 		return
 	}
 	st.leaving = true
-	c.w.after(c.w.between(leaderlessFirst, leaderlessMost), func() {
+	c.w.after(c.w.between(leaderlessMin, leaderlessMax), func() {
 		st.leaving = false
 		if c.stream == st && !st.server.leader.Self {
 			c.close(st)
@@ -397,7 +395,7 @@ func (c *client) leaveIfLeaderless(st *stream) {
 	})
 }
 
-// redirected goes to the agent that leads, if this one does not.
+// redirected reconnects to the leader if l names another agent, and reports whether it did.
 func (c *client) redirected(l *linkpb.Leader) bool {
 	if l == nil || l.Self {
 		return false

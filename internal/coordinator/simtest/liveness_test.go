@@ -44,12 +44,12 @@ func checkLiveness(t *testing.T, seed uint64, f fault, repaired bool) {
 	// Each fault gets another world, so that one seed covers every kind of cluster.
 	hash := fnv.New32a()
 	fmt.Fprint(hash, seed, f.name, repaired)
-	w := newWorld(uint64(hash.Sum32()), planted{})
-	if *whole {
-		w.story.all = func(line string) { fmt.Println(line) }
+	w := newWorld(uint64(hash.Sum32()), mutation{})
+	if *traceFlag {
+		w.trace.all = func(line string) { fmt.Println(line) }
 	}
 	s := newScenario(w, repaired)
-	if broken := w.breaks(func() { s.run(f) }); broken != "" {
-		t.Errorf("%s\nreproduce it with -rapid.seed=%d -drill.story", broken, seed)
+	if violated := w.catchViolation(func() { s.run(f) }); violated != "" {
+		t.Errorf("%s\nreproduce it with -rapid.seed=%d -drill.story", violated, seed)
 	}
 }

@@ -7,20 +7,20 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// flushPoll is as in package task.
+// flushPoll mirrors the interval in package task.
 const flushPoll = 5 * time.Second
 
 // unflushed reports whether the driver plugin lists the lane as live until its writes are flushed.
 func (k *keeper) unflushed() bool { return slices.Contains(k.node.unflushedLanes, string(k.lane)) }
 
-// markUnflushed precedes a run.
+// markUnflushed records, before a run starts, that the lane's writes will need a flush.
 func (k *keeper) markUnflushed(run *linkpb.Run) {
 	if run.GetFlushAfterClose() && !k.unflushed() {
 		k.node.unflushedLanes = append(k.node.unflushedLanes, string(k.lane))
 	}
 }
 
-// flushEndedLane has the driver plugin flush what a keeper has left.
+// flushEndedLane makes the driver plugin flush the writes of a keeper that has ended.
 func (n *node) flushEndedLane(lane string) {
 	if !slices.Contains(n.unflushedLanes, lane) {
 		return
@@ -31,7 +31,7 @@ func (n *node) flushEndedLane(lane string) {
 			return
 		}
 		n.clearUnflushed(lane)
-		n.helloAgain()
+		n.resendHello()
 	})
 }
 

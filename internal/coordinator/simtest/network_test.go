@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// place is where somebody is who can be reached, or not: agents and nodes have their
-// own, by number.
+// place is a network endpoint: a service, an agent or a node.
 type place int
 
 const (
@@ -16,11 +15,11 @@ const (
 	services
 )
 
-// network has a way from each place to each other.
+// network has a one-way route between every two places, which can be cut.
 type network struct {
 	cut [][]bool
-	// loses is one message in so many, of those that are not in a stream; 0 for none.
-	loses int
+	// lossOneIn drops one in this many messages outside streams. Zero drops none.
+	lossOneIn int
 }
 
 func newNetwork(places int) network {
@@ -31,8 +30,8 @@ func newNetwork(places int) network {
 	return n
 }
 
-// part closes or opens the ways between two places, one way only if it is said so.
-func (n *network) part(a, b place, cut, oneWay bool) {
+// setCut cuts or restores the routes between two places, or only the route from a to b if oneWay is set.
+func (n *network) setCut(a, b place, cut, oneWay bool) {
 	n.cut[a][b] = cut
 	if !oneWay {
 		n.cut[b][a] = cut
@@ -45,7 +44,7 @@ func (n *network) heal() {
 	}
 }
 
-// delay is how long a message is on its way: mostly a moment.
+// delay returns a random message latency, which is usually below 2 ms.
 func (w *world) delay() time.Duration {
 	if w.rng.IntN(200) == 0 {
 		return w.between(5*time.Millisecond, 300*time.Millisecond)
@@ -53,53 +52,53 @@ func (w *world) delay() time.Duration {
 	return time.Duration(100+w.rng.IntN(1900)) * time.Microsecond
 }
 
-func (w *world) passes(from, to place) bool { return !w.net.cut[from][to] && !w.oneIn(w.net.loses) }
+func (w *world) delivers(from, to place) bool {
+	return !w.net.cut[from][to] && !w.oneIn(w.net.lossOneIn)
+}
 
 var errNoAnswer = errors.New("no answer")
 
-// mind is a process that calls others: what it is told it takes in while it lives, and
-// when it is awake.
-type mind interface {
+// caller is a process that makes calls. It only handles responses while it is alive and not paused.
+type caller interface {
 	at() place
-	// mine makes of what it is to do something that does nothing once it has died.
-	mine(do func()) func()
+	// whileAlive wraps do so that it does nothing once the process has died.
+	whileAlive(do func()) func()
 }
 
-// call has a service do something for somebody, and hands on what it answers. The
-// question may be lost, and so may the answer: then it was done, and nobody knows. Who has
-// died since is told nothing.
-func call[T any](w *world, from mind, to place, do func() (T, error), answer func(T, error)) {
+// call simulates a request to a service and passes on the response. Either can be lost, so a failed call may still
+// have taken effect. A caller that has died gets no response.
+func call[T any](w *world, from caller, to place, do func() (T, error), respond func(T, error)) {
 	var out T
 	err := errNoAnswer
-	hear := from.mine(func() { answer(out, err) })
+	deliver := from.whileAlive(func() { respond(out, err) })
 	lost := func() {
 		wait := w.between(time.Millisecond, 50*time.Millisecond) // the connection is reset
 		if w.rng.IntN(4) == 0 {
 			wait = 5 * time.Second
 		}
-		w.after(wait, hear)
+		w.after(wait, deliver)
 	}
 	w.after(w.delay(), func() {
-		if !w.passes(from.at(), to) {
+		if !w.delivers(from.at(), to) {
 			lost()
 			return
 		}
 		w.events++
-		answered, failed := do()
+		result, failed := do()
 		w.after(w.delay(), func() {
-			if !w.passes(to, from.at()) {
+			if !w.delivers(to, from.at()) {
 				lost()
 				return
 			}
 			w.events++
-			out = answered
+			out = result
 			err = failed
-			hear()
+			deliver()
 		})
 	})
 }
 
-// pipe is one way of a stream: what is sent arrives in its order.
+// pipe is one direction of a stream. Messages arrive in order.
 type pipe struct {
 	from, to place
 	waiting  []func()
@@ -107,7 +106,7 @@ type pipe struct {
 	closed   bool
 }
 
-// resend is after how long a message is sent again that did not arrive.
+// resend is the retransmission delay for a message that did not arrive.
 const resend = 200 * time.Millisecond
 
 func (w *world) send(p *pipe, arrive func()) {

@@ -17,16 +17,15 @@ const (
 	memoryMiB    = 81559
 )
 
-// standing is what Nomad's servers say of a node.
-type standing int
+// nodeStatus is a node's status according to Nomad's servers.
+type nodeStatus int
 
 const (
-	ready standing = iota
+	ready nodeStatus = iota
 	down
 )
 
-// node is a machine: its GPUs, who uses them, its Nomad client with gangd's plugins, and
-// keepers.
+// node simulates a machine: its GPUs and their users, its Nomad client with gangd's plugins, and its keepers.
 type node struct {
 	w      *world
 	number int
@@ -35,22 +34,22 @@ type node struct {
 	uuids  []string
 	up     bool
 	boot   int
-	// users are the keepers whose ranks live on each GPU.
+	// users holds the keeper whose rank runs on each GPU.
 	users   [gpusPerNode]*keeper
 	keepers []*keeper
-	// driver, device are the streams of its plugins. The device plugin tells its GPUs and goes, and
-	// tells them again after a pause, if nothing was told since.
+	// driver and device are the plugins' link clients. The device plugin reports its GPUs and disconnects. It reports
+	// again after a delay, unless it has reported in the meantime.
 	driver, device *client
-	pause          time.Duration
-	tellings       int
+	inventoryDelay time.Duration
+	inventorySeq   int
 	notice         *linkpb.SpotNotice
-	// sick are GPUs that have failed, shown those that Nomad's servers know of.
-	sick, shown [gpusPerNode]bool
-	// closed: an operator lets nothing new start there.
-	closed bool
-	// outside: it has left gangd's pool.
+	// failed marks the GPUs that have failed, and failedInNomad those that Nomad's servers know about.
+	failed, failedInNomad [gpusPerNode]bool
+	// ineligible is true while an operator has made the node ineligible for scheduling.
+	ineligible bool
+	// outside is true while the node is not in gangd's pool.
 	outside bool
-	// diskFull: state_dir has no space. problem is the result of the latest self-check.
+	// diskFull is true while state_dir has no space. problem is the result of the latest self-check.
 	diskFull bool
 	problem  string
 	defects  defects
@@ -58,13 +57,13 @@ type node struct {
 	unflushedLanes []string
 	spool          spool
 
-	nomadSays   standing
-	heard       time.Time // by Nomad's servers
-	allocations []*allocation
+	nomadStatus   nodeStatus
+	lastHeartbeat time.Time // as received by Nomad's servers
+	allocations   []*allocation
 }
 
 func newNode(w *world, number int, at place) *node {
-	n := &node{w: w, number: number, place: at, id: fmt.Sprintf("node-%d", number), heard: w.now}
+	n := &node{w: w, number: number, place: at, id: fmt.Sprintf("node-%d", number), lastHeartbeat: w.now}
 	for g := range gpusPerNode {
 		n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", number, g))
 	}
@@ -75,16 +74,16 @@ func (n *node) String() string { return n.id }
 
 func (n *node) view() msg.NodeView {
 	v := msg.NodeView{
-		ID: n.id, Name: "client-" + n.id[len("node-"):], Ready: n.nomadSays == ready, Down: n.nomadSays == down, Eligible: !n.closed,
+		ID: n.id, Name: "client-" + n.id[len("node-"):], Ready: n.nomadStatus == ready, Down: n.nomadStatus == down, Eligible: !n.ineligible,
 		Domains: []string{fmt.Sprintf("l%d", n.number/nodesPerLeaf)}, Devices: make(map[string]msg.GPUView),
 	}
 	for i, u := range n.uuids {
-		v.Devices[u] = msg.GPUView{UUID: u, Index: i, Model: model, MemoryMiB: memoryMiB, Healthy: !n.shown[i]}
+		v.Devices[u] = msg.GPUView{UUID: u, Index: i, Model: model, MemoryMiB: memoryMiB, Healthy: !n.failedInNomad[i]}
 	}
 	return v
 }
 
-// changed has Nomad tell of the node, or that it is none of gangd's.
+// changed emits a Nomad event with the node's new state, or its removal from the pool.
 func (n *node) changed() {
 	if n.outside {
 		n.w.nomad.emit(msg.NodeRemoved{ID: n.id})
@@ -99,7 +98,7 @@ func (n *node) start() {
 	n.boot++
 	n.unflushedLanes = nil
 	n.startPlugins()
-	for _, al := range n.allocations { // what ran is gone
+	for _, al := range n.allocations { // their tasks did not survive the reboot
 		if k := al.keeper; k != nil {
 			n.report(func() { n.w.nomad.taskEnded(al, true, "its task was lost when the node went down") })
 		}
@@ -111,13 +110,13 @@ func (n *node) startPlugins() {
 	newPlugin := func() *client {
 		c := &client{node: n, wait: backoffMin}
 		c.alive = func() bool { return !c.exited }
-		c.take = func(o *linkpb.KeeperOrder) { c.redirected(o.GetLeader()) }
+		c.receive = func(o *linkpb.KeeperOrder) { c.redirected(o.GetLeader()) }
 		c.connect()
 		return c
 	}
 	if n.device == nil || n.device.exited {
 		n.device = newPlugin()
-		n.pause = retellFirst
+		n.inventoryDelay = reinventoryMin
 		n.device.opened = n.inventory
 	}
 	if n.driver == nil || n.driver.exited {
@@ -126,52 +125,52 @@ func (n *node) startPlugins() {
 	}
 }
 
-// hello says what the driver plugin says of its node.
+// hello sends the driver plugin's report about its node.
 func (n *node) hello(st *stream) {
 	hello := &linkpb.NodeHello{Protocol: link.Protocol, GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
 	hello.Address = n.id
 	hello.Uploads = slices.Clone(n.spool.uploads)
 	hello.Exits = n.recordedExits()
-	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
+	n.driver.sendToAgent(st, func() { st.server.forward(link.DriverHello{Hello: hello}) })
 	n.reportCache(st)
 }
 
-// inventory says what the device plugin says of the GPUs.
+// inventory sends the device plugin's report about the GPUs.
 func (n *node) inventory(st *stream) {
 	gpus := n.gpus()
-	n.device.say(st, func() {
-		st.server.hear(link.Inventory{GPUs: gpus})
+	n.device.sendToAgent(st, func() {
+		st.server.forward(link.Inventory{GPUs: gpus})
 		if st.server.leader.Self {
-			st.told = true
+			st.inventorySent = true
 			st.server.drop(st)
 		}
 	})
 }
 
-func (n *node) tellLater() {
-	n.tellings++
-	this := n.tellings
+func (n *node) scheduleInventory() {
+	n.inventorySeq++
+	this := n.inventorySeq
 	alive := n.device.alive
-	pause := n.w.between(n.pause/2, n.pause)
-	n.pause = min(4*n.pause, retellMost)
+	pause := n.w.between(n.inventoryDelay/2, n.inventoryDelay)
+	n.inventoryDelay = min(4*n.inventoryDelay, reinventoryMax)
 	n.w.after(pause, func() {
-		if alive() && n.tellings == this {
+		if alive() && n.inventorySeq == this {
 			n.device.connect()
 		}
 	})
 }
 
-// fails has a GPU fall ill, or get well. Nomad's servers hear of it seconds later.
-func (n *node) fails(gpu int, ill bool) {
-	n.sick[gpu] = ill
-	n.pause = retellFirst
+// setGPUFailed makes a GPU fail or recover. Nomad's servers learn of it seconds later.
+func (n *node) setGPUFailed(gpu int, failed bool) {
+	n.failed[gpu] = failed
+	n.inventoryDelay = reinventoryMin
 	if st := n.device.stream; n.up && st != nil {
 		n.inventory(st)
 	} else if n.up {
 		n.device.connect()
 	}
 	n.w.after(n.w.between(5*time.Second, 10*time.Second), func() {
-		n.shown = n.sick
+		n.failedInNomad = n.failed
 		n.changed()
 	})
 }
@@ -179,8 +178,8 @@ func (n *node) fails(gpu int, ill bool) {
 func (n *node) gpus() []*linkpb.Gpu {
 	out := make([]*linkpb.Gpu, len(n.uuids))
 	for i, u := range n.uuids {
-		out[i] = &linkpb.Gpu{Uuid: u, Index: uint32(i), Model: model, MemoryMib: memoryMiB, Healthy: !n.sick[i], Failed: n.sick[i]}
-		if n.sick[i] {
+		out[i] = &linkpb.Gpu{Uuid: u, Index: uint32(i), Model: model, MemoryMib: memoryMiB, Healthy: !n.failed[i], Failed: n.failed[i]}
+		if n.failed[i] {
 			out[i].Reason = "XID 79"
 		}
 		if n.defects.foreignUse[i] {
@@ -191,14 +190,14 @@ func (n *node) gpus() []*linkpb.Gpu {
 	return out
 }
 
-// crash ends all that runs on the node, for a time.
+// crash kills everything on the node, which reboots after d.
 func (n *node) crash(d time.Duration) {
 	if !n.up {
 		return
 	}
 	n.w.events++
 	n.w.counts["nodes crash"]++
-	n.w.note("%s crashes, for %v", n, d)
+	n.w.logf("%s crashes, for %v", n, d)
 	n.device.vanish()
 	n.driver.vanish()
 	n.device.exited = true
@@ -212,19 +211,19 @@ func (n *node) crash(d time.Duration) {
 	n.w.after(d, n.start)
 }
 
-// beat tells Nomad's servers that the client lives, or has them notice that it does not.
-func (n *node) beat() {
-	n.w.after(time.Second, n.beat)
+// heartbeatLoop sends the client's heartbeats to Nomad's servers, which mark the node down if they stop.
+func (n *node) heartbeatLoop() {
+	n.w.after(time.Second, n.heartbeatLoop)
 	o := n.w.nomad
 	switch {
 	case n.reaches(atNomad) && !n.defects.clientDown:
-		n.heard = n.w.now
-		if n.nomadSays == down {
-			n.nomadSays = ready
+		n.lastHeartbeat = n.w.now
+		if n.nomadStatus == down {
+			n.nomadStatus = ready
 			n.w.events++
 			n.changed()
 		}
-	case n.nomadSays == ready && n.w.now.Sub(n.heard) > heartbeat:
+	case n.nomadStatus == ready && n.w.now.Sub(n.lastHeartbeat) > heartbeatTTL:
 		n.w.events++
 		n.w.counts["nodes given up by Nomad"]++
 		o.nodeLost(n)
@@ -235,11 +234,11 @@ func (n *node) reaches(p place) bool {
 	return n.up && !n.w.net.cut[n.place][p] && !n.w.net.cut[p][n.place]
 }
 
-// hear has the client learn something of Nomad's servers, which it asks until it does.
-func (n *node) hear(do func()) {
+// viaNomad runs do once the client can reach Nomad's servers. It retries until then.
+func (n *node) viaNomad(do func()) {
 	n.w.after(n.w.delay(), func() {
 		if !n.reaches(atNomad) || n.defects.clientDown || n.driver.exited {
-			n.w.after(500*time.Millisecond, func() { n.hear(do) })
+			n.w.after(500*time.Millisecond, func() { n.viaNomad(do) })
 			return
 		}
 		n.w.events++
@@ -247,10 +246,10 @@ func (n *node) hear(do func()) {
 	})
 }
 
-// report has Nomad's servers learn something of the client.
-func (n *node) report(do func()) { n.hear(do) }
+// report delivers a client update to Nomad's servers.
+func (n *node) report(do func()) { n.viaNomad(do) }
 
-// startTask is what the driver plugin does for an allocation.
+// startTask simulates the driver plugin starting an allocation's task.
 func (n *node) startTask(al *allocation) {
 	if al.stop || al.keeper != nil {
 		return
@@ -266,7 +265,7 @@ func (n *node) startTask(al *allocation) {
 	startKeeper(n, al)
 }
 
-// stopTask ends it.
+// stopTask simulates the driver plugin stopping an allocation's task.
 func (n *node) stopTask(al *allocation) {
 	switch k := al.keeper; {
 	case k == nil:

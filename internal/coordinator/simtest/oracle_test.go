@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// The bounds of liveness, as docs/internals/development.md states them.
+// The liveness bounds, as stated in docs/internals/development.md.
 const (
 	// startBound limits how long a gang waits beside free, healthy GPUs, if the fault has not hit it.
 	startBound = 15 * time.Second
@@ -39,11 +39,11 @@ const oracleInterval = time.Second
 type oracle struct {
 	w     *world
 	gangs []*watchedGang
-	// damaged has the GPUs that the fault affects, by node number.
+	// damaged holds the GPUs that the fault affects, by node number.
 	damaged []cluster.Mask
 	// outage is true while a shared service is down. No gang has to start then.
 	outage bool
-	// hadOutage stays true after its end.
+	// hadOutage stays true after the outage has ended.
 	hadOutage bool
 	// returnsAt is when repaired GPUs and services must be in use again, or zero if none is pending.
 	returnsAt time.Time
@@ -53,7 +53,8 @@ type oracle struct {
 	delay time.Duration
 	// restartDelay is added only for the gangs that the fault has hit.
 	restartDelay time.Duration
-	// suspects is on how many nodes gangd may withhold healthy GPUs until suspectsUntil, because it has inferred a fault.
+	// suspects is the number of nodes on which gangd may withhold healthy GPUs until suspectsUntil, because it has
+	// inferred a fault.
 	suspects      int
 	suspectsUntil time.Time
 }
@@ -64,13 +65,13 @@ type watchedGang struct {
 	record    gang.Record
 	// recordIndex is Consul's index of the record.
 	recordIndex uint64
-	// hit is true if it was the fault's target, or was ever placed on a damaged GPU.
+	// hit is true if the gang was the fault's target, or was ever placed on a damaged GPU.
 	hit bool
-	// attempt and step are its latest progress. waited is the time since then for which it has fitted.
+	// attempt and step are the gang's latest progress. waited is how long it has since fit on free GPUs.
 	attempt *computation
 	step    int
 	waited  time.Duration
-	// reason is what the leader said when half of the bound had passed.
+	// reason is the leader's wait reason when half of the bound had passed.
 	reason string
 }
 
@@ -108,7 +109,7 @@ func (o *oracle) repair() {
 // recovering reports whether gangd may still avoid what has been repaired.
 func (o *oracle) recovering() bool { return o.w.now.Before(o.returnsAt) }
 
-// capacityRestored reports whether gangd has had to return all the GPUs that it will ever return.
+// capacityRestored reports whether the deadline has passed for all the GPUs that gangd must return to service.
 func (o *oracle) capacityRestored() bool {
 	permanent := o.suspectsUntil.Sub(o.w.now) > forever/2
 	return o.returnsAt.IsZero() && (o.suspects == 0 || permanent)
@@ -121,7 +122,7 @@ func (o *oracle) healthyGPUs() (count int) {
 	return count
 }
 
-// freeNodes counts the nodes that certainly have room for a member.
+// freeNodes counts the nodes that certainly have enough free GPUs for a member.
 func (o *oracle) freeNodes(gpus int) int {
 	return countNodes(gpus, o.unavailable(nil)) - o.suspects
 }
@@ -183,7 +184,7 @@ func (o *oracle) checkEnd(g *watchedGang) bool {
 }
 
 func (o *oracle) checkWait(g *watchedGang) {
-	if c := o.w.known[string(g.id)]; c != nil && len(c.states) > 1 && (c != g.attempt || len(c.states) != g.step) {
+	if c := o.w.latestAttempt[string(g.id)]; c != nil && len(c.states) > 1 && (c != g.attempt || len(c.states) != g.step) {
 		g.attempt = c
 		g.step = len(c.states)
 		g.waited = 0
@@ -227,7 +228,7 @@ func (o *oracle) fits(g *watchedGang, withheld int) bool {
 	return countNodes(g.spec.GPUsPerNode, o.unavailable(g))-withheld >= g.spec.GPUs/g.spec.GPUsPerNode
 }
 
-// countNodes counts the nodes that have so many GPUs beside their unavailable ones.
+// countNodes counts the nodes that have at least this many available GPUs.
 func countNodes(gpus int, unavailable []cluster.Mask) (nodes int) {
 	for _, taken := range unavailable {
 		if gpusPerNode-taken.Count() >= gpus {
@@ -237,7 +238,7 @@ func countNodes(gpus int, unavailable []cluster.Mask) (nodes int) {
 	return nodes
 }
 
-// unavailable returns the GPUs of each node that are damaged, or that other gangs than g use.
+// unavailable returns each node's GPUs that are damaged or used by a gang other than g.
 func (o *oracle) unavailable(g *watchedGang) []cluster.Mask {
 	gpus := slices.Clone(o.damaged)
 	for _, n := range o.w.nodes {
@@ -260,10 +261,10 @@ func (o *oracle) unavailable(g *watchedGang) []cluster.Mask {
 
 // runsProgram reports whether the lane has a gang's processes. An idle runner does not count.
 func (k *keeper) runsProgram() bool {
-	return k.run != nil && slices.ContainsFunc(k.run.ranks, (*rank).lives) && (k.mute() || !k.run.over)
+	return k.run != nil && slices.ContainsFunc(k.run.ranks, (*rank).isAlive) && (k.noProtocol() || !k.run.over)
 }
 
-// explain returns the leader's reason for a gang's state. It only serves the message of a failure.
+// explain returns the leader's reason for a gang's state, for use in failure messages.
 func (o *oracle) explain(g *watchedGang) string {
 	for _, a := range o.w.agents {
 		if a.term == nil || a.term.core == nil {
@@ -277,7 +278,7 @@ func (o *oracle) explain(g *watchedGang) string {
 }
 
 func (o *oracle) fail(g *watchedGang, format string, args ...any) {
-	o.w.noteNodes()
-	o.w.broken("gang %s of %d GPUs %s; it is %s in attempt %d: %s", cmp.Or(string(g.id), g.spec.Name), g.spec.GPUs,
+	o.w.logNodes()
+	o.w.failf("gang %s of %d GPUs %s; it is %s in attempt %d: %s", cmp.Or(string(g.id), g.spec.Name), g.spec.GPUs,
 		fmt.Sprintf(format, args...), cmp.Or(g.record.State, "not accepted"), g.record.Attempt, cmp.Or(o.explain(g), g.reason))
 }

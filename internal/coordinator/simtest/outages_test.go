@@ -14,7 +14,7 @@ import (
 )
 
 // template returns the version of a template.
-func (o *orchestrator) template(name string) (uint64, error) {
+func (o *fakeNomad) template(name string) (uint64, error) {
 	switch {
 	case o.down:
 		return 0, errNomadDown
@@ -31,7 +31,7 @@ func (wr *writer) probeTemplate(a msg.ProbeTemplate) {
 	}})
 }
 
-// outage starts a fault that is no gang's, and that should only delay gangs.
+// outage starts an infrastructure fault that should only delay gangs.
 func (w *world) outage(n *node) {
 	span := w.between(time.Second, 3*time.Minute)
 	switch w.rng.IntN(3) {
@@ -66,7 +66,7 @@ func (n *node) selfCheck() {
 	if n.diskFull {
 		n.problem = "no space left on device"
 	}
-	n.helloAgain()
+	n.resendHello()
 }
 
 // failStart fails a task on a full disk. Nomad's client reports in batches, after the plugin.
@@ -112,11 +112,11 @@ func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() 
 func TestOutagesSpendNoRetries(t *testing.T) {
 	counts := make(map[string]int)
 	for seed := range uint64(20) {
-		w := newWorld(seed+1, planted{})
-		w.calm()
+		w := newWorld(seed+1, mutation{})
+		w.stopFaults()
 		w.site.reliableSwitches = true // a failed load is the gang's fault
-		if broken := w.breaks(w.runWithOutages); broken != "" {
-			t.Fatalf("seed %d: %s\n%s", w.seed, broken, w.story.tail())
+		if violated := w.catchViolation(w.runWithOutages); violated != "" {
+			t.Fatalf("seed %d: %s\n%s", w.seed, violated, w.trace.tail())
 		}
 		for what, n := range w.counts {
 			counts[what] += n
@@ -130,22 +130,22 @@ func TestOutagesSpendNoRetries(t *testing.T) {
 }
 
 func (w *world) runWithOutages() {
-	w.pass(10 * time.Second)
+	w.runFor(10 * time.Second)
 	for range 8 {
 		if w.oneIn(3) {
 			w.outage(w.nodes[w.rng.IntN(len(w.nodes))])
 		}
 		w.users.submit()
-		w.pass(w.between(0, 3*time.Second))
+		w.runFor(w.between(0, 3*time.Second))
 	}
-	w.rest(time.Hour)
+	w.runUntilIdle(time.Hour)
 	w.checkEnds()
 	for id := range w.users.gangs {
 		rec := w.blobs.latestOf(id)
 		for _, a := range rec.Attempts {
 			w.counts[a.Failure]++
 			if rec.Failures > 0 || a.Party == gang.PartyGang {
-				w.broken("gang %s was charged for an outage: %+v", id, rec.Attempts)
+				w.failf("gang %s was charged for an outage: %+v", id, rec.Attempts)
 			}
 		}
 	}

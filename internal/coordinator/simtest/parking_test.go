@@ -15,7 +15,7 @@ import (
 	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// modelBytes is the size of every model. A lane has room for three.
+// modelBytes is the size of every model. A lane can park three.
 const modelBytes = 1 << 30
 
 // parkedModels share the template ddim. Two are versions of one name.
@@ -23,7 +23,7 @@ var parkedModels = []runner.Model{
 	{Name: "small"}, {Name: "large"}, {Name: "wan", Version: strings.Repeat("1", 64)}, {Name: "wan", Version: strings.Repeat("2", 64)},
 }
 
-// parks reports whether the world's template ddim has park_memory. Other worlds draw no numbers for parking.
+// parks reports whether the world's template ddim has park_memory. Other worlds draw no random numbers for parking.
 func (w *world) parks() bool { return w.seed%5 >= 3 }
 
 func (w *world) template(name string, version uint64) msg.Template {
@@ -50,7 +50,7 @@ func (w *world) chooseModel(spec *gang.Spec) {
 
 func modelParam(m runner.Model) string { return fmt.Sprintf(`"model":"%s@%s"`, m.Name, m.Version) }
 
-// reportCache says that the node has all versions on disk.
+// reportCache reports that the node has all model versions on disk.
 func (n *node) reportCache(st *stream) {
 	if !n.w.parks() {
 		return
@@ -61,7 +61,7 @@ func (n *node) reportCache(st *stream) {
 			report.Copies = append(report.Copies, weights.Copy{Digest: m.Version, State: weights.Ready, Bytes: modelBytes, Total: modelBytes})
 		}
 	}
-	n.driver.say(st, func() { st.server.hear(link.CacheReported{UUIDs: n.uuids, Report: report}) })
+	n.driver.sendToAgent(st, func() { st.server.forward(link.CacheReported{UUIDs: n.uuids, Report: report}) })
 }
 
 // rankModels are the models of a runner that parks.
@@ -69,21 +69,21 @@ type rankModels struct {
 	// held is nil unless the runner parks. It includes the models that are loading.
 	held   map[int]runner.Model
 	active int
-	// freeAt keeps the answers to foreground orders in order.
+	// freeAt is when the last foreground order completes. It keeps the responses in order.
 	freeAt time.Time
 }
 
-// checkModel: a gang runs only on its own model and version.
+// checkModel checks that a gang runs on its own model and version.
 func (w *world) checkModel(k *keeper, run *linkpb.Run) {
 	for _, r := range k.ranks {
 		active := r.models.held[r.models.active]
 		if r.models.held != nil && bytes.Contains(run.GetParams(), []byte(`"model"`)) && !bytes.Contains(run.GetParams(), []byte(modelParam(active))) {
-			w.broken("%s runs gang %s with the params %s on the model %+v", k, run.GetGang(), run.GetParams(), active)
+			w.failf("%s runs gang %s with the params %s on the model %+v", k, run.GetGang(), run.GetParams(), active)
 		}
 	}
 }
 
-// performParking reports whether the action is one of a lane that parks.
+// performParking performs a parking action, and returns false for any other action.
 func (k *keeper) performParking(a real.Action) bool {
 	switch a := a.(type) {
 	case real.OpenModel:
@@ -102,16 +102,16 @@ func (k *keeper) performParking(a real.Action) bool {
 	return true
 }
 
-// acceptParking has the ranks say hello, and wait for orders.
+// acceptParking makes the ranks send their hello and wait for orders.
 func (k *keeper) acceptParking() {
 	for _, r := range k.ranks {
 		r.models.held = make(map[int]runner.Model)
-		k.after(k.w.delay(), func() { r.say(runner.Hello{LocalRank: r.local, Parking: true}) })
+		k.after(k.w.delay(), func() { r.sendToKeeper(runner.Hello{LocalRank: r.local, Parking: true}) })
 	}
 }
 
-// broadcast has the ranks carry out an order. One of them may fail, unless it is for the lane's
-// first model: that would be the gang's failure.
+// broadcast makes the ranks execute an order. One rank may fail, except while loading the lane's first model, which
+// would count against the gang.
 func (k *keeper) broadcast(m runner.Message) {
 	failing := -1
 	load := k.w.between(20*time.Millisecond, 800*time.Millisecond)
@@ -128,7 +128,7 @@ func (k *keeper) broadcast(m runner.Message) {
 		case runner.Wake:
 			r.inOrder(func() { r.wake(m.ID, r.local == failing) })
 		case runner.Evict:
-			r.inOrder(func() { delete(r.models.held, m.ID); r.say(runner.Evicted(m)) })
+			r.inOrder(func() { delete(r.models.held, m.ID); r.sendToKeeper(runner.Evicted(m)) })
 		}
 	}
 }
@@ -146,11 +146,11 @@ func (r *rank) load(m runner.Load, took time.Duration, fails bool) {
 		case !wanted:
 		case fails:
 			r.w.counts["failed loads"]++
-			r.say(runner.ModelError{ID: m.ID, Class: runner.ClassLoad})
+			r.sendToKeeper(runner.ModelError{ID: m.ID, Class: runner.ClassLoad})
 		case m.MaxBytes > 0 && m.MaxBytes < modelBytes:
-			r.say(runner.ModelError{ID: m.ID, Class: runner.ClassTooLarge, Bytes: modelBytes})
+			r.sendToKeeper(runner.ModelError{ID: m.ID, Class: runner.ClassTooLarge, Bytes: modelBytes})
 		default:
-			r.say(runner.Loaded{ID: m.ID})
+			r.sendToKeeper(runner.Loaded{ID: m.ID})
 		}
 	})
 }
@@ -159,9 +159,9 @@ func (r *rank) wake(id int, fails bool) {
 	r.models.active = 0
 	if fails {
 		r.w.counts["failed wakes"]++
-		r.say(runner.ModelError{ID: id, Class: runner.ClassWake})
+		r.sendToKeeper(runner.ModelError{ID: id, Class: runner.ClassWake})
 		return
 	}
 	r.models.active = id
-	r.say(runner.Ready{ID: id, ModelDigest: "m"})
+	r.sendToKeeper(runner.Ready{ID: id, ModelDigest: "m"})
 }

@@ -32,7 +32,7 @@ var pipelineGraph = map[string][]string{
 
 const parallelDrafts = 2
 
-// newPipeline has params so large that it needs several transactions. Its stages are named pN-STAGE.
+// newPipeline returns a pipeline whose params are so large that it needs several transactions. Its stages are named pN-STAGE.
 func (u *users) newPipeline() *pipeline {
 	tag := fmt.Sprintf("p%d-", len(u.pipelines))
 	stage := func(name, array string, after ...gang.Dependency) gang.Spec {
@@ -68,9 +68,9 @@ func (u *users) submitPipeline(p *pipeline) {
 	if t == nil {
 		return
 	}
-	u.asks++
-	p.replies = append(p.replies, u.asks)
-	t.observe(msg.SubmitRequest{Specs: p.specs, Templates: map[string]msg.Template{"ddim": w.template("ddim", w.nomad.version)}, Reply: u.asks})
+	u.requests++
+	p.replies = append(p.replies, u.requests)
+	t.observe(msg.SubmitRequest{Specs: p.specs, Templates: map[string]msg.Template{"ddim": w.template("ddim", w.nomad.version)}, Reply: u.requests})
 }
 
 func (u *users) pipelineAnswered(a msg.Answer) {
@@ -80,7 +80,7 @@ func (u *users) pipelineAnswered(a msg.Answer) {
 		}
 		p.accepted = a.Err == nil || errors.Is(a.Err, gang.ErrTerminal)
 		for _, s := range a.Statuses {
-			u.gangs[s.ID] = &wish{spec: *s.Spec}
+			u.gangs[s.ID] = &userGang{spec: *s.Spec}
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (w *world) stagesOf(id gang.ID) (string, map[string]gang.Record) {
 	for _, other := range ids {
 		if of, stage := split(other); of == tag {
 			if _, twice := stages[stage]; twice {
-				w.broken("pipeline %s was accepted twice", tag)
+				w.failf("pipeline %s was accepted twice", tag)
 			}
 			stages[stage] = w.blobs.latestOf(other)
 		}
@@ -120,28 +120,28 @@ func (w *world) stagesOf(id gang.ID) (string, map[string]gang.Record) {
 
 func (w *world) inPipeline(id gang.ID) bool { return len(w.users.pipelines) > 0 && id[0] == 'p' }
 
-// checkPlacement: a gang of a pipeline holds GPUs only if the whole pipeline is durable, its
-// dependencies have durably ended as required, and its array is within its limit.
+// checkPlacement checks that a pipeline's gang holds GPUs only if the whole pipeline is durable, its dependencies
+// have durably ended as required, and its array is within its limit.
 func (w *world) checkPlacement(id gang.ID, state gang.State) {
 	if !w.inPipeline(id) || state != gang.Launching {
 		return
 	}
 	own, stages := w.stagesOf(id)
 	if len(stages) != gang.CountGangs(w.users.pipelines[0].specs) {
-		w.broken("%s is placed, but its pipeline has only %d gangs", id, len(stages))
+		w.failf("%s is placed, but its pipeline has only %d gangs", id, len(stages))
 	}
 	for _, stage := range pipelineGraph[own] {
 		if s := stages[stage].State; !s.Terminal() || s != gang.Succeeded && own != "cleanup" {
-			w.broken("%s is placed while %s is %s", id, stage, s)
+			w.failf("%s is placed while %s is %s", id, stage, s)
 		}
 	}
 	maps.DeleteFunc(stages, func(stage string, r gang.Record) bool { return !strings.HasPrefix(stage, "draft") || !r.State.Placed() })
 	if len(stages) > parallelDrafts {
-		w.broken("%d drafts are placed with %s", len(stages), id)
+		w.failf("%d drafts are placed with %s", len(stages), id)
 	}
 }
 
-// checkInputs: ranks receive exactly the published results of their dependencies.
+// checkInputs checks that ranks receive exactly the published results of their dependencies.
 func (w *world) checkInputs(run *linkpb.Run) {
 	id := gang.ID(run.GetGang())
 	if !w.inPipeline(id) || strings.Contains(run.GetGang(), "cleanup") {
@@ -153,40 +153,40 @@ func (w *world) checkInputs(run *linkpb.Run) {
 	if !slices.EqualFunc(got.Inputs["in"], pipelineGraph[own], func(part gang.InputPart, stage string) bool {
 		return part.Key == w.blobs.results[stages[stage].ID].Artifact.Key
 	}) {
-		w.broken("%s runs with the inputs %+v", id, got.Inputs)
+		w.failf("%s runs with the inputs %+v", id, got.Inputs)
 	}
 	w.counts["inputs passed on"] += len(got.Inputs["in"])
 }
 
-// excuseDependants allows the dependants of a cancelled gang to be cancelled.
-func (w *world) excuseDependants() {
-	for id, wish := range w.users.gangs {
+// allowDependentCancels allows the dependents of a canceled gang to be canceled.
+func (w *world) allowDependentCancels() {
+	for id, submitted := range w.users.gangs {
 		if !w.inPipeline(id) {
 			continue
 		}
 		own, stages := w.stagesOf(id)
 		if own != "cleanup" && slices.ContainsFunc(pipelineGraph[own], func(stage string) bool { return stages[stage].State == gang.Cancelled }) {
-			wish.cancelled = true
+			submitted.cancelled = true
 			w.counts["dependants cancelled"]++
 		}
 	}
 }
 
-func (w *world) playPipelines() string {
-	return w.breaks(func() {
+func (w *world) simulatePipelines() string {
+	return w.catchViolation(func() {
 		for range 2 {
 			w.users.submitPipeline(w.users.newPipeline())
-			w.trouble(1, 4+w.rng.IntN(10))
+			w.runWorkload(1, 4+w.rng.IntN(10))
 			w.users.cancel()
 		}
-		w.calm()
-		for limit := w.now.Add(time.Hour); slices.ContainsFunc(w.users.pipelines, func(p *pipeline) bool { return !p.accepted }); w.pass(time.Second) {
+		w.stopFaults()
+		for limit := w.now.Add(time.Hour); slices.ContainsFunc(w.users.pipelines, func(p *pipeline) bool { return !p.accepted }); w.runFor(time.Second) {
 			if w.now.After(limit) {
-				w.broken("a pipeline is never accepted")
+				w.failf("a pipeline is never accepted")
 			}
 		}
-		w.rest(2 * time.Hour)
-		w.excuseDependants()
+		w.runUntilIdle(2 * time.Hour)
+		w.allowDependentCancels()
 		w.checkEnds()
 	})
 }
@@ -194,15 +194,15 @@ func (w *world) playPipelines() string {
 var pipelineSeeds = flag.Uint64("drill.pipelines", 20, "drill: number of seeds for pipelines")
 
 func TestPipelinesRunInOrder(t *testing.T) {
-	if *again != 0 {
-		playAgain(t, (*world).playPipelines)
+	if *seedFlag != 0 {
+		replaySeed(t, (*world).simulatePipelines)
 		return
 	}
 	counts := map[string]int{"submissions interrupted": 0, "inputs passed on": 0, "dependants cancelled": 0, "archived": 0}
 	for seed := uint64(1); seed <= *pipelineSeeds; seed++ {
-		w := newWorld(seed, planted{})
-		if broken := w.playPipelines(); broken != "" {
-			t.Fatalf("%s\n%.20000s\nreproduce it with -drill.seed=%d", broken, w.story.tail(), seed)
+		w := newWorld(seed, mutation{})
+		if violated := w.simulatePipelines(); violated != "" {
+			t.Fatalf("%s\n%.20000s\nreproduce it with -drill.seed=%d", violated, w.trace.tail(), seed)
 		}
 		for what := range counts {
 			counts[what] += w.counts[what]

@@ -12,40 +12,40 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
-// planted are faults of gangd's own: the play has what gangd would do if it left out one
-// of its checks. The zero value is gangd as it is.
-type planted struct {
-	// noFence: transactions do not check who leads.
+// mutation selects deliberate bugs: the simulation behaves as if gangd lacked one of its safeguards. The zero value
+// is unmodified gangd.
+type mutation struct {
+	// noFence makes transactions skip the leadership check.
 	noFence bool
-	// noAdmission: who asks to be let in is let in.
+	// noAdmission admits every keeper that asks.
 	noAdmission bool
-	// noBarrier: once one member is ready, all are taken for ready.
+	// noBarrier treats all members as ready once one is.
 	noBarrier bool
-	// noManifest: what was saved counts without a manifest, as far as it is there.
+	// noManifest accepts checkpoints without a manifest, even incomplete ones.
 	noManifest bool
-	// noLook: a leader does not look whether Consul was set back.
-	noLook bool
-	// noStrays: jobs of lanes that have no record stay in Nomad.
-	noStrays bool
-	// noUndo: what the engine tried for a gang that does not fit stays taken.
+	// noEpochCheck keeps the leader from checking whether Consul was restored from a snapshot.
+	noEpochCheck bool
+	// noOrphanPurge leaves the Nomad jobs of lanes that have no record.
+	noOrphanPurge bool
+	// noUndo leaks the GPUs that the engine tentatively took for a gang that does not fit.
 	noUndo bool
-	// noGate: keepers write to the blob store without contact with the leader.
+	// noGate lets keepers write to the blob store without contact with the leader.
 	noGate bool
-	// noWrite: a lane becomes busy in memory only.
+	// noWrite makes a lane become busy in memory only.
 	noWrite bool
 }
 
-// ops are those of a transaction of a term.
-func (p planted) ops(ops api.TxnOps) api.TxnOps {
+// ops returns a transaction's operations, without the leadership check if noFence is set.
+func (p mutation) ops(ops api.TxnOps) api.TxnOps {
 	if !p.noFence {
 		return ops
 	}
-	ops[2].KV.Verb = api.KVSet // the log's head, which was compared, too
+	ops[2].KV.Verb = api.KVSet // the log head's check-and-set is a fence too
 	return ops[2:]
 }
 
-// heard is called before a core hears of a node.
-func (p planted) heard(s *server, in msg.Input) {
+// beforeInput is called before a core receives an input from a node.
+func (p mutation) beforeInput(s *server, in msg.Input) {
 	switch in := in.(type) {
 	case msg.KeeperAdmit:
 		if p.noAdmission && in.State == msg.KeeperNew {
@@ -64,15 +64,15 @@ func (p planted) heard(s *server, in msg.Input) {
 	}
 }
 
-// purges reports whether a purge is left out.
-func (p planted) purges(w *world, a msg.PurgeLane) bool {
-	return p.noStrays && w.lane(a.Lane).record == noRecord
+// skipsPurge reports whether the mutation drops this purge.
+func (p mutation) skipsPurge(w *world, a msg.PurgeLane) bool {
+	return p.noOrphanPurge && w.lane(a.Lane).record == noRecord
 }
 
-// stepped is called after a step of a core.
-func (p planted) stepped(t *term, happened []msg.Input) {
+// afterStep is called after each step of a core.
+func (p mutation) afterStep(t *term, inputs []msg.Input) {
 	submits := func(in msg.Input) bool { _, is := in.(msg.SubmitRequest); return is }
-	if !p.noUndo || !slices.ContainsFunc(happened, submits) {
+	if !p.noUndo || !slices.ContainsFunc(inputs, submits) {
 		return
 	}
 	c := t.core.Cluster()
@@ -86,10 +86,10 @@ func (p planted) stepped(t *term, happened []msg.Input) {
 	}
 }
 
-// Each check that gangd makes is needed, and a play finds out where one is left out.
-func TestPlantedFaultsAreFound(t *testing.T) {
+// Each of gangd's safeguards is necessary, and the simulation detects its removal.
+func TestSimulation_DetectsMutations(t *testing.T) {
 	const enough = 2_000_000 // events
-	for name, p := range map[string]planted{
+	for name, p := range map[string]mutation{
 		"no fence in transactions":             {noFence: true},
 		"no write gate":                        {noGate: true},
 		"no write of a changed record":         {noWrite: true},
@@ -97,24 +97,24 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 		"no start barrier":                     {noBarrier: true},
 		"no manifests of checkpoints":          {noManifest: true},
 		"no undo of a trial that failed":       {noUndo: true},
-		"no look whether Consul was set back":  {noLook: true},
-		"no purge of lanes that are forgotten": {noStrays: true},
+		"no look whether Consul was set back":  {noEpochCheck: true},
+		"no purge of lanes that are forgotten": {noOrphanPurge: true},
 	} {
-		play := (*world).play
-		if p.noLook || p.noStrays {
-			play = (*world).playSetBack
+		simulate := (*world).simulate
+		if p.noEpochCheck || p.noOrphanPurge {
+			simulate = (*world).simulateRestore
 		}
 		if p.noGate {
-			play = (*world).simulateIsolation
+			simulate = (*world).simulateIsolation
 		}
 		t.Run(name, func(t *testing.T) {
 			events := 0
 			for seed := uint64(1); events < enough; seed++ {
 				w := newWorld(seed, p)
-				broken := play(w)
+				violated := simulate(w)
 				events += w.events
-				if broken != "" {
-					t.Logf("found after %d events, in the play of seed %d: %s", events, seed, broken)
+				if violated != "" {
+					t.Logf("found after %d events, in the play of seed %d: %s", events, seed, violated)
 					return
 				}
 			}

@@ -13,44 +13,44 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// play plays a world to its end, and says which rule it breaks; empty for none.
-func (w *world) play() (broken string) {
-	return w.breaks(func() {
-		w.trouble(4+w.rng.IntN(20), 4+w.rng.IntN(30))
-		w.calm()
-		// What was under way when the troubles ended may take its time: a hung process two
-		// minutes, a gang that was killed again and again its pauses.
-		w.rest(2 * time.Hour)
+// simulate runs a world to its end. It returns the violated invariant, or "" if there is none.
+func (w *world) simulate() (violated string) {
+	return w.catchViolation(func() {
+		w.runWorkload(4+w.rng.IntN(20), 4+w.rng.IntN(30))
+		w.stopFaults()
+		// Work in progress can take long after the faults end: a process hangs for up to two minutes, and a gang that
+		// was killed repeatedly is in backoff.
+		w.runUntilIdle(2 * time.Hour)
 		w.checkEnds()
 	})
 }
 
-// breaks says which rule is broken by what happens; empty for none.
-func (w *world) breaks(happens func()) (broken string) {
+// catchViolation calls run and returns the invariant that it violates, or "" if there is none.
+func (w *world) catchViolation(run func()) (violated string) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case breach:
-			broken = r.what
+		case violation:
+			violated = r.what
 		default:
-			panic(fmt.Sprintf("seed %d: %v\n%s", w.seed, r, w.story.tail()))
+			panic(fmt.Sprintf("seed %d: %v\n%s", w.seed, r, w.trace.tail()))
 		}
 	}()
-	happens()
+	run()
 	return ""
 }
 
-// rest lets time pass until nothing is left to do.
-func (w *world) rest(within time.Duration) {
-	for limit := w.now.Add(within); w.atRest() != ""; {
+// runUntilIdle simulates until no work is left, and fails if that takes longer than within.
+func (w *world) runUntilIdle(within time.Duration) {
+	for limit := w.now.Add(within); w.pendingWork() != ""; {
 		if w.now.After(limit) {
 			for _, id := range slices.Sorted(maps.Keys(w.lanes)) {
 				if l := w.lanes[id]; l.states != (states{record: noRecord}) && l.job != jobEnded {
-					w.note("lane %s is %s", id, l.states)
+					w.logf("lane %s is %s", id, l.states)
 				}
 			}
-			w.noteNodes()
-			w.broken("%s after the troubles %s", within, w.atRest())
+			w.logNodes()
+			w.failf("%s after the troubles %s", within, w.pendingWork())
 		}
 		for range 1000 {
 			w.step()
@@ -58,27 +58,27 @@ func (w *world) rest(within time.Duration) {
 	}
 }
 
-// noteNodes tells what the leader knows of the nodes.
-func (w *world) noteNodes() {
+// logNodes adds the leader's view of the nodes to the trace.
+func (w *world) logNodes() {
 	t := w.leader()
 	if t == nil {
-		w.note("nobody leads")
+		w.logf("nobody leads")
 		return
 	}
 	for _, n := range t.core.Cluster().Nodes() {
-		w.note("%s holds %s for %v (%s), with %d free GPUs", t, n.ID, n.State, n.Why, n.Free().Count())
+		w.logf("%s holds %s for %v (%s), with %d free GPUs", t, n.ID, n.State, n.Why, n.Free().Count())
 		for _, g := range n.GPUs {
 			if !g.Healthy {
-				w.note("%s: %s", g.UUID, g.Reason)
+				w.logf("%s: %s", g.UUID, g.Reason)
 			}
 		}
 	}
 }
 
-// trouble has gangs submitted, and things go wrong meanwhile.
-func (w *world) trouble(gangs, faults int) {
+// runWorkload submits gangs and injects random faults between the submissions.
+func (w *world) runWorkload(gangs, faults int) {
 	for gangs+faults > 0 {
-		w.pass(w.between(0, 2*time.Second))
+		w.runFor(w.between(0, 2*time.Second))
 		switch {
 		case w.rng.IntN(gangs+faults) < gangs:
 			if w.users.submit() {
@@ -88,44 +88,44 @@ func (w *world) trouble(gangs, faults int) {
 			w.users.cancel()
 			faults--
 		default:
-			w.disturb()
+			w.injectFault()
 			faults--
 		}
 	}
 }
 
 var (
-	again = flag.Uint64("drill.seed", 0, "drill: play the world of this seed alone")
-	whole = flag.Bool("drill.story", false, "drill: tell all that happens, as it happens")
+	seedFlag  = flag.Uint64("drill.seed", 0, "drill: play the world of this seed alone")
+	traceFlag = flag.Bool("drill.story", false, "drill: tell all that happens, as it happens")
 )
 
-// playAgain plays the world that the flags name.
-func playAgain(t *testing.T, play func(*world) string) {
-	w := newWorld(*again, planted{})
-	if *whole {
-		w.story.all = func(line string) { fmt.Println(line) }
+// replaySeed runs the simulation for the seed in -drill.seed.
+func replaySeed(t *testing.T, simulate func(*world) string) {
+	w := newWorld(*seedFlag, mutation{})
+	if *traceFlag {
+		w.trace.all = func(line string) { fmt.Println(line) }
 	}
-	if broken := play(w); broken != "" {
-		t.Errorf("%s\n%s", broken, w.story.tail())
+	if violated := simulate(w); violated != "" {
+		t.Errorf("%s\n%s", violated, w.trace.tail())
 	}
 }
 
-// TestNothingIsLost plays worlds with all kinds of troubles. Once these are over every gang
-// that was accepted ends well, once, and nothing is left of it.
+// TestNothingIsLost simulates clusters under all kinds of faults. Once the faults end, every accepted gang must
+// succeed exactly once and leave nothing behind.
 func TestNothingIsLost(t *testing.T) {
-	if *again != 0 {
-		playAgain(t, (*world).play)
+	if *seedFlag != 0 {
+		replaySeed(t, (*world).simulate)
 		return
 	}
-	met := make(map[states]int)
+	coverage := make(map[states]int)
 	counts := make(map[string]int)
-	soak.Check(t, leastEvents, func(rt *rapid.T) int {
-		w := newWorld(rapid.Uint64Min(1).Draw(rt, "seed"), planted{})
-		if broken := w.play(); broken != "" {
-			rt.Fatalf("%s\n%s\nplay it again with -drill.seed=%d, and -drill.story for all of it", broken, w.story.tail(), w.seed)
+	soak.Check(t, minEvents, func(rt *rapid.T) int {
+		w := newWorld(rapid.Uint64Min(1).Draw(rt, "seed"), mutation{})
+		if violated := w.simulate(); violated != "" {
+			rt.Fatalf("%s\n%s\nplay it again with -drill.seed=%d, and -drill.story for all of it", violated, w.trace.tail(), w.seed)
 		}
-		for s, n := range w.met {
-			met[s] += n
+		for s, n := range w.coverage {
+			coverage[s] += n
 		}
 		for what, n := range w.counts {
 			counts[what] += n
@@ -133,8 +133,8 @@ func TestNothingIsLost(t *testing.T) {
 		return w.events
 	})
 	t.Logf("what happened: %v", counts)
-	t.Logf("lanes were in %d states (record/Nomad/node): %v", len(met), slices.Sorted(func(yield func(string) bool) {
-		for s, n := range met {
+	t.Logf("lanes were in %d states (record/Nomad/node): %v", len(coverage), slices.Sorted(func(yield func(string) bool) {
+		for s, n := range coverage {
 			if !yield(fmt.Sprintf("%s %d", s, n)) {
 				return
 			}
@@ -142,21 +142,21 @@ func TestNothingIsLost(t *testing.T) {
 	}))
 }
 
-// leastEvents are those of a run of the tests.
-const leastEvents = 300_000
+// minEvents is the minimum number of events in one run of the test.
+const minEvents = 300_000
 
-// The same seed gives the same play, event by event.
-func TestASeedIsAPlay(t *testing.T) {
-	told := func() (all []string) {
-		w := newWorld(7, planted{})
-		w.story.all = func(line string) { all = append(all, line) }
-		if broken := w.play(); broken != "" {
-			t.Errorf("%s", broken)
+// The same seed produces the same trace, event by event.
+func TestSimulation_IsDeterministic(t *testing.T) {
+	trace := func() (all []string) {
+		w := newWorld(7, mutation{})
+		w.trace.all = func(line string) { all = append(all, line) }
+		if violated := w.simulate(); violated != "" {
+			t.Errorf("%s", violated)
 		}
 		return all
 	}
-	one := told()
-	two := told()
+	one := trace()
+	two := trace()
 	for i := range min(len(one), len(two)) {
 		if one[i] != two[i] {
 			t.Fatalf("line %d is %q, and %q when it is played again", i, one[i], two[i])

@@ -24,7 +24,7 @@ const (
 const failingStep = 2
 
 // finite reports whether a rank's values are finite after a step.
-func (s *share) finite(step int, r *rank) bool {
+func (s *laneRun) finite(step int, r *rank) bool {
 	diverges := s.bug == alwaysDiverges || s.bug == divergesOnce && s.run.Number == 1
 	switch {
 	case step < failingStep:
@@ -36,7 +36,7 @@ func (s *share) finite(step int, r *rank) bool {
 }
 
 // failsAt makes the ranks crash or hang instead of completing a step, and reports whether they do.
-func (s *share) failsAt(step int) bool {
+func (s *laneRun) failsAt(step int) bool {
 	defects := s.keeper.node.defects
 	switch {
 	case step < failingStep:
@@ -47,15 +47,15 @@ func (s *share) failsAt(step int) bool {
 		s.ranks[0].exit(process.Exit{Code: 1}, true)
 		return true
 	case defects.fabricDown && s.spansNodes():
-		s.broke()
+		s.rankLost()
 		return true
 	}
 	return false
 }
 
 func (c *computation) spansNodes() bool {
-	for _, s := range c.shares {
-		if s.keeper.node != c.shares[0].keeper.node {
+	for _, s := range c.laneRuns {
+		if s.keeper.node != c.laneRuns[0].keeper.node {
 			return true
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// state is what all ranks of a gang have computed together. It follows from the gang and
-// the steps that were done, whatever befell them.
+// state is the joint result of a gang's ranks so far. It depends only on the gang and the number of completed steps,
+// not on any faults.
 type state uint64
 
 func (s state) after(step int) state {
@@ -26,7 +26,7 @@ func (s state) after(step int) state {
 
 func (s state) sum() string { return fmt.Sprintf("%064x", uint64(s)) }
 
-// startOf is the state with which a gang begins.
+// startOf returns a gang's initial state.
 func startOf(id string) state {
 	s := state(len(id))
 	for i := range len(id) {
@@ -35,7 +35,7 @@ func startOf(id string) state {
 	return s
 }
 
-// resultOf is what a gang comes to.
+// resultOf returns a gang's correct state after the given number of steps.
 func resultOf(id string, steps int) state {
 	s := startOf(id)
 	for i := range steps {
@@ -48,47 +48,47 @@ func resultOf(id string, steps int) state {
 type rank struct {
 	*keeper
 	local, gpu int
-	// hung processes do nothing, and outlive any kill.
+	// hung is true while the process does nothing and survives any kill.
 	hung bool
-	// of is the run that it was started for, where it does not stay.
-	of     runner.Attempt
-	models rankModels
+	// attempt is the run that the process was started for. It is zero for a long-lived runner.
+	attempt runner.Attempt
+	models  rankModels
 }
 
-func (r *rank) lives() bool { return slices.Contains(r.ranks, r) }
+func (r *rank) isAlive() bool { return slices.Contains(r.ranks, r) }
 
-// say tells the keeper something.
-func (r *rank) say(m runner.Message) {
-	if r.lives() && !r.hung {
+// sendToKeeper sends a message to the keeper.
+func (r *rank) sendToKeeper(m runner.Message) {
+	if r.isAlive() && !r.hung {
 		r.handle(real.Said{Local: r.local, Message: m})
 	}
 }
 
 // exit ends the process.
 func (r *rank) exit(how process.Exit, unasked bool) {
-	if !r.lives() || r.hung {
+	if !r.isAlive() || r.hung {
 		return
 	}
-	r.leave()
-	r.handle(real.Exited{Local: r.local, Exit: how, Unasked: unasked, Of: r.of})
+	r.remove()
+	r.handle(real.Exited{Local: r.local, Exit: how, Unasked: unasked, Of: r.attempt})
 	r.ended()
 }
 
-// leave takes the process out of its lane. One that hangs keeps its GPU.
-func (r *rank) leave() {
+// remove removes the process from its lane. A hung process keeps its GPU.
+func (r *rank) remove() {
 	r.ranks = slices.DeleteFunc(r.ranks, func(o *rank) bool { return o == r })
 	if !r.hung {
 		r.free()
 	}
 	if r.run != nil {
-		r.run.broke()
+		r.run.rankLost()
 	}
 }
 
 // unblock ends the system call in which the process hangs. A kill takes effect then.
 func (r *rank) unblock() {
 	r.hung = false
-	if !r.lives() {
+	if !r.isAlive() {
 		r.free()
 	}
 	r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, true)
@@ -100,111 +100,110 @@ func (r *rank) free() {
 	}
 }
 
-// computation is one attempt of a gang, over all nodes: a step is done when all ranks do it.
+// computation is one attempt of a gang across all its nodes. A step completes when all ranks complete it.
 type computation struct {
-	w      *world
-	run    runner.Attempt
-	world  int
-	steps  int
-	mute   bool
-	pace   time.Duration
-	shares []*share
-	from   int // the step that it began with
-	states []state
-	busy   bool
-	lost   bool // a rank is gone, which the others may have noticed
-	lie    lie
-	bug    bug
+	w          *world
+	run        runner.Attempt
+	world      int
+	steps      int
+	noProtocol bool
+	stepTime   time.Duration
+	laneRuns   []*laneRun
+	from       int // the step at which it started
+	states     []state
+	busy       bool
+	lost       bool // a rank is gone, which the others may have noticed
+	corruption corruption
+	bug        bug
 }
 
-// lie is a rank that computes wrongly in one step: what it has then is wrong, and with the
-// next step what all have.
-type lie struct {
+// corruption makes one rank miscompute one step. That rank's state is wrong after the step, and all ranks' states
+// after the next.
+type corruption struct {
 	step, rank int
-	// unheard is what computation.unheard was before.
-	unheard int
+	// reportGaps is the value of computation.reportGaps before the corruption.
+	reportGaps int
 }
 
-// share is the part that a lane's ranks have in a computation.
-type share struct {
+// laneRun is one lane's part of a computation.
+type laneRun struct {
 	*computation
 	keeper *keeper
 	first  int
 	ranks  []*rank
 	done   int
-	// asked is the step at which they are to save, hold that they are to wait there;
-	// taken is the one that they saved last.
-	asked, taken int
-	hold         bool
-	over         bool
+	// saveAt is the step at which the ranks must save, and hold makes them wait there. lastSaved is the step that
+	// they saved last.
+	saveAt, lastSaved int
+	hold              bool
+	over              bool
 }
 
-// join has the ranks of a lane take part in a run: that of which member 0 is at the port.
-func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state) *share {
+// join adds a lane's ranks to the computation whose member 0 listens on port.
+func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state) *laneRun {
 	name := runner.Attempt{Gang: run.GetGang(), Number: int(run.GetAttempt())}
 	c := w.ports[port]
 	if c == nil {
-		c = &computation{w: w, run: name, world: int(run.GetWorld()), from: from, mute: k.mute(), states: []state{at}, pace: w.between(20*time.Millisecond, 200*time.Millisecond)}
+		c = &computation{w: w, run: name, world: int(run.GetWorld()), from: from, noProtocol: k.noProtocol(), states: []state{at}, stepTime: w.between(20*time.Millisecond, 200*time.Millisecond)}
 		if _, err := fmt.Sscanf(string(run.GetParams()), `{"steps":%d`, &c.steps); err != nil {
-			w.broken("%v has the parameters %s: %v", name, run.GetParams(), err)
+			w.failf("%v has the parameters %s: %v", name, run.GetParams(), err)
 		}
-		c.pace = cmp.Or(w.site.stepTime, c.pace)
+		c.stepTime = cmp.Or(w.site.stepTime, c.stepTime)
 		c.bug = bug(field(run.GetParams(), "bug"))
 		if from == 0 {
 			c.states[0] = startOf(name.Gang)
 		}
 		w.ports[port] = c
 		w.running[name] = c
-		w.known[name.Gang] = c
+		w.latestAttempt[name.Gang] = c
 	}
 	if c.from != from || c.world != int(run.GetWorld()) {
-		w.broken("members of %v go on from the steps %d and %d, of %d and %d ranks", name, c.from, from, c.world, run.GetWorld())
+		w.failf("members of %v go on from the steps %d and %d, of %d and %d ranks", name, c.from, from, c.world, run.GetWorld())
 	}
-	s := &share{computation: c, keeper: k, first: int(run.GetFirstRank()), ranks: slices.Clone(k.ranks), done: from}
-	c.shares = append(c.shares, s)
-	w.after(w.delay(), c.goOn)
+	s := &laneRun{computation: c, keeper: k, first: int(run.GetFirstRank()), ranks: slices.Clone(k.ranks), done: from}
+	c.laneRuns = append(c.laneRuns, s)
+	w.after(w.delay(), c.advance)
 	return s
 }
 
 func (c *computation) stateAt(step int) state { return c.states[step-c.from] }
 
-// part is what a rank saves after a step.
-func (s *share) part(step, local int) part {
-	p := part{s.stateAt(step), s.first + local}
-	if s.lies(step, p.rank) {
+// shard returns what a rank saves after a step.
+func (s *laneRun) shard(step, local int) shardData {
+	p := shardData{s.stateAt(step), s.first + local}
+	if s.corrupts(step, p.rank) {
 		p.state++
 	}
 	return p
 }
 
-func (c *computation) lies(step, rank int) bool {
-	return c.lie.step == step && c.lie.rank == rank && step > 0
+func (c *computation) corrupts(step, rank int) bool {
+	return c.corruption.step == step && c.corruption.rank == rank && step > 0
 }
 
-// unheard counts what may have kept a leader from hearing of a step: that another took
-// over, or that the stream of a keeper broke.
-func (c *computation) unheard() int {
+// reportGaps counts the events that may have kept a leader from receiving a step report: failovers and broken keeper streams.
+func (c *computation) reportGaps() int {
 	n := c.w.terms
-	for _, s := range c.shares {
-		n += s.keeper.breaks
+	for _, s := range c.laneRuns {
+		n += s.keeper.disconnects
 	}
 	return n
 }
 
-// isHeard reports whether the leader hears all ranks, and not one who was deposed and has yet
+// leaderReceivesAll reports whether all ranks are connected to the real leader, and not to a deposed one that has yet
 // to notice.
-func (c *computation) isHeard() bool {
-	return !slices.ContainsFunc(c.shares, func(s *share) bool {
+func (c *computation) leaderReceivesAll() bool {
+	return !slices.ContainsFunc(c.laneRuns, func(s *laneRun) bool {
 		st := s.keeper.stream
 		return st == nil || st.server.session == "" || st.server.session != c.w.store.holder()
 	})
 }
 
-// whole reports whether all ranks are there, and can do the next step.
-func (c *computation) whole() bool {
+// canStep reports whether all ranks are present and can run the next step.
+func (c *computation) canStep() bool {
 	ranks := 0
-	for _, s := range c.shares {
-		if s.over || s.keeper.frozen || len(s.keeper.ranks) < len(s.ranks) || s.done != c.from+len(c.states)-1 || s.hold && s.asked == s.done {
+	for _, s := range c.laneRuns {
+		if s.over || s.keeper.frozen || len(s.keeper.ranks) < len(s.ranks) || s.done != c.from+len(c.states)-1 || s.hold && s.saveAt == s.done {
 			return false
 		}
 		for _, r := range s.ranks {
@@ -217,16 +216,16 @@ func (c *computation) whole() bool {
 	return ranks == c.world
 }
 
-// goOn does the next step, if all ranks do.
-func (c *computation) goOn() {
-	if c.busy || !c.whole() {
+// advance runs the next step if all ranks can.
+func (c *computation) advance() {
+	if c.busy || !c.canStep() {
 		return
 	}
 	c.busy = true
 	last := c.from + len(c.states) - 1
-	c.w.after(c.pace, func() {
+	c.w.after(c.stepTime, func() {
 		c.busy = false
-		if !c.whole() {
+		if !c.canStep() {
 			return
 		}
 		if last == c.steps {
@@ -234,18 +233,18 @@ func (c *computation) goOn() {
 			return
 		}
 		next := c.states[last-c.from].after(last)
-		if c.lie.step == last && last > 0 {
+		if c.corruption.step == last && last > 0 {
 			next++
 		}
 		c.states = append(c.states, next)
-		for _, s := range c.shares {
+		for _, s := range c.laneRuns {
 			c.w.after(c.w.delay(), func() { s.complete(last + 1) })
 		}
 	})
 }
 
-// complete tells of a step, and saves it if that was asked.
-func (s *share) complete(step int) {
+// complete reports a step, and saves it if a checkpoint was requested.
+func (s *laneRun) complete(step int) {
 	if s.over || s.keeper.dead {
 		return
 	}
@@ -254,98 +253,98 @@ func (s *share) complete(step int) {
 	}
 	s.done = step
 	for i, r := range s.ranks {
-		if r.of == (runner.Attempt{}) { // else it speaks no protocol
-			r.say(runner.Step{Attempt: s.run, I: step, N: s.steps, Millis: float64(s.pace.Milliseconds()), CRC: uint32(s.part(step, i).state), Finite: s.finite(step, r)})
+		if r.attempt == (runner.Attempt{}) { // otherwise it is an ordinary program
+			r.sendToKeeper(runner.Step{Attempt: s.run, I: step, N: s.steps, Millis: float64(s.stepTime.Milliseconds()), CRC: uint32(s.shard(step, i).state), Finite: s.finite(step, r)})
 		}
 	}
-	if s.mute && step%10 == 0 { // the program prints its progress
+	if s.noProtocol && step%10 == 0 { // the program prints its progress
 		s.keeper.handle(real.Active{Attempt: s.run, LastLine: fmt.Sprint("step ", step)})
 	}
-	if s.asked == step {
-		s.taken = step
+	if s.saveAt == step {
+		s.lastSaved = step
 		for _, r := range s.ranks {
 			saved := runner.Checkpoint{Attempt: s.run, I: step, Path: "shard", SHA256: "-", Bytes: 8}
-			if s.w.oneIn(s.w.troubles.unsaved) { // its disk is full
+			if s.w.oneIn(s.w.faultRates.unsaved) { // its disk is full
 				s.w.counts["shards not written"]++
 				saved = runner.Checkpoint{Attempt: s.run, I: step}
 			}
-			s.keeper.after(s.w.delay(), func() { r.say(saved) })
+			s.keeper.after(s.w.delay(), func() { r.sendToKeeper(saved) })
 		}
 	}
-	s.goOn()
+	s.advance()
 }
 
-// ask takes the order to save.
-func (s *share) ask(o runner.CheckpointOrder) {
+// requestSave handles an order to save a checkpoint.
+func (s *laneRun) requestSave(o runner.CheckpointOrder) {
 	if s.over || o.Attempt != s.run {
 		return
 	}
-	if o.AtStep <= s.done && o.AtStep != s.taken {
+	if o.AtStep <= s.done && o.AtStep != s.lastSaved {
 		for _, r := range s.ranks {
-			s.keeper.after(s.w.delay(), func() { r.say(runner.Checkpoint{Attempt: s.run, I: s.done}) })
+			s.keeper.after(s.w.delay(), func() { r.sendToKeeper(runner.Checkpoint{Attempt: s.run, I: s.done}) })
 		}
 	}
-	s.asked = o.AtStep
+	s.saveAt = o.AtStep
 	s.hold = o.Hold
-	s.w.after(s.w.delay(), s.goOn)
+	s.w.after(s.w.delay(), s.advance)
 }
 
-// finish has all ranks give what they came to.
+// finish makes all ranks report their results.
 func (c *computation) finish() {
-	for _, s := range c.shares {
+	for _, s := range c.laneRuns {
 		s.over = true
 		for i, r := range s.ranks {
 			result := runner.Result{Attempt: c.run}
 			wait := c.w.delay()
 			if s.first+i == 0 {
 				result.Path = c.states[c.steps-c.from].sum()
-				wait += c.w.between(0, 300*time.Millisecond) // it decodes
+				wait += c.w.between(0, 300*time.Millisecond) // rank 0 decodes the output
 			}
 			s.keeper.after(wait, func() {
-				if r.of != (runner.Attempt{}) {
+				if r.attempt != (runner.Attempt{}) {
 					r.exit(process.Exit{}, true)
 					return
 				}
-				r.say(result)
+				r.sendToKeeper(result)
 			})
 		}
 	}
 }
 
-// cancel has the ranks end the run.
-func (s *share) cancel() {
+// cancel makes the ranks end the run.
+func (s *laneRun) cancel() {
 	if s.over {
 		return
 	}
-	s.leave()
+	s.abort()
 	for _, r := range s.ranks {
 		s.keeper.after(s.w.delay(), func() {
-			r.say(runner.Failure{Attempt: s.run, Error: runner.Error{Class: runner.ClassCancelled}})
+			r.sendToKeeper(runner.Failure{Attempt: s.run, Error: runner.Error{Class: runner.ClassCancelled}})
 		})
 	}
 }
 
-func (s *share) leave() {
+func (s *laneRun) abort() {
 	s.over = true
-	s.broke()
+	s.rankLost()
 }
 
-// broke: a rank is gone. The others notice, some time, or wait for it.
-func (c *computation) broke() {
+// rankLost handles the loss of a rank. The other lanes' ranks notice after a delay.
+func (c *computation) rankLost() {
 	if c.lost {
 		return
 	}
 	c.lost = true
-	for _, s := range c.shares {
+	for _, s := range c.laneRuns {
 		if s.over || len(s.keeper.ranks) < len(s.ranks) {
 			continue
 		}
 		r := s.ranks[c.w.rng.IntN(len(s.ranks))]
 		s.keeper.after(c.w.between(time.Millisecond, 200*time.Millisecond), func() {
-			if !s.over && r.of != (runner.Attempt{}) {
+			if !s.over && r.attempt != (runner.Attempt{}) {
 				r.exit(process.Exit{Code: 1}, true)
 			} else if !s.over {
-				r.say(runner.Failure{Attempt: c.run, Error: runner.Error{Class: runner.ClassPeerLost, Retryable: true, Message: "a rank is gone"}})
+				r.sendToKeeper(runner.Failure{Attempt: c.run, Error: runner.Error{Class: runner.ClassPeerLost, Retryable: true, Message: "a rank is gone"}})
 			}
 		})
 	}

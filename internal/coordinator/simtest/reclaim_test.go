@@ -11,8 +11,8 @@ import (
 
 var reclaimSeeds = flag.Uint64("drill.reclaims", 6, "drill: number of seeds for reclaims and moves")
 
-// playReclaims disturbs long, checkpointed gangs of one tier. No tenant has a guarantee.
-func (w *world) playReclaims() string {
+// simulateReclaims injects faults into long, checkpointed gangs of one tier. No tenant has a guarantee.
+func (w *world) simulateReclaims() string {
 	r := &w.rules.Rules
 	r.Reclaim = scheduler.ReclaimCheckpointed
 	r.Consolidate = true
@@ -25,7 +25,7 @@ func (w *world) playReclaims() string {
 			}
 		}
 	}
-	w.users.longer = 60
+	w.users.extraSteps = 60
 	w.users.edit = func(s *gang.Spec) {
 		s.Template = "ddim"
 		s.Tier = "production"
@@ -37,20 +37,20 @@ func (w *world) playReclaims() string {
 		s.MembersPerNode = 0
 		s.Elastic = nil
 	}
-	return w.play()
+	return w.simulate()
 }
 
 func TestReclaimedAndMovedGangsFinish(t *testing.T) {
-	if *again != 0 {
-		playAgain(t, (*world).playReclaims)
+	if *seedFlag != 0 {
+		replaySeed(t, (*world).simulateReclaims)
 		return
 	}
 	reclaims := 0
 	moves := 0
 	for seed := uint64(1); seed <= *reclaimSeeds || min(reclaims, moves) == 0 && seed <= 100; seed++ {
-		w := newWorld(seed, planted{})
-		if broken := w.playReclaims(); broken != "" {
-			t.Fatalf("%s\n%.20000s\nreproduce it with -drill.seed=%d", broken, w.story.tail(), seed)
+		w := newWorld(seed, mutation{})
+		if violated := w.simulateReclaims(); violated != "" {
+			t.Fatalf("%s\n%.20000s\nreproduce it with -drill.seed=%d", violated, w.trace.tail(), seed)
 		}
 		reclaims = reclaims + w.counts[string(scheduler.Preempted)]
 		moves = moves + w.counts[string(scheduler.Moved)]

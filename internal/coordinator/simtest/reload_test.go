@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// reload gives some agents other rules for a while, so that failovers also change them.
+// reload temporarily gives some agents different scheduling rules, so that failovers also change the rules.
 func (w *world) reload() {
 	w.counts["reloads"]++
 	changed := w.drawRules()

@@ -15,7 +15,7 @@ import (
 
 // addOverrides turns a third of the worlds into sweeps: most gangs bring a command, and some need other lanes.
 func (w *world) addOverrides(spec *gang.Spec, steps int) {
-	if w.seed%3 != 2 || w.users.longer > 0 || spec.Checkpoint != nil || steps%8 == 0 {
+	if w.seed%3 != 2 || w.users.extraSteps > 0 || spec.Checkpoint != nil || steps%8 == 0 {
 		return
 	}
 	spec.Template = "script"
@@ -36,31 +36,31 @@ func (w *world) addOverrides(spec *gang.Spec, steps int) {
 	w.must((&gang.OverridePolicy{Allow: gang.OverrideNames}).Admit(spec, true))
 }
 
-// checkPrepare: a lane is prepared again only when it is clean, and only for its tenant.
+// checkPrepare checks that a lane is only prepared again when it is clean, and only for the same tenant.
 func (k *keeper) checkPrepare(a real.Prepare) {
 	if before := k.preparedFor; before != nil {
 		k.w.counts["lanes reset and reused"]++
 		has := func(r *linkpb.Run, text string) bool { return bytes.Contains(r.GetOverrides(), []byte(text)) }
 		if k.dirty || before.GetTenant() != a.For.GetTenant() ||
 			has(before, "alone") || has(a.For, "alone") || has(before, "processes") != has(a.For, "processes") {
-			k.w.broken("%s was prepared for %v, and now for %v", k, before, a.For)
+			k.w.failf("%s was prepared for %v, and now for %v", k, before, a.For)
 		}
 	}
 	k.preparedFor = a.For
 	k.dirty = true
 }
 
-// checkPrepared: a run has its own overrides, and no other's.
+// checkPrepared checks that a run has its own overrides and not another run's.
 func (k *keeper) checkPrepared(run *linkpb.Run) {
 	if len(run.GetOverrides())+len(k.preparedFor.GetOverrides()) > 0 && (!k.dirty || real.AttemptOf(run) != real.AttemptOf(k.preparedFor)) {
-		k.w.broken("%s runs %v, but was prepared for %v", k, run, k.preparedFor)
+		k.w.failf("%s runs %v, but was prepared for %v", k, run, k.preparedFor)
 	}
 }
 
-// sweepWorlds plays worlds in which most gangs can reuse lanes, and returns how many lanes were reused.
-func sweepWorlds(t *testing.T, worlds uint64, play func(*world)) (reused int) {
+// sweepWorlds simulates worlds in which most gangs can reuse lanes, and returns how many lanes were reused.
+func sweepWorlds(t *testing.T, worlds uint64, simulate func(*world)) (reused int) {
 	for seed := range worlds {
-		w := newWorld(3*seed+2, planted{})
+		w := newWorld(3*seed+2, mutation{})
 		w.rules.LaneIdle = time.Minute
 		w.rules.MaxFinished = 1000
 		w.users.edit = func(s *gang.Spec) {
@@ -72,13 +72,13 @@ func sweepWorlds(t *testing.T, worlds uint64, play func(*world)) (reused int) {
 				w.addOverrides(s, 2+w.rng.IntN(2))
 			}
 		}
-		if broken := w.breaks(func() {
-			play(w)
-			w.calm()
-			w.rest(2 * time.Hour)
+		if violated := w.catchViolation(func() {
+			simulate(w)
+			w.stopFaults()
+			w.runUntilIdle(2 * time.Hour)
 			w.checkEnds()
-		}); broken != "" {
-			t.Fatalf("seed %d: %s\n%s", w.seed, broken, w.story.tail())
+		}); violated != "" {
+			t.Fatalf("seed %d: %s\n%s", w.seed, violated, w.trace.tail())
 		}
 		reused += w.counts["lanes reset and reused"]
 	}
@@ -88,7 +88,7 @@ func sweepWorlds(t *testing.T, worlds uint64, play func(*world)) (reused int) {
 var sweeps = flag.Uint64("drill.sweeps", 8, "drill: how many worlds each test of lane reuse plays")
 
 func TestReuse_LosesNothingUnderFaults(t *testing.T) {
-	if reused := sweepWorlds(t, *sweeps, func(w *world) { w.trouble(30, 10) }); reused < 50 {
+	if reused := sweepWorlds(t, *sweeps, func(w *world) { w.runWorkload(30, 10) }); reused < 50 {
 		t.Errorf("only %d lanes were reused", reused)
 	}
 }
@@ -96,7 +96,7 @@ func TestReuse_LosesNothingUnderFaults(t *testing.T) {
 // The leader crashes at any point between the decision and the end of a gang in reused lanes.
 func TestReuse_FailoverSpendsNoRetry(t *testing.T) {
 	reused := sweepWorlds(t, *sweeps, func(w *world) {
-		w.calm()
+		w.stopFaults()
 		spec := gang.Spec{Name: "g", Template: "script", Tenant: "a", Tier: "production", GPUs: 16, GPUsPerNode: 8, Params: []byte(`{"steps":1}`)}
 		spec.Overrides = &gang.Overrides{Command: "train"}
 		w.must((&gang.OverridePolicy{Allow: gang.OverrideNames}).Admit(&spec, true))

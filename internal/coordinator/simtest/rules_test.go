@@ -20,7 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// What Nomad has of a lane.
+// The states of a lane's Nomad job.
 const (
 	jobNone = iota
 	jobPending
@@ -31,23 +31,23 @@ const (
 
 var jobNames = []string{"none", "pending", "running", "ended", "lost"}
 
-// What a lane's record says, beside its state.
+// noRecord is the record state of a lane that has no record.
 const noRecord = "none"
 
-// seen is what the rules need to know of the past, and which states met.
-type seen struct {
+// history holds the past observations that the invariants need, and state coverage.
+type history struct {
 	ended map[gang.ID]gang.State
-	lanes map[gang.LaneID]*laneSeen
-	// holders are the lanes that have each GPU for a gang, as their records say.
+	lanes map[gang.LaneID]*laneHistory
+	// holders maps each GPU to the lane that holds it for a gang, according to the records.
 	holders map[string]gang.LaneID
-	// met counts the states of record, Nomad and node that a lane was in at one time.
-	met map[states]int
+	// coverage counts how often a lane was in each combination of record, Nomad and keeper states.
+	coverage map[states]int
 }
 
 type states struct {
 	record string
 	job    int
-	keeper linkpb.LaneState // of its newest keeper, 0 for none
+	keeper linkpb.LaneState // the state of its newest keeper, or 0 if there is none
 }
 
 func (s states) String() string {
@@ -58,35 +58,35 @@ func (s states) String() string {
 	return fmt.Sprintf("%s/%s/%s", s.record, jobNames[s.job], node)
 }
 
-// laneSeen is what was seen of a lane.
-type laneSeen struct {
+// laneHistory holds the observations of one lane.
+type laneHistory struct {
 	states
 	admitted string   // the allocation that its record names
-	held     []string // the GPUs that it has for a gang, by UUID
-	ready    bool     // its ranks were up
-	damaged  bool     // its record was, at some time
+	held     []string // the GPUs that it holds for a gang, by UUID
+	ready    bool     // its ranks were up at some time
+	damaged  bool     // its record was corrupted at some time
 }
 
-func newSeen() seen {
-	return seen{ended: make(map[gang.ID]gang.State), lanes: make(map[gang.LaneID]*laneSeen), holders: make(map[string]gang.LaneID), met: make(map[states]int)}
+func newHistory() history {
+	return history{ended: make(map[gang.ID]gang.State), lanes: make(map[gang.LaneID]*laneHistory), holders: make(map[string]gang.LaneID), coverage: make(map[states]int)}
 }
 
-func (s *seen) lane(id gang.LaneID) *laneSeen {
+func (s *history) lane(id gang.LaneID) *laneHistory {
 	l := s.lanes[id]
 	if l == nil {
-		l = &laneSeen{states: states{record: noRecord}}
+		l = &laneHistory{states: states{record: noRecord}}
 		s.lanes[id] = l
 	}
 	return l
 }
 
-func (s *seen) seeLane(id gang.LaneID, job int) {
+func (s *history) recordJobState(id gang.LaneID, job int) {
 	l := s.lane(id)
 	l.job = job
-	s.met[l.states]++
+	s.coverage[l.states]++
 }
 
-func (s *seen) seeKeeper(k *keeper) {
+func (s *history) recordKeeperState(k *keeper) {
 	l := s.lane(k.lane)
 	now := linkpb.LaneState(0)
 	if !k.dead {
@@ -97,10 +97,10 @@ func (s *seen) seeKeeper(k *keeper) {
 	}
 	l.keeper = now
 	l.ready = l.ready || now == linkpb.LaneState_LANE_STATE_IDLE
-	s.met[l.states]++
+	s.coverage[l.states]++
 }
 
-// field reads a string of a record, as all of gangd's are written.
+// field extracts a string field from an encoded record.
 func field(value []byte, name string) string {
 	_, rest, found := bytes.Cut(value, []byte(`"`+name+`":"`))
 	if !found {
@@ -110,15 +110,15 @@ func field(value []byte, name string) string {
 	return string(text)
 }
 
-// committed looks at what a transaction has changed.
+// committed checks the invariants for the keys that a transaction has changed.
 func (w *world) committed(ops api.TxnOps) {
 	if w.writing == nil {
 		return
 	}
 	if w.store.holder() != w.writing.session {
-		w.broken("%s was deposed, and has written %s", w.writing, ops[len(ops)-1].KV.Key)
+		w.failf("%s was deposed, and has written %s", w.writing, ops[len(ops)-1].KV.Key)
 	}
-	w.note("Consul: %s has written %d keys", w.writing, len(ops))
+	w.logf("Consul: %s has written %d keys", w.writing, len(ops))
 	w.changed = w.changed[:0]
 	for _, op := range ops {
 		if !slices.Contains(w.changed, op.KV.Key) {
@@ -140,15 +140,15 @@ func (w *world) committed(ops api.TxnOps) {
 	}
 }
 
-// gangWritten: an end never changes, and a gang that has succeeded has left its result.
+// gangWritten checks that a terminal state never changes, and that a gang that has succeeded has a published result.
 func (w *world) gangWritten(id gang.ID, value []byte) {
 	if value == nil {
-		return // it ended long since
+		return // it ended long ago
 	}
 	now := gang.State(field(value, "state"))
 	w.checkPlacement(id, now)
 	if was, has := w.ended[id]; has && was != now {
-		w.broken("gang %s was %s, and is %s", id, was, now)
+		w.failf("gang %s was %s, and is %s", id, was, now)
 	}
 	if !now.Terminal() {
 		return
@@ -158,44 +158,44 @@ func (w *world) gangWritten(id gang.ID, value []byte) {
 	}
 	w.ended[id] = now
 	if _, published := w.blobs.results[id]; now == gang.Succeeded && !published {
-		w.broken("gang %s has succeeded, and has no result", id)
+		w.failf("gang %s has succeeded, and has no result", id)
 	}
 }
 
-// checkAttempts: the record of a gang that has ended has its last attempts, without a gap.
+// checkAttempts checks that a finished gang's record holds its last attempts, without a gap.
 func (w *world) checkAttempts(id gang.ID, value []byte) {
 	r, err := gang.DecodeRecord(gang.RecordKey(id), value)
 	w.must(err)
 	for i, a := range r.Attempts {
 		first := max(r.Attempts[len(r.Attempts)-1].N-len(r.Attempts)+1, 1)
 		if a.N != first+i || a.Decided == 0 || a.Ended < a.Decided || len(a.Members) == 0 {
-			w.broken("gang %s keeps the attempts %+v", id, r.Attempts)
+			w.failf("gang %s keeps the attempts %+v", id, r.Attempts)
 		}
 	}
 	if r.State == gang.Succeeded && r.EndedAttempt() == nil {
-		w.broken("gang %s has succeeded in attempt %d, and keeps %+v", id, r.Attempt, r.Attempts)
+		w.failf("gang %s has succeeded in attempt %d, and keeps %+v", id, r.Attempt, r.Attempts)
 	}
 }
 
-// laneWritten: a lane lets one allocation in. What it held it may hold no more.
+// laneWritten checks that a lane admits only one allocation. It releases the lane's GPUs, which hold claims again.
 func (w *world) laneWritten(id gang.LaneID, value []byte) {
 	l := w.lane(id)
 	w.release(id)
 	if value == nil {
 		l.record = noRecord
-		w.met[l.states]++
+		w.coverage[l.states]++
 		return
 	}
 	l.record = field(value, "state")
-	w.met[l.states]++
+	w.coverage[l.states]++
 	admitted := field(value, "alloc")
 	if l.admitted != "" && admitted != l.admitted && !l.damaged {
-		w.broken("lane %s has admitted the allocations %s and %s", id, l.admitted, admitted)
+		w.failf("lane %s has admitted the allocations %s and %s", id, l.admitted, admitted)
 	}
 	l.admitted = admitted
 }
 
-// release forgets what a lane held.
+// release removes a lane's GPUs from holders.
 func (w *world) release(id gang.LaneID) {
 	l := w.lane(id)
 	for _, u := range l.held {
@@ -204,7 +204,7 @@ func (w *world) release(id gang.LaneID) {
 	l.held = nil
 }
 
-// hold: no GPU is in two lanes that gangs have, until the one is closed.
+// hold records a lane's GPUs, and checks that no GPU is in two open lanes that both have gangs.
 func (w *world) hold(id gang.LaneID, value []byte) {
 	if field(value, "gang") == "" || field(value, "state") == string(gang.LaneClosed) {
 		return
@@ -218,38 +218,38 @@ func (w *world) hold(id gang.LaneID, value []byte) {
 	l.held = strings.Split(list, `","`)
 	for _, u := range l.held {
 		if other := w.holders[u]; other != "" {
-			w.broken("%s is in the lanes %s and %s, and gangs have both", u, other, id)
+			w.failf("%s is in the lanes %s and %s, and gangs have both", u, other, id)
 		}
 		w.holders[u] = id
 	}
 }
 
-// checkAdmitted: ranks start only where it is written that their keeper was let in.
+// checkAdmitted checks that ranks only start once their keeper's admission is durable.
 func (w *world) checkAdmitted(k *keeper) {
-	if l := w.lane(k.lane); l.admitted != k.al.id && !w.undone.admitted[k.al.id] {
-		w.broken("%s starts its ranks, and the lane's record has admitted %q", k, l.admitted)
+	if l := w.lane(k.lane); l.admitted != k.al.id && !w.rolledBack.admitted[k.al.id] {
+		w.failf("%s starts its ranks, and the lane's record has admitted %q", k, l.admitted)
 	}
 	for _, g := range k.gpus {
 		if k.node.users[g] == k {
-			w.broken("%s starts its ranks twice", k)
+			w.failf("%s starts its ranks twice", k)
 		}
 	}
 }
 
-// checkStart: no member is told to run before the ranks of all are up.
+// checkStart checks that no member starts before the ranks of all members are up.
 func (w *world) checkStart(k *keeper, run runner.Attempt) {
 	key := gang.RecordKey(gang.ID(run.Gang))
 	pair := w.store.pairs[prefix+key]
 	if pair == nil {
-		if w.ended[gang.ID(run.Gang)] == "" && !w.undone.gangs[gang.ID(run.Gang)] {
-			w.broken("%s runs %v, which has no record", k, run)
+		if w.ended[gang.ID(run.Gang)] == "" && !w.rolledBack.gangs[gang.ID(run.Gang)] {
+			w.failf("%s runs %v, which has no record", k, run)
 		}
-		return // it has ended elsewhere, and is forgotten
+		return // it has ended elsewhere, and its record was deleted
 	}
 	rec, err := gang.DecodeRecord(key, pair.Value)
 	w.must(err)
-	if rec.Attempt < run.Number && !w.undone.gangs[rec.ID] {
-		w.broken("%s runs %v, and the newest attempt on record is %d", k, run, rec.Attempt)
+	if rec.Attempt < run.Number && !w.rolledBack.gangs[rec.ID] {
+		w.failf("%s runs %v, and the newest attempt on record is %d", k, run, rec.Attempt)
 	}
 	if rec.Attempt != run.Number {
 		w.counts["stale attempts begun"]++
@@ -257,66 +257,64 @@ func (w *world) checkStart(k *keeper, run runner.Attempt) {
 	}
 	for i, m := range rec.Members {
 		if !w.lane(m.Lane).ready {
-			w.broken("%s runs %v, and the ranks of member %d were never up", k, run, i)
+			w.failf("%s runs %v, and the ranks of member %d were never up", k, run, i)
 		}
 	}
 }
 
-// checkResume: a run goes on from what was committed, and from nothing else.
+// checkResume checks that a run resumes from the correct, committed state.
 func (w *world) checkResume(run runner.Attempt, from int, at state) {
 	if from > 0 && at != resultOf(run.Gang, from) && !w.excused(run) {
-		w.broken("%v goes on from step %d, and not from what an undisturbed run has there", run, from)
+		w.failf("%v goes on from step %d, and not from what an undisturbed run has there", run, from)
 	}
 }
 
-// excused reports whether a run may have a wrong state: a rank of it computed wrongly, and
-// what it told of that was lost on its way, or the leader that heard it was deposed. What the
-// gang does from then on is wrong, too.
+// excused reports whether a run's state is allowed to be wrong. That is so if a rank miscomputed and its report was
+// lost or went to a deposed leader. All later states of the gang are then wrong too.
 func (w *world) excused(run runner.Attempt) bool {
 	c := w.running[run]
-	if !w.spoiled[run.Gang] && c != nil && c.lie.step > 0 && c.lie.unheard != c.unheard() {
-		w.spoiled[run.Gang] = true
+	if !w.undetected[run.Gang] && c != nil && c.corruption.step > 0 && c.corruption.reportGaps != c.reportGaps() {
+		w.undetected[run.Gang] = true
 		w.counts["wrong results that nobody could see"]++
 	}
-	return w.spoiled[run.Gang]
+	return w.undetected[run.Gang]
 }
 
-// checkResult: what is published is what an undisturbed run gives.
+// checkResult checks that a published result equals that of a run without faults.
 func (w *world) checkResult(m msg.Manifest) {
-	c := w.known[string(m.Gang)]
-	if (strings.HasPrefix(string(m.Gang), "warm-up-") || c.mute) && m.Artifact == nil {
+	c := w.latestAttempt[string(m.Gang)]
+	if (strings.HasPrefix(string(m.Gang), "warm-up-") || c.noProtocol) && m.Artifact == nil {
 		return
 	}
 	want := resultOf(string(m.Gang), c.steps).sum()
 	if (m.Artifact == nil || m.Artifact.SHA256 != want) && !w.excused(c.run) {
-		w.broken("gang %s has the result %+v, and should have %s", m.Gang, m.Artifact, want)
+		w.failf("gang %s has the result %+v, and should have %s", m.Gang, m.Artifact, want)
 	}
 }
 
-// checkCheckpoint: a checkpoint has the shards of all ranks, after one step.
+// checkCheckpoint checks that a checkpoint has the shards of all ranks, from the same step.
 func (w *world) checkCheckpoint(m checkpoint.Manifest) {
 	if len(m.Shards) != m.GPUs {
-		w.broken("the checkpoint %v of %d ranks has %d shards", m.Point(), m.GPUs, len(m.Shards))
+		w.failf("the checkpoint %v of %d ranks has %d shards", m.Point(), m.GPUs, len(m.Shards))
 	}
 	want := resultOf(string(m.Gang), m.Step)
 	for i, s := range m.Shards {
-		if has := w.blobs.shards[s.Key]; (s.Rank != i || has != (part{want, i})) && !w.excused(runner.Attempt{Gang: string(m.Gang), Number: m.Attempt}) {
-			w.broken("shard %d of the checkpoint %v is not what rank %d has after an undisturbed run", i, m.Point(), i)
+		if has := w.blobs.shards[s.Key]; (s.Rank != i || has != (shardData{want, i})) && !w.excused(runner.Attempt{Gang: string(m.Gang), Number: m.Attempt}) {
+			w.failf("shard %d of the checkpoint %v is not what rank %d has after an undisturbed run", i, m.Point(), i)
 		}
 	}
 }
 
-// After so many steps of a core its indexes, or all that its engine is made of, are rebuilt
-// and compared.
+// indexEvery and engineEvery are the number of core steps between consistency checks of the indexes and of the whole engine.
 const (
 	indexEvery  = 64
 	engineEvery = 2048
 )
 
-// stepped looks at a core after each of its steps.
-func (w *world) stepped(t *term, out msg.Effects, happened ...msg.Input) msg.Effects {
-	w.planted.stepped(t, happened)
-	w.must(t.tape.turn(t.core))
+// afterStep checks the invariants of a core after each of its steps.
+func (w *world) afterStep(t *term, out msg.Effects, inputs ...msg.Input) msg.Effects {
+	w.mutation.afterStep(t, inputs)
+	w.must(t.tape.replayIfFull(t.core))
 	w.checkStored(t, out)
 	w.steps++
 	if w.steps%indexEvery == 0 {
@@ -329,7 +327,7 @@ func (w *world) stepped(t *term, out msg.Effects, happened ...msg.Input) msg.Eff
 	return out
 }
 
-// checkForecast: every state can be forecast.
+// checkForecast checks that the current state can be forecast.
 func (w *world) checkForecast(t *term) {
 	if t.core.View().ForecastNeed() == view.ForecastCurrent {
 		return
@@ -338,19 +336,19 @@ func (w *world) checkForecast(t *term) {
 	w.must(err)
 }
 
-// checkEngine: an engine holds the GPUs that one holds which is made of the same state.
+// checkEngine checks that the engine holds the same GPUs as one that is rebuilt from its state.
 func (w *world) checkEngine(c *coordinator.Core) {
 	rebuilt, err := scheduler.Restore(c.Engine())
 	w.must(err)
 	for _, n := range c.Cluster().Nodes() {
 		if want := rebuilt.Cluster().Node(n.ID).Used(); n.Used() != want {
-			w.broken("the engine holds the GPUs %v of %s, rebuilt %v", n.Used().Indexes(), n.ID, want.Indexes())
+			w.failf("the engine holds the GPUs %v of %s, rebuilt %v", n.Used().Indexes(), n.ID, want.Indexes())
 		}
 	}
 }
 
-// atRest says what is not as it must be once the troubles are over; empty for nothing.
-func (w *world) atRest() string {
+// pendingWork describes something that has not finished or been cleaned up, or returns "" if there is nothing.
+func (w *world) pendingWork() string {
 	for _, key := range slices.Sorted(maps.Keys(w.store.pairs)) {
 		kind, name, _ := strings.Cut(strings.TrimPrefix(key, prefix), "/")
 		switch value := w.store.pairs[key].Value; kind {
@@ -374,25 +372,24 @@ func (w *world) atRest() string {
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.blobs.shards)) {
 		id, _, _ := strings.Cut(strings.TrimPrefix(key, "checkpoints/"), "/")
-		if w.undone.gangs[gang.ID(id)] {
-			continue // Consul forgot who saved it; `gangd delete` removes it
+		if w.rolledBack.gangs[gang.ID(id)] {
+			continue // the restore lost its gang's record; `gangd delete` removes it
 		}
 		if g := w.blobs.latestOf(gang.ID(id)); g.Saves && g.RetainedUntil > g.Times.Ended {
-			continue // package lifetime, which is not simulated, removes it after its retain
+			continue // package lifetime, which is not simulated, removes it after its retention period
 		}
 		return fmt.Sprintf("there is still %s of gang %s", key, id)
 	}
 	return ""
 }
 
-// checkEnds: every gang that was accepted has ended, well unless its user cancelled it, and
-// is paid for once.
+// checkEnds checks that every accepted gang has succeeded, unless its user canceled it, and was charged exactly once.
 func (w *world) checkEnds() {
 	for _, id := range slices.Sorted(maps.Keys(w.users.gangs)) {
 		end := w.ended[id]
-		wish := w.users.gangs[id]
-		if end != gang.Succeeded && !(wish.cancelled && end == gang.Cancelled) {
-			w.broken("gang %s has ended as %q: %s", id, end, w.store.value(prefix+gang.RecordKey(id)))
+		submitted := w.users.gangs[id]
+		if end != gang.Succeeded && !(submitted.cancelled && end == gang.Cancelled) {
+			w.failf("gang %s has ended as %q: %s", id, end, w.store.value(prefix+gang.RecordKey(id)))
 		}
 	}
 	charged := make(map[string]int64)
@@ -425,10 +422,10 @@ func (w *world) checkEnds() {
 	}
 	for tenant := range used {
 		if charged[tenant] != itemized[tenant] {
-			w.broken("the accounts hold %v, and their months %v", charged, itemized)
+			w.failf("the accounts hold %v, and their months %v", charged, itemized)
 		}
 		if charged[tenant] != used[tenant] {
-			w.broken("tenants were charged the GPU-milliseconds %v, and their gangs used %v", charged, used)
+			w.failf("tenants were charged the GPU-milliseconds %v, and their gangs used %v", charged, used)
 		}
 	}
 }

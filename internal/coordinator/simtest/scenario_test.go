@@ -12,9 +12,9 @@ import (
 const (
 	// victimTenant owns the gang that a fault hits, and any faulty program.
 	victimTenant = "a"
-	// observeFor is the least time for which other tenants submit gangs after a fault.
+	// observeFor is the minimum time for which other tenants submit gangs after a fault.
 	observeFor = 3 * time.Minute
-	// resubmitAfter is when a client repeats a request that has no answer.
+	// resubmitAfter is how long a client waits for a response before it repeats a request.
 	resubmitAfter = 2 * time.Second
 )
 
@@ -24,7 +24,7 @@ type scenario struct {
 	*world
 	oracle *oracle
 	victim *submission
-	// templates are those that the other tenants use.
+	// templates holds the templates that the other tenants use.
 	templates []string
 	// repaired is true if the fault ends.
 	repaired bool
@@ -34,16 +34,16 @@ type scenario struct {
 
 // submission is a gang of a scenario.
 type submission struct {
-	wish
+	userGang
 	bug bug
-	// doomed is true if its own program or template is faulty. It has to end, but need not start or succeed.
+	// doomed is true if the gang's own program or template is faulty. It has to end, but need not start or succeed.
 	doomed bool
-	// waitsForRepair is true while it needs something that is broken, and so need not even end.
+	// waitsForRepair is true while the gang needs something that is broken, and so need not even end.
 	waitsForRepair bool
 }
 
 func newScenario(w *world, repaired bool) *scenario {
-	w.calm()
+	w.stopFaults()
 	w.users.unattended = true
 	w.site = site{
 		reliableSwitches: true,
@@ -82,7 +82,7 @@ func (s *scenario) run(f fault) {
 	s.submit(s.victim)
 
 	f.inject(s)
-	s.note("the fault has begun: %s", f.name)
+	s.logf("the fault has begun: %s", f.name)
 	s.observeFor(observeFor)
 	s.submitBystanders()
 	if s.oracle.outage {
@@ -104,8 +104,8 @@ func (s *scenario) newGang(tenant string, gpus, perMember, steps int) *submissio
 }
 
 func (s *scenario) submit(sub *submission) {
-	s.users.asks++
-	reply := s.users.asks
+	s.users.requests++
+	reply := s.users.requests
 	sub.spec.Name = fmt.Sprintf("%s-%d", sub.spec.Tenant, reply)
 	sub.spec.Submission = &gang.Submission{Key: sub.spec.Name}
 	sub.spec.Params = fmt.Appendf(nil, `{"steps":%d,"bug":%q}`, sub.steps, sub.bug)
@@ -118,7 +118,7 @@ func (s *scenario) submit(sub *submission) {
 		if s.nomad.down || s.net.cut[t.place][atNomad] { // the leader cannot read the template
 			return
 		}
-		s.users.asked[reply] = &sub.wish
+		s.users.pending[reply] = &sub.userGang
 		name := sub.spec.Template
 		t.observe(msg.SubmitRequest{Specs: []gang.Spec{sub.spec}, Templates: map[string]msg.Template{name: s.template(name, s.nomad.version)}, Reply: reply})
 	})
@@ -182,7 +182,7 @@ func (s *scenario) useAllHealthyGPUs() {
 	s.await(s.oracle.allSettled)
 }
 
-// sleep simulates for exactly this long, whereas pass stops at the last event before.
+// sleep simulates for exactly d, whereas runFor stops at the last event before then.
 func (s *scenario) sleep(d time.Duration) {
 	awake := false
 	s.after(d, func() { awake = true })
@@ -195,7 +195,7 @@ func (s *scenario) sleep(d time.Duration) {
 func (s *scenario) await(done func() bool) {
 	for limit := s.now.Add(2 * time.Hour); !done(); s.sleep(100 * time.Millisecond) {
 		if s.now.After(limit) {
-			s.broken("the scenario has not advanced for two hours")
+			s.failf("the scenario has not advanced for two hours")
 		}
 	}
 }
@@ -205,11 +205,11 @@ func (s *scenario) onRepair(repair func()) {
 	if !s.repaired {
 		return
 	}
-	// The ranges end before a node is silent, before Nomad gives it up, and after most timeouts.
+	// The ranges end before a node counts as silent, before Nomad marks it down, and after most timeouts.
 	lasts := s.between(100*time.Millisecond, pick(s.world, time.Second, 12*time.Second, time.Minute, 4*time.Minute))
 	s.observeFor(lasts + returnBound)
 	s.after(lasts, func() {
-		s.note("the fault is repaired")
+		s.logf("the fault is repaired")
 		repair()
 		s.oracle.repair()
 	})
@@ -219,11 +219,11 @@ func (s *scenario) onRepair(repair func()) {
 func (s *scenario) runningKeeper() *keeper {
 	s.await(func() bool { return s.computes(s.victim) })
 	s.sleep(s.between(0, 5*time.Second))
-	return pick(s.world, s.known[string(s.victim.id)].shares...).keeper
+	return pick(s.world, s.latestAttempt[string(s.victim.id)].laneRuns...).keeper
 }
 
 func (s *scenario) computes(sub *submission) bool {
-	c := s.known[string(sub.id)]
+	c := s.latestAttempt[string(sub.id)]
 	return c != nil && len(c.states) > 1
 }
 
@@ -250,7 +250,7 @@ func (s *scenario) failingNode() *node {
 // cut blocks the traffic between a place and some others, until the repair.
 func (s *scenario) cut(from place, oneWay bool, others ...place) {
 	for _, to := range others {
-		s.net.part(from, to, true, oneWay)
+		s.net.setCut(from, to, true, oneWay)
 	}
 	s.onRepair(s.net.heal)
 }

@@ -14,17 +14,17 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// snapshot is what an operator has saved of Consul, and what the rules knew of it then.
+// snapshot is a Consul snapshot, with the invariants' history at that time.
 type snapshot struct {
 	index    uint64
 	pairs    map[string]*api.KVPair
 	sessions []string
 	ended    map[gang.ID]gang.State
-	kept     map[gang.ID]gang.Status
+	archived map[gang.ID]gang.Status
 }
 
 func (s *store) save() snapshot {
-	return snapshot{s.index, copyOf(s.pairs), slices.Sorted(maps.Keys(s.heard)), maps.Clone(s.w.ended), maps.Clone(s.w.blobs.latest)}
+	return snapshot{s.index, copyOf(s.pairs), slices.Sorted(maps.Keys(s.renewed)), maps.Clone(s.w.ended), maps.Clone(s.w.blobs.latest)}
 }
 
 func copyOf(pairs map[string]*api.KVPair) map[string]*api.KVPair {
@@ -36,42 +36,40 @@ func copyOf(pairs map[string]*api.KVPair) map[string]*api.KVPair {
 	return out
 }
 
-// lateSession is for how long a session at most is there again that had ended: until
-// Consul's agents have told which checks they have.
+// lateSession is how long a restore can revive an expired session: until Consul's agents have synced their checks.
 const lateSession = 10 * time.Second
 
-// restore has Consul be what it was, in the same servers, whose indexes go on, or in new ones.
+// restore restores a snapshot, either into the same servers, whose index keeps growing, or into fresh ones.
 func (s *store) restore(from snapshot, fresh bool) {
 	s.pairs = copyOf(from.pairs)
 	if fresh {
 		s.index = from.index
 	}
-	s.goOn()
-	lived := s.heard
-	s.heard = make(map[string]time.Time)
+	s.advanceIndex()
+	previous := s.renewed
+	s.renewed = make(map[string]time.Time)
 	for _, id := range from.sessions {
-		heard, lives := lived[id]
-		s.heard[id] = heard
-		if !lives {
-			s.heard[id] = s.w.now.Add(s.w.between(0, lateSession))
+		renewed, alive := previous[id]
+		s.renewed[id] = renewed
+		if !alive {
+			s.renewed[id] = s.w.now.Add(s.w.between(0, lateSession))
 			s.expire(id)
 		}
 	}
 }
 
-// undone is what the rules know of what Consul has forgotten.
-type undone struct {
-	// gangs are those whose records were set back, or are gone: they may do again what they
-	// have done.
+// rolledBack records what Consul has lost in restores, so that the invariants can allow for it.
+type rolledBack struct {
+	// gangs holds the gangs whose records were rolled back or lost. They may repeat their work.
 	gangs map[gang.ID]bool
-	// admitted are allocations that had been let in.
+	// admitted holds the allocations that had been admitted before a restore.
 	admitted map[string]bool
 }
 
-func newUndone() undone { return undone{make(map[gang.ID]bool), make(map[string]bool)} }
+func newRolledBack() rolledBack { return rolledBack{make(map[gang.ID]bool), make(map[string]bool)} }
 
-// setBack has an operator restore Consul from what it was some time ago.
-func (w *world) setBack() {
+// scheduleRestore takes a snapshot of Consul and restores it some time later.
+func (w *world) scheduleRestore() {
 	saved := w.store.save()
 	fresh := w.rng.IntN(2) == 0
 	w.after(w.between(0, 40*time.Second), func() { w.restore(saved, fresh) })
@@ -80,19 +78,19 @@ func (w *world) setBack() {
 func (w *world) restore(saved snapshot, fresh bool) {
 	w.events++
 	w.counts["Consul is set back"]++
-	w.note("Consul is set back to %v, in new servers: %v", saved.index, fresh)
+	w.logf("Consul is set back to %v, in new servers: %v", saved.index, fresh)
 	before := w.store.pairs
 	w.store.restore(saved, fresh)
-	w.forget(before, saved)
-	for _, a := range w.agents { // queries that wait end with a restore
+	w.rollBackHistory(before, saved)
+	for _, a := range w.agents { // a restore ends all blocking queries
 		if a.term != nil {
-			a.term.looked = time.Time{}
+			a.term.epochChecked = time.Time{}
 		}
 	}
 	w.after(w.between(time.Second, time.Minute), w.fixOrphans)
 }
 
-// fixOrphans has an operator run `gangd doctor -fix` once there is a leader.
+// fixOrphans simulates an operator running `gangd doctor -fix` once there is a leader.
 func (w *world) fixOrphans() {
 	t := w.leader()
 	if t == nil || w.nomad.down || !t.core.View().Deciding() {
@@ -100,7 +98,7 @@ func (w *world) fixOrphans() {
 		return
 	}
 	for _, id := range slices.Sorted(maps.Keys(w.nomad.jobs)) {
-		if lane := w.nomad.jobs[id].order.Lane; w.lane(lane).record == noRecord && !w.planted.noStrays {
+		if lane := w.nomad.jobs[id].order.Lane; w.lane(lane).record == noRecord && !w.mutation.noOrphanPurge {
 			w.counts["orphans stopped by doctor -fix"]++
 			w.must(w.nomad.purge(id))
 			w.nomad.emit(msg.LaneJobRemoved{Lane: lane})
@@ -108,36 +106,36 @@ func (w *world) fixOrphans() {
 	}
 }
 
-// forget has the rules go on from what Consul knows by now.
-func (w *world) forget(before map[string]*api.KVPair, saved snapshot) {
+// rollBackHistory resets the invariants' history to match the restored snapshot.
+func (w *world) rollBackHistory(before map[string]*api.KVPair, saved snapshot) {
 	for _, key := range slices.Sorted(maps.Keys(before)) {
 		if name, is := strings.CutPrefix(key, prefix+"gangs/"); is && !bytes.Equal(before[key].Value, w.store.value(key)) {
-			w.undone.gangs[gang.ID(name)] = true
+			w.rolledBack.gangs[gang.ID(name)] = true
 		}
 	}
 	for id := range w.ended {
 		if saved.ended[id] == "" {
-			w.undone.gangs[id] = true
+			w.rolledBack.gangs[id] = true
 		}
 	}
 	w.ended = maps.Clone(saved.ended)
-	w.blobs.latest = maps.Clone(saved.kept)
+	w.blobs.latest = maps.Clone(saved.archived)
 	for id := range w.users.gangs {
 		if saved.ended[id] == "" && w.store.value(prefix+gang.RecordKey(id)) == nil {
 			w.counts["gangs that Consul forgot"]++
 			delete(w.users.gangs, id)
 		}
 	}
-	for _, c := range w.running { // what was known to be wrong may be taken for right
-		w.spoiled[c.run.Gang] = w.spoiled[c.run.Gang] || c.lie.step > 0
+	for _, c := range w.running { // a corruption that was detected may now go unnoticed
+		w.undetected[c.run.Gang] = w.undetected[c.run.Gang] || c.corruption.step > 0
 	}
-	w.forgetLanes()
+	w.rollBackLanes()
 }
 
-func (w *world) forgetLanes() {
+func (w *world) rollBackLanes() {
 	for _, l := range w.lanes {
 		if l.admitted != "" {
-			w.undone.admitted[l.admitted] = true
+			w.rolledBack.admitted[l.admitted] = true
 		}
 		l.record = noRecord
 		l.admitted = ""
@@ -158,46 +156,45 @@ func (w *world) forgetLanes() {
 	}
 }
 
-// laneOf is the lane whose record lies at a key.
+// laneOf returns the lane ID in a record's key.
 func laneOf(key string) gang.LaneID { return gang.LaneID(key[strings.LastIndex(key, "/")+1:]) }
 
-// playSetBack has nothing go wrong, but that Consul is set back, and maybe another agent leads
-// by then: what ran before and runs still goes on.
-func (w *world) playSetBack() (broken string) {
-	return w.breaks(func() {
-		w.calm()
-		w.users.longer = []int{0, 100, 400}[w.rng.IntN(3)]
-		w.trouble(2+w.rng.IntN(6), 0)
+// simulateRestore restores Consul from a snapshot, possibly after a failover, with no other faults. Gangs that were
+// running at both the snapshot and the restore must keep running.
+func (w *world) simulateRestore() (violated string) {
+	return w.catchViolation(func() {
+		w.stopFaults()
+		w.users.extraSteps = []int{0, 100, 400}[w.rng.IntN(3)]
+		w.runWorkload(2+w.rng.IntN(6), 0)
 		saved := w.store.save()
 		before := w.runs()
 		if t := w.leader(); t != nil && w.rng.IntN(2) == 0 {
 			t.crash()
 		}
-		w.pass(w.between(0, 5*time.Second))
+		w.runFor(w.between(0, 5*time.Second))
 		w.users.submit()
-		w.pass(w.between(0, 5*time.Second))
+		w.runFor(w.between(0, 5*time.Second))
 		still := w.runs()
 		maps.DeleteFunc(still, func(id gang.ID, attempt int) bool { return before[id] != attempt })
 		w.restore(saved, w.rng.IntN(2) == 0)
-		w.rest(10 * time.Minute)
+		w.runUntilIdle(10 * time.Minute)
 		for _, id := range slices.Sorted(maps.Keys(still)) {
 			w.counts["runs that outlived it"]++
-			decided := func(a gang.Attempt) bool { return a.N == still[id] && a.Cause != "" } // for another gang
+			decided := func(a gang.Attempt) bool { return a.N == still[id] && a.Cause != "" } // stopped for another gang
 			if r := w.blobs.latestOf(id); r.Attempt != still[id] && !slices.ContainsFunc(r.Attempts, decided) {
-				w.broken("gang %s ran its attempt %d when Consul was set back, and ended in attempt %d", id, still[id], r.Attempt)
+				w.failf("gang %s ran its attempt %d when Consul was set back, and ended in attempt %d", id, still[id], r.Attempt)
 			}
 		}
 		w.checkEnds()
 	})
 }
 
-// runs are the gangs that run, by what Consul knows, with their attempts: those that are not
-// stopped for others, nor to change their size.
+// runs returns the attempts of the gangs that Consul records as running, except those that can be preempted or resized.
 func (w *world) runs() map[gang.ID]int {
 	out := make(map[gang.ID]int)
-	for id, wish := range w.users.gangs {
+	for id, submitted := range w.users.gangs {
 		key := gang.RecordKey(id)
-		if value := w.store.value(prefix + key); value != nil && wish.spec.Tier != "background" && wish.spec.Elastic == nil {
+		if value := w.store.value(prefix + key); value != nil && submitted.spec.Tier != "background" && submitted.spec.Elastic == nil {
 			if r, err := gang.DecodeRecord(key, value); err == nil && r.State == gang.Running {
 				out[id] = r.Attempt
 			}
@@ -206,16 +203,16 @@ func (w *world) runs() map[gang.ID]int {
 	return out
 }
 
-func TestWhatRunsGoesOnWhenConsulIsSetBack(t *testing.T) {
-	if *again != 0 {
-		playAgain(t, (*world).playSetBack)
+func TestConsulRestore_RunningGangsContinue(t *testing.T) {
+	if *seedFlag != 0 {
+		replaySeed(t, (*world).simulateRestore)
 		return
 	}
 	counts := make(map[string]int)
 	for seed := uint64(1); seed <= 100; seed++ {
-		w := newWorld(seed, planted{})
-		if broken := w.playSetBack(); broken != "" {
-			t.Fatalf("%s\n%s\nplay it again with -drill.seed=%d", broken, w.story.tail(), seed)
+		w := newWorld(seed, mutation{})
+		if violated := w.simulateRestore(); violated != "" {
+			t.Fatalf("%s\n%s\nplay it again with -drill.seed=%d", violated, w.trace.tail(), seed)
 		}
 		for what, n := range w.counts {
 			counts[what] += n

@@ -13,16 +13,16 @@ import (
 // isolate cuts a node off from the agents and Nomad, but not from its peers or the blob store.
 func (w *world) isolate(n *node, span time.Duration) {
 	w.counts["nodes isolated"]++
-	w.partFor(n.place, atNomad, false, span)
+	w.partitionFor(n.place, atNomad, false, span)
 	for _, a := range w.agents {
-		w.partFor(n.place, a.place, false, span)
+		w.partitionFor(n.place, a.place, false, span)
 	}
 }
 
-// simulateIsolation isolates a node whose gang finishes after lost_after, and returns the rule that this breaks.
+// simulateIsolation isolates a node whose gang finishes after lost_after, and returns the violated invariant, if any.
 func (w *world) simulateIsolation() string {
 	s := newScenario(w, false)
-	return w.breaks(func() {
+	return w.catchViolation(func() {
 		s.run(fault{
 			victim: func(sub *submission) {
 				usesRunner(sub)
@@ -52,11 +52,11 @@ func (n *node) liveLanes() *linkpb.LiveLanes {
 
 func (n *node) repeatHello() {
 	n.w.after(helloInterval, n.repeatHello)
-	n.helloAgain()
+	n.resendHello()
 }
 
 func (k *keeper) writable() bool {
-	return k.w.planted.noGate || k.w.now.Before(k.machine.WritableUntil())
+	return k.w.mutation.noGate || k.w.now.Before(k.machine.WritableUntil())
 }
 
 // whenWritable models the keeper's write gate.
@@ -69,40 +69,40 @@ func (k *keeper) whenWritable(write func()) {
 	k.gated = append(k.gated, write)
 }
 
-// checkWrite: a keeper changes nothing in the blob store once its lane is lost.
+// checkWrite checks that a keeper changes nothing in the blob store once its lane is lost.
 func (w *world) checkWrite(k *keeper) {
 	l := w.lane(k.lane)
-	if l.record == string(gang.LaneLost) && !l.damaged && !k.dead && !w.troubles.setBack && !w.undone.admitted[k.al.id] && k.stream == nil {
-		w.broken("%s writes to the blob store, although its lane is lost", k)
+	if l.record == string(gang.LaneLost) && !l.damaged && !k.dead && !w.faultRates.restores && !w.rolledBack.admitted[k.al.id] && k.stream == nil {
+		w.failf("%s writes to the blob store, although its lane is lost", k)
 	}
 }
 
-// checkVolume: two attempts of a gang with a writable volume never run at once, unless the keeper of
-// the earlier one is itself stopped.
+// checkVolume checks that two attempts of a gang with a writable volume never run at once, unless the keeper of the
+// earlier one is itself stopped.
 func (w *world) checkVolume(k *keeper, run runner.Attempt) {
-	if len(k.cfg.Mounts) == 0 || w.undone.gangs[gang.ID(run.Gang)] {
+	if len(k.cfg.Mounts) == 0 || w.rolledBack.gangs[gang.ID(run.Gang)] {
 		return
 	}
 	for _, n := range w.nodes {
 		for _, other := range n.keepers {
 			s := other.run
-			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.frozen || other.suspended || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
+			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).isAlive) || other.ending || other.frozen || other.suspended || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
 				continue
 			}
-			w.broken("%s starts %v while %s runs %v on the same volume", k, run, other, s.run)
+			w.failf("%s starts %v while %s runs %v on the same volume", k, run, other, s.run)
 		}
 	}
 }
 
-// thaw: a paused attempt never continues after its successor has begun.
+// thaw resumes a paused attempt, and checks that its successor has not started.
 func (k *keeper) thaw() {
 	k.w.counts["writers resumed"]++
 	run := k.run.run
-	if latest := k.w.known[run.Gang].run; latest.Number > run.Number && !k.w.undone.gangs[gang.ID(run.Gang)] {
-		k.w.broken("%s resumes %v after %v has begun on the same volume", k, run, latest)
+	if latest := k.w.latestAttempt[run.Gang].run; latest.Number > run.Number && !k.w.rolledBack.gangs[gang.ID(run.Gang)] {
+		k.w.failf("%s resumes %v after %v has begun on the same volume", k, run, latest)
 	}
 	k.frozen = false
-	k.w.after(k.w.delay(), k.run.goOn)
+	k.w.after(k.w.delay(), k.run.advance)
 }
 
 // Neither silence shorter than lost_after nor an outage of the agents restarts a running gang.
@@ -113,24 +113,24 @@ func TestSilence_RestartsNothing(t *testing.T) {
 		if seed > maxSeeds {
 			t.Fatalf("never simulated: %q", unseen)
 		}
-		w := newWorld(seed, planted{})
-		w.calm()
-		if broken := w.breaks(w.runWithSilence); broken != "" {
-			t.Fatalf("seed %d: %s\n%s", seed, broken, w.story.tail())
+		w := newWorld(seed, mutation{})
+		w.stopFaults()
+		if violated := w.catchViolation(w.runWithSilence); violated != "" {
+			t.Fatalf("seed %d: %s\n%s", seed, violated, w.trace.tail())
 		}
 		unseen = slices.DeleteFunc(unseen, func(what string) bool { return w.counts[what] > 0 })
 	}
 }
 
 func (w *world) runWithSilence() {
-	w.users.longer = 100
+	w.users.extraSteps = 100
 	if w.seed%4 == 1 { // writers must outlast lost_after
-		w.users.longer = 1500
+		w.users.extraSteps = 1500
 	}
-	w.pass(10 * time.Second)
+	w.runFor(10 * time.Second)
 	for range 5 {
 		w.users.submit()
-		w.pass(w.between(2*time.Second, 5*time.Second))
+		w.runFor(w.between(2*time.Second, 5*time.Second))
 		span := w.between(time.Second, 8*time.Second)
 		if w.oneIn(2) {
 			w.isolate(w.nodes[w.rng.IntN(len(w.nodes))], span)
@@ -138,15 +138,15 @@ func (w *world) runWithSilence() {
 			span = w.between(time.Second, 20*time.Minute)
 			w.stopAgents(span)
 		}
-		w.pass(span + 20*time.Second)
+		w.runFor(span + 20*time.Second)
 	}
-	w.rest(time.Hour)
+	w.runUntilIdle(time.Hour)
 	w.checkEnds()
 	for id := range w.users.gangs {
 		rec := w.blobs.latestOf(id)
 		for _, a := range rec.Attempts {
 			if rec.Failures > 0 || a.Started != 0 && a.Failure != "" {
-				w.broken("gang %s was restarted: %+v", id, rec.Attempts)
+				w.failf("gang %s was restarted: %+v", id, rec.Attempts)
 			}
 		}
 	}

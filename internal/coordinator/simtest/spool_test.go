@@ -11,7 +11,7 @@ import (
 	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// spool is what a node's disk keeps of ordinary programs. It survives a crash.
+// spool holds the uploads and exit records of ordinary programs on a node's disk. It survives a crash.
 type spool struct {
 	uploads []*linkpb.PendingUpload
 	exits   [gpusPerNode]*linkpb.RecordedExit // by a lane's first GPU
@@ -24,7 +24,7 @@ func (n *node) handOver(run *linkpb.Run) {
 	n.spool.uploads = append(n.spool.uploads, pending)
 	var try func()
 	try = func() {
-		defer n.helloAgain()
+		defer n.resendHello()
 		if n.driver.exited || !n.reaches(atBlobs) || n.w.blobs.down {
 			n.w.after(5*time.Second, try)
 			return
@@ -35,7 +35,7 @@ func (n *node) handOver(run *linkpb.Run) {
 		n.spool.uploads = slices.DeleteFunc(n.spool.uploads, func(u *linkpb.PendingUpload) bool { return u == pending })
 	}
 	n.w.after(n.w.between(time.Millisecond, 2*time.Second), try)
-	n.helloAgain()
+	n.resendHello()
 }
 
 // recordExit writes the end of an ordinary program's run to the node's disk.
@@ -46,14 +46,14 @@ func (k *keeper) recordExit(actions []real.Action) {
 		if failed && k.failedMillis == 0 {
 			k.failedMillis = k.w.now.UnixMilli()
 		}
-		if report.GetEnded() != nil && k.mute() {
+		if report.GetEnded() != nil && k.noProtocol() {
 			k.node.spool.exits[k.gpus[0]] = &linkpb.RecordedExit{Lane: k.cfg.Lane, Allocation: k.cfg.AllocID, Reports: k.machine.Outcome(), FailedMillis: k.failedMillis}
 			k.failedMillis = 0
 		}
 	}
 }
 
-// recordedExits returns those of the lanes that are not live.
+// recordedExits returns the recorded exits of the lanes that are not live.
 func (n *node) recordedExits() []*linkpb.RecordedExit {
 	live := n.liveLanes().GetLanes()
 	return slices.DeleteFunc(slices.Clone(n.spool.exits[:]), func(e *linkpb.RecordedExit) bool {
@@ -61,14 +61,14 @@ func (n *node) recordedExits() []*linkpb.RecordedExit {
 	})
 }
 
-// checkUploaded: a gang succeeds only once the nodes have uploaded the files of its attempt.
+// checkUploaded checks that a gang succeeds only once the nodes have uploaded the files of its attempt.
 func (w *world) checkUploaded(m msg.Manifest) {
 	ofAttempt := func(u *linkpb.PendingUpload) bool {
 		return gang.ID(u.GetGang()) == m.Gang && int(u.GetAttempt()) == m.Attempt
 	}
 	for _, n := range w.nodes {
-		if slices.ContainsFunc(n.spool.uploads, ofAttempt) && !w.undone.gangs[m.Gang] {
-			w.broken("gang %s is published while %s still has its files", m.Gang, n)
+		if slices.ContainsFunc(n.spool.uploads, ofAttempt) && !w.rolledBack.gangs[m.Gang] {
+			w.failf("gang %s is published while %s still has its files", m.Gang, n)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func put[K ~string, T any](records map[K]*row[T], c gang.Change, decode func(str
 	}
 	record, err := decode(c.Key, c.Value)
 	if err != nil {
-		panic(breach{"an unreadable record is stored: " + err.Error()})
+		panic(violation{"an unreadable record is stored: " + err.Error()})
 	}
 	records[id] = &row[T]{value: *record}
 }
@@ -63,14 +63,14 @@ const deepEvery = 512
 
 // checkStored checks that a step has written every change that it made to a gang or lane.
 func (w *world) checkStored(t *term, out msg.Effects) {
-	if w.planted != (planted{}) && !w.planted.noWrite {
-		return // another rule must find the fault
+	if w.mutation != (mutation{}) && !w.mutation.noWrite {
+		return // another invariant must detect the mutation
 	}
 	s := t.stored
 	view := t.core.View()
 	for _, batch := range out.Batches {
 		for _, change := range batch {
-			if !w.planted.noWrite || !bytes.Contains(change.Value, []byte(`"state":"busy"`)) {
+			if !w.mutation.noWrite || !bytes.Contains(change.Value, []byte(`"state":"busy"`)) {
 				s.apply(change)
 			}
 		}
@@ -88,14 +88,14 @@ func (w *world) checkStored(t *term, out msg.Effects) {
 		s.lanes[lanes[i].ID].compare(w, &lanes[i], ignoreDeferredOfLane)
 	}
 	if gangs != len(s.gangs) || len(lanes) != len(s.lanes) {
-		w.broken("memory has %d gangs and %d lanes, but %d and %d are stored", gangs, len(lanes), len(s.gangs), len(s.lanes))
+		w.failf("memory has %d gangs and %d lanes, but %d and %d are stored", gangs, len(lanes), len(s.gangs), len(s.lanes))
 	}
 }
 
 // compare encodes only what has changed, because encoding all records costs far more than a step.
 func (r *row[T]) compare(w *world, memory *T, ignoreDeferred func(memory, stored *T)) {
 	if r == nil {
-		w.broken("not stored: %s", gang.Encode(*memory))
+		w.failf("not stored: %s", gang.Encode(*memory))
 	}
 	raw := func(v *T) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(v)), unsafe.Sizeof(*v)) }
 	if w.steps%deepEvery != 0 && bytes.Equal(raw(memory), raw(&r.matched)) {
@@ -105,7 +105,7 @@ func (r *row[T]) compare(w *world, memory *T, ignoreDeferred func(memory, stored
 	want := *memory
 	ignoreDeferred(&want, &r.value)
 	if !bytes.Equal(gang.Encode(&want), gang.Encode(&r.value)) {
-		w.broken("memory differs from the store\nmemory: %s\nstored: %s", gang.Encode(&want), gang.Encode(&r.value))
+		w.failf("memory differs from the store\nmemory: %s\nstored: %s", gang.Encode(&want), gang.Encode(&r.value))
 	}
 }
 
@@ -130,7 +130,7 @@ func ignoreDeferredOfGang(memory, stored *gang.Record) {
 	m.Stepped = s.Stepped
 }
 
-// ignoreDeferredOfLane does the same for a lane. A keeper tells a new leader that it is ready.
+// ignoreDeferredOfLane does the same for a lane. A keeper reports its readiness to a new leader again.
 func ignoreDeferredOfLane(memory, stored *gang.Lane) {
 	if memory.State == gang.LaneIdle && memory.Gang != "" && (stored.State == gang.LaneOpening || stored.State == gang.LaneBusy) {
 		memory.State = stored.State

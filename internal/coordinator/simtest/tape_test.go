@@ -9,11 +9,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/replay"
 )
 
-// tapeEvents is how long a recording is that is replayed.
+// tapeEvents is the number of events after which a recording is replayed.
 const tapeEvents = 200
 
-// tape records the engine of a core, and replays that: from its beginning the same comes
-// out. A nil tape does nothing.
+// tape records a core's engine and checks that a replay produces the same decisions. A nil tape does nothing.
 type tape struct {
 	text bytes.Buffer
 	into *replay.Tape
@@ -21,14 +20,14 @@ type tape struct {
 	err  error
 }
 
-func (p *tape) take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
+func (p *tape) record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
 	p.n++
 	if p.err == nil {
 		p.err = p.into.Take(ev, at, decisions, refused)
 	}
 }
 
-// begin is a new recording, from what the core's engine is now.
+// begin starts a new recording from the engine's current state.
 func (p *tape) begin(core *coordinator.Core) (err error) {
 	if p == nil {
 		return nil
@@ -40,8 +39,8 @@ func (p *tape) begin(core *coordinator.Core) (err error) {
 	return err
 }
 
-// turn replays a recording that is long enough, and begins another.
-func (p *tape) turn(core *coordinator.Core) error {
+// replayIfFull replays the recording once it is long enough, and starts a new one.
+func (p *tape) replayIfFull(core *coordinator.Core) error {
 	if p == nil || p.n < tapeEvents && p.err == nil {
 		return nil
 	}

@@ -12,35 +12,35 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// troubles says how often what goes wrong of itself: once in so many times, 0 for never.
-type troubles struct {
-	crash       int // of an agent, at each write and each action
-	lost        int // messages that are not in a stream
+// faultRates holds the probabilities of random faults, each as one in N. Zero disables a fault.
+type faultRates struct {
+	crash       int // an agent crashes, at each write and each action
+	lost        int // a message outside a stream is lost
 	eventsLost  int // Nomad's stream breaks at an event
 	eventsTwice int
-	replaced    int // Nomad places a lane's job anew when its allocation has ended
+	replaced    int // Nomad replaces a lane's allocation that has ended
 	unsaved     int // a rank cannot write its shard, or a node misreads a checkpoint
-	// setBack: Consul may be restored from a snapshot.
-	setBack bool
+	// restores allows Consul to be restored from a snapshot.
+	restores bool
 }
 
-// drawTroubles gives each play its own: some find what others hide.
-func (w *world) drawTroubles() troubles {
+// drawFaultRates picks different rates for each simulation, because frequent faults can hide the effects of others.
+func (w *world) drawFaultRates() faultRates {
 	some := func(n int) int { return []int{0, n, 10 * n}[w.rng.IntN(3)] }
-	return troubles{crash: some(300), lost: some(100), eventsLost: some(30), eventsTwice: some(10), replaced: some(3), unsaved: some(10), setBack: w.rng.IntN(4) == 0}
+	return faultRates{crash: some(300), lost: some(100), eventsLost: some(30), eventsTwice: some(10), replaced: some(3), unsaved: some(10), restores: w.rng.IntN(4) == 0}
 }
 
-// crashes may end an agent here and now.
-func (w *world) crashes(a *agent) bool {
-	if !w.oneIn(w.troubles.crash) {
+// maybeCrash crashes the agent at random, and reports whether it did.
+func (w *world) maybeCrash(a *agent) bool {
+	if !w.oneIn(w.faultRates.crash) {
 		return false
 	}
 	a.crash()
 	return true
 }
 
-// disturb does one bad thing.
-func (w *world) disturb() {
+// injectFault injects one random fault.
+func (w *world) injectFault() {
 	w.events++
 	a := w.agents[w.rng.IntN(len(w.agents))]
 	n := w.nodes[w.rng.IntN(len(w.nodes))]
@@ -50,22 +50,22 @@ func (w *world) disturb() {
 	case 1, 2:
 		a.pause(w.between(100*time.Millisecond, 20*time.Second))
 	case 3:
-		w.part(a.place, atConsul)
+		w.partition(a.place, atConsul)
 	case 4:
-		w.part(a.place, n.place)
+		w.partition(a.place, n.place)
 	case 5:
-		w.part(a.place, atNomad)
+		w.partition(a.place, atNomad)
 	case 6:
-		w.part(n.place, atNomad)
-	case 7: // a node is cut off from all
+		w.partition(n.place, atNomad)
+	case 7: // a node is cut off from everything
 		w.counts["nodes cut off"]++
 		for p := range w.net.cut {
-			w.part(n.place, place(p))
+			w.partition(n.place, place(p))
 		}
 	case 8:
 		n.crash(w.between(time.Second, 40*time.Second))
 	case 9:
-		w.killAtWork()
+		w.killProcess()
 	case 10:
 		w.hangRank()
 	case 11: // an operator stops a lane's job
@@ -74,11 +74,11 @@ func (w *world) disturb() {
 			w.nomad.stopJob(k.al.job.id)
 		}
 	case 12:
-		w.storesAway()
+		w.storeOutage()
 	case 13:
-		w.noticeFor(n)
+		w.falseSpotNotice(n)
 	case 14:
-		w.computeWrongly()
+		w.corruptStep()
 	case 15:
 		w.counts["templates changed"]++
 		w.nomad.changeTemplates()
@@ -91,7 +91,7 @@ func (w *world) disturb() {
 		w.after(w.between(100*time.Millisecond, 20*time.Second), func() { w.nomad.down = false })
 	case 19:
 		w.users.hold()
-	case 20: // Nomad takes the room of a lane
+	case 20: // Nomad preempts a lane
 		if k := w.anyKeeper(); k != nil && !k.al.stop {
 			w.counts["lanes preempted by Nomad"]++
 			w.nomad.preempt(k.al)
@@ -104,13 +104,13 @@ func (w *world) disturb() {
 			n.changed()
 		})
 	case 22:
-		w.damage()
+		w.corruptRecord()
 	case 23:
-		if w.troubles.setBack {
-			w.setBack()
+		if w.faultRates.restores {
+			w.scheduleRestore()
 		}
 	case 24:
-		w.partMany(a)
+		w.partitionMostNodes(a)
 	case 29:
 		w.isolate(n, w.between(10*time.Second, 4*time.Minute))
 	case 30:
@@ -122,9 +122,9 @@ func (w *world) disturb() {
 	}
 }
 
-// partMany cuts all nodes but one or two off from an agent, or from all, for the same time. Meanwhile one may die
-// that leads.
-func (w *world) partMany(a *agent) {
+// partitionMostNodes cuts all but one or two nodes off from one agent, or from all agents, for the same duration. The
+// leader may crash meanwhile.
+func (w *world) partitionMostNodes(a *agent) {
 	w.counts["most nodes cut off"]++
 	from := []*agent{a}
 	if w.rng.IntN(2) == 0 {
@@ -137,7 +137,7 @@ func (w *world) partMany(a *agent) {
 	for _, a := range from {
 		for _, n := range w.nodes {
 			if n != left && n != last {
-				w.partFor(a.place, n.place, oneWay, span)
+				w.partitionFor(a.place, n.place, oneWay, span)
 			}
 		}
 	}
@@ -146,12 +146,12 @@ func (w *world) partMany(a *agent) {
 	}
 }
 
-// killAtWork kills a rank, or its keeper.
-func (w *world) killAtWork() {
+// killProcess kills a rank or its keeper.
+func (w *world) killProcess() {
 	if k := w.anyKeeper(); k != nil && len(k.ranks) > 0 && w.rng.IntN(3) > 0 {
 		w.counts["ranks die"]++
 		r := k.ranks[w.rng.IntN(len(k.ranks))]
-		w.note("rank %d of %s is killed", r.local, k)
+		w.logf("rank %d of %s is killed", r.local, k)
 		r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, true)
 	} else if k != nil {
 		w.counts["keepers die"]++
@@ -159,19 +159,19 @@ func (w *world) killAtWork() {
 	}
 }
 
-// hangRank has a rank hang in a system call, at the end of which a kill takes effect.
+// hangRank makes a rank hang in a system call. A kill takes effect when the call returns.
 func (w *world) hangRank() {
 	if k := w.anyKeeper(); k != nil && len(k.ranks) > 0 {
 		r := k.ranks[w.rng.IntN(len(k.ranks))]
 		w.counts["ranks hang"]++
-		w.note("rank %d of %s hangs", r.local, k)
+		w.logf("rank %d of %s hangs", r.local, k)
 		r.hung = true
 		w.after(w.between(time.Second, 2*time.Minute), r.unblock)
 	}
 }
 
-// storesAway has Consul elect a leader, or the blob store be away.
-func (w *world) storesAway() {
+// storeOutage starts a Consul election or a blob store outage.
+func (w *world) storeOutage() {
 	if w.rng.IntN(2) == 0 {
 		w.store.electing = true
 		w.after(w.between(100*time.Millisecond, 8*time.Second), func() { w.store.electing = false })
@@ -181,45 +181,45 @@ func (w *world) storesAway() {
 	}
 }
 
-// noticeFor says that a node will be taken away, which is not so.
-func (w *world) noticeFor(n *node) {
+// falseSpotNotice sends a spot notice for a node that is never reclaimed.
+func (w *world) falseSpotNotice(n *node) {
 	n.notice = &linkpb.SpotNotice{LeftMillis: uint64(w.rng.IntN(30_000)), Reason: "spot"}
-	n.helloAgain()
+	n.resendHello()
 	w.after(w.between(10*time.Second, 60*time.Second), func() {
 		n.notice = nil
-		n.helloAgain()
+		n.resendHello()
 	})
 }
 
-// computeWrongly has a rank compute its next step wrongly. A gang that this happens to in
-// three attempts has a wrong program, as far as gangd can tell, and fails.
-func (w *world) computeWrongly() {
-	if k := w.anyKeeper(); k != nil && k.run != nil && !k.run.over && !k.mute() && k.run.world > 2 && k.run.lie.step == 0 && w.lies[k.run.run.Gang] < 2 {
+// corruptStep makes a rank miscompute its next step. It does so at most twice per gang, because gangd blames the
+// program after three attempts and fails the gang.
+func (w *world) corruptStep() {
+	if k := w.anyKeeper(); k != nil && k.run != nil && !k.run.over && !k.noProtocol() && k.run.world > 2 && k.run.corruption.step == 0 && w.corruptions[k.run.run.Gang] < 2 {
 		w.counts["ranks compute wrongly"]++
-		w.lies[k.run.run.Gang]++
-		k.run.lie = lie{step: k.run.from + len(k.run.states), rank: k.run.first + w.rng.IntN(len(k.run.ranks)), unheard: k.run.unheard()}
-		if !k.run.isHeard() {
-			k.run.lie.unheard = -1
+		w.corruptions[k.run.run.Gang]++
+		k.run.corruption = corruption{step: k.run.from + len(k.run.states), rank: k.run.first + w.rng.IntN(len(k.run.ranks)), reportGaps: k.run.reportGaps()}
+		if !k.run.leaderReceivesAll() {
+			k.run.corruption.reportGaps = -1
 		}
-		w.note("rank %d of %v computes step %d wrongly", k.run.lie.rank, k.run.run, k.run.lie.step)
+		w.logf("rank %d of %v computes step %d wrongly", k.run.corruption.rank, k.run.run, k.run.corruption.step)
 	}
 }
 
-// failGPU has a GPU fall ill, and get well.
+// failGPU makes a GPU fail and later recover.
 func (w *world) failGPU(n *node) {
 	w.counts["GPUs fail"]++
 	gpu := w.rng.IntN(gpusPerNode)
-	n.fails(gpu, true)
-	w.after(w.between(time.Second, 90*time.Second), func() { n.fails(gpu, false) })
+	n.setGPUFailed(gpu, true)
+	w.after(w.between(time.Second, 90*time.Second), func() { n.setGPUFailed(gpu, false) })
 }
 
-// closeNode has an operator close a node, or plan to.
+// closeNode makes a node ineligible, or schedules a maintenance window for it.
 func (w *world) closeNode(n *node) {
 	if w.rng.IntN(2) == 0 {
-		n.closed = true
+		n.ineligible = true
 		n.changed()
 		w.after(w.between(time.Second, 60*time.Second), func() {
-			n.closed = false
+			n.ineligible = false
 			n.changed()
 		})
 	} else if t := w.leader(); t != nil {
@@ -228,8 +228,8 @@ func (w *world) closeNode(n *node) {
 	}
 }
 
-// damage spoils the record of a lane, which the next leader finds so.
-func (w *world) damage() {
+// corruptRecord corrupts a lane's record and crashes the leader, so that the next leader reads it.
+func (w *world) corruptRecord() {
 	var lanes []string
 	for key := range w.store.pairs {
 		if strings.HasPrefix(key, prefix+"lanes/") {
@@ -242,8 +242,8 @@ func (w *world) damage() {
 	slices.Sort(lanes)
 	key := lanes[w.rng.IntN(len(lanes))]
 	w.counts["records damaged"]++
-	w.note("%s is damaged", key)
-	w.store.goOn()
+	w.logf("%s is damaged", key)
+	w.store.advanceIndex()
 	w.store.put(key, []byte(damaged))
 	w.lane(laneOf(key)).damaged = true
 	w.release(laneOf(key))
@@ -254,23 +254,23 @@ func (w *world) damage() {
 	}
 }
 
-// damaged is what a record is whose disk has failed.
+// damaged is the content of a corrupted record.
 const damaged = "{"
 
-// part cuts two places off from each other for a time, or one way only.
-func (w *world) part(a, b place) {
+// partition cuts the route between two places for a random time, sometimes in one direction only.
+func (w *world) partition(a, b place) {
 	if a != b {
-		w.partFor(a, b, w.rng.IntN(4) == 0, w.between(100*time.Millisecond, 30*time.Second))
+		w.partitionFor(a, b, w.rng.IntN(4) == 0, w.between(100*time.Millisecond, 30*time.Second))
 	}
 }
 
-func (w *world) partFor(a, b place, oneWay bool, span time.Duration) {
-	w.note("nothing gets from place %d to %d (one way: %v)", a, b, oneWay)
-	w.net.part(a, b, true, oneWay)
-	w.after(span, func() { w.net.part(a, b, false, false) })
+func (w *world) partitionFor(a, b place, oneWay bool, span time.Duration) {
+	w.logf("nothing gets from place %d to %d (one way: %v)", a, b, oneWay)
+	w.net.setCut(a, b, true, oneWay)
+	w.after(span, func() { w.net.setCut(a, b, false, false) })
 }
 
-// anyKeeper is one that lives, if there is one: rather one whose ranks are at work.
+// anyKeeper returns a random live keeper, preferably a busy one, or nil if there is none.
 func (w *world) anyKeeper() *keeper {
 	var all, busy []*keeper
 	for _, n := range w.nodes {
@@ -290,16 +290,16 @@ func (w *world) anyKeeper() *keeper {
 	return all[w.rng.IntN(len(all))]
 }
 
-func (n *node) helloAgain() {
+func (n *node) resendHello() {
 	if st := n.driver.stream; n.up && st != nil {
 		n.hello(st)
 	}
 }
 
-// calm ends all troubles.
-func (w *world) calm() {
-	w.note("the troubles are over")
-	w.troubles = troubles{}
-	w.net.loses = 0
+// stopFaults disables random faults and heals the network.
+func (w *world) stopFaults() {
+	w.logf("the troubles are over")
+	w.faultRates = faultRates{}
+	w.net.lossOneIn = 0
 	w.net.heal()
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// users submit gangs, and cancel some.
+// users submits gangs and cancels some of them.
 type users struct {
 	w *world
-	// gangs are those that were accepted, asked the requests by number.
-	gangs map[gang.ID]*wish
-	asked map[int]*wish
-	asks  int
-	// longer is how many steps more than others their gangs have.
-	longer int
+	// gangs holds the accepted gangs, and pending holds the unanswered requests by reply number.
+	gangs    map[gang.ID]*userGang
+	pending  map[int]*userGang
+	requests int
+	// extraSteps is added to the number of steps of every gang.
+	extraSteps int
 	// edit, if set, changes each gang.
 	edit func(*gang.Spec)
 	// unattended is true if no operator releases anything.
@@ -29,18 +29,18 @@ type users struct {
 	pipelines []*pipeline
 }
 
-// wish is a gang that a user wants.
-type wish struct {
+// userGang is a gang that a user submits.
+type userGang struct {
 	spec      gang.Spec
 	steps     int
-	cancelled bool    // it was asked for
+	cancelled bool    // the user requested its cancellation
 	id        gang.ID // empty until it is accepted
 }
 
-func (u *users) anyGang() *wish {
+func (u *users) anyGang() *userGang {
 	w := u.w
 	shape := [][2]int{{16, 8}, {8, 4}, {8, 8}, {32, 8}, {4, 4}, {1, 1}}[w.rng.IntN(6)]
-	x := &wish{steps: 3 + w.rng.IntN(30) + u.longer}
+	x := &userGang{steps: 3 + w.rng.IntN(30) + u.extraSteps}
 	x.spec = gang.Spec{
 		Name: "g", Template: templates[min(w.rng.IntN(5), 1)^1], GPUs: shape[0], GPUsPerNode: shape[1], InfraRetries: 100,
 		Tier: []string{"interactive", "production", "background"}[w.rng.IntN(3)], Tenant: []string{"a", "b", "default"}[w.rng.IntN(3)],
@@ -66,8 +66,7 @@ func (u *users) anyGang() *wish {
 	return x
 }
 
-// submit asks for a gang, of whoever believes that it leads. It reports false where nobody
-// can be asked.
+// submit sends a gang to an agent that believes that it is the leader. It returns false if there is none.
 func (u *users) submit() bool {
 	t := u.w.leader()
 	if t == nil {
@@ -75,15 +74,15 @@ func (u *users) submit() bool {
 	}
 	x := u.anyGang()
 	u.w.chooseModel(&x.spec)
-	u.asks++
-	u.asked[u.asks] = x
+	u.requests++
+	u.pending[u.requests] = x
 	t.observe(msg.SubmitRequest{
-		Specs: []gang.Spec{x.spec}, Templates: map[string]msg.Template{x.spec.Template: u.w.template(x.spec.Template, u.w.nomad.version)}, Reply: u.asks,
+		Specs: []gang.Spec{x.spec}, Templates: map[string]msg.Template{x.spec.Template: u.w.template(x.spec.Template, u.w.nomad.version)}, Reply: u.requests,
 	})
 	return true
 }
 
-// cancel asks for the end of a gang.
+// cancel cancels a random gang.
 func (u *users) cancel() {
 	all := slices.Sorted(maps.Keys(u.gangs))
 	t := u.w.leader()
@@ -96,7 +95,7 @@ func (u *users) cancel() {
 	t.observe(msg.CancelRequest{ID: id})
 }
 
-// hold has a gang wait, if it does, or another go before it.
+// hold holds or reorders a random gang.
 func (u *users) hold() {
 	all := slices.Sorted(maps.Keys(u.gangs))
 	t := u.w.leader()
@@ -131,7 +130,7 @@ func (u *users) saveAndStop() {
 	t.observe(msg.StopRequest{ID: id, StopOptions: o})
 }
 
-// operate ends, now and then, what an operator or a user has to end.
+// operate periodically does an operator's chores: it deletes corrupted records, ends quarantines and releases held gangs.
 func (u *users) operate() {
 	if u.unattended {
 		return
@@ -142,7 +141,7 @@ func (u *users) operate() {
 		return
 	}
 	for _, key := range slices.Sorted(maps.Keys(u.w.store.pairs)) {
-		if string(u.w.store.pairs[key].Value) == damaged { // as the log asks for
+		if string(u.w.store.pairs[key].Value) == damaged { // as the log message instructs
 			delete(u.w.store.pairs, key)
 			continue
 		}
@@ -155,24 +154,24 @@ func (u *users) operate() {
 	}
 }
 
-// answered: what a user is told is durable.
+// answered handles a response, and checks that an accepted gang is already durable.
 func (u *users) answered(_ *term, a msg.Answer) {
 	u.pipelineAnswered(a)
-	x := u.asked[a.Reply]
+	x := u.pending[a.Reply]
 	if x == nil {
 		return
 	}
-	delete(u.asked, a.Reply)
+	delete(u.pending, a.Reply)
 	if a.Err != nil {
-		u.w.note("a user is refused: %v", a.Err)
+		u.w.logf("a user is refused: %v", a.Err)
 		return
 	}
 	id := a.Statuses[0].ID
 	if u.w.store.pairs[prefix+gang.RecordKey(id)] == nil {
-		if u.w.undone.gangs[id] {
-			return // Consul lost it between the commit and the answer
+		if u.w.rolledBack.gangs[id] {
+			return // a restore lost it between the commit and the response
 		}
-		u.w.broken("gang %s was accepted, and has no record", id)
+		u.w.failf("gang %s was accepted, and has no record", id)
 	}
 	x.id = id
 	u.gangs[id] = x

@@ -24,18 +24,18 @@ func (wr *writer) submitWarmups(a msg.SubmitWarmups) {
 	}})
 }
 
-// playRegistry keeps telling whoever leads the current value of d.
-func (w *world) playRegistry(d *catalog.Declaration) {
-	w.after(2*time.Second, func() { w.playRegistry(d) })
+// simulateRegistry periodically sends the current value of d to the leader.
+func (w *world) simulateRegistry(d *catalog.Declaration) {
+	w.after(2*time.Second, func() { w.simulateRegistry(d) })
 	if t := w.leader(); t != nil {
 		t.observe(msg.ModelsDeclared{Declaration: *d})
 	}
 }
 
-// stored counts the records below a prefix that have all the given pairs of field and value.
-func (w *world) stored(below string, pairs ...string) (n int) {
+// stored counts the records under a prefix that have all the given pairs of field and value.
+func (w *world) stored(keyPrefix string, pairs ...string) (n int) {
 	for key, pair := range w.store.pairs {
-		matches := strings.HasPrefix(key, prefix+below)
+		matches := strings.HasPrefix(key, prefix+keyPrefix)
 		for i := 0; matches && i < len(pairs); i += 2 {
 			matches = field(pair.Value, pairs[i]) == pairs[i+1]
 		}
@@ -47,26 +47,26 @@ func (w *world) stored(below string, pairs ...string) (n int) {
 }
 
 func (w *world) eventually(what string, done func() bool) {
-	for limit := w.now.Add(30 * time.Minute); !done(); w.pass(time.Second) {
+	for limit := w.now.Add(30 * time.Minute); !done(); w.runFor(time.Second) {
 		if w.now.After(limit) {
-			w.broken("never reached: %s", what)
+			w.failf("never reached: %s", what)
 		}
 	}
 }
 
 // warmupWorlds simulates a few seeds with a model "wan", and a gang of it.
-func warmupWorlds(t *testing.T, minWarm int, play func(*world, gang.Spec)) {
+func warmupWorlds(t *testing.T, minWarm int, simulate func(*world, gang.Spec)) {
 	for seed := range uint64(6) {
-		w := newWorld(seed+1, planted{})
+		w := newWorld(seed+1, mutation{})
 		w.rules.LaneIdle = 10 * time.Second
 		w.rules.MaxFinished = 1000
 		w.rules.Rules.Models = []scheduler.Model{{Name: "wan", MinWarm: minWarm}}
-		w.calm()
+		w.stopFaults()
 		spec := gang.Spec{
 			Name: "g", Template: "ddim", Model: "wan", Tenant: "a", Tier: "production", GPUs: 8, GPUsPerNode: 8, InfraRetries: 100, Params: []byte(`{"steps":3}`),
 		}
-		if broken := w.breaks(func() { play(w, spec) }); broken != "" {
-			t.Fatalf("seed %d: %s\n%s", w.seed, broken, w.story.tail())
+		if violated := w.catchViolation(func() { simulate(w, spec) }); violated != "" {
+			t.Fatalf("seed %d: %s\n%s", w.seed, violated, w.trace.tail())
 		}
 	}
 }
@@ -92,7 +92,7 @@ func TestMinWarm_IsReachedAndRestored(t *testing.T) {
 					w.stored("gangs/", "state", string(gang.Queued)) == 0
 			})
 		}
-		w.playRegistry(new(catalog.Declaration))
+		w.simulateRegistry(new(catalog.Declaration))
 		w.runToSuccess(spec)
 		settles("after the first gang")
 
@@ -104,9 +104,9 @@ func TestMinWarm_IsReachedAndRestored(t *testing.T) {
 		w.decidingLeader().crash()
 		settles("after an eviction and a failover")
 
-		w.trouble(4, 10)
-		w.calm()
-		w.pass(2 * time.Minute)
+		w.runWorkload(4, 10)
+		w.stopFaults()
+		w.runFor(2 * time.Minute)
 		settles("after faults")
 	})
 }
@@ -115,7 +115,7 @@ func TestRollout_WarmupsEndWithIt(t *testing.T) {
 	warmupWorlds(t, 0, func(w *world, spec gang.Spec) {
 		spec.Model = "wan@aaaa"
 		declared := &catalog.Declaration{Warming: []catalog.WarmTarget{{Spec: spec, Lanes: len(w.nodes) + 2}}}
-		w.playRegistry(declared)
+		w.simulateRegistry(declared)
 		for range 2 {
 			w.eventually("every node is warm, and two warm-ups wait", func() bool {
 				t := w.leader()
@@ -124,10 +124,10 @@ func TestRollout_WarmupsEndWithIt(t *testing.T) {
 			w.decidingLeader().crash()
 		}
 		declared.Warming = nil // rolled back, while no agent leads
-		w.rest(10 * time.Minute)
+		w.runUntilIdle(10 * time.Minute)
 		w.checkEnds()
 		if w.stored("gangs/", "tenant", gang.WarmupTenant, "state", string(gang.Cancelled)) == 0 {
-			w.broken("no warm-up was cancelled")
+			w.failf("no warm-up was cancelled")
 		}
 	})
 }

@@ -11,45 +11,45 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// world is one play: all processes, and what they rely on.
+// world is one simulation: all processes and the services that they rely on.
 type world struct {
 	clock
-	seed     uint64
-	net      network
-	troubles troubles
-	planted  planted
-	rules    coordinator.Config
-	site     site
+	seed       uint64
+	net        network
+	faultRates faultRates
+	mutation   mutation
+	rules      coordinator.Config
+	site       site
 
 	store  *store
-	nomad  *orchestrator
+	nomad  *fakeNomad
 	blobs  *blobs
 	agents []*agent
 	nodes  []*node
 	users  users
 
 	running map[runner.Attempt]*computation
-	// ports are those of member 0, of which so many were reserved.
-	ports    map[uint32]*computation
-	reserved uint32
-	known    map[string]*computation // the newest of each gang
-	seen
-	undone undone
-	counts map[string]int
-	steps  int  // of all cores
-	taped  bool // what engines decide is recorded and replayed
-	terms  int  // in which an agent led
-	// spoiled are the gangs whose state was wrong when nobody could see it.
-	spoiled map[string]bool
-	// lies counts the attempts of a gang in which a rank was to compute wrongly.
-	lies map[string]int
-	// changed are the keys that a transaction has written.
+	// ports maps the port of each member 0 to its computation. reserved is the last port assigned.
+	ports         map[uint32]*computation
+	reserved      uint32
+	latestAttempt map[string]*computation // each gang's newest attempt
+	history
+	rolledBack rolledBack
+	counts     map[string]int
+	steps      int  // total steps of all cores
+	taped      bool // the engines' decisions are recorded and replayed
+	terms      int  // number of leadership terms so far
+	// undetected holds the gangs with a corruption that no leader could have detected.
+	undetected map[string]bool
+	// corruptions counts each gang's attempts with an injected corruption.
+	corruptions map[string]int
+	// changed holds the keys that the current transaction has written.
 	changed []string
-	// writing is the term whose transaction takes effect now; nil for none.
+	// writing is the term whose transaction is being applied, or nil.
 	writing *term
 }
 
-// rules are those of every play: background work gives way to the others.
+// rules is the scheduler configuration of every simulation. The other tiers preempt background work.
 var rules = scheduler.Config{
 	Levels: []string{"leaf"},
 	Tiers: []scheduler.Tier{
@@ -61,29 +61,29 @@ var rules = scheduler.Config{
 	HalfLife: time.Hour,
 }
 
-func newWorld(seed uint64, p planted) *world {
+func newWorld(seed uint64, p mutation) *world {
 	const agents = 3
 	nodes := 4
-	if seed%3 == 0 { // so that many can be silent, and others not
+	if seed%3 == 0 { // enough for many nodes to be silent while others are not
 		nodes = 6
 	}
 	w := &world{
-		clock: newClock(seed), seed: seed, planted: p, net: newNetwork(int(services) + agents + nodes),
-		running: make(map[runner.Attempt]*computation), ports: make(map[uint32]*computation), known: make(map[string]*computation), undone: newUndone(), counts: make(map[string]int), spoiled: make(map[string]bool), lies: make(map[string]int), seen: newSeen(),
+		clock: newClock(seed), seed: seed, mutation: p, net: newNetwork(int(services) + agents + nodes),
+		running: make(map[runner.Attempt]*computation), ports: make(map[uint32]*computation), latestAttempt: make(map[string]*computation), rolledBack: newRolledBack(), counts: make(map[string]int), undetected: make(map[string]bool), corruptions: make(map[string]int), history: newHistory(),
 	}
 	w.rules = coordinator.Config{
 		Rules: rules, ReadyTimeout: 30 * time.Second, Lease: link.Lease, MaxQueue: 1000, MaxOpening: 4, MaxFinished: []int{2, 1000, 1000}[w.rng.IntN(3)],
 		LaneIdle: time.Duration(w.rng.IntN(3)) * 5 * time.Second,
 	}
 	w.taped = w.rng.IntN(8) == 0
-	w.troubles = w.drawTroubles()
-	w.net.loses = w.troubles.lost
+	w.faultRates = w.drawFaultRates()
+	w.net.lossOneIn = w.faultRates.lost
 	w.store, w.blobs = newStore(w), newBlobs(w)
-	w.nomad = &orchestrator{w: w, jobs: make(map[string]*laneJob), version: 1}
+	w.nomad = &fakeNomad{w: w, jobs: make(map[string]*laneJob), version: 1}
 	if seed%2 == 1 {
-		w.nomad.over = make(map[string]bool)
+		w.nomad.stoppedJobs = make(map[string]bool)
 	}
-	w.users = users{w: w, gangs: make(map[gang.ID]*wish), asked: make(map[int]*wish)}
+	w.users = users{w: w, gangs: make(map[gang.ID]*userGang), pending: make(map[int]*userGang)}
 	for i := range nodes {
 		w.nodes = append(w.nodes, newNode(w, i, services+place(agents+i)))
 	}
@@ -97,7 +97,7 @@ func newWorld(seed uint64, p planted) *world {
 	w.users.operate()
 	for _, n := range w.nodes {
 		n.start()
-		n.beat()
+		n.heartbeatLoop()
 		n.repeatHello()
 	}
 	return w
@@ -109,11 +109,11 @@ func (w *world) nodeOf(id string) *node {
 			return n
 		}
 	}
-	w.broken("there is no node %s", id)
+	w.failf("there is no node %s", id)
 	return nil
 }
 
-// leader is an agent that believes that it leads, and can be asked; nil for none.
+// leader returns the term of a responsive agent that believes that it is the leader, or nil.
 func (w *world) leader() *term {
 	var found []*term
 	for _, a := range w.agents {
@@ -127,13 +127,13 @@ func (w *world) leader() *term {
 	return found[w.rng.IntN(len(found))]
 }
 
-// breach is a rule that is broken. It ends the play.
-type breach struct{ what string }
+// violation is the panic value for a violated invariant. It ends the simulation.
+type violation struct{ what string }
 
-func (w *world) broken(format string, args ...any) { panic(breach{fmt.Sprintf(format, args...)}) }
+func (w *world) failf(format string, args ...any) { panic(violation{fmt.Sprintf(format, args...)}) }
 
 func (w *world) must(err error) {
 	if err != nil {
-		w.broken("this should not have happened: %v", err)
+		w.failf("this should not have happened: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// Limits of the coordinator's writer, and of commits in the package consul.
+// The limits of the coordinator's writer, and of commits in package consul.
 const (
 	maxGroup    = 256
 	commitLimit = 10 * time.Second
@@ -22,18 +22,16 @@ const (
 	callPause   = 250 * time.Millisecond
 )
 
-// writer makes effects durable, and does what follows, in order, as the coordinator's does, but without
-// lingering.
+// writer commits effects and then performs their actions, in order. It mirrors the coordinator's writer, but does not linger.
 type writer struct {
 	*term
 	waiting []msg.Effects
 	busy    bool
-	// calls are those to Nomad and the blob store, by the lane or gang that they are
-	// about: of one, they are made one after another.
+	// calls holds the queued Nomad and blob store calls by lane or gang. Calls with the same key run sequentially.
 	calls map[string][]*job
 }
 
-func (wr *writer) hand(out msg.Effects) {
+func (wr *writer) enqueue(out msg.Effects) {
 	if wr.over || len(out.Batches)+len(out.Actions) == 0 {
 		return
 	}
@@ -44,7 +42,7 @@ func (wr *writer) hand(out msg.Effects) {
 	}
 }
 
-// next writes what waits, together.
+// next commits the waiting effects as one group.
 func (wr *writer) next() {
 	if wr.over || len(wr.waiting) == 0 {
 		wr.busy = false
@@ -60,7 +58,7 @@ func (wr *writer) next() {
 	act := func() {
 		for _, e := range group {
 			for _, a := range e.Actions {
-				if wr.w.crashes(wr.agent) {
+				if wr.w.maybeCrash(wr.agent) {
 					return
 				}
 				wr.do(a)
@@ -69,15 +67,14 @@ func (wr *writer) next() {
 		wr.next()
 	}
 	if len(batches) == 0 && slices.ContainsFunc(group, needsLock) {
-		wr.confirm(wr.w.now.Add(commitLimit), retryFirst, act)
+		wr.confirm(wr.w.now.Add(commitLimit), retryMin, act)
 		return
 	}
 	wr.commit(batches, 0, act)
 }
 
-// needsLock: an agent that was stopped for a while takes the lanes of the next leader for
-// strays, and tries again what that one may have given up. The coordinator's writer asks for the
-// lock before it purges, publishes or removes, also where it writes nothing.
+// needsLock reports whether the effects require a leadership check even without a write. An agent that was paused
+// would otherwise purge the next leader's lanes as orphans, or retry actions that the next leader has abandoned.
 func needsLock(e msg.Effects) bool {
 	return slices.ContainsFunc(e.Actions, func(a msg.Action) bool {
 		switch a.(type) {
@@ -88,23 +85,23 @@ func needsLock(e msg.Effects) bool {
 	})
 }
 
-// confirm makes sure that this agent leads.
+// confirm checks that this agent is still the leader.
 func (wr *writer) confirm(deadline time.Time, wait time.Duration, then func()) {
-	call(wr.w, wr.agent, atConsul, func() (*api.TxnResponse, error) { return wr.w.store.transact(wr.chain.Leads()) }, func(answer *api.TxnResponse, err error) {
+	call(wr.w, wr.agent, atConsul, func() (*api.TxnResponse, error) { return wr.w.store.transact(wr.chain.Leads()) }, func(response *api.TxnResponse, err error) {
 		switch {
-		case err == nil && len(answer.Errors) == 0:
+		case err == nil && len(response.Errors) == 0:
 			then()
 		case err == nil:
-			wr.refused(answer)
+			wr.refused(response)
 		case wr.w.now.After(deadline) || wr.over:
 			wr.end(fmt.Errorf("it is unknown whether this agent leads: %w", err))
 		default:
-			wr.after(wait, func() { wr.confirm(deadline, min(2*wait, retryMost), then) })
+			wr.after(wait, func() { wr.confirm(deadline, min(2*wait, retryMax), then) })
 		}
 	})
 }
 
-// commit makes the batches from first on durable, in as many transactions as that takes.
+// commit writes batches[first:], in as many transactions as necessary.
 func (wr *writer) commit(batches []gang.Batch, first int, then func()) {
 	if first == len(batches) {
 		then()
@@ -118,39 +115,39 @@ func (wr *writer) commit(batches []gang.Batch, first int, then func()) {
 	}
 	ops, err := wr.chain.Operations(p.Changes)
 	wr.w.must(err)
-	wr.transact(wr.w.planted.ops(ops), 1, wr.w.now.Add(commitLimit), retryFirst, func() { wr.commit(batches, p.End, then) })
+	wr.transact(wr.w.mutation.ops(ops), 1, wr.w.now.Add(commitLimit), retryMin, func() { wr.commit(batches, p.End, then) })
 }
 
-// transact sends a transaction until Consul says what became of it.
+// transact retries a transaction until its outcome is known.
 func (wr *writer) transact(ops api.TxnOps, n int, deadline time.Time, wait time.Duration, then func()) {
-	if wr.w.crashes(wr.agent) {
+	if wr.w.maybeCrash(wr.agent) {
 		return
 	}
 	call(wr.w, wr.agent, atConsul, func() (*api.TxnResponse, error) {
 		wr.w.writing = wr.term
 		defer func() { wr.w.writing = nil }()
 		return wr.w.store.transact(ops)
-	}, func(answer *api.TxnResponse, err error) {
+	}, func(response *api.TxnResponse, err error) {
 		switch {
-		case wr.w.crashes(wr.agent):
-		case err == nil && n > 1 && consul.Overtaken(answer.Errors):
-			wr.findOut(answer, then)
-		case err == nil && len(answer.Errors) == 0:
-			wr.w.must(wr.chain.Advance(answer))
+		case wr.w.maybeCrash(wr.agent):
+		case err == nil && n > 1 && consul.Overtaken(response.Errors):
+			wr.resolveOutcome(response, then)
+		case err == nil && len(response.Errors) == 0:
+			wr.w.must(wr.chain.Advance(response))
 			then()
 		case err == nil:
-			wr.refused(answer)
+			wr.refused(response)
 		case wr.w.now.After(deadline) || wr.over:
 			wr.end(fmt.Errorf("it is unknown whether a commit took effect: %w", err))
 		default:
 			wr.w.counts["commits sent again"]++
-			wr.after(wait, func() { wr.transact(ops, n+1, deadline, min(2*wait, retryMost), then) })
+			wr.after(wait, func() { wr.transact(ops, n+1, deadline, min(2*wait, retryMax), then) })
 		}
 	})
 }
 
-// findOut reads whether a transaction that was sent more than once took effect.
-func (wr *writer) findOut(answer *api.TxnResponse, then func()) {
+// resolveOutcome reads the log head to learn whether a resent transaction took effect.
+func (wr *writer) resolveOutcome(response *api.TxnResponse, then func()) {
 	call(wr.w, wr.agent, atConsul, func() (*api.KVPair, error) { return wr.w.store.get(headKey) }, func(head *api.KVPair, err error) {
 		if err != nil {
 			wr.end(fmt.Errorf("it is unknown whether a commit took effect: %w", err))
@@ -159,7 +156,7 @@ func (wr *writer) findOut(answer *api.TxnResponse, then func()) {
 		took, err := wr.chain.Took(head)
 		wr.w.must(err)
 		if !took {
-			wr.refused(answer)
+			wr.refused(response)
 			return
 		}
 		wr.w.counts["commits found"]++
@@ -167,9 +164,9 @@ func (wr *writer) findOut(answer *api.TxnResponse, then func()) {
 	})
 }
 
-func (wr *writer) refused(answer *api.TxnResponse) {
-	if !consul.Deposed(answer.Errors) {
-		wr.w.broken("Consul refuses what %s writes: %s", wr.agent, answer.Errors[0].What)
+func (wr *writer) refused(response *api.TxnResponse) {
+	if !consul.Deposed(response.Errors) {
+		wr.w.failf("Consul refuses what %s writes: %s", wr.agent, response.Errors[0].What)
 	}
 	wr.w.counts["writes of the deposed refused"]++
 	wr.end(errors.New("it was deposed"))
@@ -184,7 +181,7 @@ func (wr *writer) do(a msg.Action) {
 			return msg.LaneOpened{Lane: a.Lane, Version: version, Err: err}
 		}})
 	case msg.PurgeLane:
-		if w.planted.purges(w, a) {
+		if w.mutation.skipsPurge(w, a) {
 			return
 		}
 		wr.call("lane/"+string(a.Lane), &job{purges: a.Job, to: atNomad, do: func() (any, error) { return nil, w.nomad.purge(a.Job) }, done: func(_ any, err error) msg.Input {
@@ -198,8 +195,8 @@ func (wr *writer) do(a msg.Action) {
 		wr.link.checkNode(a)
 	case msg.Publish:
 		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.publish(a.Manifest) }, done: func(out any, err error) msg.Input {
-			stands, _ := out.(msg.Manifest)
-			return msg.Published{Run: a.Run, Manifest: stands, Err: err}
+			stored, _ := out.(msg.Manifest)
+			return msg.Published{Run: a.Run, Manifest: stored, Err: err}
 		}})
 	case msg.FindSaved:
 		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.committed(a.Run) }, done: func(out any, err error) msg.Input {
@@ -221,22 +218,22 @@ func (wr *writer) do(a msg.Action) {
 	case msg.Answer:
 		w.users.answered(wr.term, a)
 	case msg.Fault:
-		w.broken("%s: %v", wr.agent, a.Err)
+		w.failf("%s: %v", wr.agent, a.Err)
 	case msg.Note:
-		w.note("%s notes: %s %v", wr.agent, a.Text, a.Args)
+		w.logf("%s notes: %s %v", wr.agent, a.Text, a.Args)
 	case msg.HoldNode: // the simulated Nomad does not wait for allocations in a drain
 	case msg.Changed, msg.Measurement:
 	default:
 		to, order := linkadapter.Order(a, "")
 		if order == nil {
-			w.broken("%s has no way to do %T", wr.agent, a)
+			w.failf("%s has no way to do %T", wr.agent, a)
 		}
-		w.note("%s > %s", wr.agent, told{a})
+		w.logf("%s > %s", wr.agent, summary{a})
 		wr.link.order(to, order)
 	}
 }
 
-// job is a call beside the writer, and what the core hears of it.
+// job is an asynchronous call, with the function that converts its result into an input.
 type job struct {
 	purges string
 	begun  bool
@@ -245,8 +242,7 @@ type job struct {
 	done   func(any, error) msg.Input
 }
 
-// call makes a call after the last one of the same key. A job that is to be purged
-// already is not purged a second time.
+// call queues a call behind the others with the same key. It drops a purge that is already queued.
 func (wr *writer) call(key string, j *job) {
 	before := wr.calls[key]
 	if n := len(before); n > 0 && j.purges != "" && !before[n-1].begun && before[n-1].purges == j.purges {
@@ -268,7 +264,7 @@ func (wr *writer) beginCall(key string) {
 	wr.try(key, all[0], 1, callPause)
 }
 
-// try makes a call a few times before the core hears of a failure.
+// try retries a call a few times before it reports a failure to the core.
 func (wr *writer) try(key string, j *job, n int, wait time.Duration) {
 	call(wr.w, wr.agent, j.to, j.do, func(out any, err error) {
 		final := errors.Is(err, msg.ErrTemplate) || errors.Is(err, msg.ErrTemplateVersion) || errors.Is(err, msg.ErrPublished)
