@@ -13,13 +13,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// disagreements lists the known inconsistencies between Consul's records, Nomad's jobs and the
-// keepers, and how gangd repairs each. play causes one in a world of two nodes, and checks the repair.
+// inconsistencies lists the known inconsistencies between Consul's records, Nomad's jobs and the keepers, and how
+// gangd repairs each. run causes one in a world of two nodes, and checks the repair.
 //
-// Three rules decide all of them. Consul defines the desired state: a job or keeper without a record is
-// stopped, if it is ours and has no work. The nodes define the actual state: a lane that stays silent is
-// lost, and its GPUs are withheld until its processes are gone. A failure of one member requeues the whole gang.
-var disagreements = []struct {
+// Three rules decide all of them. Consul defines the desired state: a job or keeper without a record is stopped, if
+// it is ours and has no work. The nodes define the actual state: a lane that stays silent is lost, and its GPUs are
+// withheld until its processes are gone. A failure of one member requeues the whole gang.
+var inconsistencies = []struct {
 	when, then string
 	play       func(t *testing.T, w *world)
 }{{
@@ -27,7 +27,7 @@ var disagreements = []struct {
 	then: "the next leader opens it: the same attempt goes on",
 	play: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(16, 8))
-		w.restart(2) // the calls are lost
+		w.restart(2) // the pending Nomad calls are lost
 		w.succeedsIn(id, 1)
 	},
 }, {
@@ -37,7 +37,7 @@ var disagreements = []struct {
 		id := w.submit(simSpec(16, 8))
 		lane := w.core.gangs.Get(id).Members()[1].Lane
 		w.until(2, "dispatched", func() bool { return w.core.lanes.Get(lane).Stage() == lanes.Dispatched })
-		w.purgedBy(w.core.lanes.Get(lane).Job(), lane)
+		w.purgeExternally(w.core.lanes.Get(lane).Job(), lane)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
@@ -46,13 +46,13 @@ var disagreements = []struct {
 	then: "the job is purged, and its keeper refused, unless that runs a gang",
 	play: func(t *testing.T, w *world) {
 		stray := w.strayJob("stray")
-		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[stray].shown(stray)}})
+		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[stray].view(stray)}})
 		w.until(2, "neither job nor keeper", func() bool { return len(w.jobs) == 0 && len(w.keepers) == 0 })
 	},
 }, {
 	when: "Nomad runs a lane that has no record, and not this installation's stamp",
 	then: "it is left alone, and its node takes no gangs",
-	play: playForeignLane,
+	play: checkForeignLane,
 }, {
 	when: "Nomad says that a lane's allocation runs, and no keeper was ever heard",
 	then: "the gang is queued again once its members are late, and avoids the node",
@@ -61,8 +61,8 @@ var disagreements = []struct {
 		m := w.core.gangs.Get(id).Members()[0]
 		w.until(2, "a job", func() bool { return len(w.jobs) == 1 })
 		job := w.core.lanes.Get(m.Lane).Job()
-		w.jobs[job].started = true // and nothing starts
-		w.post("nomad", msg.LaneJobChanged{Job: w.jobs[job].shown(job)})
+		w.jobs[job].started = true // but no keeper starts
+		w.post("nomad", msg.LaneJobChanged{Job: w.jobs[job].view(job)})
 		w.succeedsIn(id, 2)
 		if avoid := w.core.gangs.Get(id).Avoid(); !slices.Contains(avoid, m.Node) {
 			t.Errorf("it avoids %v, and not %s", avoid, m.Node)
@@ -75,8 +75,8 @@ var disagreements = []struct {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		delete(w.keepers, k.lane)
-		w.tell(msg.KeeperGone{Keeper: k.id()})
-		w.pass(simLease + time.Second)
+		w.send(msg.KeeperGone{Keeper: k.id()})
+		w.tickFor(simLease + time.Second)
 		if node := w.core.engine.Cluster().Node(k.node.id); node.Free().Count() != 0 {
 			t.Errorf("GPUs %v of it are free before its lease is over", node.Free().Indexes())
 		}
@@ -91,7 +91,7 @@ var disagreements = []struct {
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		w.succeedsIn(w.submit(simSpec(8, 8)), 1)
 		idle := w.keepersInOrder()[0]
-		w.purgedBy(idle.job, idle.lane)
+		w.purgeExternally(idle.job, idle.lane)
 		w.until(2, "the end of the idle one", func() bool { return w.keepers[idle.lane] == nil })
 		w.laneIdle = 0
 		w.restart(2)
@@ -99,7 +99,7 @@ var disagreements = []struct {
 		id := w.submit(simSpec(16, 8))
 		w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 		for _, k := range w.keepersInOrder() {
-			w.purgedBy(k.job, k.lane)
+			w.purgeExternally(k.job, k.lane)
 		}
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
@@ -124,15 +124,15 @@ var disagreements = []struct {
 	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		second := msg.Keeper{Lane: keepers[0].lane, Allocation: "alloc-second"}
-		w.tell(msg.KeeperAdmit{Keeper: second, State: msg.KeeperNew})
-		w.tell(msg.KeeperClosed{Keeper: second, Reason: "refused"})
-		w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: keepers[0].job, Lane: second.Lane, Allocation: second.Allocation, Ended: true, Failed: true}})
+		w.send(msg.KeeperAdmit{Keeper: second, State: msg.KeeperNew})
+		w.send(msg.KeeperClosed{Keeper: second, Reason: "refused"})
+		w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: keepers[0].job, Lane: second.Lane, Allocation: second.Allocation, Ended: true, Failed: true}})
 		w.succeedsIn(id, 1)
 	},
 }, {
 	when: "a lane runs another gang than its record says",
 	then: "the lane finishes that run without a record, and the gang that should have it is queued again",
-	play: playLaneOfAnother,
+	play: checkLaneRunsAnotherGang,
 }, {
 	when: "a lane has run another gang since the one that it runs by its record",
 	then: "the lane ends, and the gang that it has by its record is queued again",
@@ -145,7 +145,7 @@ var disagreements = []struct {
 		w.succeedsIn(id, 1)
 		w.succeedsIn(w.submit(simSpec(16, 8)), 1) // in the same lanes
 		w.laneIdle = 0
-		w.setBack(snapshot)
+		w.restoreSnapshot(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
@@ -167,7 +167,7 @@ var disagreements = []struct {
 		w.succeedsIn(id, 1)
 		w.succeedsIn(w.submit(simSpec(8, 8)), 1) // in one of its lanes
 		w.laneIdle = 0
-		w.setBack(snapshot)
+		w.restoreSnapshot(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 		if why := w.core.gangs.Get(id).Attempts()[0].Why; !mentions(why, "Consul", "snapshot") {
@@ -182,7 +182,7 @@ var disagreements = []struct {
 		next := w.submit(simSpec(16, 8))
 		w.succeedsIn(runs, 1)
 		w.until(2, "the next one's launch", func() bool { return w.state(next) == gang.Launching })
-		w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(next).Members()[0].Lane, Err: msg.ErrTemplate})
+		w.send(msg.LaneOpened{Lane: w.core.gangs.Get(next).Members()[0].Lane, Err: msg.ErrTemplate})
 		w.until(2, "the next one's wait", func() bool { return w.core.View().Gang(next).Code == gang.CodeTemplateUnavailable })
 		if why := w.core.gangs.Get(next).Why(); !strings.Contains(why, "template ddim") {
 			t.Errorf("why = %q", why)
@@ -195,11 +195,11 @@ var disagreements = []struct {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		w.cut(k.node)
-		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
-		delete(w.keepers, k.lane) // it died with its machine
+		w.send(msg.HostSilent{UUIDs: k.node.uuids})
+		delete(w.keepers, k.lane) // the keeper died with its machine
 		w.rejoin(k.node)
 		w.succeedsIn(id, 2)
-		w.pass(simLease + lanes.LeaseMargin)
+		w.tickFor(simLease + lanes.LeaseMargin)
 		w.until(2, "its GPUs are free", func() bool { return w.core.engine.Cluster().Node(k.node.id).Free().Count() == 8 })
 	},
 }, {
@@ -209,9 +209,9 @@ var disagreements = []struct {
 		id, keepers := w.running(2, simSpec(8, 8))
 		i := slices.Index(w.nodes, keepers[0].node)
 		fresh := w.view(i, 2)
-		w.tell(msg.NodeRemoved{ID: fresh.ID})
+		w.send(msg.NodeRemoved{ID: fresh.ID})
 		fresh.ID = "node-again"
-		w.tell(msg.NodeChanged{Node: fresh})
+		w.send(msg.NodeChanged{Node: fresh})
 		if free := w.core.engine.Cluster().Node(fresh.ID).Free().Count(); free != 0 {
 			t.Errorf("under its new ID %d of its GPUs are free", free)
 		}
@@ -220,11 +220,11 @@ var disagreements = []struct {
 }, {
 	when: "Consul was set back, and a gang that runs has no record",
 	then: "its lanes run on, and their nodes take no gangs, until it ends or `gangd doctor -fix` stops it",
-	play: playForgottenGang,
+	play: checkRestoreWithoutGang,
 }, {
 	when: "Consul was set back, and has a gang queued that runs",
 	then: "the gang waits for the end of that attempt, and then runs again",
-	play: playForgottenAttempt,
+	play: checkRestoreWithoutAttempt,
 }, {
 	when: "Consul was set back, and has a gang running that has ended",
 	then: "it runs again, and its first result stands",
@@ -233,7 +233,7 @@ var disagreements = []struct {
 		snapshot := maps.Clone(w.kv)
 		w.succeedsIn(id, 1)
 		first := w.manifest[id]
-		w.setBack(snapshot)
+		w.restoreSnapshot(snapshot)
 		w.succeedsIn(id, 2)
 		if got := w.core.gangs.Get(id).Artifact(); !reflect.DeepEqual(w.manifest[id], first) || *got != *first.Artifact {
 			t.Errorf("its result is %+v, the first one was %+v", got, first.Artifact)
@@ -249,9 +249,9 @@ var disagreements = []struct {
 		id, keepers := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
 		k := keepers[0]
-		w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
+		w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
 		w.until(2, "it rests, and its lanes are idle", func() bool { return w.state(id) == gang.Queued })
-		w.setBack(snapshot)
+		w.restoreSnapshot(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
@@ -263,7 +263,7 @@ var disagreements = []struct {
 		w.restart(2)
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		id, _ := w.running(2, simSpec(16, 8))
-		w.fence = 0 // indexes begin anew
+		w.fence = 0 // Consul's index starts over
 		w.restart(2)
 		w.succeedsIn(id, 1)
 		if epoch := w.core.cfg.Fence.Epoch; epoch != 2 {
@@ -276,14 +276,14 @@ var disagreements = []struct {
 	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
-		delete(w.jobs, k.job) // by an operator; the keeper cannot say so
+		delete(w.jobs, k.job) // an operator purged it, and the keeper could not report that
 		delete(w.keepers, k.lane)
 		stray := w.strayJob("stray")
-		w.pass(2 * blockedAfter)
+		w.tickFor(2 * blockedAfter)
 		w.mail = make(map[string][]msg.Input)
 		w.reconnect(w.keepers[w.jobs[stray].order.Lane])
 		w.post("nomad", msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 2), w.view(1, 2)}})
-		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[stray].shown(stray)}})
+		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[stray].view(stray)}})
 		w.succeedsIn(id, 2)
 		w.until(2, "the stray job's end", func() bool { return w.jobs[stray] == nil })
 	},
@@ -292,13 +292,13 @@ var disagreements = []struct {
 	then: "the jobs of lanes that are no more are purged; gangs whose jobs are gone are queued again",
 	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(16, 8))
-		for _, k := range keepers { // its clients end what the servers do not know
+		for _, k := range keepers { // Nomad's clients stop the allocations that the servers do not know
 			delete(w.jobs, k.job)
 			w.stopTask(k, "the servers do not know it")
 		}
 		old := w.strayJob("old")
-		w.pass(2 * blockedAfter)
-		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[old].shown(old)}})
+		w.tickFor(2 * blockedAfter)
+		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[old].view(old)}})
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 		w.until(2, "the old job's end", func() bool { return w.jobs[old] == nil })
@@ -310,32 +310,32 @@ var disagreements = []struct {
 		id, keepers := w.running(2, simSpec(8, 8))
 		delete(w.keepers, keepers[0].lane)
 		w.jobs[keepers[0].job].started = true
-		w.jobs[keepers[0].job].alloc = "" // of which nothing is known any more
+		w.jobs[keepers[0].job].alloc = "" // the allocation was garbage-collected
 		w.restart(2)
 		w.succeedsIn(id, 2)
 	},
 }, {
 	when: "the next leader's clock is an hour ahead",
 	then: "gangs run on; the hour counts as if it had passed, for max_run and for what tenants are charged",
-	play: func(t *testing.T, w *world) { w.runsOnThrough(t, time.Hour) },
+	play: func(t *testing.T, w *world) { w.checkClockJump(t, time.Hour) },
 }, {
 	when: "the next leader's clock is an hour behind",
 	then: "gangs run on; nobody rests for longer than was meant, and the time since is not charged",
-	play: func(t *testing.T, w *world) { w.runsOnThrough(t, -time.Hour) },
+	play: func(t *testing.T, w *world) { w.checkClockJump(t, -time.Hour) },
 }}
 
-func TestWhatDoesNotAgreeIsMended(t *testing.T) {
-	for _, row := range disagreements {
+func TestReconcile_RepairsInconsistentState(t *testing.T) {
+	for _, row := range inconsistencies {
 		t.Run(row.when, func(t *testing.T) {
 			t.Log("expected:", row.then)
-			w := ready(t, 700, 2, 2)
+			w := readyWorld(t, 700, 2, 2)
 			row.play(t, w)
 			w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
 		})
 	}
 }
 
-// succeedsIn waits for a gang to succeed, and asks that it took so many attempts.
+// succeedsIn waits for a gang to succeed, and checks its number of attempts.
 func (w *world) succeedsIn(id gang.ID, attempts int) {
 	w.t.Helper()
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
@@ -351,52 +351,54 @@ func (w *world) wantFailures(id gang.ID, n int) {
 	}
 }
 
-// purgedBy has somebody purge the job of a lane, and Nomad tell of it.
-func (w *world) purgedBy(job string, lane gang.LaneID) {
+// purgeExternally simulates an operator purging a lane's job, and queues Nomad's event for it.
+func (w *world) purgeExternally(job string, lane gang.LaneID) {
 	delete(w.jobs, job)
 	w.post("nomad", msg.LaneJobRemoved{Lane: lane})
 }
 
-// strayJob makes a job in Nomad, with its keeper, of a lane that gangd does not know.
+// strayJob creates a Nomad job and a keeper for a lane that gangd does not know.
 func (w *world) strayJob(name string) (job string) {
 	lane := w.core.strays.Installation().LaneID(gang.ID(name), gang.Fence{}, 1, 0)
 	job = gang.LaneJobID("ddim", w.nodes[1].id, lane)
 	w.jobs[job] = &simJob{order: msg.OpenLane{Lane: lane, Job: job, Node: w.nodes[1].id, UUIDs: w.nodes[1].uuids}, alloc: "alloc-" + string(lane)}
 	w.startJob(job)
-	w.mail["nomad"] = nil // nobody was told
+	w.mail["nomad"] = nil // drop Nomad's events about it
 	return job
 }
 
-// setBack restores Consul from a snapshot, which ends the present term.
-func (w *world) setBack(snapshot map[string][]byte) {
+// restoreSnapshot restores Consul from a snapshot, which ends the current term.
+func (w *world) restoreSnapshot(snapshot map[string][]byte) {
 	w.kv = snapshot
-	w.wasSetBack = true
+	w.restored = true
 	clear(w.ended)
-	clear(w.finished) // who begins such a run anew finds nobody
+	clear(w.finished) // a repeated run starts with no finished ranks
 	w.restart(2)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 }
 
-// runsOnThrough sets the clock between two terms, while one gang runs and one rests.
-func (w *world) runsOnThrough(t *testing.T, step time.Duration) {
+// checkClockJump shifts the clock between two terms, while one gang is running and one is in backoff.
+func (w *world) checkClockJump(t *testing.T, step time.Duration) {
 	w.runSteps = 100
-	runs, _ := w.running(2, simSpec(8, 8))
-	rests, others := w.running(2, simSpec(8, 8))
+	running, _ := w.running(2, simSpec(8, 8))
+	backingOff, others := w.running(2, simSpec(8, 8))
 	k := others[0]
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
-	w.until(2, "a rest", func() bool { return w.state(rests) == gang.Queued && w.core.gangs.Get(rests).Record().RestUntil > 0 })
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
+	w.until(2, "a rest", func() bool {
+		return w.state(backingOff) == gang.Queued && w.core.gangs.Get(backingOff).Record().RestUntil > 0
+	})
 	w.now = w.now.Add(step)
 	before := w.now
 	w.restart(2)
-	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs.Get(rests).Attempt() == 2 })
+	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs.Get(backingOff).Attempt() == 2 })
 	if waited := w.now.Sub(before); waited > time.Minute {
 		t.Errorf("it rested for %s more", waited)
 	}
-	w.succeedsIn(runs, 1)
-	w.succeedsIn(rests, 2)
+	w.succeedsIn(running, 1)
+	w.succeedsIn(backingOff, 2)
 	w.until(2, "no lane", func() bool { return w.core.lanes.Count() == 0 })
 	hour := 8 * time.Hour.Milliseconds()
-	if used := w.core.gangs.Get(runs).Record().GPUMillis; used < 0 || (used >= hour) != (step > 0) {
+	if used := w.core.gangs.Get(running).Record().GPUMillis; used < 0 || (used >= hour) != (step > 0) {
 		t.Errorf("it was charged %d GPU-milliseconds", used)
 	}
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A decision is on the whole cluster. After an overload, or in a new term, one list tells of
-// a thousand lanes that have ended: who decides on each of them alone loses the lock
-// before it is through, and the next leader begins with the same list.
-func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
-	const nodes, most = 25, 3 // decisions: what was told, what that led to, and who starts
-	for name, news := range map[string]func(*world) msg.Input{
+// A scheduling round covers the whole cluster. After an overload or a failover, one list can report a thousand ended
+// lanes. A leader that ran one round per lane would lose its lock before finishing, and the next leader would start
+// with the same list.
+func TestBulkInput_NeedsFewSchedulingRounds(t *testing.T) {
+	const nodes, maxRounds = 25, 3 // rounds: one for the input, one for its consequences, and one to start gangs
+	for name, input := range map[string]func(*world) msg.Input{
 		"lanes that ended": func(w *world) msg.Input {
 			var jobs []msg.LaneJob
 			for _, l := range w.core.lanes.All() {
@@ -41,7 +41,7 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 			return msg.NodesListed{Nodes: views}
 		},
 		"a host that stayed silent": func(w *world) msg.Input {
-			w.tell(msg.HostSilent{UUIDs: w.nodes[0].uuids})
+			w.send(msg.HostSilent{UUIDs: w.nodes[0].uuids})
 			w.now = w.now.Add(reconnectGrace)
 			return msg.Tick{}
 		},
@@ -50,7 +50,7 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 			return msg.Tick{}
 		},
 	} {
-		w := ready(t, 80, nodes, nodes)
+		w := readyWorld(t, 80, nodes, nodes)
 		for range 8 * nodes {
 			w.submit(simSpec(1, 1))
 		}
@@ -62,15 +62,15 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 			all, _ := ev.(scheduler.Together)
 			events += len(all)
 		}
-		chargedWhole(t, w.core.Step(w.now, news(w)).Batches)
-		if before != 8*nodes || events < 8 || decisions > most {
-			t.Errorf("%s: with %d lanes the engine decided %d times on %d events, at most %d times are needed", name, before, decisions, events, most)
+		checkChargesAreAtomic(t, w.core.Step(w.now, input(w)).Batches)
+		if before != 8*nodes || events < 8 || decisions > maxRounds {
+			t.Errorf("%s: with %d lanes the engine decided %d times on %d events, at most %d times are needed", name, before, decisions, events, maxRounds)
 		}
 	}
 }
 
-// chargedWhole: what a lane's tenant pays, and that it has been charged, become durable together.
-func chargedWhole(t *testing.T, batches []gang.Batch) {
+// checkChargesAreAtomic checks that a lane is marked as charged in the same transaction that updates its tenant's account.
+func checkChargesAreAtomic(t *testing.T, batches []gang.Batch) {
 	t.Helper()
 	charged := make(map[string]bool)
 	for i, b := range batches {

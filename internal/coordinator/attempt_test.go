@@ -12,10 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The logs of an attempt are found by its allocations, after its lanes are gone
-// from Nomad too: the record has them, first that of the member to blame.
-func TestARecordKeepsWhereItsAttemptsRan(t *testing.T) {
-	w := ready(t, 31, 4, 2)
+// An attempt's logs are found through its allocations, even after Nomad has dropped the lanes. The record lists them,
+// starting with the member that is to blame.
+func TestAttempts_RecordTheirAllocations(t *testing.T) {
+	w := readyWorld(t, 31, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	allocations := func() (of [2]string) {
 		for i, m := range w.core.gangs.Get(id).Members() {
@@ -28,7 +28,7 @@ func TestARecordKeepsWhereItsAttemptsRan(t *testing.T) {
 	began := w.core.gangs.Get(id).Times().Decided
 	started := w.core.gangs.Get(id).Times().Started
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
-	w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
+	w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
 	ended := gang.Millis(w.now)
 	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
 	second := allocations()
@@ -61,14 +61,14 @@ func TestARecordKeepsWhereItsAttemptsRan(t *testing.T) {
 	}
 }
 
-// A gang that was refused its lanes has no logs, and its record says where they
-// were to be; one that rests is queued again once it has rested.
-func TestAnAttemptWithoutAllocationsIsKeptToo(t *testing.T) {
-	w := ready(t, 32, 2, 2)
+// An attempt whose lanes never opened has no logs, but the record still has its placement. The gang counts as queued
+// from the end of its backoff.
+func TestAttempts_AreRecordedWithoutAllocations(t *testing.T) {
+	w := readyWorld(t, 32, 2, 2)
 	id := w.submit(simSpec(8, 8))
 	lane := w.core.gangs.Get(id).Members()[0].Lane
 	w.calls = map[string][]msg.Action{}
-	w.tell(msg.LaneOpened{Lane: lane, Err: errors.New("no quota")})
+	w.send(msg.LaneOpened{Lane: lane, Err: errors.New("no quota")})
 	rec := w.core.gangs.Get(id).Record()
 	if len(rec.Attempts) != 1 || rec.Attempts[0].Started != 0 || len(rec.Attempts[0].Members) != 1 || rec.Attempts[0].Members[0].Allocation != "" {
 		t.Fatalf("kept %+v", rec.Attempts)
@@ -78,10 +78,9 @@ func TestAnAttemptWithoutAllocationsIsKeptToo(t *testing.T) {
 	}
 }
 
-// While Nomad's servers are away no lane can be opened. That costs a gang nothing but
-// time, however few failures it may have, and nobody is tried all the time.
-func TestNomadsAbsenceIsNoFailure(t *testing.T) {
-	w := ready(t, 34, 2, 2)
+// No lane can be opened during a Nomad outage. That spends none of a gang's retries, and attempts are rate-limited.
+func TestNomadOutage_SpendsNoRetry(t *testing.T) {
+	w := readyWorld(t, 34, 2, 2)
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
 	id := w.submit(spec)
@@ -90,31 +89,30 @@ func TestNomadsAbsenceIsNoFailure(t *testing.T) {
 		if rec := w.core.gangs.Get(id).Record(); rec.State == gang.Launching {
 			tries++
 			w.calls = map[string][]msg.Action{}
-			w.tell(msg.LaneOpened{Lane: rec.Members[0].Lane, Err: errors.New("no server answers")})
+			w.send(msg.LaneOpened{Lane: rec.Members[0].Lane, Err: errors.New("no server answers")})
 		}
 		w.now = w.now.Add(time.Second)
-		w.tell(msg.Tick{})
+		w.send(msg.Tick{})
 	}
 	if rec := w.core.gangs.Get(id).Record(); rec.State.Terminal() || rec.Failures > 0 || len(rec.Avoid) > 0 || tries < 100 || tries > 400 {
 		t.Errorf("after an hour and %d tries it is %s with %d failures, and avoids %v: %s", tries, rec.State, rec.Failures, rec.Avoid, rec.Why)
 	}
 }
 
-// An operator stops a member, and its peers are quicker to say that they lost
-// one: that is no failure of the gang, however few it may have.
-func TestAJobStopBehindAPeersWord(t *testing.T) {
+// An operator stops a member, and a peer reports the loss first. That spends none of the gang's retries.
+func TestJobStop_SpendsNoRetryWhenAPeerReportsFirst(t *testing.T) {
 	for _, retries := range []int{0, 3} {
 		for name, stop := range map[string]func(*world, *simKeeper){
 			"its run ends": func(w *world, k *simKeeper) {
-				w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "Nomad stopped the task"})
+				w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "Nomad stopped the task"})
 			},
 			"its keeper closes": func(w *world, k *simKeeper) {
-				w.tell(msg.KeeperClosed{Keeper: k.id(), Reason: "Nomad stopped the task", ByNomad: true})
+				w.send(msg.KeeperClosed{Keeper: k.id(), Reason: "Nomad stopped the task", ByNomad: true})
 			},
-			"its job is gone": func(w *world, k *simKeeper) { w.tell(msg.LaneJobRemoved{Lane: k.lane}) },
+			"its job is gone": func(w *world, k *simKeeper) { w.send(msg.LaneJobRemoved{Lane: k.lane}) },
 		} {
 			t.Run(fmt.Sprintf("%s, infra_retries %d", name, retries), func(t *testing.T) {
-				w := ready(t, 33, 4, 2)
+				w := readyWorld(t, 33, 4, 2)
 				spec := simSpec(16, 8)
 				spec.InfraRetries = retries
 				id := w.submit(spec)
@@ -122,7 +120,7 @@ func TestAJobStopBehindAPeersWord(t *testing.T) {
 				members := w.core.gangs.Get(id).Members()
 				peer := w.keepers[members[0].Lane]
 				stopped := w.keepers[members[1].Lane]
-				w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+				w.send(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 				stop(w, stopped)
 				w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 				rec := w.core.gangs.Get(id).Record()
@@ -138,17 +136,17 @@ func TestAJobStopBehindAPeersWord(t *testing.T) {
 	}
 }
 
-// What gangd itself purges is no operator's wish.
-func TestAPurgeByGangdIsNoJobStop(t *testing.T) {
-	w := ready(t, 34, 4, 2)
+// A purge by gangd itself must not be mistaken for an operator stopping the job.
+func TestJobStop_IsNotInferredFromOwnPurge(t *testing.T) {
+	w := readyWorld(t, 34, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	members := w.core.gangs.Get(id).Members()
 	peer, other := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
-	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.send(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 	peer.hung = true
 	w.core.stopper.loseLane(w.core.lanes.Get(other.lane), "its node is down")
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: other.job, Lane: other.lane, Allocation: other.alloc, Ended: true, Stopped: true}})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: other.job, Lane: other.lane, Allocation: other.alloc, Ended: true, Stopped: true}})
 	if rec := w.core.gangs.Get(id).Record(); rec.Failures != 1 || strings.Contains(rec.Why, "through Nomad") {
 		t.Errorf("failures %d, why %q", rec.Failures, rec.Why)
 	}

@@ -25,12 +25,12 @@ func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
 	check(w, "scaled to zero", true)
 	w.deliver("spot", 1)
 	check(w, "with a spot node", false)
-	w.isSpot(w.nodes[3], &msg.SpotNotice{Left: time.Minute})
+	w.reportSpot(w.nodes[3], &msg.SpotNotice{Left: time.Minute})
 	check(w, "after its notice", true)
 	w.deliver("", 1)
 	check(w, "with a fixed node", false)
 	for _, n := range w.nodes {
-		w.tell(msg.HostSilent{UUIDs: n.uuids})
+		w.send(msg.HostSilent{UUIDs: n.uuids})
 	}
 	check(w, "with a fixed node that is silent", false)
 }
@@ -42,7 +42,7 @@ func TestPoolSilenceIsUnexpectedWhileAnIneligibleNodeRunsAGang(t *testing.T) {
 	w.running(2, simSpec(8, 8))
 	view := w.view(0, 2)
 	view.Eligible = false
-	w.tell(msg.NodeChanged{Node: view})
+	w.send(msg.NodeChanged{Node: view})
 	if w.core.View().SilenceExpected() {
 		t.Error("a partitioned leader would stay in office and stop the gang")
 	}
@@ -54,10 +54,10 @@ func TestPoolCostOverTheLimitIsReported(t *testing.T) {
 	w.restart(2)
 	w.awaitPlan()
 	w.deliver("demand", 2)
-	w.pass(2 * planInterval)
+	w.tickFor(2 * planInterval)
 	w.wantNoConditions()
 	w.deliver("demand", 1)
-	w.pass(2 * planInterval)
+	w.tickFor(2 * planInterval)
 	w.wantProblem("300.00", "max_hourly_cost = 200.00")
 }
 
@@ -68,11 +68,11 @@ func TestPoolNodeThatPausesTheAutoscalerIsReported(t *testing.T) {
 	view := w.view(0, 2)
 	view.Draining = true
 	view.Eligible = false
-	w.tell(msg.NodeChanged{Node: view})
+	w.send(msg.NodeChanged{Node: view})
 	w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 2)
 	w.wantNoConditions()
-	w.pass(2 * time.Minute)
+	w.tickFor(2 * time.Minute)
 	w.wantProblem("client-0", "pauses the Autoscaler")
 }
 
@@ -82,7 +82,7 @@ func TestPoolWithLateNodesPromisesNoStart(t *testing.T) {
 	w := withPools(t, pool)
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
-	w.pass(2 * pool.Boot)
+	w.tickFor(2 * pool.Boot)
 	w.wantWaitReason(id, gang.CodeProvisioning, "longer than expected")
 	if starts := w.core.View().Outlook(id).Starts; starts != 0 {
 		t.Errorf("expected start: %d", starts)
@@ -95,7 +95,7 @@ func TestPoolNodeKeepsItsNameAfterScaleIn(t *testing.T) {
 	id := w.submit(simSpec(8, 8))
 	w.succeedsIn(id, 1)
 	w.awaitWanted("demand", 0)
-	w.tell(msg.NodeRemoved{ID: "node-0"})
+	w.send(msg.NodeRemoved{ID: "node-0"})
 	if members, nodes := w.core.View().Gang(id).Lanes, w.core.View().Nodes(); len(nodes) != 0 || members[0].NodeName != "client-0" {
 		t.Errorf("members %+v, nodes %+v", members, nodes)
 	}

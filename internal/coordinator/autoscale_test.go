@@ -65,26 +65,26 @@ func (w *world) deliver(class string, count int) {
 			n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", i, g))
 		}
 		w.nodes = append(w.nodes, n)
-		w.tell(msg.NodeChanged{Node: w.view(i, 2)})
-		w.tell(msg.Inventory{GPUs: n.gpus()})
-		w.tell(msg.DriverUp{UUIDs: n.uuids})
+		w.send(msg.NodeChanged{Node: w.view(i, 2)})
+		w.send(msg.Inventory{GPUs: n.gpus()})
+		w.send(msg.DriverUp{UUIDs: n.uuids})
 	}
 }
 
 // powerOff ends a node without notice. Nomad has not noticed yet.
 func (w *world) powerOff(n *simNode) {
 	w.cut(n)
-	w.tell(msg.HostSilent{UUIDs: n.uuids})
+	w.send(msg.HostSilent{UUIDs: n.uuids})
 }
 
 func (w *world) markDown(i int) {
 	w.nodes[i].dead = true
-	w.tell(msg.NodeChanged{Node: w.view(i, 2)})
+	w.send(msg.NodeChanged{Node: w.view(i, 2)})
 }
 
 func (w *world) refusalOf(spec gang.Spec) error {
 	reply := len(w.answers) + 1
-	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Reply: reply})
+	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Reply: reply})
 	return w.answers[reply].Err
 }
 
@@ -149,7 +149,7 @@ func TestPoolsAdmitWithFixedNodesButCountMembersOnce(t *testing.T) {
 	}
 	w.deliver("", 1)
 	w.must(w.refusalOf(simSpec(40, 8)))
-	w.tell(msg.NodeRemoved{ID: "node-1"})
+	w.send(msg.NodeRemoved{ID: "node-1"})
 	if w.refusalOf(simSpec(40, 8)) == nil {
 		t.Fatal("a removed fixed node still counts")
 	}
@@ -183,11 +183,11 @@ func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
 		}
 		return len(w.core.pools.Current().Pools) > 0
 	})
-	w.pass(time.Hour)
+	w.tickFor(time.Hour)
 	w.wantProblem("not been removed", "client-0")
 	w.markDown(0)
-	w.tell(msg.NodeRemoved{ID: "node-1"})
-	w.pass(2 * planInterval)
+	w.send(msg.NodeRemoved{ID: "node-1"})
+	w.tickFor(2 * planInterval)
 	w.wantNoConditions()
 	if p, nodes := w.pool("demand"), w.core.View().Nodes(); p.Wanted != 0 || p.HourlyCost != 0 || len(nodes) != 0 {
 		t.Errorf("pool %+v, nodes %+v", p, nodes)
@@ -224,7 +224,7 @@ func TestPoolEvictionResumesFromACheckpoint(t *testing.T) {
 
 func TestPoolOrdersSurviveAFailover(t *testing.T) {
 	w := withPools(t, onDemandPool(), spotPool())
-	w.submit(saver("production", 16, 8))
+	w.submit(checkpointedSpec("production", 16, 8))
 	w.awaitWanted("spot", 2)
 	w.awaitWanted("demand", 2) // spot never delivers
 	w.wantProblem("2 of its ordered nodes")
@@ -244,11 +244,11 @@ func TestPoolCountsWaitForNomadAndTheNodes(t *testing.T) {
 		w := withPools(t, onDemandPool())
 		w.deliver("demand", 1)
 		w.restart(2)
-		w.tell(msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 2)}}) // the copy that it had as a follower
+		w.send(msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 2)}}) // the list that it cached as a follower
 		held := w.mail[late]
 		delete(w.mail, late)
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
-		w.pass(2 * planInterval)
+		w.tickFor(2 * planInterval)
 		if _, err := w.core.View().Pools(); !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("without %s: %v", late, err)
 		}
@@ -257,7 +257,7 @@ func TestPoolCountsWaitForNomadAndTheNodes(t *testing.T) {
 	}
 }
 
-// The Autoscaler removes any empty node, not the one that gangd has emptied.
+// The Autoscaler may remove any empty node, not only the one that gangd has drained.
 func TestPoolAcceptsTheRemovalOfAnotherNode(t *testing.T) {
 	pool := onDemandPool()
 	pool.Min = 1
@@ -266,7 +266,7 @@ func TestPoolAcceptsTheRemovalOfAnotherNode(t *testing.T) {
 	w.until(2, "a released node", func() bool { p := w.pool("demand"); return p.Draining == 1 && p.Wanted == 1 })
 	kept := 1 - w.nodeIndex(w.core.pools.Current().Drains[0].Node)
 	w.markDown(kept)
-	w.pass(2 * planInterval)
+	w.tickFor(2 * planInterval)
 	if p := w.pool("demand"); p.Wanted != 1 || p.Ready != 1 || p.Pending+p.Draining != 0 {
 		t.Fatalf("pool: %+v", p)
 	}
@@ -280,9 +280,9 @@ func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
 	w.deliver("demand", 2)
 	view := w.view(0, 2)
 	view.OtherJobs = true
-	w.tell(msg.NodeChanged{Node: view})
+	w.send(msg.NodeChanged{Node: view})
 	w.awaitWanted("demand", 1)
-	w.pass(10 * time.Minute)
+	w.tickFor(10 * time.Minute)
 	if p := w.pool("demand"); p.Wanted != 1 || !w.core.Cluster().Node("node-0").Schedulable {
 		t.Errorf("pool: %+v", p)
 	}
@@ -294,31 +294,31 @@ func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
 		reported time.Duration // when the driver plugin first reports the upload
 	}{
 		"run failed": {func(w *world, k *simKeeper) {
-			w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, Uploading: true})
+			w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, Uploading: true})
 		}, time.Second},
 		"keeper killed": {func(w *world, k *simKeeper) {
-			w.tell(msg.KeeperGone{Keeper: k.id()})
-			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+			w.send(msg.KeeperGone{Keeper: k.id()})
+			w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
 		}, 20 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, _, keepers := runningOn(t, "demand")
 			w.deliver("demand", 1)
-			w.pass(time.Minute)
+			w.tickFor(time.Minute)
 			if p := w.pool("demand"); p.Wanted != 2 {
 				t.Fatalf("the spare node is not released: %+v", p)
 			}
 			node := keepers[0].node
 			c.end(w, keepers[0])
-			w.tell(msg.DriverUp{UUIDs: node.uuids}) // sent before the output was spooled
+			w.send(msg.DriverUp{UUIDs: node.uuids}) // sent before the output was spooled
 			for _, wait := range []time.Duration{c.reported, time.Minute} {
-				w.pass(wait)
+				w.tickFor(wait)
 				if p := w.pool("demand"); p.Wanted != 3 {
 					t.Fatalf("after %s: %+v", wait, p)
 				}
-				w.tell(msg.DriverUp{UUIDs: node.uuids, Uploading: true})
+				w.send(msg.DriverUp{UUIDs: node.uuids, Uploading: true})
 			}
-			w.tell(msg.DriverUp{UUIDs: node.uuids})
+			w.send(msg.DriverUp{UUIDs: node.uuids})
 			w.awaitWanted("demand", 0)
 		})
 	}
@@ -329,27 +329,27 @@ func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 		w := withPools(t, onDemandPool())
 		w.deliver("demand", 3)
 		node := w.nodes[0]
-		w.tell(msg.DriverUp{UUIDs: node.uuids, UploadsFailing: true})
+		w.send(msg.DriverUp{UUIDs: node.uuids, UploadsFailing: true})
 		if silent {
 			w.powerOff(node)
 		}
-		w.pass(6 * time.Minute)
+		w.tickFor(6 * time.Minute)
 		if p := w.pool("demand"); p.Wanted != 3 || w.counts["hold node-0"] != 2 || w.counts["hold node-1"] != 0 {
 			t.Fatalf("before Nomad has placed the hold: %+v, %v", p, w.counts)
 		}
 		view := w.view(0, 2)
 		view.OtherJobs = true
-		w.tell(msg.NodeChanged{Node: view})
-		w.pass(6 * time.Minute)
+		w.send(msg.NodeChanged{Node: view})
+		w.tickFor(6 * time.Minute)
 		if p := w.pool("demand"); p.Wanted != 1 || w.counts["hold node-0"] != 2 {
 			t.Fatalf("with the hold: %+v, %v", p, w.counts)
 		}
 		w.wantProblem("failed to upload", "72 hours")
-		w.tell(msg.NodeChanged{Node: w.view(0, 2)})
+		w.send(msg.NodeChanged{Node: w.view(0, 2)})
 		if silent {
 			w.jump(gang.UploadRetryPeriod)
 		} else {
-			w.tell(msg.DriverUp{UUIDs: node.uuids})
+			w.send(msg.DriverUp{UUIDs: node.uuids})
 		}
 		w.awaitWanted("demand", 0)
 	}
@@ -360,25 +360,25 @@ func runningOn(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
 	w := withPools(t, onDemandPool(), spotPool())
 	w.runSteps = 60
 	w.deliver(class, 2)
-	spec := saver("production", 16, 8)
+	spec := checkpointedSpec("production", 16, 8)
 	spec.InfraRetries = 0
 	id, keepers := w.running(2, spec)
-	w.steps(id, 1)
+	w.awaitStep(id, 1)
 	return w, id, keepers
 }
 
 func TestPoolReclaimSpendsNoRetry(t *testing.T) {
 	crash := func(w *world, k *simKeeper) {
-		w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
+		w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
 	}
 	for name, symptom := range map[string]func(*world, []*simKeeper){
 		"silence": func(*world, []*simKeeper) {},
 		"lost peer": func(w *world, k []*simKeeper) {
-			w.tell(msg.KeeperError{Keeper: k[1].id(), Run: k[1].run, Class: msg.ClassPeerLost, Retryable: true})
+			w.send(msg.KeeperError{Keeper: k[1].id(), Run: k[1].run, Class: msg.ClassPeerLost, Retryable: true})
 		},
 		"crashed peer": func(w *world, k []*simKeeper) { crash(w, k[1]) },
 		"killed after a notice": func(w *world, k []*simKeeper) {
-			w.isSpot(k[0].node, &msg.SpotNotice{Left: time.Minute})
+			w.reportSpot(k[0].node, &msg.SpotNotice{Left: time.Minute})
 			crash(w, k[0])
 		},
 		"slow shutdown": func(w *world, k []*simKeeper) {
@@ -438,7 +438,7 @@ func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 	w, id, _ := runningOn(t, "demand")
 	view := w.view(0, 2)
 	view.Eligible = false
-	w.tell(msg.NodeChanged{Node: view})
+	w.send(msg.NodeChanged{Node: view})
 	w.powerOff(w.nodes[0])
 	w.elapse(gang.DefaultLostAfter(w.core.gangs.Get(id).Tier()))
 	w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
@@ -446,7 +446,7 @@ func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 
 func TestPoolsDoNotExcuseOtherFailures(t *testing.T) {
 	w, id, k := runningOn(t, "spot")
-	w.tell(msg.KeeperRankExit{Keeper: k[0].id(), Run: k[0].run, Message: "exit status 1"})
+	w.send(msg.KeeperRankExit{Keeper: k[0].id(), Run: k[0].run, Message: "exit status 1"})
 	w.await(id, gang.Failed)
 	w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
 
@@ -461,7 +461,7 @@ func TestPoolsKeepANearDeadlineOffSpot(t *testing.T) {
 	spot.Min = 2
 	w := withPools(t, onDemandPool(), spot)
 	w.deliver("spot", 1)
-	spec := saver("production", 8, 8)
+	spec := checkpointedSpec("production", 8, 8)
 	spec.Estimate = 10 * time.Minute
 	spec.DeadlineMillis = gang.Millis(w.now.Add(10*time.Minute + 50*time.Second))
 	urgent := w.submit(spec)
@@ -483,7 +483,7 @@ func TestPoolsFollowTemplateConstraints(t *testing.T) {
 	small.GPUs = 4
 	w := withPools(t, onDemandPool(), small)
 	only := feasibility.Requirements{Constraints: []feasibility.Constraint{{Attribute: "${node.class}", Operator: "=", Value: "small"}}}
-	w.tell(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 0)}, Templates: map[string]msg.Template{"ddim": {Version: 1, Requirements: &only}}, Reply: 1})
+	w.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 0)}, Templates: map[string]msg.Template{"ddim": {Version: 1, Requirements: &only}}, Reply: 1})
 	w.must(w.answers[1].Err)
 	w.awaitWanted("small", 2)
 	if p := w.pool("demand"); p.Wanted != 0 {
@@ -493,18 +493,18 @@ func TestPoolsFollowTemplateConstraints(t *testing.T) {
 
 func TestPoolsStopOrderingNodesThatATemplateRejects(t *testing.T) {
 	w := withPools(t, onDemandPool())
-	w.tell(msg.TemplatePlacement{Name: "ddim", Version: 1, Requirements: feasibility.Requirements{Datacenters: []string{"west"}}})
+	w.send(msg.TemplatePlacement{Name: "ddim", Version: 1, Requirements: feasibility.Requirements{Datacenters: []string{"west"}}})
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
-	w.tell(msg.HoldRequest{ID: id, Held: true, Reply: 100})
+	w.send(msg.HoldRequest{ID: id, Held: true, Reply: 100})
 	w.deliver("demand", 1)
 	view := w.view(0, 2)
 	view.Properties = &feasibility.Node{Datacenter: "east"}
-	w.tell(msg.NodeChanged{Node: view})
-	w.tell(msg.HoldRequest{ID: id, Reply: 101})
+	w.send(msg.NodeChanged{Node: view})
+	w.send(msg.HoldRequest{ID: id, Reply: 101})
 	w.awaitWanted("demand", 0)
 	w.markDown(0)
-	w.pass(time.Minute)
+	w.tickFor(time.Minute)
 	w.wantProblem("ddim", "pool")
 	if p := w.pool("demand"); p.Wanted != 0 {
 		t.Errorf("pool: %+v", p)
@@ -519,7 +519,7 @@ func TestPoolNodesPrefetchWeights(t *testing.T) {
 	w.submit(spec)
 	w.awaitWanted("demand", 2)
 	w.deliver("demand", 1) // too few for the gang
-	w.tell(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	w.until(2, "a download", func() bool { return len(w.core.View().Weights(digest).Nodes) == 1 })
 	if p := w.pool("demand"); p.Wanted != 2 {
 		t.Errorf("pool: %+v", p)
@@ -542,7 +542,7 @@ func TestPoolsChangeAtRunTime(t *testing.T) {
 	if all, err := w.core.View().Pools(); err != nil || len(all.Pools) > 0 || w.kv["pools/spot"] != nil {
 		t.Errorf("after the removal: %+v, %v, record %s", all, err, w.kv["pools/spot"])
 	}
-	if w.refusalOf(saver("production", 16, 8)) == nil {
+	if w.refusalOf(checkpointedSpec("production", 16, 8)) == nil {
 		t.Error("the removed pool still admits gangs")
 	}
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
@@ -553,7 +553,7 @@ func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
 	w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
 	successor := w.view(0, 2)
 	successor.ID = "successor"
-	w.tell(msg.NodeChanged{Node: successor})
+	w.send(msg.NodeChanged{Node: successor})
 	planned := w.now.Add(5 * time.Second)
 	w.until(2, "two planning rounds", func() bool { return w.now.After(planned) })
 	if p := w.pool("spot"); p.Wanted != 2 || p.Ready != 2 {
@@ -564,17 +564,17 @@ func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
 func TestPool_ASuccessorOnTheSameGPUsWithdrawsNoNotice(t *testing.T) {
 	w, _, _ := runningOn(t, "spot")
 	n := w.nodes[0]
-	w.tell(msg.DriverUp{UUIDs: n.uuids, Spot: true, Notice: &msg.SpotNotice{Left: time.Second, Reason: "reclaimed"}})
-	w.tell(msg.HostSilent{UUIDs: n.uuids})
-	w.tell(msg.HostHeard{UUIDs: n.uuids})
-	w.tell(msg.DriverUp{UUIDs: n.uuids, Spot: true})
+	w.send(msg.DriverUp{UUIDs: n.uuids, Spot: true, Notice: &msg.SpotNotice{Left: time.Second, Reason: "reclaimed"}})
+	w.send(msg.HostSilent{UUIDs: n.uuids})
+	w.send(msg.HostHeard{UUIDs: n.uuids})
+	w.send(msg.DriverUp{UUIDs: n.uuids, Spot: true})
 	reclaimStored := func() bool {
 		return slices.ContainsFunc(slices.Collect(maps.Values(w.kv)), func(v []byte) bool { return strings.Contains(string(v), `"reclaimed_at"`) })
 	}
 	if reclaimStored() {
 		t.Fatal("the pool was planned before the successor reported")
 	}
-	w.pass(planInterval)
+	w.tickFor(planInterval)
 	if !reclaimStored() {
 		t.Errorf("the terminated node does not count as reclaimed: %+v", w.core.pools.Current().Pools)
 	}
@@ -584,7 +584,7 @@ func TestPoolReclaim_AGangThatCrashesItsNodesEnds(t *testing.T) {
 	for _, saves := range []bool{false, true} {
 		w := withPools(t, spotPool())
 		w.runSteps = 10_000
-		spec := saver("production", 8, 8)
+		spec := checkpointedSpec("production", 8, 8)
 		spec.InfraRetries = 1
 		g := w.core.gangs.Get(w.submit(spec))
 		for i := 0; i < 2*gang.MaxAttempts && !g.State().Terminal(); i++ {
@@ -605,7 +605,7 @@ func TestPoolReclaim_ANoticeRulesOutACrash(t *testing.T) {
 	// The notice of each reclaim comes early, late or never.
 	for _, notices := range []string{"eeeeen", "llllln", "nnnnnl"} {
 		w := withPools(t, spotPool())
-		spec := saver("production", 8, 8)
+		spec := checkpointedSpec("production", 8, 8)
 		w.runSteps = 10_000
 		spec.InfraRetries = 1
 		g := w.core.gangs.Get(w.submit(spec))
@@ -613,15 +613,15 @@ func TestPoolReclaim_ANoticeRulesOutACrash(t *testing.T) {
 			w.deliver("spot", 1)
 			w.await(g.ID(), gang.Running)
 			if when == 'e' {
-				w.isSpot(w.nodes[i], &msg.SpotNotice{Left: time.Minute})
+				w.reportSpot(w.nodes[i], &msg.SpotNotice{Left: time.Minute})
 			}
-			w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "killed"})
+			w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "killed"})
 			if when == 'l' {
-				w.isSpot(w.nodes[i], &msg.SpotNotice{Left: time.Minute})
+				w.reportSpot(w.nodes[i], &msg.SpotNotice{Left: time.Minute})
 			}
 			w.powerOff(w.nodes[i])
 			w.markDown(i)
-			w.pass(time.Second)
+			w.tickFor(time.Second)
 			w.await(g.ID(), gang.Queued)
 		}
 		if g.Failures() > 0 {

@@ -25,7 +25,7 @@ func (w *world) nodesIn(state cluster.NodeState) (ids []string) {
 	return ids
 }
 
-// breakStore has the first nodes fail their blob store checks, until the breaker opens.
+// breakStore makes the first nodes fail their blob store checks, and waits until the breaker opens.
 func (w *world) breakStore(nodes int) {
 	w.t.Helper()
 	for _, n := range w.nodes[:nodes] {
@@ -75,7 +75,7 @@ func TestBreaker_ClosesOnceAnOperatorHasRemovedTheNodes(t *testing.T) {
 	for i := range 2 {
 		node := w.view(i, 4)
 		node.Eligible = false
-		w.tell(msg.NodeChanged{Node: node})
+		w.send(msg.NodeChanged{Node: node})
 	}
 	if b := w.breaker(); b.Removed != 0 || b.Open {
 		t.Errorf("the breaker is %+v", b)
@@ -94,11 +94,11 @@ func TestBreaker_IsSharedByAllKindsOfInference(t *testing.T) {
 }
 
 func TestBreaker_BoundsManyTenantsAndABrokenHealthCheck(t *testing.T) {
-	w := ready(t, 1, 3, 2)
+	w := readyWorld(t, 1, 3, 2)
 	for i := range 10 {
 		w.divergeOnce(fmt.Sprint("tenant-", i))
 		for _, q := range w.core.View().Quarantines() {
-			w.must(w.asks(msg.HealthCheckFailed{UUID: q.UUID, Since: q.Since, Reply: 901}))
+			w.must(w.requestErr(msg.HealthCheckFailed{UUID: q.UUID, Since: q.Since, Reply: 901}))
 		}
 		if i == 8 {
 			w.failOver()
@@ -114,12 +114,12 @@ func TestBreaker_BoundsManyTenantsAndABrokenHealthCheck(t *testing.T) {
 }
 
 func TestBreaker_BoundsNodesBlamedForFailedLaunches(t *testing.T) {
-	w := ready(t, 2, 4, 2)
+	w := readyWorld(t, 2, 4, 2)
 	for range 3 {
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
-		w.tell(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: "memory exhausted"})
+		w.send(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: "memory exhausted"})
 	}
-	w.pass(blockedAfter + time.Second)
+	w.tickFor(blockedAfter + time.Second)
 	if got := w.nodesIn(cluster.NodeFull); len(got) != 1 || !w.breaker().Open {
 		t.Fatalf("%v are full, and the breaker is %+v", got, w.breaker())
 	}
@@ -143,9 +143,9 @@ func TestBreaker_HardEvidenceNeitherCountsNorWaits(t *testing.T) {
 	w.breakStore(2)
 	gpus := w.nodes[2].gpus()
 	gpus[0] = msg.GPUView{UUID: gpus[0].UUID, Model: gpus[0].Model, Failed: true, Reason: "XID 48"}
-	w.tell(msg.Inventory{GPUs: gpus})
-	w.must(w.asks(msg.QuarantineRequest{UUID: "GPU-3-0", Reply: 901}))
-	w.tell(msg.HostSilent{UUIDs: w.nodes[4].uuids})
+	w.send(msg.Inventory{GPUs: gpus})
+	w.must(w.requestErr(msg.QuarantineRequest{UUID: "GPU-3-0", Reply: 901}))
+	w.send(msg.HostSilent{UUIDs: w.nodes[4].uuids})
 	for id, want := range map[string]int{"node-2": 7, "node-3": 7, "node-4": 0} {
 		if free := w.core.Cluster().Node(id).Free().Count(); free != want {
 			t.Errorf("%s has %d free GPUs; want %d", id, free, want)
@@ -160,7 +160,7 @@ func TestExclusion_ExpiresWithoutNewEvidence(t *testing.T) {
 	w := checkedWorld(t, 2)
 	w.readOnly = []string{"node-0"}
 	w.until(4, "it is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
-	w.pass(3 * time.Minute) // no answer is delivered
+	w.tickFor(3 * time.Minute) // no check result is delivered
 	if check := w.failedCheck("node-0"); check != "" {
 		t.Errorf("the node still fails %s", check)
 	}
@@ -181,7 +181,7 @@ func TestExclusion_GangFailuresNeverRemoveTheOnlyNode(t *testing.T) {
 		}
 		w.await(id, gang.Failed)
 	}
-	w.pass(2 * time.Second)
+	w.tickFor(2 * time.Second)
 	if got := w.nodesIn(cluster.NodeUnhealthy); len(got) > 0 {
 		t.Errorf("%v is unhealthy: %v", got, w.core.View().Conditions())
 	}

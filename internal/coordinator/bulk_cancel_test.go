@@ -10,8 +10,8 @@ import (
 )
 
 func TestBulkCancellationWaitsForTheArchive(t *testing.T) {
-	const count = maxLeaving + 100
-	w := keepsTwo(t, 10)
+	const count = maxArchiving + 100
+	w := twoFinishedWorld(t, 10)
 	core := w.core
 	now := w.now
 	core.cfg.MaxQueue = 2 * count
@@ -40,7 +40,7 @@ func TestBulkCancellationWaitsForTheArchive(t *testing.T) {
 			}
 		}
 	}
-	if cancelled <= maxLeaving || archived != cancelled-w.maxFinished {
+	if cancelled <= maxArchiving || archived != cancelled-w.maxFinished {
 		t.Errorf("%d of %d cancelled gangs were archived", archived, cancelled)
 	}
 }

@@ -24,7 +24,7 @@ func widestGang(c *Core, name string, now time.Time) *gangs.Gang {
 	return c.gangs.Restore(&rec, &spec)
 }
 
-// A leader can die after any transaction, so each must leave the records in agreement.
+// A leader can die after any transaction, so each must leave the records consistent.
 func TestChargesOfWideGangsAreAtomic(t *testing.T) {
 	c := NewCore(Config{Rules: worldRules})
 	now := time.Unix(1_800_000_000, 0)

@@ -16,28 +16,28 @@ type barrierWorld struct {
 	*world
 	id      gang.ID
 	members [2]*simKeeper
-	order   msg.SaveRun // the latest
+	order   msg.SaveRun // the latest save order
 }
 
-func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
-	w := &barrierWorld{world: ready(t, 45, 2, 1)}
-	w.mute = true
+func startPlainProgram(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
+	w := &barrierWorld{world: readyWorld(t, 45, 2, 1)}
+	w.noProtocol = true
 	w.runSteps = 1_000_000
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
 		w.members[k.first/8], w.order = k, a
 		if a.Collect {
-			w.storesShards(k, a.Step)
+			w.storeShards(k, a.Step)
 		}
 	}
-	spec := saver("background", 16, 8)
+	spec := checkpointedSpec("background", 16, 8)
 	edit(&spec)
 	w.id = w.submit(spec)
 	return w
 }
 
-// newBarrierWorld runs a program with a signal handler until it is first signalled.
+// newBarrierWorld runs a program with a signal handler until its first checkpoint signal.
 func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
-	w := startMuteGang(t, func(s *gang.Spec) {
+	w := startPlainProgram(t, func(s *gang.Spec) {
 		s.Checkpoint.Every = every
 		s.MaxRun = maxRun
 	})
@@ -61,14 +61,14 @@ func (w *barrierWorld) status(member int, s msg.KeeperSaveStatus) {
 	s.Keeper = k.id()
 	s.Run = k.run
 	s.Step = w.order.Step
-	if s.Evidence == nil { // it leaves no doubt; TestWholeSaves has the evidence of real programs
+	if s.Evidence == nil { // conclusive evidence; TestWholeSaves covers that of real programs
 		s.Evidence = &saves.Report{Settle: time.Millisecond}
 	}
 	w.post(string(k.lane), s)
 	w.runFor(time.Second)
 }
 
-// firstSave is the evidence of one new file, after which more may come for so long once it has settled.
+// firstSave returns the evidence of one new file. More files may follow for the given time after it has settled.
 func firstSave(doubt time.Duration) *saves.Report {
 	file := saves.Series{Name: "state", Number: 1, Writes: []saves.Write{{Begin: 1, End: 1}}}
 	return &saves.Report{Series: []saves.Series{file}, Settle: doubt / (saves.LongPause - 1), Started: 1, Changed: 1}
@@ -83,7 +83,7 @@ func (w *barrierWorld) installHandlers() {
 
 func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
 	w := newBarrierWorld(t, 0, 0)
-	if ran := w.entry().RanFor(w.core.step.Now()); ran < plainEvery/2 {
+	if ran := w.entry().RanFor(w.core.step.Now()); ran < plainInterval/2 {
 		t.Errorf("first signal after %v", ran)
 	}
 	w.status(0, msg.KeeperSaveStatus{})
@@ -111,11 +111,11 @@ func TestStalledSaveKeepsTheKeepersReason(t *testing.T) {
 
 func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 	for _, every := range []time.Duration{2 * time.Second, time.Minute} {
-		w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
+		w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		first := w.order
-		w.status(0, msg.KeeperSaveStatus{HasHandler: true, Written: true}) // its configuration, which is no checkpoint
-		w.runFor(2 * firstLook)
+		w.status(0, msg.KeeperSaveStatus{HasHandler: true, Written: true}) // it wrote its configuration, which is not a checkpoint
+		w.runFor(2 * firstPollDelay)
 		w.status(1, noHandler)
 		w.runFor(2 * w.entry().Spec().StallTimeout())
 		if problem := w.entry().CheckpointError(); !first.Passive || w.order != first || !mentions(problem, "other ranks do") {
@@ -130,10 +130,10 @@ func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 
 func TestPeriodicSignal_WaitsForASilentMemberAndKeepsItsInterval(t *testing.T) {
 	for every, due := range map[time.Duration]bool{2 * time.Second: true, time.Hour: false} {
-		w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
+		w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		w.status(0, hasHandler)
-		w.runFor(w.entry().Spec().StallTimeout() + 2*saveAgain)
+		w.runFor(w.entry().Spec().StallTimeout() + 2*saveBackoff)
 		if !w.order.Passive {
 			t.Errorf("every %v: signalled without an answer", every)
 		}
@@ -156,7 +156,7 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 			g := w.entry()
 			last := w.order
 			w.succeed(w.members[1])
-			w.runFor(firstLook)
+			w.runFor(firstPollDelay)
 			if mentions(g.CheckpointError(), "has finished") {
 				t.Errorf("lane_idle %v, handler %t: member 0 had no time to finish too: %q", laneIdle, hadHandler, g.CheckpointError())
 			}
@@ -165,7 +165,7 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 				t.Errorf("lane_idle %v, handler %t: %s, with the order %+v: %q", laneIdle, hadHandler, g.State(), w.order, g.CheckpointError())
 			}
 			w.failAttempt(w.members[0], "crashed")
-			w.until(2, "the next attempt", func() bool { w.pass(time.Second); return g.Attempt() == 2 })
+			w.until(2, "the next attempt", func() bool { w.tickFor(time.Second); return g.Attempt() == 2 })
 			if g.CheckpointError() != "" {
 				t.Errorf("lane_idle %v, handler %t: the next attempt has the error %q", laneIdle, hadHandler, g.CheckpointError())
 			}
@@ -176,7 +176,7 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
 	w := newPassiveWorld(t, func(s *gang.Spec) { s.Checkpoint.Every = time.Hour })
 	w.status(0, msg.KeeperSaveStatus{HasHandler: true, Waiting: "config.json changed"})
-	w.runFor(plainEvery)
+	w.runFor(plainInterval)
 	g := w.entry()
 	w.status(0, hasHandler)
 	if !mentions(g.CheckpointError(), "other ranks do") {
@@ -239,7 +239,7 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 			}
 			last := g.Attempt()
 			k := w.members[0]
-			w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "exit", Retryable: true})
+			w.send(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "exit", Retryable: true})
 			w.until(1, "the retry", func() bool { return g.Attempt() > last && g.State() == gang.Running })
 			if mentions(g.CheckpointError(), "no periodic checkpoint signal") {
 				t.Errorf("after a failure: %q", g.CheckpointError())
@@ -264,8 +264,8 @@ func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
 
 func TestPreemption_DoesNotShortenTheWaitForAnOwnSave(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.savesOnItsOwn(0)
-	w.stopAndAnswer(msg.KeeperSaveStatus{Written: true, Evidence: firstSave(10 * time.Second)}, noHandler)
+	w.saveUnprompted(0)
+	w.preemptAndReport(msg.KeeperSaveStatus{Written: true, Evidence: firstSave(10 * time.Second)}, noHandler)
 	g := w.entry()
 	w.until(2, "the stop", func() bool { return g.State() != gang.Running })
 	if len(g.Saved()) != 1 || !mentions(g.CheckpointError(), "more files") {
@@ -290,7 +290,7 @@ func TestPreemption_WaitsOnlyForASaveThatIsRequestedOrInProgress(t *testing.T) {
 			Written: true, Waiting: "rank 1: no new file", Signalled: c.signalled, SettledFor: c.quiet,
 			Evidence: &saves.Report{Settle: time.Second, Changed: 1, Declined: c.declined},
 		}
-		w.stopAndAnswer(status, status)
+		w.preemptAndReport(status, status)
 		if waits := w.entry().State() == gang.Running; waits != c.waits {
 			t.Errorf("%s: the preemptor waits: %t", name, waits)
 		}
@@ -307,9 +307,9 @@ func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
 		for event := range strings.FieldsSeq(order) {
 			switch event {
 			case "killed":
-				w.tell(msg.KeeperInterrupted{Keeper: first.id(), Run: first.run, Signal: signal, Message: "rank 0 was killed"})
+				w.send(msg.KeeperInterrupted{Keeper: first.id(), Run: first.run, Signal: signal, Message: "rank 0 was killed"})
 			case "peer":
-				w.tell(msg.KeeperError{Keeper: second.id(), Run: second.run, Class: "exit", Retryable: true})
+				w.send(msg.KeeperError{Keeper: second.id(), Run: second.run, Class: "exit", Retryable: true})
 			default:
 				for member := range w.members {
 					w.status(member, msg.KeeperSaveStatus{Signalled: true, Exited: true, Written: event == "saved"})

@@ -18,21 +18,21 @@ func (w *world) restarted() (*gangs.Gang, []gang.Saved) {
 	w.t.Helper()
 	w.runSteps = 1000
 	w.slowPrefetch = true
-	g := w.core.gangs.Get(w.submit(saver("production", 16, 8)))
+	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 16, 8)))
 	w.until(2, "two checkpoints", func() bool { return len(g.Saved()) == gang.MaxSaved })
-	w.tell(msg.LaneJobRemoved{Lane: g.Members()[1].Lane})
+	w.send(msg.LaneJobRemoved{Lane: g.Members()[1].Lane})
 	w.awaitPrefetch(g)
 	return g, g.Saved()
 }
 
-// failPrefetch has member 0 report a failure, after checking what it was told to download.
+// failPrefetch checks which checkpoint the gang is downloading, and makes member 0 report a failure.
 func (w *world) failPrefetch(g *gangs.Gang, want gang.Saved, damaged bool) {
 	w.t.Helper()
 	w.awaitPrefetch(g)
 	if *g.Resumed() != want || g.Failures() != 0 {
 		w.t.Fatalf("attempt %d resumes from %+v after %d failures, want %+v", g.Attempt(), g.Resumed(), g.Failures(), want)
 	}
-	w.tell(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Err: "no such object", Unusable: true, Damaged: damaged})
+	w.send(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Err: "no such object", Unusable: true, Damaged: damaged})
 }
 
 // awaitRotation waits until the next attempt has replaced both checkpoints in the record.
@@ -52,7 +52,7 @@ func TestRestore_DamageNeedsConfirmation(t *testing.T) {
 		"damaged":      {msg.ErrCheckpointDamaged, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 44, 2, 2)
+			w := readyWorld(t, 44, 2, 2)
 			g, saved := w.restarted()
 			w.verifyErr = c.leader
 			for range c.reports {
@@ -68,16 +68,16 @@ func TestRestore_DamageNeedsConfirmation(t *testing.T) {
 }
 
 func TestRestore_RejectedOnce(t *testing.T) {
-	w := ready(t, 44, 2, 2)
+	w := readyWorld(t, 44, 2, 2)
 	g, saved := w.restarted()
 	for _, l := range g.Lanes() {
-		w.tell(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run()})
+		w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run()})
 	}
 	run := g.Run()
 	lanes := g.Lanes()
-	w.tell(msg.KeeperError{Keeper: lanes[0].Keeper(), Run: run, Class: msg.ClassPeerLost, Retryable: true})
-	for rank := range 2 { // ranks of one attempt are one opinion
-		w.tell(msg.KeeperError{Keeper: lanes[1].Keeper(), Run: run, Rank: 8 + rank, Class: msg.ClassBadCheckpoint})
+	w.send(msg.KeeperError{Keeper: lanes[0].Keeper(), Run: run, Class: msg.ClassPeerLost, Retryable: true})
+	for rank := range 2 { // reports from one attempt count only once
+		w.send(msg.KeeperError{Keeper: lanes[1].Keeper(), Run: run, Rank: 8 + rank, Class: msg.ClassBadCheckpoint})
 	}
 	if g.Failures() != 0 || !slices.Equal(g.Avoid(), []string{lanes[1].Node()}) {
 		t.Errorf("record = %+v", g.Record())
@@ -89,7 +89,7 @@ func TestRestore_RejectedOnce(t *testing.T) {
 }
 
 func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
-	w := ready(t, 44, 3, 3)
+	w := readyWorld(t, 44, 3, 3)
 	g, saved := w.restarted()
 	w.runSteps = 100_000
 	other, _ := w.running(3, simSpec(8, 8)) // on the only other node
@@ -97,9 +97,9 @@ func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
 	for range 3 {
 		w.awaitPrefetch(g)
 		l := g.Lanes()[slices.IndexFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Node() == faulty })]
-		w.tell(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run(), Err: "another model", Unusable: true})
+		w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run(), Err: "another model", Unusable: true})
 	}
-	w.tell(msg.CancelRequest{ID: other, Reply: 900})
+	w.send(msg.CancelRequest{ID: other, Reply: 900})
 	w.awaitRotation(g)
 	if *g.Resumed() != saved[0] || placedOn(g, faulty) {
 		t.Errorf("resumed from %+v of %+v on %v", g.Resumed(), saved, g.Members())
@@ -107,8 +107,8 @@ func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
 }
 
 func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
-	for _, nodes := range []int{2, 3} { // without and with a spare one
-		w := ready(t, 44, nodes, nodes)
+	for _, nodes := range []int{2, 3} { // without and with a spare node
+		w := readyWorld(t, 44, nodes, nodes)
 		g, saved := w.restarted()
 		for _, s := range saved {
 			w.failPrefetch(g, s, false)
@@ -122,7 +122,7 @@ func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 		g.Record().Rejected[0].RunMillis += time.Hour.Milliseconds()
 		best := g.Record().Rejected[0].Saved
 		w.until(2, "a commit is in flight", func() bool { return w.saving[g.Run()].commit != nil })
-		w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
+		w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
 		w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
 		if g.Saved()[0] != best {
 			t.Errorf("retained %+v, want %+v first", g.Saved(), best)
@@ -131,9 +131,9 @@ func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 }
 
 func TestRestore_KeepsItsPlaceWhileVerified(t *testing.T) {
-	w := ready(t, 44, 2, 2)
+	w := readyWorld(t, 44, 2, 2)
 	g, saved := w.restarted()
-	younger := w.submit(saver("production", 16, 8))
+	younger := w.submit(checkpointedSpec("production", 16, 8))
 	w.failPrefetch(g, saved[0], true)
 	w.awaitRotation(g)
 	if w.core.gangs.Get(younger).Attempt() != 0 {
@@ -144,16 +144,16 @@ func TestRestore_KeepsItsPlaceWhileVerified(t *testing.T) {
 // The stored record of a running gang lacks its latest checkpoints.
 func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 	for _, retryable := range []bool{true, false} {
-		w := ready(t, 44, 2, 2)
+		w := readyWorld(t, 44, 2, 2)
 		w.runSteps = 1000
-		id, keepers := w.running(2, saver("production", 16, 8))
+		id, keepers := w.running(2, checkpointedSpec("production", 16, 8))
 		w.until(2, "two checkpoints", func() bool { return len(w.saved[id]) == gang.MaxSaved })
 		w.storeDown = true
 		for failovers := range 2 {
 			w.restart(2)
 			w.until(2, "a new leader", w.core.step.Deciding)
 			if failovers == 0 {
-				w.tell(msg.KeeperError{Keeper: keepers[1].id(), Run: keepers[1].run, Class: "internal", Retryable: retryable})
+				w.send(msg.KeeperError{Keeper: keepers[1].id(), Run: keepers[1].run, Class: "internal", Retryable: retryable})
 			}
 			later := w.now.Add(downloadOutageTimeout + time.Minute)
 			w.until(2, "the outage has outlasted an attempt", func() bool { return w.now.After(later) })

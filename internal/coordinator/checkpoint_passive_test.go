@@ -12,24 +12,24 @@ import (
 
 var noHandler = msg.KeeperSaveStatus{Idle: true, Unhandled: "rank 0: none of its processes handles SIGUSR1"}
 
-// newPassiveWorld runs a program without a signal handler, until it has been found to have saved nothing.
+// newPassiveWorld runs a program without a signal handler, until the first check has found no saves.
 func newPassiveWorld(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
-	w := startMuteGang(t, edit)
+	w := startPlainProgram(t, edit)
 	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	w.status(0, noHandler)
 	w.status(1, noHandler)
 	return w
 }
 
-func (w *barrierWorld) savesOnItsOwn(settledFor time.Duration) {
+func (w *barrierWorld) saveUnprompted(settledFor time.Duration) {
 	step := w.order.Step
 	w.status(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled, Evidence: firstSave(3 * time.Second), SettledFor: settledFor})
 	w.until(2, "the next order", func() bool { return w.order.Step > step })
 }
 
-// stopAndAnswer preempts the gang, and reports the members' status.
-func (w *barrierWorld) stopAndAnswer(first, second msg.KeeperSaveStatus) {
-	w.submit(saver("interactive", 16, 8))
+// preemptAndReport preempts the gang, and reports the members' save status.
+func (w *barrierWorld) preemptAndReport(first, second msg.KeeperSaveStatus) {
+	w.submit(checkpointedSpec("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
 	w.status(0, first)
 	w.status(1, second)
@@ -38,7 +38,7 @@ func (w *barrierWorld) stopAndAnswer(first, second msg.KeeperSaveStatus) {
 func TestPassiveSave_WarnsOnlyAfterAnHourWithoutACheckpoint(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	g := w.entry()
-	if !w.order.Passive || g.RanFor(w.core.step.Now()) > 2*firstLook {
+	if !w.order.Passive || g.RanFor(w.core.step.Now()) > 2*firstPollDelay {
 		t.Fatalf("after %v and %+v: %q", g.RanFor(w.core.step.Now()), w.order, g.CheckpointError())
 	}
 	first := w.order
@@ -53,8 +53,8 @@ func TestPassiveSave_WarnsOnlyAfterAnHourWithoutACheckpoint(t *testing.T) {
 		t.Errorf("waiting for the program led to %+v: %q", w.order, g.CheckpointError())
 	}
 	began := w.now
-	w.savesOnItsOwn(time.Minute)
-	if g.CheckpointError() != "" || len(g.Saved()) != 1 || w.order.CommittedStep != first.Step || w.now.Sub(began) > 3*saveAgain {
+	w.saveUnprompted(time.Minute)
+	if g.CheckpointError() != "" || len(g.Saved()) != 1 || w.order.CommittedStep != first.Step || w.now.Sub(began) > 3*saveBackoff {
 		t.Fatalf("after %v: %v, %q, %+v", w.now.Sub(began), g.Saved(), g.CheckpointError(), w.order)
 	}
 	if age := w.now.Sub(time.UnixMilli(g.Saved()[0].At)); age < time.Minute {
@@ -81,7 +81,7 @@ func TestPassiveSave_EndsWhenAHandlerAppears(t *testing.T) {
 	w.installHandlers()
 	g := w.entry()
 	w.until(2, "the signal", func() bool { return !w.order.Passive })
-	if g.CheckpointError() != "" || g.RanFor(w.core.step.Now()) < plainEvery-time.Second {
+	if g.CheckpointError() != "" || g.RanFor(w.core.step.Now()) < plainInterval-time.Second {
 		t.Errorf("signalled after %v: %q", g.RanFor(w.core.step.Now()), g.CheckpointError())
 	}
 }
@@ -106,11 +106,11 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newPassiveWorld(t, func(*gang.Spec) {})
-			w.savesOnItsOwn(0)
+			w.saveUnprompted(0)
 			w.status(0, noHandler)
 			w.status(1, noHandler)
 			w.runFor(2 * time.Minute)
-			w.stopAndAnswer(c.first, c.second)
+			w.preemptAndReport(c.first, c.second)
 			g := w.entry()
 			w.runFor(time.Second)
 			waited := g.State() == gang.Running
@@ -129,10 +129,10 @@ func TestPassiveSave_AtStartupIsNoProgress(t *testing.T) {
 		g := w.entry()
 		w.core.queue.Fail(g, failure.RunnerFailed, "an earlier failure", nil, 0)
 		for range 1 + laterSaves {
-			w.savesOnItsOwn(0)
+			w.saveUnprompted(0)
 			w.status(1, noHandler)
 		}
-		w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "crash", Retryable: true})
+		w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "crash", Retryable: true})
 		if g.Failures() != want || w.order.SelfSaving != (want == 1) {
 			t.Errorf("%d failures after the checkpoints %+v, want %d", g.Failures(), g.Saved(), want)
 		}
@@ -140,7 +140,7 @@ func TestPassiveSave_AtStartupIsNoProgress(t *testing.T) {
 }
 
 func TestStepTimeout_WithoutProtocol(t *testing.T) {
-	w := startMuteGang(t, func(s *gang.Spec) { s.Timeouts = gang.HangTimeouts{Start: 2 * time.Minute, Step: 30 * time.Second} })
+	w := startPlainProgram(t, func(s *gang.Spec) { s.Timeouts = gang.HangTimeouts{Start: 2 * time.Minute, Step: 30 * time.Second} })
 	g := w.entry()
 	w.runFor(100 * time.Second)
 	for range 10 {
@@ -159,10 +159,10 @@ func TestStepTimeout_WithoutProtocol(t *testing.T) {
 
 func TestPassive_UploadOfTheFinalCheckpointIsNoError(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.savesOnItsOwn(0)
+	w.saveUnprompted(0)
 	for range 36 {
 		for _, k := range w.keepersInOrder() {
-			w.tell(msg.KeeperActivity{Keeper: k.id(), Run: k.run, Storing: true})
+			w.send(msg.KeeperActivity{Keeper: k.id(), Run: k.run, Storing: true})
 		}
 		w.runFor(10 * time.Second)
 		if problem := w.entry().CheckpointError(); problem != "" {

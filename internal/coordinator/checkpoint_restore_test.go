@@ -13,15 +13,15 @@ import (
 func (w *world) failedWithCheckpoints() *gangs.Gang {
 	w.t.Helper()
 	w.runSteps = 30
-	g := w.core.gangs.Get(w.submit(saver("production", 16, 8)))
+	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 16, 8)))
 	w.until(2, "two checkpoints", func() bool { return len(g.Saved()) == gang.MaxSaved })
-	w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
+	w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
 	return g
 }
 
 func resuming(from gang.ID) gang.Spec {
-	spec := saver("production", 16, 8)
+	spec := checkpointedSpec("production", 16, 8)
 	spec.Checkpoint.ResumeFrom = from
 	return spec
 }
@@ -42,25 +42,25 @@ func (w *world) awaitPrefetch(g *gangs.Gang) {
 	})
 }
 
-// elapse advances the clock in ticks, repeating the given inputs. No keeper acts meanwhile.
+// elapse advances the clock in ticks, and repeats the given inputs at each. No keeper acts meanwhile.
 func (w *world) elapse(d time.Duration, repeat ...msg.Input) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(4 * time.Second)
 		for _, in := range append(repeat, msg.Tick{}) {
-			w.tell(in)
+			w.send(in)
 		}
 	}
 }
 
 func TestRestoreDeadlineFollowsProgress(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	g := w.downloading()
-	w.tell(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+	w.send(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
 	w.elapse(20*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[1].Keeper(), Run: g.Run()})
 	if g.State() != gang.Launching || w.counts["resumed"] != 0 {
 		t.Fatalf("gang is %s with %d members started: %s", g.State(), w.counts["resumed"], g.Why())
 	}
-	w.tell(msg.KeeperPrefetched{Keeper: g.Lanes()[1].Keeper(), Run: g.Run()})
+	w.send(msg.KeeperPrefetched{Keeper: g.Lanes()[1].Keeper(), Run: g.Run()})
 	w.until(2, "success", func() bool { return g.State() == gang.Succeeded })
 	if g.Attempt() != 1 || w.counts["resumed"] != 2 {
 		t.Errorf("%d attempts, %d members resumed", g.Attempt(), w.counts["resumed"])
@@ -68,7 +68,7 @@ func TestRestoreDeadlineFollowsProgress(t *testing.T) {
 }
 
 func TestStalledRestoreKeepsCheckpoints(t *testing.T) {
-	w := ready(t, 2, 2, 2)
+	w := readyWorld(t, 2, 2, 2)
 	g := w.downloading()
 	w.elapse(gang.DefaultStallTimeout + time.Second)
 	if r := g.Record(); r.Failures != 1 || len(r.Avoid) != 0 || len(r.Saved) != gang.MaxSaved || !mentions(r.CheckpointError, "stall_timeout") {
@@ -77,7 +77,7 @@ func TestStalledRestoreKeepsCheckpoints(t *testing.T) {
 }
 
 func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
-	w := ready(t, 3, 2, 2)
+	w := readyWorld(t, 3, 2, 2)
 	g := w.downloading()
 	w.verifyErr = msg.ErrCheckpointDamaged
 	for _, want := range g.Saved() {
@@ -87,7 +87,7 @@ func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 		}
 		run := g.Run()
 		for _, l := range g.Lanes() {
-			w.tell(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: run, Err: "bad sum", Unusable: true, Damaged: true})
+			w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: run, Err: "bad sum", Unusable: true, Damaged: true})
 		}
 	}
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
@@ -97,9 +97,9 @@ func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 }
 
 func TestSaveDeadlineFollowsProgress(t *testing.T) {
-	w := ready(t, 4, 1, 1)
+	w := readyWorld(t, 4, 1, 1)
 	w.runSteps = 30
-	g := w.core.gangs.Get(w.submit(saver("production", 8, 8)))
+	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 8, 8)))
 	w.until(1, "a save", func() bool { return w.saving[g.Run()].step != 0 })
 	orders := w.counts["msg.SaveRun"]
 	w.elapse(30*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
@@ -110,7 +110,7 @@ func TestSaveDeadlineFollowsProgress(t *testing.T) {
 	if g.State() != gang.Running || !mentions(g.CheckpointError(), "stall_timeout") {
 		t.Fatalf("after a stall: %+v", g.Record())
 	}
-	w.elapse(saveAgain)
+	w.elapse(saveBackoff)
 	if w.counts["msg.SaveRun"] == orders {
 		t.Fatal("the stalled save was not replaced")
 	}
@@ -118,9 +118,9 @@ func TestSaveDeadlineFollowsProgress(t *testing.T) {
 }
 
 func TestGangWithoutProtocolIsNeverHung(t *testing.T) {
-	w := ready(t, 5, 1, 1)
-	w.mute = true
-	id, _ := w.running(1, saver("production", 8, 8))
+	w := readyWorld(t, 5, 1, 1)
+	w.noProtocol = true
+	id, _ := w.running(1, checkpointedSpec("production", 8, 8))
 	w.elapse(time.Hour)
 	if w.state(id) != gang.Running {
 		t.Errorf("gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())

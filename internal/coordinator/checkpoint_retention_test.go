@@ -16,25 +16,25 @@ func (w *world) refusesResume(spec gang.Spec) bool {
 
 func (w *world) jump(d time.Duration) {
 	w.now = w.now.Add(d)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 }
 
 func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
 	endings := map[gang.State]func(*world, *gangs.Gang){
 		gang.Succeeded: func(*world, *gangs.Gang) {},
-		gang.Cancelled: func(w *world, g *gangs.Gang) { w.tell(msg.CancelRequest{ID: g.ID(), Reply: 900}) },
+		gang.Cancelled: func(w *world, g *gangs.Gang) { w.send(msg.CancelRequest{ID: g.ID(), Reply: 900}) },
 		gang.Failed: func(w *world, g *gangs.Gang) {
-			w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
+			w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
 		},
 	}
 	for state, end := range endings {
-		w := keepsTwo(t, 1)
+		w := twoFinishedWorld(t, 1)
 		w.runSteps = 300
 		g := w.core.gangs.Get(w.submit(resuming("")))
 		w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
 		end(w, g)
 		w.await(g.ID(), state)
-		w.ends(2)
+		w.runToSuccess(2)
 		w.until(2, "archiving", func() bool { return w.core.gangs.Get(g.ID()) == nil })
 		w.jump(1000 * 24 * time.Hour)
 
@@ -46,14 +46,14 @@ func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
 }
 
 func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	w.runSteps = 300
 	spec := resuming("")
 	spec.Checkpoint.Retain = new(2 * time.Hour)
 	g := w.core.gangs.Get(w.submit(spec))
 	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
 	id := g.ID()
-	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.await(id, gang.Cancelled)
 	w.restart(2)
 	w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
@@ -78,13 +78,13 @@ func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 }
 
 func TestRetain_ZeroDeletesCheckpointsAtOnce(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	w.runSteps = 300
 	spec := resuming("")
 	spec.Checkpoint.Retain = new(time.Duration)
 	g := w.core.gangs.Get(w.submit(spec))
 	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
-	w.tell(msg.CancelRequest{ID: g.ID(), Reply: 900})
+	w.send(msg.CancelRequest{ID: g.ID(), Reply: 900})
 	w.until(2, "deletion", func() bool { return !g.Saves() })
 	if len(w.saved) > 0 || !w.refusesResume(resuming(g.ID())) {
 		t.Errorf("the store has %v", w.saved)
@@ -92,7 +92,7 @@ func TestRetain_ZeroDeletesCheckpointsAtOnce(t *testing.T) {
 }
 
 func TestRetain_DefaultOfAnEarlierReleaseIsLifted(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	g := w.failedWithCheckpoints()
 	stored := g.Record()
 	stored.RetainedUntil = gang.Millis(w.now.Add(24 * time.Hour))
@@ -106,7 +106,7 @@ func TestRetain_DefaultOfAnEarlierReleaseIsLifted(t *testing.T) {
 }
 
 func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	source := w.failedWithCheckpoints()
 	w.core.gangs.LaunchedWith(source, 0) // its template is unknown, as in a record of release 0.3
 	spec := resuming(source.ID())
@@ -139,21 +139,21 @@ func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
 		"root by choice":          {chain: []msg.Template{{Version: 7, User: "root"}}, refused: true},
 		"changed before a launch": {chain: []msg.Template{root}, changed: true, refused: true},
 	} {
-		w := ready(t, 1, 2, 2)
+		w := readyWorld(t, 1, 2, 2)
 		w.runSteps = 300
 		w.version = 7
 		spec := resuming("")
 		if c.changed {
 			w.version++
 			w.submit(simSpec(16, 8))
-			w.tell(msg.TemplateSeen{Name: spec.Template, Version: w.version})
+			w.send(msg.TemplateSeen{Name: spec.Template, Version: w.version})
 		}
 		for _, template := range c.chain {
 			accepted, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}})
 			w.must(err)
 			g := accepted[0]
 			w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
-			w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
+			w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
 			w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
 			spec = resuming(g.ID())
 		}
@@ -177,12 +177,12 @@ func TestKeptCheckpoints_TakeNoQueueSlots(t *testing.T) {
 }
 
 func TestCheckpoints_KeepNoStateForArchivedGangs(t *testing.T) {
-	w := keepsTwo(t, 4)
+	w := twoFinishedWorld(t, 4)
 	var entries []int
 	for range 5 {
-		id := w.submit(saver("production", 8, 8))
+		id := w.submit(checkpointedSpec("production", 8, 8))
 		w.await(id, gang.Succeeded)
-		w.until(2, "archiving", func() bool { return w.recordsOfGangs() <= 2 })
+		w.until(2, "archiving", func() bool { return w.gangRecordCount() <= 2 })
 		entries = append(entries, w.size("checkpoints."))
 	}
 	if len(w.archived) != 3 || entries[4] > entries[1] {

@@ -9,43 +9,42 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A keeper, or whoever took its place on its node, speaks for the gang that its lane runs. What
-// it says of others changes nothing.
-func TestAKeeperSpeaksForItsOwnGang(t *testing.T) {
-	w := ready(t, 306, 2, 2)
+// A keeper, or an impostor on its node, can only report on the gang that its lane runs. Reports about other gangs are ignored.
+func TestReports_IgnoredForOtherGangs(t *testing.T) {
+	w := readyWorld(t, 306, 2, 2)
 	_, forgers := w.running(2, simSpec(8, 8))
 	victim, keepers := w.running(2, simSpec(8, 8))
-	w.ignores(victim, forged(forgers[0].id(), keepers[0].run))
+	w.wantIgnored(victim, forgedReports(forgers[0].id(), keepers[0].run))
 	if l := w.core.lanes.Get(keepers[0].lane); l.State() != gang.LaneBusy {
 		t.Errorf("its lane is %s", l.State())
 	}
 }
 
-// What was said of an attempt that is over, or is none yet, is not taken for news of this one.
-func TestReportsOfAnotherAttempt(t *testing.T) {
-	w := ready(t, 308, 2, 2)
+// Reports about an earlier or later attempt do not affect the current one.
+func TestReports_IgnoredForOtherAttempts(t *testing.T) {
+	w := readyWorld(t, 308, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	for _, attempt := range []int{0, 2} {
-		w.ignores(id, forged(keepers[0].id(), msg.Run{Gang: id, Attempt: attempt}))
+		w.wantIgnored(id, forgedReports(keepers[0].id(), msg.Run{Gang: id, Attempt: attempt}))
 	}
 }
 
-// A keeper, or whoever took its place, cannot end the leader's term by saying that there was
-// a later one. It costs its own gang an attempt, as much else does that it can say.
-func TestATermThatNeverWas(t *testing.T) {
-	w := ready(t, 309, 2, 2)
+// A keeper, or an impostor, cannot end the leader's term by claiming to have seen a later one. The claim only costs
+// its own gang an attempt, as many other false reports would.
+func TestForgedTerm_DoesNotDeposeTheLeader(t *testing.T) {
+	w := readyWorld(t, 309, 2, 2)
 	now := w.core.cfg.Fence
-	told := w.core.cfg.SealKey.Seal(now).Seal // as all nodes are
+	seal := w.core.cfg.SealKey.Seal(now).Seal // every node knows this seal
 	for name, term := range map[string]gang.Sealed{
 		"without a seal":                 {Fence: gang.Fence{Epoch: now.Epoch, Index: now.Index + 1}},
-		"with the seal of the present":   {Fence: gang.Fence{Epoch: now.Epoch + 1, Index: now.Index}, Seal: told},
+		"with the seal of the present":   {Fence: gang.Fence{Epoch: now.Epoch + 1, Index: now.Index}, Seal: seal},
 		"with a seal of its own":         gang.SealKey("guessed").Seal(gang.Fence{Epoch: now.Epoch + 1}),
-		"so late that no epoch is later": {Fence: gang.Fence{Epoch: math.MaxUint64}, Seal: told},
+		"so late that no epoch is later": {Fence: gang.Fence{Epoch: math.MaxUint64}, Seal: seal},
 	} {
 		t.Run(name, func(t *testing.T) {
 			id, keepers := w.running(2, simSpec(8, 8))
 			for range 3 {
-				w.tell(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: term})
+				w.send(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: term})
 			}
 			if raised, is := w.kv[gang.EpochKey]; is || w.core.cfg.Fence != now {
 				t.Errorf("the epoch is %q, the term %v", raised, w.core.cfg.Fence)
@@ -55,21 +54,21 @@ func TestATermThatNeverWas(t *testing.T) {
 	}
 }
 
-// After a restore one keeper shows that there was a later term. Whoever says so again, and has
-// all seals that nodes were ever told, ends no term any more.
-func TestARestoreEndsOneTerm(t *testing.T) {
-	w := ready(t, 310, 2, 2)
+// After a Consul restore, one keeper proves that there was a later term, which ends the current one. Replaying that
+// proof ends no further term.
+func TestConsulRestore_EndsOnlyOneTerm(t *testing.T) {
+	w := readyWorld(t, 310, 2, 2)
 	w.fence = 100
 	w.restart(2)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	id, keepers := w.running(2, simSpec(8, 8))
 	old := keepers[0].term
-	w.fence = 0 // of new servers
+	w.fence = 0 // Consul's index starts over in new servers
 	w.restart(2)
 	w.until(2, "the next term", func() bool { return w.core.cfg.Fence.Epoch == 2 })
 	now := w.core.cfg.Fence
 	for range 3 {
-		w.tell(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: old})
+		w.send(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: old})
 	}
 	w.succeedsIn(id, 1)
 	if w.core.cfg.Fence != now {
@@ -77,38 +76,38 @@ func TestARestoreEndsOneTerm(t *testing.T) {
 	}
 }
 
-// forged is all that a keeper can say of a run that is not its own.
-func forged(as msg.Keeper, of msg.Run) []msg.Input {
+// forgedReports returns every kind of report that a keeper could send about a run that is not its own.
+func forgedReports(keeper msg.Keeper, run msg.Run) []msg.Input {
 	return []msg.Input{
-		msg.KeeperResult{Keeper: as, Run: of, Artifact: &gang.Artifact{Key: "artifacts/forged", SHA256: "forged"}},
-		msg.KeeperError{Keeper: as, Run: of, Class: "forged"},
-		msg.KeeperRankExit{Keeper: as, Run: of},
-		msg.KeeperSaved{Keeper: as, Run: of, Step: 7, Shards: []msg.Shard{{Key: "forged"}}},
-		msg.KeeperMissed{Keeper: as, Run: of, Done: 1 << 30},
-		msg.KeeperCommitted{Keeper: as, Run: of, Step: 7},
-		msg.KeeperStage{Keeper: as, Run: of, Stage: "forged"},
-		msg.KeeperStep{Keeper: as, Run: of, N: 9, RankStep: msg.RankStep{I: 9}},
-		msg.KeeperAccepted{Keeper: as, Run: of, MasterPort: 1, Mute: true},
-		msg.KeeperEnded{Keeper: as, Run: of, Outcome: msg.OutcomeSucceeded},
-		msg.KeeperRefused{Keeper: as, Run: of},
+		msg.KeeperResult{Keeper: keeper, Run: run, Artifact: &gang.Artifact{Key: "artifacts/forged", SHA256: "forged"}},
+		msg.KeeperError{Keeper: keeper, Run: run, Class: "forged"},
+		msg.KeeperRankExit{Keeper: keeper, Run: run},
+		msg.KeeperSaved{Keeper: keeper, Run: run, Step: 7, Shards: []msg.Shard{{Key: "forged"}}},
+		msg.KeeperMissed{Keeper: keeper, Run: run, Done: 1 << 30},
+		msg.KeeperCommitted{Keeper: keeper, Run: run, Step: 7},
+		msg.KeeperStage{Keeper: keeper, Run: run, Stage: "forged"},
+		msg.KeeperStep{Keeper: keeper, Run: run, N: 9, RankStep: msg.RankStep{I: 9}},
+		msg.KeeperAccepted{Keeper: keeper, Run: run, MasterPort: 1, Mute: true},
+		msg.KeeperEnded{Keeper: keeper, Run: run, Outcome: msg.OutcomeSucceeded},
+		msg.KeeperRefused{Keeper: keeper, Run: run},
 	}
 }
 
-// ignores expects that nothing of what is said changes a gang.
-func (w *world) ignores(id gang.ID, said []msg.Input) {
+// wantIgnored checks that none of the reports changes the gang.
+func (w *world) wantIgnored(id gang.ID, reports []msg.Input) {
 	w.t.Helper()
 	before := w.core.gangs.Get(id).Record()
-	for _, in := range said {
-		w.tell(in)
+	for _, in := range reports {
+		w.send(in)
 		if after := w.core.gangs.Get(id).Record(); !reflect.DeepEqual(after, before) {
 			w.t.Fatalf("%T changes the gang to %+v", in, after)
 		}
 	}
 }
 
-// A node that is known by its token is asked what it speaks for.
-func TestANodeOwnsItsLanesAndGPUs(t *testing.T) {
-	w := ready(t, 307, 2, 2)
+// A node that authenticates with a token may only report on its own lanes and GPUs.
+func TestNotOwned_ChecksLanesAndGPUs(t *testing.T) {
+	w := readyWorld(t, 307, 2, 2)
 	_, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
 	uuids := w.core.lanes.Get(k.lane).UUIDs()
@@ -134,7 +133,7 @@ func TestANodeOwnsItsLanesAndGPUs(t *testing.T) {
 		}
 	}
 
-	// The next leader has the lanes' records before Nomad tells it of any node.
+	// A new leader loads the lanes' records before Nomad has listed any node.
 	next := NewCore(*w.core.cfg)
 	lane := w.core.lanes.Get(k.lane).Record()
 	next.Step(w.core.step.Now(), msg.Restored{Lanes: []*gang.Lane{&lane}})

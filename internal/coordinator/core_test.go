@@ -12,14 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func ready(t testing.TB, seed uint64, nodes, perLeaf int) *world {
+func readyWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	w := newWorld(t, seed, nodes, perLeaf)
 	w.until(perLeaf, "deciding", func() bool { return w.core.step.Deciding() })
 	return w
 }
 
-func TestAGangRunsWholeAndPublishes(t *testing.T) {
-	w := ready(t, 1, 4, 2)
+func TestGang_RunsAndPublishesResult(t *testing.T) {
+	w := readyWorld(t, 1, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	rec := w.core.gangs.Get(id).Record()
@@ -35,7 +35,7 @@ func TestAGangRunsWholeAndPublishes(t *testing.T) {
 }
 
 func TestNoMemberStartsBeforeAllAreReady(t *testing.T) {
-	w := ready(t, 2, 2, 2)
+	w := readyWorld(t, 2, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool {
 		busy := 0
@@ -55,7 +55,7 @@ func TestNoMemberStartsBeforeAllAreReady(t *testing.T) {
 }
 
 func TestTwoWideGangsRunOneAfterTheOther(t *testing.T) {
-	w := ready(t, 3, 2, 2)
+	w := readyWorld(t, 3, 2, 2)
 	first, second := w.submit(simSpec(16, 8)), w.submit(simSpec(16, 8))
 	w.until(2, "both done", func() bool {
 		if w.state(second).Placed() && w.state(first) != gang.Succeeded && w.state(first) != gang.Finishing {
@@ -65,12 +65,12 @@ func TestTwoWideGangsRunOneAfterTheOther(t *testing.T) {
 	})
 }
 
-func TestALostRankStopsTheWholeGangAndQueuesItOnce(t *testing.T) {
-	w := ready(t, 4, 4, 2)
+func TestLostRank_StopsGangAndRequeuesItOnce(t *testing.T) {
+	w := readyWorld(t, 4, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
-	w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
+	w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
 	w.post(string(k.lane), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeRankLost})
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
 	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
@@ -87,8 +87,8 @@ func TestALostRankStopsTheWholeGangAndQueuesItOnce(t *testing.T) {
 	}
 }
 
-func TestARunnersErrorThatIsNotRetryableFailsTheGang(t *testing.T) {
-	w := ready(t, 5, 2, 2)
+func TestFatalRunnerError_FailsTheGang(t *testing.T) {
+	w := readyWorld(t, 5, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
@@ -99,16 +99,16 @@ func TestARunnersErrorThatIsNotRetryableFailsTheGang(t *testing.T) {
 	}
 }
 
-// A peer's word that a rank is gone often comes before the news of that rank.
-func TestTheRankThatIsToBlameIsFound(t *testing.T) {
-	w := ready(t, 14, 4, 2)
+// A peer often reports a lost rank before that rank's own exit is reported.
+func TestLostRank_IsBlamedWhenAPeerReportsFirst(t *testing.T) {
+	w := readyWorld(t, 14, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	members := w.core.gangs.Get(id).Members()
 	peer := w.keepers[members[0].Lane]
 	culprit := w.keepers[members[1].Lane]
-	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
-	w.tell(msg.KeeperRankExit{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Message: "killed by signal 9"})
+	w.send(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.send(msg.KeeperRankExit{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Message: "killed by signal 9"})
 	rec := w.core.gangs.Get(id).Record()
 	if rec.State != gang.Recovering || rec.Failures != 1 || !slices.Equal(rec.Avoid, []string{members[1].Node}) {
 		t.Errorf("it is %s, failures %d, avoids %v; the culprit is on %s", rec.State, rec.Failures, rec.Avoid, members[1].Node)
@@ -119,15 +119,15 @@ func TestTheRankThatIsToBlameIsFound(t *testing.T) {
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 }
 
-func TestAnErrorThatIsNotRetryableFailsEvenBehindAPeersWord(t *testing.T) {
-	w := ready(t, 17, 4, 2)
+func TestFatalRunnerError_FailsTheGangWhenAPeerReportsFirst(t *testing.T) {
+	w := readyWorld(t, 17, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	members := w.core.gangs.Get(id).Members()
 	peer := w.keepers[members[0].Lane]
 	culprit := w.keepers[members[1].Lane]
-	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
-	w.tell(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
+	w.send(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.send(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
 	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Failed || rec.Attempt != 1 || rec.Failures != 0 || rec.Why != "rank 9: bad_prompt: no such clip" {
 		t.Errorf("it is %s in attempt %d, with %d failures of the infrastructure: %s", rec.State, rec.Attempt, rec.Failures, rec.Why)
@@ -139,11 +139,11 @@ func TestAnErrorThatIsNotRetryableFailsEvenBehindAPeersWord(t *testing.T) {
 func TestCancel(t *testing.T) {
 	for _, at := range []gang.State{gang.Launching, gang.Running} {
 		t.Run(string(at), func(t *testing.T) {
-			w := ready(t, 6, 2, 2)
+			w := readyWorld(t, 6, 2, 2)
 			id, next := w.submit(simSpec(16, 8)), w.submit(simSpec(16, 8))
 			w.until(2, string(at), func() bool { return w.state(id) == at })
-			w.tell(msg.CancelRequest{ID: id, Reply: 900})
-			w.tell(msg.CancelRequest{ID: next, Reply: 901})
+			w.send(msg.CancelRequest{ID: id, Reply: 900})
+			w.send(msg.CancelRequest{ID: next, Reply: 901})
 			if w.state(next) != gang.Cancelled {
 				t.Errorf("the one that waits is %s", w.state(next))
 			}
@@ -159,7 +159,7 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-func TestAJobStopQueuesTheGangAgainAndSaysWhy(t *testing.T) {
+func TestJobStop_RequeuesGangWithReason(t *testing.T) {
 	for name, stop := range map[string]func(*world, *simKeeper){
 		"of the child": func(w *world, k *simKeeper) {
 			delete(w.jobs, k.job)
@@ -168,7 +168,7 @@ func TestAJobStopQueuesTheGangAgainAndSaysWhy(t *testing.T) {
 		"of the pinned parent, while the keeper runs on": func(*world, *simKeeper) {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 7, 4, 2)
+			w := readyWorld(t, 7, 4, 2)
 			id := w.submit(simSpec(16, 8))
 			w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 			k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
@@ -184,8 +184,8 @@ func TestAJobStopQueuesTheGangAgainAndSaysWhy(t *testing.T) {
 	}
 }
 
-func TestMembersThatAreNotReadyInTime(t *testing.T) {
-	w := ready(t, 8, 4, 2)
+func TestReadyTimeout_RetriesOnAnotherNode(t *testing.T) {
+	w := readyWorld(t, 8, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	bad := w.core.gangs.Get(id).Members()[1].Node
 	w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id == bad })].silent = true // Nomad starts nothing there
@@ -196,17 +196,17 @@ func TestMembersThatAreNotReadyInTime(t *testing.T) {
 	}
 }
 
-// A Nomad agent that is away takes no gang down: its keepers go on.
-func TestAnAllocationThatNomadLostRunsOnWhileItsKeeperSpeaks(t *testing.T) {
-	w := ready(t, 15, 2, 2)
+// An unreachable Nomad client stops no gang, because the keepers keep running.
+func TestLostAllocation_KeepsRunningWhileKeeperIsConnected(t *testing.T) {
+	w := readyWorld(t, 15, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	n := w.view(1, 2)
 	n.Ready = false
 	n.Down = true
-	w.tell(msg.NodeChanged{Node: n})
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Lost: true}})
+	w.send(msg.NodeChanged{Node: n})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Lost: true}})
 	if w.state(id) != gang.Running {
 		t.Fatalf("it is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 	}
@@ -216,33 +216,32 @@ func TestAnAllocationThatNomadLostRunsOnWhileItsKeeperSpeaks(t *testing.T) {
 	}
 }
 
-// Until Nomad has noticed the end of an allocation, it would find no room for
-// another one on the same GPUs.
-func TestGPUsAreFreeOnceNomadThinksSoToo(t *testing.T) {
-	w := ready(t, 16, 1, 1)
+// Nomad cannot place another allocation on the same GPUs until it has seen the previous one end.
+func TestGPUs_AreFreedOnlyOnceAllocationEnds(t *testing.T) {
+	w := readyWorld(t, 16, 1, 1)
 	id := w.submit(simSpec(8, 8))
 	w.until(1, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
 	next := w.submit(simSpec(8, 8))
-	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.mail = map[string][]msg.Input{}
-	w.tell(msg.KeeperClosed{Keeper: k.id(), Reason: "cancelled"})
+	w.send(msg.KeeperClosed{Keeper: k.id(), Reason: "cancelled"})
 	if w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
 		t.Errorf("the cancelled one is %s, the next one %s", w.state(id), w.state(next))
 	}
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}})
 	if w.state(next) != gang.Launching {
 		t.Errorf("once Nomad knows, the next one is %s", w.state(next))
 	}
 }
 
-// Nomad may have no room for a moment, while the last allocation ends.
-func TestALaneThatWasBlockedAndPlacedGoesOn(t *testing.T) {
-	w := ready(t, 20, 1, 1)
+// Placement can be blocked briefly while the previous allocation ends.
+func TestBlockedLane_ContinuesOncePlaced(t *testing.T) {
+	w := readyWorld(t, 20, 1, 1)
 	id := w.submit(simSpec(8, 8))
 	lane := w.core.gangs.Get(id).Members()[0].Lane
-	w.tell(msg.LaneBlocked{Lane: lane, Reason: "no devices match"})
-	w.tell(msg.KeeperAdmit{Keeper: msg.Keeper{Lane: lane, Allocation: "alloc"}, Address: "10.0.0.1"})
+	w.send(msg.LaneBlocked{Lane: lane, Reason: "no devices match"})
+	w.send(msg.KeeperAdmit{Keeper: msg.Keeper{Lane: lane, Allocation: "alloc"}, Address: "10.0.0.1"})
 	w.now = w.now.Add(2 * blockedAfter)
 	w.core.Step(w.now, msg.Tick{})
 	if w.state(id) != gang.Launching {
@@ -250,10 +249,9 @@ func TestALaneThatWasBlockedAndPlacedGoesOn(t *testing.T) {
 	}
 }
 
-// gangd and a Nomad agent are away at one time: the keepers get their time to
-// come back.
-func TestGangdComesBackWhileANomadAgentIsDown(t *testing.T) {
-	w := ready(t, 22, 2, 2)
+// gangd and a Nomad client are down at the same time. The keepers still get time to reconnect.
+func TestFailover_WhileNomadClientIsDown(t *testing.T) {
+	w := readyWorld(t, 22, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
@@ -269,23 +267,22 @@ func TestGangdComesBackWhileANomadAgentIsDown(t *testing.T) {
 	}
 }
 
-// The member with the video is done and gone when gangd crashes; the other one
-// still runs.
-func TestAMemberThatWasDoneStaysDoneOverACrash(t *testing.T) {
-	w := ready(t, 23, 2, 2)
+// The member with the result has finished and closed when gangd crashes, while the other is still running.
+func TestFailover_KeepsFinishedMembers(t *testing.T) {
+	w := readyWorld(t, 23, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	first := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
 	second := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	video := &gang.Artifact{Key: "artifacts/x", SHA256: "x"}
-	w.tell(msg.KeeperResult{Keeper: first.id(), Run: first.run, Artifact: video})
-	w.tell(msg.KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: msg.OutcomeSucceeded})
+	w.send(msg.KeeperResult{Keeper: first.id(), Run: first.run, Artifact: video})
+	w.send(msg.KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: msg.OutcomeSucceeded})
 	delete(w.keepers, first.lane)
 	w.jobs[first.job].ended = true
-	w.tell(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
+	w.send(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
 	w.restart(2)
 	w.until(2, "the second's return", func() bool { l := w.core.lanes.Get(second.lane); return l != nil && l.Connected() })
-	w.tell(msg.KeeperEnded{Keeper: second.id(), Run: second.run, Outcome: msg.OutcomeSucceeded})
+	w.send(msg.KeeperEnded{Keeper: second.id(), Run: second.run, Outcome: msg.OutcomeSucceeded})
 	second.state = msg.KeeperIdle
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if a := w.manifest[id].Artifact; a == nil || a.SHA256 != "x" {
@@ -293,15 +290,14 @@ func TestAMemberThatWasDoneStaysDoneOverACrash(t *testing.T) {
 	}
 }
 
-// The lanes of many gangs take several transactions: gangd may end between two
-// of them.
-func TestLanesThatWereNotWrittenDown(t *testing.T) {
+// The lanes of many gangs need several transactions, and gangd can crash between two of them.
+func TestFailover_BetweenLaneTransactions(t *testing.T) {
 	for _, c := range []struct {
 		state gang.State
 		ends  gang.State
 	}{{gang.Launching, gang.Succeeded}, {gang.Stopping, gang.Cancelled}} {
 		t.Run(string(c.state), func(t *testing.T) {
-			w := ready(t, 24, 2, 2)
+			w := readyWorld(t, 24, 2, 2)
 			id := w.submit(simSpec(16, 8))
 			lost := w.core.gangs.Get(id).Members()[1]
 			if c.state == gang.Stopping {
@@ -324,18 +320,18 @@ func TestLanesThatWereNotWrittenDown(t *testing.T) {
 }
 
 func TestMaxRunEndsAGangWhoseFirstMemberIsDone(t *testing.T) {
-	w := ready(t, 25, 2, 2)
+	w := readyWorld(t, 25, 2, 2)
 	spec := simSpec(16, 8)
 	spec.MaxRun = time.Minute
 	id := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	first := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
-	w.tell(msg.KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: msg.OutcomeSucceeded})
+	w.send(msg.KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: msg.OutcomeSucceeded})
 	w.endKeeper(first, msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
 	w.mail = map[string][]msg.Input{}
-	w.tell(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
-	w.tell(msg.LaneJobChanged{Job: w.jobs[first.job].shown(first.job)})
-	w.tell(msg.LanePurged{Lane: first.lane})
+	w.send(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
+	w.send(msg.LaneJobChanged{Job: w.jobs[first.job].view(first.job)})
+	w.send(msg.LanePurged{Lane: first.lane})
 	w.now = w.now.Add(2 * time.Minute)
 	w.core.Step(w.now, msg.Tick{})
 	if w.state(id) != gang.Stopping {
@@ -344,7 +340,7 @@ func TestMaxRunEndsAGangWhoseFirstMemberIsDone(t *testing.T) {
 }
 
 func TestASecondAllocationOfALaneIsRefused(t *testing.T) {
-	w := ready(t, 12, 2, 2)
+	w := readyWorld(t, 12, 2, 2)
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	lane := w.core.gangs.Get(id).Members()[0].Lane
@@ -355,29 +351,28 @@ func TestASecondAllocationOfALaneIsRefused(t *testing.T) {
 	if _, refused := out.Actions[0].(msg.RefuseLane); !refused {
 		t.Errorf("the action is %T", out.Actions[0])
 	}
-	w.tell(msg.KeeperClosed{Keeper: msg.Keeper{Lane: lane, Allocation: "another"}, Reason: "refused"})
+	w.send(msg.KeeperClosed{Keeper: msg.Keeper{Lane: lane, Allocation: "another"}, Reason: "refused"})
 	if w.state(id) != gang.Running {
 		t.Errorf("the refused keeper's end makes the gang %s", w.state(id))
 	}
 }
 
-// A member that is done no longer runs what is cancelled: its lane closes all
-// the same.
-func TestACancelFindsAMemberDone(t *testing.T) {
-	w := ready(t, 17, 2, 2)
+// A member that has finished has no run to cancel, but its lane must still close.
+func TestCancel_ClosesLaneOfFinishedMember(t *testing.T) {
+	w := readyWorld(t, 17, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	k.state = msg.KeeperIdle
-	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded})
-	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded})
+	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(2, "the end", func() bool { return w.state(id) == gang.Cancelled && len(w.keepers) == 0 })
 }
 
-func TestACrashBeforeAnyCallToNomadLaunchesTheSameAttempt(t *testing.T) {
-	w := ready(t, 13, 2, 2)
+func TestFailover_BeforeNomadCallsKeepsTheAttempt(t *testing.T) {
+	w := readyWorld(t, 13, 2, 2)
 	id := w.submit(simSpec(16, 8))
-	w.restart(2) // the calls are lost
+	w.restart(2) // the pending Nomad calls are lost
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if n := w.core.gangs.Get(id).Attempt(); n != 1 {
 		t.Errorf("attempt %d", n)
@@ -385,7 +380,7 @@ func TestACrashBeforeAnyCallToNomadLaunchesTheSameAttempt(t *testing.T) {
 }
 
 func TestRetriesAreBounded(t *testing.T) {
-	w := ready(t, 9, 2, 2)
+	w := readyWorld(t, 9, 2, 2)
 	spec := simSpec(16, 8)
 	spec.InfraRetries = 1
 	id := w.submit(spec)
@@ -402,23 +397,23 @@ func TestRetriesAreBounded(t *testing.T) {
 }
 
 func TestMaxRunEndsAGangAsFailed(t *testing.T) {
-	w := ready(t, 10, 2, 2)
+	w := readyWorld(t, 10, 2, 2)
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Minute
 	id := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	w.now = w.now.Add(time.Minute)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	w.until(2, "failed", func() bool { return w.state(id) == gang.Failed })
 }
 
-func TestASilentNodesGangStartsElsewhereAndItsGPUsWait(t *testing.T) {
-	w := ready(t, 11, 4, 2)
+func TestSilentNode_GangMovesAndGPUsAreWithheld(t *testing.T) {
+	w := readyWorld(t, 11, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	n := w.keepers[w.core.gangs.Get(id).Members()[1].Lane].node
 	w.cut(n)
-	w.tell(msg.HostSilent{UUIDs: n.uuids})
+	w.send(msg.HostSilent{UUIDs: n.uuids})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 2 || slices.ContainsFunc(rec.Members, func(m gang.Member) bool { return m.Node == n.id }) {
 		t.Errorf("attempt %d on %v", rec.Attempt, rec.Members)
@@ -430,13 +425,13 @@ func TestASilentNodesGangStartsElsewhereAndItsGPUsWait(t *testing.T) {
 	w.until(2, "the lost lane's end", func() bool { return w.core.lanes.Count() == 0 })
 }
 
-// cut takes a node off the network: its keepers run on, unheard.
+// cut takes a node off the network. Its keepers keep running, but cannot report.
 func (w *world) cut(n *simNode) {
 	n.silent = true
 	for _, k := range w.keepersInOrder() {
 		if k.node == n {
 			k.cut = true
-			w.mail[string(k.lane)] = []msg.Input{msg.KeeperGone{Keeper: k.id()}} // its stream breaks, sooner or later
+			w.mail[string(k.lane)] = []msg.Input{msg.KeeperGone{Keeper: k.id()}} // its stream eventually breaks
 		}
 	}
 }
@@ -453,8 +448,7 @@ func (w *world) rejoin(n *simNode) {
 	}
 }
 
-// A wide gang's lanes, and gangs with large parameters, do not fit one
-// transaction.
+// The lanes of a wide gang, or gangs with large params, do not fit in one transaction.
 func TestChangesArePackedIntoTransactions(t *testing.T) {
 	var changes []gang.Change
 	for i := range 3 * gang.MaxBatch {

@@ -23,8 +23,8 @@ func noRetries(gpus, perNode int) gang.Spec {
 	return spec
 }
 
-// left waits until the gang is past the attempt of a run.
-func (w *world) left(run msg.Run) {
+// awaitAttemptEnd waits until the run's attempt has ended.
+func (w *world) awaitAttemptEnd(run msg.Run) {
 	w.t.Helper()
 	g := w.core.gangs.Get(run.Gang)
 	w.until(2, "the attempt is over", func() bool { return g.Attempt() > run.Attempt || !g.State().Placed() })
@@ -33,33 +33,33 @@ func (w *world) left(run msg.Run) {
 func TestDiskPressure_NodeTakesNoGangsUntilItEnds(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1) // leaves a warm lane
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "the idle lane is closed", func() bool { return w.core.lanes.Count() == 0 })
 	if n := w.firstNode(); n.State != cluster.NodeUnhealthy || n.FailedCheck != cluster.CheckDisk || n.Why != fullDisk.Problem {
 		t.Errorf("the node is %+v", n)
 	}
 	w.wantWaitReason(id, gang.CodeCapacity, "disk pressure")
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	w.succeedsIn(id, 1)
 }
 
 func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	w.runSteps = 300
 	bystander, _ := w.running(2, noRetries(2, 2))
-	spec := saver("production", 4, 4)
+	spec := checkpointedSpec("production", 4, 4)
 	spec.InfraRetries = 0
 	id, keepers := w.running(2, spec)
 	w.until(2, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
 
 	large := filledBy(keepers[0])
 	large.Offender = false
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: large})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: large})
 	w.wantProblem(string(id), "900 GiB")
 	w.wantRunning(id)
 
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: filledBy(keepers[0])})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: filledBy(keepers[0])})
 	w.await(id, gang.Failed)
 	w.wantVerdict(id, failure.DiskExceeded, gang.PartyGang, 1)
 	if why := w.core.gangs.Get(id).Why(); !mentions(why, "900 GiB", "3 MiB", "ephemeral_disk") {
@@ -67,9 +67,9 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 	}
 	w.succeedsIn(bystander, 1)
 
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	w.wantNoConditions()
-	next := saver("production", 4, 4)
+	next := checkpointedSpec("production", 4, 4)
 	next.Checkpoint.ResumeFrom = id
 	w.succeedsIn(w.submit(next), 1)
 	if w.counts["resumed"] != 1 {
@@ -79,11 +79,11 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 
 // The largest user may be an ordinary training on a node that was nearly full.
 func TestDiskPressure_OffenderRetriesElsewhere(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	full := keepers[0].node
-	w.tell(msg.DriverUp{UUIDs: full.uuids, Disk: filledBy(keepers[0])})
-	w.tell(msg.DriverUp{UUIDs: full.uuids})
+	w.send(msg.DriverUp{UUIDs: full.uuids, Disk: filledBy(keepers[0])})
+	w.send(msg.DriverUp{UUIDs: full.uuids})
 	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 	if g := w.core.gangs.Get(id); g.Failures() != 1 || g.Members()[0].Node == full.id {
 		t.Errorf("the gang is %+v", g.Record())
@@ -94,14 +94,14 @@ func TestDiskPressure_IdleLanesCloseBeforeAGangIsStopped(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.runSteps = 1000
 	id, keepers := w.running(2, noRetries(4, 4))
-	idle := w.still(simSpec(2, 2))
-	w.tell(w.cancelRequest(idle))
+	idle := w.startLongRun(simSpec(2, 2))
+	w.send(w.cancelRequest(idle))
 	w.await(idle, gang.Cancelled)
 	report := msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: filledBy(keepers[0])}
-	w.tell(report)
+	w.send(report)
 	w.until(2, "the idle lane is closed", func() bool { return w.core.lanes.Count() == 1 })
 	w.wantRunning(id)
-	w.tell(report)
+	w.send(report)
 	w.await(id, gang.Failed)
 }
 
@@ -109,14 +109,14 @@ func TestDiskPressure_IdleLanesCloseBeforeAGangIsStopped(t *testing.T) {
 func TestDiskPressure_ReusedLaneGivesOneMoreAttempt(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
-	id := w.still(noRetries(8, 8))
+	id := w.startLongRun(noRetries(8, 8))
 	for range 2 {
 		w.await(id, gang.Running)
 		k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
 		run := k.run
-		w.tell(msg.DriverUp{UUIDs: k.node.uuids, Disk: filledBy(k)})
-		w.left(run)
-		w.tell(msg.DriverUp{UUIDs: k.node.uuids})
+		w.send(msg.DriverUp{UUIDs: k.node.uuids, Disk: filledBy(k)})
+		w.awaitAttemptEnd(run)
+		w.send(msg.DriverUp{UUIDs: k.node.uuids})
 	}
 	w.wantVerdict(id, failure.DiskFull, gang.PartyNode, 1)
 	if g := w.core.gangs.Get(id); g.State() != gang.Failed || g.Attempts()[1].Failure != string(failure.DiskExceeded) {
@@ -155,13 +155,13 @@ func TestDiskPressure_AttributesFailures(t *testing.T) {
 		}, failure.DiskExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 1, 2, 2)
+			w := readyWorld(t, 1, 2, 2)
 			id, keepers := w.running(2, noRetries(16, 8))
 			run := keepers[1].run
 			for _, in := range c.reports(keepers[1], keepers[0]) {
-				w.tell(in)
+				w.send(in)
 			}
-			w.left(run)
+			w.awaitAttemptEnd(run)
 			g := w.core.gangs.Get(id)
 			if g.Attempts()[0].Failure != string(c.want) || (g.State() == gang.Failed) == (c.want == failure.DiskFull) {
 				t.Errorf("want %s; the gang is %+v", c.want, g.Record())
@@ -171,32 +171,32 @@ func TestDiskPressure_AttributesFailures(t *testing.T) {
 }
 
 func TestDiskPressure_LaneThatCannotStartSpendsNoRetry(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	id := w.submit(noRetries(8, 8))
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
 	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
 }
 
 func TestDiskPressure_OldEvidenceExplainsNothing(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	spec := noRetries(8, 8)
 	w.runSteps = 1000
 	id, keepers := w.running(2, spec)
-	w.tell(msg.KeeperDiskPressure{Keeper: keepers[0].id(), Pressure: fullDisk})
-	w.pass(2 * time.Minute)
+	w.send(msg.KeeperDiskPressure{Keeper: keepers[0].id(), Pressure: fullDisk})
+	w.tickFor(2 * time.Minute)
 	w.failAttempt(keepers[0], "crash")
 	w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
 }
 
-// A program can fill a disk where nobody measures it.
+// A program can fill a disk in a place whose usage is not measured.
 func TestDiskPressure_FreeAttemptsAreLimited(t *testing.T) {
-	w := ready(t, 1, 1, 2)
-	g := w.core.gangs.Get(w.still(noRetries(8, 8)))
+	w := readyWorld(t, 1, 1, 2)
+	g := w.core.gangs.Get(w.startLongRun(noRetries(8, 8)))
 	var got []failure.Kind
 	for !g.State().Terminal() && len(got) < 10 {
 		w.await(g.ID(), gang.Running)
 		k := w.keepers[g.Members()[0].Lane]
-		w.tell(msg.KeeperDiskPressure{Keeper: k.id(), Pressure: fullDisk})
+		w.send(msg.KeeperDiskPressure{Keeper: k.id(), Pressure: fullDisk})
 		w.failAttempt(k, "crash")
 		got = append(got, failure.Kind(g.Attempts()[len(got)].Failure))
 	}

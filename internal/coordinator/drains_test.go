@@ -19,15 +19,15 @@ func TestDrainGuard_AllocationStaysUntilAJobHoldsTheNode(t *testing.T) {
 		if w.jobs[k.job] == nil {
 			t.Fatalf("the lane's job was purged before the node was held\n%s", w.tail())
 		}
-		w.live(time.Second)
+		w.runWithReports(time.Second)
 	}
-	w.live(holdPlacedAfter)
+	w.runWithReports(holdPlacedAfter)
 	if w.jobs[k.job] != nil {
 		t.Error("the lane's job was not purged")
 	}
 }
 
-func TestDrainGuard_AllocationMakesWayForAGang(t *testing.T) {
+func TestDrainGuard_AllocationIsPurgedForAQueuedGang(t *testing.T) {
 	w, _, keepers := programWorld(t, 1, 1)
 	w.submit(tiered("background", 8, 8))
 	w.failAndLinger(keepers[0])
@@ -36,7 +36,7 @@ func TestDrainGuard_AllocationMakesWayForAGang(t *testing.T) {
 	}
 }
 
-func TestDrainGuard_IdleLaneMakesWayForAPlacedGang(t *testing.T) {
+func TestDrainGuard_IdleLaneIsPurgedForAPlacedGang(t *testing.T) {
 	w := warmWorld(t, 35, 1, 1)
 	first, keepers := w.running(1, simSpec(8, 8))
 	w.await(first, gang.Succeeded)
@@ -46,7 +46,7 @@ func TestDrainGuard_IdleLaneMakesWayForAPlacedGang(t *testing.T) {
 
 	w.await(w.submit(simSpec(4, 4)), gang.Launching)
 	delete(w.keepers, k.lane)
-	w.tell(msg.KeeperClosed{Keeper: k.id()})
+	w.send(msg.KeeperClosed{Keeper: k.id()})
 	w.flush()
 	if w.jobs[k.job] != nil {
 		t.Error("the lane's job was not purged at once")
@@ -56,14 +56,14 @@ func TestDrainGuard_IdleLaneMakesWayForAPlacedGang(t *testing.T) {
 // The victim of a preemption is queued, so no allocation stays when the preemptor ends.
 func TestDrainGuard_JobHoldsANodeWithALocalSaveBesideOpenLanes(t *testing.T) {
 	w := newLocalWorld(t)
-	draft := w.submit(saver("interactive", 16, 8))
+	draft := w.submit(checkpointedSpec("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
-	w.savesIn(0)
+	w.saveAfter(0)
 	w.until(2, "the draft", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
 	for _, k := range w.members {
 		w.hello(k.node)
 	}
-	w.live(time.Second)
+	w.runWithReports(time.Second)
 	for _, k := range w.members {
 		if holds := w.counts["hold "+k.node.id]; holds != 1 {
 			t.Errorf("%s was held %d times, want once", k.node.id, holds)
@@ -71,13 +71,13 @@ func TestDrainGuard_JobHoldsANodeWithALocalSaveBesideOpenLanes(t *testing.T) {
 	}
 }
 
-// failAndLinger fails a program, whose allocation keeps running because its node has uploads.
+// failAndLinger fails a program whose allocation keeps running because its node has uploads.
 func (w *world) failAndLinger(k *simKeeper) {
 	for _, report := range w.exit(k, 7) {
-		w.tell(report)
+		w.send(report)
 	}
 	delete(w.keepers, k.lane)
-	w.tell(msg.KeeperClosed{Keeper: k.id()})
+	w.send(msg.KeeperClosed{Keeper: k.id()})
 	w.hello(k.node)
 	w.flush()
 }

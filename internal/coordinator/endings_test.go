@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// subscribe does what the loop does as each term begins.
-func (w *world) subscribe() { w.tell(msg.Subscribers{Tenants: []string{simSpec(1, 1).Tenant}}) }
+// subscribe sends the subscribers, as the loop does at the start of each term.
+func (w *world) subscribe() { w.send(msg.Subscribers{Tenants: []string{simSpec(1, 1).Tenant}}) }
 
 func (w *world) unannounced() (ids []gang.ID) {
 	for _, e := range w.core.View().Unannounced(100) {
@@ -20,17 +20,17 @@ func (w *world) unannounced() (ids []gang.ID) {
 }
 
 func TestEndings_StayInConsulUntilTheyAreAnnounced(t *testing.T) {
-	w := keepsTwo(t, 810)
+	w := twoFinishedWorld(t, 810)
 	w.subscribe()
-	first := w.ends(1)[0]
+	first := w.runToSuccess(1)[0]
 	w.restart(2)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	later := w.ends(3) // nobody subscribes in this term
+	later := w.runToSuccess(3) // nobody subscribes in this term
 	w.until(2, "a later gang is archived", func() bool { return w.core.gangs.Get(later[0]) == nil })
 	if got := w.unannounced(); !slices.Equal(got, []gang.ID{first}) {
 		t.Fatalf("unannounced: %q, want %q", got, first)
 	}
-	w.tell(msg.EndingsAnnounced{IDs: []gang.ID{first}})
+	w.send(msg.EndingsAnnounced{IDs: []gang.ID{first}})
 	w.restart(2)
 	if got := w.unannounced(); len(got) > 0 {
 		t.Errorf("the next leader announces %q again", got)
@@ -57,7 +57,7 @@ func TestEndings_AnArrayEndsOnceWhereverItsCancellationIsCutOff(t *testing.T) {
 		w.subscribe()
 		ids := w.submitAll(stageSpec("sweep", "0-249%1"))
 		array := w.core.gangs.Get(ids[0]).Array().ID
-		w.tell(msg.ArrayRequest{ID: array, Action: gang.HoldArray})
+		w.send(msg.ArrayRequest{ID: array, Action: gang.HoldArray})
 		w.awaitSuccess(ids[0])
 		if got := w.unannounced(); len(got) > 0 {
 			t.Fatalf("unannounced after one element: %q", got)
@@ -72,7 +72,7 @@ func TestEndings_AnArrayEndsOnceWhereverItsCancellationIsCutOff(t *testing.T) {
 		if got := w.unannounced(); (len(got) > 0) != (committed == total) {
 			t.Errorf("unannounced after %d of %d transactions: %q", committed, total, got)
 		}
-		w.tell(msg.ArrayRequest{ID: array, Action: gang.CancelArray})
+		w.send(msg.ArrayRequest{ID: array, Action: gang.CancelArray})
 		endings := w.core.View().Unannounced(100)
 		if len(endings) != 1 {
 			t.Fatalf("after %d of %d transactions, the endings are %+v", committed, total, endings)

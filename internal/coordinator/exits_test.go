@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// outages keep the leader from hearing the members' hosts.
+// outages holds the ways in which the leader can lose contact with the members' hosts.
 var outages = map[string]func(*world, []*simKeeper){
 	"failover": func(w *world, keepers []*simKeeper) {
 		for _, k := range keepers {
@@ -47,7 +47,7 @@ func TestExit_IsFinalAlthoughAPreemptionFollows(t *testing.T) {
 			w, id, keepers := preempted(t)
 			outages["failover"](w, keepers)
 			for _, k := range keepers {
-				w.tell(w.exitUnheard(k, c.code))
+				w.send(w.exitUnreported(k, c.code))
 			}
 			for _, k := range keepers {
 				w.rejoin(k.node)
@@ -68,14 +68,14 @@ func TestExit_OfOnlySomeMembersDoesNotSurviveAPreemption(t *testing.T) {
 	}
 }
 
-func TestExit_OfOneMemberDoesNotShieldTheOthersFromPreemption(t *testing.T) {
+func TestExit_OfOneMemberDoesNotPreventPreemption(t *testing.T) {
 	w := warmWorld(t, 35, 2, 2)
-	w.mute = true
+	w.noProtocol = true
 	w.runSteps = 1_000_000
 	id, keepers := w.running(2, tiered("background", 16, 8))
 	k := keepers[1]
-	w.tell(msg.KeeperResult{Keeper: k.id(), Run: k.run, Exited: true})
-	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}) // its lane stays open
+	w.send(msg.KeeperResult{Keeper: k.id(), Run: k.run, Exited: true})
+	w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}) // its lane stays open
 	k.run = msg.Run{}
 	w.flush()
 
@@ -90,7 +90,7 @@ func restartAfterSignalExit(t *testing.T, members int) (*world, gang.ID, []*simK
 	for _, k := range keepers {
 		k.hung = true
 	}
-	w.tell(msg.KeeperInterrupted{Keeper: keepers[0].id(), Run: keepers[0].run, Message: "exited with code 0"})
+	w.send(msg.KeeperInterrupted{Keeper: keepers[0].id(), Run: keepers[0].run, Message: "exited with code 0"})
 	w.transition(func() {
 		w.core.stopper.Preempt(w.core.gangs.Get(id), scheduler.Stop{Cause: checkpoints.CauseSignalExit}, scheduler.Hard)
 	})
@@ -116,7 +116,7 @@ func TestExit_AfterTheCheckpointSignalKilledAPeerIsNoFailure(t *testing.T) {
 	for _, k := range keepers {
 		k.hung = true
 	}
-	w.tell(msg.KeeperInterrupted{Keeper: keepers[0].id(), Run: keepers[0].run, Signal: 10, Message: "killed by SIGUSR1"})
+	w.send(msg.KeeperInterrupted{Keeper: keepers[0].id(), Run: keepers[0].run, Signal: 10, Message: "killed by SIGUSR1"})
 	w.exitAndReport(keepers[1], 1)
 	w.exitAndReport(keepers[2], 1)
 	w.wantAttempt(id, gang.Preempting, 1)
@@ -127,7 +127,7 @@ func TestExit_AfterTheCheckpointSignalKilledAPeerIsNoFailure(t *testing.T) {
 
 func TestExit_OfMemberZeroSurvivesAPreemptionIfItEndsTheGang(t *testing.T) {
 	w := endlessWorld(t, 2)
-	w.mute = true
+	w.noProtocol = true
 	spec := simSpec(16, 8)
 	spec.Tier = "background"
 	spec.EndWithMemberZero = true
@@ -152,14 +152,14 @@ func TestRecordedExits_DecideInAnyOrder(t *testing.T) {
 				t.Run(fmt.Sprintf("%s/%s/exit code %d", outage, name, code), func(t *testing.T) {
 					w, id, keepers := programWorld(t, 5, 2)
 					begin(w, keepers)
-					first := w.exitUnheard(keepers[1], code)
-					second := w.exitUnheard(keepers[0], min(code, 1))
+					first := w.exitUnreported(keepers[1], code)
+					second := w.exitUnreported(keepers[0], min(code, 1))
 					for _, source := range order {
-						w.live(30 * time.Second)
+						w.runWithReports(30 * time.Second)
 						switch source {
 						case "nomad":
-							w.tell(first)
-							w.tell(second)
+							w.send(first)
+							w.send(second)
 						case "host 0":
 							w.rejoin(keepers[0].node)
 						case "host 1":
@@ -176,9 +176,9 @@ func TestRecordedExits_DecideInAnyOrder(t *testing.T) {
 func TestRecordedExit_StopsAPeerThatReconnects(t *testing.T) {
 	w, id, keepers := programWorld(t, 5, 2)
 	outages["failover"](w, keepers)
-	w.tell(w.exitUnheard(keepers[1], 7))
+	w.send(w.exitUnreported(keepers[1], 7))
 	w.rejoin(keepers[1].node)
-	w.live(30 * time.Second)
+	w.runWithReports(30 * time.Second)
 	w.rejoin(keepers[0].node)
 	w.wantOwnExit(id, keepers, 7)
 }
@@ -186,9 +186,9 @@ func TestRecordedExit_StopsAPeerThatReconnects(t *testing.T) {
 func TestRecordedExit_DoesNotHideALostPeer(t *testing.T) {
 	w, id, keepers := programWorld(t, 5, 2)
 	outages["failover"](w, keepers)
-	w.tell(w.exitUnheard(keepers[1], 1))
+	w.send(w.exitUnreported(keepers[1], 1))
 	w.rejoin(keepers[1].node)
-	w.live(130 * time.Second)
+	w.runWithReports(130 * time.Second)
 	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 	w.await(id, gang.Running)
 }
@@ -198,13 +198,13 @@ func TestRecordedExit_IsNotAwaitedForever(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w, id, keepers := programWorld(t, 5, 1)
 			outages["failover"](w, keepers)
-			w.tell(w.exitUnheard(keepers[0], 137))
+			w.send(w.exitUnreported(keepers[0], 137))
 			keepers[0].node.spool = simSpool{}
 			if hostReturns {
 				w.rejoin(keepers[0].node)
 				w.flush()
 			} else {
-				w.live(130 * time.Second)
+				w.runWithReports(130 * time.Second)
 			}
 			w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 		})
@@ -214,8 +214,8 @@ func TestRecordedExit_IsNotAwaitedForever(t *testing.T) {
 func TestExit_RefundsTheRetryOfAKeeperThatDiesAfterIt(t *testing.T) {
 	w, id, keepers := programWorld(t, 1, 1)
 	k := keepers[0]
-	w.tell(w.exit(k, 0)[0])
-	w.tell(msg.KeeperGone{Keeper: k.id()})
+	w.send(w.exit(k, 0)[0])
+	w.send(msg.KeeperGone{Keeper: k.id()})
 	w.endKeeper(k, nil)
 	w.upload(k, k.run)
 	w.await(id, gang.Succeeded)
@@ -228,14 +228,14 @@ func TestRecordedExit_OvertakesABrokenStream(t *testing.T) {
 	for _, nomadFirst := range []bool{false, true} {
 		w, id, keepers := programWorld(t, 5, 1)
 		k := keepers[0]
-		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
-		ended := w.exitUnheard(k, 7)
+		w.send(msg.HostSilent{UUIDs: k.node.uuids})
+		ended := w.exitUnreported(k, 7)
 		if nomadFirst {
-			w.tell(ended)
+			w.send(ended)
 		}
 		w.rejoin(k.node)
 		w.flush()
-		w.tell(ended)
+		w.send(ended)
 		w.wantOwnExit(id, keepers, 7)
 	}
 }

@@ -10,17 +10,17 @@ import (
 const (
 	planInterval  = 2 * time.Second  // autoscale
 	yieldInterval = 10 * time.Second // blockedjobs
-	maxLeaving    = 2500             // retention
+	maxArchiving  = 2500             // retention
 	maxWhy        = 500              // step
 
 	// checkpoints
-	dropAgain       = time.Minute
-	firstLook       = 10 * time.Second
+	deleteBackoff   = time.Minute
+	firstPollDelay  = 10 * time.Second
 	longestInterval = 365 * 24 * time.Hour
 	maxRunGrace     = 10 * time.Second
 	maxRunStep      = time.Minute
-	plainEvery      = time.Minute
-	saveAgain       = 5 * time.Second
+	plainInterval   = time.Minute
+	saveBackoff     = 5 * time.Second
 
 	// checks
 	checkSweepEvery = time.Minute
@@ -31,7 +31,7 @@ const (
 	maxReordered         = gang.MaxBatch - 10
 	maxRequestedVersions = 8
 	promptYield          = 700 * time.Millisecond
-	publishWithin        = 24 * time.Hour
+	publishTimeout       = 24 * time.Hour
 
 	// lanes
 	closeWithin          = time.Minute

@@ -21,7 +21,7 @@ func (w *world) wantWaitReason(id gang.ID, code gang.Code, facts ...string) {
 	if s := w.core.View().Gang(id); s.Code != code || !mentions(s.Reason, facts...) {
 		w.t.Fatalf("gang is %s with code %q: %s; want %q with %q (%s)", s.State, s.Code, s.Reason, code, facts, s.Why)
 	}
-	// The metrics split held by its cause.
+	// The metrics split the reason "held" by its cause.
 	if counted := w.waitingByReason(); code != "" && code != gang.CodeHeld && counted[code] == 0 {
 		w.t.Fatalf("the metrics count no gang with reason %q: %v", code, counted)
 	}
@@ -43,10 +43,10 @@ func (w *world) wantVerdict(id gang.ID, kind failure.Kind, party gang.Party, ret
 }
 
 func TestGangsWaitForAStoppedTemplate(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
 	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
-	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(first).Members()[0].Lane, Err: w.templateErr})
+	w.send(msg.LaneOpened{Lane: w.core.gangs.Get(first).Members()[0].Lane, Err: w.templateErr})
 	w.wantVerdict(first, failure.TemplateUnavailable, gang.PartyTemplate, 0)
 	other := simSpec(8, 8)
 	other.Template = "other"
@@ -59,12 +59,12 @@ func TestGangsWaitForAStoppedTemplate(t *testing.T) {
 }
 
 func TestStoppedTemplateIsNoticedWithoutALaunch(t *testing.T) {
-	w := ready(t, 1, 1, 2)
-	w.still(simSpec(8, 8))
+	w := readyWorld(t, 1, 1, 2)
+	w.startLongRun(simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
 	held := func() bool { return w.core.View().Gang(id).Code == gang.CodeTemplateUnavailable }
 	w.templateErr = msg.ErrTemplate
-	w.tell(msg.TemplateSeen{Name: "ddim", Version: w.version + 1})
+	w.send(msg.TemplateSeen{Name: "ddim", Version: w.version + 1})
 	w.until(2, "the hold", held)
 	w.failOver()
 	w.until(2, "the next leader's hold", held)
@@ -77,27 +77,27 @@ func (w *world) uploading(cause string) (gang.ID, *simKeeper) {
 	spec.MaxRun = time.Minute
 	id, keepers := w.running(2, spec)
 	k := keepers[0]
-	w.tell(msg.KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
-	w.tell(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: cause})
+	w.send(msg.KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
+	w.send(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: cause})
 	return id, k
 }
 
 func TestResultWaitsForTheBlobStore(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	cause := strings.Repeat("wrapped: ", 100) + "connection refused"
 	id, k := w.uploading(cause)
 	preemptor := w.submit(simSpec(8, 8))
 	w.elapse(50 * time.Minute) // beyond max_run and finish_timeout
 	w.wantWaitReason(id, gang.CodeBlobStore, cause)
 	w.wantProblem(string(id), cause)
-	w.tell(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: ""})
+	w.send(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: ""})
 	w.wantWaitReason(id, "")
 	w.succeedsIn(id, 1)
 	w.succeedsIn(preemptor, 1)
 }
 
 func TestResultWaitIsLimited(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	id, _ := w.uploading(strings.Repeat("wrapped: ", 100) + "connection refused")
 	w.elapse(defaultOutageTimeout)
 	w.wantVerdict(id, failure.ResultLost, gang.PartyService, 1)
@@ -109,12 +109,12 @@ func TestResultWaitIsLimited(t *testing.T) {
 func TestDownloadOutageSpendsNoRetry(t *testing.T) {
 	for name, end := range map[string]func(*world, *gangs.Gang){
 		"it lasts":        func(w *world, _ *gangs.Gang) { w.elapse(2 * time.Minute) },
-		"a peer gives up": func(w *world, g *gangs.Gang) { w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()}) },
+		"a peer gives up": func(w *world, g *gangs.Gang) { w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 1, 2, 2)
+			w := readyWorld(t, 1, 2, 2)
 			g := w.downloading()
-			w.tell(msg.KeeperStoreWait{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Result: false, Err: "connection refused"})
+			w.send(msg.KeeperStoreWait{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Result: false, Err: "connection refused"})
 			w.elapse(downloadOutageTimeout - 2*time.Minute)
 			w.wantWaitReason(g.ID(), gang.CodeBlobStore, "member 1")
 			end(w, g)
@@ -124,35 +124,35 @@ func TestDownloadOutageSpendsNoRetry(t *testing.T) {
 }
 
 func TestDelayedPublicationIsExplained(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	id := w.submit(simSpec(8, 8))
 	w.await(id, gang.Finishing)
-	w.tell(msg.Published{Run: msg.Run{Gang: id, Attempt: 1}, Err: errors.New("connection refused")})
+	w.send(msg.Published{Run: msg.Run{Gang: id, Attempt: 1}, Err: errors.New("connection refused")})
 	w.wantWaitReason(id, gang.CodeBlobStore, "connection refused")
 	w.wantProblem("publish")
 	w.succeedsIn(id, 1)
 }
 
 func TestFailedSelfCheckExcludesANodeUntilItRecovers(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	id := w.submit(simSpec(8, 8))
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Problem: "no space left"})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Problem: "no space left"})
 	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
 	w.until(2, "no lane", func() bool { return w.core.lanes.Count() == 0 })
 	if n := w.core.View().Nodes()[0]; n.State != cluster.NodeUnhealthy || n.Why != "no space left" || w.state(id) != gang.Queued {
 		t.Fatalf("node is %s (%s), gang is %s", n.State, n.Why, w.state(id))
 	}
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	w.succeedsIn(id, 2)
 }
 
 func TestFailingGangsExcludeNoNode(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
 	for range 20 {
 		id, keepers := w.running(2, spec)
-		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "io", Retryable: true, Message: "no space left on device"})
+		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "io", Retryable: true, Message: "no space left on device"})
 		w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
 		if n := w.core.View().Nodes()[0]; n.State != cluster.NodeReady {
 			t.Fatalf("node is %s: %s", n.State, n.Why)
@@ -161,8 +161,8 @@ func TestFailingGangsExcludeNoNode(t *testing.T) {
 }
 
 func TestChangedRulesAreReported(t *testing.T) {
-	w := ready(t, 1, 1, 2)
-	w.still(simSpec(8, 8))
+	w := readyWorld(t, 1, 1, 2)
+	w.startLongRun(simSpec(8, 8))
 	spec := simSpec(8, 8)
 	spec.Tenant = "b"
 	spec.Tier = "background"
@@ -182,14 +182,14 @@ func TestChangedRulesAreReported(t *testing.T) {
 }
 
 func TestHealthCheckEndsOnlyItsOwnQuarantine(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	w.divergeOnce("alice")
 	q := w.core.View().Quarantines()[0]
-	w.tell(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since - 1})
+	w.send(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since - 1})
 	if len(w.inQuarantine()) != 1 || q.NodeID != w.nodes[0].id {
 		t.Fatalf("quarantine %+v; left: %v", q, w.inQuarantine())
 	}
-	w.tell(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since})
+	w.send(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since})
 	if len(w.inQuarantine()) != 0 {
 		t.Error("the quarantine did not end")
 	}

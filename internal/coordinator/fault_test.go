@@ -10,15 +10,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A take-over that ends gangs may forget old ones while it walks over all.
-func TestATakeOverThatForgetsGangsPassesNoneOver(t *testing.T) {
-	w := ready(t, 101, 2, 2)
+// A failover can drop finished gangs while it iterates over all gangs. It must not skip any.
+func TestFailover_SkipsNoGangWhileDroppingOthers(t *testing.T) {
+	w := readyWorld(t, 101, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
 	k.hung = true
 	other, _ := w.running(2, simSpec(8, 8))
-	w.tell(msg.CancelRequest{ID: id, Reply: 900}) // stopping; it hangs
-	// the lane's record is damaged
+	w.send(msg.CancelRequest{ID: id, Reply: 900}) // it stays in Stopping, because its keeper hangs
+	// Corrupt the lane's record.
 	key := gang.LaneKey(k.node.id, k.lane)
 	w.kv[key] = []byte("{")
 	var records []recovery.KV
@@ -40,12 +40,11 @@ func TestATakeOverThatForgetsGangsPassesNoneOver(t *testing.T) {
 	}
 }
 
-// A Nomad client comes back under another ID (its data_dir was wiped), while
-// keepers of it run on.
-func TestANodeThatComesBackWithAnotherIDHasItsLanes(t *testing.T) {
+// A Nomad client returns under a new ID, because its data_dir was wiped, while its keepers keep running.
+func TestNodeWithNewID_KeepsItsLanes(t *testing.T) {
 	for _, oldIs := range []string{"ready", "down", "removed"} {
 		t.Run(oldIs, func(t *testing.T) {
-			w := ready(t, 102, 1, 1)
+			w := readyWorld(t, 102, 1, 1)
 			id, keepers := w.running(1, simSpec(8, 8))
 			k := keepers[0]
 			old := w.view(0, 1)
@@ -55,11 +54,11 @@ func TestANodeThatComesBackWithAnotherIDHasItsLanes(t *testing.T) {
 			case "down":
 				old.Ready = false
 				old.Down = true
-				w.tell(msg.NodeChanged{Node: old})
+				w.send(msg.NodeChanged{Node: old})
 			case "removed":
-				w.tell(msg.NodeRemoved{ID: old.ID})
+				w.send(msg.NodeRemoved{ID: old.ID})
 			}
-			w.tell(msg.NodeChanged{Node: fresh})
+			w.send(msg.NodeChanged{Node: fresh})
 			if w.state(id) != gang.Running {
 				t.Fatalf("it is %s", w.state(id))
 			}
@@ -71,15 +70,14 @@ func TestANodeThatComesBackWithAnotherIDHasItsLanes(t *testing.T) {
 	}
 }
 
-// The keeper's word that Nomad stops it may be quicker than Nomad's own that
-// it is a preemption.
-func TestAPreemptionThatTheKeeperTellsFirst(t *testing.T) {
-	w := ready(t, 103, 2, 2)
+// A keeper can report that Nomad stopped it before Nomad reports the preemption.
+func TestNomadPreemption_ReportedByKeeperFirst(t *testing.T) {
+	w := readyWorld(t, 103, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "killing"})
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
-	w.tell(msg.KeeperClosed{Keeper: k.id(), Reason: "killing", ByNomad: true})
+	w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "killing"})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
+	w.send(msg.KeeperClosed{Keeper: k.id(), Reason: "killing", ByNomad: true})
 	delete(w.keepers, k.lane)
 	rec := w.core.gangs.Get(id).Record()
 	if !slices.Contains(rec.Avoid, k.node.id) || rec.RestUntil == 0 || !strings.Contains(rec.Why, "1234") {
@@ -87,27 +85,27 @@ func TestAPreemptionThatTheKeeperTellsFirst(t *testing.T) {
 	}
 }
 
-func TestAPreemptionBeforeAdmission(t *testing.T) {
-	w := ready(t, 104, 2, 2)
+func TestNomadPreemption_BeforeAdmissionSpendsNoRetry(t *testing.T) {
+	w := readyWorld(t, 104, 2, 2)
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
 	id := w.submit(spec)
 	m := w.core.gangs.Get(id).Members()[0]
 	j := msg.LaneJob{Job: "x", Lane: m.Lane, Allocation: "alloc", Preempted: true, Message: "preempted by allocation 1234"}
-	w.tell(msg.LaneJobChanged{Job: j})
+	w.send(msg.LaneJobChanged{Job: j})
 	j.Ended = true
-	w.tell(msg.LaneJobChanged{Job: j})
+	w.send(msg.LaneJobChanged{Job: j})
 	rec := w.core.gangs.Get(id).Record()
 	if rec.Failures != 0 || rec.State == gang.Failed {
 		t.Errorf("%s, failures %d: %s", rec.State, rec.Failures, rec.Why)
 	}
 }
 
-func TestWhyAGangRestsAfterAPreemption(t *testing.T) {
-	w := ready(t, 105, 2, 2)
+func TestNomadPreemption_BackoffReasonNamesNoFailure(t *testing.T) {
+	w := readyWorld(t, 105, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.until(2, "queued", func() bool { return w.state(id) == gang.Queued })
 	s := w.statusOf(w.core.gangs.Get(id), false)
 	if strings.Contains(s.Reason, "failure 0") {
@@ -115,9 +113,9 @@ func TestWhyAGangRestsAfterAPreemption(t *testing.T) {
 	}
 }
 
-// With no retries left, the peer's word must not hide the culprit's.
-func TestTheRunnersMessageBehindAPeersWordWithoutRetries(t *testing.T) {
-	w := ready(t, 106, 4, 2)
+// With no retries left, a peer's report must not hide the error of the rank that caused the failure.
+func TestRunnerError_IsKeptWhenAPeerReportsFirstWithoutRetries(t *testing.T) {
+	w := readyWorld(t, 106, 4, 2)
 	spec := simSpec(16, 8)
 	spec.InfraRetries = 0
 	id := w.submit(spec)
@@ -125,37 +123,36 @@ func TestTheRunnersMessageBehindAPeersWordWithoutRetries(t *testing.T) {
 	members := w.core.gangs.Get(id).Members()
 	peer := w.keepers[members[0].Lane]
 	culprit := w.keepers[members[1].Lane]
-	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
-	w.tell(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
+	w.send(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.send(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
 	if rec := w.core.gangs.Get(id).Record(); !strings.Contains(rec.Why, "bad_prompt") {
 		t.Errorf("it is %s: %s", rec.State, rec.Why)
 	}
 }
 
-// Nomad says that an allocation ended while its keeper is there and runs on:
-// as when the plugin that came back could not find it again.
-func TestAnAllocationThatNomadEndsWhileItsKeeperLives(t *testing.T) {
-	w := ready(t, 107, 1, 1)
+// Nomad reports an allocation as ended while its keeper is still running, as when a restarted plugin cannot recover the task.
+func TestEndedAllocation_StopsItsLiveKeeper(t *testing.T) {
+	w := readyWorld(t, 107, 1, 1)
 	_, keepers := w.running(1, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Message: "failed to recover"}})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Message: "failed to recover"}})
 	node := w.core.engine.Cluster().Node(k.node.id)
 	if w.keepers[k.lane] == k {
 		t.Errorf("the keeper was told nothing; of its node %v are free", node.Free().Indexes())
 	}
 }
 
-// A gang that was accepted before all those that are kept after their end is
-// forgotten in the moment of its own end: nobody ever hears how it ended.
-func TestALongGangIsNotForgottenAsItEnds(t *testing.T) {
+// A gang that is older than all retained finished gangs must not be dropped the moment it ends, or no client would
+// see its outcome.
+func TestRetention_KeepsALongGangAfterItEnds(t *testing.T) {
 	w := newWorld(t, 108, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	long, keepers := w.running(2, simSpec(8, 8))
 	hung := keepers[0]
-	hung.hung = true // it works on
+	hung.hung = true // keeps it running
 	for range 2 {
 		id := w.submit(simSpec(8, 8))
 		w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })

@@ -12,7 +12,7 @@ import (
 )
 
 func TestFaultsCountForADay(t *testing.T) {
-	w := ready(t, 60, 1, 1)
+	w := readyWorld(t, 60, 1, 1)
 	n := w.nodes[0]
 	faults := func() (all []int) {
 		for _, g := range w.core.View().Nodes()[0].GPUs {
@@ -23,9 +23,9 @@ func TestFaultsCountForADay(t *testing.T) {
 	gpus := n.gpus()
 	gpus[2].Healthy = false
 	gpus[2].Reason = "Xid 79"
-	w.tell(msg.Inventory{GPUs: gpus})
-	w.tell(msg.Inventory{GPUs: gpus}) // it is ill still: that is no other fault
-	w.tell(msg.Inventory{GPUs: n.gpus()})
+	w.send(msg.Inventory{GPUs: gpus})
+	w.send(msg.Inventory{GPUs: gpus}) // still unhealthy, which is not a new fault
+	w.send(msg.Inventory{GPUs: n.gpus()})
 	if got, want := faults(), []int{0, 0, 1, 0, 0, 0, 0, 0}; !slices.Equal(got, want) {
 		t.Fatalf("after one fell ill: faults %v, want %v", got, want)
 	}
@@ -39,33 +39,33 @@ func TestFaultsCountForADay(t *testing.T) {
 		t.Errorf("after the loss of a member: faults %v, want %v", got, want)
 	}
 	w.now = w.now.Add(nodes.FaultsFor)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	if got := faults(); !slices.Equal(got, make([]int, 8)) {
 		t.Errorf("a day later: faults %v", got)
 	}
 }
 
-func TestWhatOtherJobsHoldIsNotForGangs(t *testing.T) {
-	w := ready(t, 61, 1, 1)
+func TestOtherJobs_ResourcesAreUnavailableToGangs(t *testing.T) {
+	w := readyWorld(t, 61, 1, 1)
 	uuid := w.nodes[0].uuids[3]
 	v := w.view(0, 1)
 	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 96 << 10}
 	v.Foreign = cluster.Room{CPUMHz: 500, MemoryMiB: 84 << 10}
 	v.HeldBy = map[string]string{uuid: "notebook"}
-	w.tell(msg.NodeChanged{Node: v})
+	w.send(msg.NodeChanged{Node: v})
 	n := w.core.View().Nodes()[0]
 	if g := n.GPUs[3]; g.Healthy || g.Job != "notebook" || g.Reason != "held by Nomad job notebook" || n.Free != 7 {
 		t.Errorf("%d GPUs are free; the one that is held: %+v", n.Free, g)
 	}
-	// What is ill is not held by a job, whatever words the device plugin has for it.
-	ill := w.nodes[0].gpus()
-	ill[3].Healthy = false
-	ill[3].Reason = "held by Nomad job notebook"
-	w.tell(msg.Inventory{GPUs: ill})
+	// An unhealthy GPU is not shown as held by a job, whatever reason the device plugin gives.
+	unhealthy := w.nodes[0].gpus()
+	unhealthy[3].Healthy = false
+	unhealthy[3].Reason = "held by Nomad job notebook"
+	w.send(msg.Inventory{GPUs: unhealthy})
 	if g := w.core.View().Nodes()[0].GPUs[3]; g.Healthy || g.Job != "" {
 		t.Errorf("one that is ill: %+v", g)
 	}
-	w.tell(msg.Inventory{GPUs: w.nodes[0].gpus()})
+	w.send(msg.Inventory{GPUs: w.nodes[0].gpus()})
 	spec := simSpec(4, 4)
 	template := msg.Template{Version: 1, Need: gang.Need{CPUMHz: 100, MemoryMiB: 64 << 10}}
 	template.Fill(&spec)
@@ -76,7 +76,7 @@ func TestWhatOtherJobsHoldIsNotForGangs(t *testing.T) {
 	}
 	v.Foreign = cluster.Room{}
 	v.HeldBy = nil
-	w.tell(msg.NodeChanged{Node: v})
+	w.send(msg.NodeChanged{Node: v})
 	w.until(1, "its end", func() bool { return w.state(id) == gang.Succeeded })
 }
 

@@ -12,7 +12,7 @@ import (
 // succeededWithFinalCheckpoint runs a gang whose member 1 stores a part, and fails over before member 0 ends.
 func (w *world) succeededWithFinalCheckpoint(spec gang.Spec) *gangs.Gang {
 	id, keepers := w.running(2, spec)
-	w.tell(msg.KeeperResult{Keeper: keepers[1].id(), Run: keepers[1].run, FinalPart: true})
+	w.send(msg.KeeperResult{Keeper: keepers[1].id(), Run: keepers[1].run, FinalPart: true})
 	w.restart(2)
 	w.until(2, "success, and the deletion of other checkpoints", func() bool {
 		g := w.core.gangs.Get(id)
@@ -22,7 +22,7 @@ func (w *world) succeededWithFinalCheckpoint(spec gang.Spec) *gangs.Gang {
 }
 
 func TestFinalCheckpoint_IsKeptWithoutAQueueSlot(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	g := w.succeededWithFinalCheckpoint(simSpec(16, 8)) // it has no checkpoint block
 	if f := g.FinalCheckpoint(); f == nil || f.Until != 0 {
 		t.Fatalf("got the final checkpoint %+v, want one without a limit", f)
@@ -33,7 +33,7 @@ func TestFinalCheckpoint_IsKeptWithoutAQueueSlot(t *testing.T) {
 }
 
 func TestFinalCheckpoint_CanBeResumedFromTheArchiveUntilItExpires(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	spec := simSpec(16, 8)
 	spec.Checkpoint = &gang.Checkpoint{Retain: new(time.Hour)}
 	g := w.succeededWithFinalCheckpoint(spec)

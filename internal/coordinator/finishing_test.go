@@ -16,7 +16,7 @@ func finishingWorld(t *testing.T, nodes, members int) (*world, gang.ID, []*simKe
 	for _, k := range keepers {
 		w.exitAndReport(k, 0)
 	}
-	w.live(time.Second)
+	w.runWithReports(time.Second)
 	w.wantAttempt(id, gang.Finishing, 1)
 	return w, id, keepers
 }
@@ -33,9 +33,9 @@ func TestFinishing_HoldsNoGPUsAndIsNoVictim(t *testing.T) {
 func TestFinishing_WaitsForEveryUploadAcrossFailovers(t *testing.T) {
 	w, id, keepers := finishingWorld(t, 2, 2)
 	for _, k := range keepers {
-		w.live(5 * time.Minute)
+		w.runWithReports(5 * time.Minute)
 		w.restart(2)
-		w.live(5 * time.Minute)
+		w.runWithReports(5 * time.Minute)
 		w.wantAttempt(id, gang.Finishing, 1)
 		w.wantWaitReason(id, gang.CodeBlobStore, "is uploading its files")
 		w.upload(k, k.run)
@@ -59,12 +59,12 @@ func TestFinishing_WaitsForTheUploadOfAnEarlierAttempt(t *testing.T) {
 	w.flush()
 	w.upload(k, k.run)
 	for range 2 {
-		w.live(5 * time.Minute)
+		w.runWithReports(5 * time.Minute)
 		w.wantAttempt(id, gang.Finishing, 2)
 		w.restart(2)
 	}
 	w.upload(k, earlier)
-	w.live(10 * time.Second)
+	w.runWithReports(10 * time.Second)
 	w.wantAttempt(id, gang.Succeeded, 2)
 	if !w.core.gangs.Get(id).Record().MoreOutput {
 		t.Error("the output lacks the earlier attempt")
@@ -79,7 +79,7 @@ func TestFinishing_RunsAgainIfTheOnlyCopyIsLost(t *testing.T) {
 		if failover {
 			w.restart(2)
 		}
-		w.live(110 * time.Second)
+		w.runWithReports(110 * time.Second)
 		w.wantAttempt(id, gang.Finishing, 1)
 		w.wantWaitReason(id, gang.CodeBlobStore, "its node does not report them")
 		g := w.core.gangs.Get(id)
@@ -98,26 +98,26 @@ func TestFinishing_OutlastsOtherFaults(t *testing.T) {
 	for name, fault := range map[string]func(*world, *simKeeper){
 		"a restart of the driver plugin": func(w *world, k *simKeeper) {
 			w.disconnect(k)
-			w.live(90 * time.Second)
+			w.runWithReports(90 * time.Second)
 			w.rejoin(k.node)
 		},
 		"an upgrade of Nomad that the keeper outlives": func(w *world, k *simKeeper) {
 			k.node.silent = true
-			w.tell(msg.DriverDown{UUIDs: k.node.uuids})
-			w.live(4 * time.Minute)
+			w.send(msg.DriverDown{UUIDs: k.node.uuids})
+			w.runWithReports(4 * time.Minute)
 			w.rejoin(k.node)
 		},
 		"the loss of a node that has uploaded": func(w *world, k *simKeeper) {
 			w.upload(k, k.run)
 			w.disconnect(k)
-			w.live(10 * time.Minute)
+			w.runWithReports(10 * time.Minute)
 		},
 		"an outage of the store": func(w *world, k *simKeeper) {
 			w.storeDown = true
 			k.node.spool.uploads[0].Problem = "connection refused"
-			w.live(10 * time.Minute)
+			w.runWithReports(10 * time.Minute)
 			w.restart(2)
-			w.live(10 * time.Minute)
+			w.runWithReports(10 * time.Minute)
 			w.wantWaitReason(k.run.Gang, gang.CodeBlobStore, "cannot upload", "connection refused")
 			w.storeDown = false
 		},
@@ -133,7 +133,7 @@ func TestFinishing_OutlastsOtherFaults(t *testing.T) {
 func TestStatus_ShowsTheUploadOfAFailedGang(t *testing.T) {
 	w, id, keepers := programWorld(t, 1, 1)
 	w.exitAndReport(keepers[0], 7)
-	w.live(5 * time.Minute)
+	w.runWithReports(5 * time.Minute)
 	if s := w.core.View().Gang(id); s.State != gang.Failed || !s.AwaitsUpload {
 		t.Errorf("the gang is %s, and awaits its upload: %v", s.State, s.AwaitsUpload)
 	}
@@ -146,12 +146,12 @@ func TestStatus_ShowsTheUploadOfAFailedGang(t *testing.T) {
 
 func TestFinishing_CanBeCancelledOnlyWhileItsUploadIsStuck(t *testing.T) {
 	w, id, keepers := finishingWorld(t, 1, 1)
-	if err := w.asks(msg.CancelRequest{ID: id, Reply: 901}); !errors.Is(err, gang.ErrTerminal) {
+	if err := w.requestErr(msg.CancelRequest{ID: id, Reply: 901}); !errors.Is(err, gang.ErrTerminal) {
 		t.Errorf("during a healthy upload: %v", err)
 	}
 	keepers[0].node.spool.uploads[0].Problem = "connection refused"
-	w.live(time.Second)
-	w.must(w.asks(msg.CancelRequest{ID: id, Reply: 901}))
+	w.runWithReports(time.Second)
+	w.must(w.requestErr(msg.CancelRequest{ID: id, Reply: 901}))
 	w.wantAttempt(id, gang.Cancelled, 1)
 	if r := w.core.gangs.Get(id).Record(); len(r.PartialAttempts()) != 1 {
 		t.Errorf("downloads do not wait for its files: %+v", r)

@@ -12,13 +12,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// forecast does what the leader does, and checks that the scheduler is not affected.
+// forecast runs a forecast as the leader does, and checks that it does not change the scheduler.
 func (w *world) forecast() {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
 	result, err := w.core.View().ForecastJob().Run(noTimeLimit)
 	w.must(err)
-	w.tell(result)
+	w.send(result)
 	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) {
 		w.t.Error("the forecast changed the scheduler")
 	}
@@ -40,14 +40,14 @@ func (w *world) wantStart(id gang.ID, want time.Duration) {
 	}
 }
 
-// reportSteps has a gang of one member report its next steps, one per interval.
+// reportSteps makes a single-member gang report its next steps, one per interval.
 func (w *world) reportSteps(k *simKeeper, steps, of int, each time.Duration) {
 	for range steps {
-		w.pass(each)
+		w.tickFor(each)
 		k.steps++
-		w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: of, RankStep: msg.RankStep{Rank: k.first, I: k.steps}})
+		w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: of, RankStep: msg.RankStep{Rank: k.first, I: k.steps}})
 	}
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 }
 
 func (w *world) setTiers(change func(*scheduler.Tier)) {
@@ -64,18 +64,18 @@ func (w *world) setRules(change func(*scheduler.Config)) {
 	change(&rules)
 	w.core.cfg.Rules = rules
 	w.must(w.core.engine.Tell(scheduler.Reconfigure{Rules: rules}))
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 }
 
 // The reservation alone says 580 s: the rest of the default estimate of the running gang.
 func TestForecast_PreemptsWhenProtectionEnds(t *testing.T) {
-	w := ready(t, 50, 1, 1)
+	w := readyWorld(t, 50, 1, 1)
 	w.setTiers(func(tier *scheduler.Tier) {
 		tier.Protected = 65 * time.Second
 		tier.MinShare = 0
 	})
 	w.running(1, tiered("background", 8, 8))
-	w.pass(20 * time.Second)
+	w.tickFor(20 * time.Second)
 	video := w.submit(tiered("interactive", 8, 8))
 	w.wantStart(video, 45*time.Second)
 	w.forecast()
@@ -92,7 +92,7 @@ func TestForecast_UsesReportedProgress(t *testing.T) {
 		"close estimate": {110 * time.Second, 90 * time.Second, 100},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 51, 1, 1)
+			w := readyWorld(t, 51, 1, 1)
 			corrections := 0
 			w.onRound = func(ev scheduler.Event) {
 				if _, ok := ev.(scheduler.Progress); ok {
@@ -114,7 +114,7 @@ func TestForecast_UsesReportedProgress(t *testing.T) {
 }
 
 func TestForecast_CoversTheWholeQueue(t *testing.T) {
-	w := ready(t, 52, 1, 1)
+	w := readyWorld(t, 52, 1, 1)
 	w.running(1, hourLong("running", 8))
 	var queued []gang.ID
 	for range 40 {
@@ -123,7 +123,7 @@ func TestForecast_CoversTheWholeQueue(t *testing.T) {
 	held := w.submit(hourLong("held", 8))
 	blocked := w.submit(hourLong("blocked", 8, string(queued[0])))
 	w.forecast()
-	w.tell(msg.HoldRequest{ID: held, Held: true, Reply: 900})
+	w.send(msg.HoldRequest{ID: held, Held: true, Reply: 900})
 	w.wantStart(held, 0)
 	w.wantStart(blocked, 0)
 	w.wantStart(queued[0], time.Hour)
@@ -136,10 +136,10 @@ func TestForecast_CoversTheWholeQueue(t *testing.T) {
 }
 
 func TestForecast_CoversBackoff(t *testing.T) {
-	w := ready(t, 53, 2, 2)
+	w := readyWorld(t, 53, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
 	w.forecast()
 	if o, g := w.core.View().Outlook(id), w.core.gangs.Get(id); o.Code != gang.CodeBackoff || o.Starts < gang.Millis(g.NotBefore()) {
@@ -148,7 +148,7 @@ func TestForecast_CoversBackoff(t *testing.T) {
 }
 
 func TestForecastNeed_FollowsTheQueue(t *testing.T) {
-	w := ready(t, 54, 1, 1)
+	w := readyWorld(t, 54, 1, 1)
 	want := func(need view.ForecastNeed, when string) {
 		t.Helper()
 		if got := w.core.View().ForecastNeed(); got != need {
@@ -161,11 +161,11 @@ func TestForecastNeed_FollowsTheQueue(t *testing.T) {
 	second := w.submit(hourLong("second", 8))
 	want(view.ForecastMissing, "new gangs")
 	w.forecast()
-	w.pass(2 * time.Second)
+	w.tickFor(2 * time.Second)
 	want(view.ForecastCurrent, "no change")
-	w.tell(msg.CancelRequest{ID: first, Reply: 900})
+	w.send(msg.CancelRequest{ID: first, Reply: 900})
 	want(view.ForecastStale, "one cancelled")
-	w.tell(msg.CancelRequest{ID: second, Reply: 901})
+	w.send(msg.CancelRequest{ID: second, Reply: 901})
 	want(view.ForecastCurrent, "both cancelled")
 }
 

@@ -17,11 +17,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxRecords bounds those that a take-over is tried with.
+// maxRecords limits the number of records in one fuzz input.
 const maxRecords = 100
 
-// written is the store as text: a line for each record, its key first.
-func written(kv map[string][]byte) string {
+// encodeStore returns the store as text, with one "key value" line per record.
+func encodeStore(kv map[string][]byte) string {
 	var out strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(kv)) {
 		fmt.Fprintf(&out, "%s %s\n", key, kv[key])
@@ -29,8 +29,8 @@ func written(kv map[string][]byte) string {
 	return out.String()
 }
 
-// storeOf reads that back.
-func storeOf(text string) map[string][]byte {
+// decodeStore reverses encodeStore.
+func decodeStore(text string) map[string][]byte {
 	kv := make(map[string][]byte)
 	for line := range strings.Lines(text) {
 		key, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
@@ -41,52 +41,51 @@ func storeOf(text string) map[string][]byte {
 	return kv
 }
 
-// moments are what lies in Consul at some moments of a busy cluster.
-func moments(f *testing.F) (texts []string) {
+// seedStores returns Consul's contents at several points in the life of a busy cluster.
+func seedStores(f *testing.F) (texts []string) {
 	w := warmWorld(f, 77, 3, 2)
-	note := func() { texts = append(texts, written(w.kv)) }
-	w.submit(saver("background", 16, 8))
-	note() // it is launched
-	w.tell(msg.TokenRequest{Record: tokenOf(3, auth.Token{Role: auth.Tenant, Tenant: "a"}), Reply: 901})
-	w.tell(msg.WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now.Add(time.Hour)), Until: gang.Millis(w.now.Add(2 * time.Hour)), Nodes: []string{"node-2"}}, Reply: 902})
-	low, _ := w.victim()
-	note() // one makes room for another
+	capture := func() { texts = append(texts, encodeStore(w.kv)) }
+	w.submit(checkpointedSpec("background", 16, 8))
+	capture() // a gang is launching
+	w.send(msg.TokenRequest{Record: tokenOf(3, auth.Token{Role: auth.Tenant, Tenant: "a"}), Reply: 901})
+	w.send(msg.WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now.Add(time.Hour)), Until: gang.Millis(w.now.Add(2 * time.Hour)), Nodes: []string{"node-2"}}, Reply: 902})
+	low, _ := w.startPreemption()
+	capture() // one gang is being preempted for another
 	w.until(2, "success", func() bool { return w.state(low) == gang.Succeeded })
 	id, keepers := w.running(2, simSpec(8, 8))
-	w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: msg.Run{Gang: id, Attempt: 1}, Class: msg.ClassCorrupt, Retryable: true, Message: "step 2"})
-	note() // one of its GPUs is in quarantine
+	w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: msg.Run{Gang: id, Attempt: 1}, Class: msg.ClassCorrupt, Retryable: true, Message: "step 2"})
+	capture() // a GPU is quarantined
 	return texts
 }
 
-// value is a text, a number or a truth in a record, and odd what is put in its place: a fuzzer
-// that changes bytes alone rarely leaves JSON.
+// jsonValue matches a string, number or boolean in a record, and oddValues holds its replacements. Byte-level fuzzing
+// alone rarely produces valid JSON.
 var (
-	value = regexp.MustCompile(`[:\[,]("[^"]*"|-?[0-9.]+|true|false)`)
-	odd   = []string{"-1", "0", "1", "63", "1000", "9223372036854775807", "-9223372036854775808", `""`, `"x"`, "[]", "null"}
+	jsonValue = regexp.MustCompile(`[:\[,]("[^"]*"|-?[0-9.]+|true|false)`)
+	oddValues = []string{"-1", "0", "1", "63", "1000", "9223372036854775807", "-9223372036854775808", `""`, `"x"`, "[]", "null"}
 )
 
-// spoiled has something odd in the place of one value; as it was where that is 0.
-func spoiled(text string, place, what uint16) string {
-	values := value.FindAllStringSubmatchIndex(text, -1)
+// mutateValue replaces one JSON value with an odd one. It returns the text unchanged if place is 0.
+func mutateValue(text string, place, what uint16) string {
+	values := jsonValue.FindAllStringSubmatchIndex(text, -1)
 	if place == 0 || len(values) == 0 {
 		return text
 	}
 	at := values[int(place)%len(values)]
-	return text[:at[2]] + odd[int(what)%len(odd)] + text[at[3]:]
+	return text[:at[2]] + oddValues[int(what)%len(oddValues)] + text[at[3]:]
 }
 
-// Whatever lies in Consul, the next leader takes over: damaged records are set aside, all
-// others make sense together, and gangs are accepted.
+// A new leader takes over whatever Consul holds: it skips corrupt records, keeps the others consistent, and accepts gangs.
 func FuzzTakeOver(f *testing.F) {
-	for _, text := range moments(f) {
-		if damages, err := recovery.Damages(recordsOf(storeOf(text))); err != nil || len(damages) > 0 {
+	for _, text := range seedStores(f) {
+		if damages, err := recovery.Damages(recordsOf(decodeStore(text))); err != nil || len(damages) > 0 {
 			f.Fatalf("%v, %v in\n%s", err, damages, text)
 		}
 		f.Add(text, uint16(0), uint16(0))
 		f.Add(text, uint16(1), uint16(1))
 	}
 	f.Fuzz(func(t *testing.T, text string, place, what uint16) {
-		kv := storeOf(spoiled(text, place, what))
+		kv := decodeStore(mutateValue(text, place, what))
 		found, err := recovery.Reconcile(recordsOf(kv), time.Time{})
 		if err != nil {
 			if !errors.Is(err, gang.ErrLaterSchema) {
@@ -94,12 +93,12 @@ func FuzzTakeOver(f *testing.F) {
 			}
 			return
 		}
-		h := &heir{t: t, kv: kv, now: time.Unix(1_800_000_100, 0), damaged: make(map[string]bool)}
+		h := &successor{t: t, kv: kv, now: time.Unix(1_800_000_100, 0), damaged: make(map[string]bool)}
 		for _, d := range found.Damages {
 			h.damaged[d.Key] = true
 		}
 		h.write(found.Repairs)
-		h.leads(found.Restored)
+		h.takeOver(found.Restored)
 	})
 }
 
@@ -111,17 +110,17 @@ func recordsOf(kv map[string][]byte) []recovery.KV {
 	return all
 }
 
-// heir is a core that takes over, alone with two nodes of which one was there before.
-type heir struct {
+// successor is a core that takes over a cluster of two nodes, one known and one new.
+type successor struct {
 	t       *testing.T
 	now     time.Time
 	core    *Core
 	kv      map[string][]byte
-	damaged map[string]bool // keys of records that were set aside
+	damaged map[string]bool // keys of the records that were skipped as corrupt
 	answer  msg.Answer
 }
 
-func (h *heir) write(b gang.Batch) {
+func (h *successor) write(b gang.Batch) {
 	for _, c := range b {
 		h.kv[c.Key] = c.Value
 		if c.Value == nil {
@@ -131,7 +130,7 @@ func (h *heir) write(b gang.Batch) {
 	}
 }
 
-func (h *heir) tell(in msg.Input) {
+func (h *successor) send(in msg.Input) {
 	h.now = h.now.Add(time.Millisecond)
 	out := h.core.Step(h.now, in)
 	for _, b := range out.Batches {
@@ -144,12 +143,12 @@ func (h *heir) tell(in msg.Input) {
 	}
 }
 
-func (h *heir) leads(found msg.Restored) {
+func (h *successor) takeOver(found msg.Restored) {
 	h.core = NewCore(Config{
 		Rules: worldRules, Fence: gang.Fence{Epoch: 1, Index: 1 << 40}, ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: 1000, LaneIdle: 10 * time.Second,
 	})
-	h.tell(found)
-	h.tell(msg.TemplateSeen{Name: "ddim", Version: 1})
+	h.send(found)
+	h.send(msg.TemplateSeen{Name: "ddim", Version: 1})
 	var views []msg.NodeView
 	for _, id := range []string{"node-0", "node-9"} {
 		v := msg.NodeView{ID: id, Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]msg.GPUView)}
@@ -159,21 +158,21 @@ func (h *heir) leads(found msg.Restored) {
 		}
 		views = append(views, v)
 	}
-	h.tell(msg.NodesListed{Nodes: views})
-	h.tell(msg.LaneJobsListed{})
+	h.send(msg.NodesListed{Nodes: views})
+	h.send(msg.LaneJobsListed{})
 	for _, v := range views {
 		var gpus []msg.GPUView
 		for _, u := range step.SortedKeys(v.Devices) {
 			gpus = append(gpus, v.Devices[u])
 		}
-		h.tell(msg.Inventory{GPUs: gpus})
-		h.tell(msg.DriverUp{UUIDs: step.SortedKeys(v.Devices)})
+		h.send(msg.Inventory{GPUs: gpus})
+		h.send(msg.DriverUp{UUIDs: step.SortedKeys(v.Devices)})
 	}
 	for range 3 {
 		h.now = h.now.Add(warmUp)
-		h.tell(msg.Tick{})
+		h.send(msg.Tick{})
 	}
-	h.tell(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: 1}}})
+	h.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: 1}}})
 	if h.answer.Err != nil {
 		h.t.Fatalf("no gang is accepted: %v", h.answer.Err)
 	}

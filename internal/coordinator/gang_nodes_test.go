@@ -16,7 +16,7 @@ func specIn(datacenter string) gang.Spec {
 }
 
 func TestGangConstraints_RestrictOnlyTheirGang(t *testing.T) {
-	w := ready(t, 1, 3, 2)
+	w := readyWorld(t, 1, 3, 2)
 	w.inDatacenters("a", "b", "c")
 	stuck, other := w.submit(specIn("z")), w.submit(specIn("b"))
 	if code, why, _, _ := w.core.engine.Explainer(w.now).Explain(stuck); code != gang.CodeConstraint || !strings.Contains(why, "the gang's constraint ${node.datacenter} = z") {
@@ -31,7 +31,7 @@ func TestGangConstraints_RestrictOnlyTheirGang(t *testing.T) {
 }
 
 func TestGangConstraints_TenantLimits(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	w.inDatacenters("a")
 	w.core.cfg.Policy.Defaults.MaxConstraintSets = 1
 	w.core.cfg.Policy.Defaults.MaxMemoryPerGPU = 100

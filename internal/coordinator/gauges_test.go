@@ -16,8 +16,8 @@ func TestGaugesCountTheQueueAndGPUs(t *testing.T) {
 	w.await(w.submit(simSpec(8, 8)), gang.Running)
 	wide := simSpec(16, 8)
 	w.submit(wide)
-	w.tell(msg.HoldRequest{ID: w.submit(wide), Held: true})
-	w.pass(5 * time.Second)
+	w.send(msg.HoldRequest{ID: w.submit(wide), Held: true})
+	w.tickFor(5 * time.Second)
 
 	got := w.core.View().Gauges()
 	load := got.Workloads[msg.Workload{Tier: wide.Tier, Tenant: wide.Tenant}]

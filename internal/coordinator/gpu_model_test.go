@@ -9,10 +9,10 @@ import (
 
 // h100World has an SXM node and two PCIe nodes, which report their real memory.
 func h100World(t *testing.T) *world {
-	w := ready(t, 1, 3, 3)
+	w := readyWorld(t, 1, 3, 3)
 	for i := 1; i < 3; i++ {
 		w.nodes[i].variant = gang.GPUVariant("NVIDIA H100 PCIe")
-		w.tell(msg.NodeChanged{Node: w.view(i, 3)})
+		w.send(msg.NodeChanged{Node: w.view(i, 3)})
 	}
 	return w
 }
@@ -53,9 +53,9 @@ func TestPlacement_RealH100Has80GiB(t *testing.T) {
 	}
 }
 
-// A released leader did not tell the variants apart.
+// An earlier release did not distinguish the variants.
 func TestFailover_KeepsAGangOnMixedVariants(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	w.runSteps = 40
 	id := w.submit(simSpec(16, 8))
 	w.await(id, gang.Running)

@@ -11,16 +11,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// A GPU fails in mid-render: the gang stops at once, whole, and goes on elsewhere from
-// its newest checkpoint. Its other members keep their lanes, and the rest of the node
-// stays in use. One that only waits for a reset stops nobody.
-func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
+// A GPU fails during a run. The whole gang stops at once and resumes elsewhere from its newest checkpoint. Its other
+// members keep their lanes, and the rest of the node stays in service. A GPU that only needs a reset stops nothing.
+func TestFailedGPU_StopsItsGang(t *testing.T) {
 	w := newWorld(t, 70, 4, 4)
 	w.laneIdle = simLease
 	w.boot(4)
 	w.runSteps = 40
 	w.until(4, "deciding", func() bool { return w.core.step.Deciding() })
-	id := w.submit(saver("production", 16, 8))
+	id := w.submit(checkpointedSpec("production", 16, 8))
 	g := w.core.gangs.Get(id)
 	w.until(4, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
 	kept, lost := g.Members()[0], g.Members()[1]
@@ -28,7 +27,7 @@ func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
 	gpus := n.gpus()
 	gpus[5].Healthy = false
 	gpus[5].Reason = "a row of its memory is faulty"
-	w.tell(msg.Inventory{GPUs: gpus})
+	w.send(msg.Inventory{GPUs: gpus})
 	if w.core.checkpoints.InGrace(g) || w.state(id) != gang.Running {
 		t.Fatalf("it is %s: %s", w.state(id), g.Why())
 	}
@@ -36,7 +35,7 @@ func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
 	gpus[5].Healthy = false
 	gpus[5].Failed = true
 	gpus[5].Reason = "XID 79"
-	w.tell(msg.Inventory{GPUs: gpus})
+	w.send(msg.Inventory{GPUs: gpus})
 	w.until(4, "the second attempt", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
 	if why := g.Attempts()[0].Why; !strings.Contains(why, "GPU 5 of member 1 on "+w.core.nodes.Name(lost.Node)+" failed: XID 79") {
 		t.Errorf("why = %q", why)
@@ -58,12 +57,12 @@ func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
 	w.until(4, "success of both", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
 }
 
-// What the last leader was told of a GPU may not have been acted on: the next one hears of it first when
-// its device plugin tells all again.
-func TestAGPUFailedBeforeThisLeaderWas(t *testing.T) {
-	w := ready(t, 72, 2, 2)
+// The previous leader may not have acted on a GPU failure. The next one learns of it when the device plugin resends
+// its inventory.
+func TestFailedGPU_IsHandledAfterFailover(t *testing.T) {
+	w := readyWorld(t, 72, 2, 2)
 	w.runSteps = 400
-	id := w.submit(saver("production", 8, 8))
+	id := w.submit(checkpointedSpec("production", 8, 8))
 	w.until(2, "the start", func() bool { return w.state(id) == gang.Running })
 	node := w.core.gangs.Get(id).Members()[0].Node
 	w.restart(2)
@@ -73,13 +72,13 @@ func TestAGPUFailedBeforeThisLeaderWas(t *testing.T) {
 	gpus[5].Healthy = false
 	gpus[5].Failed = true
 	gpus[5].Reason = "XID 79"
-	w.tell(msg.Inventory{GPUs: gpus})
+	w.send(msg.Inventory{GPUs: gpus})
 	w.until(2, "the second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 }
 
-// Nomad's word for a node's GPUs does not do for ever: it is slow, and tells of no failure.
-func TestANodeWhoseDevicePluginIsNotHeard(t *testing.T) {
-	w := ready(t, 73, 1, 1)
+// Nomad's view of a node's GPUs is only trusted for a while, because it is slow and reports no failures.
+func TestNode_IsUnknownWithoutInventory(t *testing.T) {
+	w := readyWorld(t, 73, 1, 1)
 	n := w.nodes[0]
 	c := NewCore(Config{Rules: worldRules, MaxQueue: 1, MaxFinished: 1})
 	state := func() cluster.NodeState { return c.Cluster().Node(n.id).State }
@@ -99,17 +98,17 @@ func TestANodeWhoseDevicePluginIsNotHeard(t *testing.T) {
 	}
 }
 
-// While a failed GPU's gang waits for its last checkpoint, the engine may want to stop it,
-// or want that no more: it ends all the same, and not on its node again.
-func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
-	for name, news := range map[string]scheduler.Decision{
+// While a gang on a failed GPU waits for its last checkpoint, the engine may stop it or call a stop off. The attempt
+// must end as a GPU failure either way.
+func TestFailedGPU_OverridesEngineDecisions(t *testing.T) {
+	for name, input := range map[string]scheduler.Decision{
 		"called off": scheduler.CallOff{ID: "", Attempt: 1},
 		"stopped":    scheduler.Stop{Attempt: 1, Mode: scheduler.Graceful, Cause: scheduler.Drained},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 71, 4, 4)
+			w := readyWorld(t, 71, 4, 4)
 			w.runSteps = 40
-			id := w.submit(saver("production", 16, 8))
+			id := w.submit(checkpointedSpec("production", 16, 8))
 			g := w.core.gangs.Get(id)
 			w.until(4, "a step that is being saved", func() bool { return w.core.checkpoints.Uploading(g) })
 			lost := g.Members()[1].Node
@@ -117,11 +116,11 @@ func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
 			gpus[5].Healthy = false
 			gpus[5].Failed = true
 			gpus[5].Reason = "XID 79"
-			w.tell(msg.Inventory{GPUs: gpus})
+			w.send(msg.Inventory{GPUs: gpus})
 			if !w.core.checkpoints.InGrace(g) {
 				t.Fatalf("it is %s, and should wait for its checkpoint", w.state(id))
 			}
-			switch d := news.(type) {
+			switch d := input.(type) {
 			case scheduler.CallOff:
 				d.ID = id
 				w.core.execute(d)

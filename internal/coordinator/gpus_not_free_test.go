@@ -17,13 +17,13 @@ func (w *world) reportForeignUse(use string, certain bool) {
 	gpus := w.nodes[0].gpus()
 	gpus[5].ForeignUse = use
 	gpus[5].ForeignUseCertain = certain
-	w.tell(msg.Inventory{GPUs: gpus})
+	w.send(msg.Inventory{GPUs: gpus})
 }
 
 func (w *world) firstNode() cluster.NodeStatus { return w.core.View().Nodes()[0] }
 
 func TestForeignUse_BlocksNewGangsUntilItEnds(t *testing.T) {
-	w := ready(t, 1, 1, 1)
+	w := readyWorld(t, 1, 1, 1)
 	w.reportForeignUse("PID 42", false)
 	id := w.submit(simSpec(8, 8))
 	if n := w.firstNode(); n.Free != 7 || n.GPUs[5].Reason != "PID 42" || n.GPUs[5].Faults > 0 || w.state(id) != gang.Queued {
@@ -34,7 +34,7 @@ func TestForeignUse_BlocksNewGangsUntilItEnds(t *testing.T) {
 }
 
 func TestForeignUse_OnALanesGPUMustBeCertain(t *testing.T) {
-	w := ready(t, 1, 1, 1)
+	w := readyWorld(t, 1, 1, 1)
 	w.runSteps = 40
 	id := w.submit(simSpec(8, 8))
 	w.await(id, gang.Running)
@@ -51,10 +51,10 @@ func TestForeignUse_OnALanesGPUMustBeCertain(t *testing.T) {
 }
 
 func TestForeignUse_NomadJobTakesPrecedence(t *testing.T) {
-	w := ready(t, 1, 1, 1)
+	w := readyWorld(t, 1, 1, 1)
 	view := w.view(0, 1)
 	view.HeldBy = map[string]string{w.nodes[0].uuids[5]: "web"}
-	w.tell(msg.NodeChanged{Node: view})
+	w.send(msg.NodeChanged{Node: view})
 	w.reportForeignUse("PID 42", true)
 	if w.firstNode().GPUs[5].Reason != "held by Nomad job web" {
 		t.Errorf("got %+v", w.firstNode().GPUs[5])
@@ -73,10 +73,10 @@ func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 1, 1, 1)
+			w := readyWorld(t, 1, 1, 1)
 			g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 			w.until(1, "admission", func() bool { return len(g.Lanes()) > 0 && g.Lanes()[0].Stage() >= lanes.Admitted })
-			w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: gang.ClassGPUsNotFree, Retryable: true, Message: "process 42"})
+			w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: gang.ClassGPUsNotFree, Retryable: true, Message: "process 42"})
 			w.await(g.ID(), gang.Queued)
 			if n := w.firstNode(); g.Attempts()[0].Failure != string(failure.GPUsNotFree) || n.Free > 0 || !strings.Contains(n.GPUs[0].Reason, "process 42") {
 				t.Fatalf("attempts %+v on %+v", g.Attempts(), n)

@@ -14,10 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// answerCheck models a driver plugin. A node's address is its ID.
+// answerCheck simulates a driver plugin running a check. A node's address is its ID.
 func (w *world) answerCheck(c msg.CheckNode) {
 	i := slices.IndexFunc(w.nodes, func(n *simNode) bool { return slices.Contains(n.uuids, c.UUID) })
-	if i < 0 { // the test only reports this node
+	if i < 0 { // the node exists only in the test's reports
 		return
 	}
 	n := w.nodes[i]
@@ -32,9 +32,9 @@ func (w *world) answerCheck(c msg.CheckNode) {
 }
 
 func checkedWorld(t *testing.T, nodes int) *world {
-	w := ready(t, 7, nodes, 4)
+	w := readyWorld(t, 7, nodes, 4)
 	for _, n := range w.nodes {
-		w.tell(msg.DriverUp{UUIDs: n.uuids, Address: n.id})
+		w.send(msg.DriverUp{UUIDs: n.uuids, Address: n.id})
 	}
 	return w
 }
@@ -47,7 +47,7 @@ func (w *world) failedCheck(id string) cluster.HealthCheck {
 // failAttempt reports an error in one lane, and waits for the next attempt or the end.
 func (w *world) failAttempt(k *simKeeper, class string) *gangs.Gang {
 	run := k.run
-	w.tell(msg.KeeperError{Keeper: k.id(), Run: run, Class: class, Retryable: true, Message: "injected"})
+	w.send(msg.KeeperError{Keeper: k.id(), Run: run, Class: class, Retryable: true, Message: "injected"})
 	g := w.core.gangs.Get(run.Gang)
 	w.until(4, "the attempt is over", func() bool { return g.Attempt() > run.Attempt || g.State() == gang.Queued || g.State().Terminal() })
 	return g
@@ -73,7 +73,7 @@ func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
 }
 
 func TestHealth_LostPeerChangesPlacement(t *testing.T) {
-	for name, w := range map[string]*world{"probes pass": checkedWorld(t, 3), "no probes": ready(t, 7, 3, 4)} {
+	for name, w := range map[string]*world{"probes pass": checkedWorld(t, 3), "no probes": readyWorld(t, 7, 3, 4)} {
 		_, keepers := w.running(4, simSpec(16, 8))
 		before := []string{keepers[0].node.id, keepers[1].node.id}
 		g := w.failAttempt(keepers[0], msg.ClassPeerLost)
@@ -101,7 +101,7 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 	}
 	w.until(4, "the node is set aside", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
 	w.now = w.now.Add(checks.SetAsideFor)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	if w.failedCheck(bad) != "" {
 		t.Error("the node did not return")
 	}
@@ -129,7 +129,7 @@ func TestHealth_BlobStore(t *testing.T) {
 }
 
 func TestAvoidance_LostResultChangesPlacement(t *testing.T) {
-	w := ready(t, 8, 2, 4)
+	w := readyWorld(t, 8, 2, 4)
 	w.runSteps = 1 << 30
 	id, keepers := w.running(4, simSpec(8, 8))
 	g := w.core.gangs.Get(id)
@@ -143,7 +143,7 @@ func TestAvoidance_LostResultChangesPlacement(t *testing.T) {
 }
 
 func TestAvoidance_OnlyFreeNode(t *testing.T) {
-	w := ready(t, 7, 2, 4)
+	w := readyWorld(t, 7, 2, 4)
 	w.runSteps = 1 << 30
 	neighbour := simSpec(8, 8)
 	neighbour.Tier = "background"

@@ -25,18 +25,18 @@ func (w *world) sampleFor(d time.Duration, repeat ...msg.Input) {
 	for range d / gang.SampleInterval {
 		w.now = w.now.Add(gang.SampleInterval)
 		for _, in := range append(repeat, msg.Tick{}) {
-			w.tell(in)
+			w.send(in)
 		}
 	}
 }
 
 // startingWorld runs a gang on two nodes. It has not reported a step.
 func startingWorld(t *testing.T, timeout time.Duration) (w *world, g *gangs.Gang, idle []msg.Input) {
-	w = ready(t, 1, 2, 2)
+	w = readyWorld(t, 1, 2, 2)
 	spec := simSpec(16, 8)
 	spec.IdleTimeout = timeout
 	spec.Timeouts = gang.HangTimeouts{Start: 24 * time.Hour, Step: 24 * time.Hour}
-	g = w.core.gangs.Get(w.still(spec))
+	g = w.core.gangs.Get(w.startLongRun(spec))
 	if g.FastestStep() != 0 {
 		t.Fatal("the gang has already reported a step")
 	}
@@ -46,7 +46,7 @@ func startingWorld(t *testing.T, timeout time.Duration) (w *world, g *gangs.Gang
 // idleWorld runs a gang on two nodes, up to its first step.
 func idleWorld(t *testing.T, timeout time.Duration) (w *world, g *gangs.Gang, idle []msg.Input) {
 	w, g, idle = startingWorld(t, timeout)
-	w.told(g.ID(), 1, 1000, well)
+	w.reportRankSteps(g.ID(), 1, 1000, unchanged)
 	return w, g, idle
 }
 
@@ -93,7 +93,7 @@ func TestIdleTimeout_StopsNothingWithoutEvidence(t *testing.T) {
 			w.sampleFor(long, append(idle, msg.KeeperActivity{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Storing: true})...)
 		},
 		"a blob store outage": func(w *world, g *gangs.Gang, idle []msg.Input) {
-			w.tell(msg.KeeperStoreWait{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Result: true, Err: "connection refused"})
+			w.send(msg.KeeperStoreWait{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Result: true, Err: "connection refused"})
 			w.sampleFor(long, idle...)
 		},
 		"weights are loading": func(w *world, _ *gangs.Gang, idle []msg.Input) {
@@ -103,7 +103,7 @@ func TestIdleTimeout_StopsNothingWithoutEvidence(t *testing.T) {
 			}
 		},
 		"after the last step": func(w *world, g *gangs.Gang, idle []msg.Input) {
-			w.told(g.ID(), 1000, 1000, well)
+			w.reportRankSteps(g.ID(), 1000, 1000, unchanged)
 			w.sampleFor(long, idle...)
 		},
 		"a failover": func(w *world, g *gangs.Gang, idle []msg.Input) {
@@ -148,7 +148,7 @@ func TestIdleTimeout_LimitOutlastsStartTimeoutAndCheckpoints(t *testing.T) {
 	w.core.cfg.Policy.Tiers = map[string]policy.Tier{g.Tier(): {IdleTimeout: time.Minute}}
 	w.sampleFor(loadAllowance, idle...)
 	for i := 0; i < 4 && g.State() == gang.Running; i++ {
-		w.tell(msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+		w.send(msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
 		w.sampleFor(30*time.Second, idle...)
 	}
 	w.wantVerdict(g.ID(), failure.GPUsIdle, gang.PartyGang, 0)
@@ -158,7 +158,7 @@ func TestUtilization_IsChargedWithTheGang(t *testing.T) {
 	w, g, _ := idleWorld(t, 0)
 	id := g.ID()
 	samples := []msg.Input{samplesOf(w.nodes[0], 100), samplesOf(w.nodes[1], 50)}
-	w.tell(samples[0]) // its window began before the gang did
+	w.send(samples[0]) // its window began before the gang did
 	if s := w.core.View().Gang(id); s.Telemetry != nil || s.Utilization != (gang.Utilization{}) || w.core.View().Nodes()[0].GPUs[0].TelemetryOfGang {
 		t.Fatalf("an earlier sample was attributed: %+v", s)
 	}
@@ -173,7 +173,7 @@ func TestUtilization_IsChargedWithTheGang(t *testing.T) {
 	}
 	w.sampleFor(gang.SampleInterval, samples...)
 	w.failOver()
-	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.await(id, gang.Cancelled)
 	w.until(2, "the charge", func() bool { return !w.core.lanes.Uncharged(id) })
 	measured := 16 * saveUtilizationAfter.Milliseconds()

@@ -28,8 +28,8 @@ func imageWorld(t *testing.T, attributes ...string) *world {
 		images, sif, _ := strings.Cut(value, "/")
 		v := w.view(i, 2)
 		v.Properties = &feasibility.Node{ID: v.ID, Attributes: map[string]string{gang.ImagesAttribute: images, gang.SIFAttribute: sif}}
-		w.tell(msg.NodeChanged{Node: v})
-		w.tell(msg.CacheReported{UUIDs: w.nodes[i].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+		w.send(msg.NodeChanged{Node: v})
+		w.send(msg.CacheReported{UUIDs: w.nodes[i].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	}
 	return w
 }
@@ -50,7 +50,7 @@ func TestImages_GoOnlyToNodesThatCanRunThem(t *testing.T) {
 	} {
 		w := imageWorld(t, c.attribute)
 		id := w.submit(c.spec)
-		w.pass(2 * time.Second)
+		w.tickFor(2 * time.Second)
 		reason, _, _ := w.core.engine.Explainer(w.now).Reason(id)
 		w.core.caches.Explain(id, &reason)
 		if staged := w.core.caches.Tree().Knows(cachedPin.Digest); !strings.Contains(reason.Detail, c.reason) || staged != (c.reason == "downloading") {

@@ -11,40 +11,39 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// told has every rank of a gang tell of a step; spoil changes what one says.
-func (w *world) told(id gang.ID, step, steps int, spoil func(rank int, s *msg.RankStep)) {
+// reportRankSteps makes every rank of a gang report a step. mutate changes each rank's report.
+func (w *world) reportRankSteps(id gang.ID, step, steps int, mutate func(rank int, s *msg.RankStep)) {
 	w.t.Helper()
 	g := w.core.gangs.Get(id)
 	run := g.Run()
 	first := 0
 	for _, l := range slices.Clone(g.Lanes()) {
-		said := msg.KeeperStep{Keeper: l.Keeper(), Run: run, N: steps}
+		report := msg.KeeperStep{Keeper: l.Keeper(), Run: run, N: steps}
 		for i := range l.GPUs() {
 			one := msg.RankStep{Rank: first + i, I: step, Millis: 1000}
-			spoil(first+i, &one)
+			mutate(first+i, &one)
 			if i == 0 {
-				said.RankStep = one
+				report.RankStep = one
 			} else {
-				said.Others = append(said.Others, one)
+				report.Others = append(report.Others, one)
 			}
 		}
-		w.tell(said)
+		w.send(report)
 		first += len(l.GPUs())
 	}
 }
 
-// still runs a gang whose keepers do nothing of themselves, so that a test speaks for
-// its ranks.
-func (w *world) still(spec gang.Spec) gang.ID {
+// startLongRun starts a gang whose run outlasts the test, so that the test can report for its ranks.
+func (w *world) startLongRun(spec gang.Spec) gang.ID {
 	w.t.Helper()
 	w.runSteps = 1000
 	id, _ := w.running(2, spec)
 	return id
 }
 
-func well(int, *msg.RankStep) {}
+func unchanged(int, *msg.RankStep) {}
 
-// inQuarantine are the UUIDs of GPUs that are.
+// inQuarantine returns the sorted UUIDs of the quarantined GPUs.
 func (w *world) inQuarantine() []string {
 	var out []string
 	for _, q := range w.core.View().Quarantines() {
@@ -54,19 +53,19 @@ func (w *world) inQuarantine() []string {
 	return out
 }
 
-// A GPU that computes wrongly is out of use, also for the next leader, and an operator can
-// release it. The gang goes on elsewhere, from what was saved before.
-func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
-	w := ready(t, 400, 2, 2)
-	id := w.still(saver("production", 4, 4))
+// A GPU that computes wrong results is quarantined, across a failover, until an operator releases it. The gang
+// resumes elsewhere from an earlier checkpoint.
+func TestWrongResult_QuarantinesTheGPU(t *testing.T) {
+	w := readyWorld(t, 400, 2, 2)
+	id := w.startLongRun(checkpointedSpec("production", 4, 4))
 	g := w.core.gangs.Get(id)
-	ill := g.Lanes()[0].UUIDs()[2]
+	unhealthy := g.Lanes()[0].UUIDs()[2]
 	w.core.gangs.Committed(g, gang.Saved{Attempt: 1, Step: 102, Steps: 200}, gang.Saved{Attempt: 1, Step: 100, Steps: 200})
 	w.saved[id] = slices.Clone(g.Saved())
-	w.told(id, 101, 200, well)
-	w.told(id, 102, 200, func(r int, s *msg.RankStep) { s.CRC = uint32(btoi(r == 2)) })
-	if got := w.inQuarantine(); !slices.Equal(got, []string{ill}) {
-		t.Fatalf("in quarantine are %v, wrong was %s", got, ill)
+	w.reportRankSteps(id, 101, 200, unchanged)
+	w.reportRankSteps(id, 102, 200, func(r int, s *msg.RankStep) { s.CRC = uint32(btoi(r == 2)) })
+	if got := w.inQuarantine(); !slices.Equal(got, []string{unhealthy}) {
+		t.Fatalf("in quarantine are %v, wrong was %s", got, unhealthy)
 	}
 	if a := g.Attempts()[0]; a.WrongFrom != 102 || a.SavedStep != 100 || g.Failures() != 0 || !mentions(a.Why, "rank 2", "step 102") {
 		t.Errorf("the attempt is kept as %+v, with %d failures", a, g.Failures())
@@ -74,21 +73,21 @@ func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 	w.restart(2)
 	w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
 	g = w.core.gangs.Get(id)
-	if g.Resumed() == nil || g.Resumed().Step != 100 || slices.Contains(g.Lanes()[0].UUIDs(), ill) {
+	if g.Resumed() == nil || g.Resumed().Step != 100 || slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) {
 		t.Errorf("it goes on from %+v on %v", g.Resumed(), g.Lanes()[0].UUIDs())
 	}
 	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {
-			if want := gpu.UUID != ill; gpu.Healthy != want || !want && !mentions(gpu.Reason, "quarantine", "rank 2") {
+			if want := gpu.UUID != unhealthy; gpu.Healthy != want || !want && !mentions(gpu.Reason, "quarantine", "rank 2") {
 				t.Errorf("shown is %+v", gpu)
 			}
 		}
 	}
-	if err := w.asks(msg.EndQuarantineRequest{GPU: "GPU-9", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) {
+	if err := w.requestErr(msg.EndQuarantineRequest{GPU: "GPU-9", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) {
 		t.Errorf("of another GPU: %v", err)
 	}
-	if err := w.asks(msg.EndQuarantineRequest{GPU: ill[:len(ill)-1], Reply: 901}); err != nil || len(w.inQuarantine()) > 0 || w.kv["quarantine/"+ill] != nil {
-		t.Errorf("after its end: %v; %v; %q", err, w.inQuarantine(), w.kv["quarantine/"+ill])
+	if err := w.requestErr(msg.EndQuarantineRequest{GPU: unhealthy[:len(unhealthy)-1], Reply: 901}); err != nil || len(w.inQuarantine()) > 0 || w.kv["quarantine/"+unhealthy] != nil {
+		t.Errorf("after its end: %v; %v; %q", err, w.inQuarantine(), w.kv["quarantine/"+unhealthy])
 	}
 }
 
@@ -99,45 +98,45 @@ func btoi(b bool) int {
 	return 0
 }
 
-// A program that is wrong is so on all GPUs: it fails, and they are free again.
-func TestAProgramThatIsWrongTakesNoGPUsAway(t *testing.T) {
-	w := ready(t, 401, 2, 2)
-	id := w.still(simSpec(2, 2))
+// A faulty program gives wrong results on every GPU. The gang fails, and the GPUs are released.
+func TestWrongResult_FaultyProgramLeavesNoQuarantine(t *testing.T) {
+	w := readyWorld(t, 401, 2, 2)
+	id := w.startLongRun(simSpec(2, 2))
 	for attempt := 1; attempt <= maxWrongAttempts; attempt++ {
-		w.told(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
+		w.reportRankSteps(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
 		if got := len(w.inQuarantine()); got != 2 {
 			t.Fatalf("after attempt %d, %d GPUs are in quarantine", attempt, got)
 		}
 		w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
 	}
-	w.told(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
+	w.reportRankSteps(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
 	w.until(2, "its end", func() bool { return w.state(id) == gang.Failed })
 	if why := w.core.gangs.Get(id).Why(); len(w.inQuarantine()) > 0 || !mentions(why, "params") {
 		t.Errorf("in quarantine are %v; it failed as %s", w.inQuarantine(), why)
 	}
 }
 
-// What a runner finds itself names the rank, which may be another one's member.
-func TestARunnerNamesTheRankThatIsWrong(t *testing.T) {
+// A runner's own error report names the faulty rank, which may belong to another member.
+func TestWrongResult_RunnerNamesTheRank(t *testing.T) {
 	for _, c := range []struct {
 		class   string
 		culprit *int
-		wrong   []int // ranks whose GPUs go into quarantine
+		wrong   []int // the ranks whose GPUs are quarantined
 	}{
 		{msg.ClassCorrupt, ptr(9), []int{9}},
 		{msg.ClassCorrupt, nil, []int{1}},
 		{msg.ClassDisputed, ptr(0), []int{0, 1}},
 		{msg.ClassNotFinite, nil, nil},
 	} {
-		w := ready(t, 402, 3, 2)
-		id := w.still(simSpec(16, 8))
-		w.told(id, 900, 1000, well)
+		w := readyWorld(t, 402, 3, 2)
+		id := w.startLongRun(simSpec(16, 8))
+		w.reportRankSteps(id, 900, 1000, unchanged)
 		g := w.core.gangs.Get(id)
 		var want []string
 		for _, r := range c.wrong {
 			want = append(want, g.Lanes()[r/8].UUIDs()[r%8])
 		}
-		w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Rank: 1, Class: c.class, Culprit: c.culprit, GoodStep: 899, Message: "x"})
+		w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Rank: 1, Class: c.class, Culprit: c.culprit, GoodStep: 899, Message: "x"})
 		if got := w.inQuarantine(); !slices.Equal(got, want) || g.State() == gang.Running || g.State() == gang.Failed {
 			t.Errorf("%s: the gang is %s; in quarantine are %v, want %v", c.class, g.State(), got, want)
 		}
@@ -145,14 +144,14 @@ func TestARunnerNamesTheRankThatIsWrong(t *testing.T) {
 }
 
 func TestWrongResult_AfterThePeersHaveFinished(t *testing.T) {
-	w := ready(t, 402, 3, 2)
-	id := w.still(simSpec(16, 8))
-	w.told(id, 900, 1000, well)
+	w := readyWorld(t, 402, 3, 2)
+	id := w.startLongRun(simSpec(16, 8))
+	w.reportRankSteps(id, 900, 1000, unchanged)
 	g := w.core.gangs.Get(id)
 	first := g.Lanes()[0]
 	want := []string{first.UUIDs()[0]}
 	w.core.doneEarly(g, g.Lanes()[1])
-	w.tell(msg.KeeperError{Keeper: first.Keeper(), Run: g.Run(), Class: msg.ClassCorrupt, Culprit: ptr(0), Message: "decoder"})
+	w.send(msg.KeeperError{Keeper: first.Keeper(), Run: g.Run(), Class: msg.ClassCorrupt, Culprit: ptr(0), Message: "decoder"})
 	if got := w.inQuarantine(); !slices.Equal(got, want) || g.State() == gang.Running || g.State().Terminal() {
 		t.Errorf("the gang is %s; in quarantine are %v, want %v", g.State(), got, want)
 	}
@@ -160,79 +159,78 @@ func TestWrongResult_AfterThePeersHaveFinished(t *testing.T) {
 
 func ptr(i int) *int { return &i }
 
-// The word that a GPU computes wrongly may come when another gang has it already.
-func TestAGangLeavesAGPUThatIsPutIntoQuarantine(t *testing.T) {
-	w := ready(t, 407, 1, 1)
-	id := w.still(saver("production", 4, 4))
+// A GPU can be found faulty after another gang has been placed on it.
+func TestQuarantine_MovesTheRunningGang(t *testing.T) {
+	w := readyWorld(t, 407, 1, 1)
+	id := w.startLongRun(checkpointedSpec("production", 4, 4))
 	g := w.core.gangs.Get(id)
-	w.told(id, 900, 1000, well)
+	w.reportRankSteps(id, 900, 1000, unchanged)
 	w.core.gangs.Committed(g, gang.Saved{Attempt: 1, Step: 900, Steps: 1000})
-	ill := g.Lanes()[0].UUIDs()[1]
-	w.core.stopper.isolate([]string{ill}, gang.Quarantine{Why: "it is wrong", Gang: "sea-00000000", Attempt: 1})
-	w.tell(msg.Tick{})
+	unhealthy := g.Lanes()[0].UUIDs()[1]
+	w.core.stopper.isolate([]string{unhealthy}, gang.Quarantine{Why: "it is wrong", Gang: "sea-00000000", Attempt: 1})
+	w.send(msg.Tick{})
 	w.until(1, "it runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
-	if a := g.Attempts()[0]; slices.Contains(g.Lanes()[0].UUIDs(), ill) || g.Resumed() != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
+	if a := g.Attempts()[0]; slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) || g.Resumed() != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
 		t.Errorf("it runs on %v, from %+v; kept is %+v", g.Lanes()[0].UUIDs(), g.Resumed(), a)
 	}
 }
 
-// A gang of which nothing is heard ends. Who is behind is to blame; where nobody is, who
-// does not even stop.
-func TestAGangThatHangs(t *testing.T) {
-	w := ready(t, 403, 3, 3)
-	id := w.still(saver("production", 16, 8)) // that a step is to be saved which never comes is no excuse
+// A gang that reports no progress is stopped. A lagging rank is blamed, or else a member that fails to stop.
+func TestHang_BlamesTheLaggingRank(t *testing.T) {
+	w := readyWorld(t, 403, 3, 3)
+	id := w.startLongRun(checkpointedSpec("production", 16, 8)) // a pending save of a step that never comes must not delay the verdict
 	for i := range 5 {
-		w.pass(time.Second)
-		w.told(id, 900+i, 1000, func(r int, s *msg.RankStep) {
+		w.tickFor(time.Second)
+		w.reportRankSteps(id, 900+i, 1000, func(r int, s *msg.RankStep) {
 			if r == 12 && i == 4 {
-				s.I-- // it has not come so far
+				s.I-- // this rank lags one step behind
 			}
 		})
 	}
 	g := w.core.gangs.Get(id)
-	w.tell(msg.KeeperMissed{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Done: 904})
+	w.send(msg.KeeperMissed{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Done: 904})
 	if s := w.saving[g.Run()]; s.step != 905 {
 		t.Fatalf("it saves %+v, want step 905", s)
 	}
 	node := g.Members()[1].Node
-	w.pass(10*time.Minute - time.Second)
+	w.tickFor(10*time.Minute - time.Second)
 	if g.State() != gang.Running {
 		t.Fatalf("before its time it is %s: %s", g.State(), g.Why())
 	}
-	w.pass(3 * time.Second)
+	w.tickFor(3 * time.Second)
 	if a := g.Attempts(); len(a) != 1 || !slices.Contains(g.Avoid(), node) || !mentions(a[0].Why, "rank 12") || g.Failures() != 1 {
 		t.Errorf("it is %s, avoids %v, failed %d times: %+v", g.State(), g.Avoid(), g.Failures(), a)
 	}
 }
 
-func TestWhoDoesNotStopHung(t *testing.T) {
+func TestHang_BlamesTheMemberThatDoesNotStop(t *testing.T) {
 	w := newWorld(t, 404, 3, 3)
 	w.laneIdle = time.Minute
 	w.restart(3)
 	w.until(3, "deciding", func() bool { return w.core.step.Deciding() })
-	id := w.still(simSpec(16, 8))
+	id := w.startLongRun(simSpec(16, 8))
 	for i := range 5 {
-		w.pass(time.Second)
-		w.told(id, 900+i, 1000, well)
+		w.tickFor(time.Second)
+		w.reportRankSteps(id, 900+i, 1000, unchanged)
 	}
 	g := w.core.gangs.Get(id)
 	lanes := slices.Clone(g.Lanes())
 	w.core.watchdog.handleFinding(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	if g.State() != gang.Recovering || len(g.Avoid()) > 0 {
 		t.Fatalf("it is %s, and avoids %v", g.State(), g.Avoid())
 	}
 	run := g.Run()
-	w.tell(msg.KeeperEnded{Keeper: lanes[0].Keeper(), Run: run, Outcome: msg.OutcomeYielded})
-	w.tell(msg.KeeperEnded{Keeper: lanes[1].Keeper(), Run: run, Outcome: msg.OutcomeCancelled})
-	w.tell(msg.KeeperClosed{Keeper: lanes[1].Keeper(), Reason: "its ranks did not stop"})
+	w.send(msg.KeeperEnded{Keeper: lanes[0].Keeper(), Run: run, Outcome: msg.OutcomeYielded})
+	w.send(msg.KeeperEnded{Keeper: lanes[1].Keeper(), Run: run, Outcome: msg.OutcomeCancelled})
+	w.send(msg.KeeperClosed{Keeper: lanes[1].Keeper(), Reason: "its ranks did not stop"})
 	if want := []string{lanes[1].Node()}; !slices.Equal(g.Avoid(), want) || !mentions(g.Attempts()[0].Why, "member 1") {
 		t.Errorf("it avoids %v, want %v: %+v", g.Avoid(), want, g.Attempts())
 	}
 }
 
-// A gang leaves a slow GPU at a checkpoint, if that pays, and once.
-func TestAGangLeavesASlowGPU(t *testing.T) {
+// A gang moves off a slow GPU at a checkpoint, if the move is worth its cost.
+func TestSlowGPU_MovesTheGangIfWorthwhile(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		steps int
@@ -240,23 +238,23 @@ func TestAGangLeavesASlowGPU(t *testing.T) {
 		nodes int
 		want  bool
 	}{
-		{"much is left", 1000, saver("production", 8, 8), 2, true},
-		{"little is left", 912, saver("production", 8, 8), 2, false},
+		{"much is left", 1000, checkpointedSpec("production", 8, 8), 2, true},
+		{"little is left", 912, checkpointedSpec("production", 8, 8), 2, false},
 		{"it cannot save", 1000, simSpec(8, 8), 2, false},
-		{"there is no other", 1000, saver("production", 8, 8), 1, false},
+		{"there is no other", 1000, checkpointedSpec("production", 8, 8), 1, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := ready(t, 405, c.nodes, 2)
+			w := readyWorld(t, 405, c.nodes, 2)
 			w.runSteps = 1000
 			id := w.submit(c.spec)
-			w.pass(10 * time.Second) // it takes that to start
+			w.tickFor(10 * time.Second) // the launch takes this long
 			w.await(id, gang.Running)
 			g := w.core.gangs.Get(id)
 			slow := g.Lanes()[0].UUIDs()[3]
-			w.tell(msg.KeeperClocks{Keeper: g.Lanes()[0].Keeper(), GPU: slow, HeldBy: []string{"hardware thermal slowdown"}})
+			w.send(msg.KeeperClocks{Keeper: g.Lanes()[0].Keeper(), GPU: slow, HeldBy: []string{"hardware thermal slowdown"}})
 			for i := range 11 {
-				w.pass(time.Second)
-				w.told(id, 900+i, c.steps, func(r int, s *msg.RankStep) {
+				w.tickFor(time.Second)
+				w.reportRankSteps(id, 900+i, c.steps, func(r int, s *msg.RankStep) {
 					if r == 3 {
 						s.Millis *= 2
 					}
@@ -269,15 +267,15 @@ func TestAGangLeavesASlowGPU(t *testing.T) {
 				return
 			}
 			step := w.saving[g.Run()].step
-			w.told(id, step, c.steps, well)
+			w.reportRankSteps(id, step, c.steps, unchanged)
 			l := g.Lanes()[0]
 			shards := make([]msg.Shard, 8)
 			for i := range shards {
 				shards[i].Rank = i
 			}
-			w.tell(msg.KeeperSaved{Keeper: l.Keeper(), Run: g.Run(), Step: step, Shards: shards})
+			w.send(msg.KeeperSaved{Keeper: l.Keeper(), Run: g.Run(), Step: step, Shards: shards})
 			w.saved[id] = []gang.Saved{*w.saving[g.Run()].commit}
-			w.tell(msg.KeeperCommitted{Keeper: l.Keeper(), Run: g.Run(), Step: step})
+			w.send(msg.KeeperCommitted{Keeper: l.Keeper(), Run: g.Run(), Step: step})
 			w.until(2, "it runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
 			a := g.Attempts()[0]
 			if a.Cause != "slow" || a.Mode != "graceful" || a.SavedStep != step || slices.Contains(g.Lanes()[0].UUIDs(), slow) || !mentions(a.Why, "rank 3", "1s") || !mentions(a.Why, "hardware thermal slowdown") {
@@ -287,16 +285,16 @@ func TestAGangLeavesASlowGPU(t *testing.T) {
 	}
 }
 
-// The GPUs of a lane whose processes cannot be killed are in quarantine until they are
-// gone, or an operator says so.
-func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
+// The GPUs of a lane whose processes cannot be killed are quarantined until the processes are gone or an operator
+// releases them.
+func TestUnkillableProcesses_QuarantineTheirGPUs(t *testing.T) {
 	for _, byOperator := range []bool{false, true} {
-		w := ready(t, 406, 1, 1)
+		w := readyWorld(t, 406, 1, 1)
 		id, keepers := w.running(1, simSpec(2, 2))
 		k := keepers[0]
 		k.hung = true
-		w.tell(msg.CancelRequest{ID: id, Reply: 900})
-		w.pass(closeWithin + time.Second)
+		w.send(msg.CancelRequest{ID: id, Reply: 900})
+		w.tickFor(closeWithin + time.Second)
 		if got := w.core.View().Quarantines(); len(got) != 2 || got[0].Lane != k.lane || !mentions(got[0].Why, "client-0") || got[0].Node != "client-0" {
 			t.Fatalf("in quarantine are %+v", got)
 		}
@@ -306,10 +304,10 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 			t.Fatalf("to the next leader, %v are in quarantine", w.inQuarantine())
 		}
 		if byOperator {
-			delete(w.keepers, k.lane) // they are gone, and nobody says so
-			w.must(w.asks(msg.EndQuarantineRequest{GPU: k.uuids[0], Reply: 901}))
+			delete(w.keepers, k.lane) // the processes are gone, but nothing reports that
+			w.must(w.requestErr(msg.EndQuarantineRequest{GPU: k.uuids[0], Reply: 901}))
 		} else {
-			w.wake(k)
+			w.unhang(k)
 		}
 		w.until(1, "all are free", func() bool { return w.core.engine.Cluster().Nodes()[0].Free().Count() == 8 })
 		if len(w.inQuarantine()) > 0 {
@@ -318,8 +316,8 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 	}
 }
 
-// sound: no lane is opened on a GPU that nobody is to have.
-func (w *world) sound(a msg.OpenLane) {
+// checkNotQuarantined checks that no lane is opened on a quarantined GPU.
+func (w *world) checkNotQuarantined(a msg.OpenLane) {
 	for _, u := range a.UUIDs {
 		if q, err := w.core.health.Find(u); err == nil {
 			w.t.Fatalf("lane %s is opened on GPU %s, which is in quarantine: %s\n%s", a.Lane, u, q.Why, w.tail())

@@ -24,17 +24,17 @@ type simKeeper struct {
 	node    *simNode
 	uuids   []string
 	state   msg.KeeperState
-	run     msg.Run // the newest
-	world   int     // ranks of the run
+	run     msg.Run // its latest run
+	world   int     // the run's world size
 	first   int
 	steps   int
 	saving  simSaving
 	replay  []msg.Input
 	address string
-	term    gang.Sealed // the newest that it obeyed
-	// cut: its node cannot be reached, and it runs on.
+	term    gang.Sealed // the newest term whose orders it accepted
+	// cut is true while its node is unreachable. The keeper keeps running.
 	cut bool
-	// hung: its processes outlive any kill, and do nothing.
+	// hung is true while its processes do nothing and survive any kill.
 	hung bool
 }
 
@@ -68,8 +68,7 @@ func recipient(a msg.Action) msg.Keeper {
 	panic(fmt.Sprintf("the keeper model does not handle %T", a))
 }
 
-// order delivers an order to a keeper at once; one that is cut off, or gone,
-// misses it.
+// order delivers an order to a keeper at once. A keeper that is cut off or gone misses it.
 func (w *world) order(a msg.Action) {
 	to := recipient(a)
 	lane := to.Lane
@@ -98,15 +97,15 @@ func (w *world) order(a msg.Action) {
 			w.post(string(lane), msg.KeeperPrefetched{Keeper: k.id(), Run: a.Run})
 		}
 	case msg.SaveRun:
-		w.askedToSave(k, a)
+		w.handleSaveOrder(k, a)
 	case msg.CommitRun:
-		w.commits(k, a)
+		w.handleCommitOrder(k, a)
 	case msg.CompleteRun:
 		if k.state == msg.KeeperBusy && k.run == a.Run {
 			w.succeed(k)
 		}
 	case msg.YieldRun:
-		w.yields(k, a)
+		w.yieldRun(k, a)
 	case msg.CancelRun:
 		if k.hung {
 			return
@@ -132,12 +131,12 @@ func (w *world) close(k *simKeeper, why string) {
 	}
 }
 
-// checkAdmission: a keeper is let in only if that is written down, for its
-// allocation, in a lane that is to live.
+// checkAdmission checks that a keeper is only admitted once the lane's record names its allocation, and only if the
+// lane is not closing.
 func (w *world) checkAdmission(k *simKeeper) {
 	value := w.kv[gang.LaneKey(k.node.id, k.lane)]
 	l, err := gang.DecodeLane(gang.LaneKey(k.node.id, k.lane), value)
-	if value == nil && w.wasSetBack && k.state == msg.KeeperBusy {
+	if value == nil && w.restored && k.state == msg.KeeperBusy {
 		return // an orphan may finish its run
 	}
 	if err != nil || l.Allocation != k.alloc || l.State == gang.LaneClosing || l.State == gang.LaneClosed {
@@ -169,19 +168,19 @@ func (w *world) startRun(k *simKeeper, a msg.StartRun) {
 	k.run = a.Run
 	k.world = a.World
 	k.first = a.FirstRank
-	w.goesOn(k, a)
-	if w.rigid && a.Resume != nil && a.Resume.GPUs != a.World {
+	w.resumeRun(k, a)
+	if w.fixedSizeResume && a.Resume != nil && a.Resume.GPUs != a.World {
 		w.counts["refused its size"] += btoi(a.Member == 0)
 		w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: msg.ClassBadCheckpoint, Retryable: true, Message: "other ranks saved it"})
 		k.state = msg.KeeperClosing
 		return
 	}
-	accepted := msg.KeeperAccepted{Keeper: k.id(), Run: a.Run, MasterPort: 20000 + a.FirstRank, Mute: w.mute}
+	accepted := msg.KeeperAccepted{Keeper: k.id(), Run: a.Run, MasterPort: 20000 + a.FirstRank, Mute: w.noProtocol}
 	k.replay = append(k.replay, accepted)
 	w.post(string(k.lane), accepted)
 }
 
-// endKeeper: its processes are gone; Nomad learns it from the driver.
+// endKeeper ends a keeper's processes, and queues its last report and Nomad's event.
 func (w *world) endKeeper(k *simKeeper, last msg.Input) {
 	delete(w.keepers, k.lane)
 	if last != nil && !k.cut {
@@ -190,12 +189,12 @@ func (w *world) endKeeper(k *simKeeper, last msg.Input) {
 	}
 	if j := w.jobs[k.job]; j != nil && j.alloc == k.alloc && !k.node.dead {
 		j.ended = true
-		w.post("nomad", msg.LaneJobChanged{Job: j.shown(k.job)})
+		w.post("nomad", msg.LaneJobChanged{Job: j.view(k.job)})
 	}
 }
 
-// yields ends a run and keeps the lane.
-func (w *world) yields(k *simKeeper, a msg.YieldRun) {
+// yieldRun ends a run and keeps the lane.
+func (w *world) yieldRun(k *simKeeper, a msg.YieldRun) {
 	switch {
 	case k.hung:
 	case k.state != msg.KeeperBusy || k.run != a.Run:
@@ -210,7 +209,7 @@ func (w *world) yields(k *simKeeper, a msg.YieldRun) {
 func (k *simKeeper) id() msg.Keeper { return msg.Keeper{Lane: k.lane, Allocation: k.alloc} }
 
 func (w *world) reconnect(k *simKeeper) {
-	k.saving.hold = false // it was another term's
+	k.saving.hold = false // the hold was ordered in another term
 	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Protocol: gang.LinkProtocol, Resets: !w.neverResets, WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
 	in.RendezvousPort = k.rendezvousPort()
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
@@ -223,7 +222,7 @@ func (w *world) reconnect(k *simKeeper) {
 	}
 }
 
-// stopTask is what the driver does when Nomad stops an allocation.
+// stopTask simulates the driver plugin when Nomad stops an allocation.
 func (w *world) stopTask(k *simKeeper, why string) {
 	if k.state == msg.KeeperBusy {
 		w.post(string(k.lane), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: why})
@@ -231,7 +230,7 @@ func (w *world) stopTask(k *simKeeper, why string) {
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: why, ByNomad: true})
 }
 
-// work lets one keeper go on: load, step with its peers, finish.
+// work advances one keeper: it finishes loading, runs a step with its peers, or finishes its run.
 func (w *world) work(k *simKeeper) {
 	if k.hung {
 		return
@@ -243,7 +242,7 @@ func (w *world) work(k *simKeeper) {
 			w.post(string(k.lane), msg.KeeperReady{Keeper: k.id()})
 		}
 	case msg.KeeperBusy:
-		ranks := w.finished[k.run] // what they had to give is given
+		ranks := w.finished[k.run] // ranks that have finished block no one
 		for _, o := range w.keepers {
 			if o.run == k.run && o.state == msg.KeeperBusy && o.steps >= k.steps {
 				ranks += len(o.uuids)
@@ -254,10 +253,10 @@ func (w *world) work(k *simKeeper) {
 		}
 		k.steps++
 		if k.steps <= w.runSteps {
-			if !k.cut && !w.mute {
+			if !k.cut && !w.noProtocol {
 				w.post(string(k.lane), msg.KeeperStep{Keeper: k.id(), Run: k.run, N: w.runSteps, RankStep: msg.RankStep{Rank: k.first, I: k.steps}})
 			}
-			w.savesStep(k)
+			w.saveIfDue(k)
 			return
 		}
 		w.succeed(k)
@@ -279,14 +278,14 @@ func (w *world) succeed(k *simKeeper) {
 	}
 }
 
-func (w *world) wakeAll() {
+func (w *world) unhangAll() {
 	for _, k := range w.keepersInOrder() {
-		w.wake(k)
+		w.unhang(k)
 	}
 }
 
-// wake ends the processes of a keeper that hung.
-func (w *world) wake(k *simKeeper) {
+// unhang ends the processes of a hung keeper.
+func (w *world) unhang(k *simKeeper) {
 	if k.hung {
 		k.hung = false
 		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "its last process is gone"})

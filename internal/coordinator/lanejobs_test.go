@@ -19,10 +19,10 @@ func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
 		"requested after the lane opened":  {0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 34, 1, 1)
+			w := readyWorld(t, 34, 1, 1)
 			id, _ := w.running(1, simSpec(8, 8))
 			w.now = w.now.Add(2 * blockedAfter)
-			w.tell(msg.LaneJobsListed{Age: c.age})
+			w.send(msg.LaneJobsListed{Age: c.age})
 			if state := w.state(id); (state == gang.Running) != c.keepsRunning {
 				t.Errorf("the gang is %s after a list without its lane", state)
 			}
@@ -32,14 +32,14 @@ func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
 
 func TestLaneThatEndsUnadmittedSpendsARetryUnlessTheLeaderChanged(t *testing.T) {
 	for _, failover := range []bool{false, true} {
-		w := ready(t, 34, 1, 1)
+		w := readyWorld(t, 34, 1, 1)
 		w.withoutKeepers()
 		id := w.submit(simSpec(8, 8))
 		if failover {
 			w.restart(1)
 		}
 		l := w.core.gangs.Get(id).Lanes()[0]
-		w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "a", Ended: true, Failed: true}})
+		w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "a", Ended: true, Failed: true}})
 		if failover {
 			w.wantVerdict(id, failure.LeaderUnavailable, gang.PartyService, 0)
 		} else {

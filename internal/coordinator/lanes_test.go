@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// warmWorld keeps lanes for a while.
+// warmWorld returns a world that keeps idle lanes for ten seconds.
 func warmWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	w := newWorld(t, seed, nodes, perLeaf)
 	w.laneIdle = 10 * time.Second
@@ -19,8 +19,8 @@ func warmWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	return w
 }
 
-// Who may follow in a lane.
-func TestWhoHasALaneNext(t *testing.T) {
+// Each case runs two gangs in turn, and checks whether the second reuses the first one's lane.
+func TestLaneReuse_Eligibility(t *testing.T) {
 	spec := func(change func(*gang.Spec)) gang.Spec {
 		s := simSpec(8, 8)
 		s.Tenant = "a"
@@ -32,7 +32,7 @@ func TestWhoHasALaneNext(t *testing.T) {
 	tenant := func(s *gang.Spec) { s.Reuse = gang.ReuseTenant }
 	for name, c := range map[string]struct {
 		first, next func(*gang.Spec)
-		change      bool // of the template, in between
+		change      bool // the template changes between the two gangs
 		same        bool
 	}{
 		"anybody":                        {same: true},
@@ -69,13 +69,12 @@ func TestWhoHasALaneNext(t *testing.T) {
 	}
 }
 
-// A member that has done its part leaves its lane to others, while the first one still
-// decodes the video.
-func TestAMemberThatIsDoneLeavesItsLane(t *testing.T) {
+// A member that has finished releases its lane to other gangs, while member 0 is still decoding the video.
+func TestFinishedMember_ReleasesItsLane(t *testing.T) {
 	w := warmWorld(t, 81, 2, 2)
 	id, keepers := w.running(2, simSpec(16, 8))
 	last := keepers[1]
-	w.tell(msg.KeeperEnded{Keeper: last.id(), Run: last.run, Outcome: msg.OutcomeSucceeded})
+	w.send(msg.KeeperEnded{Keeper: last.id(), Run: last.run, Outcome: msg.OutcomeSucceeded})
 	last.state = msg.KeeperIdle
 	last.steps = w.runSteps + 1
 	w.finished[last.run] += len(last.uuids)
@@ -93,9 +92,8 @@ func TestAMemberThatIsDoneLeavesItsLane(t *testing.T) {
 	w.checkLedger()
 }
 
-// A lane that outlives its gang is not shown as closed, nor as busy with a gang that is
-// over.
-func TestHowALeftLaneIsShown(t *testing.T) {
+// A lane that outlives its gang is shown neither as closed nor as busy with that gang.
+func TestStatus_ShowsReleasedLane(t *testing.T) {
 	w := warmWorld(t, 84, 1, 1)
 	first := w.submit(simSpec(8, 8))
 	shown := func() gang.LaneState { return w.statusOf(w.core.gangs.Get(first), true).Lanes[0].LaneState }
@@ -114,10 +112,10 @@ func TestHowALeftLaneIsShown(t *testing.T) {
 	}
 }
 
-// A leader that was deposed may call Nomad late: a lane that is opened after it was purged
-// is purged again, although nobody waits for its news any more.
-func TestALaneThatIsOpenedTooLateIsPurged(t *testing.T) {
-	w := ready(t, 34, 1, 1)
+// A deposed leader's Nomad call can arrive late. A lane that is opened after its purge is purged again, although it
+// no longer has a record.
+func TestLateOpen_IsPurged(t *testing.T) {
+	w := readyWorld(t, 34, 1, 1)
 	id, keepers := w.running(1, simSpec(8, 8))
 	order := w.jobs[keepers[0].job].order
 	gone := func() bool { return len(w.jobs) == 0 && w.core.lanes.Count() == 0 && len(w.keepers) == 0 }
@@ -126,21 +124,21 @@ func TestALaneThatIsOpenedTooLateIsPurged(t *testing.T) {
 	w.until(1, "nothing left again", gone)
 }
 
-// So is one whose GPUs are still held, because its keeper cannot be reached.
-func TestALostLaneThatIsOpenedAnewIsPurged(t *testing.T) {
-	for name, tell := range map[string]func(msg.LaneJob) msg.Input{
+// The same holds for a lost lane, which still holds its GPUs because its keeper is unreachable.
+func TestLateOpen_OfLostLaneIsPurged(t *testing.T) {
+	for name, report := range map[string]func(msg.LaneJob) msg.Input{
 		"a change": func(j msg.LaneJob) msg.Input { return msg.LaneJobChanged{Job: j} },
 		"a list":   func(j msg.LaneJob) msg.Input { return msg.LaneJobsListed{Jobs: []msg.LaneJob{j}} },
 	} {
-		w := ready(t, 34, 1, 1)
+		w := readyWorld(t, 34, 1, 1)
 		_, keepers := w.running(1, simSpec(8, 8))
 		l := w.core.lanes.Get(keepers[0].lane)
 		w.core.stopper.loseLane(l, "its node is down")
-		w.tell(msg.LanePurged{Lane: l.ID()})
+		w.send(msg.LanePurged{Lane: l.ID()})
 		if l.State() != gang.LaneLost || l.Purge() != lanes.PurgeDone {
 			t.Fatalf("the lane is %s, and its purge at %d", l.State(), l.Purge())
 		}
-		w.tell(tell(msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "late"}))
+		w.send(report(msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "late"}))
 		if l.Purge() != lanes.PurgeInFlight {
 			t.Errorf("%s tells of a job that was opened late, and it is not purged", name)
 		}
@@ -149,8 +147,8 @@ func TestALostLaneThatIsOpenedAnewIsPurged(t *testing.T) {
 
 var strayLane = gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1, 0)
 
-// Of what was purged Nomad tells several times until it has ended.
-func TestWhatEndsAlreadyIsNoStray(t *testing.T) {
+// Nomad reports a purged job several times before it has ended.
+func TestStrays_IgnoreStoppingJobs(t *testing.T) {
 	for ending, want := range map[bool]int{true: 0, false: 1} {
 		job := msg.LaneJob{Job: "gangd.ddim.n.past", Lane: strayLane, Ending: ending}
 		if out := NewCore(Config{Rules: worldRules}).Step(time.Unix(1_800_000_000, 0), msg.LaneJobChanged{Job: job}); countOf[msg.PurgeLane](out.Actions) != want {
@@ -168,8 +166,8 @@ func countOf[A msg.Action](all []msg.Action) (n int) {
 	return n
 }
 
-// A stray job that Nomad could not purge is purged later, and once.
-func TestAStrayIsPurgedInTheEnd(t *testing.T) {
+// If the purge of a stray job fails, it is retried once after a backoff.
+func TestStrays_FailedPurgeIsRetried(t *testing.T) {
 	c := NewCore(Config{Rules: worldRules})
 	now := time.Unix(1_800_000_000, 0)
 	purges := func(in msg.Input) (n int) {

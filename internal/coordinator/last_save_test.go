@@ -10,13 +10,13 @@ import (
 )
 
 func TestRunnerSavesAtMaxRun(t *testing.T) {
-	w := ready(t, 46, 1, 1)
+	w := readyWorld(t, 46, 1, 1)
 	w.runSteps = 1_000_000
-	spec := saver("background", 8, 8)
+	spec := checkpointedSpec("background", 8, 8)
 	spec.Checkpoint.Every = time.Hour
 	spec.MaxRun = time.Hour
 	g := w.core.gangs.Get(w.submit(spec))
-	w.steps(g.ID(), 30)
+	w.awaitStep(g.ID(), 30)
 	g.Spec().MaxRun = g.RanFor(w.core.step.Now())
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
 	if s := g.Newest(); s == nil || s.Step < 30 {
@@ -39,10 +39,10 @@ func TestMaxRunLetsAPreemptedGangFinishItsSave(t *testing.T) {
 }
 
 func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
-	w := ready(t, 47, 1, 1)
+	w := readyWorld(t, 47, 1, 1)
 	w.runSteps = 1_000_000
 	w.onSave = func(*simKeeper, msg.SaveRun) {}
-	spec := saver("background", 8, 8)
+	spec := checkpointedSpec("background", 8, 8)
 	spec.MaxRun = 5 * time.Second
 	spec.Checkpoint.Cost = time.Hour
 	g := w.core.gangs.Get(w.submit(spec))
@@ -50,9 +50,9 @@ func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
 	w.transition(func() {
 		w.core.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: scheduler.Spot, By: w.now.Add(10 * time.Second)})
 	})
-	w.pass(9 * time.Second)
+	w.tickFor(9 * time.Second)
 	w.wantRunning(g.ID())
-	w.pass(time.Second)
+	w.tickFor(time.Second)
 	if g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
 		t.Errorf("at the preemptor's deadline it is %s: %s", g.State(), g.Why())
 	}
@@ -61,9 +61,9 @@ func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
 func TestMaxRun_AllowsForAMeasuredSave(t *testing.T) {
 	for takes, saved := range map[time.Duration]bool{20 * time.Second: true, time.Minute: false} {
 		w := newBarrierWorld(t, 2*time.Minute, 3*time.Minute)
-		w.savesIn(20 * time.Second)
+		w.saveAfter(20 * time.Second)
 		w.until(2, "max_run", func() bool { return w.order.Urgent })
-		w.savesIn(takes)
+		w.saveAfter(takes)
 		if g := w.entry(); (g.Newest().Step == w.order.Step) != saved || mentions(g.CheckpointError(), "checkpoint.cost") == saved {
 			t.Errorf("after a save of %v it has %v: %s", takes, g.Saved(), g.CheckpointError())
 		}

@@ -12,9 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// failOverWithLateNode runs a background gang on one of two nodes. Then a new leader takes over, which the idle node does not reach.
+// failOverWithLateNode runs a background gang on one of two nodes, and then starts a new term that the idle node has
+// not yet reached.
 func failOverWithLateNode(t *testing.T) (w *world, background gang.ID, late *simNode) {
-	w = ready(t, 1, 2, 2)
+	w = readyWorld(t, 1, 2, 2)
 	w.runSteps = 1_000_000
 	spec := simSpec(8, 8)
 	spec.Tier = "background"
@@ -39,7 +40,7 @@ func TestFailover_AcceptsGangsBeforeTheNodesReport(t *testing.T) {
 	if w.core.step.Deciding() || w.state(id) != gang.Queued {
 		t.Fatalf("deciding is %t, and the gang is %s", w.core.step.Deciding(), w.state(id))
 	}
-	w.tell(msg.SubmitRequest{Specs: []gang.Spec{simSpec(64, 8)}, Templates: map[string]msg.Template{"ddim": {Version: w.version}}, Reply: 99})
+	w.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(64, 8)}, Templates: map[string]msg.Template{"ddim": {Version: w.version}}, Reply: 99})
 	if err := w.answers[99].Err; !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("a gang that fits no known nodes was answered with %v, want a retry", err)
 	}
@@ -81,7 +82,7 @@ func (w *world) failOverToSilence() {
 }
 
 func TestFailover_PlansNothingBeforeTheNodesReport(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	w.failOverToSilence()
 	_, err := w.core.View().DryRun(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: w.version}}})
 	if !errors.Is(err, gang.ErrNotNow) {
@@ -100,25 +101,25 @@ func TestFailover_AcceptsNothingOverBudget(t *testing.T) {
 }
 
 func TestFailover_LateNodesDoNotChangeAJobsShape(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	w.failOverToSilence()
 	for i := range w.nodes {
 		v := w.view(i, 2)
 		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: "a", Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
-		w.tell(msg.NodeChanged{Node: v})
+		w.send(msg.NodeChanged{Node: v})
 	}
 	spec := simSpec(2, 1)
 	spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
 	submit := func(reply int) msg.Answer {
 		template := msg.Template{Version: w.version, Requirements: new(feasibility.Requirements)}
-		w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})
+		w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})
 		return w.answers[reply]
 	}
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	if err := submit(1).Err; !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("with one of two nodes: got %v, want a retry", err)
 	}
-	w.tell(msg.DriverUp{UUIDs: w.nodes[1].uuids})
+	w.send(msg.DriverUp{UUIDs: w.nodes[1].uuids})
 	answer := submit(2)
 	w.must(answer.Err)
 	if shared := w.core.gangs.Get(answer.Statuses[0].ID).Spec().MembersPerNode; shared != 0 {
@@ -129,7 +130,7 @@ func TestFailover_LateNodesDoNotChangeAJobsShape(t *testing.T) {
 	withoutGPUs.ID = "cpu"
 	withoutGPUs.Name = "cpu"
 	withoutGPUs.Devices = nil
-	w.tell(msg.NodeChanged{Node: withoutGPUs})
+	w.send(msg.NodeChanged{Node: withoutGPUs})
 	spec.GPUs = 4
 	if err := submit(3).Err; err != nil {
 		t.Errorf("a job that must share nodes waits for one without GPUs: %v", err)

@@ -11,35 +11,35 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A node whose token was stolen, or a keeper with a fault, may say anything of the run that its lane has, in
-// any order. The leader must not fall over that: the next one would hear the same.
-func TestAKeeperMaySayAnything(t *testing.T) {
+// A node with a stolen token, or a buggy keeper, can send any report about its lane's run, in any order. The leader
+// must not crash, because its successor would receive the same reports.
+func TestRandomKeeperReports_CauseNoFault(t *testing.T) {
 	for seed := range uint64(1000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		w := ready(t, seed, 4, 2)
+		w := readyWorld(t, seed, 4, 2)
 		spec := simSpec(8<<rng.IntN(2), 8)
 		spec.Checkpoint = &gang.Checkpoint{}
 		w.submit(spec)
 		for range rng.IntN(120) {
 			w.advance(2)
 		}
-		var said []msg.Input
+		var reports []msg.Input
 		step := func(in msg.Input) {
-			said = append(said, in)
+			reports = append(reports, in)
 			defer func() {
 				if why := recover(); why != nil {
-					t.Fatalf("seed %d: %v\n%s", seed, why, tellAll(said))
+					t.Fatalf("seed %d: %v\n%s", seed, why, formatInputs(reports))
 				}
 			}()
 			for _, a := range w.core.Step(w.now, in).Actions {
 				if f, is := a.(msg.Fault); is {
-					t.Fatalf("seed %d: %v\n%s", seed, f.Err, tellAll(said))
+					t.Fatalf("seed %d: %v\n%s", seed, f.Err, formatInputs(reports))
 				}
 			}
 		}
 		for range 1 + rng.IntN(5) {
 			if all := w.core.lanes.All(); len(all) > 0 {
-				step(lie(rng, all[rng.IntN(len(all))]))
+				step(randomReport(rng, all[rng.IntN(len(all))]))
 			}
 		}
 		for pause := 100 * time.Millisecond; pause < time.Hour; pause *= 2 {
@@ -49,20 +49,20 @@ func TestAKeeperMaySayAnything(t *testing.T) {
 	}
 }
 
-func tellAll(said []msg.Input) (out string) {
-	for _, in := range said {
+func formatInputs(reports []msg.Input) (out string) {
+	for _, in := range reports {
 		out += fmt.Sprintf("%T%+v\n", in, in)
 	}
 	return out
 }
 
-// lie is a word that a lane's keeper may say of its run, whether it is true or not.
-func lie(rng *rand.Rand, l *lanes.Lane) msg.Input {
+// randomReport returns a report that the lane's keeper could send about its run, true or not.
+func randomReport(rng *rand.Rand, l *lanes.Lane) msg.Input {
 	k := l.Keeper()
 	run := l.Run()
 	n := rng.IntN(12)
 	culprit := rng.IntN(20) - 2
-	words := []msg.Input{
+	reports := []msg.Input{
 		msg.KeeperAdmit{Keeper: k, Address: "10.0.0.1", State: msg.KeeperState(rng.IntN(int(msg.KeeperClosing) + 1)), Run: run},
 		msg.KeeperGone{Keeper: k},
 		msg.KeeperReady{Keeper: k},
@@ -82,5 +82,5 @@ func lie(rng *rand.Rand, l *lanes.Lane) msg.Input {
 		msg.KeeperRefused{Keeper: k, Run: run},
 		msg.KeeperClosed{Keeper: k, ByNomad: n%2 == 0, NoProgram: n%3 == 0},
 	}
-	return words[rng.IntN(len(words))]
+	return reports[rng.IntN(len(reports))]
 }

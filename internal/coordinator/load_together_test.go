@@ -82,7 +82,7 @@ func TestLoadTogether_BacklogLoadsEachLaneOnce(t *testing.T) {
 		var ids []gang.ID
 		for range 30 {
 			spec := togetherSpec(16)
-			spec.Estimate = 20 * time.Minute // so that a second copy pays
+			spec.Estimate = 20 * time.Minute // so that a second copy is worth loading
 			ids = append(ids, w.submit(spec))
 		}
 		used := make(map[gang.LaneID]bool)

@@ -18,14 +18,14 @@ type simPart struct {
 	member int
 }
 
-// leavesSave has a keeper leave its save on its node, which uploads it only when the test says so.
-func (w *world) leavesSave(k *simKeeper, step int) {
+// keepLocalSave makes a keeper leave its save on its node, which uploads it only when the test says so.
+func (w *world) keepLocalSave(k *simKeeper, step int) {
 	upload := msg.PendingUpload{Gang: k.run.Gang, Attempt: k.run.Attempt, SaveStep: step, Member: k.first / len(k.uuids)}
 	k.node.spool.uploads = append(k.node.spool.uploads, upload)
 	w.post(string(k.lane), msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: step, Local: true})
 }
 
-// commitLocal does what the agent does in the blob store.
+// commitLocal simulates the agent committing a local save in the blob store.
 func (w *world) commitLocal(a msg.CommitLocal) {
 	answer := msg.LocalCommitted{Gang: a.Gang, Saved: a.Saved}
 	for member := range a.Members {
@@ -56,13 +56,13 @@ func newLocalWorld(t *testing.T) *localWorld {
 	w := &localWorld{barrierWorld: newBarrierWorld(t, time.Minute, 0)}
 	w.parts = make(map[simPart]error)
 	w.g = w.entry()
-	w.savesIn(time.Second)
+	w.saveAfter(time.Second)
 	w.durable = *w.g.Newest()
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
 		w.members[k.first/8] = k
 		w.order = a
 		if a.Local {
-			w.leavesSave(k, a.Step)
+			w.keepLocalSave(k, a.Step)
 		}
 	}
 	return w
@@ -71,19 +71,19 @@ func newLocalWorld(t *testing.T) *localWorld {
 // preempt runs a short gang in place of the first, whose program saves.
 func (w *localWorld) preempt() {
 	w.t.Helper()
-	draft := w.submit(saver("interactive", 16, 8))
+	draft := w.submit(checkpointedSpec("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
-	w.savesIn(0)
+	w.saveAfter(0)
 	w.until(2, "the draft", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
-	w.must(w.asks(msg.CancelRequest{ID: draft, Reply: 901}))
-	w.live(time.Minute)
+	w.must(w.requestErr(msg.CancelRequest{ID: draft, Reply: 901}))
+	w.runWithReports(time.Minute)
 }
 
 // endUpload ends a member's upload of the first attempt's save.
 func (w *localWorld) endUpload(member int, err error) {
 	w.parts[simPart{msg.Run{Gang: w.id, Attempt: 1}, member}] = err
 	w.members[member].node.spool.uploads = nil
-	w.live(10 * time.Second)
+	w.runWithReports(10 * time.Second)
 }
 
 func (w *localWorld) reportResumable() {
@@ -106,7 +106,7 @@ func TestLocalSave_FreesTheGPUsAndIsCommittedOnceAllPartsAreStored(t *testing.T)
 	w.preempt()
 	w.endUpload(1, nil)
 	w.restart(1)
-	w.live(time.Hour)
+	w.runWithReports(time.Hour)
 	w.wantAttempt(w.id, gang.Queued, 1)
 
 	w.endUpload(0, nil)
@@ -120,7 +120,7 @@ func TestLocalSave_ReplacesAPeriodicUpload(t *testing.T) {
 	w := newLocalWorld(t)
 	first := w.order
 	w.until(2, "the next signal", func() bool { return w.order.Step > first.Step })
-	w.savesIn(time.Second)
+	w.saveAfter(time.Second)
 	uploading := w.order
 	w.preempt()
 	if saves := w.g.LocalSaves(); !uploading.Collect || len(saves) != 1 || saves[0].Step <= uploading.Step {
@@ -128,8 +128,8 @@ func TestLocalSave_ReplacesAPeriodicUpload(t *testing.T) {
 	}
 }
 
-// uploadsSlowSave runs the gang until a periodic save of 20 s is whole, and its upload has begun.
-func (w *localWorld) uploadsSlowSave() {
+// startSlowSaveUpload runs the gang until a periodic save of 20 s is complete and its upload has started.
+func (w *localWorld) startSlowSaveUpload() {
 	first := w.order
 	w.until(2, "the next signal", func() bool { return w.order.Step > first.Step })
 	w.status(1, msg.KeeperSaveStatus{Signalled: true})
@@ -144,7 +144,7 @@ func (w *localWorld) stopWithin(grace time.Duration) {
 	w.until(2, "the order to stop", func() bool { return w.order != last })
 }
 
-// wantEarlierSaveKept answers an order that must send no signal.
+// wantEarlierSaveKept responds to a save order, and checks that it sent no signal and kept the earlier save.
 func (w *localWorld) wantEarlierSaveKept() {
 	w.t.Helper()
 	order := w.order
@@ -157,14 +157,14 @@ func (w *localWorld) wantEarlierSaveKept() {
 
 func TestLocalSave_IsTheEarlierSaveIfThereIsNoTimeForAnother(t *testing.T) {
 	w := newLocalWorld(t)
-	w.uploadsSlowSave()
+	w.startSlowSaveUpload()
 	w.stopWithin(10 * time.Second)
 	w.wantEarlierSaveKept()
 }
 
 func TestLocalSave_IsTheEarlierSaveIfAForcedPauseHasNoTimeForAnother(t *testing.T) {
 	w := newLocalWorld(t)
-	w.uploadsSlowSave()
+	w.startSlowSaveUpload()
 	w.must(w.requestStop(w.id, gang.StopOptions{Action: gang.StopPause, Force: true, Timeout: 10 * time.Second}))
 	w.until(2, "the order to stop", func() bool { return w.order.Hold })
 	w.wantEarlierSaveKept()
@@ -172,7 +172,7 @@ func TestLocalSave_IsTheEarlierSaveIfAForcedPauseHasNoTimeForAnother(t *testing.
 
 func TestLocalSave_IsTheEarlierSaveIfTheProgramDoesNotAnswer(t *testing.T) {
 	w := newLocalWorld(t)
-	w.uploadsSlowSave()
+	w.startSlowSaveUpload()
 	w.stopWithin(40 * time.Second)
 	signal := w.order
 	for member := range w.members {
@@ -201,9 +201,9 @@ func TestLocalSave_OfAMovingGangIsAwaited(t *testing.T) {
 		w.core.checkpoints.SaveAndStop(w.g, scheduler.Stop{Cause: scheduler.Moved, By: w.now.Add(time.Minute)})
 	})
 	w.until(2, "the order to stop", func() bool { return w.order.Hold })
-	w.savesIn(0)
+	w.saveAfter(0)
 	w.reportResumable()
-	w.live(time.Minute)
+	w.runWithReports(time.Minute)
 	w.wantAttempt(w.id, gang.Queued, 1)
 }
 
@@ -220,7 +220,7 @@ func TestLocalSave_ResumesAtHomeBeforeItsUpload(t *testing.T) {
 	}
 
 	last := w.order
-	w.live(5 * time.Minute)
+	w.runWithReports(5 * time.Minute)
 	if w.order != last {
 		t.Errorf("the order %+v competes with the upload", w.order)
 	}
@@ -236,7 +236,7 @@ func TestLocalSave_IsAwaitedIfItsNodesCannotRestoreIt(t *testing.T) {
 	w.reportResumable()
 	w.failPrefetch(w.g, *w.g.Newest(), true)
 	w.slowPrefetch = false
-	w.live(time.Minute)
+	w.runWithReports(time.Minute)
 	w.wantAttempt(w.id, gang.Queued, 2)
 	w.endUpload(0, nil)
 	w.endUpload(1, nil)
@@ -248,9 +248,9 @@ func TestLocalSave_IsGivenUpAsAWhole(t *testing.T) {
 		"its node says so": func(w *localWorld) { w.endUpload(0, msg.ErrSaveLost) },
 		"its node forgets it": func(w *localWorld) {
 			w.members[0].node.spool.uploads = nil
-			w.live(gang.DefaultLostAfter("background") - time.Minute)
+			w.runWithReports(gang.DefaultLostAfter("background") - time.Minute)
 			w.wantAttempt(w.id, gang.Queued, 1)
-			w.live(2 * time.Minute)
+			w.runWithReports(2 * time.Minute)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -270,9 +270,9 @@ func TestLocalSave_OutlastsAnOutageOfTheStore(t *testing.T) {
 	w.preempt()
 	w.storeDown = true
 	w.members[0].node.spool.uploads[0].Failing = true
-	w.live(time.Hour)
+	w.runWithReports(time.Hour)
 	w.storeDown = false
-	w.live(time.Minute)
+	w.runWithReports(time.Minute)
 	w.endUpload(0, nil)
 	w.endUpload(1, nil)
 	w.wantResume(true)
@@ -281,7 +281,7 @@ func TestLocalSave_OutlastsAnOutageOfTheStore(t *testing.T) {
 func TestLocalSave_BecomesTheCheckpointOfACancelledGang(t *testing.T) {
 	w := newLocalWorld(t)
 	w.preempt()
-	w.must(w.asks(msg.CancelRequest{ID: w.id, Reply: 901}))
+	w.must(w.requestErr(msg.CancelRequest{ID: w.id, Reply: 901}))
 	if r := w.g.Record(); r.State != gang.Cancelled || !errors.Is(r.CheckNewestKnown(), gang.ErrNotNow) || w.g.CheckpointsSettled() {
 		t.Errorf("during the upload, the record is %+v", r)
 	}
@@ -313,7 +313,7 @@ func TestLocalSave_OnlyIfTheNodesAndTheGangRemain(t *testing.T) {
 		w := newLocalWorld(t)
 		c.stop(w)
 		w.until(2, "the order to stop", func() bool { return w.order.Hold })
-		w.savesIn(0)
+		w.saveAfter(0)
 		if !w.order.Collect || w.order.Local != c.local || (len(w.g.LocalSaves()) == 1) != c.local {
 			t.Errorf("%s: the order is %+v, and it left %v", name, w.order, w.g.LocalSaves())
 		}
@@ -332,7 +332,7 @@ func TestPeriodicSignal_CostsAtMostTwoPercent(t *testing.T) {
 		signalled := w.now
 		for w.now.Sub(signalled) < c.save {
 			k := w.members[0]
-			w.tell(msg.KeeperCheckpointProgress{Keeper: k.id(), Run: k.run})
+			w.send(msg.KeeperCheckpointProgress{Keeper: k.id(), Run: k.run})
 			w.runFor(time.Second)
 		}
 		answer := msg.KeeperSaveStatus{Signalled: true, Written: true, Evidence: firstSave(time.Millisecond)}

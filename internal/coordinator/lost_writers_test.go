@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// nfsWorld has hosts with a network mount, and tiers with the given lost_writer_wait.
+// nfsWorld returns a world whose hosts have a network mount, and whose tiers have the given lost_writer_wait.
 func nfsWorld(t *testing.T, nodes int, wait time.Duration) *world {
 	w := endlessWorld(t, nodes)
 	w.onNFS = true
@@ -99,7 +99,7 @@ func TestCancel_HoldsNoOtherGang(t *testing.T) {
 				w.writesVolume = true
 				id, keepers := w.running(2, simSpec(8, 8))
 				inject(w, keepers[0])
-				w.tell(w.cancelRequest(id))
+				w.send(w.cancelRequest(id))
 				w.wantOthersToStart()
 				w.await(id, gang.Cancelled)
 				w.wantOthersToStart()
@@ -119,7 +119,7 @@ func TestCancel_LeavesAWarmLaneOnHostsWithNetworkMounts(t *testing.T) {
 		w.until(2, "the new leader", w.core.View().Deciding)
 		w.writesVolume = true
 		id, keepers := w.running(2, simSpec(8, 8))
-		w.tell(w.cancelRequest(id))
+		w.send(w.cancelRequest(id))
 		w.await(id, gang.Cancelled)
 		if _, next := w.running(2, simSpec(8, 8)); next[0].lane != keepers[0].lane {
 			t.Errorf("lost_writer_wait %s: the next gang opened lane %s instead of reusing %s", wait, next[0].lane, keepers[0].lane)
@@ -133,7 +133,7 @@ func TestLostWriter_HoldsOnlyItsOwnGang(t *testing.T) {
 	w.wantOthersToStart()
 	w.wantWriterWait(id, "the start of other gangs")
 
-	w.tell(w.cancelRequest(id))
+	w.send(w.cancelRequest(id))
 	if state := w.state(id); state != gang.Cancelled || w.reportsCondition("lost_writer_wait") {
 		t.Errorf("after its cancel, it is %s, or doctor still reports the wait", state)
 	}
@@ -146,10 +146,10 @@ func TestLostWriter_WaitsUntilEveryNodeHasFlushed(t *testing.T) {
 	for _, k := range keepers {
 		w.wantWriterWait(id, "a failover, or another node's confirmation")
 		w.heal(k)
-		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
-		w.tell(msg.DriverUp{UUIDs: k.node.uuids})
+		w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
+		w.send(msg.DriverUp{UUIDs: k.node.uuids})
 		w.wantWriterWait(id, "the end of the lane, without a flush")
-		w.tell(rebooted(k))
+		w.send(rebooted(k))
 	}
 	w.wantRestart(id)
 }
@@ -158,7 +158,7 @@ func TestLostWriter_ARebootWithNewGPUsEndsTheWait(t *testing.T) {
 	w := nfsWorld(t, 2, gang.UnlimitedWait)
 	id, keepers := w.loseWriter(1)
 	w.core.queue.AwaitingWriters()[0].LostWriters()[0].UUIDs = []string{"GPU-of-the-old-board"}
-	w.tell(rebooted(keepers[0]))
+	w.send(rebooted(keepers[0]))
 	w.wantRestart(id)
 }
 
@@ -184,11 +184,11 @@ func TestLostWriter_AReloadEndsTheWait(t *testing.T) {
 func TestLostWriter_AForcedReleaseEndsTheWait(t *testing.T) {
 	w := nfsWorld(t, 2, gang.UnlimitedWait)
 	id, keepers := w.loseWriter(1)
-	w.tell(msg.NodeRemoved{ID: keepers[0].node.id})
+	w.send(msg.NodeRemoved{ID: keepers[0].node.id})
 	w.wantWriterWait(id, "Nomad's garbage collection")
-	w.tell(msg.HoldRequest{ID: id})
+	w.send(msg.HoldRequest{ID: id})
 	w.wantWriterWait(id, "an ordinary release")
-	w.tell(msg.HoldRequest{ID: id, Force: true, By: gang.ByTenant})
+	w.send(msg.HoldRequest{ID: id, Force: true, By: gang.ByTenant})
 	w.wantRestart(id)
 }
 
@@ -216,7 +216,7 @@ func TestHungMount_IsReportedButKeepsItsNodeInService(t *testing.T) {
 	w := nfsWorld(t, 3, 0)
 	_, keepers := w.running(2, simSpec(8, 8))
 	for _, n := range w.nodes {
-		w.tell(msg.DriverUp{UUIDs: n.uuids, HungMounts: []string{"/home"}})
+		w.send(msg.DriverUp{UUIDs: n.uuids, HungMounts: []string{"/home"}})
 	}
 	conditions := w.core.View().Conditions()
 	if len(conditions) != 1 || conditions[0].Where != "mount /home" || !mentions(conditions[0].Problem, w.core.nodes.Name(keepers[0].node.id)) {
@@ -228,7 +228,7 @@ func TestHungMount_IsReportedButKeepsItsNodeInService(t *testing.T) {
 	w.wantOthersToStart()
 
 	for _, n := range w.nodes {
-		w.tell(msg.DriverUp{UUIDs: n.uuids})
+		w.send(msg.DriverUp{UUIDs: n.uuids})
 	}
 	if conditions := w.core.View().Conditions(); len(conditions) != 0 {
 		t.Errorf("after the server's return: %+v", conditions)
@@ -242,10 +242,10 @@ func TestHungMount_AStartThatItBlocksSpendsNoRetry(t *testing.T) {
 		k := keepers[0]
 		wantFailures := 1
 		if nodeReportsIt {
-			w.tell(msg.DriverUp{UUIDs: k.node.uuids, HungMounts: []string{"/home"}})
+			w.send(msg.DriverUp{UUIDs: k.node.uuids, HungMounts: []string{"/home"}})
 			wantFailures = 0
 		}
-		w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: gang.ClassMountHung, Retryable: true})
+		w.send(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: gang.ClassMountHung, Retryable: true})
 		w.runSteps = 5
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, wantFailures)

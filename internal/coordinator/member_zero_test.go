@@ -8,15 +8,15 @@ import (
 )
 
 func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
-	for name, story := range map[string]func(w *world, head, worker *simKeeper){
+	for name, scenario := range map[string]func(w *world, head, worker *simKeeper){
 		"before the head's upload ends": func(w *world, head, worker *simKeeper) {
-			w.tell(msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
+			w.send(msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
 			w.until(2, "the worker stops", func() bool { return worker.state != msg.KeeperBusy })
 			w.succeed(head)
 		},
 		"after a lost order and a failover": func(w *world, head, worker *simKeeper) {
 			worker.cut = true
-			w.tell(msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
+			w.send(msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
 			w.succeed(head)
 			head.replay = append(head.replay, msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
 			g := w.core.gangs.OfRun(head.run)
@@ -26,9 +26,9 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 1, 2, 2)
+			w := readyWorld(t, 1, 2, 2)
 			spec := simSpec(16, 8)
-			w.mute = true
+			w.noProtocol = true
 			w.runSteps = 1 << 30
 			spec.EndWithMemberZero = true
 			id := w.submit(spec)
@@ -36,19 +36,19 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 			g := w.core.gangs.Get(id)
 			head := w.keepers[g.Members()[0].Lane]
 			worker := w.keepers[g.Members()[1].Lane]
-			w.tell(msg.KeeperRanksDone{Keeper: worker.id(), Run: worker.run})
+			w.send(msg.KeeperRanksDone{Keeper: worker.id(), Run: worker.run})
 			if g.EndedByMemberZero() {
 				t.Fatal("a worker ended the gang")
 			}
-			story(w, head, worker)
+			scenario(w, head, worker)
 			w.until(2, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
 		})
 	}
 }
 
 func TestStatus_HeadDoneAndWorkerExit(t *testing.T) {
-	w := ready(t, 1, 2, 2)
-	w.mute = true
+	w := readyWorld(t, 1, 2, 2)
+	w.noProtocol = true
 	w.runSteps = 1 << 30
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
@@ -59,7 +59,7 @@ func TestStatus_HeadDoneAndWorkerExit(t *testing.T) {
 		return members[0].Done && !members[1].Done
 	})
 	worker := w.keepers[g.Members()[1].Lane]
-	w.tell(msg.KeeperError{Keeper: worker.id(), Run: worker.run, Rank: 8, Class: "exit", Retryable: true, Message: "exited with code 1", ExitCode: 1})
+	w.send(msg.KeeperError{Keeper: worker.id(), Run: worker.run, Rank: 8, Class: "exit", Retryable: true, Message: "exited with code 1", ExitCode: 1})
 	if want := "rank 8: exited with code 1"; g.Why() != want {
 		t.Errorf("got %q, want %q", g.Why(), want)
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// failedSwitchWorld has a lane that ran version1 with version2 parked, and has just failed to load "typo".
+// failedSwitchWorld returns a world whose lane ran version1 with version2 parked, and has just failed to load "typo".
 func failedSwitchWorld(t *testing.T) parkWorld {
 	w := newParkWorld(t, modelSpec(version1), version2)
 	g := w.launch(modelSpec("typo"))
 	w.expectSwitch(g)
 	w.core.queue.SetHeld(g, true, gang.ByTenant) // so that its next attempt does not take the lane
 	w.report(w.l, "typo", version2)
-	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
+	w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
 	return w
 }
 
@@ -35,7 +35,7 @@ func TestSwitchFailed_RecordFollowsSubstitute(t *testing.T) {
 	w.expectIdleWith(version2)
 	id := w.submit(modelSpec(version2))
 	w.await(id, gang.Succeeded)
-	if orders := taken[msg.SwitchModel](w); len(orders) > 0 || w.core.gangs.Get(id).Members()[0].Lane != w.l.ID() {
+	if orders := takeActions[msg.SwitchModel](w); len(orders) > 0 || w.core.gangs.Get(id).Members()[0].Lane != w.l.ID() {
 		t.Errorf("the lane was not reused as it was; switch orders: %+v", orders)
 	}
 }
@@ -72,7 +72,7 @@ func TestSwitchFailed_SubstituteOfAForgottenVersion(t *testing.T) {
 		t.Fatal("the version is not forgotten")
 	}
 	w.cache(version2) // the lane has evicted version1, and so has the node
-	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
+	w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
 	w.finishSwitch(w.l, version2)
 	w.expectIdleWith(version2)
 }
@@ -83,8 +83,8 @@ func TestSwitchFailed_ClosingForAnEarlierGangRequeuesTheNextOne(t *testing.T) {
 	w.cancel(first)
 	g := w.launch(modelSpec("b"))
 	w.core.gangs.TemplateRejected(g, "other") // a second one would fail the gang
-	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel, Closing: true})
-	w.tell(msg.KeeperClosed{Keeper: w.l.Keeper(), NoProgram: true, Reason: "failed to switch to model typo"})
+	w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel, Closing: true})
+	w.send(msg.KeeperClosed{Keeper: w.l.Keeper(), NoProgram: true, Reason: "failed to switch to model typo"})
 	w.expectFreshLane(g, failure.SwitchFailed)
 	if why := g.Attempts()[0].Why; strings.Contains(why, "typo") {
 		t.Errorf("the reason names another gang's model: %q", why)

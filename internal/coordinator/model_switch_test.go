@@ -34,7 +34,7 @@ func fullDigest(model string) string { return strings.Repeat(model[len(model)-1:
 
 const version1, version2, version3 = "v@111111111111", "v@222222222222", "v@333333333333"
 
-// newParkWorld has an idle lane on each node that has run the gang, and has parked these models.
+// newParkWorld returns a world in which each node has an idle lane that has run the gang and parked the given models.
 func newParkWorld(t *testing.T, first gang.Spec, parked ...string) parkWorld {
 	w := parkWorld{world: modelWorld(t, first.GPUs/8)}
 	w.cache(version1, version2)
@@ -53,7 +53,7 @@ func (w parkWorld) cache(models ...string) {
 		report.Copies = append(report.Copies, weights.Copy{Digest: fullDigest(m), State: weights.Ready})
 	}
 	for _, n := range w.nodes {
-		w.tell(msg.CacheReported{UUIDs: n.uuids, Report: report})
+		w.send(msg.CacheReported{UUIDs: n.uuids, Report: report})
 	}
 }
 
@@ -62,12 +62,12 @@ func (w parkWorld) report(l *lanes.Lane, model string, parked ...string) {
 	for _, m := range parked {
 		in.Parking.Models = append(in.Parking.Models, gang.ParkedModel{Model: m})
 	}
-	w.tell(in)
+	w.send(in)
 }
 
 func (w parkWorld) finishSwitch(l *lanes.Lane, model string, parked ...string) {
 	w.report(l, model, parked...)
-	w.tell(msg.KeeperModelReady{Keeper: l.Keeper(), Model: model})
+	w.send(msg.KeeperModelReady{Keeper: l.Keeper(), Model: model})
 }
 
 func (w parkWorld) launch(spec gang.Spec) *gangs.Gang {
@@ -83,11 +83,11 @@ func (w *parkWorld) newLeader() {
 }
 
 func (w parkWorld) cancel(g *gangs.Gang) {
-	w.tell(msg.CancelRequest{ID: g.ID(), Reply: len(w.answers) + 1})
+	w.send(msg.CancelRequest{ID: g.ID(), Reply: len(w.answers) + 1})
 }
 
-// taken removes the actions of one type from the world's list, and returns them.
-func taken[A msg.Action](w parkWorld) (out []A) {
+// takeActions removes the actions of one type from the world's list, and returns them.
+func takeActions[A msg.Action](w parkWorld) (out []A) {
 	w.actions = slices.DeleteFunc(w.actions, func(a msg.Action) bool {
 		if a, is := a.(A); is {
 			out = append(out, a)
@@ -98,7 +98,7 @@ func taken[A msg.Action](w parkWorld) (out []A) {
 	return out
 }
 
-// lastParked is the engine's newest Parked event.
+// lastParked returns the engine's newest Parked event.
 func (w parkWorld) lastParked() (last scheduler.Parked) {
 	for _, ev := range w.events {
 		all, together := ev.(scheduler.Together)
@@ -116,20 +116,20 @@ func (w parkWorld) lastParked() (last scheduler.Parked) {
 
 func (w parkWorld) expectSwitch(g *gangs.Gang) {
 	w.t.Helper()
-	orders := taken[msg.SwitchModel](w)
-	if len(orders) != len(g.Lanes()) || orders[0].Run.Run != g.Run() || orders[0].Run.Model != g.Spec().Model || len(taken[msg.OpenLane](w)) > 0 {
+	orders := takeActions[msg.SwitchModel](w)
+	if len(orders) != len(g.Lanes()) || orders[0].Run.Run != g.Run() || orders[0].Run.Model != g.Spec().Model || len(takeActions[msg.OpenLane](w)) > 0 {
 		w.t.Fatalf("switch orders: %+v\n%s", orders, w.tail())
 	}
 }
 
 func (w parkWorld) expectStarted(want bool) {
 	w.t.Helper()
-	if runs := taken[msg.StartRun](w); (len(runs) > 0) != want {
+	if runs := takeActions[msg.StartRun](w); (len(runs) > 0) != want {
 		w.t.Fatalf("run orders: %+v\n%s", runs, w.tail())
 	}
 }
 
-// expectFreshLane checks that an attempt failed for free, and that the gang then succeeds in a new lane.
+// expectFreshLane checks that an attempt failed without spending a retry, and that the gang then succeeds in a new lane.
 func (w parkWorld) expectFreshLane(g *gangs.Gang, kind failure.Kind) {
 	w.t.Helper()
 	w.await(g.ID(), gang.Succeeded)
@@ -146,8 +146,8 @@ func TestSwitch_WaitsForItsOwnModel(t *testing.T) {
 	if rec, _ := gang.DecodeLane(key, w.kv[key]); rec.Model != version2 || rec.Pins != fullDigest(version2) || !rec.Switched {
 		t.Errorf("stored lane: %+v", rec)
 	}
-	w.tell(msg.KeeperReady{Keeper: w.l.Keeper()})
-	w.finishSwitch(w.l, version1, version2) // these crossed the order
+	w.send(msg.KeeperReady{Keeper: w.l.Keeper()})
+	w.finishSwitch(w.l, version1, version2) // these reports were sent before the order arrived
 	w.expectStarted(false)
 	w.finishSwitch(w.l, version2, version1)
 	w.expectStarted(true)
@@ -155,7 +155,7 @@ func TestSwitch_WaitsForItsOwnModel(t *testing.T) {
 	if got := w.lastParked().Models; !slices.Equal(got, []string{w.l.LaneKeyOf(version1)}) {
 		t.Errorf("the engine has %q parked", got)
 	}
-	if starts := taken[msg.StartMeasured](w); starts[0].Warm {
+	if starts := takeActions[msg.StartMeasured](w); starts[0].Warm {
 		t.Error("the start counts as warm")
 	}
 }
@@ -259,7 +259,7 @@ func TestSwitch_IgnoresReadyOfAnEarlierSwitchToTheSameModel(t *testing.T) {
 func TestSwitch_HungLaneWithoutGangCloses(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	w.cancel(w.launch(modelSpec("b")))
-	w.pass(w.core.cfg.ReadyTimeout + time.Second)
+	w.tickFor(w.core.cfg.ReadyTimeout + time.Second)
 	if w.l.State() == gang.LaneIdle {
 		t.Error("the lane is still open")
 	}
@@ -324,7 +324,7 @@ func TestSwitchFailed_RestoresTheLane(t *testing.T) {
 		w := newParkWorld(t, modelSpec(version1))
 		g := w.launch(modelSpec(version2))
 		w.core.queue.SetHeld(g, true, gang.ByTenant) // so that its next attempt does not take the lane
-		w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: class})
+		w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: class})
 		if got := g.Attempts()[0].Failure; got != string(want.kind) || g.Failures() != want.retries {
 			t.Errorf("%s: failure %q, %d retries", class, got, g.Failures())
 		}
@@ -342,7 +342,7 @@ func TestSwitchFailed_RepeatedBadModelFailsTheGang(t *testing.T) {
 	g := w.launch(modelSpec("typo"))
 	for range 2 {
 		w.await(g.ID(), gang.Launching)
-		w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
+		w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
 		w.finishSwitch(w.l, "a")
 	}
 	if g.State() != gang.Failed || g.Failure() != failure.TemplateBroken || w.l.State() != gang.LaneIdle {
@@ -353,27 +353,27 @@ func TestSwitchFailed_RepeatedBadModelFailsTheGang(t *testing.T) {
 func TestSwitchFailed_FallsBackToANewLane(t *testing.T) {
 	for name, fault := range map[string]func(parkWorld, *gangs.Gang){
 		"load": func(w parkWorld, g *gangs.Gang) {
-			w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "load", Closing: true})
+			w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "load", Closing: true})
 		},
 		"wake": func(w parkWorld, g *gangs.Gang) {
-			w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "wake", Closing: true})
+			w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "wake", Closing: true})
 		},
 		"crash": func(w parkWorld, _ *gangs.Gang) {
 			w.endKeeper(w.keepers[w.l.ID()], msg.KeeperClosed{Keeper: w.l.Keeper()})
 		},
 		"crash that the driver reports before Nomad": func(w parkWorld, _ *gangs.Gang) {
 			delete(w.keepers, w.l.ID())
-			w.tell(msg.KeeperGone{Keeper: w.l.Keeper()})
-			w.tell(msg.DriverUp{UUIDs: w.l.UUIDs(), LiveLanes: []gang.LaneID{}})
+			w.send(msg.KeeperGone{Keeper: w.l.Keeper()})
+			w.send(msg.DriverUp{UUIDs: w.l.UUIDs(), LiveLanes: []gang.LaneID{}})
 		},
-		"hang": func(w parkWorld, _ *gangs.Gang) { w.pass(w.core.cfg.ReadyTimeout + time.Second) },
+		"hang": func(w parkWorld, _ *gangs.Gang) { w.tickFor(w.core.cfg.ReadyTimeout + time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newParkWorld(t, modelSpec("a"), "b")
 			g := w.launch(modelSpec("b"))
 			fault(w, g)
 			w.expectFreshLane(g, failure.SwitchFailed)
-			if m := taken[msg.SwitchMeasured](w); len(m) != 1 || !m[0].Failed || m[0].Source != msg.SourceParked {
+			if m := takeActions[msg.SwitchMeasured](w); len(m) != 1 || !m[0].Failed || m[0].Source != msg.SourceParked {
 				t.Errorf("measured %+v", m)
 			}
 		})
@@ -386,7 +386,7 @@ func TestSwitchFailed_OfAnEarlierGangIsIgnored(t *testing.T) {
 	w.cancel(first)
 	g := w.launch(modelSpec("b"))
 	w.report(w.l, "typo", "a")
-	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel})
+	w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel})
 	w.finishSwitch(w.l, "a")
 	w.finishSwitch(w.l, "b", "a")
 	w.await(g.ID(), gang.Succeeded)
@@ -407,7 +407,7 @@ func TestParkingOOM_IsFreeOnce(t *testing.T) {
 		if (l == w.l) != (retries == 0) || w.lastParked().NoPreload != (retries == 1) {
 			t.Errorf("attempt %d: lane %s, engine %+v", g.Attempt(), l.ID(), w.lastParked())
 		}
-		w.tell(msg.KeeperRankExit{Keeper: l.Keeper(), Run: g.Run(), OOMKilled: true})
+		w.send(msg.KeeperRankExit{Keeper: l.Keeper(), Run: g.Run(), OOMKilled: true})
 		if g.Failure() != want || g.Failures() != retries {
 			t.Errorf("failure %q, %d retries; want %q", g.Failure(), g.Failures(), want)
 		}
@@ -432,13 +432,13 @@ func TestParkBudget_IsThatOfTheLanesTemplateVersion(t *testing.T) {
 		if c.changed {
 			w.version = w.version + 1
 			w.parkBytes = 0
-			w.tell(msg.TemplateSeen{Name: "ddim", Version: w.version})
+			w.send(msg.TemplateSeen{Name: "ddim", Version: w.version})
 		}
 		if c.failOver {
 			w.failOver()
 		}
 		w.await(id, gang.Succeeded)
-		admitted := slices.DeleteFunc(taken[msg.AdmitLane](w), func(a msg.AdmitLane) bool { return a.OpenedFor == nil || a.OpenedFor.Run.Gang != id })
+		admitted := slices.DeleteFunc(takeActions[msg.AdmitLane](w), func(a msg.AdmitLane) bool { return a.OpenedFor == nil || a.OpenedFor.Run.Gang != id })
 		if run := admitted[0].OpenedFor; run.ParkBytes != c.want || run.Model != "a" {
 			t.Errorf("%s: opened for %+v", name, run)
 		}
@@ -451,11 +451,11 @@ func TestEstimator_LearnsFromSwitches(t *testing.T) {
 		g := w.launch(modelSpec(ready.Model))
 		ready.Keeper = w.l.Keeper()
 		w.report(w.l, ready.Model)
-		w.tell(ready)
+		w.send(ready)
 		w.await(g.ID(), gang.Succeeded)
 	}
 	want := []msg.SwitchMeasured{{Source: msg.SourceParked, Took: 3 * time.Second}, {Source: msg.SourceDisk, Took: 40 * time.Second}}
-	if got := taken[msg.SwitchMeasured](w); !slices.Equal(got, want) {
+	if got := takeActions[msg.SwitchMeasured](w); !slices.Equal(got, want) {
 		t.Errorf("measured %+v", got)
 	}
 	w.failOver()
@@ -476,7 +476,7 @@ func TestSwitchFailed_DuringAFailoverSpendsNoRetry(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"), "b")
 	id := w.launch(modelSpec("b")).ID()
 	w.restart(2)
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: w.l.ID(), Allocation: w.l.Allocation(), Ended: true, Failed: true}})
-	w.tell(msg.DriverUp{UUIDs: w.l.UUIDs()}) // it has recorded no exit
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Lane: w.l.ID(), Allocation: w.l.Allocation(), Ended: true, Failed: true}})
+	w.send(msg.DriverUp{UUIDs: w.l.UUIDs()}) // it has recorded no exit
 	w.wantVerdict(id, failure.SwitchFailed, gang.PartyService, 0)
 }

@@ -13,7 +13,7 @@ import (
 func (w *world) nameNode(i int, name string) {
 	v := w.view(i, 2)
 	v.Name = name
-	w.tell(msg.NodeChanged{Node: v})
+	w.send(msg.NodeChanged{Node: v})
 }
 
 func specOn(gpus int, nodes ...string) gang.Spec {
@@ -23,7 +23,7 @@ func specOn(gpus int, nodes ...string) gang.Spec {
 }
 
 func TestNamedNodes_ConfineAGang(t *testing.T) {
-	w := ready(t, 1, 3, 2)
+	w := readyWorld(t, 1, 3, 2)
 	w.nameNode(2, "c")
 	first := w.core.gangs.Get(w.submit(specOn(8, "c")))
 	second := w.core.gangs.Get(w.submit(specOn(8, "c")))
@@ -38,14 +38,14 @@ func TestNamedNodes_ConfineAGang(t *testing.T) {
 		t.Fatalf("the second gang is on %v, want node-1", m)
 	}
 	w.until(2, "both succeed", func() bool { return first.State() == gang.Succeeded && second.State() == gang.Succeeded })
-	w.pass(time.Second)
+	w.tickFor(time.Second)
 	if w.size("nodesets.Named.") != 0 {
 		t.Errorf("%d sets outlive their gangs", w.size("nodesets.Named."))
 	}
 }
 
 func TestNamedNodes_RefuseWhatCannotRun(t *testing.T) {
-	w := ready(t, 1, 3, 2)
+	w := readyWorld(t, 1, 3, 2)
 	w.nameNode(0, "a")
 	for _, spec := range []gang.Spec{specOn(8, "a", "typo"), specOn(16, "a")} {
 		_, err := w.core.View().DryRun(msg.SubmitRequest{Specs: []gang.Spec{spec}})
@@ -56,7 +56,7 @@ func TestNamedNodes_RefuseWhatCannotRun(t *testing.T) {
 }
 
 func TestNamedNodes_MustShareTheRequiredDomain(t *testing.T) {
-	w := ready(t, 1, 4, 2)
+	w := readyWorld(t, 1, 4, 2)
 	w.editRules = func(rules *scheduler.Config) { rules.Require = "leaf" }
 	w.failOver()
 	if nodes := w.core.View().Nodes(); nodes[1].Fabric != "l0" || nodes[2].Fabric != "l1" {
@@ -70,8 +70,8 @@ func TestNamedNodes_MustShareTheRequiredDomain(t *testing.T) {
 }
 
 func TestNamedNodes_MayBeSpotNodes(t *testing.T) {
-	w := ready(t, 1, 2, 2)
-	w.isSpot(w.nodes[0], nil)
+	w := readyWorld(t, 1, 2, 2)
+	w.reportSpot(w.nodes[0], nil)
 	if state := w.state(w.submit(specOn(8, "client-0"))); state != gang.Launching {
 		t.Errorf("a gang without a checkpoint that names a spot node is %s", state)
 	}

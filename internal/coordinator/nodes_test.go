@@ -11,13 +11,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-func TestTheStateOfANode(t *testing.T) {
+func TestNodeState(t *testing.T) {
 	uuids := func(w *world) []string { return w.nodes[0].uuids }
 	nomad := func(change func(*msg.NodeView)) func(*world) {
 		return func(w *world) {
 			v := w.view(0, 1)
 			change(&v)
-			w.tell(msg.NodeChanged{Node: v})
+			w.send(msg.NodeChanged{Node: v})
 		}
 	}
 	for _, c := range []struct {
@@ -35,15 +35,15 @@ func TestTheStateOfANode(t *testing.T) {
 			v.Eligible = false
 		})},
 		{cluster.NodeIneligible, nomad(func(v *msg.NodeView) { v.Eligible = false })},
-		{cluster.NodeSilent, func(w *world) { w.tell(msg.HostSilent{UUIDs: uuids(w)}) }},
-		{cluster.NodeReady, func(w *world) { w.tell(msg.HostSilent{UUIDs: uuids(w)}); w.tell(msg.HostHeard{UUIDs: uuids(w)}) }},
-		{cluster.NodeLeaving, func(w *world) { w.tell(msg.DriverUp{UUIDs: uuids(w), Spot: true, Notice: &msg.SpotNotice{}}) }},
-		{cluster.NodeReady, func(w *world) { w.tell(msg.DriverUp{UUIDs: uuids(w), Spot: true}) }},
-		{cluster.NodeUnknown, func(w *world) { w.tell(msg.DriverDown{UUIDs: uuids(w)}) }},
+		{cluster.NodeSilent, func(w *world) { w.send(msg.HostSilent{UUIDs: uuids(w)}) }},
+		{cluster.NodeReady, func(w *world) { w.send(msg.HostSilent{UUIDs: uuids(w)}); w.send(msg.HostHeard{UUIDs: uuids(w)}) }},
+		{cluster.NodeLeaving, func(w *world) { w.send(msg.DriverUp{UUIDs: uuids(w), Spot: true, Notice: &msg.SpotNotice{}}) }},
+		{cluster.NodeReady, func(w *world) { w.send(msg.DriverUp{UUIDs: uuids(w), Spot: true}) }},
+		{cluster.NodeUnknown, func(w *world) { w.send(msg.DriverDown{UUIDs: uuids(w)}) }},
 		{cluster.NodeUnknown, nomad(func(v *msg.NodeView) { v.Devices = nil })},
 		{cluster.NodeFull, func(w *world) { w.core.health.BackOff(w.nodes[0].id, placementBackoff, "memory exhausted") }},
 	} {
-		w := ready(t, 50, 1, 1)
+		w := readyWorld(t, 50, 1, 1)
 		c.befell(w)
 		n := w.core.View().Nodes()[0]
 		if n.State != c.want || (n.Why == "") != (c.want == cluster.NodeReady) || (n.Free == 8) != (c.want == cluster.NodeReady) {
@@ -52,7 +52,7 @@ func TestTheStateOfANode(t *testing.T) {
 	}
 }
 
-func TestANodeOfWhichOnlyALaneTells(t *testing.T) {
+func TestNode_KnownOnlyFromALaneIsUnknown(t *testing.T) {
 	c := NewCore(Config{Rules: scheduler.Config{Levels: []string{"leaf"}}})
 	lane := &gang.Lane{Version: 1, ID: "l", State: gang.LaneLost, Node: "n", GPUs: []int{0}, Gang: "sim-00000000", Job: "gangd.x"}
 	c.Step(simStart, msg.Restored{Lanes: []*gang.Lane{lane}})
@@ -61,42 +61,41 @@ func TestANodeOfWhichOnlyALaneTells(t *testing.T) {
 	}
 }
 
-// Machines and templates come and go for years.
-func TestNothingIsKeptOfWhatIsGone(t *testing.T) {
-	w := ready(t, 51, 2, 2)
+// Nodes and templates come and go for years, so their state must not accumulate.
+func TestRemovedNodesAndTemplates_LeaveNoState(t *testing.T) {
+	w := readyWorld(t, 51, 2, 2)
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
-	w.tell(msg.TemplateSeen{Name: "foreign", Version: 3})
+	w.send(msg.TemplateSeen{Name: "foreign", Version: 3})
 	w.until(2, "the first one's success", func() bool { return w.state(first) == gang.Succeeded })
-	w.tell(msg.CancelRequest{ID: second, Reply: 900})
+	w.send(msg.CancelRequest{ID: second, Reply: 900})
 	w.until(2, "the second one's end", func() bool { return w.state(second).Terminal() && w.core.lanes.Count() == 0 && len(w.mail) == 0 })
 	if len(w.core.templates.Names()) != 0 {
 		t.Errorf("templates %v are kept, though no gang is left that needs them", w.core.templates.Names())
 	}
 	n := w.nodes[0]
-	w.tell(msg.NodeRemoved{ID: n.id})
-	w.tell(msg.Tick{})
+	w.send(msg.NodeRemoved{ID: n.id})
+	w.send(msg.Tick{})
 	if w.size("nodes.Registry.hosts") != 16 {
 		t.Errorf("%d GPUs of living hosts are known, want 16: the node may come back", w.size("nodes.Registry.hosts"))
 	}
-	w.tell(msg.HostSilent{UUIDs: n.uuids})
-	w.tell(msg.DriverDown{UUIDs: n.uuids})
+	w.send(msg.HostSilent{UUIDs: n.uuids})
+	w.send(msg.DriverDown{UUIDs: n.uuids})
 	w.now = w.now.Add(nodes.HostForgotten)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	if w.size("nodes.Registry.hosts") != 8 {
 		t.Errorf("%d GPUs of hosts are known, want 8", w.size("nodes.Registry.hosts"))
 	}
-	w.tell(msg.HostSilent{UUIDs: w.nodes[1].uuids})
+	w.send(msg.HostSilent{UUIDs: w.nodes[1].uuids})
 	w.now = w.now.Add(nodes.HostForgotten)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	if w.size("nodes.Registry.hosts") != 8 {
 		t.Errorf("a host that is silent for a while is forgotten")
 	}
 }
 
-// A host may be silent for a moment before Nomad has told of its node, and before its driver
-// plugin has come, as where 2,000 nodes come at once. Its driver plugin's stream is whole then, and it does
-// not say again what it said.
-func TestAHostIsSilentBeforeItsNodeIsKnown(t *testing.T) {
+// A host can go silent briefly before Nomad has listed its node or its driver plugin has connected, as when 2,000
+// nodes join at once. The plugin's stream stays open, so it does not resend its report.
+func TestHost_SilentBeforeItsNodeIsListed(t *testing.T) {
 	w := newWorld(t, 35, 1, 1)
 	n := w.nodes[0]
 	device := msg.Inventory{GPUs: n.gpus()}

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// checkLedger: what tenants were charged is what gangs used.
+// checkLedger checks that tenants were charged exactly what their gangs used.
 func (w *world) checkLedger() {
 	w.t.Helper()
 	charged := make(map[string]int64)
@@ -51,15 +51,14 @@ func tiered(tier string, gpus, perNode int) gang.Spec {
 	return s
 }
 
-// A gang that is stopped for another ends whole, waits in its old place, and
-// runs again: that is no failure of it, and its record says for whom it was and
-// what it cost.
-func TestAGangMakesRoomForAnother(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+// A preempted gang stops as a whole, keeps its place in the queue, and runs again. It spends no retry, and its record
+// names the preemptor and the lost GPU time.
+func TestPreemption_RequeuesTheVictim(t *testing.T) {
+	w := readyWorld(t, 30, 2, 2)
 	low := w.submit(tiered("background", 16, 8))
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	for _, k := range w.keepers {
-		k.hung = k.node == w.nodes[1] // it will not end of itself
+		k.hung = k.node == w.nodes[1] // it will not exit on its own
 	}
 	w.now = w.now.Add(time.Second) // it is no longer protected
 	high := w.submit(tiered("interactive", 8, 8))
@@ -67,7 +66,7 @@ func TestAGangMakesRoomForAnother(t *testing.T) {
 		t.Fatalf("once the other is accepted, it is %s", w.state(low))
 	}
 	for _, k := range w.keepers {
-		w.wake(k)
+		w.unhang(k)
 	}
 	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
 	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
@@ -83,10 +82,9 @@ func TestAGangMakesRoomForAnother(t *testing.T) {
 	w.checkLedger()
 }
 
-// An elastic gang gives up a part of its GPUs and runs on with the rest: all its
-// ranks are told the smaller world.
-func TestAnElasticGangShrinksForAnother(t *testing.T) {
-	w := ready(t, 31, 2, 2)
+// An elastic gang gives up some of its GPUs and continues on the rest. All its ranks get the smaller world size.
+func TestElasticGang_ShrinksForAPreemptor(t *testing.T) {
+	w := readyWorld(t, 31, 2, 2)
 	spec := tiered("background", 16, 8)
 	spec.Elastic = []gang.Size{{GPUs: 8, Run: 20 * time.Minute}, {GPUs: 16, Run: 10 * time.Minute}}
 	spec.Estimate = 10 * time.Minute
@@ -109,9 +107,9 @@ func TestAnElasticGangShrinksForAnother(t *testing.T) {
 	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
 }
 
-// An elastic gang with more GPUs than it prefers has more ranks, and all of them count.
-func TestAnElasticGangThatGrewTellsOfItsSteps(t *testing.T) {
-	w := ready(t, 37, 2, 2)
+// An elastic gang that gets more GPUs than it requested has more ranks, and all their reports count.
+func TestElasticGang_ReportsProgressAfterGrowing(t *testing.T) {
+	w := readyWorld(t, 37, 2, 2)
 	spec := tiered("background", 8, 8)
 	spec.Elastic = []gang.Size{{GPUs: 8, Run: 20 * time.Minute}, {GPUs: 16, Run: 10 * time.Minute}}
 	spec.Estimate = 20 * time.Minute
@@ -122,8 +120,8 @@ func TestAnElasticGangThatGrewTellsOfItsSteps(t *testing.T) {
 	})
 }
 
-// uses is what each tenant holds, and held in the past, in GPUs.
-func (w *world) uses() map[string]float64 {
+// usageByTenant returns each tenant's current plus past usage, in GPUs.
+func (w *world) usageByTenant() map[string]float64 {
 	out := make(map[string]float64)
 	for _, r := range w.core.View().Shares().Tenants {
 		if use := float64(r.Running) + r.Past; use > 0 {
@@ -133,10 +131,10 @@ func (w *world) uses() map[string]float64 {
 	return out
 }
 
-// A new leader knows what tenants have used: what was charged, and what those
-// use that run; and it knows what they are, so that they make room as before.
-func TestATakeOverKnowsWhatRunsAndWasUsed(t *testing.T) {
-	w := ready(t, 32, 2, 2)
+// A new leader restores each tenant's usage, both charged and running. It also adopts the running gangs, so that they
+// can be preempted as before.
+func TestFailover_RestoresUsageAndRunningGangs(t *testing.T) {
+	w := readyWorld(t, 32, 2, 2)
 	done := w.submit(tiered("production", 16, 8))
 	w.until(2, "success", func() bool { return w.state(done) == gang.Succeeded && w.core.lanes.Count() == 0 })
 	spec := tiered("background", 16, 8)
@@ -144,12 +142,12 @@ func TestATakeOverKnowsWhatRunsAndWasUsed(t *testing.T) {
 	low := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.now = w.now.Add(10 * time.Second)
-	w.tell(msg.Tick{})
-	w.submit(tiered("background", 16, 8)) // has the engine reckon with the time that passed
-	before := w.uses()
+	w.send(msg.Tick{})
+	w.submit(tiered("background", 16, 8)) // makes the engine account for the elapsed time
+	before := w.usageByTenant()
 	w.boot(2)
 	for tenant, want := range before {
-		if got := w.uses()[tenant]; math.Abs(got-want) > 1e-4 || got <= 0 {
+		if got := w.usageByTenant()[tenant]; math.Abs(got-want) > 1e-4 || got <= 0 {
 			t.Errorf("tenant %s uses %f, and %f once gangd was taken over", tenant, want, got)
 		}
 	}
@@ -163,20 +161,20 @@ func TestATakeOverKnowsWhatRunsAndWasUsed(t *testing.T) {
 	w.checkLedger()
 }
 
-// What ends already, for whatever reason, is not stopped for others again.
-func TestAGangThatEndsIsNotStoppedAgain(t *testing.T) {
-	w := ready(t, 33, 2, 2)
+// A gang that is already stopping, for any reason, is not also preempted.
+func TestPreemption_SkipsAStoppingGang(t *testing.T) {
+	w := readyWorld(t, 33, 2, 2)
 	low := w.submit(tiered("background", 16, 8))
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.now = w.now.Add(time.Second)
 	for _, k := range w.keepers {
 		k.hung = true
 	}
-	w.tell(msg.CancelRequest{ID: low, Reply: 900})
+	w.send(msg.CancelRequest{ID: low, Reply: 900})
 	high := w.submit(tiered("interactive", 8, 8))
 	if w.state(low) != gang.Stopping || w.core.gangs.Get(low).Why() != "cancelled" {
 		t.Errorf("it is %s: %s", w.state(low), w.core.gangs.Get(low).Why())
 	}
-	w.wakeAll()
+	w.unhangAll()
 	w.until(2, "success", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Cancelled })
 }

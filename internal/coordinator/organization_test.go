@@ -8,7 +8,7 @@ import (
 )
 
 func TestConditions_NameTheOrganization(t *testing.T) {
-	w := ready(t, 1, 1, 8)
+	w := readyWorld(t, 1, 1, 8)
 	w.submit(simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
 	w.editRules = func(rules *scheduler.Config) {

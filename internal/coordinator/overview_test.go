@@ -8,11 +8,11 @@ import (
 )
 
 func TestOverviewAgreesWithStatuses(t *testing.T) {
-	w := ready(t, 412, 2, 2)
-	w.still(simSpec(16, 8))
+	w := readyWorld(t, 412, 2, 2)
+	w.startLongRun(simSpec(16, 8))
 	w.submit(simSpec(16, 8))
-	w.tell(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true, Reply: 900})
-	w.tell(msg.CancelRequest{ID: w.submit(simSpec(4, 4)), Reply: 900})
+	w.send(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true, Reply: 900})
+	w.send(msg.CancelRequest{ID: w.submit(simSpec(4, 4)), Reply: 900})
 
 	rows := w.core.View().Overview().Gangs
 	if len(rows) != 4 || rows[1].Starts == 0 || rows[2].Code != gang.CodeHeld {

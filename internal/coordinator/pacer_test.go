@@ -11,9 +11,9 @@ import (
 )
 
 func pacedWorld(t *testing.T, tiers ...string) (*world, []gang.ID) {
-	w := ready(t, 1, len(tiers), 2)
+	w := readyWorld(t, 1, len(tiers), 2)
 	w.core.cfg.MaxOpening = 1
-	w.core.cfg.AuditTimers = false // the scan would extend the barrier
+	w.core.cfg.AuditTimers = false // the audit scan would extend the barrier
 	var ids []gang.ID
 	for _, tier := range tiers {
 		spec := simSpec(8, 8)
@@ -54,7 +54,7 @@ func TestReadyTimeoutExcludesTheWaitForNomad(t *testing.T) {
 		t.Errorf("the reason %q does not name the limit", reason)
 	}
 	w.now = w.now.Add(w.core.cfg.ReadyTimeout + time.Second)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	w.until(2, "success", func() bool { return w.state(ids[1]) == gang.Succeeded })
 	if g.Attempt() != 1 {
 		t.Errorf("the gang took %d attempts", g.Attempt())
@@ -63,7 +63,7 @@ func TestReadyTimeoutExcludesTheWaitForNomad(t *testing.T) {
 
 func TestAQueuedLaneOfACancelledGangIsNeverOpened(t *testing.T) {
 	w, ids := pacedWorld(t, "production", "production")
-	w.tell(msg.CancelRequest{ID: ids[1]})
+	w.send(msg.CancelRequest{ID: ids[1]})
 	w.until(2, "all lanes are gone", func() bool { return w.core.lanes.Count() == 0 })
 	if opened := w.counts["msg.LaneOpened"]; opened != 1 {
 		t.Errorf("%d lanes were opened, want 1", opened)

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// laneWithParkedModels leaves one idle lane of ddim, with wan parked and ltx loading.
+// laneWithParkedModels returns a world with one idle lane of ddim, with wan parked and ltx loading.
 func laneWithParkedModels(t *testing.T, reuse gang.Reuse) (*world, gang.Spec) {
 	w := modelWorld(t, 1)
 	spec := simSpec(8, 8)
@@ -20,7 +20,7 @@ func laneWithParkedModels(t *testing.T, reuse gang.Reuse) (*world, gang.Spec) {
 	if s := w.core.View().Shares().Parking; s != nil || w.core.View().Nodes()[0].Parking != nil {
 		t.Fatalf("a lane that cannot switch models is shown: %+v", s)
 	}
-	w.tell(msg.KeeperParking{Keeper: w.core.lanes.All()[0].Keeper(), Model: spec.Model, Parking: gang.Parking{
+	w.send(msg.KeeperParking{Keeper: w.core.lanes.All()[0].Keeper(), Model: spec.Model, Parking: gang.Parking{
 		BudgetBytes: 100, ActiveBytes: 10, Models: []gang.ParkedModel{{Model: "wan@aaaa", Bytes: 20}, {Model: "ltx", Bytes: 30, Loading: true}},
 	}})
 	return w, spec

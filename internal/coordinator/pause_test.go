@@ -19,24 +19,24 @@ var (
 )
 
 func (w *world) requestStop(id gang.ID, o gang.StopOptions) error {
-	return w.asks(msg.StopRequest{ID: id, StopOptions: o, By: gang.ByTenant, Reply: 901})
+	return w.requestErr(msg.StopRequest{ID: id, StopOptions: o, By: gang.ByTenant, Reply: 901})
 }
 
 func (w *world) releaseGang(id gang.ID) error {
-	return w.asks(msg.HoldRequest{ID: id, By: gang.ByTenant, Reply: 901})
+	return w.requestErr(msg.HoldRequest{ID: id, By: gang.ByTenant, Reply: 901})
 }
 
 func ignoreSave(*simKeeper, msg.SaveRun) {}
 
 // unsavedRunner fills the cluster with a runner at step 30 of 200, whose next periodic save is far off.
 func unsavedRunner(t *testing.T) (*world, gang.ID) {
-	w := ready(t, 48, 2, 2)
+	w := readyWorld(t, 48, 2, 2)
 	w.runSteps = 200
-	spec := saver("background", 16, 8)
+	spec := checkpointedSpec("background", 16, 8)
 	spec.Checkpoint.Every = 24 * time.Hour
 	spec.InfraRetries = 0
 	id := w.submit(spec)
-	w.steps(id, 30)
+	w.awaitStep(id, 30)
 	return w, id
 }
 
@@ -60,7 +60,7 @@ func TestPause_SavesAndResumes(t *testing.T) {
 		"failover":    func(w *world, _ gang.ID) { w.failOver() },
 		"preemption":  func(w *world, _ gang.ID) { w.submit(tiered("interactive", 8, 8)) },
 		"preemption called off": func(w *world, _ gang.ID) {
-			w.tell(msg.CancelRequest{ID: w.submit(tiered("interactive", 8, 8))})
+			w.send(msg.CancelRequest{ID: w.submit(tiered("interactive", 8, 8))})
 		},
 		"failed save": func(w *world, id gang.ID) {
 			w.storeDown = true
@@ -106,7 +106,7 @@ func TestPause_SuccessComesFirst(t *testing.T) {
 }
 
 func TestPause_LaunchingGangStopsAtOnce(t *testing.T) {
-	w := ready(t, 48, 2, 2)
+	w := readyWorld(t, 48, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.must(w.requestStop(id, plainPause))
 	w.awaitPaused(id, true)
@@ -115,7 +115,7 @@ func TestPause_LaunchingGangStopsAtOnce(t *testing.T) {
 }
 
 func TestPause_WithoutCheckpointsNeedsForce(t *testing.T) {
-	w := ready(t, 48, 2, 2)
+	w := readyWorld(t, 48, 2, 2)
 	id, _ := w.running(2, simSpec(16, 8))
 	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, plainPause)); !refused || w.core.gangs.Get(id).Held() {
 		t.Fatal("the pause was not refused")
@@ -133,7 +133,7 @@ func TestPause_RefusesAVideo(t *testing.T) {
 }
 
 func TestPause_ProgramThatNeverSaves(t *testing.T) {
-	w := startMuteGang(t, func(*gang.Spec) {})
+	w := startPlainProgram(t, func(*gang.Spec) {})
 	w.await(w.id, gang.Running)
 	w.must(w.requestStop(w.id, gang.StopOptions{Action: gang.StopPause, Timeout: 5 * time.Minute}))
 	w.runFor(4 * time.Minute)
@@ -157,7 +157,7 @@ func TestPause_WaitsForAnOwnSaveAfterTheRequest(t *testing.T) {
 	w.runFor(2 * time.Minute)
 	w.must(w.requestStop(w.id, plainPause))
 	w.status(1, noHandler)
-	w.savesOnItsOwn(time.Minute)
+	w.saveUnprompted(time.Minute)
 	w.status(0, noHandler)
 	w.status(1, noHandler)
 	w.runFor(5 * time.Minute)
@@ -205,7 +205,7 @@ func TestPause_ExtendsNoLimit(t *testing.T) {
 
 func TestPause_TenantCannotUndoAnOperators(t *testing.T) {
 	w, id := unsavedRunner(t)
-	w.must(w.asks(msg.StopRequest{ID: id, StopOptions: plainPause, By: gang.ByOperator, Reply: 901}))
+	w.must(w.requestErr(msg.StopRequest{ID: id, StopOptions: plainPause, By: gang.ByOperator, Reply: 901}))
 	for _, err := range []error{w.releaseGang(id), w.requestStop(id, gang.StopOptions{Action: gang.StopPause, Timeout: 1})} {
 		if !errors.Is(err, gang.ErrOperatorHold) {
 			t.Errorf("a tenant's request: %v", err)
@@ -215,23 +215,23 @@ func TestPause_TenantCannotUndoAnOperators(t *testing.T) {
 }
 
 func TestPause_ArrayElement(t *testing.T) {
-	w := ready(t, 48, 2, 2)
+	w := readyWorld(t, 48, 2, 2)
 	w.runSteps = 200
-	spec := saver("background", 8, 8)
+	spec := checkpointedSpec("background", 8, 8)
 	spec.Array = "0-1%1"
 	elements := w.trySubmit(spec).Statuses
 	first, second := elements[0].ID, elements[1].ID
 	change := func(action gang.ArrayAction) {
-		w.must(w.asks(msg.ArrayRequest{ID: elements[0].Array.ID, Action: action, Reply: 901}))
+		w.must(w.requestErr(msg.ArrayRequest{ID: elements[0].Array.ID, Action: action, Reply: 901}))
 	}
-	w.steps(first, 1)
+	w.awaitStep(first, 1)
 	change(gang.HoldArray)
 	if w.core.gangs.Get(first).Held() {
 		t.Fatal("a hold of the array affects a running element")
 	}
 	change(gang.ReleaseArray)
 	w.must(w.requestStop(first, plainPause))
-	w.steps(second, 1) // in the slot of the first
+	w.awaitStep(second, 1) // in the slot of the first
 	w.must(w.requestStop(second, plainPause))
 	change(gang.ReleaseArray)
 	w.succeedsIn(second, 1)
@@ -287,7 +287,7 @@ func TestCancel_OverridesAPendingStop(t *testing.T) {
 	for _, options := range []gang.StopOptions{plainPause, savingCancel} {
 		w, id := unsavedRunner(t)
 		w.must(w.requestStop(id, options))
-		w.tell(msg.CancelRequest{ID: id})
+		w.send(msg.CancelRequest{ID: id})
 		if w.state(id) != gang.Stopping {
 			t.Fatalf("%+v: it is %s", options, w.state(id))
 		}
@@ -301,7 +301,7 @@ func TestCancel_OverridesAPendingStop(t *testing.T) {
 func TestPause_FailedSaveOfTheLastStepReleasesTheRanks(t *testing.T) {
 	w, id := unsavedRunner(t)
 	g := w.core.gangs.Get(id)
-	w.steps(id, 100)
+	w.awaitStep(id, 100)
 	w.runSteps = 0
 	for _, k := range w.keepers {
 		w.runSteps = max(w.runSteps, k.steps+3)

@@ -25,7 +25,7 @@ func stageSpec(name, array string, after ...gang.Dependency) gang.Spec {
 
 func (w *world) trySubmit(specs ...gang.Spec) msg.Answer {
 	reply := len(w.answers) + 1
-	w.tell(msg.SubmitRequest{Specs: specs, Templates: map[string]msg.Template{"ddim": {Version: w.version}}, Archived: w.archived, Reply: reply})
+	w.send(msg.SubmitRequest{Specs: specs, Templates: map[string]msg.Template{"ddim": {Version: w.version}}, Archived: w.archived, Reply: reply})
 	return w.answers[reply]
 }
 
@@ -45,7 +45,7 @@ func (w *world) awaitSuccess(id gang.ID) {
 }
 
 func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
-	w := keepsTwo(t, 1)
+	w := twoFinishedWorld(t, 1)
 	ids := w.submitAll(stageSpec("draft", "0-1%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
 	for range 2 {
 		_, engine := w.core.Engine()
@@ -98,7 +98,7 @@ func TestAnUnsuccessfulDependencyEndsItsDependants(t *testing.T) {
 		ids := w.submitAll(first, stageSpec("b", "", gang.Dependency{Gang: "a"}), stageSpec("c", "", gang.Dependency{Gang: "b"}),
 			stageSpec("cleanup", "", gang.Dependency{Gang: "c", AnyOutcome: true}))
 		if outcome == gang.Cancelled {
-			w.tell(msg.CancelRequest{ID: ids[1]})
+			w.send(msg.CancelRequest{ID: ids[1]})
 		}
 		w.awaitSuccess(ids[4])
 		late := w.submitAll(stageSpec("late", "", gang.Dependency{Gang: string(ids[3])}))[0]
@@ -130,11 +130,11 @@ func TestHoldingAndCancellingAnArray(t *testing.T) {
 	w.submit(simSpec(16, 8))
 	ids := w.submitAll(stageSpec("a", "0-3%1"))
 	array := w.core.gangs.Get(ids[0]).Array().ID
-	w.tell(msg.ArrayRequest{ID: array, Action: gang.HoldArray})
-	w.tell(msg.HoldRequest{ID: ids[2]})
+	w.send(msg.ArrayRequest{ID: array, Action: gang.HoldArray})
+	w.send(msg.HoldRequest{ID: ids[2]})
 	w.awaitSuccess(ids[2]) // the held first element gave up its slot
-	w.tell(msg.ArrayRequest{ID: array, Action: gang.ReleaseArray})
-	w.tell(msg.ArrayRequest{ID: array, Action: gang.CancelArray})
+	w.send(msg.ArrayRequest{ID: array, Action: gang.ReleaseArray})
+	w.send(msg.ArrayRequest{ID: array, Action: gang.CancelArray})
 	w.until(2, "the end", func() bool { return gang.ArrayState(w.core.View().Group(array)) == gang.Cancelled })
 	for i, attempts := range []int{1, 0, 1, 0} {
 		if s := w.core.View().Gang(ids[i]); s.Attempt != attempts || (s.State == gang.Succeeded) != (i == 2) {
@@ -157,12 +157,12 @@ func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
 			w.commit(b)
 		}
 		w.failOver()
-		outcomes[w.recordsOfGangs()]++
-		if w.recordsOfGangs() == 0 && len(w.kv) > 0 {
+		outcomes[w.gangRecordCount()]++
+		if w.gangRecordCount() == 0 && len(w.kv) > 0 {
 			t.Errorf("the rollback left %v", step.SortedKeys(w.kv))
 		}
-		if ids := w.submitAll(specs...); len(ids) != 121 || w.recordsOfGangs() != 121 {
-			t.Errorf("after %d transactions, the retry returns %d gangs of %d", committed, len(ids), w.recordsOfGangs())
+		if ids := w.submitAll(specs...); len(ids) != 121 || w.gangRecordCount() != 121 {
+			t.Errorf("after %d transactions, the retry returns %d gangs of %d", committed, len(ids), w.gangRecordCount())
 		}
 	}
 	if len(outcomes) != 2 || outcomes[0] < 5 || outcomes[121] == 0 {
@@ -173,7 +173,7 @@ func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
 // heldDependant returns a dependant that will not start until it is released.
 func (w *world) heldDependant(of gang.ID) gang.ID {
 	id := w.submitAll(stageSpec("last", "", gang.Dependency{Gang: string(of), Input: "x"}, gang.Dependency{Gang: "gate"}), stageSpec("gate", ""))[0]
-	w.tell(msg.HoldRequest{ID: id, Held: true})
+	w.send(msg.HoldRequest{ID: id, Held: true})
 	return id
 }
 
@@ -184,24 +184,24 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 		"archived":       func(w *world, id gang.ID) bool { return w.state(id) == "" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := keepsTwo(t, 6)
+			w := twoFinishedWorld(t, 6)
 			ids := w.submitAll(stageSpec("a", "0-3%1"))
 			array := w.core.gangs.Get(ids[0]).Array().ID
 			w.until(2, name, func() bool { return reached(w, ids[0]) })
 			last := w.heldDependant(array)
 			w.awaitSuccess(ids[3])
-			w.ends(3)
+			w.runToSuccess(3)
 			w.failOver()
-			w.ends(1)
+			w.runToSuccess(1)
 			if parts := w.core.gangs.PipelineRun(w.core.gangs.Get(last)).Inputs["x"]; len(parts) != 4 || parts[0].Element != "0" {
 				t.Fatalf("inputs: %+v", parts)
 			}
 			if err := w.core.retention.ArchiveNow(ids[0]); !errors.Is(err, gang.ErrInUse) || !w.core.View().References().Gangs[ids[0]] {
 				t.Error("the output may expire")
 			}
-			w.tell(msg.HoldRequest{ID: last})
+			w.send(msg.HoldRequest{ID: last})
 			w.awaitSuccess(last)
-			w.until(2, "archiving", func() bool { return w.recordsOfGangs() == 2 })
+			w.until(2, "archiving", func() bool { return w.gangRecordCount() == 2 })
 			if w.size("gangs.pipelineIndex.")+w.size("gangs.keptGangs.") > 0 {
 				t.Errorf("left over: %v", sizes(w.core))
 			}
@@ -210,8 +210,8 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 }
 
 func TestForeignAndUnknownDependenciesLookAlike(t *testing.T) {
-	w := keepsTwo(t, 7)
-	ids := w.ends(3)
+	w := twoFinishedWorld(t, 7)
+	ids := w.runToSuccess(3)
 	w.until(2, "archiving", func() bool { return w.state(ids[0]) == "" })
 	element := w.submitAll(stageSpec("a", "0-1"))[0]
 	before := maps.Clone(w.kv)
@@ -233,7 +233,7 @@ func TestForeignAndUnknownDependenciesLookAlike(t *testing.T) {
 
 func TestElementsCountAgainstTheLimits(t *testing.T) {
 	spec := stageSpec("a", "0-1023%1")
-	if err := keepsTwo(t, 8).trySubmit(spec).Err; !errors.Is(err, gang.ErrOverloaded) {
+	if err := twoFinishedWorld(t, 8).trySubmit(spec).Err; !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("limits.queue: %v", err)
 	}
 	if err := gangs.CheckSize(slices.Repeat([]gang.Spec{spec}, 4)); err != nil {
@@ -246,16 +246,16 @@ func TestElementsCountAgainstTheLimits(t *testing.T) {
 }
 
 func TestABurstOfEndedElementsWaitsForTheArchive(t *testing.T) {
-	w := keepsTwo(t, 9)
+	w := twoFinishedWorld(t, 9)
 	w.core.cfg.MaxQueue = 100_000
 	cancelled := w.submit(simSpec(1, 1))
-	w.tell(msg.CancelRequest{ID: cancelled})
+	w.send(msg.CancelRequest{ID: cancelled})
 	w.until(2, "the end", func() bool { return w.ended[cancelled] != "" })
-	for range maxLeaving/1000 + 1 {
+	for range maxArchiving/1000 + 1 {
 		w.core.Step(w.now, msg.SubmitRequest{Specs: []gang.Spec{stageSpec("a", "1-1000", gang.Dependency{Gang: string(cancelled)})}})
 	}
-	w.tell(msg.Tick{})
-	if n := w.core.View().GangsByState()[gang.Cancelled]; n != maxLeaving/1000*1000+1001 {
+	w.send(msg.Tick{})
+	if n := w.core.View().GangsByState()[gang.Cancelled]; n != maxArchiving/1000*1000+1001 {
 		t.Errorf("%d gangs are left", n)
 	}
 }

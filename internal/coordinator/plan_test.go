@@ -13,7 +13,7 @@ import (
 
 func noTimeLimit() bool { return false }
 
-// dryRun also checks that planning leaves the core as it was.
+// dryRun plans a submission, and checks that planning does not change the core.
 func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p gang.Plan, err error) {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
@@ -38,11 +38,11 @@ func hourLong(name string, gpus int, after ...string) gang.Spec {
 }
 
 func TestPlanPredictsPlacementAndVictims(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+	w := readyWorld(t, 30, 2, 2)
 	w.submit(hourLong("keep", 8))
 	low := w.submit(tiered("background", 8, 8))
 	w.now = w.now.Add(time.Second) // no longer protected
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	urgent := tiered("interactive", 4, 4)
 	p, err := w.dryRun(noTimeLimit, urgent)
 	w.must(err)
@@ -58,11 +58,11 @@ func TestPlanPredictsPlacementAndVictims(t *testing.T) {
 }
 
 func TestPlanFollowsTheQueueArraysAndDependencies(t *testing.T) {
-	w := ready(t, 31, 2, 2)
+	w := readyWorld(t, 31, 2, 2)
 	w.submit(hourLong("running", 16))
 	queued := w.submit(hourLong("queued", 8))
 	cancelled := w.submit(hourLong("cancelled", 8))
-	w.tell(msg.CancelRequest{ID: cancelled})
+	w.send(msg.CancelRequest{ID: cancelled})
 	draft := hourLong("draft", 1, string(queued))
 	upscale := hourLong("upscale", 1, "draft[i]")
 	draft.Array = "0-2%2"
@@ -80,7 +80,7 @@ func TestPlanFollowsTheQueueArraysAndDependencies(t *testing.T) {
 }
 
 func TestPlanFallsBackOnReservations(t *testing.T) {
-	w := ready(t, 32, 2, 2)
+	w := readyWorld(t, 32, 2, 2)
 	w.submit(hourLong("running", 16))
 	p, err := w.dryRun(func() bool { return true }, hourLong("next", 16))
 	w.must(err)
@@ -90,7 +90,7 @@ func TestPlanFallsBackOnReservations(t *testing.T) {
 }
 
 func TestPlanRefusesWhatSubmitRefuses(t *testing.T) {
-	w := ready(t, 33, 2, 2)
+	w := readyWorld(t, 33, 2, 2)
 	foreign := hourLong("foreign", 1, string(w.submit(hourLong("running", 8))))
 	foreign.Tenant = "a"
 	for field, spec := range map[string]gang.Spec{"tier": tiered("gold", 8, 8), "gpus": hourLong("wide", 64), "after": foreign} {

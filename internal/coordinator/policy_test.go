@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// policyWorld runs gangs that do not end by themselves. Tenants a and b belong to the organization acme.
+// policyWorld returns a world whose gangs do not end by themselves. Tenants a and b belong to the organization acme.
 func policyWorld(t *testing.T, rules policy.Rules) *world {
 	w := newWorld(t, 38, 3, 2)
 	w.policy = rules
@@ -37,7 +37,7 @@ func ofTenant(tenant string, s gang.Spec) gang.Spec {
 	return s
 }
 
-// wantRefusal also checks that the refusal stores nothing, and that a dry run predicts it.
+// wantRefusal checks that a submission is refused with the code, that it stores nothing, and that a dry run predicts it.
 func (w *world) wantRefusal(code gang.RefusalCode, specs ...gang.Spec) {
 	w.t.Helper()
 	before := maps.Clone(w.kv)
@@ -64,7 +64,7 @@ func TestPolicy_NonPreemptibleGPUsAddUp(t *testing.T) {
 	w.failOver()
 	w.wantRefusal(policy.OverLimit, pinned)
 	w.submit(ofTenant("other", pinned))
-	w.must(w.asks(msg.CancelRequest{ID: last, Reply: 901}))
+	w.must(w.requestErr(msg.CancelRequest{ID: last, Reply: 901}))
 	w.await(last, gang.Cancelled)
 	w.submit(pinned)
 }
@@ -73,7 +73,7 @@ func TestPolicy_SubmissionRate(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{SubmissionsPerMinute: 2, Tiers: policy.Allowlist{"production"}}})
 	keyed := simSpec(1, 1)
 	keyed.Submission = &gang.Submission{Key: "k", Digest: "d"}
-	w.wantRefusal(policy.NotAllowed, tiered("background", 1, 1)) // is not counted
+	w.wantRefusal(policy.NotAllowed, tiered("background", 1, 1)) // does not count toward the rate
 	w.must(w.trySubmit(simSpec(1, 1), simSpec(1, 1), simSpec(1, 1)).Err)
 	first := w.submit(keyed)
 	limited, is := errors.AsType[*gang.RateLimitError](w.trySubmit(simSpec(1, 1)).Err)
@@ -93,7 +93,7 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 		return policy.Rules{Organizations: map[string]policy.Budget{"acme": {Period: policy.Month, Limit: policy.Amount{GPUHours: gpuSeconds / 3600}}}}
 	}
 	w := policyWorld(t, budget(400))
-	saves, _ := w.running(2, ofTenant("a", saver("production", 8, 8)))
+	saves, _ := w.running(2, ofTenant("a", checkpointedSpec("production", 8, 8)))
 	pinned := ofTenant("b", simSpec(8, 8))
 	pinned.Pinned = true
 	restarts, _ := w.running(2, pinned)
@@ -123,7 +123,7 @@ func TestBudget_RenewsWithItsPeriod(t *testing.T) {
 	next := w.submit(simSpec(8, 8))
 	w.until(2, "exhaustion", func() bool { return w.core.View().OverBudget("default") != "" })
 	w.wantRunning(running)
-	w.must(w.asks(msg.CancelRequest{ID: running, Reply: 901}))
+	w.must(w.requestErr(msg.CancelRequest{ID: running, Reply: 901}))
 	w.until(2, "the last charge", func() bool { return w.core.lanes.Count() == 0 })
 	w.wantWaitReason(next, gang.CodeBudget, "0.02 GPU-hours per day")
 	w.now = w.now.Add(24 * time.Hour)
@@ -133,7 +133,7 @@ func TestBudget_RenewsWithItsPeriod(t *testing.T) {
 func TestMaxRun_DeclaredCheckpointCostCannotExtendIt(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: 1000 * time.Hour}}})
 	w.onSave = func(*simKeeper, msg.SaveRun) {}
-	spec := saver("production", 8, 8)
+	spec := checkpointedSpec("production", 8, 8)
 	spec.MaxRun = 5 * time.Second
 	spec.Checkpoint.Cost = 1000 * time.Hour
 	id, _ := w.running(2, spec)
@@ -152,12 +152,12 @@ func TestHold_OnlyAnOperatorReleasesAnOperatorsHold(t *testing.T) {
 	array.Array = "0-1"
 	element := w.trySubmit(array).Statuses[0]
 	hold := func(held bool, by gang.Actor) error {
-		return w.asks(msg.HoldRequest{ID: element.ID, Held: held, By: by, Reply: 901})
+		return w.requestErr(msg.HoldRequest{ID: element.ID, Held: held, By: by, Reply: 901})
 	}
 	w.must(hold(true, gang.ByOperator))
 	w.must(hold(true, gang.ByTenant))
 	w.failOver()
-	for _, err := range []error{hold(false, gang.ByTenant), w.asks(msg.ArrayRequest{ID: element.Array.ID, Action: gang.ReleaseArray, By: gang.ByTenant, Reply: 901})} {
+	for _, err := range []error{hold(false, gang.ByTenant), w.requestErr(msg.ArrayRequest{ID: element.Array.ID, Action: gang.ReleaseArray, By: gang.ByTenant, Reply: 901})} {
 		if !errors.Is(err, gang.ErrOperatorHold) {
 			t.Errorf("a tenant's release: %v", err)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFixedPort_FailsAfterRepeatedCollisions(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	w.laneIdle = time.Hour
 	w.restart(2)
 	w.until(2, "the first decision", w.core.step.Deciding)
@@ -32,11 +32,11 @@ func TestFixedPort_FailsAfterRepeatedCollisions(t *testing.T) {
 	g := w.core.gangs.Get(w.submit(spec))
 	for attempt := 1; attempt <= maxPortCollisions; attempt++ {
 		w.until(2, "an attempt", func() bool { return g.State() == gang.Launching && len(g.Attempts()) == attempt-1 })
-		w.tell(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: "1 exhausted (network: reserved port collision gangd_web=8080)", Mismatch: true})
-		if attempt == 1 && idleLanes() != 1 { // the gang needs the GPUs of the other
+		w.send(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: "1 exhausted (network: reserved port collision gangd_web=8080)", Mismatch: true})
+		if attempt == 1 && idleLanes() != 1 { // the gang needs the other lane's GPUs
 			t.Fatalf("%d idle lanes are left, want 1", idleLanes())
 		}
-		w.pass(blockedAfter + time.Second)
+		w.tickFor(blockedAfter + time.Second)
 	}
 	w.until(2, "the failure", func() bool { return g.State() == gang.Failed })
 	if !strings.Contains(g.Why(), "port 8080 (web)") {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// preemptAfter lets a gang that fills the cluster run for a time, and has another tenant's gang preempt it.
+// preemptAfter lets a gang that fills the cluster run for a time, and then preempts it with another tenant's gang.
 func (w *world) preemptAfter(id gang.ID, ran time.Duration) (preemptor gang.ID) {
 	w.t.Helper()
 	w.await(id, gang.Running)
@@ -40,7 +40,7 @@ func (w *world) preemptionWarning(id gang.ID) string {
 }
 
 func TestPreemptionWarning_FollowsOnlyTheFirstLargeLoss(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+	w := readyWorld(t, 30, 2, 2)
 	w.runSteps = 30
 	id := w.submit(tiered("background", 16, 8))
 	w.preemptAfter(id, 14*time.Minute)
@@ -66,10 +66,10 @@ func TestPreemptionWarning_FollowsOnlyTheFirstLargeLoss(t *testing.T) {
 }
 
 func TestPreemptionWarning_SparesAGangThatSaves(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+	w := readyWorld(t, 30, 2, 2)
 	w.runSteps = 30
-	id, _ := w.running(2, saver("background", 16, 8))
-	w.steps(id, 1)
+	id, _ := w.running(2, checkpointedSpec("background", 16, 8))
+	w.awaitStep(id, 1)
 	w.preemptAfter(id, time.Hour)
 	if got := w.preemptionWarning(id); got != "" {
 		t.Errorf("got %q, want no warning", got)
@@ -78,9 +78,9 @@ func TestPreemptionWarning_SparesAGangThatSaves(t *testing.T) {
 
 func TestPreemptionWarning_CountsFromTheLastCheckpoint(t *testing.T) {
 	for unsaved, want := range map[time.Duration]string{time.Minute: "", 20 * time.Minute: "lost 20m "} {
-		w := ready(t, 30, 2, 2)
+		w := readyWorld(t, 30, 2, 2)
 		w.runSteps = 30
-		id, _ := w.running(2, saver("background", 16, 8))
+		id, _ := w.running(2, checkpointedSpec("background", 16, 8))
 		g := w.core.gangs.Get(id)
 		w.now = w.now.Add(time.Hour)
 		w.until(2, "a checkpoint", func() bool { return g.OwnCheckpoint() != nil })
@@ -99,9 +99,9 @@ func TestPreemptionWarning_CountsFromTheLastCheckpoint(t *testing.T) {
 
 func TestPreemptionWarning_FollowsAGracefulStopOnlyOfAPlainProgram(t *testing.T) {
 	for _, plain := range []bool{false, true} {
-		w := ready(t, 30, 2, 2)
+		w := readyWorld(t, 30, 2, 2)
 		w.runSteps = 30
-		id, _ := w.running(2, saver("background", 16, 8))
+		id, _ := w.running(2, checkpointedSpec("background", 16, 8))
 		g := w.core.gangs.Get(id)
 		w.until(2, "a checkpoint", func() bool { return g.OwnCheckpoint() != nil })
 		if plain {
@@ -116,7 +116,7 @@ func TestPreemptionWarning_FollowsAGracefulStopOnlyOfAPlainProgram(t *testing.T)
 }
 
 func TestPreemptionWarning_OmitsAGuaranteeAgainstTheSameTenant(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+	w := readyWorld(t, 30, 2, 2)
 	id, _ := w.running(2, tiered("background", 16, 8))
 	w.now = w.now.Add(time.Hour)
 	w.preempt(id, w.core.gangs.Get(id).Tenant())
@@ -127,7 +127,7 @@ func TestPreemptionWarning_OmitsAGuaranteeAgainstTheSameTenant(t *testing.T) {
 
 func TestPreemptionWarning_AsksForAnEstimateWithinATier(t *testing.T) {
 	for estimate, want := range map[time.Duration]bool{0: true, 20 * time.Minute: true, 2 * time.Hour: false} {
-		w := ready(t, 30, 2, 2)
+		w := readyWorld(t, 30, 2, 2)
 		spec := tiered("interactive", 16, 8)
 		spec.Estimate = estimate
 		id, _ := w.running(2, spec)

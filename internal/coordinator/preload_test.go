@@ -12,17 +12,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// decidePreload carries out a decision as if the engine had made it.
+// decidePreload executes a preload decision as if the engine had made it.
 func (w parkWorld) decidePreload(model, evict string) []msg.PreloadModel {
 	place := gang.Member{Node: w.l.Node(), GPUs: w.l.GPUs()}
 	w.transition(func() {
 		w.core.execute(scheduler.Preload{Place: place, Model: w.l.LaneKeyOf(model), Evict: w.l.LaneKeyOf(evict)})
 	})
-	w.tell(msg.Tick{})
-	return taken[msg.PreloadModel](w)
+	w.send(msg.Tick{})
+	return takeActions[msg.PreloadModel](w)
 }
 
-// request has a gang name a model without running it.
+// request submits a gang that names a model but does not run yet.
 func (w parkWorld) request(model string) *gangs.Gang {
 	spec := modelSpec(model)
 	spec.GPUs = 4
@@ -30,7 +30,7 @@ func (w parkWorld) request(model string) *gangs.Gang {
 	return w.core.gangs.Get(w.submit(spec))
 }
 
-// newBusyWorld has its lane run a long gang of model a.
+// newBusyWorld returns a world whose lane runs a long gang of model a.
 func newBusyWorld(t *testing.T, parked ...string) parkWorld {
 	w := newParkWorld(t, modelSpec("a"), parked...)
 	w.runSteps = 100_000
@@ -42,14 +42,14 @@ func TestPreload_SendsPinsAndHoldsUntilConfirmed(t *testing.T) {
 	w := newBusyWorld(t)
 	w.request(version1)
 	orders := w.decidePreload(version1, "b")
-	if len(orders) != 1 || orders[0].Pins.Key() != fullDigest(version1) || !slices.Equal(orders[0].Evict, []string{"b"}) || len(taken[msg.PreloadMeasured](w)) != 1 {
+	if len(orders) != 1 || orders[0].Pins.Key() != fullDigest(version1) || !slices.Equal(orders[0].Evict, []string{"b"}) || len(takeActions[msg.PreloadMeasured](w)) != 1 {
 		t.Fatalf("orders: %+v", orders)
 	}
 	w.report(w.l, "a")
 	if !w.lastParked().NoPreload {
 		t.Error("a report that crossed the order lets the engine repeat it")
 	}
-	w.tell(msg.KeeperParking{Keeper: w.l.Keeper(), Model: "a", Parking: gang.Parking{Slots: 1, Models: []gang.ParkedModel{{Model: version1, Loading: true}}}})
+	w.send(msg.KeeperParking{Keeper: w.l.Keeper(), Model: "a", Parking: gang.Parking{Slots: 1, Models: []gang.ParkedModel{{Model: version1, Loading: true}}}})
 	if p := w.lastParked(); p.NoPreload || p.Loading != w.l.LaneKeyOf(version1) {
 		t.Errorf("the engine has %+v", p)
 	}
@@ -65,7 +65,7 @@ func TestPreload_RefusalCorrectsTheEngine(t *testing.T) {
 		if orders := w.decidePreload(prepare(w), ""); len(orders) > 0 || !w.lastParked().NoPreload {
 			t.Errorf("%s: orders %+v, engine %+v", name, orders, w.lastParked())
 		}
-		w.pass(preloadBackoff + time.Second)
+		w.tickFor(preloadBackoff + time.Second)
 		if w.lastParked().NoPreload {
 			t.Errorf("%s: the hold does not end", name)
 		}
@@ -77,12 +77,12 @@ func TestFreeCache_EvictsBeforeClosing(t *testing.T) {
 	w.request(version3)
 	w.until(2, "the download is urgent", func() bool { return w.core.caches.Tree().Prioritized(fullDigest(version3)) })
 	full := func(assignment uint64) {
-		w.tell(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40, Copies: []weights.Copy{
+		w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40, Copies: []weights.Copy{
 			{Digest: fullDigest(version3), Assignment: assignment, Fault: weights.Fault{Code: weights.CacheFull}},
 		}}})
 	}
 	full(1)
-	if orders := taken[msg.PreloadModel](w); len(orders) != 1 || !slices.Equal(orders[0].Evict, []string{version2}) || w.l.State() != gang.LaneIdle {
+	if orders := takeActions[msg.PreloadModel](w); len(orders) != 1 || !slices.Equal(orders[0].Evict, []string{version2}) || w.l.State() != gang.LaneIdle {
 		t.Fatalf("orders %+v, lane %s", orders, w.l.State())
 	}
 	w.report(w.l, version1, "b")

@@ -22,10 +22,10 @@ func TestPrivateNetwork_AllowsOneMember(t *testing.T) {
 		"small members": {gpus: 8, perNode: 4, refusedField: "gpus"},
 		"grows":         {gpus: 4, elastic: sizes, refusedField: "elastic"},
 	} {
-		w := ready(t, 1, 2, 2)
+		w := readyWorld(t, 1, 2, 2)
 		spec := simSpec(c.gpus, c.perNode)
 		spec.Elastic = c.elastic
-		w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: {Version: w.version, PrivateNetwork: true}}, Reply: 900})
+		w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: {Version: w.version, PrivateNetwork: true}}, Reply: 900})
 		err := w.answers[900].Err
 		if refused, is := errors.AsType[*gang.RefusedError](err); (err != nil || c.refusedField != "") && (!is || refused.Field != c.refusedField) {
 			t.Errorf("%s: %v", name, err)

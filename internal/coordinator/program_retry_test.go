@@ -13,7 +13,7 @@ import (
 // runWithoutProgramRetry starts an ordinary program on two of three nodes.
 func runWithoutProgramRetry(t *testing.T) (*world, gang.ID, []*simKeeper) {
 	w := endlessWorld(t, 3)
-	w.mute = true
+	w.noProtocol = true
 	spec := simSpec(16, 8)
 	spec.InfraRetries = 3
 	spec.NoProgramRetry = true
@@ -35,8 +35,8 @@ func TestNoProgramRetry_FailsWithTheFirstExitCode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, id, keepers := runWithoutProgramRetry(t)
-			w.tell(c.end(keepers[1]))
-			w.tell(exitOf(keepers[0], 1))
+			w.send(c.end(keepers[1]))
+			w.send(exitOf(keepers[0], 1))
 			w.await(id, gang.Failed)
 			attempts := w.core.gangs.Get(id).Attempts()
 			if len(attempts) != 1 || attempts[0].ExitCode != c.code {
@@ -46,28 +46,28 @@ func TestNoProgramRetry_FailsWithTheFirstExitCode(t *testing.T) {
 	}
 }
 
-// A peer of a lost member exits with an error of its own, and may be heard first.
+// A lost member's peer exits with an error of its own, which may be reported first.
 func TestNoProgramRetry_RetriesALostNode(t *testing.T) {
-	for name, story := range map[string]func(w *world, lost, peer *simKeeper){
+	for name, scenario := range map[string]func(w *world, lost, peer *simKeeper){
 		"silent, then the peer exits": func(w *world, lost, peer *simKeeper) {
 			w.disconnect(lost)
-			w.tell(exitOf(peer, 1))
+			w.send(exitOf(peer, 1))
 		},
 		"the peer exits, then silent": func(w *world, lost, peer *simKeeper) {
 			lost.cut = true
-			w.tell(exitOf(peer, 1))
+			w.send(exitOf(peer, 1))
 			w.disconnect(lost)
 		},
 		"the peer exits, then the keeper's death is reported": func(w *world, lost, peer *simKeeper) {
 			lost.cut = true
-			w.tell(exitOf(peer, 1))
-			w.tell(msg.KeeperGone{Keeper: lost.id()})
+			w.send(exitOf(peer, 1))
+			w.send(msg.KeeperGone{Keeper: lost.id()})
 			w.endKeeper(lost, nil)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, id, keepers := runWithoutProgramRetry(t)
-			story(w, keepers[1], keepers[0])
+			scenario(w, keepers[1], keepers[0])
 			g := w.core.gangs.Get(id)
 			w.until(2, "the peer has closed", func() bool { return w.keepers[keepers[0].lane] == nil })
 			w.wait(time.Minute)
@@ -91,7 +91,7 @@ func TestCancelOrder_SaysWhetherTheGangRestarts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, id, keepers := runWithoutProgramRetry(t)
-			w.tell(c.input(w, id, keepers[0]))
+			w.send(c.input(w, id, keepers[0]))
 			if got := dispositionOf(w.core.gangs.Get(id)) == lanes.RunRestarts; got != c.restarts {
 				t.Errorf("restarts: %t", got)
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// inquire also checks that the scheduler is not affected.
+// inquire returns the prospects, and checks that computing them does not change the scheduler.
 func (w *world) inquire(in gang.Inquiry) gang.Prospects {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
@@ -30,7 +30,7 @@ func (w *world) opening(spec gang.Spec) gang.Opening {
 	return w.inquire(gang.Inquiry{Specs: []gang.Spec{spec}}).Openings[0]
 }
 
-// near reports whether a time is so far ahead, to within 10 s.
+// near reports whether a time is the given duration from now, to within 10 s.
 func (w *world) near(millis int64, in time.Duration) bool {
 	return time.UnixMilli(millis).Sub(w.now.Add(in)).Abs() <= 10*time.Second
 }
@@ -50,7 +50,7 @@ func (w *world) wantOpening(spec gang.Spec, position int, in time.Duration) {
 }
 
 func TestOpening_FollowsTheQueue(t *testing.T) {
-	w := ready(t, 60, 4, 2)
+	w := readyWorld(t, 60, 4, 2)
 	if o := w.opening(hourLong("video", 8)); o.Code != "" || o.Parallel != 4 {
 		t.Errorf("idle cluster: %+v", o)
 	}
@@ -63,20 +63,20 @@ func TestOpening_FollowsTheQueue(t *testing.T) {
 }
 
 func TestOpening_Preempts(t *testing.T) {
-	w := ready(t, 61, 1, 1)
+	w := readyWorld(t, 61, 1, 1)
 	w.setTiers(func(tier *scheduler.Tier) {
 		tier.Protected = 65 * time.Second
 		tier.MinShare = 0
 	})
 	w.running(1, tiered("background", 8, 8))
-	w.pass(20 * time.Second)
+	w.tickFor(20 * time.Second)
 	spec := hourLong("video", 8)
 	spec.Tier = "interactive"
 	w.wantOpening(spec, 1, 45*time.Second)
 }
 
 func TestOpening_Backfills(t *testing.T) {
-	w := ready(t, 62, 2, 2)
+	w := readyWorld(t, 62, 2, 2)
 	w.running(2, hourLong("running", 8))
 	w.submit(hourLong("wide", 16))
 	short := hourLong("short", 8)
@@ -90,7 +90,7 @@ func TestOpening_Backfills(t *testing.T) {
 }
 
 func TestOpening_WaitsForItsQuota(t *testing.T) {
-	w := ready(t, 63, 2, 2)
+	w := readyWorld(t, 63, 2, 2)
 	w.core.cfg.Rules.Tenants = []scheduler.Tenant{{Name: "default", Weight: 1, MaxGPUs: 8}}
 	w.must(w.core.engine.Tell(scheduler.Reconfigure{Rules: w.core.cfg.Rules}))
 	w.running(2, hourLong("running", 8))
@@ -102,7 +102,7 @@ func TestOpening_WaitsForItsQuota(t *testing.T) {
 }
 
 func TestOpening_ExtrapolatesALongQueue(t *testing.T) {
-	w := ready(t, 64, 1, 1)
+	w := readyWorld(t, 64, 1, 1)
 	for range 300 {
 		w.submit(hourLong("queued", 8))
 	}
@@ -123,7 +123,7 @@ func TestProspect_IncludesTheLoad(t *testing.T) {
 }
 
 func TestProspect_BeforeTheFirstForecast(t *testing.T) {
-	w := ready(t, 65, 1, 1)
+	w := readyWorld(t, 65, 1, 1)
 	var last gang.ID
 	for range 41 {
 		last = w.submit(hourLong("queued", 8))
@@ -134,10 +134,10 @@ func TestProspect_BeforeTheFirstForecast(t *testing.T) {
 }
 
 func TestProspect_KeepsItsPositionWhileBackingOff(t *testing.T) {
-	w := ready(t, 53, 2, 2)
+	w := readyWorld(t, 53, 2, 2)
 	id, keepers := w.running(2, hourLong("video", 8))
 	k := keepers[0]
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
 	w.forecast()
 	if p := w.prospect(id); p.Code != gang.CodeBackoff || p.Position != 1 || p.Ready < gang.Millis(w.core.gangs.Get(id).NotBefore()) {
@@ -146,13 +146,13 @@ func TestProspect_KeepsItsPositionWhileBackingOff(t *testing.T) {
 }
 
 func TestProspect_HasNoTimeIfItCannotStart(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	if o := w.opening(simSpec(16, 8)); o.Code != gang.CodeConstraint || o.Position != 1 || len(o.Ready) > 0 {
 		t.Errorf("too large: %+v", o)
 	}
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
 	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
-	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(first).Members()[0].Lane, Err: w.templateErr})
+	w.send(msg.LaneOpened{Lane: w.core.gangs.Get(first).Members()[0].Lane, Err: w.templateErr})
 	w.await(first, gang.Queued)
 	w.await(second, gang.Queued)
 	if p := w.prospect(second); p.Code != gang.CodeTemplateUnavailable || p.Position != 2 || p.Ready != 0 {
@@ -164,7 +164,7 @@ func TestProspect_HasNoTimeIfItCannotStart(t *testing.T) {
 }
 
 func TestOpening_NarrowGangAtTheTailOpensNoGap(t *testing.T) {
-	w := ready(t, 66, 1, 1)
+	w := readyWorld(t, 66, 1, 1)
 	for range 4 {
 		w.submit(hourLong("wide", 8))
 	}
@@ -175,7 +175,7 @@ func TestOpening_NarrowGangAtTheTailOpensNoGap(t *testing.T) {
 }
 
 func TestOpening_UrgentDeadlinePassesOwnGangs(t *testing.T) {
-	w := ready(t, 67, 1, 1)
+	w := readyWorld(t, 67, 1, 1)
 	spec := hourLong("video", 8)
 	spec.Estimate = time.Minute
 	for range 6 {

@@ -10,7 +10,7 @@ import (
 
 // The engine recognizes the victim only if the coordinator requeues it in the step that ends its attempt.
 func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+	w := readyWorld(t, 30, 2, 2)
 	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledProtection = true })
 	low := w.submit(tiered("background", 16, 8))
 	protectedFor := func() time.Duration {
@@ -28,7 +28,7 @@ func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 }
 
 func TestProtection_CoversASlowLaunch(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+	w := readyWorld(t, 30, 2, 2)
 	low := w.submit(tiered("background", 16, 8))
 	w.now = w.now.Add(5 * time.Second) // past the expected first step and its protection
 	high := w.submit(tiered("interactive", 16, 8))
@@ -36,7 +36,7 @@ func TestProtection_CoversASlowLaunch(t *testing.T) {
 		t.Fatalf("the gang is %s, want launching", got)
 	}
 	w.await(low, gang.Running)
-	w.pass(time.Second)
+	w.tickFor(time.Second)
 	w.awaitSuccess(high)
 	if got := w.core.gangs.Get(low).Attempts(); len(got) == 0 || got[0].For != high {
 		t.Errorf("the attempts are %+v, want a preemption once the protection has ended", got)
@@ -44,7 +44,7 @@ func TestProtection_CoversASlowLaunch(t *testing.T) {
 }
 
 func TestProtection_OfLostWorkSurvivesAFailover(t *testing.T) {
-	w := ready(t, 30, 2, 2)
+	w := readyWorld(t, 30, 2, 2)
 	low, _ := w.running(2, tiered("background", 16, 8))
 	w.now = w.now.Add(3 * time.Second)
 	w.awaitSuccess(w.submit(tiered("interactive", 16, 8)))

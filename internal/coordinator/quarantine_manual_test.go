@@ -11,11 +11,11 @@ import (
 )
 
 func TestManualQuarantineSparesTheRunningGangAndSurvivesFailover(t *testing.T) {
-	w := ready(t, 410, 2, 2)
-	id := w.still(simSpec(8, 8))
+	w := readyWorld(t, 410, 2, 2)
+	id := w.startLongRun(simSpec(8, 8))
 	uuid := w.core.gangs.Get(id).Lanes()[0].UUIDs()[3]
-	w.must(w.asks(msg.QuarantineRequest{UUID: uuid, Why: "fan noise", Reply: 901}))
-	w.pass(2 * time.Second)
+	w.must(w.requestErr(msg.QuarantineRequest{UUID: uuid, Why: "fan noise", Reply: 901}))
+	w.tickFor(2 * time.Second)
 	w.restart(2)
 	w.until(2, "deciding", w.core.step.Deciding)
 	if r := w.core.gangs.Get(id).Record(); r.State != gang.Running || r.Attempt != 1 {
@@ -25,16 +25,16 @@ func TestManualQuarantineSparesTheRunningGangAndSurvivesFailover(t *testing.T) {
 		t.Fatalf("quarantines after failover: %+v", got)
 	}
 
-	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(2, "cancelled", func() bool { return w.state(id) == gang.Cancelled })
-	if next := w.still(simSpec(8, 8)); slices.Contains(w.core.gangs.Get(next).Lanes()[0].UUIDs(), uuid) {
+	if next := w.startLongRun(simSpec(8, 8)); slices.Contains(w.core.gangs.Get(next).Lanes()[0].UUIDs(), uuid) {
 		t.Error("the next gang got the quarantined GPU")
 	}
 }
 
 func TestManualQuarantineRefusesAnUnknownGPU(t *testing.T) {
-	w := ready(t, 411, 1, 1)
-	if err := w.asks(msg.QuarantineRequest{UUID: "GPU-none", Reply: 901}); !errors.As(err, new(*gang.RefusedError)) || len(w.inQuarantine()) > 0 {
+	w := readyWorld(t, 411, 1, 1)
+	if err := w.requestErr(msg.QuarantineRequest{UUID: "GPU-none", Reply: 901}); !errors.As(err, new(*gang.RefusedError)) || len(w.inQuarantine()) > 0 {
 		t.Errorf("got %v, with %v quarantined", err, w.inQuarantine())
 	}
 }

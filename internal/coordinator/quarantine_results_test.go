@@ -19,24 +19,24 @@ func tenantSpec(tenant string, gpus int) gang.Spec {
 	return spec
 }
 
-// diverge has one rank of a running gang report a NaN, and returns the UUID of its GPU.
+// diverge makes one rank of a running gang report a NaN, and returns the UUID of its GPU.
 func (w *world) diverge(id gang.ID, rank int) string {
 	w.t.Helper()
 	uuid := w.core.gangs.Get(id).Lanes()[0].UUIDs()[rank]
-	w.told(id, 900, 1000, func(r int, s *msg.RankStep) { s.NotFinite = r == rank })
+	w.reportRankSteps(id, 900, 1000, func(r int, s *msg.RankStep) { s.NotFinite = r == rank })
 	return uuid
 }
 
 func (w *world) cancelAndDrain(id gang.ID) {
 	w.t.Helper()
-	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(2, "its lanes are gone", func() bool { return w.state(id).Terminal() && w.core.lanes.Count() == 0 })
 }
 
 // divergeOnce runs a two-GPU gang until it diverges, cancels it, and returns the suspected GPU.
 func (w *world) divergeOnce(tenant string) string {
 	w.t.Helper()
-	id := w.still(tenantSpec(tenant, 2))
+	id := w.startLongRun(tenantSpec(tenant, 2))
 	uuid := w.diverge(id, 1)
 	w.cancelAndDrain(id)
 	return uuid
@@ -60,8 +60,8 @@ func (w *world) onlyQuarantine() gang.Quarantine {
 }
 
 func TestQuarantine_GangOnAllGPUsRunsUntilItsProgramIsBlamed(t *testing.T) {
-	w := ready(t, 1, 1, 2)
-	id := w.still(tenantSpec("alice", 8))
+	w := readyWorld(t, 1, 1, 2)
+	id := w.startLongRun(tenantSpec("alice", 8))
 	for range maxWrongAttempts {
 		w.diverge(id, 1)
 		w.wantQuarantined("after a NaN")
@@ -73,7 +73,7 @@ func TestQuarantine_GangOnAllGPUsRunsUntilItsProgramIsBlamed(t *testing.T) {
 }
 
 func TestQuarantine_SweepKeepsTwoGPUsAndOtherTenantsRun(t *testing.T) {
-	w := ready(t, 2, 1, 2)
+	w := readyWorld(t, 2, 1, 2)
 	for trial := range 8 {
 		w.divergeOnce("alice")
 		if got, want := len(w.inQuarantine()), min(trial+1, 2); got != want {
@@ -83,7 +83,7 @@ func TestQuarantine_SweepKeepsTwoGPUsAndOtherTenantsRun(t *testing.T) {
 			w.failOver()
 		}
 	}
-	bob := w.still(tenantSpec("bob", 5))
+	bob := w.startLongRun(tenantSpec("bob", 5))
 	w.diverge(bob, 0)
 	if got := w.inQuarantine(); len(got) != 3 {
 		t.Errorf("%v are quarantined; want one more for bob's results", got)
@@ -91,7 +91,7 @@ func TestQuarantine_SweepKeepsTwoGPUsAndOtherTenantsRun(t *testing.T) {
 }
 
 func TestQuarantine_TenantLimitIsOnePercentOfALargeCluster(t *testing.T) {
-	w := ready(t, 3, 50, 2)
+	w := readyWorld(t, 3, 50, 2)
 	for range 6 {
 		w.divergeOnce("alice")
 	}
@@ -101,10 +101,10 @@ func TestQuarantine_TenantLimitIsOnePercentOfALargeCluster(t *testing.T) {
 }
 
 func TestQuarantine_GangAvoidsASuspectThatStaysInService(t *testing.T) {
-	w := ready(t, 4, 3, 2)
+	w := readyWorld(t, 4, 3, 2)
 	w.divergeOnce("alice")
 	w.divergeOnce("alice")
-	id := w.still(tenantSpec("alice", 2))
+	id := w.startLongRun(tenantSpec("alice", 2))
 	suspect := w.diverge(id, 1)
 	g := w.core.gangs.Get(id)
 	w.until(2, "it runs again", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
@@ -114,31 +114,31 @@ func TestQuarantine_GangAvoidsASuspectThatStaysInService(t *testing.T) {
 }
 
 func TestQuarantine_SparesTheOnlyNodeThatTheGangMayUse(t *testing.T) {
-	w := ready(t, 5, 2, 2)
+	w := readyWorld(t, 5, 2, 2)
 	spec := tenantSpec("alice", 8)
 	spec.Nodes = []string{"client-1"}
-	id := w.still(spec)
+	id := w.startLongRun(spec)
 	w.diverge(id, 1)
 	w.wantQuarantined("after a NaN")
 	w.await(id, gang.Running)
 }
 
 func TestQuarantine_EndsWhenItsGangNoLongerFits(t *testing.T) {
-	w := ready(t, 6, 2, 2)
-	w.require(check.OnQuarantine)
-	id := w.still(tenantSpec("alice", 8))
+	w := readyWorld(t, 6, 2, 2)
+	w.requireCheck(check.OnQuarantine)
+	id := w.startLongRun(tenantSpec("alice", 8))
 	g := w.core.gangs.Get(id)
 	other := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id != g.Members()[0].Node })
-	w.still(tenantSpec("bob", 8))
+	w.startLongRun(tenantSpec("bob", 8))
 	suspect := w.diverge(id, 1)
 	w.await(id, gang.Queued)
-	w.pass(5 * time.Second)
+	w.tickFor(5 * time.Second)
 	w.wantQuarantined("while the gang can wait for the other node", suspect)
 
 	ineligible := w.view(other, 2)
 	ineligible.Eligible = false
-	w.tell(msg.NodeChanged{Node: ineligible})
-	w.pass(2 * time.Second)
+	w.send(msg.NodeChanged{Node: ineligible})
+	w.tickFor(2 * time.Second)
 	w.wantQuarantined("without the other node")
 	if got := w.awaitingCheck(); len(got) > 0 {
 		t.Errorf("%v await a check", got)
@@ -147,7 +147,7 @@ func TestQuarantine_EndsWhenItsGangNoLongerFits(t *testing.T) {
 }
 
 func TestQuarantine_ExpiresAfterAnHourAcrossAFailover(t *testing.T) {
-	w := ready(t, 7, 1, 2)
+	w := readyWorld(t, 7, 1, 2)
 	suspect := w.divergeOnce("alice")
 	w.jump(59 * time.Minute)
 	w.failOver()
@@ -160,15 +160,15 @@ func TestQuarantine_ExpiresAfterAnHourAcrossAFailover(t *testing.T) {
 }
 
 func TestQuarantine_FailedHealthCheckConfirmsIt(t *testing.T) {
-	w := ready(t, 8, 1, 2)
+	w := readyWorld(t, 8, 1, 2)
 	suspect := w.divergeOnce("alice")
 	since := w.onlyQuarantine().Since
-	w.must(w.asks(msg.HealthCheckFailed{UUID: suspect, Since: since - 1, Reply: 901}))
+	w.must(w.requestErr(msg.HealthCheckFailed{UUID: suspect, Since: since - 1, Reply: 901}))
 	if q := w.onlyQuarantine(); !q.Unconfirmed() {
 		t.Fatalf("the check of an earlier quarantine confirmed %+v", q)
 	}
 	for range 3 {
-		w.must(w.asks(msg.HealthCheckFailed{UUID: suspect, Since: since, Reply: 901}))
+		w.must(w.requestErr(msg.HealthCheckFailed{UUID: suspect, Since: since, Reply: 901}))
 		w.failOver()
 		w.jump(23 * time.Hour)
 		w.wantQuarantined("while the check keeps failing", suspect)
@@ -178,20 +178,20 @@ func TestQuarantine_FailedHealthCheckConfirmsIt(t *testing.T) {
 }
 
 func TestQuarantine_ABrokenHealthCheckDoesNotRaiseTheTenantsLimit(t *testing.T) {
-	w := ready(t, 9, 1, 2)
+	w := readyWorld(t, 9, 1, 2)
 	first := w.divergeOnce("alice")
-	w.must(w.asks(msg.HealthCheckFailed{UUID: first, Since: w.onlyQuarantine().Since, Reply: 901}))
+	w.must(w.requestErr(msg.HealthCheckFailed{UUID: first, Since: w.onlyQuarantine().Since, Reply: 901}))
 	second := w.divergeOnce("alice")
 	w.divergeOnce("alice")
 	w.wantQuarantined("with one confirmed", first, second)
 }
 
-// suspectAgain has a new gang of a tenant compute wrong results on a GPU.
+// suspectAgain makes a tenant's new gang compute wrong results on a GPU.
 func (w *world) suspectAgain(tenant, uuid string) *gangs.Gang {
 	w.t.Helper()
 	spec := tenantSpec(tenant, 8)
 	spec.Elastic = []gang.Size{{GPUs: 4}}
-	g := w.core.gangs.Get(w.still(spec))
+	g := w.core.gangs.Get(w.startLongRun(spec))
 	w.diverge(g.ID(), slices.Index(g.Lanes()[0].UUIDs(), uuid))
 	return g
 }
@@ -207,7 +207,7 @@ func TestQuarantine_OnlyAnotherTenantConfirmsIt(t *testing.T) {
 		{"alice", 0, time.Hour},
 	} {
 		t.Run(fmt.Sprint(c.tenant, " after ", c.after), func(t *testing.T) {
-			w := ready(t, 10, 1, 2)
+			w := readyWorld(t, 10, 1, 2)
 			suspect := w.divergeOnce("alice")
 			w.jump(time.Hour)
 			w.jump(c.after)
@@ -222,9 +222,9 @@ func TestQuarantine_OnlyAnotherTenantConfirmsIt(t *testing.T) {
 }
 
 func TestQuarantine_OperatorMakesItPermanent(t *testing.T) {
-	w := ready(t, 11, 1, 2)
+	w := readyWorld(t, 11, 1, 2)
 	suspect := w.divergeOnce("alice")
-	w.must(w.asks(msg.QuarantineRequest{UUID: suspect, Why: "replace it", Reply: 901}))
+	w.must(w.requestErr(msg.QuarantineRequest{UUID: suspect, Why: "replace it", Reply: 901}))
 	w.jump(48 * time.Hour)
 	if q := w.onlyQuarantine(); !q.Manual || q.Why != "replace it" {
 		t.Errorf("the quarantine is %+v", q)
@@ -232,7 +232,7 @@ func TestQuarantine_OperatorMakesItPermanent(t *testing.T) {
 }
 
 func TestQuarantine_StoredByAnEarlierReleaseExpiresAnHourAfterTheUpgrade(t *testing.T) {
-	w := ready(t, 12, 1, 2)
+	w := readyWorld(t, 12, 1, 2)
 	w.kv["quarantine/GPU-0-1"] = []byte(`{"v":1,"uuid":"GPU-0-1","since_ms":1700000000000,"why":"NaN","gang":"sweep-1idnjrdq","attempt":1}`)
 	w.kv["quarantine/GPU-0-2"] = []byte(`{"v":1,"uuid":"GPU-0-2","since_ms":1700000000000,"why":"fan noise","manual":true}`)
 	w.failOver()
@@ -244,11 +244,11 @@ func TestQuarantine_StoredByAnEarlierReleaseExpiresAnHourAfterTheUpgrade(t *test
 }
 
 func TestQuarantine_RequiredCheckThatCannotRunDoesNotProlongItForever(t *testing.T) {
-	w := ready(t, 13, 1, 2)
-	w.require(check.OnQuarantine)
+	w := readyWorld(t, 13, 1, 2)
+	w.requireCheck(check.OnQuarantine)
 	suspect := w.divergeOnce("alice")
 	w.jump(health.UnconfirmedFor)
-	w.must(w.asks(msg.CheckRefused{UUIDs: []string{suspect}, Why: "template gangd-check is not registered", Reply: 901}))
+	w.must(w.requestErr(msg.CheckRefused{UUIDs: []string{suspect}, Why: "template gangd-check is not registered", Reply: 901}))
 	w.failOver()
 	if got, b := w.awaitingCheck(), w.breaker(); !slices.Equal(got, []string{suspect}) || b.Removed != 1 {
 		t.Fatalf("%v await a check, and the breaker is %+v", got, b)
@@ -260,9 +260,9 @@ func TestQuarantine_RequiredCheckThatCannotRunDoesNotProlongItForever(t *testing
 }
 
 func TestQuarantine_BlamedProgramLeavesNoGPUAwaitingACheck(t *testing.T) {
-	w := ready(t, 15, 1, 2)
-	w.require(check.OnQuarantine)
-	id := w.still(tenantSpec("alice", 2))
+	w := readyWorld(t, 15, 1, 2)
+	w.requireCheck(check.OnQuarantine)
+	id := w.startLongRun(tenantSpec("alice", 2))
 	for range maxWrongAttempts {
 		w.diverge(id, 1)
 		w.await(id, gang.Running)
@@ -279,8 +279,8 @@ func TestQuarantine_BlamedProgramLeavesNoGPUAwaitingACheck(t *testing.T) {
 }
 
 func TestQuarantine_FailedRequiredCheckKeepsTheGPUOut(t *testing.T) {
-	w := ready(t, 14, 1, 2)
-	w.require(check.OnQuarantine)
+	w := readyWorld(t, 14, 1, 2)
+	w.requireCheck(check.OnQuarantine)
 	suspect := w.divergeOnce("alice")
 	w.jump(health.UnconfirmedFor)
 	g := w.submitCheck()
@@ -295,7 +295,7 @@ func TestQuarantine_FailedRequiredCheckKeepsTheGPUOut(t *testing.T) {
 }
 
 func TestQuarantine_IsNamedToTheGangsThatItBlocks(t *testing.T) {
-	w := ready(t, 9, 1, 2)
+	w := readyWorld(t, 9, 1, 2)
 	w.divergeOnce("alice")
 	id := w.submit(tenantSpec("bob", 8))
 	if reason := w.core.View().Gang(id).Reason; !mentions(reason, "`gangd quarantine` withholds 1 ") {

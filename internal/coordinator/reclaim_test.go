@@ -11,7 +11,7 @@ import (
 
 // reclaimFor runs a checkpointed gang until it is ordered to stop for another tenant of its tier.
 func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
-	w := startMuteGang(t, func(s *gang.Spec) {
+	w := startPlainProgram(t, func(s *gang.Spec) {
 		s.Tier = "production"
 		s.Estimate = 24 * time.Hour
 		s.Checkpoint.Every = 30 * time.Minute
@@ -23,23 +23,23 @@ func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 	w.setTiers(func(tier *scheduler.Tier) { tier.Grace = time.Minute })
 	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	w.installHandlers()
-	w.pass(30 * time.Minute)
-	w.savesIn(0)
-	w.pass(time.Minute)
+	w.tickFor(30 * time.Minute)
+	w.saveAfter(0)
+	w.tickFor(time.Minute)
 	spec := tiered("production", 8, 8)
 	spec.Tenant = tenant
 	id := w.submit(spec)
-	w.until(2, "the order to stop", func() bool { w.pass(time.Second); return w.order.Hold })
+	w.until(2, "the order to stop", func() bool { w.tickFor(time.Second); return w.order.Hold })
 	return w, id
 }
 
 func TestReclaim_WaitsForASlowSave(t *testing.T) {
 	w, newcomer := reclaimFor(t, "b")
 	for range 12 {
-		w.tell(msg.KeeperCheckpointProgress{Keeper: w.members[0].id(), Run: w.entry().Run()})
+		w.send(msg.KeeperCheckpointProgress{Keeper: w.members[0].id(), Run: w.entry().Run()})
 		w.runFor(10 * time.Second)
 	}
-	w.savesIn(0)
+	w.saveAfter(0)
 	w.await(newcomer, gang.Running)
 	if a := w.entry().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
 		t.Errorf("the attempt ended as %+v", a)
@@ -49,7 +49,7 @@ func TestReclaim_WaitsForASlowSave(t *testing.T) {
 func TestReclaim_OnlyAGuaranteeStopsAGangWhoseSaveFails(t *testing.T) {
 	for tenant, want := range map[string]gang.State{"a": gang.Queued, "b": gang.Running} {
 		w, newcomer := reclaimFor(t, tenant)
-		w.tell(msg.KeeperCommitted{Keeper: w.members[0].id(), Run: w.entry().Run(), Step: w.order.Step, Err: "disk full"})
+		w.send(msg.KeeperCommitted{Keeper: w.members[0].id(), Run: w.entry().Run(), Step: w.order.Step, Err: "disk full"})
 		w.runFor(2 * time.Minute)
 		s := w.statusOf(w.core.gangs.Get(newcomer), false)
 		if w.state(w.id) != want || w.core.checkpoints.InGrace(w.entry()) || want == gang.Running && s.Wait.Blocker.Protection != gang.ProtectedMinRun {
@@ -61,11 +61,11 @@ func TestReclaim_OnlyAGuaranteeStopsAGangWhoseSaveFails(t *testing.T) {
 func TestPreemption_StretchesTheGraceToAMeasuredSave(t *testing.T) {
 	w := newBarrierWorld(t, 4*time.Minute, 0)
 	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledGrace = true })
-	w.savesIn(20 * time.Second)
+	w.saveAfter(20 * time.Second)
 	w.runFor(2 * time.Minute)
 	urgent := w.submit(tiered("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
-	w.savesIn(30 * time.Second)
+	w.saveAfter(30 * time.Second)
 	w.await(urgent, gang.Running)
 	if a := w.entry().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
 		t.Errorf("the attempt ended as %+v", a)
@@ -77,10 +77,10 @@ func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) 
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	g := w.entry()
 	w.runFor(35 * time.Second)
-	w.savesOnItsOwn(0)
+	w.saveUnprompted(0)
 	first := w.submit(tiered("interactive", 16, 8))
 	w.await(first, gang.Running)
-	w.tell(w.cancelRequest(first))
+	w.send(w.cancelRequest(first))
 	w.await(w.id, gang.Running)
 	w.runFor(38 * time.Second)
 	before := *g.Newest()
@@ -99,12 +99,12 @@ func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) 
 }
 
 func TestLostRunTime_SurvivesAFailover(t *testing.T) {
-	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint = nil })
+	w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint = nil })
 	const ran = 20 * time.Second
 	w.runFor(ran)
 	urgent := w.submit(tiered("interactive", 16, 8))
 	w.await(urgent, gang.Running)
-	w.tell(w.cancelRequest(urgent))
+	w.send(w.cancelRequest(urgent))
 	w.await(w.id, gang.Running)
 	w.restart(1)
 	if g := lastEvent[scheduler.Adopt](w.world).Gang; g.ID != w.id || (g.Lost-ran).Abs() > time.Second {
@@ -116,11 +116,11 @@ func TestPreemption_WritesAtStartupAreNoProgress(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledProtection = true })
 	w.runFor(10 * time.Second)
-	w.savesOnItsOwn(0)
+	w.saveUnprompted(0)
 	w.runFor(5 * time.Minute)
 	first := w.submit(tiered("interactive", 16, 8))
 	w.await(first, gang.Running)
-	w.tell(w.cancelRequest(first))
+	w.send(w.cancelRequest(first))
 	w.await(w.id, gang.Running)
 	w.submit(tiered("interactive", 16, 8))
 	w.runFor(9 * time.Minute)

@@ -10,7 +10,7 @@ import (
 
 func (w *world) reloadPools() {
 	c := w.core.cfg
-	w.tell(msg.Reconfigure{Rules: c.Rules, Policy: w.policy, Capacity: w.capacity, MaxQueue: c.MaxQueue, MaxOpening: c.MaxOpening, ReadyTimeout: c.ReadyTimeout, BlobOutageTimeout: c.BlobOutageTimeout})
+	w.send(msg.Reconfigure{Rules: c.Rules, Policy: w.policy, Capacity: w.capacity, MaxQueue: c.MaxQueue, MaxOpening: c.MaxOpening, ReadyTimeout: c.ReadyTimeout, BlobOutageTimeout: c.BlobOutageTimeout})
 }
 
 func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
@@ -19,7 +19,7 @@ func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
 	load := func(models ...scheduler.Model) time.Duration {
 		rules := w.core.View().Rules()
 		rules.Models = models
-		w.tell(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		w.send(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
 		return w.core.engine.Load("ddim")
 	}
 	if got := load(scheduler.Model{Name: "ddim", Load: time.Hour}); got != time.Hour {

@@ -11,12 +11,12 @@ import (
 
 func (w *world) redact(id gang.ID) error {
 	reply := len(w.answers) + 1
-	w.tell(msg.RedactRequest{ID: id, Reply: reply})
+	w.send(msg.RedactRequest{ID: id, Reply: reply})
 	return w.answers[reply].Err
 }
 
 func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
-	w := keepsTwo(t, 810)
+	w := twoFinishedWorld(t, 810)
 	spec := simSpec(8, 8)
 	spec.Params = []byte(`{"prompt":"private"}`)
 	id := w.submit(spec)
@@ -32,7 +32,7 @@ func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
 	}
 	w.restart(2)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	w.ends(2)
+	w.runToSuccess(2)
 	w.until(2, "archived", func() bool { return w.core.gangs.Get(id) == nil })
 	if got := w.archived[id].Spec; got.Params != nil || got.Name != spec.Name {
 		t.Errorf("archived %+v", got)
@@ -40,8 +40,8 @@ func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
 }
 
 func TestRedactWaitsForAWriteToTheArchive(t *testing.T) {
-	w := keepsTwo(t, 801)
-	id := w.ends(3)[0]
+	w := twoFinishedWorld(t, 801)
+	id := w.runToSuccess(3)[0]
 	w.until(2, "the write has begun", func() bool { return len(w.archived) == 1 })
 	if err := w.redact(id); !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("got %v", err)
@@ -52,7 +52,7 @@ func TestRedactWaitsForAWriteToTheArchive(t *testing.T) {
 
 // gangd doctor expects every result in the census to be in the blob store.
 func TestRedactedGangHasNoResultInTheCensus(t *testing.T) {
-	w := keepsTwo(t, 810)
+	w := twoFinishedWorld(t, 810)
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "success", func() bool { return w.ended[id] == gang.Succeeded })
 	expect := func(when string, want int) {

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// keepsTwo is a world in which Consul keeps two gangs after their end.
-func keepsTwo(t *testing.T, seed uint64) *world {
+// twoFinishedWorld returns a world in which Consul keeps only two finished gangs.
+func twoFinishedWorld(t *testing.T, seed uint64) *world {
 	w := newWorld(t, seed, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
@@ -20,7 +20,7 @@ func keepsTwo(t *testing.T, seed uint64) *world {
 	return w
 }
 
-func (w *world) ends(n int) []gang.ID {
+func (w *world) runToSuccess(n int) []gang.ID {
 	var ids []gang.ID
 	for range n {
 		id := w.submit(simSpec(8, 8))
@@ -30,7 +30,7 @@ func (w *world) ends(n int) []gang.ID {
 	return ids
 }
 
-func (w *world) recordsOfGangs() (n int) {
+func (w *world) gangRecordCount() (n int) {
 	for key := range w.kv {
 		if strings.HasPrefix(key, "gangs/") {
 			n++
@@ -39,11 +39,11 @@ func (w *world) recordsOfGangs() (n int) {
 	return n
 }
 
-func TestAnOldGangMovesToTheArchive(t *testing.T) {
-	w := keepsTwo(t, 800)
-	first := w.ends(1)[0]
+func TestRetention_ArchivesOldGangs(t *testing.T) {
+	w := twoFinishedWorld(t, 800)
+	first := w.runToSuccess(1)[0]
 	want := w.statusOf(w.core.gangs.Get(first), true)
-	w.ends(2)
+	w.runToSuccess(2)
 	w.until(2, "it has left Consul", func() bool { return w.core.gangs.Get(first) == nil })
 	got := w.archived[first]
 	want.Lanes = nil
@@ -53,28 +53,28 @@ func TestAnOldGangMovesToTheArchive(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("archived is\n%+v, it was\n%+v", got, want)
 	}
-	if n := w.recordsOfGangs(); n != 2 || w.kv[gang.SpecKey(first)] != nil {
+	if n := w.gangRecordCount(); n != 2 || w.kv[gang.SpecKey(first)] != nil {
 		t.Errorf("Consul has %d gangs", n)
 	}
 }
 
-// What is written to the archive, and still in Consul when gangd ends, is written again.
-func TestACrashBetweenArchiveAndConsul(t *testing.T) {
-	w := keepsTwo(t, 801)
-	first := w.ends(3)[0]
+// A gang that is archived but still in Consul when gangd crashes is archived again.
+func TestRetention_CrashBetweenArchiveAndDelete(t *testing.T) {
+	w := twoFinishedWorld(t, 801)
+	first := w.runToSuccess(3)[0]
 	w.until(2, "it is archived", func() bool { return len(w.archived) == 1 })
 	if w.kv[gang.RecordKey(first)] == nil {
 		t.Fatal("it has left Consul before the answer")
 	}
 	w.restart(2)
 	w.until(2, "it has left Consul", func() bool { return w.kv[gang.RecordKey(first)] == nil })
-	if len(w.archived) != 1 || w.recordsOfGangs() != 2 {
-		t.Errorf("archived are %d, in Consul %d", len(w.archived), w.recordsOfGangs())
+	if len(w.archived) != 1 || w.gangRecordCount() != 2 {
+		t.Errorf("archived are %d, in Consul %d", len(w.archived), w.gangRecordCount())
 	}
 }
 
-// A leader whose clock is months ahead takes all that there is for old.
-func TestAWrongClockRemovesNothing(t *testing.T) {
+// A leader whose clock is months ahead would consider everything expired.
+func TestRetention_WrongClockDeletesNothing(t *testing.T) {
 	for ahead, want := range map[time.Duration]bool{0: true, -time.Minute: true, -91 * 24 * time.Hour: false} {
 		c := NewCore(Config{Rules: worldRules, Retention: 90 * 24 * time.Hour})
 		c.Step(simStart, msg.Restored{})
@@ -88,16 +88,16 @@ func TestAWrongClockRemovesNothing(t *testing.T) {
 	}
 }
 
-func TestGangsWaitForAnArchiveThatIsAway(t *testing.T) {
-	w := keepsTwo(t, 802)
+func TestArchiveOutage_KeepsGangsInConsul(t *testing.T) {
+	w := twoFinishedWorld(t, 802)
 	w.storeDown = true
-	w.ends(4)
+	w.runToSuccess(4)
 	w.until(2, "both failed", func() bool { return w.counts["msg.GangArchived"] == 2 })
-	if n := w.recordsOfGangs(); n != 4 || len(w.archived) != 0 {
+	if n := w.gangRecordCount(); n != 4 || len(w.archived) != 0 {
 		t.Errorf("Consul has %d, the archive %d", n, len(w.archived))
 	}
 	w.storeDown = false
-	w.until(2, "they are archived", func() bool { return w.recordsOfGangs() == 2 && len(w.archived) == 2 })
+	w.until(2, "they are archived", func() bool { return w.gangRecordCount() == 2 && len(w.archived) == 2 })
 }
 
 // coreWithEndedGangs returns a new leader of failed gangs with checkpoints, and its first actions.
@@ -114,7 +114,7 @@ func coreWithEndedGangs(count int) (*Core, []msg.Action) {
 	}
 	core.Step(now, in)
 	core.Step(now, msg.NodesListed{})
-	core.Step(now.Add(warmUp), msg.Tick{}) // from then on it decides
+	core.Step(now.Add(warmUp), msg.Tick{}) // it starts making decisions
 	return core, core.Step(now.Add(warmUp), msg.Tick{}).Actions
 }
 
@@ -126,17 +126,17 @@ func wantFullQueue(t *testing.T, core *Core) {
 }
 
 func TestArchiveOutage_RefusesNewGangsInsteadOfDroppingRecords(t *testing.T) {
-	const count = 5 * maxLeaving
+	const count = 5 * maxArchiving
 	core, actions := coreWithEndedGangs(count)
-	if written, left := countOf[msg.ArchiveGang](actions), len(core.gangs.All()); written != maxLeaving || left != count {
+	if written, left := countOf[msg.ArchiveGang](actions), len(core.gangs.All()); written != maxArchiving || left != count {
 		t.Errorf("%d gangs are being archived, and %d are left", written, left)
 	}
 	wantFullQueue(t, core)
 }
 
 func TestArchiveNow_RefusesAGangThatIsInUse(t *testing.T) {
-	w := ready(t, 804, 2, 2)
-	first := w.ends(1)[0]
+	w := readyWorld(t, 804, 2, 2)
+	first := w.runToSuccess(1)[0]
 	dependant := w.submitAll(stageSpec("b", "", gang.Dependency{Gang: string(first)}))[0]
 	for _, id := range []gang.ID{first, dependant} {
 		if err := w.core.retention.ArchiveNow(id); !errors.Is(err, gang.ErrInUse) {
@@ -144,7 +144,7 @@ func TestArchiveNow_RefusesAGangThatIsInUse(t *testing.T) {
 		}
 	}
 	w.await(dependant, gang.Succeeded)
-	w.tell(msg.ArchiveRequest{ID: first, Reply: 900})
+	w.send(msg.ArchiveRequest{ID: first, Reply: 900})
 	w.until(2, "archiving", func() bool { return w.core.gangs.Get(first) == nil })
 	if err := w.core.retention.ArchiveNow(first); err != nil || len(w.archived) != 1 {
 		t.Errorf("%d gangs are archived, and a repeated request gets %v", len(w.archived), err)

@@ -22,7 +22,7 @@ func TestRetries_BoundConsecutiveFailuresWithoutProgress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := endlessWorld(t, 2)
-			w.mute = true
+			w.noProtocol = true
 			spec := simSpec(8, 8)
 			spec.InfraRetries = 3
 			g := w.core.gangs.Get(w.submit(spec))
@@ -44,7 +44,7 @@ func TestRetries_BoundConsecutiveFailuresWithoutProgress(t *testing.T) {
 }
 
 func TestRetries_NomadsSlownessSpendsNone(t *testing.T) {
-	w := ready(t, 35, 2, 2)
+	w := readyWorld(t, 35, 2, 2)
 	id := w.submit(simSpec(8, 8))
 	w.wait(w.core.cfg.ReadyTimeout + time.Second)
 	w.wantVerdict(id, failure.NomadUnavailable, gang.PartyService, 0)

@@ -11,15 +11,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// reuseWorld has one node with 1000 MiB, whose lanes stay open.
+// reuseWorld returns a world with one node of 1000 MiB, whose lanes stay open.
 func reuseWorld(t *testing.T) *world {
-	w := ready(t, 1, 1, 1)
+	w := readyWorld(t, 1, 1, 1)
 	w.laneIdle = time.Hour
 	w.restart(1)
 	w.until(1, "the leader decides", w.core.View().Deciding)
 	v := w.view(0, 1)
 	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 1000}
-	w.tell(msg.NodeChanged{Node: v})
+	w.send(msg.NodeChanged{Node: v})
 	return w
 }
 
@@ -35,7 +35,7 @@ func (w *world) submitCommandAs(spec gang.Spec, memoryMiB int) gang.ID {
 	return w.submit(spec)
 }
 
-// sweep returns the number of lanes that its gangs have used.
+// sweep runs a number of gangs, and returns how many lanes they used.
 func (w *world) sweep(gangs, memoryMiB int) int {
 	var ids []gang.ID
 	for range gangs {
@@ -84,7 +84,7 @@ func TestReuse_VacantLanesGiveUpTheirMemory(t *testing.T) {
 func TestReuse_MinWarmKeepsNoVacantLane(t *testing.T) {
 	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", MinWarm: 1})
 	w.sweep(2, 0)
-	w.pass(w.laneIdle + time.Second)
+	w.tickFor(w.laneIdle + time.Second)
 	w.until(1, "the lanes close", func() bool { return len(w.core.lanes.All()) == 0 })
 }
 
@@ -104,7 +104,7 @@ func TestReuse_AlternatingGangsKeepTheirLanes(t *testing.T) {
 func TestReuse_AVictimResetsOnlyLanesThatItsPreemptorCanUse(t *testing.T) {
 	for tenant, reuses := range map[string]bool{"default": true, "other": false} {
 		w := reuseWorld(t)
-		w.mute = true
+		w.noProtocol = true
 		w.runSteps = 1_000_000
 		victim := w.submitCommandAs(tiered("background", 8, 8), 100)
 		w.await(victim, gang.Running)

@@ -19,7 +19,7 @@ func (w *world) runAsTenant(tenant string) (gang.UnixUser, gang.LaneID) {
 	spec.RunAs = "forged"
 	template.Fill(&spec)
 	w.must(template.Admit(&spec))
-	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})
+	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})
 	w.must(w.answers[reply].Err)
 	id := w.answers[reply].Statuses[0].ID
 	user := w.core.gangs.Get(id).Spec().RunAs

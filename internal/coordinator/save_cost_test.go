@@ -12,7 +12,7 @@ import (
 
 // lastEvent returns the engine's latest event of a type.
 func lastEvent[E scheduler.Event](w *world) (last E) {
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	for _, ev := range w.events {
 		all, _ := ev.(scheduler.Together)
 		for _, ev := range slices.Concat(all, scheduler.Together{ev}) {
@@ -24,8 +24,8 @@ func lastEvent[E scheduler.Event](w *world) (last E) {
 	return last
 }
 
-// savesIn answers the current order after a time.
-func (w *barrierWorld) savesIn(d time.Duration) {
+// saveAfter completes the current save order after d.
+func (w *barrierWorld) saveAfter(d time.Duration) {
 	w.status(0, msg.KeeperSaveStatus{Signalled: true, Waiting: "writing"})
 	w.status(1, msg.KeeperSaveStatus{Signalled: true})
 	w.runFor(d)
@@ -34,7 +34,7 @@ func (w *barrierWorld) savesIn(d time.Duration) {
 
 func TestSaveCost_SurvivesAFailover(t *testing.T) {
 	w := newBarrierWorld(t, 0, 0)
-	w.savesIn(30 * time.Second)
+	w.saveAfter(30 * time.Second)
 	before := lastEvent[scheduler.Saved](w.world)
 	w.events = nil
 	w.restart(1)
@@ -45,23 +45,23 @@ func TestSaveCost_SurvivesAFailover(t *testing.T) {
 	}
 }
 
-func TestSaveCost_OfAProgramThatCannotBeAsked(t *testing.T) {
+func TestSaveCost_OfAProgramWithoutAHandler(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.savesOnItsOwn(0)
+	w.saveUnprompted(0)
 	if got := lastEvent[scheduler.Saved](w.world); got.ID != "" {
 		t.Errorf("the files written at startup were reported as %+v", got)
 	}
 	w.status(0, noHandler)
 	w.status(1, noHandler)
 	w.runFor(2 * time.Minute)
-	w.savesOnItsOwn(0)
+	w.saveUnprompted(0)
 	if got := lastEvent[scheduler.Saved](w.world); got.Cost.Round(time.Minute) != time.Minute {
 		t.Errorf("got %+v, want a cost of half the interval", got)
 	}
 }
 
 func TestEstimate_IgnoresADefaultMaxRun(t *testing.T) {
-	w := ready(t, 30, 1, 1)
+	w := readyWorld(t, 30, 1, 1)
 	spec := simSpec(8, 8)
 	for isDefault, want := range map[bool]time.Duration{false: time.Hour, true: 0} {
 		spec.MaxRun = time.Hour

@@ -9,37 +9,35 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// saver is a gang that can save its state.
-func saver(tier string, gpus, perNode int) gang.Spec {
+// checkpointedSpec returns the spec of a gang that can save checkpoints.
+func checkpointedSpec(tier string, gpus, perNode int) gang.Spec {
 	s := tiered(tier, gpus, perNode)
 	s.Checkpoint = &gang.Checkpoint{}
 	return s
 }
 
-// steps has all keepers of a gang go on until the slowest has done so many steps.
-func (w *world) steps(id gang.ID, n int) {
+// awaitStep runs a gang until its slowest member has completed n steps.
+func (w *world) awaitStep(id gang.ID, n int) {
 	w.t.Helper()
 	w.until(2, "so many steps", func() bool { return w.core.gangs.Get(id).Progress().Step >= n })
 }
 
-// victim is a gang that can save its state, and has done a step when a more urgent one
-// wants half of its GPUs.
-func (w *world) victim() (low, high gang.ID) {
+// startPreemption runs a checkpointed gang for one step, and then submits a more urgent gang that needs half of its GPUs.
+func (w *world) startPreemption() (low, high gang.ID) {
 	w.t.Helper()
-	low = w.submit(saver("background", 16, 8))
+	low = w.submit(checkpointedSpec("background", 16, 8))
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
-	w.steps(low, 1)
+	w.awaitStep(low, 1)
 	w.now = w.now.Add(time.Second)
 	high = w.submit(tiered("interactive", 8, 8))
 	return low, high
 }
 
-// A gang that makes room saves its state first: nothing of what it did is lost, and
-// it goes on elsewhere, at another size.
-func TestAVictimSavesBeforeItStops(t *testing.T) {
-	w := ready(t, 40, 2, 2)
+// A preempted gang saves a checkpoint first, so it loses no work and resumes from there.
+func TestPreemption_VictimSavesFirst(t *testing.T) {
+	w := readyWorld(t, 40, 2, 2)
 	w.runSteps = 30
-	low, high := w.victim()
+	low, high := w.startPreemption()
 	if w.state(low) != gang.Running || !w.core.checkpoints.InGrace(w.core.gangs.Get(low)) {
 		t.Fatalf("it is %s, and should save what it did", w.state(low))
 	}
@@ -53,26 +51,25 @@ func TestAVictimSavesBeforeItStops(t *testing.T) {
 	}
 }
 
-// Who needed the room is cancelled while the victim still saves: it carries on, and
-// no rank waits for ever.
-func TestAVictimCarriesOn(t *testing.T) {
-	w := ready(t, 41, 2, 2)
+// The preemptor is canceled while the victim is still saving. The victim continues, and no rank is left waiting.
+func TestPreemption_VictimContinuesIfCalledOff(t *testing.T) {
+	w := readyWorld(t, 41, 2, 2)
 	w.runSteps = 30
-	low, high := w.victim()
-	w.tell(msg.CancelRequest{ID: high, Reply: 900})
+	low, high := w.startPreemption()
+	w.send(msg.CancelRequest{ID: high, Reply: 900})
 	w.until(2, "success", func() bool { return w.state(low) == gang.Succeeded })
 	if rec := w.core.gangs.Get(low).Record(); rec.Attempt != 1 {
 		t.Errorf("it took %d attempts", rec.Attempt)
 	}
 }
 
-// There is no time to wait for a step that takes longer than the grace.
-func TestAVictimWithLongStepsStopsAtOnce(t *testing.T) {
-	w := ready(t, 42, 1, 1)
+// The victim cannot wait for a step that takes longer than the grace period.
+func TestPreemption_VictimWithLongStepsStopsAtOnce(t *testing.T) {
+	w := readyWorld(t, 42, 1, 1)
 	w.runSteps = 30
-	low, keepers := w.running(1, saver("background", 8, 8))
+	low, keepers := w.running(1, checkpointedSpec("background", 8, 8))
 	k := keepers[0]
-	w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 40, RankStep: msg.RankStep{I: 1, Millis: 26_000}})
+	w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 40, RankStep: msg.RankStep{I: 1, Millis: 26_000}})
 	w.now = w.now.Add(time.Second)
 	w.submit(tiered("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
@@ -83,14 +80,14 @@ func TestAVictimWithLongStepsStopsAtOnce(t *testing.T) {
 	}
 }
 
-// A rank is lost: the gang goes on from the newest checkpoint, also where the leader
-// that committed it died before its record named it.
-func TestALostRankCostsSteps(t *testing.T) {
+// After a rank is lost, the gang resumes from the newest checkpoint, even if the leader that committed it died before
+// adding it to the record.
+func TestLostRank_ResumesFromNewestCheckpoint(t *testing.T) {
 	for name, crash := range map[string]bool{"the leader lives": false, "the leader dies too": true} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 43, 2, 2)
+			w := readyWorld(t, 43, 2, 2)
 			w.runSteps = 30
-			id := w.submit(saver("production", 16, 8))
+			id := w.submit(checkpointedSpec("production", 16, 8))
 			w.until(2, "two checkpoints", func() bool { return len(w.saved[id]) == gang.MaxSaved })
 			newest := w.saved[id][0]
 			k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
@@ -110,43 +107,42 @@ func TestALostRankCostsSteps(t *testing.T) {
 	}
 }
 
-// A gang that had to make room is cancelled while it waits to go on.
-func TestWhatAGangSavedStaysWhenItIsCancelledWhileItWaits(t *testing.T) {
-	w := ready(t, 45, 2, 2)
+// A preempted gang is canceled while it is queued to resume.
+func TestCancel_KeepsCheckpointsOfAQueuedGang(t *testing.T) {
+	w := readyWorld(t, 45, 2, 2)
 	w.runSteps = 30
-	low := w.submit(saver("background", 16, 8))
+	low := w.submit(checkpointedSpec("background", 16, 8))
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
-	w.steps(low, 1)
+	w.awaitStep(low, 1)
 	w.now = w.now.Add(time.Second)
 	w.submit(tiered("interactive", 16, 8))
 	w.until(2, "it waits", func() bool { return w.state(low) == gang.Queued })
 	if len(w.saved[low]) == 0 {
 		t.Fatal("nothing of it was saved")
 	}
-	w.tell(msg.CancelRequest{ID: low, Reply: 900})
+	w.send(msg.CancelRequest{ID: low, Reply: 900})
 	w.await(low, gang.Cancelled)
-	w.pass(time.Second)
+	w.tickFor(time.Second)
 	if len(w.saved[low]) == 0 || w.core.gangs.Get(low).Newest() == nil {
 		t.Error("its checkpoints are gone")
 	}
 }
 
-// A node is drained while a gang is at its end there. Its last step is saved, and once
-// that is done it is left to end by itself.
-func TestAGangAtItsEndIsNotThrownBack(t *testing.T) {
+// A node is drained while a gang there is nearly done. The gang saves its last step and is then allowed to finish.
+func TestDrain_LetsANearlyDoneGangFinish(t *testing.T) {
 	for _, done := range []int{29, 30} {
-		w := ready(t, 46, 2, 2)
+		w := readyWorld(t, 46, 2, 2)
 		w.runSteps = 30
-		id, keepers := w.running(1, saver("production", 8, 8))
+		id, keepers := w.running(1, checkpointedSpec("production", 8, 8))
 		k := keepers[0]
-		w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 30, RankStep: msg.RankStep{I: done, Millis: 100}})
+		w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 30, RankStep: msg.RankStep{I: done, Millis: 100}})
 		view := w.view(0, 2)
 		if view.ID != k.node.id {
 			view = w.view(1, 2)
 		}
 		view.Draining = true
 		view.Eligible = false
-		w.tell(msg.NodeChanged{Node: view})
+		w.send(msg.NodeChanged{Node: view})
 		g := w.core.gangs.Get(id)
 		if g.State() != gang.Running || !w.core.checkpoints.InGrace(g) {
 			t.Fatalf("after step %d of 30 it is %s: %s", done, g.State(), g.Why())
@@ -157,13 +153,13 @@ func TestAGangAtItsEndIsNotThrownBack(t *testing.T) {
 	}
 }
 
-// Of ranks that speak no protocol no step is heard. They save their state all the
-// same, now and then and before they make room; one that cannot is stopped at once.
-func TestAMuteGangSavesItsState(t *testing.T) {
-	w := ready(t, 45, 1, 1)
-	w.mute = true
+// A program without the runner protocol reports no steps. It still saves checkpoints, both periodically and before it
+// is preempted.
+func TestPlainProgram_SavesCheckpoints(t *testing.T) {
+	w := readyWorld(t, 45, 1, 1)
+	w.noProtocol = true
 	w.runSteps = 1_000_000
-	spec := saver("background", 8, 8)
+	spec := checkpointedSpec("background", 8, 8)
 	spec.Checkpoint.Every = time.Second
 	low := w.submit(spec)
 	w.until(1, "two checkpoints", func() bool { return len(w.core.gangs.Get(low).Saved()) == gang.MaxSaved })

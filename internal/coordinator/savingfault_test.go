@@ -9,20 +9,20 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// elastic is a gang that can save its state and run on one node or on two.
-func elastic(tier string) gang.Spec {
-	s := saver(tier, 16, 8)
+// elasticSpec returns the spec of a checkpointed gang that can run on one node or two.
+func elasticSpec(tier string) gang.Spec {
+	s := checkpointedSpec(tier, 16, 8)
 	s.Elastic = []gang.Size{{GPUs: 8, Run: 2 * time.Hour}, {GPUs: 16, Run: time.Hour}}
 	s.Estimate = time.Hour
 	return s
 }
 
-// A manifest is being written when the gang is told to make room, and so to save a later
-// step, which never comes: what was written counts.
-func TestACheckpointCountsWhereAnotherWasOrdered(t *testing.T) {
-	w := ready(t, 90, 2, 2)
+// A manifest is being written when a preemption orders the save of a later step, which never completes. The earlier
+// checkpoint still counts.
+func TestCheckpoint_CountsAfterALaterOneIsOrdered(t *testing.T) {
+	w := readyWorld(t, 90, 2, 2)
 	w.runSteps = 40
-	id, keepers := w.running(2, saver("background", 16, 8))
+	id, keepers := w.running(2, checkpointedSpec("background", 16, 8))
 	g := w.core.gangs.Get(id)
 	w.now = w.now.Add(time.Second)
 	w.until(2, "a manifest is written, and nobody knows", func() bool {
@@ -43,14 +43,13 @@ func TestACheckpointCountsWhereAnotherWasOrdered(t *testing.T) {
 	}
 }
 
-// A GPU fails while its gang saves its state to make room. It leaves that GPU, also when
-// nobody needs the room any more.
-func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
-	w := ready(t, 91, 2, 2)
+// A GPU fails while its gang is saving for a preemption. The gang leaves that GPU even if the preemption is called off.
+func TestFailedGPU_StopsGangAfterPreemptionIsCalledOff(t *testing.T) {
+	w := readyWorld(t, 91, 2, 2)
 	w.runSteps = 40
-	id, keepers := w.running(2, saver("background", 16, 8))
+	id, keepers := w.running(2, checkpointedSpec("background", 16, 8))
 	g := w.core.gangs.Get(id)
-	w.steps(id, 1)
+	w.awaitStep(id, 1)
 	w.now = w.now.Add(time.Second)
 	high := w.submit(tiered("interactive", 8, 8))
 	w.until(2, "its ranks wait at the step", func() bool { return w.saving[g.Run()].hold && w.core.checkpoints.Uploading(g) })
@@ -58,39 +57,37 @@ func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
 	gpus[3].Healthy = false
 	gpus[3].Failed = true
 	gpus[3].Reason = "XID 79"
-	w.tell(msg.Inventory{GPUs: gpus})
-	w.tell(msg.CancelRequest{ID: high, Reply: 900})
-	w.pass(2 * time.Second)
+	w.send(msg.Inventory{GPUs: gpus})
+	w.send(msg.CancelRequest{ID: high, Reply: 900})
+	w.tickFor(2 * time.Second)
 	if g.Failures() != 1 || w.state(id) == gang.Running {
 		t.Errorf("it is %s after %d failures: %s", w.state(id), g.Failures(), g.Why())
 	}
 }
 
-// What a gang saved is removed once the store can be reached again, without a change of
-// leaders.
-func TestWhatIsLeftOfAGangIsRemovedLater(t *testing.T) {
-	w := ready(t, 92, 1, 1)
-	spec := saver("production", 8, 8)
+// A gang's checkpoints are deleted once the blob store is reachable again, without a failover.
+func TestCheckpointDeletion_IsRetried(t *testing.T) {
+	w := readyWorld(t, 92, 1, 1)
+	spec := checkpointedSpec("production", 8, 8)
 	spec.Checkpoint.Retain = new(time.Duration)
 	id, _ := w.running(1, spec)
 	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
 	w.storeDown = true
-	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(1, "a call that fails", func() bool { return w.state(id) == gang.Cancelled && w.counts["msg.SavedDropped"] > 0 })
 	w.storeDown = false
-	w.pass(2 * dropAgain)
+	w.tickFor(2 * deleteBackoff)
 	w.until(1, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
 }
 
-// A runner that cannot go on at another size keeps what it did: its gang waits for the old
-// size, and is not resized for nothing again and again.
-func TestARunnerThatCannotBeResizedLosesNothing(t *testing.T) {
-	w := ready(t, 93, 2, 2)
+// A runner that cannot resume at another size keeps its progress. Its gang waits for the old size, and is not resized again.
+func TestElasticGang_KeepsProgressIfRunnerCannotResize(t *testing.T) {
+	w := readyWorld(t, 93, 2, 2)
 	w.runSteps = 40
-	w.rigid = true
-	id, _ := w.running(2, elastic("background"))
+	w.fixedSizeResume = true
+	id, _ := w.running(2, elasticSpec("background"))
 	g := w.core.gangs.Get(id)
-	w.steps(id, 5)
+	w.awaitStep(id, 5)
 	w.now = w.now.Add(time.Second)
 	high := w.submit(tiered("interactive", 8, 8))
 	for range 6 {
@@ -108,20 +105,20 @@ func TestARunnerThatCannotBeResizedLosesNothing(t *testing.T) {
 	}
 }
 
-// A gang that could grow, and cannot save its state: it runs on, and grows once it can.
-func TestNothingIsLostToGrow(t *testing.T) {
-	w := ready(t, 94, 2, 2)
+// A gang that could grow but cannot save keeps running, and grows once it can save.
+func TestElasticGang_GrowsOnlyAfterSaving(t *testing.T) {
+	w := readyWorld(t, 94, 2, 2)
 	w.runSteps = 100_000
 	other, _ := w.running(2, tiered("production", 8, 8))
-	id, _ := w.running(2, elastic("production"))
+	id, _ := w.running(2, elasticSpec("production"))
 	g := w.core.gangs.Get(id)
-	w.steps(id, 3)
+	w.awaitStep(id, 3)
 	w.storeDown = true
-	w.tell(msg.CancelRequest{ID: other, Reply: 900})
+	w.send(msg.CancelRequest{ID: other, Reply: 900})
 	w.until(2, "it is to grow", func() bool { return w.core.checkpoints.InGrace(g) })
 	for range 2 * gang.DefaultStallTimeout / time.Second {
 		w.now = w.now.Add(time.Second)
-		w.tell(msg.Tick{})
+		w.send(msg.Tick{})
 		for range 20 {
 			w.advance(2)
 		}
@@ -137,17 +134,17 @@ func TestNothingIsLostToGrow(t *testing.T) {
 	}
 }
 
-// A keeper whose stream is broken misses the order to save: it hears it when it is back.
-func TestAKeeperThatWasAwayHearsWhatToSave(t *testing.T) {
-	w := ready(t, 95, 2, 2)
+// A keeper whose stream is broken misses the save order, and receives it when it reconnects.
+func TestSaveOrder_IsResentAfterReconnect(t *testing.T) {
+	w := readyWorld(t, 95, 2, 2)
 	w.runSteps = 100_000
-	id, keepers := w.running(2, saver("production", 16, 8))
+	id, keepers := w.running(2, checkpointedSpec("production", 16, 8))
 	g := w.core.gangs.Get(id)
 	k := keepers[1]
-	w.steps(id, 2)
+	w.awaitStep(id, 2)
 	w.until(2, "none is being saved", func() bool { return w.saving[g.Run()].step == 0 })
 	k.cut = true
-	w.tell(msg.KeeperGone{Keeper: k.id()})
+	w.send(msg.KeeperGone{Keeper: k.id()})
 	w.until(2, "one is to be saved", func() bool { return w.saving[g.Run()].step != 0 })
 	began := w.now
 	k.cut = false
@@ -158,21 +155,20 @@ func TestAKeeperThatWasAwayHearsWhatToSave(t *testing.T) {
 	}
 }
 
-// After a take-over the queue is decided on once the idle lanes are heard: a gang that
-// waits finds its runner up.
-func TestIdleLanesOutliveALeader(t *testing.T) {
+// After a failover, scheduling waits until the idle lanes have reconnected, so that a queued gang can reuse a warm runner.
+func TestFailover_KeepsIdleLanes(t *testing.T) {
 	w := warmWorld(t, 96, 1, 1)
 	first := w.submit(simSpec(8, 8))
 	w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
-	next := w.submit(simSpec(4, 4)) // it is in the way of the last one
+	next := w.submit(simSpec(4, 4)) // the last gang will reuse its lane
 	w.until(1, "success", func() bool { return w.state(next) == gang.Succeeded })
 	lane := w.core.gangs.Get(next).Members()[0].Lane
 	w.restart(1)
-	w.tell(msg.Tick{}) // before anybody has spoken
+	w.send(msg.Tick{}) // before any reports have arrived
 
-	for _, source := range []string{"nomad", "device node-0", "driver node-0"} { // faster than the keeper
+	for _, source := range []string{"nomad", "device node-0", "driver node-0"} { // these arrive before the keeper's
 		for _, in := range w.mail[source] {
-			w.tell(in)
+			w.send(in)
 		}
 		delete(w.mail, source)
 	}
@@ -184,20 +180,20 @@ func TestIdleLanesOutliveALeader(t *testing.T) {
 	}
 }
 
-// Checkpoints alone are decided on with the next tick: there are more of them than of all else.
-func TestACheckpointWaitsForAnotherReasonToDecide(t *testing.T) {
-	w := ready(t, 97, 1, 1)
+// A checkpoint does not trigger a scheduling round before the next tick, because checkpoints are the most frequent event.
+func TestCheckpoint_TriggersNoRoundBeforeNextTick(t *testing.T) {
+	w := readyWorld(t, 97, 1, 1)
 	w.runSteps = 40
-	g := w.core.gangs.Get(w.submit(saver("production", 8, 8)))
+	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 8, 8)))
 	w.until(1, "a checkpoint that is being committed", func() bool { return w.saving[g.Run()].commit != nil })
-	var told []scheduler.Event
-	w.onRound = func(ev scheduler.Event) { told = append(told, ev) }
-	w.tell(msg.KeeperCommitted{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Step: w.saving[g.Run()].step})
-	if len(told) > 0 {
-		t.Errorf("the engine decided on %+v", told)
+	var events []scheduler.Event
+	w.onRound = func(ev scheduler.Event) { events = append(events, ev) }
+	w.send(msg.KeeperCommitted{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Step: w.saving[g.Run()].step})
+	if len(events) > 0 {
+		t.Errorf("the engine decided on %+v", events)
 	}
-	w.tell(msg.Tick{})
-	if len(told) != 1 {
-		t.Errorf("at the next tick the engine decided on %+v", told)
+	w.send(msg.Tick{})
+	if len(events) != 1 {
+		t.Errorf("at the next tick the engine decided on %+v", events)
 	}
 }

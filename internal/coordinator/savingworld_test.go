@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// simSaving is what a keeper of the model knows of checkpoints.
+// simSaving is a simulated keeper's checkpoint state.
 type simSaving struct {
-	at     int  // the step that the ranks are to save; 0 for none
-	hold   bool // and to wait there
+	at     int  // the step that the ranks must save, or 0
+	hold   bool // the ranks must wait at that step
 	resume *gang.Saved
 }
 
@@ -40,8 +40,8 @@ func (w *world) trackSave(message any) {
 	}
 }
 
-// askedToSave takes an order to save.
-func (w *world) askedToSave(k *simKeeper, a msg.SaveRun) {
+// handleSaveOrder simulates a keeper receiving an order to save.
+func (w *world) handleSaveOrder(k *simKeeper, a msg.SaveRun) {
 	if k.state != msg.KeeperBusy || k.run != a.Run || k.hung {
 		return
 	}
@@ -49,8 +49,8 @@ func (w *world) askedToSave(k *simKeeper, a msg.SaveRun) {
 		w.onSave(k, a)
 		return
 	}
-	if w.mute {
-		w.savesAtOnce(k, a)
+	if w.noProtocol {
+		w.saveOnSignal(k, a)
 		return
 	}
 	if a.Step <= k.steps && a.Step != k.saving.at {
@@ -65,19 +65,19 @@ func (w *world) askedToSave(k *simKeeper, a msg.SaveRun) {
 
 func (k *simKeeper) held() bool { return k.saving.hold && k.steps == k.saving.at }
 
-// savesStep has a keeper store its shards once their step is done.
-func (w *world) savesStep(k *simKeeper) {
+// saveIfDue makes a keeper store its shards if it has just completed the ordered step.
+func (w *world) saveIfDue(k *simKeeper) {
 	if k.saving.at != k.steps || k.cut {
 		return
 	}
-	w.storesShards(k, k.steps)
+	w.storeShards(k, k.steps)
 }
 
-// savesAtOnce has a keeper signal ranks that report no steps. One in five saves fails.
-func (w *world) savesAtOnce(k *simKeeper, a msg.SaveRun) {
+// saveOnSignal simulates a keeper signaling ranks that report no steps. One in five saves fails.
+func (w *world) saveOnSignal(k *simKeeper, a msg.SaveRun) {
 	switch {
 	case a.Collect:
-		w.storesShards(k, a.Step)
+		w.storeShards(k, a.Step)
 	case w.rng.IntN(5) == 0:
 		w.post(string(k.lane), msg.KeeperCommitted{Keeper: k.id(), Run: k.run, Step: a.Step, Err: "no space left on device"})
 	default:
@@ -93,16 +93,16 @@ func (w *world) savesAtOnce(k *simKeeper, a msg.SaveRun) {
 	}
 }
 
-func (w *world) storesShards(k *simKeeper, step int) {
-	said := msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: step, Model: "m"}
+func (w *world) storeShards(k *simKeeper, step int) {
+	report := msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: step, Model: "m"}
 	for i := range k.uuids {
-		said.Shards = append(said.Shards, msg.Shard{Rank: k.first + i, Key: "shard"})
+		report.Shards = append(report.Shards, msg.Shard{Rank: k.first + i, Key: "shard"})
 	}
-	w.post(string(k.lane), said)
+	w.post(string(k.lane), report)
 }
 
-// commits has member 0 write a manifest, of all ranks, and remove old ones.
-func (w *world) commits(k *simKeeper, a msg.CommitRun) {
+// handleCommitOrder makes member 0 write the manifest for all ranks and delete old checkpoints.
+func (w *world) handleCommitOrder(k *simKeeper, a msg.CommitRun) {
 	if k.state != msg.KeeperBusy || k.run != a.Run || k.hung {
 		return
 	}
@@ -111,25 +111,26 @@ func (w *world) commits(k *simKeeper, a msg.CommitRun) {
 			w.t.Fatalf("a checkpoint of %v, which has %d ranks, is made of %+v\n%s", a.Run, k.world, a.Shards, w.tail())
 		}
 	}
-	said := msg.KeeperCommitted{Keeper: k.id(), Run: a.Run, Step: a.Saved.Step}
+	report := msg.KeeperCommitted{Keeper: k.id(), Run: a.Run, Step: a.Saved.Step}
 	if w.storeDown {
-		said.Err = "the store does not answer"
+		report.Err = "the store does not answer"
 	} else {
 		kept := slices.DeleteFunc(w.saved[a.Run.Gang], func(s gang.Saved) bool { return !slices.Contains(a.Keep, s) })
 		w.saved[a.Run.Gang] = append([]gang.Saved{a.Saved}, kept...)
 	}
-	w.post(string(k.lane), said)
+	w.post(string(k.lane), report)
 }
 
-// goesOn: a run begins where a checkpoint was committed, and all members at the same.
-func (w *world) goesOn(k *simKeeper, a msg.StartRun) {
+// resumeRun sets a keeper's starting step. It checks that the run resumes from a committed checkpoint, and all
+// members from the same one.
+func (w *world) resumeRun(k *simKeeper, a msg.StartRun) {
 	k.saving = simSaving{resume: a.Resume}
 	k.steps = 0
 	if a.Resume == nil {
 		return
 	}
 	w.counts["resumed"]++
-	if !w.mute { // else that counts what was saved
+	if !w.noProtocol { // a plain program's checkpoints are numbered by save, not by step
 		k.steps = a.Resume.Step
 	}
 	rec, err := gang.DecodeRecord(gang.RecordKey(a.Run.Gang), w.kv[gang.RecordKey(a.Run.Gang)])
@@ -151,8 +152,8 @@ func (w *world) goesOn(k *simKeeper, a msg.StartRun) {
 	}
 }
 
-// find and drop are calls to the blob store.
-func (w *world) find(a msg.FindSaved) {
+// findSaved and dropSaved simulate calls to the blob store.
+func (w *world) findSaved(a msg.FindSaved) {
 	if w.storeDown {
 		w.post("call "+string(a.Run.Gang), msg.SavedFound{Run: a.Run, Err: errors.New("the store does not answer")})
 		return
@@ -166,7 +167,7 @@ func (w *world) find(a msg.FindSaved) {
 	w.post("call "+string(a.Run.Gang), msg.SavedFound{Run: a.Run, Saved: found})
 }
 
-func (w *world) drop(a msg.DropSaved) {
+func (w *world) dropSaved(a msg.DropSaved) {
 	if w.storeDown {
 		w.post("call "+string(a.Gang), msg.SavedDropped{Gang: a.Gang, Err: errors.New("the store does not answer")})
 		return

@@ -24,7 +24,7 @@ func (w *world) storesSecret(id gang.ID) bool {
 }
 
 func TestSecrets_LastOnlyUntilTheGangEnds(t *testing.T) {
-	w := keepsTwo(t, 810)
+	w := twoFinishedWorld(t, 810)
 	id := w.submit(specWithSecret())
 	w.restart(2)
 	g := w.core.gangs.Get(id)
@@ -39,7 +39,7 @@ func TestSecrets_LastOnlyUntilTheGangEnds(t *testing.T) {
 	if w.storesSecret(id) {
 		t.Error("Consul still has the secret")
 	}
-	w.ends(2)
+	w.runToSuccess(2)
 	w.until(2, "archived", func() bool { return w.core.gangs.Get(id) == nil })
 	if got := w.archived[id]; bytes.Contains(gang.Encode(got), []byte(secretValue)) || !slices.Equal(got.Spec.SecretNames(), []string{"HF_TOKEN"}) {
 		t.Errorf("archived %s", gang.Encode(got))
@@ -47,7 +47,7 @@ func TestSecrets_LastOnlyUntilTheGangEnds(t *testing.T) {
 }
 
 func TestSecrets_AreErasedAtFailoverIfLeftBehind(t *testing.T) {
-	w := keepsTwo(t, 810)
+	w := twoFinishedWorld(t, 810)
 	id := w.submit(specWithSecret())
 	stored := w.kv[gang.SpecKey(id)]
 	w.until(2, "success", func() bool { return w.ended[id] == gang.Succeeded })

@@ -32,7 +32,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 		"request too large": {count: 100, gpus: 1, asks: 100},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 1, 2, 2)
+			w := readyWorld(t, 1, 2, 2)
 			spec := simSpec(c.count*c.gpus, c.gpus)
 			w.inDatacenters("a", "b")
 			c.overrides.Jobspec = &gang.Jobspec{ShareNodes: !c.distinct}
@@ -43,7 +43,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 			w.must(template.Admit(&spec))
 			in := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1}
 			_, planned := w.core.View().DryRun(in)
-			w.tell(in)
+			w.send(in)
 			if err := w.answers[1].Err; (err != nil) != (c.want == nil) || (planned != nil) != (c.want == nil) {
 				t.Fatalf("submit: %v; plan: %v", err, planned)
 			} else if c.want == nil {
@@ -66,17 +66,17 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 
 func TestShareNodes_AJobThatNomadWouldRunStartsOrIsRefused(t *testing.T) {
 	for count := 1; count <= 12; count++ {
-		w := ready(t, 1, 2, 2)
+		w := readyWorld(t, 1, 2, 2)
 		spec := simSpec(count, 1)
 		w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b", "GPU-c", "GPU-d"}})
 		w.inDatacenters("other", "b", "b") // it may use nodes of 8 and 4 GPUs
-		w.tell(msg.Inventory{GPUs: w.nodes[2].gpus()})
-		w.tell(msg.DriverUp{UUIDs: w.nodes[2].uuids})
+		w.send(msg.Inventory{GPUs: w.nodes[2].gpus()})
+		w.send(msg.DriverUp{UUIDs: w.nodes[2].uuids})
 		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
 		template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("b"))}
 		in := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1}
 		_, planned := w.core.View().DryRun(in)
-		w.tell(in)
+		w.send(in)
 		if a := w.answers[1]; isRefusal(a.Err, "gpus") != (count > 8) || (planned != nil) != (count > 8) {
 			t.Errorf("%d members: submit: %v; plan: %v", count, a.Err, planned)
 		} else if a.Err == nil {
@@ -86,7 +86,7 @@ func TestShareNodes_AJobThatNomadWouldRunStartsOrIsRefused(t *testing.T) {
 }
 
 func TestShareNodes_AJobThatLacksSuitableNodesWaits(t *testing.T) {
-	for name, spoil := range map[string]func(*msg.NodeView){
+	for name, mutate := range map[string]func(*msg.NodeView){
 		"memory":   func(v *msg.NodeView) { v.Capacity.MemoryMiB = 300 },
 		"topology": func(v *msg.NodeView) { v.Domains = []string{"far"} },
 		"GPU model": func(v *msg.NodeView) {
@@ -96,20 +96,20 @@ func TestShareNodes_AJobThatLacksSuitableNodesWaits(t *testing.T) {
 			}
 		},
 	} {
-		w := ready(t, 1, 3, 3)
+		w := readyWorld(t, 1, 3, 3)
 		spec := simSpec(12, 1)
 		w.inDatacenters("other", "b")
 		v := w.view(2, 3)
 		v.Capacity.MemoryMiB = 1000
 		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: "b", Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
-		spoil(&v)
-		w.tell(msg.NodeChanged{Node: v})
+		mutate(&v)
+		w.send(msg.NodeChanged{Node: v})
 		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
 		spec.Topology.Require = "leaf"
 		spec.Overrides.Resources.MemoryMiB = 100
 		template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("b")), Overrides: &gang.OverridePolicy{Allow: gang.OverrideNames}}
 		template.Fill(&spec)
-		w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
+		w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
 		if a := w.answers[1]; a.Err != nil || w.state(a.Statuses[0].ID) != gang.Queued {
 			t.Errorf("%s: got %+v", name, a)
 		}

@@ -10,25 +10,25 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-func (w *world) shutsDown(n *simNode) {
-	w.tell(msg.DriverUp{UUIDs: n.uuids, ShuttingDown: true, ShutdownIn: 5 * time.Minute})
+func (w *world) reportShutdown(n *simNode) {
+	w.send(msg.DriverUp{UUIDs: n.uuids, ShuttingDown: true, ShutdownIn: 5 * time.Minute})
 }
 
 func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
 	for name, spec := range map[string]gang.Spec{
-		"with checkpoints":    saver("production", 16, 8),
+		"with checkpoints":    checkpointedSpec("production", 16, 8),
 		"without checkpoints": simSpec(16, 8),
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := endlessWorld(t, 4)
 			spec.InfraRetries = 0
 			id, keepers := w.running(2, spec)
-			w.steps(id, 1)
+			w.awaitStep(id, 1)
 			g := w.core.gangs.Get(id)
 			node := keepers[1].node
 			began := w.now
 			reached := g.Progress().Step
-			w.shutsDown(node)
+			w.reportShutdown(node)
 			w.until(2, "the second attempt runs", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
 			w.until(2, "the lane has closed", func() bool { return w.keepers[keepers[1].lane] == nil })
 
@@ -53,18 +53,18 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 		"the host stops the lane": func(w *world, here, _ *simKeeper) { w.stopTask(here, "Nomad stopped the task") },
 		"a peer crashes":          func(w *world, _, peer *simKeeper) { w.failAttempt(peer, "crash") },
 		"the host is back without the lane": func(w *world, here, _ *simKeeper) {
-			w.tell(msg.KeeperGone{Keeper: here.id()})
+			w.send(msg.KeeperGone{Keeper: here.id()})
 			delete(w.keepers, here.lane)
-			w.tell(msg.DriverUp{UUIDs: here.node.uuids, LiveLanes: []gang.LaneID{}})
+			w.send(msg.DriverUp{UUIDs: here.node.uuids, LiveLanes: []gang.LaneID{}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := endlessWorld(t, 4)
-			id, keepers := w.running(2, saver("production", 16, 8))
-			w.steps(id, 1)
+			id, keepers := w.running(2, checkpointedSpec("production", 16, 8))
+			w.awaitStep(id, 1)
 			keepers[0].hung = true
 			keepers[1].hung = true // the save never completes
-			w.shutsDown(keepers[1].node)
+			w.reportShutdown(keepers[1].node)
 			w.wait(time.Second)
 			w.wantRunning(id)
 			end(w, keepers[1], keepers[0])
@@ -85,7 +85,7 @@ func TestShutdown_DuringAnOutageOfTheAgentsIsFree(t *testing.T) {
 		k := keepers[0]
 		delete(w.keepers, k.lane)
 		w.restart(2)
-		w.tell(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: failed}}})
+		w.send(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: failed}}})
 		w.until(2, "a second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 		w.wantFailures(id, retries)
 	}
@@ -94,9 +94,9 @@ func TestShutdown_DuringAnOutageOfTheAgentsIsFree(t *testing.T) {
 // A silent host may still be waiting for its gangs, so they are not replaced any sooner.
 func TestShutdown_SilenceReplacesNothingEarly(t *testing.T) {
 	w := endlessWorld(t, 2)
-	id, keepers := w.running(2, saver("production", 8, 8))
-	w.steps(id, 1)
-	w.shutsDown(keepers[0].node)
+	id, keepers := w.running(2, checkpointedSpec("production", 8, 8))
+	w.awaitStep(id, 1)
+	w.reportShutdown(keepers[0].node)
 	w.disconnect(keepers...)
 	w.wait(30 * time.Second)
 	w.wantRunning(id)
@@ -104,7 +104,7 @@ func TestShutdown_SilenceReplacesNothingEarly(t *testing.T) {
 
 func TestShutdown_TheNodeReturnsByItself(t *testing.T) {
 	w := endlessWorld(t, 1)
-	w.shutsDown(w.nodes[0])
+	w.reportShutdown(w.nodes[0])
 	id := w.submit(simSpec(8, 8))
 	w.wait(5 * time.Second)
 	if n := w.firstNode(); n.State != cluster.NodeDraining || w.state(id) != gang.Queued {

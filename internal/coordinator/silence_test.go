@@ -11,9 +11,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// endlessWorld has runs that never end by themselves.
+// endlessWorld returns a world whose runs never end by themselves.
 func endlessWorld(t *testing.T, nodes int) *world {
-	w := ready(t, 35, nodes, 2)
+	w := readyWorld(t, 35, nodes, 2)
 	w.runSteps = 1_000_000
 	return w
 }
@@ -22,23 +22,23 @@ func (w *world) disconnect(keepers ...*simKeeper) {
 	for _, k := range keepers {
 		k.cut = true
 		k.node.silent = true
-		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
-		w.tell(msg.KeeperGone{Keeper: k.id()})
+		w.send(msg.HostSilent{UUIDs: k.node.uuids})
+		w.send(msg.KeeperGone{Keeper: k.id()})
 	}
 }
 
 func (w *world) heal(k *simKeeper) {
 	k.cut = false
 	k.node.silent = false
-	w.tell(msg.HostHeard{UUIDs: k.node.uuids})
-	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, WritesVolume: w.writesVolume, LocalHost: !w.onNFS})
+	w.send(msg.HostHeard{UUIDs: k.node.uuids})
+	w.send(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, WritesVolume: w.writesVolume, LocalHost: !w.onNFS})
 }
 
-// wait lets only time pass.
+// wait advances time by d, with ticks but no other inputs.
 func (w *world) wait(d time.Duration) {
 	for range d / time.Second {
 		w.now = w.now.Add(time.Second)
-		w.tell(msg.Tick{})
+		w.send(msg.Tick{})
 	}
 }
 
@@ -100,7 +100,7 @@ func TestSilence_ProgressOutweighsIt(t *testing.T) {
 	id, keepers := w.running(2, spec)
 	w.disconnect(keepers[1])
 	for step := range 600 {
-		w.tell(msg.KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: msg.RankStep{Rank: keepers[0].first, I: step + 100}})
+		w.send(msg.KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: msg.RankStep{Rank: keepers[0].first, I: step + 100}})
 		w.wait(time.Second)
 	}
 	w.wantRunning(id)
@@ -116,7 +116,7 @@ func TestSilence_APeerFails(t *testing.T) {
 		if silentFirst {
 			w.disconnect(keepers[1])
 		}
-		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
+		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 		w.disconnect(keepers[1])
 		w.wait(reconnectGrace)
 		w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
@@ -161,9 +161,9 @@ func TestSilence_ManyDisconnectedKeepersAreWidespread(t *testing.T) {
 	for range 4 {
 		id, _ = w.running(2, simSpec(8, 8))
 	}
-	for _, k := range w.keepersInOrder() { // their hosts are still heard
+	for _, k := range w.keepersInOrder() { // their hosts stay connected
 		k.cut = true
-		w.tell(msg.KeeperGone{Keeper: k.id()})
+		w.send(msg.KeeperGone{Keeper: k.id()})
 	}
 	w.wait(maxOutageDelay - time.Second)
 	w.wantRunning(id)
@@ -187,7 +187,7 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 		"the keeper returns": (*world).heal,
 		"the node reboots": func(w *world, k *simKeeper) {
 			delete(w.keepers, k.lane)
-			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+			w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
 		},
 		"Nomad sees the exit": func(w *world, k *simKeeper) { w.endKeeper(k, nil) },
 	} {
@@ -198,9 +198,9 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 			w.disconnect(k)
 			w.wait(2 * time.Minute)
 			charged := w.core.gangs.Get(id).Record().GPUMillis
-			w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
-			w.tell(msg.HostHeard{UUIDs: k.node.uuids})
-			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
+			w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
+			w.send(msg.HostHeard{UUIDs: k.node.uuids})
+			w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
 			w.wait(time.Hour)
 			if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Queued || charged == 0 || rec.GPUMillis != charged {
 				t.Fatalf("the gang is %s, and was charged %d and then %d", rec.State, charged, rec.GPUMillis)
@@ -217,7 +217,7 @@ func TestSilence_ARebootNeedsNoTimeout(t *testing.T) {
 	id, keepers := w.running(2, simSpec(8, 8))
 	w.disconnect(keepers[0])
 	delete(w.keepers, keepers[0].lane)
-	w.tell(msg.DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
+	w.send(msg.DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
 	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 }
 
@@ -226,7 +226,7 @@ func TestSilence_AWritableVolumeIsNeverShared(t *testing.T) {
 	w.writesVolume = true
 	id, keepers := w.running(2, simSpec(16, 8))
 	w.disconnect(keepers[1])
-	w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
+	w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 	stopped := w.now.Add(2 * time.Minute)
 	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 	if !w.now.After(stopped) {
@@ -248,9 +248,9 @@ func TestSilence_MaxRunSparesWorkThatFinishedDuringAnOutage(t *testing.T) {
 }
 
 func TestSilence_BeforeAdmissionRequeuesWithoutARetry(t *testing.T) {
-	w := ready(t, 35, 2, 2)
+	w := readyWorld(t, 35, 2, 2)
 	id := w.submit(simSpec(8, 8))
-	w.tell(msg.HostSilent{UUIDs: w.core.gangs.Get(id).Lanes()[0].UUIDs()})
+	w.send(msg.HostSilent{UUIDs: w.core.gangs.Get(id).Lanes()[0].UUIDs()})
 	w.wait(reconnectGrace)
 	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
 }
@@ -263,7 +263,7 @@ func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
 	w.until(2, "deciding", w.core.step.Deciding)
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
 	k := w.keepersInOrder()[0]
-	w.tell(msg.DriverDown{UUIDs: k.node.uuids})
+	w.send(msg.DriverDown{UUIDs: k.node.uuids})
 	w.wait(time.Minute)
 	w.disconnect(k)
 	w.wait(time.Minute)
@@ -293,7 +293,7 @@ func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
 func TestSilence_LeavingTheNodePoolIsNoEvidence(t *testing.T) {
 	w := endlessWorld(t, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
-	w.tell(msg.NodeRemoved{ID: keepers[0].node.id})
+	w.send(msg.NodeRemoved{ID: keepers[0].node.id})
 	w.disconnect(keepers[0])
 	w.wait(time.Minute)
 	w.wantRunning(id)
@@ -304,7 +304,7 @@ func TestFailover_AWrongNamespaceStopsNothing(t *testing.T) {
 	id, _ := w.running(2, simSpec(16, 8))
 	clear(w.jobs)
 	w.restart(2)
-	w.pass(time.Minute)
+	w.tickFor(time.Minute)
 	w.wantRunning(id)
 }
 
@@ -314,16 +314,16 @@ func TestFailover_ADrainDuringTheOutageSpendsNoRetry(t *testing.T) {
 	k := keepers[0]
 	delete(w.keepers, k.lane)
 	w.restart(2)
-	w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
-	w.tell(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}}})
+	w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+	w.send(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}}})
 	w.await(id, gang.Running)
 	w.wantFailures(id, 0)
 }
 
 func TestSilence_ALostOrphanReleasesItsGang(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, keepers := w.forgetAttempt()
-	w.stillRun(keepers)
+	w := readyWorld(t, 700, 2, 2)
+	id, keepers := w.restoreBeforeAttempt()
+	w.wantStillRunning(keepers)
 	w.disconnect(keepers[0])
 	w.wait(3 * time.Minute)
 	w.await(id, gang.Running)

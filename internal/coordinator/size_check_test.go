@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// A submission of the same gang gives the right answer.
+// The expected result is that of submitting the same gang.
 func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 	for name, c := range map[string]struct {
 		privateNetwork bool
@@ -24,7 +24,7 @@ func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 		"the tier limits":         {tierLimit: 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 1, 2, 2)
+			w := readyWorld(t, 1, 2, 2)
 			w.setPolicy(policy.Rules{Tiers: map[string]policy.Tier{simSpec(1, 0).Tier: {MaxGPUs: c.tierLimit}}})
 			template := msg.Template{Version: w.version, PrivateNetwork: c.privateNetwork, MaxGPUs: c.templateLimit}
 			refused := 0
@@ -34,7 +34,7 @@ func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				w.tell(msg.SubmitRequest{Specs: specs, Templates: map[string]msg.Template{specs[0].Template: template}, Reply: 900 + reply})
+				w.send(msg.SubmitRequest{Specs: specs, Templates: map[string]msg.Template{specs[0].Template: template}, Reply: 900 + reply})
 				submitted := w.answers[900+reply].Err
 				if (submitted != nil) != (len(refusals) == 1) {
 					t.Fatalf("%d GPUs: the check gives %v, but a submission %v", gpus, refusals, submitted)

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// simSpool is what a node keeps of the ordinary programs that have ended on it.
+// simSpool holds a node's uploads and exit records of ordinary programs.
 type simSpool struct {
 	uploads []msg.PendingUpload
 	exits   []msg.RecordedExit
@@ -26,7 +26,7 @@ type simDelivery struct {
 // programWorld runs an ordinary program with a member on each of its first nodes. It ends only when the test says so.
 func programWorld(t *testing.T, nodes, members int) (*world, gang.ID, []*simKeeper) {
 	w := endlessWorld(t, nodes)
-	w.mute = true
+	w.noProtocol = true
 	spec := simSpec(8*members, 8)
 	spec.Tier = "background"
 	spec.LostAfter = 2 * time.Minute
@@ -36,7 +36,7 @@ func programWorld(t *testing.T, nodes, members int) (*world, gang.ID, []*simKeep
 	return w, id, keepers
 }
 
-// findDeliveries does what the agent does before it writes a manifest.
+// findDeliveries simulates the agent's check for uploads before it writes a manifest.
 func (w *world) findDeliveries(m *msg.Manifest) error {
 	for _, member := range m.Uploading {
 		if w.storeDown {
@@ -65,14 +65,15 @@ func (w *world) exit(k *simKeeper, code int) []msg.Input {
 // exitAndReport ends a program, whose keeper sends its last reports.
 func (w *world) exitAndReport(k *simKeeper, code int) {
 	for _, report := range w.exit(k, code) {
-		w.tell(report)
+		w.send(report)
 	}
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id()})
 	w.hello(k.node)
 }
 
-// exitUnheard ends a program, whose keeper only records its last reports. It returns Nomad's report, which is not sent.
-func (w *world) exitUnheard(k *simKeeper, code int) msg.Input {
+// exitUnreported ends a program whose keeper can only record its last reports on the node. It returns Nomad's report,
+// which is not sent.
+func (w *world) exitUnreported(k *simKeeper, code int) msg.Input {
 	w.now = w.now.Add(time.Millisecond)
 	exit := msg.RecordedExit{Lane: k.lane}
 	if code != 0 {
@@ -83,7 +84,7 @@ func (w *world) exitUnheard(k *simKeeper, code int) msg.Input {
 	}
 	k.node.spool.exits = append(k.node.spool.exits, exit)
 	delete(w.keepers, k.lane)
-	job := w.jobs[k.job].shown(k.job)
+	job := w.jobs[k.job].view(k.job)
 	job.Ended = true
 	job.Failed = code != 0
 	return msg.LaneJobChanged{Job: job}
@@ -97,7 +98,7 @@ func (w *world) upload(k *simKeeper, run msg.Run) {
 	w.hello(k.node)
 }
 
-// flush delivers all messages and carries out all calls, while no keeper works and no time passes.
+// flush delivers all messages and performs all calls, while no keeper works and no time passes.
 func (w *world) flush() {
 	for len(w.mail)+len(w.calls) > 0 {
 		for _, key := range slices.Sorted(maps.Keys(w.calls)) {
@@ -107,14 +108,14 @@ func (w *world) flush() {
 		w.mail = make(map[string][]msg.Input)
 		for _, source := range slices.Sorted(maps.Keys(mail)) {
 			for _, in := range mail[source] {
-				w.tell(in)
+				w.send(in)
 			}
 		}
 	}
 }
 
-// live lets time pass, in which the reachable nodes repeat their reports.
-func (w *world) live(d time.Duration) {
+// runWithReports advances time by d, while the reachable nodes repeat their reports.
+func (w *world) runWithReports(d time.Duration) {
 	for second := range d / time.Second {
 		for _, n := range w.nodes {
 			if second%20 == 0 && !n.silent {
@@ -137,7 +138,7 @@ func (w *world) wantAttempt(id gang.ID, state gang.State, attempt int) {
 // wantOwnExit waits for a gang's end, which must be that of an undisturbed program with this exit code.
 func (w *world) wantOwnExit(id gang.ID, keepers []*simKeeper, code int) {
 	w.t.Helper()
-	w.live(10 * time.Second)
+	w.runWithReports(10 * time.Second)
 	state := gang.Failed
 	party := gang.PartyGang
 	if code == 0 {
@@ -147,7 +148,7 @@ func (w *world) wantOwnExit(id gang.ID, keepers []*simKeeper, code int) {
 		for _, k := range keepers {
 			w.upload(k, k.run)
 		}
-		w.live(10 * time.Second)
+		w.runWithReports(10 * time.Second)
 	}
 	w.wantAttempt(id, state, 1)
 	r := w.core.gangs.Get(id).Record()

@@ -25,13 +25,13 @@ func stoppingSlowly(t *testing.T, cause string) (w *world, k *simKeeper, id, nex
 	id, keepers := w.running(2, first)
 	k = keepers[0]
 	k.hung = true
-	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, StopTimeout: longStop})
+	w.send(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, StopTimeout: longStop})
 	next = w.submit(second)
 	if cause == "cancel" {
-		w.tell(w.cancelRequest(id))
+		w.send(w.cancelRequest(id))
 	}
 	w.until(2, "the yield", w.core.lanes.Get(k.lane).Yielding)
-	w.pass(longStop - time.Second)
+	w.tickFor(longStop - time.Second)
 	if !w.state(id).Placed() || w.state(next) != gang.Queued {
 		t.Fatalf("during the stop, the gangs are %s and %s", w.state(id), w.state(next))
 	}
@@ -43,23 +43,23 @@ func TestStopTimeout_TheNextGangWaitsAndStarts(t *testing.T) {
 		for name, end := range map[string]func(*world, *simKeeper){
 			"answer": nil,
 			"retire": func(w *world, k *simKeeper) {
-				w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeYielded, Closing: true})
+				w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeYielded, Closing: true})
 			},
-			"exit":     func(w *world, k *simKeeper) { w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run}) },
+			"exit":     func(w *world, k *simKeeper) { w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run}) },
 			"failover": func(w *world, _ *simKeeper) { w.failOver() },
 		} {
 			t.Run(cause+"/"+name, func(t *testing.T) {
 				w, k, id, next := stoppingSlowly(t, cause)
 				if end == nil {
 					k.hung = false
-					w.yields(k, msg.YieldRun{Run: k.run})
+					w.yieldRun(k, msg.YieldRun{Run: k.run})
 				} else {
 					end(w, k)
 					w.runFor(closeWithin / 2)
 					if w.state(next) != gang.Queued {
 						t.Fatalf("the next gang is %s while processes remain", w.state(next))
 					}
-					w.wake(k)
+					w.unhang(k)
 				}
 				w.await(next, gang.Running)
 				if warm := w.core.gangs.Get(next).Members()[0].Lane == k.lane; warm != (end == nil) {
@@ -75,7 +75,7 @@ func TestStopTimeout_TheNextGangWaitsAndStarts(t *testing.T) {
 
 func TestStopTimeout_ALaneThatOutlivesItIsAbandoned(t *testing.T) {
 	w, _, id, next := stoppingSlowly(t, "cancel")
-	w.pass(closeWithin + 2*time.Second)
+	w.tickFor(closeWithin + 2*time.Second)
 	if w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
 		t.Errorf("the gangs are %s and %s", w.state(id), w.state(next))
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// stillRun fails unless the keepers are all there are, and busy, after some time.
-func (w *world) stillRun(keepers []*simKeeper) {
+// wantStillRunning checks that, a minute later, the keepers are still busy and their nodes take no gangs.
+func (w *world) wantStillRunning(keepers []*simKeeper) {
 	w.t.Helper()
 	w.runSteps = 1 << 30
-	w.pass(time.Minute)
+	w.tickFor(time.Minute)
 	w.until(2, "no news", func() bool { return len(w.mail["nomad"]) == 0 })
 	for _, k := range keepers {
 		if w.keepers[k.lane] != k || k.state != msg.KeeperBusy || w.jobs[k.job] == nil {
@@ -28,22 +28,22 @@ func (w *world) stillRun(keepers []*simKeeper) {
 	w.runSteps = 50
 }
 
-func playForgottenGang(t *testing.T, w *world) {
+func checkRestoreWithoutGang(t *testing.T, w *world) {
 	snapshot := maps.Clone(w.kv)
 	w.runSteps = 1 << 30
 	id, keepers := w.running(2, simSpec(16, 8))
-	w.setBack(snapshot)
+	w.restoreSnapshot(snapshot)
 	w.until(2, "Nomad's list", func() bool { return w.core.strays.Listed() })
 	next := w.submit(simSpec(16, 8))
-	w.stillRun(keepers)
+	w.wantStillRunning(keepers)
 	if census := w.core.View().Census(); census.Orphans[keepers[0].lane].Gang != id || w.state(next) != gang.Queued {
 		t.Errorf("orphans %v, and the next gang is %s", census.Orphans, w.state(next))
 	}
 	w.succeedsIn(next, 1)
 }
 
-// forgetAttempt restores a snapshot in which a running gang of one node is still queued.
-func (w *world) forgetAttempt() (gang.ID, []*simKeeper) {
+// restoreBeforeAttempt restores a snapshot in which a running gang of one node is still queued.
+func (w *world) restoreBeforeAttempt() (gang.ID, []*simKeeper) {
 	first, _ := w.running(2, simSpec(16, 8))
 	id := w.submit(simSpec(8, 8))
 	queued := w.kv[gang.RecordKey(id)]
@@ -54,13 +54,13 @@ func (w *world) forgetAttempt() (gang.ID, []*simKeeper) {
 	maps.DeleteFunc(snapshot, func(key string, _ []byte) bool { return strings.HasPrefix(key, "lanes/") })
 	snapshot[gang.RecordKey(id)] = queued
 	keepers := w.keepersInOrder()
-	w.setBack(snapshot)
+	w.restoreSnapshot(snapshot)
 	return id, keepers
 }
 
-func playForgottenAttempt(t *testing.T, w *world) {
-	id, keepers := w.forgetAttempt()
-	w.stillRun(keepers)
+func checkRestoreWithoutAttempt(t *testing.T, w *world) {
+	id, keepers := w.restoreBeforeAttempt()
+	w.wantStillRunning(keepers)
 	if s := w.core.View().Gang(id); s.Attempt != 0 || !mentions(s.Reason, "doctor -fix") {
 		t.Errorf("beside a free node it is %s in attempt %d: %s", s.State, s.Attempt, s.Reason)
 	}
@@ -68,23 +68,23 @@ func playForgottenAttempt(t *testing.T, w *world) {
 }
 
 func TestStrays_CancelStopsOrphan(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, _ := w.forgetAttempt()
-	w.tell(msg.CancelRequest{ID: id})
+	w := readyWorld(t, 700, 2, 2)
+	id, _ := w.restoreBeforeAttempt()
+	w.send(msg.CancelRequest{ID: id})
 	w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
 }
 
 func TestStrays_StoppedJobFreesNode(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	_, keepers := w.forgetAttempt()
-	w.purgedBy(keepers[0].job, keepers[0].lane)
+	w := readyWorld(t, 700, 2, 2)
+	_, keepers := w.restoreBeforeAttempt()
+	w.purgeExternally(keepers[0].job, keepers[0].lane)
 	w.until(2, "the orphan's end", func() bool { return w.keepers[keepers[0].lane] == nil })
 	if !w.core.engine.Cluster().Node(keepers[0].node.id).Schedulable {
 		t.Error("its node takes no gangs")
 	}
 }
 
-func playLaneOfAnother(_ *testing.T, w *world) {
+func checkLaneRunsAnotherGang(_ *testing.T, w *world) {
 	w.laneIdle = time.Hour
 	w.restart(2)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
@@ -94,13 +94,13 @@ func playLaneOfAnother(_ *testing.T, w *world) {
 	w.runSteps = 1 << 30
 	_, keepers := w.running(2, simSpec(16, 8)) // in the same lanes
 	w.laneIdle = 0
-	w.setBack(snapshot)
-	w.stillRun(keepers)
+	w.restoreSnapshot(snapshot)
+	w.wantStillRunning(keepers)
 	w.succeedsIn(id, 2)
 	w.wantFailures(id, 0)
 }
 
-func playForeignLane(t *testing.T, w *world) {
+func checkForeignLane(t *testing.T, w *world) {
 	node := w.nodes[0].id
 	var jobs []msg.LaneJob
 	for _, id := range []gang.LaneID{gang.SealKey("other").Installation().LaneID("a", gang.Fence{}, 1, 0), "0123456789abcdef"} {
@@ -130,8 +130,8 @@ func playForeignLane(t *testing.T, w *world) {
 }
 
 func TestDisplaced_OtherNodePool(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: "gangd.ddim.n.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "of another pool"}})
+	w := readyWorld(t, 700, 2, 2)
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: "gangd.ddim.n.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "of another pool"}})
 	if v := w.core.View(); v.Displaced() != nil || len(v.core.strays.Conditions()) > 0 {
 		t.Errorf("displaced by %v, conditions %v", v.Displaced(), v.core.strays.Conditions())
 	}

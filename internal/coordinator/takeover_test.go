@@ -6,16 +6,16 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A gang whose lane's record is damaged while gangd is away is stopped whole,
-// and starts again: elsewhere, or where it was once its keepers are gone.
-func TestAGangWhoseLanesRecordIsDamagedStartsAgain(t *testing.T) {
+// If a lane's record is corrupted while gangd is down, the whole gang stops. It restarts elsewhere, or on the same
+// nodes once its keepers are gone.
+func TestFailover_RestartsGangWithCorruptLane(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		state gang.State
 		nodes int
 	}{{"running", gang.Running, 4}, {"running, and no other nodes", gang.Running, 2}, {"launching", gang.Launching, 4}} {
 		t.Run(c.name, func(t *testing.T) {
-			w := ready(t, 7, c.nodes, 2)
+			w := readyWorld(t, 7, c.nodes, 2)
 			id := w.submit(simSpec(16, 8))
 			w.until(2, "placed", func() bool { return w.state(id) == c.state })
 			member := w.core.gangs.Get(id).Members()[1]

@@ -19,7 +19,7 @@ func (w *world) inDatacenters(names ...string) {
 		v := w.view(i, 2)
 		v.Capacity.MemoryMiB = 1000
 		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: name, Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
-		w.tell(msg.NodeChanged{Node: v})
+		w.send(msg.NodeChanged{Node: v})
 	}
 }
 
@@ -35,14 +35,14 @@ func TestGangsFollowTheNodesOfTheirTemplate(t *testing.T) {
 	for name, repair := range map[string]func(*world){
 		"the node changes": func(w *world) { w.inDatacenters("a", "b", "z") },
 		"the template changes": func(w *world) {
-			w.tell(msg.TemplatePlacement{Name: "ddim", Version: 3, Requirements: onlyDatacenter("c")})
+			w.send(msg.TemplatePlacement{Name: "ddim", Version: 3, Requirements: onlyDatacenter("c")})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 1, 3, 2)
+			w := readyWorld(t, 1, 3, 2)
 			w.inDatacenters("a", "b", "c")
-			w.tell(msg.TemplatePlacement{Name: "ddim", Version: 2, Requirements: onlyDatacenter("z")})
-			w.tell(msg.TemplatePlacement{Name: "ddim", Version: 1}) // stale
+			w.send(msg.TemplatePlacement{Name: "ddim", Version: 2, Requirements: onlyDatacenter("z")})
+			w.send(msg.TemplatePlacement{Name: "ddim", Version: 1}) // stale
 			id := w.submit(simSpec(8, 8))
 			code, why, _, _ := w.core.engine.Explainer(w.now).Explain(id)
 			if code != gang.CodeConstraint || !strings.Contains(why, `datacenters = ["z"]`) || !w.reportsCondition("0 of 3 nodes") {
@@ -57,7 +57,7 @@ func TestGangsFollowTheNodesOfTheirTemplate(t *testing.T) {
 }
 
 func TestMemberSizeFollowsTheNodesOfTheTemplate(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b"}})
 	w.inDatacenters("a", "a", "small")
 	spec := simSpec(8, 0)
@@ -74,10 +74,10 @@ func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
 			return msg.LaneJobChanged{Job: msg.LaneJob{Lane: l, Allocation: "a", Ended: true, Failed: true, WrongGPUs: true}}
 		},
 	} {
-		w := ready(t, 1, 1, 2)
+		w := readyWorld(t, 1, 1, 2)
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
-		w.tell(input(g.Members()[0].Lane))
-		w.pass(blockedAfter + time.Second)
+		w.send(input(g.Members()[0].Lane))
+		w.tickFor(blockedAfter + time.Second)
 		if state := w.core.View().Nodes()[0].State; state != cluster.NodeReady || g.Failures() != 0 || len(g.Avoid()) != 1 {
 			t.Errorf("%s: the node is %s, and the gang %+v", name, state, g.Record())
 		}
@@ -85,14 +85,14 @@ func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
 }
 
 func TestAnUnreadableVariableFailsTheGangEarly(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: g.Members()[0].Lane, Allocation: "a", MissingVariable: "nomad/jobs/ddim"}})
-	w.pass(variableGrace / 2)
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Lane: g.Members()[0].Lane, Allocation: "a", MissingVariable: "nomad/jobs/ddim"}})
+	w.tickFor(variableGrace / 2)
 	if g.State() != gang.Launching {
 		t.Fatalf("a slow read made the gang %s", g.State())
 	}
-	w.pass(variableGrace)
+	w.tickFor(variableGrace)
 	if !strings.Contains(g.Why(), variableRemedy) || !w.reportsCondition("nomad/jobs/ddim") {
 		t.Fatalf("the gang is %s: %s", g.State(), g.Why())
 	}
@@ -117,7 +117,7 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		"never fits":       {msg.BlockedGroup{Count: 1, Devices: gpus(9)}, 4},
 		"other datacenter": {msg.BlockedGroup{Count: 1, Devices: gpus(2), Requirements: onlyDatacenter("z")}, 4},
 	} {
-		w := ready(t, 1, 2, 2)
+		w := readyWorld(t, 1, 2, 2)
 		w.laneIdle = time.Hour
 		w.restart(2)
 		w.until(2, "the first decision", w.core.step.Deciding)
@@ -134,13 +134,13 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		}
 		w.until(2, "four idle lanes", func() bool { return idle() == 4 })
 		w.inDatacenters("a", "b")
-		w.tell(msg.TemplatePlacement{Name: "ddim", Version: 1, Need: gang.Need{MemoryMiB: 400}})
-		w.tell(msg.JobsBlocked{Groups: []msg.BlockedGroup{tc.group}})
+		w.send(msg.TemplatePlacement{Name: "ddim", Version: 1, Need: gang.Need{MemoryMiB: 400}})
+		w.send(msg.JobsBlocked{Groups: []msg.BlockedGroup{tc.group}})
 		if reported := w.reportsCondition("blocked by idle lanes"); reported != (tc.idle < 4) {
 			t.Errorf("%s: reported as blocked by idle lanes: %t", name, reported)
 		}
 		for range 6 { // the job stays blocked
-			w.pass(yieldInterval / 2)
+			w.tickFor(yieldInterval / 2)
 		}
 		if w.reportsCondition("blocked by idle lanes") {
 			t.Errorf("%s: still reported after the lanes have closed", name)
@@ -153,9 +153,9 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 
 func TestLaneOpened_DeniedVolume(t *testing.T) {
 	for err, want := range map[error]failure.Kind{msg.ErrGangDenied: failure.Fatal, msg.ErrTemplateDenied: failure.TemplateUnavailable} {
-		w := ready(t, 1, 1, 2)
+		w := readyWorld(t, 1, 1, 2)
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
-		w.tell(msg.LaneOpened{Lane: g.Members()[0].Lane, Err: err})
+		w.send(msg.LaneOpened{Lane: g.Members()[0].Lane, Err: err})
 		if g.Failure() != want || (len(w.core.templates.Conditions()) > 0) != (want != failure.Fatal) {
 			t.Errorf("%v: the failure is %q; template faults: %v", err, g.Failure(), w.core.templates.Conditions())
 		}
@@ -164,11 +164,11 @@ func TestLaneOpened_DeniedVolume(t *testing.T) {
 
 // After a reboot, Nomad can count a GPU as used by an allocation that no longer runs.
 func TestNotPlaced_TriesOtherGPUsOfTheNode(t *testing.T) {
-	w := ready(t, 1, 1, 2)
+	w := readyWorld(t, 1, 1, 2)
 	g := w.core.gangs.Get(w.submit(simSpec(1, 1)))
 	first := g.Members()[0]
-	w.tell(msg.LaneBlocked{Lane: first.Lane, Reason: "devices: no devices match request"})
-	w.pass(blockedAfter + time.Second)
+	w.send(msg.LaneBlocked{Lane: first.Lane, Reason: "devices: no devices match request"})
+	w.tickFor(blockedAfter + time.Second)
 	w.until(2, "the next attempt", func() bool { return g.Attempt() == 2 })
 	if next := g.Members()[0]; next.GPUs[0] == first.GPUs[0] {
 		t.Errorf("it is on GPU %v again", next.GPUs)

@@ -10,8 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// versions are those that the lanes of a gang's attempt were ordered from, and
-// those in their records.
+// versions returns the template versions in the open orders of a gang's lanes, and those in the lanes' records.
 func (w *world) versions(id gang.ID) (ordered, written []uint64) {
 	for _, m := range w.core.gangs.Get(id).Members() {
 		for _, a := range w.calls[string(m.Lane)] {
@@ -26,16 +25,16 @@ func (w *world) versions(id gang.ID) (ordered, written []uint64) {
 	return ordered, written
 }
 
-// changeTemplate is an operator's; Nomad keeps no older versions than kept.
-func (w *world) changeTemplate(kept uint64) {
+// changeTemplate simulates an operator registering a new version. Nomad keeps no versions before oldest.
+func (w *world) changeTemplate(oldest uint64) {
 	w.version++
-	w.kept = kept
+	w.oldestVersion = oldest
 	w.post("nomad", msg.TemplateSeen{Name: "ddim", Version: w.version})
 }
 
-func TestLanesOfAnAttemptAreOfOneVersionOfTheTemplate(t *testing.T) {
-	w := ready(t, 30, 2, 2)
-	w.version = 7 // the news of it is still under way
+func TestTemplateVersion_IsTheSameForAllLanesOfAnAttempt(t *testing.T) {
+	w := readyWorld(t, 30, 2, 2)
+	w.version = 7 // Nomad's event for it has not arrived yet
 	id := w.submit(simSpec(16, 8))
 	want := []uint64{7, 7}
 	if ordered, written := w.versions(id); !slices.Equal(ordered, want) || !slices.Equal(written, want) {
@@ -60,35 +59,34 @@ func TestLanesOfAnAttemptAreOfOneVersionOfTheTemplate(t *testing.T) {
 	}
 }
 
-// Late news of an older version changes nothing, and neither does news of a
-// job that no gang is of.
-func TestVersionsOfTemplatesOnlyGrow(t *testing.T) {
-	w := ready(t, 31, 2, 2)
+// A late event for an older version is ignored, and so is an event for a job that no gang uses.
+func TestTemplateVersion_NeverDecreases(t *testing.T) {
+	w := readyWorld(t, 31, 2, 2)
 	w.version = 7
 	w.submit(simSpec(1, 1))
-	w.tell(msg.TemplateSeen{Name: "ddim", Version: 6})
-	w.tell(msg.TemplateSeen{Name: "other", Version: 9})
+	w.send(msg.TemplateSeen{Name: "ddim", Version: 6})
+	w.send(msg.TemplateSeen{Name: "other", Version: 9})
 	if names, v := w.core.templates.Names(), w.core.templates.Version("ddim"); len(names) != 1 || v != 7 {
 		t.Errorf("templates %v, version %d", names, v)
 	}
 }
 
-// A version that Nomad no longer keeps is nobody's failure: the gang starts
-// anew, on the same nodes if need be, from what is there.
-func TestAVersionThatIsGoneStartsTheAttemptAnew(t *testing.T) {
-	for name, told := range map[string]bool{"and the next one is known": true, "and nothing is known of the next one": false} {
+// If Nomad no longer has the template version, the gang restarts with the current one, on the same nodes if
+// necessary, and spends no retry.
+func TestTemplateVersion_MissingRestartsTheAttempt(t *testing.T) {
+	for name, notified := range map[string]bool{"and the next one is known": true, "and nothing is known of the next one": false} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 32, 2, 2)
+			w := readyWorld(t, 32, 2, 2)
 			w.version = 7
 			id := w.submit(simSpec(16, 8))
 			w.version = 8
-			w.kept = 8
-			if told {
-				w.tell(msg.TemplateSeen{Name: "ddim", Version: 8})
+			w.oldestVersion = 8
+			if notified {
+				w.send(msg.TemplateSeen{Name: "ddim", Version: 8})
 			}
 			w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 			want := []uint64{8, 8}
-			if !told {
+			if !notified {
 				want = []uint64{0, 0}
 			}
 			if ordered, _ := w.versions(id); !slices.Equal(ordered, want) {
@@ -106,37 +104,36 @@ func TestAVersionThatIsGoneStartsTheAttemptAnew(t *testing.T) {
 	}
 }
 
-// The newest version cannot be gone; what says so is a failure like others, of
-// which there are not too many.
-func TestTheNewestVersionIsNotAskedForWithoutEnd(t *testing.T) {
-	w := ready(t, 33, 2, 2)
+// The newest version cannot be missing, so such an error counts as an ordinary failure, and retries are bounded.
+func TestTemplateVersion_MissingNewestSpendsARetry(t *testing.T) {
+	w := readyWorld(t, 33, 2, 2)
 	w.version = 0
 	id := w.submit(simSpec(8, 8))
-	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(id).Members()[0].Lane, Err: msg.ErrTemplateVersion})
+	w.send(msg.LaneOpened{Lane: w.core.gangs.Get(id).Members()[0].Lane, Err: msg.ErrTemplateVersion})
 	if rec := w.core.gangs.Get(id).Record(); rec.Failures != 1 {
 		t.Errorf("failures %d", rec.Failures)
 	}
 }
 
-// refuseConfig has Nomad say that a node does not take the template's config.
+// refuseConfig makes Nomad report that a node rejects the template's config.
 func (w *world) refuseConfig(id gang.ID, member int) (node string) {
 	m := w.core.gangs.Get(id).Members()[member]
-	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{
 		Job: w.core.lanes.Get(m.Lane).Job(), Lane: m.Lane, Allocation: "alloc-" + string(m.Lane), Ended: true, Failed: true, Invalid: true,
 		Message: `Failed Validation: no variable named "meta.x"`,
 	}})
 	return m.Node
 }
 
-// withoutKeepers has Nomad start nothing by itself.
+// withoutKeepers keeps Nomad from starting any keepers.
 func (w *world) withoutKeepers() {
 	for _, n := range w.nodes {
 		n.silent = true
 	}
 }
 
-func TestATemplateThatOneNodeRefusesIsTriedOnAnother(t *testing.T) {
-	w := ready(t, 34, 4, 2)
+func TestInvalidTemplate_IsRetriedOnAnotherNode(t *testing.T) {
+	w := readyWorld(t, 34, 4, 2)
 	w.withoutKeepers()
 	id := w.submit(simSpec(8, 8))
 	first := w.refuseConfig(id, 0)
@@ -151,16 +148,16 @@ func TestATemplateThatOneNodeRefusesIsTriedOnAnother(t *testing.T) {
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 }
 
-func TestATemplateThatTwoNodesRefuseFailsTheGang(t *testing.T) {
+func TestInvalidTemplate_FailsGangAfterTwoNodes(t *testing.T) {
 	for name, gpus := range map[string]int{"one after the other": 8, "at one time": 16} {
 		t.Run(name, func(t *testing.T) {
-			w := ready(t, 35, 4, 2)
+			w := readyWorld(t, 35, 4, 2)
 			w.withoutKeepers()
 			id := w.submit(simSpec(gpus, 8))
 			lanes := w.core.gangs.Get(id).Members()
 			w.refuseConfig(id, 0)
-			if gpus == 16 { // while the gang is stopped already
-				w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: lanes[1].Lane, Allocation: "alloc", Ended: true, Failed: true, Invalid: true, Message: "Failed Validation"}})
+			if gpus == 16 { // the second report arrives while the gang is already stopping
+				w.send(msg.LaneJobChanged{Job: msg.LaneJob{Lane: lanes[1].Lane, Allocation: "alloc", Ended: true, Failed: true, Invalid: true, Message: "Failed Validation"}})
 			}
 			w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 			w.refuseConfig(id, 0)
@@ -173,20 +170,20 @@ func TestATemplateThatTwoNodesRefuseFailsTheGang(t *testing.T) {
 	}
 }
 
-// A program that no node has: to try for as long as retries last would stop others each time.
-func TestAProgramThatTwoNodesLackFailsTheGang(t *testing.T) { missingProgram(t, 4) }
+// If no node has the program, the gang fails early, because each retry could preempt other gangs.
+func TestMissingProgram_FailsGangAfterTwoNodes(t *testing.T) { missingProgram(t, 4) }
 
-func TestAProgramThatTheOnlyNodeLacksFailsTheGang(t *testing.T) { missingProgram(t, 1) }
+func TestMissingProgram_FailsGangOnTheOnlyNode(t *testing.T) { missingProgram(t, 1) }
 
 func missingProgram(t *testing.T, nodes int) {
-	w := ready(t, 36, nodes, 2)
+	w := readyWorld(t, 36, nodes, 2)
 	w.withoutKeepers()
 	id := w.submit(simSpec(8, 8))
 	lack := func() {
 		l := w.core.lanes.Get(w.core.gangs.Get(id).Members()[0].Lane)
 		k := msg.Keeper{Lane: l.ID(), Allocation: "alloc"}
-		w.tell(msg.KeeperAdmit{Keeper: k})
-		w.tell(msg.KeeperClosed{Keeper: k, Reason: "start rank 0: no such file", NoProgram: true})
+		w.send(msg.KeeperAdmit{Keeper: k})
+		w.send(msg.KeeperClosed{Keeper: k, Reason: "start rank 0: no such file", NoProgram: true})
 	}
 	lack()
 	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
@@ -197,9 +194,8 @@ func missingProgram(t *testing.T, nodes int) {
 	}
 }
 
-// A template's own timeout counts for its gangs, also after gangd's restart and
-// whatever the agents' is.
-func TestATemplatesReadyTimeoutGoesBeforeTheAgents(t *testing.T) {
+// A template's own timeout overrides the agent's, also after a failover.
+func TestReadyTimeout_TemplateOverridesAgent(t *testing.T) {
 	for _, c := range []struct {
 		own, want time.Duration
 		advice    string
@@ -209,7 +205,7 @@ func TestATemplatesReadyTimeoutGoesBeforeTheAgents(t *testing.T) {
 		{5 * time.Second, 5 * time.Second, "template ddim"},
 	} {
 		t.Run(c.want.String(), func(t *testing.T) {
-			w := ready(t, 36, 2, 2)
+			w := readyWorld(t, 36, 2, 2)
 			w.withoutKeepers()
 			spec := simSpec(8, 8)
 			spec.ReadyTimeout = c.own

@@ -7,11 +7,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The parts of a start come one after another, whichever of Nomad and the
-// keepers is heard first.
-func TestThePartsOfAStartAreInOrder(t *testing.T) {
+// The launch timestamps are in order, whether Nomad or the keepers report first.
+func TestLaunchTimes_AreInOrder(t *testing.T) {
 	for seed := range uint64(30) {
-		w := ready(t, seed, 4, 2)
+		w := readyWorld(t, seed, 4, 2)
 		id := w.submit(simSpec(32, 8))
 		w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 		at := w.core.gangs.Get(id).Times()

@@ -17,15 +17,14 @@ func tokenOf(n byte, t auth.Token) auth.Record {
 	return record
 }
 
-// Tokens outlive the leader that made them; those that expire, or are revoked, leave
-// Consul.
-func TestTokensOutliveTheirLeader(t *testing.T) {
-	w := ready(t, 304, 1, 1)
+// Tokens survive a failover. Expired and revoked ones are deleted from Consul.
+func TestTokens_SurviveFailover(t *testing.T) {
+	w := readyWorld(t, 304, 1, 1)
 	now := gang.Millis(w.now)
 	short := tokenOf(1, auth.Token{Role: auth.Tenant, Tenant: "acme", Made: now, Expires: now + 60_000})
 	long := tokenOf(2, auth.Token{Role: auth.Node, Node: "client-0", Made: now})
 	for _, r := range []auth.Record{short, long} {
-		if err := w.asks(msg.TokenRequest{Record: r, Reply: 901}); err != nil {
+		if err := w.requestErr(msg.TokenRequest{Record: r, Reply: 901}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -39,30 +38,30 @@ func TestTokensOutliveTheirLeader(t *testing.T) {
 	if left := w.now.Sub(began); left > time.Minute+time.Second || w.kv[auth.Key(short.ID)] != nil || w.kv[auth.Key(long.ID)] == nil {
 		t.Errorf("after %s Consul has %s and %s", left, w.kv[auth.Key(short.ID)], w.kv[auth.Key(long.ID)])
 	}
-	if err := w.asks(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); err != nil || w.kv[auth.Key(long.ID)] != nil {
+	if err := w.requestErr(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); err != nil || w.kv[auth.Key(long.ID)] != nil {
 		t.Errorf("revoked: %v; Consul has %s", err, w.kv[auth.Key(long.ID)])
 	}
-	if err := w.asks(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); !errors.Is(err, auth.ErrNoToken) {
+	if err := w.requestErr(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); !errors.Is(err, auth.ErrNoToken) {
 		t.Errorf("revoked again: %v", err)
 	}
 }
 
-func TestTokensThatAreRefused(t *testing.T) {
-	w := ready(t, 305, 1, 1)
+func TestTokens_InvalidAreRefused(t *testing.T) {
+	w := readyWorld(t, 305, 1, 1)
 	now := gang.Millis(w.now)
 	refused := new(gang.RefusedError)
 	for what, token := range map[string]auth.Token{
 		"a role there is not": {Role: "root"},
 		"one that is over":    {Role: auth.Operator, Made: 1, Expires: now},
 	} {
-		if err := w.asks(msg.TokenRequest{Record: tokenOf(3, token), Reply: 901}); !errors.As(err, &refused) {
+		if err := w.requestErr(msg.TokenRequest{Record: tokenOf(3, token), Reply: 901}); !errors.As(err, &refused) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	for i := range tokenstore.MaxTokens {
 		w.core.tokens.Restore([]*auth.Record{{Token: auth.Token{ID: strconv.Itoa(i)}}})
 	}
-	if err := w.asks(msg.TokenRequest{Record: tokenOf(4, auth.Token{Role: auth.Operator}), Reply: 901}); !errors.As(err, &refused) {
+	if err := w.requestErr(msg.TokenRequest{Record: tokenOf(4, auth.Token{Role: auth.Operator}), Reply: 901}); !errors.As(err, &refused) {
 		t.Errorf("one more than may be: %v", err)
 	}
 }

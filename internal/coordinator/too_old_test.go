@@ -13,9 +13,9 @@ const (
 	tooOldCondition = "with a keeper older than release"
 )
 
-// reconnectTooOld has a keeper connect as one of an unsupported release.
+// reconnectTooOld makes a keeper reconnect with an unsupported protocol version.
 func (w *world) reconnectTooOld(k *simKeeper) {
-	w.tell(msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Run: k.run, Term: k.term, Protocol: tooOldProtocol})
+	w.send(msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Run: k.run, Term: k.term, Protocol: tooOldProtocol})
 }
 
 func TestTooOld_NewLaneLosesItsGangWithoutARetry(t *testing.T) {
@@ -67,7 +67,7 @@ func TestTooOld_WarmLaneCloses(t *testing.T) {
 func TestTooOld_NodeKeepsItsGangAndGetsNoOtherUntilItIsUpgraded(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
 	running, _ := w.running(1, simSpec(4, 4))
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, TooOld: true})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, TooOld: true})
 	if n := w.firstNode(); n.State != cluster.NodeUnhealthy || n.FailedCheck != cluster.CheckVersion {
 		t.Errorf("the node is %s, with the failed check %q", n.State, n.FailedCheck)
 	}
@@ -77,6 +77,6 @@ func TestTooOld_NodeKeepsItsGangAndGetsNoOtherUntilItIsUpgraded(t *testing.T) {
 	if w.state(waiting) != gang.Queued {
 		t.Errorf("the new gang is %s", w.state(waiting))
 	}
-	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	w.until(1, "the new gang's success", func() bool { return w.state(waiting) == gang.Succeeded })
 }

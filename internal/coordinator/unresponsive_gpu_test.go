@@ -15,14 +15,14 @@ func (w *world) reportUnresponsive(g *gangs.Gang, is bool) {
 	gpus := w.nodes[w.nodeIndex(g.Members()[len(g.Members())-1].Node)].gpus()
 	gpus[5].Healthy = !is
 	gpus[5].Unresponsive = is
-	w.tell(msg.Inventory{GPUs: gpus})
+	w.send(msg.Inventory{GPUs: gpus})
 }
 
 // onUnresponsiveGPU runs a gang of two members beside a free node.
-func onUnresponsiveGPU(t *testing.T, mute bool) (*world, *gangs.Gang) {
-	w := ready(t, 1, 3, 3)
-	w.mute = mute
-	g := w.core.gangs.Get(w.still(simSpec(16, 8)))
+func onUnresponsiveGPU(t *testing.T, noProtocol bool) (*world, *gangs.Gang) {
+	w := readyWorld(t, 1, 3, 3)
+	w.noProtocol = noProtocol
+	g := w.core.gangs.Get(w.startLongRun(simSpec(16, 8)))
 	w.reportUnresponsive(g, true)
 	return w, g
 }
@@ -59,7 +59,7 @@ func TestUnresponsiveGPU_RequeuesAGangWithoutProgressReports(t *testing.T) {
 func TestUnresponsiveGPU_SparesAGangUntilItStalls(t *testing.T) {
 	w, g := onUnresponsiveGPU(t, false)
 	for step := 101; step <= 103; step++ {
-		w.told(g.ID(), step, 1000, well)
+		w.reportRankSteps(g.ID(), step, 1000, unchanged)
 		w.elapse(unresponsiveLimit + time.Minute)
 		if g.State() != gang.Running {
 			t.Fatalf("stopped after step %d: %s", step, g.Why())
@@ -73,17 +73,17 @@ func TestUnresponsiveGPU_SparesAGangUntilItStalls(t *testing.T) {
 
 func TestUnresponsiveGPU_ExplainsAPeersCrash(t *testing.T) {
 	w, g := onUnresponsiveGPU(t, false)
-	w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "SIGABRT"})
+	w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "SIGABRT"})
 	w.wantGPUBlamed(g)
 }
 
 func TestUnresponsiveGPU_FreeAttemptsAreLimited(t *testing.T) {
-	w := ready(t, 1, 1, 1)
-	g := w.core.gangs.Get(w.still(simSpec(8, 8)))
+	w := readyWorld(t, 1, 1, 1)
+	g := w.core.gangs.Get(w.startLongRun(simSpec(8, 8)))
 	for attempt := 1; attempt <= maxUnresponsive+1; attempt++ {
 		w.until(1, "the next attempt", func() bool { return g.Attempt() == attempt && g.State() == gang.Running })
 		w.reportUnresponsive(g, true)
-		w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+		w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
 		if want := btoi(attempt > maxUnresponsive); g.Failures() != want {
 			t.Fatalf("attempt %d: spent %d retries, want %d", attempt, g.Failures(), want)
 		}

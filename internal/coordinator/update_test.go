@@ -13,7 +13,7 @@ import (
 )
 
 func (w *world) update(id gang.ID, u gang.Update) error {
-	return w.asks(msg.UpdateRequest{ID: id, Update: u, Reply: 901})
+	return w.requestErr(msg.UpdateRequest{ID: id, Update: u, Reply: 901})
 }
 
 func TestUpdate_TierOfQueuedGangs(t *testing.T) {
@@ -61,7 +61,7 @@ func TestUpdate_MaxRunOfARunningGang(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.MaxRun = 10 * time.Second
 	id, keepers := w.running(2, spec)
-	w.pass(5 * time.Second)
+	w.tickFor(5 * time.Second)
 	if err := w.update(id, gang.Update{MaxRun: new(time.Second)}); !errors.As(err, new(*gang.RefusedError)) {
 		t.Errorf("a max_run that has passed: %v", err)
 	}
@@ -85,7 +85,7 @@ func TestUpdate_EstimateKeepsEarlierRights(t *testing.T) {
 	id, _ := w.running(2, simSpec(8, 8))
 	w.setPolicy(policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: time.Minute}}})
 	w.must(w.update(id, gang.Update{Estimate: new(5 * time.Hour)}))
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	o := w.core.View().Outlook(id)
 	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, 5*time.Hour) || o.Spec.MaxRun != 0 {
 		t.Errorf("expected run time %s, max_run %s", run, o.Spec.MaxRun)

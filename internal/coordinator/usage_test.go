@@ -32,7 +32,7 @@ func TestCostKeepsThePriceAtPlacement(t *testing.T) {
 func TestUsageCountsAMemberThatFinishesEarlyOnce(t *testing.T) {
 	w, id, _ := runningOn(t, "demand")
 	w.now = w.now.Add(time.Second)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	before, err := w.core.View().Usage().Report(gang.UsageQuery{})
 	w.must(err)
 	g := w.core.gangs.Get(id)

@@ -51,7 +51,7 @@ func runningPair(t *testing.T) (*world, gang.ID, []*simKeeper) {
 
 func TestVacate_CancelKeepsLanesWarm(t *testing.T) {
 	w, id, keepers := runningPair(t)
-	w.tell(w.cancelRequest(id))
+	w.send(w.cancelRequest(id))
 	w.await(id, gang.Cancelled)
 	if !w.nextIsWarm(keepers) {
 		t.Error("the next gang opened new lanes")
@@ -60,7 +60,7 @@ func TestVacate_CancelKeepsLanesWarm(t *testing.T) {
 
 func TestVacate_RefusalKeepsLanesWarm(t *testing.T) {
 	w, id, keepers := runningPair(t)
-	w.tell(refusalBy(keepers[1]))
+	w.send(refusalBy(keepers[1]))
 	w.await(id, gang.Failed)
 	if rec := w.core.gangs.Get(id).Record(); rec.Why != "rank 8: bad_params: too long" || rec.Attempt != 1 || !w.nextIsWarm(keepers) {
 		t.Errorf("wrong record, or the next gang opened new lanes: %+v", rec)
@@ -71,14 +71,14 @@ func TestVacate_ExitAfterRefusalSpendsNoRetry(t *testing.T) {
 	for retries, want := range []failure.Kind{failure.AfterRefusal, failure.RunnerFailed} {
 		w, id, keepers := runningPair(t)
 		k := keepers[0]
-		w.tell(refusalBy(k))
+		w.send(refusalBy(k))
 		w.await(id, gang.Failed)
 		next, _ := w.running(2, simSpec(16, 8))
 		g := w.core.gangs.Get(next)
 		if want == failure.RunnerFailed {
-			w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: msg.RankStep{Rank: k.first, I: 1}})
+			w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: msg.RankStep{Rank: k.first, I: 1}})
 		}
-		w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first})
+		w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first})
 		if g.Failure() != want || g.Failures() != retries {
 			t.Errorf("failure %q, %d retries; want %q", g.Failure(), g.Failures(), want)
 		}
@@ -121,7 +121,7 @@ func TestVacate_ReconnectRepeatsTheLimit(t *testing.T) {
 func TestVacate_FailoverDuringACancelStopsTheWork(t *testing.T) {
 	w, id, keepers := runningPair(t)
 	w.stopOrders(w.cancelRequest(id))
-	w.yields(keepers[0], msg.YieldRun{Run: keepers[0].run}) // only one order arrived
+	w.yieldRun(keepers[0], msg.YieldRun{Run: keepers[0].run}) // only one order arrived
 	w.failOver()
 	w.await(id, gang.Cancelled)
 	if len(w.keepers) > 0 || len(w.manifest) > 0 {
@@ -131,7 +131,7 @@ func TestVacate_FailoverDuringACancelStopsTheWork(t *testing.T) {
 
 func TestVacate_CancelKillsWhereItCannotYield(t *testing.T) {
 	for name, prepare := range map[string]func(*world, *gang.Spec){
-		"protocol none": func(w *world, _ *gang.Spec) { w.mute = true },
+		"protocol none": func(w *world, _ *gang.Spec) { w.noProtocol = true },
 		"reuse never":   func(_ *world, s *gang.Spec) { s.Reuse = gang.ReuseNever },
 	} {
 		w := modelWorld(t, 1)
@@ -151,7 +151,7 @@ func TestVacate_CancelAtTheBarrierKeepsReadyLanes(t *testing.T) {
 	warm := w.keepersInOrder()[0]
 	id := w.submit(simSpec(16, 8))
 	w.await(id, gang.Launching)
-	w.tell(w.cancelRequest(id))
+	w.send(w.cancelRequest(id))
 	w.await(id, gang.Cancelled)
 	if _, next := w.running(2, simSpec(8, 8)); next[0] != warm {
 		t.Errorf("the next gang runs in %s, want %s", next[0].lane, warm.lane)
@@ -162,15 +162,15 @@ func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.runSteps = 1000
 	w.slowPrefetch = true
-	spec := saver("production", 8, 8)
+	spec := checkpointedSpec("production", 8, 8)
 	spec.Checkpoint.Every = time.Second
 	id, keepers := w.running(2, spec)
 	g := w.core.gangs.Get(id)
 	k := keepers[0]
 	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
-	w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: msg.ClassPeerLost})
+	w.send(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: msg.ClassPeerLost})
 	w.until(2, "the download", func() bool { return g.Attempt() == 2 && g.Lanes()[0].Prefetching() })
-	w.tell(w.cancelRequest(id))
+	w.send(w.cancelRequest(id))
 	w.await(id, gang.Cancelled)
 	if _, next := w.running(2, simSpec(8, 8)); next[0] != k {
 		t.Errorf("the next gang runs in %s, want %s", next[0].lane, k.lane)
@@ -200,7 +200,7 @@ func TestVacate_ALaneThatDiedIdleSpendsNoRetry(t *testing.T) {
 		g := w.core.gangs.Get(w.submit(spec))
 		w.await(g.ID(), gang.Launching)
 		if dispatched {
-			w.tell(msg.KeeperError{Keeper: k.id(), Run: g.Run(), Class: "dispatch", Retryable: true})
+			w.send(msg.KeeperError{Keeper: k.id(), Run: g.Run(), Class: "dispatch", Retryable: true})
 		}
 		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank 0 exited while the lane was idle"})
 		w.await(g.ID(), gang.Succeeded)

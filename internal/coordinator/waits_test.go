@@ -50,14 +50,14 @@ func (w *world) queuedGangs() (sum int) {
 func TestWaits_OwnersAndDependenciesAreExcused(t *testing.T) {
 	w := endlessWorld(t, 1)
 	ids := w.submitAll(stageSpec("draft", "0-2%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
-	w.tell(msg.HoldRequest{ID: ids[2], Held: true})
+	w.send(msg.HoldRequest{ID: ids[2], Held: true})
 	w.await(ids[0], gang.Running)
 	wide := w.submit(simSpec(8, 8))
 	w.wantWaits(reasons{gang.CodeArrayLimit: 1, gang.CodeHeld: 1, gang.CodeDependency: 1, gang.CodeCapacity: 1}, nil)
 
-	w.tell(msg.HoldRequest{ID: wide, Held: true})
-	w.tell(w.cancelRequest(ids[1]))
-	w.tell(w.cancelRequest(ids[0]))
+	w.send(msg.HoldRequest{ID: wide, Held: true})
+	w.send(w.cancelRequest(ids[1]))
+	w.send(w.cancelRequest(ids[0]))
 	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
 	w.wantWaits(reasons{gang.CodeHeld: 2}, nil)
 	if n := w.queuedGangs(); n != 0 {
@@ -89,8 +89,8 @@ func TestWaits_ReservationsAreExcused(t *testing.T) {
 }
 
 func TestWaits_AMaintenanceWindowIsExcused(t *testing.T) {
-	w := ready(t, 301, 1, 1)
-	w.must(w.plan("night", "client-0", 30*time.Second, 90*time.Second))
+	w := readyWorld(t, 301, 1, 1)
+	w.must(w.planWindow("night", "client-0", 30*time.Second, 90*time.Second))
 	w.submit(hourLong("long", 8))
 	w.wantWaits(reasons{gang.CodeMaintenance: 1}, nil)
 }
@@ -100,7 +100,7 @@ func TestWaits_AGangWithoutATemplateIsStartableWhileItFits(t *testing.T) {
 	narrow := w.submit(simSpec(8, 8))
 	w.submit(simSpec(16, 8))
 	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
-	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(narrow).Members()[0].Lane, Err: w.templateErr})
+	w.send(msg.LaneOpened{Lane: w.core.gangs.Get(narrow).Members()[0].Lane, Err: w.templateErr})
 	w.await(narrow, gang.Queued)
 	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
 	both := reasons{gang.CodeTemplateUnavailable: 2}
@@ -117,7 +117,7 @@ func TestWaits_AGangWithoutATemplateIsStartableWhileItFits(t *testing.T) {
 
 func TestWaits_AGangWithoutItsWeightsIsStartable(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
-	w.tell(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	id := w.submit(spec)
 	w.until(2, "the download", func() bool { return w.core.View().Gang(id).Code == gang.CodeWeights })
 	w.wantWaits(reasons{gang.CodeWeights: 1}, reasons{gang.CodeWeights: 1})
@@ -132,7 +132,7 @@ func TestWaits_AGangThatWaitsForALostWriterIsStartable(t *testing.T) {
 		t.Errorf("%d gangs count as queued", n)
 	}
 
-	w.tell(msg.HoldRequest{ID: id, Held: true})
+	w.send(msg.HoldRequest{ID: id, Held: true})
 	w.wantWaits(reasons{gang.CodeHeld: 1}, nil)
 }
 
@@ -142,11 +142,11 @@ func TestWaits_AHoldWithoutAKnownCauseIsStartable(t *testing.T) {
 	first, _ := w.running(2, simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
 	w.must(w.core.engine.Tell(scheduler.Hold{ID: id, Held: true}))
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	held := reasons{gang.CodeHeld: 1}
 	w.wantWaits(held, nil)
 
-	w.tell(w.cancelRequest(first))
+	w.send(w.cancelRequest(first))
 	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
 	w.wantWaits(held, held)
 	if n := w.queuedGangs(); n != 1 {
@@ -166,7 +166,7 @@ func TestWaits_FollowAGangThroughARestart(t *testing.T) {
 	w.await(id, gang.Running)
 	w.wantWaits(nil, nil)
 
-	w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "crashed"})
+	w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "crashed"})
 	recovering := reasons{gang.Code(gang.Recovering): 1}
 	w.wantWaits(recovering, recovering)
 }
@@ -175,7 +175,7 @@ func TestWaits_AreCountedWhileALeaderReconciles(t *testing.T) {
 	w := endlessWorld(t, 1)
 	w.running(2, simSpec(8, 8))
 	w.submit(simSpec(8, 8))
-	w.tell(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true})
+	w.send(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true})
 	w.restart(2)
 	if got := w.waitingByReason()[gang.CodeNotReconciled]; got != 2 {
 		t.Errorf("%d gangs wait for the leader, want 2", got)

@@ -12,7 +12,7 @@ import (
 
 const testLoad = 12 * time.Second
 
-// modelWorld keeps lanes warm for a minute, with the given models configured.
+// modelWorld returns a world that keeps lanes warm for a minute, with the given models configured.
 func modelWorld(t *testing.T, nodes int, models ...scheduler.Model) *world {
 	w := newWorld(t, 90, nodes, 2)
 	w.laneIdle = time.Minute
@@ -30,7 +30,7 @@ func (w *world) failOver() {
 func (w *world) startCold(spec gang.Spec) gang.ID {
 	id := w.submit(spec)
 	w.until(2, "admission", func() bool { return w.core.gangs.Get(id).Times().Admitted != 0 })
-	w.pass(testLoad)
+	w.tickFor(testLoad)
 	w.await(id, gang.Running)
 	return id
 }
@@ -40,7 +40,7 @@ func (w *world) await(id gang.ID, state gang.State) {
 	w.until(2, string(state), func() bool { return w.state(id) == state })
 }
 
-// about allows for the world's random message delays.
+// about reports whether got matches want, allowing for the world's random message delays.
 func about(got, want time.Duration) bool { return got >= want && got <= want+2*time.Second }
 
 func TestLearnedTimesSurviveFailover(t *testing.T) {
@@ -48,7 +48,7 @@ func TestLearnedTimesSurviveFailover(t *testing.T) {
 	w.await(w.startCold(simSpec(8, 8)), gang.Succeeded)
 	for range 2 {
 		id, _ := w.running(2, simSpec(8, 8))
-		w.pass(5 * time.Second)
+		w.tickFor(5 * time.Second)
 		w.await(id, gang.Succeeded)
 	}
 	w.runSteps = 1000
@@ -64,7 +64,7 @@ func TestLearnedTimesSurviveFailover(t *testing.T) {
 		if w.core.View().Gang(next).Code != gang.CodeWarmLane || !about(time.Duration(reason.SavesMillis)*time.Millisecond, testLoad) {
 			t.Errorf("%s leader: the next gang is %s: %+v", leader, w.state(next), reason)
 		}
-		w.tell(msg.CancelRequest{ID: next, Reply: len(w.answers) + 1})
+		w.send(msg.CancelRequest{ID: next, Reply: len(w.answers) + 1})
 		w.failOver()
 	}
 }
@@ -92,7 +92,7 @@ func TestConfiguredLoadTakesPrecedence(t *testing.T) {
 
 func TestPlainProgramsHaveNoLoadTime(t *testing.T) {
 	w := modelWorld(t, 1)
-	w.mute = true
+	w.noProtocol = true
 	w.startCold(simSpec(8, 8))
 	if w.core.engine.Load("ddim") != 0 {
 		t.Errorf("load is %s", w.core.engine.Load("ddim"))
@@ -102,7 +102,7 @@ func TestPlainProgramsHaveNoLoadTime(t *testing.T) {
 func TestCheckpointTimesAreLearned(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.runSteps = 1000
-	id, _ := w.running(2, saver("background", 8, 8))
+	id, _ := w.running(2, checkpointedSpec("background", 8, 8))
 	g := w.core.gangs.Get(id)
 	learned := func() *gang.Checkpoint {
 		spec := *g.Spec()
@@ -110,14 +110,14 @@ func TestCheckpointTimesAreLearned(t *testing.T) {
 		return w.core.estimator.Complete(&spec).Checkpoint
 	}
 	w.until(2, "a commit", func() bool { return w.saving[g.Run()].commit != nil })
-	w.pass(3 * time.Second)
+	w.tickFor(3 * time.Second)
 	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
 	if cost := learned().Cost; !about(cost, 3*time.Second) {
 		t.Errorf("cost is %s", cost)
 	}
 	w.submit(simSpec(8, 8))
 	w.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.Times().Ready != 0 })
-	w.pass(7 * time.Second)
+	w.tickFor(7 * time.Second)
 	w.until(2, "a step", func() bool { return g.FastestStep() > 0 })
 	w.failOver()
 	if !about(learned().Restore, 7*time.Second) {
@@ -141,7 +141,7 @@ func TestMinWarmLanesOutliveLaneIdle(t *testing.T) {
 	}
 	other := simSpec(24, 8)
 	other.Model = "other"
-	w.await(w.submit(other), gang.Succeeded) // they block nothing
+	w.await(w.submit(other), gang.Succeeded) // warm lanes block no other gang
 	w.until(2, "no lane is left", func() bool { return len(w.keepers) == 0 })
 }
 
@@ -151,9 +151,9 @@ func TestHardPreemptionKeepsTheLaneWarm(t *testing.T) {
 	spec.Tier = "background"
 	victim := w.startCold(spec)
 	w.until(2, "a step", func() bool { return w.core.gangs.Get(victim).FastestStep() > 0 })
-	w.pass(10 * time.Second)
+	w.tickFor(10 * time.Second)
 	urgent, _ := w.running(2, simSpec(8, 8))
-	w.pass(22 * time.Second)
+	w.tickFor(22 * time.Second)
 	w.await(victim, gang.Succeeded)
 	stopped := w.core.gangs.Get(victim).Attempts()[0]
 	next := w.core.gangs.Get(urgent).Attempts()[0]
@@ -161,7 +161,7 @@ func TestHardPreemptionKeepsTheLaneWarm(t *testing.T) {
 		t.Errorf("victim %+v, preemptor %+v", stopped, next)
 	}
 
-	// 12 s of loading and 10 s of lost work, against 22 s that counted.
+	// 12 s of loading and 10 s of lost work, against 22 s of useful work.
 	s := w.core.View().Shares()
 	if math.Abs(s.Goodput-0.5) > 0.05 {
 		t.Errorf("goodput is %.2f, want 0.5", s.Goodput)

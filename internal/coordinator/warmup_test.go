@@ -32,7 +32,7 @@ func (w *world) declare(current string, warming ...catalog.WarmTarget) {
 	if current != "" {
 		d.Models = []catalog.Model{{Name: "ddim", Current: current, Versions: []catalog.Version{{Digest: digestA}, {Digest: digestB}}}}
 	}
-	w.tell(msg.ModelsDeclared{Declaration: d})
+	w.send(msg.ModelsDeclared{Declaration: d})
 }
 
 func minWarmWorld(t *testing.T, nodes, minWarm int) *world {
@@ -106,7 +106,7 @@ func TestMinWarm_FollowsAReload(t *testing.T) {
 	for _, lanes := range []int{3, 1} {
 		rules := w.core.cfg.Rules
 		rules.Models = []scheduler.Model{{Name: "ddim", MinWarm: lanes}}
-		w.tell(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		w.send(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
 		w.settlesAt(map[laneKind]int{{"ddim", 8}: lanes})
 	}
 }
@@ -157,8 +157,8 @@ func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := minWarmWorld(t, 3, map[bool]int{false: 3}[c.rollout])
-			w.isSpot(w.nodes[1], nil)
-			w.isSpot(w.nodes[2], nil)
+			w.reportSpot(w.nodes[1], nil)
+			w.reportSpot(w.nodes[2], nil)
 			spec := simSpec(8, 8)
 			spec.Checkpoint = c.checkpoint
 			w.runAll("ddim", spec)
@@ -196,7 +196,7 @@ func TestWarmups_BackOffAfterAUsersCancel(t *testing.T) {
 	w := minWarmWorld(t, 1, 0)
 	w.declare(digestA, rolloutOf(versionB, 2))
 	w.until(2, "a queued warm-up", func() bool { return len(w.warmupsIn(gang.Queued)) == 1 })
-	w.tell(msg.CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
+	w.send(msg.CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
 	w.failOver()
 	w.declare(digestA, rolloutOf(versionB, 2))
 	w.runFor(warmups.Backoff / 2)

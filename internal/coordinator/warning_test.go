@@ -11,10 +11,10 @@ import (
 )
 
 func TestRunnerWarning_NamesTheGPUAndStopsNothing(t *testing.T) {
-	w := ready(t, 405, 2, 2)
-	id := w.still(simSpec(16, 8))
+	w := readyWorld(t, 405, 2, 2)
+	id := w.startLongRun(simSpec(16, 8))
 	g := w.core.gangs.Get(id)
-	w.told(id, 1, 40, well)
+	w.reportRankSteps(id, 1, 40, unchanged)
 	reported := func(run msg.Run, suspect int) (text string) {
 		in := msg.KeeperWarning{Keeper: g.Lanes()[0].Keeper(), Run: run, Suspect: suspect, Class: msg.ClassCorrupt, Message: "block 7"}
 		for _, a := range w.core.Step(w.now, in).Actions {
@@ -40,10 +40,10 @@ func TestRunnerWarning_NamesTheGPUAndStopsNothing(t *testing.T) {
 }
 
 func TestAmbiguousResume_StaysInTheStatus(t *testing.T) {
-	w := ready(t, 405, 2, 2)
+	w := readyWorld(t, 405, 2, 2)
 	id, keepers := w.running(2, simSpec(16, 8))
 	for _, k := range keepers {
-		w.tell(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: msg.ClassAmbiguousResume, Message: "set per_rank"})
+		w.send(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: msg.ClassAmbiguousResume, Message: "set per_rank"})
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	w.failOver()
@@ -54,9 +54,9 @@ func TestAmbiguousResume_StaysInTheStatus(t *testing.T) {
 
 func TestRunnerWarning_DoubtsAboutTheResultStayInTheStatus(t *testing.T) {
 	for class, want := range map[string]string{"assumed_weights": "push it", "model_changed": "model_changed", "corrupt": "corrupt", "custom": ""} {
-		w := ready(t, 405, 2, 2)
+		w := readyWorld(t, 405, 2, 2)
 		id, keepers := w.running(2, simSpec(8, 8))
-		w.tell(msg.KeeperWarning{Keeper: keepers[0].id(), Run: keepers[0].run, Class: class, Message: "push it"})
+		w.send(msg.KeeperWarning{Keeper: keepers[0].id(), Run: keepers[0].run, Class: class, Message: "push it"})
 		w.succeedsIn(id, 1)
 		if got := w.core.View().Gang(id).OutputWarning; !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: the warning is %q", class, got)
@@ -65,11 +65,11 @@ func TestRunnerWarning_DoubtsAboutTheResultStayInTheStatus(t *testing.T) {
 }
 
 func TestRunnerWarning_NoticesAreKeptOnceAndCastNoDoubt(t *testing.T) {
-	w := ready(t, 405, 2, 2)
+	w := readyWorld(t, 405, 2, 2)
 	id, keepers := w.running(2, simSpec(16, 8))
 	for _, k := range keepers {
-		w.tell(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "prompt_truncated", Message: "128 tokens"})
-		w.tell(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "input_ignored", Message: "negative_prompt"})
+		w.send(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "prompt_truncated", Message: "128 tokens"})
+		w.send(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "input_ignored", Message: "negative_prompt"})
 	}
 	w.succeedsIn(id, 1)
 	w.failOver()

@@ -14,9 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// counts are how many there are of all that a world keeps: each map and list of the
-// core and of its engine, the records in Consul by kind, what is in Nomad, on the nodes
-// and in the blob store.
+// countsOfAll returns the size of everything that a world retains: each map and slice of the core and its engine, the
+// Consul records by kind, Nomad's jobs and the keepers.
 func (w *world) countsOfAll() map[string]int {
 	out := map[string]int{
 		"jobs in Nomad": len(w.jobs), "keepers": len(w.keepers),
@@ -28,7 +27,7 @@ func (w *world) countsOfAll() map[string]int {
 	_, engine := w.core.Engine()
 	maps.Copy(out, sizes(w.core))
 	maps.Copy(out, sizes(engine))
-	usageHistory := regexp.MustCompile(`^records of (charges|ledger)$|^ledger\.history|^writeset.*(Month|Account)\]`) // it lasts 13 months
+	usageHistory := regexp.MustCompile(`^records of (charges|ledger)$|^ledger\.history|^writeset.*(Month|Account)\]`) // usage history is kept for 13 months
 	maps.DeleteFunc(out, func(what string, _ int) bool { return usageHistory.MatchString(what) })
 	return out
 }
@@ -72,71 +71,69 @@ func (w *world) size(prefix string) (total int) {
 	return total
 }
 
-// troubles are what befalls a gang of a day's work, through one of its keepers.
-var troubles = []func(w *world, id gang.ID, k *simKeeper){
+// dailyFaults holds the faults of one simulated day. Each hits one gang through one of its keepers.
+var dailyFaults = []func(w *world, id gang.ID, k *simKeeper){
 	func(*world, gang.ID, *simKeeper) {},
 	func(w *world, _ gang.ID, k *simKeeper) { // a rank dies
-		w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
+		w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
 	},
-	func(w *world, id gang.ID, _ *simKeeper) { w.tell(msg.CancelRequest{ID: id, Reply: 1 << 30}) },
+	func(w *world, id gang.ID, _ *simKeeper) { w.send(msg.CancelRequest{ID: id, Reply: 1 << 30}) },
 	func(w *world, _ gang.ID, k *simKeeper) { // an operator stops its lane
-		w.purgedBy(k.job, k.lane)
+		w.purgeExternally(k.job, k.lane)
 		w.stopTask(k, "job stop")
 	},
 	func(w *world, _ gang.ID, k *simKeeper) { // its node is cut off for a while
 		w.cut(k.node)
-		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
-		w.pass(5 * time.Second)
+		w.send(msg.HostSilent{UUIDs: k.node.uuids})
+		w.tickFor(5 * time.Second)
 		w.rejoin(k.node)
 	},
 	func(w *world, _ gang.ID, _ *simKeeper) { w.restart(2) },
 }
 
-// aDay has gangs of new tenants run through what befalls a cluster, and a GPU go into
-// quarantine and be replaced with its node; then it is night.
-func (w *world) aDay(day int) {
-	for i, trouble := range troubles {
+// simulateDay runs one gang of a new tenant through each of dailyFaults, replaces a node that has a quarantined GPU,
+// and then idles for 24 hours.
+func (w *world) simulateDay(day int) {
+	for i, inject := range dailyFaults {
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		spec := tiered([]string{"interactive", "production", "background"}[i%3], 16, 8)
 		spec.Tenant = fmt.Sprintf("user-%d-%d", day, i)
 		spec.Checkpoint = &gang.Checkpoint{}
 		id, keepers := w.running(2, spec)
-		w.steps(id, 2)
-		trouble(w, id, keepers[0])
+		w.awaitStep(id, 2)
+		inject(w, id, keepers[0])
 		w.until(2, "its end", func() bool { return w.ended[id] != "" })
 	}
-	w.replace(w.nodes[day%len(w.nodes)], day)
+	w.replaceNode(w.nodes[day%len(w.nodes)], day)
 	w.until(2, "the lanes are closed", func() bool { return w.core.lanes.Count() == 0 && len(w.keepers) == 0 && len(w.mail) == 0 })
 	for range 24 * 6 {
 		w.now = w.now.Add(10 * time.Minute)
-		w.tell(msg.Tick{})
+		w.send(msg.Tick{})
 		for range 20 {
 			w.advance(2)
 		}
 	}
 }
 
-// replace puts a machine with other GPUs into the place of one, of which a GPU was in
-// quarantine.
-func (w *world) replace(n *simNode, day int) {
+// replaceNode quarantines one of a node's GPUs, and then replaces the node with one that has other GPUs.
+func (w *world) replaceNode(n *simNode, day int) {
 	w.core.health.Quarantine(n.uuids[:1], gang.Quarantine{Why: "fan noise", Manual: true})
-	w.tell(msg.HostSilent{UUIDs: n.uuids})
-	w.tell(msg.NodeRemoved{ID: n.id})
+	w.send(msg.HostSilent{UUIDs: n.uuids})
+	w.send(msg.NodeRemoved{ID: n.id})
 	n.id = fmt.Sprintf("node-%d%d", day, slices.Index(w.nodes, n))
 	for i := range n.uuids {
 		n.uuids[i] = fmt.Sprintf("GPU-%s-%d", n.id, i)
 	}
-	w.tell(msg.NodeChanged{Node: w.view(slices.Index(w.nodes, n), 2)})
+	w.send(msg.NodeChanged{Node: w.view(slices.Index(w.nodes, n), 2)})
 	w.hello(n)
 }
 
-// few is by how many days may differ: somebody waits in a tier on one of them, and not
-// on another. What is left over each day is more by the end of the week.
-const few = 4
+// growthTolerance is the allowed difference between days, such as a tier that has a waiting gang on only one of them.
+// A daily leak exceeds it by the end of the week.
+const growthTolerance = 4
 
-// What is made is collected: at the end of each day of a week there is no more than on
-// the second one.
-func TestAWeekLeavesNoMoreThanADay(t *testing.T) {
+// Nothing leaks: at the end of each day of a week, the world retains no more than after the second day.
+func TestState_DoesNotGrowOverAWeek(t *testing.T) {
 	w := newWorld(t, 900, 4, 2)
 	w.maxFinished = 4
 	w.laneIdle = 5 * time.Second
@@ -144,13 +141,13 @@ func TestAWeekLeavesNoMoreThanADay(t *testing.T) {
 	w.boot(2)
 	var second map[string]int
 	for day := range 7 {
-		w.aDay(day)
+		w.simulateDay(day)
 		now := w.countsOfAll()
 		if day == 1 {
 			second = now
 		}
 		for _, what := range slices.Sorted(maps.Keys(now)) {
-			if day > 1 && now[what] > second[what]+few {
+			if day > 1 && now[what] > second[what]+growthTolerance {
 				t.Errorf("on day %d there are %d %s, on the second there were %d", day+1, now[what], what, second[what])
 			}
 		}

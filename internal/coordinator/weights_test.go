@@ -15,11 +15,11 @@ import (
 
 var cachedPin = gang.Pin{Kind: gang.PinModel, Name: "ddim", Digest: strings.Repeat("a", 64), Bytes: 1 << 30}
 
-// pinnedWorld has cachedPin on every node, and returns a gang that needs all of them.
+// pinnedWorld returns a world with cachedPin on every node, and a gang that needs all the nodes.
 func pinnedWorld(t *testing.T, nodes int) (*world, gang.Spec) {
 	w := modelWorld(t, nodes)
 	for _, n := range w.nodes {
-		w.tell(msg.CacheReported{UUIDs: n.uuids, Report: weights.Report{
+		w.send(msg.CacheReported{UUIDs: n.uuids, Report: weights.Report{
 			CapacityBytes: 1 << 40, Copies: []weights.Copy{{Digest: cachedPin.Digest, State: weights.Ready}},
 		}})
 	}
@@ -49,7 +49,7 @@ func TestModifiedWeightsInAReusedLaneSpendNoRetry(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
 	w.await(w.submit(spec), gang.Succeeded)
 	g := w.core.gangs.Get(w.submit(spec))
-	w.tell(unusableWeights(g.Lanes()[0], g.Run()))
+	w.send(unusableWeights(g.Lanes()[0], g.Run()))
 	w.expectRepair(g)
 }
 
@@ -60,7 +60,7 @@ func TestEveryMemberWithModifiedWeightsIsRepaired(t *testing.T) {
 		w.until(2, "admission", func() bool { return l.Stage() >= lanes.Admitted })
 	}
 	for _, l := range g.Lanes() {
-		w.tell(unusableWeights(l, g.Run()))
+		w.send(unusableWeights(l, g.Run()))
 	}
 	w.expectRepair(g)
 }
@@ -71,10 +71,10 @@ func TestWeightsDiscardedDuringARunSpendNoRetry(t *testing.T) {
 		id, _ := w.running(2, spec)
 		g := w.core.gangs.Get(id)
 		if peerFirst {
-			w.tell(msg.KeeperError{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Class: msg.ClassPeerLost, Retryable: true})
+			w.send(msg.KeeperError{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Class: msg.ClassPeerLost, Retryable: true})
 		}
 		for _, l := range g.Lanes() {
-			w.tell(unusableWeights(l, g.Run()))
+			w.send(unusableWeights(l, g.Run()))
 		}
 		w.expectRepair(g)
 	}
@@ -85,7 +85,7 @@ func TestAnIdleLaneWithDiscardedWeightsIsClosed(t *testing.T) {
 	id := w.submit(spec)
 	w.await(id, gang.Succeeded)
 	l := w.core.lanes.All()[0]
-	w.tell(unusableWeights(l, msg.Run{Gang: id, Attempt: 1}))
+	w.send(unusableWeights(l, msg.Run{Gang: id, Attempt: 1}))
 	if l.State() == gang.LaneIdle {
 		t.Error("the lane can still be reused")
 	}
@@ -93,12 +93,12 @@ func TestAnIdleLaneWithDiscardedWeightsIsClosed(t *testing.T) {
 
 func TestWeights_AreDownloadedElsewhereForAGangThatRefusesItsNode(t *testing.T) {
 	w, spec := pinnedWorld(t, 2)
-	w.tell(msg.CacheReported{UUIDs: w.nodes[1].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	w.send(msg.CacheReported{UUIDs: w.nodes[1].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	spec.GPUs = 8
 	g := w.core.gangs.Get(w.submit(spec))
 	for range 2 {
 		w.await(g.ID(), gang.Running)
-		w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "broken node"})
+		w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "broken node"})
 	}
 	w.until(2, "a download or another attempt", func() bool {
 		state, _ := w.core.caches.Tree().State(w.now, "node-1", cachedPin.Digest)
@@ -107,18 +107,18 @@ func TestWeights_AreDownloadedElsewhereForAGangThatRefusesItsNode(t *testing.T) 
 	if s := w.core.View().Gang(g.ID()); s.Code != gang.CodeWeights {
 		t.Fatalf("attempt %d is %s on %v: %s: %s", s.Attempt, s.State, s.Members, s.Code, s.Reason)
 	}
-	w.pass(3 * time.Minute)
+	w.tickFor(3 * time.Minute)
 	if g.Attempt() < 3 {
 		t.Errorf("a download that never ends keeps the gang in attempt %d", g.Attempt())
 	}
 }
 
-func TestUnmatchedGang_IsToldAtOnceAlthoughItNeedsADownload(t *testing.T) {
+func TestUnmatchedGang_ReportsConstraintBeforeDownload(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
-	w.tell(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	w.inDatacenters("here")
 	template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("not-here"))}
-	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
+	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
 	w.must(w.answers[1].Err)
 	s := w.answers[1].Statuses[0]
 	if s.Code != gang.CodeConstraint || !mentions(s.Reason, "not-here") || mentions(s.Reason, "on disk") {

@@ -16,7 +16,7 @@ type saveKeeper struct {
 	*simKeeper
 	disk *memDisk
 	node savedir.Node
-	// order is the open one, if Step is not 0.
+	// order is the current save order, if its Step is not 0.
 	order     msg.SaveRun
 	term      uint64
 	signalled bool
@@ -25,7 +25,7 @@ type saveKeeper struct {
 	reported   savedir.Status
 	answer     msg.Input
 	progressAt time.Time
-	// uploadedAt and returnsAt are when an upload and a loss of contact end, if there is one.
+	// uploadedAt and returnsAt are when the current upload and loss of contact end, if any.
 	uploadedAt, returnsAt time.Time
 }
 
@@ -49,7 +49,7 @@ func (c *saveCase) newKeeper(member int, of *simKeeper, trees []checkpoint.Tree)
 	return &saveKeeper{simKeeper: of, disk: disk, node: savedir.Node{Member: m, Dirs: []*savedir.Dir{dir}, Started: c.now}}
 }
 
-func (c *saveCase) takeOrder(of *simKeeper, a msg.SaveRun) {
+func (c *saveCase) handleOrder(of *simKeeper, a msg.SaveRun) {
 	c.followAttempt()
 	k := c.members[of.first/8]
 	switch repeated := a.Step == k.order.Step && k.term == c.fence; {
@@ -103,15 +103,15 @@ func (c *saveCase) scan(k *saveKeeper) {
 }
 
 func (c *saveCase) collect(k *saveKeeper) {
-	asks := c.OnSignal && !k.order.Passive
+	requests := c.OnSignal && !k.order.Passive
 	s := savedir.Status{Waiting: k.node.Busy(c.now, k.disk.isOpen)}
 	if s.Waiting == "" {
-		if asks && !k.signalled {
+		if requests && !k.signalled {
 			k.node.Request(c.now, func(*savedir.Dir) int { return 1 })
 			k.signalled = true
 			c.requested = true
 		}
-		s = k.node.Status(savedir.Query{Due: asks, Exited: func(*savedir.Dir) bool { return false }})
+		s = k.node.Status(savedir.Query{Due: requests, Exited: func(*savedir.Dir) bool { return false }})
 	}
 	switch {
 	case k.order.Collect && s.Version != k.order.Version:
@@ -126,7 +126,7 @@ func (c *saveCase) collect(k *saveKeeper) {
 	case s != k.reported || k.answer == nil:
 		k.reported = s
 		c.answer(k, msg.KeeperSaveStatus{
-			Keeper: k.id(), Run: k.run, Step: k.order.Step, Signalled: asks, HasHandler: c.OnSignal && !asks,
+			Keeper: k.id(), Run: k.run, Step: k.order.Step, Signalled: requests, HasHandler: c.OnSignal && !requests,
 			Waiting: s.Waiting, Written: s.Written, Idle: s.Idle, Unanswered: s.Unanswered, Version: s.Version,
 			SettledFor: c.now.Sub(cmp.Or(s.SettledAt, c.now)), Evidence: saves.Decode(s.Evidence),
 		})

@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// saveProgram is a generated training program. It keeps to the assumptions that the training guide
-// states, with a settle time of one second.
+// saveProgram is a generated training program. It satisfies the assumptions in the training guide, with a settle time
+// of one second.
 type saveProgram struct {
 	// Files has the names that each node writes, in order. The first node's may include bestFile.
 	Files [][]string
 	Style saveStyle
 	// Keep is how many numbered saves are kept; 0 for all.
 	Keep int
-	// Pause is the time between two files, Lag that by which each node follows the one before, and Gap that between saves.
+	// Pause is the time between two files, Lag is the delay of each node after the previous one, and Gap is the time
+	// between saves.
 	Pause, Lag, Gap time.Duration
 	// Jitter shortens pauses and lags at random. Stalls makes some of them last up to a minute.
 	Jitter, Stalls bool
@@ -35,7 +36,7 @@ const (
 
 	bestFile   = "best.pt"
 	markerFile = "done"
-	// tornContent is what a file has while it is being written.
+	// tornContent is a file's content while it is being written.
 	tornContent = -1
 	writeTime   = 400 * time.Millisecond
 )
@@ -65,7 +66,7 @@ func generateProgram(rng *rand.Rand) saveProgram {
 	}
 	p.Markers = anyOf(rng, 0, 0, 0, 0, 1, len(p.Files))
 	if p.Markers > 0 {
-		p.Pause *= 3 // nothing is assumed
+		p.Pause *= 3 // with markers, no timing is assumed
 	}
 	span := time.Duration(len(names))*(p.Pause+writeTime) + time.Duration(len(p.Files)-1)*p.Lag
 	if rng.IntN(3) == 0 {
@@ -100,7 +101,7 @@ type diskStep struct {
 	do   func(*memDisk, time.Time)
 }
 
-// operations returns those of one save in order of time.
+// operations returns the disk operations of one save, in order of time.
 func (p saveProgram) operations(rng *rand.Rand, begin time.Time, save int, best bool) (steps []diskStep) {
 	stalls := p.Stalls && (p.Markers > 0 || save > 1 && !slices.Contains(p.Files[0], bestFile))
 	vary := func(d time.Duration) time.Duration {

@@ -27,9 +27,9 @@ func (c *saveCase) idle(d time.Duration) {
 	}
 }
 
-// playSaves runs a program without a handler, and returns the number of the save that wrote each file on its disk.
-// A save lists its files. "." is a pause of 2 s, and "-NAME" deletes a file.
-func playSaves(t *testing.T, gap time.Duration, saves []string) (*saveCase, map[string]int) {
+// runSaves runs a program without a handler, and returns the number of the save that wrote each file on its disk. A
+// save lists its files. "." is a pause of 2 s, and "-NAME" deletes a file.
+func runSaves(t *testing.T, gap time.Duration, saves []string) (*saveCase, map[string]int) {
 	c := newSaveCase(t, 1, func(c *saveCase) {
 		c.saveProgram = saveProgram{Files: [][]string{nil}}
 		c.disturbed = false
@@ -55,7 +55,7 @@ func playSaves(t *testing.T, gap time.Duration, saves []string) (*saveCase, map[
 	return c, onDisk
 }
 
-// newestFiles is like the result of playSaves, for the newest checkpoint.
+// newestFiles returns the number of the save that wrote each file in the newest checkpoint.
 func (c *saveCase) newestFiles(t *testing.T) map[string]int {
 	g := c.core.gangs.Get(c.id)
 	if g.Newest() == nil {
@@ -77,7 +77,7 @@ func TestStalledSave_IsNotMistakenForAShorterOne(t *testing.T) {
 		"it began with a deletion": {"-model -optimizer model", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _ := playSaves(t, 30*time.Second, []string{"model . optimizer", "model . optimizer", c.stalled})
+			w, _ := runSaves(t, 30*time.Second, []string{"model . optimizer", "model . optimizer", c.stalled})
 			if c.stops {
 				stop := scheduler.Stop{ID: w.id, Attempt: 1, Cause: scheduler.Spot, By: w.now.Add(time.Minute)}
 				w.transition(func() { w.core.checkpoints.SaveAndStop(w.core.gangs.Get(w.id), stop) })
@@ -102,7 +102,7 @@ func TestPreemption_KeepsAQuietDirectory(t *testing.T) {
 	} {
 		for _, gap := range []time.Duration{3 * time.Second, 20 * time.Second} {
 			t.Run(fmt.Sprint(name, " after ", gap), func(t *testing.T) {
-				c, onDisk := playSaves(t, gap, saves)
+				c, onDisk := runSaves(t, gap, saves)
 				g := c.core.gangs.Get(c.id)
 				c.idle(12 * time.Second)
 

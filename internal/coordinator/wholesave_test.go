@@ -27,9 +27,8 @@ const (
 	savesPerCase = 7
 )
 
-// TestWholeSaves runs generated programs against the real directory logic and the real core, in virtual
-// time. Every checkpoint must restore as one whole save, and that of an undisturbed program must be at
-// most two saves old.
+// TestWholeSaves runs generated programs against the real directory logic and the real core, in virtual time. Every
+// checkpoint must restore as one complete save. For a program without faults, it must be at most two saves old.
 func TestWholeSaves(t *testing.T) {
 	checkpoints := 0
 	for seed := *saveSeed; seed < *saveSeed+*saveCases; seed++ {
@@ -42,7 +41,7 @@ func TestWholeSaves(t *testing.T) {
 	t.Logf("%d programs made %d checkpoints", *saveCases, checkpoints)
 }
 
-// Without a marker, a rank that is silent in the first save cannot be told from one that never writes.
+// Without a marker, a rank that writes nothing in the first save is indistinguishable from one that never writes.
 func TestWholeSaves_RestoreWithoutAMarkerShowsItsEvidence(t *testing.T) {
 	for _, lag := range []time.Duration{0, time.Minute} {
 		c := newSaveCase(t, 1, func(c *saveCase) {
@@ -80,7 +79,8 @@ type saveCase struct {
 	// newest is the save in the newest checkpoint.
 	newest int
 
-	// save is the latest that has begun, pending its remaining operations, and nextAt the earliest time for another.
+	// save is the latest save that has started, pending holds its remaining operations, and nextAt is the earliest
+	// time for another.
 	save, begun int
 	pending     []diskStep
 	nextAt      time.Time
@@ -98,10 +98,10 @@ func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
 		c.bests = append(c.bests, rng.IntN(2) == 0)
 	}
 	edit(c)
-	c.world = ready(t, seed, len(c.Files), 4)
-	c.mute = true
-	c.onSave = c.takeOrder
-	spec := saver("background", 8*len(c.Files), 8)
+	c.world = readyWorld(t, seed, len(c.Files), 4)
+	c.noProtocol = true
+	c.onSave = c.handleOrder
+	spec := checkpointedSpec("background", 8*len(c.Files), 8)
 	spec.Checkpoint.Layout = string(gang.LayoutMerged)
 	spec.Checkpoint.Every = 0
 	if c.Markers > 0 {
@@ -118,7 +118,7 @@ func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
 	return c
 }
 
-func (c *saveCase) note(format string, args ...any) {
+func (c *saveCase) logf(format string, args ...any) {
 	c.history = append(c.history, c.now.Format("04:05.0 ")+fmt.Sprintf(format, args...))
 }
 
@@ -154,14 +154,15 @@ func (c *saveCase) run() error {
 	return nil
 }
 
-// deliver is tell without the trace and the invariants of other tests, which would take most of the time.
+// deliver is like send, but skips the trace and the invariant checks, which would take most of the time.
 func (c *saveCase) deliver(in msg.Input) {
 	out := c.core.Step(c.now, in)
 	for _, b := range out.Batches {
 		c.commit(b)
 	}
 	for i, a := range out.Actions {
-		// A keeper's return can fail a last save, so that one step admits and stops it. The model checks admissions alone.
+		// A keeper's reconnect can fail a last save, so that one step both admits and stops it. The model would
+		// reject that admission, so skip it.
 		admit, admits := a.(msg.AdmitLane)
 		cancels := func(later msg.Action) bool { cancel, is := later.(msg.CancelRun); return is && cancel.To == admit.To }
 		if !admits || !slices.ContainsFunc(out.Actions[i:], cancels) {
@@ -227,7 +228,7 @@ func (c *saveCase) followAttempt() {
 	if trees != nil {
 		c.save, _ = c.wholeSave(c.members[0].disk, c.bests)
 	}
-	c.note("attempt %d resumes from save %d", c.attempt, c.save)
+	c.logf("attempt %d resumes from save %d", c.attempt, c.save)
 }
 
 func (c *saveCase) runProgram() error {
@@ -237,7 +238,7 @@ func (c *saveCase) runProgram() error {
 		c.begun = c.begun + 1
 		c.requested = false
 		c.pending = c.operations(c.rng, c.now, c.save, c.bests[c.save])
-		c.note("save %d begins; best: %t", c.save, c.bests[c.save])
+		c.logf("save %d begins; best: %t", c.save, c.bests[c.save])
 	}
 	for len(c.pending) > 0 && !c.now.Before(c.pending[0].at) {
 		if k := c.members[c.pending[0].node]; c.alive(k) {
@@ -247,7 +248,7 @@ func (c *saveCase) runProgram() error {
 		if len(c.pending) > 0 {
 			continue
 		}
-		c.note("save %d ends", c.save)
+		c.logf("save %d ends", c.save)
 		c.nextAt = c.now.Add(c.Gap)
 		if c.OnSignal {
 			c.nextAt = c.now.Add(2 * time.Second) // one training step
@@ -263,7 +264,7 @@ func (c *saveCase) disturb() {
 	g := c.core.gangs.Get(c.id)
 	k := anyOf(c.rng, c.members...)
 	kind := anyOf(c.rng, "preemption", "preemption", "crash", "lost contact", "failover")
-	c.note("%s", kind)
+	c.logf("%s", kind)
 	switch {
 	case kind == "failover":
 		c.restart(4)
@@ -291,7 +292,7 @@ func (c *saveCase) checkNewest() (err error) {
 	}
 	disk, _, _ := c.restore(c.rng.IntN(len(c.Files)), c.stored[saved])
 	c.newest, err = c.wholeSave(disk, c.bests)
-	c.note("checkpoint of save %d", c.newest)
+	c.logf("checkpoint of save %d", c.newest)
 	if exact := c.Markers == len(c.Files); exact && saved.Evidence != gang.Declared || c.Markers == 0 && saved.Evidence == gang.Declared {
 		return fmt.Errorf("the checkpoint is %q", saved.Evidence)
 	}

@@ -10,8 +10,8 @@ import (
 
 func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
 	for _, failover := range []bool{false, true} {
-		w := ready(t, 304, 2, 2)
-		if err := w.plan("night", "client-0", 0, time.Hour); err != nil {
+		w := readyWorld(t, 304, 2, 2)
+		if err := w.planWindow("night", "client-0", 0, time.Hour); err != nil {
 			t.Fatal(err)
 		}
 		if failover {
@@ -19,9 +19,9 @@ func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
 			w.until(2, "the new leader decides", func() bool { return w.core.step.Deciding() })
 		}
 		view := w.view(0, 2)
-		w.tell(msg.NodeRemoved{ID: view.ID})
+		w.send(msg.NodeRemoved{ID: view.ID})
 		view.ID = "reinstalled"
-		w.tell(msg.NodeChanged{Node: view})
+		w.send(msg.NodeChanged{Node: view})
 		for id, want := range map[string]bool{"reinstalled": true, "node-1": false} {
 			if n := w.core.engine.Cluster().Node(id); (n.State == cluster.NodeMaintenance) != want || n.Schedulable == want {
 				t.Errorf("failover %t: %s is %s", failover, id, n.State)

@@ -9,15 +9,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// plan asks for a window of a node, so long from now.
-func (w *world) plan(name, node string, from, until time.Duration) error {
-	return w.asks(msg.WindowRequest{Window: gang.Window{Name: name, From: gang.Millis(w.now.Add(from)), Until: gang.Millis(w.now.Add(until)), Nodes: []string{node}}, Reply: 901})
+// planWindow requests a maintenance window for a node, with times relative to now.
+func (w *world) planWindow(name, node string, from, until time.Duration) error {
+	return w.requestErr(msg.WindowRequest{Window: gang.Window{Name: name, From: gang.Millis(w.now.Add(from)), Until: gang.Millis(w.now.Add(until)), Nodes: []string{node}}, Reply: 901})
 }
 
-func (w *world) asks(in msg.Input) error {
+func (w *world) requestErr(in msg.Input) error {
 	w.t.Helper()
 	delete(w.answers, 901)
-	w.tell(in)
+	w.send(in)
 	a, answered := w.answers[901]
 	if !answered {
 		w.t.Fatalf("%+v is not answered", in)
@@ -25,11 +25,10 @@ func (w *world) asks(in msg.Input) error {
 	return a.Err
 }
 
-// A window holds over a crash: what would run into it waits until it is over, and
-// then both the engine and Consul forget it.
-func TestAWindowOutlivesItsLeader(t *testing.T) {
-	w := ready(t, 301, 1, 1)
-	if err := w.plan("night", "client-0", 30*time.Second, 90*time.Second); err != nil {
+// A window survives a failover. A gang that would overlap it waits until it ends, and then both the engine and Consul drop it.
+func TestWindow_SurvivesFailover(t *testing.T) {
+	w := readyWorld(t, 301, 1, 1)
+	if err := w.planWindow("night", "client-0", 30*time.Second, 90*time.Second); err != nil {
 		t.Fatal(err)
 	}
 	if rec := w.kv["maintenance/night"]; rec == nil {
@@ -58,38 +57,37 @@ func TestAWindowOutlivesItsLeader(t *testing.T) {
 	}
 }
 
-// A window of a domain needs one that there is: a slip in its name would leave the
-// nodes in use.
-func TestWindowsOfDomains(t *testing.T) {
-	w := ready(t, 303, 2, 2)
+// A window's domain must exist, because a typo would otherwise leave the nodes in service.
+func TestWindow_RequiresAKnownDomain(t *testing.T) {
+	w := readyWorld(t, 303, 2, 2)
 	for _, c := range []struct{ level, domain, field, want string }{
 		{"leaf", "l3", "domain", "l0"},
 		{"rack", "l3", "level", "leaf"},
 		{"leaf", "l0", "", ""},
 	} {
-		err := w.asks(msg.WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now), Until: gang.Millis(w.now.Add(time.Hour)), Level: c.level, Domain: c.domain}, Reply: 901})
+		err := w.requestErr(msg.WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now), Until: gang.Millis(w.now.Add(time.Hour)), Level: c.level, Domain: c.domain}, Reply: 901})
 		if c.want == "" && err != nil || c.want != "" && (!isRefusal(err, c.field) || !mentions(err.Error(), c.want)) {
 			t.Errorf("%s %s: %v, want %s", c.level, c.domain, err, c.want)
 		}
 	}
 }
 
-func TestWindowsThatCannotBe(t *testing.T) {
-	w := ready(t, 302, 2, 2)
+func TestWindow_InvalidIsRefused(t *testing.T) {
+	w := readyWorld(t, 302, 2, 2)
 	refused := new(gang.RefusedError)
 	for what, err := range map[string]error{
-		"an unknown node":  w.plan("w", "client-9", time.Minute, time.Hour),
-		"what is over":     w.plan("w", "client-0", -time.Hour, -time.Minute),
-		"what has no name": w.plan("", "client-0", time.Minute, time.Hour),
+		"an unknown node":  w.planWindow("w", "client-9", time.Minute, time.Hour),
+		"what is over":     w.planWindow("w", "client-0", -time.Hour, -time.Minute),
+		"what has no name": w.planWindow("", "client-0", time.Minute, time.Hour),
 	} {
 		if !errors.As(err, &refused) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if err := w.asks(msg.WindowGoneRequest{Name: "w", Reply: 901}); !errors.Is(err, gang.ErrNoWindow) {
+	if err := w.requestErr(msg.WindowGoneRequest{Name: "w", Reply: 901}); !errors.Is(err, gang.ErrNoWindow) {
 		t.Errorf("a window that there is not is called off: %v", err)
 	}
-	if err := errors.Join(w.plan("w", "node-1", time.Minute, time.Hour), w.asks(msg.WindowGoneRequest{Name: "w", Reply: 901})); err != nil || len(w.kv["maintenance/w"]) > 0 {
+	if err := errors.Join(w.planWindow("w", "node-1", time.Minute, time.Hour), w.requestErr(msg.WindowGoneRequest{Name: "w", Reply: 901})); err != nil || len(w.kv["maintenance/w"]) > 0 {
 		t.Errorf("planned and called off: %v; %q is left", err, w.kv["maintenance/w"])
 	}
 	if n := w.core.engine.Cluster().Node("node-1"); !n.Schedulable {

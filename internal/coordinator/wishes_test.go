@@ -13,11 +13,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// asked sends a request with reply 900, and returns the answer.
-func (w *world) asked(in msg.Input) msg.Answer {
+// requestAnswer sends a request with reply 900, and returns the response.
+func (w *world) requestAnswer(in msg.Input) msg.Answer {
 	w.t.Helper()
 	delete(w.answers, 900)
-	w.tell(in)
+	w.send(in)
 	a, answered := w.answers[900]
 	if !answered {
 		w.t.Fatalf("%+v is not answered\n%s", in, w.tail())
@@ -25,13 +25,13 @@ func (w *world) asked(in msg.Input) msg.Answer {
 	return a
 }
 
-// A gang that is held does not start, whoever leads, until it is released.
-func TestAHeldGangWaits(t *testing.T) {
-	w := ready(t, 40, 2, 2)
+// A held gang does not start until it is released, even after a failover.
+func TestHold_KeepsGangQueuedUntilReleased(t *testing.T) {
+	w := readyWorld(t, 40, 2, 2)
 	busy := w.submit(simSpec(16, 8))
 	held, next := w.submit(simSpec(16, 8)), w.submit(simSpec(16, 8))
-	for range 2 { // once more changes nothing
-		if a := w.asked(msg.HoldRequest{ID: held, Held: true, Reply: 900}); a.Err != nil || !a.Statuses[0].Held || a.Statuses[0].Code != gang.CodeHeld {
+	for range 2 { // holding is idempotent
+		if a := w.requestAnswer(msg.HoldRequest{ID: held, Held: true, Reply: 900}); a.Err != nil || !a.Statuses[0].Held || a.Statuses[0].Code != gang.CodeHeld {
 			t.Fatalf("%+v", a)
 		}
 	}
@@ -40,22 +40,21 @@ func TestAHeldGangWaits(t *testing.T) {
 	if w.state(held) != gang.Queued {
 		t.Fatalf("it is held, and %s", w.state(held))
 	}
-	if a := w.asked(msg.HoldRequest{ID: busy, Held: true, Reply: 900}); !errors.Is(a.Err, gang.ErrNotWaiting) || !mentions(a.Err.Error(), string(gang.Succeeded)) {
+	if a := w.requestAnswer(msg.HoldRequest{ID: busy, Held: true, Reply: 900}); !errors.Is(a.Err, gang.ErrNotWaiting) || !mentions(a.Err.Error(), string(gang.Succeeded)) {
 		t.Errorf("one that has ended: %v", a.Err)
 	}
-	if a := w.asked(msg.HoldRequest{ID: "none-00000000", Reply: 900}); !errors.Is(a.Err, gang.ErrNotFound) {
+	if a := w.requestAnswer(msg.HoldRequest{ID: "none-00000000", Reply: 900}); !errors.Is(a.Err, gang.ErrNotFound) {
 		t.Errorf("one that is not there: %v", a.Err)
 	}
-	if a := w.asked(msg.HoldRequest{ID: held, Reply: 900}); a.Err != nil || a.Statuses[0].State != gang.Launching {
+	if a := w.requestAnswer(msg.HoldRequest{ID: held, Reply: 900}); a.Err != nil || a.Statuses[0].State != gang.Launching {
 		t.Errorf("released, it is %+v, %v", a.Statuses, a.Err)
 	}
 	w.until(2, "success", func() bool { return w.state(held) == gang.Succeeded })
 }
 
-// Gangs of one tenant exchange their places; those of others stay where they
-// are, and so it is after a take-over.
+// Reordering swaps queue positions among one tenant's gangs and moves no others. It survives a failover.
 func TestGangsAreReordered(t *testing.T) {
-	w := ready(t, 41, 2, 2)
+	w := readyWorld(t, 41, 2, 2)
 	of := func(tenant string) gang.ID {
 		s := simSpec(16, 8)
 		s.Tenant = tenant
@@ -92,7 +91,7 @@ func TestGangsAreReordered(t *testing.T) {
 		{msg.ReorderRequest{ID: three}, "321"},
 	} {
 		c.in.Reply = 900
-		if a := w.asked(c.in); a.Err != nil || places() != c.want {
+		if a := w.requestAnswer(c.in); a.Err != nil || places() != c.want {
 			t.Fatalf("%+v: the places are %s, want %s; %v", c.in, places(), c.want, a.Err)
 		}
 	}
@@ -104,7 +103,7 @@ func TestGangsAreReordered(t *testing.T) {
 	if w.core.gangs.Get(other).ForEngine().Seq != was {
 		t.Error("another tenant's gang was moved")
 	}
-	if a := w.asked(msg.ReorderRequest{ID: one, Before: other, Reply: 900}); !isRefusal(a.Err, "") {
+	if a := w.requestAnswer(msg.ReorderRequest{ID: one, Before: other, Reply: 900}); !isRefusal(a.Err, "") {
 		t.Errorf("before another tenant's: %v", a.Err)
 	}
 	w.restart(2)
@@ -118,21 +117,21 @@ func TestGangsAreReordered(t *testing.T) {
 	}
 }
 
-func TestFarMovesAreRefused(t *testing.T) {
-	w := ready(t, 42, 1, 1)
+func TestReorder_RefusesLongMoves(t *testing.T) {
+	w := readyWorld(t, 42, 1, 1)
 	var last gang.ID
 	for range maxReordered + 2 {
 		last = w.submit(simSpec(8, 8))
 	}
-	if a := w.asked(msg.ReorderRequest{ID: last, Reply: 900}); !isRefusal(a.Err, "") {
+	if a := w.requestAnswer(msg.ReorderRequest{ID: last, Reply: 900}); !isRefusal(a.Err, "") {
 		t.Errorf("got %v", a.Err)
 	}
 }
 
-// Where gangs were preempted again and again, the records of fewer fit one transaction. Written in two, of which a
-// leader might write one, two gangs would have one place.
-func TestGangsWithLongRecordsExchangePlacesInOneTransaction(t *testing.T) {
-	w := ready(t, 44, 1, 1)
+// Gangs that were preempted often have long records, so fewer fit in one transaction. A reorder must not be split,
+// because a crash between its transactions would give two gangs the same position.
+func TestReorder_NeverSpansTransactions(t *testing.T) {
+	w := readyWorld(t, 44, 1, 1)
 	busy := w.submit(simSpec(8, 8))
 	var ids []gang.ID
 	for range maxReordered {
@@ -146,29 +145,29 @@ func TestGangsWithLongRecordsExchangePlacesInOneTransaction(t *testing.T) {
 	}
 	w.failOver()
 	moved := 0
-	inSteps := 0
+	refused := 0
 	for i := len(ids) - 1; i > 0; i-- {
 		out := w.core.Step(w.now, msg.ReorderRequest{ID: ids[i], Before: ids[0], Reply: 900})
 		if len(out.Batches) > 1 {
 			t.Fatalf("%d gangs exchange their places in %d transactions", i+1, len(out.Batches))
 		}
 		moved = moved + len(out.Batches)
-		inSteps = inSteps + 1 - len(out.Batches)
+		refused = refused + 1 - len(out.Batches)
 	}
-	if moved == 0 || inSteps == 0 {
-		t.Errorf("%d moves are made, and %d refused", moved, inSteps)
+	if moved == 0 || refused == 0 {
+		t.Errorf("%d moves are made, and %d refused", moved, refused)
 	}
 }
 
-// Shares add up with what runs, and tell of the waits.
+// Shares match the running gangs, and report the waits.
 func TestShares(t *testing.T) {
-	w := ready(t, 43, 2, 2)
+	w := readyWorld(t, 43, 2, 2)
 	first := w.submit(simSpec(8, 8))
 	w.until(2, "success", func() bool { return w.state(first) == gang.Succeeded && w.core.lanes.Count() == 0 })
 	w.submit(simSpec(8, 8))
 	w.submit(simSpec(16, 8))
 	w.now = w.now.Add(time.Second)
-	w.tell(msg.Tick{})
+	w.send(msg.Tick{})
 	s := w.core.View().Shares()
 	if s.Capacity != 16 || s.Running != 8 || s.Free != 8 {
 		t.Errorf("%+v", s)
@@ -185,17 +184,17 @@ func TestShares(t *testing.T) {
 	}
 }
 
-// What a tenant was charged is told for good, also when the engine has forgotten it.
+// A tenant's charges are still reported after the engine has dropped the tenant.
 func TestChargesOutliveTheirTenant(t *testing.T) {
-	w := ready(t, 44, 2, 2)
+	w := readyWorld(t, 44, 2, 2)
 	spec := simSpec(8, 8)
 	spec.Tenant = "once"
 	id := w.submit(spec)
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.Count() == 0 })
 	want := w.core.gangs.Get(id).Record().GPUMillis
 	w.now = w.now.Add(30 * 24 * time.Hour)
-	w.tell(msg.Tick{})
-	w.submit(simSpec(8, 8)) // has the engine reckon with the time that passed
+	w.send(msg.Tick{})
+	w.submit(simSpec(8, 8)) // makes the engine account for the elapsed time
 	for _, r := range w.core.engine.Shares(w.now).Tenants {
 		if r.Name == "once" {
 			t.Errorf("the engine has it still: %+v", r)
@@ -213,9 +212,9 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 	}
 }
 
-// A submission may not bring more tenants that nobody named than there may be.
-func TestASubmissionOfTooManyTenants(t *testing.T) {
-	w := ready(t, 45, 2, 2)
+// A submission must not exceed the limit on unconfigured tenants.
+func TestSubmit_RefusesTooManyTenants(t *testing.T) {
+	w := readyWorld(t, 45, 2, 2)
 	w.core.cfg.MaxQueue = 10_000
 	for n := 0; ; n += gangs.MaxSpecs {
 		in := msg.SubmitRequest{Reply: 900}
@@ -225,7 +224,7 @@ func TestASubmissionOfTooManyTenants(t *testing.T) {
 			in.Specs = append(in.Specs, s)
 		}
 		waiting := len(w.core.gangs.All())
-		if a := w.asked(in); a.Err == nil && n < 10_000 {
+		if a := w.requestAnswer(in); a.Err == nil && n < 10_000 {
 			continue
 		} else if refused := new(gang.RefusedError); !errors.As(a.Err, &refused) || refused.Field != "tenant" || len(w.core.gangs.All()) != waiting {
 			t.Errorf("with %d tenants: %v; %d gangs were accepted", n, a.Err, len(w.core.gangs.All())-waiting)

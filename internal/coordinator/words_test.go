@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// The core imports no protocol, and knows its words all the same.
-func TestClassesOfErrorsAreThoseOfTheProtocol(t *testing.T) {
+// The core does not import the runner protocol, so its error classes are copies that must match.
+func TestErrorClasses_MatchRunnerProtocol(t *testing.T) {
 	for ours, theirs := range map[string]string{
 		msg.ClassPeerLost: runner.ClassPeerLost, msg.ClassBadCheckpoint: runner.ClassBadCheckpoint,
 		msg.ClassCorrupt: runner.ClassCorrupt, msg.ClassDisputed: runner.ClassDisputed, msg.ClassNotFinite: runner.ClassNotFinite,

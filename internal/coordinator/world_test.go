@@ -23,10 +23,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// world is a cluster in one thread, driven by a seed: the core is real, Consul
-// is a map, and Nomad and the keepers are small models of what the real ones
-// do. What is under way between them is delivered in any order that keeps each
-// source's own.
+// world is a single-threaded, seeded simulation of a cluster. The core is real, Consul is a map, and Nomad and the
+// keepers are small models. Messages are delivered in random order, but in order for each source.
 type world struct {
 	maxOpening int
 
@@ -44,75 +42,74 @@ type world struct {
 	nodes   []*simNode
 	jobs    map[string]*simJob
 	keepers map[gang.LaneID]*simKeeper
-	// mail is what is under way to the core, by source.
+	// mail holds the inputs in transit to the core, by source.
 	mail map[string][]msg.Input
-	// calls are calls of the core that were made and not yet carried out, by
-	// lane.
+	// calls holds the core's pending Nomad and blob store calls, by lane or by call.
 	calls map[string][]msg.Action
 
-	opened   map[gang.LaneID]bool // by this term
+	opened   map[gang.LaneID]bool // in this term
 	ended    map[gang.ID]gang.State
 	answers  map[int]msg.Answer
 	manifest map[gang.ID]msg.Manifest
-	saved    map[gang.ID][]gang.Saved // committed checkpoints, the newest first
+	saved    map[gang.ID][]gang.Saved // committed checkpoints, newest first
 	archived map[gang.ID]gang.Status
-	// delivered has the members whose files their nodes have uploaded.
+	// delivered holds the members whose files their nodes have uploaded.
 	delivered []simDelivery
 	counts    map[string]int
-	finished  map[msg.Run]int // ranks that have done their part
+	finished  map[msg.Run]int // number of ranks that have finished
 	trace     []string
-	// version is the template's as Nomad has it; kept the oldest it keeps.
-	version, kept uint64
+	// version is the template's current version in Nomad, and oldestVersion is the oldest that Nomad still has.
+	version, oldestVersion uint64
 	// maxFinished is how many ended gangs are kept; 0 means 1000.
 	maxFinished int
-	// faults are expected.
-	faults bool
-	// laneIdle is how long lanes stay without a gang.
+	// expectFaults is true if the core may report internal faults.
+	expectFaults bool
+	// laneIdle is how long a lane stays open without a gang.
 	laneIdle time.Duration
 	models   []scheduler.Model
 	capacity capacity.Config
 	policy   policy.Rules
 	// retention is Config.Retention.
 	retention time.Duration
-	// rigid runners go on only at the size at which they saved.
-	rigid bool
-	// storeDown: nothing can be written to the blob store, or removed.
+	// fixedSizeResume is true if runners can only resume at the size at which they saved.
+	fixedSizeResume bool
+	// storeDown is true while all blob store calls fail.
 	storeDown bool
-	verifyErr error // what the leader finds when it reads a checkpoint
+	verifyErr error // the result of the leader's checkpoint verification
 	// editRules, if set, changes the rules of the following terms.
 	editRules func(*scheduler.Config)
 	// templateErr is the result of template probes.
 	templateErr error
 	// writesVolume and onNFS are true for all keepers or none.
 	writesVolume, onNFS bool
-	// mute: runners tell of no steps.
-	mute bool
+	// noProtocol is true if gangs run plain programs, which report no steps.
+	noProtocol bool
 	// neverResets is true if the template prevents the reset of a lane.
 	neverResets bool
 	// onSave, if set, answers SaveRun in place of the keeper model.
 	onSave func(*simKeeper, msg.SaveRun)
-	// parts has the ended uploads of local saves, each with nil or why it is lost.
+	// parts holds the finished uploads of local saves: nil for success, or why the part is lost.
 	parts map[simPart]error
 	// runSteps is how many steps a run has.
 	runSteps int
-	// isolated is a node that reaches no other; readOnly nodes cannot write to the blob store.
+	// isolated is a node that can reach no other node. readOnly lists the nodes that cannot write to the blob store.
 	isolated string
 	readOnly []string
-	// wasSetBack: Consul has forgotten something.
-	wasSetBack bool
+	// restored is true once Consul has been restored from a snapshot.
+	restored bool
 	// parkBytes is the template's park_memory.
 	parkBytes int64
-	// actions and events are the latest of the core and the engine.
+	// actions and events hold the core's latest actions and the engine's latest events.
 	actions []msg.Action
 	events  []scheduler.Event
 	// onRound, if set, receives the event of each round of the engine.
 	onRound func(scheduler.Event)
-	// saving has the checkpoints that this term has ordered, until their commits are acknowledged.
+	// saving holds the checkpoints that this term has ordered, until their commits are acknowledged.
 	saving map[msg.Run]orderedSave
 }
 
 type simNode struct {
-	variant      string // of its GPUs
+	variant      string // its GPU variant
 	id           string
 	uuids        []string
 	dead, silent bool
@@ -129,9 +126,9 @@ type simJob struct {
 }
 
 const (
-	simSteps = 6 // of a run, unless the world says otherwise
+	simSteps = 6 // the default number of steps in a run
 	simLease = 15 * time.Second
-	// tailLines of the trace are printed with a failure.
+	// tailLines is the number of trace lines that are printed on failure.
 	tailLines = 60
 )
 
@@ -164,7 +161,7 @@ func (w *world) view(i, perLeaf int) msg.NodeView {
 	return msg.NodeView{ID: n.id, Class: n.class, Name: "client-" + n.id[5:], Ready: !n.dead, Down: n.dead, Eligible: true, Domains: []string{fmt.Sprintf("l%d", i/perLeaf)}, Devices: devices}
 }
 
-// worldRules are those of every world: background work gives way to the others.
+// worldRules is the default scheduler configuration. The other tiers preempt background work.
 var worldRules = scheduler.Config{
 	Levels: []string{"leaf"},
 	Tiers: []scheduler.Tier{
@@ -176,8 +173,7 @@ var worldRules = scheduler.Config{
 	HalfLife: time.Hour,
 }
 
-// boot starts a new term: a new core reads the store, and everybody says again
-// where they stand.
+// boot starts a new term: a new core reads the store, and Nomad, the nodes and the keepers resend their state.
 func (w *world) boot(perLeaf int) {
 	w.fence++
 	w.mail = make(map[string][]msg.Input)
@@ -209,7 +205,7 @@ func (w *world) boot(perLeaf int) {
 	found, err := recovery.Reconcile(records, w.now)
 	w.must(err)
 	w.commit(found.Repairs)
-	w.tell(found.Restored)
+	w.send(found.Restored)
 	var views []msg.NodeView
 	for i := range w.nodes {
 		views = append(views, w.view(i, perLeaf))
@@ -218,7 +214,7 @@ func (w *world) boot(perLeaf int) {
 	w.post("nomad", msg.NodesListed{Nodes: views})
 	var jobs []msg.LaneJob
 	for _, id := range slices.Sorted(maps.Keys(w.jobs)) {
-		jobs = append(jobs, w.jobs[id].shown(id))
+		jobs = append(jobs, w.jobs[id].view(id))
 	}
 	w.post("nomad", msg.LaneJobsListed{Jobs: jobs})
 	for _, n := range w.nodes {
@@ -233,14 +229,14 @@ func (w *world) boot(perLeaf int) {
 	}
 }
 
-// term is the present one.
+// term returns the current term's fence.
 func (w *world) term() gang.Fence {
 	epoch, err := strconv.ParseUint(cmp.Or(string(w.kv[gang.EpochKey]), "1"), 10, 64)
 	w.must(err)
 	return gang.Fence{Epoch: epoch, Index: w.fence}
 }
 
-func (j *simJob) shown(id string) msg.LaneJob {
+func (j *simJob) view(id string) msg.LaneJob {
 	out := msg.LaneJob{Job: id, Lane: j.order.Lane}
 	if j.started {
 		out.Allocation = j.alloc
@@ -282,9 +278,8 @@ func (w *world) must(err error) {
 
 func (w *world) post(source string, in msg.Input) { w.mail[source] = append(w.mail[source], in) }
 
-// tell steps the core, and carries its effects out. It reports whether they ended the
-// term.
-func (w *world) tell(in msg.Input) (over bool) {
+// send steps the core with an input and applies the effects. It reports whether they ended the term.
+func (w *world) send(in msg.Input) (termEnded bool) {
 	w.counts[fmt.Sprintf("%T", in)]++
 	if _, tick := in.(msg.Tick); !tick {
 		w.trace = append(w.trace, fmt.Sprintf("%s %T%+v", w.now.Format("05.000"), in, in))
@@ -293,14 +288,14 @@ func (w *world) tell(in msg.Input) (over bool) {
 	return w.apply(w.core.Step(w.now, in))
 }
 
-// transition runs a transition outside the core's dispatch, and carries its effects out. The engine decides at the next step.
+// transition runs a transition outside the core's dispatch and applies the effects. The engine decides at the next step.
 func (w *world) transition(f func()) { w.apply(w.core.step.Run(w.now, f)) }
 
-func (w *world) apply(out msg.Effects) (over bool) {
+func (w *world) apply(out msg.Effects) (termEnded bool) {
 	for _, b := range out.Batches {
 		w.commit(b)
 		if w.term().Epoch != w.core.cfg.Fence.Epoch {
-			w.restart(2) // what this term would write next is refused
+			w.restart(2) // Consul would reject this term's next write
 			return
 		}
 	}
@@ -324,13 +319,13 @@ func (w *world) commit(b gang.Batch) {
 		if strings.HasPrefix(c.Key, "gangs/") {
 			r, err := gang.DecodeRecord(c.Key, c.Value)
 			w.must(err)
-			w.noteState(r)
+			w.checkRecord(r)
 		}
 	}
 }
 
-// noteState: a terminal state never changes.
-func (w *world) noteState(r *gang.Record) {
+// checkRecord checks that a terminal state never changes, and that the attempts have no gaps.
+func (w *world) checkRecord(r *gang.Record) {
 	if was, has := w.ended[r.ID]; has && was != r.State {
 		w.t.Fatalf("gang %s went from %s to %s\n%s", r.ID, was, r.State, w.tail())
 	}
@@ -365,7 +360,7 @@ func (w *world) act(a msg.Action) {
 		case msg.OpenLane:
 			key = string(a.Lane)
 			w.opened[a.Lane] = true
-			w.sound(a)
+			w.checkNotQuarantined(a)
 		case msg.PurgeLane:
 			key = string(a.Lane)
 		}
@@ -381,7 +376,7 @@ func (w *world) act(a msg.Action) {
 	case msg.Answer:
 		w.answers[a.Reply] = a
 	case msg.Fault:
-		if w.faults {
+		if w.expectFaults {
 			return
 		}
 		w.t.Fatalf("fault: %v\n%s", a.Err, w.tail())
@@ -391,7 +386,7 @@ func (w *world) act(a msg.Action) {
 	}
 }
 
-// call carries out the next call to Nomad of one lane.
+// call performs the next pending call with the given key.
 func (w *world) call(key string) {
 	a := w.calls[key][0]
 	w.calls[key] = w.calls[key][1:]
@@ -400,7 +395,7 @@ func (w *world) call(key string) {
 	}
 	switch a := a.(type) {
 	case msg.OpenLane:
-		if w.jobs[a.Job] == nil && a.TemplateVersion != 0 && a.TemplateVersion < w.kept {
+		if w.jobs[a.Job] == nil && a.TemplateVersion != 0 && a.TemplateVersion < w.oldestVersion {
 			w.post("call "+string(a.Lane), msg.LaneOpened{Lane: a.Lane, Err: fmt.Errorf("open lane: %w", msg.ErrTemplateVersion)})
 			return
 		}
@@ -419,20 +414,20 @@ func (w *world) call(key string) {
 	case msg.ArchiveGang:
 		w.archive(a)
 	case msg.FindSaved:
-		w.find(a)
+		w.findSaved(a)
 	case msg.CommitLocal:
 		w.commitLocal(a)
 	case msg.VerifySaved:
 		w.post("verify", msg.SavedVerified{Run: a.Run, Err: w.verifyErr})
 	case msg.DropSaved:
-		w.drop(a)
+		w.dropSaved(a)
 	case msg.Publish:
 		if err := w.findDeliveries(&a.Manifest); err != nil {
 			w.post("call "+string(a.Run.Gang), msg.Published{Run: a.Run, Err: err})
 			return
 		}
 		if was, has := w.manifest[a.Run.Gang]; has {
-			if was.Attempt != a.Manifest.Attempt && !w.wasSetBack {
+			if was.Attempt != a.Manifest.Attempt && !w.restored {
 				w.t.Fatalf("gang %s is published by attempts %d and %d\n%s", a.Run.Gang, was.Attempt, a.Manifest.Attempt, w.tail())
 			}
 			a.Manifest = was
@@ -442,7 +437,7 @@ func (w *world) call(key string) {
 	}
 }
 
-// archive keeps what is there already.
+// archive stores a gang unless it is already archived.
 func (w *world) archive(a msg.ArchiveGang) {
 	id := a.Gang.ID
 	if w.storeDown {
@@ -455,7 +450,7 @@ func (w *world) archive(a msg.ArchiveGang) {
 	w.post("archive "+string(id), msg.GangArchived{Gang: id})
 }
 
-// startJob has Nomad start an allocation where its GPUs are free for it.
+// startJob makes Nomad start an allocation if its GPUs are free.
 func (w *world) startJob(id string) {
 	j := w.jobs[id]
 	n := w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id == j.order.Node })]
@@ -470,12 +465,12 @@ func (w *world) startJob(id string) {
 	j.started = true
 	k := &simKeeper{lane: j.order.Lane, job: id, alloc: j.alloc, node: n, uuids: j.order.UUIDs, address: "10.0.0." + n.id[5:]}
 	w.keepers[k.lane] = k
-	w.post("nomad", msg.LaneJobChanged{Job: j.shown(id)})
+	w.post("nomad", msg.LaneJobChanged{Job: j.view(id)})
 	w.reconnect(k)
 }
 
-// check: no GPU runs for two, no gang runs in part by design, and what the
-// engine keeps agrees with what it would rebuild.
+// check checks the invariants: no GPU is used by two lanes, all lanes of a run have the same template version, and
+// the engine's indexes are consistent.
 func (w *world) check() {
 	holders := make(map[string]gang.LaneID)
 	for _, k := range w.keepersInOrder() {
@@ -495,11 +490,11 @@ func (w *world) check() {
 		}
 		for _, u := range l.UUIDs() {
 			user, has := holders[u]
-			if w.faults && w.core.lanes.Get(user) == nil {
-				continue // its record was damaged, and nobody named it: it is refused, and ends
+			if w.expectFaults && w.core.lanes.Get(user) == nil {
+				continue // its record was corrupt and no gang names it, so it will be refused and end
 			}
-			// What hangs longer than its lease, unheard, nobody can know of but
-			// its node, where nothing starts beside it.
+			// A keeper that hangs beyond its lease without contact is known only to its node, which starts nothing
+			// else on its GPUs.
 			if has && user != l.ID() {
 				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.Record(), w.core.lanes.Get(user), w.tail())
 			}
@@ -508,7 +503,7 @@ func (w *world) check() {
 	versions := make(map[msg.Run]uint64)
 	for _, l := range w.core.lanes.All() {
 		if j := w.jobs[l.Job()]; j != nil {
-			from := cmp.Or(j.order.TemplateVersion, l.TemplateVersion()) // of one that was to be the newest
+			from := cmp.Or(j.order.TemplateVersion, l.TemplateVersion()) // an order for the newest version has none
 			if from == 0 || l.Gang() == "" {
 				continue // it is not opened yet, or idle
 			}
@@ -529,31 +524,31 @@ func (w *world) awaitsGPUs(l *lanes.Lane) bool {
 		slices.ContainsFunc(w.core.lanes.Holding(l.UUIDs()), func(o *lanes.Lane) bool { return o != l })
 }
 
-// advance does one random thing that is due.
+// advance performs one random pending event.
 func (w *world) advance(perLeaf int) {
 	w.now = w.now.Add(time.Duration(w.rng.IntN(20)) * time.Millisecond)
-	type thing struct {
+	type event struct {
 		kind, key string
 	}
-	things := []thing{{"tick", ""}}
+	candidates := []event{{"tick", ""}}
 	for _, s := range slices.Sorted(maps.Keys(w.mail)) {
-		things = append(things, thing{"mail", s}, thing{"mail", s})
+		candidates = append(candidates, event{"mail", s}, event{"mail", s})
 	}
 	for _, s := range slices.Sorted(maps.Keys(w.calls)) {
-		things = append(things, thing{"call", s})
+		candidates = append(candidates, event{"call", s})
 	}
 	for _, id := range slices.Sorted(maps.Keys(w.jobs)) {
 		if !w.jobs[id].started {
-			things = append(things, thing{"start", id})
+			candidates = append(candidates, event{"start", id})
 		}
 	}
 	for _, k := range w.keepersInOrder() {
-		things = append(things, thing{"work", string(k.lane)})
+		candidates = append(candidates, event{"work", string(k.lane)})
 	}
-	switch x := things[w.rng.IntN(len(things))]; x.kind {
+	switch x := candidates[w.rng.IntN(len(candidates))]; x.kind {
 	case "tick":
 		w.now = w.now.Add(50 * time.Millisecond)
-		if w.tell(msg.Tick{}) {
+		if w.send(msg.Tick{}) {
 			w.restart(perLeaf)
 		}
 	case "mail":
@@ -562,7 +557,7 @@ func (w *world) advance(perLeaf int) {
 		if len(w.mail[x.key]) == 0 {
 			delete(w.mail, x.key)
 		}
-		if w.tell(in) {
+		if w.send(in) {
 			w.restart(perLeaf)
 		}
 	case "call":
@@ -584,11 +579,11 @@ func (w *world) tail() string {
 	return strings.Join(w.trace[from:], "\n")
 }
 
-// submit asks for a gang and returns its ID once it is accepted.
+// submit submits a gang and returns its ID once it is accepted.
 func (w *world) submit(spec gang.Spec) gang.ID {
 	w.t.Helper()
 	reply := len(w.answers) + 1
-	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: {Version: w.version, ParkBytes: w.parkBytes}}, Reply: reply})
+	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: {Version: w.version, ParkBytes: w.parkBytes}}, Reply: reply})
 	a := w.answers[reply]
 	w.must(a.Err)
 	return a.Statuses[0].ID
@@ -598,7 +593,7 @@ func simSpec(gpus, perNode int) gang.Spec {
 	return gang.Spec{Name: "sim", Template: "ddim", Tenant: "default", Tier: "production", GPUs: gpus, GPUsPerNode: perNode, InfraRetries: 50}
 }
 
-// until advances until done, or fails after a bound.
+// until advances the world until done returns true, and fails the test if that takes too long.
 func (w *world) until(perLeaf int, what string, done func() bool) {
 	w.t.Helper()
 	for range 60_000 {

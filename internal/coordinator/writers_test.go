@@ -38,7 +38,7 @@ func TestPausedWriter_DoesNotCountAsRunTime(t *testing.T) {
 	w.pauseFor(time.Hour, keepers)
 	w.pauseFor(time.Hour, keepers)
 	w.restart(2)
-	w.pass(5 * time.Second)
+	w.tickFor(5 * time.Second)
 	w.wantRunning(id)
 	if ran := w.core.gangs.Get(id).RanFor(w.now); ran < 0 || ran > time.Minute {
 		t.Errorf("it has run for %s", ran)
@@ -54,8 +54,8 @@ func TestPausedWriter_AProgramsOwnTimeoutSpendsNoRetry(t *testing.T) {
 		w.writesVolume = true
 		id, keepers := w.running(2, simSpec(8, 8))
 		w.pauseFor(time.Hour, keepers)
-		w.pass(later)
-		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: gang.ClassExit, Retryable: true})
+		w.tickFor(later)
+		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: gang.ClassExit, Retryable: true})
 		w.runSteps = 5
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, want)
@@ -73,7 +73,7 @@ func TestPausedWriter_ALostLaneNeverResumes(t *testing.T) {
 	w.disconnect(k)
 	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 	w.heal(k)
-	w.tell(msg.KeeperPaused{Keeper: k.id(), Run: k.run, Since: w.now})
+	w.send(msg.KeeperPaused{Keeper: k.id(), Run: k.run, Since: w.now})
 	w.until(2, "its end", func() bool { return w.keepers[k.lane] == nil })
 	if k.resumed {
 		t.Error("it was resumed beside its successor")
@@ -81,7 +81,7 @@ func TestPausedWriter_ALostLaneNeverResumes(t *testing.T) {
 }
 
 func TestOutputWarning_PassesToTheGangThatResumes(t *testing.T) {
-	w := ready(t, 1, 2, 2)
+	w := readyWorld(t, 1, 2, 2)
 	source := w.failedWithCheckpoints()
 	w.core.gangs.WarnOfOutput(source, "unflushed writes")
 	if warning := w.core.View().Gang(w.submit(resuming(source.ID()))).OutputWarning; !mentions(warning, "unflushed writes") {
@@ -90,10 +90,10 @@ func TestOutputWarning_PassesToTheGangThatResumes(t *testing.T) {
 }
 
 func TestPausedWriter_AnUnrecordedAttemptYieldsToItsGang(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, keepers := w.forgetAttempt()
-	w.stillRun(keepers)
-	w.tell(msg.KeeperPaused{Keeper: keepers[0].id(), Run: keepers[0].run, Since: w.now})
+	w := readyWorld(t, 700, 2, 2)
+	id, keepers := w.restoreBeforeAttempt()
+	w.wantStillRunning(keepers)
+	w.send(msg.KeeperPaused{Keeper: keepers[0].id(), Run: keepers[0].run, Since: w.now})
 	w.until(2, "its end", func() bool { return w.keepers[keepers[0].lane] != keepers[0] })
 	w.succeedsIn(id, 1)
 	if keepers[0].resumed {
@@ -112,7 +112,7 @@ func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
 		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{Binds: []gang.Volume{bind}}}
 		id, keepers := w.running(2, spec)
 		w.disconnect(keepers[1])
-		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
+		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 		paused := w.now.Add(2 * time.Minute)
 		w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 		if w.now.After(paused) != shared {
@@ -121,22 +121,22 @@ func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
 	}
 }
 
-// resubmitForgotten restores a snapshot from before a running gang, and repeats its request, as a handle does.
-func (w *world) resubmitForgotten() (gang.ID, []*simKeeper) {
+// resubmitAfterRestore restores a snapshot from before a running gang, and repeats its request, as a handle does.
+func (w *world) resubmitAfterRestore() (gang.ID, []*simKeeper) {
 	snapshot := maps.Clone(w.kv)
 	spec := simSpec(8, 8)
 	spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
 	w.runSteps = 1 << 30
 	_, keepers := w.running(2, spec)
 	w.now = w.now.Add(time.Second)
-	w.setBack(snapshot)
+	w.restoreSnapshot(snapshot)
 	return w.submit(spec), keepers
 }
 
 func TestStrays_AResubmittedGangWaitsForItsUnrecordedAttempt(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, keepers := w.resubmitForgotten()
-	w.stillRun(keepers)
+	w := readyWorld(t, 700, 2, 2)
+	id, keepers := w.resubmitAfterRestore()
+	w.wantStillRunning(keepers)
 	if s := w.core.View().Gang(id); id == keepers[0].run.Gang || s.Attempt != 0 || !mentions(s.Reason, "doctor -fix") {
 		t.Errorf("beside a free node, %s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Reason)
 	}
@@ -144,9 +144,9 @@ func TestStrays_AResubmittedGangWaitsForItsUnrecordedAttempt(t *testing.T) {
 }
 
 func TestStrays_CancellingAResubmittedGangStopsItsUnrecordedAttempt(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, _ := w.resubmitForgotten()
-	w.tell(msg.CancelRequest{ID: id})
+	w := readyWorld(t, 700, 2, 2)
+	id, _ := w.resubmitAfterRestore()
+	w.send(msg.CancelRequest{ID: id})
 	w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
 }
 
@@ -166,7 +166,7 @@ func TestPausedWriter_YieldsToASuccessorThatARestoreErased(t *testing.T) {
 			w.reportPause(w.now, next)
 		}
 		w.kv = snapshot
-		w.wasSetBack = true
+		w.restored = true
 		old.cut = false
 		old.node.silent = false
 		w.restart(2)
@@ -220,8 +220,8 @@ func TestPausedWriter_AnUncaughtTimeoutIsNotFatal(t *testing.T) {
 	w.writesVolume = true
 	id, keepers := w.running(2, simSpec(16, 8))
 	w.pauseFor(time.Hour, keepers)
-	w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
-	w.tell(msg.KeeperError{Keeper: keepers[1].id(), Run: keepers[1].run, Rank: 8, Class: "internal", Message: "TimeoutError"})
+	w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
+	w.send(msg.KeeperError{Keeper: keepers[1].id(), Run: keepers[1].run, Rank: 8, Class: "internal", Message: "TimeoutError"})
 	w.runSteps = 5
 	w.succeedsIn(id, 2)
 	w.wantFailures(id, 0)
@@ -238,9 +238,9 @@ func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *tes
 		k.cut = true
 		w.now = w.now.Add(time.Second)
 		w.kv = snapshot
-		w.wasSetBack = true
+		w.restored = true
 		w.restart(2)
-		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
+		w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
 		var id gang.ID
 		for second := range 40 {
 			if time.Duration(second)*time.Second == late {
@@ -264,7 +264,7 @@ func TestWriter_AnOrdinaryFailoverIsNoPause(t *testing.T) {
 	id, _ := w.running(2, simSpec(8, 8))
 	w.runFor(5 * time.Minute)
 	w.restart(2)
-	w.tell(msg.CancelRequest{ID: id})
+	w.send(msg.CancelRequest{ID: id})
 	w.await(id, gang.Cancelled)
 	if g := w.core.gangs.Get(id); g.RunMillis() < (5*time.Minute).Milliseconds() || g.Times().PausedMillis != 0 {
 		t.Errorf("it ran for %d ms, and was paused for %d ms", g.RunMillis(), g.Times().PausedMillis)
@@ -277,7 +277,7 @@ func TestWriter_LostWithItsLeaderIsChargedForItsRunTime(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Hour
 	id, keepers := w.running(2, spec)
-	w.pass(29 * time.Minute)
+	w.tickFor(29 * time.Minute)
 	w.disconnect(keepers[0])
 	w.restart(2)
 	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
