@@ -74,7 +74,7 @@ func TestAttempts_AreRecordedWithoutAllocations(t *testing.T) {
 		t.Fatalf("kept %+v", rec.Attempts)
 	}
 	if rec.State != gang.Queued || rec.Times.Queued != gang.Millis(w.now.Add(failure.NomadPause)) {
-		t.Errorf("it is %s, and queued again at %d; it rests %s from %d on", rec.State, rec.Times.Queued, failure.NomadPause, gang.Millis(w.now))
+		t.Errorf("it is %s, and queued again at %d; want a backoff of %s from %d", rec.State, rec.Times.Queued, failure.NomadPause, gang.Millis(w.now))
 	}
 }
 

@@ -131,7 +131,7 @@ func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 func TestPeriodicSignal_WaitsForASilentMemberAndKeepsItsInterval(t *testing.T) {
 	for every, due := range map[time.Duration]bool{2 * time.Second: true, time.Hour: false} {
 		w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
-		w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+		w.until(2, "the first save order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		w.status(0, hasHandler)
 		w.runFor(w.entry().Spec().StallTimeout() + 2*saveBackoff)
 		if !w.order.Passive {
@@ -223,7 +223,7 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 				if (g.Resumed() != nil) != saved || g.Failures() != 0 {
 					t.Errorf("attempt %d resumed from %v after %d failures", g.Attempt(), g.Resumed(), g.Failures())
 				}
-				w.until(1, "the first look", func() bool { return w.members[0].run == g.Run() && w.members[1].run == g.Run() })
+				w.until(1, "the first save order", func() bool { return w.members[0].run == g.Run() && w.members[1].run == g.Run() })
 				w.installHandlers()
 				if mentions(g.CheckpointError(), "no periodic checkpoint signal") != (e.next == longestInterval) {
 					t.Errorf("attempt %d: checkpoint error %q", g.Attempt(), g.CheckpointError())

@@ -15,7 +15,7 @@ var noHandler = msg.KeeperSaveStatus{Idle: true, Unhandled: "rank 0: none of its
 // newPassiveWorld runs a program without a signal handler, until the first check has found no saves.
 func newPassiveWorld(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w := startPlainProgram(t, edit)
-	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+	w.until(2, "the first save order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	w.status(0, noHandler)
 	w.status(1, noHandler)
 	return w

@@ -81,7 +81,7 @@ func TestNomadPreemption_ReportedByKeeperFirst(t *testing.T) {
 	delete(w.keepers, k.lane)
 	rec := w.core.gangs.Get(id).Record()
 	if !slices.Contains(rec.Avoid, k.node.id) || rec.RestUntil == 0 || !strings.Contains(rec.Why, "1234") {
-		t.Errorf("it avoids %v, rests until %d, why %q", rec.Avoid, rec.RestUntil, rec.Why)
+		t.Errorf("it avoids %v, backs off until %d, why %q", rec.Avoid, rec.RestUntil, rec.Why)
 	}
 }
 

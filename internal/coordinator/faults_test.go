@@ -27,7 +27,7 @@ func TestFaultsCountForADay(t *testing.T) {
 	w.send(msg.Inventory{GPUs: gpus}) // still unhealthy, which is not a new fault
 	w.send(msg.Inventory{GPUs: n.gpus()})
 	if got, want := faults(), []int{0, 0, 1, 0, 0, 0, 0, 0}; !slices.Equal(got, want) {
-		t.Fatalf("after one fell ill: faults %v, want %v", got, want)
+		t.Fatalf("after one failed: faults %v, want %v", got, want)
 	}
 	id := w.submit(simSpec(2, 2))
 	w.until(1, "the start", func() bool { return w.state(id) == gang.Running })
@@ -63,7 +63,7 @@ func TestOtherJobs_ResourcesAreUnavailableToGangs(t *testing.T) {
 	unhealthy[3].Reason = "held by Nomad job notebook"
 	w.send(msg.Inventory{GPUs: unhealthy})
 	if g := w.core.View().Nodes()[0].GPUs[3]; g.Healthy || g.Job != "" {
-		t.Errorf("one that is ill: %+v", g)
+		t.Errorf("an unhealthy GPU: %+v", g)
 	}
 	w.send(msg.Inventory{GPUs: w.nodes[0].gpus()})
 	spec := simSpec(4, 4)

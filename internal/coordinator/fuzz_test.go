@@ -89,7 +89,7 @@ func FuzzTakeOver(f *testing.F) {
 		found, err := recovery.Reconcile(recordsOf(kv), time.Time{})
 		if err != nil {
 			if !errors.Is(err, gang.ErrLaterSchema) {
-				t.Fatalf("the take-over ends with %v", err)
+				t.Fatalf("the failover fails with %v", err)
 			}
 			return
 		}

@@ -41,7 +41,7 @@ func TestFailedGPU_StopsItsGang(t *testing.T) {
 		t.Errorf("why = %q", why)
 	}
 	if g.Resumed() == nil || g.Failures() != 1 {
-		t.Errorf("it goes on from %+v, failures %d", g.Resumed(), g.Failures())
+		t.Errorf("it resumes from %+v, failures %d", g.Resumed(), g.Failures())
 	}
 	found := false
 	for _, m := range g.Members() {
@@ -90,11 +90,11 @@ func TestNode_IsUnknownWithoutInventory(t *testing.T) {
 	}
 	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), msg.Tick{})
 	if state() != cluster.NodeUnknown {
-		t.Errorf("without a word of its device plugin it is %s", state())
+		t.Errorf("without an inventory it is %s", state())
 	}
 	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), msg.Inventory{GPUs: n.gpus()})
 	if state() != cluster.NodeReady {
-		t.Errorf("when that has spoken it is %s", state())
+		t.Errorf("after an inventory it is %s", state())
 	}
 }
 

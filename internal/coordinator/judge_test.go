@@ -74,7 +74,7 @@ func TestWrongResult_QuarantinesTheGPU(t *testing.T) {
 	w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
 	g = w.core.gangs.Get(id)
 	if g.Resumed() == nil || g.Resumed().Step != 100 || slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) {
-		t.Errorf("it goes on from %+v on %v", g.Resumed(), g.Lanes()[0].UUIDs())
+		t.Errorf("it resumes from %+v on %v", g.Resumed(), g.Lanes()[0].UUIDs())
 	}
 	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {

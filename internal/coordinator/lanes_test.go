@@ -35,13 +35,13 @@ func TestLaneReuse_Eligibility(t *testing.T) {
 		change      bool // the template changes between the two gangs
 		same        bool
 	}{
-		"anybody":                        {same: true},
-		"another model":                  {next: func(s *gang.Spec) { s.Model = "wan" }},
-		"nobody after it":                {first: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
-		"it wants a new one":             {next: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
-		"its own tenant":                 {first: tenant, same: true},
-		"another tenant after a shy one": {first: tenant, next: func(s *gang.Spec) { s.Tenant = "default" }},
-		"a shy one after another tenant": {next: func(s *gang.Spec) {
+		"anybody":                             {same: true},
+		"another model":                       {next: func(s *gang.Spec) { s.Model = "wan" }},
+		"nobody after it":                     {first: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
+		"it wants a new one":                  {next: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
+		"its own tenant":                      {first: tenant, same: true},
+		"another tenant after a private lane": {first: tenant, next: func(s *gang.Spec) { s.Tenant = "default" }},
+		"a private gang after another tenant": {next: func(s *gang.Spec) {
 			s.Tenant = "default"
 			s.Reuse = gang.ReuseTenant
 		}},
@@ -140,7 +140,7 @@ func TestLateOpen_OfLostLaneIsPurged(t *testing.T) {
 		}
 		w.send(report(msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "late"}))
 		if l.Purge() != lanes.PurgeInFlight {
-			t.Errorf("%s tells of a job that was opened late, and it is not purged", name)
+			t.Errorf("%s reports a job that was opened late, and it is not purged", name)
 		}
 	}
 }

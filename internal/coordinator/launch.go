@@ -58,7 +58,10 @@ func (ln *launcher) launch(d scheduler.Start) {
 			m.Lane = ln.strays.Installation().LaneID(d.ID, ln.cfg.Fence, d.Attempt, member)
 			l = ln.lanes.Create(g, member, m, ln.nodes.Name(m.Node))
 			ln.lanes.OpenWhenFree(l, ln.stopper.closeIdle)
-		} else if ln.lanes.Reuse(l, g, member); l.Switching() {
+			return l
+		}
+		ln.lanes.Reuse(l, g, member)
+		if l.Switching() {
 			ln.orderSwitch(g, l, l.Ranking(d, member))
 		}
 		return l

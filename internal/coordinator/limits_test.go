@@ -62,7 +62,7 @@ func TestStuckLane_IsAbandonedAndHoldsItsGPUs(t *testing.T) {
 	w.keepers[k.lane] = k
 	k.cut = true
 	w.reconnect(k)
-	w.until(2, "all is heard", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
+	w.until(2, "all reports have arrived", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
 	w.tickFor(2 * closeWithin)
 	node := w.core.engine.Cluster().Node(k.node.id)
 	if node.Free() != 0 {
@@ -79,11 +79,11 @@ func TestPublish_IsRetriedAfterStoreOutage(t *testing.T) {
 	down := errors.New("connection refused")
 	for name, c := range map[string]struct {
 		answer msg.Published
-		for_   time.Duration
+		outage time.Duration
 		want   gang.State
 	}{
 		"it is back":                     {msg.Published{Manifest: msg.Manifest{Attempt: 1, Fence: gang.Fence{Epoch: 1, Index: 1}, Artifact: &gang.Artifact{}}}, 0, gang.Succeeded},
-		"it stays away":                  {msg.Published{Err: down}, publishTimeout, gang.Failed},
+		"it stays down":                  {msg.Published{Err: down}, publishTimeout, gang.Failed},
 		"another result is there by now": {msg.Published{Err: fmt.Errorf("write it: %w", msg.ErrPublished)}, 0, gang.Failed},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -101,9 +101,9 @@ func TestPublish_IsRetriedAfterStoreOutage(t *testing.T) {
 				t.Fatalf("a second later there are the calls %v", w.calls)
 			}
 			c.answer.Run = run
-			if c.for_ > 0 {
+			if c.outage > 0 {
 				w.send(msg.Published{Run: run, Err: down})
-				w.now = w.now.Add(c.for_)
+				w.now = w.now.Add(c.outage)
 			}
 			w.send(c.answer)
 			if w.state(id) != c.want {
@@ -195,11 +195,11 @@ func TestFullNode_ReturnsOnceNomadPlacesTheLane(t *testing.T) {
 		w.send(msg.LaneBlocked{Lane: j.Lane, Reason: "devices exhausted"})
 		w.tickFor(blockedAfter + time.Second)
 		if w.size("health.Judge.exclusions") != 1 {
-			t.Fatalf("%d nodes are left alone", w.size("health.Judge.exclusions"))
+			t.Fatalf("%d nodes are excluded", w.size("health.Judge.exclusions"))
 		}
 		w.send(msg.LaneJobChanged{Job: j})
 		if w.size("health.Judge.exclusions") != 0 {
-			t.Errorf("after %+v the node is still left alone", j)
+			t.Errorf("after %+v the node is still excluded", j)
 		}
 	}
 }
@@ -368,7 +368,7 @@ func TestLostLane_HoldsItsGPUsAfterReconnecting(t *testing.T) {
 		}
 	}
 	if notes != 1 || l.State() != gang.LaneLost || !l.Abandoned() {
-		t.Errorf("the operator is told %d times; the lane is %s: %s", notes, l.State(), l.Why())
+		t.Errorf("it is logged %d times; the lane is %s: %s", notes, l.State(), l.Why())
 	}
 	w.send(msg.KeeperGone{Keeper: k.id()})
 	w.tickFor(simLease + lanes.LeaseMargin)
@@ -388,7 +388,7 @@ func TestFailover_RunningGangWithMissingRecords(t *testing.T) {
 	delete(w.kv, gang.SpecKey(id))
 	w.expectFaults = true
 	w.restart(2)
-	w.until(2, "all is heard", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
+	w.until(2, "all reports have arrived", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
 	w.send(msg.LaneJobRemoved{Lane: keepers[0].lane})
 	w.until(2, "failed", func() bool { return w.state(id) == gang.Failed })
 	if why := w.core.gangs.Get(id).Why(); !mentions(why, "specification") {

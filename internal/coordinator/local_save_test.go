@@ -37,7 +37,7 @@ func (w *world) commitLocal(a msg.CommitLocal) {
 		}
 	}
 	if w.storeDown {
-		answer.Err = errors.New("the store does not answer")
+		answer.Err = errors.New("the store is unavailable")
 	}
 	if answer.Err == nil && answer.Missing == nil && !slices.Contains(w.saved[a.Gang], a.Saved) {
 		w.saved[a.Gang] = append([]gang.Saved{a.Saved}, w.saved[a.Gang]...)

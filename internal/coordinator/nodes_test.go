@@ -22,7 +22,7 @@ func TestNodeState(t *testing.T) {
 	}
 	for _, c := range []struct {
 		want   cluster.NodeState
-		befell func(*world)
+		change func(*world)
 	}{
 		{cluster.NodeReady, func(*world) {}},
 		{cluster.NodeDown, nomad(func(v *msg.NodeView) {
@@ -44,7 +44,7 @@ func TestNodeState(t *testing.T) {
 		{cluster.NodeFull, func(w *world) { w.core.health.BackOff(w.nodes[0].id, placementBackoff, "memory exhausted") }},
 	} {
 		w := readyWorld(t, 50, 1, 1)
-		c.befell(w)
+		c.change(w)
 		n := w.core.View().Nodes()[0]
 		if n.State != c.want || (n.Why == "") != (c.want == cluster.NodeReady) || (n.Free == 8) != (c.want == cluster.NodeReady) {
 			t.Errorf("it is %s with %d GPUs free (%s), want %s", n.State, n.Free, n.Why, c.want)

@@ -21,7 +21,7 @@ func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 		rules.Tenants = []scheduler.Tenant{{Name: "a", Guaranteed: 8}, {Name: "b", Weight: 1000}}
 	})
 	w.setTiers(func(tier *scheduler.Tier) { tier.Grace = time.Minute })
-	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+	w.until(2, "the first save order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	w.installHandlers()
 	w.tickFor(30 * time.Minute)
 	w.saveAfter(0)

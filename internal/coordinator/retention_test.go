@@ -46,10 +46,11 @@ func TestRetention_ArchivesOldGangs(t *testing.T) {
 	w.runToSuccess(2)
 	w.until(2, "it has left Consul", func() bool { return w.core.gangs.Get(first) == nil })
 	got := w.archived[first]
+	// Ignore the fields that changed when its lane closed.
 	want.Lanes = nil
 	want.GPUMillis = 0
 	got.Lanes = nil
-	got.GPUMillis = 0 // its lane has closed since
+	got.GPUMillis = 0
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("archived is\n%+v, it was\n%+v", got, want)
 	}

@@ -19,7 +19,7 @@ func checkpointedSpec(tier string, gpus, perNode int) gang.Spec {
 // awaitStep runs a gang until its slowest member has completed n steps.
 func (w *world) awaitStep(id gang.ID, n int) {
 	w.t.Helper()
-	w.until(2, "so many steps", func() bool { return w.core.gangs.Get(id).Progress().Step >= n })
+	w.until(2, "the step", func() bool { return w.core.gangs.Get(id).Progress().Step >= n })
 }
 
 // startPreemption runs a checkpointed gang for one step, and then submits a more urgent gang that needs half of its GPUs.
@@ -47,7 +47,7 @@ func TestPreemption_VictimSavesFirst(t *testing.T) {
 		t.Errorf("the first attempt is kept as %+v", a)
 	}
 	if w.counts["resumed"] != 2 {
-		t.Errorf("%d members went on from the checkpoint", w.counts["resumed"])
+		t.Errorf("%d members resumed from the checkpoint", w.counts["resumed"])
 	}
 }
 
@@ -100,7 +100,7 @@ func TestLostRank_ResumesFromNewestCheckpoint(t *testing.T) {
 				return w.core.gangs.Get(id) != nil && w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running
 			})
 			if r := w.core.gangs.Get(id).Resumed(); r == nil || r.Step < newest.Step {
-				t.Errorf("it goes on from %+v; committed was %+v", r, newest)
+				t.Errorf("it resumes from %+v; committed was %+v", r, newest)
 			}
 			w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 		})
@@ -178,6 +178,6 @@ func TestPlainProgram_SavesCheckpoints(t *testing.T) {
 	w.runSteps = 1
 	w.until(1, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
 	if w.counts["resumed"] == 0 {
-		t.Error("it began anew")
+		t.Error("it restarted from the beginning")
 	}
 }

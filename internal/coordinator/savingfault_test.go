@@ -39,7 +39,7 @@ func TestCheckpoint_CountsAfterALaterOneIsOrdered(t *testing.T) {
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
 	w.until(2, "the second attempt", func() bool { return g.Attempt() == 2 })
 	if g.Resumed() == nil || *g.Resumed() != written {
-		t.Errorf("it goes on from %+v; committed was %+v", g.Resumed(), written)
+		t.Errorf("it resumes from %+v; committed was %+v", g.Resumed(), written)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestElasticGang_GrowsOnlyAfterSaving(t *testing.T) {
 	w.storeDown = false
 	w.until(2, "it has grown", func() bool { return g.Members().GPUs() == 16 && w.state(id) == gang.Running })
 	if g.Resumed() == nil || g.Resumed().Step < done {
-		t.Errorf("it had done %d steps, and goes on from %+v", done, g.Resumed())
+		t.Errorf("it had done %d steps, and resumes from %+v", done, g.Resumed())
 	}
 }
 

@@ -113,7 +113,7 @@ func (w *world) handleCommitOrder(k *simKeeper, a msg.CommitRun) {
 	}
 	report := msg.KeeperCommitted{Keeper: k.id(), Run: a.Run, Step: a.Saved.Step}
 	if w.storeDown {
-		report.Err = "the store does not answer"
+		report.Err = "the store is unavailable"
 	} else {
 		kept := slices.DeleteFunc(w.saved[a.Run.Gang], func(s gang.Saved) bool { return !slices.Contains(a.Keep, s) })
 		w.saved[a.Run.Gang] = append([]gang.Saved{a.Saved}, kept...)
@@ -137,17 +137,17 @@ func (w *world) resumeRun(k *simKeeper, a msg.StartRun) {
 	w.must(err)
 	for _, ended := range rec.Attempts {
 		if ended.N == a.Resume.Attempt && ended.WrongFrom > 0 && a.Resume.Step >= ended.WrongFrom {
-			w.t.Fatalf("%v is to go on from step %d, and that attempt is wrong from step %d on\n%s", a.Run, a.Resume.Step, ended.WrongFrom, w.tail())
+			w.t.Fatalf("%v resumes from step %d, and that attempt is wrong from step %d on\n%s", a.Run, a.Resume.Step, ended.WrongFrom, w.tail())
 		}
 	}
 	isResumed := func(l gang.LocalSave) bool { return l.Is(*a.Resume) && l.Nodes[a.Member] == k.node.id }
 	inherited := func(s gang.Saved) bool { return s.Attempt == a.Resume.FromAttempt && s.Step == a.Resume.Step }
 	if !slices.Contains(w.saved[a.Run.Gang], *a.Resume) && !slices.ContainsFunc(rec.Local, isResumed) && !slices.ContainsFunc(w.saved[a.Resume.FromGang], inherited) {
-		w.t.Fatalf("%v is to go on from %+v; committed are %+v\n%s", a.Run, a.Resume, w.saved[a.Run.Gang], w.tail())
+		w.t.Fatalf("%v resumes from %+v; committed are %+v\n%s", a.Run, a.Resume, w.saved[a.Run.Gang], w.tail())
 	}
 	for _, o := range w.keepers {
 		if o != k && o.run == a.Run && o.state == msg.KeeperBusy && (o.saving.resume == nil || *o.saving.resume != *a.Resume) {
-			w.t.Fatalf("members of %v go on from %+v and %+v\n%s", a.Run, o.saving.resume, a.Resume, w.tail())
+			w.t.Fatalf("members of %v resume from %+v and %+v\n%s", a.Run, o.saving.resume, a.Resume, w.tail())
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (w *world) resumeRun(k *simKeeper, a msg.StartRun) {
 // findSaved and dropSaved simulate calls to the blob store.
 func (w *world) findSaved(a msg.FindSaved) {
 	if w.storeDown {
-		w.post("call "+string(a.Run.Gang), msg.SavedFound{Run: a.Run, Err: errors.New("the store does not answer")})
+		w.post("call "+string(a.Run.Gang), msg.SavedFound{Run: a.Run, Err: errors.New("the store is unavailable")})
 		return
 	}
 	var found []gang.Saved
@@ -169,7 +169,7 @@ func (w *world) findSaved(a msg.FindSaved) {
 
 func (w *world) dropSaved(a msg.DropSaved) {
 	if w.storeDown {
-		w.post("call "+string(a.Gang), msg.SavedDropped{Gang: a.Gang, Err: errors.New("the store does not answer")})
+		w.post("call "+string(a.Gang), msg.SavedDropped{Gang: a.Gang, Err: errors.New("the store is unavailable")})
 		return
 	}
 	delete(w.saved, a.Gang)

@@ -62,8 +62,9 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 			w := endlessWorld(t, 4)
 			id, keepers := w.running(2, checkpointedSpec("production", 16, 8))
 			w.awaitStep(id, 1)
+			// The save never completes.
 			keepers[0].hung = true
-			keepers[1].hung = true // the save never completes
+			keepers[1].hung = true
 			w.reportShutdown(keepers[1].node)
 			w.wait(time.Second)
 			w.wantRunning(id)

@@ -40,7 +40,7 @@ func programWorld(t *testing.T, nodes, members int) (*world, gang.ID, []*simKeep
 func (w *world) findDeliveries(m *msg.Manifest) error {
 	for _, member := range m.Uploading {
 		if w.storeDown {
-			return errors.New("the store does not answer")
+			return errors.New("the store is unavailable")
 		}
 		if !slices.Contains(w.delivered, simDelivery{msg.Run{Gang: m.Gang, Attempt: m.Attempt}, member}) {
 			return msg.ErrNotUploaded

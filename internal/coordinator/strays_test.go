@@ -16,7 +16,7 @@ func (w *world) wantStillRunning(keepers []*simKeeper) {
 	w.t.Helper()
 	w.runSteps = 1 << 30
 	w.tickFor(time.Minute)
-	w.until(2, "no news", func() bool { return len(w.mail["nomad"]) == 0 })
+	w.until(2, "Nomad's events", func() bool { return len(w.mail["nomad"]) == 0 })
 	for _, k := range keepers {
 		if w.keepers[k.lane] != k || k.state != msg.KeeperBusy || w.jobs[k.job] == nil {
 			w.t.Fatalf("lane %s was stopped\n%s", k.lane, w.tail())

@@ -43,7 +43,7 @@ func TestTemplateVersion_IsTheSameForAllLanesOfAnAttempt(t *testing.T) {
 	lanes := w.core.gangs.Get(id).Members()
 	w.call(string(lanes[0].Lane))
 	w.changeTemplate(1)
-	w.until(2, "the news of the change", func() bool { return w.core.templates.Version("ddim") == 8 })
+	w.until(2, "the template event", func() bool { return w.core.templates.Version("ddim") == 8 })
 	w.restart(2)
 	if ordered, _ := w.versions(id); !slices.Equal(ordered, want) {
 		t.Errorf("after gangd's restart lanes are ordered from versions %d", ordered)

@@ -40,8 +40,9 @@ func NewCore(cfg Config) *Core {
 		cfg.Rules.Policy.NoWarmPools = true // no lane outlives its gang
 	}
 	c := &Core{cfg: &cfg, step: new(step.Step), forecasts: new(view.Forecasts)}
+	// Components call these two through interfaces. connect fills them in.
 	c.stopper = new(stopper)
-	c.demand = new(demand) // components call it and the stopper through interfaces; connect fills both in
+	c.demand = new(demand)
 	c.createOwners()
 	c.connect()
 	return c

@@ -441,7 +441,7 @@ func (w *world) call(key string) {
 func (w *world) archive(a msg.ArchiveGang) {
 	id := a.Gang.ID
 	if w.storeDown {
-		w.post("archive "+string(id), msg.GangArchived{Gang: id, Err: errors.New("the store does not answer")})
+		w.post("archive "+string(id), msg.GangArchived{Gang: id, Err: errors.New("the store is unavailable")})
 		return
 	}
 	if _, there := w.archived[id]; !there {

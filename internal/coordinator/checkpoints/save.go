@@ -195,7 +195,8 @@ func (k *Manager) retrySave(g *tracked) {
 	old := g.saving
 	patient := g.grace.is(gracePatient)
 	if g.Plain() { // an immediate retry would fail too
-		g.saving, g.saveAt = nil, k.step.Now().Add(g.saveEvery())
+		g.saveAt = k.step.Now().Add(g.saveEvery())
+		g.saving = nil
 		k.Report(g.Gang) // this save may already have been reported to the engine
 		g.schedulePassive(old, k.step.Now().Add(saveBackoff))
 		if g.grace != nil && !patient {

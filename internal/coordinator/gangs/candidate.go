@@ -109,6 +109,7 @@ func CheckSize(specs []gang.Spec) error {
 	for _, s := range specs {
 		g := New(s, math.MaxUint64, time.UnixMilli(0))
 		g.rec.Accepted = math.MaxInt64
+		// Assume the largest possible number of GPUs per node.
 		g.rec.PerNode = s.GPUs
 		g.spec.GPUsPerNode = s.GPUs
 		alone := 0

@@ -55,7 +55,9 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	r := t.edit(g)
 	r.Blocked = false
 	r.Home = nil
-	r.Target, r.Why, r.Times.Ended = "", why, cmp.Or(r.Times.Ended, g.endedAt(t.step.Now()))
+	r.Target = ""
+	r.Why = why
+	r.Times.Ended = cmp.Or(r.Times.Ended, g.endedAt(t.step.Now()))
 	g.cause = causeKnown
 	g.lanes = nil
 	t.eraseSecrets(g)
@@ -82,6 +84,7 @@ func (t *Table) Redact(g *Gang) {
 	t.byKey.remove(g)
 	r := t.replaceSpec(g, g.spec.WithoutParams())
 	r.RedactMessages()
+	// The files are deleted with the video.
 	r.Artifact = nil
 	r.Thumbnail = nil
 	r.Outputs = nil

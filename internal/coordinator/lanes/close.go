@@ -90,7 +90,10 @@ func (p *Pool) Lose(l *Lane, why string) bool {
 }
 
 // Abandon records that a lane's processes have outlived the close deadline.
-func (p *Pool) Abandon(l *Lane, why string) { l.health, p.edit(l).Why = laneAbandoned, step.Clip(why) }
+func (p *Pool) Abandon(l *Lane, why string) {
+	p.edit(l).Why = step.Clip(why)
+	l.health = laneAbandoned
+}
 
 // Closed records that a lane's processes are gone. It reports false if the lane was already closed.
 func (p *Pool) Closed(l *Lane) bool {

@@ -77,6 +77,7 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 	l.ports = in.Ports
 	l.stopTimeout = in.StopTimeout
 	l.together.rendezvousPort = in.RendezvousPort
+	// Earlier switch orders have either arrived or been lost.
 	l.parking.target = ""
 	l.parking.unseen = nil
 	if in.State == msg.KeeperIdle {

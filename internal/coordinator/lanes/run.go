@@ -67,7 +67,9 @@ func (p *Pool) EndPrefetch(l *Lane) { l.prefetch = PrefetchDone }
 
 // Start completes and sends a member's order. first is the lane of member 0.
 func (p *Pool) Start(l, first *Lane, order msg.StartRun) {
-	l.order, order.Prefetch, order.LostAfter = OrderRun, l.Prefetching(), l.LostAfter()
+	order.Prefetch = l.Prefetching()
+	order.LostAfter = l.LostAfter()
+	l.order = OrderRun
 	if order.WritesVolume && !l.rec.WritesVolume {
 		p.edit(l).WritesVolume = true
 	}
@@ -84,8 +86,9 @@ func (p *Pool) RunsPlainProgram(l *Lane, killGrace time.Duration) { l.killGrace 
 
 // Accepted makes a lane busy. It returns how long its model took to load, or 0 if that is unknown.
 func (p *Pool) Accepted(l *Lane, in msg.KeeperAccepted) (load time.Duration) {
+	// A keeper only accepts runs for its active model, so no switch is pending.
 	l.parking.change = nil
-	l.parking.unseen = nil // keepers accept runs only for their active model
+	l.parking.unseen = nil
 	load = l.load.took
 	l.load = loadTimer{}
 	l.port = in.MasterPort

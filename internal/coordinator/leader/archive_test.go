@@ -58,7 +58,7 @@ func TestLoop_ServesArchivedGangs(t *testing.T) {
 	}, func(cfg *LoopConfig) { cfg.Archive = fakeArchive{g: old} })
 	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		if _, err := b.loop.Gang(ctx, old.ID); !errors.Is(err, gang.ErrNotNow) {
-			t.Errorf("while the archive is away: %v", err)
+			t.Errorf("during an archive outage: %v", err)
 		}
 	}, func(cfg *LoopConfig) { cfg.Archive = fakeArchive{err: errors.New("connection refused")} })
 }

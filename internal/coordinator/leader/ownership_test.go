@@ -44,7 +44,8 @@ func withForeignLane(t *testing.T, runs bool, f func(*testing.T, *foreignLaneHar
 	synctest.Test(t, func(t *testing.T) {
 		o := &foreignLaneHarness{harness: newHarness()}
 		o.runs.Store(runs)
-		o.loop.cfg.Nomad, o.loop.cfg.Nodes = o, o
+		o.loop.cfg.Nomad = o
+		o.loop.cfg.Nodes = o
 		ctx, cancel := context.WithCancel(t.Context())
 		go o.loop.Run(ctx)
 		time.Sleep(time.Minute)

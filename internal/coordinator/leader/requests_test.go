@@ -41,7 +41,7 @@ func mustRespond(t *testing.T, pending <-chan response) response {
 	case a := <-pending:
 		return a
 	default:
-		t.Fatal("it waits on")
+		t.Fatal("the request has no response")
 		return response{}
 	}
 }
@@ -84,11 +84,11 @@ func TestWatch_EndsWithTerm(t *testing.T) {
 		<-quick
 		b.loseLock()
 		if _, open := <-quick; open {
-			t.Error("who waits for news is told some of an ended term")
+			t.Error("a waiting watcher got a status after the term ended")
 		}
 		<-slow // a status sent earlier can still be read
 		if _, open := <-slow; open {
-			t.Error("who has not read yet is told more of an ended term")
+			t.Error("a slow watcher got another status after the term ended")
 		}
 		if b.loop.watchers.Len() != 0 {
 			t.Errorf("%d watchers are left", b.loop.watchers.Len())
@@ -115,7 +115,7 @@ func TestWatch_RetriesWhenOverloaded(t *testing.T) {
 		b.loop.watchers.Poke(id) // one watcher gets the last request slot and holds it
 		synctest.Wait()
 		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) {
-			t.Errorf("where there is no room: %v", a.err)
+			t.Errorf("at the request limit: %v", a.err)
 		}
 		b.set(func() { b.commitGate = nil })
 		close(hold)
@@ -146,7 +146,7 @@ func TestTermEnd_InFlightWriteReportsItsRealOutcome(t *testing.T) {
 		cancel, read := b.startCancel(ctx, id), b.startGet(ctx, id)
 		b.loseLock()
 		if a := mustRespond(t, read); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
-			t.Errorf("who reads is told %v", a.err)
+			t.Errorf("a read gets %v", a.err)
 		}
 		select {
 		case a := <-cancel:
@@ -170,10 +170,10 @@ func TestTermEnd_NomadCallDoesNotDelayResponses(t *testing.T) {
 		behind := b.startSubmit(ctx)
 		b.loseLock()
 		if a := mustRespond(t, behind); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
-			t.Errorf("the submission that nobody began to write is told %v", a.err)
+			t.Errorf("the submission whose commit never started gets %v", a.err)
 		}
 		if a := mustRespond(t, cancel); !errors.Is(a.err, gang.ErrNotLeading) || !errors.Is(a.err, gang.ErrOutcomeUnknown) {
-			t.Errorf("the cancel whose commit broke off is told %v", a.err)
+			t.Errorf("the cancel whose commit was interrupted gets %v", a.err)
 		}
 		b.set(func() {
 			b.commitGate = nil
@@ -204,10 +204,10 @@ func TestFailedCommit_FailsOnlyUnwrittenRequests(t *testing.T) {
 			}
 		}
 		if a := mustRespond(t, third); !errors.Is(a.err, gang.ErrOutcomeUnknown) {
-			t.Errorf("the one that was not written is told %v", a.err)
+			t.Errorf("the unwritten submission gets %v", a.err)
 		}
 		if a := mustRespond(t, fourth); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
-			t.Errorf("who read what was not written is told %v", a.err)
+			t.Errorf("a read of unwritten state gets %v", a.err)
 		}
 	})
 }
@@ -232,7 +232,7 @@ func TestSubmit_DistinguishesOverloadFromOutage(t *testing.T) {
 	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		b.set(func() { b.templateErr = errors.New("Nomad does not answer") })
 		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrNotNow) || errors.Is(a.err, gang.ErrOverloaded) || !errors.Is(a.err, b.templateErr) {
-			t.Errorf("while Nomad is away: %v", a.err)
+			t.Errorf("during a Nomad outage: %v", a.err)
 		}
 		b.set(func() { b.templateErr = nil })
 		if a := mustRespond(t, b.startSubmit(ctx)); a.err != nil {

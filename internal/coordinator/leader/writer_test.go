@@ -48,7 +48,7 @@ func TestCalls_AreLimitedPerService(t *testing.T) {
 		close(opening)
 		synctest.Wait()
 		if n := len(inputs); n != maxCalls+10+1 {
-			t.Errorf("the core is told of %d calls", n)
+			t.Errorf("the core got %d results", n)
 		}
 	})
 }
@@ -118,13 +118,13 @@ func TestEffectsLinger(t *testing.T) {
 		group int
 		after time.Duration
 	}{
-		"an order goes at once":     {first: order, group: 1},
-		"a record waits":            {first: record, group: 1, after: linger},
-		"not longer for another":    {first: record, then: []msg.Effects{record, record}, group: 2, after: linger},
-		"an order takes it along":   {first: record, then: []msg.Effects{order}, group: 2, after: 15 * time.Millisecond},
-		"an order after a commit":   {next: 16 * time.Millisecond, first: order, then: []msg.Effects{record, record}, group: 2, after: 16 * time.Millisecond},
-		"what writes nothing goes":  {first: msg.Effects{Actions: []msg.Action{msg.SaveRun{}}}, group: 1},
-		"somebody asked a question": {first: record, then: []msg.Effects{{Actions: []msg.Action{msg.QueryResult{}}}}, group: 2, after: 15 * time.Millisecond},
+		"an order goes at once":    {first: order, group: 1},
+		"a record waits":           {first: record, group: 1, after: linger},
+		"not longer for another":   {first: record, then: []msg.Effects{record, record}, group: 2, after: linger},
+		"an order takes it along":  {first: record, then: []msg.Effects{order}, group: 2, after: 15 * time.Millisecond},
+		"an order after a commit":  {next: 16 * time.Millisecond, first: order, then: []msg.Effects{record, record}, group: 2, after: 16 * time.Millisecond},
+		"what writes nothing goes": {first: msg.Effects{Actions: []msg.Action{msg.SaveRun{}}}, group: 1},
+		"a query takes it along":   {first: record, then: []msg.Effects{{Actions: []msg.Action{msg.QueryResult{}}}}, group: 2, after: 15 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -57,9 +57,12 @@ func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout = t.ReadyTimeout
 	s.MemberNeed = t.MemberNeed(s)
+
+	// Only admission sets these fields.
 	s.RunAs = ""
 	s.SubordinateIDs = 0
 	s.Profile = ""
+
 	s.LoadTogether = t.LoadTogether
 	if t.LoadTogether && s.Video != "" {
 		s.Elastic = nil // a smaller size would have to load the model again

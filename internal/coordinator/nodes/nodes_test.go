@@ -41,7 +41,7 @@ func TestMayHaveCapacity_WhenForeignUsageDrops(t *testing.T) {
 		now := v
 		c.change(&now)
 		if mayHaveCapacity(v, now) != c.want {
-			t.Errorf("%s: it may have room now: %t", c.name, !c.want)
+			t.Errorf("%s: it may have capacity now: %t", c.name, !c.want)
 		}
 	}
 }

@@ -51,11 +51,11 @@ func TestWatch_FindsCorruptAndSlowRanks(t *testing.T) {
 		{"two do, each its own", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1"},
 		{"two do, the same", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) }, Corrupt, nil, 1, 1, "8 ranks"},
 		{"each has its own", 4, func(r int, s *Step) { s.CRC = uint32(r) }, Corrupt, nil, 1, 1, "4 ranks"},
-		{"of two nobody can tell", 2, func(r int, s *Step) { s.CRC ^= oneIf(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "ranks 0 and 1"},
-		{"one works longer", 4, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "200ms"},
+		{"two ranks disagree", 2, func(r int, s *Step) { s.CRC ^= oneIf(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "ranks 0 and 1"},
+		{"one is slower", 4, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "200ms"},
 		{"of two", 2, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 0)) }, Slow, []int{0}, 10, 10, "200ms"},
-		{"one works longer now and then", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(oneIf(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
-		{"one works a little longer", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(oneIf(r == 1)) }, Nothing, nil, 0, 0, ""},
+		{"one is occasionally slower", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(oneIf(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
+		{"one is slightly slower", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(oneIf(r == 1)) }, Nothing, nil, 0, 0, ""},
 		{"all do", 4, func(r int, s *Step) { s.Millis *= 5 }, Nothing, nil, 0, 0, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -153,8 +153,8 @@ func TestHangs(t *testing.T) {
 		busy  Busy
 		after time.Duration // zero means never
 	}{
-		{"a program that tells nothing", "", 0, 0, Free, 0},
-		{"one that tells of things that nobody knows", "train", 0, 0, Free, 0},
+		{"a program that reports nothing", "", 0, 0, Free, 0},
+		{"an unknown stage", "train", 0, 0, Free, 0},
 		{"the load", stageLoad, 0, 0, Free, defaultStartTimeout},
 		{"the first step", stageDenoise, 0, 0, Free, defaultStartTimeout},
 		{"the second step", stageDenoise, 1, time.Minute, Free, defaultStartTimeout},

@@ -189,7 +189,7 @@ func (a *agent) keepAlive(id string) {
 		a.lastConsulContact = a.w.now
 	}
 	if t := a.term; t != nil && a.w.now.Sub(a.lastConsulContact) > consulSilenceLimit {
-		t.end(errors.New("Consul is not heard"))
+		t.end(errors.New("Consul is unreachable"))
 		return
 	}
 	a.after(sessionRenewInterval, func() { a.keepAlive(id) })
@@ -276,7 +276,7 @@ func (a *agent) watchLock() {
 	case a.w.now.Sub(t.epochChecked) > epochCheckInterval && !t.writer.busy:
 		t.epochChecked = a.w.now
 		if !a.w.mutation.noEpochCheck && t.chain.Outlived(a.w.store.pairs[epochKey], a.w.store.pairs[headKey]) {
-			t.end(errors.New("Consul was set back"))
+			t.end(errors.New("Consul was restored"))
 		}
 	}
 }

@@ -28,7 +28,7 @@ type blobs struct {
 	down          bool
 }
 
-var errStoreDown = errors.New("the store does not answer")
+var errStoreDown = errors.New("the store is unavailable")
 
 func newBlobs(w *world) *blobs {
 	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]shardData), ended: make(map[gang.ID]gang.Status), latest: make(map[gang.ID]gang.Status)}

@@ -267,7 +267,7 @@ func (k *keeper) perform(a real.Action) {
 		k.finish(a.Exit)
 	default:
 		if !k.performParking(a) {
-			k.w.failf("%s has no way to do %T", k, a)
+			k.w.failf("%s cannot perform %T", k, a)
 		}
 	}
 }
@@ -413,7 +413,7 @@ type transfer struct {
 	finish           func(error)
 }
 
-var errTransferCanceled = errors.New("it was given up")
+var errTransferCanceled = errors.New("the transfer was canceled")
 
 func (k *keeper) beginTransfer(commit bool, do func() (any, error), answer func(any, error)) {
 	t := &transfer{commit: commit}

@@ -236,7 +236,7 @@ func (s *server) watchHosts() {
 	}
 	if s.leader.Self && s.w.now.After(s.grace) && !s.lastNodeContact.IsZero() && s.w.now.Sub(s.lastNodeContact) > isolatedAfter {
 		s.lastNodeContact = time.Time{}
-		s.w.counts["leaders that heard no node"]++
+		s.w.counts["leaders cut off from all nodes"]++
 		s.term.end(errors.New("no heartbeats from any node"))
 		return
 	}

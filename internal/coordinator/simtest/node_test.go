@@ -225,7 +225,7 @@ func (n *node) heartbeatLoop() {
 		}
 	case n.nomadStatus == ready && n.w.now.Sub(n.lastHeartbeat) > heartbeatTTL:
 		n.w.events++
-		n.w.counts["nodes given up by Nomad"]++
+		n.w.counts["nodes marked down by Nomad"]++
 		o.nodeLost(n)
 	}
 }

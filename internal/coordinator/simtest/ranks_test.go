@@ -158,7 +158,7 @@ func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state
 		w.latestAttempt[name.Gang] = c
 	}
 	if c.from != from || c.world != int(run.GetWorld()) {
-		w.failf("members of %v go on from the steps %d and %d, of %d and %d ranks", name, c.from, from, c.world, run.GetWorld())
+		w.failf("members of %v resume from the steps %d and %d, of %d and %d ranks", name, c.from, from, c.world, run.GetWorld())
 	}
 	s := &laneRun{computation: c, keeper: k, first: int(run.GetFirstRank()), ranks: slices.Clone(k.ranks), done: from}
 	c.laneRuns = append(c.laneRuns, s)

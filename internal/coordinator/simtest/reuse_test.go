@@ -85,7 +85,7 @@ func sweepWorlds(t *testing.T, worlds uint64, simulate func(*world)) (reused int
 	return reused
 }
 
-var sweeps = flag.Uint64("drill.sweeps", 8, "drill: how many worlds each test of lane reuse plays")
+var sweeps = flag.Uint64("drill.sweeps", 8, "drill: how many worlds each test of lane reuse simulates")
 
 func TestReuse_LosesNothingUnderFaults(t *testing.T) {
 	if reused := sweepWorlds(t, *sweeps, func(w *world) { w.runWorkload(30, 10) }); reused < 50 {

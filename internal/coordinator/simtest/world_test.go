@@ -78,7 +78,8 @@ func newWorld(seed uint64, p mutation) *world {
 	w.taped = w.rng.IntN(8) == 0
 	w.faultRates = w.drawFaultRates()
 	w.net.lossOneIn = w.faultRates.lost
-	w.store, w.blobs = newStore(w), newBlobs(w)
+	w.store = newStore(w)
+	w.blobs = newBlobs(w)
 	w.nomad = &fakeNomad{w: w, jobs: make(map[string]*laneJob), version: 1}
 	if seed%2 == 1 {
 		w.nomad.stoppedJobs = make(map[string]bool)

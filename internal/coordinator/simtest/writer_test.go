@@ -168,7 +168,7 @@ func (wr *writer) refused(response *api.TxnResponse) {
 	if !consul.Deposed(response.Errors) {
 		wr.w.failf("Consul refuses what %s writes: %s", wr.agent, response.Errors[0].What)
 	}
-	wr.w.counts["writes of the deposed refused"]++
+	wr.w.counts["deposed writes rejected"]++
 	wr.end(errors.New("it was deposed"))
 }
 
@@ -226,7 +226,7 @@ func (wr *writer) do(a msg.Action) {
 	default:
 		to, order := linkadapter.Order(a, "")
 		if order == nil {
-			w.failf("%s has no way to do %T", wr.agent, a)
+			w.failf("%s cannot perform %T", wr.agent, a)
 		}
 		w.logf("%s > %s", wr.agent, summary{a})
 		wr.link.order(to, order)

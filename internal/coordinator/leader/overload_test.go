@@ -106,7 +106,7 @@ func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
 		refused := func(want error) {
 			t.Helper()
 			if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(began) > enqueueTimeout {
-				t.Errorf("after %s a submission is told %v", time.Since(began), err)
+				t.Errorf("after %s a submission gets %v", time.Since(began), err)
 			}
 			began = time.Now()
 		}
@@ -125,7 +125,7 @@ func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
 			stalled.replies.Give(q.reply, q.read(coordinator.NewCore(coordinator.Config{}).View()))
 		}
 		if err := <-owns; err != nil {
-			t.Errorf("a node is told %v", err)
+			t.Errorf("a node gets %v", err)
 		}
 		end(nil)
 	})

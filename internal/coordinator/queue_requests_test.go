@@ -109,7 +109,7 @@ func TestGangsAreReordered(t *testing.T) {
 	w.restart(2)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	if got := places(); got != "321" {
-		t.Errorf("after a take-over the places are %s", got)
+		t.Errorf("after a failover the places are %s", got)
 	}
 	w.until(2, "all ended", func() bool { return len(w.ended) == 5 })
 	if a, b := w.core.gangs.Get(three).Times().Decided, w.core.gangs.Get(one).Times().Decided; a >= b {

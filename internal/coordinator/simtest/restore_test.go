@@ -77,8 +77,8 @@ func (w *world) scheduleRestore() {
 
 func (w *world) restore(saved snapshot, fresh bool) {
 	w.events++
-	w.counts["Consul is set back"]++
-	w.logf("Consul is set back to %v, in new servers: %v", saved.index, fresh)
+	w.counts["Consul is restored"]++
+	w.logf("Consul is restored to %v, in new servers: %v", saved.index, fresh)
 	before := w.store.pairs
 	w.store.restore(saved, fresh)
 	w.rollBackHistory(before, saved)
@@ -122,7 +122,7 @@ func (w *world) rollBackHistory(before map[string]*api.KVPair, saved snapshot) {
 	w.blobs.latest = maps.Clone(saved.archived)
 	for id := range w.users.gangs {
 		if saved.ended[id] == "" && w.store.value(prefix+gang.RecordKey(id)) == nil {
-			w.counts["gangs that Consul forgot"]++
+			w.counts["gangs lost in a restore"]++
 			delete(w.users.gangs, id)
 		}
 	}
@@ -179,10 +179,10 @@ func (w *world) simulateRestore() (violated string) {
 		w.restore(saved, w.rng.IntN(2) == 0)
 		w.runUntilIdle(10 * time.Minute)
 		for _, id := range slices.Sorted(maps.Keys(still)) {
-			w.counts["runs that outlived it"]++
+			w.counts["runs that survived a restore"]++
 			decided := func(a gang.Attempt) bool { return a.N == still[id] && a.Cause != "" } // stopped for another gang
 			if r := w.blobs.latestOf(id); r.Attempt != still[id] && !slices.ContainsFunc(r.Attempts, decided) {
-				w.failf("gang %s ran its attempt %d when Consul was set back, and ended in attempt %d", id, still[id], r.Attempt)
+				w.failf("gang %s ran its attempt %d when Consul was restored, and ended in attempt %d", id, still[id], r.Attempt)
 			}
 		}
 		w.checkEnds()
@@ -212,14 +212,14 @@ func TestConsulRestore_RunningGangsContinue(t *testing.T) {
 	for seed := uint64(1); seed <= 100; seed++ {
 		w := newWorld(seed, mutation{})
 		if violated := w.simulateRestore(); violated != "" {
-			t.Fatalf("%s\n%s\nplay it again with -drill.seed=%d", violated, w.trace.tail(), seed)
+			t.Fatalf("%s\n%s\nreproduce it with -drill.seed=%d", violated, w.trace.tail(), seed)
 		}
 		for what, n := range w.counts {
 			counts[what] += n
 		}
 	}
 	t.Logf("what happened: %v", counts)
-	if counts["runs that outlived it"] < 50 {
+	if counts["runs that survived a restore"] < 50 {
 		t.Error("too few gangs ran meanwhile")
 	}
 }

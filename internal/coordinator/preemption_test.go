@@ -148,13 +148,13 @@ func TestFailover_RestoresUsageAndRunningGangs(t *testing.T) {
 	w.boot(2)
 	for tenant, want := range before {
 		if got := w.usageByTenant()[tenant]; math.Abs(got-want) > 1e-4 || got <= 0 {
-			t.Errorf("tenant %s uses %f, and %f once gangd was taken over", tenant, want, got)
+			t.Errorf("tenant %s uses %f, and %f after a failover", tenant, want, got)
 		}
 	}
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	high := w.submit(tiered("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
-		t.Errorf("the take-over left gang %s %s when another needs its room", low, w.state(low))
+		t.Errorf("the failover left gang %s %s when another needs its GPUs", low, w.state(low))
 	}
 	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
 	w.until(2, "all ended", func() bool { return len(w.ended) == 4 && w.core.lanes.Count() == 0 })

@@ -265,7 +265,7 @@ func (w *world) checkStart(k *keeper, run runner.Attempt) {
 // checkResume checks that a run resumes from the correct, committed state.
 func (w *world) checkResume(run runner.Attempt, from int, at state) {
 	if from > 0 && at != resultOf(run.Gang, from) && !w.excused(run) {
-		w.failf("%v goes on from step %d, and not from what an undisturbed run has there", run, from)
+		w.failf("%v resumes from step %d, and not from what an undisturbed run has there", run, from)
 	}
 }
 
@@ -275,7 +275,7 @@ func (w *world) excused(run runner.Attempt) bool {
 	c := w.running[run]
 	if !w.undetected[run.Gang] && c != nil && c.corruption.step > 0 && c.corruption.reportGaps != c.reportGaps() {
 		w.undetected[run.Gang] = true
-		w.counts["wrong results that nobody could see"]++
+		w.counts["undetectable wrong results"]++
 	}
 	return w.undetected[run.Gang]
 }

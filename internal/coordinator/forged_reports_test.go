@@ -139,7 +139,7 @@ func TestNotOwned_ChecksLanesAndGPUs(t *testing.T) {
 	next.Step(w.core.step.Now(), msg.Restored{Lanes: []*gang.Lane{&lane}})
 	for node, owned := range map[string]bool{k.node.id: true, w.core.nodes.Name(k.node.id): true, other: false} {
 		if why := next.View().NotOwned(node, k.lane, uuids); (why == "") != owned {
-			t.Errorf("%s, before Nomad tells what nodes are called: %q", node, why)
+			t.Errorf("%s, before Nomad lists the node names: %q", node, why)
 		}
 	}
 }

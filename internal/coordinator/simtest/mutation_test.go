@@ -90,15 +90,15 @@ func (p mutation) afterStep(t *term, inputs []msg.Input) {
 func TestSimulation_DetectsMutations(t *testing.T) {
 	const enough = 2_000_000 // events
 	for name, p := range map[string]mutation{
-		"no fence in transactions":             {noFence: true},
-		"no write gate":                        {noGate: true},
-		"no write of a changed record":         {noWrite: true},
-		"no admission":                         {noAdmission: true},
-		"no start barrier":                     {noBarrier: true},
-		"no manifests of checkpoints":          {noManifest: true},
-		"no undo of a trial that failed":       {noUndo: true},
-		"no look whether Consul was set back":  {noEpochCheck: true},
-		"no purge of lanes that are forgotten": {noOrphanPurge: true},
+		"no fence in transactions":       {noFence: true},
+		"no write gate":                  {noGate: true},
+		"no write of a changed record":   {noWrite: true},
+		"no admission":                   {noAdmission: true},
+		"no start barrier":               {noBarrier: true},
+		"no manifests of checkpoints":    {noManifest: true},
+		"no undo of a trial that failed": {noUndo: true},
+		"no check for a Consul restore":  {noEpochCheck: true},
+		"no purge of orphaned lanes":     {noOrphanPurge: true},
 	} {
 		simulate := (*world).simulate
 		if p.noEpochCheck || p.noOrphanPurge {
@@ -114,7 +114,7 @@ func TestSimulation_DetectsMutations(t *testing.T) {
 				violated := simulate(w)
 				events += w.events
 				if violated != "" {
-					t.Logf("found after %d events, in the play of seed %d: %s", events, seed, violated)
+					t.Logf("found after %d events, with seed %d: %s", events, seed, violated)
 					return
 				}
 			}

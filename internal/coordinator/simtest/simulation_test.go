@@ -50,7 +50,7 @@ func (w *world) runUntilIdle(within time.Duration) {
 				}
 			}
 			w.logNodes()
-			w.failf("%s after the troubles %s", within, w.pendingWork())
+			w.failf("%s after the faults stopped, %s", within, w.pendingWork())
 		}
 		for range 1000 {
 			w.step()
@@ -95,8 +95,8 @@ func (w *world) runWorkload(gangs, faults int) {
 }
 
 var (
-	seedFlag  = flag.Uint64("drill.seed", 0, "drill: play the world of this seed alone")
-	traceFlag = flag.Bool("drill.story", false, "drill: tell all that happens, as it happens")
+	seedFlag  = flag.Uint64("drill.seed", 0, "drill: simulate only this seed")
+	traceFlag = flag.Bool("drill.story", false, "drill: print the full trace")
 )
 
 // replaySeed runs the simulation for the seed in -drill.seed.
@@ -122,7 +122,7 @@ func TestNothingIsLost(t *testing.T) {
 	soak.Check(t, minEvents, func(rt *rapid.T) int {
 		w := newWorld(rapid.Uint64Min(1).Draw(rt, "seed"), mutation{})
 		if violated := w.simulate(); violated != "" {
-			rt.Fatalf("%s\n%s\nplay it again with -drill.seed=%d, and -drill.story for all of it", violated, w.trace.tail(), w.seed)
+			rt.Fatalf("%s\n%s\nreproduce it with -drill.seed=%d, and -drill.story for all of it", violated, w.trace.tail(), w.seed)
 		}
 		for s, n := range w.coverage {
 			coverage[s] += n
@@ -159,10 +159,10 @@ func TestSimulation_IsDeterministic(t *testing.T) {
 	two := trace()
 	for i := range min(len(one), len(two)) {
 		if one[i] != two[i] {
-			t.Fatalf("line %d is %q, and %q when it is played again", i, one[i], two[i])
+			t.Fatalf("line %d is %q, and %q in the second run", i, one[i], two[i])
 		}
 	}
 	if len(one) != len(two) || len(one) < 100 {
-		t.Errorf("there are %d lines, and %d when it is played again", len(one), len(two))
+		t.Errorf("there are %d lines, and %d in the second run", len(one), len(two))
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// BenchmarkTakeOver measures a new leader's own work, from the raw Consul records to its first decision, with a long
+// BenchmarkFailover measures a new leader's own work, from the raw Consul records to its first decision, with a long
 // queue across 50 tenants.
-func BenchmarkTakeOver(b *testing.B) {
+func BenchmarkFailover(b *testing.B) {
 	for _, queued := range []int{10_000, 100_000} {
 		b.Run(fmt.Sprint(queued), func(b *testing.B) {
 			var records []recovery.KV

@@ -21,7 +21,7 @@ func TestNomadCache_ReplaysEventsAsList(t *testing.T) {
 	var got []msg.Input
 	s.replay(func(in msg.Input) { got = append(got, in) })
 	if len(got) > 0 {
-		t.Errorf("before Nomad was heard it tells %v", got)
+		t.Errorf("before Nomad's first list it replays %v", got)
 	}
 	for _, in := range []msg.Input{
 		msg.NodeChanged{Node: msg.NodeView{ID: "old"}}, msg.TemplateSeen{Name: "wan", Version: 3}, msg.TemplateSeen{Name: "ddim", Version: 7},
@@ -34,7 +34,7 @@ func TestNomadCache_ReplaysEventsAsList(t *testing.T) {
 	s.replay(func(in msg.Input) { got = append(got, in) })
 	want := []msg.Input{msg.TemplateSeen{Name: "ddim", Version: 7}, msg.TemplateSeen{Name: "wan", Version: 9}, msg.NodesListed{Nodes: []msg.NodeView{{ID: "a", Ready: true}, {ID: "b", Ready: true}}}}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("it tells %+v, want %+v", got, want)
+		t.Errorf("it replays %+v, want %+v", got, want)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestFailover_UsesFollowerRecords(t *testing.T) {
 			b.loop.cfg.Follower = followed
 			found, err := b.loop.read(t.Context())
 			if err != nil || len(found.Gangs) != 1 || found.Gangs[0].ID != want || followed.taken.Load() != 1 {
-				t.Errorf("it takes %+v over, want %s: %v", found.Gangs, want, err)
+				t.Errorf("it loads %+v, want %s: %v", found.Gangs, want, err)
 			}
 		})
 	}

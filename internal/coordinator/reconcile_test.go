@@ -21,19 +21,19 @@ import (
 // withheld until its processes are gone. A failure of one member requeues the whole gang.
 var inconsistencies = []struct {
 	when, then string
-	play       func(t *testing.T, w *world)
+	run        func(t *testing.T, w *world)
 }{{
-	when: "a lane is opening, and Nomad has no job of it",
-	then: "the next leader opens it: the same attempt goes on",
-	play: func(t *testing.T, w *world) {
+	when: "a lane is opening, and Nomad has no job for it",
+	then: "the next leader opens it: the same attempt continues",
+	run: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(16, 8))
 		w.restart(2) // the pending Nomad calls are lost
 		w.succeedsIn(id, 1)
 	},
 }, {
 	when: "the job of a lane that is opening is gone from Nomad",
-	then: "the gang is queued again, and that is no failure of it",
-	play: func(t *testing.T, w *world) {
+	then: "the gang is requeued without spending a retry",
+	run: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(16, 8))
 		lane := w.core.gangs.Get(id).Members()[1].Lane
 		w.until(2, "dispatched", func() bool { return w.core.lanes.Get(lane).Stage() == lanes.Dispatched })
@@ -44,7 +44,7 @@ var inconsistencies = []struct {
 }, {
 	when: "Nomad has the job of a lane that has no record",
 	then: "the job is purged, and its keeper refused, unless that runs a gang",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		stray := w.strayJob("stray")
 		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[stray].view(stray)}})
 		w.until(2, "neither job nor keeper", func() bool { return len(w.jobs) == 0 && len(w.keepers) == 0 })
@@ -52,11 +52,11 @@ var inconsistencies = []struct {
 }, {
 	when: "Nomad runs a lane that has no record, and not this installation's stamp",
 	then: "it is left alone, and its node takes no gangs",
-	play: checkForeignLane,
+	run:  checkForeignLane,
 }, {
-	when: "Nomad says that a lane's allocation runs, and no keeper was ever heard",
+	when: "Nomad says that a lane's allocation runs, and no keeper ever connected",
 	then: "the gang is queued again once its members are late, and avoids the node",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(8, 8))
 		m := w.core.gangs.Get(id).Members()[0]
 		w.until(2, "a job", func() bool { return len(w.jobs) == 1 })
@@ -69,9 +69,9 @@ var inconsistencies = []struct {
 		}
 	},
 }, {
-	when: "a lane's allocation runs, and its keeper is no longer heard",
+	when: "a lane's allocation runs, and its keeper has disconnected",
 	then: "the lane is lost after lost_after, or when its node reports it gone: the gang is queued again",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		delete(w.keepers, k.lane)
@@ -85,7 +85,7 @@ var inconsistencies = []struct {
 }, {
 	when: "a keeper runs, and its job is gone from Nomad",
 	then: "its gang is queued again, and the keeper ends; an idle one ends at once",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
@@ -106,8 +106,8 @@ var inconsistencies = []struct {
 	},
 }, {
 	when: "a keeper runs, and its lane has no record",
-	then: "the keeper is refused, and ends; the gang starts anew, whole",
-	play: func(t *testing.T, w *world) {
+	then: "the keeper is refused, and ends; the whole gang restarts",
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(16, 8))
 		for _, k := range keepers {
 			delete(w.kv, gang.LaneKey(k.node.id, k.lane))
@@ -120,8 +120,8 @@ var inconsistencies = []struct {
 	},
 }, {
 	when: "Nomad runs two allocations of one lane",
-	then: "the first one that asked is let in, the other one refused",
-	play: func(t *testing.T, w *world) {
+	then: "the first to connect is admitted, and the other is refused",
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		second := msg.Keeper{Lane: keepers[0].lane, Allocation: "alloc-second"}
 		w.send(msg.KeeperAdmit{Keeper: second, State: msg.KeeperNew})
@@ -132,11 +132,11 @@ var inconsistencies = []struct {
 }, {
 	when: "a lane runs another gang than its record says",
 	then: "the lane finishes that run without a record, and the gang that should have it is queued again",
-	play: checkLaneRunsAnotherGang,
+	run:  checkLaneRunsAnotherGang,
 }, {
 	when: "a lane has run another gang since the one that it runs by its record",
 	then: "the lane ends, and the gang that it has by its record is queued again",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
@@ -151,8 +151,8 @@ var inconsistencies = []struct {
 	},
 }, {
 	when: "some lanes of a gang that starts have run this attempt to its end, and others have not",
-	then: "it is queued again, whole",
-	play: func(t *testing.T, w *world) {
+	then: "the whole gang is requeued",
+	run: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
@@ -176,8 +176,8 @@ var inconsistencies = []struct {
 	},
 }, {
 	when: "the template of gangs that wait was removed from Nomad",
-	then: "gangs that run go on; queued ones wait for it, and say what is missing",
-	play: func(t *testing.T, w *world) {
+	then: "running gangs continue; queued ones wait for it, with a reason",
+	run: func(t *testing.T, w *world) {
 		runs, _ := w.running(2, simSpec(16, 8))
 		next := w.submit(simSpec(16, 8))
 		w.succeedsIn(runs, 1)
@@ -191,7 +191,7 @@ var inconsistencies = []struct {
 }, {
 	when: "a node comes back from a reboot, without the keepers that it had",
 	then: "its driver plugin lists no live lanes, so their gangs are queued again and the GPUs are free",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		w.cut(k.node)
@@ -204,8 +204,8 @@ var inconsistencies = []struct {
 	},
 }, {
 	when: "a node comes back under another ID, with the keepers that it had",
-	then: "what runs there goes on, and its GPUs are nobody else's until it ends",
-	play: func(t *testing.T, w *world) {
+	then: "its gangs continue, and keep their GPUs until they end",
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		i := slices.Index(w.nodes, keepers[0].node)
 		fresh := w.view(i, 2)
@@ -218,17 +218,17 @@ var inconsistencies = []struct {
 		w.succeedsIn(id, 1)
 	},
 }, {
-	when: "Consul was set back, and a gang that runs has no record",
+	when: "Consul was restored, and a gang that runs has no record",
 	then: "its lanes run on, and their nodes take no gangs, until it ends or `gangd doctor -fix` stops it",
-	play: checkRestoreWithoutGang,
+	run:  checkRestoreWithoutGang,
 }, {
-	when: "Consul was set back, and has a gang queued that runs",
+	when: "Consul was restored, and has a gang queued that runs",
 	then: "the gang waits for the end of that attempt, and then runs again",
-	play: checkRestoreWithoutAttempt,
+	run:  checkRestoreWithoutAttempt,
 }, {
-	when: "Consul was set back, and has a gang running that has ended",
+	when: "Consul was restored, and has a gang running that has ended",
 	then: "it runs again, and its first result stands",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		id, _ := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
 		w.succeedsIn(id, 1)
@@ -240,9 +240,9 @@ var inconsistencies = []struct {
 		}
 	},
 }, {
-	when: "Consul was set back, and has a gang running whose lanes were told to leave it",
-	then: "it is queued again, and that is no failure of it",
-	play: func(t *testing.T, w *world) {
+	when: "Consul was restored, and has a gang running whose lanes were told to leave it",
+	then: "it is requeued without spending a retry",
+	run: func(t *testing.T, w *world) {
 		w.laneIdle = time.Minute
 		w.restart(2)
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
@@ -250,15 +250,15 @@ var inconsistencies = []struct {
 		snapshot := maps.Clone(w.kv)
 		k := keepers[0]
 		w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
-		w.until(2, "it rests, and its lanes are idle", func() bool { return w.state(id) == gang.Queued })
+		w.until(2, "it is in backoff, and its lanes are idle", func() bool { return w.state(id) == gang.Queued })
 		w.restoreSnapshot(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
 }, {
-	when: "Consul was set back in new servers, and keepers obeyed a later term",
-	then: "the leader raises the epoch, and the next term is obeyed",
-	play: func(t *testing.T, w *world) {
+	when: "Consul was restored into new servers, and keepers have seen a later term",
+	then: "the leader raises the epoch, and keepers accept the next term",
+	run: func(t *testing.T, w *world) {
 		w.fence = 100
 		w.restart(2)
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
@@ -272,8 +272,8 @@ var inconsistencies = []struct {
 	},
 }, {
 	when: "Nomad's event stream was lost, and is there again",
-	then: "all nodes and jobs are listed anew, and what is missing in the list is gone",
-	play: func(t *testing.T, w *world) {
+	then: "all nodes and jobs are listed again, and missing ones count as gone",
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		delete(w.jobs, k.job) // an operator purged it, and the keeper could not report that
@@ -288,9 +288,9 @@ var inconsistencies = []struct {
 		w.until(2, "the stray job's end", func() bool { return w.jobs[stray] == nil })
 	},
 }, {
-	when: "Nomad was set back: it has old jobs of lanes, and not the present ones",
-	then: "the jobs of lanes that are no more are purged; gangs whose jobs are gone are queued again",
-	play: func(t *testing.T, w *world) {
+	when: "Nomad was restored: it has old jobs of lanes, and not the present ones",
+	then: "the jobs of closed lanes are purged; gangs whose jobs are gone are queued again",
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(16, 8))
 		for _, k := range keepers { // Nomad's clients stop the allocations that the servers do not know
 			delete(w.jobs, k.job)
@@ -306,7 +306,7 @@ var inconsistencies = []struct {
 }, {
 	when: "Nomad collected the allocation of a lane that ended while no gangd led",
 	then: "the lane is closed, and its gang is queued again",
-	play: func(t *testing.T, w *world) {
+	run: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		delete(w.keepers, keepers[0].lane)
 		w.jobs[keepers[0].job].started = true
@@ -316,12 +316,12 @@ var inconsistencies = []struct {
 	},
 }, {
 	when: "the next leader's clock is an hour ahead",
-	then: "gangs run on; the hour counts as if it had passed, for max_run and for what tenants are charged",
-	play: func(t *testing.T, w *world) { w.checkClockJump(t, time.Hour) },
+	then: "gangs keep running; the hour counts as if it had passed, for max_run and for what tenants are charged",
+	run:  func(t *testing.T, w *world) { w.checkClockJump(t, time.Hour) },
 }, {
 	when: "the next leader's clock is an hour behind",
-	then: "gangs run on; nobody rests for longer than was meant, and the time since is not charged",
-	play: func(t *testing.T, w *world) { w.checkClockJump(t, -time.Hour) },
+	then: "gangs keep running; no backoff is extended, and the time since is not charged",
+	run:  func(t *testing.T, w *world) { w.checkClockJump(t, -time.Hour) },
 }}
 
 func TestReconcile_RepairsInconsistentState(t *testing.T) {
@@ -329,7 +329,7 @@ func TestReconcile_RepairsInconsistentState(t *testing.T) {
 		t.Run(row.when, func(t *testing.T) {
 			t.Log("expected:", row.then)
 			w := readyWorld(t, 700, 2, 2)
-			row.play(t, w)
+			row.run(t, w)
 			w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
 		})
 	}
@@ -384,7 +384,7 @@ func (w *world) checkClockJump(t *testing.T, step time.Duration) {
 	backingOff, others := w.running(2, simSpec(8, 8))
 	k := others[0]
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
-	w.until(2, "a rest", func() bool {
+	w.until(2, "a backoff", func() bool {
 		return w.state(backingOff) == gang.Queued && w.core.gangs.Get(backingOff).Record().RestUntil > 0
 	})
 	w.now = w.now.Add(step)
@@ -392,7 +392,7 @@ func (w *world) checkClockJump(t *testing.T, step time.Duration) {
 	w.restart(2)
 	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs.Get(backingOff).Attempt() == 2 })
 	if waited := w.now.Sub(before); waited > time.Minute {
-		t.Errorf("it rested for %s more", waited)
+		t.Errorf("its backoff lasted another %s", waited)
 	}
 	w.succeedsIn(running, 1)
 	w.succeedsIn(backingOff, 2)

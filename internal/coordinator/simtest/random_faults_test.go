@@ -298,7 +298,7 @@ func (n *node) resendHello() {
 
 // stopFaults disables random faults and heals the network.
 func (w *world) stopFaults() {
-	w.logf("the troubles are over")
+	w.logf("the faults have stopped")
 	w.faultRates = faultRates{}
 	w.net.lossOneIn = 0
 	w.net.heal()
