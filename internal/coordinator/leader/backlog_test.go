@@ -21,13 +21,13 @@ func (stalledArchive) Keep(ctx context.Context, _ gang.Status) error {
 }
 
 func TestResultsDoNotWaitForTheArchive(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, _ <-chan msg.Input) {
+	withWriter(t, func(b *harness, w *writer, _ <-chan msg.Input) {
 		b.loop.cfg.Archive = stalledArchive{}
 		for i := range 2 * maxCalls {
-			w.do(msg.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
+			w.perform(msg.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
 		}
 		synctest.Wait()
-		w.do(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
+		w.perform(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
 		b.set(func() {
 			if !slices.Contains(b.calls, "publish gangs/sea-00000000.json") {
@@ -43,7 +43,7 @@ func TestManyGangsAreSampledLessOften(t *testing.T) {
 		found.Gangs = append(found.Gangs, &gang.Record{ID: gang.ID(fmt.Sprint(i)), Seq: uint64(i), State: gang.Failed})
 	}
 	m := NewMetrics()
-	core := coordinator.NewCore(newBench().loop.coreConfig())
+	core := coordinator.NewCore(newHarness().loop.coreConfig())
 	start := time.Unix(1_800_000_000, 0)
 	core.Step(start, found)
 	for second, want := range []bool{true, false, true} {

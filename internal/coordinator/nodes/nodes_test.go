@@ -8,22 +8,22 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-func TestOnlySoManyFaultsAreKept(t *testing.T) {
+func TestFaultLog_IsBounded(t *testing.T) {
 	var f faultLog
 	at := time.Unix(0, 0)
 	for i := range maxFaults + 3 {
 		f.add(fmt.Sprint("GPU-", i/2), at)
 	}
-	if len(f.told) != maxFaults || f.of("GPU-0") != 0 || f.of("GPU-1") != 1 || f.of("GPU-2") != 2 {
-		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.told), f.of("GPU-0"), f.of("GPU-1"), f.of("GPU-2"))
+	if len(f.entries) != maxFaults || f.count("GPU-0") != 0 || f.count("GPU-1") != 1 || f.count("GPU-2") != 2 {
+		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.entries), f.count("GPU-0"), f.count("GPU-1"), f.count("GPU-2"))
 	}
-	f.forget(at.Add(FaultsFor))
-	if len(f.told) != 0 || len(f.counts) != 0 {
-		t.Errorf("a day later %d are kept, of %d GPUs", len(f.told), len(f.counts))
+	f.expire(at.Add(FaultsFor))
+	if len(f.entries) != 0 || len(f.counts) != 0 {
+		t.Errorf("a day later %d are kept, of %d GPUs", len(f.entries), len(f.counts))
 	}
 }
 
-func TestAFullNodeIsTriedAgainOnceOthersHoldLess(t *testing.T) {
+func TestMayHaveCapacity_WhenForeignUsageDrops(t *testing.T) {
 	v := View{ID: "n", Ready: true, Foreign: cluster.Room{CPUMHz: 500, MemoryMiB: 100}, HeldBy: map[string]string{"GPU-0": "web"}}
 	for _, c := range []struct {
 		name   string
@@ -40,8 +40,8 @@ func TestAFullNodeIsTriedAgainOnceOthersHoldLess(t *testing.T) {
 	} {
 		now := v
 		c.change(&now)
-		if mayHaveRoom(v, now) != c.want {
-			t.Errorf("%s: it may have room now: %t", c.name, !c.want)
+		if mayHaveCapacity(v, now) != c.want {
+			t.Errorf("%s: it may have capacity now: %t", c.name, !c.want)
 		}
 	}
 }

@@ -1,0 +1,132 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
+)
+
+// limitedNomad is a fake Nomad agent that refuses connections above a limit, as a real one does.
+type limitedNomad struct {
+	Nomad
+	mu       sync.Mutex
+	maxConns int
+	open     int
+	reads    int
+	version  uint64
+}
+
+func (c *limitedNomad) CheckTemplate(context.Context, string) (msg.Template, error) {
+	c.mu.Lock()
+	c.open++
+	c.reads++
+	refused := c.open > c.maxConns
+	found := msg.Template{Version: c.version}
+	c.mu.Unlock()
+	time.Sleep(20 * time.Millisecond) // virtual time
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.open--
+	if refused {
+		return msg.Template{}, errors.New("connection reset by peer")
+	}
+	return found, nil
+}
+
+// Concurrent submissions must not exhaust Nomad's connection limit, which would look like a Nomad outage.
+func TestTemplateReader_StaysWithinNomadConnectionLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nomad := &limitedNomad{maxConns: 100 - maxCalls, version: 1}
+		c := newTemplateReader(nomad)
+		check := func(want uint64) func() {
+			return func() {
+				if found, err := c.template(t.Context(), "ddim"); err != nil || found.Version != want {
+					t.Errorf("the template is %+v, %v", found, err)
+				}
+			}
+		}
+		var clients sync.WaitGroup
+		for range maxTemplateReads {
+			clients.Go(check(1))
+		}
+		synctest.Wait()
+		nomad.version = 2 // later callers must see the new version
+		for range 1000 {
+			clients.Go(check(2))
+		}
+		clients.Wait()
+		if nomad.reads > 2*maxTemplateReads {
+			t.Errorf("it was read %d times", nomad.reads)
+		}
+	})
+}
+
+// A client that submits gangs of ever more templates, without waiting for the responses, gets ErrOverloaded.
+func TestTemplateReader_BoundsPendingReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTemplateReader(&limitedNomad{maxConns: maxTemplateReads})
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		for i := range maxTemplateReads + maxPendingReads {
+			if _, err := c.template(canceled, fmt.Sprint("template-", i)); !errors.Is(err, context.Canceled) {
+				t.Fatalf("template %d: %v", i, err)
+			}
+			synctest.Wait() // the first reads have started
+		}
+		if _, err := c.template(t.Context(), "one more"); !errors.Is(err, gang.ErrOverloaded) {
+			t.Errorf("one more: %v", err)
+		}
+		if _, err := c.template(t.Context(), "template-1000"); err != nil {
+			t.Errorf("one that is to be read already: %v", err)
+		}
+		time.Sleep(time.Minute) // virtual time; lets all reads finish
+	})
+}
+
+// An overloaded loop tells users to retry, but lets nodes wait.
+func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, end := context.WithCancelCause(t.Context())
+		b := newHarness()
+		stalled := &term{
+			ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1),
+			inputs: make(chan msg.Input), requests: make(chan msg.Input), queries: make(chan query, 1), deciding: make(chan struct{}),
+		}
+		b.loop.term = stalled
+		began := time.Now()
+		refused := func(want error) {
+			t.Helper()
+			if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(began) > enqueueTimeout {
+				t.Errorf("after %s a submission gets %v", time.Since(began), err)
+			}
+			began = time.Now()
+		}
+		refused(gang.ErrNotNow) // it has just become the leader
+		close(stalled.deciding)
+		refused(gang.ErrOverloaded)
+
+		go b.loop.Gang(ctx, "sea-00000000") // fills the query queue
+		synctest.Wait()
+		refused(gang.ErrOverloaded)
+		owns := make(chan error, 1)
+		go func() { owns <- b.loop.Owns(ctx, "node-0", "lane", nil) }()
+		synctest.Wait()
+		for range 2 {
+			q := <-stalled.queries
+			stalled.replies.Give(q.reply, q.read(coordinator.NewCore(coordinator.Config{}).View()))
+		}
+		if err := <-owns; err != nil {
+			t.Errorf("a node gets %v", err)
+		}
+		end(nil)
+	})
+}
