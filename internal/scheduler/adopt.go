@@ -26,7 +26,7 @@ func (ev Occupy) apply(e *Engine) error {
 func (ev Adopt) apply(e *Engine) error {
 	g := ev.Gang
 	g.Accepted = true
-	g.Upload = UploadDone // its shape must allow later moves
+	g.Upload = UploadDone // the run's shape must not be tied to its home, so that it can move later
 	holdings, err := ev.holdings(e.state.Runs)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (ev Adopt) apply(e *Engine) error {
 	return nil
 }
 
-// holdings validates the event, and resolves the GPUs of the members in Held.
+// holdings validates the event and returns the GPUs of each member in Held.
 func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
 	g := ev.Gang
 	held := slices.Sorted(slices.Values(ev.Held))
@@ -94,7 +94,7 @@ func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
 	return out, nil
 }
 
-// sizeOf returns the size that a placement has, even if that is no longer offered.
+// sizeOf returns the size that matches a placement. If the gang no longer has that size, it derives one from the placement.
 func sizeOf(sizes []placement.Size, p gang.Placement) placement.Size {
 	if at := slices.IndexFunc(sizes, func(z placement.Size) bool { return z.Members == len(p) && z.GPUs() == p.GPUs() }); at >= 0 {
 		return sizes[at]

@@ -11,7 +11,7 @@ import (
 
 // Callers import only this package. These names are defined, and documented, in the packages below it.
 
-// The configuration, and what events describe.
+// Configuration types, and the types that events carry.
 type (
 	Config       = contract.Config
 	Tier         = contract.Tier
@@ -33,14 +33,14 @@ const (
 	UploadAwaited = contract.UploadAwaited
 )
 
-// The victims of fair share.
+// The values of Config.Reclaim, which selects the gangs that fair share may preempt.
 const (
 	ReclaimNone           = contract.ReclaimNone
 	ReclaimCheckpointed   = contract.ReclaimCheckpointed
 	ReclaimCheckpointable = contract.ReclaimCheckpointable
 )
 
-// The decisions.
+// Decision types.
 type (
 	Decision = contract.Decision
 	Start    = contract.Start
@@ -65,7 +65,7 @@ const (
 	Hard       = contract.Hard
 )
 
-// The results of queries.
+// Query result types.
 type (
 	Counts      = state.Counts
 	Explainer   = explain.Explainer
@@ -75,14 +75,14 @@ type (
 	Occupant    = explain.Occupant
 )
 
-// Errors for events that name an unknown object, or repeat a known one.
+// Errors for events that name an unknown object or add an object that already exists.
 var (
 	ErrUnknown = state.ErrUnknown
 	ErrPresent = state.ErrPresent
 )
 
-// AwaitsRecovery ends the reason of a gang that the usable nodes could not hold even if idle.
+// AwaitsRecovery is the suffix of the wait reason of a gang that would not fit on the usable nodes even if they were idle.
 const AwaitsRecovery = shape.AwaitsRecovery
 
-// AssumedWake is the time to wake a model with these load and wake times. The latter is 0 if unknown.
+// AssumedWake returns the wake time to assume for a model with the given load and wake times. wake is 0 if unknown.
 func AssumedWake(load, wake time.Duration) time.Duration { return shape.AssumedWake(load, wake) }

@@ -7,118 +7,109 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Event is something that happened. Each is one of the types below.
+// Event is an input to the engine. Recordings store events by their Go type names, so those names must not change.
 type Event interface{ apply(*Engine) error }
 
-// NodeSet: a node appeared, or what is known of it changed. What runs there is
-// not ended by that: whoever sees it end says Release.
+// NodeSet adds a node or updates its observed state. It does not free the GPUs of members on the node: the caller
+// sends Release when it sees them exit.
 type NodeSet struct {
 	Node cluster.Spec `json:"node"`
 }
 
-// NodeGone: a node is no longer part of the cluster. It is refused while
-// something is held there.
+// NodeGone removes a node from the cluster. It is refused while any of the node's GPUs are allocated.
 type NodeGone struct {
 	ID string `json:"id"`
 }
 
-// Submit: a gang waits from now on. A gang that is queued again comes with its
-// old Seq.
+// Submit adds a gang to the queue. A requeued gang is submitted with its original Seq.
 type Submit struct {
 	Gang Gang `json:"gang"`
 }
 
-// Withdraw: a gang no longer waits. What was to be stopped for it carries on.
+// Withdraw removes a pending gang from the queue. Victims that are still saving for it continue to run.
 type Withdraw struct {
 	ID gang.ID `json:"id"`
 }
 
-// Adopt: an attempt was started before this engine came to be, and is not over.
+// Adopt registers a running attempt that was started before this engine was created, such as by an earlier leader.
 type Adopt struct {
-	// Gang is as it was started, its Attempt the one that holds the GPUs, and
-	// its Done what it had done before.
+	// Gang is the gang as it was started. Its Attempt is the attempt that holds the GPUs, and its Done is the
+	// progress made before that attempt.
 	Gang Gang `json:"gang"`
-	// Placement has no GPUs for those members of which nothing is known.
+	// Placement has an entry for each member. The entry of a member whose location is unknown has no GPUs.
 	Placement gang.Placement `json:"placement"`
-	// Held are the members that have not been released.
+	// Held lists the indexes of the members that have not released their GPUs.
 	Held []int `json:"held,omitempty"`
-	// Began is when it was started, Ready when it ran; zero where it does not yet.
+	// Began is when the attempt was started. Ready is when it took its first step, or zero if it has not yet.
 	Began time.Time `json:"began,omitzero"`
 	Ready time.Time `json:"ready,omitzero"`
-	// Owed is as Start told it. Ending: it was ordered to stop.
+	// Owed is the value of Start.Owed for the attempt. Ending is set if the attempt was ordered to stop.
 	Owed   bool `json:"owed,omitempty"`
 	Ending bool `json:"ending,omitempty"`
 }
 
-// Occupy: GPUs are held by what the engine knows nothing of, but for the seat
-// that will be released.
+// Occupy marks GPUs as held by a member of an unknown gang. The engine knows only the seat, which a later Release names.
 type Occupy struct {
 	Seat  Seat        `json:"seat"`
 	Place gang.Member `json:"place"`
-	// Need is what it holds beside them, where that is known.
+	// Need is the CPU and memory that the member holds, if known.
 	Need gang.Need `json:"need,omitzero"`
 }
 
-// Began: all members of an attempt run since now. Without such events the time
-// that a start takes is supposed.
+// Began reports that all members of an attempt are running. Without this event, the engine estimates the startup time.
 type Began struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`
 }
 
-// Ending: an attempt was told to end, or is through, whoever wanted that: its
-// GPUs should be free soon.
+// Ending reports that an attempt has finished or was ordered to stop, for any reason, so its GPUs should be free soon.
 type Ending struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`
 }
 
-// Hold: a gang that waits is held by its user, or no longer is. It keeps its
-// place, and does not start while it is held.
+// Hold holds or releases a pending gang at its user's request. A held gang keeps its queue position but does not start.
 type Hold struct {
 	ID   gang.ID `json:"id"`
 	Held bool    `json:"held,omitempty"`
 }
 
-// Reorder: gangs of one tenant and tier, that wait, exchange their places among
-// themselves; who else waits is neither before nor behind more of them than
-// before.
+// Reorder permutes the queue positions of pending gangs that have the same tenant and tier. The positions of all
+// other gangs are unchanged.
 type Reorder []Place
 
-// Place is that of a gang that waits.
+// Place assigns a queue position (Gang.Seq) to a pending gang.
 type Place struct {
 	ID  gang.ID `json:"id"`
 	Seq uint64  `json:"seq"`
 }
 
-// Past: what a tenant has used before this engine came to be, decayed to now,
-// in GPUs.
+// Past sets a tenant's usage from before this engine was created, in GPUs, decayed to the time of the event.
 type Past struct {
 	Tenant string  `json:"tenant"`
 	GPUs   float64 `json:"gpus,omitempty"`
 }
 
-// Release: the GPUs of a seat are free. An attempt is over with its last seat.
+// Release frees the GPUs of a seat. An attempt ends when its last seat is released.
 type Release struct {
 	Seat Seat `json:"seat"`
 }
 
-// Warm: the weights of a model are in the memory of a member's GPUs; the empty model
-// says that none are. Without such events they stay where a gang of the model ran.
-// Model is a gang.Lane.LaneKey.
+// Warm reports that a model's weights are loaded on a member's GPUs. Model is a gang.Lane.LaneKey, or empty if no
+// weights are loaded. Without this event, the engine assumes that weights stay on the GPUs where their gang ran.
 type Warm struct {
 	Place gang.Member `json:"place"`
 	Model string      `json:"model,omitempty"`
 }
 
-// Saved: a checkpoint is whole on the nodes' disks. Without such events a gang is taken to keep
-// one after each period of its run time, from the start of the attempt.
+// Saved reports that a checkpoint is complete on the nodes' disks. Without this event, the engine assumes that a gang
+// saves once per checkpoint interval, counted from the start of the attempt.
 type Saved struct {
 	ID      gang.ID       `json:"id"`
 	Attempt int           `json:"attempt"`
 	Done    time.Duration `json:"done_ns,omitempty"`
-	// Cost is the expected time from an order to stop until the next checkpoint is whole on the
-	// nodes' disks, and the GPUs can be released; 0 if unknown.
+	// Cost is the expected time from a stop order until the next checkpoint is complete on the nodes' disks and the
+	// GPUs can be released. It is 0 if unknown.
 	Cost time.Duration `json:"cost_ns,omitempty"`
 	// Upload is how long the nodes took to upload the gang's last checkpoint; 0 if unknown, or if Cost
 	// includes it. A download is assumed to take as long. The event may be repeated to report it.
@@ -134,24 +125,24 @@ type CheckpointSet struct {
 	Done   time.Duration `json:"done_ns,omitempty"`
 }
 
-// Tick: time has passed.
+// Tick advances the engine's clock and changes nothing else.
 type Tick struct{}
 
-// Together: all of these happened before anything was decided. What is refused
-// of it is left out; the rest is taken.
+// Together is a batch of events that are all applied before the engine decides. If one event is refused, the others
+// still apply.
 type Together []Event
 
-// Parked says that the lane on some GPUs can switch between the models of its family (gang.FamilyOfLaneKey),
-// and what it holds in host RAM beside its active model. Send it after the Start or Warm event that
-// made the lane known; it is ignored for other GPUs. It holds until the lane is replaced or cooled.
-// Between two such events, the engine assumes that its own Start and Preload decisions take effect.
+// Parked reports that the lane on the given GPUs can switch between the models of its family (gang.FamilyOfLaneKey),
+// and lists the inactive models in its host RAM. Send it after the Start or Warm that introduced the lane; it is
+// ignored for GPUs without a lane. The report is valid until the lane is replaced or its weights are unloaded.
+// Between two reports, the engine assumes that its own Start and Preload decisions take effect.
 type Parked struct {
 	Place gang.Member `json:"place"`
 	// Models are the lane keys of the models that are ready to be woken.
 	Models []string `json:"models,omitempty"`
 	// Loading is the lane key of a model that is being loaded in the background.
 	Loading string `json:"loading,omitempty"`
-	// Slots is how many models fit beside the active one.
+	// Slots is the number of models that fit in host RAM in addition to the active one.
 	Slots int `json:"slots,omitempty"`
 	// NoPreload is set while the lane cannot load in the background.
 	NoPreload bool `json:"no_preload,omitempty"`
@@ -174,8 +165,8 @@ type ModelLoad struct {
 // MaxLearnedLoads bounds the number of models that have a measured load time.
 const MaxLearnedLoads = 4096
 
-// Unsaved calls off an optional stop, because the attempt could not save. It is neither reclaimed nor
-// moved until it has run as long again, or for a minimum run after its next checkpoint.
+// Unsaved cancels an optional stop because the attempt failed to save. The attempt is then neither reclaimed nor
+// moved until its run time has doubled, or until a minimum run after its next checkpoint.
 type Unsaved struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`

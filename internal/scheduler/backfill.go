@@ -8,12 +8,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// backfill yields a tier's gangs by fair share once the tier has used all its reservations.
-// It skips the gangs that the cache rules out, most of them a whole class at a time.
+// backfill iterates over a tier's gangs in fair-share order once the tier has used all its reservations. It skips
+// gangs that the cached bounds show cannot start, usually a whole class at a time.
 type backfill struct {
 	p    *order.Pass
 	tier *state.Tier
-	// heads holds each class's next gang. They are valid for this number of the pass's actions.
+	// heads holds the next gang of each class. It is valid while the pass's action count equals actions.
 	heads   []*state.Pending
 	actions int
 	// taken is the index of the head that was yielded last, or -1.
@@ -24,7 +24,7 @@ func newBackfill(p *order.Pass, t *state.Tier) *backfill {
 	return &backfill{p: p, tier: t, actions: -1}
 }
 
-// next starts again from the front after every start or preemption.
+// next returns the next gang, or nil. The iteration restarts after every start or preemption.
 func (b *backfill) next() *state.Pending {
 	if b.actions != b.p.Actions {
 		b.actions = b.p.Actions

@@ -21,29 +21,29 @@ const maxDemandPerTier = 8192
 // Demand is a read-only view for capacity planning. It is valid until the next event.
 type Demand struct {
 	Cluster *cluster.Cluster
-	// Require is the required level of gangs that name none, or empty.
+	// Require is the topology level required of gangs that do not name one. It may be empty.
 	Require string
-	// Running is in order of arrival.
+	// Running is sorted by arrival.
 	Running []GangDemand
-	// Pending is by tier, then arrival. It omits gangs that more nodes would not start:
-	// those that are held, name their nodes, or are beyond a quota. It also omits warm-ups.
+	// Pending is sorted by tier, then arrival. It omits warm-ups, and gangs that more nodes would not help: held
+	// gangs, gangs that name their nodes, and gangs over a quota.
 	Pending []GangDemand
 }
 
-// GangDemand is what one gang needs.
+// GangDemand describes the resources that one gang needs.
 type GangDemand struct {
 	ID   gang.ID
 	Spec *gang.Spec
-	// GPUs is the size at which it runs or would start.
+	// GPUs is the size at which the gang runs or would start.
 	GPUs int
 	// Work is the estimated remaining run time at that size and speed 1.
 	Work time.Duration
 	// Load is the time to start on cold GPUs.
 	Load time.Duration
-	// Speed is by GPU model, and 1 where absent.
+	// Speed is the relative speed by GPU model. The default is 1.
 	Speed      map[string]float64
 	TargetWait time.Duration
-	// Preempts is true if its tier may preempt another.
+	// Preempts is true if the gang's tier may preempt another tier.
 	Preempts bool
 	// Resizable is true if a pending gang may start at its other elastic sizes.
 	Resizable bool
@@ -54,7 +54,7 @@ type GangDemand struct {
 	End       time.Time
 }
 
-// Demand describes the running and pending gangs at a time since the last event.
+// Demand describes the running and pending gangs as of now, which must not be before the last event.
 func (e *Engine) Demand(now time.Time) Demand {
 	d := Demand{Cluster: e.state.Cluster, Require: e.state.Config.Require, Running: make([]GangDemand, 0, len(e.state.Runs.ByEnd))}
 	for _, r := range e.state.Runs.ByArrival() {
@@ -93,8 +93,8 @@ func demandOf(id gang.ID, spec *gang.Spec, t *state.Tier, s *shape.Shape) GangDe
 	}
 }
 
-// oldest lists about limit startable gangs by arrival. A deep queue is cut evenly among
-// organizations, and then among their tenants.
+// oldestPending returns up to about limit of a tier's startable gangs, sorted by arrival. If the queue is longer, the
+// limit is divided evenly among organizations, and then among their tenants.
 func oldest(t *state.Tier, limit int) []*state.Pending {
 	tenants := make(map[*fairshare.Account]int)
 	for i := 0; t.Queued > limit && i < len(t.Lines); i++ {
@@ -119,7 +119,7 @@ func oldest(t *state.Tier, limit int) []*state.Pending {
 	return all
 }
 
-// sizeWithinQuota returns the best size that the quota allows beside granted GPUs, or 0.
+// sizeWithinQuota returns the gang's best size that the quotas allow in addition to the GPUs already granted, or 0.
 func sizeWithinQuota(w *state.Pending, granted *fairshare.Grants) int {
 	fits := func(gpus int) bool { return granted.Room(w.Tenant, gpus) == gpus }
 	if w.Only > 0 {
@@ -136,7 +136,7 @@ func sizeWithinQuota(w *state.Pending, granted *fairshare.Grants) int {
 	return 0
 }
 
-// sampleDemand tells the planner which lanes the running and pending gangs request.
+// sampleDemand reports to the warm pool planner which lanes the running and pending gangs request.
 func (e *Engine) sampleDemand() {
 	if !e.state.Models.KeepsWarm() || e.state.Now.Before(e.state.Pools.NextSample()) {
 		return
@@ -150,7 +150,7 @@ func (e *Engine) sampleDemand() {
 		sample.Add(rank, tenant, pool, gpus)
 	}
 	for _, r := range e.state.Runs.ByEnd {
-		owed := entitlement.Of(e.state).Owed(r) // no tier can take its lanes
+		owed := entitlement.Of(e.state).Owed(r) // no tier can take an owed run's lanes, so it counts in the highest tier
 		add(r.Tier.Rank*btoi(!owed), r.Tenant, r.Shape, &r.Size, r.Size.GPUs())
 	}
 	for _, t := range e.state.Tiers {

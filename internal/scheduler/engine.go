@@ -14,7 +14,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Engine decides which gangs run. It is not safe for concurrent use.
+// Engine decides which gangs run. It holds the cluster, the queue and the running gangs, and never allocates a GPU to
+// two members. Its decisions depend only on its configuration and on the events and times that it is given. It is not
+// safe for concurrent use.
 type Engine struct {
 	state     *state.Engine
 	waits     *explain.Tracker
@@ -31,24 +33,23 @@ func newEngine(c Config, nodes *cluster.Cluster) *Engine {
 	return e
 }
 
-// Cluster returns the cluster, for reading.
+// Cluster returns the engine's cluster. The caller must not modify it.
 func (e *Engine) Cluster() *cluster.Cluster { return e.state.Cluster }
 
-// Counts reports the limits that the engine has reached.
+// Counts returns how often plans have failed and searches have reached their limits.
 func (e *Engine) Counts() Counts { return e.state.Counts }
 
-// Rules returns the configuration in force.
+// Rules returns the current configuration.
 func (e *Engine) Rules() Config { return e.state.Config }
 
-// Apply takes in one event at the time now, and decides until nothing more can be
-// decided. An error describes the parts of the event that were refused, which changed
-// nothing. Time never moves backwards.
+// Apply applies one event at the time now, and returns all decisions that follow from it. An error describes the
+// parts of the event that were refused, which changed nothing. The engine's clock never moves backwards.
 func (e *Engine) Apply(event Event, now time.Time) ([]Decision, error) {
 	refused := e.Take(event, now)
 	return e.Decide(), refused
 }
 
-// Take is Apply without the decision. Decide then decides once on all events taken.
+// Ingest applies an event without deciding. A later call to Decide covers all events ingested since the last decision.
 func (e *Engine) Take(event Event, now time.Time) error {
 	defer e.state.Cache.Invalidate(state.UntilEvent)
 	var err error
@@ -79,7 +80,7 @@ func (e *Engine) advance(now time.Time) error {
 	return nil
 }
 
-// Decide must follow at least one Take.
+// Decide returns the decisions that follow from the ingested events. It must follow at least one call to Ingest.
 func (e *Engine) Decide() []Decision {
 	e.state.ResolveShapes()
 	e.state.Cluster.Relax()
@@ -102,7 +103,7 @@ func (e *Engine) Decide() []Decision {
 	return e.finish()
 }
 
-// runPasses returns the last pass.
+// runPasses repeats passes over the queue until no further pass is needed or the limit is reached. It returns the last pass.
 func (e *Engine) runPasses() *order.Pass {
 	p := order.NewPass(e.state, 1)
 	for n := 2; (driver{p, e}).run(); n++ {
@@ -115,7 +116,7 @@ func (e *Engine) runPasses() *order.Pass {
 	return p
 }
 
-// finish ends a decision.
+// finish ends the current decision step and returns its decisions.
 func (e *Engine) finish() []Decision {
 	e.state.Step.Open = false
 	e.state.Runs.ForgetPreempted()
@@ -123,10 +124,10 @@ func (e *Engine) finish() []Decision {
 	return e.state.Step.Decisions
 }
 
-// DisableCache makes the engine slower, and must not change its decisions. Tests use it.
+// DisableCache turns off memoization and search bounds. Tests use it to verify that the cache changes no decision.
 func (e *Engine) DisableCache() { e.state.Cache.Off = true }
 
-// OmitPreloads stops the engine from ordering background loads, for callers that cannot report their end.
+// OmitPreloads stops the engine from ordering background loads. It is for callers that cannot report when a load finishes.
 func (e *Engine) OmitPreloads() { e.preloader.Omitted = true }
 
 func btoi(b bool) int {

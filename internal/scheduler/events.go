@@ -56,7 +56,7 @@ func (ev NodeGone) apply(e *Engine) error {
 	return nil
 }
 
-// nodesChanged notes a change in the nodes that gangs may use.
+// nodesChanged updates derived state after a change to the usable nodes. lost is set if the change may have removed capacity.
 func (e *Engine) nodesChanged(lost bool) {
 	e.state.Ledger.SetCapacity(e.state.Capacity())
 	e.applyDefaultRequire()
@@ -194,7 +194,7 @@ func (ev Began) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
-	if r.Loan.Lender != "" { // a slow start does not use up its time
+	if r.Loan.Lender != "" { // a slow start does not count against the loan
 		r.Loan.Due = r.Loan.Due.Add(max(0, e.state.Now.Sub(r.Ready)))
 	}
 	r.Ready = e.state.Now
@@ -220,7 +220,7 @@ func (ev Ending) apply(e *Engine) error {
 }
 
 func (ev Past) apply(e *Engine) error {
-	if e.state.Config.HalfLife > 0 { // otherwise it would never decay
+	if e.state.Config.HalfLife > 0 { // without a half-life, past usage would never decay
 		e.state.Ledger.Account(ev.Tenant).SetPast(ev.GPUs)
 	}
 	return nil

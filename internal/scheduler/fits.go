@@ -10,13 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 )
 
-// CouldRun reports whether a gang could run at a size on the GPUs that are in service, if they were idle.
+// CouldRun reports whether a gang could run at a size on the usable GPUs if they were idle.
 func (e *Engine) CouldRun(g Gang, gpus int) bool {
 	r, err := e.state.Shapes.Request(g, gpus)
 	return err == nil && e.state.Placer.CouldRun(r.Grown())
 }
 
-// FitsUnevenly is like FitsOn for all known nodes, but lets each hold as many members as it has room for.
+// FitsUnevenly is like FitsOn for all known nodes, but lets each node take as many members as fit on it.
 func (e *Engine) FitsUnevenly(s gang.Spec, allowed func(node string) bool) (fits bool) {
 	s.MembersPerNode = 1
 	r, _ := e.state.Shapes.Request(Gang{Spec: &s, Accepted: true}, s.GPUs)
@@ -36,7 +36,7 @@ func (e *Engine) FitsUnevenly(s gang.Spec, allowed func(node string) bool) (fits
 
 // FitsOn reports whether enough of the allowed nodes could run a gang without segments if they were idle.
 func (e *Engine) FitsOn(s *gang.Spec, v cluster.View, allowed func(node string) bool) (fits bool) {
-	r, _ := e.state.Shapes.Request(Gang{Spec: s, Accepted: true}, s.GPUs) // refuses only new gangs
+	r, _ := e.state.Shapes.Request(Gang{Spec: s, Accepted: true}, s.GPUs) // only gangs that are not yet accepted are refused
 	for _, model := range e.state.Placer.ModelsFor(r) {
 		large := func(d *cluster.Domain) bool { return !fits && d.NodesWith(v, model, r.PerNode) >= r.Members }
 		e.state.Placer.Descend(e.state.Cluster.Root(), -1, r.Require, large, func(d *cluster.Domain) {
@@ -46,14 +46,14 @@ func (e *Engine) FitsOn(s *gang.Spec, v cluster.View, allowed func(node string) 
 	return fits
 }
 
-// CheckTenants reports whether gangs of these tenants may be submitted together: the number
-// of unconfigured tenants is limited. Its error is a *gang.RefusedError.
+// CheckTenants returns an error if gangs of these tenants would together exceed the limit on unconfigured tenants.
+// The error is a *gang.RefusedError.
 func (e *Engine) CheckTenants(now time.Time, names ...string) error {
 	return e.state.Ledger.Admit(now, names)
 }
 
-// Check reports whether the idle, healthy cluster could run a gang, and returns the GPUs of
-// each member. Its error is a *gang.RefusedError.
+// Check returns an error unless the idle, healthy cluster could run a gang. perNode is the number of GPUs of each
+// member. The error is a *gang.RefusedError.
 func (e *Engine) Check(s gang.Spec) (perNode int, err error) {
 	if !slices.ContainsFunc(e.state.Config.Tiers, func(t Tier) bool { return t.Name == s.Tier }) {
 		return 0, shape.UnknownTier(s.Tier, e.state.Config.Tiers)
@@ -73,8 +73,7 @@ func (e *Engine) Load(key string) time.Duration { return e.state.Models.Load(key
 // If it is 0, the engine assumes AssumedWake.
 func (e *Engine) Wake(key string) time.Duration { return e.state.Models.KnownWake(key) }
 
-// MayStarve names the tiers whose gangs may wait for ever: others are above them,
-// and they have no min_share.
+// MayStarve returns the tiers whose gangs may wait forever, because they have a higher tier above them and no min_share.
 func MayStarve(tiers []Tier) []string {
 	var out []string
 	for _, t := range tiers {

@@ -18,8 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// RestoreEarlier is Restore for a snapshot that was taken under earlier rules. The engine
-// decides under the current ones.
+// RestoreEarlier is Restore for a snapshot taken under an earlier revision of the scheduling rules. The engine
+// decides under the current rules.
 func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 	s.Waiting = slices.Clone(s.Waiting)
 	for i := range s.Waiting {
@@ -29,20 +29,20 @@ func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 	}
 	e, err := Restore(c, s)
 	if err == nil {
-		// Shape keys have changed, and equal gangs must share a shape with later arrivals.
+		// Shape keys differ between revisions. Recompute them, so that restored gangs share shapes with later arrivals.
 		e.state.Queue.Reshape(e.state.Queue.Where(func(*state.Pending) bool { return true })...)
 	}
 	return e, err
 }
 
-// Follower reconstructs the state of an engine that ran under earlier rules. It takes the
-// recorded events and imposes the recorded decisions, and decides nothing itself.
+// Follower reconstructs the state of an engine that ran under an earlier revision of the scheduling rules. It applies
+// the recorded events and the recorded decisions, and decides nothing itself.
 //
-// Which gangs run, wait or stop is exact. What the engine derives, such as estimates, protection and
-// queue positions, follows the current rules.
+// The sets of running, pending and stopping gangs are exact. Derived state, such as estimates, protection and queue
+// positions, follows the current rules.
 type Follower struct {
 	e *Engine
-	// promised lists the gangs whose last reserved start may still hold.
+	// promised lists the gangs whose last recorded reservation may still be valid.
 	promised []*state.Pending
 }
 
@@ -56,13 +56,13 @@ func NewFollower(c Config, s Snapshot) (*Follower, error) {
 	return &Follower{e: e, promised: promised}, nil
 }
 
-// Take is Engine.Take.
+// Ingest applies a recorded event, like Engine.Ingest.
 func (f *Follower) Take(event Event, now time.Time) error {
 	return f.e.Take(event, now)
 }
 
-// Impose replaces Engine.Decide. An error describes a decision that contradicts the state,
-// and leaves the follower unusable.
+// ApplyDecisions applies recorded decisions in place of Engine.Decide. An error describes a decision that contradicts
+// the state, and leaves the follower unusable.
 func (f *Follower) Impose(decisions []Decision) error {
 	e := f.e
 	e.state.ResolveShapes()
@@ -138,7 +138,7 @@ func (f *Follower) start(d Start) error {
 	return nil
 }
 
-// park keeps the recorded models in the host RAM of the lanes that a start has switched.
+// park sets the parked models of the lanes that a start has switched, from the recorded rankings.
 func (f *Follower) park(r *state.Run, rankings [][]string) {
 	for i, ranking := range rankings[:min(len(rankings), len(r.Seats))] {
 		s := r.Seats[i]
@@ -170,7 +170,7 @@ func (f *Follower) checkStart(w *state.Pending, d Start) error {
 	return err
 }
 
-// run finds an attempt that holds GPUs, which need not be the gang's newest.
+// run returns an attempt that holds GPUs, or nil. The attempt need not be the gang's newest.
 func (f *Follower) run(id gang.ID, attempt int) *state.Run {
 	runs := f.e.state.Runs
 	if r := runs.ByID[id]; r != nil && r.Attempt == attempt {
@@ -182,7 +182,8 @@ func (f *Follower) run(id gang.ID, attempt int) *state.Run {
 	return nil
 }
 
-// stop also recreates the plans that the stop belongs to. Their GPUs are not recorded.
+// stop applies a recorded stop and recreates the plans that it belongs to. The plans have no GPUs, because recordings
+// omit them.
 func (f *Follower) stop(d Stop) error {
 	e := f.e
 	r := f.run(d.ID, d.Attempt)
@@ -219,7 +220,7 @@ func (f *Follower) preload(d Preload) error {
 	return nil
 }
 
-// callOff has nothing left to do if the event, such as a Withdraw, called off the plan.
+// callOff applies a recorded CallOff. It does nothing if the event itself, such as a Withdraw, already cancelled the plan.
 func (f *Follower) callOff(d CallOff) error {
 	r := f.run(d.ID, d.Attempt)
 	if r == nil {
@@ -257,7 +258,7 @@ func (f *Follower) dropPlans(owner gang.ID) (dropped bool) {
 	return dropped
 }
 
-// updatePlans keeps the plans whose owners wait for them, or are still running at their old size.
+// updatePlans drops every plan except those whose owner is waiting for victims or is still running at its old size.
 func (f *Follower) updatePlans() {
 	e := f.e
 	for _, p := range slices.Clone(e.state.Plans.All) {
@@ -270,9 +271,9 @@ func (f *Follower) updatePlans() {
 	}
 }
 
-// inferReservations finds the gangs that hold a reservation. A recording has each change of a
-// reserved start, but not the loss of a reservation. One is lost once its start has passed, its
-// gang waits for something other than GPUs, or too many gangs of its tier precede it.
+// inferReservations determines which gangs hold a reservation. A recording has every change of a reserved start, but
+// not the loss of a reservation. A reservation counts as lost once its start has passed, its gang waits for something
+// other than GPUs, or too many gangs of its tier precede its gang.
 func (f *Follower) inferReservations(decisions []Decision) {
 	e := f.e
 	f.promised = slices.DeleteFunc(f.promised, func(w *state.Pending) bool {
@@ -302,7 +303,7 @@ func (f *Follower) inferReservations(decisions []Decision) {
 	}
 }
 
-// noteOvertaking lets a gang keep its position if a later gang of its tenant has backfilled past it.
+// recordOvertaking lets a gang keep its position if a later gang of its tenant has backfilled past it.
 func (f *Follower) noteOvertaking() {
 	for _, r := range f.e.state.Step.Started {
 		for _, w := range f.promised {
@@ -313,7 +314,7 @@ func (f *Follower) noteOvertaking() {
 	}
 }
 
-// Finish ends the follower, and returns its engine. That is for queries only, and must not take events.
+// Finish ends the replay and returns the follower's engine. The engine is for queries only, and must not be given events.
 func (f *Follower) Finish() *Engine {
 	e := f.e
 	resizing := make(map[gang.ID]bool)
@@ -324,7 +325,7 @@ func (f *Follower) Finish() *Engine {
 		if !e.Waits(w.Wait.By) && !resizing[w.Wait.By] {
 			w.Wait.By = ""
 		}
-		if w.Reservation != nil { // the current rules must not explain what protects the runs on its GPUs
+		if w.Reservation != nil { // drop the GPUs, so that the runs on them are not explained by the current rules
 			w.Reservation = &reservation.Reservation{Owner: w.ID}
 		}
 	}

@@ -10,12 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lateAt returns when the owner of a plan stops insisting on its victims' GPUs. They are late after the
-// grace period. The owner may have chosen them for their warm lanes, so it also waits as long as a load takes.
+// lateAt returns when a plan's owner stops waiting for its victims' GPUs and may start elsewhere. Victims are late
+// after the grace period. The owner may have chosen them for their warm lanes, so it waits one load time longer.
 func lateAt(p *state.Plan, w *state.Pending) time.Time { return p.By.Add(w.Shape.Load) }
 
-// bypassLateVictim starts one of a tier's preemptors on other free GPUs, if its victims are slow to exit or cannot exit.
-// It follows the tier's turns, so that it respects their reservations. A start requires a new pass, which drops the plan's own.
+// bypassLateVictim starts one of a tier's preemptors on other free GPUs if its victims are slow to exit or cannot
+// exit. It runs after the tier's gangs have had their turns, so that it respects their reservations. After a start
+// the caller must begin a new pass, which drops the plan's reservation.
 func (p driver) bypassLateVictim(t *state.Tier) (started bool) {
 	e := p.Engine
 	for _, late := range e.Plans.All {
@@ -32,7 +33,7 @@ func (p driver) bypassLateVictim(t *state.Tier) (started bool) {
 	return false
 }
 
-// placeElsewhere places a plan's owner at its planned size on free, unreserved GPUs. It may return nil.
+// placeElsewhere places a plan's owner at its planned size on free, unreserved GPUs. It returns nil if the owner does not fit.
 func (p driver) placeElsewhere(late *state.Plan, w *state.Pending) *placement.Result {
 	sizes := slices.DeleteFunc(slices.Clone(w.Sizes), func(z placement.Size) bool { return z.GPUs() != late.Target.Size.GPUs() })
 	if !p.Engine.Shapes.FitsFree(sizes) {

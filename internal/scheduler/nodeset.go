@@ -19,7 +19,7 @@ type UpdateSet struct {
 	Remove []string `json:"remove,omitempty"`
 }
 
-// DeleteSet forgets a set. Gangs that still name it have no nodes.
+// DeleteSet deletes a node set. Gangs that still name the set match no nodes.
 type DeleteSet struct {
 	Name string `json:"name"`
 }
@@ -77,7 +77,7 @@ func (ev Restrict) apply(e *Engine) error {
 	}
 	for _, p := range e.state.Plans.All {
 		if p.Owner == ev.ID {
-			p.Target.Size.Within = within // completePlans calls it off if that excludes its nodes
+			p.Target.Size.Within = within // completePlans cancels the plan if this excludes its nodes
 		}
 	}
 	e.state.Step.LostCapacity = true

@@ -10,10 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
-// Expect is, at a time since the engine's last event, when a gang that waits
-// should start, where it holds a reservation, and when one that runs should be
-// over, and until when it is protected; the zero time where that is not known, or
-// not so.
+// ExpectedTimes returns a pending gang's reserved start, or a running gang's expected end and the end of its
+// protection. A time that is unknown or does not apply is zero. now must not be before the last event.
 func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time.Time) {
 	if w := e.state.Queue.ByID[id]; w != nil {
 		starts = w.ReservedStart()
@@ -31,8 +29,8 @@ func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time
 	return starts, ends, protected
 }
 
-// Done is the run time that a gang has done at a time since the engine's last
-// event, at the preferred size and at speed 1; 0 for one that does not run.
+// ProgressAt returns the run time that a gang has completed by now, measured at its preferred size and speed 1. It
+// returns 0 if the gang is not running. now must not be before the last event.
 func (e *Engine) Done(id gang.ID, now time.Time) time.Duration {
 	if r := e.state.Runs.ByID[id]; r != nil {
 		return r.Progress(now)
@@ -40,8 +38,8 @@ func (e *Engine) Done(id gang.ID, now time.Time) time.Duration {
 	return 0
 }
 
-// Shares says who has, wants, and is entitled to how much, at a time since the
-// engine's last event. What tiers have saved up is as of that event.
+// Shares returns the GPUs that each tier, tenant and organization holds, requests and is entitled to. now must not be
+// before the last event. The tiers' credit is as of that event.
 func (e *Engine) Shares(now time.Time) gang.Shares {
 	out := gang.Shares{Capacity: e.state.Capacity()}
 	waiting := make(map[*fairshare.Account]int)

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// driver takes a pass through the stages.
+// driver runs one pass through the stages.
 type driver struct {
 	*order.Pass
 	owner *Engine
@@ -66,7 +66,7 @@ func (p driver) serve(t *state.Tier) {
 			}
 		}
 		if w != nil {
-			if !p.serveLenders(w) { // they may have changed the order, or filled the front
+			if !p.serveLenders(w) { // the lenders may have changed the order or filled the front
 				p.turn(p.Order.Take(w), state.ByShare)
 			}
 			continue
@@ -88,8 +88,8 @@ func (p driver) serve(t *state.Tier) {
 	}
 }
 
-// serveLenders gives their turns to the gangs that must precede a gang, because they have lent
-// their GPUs and it would never return them. It reports whether there were any.
+// serveLenders gives a turn to each gang that has lent its GPUs and must precede w, because w would never return
+// them. It reports whether there were any.
 func (p driver) serveLenders(w *state.Pending) (served bool) {
 	for lender := p.Order.LenderBefore(w); lender != nil; lender = p.Order.LenderBefore(w) {
 		p.Lender = p.Order.Take(lender)
@@ -99,7 +99,7 @@ func (p driver) serveLenders(w *state.Pending) (served bool) {
 	return served
 }
 
-// turn takes a gang's cheapest option, and reports whether the gang is blocked.
+// turn executes a gang's cheapest option, and reports whether the gang is blocked.
 func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 	c := place.Choices(p.Pass, w, ph)
 	best := choose(c)
@@ -115,7 +115,7 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 	if w.Spec.Warmup {
 		return false
 	}
-	if best == nil && (c.Front || ph == state.ByGuarantee) && admit.OverQuota(w) { // it blocks no gang, and those like it would fare no better
+	if best == nil && (c.Front || ph == state.ByGuarantee) && admit.OverQuota(w) { // it blocks no other gang, and similar gangs would also exceed the quota
 		w.Subqueue.Skipped = p.Order.ID
 		w.Subqueue.SkippedFrom = w.Shortest / 2
 		return false
@@ -177,7 +177,7 @@ func choose(c *place.Chooser) *place.Option {
 	}
 	late := e.Calendar.Renew(w.Reservation, c.Sizes)
 	if late != nil && warm && late.Start <= e.Now.UnixNano() {
-		late = nil // its GPUs are free, so it has nothing to wait for
+		late = nil // the reserved GPUs are free, so there is nothing to wait for
 	}
 	c.EachSize(mayStart, place.OnParked, c.OfferStart)
 	if mayWait && warm && !c.Insists {

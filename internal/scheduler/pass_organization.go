@@ -10,17 +10,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// An organization's leader is its first blocked gang within a guarantee. Leaders take their turns
-// before all other gangs, the longest waiting first, and always reserve GPUs. The time until one
-// starts therefore depends on no estimate, tier or share of another gang.
+// An organization's leader is its first blocked gang within a guarantee. Leaders take their turns before all other
+// gangs, the longest waiting first, and always reserve GPUs. A leader's wait therefore does not depend on the
+// estimate, tier or share of any other gang.
 //
-// docs/internals/scheduling.md states the bound, (n+1)*H, where H is the longest that a gang can
-// hold GPUs. After one H, the runs that preceded the leader have ended, so backfill on its GPUs
-// stops (mustClose). After another, those GPUs are free. Each of the other n-1 organizations may
-// have waited longer, and take them first for one more H. Every way for a run to keep its GPUs
-// ends with max_run: a higher tier, preemptible = false, protection, a slice or a false estimate.
-// H includes the startup and the saves for a resize and at the end, each up to checkpoint.cost,
-// which policy limits to max_run.
+// docs/internals/scheduling.md states the bound, (n+1)*H, where H is the longest that a gang can hold GPUs. After one
+// H, the runs that preceded the leader have ended, so backfill on its GPUs stops (mustClose). After a second H, those
+// GPUs are free. Each of the other n-1 organizations may have waited longer, and take them first for one more H.
+//
+// max_run limits every run, whatever lets it keep its GPUs: a higher tier, preemptible = false, protection, a slice
+// or a false estimate. H also includes the startup, the save for a resize and the final save. Each save takes up to
+// checkpoint.cost, which policy limits to max_run.
 
 // serveOrganizations gives each organization's guaranteed gangs their turns, until one is blocked.
 func (p driver) serveOrganizations() {

@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lendRest starts gangs behind the front of a tier on reserved GPUs, by fair share, once in each review period.
+// lendBehindFront starts gangs that are behind the front of a tier on reserved GPUs, in fair-share order. It runs
+// once in each review period.
 func (p driver) lendRest(t *state.Tier) {
 	e := p.Engine
 	if !e.Step.NewPeriod || p.Head != nil || !e.Config.Reclaims() {
@@ -21,7 +22,8 @@ func (p driver) lendRest(t *state.Tier) {
 	}
 }
 
-// lendNext tries the quickest to yield of each tenant's gangs in each class, and reports whether one started.
+// lendNext tries to start one gang on loan, and reports whether it did. For each tenant and class, it considers the
+// gang that could return the GPUs soonest.
 func (p driver) lendNext(t *state.Tier) bool {
 	e := p.Engine
 	var gangs []*state.Pending
@@ -46,7 +48,8 @@ func (p driver) lendNext(t *state.Tier) bool {
 	return false
 }
 
-// reviewRest reviews each tenant's first gang of each class behind the front of a tier, by fair share.
+// reviewAllBehindFront reviews the gangs behind the front of a tier in fair-share order, beginning with each tenant's
+// first gang in each class.
 func (p driver) reviewRest(t *state.Tier) {
 	e := p.Engine
 	old := func(r *state.Run) bool { return r.Ran(e.Now) >= e.Config.LongWait() }
@@ -83,7 +86,7 @@ func (p driver) reviewRest(t *state.Tier) {
 	}
 }
 
-// reviewBehindFront reports whether a review started the gang, or preempted for it.
+// reviewBehindFront reviews one gang, and reports whether that started it or began a preemption for it.
 func (p driver) reviewBehindFront(w *state.Pending) bool {
 	c := place.Choices(p.Pass, w, state.ByShare)
 	c.Front = false

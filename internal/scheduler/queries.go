@@ -12,10 +12,10 @@ func (e *Engine) Explainer(now time.Time) *Explainer {
 	return explain.New(e.state, now)
 }
 
-// Waits reports whether a gang is pending.
+// IsPending reports whether a gang is in the queue.
 func (e *Engine) Waits(id gang.ID) bool { return e.state.Queue.ByID[id] != nil }
 
-// Reasons describes why some gangs are pending. The text is empty for one that is not.
+// Reasons returns the wait reason of each gang. The reason is empty for a gang that is not pending.
 func (e *Engine) Reasons(ids []gang.ID) []string {
 	x := e.Explainer(e.state.Now)
 	out := make([]string, len(ids))
@@ -27,7 +27,7 @@ func (e *Engine) Reasons(ids []gang.ID) []string {
 	return out
 }
 
-// FirstStep is when a placed gang took, or should take, its first step; the zero time for other gangs.
+// FirstStep returns when a placed gang took, or is expected to take, its first step. It returns the zero time for other gangs.
 func (e *Engine) FirstStep(id gang.ID) time.Time {
 	if r := e.state.Runs.ByID[id]; r != nil {
 		return r.Ready

@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Reconfigure replaces the tiers, organizations, tenants, models, default required level and fairness
-// settings. A configured load time replaces a measured one. Runs continue above a lowered cap, and preemptions that
-// are under way complete.
+// Reconfigure replaces the tiers, organizations, tenants, models, default required level and fairness settings. A
+// configured load time replaces a measured one. Running gangs continue even if they exceed a lowered quota, and
+// preemptions in progress complete.
 type Reconfigure struct {
 	Rules Config `json:"rules"`
 }
@@ -27,7 +27,7 @@ func (ev Reconfigure) apply(e *Engine) error {
 	return nil
 }
 
-// configure applies the rules. A removed tier that still has gangs stays, at the lowest priority.
+// configure applies the current configuration. A removed tier that still has gangs is kept, at the lowest priority.
 func (e *Engine) configure() {
 	e.state.Ledger.Configure(e.state.Config.Organizations, e.state.Config.Tenants, e.state.Config.HalfLife)
 	e.state.Pools.SetMinimum(e.state.Models.Configure(e.state.Config.Models))
@@ -62,7 +62,7 @@ func (e *Engine) configure() {
 	e.state.Tiers = tiers
 }
 
-// remeasure applies the models' load times and speeds to all gangs.
+// refreshModelTimes applies the models' current load times and speeds to all gangs.
 func (e *Engine) remeasure() {
 	for _, r := range e.state.Runs.ByEnd {
 		e.state.Models.Measure(r.Shape)
@@ -78,8 +78,8 @@ func (e *Engine) remeasure() {
 	})...)
 }
 
-// applyDefaultRequire follows a change of nodes or rules. Running gangs stay where they are,
-// but a resize obeys the new level.
+// applyDefaultRequire recomputes the default required level after a change of nodes or configuration. Running gangs
+// stay where they are, but a resize obeys the new level.
 func (e *Engine) applyDefaultRequire() {
 	before := e.state.Shapes.Require.Level
 	e.state.Shapes.Require = e.state.Shapes.ResolveDefault(e.state.Config)
@@ -89,7 +89,7 @@ func (e *Engine) applyDefaultRequire() {
 	e.state.Queue.Reshape(e.state.Queue.Where(func(w *state.Pending) bool { return w.Spec.Topology.Require == "" })...)
 	for _, r := range e.state.Runs.ByEnd {
 		r.Shape = e.state.Shapes.Amend(r.Shape, func(z *placement.Request) {
-			_ = e.state.Shapes.SetLevels(z, Gang{Spec: r.Spec, Accepted: true}) // refuses only new gangs
+			_ = e.state.Shapes.SetLevels(z, Gang{Spec: r.Spec, Accepted: true}) // only gangs that are not yet accepted are refused
 		})
 	}
 	e.state.Step.LostCapacity = true

@@ -18,9 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Restore makes an engine that goes on from a snapshot, under the rules of the
-// one that it was taken of. An error says what of the snapshot contradicts
-// itself.
+// Restore returns an engine that continues from a snapshot. c must be the configuration under which the snapshot was
+// taken. An error describes an inconsistency in the snapshot.
 func Restore(c Config, s Snapshot) (*Engine, error) {
 	nodes, err := cluster.Restore(c.Levels, s.Cluster)
 	if err != nil {
@@ -46,7 +45,7 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 	return e, nil
 }
 
-// restoration turns places in lists into pointers again.
+// restorer rebuilds an engine's state from a snapshot, converting list indexes back to pointers.
 type restoration struct {
 	e        *Engine
 	snapshot Snapshot
@@ -104,8 +103,8 @@ func (x *restoration) shapes() error {
 	return nil
 }
 
-// sound finds what no size of a gang is. Members of none that is known yet have no
-// GPUs.
+// validateSize returns an error if no gang could have the size. PerNode may be 0, which means that the member size is
+// not known yet.
 func (x *restoration) sound(z SizeState) error {
 	levels := len(x.e.state.Config.Levels)
 	switch {
@@ -127,7 +126,7 @@ func (z SizeState) size(c *cluster.Cluster) placement.Size {
 	}, Slower: z.Slower}
 }
 
-// errPlace is that of a place that a list does not have.
+// errIndexRange means that a snapshot has an index that is out of range.
 var errPlace = errors.New("it names a place in a list that is shorter")
 
 func (x *restoration) shape(at int) (*shape.Shape, error) {
@@ -205,7 +204,7 @@ func (x *restoration) seats() error {
 	return nil
 }
 
-// queue restores who waits, and what they were told.
+// queue restores the pending gangs, with their last reported wait codes and reservations.
 func (x *restoration) queue() error {
 	for _, w := range x.snapshot.Waiting {
 		if err := x.waiter(w); err != nil {

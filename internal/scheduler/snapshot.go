@@ -18,13 +18,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
-// Snapshot is all of an engine between two events that its next decisions depend
-// on, as a value: caches, and what can be derived from the rest, are not in it. An engine that
-// is restored from it decides as the one would that it was taken of. Snapshots of
-// engines that had the same events are equal.
+// Snapshot holds all of the state between two events that an engine's later decisions depend on. It omits caches and
+// derived state. An engine restored from a snapshot makes the same decisions as the original, and engines that
+// received the same events have equal snapshots.
 //
-// Gangs, runs and shapes are named by their places in the lists. What users gave
-// their runners is not in it.
+// Runs, plans and shapes are referred to by their indexes in the lists. Users' runner parameters are omitted.
+// Recordings store snapshots, so some fields have different names from the state that they copy.
 type Snapshot struct {
 	Now       time.Time        `json:"now"`
 	Accounted time.Time        `json:"accounted"`
@@ -32,27 +31,27 @@ type Snapshot struct {
 	Tiers     []TierState      `json:"tiers,omitempty"`   // by priority, highest first
 	Tenants   []TenantState    `json:"tenants,omitempty"` // by name
 	Shapes    []ShapeState     `json:"shapes,omitempty"`
-	Waiting   []WaiterState    `json:"waiting,omitempty"` // by place
-	Runs      []RunState       `json:"runs,omitempty"`    // as the queue of their ends has them
+	Waiting   []WaiterState    `json:"waiting,omitempty"` // by arrival
+	Runs      []RunState       `json:"runs,omitempty"`    // in the order of the heap of expected ends
 	Seats     []SeatState      `json:"seats,omitempty"`
 	Plans     []PlanState      `json:"plans,omitempty"`
-	Claims    []ClaimState     `json:"claims,omitempty"` // of the last decision
+	Claims    []ClaimState     `json:"claims,omitempty"` // the reservations of the last decision
 	PlansAt   []time.Time      `json:"plans_at,omitempty"`
-	Windows   []Window         `json:"windows,omitempty"` // by their beginning
-	// Shut are the nodes that are within one, as they are observed, by ID.
+	Windows   []Window         `json:"windows,omitempty"` // by start
+	// Shut holds the observed state of the nodes that are in a maintenance window, sorted by ID.
 	Shut   []cluster.Spec `json:"shut,omitempty"`
 	Counts Counts         `json:"counts"`
-	// Demand sizes the warm pools. Loads are the measured load times, by model.
+	// Demand is the state of the warm pool planner. Loads holds the measured load times, by model.
 	Demand warmpool.State           `json:"demand,omitzero"`
 	Loads  map[string]time.Duration `json:"loads_ns,omitempty"`
-	// Wakes are the measured wake times. Requests values the models in host RAM.
+	// Wakes holds the measured wake times, by model. Requests is the recent demand that decides which models stay in host RAM.
 	Wakes    map[string]time.Duration `json:"wakes_ns,omitempty"`
 	Requests []warmpool.Request       `json:"requests,omitempty"`
 	Sweep    preload.SweepState       `json:"sweep,omitzero"`
 }
 
-// TierState is a tier's credit in GPU-seconds, its first blocked gang, and the gang that keeps
-// its position.
+// TierState is the snapshot of a tier. Credit is in GPU-seconds. First is the tier's first blocked gang, and Kept is
+// the gang that keeps its position at the head of the tier.
 type TierState struct {
 	Name       string       `json:"name"`
 	Credit     float64      `json:"credit,omitempty"`
@@ -62,14 +61,14 @@ type TierState struct {
 	Peaks      []state.Peak `json:"peaks,omitempty"`
 }
 
-// TenantState is a tenant's decayed use in GPUs.
+// TenantState is the snapshot of a tenant's account. Past is its decayed past usage, in GPUs.
 type TenantState struct {
 	Name string         `json:"name"`
 	Past float64        `json:"past,omitempty"`
 	Debt fairshare.Debt `json:"debt,omitzero"`
 }
 
-// ShapeState is where the gangs of one shape may run.
+// ShapeState is the snapshot of a shape.Shape, which determines where a gang may run.
 type ShapeState struct {
 	Key         string      `json:"key"`
 	Model       string      `json:"model,omitempty"`
@@ -78,8 +77,8 @@ type ShapeState struct {
 	Warmup      bool        `json:"warmup,omitempty"`
 }
 
-// SizeState is what placement needs to know of a size. Levels are counted from
-// the widest, which is 0; -1 is the cluster.
+// SizeState is the snapshot of a placement.Size. Topology levels are numbered from the widest, which is 0. Level -1
+// is the whole cluster.
 type SizeState struct {
 	Members   int       `json:"members"`
 	PerNode   int       `json:"per_node"`
@@ -100,15 +99,15 @@ type SizeState struct {
 	Slower    float64   `json:"slower"`
 }
 
-// WaiterState is a pending gang.
+// WaiterState is the snapshot of a pending gang (state.Pending).
 type WaiterState struct {
 	Gang     Gang          `json:"gang"`
 	Estimate time.Duration `json:"estimate_ns"`
 	Shape    int           `json:"shape"`
-	// Code is why it waits, and For the gang ahead of it, if the code is about one.
+	// Code is the gang's wait code. For is the gang that blocks it, if the code refers to one.
 	Code gang.Code `json:"code,omitempty"`
 	For  gang.ID   `json:"for,omitempty"`
-	// Start, Since and Due describe its last reservation.
+	// Start, Since and Due describe the gang's last reservation (state.Promise).
 	Start         time.Time          `json:"start,omitzero"`
 	Since         time.Time          `json:"since,omitzero"`
 	Due           time.Time          `json:"due,omitzero"`
@@ -120,11 +119,12 @@ type WaiterState struct {
 	Displaced     state.Displacement `json:"displaced,omitzero"`
 	ExpectedStart time.Time          `json:"expected_start,omitzero"`
 	Arrived       time.Time          `json:"arrived,omitzero"`
-	// LeadsOrganization is since when it has been its organization's first blocked gang within a guarantee.
+	// LeadsOrganization is when the gang became its organization's first blocked gang within a guarantee, or zero.
 	LeadsOrganization time.Time `json:"leads_organization,omitzero"`
 }
 
-// RunState is an attempt that holds GPUs.
+// RunState is the snapshot of an attempt that holds GPUs (state.Run). TellsSaves is Run.ReportsSaves, Behind lists
+// the gangs in Run.Overtook, and Newest is set if this is the gang's latest attempt.
 type RunState struct {
 	ID           gang.ID            `json:"id"`
 	Seq          uint64             `json:"seq"`
@@ -156,14 +156,14 @@ type RunState struct {
 	Disfavor     []string           `json:"disfavor,omitempty"`
 	UnsavedAfter time.Duration      `json:"unsaved_after_ns,omitempty"`
 	Paced        bool               `json:"paced,omitempty"`
-	Passing      bool               `json:"passing,omitempty"` // it was let go before others
+	Passing      bool               `json:"passing,omitempty"` // Run.Backfilled: it started ahead of a reservation
 	Behind       []gang.ID          `json:"behind,omitempty"`
 	Stop         *Stop              `json:"stop,omitempty"`
 	Plan         *int               `json:"plan,omitempty"`
 }
 
-// SeatState is the GPUs of a member; its run is nil where nothing is known of it,
-// and then Until is when it is supposed to end.
+// SeatState is the snapshot of one member's GPUs. Run is nil if the member's gang is unknown. Until is then the time
+// at which the GPUs are assumed to become free.
 type SeatState struct {
 	Seat      Seat         `json:"seat"`
 	Run       *int         `json:"run,omitempty"`
@@ -174,27 +174,26 @@ type SeatState struct {
 	Surcharge int          `json:"surcharge,omitempty"`
 }
 
-// PlanState is GPUs that are held until all of them are free.
+// PlanState is the snapshot of a state.Plan, which holds GPUs for a gang until all of them are free.
 type PlanState struct {
 	Owner   gang.ID        `json:"owner"`
 	Resizes bool           `json:"resizes,omitempty"`
 	Phase   int            `json:"phase,omitempty"`
 	Loan    state.Loan     `json:"loan,omitzero"`
-	Begun   bool           `json:"begun,omitempty"` // its owner waits for it
+	Begun   bool           `json:"begun,omitempty"` // the owner is pending, and waits for this plan
 	Place   gang.Placement `json:"place"`
 	Size    SizeState      `json:"size"`
 	GPU     string         `json:"gpu,omitempty"`
 	Warm    bool           `json:"warm,omitempty"`
 	End     int64          `json:"end_unix_ns"`
-	Victims []int          `json:"victims,omitempty"` // those of the runs that are left
+	Victims []int          `json:"victims,omitempty"` // indexes in Runs of the victims that still hold GPUs
 	Made    time.Time      `json:"made,omitzero"`
 	By      time.Time      `json:"by,omitzero"`
 	Tenant  string         `json:"tenant"`
 	More    int            `json:"more,omitempty"`
 }
 
-// ClaimState is the hold on GPUs of a gang that waits, or of a run that will be
-// resized.
+// ClaimState is the snapshot of a reservation. Its owner is a pending gang or, if Run is set, a run that will be resized.
 type ClaimState struct {
 	Owner gang.ID     `json:"owner"`
 	Run   bool        `json:"run,omitempty"`
@@ -204,21 +203,21 @@ type ClaimState struct {
 	At    []HoldState `json:"at"`
 }
 
-// HoldState is GPUs of a node.
+// HoldState is the part of a reservation on one node.
 type HoldState struct {
 	Node string       `json:"node"`
 	GPUs cluster.Mask `json:"gpus"`
 }
 
-// Snapshot copies the state. What it shares with the engine does not change. It
-// may not be taken while an event is applied.
+// Snapshot returns a copy of the engine's state. Any memory that the copy shares with the engine is immutable. It
+// must not be called while an event is being applied.
 func (e *Engine) Snapshot() Snapshot {
 	s := copyState(e, slices.Values(slices.SortedFunc(maps.Values(e.state.Queue.ByID), state.BySeq)))
 	s.normalize()
 	return s
 }
 
-// Capture is the part of taking a snapshot that needs the engine.
+// Capture is an unfinished snapshot. It lets the caller move the sorting off the goroutine that owns the engine.
 type Capture struct{ state Snapshot }
 
 // Capture copies the state without sorting it.
@@ -234,7 +233,7 @@ func (c Capture) Snapshot() Snapshot {
 	return c.state
 }
 
-// normalize sorts the seats, and drops what users gave their runners.
+// normalize sorts the seats and drops users' runner parameters.
 func (s *Snapshot) normalize() {
 	slices.SortFunc(s.Seats, func(a, b SeatState) int { return a.Seat.Compare(b.Seat) })
 	for i := range s.Waiting {
@@ -245,6 +244,7 @@ func (s *Snapshot) normalize() {
 	}
 }
 
+// copyState returns a snapshot that is not yet normalized, with the pending gangs in the given order.
 func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
 	x := &capture{e: e, shapes: make(map[*shape.Shape]int), runs: make(map[*state.Run]int, len(e.state.Runs.ByEnd))}
 	s := Snapshot{
@@ -296,7 +296,7 @@ func queuedID(w *state.Pending) gang.ID {
 	return ""
 }
 
-// capture turns pointers into places in lists.
+// snapshotBuilder converts an engine's state to a snapshot, replacing pointers with list indexes.
 type capture struct {
 	e      *Engine
 	shapes map[*shape.Shape]int
@@ -304,7 +304,7 @@ type capture struct {
 	runs   map[*state.Run]int
 }
 
-// shape is the place of a shape, which is listed when it is met first.
+// shape returns the index of a shape, and adds the shape to the list on first use.
 func (x *capture) shape(s *shape.Shape) int {
 	at, known := x.shapes[s]
 	if known {

@@ -18,13 +18,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// completePlans starts the gangs whose GPUs are free, and calls off the plans that cannot succeed.
+// completePlans starts the gangs whose planned GPUs are free, and cancels the plans that cannot succeed.
 func (e *Engine) completePlans() {
 	for _, p := range slices.Clone(e.state.Plans.All) {
 		w := e.state.Queue.ByID[p.Owner]
 		r := e.state.Runs.ByID[p.Owner]
 		switch {
-		case !slices.Contains(e.state.Plans.All, p): // it was called off with another
+		case !slices.Contains(e.state.Plans.All, p): // it was cancelled along with an earlier plan
 		case w == nil && (!p.Resizes || r == nil): // its owner was cancelled
 			e.state.Plans.Remove(p, nil)
 		case w != nil && !canRestore(w, p.Target):
@@ -72,7 +72,7 @@ func (e *Engine) viable(p *state.Plan, w *state.Pending, r *state.Run) bool {
 		(leaving || p.HasResources() || !p.Vacated())
 }
 
-// callOff drops a plan, and lets the victims that are still saving continue.
+// callOff cancels a plan, and lets the victims that are still saving continue to run.
 func (e *Engine) callOff(p *state.Plan) {
 	w := e.state.Queue.ByID[p.Owner]
 	for _, v := range p.Victims {
@@ -80,7 +80,7 @@ func (e *Engine) callOff(p *state.Plan) {
 			continue
 		}
 		if w != nil {
-			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.Made, p.By.Add(-protect.Grace(w.Tier))))) // it has been paused since the plan was made
+			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.Made, p.By.Add(-protect.Grace(w.Tier))))) // the victim has been paused since the plan was made
 			protect.Reprotect(v)
 		}
 		e.resume(v)
@@ -88,7 +88,7 @@ func (e *Engine) callOff(p *state.Plan) {
 	e.state.Plans.Remove(p, w)
 }
 
-// resume withdraws a run's order to stop, and the plan for where it would have continued.
+// resume cancels a run's stop order, and any plan to resize or move it.
 func (e *Engine) resume(r *state.Run) {
 	r.Stop = nil
 	e.state.Step.Evacuate = true // a drain may have begun during the stop
@@ -99,10 +99,10 @@ func (e *Engine) resume(r *state.Run) {
 	}
 }
 
-// start gives a pending gang its GPUs.
+// start allocates GPUs to a pending gang, emits the Start decision, and returns the new run.
 func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l state.Loan) *state.Run {
 	f = &placement.Result{Members: e.state.InHomeOrder(w, f.Members), Size: f.Size, GPU: f.GPU}
-	if w.Spec.Sharing() > 1 { // from here on, each member has a seat of its own
+	if w.Spec.Sharing() > 1 { // from here on, members that share a node have separate seats
 		members := w.Spec.SplitNodes(f.Members)
 		f = &placement.Result{Members: members, Size: sizeOf(w.Sizes, members), GPU: f.GPU}
 	}
@@ -145,16 +145,16 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 	return r
 }
 
-// inherit gives a gang that is queued again what its last attempt has shown.
+// inherit copies to a requeued gang what was learned from its last attempt, such as lost work and a longer estimate.
 func (e *Engine) inherit(w *state.Pending, last *state.Run) {
 	w.UploadTime = cmp.Or(w.UploadTime, last.UploadTime)
 	w.Lost = protect.LostBy(last, w.Gang, e.state.Now)
-	if w.Lost > 0 && !last.Paced { // its checkpoint does not show how far it got
+	if w.Lost > 0 && !last.Paced { // its checkpoint understates how long it ran
 		w.Estimate = max(last.Estimate, contract.EstimateOf(w.Spec, last.Progress(e.state.Now)))
 		w.SetShape(w.Shape)
 	}
 	if last.Stop != nil && last.Stop.Cause == Preempted {
 		w.Displaced = last.Displaced
-		w.Displaced.Payback *= time.Duration(btoi(!w.Shape.LoadMatters)) // the rules for warm lanes price its restart
+		w.Displaced.Payback *= time.Duration(btoi(!w.Shape.LoadMatters)) // the warm lane rules already account for its restart
 	}
 }

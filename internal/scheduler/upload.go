@@ -39,8 +39,8 @@ func canRestore(w *state.Pending, f *placement.Result) bool {
 	return len(home) == len(f.Members) && !slices.ContainsFunc(f.Members, away)
 }
 
-// dropUntilUploaded drops the plan of a gang that cannot restore on the plan's nodes yet, so that no
-// GPUs wait for the blob store.
+// dropUntilUploaded drops the plan of a gang that cannot restore on the plan's nodes yet, so that no GPUs stay idle
+// during the upload.
 func (e *Engine) dropUntilUploaded(p *state.Plan, w *state.Pending) {
 	e.callOff(p)
 	shrinks := len(p.Target.Members) < len(w.HomeNodes())
@@ -49,7 +49,7 @@ func (e *Engine) dropUntilUploaded(p *state.Plan, w *state.Pending) {
 	}
 }
 
-// unpin frees a new run from the home to which its gang was restricted, so that it can move or resize later.
+// unpin lifts a new run's restriction to its home nodes, so that it can move or resize later.
 func (e *Engine) unpin(r *state.Run, w *state.Pending) {
 	r.Size.Home = nil
 	if w.Upload != UploadAtHome {

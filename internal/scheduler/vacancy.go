@@ -22,7 +22,7 @@ import (
 // Backlog is a group of pending gangs with the same shape and tier.
 type Backlog struct {
 	Gangs []gang.ID
-	// Sizes has the preferred size first.
+	// Sizes lists the gangs' sizes, the preferred size first.
 	Sizes []placement.Size
 	// Load is the startup time on cold GPUs.
 	Load time.Duration
@@ -37,9 +37,9 @@ type Backlog struct {
 	tier  *state.Tier
 }
 
-// Backlogs groups those of the gangs that could start sooner on additional nodes, by tier and
-// then in the order given. It omits gangs that are held, uploading, preempting or waiting for a warm
-// lane, and all but the first of a group beyond a quota.
+// Backlogs groups the given gangs that could start sooner on additional nodes. The groups are sorted by tier, and
+// then follow the order of ids. It omits gangs that are held, uploading, preempting or waiting for a warm lane. It
+// also omits gangs over a quota, unless they are the first of their group.
 func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	var out []*Backlog
 	groups := make(map[*state.Class]*Backlog)
@@ -90,7 +90,7 @@ func (e *Engine) Occupies(id gang.ID, node string) bool {
 	return false
 }
 
-// Vacancy is room for one member on a node, now or later.
+// Vacancy is capacity for one member on a node, now or later.
 type Vacancy struct {
 	Node *cluster.Node
 	// FreeIn is the time until its GPUs are free or can be preempted. It ignores reservations.
@@ -99,8 +99,8 @@ type Vacancy struct {
 	Warm bool
 }
 
-// Vacancies lists, in topology order, where members of a backlog could run under a request,
-// which is usually one of its sizes with fewer restrictions.
+// Vacancies returns, in topology order, the places where members of a backlog could run under a request. The request
+// is usually one of the backlog's sizes with fewer restrictions.
 func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out []Vacancy) {
 	if r.Missing != "" {
 		return nil
@@ -121,7 +121,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 					out = append(out, Vacancy{Node: n, FreeIn: next.in, Warm: next.sameModel && next.gpus == r.PerNode})
 				}
 			}
-			if len(out) == before { // held by something whose end is unknown
+			if len(out) == before { // the GPUs' holder has no known end
 				out = append(out, Vacancy{Node: n, FreeIn: contract.DefaultEstimate})
 			}
 		}
@@ -129,7 +129,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 	return out
 }
 
-// gpuRelease is when a running member leaves its GPUs to a backlog.
+// gpuRelease describes when a running member's GPUs become available to a backlog.
 type gpuRelease struct {
 	in        time.Duration
 	gpus      int

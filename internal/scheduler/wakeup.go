@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Next returns when time alone may change a decision.
+// Next returns the next time at which a decision may change without any event. ok is false if there is no such time.
 func (e *Engine) Next() (at time.Time, any bool) { return e.NextCoarse(0) }
 
 // NextCoarse is Next with reviews and demand samples postponed until skip has passed, so that a forecast can cover weeks.

@@ -10,17 +10,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// WindowSet: a window is planned. It replaces the one that has its name.
+// WindowSet schedules a maintenance window, replacing any window of the same name.
 type WindowSet struct {
 	Window Window `json:"window"`
 }
 
-// WindowGone: a window is called off. One that is over goes by itself.
+// WindowGone cancels a maintenance window. Windows that have ended are removed automatically.
 type WindowGone struct {
 	Name string `json:"name"`
 }
 
-// MaxWindows bounds the windows that are planned.
+// MaxWindows is the maximum number of scheduled maintenance windows.
 const MaxWindows = 100
 
 func (ev WindowSet) apply(e *Engine) error {

@@ -8,22 +8,23 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Cluster is all nodes and the domains above them.
+// Cluster holds all nodes and the topology domains above them. Its per-domain counts and lane indexes always agree
+// with the nodes, which Check verifies.
 type Cluster struct {
 	levels  []string // widest first
 	nodes   []*Node
-	seen    int // how many nodes ever came, which orders them
+	seen    int // the number of nodes ever added, and the next node's index
 	byID    map[string]*Node
 	root    *Domain
 	lanes   laneIndex
 	models  []string
-	memory  []int // least memory of a GPU, by model as models has them
+	memory  []int // the smallest GPU memory of each entry in models, in MiB
 	spots   int
 	late    []*Node // see Spec.Late
 	subsets map[string]*Subset
-	// expected counts the needs for each GPU that are, most is the greatest of them,
-	// or was until fewer were expected. Tight counts the nodes of each model that it
-	// may exhaust.
+	// needs counts the registered per-GPU needs for CPU and memory (AddNeed). maxNeed is their maximum, and may be
+	// too high while maxNeedStale is set. tight counts, by GPU model, the nodes whose CPU or memory maxNeed could
+	// exhaust.
 	expected map[gang.Need]int
 	most     gang.Need
 	fewer    bool
@@ -32,8 +33,7 @@ type Cluster struct {
 	marks    int
 }
 
-// New makes an empty cluster with the given levels, widest first; the node is
-// below the last one.
+// New returns an empty cluster with the given topology levels, widest first. Nodes are below the last level.
 func New(levels []string) *Cluster {
 	return &Cluster{
 		levels:   slices.Clone(levels),
@@ -46,7 +46,7 @@ func New(levels []string) *Cluster {
 	}
 }
 
-// Levels names the levels, widest first.
+// Levels returns the names of the topology levels, widest first.
 func (c *Cluster) Levels() []string { return c.levels }
 
 // DomainPath joins a node's domains down to a level with slashes. It is empty for an unknown level.
@@ -60,7 +60,7 @@ func (c *Cluster) Level(name string) (int, bool) {
 	return i, i >= 0
 }
 
-// Root is the domain of all nodes.
+// Root returns the domain that contains all nodes.
 func (c *Cluster) Root() *Domain { return c.root }
 
 // Nodes lists the nodes in the order in which they were first seen.
@@ -69,7 +69,7 @@ func (c *Cluster) Nodes() []*Node { return c.nodes }
 // Node returns the node with this ID, or nil.
 func (c *Cluster) Node(id string) *Node { return c.byID[id] }
 
-// Models lists the GPU models that there are, by their first node.
+// Models returns the cluster's GPU models, in the order of each model's first node.
 func (c *Cluster) Models() []string { return c.models }
 
 // GPUs counts the GPUs of all models in a view.
@@ -80,8 +80,7 @@ func (c *Cluster) GPUs(v View) (n int) {
 	return n
 }
 
-// LeastMemory is the memory that each node of a model has on its GPUs, or more,
-// in MiB.
+// LeastMemory returns the smallest GPU memory among the nodes of a model, in MiB.
 func (c *Cluster) LeastMemory(model string) int {
 	if i := slices.Index(c.models, model); i >= 0 {
 		return c.memory[i]
@@ -106,11 +105,11 @@ func (c *Cluster) findModels() {
 	}
 }
 
-// Spots counts the nodes that may be taken away.
+// SpotNodes returns the number of spot nodes.
 func (c *Cluster) Spots() int { return c.spots }
 
-// Set adds a node, or replaces what was observed of it; what members hold on
-// it stays held. It may not be called within a trial.
+// Set adds a node or replaces its observed state. GPUs that are allocated on the node stay allocated. Set must not be
+// called within a trial.
 func (c *Cluster) Set(spec Spec) error {
 	c.mustNotTry("Set")
 	if err := spec.check(len(c.levels)); err != nil {
@@ -159,8 +158,8 @@ func spot(s Spec) int {
 	return 0
 }
 
-// Remove forgets a node, on which nothing may be held. A node that comes again
-// is a new one, and the last in order. It may not be called within a trial.
+// Remove deletes a node, which must have no allocated GPUs. If the node is added again, it gets a new index, after
+// all others. Remove must not be called within a trial.
 func (c *Cluster) Remove(id string) error {
 	c.mustNotTry("Remove")
 	n := c.byID[id]
@@ -184,8 +183,8 @@ func (c *Cluster) Remove(id string) error {
 	return nil
 }
 
-// Take gives GPUs of a node to a member, and what it needs beside. It panics when one of them is held:
-// two gangs on one GPU is the one thing that must never be.
+// Allocate gives a member GPUs of a node, and the CPU and memory that it needs. It panics if any of the GPUs is
+// already allocated, because two gangs must never share a GPU.
 func (c *Cluster) Take(n *Node, gpus Mask, need gang.Need) {
 	if n.used&gpus != 0 {
 		panic(fmt.Sprintf("GPUs %v of node %s are held already", (n.used & gpus).Indexes(), n.ID))
@@ -193,8 +192,7 @@ func (c *Cluster) Take(n *Node, gpus Mask, need gang.Need) {
 	c.setUsed(n, n.used|gpus, n.held.Plus(need))
 }
 
-// Release takes GPUs back from a member, and what it needed beside. It panics when one of them is not
-// held.
+// Release frees a member's GPUs, CPU and memory. It panics if any of the GPUs is not allocated.
 func (c *Cluster) Release(n *Node, gpus Mask, need gang.Need) {
 	if !n.used.Has(gpus) {
 		panic(fmt.Sprintf("GPUs %v of node %s are not held", (gpus &^ n.used).Indexes(), n.ID))
@@ -212,14 +210,14 @@ func (c *Cluster) setUsed(n *Node, used Mask, held gang.Need) {
 	c.recount(n, before)
 }
 
-// undo restores what members held of a node.
+// undo is a journal entry: a node's allocated resources before a change.
 type undo struct {
 	node *Node
 	used Mask
 	held gang.Need
 }
 
-// Mark begins a trial and returns where to roll back to. Trials nest.
+// Mark begins a trial, and returns the journal position to pass to Rollback. Trials nest.
 func (c *Cluster) Mark() int {
 	c.marks++
 	return len(c.journal)
@@ -238,7 +236,7 @@ func (c *Cluster) Rollback(mark int) {
 	c.marks--
 }
 
-// Commit ends the innermost trial, and keeps what it did.
+// Commit ends the innermost trial and keeps its changes.
 func (c *Cluster) Commit() {
 	c.marks--
 	if c.marks == 0 {
@@ -252,8 +250,7 @@ func (c *Cluster) mustNotTry(what string) {
 	}
 }
 
-// Check rebuilds every index from the nodes alone, and returns how it differs
-// from the one that was kept.
+// Check rebuilds every index from the nodes alone, and returns an error if the incrementally maintained index differs.
 func (c *Cluster) Check() error {
 	fresh := New(c.levels)
 	fresh.most = c.most

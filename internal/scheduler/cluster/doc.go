@@ -1,9 +1,7 @@
-// Package cluster models the nodes, their GPUs and the topology above them,
-// and keeps the indexes of what is free that placement reads: a bitmap of GPUs
-// a node, and in every domain, for each GPU model, how many nodes have how
-// many GPUs free.
+// Package cluster models the nodes, their GPUs and the network topology, and indexes the free GPUs for placement.
+// Each node has a bitmap of GPUs. Each domain counts, for each GPU model, how many nodes have at least k free GPUs.
 //
-// Within a trial, what is taken and released goes through an undo journal, so
-// that the trial costs what it touches: Mark, change, then Rollback or Commit.
-// The package is pure, and its results do not depend on the order of maps.
+// A trial is a tentative change: call Mark, allocate or release GPUs, and then call Rollback or Commit. Changes go
+// through an undo journal, so a trial's cost is proportional to the nodes that it touches. The package does no I/O,
+// and its results do not depend on map order.
 package cluster

@@ -5,30 +5,29 @@ import (
 	"slices"
 )
 
-// Domain is a part of the topology: the cluster, a spine, a leaf. Its nodes
-// are those of its children, or, on the narrowest level, its own.
+// Domain is a part of the topology, such as the whole cluster, a spine or a leaf. Domains of the narrowest level hold
+// nodes, and all others hold child domains.
 type Domain struct {
 	Name     string
 	Parent   *Domain
 	children []*Domain
 	byName   map[string]*Domain
-	nodes    []*Node // on the narrowest level
-	indexes  []int   // theirs
-	// first is the index of the first node seen in it, which orders domains.
+	nodes    []*Node // set only on the narrowest level
+	indexes  []int   // the index of each entry in nodes
+	// first is the lowest index among the domain's nodes. Sibling domains are sorted by it.
 	first int
-	// kinds are the GPU models that were ever seen; tallies[view] has, in their
-	// order, the counts of the nodes of each model by their GPUs.
+	// modelIDs numbers the GPU models. tallies[view][id] counts the domain's nodes of one model by their number of GPUs.
 	kinds   *kinds
 	tallies [views][]tally
 }
 
-// kinds numbers models; there are few, and none is forgotten.
+// modelIDs assigns a number to each GPU model. There are few models, so none is ever removed.
 type kinds struct{ names []string }
 
-// find returns the number of a model, -1 where it was never seen.
+// find returns the number of a model, or -1 if it was never seen.
 func (k *kinds) find(model string) int { return slices.Index(k.names, model) }
 
-// number returns the number of a model, and gives it one where it has none.
+// number returns the number of a model, and assigns one if necessary.
 func (k *kinds) number(model string) int {
 	if i := k.find(model); i >= 0 {
 		return i
@@ -37,7 +36,7 @@ func (k *kinds) number(model string) int {
 	return len(k.names) - 1
 }
 
-// tally counts nodes by a number of GPUs: with at least so many of them.
+// tally counts nodes by their GPUs. atLeast[k] is the number of nodes with at least k GPUs, and gpus is the total.
 type tally struct {
 	with [MaxGPUsPerNode + 1]int
 	gpus int
@@ -47,19 +46,19 @@ func newDomain(parent *Domain, name string, k *kinds) *Domain {
 	return &Domain{Name: name, Parent: parent, first: -1, byName: make(map[string]*Domain), kinds: k}
 }
 
-// Children lists the domains of the next level, by their first node.
+// Children returns the domains of the next level, sorted by First.
 func (d *Domain) Children() []*Domain { return d.children }
 
 // Nodes lists the nodes of a domain of the narrowest level.
 func (d *Domain) Nodes() []*Node { return d.nodes }
 
-// Indexes are those of Nodes, in the same order.
+// Indexes returns the index of each node in Nodes, in the same order.
 func (d *Domain) Indexes() []int { return d.indexes }
 
-// First orders domains: the index of the first node seen in it.
+// First returns the lowest index among the domain's nodes, which orders domains.
 func (d *Domain) First() int { return d.first }
 
-// GPUs returns how many GPUs of the model there are.
+// GPUs returns the domain's number of GPUs of a model in a view.
 func (d *Domain) GPUs(v View, model string) int {
 	if t := d.tally(v, model); t != nil {
 		return t.gpus
@@ -82,7 +81,7 @@ func (d *Domain) tally(v View, model string) *tally {
 	return nil
 }
 
-// join puts a node into its domains, which are made where they are missing.
+// addToDomains adds a node to its domains, and creates any that are missing.
 func (c *Cluster) join(n *Node) {
 	d := c.root
 	n.domains = n.domains[:0]
@@ -116,8 +115,7 @@ func (d *Domain) see(n *Node) {
 	}
 }
 
-// leave takes a node out of its domains; domains that are left empty go, and
-// others may come behind their neighbours.
+// removeFromDomains removes a node from its domains. It deletes the domains that become empty, and sorts the others again.
 func (c *Cluster) leave(n *Node) {
 	d := c.root
 	if len(n.domains) > 0 {
@@ -139,7 +137,7 @@ func (c *Cluster) leave(n *Node) {
 	}
 }
 
-// refind computes anew which node is the first.
+// updateFirst recomputes d.first.
 func (d *Domain) refind() {
 	d.first = -1
 	for _, n := range d.nodes {
@@ -152,7 +150,7 @@ func (d *Domain) refind() {
 	}
 }
 
-// count adds a node to, or takes it from, the tallies of its domains.
+// count adds a node to the tallies of its domains (sign +1) or removes it (-1).
 func (c *Cluster) count(n *Node, sign int) {
 	c.lanes.count(n, sign)
 	c.root.add(n, sign)
@@ -175,7 +173,7 @@ func (d *Domain) add(n *Node, sign int) {
 	}
 }
 
-// recount notes that a node has another number of free GPUs than before.
+// recount updates the tallies after a node's number of free GPUs has changed from before.
 func (c *Cluster) recount(n *Node, before int) {
 	after := n.Free().Count()
 	if after == before {
@@ -198,7 +196,7 @@ func (t *tally) move(before, after int) {
 	}
 }
 
-// differs returns the first difference of two domains and all below them.
+// diff returns an error for the first difference between two domain trees, or nil.
 func (d *Domain) differs(e *Domain) error {
 	for v := range d.tallies {
 		for i, model := range d.kinds.names {

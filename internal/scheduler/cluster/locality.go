@@ -35,9 +35,9 @@ func partitionBy[K comparable](gpus []GPU, key func(GPU) K) (p partition) {
 	return p
 }
 
-// Groups returns the sets of GPUs within which a member of k GPUs has a locality. NUMA is
-// disregarded for a member that is too large for it even on the empty node, so that whole-node
-// members have the best locality, and the search for them stops early.
+// Groups returns the sets of GPUs within which a member of k GPUs has locality l. NUMA is ignored for a member that
+// is larger than any NUMA group. Whole-node members therefore have the best locality, and the search for them stops
+// early.
 func (n *Node) Groups(l Locality, k int) []Mask {
 	switch {
 	case l == SameIslandAndNUMA && k <= n.islandsByNUMA.widest:
@@ -50,12 +50,12 @@ func (n *Node) Groups(l Locality, k int) []Mask {
 	return wholeNode
 }
 
-// HasLocality reports whether a set of GPUs lies within one group.
+// HasLocality reports whether a set of GPUs lies within one group of locality l.
 func (n *Node) HasLocality(l Locality, gpus Mask) bool {
 	return slices.ContainsFunc(n.Groups(l, gpus.Count()), func(group Mask) bool { return group.Has(gpus) })
 }
 
-// Closest returns the k GPUs of a set that have the best locality, or none if it has fewer.
+// Closest returns the k GPUs of a set that have the best locality, or 0 if the set has fewer than k.
 func (n *Node) Closest(among Mask, k int) Mask {
 	for l := range SameNode + 1 {
 		for _, group := range n.Groups(l, k) {

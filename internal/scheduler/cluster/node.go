@@ -9,13 +9,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// MaxGPUsPerNode bounds a node, so that its GPUs fit a Mask.
+// MaxGPUsPerNode is the most GPUs that a node may have, so that they fit in a Mask.
 const MaxGPUsPerNode = 64
 
 // Mask is a set of GPU indexes of one node.
 type Mask uint64
 
-// MaskOf makes a mask of indexes.
+// MaskOf returns the mask of the given GPU indexes.
 func MaskOf(indexes []int) Mask {
 	var m Mask
 	for _, i := range indexes {
@@ -30,7 +30,7 @@ func (m Mask) Count() int { return bits.OnesCount64(uint64(m)) }
 // Has reports whether all GPUs of other are in the mask.
 func (m Mask) Has(other Mask) bool { return m&other == other }
 
-// First returns the lowest GPU of a mask that has one.
+// First returns the lowest GPU index. The mask must not be empty.
 func (m Mask) First() int { return bits.TrailingZeros64(uint64(m)) }
 
 // Indexes lists the GPUs in ascending order.
@@ -42,7 +42,7 @@ func (m Mask) Indexes() []int {
 	return out
 }
 
-// Lowest returns the n lowest GPUs of the mask, or all that it has.
+// Lowest returns the n lowest GPUs of the mask, or the whole mask if it has fewer.
 func (m Mask) Lowest(n int) Mask {
 	var out Mask
 	for ; n > 0 && m != 0; n-- {
@@ -59,18 +59,16 @@ type GPU struct {
 	Index     int    `json:"index"`
 	Model     string `json:"model,omitempty"`
 	MemoryMiB int    `json:"memory_mib,omitempty"`
-	// Island numbers the sets of GPUs that reach each other at full NVLink
-	// bandwidth.
+	// Island identifies the GPU's NVLink island, a set of GPUs that reach each other at full NVLink bandwidth.
 	Island int `json:"island,omitempty"`
 	// NUMA is the GPU's NUMA node, or -1 if unknown.
 	NUMA int `json:"numa,omitempty"`
-	// Healthy GPUs may be given to gangs; Reason says why one is not.
+	// Healthy is set if the GPU may be given to gangs. Otherwise, Reason explains why not.
 	Healthy bool   `json:"healthy"`
 	Reason  string `json:"reason,omitempty"`
-	// Job is the one of Nomad that holds it, where that is the reason.
+	// Job is the Nomad job that holds the GPU, if that is the reason.
 	Job string `json:"job,omitempty"`
-	// Faults counts what befell it in the last 24 hours. Of GPUs that would do
-	// equally well, those with the fewest are taken.
+	// Faults counts the GPU's failures in the last 24 hours. Among otherwise equal GPUs, placement prefers the fewest faults.
 	Faults int `json:"faults,omitempty"`
 }
 
@@ -81,43 +79,40 @@ type Spec struct {
 	// Domains has one name for each level, widest first.
 	Domains []string `json:"domains,omitempty"`
 	GPUs    []GPU    `json:"gpus,omitempty"`
-	// Capacity is what it has for tasks beside GPUs, CoreMHz the CPU of one core of
-	// it, and Foreign what tasks hold of it that are of no gang. A Capacity of 0 is
-	// not known, and no limit.
+	// Capacity is the node's CPU and memory for tasks. A value of 0 means unknown, and imposes no limit. CoreMHz is
+	// the speed of one core. Foreign is the CPU and memory held by tasks that belong to no gang.
 	Capacity Room `json:"capacity,omitzero"`
 	CoreMHz  int  `json:"core_mhz,omitempty"`
 	Foreign  Room `json:"foreign,omitzero"`
-	// Schedulable nodes may take new members; State and Why are what an operator
-	// is told of one, Why being empty where it is schedulable.
+	// Schedulable is set if the node may take new members. State and Why are shown to operators. Why is empty for a
+	// schedulable node.
 	Schedulable bool      `json:"schedulable"`
 	State       NodeState `json:"state,omitempty"`
 	Why         string    `json:"why,omitempty"`
 	// Late nodes are unschedulable only because they have not reached a new leader yet, and are expected within seconds.
 	Late bool `json:"late,omitempty"`
-	// Draining nodes are to be left by what runs there.
+	// Draining is set if running gangs should move off the node.
 	Draining bool `json:"draining,omitempty"`
-	// Spot nodes may be taken away; GoneAt is when this one will be, once that
-	// is known.
+	// Spot is set if the provider may reclaim the node. GoneAt is when it will, once that is known.
 	Spot   bool      `json:"spot,omitempty"`
 	GoneAt time.Time `json:"gone_at,omitzero"`
-	// Warm names the models whose weights are in the memory of all its GPUs when
-	// the node is first seen.
+	// Warm lists the models that are loaded on all of the node's GPUs when it is first seen.
 	Warm []string `json:"warm,omitempty"`
 }
 
-// Node is a node of the cluster with what is free on it.
+// Node is a node of the cluster, with its allocated resources and warm lanes.
 type Node struct {
 	Spec
 	index int
-	kind  int // the number of its model
-	// Model is that of its GPUs: a node whose GPUs differ counts by its first.
+	kind  int // the number of its GPU model in modelIDs
+	// Model is the node's GPU model. If its GPUs differ, it is the model of the first.
 	Model     string
 	MemoryMiB int // nominal, of its smallest GPU
 	islands   []Mask
 	healthy   Mask
 	used      Mask
-	held      gang.Need // by members, all together
-	faults    int       // of its GPUs
+	held      gang.Need // the CPU and memory of all its members
+	faults    int       // the total over its GPUs
 	tight     bool
 	tightAs   string // the model under which it is counted as tight
 	warm      warmth
@@ -127,20 +122,20 @@ type Node struct {
 	numa, islandsByNUMA partition
 }
 
-// View is a way to look at what a node has for a member.
+// View selects which of a node's resources count as available.
 type View int
 
 const (
-	// Free: what a new member may have now.
+	// Free is the resources that a new member can have now.
 	Free View = iota
-	// Usable: what one could have if nothing ran.
+	// Usable is the resources that a member could have if no gang were running.
 	Usable
-	// Total: what one could have if everything were in order, too.
+	// Total is Usable plus the resources of unhealthy GPUs and unschedulable nodes.
 	Total
 	views
 )
 
-// In returns the GPUs that the view shows.
+// GPUsIn returns the node's GPUs in a view.
 func (n *Node) In(v View) Mask {
 	switch v {
 	case Free:
@@ -152,7 +147,7 @@ func (n *Node) In(v View) Mask {
 	}
 }
 
-// Index is the node's place in the order in which nodes were first seen.
+// Index returns the node's position in the order in which nodes were first seen.
 func (n *Node) Index() int { return n.index }
 
 // Free returns the GPUs that a new member may have.
@@ -183,10 +178,10 @@ func (n *Node) All() Mask {
 	return m
 }
 
-// Faults is how many its GPUs had in the last 24 hours.
+// Faults returns the number of faults of the node's GPUs in the last 24 hours.
 func (n *Node) Faults() int { return n.faults }
 
-// FaultsOf is how many some of its GPUs had.
+// FaultsOf returns the number of faults of the given GPUs.
 func (n *Node) FaultsOf(gpus Mask) int {
 	if n.faults == 0 {
 		return 0
@@ -200,13 +195,13 @@ func (n *Node) FaultsOf(gpus Mask) int {
 	return sum
 }
 
-// Islands returns the NVLink islands, by their lowest GPU.
+// Islands returns the NVLink islands, sorted by their lowest GPU.
 func (n *Node) Islands() []Mask { return n.islands }
 
 // Domain returns the node's domain at the level, 0 being the widest.
 func (n *Node) Domain(level int) *Domain { return n.domains[level] }
 
-// check returns what makes a spec unusable.
+// validate returns an error if the spec is malformed.
 func (s *Spec) check(levels int) error {
 	if len(s.Domains) != levels {
 		return fmt.Errorf("node %s has %d domains for %d levels", s.ID, len(s.Domains), levels)
@@ -227,7 +222,7 @@ func (s *Spec) check(levels int) error {
 	return nil
 }
 
-// derive computes what follows from the spec.
+// derive computes the fields that depend on the spec.
 func (n *Node) derive() {
 	n.healthy = 0
 	n.Model = ""

@@ -7,15 +7,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// RAM is what a lane that can switch models holds in host RAM beside its active model. Snapshots
-// share it, so it is replaced and never modified.
+// RAM describes the inactive models in the host RAM of a lane that can switch models. Snapshots share it, so it must
+// be replaced rather than modified.
 type RAM struct {
 	// Parked are the lane keys of the models that can be woken.
 	Parked []string `json:"parked,omitempty"`
 	// Loading is being loaded in the background, and should be parked by LoadedBy (Unix nanoseconds).
 	Loading  string `json:"loading,omitempty"`
 	LoadedBy int64  `json:"loaded_by_unix_ns,omitempty"`
-	// Slots bounds Parked and Loading together.
+	// Slots is the maximum number of parked and loading models together.
 	Slots     int  `json:"slots,omitempty"`
 	NoPreload bool `json:"no_preload,omitempty"`
 	// RetryAt delays the next background load after one that did not finish, in Unix nanoseconds.
@@ -46,7 +46,8 @@ func (r *RAM) Without(model string) *RAM {
 	return &out
 }
 
-// Switches reports whether a member of a model would reuse the lane's runner, and keep its RAM.
+// Switches reports whether a member of a model on these GPUs would switch the lane to that model, keeping the lane's
+// runner and host RAM.
 func (s *WarmSet) Switches(model string, gpus Mask) bool {
 	return s.RAM != nil && s.GPUs == gpus && model != "" && model != s.Model && gang.FamilyOfLaneKey(model) == gang.FamilyOfLaneKey(s.Model)
 }

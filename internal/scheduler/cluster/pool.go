@@ -150,7 +150,7 @@ func (c *Cluster) PoolNodes(p Lanes, v View) iter.Seq[int] {
 	}
 }
 
-// HasFreeLanes reports whether at least so many nodes have a selected lane that is free.
+// HasFreeLanes reports whether at least the given number of nodes have a selected lane that is free.
 func (c *Cluster) HasFreeLanes(p Lanes, nodes int) bool {
 	for index := range c.PoolNodes(p, Free) {
 		if c.lanes.nodes[index].HasFreeLane(p) {
@@ -176,7 +176,7 @@ func (c *Cluster) FreeNodes() iter.Seq[*Node] {
 	}
 }
 
-// Loaded returns the lanes on which a model ran last. The caller must not change them.
+// Loaded returns the node's warm lanes, each with the model that ran there last. The caller must not change them.
 func (n *Node) Loaded() []WarmSet { return n.warm.ran }
 
 // AppendLanes appends the node's selected lanes that are usable, busy or free.

@@ -2,25 +2,25 @@ package cluster
 
 import "github.com/gangd/gangd/internal/gang"
 
-// Room is what a node has beside GPUs.
+// Room is an amount of CPU and memory.
 type Room struct {
 	CPUMHz    int `json:"cpu_mhz"`
 	MemoryMiB int `json:"memory_mib"`
 }
 
-// Plus is what two rooms are together.
+// Plus returns the sum of r and o.
 func (r Room) Plus(o Room) Room { return Room{r.CPUMHz + o.CPUMHz, r.MemoryMiB + o.MemoryMiB} }
 
-// Less is what is left of a room without another.
+// Minus returns r less o.
 func (r Room) Less(o Room) Room { return Room{r.CPUMHz - o.CPUMHz, r.MemoryMiB - o.MemoryMiB} }
 
-// Cost is what a need takes of this node: whole cores as much as they have here.
+// Cost converts a need to CPU and memory on this node, counting whole cores at the node's core speed.
 func (n *Node) Cost(need gang.Need) Room {
 	return Room{need.CPUMHz + need.Cores*n.CoreMHz, need.MemoryMiB}
 }
 
-// Left is what the view shows beside GPUs. It is negative where more is held
-// than there is, and means nothing where Capacity is not known.
+// Remaining returns the node's available CPU and memory in a view. The result is negative if the node is
+// overcommitted, and meaningless if Capacity is unknown.
 func (n *Node) Left(v View) Room {
 	left := n.Capacity
 	if v != Total {
@@ -32,30 +32,28 @@ func (n *Node) Left(v View) Room {
 	return left
 }
 
-// Holds reports whether needs fit together into what is left of the node: what
-// is not known of it is no limit, and who takes nothing is not held up.
+// Accommodates reports whether needs fit into the available resources. A resource imposes no limit if the node's
+// capacity for it is unknown, or if none of it is needed.
 func (n *Node) Holds(left Room, needs gang.Need) bool {
 	cost := n.Cost(needs)
 	return (n.Capacity.CPUMHz == 0 || cost.CPUMHz == 0 || cost.CPUMHz <= left.CPUMHz) &&
 		(n.Capacity.MemoryMiB == 0 || cost.MemoryMiB == 0 || cost.MemoryMiB <= left.MemoryMiB)
 }
 
-// Fits reports whether the view shows room for one member's need.
+// Fits reports whether the node has enough CPU and memory for one member in a view.
 func (n *Node) Fits(v View, need gang.Need) bool {
 	return need == gang.Need{} || n.Holds(n.Left(v), need)
 }
 
-// Tight nodes may run out of something else before they run out of GPUs.
+// Tight reports whether the node may run out of CPU or memory before it runs out of GPUs.
 func (n *Node) Tight() bool { return n.tight }
 
-// Tight counts the tight nodes of a model. Where there is none, GPUs alone
-// decide what fits.
+// Tight returns the number of tight nodes of a GPU model. If there are none, GPUs alone decide what fits.
 func (c *Cluster) Tight(model string) int { return c.tight[model] }
 
-// Expect notes that members on so many GPUs may come, or are there, that each have
-// a need, until Dismiss takes that back. Which nodes are tight follows from the
-// greatest needs for each GPU that are expected: members never take more than
-// these for each GPU that they hold.
+// AddNeed registers the CPU and memory need of pending or running members with the given number of GPUs, until
+// RemoveNeed is called. The largest registered need per GPU decides which nodes are tight, because no member uses
+// more than that for each of its GPUs.
 func (c *Cluster) Expect(need gang.Need, gpus int) {
 	if need == (gang.Need{}) {
 		return
@@ -65,8 +63,7 @@ func (c *Cluster) Expect(need gang.Need, gpus int) {
 	c.setMost(greatest(c.most, each))
 }
 
-// Dismiss takes back what Expect was told. Nodes stay tight until Relax: mostly
-// the like comes again at once.
+// RemoveNeed undoes AddNeed. Nodes stay tight until RefreshTight, because the same need is usually added again right away.
 func (c *Cluster) Dismiss(need gang.Need, gpus int) {
 	if need == (gang.Need{}) {
 		return
@@ -80,20 +77,20 @@ func (c *Cluster) Dismiss(need gang.Need, gpus int) {
 	c.fewer = true
 }
 
-// Relax finds which nodes are tight by what is expected still.
+// RefreshTight recomputes which nodes are tight from the needs that are still registered.
 func (c *Cluster) Relax() {
 	if !c.fewer {
 		return
 	}
 	c.fewer = false
 	var most gang.Need
-	for each := range c.expected { // one for each template, or so
+	for each := range c.expected { // about one entry per template
 		most = greatest(most, each)
 	}
 	c.setMost(most)
 }
 
-// forEach is what a member needs for each of its GPUs.
+// needPerGPU divides a member's need by its GPUs, rounding up.
 func forEach(need gang.Need, gpus int) gang.Need {
 	up := func(n int) int { return (n + gpus - 1) / gpus }
 	return gang.Need{CPUMHz: up(need.CPUMHz), Cores: up(need.Cores), MemoryMiB: up(need.MemoryMiB)}
@@ -113,13 +110,12 @@ func (c *Cluster) setMost(most gang.Need) {
 	}
 }
 
-// Expects reports whether a need for so many GPUs is no greater than those that are
-// expected.
+// CoversNeed reports whether the need of a member with the given GPUs is within the largest registered need per GPU.
 func (c *Cluster) Expects(need gang.Need, gpus int) bool {
 	return need.CPUMHz <= gpus*c.most.CPUMHz && need.Cores <= gpus*c.most.Cores && need.MemoryMiB <= gpus*c.most.MemoryMiB
 }
 
-// findTight finds whether a node is tight.
+// updateTight recomputes whether a node is tight.
 func (c *Cluster) findTight(n *Node) {
 	c.loosen(n)
 	gpus := (n.All() | n.used).Count()
@@ -131,7 +127,7 @@ func (c *Cluster) findTight(n *Node) {
 	}
 }
 
-// loosen takes a node out of the count of the tight ones.
+// clearTight removes a node from the count of tight nodes.
 func (c *Cluster) loosen(n *Node) {
 	if n.tight {
 		n.tight = false

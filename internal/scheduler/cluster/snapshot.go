@@ -7,29 +7,29 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Snapshot is all of a cluster that its indexes follow from, but for what members
-// hold, and may need: those who place them know that.
+// Snapshot holds the state from which a cluster's indexes can be rebuilt. It omits allocations and registered needs,
+// which the caller restores along with the members.
 type Snapshot struct {
 	Nodes   []NodeSnapshot `json:"nodes,omitempty"`
 	Subsets []SubsetSpec   `json:"sets,omitempty"`
-	// Seen counts the nodes that ever came.
+	// Seen is the number of nodes ever added.
 	Seen int `json:"seen"`
-	// Most is the greatest need for each GPU that is expected. It follows from what is
-	// held and waits, and is here for who compares.
+	// Most is the largest registered need per GPU. It follows from the running and pending gangs, and is included
+	// only so that comparisons of snapshots cover it.
 	Most gang.Need `json:"most,omitzero"`
 }
 
-// NodeSnapshot is a node with its place in the order, and what is warm on it.
+// NodeSnapshot is a node with its index and its warm lanes.
 type NodeSnapshot struct {
 	Spec  Spec `json:"spec"`
 	Index int  `json:"index"`
-	// Ran are the sets of GPUs on which a model ran last, Declared those that a
-	// node was said to be warm for.
+	// Ran lists the sets of GPUs on which a model ran last. Declared lists the models from Spec.Warm, with the GPUs
+	// that still have them.
 	Ran      []WarmSet `json:"ran,omitempty"`
 	Declared []WarmSet `json:"declared,omitempty"`
 }
 
-// WarmSet is GPUs that have the weights of a model in their memory.
+// WarmSet is a warm lane: a set of GPUs that have a model's weights in memory.
 type WarmSet struct {
 	// Model is a gang.Spec.LaneKey, as are all models of warm lanes in this package.
 	Model string `json:"model"`
@@ -42,7 +42,7 @@ type WarmSet struct {
 	RAM *RAM `json:"ram,omitempty"`
 }
 
-// Snapshot copies what the cluster is made of.
+// Snapshot returns a copy of the cluster's state.
 func (c *Cluster) Snapshot() Snapshot {
 	s := Snapshot{Seen: c.seen, Most: c.most, Subsets: c.subsetSpecs()}
 	s.Nodes = slices.Grow(s.Nodes, len(c.nodes))
@@ -52,12 +52,10 @@ func (c *Cluster) Snapshot() Snapshot {
 	return s
 }
 
-// maxSeen bounds the nodes that ever came: what is kept by their places has that
-// many.
+// maxSeen limits Snapshot.Seen, because slices that are indexed by node grow to that length.
 const maxSeen = 1 << 20
 
-// Restore makes a cluster of a snapshot, on which nothing is held yet. An error
-// says what of the snapshot contradicts itself.
+// Restore builds a cluster from a snapshot, with no GPUs allocated. An error describes an inconsistency in the snapshot.
 func Restore(levels []string, s Snapshot) (*Cluster, error) {
 	c := New(levels)
 	if s.Seen < 0 || s.Seen > maxSeen {

@@ -2,23 +2,22 @@ package cluster
 
 import "github.com/gangd/gangd/internal/gang"
 
-// NodeState says in one word whether a node takes members, or what keeps it from
-// that.
+// NodeState is NodeReady if a node accepts members, and otherwise names the reason that it does not.
 type NodeState string
 
 const (
 	NodeReady       NodeState = "ready"
-	NodeDraining    NodeState = "draining"    // as was ordered in Nomad
-	NodeIneligible  NodeState = "ineligible"  // as was ordered in Nomad
-	NodeDown        NodeState = "down"        // by Nomad's word
-	NodeMaintenance NodeState = "maintenance" // a window that was planned in gangd
-	NodeSilent      NodeState = "silent"      // nothing is heard from its plugins and keepers
-	NodeLeaving     NodeState = "leaving"     // a spot node that has its notice
-	// NodeUnhealthy: the self-check of its driver plugin fails.
+	NodeDraining    NodeState = "draining"    // set in Nomad
+	NodeIneligible  NodeState = "ineligible"  // set in Nomad
+	NodeDown        NodeState = "down"        // as reported by Nomad
+	NodeMaintenance NodeState = "maintenance" // in a gangd maintenance window
+	NodeSilent      NodeState = "silent"      // no messages arrive from its plugins and keepers
+	NodeLeaving     NodeState = "leaving"     // a spot node that has received its termination notice
+	// NodeUnhealthy means that the self-check of the node's driver plugin fails.
 	NodeUnhealthy NodeState = "unhealthy"
-	// NodeFull: Nomad found no room for a lane a moment ago.
+	// NodeFull means that Nomad recently lacked the resources to place a lane on the node.
 	NodeFull NodeState = "full"
-	// NodeUnknown: one of Nomad and the node's plugins has not spoken for it.
+	// NodeUnknown means that either Nomad or the node's plugins have not reported the node.
 	NodeUnknown NodeState = "unknown"
 )
 
@@ -57,18 +56,18 @@ type NodeStatus struct {
 	Free int         `json:"free"`
 	// FailedCheck is set for an unhealthy node.
 	FailedCheck HealthCheck `json:"failed_check,omitempty"`
-	// Room is nil where Nomad does not tell what the node has beside GPUs.
+	// Room is the node's CPU and memory. It is nil if Nomad does not report them.
 	Room *RoomStatus `json:"room,omitempty"`
-	// HeardMillis is the age of the last word from the node; -1 if none came.
+	// HeardMillis is the time since the last message from the node, or -1 if there was none.
 	HeardMillis int64 `json:"heard_ms"`
-	// Plugin is the version of its driver plugin, and ClockAheadMillis how far its clock
-	// was before the leader's when that began; empty and 0 where it said nothing.
+	// Plugin is the version of the node's driver plugin. ClockAheadMillis is how far the node's clock was ahead of
+	// the leader's when the plugin connected. Both are zero if the plugin has not reported.
 	Plugin           string       `json:"plugin,omitempty"`
 	ClockAheadMillis int64        `json:"clock_ahead_ms,omitempty"`
 	Versions         NodeVersions `json:"versions,omitzero"`
 	// Telemetry is nil without a current sample.
 	Telemetry *gang.Telemetry `json:"telemetry,omitempty"`
-	// Parking lists its lanes that can switch models.
+	// Parking lists the node's lanes that can switch models.
 	Parking []gang.LaneParking `json:"parking,omitempty"`
 }
 
@@ -79,8 +78,7 @@ type NodeVersions struct {
 	Driver string `json:"driver,omitempty"`
 }
 
-// RoomStatus is what a node has beside GPUs: for tasks in all, held by other jobs
-// than lanes, and left.
+// RoomStatus is a node's CPU and memory: the total for tasks, the part held by jobs other than lanes, and the remainder.
 type RoomStatus struct {
 	Capacity Room `json:"capacity"`
 	Foreign  Room `json:"foreign"`
@@ -97,14 +95,13 @@ type GPUStatus struct {
 	NUMA      int    `json:"numa"`
 	Healthy   bool   `json:"healthy"`
 	Reason    string `json:"reason,omitempty"`
-	// AwaitsCheck is set if only a required check keeps it out of service.
+	// AwaitsCheck is set if only a required check keeps the GPU out of service.
 	AwaitsCheck bool `json:"awaits_check,omitempty"`
-	// Faults counts what befell it in the last 24 hours: that it fell ill, or was
-	// of a member that was lost.
+	// Faults counts how often in the last 24 hours the GPU became unhealthy or belonged to a member that was lost.
 	Faults int `json:"faults_24h,omitempty"`
-	// Job is one of Nomad's that is no lane of gangd, and holds it.
+	// Job is the Nomad job that holds the GPU, if that job is not a gangd lane.
 	Job string `json:"job,omitempty"`
-	// Gang holds it, in Lane; empty when it is free.
+	// Gang and Lane identify the GPU's holder. They are empty if it is free.
 	Gang string `json:"gang,omitempty"`
 	Lane string `json:"lane,omitempty"`
 	// Telemetry is nil without a current sample. TelemetryOfGang is set if it shows only the work of Gang.

@@ -56,7 +56,7 @@ func (s *Subset) exclude(n *Node, excluded bool) {
 	}
 }
 
-// Subsets is an intersection. Without elements it is the whole cluster.
+// Subsets is the intersection of node sets. An empty Subsets is the whole cluster.
 type Subsets []*Subset
 
 // Has reports whether the node is in every set.

@@ -2,9 +2,8 @@ package cluster
 
 import "slices"
 
-// warmth is what models' weights are in the memory of a node's GPUs: a model
-// is warm on exactly the sets of GPUs on which it ran last, and on all that a
-// node was declared warm for, until another one runs there.
+// warmLanes tracks the models that are loaded on a node's GPUs. A model is warm on exactly the sets of GPUs on which
+// it ran last. A model in Spec.Warm is warm on any of the node's GPUs until another model runs on them.
 type warmth struct {
 	ran      []WarmSet
 	declared []WarmSet
@@ -26,7 +25,7 @@ func (n *Node) IsLane(l Lanes, gpus Mask) bool {
 	return s != nil && l.includes(s)
 }
 
-// FreeLanes lists the selected lanes that are free, those on which a gang has run first.
+// FreeLanes returns the selected lanes that are free. Lanes on which a gang has run come before declared ones.
 func (n *Node) FreeLanes(l Lanes) []Mask {
 	var out []Mask
 	for i := range n.warm.ran {
@@ -52,8 +51,8 @@ func (n *Node) HasFreeLane(l Lanes) bool {
 	return slices.ContainsFunc(n.warm.declared, func(s WarmSet) bool { return s.Model == l.Model && l.Width > 0 && (s.GPUs&n.Free()).Count() >= l.Width })
 }
 
-// Heat records that some GPUs hold a model at a time, in Unix nanoseconds. The empty model
-// is none. A lane that switches to the model keeps the other models in its RAM.
+// SetWarm records that GPUs were loaded with a model at now, in Unix nanoseconds. An empty model marks them cold. A
+// lane that switches to the model keeps the other models in its RAM.
 func (n *Node) Heat(model string, gpus Mask, now int64) {
 	if slices.ContainsFunc(n.warm.ran, func(s WarmSet) bool { return s.Model == model && s.GPUs == gpus }) {
 		return
@@ -96,7 +95,7 @@ func (n *Node) declareWarm(models []string) {
 	}
 }
 
-// blocks lists the aligned blocks of k GPUs in the mask, and its k lowest.
+// blocks returns the aligned blocks of k GPUs in the mask, followed by its k lowest GPUs.
 func (m Mask) blocks(k int) []Mask {
 	var out []Mask
 	for at := 0; at+k <= MaxGPUsPerNode; at += k {

@@ -6,31 +6,31 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Decision is a conclusion of the engine. Each is one of the types below.
+// Decision is an output of the engine: one of the types below. Recordings store decisions by their Go type names, so
+// those names must not change.
 type Decision interface{ decision() }
 
-// Start: the gang runs on this placement; its GPUs are taken.
+// Start orders a gang to run on a placement. The engine has already allocated the GPUs.
 type Start struct {
 	ID        gang.ID        `json:"id"`
 	Attempt   int            `json:"attempt"`
 	Placement gang.Placement `json:"placement"`
-	// GPUs is the size at which it runs.
+	// GPUs is the size at which the gang runs.
 	GPUs int `json:"gpus,omitempty"`
 	// Warm counts the members that find their model's weights in GPU memory.
 	Warm int           `json:"warm,omitempty"`
 	Done time.Duration `json:"done_ns,omitempty"`
-	// Owed: it starts under a min_share or within a guarantee, which protects it
-	// only for as long as that holds.
+	// Owed is set if the gang starts under a min_share or within a guarantee. That protects it only while the condition holds.
 	Owed bool `json:"owed,omitempty"`
 	// Rankings has an entry for each member if any of them switches a lane's model. The entry of such
 	// a member lists the lane keys of the lane's other models, most valuable first.
 	Rankings [][]string `json:"rankings,omitempty"`
 }
 
-// Cause says why the engine ends an attempt.
+// Cause is the reason that the engine stops an attempt.
 type Cause string
 
-// The causes.
+// The causes of a stop.
 const (
 	Preempted  Cause = "preempted"
 	Resized    Cause = "resized"
@@ -44,19 +44,18 @@ const (
 // until its checkpoint is uploaded.
 func (c Cause) Evacuates() bool { return c == Drained || c == Maintained || c == Spot }
 
-// Mode says how an attempt ends.
+// Mode is the way in which an attempt is stopped.
 type Mode string
 
-// The modes: a graceful stop has the run stand still at once, checkpoint, and
-// end; a hard one ends it at once, and what ran since the last checkpoint is
-// lost.
+// A graceful stop pauses the attempt immediately, takes a checkpoint, and then ends the attempt. A hard stop ends it
+// immediately, and loses the work since the last checkpoint.
 const (
 	Graceful Mode = "graceful"
 	Hard     Mode = "hard"
 )
 
-// Stop orders a running attempt to end. When it has, its seats are released
-// and the gang is submitted again, together.
+// Stop orders a running attempt to end. Once it has ended, the caller releases its seats and resubmits the gang in
+// one Together event.
 type Stop struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`
@@ -66,30 +65,31 @@ type Stop struct {
 	For gang.ID `json:"for,omitempty"`
 	// To is the size after a resize or a move, in GPUs.
 	To int `json:"to,omitempty"`
-	// Optional is set for a move, a reclaim for fair share or the return of a loan, if that is not worth losing unsaved work.
+	// Optional is set if the stop is not worth losing unsaved work. That can apply to a move, a reclaim for fair
+	// share, or the return of a loan.
 	Optional bool `json:"optional,omitempty"`
 	// OnLoan is set if the attempt backfilled or took a turn, and its time is up.
 	OnLoan bool `json:"on_loan,omitempty"`
-	// By is the end of the grace.
+	// By is the end of the grace period.
 	By time.Time `json:"by,omitzero"`
 }
 
-// CallOff: an attempt that was ordered to stop, and has not, carries on.
+// CallOff cancels a Stop. The attempt, which has not ended yet, continues to run.
 type CallOff struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`
 }
 
-// Wait: gangs wait, and the code why is another than before.
+// Wait reports that the wait code of pending gangs has changed.
 type Wait struct {
 	IDs  []gang.ID `json:"ids,omitempty"`
 	Code gang.Code `json:"code,omitempty"`
-	// For names who is ahead, where the code is about that.
+	// For is the gang that blocks them, if the code refers to one.
 	For gang.ID `json:"for,omitempty"`
 }
 
-// Reserve: the gang holds a reservation. It is told when that is new or has
-// changed, and where it moved later, by what: order, overrun or capacity.
+// Reserve reports a gang's new or changed reservation. If the start moved later, MovedBy is the cause: "order",
+// "overrun" or "capacity".
 type Reserve struct {
 	ID      gang.ID   `json:"id"`
 	Start   time.Time `json:"start,omitzero"`
@@ -101,7 +101,7 @@ type Preload struct {
 	Place gang.Member `json:"place"`
 	// Model is a lane key of the lane's family. The node has the model's weights on disk.
 	Model string `json:"model"`
-	// Evict is the lane key of the parked model that makes room, or empty if a slot is free.
+	// Evict is the lane key of the parked model to evict, or empty if a slot is free.
 	Evict string `json:"evict,omitempty"`
 }
 

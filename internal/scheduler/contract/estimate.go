@@ -13,10 +13,10 @@ const DefaultEstimate = 10 * time.Minute
 // MaxEstimate prevents overflow if a clock or a record is wrong.
 const MaxEstimate = 100 * 365 * 24 * time.Hour
 
-// Remaining is the run time that the engine would expect of the gang, at its preferred size and speed 1.
+// Remaining returns the gang's expected remaining run time, at its preferred size and speed 1.
 func (g Gang) Remaining() time.Duration { return EstimateOf(g.Spec, g.Done) - g.Done }
 
-// EstimateOf is the expected run time of a gang with some progress.
+// EstimateOf returns the expected total run time of a gang that has completed done.
 func EstimateOf(s *gang.Spec, done time.Duration) time.Duration {
 	estimate := StatedEstimate(s)
 	if done > estimate {
@@ -25,13 +25,13 @@ func EstimateOf(s *gang.Spec, done time.Duration) time.Duration {
 	return Outlasting(estimate, done)
 }
 
-// StatedEstimate is a gang's estimate, or else its max_run, or else the default.
+// StatedEstimate returns a gang's estimate, or else its max_run, or else the default.
 func StatedEstimate(s *gang.Spec) time.Duration {
 	return cmp.Or(s.Estimate, s.MaxRun, DefaultEstimate)
 }
 
-// ByAge extends the estimate of a gang that has long outlasted it. Run times are heavy-tailed, so such a
-// gang is expected to run at least as long again, as far as its max_run allows.
+// ByAge extends the estimate of a gang that has run far beyond it. Run times are heavy-tailed, so such a gang's total
+// is expected to be at least twice its progress, up to its max_run.
 func ByAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
 	if done < max(MaxWait, Extended(StatedEstimate(s))) {
 		return estimate
@@ -39,7 +39,7 @@ func ByAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
 	return max(estimate, min(Outlasting(estimate, 2*min(done, MaxEstimate)), cmp.Or(s.MaxRun, MaxEstimate)))
 }
 
-// Extended is an estimate after an overrun.
+// Extended returns the estimate that replaces d after an overrun.
 func Extended(d time.Duration) time.Duration { return d + max(d/2, time.Second) }
 
 // Outlasting extends an estimate until it exceeds the progress made.

@@ -8,43 +8,41 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Gang is what the engine knows of a gang that waits.
+// Gang describes a pending gang to the engine.
 type Gang struct {
 	ID gang.ID `json:"id"`
-	// Seq orders gangs by their arrival; a gang that is queued again keeps it.
+	// Seq orders gangs by arrival. A requeued gang keeps its Seq.
 	Seq uint64 `json:"seq"`
-	// Attempt is the number that its next start will have.
+	// Attempt is the attempt number of the gang's next start.
 	Attempt int        `json:"attempt"`
 	Spec    *gang.Spec `json:"spec,omitempty"`
-	// Submitted is when it was accepted. If zero, or after the first attempt, it is the time of the Submit event.
+	// Submitted is when the gang was accepted. If it is zero, or after the first attempt, the engine uses the time of
+	// the Submit event.
 	Submitted time.Time `json:"submitted,omitzero"`
-	// Done is the run time that need not be done again, at the preferred size
-	// and at speed 1.
+	// Done is the run time that the gang has completed and need not repeat, at the preferred size and speed 1.
 	Done time.Duration `json:"done_ns,omitempty"`
 	// Lost is the longest run time that a preemption has destroyed since the gang last saved progress.
 	// The engine tracks it too, so it is needed only after a failover or a resubmission.
 	Lost time.Duration `json:"lost_ns,omitempty"`
-	// NotBefore ends its rest after a failure.
+	// NotBefore is the end of the gang's back-off after a failure.
 	NotBefore time.Time `json:"not_before,omitzero"`
 	// Held gangs wait until their user releases them.
 	Held bool `json:"held,omitempty"`
-	// Accepted gangs are queued even where the cluster, as it is known so far,
-	// could never run them.
+	// Accepted is set if the gang was already admitted. It is then queued even if the nodes known so far could never run it.
 	Accepted bool `json:"accepted,omitempty"`
-	// Avoid names nodes that are taken only where the gang could not run
-	// without them.
+	// Avoid lists nodes to use only if the gang could not run without them.
 	Avoid []string `json:"avoid,omitempty"`
-	// Disfavor names nodes, worst first, that are taken only if no others are free. For a node
-	// that is in Avoid too, the gang waits but does not preempt.
+	// Disfavor lists nodes, worst first, to use only if no others are free. If a free node is in both Disfavor and
+	// Avoid, the gang waits for other nodes but does not preempt for them.
 	Disfavor []string `json:"disfavor,omitempty"`
 	// Within names node sets (DefineSet). The gang is placed only on nodes that are in
 	// all of them. If those are too few it waits, and blocks no other gang.
 	Within []string `json:"within,omitempty"`
-	// Only is the one of its sizes at which it can go on; 0 means any.
+	// Only restricts the gang to one of its sizes, in GPUs; 0 allows any size.
 	Only int `json:"only,omitempty"`
-	// Home lists, by member, the IDs of the nodes that have the files of its checkpoint. It restores
-	// at once if every member starts on its node again. Upload says whether it can start elsewhere.
-	// Set both in Submit. While the gang is pending, a CheckpointSet event changes them, and Done.
+	// Home lists, by member, the IDs of the nodes that have the files of the gang's checkpoint. The gang needs no
+	// download if every member starts on the same node again. Upload determines whether it can start elsewhere. Set
+	// both in Submit. While the gang is pending, a CheckpointSet event changes them and Done.
 	Home   []string `json:"home,omitempty"`
 	Upload Upload   `json:"upload,omitempty"`
 	// UploadTime is the last Saved.Upload. The engine tracks it too, so it is needed only after
@@ -52,15 +50,15 @@ type Gang struct {
 	UploadTime time.Duration `json:"upload_ns,omitempty"`
 }
 
-// Upload says where a gang can start, given how much of its checkpoint is in the blob store.
+// Upload is the upload state of a gang's checkpoint, which determines where the gang can start.
 type Upload string
 
 const (
 	// UploadDone lets the gang start anywhere. It prefers its Home.
 	UploadDone Upload = ""
-	// UploadAtHome lets it start only on its Home, with each member on its own node.
+	// UploadAtHome lets the gang start only on its Home, with each member on its previous node.
 	UploadAtHome Upload = "at_home"
-	// UploadAwaited does not let it start, because a member needs the files of another node.
+	// UploadAwaited keeps the gang from starting, because a member needs the files of another node.
 	UploadAwaited Upload = "awaited"
 )
 
@@ -72,10 +70,10 @@ func (g *Gang) AwaitsUpload() bool {
 	return g.Upload == UploadAwaited || g.Upload == UploadAtHome && len(g.Home) == 0
 }
 
-// Suspended reports whether the gang asks for no GPUs at present. It keeps its position.
+// Suspended reports whether the gang currently requests no GPUs. It keeps its queue position.
 func (g *Gang) Suspended() bool { return g.Held || g.AwaitsUpload() }
 
-// Seat is what holds GPUs: one member in one attempt of a gang.
+// Seat identifies a holder of GPUs: one member in one attempt of a gang.
 type Seat struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`
@@ -87,7 +85,7 @@ func (s Seat) Compare(o Seat) int {
 	return cmp.Or(cmp.Compare(s.ID, o.ID), cmp.Compare(s.Attempt, o.Attempt), cmp.Compare(s.Member, o.Member))
 }
 
-// Smallest is the fewest GPUs on which a gang can run.
+// Smallest returns the fewest GPUs on which a gang can run.
 func Smallest(s *gang.Spec) int {
 	if len(s.Elastic) > 0 {
 		return s.Elastic[0].GPUs
@@ -95,7 +93,7 @@ func Smallest(s *gang.Spec) int {
 	return s.GPUs
 }
 
-// DeadlineOf is when a gang must have finished, or the zero time.
+// DeadlineOf returns when a gang must have finished, or the zero time.
 func DeadlineOf(s *gang.Spec) time.Time {
 	if s.DeadlineMillis == 0 {
 		return time.Time{}
@@ -103,15 +101,14 @@ func DeadlineOf(s *gang.Spec) time.Time {
 	return time.UnixMilli(s.DeadlineMillis)
 }
 
-// Window is a time in which nodes are out of use, known ahead: a maintenance
-// window. What would run into it does not start there; from its beginning to its
-// end the nodes take nothing, and are left by those that can save their state.
+// Window is a scheduled maintenance window. A gang that would overlap it does not start on its nodes. During the
+// window the nodes accept no members, and gangs that can checkpoint are moved off them.
 type Window struct {
 	Name  string    `json:"name"`
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"`
-	// Nodes are IDs. Level and Domain name all nodes of a domain, those that come
-	// later too. Without either it is of the whole cluster.
+	// Nodes lists node IDs. Level and Domain select all nodes of a domain, including nodes that join later. If
+	// neither is set, the window covers the whole cluster.
 	Nodes  []string `json:"nodes,omitempty"`
 	Level  string   `json:"level,omitempty"`
 	Domain string   `json:"domain,omitempty"`

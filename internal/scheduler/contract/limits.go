@@ -21,16 +21,16 @@ const MaxLookahead = 256
 // DefaultReviewPeriod is how often a gang that faces a long wait is reviewed.
 const DefaultReviewPeriod = 5 * time.Minute
 
-// MaxReviews limits the fruitless reviews behind a tier's front, and the moves tried, in one period.
+// MaxReviews limits the failed reviews behind a tier's front, and the moves tried, in one review period.
 const MaxReviews = 32
 
-// LongWait is the wait from which a gang is reviewed.
+// LongWait returns the wait beyond which a gang gets a review, which is a wider search for victims.
 func (c *Config) LongWait() time.Duration {
 	return max(time.Second, min(MaxWait, cmp.Or(c.MinRun, MaxWait)))
 }
 
-// ReviewPeriod is the time between two reviews of a gang.
+// ReviewPeriod returns the time between two reviews of a gang.
 func (c *Config) ReviewPeriod() time.Duration { return min(DefaultReviewPeriod, c.LongWait()) }
 
-// MuchFaster is the speedup that is worth a move or a wait.
+// MuchFaster is the minimum speedup that justifies a move or a wait.
 const MuchFaster = 1.25

@@ -1,3 +1,3 @@
-// Package entitlement measures what tiers, tenants and organizations hold against what they are owed: a guarantee,
-// a min_share, relief from a flood, or a fair share. Each rule has its own file.
+// Package entitlement compares the GPUs that tiers, tenants and organizations hold with what they are entitled to
+// under a guarantee, a min_share, the flood limit or fair share. Each rule has its own file.
 package entitlement

@@ -5,8 +5,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Rules holds the rules under which a gang passes higher tiers: its tenant's
-// guarantee, its tier's min_share, and the limit on floods.
+// Rules evaluates the rules that let a gang go ahead of higher tiers: its tenant's guarantee, its tier's min_share,
+// and the flood limit.
 type Rules struct{ Engine *state.Engine }
 
 // Of returns the rules for an engine.
@@ -17,7 +17,7 @@ func (en Rules) Owed(r *state.Run) bool {
 	return !en.Engine.Config.Policy.Arrival && (en.Shortfall(r.Tier) >= 0 || r.Tenant.Covers(0) || r.Tenant.Top().Covers(0))
 }
 
-// Behind reports whether a tier's first gang might pass higher tiers.
+// Behind reports whether a tier is below its entitlement, so that its first gang might go ahead of higher tiers.
 func (en Rules) Behind(t *state.Tier) bool {
 	switch limit := en.Engine.Config.FloodLimit; {
 	case t.Queued == 0 || en.Engine.Config.Policy.Arrival:
@@ -29,8 +29,8 @@ func (en Rules) Behind(t *state.Tier) bool {
 	}
 }
 
-// Passes returns the rule under which the first gang of a tier that is behind passes higher
-// tiers, or ByShare if there is none.
+// Passes returns the rule that lets w go ahead of higher tiers, or ByShare if there is none. w is the first gang of a
+// tier for which Behind is true.
 func (en Rules) Passes(w *state.Pending) state.Phase {
 	t := w.Tier
 	switch {

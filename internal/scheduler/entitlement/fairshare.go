@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// standing is what the owners in a tier hold of some GPU models once the plans are done, and their shares of them.
+// standing holds the GPUs of certain models that each account in a tier will have once the current plans complete,
+// and each account's fair share of those GPUs.
 type standing struct {
 	fairshare.Contest
 	Fair map[*fairshare.Account]float64
@@ -24,12 +25,12 @@ type standingKey struct {
 
 var standingMemo = state.NewMemoMap[standingKey, standing](state.UntilAllocation)
 
-// StandingIn returns the standing in a tier, for a victim that requires a GPU model or none.
+// StandingIn returns the standing in a tier. gpu is the GPU model that the victim requires, or empty.
 func StandingIn(e *state.Engine, t *state.Tier, gpu string) standing {
 	return standingMemo.Get(e, standingKey{t, gpu}, func() standing { return measureStanding(e, t, gpu) })
 }
 
-// measureStanding covers the GPU models that a tier's pending gangs can use, or a victim that requires a model.
+// measureStanding computes a standing over the GPU models that match gpu or that the tier's pending gangs can use.
 func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
 	contest := requests(e, t)
 	wanted := wantedModels(e, t)
@@ -58,7 +59,7 @@ func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
 	return standing{contest, contest.Shares(max(0, free))}
 }
 
-// requests returns a contest of what a tier's pending gangs request.
+// requests returns a contest with the GPUs that a tier's pending gangs request.
 func requests(e *state.Engine, t *state.Tier) fairshare.Contest {
 	contest := make(fairshare.Contest)
 	for _, c := range t.Classes {
@@ -90,7 +91,8 @@ func SampledPeriod(e *state.Engine) time.Time {
 	return start
 }
 
-// SettleDebts charges the tenants of each tier for what they held, over some time, of the GPUs that its pending gangs can use.
+// SettleDebts updates the debts of each tier's tenants for the elapsed time. Only GPUs that the tier's pending gangs
+// can use count.
 func SettleDebts(e *state.Engine, elapsed time.Duration) {
 	contests := make([]fairshare.Contest, len(e.Tiers))
 	wanted := make([][]string, len(e.Tiers))

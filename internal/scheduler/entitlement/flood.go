@@ -5,11 +5,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// floodShare is the share of the cluster up to which a tier may pass a flood above it.
+// floodShare is the fraction of the cluster up to which a tier may go ahead of a flood, a lasting backlog in higher tiers.
 const floodShare = 0.25
 
-// flooded reports whether the organizations and tenants that queue in higher tiers, and are heavier
-// than the gang's own, would leave less than floodShare of the cluster.
+// flooded reports whether the accounts that have gangs queued in higher tiers, and higher usage than w's own account,
+// would leave less than floodShare of the cluster.
 func (en Rules) flooded(w *state.Pending) bool {
 	wanted := make(map[*fairshare.Account]int)
 	for _, higher := range en.Engine.Tiers[:w.Tier.Rank] {
@@ -27,8 +27,8 @@ func (en Rules) flooded(w *state.Pending) bool {
 	return float64(left) < floodShare*float64(en.Engine.Capacity())
 }
 
-// Demand is the GPUs that a line requests, as far as the quotas allow. The lines of a tier share
-// grants, because several may count against one organization's quota.
+// Demand returns the GPUs that a line requests, limited by the quotas. The lines of a tier share grants, because
+// several may count against one organization's quota.
 func Demand(l *state.Line, grants *fairshare.Grants) int {
 	gpus := l.GPUs
 	if t := l.Tenant; t.MaxGPUs > 0 {

@@ -5,20 +5,21 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// WithinGuarantee reports whether a gang's tenant, or its organization, stays within its guarantee with so many GPUs more.
+// WithinGuarantee reports whether a gang's tenant or organization stays within its guarantee with gpus additional GPUs.
 func (en Rules) WithinGuarantee(w *state.Pending, gpus int) bool {
-	if w.Plan != nil { // the accounts already include it
+	if w.Plan != nil { // the accounts already include the plan's GPUs
 		gpus -= w.Plan.More
 	}
 	return en.Guarantees(w.Tenant, w.Tier, gpus)
 }
 
-// Guarantees is Covers for a tenant or its organization.
+// Guarantees reports whether Covers is true for a tenant or its organization.
 func (en Rules) Guarantees(tenant *fairshare.Account, t *state.Tier, gpus int) bool {
 	return tenant.Top().Guarantee() > 0 && (en.Covers(tenant, t, gpus) || en.Covers(tenant.Top(), t, gpus))
 }
 
-// Covers reports whether an account's guarantee has room for so many GPUs more in a tier. Its lower tiers do not count.
+// Covers reports whether an account's guarantee covers gpus additional GPUs in a tier. The account's preemptible runs
+// in lower tiers do not count.
 func (en Rules) Covers(a *fairshare.Account, t *state.Tier, gpus int) bool {
 	if a.Guarantee() < max(1, a.Planned+gpus) || en.Engine.Config.Policy.Arrival {
 		return false

@@ -8,14 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// holdings is what an account runs in each tier, by rank, once the ordered stops are done.
+// holdings is the GPUs that an account will hold in each tier, by rank, once the ordered stops complete.
 type holdings []struct {
 	GPUs, Pinned, surcharge int
 }
 
 var holdingsMemo = state.NewMemoMap[*fairshare.Account, holdings](state.UntilAllocation)
 
-// HoldingsOf returns what an account runs in each tier.
+// HoldingsOf returns the GPUs that an account holds in each tier.
 func HoldingsOf(e *state.Engine, a *fairshare.Account) holdings {
 	return holdingsMemo.Get(e, a, func() holdings { return countHoldings(e, a) })
 }
@@ -35,7 +35,7 @@ func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
 	return out
 }
 
-// DownTo counts the GPUs in a tier and those above it, and all that cannot be preempted. For nil it counts all.
+// DownTo counts the GPUs in t and higher tiers, plus the non-preemptible GPUs in lower tiers. If t is nil, it counts all GPUs.
 func (h holdings) DownTo(t *state.Tier) (gpus int) {
 	for rank, in := range h {
 		if t == nil || rank <= t.Rank {
@@ -47,7 +47,7 @@ func (h holdings) DownTo(t *state.Tier) (gpus int) {
 	return gpus
 }
 
-// Surcharge is what the account is charged beyond its GPUs, in all tiers.
+// Surcharge returns the extra GPUs that the account is charged for CPU and memory, in all tiers.
 func (h holdings) Surcharge() (gpus int) {
 	for _, in := range h {
 		gpus += in.surcharge
@@ -57,7 +57,7 @@ func (h holdings) Surcharge() (gpus int) {
 
 var surchargeMemo = state.NewMemoMap[*shape.Shape, int](state.UntilEvent)
 
-// SurchargeOf is a pending gang's surcharge on the first node that could run it.
+// SurchargeOf returns a pending gang's surcharge on the first node that could run it.
 func SurchargeOf(e *state.Engine, w *state.Pending) int {
 	z := &w.Sizes[0]
 	if z.Need == (gang.Need{}) {

@@ -7,8 +7,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Surplus is how many of a tier's GPUs its min_share leaves to a preemptor of so many GPUs. The share does
-// not hold against a wider one, because the tier would then withhold more than that. It earns credit instead.
+// Surplus returns how many of a tier's GPUs a preemptor of the given size may take, given the tier's min_share. The
+// share does not protect against a preemptor that is wider than the share, because the tier would then block more
+// GPUs than it is owed. The tier earns credit instead.
 func (en Rules) Surplus(t *state.Tier, gpus int) int {
 	share := int(t.MinShare * float64(en.Engine.Capacity()))
 	if gpus > share || en.Engine.Config.Policy.Arrival {
@@ -36,18 +37,18 @@ func releasing(e *state.Engine, t *state.Tier) int {
 	})
 }
 
-// Shortfall is how many GPUs a tier holds below its min_share. It is negative above it.
+// Shortfall returns how many GPUs a tier lacks for its min_share. It is negative if the tier holds more.
 func (en Rules) Shortfall(t *state.Tier) float64 {
 	return t.MinShare*float64(en.Engine.Capacity()) - float64(t.Running)
 }
 
-// CreditCost is the credit that a start requires, in GPU-seconds.
+// CreditCost returns the credit that a gang's start requires, in GPU-seconds.
 func (en Rules) CreditCost(w *state.Pending) float64 {
 	return float64(w.Spec.GPUs) * en.paidSlice(w).Seconds()
 }
 
-// AccrueCredit credits a tier for the time below its min_share with a blocked gang, and charges it for the time above.
-// Credit is limited to one longest slice of the whole cluster, so that it cannot close the cluster for hours.
+// AccrueCredit credits a tier for time spent below its min_share with a blocked gang, and charges it for time spent
+// above. Credit is capped at MaxWait of the whole cluster, so that the tier cannot block the cluster for hours.
 func (en Rules) AccrueCredit(t *state.Tier, elapsed time.Duration) {
 	if shortfall := en.Shortfall(t); shortfall < 0 || t.Leader.Queued() {
 		limit := float64(en.Engine.Capacity()) * contract.MaxWait.Seconds()

@@ -13,7 +13,7 @@ const (
 	sliceRestarts = 4
 )
 
-// Slice is how long a gang that passes higher tiers is protected from them.
+// Slice returns how long a gang that goes ahead of higher tiers is protected from them.
 func Slice(w *state.Pending) time.Duration {
 	restart := w.Shape.Load
 	if c := w.Spec.Checkpoint; c != nil {
@@ -22,14 +22,15 @@ func Slice(w *state.Pending) time.Duration {
 	return min(max(minSlice, sliceRestarts*restart), contract.MaxWait)
 }
 
-// GainsByPassing reports whether a gang would get anything done ahead of the higher tiers. Beyond the min_share
+// GainsByPassing reports whether a gang would make progress by going ahead of the higher tiers. Beyond the min_share
 // it is protected for only a slice, in which it must end or save.
 func (en Rules) GainsByPassing(w *state.Pending) bool {
 	return float64(contract.Smallest(w.Spec)) <= en.Shortfall(w.Tier) ||
 		en.Engine.Config.Policy.Checkpoints(w.Spec) || w.Estimate-w.Done <= contract.MaxWait
 }
 
-// paidSlice is the run time that a start on credit pays for: a slice if the gang can checkpoint, and otherwise its estimate.
+// paidSlice returns the run time that a start on credit pays for: a slice if the gang can checkpoint, and otherwise
+// its remaining estimate.
 func (en Rules) paidSlice(w *state.Pending) time.Duration {
 	work := w.Estimate - w.Done
 	if en.Engine.Config.Policy.Checkpoints(w.Spec) {
@@ -38,7 +39,7 @@ func (en Rules) paidSlice(w *state.Pending) time.Duration {
 	return work
 }
 
-// Grant returns the slice that protects a gang that starts with so many GPUs.
+// Grant returns the slice that protects a gang that starts with the given GPUs in a phase, or 0.
 func (en Rules) Grant(w *state.Pending, gpus int, ph state.Phase) time.Duration {
 	switch t := w.Tier; {
 	case ph == state.ByFlood:

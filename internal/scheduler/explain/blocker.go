@@ -12,7 +12,7 @@ import (
 )
 
 // runningBlocker describes the run that keeps a gang from its reserved GPUs longest. For a gang without a
-// reservation it uses that of the gang that it waits behind.
+// reservation, it uses the reservation of the gang that it waits behind.
 func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
 	e := x.e
 	reserved := w.Reservation
@@ -31,7 +31,7 @@ func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
 	for r := range e.Runs.On(reserved.Holds) {
 		v := c.Judge(r, false)
 		until := r.End
-		if v.Ground != protect.NoGround && !v.From.After(x.now) { // there is nowhere to move it, or it cannot go with the others
+		if v.Ground != protect.NoGround && !v.From.After(x.now) { // the run has nowhere to move, or cannot be stopped together with the others
 			if drawn == nil {
 				drawn = c.DrawnBy(reserved.Holds)
 			}

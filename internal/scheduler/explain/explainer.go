@@ -21,15 +21,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Explainer describes why gangs are pending. It computes what gangs share only once, and is
-// valid until the engine's next event.
+// Explainer describes why gangs are pending. It caches the results that gangs have in common, and is valid until the
+// engine's next event.
 type Explainer struct {
 	e         *state.Engine
 	now       time.Time
 	shortages map[*shape.Shape]string
 	windows   map[*shape.Shape]*contract.Window
 	blockers  map[*state.Class]gang.ID
-	fitting   map[string]int // fewestFreeGPUs, by the key of a shape
+	fitting   map[string]int // caches fewestFreeGPUs, by shape key
 	unmatched map[*shape.Shape]bool
 }
 
@@ -81,8 +81,7 @@ func (x *Explainer) Unmatched(id gang.ID) bool {
 	return x.unmatched[w.Shape]
 }
 
-// Ahead lists up to limit gangs from the front of the queue that precede a gang, and counts
-// all pending gangs.
+// Ahead returns up to limit gangs from the head of the queue that precede a gang, and the number of all pending gangs.
 func (x *Explainer) Ahead(id gang.ID, limit int) (ahead []gang.Ahead, waiting int) {
 	position := x.Position(id)
 	if position == 0 {
@@ -188,7 +187,7 @@ func (x *Explainer) blocker(w *state.Pending) gang.ID {
 	return x.blockers[c]
 }
 
-// detail describes a gang's wait code. It must not name another gang or tenant.
+// detail describes a gang's wait code. The text must not name another gang or tenant.
 func (x *Explainer) detail(w *state.Pending) string {
 	e := x.e
 	switch w.Wait.Code {
@@ -240,7 +239,7 @@ func (x *Explainer) windowDetail(w *state.Pending) string {
 		window.Name, state.TimeUntil(window.From, x.now), takes.Round(time.Second))
 }
 
-// nextWindow returns the first window on the nodes that have room for a member of a shape, or nil.
+// nextWindow returns the first maintenance window on the nodes that could take a member of a shape now, or nil.
 func (x *Explainer) nextWindow(s *shape.Shape) *contract.Window {
 	e := x.e
 	next, known := x.windows[s]

@@ -21,23 +21,25 @@ import (
 // maxRivals bounds the pending gangs that a Newcomer lists.
 const maxRivals = 256
 
-// Newcomer is what a gang would find if it joined the queue. It shares nothing with the engine.
+// Newcomer describes the queue and the cluster as a gang would find them if it were submitted. It shares no memory
+// with the engine.
 type Newcomer struct {
 	Position int
-	// GPUs is the size at which it would run. If that is 0, it cannot start, and Code says why.
+	// GPUs is the size at which the gang would run. If it is 0, the gang cannot start, and Code is the reason.
 	GPUs int
 	Code gang.Code
-	// Models are the GPU models that it may use, and Free counts their free GPUs.
+	// Models lists the GPU models that the gang may use, and Free counts their free GPUs.
 	Models []string
 	Free   int
-	// Quota is the tighter max_gpus of its tenant and organization, or 0. QuotaOf is that account.
+	// Quota is the tighter max_gpus of the gang's tenant and organization, or 0. QuotaOf is the account that has it.
 	Quota   int
 	QuotaOf AccountName
-	// Load is its startup time on a cold lane. Warm is set if lanes have its model, and IdleWarm if they are free.
+	// Load is the startup time on a cold lane. Warm is set if enough lanes have the gang's model, and IdleWarm if
+	// enough of them are free.
 	Load           time.Duration
 	Warm, IdleWarm bool
-	// Rivals would start before it. Backlog is the GPU time of any further ones, of which
-	// QuotaBacklog counts against its quota, both in GPU-seconds.
+	// Rivals lists the gangs that would start first. Backlog is the GPU time of any further such gangs, and
+	// QuotaBacklog is the part of it that counts against the same quota. Both are in GPU-seconds.
 	Rivals                []Rival
 	Backlog, QuotaBacklog float64
 }
@@ -61,12 +63,12 @@ type Rival struct {
 type Occupant struct {
 	GPUs  int
 	Model string
-	// Until is when it ends, or can be preempted.
+	// Until is when the run ends or can be preempted.
 	Until       time.Time
 	Tenant, Top AccountName
 }
 
-// Occupants lists the runs by the time at which a tier can have their GPUs.
+// Occupants returns the runs, sorted by the time at which a tier can have their GPUs.
 func (x *Explainer) Occupants(tier string) []Occupant {
 	t := x.e.Tier(tier)
 	out := make([]Occupant, len(x.e.Runs.ByEnd))
@@ -85,7 +87,7 @@ func (x *Explainer) Occupants(tier string) []Occupant {
 	return out
 }
 
-// Newcomer describes a gang that is not pending, in time proportional to the tenants. It changes nothing.
+// Newcomer describes a gang that is not pending. It takes time proportional to the number of tenants, and changes nothing.
 func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
 	e := x.e
 	t := x.e.Tier(g.Spec.Tier)
@@ -139,7 +141,7 @@ func (x *Explainer) addLanes(n *Newcomer, s *shape.Shape, z *placement.Size) {
 	n.IdleWarm = n.Warm && c.HasFreeLanes(cluster.Lanes{Pool: s.Pool(z)}, z.Members)
 }
 
-// PositionFor is the position that a gang that is not pending would have in the queue.
+// PositionFor returns the queue position that a gang would have if it were submitted.
 func (x *Explainer) PositionFor(g contract.Gang) int {
 	position := 1
 	for _, t := range x.e.Tiers {
@@ -172,7 +174,7 @@ func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 		switch {
 		case s.At > latest.UnixNano():
 			return urgent
-		case len(urgent) == order.MaxUrgent: // so many deadlines leave little advantage
+		case len(urgent) == order.MaxUrgent: // with this many deadlines, having one is little advantage
 			return older
 		case s.Gang.ID != g.ID && !slices.Contains(urgent, s.Gang):
 			urgent = append(urgent, s.Gang)
@@ -181,7 +183,7 @@ func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 	return urgent
 }
 
-// compareShares orders an account and a tenant, which may have none yet, by fair share.
+// compareShares compares an account and a tenant by fair share. The tenant may have no account yet.
 func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
 	o := order.Ordering{Rules: entitlement.Of(x.e)}
 	other := order.Rank{}
@@ -191,7 +193,8 @@ func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
 	return o.RankAt(a, 0, 0).Compare(other)
 }
 
-// addRivals takes all gangs of higher tiers. Within the tier, each start changes the shares, so tenants are assumed to take turns.
+// addRivals adds the gangs that would start before g, including all gangs of higher tiers. Within g's tier each start
+// changes the shares, so tenants are assumed to alternate.
 func (x *Explainer) addRivals(n *Newcomer, own *state.Tier, g contract.Gang, quota *fairshare.Account) {
 	var turns []*state.Pending
 	if at, found := own.FindLine(g.Spec.Tenant); found {
@@ -213,7 +216,7 @@ func (x *Explainer) addRivals(n *Newcomer, own *state.Tier, g contract.Gang, quo
 	}
 }
 
-// addLine lists gangs until Rivals is full, and takes the next one as typical of the rest.
+// addLine appends gangs to Rivals until it is full. It estimates the backlog of the remaining gangs from the first of them.
 func (x *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota bool) {
 	for i, w := range gangs[:min(len(gangs), maxRivals+1)] {
 		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gang.GPUMatches(w.Spec.GPU, model) })

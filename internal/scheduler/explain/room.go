@@ -23,8 +23,8 @@ func (x *Explainer) DefersRestart(id gang.ID) bool {
 	return w != nil && admit.RestartsAt(x.e, w).After(x.e.Now)
 }
 
-// HasRoom reports whether the free GPUs and the quotas have room for a pending gang. It ignores
-// whatever keeps the gang from starting, such as a hold, a reservation or a download.
+// HasCapacity reports whether a pending gang fits on the free GPUs and within its quotas. It ignores anything else
+// that keeps the gang from starting, such as a hold, a reservation or a download.
 func (x *Explainer) HasRoom(id gang.ID) bool {
 	w := x.e.Queue.ByID[id]
 	if w == nil {
@@ -34,8 +34,8 @@ func (x *Explainer) HasRoom(id gang.ID) bool {
 	return gpus > 0 && admit.ExceededQuota(w, gpus) == nil
 }
 
-// WouldHaveRoom is HasRoom for a gang that is not pending. It has to derive the gang's shape, and so takes
-// a few microseconds.
+// WouldHaveCapacity is HasCapacity for a gang that is not pending. It has to derive the gang's shape, and so takes a
+// few microseconds.
 func (x *Explainer) WouldHaveRoom(g contract.Gang) bool {
 	e := x.e
 	g.Within = slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })

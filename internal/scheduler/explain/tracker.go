@@ -12,15 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Tracker finds out why gangs are pending after each decision, and reports the changes.
-// It never influences a decision. Most gangs share the reason of their class, so it visits
-// them only when that changes.
+// Tracker determines why gangs are pending after each decision, and reports the changes. It never influences a
+// decision. Most gangs share the reason of their class, so it visits them only when that reason changes.
 type Tracker struct {
 	Engine  *state.Engine
 	Omitted bool
 }
 
-// Update follows the last pass of a decision.
+// Update recomputes the wait codes and emits the changes. p is the last pass of the decision.
 func (t *Tracker) Update(p *order.Pass) {
 	e := t.Engine
 	if t.Omitted {
@@ -50,7 +49,7 @@ func (t *Tracker) Update(p *order.Pass) {
 	}
 }
 
-// DropFlags forgets which gangs need their wait codes found again.
+// DropFlags clears the lists of gangs whose wait codes need recomputing.
 func (t *Tracker) DropFlags() {
 	for _, tier := range t.Engine.Tiers {
 		for _, c := range tier.Classes {
@@ -59,7 +58,7 @@ func (t *Tracker) DropFlags() {
 	}
 }
 
-// classReason is why the gangs of a class wait, unless they have a reason of their own.
+// classReason returns the wait reason of a class, which applies to its gangs that have no individual reason.
 func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacle {
 	e := t.Engine
 	s := c.Shape
@@ -138,7 +137,7 @@ type classUpdate struct {
 	changes         []contract.Wait
 }
 
-// updateTenants flags the gangs of the tenants whose override has changed.
+// updateTenants recomputes each tenant's TenantWait, and flags the tenant's gangs if it has changed.
 func (u *classUpdate) updateTenants() {
 	c := u.class
 	c.Wait.Lost = false
@@ -176,7 +175,7 @@ func (u *classUpdate) updateGangs() {
 	}
 }
 
-// find finds a gang's reason. The gang stays flagged if that can change without notice.
+// recompute determines a gang's reason. The gang stays flagged if the reason can change without anything flagging the gang.
 func (u *classUpdate) find(w *state.Pending) {
 	q := w.Subqueue
 	own := state.Obstacle{Code: admit.Deferred(u.Engine, w)}
@@ -195,7 +194,7 @@ func (u *classUpdate) find(w *state.Pending) {
 	w.Wait.Shared = own.Code == ""
 	w.Wait.Flagged = false
 	stable := w.Suspended() || q.Wait.OverQuota && own.Code == gang.CodeQuota || q.Wait.Lost && own.Code == gang.CodeFairShare || !q.Wait.Lost && w.Wait.Shared
-	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // that depends on its own run time
+	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // whether a quota hold blocks it depends on its run time
 	if !stable || mayBeHeldBack {
 		w.Flag()
 	}

@@ -1,5 +1,5 @@
-// Package fairshare accounts for the current and decayed past use of GPUs by each tenant and
-// organization, which orders the queue within a tier, and computes weighted max-min shares.
+// Package fairshare tracks the current and decayed past GPU usage of each tenant and organization, which orders the
+// queue within a tier. It also computes weighted max-min shares.
 package fairshare
 
 import (
@@ -12,7 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Ledger holds the accounts of all active tenants.
+// Ledger holds the accounts of all active tenants and of the configured organizations. An organization's usage is
+// always the sum of its tenants' usage.
 type Ledger struct {
 	tenants       map[string]*Account
 	unconfigured  []*Account
@@ -48,39 +49,39 @@ func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfL
 		if halfLife == 0 {
 			t.Past = 0
 			t.debt = Debt{}
-			t.bias = 0 // it would never decay
+			t.bias = 0 // without a half-life, these would never decay
 		}
 	}
 	l.organize(organizations, all)
 	l.scaleGuarantees()
 }
 
-// Tenant is who pays.
+// Tenant is the configuration of a tenant, the owner to which a gang's usage is charged.
 type Tenant struct {
 	Name string `json:"name"`
-	// Weight of its fair share; 0 reads as 1.
+	// Weight is the tenant's fair-share weight; 0 means 1.
 	Weight float64 `json:"weight,omitempty"`
-	// Guaranteed GPUs come back from borrowers when it asks.
+	// Guaranteed is the number of GPUs that the tenant can reclaim from borrowers on demand.
 	Guaranteed int `json:"guaranteed,omitempty"`
-	// MaxGPUs bounds what it runs at one time; 0 means no bound.
+	// MaxGPUs limits the GPUs that the tenant holds at one time; 0 means no limit.
 	MaxGPUs int `json:"max_gpus,omitempty"`
-	// Organization is empty if it competes as an organization of its own.
+	// Organization names the tenant's organization. If it is empty, the tenant competes on its own.
 	Organization string `json:"organization,omitempty"`
 }
 
-// Account is the settings and usage of a tenant, or of an organization. Its methods change the
-// usage, so that both levels agree.
+// Account holds the settings and usage of a tenant or an organization. Change the usage only through its methods,
+// which keep a tenant and its organization consistent.
 type Account struct {
 	Tenant
-	Waiting int // gangs
+	Waiting int // pending gangs
 	Running int // GPUs
-	Planned int // GPUs more that plans hold for it
-	// Surcharge is what its runs are charged beyond their GPUs, because CPU or memory is their dominant resource.
+	Planned int // additional GPUs that plans hold for it
+	// Surcharge is the extra GPUs that the account is charged for runs whose dominant resource is CPU or memory.
 	Surcharge int
-	// Backfilled counts the running GPUs that started ahead of one of its older gangs.
+	// Backfilled counts the GPUs of runs that started ahead of one of the account's older gangs.
 	Backfilled int
-	// Past is its decayed use in GPUs: ln 2 / half_life times the integral of its
-	// GPUs x 2^(-age / half_life). While it runs r GPUs it approaches r.
+	// Past is the decayed past usage in GPUs: ln 2 / half_life times the integral of GPUs x 2^(-age / half_life).
+	// While the account holds r GPUs, Past approaches r.
 	Past float64
 
 	guarantee int
@@ -97,8 +98,8 @@ func newAccount(t Tenant) *Account {
 	return &Account{Tenant: t}
 }
 
-// Account is the one of a name. One that the configuration does not name is there
-// until Prune.
+// Account returns a tenant's account, and creates it if necessary. The account of an unconfigured tenant lasts until
+// Prune drops it.
 func (l *Ledger) Account(name string) *Account {
 	t := l.tenants[name]
 	if t == nil {
@@ -110,17 +111,14 @@ func (l *Ledger) Account(name string) *Account {
 }
 
 const (
-	// MaxUnconfigured bounds the tenants that the configuration does not name: any word
-	// in a submission makes one, and each event looks at all.
+	// MaxUnconfigured limits the tenants that are not in the configuration. Any tenant name in a submission creates
+	// an account, and each event visits all accounts.
 	MaxUnconfigured = 1000
-	// Negligible is the past use, in GPUs, below which a tenant is as one that never had
-	// any.
+	// Negligible is the past usage, in GPUs, below which a tenant counts as having none.
 	Negligible = 0.001
 )
 
-// Prune drops those that the configuration does not name, once they have
-// nothing, and had nothing that counts still. A class may go on naming one as spared:
-// that matters only until GPUs are free again, which those were that it had.
+// Prune drops the accounts of unconfigured tenants that have no gangs and negligible past usage.
 func (l *Ledger) Prune(now time.Time) {
 	l.unconfigured = slices.DeleteFunc(l.unconfigured, func(t *Account) bool {
 		if l.matters(t, now) {
@@ -131,8 +129,7 @@ func (l *Ledger) Prune(now time.Time) {
 	})
 }
 
-// matters reports whether a tenant has, wants or lately had something, at a time
-// since the last event.
+// isActive reports whether a tenant has gangs, plans or significant past usage as of now.
 func (l *Ledger) matters(t *Account, now time.Time) bool {
 	return t.Waiting > 0 || t.Running > 0 || t.Planned > 0 || l.PastAt(t, now) >= Negligible
 }
@@ -161,7 +158,7 @@ func (l *Ledger) Admit(now time.Time, names []string) error {
 		lacking(slices.Sorted(maps.Keys(fresh))), there, MaxUnconfigured)
 }
 
-// lacking names the first of some tenants as the subject of a sentence.
+// tenantsSubject returns the subject and verb of a message about tenants, such as `"a" and 2 more have`.
 func lacking(names []string) string {
 	if len(names) == 1 {
 		return fmt.Sprintf("%q has", names[0])
@@ -169,19 +166,19 @@ func lacking(names []string) string {
 	return fmt.Sprintf("%q and %d more have", names[0], len(names)-1)
 }
 
-// kept is the part of past use that counts once more time has passed.
+// decayFactor returns the fraction of past usage that remains after the given time.
 func (l *Ledger) kept(passed time.Duration) float64 {
 	return math.Exp2(-passed.Seconds() / l.halfLife.Seconds())
 }
 
-// fades is the past of a tenant of which a part is kept, while it ran what it
-// runs.
+// decayedPast returns the account's past usage after a period with the given decay factor, during which its current
+// usage was constant.
 func (t *Account) fades(kept float64) float64 {
 	charged := float64(t.Running + t.Surcharge)
 	return charged + (t.Past-charged)*kept
 }
 
-// PastAt is the past of a tenant at a time since the last event.
+// PastAt returns a tenant's past usage as of now, which must not be before the last event.
 func (l *Ledger) PastAt(t *Account, now time.Time) float64 {
 	if passed := now.Sub(l.accounted); passed > 0 && l.halfLife > 0 {
 		return t.fades(l.kept(passed))
@@ -189,7 +186,8 @@ func (l *Ledger) PastAt(t *Account, now time.Time) float64 {
 	return t.Past
 }
 
-// Usage is current plus decayed past use and the bias of its debt, per unit of weight, leaving out some running GPUs.
+// Usage returns the account's fair-share usage: current usage, decayed past usage and the bias from its debt, divided
+// by its weight. excluded is a number of running GPUs to leave out.
 func (t *Account) Usage(excluded int) float64 {
 	usage := float64(t.Running+t.Surcharge-excluded) + t.Past
 	if t.bias != 0 {

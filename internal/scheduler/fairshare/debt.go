@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// Usage alone divides a cluster well among narrow, short gangs. Wide or long ones must take turns,
-// which can outlast any half-life. A tenant's debt therefore adds up the GPU time that it held beyond
-// its share while it competed with others, and biases its usage until that is repaid. The bias is at
-// most twice the tenant's widest gang, so it decides only what rounding to whole gangs leaves open.
+// Usage alone divides a cluster well among narrow, short gangs. Wide or long gangs must take turns, which can outlast
+// any half-life. A tenant's debt therefore adds up the GPU time that it held beyond its share while it competed with
+// others, and biases its usage until that time is repaid. The bias is at most twice the tenant's widest gang, so it
+// only corrects for rounding shares to whole gangs.
 const (
-	// A debt of turn times the tenant's widest gang biases its usage by that gang's GPUs. One below
-	// negligibleDebt times that gang has no effect, and none exceeds maxDebt times that gang.
+	// These durations are multiplied by the GPUs of the tenant's widest gang to give a debt. A debt of turn biases
+	// the usage by that gang's GPUs. A debt below negligibleDebt has no effect, and no debt exceeds maxDebt.
 	turn           = 2 * time.Hour
 	negligibleDebt = 15 * time.Minute
 	maxDebt        = 14 * 24 * time.Hour
-	// lastingDebt, times the tenant's widest gang, is more than taking turns explains.
+	// lastingDebt, times the tenant's widest gang, is a debt too large to result from taking turns.
 	lastingDebt = 24 * time.Hour
-	// leastUsage is the part of its usage that a creditor keeps, so that it stays behind a new tenant.
+	// leastUsage is the fraction of its usage that a tenant with negative debt keeps, so that it stays behind a new tenant.
 	leastUsage = 0.01
 )
 
-// Debt is how far a tenant is ahead of its share.
+// Debt is the GPU time that a tenant has used beyond its share.
 type Debt struct {
-	// GPUSeconds is negative if the tenant is behind.
+	// GPUSeconds is negative if the tenant has used less than its share.
 	GPUSeconds float64 `json:"gpu_seconds,omitempty"`
-	// Width is the size of its widest gang when it last competed, in GPUs. It expires with the debt.
+	// Width is the size of the tenant's widest gang when it last competed, in GPUs. It expires with the debt.
 	Width int `json:"width,omitempty"`
 	// Grace is how much longer an organization's tenant counts as taking turns with its siblings.
 	Grace time.Duration `json:"grace_ns,omitempty"`
@@ -42,7 +42,7 @@ func (d Debt) bias() float64 {
 // Debt returns an account's debt. An organization's is the sum of its tenants'.
 func (t *Account) Debt() Debt { return t.debt }
 
-// Bias is the number of GPUs that the account's debt adds to its usage.
+// Bias returns the number of GPUs that the account's debt adds to its usage.
 func (t *Account) Bias() float64 { return t.bias }
 
 // SetDebt replaces a tenant's debt.
@@ -65,16 +65,16 @@ func (t *Account) sumDebt() {
 // Stake is what a tenant holds and requests in one tier, and its widest gang there, all in GPUs.
 type Stake struct{ Held, Requested, Width int }
 
-// Contest is the stakes in a tier that has blocked gangs.
+// Contest holds the stakes of the tenants in a tier that has blocked gangs.
 type Contest map[*Account]Stake
 
-// Add counts more of a tenant's gangs.
+// Add adds s to a tenant's stake.
 func (c Contest) Add(t *Account, s Stake) {
 	old := c[t]
 	c[t] = Stake{old.Held + s.Held, old.Requested + s.Requested, max(old.Width, s.Width)}
 }
 
-// Held is the number of GPUs that a tenant or an organization holds.
+// Held returns the number of GPUs that a tenant or an organization holds.
 func (c Contest) Held(a *Account) (gpus int) {
 	for _, member := range a.members {
 		gpus += c[member].Held
@@ -82,7 +82,7 @@ func (c Contest) Held(a *Account) (gpus int) {
 	return gpus + c[a].Held
 }
 
-// Shares divides the held GPUs, and so many free ones, among the tenants and their organizations.
+// Shares divides the held GPUs plus free among the tenants and their organizations.
 func (c Contest) Shares(free int) map[*Account]float64 {
 	tenants := slices.SortedFunc(maps.Keys(c), ByName)
 	demands := make([]float64, len(tenants))
@@ -96,8 +96,8 @@ func (c Contest) Shares(free int) map[*Account]float64 {
 	return shares
 }
 
-// excess returns how many GPUs each tenant holds beyond its share. The free GPUs, which none of them
-// can use, reduce all shares in proportion. What a guarantee covers is never excess.
+// excess returns how many GPUs each tenant holds beyond its share. The free GPUs, which no tenant can use, reduce all
+// shares in proportion. GPUs within a guarantee are never excess.
 func (c Contest) excess(free int) map[*Account]float64 {
 	for tenants := slices.SortedFunc(maps.Keys(c), ByName); len(tenants) > 1; {
 		demands := make([]float64, len(tenants))
@@ -128,8 +128,8 @@ func (c Contest) excess(free int) map[*Account]float64 {
 	return nil
 }
 
-// fillsGaps reports whether a tenant stays ahead of its share in the gaps that the wider gangs of several others
-// leave. It cannot repay them, and their growing credit would hide what they owe each other.
+// fillsGaps reports whether a tenant stays above its share only by running in the gaps between the wider gangs of
+// several other tenants. It cannot repay those tenants, and their growing credit would hide what they owe each other.
 func (c Contest) fillsGaps(t *Account) bool {
 	if t.debt.GPUSeconds < float64(c[t].Width)*lastingDebt.Seconds() {
 		return false
@@ -143,14 +143,14 @@ func (c Contest) fillsGaps(t *Account) bool {
 	return wider > 1
 }
 
-// Settle updates the debts for a time in which some contests lasted, beside so many free GPUs.
-// The debt of a tenant that competed with no other decays like past usage, unless it is suspended.
+// Settle updates the debts for an elapsed time during which the contests and the number of free GPUs were constant.
+// The debt of a tenant that competed with no other decays like past usage, unless the decay is suspended.
 func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 	if l.halfLife == 0 {
 		return
 	}
 	added := make(map[*Account]Debt)
-	widest := make(map[*Account]int) // the gang of each organization that competed with outsiders
+	widest := make(map[*Account]int) // each organization's widest gang that competed with outsiders
 	for _, c := range contests {
 		sides := make(map[*Account]int)
 		for t, gpus := range c.excess(free) {
@@ -172,7 +172,7 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 			t.debt.GPUSeconds *= l.kept(elapsed - min(elapsed, t.debt.suspension(widest[t.Top()])))
 			t.debt.Grace = max(0, t.debt.Grace-elapsed)
 			if t.debt.Grace == 0 && t.debt.bias() == 0 {
-				t.debt.Width = 0 // it would scale its organization's bias forever
+				t.debt.Width = 0 // otherwise the width would scale the organization's bias forever
 			}
 		}
 		t.bias = t.debt.bias()
@@ -182,9 +182,9 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 	}
 }
 
-// suspension is how long an idle tenant's debt does not decay while its siblings compete with outsiders, with gangs
-// up to a width. Decay would change the organization's debt whenever its tenants took turns. The siblings
-// must offset what remains, so both the time and the amount are limited.
+// suspension returns how long an idle tenant's debt does not decay while its siblings compete with outsiders, using
+// gangs of up to width GPUs. Decay would change the organization's debt whenever its tenants took turns. The siblings
+// must offset the remaining debt, so both the time and the amount are limited.
 func (d Debt) suspension(width int) time.Duration {
 	if math.Abs(d.GPUSeconds) > float64(width)*lastingDebt.Seconds() {
 		return 0

@@ -2,11 +2,11 @@ package fairshare
 
 import "math"
 
-// Guarantee is the number of GPUs that the account is guaranteed now. It is less than the configured
-// number while the cluster has fewer healthy GPUs than all guarantees together.
+// Guarantee returns the number of GPUs that the account is guaranteed now. It is less than the configured number
+// while the cluster has fewer healthy GPUs than all guarantees together.
 func (t *Account) Guarantee() int { return t.guarantee }
 
-// Covers reports whether the account's own guarantee has room for so many GPUs more.
+// Covers reports whether the account's own guarantee covers gpus additional GPUs.
 func (t *Account) Covers(gpus int) bool {
 	return t.guarantee > 0 && t.Running+t.Planned+gpus <= t.guarantee
 }

@@ -3,7 +3,7 @@ package fairshare
 // Capped reports whether a tenant or its organization has a quota.
 func (t *Account) Capped() bool { return t.MaxGPUs > 0 || t.parent != nil && t.parent.MaxGPUs > 0 }
 
-// Excess is how far so many GPUs more would exceed the account's own quota.
+// Excess returns by how much gpus additional GPUs would exceed the account's own quota.
 func (t *Account) Excess(gpus int) int {
 	if t.MaxGPUs == 0 {
 		return 0
@@ -11,16 +11,16 @@ func (t *Account) Excess(gpus int) int {
 	return max(0, t.Running+t.Planned+gpus-t.MaxGPUs)
 }
 
-// Allows reports whether the quotas of a tenant and its organization have room for so many GPUs more.
+// Allows reports whether the quotas of a tenant and its organization allow gpus additional GPUs.
 func (t *Account) Allows(gpus int) bool {
 	return t.Excess(gpus) == 0 && (t.parent == nil || t.parent.Excess(gpus) == 0)
 }
 
-// Grants counts GPUs against quotas, beside those that run, for gangs that have not started.
-// The zero value has granted none. A nil account has no quota.
+// Grants counts the GPUs of gangs that have not started against quotas, in addition to the running GPUs. The zero
+// value is empty. A nil account has no quota.
 type Grants struct{ gpus map[*Account]int }
 
-// Room is how many of so many GPUs the quotas of an account and its parent still allow.
+// Allowed returns how many of the requested GPUs the quotas of an account and its parent still allow.
 func (g *Grants) Room(t *Account, gpus int) int {
 	for a := t; a != nil; a = a.parent {
 		if a.MaxGPUs > 0 {
@@ -43,7 +43,7 @@ func (g *Grants) Add(t *Account, gpus int) {
 	}
 }
 
-// Take adds and returns the Room for so many GPUs.
+// Grant adds as many of the requested GPUs as the quotas allow, and returns that number.
 func (g *Grants) Take(t *Account, gpus int) int {
 	gpus = g.Room(t, gpus)
 	g.Add(t, gpus)

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Divide returns each tenant's weighted max-min share of so many GPUs: first among organizations,
-// then among the tenants of each. It adds the shares of both levels to granted, and counts what
-// is already there against the quotas.
+// Divide returns each tenant's weighted max-min share of gpus, dividing first among organizations and then among the
+// tenants of each. It adds the shares of both levels to granted, and counts what is already in granted against the
+// quotas.
 func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Account]float64) []float64 {
 	want := func(a *Account, demand float64) Want {
 		if a.MaxGPUs > 0 {
@@ -16,7 +16,7 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 		return Want{demand, a.Weight}
 	}
 	var tops []Want
-	var members [][]int // of each top account, as indexes of tenants
+	var members [][]int // the tenants of each entry in tops, as indexes into tenants
 	position := make(map[*Account]int)
 	for i, t := range tenants {
 		at, known := position[t.parent]
@@ -52,11 +52,11 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 	return shares
 }
 
-// Want is what somebody could use, and the weight that counts for it.
+// WeightedDemand is one competitor's demand and its fair-share weight.
 type Want struct{ Demand, Weight float64 }
 
-// MaxMin gives each its weighted max-min share of so much, by filling: those
-// whose demand is met first, for their weight, leave the rest to the others.
+// MaxMin divides total into weighted max-min shares by progressive filling. Competitors are served in order of demand
+// per weight, and any share that one does not need goes to the others.
 func MaxMin(wants []Want, much float64) []float64 {
 	order := make([]int, len(wants))
 	weights := 0.0

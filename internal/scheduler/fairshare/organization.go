@@ -9,11 +9,11 @@ import (
 // Organization is a group of tenants that competes as one.
 type Organization struct {
 	Name string `json:"name"`
-	// Weight of its fair share; 0 reads as 1.
+	// Weight is the organization's fair-share weight; 0 means 1.
 	Weight float64 `json:"weight,omitempty"`
-	// Guaranteed GPUs include those of its tenants, and are at least their total.
+	// Guaranteed is the organization's guarantee in GPUs. It includes its tenants' guarantees, and is at least their sum.
 	Guaranteed int `json:"guaranteed,omitempty"`
-	// MaxGPUs bounds what its tenants run together; 0 means no bound.
+	// MaxGPUs limits the GPUs that its tenants hold together; 0 means no limit.
 	MaxGPUs int `json:"max_gpus,omitempty"`
 }
 
@@ -57,7 +57,7 @@ func (l *Ledger) organize(organizations []Organization, tenants []*Account) {
 	}
 }
 
-// ByName orders accounts.
+// ByName orders accounts by name.
 func ByName(a, b *Account) int { return cmp.Compare(a.Name, b.Name) }
 
 // Organizations returns the accounts of the configured organizations, by name. The caller must
@@ -81,7 +81,7 @@ func (t *Account) Top() *Account {
 	return t
 }
 
-// Against returns the account with which a tenant competes against another: its own within an
+// AccountAgainst returns the account under which a tenant competes with other: its own if both are in the same
 // organization, and otherwise Top.
 func (t *Account) Against(other *Account) *Account {
 	if t.parent == other.parent {
@@ -90,14 +90,14 @@ func (t *Account) Against(other *Account) *Account {
 	return t.Top()
 }
 
-// Heavier reports whether fair share puts a tenant after another.
+// Heavier reports whether a tenant has higher fair-share usage than other, and so goes after it.
 func (t *Account) Heavier(other *Account) bool {
 	return t.Against(other).Usage(0) > other.Against(t).Usage(0)
 }
 
-// Lead is how far a tenant's usage exceeds that of the lightest tenant with pending gangs in its
-// organization. The tenant that is next in any organization thus has 0, as has one without an
-// organization, and the number of tenants decides no tie between organizations.
+// Lead returns how far a tenant's usage exceeds the lowest usage among its organization's tenants with pending gangs.
+// It is 0 for the next tenant of any organization and for a tenant without one, so the number of tenants never breaks
+// a tie between organizations.
 func (t *Account) Lead() float64 {
 	if t.parent == nil {
 		return 0

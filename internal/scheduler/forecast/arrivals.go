@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// Arrivals are remembered in windows of one minute, for ten complete windows.
+	// Arrivals are kept in windows of one minute, for ten complete windows.
 	window  = time.Minute
 	windows = 10
 	period  = windows * window
@@ -20,8 +20,8 @@ const (
 	recurring = 3
 )
 
-// Arrivals remembers recent submissions, so that a forecast can expect more of the same. The zero
-// value is ready to use. A copy is not affected by later calls to Add on the original.
+// Arrivals holds recent submissions, so that a forecast can assume that they repeat. The zero value is ready to use.
+// A copy is not affected by later calls to Add on the original.
 type Arrivals struct {
 	// recent is a ring, indexed by window number.
 	recent [windows + 1]arrivalWindow

@@ -35,7 +35,7 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 		for _, quota := range quotas[p.Spec.Tenant] {
 			start = latest(start, quota.await(gpus))
 		}
-		if !start.After(cluster.now) { // otherwise it waits aside, and delays no other tenant
+		if !start.After(cluster.now) { // otherwise it waits for its quota, and delays no other tenant
 			start = cluster.await(gpus)
 			cluster.hold(gpus, start.Add(scale(run, 1/max(throughput[p.Spec.Tier], minThroughput))))
 		}
@@ -69,7 +69,7 @@ func quotaPools(rules scheduler.Config, now time.Time) map[string][]*pool {
 	return out
 }
 
-// throughput is the share of the cluster that arrivals of higher tiers leave to each tier.
+// throughput returns the fraction of the cluster that arrivals in higher tiers leave to each tier.
 func (q *queueForecast) throughput(tiers []scheduler.Tier, capacity int) map[string]float64 {
 	gpus := make(map[string]float64) // mean use, by tier
 	for _, a := range q.recent {
@@ -88,7 +88,7 @@ func (q *queueForecast) throughput(tiers []scheduler.Tier, capacity int) map[str
 	return out
 }
 
-// sizeWithin is the preferred size, or else the largest that fits the pools, or else 0.
+// sizeWithin returns the preferred size if it fits the pools, or else the largest size that does, or else 0.
 func sizeWithin(s *gang.Spec, cluster *pool, quotas []*pool) (gpus int) {
 	limit := cluster.size
 	for _, quota := range quotas {
@@ -125,7 +125,7 @@ func (p *pool) hold(gpus int, until time.Time) {
 	heap.Push(&p.held, hold{gpus, until})
 }
 
-// await advances the clock until that many GPUs, at most the pool's size, are free.
+// await advances the clock until gpus GPUs are free, and returns that time. gpus must not exceed the pool's size.
 func (p *pool) await(gpus int) time.Time {
 	for p.free < gpus {
 		h := heap.Pop(&p.held).(hold)

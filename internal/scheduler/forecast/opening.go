@@ -10,8 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Opening estimates when gangs that have not been submitted would run, without a simulation. It counts
-// GPUs as interchangeable, so it ignores topology. The occupants are those of the gang's tier.
+// Opening estimates when gangs with the given spec would start if they were submitted now, without a simulation. It
+// treats GPUs as interchangeable, so it ignores topology. occupants must be the result of Explainer.Occupants for the
+// gang's tier.
 func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) gang.Opening {
 	out := gang.Opening{Code: n.Code, Position: n.Position}
 	cluster, quota := occupy(n, occupants, now)
@@ -44,14 +45,15 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 	return out
 }
 
-// occupy returns the GPUs that a newcomer may use, and its quota, which is as large as that if it has none.
+// occupy returns pools for the GPUs that a newcomer may use and for its quota. Without a quota, the second pool is as
+// large as the first.
 func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) (cluster, quota *pool) {
 	cluster = newPool(now, n.Free)
 	quota = newPool(now, n.Quota)
 	for _, o := range occupants {
 		if slices.Contains(n.Models, o.Model) {
 			cluster.size += o.GPUs
-			cluster.held = append(cluster.held, hold{o.GPUs, o.Until}) // in order, and so a heap
+			cluster.held = append(cluster.held, hold{o.GPUs, o.Until}) // occupants are sorted, so this stays a valid heap
 		}
 		if n.Quota > 0 && (o.Tenant == n.QuotaOf || o.Top == n.QuotaOf) {
 			quota.hold(o.GPUs, o.Until)
@@ -90,7 +92,8 @@ func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) 
 	}
 }
 
-// leavesGap advances the clock until so many GPUs are free, and reports whether a run on them would end before a wider gang can start.
+// leavesGap advances the clock until gpus GPUs are free, and reports whether a run on them would end before a gang of
+// wider GPUs can start.
 func (p *pool) leavesGap(gpus int, run time.Duration, wider int) bool {
 	end := p.await(gpus).Add(run)
 	free := p.free

@@ -14,13 +14,13 @@ type Candidate struct {
 	Gang scheduler.Gang
 	// After lists the gangs and arrays that must finish first.
 	After []gang.ID
-	// MaxParallel limits the elements of its array that are scheduled at once; 0 is unlimited.
+	// MaxParallel limits how many elements of the gang's array are scheduled concurrently; 0 is unlimited.
 	MaxParallel int
 	// Result receives the prediction.
 	Result *gang.PlannedGang
 }
 
-// Submission is what Plan predicts.
+// Submission is the input of Plan: gangs that would be submitted together.
 type Submission struct {
 	Candidates []Candidate
 	// Sets are the node sets that the candidates name.
@@ -30,9 +30,9 @@ type Submission struct {
 	Arrays map[gang.ID]gang.ID
 }
 
-// Plan fills in the candidates' results, assuming that nothing else arrives. It runs until all
-// have started or nothing more happens. If expired ends it earlier, it returns the time that it
-// has reached, and falls back on reservations.
+// Plan fills in the candidates' results, assuming that nothing else arrives. It runs until all have started or
+// nothing more happens. If expired returns true before that, Plan returns the simulated time that it has reached, and
+// uses reservations for the remaining starts.
 func Plan(from State, in Submission, expired func() bool) (cutOff time.Time, err error) {
 	p, err := newPlanner(from, in)
 	if err == nil {
@@ -62,7 +62,8 @@ func Plan(from State, in Submission, expired func() bool) (cutOff time.Time, err
 type planner struct {
 	*simulation
 	arrays map[gang.ID]gang.ID
-	// unfinished counts gangs by their own ID and by their array's, active the submitted ones by array.
+	// unfinished counts the unfinished gangs, both under their own ID and under their array's. active counts the
+	// submitted gangs of each array.
 	unfinished, active map[gang.ID]int
 	blocked            []Candidate
 	unstarted          map[gang.ID]*gang.PlannedGang

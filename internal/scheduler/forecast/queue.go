@@ -13,29 +13,29 @@ import (
 )
 
 const (
-	// maxDecisions bounds a simulation whatever its time limit.
+	// maxDecisions limits the length of a simulation, regardless of its time limit.
 	maxDecisions = 20_000
 	// arrivalHorizon is how long recent traffic is assumed to continue.
 	arrivalHorizon = time.Hour
-	// ignoredArrivals are the next arrivals, which are not simulated. A few gangs are chance rather
-	// than traffic, and guessing them makes short waits less accurate (sim.BenchmarkForecastAccuracy).
+	// ignoredArrivals is the number of projected arrivals that are skipped first. A few gangs are noise rather than
+	// steady traffic, and simulating them makes short waits less accurate (sim.BenchmarkForecastAccuracy).
 	ignoredArrivals = 16
 )
 
-// Times is the prediction for one attempt. Both times are zero if it cannot start.
+// Times is the prediction for one attempt. Start and End are zero if it cannot start.
 type Times struct {
 	Attempt int
-	// Start is when it is placed. End assumes that it is not preempted.
+	// Start is when the attempt is placed. End assumes that it is not preempted.
 	Start, End time.Time
 	// Startup is the time from Start to its first step, such as a model load.
 	Startup time.Duration
 }
 
-// Result is the forecast for a queue. It is immutable. A nil Result knows no gang.
+// Result is the forecast for a queue. It is immutable. A nil Result is an empty forecast.
 type Result struct {
 	at    time.Time
 	gangs map[gang.ID]Times
-	// waits are by tier, in queue order.
+	// waits holds each tier's predicted waits, in queue order.
 	waits map[string][]wait
 	// Simulated and Extrapolated count the gangs that have a start, by method.
 	Simulated, Extrapolated int
@@ -89,7 +89,8 @@ func (r *Result) Provisional(tier string, position int, reason gang.WaitReason) 
 	return waits[min(i, len(waits)-1)].length
 }
 
-// Startable reports whether the scheduler alone can end a wait.
+// Startable reports whether a gang with this wait reason can start without outside action, such as a release by its
+// user or a node's recovery.
 func Startable(r gang.WaitReason) bool {
 	return r.Code != gang.CodeHeld && r.Code != gang.CodeConstraint && !strings.Contains(r.Detail, scheduler.AwaitsRecovery)
 }
@@ -99,7 +100,7 @@ func predictable(r gang.WaitReason) bool {
 	return Startable(r) && (r.StartsInMillis > 0 || r.Code != gang.CodeGPUModel && r.Code != gang.CodeMaintenance && r.Code != gang.CodeUploading)
 }
 
-// Traffic is what joins the queue after the snapshot.
+// Traffic describes the gangs that are expected to join the queue after the snapshot.
 type Traffic struct {
 	// Retries are backing off until their NotBefore. They get a prediction too.
 	Retries []scheduler.Gang
@@ -148,13 +149,13 @@ type queueForecast struct {
 type pending struct {
 	*scheduler.Gang
 	position int
-	// remaining is its run time at the preferred size.
+	// remaining is the gang's remaining run time at the preferred size.
 	remaining   time.Duration
 	predictable bool
 }
 
-// list finds the gangs to predict. Held gangs are left out of the result, so that they get a
-// provisional start as soon as they are released.
+// collectPending finds the gangs to predict. Held gangs are left out of the result, so that they get a provisional
+// start as soon as they are released.
 func (q *queueForecast) list(snapshot scheduler.Snapshot, retries []scheduler.Gang) {
 	reasons := q.engine.Explainer(q.now)
 	for i := range snapshot.Waiting {
@@ -179,7 +180,7 @@ func (q *queueForecast) list(snapshot scheduler.Snapshot, retries []scheduler.Ga
 	}
 }
 
-// simulate reports whether it got to the end: any gang that has not started by then never will.
+// simulate runs the simulation and reports whether it completed. If so, any gang that has not started never will.
 func (q *queueForecast) simulate(expired func() bool) (complete bool, err error) {
 	decisions, err := q.begin()
 	for n := 0; err == nil; n++ {

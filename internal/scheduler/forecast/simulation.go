@@ -1,9 +1,9 @@
 // Package forecast predicts when gangs start, by running a copy of the scheduler into the future.
 //
-// Every simulated gang succeeds after the run time that the engine first expects of it. Preemptions, protection and model loads are
-// whatever the engine decides, so the package repeats none of its rules. Plan predicts a
-// submission that has not been made, and Queue every queued gang. Neither has a clock: the caller
-// limits their CPU time with a function that reports when it is used up.
+// Every simulated gang succeeds after the run time that the engine first expects of it. The engine decides
+// preemptions, protection and model loads, so this package duplicates none of its rules. Plan predicts a submission
+// that has not been made, and Queue predicts every queued gang. Neither reads a clock: the caller limits their CPU
+// time with a function that reports when the time is used up.
 package forecast
 
 import (
@@ -23,7 +23,7 @@ const horizon = 365 * 24 * time.Hour
 // under 200 decisions instead of 2,000 reviews, and a reclaim is predicted at most 3 % late.
 const resolution = 32
 
-// State is where a forecast starts.
+// State is the scheduler state from which a forecast starts.
 type State struct {
 	Rules    scheduler.Config
 	Snapshot scheduler.Snapshot
@@ -35,14 +35,14 @@ type State struct {
 type simulation struct {
 	engine     *scheduler.Engine
 	began, now time.Time
-	// queued has every gang in the engine's queue, runs the newest attempt of each placed gang.
+	// queued holds every gang in the engine's queue. runs holds the newest attempt of each placed gang.
 	queued map[gang.ID]*scheduler.Gang
 	runs   map[gang.ID]*run
 	ends   runHeap
-	// work is the total run time of each gang that has run. It is fixed, because the engine's estimate
-	// grows with a gang's age, so that one that takes turns would never end.
+	// work is the total run time of each gang that has run. It is fixed, because the engine's estimate grows with a
+	// gang's age, and a gang that takes turns would otherwise never end.
 	work map[gang.ID]time.Duration
-	// uploads are those of queued gangs, by their end.
+	// uploads holds the checkpoint uploads of queued gangs, sorted by end.
 	uploads []upload
 }
 
@@ -54,7 +54,7 @@ type run struct {
 	// stop is nil unless the attempt is stopping. saved is the run time that survives the stop.
 	stop  *scheduler.Stop
 	saved time.Duration
-	// saveCost is the time to save that it last reported.
+	// saveCost is the save time that the attempt last reported.
 	saveCost time.Duration
 	index    int // in the heap
 }
@@ -137,8 +137,8 @@ func (s *simulation) submit(g scheduler.Gang) error {
 	return err
 }
 
-// advance ends the runs that are due by then, and requeues those that the engine has stopped.
-// It returns the gangs that have finished.
+// advance moves the clock to the given time, ends the runs that are due, and requeues the runs that the engine has
+// stopped. It returns the gangs that have finished.
 func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 	if to.After(s.now) {
 		s.now = to
@@ -193,7 +193,7 @@ func (s *simulation) decide() ([]scheduler.Decision, error) {
 	return decisions, err
 }
 
-// begin makes the first decision. A run that is past its estimate has not ended, so it gets the
+// firstDecision makes the simulation's first decision. A run that is past its estimate has not ended, so it gets the
 // engine's new estimate.
 func (s *simulation) begin() ([]scheduler.Decision, error) {
 	decisions, err := s.decide()
@@ -207,7 +207,7 @@ func (s *simulation) begin() ([]scheduler.Decision, error) {
 	return decisions, err
 }
 
-// expect sets the end of a run that starts or continues, unless the same decision stops it.
+// scheduleEnd sets the end of a run that starts or continues, unless the same decision stops it.
 func (s *simulation) expect(r *run) {
 	id := r.gang.ID
 	_, r.end, _ = s.engine.Expect(id, s.now)
@@ -233,7 +233,7 @@ func (s *simulation) stop(r *run, order scheduler.Stop) {
 	heap.Fix(&s.ends, r.index)
 }
 
-// savedBy is the run time in the last checkpoint of an attempt that stops now.
+// savedBy returns the run time covered by the last checkpoint of an attempt that stops now.
 func (s *simulation) savedBy(r *run) time.Duration {
 	c := r.gang.Spec.Checkpoint
 	done := s.engine.Done(r.gang.ID, s.now)

@@ -11,7 +11,7 @@ import (
 // overdueUpload is how much longer an upload is expected to take if its time has passed, or is unknown.
 const overdueUpload = 10 * time.Second
 
-// upload is that of a queued gang's checkpoint.
+// upload is the upload of a queued gang's checkpoint.
 type upload struct {
 	gang *scheduler.Gang
 	end  time.Time
@@ -42,7 +42,8 @@ func (s *simulation) finishUploads() (err error) {
 	return err
 }
 
-// checkpoint says where a stopped run's checkpoint is. It assumes that each member reads only its own files.
+// checkpoint returns the location and upload state of a stopped run's checkpoint. It assumes that each member reads
+// only its own files.
 func (r *run) checkpoint() (home []string, state scheduler.Upload) {
 	if r.gang.UploadTime == 0 {
 		return nil, scheduler.UploadDone

@@ -8,8 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// LargestNode is the most GPUs that a node has which the gang may use; 0 where
-// there is no node.
+// LargestNode returns the number of GPUs on the largest node of a model that the gang may use, or 0 if there is no such node.
 func (pl *Placer) LargestNode(s *gang.Spec) int {
 	largest := 0
 	for _, model := range pl.ModelsFor(Request{GPU: s.GPU}) {
@@ -22,7 +21,7 @@ func (pl *Placer) LargestNode(s *gang.Spec) int {
 	return largest
 }
 
-// ModelsFor lists the GPU models that match a request, or else the one that it names.
+// ModelsFor returns the cluster's GPU models that match a request. If none does, it returns the requested name.
 func (pl *Placer) ModelsFor(r Request) []string {
 	all := pl.cluster.Models()
 	if r.GPU == "" {
@@ -44,17 +43,17 @@ func (pl *Placer) ModelsFor(r Request) []string {
 	return matching
 }
 
-// EverFits reports whether the cluster could run the request with everything
-// in order and idle; couldRun whether it could with what is in order now.
+// EverFits reports whether the cluster could run the request if all nodes were healthy and idle.
 func (pl *Placer) EverFits(r Request) bool {
 	return pl.Fits(r.anywhere().unrestricted(), cluster.Total)
 }
 
+// CouldRun reports whether the currently usable nodes could run the request if they were idle.
 func (pl *Placer) CouldRun(r Request) bool {
 	return r.PerNode > 0 && pl.Fits(r.anywhere(), cluster.Usable)
 }
 
-// Fits reports whether a domain that is wide enough suffices.
+// Fits reports whether some domain of the required level has enough nodes for the request in a view.
 func (pl *Placer) Fits(r Request, v cluster.View) bool {
 	if r.Missing != "" {
 		return false
@@ -70,7 +69,7 @@ func (pl *Placer) Fits(r Request, v cluster.View) bool {
 	return false
 }
 
-// Relax drops the nodes to avoid if the gang could not run without them, even after a download to others.
+// RelaxAvoid clears the request's Avoid list if the gang could not run without those nodes, even after a download to others.
 func (pl *Placer) Relax(r Request) Request {
 	if len(r.Avoid) > 0 && !pl.Fits(r.Grown(), cluster.Usable) {
 		r.Avoid = nil
@@ -86,20 +85,18 @@ func (pl *Placer) Leaf(n *cluster.Node) *cluster.Domain {
 	return pl.cluster.Root()
 }
 
-// Exact requests are answered by the counts of the domains alone.
+// Exact reports whether the domains' node counts alone decide if the request fits, so that no node needs to be examined.
 func (pl *Placer) Exact(r *Request, model string) bool {
 	return r.Warm == "" && r.Segment == 0 && len(r.Avoid) == 0 && len(r.Home) == 0 && !r.Within.Restricts() &&
 		(!r.NoSpot || pl.cluster.Spots() == 0) && (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model)
 }
 
-// Scarce reports whether nodes may run out of CPU or memory for the request
-// before they run out of GPUs.
+// ResourceLimited reports whether nodes may run out of CPU or memory for the request before they run out of GPUs.
 func (pl *Placer) Scarce(r *Request, model string) bool {
 	return r.Need != gang.Need{} && (pl.cluster.Tight(model) > 0 || !pl.cluster.Expects(r.Need, r.PerNode))
 }
 
-// wholeSegments leaves out of each domain of the narrowest level the nodes that
-// make no whole segment: those with the most room.
+// wholeSegments trims the nodes of each leaf to a multiple of the segment size. It drops the nodes with the most free GPUs.
 func wholeSegments(fit []*cluster.Node, segment int) []*cluster.Node {
 	var out []*cluster.Node
 	for len(fit) > 0 {
@@ -119,12 +116,13 @@ func wholeSegments(fit []*cluster.Node, segment int) []*cluster.Node {
 	return out
 }
 
+// SameLeaf reports whether two nodes are in the same domain of the narrowest level.
 func SameLeaf(a, b *cluster.Node) bool {
 	last := len(a.Domains) - 1
 	return last < 0 || a.Domain(last) == b.Domain(last)
 }
 
-// Descend visits the domains of a level, below those that pass.
+// Descend visits the domains of a level below d, which is at level at. It skips the subtrees for which pass is false.
 func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.Domain) bool, visit func(*cluster.Domain)) {
 	if !pass(d) {
 		return
@@ -142,7 +140,7 @@ func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.D
 func (pl *Placer) Eligible(d *cluster.Domain, r Request, model string, v cluster.View) []*cluster.Node {
 	f := pl.filter(&r, model, v)
 	most := d.NodesWith(v, model, r.PerNode)
-	if d.Parent == nil { // for a smaller domain, narrowing costs more than it saves
+	if d.Parent == nil { // for a smaller domain, useLaneIndex costs more than it saves
 		most = pl.narrow(&f)
 	}
 	out := make([]*cluster.Node, 0, most)
@@ -153,8 +151,7 @@ func (pl *Placer) Eligible(d *cluster.Domain, r Request, model string, v cluster
 	return out
 }
 
-// InSegments leaves out of a placement the members that make no whole segment in their
-// domain of the narrowest level.
+// InSegments trims a placement's members in each leaf to a multiple of the segment size.
 func (pl *Placer) InSegments(p gang.Placement, segment int) gang.Placement {
 	var out gang.Placement
 	for len(p) > 0 {
@@ -168,8 +165,7 @@ func (pl *Placer) InSegments(p gang.Placement, segment int) gang.Placement {
 	return out
 }
 
-// LevelOf is the narrowest level with a domain that has all members; -1 where only
-// the cluster has.
+// LevelOf returns the narrowest level at which one domain contains all members, or -1 if only the whole cluster does.
 func (pl *Placer) LevelOf(p gang.Placement) int {
 	level := len(pl.cluster.Levels()) - 1
 	first := pl.cluster.Node(p[0].Node)

@@ -11,7 +11,7 @@ type filter struct {
 	*Request
 	model string
 	view  cluster.View
-	// exact is set if the domains' counts answer the request.
+	// exact is the result of Placer.Exact for the request.
 	exact bool
 	// pool marks, by index, the only nodes that may qualify. If nil, any node may.
 	pool []bool
@@ -21,8 +21,8 @@ func (pl *Placer) filter(r *Request, model string, v cluster.View) filter {
 	return filter{Request: r, model: model, view: v, exact: pl.Exact(r, model)}
 }
 
-// narrow restricts a filter for warm lanes to the nodes in the pool's index, and returns
-// an upper bound on the nodes that pass. The filter is valid until the next call.
+// useLaneIndex restricts a filter for warm lanes to the nodes in the pool's index, and returns an upper bound on the
+// nodes that pass. The filter is valid until the next call.
 func (pl *Placer) narrow(f *filter) int {
 	most := pl.cluster.Root().NodesWith(f.view, f.model, f.PerNode)
 	if most == 0 || f.Warm == "" || f.view != cluster.Free {
@@ -92,8 +92,7 @@ func (f *filter) nodes(d *cluster.Domain, visit func(*cluster.Node) bool) {
 	f.leaves(d, 1, func(leaf *cluster.Domain) bool { return f.inLeaf(leaf, visit) })
 }
 
-// count counts the nodes of a domain that pass, in whole segments of a size. It may stop
-// at a limit.
+// count counts the nodes of a domain that pass, in whole segments. It may stop once it reaches limit.
 func (f *filter) count(d *cluster.Domain, segment, limit int) int {
 	if f.exact {
 		return d.NodesWith(f.view, f.model, f.PerNode)
@@ -121,8 +120,7 @@ func (pl *Placer) sufficient(f filter, level int, visit func(*cluster.Domain) bo
 		func(d *cluster.Domain) bool { return f.count(d, max(1, f.Segment), f.Members) >= f.Members && visit(d) })
 }
 
-// anyDomain reports whether a domain matches that is level+1 levels below d. It skips the
-// domains, at any level, that do not pass.
+// anyDomain reports whether any domain level+1 levels below d matches. It skips the subtrees for which pass is false.
 func anyDomain(d *cluster.Domain, level int, pass, match func(*cluster.Domain) bool) bool {
 	if !pass(d) {
 		return false

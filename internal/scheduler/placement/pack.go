@@ -9,26 +9,27 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// maxMasks bounds how many sets of GPU indexes are tried for a gang whose
-// members are smaller than a node; 8 GPUs have at most 70 of one size. Beyond
-// it members may get different indexes where equal ones could have been found.
+// maxMasks limits the sets of GPU indexes that are tried for a gang whose members are smaller than a node. A node
+// with 8 GPUs has at most 70 sets of one size. Beyond the limit, members may get different indexes although equal
+// ones were available.
 const maxMasks = 128
 
-// aim is the preferred layout of members smaller than a node: the same GPU
-// indexes on each node, and a locality on each.
+// layout is a preference for the GPUs of members that are smaller than a node. rail requires the same GPU indexes on
+// every node, and locality applies within each node.
 type aim struct {
 	rail     bool
 	locality cluster.Locality
 }
 
-// aims, best first: one island matters most, then equal rails, then one NUMA node. The last takes any GPUs.
+// layouts lists the layouts, best first. One NVLink island matters most, then equal rails, then one NUMA node. The
+// last layout accepts any GPUs.
 var aims = []aim{
 	{true, cluster.SameIslandAndNUMA}, {true, cluster.SameIsland}, {false, cluster.SameIslandAndNUMA}, {false, cluster.SameIsland},
 	{true, cluster.SameNUMA}, {true, cluster.SameNode}, {false, cluster.SameNUMA}, {false, cluster.SameNode},
 }
 
-// within places the request inside one of the domains that suffice: the first
-// of those where the best aim can be met.
+// placeInBest places the request in one of the sufficient domains. It uses the best layout that any of them allows,
+// and the best domain that allows it.
 func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
 	best := &found[0]
 	for i := range found {
@@ -36,7 +37,7 @@ func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
 			best = &found[i]
 		}
 	}
-	// The best domain usually meets the best aim, which saves sorting the others.
+	// The best domain usually allows the best layout, which saves sorting the others.
 	if p := pl.placeIn(best, r, aims[0]); p != nil {
 		return p, best
 	}
@@ -51,7 +52,7 @@ func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
 	return nil, nil
 }
 
-// placeIn places the request inside one domain that suffices, if the aim can be met there.
+// placeIn places the request in one sufficient domain. It returns nil if the layout is impossible there.
 func (pl *Placer) placeIn(c *choice, r *Request, aim aim) gang.Placement {
 	if c.nodes == nil {
 		own := *r
@@ -75,10 +76,10 @@ func (c *choice) place(r *Request, aim aim) gang.Placement {
 	return p
 }
 
-// offer lists the sets of k free GPUs of a node that may be taken, best first.
+// maskSource returns candidate sets of k free GPUs on a node, best first.
 type offer func(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask
 
-// offer returns the preferred sets of GPUs for a choice.
+// maskSource returns the source of the preferred GPU sets for a choice.
 func (c *choice) offer() offer {
 	if c.warm != "" {
 		return c.warmOf
@@ -86,13 +87,13 @@ func (c *choice) offer() offer {
 	return masksOf
 }
 
-// warmOf offers what is warm.
+// warmMasks is the maskSource for a node's free warm lanes.
 func (c *choice) warmOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	return slices.DeleteFunc(n.FreeLanes(c.selection(k)), func(m cluster.Mask) bool { return !n.HasLocality(l, m) })
 }
 
-// onOneRail looks for the set of GPU indexes among masks that enough nodes have
-// free, so that rank i of each member sits on the same rail.
+// onOneRail searches masks for a set of GPU indexes that is free on enough nodes, so that rank i of each member is on
+// the same rail.
 func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality) gang.Placement {
 	var best []*cluster.Node
 	var bestMask cluster.Mask
@@ -118,7 +119,7 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 	return membersOn(best, func(*cluster.Node) cluster.Mask { return bestMask })
 }
 
-// anyIndexes lets each member have indexes of its own.
+// anyIndexes places the members without requiring the same GPU indexes on every node.
 func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
 	from := c.offer()
 	best := func(n *cluster.Node) cluster.Mask {
@@ -137,8 +138,8 @@ func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
 	return membersOn(pick(c.domain, fit, r.Members, c.lanes(best)), best)
 }
 
-// lanes tells the nodes where a member would find a runner that is up; nil where
-// that saves nothing.
+// hasOpenLane returns a predicate for the nodes on which a member would reuse a running runner. It returns nil if
+// that saves no time.
 func (c *choice) lanes(gpus func(*cluster.Node) cluster.Mask) func(*cluster.Node) bool {
 	if c.runner == "" {
 		return nil
@@ -154,7 +155,7 @@ func membersOn(nodes []*cluster.Node, gpus func(*cluster.Node) cluster.Mask) gan
 	return p
 }
 
-// masks collects the sets of k GPUs that nodes offer, without repetition.
+// masks returns the distinct sets of k GPUs that the source yields for the choice's nodes.
 func (c *choice) masks(k int, l cluster.Locality, offer offer) []cluster.Mask {
 	var out []cluster.Mask
 	for i, n := range c.nodes {
@@ -170,14 +171,13 @@ func (c *choice) masks(k int, l cluster.Locality, offer offer) []cluster.Mask {
 	return out
 }
 
-// sameOffer reports whether two nodes have the same sets of free GPUs.
+// sameMasks reports whether two nodes have the same sets of free GPUs.
 func sameOffer(a, b *cluster.Node, k int, l cluster.Locality) bool {
 	return a.Free() == b.Free() && a.Faults() == 0 && b.Faults() == 0 && slices.Equal(a.Groups(l, k), b.Groups(l, k))
 }
 
-// masksOf lists sets of k free GPUs of a node, best first: from the piece
-// with the least room, aligned blocks before others; where GPUs of the node had
-// faults, first those with the fewest.
+// preferredMasks returns sets of k free GPUs on a node, best first. Sets with fewer faults come first, then sets from
+// the group with the fewest free GPUs, and within a group, aligned blocks.
 func masksOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	for _, piece := range pieces(n, k, l) {
@@ -194,7 +194,7 @@ func masksOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	return out
 }
 
-// subsetsOf lists all sets of k free GPUs of a node, up to maxMasks.
+// allMasks returns all sets of k free GPUs on a node, up to maxMasks.
 func subsetsOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	var grow func(chosen, rest cluster.Mask, missing int)
@@ -214,8 +214,8 @@ func subsetsOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	return out
 }
 
-// pieces lists the parts of a node's free GPUs from which k may be taken. Those in the
-// island with the least room come first, and then the smallest.
+// freeGroups returns the free GPUs of each locality group that has at least k. Groups in the island with the fewest
+// free GPUs come first, and then the smallest.
 func pieces(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	for _, group := range n.Groups(l, k) {
@@ -229,7 +229,7 @@ func pieces(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	return out
 }
 
-// freeAround counts the free GPUs of the islands that a piece touches.
+// freeInIslands counts the free GPUs of the NVLink islands that a set of GPUs touches.
 func freeAround(n *cluster.Node, piece cluster.Mask) (free int) {
 	for _, island := range n.Islands() {
 		if island&piece != 0 {
@@ -249,9 +249,8 @@ func keepIf(nodes []*cluster.Node, keep func(*cluster.Node) bool) []*cluster.Nod
 	return out
 }
 
-// spread says how compact a choice of nodes is: first the leaves that it
-// touches, then the GPUs free on its nodes, then the faults of those that are
-// taken.
+// spread measures how compact a set of nodes is. Lower is better: first the leaves that it spans, then the free GPUs
+// on its nodes, then the faults of the chosen GPUs.
 type spread struct{ leaves, free, faults int }
 
 func compactness(nodes []*cluster.Node, taken cluster.Mask) spread {
@@ -279,10 +278,9 @@ func leafOf(n *cluster.Node) string {
 	return n.Domains[len(n.Domains)-1]
 }
 
-// pick chooses want of the nodes that fit, all inside d: from the fewest
-// sub-domains, those that leave the least over, and in the narrowest domain
-// the nodes with the fewest free GPUs, then with the fewest faults, then those that
-// are ready for it. The result is in rank order.
+// pick chooses want nodes from fit, which are all in d, and returns them in rank order. It uses as few sub-domains as
+// possible, and leaves the fewest nodes unused in them. Within a leaf it prefers the fewest free GPUs, then the
+// fewest faults, then nodes for which ready is true.
 func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.Node) bool) []*cluster.Node {
 	if len(d.Children()) == 0 {
 		chosen := slices.Clone(fit)
@@ -305,13 +303,13 @@ func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.
 	return out
 }
 
-// part is a sub-domain with those of its nodes that fit.
+// part is a sub-domain with its candidate nodes.
 type part struct {
 	domain *cluster.Domain
 	nodes  []*cluster.Node
 }
 
-// split sorts nodes of d, which come in the order of its sub-domains, by these.
+// split groups nodes of d, which must be in topology order, by sub-domain.
 func split(d *cluster.Domain, fit []*cluster.Node) []part {
 	var out []part
 	for _, k := range d.Children() {
@@ -327,9 +325,8 @@ func split(d *cluster.Domain, fit []*cluster.Node) []part {
 	return out
 }
 
-// fewest chooses as few parts as hold want nodes, and among so few, those that
-// leave the least over; of parts of one size the earlier ones. The result keeps
-// the order of parts.
+// fewestParts chooses the fewest parts that together have want nodes. Among such sets it minimizes the unused nodes,
+// and prefers earlier parts of equal size. The result keeps the order of parts.
 func fewest(parts []part, want int) []part {
 	groups := bySize(parts)
 	n, most := 0, 0
@@ -346,7 +343,7 @@ func fewest(parts []part, want int) []part {
 	return chosen
 }
 
-// bySize groups parts with equally many nodes, the largest first.
+// bySize groups the parts by their number of nodes, largest first.
 func bySize(parts []part) [][]part {
 	sorted := slices.Clone(parts)
 	slices.SortStableFunc(sorted, func(a, b part) int { return cmp.Compare(len(b.nodes), len(a.nodes)) })
@@ -360,8 +357,8 @@ func bySize(parts []part) [][]part {
 	return out
 }
 
-// exactly chooses n parts with the least sum of nodes that is at least want; it
-// is told that a sum of most can be had.
+// smallestSum chooses n parts whose total number of nodes is the smallest that is at least want. The caller
+// guarantees that a total of limit is reachable.
 func exactly(groups [][]part, n, want, most int) []part {
 	can := sums(groups, n)
 	for want < most && can[0][n].Bit(want) == 0 {
@@ -382,8 +379,7 @@ func exactly(groups [][]part, n, want, most int) []part {
 	return chosen
 }
 
-// sums tells what can be had: bit s of sums[i][c] is set if c parts of the
-// groups from i on have s nodes together.
+// reachableSums returns a subset-sum table. Bit s of table[i][c] is set if c parts from groups[i:] have s nodes in total.
 func sums(groups [][]part, n int) [][]big.Int {
 	can := make([][]big.Int, len(groups)+1)
 	var shifted big.Int

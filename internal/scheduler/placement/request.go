@@ -9,15 +9,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Request is what placement needs to know of a gang. Members that share a node count as one here.
+// Request holds a gang's placement requirements. Members that share a node count as one member here.
 type Request struct {
 	Members   int
 	PerNode   int
 	Spare     int    // GPUs of the last node that the gang does not take
 	GPU       string // empty for any one model
 	MemoryMiB int
-	Need      gang.Need // of each member, beside GPUs
-	Require   int       // level within one domain of which all must lie; -1: the cluster
+	Need      gang.Need // the CPU and memory of each member
+	Require   int       // all members must be in one domain of this level; -1 is the cluster
 	Narrowest int       // the level at which the search begins
 	Warm      string    // a model that all members must find in memory
 	Parked    bool      // with Warm: members may also find it parked in host RAM
@@ -25,27 +25,26 @@ type Request struct {
 	Within    cluster.Subsets // unlike Avoid, never relaxed
 	// Home, unless empty, lists the sorted IDs of exactly the nodes that the gang must take.
 	Home []string
-	// Segment is a number of members that share a domain of the narrowest level;
-	// 0 for none. noSpot keeps off nodes that may be taken away.
+	// Segment is the number of members that must share a leaf, or 0. NoSpot excludes spot nodes.
 	Segment int
 	NoSpot  bool
-	// Missing is a level that is required and that the cluster no longer has.
+	// Missing names a required level that the cluster no longer has.
 	Missing string
 }
 
-// Result is where a gang could start now.
+// Result is a placement on which a gang could start now.
 type Result struct {
 	Members gang.Placement
 	Size    Size
-	GPU     string // model
-	Warm    bool   // all members are
-	End     int64  // when it should be over
+	GPU     string // the GPU model
+	Warm    bool   // all members are on warm lanes
+	End     int64  // the expected end, in Unix nanoseconds
 }
 
-// Timing tells how long a gang takes on a candidate placement.
+// Timing holds the inputs for computing how long a gang takes on a candidate placement.
 type Timing struct {
 	Now   time.Time
-	Model string // whose weights it needs
+	Model string // the lane key of the gang's weights
 	// Load is the startup time on cold GPUs. A checkpoint restore runs in parallel.
 	Load, Restore time.Duration
 	// Wake replaces Load on lanes that have the model parked.
@@ -55,8 +54,7 @@ type Timing struct {
 	Speed map[string]float64 // by GPU model; 1 if absent
 }
 
-// Size is one that a gang can run at: what placement needs to know of it, and
-// its run time, as a multiple of that at the preferred size.
+// Size is one of the sizes at which a gang can run. Slower is its run time as a multiple of the run time at the preferred size.
 type Size struct {
 	Request
 	Slower float64
@@ -67,29 +65,29 @@ func (r *Request) Lanes() cluster.Lanes {
 	return cluster.Lanes{Pool: cluster.Pool{Model: r.Warm, Width: r.PerNode}, OrParked: r.Parked}
 }
 
-// anywhere is the request without anything that is to be avoided.
+// withoutAvoid returns the request with an empty Avoid list.
 func (r Request) anywhere() Request {
 	r.Avoid = nil
 	return r
 }
 
-// Grown is the request without the restrictions that a transfer of files lifts: its home, and the
-// node sets that grow on demand.
+// AfterTransfers returns the request without the restrictions that a file transfer would lift: its home, and the node
+// sets that grow on demand.
 func (r Request) Grown() Request {
 	r.Home = nil
 	r.Within = r.Within.Fixed()
 	return r
 }
 
-// unrestricted is the request without its node sets and its home.
+// unrestricted returns the request without its node sets and its home.
 func (r Request) unrestricted() Request {
 	r.Within = nil
 	r.Home = nil
 	return r
 }
 
-// Allows reports whether a node is in the request's node sets and its home. A size with another
-// number of nodes than its home has no node.
+// Allows reports whether a node is in the request's node sets and its home. No node is allowed if the home has a
+// different number of nodes than the request.
 func (r *Request) Allows(n *cluster.Node) bool {
 	if len(r.Home) == 0 {
 		return r.Within.Has(n)
@@ -98,16 +96,15 @@ func (r *Request) Allows(n *cluster.Node) bool {
 	return listed && len(r.Home) == r.Members && r.Within.Has(n)
 }
 
-// Accepts reports whether the request may have members on a node, however many
-// GPUs the view shows there.
+// Accepts reports whether a node meets the request's constraints in a view, regardless of its number of GPUs.
 func (r Request) Accepts(n *cluster.Node, v cluster.View) bool { return r.accepts(n, v) }
 
-// accepts saves loops a copy of the request for each node.
+// accepts is Accepts with a pointer receiver, so that loops do not copy the request for each node.
 func (r *Request) accepts(n *cluster.Node, v cluster.View) bool {
 	return r.Allows(n) && n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasFreeLane(r.Lanes()))
 }
 
-// Startup is the time from a start to the first step.
+// Startup returns the time from a start to the first step.
 func (t Timing) Startup(warm bool) time.Duration {
 	if warm {
 		return t.Restore
@@ -115,7 +112,7 @@ func (t Timing) Startup(warm bool) time.Duration {
 	return max(t.Load, t.Restore)
 }
 
-// StartupOn is the longest time from a start to the first step on the lanes that a request allows.
+// StartupOn returns the longest time from a start to the first step on the lanes that a request allows.
 func (t Timing) StartupOn(r *Request) time.Duration {
 	if r.Parked {
 		return max(t.Wake, t.Restore)
@@ -123,12 +120,12 @@ func (t Timing) StartupOn(r *Request) time.Duration {
 	return t.Startup(r.Warm != "")
 }
 
-// RunTime is the run time at a size on a GPU model, excluding startup.
+// RunTime returns the run time at a size on a GPU model, excluding startup.
 func (t Timing) RunTime(z Size, gpu string) time.Duration {
 	return time.Duration(math.Ceil(float64(t.Work) * z.Slower / gang.GPUSpeed(t.Speed, gpu)))
 }
 
-// warmModel is the model if a warm start saves time, and otherwise empty.
+// warmModel returns the model if a warm start saves time, and otherwise "".
 func (t Timing) warmModel() string {
 	if t.Load > 0 {
 		return t.Model
@@ -136,6 +133,8 @@ func (t Timing) warmModel() string {
 	return ""
 }
 
-// GPUs is the number that the gang takes, and Footprint the number that must be free for it to start.
-func (r *Request) GPUs() int      { return r.Footprint() - r.Spare }
+// GPUs returns the number of GPUs that the gang takes.
+func (r *Request) GPUs() int { return r.Footprint() - r.Spare }
+
+// Footprint returns the number of GPUs that must be free for the gang to start, including Spare.
 func (r *Request) Footprint() int { return r.Members * r.PerNode }

@@ -8,10 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Place finds the placement of a whole gang at one size: on the narrowest level
-// with a domain that suffices, where it ends first; of such domains the one with
-// the least room, in it the fewest sub-domains and the fullest nodes. A better
-// aim goes before less room, and never before an earlier end.
+// Place returns the placement of a whole gang at one size, or nil if it does not fit. It uses the narrowest level
+// that has a sufficient domain. Among that level's domains it prefers the earliest end, then the best layout, then
+// the fewest free GPUs. Within the domain it prefers the fewest sub-domains and the fullest nodes.
 func (pl *Placer) Place(t Timing, z Size) *Result {
 	if z.PerNode == 0 || z.Missing != "" || !pl.HasNodes(&z.Request) {
 		return nil
@@ -80,7 +79,7 @@ func (pl *Placer) placeSingle(t *Timing, z *Size) *Result {
 	return best.result(t, z, gang.Placement{{Node: n.ID, GPUs: gpus.Indexes()}})
 }
 
-// bestNode replaces best with the best node for a choice, if that is better.
+// bestNode replaces best if the best node for choice c is better.
 func (pl *Placer) bestNode(best *choice, r Request, c choice) {
 	if best.node != nil && c.opened > best.opened {
 		return
@@ -135,11 +134,11 @@ type choice struct {
 	domain *cluster.Domain
 	first  int // the index of the node, or of the domain's first one
 	model  string
-	warm   string // the model that all its members find in memory
-	parked bool   // they may find it in host RAM
-	runner string // the model of which some may find a runner that is up; "" where that saves nothing
+	warm   string // the model that all members find loaded, or empty
+	parked bool   // members may also find that model in host RAM
+	runner string // the model whose open lanes some members may reuse; empty if that saves no time
 	end    int64
-	opened int64 // the end, if all lanes were open
+	opened int64 // the end, excluding the time to open lanes
 	// nodes caches the domain's nodes that can each take a member.
 	nodes []*cluster.Node
 
@@ -149,8 +148,8 @@ type choice struct {
 	locality     cluster.Locality
 }
 
-// newChoice returns a choice without a domain. Opening a lane is too quick to be worth
-// fragmenting a domain, so it is left out of the end that choices are compared by.
+// newChoice returns a choice without a domain. Opening a lane is too quick to justify fragmenting a domain, so
+// choices are compared by their end without it.
 func (pl *Placer) newChoice(t *Timing, z *Size, model, warm string) choice {
 	start := t.Startup(warm != "")
 	left := t.RunTime(*z, model)
@@ -166,12 +165,12 @@ func (pl *Placer) newChoice(t *Timing, z *Size, model, warm string) choice {
 	return c
 }
 
-// selection selects the choice's warm lanes of k GPUs.
+// selection returns the selector for the choice's warm lanes of k GPUs.
 func (c *choice) selection(k int) cluster.Lanes {
 	return cluster.Lanes{Pool: cluster.Pool{Model: c.warm, Width: k}, OrParked: c.parked}
 }
 
-// result returns nil for a nil choice.
+// result converts a choice and its placement to a Result. It returns nil for a nil choice.
 func (c *choice) result(t *Timing, z *Size, p gang.Placement) *Result {
 	if c == nil {
 		return nil
@@ -197,8 +196,8 @@ func (pl *Placer) compare(a, b *choice) int {
 	return cmp.Compare(a.warm, b.warm) // on one node, a warm lane that saves nothing comes second
 }
 
-// compareFit prefers fewer free GPUs on the node, then in the enclosing domains from the
-// narrowest up, then fewer faults, then runners that are up.
+// compareFit prefers fewer free GPUs on the node, then in the enclosing domains from the narrowest up, then fewer
+// faults, then open lanes.
 func (c *choice) compareFit(b *choice) int {
 	if c.free != b.free {
 		return c.free - b.free

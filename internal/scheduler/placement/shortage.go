@@ -8,17 +8,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Shortage is what keeps a request from being placed now.
+// Shortage describes why a request cannot be placed now.
 type Shortage struct {
 	Code gang.Code
 	Match
 }
 
-// Match is the domain that comes nearest to having room for a request.
+// Match is the domain that comes closest to fitting a request.
 type Match struct {
 	Domain *cluster.Domain
 	Model  string
-	Nodes  int // with enough free GPUs there
+	Nodes  int // the domain's nodes that have enough free GPUs
 }
 
 // WaitCode returns why a request does not fit.
@@ -27,16 +27,16 @@ func (pl *Placer) WaitCode(r Request) gang.Code {
 	return pl.lacks(&r)
 }
 
-// Diagnose is WaitCode with the domain that comes nearest to having room.
+// Diagnose returns the WaitCode and the domain that comes closest to fitting the request.
 func (pl *Placer) Diagnose(r Request) Shortage {
 	r = pl.Relax(r)
 	return Shortage{pl.lacks(&r), pl.nearest(r)}
 }
 
-// lacks finds what a request has too little of.
+// shortageCode returns the wait code for the resource that a request lacks.
 func (pl *Placer) lacks(r *Request) gang.Code {
 	switch {
-	case r.PerNode == 0: // no node was ever seen that could tell
+	case r.PerNode == 0: // the member size is unknown until a node reports
 		return gang.CodeCapacity
 	case r.Missing != "":
 		return gang.CodeTopology
@@ -107,7 +107,7 @@ func (pl *Placer) hasGPUs(r *Request, level int) bool {
 	return false
 }
 
-// suitable counts a domain's free GPUs on nodes that a request accepts. It may stop at a limit.
+// countSuitable counts a domain's free GPUs on nodes that a request accepts. It may stop once it reaches limit.
 func (pl *Placer) suitable(d *cluster.Domain, r *Request, model string, limit int) int {
 	anywhere := *r
 	anywhere.PerNode = 1
@@ -123,8 +123,8 @@ func (pl *Placer) suitable(d *cluster.Domain, r *Request, model string, limit in
 	return gpus
 }
 
-// nearest finds the domain that comes nearest to having room, of the models that
-// could hold the request: others have nothing that it waits for.
+// nearest returns the domain that comes closest to fitting a request. It considers only the GPU models that could run
+// the request.
 func (pl *Placer) nearest(r Request) Match {
 	root := pl.cluster.Root()
 	best := Match{Domain: root, Model: r.GPU, Nodes: -1}
@@ -142,8 +142,7 @@ func (pl *Placer) nearest(r Request) Match {
 	return best
 }
 
-// holders lists the models that could hold a request: with what is in order now,
-// or else with all that there is.
+// capableModels returns the GPU models that could run a request on the usable nodes or, failing that, on all nodes.
 func (pl *Placer) holders(r Request) []string {
 	r = r.anywhere()
 	models := pl.ModelsFor(r)
@@ -155,11 +154,10 @@ func (pl *Placer) holders(r Request) []string {
 			return could
 		}
 	}
-	return models // of nodes that are gone
+	return models // the nodes that could run it are gone
 }
 
-// LacksRoom reports whether a node has GPUs for a member of a request, and not
-// the CPU and memory.
+// LacksResources reports whether a node has enough free GPUs for a member, but not enough CPU or memory.
 func LacksRoom(n *cluster.Node, r Request) bool {
 	return n.Free().Count() >= r.PerNode && !n.Fits(cluster.Free, r.Need)
 }

@@ -10,40 +10,37 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// Bound bounds what preemption could do: the GPUs that nodes would have if
-// all that may be stopped were gone, and how many nodes of each domain would have
-// so many. What is decided after it was found only makes that less: what starts
-// takes what was free, and who is told to stop is no candidate any more.
+// Bound is an upper bound on what preemption can free. It holds the GPUs that each node would have if all candidates
+// were stopped, and counts the nodes of each domain by that number. It stays valid for a whole decision, because
+// starts use up free GPUs and stops remove candidates.
 type Bound struct {
 	free  []cluster.Mask
-	at    []int // the place of a node's narrowest domain in its tree
+	at    []int // by node: the index of its leaf in its tree, or -1
 	trees []tree
-	// claims of the round are taken off, touched are the timelines that they are on.
+	// The counts exclude the first applied reservations of this calendar generation. touched lists their timelines.
 	round   uint64
 	claims  int
 	touched []*reservation.Timeline
-	counted []int // the GPUs with which a node is counted
+	counted []int // by node: the number of GPUs under which it is counted
 }
 
-// tree is the domains that have nodes of one GPU model.
+// tree holds the domains that have nodes of one GPU model.
 type tree struct {
 	model string
-	// levels[level+1] are those of a level, in their order; -1 is the cluster.
+	// levels[level+1] lists the domains of a level in topology order. Level -1 is the cluster.
 	levels [][]branch
-	// most[level+1][k] is the largest number of nodes with k GPUs in any domain of
-	// a level, whatever is claimed.
+	// maxNodes[level+1][k] is the largest number of nodes with k GPUs in any domain of a level, ignoring reservations.
 	most [][]int
 }
 
-// branch is a domain with those of its nodes that would have so many GPUs or more.
+// branch is a domain in a tree. atLeast[k] counts its nodes that would have at least k GPUs.
 type branch struct {
 	domain *cluster.Domain
-	up     int // its place among those of the level above
+	up     int // the index of its parent in the level above
 	with   []int
 }
 
-// MayFree reports whether the end of all that may be stopped for a tier could
-// make room for a gang, if nobody had a reservation on it.
+// MayFree reports whether stopping all candidates could free enough GPUs for a size, ignoring reservations.
 func (p *Bound) MayFree(z placement.Size) bool {
 	return slices.ContainsFunc(p.trees, func(tr tree) bool {
 		most := tr.most[z.Require+1]
@@ -51,8 +48,8 @@ func (p *Bound) MayFree(z placement.Size) bool {
 	})
 }
 
-// Clearable lists the domains of a model in which a gang could have room beside
-// what is claimed: in no other are victims worth a search.
+// Clearable returns the domains of a GPU model in which stopping candidates could free enough unreserved GPUs for a
+// size. No other domain is worth a victim search.
 func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*cluster.Domain {
 	sel.takeOff(p)
 	var out []*cluster.Domain
@@ -69,7 +66,7 @@ func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*clus
 	return out
 }
 
-// ComputeBound makes a potential anew, in what the last one used.
+// ComputeBound recomputes p from the holdings of all candidates, reusing its memory.
 func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
 	p.round = sel.calendar.Generation()
 	p.claims = 0
@@ -81,7 +78,7 @@ func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
 	clear(p.free)
 	clear(p.counted)
 	for i := range p.at {
-		p.at[i] = -1 // where nothing may run it is in no tree
+		p.at[i] = -1 // a node without usable GPUs may be in no tree
 	}
 	for s := range all {
 		p.free[s.Node.Index()] |= s.GPUs
@@ -102,8 +99,7 @@ func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
 	}
 }
 
-// count counts the nodes of a domain, and of those in it, by the GPUs that they
-// would have.
+// count adds a domain and its sub-domains to a tree, counting their nodes by the GPUs that they would have.
 func (p *Bound) count(tr *tree, d *cluster.Domain, level, up int) {
 	if d.NodesWith(cluster.Usable, tr.model, 1) == 0 {
 		return
@@ -135,12 +131,12 @@ func (p *Bound) count(tr *tree, d *cluster.Domain, level, up int) {
 	}
 }
 
-// add adds a branch, with counts of nothing that it returns.
+// add appends a branch to a level, and returns its zeroed counts.
 func (tr *tree) add(level int, b branch) []int {
 	list := tr.levels[level]
 	n := len(tr.most[level])
 	if len(list) < cap(list) {
-		b.with = list[:len(list)+1][len(list)].with[:0] // of the last potential
+		b.with = list[:len(list)+1][len(list)].with[:0] // reuse the memory of the previous bound
 	}
 	b.with = slices.Grow(b.with, n)[:n]
 	clear(b.with)
@@ -148,9 +144,9 @@ func (tr *tree) add(level int, b branch) []int {
 	return b.with
 }
 
-// takeOff takes off what is claimed since, and puts back what no longer is.
+// applyReservations subtracts the reservations added since the last call, and restores those that were dropped.
 func (sel *Selector) takeOff(p *Bound) {
-	if p.round != sel.calendar.Generation() { // all were dropped, and some may have come again
+	if p.round != sel.calendar.Generation() { // all reservations were dropped, and some may have been added again
 		for _, b := range p.touched {
 			p.recount(b, sel.calendar.Binding(0))
 		}
@@ -167,7 +163,7 @@ func (sel *Selector) takeOff(p *Bound) {
 	p.claims = len(sel.calendar.All())
 }
 
-// recount counts a node with what it would have beside what is claimed.
+// recount updates a node's count to exclude its reserved GPUs.
 func (p *Bound) recount(b *reservation.Timeline, binding int64) {
 	i := b.Node.Index()
 	if p.at[i] < 0 {
@@ -186,7 +182,7 @@ func (p *Bound) recount(b *reservation.Timeline, binding int64) {
 	}
 }
 
-// move counts a node that has another number of GPUs than before in its domains.
+// move updates the counts of a leaf and its ancestors after a node's GPUs change from before to after.
 func (tr *tree) move(at, before, after int) {
 	for _, list := range slices.Backward(tr.levels) {
 		for k := before; k > after; k-- {

@@ -11,32 +11,30 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// search looks for victims within one domain.
+// search finds victims within one domain.
 type search struct {
 	sel  *Selector
-	want int // members
-	k    int // GPUs of each
-	// segment is how many members must have room in one leaf; 0 where that is not
-	// asked for. The hosts are in the order of their leaves then.
+	want int // the number of members
+	k    int // GPUs per member
+	// segment is the number of members that must share a leaf, or 0. If it is set, hosts is sorted by leaf.
 	segment int
 	need    gang.Need
-	// scarce: something else than GPUs may be short.
+	// resourceLimited is set if CPU or memory may run out before GPUs.
 	scarce bool
 	hosts  []*host
-	// room counts the hosts that have room for a member as they are, with nobody
-	// to leave; crowded are the others.
+	// fitting counts the hosts that fit a member without any preemption. crowded lists the others.
 	room    int
 	crowded []*host
 	cands   []Candidate
-	// at lists, for each candidate, where its end frees something.
+	// hostsOf lists, for each candidate, the hosts on which it holds resources.
 	at   [][]*host
-	gone []bool // of the candidates, those that are chosen
-	// spent is what the chosen candidates have drawn.
+	gone []bool // by candidate: whether it is a victim
+	// spent is the amount that the chosen candidates have drawn from each budget.
 	spent map[*Budget]float64
-	// binding is the time before which reserved GPUs are of no use.
+	// binding is the cutoff for reservations: GPUs that are reserved before it cannot be used.
 	binding int64
-	// all, where and occupants are what hosts, at and on are parts of; byNode has the
-	// hosts by the index of their nodes, first to last, while they are found.
+	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.on. While the hosts are
+	// being collected, byNode holds them by node index, in the range from first to last.
 	all         []host
 	where       []*host
 	occupants   []occupant
@@ -44,34 +42,34 @@ type search struct {
 	first, last int
 }
 
-// host is a node with what is free on it, or would be.
+// host is a node with its free resources.
 type host struct {
 	node *cluster.Node
 	free cluster.Mask
 	left cluster.Room
-	// on are the candidates that hold something here, cheapest first.
+	// on lists the candidates that hold resources on the node, cheapest first.
 	on        []occupant
-	occupants int // how many they will be, at most
-	// price is the loss for which a member would have room here beside those that
-	// are gone; infinite where it would not. taken is for one that will have it.
+	occupants int // an upper bound on the length of on
+	// price is the additional loss needed to fit a member here, given the victims chosen so far. It is infinite if no
+	// member can fit. taken is set once the host is assigned a member.
 	price float64
 	taken bool
 }
 
-// occupant is what the end of a candidate frees on a node.
+// occupant is the resources that a candidate holds on one node.
 type occupant struct {
 	cand int
 	gpus cluster.Mask
 	need gang.Need
 }
 
-// vacancy is what a host would have.
+// vacancy is the resources that would be free on a host.
 type vacancy struct {
 	free cluster.Mask
 	left cluster.Room
 }
 
-// with is a vacancy of a host once an occupant is gone.
+// with returns v plus the resources of an occupant.
 func (y *host) with(v vacancy, g occupant) vacancy {
 	v.free |= g.gpus
 	if g.need != (gang.Need{}) {
@@ -80,14 +78,14 @@ func (y *host) with(v vacancy, g occupant) vacancy {
 	return v
 }
 
-// suffices reports whether a vacancy of a host has room for a member.
+// suffices reports whether a vacancy on a host fits a member.
 func (s *search) suffices(y *host, v vacancy) bool {
 	return v.free.Count() >= s.k && (!s.scarce || y.node.Holds(v.left, s.need))
 }
 
-// newSearch begins with the nodes that have room, and those where somebody may
-// leave; what one candidate leaves comes in a row. Nodes that will be out of use
-// before an end would not do. It ends the last search.
+// newSearch starts a search over the nodes that fit a member already and the nodes that have candidates. The entries
+// of each candidate in from must be adjacent. Nodes with a maintenance window before the preemptor's end are skipped.
+// newSearch invalidates the previous search.
 func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
 	s := &sel.search
 	z := q.Size
@@ -125,10 +123,10 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	return s
 }
 
-// begin drops what was found, and makes room for so many hosts on so many nodes.
+// reset clears the search, and sizes its buffers for the given numbers of hosts and nodes.
 func (s *search) begin(hosts, nodes int) {
 	s.all = slices.Grow(s.all[:0], hosts)
-	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // nil, each of them
+	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // all entries are nil
 	s.hosts = s.hosts[:0]
 	s.crowded = s.crowded[:0]
 	s.room = 0
@@ -141,7 +139,7 @@ func (s *search) begin(hosts, nodes int) {
 	clear(s.spent)
 }
 
-// hostOf finds or makes the host of a node.
+// hostOf returns the host of a node, and creates it if necessary.
 func (s *search) hostOf(n *cluster.Node) *host {
 	i := n.Index()
 	if s.byNode[i] == nil {
@@ -153,7 +151,7 @@ func (s *search) hostOf(n *cluster.Node) *host {
 	return s.byNode[i]
 }
 
-// addCandidates notes the candidates, and what each has on which host.
+// addCandidates records the candidates and their resources on each host.
 func (s *search) addCandidates(from []leaving) {
 	s.where = slices.Grow(s.where, len(from))
 	s.occupants = slices.Grow(s.occupants[:0], len(from))
@@ -171,7 +169,7 @@ func (s *search) addCandidates(from []leaving) {
 			s.occupants = s.occupants[:at+y.occupants]
 			y.on = s.occupants[at:at]
 		}
-		if last := len(y.on) - 1; last >= 0 && y.on[last].cand == c { // two members of it are here
+		if last := len(y.on) - 1; last >= 0 && y.on[last].cand == c { // the candidate has two members on this node
 			y.on[last].gpus |= l.gpus
 			y.on[last].need = y.on[last].need.Plus(l.seat.Need)
 			continue
@@ -182,7 +180,7 @@ func (s *search) addCandidates(from []leaving) {
 	}
 }
 
-// line puts the hosts in the order of their nodes, and parts those that have room.
+// collectHosts lists the hosts in node order, and separates the crowded hosts from those that already fit a member.
 func (s *search) line() {
 	for i := s.first; i <= s.last; i++ {
 		y := s.byNode[i]
@@ -199,7 +197,8 @@ func (s *search) line() {
 	}
 }
 
-// victims is the cheapest set that frees enough, if it is better than another.
+// victims returns the cheapest set of candidates that frees enough resources, or nil. It may skip sets that are no
+// better than incumbent.
 func (s *search) victims(than *victimSet) *victimSet {
 	if !s.enoughFrom(0) {
 		return nil
@@ -211,7 +210,7 @@ func (s *search) victims(than *victimSet) *victimSet {
 	return s.oneByOne()
 }
 
-// enoughFrom reports whether there might be room for all members if the candidates from an index on went too.
+// enoughFrom reports whether all members might fit if the candidates from index first on were stopped too.
 func (s *search) enoughFrom(first int) bool {
 	for c := first; c < len(s.gone); c++ {
 		s.gone[c] = s.may(c)
@@ -221,8 +220,7 @@ func (s *search) enoughFrom(first int) bool {
 	return enough
 }
 
-// enough reports whether there is room for all members once those are gone who
-// are chosen.
+// enough reports whether all members fit once the chosen candidates are stopped.
 func (s *search) enough() bool {
 	if s.segment > 0 {
 		return s.inSegments() >= s.want
@@ -239,7 +237,7 @@ func (s *search) enough() bool {
 	return n >= s.want
 }
 
-// inSegments counts the members that would have room, in whole segments.
+// inSegments counts the members that would fit, in whole segments.
 func (s *search) inSegments() int {
 	n := 0
 	for leaf := range s.leaves() {
@@ -252,7 +250,7 @@ func (s *search) inSegments() int {
 	return n
 }
 
-// leaves parts the hosts by their leaves.
+// leaves yields the hosts of each leaf.
 func (s *search) leaves() iter.Seq[[]*host] {
 	return func(yield func([]*host) bool) {
 		for rest := s.hosts; len(rest) > 0; {
@@ -268,7 +266,7 @@ func (s *search) leaves() iter.Seq[[]*host] {
 	}
 }
 
-// vacant is what a host has once those are gone who are chosen.
+// vacant returns a host's free resources once the chosen candidates are stopped.
 func (s *search) vacant(y *host) vacancy {
 	v := vacancy{y.free, y.left}
 	for _, g := range y.on {
@@ -279,12 +277,12 @@ func (s *search) vacant(y *host) vacancy {
 	return v
 }
 
-// may reports whether a candidate's budgets allow it to be stopped too.
+// affordable reports whether a candidate's budgets allow it to be stopped too.
 func (s *search) may(c int) bool {
 	return !slices.ContainsFunc(s.cands[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.Needs })
 }
 
-// choose has a candidate go, or stay after all.
+// choose adds a candidate to the victims or removes it, and updates the budgets.
 func (s *search) choose(c int, gone bool) {
 	s.gone[c] = gone
 	for _, d := range s.cands[c].Draws {
@@ -292,7 +290,7 @@ func (s *search) choose(c int, gone bool) {
 	}
 }
 
-// exact weighs every set of candidates.
+// exact searches all sets of candidates. It returns nil unless it finds a set that is better than incumbent.
 func (s *search) exact(than *victimSet) *victimSet {
 	best := than
 	var try func(i int, loss float64)
@@ -328,9 +326,8 @@ func (s *search) exact(than *victimSet) *victimSet {
 	return best
 }
 
-// oneByOne takes the cheapest nodes one after another; a gang that is stopped for
-// one is free of charge on the others. Who is not needed is spared in the end,
-// the dearest first.
+// greedy takes the cheapest nodes one at a time. A victim chosen for one node costs nothing on the others. Finally it
+// drops the unnecessary victims, the most expensive first.
 func (s *search) oneByOne() *victimSet {
 	for _, y := range s.hosts {
 		y.price = s.priceOf(y)
@@ -347,8 +344,8 @@ func (s *search) oneByOne() *victimSet {
 	return s.spare()
 }
 
-// take clears hosts, all of them or none: a tenant may have too little to give back for
-// a whole segment. The host that this shows at is not looked at again.
+// take chooses victims for all of the hosts or for none, because a budget may not cover a whole segment. It reports
+// whether it succeeded. The host on which it failed is not considered again.
 func (s *search) take(hosts []*host) bool {
 	var before []bool
 	if len(hosts) > 1 {
@@ -369,7 +366,7 @@ func (s *search) take(hosts []*host) bool {
 	return true
 }
 
-// restore has those stay after all who were not chosen before.
+// restore removes the victims that were chosen since before was copied.
 func (s *search) restore(before []bool) {
 	var stay []int
 	for c, gone := range s.gone {
@@ -385,8 +382,7 @@ func (s *search) restore(before []bool) {
 	}
 }
 
-// next is the cheapest host, or those of the cheapest segment; nil where there is
-// none.
+// next returns the cheapest host or the hosts of the cheapest segment, or nil if there is none.
 func (s *search) next() []*host {
 	if s.segment == 0 {
 		if best := s.cheapest(); best != nil {
@@ -415,8 +411,7 @@ func (s *search) next() []*host {
 	return best
 }
 
-// cheapest is the host with the least price of those that are not taken; nil
-// where there is none.
+// cheapest returns the cheapest host that is not taken, or nil if there is none.
 func (s *search) cheapest() *host {
 	for {
 		var best *host
@@ -431,12 +426,11 @@ func (s *search) cheapest() *host {
 		if best == nil || s.priceOf(best) <= best.price {
 			return best
 		}
-		best.price = s.priceOf(best) // a tenant has nothing more to give back
+		best.price = s.priceOf(best) // the price was stale, because a budget has run out
 	}
 }
 
-// priceOf is the least loss for which a host has room, beside those that are gone
-// already.
+// priceOf returns the additional loss needed to fit a member on a host, given the victims chosen so far.
 func (s *search) priceOf(y *host) float64 {
 	v := s.vacant(y)
 	price := 0.0
@@ -455,7 +449,7 @@ func (s *search) priceOf(y *host) float64 {
 	return math.Inf(1)
 }
 
-// clear has those of a host go for whom that price is paid.
+// clear chooses the victims that priceOf counted for a host.
 func (s *search) clear(y *host) {
 	v := s.vacant(y)
 	for _, g := range y.on {
@@ -473,6 +467,7 @@ func (s *search) clear(y *host) {
 	}
 }
 
+// dropUnneeded removes the victims that the members do not need, the most expensive first, and returns the rest.
 func (s *search) spare() *victimSet {
 	room := s.room
 	for _, y := range s.crowded {
@@ -493,8 +488,8 @@ func (s *search) spare() *victimSet {
 	return v
 }
 
-// spareOne has a candidate stay if there is still room for all members then. So
-// many hosts have room; it returns how many do after it.
+// dropIfUnneeded removes victim i if all members still fit without it. fitting is the number of hosts that fit a
+// member, and the result is the updated number.
 func (s *search) spareOne(i, room int) int {
 	if s.segment > 0 {
 		s.gone[i] = false

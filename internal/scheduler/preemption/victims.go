@@ -11,12 +11,10 @@ import (
 )
 
 const (
-	// maxExact is the number of candidates of a domain up to which every set of
-	// victims is weighed. Beyond it the cheapest nodes are taken one by one, and
-	// what is not needed is spared again.
+	// maxExact is the largest number of candidates in a domain for which all victim sets are searched. With more
+	// candidates the search is greedy.
 	maxExact = 12
-	// maxRepairs bounds how often a plan is made again without a victim that it
-	// turned out not to need.
+	// maxRepairs limits how often a search is repeated without a victim that was vetoed or turned out to be unnecessary.
 	maxRepairs = 8
 )
 
@@ -36,7 +34,7 @@ type Draw struct {
 	GPUs, Needs float64
 }
 
-// victimSet is a set of candidates with what it costs.
+// victimSet is a set of candidates with their total loss.
 type victimSet struct {
 	runs []Candidate
 	loss float64
@@ -48,7 +46,7 @@ type Query struct {
 	Size   placement.Size
 	// End is the latest time at which the preemptor would finish, in Unix nanoseconds.
 	End int64
-	// Yields is when it would leave its GPUs to a reservation. That is End, unless it takes them on loan.
+	// Yields is when the preemptor would give up its GPUs to a reservation. It equals End unless the GPUs are on loan.
 	Yields int64
 	// Domains lists the domains worth searching for a GPU model.
 	Domains func(model string) []*cluster.Domain
@@ -58,7 +56,7 @@ type Query struct {
 	Veto func([]Candidate, *placement.Result) Run
 }
 
-// leaving is what the end of a candidate frees on one node.
+// release is the resources that stopping a candidate frees on one node.
 type leaving struct {
 	*Candidate
 	seat *Holding
@@ -81,7 +79,7 @@ type Run interface {
 	Holding(member int) *Holding
 }
 
-// Compare prefers less loss, then the younger.
+// Compare orders candidates by loss, and then the most recently started first.
 func (c Candidate) Compare(o Candidate) int {
 	if by := cmp.Compare(c.Loss, o.Loss); by != 0 {
 		return by
@@ -91,7 +89,7 @@ func (c Candidate) Compare(o Candidate) int {
 	return cmp.Or(otherBegan.Compare(began), cmp.Compare(seq, otherSeq))
 }
 
-// better prefers less loss, then fewer, then younger victims.
+// better reports whether v has less loss than o, or else fewer victims, or else younger victims.
 func (v *victimSet) better(o *victimSet) bool {
 	if o == nil {
 		return true
@@ -99,8 +97,7 @@ func (v *victimSet) better(o *victimSet) bool {
 	return cmp.Or(cmp.Compare(v.loss, o.loss), cmp.Compare(len(v.runs), len(o.runs)), -v.age().Compare(o.age())) < 0
 }
 
-// age is when the oldest of them began: of two sets the one whose oldest is
-// younger.
+// oldestStart returns the earliest start among the victims.
 func (v *victimSet) age() time.Time {
 	var oldest time.Time
 	for _, c := range v.runs {
@@ -133,7 +130,7 @@ func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.
 	return chosen, at, sel.truncated
 }
 
-// cheapestIn looks for victims in one domain, that are better than others.
+// cheapestIn searches one domain for a victim set that is better than incumbent. It returns nil if there is none.
 func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from []leaving, than *victimSet) (*victimSet, *placement.Result) {
 	for range maxRepairs {
 		if len(from) == 0 {
@@ -157,12 +154,11 @@ func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from 
 	return nil, nil
 }
 
-// byDomain groups what the candidates would free by domain, cheapest first. It skips
-// nodes that the request cannot use, or that have maintenance before its end. The result is
-// valid until the next call.
+// byDomain groups the resources that the candidates would free by domain, cheapest first. It skips nodes that the
+// request cannot use, or that have maintenance before its end. The result is valid until the next call.
 func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, q *Query) [][]leaving {
 	nodes, _ := sel.calendar.Extent()
-	// places has each domain's position plus one, by the index of its first node.
+	// positions holds each domain's position plus one, by the index of its first node.
 	places := slices.Grow(sel.places[:0], nodes)[:nodes]
 	clear(places)
 	out := slices.Grow(sel.leaving[:0], len(domains))[:len(domains)]
@@ -198,8 +194,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 	return out
 }
 
-// verify places the gang on what the victims leave, and spares those that it
-// does not need.
+// verify places the gang on the GPUs that the victims free, and drops the victims that the placement does not need.
 func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Result) {
 	var f *placement.Result
 	for range maxRepairs {
@@ -227,7 +222,7 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 	return v, f
 }
 
-// Vacate frees, within a trial, what a run holds.
+// Vacate frees a run's resources within a trial.
 func (sel *Selector) Vacate(r Run) {
 	for member := range r.Placement() {
 		if s := r.Holding(member); s != nil {
@@ -236,8 +231,7 @@ func (sel *Selector) Vacate(r Run) {
 	}
 }
 
-// overlaps reports whether two placements share GPUs, or a node on which their
-// CPU and memory may be what is short.
+// overlaps reports whether two placements share GPUs, or share a node that may be short of CPU or memory.
 func (sel *Selector) overlaps(a, b gang.Placement) bool {
 	for _, m := range a {
 		for _, o := range b {

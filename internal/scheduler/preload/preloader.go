@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// A background load must be worth preloadGain times the model that it evicts. A lane whose
-	// load failed waits for the load time, and at least preloadRetry.
+	// A background load must be worth preloadGain times the model that it evicts. After a failed load, a lane waits
+	// for the load time, and at least preloadRetry.
 	preloadGain  = 2
 	preloadRetry = 10 * time.Second
-	// Every preloadPeriod, preloadNodes nodes are offered the best preloadModels of each family.
+	// Every preloadPeriod, a round visits preloadNodes nodes and considers the best preloadModels models of each family.
 	preloadPeriod = time.Second
 	preloadNodes  = 128
 	preloadModels = 32
@@ -47,7 +47,7 @@ func (p *Preloader) enabled() bool {
 	return p.Engine.Cluster.Parks() && !p.Omitted && !p.Engine.Config.Policy.NoWarmPools
 }
 
-// Restart has every node visited again.
+// Restart schedules another visit to every node.
 func (p *Preloader) Restart() {
 	if p.enabled() {
 		p.Sweep.Left = len(p.Engine.Cluster.Nodes())
@@ -62,15 +62,15 @@ func (p *Preloader) Next() time.Time {
 	return p.Sweep.At.Add(preloadPeriod)
 }
 
-// Note counts members of a size towards the recent demand for its pool.
+// RecordDemand adds started and queued members of a size to the recent demand for its pool.
 func (p *Preloader) Note(s *shape.Shape, z *placement.Size, started, queued int) {
 	if p.Engine.Cluster.Parks() && s.Lane != "" && !s.Warmup && z.PerNode > 0 {
 		p.Requests.Add(s.Pool(z), warmpool.Nodes{Within: z.Within.Names(), GPU: z.GPU, MemoryMiB: z.MemoryMiB}, started, queued, p.Engine.Now)
 	}
 }
 
-// value is that of a pool's last copy in host RAM, after adding some more. The wait for one of
-// n lanes falls as 1/n, so the last copy saves about 1/n² of it.
+// value returns the value of a pool's last copy in host RAM, assuming more additional copies. The wait for one of n
+// lanes falls as 1/n, so the last copy saves about 1/n² of it.
 func (p *Preloader) value(pool cluster.Pool, more int) float64 {
 	e := p.Engine
 	key := gang.LoadKeyOfLaneKey(pool.Model)
@@ -79,7 +79,7 @@ func (p *Preloader) value(pool cluster.Pool, more int) float64 {
 	return p.Requests.Demand(pool, e.Now) * saves.Seconds() / (copies * copies)
 }
 
-// Run follows the last pass, and reports whether it ordered any load.
+// Run performs a round if one is due, and reports whether it ordered any load. Call it after the last pass.
 func (p *Preloader) Run() bool {
 	e := p.Engine
 	if e.Step.GainedCapacity {
@@ -118,14 +118,14 @@ type PreloadRound struct {
 	*Preloader
 	// Wanted lists the most valuable candidates for the lanes of each family and width.
 	Wanted map[cluster.Pool][]candidateModel
-	// reserved are the models for which gangs have reserved lanes, which are not evicted.
+	// reserved holds the models for which gangs have reserved lanes. These are not evicted.
 	reserved map[reservedModel]bool
 	ordered  bool
 }
 
 type candidateModel struct {
 	warmpool.Request
-	value float64 // of another copy
+	value float64 // the value of one more copy
 }
 
 type reservedModel struct {
@@ -135,12 +135,12 @@ type reservedModel struct {
 
 func mostValuable(a, b candidateModel) int { return cmp.Compare(b.value, a.value) }
 
-// NewPreloadRound values the models that gangs have recently requested.
+// NewPreloadRound returns a round that has ranked the recently requested models.
 func NewPreloadRound(p *Preloader) *PreloadRound {
 	r := &PreloadRound{Preloader: p, Wanted: make(map[cluster.Pool][]candidateModel), reserved: make(map[reservedModel]bool)}
 	for _, request := range p.Requests.All() {
 		if p.Engine.Models.Load(gang.LoadKeyOfLaneKey(request.Pool.Model)) == 0 {
-			continue // tenants choose the names, and it may not even exist
+			continue // tenants choose model names, so this one may not exist
 		}
 		family := shape.FamilyOf(request.Pool)
 		r.Wanted[family] = append(r.Wanted[family], candidateModel{request, p.value(request.Pool, 1)})
@@ -209,7 +209,8 @@ func (r *PreloadRound) mayLoad(n *cluster.Node, l *cluster.WarmSet) bool {
 	})
 }
 
-// room returns the model that a load would evict, if any, and its value. It reports false if none may go.
+// chooseEviction returns the model that a load would evict, if any, and its value. ok is false if the RAM is full and
+// no model may be evicted.
 func (r *PreloadRound) room(n *cluster.Node, l *cluster.WarmSet) (evict string, lost float64, ok bool) {
 	if !l.RAM.Full() {
 		return "", 0, true
@@ -224,7 +225,7 @@ func (r *PreloadRound) room(n *cluster.Node, l *cluster.WarmSet) (evict string, 
 	return evict, lost, ok
 }
 
-// Order has a lane load a model in the background, in place of another unless evict is empty.
+// Order emits a Preload for a lane. The model replaces evict, unless that is empty.
 func (r *PreloadRound) Order(n *cluster.Node, l *cluster.WarmSet, key, evict string) {
 	e := r.Engine
 	ram := l.RAM.Without(evict)

@@ -10,21 +10,21 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Ground is why a pending gang may take a run's GPUs.
+// Ground is the reason that a pending gang may take a run's GPUs.
 type Ground int
 
 const (
 	NoGround    Ground = iota
-	ByTier             // its tier preempts the run's
-	AsOwner            // the run borrows GPUs of its guarantee
-	ByLoan             // the run holds its GPUs on loan, and its time is up
+	ByTier             // the gang's tier preempts the run's tier
+	AsOwner            // the run borrows GPUs that the gang's owner is guaranteed
+	ByLoan             // the run holds the gang's GPUs on loan, and the loan is due
 	ByMove             // the run continues on other GPUs
 	ByFairShare        // the run's owner has more than its share of their tier
 	ByEnd              // the run is about to end by itself
 )
 
-// Claim decides which runs a pending gang may displace. It judges every run by what its tier and its
-// owners hold now, so no right outlasts the situation that gave it. It is valid until the next start or stop.
+// Claim decides which runs a pending gang may displace. It judges every run by what the run's tier and owners hold
+// now, so a protection ends with the situation that justified it. A Claim is valid until the next start or stop.
 type Claim struct {
 	Engine *state.Engine
 	Gang   *state.Pending
@@ -33,30 +33,30 @@ type Claim struct {
 	Guaranteed, AtQuota bool
 	// Stuck is set in a review if the gang is at the front of its tier, and no GPUs are due within MaxDrain.
 	Stuck bool
-	// UpTo is the last ground that counts. Only reviews go beyond ByLoan.
+	// UpTo is the last ground to consider. Only reviews go beyond ByLoan.
 	UpTo    Ground
 	budgets map[budgetKey]*preemption.Budget
 }
 
-// budgetKey identifies what a rule lets an account, a tier or both give up.
+// budgetKey identifies the budget of GPUs that a rule lets an account, a tier or both give up.
 type budgetKey struct {
 	rule    gang.Protection
 	account *fairshare.Account
 	tier    *state.Tier
-	gpu     string // that the victims require
+	gpu     string // the GPU model that the victims require
 }
 
-// Verdict says whether and from when a run may be displaced.
+// Verdict states whether and from when a run may be displaced.
 type Verdict struct {
 	Ground Ground
-	// Rule protects the run until from, or indefinitely if there is no ground.
+	// Rule protects the run until From, or indefinitely if Ground is NoGround.
 	Rule gang.Protection
 	From time.Time
 	// Optional is set if the stop is not worth losing unsaved work.
 	Optional bool
-	// Turn is set if the run is only interrupted for the gang, whose start would otherwise break a share.
+	// Turn is set if the run only lends its GPUs to the gang, whose start would otherwise violate a share.
 	Turn bool
-	// Draws limit the other runs that may be displaced with it.
+	// Draws limits which other runs may be displaced together with this one.
 	Draws []preemption.Draw
 }
 
@@ -67,7 +67,7 @@ func (v *Verdict) postpone(rule gang.Protection, until time.Time) {
 	}
 }
 
-// draw adds a limit, and withdraws the ground if the run alone exceeds it.
+// draw charges the run to a budget. If the budget cannot cover even this run, the verdict becomes NoGround.
 func (v *Verdict) draw(rule gang.Protection, d preemption.Draw) {
 	switch {
 	case v.Ground == NoGround:
@@ -109,7 +109,7 @@ func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 	return v
 }
 
-// MayStop returns the ground on which the gang may stop a run, before its startup protection and minimum run.
+// MayStop returns the ground on which the gang may stop a run, ignoring the run's startup protection and minimum run.
 func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 	w := c.Gang
 	counted := r.Tier
@@ -139,15 +139,15 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 	return v
 }
 
-// ownsLower reports whether a run belongs to the gang's tenant or organization, in a tier that it preempts.
+// ownsLower reports whether a run belongs to the gang's tenant or organization, and is in a tier that the gang preempts.
 func (c *Claim) ownsLower(r *state.Run) bool {
 	return r.Tenant.Top() == c.Gang.Tenant.Top() && c.Gang.Tier.Outranks(r)
 }
 
-// isShort reports whether the gang is expected to be so short that it may take a turn at once.
+// isShort reports whether the gang is expected to be so short that it may take a turn immediately.
 func (c *Claim) isShort() bool { return c.Gang.Shortest <= contract.MaxDrain && !c.Gang.Spec.Pinned }
 
-// General reports whether the gang has no other victims than any gang of its tier.
+// General reports whether the gang has the same possible victims as any other gang of its tier.
 func (c *Claim) General() bool { return !c.Guaranteed && !c.AtQuota && c.UpTo < ByLoan }
 
 const (

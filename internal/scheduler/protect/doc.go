@@ -1,3 +1,3 @@
-// Package protect decides whether, and from when, a pending gang may stop a run. Claim.Judge combines the
-// rules. Each has its own file, with the explanation that gangd explain shows for it.
+// Package protect decides whether, and from when, a pending gang may stop a run. Claim.Judge combines the rules. Each
+// rule has its own file, with the text that gangd explain shows for it.
 package protect

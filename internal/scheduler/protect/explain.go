@@ -9,9 +9,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Explain completes a sentence whose subject is a protected run.
+// Explain returns the text for a protection, as the predicate of a sentence about the protected run.
 func Explain(p gang.Protection) string { return cmp.Or(Explanations[p], "is protected") }
 
+// Explanations holds the text that Explain returns for each protection.
 var Explanations = map[gang.Protection]string{
 	gang.ProtectedPinned:       explainPinned,
 	gang.ProtectedTier:         explainTier,
@@ -40,7 +41,8 @@ func (c *Claim) DrawnBy(holds []reservation.Hold) map[*preemption.Budget]float64
 	return drawn
 }
 
-// WithOthers names the rule that keeps a run from being stopped together with the others in the gang's way, if any.
+// WithOthers returns the rule, if any, that keeps a run from being stopped together with the other runs that block
+// the gang. drawn is the result of DrawnBy.
 func (c *Claim) WithOthers(r *state.Run, drawn map[*preemption.Budget]float64) Verdict {
 	v := c.MayStop(r)
 	if v.Ground == NoGround {

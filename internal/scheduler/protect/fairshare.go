@@ -14,9 +14,10 @@ const (
 	explainNoTurn = "has an owner that would fall below its fair share, and this gang cannot save or end within four hours, so it gets a turn only once its tenant is owed its whole run"
 )
 
-// spareFairShare decides between two owners in one tier. A gang within its owner's share takes GPUs from an owner
-// above its own, as a guarantee would. Any other gang must leave the run's owner as much, for its weight, as its own
-// owner will have. Debts count towards that, so gangs that cannot run side by side take turns.
+// protectFairShare applies the fair-share rule between two owners in one tier. A gang within its owner's share takes
+// GPUs from an owner that is above its share, as under a guarantee. Any other gang must leave the run's owner at
+// least as many GPUs per weight as its own owner will have. Debts count towards that, so gangs that cannot run side
+// by side take turns.
 func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 	e := c.Engine
 	mine := c.Gang.Tenant.Against(r.Tenant)
@@ -35,7 +36,7 @@ func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 		v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
 		return
 	}
-	if owesNothing && held == 0 && c.isShort() { // its turn comes first, and is repaid afterwards
+	if owesNothing && held == 0 && c.isShort() { // the gang takes its turn first, and repays it afterwards
 		return
 	}
 
@@ -46,13 +47,13 @@ func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 	}
 	ratio := other.Weight / mine.Weight
 	lead := c.budget(key, func() float64 { return theirs + bias - ratio*(held+myBias) })
-	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && other.Surcharge == 0) // the gang is not charged for these
+	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && other.Surcharge == 0) // free GPUs that the gang takes do not count against it
 	gain := min(wanted, max(given, wanted-float64(free)))
 	v.draw(gang.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
 }
 
-// ReturnsTurn reports whether a gang may take a turn: it would give it back by a checkpoint or by ending
-// within hours, or its tenant is already owed all the GPU time that it needs.
+// ReturnsTurn reports whether a gang may take a turn on another tenant's GPUs. It may if it would return them, by
+// checkpointing or by ending within hours, or if its tenant is already owed all the GPU time that it needs.
 func ReturnsTurn(e *state.Engine, w *state.Pending) bool {
 	if Yields(&e.Config, w) {
 		return true

@@ -8,19 +8,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lossPerSave is how many save times a hard stop must lose for the default grace to stretch.
-// Both the victim and its preemptor wait for the save.
+// lossPerSave is how many save times a hard stop must lose before the default grace is extended. Both the victim and
+// its preemptor wait for the save.
 const lossPerSave = 2
 
-// MaxWait is the longest that a tier's gangs wait for a victim's protection and its save together.
+// MaxWait returns the longest that a tier's gangs wait for a victim's protection and its save together.
 func MaxWait(t *state.Tier) time.Duration {
 	return min(contract.MaxWait, cmp.Or(t.TargetWait, contract.MaxWait))
 }
 
-// Grace is the time that a tier gives every victim to save.
+// Grace returns the time that a tier gives every victim to save.
 func Grace(t *state.Tier) time.Duration { return min(t.Grace, cmp.Or(t.TargetWait, t.Grace)) }
 
-// longestGrace is the time that a tier gives a victim that would otherwise lose much.
+// longestGrace returns the time that a tier gives a victim that would otherwise lose a lot of work.
 func longestGrace(t *state.Tier) time.Duration {
 	if t.ScaledGrace {
 		return max(Grace(t), MaxWait(t))
@@ -28,18 +28,19 @@ func longestGrace(t *state.Tier) time.Duration {
 	return Grace(t)
 }
 
-// UnhurriedGrace is the time to save for a reclaim or a move, which can wait for a slow save.
+// OptionalStopGrace returns the grace period for a reclaim or a move, which can wait for a slow save.
 func UnhurriedGrace(r *state.Run) time.Duration { return 2*r.SaveTime() + time.Minute }
 
-// Halt is a way to stop a run.
+// Halt describes how a run is stopped, and what that costs.
 type Halt struct {
 	Mode contract.Mode
-	// Wasted is the run time that it loses, or spends saving. grace is the time that it gets.
+	// Wasted is the run time that the run loses or spends saving. Grace is its grace period.
 	Wasted, Grace time.Duration
 }
 
 // HaltFor returns the cheapest way to stop a run for a gang of a tier. An optional stop can wait for a slow save.
-// Other stops wait beyond the tier's grace if more would be lost, or if the last attempt was lost too.
+// Other stops wait beyond the tier's grace if a hard stop would lose much more, or if the last attempt lost its work
+// too.
 func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy contract.Policy) Halt {
 	hard := Halt{contract.Hard, r.Unsaved(now), Grace(t)}
 	if !policy.Checkpoints(r.Spec) {
@@ -57,7 +58,7 @@ func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy c
 	return saves
 }
 
-// Takes is the time until the run's GPUs are free.
+// Duration returns the time until the run's GPUs are free.
 func (h Halt) Takes() time.Duration {
 	return h.Wasted * time.Duration(btoi(h.Mode == contract.Graceful))
 }

@@ -16,14 +16,15 @@ func (c *Claim) borrowsGuarantee(r *state.Run) bool {
 		entitlement.Of(c.Engine).Covers(w.Tenant.Against(r.Tenant), w.Tier, c.GPUs)
 }
 
-// spareGuarantees protects a run unless its owners borrow at least one GPU. Owners that it shares with
-// the gang do not count. If a tier is given, the owners' lower tiers are the ones that borrow first.
+// protectGuarantees protects a run unless its owners borrow at least one GPU beyond their guarantees. Owners that the
+// run shares with the gang are skipped. If t is not nil, the owners' runs in tiers below t count as the first
+// borrowers.
 func (c *Claim) spareGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
 	for a := r.Tenant; a != nil && !a.Includes(c.Gang.Tenant) && v.Ground != NoGround; a = a.Parent() {
 		if a.Guarantee() == 0 || c.Engine.Config.Policy.Arrival {
 			continue
 		}
-		// CPU and memory count as borrowed too, but only against a gang that could not be accused of the same.
+		// CPU and memory count as borrowed too, but only if the gang stays within its own guarantee by the same measure.
 		mine := c.Gang.Tenant.Against(r.Tenant)
 		dominant := btoi(v.Ground == AsOwner && a.Surcharge > 0 && mine.Covers(c.GPUs+mine.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
 		borrowed := c.budget(budgetKey{rule: gang.ProtectedGuarantee, account: a, tier: t}, func() float64 {

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Owes reports whether a gang may call in a run's loan. Beside the lender, that is a gang whose reservation
-// counts on the loan, if the run passed it too or loses nothing.
+// MayRecall reports whether a gang may recall a run's loan. The lender may. So may a gang whose reservation depends
+// on the loan, if the run backfilled past it too or would lose no work.
 func Owes(e *state.Engine, r *state.Run, w *state.Pending) bool {
 	switch {
 	case r.Loan.Lender == "" || !e.Config.Reclaims():
@@ -25,13 +25,13 @@ func Owes(e *state.Engine, r *state.Run, w *state.Pending) bool {
 // Passed reports whether a run started on a gang's reservation.
 func Passed(r *state.Run, w *state.Pending) bool { return slices.Contains(r.Loan.Passed, w.ID) }
 
-// SavesInTime reports whether a run on loan can be asked to save by the time that it must yield.
+// SavesInTime reports whether a run on loan can be expected to save on request by the time that it must yield.
 func SavesInTime(e *state.Engine, r *state.Run) bool {
 	mature := MatureAt(r, &e.Config, e.Now)
 	return !mature.IsZero() && !mature.After(state.Later(e.Now, r.Loan.Due))
 }
 
-// YieldsAt is when a run on loan may be stopped.
+// YieldsAt returns when a run on loan may be stopped.
 func YieldsAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
 	if mature := MatureAt(r, c, now); r.Loan.Backfill && !mature.IsZero() {
 		return state.Earlier(mature, r.Loan.Due)
@@ -39,8 +39,8 @@ func YieldsAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
 	return r.Loan.Due
 }
 
-// callLoan is the verdict on a run that owes the gang its GPUs. One that can save gets the time for it, unless
-// it is overdue and has already failed to.
+// recallLoan returns the verdict on a run whose loan the gang may recall. A run that can save gets the time to do so,
+// unless it is overdue and has already failed to save.
 func (c *Claim) callLoan(r *state.Run) Verdict {
 	e := c.Engine
 	v := Verdict{Ground: ByLoan, Optional: SavesInTime(e, r) && (r.UnsavedAfter == 0 || e.Now.Before(r.Loan.Due))}

@@ -19,13 +19,13 @@ const (
 // minRunRestarts is the minimum run, in move costs. It is at least MaxWait.
 const minRunRestarts = 8
 
-// MinRun is how long an attempt with a move cost runs before it is reclaimed or moved.
+// MinRun returns how long an attempt with the given move cost runs before it may be reclaimed or moved.
 func MinRun(c *contract.Config, restart time.Duration) time.Duration {
 	return cmp.Or(c.MinRun, max(contract.MaxWait, minRunRestarts*min(restart, contract.MaxEstimate/minRunRestarts)))
 }
 
-// MatureAt is when a run has had its minimum run, so that it may be reclaimed or moved. It is the zero time
-// if no checkpoint can be counted on. Periodic checkpoints are trusted until the first one is overdue.
+// MinRunEnd returns when a run has had its minimum run, so that it may be reclaimed or moved. It returns the zero
+// time if the run cannot be relied on to checkpoint. Periodic checkpoints are trusted until the first one is overdue.
 func MatureAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
 	if !c.Policy.Checkpoints(r.Spec) {
 		return time.Time{}
@@ -38,7 +38,7 @@ func MatureAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
 	return r.Ready.Add(max(MinRun(c, r.MoveCost()), 2*r.UnsavedAfter))
 }
 
-// hasCheckpoint reports whether a gang with some progress can be counted on to save when it is asked to.
+// hasCheckpoint reports whether a gang with the given progress can be relied on to save on request.
 func hasCheckpoint(c *contract.Config, s *gang.Spec, done time.Duration) bool {
 	return c.Policy.Checkpoints(s) && (done > 0 || s.Checkpoint.Every > 0 || c.Reclaim == contract.ReclaimCheckpointable)
 }
@@ -48,12 +48,12 @@ func Yields(c *contract.Config, w *state.Pending) bool {
 	return c.Reclaims() && !w.Spec.Pinned && hasCheckpoint(c, w.Spec, w.Done)
 }
 
-// MinRunOf is the time from a gang's start to the end of its minimum run.
+// MinRunOf returns the time from a gang's start to the end of its minimum run.
 func MinRunOf(c *contract.Config, w *state.Pending) time.Duration {
 	return w.Timing(time.Time{}).Startup(false) + max(MinRun(c, PendingRestartCost(w)), w.Tier.Protected)
 }
 
-// Commitment is how long a gang would hold its GPUs until it ends or yields.
+// Commitment returns how long a gang would hold its GPUs until it ends or yields.
 func Commitment(c *contract.Config, w *state.Pending) time.Duration {
 	whole := w.Timing(time.Time{}).Startup(false) + w.Shortest
 	if Yields(c, w) {
@@ -70,7 +70,7 @@ func PendingRestartCost(w *state.Pending) time.Duration {
 	return w.Shape.Load
 }
 
-// mayMove is true if a run might continue elsewhere. The victim search finds out where.
+// mayMove reports whether a run might continue on other GPUs. The victim search finds the destination.
 func (c *Claim) mayMove(r *state.Run) bool {
 	e := c.Engine
 	if !e.Config.Consolidates() || r.Tier.Priority > c.Gang.Tier.Priority || MatureAt(r, &e.Config, e.Now).IsZero() {

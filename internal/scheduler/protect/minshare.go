@@ -10,8 +10,8 @@ import (
 
 const explainMinShare = "is within its tier's min_share"
 
-// spareMinShare protects a run while its tier is within its min_share. A gang that faces a long wait
-// passes that if the run would withhold more than the share, and a short one that is stuck takes a turn.
+// protectMinShare protects a run while its tier is within its min_share. There are two exceptions. In a review, the
+// gang may stop a run that blocks more GPUs than the share. And a short gang that is stuck may take a turn.
 func (c *Claim) spareMinShare(v *Verdict, r *state.Run) {
 	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
 	reviewed := c.UpTo >= ByMove

@@ -14,7 +14,7 @@ const explainStartup = "started too recently to be preempted"
 // protectedRestarts is the default protection, as a multiple of the restart cost or of the run time last lost.
 const protectedRestarts = 2
 
-// Protect computes a run's protection. It counts from the first step, so that a load is not interrupted.
+// Protect computes a run's startup protection. The protection counts from the first step, so that a load is not interrupted.
 func Protect(r *state.Run) {
 	until := func(keepsLanes bool) int64 {
 		d := r.Slice
@@ -26,14 +26,15 @@ func Protect(r *state.Run) {
 	r.Protection = state.Protection{Until: until(false), SameLanesUntil: until(true)}
 }
 
-// Reprotect must follow a change of a run's first step, its tier or its model's load time.
+// Reprotect recomputes a run's protection and reindexes the run. Call it after a change to the run's first step, its
+// tier or its model's load time.
 func Reprotect(r *state.Run) {
 	r.Tier.RemoveRun(r)
 	Protect(r)
 	r.Tier.AddRun(r)
 }
 
-// restartCost is the time that a save takes, plus the time that this attempt would take to start again on its nodes.
+// restartCost returns the time that a save takes, plus the time that this attempt would take to start again on its nodes.
 func restartCost(r *state.Run, keepsLanes bool) time.Duration {
 	startup := r.LocalStartup()
 	if r.Cold && keepsLanes {
@@ -45,7 +46,7 @@ func restartCost(r *state.Run, keepsLanes bool) time.Duration {
 	return startup
 }
 
-// limitProtection ends a protection at most some time after the run claimed its GPUs, unless its tier sets a fixed one.
+// limitProtection caps a protection at limit after the run claimed its GPUs. A tier's fixed protection is never shortened.
 func limitProtection(r *state.Run, until int64, limit time.Duration) int64 {
 	until = min(until, r.Claimed().Add(limit).UnixNano())
 	if r.Tier.ScaledProtection {
@@ -54,8 +55,8 @@ func limitProtection(r *state.Run, until int64, limit time.Duration) int64 {
 	return max(until, reservation.After(r.Ready.UnixNano(), r.Tier.Protected))
 }
 
-// retryProtection is twice the run time that a preemption destroyed, so that a gang of minutes eventually
-// ends or saves. A gang that needs longer than any protection lasts gets none.
+// retryProtection returns twice the run time that a preemption destroyed, so that a gang that runs for minutes
+// eventually ends or saves. It returns 0 for a gang that needs longer than any protection lasts.
 func retryProtection(s *gang.Spec, lost, remaining time.Duration) time.Duration {
 	if max(lost, timeToProgress(s, remaining)) >= contract.MaxWait {
 		return 0
@@ -63,7 +64,7 @@ func retryProtection(s *gang.Spec, lost, remaining time.Duration) time.Duration 
 	return protectedRestarts * lost
 }
 
-// timeToProgress is how long a gang must run until it ends or takes a periodic checkpoint.
+// timeToProgress returns how long a gang must run until it ends or takes a periodic checkpoint.
 func timeToProgress(s *gang.Spec, remaining time.Duration) time.Duration {
 	if c := s.Checkpoint; c != nil && c.Every > 0 {
 		return min(remaining, c.Every)
@@ -71,10 +72,10 @@ func timeToProgress(s *gang.Spec, remaining time.Duration) time.Duration {
 	return remaining
 }
 
-// leastLoss is the run time that a fruitless attempt counts as having lost.
+// leastLoss is the minimum run time that an attempt without saved progress counts as having lost.
 const leastLoss = 15 * time.Second
 
-// LostBy returns Gang.Lost for the run's gang, which is queued again.
+// LostBy returns the new Gang.Lost of a gang that is requeued after run r.
 func LostBy(r *state.Run, g contract.Gang, now time.Time) time.Duration {
 	// An unreported save in the first minute and the first half of a run may be only what the program writes at every start.
 	startupOnly := r.Saved == r.Done && g.Done-r.Done < time.Minute && r.Ran(now) > 2*(g.Done-r.Done)
@@ -87,7 +88,8 @@ func LostBy(r *state.Run, g contract.Gang, now time.Time) time.Duration {
 	return max(g.Lost, r.Lost, r.Ran(now), leastLoss)
 }
 
-// ProtectedUntil is when a tier's gangs may preempt the run. That leaves time for a save within the tier's MaxWait.
+// ProtectedUntil returns when a tier's gangs may preempt the run, in Unix nanoseconds. It leaves time for a save
+// within the tier's MaxWait.
 func ProtectedUntil(r *state.Run, from *state.Tier, keepsLanes bool) int64 {
 	until := r.Protection.Until
 	if keepsLanes {
@@ -105,7 +107,7 @@ func ProtectedFrom(r *state.Run, t *state.Tier, at int64) bool {
 	return r.Protection.SameLanesUntil > at && ProtectedUntil(r, t, true) > at
 }
 
-// StartProtectedUntil is how long a tier's gangs wait for a first step that is overdue.
+// StartProtectedUntil returns until when a tier's gangs wait for a run's overdue first step.
 func StartProtectedUntil(r *state.Run, from *state.Tier) time.Time {
 	return r.Claimed().Add(MaxWait(from))
 }

@@ -10,11 +10,11 @@ type Victim struct {
 	*state.Run
 	Verdict
 	Halt
-	// Next is where it continues, smaller or elsewhere. It is nil if the run returns to the queue.
+	// Next is the placement on which the run continues after shrinking or moving. It is nil if the run returns to the queue.
 	Next *placement.Result
 }
 
-// Given is the number of GPUs that the victim's owner loses.
+// GPUsLost returns the number of GPUs that the victim's owner loses.
 func (v *Victim) Given() int {
 	if v.Next != nil {
 		return v.Size.GPUs() - v.Next.Size.GPUs()

@@ -12,12 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// What an engine is told and knows lies within these bounds. A file that has
-// something beyond them is damaged, and what the engine would make of it has none:
-// sums that overflow, estimates that never grow to an end, lists for nodes that
-// there are not.
+// All values in a valid recording are within these limits. A file with values beyond them is corrupt, and replaying
+// it could overflow sums, extend estimates forever, or allocate lists for nodes that do not exist.
 const (
-	maxCount    = 1 << 30 // of anything, positive or negative
+	maxCount    = 1 << 30 // the largest magnitude of any int
 	maxQuantity = 1e15
 	maxDuration = 100 * 365 * 24 * time.Hour
 )
@@ -27,8 +25,8 @@ var (
 	lastTime  = time.Date(2150, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
-// bounded finds a value that is out of bounds in what was decoded. Times that are
-// numbers are not: the engine has some that are never.
+// checkLimits returns an error if a decoded value is out of range. Times stored as int64 are not checked, because the
+// engine uses the maximum for "never".
 func bounded(v any) error { return within(reflect.ValueOf(v)) }
 
 func within(v reflect.Value) error {
@@ -93,7 +91,7 @@ func within(v reflect.Value) error {
 	return nil
 }
 
-// fieldName is the name of a field in JSON.
+// fieldName returns the JSON name of a field.
 func fieldName(f reflect.StructField) string {
 	if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
 		return name

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Format is the number of the format that is written, and read.
+// Format is the version of the file format that this package reads and writes.
 const Format = 1
 
 // Revision numbers the scheduling rules and the recorded fields. Raise it when the rules decide
@@ -21,12 +21,12 @@ const Format = 1
 // revisions 0 to 4.
 const Revision = 5
 
-// Head begins a file.
+// Head is the first line of a recording.
 type Head struct {
 	Format int `json:"gangd_record"`
-	// Revision is that of the scheduling rules under which it was recorded.
+	// Revision is the revision of the scheduling rules under which the file was recorded.
 	Revision int `json:"rules_revision,omitempty"`
-	// Version is that of the program that wrote it.
+	// Version is the version of the program that wrote the file.
 	Version  string             `json:"version"`
 	Rules    scheduler.Config   `json:"rules"`
 	Snapshot scheduler.Snapshot `json:"snapshot"`
@@ -35,11 +35,10 @@ type Head struct {
 // Earlier reports whether the file was recorded under earlier rules than the current ones.
 func (h *Head) Earlier() bool { return h.Revision < Revision }
 
-// Encode writes a head as its line.
+// Encode returns the head as a line of JSON.
 func (h *Head) Encode() ([]byte, error) { return line(h) }
 
-// Step is one event with what was decided. Refused says what the engine refused
-// of it.
+// Step is one event and the resulting decisions. Refused is the engine's error for the event, if any.
 type Step struct {
 	N         uint64
 	At        time.Time
@@ -48,7 +47,7 @@ type Step struct {
 	Refused   string
 }
 
-// step is how a Step is written.
+// stepJSON is the stored form of a Step.
 type step struct {
 	N         uint64            `json:"n"`
 	At        time.Time         `json:"at"`
@@ -57,7 +56,7 @@ type step struct {
 	Refused   string            `json:"refused,omitempty"`
 }
 
-// Kinds are the names of events and decisions: those of their types.
+// events and decisions map each Kind to its type.
 var (
 	events = kindsOf(
 		scheduler.DefineSet{}, scheduler.UpdateSet{}, scheduler.DeleteSet{}, scheduler.Restrict{},
@@ -78,7 +77,7 @@ func kindsOf(values ...any) map[string]reflect.Type {
 	return out
 }
 
-// Kind names an event or a decision: its type, as node_set or call_off.
+// Kind returns the stored name of an event or a decision: its Go type name in snake case, such as node_set or call_off.
 func Kind(v any) string {
 	var out strings.Builder
 	for i, r := range reflect.TypeOf(v).Name() {
@@ -90,7 +89,7 @@ func Kind(v any) string {
 	return strings.ToLower(out.String())
 }
 
-// Encode writes a step as its line.
+// Encode returns the step as a line of JSON.
 func (s Step) Encode() ([]byte, error) {
 	half, err := s.begin()
 	if err != nil {
@@ -99,7 +98,7 @@ func (s Step) Encode() ([]byte, error) {
 	return half.finish()
 }
 
-// half is a step whose event is not written yet.
+// partialStep is a step whose decisions are encoded but whose event is not.
 type half struct {
 	step
 	event scheduler.Event
@@ -153,7 +152,7 @@ func encodeAll(all scheduler.Together) (json.RawMessage, error) {
 	return tagged(all, list)
 }
 
-// tagged is a value as the one field of an object that names its kind.
+// tagged encodes body as the only field of an object. The field's name is the Kind of v.
 func tagged(of, as any) (json.RawMessage, error) {
 	return line(map[string]any{Kind(of): as})
 }
@@ -168,7 +167,7 @@ func line(v any) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// step reads the line of a step.
+// step decodes the line of a step.
 func (decode decoder) step(text []byte) (Step, error) {
 	var raw step
 	if err := decode(text, &raw); err != nil {
@@ -194,7 +193,7 @@ func (decode decoder) step(text []byte) (Step, error) {
 	return s, bounded(s.At)
 }
 
-// maxDepth bounds how deep events lie in others.
+// maxDepth limits the nesting of Together events.
 const maxDepth = 8
 
 func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, error) {
@@ -226,7 +225,7 @@ func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, er
 	return all, nil
 }
 
-// checkEvent finds what the engine relies on, and no decoder ensures.
+// checkEvent validates the properties of an event that the engine relies on and that decoding does not ensure.
 func checkEvent(ev scheduler.Event) error {
 	if err := bounded(ev); err != nil {
 		return err
@@ -254,8 +253,8 @@ func checkEvent(ev scheduler.Event) error {
 	return nil
 }
 
-// untagged reads an object with one field, which names the kind of its value.
-// Those of a Together are left in body.
+// untagged decodes an object with one field, whose name is the kind of its value. For a Together, the nested events
+// are left undecoded in body.
 func (decode decoder) untagged(raw json.RawMessage, kinds map[string]reflect.Type) (v any, body json.RawMessage, err error) {
 	var fields map[string]json.RawMessage
 	if err := decode(raw, &fields); err != nil {
@@ -278,10 +277,10 @@ func (decode decoder) untagged(raw json.RawMessage, kinds map[string]reflect.Typ
 		}
 		return into.Elem().Interface(), body, nil
 	}
-	return nil, nil, nil // not reached: there is one
+	return nil, nil, nil // not reached: fields has one entry
 }
 
-// strict reads one JSON value that has no field which is not known.
+// decodeStrict decodes exactly one JSON value, and rejects unknown fields.
 func strict(text []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()

@@ -11,8 +11,8 @@ import (
 // decoder reads one JSON value.
 type decoder func(text []byte, into any) error
 
-// decoderFor returns the decoder for the recordings of a revision. Those of an earlier revision
-// may have fields that have since been removed, so unknown fields are ignored there.
+// decoderFor returns the decoder for the recordings of a revision. Recordings of earlier revisions may have fields
+// that have since been removed, so their decoder ignores unknown fields.
 func decoderFor(revision int) decoder {
 	if revision < Revision {
 		return json.Unmarshal
@@ -28,7 +28,7 @@ func decodeHead(text []byte) (Head, error) {
 	}
 	var h Head
 	if json.Unmarshal(text, &peek) != nil || peek.Format != Format {
-		err := strict(text, &h) // for its more exact error
+		err := strict(text, &h) // its error is more precise
 		return h, err
 	}
 	if peek.Revision < 0 {
@@ -45,8 +45,8 @@ func decodeHead(text []byte) (Head, error) {
 	return h, nil
 }
 
-// inheritWaitCodes completes the pending gangs in the head of revision 0 or 1. It stores one
-// wait code for each "pile", the gangs of one tier and shape, and marks the gangs that have their own.
+// inheritWaitCodes fills in the wait codes of the pending gangs in a head of revision 0 or 1. Those revisions store
+// one wait code for each "pile", the gangs of one tier and shape, and mark the gangs that have their own code.
 func inheritWaitCodes(head []byte, waiting []scheduler.WaiterState) error {
 	var stored struct {
 		Snapshot struct {

@@ -10,8 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Divergence is the first event at which the current rules start or stop other gangs than
-// a recording of earlier rules did, or do so differently.
+// Divergence is the first event at which the current rules start or stop gangs differently from a recording of earlier rules.
 type Divergence struct {
 	N  uint64
 	At time.Time
@@ -19,8 +18,8 @@ type Divergence struct {
 	Recorded, Current []scheduler.Decision
 }
 
-// follow replays a recording of earlier rules. A second engine decides under the current
-// rules until it diverges; the later events would not have happened to it.
+// follow replays a recording of earlier rules. A second engine decides under the current rules until it diverges,
+// after which the recorded events no longer apply to it.
 func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 	f, err := scheduler.NewFollower(r.Head.Rules, r.Head.Snapshot)
 	if err != nil {
@@ -36,7 +35,7 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 			return &ContradictionError{N: s.N, err: unreadable(r.line, err)}
 		}
 		if r.Divergence == nil {
-			decisions, _ := current.Apply(s.Event, s.At) // impose has checked the refusal
+			decisions, _ := current.Apply(s.Event, s.At) // applyTo has checked the error
 			r.Divergence = s.divergence(decisions)
 		}
 		return nil
@@ -57,7 +56,7 @@ type ContradictionError struct {
 func (e *ContradictionError) Error() string { return e.err.Error() }
 func (e *ContradictionError) Unwrap() error { return e.err }
 
-// impose gives a follower a step's event and decisions.
+// applyTo applies a step's event and decisions to a follower.
 func (s Step) impose(f *scheduler.Follower) error {
 	for _, d := range s.Decisions {
 		if _, reserves := d.(scheduler.Reserve); reserves {
@@ -76,8 +75,7 @@ func (s Step) impose(f *scheduler.Follower) error {
 	return f.Impose(s.Decisions)
 }
 
-// divergence compares the starts and stops of a step with others, in any order. It returns
-// nil if they agree.
+// divergence compares a step's starts and stops with those in current, ignoring order. It returns nil if they agree.
 func (s Step) divergence(current []scheduler.Decision) *Divergence {
 	d := &Divergence{N: s.N, At: s.At, Recorded: without(s.Decisions, current), Current: without(current, s.Decisions)}
 	if len(d.Recorded)+len(d.Current) == 0 {
@@ -86,7 +84,7 @@ func (s Step) divergence(current []scheduler.Decision) *Divergence {
 	return d
 }
 
-// without lists the starts and stops of all that others lacks.
+// without returns the starts and stops in all that are not in others.
 func without(all, others []scheduler.Decision) []scheduler.Decision {
 	known := make(map[action]bool)
 	for _, d := range others {

@@ -7,7 +7,7 @@ import (
 	"io"
 )
 
-// ErrUnreadable is wrapped where a file is no recording, or a damaged one.
+// ErrUnreadable is wrapped by the errors for a file that is corrupt or is not a recording.
 var ErrUnreadable = errors.New("the recording cannot be read")
 
 // Reader reads a file, step by step.
@@ -17,21 +17,19 @@ type Reader struct {
 	line int
 	n    uint64
 	text []byte
-	// Last is the number of the step after which nothing is read; 0 for none.
+	// Last is the number of the last step to read, or 0 to read all steps.
 	Last uint64
-	// CutOff says that the last line is not whole, as after a crash: it is left
-	// out.
+	// CutOff is set if the last line is incomplete, as after a crash. That line is ignored.
 	CutOff bool
 	// Divergence is set by Replay if the file was recorded under earlier rules, and the
 	// current ones decide differently.
 	Divergence *Divergence
 }
 
-// maxLine bounds a line: a snapshot of 100,000 gangs that wait has some 100 MB.
+// maxLine limits the length of a line. A snapshot of 100,000 pending gangs takes about 100 MB.
 const maxLine = 1 << 30
 
-// NewReader reads the head of a file. Its error, as those of Next, has the number
-// of the line.
+// NewReader reads the head of a file. Its errors, like those of Next, include the line number.
 func NewReader(in io.Reader) (*Reader, error) {
 	r := &Reader{in: bufio.NewReaderSize(in, 1<<16)}
 	text, err := r.next()
@@ -57,7 +55,7 @@ func unreadable(line int, err error) error {
 	return fmt.Errorf("%w: line %d: %w", ErrUnreadable, line, err)
 }
 
-// Next reads a step; io.EOF after the last one, or after Last.
+// Next reads a step. It returns io.EOF at the end of the file, or after step Last.
 func (r *Reader) Next() (Step, error) {
 	if r.Last > 0 && r.n == r.Last {
 		return Step{}, io.EOF

@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// DifferenceError is a decision that did not come out as it is recorded.
+// DifferenceError reports a step whose replayed decisions differ from the recorded ones.
 type DifferenceError struct {
-	// Recorded and Decided are the same event with what was decided, then and now.
+	// Recorded and Decided are the same event, with the recorded and the replayed decisions.
 	Recorded, Decided Step
 }
 
@@ -21,15 +21,14 @@ func (e *DifferenceError) Error() string {
 		e.Recorded.N, e.Recorded.At.Format("2006-01-02T15:04:05.000Z07:00"), e.Recorded.verdicts(), e.Decided.verdicts())
 }
 
-// Visitor sees each step before it is replayed, and ends the replay there by returning false.
+// Visitor is called with each step before it is replayed. Returning false ends the replay.
 type Visitor func(Step) (more bool, err error)
 
-// Replay returns the engine after the last step, or before the one at which visit, which may
-// be nil, ends the replay.
+// Replay returns the engine after the last step, or before the step for which visit returns false. visit may be nil.
 //
-// Under the current rules it decides again, and the first step whose decisions differ in any
-// byte is a *DifferenceError. Under earlier rules it follows the recorded decisions and sets
-// r.Divergence; the engine is then for queries only.
+// For a recording of the current rules, Replay decides again, and returns a *DifferenceError for the first step whose
+// decisions differ in any byte. For earlier rules, it applies the recorded decisions and sets r.Divergence. The
+// engine is then for queries only.
 func (r *Reader) Replay(visit Visitor) (*scheduler.Engine, error) {
 	if r.Head.Earlier() {
 		return r.follow(visit)
@@ -65,7 +64,7 @@ func (r *Reader) each(visit Visitor, apply func(Step) error) error {
 	}
 }
 
-// repeat has an engine take in a step again.
+// replay applies a step's event to an engine, and compares the decisions with the recorded ones.
 func (s Step) repeat(e *scheduler.Engine) error {
 	decisions, refused := e.Apply(s.Event, s.At)
 	again := newStep(s.N, s.Event, s.At, decisions, refused)
@@ -86,7 +85,7 @@ func (s Step) repeat(e *scheduler.Engine) error {
 	return nil
 }
 
-// verdicts are the decisions as text.
+// formatDecisions returns the step's decisions and error as text.
 func (s Step) verdicts() string {
 	var out []string
 	for _, d := range s.Decisions {

@@ -8,14 +8,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Tape records all that it is told, at once, as a play does that can wait for its
-// disk.
+// SyncWriter writes a recording synchronously, and never drops a step. It is for simulations, which can wait for the disk.
 type Tape struct {
 	out io.Writer
 	n   uint64
 }
 
-// NewTape begins a recording.
+// NewSyncWriter writes the head of a recording, and returns the writer for its steps.
 func NewTape(out io.Writer, version string, rules scheduler.Config, s scheduler.Snapshot) (*Tape, error) {
 	text, err := (&Head{Format: Format, Revision: Revision, Version: version, Rules: rules, Snapshot: s}).Encode()
 	if err == nil {
@@ -27,7 +26,7 @@ func NewTape(out io.Writer, version string, rules scheduler.Config, s scheduler.
 	return &Tape{out: out}, nil
 }
 
-// Take records a step.
+// Record writes a step.
 func (t *Tape) Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) error {
 	t.n++
 	text, err := newStep(t.n, ev, at, decisions, refused).Encode()

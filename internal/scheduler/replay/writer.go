@@ -15,59 +15,57 @@ import (
 	"github.com/gangd/gangd/internal/store/logfile"
 )
 
-// Options say where a recording is kept.
+// Options configures a Writer.
 type Options struct {
-	// Path is the file that is written. When its steps have MaxBytes it becomes
-	// Path.1, what was that Path.2, and so on; Keep of these stay.
+	// Path is the current file. When its steps reach MaxBytes, it is rotated to Path.1, Path.1 to Path.2, and so on.
+	// Keep is the number of rotated files to retain.
 	Path     string
 	MaxBytes int64
 	Keep     int
-	Version  string // of the program
+	Version  string // the program's version
 	Log      hclog.Logger
 }
 
 const (
-	// maxQueued and maxQueuedBytes bound the steps that wait for the disk. What comes
-	// then is lost, up to the next beginning: no decision waits for the recording of
-	// another. A beginning, whose size is not known before it is written, counts as
-	// headBytes.
+	// maxQueued and maxQueuedBytes limit the steps that wait for the disk. Beyond them, steps are dropped until the
+	// next file starts, so that recording never delays a decision. A head counts as headBytes, because its size is
+	// unknown until it is encoded.
 	maxQueued      = 8192
 	maxQueuedBytes = 64 << 20
 	headBytes      = maxQueuedBytes / 4
-	// smallParts is how many events a step has at most that is encoded at once.
+	// maxInlineEvents is the largest number of events in a step that is encoded on the caller's goroutine.
 	smallParts = 256
-	// closeWithin bounds how long the end of a recording waits for the disk.
+	// closeTimeout limits how long Close waits for the disk.
 	closeWithin = 5 * time.Second
-	// restAfterFault is how long a disk that failed is left alone.
+	// errorBackoff is how long recording pauses after a write error.
 	restAfterFault = 30 * time.Second
-	// flushEvery bounds how old the file is, while there is nothing more to write.
+	// flushEvery is the longest that written steps stay in the buffer.
 	flushEvery = 200 * time.Millisecond
 )
 
-// Writer records what one goroutine tells it, and never makes it wait.
+// Writer writes a recording in the background, and never blocks its caller. Only one goroutine may add heads and steps.
 type Writer struct {
 	o     Options
-	queue chan any // *Head, []byte, or *half where a step is large
+	queue chan any // *Head, []byte, or *partialStep for a large step
 	bytes atomic.Int64
 	done  chan struct{}
-	// begun: what comes belongs to a beginning that was queued.
+	// started is set while steps follow a queued head without a gap.
 	begun bool
 	n     uint64
-	// full: the file has all that it may have, or the disk failed and has rested.
+	// needsFile is set if the file is full, or if the back-off after a write error has ended.
 	full atomic.Bool
-	// lost counts the steps that were left out.
+	// lost counts the dropped steps.
 	lost atomic.Uint64
 }
 
-// NewWriter makes a recorder. It opens nothing before the first beginning.
+// NewWriter returns a writer. It opens no file before the first call to Begin.
 func NewWriter(o Options) *Writer {
 	w := &Writer{o: o, queue: make(chan any, maxQueued), done: make(chan struct{})}
 	go w.run()
 	return w
 }
 
-// Close writes what is queued, and ends the recording. A disk that hangs does not
-// have it hang.
+// Close writes the queued steps and ends the recording. It gives up after closeTimeout if the disk hangs.
 func (w *Writer) Close() {
 	close(w.queue)
 	select {
@@ -80,21 +78,22 @@ func (w *Writer) Close() {
 // Lost counts the steps that were not recorded.
 func (w *Writer) Lost() uint64 { return w.lost.Load() }
 
-// WantsBeginning reports whether Begin should be called before the next step:
-// nothing is recorded yet, the file is full, or steps were lost.
+// WantsBeginning reports whether Begin should be called before the next step, because nothing is recorded yet, the
+// file is full, or steps were dropped.
 func (w *Writer) WantsBeginning() bool {
 	return w.full.Load() || !w.begun && len(w.queue) < maxQueued/2 && w.bytes.Load() < maxQueuedBytes/2
 }
 
-// Begin starts a new file with the rules and the state that the next step meets.
+// Begin starts a new file with the configuration and the engine's state before the next step.
 func (w *Writer) Begin(rules scheduler.Config, s scheduler.Snapshot) {
 	w.full.Store(false)
 	w.n = 0
 	w.begun = w.offer(&Head{Format: Format, Revision: Revision, Version: w.o.Version, Rules: rules, Snapshot: s})
 }
 
-// Take records a step. The event must not change after that: a new leader takes over all that waits
-// in one, and is to decide on it before that is written down.
+// Take records a step. The caller must not modify the event afterwards, because a large event is encoded in the
+// background. That lets a new leader, which submits the whole queue in one event, act on the decisions without
+// waiting.
 func (w *Writer) Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
 	if !w.begun {
 		w.lost.Add(1)
@@ -114,7 +113,7 @@ func (w *Writer) Take(ev scheduler.Event, at time.Time, decisions []scheduler.De
 	w.lost.Add(1)
 }
 
-// encodeSmall writes a step as its line, or leaves the event of a large one to who writes the file.
+// encodeSmall returns a step's line. For a large step it returns a *partialStep, which the writing goroutine completes.
 func encodeSmall(s Step) (any, error) {
 	if parts(s.Event) > smallParts {
 		return s.begin()
@@ -122,7 +121,7 @@ func encodeSmall(s Step) (any, error) {
 	return s.Encode()
 }
 
-// parts counts the events in one.
+// countEvents counts the events in ev, expanding Together events.
 func parts(ev scheduler.Event) int {
 	all, many := ev.(scheduler.Together)
 	if !many {
@@ -155,13 +154,13 @@ func sizeOf(what any) int64 {
 	return headBytes
 }
 
-// run is the goroutine that writes.
+// run is the writing goroutine.
 func (w *Writer) run() {
 	defer close(w.done)
 	f := &file{o: w.o, create: create}
 	tick := time.NewTicker(flushEvery)
 	defer tick.Stop()
-	var until time.Time // a disk that failed rests
+	var until time.Time // the end of the back-off after a write error
 	fault := func(err error) {
 		if err != nil {
 			w.o.Log.Warn("recording paused", "error", err, "rest", restAfterFault)
@@ -188,8 +187,7 @@ func (w *Writer) run() {
 	}
 }
 
-// write writes a head to a new file, or a step to the one that is open; without
-// one the step is lost.
+// write writes a head to a new file, or a step to the open file. If no file is open, the step is dropped.
 func (w *Writer) write(f *file, what any) error {
 	if head, is := what.(*Head); is {
 		if err := f.begin(head); err != nil {
@@ -222,18 +220,18 @@ func lineOf(step any) ([]byte, error) {
 	return step.([]byte), nil
 }
 
-// file is the one that is written.
+// file is the recording file that is being written.
 type file struct {
 	o      Options
 	create func(path string) (io.WriteCloser, error)
 	out    io.WriteCloser
 	buf    *bufio.Writer
-	steps  int64 // bytes
-	told   bool  // that it is full
+	steps  int64 // the size of the steps written
+	told   bool  // the Writer was notified that the file is full
 }
 
-// begin opens a new file, and moves the others on by one once its head is written:
-// a full disk has room for the name of a file, and each try would cost a recording.
+// start opens a new file, and rotates the old files only after its head is written. A full disk still allows an empty
+// file to be created, so rotating first would lose one recording on every retry.
 func (f *file) begin(h *Head) error {
 	if err := f.close(); err != nil {
 		return err
@@ -290,10 +288,10 @@ func (f *file) close() error {
 	return err
 }
 
-// drop leaves a file that cannot be written as it is.
+// abandon closes the file after a write error, without flushing it.
 func (f *file) drop() {
 	if f.out != nil {
-		_ = f.out.Close() // it has failed already
+		_ = f.out.Close() // the write error was already reported
 		f.out = nil
 	}
 }

@@ -1,5 +1,5 @@
-// Package reservation predicts when GPUs become free and reserves them for blocked
-// gangs, so that backfill cannot delay those. Times are Unix nanoseconds.
+// Package reservation predicts when GPUs become free and reserves them for blocked gangs, so that backfill cannot
+// delay those gangs. Times are Unix nanoseconds.
 package reservation
 
 import (
@@ -12,15 +12,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// Never is later than any time that is expected.
+// Never is later than any real time.
 const Never = int64(math.MaxInt64)
 
-// Calendar is what is expected of each GPU: until when its holder runs, and
-// which gangs that wait have a reservation on it.
+// Calendar holds the expected use of each GPU: when its current holder ends, and which pending gangs have reserved
+// it. Reservations last until the next Reset.
 type Calendar struct {
 	cluster *cluster.Cluster
 	placer  *placement.Placer
-	now     time.Time // of the last Reset
+	now     time.Time // the time of the last Reset
 	// Buffers that searches reuse.
 	scratch   []availability
 	firsts    []int64
@@ -31,14 +31,13 @@ type Calendar struct {
 	reservations []*Reservation
 	claimed      []*Timeline
 	resets       uint64
-	// times[k-1] has, by the index of nodes, when k GPUs of each should be free at
-	// once; never where it has not so many in order. Those of stale timelines are to be
-	// found anew.
+	// times[k-1][i] is when node i is expected to have k GPUs free together, or Never if it has fewer usable GPUs.
+	// The entries of the timelines in stale must be recomputed.
 	times [][]int64
 	stale []*Timeline
-	// closing are the timelines of nodes that a window lies ahead of.
+	// withWindows lists the timelines of nodes that have an upcoming maintenance window.
 	closing []*Timeline
-	// gaps are the timelines that count as free before others have a reservation on them.
+	// gaps lists the timelines whose entry in times is temporarily set to a gap before their reservations (openGaps).
 	gaps []*Timeline
 }
 
@@ -50,34 +49,34 @@ func NewCalendar(c *cluster.Cluster, p *placement.Placer) *Calendar {
 // Timeline is the expected use of one node.
 type Timeline struct {
 	Node *cluster.Node
-	// until is when the holder of each GPU should end, in nanoseconds of Unix
-	// time, 0 where it is free; after adds what those have a reservation on who were
-	// considered so far.
+	// until is when each GPU's holder is expected to end, or 0 if the GPU is free. after also includes the
+	// reservations added so far, and is valid if overlaid is set.
 	until, after [cluster.MaxGPUsPerNode]int64
 	overlaid     bool
-	claimed      cluster.Mask // what anybody has a reservation on
-	bookings     []booking    // by whom, in their order
-	lastStart    int64        // when the last of them begins
-	dirty        bool         // it is among the stale ones
-	// closed are the windows that lie ahead, by their beginning.
+	claimed      cluster.Mask // the GPUs that any reservation covers
+	bookings     []booking    // the reservations, in queue order
+	lastStart    int64        // the latest From among the reservations
+	dirty        bool         // the timeline is in Calendar.stale
+	// windows lists the upcoming maintenance windows, by start.
 	closed []Span
 	// scratch is the memory that busy returns its result in.
 	scratch []Span
 }
 
-// Reservation is the hold of a gang that waits on GPUs from one time to another.
+// Reservation holds GPUs for a pending gang from From to Until. A From of math.MinInt64 marks a closed reservation,
+// which allows no backfill on its GPUs.
 type Reservation struct {
 	Owner gang.ID
 	// Resizing is set while the owner still runs at its old size.
 	Resizing    bool
 	Need        gang.Need // CPU and memory of each member
 	From, Until int64
-	// Start is when the owner should start: at from, unless the GPUs are held for
-	// it before that. Of those idle are free already.
+	// Start is when the owner should start. It equals From, unless the GPUs are held earlier than that. Idle is the
+	// number of the GPUs that were already free when they were reserved.
 	Start int64
 	Idle  int
 	Holds []Hold
-	place int // among the claims
+	place int // its index in Calendar.reservations
 }
 
 // Hold is the part of a reservation on one node.
@@ -86,13 +85,13 @@ type Hold struct {
 	GPUs     cluster.Mask
 }
 
-// booking is what one claim holds of a timeline.
+// booking is the part of a reservation on one timeline.
 type booking struct {
 	by   *Reservation
 	gpus cluster.Mask
 }
 
-// SetNode adds a node or notes that it changed.
+// SetNode adds a node, or records that it has changed.
 func (cal *Calendar) SetNode(n *cluster.Node) {
 	for len(cal.timelines) <= n.Index() {
 		cal.timelines = append(cal.timelines, nil)
@@ -111,7 +110,7 @@ func (cal *Calendar) SetNode(n *cluster.Node) {
 	cal.invalidate(cal.timelines[n.Index()])
 }
 
-// RemoveNode forgets a node.
+// RemoveNode removes a node's timeline.
 func (cal *Calendar) RemoveNode(n *cluster.Node) {
 	b := cal.timelines[n.Index()]
 	cal.closing = slices.DeleteFunc(cal.closing, func(o *Timeline) bool { return o == b })
@@ -121,7 +120,7 @@ func (cal *Calendar) RemoveNode(n *cluster.Node) {
 	}
 }
 
-// invalidate notes that the times of a timeline are to be found anew.
+// invalidate marks a timeline's entries in times as stale.
 func (cal *Calendar) invalidate(b *Timeline) {
 	if !b.dirty {
 		b.dirty = true
@@ -129,7 +128,7 @@ func (cal *Calendar) invalidate(b *Timeline) {
 	}
 }
 
-// refresh finds the times of stale timelines.
+// refresh recomputes the times of stale timelines.
 func (cal *Calendar) refresh() {
 	var free [cluster.MaxGPUsPerNode]int64
 	for _, b := range cal.stale {
@@ -159,8 +158,7 @@ func (cal *Calendar) refresh() {
 // Timeline returns the timeline of a node.
 func (cal *Calendar) Timeline(n *cluster.Node) *Timeline { return cal.timelines[n.Index()] }
 
-// SetUntil notes when the holder of GPUs should end; the zero time where there
-// is none.
+// SetUntil records when the holder of GPUs is expected to end. The zero time marks them free.
 func (cal *Calendar) SetUntil(n *cluster.Node, gpus cluster.Mask, end time.Time) {
 	at := int64(0)
 	if !end.IsZero() {
@@ -175,7 +173,7 @@ func (cal *Calendar) SetUntil(n *cluster.Node, gpus cluster.Mask, end time.Time)
 	cal.invalidate(b)
 }
 
-// Reset drops all claims.
+// Reset drops all reservations.
 func (cal *Calendar) Reset(now time.Time) {
 	cal.now = now
 	cal.resets++
@@ -190,7 +188,7 @@ func (cal *Calendar) Reset(now time.Time) {
 	cal.claimed = cal.claimed[:0]
 }
 
-// Add has the gangs that come after in the order reckon with one.
+// Add adds a reservation, which all later gangs in the queue order must respect.
 func (cal *Calendar) Add(c *Reservation) {
 	c.place = len(cal.reservations)
 	cal.reservations = append(cal.reservations, c)
@@ -210,8 +208,7 @@ func (cal *Calendar) Add(c *Reservation) {
 	}
 }
 
-// expected is when the holder of a GPU, and those with a reservation on it, should
-// be through with it.
+// expected returns when a GPU's holder and all its reservations are expected to end.
 func (b *Timeline) expected(gpu int) int64 {
 	if b.overlaid {
 		return b.after[gpu]
@@ -219,7 +216,7 @@ func (b *Timeline) expected(gpu int) int64 {
 	return b.until[gpu]
 }
 
-// HoldsOf turns a placement into what is held of the calendar.
+// HoldsOf converts a placement to holds on the calendar's timelines.
 func (cal *Calendar) HoldsOf(p gang.Placement) []Hold {
 	out := make([]Hold, len(p))
 	for i, m := range p {
@@ -228,8 +225,7 @@ func (cal *Calendar) HoldsOf(p gang.Placement) []Hold {
 	return out
 }
 
-// Conflict reports whether a gang that holds a placement from now until its
-// end would keep another from what it has a reservation on: the first of those.
+// Conflict returns the first reservation that a gang would delay by holding a placement from now until end, or nil.
 func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation {
 	var first *Reservation
 	for _, h := range p {
@@ -253,9 +249,8 @@ func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation 
 	return nil
 }
 
-// squeezed is a claim for which a tight node might have too little CPU or memory
-// if one more member of a gang ran there until a time. What those leave who run
-// there now does not count for it: that may be needed by others.
+// resourceConflict returns a reservation that might lack CPU or memory on a tight node if another member ran there
+// until end, or nil. Resources that current runs will release do not count, because other gangs may need them.
 func (cal *Calendar) squeezed(need gang.Need, b *Timeline, end int64) *Reservation {
 	if b.claimed == 0 || !b.Node.Tight() || need == (gang.Need{}) {
 		return nil
@@ -267,8 +262,8 @@ func (cal *Calendar) squeezed(need gang.Need, b *Timeline, end int64) *Reservati
 	return last
 }
 
-// claimedOf sums what others have a reservation on of a node before a time, beside
-// GPUs, and returns the last of them.
+// reservedNeeds sums the CPU and memory of a node's reservations that begin before a time, and returns the last such
+// reservation.
 func claimedOf(b *Timeline, before int64) (needs gang.Need, last *Reservation) {
 	for _, o := range b.bookings {
 		c := o.by
@@ -281,9 +276,8 @@ func claimedOf(b *Timeline, before int64) (needs gang.Need, last *Reservation) {
 	return needs, last
 }
 
-// resourcesAt is when a member with a need should find it on a node: at once where
-// that is left beside all that runs there and has a claim, else, to be sure,
-// when all of them should be through.
+// resourcesAt returns when a node is expected to have the CPU and memory for a member. That is immediately if enough
+// remains beside all runs and reservations. Otherwise it is, conservatively, when all of them have ended.
 func (cal *Calendar) resourcesAt(b *Timeline, need gang.Need) int64 {
 	if !b.Node.Tight() || need == (gang.Need{}) {
 		return math.MinInt64 // no later than the GPUs
@@ -333,12 +327,12 @@ func (b *Timeline) BusyUntil(gpu int) int64 { return b.until[gpu] }
 // Generation changes whenever the reservations are dropped.
 func (cal *Calendar) Generation() uint64 { return cal.resets }
 
-// Fence takes, within a trial, what others have a reservation on before a time.
+// Fence allocates, within a trial, the GPUs that are reserved before end, so that searches do not use them.
 func (cal *Calendar) Fence(end int64) {
 	cal.FenceWhere(func(c *Reservation) bool { return c.From < end })
 }
 
-// FenceWhere takes, within a trial, the GPUs of the reservations that match.
+// FenceWhere allocates, within a trial, the GPUs of the reservations that match.
 func (cal *Calendar) FenceWhere(match func(*Reservation) bool) {
 	for _, c := range cal.reservations {
 		if !match(c) {
@@ -357,7 +351,7 @@ func (cal *Calendar) FenceWhere(match func(*Reservation) bool) {
 	}
 }
 
-// After adds a duration to a time of the calendar.
+// After adds a duration to a calendar time, saturating at Never.
 func After(at int64, d time.Duration) int64 {
 	if at > math.MaxInt64-int64(d) {
 		return Never
@@ -365,11 +359,12 @@ func After(at int64, d time.Duration) int64 {
 	return at + int64(d)
 }
 
-// gpus counts those of a claim, free those of them that nobody holds.
+// gpus counts the reservation's GPUs.
 func (c *Reservation) gpus() int {
 	return c.count(func(h Hold) cluster.Mask { return h.GPUs })
 }
 
+// Free counts the reservation's GPUs that are free now.
 func (c *Reservation) Free() int {
 	return c.count(func(h Hold) cluster.Mask { return h.GPUs & h.Timeline.Node.Free() })
 }
@@ -382,6 +377,7 @@ func (c *Reservation) count(of func(Hold) cluster.Mask) int {
 	return n
 }
 
+// Overlaps reports whether the reservation and a placement have a GPU in common.
 func (c *Reservation) Overlaps(p gang.Placement) bool {
 	return slices.ContainsFunc(c.Holds, func(h Hold) bool {
 		return slices.ContainsFunc(p, func(m gang.Member) bool {

@@ -11,24 +11,23 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// option is a size at which a gang would run on GPUs of one model, and how long it would
-// take there.
+// option is one size of a gang on one GPU model, with its expected duration there.
 type option struct {
 	placement.Request
 	on    string
 	lasts time.Duration
 }
 
-// slot is a domain with the time from which it has room for a gang.
+// slot is a domain and the time from which a gang fits in it.
 type slot struct {
 	option
 	domain          *cluster.Domain
 	at, from, until int64
-	inGap           bool // others have a reservation on its GPUs later
+	inGap           bool // other gangs have later reservations on its GPUs
 }
 
-// Renew is a reservation on the GPUs that were held for a gang, since it was late, in
-// the last decision; nil if there are none, or it has to choose again.
+// Renew returns a closed reservation on the same GPUs as c, a late gang's closed reservation from the last decision.
+// It returns nil if c is nil or not closed, or if the gang must choose its GPUs again.
 func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation {
 	if c == nil || c.From != math.MinInt64 || c.Free() < c.Idle {
 		return nil
@@ -36,7 +35,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 	if !slices.ContainsFunc(sizes, func(z placement.Size) bool {
 		return z.Footprint() == c.gpus() && Satisfies(z.Request, c.Holds, z.GPU)
 	}) {
-		return nil // that would break its tenant's cap by now, or a node is another
+		return nil // the size now exceeds a quota, or a node has changed
 	}
 	at := cal.now.UnixNano()
 	for _, h := range c.Holds {
@@ -47,7 +46,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 		at = max(at, cal.resourcesAt(h.Timeline, c.Need))
 	}
 	takes := time.Duration(c.Until - c.Start)
-	for before := int64(0); before < at; { // until it is free on all nodes at once
+	for before := int64(0); before < at; { // until the GPUs are free on all nodes at the same time
 		before = at
 		for _, h := range c.Holds {
 			at = h.Timeline.next(h.GPUs, at, takes)
@@ -58,12 +57,12 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 	}
 	until := After(at, takes)
 	if HitsWindow(c.Holds, until) {
-		return nil // there is time after the window, and perhaps elsewhere before it
+		return nil // the gang must wait until after the window, or may fit elsewhere before it
 	}
 	return &Reservation{From: math.MinInt64, Start: at, Until: until, Holds: c.Holds}
 }
 
-// Keep returns a copy of an earlier reservation if it still holds, or nil. It must lie in the future.
+// Keep returns a copy of an earlier reservation if it is still feasible and lies in the future. Otherwise it returns nil.
 func (cal *Calendar) Keep(c *Reservation, sizes []placement.Size) *Reservation {
 	at := slices.IndexFunc(sizes, func(z placement.Size) bool { return z.Footprint() == c.gpus() })
 	if at < 0 || c.From <= cal.now.UnixNano() {
@@ -76,10 +75,9 @@ func (cal *Calendar) Keep(c *Reservation, sizes []placement.Size) *Reservation {
 	return &Reservation{From: c.From, Start: c.Start, Until: c.Until, Holds: c.Holds}
 }
 
-// Earliest finds when and where a gang should be able to start, as running
-// gangs end by their estimates and those before it in the order run first. Of
-// its sizes it is the one that can start first, and of those the one that ends
-// first.
+// Earliest returns the earliest reservation for a gang, or nil. It assumes that running gangs end at their estimates,
+// and that existing reservations go first. It chooses the size that starts first, and among those the size that ends
+// first. last is the gang's previous reservation, or nil.
 func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *Reservation) *Reservation {
 	cal.refresh()
 	best := slot{from: Never, until: Never}
@@ -103,9 +101,8 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 	return &Reservation{From: best.from, Start: best.from, Until: best.until, Holds: at}
 }
 
-// again is what a gang had a reservation on last, if it can have that as soon as anything
-// else; nil if it cannot. Were it to choose anew among GPUs that are as good, it could
-// take those that one behind it was to have, and had no need to lose.
+// reuseHolds returns the GPUs of the gang's last reservation if they are available at the slot's time, or nil.
+// Choosing again among equally good GPUs could needlessly take those that a later gang had reserved.
 func (cal *Calendar) again(last *Reservation, b *slot) []Hold {
 	if last == nil || !Satisfies(b.Request, last.Holds, b.on) {
 		return nil
@@ -124,9 +121,8 @@ func (cal *Calendar) again(last *Reservation, b *slot) []Hold {
 	return last.Holds
 }
 
-// Satisfies reports whether GPUs are of a model, or of one where none is named, and of
-// the shape and kind that a request asks for: a node may have come back as another than
-// it was when they were chosen.
+// Satisfies reports whether holds meet a request and are all of the given GPU model, or of any one model if it is
+// empty. A node's GPUs or topology may have changed since the holds were chosen.
 func Satisfies(r placement.Request, at []Hold, model string) bool {
 	if len(at) == 0 || len(at) != r.Members {
 		return false
@@ -148,7 +144,7 @@ func Satisfies(r placement.Request, at []Hold, model string) bool {
 	return true
 }
 
-// options are those of a gang that the cluster, as it is, could ever meet.
+// options yields the combinations of size and GPU model that the current cluster might run.
 func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Seq[option] {
 	return func(yield func(option) bool) {
 		for _, z := range sizes {
@@ -165,8 +161,8 @@ func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Se
 	}
 }
 
-// deadline is the latest start at which a run of some length beats the best one so far:
-// it must start earlier, or start at the same time and end earlier. It is always before Never.
+// deadline returns the latest start at which a run of the given length beats the best one so far. It must start
+// earlier, or start at the same time and end earlier. The result is always before Never.
 func deadline(bestFrom, bestUntil int64, lasts time.Duration) int64 {
 	if After(bestFrom, lasts) < bestUntil {
 		return bestFrom
@@ -174,7 +170,7 @@ func deadline(bestFrom, bestUntil int64, lasts time.Duration) int64 {
 	return bestFrom - 1
 }
 
-// improve replaces the best slot with one that met its deadline, unless at is Never.
+// improve replaces best with a slot at the given time, which must meet the deadline. It does nothing if at is Never.
 func (cal *Calendar) improve(best *slot, z *option, d *cluster.Domain, at int64, inGap bool) {
 	if at != Never {
 		from := max(at, cal.now.UnixNano())
@@ -201,8 +197,7 @@ func (cal *Calendar) anyGPUs(z *option) source {
 	return source{cal.times[z.PerNode-1], func(index int) availability { return cal.availability(index, z) }}
 }
 
-// whenFree is the first time at which a domain has room for all members for their whole
-// run, or Never if that is later than by.
+// whenFree returns the first time at which all members fit in a domain for their whole run, or Never if that is later than by.
 func (cal *Calendar) whenFree(d *cluster.Domain, z *option, by int64) int64 {
 	if len(cal.closing) > 0 {
 		return cal.whenOpen(d, z, by)
@@ -248,8 +243,8 @@ func (cal *Calendar) chooseAt(b *slot) []Hold {
 	return out
 }
 
-// last chooses k GPUs of a node that are free for a duration from a time on: those that
-// become free last. It returns 0 if there are too few.
+// lastFreed chooses k GPUs of a node that are free for a duration starting at a time, preferring those that become
+// free last. It returns 0 if there are too few.
 func (b *Timeline) last(k int, at int64, takes time.Duration) cluster.Mask {
 	var free cluster.Mask
 	var since [cluster.MaxGPUsPerNode]int64

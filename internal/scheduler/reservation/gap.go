@@ -12,8 +12,8 @@ import (
 // A reserved GPU may be free before or between its reservations. A gang that fits
 // into such a gap reserves it.
 
-// intoGap finds whether a gang can start sooner than at a slot, which is behind all
-// claims, if it is through before others start.
+// tryGaps replaces best, a slot after all reservations, if the gang can start sooner in a gap and end before the next
+// reservation.
 func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *slot) {
 	for z := range cal.options(t, sizes) {
 		if deadline(best.from, best.until, z.lasts) < cal.now.UnixNano() {
@@ -35,8 +35,8 @@ func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *s
 	}
 }
 
-// openGaps has those timelines count as free from their first gap on that have one in
-// which a member finds its GPUs for so long. They are few of those that are claimed.
+// openGaps temporarily treats nodes as free from their first gap that is long and wide enough for a member, until
+// closeGaps. Few reserved nodes have such a gap.
 func (cal *Calendar) openGaps(z *option) {
 	times := cal.times[z.PerNode-1]
 	for _, b := range cal.claimed {
@@ -60,7 +60,7 @@ func (cal *Calendar) closeGaps() {
 	cal.refresh()
 }
 
-// freeBy counts the GPUs whose holders should have gone by a time.
+// freeBy counts the GPUs whose holders are expected to have ended by a time.
 func (b *Timeline) freeBy(at int64) int {
 	n := 0
 	for m := b.Node.Usable(); m != 0; m &= m - 1 {
@@ -71,8 +71,8 @@ func (b *Timeline) freeBy(at int64) int {
 	return n
 }
 
-// slots are the times at which k GPUs of a timeline could be had for so long, beside
-// those who run there, claims, and windows: each span has the first and the last.
+// slots returns the possible start times for a member that needs k GPUs for a duration, given the node's runs,
+// reservations and windows. Each span holds the first and the last start of a range.
 func (b *Timeline) slots(k int, takes time.Duration) []Span {
 	changes := make([]change, 0, 32) // when the number of available GPUs changes
 	for m := b.Node.Usable(); m != 0; {
@@ -95,7 +95,7 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 	for i, c := range changes {
 		gpus += c.by
 		if i+1 < len(changes) && changes[i+1].at == c.at {
-			continue // what counts is how many there are in the end
+			continue // only the net count at each time matters
 		}
 		switch open := len(out) > 0 && out[len(out)-1].Until == Never; {
 		case !open && gpus >= k:
@@ -107,7 +107,7 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 	return out
 }
 
-// alike returns the GPUs that have the same expected end and the same reservations as one, including itself.
+// alike returns the GPUs that have the same expected end and the same reservations as gpu, including gpu itself.
 func (b *Timeline) alike(gpu int) cluster.Mask {
 	alike := b.Node.Usable()
 	for _, s := range b.bookings {
@@ -125,8 +125,7 @@ func (b *Timeline) alike(gpu int) cluster.Mask {
 	return alike
 }
 
-// busy is when others have a reservation on a GPU, or its node is out of use, by the
-// beginning. The result is valid until the next call.
+// busy returns a GPU's reservations and maintenance windows, sorted by start. The result is valid until the next call.
 func (b *Timeline) busy(gpu int) []Span {
 	out := append(b.scratch[:0], b.closed...)
 	for _, s := range b.bookings {
@@ -152,8 +151,8 @@ func (b *Timeline) freeSince(gpu int, at int64, takes time.Duration) (since int6
 	return since, since <= at
 }
 
-// next is a time from one on before which nobody can have GPUs for so long: that one
-// where they are free then.
+// nextFree returns a lower bound, at or after at, on when the GPUs are free for a duration. It returns at itself if
+// they are free then.
 func (b *Timeline) next(gpus cluster.Mask, at int64, takes time.Duration) int64 {
 	for m := gpus; m != 0; m &= m - 1 {
 		at = max(at, b.until[m.First()])

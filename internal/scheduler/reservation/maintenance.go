@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// Span is a time in which a node will be out of use, in nanoseconds of Unix time.
+// Span is a time interval, in Unix nanoseconds.
 type Span struct{ From, Until int64 }
 
 // SetWindows replaces a node's upcoming maintenance windows, which are ordered by start.
@@ -25,16 +25,15 @@ func (cal *Calendar) SetWindows(b *Timeline, closed []Span) {
 	}
 }
 
-// HitsWindow reports whether one of the nodes of a placement will be out of use before
-// an end.
+// HitsWindow reports whether any node of a placement has a maintenance window that begins before end.
 func HitsWindow(p []Hold, end int64) bool {
 	return slices.ContainsFunc(p, func(h Hold) bool { return h.Timeline.HitsWindow(end) })
 }
 
+// HitsWindow reports whether the node has a maintenance window that begins before end.
 func (b *Timeline) HitsWindow(end int64) bool { return len(b.closed) > 0 && b.closed[0].From < end }
 
-// FenceWindows takes, within a trial, what is free of nodes that will be out of use before
-// an end.
+// FenceWindows allocates, within a trial, the free GPUs of nodes that have a maintenance window before end.
 func (cal *Calendar) FenceWindows(end int64) {
 	for _, b := range cal.closing {
 		if free := b.Node.Free(); free != 0 && b.HitsWindow(end) {
@@ -43,8 +42,7 @@ func (cal *Calendar) FenceWindows(end int64) {
 	}
 }
 
-// change is a time from which so many nodes more of a group, or less, could take
-// a member.
+// change is an event in a sweep over time: from at on, the availability in a group changes by delta.
 type change struct {
 	at    int64
 	group int
@@ -81,8 +79,8 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 	return Never
 }
 
-// changes appends when a node that is free from a time could take a member that
-// takes so long, and when no longer.
+// changes appends the times at which a node starts and stops being able to start a member of k GPUs and the given
+// duration. The node is free no earlier than from.
 func (b *Timeline) changes(out []change, group, k int, from int64, takes time.Duration) []change {
 	if !b.overlaid && len(b.closed) == 0 {
 		return append(out, change{from, group, 1})

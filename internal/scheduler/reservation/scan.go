@@ -16,8 +16,8 @@ type availability struct {
 	at int64
 }
 
-// source tells when nodes can take a member. Searches compare the cheap bounds first,
-// and so evaluate few nodes.
+// source provides the times at which nodes can take a member. Searches compare the cheap bounds first, and so
+// evaluate few nodes.
 type source struct {
 	// bounds has a lower bound on each node's time, by node index.
 	bounds []int64
@@ -70,8 +70,8 @@ func (cal *Calendar) available(s source, d *cluster.Domain, by int64) []availabi
 	return cal.scratch
 }
 
-// whenComplete is the first time at which a domain has nodes for all members, in whole
-// segments, or Never if that is later than by.
+// whenComplete returns the first time at which a domain has nodes for all members, in whole segments, or Never if
+// that is later than by.
 func (cal *Calendar) whenComplete(s source, d *cluster.Domain, z *option, by int64) int64 {
 	if !s.mayHave(d, z.Members, by) {
 		return Never

@@ -122,7 +122,7 @@ func (cal *Calendar) poolTimes(pool cluster.Lanes) []int64 {
 	return bounds
 }
 
-// firstLanes takes the earliest whole segments for all members from enough lanes.
+// firstLanes chooses the earliest lanes for all members, in whole segments. There must be enough lanes.
 func firstLanes(lanes []availability, o *option) []availability {
 	if o.Segment == 0 {
 		slices.SortFunc(lanes, availability.compare)

@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// Feasibility answers questions about requests that need only the cluster: whether they
-// could ever run, and what they lack.
+// Feasibility answers the questions about a request that depend only on the cluster: whether it could ever run, and
+// what it lacks.
 type Feasibility struct {
 	Cluster *cluster.Cluster
 	Placer  *placement.Placer
@@ -32,7 +32,7 @@ func (f Feasibility) FitsFree(sizes []placement.Size) bool {
 	return false
 }
 
-// HasNodes is false if too few nodes have enough free GPUs for every size.
+// HasNodes reports whether, for at least one size, enough nodes have enough free GPUs.
 func (f Feasibility) HasNodes(sizes []placement.Size) bool {
 	for i := range sizes {
 		if f.Placer.HasNodes(&sizes[i].Request) {
@@ -42,7 +42,7 @@ func (f Feasibility) HasNodes(sizes []placement.Size) bool {
 	return false
 }
 
-// HasFreeLanes is false if a pool certainly lacks free lanes on so many nodes.
+// HasFreeLanes reports whether a pool may have free lanes on the given number of nodes. Only a false result is certain.
 func (f Feasibility) HasFreeLanes(pool cluster.Lanes, nodes int) bool {
 	for range f.Cluster.PoolNodes(pool, cluster.Free) {
 		nodes--
@@ -72,7 +72,7 @@ func (f Feasibility) UsableDomains(z *placement.Size, model string) (domains []*
 	return domains
 }
 
-// LatestEnd is when a gang would end at a size, on any GPUs, if it started after a delay.
+// LatestEnd returns when a gang would end at a size on the slowest cold GPUs, if it started after a delay.
 func (f Feasibility) LatestEnd(t placement.Timing, z *placement.Size, delay time.Duration) int64 {
 	var longest time.Duration
 	for _, model := range f.Placer.ModelsFor(z.Request) {

@@ -45,27 +45,27 @@ func (t *Models) Configure(models []contract.Model) (minWarm map[string]int) {
 	return minWarm
 }
 
-// Load is the load time of a load key. Until that is measured, it is the time measured under the
-// model's own key, or else the configured one.
+// Load returns the load time of a load key. Until that is measured, it returns the time measured under the model's
+// own key, or else the configured time.
 func (t *Models) Load(key string) time.Duration {
 	model := gang.ModelOfLaneKey(key)
 	return cmp.Or(t.Learned[key], t.Learned[model], t.configured[gang.ModelName(model)].Load)
 }
 
-// KnownWake is the measured or configured wake time of a load key, or 0.
+// KnownWake returns the measured or configured wake time of a load key, or 0.
 func (t *Models) KnownWake(key string) time.Duration {
 	return cmp.Or(t.LearnedWakes[key], t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Wake)
 }
 
-// Wake is the wake time to assume for a load key.
+// Wake returns the wake time to assume for a load key.
 func (t *Models) Wake(key string) time.Duration {
 	return AssumedWake(t.Load(key), t.KnownWake(key))
 }
 
-// wakesPerLoad gives the wake time of a model for which none is known.
+// wakesPerLoad is the assumed ratio of load time to wake time, for a model whose wake time is unknown.
 const wakesPerLoad = 10
 
-// AssumedWake is the time to wake a model with these load and wake times. The latter is 0 if unknown.
+// AssumedWake returns the wake time to assume for a model with the given load and wake times. wake is 0 if unknown.
 func AssumedWake(load, wake time.Duration) time.Duration {
 	return min(cmp.Or(wake, load/wakesPerLoad), load)
 }
@@ -92,7 +92,8 @@ func (t *Models) KeepsWarm() bool {
 // negligibleLoad is the share of a gang's estimate below which its load is ignored.
 const negligibleLoad = 0.01
 
-// LoadMatters is false if a gang's load is negligible, or hidden behind a restore.
+// LoadMatters reports whether a gang's load time affects its scheduling. It does not if the load is negligible or
+// overlaps a longer restore.
 func (t *Models) LoadMatters(g contract.Gang) bool {
 	load := t.Load(g.Spec.LoadKey())
 	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore+g.UploadTime >= load {

@@ -24,7 +24,7 @@ func (s *Shape) AnyParked(nodes *cluster.Cluster) bool {
 	return nodes.Parks() && slices.ContainsFunc(s.Sizes, func(z placement.Size) bool { return s.Parked(nodes, &z) })
 }
 
-// SetupOn is the time to make one member's lane ready for a shape's model.
+// SetupOn returns the time to make one member's lane ready for a shape's model.
 func (s *Shape) SetupOn(n *cluster.Node, gpus cluster.Mask, now time.Time) time.Duration {
 	if n.Warm(s.Lane, gpus) {
 		return 0
@@ -35,7 +35,7 @@ func (s *Shape) SetupOn(n *cluster.Node, gpus cluster.Mask, now time.Time) time.
 	return s.Load
 }
 
-// SwitchTime is the time that a lane of the shape's family takes to switch to its model.
+// SwitchTime returns the time that a lane of the shape's family takes to switch to the shape's model.
 func (s *Shape) SwitchTime(ram *cluster.RAM, now time.Time) time.Duration {
 	switch {
 	case ram.Has(s.Lane):

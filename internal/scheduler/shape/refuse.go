@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// UnknownTier is the refusal of a gang whose tier is not configured.
+// UnknownTier returns the error for a gang whose tier is not configured.
 func UnknownTier(name string, tiers []contract.Tier) error {
 	names := make([]string, len(tiers))
 	for i, t := range slices.SortedStableFunc(slices.Values(tiers), contract.ByPriority) {
@@ -20,9 +20,8 @@ func UnknownTier(name string, tiers []contract.Tier) error {
 	return gang.UnknownTier.Refuse("tier", "%q is not configured; valid tiers are %s", name, strings.Join(names, ", "))
 }
 
-// Request turns one size of a gang into what placement needs. A size below
-// gpus_per_node is one member. The error is a *gang.RefusedError: the cluster,
-// with everything in order and idle, could never run it.
+// Request returns the placement request for one size of a gang. A size below gpus_per_node has one member. If the
+// idle, healthy cluster could never run the request, the error is a *gang.RefusedError.
 func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, error) {
 	s := g.Spec
 	r := placement.Request{PerNode: s.GPUsPerNode, GPU: s.GPU, MemoryMiB: s.GPUMemoryMiB, Need: s.NodeNeed(), Segment: s.Topology.Segment,
@@ -43,7 +42,7 @@ func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, erro
 		r.Spare = r.Footprint() - gpus
 	}
 	if r.Segment > 0 && r.Members%r.Segment != 0 {
-		r.Segment = 0 // a smaller size has none
+		r.Segment = 0 // a size that does not divide into segments has none
 	}
 	if err := f.SetLevels(&r, g); err != nil {
 		return r, err
@@ -54,9 +53,8 @@ func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, erro
 	return r, nil
 }
 
-// neverFits is the refusal of what could not run on the idle cluster with
-// everything in order: of the reasons the first, from the GPUs themselves to the
-// places of all.
+// neverFitsError returns the error for a request that the idle, healthy cluster could not run. It reports the first
+// reason that applies, from the GPU model up to the topology.
 func (f Feasibility) neverFits(s *gang.Spec, r placement.Request) error {
 	models := f.Cluster.Models()
 	if len(models) == 0 {
@@ -97,8 +95,8 @@ func (f Feasibility) neverFits(s *gang.Spec, r placement.Request) error {
 	return f.noPlaces(s, r, have.widest)
 }
 
-// roomFor reports whether a node that has GPUs for a member has the CPU and
-// memory too, or none has the GPUs.
+// hasResources reports whether some node with enough GPUs for a member also has the CPU and memory. It is also true
+// if no node has enough GPUs.
 func (f Feasibility) roomFor(r placement.Request) bool {
 	some := false
 	for _, n := range f.Cluster.Nodes() {
@@ -113,7 +111,7 @@ func (f Feasibility) roomFor(r placement.Request) bool {
 	return !some
 }
 
-// needText says what a member takes.
+// needText formats a member's CPU and memory.
 func needText(n gang.Need) string {
 	var parts []string
 	if n.CPUMHz > 0 {
@@ -128,15 +126,14 @@ func needText(n gang.Need) string {
 	return strings.Join(parts, " and ")
 }
 
-// survey is what the whole cluster has for a request, if its shape did not
-// matter.
+// inventory totals the cluster's GPUs for a request, regardless of where they are.
 type survey struct {
-	memoryMiB   int // of the largest GPU, whatever is asked for
+	memoryMiB   int // the largest GPU memory, regardless of the requested memory
 	memoryModel string
-	gpus, nodes int // with memory enough
-	ofOne       int // of the model that has most of them
+	gpus, nodes int // those with enough GPU memory
+	ofOne       int // the most such GPUs of one model
 	oneModel    string
-	widest      int // of one node
+	widest      int // the most such GPUs on one node
 }
 
 func (f Feasibility) survey(r placement.Request) survey {
@@ -166,8 +163,7 @@ func (f Feasibility) survey(r placement.Request) survey {
 	return out
 }
 
-// noPlaces is the refusal of a request that has GPUs enough, and not in its
-// shape.
+// layoutError returns the error for a request that has enough GPUs in total, but not in the required layout.
 func (f Feasibility) noPlaces(s *gang.Spec, r placement.Request, widest int) error {
 	most := 0
 	for _, m := range f.Placer.ModelsFor(r) {
@@ -191,7 +187,7 @@ func (f Feasibility) noPlaces(s *gang.Spec, r placement.Request, widest int) err
 		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), f.bounds(r), there, f.wouldFit(s, r, most))
 }
 
-// wouldFit names the changes of one attribute with which the gang could run.
+// suggestFixes lists the changes to a single attribute that would let the gang run, as the end of a message.
 func (f Feasibility) wouldFit(s *gang.Spec, r placement.Request, most int) string {
 	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 { // fewer, larger allocations would skip shards
 		return "; allocations share a node only if its GPUs, CPU and memory suffice, and not with distinct_hosts or a static port"
@@ -217,8 +213,7 @@ func (f Feasibility) wouldFit(s *gang.Spec, r placement.Request, most int) strin
 	return "; it would fit with " + strings.Join(ways, ", or with ")
 }
 
-// maxCountsTried bounds the search for a number of GPUs that would fit, on each
-// side of the one that does not.
+// maxCountsTried limits the search for a GPU count that would fit, in each direction from the requested count.
 const maxCountsTried = 8
 
 // countsNear finds the next smaller and the next larger number of GPUs that
@@ -246,14 +241,13 @@ func (f Feasibility) countsNear(s *gang.Spec, r placement.Request, most int) []i
 	return out
 }
 
-// wouldRun reports whether the idle cluster could run a gang with everything in
-// order.
+// wouldRun reports whether the idle, healthy cluster could run a gang.
 func (f Feasibility) wouldRun(s gang.Spec) bool {
 	r, err := f.Request(contract.Gang{Spec: &s, Accepted: true}, s.GPUs)
 	return err == nil && r.PerNode > 0 && r.GPUs() == s.GPUs && f.Placer.EverFits(r)
 }
 
-// divisors lists those of n up to most, in ascending order.
+// divisors returns the divisors of n up to limit, in ascending order.
 func divisors(n, most int) []int {
 	var out []int
 	for k := 1; k <= min(n, most); k++ {
@@ -264,7 +258,7 @@ func divisors(n, most int) []int {
 	return out
 }
 
-// alternatives is a list of numbers of which one may be chosen.
+// alternatives formats numbers as "1, 2 or 4".
 func alternatives(numbers []int) string {
 	text := ""
 	for i, n := range numbers {

@@ -12,16 +12,16 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// defaultRequire is the required level of gangs that name none.
+// defaultRequire is the topology level required of gangs that do not name one.
 type defaultRequire struct {
 	// name is a level or gang.RequireNone.
 	name string
-	// Level is its index. It is -1 while one domain has all GPUs, so that a requirement
-	// that excludes nothing keeps the faster searches of an unrestricted gang.
+	// Level is the level's index. It is -1 while one domain has all GPUs, so that a requirement that excludes nothing
+	// does not slow down searches.
 	Level int
 }
 
-// ResolveDefault finds the required level of gangs that name none.
+// ResolveDefault returns the level required of gangs that do not name one.
 func (f Feasibility) ResolveDefault(c contract.Config) defaultRequire {
 	d := defaultRequire{name: cmp.Or(c.Require, gang.RequireNone)}
 	d.Level, _ = f.Cluster.Level(d.name)
@@ -37,8 +37,8 @@ func (f Feasibility) ResolveDefault(c contract.Config) defaultRequire {
 	return d
 }
 
-// SetLevels resolves a gang's topology for a request whose members are known. A required level
-// that an accepted gang names, and that the cluster no longer has, is noted in Missing.
+// SetLevels sets a request's topology levels from a gang's spec. The request's Members must be set. If an accepted
+// gang requires a level that the cluster no longer has, SetLevels stores its name in Missing.
 func (f Feasibility) SetLevels(r *placement.Request, g contract.Gang) error {
 	topology := g.Spec.Topology
 	r.Require = -1
@@ -67,8 +67,7 @@ func (f Feasibility) unknownLevel(field, name string) error {
 	return gang.UnknownLevel.Refuse("topology."+field, "the cluster has no level %q: it has %s, widest first", name, strings.Join(f.Cluster.Levels(), ", "))
 }
 
-// widen names the narrowest requirement, wider than a request's, with which it fits. It is
-// empty if there is none.
+// suggestWiderLevel describes the narrowest wider requirement with which a request fits. It returns "" if there is none.
 func (f Feasibility) widen(r placement.Request, fits func(placement.Request) bool) string {
 	for r.Require >= 0 {
 		r.Require--

@@ -9,7 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// Shape is everything that determines where a gang fits.
+// Shape holds everything that determines where a gang fits. Pending gangs with the same Key share one Shape, so that
+// searches can be done once for all of them.
 type Shape struct {
 	Key string
 	// Sizes has the preferred size first, then the others from the largest. Their run
@@ -17,18 +18,18 @@ type Shape struct {
 	Sizes []placement.Size
 	Model string
 	Lane  string // the key of the warm lanes that it can use
-	// Load is the startup time in a new lane. A lane that switches to the model takes read if that
-	// is on disk, and wake if it is parked.
+	// Load is the startup time in a new lane. A lane that switches to the model takes read if the model is on disk,
+	// and Wake if it is parked.
 	Load, read, Wake time.Duration
 	Speed            map[string]float64
 	// LoadMatters is set if the price of an option includes loading and eviction.
 	LoadMatters bool
 	Warmup      bool
-	// queued counts the pending gangs, and users the running ones as well.
+	// queued counts the shape's pending gangs, and users counts its pending and running gangs.
 	queued, users int
 }
 
-// Unresolved shapes were made before any node could tell how large their members are.
+// Unresolved reports whether the shape was created before any suitable node was known, so that its member size is unknown.
 func (s *Shape) Unresolved() bool { return s.Sizes[0].PerNode == 0 }
 
 // Pool returns the pool from which a size takes its lanes.
@@ -46,7 +47,7 @@ func (s *Shape) Uses(pool cluster.Pool) bool {
 	return false
 }
 
-// SpeedOn is the speed of the shape's model on a GPU model.
+// SpeedOn returns the speed of the shape's model on a GPU model.
 func (s *Shape) SpeedOn(gpu string) float64 { return gang.GPUSpeed(s.Speed, gpu) }
 
 // SizesFor returns the sizes with the run times of one gang.

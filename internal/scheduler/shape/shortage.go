@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// Roomless tells of the node that comes nearest of those that have GPUs for a
-// member, and not the CPU or memory; it is empty where none is such.
+// DescribeResourceShortage describes the best of the nodes that have enough GPUs for a member but too little CPU or
+// memory. It returns "" if there is no such node.
 func (f Feasibility) Roomless(r placement.Request) string {
 	r = f.Placer.Relax(r)
 	var best *cluster.Node
@@ -44,8 +44,7 @@ func (f Feasibility) Roomless(r placement.Request) string {
 	return fmt.Sprintf("; %s has %d free GPUs and %s left, but a member needs %s%s", best.Name, best.Free().Count(), left, takes, more)
 }
 
-// beside says what a node has left of what a member needs more of, and how much
-// a member takes of that.
+// describeMissing formats the remaining and the needed amount of the resource that a node lacks for a member.
 func beside(n *cluster.Node, need gang.Need) (left, takes string) {
 	has := n.Left(cluster.Free)
 	cost := n.Cost(need)
@@ -59,10 +58,10 @@ func beside(n *cluster.Node, need gang.Need) (left, takes string) {
 	return fmt.Sprintf("%d MHz of CPU", max(0, has.CPUMHz)), takes
 }
 
-// AwaitsRecovery ends the reason of a gang that the usable nodes could not hold even if idle.
+// AwaitsRecovery is the suffix of the wait reason of a gang that would not fit on the usable nodes even if they were idle.
 const AwaitsRecovery = "; it cannot start until unavailable nodes or GPUs recover"
 
-// Sentence says what the request needs, what is there, and so what is short.
+// DescribeShortage returns a message that states what a request needs and what is available.
 func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string {
 	if r.Missing != "" {
 		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.Missing, f.Cluster.Levels())
@@ -97,14 +96,14 @@ func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string 
 		return "needs " + gpusOf(r, kind+withMemory(r.MemoryMiB)) + f.bounds(r) + "; " + have
 	}
 	bare := r
-	bare.Need = gang.Need{} // that is told by itself
+	bare.Need = gang.Need{} // DescribeResourceShortage covers CPU and memory
 	if !f.Placer.CouldRun(bare) {
 		have += AwaitsRecovery
 	}
 	return "needs " + gpusOf(r, "") + f.bounds(r) + "; " + have
 }
 
-// have says how many GPUs of a model there are, whatever their places.
+// describeAvailable describes the free and usable GPUs of a model in the whole cluster.
 func (f Feasibility) have(model string) string {
 	root := f.Cluster.Root()
 	free := root.GPUs(cluster.Free, model)
@@ -116,7 +115,7 @@ func (f Feasibility) have(model string) string {
 	return fmt.Sprintf("%d of %d usable %s are free", free, usable, model)
 }
 
-// bounds says where the members of a request may lie, as the end of a phrase.
+// describeConstraints describes where a request's members may run, as the end of a phrase.
 func (f Feasibility) bounds(r placement.Request) string {
 	text := ""
 	if r.Require >= 0 {
@@ -138,7 +137,7 @@ func (f Feasibility) bounds(r placement.Request) string {
 	return text + f.restriction(r.Within)
 }
 
-// comesNear says how far the best domain is from what the request needs.
+// describeBestMatch describes how close the best domain is to fitting the request.
 func (f Feasibility) comesNear(r placement.Request, s placement.Shortage) string {
 	switch {
 	case s.Nodes <= 0:
@@ -151,14 +150,14 @@ func (f Feasibility) comesNear(r placement.Request, s placement.Shortage) string
 	return fmt.Sprintf("%s is the best match, with %d", path(s.Domain), s.Nodes)
 }
 
-// gpusOf names the GPUs of a request, of a kind, and how they are to lie.
+// describeGPUs describes a request's GPUs and their division among nodes. kind is a qualifier such as " of model H100".
 func gpusOf(r placement.Request, kind string) string {
 	gpus := fmt.Sprintf("%d GPUs%s", r.Members*max(r.PerNode, 1), kind)
 	if r.Members*r.PerNode == 1 {
 		gpus = "1 GPU" + kind
 	}
 	switch {
-	case r.PerNode == 0: // unknown yet
+	case r.PerNode == 0: // the member size is not known yet
 		return gpus
 	case r.Members == 1:
 		return gpus + " on one node"
@@ -194,7 +193,7 @@ func memory(mib int) string {
 	return fmt.Sprintf("%d MiB", mib)
 }
 
-// path names a domain with those around it, f.g. "s0/l1".
+// path returns a domain's name with those of its ancestors, such as "s0/l1".
 func path(d *cluster.Domain) string {
 	if d == nil || d.Parent == nil {
 		return "the cluster"
@@ -205,7 +204,7 @@ func path(d *cluster.Domain) string {
 	return path(d.Parent) + "/" + d.Name
 }
 
-// restriction describes the sets that exclude nodes, as the end of a phrase.
+// describeSets describes the sets that exclude nodes, as the end of a phrase.
 func (f Feasibility) restriction(within cluster.Subsets) string {
 	var parts []string
 	for _, s := range within {

@@ -33,7 +33,7 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 	if s.Topology.Require == "" && t.Require.Level >= 0 {
 		key += " in " + t.Require.name
 	}
-	if s.Sharing() > 1 { // other keys stay as they are in recorded snapshots
+	if s.Sharing() > 1 { // appended only here, so that other keys match recorded snapshots
 		key += fmt.Sprint(" shared by ", s.Sharing())
 	}
 	if g.Upload == contract.UploadAtHome {
@@ -63,7 +63,7 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 	return sh, nil
 }
 
-// gpuCounts lists the sizes at which a gang may start, in the order of shape.sizes.
+// gpuCounts returns the sizes at which a gang may start, in the order of Shape.Sizes.
 func gpuCounts(g contract.Gang) []int {
 	counts := []int{g.Spec.GPUs}
 	for _, z := range slices.Backward(g.Spec.Elastic) {
@@ -77,7 +77,7 @@ func gpuCounts(g contract.Gang) []int {
 	return counts
 }
 
-// Enqueue counts a pending gang of a shape, and dequeue undoes that.
+// Enqueue counts a pending gang of a shape, and interns the shape.
 func (t *Table) Enqueue(s *Shape) {
 	s.queued++
 	if s.queued == 1 {
@@ -95,8 +95,8 @@ func (t *Table) Dequeue(s *Shape) {
 	t.Release(s)
 }
 
-// Use tells the cluster to expect members of every size, for as long as a gang of the
-// shape is pending or running.
+// Use counts a pending or running gang of a shape. While a shape is in use, the needs of all its sizes are registered
+// with the cluster.
 func (t *Table) Use(s *Shape) {
 	s.users++
 	if s.users == 1 {

@@ -1,10 +1,13 @@
 package state
 
-// scope says how long a memoized value holds. The end of a scope also ends those after it.
+// scope determines how long a memoized value is valid. Invalidating a scope also invalidates the scopes after it.
 type scope int
 
-// A value holds until the next change of nodes, node sets or rules; event or passing of time; start or stop;
-// or change of the calendar's reservations.
+// A memoized value is valid until the next:
+//   - UntilNodes: change of nodes, node sets or configuration
+//   - UntilEvent: event, or advance of the clock
+//   - UntilAllocation: start or stop
+//   - UntilReservation: change of the calendar's reservations
 const (
 	UntilNodes scope = iota
 	UntilEvent
@@ -18,34 +21,34 @@ const (
 // and no snapshot includes it. Each stage declares its own memos.
 type cache struct {
 	Off bool
-	// ended counts how often each scope has ended.
+	// ended counts the invalidations of each scope.
 	ended [scopes]uint64
 	slots []memoSlot
 }
 
 type memoSlot struct {
 	value any
-	// validFor is one more than the count of its scope's ends when it was computed.
+	// validFor is the scope's entry in ended when the value was computed, plus one.
 	validFor uint64
 }
 
-// Invalidate ends a scope.
+// Invalidate marks the values of a scope, and of the scopes after it, as stale.
 func (c *cache) Invalidate(s scope) {
 	for ; s < scopes; s++ {
 		c.ended[s]++
 	}
 }
 
-// declaredMemos is fixed once all packages are initialized.
+// declaredMemos is the number of memos. It is constant once all packages are initialized.
 var declaredMemos int
 
-// memo names one value in every engine's cache.
+// memo is the key of one value in every engine's cache.
 type memo[T any] struct {
 	slot  int
 	scope scope
 }
 
-// NewMemo must be called only to initialize a package-level variable.
+// NewMemo declares a memoized value. It must be called only to initialize a package-level variable.
 func NewMemo[T any](s scope) memo[T] {
 	declaredMemos++
 	return memo[T]{slot: declaredMemos - 1, scope: s}
@@ -67,13 +70,14 @@ func (m memo[T]) Of(e *Engine) (value *T, stale bool) {
 	return slot.value.(*T), stale
 }
 
-// memoMap names one map of values in every engine's cache.
+// memoMap is the key of one map of values in every engine's cache.
 type memoMap[K comparable, V any] struct{ values memo[map[K]V] }
 
-// maxMemoized limits a map on a cluster whose nodes never change, beyond one value for each queued shape.
+// maxMemoized limits the entries of a memoMap beyond one per queued shape. Without it, a map could grow forever on a
+// cluster whose nodes never change.
 const maxMemoized = 4096
 
-// NewMemoMap must be called only to initialize a package-level variable.
+// NewMemoMap declares a memoized map. It must be called only to initialize a package-level variable.
 func NewMemoMap[K comparable, V any](s scope) memoMap[K, V] {
 	return memoMap[K, V]{NewMemo[map[K]V](s)}
 }

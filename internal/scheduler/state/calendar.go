@@ -37,7 +37,7 @@ func (e *Engine) ObstacleTo(f *placement.Result) Obstacle {
 	return Obstacle{}
 }
 
-// StartOf is when the owner of a reservation should start.
+// StartOf returns when the owner of a reservation should start, which is never before now.
 func StartOf(r *reservation.Reservation, now time.Time) time.Time {
 	return time.Unix(0, max(r.Start, now.UnixNano())).In(now.Location())
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/contract"
 )
 
-// FirstStepBy is when a gang must take its first step to meet target_wait, or the zero time.
+// FirstStepBy returns when a gang must take its first step to meet target_wait, or the zero time.
 func (w *Pending) FirstStepBy() time.Time {
 	if w.Tier.TargetWait == 0 || w.Attempt > 1 || w.Spec.Warmup {
 		return time.Time{}
@@ -16,7 +16,7 @@ func (w *Pending) FirstStepBy() time.Time {
 	return w.Submitted.Add(w.Tier.TargetWait)
 }
 
-// Misses counts the gang's service levels that a first step and an end would miss.
+// Misses counts the service levels, target_wait and deadline, that the gang would miss with the given first step and end.
 func (w *Pending) Misses(firstStep, end time.Time) int {
 	return btoi(After(firstStep, w.FirstStepBy())) + btoi(After(end, contract.DeadlineOf(w.Spec)))
 }
@@ -63,7 +63,7 @@ func (x *DeadlineIndex) remove(w *Pending) {
 	}
 }
 
-// Rebuild must follow a change of the tier's target_wait.
+// Rebuild recomputes the index. Call it after a change of the tier's target_wait.
 func (x *DeadlineIndex) Rebuild(gangs []*Pending) {
 	*x = nil
 	for _, w := range gangs {

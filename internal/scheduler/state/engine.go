@@ -14,7 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
-// Engine is the state of one scheduler: the cluster, the queue and the running gangs.
+// Engine is the state of one scheduler: the cluster, the queue and the running gangs. Outside a trial, the GPUs that
+// are allocated in Cluster are exactly those of the seats in Runs.
 type Engine struct {
 	Config contract.Config
 	// Capped is set if any tenant or organization has a quota.
@@ -40,11 +41,11 @@ type Engine struct {
 
 	Step Step
 
-	// Counts reports the limits that the engine has reached.
+	// Counts holds the counters of failed plans and truncated searches.
 	Counts Counts
 }
 
-// New returns the state of an engine on some nodes, without gangs and tiers.
+// New returns the state of an engine with the given nodes, and no gangs or tiers.
 func New(c contract.Config, nodes *cluster.Cluster) *Engine {
 	e := &Engine{Config: c, Cluster: nodes, Ledger: fairshare.NewLedger(c.Organizations, c.Tenants, c.HalfLife), Plans: &PlanTable{}}
 	e.Holds.Config = &e.Config
@@ -80,7 +81,7 @@ type Step struct {
 	BackfilledAt time.Time
 }
 
-// NoteOverrun records that a run has outlasted its estimate.
+// RecordOverrun records that a run has outlasted its estimate.
 func (s *Step) NoteOverrun(r *Run) {
 	var at time.Time
 	if r.Backfilled {
@@ -92,15 +93,15 @@ func (s *Step) NoteOverrun(r *Run) {
 	s.Overran = true
 }
 
-// Counts reports the limits that an engine has reached.
+// Counts holds an engine's counters of failed plans and truncated searches.
 type Counts struct {
 	// BrokenPlans counts preemptions whose GPUs were lost before the preemptor started.
 	BrokenPlans uint64 `json:"broken_plans,omitempty"`
-	// CutSearches counts searches that a limit ended.
+	// CutSearches counts searches that were cut short by a limit.
 	CutSearches uint64 `json:"cut_searches,omitempty"`
 }
 
-// Errors for events that name an unknown object, or repeat a known one.
+// Errors for events that name an unknown object or add an object that already exists.
 var (
 	ErrUnknown = errors.New("the engine does not know it")
 	ErrPresent = errors.New("the engine has it already")
@@ -112,7 +113,7 @@ func (e *Engine) Emit(d contract.Decision) { e.Step.Decisions = append(e.Step.De
 // Capacity counts the usable GPUs.
 func (e *Engine) Capacity() int { return e.Cluster.GPUs(cluster.Usable) }
 
-// PeriodStart is when the current review period began.
+// PeriodStart returns when the current review period began.
 func (e *Engine) PeriodStart() time.Time { return e.Now.Truncate(e.Config.ReviewPeriod()) }
 
 // TimeAt converts Unix nanoseconds to the zone of the engine's clock.

@@ -29,7 +29,7 @@ func (r *Run) NextEnd(now time.Time) time.Time {
 	return r.ExpectedEnd()
 }
 
-// ExtendOverruns moves the expected ends that have passed.
+// ExtendOverruns postpones the expected ends that have passed.
 func (e *Engine) ExtendOverruns() {
 	for len(e.Runs.ByEnd) > 0 && !e.Runs.ByEnd[0].End.After(e.Now) {
 		e.Step.NoteOverrun(e.Runs.ByEnd[0])
@@ -37,7 +37,7 @@ func (e *Engine) ExtendOverruns() {
 	}
 }
 
-// Guessed reports whether nothing but its age says when a run will end.
+// Guessed reports whether a run's expected end is based only on its age, because it has no estimate or has overrun it.
 func (r *Run) Guessed(now time.Time) bool {
 	return !r.Paced && r.Stop == nil && (r.Spec.Estimate == 0 && r.Spec.MaxRun == 0 || r.Overran(now))
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// A gang's home is the nodes that have the files of its checkpoint. It restores there without a
-// download, provided that each member returns to its own node.
+// A gang's home is the nodes that have the files of its checkpoint. It restores there without a download, provided
+// that each member returns to its previous node.
 
-// fullDownload is the time to fetch the whole checkpoint from the blob store.
+// fullDownload returns the time to fetch the whole checkpoint from the blob store.
 func (w *Pending) fullDownload() time.Duration {
 	if w.Spec.Checkpoint == nil || w.Done == 0 {
 		return 0
@@ -20,7 +20,7 @@ func (w *Pending) fullDownload() time.Duration {
 	return w.UploadTime
 }
 
-// Download is the time to fetch the part of the checkpoint that the nodes of some GPUs lack.
+// Download returns the time to fetch the part of the checkpoint that the nodes in holds lack.
 func (w *Pending) Download(holds []reservation.Hold) time.Duration {
 	full := w.fullDownload()
 	if full == 0 {
@@ -38,8 +38,8 @@ func (w *Pending) Download(holds []reservation.Hold) time.Duration {
 	return full / time.Duration(len(holds)) * time.Duration(away)
 }
 
-// InHomeOrder reorders the nodes of a placement, so that members return to their own nodes. Unless
-// all of them do, nodes swap only within a leaf, which keeps the ranks in topology order.
+// InHomeOrder reorders the nodes of a placement, so that members return to their previous nodes. Unless all members
+// can, nodes swap only within a leaf, which keeps the ranks in topology order.
 func (e *Engine) InHomeOrder(w *Pending, nodes gang.Placement) gang.Placement {
 	home := w.HomeNodes()
 	if len(home) != len(nodes) {

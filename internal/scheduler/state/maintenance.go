@@ -44,7 +44,7 @@ func (m *Maintenance) FindNextChange(now time.Time) {
 	m.NextChange = next.At
 }
 
-// ForgetNode follows the removal of a node.
+// RemoveNode drops the state of a node that has left the cluster.
 func (m *Maintenance) ForgetNode(id string) { delete(m.Closed, id) }
 
 // Observed returns a node as it was reported, without the effect of windows.

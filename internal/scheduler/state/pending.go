@@ -11,41 +11,42 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/shape"
 )
 
-// Pending is a gang in the queue.
+// Pending is a gang in the queue. While it is queued, it is in exactly one Line and one Subqueue of its tier.
 type Pending struct {
 	Wait WaitState
 	contract.Gang
 	Tier   *Tier
 	Tenant *fairshare.Account
 	Shape  *shape.Shape
-	Sizes  []placement.Size // those of the shape, with this gang's run times
+	Sizes  []placement.Size // the shape's sizes, with this gang's run times
 	// Subqueue is nil once the gang has left the queue.
 	Subqueue *Subqueue
 
-	// Estimate covers the whole run, at the preferred size and speed 1. shortest is a lower
-	// bound on the remaining run time, at any size and on any GPU model.
+	// Estimate covers the whole run, at the preferred size and speed 1. Shortest is a lower bound on the remaining
+	// run time, at any size and on any GPU model.
 	Estimate, Shortest time.Duration
-	// ReviewedAt is the time of its last review. draining is set if that reserved GPUs whose runs it will displace.
+	// ReviewedAt is the time of the gang's last review. Draining is set if that review reserved GPUs whose runs the
+	// gang will displace.
 	ReviewedAt time.Time
 	Draining   bool
 	Displaced  Displacement
-	// Arrived is when it entered the queue, or was last released.
+	// Arrived is when the gang entered the queue, or was last held or released.
 	Arrived time.Time
-	// ExpectedStart is when it should get its GPUs, if it is first in a quota.
+	// ExpectedStart is when the gang should get its GPUs. It is set if the gang is first in line for a quota.
 	ExpectedStart time.Time
-	// Leading is how long it has been the first blocked gang of its tier.
+	// Leading is how long the gang has been the first blocked gang of its tier.
 	Leading time.Duration
-	// OrgLeaderSince is zero unless it is its organization's leader.
+	// OrgLeaderSince is when the gang became its organization's leader, or zero if it is not the leader.
 	OrgLeaderSince time.Time
-	// Passed counts the GPUs held by later gangs of its organization that backfilled past it.
+	// Passed counts the GPUs held by later gangs of the same organization that backfilled past this gang.
 	Passed int
-	// Turn identifies the last ordering of the queue that yielded it.
+	// Turn is the ID of the last ordering of the queue that yielded the gang.
 	Turn uint64
 
-	// Reservation is nil unless it held one in the last decision, or holds one in this.
+	// Reservation is the gang's reservation from the current or the last decision, or nil.
 	Reservation *reservation.Reservation
 	Promise     Promise
-	// PricedAt is when all its options were last priced at the front of its tier.
+	// PricedAt is when all of the gang's options were last priced at the front of its tier.
 	PricedAt time.Time
 	Plan     *Plan
 }
@@ -60,7 +61,7 @@ func (w *Pending) SetShape(s *shape.Shape) {
 	w.Shortest = w.ShortestRun()
 }
 
-// ShortestAt is a lower bound on the remaining run time at a size.
+// ShortestAt returns a lower bound on the remaining run time at a size.
 func (w *Pending) ShortestAt(z *placement.Size) time.Duration {
 	speed := 1.0
 	for _, v := range w.Shape.Speed {
@@ -96,7 +97,7 @@ func (w *Pending) TimingAtHome(now time.Time) placement.Timing {
 	return t
 }
 
-// FewestGPUs is the smallest size at which the gang may start.
+// FewestGPUs returns the smallest size at which the gang may start.
 func (w *Pending) FewestGPUs() int {
 	return min(w.Sizes[0].GPUs(), w.Sizes[len(w.Sizes)-1].GPUs())
 }
@@ -109,7 +110,7 @@ func (w *Pending) ResetPosition() {
 	}
 }
 
-// Phase is the reason for a gang's position in the order.
+// Phase is the rule under which a gang gets its turn in a pass.
 type Phase int
 
 const (
@@ -119,19 +120,18 @@ const (
 	ByFlood
 )
 
-// Promise is the start that a gang was last told, with what is needed to bound the delay
-// that wrong estimates can cause.
+// Promise holds a gang's last reported start, and the state that bounds the delay from wrong estimates.
 //
-// Backfill relies on estimates, and a run that outlasts its estimate is not stopped. A gang
-// is therefore due at its reserved start, and becomes due later whenever that start moves,
-// unless the cause is an overrun by a gang that backfilled past it. Once it has been due for
-// a few minutes it is late, and keeps the GPUs that it has reserved (mustClose).
+// Backfill relies on estimates, and a run that outlasts its estimate is not stopped. A gang is therefore due at its
+// reserved start. Its due time moves whenever that start moves, unless the cause is an overrun by a gang that
+// backfilled past it. Once it has been due for a few minutes it is late, and its reservation is closed to backfill
+// (mustClose in package reserve).
 type Promise struct {
-	// Since is when it first held a reservation.
+	// Start is the reserved start, Since is when the gang first held a reservation, and Due is described above.
 	Start, Since, Due time.Time
 }
 
-// ReservedStart is the zero time unless the gang holds a reservation.
+// ReservedStart returns the start of the gang's reservation, or the zero time if it has none.
 func (w *Pending) ReservedStart() time.Time {
 	if w.Reservation == nil {
 		return time.Time{}
@@ -139,8 +139,7 @@ func (w *Pending) ReservedStart() time.Time {
 	return w.Promise.Start
 }
 
-// LaneSetup is the time to make lanes on these GPUs ready for the gang's model. Members
-// prepare in parallel.
+// LaneSetup returns the time to make lanes on these GPUs ready for the gang's model. Members prepare in parallel.
 func (w *Pending) LaneSetup(holds []reservation.Hold, now time.Time) (longest time.Duration) {
 	for i := 0; i < len(holds) && longest < w.Shape.Load; i++ {
 		longest = max(longest, w.Shape.SetupOn(holds[i].Timeline.Node, holds[i].GPUs, now))
@@ -148,7 +147,7 @@ func (w *Pending) LaneSetup(holds []reservation.Hold, now time.Time) (longest ti
 	return longest
 }
 
-// Startup is the time from a start on these GPUs to the first step.
+// Startup returns the time from a start on these GPUs to the first step.
 func (w *Pending) Startup(holds []reservation.Hold, now time.Time) time.Duration {
 	return max(w.LaneSetup(holds, now), w.TimingAtHome(now).Restore+w.Download(holds))
 }

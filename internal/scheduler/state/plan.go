@@ -13,23 +13,24 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// Plan holds GPUs for a gang until its victims, or its own old size, have released them.
+// Plan holds GPUs for a gang until its victims, or its own previous attempt, have released them.
 type Plan struct {
 	Owner gang.ID
 	// Resizes is set if the owner is running, and will continue at another size or on other GPUs.
 	Resizes  bool
-	Phase    Phase // of the turn in which it was made
-	Loan     Loan  // under which the owner starts
+	Phase    Phase // the phase of the turn that made the plan
+	Loan     Loan  // the loan under which the owner will start
 	Target   *placement.Result
 	Holds    []reservation.Hold
 	Victims  []*Run
 	Made, By time.Time // the start and the end of the grace period
-	// More is the number of GPUs that the tenant will gain.
+	// Tenant is the owner's account, and More is the number of GPUs that it will gain.
 	Tenant *fairshare.Account
 	More   int
 }
 
-// LoanAt is the loan under which the owner starts at a time. Its victims' saves do not use up its time.
+// LoanAt returns the loan under which the owner starts at now. The time that the victims took to save does not count
+// against the loan.
 func (p *Plan) LoanAt(now time.Time) Loan {
 	l := p.Loan
 	if l.Lender != "" && !p.Made.IsZero() {
@@ -48,7 +49,8 @@ func (p *Plan) Vacated() bool {
 	return !slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Free().Has(h.GPUs) })
 }
 
-// Reservation keeps all other gangs off the plan's GPUs. w is nil while the owner is running.
+// Reservation returns a closed reservation, which keeps all other gangs off the plan's GPUs. w is nil while the owner
+// is running.
 func (p *Plan) Reservation(w *Pending) *reservation.Reservation {
 	until := p.Target.End
 	if back := p.Loan.Until; !p.Resizes && !back.IsZero() {
@@ -86,7 +88,7 @@ func (t *PlanTable) Remove(p *Plan, w *Pending) {
 	}
 }
 
-// NotePreemption counts a preemption against the rate limit.
+// RecordPreemption counts a preemption against the rate limit.
 func (t *PlanTable) NotePreemption(now time.Time) {
 	t.Preemptions = append(slices.DeleteFunc(t.Preemptions, func(at time.Time) bool { return now.Sub(at) >= time.Minute }), now)
 }

@@ -14,7 +14,7 @@ import (
 type Queue struct {
 	Shapes *shape.Table
 	ByID   map[gang.ID]*Pending
-	// Backoff lists the gangs with a NotBefore, and reserved those with a reservation.
+	// Backoff lists the gangs with a NotBefore, and Reserved lists the gangs with a reservation.
 	Backoff, Reserved []*Pending
 	// Displaced lists the gangs whose displacement may still matter.
 	Displaced []*Pending
@@ -24,7 +24,7 @@ type Queue struct {
 	OrgLeaders []*Pending
 	// unresolved is set if a gang may have an unresolved shape.
 	unresolved bool
-	// Orderings counts the orderings of the queue.
+	// Orderings counts the orderings of the queue, and so provides their IDs.
 	Orderings uint64
 }
 
@@ -81,8 +81,8 @@ func (q *Queue) Where(match func(*Pending) bool) []*Pending {
 	return out
 }
 
-// Reshape derives the shapes of some gangs again. It removes them from the back, because
-// removing many from the front takes quadratic time.
+// Reshape recomputes the shapes of the given gangs. It removes them from the back, because removing many from the
+// front takes quadratic time.
 func (q *Queue) Reshape(gangs ...*Pending) {
 	for _, w := range slices.Backward(gangs) {
 		q.Remove(w)
@@ -115,7 +115,7 @@ func (e *Engine) ResolveShapes() {
 	}
 }
 
-// Holder returns the pending gang that has a reservation, or nil if it belongs to a plan.
+// Holder returns the pending gang that holds r, or nil if r belongs to a plan.
 func (q *Queue) Holder(r *reservation.Reservation) *Pending {
 	if w := q.ByID[r.Owner]; w != nil && w.Reservation == r {
 		return w

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/shape"
 )
 
-// Run is an attempt that holds GPUs.
+// Run is an attempt that holds GPUs. It stays in the RunTable until its last seat is released.
 type Run struct {
 	Stop       *contract.Stop // the order to stop, if any
 	Protection Protection
@@ -30,51 +30,52 @@ type Run struct {
 
 	Place gang.Placement
 	Size  placement.Size
-	GPU   string  // model
+	GPU   string  // the GPU model
 	Seats []*Seat // by member; nil if released or never known
-	Held  int     // seats
+	Held  int     // the number of seats that are not released
 
-	// Began is when it got its GPUs, and ready when it took, or should take, its first step.
+	// Began is when the run got its GPUs. Ready is when it took, or is expected to take, its first step.
 	Began, Ready time.Time
-	// Handover is how long its GPUs were held for it before it began, while its victims saved.
+	// Handover is how long the GPUs were held for the run before it began, while its victims saved.
 	Handover time.Duration
-	// Unconfirmed is set until a Began event. cold is set if it loads weights until ready.
+	// Unconfirmed is set until a Began event arrives. Cold is set if the run loads weights until Ready.
 	Unconfirmed, Cold bool
-	// Progress is measured in run time at the preferred size and speed 1. done is the
-	// progress at ready, rate the progress per second, and saved that of its last checkpoint.
+	// Progress is measured in run time at the preferred size and speed 1. Done is the progress at Ready, Saved is the
+	// progress at the last checkpoint, and Estimate is the expected total. Rate is the progress per unit of time.
 	Done, Saved, Estimate time.Duration
 	Rate                  float64
 	ReportsSaves          bool
-	End                   time.Time // expected
+	End                   time.Time // the expected end
 	heapIndex             int
 
-	// SaveCost is the time to save that it last reported.
+	// SaveCost is the save time that the run last reported.
 	SaveCost time.Duration
-	// UploadTime is Gang.UploadTime. Download is the part of its startup that it was expected to spend on its checkpoint's download.
+	// UploadTime is Gang.UploadTime. Download is the part of the startup that was expected to be spent downloading
+	// the checkpoint.
 	UploadTime, Download time.Duration
-	// UnsavedAfter is half the run time for which an Unsaved event protects it.
+	// UnsavedAfter is half of the run time for which the run is protected after a failed save (the Unsaved event).
 	UnsavedAfter time.Duration
-	// Paced is set if its estimate comes from its reported progress.
+	// Paced is set if Estimate comes from the run's reported progress.
 	Paced bool
 
-	// Slice is the protection of a run that passed higher tiers.
+	// Slice is how long the run is protected if it went ahead of higher tiers.
 	Slice time.Duration
 	// Lost is Gang.Lost.
 	Lost time.Duration
 	Loan Loan
-	// Displaced is set when it is preempted.
+	// Displaced is set when the run is preempted.
 	Displaced Displacement
-	// Backfilled is set if it started ahead of a reservation. overtook lists the older gangs
-	// of its organization that held one.
+	// Backfilled is set if the run started ahead of a reservation. Overtook lists the older gangs of its organization
+	// that held one.
 	Backfilled bool
 	Overtook   []*Pending
 	// Disfavor is Gang.Disfavor.
 	Disfavor []string
 
-	Plan *Plan // the plan whose victim it is
+	Plan *Plan // the plan that is stopping this run, if any
 }
 
-// Seat is one member of a run. Its run is nil if nothing else is known of it.
+// Seat is one member of a run. Run is nil if the member's gang is unknown.
 type Seat struct {
 	Run *Run
 	preemption.Holding
@@ -92,7 +93,7 @@ func (r *Run) Holding(member int) *preemption.Holding {
 	return nil
 }
 
-// NewRun returns the run of a pending gang, without seats and times.
+// NewRun returns a run for a pending gang. The caller sets its seats and times.
 func NewRun(w *Pending, place gang.Placement, z placement.Size, gpu string) *Run {
 	return &Run{
 		ID: w.ID, Seq: w.Seq, Attempt: w.Attempt, Spec: w.Spec, Tier: w.Tier, Tenant: w.Tenant, Shape: w.Shape,
@@ -112,8 +113,8 @@ func (r *Run) Requeued(now time.Time) *Pending {
 	return w
 }
 
-// Overtake notes that the run has started ahead of a gang with a reservation. An older gang of
-// the same organization and tier does not lose its position for that.
+// Overtake records that the run has started ahead of a gang with a reservation. If that gang is older and has the
+// same organization and tier, the run's GPUs do not worsen its position.
 func (r *Run) Overtake(w *Pending) {
 	r.Backfilled = true
 	if w.Tier != r.Tier || w.Tenant.Top() != r.Tenant.Top() || w.Seq > r.Seq {
@@ -123,7 +124,7 @@ func (r *Run) Overtake(w *Pending) {
 	w.Passed, r.Overtook = w.Passed+r.Size.GPUs(), append(r.Overtook, w)
 }
 
-// Claimed is when the run's GPUs became unavailable to other gangs.
+// Claimed returns when the run's GPUs became unavailable to other gangs.
 func (r *Run) Claimed() time.Time { return r.Began.Add(-r.Handover) }
 
 // HeldGPUs counts the GPUs that the run has not released.
@@ -139,15 +140,15 @@ func (r *Run) HeldGPUs() (gpus int) {
 // Loading reports whether the run is still loading its weights.
 func (r *Run) Loading(now time.Time) bool { return r.Cold && now.Before(r.Ready) }
 
-// Ran is the time since its first step.
+// Ran returns the time since the run's first step.
 func (r *Run) Ran(now time.Time) time.Duration { return max(0, now.Sub(r.Ready)) }
 
-// Progress is the run time done, at the preferred size and speed 1.
+// Progress returns the completed run time, at the preferred size and speed 1.
 func (r *Run) Progress(now time.Time) time.Duration {
 	return r.Done + time.Duration(float64(r.Ran(now))*r.Rate)
 }
 
-// Unsaved is the time that it has run since its last checkpoint.
+// Unsaved returns how long the run has run since its last checkpoint.
 func (r *Run) Unsaved(now time.Time) time.Duration {
 	switch c := r.Spec.Checkpoint; {
 	case c == nil:
@@ -161,12 +162,12 @@ func (r *Run) Unsaved(now time.Time) time.Duration {
 	}
 }
 
-// ExpectedEnd is when the run ends by its estimate.
+// ExpectedEnd returns when the run ends according to its estimate.
 func (r *Run) ExpectedEnd() time.Time {
 	return r.Ready.Add(time.Duration(math.Ceil(float64(r.Estimate-r.Done) / r.Rate)))
 }
 
-// SaveTime is how long a run with checkpoints takes to save to its nodes' disks on demand.
+// SaveTime returns how long a run with checkpoints takes to save to its nodes' disks on demand.
 func (r *Run) SaveTime() time.Duration { return max(r.Spec.Checkpoint.Cost, r.SaveCost) }
 
 // Starting reports whether a run's first step is overdue.
@@ -174,10 +175,10 @@ func (r *Run) Starting(c *contract.Config, now time.Time) bool {
 	return c.ConfirmsStarts && r.Unconfirmed && !now.Before(r.Ready)
 }
 
-// LocalStartup is the time that the run took to its first step, without the download of its checkpoint.
+// LocalStartup returns the time that the run took to its first step, without the download of its checkpoint.
 func (r *Run) LocalStartup() time.Duration { return max(0, r.Ready.Sub(r.Began)-r.Download) }
 
-// RestartCost is the time that a run with checkpoints loses if it saves, and restarts on the cold GPUs of its own nodes.
+// RestartCost returns the time that a run with checkpoints loses if it saves and then restarts cold on the same nodes.
 func (r *Run) RestartCost() time.Duration {
 	return r.SaveTime() + max(r.Spec.Checkpoint.Restore, r.Shape.Load, r.LocalStartup())
 }
@@ -185,7 +186,7 @@ func (r *Run) RestartCost() time.Duration {
 // MoveCost is RestartCost for a restart on other nodes, which adds an upload and a download.
 func (r *Run) MoveCost() time.Duration { return r.RestartCost() + 2*r.UploadTime }
 
-// LeastGiven is the fewest GPUs that a victim gives up, by shrinking or stopping.
+// MinGPUsLost returns the fewest GPUs that the run can give up as a victim, by shrinking or stopping.
 func (r *Run) LeastGiven() int {
 	least := r.Size.GPUs()
 	for i := range r.Shape.Sizes {
@@ -196,7 +197,7 @@ func (r *Run) LeastGiven() int {
 	return least
 }
 
-// Surcharge is what the run is charged beyond its GPUs, for CPU and memory.
+// Surcharge returns the extra GPUs that the run is charged for CPU and memory.
 func (r *Run) Surcharge() (gpus int) {
 	for _, s := range r.Seats {
 		if s != nil {
@@ -206,13 +207,14 @@ func (r *Run) Surcharge() (gpus int) {
 	return gpus
 }
 
-// SetSurcharge changes what the seat's tenant is charged for it beyond its GPUs.
+// SetSurcharge sets the seat's surcharge, and updates its tenant's account.
 func (s *Seat) SetSurcharge(gpus int) {
 	s.Run.Tenant.AddSurcharge(gpus - s.Surcharge)
 	s.Surcharge = gpus
 }
 
-// Surcharge is how many GPUs, beyond its own, a member is charged for its share of a node's CPU or memory.
+// Surcharge returns the extra GPUs that a member is charged if its share of a node's CPU or memory exceeds its share
+// of the GPUs.
 func Surcharge(n *cluster.Node, gpus int, need gang.Need) int {
 	cost := n.Cost(need)
 	all := len(n.GPUs)
@@ -226,7 +228,7 @@ func Surcharge(n *cluster.Node, gpus int, need gang.Need) int {
 	return max(0, min(dominant, all)-gpus)
 }
 
-// HasLane reports whether any member runs in one of some lanes.
+// HasLane reports whether any member runs in one of the selected lanes.
 func (r *Run) HasLane(lanes cluster.Lanes) bool {
 	return slices.ContainsFunc(r.Seats, func(s *Seat) bool { return s != nil && s.Node.IsLane(lanes, s.GPUs) })
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Protection is when a run may be preempted at the latest, in Unix nanoseconds: by any gang, and by one
-// that uses the same weights, so that the run would not lose its load.
+// Protection holds the latest end of a run's protection, in Unix nanoseconds. Until applies to any preemptor.
+// SameLanesUntil applies to a preemptor that uses the same weights, so that the run would not lose its load.
 type Protection struct{ Until, SameLanesUntil int64 }
 
-// RunGroup is a tier's runs in one pool that higher tiers may preempt, now or later.
+// RunGroup holds a tier's runs in one pool that higher tiers may preempt, now or later.
 type RunGroup struct {
 	Tier *Tier
 	Pool cluster.Pool

@@ -28,8 +28,8 @@ type RunTable struct {
 	ByNode   map[*cluster.Node][]*Seat
 	byTenant map[*fairshare.Account][]*Run
 	ByEnd    endHeap
-	Elastic  []*Run // those below their preferred size, by start
-	// Preempted holds the present and former victims that have ended in the current decision.
+	Elastic  []*Run // the runs below their preferred size, by start
+	// Preempted holds the runs that have ended in the current decision and were preempted, in this attempt or an earlier one.
 	Preempted map[gang.ID]*Run
 }
 
@@ -41,7 +41,7 @@ func newRunTable(c *cluster.Cluster, cal *reservation.Calendar, shapes *shape.Ta
 	}
 }
 
-// Attempt returns the run that an event is about.
+// Attempt returns the run that an event refers to. event describes the event in the error.
 func (t *RunTable) Attempt(id gang.ID, attempt int, event string) (*Run, error) {
 	if r := t.ByID[id]; r != nil && r.Attempt == attempt {
 		return r, nil
@@ -156,7 +156,7 @@ func (t *RunTable) SetEnd(r *Run, end time.Time) {
 // Reestimate moves a run's expected end into the future.
 func (t *RunTable) Reestimate(r *Run, now time.Time) { t.SetEnd(r, r.NextEnd(now)) }
 
-// LastAttempt returns the run of a gang that is queued again, or nil if nothing of it matters to the next.
+// LastAttempt returns the last run of a requeued gang, or nil if that run has no effect on the next attempt.
 func (t *RunTable) LastAttempt(id gang.ID) *Run { return cmp.Or(t.ByID[id], t.Preempted[id]) }
 
 // Of yields the runs of a tenant or organization, in no order.
@@ -189,7 +189,7 @@ func (t *RunTable) On(holds []reservation.Hold) iter.Seq[*Run] {
 	}
 }
 
-// ForgetPreempted must follow each decision.
+// ClearPreempted empties Preempted. Call it after each decision.
 func (t *RunTable) ForgetPreempted() { clear(t.Preempted) }
 
 // ByArrival lists the runs in the order of their gangs' arrival.
@@ -223,7 +223,7 @@ func (h *endHeap) Pop() any {
 	return r
 }
 
-// Vacant resolves a member's GPUs, which nobody may hold yet.
+// Vacant returns the holding for a member, or an error if its node is unknown or its seat or GPUs are taken.
 func (t *RunTable) Vacant(at contract.Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
 	h = preemption.Holding{Node: t.cluster.Node(m.Node), GPUs: cluster.MaskOf(m.GPUs), Need: need}
 	switch {

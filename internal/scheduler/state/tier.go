@@ -18,7 +18,7 @@ type Tier struct {
 	Rank  int // by priority, from 0
 	Holds *quotaHolds
 
-	// Every pending gang is in one line and in one class.
+	// Every pending gang is in one Line and in one Class.
 	Lines   []*Line  // by tenant name
 	Classes []*Class // by shape key
 	Queued  int
@@ -26,18 +26,18 @@ type Tier struct {
 	Running int         // GPUs
 	groups  []*RunGroup // by pool
 
-	// Credit is its unspent shortfall below min_share, in GPU-seconds.
+	// Credit is the GPU time that the tier has been short of its min_share and has not yet spent, in GPU-seconds.
 	Credit float64
-	// BlockedFor is how long it has continuously had a blocked gang. It is negative during
-	// a slice that took more than the tier's share of a flood.
+	// BlockedFor is how long the tier has continuously had a blocked gang. It is negative during a slice that took
+	// more than the flood limit allows the tier.
 	BlockedFor time.Duration
-	// Peaks holds the recent demand of the tiers that preempt it, oldest first.
+	// Peaks holds the recent demand of the tiers that preempt this one, oldest first.
 	Peaks []Peak
-	// Leader is its first blocked gang. kept has led for so long that it stays first.
+	// Leader is the tier's first blocked gang. Kept is a gang that has been the leader for so long that it stays first.
 	Leader, Kept *Pending
 }
 
-// Line is one tenant's pending gangs in a tier, by arrival.
+// Line holds one tenant's pending gangs in a tier, by arrival.
 type Line struct {
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
@@ -47,7 +47,7 @@ type Line struct {
 	Ordering uint64
 }
 
-// Class is the pending gangs of one shape in a tier.
+// Class holds the pending gangs of one shape in a tier.
 type Class struct {
 	Shape *shape.Shape
 	Tier  *Tier
@@ -57,14 +57,14 @@ type Class struct {
 	Wait      classWait
 }
 
-// Subqueue is one tenant's gangs in a class, by arrival.
+// Subqueue holds one tenant's gangs in a class, by arrival.
 type Subqueue struct {
 	Class  *Class
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
 	GPUs int // requested by the gangs that are not suspended
-	// Skipped identifies the last ordering of the queue that left out its gangs, except those shorter than
-	// SkippedFrom, which may still end before a reservation. That halves with each failed search.
+	// Skipped is the ID of the last ordering that skipped these gangs. Gangs shorter than SkippedFrom are not
+	// skipped, because they may still end before a reservation. SkippedFrom halves with each failed search.
 	Skipped     uint64
 	SkippedFrom time.Duration
 	Wait        TenantWait
@@ -151,7 +151,7 @@ func (t *Tier) Remove(w *Pending) {
 // Outranks reports whether the tier may preempt a run by priority.
 func (t *Tier) Outranks(r *Run) bool { return slices.Contains(t.Preempts, r.Tier.Name) }
 
-// Tier returns the tier of a name, or nil.
+// Tier returns the tier with the given name, or nil.
 func (e *Engine) Tier(name string) *Tier {
 	for _, t := range e.Tiers {
 		if t.Name == name {
@@ -188,8 +188,8 @@ func LowerGroups(t *Tier, tiers []*Tier) iter.Seq[*RunGroup] {
 	}
 }
 
-// A restart or a growth takes time to repay. Neither happens on GPUs that higher tiers have lately needed
-// more often than that, because the next of their gangs would undo it.
+// A restart or a growth takes time to pay off. Neither happens on GPUs that higher tiers have recently needed at
+// shorter intervals than that, because their next gang would undo it.
 
 // Peak is the most GPUs that the tiers above a tier held in one minute, after one of their gangs started.
 type Peak struct {

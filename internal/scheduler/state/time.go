@@ -23,5 +23,5 @@ func Later(a, b time.Time) time.Time {
 // After reports whether a time exceeds a limit. The zero time is no limit.
 func After(at, limit time.Time) bool { return !limit.IsZero() && at.After(limit) }
 
-// TimeUntil rounds the time until another for a message.
+// TimeUntil returns the time from now until at, rounded to seconds for messages.
 func TimeUntil(at, now time.Time) time.Duration { return max(0, at.Sub(now)).Round(time.Second) }

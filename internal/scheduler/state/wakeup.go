@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// Wakeup finds the earliest of some future times.
+// Wakeup finds the earliest future time among those added to it. At is the result, or zero if there is none.
 type Wakeup struct {
 	Now, At time.Time
 	// Skip is how long periodic timers are postponed.

@@ -20,7 +20,7 @@ const (
 	memoryLoads = 4
 	// headroom is what a pool keeps beyond its demand, in standard deviations.
 	headroom = 2
-	// negligible is the demand, in lanes, below which a pool is forgotten.
+	// negligible is the demand, in lanes, below which a pool is dropped.
 	negligible = 0.01
 	// surplusTolerance is the part of a lane by which a surplus may fall short of a whole one,
 	// because a moving average approaches a constant demand but never reaches it.
@@ -33,11 +33,11 @@ type Demand struct {
 	Pool cluster.Pool `json:"pool"`
 	// Lanes[i] covers the tiers of rank i and higher priority.
 	Lanes []float64 `json:"lanes"`
-	// SurplusFor is how long its model has had at least one such lane more than all its demand.
+	// SurplusFor is how long the pool's model has had at least one lane of this width beyond its total demand.
 	SurplusFor time.Duration `json:"surplus_for_ns,omitempty"`
 }
 
-// State is what a Planner has learned.
+// State is a snapshot of a Planner.
 type State struct {
 	Sampled time.Time `json:"sampled"`
 	Pools   []Demand  `json:"pools,omitempty"`
@@ -49,7 +49,7 @@ type Planner struct {
 	minimum map[string]int
 	sampled time.Time
 	demand  map[cluster.Pool]Demand
-	widths  []int // of the pools in demand, ascending
+	widths  []int // the widths of the pools in demand, ascending
 }
 
 // NewPlanner returns a planner without any demand.
@@ -90,7 +90,7 @@ func (p *Planner) findWidths() {
 // NextSample returns when Observe is due.
 func (p *Planner) NextSample() time.Time { return p.sampled.Add(SamplePeriod) }
 
-// Observe folds a sample into the moving averages. load returns the time of a gang.Spec.LoadKey.
+// Observe folds a sample into the moving averages. load returns the load time of a gang.Spec.LoadKey.
 func (p *Planner) Observe(now time.Time, s *Sample, load func(key string) time.Duration) {
 	elapsed := now.Sub(p.sampled)
 	entitled := s.entitled()

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// requestHalfLife is that of a start's weight in a pool's recent demand.
+	// requestHalfLife is the half-life of a start's weight in a pool's recent demand.
 	requestHalfLife = 10 * time.Minute
-	// forgotten is the weight below which a pool no longer counts as recently requested.
+	// minWeight is the weight below which a pool no longer counts as recently requested.
 	forgotten = 0.1
 	// MaxRequests bounds the pools whose recent demand is tracked.
 	MaxRequests = 512
@@ -22,7 +22,7 @@ const (
 
 // Nodes describes where a pool's last gang could run.
 type Nodes struct {
-	// Within names node sets, among them that of the nodes with the model's weights.
+	// Within names node sets, including the set of nodes that have the model's weights.
 	Within    []string `json:"within,omitempty"`
 	GPU       string   `json:"gpu,omitempty"`
 	MemoryMiB int      `json:"memory_mib,omitempty"`
@@ -64,7 +64,7 @@ func (t *Requests) Demand(pool cluster.Pool, now time.Time) float64 {
 	return 0
 }
 
-// Add counts started and pending members. A full table ignores new pools until Expire makes room.
+// Add counts started and pending members. A full table ignores new pools until Expire frees entries.
 func (t *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now time.Time) {
 	r := t.byPool[pool]
 	if r == nil {
@@ -77,7 +77,7 @@ func (t *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now 
 	r.Started = r.started(now) + float64(started)
 	r.At = now
 	r.Queued = r.Queued + queued
-	if started > 0 || len(nodes.Within) <= len(r.Nodes.Within) { // one restricted gang may be pending for long
+	if started > 0 || len(nodes.Within) <= len(r.Nodes.Within) { // one restricted gang may be pending for a long time, and must not narrow the nodes
 		r.Nodes = nodes
 	}
 }
@@ -89,8 +89,8 @@ func (t *Requests) put(r *Request) {
 	t.byPool[r.Pool] = r
 }
 
-// Expire resets the counts of pending members and forgets the pools that are no longer requested.
-// It halves a full table, so that new pools can enter.
+// Expire resets the counts of pending members and drops the pools that are no longer requested. It halves a full
+// table, so that new pools can enter.
 func (t *Requests) Expire(now time.Time) {
 	for pool, r := range t.byPool {
 		r.Queued = 0

@@ -14,7 +14,7 @@ type Sample struct {
 	tiers    []map[*fairshare.Account]map[cluster.Pool]int
 }
 
-// NewSample returns an empty sample for a cluster with so many tiers and GPUs.
+// NewSample returns an empty sample for a cluster with the given numbers of tiers and GPUs.
 func NewSample(tiers, capacity int) *Sample {
 	return &Sample{capacity: capacity, tiers: make([]map[*fairshare.Account]map[cluster.Pool]int, tiers)}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Check checks a gang against the idle, healthy cluster, without queueing it. Its error is
-// a *gang.RefusedError.
+// Check validates a gang against the idle, healthy cluster and its quotas, and returns it as a Pending without
+// queueing it. The error is a *gang.RefusedError.
 func Check(q *state.Queue, g contract.Gang, t *state.Tier, tenant *fairshare.Account) (*state.Pending, error) {
 	s, err := q.Shapes.Of(g)
 	if err != nil {
@@ -31,7 +31,7 @@ func WaitsForGPUs(e *state.Engine, w *state.Pending) bool {
 	return !w.Suspended() && w.Plan == nil && !backsOff(e, w) && !e.Stuck(w.Shape)
 }
 
-// Runnable reports whether a gang gets turns.
+// Runnable reports whether a pass considers the gang.
 func Runnable(e *state.Engine, w *state.Pending) bool {
 	return WaitsForGPUs(e, w) && (!OverQuota(w) || mayFreeQuota(e, w))
 }
@@ -41,15 +41,15 @@ func Blocked(e *state.Engine, w *state.Pending) bool {
 	return Runnable(e, w) && (w.Reservation != nil || !OverQuota(w))
 }
 
-// Deferred returns the code of a gang that waits for something other than free GPUs, and
-// therefore blocks nobody. It is empty for other gangs.
+// Deferred returns the wait code of a gang that waits for something other than free GPUs, and therefore blocks no
+// other gang. It returns "" for other gangs.
 func Deferred(e *state.Engine, w *state.Pending) gang.Code {
 	switch {
 	case w.Held:
 		return gang.CodeHeld
 	case w.AwaitsUpload():
 		return gang.CodeUploading
-	case w.Plan != nil: // which already counts against the quota
+	case w.Plan != nil: // checked before the quota, because the plan already counts against it
 		return gang.CodeVictims
 	case OverQuota(w):
 		return gang.CodeQuota

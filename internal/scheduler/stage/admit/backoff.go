@@ -15,7 +15,7 @@ func backsOff(e *state.Engine, w *state.Pending) bool {
 	return e.Now.Before(w.NotBefore) || w.Displaced.Payback > 0 && e.Now.Before(RestartsAt(e, w))
 }
 
-// Payback is how long a preempted run's next attempt must last to do as much work as its restart costs.
+// Payback returns how long a preempted run's next attempt must last to do as much work as its restart costs.
 func Payback(r *state.Run) time.Duration {
 	if r.Spec.Checkpoint == nil {
 		return 2 * r.Shape.Load
@@ -23,10 +23,11 @@ func Payback(r *state.Run) time.Duration {
 	return 2 * r.RestartCost()
 }
 
-// backsOffUntil limits a gang's back-off, so that it makes progress however often it is preempted.
+// backsOffUntil returns the latest end of a gang's back-off, so that it makes progress however often it is preempted.
 func backsOffUntil(w *state.Pending) time.Time { return w.Submitted.Add(MaxPayback) }
 
-// RestartsAt is when a preempted gang's back-off from the free GPUs ends. It is zero or past if there is none.
+// RestartsAt returns when a preempted gang may use the free GPUs again. The time is zero or in the past if it is not
+// backing off.
 func RestartsAt(e *state.Engine, w *state.Pending) time.Time {
 	if w.Displaced.Payback == 0 {
 		return time.Time{}
@@ -39,7 +40,7 @@ func RestartsAt(e *state.Engine, w *state.Pending) time.Time {
 	return state.Earlier(ContestedUntil(e, w.Tier, gpus, w.Displaced.Payback), backsOffUntil(w))
 }
 
-// ForgetDisplaced drops the gangs whose displacement no longer delays them.
+// PruneDisplaced removes the gangs from q.Displaced whose displacement no longer delays them.
 func ForgetDisplaced(q *state.Queue, now time.Time) {
 	q.Displaced = slices.DeleteFunc(q.Displaced, func(w *state.Pending) bool {
 		if !now.Before(w.Displaced.PreemptsFrom) {

@@ -1,2 +1,2 @@
-// Package admit decides which pending gangs get a turn: those that are not held, over a quota or backing off.
+// Package admit decides which pending gangs a pass considers: those that are not held, over a quota or backing off.
 package admit

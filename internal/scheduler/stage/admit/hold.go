@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// holdOn returns the hold on an account's quota that a gang with so many GPUs competes with, or nil.
+// holdOn returns the hold on an account's quota that applies to a gang of the given size, or nil.
 func holdOn(w *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
 	holds := w.Tier.Holds
 	h, held := holds.ByAccount[a]
@@ -30,7 +30,7 @@ func holdOn(w *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
 	return nil
 }
 
-// PassedQuotaHold returns a hold whose room the gang would use with so many GPUs, or nil.
+// PassedQuotaHold returns a hold whose reserved quota the gang would use at the given size, or nil.
 func PassedQuotaHold(w *state.Pending, gpus int) *state.QuotaHold {
 	for a := w.Tenant; a != nil; a = a.Parent() {
 		if h := holdOn(w, a, gpus); h != nil && a.Excess(gpus+h.Gang.FewestGPUs()) > 0 {
@@ -40,7 +40,7 @@ func PassedQuotaHold(w *state.Pending, gpus int) *state.QuotaHold {
 	return nil
 }
 
-// HoldQuotas renews the holds, and reports whether any has changed.
+// HoldQuotas recomputes the quota holds, and reports whether any has changed.
 func HoldQuotas(e *state.Engine) (changed bool) {
 	if !e.Capped && len(e.Holds.ByAccount) == 0 {
 		return false
@@ -57,8 +57,8 @@ func HoldQuotas(e *state.Engine) (changed bool) {
 	return changed
 }
 
-// firstInQuotas returns each quota's first gang that waits only for GPUs or for that quota: by its tenant's
-// guarantee, tier, usage and arrival.
+// firstInQuotas returns, for each quota, the first gang that waits only for GPUs or for that quota. Gangs are ordered
+// by their tenant's guarantee, then by tier, usage and arrival.
 func firstInQuotas(e *state.Engine) map[*fairshare.Account]*state.Pending {
 	first := make(map[*fairshare.Account]*state.Pending)
 	unguaranteed := func(w *state.Pending) int { return btoi(!entitlement.Of(e).Covers(w.Tenant, w.Tier, w.FewestGPUs())) }
@@ -95,7 +95,7 @@ func firstInQuota(e *state.Engine, l *state.Line, a *fairshare.Account) *state.P
 	return nil
 }
 
-// quotaWindow is the time until a gang has its GPUs, and room in an account's quota.
+// quotaWindow returns the time until a gang has its GPUs and fits within an account's quota.
 func quotaWindow(e *state.Engine, a *fairshare.Account, w *state.Pending) time.Duration {
 	at := e.Now
 	excess := a.Excess(w.FewestGPUs())
@@ -119,8 +119,9 @@ func quotaWindow(e *state.Engine, a *fairshare.Account, w *state.Pending) time.D
 	return state.Later(at, w.ExpectedStart).Sub(e.Now)
 }
 
-// ExpectFirstsInQuotas notes when each quota's first gang should get its GPUs. Holds and reservations depend on
-// each other, so this happens only as time advances. A gang behind the front of its tier follows those that have reserved.
+// UpdateExpectedStarts records when each quota's first gang should get its GPUs. Quota holds and reservations depend
+// on each other, so this runs only when time advances. A gang behind the front of its tier is expected to start after
+// the gangs that have reservations.
 func ExpectFirstsInQuotas(e *state.Engine) {
 	if !e.Capped {
 		return

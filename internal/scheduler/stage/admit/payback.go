@@ -11,7 +11,8 @@ import (
 // MaxPayback limits how long recent arrivals defer a restart or a growth.
 const MaxPayback = time.Hour
 
-// NotePeak follows the start of a gang. It counts from the gang's arrival, because waiting for victims spaces starts out.
+// RecordPeak records the higher tiers' usage after a gang starts, in each tier that the gang preempts. The peak is
+// dated at the gang's arrival, because waiting for victims spreads starts out.
 func NotePeak(e *state.Engine, started *state.Pending) {
 	above := 0
 	for _, t := range e.Tiers {
@@ -31,8 +32,9 @@ func addPeak(t *state.Tier, p state.Peak) {
 	t.Peaks = append(t.Peaks, p)
 }
 
-// ContestedUntil is the time until which so many GPUs more in a tier would not be repaid: the higher tiers
-// needed them twice within the payback time, and the last was less than that ago. It may be zero or past.
+// ContestedUntil returns until when giving a tier gpus more GPUs would not pay off. That is the case if higher tiers
+// needed those GPUs twice within the payback time, most recently less than the payback time ago. The result may be
+// zero or in the past.
 func ContestedUntil(e *state.Engine, t *state.Tier, gpus int, payback time.Duration) time.Time {
 	room := e.Capacity() - t.Running - gpus
 	payback = min(payback, MaxPayback)

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// QuotaExcess is how far the gang would exceed an account's quota with so many GPUs.
+// QuotaExcess returns by how much the gang would exceed an account's quota at the given size.
 func QuotaExcess(w *state.Pending, a *fairshare.Account, gpus int) int {
 	if a.MaxGPUs == 0 {
 		return 0
@@ -24,7 +24,7 @@ func QuotaExcess(w *state.Pending, a *fairshare.Account, gpus int) int {
 	return a.Excess(gpus)
 }
 
-// ExceededQuota returns the account whose quota has no room for so many GPUs of the gang, or nil.
+// ExceededQuota returns the account whose quota the gang would exceed at the given size, or nil.
 func ExceededQuota(w *state.Pending, gpus int) *fairshare.Account {
 	for a := w.Tenant; a != nil; a = a.Parent() {
 		if QuotaExcess(w, a, gpus) > 0 {
@@ -47,8 +47,9 @@ func AllowedSizes(w *state.Pending) []placement.Size {
 	return slices.DeleteFunc(slices.Clone(w.Sizes), func(z placement.Size) bool { return ExceededQuota(w, z.GPUs()) != nil })
 }
 
-// mayFreeQuota reports whether a gang exceeds its quotas only because of their owners' lower tiers or its loans, or
-// because other tenants of its organization borrow its guarantee.
+// mayFreeQuota reports whether a gang could get within its quotas by preemption. The excess must be due to its
+// owners' runs in lower tiers, to runs on loan from the gang, or to other tenants of its organization that borrow its
+// guarantee.
 func mayFreeQuota(e *state.Engine, w *state.Pending) bool {
 	for a := w.Tenant; a != nil; a = a.Parent() {
 		excess := QuotaExcess(w, a, w.FewestGPUs())
@@ -83,8 +84,9 @@ func countLent(e *state.Engine, a *fairshare.Account) map[gang.ID]int {
 	return lent
 }
 
-// QuotaSettled is false while a preemption for a gang's quota is in progress, so that no release is counted
-// twice, and if the runs that are stopping will free enough.
+// QuotaSettled reports whether a gang may preempt to free its quota. It is false while another such preemption is in
+// progress, so that no release is counted twice. It is also false if the runs that are already stopping will free
+// enough.
 func QuotaSettled(e *state.Engine, w *state.Pending) bool {
 	for a := w.Tenant; a != nil; a = a.Parent() {
 		if excess := QuotaExcess(w, a, w.FewestGPUs()); excess > 0 && (a.Planned > 0 || a.Running-entitlement.HoldingsOf(e, a).DownTo(nil) >= excess) {

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Entitled returns a tier's first gang if it may pass the tiers above.
+// Entitled returns a tier's first gang if it may go ahead of higher tiers, and the rule that allows it.
 func (o *Ordering) Entitled(t *state.Tier) (*state.Pending, state.Phase) {
 	if !o.Behind(t) {
 		return nil, state.ByShare
@@ -20,7 +20,7 @@ func (o *Ordering) Entitled(t *state.Tier) (*state.Pending, state.Phase) {
 	return nil, state.ByShare
 }
 
-// firstToPass returns a tier's first gang that would gain from passing the tiers above.
+// firstToPass returns a tier's first gang that would benefit from going ahead of higher tiers.
 func (o *Ordering) firstToPass(t *state.Tier) *state.Pending {
 	return o.firstAmong(t, func(l *state.Line) *state.Pending { return o.firstIn(l, o.GainsByPassing) })
 }
@@ -35,12 +35,12 @@ func (o *Ordering) Guaranteed(t *state.Tier) *state.Pending {
 	})
 }
 
-// Saver returns the gang for which a tier accumulates credit.
+// CreditCandidate returns the gang for which a tier accumulates credit.
 func Saver(en entitlement.Rules, t *state.Tier) *state.Pending {
 	return OrderRunnable(en.Engine).firstToPass(t)
 }
 
-// EntitledAt returns when time alone may let a tier's first gang pass, or the zero time.
+// EntitledAt returns when the passage of time alone may let a tier's first gang go ahead of higher tiers, or the zero time.
 func EntitledAt(en entitlement.Rules, t *state.Tier) time.Time {
 	e := en.Engine
 	switch {

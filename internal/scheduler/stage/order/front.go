@@ -7,12 +7,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// front counts a tier's blocked gangs by the GPU models that they can use. The first few of each
-// model may reserve, and pay to evict weights. The others only backfill.
+// front counts a tier's blocked gangs by the GPU models that they can use. The first few of each model are "at the
+// front": they may reserve GPUs and evict other models' weights. The others only backfill.
 type front struct {
 	blocked int
 	byModel map[string]int // only in a cluster with several models
-	// Extra counts the front gangs that are omitted, because their reservations gain no share.
+	// Extra counts the gangs with reservations that blocked omits (reserve.GainsNoShare).
 	Extra int
 }
 
@@ -32,7 +32,7 @@ func (p *Pass) AmongFirst(n int, t *state.Tier, s *shape.Shape) bool {
 	return f.blocked < n || f.byModel != nil && slices.ContainsFunc(p.Engine.UsableModels(s), func(model string) bool { return f.byModel[model] < n })
 }
 
-// CountBlocked uses up a place at the front of the gang's tier.
+// CountBlocked counts a blocked gang against the front of its tier.
 func (p *Pass) CountBlocked(w *state.Pending) {
 	f := &p.Fronts[w.Tier.Rank]
 	f.blocked++

@@ -29,7 +29,7 @@ func newOrdering(e *state.Engine, include func(*state.Pending) bool) *Ordering {
 	return &Ordering{Rules: entitlement.Of(e), ID: e.Queue.Orderings, include: include}
 }
 
-// OrderRunnable orders the gangs that get turns.
+// OrderRunnable returns an ordering of the runnable gangs.
 func OrderRunnable(e *state.Engine) *Ordering {
 	return newOrdering(e, func(w *state.Pending) bool { return admit.Runnable(e, w) })
 }
@@ -47,7 +47,7 @@ func (o *Ordering) Take(w *state.Pending) *state.Pending {
 	return w
 }
 
-// Share is the usage per unit of weight of a tenant's organization, without some of its running GPUs.
+// Share returns the usage per unit of weight of a tenant's organization, leaving out excluded running GPUs.
 func (o *Ordering) Share(t *fairshare.Account, excluded int) float64 {
 	if o.Engine.Config.Policy.Arrival {
 		return 0
@@ -61,7 +61,7 @@ type Rank struct {
 	seq         uint64
 }
 
-// Compare puts the gang that goes first before the other.
+// Compare returns a negative number if a goes before b.
 func (a Rank) Compare(b Rank) int {
 	switch {
 	case a.Share != b.Share:
@@ -72,7 +72,7 @@ func (a Rank) Compare(b Rank) int {
 	return cmp.Compare(a.seq, b.seq)
 }
 
-// RankAt is the rank of a tenant's gang with an arrival number, leaving out some of its running GPUs.
+// RankAt returns the rank of a tenant's gang with an arrival number, leaving out excluded running GPUs.
 func (o *Ordering) RankAt(t *fairshare.Account, excluded int, seq uint64) Rank {
 	if o.Engine.Config.Policy.Arrival {
 		return Rank{seq: seq}
@@ -80,11 +80,12 @@ func (o *Ordering) RankAt(t *fairshare.Account, excluded int, seq uint64) Rank {
 	return Rank{t.Top().Usage(excluded), t.Lead(), seq}
 }
 
-// RankOf does not count what an organization backfilled past the gang, so that it keeps its position.
+// RankOf returns a gang's rank. It leaves out the GPUs of its organization's runs that backfilled past it, so that it
+// keeps its position.
 func (o *Ordering) RankOf(w *state.Pending) Rank { return o.RankAt(w.Tenant, w.Passed, w.Seq) }
 
-// firstIn returns the first remaining gang of a line. If want is not nil, it returns the
-// first such gang, within a limited distance, that want accepts.
+// firstIn returns the first remaining gang of a line. If want is not nil, it returns the first one that want accepts,
+// within MaxLookahead gangs.
 func (o *Ordering) firstIn(l *state.Line, want func(*state.Pending) bool) *state.Pending {
 	if l.Ordering != o.ID {
 		l.Ordering = o.ID
@@ -129,7 +130,7 @@ func (o *Ordering) Ahead(t *state.Tier) *state.Pending {
 	return o.nextUrgent(t)
 }
 
-// all lists every remaining gang in the order that holds while no gang starts.
+// all returns every remaining gang, in the order that applies as long as no gang starts.
 func (o *Ordering) all() (out []*state.Pending) {
 	for _, w := range slices.SortedFunc(slices.Values(o.Engine.Queue.OrgLeaders), ByLeadership) {
 		if w.Queued() && o.Remains(w) {

@@ -17,8 +17,8 @@ func ByLeadership(a, b *state.Pending) int {
 	return cmp.Or(a.OrgLeaderSince.Compare(b.OrgLeaderSince), state.BySeq(a, b))
 }
 
-// NextOrgLeader returns the first guaranteed gang of the organizations that are not blocked.
-// Tenants' own guarantees go first, or the rest of the organization could use them up.
+// NextOrgLeader returns the first guaranteed gang of the organizations that are not blocked. Gangs within their
+// tenant's own guarantee go first, because the rest of the organization could otherwise use it up.
 func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pending {
 	for _, level := range []func(*fairshare.Account) *fairshare.Account{func(t *fairshare.Account) *fairshare.Account { return t }, (*fairshare.Account).Parent} {
 		for _, t := range o.Engine.Tiers {
@@ -36,8 +36,8 @@ func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pen
 	return nil
 }
 
-// ForgetOvertaking follows a change of organizations. Backfill by a tenant that has left a gang's
-// organization is no longer in that organization's usage, so there is nothing to leave out.
+// DropStaleOvertaking updates Run.Overtook after organizations are reconfigured. Once a tenant has left a gang's
+// organization, its backfill is not in that organization's usage, and must not be subtracted from it.
 func ForgetOvertaking(e *state.Engine) {
 	for _, r := range e.Runs.ByEnd {
 		if len(r.Overtook) == 0 {

@@ -11,29 +11,30 @@ import (
 // maxPasses limits the passes over the queue in one decision.
 const maxPasses = 16
 
-// Pass is one run of the pipeline over the queue. Reservations last for one pass.
+// Pass is one run of the stages over the queue. Reservations last for one pass.
 type Pass struct {
 	Engine *state.Engine
 	Order  *Ordering
 	Fronts []front // by the rank of the tier
 	// Actions counts the starts, preemptions and resizes.
 	Actions int
-	// PassedOver is set once a gang has been left waiting, and repeat if an action may
-	// have changed the options of such a gang.
+	// PassedOver is set once a gang has been left waiting. Repeat is set if an action may have changed such a gang's
+	// options, so that another pass is needed.
 	PassedOver, Repeat bool
 	// Last is set if no pass may follow.
 	Last bool
 	// Searched limits backfill to one victim search, or one warm-up, per class between actions.
 	Searched map[SearchKey]bool
-	// Obstacles holds the reasons of the front gangs that have their own.
+	// Obstacles holds the wait reason of each gang that is blocked at the front. A zero value means that its class's
+	// reason applies.
 	Obstacles map[*state.Pending]state.Obstacle
-	// Lender is the gang that last got its turn early, which puts it at the front.
+	// Lender is the last gang that was served early because it had lent its GPUs. It counts as at the front.
 	Lender *state.Pending
 	// Head is the gang that blocks all others under a policy without backfill.
 	Head *state.Pending
 }
 
-// SearchKey identifies gangs with the same possible victims. tenant is set for a guarantee.
+// SearchKey identifies gangs with the same possible victims. Tenant is set only for gangs that reclaim a guarantee.
 type SearchKey struct {
 	Class  *state.Class
 	Tenant *fairshare.Account
@@ -56,7 +57,7 @@ func (p *Pass) BlockedAtFront(w *state.Pending) bool {
 	return blocked
 }
 
-// Acted notes a start, a preemption or a resize.
+// RecordAction updates the pass after a start, a preemption or a resize.
 func (p *Pass) Acted() {
 	p.Actions++
 	p.Repeat = admit.HoldQuotas(p.Engine) || p.Repeat || p.PassedOver || slices.ContainsFunc(p.Engine.Tiers, p.Order.Behind)
@@ -64,7 +65,7 @@ func (p *Pass) Acted() {
 	clear(p.Order.urgent)
 }
 
-// Commit adds a plan. w is its owner, unless that is running.
+// Commit adds a plan and reserves its GPUs. w is the plan's owner, or nil if the owner is running.
 func (p *Pass) Commit(made *state.Plan, w *state.Pending) {
 	p.Engine.Plans.Add(made)
 	p.Engine.Calendar.Add(made.Reservation(w))

@@ -12,7 +12,8 @@ import (
 // KeepPosition is how long a gang must lead its tier to keep that position.
 const KeepPosition = 5 * time.Minute
 
-// kept returns the gang that keeps its position, after the older gangs of its tenant.
+// kept returns the gang that keeps its position at the head of the tier, or nil. Older gangs of the same tenant are
+// returned first.
 func (o *Ordering) kept(t *state.Tier) *state.Pending {
 	k := t.Kept
 	if !k.Queued() || k.Turn == o.ID || inDebt(k) || o.Engine.Config.Policy.Arrival {
@@ -22,12 +23,12 @@ func (o *Ordering) kept(t *state.Tier) *state.Pending {
 	return o.firstIn(t.Lines[at], func(w *state.Pending) bool { return w.Seq <= k.Seq })
 }
 
-// inDebt reports whether the gang's owner has been ahead of its share. It then keeps no position, or
-// wide gangs would alternate whatever their weights. Waiting repays the debt.
+// inDebt reports whether the gang's tenant has used more than its share. The gang then cannot keep its position,
+// because wide gangs would otherwise alternate regardless of their weights. Waiting repays the debt.
 func inDebt(w *state.Pending) bool { return w.Tenant.Bias() > 0 }
 
-// NoteLeaders finds each tier's first blocked gang after a decision. Deadlines do not count,
-// so that urgent gangs cannot starve the others.
+// UpdateLeaders finds each tier's first blocked gang after a decision. It ignores deadlines, so that urgent gangs
+// cannot starve the others.
 func NoteLeaders(e *state.Engine) {
 	o := newOrdering(e, func(w *state.Pending) bool { return !w.Spec.Warmup && admit.Blocked(e, w) })
 	for _, t := range e.Tiers {
@@ -55,7 +56,8 @@ func Accrue(e *state.Engine, elapsed time.Duration) {
 	}
 }
 
-// LenderBefore returns a gang that has lent its GPUs for a turn, if a gang that would never return them is next.
+// LenderBefore returns a gang that has lent its GPUs for a turn and must go before w, because w would never return
+// them. It returns nil if there is none.
 func (o *Ordering) LenderBefore(w *state.Pending) (first *state.Pending) {
 	if len(o.Engine.Queue.Displaced) == 0 || protect.ReturnsTurn(o.Engine, w) {
 		return nil

@@ -64,7 +64,7 @@ func (o *Ordering) urgentIn(t *state.Tier) []*state.Pending {
 	return gangs
 }
 
-// limitByOrganization leaves an organization as many urgent gangs as one tenant may have.
+// limitByOrganization limits each organization to as many urgent gangs as one tenant may have.
 func limitByOrganization(starts []state.LatestStart) []state.LatestStart {
 	counts := make(map[*fairshare.Account]int)
 	return slices.DeleteFunc(starts, func(s state.LatestStart) bool {
@@ -74,9 +74,9 @@ func limitByOrganization(starts []state.LatestStart) []state.LatestStart {
 	})
 }
 
-// nextUrgent returns the most urgent gang that may pass the tier's next gang by fair share.
-// Any may pass a gang that has waited only briefly. After that only the gang's own tenant
-// passes it, and only for a deadline. Urgency therefore changes no long-run share.
+// nextUrgent returns the most urgent gang that may overtake the tier's next gang by fair share. Any urgent gang may
+// overtake a gang that has waited only briefly. After that, only a gang of the same tenant may, and only for a
+// deadline. Urgency therefore changes no long-run share.
 func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 	urgent := o.urgentIn(t)
 	if len(urgent) == 0 {
@@ -84,7 +84,7 @@ func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 	}
 	next := o.First(t)
 	brief := KeepPosition
-	if next == nil { // the urgent ones became runnable after their line was passed, and get their turns in the next pass
+	if next == nil { // the urgent gangs became runnable after their line was scanned, and get their turns in the next pass
 		return nil
 	}
 	if t.TargetWait > 0 {

@@ -19,8 +19,8 @@ func (c *Chooser) Adjust(f *placement.Result) *placement.Result {
 	return c.avoidDisfavored(c.nearHome(c.leaveWanted(f)))
 }
 
-// avoidDisfavored leaves as many disfavored nodes as free GPUs allow, worst first. It gives
-// up warm lanes and a narrower domain for that.
+// avoidDisfavored moves a placement off as many disfavored nodes as the free GPUs allow, worst first. It gives up
+// warm lanes and a narrower domain to do so.
 func (c *Chooser) avoidDisfavored(f *placement.Result) *placement.Result {
 	if len(c.Gang.Disfavor) == 0 {
 		return f
@@ -48,7 +48,7 @@ func (c *Chooser) avoidDisfavored(f *placement.Result) *placement.Result {
 	return f
 }
 
-// leaveWanted moves a start to another GPU model if pending gangs need the first and cannot use the other.
+// avoidContendedModel moves a start to another GPU model if pending gangs need the first model and cannot use the other.
 func (c *Chooser) leaveWanted(f *placement.Result) *placement.Result {
 	e := c.Engine
 	if len(e.Cluster.Models()) < 2 || e.Config.Policy.Arrival {

@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// LongestRun bounds the run time with which a gang starts at a size, from any source.
+// LongestRun returns an upper bound on the run time of a gang that can start now at a size, on any lanes. It is
+// negative if no such gang can start.
 func LongestRun(e *state.Engine, claim *LaneClaim, z placement.Size) time.Duration {
 	if !e.Placer.HasNodes(&z.Request) {
 		return -1
@@ -47,8 +48,8 @@ func FreeGPUs(e *state.Engine, claim *LaneClaim, z *placement.Size) (own, others
 	return own, others
 }
 
-// fitsFor returns for how long a size fits on the free GPUs before reservations and windows
-// take too many of them. It is negative if it does not fit now.
+// fitsFor returns for how long a size fits on the free GPUs before reservations and windows take too many of them. It
+// is negative if the size does not fit now.
 func fitsFor(e *state.Engine, z *placement.Size) time.Duration {
 	if !e.Shapes.Fits(z) {
 		return -1

@@ -19,20 +19,20 @@ const (
 	lightLoadShare = 0.25
 )
 
-// Chooser lists and prices the options of one gang in its turn.
+// Chooser collects and prices the options of one gang in its turn. Best is the cheapest option offered so far.
 type Chooser struct {
 	*order.Pass
 	pricing
 	Phase state.Phase
 	Front bool
-	// Insists is set if the gang waits only when it can neither start nor preempt.
+	// MustStart is set if the gang may wait only when it can neither start nor preempt.
 	Insists bool
 	Sizes   []placement.Size
 	Lanes   LaneClaim
 
 	Best *Option
-	// Obstacle is the first reservation or window that ruled out a start. declined is set
-	// if the gang could have started or preempted.
+	// Obstacle is the first reservation or window that ruled out a start. Declined is set if the gang could have
+	// started or preempted.
 	Obstacle state.Obstacle
 	Declined bool
 	// Satisfied is set once an option meets its service levels without a significant wait.
@@ -41,10 +41,10 @@ type Chooser struct {
 	Unchanged bool
 }
 
-// Choices returns the chooser for a turn.
+// NewChooser returns the chooser for a gang's turn.
 func Choices(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 	c := &Chooser{Pass: p, Phase: ph, Front: p.AtFront(w.Tier, w.Shape), Sizes: admit.AllowedSizes(w)}
-	if len(c.Sizes) == 0 && !w.Spec.Warmup { // it must free its quota
+	if len(c.Sizes) == 0 && !w.Spec.Warmup { // it must preempt to get within its quota
 		c.Sizes = w.Sizes
 	}
 	if w == p.Lender {
@@ -62,7 +62,7 @@ func Choices(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 	return c
 }
 
-// patience is how many load times a gang leads its tier before it may evict any lane.
+// maxLeadLoads is the number of load times for which a gang must lead its tier before it may evict any lane.
 const patience = 10
 
 // access returns the lanes that a gang may evict.
@@ -80,10 +80,11 @@ func (c *Chooser) access(w *state.Pending) access {
 	return unheldLanes
 }
 
-// InsistsAt is when an organization's leader stops waiting for warm lanes, whose release is only an estimate.
+// WarmWaitDeadline returns when an organization's leader stops waiting for warm lanes, whose release time is only an estimate.
 func InsistsAt(w *state.Pending) time.Time { return w.OrgLeaderSince.Add(patience * w.Shape.Load) }
 
-// EachSize calls offer for the sizes that might beat the best option from a source.
+// EachSize calls offer for each size, restricted to a source of lanes, that might beat the best option. It does
+// nothing unless enabled is set.
 func (c *Chooser) EachSize(enabled bool, from Source, offer func(placement.Size)) {
 	for i := 0; enabled && i < len(c.Sizes); i++ {
 		z, possible := from.Restrict(c.Engine.Cluster, c.Gang.Shape, c.Sizes[i])
@@ -142,5 +143,5 @@ func ExplainWarmLane(w *state.Pending) string {
 	return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.Shape.Model, Tenths(w.Shape.Load))
 }
 
-// Tenths rounds a duration for a message.
+// RoundTenths rounds a duration to tenths of a second, for messages.
 func Tenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }

@@ -16,7 +16,7 @@ type contention struct {
 
 var contentionMemo = state.NewMemo[*contention](state.UntilAllocation)
 
-// CurrentContention must not be called after a change within a cluster trial.
+// CurrentContention returns the memoized contention. It must not be called after a change within a cluster trial.
 func CurrentContention(e *state.Engine) *contention {
 	c, stale := contentionMemo.Of(e)
 	if stale {
@@ -47,8 +47,8 @@ func measureContention(e *state.Engine) *contention {
 
 func (c *contention) contended() bool { return c.Backlog[len(c.Backlog)-1] > 0 }
 
-// wastePrice is zero while every gang fits. It rises with the backlog of other gangs in a
-// gang's tier and those above, because wasted GPU time delays all of them.
+// wastePrice returns the price of wasted GPU time for a gang. It is zero while every gang fits. It rises with the
+// backlog of other gangs in the gang's tier and higher tiers, because waste delays all of them.
 func (c *contention) wastePrice(w *state.Pending) float64 {
 	if !c.contended() {
 		return 0

@@ -1,3 +1,3 @@
-// Package place offers a gang starts on free GPUs, and prices all its options as delay plus wasted GPU time.
-// The later stages offer theirs to the same Chooser.
+// Package place finds the ways in which a gang can start on free GPUs, and prices every option as delay plus wasted
+// GPU time. The later stages offer their options to the same Chooser.
 package place

@@ -22,21 +22,21 @@ const (
 	lastingSurplus = 10
 )
 
-// access says which lanes of other models a gang may evict. Each level includes those before it.
+// access determines which lanes of other models a gang may evict. Each level includes the levels before it.
 type access int
 
 const (
-	// spareLanes are beyond their model's demand, or have been idle for as long as a load takes.
+	// spareLanes allows lanes that exceed their model's demand, or have been idle for as long as a load takes.
 	spareLanes access = iota
-	// unheldLanes excludes the lanes within a model's min_warm, and those within their
-	// minimum tenure while gangs are queued for them.
+	// unheldLanes allows all lanes except those within a model's min_warm, and those within their minimum tenure
+	// while gangs are queued for them.
 	unheldLanes
-	// warmupLanes excludes only min_warm. A warm-up does not use its own model's lanes.
+	// warmupLanes allows all lanes except those within a min_warm. A warm-up does not use its own model's lanes.
 	warmupLanes
 	allLanes
 )
 
-// LaneClaim values other models' lanes for the gangs of one shape and tier.
+// LaneClaim decides which lanes of other models the gangs of one shape and tier may evict, and at what cost.
 type LaneClaim struct {
 	engine *state.Engine
 	Tier   *state.Tier
@@ -52,7 +52,7 @@ func newLaneClaim(e *state.Engine, t *state.Tier, s *shape.Shape, a access) Lane
 	return LaneClaim{engine: e, Tier: t, shape: s, access: a, contended: e.Models.KeepsWarm() && CurrentContention(e).contended()}
 }
 
-// BackfillClaim is the claim of a gang that is not at the front of its tier.
+// BackfillClaim returns the claim of a gang that is not at the front of its tier.
 func BackfillClaim(e *state.Engine, t *state.Tier, s *shape.Shape) LaneClaim {
 	if s.LoadMatters {
 		return newLaneClaim(e, t, s, spareLanes)
@@ -65,11 +65,11 @@ type lane struct {
 	node *cluster.Node
 	cluster.WarmSet
 	value *poolValue
-	// minimum is set if its model's min_warm needs it.
+	// minimum is set if the lane is needed for its model's min_warm.
 	minimum bool
 }
 
-// poolValue is what the lanes of a pool have in common.
+// poolValue holds the inputs to the eviction cost that all lanes of a pool share.
 type poolValue struct {
 	pool       cluster.Pool
 	load, wake time.Duration
@@ -79,8 +79,8 @@ type poolValue struct {
 	Need float64
 	// surplus is set if its model has long had more lanes than its fair share.
 	surplus bool
-	// It can spare a lane for the tiers before spareFor, and has gangs queued from queuedIn on.
-	// Both are ranks.
+	// The pool can give up a lane to tiers with a rank below spareFor. queuedIn is the rank of the highest tier that
+	// has gangs queued for the pool.
 	spareFor, queuedIn int
 	aboveMinimum       int
 }
@@ -127,16 +127,17 @@ func listIdleLanes(e *state.Engine, lanes []lane) []lane {
 	return lanes
 }
 
-// takeover is what it takes to evict a lane's model.
+// takeover describes the cost of replacing a lane's model.
 type takeover struct {
 	// setup is the time until the gang's model is ready, and restart the time that the evicted
 	// model would need to return.
 	setup, restart time.Duration
-	// switches is set if the lane survives, and wakes if no model has to be read either.
+	// switches is set if the lane stays open. wakes is set if the gang's model is also parked there, so that nothing
+	// is read from disk.
 	switches, wakes bool
 }
 
-// takeover describes the eviction of a lane by a member of a width.
+// takeover describes the eviction of a lane by a member with width GPUs.
 func (c *LaneClaim) takeover(l *lane, width int) takeover {
 	if l.RAM == nil || width != l.value.pool.Width || !l.Switches(c.shape.Lane, l.GPUs) {
 		return takeover{setup: c.shape.Load, restart: l.value.load}
@@ -178,14 +179,14 @@ func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
 	return c.engine.Now.UnixNano()-l.Loaded < int64(minTenure*v.load)
 }
 
-// needs returns the access that evicting a lane requires for a member of a width.
+// requiredAccess returns the access that a member with width GPUs needs to evict a lane.
 func (c *LaneClaim) needs(l *lane, idle bool, width int) access {
 	return c.needsAt(l, idle, c.takeover(l, width), c.engine.Now.UnixNano())
 }
 
-// needsAt is needs for a start at a later time.
+// requiredAccessAt is requiredAccess for a start at a later time.
 func (c *LaneClaim) needsAt(l *lane, idle bool, t takeover, at int64) access {
-	// A lane that parks serves several models, so it is not spare for a load when one of them can spare it.
+	// A lane with parked models serves several models. One model's surplus does not justify evicting the lane for a load.
 	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
 	switch now, v := c.engine.Now.UnixNano(), l.value; {
 	case l.minimum && len(c.engine.Runs.ByID) == 0: // no other lane will be freed
@@ -233,8 +234,8 @@ func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
 	return allowed
 }
 
-// costPerGPU is the expected waste, in seconds, of evicting a lane that its model may need:
-// the gang's setup, and the one that takes the lane back. It includes the parked models that are lost.
+// costPerGPU returns the expected waste, in seconds, of evicting a lane that its model may need: the gang's setup
+// time, plus the setup time for the evicted model to return. It includes the parked models that are lost.
 func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float64 {
 	switch v, ram := l.value, c.ramCost(l, t); {
 	case c.shape.Uses(v.pool): // an elastic gang changes the width of its own lanes
@@ -246,7 +247,7 @@ func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float6
 	}
 }
 
-// evictionCost is the waste of a start on these GPUs, in GPU-seconds.
+// evictionCost returns the waste from the evictions that a start on these GPUs causes, in GPU-seconds.
 func (c *LaneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
 	c.evicted(holds, func(l *lane, idle bool, t takeover) {
 		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count(), t)
@@ -277,8 +278,7 @@ func (c *LaneClaim) forbids(l *lane, z *placement.Size) bool {
 	return c.needs(l, true, z.PerNode) > c.access && l.value.pool != c.shape.Pool(z)
 }
 
-// HideForbidden hides, within a cluster trial, the idle lanes that the gang may not take.
-// It must come first in the trial.
+// HideForbidden hides, within a cluster trial, the idle lanes that the gang may not take. It must be the trial's first change.
 func (c *LaneClaim) HideForbidden(z *placement.Size) {
 	if c.access == allLanes {
 		return
@@ -308,8 +308,8 @@ func (a rankedLane) compare(b rankedLane) int {
 	return cmp.Or(cmp.Compare(a.needs, b.needs), cmp.Compare(a.setup, b.setup), cmp.Compare(a.loss, b.loss))
 }
 
-// reveal calls try with more and more free GPUs visible, until it returns true: first those
-// without weights and the gang's own lanes, then the lanes that it may evict, least valuable first.
+// reveal calls try with more and more free GPUs visible, until try returns true. It first shows the GPUs without
+// weights and the gang's own lanes, and then the lanes that the gang may evict, least valuable first.
 func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
 	nodes := c.engine.Cluster
 	lanes := idleLanes(c.engine)
@@ -338,14 +338,14 @@ func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
 
 var poolValueMemo = state.NewMemoMap[cluster.Pool, *poolValue](state.UntilAllocation)
 
-// ValueOf must not be called after a change within a cluster trial.
+// ValueOf returns the memoized value of a pool. It must not be called after a change within a cluster trial.
 func ValueOf(e *state.Engine, pool cluster.Pool) *poolValue {
 	return poolValueMemo.Get(e, pool, func() *poolValue { return valuePool(e, pool) })
 }
 
 var idleLanesMemo = state.NewMemo[[]lane](state.UntilAllocation)
 
-// idleLanes must not be called after a change within a cluster trial.
+// idleLanes returns the memoized list of idle warm lanes. It must not be called after a change within a cluster trial.
 func idleLanes(e *state.Engine) []lane {
 	if e.Cache.Off {
 		return listIdleLanes(e, nil)
@@ -357,7 +357,7 @@ func idleLanes(e *state.Engine) []lane {
 	return *lanes
 }
 
-// Reaches reports whether the claim's gang may preempt in a pool, from a size's source.
+// Reaches reports whether the claim's gang may preempt runs in a pool, given the size's restriction to warm or parked lanes.
 func (c *LaneClaim) Reaches(pool cluster.Pool, z *placement.Size) bool {
 	switch {
 	case pool == c.shape.Pool(z):

@@ -19,12 +19,12 @@ const (
 	Wait
 )
 
-// Source is the lanes that a search considers.
+// Source selects the lanes that a search considers.
 type Source int
 
 const (
 	Anywhere Source = iota
-	// OnWarm lanes have the gang's model on their GPUs, and OnParked lanes there or in host RAM.
+	// OnWarm selects lanes that have the gang's model on their GPUs. OnParked also selects lanes that have it in host RAM.
 	OnWarm
 	OnParked
 )
@@ -46,7 +46,7 @@ type Option struct {
 	Holds  []reservation.Hold
 	// Delay is the time until the gang holds the GPUs.
 	Delay time.Duration
-	// Victims is set for a preemption, with what stopping them wastes in GPU-seconds.
+	// Victims is set for a preemption. Loss is the waste from stopping them, in GPU-seconds.
 	Victims []*protect.Victim
 	Loss    float64
 	// Reservation is set for a wait.

@@ -67,12 +67,14 @@ func (p *pricing) priceOf(o *Option) price {
 	return p.total(z, o.Delay+startup, run, waste)
 }
 
-// paysForEvictions is false once a gang's patience has run out: it then only minimizes its delay.
+// paysForEvictions reports whether evictions count in the price. They do not once the gang may evict any lane, when
+// it only minimizes its delay.
 func (p *pricing) paysForEvictions() bool {
 	return p.Gang.Shape.LoadMatters && p.claim.access != allLanes
 }
 
-// floor is a lower bound on the price of any option at a size that a narrower source has not offered.
+// floor returns a lower bound on the price of any option at a size, excluding options that a narrower source has
+// already offered.
 func (p *pricing) floor(z *placement.Size, waste float64) price {
 	startup := p.Timing.Restore
 	if p.Gang.Shape.LoadMatters {

@@ -46,8 +46,8 @@ func (c *Chooser) OfferStart(z placement.Size) {
 	}
 }
 
-// besideVacantLanes moves a placement that would close lanes without weights to other GPUs of its nodes, if it can.
-// Such lanes are not worth fragmenting another node.
+// besideVacantLanes moves a placement that would close lanes without weights to other GPUs of the same nodes, if it
+// can. Keeping such lanes is not worth fragmenting another node.
 func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *placement.Result {
 	nodes := c.Engine.Cluster
 	closes := false
@@ -79,14 +79,15 @@ func (c *Chooser) asGood(f, than *placement.Result) bool {
 	return f.End <= than.End && placer.LevelOf(f.Members) >= placer.LevelOf(than.Members)
 }
 
-// fit places the gang on free GPUs where it delays no reservation and meets no window.
+// fit places the gang on free GPUs where it delays no reservation and overlaps no maintenance window. It returns nil
+// if there are none.
 func (c *Chooser) fit(z placement.Size) *placement.Result {
 	f, in := c.fitWith(c.Timing, z)
 	c.Obstacle = cmp.Or(c.Obstacle, in)
 	return f
 }
 
-// fitWith is fit for a timing. It also returns the obstacle to the best placement, if there is one.
+// fitWith is fit with an explicit timing. It also returns the obstacle to the best placement, if there is one.
 func (c *Chooser) fitWith(t placement.Timing, z placement.Size) (*placement.Result, state.Obstacle) {
 	e := c.Engine
 	f := e.Placer.Place(t, z)

@@ -34,13 +34,13 @@ func May(c *place.Chooser) bool {
 func allowedToPreempt(c *place.Chooser) bool {
 	e := c.Engine
 	if e.Cluster.ExpectsIdleGPUs(c.Gang.Spec.GPU) {
-		return false // it may need no victim in a few seconds
+		return false // a late node may bring idle GPUs within seconds
 	}
 	return !e.Config.Policy.NoPreemption && !e.Now.Before(e.Plans.NextPreemption(e.Config.PlansPerMinute)) && !declinesDisfavored(c) &&
 		!e.Now.Before(c.Gang.Displaced.PreemptsFrom) && (!admit.OverQuota(c.Gang) || admit.QuotaSettled(e, c.Gang))
 }
 
-// reclaims reports whether the gang may take so many GPUs from the tenants that borrow them.
+// reclaims reports whether the gang may reclaim gpus guaranteed GPUs from the tenants that borrow them.
 func reclaims(c *place.Chooser, gpus int) bool {
 	return c.Phase != state.ByShare && c.Order.WithinGuarantee(c.Gang, gpus)
 }

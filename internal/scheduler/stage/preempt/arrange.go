@@ -18,8 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// arrange works out what becomes of the runs that leave a placement, and adds those that the gang's own
-// limits require. If that fails, it returns no victims, and a run to search without.
+// arrange decides whether each chosen run stops, shrinks or moves, and adds the victims that the gang's own quotas
+// and guarantees require. If that fails, it returns no victims, and a run to exclude from the next search.
 func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Result) (victims []*protect.Victim, without *state.Run) {
 	holds := s.Engine.Calendar.HoldsOf(f.Members)
 	for _, c := range chosen {
@@ -60,7 +60,7 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Resul
 	return victims, nil
 }
 
-// limitSaves leaves the victims only as long to save as the gang has not already waited for their protection.
+// limitSaves shortens the victims' grace periods by the time that the gang has already waited for their protection.
 func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 	w := s.Gang
 	left := protect.MaxWait(w.Tier)
@@ -81,7 +81,8 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 	}
 }
 
-// overdrawn returns a victim for which a budget has nothing left, or nil. The search counted on elastic runs to shrink.
+// overdrawn returns a victim whose budget is exceeded, or nil. That can happen because the search assumed that
+// elastic runs would shrink.
 func overdrawn(victims []*protect.Victim) *state.Run {
 	for _, v := range victims {
 		for _, d := range v.Draws {
@@ -92,7 +93,7 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 					e := o.Draws[at]
 					more := float64(o.Given() - o.LeastGiven())
 					spent += e.GPUs + more
-					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // a borrower goes whole
+					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // a run that borrows any GPU may be stopped entirely
 				}
 			}
 			if spent > d.From.GPUs+slack+1e-9 {
@@ -103,8 +104,8 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 	return nil
 }
 
-// addOwn adds the cheapest of an account's runs that the gang may stop, until the victims release so many of its
-// GPUs. It also returns how many are still missing.
+// addOwn adds the cheapest of an account's runs that the gang may stop, until the victims release gpus of the
+// account's GPUs. It also returns how many GPUs are still missing.
 func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, gpus int) ([]*protect.Victim, int) {
 	for _, v := range victims {
 		gpus -= v.Given() * btoi(a.Includes(v.Tenant))
@@ -127,7 +128,7 @@ func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, g
 		}
 	}
 	for i := len(victims) - 1; i >= placed; i-- {
-		if given := victims[i].Given(); gpus+given <= 0 { // a wider one made it unnecessary
+		if given := victims[i].Given(); gpus+given <= 0 { // a wider victim made this one unnecessary
 			victims = slices.Delete(victims, i, i+1)
 			gpus = gpus + given
 		}
@@ -135,7 +136,7 @@ func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, g
 	return victims, gpus
 }
 
-// relocate finds the destinations of the victims that move for a placement, widest first. It returns one that has none, or nil.
+// relocate finds destinations for the victims that move, widest first. It returns a victim that has no destination, or nil.
 func relocate(e *state.Engine, victims []*protect.Victim, f *placement.Result) *state.Run {
 	movers := slices.DeleteFunc(slices.Clone(victims), func(v *protect.Victim) bool { return v.Ground != protect.ByMove })
 	if len(movers) == 0 {

@@ -10,13 +10,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// The bounds keep their memory between decisions. Starts and stops only lower them, so each holds for a whole decision.
+// Starts and stops only lower a bound, so each bound is valid for a whole decision. victimBoundMemory reuses the
+// bounds' memory between decisions.
 var (
 	victimBoundMemory = state.NewMemoMap[*state.Tier, *preemption.Bound](state.UntilNodes)
 	victimBoundMemo   = state.NewMemoMap[*state.Tier, *preemption.Bound](state.UntilEvent)
 )
 
-// victimBound bounds the GPUs that a tier could get by preemption now.
+// victimBound returns an upper bound on the GPUs that a tier could get by preemption now.
 func victimBound(e *state.Engine, t *state.Tier) *preemption.Bound {
 	return victimBoundMemo.Get(e, t, func() *preemption.Bound {
 		b := victimBoundMemory.Get(e, t, func() *preemption.Bound { return new(preemption.Bound) })
@@ -42,8 +43,7 @@ func preemptible(e *state.Engine, r *state.Run, by *state.Tier) bool {
 	return r.Stop == nil && !protect.ProtectedFrom(r, by, e.Now.UnixNano())
 }
 
-// clearable returns a function that lists the domains in which a tier's victims might make
-// room for a size.
+// clearable returns a function that lists the domains in which a tier's victims might free enough GPUs for a size.
 func clearable(e *state.Engine, t *state.Tier, z *placement.Size) func(model string) []*cluster.Domain {
 	if e.Cache.Off {
 		return func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(z, model) }
@@ -52,7 +52,7 @@ func clearable(e *state.Engine, t *state.Tier, z *placement.Size) func(model str
 	return func(model string) []*cluster.Domain { return e.Selector.Clearable(b, *z, model) }
 }
 
-// anyVictims is false if a class's tier may preempt nothing, or only what a min_share protects.
+// anyVictims reports whether a class's tier may preempt any run that no min_share protects.
 func anyVictims(e *state.Engine, class *state.Class) bool {
 	sizes := class.Shape.Sizes
 	widest := max(sizes[0].GPUs(), sizes[min(1, len(sizes)-1)].GPUs())
@@ -65,7 +65,8 @@ func anyVictims(e *state.Engine, class *state.Class) bool {
 	return false
 }
 
-// hasVictims is false if no preemptible runs within a claim's reach could make room for a size.
+// hasVictims reports whether the runs that a claim may preempt might free enough GPUs for a size. Only a false result
+// is certain.
 func hasVictims(e *state.Engine, claim *place.LaneClaim, z *placement.Size) bool {
 	if e.Cache.Off || e.Config.Policy.NoPreemption {
 		return e.Cache.Off
@@ -89,7 +90,7 @@ func hasVictims(e *state.Engine, claim *place.LaneClaim, z *placement.Size) bool
 	return !fragments || victimBound(e, claim.Tier).MayFree(*z)
 }
 
-// manyGPUs ends a count of preemptible GPUs. It stands for any larger number.
+// manyGPUs is the count at which preemptibleGPUs stops counting a pool. It stands for any larger number.
 const manyGPUs = 64
 
 type poolGPUs struct {

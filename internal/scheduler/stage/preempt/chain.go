@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// briefRun is the longest expected run of a preemptor whose victim waits for it, rather than preempting in its turn.
+// briefRun is the longest expected run of a preemptor for which a victim waits, instead of preempting another gang itself.
 const briefRun = contract.DefaultEstimate
 
-// setsOffChain reports whether a victim would preempt in its turn, because the gang runs too long to wait for.
+// causesCascade reports whether a victim would itself preempt another gang, because the preemptor runs too long to wait for.
 func setsOffChain(c *protect.Claim, v *protect.Victim) bool {
 	if c.Gang.Shortest <= briefRun || v.Ground >= protect.ByLoan {
 		return false
@@ -21,7 +21,7 @@ func setsOffChain(c *protect.Claim, v *protect.Victim) bool {
 	return slices.ContainsFunc(c.Engine.Tiers, func(t *state.Tier) bool { return t.Running > 0 && slices.Contains(v.Tier.Preempts, t.Name) })
 }
 
-// displace returns the displacement of a victim whose preemptor is expected to end at a time.
+// displace returns the displacement of a victim whose preemptor is expected to finish at end.
 func displace(e *state.Engine, v *protect.Victim, end time.Time) (d state.Displacement) {
 	if runs := end.Sub(e.Now); runs <= briefRun {
 		d.PreemptsFrom = e.Now.Add(min(2*runs, briefRun)) // the estimate may be short

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// horizon bounds what the backfilling gangs of a class can do.
+// horizon holds upper bounds that rule out backfill by the gangs of a class.
 type horizon struct {
 	// runTimes holds, by size, the longest run time with which a gang might start. longest is
 	// their maximum. A negative time means that nothing starts.
@@ -17,7 +17,7 @@ type horizon struct {
 	preempts bool
 }
 
-// nothing is the horizon of a class whose gangs can neither start nor preempt.
+// emptyHorizon is the horizon of a class whose gangs can neither start nor preempt.
 var nothing = &horizon{longest: -1}
 
 var horizonMemo = state.NewMemoMap[*state.Class, *horizon](state.UntilReservation)
@@ -39,7 +39,7 @@ func horizonOf(e *state.Engine, class *state.Class) *horizon {
 	})
 }
 
-// LongestStart bounds the run time of a class's gangs that can backfill.
+// LongestStart returns an upper bound on the run time of a class's gangs that can backfill now.
 func LongestStart(e *state.Engine, class *state.Class) time.Duration {
 	if e.Cache.Off {
 		return math.MaxInt64
@@ -47,7 +47,7 @@ func LongestStart(e *state.Engine, class *state.Class) time.Duration {
 	return horizonOf(e, class).longest
 }
 
-// MayBackfill is false if a gang cannot backfill.
+// MayBackfill reports whether a gang might be able to backfill. Only a false result is certain.
 func MayBackfill(e *state.Engine, w *state.Pending) bool {
 	if e.Cache.Off {
 		return true
@@ -60,7 +60,7 @@ func MayBackfill(e *state.Engine, w *state.Pending) bool {
 	return false
 }
 
-// ClassMayPreempt is false if no backfilling gang of a class can preempt.
+// ClassMayPreempt reports whether any backfilling gang of a class might be able to preempt. Only a false result is certain.
 func ClassMayPreempt(e *state.Engine, class *state.Class) bool {
 	return e.Cache.Off || horizonOf(e, class).preempts
 }

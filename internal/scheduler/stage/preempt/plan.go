@@ -57,12 +57,12 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 	}
 	p.Repeat = admit.HoldQuotas(e) || p.Repeat // the victims can no longer free quota for other gangs
 	if !p.Repeat {
-		e.ResetCalendar() // reservations hide that the victims now end sooner
+		e.ResetCalendar() // existing reservations hide that the victims now end sooner
 	}
 }
 
-// takesTurn reports whether a victim lends its GPUs to the gang, rather than giving up what it had in excess.
-// Within a tier, that is so if its owner is left with less, for its weight, than the gang's.
+// takesTurn reports whether a victim lends its GPUs to the gang, rather than giving up GPUs beyond its share. Within
+// a tier, it lends them if its owner is left with fewer GPUs per weight than the gang's owner.
 func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool {
 	if v.Ground != protect.ByFairShare {
 		return v.Turn
@@ -82,7 +82,7 @@ func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool 
 // ExplainPlan describes the wait code waiting_for_victims.
 func ExplainPlan(p *state.Plan, now time.Time) string {
 	switch {
-	case p == nil: // a plan is gone between an event and its decision
+	case p == nil: // the plan can be gone between an event and its decision
 		return "starts once its GPUs are released"
 	case len(p.Victims) == 0:
 		return fmt.Sprintf("resizing or moving; restarts within %s", state.TimeUntil(p.By, now))

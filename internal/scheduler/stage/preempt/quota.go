@@ -27,7 +27,7 @@ func ChooseAtQuota(c *place.Chooser) *place.Option {
 	return c.Best
 }
 
-// freesQuotaIn reports whether the gang could make room in its quotas after some time.
+// freesQuotaIn reports whether the gang could get within its quotas by preemption after waiting for d.
 func freesQuotaIn(c *place.Chooser, d time.Duration) bool {
 	s := newSearch(c, c.Sizes[len(c.Sizes)-1], protect.ByLoan)
 	s.patient = d + contract.MaxWait

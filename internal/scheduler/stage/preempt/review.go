@@ -18,7 +18,8 @@ import (
 // them for fair share, or drain GPUs until their runs can be displaced. It examines every run, so a gang gets
 // one when it reaches the front of its tier, and then one in each review period.
 
-// ReviewDue reports whether a gang gets a review now. One that has waited for hours gets fewer, unless it has a guarantee.
+// ReviewDue reports whether a gang gets a review now. A gang that has waited for hours gets fewer reviews, unless it
+// has a guarantee.
 func ReviewDue(e *state.Engine, w *state.Pending, ph state.Phase) bool {
 	period := e.Config.ReviewPeriod()
 	if ph != state.ByGuarantee && e.Now.Sub(w.Submitted) > contract.LongestTurn {
@@ -39,8 +40,8 @@ func Review(c *place.Chooser) {
 	if w.Draining && (!due || w.ReviewedAt.Equal(e.Now)) && c.Front && keepDraining(c) || !w.Draining && !due && !loanDue {
 		return
 	}
-	defer func(was bool) { c.Repeat = c.Repeat || w.Draining != was }(w.Draining) // that changes its options
-	mayDrain := w.Draining || !w.ReviewedAt.Equal(e.Now)                          // or the passes of one decision could alternate
+	defer func(was bool) { c.Repeat = c.Repeat || w.Draining != was }(w.Draining) // draining changes the gang's options
+	mayDrain := w.Draining || !w.ReviewedAt.Equal(e.Now)                          // otherwise the passes of one decision could alternate
 	urgent := w.Draining || loanDue || reclaims(c, contract.Smallest(w.Spec)) && !w.Shape.LoadMatters
 	w.ReviewedAt = e.Now
 	w.Draining = false
@@ -68,7 +69,8 @@ func Review(c *place.Chooser) {
 	}
 }
 
-// displaceWithin tries moves, then reclaims too, and then a wait for victims, for a start within some time.
+// displaceWithin returns an option that starts the gang within limit, or nil. It tries moves, then moves and
+// reclaims, and then a wait for victims.
 func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place.Option {
 	for upTo := protect.ByMove; upTo <= protect.ByFairShare+protect.Ground(btoi(mayDrain)); upTo++ {
 		for _, z := range c.Sizes {
@@ -88,8 +90,9 @@ func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place
 	return nil
 }
 
-// expectedWait is the time until the gang's reservation, or its wait so far if that is longer and the reservation
-// rests on a guess. loanDue is set if little but GPUs on loan is in its way.
+// expectedWait returns the time until the gang's reservation. If the reservation depends on a guessed end, it returns
+// at least the wait so far. loanDue is set if the reservation is imminent and depends on a loan that the gang may
+// recall.
 func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
 	w := c.Gang
 	e := c.Engine
@@ -107,14 +110,16 @@ func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
 	return expected, loanDue
 }
 
-// drain closes a reservation that is near to all but brief gangs, because each new run would be protected in its turn.
+// drain closes an upcoming reservation to all but brief gangs, because each new run would get its own protection and
+// delay the start again.
 func drain(c *place.Chooser, r *reservation.Reservation) {
 	if now := c.Engine.Now; r.Start <= now.Add(contract.MaxDrain).UnixNano() {
 		r.From = min(r.Start, now.Add(contract.DefaultReviewPeriod).UnixNano())
 	}
 }
 
-// keepDraining keeps the reservation of the last review, unless it is due or something is in its way.
+// keepDraining keeps the reservation from the last review, unless it is due or conflicts with something. It reports
+// whether it did.
 func keepDraining(c *place.Chooser) bool {
 	e := c.Engine
 	last := c.Gang.Reservation

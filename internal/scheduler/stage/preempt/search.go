@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// missedDeadlineLoss is the run time that a victim is taken to lose if it would miss its deadline.
+	// missedDeadlineLoss is the run time that is added to a victim's loss if it would miss its deadline.
 	missedDeadlineLoss = time.Hour
-	// lastResortLoss is the run time that a victim is taken to lose if others should go first.
+	// lastResortLoss is the run time that is added to a victim's loss if other victims should be chosen first.
 	lastResortLoss = 30 * 24 * time.Hour
-	// A shortlist of victims takes, beyond one per member, the spareVictims cheapest of
-	// sampledVictims runs in each pool.
+	// The shortlist of victims samples sampledVictims runs in each pool beyond one per member. It keeps the cheapest:
+	// one per member, plus extraVictims.
 	sampledVictims = 24
 	spareVictims   = 3
 )
@@ -34,7 +34,7 @@ type victimSearch struct {
 	*place.Chooser
 	size   placement.Size
 	rights protect.Claim
-	// patient is how long the gang would wait for a victim's protection to end.
+	// maxDelay is how long the gang would wait for a victim's protection to end.
 	patient time.Duration
 	// moving counts the GPUs of the candidates that would move.
 	moving int
@@ -109,7 +109,7 @@ func (s *victimSearch) parks(r *state.Run) bool {
 	})
 }
 
-// victim says on what ground, when and how the gang could displace a run.
+// victim returns on what ground, when and how the gang could displace a run.
 func (s *victimSearch) victim(r *state.Run) protect.Victim {
 	e := s.Engine
 	v := protect.Victim{Run: r}
@@ -149,7 +149,7 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run)
 	return append(out, c)
 }
 
-// loss is what stopping a run wastes, in GPU-seconds: lost run time, and its next startup.
+// loss returns what stopping a run wastes, in GPU-seconds: lost run time, and its next startup.
 func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 	restart := r.Shape.Load
 	switch {
@@ -162,7 +162,7 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 	}
 	if s.Engine.Config.Policy.Checkpoints(r.Spec) {
 		restore := r.Spec.Checkpoint.Restore
-		if s.Gang.Shortest > r.UploadTime { // its nodes are still taken when it may start on others
+		if s.Gang.Shortest > r.UploadTime { // its home nodes will still be busy when its upload lets it start elsewhere
 			restore += r.UploadTime
 		}
 		restart = max(restart, restore)
@@ -269,7 +269,7 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 	return chosen, f
 }
 
-// mayFree is false if the candidates and the free GPUs are certainly too few.
+// mayFree reports whether the candidates and the free GPUs might be enough. Only a false result is certain.
 func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 	z := &s.size
 	gpus := 0
@@ -288,7 +288,8 @@ func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 	return gpus > 0 && gpus+s.Engine.Cluster.GPUs(cluster.Free) >= z.GPUs()
 }
 
-// withinBudgets is false if the candidates' budgets certainly allow too few GPUs. A move frees none.
+// withinBudgets reports whether the candidates' budgets might allow enough GPUs. Only a false result is certain. A
+// move frees no GPUs.
 func (s *victimSearch) withinBudgets(candidates []preemption.Candidate) bool {
 	type total struct{ all, limit int }
 	gpus := s.Engine.Cluster.GPUs(cluster.Free) - s.moving
@@ -324,8 +325,9 @@ func (s *victimSearch) veto(chosen []preemption.Candidate, f *placement.Result) 
 	return nil
 }
 
-// lastResort reports whether other runs should go first: the gang's own, if they fill its quota or guarantee,
-// and a borrower's lower tiers. A move goes last beside other victims, because it may find no destination.
+// lastResort reports whether other runs should be stopped before v. The gang's own runs go first if they fill its
+// quota or guarantee, and so do a borrower's lower tiers. A move goes after other victims, because it may find no
+// destination.
 func lastResort(c *protect.Claim, v *protect.Victim) bool {
 	switch mine := c.Gang.Tenant.Against(v.Tenant); {
 	case c.AtQuota:

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// dueAt returns when a gang is due if its start moves to at.
+// dueAt returns a gang's new Promise.Due if its reserved start moves to at.
 func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
 	switch {
 	case p.Start.IsZero(), at.Before(p.Due):
@@ -21,9 +21,10 @@ func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
 	return p.Due
 }
 
-// mustClose reports whether backfill on a gang's reserved GPUs must stop, so that it starts within the longest run
-// on them. That holds for a first blocked gang that backfill has delayed, and for an organization's leader. But backfill is not
-// the obstacle beside a run that was there before the gang, and that the gang cannot stop.
+// mustClose reports whether backfill on a gang's reserved GPUs must stop, so that the gang starts once the longest
+// current run on them ends. This applies to a first blocked gang that backfill has delayed, and to an organization's
+// leader. It does not apply while the GPUs have a run that predates the gang and that the gang cannot stop, because
+// backfill is not the obstacle then.
 func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
 	since := w.OrgLeaderSince
 	late := w.LeadsOrganization()

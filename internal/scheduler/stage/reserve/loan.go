@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lends reports whether a gang could take its reserved GPUs back from a tier. From a higher tier it takes them
-// only within a guarantee, and only from a gang that saves.
+// lends reports whether a gang could take its reserved GPUs back from a borrower in tier to. It can take them from a
+// higher tier only within a guarantee, and only if the borrower saves.
 func lends(e *state.Engine, holder *state.Pending, to *state.Tier, saves bool) bool {
 	if holder == nil {
 		return false
@@ -32,7 +32,7 @@ func MayBorrow(c *place.Chooser) bool {
 	return protect.Yields(&c.Engine.Config, w) && c.Phase == state.ByShare && !c.Order.WithinGuarantee(w, contract.Smallest(w.Spec))
 }
 
-// LoanFor returns the loan under which a gang would start on a placement, as the pass stands.
+// LoanFor returns the loan under which a gang would start on a placement, given the pass's current reservations.
 func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 	e := p.Engine
 	if w.Spec.Pinned || !e.Config.Reclaims() {
@@ -89,8 +89,8 @@ func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l sta
 	return l
 }
 
-// uploadingBefore returns a gang that would have gone first and whose home a placement takes, if that gang
-// only waits for its upload. It reserves nothing meanwhile, so the loan is what keeps its position.
+// uploadingBefore returns an earlier gang that waits only for its upload and whose home nodes the placement uses, or
+// nil. Such a gang has no reservation, so the loan preserves its position.
 func uploadingBefore(p *order.Pass, w *state.Pending, f *placement.Result) *state.Pending {
 	for _, lender := range p.Engine.Queue.Uploading {
 		atHome := func(m gang.Member) bool { return slices.Contains(lender.Home, m.Node) }
@@ -101,7 +101,7 @@ func uploadingBefore(p *order.Pass, w *state.Pending, f *placement.Result) *stat
 	return nil
 }
 
-// TurnFrom is the loan of a gang that takes a turn from another, and is expected to end at a time.
+// TurnFrom returns the loan of a gang that takes a turn from lender, and is expected to finish at end.
 func TurnFrom(lender gang.ID, end time.Time) state.Loan {
 	return state.Loan{Lender: lender, Due: end.Add(contract.MaxWait)}
 }
@@ -117,7 +117,7 @@ func sharesGPUs(a, b gang.Placement) bool {
 	return false
 }
 
-// PutOnLoan puts a new run on loan.
+// PutOnLoan attaches a loan to a new run. It does nothing for the zero loan.
 func PutOnLoan(e *state.Engine, r *state.Run, l state.Loan) {
 	if l.Lender == "" {
 		return

@@ -10,11 +10,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// maxMissed is the number of missed returns after which reservations no longer count on a loan. Guarantees
-// may protect runs together that they would not protect alone.
+// maxMissed is the number of missed returns after which reservations no longer rely on a loan. A guarantee may
+// protect a group of runs although it protects none of them individually.
 const maxMissed = 3
 
-// RenewLoans updates, once in each review period, when reservations expect the GPUs on loan.
+// RenewLoans updates when reservations expect the GPUs on loan to be returned. It runs once in each review period.
 func RenewLoans(e *state.Engine) {
 	if !e.Step.NewPeriod {
 		return
@@ -41,8 +41,9 @@ func awaited(e *state.Engine, r *state.Run) bool {
 	})
 }
 
-// lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. Another gang
-// that the run passed replaces a lender that it has overtaken, or that has left the queue. If the run saves, any overtaker does.
+// lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. If the lender has left the
+// queue or was overtaken, another gang that the run backfilled past replaces it. If the run saves, any gang that
+// overtook the lender does.
 func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 	lender := e.Queue.ByID[r.Loan.Lender]
 	if !r.Loan.Backfill || lender != nil && lender.Reservation == nil {
@@ -65,8 +66,9 @@ func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 	return next
 }
 
-// expectedReturn is when a lender should take a run's GPUs back: once the run yields, and the other runs and earlier
-// reservations on the lender's reserved GPUs have ended. It is the zero time if the lender does not need them or cannot take them.
+// expectedReturn returns when a lender should take a run's GPUs back: once the run yields, and the other runs and
+// earlier reservations on the lender's reserved GPUs have ended. It returns the zero time if the lender does not need
+// the GPUs or cannot take them.
 func expectedReturn(e *state.Engine, r *state.Run, lender *state.Pending) time.Time {
 	c := protect.Claim{Engine: e, Gang: lender, GPUs: contract.Smallest(lender.Spec), UpTo: protect.ByLoan}
 	if r.Loan.Missed >= maxMissed || lender.Reservation == nil || !lender.Reservation.Overlaps(r.Place) || c.MayStop(r).Ground == protect.NoGround {

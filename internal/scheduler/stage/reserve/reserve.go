@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Enter enters a blocked gang's reservation in the calendar.
+// Enter adds a blocked gang's reservation to the calendar.
 func Enter(p *order.Pass, w *state.Pending, r *reservation.Reservation, ph state.Phase) {
 	e := p.Engine
 	wasClosed := w.Reservation != nil && w.Reservation.From == math.MinInt64
@@ -67,13 +67,13 @@ func Publish(e *state.Engine) {
 	}
 }
 
-// ExtraReservations is how many more gangs may reserve the GPUs of their own tenant (GainsNoShare).
+// ExtraReservations is the number of additional gangs per tier that may reserve their own tenant's GPUs (GainsNoShare).
 const ExtraReservations = 32
 
-// GainsNoShare reports whether a gang has only reserved its own tenant's GPUs, while a heavier
-// tenant queues in its tier. If such gangs used up the reservations, the heavier tenant would
-// backfill everywhere else and keep its excess. Distant reservations are excluded, because
-// more of them would only hinder backfill. The same holds between organizations.
+// GainsNoShare reports whether a gang has reserved only its own tenant's GPUs, while a tenant with higher usage
+// queues in its tier. If such gangs used up the reservations, the other tenant would backfill everywhere else and
+// keep its excess. Distant reservations are excluded, because more of them would only hinder backfill. The same
+// applies between organizations.
 func GainsNoShare(e *state.Engine, w *state.Pending) bool {
 	if state.StartOf(w.Reservation, e.Now).Sub(e.Now) > order.KeepPosition || e.Config.Policy.Arrival {
 		return false
@@ -91,7 +91,8 @@ func GainsNoShare(e *state.Engine, w *state.Pending) bool {
 	return false
 }
 
-// DrainsTooLong reports whether a gang that passes higher tiers would close GPUs to them for too long with a reservation.
+// DrainsTooLong reports whether the reservation of a gang that goes ahead of higher tiers would keep GPUs from them
+// for too long.
 func DrainsTooLong(c *place.Chooser, r *reservation.Reservation) bool {
 	return (c.Phase == state.ByMinShare || c.Phase == state.ByFlood) && state.StartOf(r, c.Engine.Now).Sub(c.Engine.Now) > contract.MaxDrain
 }

@@ -31,12 +31,13 @@ func KeepWaiting(c *place.Chooser) bool {
 	return c.Unchanged
 }
 
-// RepriceAt is when a gang that keeps its reservation next reconsiders its options.
+// RepriceAt returns when a gang that keeps its reservation next reconsiders its options.
 func RepriceAt(w *state.Pending) time.Time {
 	return w.PricedAt.Truncate(repricePeriod).Add(repricePeriod)
 }
 
-// OfferWarmWait offers the earliest reservations on warm and on parked lanes. A late gang keeps the GPUs that it has.
+// OfferWarmWait offers the earliest reservations on warm and on parked lanes. If late, a renewed closed reservation,
+// is not nil, it offers only that.
 func OfferWarmWait(c *place.Chooser, late *reservation.Reservation) {
 	e := c.Engine
 	if late != nil {

@@ -17,8 +17,8 @@ import (
 // maxGrowths limits the runs that one pass tries at a larger size.
 const maxGrowths = 16
 
-// Grow resizes elastic runs of some tiers, oldest first, onto GPUs that no pending gang can
-// use. While its tier has a backlog, a run grows only to meet a deadline.
+// Grow resizes the elastic runs of the given tiers, oldest first, onto GPUs that no pending gang can use. While its
+// tier has a backlog, a run grows only to meet a deadline.
 func Grow(p *order.Pass, tiers []*state.Tier) {
 	e := p.Engine
 	tried := 0
@@ -44,8 +44,8 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 	}
 }
 
-// larger returns the placement, up to the preferred size, on which a run ends first, restart
-// included. It is nil if the run ends first where it is.
+// larger returns the larger placement, up to the preferred size, on which a run would end first, including the
+// restart. It returns nil if the run ends first where it is.
 func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
 	e := p.Engine
 	w := r.Requeued(p.Engine.Now)

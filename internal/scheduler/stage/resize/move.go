@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Destination finds free, unreserved GPUs on which a run continues at its size, at a speed or faster,
+// Destination returns free, unreserved GPUs on which a run can continue at its size, at the given speed or faster,
 // and in no wider domain. It must be called within a cluster trial in which the run is vacated.
 func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.Result) {
 	w := r.Requeued(e.Now)
@@ -26,7 +26,7 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &z, 0))
 	e.Calendar.FenceWindows(end)
-	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool { // one that waits for the run anyway loses little
+	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool { // a reservation that waits for this run anyway loses little
 		return res.From < e.Calendar.Binding(0) || res.From < end && !res.Overlaps(r.Place)
 	})
 	z.Avoid = slices.Concat(z.Avoid, r.Disfavor)
@@ -43,7 +43,7 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 	return best
 }
 
-// HoldFor plans where a run continues after a stop.
+// HoldFor adds a plan that holds the GPUs on which a run continues after a stop.
 func HoldFor(p *order.Pass, r *state.Run, f *placement.Result, by time.Time) {
 	more := max(0, f.Size.GPUs()-r.Size.GPUs())
 	if f.Size.GPUs() == r.Size.GPUs() {
@@ -52,7 +52,8 @@ func HoldFor(p *order.Pass, r *state.Run, f *placement.Result, by time.Time) {
 	p.Commit(&state.Plan{Owner: r.ID, Resizes: true, Target: f, Holds: p.Engine.Calendar.HoldsOf(f.Members), By: by, Loan: r.Loan, Tenant: r.Tenant, More: more}, nil)
 }
 
-// MoveToFaster moves runs to much faster GPUs that no pending gang can use. Each period begins with other runs.
+// MoveToFaster moves runs to much faster GPUs that no pending gang can use. It tries a limited number of runs,
+// starting at a different offset in each review period.
 func MoveToFaster(p *order.Pass, tiers []*state.Tier) {
 	e := p.Engine
 	tried := 0

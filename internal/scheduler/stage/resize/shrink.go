@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Shrink returns the largest smaller size at which a victim can continue beside a preemptor
-// with a need on some GPUs, or nil.
+// Shrink returns the largest smaller placement on which a victim can continue, or nil. need and taken are the
+// preemptor's per-member resources and its GPUs.
 func Shrink(p *order.Pass, v *state.Run, need gang.Need, taken []reservation.Hold) (best *placement.Result) {
 	e := p.Engine
 	for _, z := range v.Shape.SizesFor(v.Spec) {
@@ -32,7 +32,8 @@ func Shrink(p *order.Pass, v *state.Run, need gang.Need, taken []reservation.Hol
 	return best
 }
 
-// remainder chooses the members of a size among a victim's healthy GPUs that no plan takes.
+// remainder places the members of a size on the victim's healthy GPUs that are not in taken. It returns nil if there
+// are too few.
 func remainder(p *order.Pass, v *state.Run, z placement.Size, need gang.Need, taken []reservation.Hold) (members gang.Placement) {
 	for _, m := range v.Place {
 		n := p.Engine.Cluster.Node(m.Node)
@@ -43,7 +44,7 @@ func remainder(p *order.Pass, v *state.Run, z placement.Size, need gang.Need, ta
 		if at := slices.IndexFunc(taken, func(h reservation.Hold) bool { return h.Timeline.Node == n }); at >= 0 {
 			gpus &^= taken[at].GPUs
 			if n.Tight() && !n.Fits(cluster.Free, need) {
-				continue // both might not fit
+				continue // the node may lack CPU or memory for both gangs
 			}
 		}
 		if gpus.Count() >= z.PerNode {
