@@ -69,7 +69,7 @@ func (e *Engine) Demand(now time.Time) Demand {
 	}
 	var granted fairshare.Grants
 	for _, t := range e.state.Tiers {
-		for _, w := range oldest(t, maxDemandPerTier) {
+		for _, w := range oldestPending(t, maxDemandPerTier) {
 			gpus := sizeWithinQuota(w, &granted)
 			if gpus == 0 {
 				continue
@@ -95,7 +95,7 @@ func demandOf(id gang.ID, spec *gang.Spec, t *state.Tier, s *shape.Shape) GangDe
 
 // oldestPending returns up to about limit of a tier's startable gangs, sorted by arrival. If the queue is longer, the
 // limit is divided evenly among organizations, and then among their tenants.
-func oldest(t *state.Tier, limit int) []*state.Pending {
+func oldestPending(t *state.Tier, limit int) []*state.Pending {
 	tenants := make(map[*fairshare.Account]int)
 	for i := 0; t.Queued > limit && i < len(t.Lines); i++ {
 		tenants[t.Lines[i].Tenant.Top()]++

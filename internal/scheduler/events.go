@@ -19,8 +19,8 @@ func (Tick) apply(*Engine) error { return nil }
 
 func (ev Together) apply(e *Engine) error {
 	var refused []error
-	for _, one := range ev {
-		refused = append(refused, one.apply(e))
+	for _, event := range ev {
+		refused = append(refused, event.apply(e))
 	}
 	return errors.Join(refused...)
 }
@@ -28,10 +28,10 @@ func (ev Together) apply(e *Engine) error {
 func (ev NodeSet) apply(e *Engine) error {
 	old := e.state.Cluster.Node(ev.Node.ID)
 	gpus := 0
-	room := cluster.Room{}
+	before := cluster.Room{}
 	if old != nil {
 		gpus = old.Usable().Count()
-		room = old.Left(cluster.Usable)
+		before = old.Left(cluster.Usable)
 	}
 	if err := e.state.Cluster.Set(e.state.Windows.Overlay(ev.Node, e.state.Now)); err != nil {
 		return err
@@ -39,8 +39,8 @@ func (ev NodeSet) apply(e *Engine) error {
 	n := e.state.Cluster.Node(ev.Node.ID)
 	e.state.Calendar.SetNode(n)
 	e.state.Windows.Schedule(n, e.state.Now)
-	left := n.Left(cluster.Usable)
-	e.nodesChanged(n.Usable().Count() < gpus || old != nil && (left.CPUMHz < room.CPUMHz || left.MemoryMiB < room.MemoryMiB))
+	after := n.Left(cluster.Usable)
+	e.nodesChanged(n.Usable().Count() < gpus || old != nil && (after.CPUMHz < before.CPUMHz || after.MemoryMiB < before.MemoryMiB))
 	e.state.Step.Evacuate = e.state.Step.Evacuate || state.MustLeave(n)
 	return nil
 }
@@ -134,7 +134,7 @@ func (ev Hold) apply(e *Engine) error {
 
 func (ev Reorder) apply(e *Engine) error {
 	moved := make([]*state.Pending, len(ev))
-	var had, get []uint64
+	var oldSeqs, newSeqs []uint64
 	for i, p := range ev {
 		w := e.state.Queue.ByID[p.ID]
 		if w == nil {
@@ -144,12 +144,12 @@ func (ev Reorder) apply(e *Engine) error {
 		if w.Tier != moved[0].Tier || w.Tenant != moved[0].Tenant {
 			return fmt.Errorf("reorder gang %s with gang %s: they are not of one tenant and tier", p.ID, ev[0].ID)
 		}
-		had = append(had, w.Seq)
-		get = append(get, p.Seq)
+		oldSeqs = append(oldSeqs, w.Seq)
+		newSeqs = append(newSeqs, p.Seq)
 	}
-	slices.Sort(had)
-	slices.Sort(get)
-	if !slices.Equal(had, get) || len(slices.Compact(had)) != len(get) {
+	slices.Sort(oldSeqs)
+	slices.Sort(newSeqs)
+	if !slices.Equal(oldSeqs, newSeqs) || len(slices.Compact(oldSeqs)) != len(newSeqs) {
 		return fmt.Errorf("reorder gang %s and %d others: they may only exchange the places that they have", ev[0].ID, len(ev)-1)
 	}
 	for _, w := range moved {
@@ -300,14 +300,14 @@ func (ev Parked) apply(e *Engine) error {
 }
 
 func (ev ModelLoad) apply(e *Engine) error {
-	return e.learn(e.state.Models.Learned, "load", ev.Model, ev.Load)
+	return e.setMeasuredTime(e.state.Models.Learned, "load", ev.Model, ev.Load)
 }
 
 func (ev ModelWake) apply(e *Engine) error {
-	return e.learn(e.state.Models.LearnedWakes, "wake", ev.Model, ev.Wake)
+	return e.setMeasuredTime(e.state.Models.LearnedWakes, "wake", ev.Model, ev.Wake)
 }
 
-func (e *Engine) learn(learned map[string]time.Duration, kind, model string, d time.Duration) error {
+func (e *Engine) setMeasuredTime(learned map[string]time.Duration, kind, model string, d time.Duration) error {
 	switch {
 	case model == "" || d < 0:
 		return fmt.Errorf("invalid %s time %s for model %q", kind, d, model)
@@ -318,6 +318,6 @@ func (e *Engine) learn(learned map[string]time.Duration, kind, model string, d t
 	default:
 		learned[model] = d
 	}
-	e.remeasure()
+	e.refreshModelTimes()
 	return nil
 }

@@ -22,13 +22,13 @@ func (e *Engine) FitsUnevenly(s gang.Spec, allowed func(node string) bool) (fits
 	r, _ := e.state.Shapes.Request(Gang{Spec: &s, Accepted: true}, s.GPUs)
 	for _, model := range e.state.Placer.ModelsFor(r) {
 		e.state.Placer.Descend(e.state.Cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return !fits }, func(d *cluster.Domain) {
-			room := 0
+			members := 0
 			for _, n := range e.state.Placer.Eligible(d, r, model, cluster.Total) {
 				for s.MembersPerNode = 1; allowed(n.ID) && s.MembersPerNode*r.PerNode <= len(n.GPUs) && n.Fits(cluster.Total, s.NodeNeed()); s.MembersPerNode++ {
-					room++
+					members++
 				}
 			}
-			fits = room >= r.Members
+			fits = members >= r.Members
 		})
 	}
 	return fits

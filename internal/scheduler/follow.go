@@ -70,14 +70,14 @@ func (f *Follower) Impose(decisions []Decision) error {
 	e.state.ExtendOverruns()
 	e.state.Calendar.Reset(e.state.Now)
 	for _, d := range decisions {
-		if err := f.impose(d); err != nil {
+		if err := f.applyDecision(d); err != nil {
 			return err
 		}
 	}
 	f.updatePlans()
 	admit.HoldQuotas(e.state)
 	f.inferReservations(decisions)
-	f.noteOvertaking()
+	f.recordOvertaking()
 	e.state.Cache.Invalidate(state.UntilEvent)
 	order.NoteLeaders(e.state)
 	e.waits.DropFlags()
@@ -85,7 +85,7 @@ func (f *Follower) Impose(decisions []Decision) error {
 	return nil
 }
 
-func (f *Follower) impose(d Decision) error {
+func (f *Follower) applyDecision(d Decision) error {
 	switch d := d.(type) {
 	case Start:
 		return decisionError("start", d.ID, f.start(d))
@@ -304,7 +304,7 @@ func (f *Follower) inferReservations(decisions []Decision) {
 }
 
 // recordOvertaking lets a gang keep its position if a later gang of its tenant has backfilled past it.
-func (f *Follower) noteOvertaking() {
+func (f *Follower) recordOvertaking() {
 	for _, r := range f.e.state.Step.Started {
 		for _, w := range f.promised {
 			if r.Backfilled && w.Reservation != nil {

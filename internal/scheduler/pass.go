@@ -36,8 +36,8 @@ func (p driver) run() (repeat bool) {
 	served := p.Engine.Tiers
 	for i, t := range p.Engine.Tiers {
 		p.serve(t)
-		p.lendRest(t)
-		p.reviewRest(t)
+		p.lendBehindFront(t)
+		p.reviewAllBehindFront(t)
 		if p.Repeat && !p.Last {
 			return true // the lower tiers get their turns in the next pass
 		}

@@ -13,7 +13,7 @@ import (
 
 // lendBehindFront starts gangs that are behind the front of a tier on reserved GPUs, in fair-share order. It runs
 // once in each review period.
-func (p driver) lendRest(t *state.Tier) {
+func (p driver) lendBehindFront(t *state.Tier) {
 	e := p.Engine
 	if !e.Step.NewPeriod || p.Head != nil || !e.Config.Reclaims() {
 		return
@@ -50,7 +50,7 @@ func (p driver) lendNext(t *state.Tier) bool {
 
 // reviewAllBehindFront reviews the gangs behind the front of a tier in fair-share order, beginning with each tenant's
 // first gang in each class.
-func (p driver) reviewRest(t *state.Tier) {
+func (p driver) reviewAllBehindFront(t *state.Tier) {
 	e := p.Engine
 	old := func(r *state.Run) bool { return r.Ran(e.Now) >= e.Config.LongWait() }
 	if !e.Step.NewPeriod || t.Queued == 0 || p.Head != nil || !slices.ContainsFunc(e.Runs.ByEnd, old) {

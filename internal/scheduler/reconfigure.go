@@ -21,7 +21,7 @@ func (ev Reconfigure) apply(e *Engine) error {
 	e.state.Config = e.state.Config.Reconfigured(ev.Rules)
 	e.configure()
 	order.ForgetOvertaking(e.state)
-	e.remeasure()
+	e.refreshModelTimes()
 	e.state.Step.Reconfigured = true
 	e.nodesChanged(false)
 	return nil
@@ -63,7 +63,7 @@ func (e *Engine) configure() {
 }
 
 // refreshModelTimes applies the models' current load times and speeds to all gangs.
-func (e *Engine) remeasure() {
+func (e *Engine) refreshModelTimes() {
 	for _, r := range e.state.Runs.ByEnd {
 		e.state.Models.Measure(r.Shape)
 		protect.Reprotect(r)

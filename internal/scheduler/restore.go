@@ -34,9 +34,9 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 	e.preloader.Sweep = preload.SweepState{At: s.Sweep.At, Next: max(0, s.Sweep.Next), Left: s.Sweep.Left}
 	maps.Copy(e.state.Models.Learned, s.Loads)
 	maps.Copy(e.state.Models.LearnedWakes, s.Wakes)
-	x := &restoration{e: e, snapshot: s}
+	x := &restorer{e: e, snapshot: s}
 	x.windows()
-	for _, step := range []func() error{x.tenants, x.shapes, x.runs, x.seats, x.queue, x.plans, x.claims} {
+	for _, step := range []func() error{x.tenants, x.shapes, x.runs, x.seats, x.queue, x.plans, x.reservations} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 		}
@@ -46,14 +46,14 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 }
 
 // restorer rebuilds an engine's state from a snapshot, converting list indexes back to pointers.
-type restoration struct {
-	e        *Engine
-	snapshot Snapshot
-	byPlace  []*shape.Shape
-	running  []*state.Run
+type restorer struct {
+	e         *Engine
+	snapshot  Snapshot
+	shapeList []*shape.Shape
+	running   []*state.Run
 }
 
-func (x *restoration) windows() {
+func (x *restorer) windows() {
 	e := x.e
 	m := x.e.state.Windows
 	m.Planned = slices.Clone(x.snapshot.Windows)
@@ -67,25 +67,25 @@ func (x *restoration) windows() {
 	}
 }
 
-func (x *restoration) tenants() error {
+func (x *restorer) tenants() error {
 	x.e.state.Ledger.Advance(x.snapshot.Accounted)
 	for _, t := range x.snapshot.Tenants {
 		x.e.state.Ledger.Account(t.Name).SetPast(t.Past)
 		x.e.state.Ledger.Account(t.Name).SetDebt(t.Debt)
 	}
 	for i, t := range x.snapshot.Tiers {
-		of := x.e.state.TierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
-		if of.Rank != i {
-			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, of.Rank)
+		tier := x.e.state.TierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
+		if tier.Rank != i {
+			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, tier.Rank)
 		}
-		of.Credit = t.Credit
-		of.BlockedFor = time.Duration(t.BlockedFor)
-		of.Peaks = slices.Clone(t.Peaks)
+		tier.Credit = t.Credit
+		tier.BlockedFor = time.Duration(t.BlockedFor)
+		tier.Peaks = slices.Clone(t.Peaks)
 	}
 	return nil
 }
 
-func (x *restoration) shapes() error {
+func (x *restorer) shapes() error {
 	for _, s := range x.snapshot.Shapes {
 		if len(s.Sizes) == 0 {
 			return fmt.Errorf("shape %q has no size", s.Key)
@@ -93,19 +93,19 @@ func (x *restoration) shapes() error {
 		sh := &shape.Shape{Key: s.Key, LoadMatters: s.LoadMatters, Warmup: s.Warmup, Model: gang.ModelOfLaneKey(s.Model), Lane: s.Model}
 		x.e.state.Models.Measure(sh)
 		for _, z := range s.Sizes {
-			if err := x.sound(z); err != nil {
+			if err := x.validateSize(z); err != nil {
 				return fmt.Errorf("shape %q: %w", s.Key, err)
 			}
 			sh.Sizes = append(sh.Sizes, z.size(x.e.state.Cluster))
 		}
-		x.byPlace = append(x.byPlace, sh)
+		x.shapeList = append(x.shapeList, sh)
 	}
 	return nil
 }
 
 // validateSize returns an error if no gang could have the size. PerNode may be 0, which means that the member size is
 // not known yet.
-func (x *restoration) sound(z SizeState) error {
+func (x *restorer) validateSize(z SizeState) error {
 	levels := len(x.e.state.Config.Levels)
 	switch {
 	case z.Members < 0 || z.PerNode < 0 || z.PerNode > cluster.MaxGPUsPerNode || z.PerNode > 0 && z.Members == 0 || z.Segment < 0 || z.Spare < 0 || z.Spare >= max(1, z.PerNode):
@@ -127,26 +127,26 @@ func (z SizeState) size(c *cluster.Cluster) placement.Size {
 }
 
 // errIndexRange means that a snapshot has an index that is out of range.
-var errPlace = errors.New("it names a place in a list that is shorter")
+var errIndexRange = errors.New("it names a place in a list that is shorter")
 
-func (x *restoration) shape(at int) (*shape.Shape, error) {
-	if at < 0 || at >= len(x.byPlace) {
-		return nil, errPlace
+func (x *restorer) shape(at int) (*shape.Shape, error) {
+	if at < 0 || at >= len(x.shapeList) {
+		return nil, errIndexRange
 	}
-	return x.byPlace[at], nil
+	return x.shapeList[at], nil
 }
 
-func (x *restoration) runs() error {
+func (x *restorer) runs() error {
 	for _, r := range x.snapshot.Runs {
 		sh, err := x.shape(r.Shape)
 		if err == nil {
-			err = x.soundRun(r)
+			err = x.validateRun(r)
 		}
 		if err != nil {
 			return fmt.Errorf("attempt %d of gang %s: %w", r.Attempt, r.ID, err)
 		}
 		e := x.e
-		of := &state.Run{
+		run := &state.Run{
 			ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Spec: r.Spec, Tier: e.state.Tier(r.Spec.Tier), Tenant: e.state.Ledger.Account(r.Spec.Tenant), Shape: sh,
 			Place: r.Place, Size: r.Size.size(x.e.state.Cluster), Seats: make([]*state.Seat, len(r.Place)), GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate,
 			Saved: r.Saved, ReportsSaves: r.TellsSaves, Estimate: r.Estimate, End: r.End, Cold: r.Cold, Backfilled: r.Passing,
@@ -154,38 +154,38 @@ func (x *restoration) runs() error {
 			UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
 			UploadTime: r.UploadTime, Download: r.Download,
 		}
-		if of.Tier == nil {
+		if run.Tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)
 		}
 		if r.Stop != nil {
 			stop := *r.Stop
-			of.Stop = &stop
+			run.Stop = &stop
 		}
-		x.running = append(x.running, of)
-		protect.Protect(of)
-		e.state.Runs.Add(of)
-		if !r.Newest && e.state.Runs.ByID[r.ID] == of {
+		x.running = append(x.running, run)
+		protect.Protect(run)
+		e.state.Runs.Add(run)
+		if !r.Newest && e.state.Runs.ByID[r.ID] == run {
 			delete(e.state.Runs.ByID, r.ID)
 		}
 	}
 	return nil
 }
 
-func (x *restoration) soundRun(r RunState) error {
+func (x *restorer) validateRun(r RunState) error {
 	switch {
 	case r.Spec == nil:
 		return errors.New("it has no specification")
 	case !(r.Rate > 0):
 		return fmt.Errorf("it runs at %g times its speed", r.Rate)
 	}
-	return errors.Join(r.Spec.Sound(), x.sound(r.Size))
+	return errors.Join(r.Spec.Sound(), x.validateSize(r.Size))
 }
 
-func (x *restoration) seats() error {
+func (x *restorer) seats() error {
 	for _, s := range x.snapshot.Seats {
 		h, err := x.e.state.Runs.Vacant(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
 		if err == nil && s.Run != nil && (*s.Run < 0 || *s.Run >= len(x.running)) {
-			err = fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
+			err = fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errIndexRange)
 		}
 		if err != nil {
 			return err
@@ -196,7 +196,7 @@ func (x *restoration) seats() error {
 		}
 		r := x.running[*s.Run]
 		if s.Seat.Member < 0 || s.Seat.Member >= len(r.Seats) {
-			return fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
+			return fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errIndexRange)
 		}
 		x.e.state.Runs.Occupy(s.Seat, r, h, r.FreeAt())
 		r.Seats[s.Seat.Member].SetSurcharge(s.Surcharge)
@@ -205,9 +205,9 @@ func (x *restoration) seats() error {
 }
 
 // queue restores the pending gangs, with their last reported wait codes and reservations.
-func (x *restoration) queue() error {
+func (x *restorer) queue() error {
 	for _, w := range x.snapshot.Waiting {
-		if err := x.waiter(w); err != nil {
+		if err := x.pendingGang(w); err != nil {
 			return fmt.Errorf("gang %s, which waits: %w", w.Gang.ID, err)
 		}
 	}
@@ -235,7 +235,7 @@ func (x *restoration) queue() error {
 	return nil
 }
 
-func (x *restoration) waiter(s WaiterState) error {
+func (x *restorer) pendingGang(s WaiterState) error {
 	e := x.e
 	sh, err := x.shape(s.Shape)
 	switch {
@@ -268,12 +268,12 @@ func (x *restoration) waiter(s WaiterState) error {
 	return nil
 }
 
-func (x *restoration) plans() error {
+func (x *restorer) plans() error {
 	planned := make(map[*reservation.Timeline]cluster.Mask)
 	for i, p := range x.snapshot.Plans {
 		at, err := x.holds(p.Place)
 		if err == nil {
-			err = x.sound(p.Size)
+			err = x.validateSize(p.Size)
 		}
 		for _, h := range at {
 			if planned[h.Timeline]&h.GPUs != 0 && err == nil {
@@ -284,30 +284,30 @@ func (x *restoration) plans() error {
 		if err != nil {
 			return fmt.Errorf("what is held for gang %s: %w", p.Owner, err)
 		}
-		of := &state.Plan{
+		plan := &state.Plan{
 			Owner: p.Owner, Resizes: p.Resizes, Phase: state.Phase(p.Phase), Loan: p.Loan, Target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.state.Cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
 			Holds: at, Made: p.Made, By: p.By, Tenant: x.e.state.Ledger.Account(p.Tenant), More: p.More,
 		}
 		for _, v := range p.Victims {
 			if v < 0 || v >= len(x.running) {
-				return fmt.Errorf("what is held for gang %s: %w", p.Owner, errPlace)
+				return fmt.Errorf("what is held for gang %s: %w", p.Owner, errIndexRange)
 			}
-			of.Victims = append(of.Victims, x.running[v])
+			plan.Victims = append(plan.Victims, x.running[v])
 		}
 		if w := x.e.state.Queue.ByID[p.Owner]; w != nil && p.Begun {
-			w.Plan = of
+			w.Plan = plan
 		}
 		for at, r := range x.snapshot.Runs {
 			if r.Plan != nil && *r.Plan == i {
-				x.running[at].Plan = of
+				x.running[at].Plan = plan
 			}
 		}
-		x.e.state.Plans.Add(of)
+		x.e.state.Plans.Add(plan)
 	}
 	return nil
 }
 
-func (x *restoration) holds(p gang.Placement) ([]reservation.Hold, error) {
+func (x *restorer) holds(p gang.Placement) ([]reservation.Hold, error) {
 	for _, m := range p {
 		if x.e.state.Cluster.Node(m.Node) == nil {
 			return nil, fmt.Errorf("there is no node %s", m.Node)
@@ -316,7 +316,7 @@ func (x *restoration) holds(p gang.Placement) ([]reservation.Hold, error) {
 	return x.e.state.Calendar.HoldsOf(p), nil
 }
 
-func (x *restoration) claims() error {
+func (x *restorer) reservations() error {
 	for _, s := range x.snapshot.Claims {
 		c := &reservation.Reservation{Owner: s.Owner, Resizing: s.Run, From: s.From, Until: s.Until, Start: s.Start}
 		w := x.e.state.Queue.ByID[s.Owner]

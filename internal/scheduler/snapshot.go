@@ -246,7 +246,7 @@ func (s *Snapshot) normalize() {
 
 // copyState returns a snapshot that is not yet normalized, with the pending gangs in the given order.
 func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
-	x := &capture{e: e, shapes: make(map[*shape.Shape]int), runs: make(map[*state.Run]int, len(e.state.Runs.ByEnd))}
+	x := &snapshotBuilder{e: e, shapes: make(map[*shape.Shape]int), runs: make(map[*state.Run]int, len(e.state.Runs.ByEnd))}
 	s := Snapshot{
 		Now: e.state.Now, Accounted: e.state.Ledger.AsOf(), Cluster: e.state.Cluster.Snapshot(), PlansAt: slices.Clone(e.state.Plans.Preemptions),
 		Windows: slices.Clone(e.state.Windows.Planned), Counts: e.state.Counts, Demand: e.state.Pools.Snapshot(), Requests: e.preloader.Requests.All(), Sweep: e.preloader.Sweep,
@@ -261,7 +261,7 @@ func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
 	s.Runs = slices.Grow(s.Runs, len(e.state.Runs.ByEnd))
 	s.Seats = slices.Grow(s.Seats, len(e.state.Runs.Seats))
 	for w := range waiting {
-		s.Waiting = append(s.Waiting, x.waiter(w))
+		s.Waiting = append(s.Waiting, x.pendingGang(w))
 	}
 	for i, r := range e.state.Runs.ByEnd {
 		x.runs[r] = i
@@ -283,9 +283,9 @@ func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
 		s.Plans = append(s.Plans, x.plan(p))
 	}
 	for _, r := range e.state.Calendar.All() {
-		s.Claims = append(s.Claims, x.claim(r))
+		s.Claims = append(s.Claims, x.reservation(r))
 	}
-	s.Shapes = x.list
+	s.Shapes = x.shapeList
 	return s
 }
 
@@ -297,15 +297,15 @@ func queuedID(w *state.Pending) gang.ID {
 }
 
 // snapshotBuilder converts an engine's state to a snapshot, replacing pointers with list indexes.
-type capture struct {
-	e      *Engine
-	shapes map[*shape.Shape]int
-	list   []ShapeState
-	runs   map[*state.Run]int
+type snapshotBuilder struct {
+	e         *Engine
+	shapes    map[*shape.Shape]int
+	shapeList []ShapeState
+	runs      map[*state.Run]int
 }
 
 // shape returns the index of a shape, and adds the shape to the list on first use.
-func (x *capture) shape(s *shape.Shape) int {
+func (x *snapshotBuilder) shape(s *shape.Shape) int {
 	at, known := x.shapes[s]
 	if known {
 		return at
@@ -314,12 +314,12 @@ func (x *capture) shape(s *shape.Shape) int {
 	for _, z := range s.Sizes {
 		out.Sizes = append(out.Sizes, sizeState(z))
 	}
-	x.shapes[s] = len(x.list)
-	x.list = append(x.list, out)
+	x.shapes[s] = len(x.shapeList)
+	x.shapeList = append(x.shapeList, out)
 	return x.shapes[s]
 }
 
-func (x *capture) waiter(w *state.Pending) WaiterState {
+func (x *snapshotBuilder) pendingGang(w *state.Pending) WaiterState {
 	return WaiterState{
 		Gang: w.Gang, Estimate: w.Estimate, Shape: x.shape(w.Shape), Code: w.Wait.Code, For: w.Wait.By,
 		ReviewedAt: w.ReviewedAt, Draining: w.Draining, Displaced: w.Displaced, ExpectedStart: w.ExpectedStart, Arrived: w.Arrived,
@@ -327,7 +327,7 @@ func (x *capture) waiter(w *state.Pending) WaiterState {
 	}
 }
 
-func (x *capture) run(r *state.Run) RunState {
+func (x *snapshotBuilder) run(r *state.Run) RunState {
 	out := RunState{
 		ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Newest: x.e.state.Runs.ByID[r.ID] == r, Spec: r.Spec, Shape: x.shape(r.Shape), Place: r.Place, Size: sizeState(r.Size),
 		GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate, Saved: r.Saved, TellsSaves: r.ReportsSaves,
@@ -351,7 +351,7 @@ func (x *capture) run(r *state.Run) RunState {
 	return out
 }
 
-func (x *capture) seat(at Seat, s *state.Seat) SeatState {
+func (x *snapshotBuilder) seat(at Seat, s *state.Seat) SeatState {
 	out := SeatState{Seat: at, Node: s.Node.ID, GPUs: s.GPUs, Need: s.Need, Surcharge: s.Surcharge}
 	if run, has := x.runs[s.Run]; has {
 		out.Run = &run
@@ -361,7 +361,7 @@ func (x *capture) seat(at Seat, s *state.Seat) SeatState {
 	return out
 }
 
-func (x *capture) plan(p *state.Plan) PlanState {
+func (x *snapshotBuilder) plan(p *state.Plan) PlanState {
 	out := PlanState{
 		Owner: p.Owner, Resizes: p.Resizes, Place: p.Target.Members, Size: sizeState(p.Target.Size), GPU: p.Target.GPU, Warm: p.Target.Warm, End: p.Target.End,
 		Phase: int(p.Phase), Loan: p.Loan, Made: p.Made, By: p.By, Tenant: p.Tenant.Name, More: p.More,
@@ -377,7 +377,7 @@ func (x *capture) plan(p *state.Plan) PlanState {
 	return out
 }
 
-func (x *capture) claim(c *reservation.Reservation) ClaimState {
+func (x *snapshotBuilder) reservation(c *reservation.Reservation) ClaimState {
 	out := ClaimState{Owner: c.Owner, Run: c.Resizing, From: c.From, Until: c.Until, Start: c.Start}
 	for _, h := range c.Holds {
 		out.At = append(out.At, HoldState{h.Timeline.Node.ID, h.GPUs})

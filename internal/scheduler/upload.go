@@ -35,8 +35,8 @@ func canRestore(w *state.Pending, f *placement.Result) bool {
 		return w.Upload == UploadDone
 	}
 	home := w.HomeNodes()
-	away := func(m gang.Member) bool { return !slices.Contains(home, m.Node) }
-	return len(home) == len(f.Members) && !slices.ContainsFunc(f.Members, away)
+	notHome := func(m gang.Member) bool { return !slices.Contains(home, m.Node) }
+	return len(home) == len(f.Members) && !slices.ContainsFunc(f.Members, notHome)
 }
 
 // dropUntilUploaded drops the plan of a gang that cannot restore on the plan's nodes yet, so that no GPUs stay idle

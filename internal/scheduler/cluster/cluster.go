@@ -25,24 +25,24 @@ type Cluster struct {
 	// needs counts the registered per-GPU needs for CPU and memory (AddNeed). maxNeed is their maximum, and may be
 	// too high while maxNeedStale is set. tight counts, by GPU model, the nodes whose CPU or memory maxNeed could
 	// exhaust.
-	expected map[gang.Need]int
-	most     gang.Need
-	fewer    bool
-	tight    map[string]int
-	journal  []undo
-	marks    int
+	needs        map[gang.Need]int
+	maxNeed      gang.Need
+	maxNeedStale bool
+	tight        map[string]int
+	journal      []undo
+	marks        int
 }
 
 // New returns an empty cluster with the given topology levels, widest first. Nodes are below the last level.
 func New(levels []string) *Cluster {
 	return &Cluster{
-		levels:   slices.Clone(levels),
-		lanes:    laneIndex{pools: poolIndex{}, parked: poolIndex{}, loading: poolIndex{}},
-		byID:     make(map[string]*Node),
-		subsets:  make(map[string]*Subset),
-		tight:    make(map[string]int),
-		expected: make(map[gang.Need]int),
-		root:     newDomain(nil, "", new(kinds)),
+		levels:  slices.Clone(levels),
+		lanes:   laneIndex{pools: poolIndex{}, parked: poolIndex{}, loading: poolIndex{}},
+		byID:    make(map[string]*Node),
+		subsets: make(map[string]*Subset),
+		tight:   make(map[string]int),
+		needs:   make(map[gang.Need]int),
+		root:    newDomain(nil, "", new(modelIDs)),
 	}
 }
 
@@ -88,7 +88,7 @@ func (c *Cluster) LeastMemory(model string) int {
 	return 0
 }
 
-func (c *Cluster) findModels() {
+func (c *Cluster) updateModels() {
 	c.models = c.models[:0]
 	c.memory = c.memory[:0]
 	for _, n := range c.nodes {
@@ -111,20 +111,20 @@ func (c *Cluster) Spots() int { return c.spots }
 // Set adds a node or replaces its observed state. GPUs that are allocated on the node stay allocated. Set must not be
 // called within a trial.
 func (c *Cluster) Set(spec Spec) error {
-	c.mustNotTry("Set")
-	if err := spec.check(len(c.levels)); err != nil {
+	c.assertNoTrial("Set")
+	if err := spec.validate(len(c.levels)); err != nil {
 		return fmt.Errorf("take node %s into the cluster: %w", spec.ID, err)
 	}
 	n := c.byID[spec.ID]
-	fresh := n == nil
-	if fresh {
+	isNew := n == nil
+	if isNew {
 		n = &Node{index: c.seen, lanes: &c.lanes}
 		c.seen++
 		c.nodes = append(c.nodes, n)
 		c.byID[spec.ID] = n
 	} else {
 		c.count(n, -1)
-		c.leave(n)
+		c.removeFromDomains(n)
 	}
 	model := n.Model
 	memory := n.MemoryMiB
@@ -134,19 +134,19 @@ func (c *Cluster) Set(spec Spec) error {
 	n.Domains = slices.Clone(spec.Domains)
 	n.GPUs = slices.Clone(spec.GPUs)
 	n.derive()
-	n.kind = c.root.kinds.number(n.Model)
-	n.Model = c.root.kinds.names[n.kind] // one copy, so that comparing it costs no cache miss per node
-	if fresh {
+	n.modelID = c.root.modelIDs.number(n.Model)
+	n.Model = c.root.modelIDs.names[n.modelID] // one copy, so that comparing it costs no cache miss per node
+	if isNew {
 		n.declareWarm(spec.Warm)
 		for _, s := range c.subsets {
 			s.index(n)
 		}
 	}
 	if n.Model != model || n.MemoryMiB != memory {
-		c.findModels()
+		c.updateModels()
 	}
-	c.findTight(n)
-	c.join(n)
+	c.updateTight(n)
+	c.addToDomains(n)
 	c.count(n, +1)
 	return nil
 }
@@ -161,7 +161,7 @@ func spot(s Spec) int {
 // Remove deletes a node, which must have no allocated GPUs. If the node is added again, it gets a new index, after
 // all others. Remove must not be called within a trial.
 func (c *Cluster) Remove(id string) error {
-	c.mustNotTry("Remove")
+	c.assertNoTrial("Remove")
 	n := c.byID[id]
 	if n == nil {
 		return fmt.Errorf("remove node %s from the cluster: it is not there", id)
@@ -170,16 +170,16 @@ func (c *Cluster) Remove(id string) error {
 		return fmt.Errorf("remove node %s from the cluster: GPUs %v are held on it", id, n.used.Indexes())
 	}
 	c.count(n, -1)
-	c.leave(n)
+	c.removeFromDomains(n)
 	c.spots -= spot(n.Spec)
 	c.setLate(n, false)
-	c.loosen(n)
+	c.clearTight(n)
 	for _, s := range c.subsets {
 		s.exclude(n, false)
 	}
 	delete(c.byID, id)
 	c.nodes = slices.DeleteFunc(c.nodes, func(m *Node) bool { return m == n })
-	c.findModels()
+	c.updateModels()
 	return nil
 }
 
@@ -244,7 +244,7 @@ func (c *Cluster) Commit() {
 	}
 }
 
-func (c *Cluster) mustNotTry(what string) {
+func (c *Cluster) assertNoTrial(what string) {
 	if c.marks > 0 {
 		panic("cluster: " + what + " within a trial")
 	}
@@ -252,28 +252,28 @@ func (c *Cluster) mustNotTry(what string) {
 
 // Check rebuilds every index from the nodes alone, and returns an error if the incrementally maintained index differs.
 func (c *Cluster) Check() error {
-	fresh := New(c.levels)
-	fresh.most = c.most
+	rebuilt := New(c.levels)
+	rebuilt.maxNeed = c.maxNeed
 	for _, n := range c.nodes {
-		if err := fresh.Set(n.Spec); err != nil {
+		if err := rebuilt.Set(n.Spec); err != nil {
 			return err
 		}
-		fresh.setUsed(fresh.byID[n.ID], n.used, n.held)
-		fresh.byID[n.ID].setWarmth(n.warm)
+		rebuilt.setUsed(rebuilt.byID[n.ID], n.used, n.held)
+		rebuilt.byID[n.ID].setWarmLanes(n.warm)
 		if err := n.checkRAM(); err != nil {
 			return err
 		}
 	}
-	if kept, want := &c.lanes, &fresh.lanes; !kept.parked.equal(want.parked) || !kept.loading.equal(want.loading) || kept.parking != want.parking {
-		return fmt.Errorf("%d lanes have parked %v and load %v, rebuilt %d, %v and %v", kept.parking, kept.parked, kept.loading, want.parking, want.parked, want.loading)
+	if got, want := &c.lanes, &rebuilt.lanes; !got.parked.equal(want.parked) || !got.loading.equal(want.loading) || got.parking != want.parking {
+		return fmt.Errorf("%d lanes have parked %v and load %v, rebuilt %d, %v and %v", got.parking, got.parked, got.loading, want.parking, want.parked, want.loading)
 	}
-	if !c.lanes.pools.equal(fresh.lanes.pools) {
-		return fmt.Errorf("the pools are %v, rebuilt %v", c.lanes.pools, fresh.lanes.pools)
+	if !c.lanes.pools.equal(rebuilt.lanes.pools) {
+		return fmt.Errorf("the pools are %v, rebuilt %v", c.lanes.pools, rebuilt.lanes.pools)
 	}
-	for _, model := range fresh.models {
-		if kept, want := c.tight[model], fresh.tight[model]; want > kept {
-			return fmt.Errorf("%d nodes of model %q are kept as tight, rebuilt %d", kept, model, want)
+	for _, model := range rebuilt.models {
+		if got, want := c.tight[model], rebuilt.tight[model]; want > got {
+			return fmt.Errorf("%d nodes of model %q are kept as tight, rebuilt %d", got, model, want)
 		}
 	}
-	return c.root.differs(fresh.root)
+	return c.root.diff(rebuilt.root)
 }

@@ -17,18 +17,18 @@ type Domain struct {
 	// first is the lowest index among the domain's nodes. Sibling domains are sorted by it.
 	first int
 	// modelIDs numbers the GPU models. tallies[view][id] counts the domain's nodes of one model by their number of GPUs.
-	kinds   *kinds
-	tallies [views][]tally
+	modelIDs *modelIDs
+	tallies  [views][]tally
 }
 
 // modelIDs assigns a number to each GPU model. There are few models, so none is ever removed.
-type kinds struct{ names []string }
+type modelIDs struct{ names []string }
 
 // find returns the number of a model, or -1 if it was never seen.
-func (k *kinds) find(model string) int { return slices.Index(k.names, model) }
+func (k *modelIDs) find(model string) int { return slices.Index(k.names, model) }
 
 // number returns the number of a model, and assigns one if necessary.
-func (k *kinds) number(model string) int {
+func (k *modelIDs) number(model string) int {
 	if i := k.find(model); i >= 0 {
 		return i
 	}
@@ -38,12 +38,12 @@ func (k *kinds) number(model string) int {
 
 // tally counts nodes by their GPUs. atLeast[k] is the number of nodes with at least k GPUs, and gpus is the total.
 type tally struct {
-	with [MaxGPUsPerNode + 1]int
-	gpus int
+	atLeast [MaxGPUsPerNode + 1]int
+	gpus    int
 }
 
-func newDomain(parent *Domain, name string, k *kinds) *Domain {
-	return &Domain{Name: name, Parent: parent, first: -1, byName: make(map[string]*Domain), kinds: k}
+func newDomain(parent *Domain, name string, k *modelIDs) *Domain {
+	return &Domain{Name: name, Parent: parent, first: -1, byName: make(map[string]*Domain), modelIDs: k}
 }
 
 // Children returns the domains of the next level, sorted by First.
@@ -68,32 +68,32 @@ func (d *Domain) GPUs(v View, model string) int {
 
 // NodesWith returns how many nodes of the model have at least n GPUs.
 func (d *Domain) NodesWith(v View, model string, n int) int {
-	if t := d.tally(v, model); t != nil && n < len(t.with) {
-		return t.with[n]
+	if t := d.tally(v, model); t != nil && n < len(t.atLeast) {
+		return t.atLeast[n]
 	}
 	return 0
 }
 
 func (d *Domain) tally(v View, model string) *tally {
-	if i := d.kinds.find(model); i >= 0 && i < len(d.tallies[v]) {
+	if i := d.modelIDs.find(model); i >= 0 && i < len(d.tallies[v]) {
 		return &d.tallies[v][i]
 	}
 	return nil
 }
 
 // addToDomains adds a node to its domains, and creates any that are missing.
-func (c *Cluster) join(n *Node) {
+func (c *Cluster) addToDomains(n *Node) {
 	d := c.root
 	n.domains = n.domains[:0]
-	d.see(n)
+	d.lowerFirst(n)
 	for _, name := range n.Domains {
 		child := d.byName[name]
 		if child == nil {
-			child = newDomain(d, name, d.kinds)
+			child = newDomain(d, name, d.modelIDs)
 			d.byName[name] = child
 			d.children = append(d.children, child)
 		}
-		child.see(n)
+		child.lowerFirst(n)
 		n.domains = append(n.domains, child)
 		d = child
 	}
@@ -101,22 +101,22 @@ func (c *Cluster) join(n *Node) {
 	d.nodes = slices.Insert(d.nodes, at, n)
 	d.indexes = slices.Insert(d.indexes, at, n.index)
 	for d := d.Parent; d != nil; d = d.Parent {
-		d.order()
+		d.sortChildren()
 	}
 }
 
-func (d *Domain) order() {
+func (d *Domain) sortChildren() {
 	slices.SortStableFunc(d.children, func(a, b *Domain) int { return a.first - b.first })
 }
 
-func (d *Domain) see(n *Node) {
+func (d *Domain) lowerFirst(n *Node) {
 	if d.first < 0 || n.index < d.first {
 		d.first = n.index
 	}
 }
 
 // removeFromDomains removes a node from its domains. It deletes the domains that become empty, and sorts the others again.
-func (c *Cluster) leave(n *Node) {
+func (c *Cluster) removeFromDomains(n *Node) {
 	d := c.root
 	if len(n.domains) > 0 {
 		d = n.domains[len(n.domains)-1]
@@ -126,22 +126,22 @@ func (c *Cluster) leave(n *Node) {
 		d.indexes = slices.Delete(d.indexes, at, at+1)
 	}
 	for ; d.Parent != nil; d = d.Parent {
-		d.refind()
+		d.updateFirst()
 		if len(d.nodes) == 0 && len(d.children) == 0 {
 			gone := d
 			parent := d.Parent
 			delete(parent.byName, gone.Name)
 			parent.children = slices.DeleteFunc(parent.children, func(k *Domain) bool { return k == gone })
 		}
-		d.Parent.order()
+		d.Parent.sortChildren()
 	}
 }
 
 // updateFirst recomputes d.first.
-func (d *Domain) refind() {
+func (d *Domain) updateFirst() {
 	d.first = -1
 	for _, n := range d.nodes {
-		d.see(n)
+		d.lowerFirst(n)
 	}
 	for _, k := range d.children {
 		if d.first < 0 || k.first < d.first {
@@ -161,13 +161,13 @@ func (c *Cluster) count(n *Node, sign int) {
 
 func (d *Domain) add(n *Node, sign int) {
 	for v := range d.tallies {
-		for len(d.tallies[v]) <= n.kind {
+		for len(d.tallies[v]) <= n.modelID {
 			d.tallies[v] = append(d.tallies[v], tally{})
 		}
-		t := &d.tallies[v][n.kind]
+		t := &d.tallies[v][n.modelID]
 		gpus := n.In(View(v)).Count()
 		for k := range gpus + 1 {
-			t.with[k] += sign
+			t.atLeast[k] += sign
 		}
 		t.gpus += sign * gpus
 	}
@@ -180,35 +180,35 @@ func (c *Cluster) recount(n *Node, before int) {
 		return
 	}
 	c.lanes.free.set(n.index, after > 0)
-	c.root.tallies[Free][n.kind].move(before, after)
+	c.root.tallies[Free][n.modelID].move(before, after)
 	for _, d := range n.domains {
-		d.tallies[Free][n.kind].move(before, after)
+		d.tallies[Free][n.modelID].move(before, after)
 	}
 }
 
 func (t *tally) move(before, after int) {
 	t.gpus += after - before
 	for k := before; k > after; k-- {
-		t.with[k]--
+		t.atLeast[k]--
 	}
 	for k := before + 1; k <= after; k++ {
-		t.with[k]++
+		t.atLeast[k]++
 	}
 }
 
 // diff returns an error for the first difference between two domain trees, or nil.
-func (d *Domain) differs(e *Domain) error {
+func (d *Domain) diff(e *Domain) error {
 	for v := range d.tallies {
-		for i, model := range d.kinds.names {
-			var kept, want tally
+		for i, model := range d.modelIDs.names {
+			var got, want tally
 			if i < len(d.tallies[v]) {
-				kept = d.tallies[v][i]
+				got = d.tallies[v][i]
 			}
 			if t := e.tally(View(v), model); t != nil {
 				want = *t
 			}
-			if kept != want {
-				return fmt.Errorf("domain %q: the count of %s nodes by GPUs is %v, rebuilt %v", d.Name, model, kept.with, want.with)
+			if got != want {
+				return fmt.Errorf("domain %q: the count of %s nodes by GPUs is %v, rebuilt %v", d.Name, model, got.atLeast, want.atLeast)
 			}
 		}
 	}
@@ -224,7 +224,7 @@ func (d *Domain) differs(e *Domain) error {
 		if d.children[i].Name != e.children[i].Name {
 			return fmt.Errorf("domain %q: child %d is %q, rebuilt %q", d.Name, i, d.children[i].Name, e.children[i].Name)
 		}
-		if err := d.children[i].differs(e.children[i]); err != nil {
+		if err := d.children[i].diff(e.children[i]); err != nil {
 			return err
 		}
 	}

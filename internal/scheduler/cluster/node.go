@@ -103,8 +103,8 @@ type Spec struct {
 // Node is a node of the cluster, with its allocated resources and warm lanes.
 type Node struct {
 	Spec
-	index int
-	kind  int // the number of its GPU model in modelIDs
+	index   int
+	modelID int // the number of its GPU model in modelIDs
 	// Model is the node's GPU model. If its GPUs differ, it is the model of the first.
 	Model     string
 	MemoryMiB int // nominal, of its smallest GPU
@@ -115,7 +115,7 @@ type Node struct {
 	faults    int       // the total over its GPUs
 	tight     bool
 	tightAs   string // the model under which it is counted as tight
-	warm      warmth
+	warm      warmLanes
 	lanes     *laneIndex
 	domains   []*Domain // widest first; the cluster itself is not in it
 
@@ -202,7 +202,7 @@ func (n *Node) Islands() []Mask { return n.islands }
 func (n *Node) Domain(level int) *Domain { return n.domains[level] }
 
 // validate returns an error if the spec is malformed.
-func (s *Spec) check(levels int) error {
+func (s *Spec) validate(levels int) error {
 	if len(s.Domains) != levels {
 		return fmt.Errorf("node %s has %d domains for %d levels", s.ID, len(s.Domains), levels)
 	}

@@ -34,10 +34,10 @@ func (n *Node) Left(v View) Room {
 
 // Accommodates reports whether needs fit into the available resources. A resource imposes no limit if the node's
 // capacity for it is unknown, or if none of it is needed.
-func (n *Node) Holds(left Room, needs gang.Need) bool {
+func (n *Node) Holds(available Room, needs gang.Need) bool {
 	cost := n.Cost(needs)
-	return (n.Capacity.CPUMHz == 0 || cost.CPUMHz == 0 || cost.CPUMHz <= left.CPUMHz) &&
-		(n.Capacity.MemoryMiB == 0 || cost.MemoryMiB == 0 || cost.MemoryMiB <= left.MemoryMiB)
+	return (n.Capacity.CPUMHz == 0 || cost.CPUMHz == 0 || cost.CPUMHz <= available.CPUMHz) &&
+		(n.Capacity.MemoryMiB == 0 || cost.MemoryMiB == 0 || cost.MemoryMiB <= available.MemoryMiB)
 }
 
 // Fits reports whether the node has enough CPU and memory for one member in a view.
@@ -58,9 +58,9 @@ func (c *Cluster) Expect(need gang.Need, gpus int) {
 	if need == (gang.Need{}) {
 		return
 	}
-	each := forEach(need, gpus)
-	c.expected[each]++
-	c.setMost(greatest(c.most, each))
+	perGPU := needPerGPU(need, gpus)
+	c.needs[perGPU]++
+	c.setMaxNeed(maxOfNeeds(c.maxNeed, perGPU))
 }
 
 // RemoveNeed undoes AddNeed. Nodes stay tight until RefreshTight, because the same need is usually added again right away.
@@ -68,59 +68,59 @@ func (c *Cluster) Dismiss(need gang.Need, gpus int) {
 	if need == (gang.Need{}) {
 		return
 	}
-	each := forEach(need, gpus)
-	c.expected[each]--
-	if c.expected[each] > 0 {
+	perGPU := needPerGPU(need, gpus)
+	c.needs[perGPU]--
+	if c.needs[perGPU] > 0 {
 		return
 	}
-	delete(c.expected, each)
-	c.fewer = true
+	delete(c.needs, perGPU)
+	c.maxNeedStale = true
 }
 
 // RefreshTight recomputes which nodes are tight from the needs that are still registered.
 func (c *Cluster) Relax() {
-	if !c.fewer {
+	if !c.maxNeedStale {
 		return
 	}
-	c.fewer = false
-	var most gang.Need
-	for each := range c.expected { // about one entry per template
-		most = greatest(most, each)
+	c.maxNeedStale = false
+	var maxNeed gang.Need
+	for perGPU := range c.needs { // about one entry per template
+		maxNeed = maxOfNeeds(maxNeed, perGPU)
 	}
-	c.setMost(most)
+	c.setMaxNeed(maxNeed)
 }
 
 // needPerGPU divides a member's need by its GPUs, rounding up.
-func forEach(need gang.Need, gpus int) gang.Need {
+func needPerGPU(need gang.Need, gpus int) gang.Need {
 	up := func(n int) int { return (n + gpus - 1) / gpus }
 	return gang.Need{CPUMHz: up(need.CPUMHz), Cores: up(need.Cores), MemoryMiB: up(need.MemoryMiB)}
 }
 
-func greatest(a, b gang.Need) gang.Need {
+func maxOfNeeds(a, b gang.Need) gang.Need {
 	return gang.Need{CPUMHz: max(a.CPUMHz, b.CPUMHz), Cores: max(a.Cores, b.Cores), MemoryMiB: max(a.MemoryMiB, b.MemoryMiB)}
 }
 
-func (c *Cluster) setMost(most gang.Need) {
-	if most == c.most {
+func (c *Cluster) setMaxNeed(maxNeed gang.Need) {
+	if maxNeed == c.maxNeed {
 		return
 	}
-	c.most = most
+	c.maxNeed = maxNeed
 	for _, n := range c.nodes {
-		c.findTight(n)
+		c.updateTight(n)
 	}
 }
 
 // CoversNeed reports whether the need of a member with the given GPUs is within the largest registered need per GPU.
 func (c *Cluster) Expects(need gang.Need, gpus int) bool {
-	return need.CPUMHz <= gpus*c.most.CPUMHz && need.Cores <= gpus*c.most.Cores && need.MemoryMiB <= gpus*c.most.MemoryMiB
+	return need.CPUMHz <= gpus*c.maxNeed.CPUMHz && need.Cores <= gpus*c.maxNeed.Cores && need.MemoryMiB <= gpus*c.maxNeed.MemoryMiB
 }
 
 // updateTight recomputes whether a node is tight.
-func (c *Cluster) findTight(n *Node) {
-	c.loosen(n)
+func (c *Cluster) updateTight(n *Node) {
+	c.clearTight(n)
 	gpus := (n.All() | n.used).Count()
-	most := gang.Need{CPUMHz: gpus * c.most.CPUMHz, Cores: gpus * c.most.Cores, MemoryMiB: gpus * c.most.MemoryMiB}
-	n.tight = !n.Fits(Usable, most)
+	maxNeed := gang.Need{CPUMHz: gpus * c.maxNeed.CPUMHz, Cores: gpus * c.maxNeed.Cores, MemoryMiB: gpus * c.maxNeed.MemoryMiB}
+	n.tight = !n.Fits(Usable, maxNeed)
 	if n.tight {
 		c.tight[n.Model]++
 		n.tightAs = n.Model
@@ -128,7 +128,7 @@ func (c *Cluster) findTight(n *Node) {
 }
 
 // clearTight removes a node from the count of tight nodes.
-func (c *Cluster) loosen(n *Node) {
+func (c *Cluster) clearTight(n *Node) {
 	if n.tight {
 		n.tight = false
 		c.tight[n.tightAs]--

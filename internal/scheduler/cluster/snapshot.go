@@ -44,7 +44,7 @@ type WarmSet struct {
 
 // Snapshot returns a copy of the cluster's state.
 func (c *Cluster) Snapshot() Snapshot {
-	s := Snapshot{Seen: c.seen, Most: c.most, Subsets: c.subsetSpecs()}
+	s := Snapshot{Seen: c.seen, Most: c.maxNeed, Subsets: c.subsetSpecs()}
 	s.Nodes = slices.Grow(s.Nodes, len(c.nodes))
 	for _, n := range c.nodes {
 		s.Nodes = append(s.Nodes, NodeSnapshot{n.Spec, n.index, slices.Clone(n.warm.ran), slices.Clone(n.warm.declared)})
@@ -76,7 +76,7 @@ func Restore(levels []string, s Snapshot) (*Cluster, error) {
 			}
 			lanes |= l.GPUs
 		}
-		c.byID[n.Spec.ID].setWarmth(warmth{slices.Clone(n.Ran), slices.Clone(n.Declared)})
+		c.byID[n.Spec.ID].setWarmLanes(warmLanes{slices.Clone(n.Ran), slices.Clone(n.Declared)})
 		if err := c.byID[n.Spec.ID].checkRAM(); err != nil {
 			return nil, err
 		}

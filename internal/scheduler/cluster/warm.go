@@ -4,7 +4,7 @@ import "slices"
 
 // warmLanes tracks the models that are loaded on a node's GPUs. A model is warm on exactly the sets of GPUs on which
 // it ran last. A model in Spec.Warm is warm on any of the node's GPUs until another model runs on them.
-type warmth struct {
+type warmLanes struct {
 	ran      []WarmSet
 	declared []WarmSet
 }
@@ -83,7 +83,7 @@ func (n *Node) MarkIdle(gpus Mask, at int64) {
 	}
 }
 
-func (n *Node) setWarmth(w warmth) {
+func (n *Node) setWarmLanes(w warmLanes) {
 	n.lanes.count(n, -1)
 	n.warm = w
 	n.lanes.count(n, +1)

@@ -165,7 +165,7 @@ func (u *classUpdate) updateGangs() {
 	c.Wait.Flagged = nil
 	for _, w := range gangs {
 		if w.Wait.Flagged {
-			u.find(w)
+			u.recompute(w)
 		} else if w.Wait.Shared {
 			u.set(w, u.reason, len(gangs))
 		}
@@ -176,7 +176,7 @@ func (u *classUpdate) updateGangs() {
 }
 
 // recompute determines a gang's reason. The gang stays flagged if the reason can change without anything flagging the gang.
-func (u *classUpdate) find(w *state.Pending) {
+func (u *classUpdate) recompute(w *state.Pending) {
 	q := w.Subqueue
 	own := state.Obstacle{Code: admit.Deferred(u.Engine, w)}
 	switch {

@@ -121,7 +121,7 @@ const (
 // Prune drops the accounts of unconfigured tenants that have no gangs and negligible past usage.
 func (l *Ledger) Prune(now time.Time) {
 	l.unconfigured = slices.DeleteFunc(l.unconfigured, func(t *Account) bool {
-		if l.matters(t, now) {
+		if l.isActive(t, now) {
 			return false
 		}
 		delete(l.tenants, t.Name)
@@ -130,36 +130,36 @@ func (l *Ledger) Prune(now time.Time) {
 }
 
 // isActive reports whether a tenant has gangs, plans or significant past usage as of now.
-func (l *Ledger) matters(t *Account, now time.Time) bool {
+func (l *Ledger) isActive(t *Account, now time.Time) bool {
 	return t.Waiting > 0 || t.Running > 0 || t.Planned > 0 || l.PastAt(t, now) >= Negligible
 }
 
 // Admit refuses names that would exceed the limit on unconfigured tenants.
 func (l *Ledger) Admit(now time.Time, names []string) error {
-	fresh := make(map[string]bool)
+	newNames := make(map[string]bool)
 	for _, name := range names {
 		if l.tenants[name] == nil {
-			fresh[name] = true
+			newNames[name] = true
 		}
 	}
-	if len(fresh) == 0 || len(l.unconfigured)+len(fresh) <= MaxUnconfigured {
+	if len(newNames) == 0 || len(l.unconfigured)+len(newNames) <= MaxUnconfigured {
 		return nil
 	}
-	there := 0
+	active := 0
 	for _, t := range l.unconfigured {
-		if l.matters(t, now) {
-			there++
+		if l.isActive(t, now) {
+			active++
 		}
 	}
-	if there+len(fresh) <= MaxUnconfigured {
+	if active+len(newNames) <= MaxUnconfigured {
 		return nil
 	}
 	return gang.TooManyTenants.Refuse("tenant", "%s no tenant block, and %d unconfigured tenants are already active (limit %d); add a block or use an existing tenant",
-		lacking(slices.Sorted(maps.Keys(fresh))), there, MaxUnconfigured)
+		tenantsSubject(slices.Sorted(maps.Keys(newNames))), active, MaxUnconfigured)
 }
 
 // tenantsSubject returns the subject and verb of a message about tenants, such as `"a" and 2 more have`.
-func lacking(names []string) string {
+func tenantsSubject(names []string) string {
 	if len(names) == 1 {
 		return fmt.Sprintf("%q has", names[0])
 	}
@@ -167,21 +167,21 @@ func lacking(names []string) string {
 }
 
 // decayFactor returns the fraction of past usage that remains after the given time.
-func (l *Ledger) kept(passed time.Duration) float64 {
+func (l *Ledger) decayFactor(passed time.Duration) float64 {
 	return math.Exp2(-passed.Seconds() / l.halfLife.Seconds())
 }
 
 // decayedPast returns the account's past usage after a period with the given decay factor, during which its current
 // usage was constant.
-func (t *Account) fades(kept float64) float64 {
+func (t *Account) decayedPast(factor float64) float64 {
 	charged := float64(t.Running + t.Surcharge)
-	return charged + (t.Past-charged)*kept
+	return charged + (t.Past-charged)*factor
 }
 
 // PastAt returns a tenant's past usage as of now, which must not be before the last event.
 func (l *Ledger) PastAt(t *Account, now time.Time) float64 {
 	if passed := now.Sub(l.accounted); passed > 0 && l.halfLife > 0 {
-		return t.fades(l.kept(passed))
+		return t.decayedPast(l.decayFactor(passed))
 	}
 	return t.Past
 }
@@ -201,9 +201,9 @@ func (l *Ledger) Advance(now time.Time) time.Duration {
 	passed := now.Sub(l.accounted)
 	l.accounted = now
 	if passed > 0 && l.halfLife > 0 {
-		kept := l.kept(passed)
+		factor := l.decayFactor(passed)
 		for _, t := range l.tenants {
-			t.Past = t.fades(kept)
+			t.Past = t.decayedPast(factor)
 		}
 		for _, o := range l.organizations {
 			o.sumPast()

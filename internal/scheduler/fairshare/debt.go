@@ -169,7 +169,7 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 				t.debt.Grace = turn
 			}
 		} else {
-			t.debt.GPUSeconds *= l.kept(elapsed - min(elapsed, t.debt.suspension(widest[t.Top()])))
+			t.debt.GPUSeconds *= l.decayFactor(elapsed - min(elapsed, t.debt.suspension(widest[t.Top()])))
 			t.debt.Grace = max(0, t.debt.Grace-elapsed)
 			if t.debt.Grace == 0 && t.debt.bias() == 0 {
 				t.debt.Width = 0 // otherwise the width would scale the organization's bias forever

@@ -57,21 +57,21 @@ type Want struct{ Demand, Weight float64 }
 
 // MaxMin divides total into weighted max-min shares by progressive filling. Competitors are served in order of demand
 // per weight, and any share that one does not need goes to the others.
-func MaxMin(wants []Want, much float64) []float64 {
-	order := make([]int, len(wants))
+func MaxMin(demands []Want, total float64) []float64 {
+	order := make([]int, len(demands))
 	weights := 0.0
-	for i, w := range wants {
+	for i, w := range demands {
 		order[i] = i
 		weights += w.Weight
 	}
 	slices.SortStableFunc(order, func(a, b int) int {
-		return cmp.Compare(wants[a].Demand/wants[a].Weight, wants[b].Demand/wants[b].Weight)
+		return cmp.Compare(demands[a].Demand/demands[a].Weight, demands[b].Demand/demands[b].Weight)
 	})
-	shares := make([]float64, len(wants))
+	shares := make([]float64, len(demands))
 	for _, i := range order {
-		w := wants[i]
-		shares[i] = min(w.Demand, much*w.Weight/weights)
-		much -= shares[i]
+		w := demands[i]
+		shares[i] = min(w.Demand, total*w.Weight/weights)
+		total -= shares[i]
 		weights -= w.Weight
 	}
 	return shares

@@ -36,7 +36,7 @@ type Submission struct {
 func Plan(from State, in Submission, expired func() bool) (cutOff time.Time, err error) {
 	p, err := newPlanner(from, in)
 	if err == nil {
-		err = p.step(p.begin)
+		err = p.step(p.firstDecision)
 	}
 	if err != nil {
 		return cutOff, err

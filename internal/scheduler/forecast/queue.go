@@ -119,7 +119,7 @@ func Queue(from State, traffic Traffic, expired func() bool) (*Result, error) {
 		simulation: s, recent: traffic.Recent.recurrent(from.Now), unstarted: make(map[gang.ID]bool, len(s.queued)),
 		result: &Result{at: from.Now, gangs: make(map[gang.ID]Times, len(s.queued)), waits: make(map[string][]wait)},
 	}
-	q.list(from.Snapshot, traffic.Retries)
+	q.collectPending(from.Snapshot, traffic.Retries)
 	s.engine.OmitWaits()
 	complete, err := q.simulate(expired)
 	if err != nil {
@@ -156,7 +156,7 @@ type pending struct {
 
 // collectPending finds the gangs to predict. Held gangs are left out of the result, so that they get a provisional
 // start as soon as they are released.
-func (q *queueForecast) list(snapshot scheduler.Snapshot, retries []scheduler.Gang) {
+func (q *queueForecast) collectPending(snapshot scheduler.Snapshot, retries []scheduler.Gang) {
 	reasons := q.engine.Explainer(q.now)
 	for i := range snapshot.Waiting {
 		w := &snapshot.Waiting[i]
@@ -182,7 +182,7 @@ func (q *queueForecast) list(snapshot scheduler.Snapshot, retries []scheduler.Ga
 
 // simulate runs the simulation and reports whether it completed. If so, any gang that has not started never will.
 func (q *queueForecast) simulate(expired func() bool) (complete bool, err error) {
-	decisions, err := q.begin()
+	decisions, err := q.firstDecision()
 	for n := 0; err == nil; n++ {
 		q.record(decisions)
 		at, ok := q.next()

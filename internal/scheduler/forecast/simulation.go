@@ -182,12 +182,12 @@ func (s *simulation) decide() ([]scheduler.Decision, error) {
 			r := &run{gang: *s.queued[d.ID], place: d.Placement}
 			delete(s.queued, d.ID)
 			s.add(r)
-			s.expect(r)
+			s.scheduleEnd(r)
 		case scheduler.Stop:
 			s.stop(s.runs[d.ID], d)
 		case scheduler.CallOff:
 			s.runs[d.ID].stop = nil
-			s.expect(s.runs[d.ID])
+			s.scheduleEnd(s.runs[d.ID])
 		}
 	}
 	return decisions, err
@@ -195,7 +195,7 @@ func (s *simulation) decide() ([]scheduler.Decision, error) {
 
 // firstDecision makes the simulation's first decision. A run that is past its estimate has not ended, so it gets the
 // engine's new estimate.
-func (s *simulation) begin() ([]scheduler.Decision, error) {
+func (s *simulation) firstDecision() ([]scheduler.Decision, error) {
 	decisions, err := s.decide()
 	for _, r := range s.ends {
 		if _, end, _ := s.engine.Expect(r.gang.ID, s.now); r.stop == nil && !end.IsZero() {
@@ -208,7 +208,7 @@ func (s *simulation) begin() ([]scheduler.Decision, error) {
 }
 
 // scheduleEnd sets the end of a run that starts or continues, unless the same decision stops it.
-func (s *simulation) expect(r *run) {
+func (s *simulation) scheduleEnd(r *run) {
 	id := r.gang.ID
 	_, r.end, _ = s.engine.Expect(id, s.now)
 	from := latest(s.now, s.engine.FirstStep(id))

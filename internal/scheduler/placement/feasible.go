@@ -45,12 +45,12 @@ func (pl *Placer) ModelsFor(r Request) []string {
 
 // EverFits reports whether the cluster could run the request if all nodes were healthy and idle.
 func (pl *Placer) EverFits(r Request) bool {
-	return pl.Fits(r.anywhere().unrestricted(), cluster.Total)
+	return pl.Fits(r.withoutAvoid().unrestricted(), cluster.Total)
 }
 
 // CouldRun reports whether the currently usable nodes could run the request if they were idle.
 func (pl *Placer) CouldRun(r Request) bool {
-	return r.PerNode > 0 && pl.Fits(r.anywhere(), cluster.Usable)
+	return r.PerNode > 0 && pl.Fits(r.withoutAvoid(), cluster.Usable)
 }
 
 // Fits reports whether some domain of the required level has enough nodes for the request in a view.
@@ -139,11 +139,11 @@ func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.D
 // Eligible lists the nodes of a domain that could each take a member.
 func (pl *Placer) Eligible(d *cluster.Domain, r Request, model string, v cluster.View) []*cluster.Node {
 	f := pl.filter(&r, model, v)
-	most := d.NodesWith(v, model, r.PerNode)
+	limit := d.NodesWith(v, model, r.PerNode)
 	if d.Parent == nil { // for a smaller domain, useLaneIndex costs more than it saves
-		most = pl.narrow(&f)
+		limit = pl.useLaneIndex(&f)
 	}
-	out := make([]*cluster.Node, 0, most)
+	out := make([]*cluster.Node, 0, limit)
 	f.nodes(d, func(n *cluster.Node) bool {
 		out = append(out, n)
 		return true

@@ -23,10 +23,10 @@ func (pl *Placer) filter(r *Request, model string, v cluster.View) filter {
 
 // useLaneIndex restricts a filter for warm lanes to the nodes in the pool's index, and returns an upper bound on the
 // nodes that pass. The filter is valid until the next call.
-func (pl *Placer) narrow(f *filter) int {
-	most := pl.cluster.Root().NodesWith(f.view, f.model, f.PerNode)
-	if most == 0 || f.Warm == "" || f.view != cluster.Free {
-		return most
+func (pl *Placer) useLaneIndex(f *filter) int {
+	limit := pl.cluster.Root().NodesWith(f.view, f.model, f.PerNode)
+	if limit == 0 || f.Warm == "" || f.view != cluster.Free {
+		return limit
 	}
 	nodes := pl.cluster.Nodes()
 	size := nodes[len(nodes)-1].Index() + 1
@@ -38,7 +38,7 @@ func (pl *Placer) narrow(f *filter) int {
 		count++
 	}
 	f.pool = pl.pool
-	return min(most, count)
+	return min(limit, count)
 }
 
 func (f *filter) passes(n *cluster.Node) bool {
@@ -115,7 +115,7 @@ func (f *filter) count(d *cluster.Domain, segment, limit int) int {
 // sufficient visits the domains of a level that have nodes for all members, until visit
 // returns true. It reports whether that happened.
 func (pl *Placer) sufficient(f filter, level int, visit func(*cluster.Domain) bool) bool {
-	return pl.narrow(&f) >= f.Members && anyDomain(pl.cluster.Root(), level,
+	return pl.useLaneIndex(&f) >= f.Members && anyDomain(pl.cluster.Root(), level,
 		func(d *cluster.Domain) bool { return f.mayHave(d, f.Members) },
 		func(d *cluster.Domain) bool { return f.count(d, max(1, f.Segment), f.Members) >= f.Members && visit(d) })
 }

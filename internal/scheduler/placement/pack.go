@@ -16,21 +16,21 @@ const maxMasks = 128
 
 // layout is a preference for the GPUs of members that are smaller than a node. rail requires the same GPU indexes on
 // every node, and locality applies within each node.
-type aim struct {
+type layout struct {
 	rail     bool
 	locality cluster.Locality
 }
 
 // layouts lists the layouts, best first. One NVLink island matters most, then equal rails, then one NUMA node. The
 // last layout accepts any GPUs.
-var aims = []aim{
+var layouts = []layout{
 	{true, cluster.SameIslandAndNUMA}, {true, cluster.SameIsland}, {false, cluster.SameIslandAndNUMA}, {false, cluster.SameIsland},
 	{true, cluster.SameNUMA}, {true, cluster.SameNode}, {false, cluster.SameNUMA}, {false, cluster.SameNode},
 }
 
 // placeInBest places the request in one of the sufficient domains. It uses the best layout that any of them allows,
 // and the best domain that allows it.
-func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
+func (pl *Placer) placeInBest(r *Request, found []choice) (gang.Placement, *choice) {
 	best := &found[0]
 	for i := range found {
 		if pl.compare(&found[i], best) < 0 {
@@ -38,13 +38,13 @@ func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
 		}
 	}
 	// The best domain usually allows the best layout, which saves sorting the others.
-	if p := pl.placeIn(best, r, aims[0]); p != nil {
+	if p := pl.placeIn(best, r, layouts[0]); p != nil {
 		return p, best
 	}
 	slices.SortStableFunc(found, func(a, b choice) int { return pl.compare(&a, &b) })
-	for _, aim := range aims {
+	for _, want := range layouts {
 		for i := range found {
-			if p := pl.placeIn(&found[i], r, aim); p != nil {
+			if p := pl.placeIn(&found[i], r, want); p != nil {
 				return p, &found[i]
 			}
 		}
@@ -53,7 +53,7 @@ func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
 }
 
 // placeIn places the request in one sufficient domain. It returns nil if the layout is impossible there.
-func (pl *Placer) placeIn(c *choice, r *Request, aim aim) gang.Placement {
+func (pl *Placer) placeIn(c *choice, r *Request, want layout) gang.Placement {
 	if c.nodes == nil {
 		own := *r
 		own.Warm = c.warm
@@ -62,33 +62,33 @@ func (pl *Placer) placeIn(c *choice, r *Request, aim aim) gang.Placement {
 			c.nodes = wholeSegments(c.nodes, r.Segment)
 		}
 	}
-	return c.place(r, aim)
+	return c.place(r, want)
 }
 
-func (c *choice) place(r *Request, aim aim) gang.Placement {
-	if !aim.rail {
-		return c.anyIndexes(r, aim.locality)
+func (c *choice) place(r *Request, want layout) gang.Placement {
+	if !want.rail {
+		return c.anyIndexes(r, want.locality)
 	}
-	p := c.onOneRail(r, c.masks(r.PerNode, aim.locality, c.offer()), aim.locality)
+	p := c.onOneRail(r, c.masks(r.PerNode, want.locality, c.maskSource()), want.locality)
 	if p == nil && c.warm == "" {
-		p = c.onOneRail(r, c.masks(r.PerNode, aim.locality, subsetsOf), aim.locality)
+		p = c.onOneRail(r, c.masks(r.PerNode, want.locality, allMasks), want.locality)
 	}
 	return p
 }
 
 // maskSource returns candidate sets of k free GPUs on a node, best first.
-type offer func(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask
+type maskSource func(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask
 
 // maskSource returns the source of the preferred GPU sets for a choice.
-func (c *choice) offer() offer {
+func (c *choice) maskSource() maskSource {
 	if c.warm != "" {
-		return c.warmOf
+		return c.warmMasks
 	}
-	return masksOf
+	return preferredMasks
 }
 
 // warmMasks is the maskSource for a node's free warm lanes.
-func (c *choice) warmOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+func (c *choice) warmMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	return slices.DeleteFunc(n.FreeLanes(c.selection(k)), func(m cluster.Mask) bool { return !n.HasLocality(l, m) })
 }
 
@@ -107,7 +107,7 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 		if len(fit) < r.Members {
 			continue
 		}
-		picked := pick(c.domain, fit, r.Members, c.lanes(func(*cluster.Node) cluster.Mask { return mask }))
+		picked := pick(c.domain, fit, r.Members, c.hasOpenLane(func(*cluster.Node) cluster.Mask { return mask }))
 		if best == nil || compactness(picked, mask).compare(compactness(best, bestMask)) < 0 {
 			best = picked
 			bestMask = mask
@@ -121,7 +121,7 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 
 // anyIndexes places the members without requiring the same GPU indexes on every node.
 func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
-	from := c.offer()
+	from := c.maskSource()
 	best := func(n *cluster.Node) cluster.Mask {
 		for _, m := range from(n, r.PerNode, l) {
 			return m
@@ -135,12 +135,12 @@ func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
 	if len(fit) < r.Members {
 		return nil
 	}
-	return membersOn(pick(c.domain, fit, r.Members, c.lanes(best)), best)
+	return membersOn(pick(c.domain, fit, r.Members, c.hasOpenLane(best)), best)
 }
 
 // hasOpenLane returns a predicate for the nodes on which a member would reuse a running runner. It returns nil if
 // that saves no time.
-func (c *choice) lanes(gpus func(*cluster.Node) cluster.Mask) func(*cluster.Node) bool {
+func (c *choice) hasOpenLane(gpus func(*cluster.Node) cluster.Mask) func(*cluster.Node) bool {
 	if c.runner == "" {
 		return nil
 	}
@@ -156,13 +156,13 @@ func membersOn(nodes []*cluster.Node, gpus func(*cluster.Node) cluster.Mask) gan
 }
 
 // masks returns the distinct sets of k GPUs that the source yields for the choice's nodes.
-func (c *choice) masks(k int, l cluster.Locality, offer offer) []cluster.Mask {
+func (c *choice) masks(k int, l cluster.Locality, source maskSource) []cluster.Mask {
 	var out []cluster.Mask
 	for i, n := range c.nodes {
-		if i > 0 && sameOffer(c.nodes[i-1], n, k, l) && (c.warm == "" || n.Free().Count() == k) {
+		if i > 0 && sameMasks(c.nodes[i-1], n, k, l) && (c.warm == "" || n.Free().Count() == k) {
 			continue
 		}
-		for _, m := range offer(n, k, l) {
+		for _, m := range source(n, k, l) {
 			if len(out) < maxMasks && !slices.Contains(out, m) {
 				out = append(out, m)
 			}
@@ -172,15 +172,15 @@ func (c *choice) masks(k int, l cluster.Locality, offer offer) []cluster.Mask {
 }
 
 // sameMasks reports whether two nodes have the same sets of free GPUs.
-func sameOffer(a, b *cluster.Node, k int, l cluster.Locality) bool {
+func sameMasks(a, b *cluster.Node, k int, l cluster.Locality) bool {
 	return a.Free() == b.Free() && a.Faults() == 0 && b.Faults() == 0 && slices.Equal(a.Groups(l, k), b.Groups(l, k))
 }
 
 // preferredMasks returns sets of k free GPUs on a node, best first. Sets with fewer faults come first, then sets from
 // the group with the fewest free GPUs, and within a group, aligned blocks.
-func masksOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+func preferredMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
-	for _, piece := range pieces(n, k, l) {
+	for _, piece := range freeGroups(n, k, l) {
 		for at := 0; piece>>at != 0; at += k {
 			if block := piece >> at & (1<<k - 1); block.Count() == k {
 				out = append(out, block<<at)
@@ -195,7 +195,7 @@ func masksOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 }
 
 // allMasks returns all sets of k free GPUs on a node, up to maxMasks.
-func subsetsOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+func allMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	var grow func(chosen, rest cluster.Mask, missing int)
 	grow = func(chosen, rest cluster.Mask, missing int) {
@@ -208,7 +208,7 @@ func subsetsOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 			grow(chosen|low, rest&^low, missing-1)
 		}
 	}
-	for _, piece := range pieces(n, k, l) {
+	for _, piece := range freeGroups(n, k, l) {
 		grow(0, piece, k)
 	}
 	return out
@@ -216,7 +216,7 @@ func subsetsOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 
 // freeGroups returns the free GPUs of each locality group that has at least k. Groups in the island with the fewest
 // free GPUs come first, and then the smallest.
-func pieces(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+func freeGroups(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	for _, group := range n.Groups(l, k) {
 		if piece := group & n.Free(); piece.Count() >= k {
@@ -224,13 +224,13 @@ func pieces(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 		}
 	}
 	slices.SortStableFunc(out, func(a, b cluster.Mask) int {
-		return cmp.Or(freeAround(n, a)-freeAround(n, b), a.Count()-b.Count())
+		return cmp.Or(freeInIslands(n, a)-freeInIslands(n, b), a.Count()-b.Count())
 	})
 	return out
 }
 
 // freeInIslands counts the free GPUs of the NVLink islands that a set of GPUs touches.
-func freeAround(n *cluster.Node, piece cluster.Mask) (free int) {
+func freeInIslands(n *cluster.Node, piece cluster.Mask) (free int) {
 	for _, island := range n.Islands() {
 		if island&piece != 0 {
 			free += (island & n.Free()).Count()
@@ -296,7 +296,7 @@ func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.
 		return chosen
 	}
 	var out []*cluster.Node
-	for _, part := range fewest(split(d, fit), want) {
+	for _, part := range fewestParts(split(d, fit), want) {
 		n := min(want-len(out), len(part.nodes))
 		out = append(out, pick(part.domain, part.nodes, n, ready)...)
 	}
@@ -327,18 +327,18 @@ func split(d *cluster.Domain, fit []*cluster.Node) []part {
 
 // fewestParts chooses the fewest parts that together have want nodes. Among such sets it minimizes the unused nodes,
 // and prefers earlier parts of equal size. The result keeps the order of parts.
-func fewest(parts []part, want int) []part {
+func fewestParts(parts []part, want int) []part {
 	groups := bySize(parts)
-	n, most := 0, 0
+	n, limit := 0, 0
 	for _, g := range groups {
 		for range g {
-			if most < want {
+			if limit < want {
 				n = n + 1
-				most = most + len(g[0].nodes)
+				limit = limit + len(g[0].nodes)
 			}
 		}
 	}
-	chosen := exactly(groups, n, want, most)
+	chosen := smallestSum(groups, n, want, limit)
 	slices.SortFunc(chosen, func(a, b part) int { return a.domain.First() - b.domain.First() })
 	return chosen
 }
@@ -359,16 +359,16 @@ func bySize(parts []part) [][]part {
 
 // smallestSum chooses n parts whose total number of nodes is the smallest that is at least want. The caller
 // guarantees that a total of limit is reachable.
-func exactly(groups [][]part, n, want, most int) []part {
-	can := sums(groups, n)
-	for want < most && can[0][n].Bit(want) == 0 {
+func smallestSum(groups [][]part, n, want, limit int) []part {
+	table := reachableSums(groups, n)
+	for want < limit && table[0][n].Bit(want) == 0 {
 		want++
 	}
 	var chosen []part
 	for i, g := range groups {
 		size := len(g[0].nodes)
 		for k := min(len(g), n, want/size); k >= 0; k-- {
-			if can[i+1][n-k].Bit(want-k*size) == 1 {
+			if table[i+1][n-k].Bit(want-k*size) == 1 {
 				chosen = append(chosen, g[:k]...)
 				n = n - k
 				want = want - k*size
@@ -380,20 +380,20 @@ func exactly(groups [][]part, n, want, most int) []part {
 }
 
 // reachableSums returns a subset-sum table. Bit s of table[i][c] is set if c parts from groups[i:] have s nodes in total.
-func sums(groups [][]part, n int) [][]big.Int {
-	can := make([][]big.Int, len(groups)+1)
+func reachableSums(groups [][]part, n int) [][]big.Int {
+	table := make([][]big.Int, len(groups)+1)
 	var shifted big.Int
 	for i := len(groups); i >= 0; i-- {
-		can[i] = make([]big.Int, n+1)
+		table[i] = make([]big.Int, n+1)
 		if i == len(groups) {
-			can[i][0].SetInt64(1)
+			table[i][0].SetInt64(1)
 			continue
 		}
-		for c := range can[i] {
+		for c := range table[i] {
 			for k := range min(len(groups[i]), c) + 1 {
-				can[i][c].Or(&can[i][c], shifted.Lsh(&can[i+1][c-k], uint(k*len(groups[i][0].nodes))))
+				table[i][c].Or(&table[i][c], shifted.Lsh(&table[i+1][c-k], uint(k*len(groups[i][0].nodes))))
 			}
 		}
 	}
-	return can
+	return table
 }

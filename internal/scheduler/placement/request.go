@@ -66,7 +66,7 @@ func (r *Request) Lanes() cluster.Lanes {
 }
 
 // withoutAvoid returns the request with an empty Avoid list.
-func (r Request) anywhere() Request {
+func (r Request) withoutAvoid() Request {
 	r.Avoid = nil
 	return r
 }

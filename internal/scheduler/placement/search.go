@@ -31,7 +31,7 @@ func (pl *Placer) Place(t Timing, z Size) *Result {
 			}
 		}
 		if len(pl.choices) > 0 {
-			p, c := pl.within(&z.Request, pl.choices)
+			p, c := pl.placeInBest(&z.Request, pl.choices)
 			return c.result(&t, &z, p)
 		}
 	}
@@ -73,7 +73,7 @@ func (pl *Placer) placeSingle(t *Timing, z *Size) *Result {
 		return nil
 	}
 	n := best.node
-	gpus := slices.MinFunc(best.offer()(n, z.PerNode, best.locality), func(a, b cluster.Mask) int {
+	gpus := slices.MinFunc(best.maskSource()(n, z.PerNode, best.locality), func(a, b cluster.Mask) int {
 		return cmp.Compare(n.FaultsOf(a), n.FaultsOf(b))
 	})
 	return best.result(t, z, gang.Placement{{Node: n.ID, GPUs: gpus.Indexes()}})
@@ -86,7 +86,7 @@ func (pl *Placer) bestNode(best *choice, r Request, c choice) {
 	}
 	r.Warm = cmp.Or(r.Warm, c.warm)
 	f := pl.filter(&r, c.model, cluster.Free)
-	if pl.narrow(&f) == 0 {
+	if pl.useLaneIndex(&f) == 0 {
 		return
 	}
 	improves := func() bool { return best.node == nil || pl.compare(&c, best) < 0 }
@@ -124,7 +124,7 @@ func (pl *Placer) bestNode(best *choice, r Request, c choice) {
 func (c *choice) fits(n *cluster.Node, k int) bool {
 	groups := n.Groups(c.locality, k)
 	if c.warm != "" && len(groups) > 1 {
-		return len(c.warmOf(n, k, c.locality)) > 0
+		return len(c.warmMasks(n, k, c.locality)) > 0
 	}
 	return slices.ContainsFunc(groups, func(group cluster.Mask) bool { return (group & n.Free()).Count() >= k })
 }

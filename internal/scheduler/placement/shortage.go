@@ -24,17 +24,17 @@ type Match struct {
 // WaitCode returns why a request does not fit.
 func (pl *Placer) WaitCode(r Request) gang.Code {
 	r = pl.Relax(r)
-	return pl.lacks(&r)
+	return pl.shortageCode(&r)
 }
 
 // Diagnose returns the WaitCode and the domain that comes closest to fitting the request.
 func (pl *Placer) Diagnose(r Request) Shortage {
 	r = pl.Relax(r)
-	return Shortage{pl.lacks(&r), pl.nearest(r)}
+	return Shortage{pl.shortageCode(&r), pl.nearest(r)}
 }
 
 // shortageCode returns the wait code for the resource that a request lacks.
-func (pl *Placer) lacks(r *Request) gang.Code {
+func (pl *Placer) shortageCode(r *Request) gang.Code {
 	switch {
 	case r.PerNode == 0: // the member size is unknown until a node reports
 		return gang.CodeCapacity
@@ -100,7 +100,7 @@ func (pl *Placer) hasGPUs(r *Request, level int) bool {
 	for _, model := range pl.ModelsFor(*r) {
 		if anyDomain(pl.cluster.Root(), level,
 			func(d *cluster.Domain) bool { return d.GPUs(cluster.Free, model) >= need },
-			func(d *cluster.Domain) bool { return pl.Exact(r, model) || pl.suitable(d, r, model, need) >= need }) {
+			func(d *cluster.Domain) bool { return pl.Exact(r, model) || pl.countSuitable(d, r, model, need) >= need }) {
 			return true
 		}
 	}
@@ -108,7 +108,7 @@ func (pl *Placer) hasGPUs(r *Request, level int) bool {
 }
 
 // countSuitable counts a domain's free GPUs on nodes that a request accepts. It may stop once it reaches limit.
-func (pl *Placer) suitable(d *cluster.Domain, r *Request, model string, limit int) int {
+func (pl *Placer) countSuitable(d *cluster.Domain, r *Request, model string, limit int) int {
 	anywhere := *r
 	anywhere.PerNode = 1
 	anywhere.Need = gang.Need{}
@@ -131,7 +131,7 @@ func (pl *Placer) nearest(r Request) Match {
 	if r.PerNode == 0 || r.Missing != "" {
 		return best
 	}
-	for _, model := range pl.holders(r) {
+	for _, model := range pl.capableModels(r) {
 		f := pl.filter(&r, model, cluster.Free)
 		pl.Descend(root, -1, r.Require, always, func(d *cluster.Domain) {
 			if n := f.count(d, 1, math.MaxInt); n > best.Nodes {
@@ -143,15 +143,15 @@ func (pl *Placer) nearest(r Request) Match {
 }
 
 // capableModels returns the GPU models that could run a request on the usable nodes or, failing that, on all nodes.
-func (pl *Placer) holders(r Request) []string {
-	r = r.anywhere()
+func (pl *Placer) capableModels(r Request) []string {
+	r = r.withoutAvoid()
 	models := pl.ModelsFor(r)
 	for _, v := range []cluster.View{cluster.Usable, cluster.Total} {
-		could := slices.DeleteFunc(slices.Clone(models), func(model string) bool {
+		capable := slices.DeleteFunc(slices.Clone(models), func(model string) bool {
 			return !pl.sufficient(pl.filter(&r, model, v), r.Require, always)
 		})
-		if len(could) > 0 {
-			return could
+		if len(capable) > 0 {
+			return capable
 		}
 	}
 	return models // the nodes that could run it are gone

@@ -18,10 +18,10 @@ type Bound struct {
 	at    []int // by node: the index of its leaf in its tree, or -1
 	trees []tree
 	// The counts exclude the first applied reservations of this calendar generation. touched lists their timelines.
-	round   uint64
-	claims  int
-	touched []*reservation.Timeline
-	counted []int // by node: the number of GPUs under which it is counted
+	generation uint64
+	applied    int
+	touched    []*reservation.Timeline
+	counted    []int // by node: the number of GPUs under which it is counted
 }
 
 // tree holds the domains that have nodes of one GPU model.
@@ -30,35 +30,35 @@ type tree struct {
 	// levels[level+1] lists the domains of a level in topology order. Level -1 is the cluster.
 	levels [][]branch
 	// maxNodes[level+1][k] is the largest number of nodes with k GPUs in any domain of a level, ignoring reservations.
-	most [][]int
+	maxNodes [][]int
 }
 
 // branch is a domain in a tree. atLeast[k] counts its nodes that would have at least k GPUs.
 type branch struct {
-	domain *cluster.Domain
-	up     int // the index of its parent in the level above
-	with   []int
+	domain  *cluster.Domain
+	parent  int // the index of its parent in the level above
+	atLeast []int
 }
 
 // MayFree reports whether stopping all candidates could free enough GPUs for a size, ignoring reservations.
 func (p *Bound) MayFree(z placement.Size) bool {
 	return slices.ContainsFunc(p.trees, func(tr tree) bool {
-		most := tr.most[z.Require+1]
-		return gang.GPUMatches(z.GPU, tr.model) && z.PerNode < len(most) && most[z.PerNode] >= z.Members
+		maxNodes := tr.maxNodes[z.Require+1]
+		return gang.GPUMatches(z.GPU, tr.model) && z.PerNode < len(maxNodes) && maxNodes[z.PerNode] >= z.Members
 	})
 }
 
 // Clearable returns the domains of a GPU model in which stopping candidates could free enough unreserved GPUs for a
 // size. No other domain is worth a victim search.
 func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*cluster.Domain {
-	sel.takeOff(p)
+	sel.applyReservations(p)
 	var out []*cluster.Domain
 	for _, tr := range p.trees {
 		if tr.model != model {
 			continue
 		}
 		for _, b := range tr.levels[z.Require+1] {
-			if z.PerNode < len(b.with) && b.with[z.PerNode] >= z.Members {
+			if z.PerNode < len(b.atLeast) && b.atLeast[z.PerNode] >= z.Members {
 				out = append(out, b.domain)
 			}
 		}
@@ -68,8 +68,8 @@ func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*clus
 
 // ComputeBound recomputes p from the holdings of all candidates, reusing its memory.
 func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
-	p.round = sel.calendar.Generation()
-	p.claims = 0
+	p.generation = sel.calendar.Generation()
+	p.applied = 0
 	p.touched = p.touched[:0]
 	nodes, gpus := sel.calendar.Extent()
 	p.free = slices.Grow(p.free[:0], nodes)[:nodes]
@@ -90,77 +90,77 @@ func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
 		tr.model = model
 		levels := len(sel.cluster.Levels()) + 1
 		tr.levels = slices.Grow(tr.levels[:0], levels)[:levels]
-		tr.most = make([][]int, levels)
+		tr.maxNodes = make([][]int, levels)
 		for i := range tr.levels {
 			tr.levels[i] = tr.levels[i][:0]
-			tr.most[i] = make([]int, gpus+1)
+			tr.maxNodes[i] = make([]int, gpus+1)
 		}
 		p.count(tr, sel.cluster.Root(), 0, -1)
 	}
 }
 
 // count adds a domain and its sub-domains to a tree, counting their nodes by the GPUs that they would have.
-func (p *Bound) count(tr *tree, d *cluster.Domain, level, up int) {
+func (p *Bound) count(tr *tree, d *cluster.Domain, level, parent int) {
 	if d.NodesWith(cluster.Usable, tr.model, 1) == 0 {
 		return
 	}
 	at := len(tr.levels[level])
-	with := tr.add(level, branch{domain: d, up: up})
+	atLeast := tr.add(level, branch{domain: d, parent: parent})
 	for _, n := range d.Nodes() {
 		if n.Model == tr.model {
 			i := n.Index()
 			p.free[i] = n.Free() | p.free[i]&n.Usable()
 			p.at[i] = at
 			p.counted[i] = p.free[i].Count()
-			with[p.counted[i]]++
+			atLeast[p.counted[i]]++
 		}
 	}
 	for _, k := range d.Children() {
 		p.count(tr, k, level+1, at)
 	}
 	if level > 0 {
-		for k, n := range with {
-			tr.levels[level-1][up].with[k] += n
+		for k, n := range atLeast {
+			tr.levels[level-1][parent].atLeast[k] += n
 		}
 	}
 	sum := 0
-	for k, n := range slices.Backward(with) {
+	for k, n := range slices.Backward(atLeast) {
 		sum += n
-		with[k] = sum
-		tr.most[level][k] = max(tr.most[level][k], sum)
+		atLeast[k] = sum
+		tr.maxNodes[level][k] = max(tr.maxNodes[level][k], sum)
 	}
 }
 
 // add appends a branch to a level, and returns its zeroed counts.
 func (tr *tree) add(level int, b branch) []int {
 	list := tr.levels[level]
-	n := len(tr.most[level])
+	n := len(tr.maxNodes[level])
 	if len(list) < cap(list) {
-		b.with = list[:len(list)+1][len(list)].with[:0] // reuse the memory of the previous bound
+		b.atLeast = list[:len(list)+1][len(list)].atLeast[:0] // reuse the memory of the previous bound
 	}
-	b.with = slices.Grow(b.with, n)[:n]
-	clear(b.with)
+	b.atLeast = slices.Grow(b.atLeast, n)[:n]
+	clear(b.atLeast)
 	tr.levels[level] = append(list, b)
-	return b.with
+	return b.atLeast
 }
 
 // applyReservations subtracts the reservations added since the last call, and restores those that were dropped.
-func (sel *Selector) takeOff(p *Bound) {
-	if p.round != sel.calendar.Generation() { // all reservations were dropped, and some may have been added again
+func (sel *Selector) applyReservations(p *Bound) {
+	if p.generation != sel.calendar.Generation() { // all reservations were dropped, and some may have been added again
 		for _, b := range p.touched {
 			p.recount(b, sel.calendar.Binding(0))
 		}
-		p.round = sel.calendar.Generation()
-		p.claims = 0
+		p.generation = sel.calendar.Generation()
+		p.applied = 0
 		p.touched = p.touched[:0]
 	}
-	for _, c := range sel.calendar.All()[p.claims:] {
+	for _, c := range sel.calendar.All()[p.applied:] {
 		for _, h := range c.Holds {
 			p.recount(h.Timeline, sel.calendar.Binding(0))
 			p.touched = append(p.touched, h.Timeline)
 		}
 	}
-	p.claims = len(sel.calendar.All())
+	p.applied = len(sel.calendar.All())
 }
 
 // recount updates a node's count to exclude its reserved GPUs.
@@ -186,11 +186,11 @@ func (p *Bound) recount(b *reservation.Timeline, binding int64) {
 func (tr *tree) move(at, before, after int) {
 	for _, list := range slices.Backward(tr.levels) {
 		for k := before; k > after; k-- {
-			list[at].with[k]--
+			list[at].atLeast[k]--
 		}
 		for k := before + 1; k <= after; k++ {
-			list[at].with[k]++
+			list[at].atLeast[k]++
 		}
-		at = list[at].up
+		at = list[at].parent
 	}
 }

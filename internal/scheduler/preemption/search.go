@@ -20,23 +20,23 @@ type search struct {
 	segment int
 	need    gang.Need
 	// resourceLimited is set if CPU or memory may run out before GPUs.
-	scarce bool
-	hosts  []*host
+	resourceLimited bool
+	hosts           []*host
 	// fitting counts the hosts that fit a member without any preemption. crowded lists the others.
-	room    int
+	fitting int
 	crowded []*host
 	cands   []Candidate
 	// hostsOf lists, for each candidate, the hosts on which it holds resources.
-	at   [][]*host
-	gone []bool // by candidate: whether it is a victim
+	hostsOf [][]*host
+	chosen  []bool // by candidate: whether it is a victim
 	// spent is the amount that the chosen candidates have drawn from each budget.
 	spent map[*Budget]float64
 	// binding is the cutoff for reservations: GPUs that are reserved before it cannot be used.
 	binding int64
 	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.on. While the hosts are
 	// being collected, byNode holds them by node index, in the range from first to last.
-	all         []host
-	where       []*host
+	hostBuf     []host
+	hostsOfBuf  []*host
 	occupants   []occupant
 	byNode      []*host
 	first, last int
@@ -80,13 +80,13 @@ func (y *host) with(v vacancy, g occupant) vacancy {
 
 // suffices reports whether a vacancy on a host fits a member.
 func (s *search) suffices(y *host, v vacancy) bool {
-	return v.free.Count() >= s.k && (!s.scarce || y.node.Holds(v.left, s.need))
+	return v.free.Count() >= s.k && (!s.resourceLimited || y.node.Holds(v.left, s.need))
 }
 
 // newSearch starts a search over the nodes that fit a member already and the nodes that have candidates. The entries
 // of each candidate in from must be adjacent. Nodes with a maintenance window before the preemptor's end are skipped.
 // newSearch invalidates the previous search.
-func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
+func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []release) *search {
 	s := &sel.search
 	z := q.Size
 	end := q.End
@@ -96,10 +96,10 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	s.k = z.PerNode
 	s.segment = z.Segment
 	s.need = z.Need
-	s.scarce = sel.placer.Scarce(&z.Request, model)
+	s.resourceLimited = sel.placer.Scarce(&z.Request, model)
 	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()
-	s.begin(len(free)+len(from), nodes)
+	s.reset(len(free)+len(from), nodes)
 	for _, n := range free {
 		if !sel.calendar.Timeline(n).HitsWindow(end) {
 			s.hostOf(n)
@@ -108,13 +108,13 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	for _, l := range from {
 		s.hostOf(l.seat.Node).occupants++
 	}
-	for i := range s.all {
-		if h := &s.all[i]; z.Warm != "" && !h.node.HasFreeLane(z.Lanes()) {
+	for i := range s.hostBuf {
+		if h := &s.hostBuf[i]; z.Warm != "" && !h.node.HasFreeLane(z.Lanes()) {
 			h.free = 0 // cold GPUs are of no use
 		}
 	}
 	s.addCandidates(from)
-	s.line()
+	s.collectHosts()
 	if s.segment > 0 {
 		slices.SortStableFunc(s.hosts, func(a, b *host) int {
 			return cmp.Compare(sel.placer.Leaf(a.node).First(), sel.placer.Leaf(b.node).First())
@@ -124,16 +124,16 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 }
 
 // reset clears the search, and sizes its buffers for the given numbers of hosts and nodes.
-func (s *search) begin(hosts, nodes int) {
-	s.all = slices.Grow(s.all[:0], hosts)
+func (s *search) reset(hosts, nodes int) {
+	s.hostBuf = slices.Grow(s.hostBuf[:0], hosts)
 	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // all entries are nil
 	s.hosts = s.hosts[:0]
 	s.crowded = s.crowded[:0]
-	s.room = 0
+	s.fitting = 0
 	s.cands = s.cands[:0]
-	s.at = s.at[:0]
-	s.where = s.where[:0]
-	s.gone = s.gone[:0]
+	s.hostsOf = s.hostsOf[:0]
+	s.hostsOfBuf = s.hostsOfBuf[:0]
+	s.chosen = s.chosen[:0]
 	s.first = nodes
 	s.last = -1
 	clear(s.spent)
@@ -143,8 +143,8 @@ func (s *search) begin(hosts, nodes int) {
 func (s *search) hostOf(n *cluster.Node) *host {
 	i := n.Index()
 	if s.byNode[i] == nil {
-		s.all = append(s.all, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Left(cluster.Free)})
-		s.byNode[i] = &s.all[len(s.all)-1]
+		s.hostBuf = append(s.hostBuf, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Left(cluster.Free)})
+		s.byNode[i] = &s.hostBuf[len(s.hostBuf)-1]
 		s.first = min(s.first, i)
 		s.last = max(s.last, i)
 	}
@@ -152,8 +152,8 @@ func (s *search) hostOf(n *cluster.Node) *host {
 }
 
 // addCandidates records the candidates and their resources on each host.
-func (s *search) addCandidates(from []leaving) {
-	s.where = slices.Grow(s.where, len(from))
+func (s *search) addCandidates(from []release) {
+	s.hostsOfBuf = slices.Grow(s.hostsOfBuf, len(from))
 	s.occupants = slices.Grow(s.occupants[:0], len(from))
 	for _, l := range from {
 		y := s.hostOf(l.seat.Node)
@@ -161,8 +161,8 @@ func (s *search) addCandidates(from []leaving) {
 		if c < 0 || s.cands[c].Run != l.Run {
 			c++
 			s.cands = append(s.cands, *l.Candidate)
-			s.at = append(s.at, nil)
-			s.gone = append(s.gone, false)
+			s.hostsOf = append(s.hostsOf, nil)
+			s.chosen = append(s.chosen, false)
 		}
 		if y.on == nil {
 			at := len(s.occupants)
@@ -175,13 +175,13 @@ func (s *search) addCandidates(from []leaving) {
 			continue
 		}
 		y.on = append(y.on, occupant{c, l.gpus, l.seat.Need})
-		s.where = append(s.where, y)
-		s.at[c] = s.where[len(s.where)-len(s.at[c])-1:]
+		s.hostsOfBuf = append(s.hostsOfBuf, y)
+		s.hostsOf[c] = s.hostsOfBuf[len(s.hostsOfBuf)-len(s.hostsOf[c])-1:]
 	}
 }
 
 // collectHosts lists the hosts in node order, and separates the crowded hosts from those that already fit a member.
-func (s *search) line() {
+func (s *search) collectHosts() {
 	for i := s.first; i <= s.last; i++ {
 		y := s.byNode[i]
 		if y == nil {
@@ -190,7 +190,7 @@ func (s *search) line() {
 		s.byNode[i] = nil
 		s.hosts = append(s.hosts, y)
 		if s.suffices(y, vacancy{y.free, y.left}) {
-			s.room++
+			s.fitting++
 		} else {
 			s.crowded = append(s.crowded, y)
 		}
@@ -199,24 +199,24 @@ func (s *search) line() {
 
 // victims returns the cheapest set of candidates that frees enough resources, or nil. It may skip sets that are no
 // better than incumbent.
-func (s *search) victims(than *victimSet) *victimSet {
+func (s *search) victims(incumbent *victimSet) *victimSet {
 	if !s.enoughFrom(0) {
 		return nil
 	}
 	if len(s.cands) <= maxExact {
-		return s.exact(than)
+		return s.exact(incumbent)
 	}
 	s.sel.truncated++
-	return s.oneByOne()
+	return s.greedy()
 }
 
 // enoughFrom reports whether all members might fit if the candidates from index first on were stopped too.
 func (s *search) enoughFrom(first int) bool {
-	for c := first; c < len(s.gone); c++ {
-		s.gone[c] = s.may(c)
+	for c := first; c < len(s.chosen); c++ {
+		s.chosen[c] = s.affordable(c)
 	}
 	enough := s.enough()
-	clear(s.gone[first:])
+	clear(s.chosen[first:])
 	return enough
 }
 
@@ -225,7 +225,7 @@ func (s *search) enough() bool {
 	if s.segment > 0 {
 		return s.inSegments() >= s.want
 	}
-	n := s.room
+	n := s.fitting
 	for _, y := range s.crowded {
 		if n >= s.want {
 			break
@@ -241,11 +241,11 @@ func (s *search) enough() bool {
 func (s *search) inSegments() int {
 	n := 0
 	for leaf := range s.leaves() {
-		room := 0
+		fitting := 0
 		for _, y := range leaf {
-			room += btoi(s.suffices(y, s.vacant(y)))
+			fitting += btoi(s.suffices(y, s.vacant(y)))
 		}
-		n += room / s.segment * s.segment
+		n += fitting / s.segment * s.segment
 	}
 	return n
 }
@@ -270,7 +270,7 @@ func (s *search) leaves() iter.Seq[[]*host] {
 func (s *search) vacant(y *host) vacancy {
 	v := vacancy{y.free, y.left}
 	for _, g := range y.on {
-		if s.gone[g.cand] {
+		if s.chosen[g.cand] {
 			v = y.with(v, g)
 		}
 	}
@@ -278,21 +278,21 @@ func (s *search) vacant(y *host) vacancy {
 }
 
 // affordable reports whether a candidate's budgets allow it to be stopped too.
-func (s *search) may(c int) bool {
+func (s *search) affordable(c int) bool {
 	return !slices.ContainsFunc(s.cands[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.Needs })
 }
 
 // choose adds a candidate to the victims or removes it, and updates the budgets.
-func (s *search) choose(c int, gone bool) {
-	s.gone[c] = gone
+func (s *search) choose(c int, chosen bool) {
+	s.chosen[c] = chosen
 	for _, d := range s.cands[c].Draws {
-		s.spent[d.From] += d.GPUs * float64(2*btoi(gone)-1)
+		s.spent[d.From] += d.GPUs * float64(2*btoi(chosen)-1)
 	}
 }
 
 // exact searches all sets of candidates. It returns nil unless it finds a set that is better than incumbent.
-func (s *search) exact(than *victimSet) *victimSet {
-	best := than
+func (s *search) exact(incumbent *victimSet) *victimSet {
+	best := incumbent
 	var try func(i int, loss float64)
 	try = func(i int, loss float64) {
 		if best != nil && loss > best.loss {
@@ -300,8 +300,8 @@ func (s *search) exact(than *victimSet) *victimSet {
 		}
 		if s.enough() {
 			v := &victimSet{loss: loss}
-			for c, gone := range s.gone {
-				if gone {
+			for c, chosen := range s.chosen {
+				if chosen {
 					v.runs = append(v.runs, s.cands[c])
 				}
 			}
@@ -311,7 +311,7 @@ func (s *search) exact(than *victimSet) *victimSet {
 			return
 		}
 		for c := i; c < len(s.cands) && (best != nil || s.enoughFrom(c)); c++ {
-			if !s.may(c) {
+			if !s.affordable(c) {
 				continue
 			}
 			s.choose(c, true)
@@ -320,7 +320,7 @@ func (s *search) exact(than *victimSet) *victimSet {
 		}
 	}
 	try(0, 0)
-	if best == than {
+	if best == incumbent {
 		return nil
 	}
 	return best
@@ -328,7 +328,7 @@ func (s *search) exact(than *victimSet) *victimSet {
 
 // greedy takes the cheapest nodes one at a time. A victim chosen for one node costs nothing on the others. Finally it
 // drops the unnecessary victims, the most expensive first.
-func (s *search) oneByOne() *victimSet {
+func (s *search) greedy() *victimSet {
 	for _, y := range s.hosts {
 		y.price = s.priceOf(y)
 	}
@@ -341,7 +341,7 @@ func (s *search) oneByOne() *victimSet {
 			n += len(next)
 		}
 	}
-	return s.spare()
+	return s.dropUnneeded()
 }
 
 // take chooses victims for all of the hosts or for none, because a budget may not cover a whole segment. It reports
@@ -349,7 +349,7 @@ func (s *search) oneByOne() *victimSet {
 func (s *search) take(hosts []*host) bool {
 	var before []bool
 	if len(hosts) > 1 {
-		before = slices.Clone(s.gone)
+		before = slices.Clone(s.chosen)
 	}
 	for i, y := range hosts {
 		y.taken = true
@@ -368,15 +368,15 @@ func (s *search) take(hosts []*host) bool {
 
 // restore removes the victims that were chosen since before was copied.
 func (s *search) restore(before []bool) {
-	var stay []int
-	for c, gone := range s.gone {
-		if gone && !before[c] {
+	var removed []int
+	for c, chosen := range s.chosen {
+		if chosen && !before[c] {
 			s.choose(c, false)
-			stay = append(stay, c)
+			removed = append(removed, c)
 		}
 	}
-	for _, c := range stay {
-		for _, y := range s.at[c] {
+	for _, c := range removed {
+		for _, y := range s.hostsOf[c] {
 			y.price = s.priceOf(y)
 		}
 	}
@@ -438,7 +438,7 @@ func (s *search) priceOf(y *host) float64 {
 		if s.suffices(y, v) {
 			return price
 		}
-		if !s.gone[g.cand] && s.may(g.cand) {
+		if !s.chosen[g.cand] && s.affordable(g.cand) {
 			v = y.with(v, g)
 			price += s.cands[g.cand].Loss
 		}
@@ -456,31 +456,31 @@ func (s *search) clear(y *host) {
 		if s.suffices(y, v) {
 			return
 		}
-		if s.gone[g.cand] || !s.may(g.cand) {
+		if s.chosen[g.cand] || !s.affordable(g.cand) {
 			continue
 		}
 		v = y.with(v, g)
 		s.choose(g.cand, true)
-		for _, other := range s.at[g.cand] {
+		for _, other := range s.hostsOf[g.cand] {
 			other.price = s.priceOf(other)
 		}
 	}
 }
 
 // dropUnneeded removes the victims that the members do not need, the most expensive first, and returns the rest.
-func (s *search) spare() *victimSet {
-	room := s.room
+func (s *search) dropUnneeded() *victimSet {
+	fitting := s.fitting
 	for _, y := range s.crowded {
-		room += btoi(s.suffices(y, s.vacant(y)))
+		fitting += btoi(s.suffices(y, s.vacant(y)))
 	}
 	v := &victimSet{}
 	for i := len(s.cands) - 1; i >= 0; i-- {
-		if s.gone[i] {
-			room = s.spareOne(i, room)
+		if s.chosen[i] {
+			fitting = s.dropIfUnneeded(i, fitting)
 		}
 	}
 	for i, c := range s.cands {
-		if s.gone[i] {
+		if s.chosen[i] {
 			v.runs = append(v.runs, c)
 			v.loss += c.Loss
 		}
@@ -490,22 +490,22 @@ func (s *search) spare() *victimSet {
 
 // dropIfUnneeded removes victim i if all members still fit without it. fitting is the number of hosts that fit a
 // member, and the result is the updated number.
-func (s *search) spareOne(i, room int) int {
+func (s *search) dropIfUnneeded(i, fitting int) int {
 	if s.segment > 0 {
-		s.gone[i] = false
-		s.gone[i] = !s.enough()
-		return room
+		s.chosen[i] = false
+		s.chosen[i] = !s.enough()
+		return fitting
 	}
-	without := room
-	for _, y := range s.at[i] {
+	without := fitting
+	for _, y := range s.hostsOf[i] {
 		before := s.suffices(y, s.vacant(y))
-		s.gone[i] = false
+		s.chosen[i] = false
 		without -= btoi(before && !s.suffices(y, s.vacant(y)))
-		s.gone[i] = true
+		s.chosen[i] = true
 	}
 	if without < s.want {
-		return room
+		return fitting
 	}
-	s.gone[i] = false
+	s.chosen[i] = false
 	return without
 }

@@ -16,9 +16,9 @@ type Selector struct {
 	calendar  *reservation.Calendar
 	truncated uint64
 	// Buffers that searches reuse.
-	search  search
-	leaving [][]leaving
-	places  []int32
+	search    search
+	releases  [][]release
+	positions []int32
 }
 
 // NewSelector returns a selector that avoids the calendar's reservations.

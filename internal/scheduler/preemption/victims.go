@@ -57,7 +57,7 @@ type Query struct {
 }
 
 // release is the resources that stopping a candidate frees on one node.
-type leaving struct {
+type release struct {
 	*Candidate
 	seat *Holding
 	gpus cluster.Mask
@@ -94,11 +94,11 @@ func (v *victimSet) better(o *victimSet) bool {
 	if o == nil {
 		return true
 	}
-	return cmp.Or(cmp.Compare(v.loss, o.loss), cmp.Compare(len(v.runs), len(o.runs)), -v.age().Compare(o.age())) < 0
+	return cmp.Or(cmp.Compare(v.loss, o.loss), cmp.Compare(len(v.runs), len(o.runs)), -v.oldestStart().Compare(o.oldestStart())) < 0
 }
 
 // oldestStart returns the earliest start among the victims.
-func (v *victimSet) age() time.Time {
+func (v *victimSet) oldestStart() time.Time {
 	var oldest time.Time
 	for _, c := range v.runs {
 		if began, _ := c.Run.Started(); oldest.IsZero() || began.Before(oldest) {
@@ -131,24 +131,24 @@ func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.
 }
 
 // cheapestIn searches one domain for a victim set that is better than incumbent. It returns nil if there is none.
-func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from []leaving, than *victimSet) (*victimSet, *placement.Result) {
+func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from []release, incumbent *victimSet) (*victimSet, *placement.Result) {
 	for range maxRepairs {
 		if len(from) == 0 {
 			return nil, nil
 		}
-		v := sel.newSearch(q, d, model, from).victims(than)
-		if v == nil || !v.better(than) {
+		v := sel.newSearch(q, d, model, from).victims(incumbent)
+		if v == nil || !v.better(incumbent) {
 			return nil, nil
 		}
 		v, f := sel.verify(q, v)
-		if f == nil || !v.better(than) {
+		if f == nil || !v.better(incumbent) {
 			return nil, nil
 		}
-		needs := q.Veto(v.runs, f)
-		if needs == nil {
+		vetoed := q.Veto(v.runs, f)
+		if vetoed == nil {
 			return v, f
 		}
-		from = slices.DeleteFunc(from, func(l leaving) bool { return l.Run == needs })
+		from = slices.DeleteFunc(from, func(l release) bool { return l.Run == vetoed })
 	}
 	sel.truncated++
 	return nil, nil
@@ -156,18 +156,18 @@ func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from 
 
 // byDomain groups the resources that the candidates would free by domain, cheapest first. It skips nodes that the
 // request cannot use, or that have maintenance before its end. The result is valid until the next call.
-func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, q *Query) [][]leaving {
+func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, q *Query) [][]release {
 	nodes, _ := sel.calendar.Extent()
 	// positions holds each domain's position plus one, by the index of its first node.
-	places := slices.Grow(sel.places[:0], nodes)[:nodes]
-	clear(places)
-	out := slices.Grow(sel.leaving[:0], len(domains))[:len(domains)]
-	sel.places = places
-	sel.leaving = out
+	positions := slices.Grow(sel.positions[:0], nodes)[:nodes]
+	clear(positions)
+	out := slices.Grow(sel.releases[:0], len(domains))[:len(domains)]
+	sel.positions = positions
+	sel.releases = out
 	for i, d := range domains {
 		out[i] = out[i][:0]
 		if r.Require >= 0 {
-			places[d.First()] = int32(i + 1)
+			positions[d.First()] = int32(i + 1)
 		}
 	}
 	binding := sel.calendar.Binding(q.Yields)
@@ -180,14 +180,14 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 			n := s.Node
 			d := int32(0)
 			if r.Require >= 0 {
-				d = places[n.Domain(r.Require).First()] - 1
+				d = positions[n.Domain(r.Require).First()] - 1
 			}
 			if d < 0 || n.Model != model || n.MemoryMiB < r.MemoryMiB || n.Usable().Count() < r.PerNode || !r.Accepts(n, cluster.Usable) {
 				continue
 			}
 			timeline := sel.calendar.Timeline(n)
 			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(binding); gpus != 0 && !timeline.HitsWindow(q.End) {
-				out[d] = append(out[d], leaving{&all[i], s, gpus})
+				out[d] = append(out[d], release{&all[i], s, gpus})
 			}
 		}
 	}

@@ -167,7 +167,7 @@ func (r *PreloadRound) serveReservations() {
 			}
 			r.reserved[reservedModel{n, w.Shape.Lane}] = true
 			if l.Switches(w.Shape.Lane, h.GPUs) && !l.RAM.Has(w.Shape.Lane) && w.Sizes[0].Allows(n) && r.mayLoad(n, l) {
-				if evict, _, ok := r.room(n, l); ok {
+				if evict, _, ok := r.chooseEviction(n, l); ok {
 					r.Order(n, l, w.Shape.Lane, evict)
 				}
 			}
@@ -189,7 +189,7 @@ func (r *PreloadRound) visit(n *cluster.Node) {
 		if at < 0 {
 			continue
 		}
-		if evict, lost, ok := r.room(n, l); ok && wanted[at].value > preloadGain*lost {
+		if evict, lost, ok := r.chooseEviction(n, l); ok && wanted[at].value > preloadGain*lost {
 			r.Order(n, l, wanted[at].Pool.Model, evict)
 			wanted[at].value = r.value(wanted[at].Pool, 1)
 			slices.SortStableFunc(wanted, mostValuable)
@@ -211,7 +211,7 @@ func (r *PreloadRound) mayLoad(n *cluster.Node, l *cluster.WarmSet) bool {
 
 // chooseEviction returns the model that a load would evict, if any, and its value. ok is false if the RAM is full and
 // no model may be evicted.
-func (r *PreloadRound) room(n *cluster.Node, l *cluster.WarmSet) (evict string, lost float64, ok bool) {
+func (r *PreloadRound) chooseEviction(n *cluster.Node, l *cluster.WarmSet) (evict string, lost float64, ok bool) {
 	if !l.RAM.Full() {
 		return "", 0, true
 	}

@@ -121,10 +121,10 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 		v.Ground = ByTier
 		ownLimit := c.ownsLower(r) && (c.Guaranteed || c.AtQuota)
 		if !ownLimit && !(c.UpTo >= ByLoan && Owes(c.Engine, r, w)) {
-			c.spareMinShare(&v, r)
+			c.protectMinShare(&v, r)
 		}
 	case c.UpTo >= ByLoan && Owes(c.Engine, r, w):
-		v = c.callLoan(r)
+		v = c.recallLoan(r)
 	case r.Tier == w.Tier && r.Tenant == w.Tenant:
 		v.Rule = gang.ProtectedSameTenant
 	case r.Tier != w.Tier || c.UpTo < ByFairShare || !c.Engine.Config.Reclaims():
@@ -133,9 +133,9 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 		v.Rule = gang.ProtectedNoCheckpoint
 	default:
 		v.Ground = ByFairShare
-		c.spareFairShare(&v, r)
+		c.protectFairShare(&v, r)
 	}
-	c.spareGuarantees(&v, r, counted)
+	c.protectGuarantees(&v, r, counted)
 	return v
 }
 

@@ -18,7 +18,7 @@ const (
 // GPUs from an owner that is above its share, as under a guarantee. Any other gang must leave the run's owner at
 // least as many GPUs per weight as its own owner will have. Debts count towards that, so gangs that cannot run side
 // by side take turns.
-func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
+func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	e := c.Engine
 	mine := c.Gang.Tenant.Against(r.Tenant)
 	other := r.Tenant.Against(c.Gang.Tenant)

@@ -19,7 +19,7 @@ func (c *Claim) borrowsGuarantee(r *state.Run) bool {
 // protectGuarantees protects a run unless its owners borrow at least one GPU beyond their guarantees. Owners that the
 // run shares with the gang are skipped. If t is not nil, the owners' runs in tiers below t count as the first
 // borrowers.
-func (c *Claim) spareGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
+func (c *Claim) protectGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
 	for a := r.Tenant; a != nil && !a.Includes(c.Gang.Tenant) && v.Ground != NoGround; a = a.Parent() {
 		if a.Guarantee() == 0 || c.Engine.Config.Policy.Arrival {
 			continue

@@ -27,21 +27,21 @@ func Passed(r *state.Run, w *state.Pending) bool { return slices.Contains(r.Loan
 
 // SavesInTime reports whether a run on loan can be expected to save on request by the time that it must yield.
 func SavesInTime(e *state.Engine, r *state.Run) bool {
-	mature := MatureAt(r, &e.Config, e.Now)
-	return !mature.IsZero() && !mature.After(state.Later(e.Now, r.Loan.Due))
+	minRunEnd := MatureAt(r, &e.Config, e.Now)
+	return !minRunEnd.IsZero() && !minRunEnd.After(state.Later(e.Now, r.Loan.Due))
 }
 
 // YieldsAt returns when a run on loan may be stopped.
 func YieldsAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
-	if mature := MatureAt(r, c, now); r.Loan.Backfill && !mature.IsZero() {
-		return state.Earlier(mature, r.Loan.Due)
+	if minRunEnd := MatureAt(r, c, now); r.Loan.Backfill && !minRunEnd.IsZero() {
+		return state.Earlier(minRunEnd, r.Loan.Due)
 	}
 	return r.Loan.Due
 }
 
 // recallLoan returns the verdict on a run whose loan the gang may recall. A run that can save gets the time to do so,
 // unless it is overdue and has already failed to save.
-func (c *Claim) callLoan(r *state.Run) Verdict {
+func (c *Claim) recallLoan(r *state.Run) Verdict {
 	e := c.Engine
 	v := Verdict{Ground: ByLoan, Optional: SavesInTime(e, r) && (r.UnsavedAfter == 0 || e.Now.Before(r.Loan.Due))}
 	v.postpone(gang.ProtectedMinRun, YieldsAt(r, &e.Config, e.Now))

@@ -12,7 +12,7 @@ const explainMinShare = "is within its tier's min_share"
 
 // protectMinShare protects a run while its tier is within its min_share. There are two exceptions. In a review, the
 // gang may stop a run that blocks more GPUs than the share. And a short gang that is stuck may take a turn.
-func (c *Claim) spareMinShare(v *Verdict, r *state.Run) {
+func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
 	reviewed := c.UpTo >= ByMove
 	switch {

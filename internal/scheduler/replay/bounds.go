@@ -27,9 +27,9 @@ var (
 
 // checkLimits returns an error if a decoded value is out of range. Times stored as int64 are not checked, because the
 // engine uses the maximum for "never".
-func bounded(v any) error { return within(reflect.ValueOf(v)) }
+func checkLimits(v any) error { return checkValue(reflect.ValueOf(v)) }
 
-func within(v reflect.Value) error {
+func checkValue(v reflect.Value) error {
 	switch v.Type() {
 	case reflect.TypeFor[time.Time]():
 		if at := v.Interface().(time.Time); !at.IsZero() && (at.Before(firstTime) || at.After(lastTime)) {
@@ -42,7 +42,7 @@ func within(v reflect.Value) error {
 		}
 		return nil
 	case reflect.TypeFor[gang.Member]():
-		return indexes(v.Interface().(gang.Member).GPUs)
+		return checkGPUIndexes(v.Interface().(gang.Member).GPUs)
 	case reflect.TypeFor[scheduler.Reclaim]():
 		if r := v.Interface(); r != scheduler.ReclaimNone && r != scheduler.ReclaimCheckpointed && r != scheduler.ReclaimCheckpointable {
 			return fmt.Errorf("unknown value %q", r)
@@ -67,23 +67,23 @@ func within(v reflect.Value) error {
 		}
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			return within(v.Elem())
+			return checkValue(v.Elem())
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if err := within(v.Field(i)); err != nil {
+			if err := checkValue(v.Field(i)); err != nil {
 				return fmt.Errorf("%s: %w", fieldName(v.Type().Field(i)), err)
 			}
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			if err := within(v.Index(i)); err != nil {
+			if err := checkValue(v.Index(i)); err != nil {
 				return fmt.Errorf("number %d: %w", i, err)
 			}
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
-			if err := within(v.MapIndex(key)); err != nil {
+			if err := checkValue(v.MapIndex(key)); err != nil {
 				return fmt.Errorf("%v: %w", key, err)
 			}
 		}
@@ -99,7 +99,7 @@ func fieldName(f reflect.StructField) string {
 	return f.Name
 }
 
-func indexes(gpus []int) error {
+func checkGPUIndexes(gpus []int) error {
 	for i, at := range gpus {
 		if at < 0 || at >= cluster.MaxGPUsPerNode || i > 0 && at <= gpus[i-1] {
 			return fmt.Errorf("invalid GPU indexes %v: must be ascending, from 0 to %d", gpus, cluster.MaxGPUsPerNode-1)

@@ -36,7 +36,7 @@ type Head struct {
 func (h *Head) Earlier() bool { return h.Revision < Revision }
 
 // Encode returns the head as a line of JSON.
-func (h *Head) Encode() ([]byte, error) { return line(h) }
+func (h *Head) Encode() ([]byte, error) { return encodeLine(h) }
 
 // Step is one event and the resulting decisions. Refused is the engine's error for the event, if any.
 type Step struct {
@@ -48,7 +48,7 @@ type Step struct {
 }
 
 // stepJSON is the stored form of a Step.
-type step struct {
+type stepJSON struct {
 	N         uint64            `json:"n"`
 	At        time.Time         `json:"at"`
 	Event     json.RawMessage   `json:"event"`
@@ -91,21 +91,21 @@ func Kind(v any) string {
 
 // Encode returns the step as a line of JSON.
 func (s Step) Encode() ([]byte, error) {
-	half, err := s.begin()
+	partial, err := s.encodePartial()
 	if err != nil {
 		return nil, err
 	}
-	return half.finish()
+	return partial.finish()
 }
 
 // partialStep is a step whose decisions are encoded but whose event is not.
-type half struct {
-	step
+type partialStep struct {
+	stepJSON
 	event scheduler.Event
 }
 
-func (s Step) begin() (*half, error) {
-	out := &half{step: step{N: s.N, At: s.At, Refused: s.Refused}, event: s.Event}
+func (s Step) encodePartial() (*partialStep, error) {
+	out := &partialStep{stepJSON: stepJSON{N: s.N, At: s.At, Refused: s.Refused}, event: s.Event}
 	for _, d := range s.Decisions {
 		raw, err := tagged(d, d)
 		if err != nil {
@@ -116,13 +116,13 @@ func (s Step) begin() (*half, error) {
 	return out, nil
 }
 
-func (h *half) finish() ([]byte, error) {
+func (h *partialStep) finish() ([]byte, error) {
 	var err error
 	h.Event, err = encodeEvent(h.event)
 	if err != nil {
 		return nil, err
 	}
-	return line(h.step)
+	return encodeLine(h.stepJSON)
 }
 
 func encodeEvent(ev scheduler.Event) (json.RawMessage, error) {
@@ -153,11 +153,11 @@ func encodeAll(all scheduler.Together) (json.RawMessage, error) {
 }
 
 // tagged encodes body as the only field of an object. The field's name is the Kind of v.
-func tagged(of, as any) (json.RawMessage, error) {
-	return line(map[string]any{Kind(of): as})
+func tagged(v, body any) (json.RawMessage, error) {
+	return encodeLine(map[string]any{Kind(v): body})
 }
 
-func line(v any) ([]byte, error) {
+func encodeLine(v any) ([]byte, error) {
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
@@ -169,7 +169,7 @@ func line(v any) ([]byte, error) {
 
 // step decodes the line of a step.
 func (decode decoder) step(text []byte) (Step, error) {
-	var raw step
+	var raw stepJSON
 	if err := decode(text, &raw); err != nil {
 		return Step{}, err
 	}
@@ -190,7 +190,7 @@ func (decode decoder) step(text []byte) (Step, error) {
 		}
 		s.Decisions = append(s.Decisions, d)
 	}
-	return s, bounded(s.At)
+	return s, checkLimits(s.At)
 }
 
 // maxDepth limits the nesting of Together events.
@@ -227,7 +227,7 @@ func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, er
 
 // checkEvent validates the properties of an event that the engine relies on and that decoding does not ensure.
 func checkEvent(ev scheduler.Event) error {
-	if err := bounded(ev); err != nil {
+	if err := checkLimits(ev); err != nil {
 		return err
 	}
 	var g scheduler.Gang
@@ -281,7 +281,7 @@ func (decode decoder) untagged(raw json.RawMessage, kinds map[string]reflect.Typ
 }
 
 // decodeStrict decodes exactly one JSON value, and rejects unknown fields.
-func strict(text []byte, into any) error {
+func decodeStrict(text []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); errors.Is(err, io.EOF) {

@@ -17,7 +17,7 @@ func decoderFor(revision int) decoder {
 	if revision < Revision {
 		return json.Unmarshal
 	}
-	return strict
+	return decodeStrict
 }
 
 // decodeHead reads the first line of a file.
@@ -28,7 +28,7 @@ func decodeHead(text []byte) (Head, error) {
 	}
 	var h Head
 	if json.Unmarshal(text, &peek) != nil || peek.Format != Format {
-		err := strict(text, &h) // its error is more precise
+		err := decodeStrict(text, &h) // its error is more precise
 		return h, err
 	}
 	if peek.Revision < 0 {

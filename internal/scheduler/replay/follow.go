@@ -31,7 +31,7 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 	}
 	current.OmitWaits()
 	err = r.each(visit, func(s Step) error {
-		if err := s.impose(f); err != nil {
+		if err := s.applyTo(f); err != nil {
 			return &ContradictionError{N: s.N, err: unreadable(r.line, err)}
 		}
 		if r.Divergence == nil {
@@ -57,12 +57,12 @@ func (e *ContradictionError) Error() string { return e.err.Error() }
 func (e *ContradictionError) Unwrap() error { return e.err }
 
 // applyTo applies a step's event and decisions to a follower.
-func (s Step) impose(f *scheduler.Follower) error {
+func (s Step) applyTo(f *scheduler.Follower) error {
 	for _, d := range s.Decisions {
 		if _, reserves := d.(scheduler.Reserve); reserves {
 			continue // a sum of estimates may lie beyond lastTime
 		}
-		if err := bounded(d); err != nil {
+		if err := checkLimits(d); err != nil {
 			return fmt.Errorf("%s: %w", Kind(d), err)
 		}
 	}

@@ -43,7 +43,7 @@ func NewReader(in io.Reader) (*Reader, error) {
 		err = fmt.Errorf("unsupported format %d: this version reads %d", r.Head.Format, Format)
 	}
 	if err == nil {
-		err = bounded(r.Head)
+		err = checkLimits(r.Head)
 	}
 	if err != nil {
 		return nil, unreadable(1, err)

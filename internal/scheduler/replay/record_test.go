@@ -261,18 +261,18 @@ func TestALargeStepIsWrittenBesideOthers(t *testing.T) {
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
 	var queue scheduler.Together
-	for i := range uint64(10 * smallParts) {
+	for i := range uint64(10 * maxInlineEvents) {
 		queue = append(queue, scheduler.Submit{Gang: aGang(fmt.Sprint("q", i), i+1, "low")})
 	}
 	var nodes, runs scheduler.Together
-	for i := range uint64(2 * smallParts) {
+	for i := range uint64(2 * maxInlineEvents) {
 		node, id := fmt.Sprint("n", i), fmt.Sprint("r", i)
 		nodes = append(nodes, scheduler.NodeSet{Node: aNode(node)})
 		runs = append(runs, scheduler.Adopt{Gang: aGang(id, 100_000+i, "low"), Began: noon, Placement: gang.Placement{{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}})
 	}
 	play(e, w.Take, 0, scheduler.Together{nodes, runs, queue})
 	var then []scheduler.Event // it changes all that it was told of
-	for i := range smallParts {
+	for i := range maxInlineEvents {
 		node := aNode(fmt.Sprint("n", i))
 		node.GPUs[i%8].Healthy = false
 		then = append(then, scheduler.Release{Seat: scheduler.Seat{ID: gang.ID(fmt.Sprint("r", i)), Attempt: 1}}, scheduler.NodeSet{Node: node})
@@ -321,7 +321,7 @@ func TestAFullDiskCostsNoRecording(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	f := &file{o: Options{Path: path, Keep: 2}, create: create}
 	for n := range 3 {
-		if err := f.begin(&Head{Format: Format, Version: fmt.Sprint(n)}); err != nil {
+		if err := f.start(&Head{Format: Format, Version: fmt.Sprint(n)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -330,7 +330,7 @@ func TestAFullDiskCostsNoRecording(t *testing.T) {
 		return fullDisk{out}, err
 	}
 	for range 5 {
-		if err := f.begin(&Head{Format: Format, Version: "none"}); !errors.Is(err, syscall.ENOSPC) {
+		if err := f.start(&Head{Format: Format, Version: "none"}); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("on a full disk: %v", err)
 		}
 	}

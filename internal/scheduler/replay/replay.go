@@ -18,7 +18,7 @@ type DifferenceError struct {
 
 func (e *DifferenceError) Error() string {
 	return fmt.Sprintf("event %d, at %s, has different decisions on replay\nrecorded:\n  %s\nreplayed:\n  %s",
-		e.Recorded.N, e.Recorded.At.Format("2006-01-02T15:04:05.000Z07:00"), e.Recorded.verdicts(), e.Decided.verdicts())
+		e.Recorded.N, e.Recorded.At.Format("2006-01-02T15:04:05.000Z07:00"), e.Recorded.formatDecisions(), e.Decided.formatDecisions())
 }
 
 // Visitor is called with each step before it is replayed. Returning false ends the replay.
@@ -37,7 +37,7 @@ func (r *Reader) Replay(visit Visitor) (*scheduler.Engine, error) {
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
-	if err := r.each(visit, func(s Step) error { return s.repeat(e) }); err != nil {
+	if err := r.each(visit, func(s Step) error { return s.replay(e) }); err != nil {
 		return nil, err
 	}
 	return e, nil
@@ -65,28 +65,28 @@ func (r *Reader) each(visit Visitor, apply func(Step) error) error {
 }
 
 // replay applies a step's event to an engine, and compares the decisions with the recorded ones.
-func (s Step) repeat(e *scheduler.Engine) error {
+func (s Step) replay(e *scheduler.Engine) error {
 	decisions, refused := e.Apply(s.Event, s.At)
 	again := newStep(s.N, s.Event, s.At, decisions, refused)
 	if s.Refused != "" && again.Refused != "" {
 		again.Refused = s.Refused // the wording of an error is not a decision
 	}
-	then, err := s.Encode()
+	recorded, err := s.Encode()
 	if err != nil {
 		return err
 	}
-	now, err := again.Encode()
+	replayed, err := again.Encode()
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(then, now) {
+	if !bytes.Equal(recorded, replayed) {
 		return &DifferenceError{s, again}
 	}
 	return nil
 }
 
 // formatDecisions returns the step's decisions and error as text.
-func (s Step) verdicts() string {
+func (s Step) formatDecisions() string {
 	var out []string
 	for _, d := range s.Decisions {
 		text, err := tagged(d, d)

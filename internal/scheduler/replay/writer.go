@@ -34,11 +34,11 @@ const (
 	maxQueuedBytes = 64 << 20
 	headBytes      = maxQueuedBytes / 4
 	// maxInlineEvents is the largest number of events in a step that is encoded on the caller's goroutine.
-	smallParts = 256
+	maxInlineEvents = 256
 	// closeTimeout limits how long Close waits for the disk.
-	closeWithin = 5 * time.Second
+	closeTimeout = 5 * time.Second
 	// errorBackoff is how long recording pauses after a write error.
-	restAfterFault = 30 * time.Second
+	errorBackoff = 30 * time.Second
 	// flushEvery is the longest that written steps stay in the buffer.
 	flushEvery = 200 * time.Millisecond
 )
@@ -50,10 +50,10 @@ type Writer struct {
 	bytes atomic.Int64
 	done  chan struct{}
 	// started is set while steps follow a queued head without a gap.
-	begun bool
-	n     uint64
+	started bool
+	n       uint64
 	// needsFile is set if the file is full, or if the back-off after a write error has ended.
-	full atomic.Bool
+	needsFile atomic.Bool
 	// lost counts the dropped steps.
 	lost atomic.Uint64
 }
@@ -70,8 +70,8 @@ func (w *Writer) Close() {
 	close(w.queue)
 	select {
 	case <-w.done:
-	case <-time.After(closeWithin):
-		w.o.Log.Warn("the end of the recording is lost: the disk is not responding", "file", w.o.Path, "waited", closeWithin)
+	case <-time.After(closeTimeout):
+		w.o.Log.Warn("the end of the recording is lost: the disk is not responding", "file", w.o.Path, "waited", closeTimeout)
 	}
 }
 
@@ -81,74 +81,74 @@ func (w *Writer) Lost() uint64 { return w.lost.Load() }
 // WantsBeginning reports whether Begin should be called before the next step, because nothing is recorded yet, the
 // file is full, or steps were dropped.
 func (w *Writer) WantsBeginning() bool {
-	return w.full.Load() || !w.begun && len(w.queue) < maxQueued/2 && w.bytes.Load() < maxQueuedBytes/2
+	return w.needsFile.Load() || !w.started && len(w.queue) < maxQueued/2 && w.bytes.Load() < maxQueuedBytes/2
 }
 
 // Begin starts a new file with the configuration and the engine's state before the next step.
 func (w *Writer) Begin(rules scheduler.Config, s scheduler.Snapshot) {
-	w.full.Store(false)
+	w.needsFile.Store(false)
 	w.n = 0
-	w.begun = w.offer(&Head{Format: Format, Revision: Revision, Version: w.o.Version, Rules: rules, Snapshot: s})
+	w.started = w.enqueue(&Head{Format: Format, Revision: Revision, Version: w.o.Version, Rules: rules, Snapshot: s})
 }
 
 // Take records a step. The caller must not modify the event afterwards, because a large event is encoded in the
 // background. That lets a new leader, which submits the whole queue in one event, act on the decisions without
 // waiting.
 func (w *Writer) Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
-	if !w.begun {
+	if !w.started {
 		w.lost.Add(1)
 		return
 	}
 	w.n++
-	what, err := encodeSmall(newStep(w.n, ev, at, decisions, refused))
+	item, err := encodeSmall(newStep(w.n, ev, at, decisions, refused))
 	switch {
 	case err != nil:
 		w.o.Log.Error("failed to record an event; dropping events until the next file", "error", err)
-	case w.offer(what):
+	case w.enqueue(item):
 		return
 	default:
 		w.o.Log.Warn("the disk is too slow for the recording; dropping events until the next file", "file", w.o.Path)
 	}
-	w.begun = false
+	w.started = false
 	w.lost.Add(1)
 }
 
 // encodeSmall returns a step's line. For a large step it returns a *partialStep, which the writing goroutine completes.
 func encodeSmall(s Step) (any, error) {
-	if parts(s.Event) > smallParts {
-		return s.begin()
+	if countEvents(s.Event) > maxInlineEvents {
+		return s.encodePartial()
 	}
 	return s.Encode()
 }
 
 // countEvents counts the events in ev, expanding Together events.
-func parts(ev scheduler.Event) int {
+func countEvents(ev scheduler.Event) int {
 	all, many := ev.(scheduler.Together)
 	if !many {
 		return 1
 	}
 	n := 0
 	for _, one := range all {
-		n += parts(one)
+		n += countEvents(one)
 	}
 	return n
 }
 
-func (w *Writer) offer(what any) bool {
-	if w.bytes.Load()+sizeOf(what) > maxQueuedBytes {
+func (w *Writer) enqueue(item any) bool {
+	if w.bytes.Load()+sizeOf(item) > maxQueuedBytes {
 		return false
 	}
 	select {
-	case w.queue <- what:
-		w.bytes.Add(sizeOf(what))
+	case w.queue <- item:
+		w.bytes.Add(sizeOf(item))
 		return true
 	default:
 		return false
 	}
 }
 
-func sizeOf(what any) int64 {
-	if text, is := what.([]byte); is {
+func sizeOf(item any) int64 {
+	if text, is := item.([]byte); is {
 		return int64(len(text))
 	}
 	return headBytes
@@ -160,37 +160,37 @@ func (w *Writer) run() {
 	f := &file{o: w.o, create: create}
 	tick := time.NewTicker(flushEvery)
 	defer tick.Stop()
-	var until time.Time // the end of the back-off after a write error
-	fault := func(err error) {
+	var retryAt time.Time // the end of the back-off after a write error
+	handleError := func(err error) {
 		if err != nil {
-			w.o.Log.Warn("recording paused", "error", err, "rest", restAfterFault)
-			until = time.Now().Add(restAfterFault)
-			f.drop()
+			w.o.Log.Warn("recording paused", "error", err, "rest", errorBackoff)
+			retryAt = time.Now().Add(errorBackoff)
+			f.abandon()
 		}
 	}
 	for {
 		select {
-		case what, more := <-w.queue:
+		case item, more := <-w.queue:
 			if !more {
-				fault(f.close())
+				handleError(f.close())
 				return
 			}
-			fault(w.write(f, what))
-			w.bytes.Add(-sizeOf(what))
+			handleError(w.write(f, item))
+			w.bytes.Add(-sizeOf(item))
 		case <-tick.C:
-			fault(f.flush())
-			if !until.IsZero() && time.Now().After(until) {
-				until = time.Time{}
-				w.full.Store(true)
+			handleError(f.flush())
+			if !retryAt.IsZero() && time.Now().After(retryAt) {
+				retryAt = time.Time{}
+				w.needsFile.Store(true)
 			}
 		}
 	}
 }
 
 // write writes a head to a new file, or a step to the open file. If no file is open, the step is dropped.
-func (w *Writer) write(f *file, what any) error {
-	if head, is := what.(*Head); is {
-		if err := f.begin(head); err != nil {
+func (w *Writer) write(f *file, item any) error {
+	if head, is := item.(*Head); is {
+		if err := f.start(head); err != nil {
 			return fmt.Errorf("begin the recording %s: %w", w.o.Path, err)
 		}
 		return nil
@@ -199,22 +199,22 @@ func (w *Writer) write(f *file, what any) error {
 		w.lost.Add(1)
 		return nil
 	}
-	text, err := lineOf(what)
+	text, err := lineOf(item)
 	if err == nil {
 		err = f.add(text)
 	}
 	if err != nil {
 		return fmt.Errorf("write to the recording %s: %w", w.o.Path, err)
 	}
-	if f.steps >= w.o.MaxBytes && !f.told {
-		f.told = true
-		w.full.Store(true)
+	if f.stepBytes >= w.o.MaxBytes && !f.notified {
+		f.notified = true
+		w.needsFile.Store(true)
 	}
 	return nil
 }
 
 func lineOf(step any) ([]byte, error) {
-	if h, is := step.(*half); is {
+	if h, is := step.(*partialStep); is {
 		return h.finish()
 	}
 	return step.([]byte), nil
@@ -222,17 +222,17 @@ func lineOf(step any) ([]byte, error) {
 
 // file is the recording file that is being written.
 type file struct {
-	o      Options
-	create func(path string) (io.WriteCloser, error)
-	out    io.WriteCloser
-	buf    *bufio.Writer
-	steps  int64 // the size of the steps written
-	told   bool  // the Writer was notified that the file is full
+	o         Options
+	create    func(path string) (io.WriteCloser, error)
+	out       io.WriteCloser
+	buf       *bufio.Writer
+	stepBytes int64 // the size of the steps written
+	notified  bool  // the Writer was notified that the file is full
 }
 
 // start opens a new file, and rotates the old files only after its head is written. A full disk still allows an empty
 // file to be created, so rotating first would lose one recording on every retry.
-func (f *file) begin(h *Head) error {
+func (f *file) start(h *Head) error {
 	if err := f.close(); err != nil {
 		return err
 	}
@@ -257,8 +257,8 @@ func (f *file) begin(h *Head) error {
 	}
 	f.out = out
 	f.buf = bufio.NewWriterSize(out, 1<<16)
-	f.steps = 0
-	f.told = false
+	f.stepBytes = 0
+	f.notified = false
 	return nil
 }
 
@@ -268,7 +268,7 @@ func create(path string) (io.WriteCloser, error) {
 
 func (f *file) add(text []byte) error {
 	n, err := f.buf.Write(text)
-	f.steps += int64(n)
+	f.stepBytes += int64(n)
 	return err
 }
 
@@ -289,7 +289,7 @@ func (f *file) close() error {
 }
 
 // abandon closes the file after a write error, without flushing it.
-func (f *file) drop() {
+func (f *file) abandon() {
 	if f.out != nil {
 		_ = f.out.Close() // the write error was already reported
 		f.out = nil

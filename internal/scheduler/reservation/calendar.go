@@ -27,16 +27,16 @@ type Calendar struct {
 	lanes     []availability
 	nodeTimes []nodeTime
 
-	timelines    []*Timeline // by the index of their node
-	reservations []*Reservation
-	claimed      []*Timeline
-	resets       uint64
+	timelines         []*Timeline // by the index of their node
+	reservations      []*Reservation
+	reservedTimelines []*Timeline
+	resets            uint64
 	// times[k-1][i] is when node i is expected to have k GPUs free together, or Never if it has fewer usable GPUs.
 	// The entries of the timelines in stale must be recomputed.
 	times [][]int64
 	stale []*Timeline
 	// withWindows lists the timelines of nodes that have an upcoming maintenance window.
-	closing []*Timeline
+	withWindows []*Timeline
 	// gaps lists the timelines whose entry in times is temporarily set to a gap before their reservations (openGaps).
 	gaps []*Timeline
 }
@@ -53,12 +53,12 @@ type Timeline struct {
 	// reservations added so far, and is valid if overlaid is set.
 	until, after [cluster.MaxGPUsPerNode]int64
 	overlaid     bool
-	claimed      cluster.Mask // the GPUs that any reservation covers
+	reserved     cluster.Mask // the GPUs that any reservation covers
 	bookings     []booking    // the reservations, in queue order
 	lastStart    int64        // the latest From among the reservations
 	dirty        bool         // the timeline is in Calendar.stale
 	// windows lists the upcoming maintenance windows, by start.
-	closed []Span
+	windows []Span
 	// scratch is the memory that busy returns its result in.
 	scratch []Span
 }
@@ -76,7 +76,7 @@ type Reservation struct {
 	Start int64
 	Idle  int
 	Holds []Hold
-	place int // its index in Calendar.reservations
+	index int // its index in Calendar.reservations
 }
 
 // Hold is the part of a reservation on one node.
@@ -113,7 +113,7 @@ func (cal *Calendar) SetNode(n *cluster.Node) {
 // RemoveNode removes a node's timeline.
 func (cal *Calendar) RemoveNode(n *cluster.Node) {
 	b := cal.timelines[n.Index()]
-	cal.closing = slices.DeleteFunc(cal.closing, func(o *Timeline) bool { return o == b })
+	cal.withWindows = slices.DeleteFunc(cal.withWindows, func(o *Timeline) bool { return o == b })
 	cal.timelines[n.Index()] = nil
 	for k := range cal.times {
 		cal.times[k][n.Index()] = Never
@@ -177,31 +177,31 @@ func (cal *Calendar) SetUntil(n *cluster.Node, gpus cluster.Mask, end time.Time)
 func (cal *Calendar) Reset(now time.Time) {
 	cal.now = now
 	cal.resets++
-	for _, b := range cal.claimed {
+	for _, b := range cal.reservedTimelines {
 		b.overlaid = false
-		b.claimed = 0
+		b.reserved = 0
 		b.bookings = b.bookings[:0]
 		b.lastStart = 0
 		cal.invalidate(b)
 	}
 	cal.reservations = cal.reservations[:0]
-	cal.claimed = cal.claimed[:0]
+	cal.reservedTimelines = cal.reservedTimelines[:0]
 }
 
 // Add adds a reservation, which all later gangs in the queue order must respect.
 func (cal *Calendar) Add(c *Reservation) {
-	c.place = len(cal.reservations)
+	c.index = len(cal.reservations)
 	cal.reservations = append(cal.reservations, c)
 	for _, h := range c.Holds {
 		if !h.Timeline.overlaid {
 			h.Timeline.after = h.Timeline.until
 			h.Timeline.overlaid = true
-			cal.claimed = append(cal.claimed, h.Timeline)
+			cal.reservedTimelines = append(cal.reservedTimelines, h.Timeline)
 		}
 		for m := h.GPUs; m != 0; m &= m - 1 {
 			h.Timeline.after[m.First()] = max(h.Timeline.after[m.First()], c.Until)
 		}
-		h.Timeline.claimed |= h.GPUs
+		h.Timeline.reserved |= h.GPUs
 		h.Timeline.lastStart = max(h.Timeline.lastStart, c.From)
 		h.Timeline.bookings = append(h.Timeline.bookings, booking{c, h.GPUs})
 		cal.invalidate(h.Timeline)
@@ -229,11 +229,11 @@ func (cal *Calendar) HoldsOf(p gang.Placement) []Hold {
 func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation {
 	var first *Reservation
 	for _, h := range p {
-		if h.GPUs&h.Timeline.claimed == 0 {
+		if h.GPUs&h.Timeline.reserved == 0 {
 			continue
 		}
 		for _, o := range h.Timeline.bookings {
-			if o.gpus&h.GPUs != 0 && o.by.From < end && (first == nil || o.by.place < first.place) {
+			if o.gpus&h.GPUs != 0 && o.by.From < end && (first == nil || o.by.index < first.index) {
 				first = o.by
 			}
 		}
@@ -242,7 +242,7 @@ func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation 
 		return first
 	}
 	for _, h := range p {
-		if c := cal.squeezed(need, h.Timeline, end); c != nil {
+		if c := cal.resourceConflict(need, h.Timeline, end); c != nil {
 			return c
 		}
 	}
@@ -251,11 +251,11 @@ func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation 
 
 // resourceConflict returns a reservation that might lack CPU or memory on a tight node if another member ran there
 // until end, or nil. Resources that current runs will release do not count, because other gangs may need them.
-func (cal *Calendar) squeezed(need gang.Need, b *Timeline, end int64) *Reservation {
-	if b.claimed == 0 || !b.Node.Tight() || need == (gang.Need{}) {
+func (cal *Calendar) resourceConflict(need gang.Need, b *Timeline, end int64) *Reservation {
+	if b.reserved == 0 || !b.Node.Tight() || need == (gang.Need{}) {
 		return nil
 	}
-	needs, last := claimedOf(b, end)
+	needs, last := reservedNeeds(b, end)
 	if last == nil || b.Node.Holds(b.Node.Left(cluster.Free).Less(b.Node.Cost(needs)), need) {
 		return nil
 	}
@@ -264,7 +264,7 @@ func (cal *Calendar) squeezed(need gang.Need, b *Timeline, end int64) *Reservati
 
 // reservedNeeds sums the CPU and memory of a node's reservations that begin before a time, and returns the last such
 // reservation.
-func claimedOf(b *Timeline, before int64) (needs gang.Need, last *Reservation) {
+func reservedNeeds(b *Timeline, before int64) (needs gang.Need, last *Reservation) {
 	for _, o := range b.bookings {
 		c := o.by
 		if c.From >= before || c.Need == (gang.Need{}) {
@@ -282,12 +282,12 @@ func (cal *Calendar) resourcesAt(b *Timeline, need gang.Need) int64 {
 	if !b.Node.Tight() || need == (gang.Need{}) {
 		return math.MinInt64 // no later than the GPUs
 	}
-	needs, _ := claimedOf(b, Never)
+	needs, _ := reservedNeeds(b, Never)
 	if b.Node.Holds(b.Node.Left(cluster.Free).Less(b.Node.Cost(needs)), need) {
 		return math.MinInt64
 	}
 	at := int64(0)
-	for m := b.Node.Used() | b.claimed; m != 0; m &= m - 1 {
+	for m := b.Node.Used() | b.reserved; m != 0; m &= m - 1 {
 		at = max(at, b.expected(m.First()))
 	}
 	return at
@@ -300,12 +300,12 @@ func (cal *Calendar) All() []*Reservation { return cal.reservations }
 func (cal *Calendar) Extent() (nodes, gpus int) { return len(cal.timelines), len(cal.times) }
 
 // Reserved returns the GPUs that any reservation covers.
-func (b *Timeline) Reserved() cluster.Mask { return b.claimed }
+func (b *Timeline) Reserved() cluster.Mask { return b.reserved }
 
 // ReservedBefore returns the GPUs whose reservations begin before a time.
 func (b *Timeline) ReservedBefore(at int64) (gpus cluster.Mask) {
 	if b.lastStart < at {
-		return b.claimed
+		return b.reserved
 	}
 	for _, o := range b.bookings {
 		if o.by.From < at {

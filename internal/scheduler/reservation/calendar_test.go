@@ -45,20 +45,20 @@ func TestSlotsBetweenReservations(t *testing.T) {
 	cal.Add(&Reservation{From: 20, Until: 30, Holds: []Hold{{node, 0b1111}}})
 	cal.Add(&Reservation{From: 40, Until: 50, Holds: []Hold{{node, 0b11}}})
 	for _, c := range []struct {
-		gpus  int
-		takes time.Duration
-		want  []Span
+		gpus     int
+		duration time.Duration
+		want     []Span
 	}{
 		{1, 10, []Span{{0, Never}}},
 		{5, 10, []Span{{4, 10}, {30, Never}}},
 		{7, 10, []Span{{6, 10}, {30, 30}, {50, Never}}},
 		{8, 14, []Span{{50, Never}}},
 	} {
-		if got := node.slots(c.gpus, c.takes); !slices.Equal(got, c.want) {
+		if got := node.slots(c.gpus, c.duration); !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
-	if got := node.last(2, 8, 10).Indexes(); !slices.Equal(got, []int{6, 7}) {
+	if got := node.lastFreed(2, 8, 10).Indexes(); !slices.Equal(got, []int{6, 7}) {
 		t.Errorf("chose GPUs %v, want those that become free last", got)
 	}
 }

@@ -14,8 +14,8 @@ import (
 // option is one size of a gang on one GPU model, with its expected duration there.
 type option struct {
 	placement.Request
-	on    string
-	lasts time.Duration
+	model    string
+	duration time.Duration
 }
 
 // slot is a domain and the time from which a gang fits in it.
@@ -45,17 +45,17 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 		}
 		at = max(at, cal.resourcesAt(h.Timeline, c.Need))
 	}
-	takes := time.Duration(c.Until - c.Start)
+	duration := time.Duration(c.Until - c.Start)
 	for before := int64(0); before < at; { // until the GPUs are free on all nodes at the same time
 		before = at
 		for _, h := range c.Holds {
-			at = h.Timeline.next(h.GPUs, at, takes)
+			at = h.Timeline.nextFree(h.GPUs, at, duration)
 		}
 	}
 	if at == Never {
 		return nil
 	}
-	until := After(at, takes)
+	until := After(at, duration)
 	if HitsWindow(c.Holds, until) {
 		return nil // the gang must wait until after the window, or may fit elsewhere before it
 	}
@@ -69,7 +69,7 @@ func (cal *Calendar) Keep(c *Reservation, sizes []placement.Size) *Reservation {
 		return nil
 	}
 	same := slot{option: option{cal.placer.Relax(sizes[at].Request), c.Holds[0].Timeline.Node.Model, time.Duration(c.Until - c.Start)}, from: c.Start}
-	if cal.again(c, &same) == nil {
+	if cal.reuseHolds(c, &same) == nil {
 		return nil
 	}
 	return &Reservation{From: c.From, Start: c.Start, Until: c.Until, Holds: c.Holds}
@@ -83,18 +83,18 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 	best := slot{from: Never, until: Never}
 	for z := range cal.options(t, sizes) {
 		cal.placer.Descend(cal.cluster.Root(), -1, z.Require, func(d *cluster.Domain) bool {
-			return d.NodesWith(cluster.Usable, z.on, z.PerNode) >= z.Members
+			return d.NodesWith(cluster.Usable, z.model, z.PerNode) >= z.Members
 		}, func(d *cluster.Domain) {
-			if by := deadline(best.from, best.until, z.lasts); by >= cal.now.UnixNano() {
+			if by := deadline(best.from, best.until, z.duration); by >= cal.now.UnixNano() {
 				cal.improve(&best, &z, d, cal.whenFree(d, &z, by), false)
 			}
 		})
 	}
-	cal.intoGap(t, sizes, &best)
+	cal.tryGaps(t, sizes, &best)
 	if best.domain == nil {
 		return nil
 	}
-	at := cal.again(last, &best)
+	at := cal.reuseHolds(last, &best)
 	if at == nil {
 		at = cal.chooseAt(&best)
 	}
@@ -103,8 +103,8 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 
 // reuseHolds returns the GPUs of the gang's last reservation if they are available at the slot's time, or nil.
 // Choosing again among equally good GPUs could needlessly take those that a later gang had reserved.
-func (cal *Calendar) again(last *Reservation, b *slot) []Hold {
-	if last == nil || !Satisfies(b.Request, last.Holds, b.on) {
+func (cal *Calendar) reuseHolds(last *Reservation, b *slot) []Hold {
+	if last == nil || !Satisfies(b.Request, last.Holds, b.model) {
 		return nil
 	}
 	for _, h := range last.Holds {
@@ -113,7 +113,7 @@ func (cal *Calendar) again(last *Reservation, b *slot) []Hold {
 			return nil
 		}
 		for m := h.GPUs; m != 0; m &= m - 1 {
-			if _, free := h.Timeline.freeSince(m.First(), b.from, b.lasts); !free || !n.Usable().Has(m&-m) {
+			if _, free := h.Timeline.freeSince(m.First(), b.from, b.duration); !free || !n.Usable().Has(m&-m) {
 				return nil
 			}
 		}
@@ -163,8 +163,8 @@ func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Se
 
 // deadline returns the latest start at which a run of the given length beats the best one so far. It must start
 // earlier, or start at the same time and end earlier. The result is always before Never.
-func deadline(bestFrom, bestUntil int64, lasts time.Duration) int64 {
-	if After(bestFrom, lasts) < bestUntil {
+func deadline(bestFrom, bestUntil int64, duration time.Duration) int64 {
+	if After(bestFrom, duration) < bestUntil {
 		return bestFrom
 	}
 	return bestFrom - 1
@@ -174,13 +174,13 @@ func deadline(bestFrom, bestUntil int64, lasts time.Duration) int64 {
 func (cal *Calendar) improve(best *slot, z *option, d *cluster.Domain, at int64, inGap bool) {
 	if at != Never {
 		from := max(at, cal.now.UnixNano())
-		*best = slot{*z, d, at, from, After(from, z.lasts), inGap}
+		*best = slot{*z, d, at, from, After(from, z.duration), inGap}
 	}
 }
 
 // accepts reports whether a member could ever run on a node.
 func (z *option) accepts(n *cluster.Node) bool {
-	return n.Model == z.on && n.MemoryMiB >= z.MemoryMiB && n.GoneAt.IsZero() && z.Accepts(n, cluster.Usable)
+	return n.Model == z.model && n.MemoryMiB >= z.MemoryMiB && n.GoneAt.IsZero() && z.Accepts(n, cluster.Usable)
 }
 
 // availability returns when a node can take a member on any GPUs.
@@ -199,7 +199,7 @@ func (cal *Calendar) anyGPUs(z *option) source {
 
 // whenFree returns the first time at which all members fit in a domain for their whole run, or Never if that is later than by.
 func (cal *Calendar) whenFree(d *cluster.Domain, z *option, by int64) int64 {
-	if len(cal.closing) > 0 {
+	if len(cal.withWindows) > 0 {
 		return cal.whenOpen(d, z, by)
 	}
 	return cal.whenComplete(cal.anyGPUs(z), d, z, by)
@@ -216,7 +216,7 @@ func (cal *Calendar) chooseAt(b *slot) []Hold {
 	ties := 0
 	cal.anyGPUs(&b.option).scan(b.domain, b.at, func(index int) int64 {
 		a := cal.availability(index, &b.option)
-		if a.at > b.at || (b.inGap || len(cal.closing) > 0) && a.Timeline.last(b.PerNode, b.from, b.lasts) == 0 {
+		if a.at > b.at || (b.inGap || len(cal.withWindows) > 0) && a.Timeline.lastFreed(b.PerNode, b.from, b.duration) == 0 {
 			return b.at
 		}
 		open = append(open, a)
@@ -238,18 +238,18 @@ func (cal *Calendar) chooseAt(b *slot) []Hold {
 	}
 	out := make([]Hold, b.Members)
 	for i, a := range open[:b.Members] {
-		out[i] = Hold{a.Timeline, a.Timeline.last(b.PerNode, b.from, b.lasts)}
+		out[i] = Hold{a.Timeline, a.Timeline.lastFreed(b.PerNode, b.from, b.duration)}
 	}
 	return out
 }
 
 // lastFreed chooses k GPUs of a node that are free for a duration starting at a time, preferring those that become
 // free last. It returns 0 if there are too few.
-func (b *Timeline) last(k int, at int64, takes time.Duration) cluster.Mask {
+func (b *Timeline) lastFreed(k int, at int64, duration time.Duration) cluster.Mask {
 	var free cluster.Mask
 	var since [cluster.MaxGPUsPerNode]int64
 	for m := b.Node.Usable(); m != 0; m &= m - 1 {
-		if from, ok := b.freeSince(m.First(), at, takes); ok {
+		if from, ok := b.freeSince(m.First(), at, duration); ok {
 			free = free | m&-m
 			since[m.First()] = from
 		}

@@ -14,9 +14,9 @@ import (
 
 // tryGaps replaces best, a slot after all reservations, if the gang can start sooner in a gap and end before the next
 // reservation.
-func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *slot) {
+func (cal *Calendar) tryGaps(t placement.Timing, sizes []placement.Size, best *slot) {
 	for z := range cal.options(t, sizes) {
-		if deadline(best.from, best.until, z.lasts) < cal.now.UnixNano() {
+		if deadline(best.from, best.until, z.duration) < cal.now.UnixNano() {
 			continue
 		}
 		cal.openGaps(&z)
@@ -27,7 +27,7 @@ func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *s
 				d = b.Node.Domain(z.Require)
 			}
 			if d != seen {
-				cal.improve(best, &z, d, cal.whenOpen(d, &z, deadline(best.from, best.until, z.lasts)), true)
+				cal.improve(best, &z, d, cal.whenOpen(d, &z, deadline(best.from, best.until, z.duration)), true)
 			}
 			seen = d
 		}
@@ -39,12 +39,12 @@ func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *s
 // closeGaps. Few reserved nodes have such a gap.
 func (cal *Calendar) openGaps(z *option) {
 	times := cal.times[z.PerNode-1]
-	for _, b := range cal.claimed {
-		before := b.lastStart - int64(z.lasts)
-		if before < cal.now.UnixNano() || b.Node.Model != z.on || b.freeBy(before) < z.PerNode {
+	for _, b := range cal.reservedTimelines {
+		before := b.lastStart - int64(z.duration)
+		if before < cal.now.UnixNano() || b.Node.Model != z.model || b.freeBy(before) < z.PerNode {
 			continue
 		}
-		if i, first := b.Node.Index(), b.slots(z.PerNode, z.lasts)[0].From; first < times[i] {
+		if i, first := b.Node.Index(), b.slots(z.PerNode, z.duration)[0].From; first < times[i] {
 			times[i] = first
 			cal.gaps = append(cal.gaps, b)
 		}
@@ -73,7 +73,7 @@ func (b *Timeline) freeBy(at int64) int {
 
 // slots returns the possible start times for a member that needs k GPUs for a duration, given the node's runs,
 // reservations and windows. Each span holds the first and the last start of a range.
-func (b *Timeline) slots(k int, takes time.Duration) []Span {
+func (b *Timeline) slots(k int, duration time.Duration) []Span {
 	changes := make([]change, 0, 32) // when the number of available GPUs changes
 	for m := b.Node.Usable(); m != 0; {
 		gpu := m.First()
@@ -82,18 +82,18 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 		at := b.until[gpu]
 		n := alike.Count()
 		for _, s := range b.busy(gpu) {
-			if s.From > at && s.From-int64(takes) >= at {
-				changes = append(changes, change{at: at, by: n}, change{at: s.From - int64(takes) + 1, by: -n})
+			if s.From > at && s.From-int64(duration) >= at {
+				changes = append(changes, change{at: at, delta: n}, change{at: s.From - int64(duration) + 1, delta: -n})
 			}
 			at = max(at, s.Until)
 		}
-		changes = append(changes, change{at: at, by: n})
+		changes = append(changes, change{at: at, delta: n})
 	}
-	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.by, b.by)) })
+	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.delta, b.delta)) })
 	var out []Span
 	gpus := 0
 	for i, c := range changes {
-		gpus += c.by
+		gpus += c.delta
 		if i+1 < len(changes) && changes[i+1].at == c.at {
 			continue // only the net count at each time matters
 		}
@@ -127,7 +127,7 @@ func (b *Timeline) alike(gpu int) cluster.Mask {
 
 // busy returns a GPU's reservations and maintenance windows, sorted by start. The result is valid until the next call.
 func (b *Timeline) busy(gpu int) []Span {
-	out := append(b.scratch[:0], b.closed...)
+	out := append(b.scratch[:0], b.windows...)
 	for _, s := range b.bookings {
 		if s.gpus.Has(1 << gpu) {
 			out = append(out, Span{s.by.From, s.by.Until})
@@ -139,12 +139,12 @@ func (b *Timeline) busy(gpu int) []Span {
 }
 
 // freeSince reports whether a GPU is free for a duration from a time on, and since when.
-func (b *Timeline) freeSince(gpu int, at int64, takes time.Duration) (since int64, free bool) {
+func (b *Timeline) freeSince(gpu int, at int64, duration time.Duration) (since int64, free bool) {
 	since = b.until[gpu]
 	for _, s := range b.busy(gpu) {
 		if s.Until <= at {
 			since = max(since, s.Until)
-		} else if s.From < After(at, takes) {
+		} else if s.From < After(at, duration) {
 			return 0, false
 		}
 	}
@@ -153,11 +153,11 @@ func (b *Timeline) freeSince(gpu int, at int64, takes time.Duration) (since int6
 
 // nextFree returns a lower bound, at or after at, on when the GPUs are free for a duration. It returns at itself if
 // they are free then.
-func (b *Timeline) next(gpus cluster.Mask, at int64, takes time.Duration) int64 {
+func (b *Timeline) nextFree(gpus cluster.Mask, at int64, duration time.Duration) int64 {
 	for m := gpus; m != 0; m &= m - 1 {
 		at = max(at, b.until[m.First()])
 		for _, s := range b.busy(m.First()) {
-			if s.From < After(at, takes) && at < s.Until {
+			if s.From < After(at, duration) && at < s.Until {
 				at = s.Until
 			}
 		}

@@ -14,14 +14,14 @@ import (
 type Span struct{ From, Until int64 }
 
 // SetWindows replaces a node's upcoming maintenance windows, which are ordered by start.
-func (cal *Calendar) SetWindows(b *Timeline, closed []Span) {
-	b.closed = closed
-	at := slices.Index(cal.closing, b)
+func (cal *Calendar) SetWindows(b *Timeline, windows []Span) {
+	b.windows = windows
+	at := slices.Index(cal.withWindows, b)
 	switch {
-	case at < 0 && len(b.closed) > 0:
-		cal.closing = append(cal.closing, b)
-	case at >= 0 && len(b.closed) == 0:
-		cal.closing = slices.Delete(cal.closing, at, at+1)
+	case at < 0 && len(b.windows) > 0:
+		cal.withWindows = append(cal.withWindows, b)
+	case at >= 0 && len(b.windows) == 0:
+		cal.withWindows = slices.Delete(cal.withWindows, at, at+1)
 	}
 }
 
@@ -31,11 +31,11 @@ func HitsWindow(p []Hold, end int64) bool {
 }
 
 // HitsWindow reports whether the node has a maintenance window that begins before end.
-func (b *Timeline) HitsWindow(end int64) bool { return len(b.closed) > 0 && b.closed[0].From < end }
+func (b *Timeline) HitsWindow(end int64) bool { return len(b.windows) > 0 && b.windows[0].From < end }
 
 // FenceWindows allocates, within a trial, the free GPUs of nodes that have a maintenance window before end.
 func (cal *Calendar) FenceWindows(end int64) {
-	for _, b := range cal.closing {
+	for _, b := range cal.withWindows {
 		if free := b.Node.Free(); free != 0 && b.HitsWindow(end) {
 			cal.cluster.Take(b.Node, free, gang.Need{})
 		}
@@ -46,7 +46,7 @@ func (cal *Calendar) FenceWindows(end int64) {
 type change struct {
 	at    int64
 	group int
-	by    int
+	delta int
 }
 
 // whenOpen is whenFree for nodes whose availability may be interrupted by maintenance
@@ -62,7 +62,7 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 		if z.Segment > 0 && i > 0 && !placement.SameLeaf(o.Timeline.Node, open[i-1].Timeline.Node) {
 			group++
 		}
-		changes = o.Timeline.changes(changes, group, z.PerNode, max(o.at, cal.now.UnixNano()), z.lasts)
+		changes = o.Timeline.changes(changes, group, z.PerNode, max(o.at, cal.now.UnixNano()), z.duration)
 	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.at, b.at) })
 	counts := make([]int, group+1)
@@ -70,7 +70,7 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 	members := 0
 	for i, c := range changes {
 		members -= counts[c.group] / segment * segment
-		counts[c.group] += c.by
+		counts[c.group] += c.delta
 		members += counts[c.group] / segment * segment
 		if members >= z.Members && c.at <= by && (i+1 == len(changes) || changes[i+1].at > c.at) {
 			return c.at
@@ -81,11 +81,11 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 
 // changes appends the times at which a node starts and stops being able to start a member of k GPUs and the given
 // duration. The node is free no earlier than from.
-func (b *Timeline) changes(out []change, group, k int, from int64, takes time.Duration) []change {
-	if !b.overlaid && len(b.closed) == 0 {
+func (b *Timeline) changes(out []change, group, k int, from int64, duration time.Duration) []change {
+	if !b.overlaid && len(b.windows) == 0 {
 		return append(out, change{from, group, 1})
 	}
-	for _, s := range b.slots(k, takes) {
+	for _, s := range b.slots(k, duration) {
 		if s.Until < from {
 			continue
 		}

@@ -26,7 +26,7 @@ func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size,
 	for o := range cal.options(t, sizes) {
 		by := Never - 1
 		if best != nil {
-			by = deadline(best.Start, best.Until, o.lasts)
+			by = deadline(best.Start, best.Until, o.duration)
 		}
 		if by < cal.now.UnixNano() {
 			continue
@@ -36,7 +36,7 @@ func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size,
 			continue
 		}
 		start := latest(lanes).at
-		r := &Reservation{From: start, Start: start, Until: After(start, o.lasts), Holds: make([]Hold, len(lanes))}
+		r := &Reservation{From: start, Start: start, Until: After(start, o.duration), Holds: make([]Hold, len(lanes))}
 		for i, l := range lanes {
 			r.Holds[i] = l.Hold
 		}
@@ -146,7 +146,7 @@ func (cal *Calendar) firstLane(index int, pool cluster.Lanes, o *option) availab
 		for m := gpus; m != 0; m &= m - 1 {
 			at = max(at, b.expected(m.First()))
 		}
-		if at < best.at && !b.HitsWindow(After(at, o.lasts)) {
+		if at < best.at && !b.HitsWindow(After(at, o.duration)) {
 			best = availability{Hold{b, gpus}, at}
 		}
 	}

@@ -48,14 +48,14 @@ func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, erro
 		return r, err
 	}
 	if !g.Accepted && (r.PerNode == 0 || !f.Placer.EverFits(r)) {
-		return r, f.neverFits(s, r)
+		return r, f.neverFitsError(s, r)
 	}
 	return r, nil
 }
 
 // neverFitsError returns the error for a request that the idle, healthy cluster could not run. It reports the first
 // reason that applies, from the GPU model up to the topology.
-func (f Feasibility) neverFits(s *gang.Spec, r placement.Request) error {
+func (f Feasibility) neverFitsError(s *gang.Spec, r placement.Request) error {
 	models := f.Cluster.Models()
 	if len(models) == 0 {
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but no node has reported a GPU yet", s.GPUs)
@@ -70,7 +70,7 @@ func (f Feasibility) neverFits(s *gang.Spec, r placement.Request) error {
 			return gang.Unschedulable.Refuse("checkpoint", "the gang fits only with spot nodes, which require a checkpoint block")
 		}
 	}
-	have := f.survey(r)
+	have := f.inventory(r)
 	switch {
 	case have.memoryMiB < r.MemoryMiB && r.GPU != "":
 		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.MemoryMiB), r.GPU, memory(have.memoryMiB))
@@ -78,26 +78,26 @@ func (f Feasibility) neverFits(s *gang.Spec, r placement.Request) error {
 		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.MemoryMiB), memory(have.memoryMiB), have.memoryModel)
 	case s.Sharing() > 1 && have.widest < r.PerNode:
 		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %d GPUs, but the largest node has %d", s.Sharing(), r.PerNode, have.widest)
-	case s.Sharing() > 1 && !f.roomFor(r):
+	case s.Sharing() > 1 && !f.hasResources(r):
 		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %s, but no node has that much allocatable", s.Sharing(), needText(r.Need))
-	case !f.roomFor(r):
+	case !f.hasResources(r):
 		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.Need))
 	case have.gpus < s.GPUs:
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has %d%s%s on %s",
 			s.GPUs, have.gpus, ofModel(r.GPU), withMemory(r.MemoryMiB), nodes(have.nodes))
-	case have.ofOne < s.GPUs:
+	case have.mostOfOneModel < s.GPUs:
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has at most %d of one model (%s): a gang cannot mix GPU models",
-			s.GPUs, have.ofOne, have.oneModel)
+			s.GPUs, have.mostOfOneModel, have.oneModel)
 	case have.widest < r.PerNode:
 		return gang.Unschedulable.Refuse("gpus_per_node", "%d requested, but the largest node has %d GPUs%s%s",
 			r.PerNode, have.widest, ofModel(r.GPU), withMemory(r.MemoryMiB))
 	}
-	return f.noPlaces(s, r, have.widest)
+	return f.layoutError(s, r, have.widest)
 }
 
 // hasResources reports whether some node with enough GPUs for a member also has the CPU and memory. It is also true
 // if no node has enough GPUs.
-func (f Feasibility) roomFor(r placement.Request) bool {
+func (f Feasibility) hasResources(r placement.Request) bool {
 	some := false
 	for _, n := range f.Cluster.Nodes() {
 		if !gang.GPUMatches(r.GPU, n.Model) || n.All().Count() < max(1, r.PerNode) {
@@ -127,17 +127,17 @@ func needText(n gang.Need) string {
 }
 
 // inventory totals the cluster's GPUs for a request, regardless of where they are.
-type survey struct {
-	memoryMiB   int // the largest GPU memory, regardless of the requested memory
-	memoryModel string
-	gpus, nodes int // those with enough GPU memory
-	ofOne       int // the most such GPUs of one model
-	oneModel    string
-	widest      int // the most such GPUs on one node
+type inventory struct {
+	memoryMiB      int // the largest GPU memory, regardless of the requested memory
+	memoryModel    string
+	gpus, nodes    int // those with enough GPU memory
+	mostOfOneModel int // the most such GPUs of one model
+	oneModel       string
+	widest         int // the most such GPUs on one node
 }
 
-func (f Feasibility) survey(r placement.Request) survey {
-	var out survey
+func (f Feasibility) inventory(r placement.Request) inventory {
+	var out inventory
 	for _, model := range f.Placer.ModelsFor(r) {
 		gpus := 0
 		for _, n := range f.Cluster.Nodes() {
@@ -155,8 +155,8 @@ func (f Feasibility) survey(r placement.Request) survey {
 			}
 		}
 		out.gpus += gpus
-		if gpus > out.ofOne {
-			out.ofOne = gpus
+		if gpus > out.mostOfOneModel {
+			out.mostOfOneModel = gpus
 			out.oneModel = model
 		}
 	}
@@ -164,11 +164,11 @@ func (f Feasibility) survey(r placement.Request) survey {
 }
 
 // layoutError returns the error for a request that has enough GPUs in total, but not in the required layout.
-func (f Feasibility) noPlaces(s *gang.Spec, r placement.Request, widest int) error {
-	most := 0
+func (f Feasibility) layoutError(s *gang.Spec, r placement.Request, widest int) error {
+	maxNodes := 0
 	for _, m := range f.Placer.ModelsFor(r) {
 		f.Placer.Descend(f.Cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
-			most = max(most, len(f.Placer.Eligible(d, r, m, cluster.Total)))
+			maxNodes = max(maxNodes, len(f.Placer.Eligible(d, r, m, cluster.Total)))
 		})
 	}
 	needs := fmt.Sprintf("%d as %d x %d need", s.GPUs, r.Members, r.PerNode)
@@ -176,41 +176,41 @@ func (f Feasibility) noPlaces(s *gang.Spec, r placement.Request, widest int) err
 		needs = fmt.Sprintf("%d divide only into members of %s GPUs on nodes of %d; gpus_per_node = %d was chosen, which needs",
 			s.GPUs, alternatives(divisors(s.GPUs, widest)), widest, r.PerNode)
 	}
-	there := fmt.Sprintf("there are %d", most)
-	if most == 1 {
-		there = "there is 1"
+	available := fmt.Sprintf("there are %d", maxNodes)
+	if maxNodes == 1 {
+		available = "there is 1"
 	}
 	if r.Require >= 0 {
-		there = fmt.Sprintf("no %s has more than %d", f.Cluster.Levels()[r.Require], most)
+		available = fmt.Sprintf("no %s has more than %d", f.Cluster.Levels()[r.Require], maxNodes)
 	}
 	return gang.Unschedulable.Refuse("gpus", "%s %s with %d GPUs each%s%s%s, and %s%s",
-		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), f.bounds(r), there, f.wouldFit(s, r, most))
+		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), f.describeConstraints(r), available, f.suggestFixes(s, r, maxNodes))
 }
 
 // suggestFixes lists the changes to a single attribute that would let the gang run, as the end of a message.
-func (f Feasibility) wouldFit(s *gang.Spec, r placement.Request, most int) string {
+func (f Feasibility) suggestFixes(s *gang.Spec, r placement.Request, maxNodes int) string {
 	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 { // fewer, larger allocations would skip shards
 		return "; allocations share a node only if its GPUs, CPU and memory suffice, and not with distinct_hosts or a static port"
 	}
-	var ways []string
+	var fixes []string
 	for _, k := range slices.Backward(divisors(s.GPUs, cluster.MaxGPUsPerNode)) {
 		other := *s
 		other.GPUsPerNode = k
 		if k != r.PerNode && f.wouldRun(other) {
-			ways = append(ways, fmt.Sprintf("gpus_per_node = %d", k))
+			fixes = append(fixes, fmt.Sprintf("gpus_per_node = %d", k))
 			break
 		}
 	}
-	if way := f.widen(r, f.Placer.EverFits); way != "" && r.GPUs() == s.GPUs {
-		ways = append(ways, way)
+	if way := f.suggestWiderLevel(r, f.Placer.EverFits); way != "" && r.GPUs() == s.GPUs {
+		fixes = append(fixes, way)
 	}
-	if counts := f.countsNear(s, r, most); len(counts) > 0 {
-		ways = append(ways, "gpus = "+alternatives(counts))
+	if counts := f.countsNear(s, r, maxNodes); len(counts) > 0 {
+		fixes = append(fixes, "gpus = "+alternatives(counts))
 	}
-	if len(ways) == 0 {
+	if len(fixes) == 0 {
 		return ""
 	}
-	return "; it would fit with " + strings.Join(ways, ", or with ")
+	return "; it would fit with " + strings.Join(fixes, ", or with ")
 }
 
 // maxCountsTried limits the search for a GPU count that would fit, in each direction from the requested count.
@@ -218,7 +218,7 @@ const maxCountsTried = 8
 
 // countsNear finds the next smaller and the next larger number of GPUs that
 // would fit.
-func (f Feasibility) countsNear(s *gang.Spec, r placement.Request, most int) []int {
+func (f Feasibility) countsNear(s *gang.Spec, r placement.Request, maxNodes int) []int {
 	try := func(n int) bool {
 		other := *s
 		other.GPUs = n
@@ -230,7 +230,7 @@ func (f Feasibility) countsNear(s *gang.Spec, r placement.Request, most int) []i
 			out = append(out, s.GPUs-by)
 		}
 	}
-	if whole := most * r.PerNode; len(out) == 0 && whole < s.GPUs && try(whole) {
+	if whole := maxNodes * r.PerNode; len(out) == 0 && whole < s.GPUs && try(whole) {
 		out = append(out, whole)
 	}
 	for by := 1; by <= maxCountsTried; by++ {
@@ -248,9 +248,9 @@ func (f Feasibility) wouldRun(s gang.Spec) bool {
 }
 
 // divisors returns the divisors of n up to limit, in ascending order.
-func divisors(n, most int) []int {
+func divisors(n, maxNodes int) []int {
 	var out []int
-	for k := 1; k <= min(n, most); k++ {
+	for k := 1; k <= min(n, maxNodes); k++ {
 		if n%k == 0 {
 			out = append(out, k)
 		}

@@ -68,7 +68,7 @@ func (f Feasibility) unknownLevel(field, name string) error {
 }
 
 // suggestWiderLevel describes the narrowest wider requirement with which a request fits. It returns "" if there is none.
-func (f Feasibility) widen(r placement.Request, fits func(placement.Request) bool) string {
+func (f Feasibility) suggestWiderLevel(r placement.Request, fits func(placement.Request) bool) string {
 	for r.Require >= 0 {
 		r.Require--
 		if !fits(r) {

@@ -40,12 +40,12 @@ func (f Feasibility) Roomless(r placement.Request) string {
 	if others > 0 {
 		more = fmt.Sprintf(" (likewise on %s more)", nodes(others))
 	}
-	left, takes := beside(best, r.Need)
+	left, takes := describeMissing(best, r.Need)
 	return fmt.Sprintf("; %s has %d free GPUs and %s left, but a member needs %s%s", best.Name, best.Free().Count(), left, takes, more)
 }
 
 // describeMissing formats the remaining and the needed amount of the resource that a node lacks for a member.
-func beside(n *cluster.Node, need gang.Need) (left, takes string) {
+func describeMissing(n *cluster.Node, need gang.Need) (left, takes string) {
 	has := n.Left(cluster.Free)
 	cost := n.Cost(need)
 	if n.Capacity.MemoryMiB > 0 && cost.MemoryMiB > has.MemoryMiB {
@@ -67,20 +67,20 @@ func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string 
 		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.Missing, f.Cluster.Levels())
 	}
 	if r.Require >= 0 && r.Require == f.Require.Level && !f.Placer.CouldRun(r) {
-		if way := f.widen(r, f.Placer.CouldRun); way != "" {
-			return fmt.Sprintf("needs %s%s, but no %s has enough usable nodes (it would fit with %s)%s", gpusOf(r, ""), f.bounds(r), f.Require.name, way, AwaitsRecovery)
+		if way := f.suggestWiderLevel(r, f.Placer.CouldRun); way != "" {
+			return fmt.Sprintf("needs %s%s, but no %s has enough usable nodes (it would fit with %s)%s", describeGPUs(r, ""), f.describeConstraints(r), f.Require.name, way, AwaitsRecovery)
 		}
 	}
-	have := f.have(s.Model)
+	have := f.describeAvailable(s.Model)
 	switch s.Code {
 	case gang.CodeConstraint:
-		return "needs " + gpusOf(r, "") + f.bounds(r) + "; too few usable nodes qualify"
+		return "needs " + describeGPUs(r, "") + f.describeConstraints(r) + "; too few usable nodes qualify"
 	case gang.CodeTopology, gang.CodeFragmented:
 		each := ""
 		if r.Members > 1 {
 			each = " each"
 		}
-		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, f.bounds(r), f.comesNear(r, s), have)
+		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, f.describeConstraints(r), f.describeBestMatch(r, s), have)
 	case gang.CodeGPUModel:
 		kind := " of one model"
 		if r.GPU != "" {
@@ -93,18 +93,18 @@ func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string 
 		default:
 			have = fmt.Sprintf("the free GPUs have too little memory or are of different models (%s)", have)
 		}
-		return "needs " + gpusOf(r, kind+withMemory(r.MemoryMiB)) + f.bounds(r) + "; " + have
+		return "needs " + describeGPUs(r, kind+withMemory(r.MemoryMiB)) + f.describeConstraints(r) + "; " + have
 	}
 	bare := r
 	bare.Need = gang.Need{} // DescribeResourceShortage covers CPU and memory
 	if !f.Placer.CouldRun(bare) {
 		have += AwaitsRecovery
 	}
-	return "needs " + gpusOf(r, "") + f.bounds(r) + "; " + have
+	return "needs " + describeGPUs(r, "") + f.describeConstraints(r) + "; " + have
 }
 
 // describeAvailable describes the free and usable GPUs of a model in the whole cluster.
-func (f Feasibility) have(model string) string {
+func (f Feasibility) describeAvailable(model string) string {
 	root := f.Cluster.Root()
 	free := root.GPUs(cluster.Free, model)
 	usable := root.GPUs(cluster.Usable, model)
@@ -116,7 +116,7 @@ func (f Feasibility) have(model string) string {
 }
 
 // describeConstraints describes where a request's members may run, as the end of a phrase.
-func (f Feasibility) bounds(r placement.Request) string {
+func (f Feasibility) describeConstraints(r placement.Request) string {
 	text := ""
 	if r.Require >= 0 {
 		text = " in one " + f.Cluster.Levels()[r.Require]
@@ -134,11 +134,11 @@ func (f Feasibility) bounds(r placement.Request) string {
 	if r.NoSpot && f.Cluster.Spots() > 0 {
 		text += " outside spot nodes, which require a checkpoint block"
 	}
-	return text + f.restriction(r.Within)
+	return text + f.describeSets(r.Within)
 }
 
 // describeBestMatch describes how close the best domain is to fitting the request.
-func (f Feasibility) comesNear(r placement.Request, s placement.Shortage) string {
+func (f Feasibility) describeBestMatch(r placement.Request, s placement.Shortage) string {
 	switch {
 	case s.Nodes <= 0:
 		return "no node qualifies"
@@ -151,7 +151,7 @@ func (f Feasibility) comesNear(r placement.Request, s placement.Shortage) string
 }
 
 // describeGPUs describes a request's GPUs and their division among nodes. kind is a qualifier such as " of model H100".
-func gpusOf(r placement.Request, kind string) string {
+func describeGPUs(r placement.Request, kind string) string {
 	gpus := fmt.Sprintf("%d GPUs%s", r.Members*max(r.PerNode, 1), kind)
 	if r.Members*r.PerNode == 1 {
 		gpus = "1 GPU" + kind
@@ -205,7 +205,7 @@ func path(d *cluster.Domain) string {
 }
 
 // describeSets describes the sets that exclude nodes, as the end of a phrase.
-func (f Feasibility) restriction(within cluster.Subsets) string {
+func (f Feasibility) describeSets(within cluster.Subsets) string {
 	var parts []string
 	for _, s := range within {
 		if s.Excludes() == 0 {

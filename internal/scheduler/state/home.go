@@ -30,12 +30,12 @@ func (w *Pending) Download(holds []reservation.Hold) time.Duration {
 		return full // at another size, members read other files
 	}
 	home := slices.Sorted(slices.Values(w.Home))
-	away := 0
+	downloading := 0
 	for _, h := range holds {
 		_, atHome := slices.BinarySearch(home, h.Timeline.Node.ID)
-		away += btoi(!atHome)
+		downloading += btoi(!atHome)
 	}
-	return full / time.Duration(len(holds)) * time.Duration(away)
+	return full / time.Duration(len(holds)) * time.Duration(downloading)
 }
 
 // InHomeOrder reorders the nodes of a placement, so that members return to their previous nodes. Unless all members

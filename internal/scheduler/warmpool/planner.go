@@ -101,10 +101,10 @@ func (p *Planner) Observe(now time.Time, s *Sample, load func(key string) time.D
 		}
 	}
 	for pool, old := range p.demand {
-		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(gang.LoadKeyOfLaneKey(pool.Model)).Seconds()))
+		decay := math.Exp(-elapsed.Seconds() / (memoryLoads * load(gang.LoadKeyOfLaneKey(pool.Model)).Seconds()))
 		d := Demand{pool, make([]float64, len(s.tiers)), old.SurplusFor + elapsed*time.Duration(min(1, len(old.Lanes)))}
 		for rank := range d.Lanes {
-			d.Lanes[rank] = kept*atRank(old.Lanes, rank) + (1-kept)*atRank(entitled[pool], rank)
+			d.Lanes[rank] = decay*atRank(old.Lanes, rank) + (1-decay)*atRank(entitled[pool], rank)
 		}
 		p.demand[pool] = d
 		if atRank(d.Lanes, math.MaxInt) < negligible {

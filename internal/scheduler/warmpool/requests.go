@@ -15,7 +15,7 @@ const (
 	// requestHalfLife is the half-life of a start's weight in a pool's recent demand.
 	requestHalfLife = 10 * time.Minute
 	// minWeight is the weight below which a pool no longer counts as recently requested.
-	forgotten = 0.1
+	minWeight = 0.1
 	// MaxRequests bounds the pools whose recent demand is tracked.
 	MaxRequests = 512
 )
@@ -94,7 +94,7 @@ func (t *Requests) put(r *Request) {
 func (t *Requests) Expire(now time.Time) {
 	for pool, r := range t.byPool {
 		r.Queued = 0
-		if r.started(now) < forgotten {
+		if r.started(now) < minWeight {
 			delete(t.byPool, pool)
 		}
 	}

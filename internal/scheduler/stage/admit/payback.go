@@ -36,14 +36,14 @@ func addPeak(t *state.Tier, p state.Peak) {
 // needed those GPUs twice within the payback time, most recently less than the payback time ago. The result may be
 // zero or in the past.
 func ContestedUntil(e *state.Engine, t *state.Tier, gpus int, payback time.Duration) time.Time {
-	room := e.Capacity() - t.Running - gpus
+	available := e.Capacity() - t.Running - gpus
 	payback = min(payback, MaxPayback)
 	var last time.Time
 	for _, p := range slices.Backward(t.Peaks) {
 		switch {
 		case cmp.Or(last, e.Now).Sub(p.At) >= payback:
 			return time.Time{}
-		case p.GPUs <= room:
+		case p.GPUs <= available:
 		case last.IsZero():
 			last = p.At
 		default:

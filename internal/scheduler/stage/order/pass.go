@@ -66,9 +66,9 @@ func (p *Pass) Acted() {
 }
 
 // Commit adds a plan and reserves its GPUs. w is the plan's owner, or nil if the owner is running.
-func (p *Pass) Commit(made *state.Plan, w *state.Pending) {
-	p.Engine.Plans.Add(made)
-	p.Engine.Calendar.Add(made.Reservation(w))
+func (p *Pass) Commit(plan *state.Plan, w *state.Pending) {
+	p.Engine.Plans.Add(plan)
+	p.Engine.Calendar.Add(plan.Reservation(w))
 	p.Engine.Cache.Invalidate(state.UntilReservation)
 	p.Acted()
 }

@@ -16,7 +16,7 @@ func (c *Chooser) Adjust(f *placement.Result) *placement.Result {
 	if c.Gang.Spec.Warmup {
 		return f
 	}
-	return c.avoidDisfavored(c.nearHome(c.leaveWanted(f)))
+	return c.avoidDisfavored(c.nearHome(c.avoidContendedModel(f)))
 }
 
 // avoidDisfavored moves a placement off as many disfavored nodes as the free GPUs allow, worst first. It gives up
@@ -49,7 +49,7 @@ func (c *Chooser) avoidDisfavored(f *placement.Result) *placement.Result {
 }
 
 // avoidContendedModel moves a start to another GPU model if pending gangs need the first model and cannot use the other.
-func (c *Chooser) leaveWanted(f *placement.Result) *placement.Result {
+func (c *Chooser) avoidContendedModel(f *placement.Result) *placement.Result {
 	e := c.Engine
 	if len(e.Cluster.Models()) < 2 || e.Config.Policy.Arrival {
 		return f

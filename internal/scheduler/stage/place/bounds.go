@@ -41,7 +41,7 @@ func FreeGPUs(e *state.Engine, claim *LaneClaim, z *placement.Size) (own, others
 		if l := &lanes[0]; l.value.pool == claim.shape.Pool(z) {
 			own = own + z.PerNode
 			others = others - z.PerNode
-		} else if claim.needs(l, true, z.PerNode) > claim.access {
+		} else if claim.requiredAccess(l, true, z.PerNode) > claim.access {
 			others -= l.value.pool.Width
 		}
 	}

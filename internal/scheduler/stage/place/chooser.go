@@ -63,7 +63,7 @@ func Choices(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 }
 
 // maxLeadLoads is the number of load times for which a gang must lead its tier before it may evict any lane.
-const patience = 10
+const maxLeadLoads = 10
 
 // access returns the lanes that a gang may evict.
 func (c *Chooser) access(w *state.Pending) access {
@@ -74,14 +74,14 @@ func (c *Chooser) access(w *state.Pending) access {
 		return allLanes
 	case !c.Front:
 		return spareLanes
-	case w.Leading >= patience*w.Shape.Load:
+	case w.Leading >= maxLeadLoads*w.Shape.Load:
 		return allLanes
 	}
 	return unheldLanes
 }
 
 // WarmWaitDeadline returns when an organization's leader stops waiting for warm lanes, whose release time is only an estimate.
-func InsistsAt(w *state.Pending) time.Time { return w.OrgLeaderSince.Add(patience * w.Shape.Load) }
+func InsistsAt(w *state.Pending) time.Time { return w.OrgLeaderSince.Add(maxLeadLoads * w.Shape.Load) }
 
 // EachSize calls offer for each size, restricted to a source of lanes, that might beat the best option. It does
 // nothing unless enabled is set.

@@ -174,18 +174,18 @@ func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
 		return false
 	}
 	if t.wakes {
-		return at-l.Loaded < int64(minTenure*t.restart) && c.leading < patience*t.setup
+		return at-l.Loaded < int64(minTenure*t.restart) && c.leading < maxLeadLoads*t.setup
 	}
 	return c.engine.Now.UnixNano()-l.Loaded < int64(minTenure*v.load)
 }
 
 // requiredAccess returns the access that a member with width GPUs needs to evict a lane.
-func (c *LaneClaim) needs(l *lane, idle bool, width int) access {
-	return c.needsAt(l, idle, c.takeover(l, width), c.engine.Now.UnixNano())
+func (c *LaneClaim) requiredAccess(l *lane, idle bool, width int) access {
+	return c.requiredAccessAt(l, idle, c.takeover(l, width), c.engine.Now.UnixNano())
 }
 
 // requiredAccessAt is requiredAccess for a start at a later time.
-func (c *LaneClaim) needsAt(l *lane, idle bool, t takeover, at int64) access {
+func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) access {
 	// A lane with parked models serves several models. One model's surplus does not justify evicting the lane for a load.
 	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
 	switch now, v := c.engine.Now.UnixNano(), l.value; {
@@ -216,11 +216,11 @@ func (c *LaneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle b
 	}
 }
 
-func (c *LaneClaim) evicts(holds []reservation.Hold) (any bool) {
+func (c *LaneClaim) evicts(holds []reservation.Hold) (found bool) {
 	if c.engine.Models.KeepsWarm() {
-		c.evicted(holds, func(*lane, bool, takeover) { any = true })
+		c.evicted(holds, func(*lane, bool, takeover) { found = true })
 	}
-	return any
+	return found
 }
 
 // Allows reports whether the gang may evict the lanes that it would reserve.
@@ -229,7 +229,7 @@ func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
 	count := make(map[string]int)
 	c.evicted(r.Holds, func(l *lane, idle bool, t takeover) {
 		count[l.Model]++
-		allowed = allowed && (c.access == allLanes || c.needsAt(l, idle, t, r.Start) <= c.access && count[l.Model] <= l.value.aboveMinimum)
+		allowed = allowed && (c.access == allLanes || c.requiredAccessAt(l, idle, t, r.Start) <= c.access && count[l.Model] <= l.value.aboveMinimum)
 	})
 	return allowed
 }
@@ -240,7 +240,7 @@ func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float6
 	switch v, ram := l.value, c.ramCost(l, t); {
 	case c.shape.Uses(v.pool): // an elastic gang changes the width of its own lanes
 		return ram + v.Need*c.shape.Load.Seconds()*float64(width)/float64(v.pool.Width)
-	case c.needsAt(l, idle, t, c.engine.Now.UnixNano()) == spareLanes:
+	case c.requiredAccessAt(l, idle, t, c.engine.Now.UnixNano()) == spareLanes:
 		return ram
 	default:
 		return ram + v.Need*(t.setup+t.restart).Seconds()
@@ -275,7 +275,7 @@ func (c *LaneClaim) leastEvictionCost(z *placement.Size) float64 {
 
 // forbids reports whether the gang may neither use nor evict an idle lane at a size.
 func (c *LaneClaim) forbids(l *lane, z *placement.Size) bool {
-	return c.needs(l, true, z.PerNode) > c.access && l.value.pool != c.shape.Pool(z)
+	return c.requiredAccess(l, true, z.PerNode) > c.access && l.value.pool != c.shape.Pool(z)
 }
 
 // HideForbidden hides, within a cluster trial, the idle lanes that the gang may not take. It must be the trial's first change.
@@ -300,7 +300,7 @@ type rankedLane struct {
 
 func (c *LaneClaim) rank(l *lane, width int) rankedLane {
 	t := c.takeover(l, width)
-	return rankedLane{l, c.needs(l, true, width), t.setup, l.value.Need*float64(t.restart) + c.ramCost(l, t)*float64(time.Second)}
+	return rankedLane{l, c.requiredAccess(l, true, width), t.setup, l.value.Need*float64(t.restart) + c.ramCost(l, t)*float64(time.Second)}
 }
 
 // compare orders idle lanes from the least valuable.

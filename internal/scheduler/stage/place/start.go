@@ -74,9 +74,9 @@ func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *plac
 }
 
 // asGood reports whether a placement is no wider than another, and ends no later.
-func (c *Chooser) asGood(f, than *placement.Result) bool {
+func (c *Chooser) asGood(f, other *placement.Result) bool {
 	placer := c.Engine.Placer
-	return f.End <= than.End && placer.LevelOf(f.Members) >= placer.LevelOf(than.Members)
+	return f.End <= other.End && placer.LevelOf(f.Members) >= placer.LevelOf(other.Members)
 }
 
 // fit places the gang on free GPUs where it delays no reservation and overlaps no maintenance window. It returns nil

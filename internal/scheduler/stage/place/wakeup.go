@@ -12,9 +12,9 @@ import (
 // AddLanes adds to w the times at which a tier's blocked gangs may evict more lanes.
 func AddLanes(w *state.Wakeup, e *state.Engine, t *state.Tier) {
 	if s := t.Leader.Shape; s.LoadMatters {
-		w.Add(e.Now.Add(patience*s.Load - t.Leader.Leading))
+		w.Add(e.Now.Add(maxLeadLoads*s.Load - t.Leader.Leading))
 		if s.AnyParked(e.Cluster) {
-			w.Add(e.Now.Add(patience*s.Wake - t.Leader.Leading))
+			w.Add(e.Now.Add(maxLeadLoads*s.Wake - t.Leader.Leading))
 		}
 	}
 	if e.Cluster.GPUs(cluster.Free) == 0 {

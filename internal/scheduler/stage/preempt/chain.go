@@ -14,7 +14,7 @@ import (
 const briefRun = contract.DefaultEstimate
 
 // causesCascade reports whether a victim would itself preempt another gang, because the preemptor runs too long to wait for.
-func setsOffChain(c *protect.Claim, v *protect.Victim) bool {
+func causesCascade(c *protect.Claim, v *protect.Victim) bool {
 	if c.Gang.Shortest <= briefRun || v.Ground >= protect.ByLoan {
 		return false
 	}

@@ -18,14 +18,14 @@ type horizon struct {
 }
 
 // emptyHorizon is the horizon of a class whose gangs can neither start nor preempt.
-var nothing = &horizon{longest: -1}
+var emptyHorizon = &horizon{longest: -1}
 
 var horizonMemo = state.NewMemoMap[*state.Class, *horizon](state.UntilReservation)
 
 func horizonOf(e *state.Engine, class *state.Class) *horizon {
 	s := class.Shape
 	if s.Unresolved() || !e.Shapes.HasNodes(s.Sizes) && !anyVictims(e, class) {
-		return nothing
+		return emptyHorizon
 	}
 	return horizonMemo.Get(e, class, func() *horizon {
 		claim := place.BackfillClaim(e, class.Tier, s)

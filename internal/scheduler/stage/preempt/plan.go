@@ -21,38 +21,38 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 	e := p.Engine
 	grace := protect.Grace(w.Tier)
 	end := e.TimeAt(o.Target.End)
-	rights := protect.Claim{Engine: e, Gang: w, GPUs: o.Target.Size.GPUs()}
-	made := &state.Plan{Owner: w.ID, Phase: ph, Loan: reserve.LoanFor(p, w, o.Target), Target: o.Target, Holds: o.Holds, Made: e.Now, Tenant: w.Tenant, More: o.Target.Size.GPUs()}
+	claim := protect.Claim{Engine: e, Gang: w, GPUs: o.Target.Size.GPUs()}
+	plan := &state.Plan{Owner: w.ID, Phase: ph, Loan: reserve.LoanFor(p, w, o.Target), Target: o.Target, Holds: o.Holds, Made: e.Now, Tenant: w.Tenant, More: o.Target.Size.GPUs()}
 	for _, v := range o.Victims {
-		made.Victims = append(made.Victims, v.Run)
+		plan.Victims = append(plan.Victims, v.Run)
 		grace = max(grace, v.Grace)
 		v.Displaced = displace(e, v, end)
-		if !takesTurn(&rights, v, o.Victims) {
+		if !takesTurn(&claim, v, o.Victims) {
 			continue
 		}
 		if v.Tier == w.Tier {
 			v.Displaced.Lent = v.Place
 		}
-		if made.Loan.Lender == "" && (v.Tier != w.Tier || !protect.Yields(&e.Config, w)) { // fair share ends the turn of a gang that saves
-			made.Loan = reserve.TurnFrom(v.ID, end)
+		if plan.Loan.Lender == "" && (v.Tier != w.Tier || !protect.Yields(&e.Config, w)) { // fair share ends the turn of a gang that saves
+			plan.Loan = reserve.TurnFrom(v.ID, end)
 		}
 	}
-	made.By = e.Now.Add(grace)
+	plan.By = e.Now.Add(grace)
 	o.Target.End = reservation.After(o.Target.End, grace)
-	w.SetPlan(made)
-	p.Commit(made, w)
+	w.SetPlan(plan)
+	p.Commit(plan, w)
 	e.Plans.NotePreemption(e.Now)
 	for _, v := range o.Victims {
-		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: made.By}
+		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: plan.By}
 		if v.Next != nil {
 			s.Cause = contract.Resized
 			s.To = v.Next.Size.GPUs()
 			if v.Ground == protect.ByMove {
 				s.Cause = contract.Moved
 			}
-			resize.HoldFor(p, v.Run, v.Next, made.By)
+			resize.HoldFor(p, v.Run, v.Next, plan.By)
 		}
-		v.Plan = made
+		v.Plan = plan
 		e.Stop(v.Run, s)
 	}
 	p.Repeat = admit.HoldQuotas(e) || p.Repeat // the victims can no longer free quota for other gangs

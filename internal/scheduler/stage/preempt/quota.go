@@ -30,7 +30,7 @@ func ChooseAtQuota(c *place.Chooser) *place.Option {
 // freesQuotaIn reports whether the gang could get within its quotas by preemption after waiting for d.
 func freesQuotaIn(c *place.Chooser, d time.Duration) bool {
 	s := newSearch(c, c.Sizes[len(c.Sizes)-1], protect.ByLoan)
-	s.patient = d + contract.MaxWait
+	s.maxDelay = d + contract.MaxWait
 	for a := c.Gang.Tenant; a != nil; a = a.Parent() {
 		if _, missing := s.addOwn(nil, a, admit.QuotaExcess(c.Gang, a, c.Gang.FewestGPUs())); missing > 0 {
 			return false

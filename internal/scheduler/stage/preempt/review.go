@@ -78,9 +78,9 @@ func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place
 				continue
 			}
 			s := newSearch(c, z, upTo)
-			s.rights.Stuck = c.Best != nil && c.Best.Delay > contract.MaxDrain
+			s.claim.Stuck = c.Best != nil && c.Best.Delay > contract.MaxDrain
 			if upTo == protect.ByEnd {
-				s.patient = limit
+				s.maxDelay = limit
 			}
 			if o := s.option(); o != nil && o.Delay < limit {
 				return o

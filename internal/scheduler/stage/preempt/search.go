@@ -26,23 +26,23 @@ const (
 	// The shortlist of victims samples sampledVictims runs in each pool beyond one per member. It keeps the cheapest:
 	// one per member, plus extraVictims.
 	sampledVictims = 24
-	spareVictims   = 3
+	extraVictims   = 3
 )
 
 // victimSearch finds the victims that let one gang start at one size with the least loss.
 type victimSearch struct {
 	*place.Chooser
-	size   placement.Size
-	rights protect.Claim
+	size  placement.Size
+	claim protect.Claim
 	// maxDelay is how long the gang would wait for a victim's protection to end.
-	patient time.Duration
+	maxDelay time.Duration
 	// moving counts the GPUs of the candidates that would move.
 	moving int
 }
 
 func newSearch(c *place.Chooser, z placement.Size, upTo protect.Ground) victimSearch {
 	z.Request = c.Engine.Placer.Relax(z.Request)
-	return victimSearch{Chooser: c, size: z, rights: protect.Claim{
+	return victimSearch{Chooser: c, size: z, claim: protect.Claim{
 		Engine: c.Engine, Gang: c.Gang, GPUs: z.GPUs(), Guaranteed: reclaims(c, z.GPUs()), AtQuota: admit.OverQuota(c.Gang), UpTo: upTo,
 	}}
 }
@@ -50,11 +50,11 @@ func newSearch(c *place.Chooser, z placement.Size, upTo protect.Ground) victimSe
 // OfferPreemption offers a preemption, or a wait if a victim is still protected.
 func OfferPreemption(c *place.Chooser, z placement.Size) {
 	s := newSearch(c, z, protect.AsOwner)
-	if s.rights.AtQuota {
-		s.rights.UpTo = protect.ByLoan
+	if s.claim.AtQuota {
+		s.claim.UpTo = protect.ByLoan
 	}
 	if z.Warm != "" && c.Front && !c.Insists {
-		s.patient = c.Gang.Shape.Load
+		s.maxDelay = c.Gang.Shape.Load
 	}
 	if o := s.option(); o != nil {
 		c.Offer(o)
@@ -76,7 +76,7 @@ func (s *victimSearch) option() *place.Option {
 	for _, v := range o.Victims {
 		protected := max(0, v.From.Sub(e.Now))
 		o.Loss += s.loss(v.Run, v.Wasted)
-		o.Delay = max(o.Delay, protected+v.Takes()*time.Duration(btoi(s.rights.UpTo != protect.ByEnd)))
+		o.Delay = max(o.Delay, protected+v.Takes()*time.Duration(btoi(s.claim.UpTo != protect.ByEnd)))
 		if protected > 0 {
 			o.Action = place.Wait
 		}
@@ -115,10 +115,10 @@ func (s *victimSearch) victim(r *state.Run) protect.Victim {
 	v := protect.Victim{Run: r}
 	starting := r.Starting(&e.Config, e.Now) && e.Now.Before(protect.StartProtectedUntil(r, s.Gang.Tier))
 	if r.Stop == nil && !starting {
-		v.Verdict = s.rights.Judge(r, s.sameLanes(r) || s.parks(r))
+		v.Verdict = s.claim.Judge(r, s.sameLanes(r) || s.parks(r))
 	}
 	switch {
-	case s.rights.UpTo == protect.ByEnd && r.End.After(e.Now) && (v.Ground == protect.NoGround && r.End.Sub(e.Now) <= contract.MaxDrain || v.From.After(r.End)):
+	case s.claim.UpTo == protect.ByEnd && r.End.After(e.Now) && (v.Ground == protect.NoGround && r.End.Sub(e.Now) <= contract.MaxDrain || v.From.After(r.End)):
 		v.Verdict = protect.Verdict{Ground: protect.ByEnd, From: r.End}
 	case v.Ground != protect.NoGround:
 		v.Halt = protect.HaltFor(r, s.Gang.Tier, v.Optional, e.Now, e.Config.Policy)
@@ -134,7 +134,7 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run)
 		return out
 	}
 	protected := max(0, v.From.Sub(s.Engine.Now))
-	if protected > s.patient {
+	if protected > s.maxDelay {
 		return out
 	}
 	delay := protected + max(0, v.Takes()-protect.Grace(w.Tier))
@@ -142,7 +142,7 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run)
 	if by := contract.DeadlineOf(r.Spec); !by.IsZero() && !r.End.After(by) && r.End.Add(v.Wasted+w.Shape.Load+w.Shortest).After(by) {
 		c.Loss += float64(r.Size.GPUs()) * missedDeadlineLoss.Seconds()
 	}
-	if lastResort(&s.rights, &v) || setsOffChain(&s.rights, &v) {
+	if lastResort(&s.claim, &v) || causesCascade(&s.claim, &v) {
 		c.Loss += float64(r.Size.GPUs()) * lastResortLoss.Seconds()
 	}
 	s.moving += r.Size.GPUs() * btoi(v.Ground == protect.ByMove)
@@ -175,8 +175,8 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more bool) {
 	w := s.Gang
 	e := s.Engine
-	general := s.rights.General()
-	horizon := e.Now.UnixNano() + int64(s.patient)
+	general := s.claim.General()
+	horizon := e.Now.UnixNano() + int64(s.maxDelay)
 	add := func(r *state.Run) {
 		if (!general || r.Stop == nil && !protect.ProtectedFrom(r, w.Tier, horizon)) && (!s.size.Parked || r.HasLane(s.size.Lanes())) {
 			out = s.appendCandidate(out, r)
@@ -186,7 +186,7 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	if !general {
 		models := e.UsableModels(w.Shape)
 		for _, r := range e.Runs.ByEnd {
-			if (r.Tier.Priority <= w.Tier.Priority || w.Tier.Outranks(r) || protect.Owes(e, r, w) || s.rights.UpTo == protect.ByEnd) &&
+			if (r.Tier.Priority <= w.Tier.Priority || w.Tier.Outranks(r) || protect.Owes(e, r, w) || s.claim.UpTo == protect.ByEnd) &&
 				slices.Contains(models, r.GPU) && s.Lanes.Reaches(r.Shape.Pool(&r.Size), &s.size) {
 				add(r)
 			}
@@ -215,15 +215,15 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Result) {
 	e := s.Engine
 	z := &s.size
-	if s.rights.AtQuota {
+	if s.claim.AtQuota {
 		f = s.unreservedFit()
 		if f != nil {
 			return nil, f
 		}
 	}
-	few := z.Members + spareVictims
+	few := z.Members + extraVictims
 	domains := func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(z, model) }
-	if s.Gang.Shape.LoadMatters && z.Require < 0 && s.rights.UpTo < protect.ByMove {
+	if s.Gang.Shape.LoadMatters && z.Require < 0 && s.claim.UpTo < protect.ByMove {
 		some, more := s.candidates(sampledVictims + z.Members)
 		if !more && !s.mayFree(some) {
 			return nil, nil
@@ -233,12 +233,12 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Res
 			return chosen, f
 		}
 	}
-	bounded := s.patient == 0 && s.rights.General()
+	bounded := s.maxDelay == 0 && s.claim.General()
 	if bounded && !hasVictims(e, &s.Lanes, z) {
 		return nil, nil
 	}
 	all, _ := s.candidates(math.MaxInt)
-	if !s.mayFree(all) || s.rights.UpTo >= protect.ByMove && !s.withinBudgets(all) {
+	if !s.mayFree(all) || s.claim.UpTo >= protect.ByMove && !s.withinBudgets(all) {
 		return nil, nil
 	}
 	if bounded && z.Require >= 0 {
