@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// agenda is what will happen, by time. At one moment runs come first: what
-// ends as a node is lost has ended before. Then the order is that of the
-// scenario's lines, and last that in which it was noted.
+// timerQueue holds the simulation's future events, by time. At the same instant, the timers of attempts fire first,
+// so a gang that ends just as its node is lost has finished. Other ties are broken by scenario line, and then by
+// insertion order.
 type agenda struct {
 	entries entries
 	noted   int
@@ -16,25 +16,23 @@ type agenda struct {
 
 type entry struct {
 	at    time.Duration
-	line  int // 0 for runs
+	line  int // the scenario line, or 0 for timers of the simulator itself
 	noted int
 	do    func()
-	// of is the attempt whose plan this was part of; nil for the scenario's
-	// lines.
+	// attempt is the attempt that the timer belongs to, or nil. generation is the attempt's generation when the timer was set.
 	of   *attempt
 	plan int
 }
 
-// void reports whether the attempt has another plan now.
+// stale reports whether the attempt's timer has since been replaced or cancelled.
 func (e *entry) void() bool { return e.of != nil && e.of.plan != e.plan }
 
-// note adds something that happens at a time.
+// schedule adds a timer.
 func (a *agenda) note(at time.Duration, line int, do func()) {
 	a.push(entry{at: at, line: line, do: do})
 }
 
-// foresee notes what an attempt comes to, in place of what was noted of it
-// before.
+// scheduleAttempt sets an attempt's timer, replacing its previous one.
 func (a *agenda) foresee(of *attempt, at time.Duration, do func()) {
 	of.plan++
 	a.push(entry{at: at, do: do, of: of, plan: of.plan})
@@ -46,7 +44,7 @@ func (a *agenda) push(e entry) {
 	heap.Push(&a.entries, e)
 }
 
-// next is when something is due.
+// next returns the time of the earliest timer, and false if there is none.
 func (a *agenda) next() (time.Duration, bool) {
 	for len(a.entries) > 0 && a.entries[0].void() {
 		heap.Pop(&a.entries)
@@ -57,7 +55,7 @@ func (a *agenda) next() (time.Duration, bool) {
 	return a.entries[0].at, true
 }
 
-// pop takes out what comes first, if it is due.
+// pop removes the earliest timer and returns its function, if it is due.
 func (a *agenda) pop(now time.Duration) (do func(), due bool) {
 	if at, some := a.next(); !some || at > now {
 		return nil, false
@@ -65,7 +63,7 @@ func (a *agenda) pop(now time.Duration) (do func(), due bool) {
 	return heap.Pop(&a.entries).(entry).do, true
 }
 
-// entries is a heap.
+// timerHeap implements heap.Interface.
 type entries []entry
 
 func (e entries) Len() int      { return len(e) }

@@ -8,9 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// attempt is a run of a gang. Its progress is kept as it was at one moment,
-// with the rate from there on, so that it does not depend on how often anyone
-// looks.
+// attempt is one run of a gang. It stores its progress as of one instant and its rate from then on, so that the
+// result does not depend on how often the progress is updated.
 type attempt struct {
 	job     *job
 	number  int
@@ -18,26 +17,25 @@ type attempt struct {
 	gpus    int
 	began   time.Duration
 	ready   time.Duration // when loading ends
-	// downloaded is when its nodes have its checkpoint.
+	// downloaded is when the attempt's nodes have the checkpoint.
 	downloaded time.Duration
-	// from is the moment of what follows; it may be to come, while weights and
-	// checkpoints are loaded.
+	// from is the instant at which the progress fields below apply. It is in the future while weights and checkpoints
+	// are loading.
 	from time.Duration
-	// ran is the attempt's run time, and done what the gang has done, at the
-	// preferred size and at speed 1.
+	// ran is the attempt's wall-clock run time. done is the gang's progress, as run time at the preferred size and speed 1.
 	ran, done time.Duration
-	// savedRan and saved are what ran and done were at the newest checkpoint.
+	// savedRan and saved are the values of ran and done at the newest checkpoint.
 	savedRan, saved time.Duration
-	// rate is what one second of run adds to done.
+	// rate is the progress that one second of running adds to done.
 	rate float64
-	// stood is the time that it has stood still.
+	// pausedFor is the total time for which the attempt has been paused.
 	stood time.Duration
-	// order is the stop that was ordered; the run stands still while it saves.
+	// order is the stop order, if any. paused is set while the attempt saves.
 	order  *scheduler.Stop
 	stands bool
-	// awaitsUpload is set if it has saved, and ends once that is uploaded.
+	// awaitsUpload is set if the attempt has saved, and ends once the save is uploaded.
 	awaitsUpload bool
-	// plan numbers what the agenda has of the attempt; what is older is void.
+	// generation identifies the attempt's current timer. Incrementing it cancels that timer.
 	plan int
 }
 
@@ -71,8 +69,7 @@ func (w *world) start(j *job, d scheduler.Start) {
 	w.foresee(a)
 }
 
-// preparation is the time until the run begins: members load the weights that
-// are not warm and the checkpoint side by side.
+// preparation returns the time until the first step. Members load their weights and restore the checkpoint in parallel.
 func (j *job) preparation(load, download time.Duration) time.Duration {
 	var restore time.Duration
 	if j.done > 0 && j.Spec.Checkpoint != nil {
@@ -81,8 +78,8 @@ func (j *job) preparation(load, download time.Duration) time.Duration {
 	return max(load, restore)
 }
 
-// coldStart is the time to open a lane and load a model. Lanes without a model are not
-// simulated, and the scheduler assumes that they open at once.
+// coldStart returns the time to open a lane and load a model. Lanes without a model are not simulated, and the
+// scheduler assumes that they open immediately.
 func (w *world) coldStart(model string) time.Duration {
 	if model == "" {
 		return 0
@@ -90,7 +87,7 @@ func (w *world) coldStart(model string) time.Duration {
 	return w.scenario.Rules.Opening + w.models[model].Load
 }
 
-// rate is that of the slowest member.
+// rate returns an attempt's rate of progress, which is that of its slowest member.
 func (w *world) rate(a *attempt) float64 {
 	speeds := w.models[a.job.Spec.Model].Speed
 	slowest := math.Inf(1)
@@ -101,7 +98,7 @@ func (w *world) rate(a *attempt) float64 {
 	return slowest * a.job.Spec.SpeedAt(a.gpus)
 }
 
-// settle brings the progress up to the present.
+// updateProgress brings the progress up to now.
 func (a *attempt) settle(now time.Duration) {
 	if now <= a.from {
 		return
@@ -127,8 +124,7 @@ func scaled(d time.Duration, by float64) time.Duration {
 	return time.Duration(math.Round(float64(d) * by))
 }
 
-// foresee notes in the agenda how the attempt will end if nothing comes in
-// between.
+// scheduleNext sets the attempt's timer to its next event: success, a member's exit, a periodic save or max_run.
 func (w *world) foresee(a *attempt) {
 	j := a.job
 	at := a.reaches(j.Duration)
@@ -160,7 +156,7 @@ func (w *world) foresee(a *attempt) {
 	}
 }
 
-// reaches is the first moment at which so much is done.
+// reaches returns when the gang's progress reaches done.
 func (a *attempt) reaches(done time.Duration) time.Duration {
 	left := math.Ceil(float64(max(done-a.done, 0)) / a.rate)
 	if left >= float64(Forever-a.from) {
@@ -175,14 +171,14 @@ func (w *world) succeed(a *attempt) {
 	w.finish(a.job, Succeeded)
 }
 
-// exit lets the member fail of which the scenario says so.
+// exit fails the member that the scenario's exit block names.
 func (w *world) exit(a *attempt) {
 	e := a.job.Exit
 	a.job.exited = true
 	w.fail(a, CauseMemberFailed, a.members[e.Member].Node, e.Retryable)
 }
 
-// end ends an attempt with which the gang itself ends: nothing is done again.
+// end ends a gang's last attempt. No work is repeated.
 func (w *world) end(a *attempt, cause scheduler.Cause) {
 	a.settle(w.now)
 	w.close(a, cause, a.ran, 0)
@@ -191,8 +187,7 @@ func (w *world) end(a *attempt, cause scheduler.Cause) {
 	}
 }
 
-// endToRepeat ends an attempt after which the gang goes on from its newest
-// checkpoint.
+// endForRestart ends an attempt whose gang will resume from its newest checkpoint.
 func (w *world) endToRepeat(a *attempt, cause scheduler.Cause) {
 	a.settle(w.now)
 	lost := a.done - a.saved
@@ -207,8 +202,8 @@ func (w *world) endToRepeat(a *attempt, cause scheduler.Cause) {
 	w.close(a, cause, a.savedRan, lost)
 }
 
-// close gives the GPUs back and charges for them. Of the attempt's run time
-// kept need not be done again; lost must be.
+// close releases an attempt's GPUs and charges for them. kept is the part of its run time that counts, and lost is
+// the progress that must be repeated.
 func (w *world) close(a *attempt, cause scheduler.Cause, kept, lost time.Duration) {
 	a.plan++
 	a.job.ran += a.ran

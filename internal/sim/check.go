@@ -13,10 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Checker holds the records of a play against what must hold in every one,
-// whatever the policies: no GPU is held twice or while it is out of order, a
-// gang runs whole, an end is an end, and use is charged once. It knows the
-// scenario and the records alone, and nothing of how they came about.
+// Checker verifies the invariants that the records of every simulation must satisfy, under any policy: no GPU is
+// allocated twice or while it is unhealthy, a gang runs whole, a finished gang has no further records, and usage is
+// charged once. It sees only the scenario and the records, and is independent of the simulator's state.
 type Checker struct {
 	scenario *config.Scenario
 	at       time.Duration
@@ -24,25 +23,25 @@ type Checker struct {
 	gangs    map[gang.ID]*watched
 	ground   *ground
 	tenants  map[string]int // GPUs held
-	// charged is what attempts held, in GPU-seconds.
+	// charged is the GPU time that each tenant's attempts held, in GPU-seconds.
 	charged            map[string]float64
 	preemptions, moves int
 }
 
-// watched is a gang as the records show it.
+// checkedGang is a gang's state according to the records.
 type watched struct {
 	config.ScenarioGang
 	submitted, ended bool
 	attempts         int
 	run              *Started
 	began            time.Duration
-	// saved is what its checkpoints are worth, as far as they were told.
+	// saved is the progress of the last checkpoint that the records show.
 	saved     time.Duration
 	calledOff bool
-	cause     scheduler.Cause // of its last stop
+	cause     scheduler.Cause // the cause of its last stop
 }
 
-// NewChecker makes one for a play of the scenario.
+// NewChecker returns a checker for one simulation of the scenario.
 func NewChecker(s *config.Scenario) *Checker {
 	c := &Checker{
 		scenario: s, gangs: make(map[gang.ID]*watched), ground: newGround(s),
@@ -54,8 +53,7 @@ func NewChecker(s *config.Scenario) *Checker {
 	return c
 }
 
-// Take checks the next record. An error says what must not be; nothing is to
-// be made of later records then.
+// Check checks the next record. An error describes the violated invariant, and makes the results for later records meaningless.
 func (c *Checker) Take(r Record) error {
 	if err := c.take(r); err != nil {
 		return fmt.Errorf("at %s gang %q %s: %w", r.At, r.Gang, r.Fact.Event(), err)
@@ -94,7 +92,7 @@ func (c *Checker) take(r Record) error {
 	return c.fact(g, r.Fact)
 }
 
-// warmup starts to watch a gang that is not in the scenario.
+// warmup starts tracking a warm-up gang, which is not in the scenario.
 func (c *Checker) warmup(id gang.ID, f WarmupSubmitted) error {
 	if c.gangs[id] != nil || !c.ground.exempt[f.Model] {
 		return errors.New("a warm-up gang requires a new ID and a model with min_warm")
@@ -130,7 +128,7 @@ func (c *Checker) fact(g *watched, f Fact) error {
 	return nil
 }
 
-// whileRunning checks what can be said of a gang that runs alone.
+// whileRunning checks the records that are valid only for a running gang.
 func (c *Checker) whileRunning(g *watched, f Fact) error {
 	if g.run == nil {
 		return errors.New("gang is not running")
@@ -218,7 +216,7 @@ func (c *Checker) withinOrganizationQuotas() error {
 	return nil
 }
 
-// whole checks that the members are all there, and one like the other.
+// checkMembers checks that a start has all its members, on distinct nodes and with equal numbers of GPUs.
 func whole(s *gang.Spec, f Started) error {
 	allowed := f.GPUs == s.GPUs || slices.ContainsFunc(s.Elastic, func(size gang.Size) bool { return size.GPUs == f.GPUs })
 	if !allowed || gang.Placement(f.Members).GPUs() != f.GPUs || len(f.Members) == 0 {
@@ -260,8 +258,8 @@ func (c *Checker) stopped(g *watched, f Stopped) error {
 	return nil
 }
 
-// completed checks that a gang did all its run, by the clock. Slow nodes, and
-// stops that were called off, do not show in the records.
+// completed checks that the elapsed time matches the work that a gang had left. It skips the check if there were slow
+// nodes or cancelled stops, whose effect the records do not show.
 func (c *Checker) completed(g *watched, run Started) error {
 	const slack = 2 * time.Microsecond
 	slow := slices.ContainsFunc(c.scenario.Events, func(e config.ScenarioEvent) bool { return e.Kind == config.Slow })
@@ -318,7 +316,7 @@ func (c *Checker) finished(g *watched, f Finished) error {
 	case g.cause == CauseFinished:
 		want = Succeeded
 	case f.Outcome == Cancelled:
-		want = Cancelled // it waited, whatever ended the attempt before
+		want = Cancelled // it was cancelled while pending, so the cause of its last stop does not matter
 	}
 	if f.Outcome != want || g.attempts == 0 && f.Outcome != Cancelled {
 		return fmt.Errorf("gang is reported as %s after a stop with cause %q", f.Outcome, g.cause)
@@ -326,8 +324,7 @@ func (c *Checker) finished(g *watched, f Finished) error {
 	return nil
 }
 
-// summary checks that what was held was charged once, to its tenant, and that
-// all of it is accounted for.
+// summary checks that all GPU time was charged once, to the right tenant, and that the categories add up.
 func (c *Checker) summary(s *Summary) error {
 	total := 0.0
 	for _, w := range c.gangs {
@@ -361,7 +358,7 @@ func (c *Checker) summary(s *Summary) error {
 
 func near(a, b float64) bool { return math.Abs(a-b) <= 1e-3+1e-9*math.Abs(b) }
 
-// Unfinished lists the gangs that were submitted and have not come to an end.
+// Unfinished returns the gangs that were submitted and have not finished.
 func (c *Checker) Unfinished() []gang.ID {
 	var out []gang.ID
 	for _, g := range c.scenario.Gangs {

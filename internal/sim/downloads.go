@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// silenceNoticed is how long transfers stall on a dead node before the leader replaces it.
+	// failureDetection is how long transfers stall on a dead node before the leader replaces it.
 	silenceNoticed = time.Second
 	// downloadsLinger is how long the stager keeps running after anything has changed.
 	downloadsLinger = 2 * time.Minute
 )
 
-// DownloadSummary is what was transferred of one model.
+// DownloadSummary summarizes the transfers of one model.
 type DownloadSummary struct {
 	Model        string `json:"model"`
 	Downloads    int    `json:"downloads"`
@@ -28,18 +28,19 @@ type DownloadSummary struct {
 	Completed Seconds `json:"completed"`
 }
 
-// downloads runs the leader's Stager on a simulated network. It is nil for a scenario without
-// a weights block, and the methods that the world calls accept that.
+// downloads runs the leader's Stager on a simulated network. It is nil for a scenario without a weights block, and
+// the methods that world calls accept a nil receiver.
 type downloads struct {
 	world   *world
 	stager  *staging.Stager
 	network *network.Network
 	models  map[string]storedModel
 	cached  []string
-	// prefetches are yet to be requested.
+	// prefetches lists the prefetches that have not been requested yet.
 	prefetches []config.StoredModel
 	down       map[string]bool // for every node seen so far
-	// It steps from next until awake, and for as long as gangs both run and wait.
+	// next is the time of the next tick. Ticks continue until awake, and for as long as there are both running and
+	// pending gangs.
 	next, awake time.Duration
 }
 
@@ -145,12 +146,12 @@ func (d *downloads) explain(id gang.ID, p Pending) Pending {
 	return Pending{r.Code, r.Detail}
 }
 
-// unfinished keeps a simulation running after its last gang.
+// unfinished reports whether downloads remain, which keeps a simulation running after its last gang.
 func (d *downloads) unfinished() bool {
 	return d != nil && (len(d.prefetches) > 0 || d.stager.Tree().Active())
 }
 
-// stepBefore runs one tick, if one is due before the world's next event and its end.
+// stepBefore runs one tick if it is due before the next event and the end of the simulation. It reports whether it did.
 func (d *downloads) stepBefore(event time.Duration, due bool, end time.Duration) bool {
 	if d == nil {
 		return false

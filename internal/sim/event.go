@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// befall lets happen what the scenario says.
+// applyEvent applies an event from the scenario.
 func (w *world) befall(e config.ScenarioEvent) {
 	if e.Kind == config.Cancel {
 		w.cancel(w.jobs[e.Gang])
@@ -36,7 +36,7 @@ func (w *world) befall(e config.ScenarioEvent) {
 	case config.Slow:
 		n.factor = e.Factor
 		w.repace(n)
-		return // the engine does not know of it
+		return // the engine is not notified of slow nodes
 	}
 	w.changed(n)
 	switch e.Kind {
@@ -48,8 +48,8 @@ func (w *world) befall(e config.ScenarioEvent) {
 	}
 }
 
-// takeAway ends a spot node whose notice has run out, unless it was given back.
-// What still runs there has lost its node, and is not to blame.
+// reclaimSpot takes down a spot node whose notice has expired, unless the notice was withdrawn. Its gangs are
+// requeued without using up a retry.
 func (w *world) takeAway(n *node) {
 	if !n.noticed || n.down || n.goneAt != w.now {
 		return
@@ -63,7 +63,7 @@ func (w *world) takeAway(n *node) {
 	}
 }
 
-// lose ends the attempts on a node that is down, or on its bad GPUs.
+// failAttempts fails the attempts on a node that is down, or on its bad GPUs.
 func (w *world) lose(n *node, cause scheduler.Cause) {
 	for _, a := range slices.Clone(n.attempts) {
 		for _, m := range a.members {
@@ -75,7 +75,7 @@ func (w *world) lose(n *node, cause scheduler.Cause) {
 	}
 }
 
-// repace gives the attempts on a node the rate that they have from now on.
+// updateRates recomputes the rates of the attempts on a node after its speed has changed.
 func (w *world) repace(n *node) {
 	for _, a := range n.attempts {
 		a.settle(w.now)

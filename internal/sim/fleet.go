@@ -14,7 +14,7 @@ import (
 const (
 	// scalingInterval is the Nomad Autoscaler's default evaluation interval.
 	scalingInterval = 10 * time.Second
-	// scalingPatience ends a simulation in which the last gangs get no nodes.
+	// scalingTimeout ends a simulation in which the last gangs get no nodes.
 	scalingPatience = 48 * time.Hour
 )
 
@@ -23,11 +23,11 @@ type Scaler interface {
 	Plan(capacity.Input) capacity.Plan
 }
 
-// FleetOptions apply to a scenario with pools.
+// FleetOptions configures the simulation of a scenario with pools.
 type FleetOptions struct {
-	// Scaler is the capacity planner if nil.
+	// Scaler sizes the pools. If it is nil, the capacity planner is used.
 	Scaler Scaler
-	// Initial is the ready nodes at the start, by pool. A pool has at least its minimum.
+	// Initial is the number of ready nodes at the start, by pool. A pool has at least its minimum.
 	Initial map[string]int
 	// Seed selects boot times, stock-outs and reclaims.
 	Seed uint64
@@ -39,17 +39,17 @@ type demandSource interface {
 	Demand(time.Time) scheduler.Demand
 }
 
-// fleet connects a scaler and the simulated provider to the world. It is nil for a
-// scenario without pools, and the methods that the world calls accept that.
+// fleet connects a scaler and the simulated provider to the world. It is nil for a scenario without pools, and the
+// methods that world calls accept a nil receiver.
 type fleet struct {
 	FleetOptions
 	world   *world
 	engine  demandSource
 	ceiling *capacity.Ceiling
 	groups  []*cloud.Group
-	// due is set between a tick and the scheduler's decision on what it brought.
+	// due is set from a tick until the scheduler has decided on that tick's events.
 	due bool
-	// progress is when gangs last ran or were still to arrive.
+	// progress is the last time at which any gang was running or still to arrive.
 	progress time.Duration
 	// prefetches wait for the first report of the new nodes.
 	prefetches []prefetch
@@ -100,7 +100,7 @@ func (f *fleet) admit(j *job) error {
 
 func (f *fleet) tick() {
 	w := f.world
-	w.rounds-- // a tick is no sign of a scheduler that loops
+	w.rounds-- // ticks do not count towards the limit that detects a looping scheduler
 	for _, g := range f.groups {
 		g.Advance(w.now)
 	}
@@ -177,7 +177,7 @@ func (f *fleet) drain(in capacity.Input, drains []capacity.Drain) {
 	}
 }
 
-// prefetch has the nodes that joined in the previous round download the models in demand.
+// prefetch makes the nodes that joined in the previous round download the models in demand.
 func (f *fleet) prefetch(plan capacity.Plan) {
 	d := f.world.downloads
 	if d == nil {

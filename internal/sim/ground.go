@@ -12,15 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// ground is the cluster as a checker sees it: what is out of order when, and
-// what is held.
+// checkedCluster is the Checker's model of the cluster: which nodes and GPUs are unhealthy when, and which GPUs are allocated.
 type ground struct {
 	required func(*gang.Spec) string
 	at       time.Duration
 	levels   []string
 	plots    map[string]*plot
 	order    []*plot
-	// changes are what happens to it, by time; those before next have happened.
+	// changes lists the scenario's node events by time. The entries before next have been applied.
 	changes []change
 	next    int
 	// laneIdle is nil if lanes never time out. Models with a min_warm are exempt.
@@ -29,16 +28,16 @@ type ground struct {
 	parks    bool
 }
 
-// plot is a node.
+// checkedNode is a node of a checkedCluster.
 type plot struct {
 	spec   cluster.Spec
 	down   bool
-	closed int // by what: nothing new starts
+	closed int // the reasons that it takes no new members, as bits
 	goneAt time.Duration
 	bad    cluster.Mask
 	held   cluster.Mask
-	need   gang.Need // of all members here
-	// uses are what ran here, oldest first.
+	need   gang.Need // the CPU and memory of all members on the node
+	// uses lists the members that ran on the node, oldest first.
 	uses []use
 }
 
@@ -54,7 +53,7 @@ type change struct {
 	do   func()
 }
 
-// The bits of plot.closed.
+// The bits of checkedNode.closed.
 const (
 	byDrain = 1 << iota
 	byNotice
@@ -106,7 +105,7 @@ func (p *plot) befall(e config.ScenarioEvent) {
 	}
 }
 
-// lost are the held GPUs that nobody can hold.
+// lost returns the allocated GPUs that are unhealthy or on a node that is down.
 func (p *plot) lost() cluster.Mask {
 	if p.down {
 		return p.held
@@ -114,8 +113,8 @@ func (p *plot) lost() cluster.Mask {
 	return p.held & p.bad
 }
 
-// pass goes on to a moment. What was lost at the one before it must not be
-// held any more.
+// advance applies the scenario's events up to a time. It returns an error if a lost GPU stayed allocated beyond the
+// instant of its failure.
 func (g *ground) pass(to time.Duration) error {
 	for ; g.next < len(g.changes) && g.changes[g.next].at <= to; g.next++ {
 		if err := g.leave(g.changes[g.next].at); err != nil {
@@ -126,7 +125,7 @@ func (g *ground) pass(to time.Duration) error {
 	return g.leave(to)
 }
 
-// leave ends a moment.
+// endInstant moves the clock to a time, after checking that no lost GPU is still allocated.
 func (g *ground) leave(to time.Duration) error {
 	if to == g.at {
 		return nil
@@ -142,8 +141,8 @@ func (g *ground) leave(to time.Duration) error {
 
 func (g *ground) model(node string) string { return g.plots[node].spec.GPUs[0].Model }
 
-// take gives an attempt its GPUs, which must be there, free, and such as the
-// gang asked for.
+// allocate gives an attempt its GPUs. It returns an error unless they exist, are free and healthy, and meet the
+// gang's requirements.
 func (g *ground) take(s *gang.Spec, f Started) error {
 	first := g.plots[f.Members[0].Node]
 	warm := 0
@@ -237,7 +236,7 @@ func (p *plot) warm(model string, gpus cluster.Mask) bool {
 	return warm
 }
 
-// near checks what the gang requires of the topology.
+// checkTopology checks a gang's topology requirements.
 func (g *ground) near(s *gang.Spec, f Started) error {
 	domain := func(i, level int) string {
 		return fmt.Sprintf("%q", g.plots[f.Members[i].Node].spec.Domains[:level+1])

@@ -9,34 +9,32 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// job is a gang with what has become of it.
+// job is a scenario's gang with its state in the simulation.
 type job struct {
 	config.ScenarioGang
 	stage stage
-	// seq is the place of its arrival.
+	// seq is the gang's position in arrival order.
 	seq      uint64
 	attempts int
-	attempt  *attempt // while it runs
-	// done is the run time, at the preferred size and at speed 1, that its
-	// newest checkpoint saved; ran is the run time of all ended attempts.
+	attempt  *attempt // nil unless it is running
+	// done is the progress in the newest checkpoint, at the preferred size and speed 1. ran is the wall-clock run
+	// time of all ended attempts.
 	done, ran  time.Duration
 	checkpoint checkpoint
-	// failures count against the retries; exited says that its exit has come.
+	// failures counts against the retry limit. exited is set once the scenario's member exit has happened.
 	failures int
 	exited   bool
 	avoid    []string
 
-	began    time.Duration // its first start, if it had one
+	began    time.Duration // its first start, if any
 	ended    time.Duration
 	rejected bool
-	// held and kept are in GPU-seconds: all that it held, and the run time that
-	// need not be done again.
+	// held is all the GPU time that the gang has held, and kept is the part that was useful work. Both are in GPU-seconds.
 	held, kept float64
-	// lost and loading are too: run time that had to be done again, and the time
-	// that weights and checkpoints took to load.
+	// lost is the run time that had to be repeated, and loading is the time spent loading weights and checkpoints.
+	// Both are in GPU-seconds.
 	lost, loading float64
-	// queued is since when it waits, while it does, and waited how long it did
-	// before that, before all of its starts.
+	// queued is when the current wait began. waited is the total of all earlier waits.
 	queued, waited time.Duration
 	outcome        Outcome
 
@@ -44,7 +42,7 @@ type job struct {
 	firstStep         *time.Duration // nil until an attempt that got past loading is charged
 }
 
-// stage is where a job is in its life.
+// stage is a job's lifecycle state.
 type stage int
 
 const (
@@ -54,7 +52,7 @@ const (
 	over
 )
 
-// move takes a job from one stage to another.
+// setStage changes a job's stage, and updates the counters and waits.
 func (w *world) move(j *job, to stage) {
 	if j.Spec.Warmup { // it neither counts as demand nor prolongs the simulation
 		j.stage = to
@@ -84,10 +82,10 @@ func (w *world) move(j *job, to stage) {
 	}
 }
 
-// arrive has a gang submitted for the first time.
+// arrive submits a gang for the first time.
 func (w *world) arrive(j *job) {
 	if e := w.options.Estimator; e != nil {
-		spec := *j.Spec // which other gangs may share
+		spec := *j.Spec // copied, because other gangs may share the spec
 		spec.Estimate = e.Estimate(&j.ScenarioGang)
 		j.Spec = &spec
 	}
@@ -102,7 +100,7 @@ func (w *world) arrive(j *job) {
 	w.submit(j, time.Time{})
 }
 
-// submit puts a gang into the queue, where it keeps the place of its arrival.
+// submit queues a gang, at the position of its original arrival.
 func (w *world) submit(j *job, notBefore time.Time) {
 	w.move(j, waiting)
 	w.inform(scheduler.Submit{Gang: scheduler.Gang{
@@ -118,8 +116,7 @@ func (w *world) reject(j *job, reason string) {
 	w.tell(j.ID, Rejected{reason})
 }
 
-// finish ends the life of a job. What a gang had done that did not succeed
-// was of no use.
+// finish ends a job. Unless it succeeded, its work counts as wasted.
 func (w *world) finish(j *job, how Outcome) {
 	if how != Succeeded {
 		w.account.useful -= j.kept
@@ -133,8 +130,7 @@ func (w *world) finish(j *job, how Outcome) {
 	w.tell(j.ID, Finished{how})
 }
 
-// cancel ends a job at its user's wish. One that is not there yet, or no more,
-// takes no notice.
+// cancel cancels a job at its user's request. It ignores a job that has not arrived or has already finished.
 func (w *world) cancel(j *job) {
 	switch j.stage {
 	case running:
@@ -146,8 +142,7 @@ func (w *world) cancel(j *job) {
 	}
 }
 
-// withdraw takes a gang out of the queue, or keeps the engine from hearing of
-// it at all.
+// withdraw removes a gang from the queue. If its Submit event has not been delivered yet, withdraw drops that event instead.
 func (w *world) withdraw(j *job) {
 	untold := slices.IndexFunc(w.events, func(e scheduler.Event) bool {
 		s, ok := e.(scheduler.Submit)
@@ -165,8 +160,7 @@ func (w *world) withdraw(j *job) {
 	w.submitted = slices.DeleteFunc(w.submitted, func(o *job) bool { return o == j })
 }
 
-// fail ends an attempt that has lost a member on a node, and has the gang
-// start again within the bounds of its retries.
+// fail ends an attempt that has lost a member on a node. It requeues the gang if the failure is retryable and retries remain.
 func (w *world) fail(a *attempt, cause scheduler.Cause, node string, retryable bool) {
 	j := a.job
 	j.failures++

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// lanes closes idle lanes as the coordinator does. It is nil for a scenario without an idle
-// timeout or parking, and the methods that the world calls accept that.
+// lanes tracks the open lanes, and closes idle ones as the coordinator does. It is nil for a scenario without an idle
+// timeout or parking, and the methods that world calls accept a nil receiver.
 type lanes struct {
 	world   *world
 	timeout time.Duration // Forever if there is none
@@ -29,7 +29,7 @@ type lane struct {
 	gpus cluster.Mask
 	key  string
 	ram  hostRAM
-	// loaded is when its weights are in memory.
+	// loaded is when the lane's weights are in memory.
 	loaded time.Duration
 	// version changes when the lane is taken or closed, which cancels its timer.
 	version int
@@ -68,7 +68,7 @@ func (p *lanes) preload(n *node) {
 	})
 }
 
-// take reuses, switches or opens the lane of a member that starts, and evicts the lanes in its way.
+// take reuses, switches or opens the lane of a member that starts, and evicts the lanes that overlap it.
 func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt, ranking []string) {
 	if p == nil {
 		return
@@ -204,7 +204,7 @@ func (p *lanes) remove(l *lane) {
 	p.onNode[l.node] = slices.DeleteFunc(p.onNode[l.node], func(o *lane) bool { return o == l })
 }
 
-// unload tells the scheduler that GPUs hold no weights.
+// unload reports to the scheduler that GPUs hold no weights.
 func (p *lanes) unload(n *node, gpus cluster.Mask) {
 	if gpus != 0 {
 		p.world.inform(scheduler.Warm{Place: gang.Member{Node: n.spec.ID, GPUs: gpus.Indexes()}})

@@ -6,42 +6,38 @@ import (
 	"github.com/gangd/gangd/internal/config"
 )
 
-// Life is what became of one gang in a play.
+// Life is the outcome and the statistics of one gang in a simulation.
 type Life struct {
-	// Gang is as in the scenario, its estimate as the engine knew it.
+	// Gang is the scenario's gang, with the estimate that the engine was given.
 	Gang *config.ScenarioGang
-	// Arrived: it was submitted before the play ended. What follows is zero
-	// otherwise.
+	// Arrived is set if the gang was submitted before the simulation ended. Otherwise the remaining fields are zero.
 	Arrived bool
-	// Rejected gangs could never have run.
+	// Rejected is set if the gang was refused because it could never run.
 	Rejected bool
-	// Outcome is empty where the gang was rejected, or had not ended when the
-	// play did.
+	// Outcome is empty if the gang was rejected, or had not finished when the simulation ended.
 	Outcome Outcome
-	// Attempts counts its starts. Began is the first, where it had one, and Ended
-	// its end, or that of the play.
+	// Attempts counts the gang's starts. Began is its first start, if any. Ended is its end, or the end of the simulation.
 	Attempts     int
 	Began, Ended time.Duration
 	// WarmStarts counts the starts in which no member had to load a model.
 	WarmStarts int
 	// Wakes counts the other starts in which every member had the model loaded or parked.
 	Wakes int
-	// FirstStep is when it first got past loading, or Ended if it never did.
+	// FirstStep is when the gang first finished loading, or Ended if it never did.
 	FirstStep time.Duration
-	// Waited is the time in the queue, before its first start and after each
-	// attempt that did not come to an end.
+	// Waited is the total time in the queue, before the first start and between attempts.
 	Waited time.Duration
-	// Held is GPU time in all, in GPU-seconds; of that Lost had to be run again,
-	// and Loading went into weights and checkpoints.
+	// Held is the total GPU time, in GPU-seconds. Lost is the part that had to be repeated, and Loading is the part
+	// spent loading weights and checkpoints.
 	Held, Lost, Loading float64
-	// Work is the progress that it kept, in the GPU-seconds that its most efficient size
-	// needs for that progress at speed 1. It is zero if the gang failed or was cancelled.
+	// Work is the gang's retained progress, measured in the GPU-seconds that its most efficient size needs for that
+	// progress at speed 1. It is zero if the gang failed or was cancelled.
 	Work float64
-	// MissedDeadline is set if it did not succeed by its deadline, or no longer can.
+	// MissedDeadline is set if the gang did not succeed by its deadline, or no longer can.
 	MissedDeadline bool
 }
 
-// lives closes the books on all gangs.
+// lives returns the final statistics of all gangs.
 func (w *world) lives() []Life {
 	out := make([]Life, len(w.order))
 	for i, j := range w.order {
@@ -67,7 +63,7 @@ func (w *world) lives() []Life {
 	return out
 }
 
-// work is Life.Work. A running attempt must be settled.
+// work computes Life.Work. The progress of a running attempt must be up to date.
 func (j *job) work() float64 {
 	progress := j.done
 	switch {
@@ -88,7 +84,7 @@ func (j *job) work() float64 {
 // hasDeadline reports whether a job counts towards the deadline statistics.
 func (j *job) hasDeadline() bool { return j.Deadline > 0 && j.stage != coming && !j.rejected }
 
-// missedDeadline is Life.MissedDeadline. A cancellation before the deadline is not a miss.
+// missedDeadline computes Life.MissedDeadline. A cancellation before the deadline is not a miss.
 func (w *world) missedDeadline(j *job) bool {
 	switch due := j.At + j.Deadline; {
 	case !j.hasDeadline():

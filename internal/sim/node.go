@@ -8,30 +8,29 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// node is a node as it truly is.
+// node is the true state of a simulated node, including what the engine cannot observe.
 type node struct {
 	spec    cluster.Spec // as the scenario declares it
 	down    bool
 	drained bool
-	bad     cluster.Mask // GPUs
-	// goneAt is when a spot node that has its notice will be gone.
+	bad     cluster.Mask // the failed GPUs
+	// goneAt is when a spot node will be reclaimed. It is valid if noticed is set.
 	goneAt  time.Duration
 	noticed bool
-	// factor is how much longer members take here.
+	// factor is the node's slowdown. Run times on it are multiplied by it.
 	factor float64
-	// cordoned nodes take no new gangs. hasLanes is set from a start until a cordon closes them.
+	// cordoned is set if the node takes no new gangs. hasLanes is set from a start until a cordon closes the node's lanes.
 	cordoned, hasLanes bool
-	// reported has the Spec that the scheduler was last told.
+	// reported holds the Spec that was last sent to the scheduler.
 	reported cluster.Node
 
 	held     cluster.Mask
-	attempts []*attempt // with a member here, oldest first
-	// capacity and idle are how many GPUs could be held, and are not held, as
-	// they are in the account.
+	attempts []*attempt // the attempts with a member on the node, oldest first
+	// capacity and idle are the node's contributions to account.capacity and account.idle.
 	capacity, idle int
 }
 
-// observed is what a cluster would show of the node.
+// observed returns the node as a real cluster would report it.
 func (n *node) observed() cluster.Spec {
 	s := n.spec
 	s.GPUs = slices.Clone(s.GPUs)
@@ -59,7 +58,7 @@ func (n *node) observed() cluster.Spec {
 	return s
 }
 
-// usable are the GPUs that a new member could have if nothing ran.
+// usable returns the GPUs that a new member could have if no gang were running.
 func (n *node) usable() cluster.Mask {
 	if n.down || n.drained || n.noticed || n.cordoned {
 		return 0
@@ -75,7 +74,7 @@ func (n *node) indexes() []int {
 	return out
 }
 
-// changed tells the engine of a node, and the account.
+// nodeChanged reports a node's new state to the engine, and updates the account.
 func (w *world) changed(n *node) {
 	w.downloads.nodeChanged(n)
 	spec := n.observed()
@@ -86,7 +85,7 @@ func (w *world) changed(n *node) {
 	w.recount(n)
 }
 
-// recount brings the account up to date on a node.
+// recount updates a node's capacity and idle GPUs in the account.
 func (w *world) recount(n *node) {
 	usable := n.usable()
 	capacity := (usable | n.held).Count()
@@ -100,7 +99,7 @@ func (w *world) recount(n *node) {
 	n.idle = idle
 }
 
-// occupy gives an attempt its GPUs, and vacate takes them back.
+// occupy allocates an attempt's GPUs and lanes.
 func (w *world) occupy(a *attempt, rankings [][]string) {
 	for i, m := range a.members {
 		var ranking []string
@@ -116,6 +115,7 @@ func (w *world) occupy(a *attempt, rankings [][]string) {
 	}
 }
 
+// vacate releases an attempt's GPUs and lanes.
 func (w *world) vacate(a *attempt) {
 	for i, m := range a.members {
 		n := w.nodes[m.Node]

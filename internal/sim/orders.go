@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// carryOut does what the engine decided.
+// execute applies one of the engine's decisions.
 func (w *world) carryOut(d scheduler.Decision) error {
 	switch d := d.(type) {
 	case scheduler.Start:
@@ -47,7 +47,7 @@ func (w *world) carryOut(d scheduler.Decision) error {
 	return nil
 }
 
-// free reports whether nobody holds any of the GPUs, and all of them exist.
+// free reports whether all GPUs of a placement exist and are unallocated.
 func (w *world) free(p gang.Placement) bool {
 	for _, m := range p {
 		n := w.nodes[m.Node]
@@ -59,7 +59,7 @@ func (w *world) free(p gang.Placement) bool {
 	return len(p) > 0
 }
 
-// ordered finds the attempt that the engine speaks of.
+// runningAttempt returns the attempt that a decision refers to.
 func (w *world) ordered(id gang.ID, number int) (*attempt, error) {
 	j := w.jobs[id]
 	if j == nil || j.attempt == nil || j.attempt.number != number {
@@ -68,8 +68,8 @@ func (w *world) ordered(id gang.ID, number int) (*attempt, error) {
 	return j.attempt, nil
 }
 
-// stop has an attempt end as it was ordered: at once, or once it has saved
-// what it has done. While it still loads there is nothing to save.
+// stop executes a stop order. The attempt ends immediately for a hard stop, or if it is still loading and has nothing
+// to save. Otherwise it ends after saving.
 func (w *world) stop(a *attempt, d scheduler.Stop) {
 	switch d.Cause {
 	case scheduler.Preempted:
@@ -85,7 +85,7 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 		w.repeat(a)
 		return
 	}
-	if saving { // periodically, or for another order, which this one replaces
+	if saving { // a periodic save, or the save for an earlier order, also serves this order
 		return
 	}
 	a.settle(w.now)
@@ -94,13 +94,13 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 	do := func() { w.saveAndStop(a) }
 	if by := d.By.Sub(epoch); !d.By.IsZero() && by < at {
 		at = by
-		do = func() { w.repeat(a) } // there is not time enough
+		do = func() { w.repeat(a) } // the grace period ends before the save does
 	}
 	w.agenda.foresee(a, at, do)
 }
 
-// saveAndStop completes the save for which an attempt was stopped, and ends the attempt. One that
-// leaves its node keeps its GPUs until the upload ends.
+// saveAndStop completes the save for which an attempt was stopped, and ends the attempt. An attempt that is
+// evacuating its node keeps its GPUs until the upload ends.
 func (w *world) saveAndStop(a *attempt) {
 	w.save(a)
 	w.tell(a.job.ID, Checkpointed{Seconds(a.done)})
@@ -110,13 +110,13 @@ func (w *world) saveAndStop(a *attempt) {
 	}
 }
 
-// repeat ends an attempt that was ordered to, and queues its gang again.
+// requeue ends an attempt that was ordered to stop, and queues its gang again.
 func (w *world) repeat(a *attempt) {
 	w.endToRepeat(a, a.order.Cause)
 	w.submit(a.job, time.Time{})
 }
 
-// carryOn lets an attempt that was to stop go on.
+// resume cancels an attempt's stop, and lets it continue.
 func (w *world) carryOn(a *attempt) {
 	w.tell(a.job.ID, CalledOff{})
 	a.settle(w.now)

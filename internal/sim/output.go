@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// WriteJSON returns a function that writes each record as one line of JSON. A stop
-// that was called off has no line: the gang's next one shows it.
+// WriteJSON returns a function that writes each record as one line of JSON. It omits CalledOff records, because the
+// gang's next line shows that it continued.
 func WriteJSON(w io.Writer) func(Record) error {
 	return func(r Record) error {
 		if _, calledOff := r.Fact.(CalledOff); calledOff {
@@ -27,7 +27,7 @@ func WriteJSON(w io.Writer) func(Record) error {
 	}
 }
 
-// encode makes one object of what all records have and what the fact adds.
+// encode returns one JSON object with the fields common to all records, followed by the fields of the fact.
 func encode(r Record) ([]byte, error) {
 	head := struct {
 		T     Seconds `json:"t"`

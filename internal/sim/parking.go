@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// hostRAM is what a lane holds beside its active model, by lane key.
+// hostRAM lists the inactive models in a lane's host RAM, by lane key.
 type hostRAM struct {
 	parked []string
 	// background is nil unless the lane is loading a model in the background.
@@ -29,7 +29,7 @@ func (p *lanes) switches(l *lane, key string) bool {
 	return p.parks() && l != nil && key != "" && key != l.key && gang.FamilyOfLaneKey(key) == gang.FamilyOfLaneKey(l.key)
 }
 
-// switchTime is how long a lane takes to switch to a model. A load includes the move to the GPUs.
+// switchTime returns how long a lane takes to switch to a model. A load includes the move to the GPUs.
 func (p *lanes) switchTime(l *lane, key string) time.Duration {
 	m := p.world.models[gang.ModelOfLaneKey(key)]
 	wake := scheduler.AssumedWake(m.Load, m.Wake)
@@ -63,8 +63,8 @@ func (p *lanes) setup(w *world, spec *gang.Spec, d scheduler.Start) (longest tim
 	return longest, woken
 }
 
-// switchTo parks a lane's model and activates another. As a keeper does, it evicts the models that
-// the ranking omits, and then from its end.
+// switchTo parks a lane's model and activates another. Like a keeper, it first evicts the models that the ranking
+// omits, and then the lowest-ranked ones.
 func (p *lanes) switchTo(l *lane, spec *gang.Spec, ranking []string) {
 	key := spec.LaneKey()
 	ram := &l.ram
@@ -84,7 +84,7 @@ func (p *lanes) switchTo(l *lane, spec *gang.Spec, ranking []string) {
 	l.key = key
 }
 
-// announce reports a lane that is getting a new model, now and once it has it.
+// announce reports a lane that is getting a new model, both now and once the model is loaded.
 func (p *lanes) announce(l *lane) {
 	if p.parks() {
 		p.report(l)
@@ -92,7 +92,7 @@ func (p *lanes) announce(l *lane) {
 	}
 }
 
-// report tells the scheduler what a lane holds, unless it has closed.
+// report sends the scheduler a lane's parked models, unless the lane has closed.
 func (p *lanes) report(l *lane) {
 	if p.find(l.node, l.gpus) != l {
 		return
@@ -107,7 +107,7 @@ func (p *lanes) report(l *lane) {
 	p.world.inform(ev)
 }
 
-// loadInBackground carries out a Preload. It takes the model's whole load time, after any load in progress.
+// loadInBackground executes a Preload. It takes the model's whole load time, after any load in progress.
 func (p *lanes) loadInBackground(d scheduler.Preload) error {
 	if !p.parks() || p.world.nodes[d.Place.Node] == nil {
 		return fmt.Errorf("the scheduler ordered a background load on node %s, which parks nothing", d.Place.Node)

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Record is something that happened in a simulation.
+// Record is one entry in a simulation's output.
 type Record struct {
 	At time.Duration
 	// Gang is empty for the summary.
@@ -18,55 +18,54 @@ type Record struct {
 	Fact Fact
 }
 
-// Fact is one of the types below, or a *Summary.
+// Fact is the payload of a record: one of the types below, or a *Summary.
 type Fact interface {
-	// Event names the fact.
+	// Event returns the name of the record type, as in the JSON output.
 	Event() string
 }
 
-// Seconds are printed as a number of seconds, to the microsecond.
+// Seconds is a duration that is encoded as a number of seconds, to the microsecond.
 type Seconds time.Duration
 
-// MarshalJSON prints the shortest number that says so.
+// MarshalJSON encodes the rounded value without trailing zeros.
 func (s Seconds) MarshalJSON() ([]byte, error) {
 	micros := time.Duration(s).Round(time.Microsecond).Microseconds()
 	return strconv.AppendFloat(nil, float64(micros)/1e6, 'f', -1, 64), nil
 }
 
-// Amount is a number that came from arithmetic: it is printed to six decimals.
+// Amount is a computed number that is encoded with at most six decimals.
 type Amount float64
 
-// MarshalJSON prints the shortest number that says so.
+// MarshalJSON encodes the rounded value without trailing zeros.
 func (a Amount) MarshalJSON() ([]byte, error) {
 	return strconv.AppendFloat(nil, math.Round(float64(a)*1e6)/1e6, 'f', -1, 64), nil
 }
 
-// Submitted: a gang arrived.
+// Submitted records that a gang arrived.
 type Submitted struct {
 	Tenant string `json:"tenant"`
 	Tier   string `json:"tier"`
 	GPUs   int    `json:"gpus"`
 }
 
-// Rejected: it can never run here, or breaks a limit for ever.
+// Rejected records that a gang can never run on this cluster, or would always exceed a limit.
 type Rejected struct {
 	Reason string `json:"reason"`
 }
 
-// Pending: it waits, and the code why is another than before.
+// Pending records that a gang's wait code has changed.
 type Pending struct {
 	Code   gang.Code `json:"code"`
 	Reason string    `json:"reason"`
 }
 
-// Reserved: it holds a future start. MovedBy says why it is later than before,
-// where it is.
+// Reserved records a gang's new or changed reservation. MovedBy is the cause if the start moved later.
 type Reserved struct {
 	Start   Seconds `json:"start"`
 	MovedBy string  `json:"moved_by,omitempty"`
 }
 
-// Started: an attempt holds its GPUs. Loading and restoring come after that.
+// Started records that an attempt got its GPUs. Loading and restoring follow.
 type Started struct {
 	Attempt int     `json:"attempt"`
 	GPUs    int     `json:"gpus"`
@@ -76,14 +75,14 @@ type Started struct {
 	ResumedFrom Seconds `json:"resumed_from"`
 	// Woken counts the members whose weights were parked in host RAM.
 	Woken int `json:"woken,omitempty"`
-	// Download is the time that its members take to fetch the checkpoint from the blob store.
+	// Download is the time that the members take to fetch the checkpoint from the blob store.
 	Download Seconds `json:"download,omitempty"`
 }
 
-// Members are printed with their numbers.
+// Members is a placement that is encoded with each member's index.
 type Members gang.Placement
 
-// MarshalJSON prints a list in rank order.
+// MarshalJSON encodes the members as a list in rank order.
 func (m Members) MarshalJSON() ([]byte, error) {
 	type member struct {
 		Member int    `json:"member"`
@@ -97,37 +96,37 @@ func (m Members) MarshalJSON() ([]byte, error) {
 	return json.Marshal(list)
 }
 
-// Preempting: an attempt is to end for another gang.
+// Preempting records that an attempt was ordered to stop for another gang.
 type Preempting struct {
 	For  gang.ID        `json:"for"`
 	Mode scheduler.Mode `json:"mode"`
 }
 
-// Moving: an attempt is to end, and the next runs on other GPUs. For is empty in a move to faster GPUs.
+// Moving records that an attempt was ordered to stop, to continue on other GPUs. For is empty in a move to faster GPUs.
 type Moving Preempting
 
-// CalledOff: an attempt that was to end carries on.
+// CalledOff records that an attempt's stop was cancelled.
 type CalledOff struct{}
 
-// Checkpointed: a checkpoint that was taken on demand is whole on the nodes' disks.
+// Checkpointed records that an on-demand checkpoint is complete on the nodes' disks.
 type Checkpointed struct {
 	Done Seconds `json:"done"`
 }
 
-// Resizing: an attempt is to end, and the next has another number of GPUs.
+// Resizing records that an attempt was ordered to stop, to continue with another number of GPUs.
 type Resizing struct {
 	From int `json:"from"`
 	To   int `json:"to"`
 }
 
-// Stopped: an attempt is over, and its GPUs are free.
+// Stopped records that an attempt has ended and its GPUs are free.
 type Stopped struct {
 	Cause scheduler.Cause `json:"cause"`
-	// Lost is the run time that must be done again, in GPU-seconds.
+	// Lost is the run time that must be repeated, in GPU-seconds.
 	Lost Amount `json:"lost"`
 }
 
-// The causes that are not the engine's.
+// The causes of stops that the engine did not order.
 const (
 	CauseFinished     scheduler.Cause = "finished"
 	CauseNodeLost     scheduler.Cause = "node_lost"
@@ -137,7 +136,7 @@ const (
 	CauseCancelled    scheduler.Cause = "cancelled"
 )
 
-// Finished: the gang has come to its end.
+// Finished records that a gang has reached a final state.
 type Finished struct {
 	Outcome Outcome `json:"outcome"`
 }
@@ -152,7 +151,7 @@ const (
 	Cancelled Outcome = "cancelled"
 )
 
-// Event names the fact.
+// Event implements Fact.
 func (Submitted) Event() string    { return "submitted" }
 func (Rejected) Event() string     { return "rejected" }
 func (Pending) Event() string      { return "pending" }

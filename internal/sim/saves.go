@@ -10,13 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// checkpoint says where the saves of a gang with a checkpoint_size are. A save counts once it is on
-// the nodes' disks, and is uploaded afterwards. A newer save replaces an upload in progress.
-// The saves of other gangs are everywhere at once, and leave this at its zero value.
+// checkpoint tracks the location of the saves of a gang with a checkpoint_size. A save counts once it is on the
+// nodes' disks, and is uploaded afterwards. A newer save replaces an upload in progress. The saves of other gangs are
+// available everywhere immediately, and leave this at its zero value.
 type checkpoint struct {
 	// home lists, by member, the nodes that have the newest save.
 	home []string
-	// uploading is nil unless the newest save is on those nodes alone.
+	// uploading is the upload of the newest save, or nil if none is in progress.
 	uploading *upload
 	// durable is the progress that the blob store has.
 	durable time.Duration
@@ -31,7 +31,7 @@ type upload struct {
 // hasSize reports whether the gang's saves take time to write and to upload.
 func (j *job) hasSize() bool { return j.Upload > 0 }
 
-// uploadState says where the gang can start.
+// uploadState returns the gang's upload state, which determines where it can start.
 func (j *job) uploadState() scheduler.Upload {
 	c := &j.checkpoint
 	if c.uploading == nil {
@@ -44,7 +44,7 @@ func (j *job) uploadState() scheduler.Upload {
 	return scheduler.UploadAtHome
 }
 
-// download is the time that the members of a placement take to fetch the files that they lack.
+// download returns the time that the members of a placement take to fetch the files that they lack.
 func (j *job) download(p gang.Placement) time.Duration {
 	if j.done == 0 {
 		return 0
@@ -76,7 +76,7 @@ func nodesOf(p gang.Placement) []string {
 	return nodes
 }
 
-// pauseToSave has an attempt stand still for a periodic save.
+// pauseToSave pauses an attempt for a periodic save.
 func (w *world) pauseToSave(a *attempt) {
 	a.settle(w.now)
 	a.stands = true
@@ -128,7 +128,7 @@ func (w *world) endUpload(j *job) {
 	}
 }
 
-// loseUploads takes the gangs whose uploads need a lost node back to their durable checkpoints.
+// loseUploads rolls back the gangs whose uploads depend on a lost node to their durable checkpoints.
 func (w *world) loseUploads(n *node) {
 	for _, j := range slices.SortedFunc(maps.Keys(w.uploading), bySeq) {
 		if j.stage != over && slices.Contains(j.checkpoint.home, n.spec.ID) {
@@ -146,7 +146,7 @@ func (w *world) fallBack(j *job) {
 		a.savedRan = max(0, a.savedRan-scaled(a.saved-c.durable, 1/a.rate))
 		a.saved = c.durable
 	}
-	if j.done > c.durable { // earlier attempts were credited with it
+	if j.done > c.durable { // earlier attempts counted the lost progress as useful
 		lost := min(j.kept, float64(c.uploading.gpus)*(j.done-c.durable).Seconds())
 		w.account.useful -= lost
 		w.account.lost += lost

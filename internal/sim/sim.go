@@ -10,67 +10,58 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Engine decides. *schedule.Engine is one.
+// Engine is the scheduler under simulation. *scheduler.Engine implements it.
 type Engine interface {
-	// Apply takes in an event, and decides until nothing more can be decided.
+	// Apply applies an event, and returns all decisions that follow from it.
 	Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error)
-	// Next is when time alone will change something.
+	// Next returns the next time at which a decision may change without any event.
 	Next() (time.Time, bool)
-	// Reasons says in sentences why gangs wait, in their order; one that does not
-	// wait has none.
+	// Reasons returns the wait reason of each gang. The reason is empty for a gang that is not pending.
 	Reasons(ids []gang.ID) []string
-	// Waits reports whether a gang waits.
+	// IsPending reports whether a gang is in the queue.
 	Waits(id gang.ID) bool
 }
 
-// Forever is the end of a simulation that is to run until nothing can change
-// any more.
+// Forever is the Options.Until of a simulation that runs until nothing more can happen.
 const Forever = time.Duration(math.MaxInt64)
 
-// Bounds on a play that does not come to an end.
+// Limits that stop a simulation that would never end.
 const (
-	// maxRounds are decisions, beside so many for each gang and event.
+	// A simulation may have maxRounds decisions, plus roundsPerItem for each gang and event.
 	maxRounds     = 1_000_000
 	roundsForEach = 1_000
-	// maxRoundsAtOnce are decisions within one moment, beside so many for each
-	// gang and event.
+	// One instant may have maxInstantRounds decisions, plus instantRoundsPerItem for each gang and event.
 	maxRoundsAtOnce = 1_000
 	atOnceForEach   = 10
-	// maxQuiet are moments in a row in which the engine alone wanted to be
-	// asked, nothing ran, and nothing was decided.
+	// maxIdleRounds limits the consecutive rounds in which only the engine's timer fired, no gang ran, and nothing was decided.
 	maxQuiet = 10_000
 )
 
-// Options are how a scenario is played.
+// Options configures a simulation.
 type Options struct {
-	// Until is the moment of virtual time at which the play ends, if it has not by
-	// itself; Forever for none.
+	// Until is the virtual time at which the simulation ends at the latest, or Forever.
 	Until time.Duration
-	// Estimator gives gangs the estimates that the engine knows them by; nil for
-	// those of the scenario.
+	// Estimator supplies the run time estimates that the engine sees. If it is nil, the scenario's estimates are used.
 	Estimator Estimator
-	// Capacity is told how many GPUs of a node can be held, whenever that changes,
-	// and at the start; nil where nobody wants to know.
+	// Capacity, if not nil, is called with a node's number of usable or allocated GPUs, at the start and after every change.
 	Capacity func(at time.Duration, node string, gpus int)
-	// Brief leaves out why gangs wait: to say so takes longer than to decide.
+	// Brief omits the wait reasons, which take longer to compute than the decisions.
 	Brief bool
 	Fleet FleetOptions
 }
 
-// Estimator stands for what people and services know of run times.
+// Estimator models what users and services know about run times.
 type Estimator interface {
-	// Estimate is that of a gang that arrives, at its preferred size and at speed
-	// 1, or 0 for none.
+	// Estimate returns the estimate of an arriving gang, at its preferred size and speed 1, or 0 for none.
 	Estimate(g *config.ScenarioGang) time.Duration
-	// Finished tells of a gang that has succeeded.
+	// Finished is called when a gang has succeeded.
 	Finished(g *config.ScenarioGang)
 }
 
-// Run plays a scenario until nothing can change any more, or until a moment of
-// virtual time, and tells each record as it comes; the last is the *Summary.
-// The engine must be new, and made with the scenario's EngineRules. It returns what
-// became of each gang, in the order of the scenario. An error of tell ends the
-// play; any other means that engine and world contradict each other.
+// Run simulates a scenario until nothing more can happen, or until o.Until, and passes each record to emit. The last
+// record is the *Summary. The engine must be new, and created with the scenario's EngineRules. Run returns the Life
+// of each gang, in scenario order. An error from emit ends the simulation. Any other error means that the engine and
+// the simulator disagree.
 func Run(s *config.Scenario, e Engine, o Options, tell func(Record) error) ([]Life, error) {
 	if bare, is := e.(*scheduler.Engine); is && o.Brief { // a wrapper may record the waits
 		bare.OmitWaits()
@@ -82,8 +73,7 @@ func Run(s *config.Scenario, e Engine, o Options, tell func(Record) error) ([]Li
 	return w.lives(), nil
 }
 
-// play is the whole of a simulation: time goes on to the next moment at which
-// something is due, all of it happens, and the engine decides.
+// run is the main loop. It advances the clock to the next timer, fires all timers that are due, and lets the engine decide.
 func (w *world) play(until time.Duration) error {
 	for (w.living > 0 || w.downloads.unfinished()) && w.err == nil {
 		at, due := w.next()
@@ -109,8 +99,7 @@ func (w *world) play(until time.Duration) error {
 	return w.err
 }
 
-// next is the moment at which something happens, or the engine wants to be
-// asked.
+// next returns the time of the next event, or of the engine's next timer if that is earlier.
 func (w *world) next() (time.Duration, bool) {
 	if len(w.events) > 0 {
 		return w.now, true
@@ -128,7 +117,7 @@ func (w *world) next() (time.Duration, bool) {
 	return at, due
 }
 
-// happen lets everything happen that is due now.
+// fireTimers runs all timers that are due now.
 func (w *world) happen() {
 	w.lanes.expire()
 	for {
@@ -140,8 +129,7 @@ func (w *world) happen() {
 	}
 }
 
-// decide tells the engine all that happened in this moment, and carries out
-// what it decides.
+// decide sends the engine the events of the current instant, and executes its decisions.
 func (w *world) decide() error {
 	if err := w.bound(); err != nil {
 		return err
@@ -167,7 +155,7 @@ func (w *world) decide() error {
 	return nil
 }
 
-// bound ends a play that would go on for ever.
+// countRound counts a round, and returns an error if the simulation appears to loop forever.
 func (w *world) bound() error {
 	each := len(w.scenario.Gangs) + len(w.scenario.Events)
 	w.rounds++

@@ -8,10 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Summary is what a play came to.
+// Summary holds the totals of a simulation.
 type Summary struct {
 	GPUSeconds  GPUSeconds `json:"gpu_seconds"`
-	Utilization Amount     `json:"utilization"` // held, of the capacity
+	Utilization Amount     `json:"utilization"` // the allocated fraction of the capacity
 	// Preemptions counts the attempts that were stopped for another gang or moved. Moves counts the latter.
 	Preemptions int                      `json:"preemptions"`
 	Moves       int                      `json:"moves,omitempty"`
@@ -19,8 +19,7 @@ type Summary struct {
 	PerTier     map[string]TierSummary   `json:"per_tier"`
 	// PerOrganization has the totals of the declared organizations that had gangs.
 	PerOrganization map[string]TenantSummary `json:"per_organization,omitempty"`
-	// Makespan is the moment at which the last gang ended, or the play, where
-	// some had not ended by then.
+	// Makespan is when the last gang ended, or the end of the simulation if some gangs had not ended.
 	Makespan Seconds `json:"makespan"`
 	// Deadlines is nil if no gang has a deadline.
 	Deadlines *DeadlineSummary `json:"deadlines,omitempty"`
@@ -34,29 +33,27 @@ type DeadlineSummary struct {
 	Missed int `json:"missed"`
 }
 
-// GPUSeconds are GPUs times the time that they were in some state. What gangs
-// held is the sum of useful, lost, wasted, loading and saving.
+// GPUSeconds breaks down GPU time by category. The allocated time is the sum of Useful, Lost, Wasted, Loading and Saving.
 type GPUSeconds struct {
-	// Capacity is what was in working order and not drained, or held.
+	// Capacity is the time of GPUs that were allocated, or were healthy and not drained.
 	Capacity Amount `json:"capacity"`
-	// Useful is run time that counted; lost had to be done again; wasted was
-	// that of gangs that failed or were cancelled.
+	// Useful is run time that counted. Lost is run time that had to be repeated. Wasted is the run time of gangs that
+	// failed or were cancelled.
 	Useful Amount `json:"useful"`
 	Lost   Amount `json:"lost"`
 	Wasted Amount `json:"wasted"`
-	// Loading is of weights and checkpoints; while saving, runs stand still.
+	// Loading is the time spent loading weights and checkpoints. Saving is the time spent paused for checkpoints.
 	Loading Amount `json:"loading"`
 	Saving  Amount `json:"saving"`
-	// IdleWhilePending is what was usable and not held while any gang waited.
+	// IdleWhilePending is the time for which usable GPUs were idle while any gang was pending.
 	IdleWhilePending Amount `json:"idle_while_pending"`
 }
 
-// Goodput is the time that gangs spent running, less work that must be repeated. As in an agent's
-// gauge, the run time of failed gangs counts, and the last save of a stopping gang does not.
+// Goodput returns the time that gangs spent running, less work that must be repeated. As in an agent's gauge, the run
+// time of failed gangs counts, and the last save of a stopping gang does not.
 func (g GPUSeconds) Goodput() float64 { return float64(g.Useful + g.Wasted) }
 
-// waits are from submission to the first start, of the gangs that had one; nil
-// where none had.
+// waits summarizes the times from submission to the first start. The fields are nil if no gang started.
 type waits struct {
 	mean, p50, p99 *Seconds
 }
@@ -66,14 +63,13 @@ type TenantSummary struct {
 	GPUSeconds Amount   `json:"gpu_seconds"`
 	MeanWait   *Seconds `json:"mean_wait"`
 	P99Wait    *Seconds `json:"p99_wait"`
-	// Organization is that of a tenant.
+	// Organization is set only for a tenant that has one.
 	Organization string `json:"organization,omitempty"`
 }
 
 // TierSummary is how long the gangs of a tier waited.
 type TierSummary struct {
-	// Gangs are those that were not rejected, and started those of them that had
-	// a start.
+	// Gangs counts the gangs that were not rejected, and Started counts those that started.
 	Gangs    int      `json:"gangs"`
 	Started  int      `json:"started"`
 	MeanWait *Seconds `json:"mean_wait"`
@@ -84,9 +80,9 @@ type TierSummary struct {
 	TargetMet *Amount `json:"target_met"`
 }
 
-// account adds up what GPUs were used for, in GPU-seconds.
+// account totals GPU time by category, in GPU-seconds.
 type account struct {
-	// capacity and idle are the GPUs of this moment.
+	// capacity and idle are the current numbers of GPUs.
 	capacity, idle int
 
 	offered, idled                        float64
@@ -95,7 +91,7 @@ type account struct {
 	arrivals                              uint64
 }
 
-// pass lets time go by.
+// advance accounts for the capacity and the idle GPUs over an elapsed time.
 func (c *account) pass(d time.Duration, pending bool) {
 	c.offered += float64(c.capacity) * d.Seconds()
 	if pending {
@@ -103,8 +99,8 @@ func (c *account) pass(d time.Duration, pending bool) {
 	}
 }
 
-// charge takes in an attempt that is over, or that the play ends upon. Of its
-// run time kept counts.
+// charge accounts for an attempt that has ended, or is still running at the end of the simulation. kept is the useful
+// part of its run time.
 func (c *account) charge(a *attempt, now, kept time.Duration) {
 	gpus := float64(a.gpus)
 	held := now - a.began
@@ -121,7 +117,7 @@ func (c *account) charge(a *attempt, now, kept time.Duration) {
 	a.job.held += gpus * held.Seconds()
 }
 
-// summary closes the account.
+// summary charges the attempts that are still running, and returns the totals.
 func (w *world) summary() *Summary {
 	makespan := time.Duration(0)
 	for _, j := range slices.Concat(w.order, w.warmups.jobs) {
@@ -259,7 +255,7 @@ func waitsOf(jobs []*job) waits {
 	return waits{&mean, percentile(all, 50), percentile(all, 99)}
 }
 
-// percentile is the smallest value that so many of a hundred do not exceed.
+// percentile returns the pth percentile by the nearest-rank method.
 func percentile(sorted []time.Duration, p int) *Seconds {
 	rank := int(math.Ceil(float64(p) / 100 * float64(len(sorted))))
 	v := Seconds(sorted[max(rank, 1)-1])

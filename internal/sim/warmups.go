@@ -22,24 +22,24 @@ type WarmupSubmitted struct {
 	Model string `json:"model"`
 	Tier  string `json:"tier"`
 	GPUs  int    `json:"gpus"`
-	// Template tells the Checker which lanes the gang can switch.
+	// Template lets the Checker determine which lanes the gang can switch.
 	Template string `json:"-"`
 }
 
-// Event names the fact.
+// Event implements Fact.
 func (WarmupSubmitted) Event() string { return "warmup" }
 
-// IsWarmup reports whether an ID is that of a warm-up gang.
+// IsWarmup reports whether an ID belongs to a warm-up gang.
 func IsWarmup(id gang.ID) bool { return strings.HasPrefix(string(id), warmupPrefix) }
 
-// minWarm applies the leader's warm-up planner. To save time, it runs the planner only after a change,
-// and at the interval at which that may submit gangs.
+// minWarm runs the leader's warm-up planner. To save time, it runs the planner only after a change, at the next
+// interval at which the planner may submit gangs.
 type minWarm struct {
 	world   *world
 	planner *warmups.Planner
 	// lanes has an entry for each model whose min_warm applies: its open lanes, oldest first.
 	lanes map[string][]*lane
-	// jobs are all warm-up gangs, and recent those that the planner still needs.
+	// jobs lists all warm-up gangs, and recent lists those that the planner still needs.
 	jobs, recent []*job
 	scheduled    bool
 }

@@ -10,23 +10,23 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// epoch is the engine's time at the start of a play.
+// epoch is the engine's time at the start of a simulation.
 var epoch = time.Unix(0, 0).UTC()
 
-// world is the cluster and the gangs as they truly are.
+// world holds the true state of the simulated cluster and its gangs. The engine learns of it only through events.
 type world struct {
 	scenario *config.Scenario
 	engine   Engine
 	options  Options
 	sink     func(Record) error
-	// err is the first error of the sink.
+	// err is the first error, from the sink or from setting up the simulation.
 	err error
 
 	now    time.Duration
 	agenda agenda
 	nodes  map[string]*node
 	jobs   map[gang.ID]*job
-	order  []*job // as in the file
+	order  []*job // in scenario order
 	models map[string]scheduler.Model
 
 	downloads *downloads
@@ -36,17 +36,17 @@ type world struct {
 	// uploading holds the jobs whose checkpoints are being uploaded.
 	uploading map[*job]bool
 
-	// events are what the engine has not been told yet of this moment, and
-	// submitted the jobs that came with them.
+	// events holds the events of the current instant that the engine has not received yet. submitted lists the jobs
+	// that arrive with them.
 	events    []scheduler.Event
 	submitted []*job
 
-	// living are the jobs that have not ended, those to come included; waiting
-	// and running are some of them.
+	// unfinished counts the jobs that have not ended, including those that have not arrived. waiting and running
+	// count subsets of them.
 	living, waiting, running int
 	account                  account
-	// rounds are the engine's decisions, atOnce those of this moment, and quiet
-	// those in a row in which nothing came of it.
+	// rounds counts the engine's decisions, instantRounds counts those at the current instant, and idleRounds counts
+	// the consecutive ones without any effect.
 	rounds, atOnce, quiet int
 	// stalled is set if the simulation ended with gangs that can never finish.
 	stalled bool
@@ -82,10 +82,10 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 	return w
 }
 
-// clock is the present moment as the engine sees it.
+// clock returns the current time on the engine's clock.
 func (w *world) clock() time.Time { return epoch.Add(w.now) }
 
-// advance lets time pass.
+// advance moves the clock forward.
 func (w *world) advance(to time.Duration) {
 	if to > w.now {
 		w.account.pass(to-w.now, w.waiting > 0)
@@ -94,19 +94,18 @@ func (w *world) advance(to time.Duration) {
 	}
 }
 
-// tell hands on a record.
+// emit passes a record to the sink.
 func (w *world) tell(id gang.ID, f Fact) {
 	if w.err == nil {
 		w.err = w.sink(Record{w.now, id, f})
 	}
 }
 
-// inform notes what the engine is to be told of this moment.
+// queueEvents queues events for the engine's next decision.
 func (w *world) inform(events ...scheduler.Event) { w.events = append(w.events, events...) }
 
-// refuse rejects the gangs that the engine did not take. Its reasons come in the
-// order in which gangs were submitted: the first is that of the first gang that
-// neither waits nor has started, and so on.
+// rejectRefused rejects the gangs that the engine refused. The engine's errors are in submission order, so the first
+// error belongs to the first submitted gang that is neither pending nor started, and so on.
 func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 	submitted := w.submitted
 	w.submitted = nil
@@ -140,7 +139,7 @@ func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 	return nil
 }
 
-// apart returns the errors that were joined.
+// flattenErrors returns the individual errors in a tree of joined errors.
 func apart(err error) []error {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {

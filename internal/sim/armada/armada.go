@@ -18,16 +18,15 @@ import (
 
 const pool = "gpu"
 
-// clusterLabel is on every node: gangs that ask for no domain are held together
-// by it, which holds back nothing.
+// clusterLabel is on every node. It is the uniformity label of gangs that require no domain, and so constrains nothing.
 const clusterLabel = "gangd.io/cluster"
 
 func label(level string) string { return "gangd.io/" + level }
 
 const gpuLabel = "gangd.io/gpu"
 
-// WriteCluster writes the ClusterSpec: nodes, with their domains as labels. What
-// happens to nodes is left out; Armada's simulator has no such thing.
+// WriteCluster writes the ClusterSpec: the nodes, with their domains as labels. Node events are omitted, because
+// Armada's simulator does not support them.
 func WriteCluster(out io.Writer, s *config.Scenario) error {
 	w := bufio.NewWriter(out)
 	fmt.Fprintf(w, "name: \"gangd\"\nclusters:\n  - name: \"gangd\"\n    pool: %q\n    nodeTemplates:\n", pool)
@@ -52,16 +51,15 @@ func alike(a, b cluster.Spec) bool {
 	return slices.Equal(a.Domains, b.Domains) && len(a.GPUs) == len(b.GPUs) && a.GPUs[0].Model == b.GPUs[0].Model
 }
 
-// writeResources writes what a node has, or a job takes. A scenario says nothing of
-// CPU and memory: with one core and 1 GiB for each GPU, GPUs run out first.
+// writeResources writes the resources of a node or a job. It assigns one core and 1 GiB to each GPU, so that CPU and
+// memory never run out before GPUs.
 func writeResources(w io.Writer, gpus int, indent string) {
 	fmt.Fprintf(w, "%[1]scpu: \"%[2]d\"\n%[1]smemory: \"%[2]dGi\"\n%[1]snvidia.com/gpu: \"%[2]d\"\n", indent, gpus)
 }
 
-// WriteWorkload writes the WorkloadSpec: a queue for each tenant, and in it one
-// template for each gang, with a job for each member. Run times are those of
-// the scenario, without tails. Elastic gangs have their preferred size; models,
-// checkpoints and the exits of members are left out.
+// WriteWorkload writes the WorkloadSpec: a queue for each tenant, with one template for each gang and one job for
+// each member. Run times are exactly those of the scenario, without a random tail. Elastic gangs have their preferred
+// size. Models, checkpoints and member exits are omitted.
 func WriteWorkload(out io.Writer, s *config.Scenario, seed uint64) error {
 	w := bufio.NewWriter(out)
 	queues := make(map[string][]*config.ScenarioGang)
@@ -73,7 +71,7 @@ func WriteWorkload(out io.Writer, s *config.Scenario, seed uint64) error {
 	for _, n := range s.Nodes {
 		largest = max(largest, len(n.GPUs))
 	}
-	// A seed of 0 would be the time of day to Armada.
+	// Armada seeds from the clock if the seed is 0.
 	fmt.Fprintf(w, "name: \"gangd\"\nrandomSeed: %d\nqueues:\n", max(seed&(1<<62-1), 1))
 	for _, tenant := range slices.Sorted(maps.Keys(queues)) {
 		fmt.Fprintf(w, "  - name: %q\n    weight: %g\n    jobTemplates:\n", tenant, weight(s, tenant))
@@ -114,10 +112,8 @@ func writeTemplate(w io.Writer, g *config.ScenarioGang, largest int, rules sched
 
 func seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', -1, 64) + "s" }
 
-// WriteConfig writes the scheduling configuration that goes with them: tiers as
-// priority classes, and the labels that gangs are held together by. Armada lets
-// every higher class preempt; a tier that may not be preempted by any is one
-// that may not be preempted there.
+// WriteConfig writes the matching scheduling configuration: tiers as priority classes, and the labels for gang
+// uniformity. Armada lets every higher class preempt, so a class is marked preemptible if any tier may preempt it.
 func WriteConfig(out io.Writer, s *config.Scenario) error {
 	w := bufio.NewWriter(out)
 	fmt.Fprintf(w, "priorityClasses:\n")
@@ -133,8 +129,7 @@ func WriteConfig(out io.Writer, s *config.Scenario) error {
 	return w.Flush()
 }
 
-// resources is what Armada is to count, and no limit on how much it schedules
-// at once.
+// resources is the configuration of the resources that Armada counts. It also lifts Armada's scheduling rate limits.
 var resources = func() string {
 	var b strings.Builder
 	for _, list := range []string{"supportedResourceTypes", "indexedResources"} {

@@ -1,5 +1,3 @@
-// Package armada writes a scenario as the simulator of Armada reads it
-// (internal/scheduler/simulator of github.com/armadaproject/armada, whose
-// simulator.proto is the schema): others can check what is measured here with
-// another scheduler.
+// Package armada exports a scenario for Armada's simulator, so that gangd's results can be compared with another
+// scheduler's. The schema is simulator.proto in internal/scheduler/simulator of github.com/armadaproject/armada.
 package armada

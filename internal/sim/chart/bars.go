@@ -1,15 +1,15 @@
 package chart
 
-// bars is a picture of horizontal bars, in the units of its viewBox.
+// bars is a horizontal bar chart, in the units of its viewBox. page.html refers to its fields by name.
 type bars struct {
-	Label         string // for those who do not see it
+	Label         string // alternative text for screen readers
 	Width, Height float64
-	NameX, NoteX  float64 // where names end, and notes begin
+	NameX, NoteX  float64 // where the names end and the notes begin
 	Thick         float64
 	Rows          []bar
 }
 
-// bar is a row: a name, parts that follow each other, and a note behind them.
+// bar is one row: a name, consecutive segments, and a trailing note.
 type bar struct {
 	Name, Note string
 	Strong     bool
@@ -17,8 +17,7 @@ type bar struct {
 	Parts      []part
 }
 
-// part is a piece of a bar, with its class, what is written in it, and what it
-// is.
+// segment is a piece of a bar, with its CSS class, its visible text and its tooltip.
 type part struct {
 	Class       string
 	X, W, TextX float64
@@ -30,13 +29,13 @@ const (
 	barThick = 16
 )
 
-// newBars makes room for so many bars between names and notes.
+// newBars returns an empty bar chart. names and notes are the widths of the left and right columns.
 func newBars(label string, width, names, notes float64) *bars {
 	return &bars{Label: label, Width: width, NameX: names - 10, NoteX: width - notes + 8, Thick: barThick, Height: 4}
 }
 
-// row adds a bar, whose parts are shares of the whole length. A part that has
-// room for it says its percentage where that is asked for.
+// row adds a bar whose segments are fractions of the full length. If showPercent is set, segments that are wide
+// enough show their percentage.
 func (b *bars) row(name, note string, strong bool, shares []float64, classes, titles []string, say bool) {
 	r := bar{Name: fitted(name, b.NameX), Note: note, Strong: strong, Y: b.Height, TextY: b.Height + barThick - 4}
 	from := b.NameX + 10
@@ -44,7 +43,7 @@ func (b *bars) row(name, note string, strong bool, shares []float64, classes, ti
 	for i, share := range shares {
 		w := tenth(share * length)
 		if share > 0 && w < 1 && !say {
-			w = 1 // a bar for itself is seen
+			w = 1 // keep a small standalone bar visible
 		}
 		if w <= 0 {
 			continue

@@ -6,28 +6,27 @@ import (
 	"time"
 )
 
-// chart is a picture over time, in the units of its viewBox.
+// chart is a time series chart, in the units of its viewBox. page.html refers to its exported fields and methods by name.
 type chart struct {
-	Label          string // for those who do not see it
+	Label          string // alternative text for screen readers
 	Width, Height  float64
 	Left, Right    float64 // edges of the plot
 	Top, Bottom    float64
-	Unit           string // of the upward axis
+	Unit           string // the unit of the y axis
 	XTicks, YTicks []tick
 	Areas, Lines   []shape
-	// Cells are lines as thick as a row of a map is high.
+	// Cells holds the cells of a heat map, drawn as strokes of width RowHeight.
 	Cells     []shape
 	RowHeight float64
-	// Marks divide the rows of a map.
+	// Marks holds the y positions of the lines that separate a heat map's domains.
 	Marks []float64
 	x, y  scale
 }
 
-// shape is a path with the class of its colour.
+// shape is an SVG path with the CSS class of its color.
 type shape struct{ Class, Path string }
 
-// newChart makes the axes of a chart of a play of this length, whose values go
-// up to the highest.
+// newChart returns a chart with a time axis from 0 to end, and a y axis that covers highest.
 func newChart(label, unit string, width, height float64, end time.Duration, highest float64) *chart {
 	c := &chart{Label: label, Unit: unit, Width: width, Height: height, Left: 56, Right: width - 14, Top: 22, Bottom: height - 24}
 	c.x = scale{0, max(end.Seconds(), 1e-3), c.Left, c.Right}
@@ -40,27 +39,26 @@ func newChart(label, unit string, width, height float64, end time.Duration, high
 	return c
 }
 
-// timeAxis marks round times.
+// timeAxis sets the ticks of the time axis.
 func (c *chart) timeAxis(end time.Duration) {
-	const room = 80 // for a label
+	const room = 80 // the width of a label
 	c.XTicks = nil
 	for _, t := range timeTicks(end, int((c.Right-c.Left)/room)) {
 		k := tick{At: tenth(c.x.at(t.Seconds())), Label: span(t), Anchor: "middle"}
-		if k.At+room/2-14 > c.Width { // or it is cut off
+		if k.At+room/2-14 > c.Width { // otherwise the label would be cut off
 			k.Anchor = "end"
 		}
 		c.XTicks = append(c.XTicks, k)
 	}
 }
 
-// YLabelX is where the labels of the upward axis end, XLabelY the line on which
-// those of the times stand.
+// YLabelX returns the x position at which the y axis labels end.
 func (c *chart) YLabelX() float64 { return c.Left - 8 }
 
-// XLabelY is part of the above.
+// XLabelY returns the baseline of the time axis labels.
 func (c *chart) XLabelY() float64 { return c.Bottom + 17 }
 
-// steps are where columns begin and end.
+// steps returns the x positions of the boundaries of n columns.
 func (c *chart) steps(on *timeline, end time.Duration, n int) []float64 {
 	out := make([]float64, n+1)
 	for i := range out {
@@ -69,7 +67,7 @@ func (c *chart) steps(on *timeline, end time.Duration, n int) []float64 {
 	return out
 }
 
-// area fills what lies between two rows of values, by column.
+// area fills the area between two series.
 func (c *chart) area(class string, steps, low, high []float64) {
 	p := newPath()
 	p.move(steps[0], c.y.at(low[0]))
@@ -84,7 +82,7 @@ func (c *chart) area(class string, steps, low, high []float64) {
 	c.Areas = append(c.Areas, shape{class, p.close()})
 }
 
-// line draws a row of values, by column.
+// line draws a series as a step line.
 func (c *chart) line(class string, steps, values []float64) {
 	p := newPath()
 	p.move(steps[0], c.y.at(values[0]))
@@ -95,7 +93,7 @@ func (c *chart) line(class string, steps, values []float64) {
 	c.Lines = append(c.Lines, shape{class, p.text()})
 }
 
-// stack puts rows of values on each other, first at the bottom.
+// stack draws series as stacked areas, the first at the bottom.
 func (c *chart) stack(steps []float64, classes []string, rows [][]float64) {
 	low := make([]float64, len(steps)-1)
 	for i, row := range rows {
@@ -105,12 +103,12 @@ func (c *chart) stack(steps []float64, classes []string, rows [][]float64) {
 	}
 }
 
-// path writes the d of an SVG path along the axes, to a tenth; steps that go
-// nowhere, or on as before, are left out.
+// path builds the d attribute of an SVG path from horizontal and vertical segments, rounded to a tenth. It merges
+// consecutive horizontal segments and omits empty ones.
 type path struct {
 	buf  []byte
 	x, y float64
-	went float64 // how far to the side it was written
+	went float64 // the last x that was written to buf
 }
 
 func newPath() *path { return &path{} }

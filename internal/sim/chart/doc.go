@@ -1,3 +1,3 @@
-// Package chart renders a simulation as a self-contained HTML page of charts. Its size is
-// bounded, however long the play was and however large the cluster.
+// Package chart renders a simulation as a self-contained HTML page of charts. The page's size is bounded, regardless
+// of the simulation's length and the cluster's size.
 package chart

@@ -11,27 +11,26 @@ import (
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
-// figure is a part of the page: a title, what there is to see, pictures, and
-// what their colours mean.
+// figure is a section of the page: a title, a description, charts and a legend.
 type figure struct {
 	Title, Note string
 	Legend      []key
 	Panels      []panel
-	Half        bool // two panels in a row
+	Half        bool // two panels per row
 	Terms       []term
 }
 
-// term is a word of a figure, explained below it.
+// term is a glossary entry below a figure.
 type term struct{ Name, Text string }
 
-// panel is one picture, with a title where there are several.
+// panel is one chart of a figure. It has a title if the figure has several.
 type panel struct {
 	Title, Note string
 	Chart       *chart
 	Bars        *bars
 }
 
-// key explains a colour, or a line.
+// legendEntry explains a color or a line.
 type key struct {
 	Class, Text string
 	Line        bool
@@ -42,10 +41,10 @@ const (
 	halfWidth = 490
 )
 
-// series names the classes of the colours that tell things apart.
+// series returns the CSS class of the ith series color.
 func series(i int) string { return fmt.Sprint("s", i%8) }
 
-// use is who holds the GPUs.
+// usageFigure shows the allocated GPUs by tier.
 func (r *Recorder) use() figure {
 	end := r.at
 	capacity := r.capacity.averages(end)
@@ -69,7 +68,7 @@ func (r *Recorder) use() figure {
 	return f
 }
 
-// queue is who waits.
+// queueFigure shows the pending gangs by tier.
 func (r *Recorder) queue() figure {
 	end := r.at
 	f := figure{Title: "Queue depth", Note: "Pending gangs by tier, including requeued gangs, and the GPUs that they request."}
@@ -97,7 +96,7 @@ func (r *Recorder) queue() figure {
 	return f
 }
 
-// waits are the lengths of waits, by tier and by size.
+// waitsFigure shows the distribution of waits by tier and by size.
 func waits(rep report.Report) figure {
 	f := figure{
 		Title: "Queue wait times",
@@ -136,7 +135,7 @@ func waits(rep report.Report) figure {
 	return f
 }
 
-// shares are what tenants hold against what they are entitled to.
+// sharesFigure shows each tenant's allocation and entitlement.
 func (r *Recorder) shares() figure {
 	end := r.at
 	f := figure{
@@ -173,7 +172,7 @@ func (r *Recorder) shares() figure {
 	return f
 }
 
-// mean is that over the time of the play.
+// mean returns the time-weighted mean of a series over the simulation.
 func (r *Recorder) mean(averages []float64) float64 {
 	total := 0.0
 	for i, v := range averages {
@@ -185,7 +184,7 @@ func (r *Recorder) mean(averages []float64) float64 {
 	return total / r.at.Seconds()
 }
 
-// The classes of the cells of the map, by the share that is held.
+// cells lists the CSS classes of the heat map's cells, by the allocated fraction.
 var cells = []struct {
 	class, text string
 	below       float64
@@ -195,7 +194,7 @@ var cells = []struct {
 
 const outOfOrder = "mx"
 
-// topology is the map: every row a place, every column a time.
+// topologyFigure shows a heat map of allocation, with a row for each group of nodes and a column for each time.
 func (r *Recorder) topology() figure {
 	end := r.at
 	rows := r.places.rows
@@ -233,7 +232,7 @@ func (r *Recorder) topology() figure {
 	return f
 }
 
-// cells draws a row of the map: one stroke for each run of columns of one class.
+// cells draws a row of the heat map, with one stroke for each run of columns of the same class.
 func (r *Recorder) cells(p *place, steps []float64, y float64, paths map[string]*path) {
 	held, usable := p.held.averages(r.at), p.usable.averages(r.at)
 	class := func(i int) string {
@@ -263,12 +262,11 @@ func (r *Recorder) cells(p *place, steps []float64, y float64, paths map[string]
 	}
 }
 
-// failureWidth is how wide a failure is drawn at least.
+// failureWidth is the minimum width of a failure's mark.
 const failureWidth = 3
 
-// failures marks the columns in which a node of a place, or a GPU, failed, however
-// soon that was over: in a long play a column is so much time that hardly one is out
-// of order for half of it.
+// failures marks the columns in which a node or GPU of a row failed, however briefly. In a long simulation, few
+// failures last for half of a column, so they would otherwise be invisible.
 func (r *Recorder) failures(p *place, steps []float64, y float64, paths map[string]*path) {
 	failed := make([]bool, len(steps)-1)
 	for _, e := range r.scenario.Events {
@@ -295,9 +293,9 @@ func (r *Recorder) failures(p *place, steps []float64, y float64, paths map[stri
 	}
 }
 
-// labelPlaces names domains, or rows where all are in one.
+// labelRows labels the heat map's domains, or its rows if all are in one domain.
 func (c *chart) labelPlaces(rows []*place, high float64) {
-	const apart = 13 // or names overlap
+	const apart = 13 // the minimum distance at which labels do not overlap
 	last := c.Top - apart
 	for i, p := range rows {
 		name := p.name
@@ -317,7 +315,7 @@ func (c *chart) labelPlaces(rows []*place, high float64) {
 	}
 }
 
-// lostWork is what had to be run again, and where all GPU time went.
+// lostWorkFigure shows the work that had to be repeated, and the breakdown of all GPU time.
 func (r *Recorder) lostWork() figure {
 	end := r.at
 	f := figure{Title: "Lost work", Note: "Cumulative run time that had to be repeated, by cause.", Half: true}
@@ -349,7 +347,7 @@ func causeText(c scheduler.Cause) string {
 	return strings.NewReplacer("_", " ", "gpu", "GPU").Replace(string(c))
 }
 
-// account is what GPUs were used for.
+// gpuTimeBars shows the GPU time by category.
 func (r *Recorder) account() *bars {
 	g := r.summary.GPUSeconds
 	held := g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving
@@ -369,7 +367,7 @@ func (r *Recorder) account() *bars {
 	return b
 }
 
-// comparison holds the policies against each other, one picture a measure.
+// comparisonFigure compares the policies, with one chart for each metric.
 func comparison(reports []report.Report) figure {
 	f := figure{Title: "Policies side by side", Note: "The same input, tiers, caps, estimates and failures. Shorter is better unless noted.", Half: true}
 	for _, p := range report.Policies() {
@@ -416,7 +414,7 @@ func measures(reports []report.Report) []measure {
 		measure{"Lost and loading, GPU-hours", func(r report.Report) float64 { return (r.All.Lost + r.All.Loading) / 3600 }, short})
 }
 
-// tile is a number that counts.
+// tile is a headline number at the top of the page.
 type tile struct{ Name, Value, Note string }
 
 func (r *Recorder) tiles(rep report.Report) []tile {

@@ -35,7 +35,7 @@ func WriteFleets(out io.Writer, title string, results []*fleets.Result) error {
 	return nil
 }
 
-// fleetCharts share a time axis and a colour per fleet. The planned fleet is the last.
+// fleetCharts draws charts that share a time axis and a color per fleet. The planned fleet is the last.
 type fleetCharts struct {
 	results []*fleets.Result
 	legend  []key

@@ -17,12 +17,12 @@ var pageTemplate = template.Must(template.New("page").Parse(source))
 type page struct {
 	Title, Subtitle string
 	Tiles           []tile
-	Words           string // what the tiles speak of
+	Words           string // defines the terms in the tiles
 	Figures         []figure
-	Classes         []string // of colours
+	Classes         []string // the CSS classes of all colors
 }
 
-// classes are those of all colours, each of which the page defines.
+// classes returns the CSS classes of all colors, each of which the page defines.
 func classes() []string {
 	out := []string{"held", "limit", "good", "bad", "grey", outOfOrder}
 	for i := range 8 {
@@ -34,9 +34,8 @@ func classes() []string {
 	return out
 }
 
-// Write draws what was recorded of a play, with the report on it. Where others
-// were made too, of other policies on the same input, all are compared. Each
-// must be of a play that has come to its end.
+// Write renders the recorded simulation and its report. If all has the reports of several policies on the same input,
+// the page also compares them. All simulations must have finished.
 func (r *Recorder) Write(out io.Writer, title string, played report.Report, all []report.Report) error {
 	if r.summary == nil {
 		return fmt.Errorf("draw %s: the simulation has not finished", title)

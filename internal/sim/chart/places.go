@@ -10,22 +10,22 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// maxPlaces bounds the rows of the map.
+// maxNodeGroups limits the rows of the heat map.
 const maxPlaces = 64
 
-// places are the rows of the map, in the order of the topology: nodes where they
-// are few, else the domains of the narrowest level, else parts of equal size.
+// nodeGroups holds the rows of the heat map, in topology order. A row is one node if there are few nodes, or else a
+// domain of the narrowest level, or else a fixed number of nodes.
 type places struct {
-	kind  string // what a row is
+	kind  string // describes a row, such as "a node"
 	rows  []*place
-	of    map[string]*place  // by node
-	knows map[string]float64 // capacity by node
+	of    map[string]*place  // by node ID
+	knows map[string]float64 // the last reported capacity, by node ID
 }
 
-// place is a row.
+// nodeGroup is one row of the heat map.
 type place struct {
 	name   string
-	domain string // the narrowest that it begins in, as a path
+	domain string // the path of its first node's narrowest domain
 	gpus   float64
 	held   *level
 	usable *level
@@ -56,10 +56,10 @@ func newPlaces(s *config.Scenario, on *timeline) *places {
 	return p
 }
 
-// domainPath names the narrowest domain of a node, with those around it.
+// domainPath returns the names of a node's domains, widest first, joined with NUL bytes.
 func domainPath(n cluster.Spec) string { return strings.Join(n.Domains, "\x00") }
 
-// distinct counts the narrowest domains.
+// countLeaves counts the domains of the narrowest level.
 func distinct(nodes []cluster.Spec) int {
 	some := make(map[string]bool)
 	for _, n := range nodes {
@@ -68,8 +68,7 @@ func distinct(nodes []cluster.Spec) int {
 	return len(some)
 }
 
-// inOrder puts the nodes of a domain together, at every level; domains come in
-// the order of their first node.
+// inTopologyOrder returns the nodes grouped by domain at every level. Domains are in the order of their first node.
 func inOrder(nodes []cluster.Spec) []cluster.Spec {
 	first := make(map[string]int)
 	positions := make(map[string][]int, len(nodes))
@@ -89,7 +88,7 @@ func inOrder(nodes []cluster.Spec) []cluster.Spec {
 	return out
 }
 
-// capacity sets how many GPUs of a node can be held, and returns the change.
+// capacity sets a node's number of usable GPUs, and returns the change.
 func (p *places) capacity(at time.Duration, node string, gpus float64) float64 {
 	by := gpus - p.knows[node]
 	p.knows[node] = gpus

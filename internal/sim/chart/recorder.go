@@ -13,22 +13,22 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// Recorder listens to a play, and keeps of it what is drawn.
+// Recorder receives a simulation's records, and aggregates the data for the charts in bounded memory.
 type Recorder struct {
 	scenario *config.Scenario
 	on       *timeline
 	at       time.Duration
 	gangs    map[gang.ID]*watched
 	capacity *level
-	tiers    []*group // by priority, those that gangs are of
-	tenants  []*group // those that want most, by what they want, then all others
+	tiers    []*group // the tiers that have gangs, by priority
+	tenants  []*group // the tenants with the most work, largest first, then groups for all others
 	warmups  *group
 	places   *places
 	lost     map[scheduler.Cause]*total // GPU-seconds
 	summary  *sim.Summary
 }
 
-// watched is a gang as the records show it.
+// trackedGang is a gang's state according to the records.
 type watched struct {
 	tier, tenant *group
 	wants        float64 // GPUs
@@ -36,20 +36,20 @@ type watched struct {
 	holds        gang.Placement
 }
 
-// group is what gangs that have something in common hold and want.
+// group holds the allocation and demand of a tier or a tenant over time.
 type group struct {
 	name    string
-	class   string // of a tier's colour, the same in every play with these tiers
+	class   string // a tier's CSS class, which is the same in every simulation with these tiers
 	tenant  scheduler.Tenant
 	held    *level // GPUs
-	wanted  *level // GPUs, by those that wait
+	wanted  *level // GPUs that pending gangs request
 	waiting *level // gangs
 }
 
-// maxTenants bounds how many tenants are drawn by themselves.
+// maxTenants limits the tenants that are drawn individually.
 const maxTenants = 7
 
-// NewRecorder makes one for a play of the scenario.
+// NewRecorder returns a recorder for one simulation of the scenario.
 func NewRecorder(s *config.Scenario) *Recorder {
 	r := &Recorder{
 		scenario: s, on: newTimeline(), gangs: make(map[gang.ID]*watched, len(s.Gangs)), lost: make(map[scheduler.Cause]*total),
@@ -65,7 +65,7 @@ func NewRecorder(s *config.Scenario) *Recorder {
 		}
 		r.gangs[g.ID] = &watched{tier: tiers[g.Spec.Tier], tenant: tenants[g.Spec.Tenant], wants: float64(g.Spec.GPUs)}
 	}
-	own := config.BuiltInTiers() // which have the first colours, whatever others there are
+	own := config.BuiltInTiers() // these always get the first colors
 	for _, t := range s.Rules.Tiers {
 		at := slices.IndexFunc(own, func(o scheduler.Tier) bool { return o.Name == t.Name })
 		if at < 0 {
@@ -123,14 +123,13 @@ func (r *Recorder) groupTenants() map[string]*group {
 	return of
 }
 
-// Capacity is told how many GPUs of a node can be held from a moment on.
+// Capacity records a node's number of usable GPUs from a time on. It fits sim.Options.Capacity.
 func (r *Recorder) Capacity(at time.Duration, node string, gpus int) {
 	r.at = at
 	r.capacity.add(at, r.places.capacity(at, node, float64(gpus)))
 }
 
-// Take is told of the next record. It returns no error; it is a listener as
-// others are.
+// Observe adds the next record. It always returns nil, and has an error result only to fit sim.Run's callback.
 func (r *Recorder) Take(rec sim.Record) error {
 	r.at = rec.At
 	g := r.gangs[rec.Gang]
@@ -149,7 +148,7 @@ func (r *Recorder) Take(rec sim.Record) error {
 	case sim.Stopped:
 		r.hold(g, -1)
 		g.holds = nil
-		r.wait(g, true) // or it has finished, of which we hear at once
+		r.wait(g, true) // if the gang has finished, the Finished record follows immediately
 		if f.Lost > 0 {
 			if r.lost[f.Cause] == nil {
 				r.lost[f.Cause] = newTotal(r.on)
@@ -164,7 +163,7 @@ func (r *Recorder) Take(rec sim.Record) error {
 	return nil
 }
 
-// wait puts a gang into the queue, or takes it out.
+// setPending adds a gang to the queue statistics, or removes it.
 func (r *Recorder) wait(g *watched, waits bool) {
 	if g.waits == waits {
 		return
@@ -180,7 +179,7 @@ func (r *Recorder) wait(g *watched, waits bool) {
 	g.waits = waits
 }
 
-// hold gives a gang its GPUs, or takes them back.
+// hold adds a gang's GPUs to the allocation (sign +1), or removes them (-1).
 func (r *Recorder) hold(g *watched, by float64) {
 	gpus := by * float64(g.holds.GPUs())
 	g.tier.held.add(r.at, gpus)
@@ -190,15 +189,15 @@ func (r *Recorder) hold(g *watched, by float64) {
 	}
 }
 
-// share is what a tenant or organization holds and is entitled to, by column.
+// share is a tenant's or organization's allocation and entitlement, by column.
 type share struct {
 	account        *fairshare.Account
 	kind           string
 	held, entitled []float64
 }
 
-// entitlements divides the capacity as the scheduler does, over what all hold and want. It
-// returns the largest organizations, and then the tenants.
+// entitlements divides the capacity as the scheduler does, given every tenant's allocation and demand. It returns the
+// largest organizations, and then the tenants.
 func (r *Recorder) entitlements() []*share {
 	capacity := r.capacity.averages(r.at)
 	var settings []scheduler.Tenant

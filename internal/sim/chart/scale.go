@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// scale takes values to places on the page.
+// scale maps values in [low, high] linearly to page coordinates in [from, to].
 type scale struct{ low, high, from, to float64 }
 
 func (s scale) at(v float64) float64 { return s.from + (v-s.low)/(s.high-s.low)*(s.to-s.from) }
@@ -19,8 +19,7 @@ type tick struct {
 	Label, Anchor string
 }
 
-// numberTicks are about as many round numbers from 0 to the highest, which is
-// the last of them.
+// numberTicks returns roughly count round numbers from 0. The last is at least highest.
 func numberTicks(highest float64, about int) []float64 {
 	if !(highest > 0) {
 		highest = 1
@@ -39,7 +38,7 @@ func numberTicks(highest float64, about int) []float64 {
 	return out
 }
 
-// timeSteps are round distances in time.
+// timeSteps lists the possible intervals between the ticks of a time axis.
 var timeSteps = []time.Duration{
 	time.Second, 2 * time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second,
 	time.Minute, 2 * time.Minute, 5 * time.Minute, 10 * time.Minute, 30 * time.Minute,
@@ -48,7 +47,7 @@ var timeSteps = []time.Duration{
 
 const day = 24 * time.Hour
 
-// timeTicks are at most so many round moments from 0 to the end.
+// timeTicks returns at most limit round times from 0 to end.
 func timeTicks(end time.Duration, most int) []time.Duration {
 	step := timeSteps[0]
 	for i := 0; end/step >= time.Duration(most); i++ {
@@ -65,7 +64,7 @@ func timeTicks(end time.Duration, most int) []time.Duration {
 	return out
 }
 
-// span shows a time in its two largest units, and no unit that is zero.
+// formatDuration formats a duration in its two largest units, omitting a unit that is zero.
 func span(d time.Duration) string {
 	if d < time.Minute {
 		return number(math.Round(d.Seconds()*10)/10) + " s"
@@ -89,9 +88,9 @@ func span(d time.Duration) string {
 
 func seconds(s float64) string { return span(time.Duration(s * float64(time.Second))) }
 
-// fitted cuts a name to a width: what tells names apart is mostly at their ends.
+// truncateLabel shortens a name to fit a width. It keeps the end, where names usually differ.
 func fitted(name string, width float64) string {
-	const letter = 6.8 // the width of most, at the size of labels
+	const letter = 6.8 // the typical character width at the labels' font size
 	runes := []rune(name)
 	if most := int(width / letter); len(runes) > most {
 		return "…" + string(runes[len(runes)-most+1:])
@@ -99,8 +98,7 @@ func fitted(name string, width float64) string {
 	return name
 }
 
-// number shows a number with as many digits as say something, in groups of
-// three.
+// formatNumber formats a number without trailing zeros. A long integer part is grouped in threes.
 func number(v float64) string {
 	text := strconv.FormatFloat(v, 'f', -1, 64)
 	whole, rest, broken := strings.Cut(text, ".")
@@ -115,7 +113,7 @@ func number(v float64) string {
 	return whole
 }
 
-// short shows a number to three digits.
+// formatShort formats a number to about three significant digits.
 func short(v float64) string {
 	switch {
 	case v >= 100:

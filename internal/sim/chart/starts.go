@@ -6,7 +6,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
-// starts shows each tier's warm starts and time to first step.
+// startsFigure shows each tier's warm starts and time to first step.
 func starts(rep report.Report) figure {
 	classes := []string{"w0", "w4"}
 	titles := []string{"warm", "cold"}

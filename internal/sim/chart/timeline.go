@@ -2,27 +2,26 @@ package chart
 
 import "time"
 
-// columns is how many parts of the time are told apart at most, and at least
-// half as many where the play was long enough for that.
+// columns is the maximum number of time buckets. A long simulation uses at least half of them.
 const columns = 480
 
-// timeline divides the time of a play, whose end is not known while it goes on,
-// into columns of equal width. When the play outgrows them, two become one.
+// timeline divides a simulation, whose length is not known in advance, into columns of equal width. When the
+// simulation outgrows them, adjacent columns are merged in pairs.
 type timeline struct {
 	width time.Duration
-	kept  []*[columns]float64 // what is added up by column
+	kept  []*[columns]float64 // every series, as sums by column
 }
 
 func newTimeline() *timeline { return &timeline{width: time.Second} }
 
-// series is a new row of sums.
+// series adds an empty series and returns it.
 func (t *timeline) series() *[columns]float64 {
 	s := new([columns]float64)
 	t.kept = append(t.kept, s)
 	return s
 }
 
-// reach makes the columns wide enough for a moment.
+// reach widens the columns until they cover a time.
 func (t *timeline) reach(at time.Duration) {
 	for at > t.width*columns {
 		t.width *= 2
@@ -35,21 +34,20 @@ func (t *timeline) reach(at time.Duration) {
 	}
 }
 
-// column is that in which a moment lies; the end of the last one counts to it.
+// column returns the column that contains a time. The last column includes its end.
 func (t *timeline) column(at time.Duration) int { return int(min(at/t.width, columns-1)) }
 
-// used is the number of columns that a play of this length has begun.
+// used returns the number of columns that a simulation ending at end has begun.
 func (t *timeline) used(end time.Duration) int {
 	return max(int((end+t.width-1)/t.width), 1)
 }
 
-// seconds is how much of a column a play of this length has had.
+// seconds returns how much of a column a simulation ending at end has covered.
 func (t *timeline) seconds(column int, end time.Duration) float64 {
 	return min(t.width, end-time.Duration(column)*t.width).Seconds()
 }
 
-// level is something that has a value at any time, and keeps it until it is set
-// again.
+// gauge is a value that is constant between changes, integrated over each column.
 type level struct {
 	on    *timeline
 	value float64
@@ -59,13 +57,13 @@ type level struct {
 
 func newLevel(on *timeline) *level { return &level{on: on, sums: on.series()} }
 
-// add changes the value from a moment on, which is not before the last change.
+// add changes the value at a time, which must not be before the last change.
 func (l *level) add(at time.Duration, by float64) {
 	l.pass(at)
 	l.value += by
 }
 
-// pass keeps the value until a moment.
+// advance integrates the current value up to a time.
 func (l *level) pass(to time.Duration) {
 	l.on.reach(to)
 	if l.value == 0 {
@@ -80,7 +78,7 @@ func (l *level) pass(to time.Duration) {
 	}
 }
 
-// averages are the values by column, of a play that ended then.
+// averages returns the mean value in each column, for a simulation that ended at end.
 func (l *level) averages(end time.Duration) []float64 {
 	l.pass(end)
 	out := make([]float64, l.on.used(end))
@@ -92,7 +90,7 @@ func (l *level) averages(end time.Duration) []float64 {
 	return out
 }
 
-// total is something that is added to now and then.
+// counter sums increments by column.
 type total struct {
 	on   *timeline
 	sums *[columns]float64
@@ -105,7 +103,7 @@ func (t *total) add(at time.Duration, much float64) {
 	t.sums[t.on.column(at)] += much
 }
 
-// sofar are the sums of all until the end of each column.
+// cumulative returns the running total at the end of each column.
 func (t *total) sofar(end time.Duration) []float64 {
 	t.on.reach(end)
 	out := make([]float64, t.on.used(end))

@@ -23,18 +23,18 @@ const (
 	never    = time.Duration(math.MaxInt64)
 )
 
-// Machine is paid for from its launch to its termination.
+// Machine is a cloud instance. It is paid for from its launch to its termination.
 type Machine struct {
 	ID string
-	// Slot is its position in the pool's topology.
+	// Slot is the machine's position in the pool's topology.
 	Slot   int
 	Joined bool
-	// GoneAt is zero until it has a spot notice.
+	// GoneAt is when the machine will be reclaimed, or zero if it has no spot notice.
 	GoneAt  time.Duration
 	readyAt time.Duration
 }
 
-// Cluster is what a group's machines join.
+// Cluster is the simulated cluster that a group's machines join and leave.
 type Cluster interface {
 	Join(*Group, *Machine)
 	Notify(*Machine)
@@ -52,13 +52,13 @@ type Group struct {
 	desired  int
 	launched int
 
-	// Outages have their own random stream, so they do not depend on what is ordered.
+	// Outages have their own random stream, so they do not depend on scaling decisions.
 	outages, chance           *rand.Rand
 	nextReclaim, nextStockout time.Duration
 	restocked, cooled         time.Duration
 }
 
-// NewGroup returns a group in which some machines have already joined.
+// NewGroup returns a group in which initial machines have already joined.
 func NewGroup(p capacity.Pool, m config.Market, c Cluster, initial int, seed uint64) *Group {
 	name := fnv.New64()
 	name.Write([]byte(p.Name))
@@ -80,7 +80,7 @@ func NewGroup(p capacity.Pool, m config.Market, c Cluster, initial int, seed uin
 // Machines lists the booting and the joined machines.
 func (g *Group) Machines() []*Machine { return g.machines }
 
-// Desired counts the machines and the unfilled orders.
+// Desired returns the group's target size, including machines that could not be launched yet.
 func (g *Group) Desired() int { return g.desired }
 
 func (g *Group) after(now, mean time.Duration) time.Duration {
@@ -90,7 +90,7 @@ func (g *Group) after(now, mean time.Duration) time.Duration {
 	return now + time.Duration(g.outages.ExpFloat64()*float64(mean))
 }
 
-// Advance applies what the provider has done by now.
+// Advance applies the stock-outs, reclaims and completed boots up to now.
 func (g *Group) Advance(now time.Duration) {
 	if now >= g.nextStockout {
 		g.restocked = max(g.restocked, now+g.market.Stockout)
@@ -124,8 +124,8 @@ func (g *Group) reclaim(now time.Duration) {
 	}
 }
 
-// Scale acts on a count as the autoscaler does. It lowers the desired number only by
-// terminating empty nodes, of its own choice, so an unfilled order stays.
+// Scale sets the group's size as the autoscaler does. It lowers the desired number only by terminating randomly
+// chosen empty nodes, so a launch that is still unfilled is not cancelled.
 func (g *Group) Scale(now time.Duration, count int) {
 	if before := g.desired; now >= g.cooled && count != before {
 		g.desired = max(g.desired, count)

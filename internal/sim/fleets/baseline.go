@@ -49,13 +49,13 @@ func (f fixed) Plan(capacity.Input) (plan capacity.Plan) {
 	return plan
 }
 
-// threshold sizes a fleet so that allocated GPUs are a target share of it. So that it can
-// grow from zero, it also keeps room for the widest pending gang.
+// threshold sizes a fleet so that allocated GPUs are a target share of it. So that the fleet can grow from zero, it
+// also keeps capacity for the widest pending gang.
 type threshold struct {
 	pools     []capacity.Pool
 	target    float64
 	fixedGPUs int
-	// initial is kept for the first stabilization period.
+	// initial is the minimum number of GPUs during the first stabilization period.
 	initial int
 	recent  []recommendation
 }

@@ -23,7 +23,7 @@ const (
 // Period is a span of simulated time.
 type Period struct{ From, To time.Duration }
 
-// Comparison is a workload on pools. All of its fleets see the same stock-outs and reclaims.
+// Comparison compares fleets for one workload on capacity pools. All fleets see the same stock-outs and reclaims.
 type Comparison struct {
 	Scenario *config.Scenario
 	Policy   scheduler.Policy
@@ -121,7 +121,7 @@ func (c *Comparison) excluded(at time.Duration) bool {
 	return slices.ContainsFunc(c.Exclude, func(p Period) bool { return p.From <= at && at < p.To })
 }
 
-// simulate fills in a result. Its service is judged against that of planned, unless that is nil.
+// simulate fills in a result. Its service is compared with that of planned, unless planned is nil.
 func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOptions, planned *Result) (*Result, error) {
 	rules := c.Scenario.EngineRulesUnder(c.Policy)
 	m := newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())

@@ -15,7 +15,7 @@ const seriesLength = 240
 type meter struct {
 	pools     []capacity.Pool
 	fixedGPUs int
-	// changes are by pool.
+	// changes lists the changes in each pool's size.
 	changes [][]change
 	peak    int
 }

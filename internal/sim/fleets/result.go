@@ -30,11 +30,11 @@ type Result struct {
 	Rejected   int       `json:"rejected"`
 	Pools      []PoolUse `json:"pools"`
 	Tiers      []Service `json:"tiers"`
-	// Step is the time that each value of a series covers, and End is that of the simulation.
+	// Step is the time that each value of a series covers. End is the end of the simulation.
 	Step, End time.Duration `json:"-"`
 }
 
-// PoolUse is what was bought from a pool.
+// PoolUse is the usage and cost of one pool.
 type PoolUse struct {
 	Name      string  `json:"name"`
 	NodeHours float64 `json:"node_hours"`
@@ -43,7 +43,7 @@ type PoolUse struct {
 	Nodes, HourlyCost []float64 `json:"-"`
 }
 
-// Service is the time from submission to the first step of a tier's gangs.
+// Service summarizes the times from submission to the first step of a tier's gangs.
 type Service struct {
 	Tier  string `json:"tier"`
 	Gangs int    `json:"gangs"`

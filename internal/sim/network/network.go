@@ -1,7 +1,7 @@
-// Package network simulates the links, disks and caches that carry out download orders.
+// Package network simulates the links, disks and caches that execute download orders.
 //
-// Transfers are fluid: each gets an equal share of every resource that it uses, and a share
-// that it cannot use is lost. Data advances one hop per Tick. Both err on the slow side.
+// Transfers are fluid: each gets an equal share of every resource that it uses, and a share that it cannot use is
+// lost. Data advances one hop per Tick. Both simplifications make transfers slower than real ones.
 package network
 
 import (
@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// Tick is the step of the simulation, and the leader's own.
+	// Tick is the simulation's time step, which matches the leader's.
 	Tick = 100 * time.Millisecond
-	// reportInterval is that of a real node's progress.
+	// reportInterval is how often a real node reports its progress.
 	reportInterval = time.Second
 )
 
@@ -28,21 +28,21 @@ type Network struct {
 	inUse    func(node, digest string) bool
 	versions map[string]*Version
 	byID     map[string]*node
-	// active nodes have an order or something to report.
+	// active lists the nodes that have an order or something to report.
 	active []*node
 }
 
-// Version is what has been transferred of one version.
+// Version holds the transfer statistics of one model version.
 type Version struct {
 	Bytes, OriginBytes int64
-	// Downloads counts those that completed, the last of them at Completed.
+	// Downloads counts the completed downloads. Completed is when the last one ended.
 	Downloads int
 	Completed time.Duration
 }
 
 type node struct {
 	id, leaf string
-	// speed scales its link: 1 is healthy, and 0 is down.
+	// speed scales the node's link: 1 is healthy, and 0 is down.
 	speed    float64
 	limit    int64
 	copies   []*replica
@@ -79,7 +79,7 @@ func (w *Network) AddNode(id string, domains []string, cached ...string) {
 	w.wake(n)
 }
 
-// SetSpeed scales a node's link, and has the node report. At 0 it neither transfers nor reports.
+// SetSpeed scales a node's link, and triggers a report. At speed 0 the node neither transfers nor reports.
 func (w *Network) SetSpeed(id string, speed float64) {
 	w.byID[id].speed = speed
 	w.wake(w.byID[id])
@@ -134,7 +134,8 @@ func (w *Network) Order(id string, o weights.Order) {
 	w.wake(n)
 }
 
-// reserve evicts the least recently used versions, or fails the download.
+// reserve frees cache space for a download by evicting the least recently used versions. If that is not enough, it
+// fails the download.
 func (w *Network) reserve(n *node, r *replica) {
 	excess := r.Total - w.hardware.CacheBytes()
 	for _, other := range n.copies {

@@ -8,9 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// cluster is what matters of a cluster to gangs that have it to themselves.
+// cluster holds the properties that determine a gang's run time on an otherwise idle cluster.
 type cluster struct {
-	memoryMiB map[string]int                // most GPU memory, by GPU model
+	memoryMiB map[string]int                // the largest GPU memory, by GPU model
 	speed     map[string]map[string]float64 // by model and GPU model
 }
 
@@ -30,8 +30,7 @@ func speeds(s *config.Scenario) cluster {
 	return c
 }
 
-// alone is the run time of a gang that finds its weights loaded, on the fastest
-// GPUs that it may use, at the size that is done first.
+// idealRunTime returns a gang's run time with its weights loaded, on the fastest GPUs that it may use, at its fastest size.
 func (c cluster) alone(g *config.ScenarioGang) time.Duration {
 	fastest := 0.0
 	for gpu, memory := range c.memoryMiB {

@@ -8,20 +8,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Policy is a way to decide, with a name.
+// Policy is a named scheduling policy.
 type Policy struct {
 	Name string
-	// Text says in a few words what it is.
+	// Text is a short description.
 	Text  string
 	Rules scheduler.Policy
 }
 
-// Ours is the name of the policy with all the rules.
+// DefaultPolicy is the name of the policy with all rules enabled.
 const Ours = "gangd"
 
-// Policies are those to compare, in the order in which they are shown. All have
-// the same tiers, caps, estimates, placement within what their rules say, and
-// the same failures.
+// Policies returns the policies to compare, in display order. All of them run with the same tiers, quotas, estimates
+// and failures, and use the same placement unless their rules disable it.
 func Policies() []Policy {
 	return []Policy{
 		{"fcfs", "by tier and arrival, with head-of-line blocking", scheduler.Policy{Arrival: true, NoBackfill: true, NoPreemption: true, NoWarmPools: true}},
@@ -36,7 +35,7 @@ func Policies() []Policy {
 	}
 }
 
-// PolicyNames lists the names.
+// PolicyNames returns the names of all policies.
 func PolicyNames() []string {
 	var names []string
 	for _, p := range Policies() {
@@ -45,7 +44,7 @@ func PolicyNames() []string {
 	return names
 }
 
-// PolicyNamed finds a policy.
+// PolicyNamed returns the policy with the given name.
 func PolicyNamed(name string) (Policy, error) {
 	all := Policies()
 	if at := slices.IndexFunc(all, func(p Policy) bool { return p.Name == name }); at >= 0 {

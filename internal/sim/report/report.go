@@ -10,11 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// Report is how the gangs of a play fared under a policy.
+// Report holds the statistics of one simulation under a policy.
 type Report struct {
 	Policy string `json:"policy"`
-	// Utilization is the share of the capacity that gangs held, until the end of
-	// the play.
+	// Utilization is the share of the capacity that gangs held, until the end of the simulation.
 	Utilization float64 `json:"utilization"`
 	// Goodput is sim.GPUSeconds.Goodput as a share of the capacity.
 	Goodput float64 `json:"goodput"`
@@ -31,30 +30,28 @@ type Report struct {
 	// ByOrganization has a row for each organization, followed by those of its tenants, as ORGANIZATION/TENANT.
 	ByOrganization []Row  `json:"by_organization,omitempty"`
 	Widest         Widest `json:"widest"`
-	// TookSeconds is what the play took on this machine.
+	// TookSeconds is the real time that the simulation took.
 	TookSeconds float64 `json:"took_s"`
 }
 
-// Row is how a class of gangs fared. Those that were rejected are counted and no
-// more. Those that had not ended when the play did count as if they had then;
-// those that failed count for their waits, since they did less than they should.
+// Row holds the statistics of a class of gangs. Rejected gangs count only in Rejected. Unfinished gangs count as if
+// they had ended with the simulation. Failed gangs count towards waits but not towards Delay and Slowdown, because
+// they did not do all their work.
 type Row struct {
 	Class string `json:"class"`
-	// Gangs are those that arrived and were not rejected.
+	// Gangs counts the gangs that arrived and were not rejected.
 	Gangs      int `json:"gangs"`
 	Rejected   int `json:"rejected"`
 	Unfinished int `json:"unfinished"`
-	// Failed ones ended in another way than well, at their user's wish included.
+	// Failed counts the gangs that failed or were cancelled.
 	Failed int `json:"failed"`
-	// Delay is the time from submission to the end, less the run time with the
-	// cluster to itself and weights in place: all that other gangs and failures
-	// cost it, whatever its starts looked like.
+	// Delay is the time from submission to the end, less the run time on an idle cluster with the weights loaded. It
+	// covers all the time that other gangs and failures cost a gang, however many attempts it had.
 	Delay Spread `json:"delay_s"`
-	// Wait is the time in the queue, before the first start and after every
-	// attempt that did not come to an end.
+	// Wait is the total time in the queue, before the first start and between attempts.
 	Wait Spread `json:"wait_s"`
-	// WaitCounts are how many gangs waited for less than each of WaitBounds, and
-	// not less than the one before, and last how many for longer than all.
+	// WaitCounts is a histogram of the waits. Entry i counts the waits from WaitBounds[i-1] to just below
+	// WaitBounds[i], and the last entry counts all longer waits.
 	WaitCounts []int `json:"wait_counts"`
 	// FirstStep is the time from submission until the run begins: queueing and loading.
 	FirstStep Spread `json:"first_step_s"`
@@ -64,30 +61,31 @@ type Row struct {
 	// Deadlines counts the gangs that have a deadline, and DeadlinesMissed those that missed it.
 	Deadlines       int `json:"deadlines"`
 	DeadlinesMissed int `json:"deadlines_missed"`
-	// WarmStarts are the Starts in which no member had to load a model.
+	// Starts counts all starts. WarmStarts counts those in which no member had to load a model, and WarmShare is
+	// their fraction.
 	Starts     int     `json:"starts"`
 	WarmStarts int     `json:"warm_starts"`
 	WarmShare  float64 `json:"warm_start_share"`
-	// Wakes are the other Starts in which every member had the model loaded or parked.
+	// Wakes counts the other starts in which every member had the model loaded or parked.
 	Wakes int `json:"wakes,omitempty"`
-	// Slowdown is the bounded slowdown: the time from submission to the end,
-	// divided by that run time or 10 s, whichever is longer; at least 1.
+	// Slowdown is the bounded slowdown: the time from submission to the end, divided by the run time on an idle
+	// cluster or by 10 s, whichever is longer. It is at least 1.
 	Slowdown Spread `json:"bounded_slowdown"`
-	// Of the GPU time, in GPU-seconds, Lost had to be run again, and Loading went
-	// into weights and checkpoints.
+	// Lost is the GPU time that had to be repeated, and Loading is the time spent loading weights and checkpoints, in
+	// GPU-seconds.
 	Lost    float64 `json:"lost_gpu_s"`
 	Loading float64 `json:"loading_gpu_s"`
-	// Held is all of their GPU time, and Work what they got done in it, in GPU-seconds.
+	// Held is the gangs' total GPU time, and Work is the work that they completed (sim.Life.Work), in GPU-seconds.
 	Held float64 `json:"held_gpu_s"`
 	Work float64 `json:"work_gpu_s"`
 }
 
-// WaitBounds divide waits by length; below the first, a gang started at once.
+// WaitBounds holds the bucket boundaries of Row.WaitCounts. A wait below the first counts as an immediate start.
 var WaitBounds = []time.Duration{
 	time.Second, 10 * time.Second, time.Minute, 10 * time.Minute, time.Hour, 6 * time.Hour, 24 * time.Hour,
 }
 
-// Spread is a distribution, in seconds but for slowdowns.
+// Spread summarizes a distribution. The values are in seconds, except for slowdowns.
 type Spread struct {
 	Mean float64 `json:"mean"`
 	P50  float64 `json:"p50"`
@@ -95,7 +93,7 @@ type Spread struct {
 	Max  float64 `json:"max"`
 }
 
-// Widest is how the gangs with the most GPUs fared, of those not rejected.
+// Widest holds the worst wait and delay of the accepted gangs with the most GPUs.
 type Widest struct {
 	GPUs  int     `json:"gpus"`
 	Gangs int     `json:"gangs"`
@@ -103,10 +101,10 @@ type Widest struct {
 	Delay float64 `json:"worst_delay_s"`
 }
 
-// shortest bounds the slowdown: of a run time below it, a slowdown says nothing.
+// slowdownFloor is the minimum run time in the bounded slowdown. The slowdown of a shorter run is not meaningful.
 const shortest = 10 * time.Second
 
-// New makes a report of what became of the gangs of a scenario.
+// New returns the report for one simulation of a scenario.
 func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, took time.Duration) Report {
 	r := Report{
 		Policy: policy, Utilization: float64(sum.Utilization), Preemptions: sum.Preemptions, Moves: sum.Moves,
@@ -154,7 +152,7 @@ func organizationRows(s *config.Scenario, fates []fate) (rows []Row) {
 	return rows
 }
 
-// fate is what became of a gang that arrived.
+// gangResult is the Life of a gang that arrived, with its derived metrics.
 type fate struct {
 	sim.Life
 	delay, wait, slowdown float64
@@ -275,7 +273,7 @@ func widestOf(fates []fate) Widest {
 	return w
 }
 
-// sizes are classes of gangs by GPUs.
+// sizes lists the size classes of the report, in GPUs.
 var sizes = []sizeClass{{1, 1}, {2, 7}, {8, 8}, {9, 16}, {17, 64}, {65, math.MaxInt}}
 
 type sizeClass struct{ from, to int }

@@ -12,13 +12,13 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// Span is a period, which ends at sim.Forever if it outlasts the simulation.
+// Span is a time interval. It ends at sim.Forever if it outlasts the simulation.
 type Span struct{ From, To time.Duration }
 
-// Overlap is the time that two periods have in common.
+// Overlap returns the time that two spans have in common.
 func (s Span) Overlap(o Span) time.Duration { return max(0, min(s.To, o.To)-max(s.From, o.From)) }
 
-// Life is what happened to a gang.
+// Life is a gang's history.
 type Life struct {
 	config.ScenarioGang
 	Span     // from submission to its end
@@ -35,12 +35,12 @@ type Attempt struct {
 	sim.Started
 	sim.Stopped
 	Gang *Life
-	// Ordered is when it was told to stop, and Preemptor for which gang, if any.
+	// Ordered is when the attempt was ordered to stop. Preemptor is the gang that it was stopped for, if any.
 	Ordered   time.Duration
 	Preemptor *Life
 }
 
-// History is what the records of a simulation show.
+// History holds the gangs and attempts that a simulation's records show, and has methods that check them.
 type History struct {
 	Scenario *config.Scenario
 	Gangs    map[gang.ID]*Life

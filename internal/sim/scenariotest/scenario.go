@@ -22,7 +22,7 @@ const (
 	Review = 5 * time.Minute
 	// MaxWait is the longest wait for a victim's protection and save together.
 	MaxWait = 15 * time.Minute
-	// Reviewed is ample time for a reclaim or a move.
+	// Reviewed is ample time for a review to complete a reclaim or a move.
 	Reviewed = 30 * time.Minute
 )
 
@@ -89,7 +89,8 @@ func (s *Scenario) Gang(name, tenant string, gpus int, at, duration time.Duratio
 	s.Block("gang "+name, "tenant = %q; gpus = %d; at = %q; duration = %q; %s", tenant, gpus, at, duration, strings.Join(more, ";"))
 }
 
-// Stream keeps about so many one-GPU gangs running, until a given time.
+// Stream adds a series of one-GPU gangs that keeps about gpus of them running until the given time. Each runs for the
+// duration each.
 func (s *Scenario) Stream(tenant string, gpus int, each, until time.Duration, more ...string) {
 	every := each / time.Duration(gpus)
 	s.Gang("stream", tenant, 1, 0, each, append(more, Series(int(until/every), every))...)
@@ -100,7 +101,7 @@ func (s *Scenario) Drafts(count int, from, every time.Duration) {
 	s.Gang("draft", "app", 8, from, 30*time.Second, Interactive, Series(count, every))
 }
 
-// Outage takes some nodes down for a period.
+// Outage takes the given nodes down for a period.
 func (s *Scenario) Outage(from, to time.Duration, nodes ...string) {
 	for _, node := range nodes {
 		s.Block("event", `at = %q; kind = "node_down"; node = %q`, from, node)

@@ -13,7 +13,7 @@ type Situation struct {
 	Long, Late  time.Duration
 }
 
-// Clusters for AtScales, as formats that take half of the nodes.
+// Clusters for AtScales. Each is a format string whose argument is half the number of nodes.
 const (
 	Uniform = `node a { count = %[1]d }; node b { count = %[1]d }`
 	Mixed   = `node h { count = %[1]d }; node a {; count = %[1]d; ` + OnA100 + `; }`
@@ -34,7 +34,7 @@ func AtScales(t *testing.T, cluster string, test func(*testing.T, *Situation)) {
 	}
 }
 
-// GuaranteeHalves guarantees half of the cluster to red and half to blue. Their kind is tenant or organization.
+// GuaranteeHalves guarantees half of the cluster to red and half to blue. kind is "tenant" or "organization".
 func (s *Situation) GuaranteeHalves(kind string) {
 	s.Block(kind+" red", "guaranteed = %d", s.GPUs/2)
 	s.Block(kind+" blue", "guaranteed = %d", s.GPUs/2)

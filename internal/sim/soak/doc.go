@@ -1,3 +1,2 @@
-// Package soak gives randomized tests their seed, and runs property tests for a number of
-// events, or with -soak for a duration.
+// Package soak seeds randomized tests, and runs property tests for a number of events or, with -soak, for a duration.
 package soak

@@ -12,7 +12,7 @@ import (
 
 var duration = flag.Duration("soak", 0, "soak: additional time to test each property, from a fresh seed")
 
-// gateSeed is the seed if none is given, so that the same code has the same verdict each time.
+// defaultSeed is the seed if none is given, so that the same code has the same test result each time.
 const gateSeed = 1
 
 // Seed returns the seed of a test's random choices, and logs it. It is -rapid.seed or
@@ -34,11 +34,10 @@ func Seed(t testing.TB) uint64 {
 	return seed
 }
 
-// Check plays a property in rounds, of -rapid.checks plays each, until they have
-// had at least so many events in all and the time of -soak is over. The property
-// returns the number of events of a play. Rounds have seeds that follow each
-// other, starting at Seed. rapid reports a failure with the seed that reproduces it.
-// With -short, a fifth of the events suffices, as rapid then makes a fifth of its checks.
+// Check runs a property in rounds of -rapid.checks cases each, until the cases have had at least minEvents events in
+// total and the time of -soak is over. The property returns the number of events in its case. Rounds have consecutive
+// seeds, starting at Seed, and rapid reports a failure with the seed that reproduces it. With -short, a fifth of the
+// events suffices, because rapid then runs a fifth of its checks.
 func Check(t *testing.T, least int, property func(*rapid.T) int) {
 	t.Helper()
 	if testing.Short() {
@@ -67,8 +66,8 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 	}
 }
 
-// Seeds yields consecutive seeds from Seed, for cases that are too slow for Check: at
-// least so many, and more until the time of -soak is over.
+// Seeds yields consecutive seeds from Seed, for cases that are too slow for Check. It yields at least minSeeds, and
+// continues until the time of -soak is over.
 func Seeds(t testing.TB, least uint64) iter.Seq[uint64] {
 	t.Helper()
 	first := Seed(t)

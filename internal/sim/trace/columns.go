@@ -23,7 +23,7 @@ const (
 	ColumnEnd      = "end"
 	ColumnWorkers  = "workers" // multiplies gpus
 
-	// noWorkers, as the title of ColumnWorkers, says that the GPU column holds totals.
+	// noWorkers, as the title of ColumnWorkers, means that the GPU column holds totals.
 	noWorkers = "none"
 
 	// columnJobID identifies job steps in sacct output.
@@ -35,7 +35,7 @@ const (
 var (
 	required = []string{ColumnSubmit, ColumnGPUs, ColumnDuration}
 	optional = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnTemplate, ColumnElastic, ColumnEstimate, ColumnDeadline}
-	// auxiliary columns serve to compute the required ones.
+	// auxiliary lists the columns from which the required ones can be computed.
 	auxiliary = []string{ColumnStart, ColumnEnd, ColumnWorkers}
 )
 
@@ -71,7 +71,7 @@ type header struct {
 	inferred []string
 }
 
-// newHeader returns the columns that it found even if the error says that one is missing.
+// newHeader matches titles to columns. If a column is missing, it returns the columns that it found along with the error.
 func newHeader(titles []string, mapped map[string]string) (*header, error) {
 	h := &header{index: make(map[string]int)}
 	for _, t := range titles {

@@ -2,15 +2,13 @@ package trace
 
 import "fmt"
 
-// Error is a fault of a trace, with its place.
+// Error is an error in a trace file, with its position.
 type Error struct {
 	File string
 	Line int
-	// Column is the number of the character at which the fault begins, from 1; 0
-	// where it is one of the whole line.
+	// Column is the character position at which the error begins, from 1. It is 0 if the error concerns the whole line.
 	Column int
-	// Field is the name of the column that is at fault, if it is one, and Text what
-	// it holds.
+	// Field is the name of the invalid column, if there is one, and Text is its content.
 	Field, Text string
 	Problem     string
 }
@@ -25,7 +23,7 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s:%d:%d: %s = %q: %s", e.File, e.Line, e.Column, e.Field, shown(e.Text), e.Problem)
 }
 
-// shown keeps a message readable.
+// truncate shortens text for a message.
 func shown(text string) string {
 	const most = 80
 	if len(text) > most {

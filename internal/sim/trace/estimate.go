@@ -12,9 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// NewEstimator makes the estimator of a name: given, none, exact, class-median or
-// factor:N. Each play needs one of its own. It is nil for given, which leaves
-// gangs the estimates of their users.
+// NewEstimator returns the estimator with the given name: given, none, exact, class-median or factor:N. Each
+// simulation needs its own estimator. The result is nil for given, which keeps the users' estimates.
 func NewEstimator(name string) (sim.Estimator, error) {
 	factor, byFactor := strings.CutPrefix(name, "factor:")
 	switch {
@@ -36,7 +35,7 @@ func NewEstimator(name string) (sim.Estimator, error) {
 	return nil, fmt.Errorf("invalid estimates %q: must be given, none, exact, class-median or factor:N", name)
 }
 
-// scaled knows true run times, and is wrong by a factor. A factor of 0 gives no estimate.
+// scaled estimates the true run time multiplied by a factor. A factor of 0 yields no estimate.
 type scaled float64
 
 // Estimate is part of sim.Estimator.
@@ -50,26 +49,25 @@ func (f scaled) Estimate(g *config.ScenarioGang) time.Duration {
 // Finished is part of sim.Estimator.
 func (scaled) Finished(*config.ScenarioGang) {}
 
-// classMedian knows the run times of gangs that have finished, and takes the
-// median of those that are alike. The narrowest class counts in which enough
-// have finished: tenant, tier, model and GPUs; then tier, model and GPUs; then
-// the tier; then all.
+// classMedian estimates the median run time of similar gangs that have finished. It uses the narrowest class that has
+// enough samples: the same tenant, tier, model and GPUs; then the same tier, model and GPUs; then the same tier; then
+// all gangs.
 type classMedian struct {
 	finished map[class]*history
 }
 
-// class is a kind of gang; what is zero is of no account.
+// class is a group of similar gangs. Zero fields match any gang.
 type class struct {
 	tenant, tier, model string
 	gpus                int
 }
 
 const (
-	// enough have finished for a median to say something.
+	// minSamples is the number of finished gangs that a class needs for a meaningful median.
 	enough = 5
-	// remembered are the newest of a class.
+	// maxSamples is the number of recent run times that a class keeps.
 	remembered = 101
-	// supposed is the estimate as long as hardly anything has finished.
+	// fallbackEstimate applies until any class has minSamples.
 	supposed = 10 * time.Minute
 )
 
@@ -102,7 +100,7 @@ func (c *classMedian) Finished(g *config.ScenarioGang) {
 	}
 }
 
-// history is the newest run times of a class, as they came and sorted.
+// history holds the most recent run times of a class, both in order of completion and sorted.
 type history struct{ came, sorted []time.Duration }
 
 func (h *history) add(d time.Duration) {

@@ -8,38 +8,36 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Failures are drawn from a seed, before anything is played: they are the same
-// whatever is decided. Each thing that may fail has a stream of its own, so that
-// what befalls one is the same whatever else there is. Times between failures
-// have no memory; a mean of 0 draws none of the kind.
+// Failures configures random failures. They are drawn from a seed before the simulation, so they do not depend on
+// scheduling decisions. Each node and GPU has its own random streams, so its failures do not depend on the rest of
+// the cluster. Times between failures are exponentially distributed. A mean of 0 disables that kind of failure.
 type Failures struct {
 	Seed uint64
-	// GPUMean and NodeMean are the mean times between failures of one GPU and of
-	// one node. Repair is how long each is out of order.
+	// GPUMean and NodeMean are the mean times between failures of one GPU and of one node. Repair is how long each
+	// failure lasts.
 	GPUMean, NodeMean, Repair time.Duration
 	// SlowMean is the mean time until a node becomes slow, by SlowFactor, for
 	// Repair.
 	SlowMean   time.Duration
 	SlowFactor float64
-	// SpotMean is the mean time until a spot node gets notice. It is gone when
-	// Notice is over, and another takes its place after Repair.
+	// SpotMean is the mean time until a spot node gets a termination notice. The node is reclaimed after Notice, and
+	// replaced after Repair.
 	SpotMean, Notice time.Duration
 }
 
-// maxFailures bounds what is drawn.
+// maxFailures limits the number of generated events.
 const maxFailures = 1_000_000
 
-// What may befall a node, as numbers of streams; GPUs have those above.
+// The numbers of a node's random streams. The stream of GPU i is streamGPU + i.
 const (
 	streamOutage = iota
-	streamCause  // of outages
+	streamCause  // decides whether an outage is a failure or a spot reclaim
 	streamSlow
 	streamGPU
 	streams = streamGPU + cluster.MaxGPUsPerNode
 )
 
-// Befall adds failures to what happens in a scenario, until it is most likely
-// over.
+// AddTo adds failure events to a scenario, up to a time by which it has most likely finished.
 func (f *Failures) Befall(s *config.Scenario) {
 	d := &drawing{Failures: f, until: horizon(s)}
 	for i, n := range s.Nodes {
@@ -56,8 +54,8 @@ func (f *Failures) Befall(s *config.Scenario) {
 	s.Events = append(s.Events, d.events...)
 }
 
-// horizon is the time beyond which nothing fails: generous, since what is not
-// reached costs nothing.
+// horizon returns the time after which no failures are generated. It is generous, because events that are never
+// reached cost nothing.
 func horizon(s *config.Scenario) time.Duration {
 	var gpus, work float64 // GPU-nanoseconds
 	var last, longestRun time.Duration
@@ -74,7 +72,7 @@ func horizon(s *config.Scenario) time.Duration {
 	return min(last+generous*(min(longestRun, longest)+packed), 2*longest)
 }
 
-// drawing is what was drawn so far.
+// generator collects the failure events that have been generated.
 type drawing struct {
 	*Failures
 	until  time.Duration
@@ -82,13 +80,12 @@ type drawing struct {
 }
 
 func (d *drawing) note(e config.ScenarioEvent) {
-	const afterFiles = 1 << 30 // in the order of one moment
+	const afterFiles = 1 << 30 // at the same instant, generated events follow those from files
 	e.Line = afterFiles + len(d.events)
 	d.events = append(d.events, e)
 }
 
-// every lets a thing fail again and again. Fail returns when it is in order
-// again.
+// every generates the repeated failures of one stream. fail adds a failure's events, and returns the time of recovery.
 func (d *drawing) every(node, stream int, mean time.Duration, fail func(at time.Duration) time.Duration) {
 	if mean <= 0 {
 		return
@@ -103,8 +100,7 @@ func (d *drawing) stream(node, stream int) *rand.Rand {
 	return rand.New(rand.NewPCG(d.Seed, uint64(node)*streams+uint64(stream)))
 }
 
-// outages are of a node as a whole: it fails, or is taken away, whichever comes
-// first.
+// outages generates the outages of a whole node: a failure or a spot reclaim, whichever comes first.
 func (d *drawing) outages(i int, n cluster.Spec) {
 	fails, taken := rate(d.NodeMean), rate(d.SpotMean)
 	if !n.Spot {
@@ -135,7 +131,7 @@ func (d *drawing) slowness(i int, n cluster.Spec) {
 	})
 }
 
-// rate is failures a nanosecond.
+// rate converts a mean time between failures to failures per nanosecond.
 func rate(mean time.Duration) float64 {
 	if mean <= 0 {
 		return 0
@@ -143,8 +139,7 @@ func rate(mean time.Duration) float64 {
 	return 1 / float64(mean)
 }
 
-// after is a time until something happens that has no memory, a nanosecond at
-// least.
+// exponential returns an exponentially distributed duration of at least one nanosecond.
 func after(rng *rand.Rand, mean time.Duration) time.Duration {
 	return time.Duration(min(max(rng.ExpFloat64()*float64(mean), 1), float64(longest)))
 }

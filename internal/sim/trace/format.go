@@ -134,7 +134,7 @@ func (f format) asSWF(file string, mapped map[string]string) (format, error) {
 	}
 	f.header = h
 	f.swf = true
-	f.separator = '\x1f' // absent from text, so each line is one field
+	f.separator = '\x1f' // this never occurs in text, so each line is one field
 	return f, nil
 }
 

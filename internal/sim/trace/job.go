@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// skip is the reason why a well-formed row is not a job to simulate.
+// skip is an error that gives the reason for skipping a well-formed row.
 type skip string
 
 func (s skip) Error() string { return string(s) }
@@ -208,7 +208,7 @@ func (r *reader) estimate() (time.Duration, error) {
 	return d, err
 }
 
-// deadline ignores dates and Unix times, which other schedulers export under the same title.
+// deadline parses the deadline column. It ignores dates and Unix times, which other schedulers export under the same title.
 func (r *reader) deadline() (time.Duration, error) {
 	text := r.text(ColumnDeadline)
 	if missing(text) {
@@ -267,7 +267,7 @@ func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
 	return at, nil
 }
 
-// label interns names, so that a job does not keep its whole row in memory.
+// label returns a column's value as a valid name. It interns names, so that a job does not keep its whole row in memory.
 func (r *reader) label(column string) string {
 	text := r.text(column)
 	if _, seen := r.labels[text]; !seen {
@@ -277,7 +277,7 @@ func (r *reader) label(column string) string {
 	return r.labels[text]
 }
 
-// sizes reads what a job can run at, GPUs and seconds: "4:120;8:70".
+// sizes parses a job's elastic sizes, as pairs of GPUs and seconds: "4:120;8:70".
 func (r *reader) sizes(preferred int) ([]gang.Size, error) {
 	text := r.text(ColumnElastic)
 	if missing(text) {

@@ -16,7 +16,7 @@ type Locale struct {
 	Decimal   string // "point" or "comma"
 	DateOrder string // "dmy" or "mdy"
 
-	// commaSeparated files use a decimal point unless they show otherwise.
+	// commaSeparated is set for files that are assumed to use a decimal point unless their values show otherwise.
 	commaSeparated bool
 }
 
@@ -52,7 +52,7 @@ func inferLocale(l Locale, f format, head string) Locale {
 	return l
 }
 
-// ambiguity is the error for a value with two readings. It says how to choose one.
+// ambiguity is the error for a value with two readings. Its text explains how to choose one.
 type ambiguity string
 
 func (a ambiguity) Error() string { return "is ambiguous: " + string(a) }

@@ -36,7 +36,7 @@ func label(text string) string {
 	return strings.TrimPrefix(fmt.Sprintf("%.*s-%x", gang.MaxLabelLen-9, stem, sum[:4]), "-")
 }
 
-// Warnings reports tenants and models whose names differ only in case, within the trace or from the rules.
+// Warnings reports tenants and models whose names differ only in case, within the trace or from the configuration.
 func (t *Trace) Warnings(rules *scheduler.Config) []string {
 	var tenants, models []string
 	for _, tenant := range rules.Tenants {
@@ -65,7 +65,7 @@ func caseConflicts(kind string, names []string) []string {
 	return listing("Warning: these differ only in case, and count as separate "+kind, pairs)
 }
 
-// tierNamed returns the rules' spelling of a tier.
+// tierNamed returns the configuration's spelling of a tier.
 func tierNamed(name string, rules *scheduler.Config) string {
 	match := name
 	for _, t := range rules.Tiers {

@@ -15,27 +15,27 @@ import (
 
 // Limits of a trace.
 const (
-	MaxJobs      = 200_000  // by default
+	MaxJobs      = 200_000  // the default limit
 	MaxBytes     = 64 << 20 // per MaxJobs allowed jobs, after decompression
 	MaxLineBytes = 64 << 10
-	// longest is the latest arrival, and the longest duration, of a job.
+	// maxTime is the latest arrival and the longest duration of a job.
 	longest = 10 * 365 * 24 * time.Hour
 )
 
-// Job is a line of a trace.
+// Job is one row of a trace.
 type Job struct {
 	Line int
 	At   time.Duration
 	GPUs int
-	// Duration is its true run time.
+	// Duration is the job's true run time.
 	Duration time.Duration
-	// What follows is empty where the trace does not say.
+	// The remaining fields are zero if the trace does not have them.
 	Tenant, Tier, Model, Template string
-	// Elastic are the sizes at which it can run, ascending, GPUs among them.
+	// Elastic lists the sizes at which the job can run, in ascending order. It includes GPUs.
 	Elastic []gang.Size
-	// Estimate is its user's.
+	// Estimate is the user's run time estimate.
 	Estimate time.Duration
-	// Deadline is the time after submission by which it should have finished.
+	// Deadline is the time after submission by which the job should have finished.
 	Deadline time.Duration
 }
 
@@ -68,7 +68,7 @@ func (o *Options) Validate() error {
 type Trace struct {
 	// Jobs are in order of arrival. The first arrives at time 0.
 	Jobs []Job
-	// Notes tell the user what was inferred, skipped or adjusted.
+	// Notes describes to the user what was inferred, skipped or adjusted.
 	Notes []string
 }
 
@@ -87,7 +87,7 @@ func Read(file string, in io.Reader, o Options) (Trace, error) {
 	if err != nil {
 		return Trace{}, err
 	}
-	_, _ = text.Discard(f.offset) // within head
+	_, _ = text.Discard(f.offset) // cannot fail, because the offset is within head
 	maxBytes := MaxBytes * int64(min((limit-1)/MaxJobs+1, 1<<20))
 	r := &reader{rows: newRows(file, text, f, maxBytes), locale: inferLocale(o.Locale, f, head), units: f.timeUnits(), labels: make(map[string]string)}
 	jobs, err := r.jobs(o.Head, limit)

@@ -22,7 +22,7 @@ func (b *boundedReader) Read(p []byte) (int, error) {
 	switch {
 	case b.total > b.max:
 		return 0, fmt.Errorf("the trace is larger than %d MiB: use -head or raise -max-jobs", b.max>>20)
-	case b.record > 2*MaxLineBytes: // leaves room for read-ahead
+	case b.record > 2*MaxLineBytes: // allows for read-ahead
 		return 0, errLongLine
 	}
 	n, err := b.in.Read(p)
@@ -156,12 +156,12 @@ func (r *rows) text(column string) string {
 	return ""
 }
 
-// whole returns an error about the current row.
+// rowError returns an error about the current row.
 func (r *rows) whole(problem string, args ...any) error {
 	return &Error{File: r.file, Line: r.line, Problem: fmt.Sprintf(problem, args...)}
 }
 
-// fault returns an error about a cell of the current row.
+// cellError returns an error about a cell of the current row.
 func (r *rows) fault(column, problem string, args ...any) error {
 	i := r.index[column]
 	e := &Error{File: r.file, Line: r.line, Column: 1, Field: r.titles[i], Text: r.text(column), Problem: fmt.Sprintf(problem, args...)}

@@ -10,18 +10,18 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// TierRule gives a tier to jobs for which the trace names none. Bounds that are
-// zero hold for every job.
+// TierRule assigns a tier to the jobs that have none in the trace and that meet its conditions. A zero condition
+// matches every job.
 type TierRule struct {
 	Tier             string
 	MinGPUs, MaxGPUs int
-	// MaxEstimate bounds what its user says of its run time.
+	// MaxEstimate is an upper limit on the user's run time estimate.
 	MaxEstimate time.Duration
 	Tenant      string
 }
 
-// ParseTierRule reads TIER, or TIER:BOUND,BOUND.. with the bounds min-gpus=N,
-// max-gpus=N, max-estimate=DURATION and tenant=NAME.
+// ParseTierRule parses TIER, or TIER:CONDITION,CONDITION,... with the conditions min-gpus=N, max-gpus=N,
+// max-estimate=DURATION and tenant=NAME.
 func ParseTierRule(text string) (TierRule, error) {
 	name, bounds, bounded := strings.Cut(text, ":")
 	r := TierRule{Tier: name}
@@ -65,7 +65,7 @@ func (r *TierRule) bound(text string) error {
 	return nil
 }
 
-// takes reports whether the rule is for a job.
+// matches reports whether the rule applies to a job.
 func (r TierRule) takes(j *Job) bool {
 	return j.GPUs >= r.MinGPUs &&
 		(r.MaxGPUs == 0 || j.GPUs <= r.MaxGPUs) &&
@@ -73,8 +73,7 @@ func (r TierRule) takes(j *Job) bool {
 		(r.Tenant == "" || j.Tenant == r.Tenant)
 }
 
-// said is what the job's user says of its run time. Where the trace has no word
-// of that, users know it.
+// userEstimate returns the user's run time estimate. If the trace has none, it returns the true run time.
 func (j *Job) said() time.Duration {
 	if j.Estimate > 0 {
 		return j.Estimate

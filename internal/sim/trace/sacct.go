@@ -23,7 +23,7 @@ var sacctFreeText = []string{"jobname", "comment", "admincomment", "systemcommen
 var (
 	sacctInstant  = regexp.MustCompile(`^(\d{4}-\d\d-\d\d[T ][\d:]+|\d{9,}|Unknown|None)$`)
 	sacctDuration = regexp.MustCompile(`^((\d+-)?[\d:]+|UNLIMITED|Partition_Limit|INVALID|)$`)
-	// sacctShapes locate the columns that follow free text.
+	// sacctShapes holds the patterns of column values, which locate the columns that follow free text.
 	sacctShapes = map[string]*regexp.Regexp{
 		ColumnSubmit: sacctInstant, ColumnStart: sacctInstant, ColumnEnd: sacctInstant,
 		ColumnDuration: sacctDuration, ColumnEstimate: sacctDuration,
@@ -41,7 +41,7 @@ func (h *header) continues(column int) bool {
 	return slices.ContainsFunc(required, func(name string) bool { return h.index[name] > column }) && slices.Contains(sacctFreeText, h.folded[column])
 }
 
-// splitSacct splits a line into the header's columns. It returns false if there are several ways to.
+// splitSacct splits a line into the header's columns. It returns false if the split is ambiguous.
 func (h *header) splitSacct(line string) ([]string, bool) {
 	if strings.Contains(line, `"`) { // a spreadsheet may have added quotes
 		c := csv.NewReader(strings.NewReader(line))

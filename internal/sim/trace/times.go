@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// clock is a way to write a point in time.
+// clock is a format for points in time.
 type clock string
 
 const (

@@ -20,7 +20,7 @@ type gpuTime struct {
 	unfinishedGPUs, unfinishedStarts float64
 }
 
-// countJob adds the current row, which asked for gpus before rounding.
+// countJob adds the current row, which requested gpus before rounding.
 func (r *reader) countJob(j *Job, gpus float64) {
 	t := &r.gpuTime
 	t.recorded += gpus * j.Duration.Seconds()

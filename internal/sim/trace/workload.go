@@ -11,20 +11,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Workload is a trace, and how its jobs become gangs.
+// Workload is a trace with the rules that convert its jobs to gangs.
 type Workload struct {
 	File string // for messages
 	Jobs []Job
-	// Tiers are tried in order for a job that names none; the default tier is for
-	// those that none of them takes.
+	// Tiers lists the rules that are tried, in order, for a job without a tier. A job that matches none gets the default tier.
 	Tiers []TierRule
-	// Checkpoint is how gangs save their state; nil where they cannot.
+	// Checkpoint is the checkpoint configuration of all gangs, or nil if they cannot checkpoint.
 	Checkpoint *gang.Checkpoint
 }
 
-// Scenario puts the workload in place of a scenario's gangs. Lanes open and close as in the
-// agent. Widened counts the jobs whose GPUs were rounded up to divide evenly among
-// their nodes. A job that is not a valid gang returns an *Error.
+// Scenario returns a copy of a scenario with the workload in place of its gangs. Lanes open and close as in the
+// agent. widened counts the jobs whose GPUs were rounded up to divide evenly among their nodes. If a job is not a
+// valid gang, the error is an *Error.
 func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened int, err error) {
 	for _, r := range w.Tiers {
 		if err := known(r.Tier, &on.Rules); err != nil {
@@ -99,8 +98,8 @@ func known(tier string, rules *scheduler.Config) error {
 	return fmt.Errorf("unknown tier %q: the cluster file has %s", tier, strings.Join(names, ", "))
 }
 
-// shape puts a job on as few nodes as can hold it, with as many GPUs on each:
-// where those do not divide, it gets the few more that it takes.
+// splitAcrossNodes divides a job evenly among as few nodes as possible. If its GPUs do not divide evenly, the total
+// is rounded up.
 func shape(gpus, largest int) (all, perNode int) {
 	if gpus <= largest || largest == 0 {
 		return gpus, gpus
