@@ -29,14 +29,14 @@ type attempt struct {
 	// rate is the progress that one second of running adds to done.
 	rate float64
 	// pausedFor is the total time for which the attempt has been paused.
-	stood time.Duration
+	pausedFor time.Duration
 	// order is the stop order, if any. paused is set while the attempt saves.
 	order  *scheduler.Stop
-	stands bool
+	paused bool
 	// awaitsUpload is set if the attempt has saved, and ends once the save is uploaded.
 	awaitsUpload bool
 	// generation identifies the attempt's current timer. Incrementing it cancels that timer.
-	plan int
+	generation int
 }
 
 // start begins an attempt.
@@ -62,11 +62,11 @@ func (w *world) start(j *job, d scheduler.Start) {
 	} else if d.Warm+woken == len(d.Placement) {
 		j.wakes++
 	}
-	w.move(j, running)
+	w.setStage(j, running)
 	w.occupy(a, d.Rankings)
-	w.tell(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done), woken, Seconds(download)})
+	w.emit(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done), woken, Seconds(download)})
 	a.rate = w.rate(a)
-	w.foresee(a)
+	w.scheduleNext(a)
 }
 
 // preparation returns the time until the first step. Members load their weights and restore the checkpoint in parallel.
@@ -99,12 +99,12 @@ func (w *world) rate(a *attempt) float64 {
 }
 
 // updateProgress brings the progress up to now.
-func (a *attempt) settle(now time.Duration) {
+func (a *attempt) updateProgress(now time.Duration) {
 	if now <= a.from {
 		return
 	}
-	if a.stands {
-		a.stood += now - a.from
+	if a.paused {
+		a.pausedFor += now - a.from
 		a.from = now
 		return
 	}
@@ -125,7 +125,7 @@ func scaled(d time.Duration, by float64) time.Duration {
 }
 
 // scheduleNext sets the attempt's timer to its next event: success, a member's exit, a periodic save or max_run.
-func (w *world) foresee(a *attempt) {
+func (w *world) scheduleNext(a *attempt) {
 	j := a.job
 	at := a.reaches(j.Duration)
 	do := func() { w.succeed(a) }
@@ -150,9 +150,9 @@ func (w *world) foresee(a *attempt) {
 			}
 		}
 	}
-	a.plan++
+	a.generation++
 	if at < Forever {
-		w.agenda.foresee(a, at, do)
+		w.timers.scheduleAttempt(a, at, do)
 	}
 }
 
@@ -180,7 +180,7 @@ func (w *world) exit(a *attempt) {
 
 // end ends a gang's last attempt. No work is repeated.
 func (w *world) end(a *attempt, cause scheduler.Cause) {
-	a.settle(w.now)
+	a.updateProgress(w.now)
 	w.close(a, cause, a.ran, 0)
 	if cause != CauseFinished && cause != CauseCancelled {
 		w.lanes.discard(a)
@@ -188,8 +188,8 @@ func (w *world) end(a *attempt, cause scheduler.Cause) {
 }
 
 // endForRestart ends an attempt whose gang will resume from its newest checkpoint.
-func (w *world) endToRepeat(a *attempt, cause scheduler.Cause) {
-	a.settle(w.now)
+func (w *world) endForRestart(a *attempt, cause scheduler.Cause) {
+	a.updateProgress(w.now)
 	lost := a.done - a.saved
 	a.job.done = a.saved
 	if a.job.Spec.Checkpoint == nil {
@@ -205,7 +205,7 @@ func (w *world) endToRepeat(a *attempt, cause scheduler.Cause) {
 // close releases an attempt's GPUs and charges for them. kept is the part of its run time that counts, and lost is
 // the progress that must be repeated.
 func (w *world) close(a *attempt, cause scheduler.Cause, kept, lost time.Duration) {
-	a.plan++
+	a.generation++
 	a.job.ran += a.ran
 	a.job.attempt = nil
 	w.account.charge(a, w.now, kept)
@@ -216,5 +216,5 @@ func (w *world) close(a *attempt, cause scheduler.Cause, kept, lost time.Duratio
 		w.account.preemptions++
 	}
 	w.vacate(a)
-	w.tell(a.job.ID, Stopped{cause, Amount(float64(a.gpus) * lost.Seconds())})
+	w.emit(a.job.ID, Stopped{cause, Amount(float64(a.gpus) * lost.Seconds())})
 }

@@ -19,9 +19,9 @@ import (
 type Checker struct {
 	scenario *config.Scenario
 	at       time.Duration
-	over     bool
-	gangs    map[gang.ID]*watched
-	ground   *ground
+	done     bool
+	gangs    map[gang.ID]*checkedGang
+	cluster  *checkedCluster
 	tenants  map[string]int // GPUs held
 	// charged is the GPU time that each tenant's attempts held, in GPU-seconds.
 	charged            map[string]float64
@@ -29,7 +29,7 @@ type Checker struct {
 }
 
 // checkedGang is a gang's state according to the records.
-type watched struct {
+type checkedGang struct {
 	config.ScenarioGang
 	submitted, ended bool
 	attempts         int
@@ -44,36 +44,36 @@ type watched struct {
 // NewChecker returns a checker for one simulation of the scenario.
 func NewChecker(s *config.Scenario) *Checker {
 	c := &Checker{
-		scenario: s, gangs: make(map[gang.ID]*watched), ground: newGround(s),
+		scenario: s, gangs: make(map[gang.ID]*checkedGang), cluster: newCheckedCluster(s),
 		tenants: make(map[string]int), charged: make(map[string]float64),
 	}
 	for _, g := range s.Gangs {
-		c.gangs[g.ID] = &watched{ScenarioGang: g}
+		c.gangs[g.ID] = &checkedGang{ScenarioGang: g}
 	}
 	return c
 }
 
 // Check checks the next record. An error describes the violated invariant, and makes the results for later records meaningless.
 func (c *Checker) Take(r Record) error {
-	if err := c.take(r); err != nil {
+	if err := c.check(r); err != nil {
 		return fmt.Errorf("at %s gang %q %s: %w", r.At, r.Gang, r.Fact.Event(), err)
 	}
 	return nil
 }
 
-func (c *Checker) take(r Record) error {
+func (c *Checker) check(r Record) error {
 	switch {
-	case c.over:
+	case c.done:
 		return errors.New("unexpected event after the summary")
 	case r.At < c.at:
 		return fmt.Errorf("time went back from %s", c.at)
 	}
-	if err := c.ground.pass(r.At); err != nil {
+	if err := c.cluster.advance(r.At); err != nil {
 		return err
 	}
 	c.at = r.At
 	if s, last := r.Fact.(*Summary); last {
-		c.over = true
+		c.done = true
 		return c.summary(s)
 	}
 	if f, is := r.Fact.(WarmupSubmitted); is {
@@ -89,20 +89,20 @@ func (c *Checker) take(r Record) error {
 	if _, first := r.Fact.(Submitted); first == g.submitted {
 		return errors.New("submission must be a gang's first event and occur once")
 	}
-	return c.fact(g, r.Fact)
+	return c.checkFact(g, r.Fact)
 }
 
 // warmup starts tracking a warm-up gang, which is not in the scenario.
 func (c *Checker) warmup(id gang.ID, f WarmupSubmitted) error {
-	if c.gangs[id] != nil || !c.ground.exempt[f.Model] {
+	if c.gangs[id] != nil || !c.cluster.exempt[f.Model] {
 		return errors.New("a warm-up gang requires a new ID and a model with min_warm")
 	}
 	spec := &gang.Spec{Warmup: true, Tenant: gang.WarmupTenant, Tier: f.Tier, Template: f.Template, Model: f.Model, GPUs: f.GPUs, GPUsPerNode: f.GPUs}
-	c.gangs[id] = &watched{ScenarioGang: config.ScenarioGang{ID: id, Spec: spec, At: c.at}, submitted: true}
+	c.gangs[id] = &checkedGang{ScenarioGang: config.ScenarioGang{ID: id, Spec: spec, At: c.at}, submitted: true}
 	return nil
 }
 
-func (c *Checker) fact(g *watched, f Fact) error {
+func (c *Checker) checkFact(g *checkedGang, f Fact) error {
 	switch f := f.(type) {
 	case Submitted:
 		g.submitted = true
@@ -129,7 +129,7 @@ func (c *Checker) fact(g *watched, f Fact) error {
 }
 
 // whileRunning checks the records that are valid only for a running gang.
-func (c *Checker) whileRunning(g *watched, f Fact) error {
+func (c *Checker) whileRunning(g *checkedGang, f Fact) error {
 	if g.run == nil {
 		return errors.New("gang is not running")
 	}
@@ -160,7 +160,7 @@ func (c *Checker) whileRunning(g *watched, f Fact) error {
 	return nil
 }
 
-func (c *Checker) started(g *watched, f Started) error {
+func (c *Checker) started(g *checkedGang, f Started) error {
 	resumed := time.Duration(f.ResumedFrom)
 	switch {
 	case g.run != nil:
@@ -172,10 +172,10 @@ func (c *Checker) started(g *watched, f Started) error {
 	case resumed < g.saved && !c.mayLoseUpload(g) || resumed > g.Duration:
 		return fmt.Errorf("gang resumes from %s, but had saved %s of %s", resumed, g.saved, g.Duration)
 	}
-	if err := whole(g.Spec, f); err != nil {
+	if err := checkMembers(g.Spec, f); err != nil {
 		return err
 	}
-	if err := c.ground.take(g.Spec, f); err != nil {
+	if err := c.cluster.allocate(g.Spec, f); err != nil {
 		return err
 	}
 	c.tenants[g.Spec.Tenant] += f.GPUs
@@ -196,7 +196,7 @@ func (c *Checker) started(g *watched, f Started) error {
 }
 
 // mayLoseUpload reports whether a gang may have lost a node before its upload ended. The records do not show uploads.
-func (c *Checker) mayLoseUpload(g *watched) bool {
+func (c *Checker) mayLoseUpload(g *checkedGang) bool {
 	losesNode := func(e config.ScenarioEvent) bool { return e.Kind == config.NodeDown || e.Kind == config.SpotNotice }
 	return g.Upload > 0 && (len(c.scenario.Capacity.Pools) > 0 || slices.ContainsFunc(c.scenario.Events, losesNode))
 }
@@ -217,32 +217,32 @@ func (c *Checker) withinOrganizationQuotas() error {
 }
 
 // checkMembers checks that a start has all its members, on distinct nodes and with equal numbers of GPUs.
-func whole(s *gang.Spec, f Started) error {
+func checkMembers(s *gang.Spec, f Started) error {
 	allowed := f.GPUs == s.GPUs || slices.ContainsFunc(s.Elastic, func(size gang.Size) bool { return size.GPUs == f.GPUs })
 	if !allowed || gang.Placement(f.Members).GPUs() != f.GPUs || len(f.Members) == 0 {
 		return fmt.Errorf("%d GPUs match neither a size of the gang nor its members: %v", f.GPUs, f.Members)
 	}
-	each := len(f.Members[0].GPUs)
-	if perNode := s.GPUsPerNode; perNode > 0 && each != min(perNode, f.GPUs) {
-		return fmt.Errorf("its members have %d GPUs, not %d", each, perNode)
+	perMember := len(f.Members[0].GPUs)
+	if perNode := s.GPUsPerNode; perNode > 0 && perMember != min(perNode, f.GPUs) {
+		return fmt.Errorf("its members have %d GPUs, not %d", perMember, perNode)
 	}
 	seen := make(map[string]bool)
 	for _, m := range f.Members {
-		if seen[m.Node] || len(m.GPUs) != each {
-			return fmt.Errorf("duplicate member on node %s, or a member without exactly %d GPUs", m.Node, each)
+		if seen[m.Node] || len(m.GPUs) != perMember {
+			return fmt.Errorf("duplicate member on node %s, or a member without exactly %d GPUs", m.Node, perMember)
 		}
 		seen[m.Node] = true
 	}
 	return nil
 }
 
-func (c *Checker) stopped(g *watched, f Stopped) error {
+func (c *Checker) stopped(g *checkedGang, f Stopped) error {
 	run := g.run
 	g.run = nil
 	g.cause = f.Cause
 	c.tenants[g.Spec.Tenant] -= run.GPUs
 	c.charged[g.Spec.Tenant] += float64(run.GPUs) * (c.at - g.began).Seconds()
-	c.ground.release(g.Spec, *run)
+	c.cluster.release(g.Spec, *run)
 	if f.Cause == scheduler.Preempted || f.Cause == scheduler.Moved {
 		c.preemptions++
 	}
@@ -260,13 +260,13 @@ func (c *Checker) stopped(g *watched, f Stopped) error {
 
 // completed checks that the elapsed time matches the work that a gang had left. It skips the check if there were slow
 // nodes or cancelled stops, whose effect the records do not show.
-func (c *Checker) completed(g *watched, run Started) error {
+func (c *Checker) completed(g *checkedGang, run Started) error {
 	const slack = 2 * time.Microsecond
 	slow := slices.ContainsFunc(c.scenario.Events, func(e config.ScenarioEvent) bool { return e.Kind == config.Slow })
 	if slow || g.calledOff {
 		return nil
 	}
-	var load, wake, prepared, quickest time.Duration
+	var load, wake, slowest, quickest time.Duration
 	speeds := map[string]float64{}
 	for _, m := range c.scenario.Rules.Models {
 		if m.Name == g.Spec.Model {
@@ -278,36 +278,36 @@ func (c *Checker) completed(g *watched, run Started) error {
 	switch cold := c.scenario.Rules.Opening + load; {
 	case g.Spec.Model == "" || run.Warm == len(run.Members):
 	case run.Warm+run.Woken == len(run.Members):
-		prepared = wake
+		slowest = wake
 		quickest = wake
 	case c.scenario.ParkedModels > 0: // the records do not show background loads
-		prepared = cold
+		slowest = cold
 		quickest = wake
 	default:
-		prepared = cold
+		slowest = cold
 		quickest = cold
 	}
 	if run.ResumedFrom > 0 {
 		restore := time.Duration(run.Download) + g.Spec.Checkpoint.Restore
-		prepared = max(prepared, restore)
+		slowest = max(slowest, restore)
 		quickest = max(quickest, restore)
 	}
 	if saves := g.Spec.Checkpoint; g.Upload > 0 { // it paused for each periodic save
 		pauses := max(0, c.at-g.began-quickest-slack) / (saves.Every + saves.Cost) * saves.Cost
-		prepared += pauses
+		slowest += pauses
 		quickest += pauses
 	}
-	speed := gang.GPUSpeed(speeds, c.ground.model(run.Members[0].Node))
+	speed := gang.GPUSpeed(speeds, c.cluster.model(run.Members[0].Node))
 	rate := speed * g.Spec.SpeedAt(run.GPUs)
 	left := float64(g.Duration - time.Duration(run.ResumedFrom))
-	did := min(max(left, float64(c.at-g.began-prepared)*rate), float64(c.at-g.began-quickest)*rate)
-	if math.Abs(did-left) > float64(slack)*max(speed, 1) {
-		return fmt.Errorf("gang ran for %s, but had %s of work", time.Duration(did), time.Duration(left))
+	actual := min(max(left, float64(c.at-g.began-slowest)*rate), float64(c.at-g.began-quickest)*rate)
+	if math.Abs(actual-left) > float64(slack)*max(speed, 1) {
+		return fmt.Errorf("gang ran for %s, but had %s of work", time.Duration(actual), time.Duration(left))
 	}
 	return nil
 }
 
-func (c *Checker) finished(g *watched, f Finished) error {
+func (c *Checker) finished(g *checkedGang, f Finished) error {
 	g.ended = true
 	want := Failed
 	switch {

@@ -14,7 +14,7 @@ import (
 
 const (
 	// failureDetection is how long transfers stall on a dead node before the leader replaces it.
-	silenceNoticed = time.Second
+	failureDetection = time.Second
 	// downloadsLinger is how long the stager keeps running after anything has changed.
 	downloadsLinger = 2 * time.Minute
 )
@@ -70,7 +70,7 @@ func newDownloads(w *world) *downloads {
 		}
 		if m.PrefetchAt != nil {
 			d.prefetches = append(d.prefetches, m)
-			w.agenda.note(*m.PrefetchAt, 0, d.wake)
+			w.timers.schedule(*m.PrefetchAt, 0, d.wake)
 		}
 	}
 	return d
@@ -99,7 +99,7 @@ func (d *downloads) track(j *job) []string {
 	}
 	d.wake()
 	sets := d.stager.Track(d.world.clock(), j.ID, &gang.Spec{GPUs: j.Spec.GPUs, Derived: gang.Derived{Pins: gang.Pins{d.models[j.Spec.Model].pin}}})
-	d.world.inform(d.stager.Events()...)
+	d.world.queueEvents(d.stager.Events()...)
 	return sets
 }
 
@@ -129,7 +129,7 @@ func (d *downloads) nodeChanged(n *node) {
 		d.network.SetSpeed(id, 1)
 	case !wasDown && n.down:
 		d.network.SetSpeed(id, 0)
-		d.world.agenda.note(d.world.now+silenceNoticed, 0, func() {
+		d.world.timers.schedule(d.world.now+failureDetection, 0, func() {
 			if n.down {
 				d.stager.Tree().Remove(id)
 			}
@@ -175,7 +175,7 @@ func (d *downloads) stepBefore(event time.Duration, due bool, end time.Duration)
 	for _, o := range d.stager.Plan(w.clock()).Orders {
 		d.network.Order(o.Node, o.Order)
 	}
-	w.inform(d.stager.Events()...)
+	w.queueEvents(d.stager.Events()...)
 	return true
 }
 

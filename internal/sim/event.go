@@ -9,7 +9,7 @@ import (
 )
 
 // applyEvent applies an event from the scenario.
-func (w *world) befall(e config.ScenarioEvent) {
+func (w *world) applyEvent(e config.ScenarioEvent) {
 	if e.Kind == config.Cancel {
 		w.cancel(w.jobs[e.Gang])
 		return
@@ -32,39 +32,39 @@ func (w *world) befall(e config.ScenarioEvent) {
 	case config.SpotNotice:
 		n.noticed = true
 		n.goneAt = w.now + e.Notice
-		w.agenda.note(n.goneAt, e.Line, func() { w.takeAway(n) })
+		w.timers.schedule(n.goneAt, e.Line, func() { w.reclaimSpot(n) })
 	case config.Slow:
 		n.factor = e.Factor
-		w.repace(n)
+		w.updateRates(n)
 		return // the engine is not notified of slow nodes
 	}
-	w.changed(n)
+	w.nodeChanged(n)
 	switch e.Kind {
 	case config.NodeDown:
 		w.loseUploads(n)
-		w.lose(n, CauseNodeLost)
+		w.failAttempts(n, CauseNodeLost)
 	case config.GPUBad:
-		w.lose(n, CauseGPULost)
+		w.failAttempts(n, CauseGPULost)
 	}
 }
 
 // reclaimSpot takes down a spot node whose notice has expired, unless the notice was withdrawn. Its gangs are
 // requeued without using up a retry.
-func (w *world) takeAway(n *node) {
+func (w *world) reclaimSpot(n *node) {
 	if !n.noticed || n.down || n.goneAt != w.now {
 		return
 	}
 	n.down = true
-	w.changed(n)
+	w.nodeChanged(n)
 	w.loseUploads(n)
 	for _, a := range slices.Clone(n.attempts) {
-		w.endToRepeat(a, scheduler.Spot)
+		w.endForRestart(a, scheduler.Spot)
 		w.submit(a.job, time.Time{})
 	}
 }
 
 // failAttempts fails the attempts on a node that is down, or on its bad GPUs.
-func (w *world) lose(n *node, cause scheduler.Cause) {
+func (w *world) failAttempts(n *node, cause scheduler.Cause) {
 	for _, a := range slices.Clone(n.attempts) {
 		for _, m := range a.members {
 			if m.Node == n.spec.ID && (n.down || slices.ContainsFunc(m.GPUs, func(g int) bool { return n.bad.Has(1 << g) })) {
@@ -76,12 +76,12 @@ func (w *world) lose(n *node, cause scheduler.Cause) {
 }
 
 // updateRates recomputes the rates of the attempts on a node after its speed has changed.
-func (w *world) repace(n *node) {
+func (w *world) updateRates(n *node) {
 	for _, a := range n.attempts {
-		a.settle(w.now)
+		a.updateProgress(w.now)
 		a.rate = w.rate(a)
-		if !a.stands {
-			w.foresee(a)
+		if !a.paused {
+			w.scheduleNext(a)
 		}
 	}
 }

@@ -15,7 +15,7 @@ const (
 	// scalingInterval is the Nomad Autoscaler's default evaluation interval.
 	scalingInterval = 10 * time.Second
 	// scalingTimeout ends a simulation in which the last gangs get no nodes.
-	scalingPatience = 48 * time.Hour
+	scalingTimeout = 48 * time.Hour
 )
 
 // Scaler decides the size of each pool. *capacity.Planner is one.
@@ -82,7 +82,7 @@ func newFleet(w *world) *fleet {
 	for _, p := range c.Pools {
 		f.groups = append(f.groups, cloud.NewGroup(p, *c.Markets[p.Name], f, max(p.Min, f.Initial[p.Name]), f.Seed))
 	}
-	w.agenda.note(0, 0, f.tick)
+	w.timers.schedule(0, 0, f.tick)
 	return f
 }
 
@@ -105,11 +105,11 @@ func (f *fleet) tick() {
 		g.Advance(w.now)
 	}
 	f.due = true
-	if w.waiting < w.living {
+	if w.waiting < w.unfinished {
 		f.progress = w.now
 	}
-	if w.now-f.progress < scalingPatience {
-		w.agenda.note(w.now+scalingInterval, 0, f.tick)
+	if w.now-f.progress < scalingTimeout {
+		w.timers.schedule(w.now+scalingInterval, 0, f.tick)
 	}
 }
 
@@ -168,11 +168,11 @@ func (f *fleet) drain(in capacity.Input, drains []capacity.Drain) {
 		if evict, listed := evicts[member.ID]; n.cordoned != listed || n.drained != evict {
 			n.cordoned = listed
 			n.drained = evict
-			w.changed(n)
+			w.nodeChanged(n)
 		}
 		if n.cordoned && n.held == 0 && n.hasLanes {
 			n.hasLanes = false
-			w.inform(scheduler.Warm{Place: gang.Member{Node: member.ID, GPUs: n.indexes()}})
+			w.queueEvents(scheduler.Warm{Place: gang.Member{Node: member.ID, GPUs: n.indexes()}})
 		}
 	}
 }
@@ -202,7 +202,7 @@ func (f *fleet) Join(g *cloud.Group, m *cloud.Machine) {
 	n.spec.ID = m.ID
 	n.spec.Name = m.ID
 	f.world.nodes[m.ID] = n
-	f.world.changed(n)
+	f.world.nodeChanged(n)
 }
 
 // Notify implements cloud.Cluster.
@@ -210,7 +210,7 @@ func (f *fleet) Notify(m *cloud.Machine) {
 	n := f.world.nodes[m.ID]
 	n.noticed = true
 	n.goneAt = m.GoneAt
-	f.world.changed(n)
+	f.world.nodeChanged(n)
 }
 
 // Leave implements cloud.Cluster.
@@ -218,12 +218,12 @@ func (f *fleet) Leave(m *cloud.Machine) {
 	w := f.world
 	n := f.world.nodes[m.ID]
 	n.down = true
-	w.changed(n)
+	w.nodeChanged(n)
 	for _, a := range slices.Clone(n.attempts) {
-		w.endToRepeat(a, scheduler.Spot)
+		w.endForRestart(a, scheduler.Spot)
 		w.submit(a.job, time.Time{})
 	}
-	w.inform(scheduler.NodeGone{ID: m.ID})
+	w.queueEvents(scheduler.NodeGone{ID: m.ID})
 }
 
 // Empty implements cloud.Cluster.

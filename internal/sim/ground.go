@@ -13,12 +13,12 @@ import (
 )
 
 // checkedCluster is the Checker's model of the cluster: which nodes and GPUs are unhealthy when, and which GPUs are allocated.
-type ground struct {
+type checkedCluster struct {
 	required func(*gang.Spec) string
 	at       time.Duration
 	levels   []string
-	plots    map[string]*plot
-	order    []*plot
+	nodes    map[string]*checkedNode
+	order    []*checkedNode
 	// changes lists the scenario's node events by time. The entries before next have been applied.
 	changes []change
 	next    int
@@ -29,7 +29,7 @@ type ground struct {
 }
 
 // checkedNode is a node of a checkedCluster.
-type plot struct {
+type checkedNode struct {
 	spec   cluster.Spec
 	down   bool
 	closed int // the reasons that it takes no new members, as bits
@@ -59,21 +59,21 @@ const (
 	byNotice
 )
 
-func newGround(s *config.Scenario) *ground {
-	g := &ground{levels: s.Rules.Levels, required: s.Rules.RequiredLevel, plots: make(map[string]*plot), laneIdle: s.LaneIdle, exempt: make(map[string]bool), parks: s.ParkedModels > 0}
+func newCheckedCluster(s *config.Scenario) *checkedCluster {
+	g := &checkedCluster{levels: s.Rules.Levels, required: s.Rules.RequiredLevel, nodes: make(map[string]*checkedNode), laneIdle: s.LaneIdle, exempt: make(map[string]bool), parks: s.ParkedModels > 0}
 	for _, m := range s.Rules.Models {
 		g.exempt[m.Name] = m.MinWarm > 0
 	}
 	for _, spec := range s.Nodes {
-		p := &plot{spec: spec}
-		g.plots[spec.ID] = p
+		p := &checkedNode{spec: spec}
+		g.nodes[spec.ID] = p
 		g.order = append(g.order, p)
 	}
 	for _, e := range s.Events {
-		if p := g.plots[e.Node]; p != nil {
-			g.changes = append(g.changes, change{e.At, e.Line, func() { p.befall(e) }})
+		if p := g.nodes[e.Node]; p != nil {
+			g.changes = append(g.changes, change{e.At, e.Line, func() { p.applyEvent(e) }})
 		}
-		if p := g.plots[e.Node]; p != nil && e.Kind == config.SpotNotice {
+		if p := g.nodes[e.Node]; p != nil && e.Kind == config.SpotNotice {
 			gone := e.At + e.Notice
 			g.changes = append(g.changes, change{gone, e.Line, func() { p.down = p.down || p.closed&byNotice != 0 && p.goneAt == gone }})
 		}
@@ -84,7 +84,7 @@ func newGround(s *config.Scenario) *ground {
 	return g
 }
 
-func (p *plot) befall(e config.ScenarioEvent) {
+func (p *checkedNode) applyEvent(e config.ScenarioEvent) {
 	switch e.Kind {
 	case config.NodeDown:
 		p.down = true
@@ -106,7 +106,7 @@ func (p *plot) befall(e config.ScenarioEvent) {
 }
 
 // lost returns the allocated GPUs that are unhealthy or on a node that is down.
-func (p *plot) lost() cluster.Mask {
+func (p *checkedNode) lost() cluster.Mask {
 	if p.down {
 		return p.held
 	}
@@ -115,18 +115,18 @@ func (p *plot) lost() cluster.Mask {
 
 // advance applies the scenario's events up to a time. It returns an error if a lost GPU stayed allocated beyond the
 // instant of its failure.
-func (g *ground) pass(to time.Duration) error {
+func (g *checkedCluster) advance(to time.Duration) error {
 	for ; g.next < len(g.changes) && g.changes[g.next].at <= to; g.next++ {
-		if err := g.leave(g.changes[g.next].at); err != nil {
+		if err := g.endInstant(g.changes[g.next].at); err != nil {
 			return err
 		}
 		g.changes[g.next].do()
 	}
-	return g.leave(to)
+	return g.endInstant(to)
 }
 
 // endInstant moves the clock to a time, after checking that no lost GPU is still allocated.
-func (g *ground) leave(to time.Duration) error {
+func (g *checkedCluster) endInstant(to time.Duration) error {
 	if to == g.at {
 		return nil
 	}
@@ -139,19 +139,19 @@ func (g *ground) leave(to time.Duration) error {
 	return nil
 }
 
-func (g *ground) model(node string) string { return g.plots[node].spec.GPUs[0].Model }
+func (g *checkedCluster) model(node string) string { return g.nodes[node].spec.GPUs[0].Model }
 
 // allocate gives an attempt its GPUs. It returns an error unless they exist, are free and healthy, and meet the
 // gang's requirements.
-func (g *ground) take(s *gang.Spec, f Started) error {
-	first := g.plots[f.Members[0].Node]
+func (g *checkedCluster) allocate(s *gang.Spec, f Started) error {
+	first := g.nodes[f.Members[0].Node]
 	warm := 0
 	lanes := 0
 	for _, m := range f.Members {
-		p := g.plots[m.Node]
+		p := g.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
 		switch {
-		case p == nil || !cluster.MaskOf(all(p.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
+		case p == nil || !cluster.MaskOf(gpuIndexes(p.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
 			return fmt.Errorf("GPUs %v of node %s are not in the cluster", m.GPUs, m.Node)
 		case p.held&gpus != 0:
 			return fmt.Errorf("GPUs %v of node %s are already allocated", (p.held & gpus).Indexes(), m.Node)
@@ -184,12 +184,12 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 	if f.Woken > lanes {
 		return fmt.Errorf("%d members are reported as woken, but %d reuse a lane that parks", f.Woken, lanes)
 	}
-	return g.near(s, f)
+	return g.checkTopology(s, f)
 }
 
-func (g *ground) release(s *gang.Spec, f Started) {
+func (g *checkedCluster) release(s *gang.Spec, f Started) {
 	for _, m := range f.Members {
-		p := g.plots[m.Node]
+		p := g.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
 		p.held &^= gpus
 		p.need = p.need.Less(s.MemberNeed)
@@ -198,7 +198,7 @@ func (g *ground) release(s *gang.Spec, f Started) {
 }
 
 // lastUse returns the latest use of any of the GPUs, or nil.
-func (p *plot) lastUse(gpus cluster.Mask) *use {
+func (p *checkedNode) lastUse(gpus cluster.Mask) *use {
 	for i := len(p.uses) - 1; i >= 0; i-- {
 		if p.uses[i].gpus&gpus != 0 {
 			return &p.uses[i]
@@ -208,7 +208,7 @@ func (p *plot) lastUse(gpus cluster.Mask) *use {
 }
 
 // timedOut reports whether a model's lane on the GPUs must have closed after lane_idle.
-func (g *ground) timedOut(p *plot, model string, gpus cluster.Mask) bool {
+func (g *checkedCluster) timedOut(p *checkedNode, model string, gpus cluster.Mask) bool {
 	if g.laneIdle == nil || g.exempt[model] || slices.Contains(p.spec.Warm, model) {
 		return false
 	}
@@ -216,7 +216,7 @@ func (g *ground) timedOut(p *plot, model string, gpus cluster.Mask) bool {
 	return last == nil || g.at-last.ended >= *g.laneIdle
 }
 
-func all(s cluster.Spec) []int {
+func gpuIndexes(s cluster.Spec) []int {
 	var out []int
 	for _, g := range s.GPUs {
 		out = append(out, g.Index)
@@ -225,7 +225,7 @@ func all(s cluster.Spec) []int {
 }
 
 // warm reports whether the model's weights can be on exactly these GPUs.
-func (p *plot) warm(model string, gpus cluster.Mask) bool {
+func (p *checkedNode) warm(model string, gpus cluster.Mask) bool {
 	if model == "" {
 		return false
 	}
@@ -237,9 +237,9 @@ func (p *plot) warm(model string, gpus cluster.Mask) bool {
 }
 
 // checkTopology checks a gang's topology requirements.
-func (g *ground) near(s *gang.Spec, f Started) error {
+func (g *checkedCluster) checkTopology(s *gang.Spec, f Started) error {
 	domain := func(i, level int) string {
-		return fmt.Sprintf("%q", g.plots[f.Members[i].Node].spec.Domains[:level+1])
+		return fmt.Sprintf("%q", g.nodes[f.Members[i].Node].spec.Domains[:level+1])
 	}
 	required := slices.Index(g.levels, g.required(s))
 	for i := range f.Members {

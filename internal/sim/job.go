@@ -46,14 +46,14 @@ type job struct {
 type stage int
 
 const (
-	coming stage = iota
+	notArrived stage = iota
 	waiting
 	running
-	over
+	finished
 )
 
 // setStage changes a job's stage, and updates the counters and waits.
-func (w *world) move(j *job, to stage) {
+func (w *world) setStage(j *job, to stage) {
 	if j.Spec.Warmup { // it neither counts as demand nor prolongs the simulation
 		j.stage = to
 		j.ended = w.now
@@ -76,8 +76,8 @@ func (w *world) move(j *job, to stage) {
 		j.queued = w.now
 	}
 	j.stage = to
-	if to == over {
-		w.living--
+	if to == finished {
+		w.unfinished--
 		j.ended = w.now
 	}
 }
@@ -89,7 +89,7 @@ func (w *world) arrive(j *job) {
 		spec.Estimate = e.Estimate(&j.ScenarioGang)
 		j.Spec = &spec
 	}
-	w.tell(j.ID, Submitted{j.Spec.Tenant, j.Spec.Tier, j.Spec.GPUs})
+	w.emit(j.ID, Submitted{j.Spec.Tenant, j.Spec.Tier, j.Spec.GPUs})
 	w.account.arrivals++
 	j.seq = w.account.arrivals
 	if err := w.fleet.admit(j); err != nil {
@@ -102,8 +102,8 @@ func (w *world) arrive(j *job) {
 
 // submit queues a gang, at the position of its original arrival.
 func (w *world) submit(j *job, notBefore time.Time) {
-	w.move(j, waiting)
-	w.inform(scheduler.Submit{Gang: scheduler.Gang{
+	w.setStage(j, waiting)
+	w.queueEvents(scheduler.Submit{Gang: scheduler.Gang{
 		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.done,
 		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil || j.Spec.Warmup, Disfavor: j.avoid, Within: w.downloads.track(j),
 		Home: j.checkpoint.home, Upload: j.uploadState(), UploadTime: j.Upload,
@@ -112,22 +112,22 @@ func (w *world) submit(j *job, notBefore time.Time) {
 
 func (w *world) reject(j *job, reason string) {
 	j.rejected = true
-	w.move(j, over)
-	w.tell(j.ID, Rejected{reason})
+	w.setStage(j, finished)
+	w.emit(j.ID, Rejected{reason})
 }
 
 // finish ends a job. Unless it succeeded, its work counts as wasted.
-func (w *world) finish(j *job, how Outcome) {
-	if how != Succeeded {
+func (w *world) finish(j *job, outcome Outcome) {
+	if outcome != Succeeded {
 		w.account.useful -= j.kept
 		w.account.wasted += j.kept
 	}
-	w.move(j, over)
-	j.outcome = how
-	if e := w.options.Estimator; e != nil && how == Succeeded && !j.Spec.Warmup {
+	w.setStage(j, finished)
+	j.outcome = outcome
+	if e := w.options.Estimator; e != nil && outcome == Succeeded && !j.Spec.Warmup {
 		e.Finished(&j.ScenarioGang)
 	}
-	w.tell(j.ID, Finished{how})
+	w.emit(j.ID, Finished{outcome})
 }
 
 // cancel cancels a job at its user's request. It ignores a job that has not arrived or has already finished.
@@ -144,15 +144,15 @@ func (w *world) cancel(j *job) {
 
 // withdraw removes a gang from the queue. If its Submit event has not been delivered yet, withdraw drops that event instead.
 func (w *world) withdraw(j *job) {
-	untold := slices.IndexFunc(w.events, func(e scheduler.Event) bool {
+	undelivered := slices.IndexFunc(w.events, func(e scheduler.Event) bool {
 		s, ok := e.(scheduler.Submit)
 		return ok && s.Gang.ID == j.ID
 	})
-	if untold < 0 {
-		w.inform(scheduler.Withdraw{ID: j.ID})
+	if undelivered < 0 {
+		w.queueEvents(scheduler.Withdraw{ID: j.ID})
 		return
 	}
-	w.events = slices.Delete(w.events, untold, untold+1)
+	w.events = slices.Delete(w.events, undelivered, undelivered+1)
 	w.events = slices.DeleteFunc(w.events, func(e scheduler.Event) bool {
 		c, ok := e.(scheduler.CheckpointSet)
 		return ok && c.ID == j.ID
@@ -164,13 +164,13 @@ func (w *world) withdraw(j *job) {
 func (w *world) fail(a *attempt, cause scheduler.Cause, node string, retryable bool) {
 	j := a.job
 	j.failures++
-	again := retryable && j.failures <= j.Spec.InfraRetries
-	if !again {
+	retry := retryable && j.failures <= j.Spec.InfraRetries
+	if !retry {
 		w.end(a, cause)
 		w.finish(j, Failed)
 		return
 	}
 	j.avoid = gang.AddAvoided(j.avoid, node)
-	w.endToRepeat(a, cause)
+	w.endForRestart(a, cause)
 	w.submit(j, w.clock().Add(gang.Pause(j.failures)))
 }

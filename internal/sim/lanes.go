@@ -59,7 +59,7 @@ func (p *lanes) preload(n *node) {
 	if p == nil || p.timeout == Forever || len(n.spec.Warm) == 0 || p.timeout > 0 && slices.ContainsFunc(n.spec.Warm, hasMinimum) {
 		return
 	}
-	p.world.agenda.note(p.timeout, 0, func() {
+	p.world.timers.schedule(p.timeout, 0, func() {
 		unused := cluster.MaskOf(n.indexes())
 		for _, l := range p.onNode[n] {
 			unused &^= l.gpus
@@ -207,6 +207,6 @@ func (p *lanes) remove(l *lane) {
 // unload reports to the scheduler that GPUs hold no weights.
 func (p *lanes) unload(n *node, gpus cluster.Mask) {
 	if gpus != 0 {
-		p.world.inform(scheduler.Warm{Place: gang.Member{Node: n.spec.ID, GPUs: gpus.Indexes()}})
+		p.world.queueEvents(scheduler.Warm{Place: gang.Member{Node: n.spec.ID, GPUs: gpus.Indexes()}})
 	}
 }

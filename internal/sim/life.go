@@ -42,11 +42,11 @@ func (w *world) lives() []Life {
 	out := make([]Life, len(w.order))
 	for i, j := range w.order {
 		l := Life{
-			Gang: &j.ScenarioGang, Arrived: j.stage != coming, Rejected: j.rejected, Outcome: j.outcome, Attempts: j.attempts,
+			Gang: &j.ScenarioGang, Arrived: j.stage != notArrived, Rejected: j.rejected, Outcome: j.outcome, Attempts: j.attempts,
 			Began: j.began, Ended: j.ended, Waited: j.waited, Held: j.held, Lost: j.lost, Loading: j.loading,
 			Work: j.work(), MissedDeadline: w.missedDeadline(j),
 		}
-		if l.Arrived && j.stage != over {
+		if l.Arrived && j.stage != finished {
 			l.Ended = w.now
 		}
 		if j.stage == waiting {
@@ -69,7 +69,7 @@ func (j *job) work() float64 {
 	switch {
 	case j.outcome == Succeeded:
 		progress = j.Duration
-	case j.stage == over:
+	case j.stage == finished:
 		return 0
 	case j.attempt != nil:
 		progress = j.attempt.done
@@ -82,14 +82,14 @@ func (j *job) work() float64 {
 }
 
 // hasDeadline reports whether a job counts towards the deadline statistics.
-func (j *job) hasDeadline() bool { return j.Deadline > 0 && j.stage != coming && !j.rejected }
+func (j *job) hasDeadline() bool { return j.Deadline > 0 && j.stage != notArrived && !j.rejected }
 
 // missedDeadline computes Life.MissedDeadline. A cancellation before the deadline is not a miss.
 func (w *world) missedDeadline(j *job) bool {
 	switch due := j.At + j.Deadline; {
 	case !j.hasDeadline():
 		return false
-	case j.stage != over:
+	case j.stage != finished:
 		return w.stalled || w.now >= due
 	default:
 		return j.outcome == Failed || j.ended > due

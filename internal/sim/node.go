@@ -75,11 +75,11 @@ func (n *node) indexes() []int {
 }
 
 // nodeChanged reports a node's new state to the engine, and updates the account.
-func (w *world) changed(n *node) {
+func (w *world) nodeChanged(n *node) {
 	w.downloads.nodeChanged(n)
 	spec := n.observed()
 	spec.Warm = w.warmKeys(spec.Warm)
-	w.inform(scheduler.NodeSet{Node: spec})
+	w.queueEvents(scheduler.NodeSet{Node: spec})
 	n.reported.Spec = spec
 	w.lanes.nodeChanged(n)
 	w.recount(n)
@@ -92,8 +92,8 @@ func (w *world) recount(n *node) {
 	idle := (usable &^ n.held).Count()
 	w.account.capacity += capacity - n.capacity
 	w.account.idle += idle - n.idle
-	if tell := w.options.Capacity; tell != nil && capacity != n.capacity {
-		tell(w.now, n.spec.ID, capacity)
+	if notify := w.options.Capacity; notify != nil && capacity != n.capacity {
+		notify(w.now, n.spec.ID, capacity)
 	}
 	n.capacity = capacity
 	n.idle = idle
@@ -123,7 +123,7 @@ func (w *world) vacate(a *attempt) {
 		n.attempts = slices.DeleteFunc(n.attempts, func(o *attempt) bool { return o == a })
 		w.recount(n)
 		w.downloads.released(a.job, m.Node)
-		w.inform(scheduler.Release{Seat: scheduler.Seat{ID: a.job.ID, Attempt: a.number, Member: i}})
+		w.queueEvents(scheduler.Release{Seat: scheduler.Seat{ID: a.job.ID, Attempt: a.number, Member: i}})
 		w.lanes.release(n, cluster.MaskOf(m.GPUs))
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // execute applies one of the engine's decisions.
-func (w *world) carryOut(d scheduler.Decision) error {
+func (w *world) execute(d scheduler.Decision) error {
 	switch d := d.(type) {
 	case scheduler.Start:
 		j := w.jobs[d.ID]
@@ -19,28 +19,28 @@ func (w *world) carryOut(d scheduler.Decision) error {
 		}
 		w.start(j, d)
 	case scheduler.Stop:
-		a, err := w.ordered(d.ID, d.Attempt)
+		a, err := w.runningAttempt(d.ID, d.Attempt)
 		if err != nil {
 			return err
 		}
 		w.stop(a, d)
 	case scheduler.CallOff:
-		a, err := w.ordered(d.ID, d.Attempt)
+		a, err := w.runningAttempt(d.ID, d.Attempt)
 		if err != nil {
 			return err
 		}
-		w.carryOn(a)
+		w.resume(a)
 	case scheduler.Wait:
 		if w.options.Brief {
 			return nil
 		}
 		for i, reason := range w.engine.Reasons(d.IDs) {
-			w.tell(d.IDs[i], w.downloads.explain(d.IDs[i], Pending{d.Code, reason}))
+			w.emit(d.IDs[i], w.downloads.explain(d.IDs[i], Pending{d.Code, reason}))
 		}
 	case scheduler.Preload:
 		return w.lanes.loadInBackground(d)
 	case scheduler.Reserve:
-		w.tell(d.ID, Reserved{Seconds(d.Start.Sub(epoch)), d.MovedBy})
+		w.emit(d.ID, Reserved{Seconds(d.Start.Sub(epoch)), d.MovedBy})
 	default:
 		return fmt.Errorf("unsupported scheduler decision %T", d)
 	}
@@ -60,7 +60,7 @@ func (w *world) free(p gang.Placement) bool {
 }
 
 // runningAttempt returns the attempt that a decision refers to.
-func (w *world) ordered(id gang.ID, number int) (*attempt, error) {
+func (w *world) runningAttempt(id gang.ID, number int) (*attempt, error) {
 	j := w.jobs[id]
 	if j == nil || j.attempt == nil || j.attempt.number != number {
 		return nil, fmt.Errorf("the scheduler stopped attempt %d of gang %s, which is not running", number, id)
@@ -73,55 +73,55 @@ func (w *world) ordered(id gang.ID, number int) (*attempt, error) {
 func (w *world) stop(a *attempt, d scheduler.Stop) {
 	switch d.Cause {
 	case scheduler.Preempted:
-		w.tell(d.ID, Preempting{d.For, d.Mode})
+		w.emit(d.ID, Preempting{d.For, d.Mode})
 	case scheduler.Moved:
-		w.tell(d.ID, Moving{d.For, d.Mode})
+		w.emit(d.ID, Moving{d.For, d.Mode})
 	case scheduler.Resized:
-		w.tell(d.ID, Resizing{a.gpus, d.To})
+		w.emit(d.ID, Resizing{a.gpus, d.To})
 	}
-	saving := a.stands
+	saving := a.paused
 	a.order = &d
 	if d.Mode == scheduler.Hard || a.job.Spec.Checkpoint == nil || w.now < a.from {
-		w.repeat(a)
+		w.requeue(a)
 		return
 	}
 	if saving { // a periodic save, or the save for an earlier order, also serves this order
 		return
 	}
-	a.settle(w.now)
-	a.stands = true
+	a.updateProgress(w.now)
+	a.paused = true
 	at := w.now + a.job.Spec.Checkpoint.Cost
 	do := func() { w.saveAndStop(a) }
 	if by := d.By.Sub(epoch); !d.By.IsZero() && by < at {
 		at = by
-		do = func() { w.repeat(a) } // the grace period ends before the save does
+		do = func() { w.requeue(a) } // the grace period ends before the save does
 	}
-	w.agenda.foresee(a, at, do)
+	w.timers.scheduleAttempt(a, at, do)
 }
 
 // saveAndStop completes the save for which an attempt was stopped, and ends the attempt. An attempt that is
 // evacuating its node keeps its GPUs until the upload ends.
 func (w *world) saveAndStop(a *attempt) {
 	w.save(a)
-	w.tell(a.job.ID, Checkpointed{Seconds(a.done)})
+	w.emit(a.job.ID, Checkpointed{Seconds(a.done)})
 	a.awaitsUpload = a.job.hasSize() && a.order.Cause.Evacuates()
 	if !a.awaitsUpload {
-		w.repeat(a)
+		w.requeue(a)
 	}
 }
 
 // requeue ends an attempt that was ordered to stop, and queues its gang again.
-func (w *world) repeat(a *attempt) {
-	w.endToRepeat(a, a.order.Cause)
+func (w *world) requeue(a *attempt) {
+	w.endForRestart(a, a.order.Cause)
 	w.submit(a.job, time.Time{})
 }
 
 // resume cancels an attempt's stop, and lets it continue.
-func (w *world) carryOn(a *attempt) {
-	w.tell(a.job.ID, CalledOff{})
-	a.settle(w.now)
+func (w *world) resume(a *attempt) {
+	w.emit(a.job.ID, CalledOff{})
+	a.updateProgress(w.now)
 	a.order = nil
-	a.stands = false
+	a.paused = false
 	a.awaitsUpload = false
-	w.foresee(a)
+	w.scheduleNext(a)
 }

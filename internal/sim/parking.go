@@ -88,7 +88,7 @@ func (p *lanes) switchTo(l *lane, spec *gang.Spec, ranking []string) {
 func (p *lanes) announce(l *lane) {
 	if p.parks() {
 		p.report(l)
-		p.world.agenda.note(l.loaded, 0, func() { p.report(l) })
+		p.world.timers.schedule(l.loaded, 0, func() { p.report(l) })
 	}
 }
 
@@ -104,7 +104,7 @@ func (p *lanes) report(l *lane) {
 	if b := l.ram.background; b != nil {
 		ev.Loading = b.key
 	}
-	p.world.inform(ev)
+	p.world.queueEvents(ev)
 }
 
 // loadInBackground executes a Preload. It takes the model's whole load time, after any load in progress.
@@ -125,7 +125,7 @@ func (p *lanes) loadInBackground(d scheduler.Preload) error {
 	}
 	load := &backgroundLoad{d.Model, max(w.now, l.loaded) + w.models[model].Load}
 	ram.background = load
-	w.agenda.note(load.end, 0, func() {
+	w.timers.schedule(load.end, 0, func() {
 		if ram.background == load {
 			ram.parked = append(ram.parked, load.key)
 			ram.background = nil

@@ -53,13 +53,13 @@ func (j *job) download(p gang.Placement) time.Duration {
 	if len(home) != len(p) {
 		return j.Upload
 	}
-	away := 0
+	downloading := 0
 	for i, m := range p {
 		if m.Node != home[i] {
-			away++
+			downloading++
 		}
 	}
-	return j.Upload / time.Duration(len(p)) * time.Duration(away)
+	return j.Upload / time.Duration(len(p)) * time.Duration(downloading)
 }
 
 // canRestore reports whether the gang's checkpoint is available on a placement.
@@ -78,26 +78,26 @@ func nodesOf(p gang.Placement) []string {
 
 // pauseToSave pauses an attempt for a periodic save.
 func (w *world) pauseToSave(a *attempt) {
-	a.settle(w.now)
-	a.stands = true
-	w.agenda.foresee(a, w.now+a.job.Spec.Checkpoint.Cost, func() {
+	a.updateProgress(w.now)
+	a.paused = true
+	w.timers.scheduleAttempt(a, w.now+a.job.Spec.Checkpoint.Cost, func() {
 		if a.order != nil { // it was ordered to stop meanwhile
 			w.saveAndStop(a)
 			return
 		}
 		w.save(a)
-		a.stands = false
-		w.foresee(a)
+		a.paused = false
+		w.scheduleNext(a)
 	})
 }
 
 // save completes a save on the nodes' disks, and begins its upload.
 func (w *world) save(a *attempt) {
 	j := a.job
-	a.settle(w.now)
+	a.updateProgress(w.now)
 	a.savedRan = a.ran
 	a.saved = a.done
-	w.inform(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.done, Upload: j.Upload})
+	w.queueEvents(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.done, Upload: j.Upload})
 	if !j.hasSize() {
 		return
 	}
@@ -105,7 +105,7 @@ func (w *world) save(a *attempt) {
 	j.checkpoint.home = nodesOf(a.members)
 	j.checkpoint.uploading = u
 	w.uploading[j] = true
-	w.agenda.note(w.now+j.Upload, 0, func() { w.uploaded(j, u) })
+	w.timers.schedule(w.now+j.Upload, 0, func() { w.uploaded(j, u) })
 }
 
 // uploaded makes a save durable, unless it was replaced or lost.
@@ -116,7 +116,7 @@ func (w *world) uploaded(j *job, u *upload) {
 	j.checkpoint.durable = u.done
 	w.endUpload(j)
 	if a := j.attempt; a != nil && a.awaitsUpload {
-		w.repeat(a)
+		w.requeue(a)
 	}
 }
 
@@ -124,14 +124,14 @@ func (w *world) endUpload(j *job) {
 	j.checkpoint.uploading = nil
 	delete(w.uploading, j)
 	if j.stage == waiting {
-		w.inform(scheduler.CheckpointSet{ID: j.ID, Home: j.checkpoint.home, Done: j.done})
+		w.queueEvents(scheduler.CheckpointSet{ID: j.ID, Home: j.checkpoint.home, Done: j.done})
 	}
 }
 
 // loseUploads rolls back the gangs whose uploads depend on a lost node to their durable checkpoints.
 func (w *world) loseUploads(n *node) {
 	for _, j := range slices.SortedFunc(maps.Keys(w.uploading), bySeq) {
-		if j.stage != over && slices.Contains(j.checkpoint.home, n.spec.ID) {
+		if j.stage != finished && slices.Contains(j.checkpoint.home, n.spec.ID) {
 			w.fallBack(j)
 		}
 	}

@@ -29,12 +29,12 @@ const Forever = time.Duration(math.MaxInt64)
 const (
 	// A simulation may have maxRounds decisions, plus roundsPerItem for each gang and event.
 	maxRounds     = 1_000_000
-	roundsForEach = 1_000
+	roundsPerItem = 1_000
 	// One instant may have maxInstantRounds decisions, plus instantRoundsPerItem for each gang and event.
-	maxRoundsAtOnce = 1_000
-	atOnceForEach   = 10
+	maxInstantRounds     = 1_000
+	instantRoundsPerItem = 10
 	// maxIdleRounds limits the consecutive rounds in which only the engine's timer fired, no gang ran, and nothing was decided.
-	maxQuiet = 10_000
+	maxIdleRounds = 10_000
 )
 
 // Options configures a simulation.
@@ -62,25 +62,25 @@ type Estimator interface {
 // record is the *Summary. The engine must be new, and created with the scenario's EngineRules. Run returns the Life
 // of each gang, in scenario order. An error from emit ends the simulation. Any other error means that the engine and
 // the simulator disagree.
-func Run(s *config.Scenario, e Engine, o Options, tell func(Record) error) ([]Life, error) {
+func Run(s *config.Scenario, e Engine, o Options, emit func(Record) error) ([]Life, error) {
 	if bare, is := e.(*scheduler.Engine); is && o.Brief { // a wrapper may record the waits
 		bare.OmitWaits()
 	}
-	w := newWorld(s, e, o, tell)
-	if err := w.play(o.Until); err != nil {
+	w := newWorld(s, e, o, emit)
+	if err := w.run(o.Until); err != nil {
 		return nil, fmt.Errorf("simulate the scenario at %s: %w", w.now, err)
 	}
 	return w.lives(), nil
 }
 
 // run is the main loop. It advances the clock to the next timer, fires all timers that are due, and lets the engine decide.
-func (w *world) play(until time.Duration) error {
-	for (w.living > 0 || w.downloads.unfinished()) && w.err == nil {
+func (w *world) run(until time.Duration) error {
+	for (w.unfinished > 0 || w.downloads.unfinished()) && w.err == nil {
 		at, due := w.next()
 		if w.downloads.stepBefore(at, due, until) {
 			continue
 		}
-		if !due || w.quiet > maxQuiet {
+		if !due || w.idleRounds > maxIdleRounds {
 			w.stalled = true
 			break
 		}
@@ -89,13 +89,13 @@ func (w *world) play(until time.Duration) error {
 			break
 		}
 		w.advance(at)
-		w.happen()
+		w.fireTimers()
 		if err := w.decide(); err != nil {
 			return err
 		}
 		w.fleet.scale()
 	}
-	w.tell("", w.summary())
+	w.emit("", w.summary())
 	return w.err
 }
 
@@ -104,13 +104,13 @@ func (w *world) next() (time.Duration, bool) {
 	if len(w.events) > 0 {
 		return w.now, true
 	}
-	at, due := w.agenda.next()
+	at, due := w.timers.next()
 	if t, expires := w.lanes.next(); expires && (!due || t < at) {
 		at = t
 		due = true
 	}
-	if asked, wants := w.engine.Next(); wants {
-		if t := asked.Sub(epoch); !due || t < at {
+	if wakeup, ok := w.engine.Next(); ok {
+		if t := wakeup.Sub(epoch); !due || t < at {
 			return t, true
 		}
 	}
@@ -118,10 +118,10 @@ func (w *world) next() (time.Duration, bool) {
 }
 
 // fireTimers runs all timers that are due now.
-func (w *world) happen() {
+func (w *world) fireTimers() {
 	w.lanes.expire()
 	for {
-		do, due := w.agenda.pop(w.now)
+		do, due := w.timers.pop(w.now)
 		if !due {
 			return
 		}
@@ -131,7 +131,7 @@ func (w *world) happen() {
 
 // decide sends the engine the events of the current instant, and executes its decisions.
 func (w *world) decide() error {
-	if err := w.bound(); err != nil {
+	if err := w.countRound(); err != nil {
 		return err
 	}
 	var event scheduler.Event = scheduler.Tick{}
@@ -140,30 +140,30 @@ func (w *world) decide() error {
 	}
 	w.events = nil
 	decisions, refused := w.engine.Apply(event, w.clock())
-	if err := w.refuse(refused, decisions); err != nil {
+	if err := w.rejectRefused(refused, decisions); err != nil {
 		return err
 	}
 	for _, d := range decisions {
-		if err := w.carryOut(d); err != nil {
+		if err := w.execute(d); err != nil {
 			return err
 		}
 	}
-	w.quiet++
-	if _, due := w.agenda.next(); due || len(decisions) > 0 || w.running > 0 {
-		w.quiet = 0
+	w.idleRounds++
+	if _, due := w.timers.next(); due || len(decisions) > 0 || w.running > 0 {
+		w.idleRounds = 0
 	}
 	return nil
 }
 
 // countRound counts a round, and returns an error if the simulation appears to loop forever.
-func (w *world) bound() error {
-	each := len(w.scenario.Gangs) + len(w.scenario.Events)
+func (w *world) countRound() error {
+	items := len(w.scenario.Gangs) + len(w.scenario.Events)
 	w.rounds++
-	w.atOnce++
-	if w.atOnce > maxRoundsAtOnce+atOnceForEach*each {
-		return fmt.Errorf("the scheduler did not converge after %d rounds at the same instant", w.atOnce)
+	w.instantRounds++
+	if w.instantRounds > maxInstantRounds+instantRoundsPerItem*items {
+		return fmt.Errorf("the scheduler did not converge after %d rounds at the same instant", w.instantRounds)
 	}
-	if w.rounds > maxRounds+roundsForEach*each {
+	if w.rounds > maxRounds+roundsPerItem*items {
 		return fmt.Errorf("the simulation did not finish after %d scheduler rounds", w.rounds)
 	}
 	return nil

@@ -119,7 +119,7 @@ func TestAnEngineThatOnlyAsks(t *testing.T) {
 		return epoch.Add(time.Duration(asked) * time.Minute), true
 	}
 	out, checker, err := play(s, e, Forever)
-	if err != nil || len(checker.Unfinished()) != 1 || asked > maxQuiet+10 {
+	if err != nil || len(checker.Unfinished()) != 1 || asked > maxIdleRounds+10 {
 		t.Errorf("%v after %d questions\n%s", err, asked, out)
 	}
 	e.next = func() (time.Time, bool) { return epoch.Add(-time.Hour), true }

@@ -85,17 +85,17 @@ type account struct {
 	// capacity and idle are the current numbers of GPUs.
 	capacity, idle int
 
-	offered, idled                        float64
+	capacitySeconds, idleSeconds          float64
 	useful, lost, wasted, loading, saving float64
 	preemptions, moves                    int
 	arrivals                              uint64
 }
 
 // advance accounts for the capacity and the idle GPUs over an elapsed time.
-func (c *account) pass(d time.Duration, pending bool) {
-	c.offered += float64(c.capacity) * d.Seconds()
+func (c *account) advance(d time.Duration, pending bool) {
+	c.capacitySeconds += float64(c.capacity) * d.Seconds()
 	if pending {
-		c.idled += float64(c.idle) * d.Seconds()
+		c.idleSeconds += float64(c.idle) * d.Seconds()
 	}
 }
 
@@ -109,10 +109,10 @@ func (c *account) charge(a *attempt, now, kept time.Duration) {
 	}
 	c.useful += gpus * kept.Seconds()
 	c.lost += gpus * (a.ran - kept).Seconds()
-	c.saving += gpus * a.stood.Seconds()
-	c.loading += gpus * (held - a.ran - a.stood).Seconds()
+	c.saving += gpus * a.pausedFor.Seconds()
+	c.loading += gpus * (held - a.ran - a.pausedFor).Seconds()
 	a.job.lost += gpus * (a.ran - kept).Seconds()
-	a.job.loading += gpus * (held - a.ran - a.stood).Seconds()
+	a.job.loading += gpus * (held - a.ran - a.pausedFor).Seconds()
 	a.job.kept += gpus * kept.Seconds()
 	a.job.held += gpus * held.Seconds()
 }
@@ -122,33 +122,33 @@ func (w *world) summary() *Summary {
 	makespan := time.Duration(0)
 	for _, j := range slices.Concat(w.order, w.warmups.jobs) {
 		if j.attempt != nil {
-			j.attempt.settle(w.now)
+			j.attempt.updateProgress(w.now)
 			w.account.charge(j.attempt, w.now, j.attempt.ran)
 		}
 		if !j.Spec.Warmup {
 			makespan = max(makespan, j.ended)
 		}
 	}
-	if w.living > 0 {
+	if w.unfinished > 0 {
 		makespan = w.now
 	}
 	c := &w.account
 	s := &Summary{
 		Deadlines: w.deadlines(), Downloads: w.downloads.summary(),
 		GPUSeconds: GPUSeconds{
-			Capacity: Amount(c.offered), Useful: Amount(c.useful), Lost: Amount(c.lost), Wasted: Amount(c.wasted),
-			Loading: Amount(c.loading), Saving: Amount(c.saving), IdleWhilePending: Amount(c.idled),
+			Capacity: Amount(c.capacitySeconds), Useful: Amount(c.useful), Lost: Amount(c.lost), Wasted: Amount(c.wasted),
+			Loading: Amount(c.loading), Saving: Amount(c.saving), IdleWhilePending: Amount(c.idleSeconds),
 		},
 		Preemptions: c.preemptions, Moves: c.moves,
 		PerTenant: make(map[string]TenantSummary), PerTier: make(map[string]TierSummary),
 		Makespan: Seconds(makespan),
 	}
-	if c.offered > 0 {
-		s.Utilization = Amount((c.useful + c.lost + c.wasted + c.loading + c.saving) / c.offered)
+	if c.capacitySeconds > 0 {
+		s.Utilization = Amount((c.useful + c.lost + c.wasted + c.loading + c.saving) / c.capacitySeconds)
 	}
 	tenants, tiers := make(map[string][]*job), make(map[string][]*job)
 	for _, j := range w.order {
-		if j.stage != coming {
+		if j.stage != notArrived {
 			tenants[j.Spec.Tenant] = append(tenants[j.Spec.Tenant], j)
 			tiers[j.Spec.Tier] = append(tiers[j.Spec.Tier], j)
 		}
@@ -157,12 +157,12 @@ func (w *world) summary() *Summary {
 		tenants[j.Spec.Tenant] = append(tenants[j.Spec.Tenant], j)
 	}
 	for name, jobs := range tenants {
-		s.PerTenant[name] = ofTenant(jobs)
+		s.PerTenant[name] = summarizeTenant(jobs)
 	}
 	s.addOrganizations(w.scenario.Rules.Tenants, tenants)
 	for _, t := range w.scenario.Rules.Tiers {
-		if jobs, some := tiers[t.Name]; some {
-			s.PerTier[t.Name] = ofTier(t, jobs)
+		if jobs, ok := tiers[t.Name]; ok {
+			s.PerTier[t.Name] = summarizeTier(t, jobs)
 		}
 	}
 	return s
@@ -181,7 +181,7 @@ func (s *Summary) addOrganizations(tenants []scheduler.Tenant, byTenant map[stri
 		s.PerOrganization = make(map[string]TenantSummary)
 	}
 	for name, all := range jobs {
-		s.PerOrganization[name] = ofTenant(all)
+		s.PerOrganization[name] = summarizeTenant(all)
 	}
 }
 
@@ -201,7 +201,7 @@ func (w *world) deadlines() *DeadlineSummary {
 	return &d
 }
 
-func ofTenant(jobs []*job) TenantSummary {
+func summarizeTenant(jobs []*job) TenantSummary {
 	var t TenantSummary
 	for _, j := range jobs {
 		t.GPUSeconds += Amount(j.held)
@@ -212,7 +212,7 @@ func ofTenant(jobs []*job) TenantSummary {
 	return t
 }
 
-func ofTier(tier scheduler.Tier, jobs []*job) TierSummary {
+func summarizeTier(tier scheduler.Tier, jobs []*job) TierSummary {
 	var t TierSummary
 	met := 0
 	for _, j := range jobs {

@@ -28,7 +28,7 @@ func TestWaitsOfATier(t *testing.T) {
 	never.firstStep = nil
 	rejected.firstStep = nil
 	jobs := append(waited(9, 1, 5, 5.5), never, rejected)
-	got := ofTier(scheduler.Tier{TargetWait: seconds(5)}, jobs)
+	got := summarizeTier(scheduler.Tier{TargetWait: seconds(5)}, jobs)
 	for name, c := range map[string][2]float64{
 		"gangs": {float64(got.Gangs), 5}, "started": {float64(got.Started), 4}, "mean": {time.Duration(*got.MeanWait).Seconds(), 5.125},
 		"p50": {time.Duration(*got.P50Wait).Seconds(), 5}, "p99": {time.Duration(*got.P99Wait).Seconds(), 9}, "target": {float64(*got.TargetMet), 0.4},
@@ -37,7 +37,7 @@ func TestWaitsOfATier(t *testing.T) {
 			t.Errorf("%s: %g, want %g", name, c[0], c[1])
 		}
 	}
-	if none := ofTier(scheduler.Tier{}, []*job{never}); none.MeanWait != nil || none.P99Wait != nil || none.TargetMet != nil || none.Gangs != 1 {
+	if none := summarizeTier(scheduler.Tier{}, []*job{never}); none.MeanWait != nil || none.P99Wait != nil || none.TargetMet != nil || none.Gangs != 1 {
 		t.Errorf("of nothing: %+v", none)
 	}
 }

@@ -71,7 +71,7 @@ func (u *minWarm) changed(model string) bool {
 	_, applies := u.lanes[model]
 	if applies && !u.scheduled {
 		u.scheduled = true
-		u.world.agenda.note(u.world.now.Truncate(warmups.MinWarmInterval)+warmups.MinWarmInterval, 0, u.reconcile)
+		u.world.timers.schedule(u.world.now.Truncate(warmups.MinWarmInterval)+warmups.MinWarmInterval, 0, u.reconcile)
 	}
 	return applies
 }
@@ -117,13 +117,13 @@ func (u *minWarm) reconcile() {
 		Lanes: u.lanesOf, Succeeded: slices.Values([]*gang.Spec{}),
 	}
 	u.recent = slices.DeleteFunc(u.recent, func(j *job) bool {
-		return j.stage == over && (j.outcome != Failed || w.now-j.ended >= warmups.Backoff)
+		return j.stage == finished && (j.outcome != Failed || w.now-j.ended >= warmups.Backoff)
 	})
 	for _, j := range u.recent {
 		switch j.stage {
 		case waiting:
 			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Queued})
-		case over:
+		case finished:
 			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Failed, Ended: epoch.Add(j.ended)})
 			u.changed(j.Spec.Model) // until the back-off ends
 		}
@@ -151,7 +151,7 @@ func (u *minWarm) submit(r warmups.Request) {
 		w.jobs[id] = j
 		u.jobs = append(u.jobs, j)
 		u.recent = append(u.recent, j)
-		w.tell(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
+		w.emit(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
 		w.submit(j, time.Time{})
 	}
 	u.planner.Submitted(r.Spec.Model, "")

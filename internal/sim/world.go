@@ -23,7 +23,7 @@ type world struct {
 	err error
 
 	now    time.Duration
-	agenda agenda
+	timers timerQueue
 	nodes  map[string]*node
 	jobs   map[gang.ID]*job
 	order  []*job // in scenario order
@@ -43,20 +43,20 @@ type world struct {
 
 	// unfinished counts the jobs that have not ended, including those that have not arrived. waiting and running
 	// count subsets of them.
-	living, waiting, running int
-	account                  account
+	unfinished, waiting, running int
+	account                      account
 	// rounds counts the engine's decisions, instantRounds counts those at the current instant, and idleRounds counts
 	// the consecutive ones without any effect.
-	rounds, atOnce, quiet int
+	rounds, instantRounds, idleRounds int
 	// stalled is set if the simulation ended with gangs that can never finish.
 	stalled bool
 }
 
-func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) *world {
+func newWorld(s *config.Scenario, e Engine, o Options, emit func(Record) error) *world {
 	w := &world{
-		scenario: s, engine: e, options: o, sink: tell,
+		scenario: s, engine: e, options: o, sink: emit,
 		nodes: make(map[string]*node, len(s.Nodes)), jobs: make(map[gang.ID]*job, len(s.Gangs)),
-		models: make(map[string]scheduler.Model), living: len(s.Gangs), uploading: make(map[*job]bool),
+		models: make(map[string]scheduler.Model), unfinished: len(s.Gangs), uploading: make(map[*job]bool),
 	}
 	for _, m := range s.Rules.Models {
 		w.models[m.Name] = m
@@ -66,7 +66,7 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 	for _, spec := range s.Nodes {
 		n := &node{spec: spec, factor: 1}
 		w.nodes[spec.ID] = n
-		w.changed(n)
+		w.nodeChanged(n)
 		w.lanes.preload(n)
 	}
 	w.fleet = newFleet(w)
@@ -74,10 +74,10 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 		j := &job{ScenarioGang: s.Gangs[i]}
 		w.jobs[j.ID] = j
 		w.order = append(w.order, j)
-		w.agenda.note(j.At, j.Line, func() { w.arrive(j) })
+		w.timers.schedule(j.At, j.Line, func() { w.arrive(j) })
 	}
 	for _, e := range s.Events {
-		w.agenda.note(e.At, e.Line, func() { w.befall(e) })
+		w.timers.schedule(e.At, e.Line, func() { w.applyEvent(e) })
 	}
 	return w
 }
@@ -88,28 +88,28 @@ func (w *world) clock() time.Time { return epoch.Add(w.now) }
 // advance moves the clock forward.
 func (w *world) advance(to time.Duration) {
 	if to > w.now {
-		w.account.pass(to-w.now, w.waiting > 0)
+		w.account.advance(to-w.now, w.waiting > 0)
 		w.now = to
-		w.atOnce = 0
+		w.instantRounds = 0
 	}
 }
 
 // emit passes a record to the sink.
-func (w *world) tell(id gang.ID, f Fact) {
+func (w *world) emit(id gang.ID, f Fact) {
 	if w.err == nil {
 		w.err = w.sink(Record{w.now, id, f})
 	}
 }
 
 // queueEvents queues events for the engine's next decision.
-func (w *world) inform(events ...scheduler.Event) { w.events = append(w.events, events...) }
+func (w *world) queueEvents(events ...scheduler.Event) { w.events = append(w.events, events...) }
 
 // rejectRefused rejects the gangs that the engine refused. The engine's errors are in submission order, so the first
 // error belongs to the first submitted gang that is neither pending nor started, and so on.
-func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
+func (w *world) rejectRefused(refused error, decisions []scheduler.Decision) error {
 	submitted := w.submitted
 	w.submitted = nil
-	reasons := apart(refused)
+	reasons := flattenErrors(refused)
 	if len(reasons) == 0 {
 		return nil
 	}
@@ -126,12 +126,12 @@ func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 		if len(reasons) == 0 {
 			return fmt.Errorf("the scheduler neither accepted nor rejected gang %s", j.ID)
 		}
-		why := new(gang.RefusedError)
-		if !errors.As(reasons[0], &why) {
+		refusal := new(gang.RefusedError)
+		if !errors.As(reasons[0], &refusal) {
 			return fmt.Errorf("submit gang %s: %w", j.ID, reasons[0])
 		}
 		reasons = reasons[1:]
-		w.reject(j, why.Error())
+		w.reject(j, refusal.Error())
 	}
 	if len(reasons) > 0 {
 		return fmt.Errorf("apply a scheduler event: %w", reasons[0])
@@ -140,7 +140,7 @@ func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 }
 
 // flattenErrors returns the individual errors in a tree of joined errors.
-func apart(err error) []error {
+func flattenErrors(err error) []error {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
 		if err == nil {
@@ -150,7 +150,7 @@ func apart(err error) []error {
 	}
 	var all []error
 	for _, one := range joined.Unwrap() {
-		all = append(all, apart(one)...)
+		all = append(all, flattenErrors(one)...)
 	}
 	return all
 }

@@ -33,7 +33,7 @@ func WriteCluster(out io.Writer, s *config.Scenario) error {
 	for start := 0; start < len(s.Nodes); {
 		node := s.Nodes[start]
 		end := start + 1
-		for end < len(s.Nodes) && alike(node, s.Nodes[end]) {
+		for end < len(s.Nodes) && sameTemplate(node, s.Nodes[end]) {
 			end++
 		}
 		fmt.Fprintf(w, "      - number: %d\n        labels:\n          %q: \"gangd\"\n", end-start, clusterLabel)
@@ -47,7 +47,7 @@ func WriteCluster(out io.Writer, s *config.Scenario) error {
 	return w.Flush()
 }
 
-func alike(a, b cluster.Spec) bool {
+func sameTemplate(a, b cluster.Spec) bool {
 	return slices.Equal(a.Domains, b.Domains) && len(a.GPUs) == len(b.GPUs) && a.GPUs[0].Model == b.GPUs[0].Model
 }
 

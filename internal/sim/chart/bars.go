@@ -14,11 +14,11 @@ type bar struct {
 	Name, Note string
 	Strong     bool
 	Y, TextY   float64
-	Parts      []part
+	Parts      []segment
 }
 
 // segment is a piece of a bar, with its CSS class, its visible text and its tooltip.
-type part struct {
+type segment struct {
 	Class       string
 	X, W, TextX float64
 	Text, Title string
@@ -36,23 +36,23 @@ func newBars(label string, width, names, notes float64) *bars {
 
 // row adds a bar whose segments are fractions of the full length. If showPercent is set, segments that are wide
 // enough show their percentage.
-func (b *bars) row(name, note string, strong bool, shares []float64, classes, titles []string, say bool) {
-	r := bar{Name: fitted(name, b.NameX), Note: note, Strong: strong, Y: b.Height, TextY: b.Height + barThick - 4}
+func (b *bars) row(name, note string, strong bool, shares []float64, classes, titles []string, showPercent bool) {
+	r := bar{Name: truncateLabel(name, b.NameX), Note: note, Strong: strong, Y: b.Height, TextY: b.Height + barThick - 4}
 	from := b.NameX + 10
 	length := b.NoteX - 8 - from
 	for i, share := range shares {
 		w := tenth(share * length)
-		if share > 0 && w < 1 && !say {
+		if share > 0 && w < 1 && !showPercent {
 			w = 1 // keep a small standalone bar visible
 		}
 		if w <= 0 {
 			continue
 		}
-		p := part{Class: classes[i], X: tenth(from), W: w, TextX: tenth(from + w/2)}
+		p := segment{Class: classes[i], X: tenth(from), W: w, TextX: tenth(from + w/2)}
 		if len(titles) > 0 {
 			p.Title = titles[i] + ": " + percent(share)
 		}
-		if say && w >= 40 {
+		if showPercent && w >= 40 {
 			p.Text = percent(share)
 		}
 		r.Parts = append(r.Parts, p)

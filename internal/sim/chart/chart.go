@@ -34,18 +34,18 @@ func newChart(label, unit string, width, height float64, end time.Duration, high
 	up := numberTicks(highest, max(int(height/50), 2))
 	c.y = scale{0, up[len(up)-1], c.Bottom, c.Top}
 	for _, v := range up {
-		c.YTicks = append(c.YTicks, tick{At: tenth(c.y.at(v)), Label: number(v)})
+		c.YTicks = append(c.YTicks, tick{At: tenth(c.y.at(v)), Label: formatNumber(v)})
 	}
 	return c
 }
 
 // timeAxis sets the ticks of the time axis.
 func (c *chart) timeAxis(end time.Duration) {
-	const room = 80 // the width of a label
+	const labelWidth = 80 // the width of a label
 	c.XTicks = nil
-	for _, t := range timeTicks(end, int((c.Right-c.Left)/room)) {
-		k := tick{At: tenth(c.x.at(t.Seconds())), Label: span(t), Anchor: "middle"}
-		if k.At+room/2-14 > c.Width { // otherwise the label would be cut off
+	for _, t := range timeTicks(end, int((c.Right-c.Left)/labelWidth)) {
+		k := tick{At: tenth(c.x.at(t.Seconds())), Label: formatDuration(t), Anchor: "middle"}
+		if k.At+labelWidth/2-14 > c.Width { // otherwise the label would be cut off
 			k.Anchor = "end"
 		}
 		c.XTicks = append(c.XTicks, k)
@@ -106,9 +106,9 @@ func (c *chart) stack(steps []float64, classes []string, rows [][]float64) {
 // path builds the d attribute of an SVG path from horizontal and vertical segments, rounded to a tenth. It merges
 // consecutive horizontal segments and omits empty ones.
 type path struct {
-	buf  []byte
-	x, y float64
-	went float64 // the last x that was written to buf
+	buf      []byte
+	x, y     float64
+	writtenX float64 // the last x that was written to buf
 }
 
 func newPath() *path { return &path{} }
@@ -123,7 +123,7 @@ func tenth(v float64) float64 { return math.Round(v*10) / 10 }
 func (p *path) move(x, y float64) {
 	p.x = tenth(x)
 	p.y = tenth(y)
-	p.went = p.x
+	p.writtenX = p.x
 	p.write('M', p.x)
 	p.write(' ', p.y)
 }
@@ -140,8 +140,8 @@ func (p *path) vertical(y float64) {
 }
 
 func (p *path) flush() {
-	if p.x != p.went {
-		p.went = p.x
+	if p.x != p.writtenX {
+		p.writtenX = p.x
 		p.write('H', p.x)
 	}
 }

@@ -23,11 +23,11 @@ func WriteFleets(out io.Writer, title string, results []*fleets.Result) error {
 		if !r.SameService {
 			note += "; worse service"
 		}
-		p.Tiles = append(p.Tiles, tile{"Cost, " + r.Name(), short(r.Cost), note})
+		p.Tiles = append(p.Tiles, tile{"Cost, " + r.Name(), formatShort(r.Cost), note})
 		f.end = max(f.end, r.End)
-		f.legend = append(f.legend, key{series(len(results) - 1 - i), r.Name(), true})
+		f.legend = append(f.legend, legendEntry{series(len(results) - 1 - i), r.Name(), true})
 	}
-	p.Subtitle = span(f.end) + " of virtual time on capacity pools"
+	p.Subtitle = formatDuration(f.end) + " of virtual time on capacity pools"
 	p.Figures = []figure{f.cost(), f.waits(), f.nodes()}
 	if err := pageTemplate.Execute(out, p); err != nil {
 		return fmt.Errorf("draw %s: %w", title, err)
@@ -38,7 +38,7 @@ func WriteFleets(out io.Writer, title string, results []*fleets.Result) error {
 // fleetCharts draws charts that share a time axis and a color per fleet. The planned fleet is the last.
 type fleetCharts struct {
 	results []*fleets.Result
-	legend  []key
+	legend  []legendEntry
 	end     time.Duration
 }
 
@@ -69,7 +69,7 @@ func (f *fleetCharts) cost() figure {
 func (f *fleetCharts) waits() figure {
 	out := figure{
 		Title: "Time to first step", Note: "The 95th percentile by time of submission, including queueing and loading.",
-		Legend: append(slices.Clip(f.legend), key{"limit", "target", true}),
+		Legend: append(slices.Clip(f.legend), legendEntry{"limit", "target", true}),
 	}
 	for i, s := range f.results[0].Tiers {
 		c := f.lines("Time to first step of tier "+s.Tier, "s", math.Ceil(s.Target), func(r *fleets.Result) []float64 { return r.Tiers[i].Series })
@@ -87,14 +87,14 @@ func (f *fleetCharts) nodes() figure {
 	r := f.results[len(f.results)-1]
 	out := figure{Title: "Nodes of the planned fleet", Note: "Booting, ready and draining nodes by pool."}
 	var rows [][]float64
-	var colours []string
+	var colors []string
 	for i, p := range r.Pools {
 		rows = append(rows, p.Nodes)
-		colours = append(colours, series(i+4))
-		out.Legend = append(out.Legend, key{colours[i], p.Name, false})
+		colors = append(colors, series(i+4))
+		out.Legend = append(out.Legend, legendEntry{colors[i], p.Name, false})
 	}
 	c := newChart("Nodes by pool over time", "nodes", fullWidth, 230, f.end, float64(r.PeakNodes))
-	c.stack(c.steps(&timeline{width: r.Step}, r.End, len(rows[0])), colours, rows)
+	c.stack(c.steps(&timeline{width: r.Step}, r.End, len(rows[0])), colors, rows)
 	out.Panels = []panel{{Chart: c}}
 	return out
 }

@@ -24,7 +24,7 @@ type page struct {
 
 // classes returns the CSS classes of all colors, each of which the page defines.
 func classes() []string {
-	out := []string{"held", "limit", "good", "bad", "grey", outOfOrder}
+	out := []string{"held", "limit", "good", "bad", "grey", unhealthyClass}
 	for i := range 8 {
 		out = append(out, series(i), fmt.Sprint("w", i))
 	}
@@ -36,7 +36,7 @@ func classes() []string {
 
 // Write renders the recorded simulation and its report. If all has the reports of several policies on the same input,
 // the page also compares them. All simulations must have finished.
-func (r *Recorder) Write(out io.Writer, title string, played report.Report, all []report.Report) error {
+func (r *Recorder) Write(out io.Writer, title string, simulated report.Report, all []report.Report) error {
 	if r.summary == nil {
 		return fmt.Errorf("draw %s: the simulation has not finished", title)
 	}
@@ -46,17 +46,17 @@ func (r *Recorder) Write(out io.Writer, title string, played report.Report, all 
 	}
 	p := page{
 		Title: title,
-		Subtitle: fmt.Sprintf("%s of virtual time on %s GPUs in %s nodes, under the policy %s", span(r.at), number(float64(gpus)),
-			number(float64(len(r.scenario.Nodes))), played.Policy),
-		Tiles: r.tiles(played), Classes: classes(),
+		Subtitle: fmt.Sprintf("%s of virtual time on %s GPUs in %s nodes, under the policy %s", formatDuration(r.at), formatNumber(float64(gpus)),
+			formatNumber(float64(len(r.scenario.Nodes))), simulated.Policy),
+		Tiles: r.tiles(simulated), Classes: classes(),
 		Words: "Goodput is the GPU time that gangs spend running, less work that must be repeated, as a share of all GPU time. " +
 			"Delay is the time from submission to completion, minus the run time on an idle cluster. Slowdown is the time from submission " +
 			"to completion, divided by that run time or 10 s, whichever is longer.",
 	}
 	if len(all) > 1 {
-		p.Figures = append(p.Figures, comparison(all))
+		p.Figures = append(p.Figures, comparisonFigure(all))
 	}
-	p.Figures = append(p.Figures, starts(played), r.use(), r.queue(), waits(played), r.shares(), r.topology(), r.lostWork())
+	p.Figures = append(p.Figures, startsFigure(simulated), r.usageFigure(), r.queueFigure(), waitsFigure(simulated), r.sharesFigure(), r.topologyFigure(), r.lostWorkFigure())
 	if err := pageTemplate.Execute(out, p); err != nil {
 		return fmt.Errorf("draw %s: %w", title, err)
 	}

@@ -149,21 +149,21 @@ func TestRecorderAddsUp(t *testing.T) {
 		r, _ := played(t, eventful, until)
 		g := r.summary.GPUSeconds
 		held := float64(g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving)
-		total := func(levels ...*level) float64 {
+		total := func(levels ...*gauge) float64 {
 			sum := 0.0
 			for _, l := range levels {
 				sum += r.mean(l.averages(r.at)) * r.at.Seconds()
 			}
 			return sum
 		}
-		var tiers, tenants, places, usable []*level
+		var tiers, tenants, places, usable []*gauge
 		for _, x := range r.tiers {
 			tiers = append(tiers, x.held)
 		}
 		for _, x := range r.tenants {
 			tenants = append(tenants, x.held)
 		}
-		for _, x := range r.places.rows {
+		for _, x := range r.nodeGroups.rows {
 			places = append(places, x.held)
 			usable = append(usable, x.usable)
 		}
@@ -177,7 +177,7 @@ func TestRecorderAddsUp(t *testing.T) {
 		}
 		lost := 0.0
 		for _, l := range r.lost {
-			row := l.sofar(r.at)
+			row := l.cumulative(r.at)
 			lost += row[len(row)-1]
 		}
 		if math.Abs(lost-float64(g.Lost)) > 1e-6 {
@@ -204,8 +204,8 @@ func TestPageIsBounded(t *testing.T) {
 		fmt.Fprintf(&src, "event {\n at = \"%dm\"\n node = \"n-%d\"\n gpu = 7\n kind = %q\n}\n", i*5, i*37%1000, []string{"gpu_bad", "gpu_ok"}[i/1000%2])
 	}
 	r, rep := played(t, src.String(), sim.Forever)
-	if len(r.places.rows) > maxPlaces || len(r.tenants) > maxTenants+1 {
-		t.Errorf("%d places, %d tenants", len(r.places.rows), len(r.tenants))
+	if len(r.nodeGroups.rows) > maxNodeGroups || len(r.tenants) > maxTenants+1 {
+		t.Errorf("%d places, %d tenants", len(r.nodeGroups.rows), len(r.tenants))
 	}
 	const most = 512 << 10
 	if page := write(t, r, rep); len(page) > most || !strings.Contains(page, "GPU failure") {
@@ -222,7 +222,7 @@ func TestPlaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []string
-	for _, p := range newPlaces(s, newTimeline()).rows {
+	for _, p := range newNodeGroups(s, newTimeline()).rows {
 		got = append(got, p.name+" "+strings.ReplaceAll(p.domain, "\x00", "/"))
 	}
 	if want := "a s0/l, d s0/l, c s0/k, b s1/l"; strings.Join(got, ", ") != want {

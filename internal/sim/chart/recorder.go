@@ -15,25 +15,25 @@ import (
 
 // Recorder receives a simulation's records, and aggregates the data for the charts in bounded memory.
 type Recorder struct {
-	scenario *config.Scenario
-	on       *timeline
-	at       time.Duration
-	gangs    map[gang.ID]*watched
-	capacity *level
-	tiers    []*group // the tiers that have gangs, by priority
-	tenants  []*group // the tenants with the most work, largest first, then groups for all others
-	warmups  *group
-	places   *places
-	lost     map[scheduler.Cause]*total // GPU-seconds
-	summary  *sim.Summary
+	scenario   *config.Scenario
+	timeline   *timeline
+	at         time.Duration
+	gangs      map[gang.ID]*trackedGang
+	capacity   *gauge
+	tiers      []*group // the tiers that have gangs, by priority
+	tenants    []*group // the tenants with the most work, largest first, then groups for all others
+	warmups    *group
+	nodeGroups *nodeGroups
+	lost       map[scheduler.Cause]*counter // GPU-seconds
+	summary    *sim.Summary
 }
 
 // trackedGang is a gang's state according to the records.
-type watched struct {
+type trackedGang struct {
 	tier, tenant *group
-	wants        float64 // GPUs
-	waits        bool
-	holds        gang.Placement
+	gpus         float64 // GPUs
+	pending      bool
+	placement    gang.Placement
 }
 
 // group holds the allocation and demand of a tier or a tenant over time.
@@ -41,9 +41,9 @@ type group struct {
 	name    string
 	class   string // a tier's CSS class, which is the same in every simulation with these tiers
 	tenant  scheduler.Tenant
-	held    *level // GPUs
-	wanted  *level // GPUs that pending gangs request
-	waiting *level // gangs
+	held    *gauge // GPUs
+	wanted  *gauge // GPUs that pending gangs request
+	waiting *gauge // gangs
 }
 
 // maxTenants limits the tenants that are drawn individually.
@@ -52,25 +52,25 @@ const maxTenants = 7
 // NewRecorder returns a recorder for one simulation of the scenario.
 func NewRecorder(s *config.Scenario) *Recorder {
 	r := &Recorder{
-		scenario: s, on: newTimeline(), gangs: make(map[gang.ID]*watched, len(s.Gangs)), lost: make(map[scheduler.Cause]*total),
+		scenario: s, timeline: newTimeline(), gangs: make(map[gang.ID]*trackedGang, len(s.Gangs)), lost: make(map[scheduler.Cause]*counter),
 	}
-	r.capacity = newLevel(r.on)
+	r.capacity = newGauge(r.timeline)
 	r.warmups = r.group(gang.WarmupTenant)
-	r.places = newPlaces(s, r.on)
+	r.nodeGroups = newNodeGroups(s, r.timeline)
 	tiers := make(map[string]*group)
 	tenants := r.groupTenants()
 	for _, g := range s.Gangs {
 		if tiers[g.Spec.Tier] == nil {
 			tiers[g.Spec.Tier] = r.group(g.Spec.Tier)
 		}
-		r.gangs[g.ID] = &watched{tier: tiers[g.Spec.Tier], tenant: tenants[g.Spec.Tenant], wants: float64(g.Spec.GPUs)}
+		r.gangs[g.ID] = &trackedGang{tier: tiers[g.Spec.Tier], tenant: tenants[g.Spec.Tenant], gpus: float64(g.Spec.GPUs)}
 	}
-	own := config.BuiltInTiers() // these always get the first colors
+	ordered := config.BuiltInTiers() // these always get the first colors
 	for _, t := range s.Rules.Tiers {
-		at := slices.IndexFunc(own, func(o scheduler.Tier) bool { return o.Name == t.Name })
+		at := slices.IndexFunc(ordered, func(o scheduler.Tier) bool { return o.Name == t.Name })
 		if at < 0 {
-			at = len(own)
-			own = append(own, t)
+			at = len(ordered)
+			ordered = append(ordered, t)
 		}
 		if g := tiers[t.Name]; g != nil {
 			g.class = series(at)
@@ -81,7 +81,7 @@ func NewRecorder(s *config.Scenario) *Recorder {
 }
 
 func (r *Recorder) group(name string) *group {
-	return &group{name: name, held: newLevel(r.on), wanted: newLevel(r.on), waiting: newLevel(r.on)}
+	return &group{name: name, held: newGauge(r.timeline), wanted: newGauge(r.timeline), waiting: newGauge(r.timeline)}
 }
 
 // groupTenants finds the group of each tenant.
@@ -95,7 +95,7 @@ func (r *Recorder) groupTenants() map[string]*group {
 		declared[t.Name] = t
 	}
 	names := slices.SortedFunc(maps.Keys(work), func(a, b string) int { return cmp.Or(cmp.Compare(work[b], work[a]), cmp.Compare(a, b)) })
-	of := make(map[string]*group)
+	byTenant := make(map[string]*group)
 	others := make(map[string]*group) // by organization
 	for i, name := range names {
 		t := declared[name]
@@ -104,7 +104,7 @@ func (r *Recorder) groupTenants() map[string]*group {
 			g := r.group(name)
 			g.tenant = t
 			r.tenants = append(r.tenants, g)
-			of[name] = g
+			byTenant[name] = g
 			continue
 		}
 		g := others[t.Organization]
@@ -118,15 +118,15 @@ func (r *Recorder) groupTenants() map[string]*group {
 			others[t.Organization] = g
 		}
 		g.tenant.Weight += t.Weight
-		of[name] = g
+		byTenant[name] = g
 	}
-	return of
+	return byTenant
 }
 
 // Capacity records a node's number of usable GPUs from a time on. It fits sim.Options.Capacity.
 func (r *Recorder) Capacity(at time.Duration, node string, gpus int) {
 	r.at = at
-	r.capacity.add(at, r.places.capacity(at, node, float64(gpus)))
+	r.capacity.add(at, r.nodeGroups.capacity(at, node, float64(gpus)))
 }
 
 // Observe adds the next record. It always returns nil, and has an error result only to fit sim.Run's callback.
@@ -135,28 +135,28 @@ func (r *Recorder) Take(rec sim.Record) error {
 	g := r.gangs[rec.Gang]
 	switch f := rec.Fact.(type) {
 	case sim.Submitted:
-		r.wait(g, true)
+		r.setPending(g, true)
 	case sim.WarmupSubmitted: // drawn in its tier, and under no tenant
 		tier := r.tiers[slices.IndexFunc(r.tiers, func(t *group) bool { return t.name == f.Tier })]
-		r.gangs[rec.Gang] = &watched{tier: tier, tenant: r.warmups}
+		r.gangs[rec.Gang] = &trackedGang{tier: tier, tenant: r.warmups}
 	case sim.Rejected:
-		r.wait(g, false)
+		r.setPending(g, false)
 	case sim.Started:
-		r.wait(g, false)
-		g.holds = gang.Placement(f.Members)
+		r.setPending(g, false)
+		g.placement = gang.Placement(f.Members)
 		r.hold(g, +1)
 	case sim.Stopped:
 		r.hold(g, -1)
-		g.holds = nil
-		r.wait(g, true) // if the gang has finished, the Finished record follows immediately
+		g.placement = nil
+		r.setPending(g, true) // if the gang has finished, the Finished record follows immediately
 		if f.Lost > 0 {
 			if r.lost[f.Cause] == nil {
-				r.lost[f.Cause] = newTotal(r.on)
+				r.lost[f.Cause] = newCounter(r.timeline)
 			}
 			r.lost[f.Cause].add(r.at, float64(f.Lost))
 		}
 	case sim.Finished:
-		r.wait(g, false)
+		r.setPending(g, false)
 	case *sim.Summary:
 		r.summary = f
 	}
@@ -164,28 +164,28 @@ func (r *Recorder) Take(rec sim.Record) error {
 }
 
 // setPending adds a gang to the queue statistics, or removes it.
-func (r *Recorder) wait(g *watched, waits bool) {
-	if g.waits == waits {
+func (r *Recorder) setPending(g *trackedGang, pending bool) {
+	if g.pending == pending {
 		return
 	}
 	by := 1.0
-	if !waits {
+	if !pending {
 		by = -1
 	}
 	for _, of := range []*group{g.tier, g.tenant} {
 		of.waiting.add(r.at, by)
-		of.wanted.add(r.at, by*g.wants)
+		of.wanted.add(r.at, by*g.gpus)
 	}
-	g.waits = waits
+	g.pending = pending
 }
 
 // hold adds a gang's GPUs to the allocation (sign +1), or removes them (-1).
-func (r *Recorder) hold(g *watched, by float64) {
-	gpus := by * float64(g.holds.GPUs())
+func (r *Recorder) hold(g *trackedGang, sign float64) {
+	gpus := sign * float64(g.placement.GPUs())
 	g.tier.held.add(r.at, gpus)
 	g.tenant.held.add(r.at, gpus)
-	for _, m := range g.holds {
-		r.places.hold(r.at, m.Node, by*float64(len(m.GPUs)))
+	for _, m := range g.placement {
+		r.nodeGroups.hold(r.at, m.Node, sign*float64(len(m.GPUs)))
 	}
 }
 

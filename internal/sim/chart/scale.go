@@ -20,13 +20,13 @@ type tick struct {
 }
 
 // numberTicks returns roughly count round numbers from 0. The last is at least highest.
-func numberTicks(highest float64, about int) []float64 {
+func numberTicks(highest float64, count int) []float64 {
 	if !(highest > 0) {
 		highest = 1
 	}
-	step := math.Pow(10, math.Floor(math.Log10(highest/float64(about))))
+	step := math.Pow(10, math.Floor(math.Log10(highest/float64(count))))
 	for _, by := range []float64{2, 2.5, 2} { // 1, 2, 5, 10
-		if step*float64(about) >= highest {
+		if step*float64(count) >= highest {
 			break
 		}
 		step *= by
@@ -48,9 +48,9 @@ var timeSteps = []time.Duration{
 const day = 24 * time.Hour
 
 // timeTicks returns at most limit round times from 0 to end.
-func timeTicks(end time.Duration, most int) []time.Duration {
+func timeTicks(end time.Duration, limit int) []time.Duration {
 	step := timeSteps[0]
-	for i := 0; end/step >= time.Duration(most); i++ {
+	for i := 0; end/step >= time.Duration(limit); i++ {
 		if i < len(timeSteps) {
 			step = timeSteps[i]
 		} else {
@@ -65,9 +65,9 @@ func timeTicks(end time.Duration, most int) []time.Duration {
 }
 
 // formatDuration formats a duration in its two largest units, omitting a unit that is zero.
-func span(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d < time.Minute {
-		return number(math.Round(d.Seconds()*10)/10) + " s"
+		return formatNumber(math.Round(d.Seconds()*10)/10) + " s"
 	}
 	units := []struct {
 		of   time.Duration
@@ -86,47 +86,47 @@ func span(d time.Duration) string {
 	return "0 s"
 }
 
-func seconds(s float64) string { return span(time.Duration(s * float64(time.Second))) }
+func seconds(s float64) string { return formatDuration(time.Duration(s * float64(time.Second))) }
 
 // truncateLabel shortens a name to fit a width. It keeps the end, where names usually differ.
-func fitted(name string, width float64) string {
-	const letter = 6.8 // the typical character width at the labels' font size
+func truncateLabel(name string, width float64) string {
+	const charWidth = 6.8 // the typical character width at the labels' font size
 	runes := []rune(name)
-	if most := int(width / letter); len(runes) > most {
-		return "…" + string(runes[len(runes)-most+1:])
+	if limit := int(width / charWidth); len(runes) > limit {
+		return "…" + string(runes[len(runes)-limit+1:])
 	}
 	return name
 }
 
 // formatNumber formats a number without trailing zeros. A long integer part is grouped in threes.
-func number(v float64) string {
+func formatNumber(v float64) string {
 	text := strconv.FormatFloat(v, 'f', -1, 64)
-	whole, rest, broken := strings.Cut(text, ".")
+	whole, rest, hasFraction := strings.Cut(text, ".")
 	if len(whole) > 4 {
 		for i := len(whole) - 3; i > 0; i -= 3 {
 			whole = whole[:i] + "\u202f" + whole[i:]
 		}
 	}
-	if broken {
+	if hasFraction {
 		return whole + "." + rest
 	}
 	return whole
 }
 
 // formatShort formats a number to about three significant digits.
-func short(v float64) string {
+func formatShort(v float64) string {
 	switch {
 	case v >= 100:
-		return number(math.Round(v))
+		return formatNumber(math.Round(v))
 	case v >= 10:
-		return number(math.Round(v*10) / 10)
+		return formatNumber(math.Round(v*10) / 10)
 	}
-	return number(math.Round(v*100) / 100)
+	return formatNumber(math.Round(v*100) / 100)
 }
 
 func percent(share float64) string {
 	if share > 0 && share < 0.001 {
 		return "< 0.1 %"
 	}
-	return number(math.Round(share*1000)/10) + " %"
+	return formatNumber(math.Round(share*1000)/10) + " %"
 }

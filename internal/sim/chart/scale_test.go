@@ -39,11 +39,11 @@ func TestTimeTicks(t *testing.T) {
 
 func TestTexts(t *testing.T) {
 	for got, want := range map[string]string{
-		span(0): "0 s", span(1500 * time.Millisecond): "1.5 s", span(60 * time.Second): "1 min", span(61 * time.Second): "1 min 1 s",
-		span(2*time.Hour + 59*time.Second): "2 h", span(25*time.Hour + time.Minute): "1 d 1 h", span(14 * day): "14 d",
-		number(1234): "1234", number(12345): "12\u202f345", number(1234567.5): "1\u202f234\u202f567.5",
-		short(1234.6): "1235", short(12.34): "12.3", short(1.234): "1.23", percent(0.5): "50 %", percent(0.00001): "< 0.1 %", percent(0): "0 %",
-		fitted("rack-l10", 112): "rack-l10", fitted("row-of-racks-with-a-name-l10", 112): "…with-a-name-l10",
+		formatDuration(0): "0 s", formatDuration(1500 * time.Millisecond): "1.5 s", formatDuration(60 * time.Second): "1 min", formatDuration(61 * time.Second): "1 min 1 s",
+		formatDuration(2*time.Hour + 59*time.Second): "2 h", formatDuration(25*time.Hour + time.Minute): "1 d 1 h", formatDuration(14 * day): "14 d",
+		formatNumber(1234): "1234", formatNumber(12345): "12\u202f345", formatNumber(1234567.5): "1\u202f234\u202f567.5",
+		formatShort(1234.6): "1235", formatShort(12.34): "12.3", formatShort(1.234): "1.23", percent(0.5): "50 %", percent(0.00001): "< 0.1 %", percent(0): "0 %",
+		truncateLabel("rack-l10", 112): "rack-l10", truncateLabel("row-of-racks-with-a-name-l10", 112): "…with-a-name-l10",
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

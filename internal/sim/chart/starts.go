@@ -7,7 +7,7 @@ import (
 )
 
 // startsFigure shows each tier's warm starts and time to first step.
-func starts(rep report.Report) figure {
+func startsFigure(rep report.Report) figure {
 	classes := []string{"w0", "w4"}
 	titles := []string{"warm", "cold"}
 	b := newBars("Warm and cold starts, by tier", fullWidth, 150, 270)
@@ -26,7 +26,7 @@ func starts(rep report.Report) figure {
 		Title: "Warm starts and time to first step",
 		Note: "A start is warm if no member has to load a model. The times run from submission to the first step, " +
 			"so they include queueing and loading. Gangs that have not reached it count with their time so far.",
-		Legend: []key{{classes[0], titles[0], false}, {classes[1], titles[1], false}},
+		Legend: []legendEntry{{classes[0], titles[0], false}, {classes[1], titles[1], false}},
 		Panels: []panel{{Bars: b}},
 	}
 }

@@ -8,8 +8,8 @@ const columns = 480
 // timeline divides a simulation, whose length is not known in advance, into columns of equal width. When the
 // simulation outgrows them, adjacent columns are merged in pairs.
 type timeline struct {
-	width time.Duration
-	kept  []*[columns]float64 // every series, as sums by column
+	width     time.Duration
+	allSeries []*[columns]float64 // every series, as sums by column
 }
 
 func newTimeline() *timeline { return &timeline{width: time.Second} }
@@ -17,7 +17,7 @@ func newTimeline() *timeline { return &timeline{width: time.Second} }
 // series adds an empty series and returns it.
 func (t *timeline) series() *[columns]float64 {
 	s := new([columns]float64)
-	t.kept = append(t.kept, s)
+	t.allSeries = append(t.allSeries, s)
 	return s
 }
 
@@ -25,7 +25,7 @@ func (t *timeline) series() *[columns]float64 {
 func (t *timeline) reach(at time.Duration) {
 	for at > t.width*columns {
 		t.width *= 2
-		for _, s := range t.kept {
+		for _, s := range t.allSeries {
 			for i := range columns / 2 {
 				s[i] = s[2*i] + s[2*i+1]
 			}
@@ -48,42 +48,42 @@ func (t *timeline) seconds(column int, end time.Duration) float64 {
 }
 
 // gauge is a value that is constant between changes, integrated over each column.
-type level struct {
-	on    *timeline
-	value float64
-	since time.Duration
-	sums  *[columns]float64 // value x seconds
+type gauge struct {
+	timeline *timeline
+	value    float64
+	since    time.Duration
+	sums     *[columns]float64 // value x seconds
 }
 
-func newLevel(on *timeline) *level { return &level{on: on, sums: on.series()} }
+func newGauge(on *timeline) *gauge { return &gauge{timeline: on, sums: on.series()} }
 
 // add changes the value at a time, which must not be before the last change.
-func (l *level) add(at time.Duration, by float64) {
-	l.pass(at)
+func (l *gauge) add(at time.Duration, by float64) {
+	l.advance(at)
 	l.value += by
 }
 
 // advance integrates the current value up to a time.
-func (l *level) pass(to time.Duration) {
-	l.on.reach(to)
+func (l *gauge) advance(to time.Duration) {
+	l.timeline.reach(to)
 	if l.value == 0 {
 		l.since = max(to, l.since)
 		return
 	}
 	for l.since < to {
-		column := l.on.column(l.since)
-		until := min(to, time.Duration(column+1)*l.on.width)
+		column := l.timeline.column(l.since)
+		until := min(to, time.Duration(column+1)*l.timeline.width)
 		l.sums[column] += l.value * (until - l.since).Seconds()
 		l.since = until
 	}
 }
 
 // averages returns the mean value in each column, for a simulation that ended at end.
-func (l *level) averages(end time.Duration) []float64 {
-	l.pass(end)
-	out := make([]float64, l.on.used(end))
+func (l *gauge) averages(end time.Duration) []float64 {
+	l.advance(end)
+	out := make([]float64, l.timeline.used(end))
 	for i := range out {
-		if s := l.on.seconds(i, end); s > 0 {
+		if s := l.timeline.seconds(i, end); s > 0 {
 			out[i] = l.sums[i] / s
 		}
 	}
@@ -91,22 +91,22 @@ func (l *level) averages(end time.Duration) []float64 {
 }
 
 // counter sums increments by column.
-type total struct {
-	on   *timeline
-	sums *[columns]float64
+type counter struct {
+	timeline *timeline
+	sums     *[columns]float64
 }
 
-func newTotal(on *timeline) *total { return &total{on, on.series()} }
+func newCounter(on *timeline) *counter { return &counter{on, on.series()} }
 
-func (t *total) add(at time.Duration, much float64) {
-	t.on.reach(at)
-	t.sums[t.on.column(at)] += much
+func (t *counter) add(at time.Duration, amount float64) {
+	t.timeline.reach(at)
+	t.sums[t.timeline.column(at)] += amount
 }
 
 // cumulative returns the running total at the end of each column.
-func (t *total) sofar(end time.Duration) []float64 {
-	t.on.reach(end)
-	out := make([]float64, t.on.used(end))
+func (t *counter) cumulative(end time.Duration) []float64 {
+	t.timeline.reach(end)
+	out := make([]float64, t.timeline.used(end))
 	sum := 0.0
 	for i := range out {
 		sum += t.sums[i]

@@ -13,7 +13,7 @@ import (
 func TestLevels(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		on := newTimeline()
-		l, other := newLevel(on), newLevel(on)
+		l, other := newGauge(on), newGauge(on)
 		type change struct {
 			at time.Duration
 			by float64
@@ -25,7 +25,7 @@ func TestLevels(t *testing.T) {
 			c := change{now, float64(rapid.IntRange(-8, 8).Draw(t, "by"))}
 			changes = append(changes, c)
 			l.add(c.at, c.by)
-			other.pass(now / 2 * 2)
+			other.advance(now / 2 * 2)
 		}
 		end := now + time.Duration(rapid.IntRange(0, 1e6).Draw(t, "rest"))*time.Millisecond
 		got := l.averages(end)
@@ -50,11 +50,11 @@ func TestLevels(t *testing.T) {
 
 func TestTotals(t *testing.T) {
 	on := newTimeline()
-	sum := newTotal(on)
+	sum := newCounter(on)
 	for at := time.Duration(0); at <= 1000*time.Hour; at += time.Hour {
 		sum.add(at, 1)
 	}
-	got := sum.sofar(1000 * time.Hour)
+	got := sum.cumulative(1000 * time.Hour)
 	for i, v := range got {
 		until := min(time.Duration(i+1)*on.width, 1000*time.Hour)
 		want := math.Ceil(until.Hours())

@@ -64,12 +64,12 @@ func (c *Comparison) Run(ctx context.Context) ([]*Result, error) {
 func (c *Comparison) smallestFixed(ctx context.Context, planned *Result) (*Result, error) {
 	pools := c.Scenario.Capacity.Pools
 	step := pools[0].GPUs
-	most := 0
+	maxGPUs := 0
 	for _, p := range pools {
 		step = min(step, p.GPUs)
-		most = most + p.Max*p.GPUs
+		maxGPUs = maxGPUs + p.Max*p.GPUs
 	}
-	return bisect(0, (most+step-1)/step, func(i int) (*Result, error) {
+	return bisect(0, (maxGPUs+step-1)/step, func(i int) (*Result, error) {
 		counts := spread(pools, i*step)
 		return c.simulate(ctx, &Result{Fleet: "fixed"}, sim.FleetOptions{Scaler: fixed{pools, counts}, Initial: counts}, planned)
 	})
@@ -140,7 +140,7 @@ func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOpt
 	if err != nil {
 		return nil, fmt.Errorf("%s fleet: %w", r.Fleet, err)
 	}
-	c.judge(r, lives, planned)
+	c.evaluate(r, lives, planned)
 	if c.Progress != nil {
 		c.Progress(r)
 	}

@@ -67,7 +67,7 @@ func (r *Result) Name() string {
 	return r.Fleet
 }
 
-func (c *Comparison) judge(r *Result, lives []sim.Life, planned *Result) {
+func (c *Comparison) evaluate(r *Result, lives []sim.Life, planned *Result) {
 	byTier := make(map[string][]sim.Life)
 	for _, l := range lives {
 		switch {

@@ -31,7 +31,7 @@ func speeds(s *config.Scenario) cluster {
 }
 
 // idealRunTime returns a gang's run time with its weights loaded, on the fastest GPUs that it may use, at its fastest size.
-func (c cluster) alone(g *config.ScenarioGang) time.Duration {
+func (c cluster) idealRunTime(g *config.ScenarioGang) time.Duration {
 	fastest := 0.0
 	for gpu, memory := range c.memoryMiB {
 		if !gang.GPUMatches(g.Spec.GPU, gpu) || gang.NominalGPUMemory(memory) < g.Spec.GPUMemoryMiB {

@@ -102,7 +102,7 @@ type Widest struct {
 }
 
 // slowdownFloor is the minimum run time in the bounded slowdown. The slowdown of a shorter run is not meaningful.
-const shortest = 10 * time.Second
+const slowdownFloor = 10 * time.Second
 
 // New returns the report for one simulation of a scenario.
 func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, took time.Duration) Report {
@@ -113,34 +113,34 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 	if g := sum.GPUSeconds; g.Capacity > 0 {
 		r.Goodput = g.Goodput() / float64(g.Capacity)
 	}
-	fates := fatesOf(s, lives)
-	r.All = rowOf("all", fates)
+	results := resultsOf(s, lives)
+	r.All = rowOf("all", results)
 	if held := float64(sum.Utilization * sum.GPUSeconds.Capacity); held > 0 {
 		r.WorkPerGPUHour = r.All.Work / held
 	}
 	for _, t := range s.Rules.Tiers {
-		r.ByTier = addRow(r.ByTier, t.Name, fates, func(f fate) bool { return f.Gang.Spec.Tier == t.Name })
+		r.ByTier = addRow(r.ByTier, t.Name, results, func(f gangResult) bool { return f.Gang.Spec.Tier == t.Name })
 	}
 	for i, row := range r.ByTier {
 		r.ByTier[i].TargetMet = (*float64)(sum.PerTier[row.Class].TargetMet)
 	}
 	for _, c := range sizes {
-		r.BySize = addRow(r.BySize, c.String(), fates, func(f fate) bool { g := f.Gang.Spec.GPUs; return c.from <= g && g <= c.to })
+		r.BySize = addRow(r.BySize, c.String(), results, func(f gangResult) bool { g := f.Gang.Spec.GPUs; return c.from <= g && g <= c.to })
 	}
-	r.ByOrganization = organizationRows(s, fates)
-	r.Widest = widestOf(fates)
+	r.ByOrganization = organizationRows(s, results)
+	r.Widest = widestOf(results)
 	return r
 }
 
-func organizationRows(s *config.Scenario, fates []fate) (rows []Row) {
+func organizationRows(s *config.Scenario, results []gangResult) (rows []Row) {
 	for _, o := range s.Rules.Organizations {
-		var all []fate
+		var all []gangResult
 		var members []Row
 		for _, t := range s.Rules.Tenants {
 			if t.Organization != o.Name {
 				continue
 			}
-			if own := slices.DeleteFunc(slices.Clone(fates), func(f fate) bool { return f.Gang.Spec.Tenant != t.Name }); len(own) > 0 {
+			if own := slices.DeleteFunc(slices.Clone(results), func(f gangResult) bool { return f.Gang.Spec.Tenant != t.Name }); len(own) > 0 {
 				all = append(all, own...)
 				members = append(members, rowOf(o.Name+"/"+t.Name, own))
 			}
@@ -153,48 +153,48 @@ func organizationRows(s *config.Scenario, fates []fate) (rows []Row) {
 }
 
 // gangResult is the Life of a gang that arrived, with its derived metrics.
-type fate struct {
+type gangResult struct {
 	sim.Life
 	delay, wait, slowdown float64
 }
 
-func fatesOf(s *config.Scenario, lives []sim.Life) []fate {
+func resultsOf(s *config.Scenario, lives []sim.Life) []gangResult {
 	fastest := speeds(s)
-	out := make([]fate, 0, len(lives))
+	out := make([]gangResult, 0, len(lives))
 	for _, l := range lives {
 		if !l.Arrived {
 			continue
 		}
-		f := fate{Life: l}
+		f := gangResult{Life: l}
 		if !l.Rejected {
-			alone := fastest.alone(l.Gang)
+			ideal := fastest.idealRunTime(l.Gang)
 			turnaround := l.Ended - l.Gang.At
-			f.delay = max(turnaround-alone, 0).Seconds()
+			f.delay = max(turnaround-ideal, 0).Seconds()
 			f.wait = l.Waited.Seconds()
-			f.slowdown = max(turnaround.Seconds()/max(alone, shortest).Seconds(), 1)
+			f.slowdown = max(turnaround.Seconds()/max(ideal, slowdownFloor).Seconds(), 1)
 		}
 		out = append(out, f)
 	}
 	return out
 }
 
-func addRow(rows []Row, class string, fates []fate, in func(fate) bool) []Row {
-	var some []fate
-	for _, f := range fates {
+func addRow(rows []Row, class string, results []gangResult, in func(gangResult) bool) []Row {
+	var matching []gangResult
+	for _, f := range results {
 		if in(f) {
-			some = append(some, f)
+			matching = append(matching, f)
 		}
 	}
-	if len(some) == 0 {
+	if len(matching) == 0 {
 		return rows
 	}
-	return append(rows, rowOf(class, some))
+	return append(rows, rowOf(class, matching))
 }
 
-func rowOf(class string, fates []fate) Row {
+func rowOf(class string, results []gangResult) Row {
 	r := Row{Class: class, WaitCounts: make([]int, len(WaitBounds)+1)}
 	var delays, waits, slowdowns, firstSteps []float64
-	for _, f := range fates {
+	for _, f := range results {
 		if f.Rejected {
 			r.Rejected++
 			continue
@@ -243,22 +243,22 @@ func waitClass(waited time.Duration) int {
 	return at
 }
 
-func spreadOf(of []float64) Spread {
-	if len(of) == 0 {
+func spreadOf(values []float64) Spread {
+	if len(values) == 0 {
 		return Spread{}
 	}
-	slices.Sort(of)
+	slices.Sort(values)
 	sum := 0.0
-	for _, v := range of {
+	for _, v := range values {
 		sum += v
 	}
-	at := func(share float64) float64 { return of[max(int(math.Ceil(share*float64(len(of)))), 1)-1] }
-	return Spread{Mean: sum / float64(len(of)), P50: at(0.5), P99: at(0.99), Max: of[len(of)-1]}
+	at := func(share float64) float64 { return values[max(int(math.Ceil(share*float64(len(values)))), 1)-1] }
+	return Spread{Mean: sum / float64(len(values)), P50: at(0.5), P99: at(0.99), Max: values[len(values)-1]}
 }
 
-func widestOf(fates []fate) Widest {
+func widestOf(results []gangResult) Widest {
 	var w Widest
-	for _, f := range fates {
+	for _, f := range results {
 		gpus := f.Gang.Spec.GPUs
 		if f.Rejected || gpus < w.GPUs {
 			continue

@@ -94,8 +94,8 @@ func TestAlone(t *testing.T) {
 	}
 	c := speeds(s)
 	for i := range s.Gangs {
-		if g := &s.Gangs[i]; c.alone(g) != want[g.Spec.Name] {
-			t.Errorf("%s alone: %s, want %s", g.ID, c.alone(g), want[g.Spec.Name])
+		if g := &s.Gangs[i]; c.idealRunTime(g) != want[g.Spec.Name] {
+			t.Errorf("%s alone: %s, want %s", g.ID, c.idealRunTime(g), want[g.Spec.Name])
 		}
 	}
 }

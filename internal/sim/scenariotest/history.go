@@ -76,7 +76,7 @@ func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
 	parsed.Rules.Policy = s.Policy
 	checker := sim.NewChecker(parsed)
 	_, err := sim.Run(parsed, scheduler.New(parsed.EngineRules()), sim.Options{Until: until, Brief: true}, func(r sim.Record) error {
-		h.take(r)
+		h.addRecord(r)
 		return checker.Take(r)
 	})
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
 	return h
 }
 
-func (h *History) take(r sim.Record) {
+func (h *History) addRecord(r sim.Record) {
 	g := h.Gangs[r.Gang]
 	switch f := r.Fact.(type) {
 	case sim.Rejected:

@@ -13,7 +13,7 @@ import (
 var duration = flag.Duration("soak", 0, "soak: additional time to test each property, from a fresh seed")
 
 // defaultSeed is the seed if none is given, so that the same code has the same test result each time.
-const gateSeed = 1
+const defaultSeed = 1
 
 // Seed returns the seed of a test's random choices, and logs it. It is -rapid.seed or
 // $RAPID_SEED if given, a fresh one under -soak, and otherwise a constant.
@@ -28,7 +28,7 @@ func Seed(t testing.TB) uint64 {
 	case *duration > 0:
 		seed = uint64(time.Now().UnixNano())
 	default:
-		seed = gateSeed
+		seed = defaultSeed
 	}
 	t.Logf("RAPID_SEED=%d", seed)
 	return seed
@@ -38,10 +38,10 @@ func Seed(t testing.TB) uint64 {
 // total and the time of -soak is over. The property returns the number of events in its case. Rounds have consecutive
 // seeds, starting at Seed, and rapid reports a failure with the seed that reproduces it. With -short, a fifth of the
 // events suffices, because rapid then runs a fifth of its checks.
-func Check(t *testing.T, least int, property func(*rapid.T) int) {
+func Check(t *testing.T, minEvents int, property func(*rapid.T) int) {
 	t.Helper()
 	if testing.Short() {
-		least /= 5
+		minEvents /= 5
 	}
 	given := flag.Lookup("rapid.seed").Value
 	before := given.String()
@@ -53,7 +53,7 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 	t.Cleanup(func() {
 		t.Logf("seed %d: %d events in %d rounds, %s", first, events, rounds, time.Since(began).Round(time.Millisecond))
 	})
-	for events < least || time.Since(began) < *duration {
+	for events < minEvents || time.Since(began) < *duration {
 		before := events
 		if err := given.Set(strconv.FormatUint(first+uint64(rounds), 10)); err != nil {
 			t.Fatalf("set the flag rapid.seed: %v", err)
@@ -68,12 +68,12 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 
 // Seeds yields consecutive seeds from Seed, for cases that are too slow for Check. It yields at least minSeeds, and
 // continues until the time of -soak is over.
-func Seeds(t testing.TB, least uint64) iter.Seq[uint64] {
+func Seeds(t testing.TB, minSeeds uint64) iter.Seq[uint64] {
 	t.Helper()
 	first := Seed(t)
 	began := time.Now()
 	return func(yield func(uint64) bool) {
-		for i := uint64(0); i < least || time.Since(began) < *duration; i++ {
+		for i := uint64(0); i < minSeeds || time.Since(began) < *duration; i++ {
 			if !yield(first + i) {
 				return
 			}

@@ -20,14 +20,14 @@ func (e *Error) Error() string {
 	case e.Field == "":
 		return fmt.Sprintf("%s:%d:%d: %s", e.File, e.Line, e.Column, e.Problem)
 	}
-	return fmt.Sprintf("%s:%d:%d: %s = %q: %s", e.File, e.Line, e.Column, e.Field, shown(e.Text), e.Problem)
+	return fmt.Sprintf("%s:%d:%d: %s = %q: %s", e.File, e.Line, e.Column, e.Field, truncate(e.Text), e.Problem)
 }
 
 // truncate shortens text for a message.
-func shown(text string) string {
-	const most = 80
-	if len(text) > most {
-		return text[:most] + ".."
+func truncate(text string) string {
+	const limit = 80
+	if len(text) > limit {
+		return text[:limit] + ".."
 	}
 	return text
 }

@@ -64,11 +64,11 @@ type class struct {
 
 const (
 	// minSamples is the number of finished gangs that a class needs for a meaningful median.
-	enough = 5
+	minSamples = 5
 	// maxSamples is the number of recent run times that a class keeps.
-	remembered = 101
+	maxSamples = 101
 	// fallbackEstimate applies until any class has minSamples.
-	supposed = 10 * time.Minute
+	fallbackEstimate = 10 * time.Minute
 )
 
 func newClassMedian() *classMedian { return &classMedian{make(map[class]*history)} }
@@ -81,11 +81,11 @@ func classesOf(g *config.ScenarioGang) [4]class {
 // Estimate is part of sim.Estimator.
 func (c *classMedian) Estimate(g *config.ScenarioGang) time.Duration {
 	for _, k := range classesOf(g) {
-		if h := c.finished[k]; h != nil && len(h.sorted) >= enough {
+		if h := c.finished[k]; h != nil && len(h.sorted) >= minSamples {
 			return h.sorted[len(h.sorted)/2]
 		}
 	}
-	return supposed
+	return fallbackEstimate
 }
 
 // Finished is part of sim.Estimator.
@@ -101,15 +101,15 @@ func (c *classMedian) Finished(g *config.ScenarioGang) {
 }
 
 // history holds the most recent run times of a class, both in order of completion and sorted.
-type history struct{ came, sorted []time.Duration }
+type history struct{ recent, sorted []time.Duration }
 
 func (h *history) add(d time.Duration) {
-	if len(h.came) == remembered {
-		oldest, _ := slices.BinarySearch(h.sorted, h.came[0])
+	if len(h.recent) == maxSamples {
+		oldest, _ := slices.BinarySearch(h.sorted, h.recent[0])
 		h.sorted = slices.Delete(h.sorted, oldest, oldest+1)
-		h.came = slices.Delete(h.came, 0, 1)
+		h.recent = slices.Delete(h.recent, 0, 1)
 	}
 	at, _ := slices.BinarySearch(h.sorted, d)
 	h.sorted = slices.Insert(h.sorted, at, d)
-	h.came = append(h.came, d)
+	h.recent = append(h.recent, d)
 }

@@ -46,7 +46,7 @@ func TestClassMedian(t *testing.T) {
 		c.Finished(ofClass("a", "production", 8, minutes))
 	}
 	expect("its tenant, tier and size", a, 50)
-	for range remembered {
+	for range maxSamples {
 		c.Finished(ofClass("a", "production", 8, 5))
 	}
 	expect("the newest of its kind", a, 5)
@@ -56,11 +56,11 @@ func TestClassMedian(t *testing.T) {
 func TestHistory(t *testing.T) {
 	var h history
 	var all []time.Duration
-	for i := range 3*remembered + 7 {
+	for i := range 3*maxSamples + 7 {
 		d := time.Duration(i * 7919 % 31)
 		h.add(d)
 		all = append(all, d)
-		newest := slices.Sorted(slices.Values(all[max(len(all)-remembered, 0):]))
+		newest := slices.Sorted(slices.Values(all[max(len(all)-maxSamples, 0):]))
 		if !slices.Equal(h.sorted, newest) {
 			t.Fatalf("after %d it has %v, not %v", i, h.sorted, newest)
 		}
@@ -126,7 +126,7 @@ func TestMediansAreOfThePast(t *testing.T) {
 	if !slices.Equal(one, other) {
 		t.Errorf("estimates are %v, and %v where others run longer", one, other)
 	}
-	if one[0] != supposed || one[11] != time.Minute {
+	if one[0] != fallbackEstimate || one[11] != time.Minute {
 		t.Errorf("the first is estimated as %s, the last as %s", one[0], one[11])
 	}
 }

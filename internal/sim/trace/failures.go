@@ -39,14 +39,14 @@ const (
 
 // AddTo adds failure events to a scenario, up to a time by which it has most likely finished.
 func (f *Failures) Befall(s *config.Scenario) {
-	d := &drawing{Failures: f, until: horizon(s)}
+	d := &generator{Failures: f, until: horizon(s)}
 	for i, n := range s.Nodes {
 		d.outages(i, n)
 		d.slowness(i, n)
 		for _, g := range n.GPUs {
 			d.every(i, streamGPU+g.Index, f.GPUMean, func(at time.Duration) time.Duration {
-				d.note(config.ScenarioEvent{At: at, Kind: config.GPUBad, Node: n.ID, GPU: g.Index})
-				d.note(config.ScenarioEvent{At: at + f.Repair, Kind: config.GPUOK, Node: n.ID, GPU: g.Index})
+				d.add(config.ScenarioEvent{At: at, Kind: config.GPUBad, Node: n.ID, GPU: g.Index})
+				d.add(config.ScenarioEvent{At: at + f.Repair, Kind: config.GPUOK, Node: n.ID, GPU: g.Index})
 				return at + f.Repair
 			})
 		}
@@ -68,40 +68,40 @@ func horizon(s *config.Scenario) time.Duration {
 		work += float64(g.Spec.GPUs) * float64(g.Duration)
 	}
 	const generous = 4
-	packed := time.Duration(min(work/max(gpus, 1), float64(longest)))
-	return min(last+generous*(min(longestRun, longest)+packed), 2*longest)
+	packed := time.Duration(min(work/max(gpus, 1), float64(maxTime)))
+	return min(last+generous*(min(longestRun, maxTime)+packed), 2*maxTime)
 }
 
 // generator collects the failure events that have been generated.
-type drawing struct {
+type generator struct {
 	*Failures
 	until  time.Duration
 	events []config.ScenarioEvent
 }
 
-func (d *drawing) note(e config.ScenarioEvent) {
+func (d *generator) add(e config.ScenarioEvent) {
 	const afterFiles = 1 << 30 // at the same instant, generated events follow those from files
 	e.Line = afterFiles + len(d.events)
 	d.events = append(d.events, e)
 }
 
 // every generates the repeated failures of one stream. fail adds a failure's events, and returns the time of recovery.
-func (d *drawing) every(node, stream int, mean time.Duration, fail func(at time.Duration) time.Duration) {
+func (d *generator) every(node, stream int, mean time.Duration, fail func(at time.Duration) time.Duration) {
 	if mean <= 0 {
 		return
 	}
 	rng := d.stream(node, stream)
-	for at := after(rng, mean); at < d.until && len(d.events) < maxFailures; {
-		at = fail(at) + after(rng, mean)
+	for at := exponential(rng, mean); at < d.until && len(d.events) < maxFailures; {
+		at = fail(at) + exponential(rng, mean)
 	}
 }
 
-func (d *drawing) stream(node, stream int) *rand.Rand {
+func (d *generator) stream(node, stream int) *rand.Rand {
 	return rand.New(rand.NewPCG(d.Seed, uint64(node)*streams+uint64(stream)))
 }
 
 // outages generates the outages of a whole node: a failure or a spot reclaim, whichever comes first.
-func (d *drawing) outages(i int, n cluster.Spec) {
+func (d *generator) outages(i int, n cluster.Spec) {
 	fails, taken := rate(d.NodeMean), rate(d.SpotMean)
 	if !n.Spot {
 		taken = 0
@@ -113,20 +113,20 @@ func (d *drawing) outages(i int, n cluster.Spec) {
 	d.every(i, streamOutage, time.Duration(1/(fails+taken)), func(at time.Duration) time.Duration {
 		up := at + d.Repair
 		if cause.Float64()*(fails+taken) < fails {
-			d.note(config.ScenarioEvent{At: at, Kind: config.NodeDown, Node: n.ID})
+			d.add(config.ScenarioEvent{At: at, Kind: config.NodeDown, Node: n.ID})
 		} else {
-			d.note(config.ScenarioEvent{At: at, Kind: config.SpotNotice, Node: n.ID, Notice: d.Notice})
+			d.add(config.ScenarioEvent{At: at, Kind: config.SpotNotice, Node: n.ID, Notice: d.Notice})
 			up += d.Notice
 		}
-		d.note(config.ScenarioEvent{At: up, Kind: config.NodeUp, Node: n.ID})
+		d.add(config.ScenarioEvent{At: up, Kind: config.NodeUp, Node: n.ID})
 		return up
 	})
 }
 
-func (d *drawing) slowness(i int, n cluster.Spec) {
+func (d *generator) slowness(i int, n cluster.Spec) {
 	d.every(i, streamSlow, d.SlowMean, func(at time.Duration) time.Duration {
-		d.note(config.ScenarioEvent{At: at, Kind: config.Slow, Node: n.ID, Factor: d.SlowFactor})
-		d.note(config.ScenarioEvent{At: at + d.Repair, Kind: config.Slow, Node: n.ID, Factor: 1})
+		d.add(config.ScenarioEvent{At: at, Kind: config.Slow, Node: n.ID, Factor: d.SlowFactor})
+		d.add(config.ScenarioEvent{At: at + d.Repair, Kind: config.Slow, Node: n.ID, Factor: 1})
 		return at + d.Repair
 	})
 }
@@ -140,6 +140,6 @@ func rate(mean time.Duration) float64 {
 }
 
 // exponential returns an exponentially distributed duration of at least one nanosecond.
-func after(rng *rand.Rand, mean time.Duration) time.Duration {
-	return time.Duration(min(max(rng.ExpFloat64()*float64(mean), 1), float64(longest)))
+func exponential(rng *rand.Rand, mean time.Duration) time.Duration {
+	return time.Duration(min(max(rng.ExpFloat64()*float64(mean), 1), float64(maxTime)))
 }

@@ -83,7 +83,7 @@ func (r *reader) checkRow() error {
 	case r.isText():
 		return skipText
 	case len(r.row) > len(r.titles) && filled(r.row[len(r.titles):]) > 0, r.swf && len(r.row) != len(r.titles):
-		return r.whole("%d fields, but the header has %d", len(r.row), len(r.titles))
+		return r.rowError("%d fields, but the header has %d", len(r.row), len(r.titles))
 	case strings.Contains(r.text(columnJobID), "."):
 		return skipStep
 	case r.swf && slices.Contains([]string{"2", "3", "4"}, r.row[swfStatus]): // partial executions
@@ -128,12 +128,12 @@ func (r *reader) gpus() (float64, error) {
 		parseWorkers = slurmNodes
 	}
 	if err != nil || n > 1 && n != math.Trunc(n) {
-		return 0, r.fault(ColumnGPUs, "%s", explain(err, "must be a whole number from 1 to "+strconv.Itoa(gang.MaxGPUs)))
+		return 0, r.cellError(ColumnGPUs, "%s", explain(err, "must be a whole number from 1 to "+strconv.Itoa(gang.MaxGPUs)))
 	}
 	if text := r.text(ColumnWorkers); !missing(text) && !perJob {
 		workers, err := parseWorkers(text)
 		if err != nil || workers != math.Trunc(workers) {
-			return 0, r.fault(ColumnWorkers, "%s", explain(err, "must be a whole number"))
+			return 0, r.cellError(ColumnWorkers, "%s", explain(err, "must be a whole number"))
 		}
 		n *= workers
 	} else if r.has(ColumnWorkers) && !perJob && n > 0 && r.perNode() {
@@ -190,8 +190,8 @@ func (r *reader) interval() (start, end time.Duration, err error) {
 		err = skipNoRun
 	case end < start:
 		err = skipReversed
-	case end-start > longest:
-		err = r.fault(ColumnEnd, "is more than 10 years after the start")
+	case end-start > maxTime:
+		err = r.cellError(ColumnEnd, "is more than 10 years after the start")
 	}
 	return start, end, err
 }
@@ -203,7 +203,7 @@ func (r *reader) estimate() (time.Duration, error) {
 	}
 	d, err := r.duration(ColumnEstimate)
 	if r.titled(ColumnEstimate, "timelimitraw") { // minutes
-		d = min(d, longest/60) * 60
+		d = min(d, maxTime/60) * 60
 	}
 	return d, err
 }
@@ -218,7 +218,7 @@ func (r *reader) deadline() (time.Duration, error) {
 	if err == nil {
 		return d, nil
 	}
-	if at, _, invalid := r.locale.instant(text); invalid == nil && at > longest {
+	if at, _, invalid := r.locale.instant(text); invalid == nil && at > maxTime {
 		r.adjusted.add("deadline ignored because it is a date, not a duration", r.line)
 		return 0, nil
 	}
@@ -227,8 +227,8 @@ func (r *reader) deadline() (time.Duration, error) {
 
 func (r *reader) duration(column string) (time.Duration, error) {
 	if s, ok := r.inSeconds(column); ok {
-		if s < 0 || s > longest.Seconds() {
-			return 0, r.fault(column, "must be from 0 to 10 years, in the unit of its title")
+		if s < 0 || s > maxTime.Seconds() {
+			return 0, r.cellError(column, "must be from 0 to 10 years, in the unit of its title")
 		}
 		return fromSeconds(s), nil
 	}
@@ -238,7 +238,7 @@ func (r *reader) duration(column string) (time.Duration, error) {
 	}
 	d, err := r.locale.duration(text)
 	if err != nil {
-		return 0, r.fault(column, "%s", explain(err, "must be seconds or [DAYS-]HH:MM:SS, up to 10 years"))
+		return 0, r.cellError(column, "%s", explain(err, "must be seconds or [DAYS-]HH:MM:SS, up to 10 years"))
 	}
 	return d, nil
 }
@@ -251,7 +251,7 @@ func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
 	at, kind, err := r.locale.instant(text)
 	if s, ok := r.inSeconds(column); ok {
 		if s < 0 || s > maxUnixSeconds {
-			return 0, r.fault(column, "is out of range in the unit of its title")
+			return 0, r.cellError(column, "is out of range in the unit of its title")
 		}
 		at = fromSeconds(s)
 		kind = clockNumber
@@ -259,9 +259,9 @@ func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
 	}
 	switch {
 	case err != nil:
-		return 0, r.fault(column, "%s", explain(err, "must be seconds, a Unix time or a date such as 2024-03-01 09:00:00"))
+		return 0, r.cellError(column, "%s", explain(err, "must be seconds, a Unix time or a date such as 2024-03-01 09:00:00"))
 	case r.clock != "" && kind != r.clock:
-		return 0, r.fault(column, "is %s, but the first time is %s", kind, r.clock)
+		return 0, r.cellError(column, "is %s, but the first time is %s", kind, r.clock)
 	}
 	r.clock = kind
 	return at, nil
@@ -284,7 +284,7 @@ func (r *reader) sizes(preferred int) ([]gang.Size, error) {
 		return nil, nil
 	}
 	if unit := r.units[ColumnElastic]; unit != 0 && unit != time.Second {
-		return nil, r.fault(ColumnElastic, "must be in seconds, but its title names another unit")
+		return nil, r.cellError(ColumnElastic, "must be in seconds, but its title names another unit")
 	}
 	var out []gang.Size
 	for one := range strings.SplitSeq(text, ";") {
@@ -292,15 +292,15 @@ func (r *reader) sizes(preferred int) ([]gang.Size, error) {
 		gpus, err := strconv.Atoi(strings.TrimSpace(count))
 		took, invalid := r.locale.duration(strings.TrimSpace(run))
 		if err != nil || gpus < 1 || gpus > gang.MaxGPUs || invalid != nil || took <= 0 || len(out) == gang.MaxSizes {
-			return nil, r.fault(ColumnElastic, "must be at most %d sizes with their seconds, such as 4:120;8:70", gang.MaxSizes)
+			return nil, r.cellError(ColumnElastic, "must be at most %d sizes with their seconds, such as 4:120;8:70", gang.MaxSizes)
 		}
 		if len(out) > 0 && gpus <= out[len(out)-1].GPUs {
-			return nil, r.fault(ColumnElastic, "sizes must be in ascending order")
+			return nil, r.cellError(ColumnElastic, "sizes must be in ascending order")
 		}
 		out = append(out, gang.Size{GPUs: gpus, Run: took})
 	}
 	if !slices.ContainsFunc(out, func(s gang.Size) bool { return s.GPUs == preferred }) {
-		return nil, r.fault(ColumnElastic, "must include the job's requested size, %s = %d", ColumnGPUs, preferred)
+		return nil, r.cellError(ColumnElastic, "must include the job's requested size, %s = %d", ColumnGPUs, preferred)
 	}
 	return out, nil
 }

@@ -72,7 +72,7 @@ func (r *reader) notes(jobs []Job) []string {
 	}
 	for _, text := range slices.Sorted(maps.Keys(r.labels)) {
 		if r.labels[text] != text {
-			renamed = append(renamed, fmt.Sprintf("%q to %s", shown(text), r.labels[text]))
+			renamed = append(renamed, fmt.Sprintf("%q to %s", truncate(text), r.labels[text]))
 		}
 	}
 	return slices.Concat(notes, listing("Columns", inferred), listing("Unused columns", r.unused()), listing("Renamed", renamed),

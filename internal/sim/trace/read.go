@@ -19,7 +19,7 @@ const (
 	MaxBytes     = 64 << 20 // per MaxJobs allowed jobs, after decompression
 	MaxLineBytes = 64 << 10
 	// maxTime is the latest arrival and the longest duration of a job.
-	longest = 10 * 365 * 24 * time.Hour
+	maxTime = 10 * 365 * 24 * time.Hour
 )
 
 // Job is one row of a trace.
@@ -125,13 +125,13 @@ func (r *reader) jobs(head, limit int) ([]Job, error) {
 		case errors.As(err, &reason):
 			r.skipped.add(string(reason), r.line)
 		case errors.Is(err, io.EOF) && len(jobs) == 0 && len(r.skipped) > 0:
-			return nil, r.whole("no usable jobs. %s", strings.Join(r.skipped.sentences("Skipped"), " "))
+			return nil, r.rowError("no usable jobs. %s", strings.Join(r.skipped.sentences("Skipped"), " "))
 		case errors.Is(err, io.EOF):
 			return jobs, nil
 		case err != nil:
 			return nil, err
 		case len(jobs) == limit:
-			return nil, r.whole("the trace has more than %d jobs: use -head or raise -max-jobs", limit)
+			return nil, r.rowError("the trace has more than %d jobs: use -head or raise -max-jobs", limit)
 		default:
 			jobs = append(jobs, j)
 		}
@@ -144,7 +144,7 @@ func startAtZero(file string, jobs []Job) error {
 	slices.SortStableFunc(jobs, func(a, b Job) int { return cmp.Compare(a.At, b.At) })
 	for i := range slices.Backward(jobs) {
 		jobs[i].At -= jobs[0].At
-		if jobs[i].At > longest {
+		if jobs[i].At > maxTime {
 			return &Error{File: file, Line: jobs[i].Line, Problem: fmt.Sprintf("the job arrives more than 10 years after the one on line %d", jobs[0].Line)}
 		}
 	}

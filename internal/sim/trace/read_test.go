@@ -106,7 +106,7 @@ func FuzzRead(f *testing.F) {
 		}
 		last := time.Duration(0)
 		for _, j := range got.Jobs {
-			if j.At < last || j.At > longest || j.GPUs < 1 || j.GPUs > gang.MaxGPUs || j.Duration <= 0 || j.Duration > longest || j.Estimate < 0 {
+			if j.At < last || j.At > maxTime || j.GPUs < 1 || j.GPUs > gang.MaxGPUs || j.Duration <= 0 || j.Duration > maxTime || j.Estimate < 0 {
 				t.Errorf("job %+v after %s", j, last)
 			}
 			last = j.At

@@ -81,9 +81,9 @@ func (r *rows) read() (err error) {
 	r.line = r.lines + line
 	switch {
 	case r.csv.InputOffset()-before > MaxLineBytes:
-		return r.whole("%v", errLongLine)
+		return r.rowError("%v", errLongLine)
 	case r.csv.LazyQuotes && slices.ContainsFunc(r.row, func(s string) bool { return strings.Contains(s, "\n") }):
-		return r.whole("a quote is not closed on this line")
+		return r.rowError("a quote is not closed on this line")
 	case r.swf:
 		r.row = swfFields(r.row[0])
 	}
@@ -101,7 +101,7 @@ func (r *rows) readSacct() error {
 		record.WriteString(line)
 		r.line++
 		if record.Len() > MaxLineBytes {
-			return r.whole("%v", errLongLine)
+			return r.rowError("%v", errLongLine)
 		}
 		column += strings.Count(line, "|")
 		more = err == nil && column > 0 && r.continues(column)
@@ -157,12 +157,12 @@ func (r *rows) text(column string) string {
 }
 
 // rowError returns an error about the current row.
-func (r *rows) whole(problem string, args ...any) error {
+func (r *rows) rowError(problem string, args ...any) error {
 	return &Error{File: r.file, Line: r.line, Problem: fmt.Sprintf(problem, args...)}
 }
 
 // cellError returns an error about a cell of the current row.
-func (r *rows) fault(column, problem string, args ...any) error {
+func (r *rows) cellError(column, problem string, args ...any) error {
 	i := r.index[column]
 	e := &Error{File: r.file, Line: r.line, Column: 1, Field: r.titles[i], Text: r.text(column), Problem: fmt.Sprintf(problem, args...)}
 	switch {

@@ -23,23 +23,23 @@ type TierRule struct {
 // ParseTierRule parses TIER, or TIER:CONDITION,CONDITION,... with the conditions min-gpus=N, max-gpus=N,
 // max-estimate=DURATION and tenant=NAME.
 func ParseTierRule(text string) (TierRule, error) {
-	name, bounds, bounded := strings.Cut(text, ":")
+	name, conditions, hasConditions := strings.Cut(text, ":")
 	r := TierRule{Tier: name}
 	if !gang.IsLabel(name) {
 		return r, fmt.Errorf("%q has no tier name: use TIER, or TIER:max-gpus=1,max-estimate=10m", text)
 	}
-	if !bounded {
+	if !hasConditions {
 		return r, nil
 	}
-	for one := range strings.SplitSeq(bounds, ",") {
-		if err := r.bound(one); err != nil {
+	for one := range strings.SplitSeq(conditions, ",") {
+		if err := r.parseCondition(one); err != nil {
 			return r, err
 		}
 	}
 	return r, nil
 }
 
-func (r *TierRule) bound(text string) error {
+func (r *TierRule) parseCondition(text string) error {
 	what, value, _ := strings.Cut(text, "=")
 	var err error
 	ok := true
@@ -66,15 +66,15 @@ func (r *TierRule) bound(text string) error {
 }
 
 // matches reports whether the rule applies to a job.
-func (r TierRule) takes(j *Job) bool {
+func (r TierRule) matches(j *Job) bool {
 	return j.GPUs >= r.MinGPUs &&
 		(r.MaxGPUs == 0 || j.GPUs <= r.MaxGPUs) &&
-		(r.MaxEstimate == 0 || j.said() <= r.MaxEstimate) &&
+		(r.MaxEstimate == 0 || j.userEstimate() <= r.MaxEstimate) &&
 		(r.Tenant == "" || j.Tenant == r.Tenant)
 }
 
 // userEstimate returns the user's run time estimate. If the trace has none, it returns the true run time.
-func (j *Job) said() time.Duration {
+func (j *Job) userEstimate() time.Duration {
 	if j.Estimate > 0 {
 		return j.Estimate
 	}

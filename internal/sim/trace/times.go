@@ -48,7 +48,7 @@ func (l Locale) duration(text string) (time.Duration, error) {
 	if errors.Is(err, errSyntax) {
 		s, err = parseElapsed(text)
 	}
-	if err == nil && (s < 0 || s > longest.Seconds()) {
+	if err == nil && (s < 0 || s > maxTime.Seconds()) {
 		return 0, errSyntax
 	}
 	return fromSeconds(s), err

@@ -24,16 +24,16 @@ type Workload struct {
 // Scenario returns a copy of a scenario with the workload in place of its gangs. Lanes open and close as in the
 // agent. widened counts the jobs whose GPUs were rounded up to divide evenly among their nodes. If a job is not a
 // valid gang, the error is an *Error.
-func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened int, err error) {
+func (w *Workload) Scenario(base *config.Scenario) (s *config.Scenario, widened int, err error) {
 	for _, r := range w.Tiers {
-		if err := known(r.Tier, &on.Rules); err != nil {
+		if err := checkTier(r.Tier, &base.Rules); err != nil {
 			return nil, 0, err
 		}
 	}
-	s = new(*on)
+	s = new(*base)
 	s.Gangs = make([]config.ScenarioGang, 0, len(w.Jobs))
 	s.UseAgentDefaults()
-	s.Events = slices.DeleteFunc(slices.Clone(on.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
+	s.Events = slices.DeleteFunc(slices.Clone(base.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
 	largest := 0
 	for _, n := range s.Nodes {
 		largest = max(largest, len(n.GPUs))
@@ -59,12 +59,12 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 func (w *Workload) gang(j *Job, largest int, rules *scheduler.Config) (config.ScenarioGang, error) {
 	spec := &gang.Spec{
 		Name: fmt.Sprint("job-", j.Line), Tenant: cmp.Or(j.Tenant, config.DefaultTenant), Tier: tierNamed(w.tier(j), rules), GPUs: j.GPUs, Model: j.Model,
-		Estimate: j.said(), Elastic: j.Elastic, Checkpoint: w.Checkpoint, InfraRetries: gang.MaxRetries,
+		Estimate: j.userEstimate(), Elastic: j.Elastic, Checkpoint: w.Checkpoint, InfraRetries: gang.MaxRetries,
 	}
 	if len(j.Elastic) == 0 {
-		spec.GPUs, spec.GPUsPerNode = shape(j.GPUs, largest)
+		spec.GPUs, spec.GPUsPerNode = splitAcrossNodes(j.GPUs, largest)
 	}
-	if err := known(spec.Tier, rules); err != nil {
+	if err := checkTier(spec.Tier, rules); err != nil {
 		return config.ScenarioGang{}, &Error{File: w.File, Line: j.Line, Problem: err.Error()}
 	}
 	if err := spec.ValidateDemand(); err != nil {
@@ -80,14 +80,14 @@ func (w *Workload) tier(j *Job) string {
 		return j.Tier
 	}
 	for _, r := range w.Tiers {
-		if r.takes(j) {
+		if r.matches(j) {
 			return r.Tier
 		}
 	}
 	return config.DefaultTier
 }
 
-func known(tier string, rules *scheduler.Config) error {
+func checkTier(tier string, rules *scheduler.Config) error {
 	var names []string
 	for _, t := range rules.Tiers {
 		if t.Name == tier {
@@ -100,7 +100,7 @@ func known(tier string, rules *scheduler.Config) error {
 
 // splitAcrossNodes divides a job evenly among as few nodes as possible. If its GPUs do not divide evenly, the total
 // is rounded up.
-func shape(gpus, largest int) (all, perNode int) {
+func splitAcrossNodes(gpus, largest int) (all, perNode int) {
 	if gpus <= largest || largest == 0 {
 		return gpus, gpus
 	}

@@ -90,7 +90,7 @@ func TestShapesOfJobs(t *testing.T) {
 	for _, c := range []struct{ gpus, largest, all, perNode int }{
 		{1, 8, 1, 1}, {8, 8, 8, 8}, {9, 8, 10, 5}, {12, 8, 12, 6}, {16, 8, 16, 8}, {17, 8, 18, 6}, {31, 8, 32, 8}, {100, 8, 104, 8}, {16, 4, 16, 4}, {3, 0, 3, 3},
 	} {
-		if all, perNode := shape(c.gpus, c.largest); all != c.all || perNode != c.perNode {
+		if all, perNode := splitAcrossNodes(c.gpus, c.largest); all != c.all || perNode != c.perNode {
 			t.Errorf("%d GPUs on nodes of %d: %d, %d a node; want %d, %d a node", c.gpus, c.largest, all, perNode, c.all, c.perNode)
 		}
 	}
