@@ -14,8 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// TakeOver: another engine goes on from what is known of the nodes, of what
-// runs, and of what waits.
+// TakeOver simulates a failover: a new engine is rebuilt from the nodes and the running and pending gangs.
 func (p *player) TakeOver(t *rapid.T) {
 	var all Together
 	for _, n := range p.e.Cluster().Nodes() {
@@ -49,7 +48,7 @@ func (p *player) TakeOver(t *rapid.T) {
 	}
 }
 
-// adoptions are a gang's attempts that hold GPUs.
+// adoptions returns an Adopt event for each of a gang's attempts that holds GPUs.
 func (p *player) adoptions(id gang.ID) []Event {
 	var out []Event
 	for attempt := range p.gangs[id].Attempt + 1 {
@@ -77,7 +76,7 @@ func (p *player) Began(t *rapid.T) {
 	must(t, p.apply(t, Began{id, p.gangs[id].Attempt}))
 }
 
-// Ending: somebody else ends it; nobody stops it again.
+// Ending reports that the caller is stopping an attempt. The engine must not stop it again.
 func (p *player) Ending(t *rapid.T) {
 	id := p.pick(t)
 	if p.waiting[id] {
@@ -101,7 +100,7 @@ func (p *player) HoldOrRelease(t *rapid.T) {
 	must(t, p.apply(t, Hold{id, g.Held}))
 }
 
-// Reorder: the gangs of one line turn round.
+// Reorder reverses the pending gangs of one tenant and tier.
 func (p *player) Reorder(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	if len(queue) < 2 {
@@ -149,8 +148,7 @@ func anEngine(t *testing.T, at time.Time, events ...Event) *Engine {
 	return e
 }
 
-// What was taken over ends when it would have ended, and may be stopped as if it
-// had been started here.
+// An adopted run keeps its expected end, and can be preempted like a run that this engine started.
 func TestAdoptedRunsAreRuns(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	old := aGang("old", 1, 8)
@@ -175,8 +173,7 @@ func TestAdoptedRunsAreRuns(t *testing.T) {
 	}
 }
 
-// A stop that takes longer than it should does not move the others' starts to
-// when the gang would have ended by itself.
+// An overdue stop does not postpone other gangs' reservations to the victim's original end.
 func TestAStopThatIsOverdue(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	first := aGang("first", 1, 8)
@@ -199,7 +196,7 @@ func TestAStopThatIsOverdue(t *testing.T) {
 	}
 }
 
-// When a gang runs, its end is reckoned from there.
+// A run's expected end is computed from its Began event.
 func TestAGangRunsLaterThanSupposed(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := anEngine(t, now, Submit{aGang("first", 1, 8)})
@@ -255,8 +252,7 @@ func TestGangsExchangeTheirPlaces(t *testing.T) {
 	}
 }
 
-// Who is told to end by somebody else is no victim any more, and its GPUs are
-// expected to be free soon.
+// A run that the caller is stopping is not a victim, and its GPUs are expected to be free soon.
 func TestARunThatEnds(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	old := aGang("old", 1, 8)
@@ -271,8 +267,7 @@ func TestARunThatEnds(t *testing.T) {
 	}
 }
 
-// An attempt of which nothing is known, or that is said to have begun before there
-// were computers, is no reason to fail, or to reckon for ever.
+// An adoption with an invalid placement is refused. One without a start time still gets an expected end in the future.
 func TestAdoptionsThatCannotBe(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	for name, ev := range map[string]Adopt{

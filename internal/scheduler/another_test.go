@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// others are the ways in which a node may come back under its ID.
+// nodeChanges lists the ways in which a node may have changed when it reports again under the same ID.
 var others = map[string]func(*cluster.Spec){
 	"with another model": func(n *cluster.Spec) {
 		for i := range n.GPUs {
@@ -23,7 +23,7 @@ var others = map[string]func(*cluster.Spec){
 	"in another leaf": func(n *cluster.Spec) { n.Domains = []string{"l9"} },
 }
 
-// picky is a gang that runs on no node that was changed so.
+// constrainedGang returns a gang that cannot run on a node after any of nodeChanges.
 func picky(id, tier string, nodes int) Gang {
 	g := needing(id, tier, 8*nodes, gang.Need{}, time.Minute)
 	g.Spec.GPUsPerNode = 8
@@ -33,13 +33,13 @@ func picky(id, tier string, nodes int) Gang {
 	return g
 }
 
-// What was held for a gang is no more than any other GPUs once their node is another.
+// A plan's GPUs no longer count for its gang once their node stops meeting the gang's requirements.
 func TestNobodyStartsOnANodeThatIsAnother(t *testing.T) {
 	for how, change := range others {
 		b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 		b.submitOf("", "a", 1, time.Hour)
 		b.submitOf("", "b", 1, time.Hour)
-		b.submit(picky("urgent", "high", 2)) // both are told to stop
+		b.submit(picky("urgent", "high", 2)) // preempts both gangs
 		n := benchNode("n-1", "l0")
 		change(&n)
 		b.apply(NodeSet{n})
@@ -51,16 +51,16 @@ func TestNobodyStartsOnANodeThatIsAnother(t *testing.T) {
 	}
 }
 
-// Nor does a gang keep a reservation on them, be it late or not.
+// A gang, whether or not it is late, also loses its reservation on such a node.
 func TestNobodyHasAClaimToANodeThatIsAnother(t *testing.T) {
 	for how, change := range others {
 		for _, late := range []time.Duration{0, 2 * time.Hour} {
 			b := newBout(t, benchNode("n-2", "l1"), benchNode("n-3", "l1"), benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 			b.submitOf("", "longest", 2, 10*time.Hour)
 			b.submitOf("", "long", 2, time.Hour)
-			b.submit(picky("wide", "low", 2)) // it should have n-0 and n-1 in an hour
+			b.submit(picky("wide", "low", 2)) // reserves n-0 and n-1 in an hour
 			w := b.e.state.Queue.ByID["wide"]
-			w.Promise.Due = w.Promise.Due.Add(-late) // as if others had put it off for so long
+			w.Promise.Due = w.Promise.Due.Add(-late) // as if backfill had delayed it for that long
 			b.apply(Tick{})
 			n := benchNode("n-1", "l0")
 			change(&n)

@@ -11,20 +11,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// The benchmarks measure decisions one by one, each on a state of its own, and
-// print percentiles: an average hides what a user waits for.
+// The benchmarks time each decision separately, on a different state, and report percentiles, because a mean hides
+// the slow decisions that users wait for.
 
-// site is a large cluster under load: leaves of 16 nodes, spines of 8 leaves,
-// 50 tenants, 3 tiers, 200 shapes.
+// benchCluster is a large cluster under load, with leaves of 16 nodes, spines of 8 leaves, 50 tenants, 3 tiers and 200 shapes.
 type site struct {
 	tb     testing.TB
 	e      *Engine
 	rng    *rand.Rand
 	now    time.Time
 	seq    uint64
-	shapes []gang.Spec // that are submitted
+	shapes []gang.Spec // the shapes that are submitted
 	all    []gang.Spec
-	// running are the attempts that hold GPUs, by start.
+	// running lists the attempts that hold GPUs, by start.
 	running []Start
 	stops   []Stop
 	gangs   map[gang.ID]Gang
@@ -32,8 +31,7 @@ type site struct {
 
 const benchModels = 7
 
-// benchConfig has the agent's defaults, 50 tenants, 3 tiers. The last tenant is
-// guaranteed what a benchmark says.
+// benchConfig returns the agent's defaults with 50 tenants and 3 tiers. The last tenant has the given guarantee.
 func benchConfig(guaranteed int) Config {
 	c := Config{
 		Levels: []string{"spine", "leaf"},
@@ -109,7 +107,7 @@ func (s *site) apply(ev Event) []Decision {
 	return out
 }
 
-// obey is the end of an attempt that was ordered to stop, if there is one.
+// nextStop returns the event that completes an ordered stop, if there is one.
 func (s *site) obey() (Event, bool) {
 	for len(s.stops) > 0 {
 		d := s.stops[0]
@@ -131,14 +129,14 @@ func (s *site) obey() (Event, bool) {
 	return nil, false
 }
 
-// calm obeys all orders to stop.
+// completeStops completes all ordered stops.
 func (s *site) calm() {
 	for ev, is := s.obey(); is; ev, is = s.obey() {
 		s.apply(ev)
 	}
 }
 
-// submission is a gang of some shape.
+// submission returns the Submit event of a new gang with the given spec.
 func (s *site) submission(spec gang.Spec) Submit {
 	s.seq++
 	if spec.Tenant == "" {
@@ -151,7 +149,7 @@ func (s *site) submission(spec gang.Spec) Submit {
 
 func (s *site) any() Submit { return s.submission(s.shapes[s.rng.IntN(len(s.shapes))]) }
 
-// fill starts gangs until so much of the cluster is used.
+// fill starts gangs until the given share of the cluster is used.
 func (s *site) fill(share float64) {
 	for s.used() < share {
 		s.now = s.now.Add(20 * time.Millisecond)
@@ -165,7 +163,7 @@ func (s *site) used() float64 {
 	return 1 - float64(root.GPUs(cluster.Free, "H100-80GB"))/float64(root.GPUs(cluster.Usable, "H100-80GB"))
 }
 
-// queue has so many gangs wait.
+// queue adds n pending gangs.
 func (s *site) queue(n int) {
 	for len(s.e.state.Queue.ByID) < n {
 		var all Together
@@ -178,7 +176,7 @@ func (s *site) queue(n int) {
 	}
 }
 
-// finish is the end of a run that holds GPUs.
+// finish returns the events that end one running attempt.
 func (s *site) finish() Together {
 	for {
 		i := s.rng.IntN(len(s.running))

@@ -17,10 +17,10 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		low     *Tier
 		running Gang
 		wanted  time.Duration // the pending gang's estimate
-		age     time.Duration // of the running gang, when the other is explained
+		age     time.Duration // the running gang's age when the pending gang is explained
 	}
 	for want, c := range map[gang.Protection]struct {
-		tier    string // of the pending gang
+		tier    string // the pending gang's tier
 		change  func(*setup)
 		expires time.Duration
 	}{
@@ -95,7 +95,7 @@ func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 	submit("running-0", "red", 4, &gang.Checkpoint{Every: time.Minute})
 	submit("running-1", "red", 4, &gang.Checkpoint{Every: time.Minute})
 	submit("whole", "blue", 8, nil)
-	submit("half", "blue", 4, nil) // it would delay the reservation of whole
+	submit("half", "blue", 4, nil) // it would delay the reservation of the gang "whole"
 	for id, want := range map[gang.ID]gang.Protection{"whole": gang.ProtectedNoTurn, "half": ""} {
 		if got, _, _ := b.e.Explainer(b.now).Reason(id); !b.e.Waits(id) || got.Blocker.Protection != want {
 			t.Errorf("%s: got %+v, want it pending with the protection %q", id, got.Blocker, want)

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// sameUncached gives an event to an engine without a cache, which must decide the same.
+// sameUncached applies an event to an engine without a cache, and checks that it makes the same decisions.
 func (p *player) sameUncached(t *rapid.T, x timed, decisions []Decision, refused error) {
 	if p.uncached == nil || x.anew {
 		p.uncached = New(p.cfg)
@@ -43,7 +43,7 @@ func (p *player) checkUncached(t *rapid.T) {
 	}
 }
 
-// burstPlayer builds deep queues of few shapes, in which the cache skips most gangs.
+// burstFuzzer builds deep queues of few shapes, in which the cache skips most gangs.
 type burstPlayer struct{ *player }
 
 func (p burstPlayer) Burst(t *rapid.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/contract"
 )
 
-// When one of many gangs of a shape and a tenant starts, the others lost nothing to
-// another tenant: none of them is looked at by itself, then or later.
+// When one of a tenant's many gangs of one shape starts, the others have lost nothing to another tenant. The tracker
+// therefore never examines them individually, in that decision or later.
 func TestGangsOfOneTenantAreNotLookedAtOneByOne(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"))
 	for i := range 100 {

@@ -20,11 +20,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// benchSamples is how many decisions a benchmark measures at least.
+// benchSamples is the minimum number of decisions that a benchmark measures.
 const benchSamples = 5000
 
-// clock collects the times of decisions, and those for which a core worked on each:
-// where others share the machine, the latter are what a decision takes by itself.
+// stopwatch collects the wall-clock time and the CPU time of each decision. On a shared machine, the CPU time is the
+// better measure.
 type clock struct{ took, worked []time.Duration }
 
 func (c *clock) time(f func()) {
@@ -37,7 +37,7 @@ func (c *clock) time(f func()) {
 	c.worked = append(c.worked, threadTime()-worked)
 }
 
-// threadTime is for how long cores have run this thread.
+// threadTime returns the CPU time of the current thread.
 func threadTime() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t); err != nil {
@@ -60,10 +60,9 @@ func (c *clock) report(b *testing.B) {
 	b.ReportMetric(float64(n), "samples")
 }
 
-// BenchmarkDecide measures decisions: an event to its fixed point, as Apply
-// makes it. The first three are of one gang of 64 GPUs that requires a leaf, on a
-// cluster at 90 % with nobody else waiting; the others have five gangs a node
-// waiting, eight on the large cluster.
+// BenchmarkDecide measures Apply, from an event to the last resulting decision. The first three cases place one gang
+// of 64 GPUs that requires a leaf, on a cluster at 90 % with an empty queue. The other cases have five pending gangs
+// per node, or eight on the large cluster.
 func BenchmarkDecide(b *testing.B) {
 	for _, c := range []struct {
 		name string
@@ -85,8 +84,8 @@ func BenchmarkDecide(b *testing.B) {
 	}
 }
 
-// BenchmarkFixture is the same gang on the states that lie in a directory which
-// GANGD_FIXTURES names: CSV files with the columns node, rack, gpus, used.
+// BenchmarkFixture places the same gang on the cluster states in the directory that GANGD_FIXTURES names. They are
+// CSV files with the columns node, rack, gpus and used.
 func BenchmarkFixture(b *testing.B) {
 	dir := os.Getenv("GANGD_FIXTURES")
 	if dir == "" {
@@ -114,19 +113,18 @@ func queuedOn(nodes int) int {
 	return 5 * nodes
 }
 
-// kept sites, since they take long to fill; a benchmark leaves one as full as it
-// was.
+// cachedClusters caches clusters, because they take long to fill. A benchmark leaves a cluster as full as it found it.
 var kept = map[string]*site{}
 
-// busySite is a cluster at 90 % with a long queue, of the lower two tiers alone if
-// that is said: else those of the highest have stopped all that may be.
+// busyCluster returns a cluster at 90 % with a long queue. If low is set, only the lower two tiers have pending
+// gangs. Otherwise the highest tier has already preempted all that it can.
 func busySite(b *testing.B, nodes, guaranteed int, low bool) *site {
 	key := fmt.Sprint(nodes, guaranteed, low)
 	if s := kept[key]; s != nil {
 		s.tb = b
 		return s
 	}
-	clear(kept) // one is large
+	clear(kept) // each cluster takes a lot of memory
 	runtime.GC()
 	s := newSite(b, nodes, guaranteed, 1)
 	s.all = s.shapes
@@ -139,7 +137,7 @@ func busySite(b *testing.B, nodes, guaranteed int, low bool) *site {
 	return s
 }
 
-// benchDecision: what runs ends, and what is submitted comes.
+// benchDecision measures alternating completions and submissions.
 func benchDecision(b *testing.B, nodes int) {
 	s := busySite(b, nodes, 0, false)
 	b.ResetTimer()
@@ -152,7 +150,7 @@ func benchDecision(b *testing.B, nodes int) {
 	}
 }
 
-// turn is an end, an arrival, and the ends that they bring about.
+// cycle times one completion, one arrival, and the stops that they cause.
 func (s *site) turn(c *clock) {
 	s.now = s.now.Add(70 * time.Millisecond)
 	ev := s.finish()
@@ -162,15 +160,14 @@ func (s *site) turn(c *clock) {
 	s.obeyAll(c)
 }
 
-// obeyAll times the ends that were ordered.
+// timeStops completes and times all ordered stops.
 func (s *site) obeyAll(c *clock) {
 	for ev, is := s.obey(); is; ev, is = s.obey() {
 		c.time(func() { s.apply(ev) })
 	}
 }
 
-// benchSteady: 14 arrivals a second, and the ends of what runs at the times at
-// which they come.
+// benchSteady measures 14 arrivals per second, with running gangs ending on schedule.
 func benchSteady(b *testing.B, nodes int) {
 	s := busySite(b, nodes, 0, false)
 	b.ResetTimer()
@@ -190,8 +187,8 @@ func benchSteady(b *testing.B, nodes int) {
 	}
 }
 
-// benchRoomy: gangs of a model come, find room at once, and end, on a cluster of which half is
-// free, and where runners are up. Others wait for a node of another kind.
+// benchHalfFree measures gangs of one model that arrive, start immediately and end, on a half-empty cluster with open
+// lanes. Other gangs wait for a different kind of node.
 func benchRoomy(b *testing.B, nodes int) {
 	cfg := benchConfig(0)
 	s := &site{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
@@ -230,7 +227,7 @@ func benchRoomy(b *testing.B, nodes int) {
 	}
 }
 
-// ends is the end of a run.
+// releaseEvents returns the events that end a run.
 func (s *site) ends(r *state.Run) Together {
 	var out Together
 	for m := range r.Place {
@@ -241,8 +238,7 @@ func (s *site) ends(r *state.Run) Together {
 	return out
 }
 
-// benchPreempt: gangs that others are stopped for. What does not lead to that is
-// not counted.
+// benchPreempt measures submissions that preempt other gangs. Submissions that do not are not counted.
 func benchPreempt(b *testing.B, nodes int) {
 	benchPlans(b, busySite(b, nodes, 0, true), func(s *site) Submit {
 		spec := s.all[s.rng.IntN(len(s.all))]
@@ -251,7 +247,7 @@ func benchPreempt(b *testing.B, nodes int) {
 	})
 }
 
-// benchReclaim: gangs of a tenant that takes back what is guaranteed to it.
+// benchReclaim measures the submissions of a tenant that reclaims its guarantee.
 func benchReclaim(b *testing.B, nodes int) {
 	benchPlans(b, busySite(b, nodes, 8*nodes/4, true), func(s *site) Submit {
 		spec := s.all[s.rng.IntN(len(s.all))]
@@ -286,8 +282,7 @@ func benchPlans(b *testing.B, s *site, next func(*site) Submit) {
 	}
 }
 
-// benchNodeLoss: a node is lost with all that runs on it, which waits again; then
-// it is back.
+// benchNodeLoss measures the loss of a node, which requeues all its gangs, and the node's return.
 func benchNodeLoss(b *testing.B, nodes int) {
 	s := busySite(b, nodes, 0, false)
 	b.ResetTimer()
@@ -317,7 +312,7 @@ func benchNodeLoss(b *testing.B, nodes int) {
 	}
 }
 
-// on lists the runs that hold GPUs of a node.
+// runsOn returns the runs that hold GPUs of a node.
 func (s *site) on(n *cluster.Node) []*state.Run {
 	var out []*state.Run
 	for _, r := range s.e.state.Runs.ByArrival() {
@@ -334,8 +329,7 @@ func (s *site) on(n *cluster.Node) []*state.Run {
 	return out
 }
 
-// BenchmarkPlacements is how many gangs are placed and released in a second, at
-// 90 %: each is found its place, given its GPUs, and gone.
+// BenchmarkPlacements measures how many gangs per second can be placed, allocated and released on a cluster at 90 %.
 func BenchmarkPlacements(b *testing.B) {
 	s := newSite(b, 2000, 0, 1)
 	s.fill(0.9)
@@ -372,29 +366,28 @@ func BenchmarkPlacements(b *testing.B) {
 	b.ReportMetric(float64(placed)/b.Elapsed().Seconds(), "placements/s")
 }
 
-// pattern is a state of a cluster for one gang of 8 nodes in a leaf of 16.
+// pattern is a layout of used GPUs, against which one gang of 8 nodes in a leaf of 16 is placed.
 type pattern int
 
 const (
-	// vacant: nothing runs.
+	// vacant has no used GPUs.
 	vacant pattern = iota
-	// frag90: 90 % are used. One leaf has 8 nodes that are free, one node in 20
-	// more is free, at most 7 in a leaf, and the other GPUs that are free lie one
-	// by one on busy nodes.
+	// frag90 has 90 % of the GPUs in use. One leaf has 8 free nodes. One in 20 of the other nodes is free, at most 7
+	// per leaf. The remaining free GPUs are scattered singly over busy nodes.
 	frag90
-	// infeasible90: the same, and no leaf has more than 7 free nodes.
+	// infeasible90 is like frag90, but no leaf has more than 7 free nodes.
 	infeasible90
 )
 
 const perLeaf = 16
 
-// lot is a cluster of which GPUs are held, with nobody waiting.
+// staticCluster is a cluster with occupied GPUs and an empty queue.
 type lot struct {
 	b     *testing.B
 	e     *Engine
 	rng   *rand.Rand
 	now   time.Time
-	held  []int // GPUs of each node
+	held  []int // the occupied GPUs of each node
 	names []string
 	seq   int
 }
@@ -422,7 +415,7 @@ func (y *lot) add(name, spine, leaf string, gpus int) {
 	y.held = append(y.held, 0)
 }
 
-// draw lays out how many GPUs of each node are used.
+// draw returns the number of used GPUs on each node for a pattern.
 func (y *lot) draw(nodes int, p pattern) []int {
 	used := make([]int, nodes)
 	for i := range used {
@@ -460,7 +453,7 @@ func (y *lot) draw(nodes int, p pattern) []int {
 	return used
 }
 
-// fill has so many GPUs of each node held.
+// fill occupies the given number of GPUs on each node.
 func (y *lot) fill(used []int) {
 	var all Together
 	for i, n := range used {
@@ -477,7 +470,7 @@ func (y *lot) fill(used []int) {
 	}
 }
 
-// allBut are the first n of 8 GPUs.
+// firstGPUs returns the indexes of a node's first n GPUs.
 func allBut(n int) []int {
 	out := make([]int, n)
 	for i := range out {
@@ -486,7 +479,7 @@ func allBut(n int) []int {
 	return out
 }
 
-// submit times the decision on one gang of 8 nodes in a leaf, and takes it back.
+// submit times the decision on one gang of 8 nodes in a leaf, and then removes the gang.
 func (y *lot) submit(c *clock) {
 	y.now = y.now.Add(time.Second)
 	y.seq++
@@ -558,8 +551,8 @@ func readLot(b *testing.B, path string) *lot {
 	return y
 }
 
-// BenchmarkSnapshot is what the loop of an agent that records pays when a file is
-// full; to write it down is another's work.
+// BenchmarkSnapshot measures the cost to a recording agent's main loop when it starts a new file. Another goroutine
+// encodes the snapshot.
 func BenchmarkSnapshot(b *testing.B) {
 	for _, nodes := range []int{2000, 12500} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {

@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A gang that leaves a node leaves the others too: who waits for its GPUs there
-// starts so much sooner, also where something on that node is held for another.
+// Draining one of a gang's nodes frees its GPUs on all its nodes. The same decision must bring forward the gangs that
+// wait for those GPUs, even if a plan holds other GPUs on that node.
 func TestADrainedGangLeavesSooner(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	saves := &gang.Checkpoint{Cost: 5 * time.Second}
@@ -33,7 +33,7 @@ func TestADrainedGangLeavesSooner(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	drained := other // the one on which nothing is held for the preemptor
+	drained := other // the node without GPUs held for the preemptor
 	if e.state.Queue.ByID["preemptor"].Plan.Holds[0].Timeline.Node.ID == other.ID {
 		drained = aNode()
 	}

@@ -9,8 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// queueOf makes an engine with one node and n gangs that wait, of two shapes in
-// turn.
+// queueOf returns an engine with one node and n pending gangs, which alternate between two shapes.
 func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 	e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production", Priority: 1}}, Policy: Policy{Arrival: true, NoBackfill: true}})
 	node := benchNode("n-0", "l0")
@@ -29,7 +28,7 @@ func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 	return e, ids
 }
 
-// What a long queue has in common is found once, whoever holds it up.
+// The explanation that the gangs of a long queue share is computed once, whatever blocks them.
 func TestToExplainAllTakesLittleMoreThanToExplainOne(t *testing.T) {
 	const n = 10_000
 	for _, c := range []struct {
@@ -45,7 +44,7 @@ func TestToExplainAllTakesLittleMoreThanToExplainOne(t *testing.T) {
 			e, ids := queueOf(t, n, c.schedulable)
 			x := e.Explainer(e.state.Now)
 			codes := make(map[gang.Code]int)
-			made := make(map[*byte]bool) // sentences, not the gangs that share one
+			made := make(map[*byte]bool) // the distinct reason strings, by address
 			for i, id := range ids {
 				r, position, waits := x.Reason(id)
 				code := r.Code

@@ -7,8 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// GPUs of two models may become free at once: a gang that would run on either starts on
-// those that are enough.
+// If GPUs of two models become free together, a gang that accepts either starts on the model that has enough.
 func TestGPUsOfTwoModelsBecomeFreeAtOnce(t *testing.T) {
 	other := benchNode("n-1", "l0")
 	for i := range other.GPUs {

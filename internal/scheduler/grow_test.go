@@ -8,11 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A gang may grow onto GPUs of its node that are free already, where the memory
-// beside them is what it leaves itself.
+// A gang may grow onto free GPUs of its node if the memory that it needs is the memory that it releases itself.
 func TestAGangGrowsIntoTheMemoryThatItLeaves(t *testing.T) {
 	n := roomyNode("n-3")
-	for i := range 2 { // the last that are chosen
+	for i := range 2 { // these GPUs are chosen last
 		n.GPUs[6+i].Faults = 3
 	}
 	b := newBout(t, n)

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// busyBout has model a on n-0 for 640 s, which have passed, and model b on n-1 for 1,000 s.
+// busyHarness has run model a on n-0 for 640 s, which have passed, and runs model b on n-1 for 1,000 s.
 func busyBout(t *testing.T, tier string) *bout {
 	b := warmBout(t, 2, 0)
 	b.submitModel("a1", tier, "a", 600*time.Second)

@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// aTown is two nodes of 8 GPUs: gang "long" of an honest tenant runs on one for an
-// hour, and "wide" waits for both.
+// blockedWideGang returns two nodes of 8 GPUs. The gang "long" runs on one for an hour, as estimated, and "wide"
+// waits for both.
 func aTown(t *testing.T) *bout {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 	b.submitOf("honest", "long", 1, time.Hour)
@@ -17,7 +17,7 @@ func aTown(t *testing.T) *bout {
 	return b
 }
 
-// submitOf has a tenant's gang of some nodes wait, or start.
+// submitOf submits a tenant's gang of whole nodes.
 func (b *bout) submitOf(tenant, id string, nodes int, estimate time.Duration) {
 	b.t.Helper()
 	g := needing(id, "low", 8*nodes, gang.Need{}, estimate)
@@ -26,7 +26,7 @@ func (b *bout) submitOf(tenant, id string, nodes int, estimate time.Duration) {
 	b.submit(g)
 }
 
-// runs has a tenant's gang start behind "wide", and run for a time.
+// backfill starts a tenant's gang ahead of "wide", and runs it for the actual duration.
 func (b *bout) runs(tenant, id string, estimate, really time.Duration) {
 	b.t.Helper()
 	b.submitOf(tenant, id, 1, estimate)
@@ -37,7 +37,7 @@ func (b *bout) runs(tenant, id string, estimate, really time.Duration) {
 	b.apply(Release{Seat{ID: gang.ID(id), Attempt: 1}})
 }
 
-// pass lets time go by, with all that it alone brings about.
+// advance moves the clock forward, and fires the engine's timers on the way.
 func (b *bout) pass(d time.Duration) {
 	b.t.Helper()
 	end := b.now.Add(d)
@@ -50,26 +50,24 @@ func (b *bout) pass(d time.Duration) {
 
 func (b *bout) has(id string) bool { return b.e.state.Runs.ByID[gang.ID(id)] != nil }
 
-// While a run that was there before overruns, and nobody else does, nothing is
-// held: others use what waits for it, as long as they like to say.
+// An overrun by a run that predates the reservation does not make the reserving gang late. Backfill continues on its GPUs.
 func TestNobodyIsLateForWhatWasThereBefore(t *testing.T) {
 	b := aTown(t)
-	b.pass(2 * time.Hour) // and half an hour more, by its estimate
+	b.pass(2 * time.Hour) // "long" is now expected to need another half hour
 	b.runs("true", "brief", 10*time.Minute, 10*time.Minute)
 	if w := b.e.state.Queue.ByID["wide"]; w.Reservation.From == math.MinInt64 {
 		t.Errorf("at %s it is late, and due at %s", b.now, w.Promise.Due)
 	}
 }
 
-// A gang that others made late has its GPUs held, and starts when the last of them
-// has gone.
+// A gang that backfill has made late gets a closed reservation, and starts when the last of that backfill has ended.
 func TestForAGangThatIsLateGPUsAreHeld(t *testing.T) {
 	b := aTown(t)
 	b.pass(59 * time.Minute)
 	b.submitOf("liar", "lie", 1, time.Minute)
 	b.pass(time.Minute)
 	b.apply(Release{Seat{ID: "long", Attempt: 1}})
-	b.runs("true", "brief", time.Second, time.Second) // it is not late yet
+	b.runs("true", "brief", time.Second, time.Second) // "wide" is not late yet
 	b.pass(time.Minute)
 	b.submitOf("true", "briefer", 1, time.Millisecond)
 	if b.has("briefer") {
@@ -82,13 +80,13 @@ func TestForAGangThatIsLateGPUsAreHeld(t *testing.T) {
 	}
 }
 
-// What is held for a gang that is late is not held any more once something else puts
-// it off, such as a window: in the decision that tells it so, not in the next one.
+// A late gang's reservation reopens when something else, such as a window, postpones it. That happens in the same
+// decision, not in the next one.
 func TestALateGangThatIsPutOffByAWindow(t *testing.T) {
 	b := aTown(t)
 	wide := b.e.state.Queue.ByID["wide"]
 	wide.Promise.Since = b.now.Add(-time.Second)               // as if the running gang had backfilled
-	wide.Promise.Due = wide.Promise.Due.Add(-90 * time.Minute) // as if others had put it off for so long
+	wide.Promise.Due = wide.Promise.Due.Add(-90 * time.Minute) // as if backfill had delayed it for that long
 	b.apply(Tick{})
 	b.submitOf("honest", "short", 1, time.Second)
 	if b.has("short") {
@@ -103,7 +101,7 @@ func TestALateGangThatIsPutOffByAWindow(t *testing.T) {
 	}
 }
 
-// A gang that is late keeps to its GPUs also where others have a reservation on them after it.
+// A late gang keeps its closed reservation even if other gangs have later reservations on the same GPUs.
 func TestALateGangInAGap(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 	b.submitOf("", "short", 1, time.Hour)
@@ -115,7 +113,7 @@ func TestALateGangInAGap(t *testing.T) {
 	if in() != time.Hour {
 		t.Fatalf("it should start in %s", in())
 	}
-	w.Reservation.From = math.MinInt64 // as if it had been late while it was first
+	w.Reservation.From = math.MinInt64 // as if it had become late while it was first
 	for range 2 {
 		b.apply(Tick{})
 		if in() != time.Hour || w.Reservation.From != math.MinInt64 {

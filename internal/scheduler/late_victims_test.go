@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// preemptBesideANeighbor fills two nodes, and has "urgent" preempt the gang on n-0. It returns the time of the stop's deadline.
+// preemptBesideANeighbor fills two nodes, and submits "urgent", which preempts the gang on n-0. It returns the stop's deadline.
 func preemptBesideANeighbor(t *testing.T) (*bout, time.Time) {
 	b := newBout(t, benchNode("n-0", "l0"))
 	b.reconfigure(func(c *Config) { c.Tiers[0].Grace = 10 * time.Second })

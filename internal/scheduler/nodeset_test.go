@@ -100,7 +100,7 @@ func TestNodeSetWithoutNodesAffectsOnlyItsGangs(t *testing.T) {
 		t.Fatalf("x waits with %s: %s", code, why)
 	}
 	f.expect(f.apply(f.gang("other", "low", 1)), "other on n1")
-	f.expect(f.apply(UpdateSet{Name: "a", Add: []string{"n0"}}), "stop running") // although the other would lose less
+	f.expect(f.apply(UpdateSet{Name: "a", Add: []string{"n0"}}), "stop running") // although the other gang would lose less
 	f.expect(f.apply(Release{Seat{ID: "running", Attempt: 1, Member: 0}}), "x on n0")
 }
 

@@ -8,9 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Where a member of a gang has to open a lane, the others are still placed where
-// runners are up: only what is missing is opened. A lane that has closed is no
-// reason any more.
+// If one member of a gang must open a lane, the other members are still placed on open lanes. A lane that has closed
+// no longer affects placement.
 func TestMembersGoWhereRunnersAreUp(t *testing.T) {
 	for name, c := range map[string]struct {
 		opening time.Duration
@@ -57,12 +56,12 @@ func TestMembersGoWhereRunnersAreUp(t *testing.T) {
 	}
 }
 
-// A runner that is up saves a second. A whole node is not broken up for that, though it is
-// for weights that load for longer; of nodes that are equal else, a gang has the warm one.
+// An open lane saves a second. That does not justify fragmenting a free node, although a longer load does. Among
+// otherwise equal nodes, a gang takes the warm one.
 func TestNoNodeIsBrokenUpToSaveAnOpening(t *testing.T) {
 	for name, c := range map[string]struct {
 		load time.Duration
-		used int // GPUs of n-0
+		used int // the used GPUs of n-0
 		want string
 	}{
 		"nothing to load":       {0, 4, "n-0"},

@@ -70,7 +70,7 @@ func TestSharesAddUp(t *testing.T) {
 	}
 }
 
-// In a quiet cluster time passes and no event comes: what is said is of now.
+// In a quiet cluster, time passes without events. Queries must answer for the current time, not the time of the last event.
 func TestWhatIsSaidIsOfNow(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Tiers: []Tier{{Name: "production", Protected: time.Minute}}, HalfLife: time.Hour})

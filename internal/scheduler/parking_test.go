@@ -46,7 +46,7 @@ func familyKeys(models ...string) (keys []string) {
 	return keys
 }
 
-// familyGang is for a warmBout, whose models wake in 4 s by default.
+// familyGang returns a gang for a warmHarness, whose models wake in 4 s by default.
 func familyGang(id, tier, model string, estimate time.Duration) Gang {
 	g := needing(id, tier, 8, gang.Need{}, estimate)
 	g.Spec.Model = model

@@ -11,11 +11,10 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// eventfulPlayer has more happen at one instant, so that there is an order that
-// must not matter.
+// batchFuzzer generates more simultaneous events, whose order must not matter.
 type eventfulPlayer struct{ *player }
 
-// Upheaval: nodes change, gangs end, and others come, all at once.
+// Upheaval changes nodes, ends gangs and submits others, all in one event.
 func (p eventfulPlayer) Upheaval(t *rapid.T) {
 	var all Together
 	for range rapid.IntRange(1, 4).Draw(t, "nodes") {
@@ -35,10 +34,8 @@ func (p eventfulPlayer) Upheaval(t *rapid.T) {
 	must(t, p.apply(t, all))
 }
 
-// The order in which equal things are told changes no decision: that of tenants,
-// models and tiers in the configuration, and of the changes of nodes, arrivals and
-// ends of one instant. (Nodes that appear are told in the order that decides
-// between equal places.)
+// Decisions do not depend on the order of tenants, models and tiers in the configuration, or on the order of
+// simultaneous node changes, arrivals and ends. New nodes keep their order, because it breaks placement ties.
 func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
 	soak.Check(t, 30_000, func(t *rapid.T) int {
 		p := newPlayer(t)
@@ -75,8 +72,7 @@ func shuffled[E any](t *rapid.T, of []E) []E {
 	return rapid.Permutation(of).Draw(t, "order")
 }
 
-// rearranged gives events of one instant another order, among those of one kind
-// that follow each other. Nodes that the engine does not know stay in theirs.
+// rearranged shuffles each run of consecutive events of the same type. Events that add new nodes keep their order.
 func rearranged(t *rapid.T, e *Engine, all Together) Together {
 	kind := func(ev Event) string {
 		if n, is := ev.(NodeSet); is && e.Cluster().Node(n.Node.ID) == nil {
@@ -96,7 +92,7 @@ func rearranged(t *rapid.T, e *Engine, all Together) Together {
 	return out
 }
 
-// told is what decisions say: who waits for what comes in no order.
+// formatDecisions formats decisions for comparison. It sorts the waits, whose order is unspecified.
 func told(decisions []Decision) string {
 	var out, waits []string
 	for _, d := range decisions {

@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 )
 
-// twoTenants has the node half taken by a gang of tenant b for an hour, and a wide
-// gang of tenant a wait for all of it.
+// twoTenants returns an engine in which a gang of tenant b holds half of the node for an hour, and a wide gang of
+// tenant a waits for all of it.
 func twoTenants(t *testing.T, now time.Time) *Engine {
 	t.Helper()
 	runs := aGang("runs", 1, 4)
@@ -21,13 +21,12 @@ func twoTenants(t *testing.T, now time.Time) *Engine {
 	return e
 }
 
-// movesWide reports whether decisions move the start of the wide gang.
+// movesWide reports whether the decisions move the wide gang's reservation.
 func movesWide(out []Decision) bool {
 	return slices.ContainsFunc(out, func(d Decision) bool { r, is := d.(Reserve); return is && r.ID == "wide" })
 }
 
-// What a tenant starts from behind a gang that holds a reservation does not put
-// that gang behind those of others.
+// A tenant's backfill past its own gang does not put that gang behind the gangs of other tenants.
 func TestAPassedGangKeepsItsPlace(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)
@@ -36,7 +35,7 @@ func TestAPassedGangKeepsItsPlace(t *testing.T) {
 		t.Fatalf("decided %+v, %v", out, err)
 	}
 	e.state.Ledger.Accounts()["b"].Weight = 2
-	other := aGang("other", 4, 8) // its tenant has less for its weight now
+	other := aGang("other", 4, 8) // its tenant now has the lower usage per weight
 	other.Spec.Tenant = "b"
 	out, err = e.Apply(Submit{other}, now)
 	if err != nil || movesWide(out) {
@@ -44,8 +43,7 @@ func TestAPassedGangKeepsItsPlace(t *testing.T) {
 	}
 }
 
-// A gang that was the first blocked one for 5 minutes in all comes first, though
-// others were that in between.
+// A gang that has been the first blocked gang for 5 minutes in total stays first, even if other gangs were first in between.
 func TestAGangKeepsThePlaceThatItHadOffAndOn(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)

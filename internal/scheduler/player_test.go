@@ -12,41 +12,41 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// player drives an engine at random, keeps its own account of who holds what,
-// and holds every decision against the rules.
+// fuzzer drives an engine with random events, tracks the allocated GPUs independently, and checks every decision
+// against the rules. rapid calls its exported methods as actions.
 type player struct {
 	cfg   Config
 	plain bool // gangs have one size, and no segments
-	lean  bool // GPUs run out first, where others hold little
+	lean  bool // GPUs run out before CPU and memory, unless other jobs hold much of them
 	e     *Engine
 	now   time.Time
 	nodes map[string]cluster.Spec
 	gangs map[gang.ID]*Gang
-	// held has the members of each attempt that were not released.
+	// held holds the members of each attempt that were not released.
 	held map[Seat]gang.Member
-	// was has them all.
+	// placed holds all members, including released ones.
 	was     map[Seat]gang.Member
 	began   map[gang.ID]time.Time
 	waiting map[gang.ID]bool
-	// stopping are the attempts that were ordered to end.
+	// stopping holds the attempts that were ordered to stop.
 	stopping map[gang.ID]Stop
 	seq      uint64
 	windows  []Window
-	// log and events are for the replay.
+	// log and events record the run for a replay.
 	log    strings.Builder
 	events []timed
 	// twin was restored from a snapshot, and gets the same events.
 	twin *Engine
 	// uncached gets the same events with its cache off.
 	uncached *Engine
-	// happened counts the events but for those that ask whether more is decided.
+	// eventCount counts the events, except those that only check for a fixed point.
 	happened int
 }
 
 type timed struct {
 	at   time.Time
 	ev   Event
-	anew bool // it is what a new engine takes over
+	anew bool // the event rebuilds a new engine after a failover
 }
 
 func newPlayer(t *rapid.T) *player {
@@ -95,7 +95,7 @@ func drawOrganizations(t *rapid.T, c Config) Config {
 
 var models = []string{"H100", "B200"}
 
-// loaded are the models of gangs: none, two with weights, and one without.
+// gangModels lists the models of gangs: none, two with weights, and one without.
 var loaded = []string{"", "wan", "light", "ltx"}
 
 func (p *player) drawNode(t *rapid.T) cluster.Spec {
@@ -114,8 +114,7 @@ func (p *player) drawNode(t *rapid.T) cluster.Spec {
 			s.GPUs = append(s.GPUs, cluster.GPU{UUID: fmt.Sprint(id, "/", i), Index: i, Model: model, MemoryMiB: memory, Island: i / island, NUMA: i / numa})
 		}
 	}
-	// What a node is not known to have is no limit; what others hold of it comes
-	// and goes.
+	// An unknown capacity is no limit. The resources that other jobs hold vary.
 	s.Capacity = cluster.Room{CPUMHz: rapid.SampledFrom([]int{0, 4000}).Draw(t, "cpu"), MemoryMiB: rapid.SampledFrom([]int{0, 800}).Draw(t, "capacity")}
 	s.CoreMHz = 500
 	s.Foreign = cluster.Room{CPUMHz: rapid.SampledFrom([]int{0, 0, 1500, 5000}).Draw(t, "foreign cpu"), MemoryMiB: rapid.SampledFrom([]int{0, 0, 300}).Draw(t, "foreign memory")}
@@ -181,7 +180,7 @@ func (p *player) drawTopology(t *rapid.T, s *gang.Spec) {
 	s.Topology.Prefer = rapid.SampledFrom(any).Draw(t, "prefer")
 }
 
-// apply gives an event to the engine and checks all that it decided.
+// apply applies an event to the engine and checks all its decisions.
 func (p *player) apply(t *rapid.T, ev Event) error {
 	p.now = p.now.Add(time.Duration(rapid.IntRange(0, 30_000).Draw(t, "ms")) * time.Millisecond)
 	return p.take(t, timed{at: p.now, ev: ev})
@@ -223,7 +222,7 @@ func (p *player) take(t *rapid.T, x timed) error {
 	return err
 }
 
-// note follows who is queued, and who holds what, by what the engine took.
+// track updates the fuzzer's queue and allocations for an event that the engine accepted.
 func (p *player) note(ev Event) {
 	switch ev := ev.(type) {
 	case Submit:
@@ -251,7 +250,7 @@ func (p *player) note(ev Event) {
 
 func (p *player) Node(t *rapid.T) { must(t, p.apply(t, NodeSet{p.drawNode(t)})) }
 
-// Gone: Nomad forgets a node; that of a member that runs stays.
+// Gone removes a node. The engine must refuse that while a member runs on it.
 func (p *player) Gone(t *rapid.T) {
 	nodes := p.e.Cluster().Nodes()
 	if len(nodes) < 2 {
@@ -277,7 +276,7 @@ func (p *player) Learn(t *rapid.T) {
 
 func (p *player) Tick(t *rapid.T) { must(t, p.apply(t, Tick{})) }
 
-// Several events at one instant.
+// Together applies several events at one instant.
 func (p *player) Together(t *rapid.T) {
 	all := Together{NodeSet{p.drawNode(t)}}
 	for range rapid.IntRange(0, 3).Draw(t, "submissions") {
@@ -288,7 +287,7 @@ func (p *player) Together(t *rapid.T) {
 	must(t, p.apply(t, all))
 }
 
-// running lists the gangs that hold something, in a fixed order.
+// running returns the gangs that hold GPUs, in a fixed order.
 func (p *player) running() []gang.ID {
 	seen := make(map[gang.ID]bool)
 	var out []gang.ID
@@ -302,7 +301,7 @@ func (p *player) running() []gang.ID {
 	return out
 }
 
-// gone are the events of a gang's end.
+// releaseEvents returns the events that end a gang's attempt.
 func (p *player) gone(id gang.ID) Together {
 	var out Together
 	for i := range 8 {
@@ -331,7 +330,7 @@ func (p *player) Finish(t *rapid.T) {
 	must(t, p.apply(t, p.gone(id)))
 }
 
-// Requeue: a gang that ran, or was told to stop, waits again.
+// Requeue ends a running or stopping attempt, and queues its gang again.
 func (p *player) Requeue(t *rapid.T) {
 	id := p.pick(t)
 	if p.waiting[id] {
@@ -385,7 +384,7 @@ func (p *player) Uploaded(t *rapid.T) {
 	must(t, p.apply(t, ev))
 }
 
-// Warm: a lane was closed, or one that another engine left is found.
+// Warm reports that a lane has closed, or that a lane from an earlier engine was found.
 func (p *player) Warm(t *rapid.T) {
 	n := p.drawNode(t)
 	if p.e.Cluster().Node(n.ID) == nil {

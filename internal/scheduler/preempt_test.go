@@ -7,8 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// When plans were made is remembered for a minute, also where there is no limit to
-// them.
+// The times of preemption plans are kept for one minute, even without a rate limit.
 func TestPlansOfLongAgoAreForgotten(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"))
 	for range 5 {
@@ -23,8 +22,7 @@ func TestPlansOfLongAgoAreForgotten(t *testing.T) {
 	}
 }
 
-// Who could not be helped by victims while their GPUs were to be another's is helped once
-// that one should start elsewhere, since they run longer than was estimated.
+// A gang cannot preempt on GPUs that another gang has reserved. It preempts once an overrun moves that reservation elsewhere.
 func TestVictimsHelpOnceAClaimHasMoved(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 	pinned := func(id string, gpus int, estimate time.Duration) {
@@ -40,14 +38,14 @@ func TestVictimsHelpOnceAClaimHasMoved(t *testing.T) {
 	if b.e.state.Queue.ByID["small"].Plan != nil {
 		t.Fatal("it has the GPUs that the large gang is to have")
 	}
-	b.pass(110 * time.Minute) // "full" should be over before "half" now
+	b.pass(110 * time.Minute) // "full" is now expected to end before "half"
 	if b.e.state.Queue.ByID["small"].Plan == nil {
 		t.Error("the large gang is to have others, and nobody is stopped for the small one")
 	}
 }
 
-// What starts may use up a guarantee by which another gang was before all: in the same
-// decision victims are looked for again on the GPUs that this one was to have.
+// A start may use up the guarantee that put another gang first. The same decision then searches for victims again, on
+// the GPUs that this gang had reserved.
 func TestVictimsHelpOnceTheOrderIsAnother(t *testing.T) {
 	b := newBout(t)
 	b.e = New(Config{Levels: []string{"leaf"}, Tenants: []Tenant{{Name: "owner", Guaranteed: 8}},
@@ -65,7 +63,7 @@ func TestVictimsHelpOnceTheOrderIsAnother(t *testing.T) {
 	b.apply(of("", "victim", "low", 4, time.Hour, false))
 	b.apply(of("", "most", "low", 5, 9*time.Hour, true))
 	b.apply(Together{
-		of("owner", "large", "low", 8, time.Hour, false), // should have n-0 in an hour
+		of("owner", "large", "low", 8, time.Hour, false), // reserves n-0 in an hour
 		of("owner", "tiny", "low", 2, time.Minute, false),
 		of("", "small", "high", 4, 24*time.Hour, false),
 	})

@@ -20,8 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// checkStart holds a placement against what the gang asked for, and against
-// who holds what.
+// checkStart checks a placement against the gang's requirements and the allocated GPUs.
 func (p *player) checkStart(t *rapid.T, d Start) {
 	g := p.gangs[d.ID]
 	if g == nil || !p.waiting[d.ID] || d.Attempt != g.Attempt {
@@ -93,8 +92,8 @@ func (p *player) checkGPUs(t *rapid.T, g *Gang, on cluster.Spec, model string, m
 	}
 }
 
-// checkRoom: a node has the CPU and memory for one more member of a gang, beside
-// what others hold and those members that are there.
+// checkResources checks that a node has the CPU and memory for one more member of a gang, in addition to other jobs
+// and the members that it has.
 func (p *player) checkRoom(t *rapid.T, g *Gang, on cluster.Spec) {
 	need := g.Spec.MemberNeed
 	if need == (gang.Need{}) {
@@ -114,8 +113,8 @@ func (p *player) checkRoom(t *rapid.T, g *Gang, on cluster.Spec) {
 	}
 }
 
-// checkDomains: all members lie in the domain that is required, the ranks of
-// one domain follow each other, and segments share the narrowest one.
+// checkDomains checks that all members are in one domain of the required level, that the ranks of each domain are
+// consecutive, and that each segment shares a leaf.
 func (p *player) checkDomains(t *rapid.T, g *Gang, d Start) {
 	for level := range p.cfg.Levels {
 		left := make(map[string]bool)
@@ -139,7 +138,7 @@ func (p *player) checkDomains(t *rapid.T, g *Gang, d Start) {
 	}
 }
 
-// checkStop: only those are stopped for others who may be.
+// checkStop checks that the rules allow the victim to be stopped for its preemptor.
 func (p *player) checkStop(t *rapid.T, d Stop) {
 	g := p.gangs[d.ID]
 	if _, again := p.stopping[d.ID]; again || g == nil || p.waiting[d.ID] || d.Attempt != g.Attempt {
@@ -197,8 +196,8 @@ func (p *player) Check(t *rapid.T) {
 	p.checkFixed(t)
 }
 
-// checkNext: the engine wants to be asked by the time at which a gang may start
-// that rests, or one may be stopped that is protected, if that is for somebody.
+// checkNext checks that Next is no later than the end of a gang's back-off, or the end of a protection that a pending
+// gang waits for.
 func (p *player) checkNext(t *rapid.T) {
 	next, any := p.e.Next()
 	by := func(at time.Time, why string) {
@@ -216,7 +215,7 @@ func (p *player) checkNext(t *rapid.T) {
 	}
 }
 
-// checkUse: what is kept incrementally is what there is.
+// checkUsage checks the incrementally maintained usage against a recount.
 func (p *player) checkUse(t *rapid.T) {
 	for name, tenant := range p.e.state.Ledger.Accounts() {
 		if got := p.uses(name); got != tenant.Running {
@@ -282,7 +281,7 @@ func (p *player) checkUse(t *rapid.T) {
 	}
 }
 
-// checkPlans: no GPU is held for two.
+// checkPlans checks that no two plans hold the same GPU.
 func (p *player) checkPlans(t *rapid.T) {
 	held := make(map[string]gang.ID)
 	for _, plan := range p.e.state.Plans.All {
@@ -298,8 +297,7 @@ func (p *player) checkPlans(t *rapid.T) {
 	}
 }
 
-// checkFixed: a decision is a fixed point: nothing more happens when nothing
-// does.
+// checkFixedPoint checks that the engine decides nothing more without a new event.
 func (p *player) checkFixed(t *rapid.T) {
 	p.events = append(p.events, timed{at: p.now, ev: Together{}})
 	again, _ := p.e.Apply(Together{}, p.now)
@@ -326,7 +324,7 @@ func TestWhatMustAlwaysHold(t *testing.T) {
 	})
 }
 
-// replay: the same events give the same decisions, byte for byte.
+// replay checks that the same events yield the same decisions, byte for byte.
 func (p *player) replay(t *rapid.T) {
 	e := New(p.cfg)
 	var log strings.Builder
@@ -342,7 +340,7 @@ func (p *player) replay(t *rapid.T) {
 	}
 }
 
-// story tells all that happened.
+// history describes all events so far, for failure messages.
 func (p *player) story() string {
 	var out strings.Builder
 	e := New(p.cfg)

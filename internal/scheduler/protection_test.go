@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// scaledBout is warmBout with the default protection.
+// scaledHarness is warmHarness with the default protection.
 func scaledBout(t *testing.T, nodes int, confirms bool) *bout {
 	cfg := warmBout(t, 0, 0).e.state.Config
 	for i := range cfg.Tiers {
@@ -23,7 +23,7 @@ func scaledBout(t *testing.T, nodes int, confirms bool) *bout {
 	return b
 }
 
-// preemptedAfter lets time pass, and returns how long it takes until a gang has victims.
+// preemptedAfter advances the clock until a gang has victims, and returns how long that took.
 func (b *bout) preemptedAfter(id gang.ID) time.Duration {
 	b.t.Helper()
 	began := b.now
@@ -40,7 +40,7 @@ func (b *bout) preemptedAfter(id gang.ID) time.Duration {
 
 func TestProtection_ScalesWithTheRestartCost(t *testing.T) {
 	for model, want := range map[string]time.Duration{
-		"a": 40 * time.Second,                  // the victim keeps its lane, and saves in no time
+		"a": 40 * time.Second,                  // the victim keeps its lane, and saves instantly
 		"b": 40*time.Second + 2*40*time.Second, // it would have to load again
 	} {
 		b := scaledBout(t, 1, false)

@@ -67,7 +67,7 @@ func TestReconfigureRemovesATier(t *testing.T) {
 	}
 }
 
-// reloadingPlayer also changes the rules, within what the player's checks assume of preemption.
+// reloadingFuzzer also changes the configuration, within what the fuzzer's checks assume of preemption.
 type reloadingPlayer struct{ *player }
 
 func (p reloadingPlayer) Reconfigure(t *rapid.T) {
@@ -97,8 +97,7 @@ func (p reloadingPlayer) Reconfigure(t *rapid.T) {
 	p.twin = restored(t, p.e, c)
 }
 
-// After a change of rules the invariants hold, and the engine decides like one that was
-// built with the new rules.
+// After a Reconfigure the invariants hold, and the engine decides like one that was built with the new configuration.
 func TestReconfiguredEqualsRebuilt(t *testing.T) {
 	soak.Check(t, 10_000, func(t *rapid.T) int {
 		p := newPlayer(t)

@@ -9,7 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// newDatacenters has one node for each ID, in the datacenter of its first letter. All leaves have the same name.
+// newDatacenters returns a harness with one node for each ID, in the datacenter of its first letter. All leaves have
+// the same name.
 func newDatacenters(t *testing.T, ids ...string) *bout {
 	b := &bout{t: t, now: time.Unix(1_800_000_000, 0), e: New(Config{
 		Levels: []string{gang.LevelDatacenter, "leaf"}, Require: gang.LevelDatacenter,

@@ -35,7 +35,7 @@ func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
 		t.Fatal("the gang does not wait for the victim's minimum run")
 	}
 
-	// Its tenant's start puts it behind the wide gangs, in the decision that reviews it.
+	// Its tenant's start puts the gang behind the wide gangs, in the same decision that reviews it.
 	b.pass(4 * time.Minute)
 	b.submit(owned("small", "a", "low", 1, time.Minute))
 	if b.e.state.Runs.ByID["small"] == nil || b.e.state.Runs.ByID["victim"].Stop != nil {

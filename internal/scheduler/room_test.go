@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// roomyNode has 8 GPUs and, beside them, 100 GiB and 16 cores of 1,000 MHz.
+// nodeWithResources returns a node with 8 GPUs, 100 GiB and 16 cores of 1,000 MHz.
 func roomyNode(id string) cluster.Spec {
 	s := benchNode(id, "l0")
 	s.Capacity = cluster.Room{CPUMHz: 16_000, MemoryMiB: 100 << 10}
@@ -22,14 +22,14 @@ func roomyNode(id string) cluster.Spec {
 	return s
 }
 
-// needing is a gang of one member on some GPUs of a node.
+// gangNeeding returns a gang of one member with the given GPUs, CPU and memory.
 func needing(id, tier string, gpus int, need gang.Need, estimate time.Duration) Gang {
 	return Gang{ID: gang.ID(id), Attempt: 1, Spec: &gang.Spec{
 		Name: id, Template: "wan", Tier: tier, GPUs: gpus, GPUsPerNode: gpus, Derived: gang.Derived{MemberNeed: need}, Estimate: estimate,
 	}}
 }
 
-// bout is an engine with its events and what it decided.
+// harness wraps an engine with a clock and the decisions that it has made.
 type bout struct {
 	t   *testing.T
 	e   *Engine
@@ -65,7 +65,7 @@ func (b *bout) submit(g Gang) {
 	b.apply(Submit{g})
 }
 
-// start is when a gang started or should start; zero where that is not known.
+// start returns when a gang started or has reserved to start, or the zero time.
 func (b *bout) start(id gang.ID) (at time.Time, placed gang.Placement) {
 	for _, d := range b.out {
 		switch d := d.(type) {
@@ -89,7 +89,7 @@ func TestWhoFindsGPUsAndNoMemoryWaitsAndIsToldSo(t *testing.T) {
 	n.Foreign = cluster.Room{CPUMHz: 15_000, MemoryMiB: 88 * gib}
 	for _, c := range []struct {
 		need gang.Need
-		want string // empty where it starts
+		want string // empty if the gang starts
 	}{
 		{gang.Need{MemoryMiB: 64 * gib}, "n-3 has 8 free GPUs and 12 GiB of memory left, but a member needs 64 GiB"},
 		{gang.Need{CPUMHz: 1500, MemoryMiB: 4 * gib}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, but a member needs 1500 MHz"},
@@ -112,8 +112,7 @@ func TestWhoFindsGPUsAndNoMemoryWaitsAndIsToldSo(t *testing.T) {
 	}
 }
 
-// A reservation reckons with the memory, and nothing that starts before it
-// takes what it was promised.
+// A reservation accounts for memory, and backfill does not take the memory that it needs.
 func TestFutureStartsReckonWithMemory(t *testing.T) {
 	b := newBout(t, roomyNode("n"))
 	b.submit(needing("runs", "low", 2, gang.Need{MemoryMiB: 60 * gib}, 10*time.Minute))
@@ -156,8 +155,7 @@ func TestVictimsLeaveTheMemoryThatIsShort(t *testing.T) {
 	}
 }
 
-// One gang that takes much memory has the nodes looked at one by one for as long as
-// it waits or runs, and no longer.
+// A gang that needs a lot of memory makes nodes tight while it is pending or running, and no longer.
 func TestNodesAreTightForThoseWhoAreThere(t *testing.T) {
 	b := newBout(t, roomyNode("n"))
 	tight := func(when string, want int) {
@@ -191,10 +189,9 @@ func TestNodesAreTightForThoseWhoAreThere(t *testing.T) {
 	tight("once that is gone", 0)
 }
 
-// That a node is tight says only that its CPU and memory have to be looked at: what
-// starts, where, and why others have no room is the same for an engine that takes
-// all nodes for tight. Only where GPUs are claimed for later does it make a
-// difference, since there a tight node is reckoned with cautiously (roomy, squeezed).
+// Tightness only means that a node's CPU and memory must be checked. An engine that treats all nodes as tight makes
+// the same starts and reports the same reasons. It may differ only where GPUs are reserved, because the calendar
+// treats tight nodes conservatively (resourcesAt and resourceConflict in package reservation).
 func TestTightNodesAreOnlyLookedAtMore(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		p := newPlayer(t)
@@ -223,14 +220,13 @@ func TestTightNodesAreOnlyLookedAtMore(t *testing.T) {
 	})
 }
 
-// hastyPlayer holds only the decisions against the rules, and not the state.
+// uncheckedFuzzer checks only the decisions, and not the engine's state.
 type hastyPlayer struct{ *player }
 
-// Check runs after every event.
+// Check overrides the fuzzer's state checks with a no-op.
 func (hastyPlayer) Check(*rapid.T) {}
 
-// A plan whose memory another tenant took is dropped: its GPUs are not held for
-// ever.
+// A plan is dropped if the memory that it needs is taken, so that its GPUs are not held forever.
 func TestAPlanWhoseMemoryIsTakenIsDropped(t *testing.T) {
 	n := roomyNode("n")
 	b := newBout(t, n)
@@ -270,8 +266,8 @@ func TestGPUsWithFewestFaultsAreTakenFirst(t *testing.T) {
 	}
 }
 
-// A plan has a claim on a node where a gang runs that is told to leave another
-// one: what it leaves there counts from its new end.
+// A gang is drained from one node while a plan holds GPUs on another of its nodes. Its GPUs on that other node count
+// as free from its new end.
 func TestADrainBringsStartsForwardBesideAPlan(t *testing.T) {
 	a := benchNode("a", "l0")
 	b := newBout(t, a, benchNode("b", "l0"))

@@ -16,18 +16,18 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// ofTenant is a gang of a tenant that the configuration does not name.
+// gangOfTenant returns a gang of an unconfigured tenant.
 func ofTenant(tenant string, seq uint64) Gang {
 	g := aGang(gang.ID("of-"+tenant), seq, 8)
 	g.Spec.Tenant = tenant
 	return g
 }
 
-// What a tenant had keeps it for as long as that counts against it.
+// An unconfigured tenant's account is kept for as long as its past usage counts.
 func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 	for _, c := range []struct{ halfLife, until time.Duration }{
 		{0, 0},
-		{time.Minute, 12 * time.Minute}, // it had 4 GPUs of 8 then, and 2^-12 of that is too little
+		{time.Minute, 12 * time.Minute}, // its past usage is 4 GPUs when its gang ends, and 2^-12 of that is negligible
 	} {
 		now := time.Unix(1_800_000_000, 0)
 		e := New(Config{Tiers: []Tier{{Name: "production"}}, Tenants: []Tenant{{Name: "named"}}, HalfLife: c.halfLife})
@@ -68,8 +68,7 @@ func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 	}
 }
 
-// Whatever is refused leaves no tenant behind, and of those that nobody named there
-// is a limit.
+// A refused gang leaves no account behind, and the number of unconfigured tenants is limited.
 func TestTenantsHaveALimit(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := anEngine(t, now)
@@ -108,8 +107,7 @@ func TestTenantsHaveALimit(t *testing.T) {
 	}
 }
 
-// Who had something lately counts to the limit, until that has faded: also where the
-// engine has heard nothing since.
+// A tenant with recent usage counts towards the limit until that usage has decayed, even if the engine has had no event since.
 func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Tiers: []Tier{{Name: "production"}}, HalfLife: time.Minute})
@@ -132,12 +130,11 @@ func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
-// To forget a tenant changes no decision: an engine whose configuration names all,
-// and so keeps them, decides the same.
+// Pruning a tenant changes no decision. An engine that has all tenants configured, and so keeps them, decides the same.
 func TestNobodyMissesAForgottenTenant(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		p := newPlayer(t)
-		p.cfg.HalfLife = 0 // a past that does not matter may still decide between equals
+		p.cfg.HalfLife = 0 // even negligible past usage may break a tie
 		p.e = New(p.cfg)
 		for range 4 {
 			p.Node(t)

@@ -7,8 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A gang does not shrink to GPUs that have broken under it, or to a node that
-// takes nothing new: it could not start there again.
+// A gang does not shrink onto GPUs that have failed, or onto an unschedulable node, because it could not restart there.
 func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
 	for name, breaks := range map[string]struct {
 		gpus []int
@@ -44,7 +43,7 @@ func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
 	}
 }
 
-// What a gang shrinks to is whole segments.
+// A gang shrinks to whole segments.
 func TestAGangShrinksBySegments(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l1"), benchNode("n-3", "l1"))
 	g := needing("elastic", "low", 32, gang.Need{}, time.Hour)
@@ -67,8 +66,7 @@ func TestAGangShrinksBySegments(t *testing.T) {
 	}
 }
 
-// A gang that is to go on with fewer GPUs, and fails on them before it does, goes
-// elsewhere.
+// If a shrinking gang fails on the node that it was going to keep, it restarts elsewhere.
 func TestNobodyShrinksToWhereItFailed(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
 	g := needing("elastic", "low", 16, gang.Need{}, time.Hour)

@@ -8,11 +8,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Where a gang does not say how many GPUs each member has, the nodes suggest it;
-// a size that is no multiple of that is none.
+// If a gang does not set its GPUs per member, they follow from the nodes. An elastic size that is not a multiple of
+// them is dropped.
 func TestSizesThatTheNodesRuleOut(t *testing.T) {
 	g := aGang("a", 1, 12)
-	g.Spec.GPUsPerNode = 0 // 6, as a node has 8
+	g.Spec.GPUsPerNode = 0 // resolves to 6, because a node has 8
 	g.Spec.Elastic = []gang.Size{{GPUs: 8, Run: 2 * time.Minute}, {GPUs: 12, Run: time.Minute}}
 	small := g
 	small.ID = "b"
@@ -22,10 +22,10 @@ func TestSizesThatTheNodesRuleOut(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	for _, c := range []struct {
 		gang Gang
-		gpus int // 0: it waits
+		gpus int // 0 if the gang stays pending
 	}{{g, 0}, {small, 4}} {
 		e := anEngine(t, now)
-		c.gang.Accepted = true // the one node is too few for it as it would be
+		c.gang.Accepted = true // otherwise it would be refused, because one node is too few for its preferred size
 		out, err := e.Apply(Submit{c.gang}, now)
 		if err != nil || len(out) != 1 {
 			t.Fatalf("gang %s: decided %+v, %v", c.gang.ID, out, err)
@@ -36,8 +36,7 @@ func TestSizesThatTheNodesRuleOut(t *testing.T) {
 	}
 }
 
-// Where the one size that its tenant's cap allows is none that the cluster has
-// room for, a gang is refused, and does not wait for ever.
+// A gang is refused, rather than waiting forever, if the only size within its tenant's quota does not fit the cluster.
 func TestSizesThatTheCapRulesOut(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production"}}, Tenants: []Tenant{{Name: "a", MaxGPUs: 4}}})
@@ -45,7 +44,7 @@ func TestSizesThatTheCapRulesOut(t *testing.T) {
 	g.Spec.GPUsPerNode = 2
 	g.Spec.Topology.Segment = 2
 	g.Spec.Elastic = []gang.Size{{GPUs: 4, Run: 2 * time.Minute}, {GPUs: 6, Run: time.Minute}}
-	for _, id := range []string{"l", "m", "n"} { // each is a leaf, in which no segment of two nodes has room
+	for _, id := range []string{"l", "m", "n"} { // each node is its own leaf, so no segment of two nodes fits
 		n := aNode()
 		n.ID = id
 		n.Name = id
@@ -60,8 +59,8 @@ func TestSizesThatTheCapRulesOut(t *testing.T) {
 	}
 }
 
-// A damaged record may have a gang of members that do not make it up. It is accepted, but not
-// as it is.
+// A corrupt record may have a gang whose GPUs are not a multiple of its member size. The engine refuses it, even
+// though it is marked as accepted.
 func TestSizesThatAreNoWholeMembers(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production"}}})

@@ -20,7 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// restored is the engine that a snapshot of another gives, by way of its JSON.
+// restored returns an engine restored from e's snapshot, after a round trip through JSON.
 func restored(t interface{ Fatal(...any) }, e *Engine, cfg Config) *Engine {
 	text, err := json.Marshal(e.Snapshot())
 	if err != nil {
@@ -37,7 +37,7 @@ func restored(t interface{ Fatal(...any) }, e *Engine, cfg Config) *Engine {
 	return twin
 }
 
-// Restored makes an engine from a snapshot: from then on both get the same events.
+// Restored creates a twin from a snapshot. From then on, both engines get the same events.
 func (p *player) Restored(t *rapid.T) {
 	p.sameState(t)
 	p.twin = restored(t, p.e, p.cfg)
@@ -45,8 +45,7 @@ func (p *player) Restored(t *rapid.T) {
 	must(t, p.apply(t, Tick{}))
 }
 
-// sameState: what an engine keeps step by step is what its twin has that was
-// made anew.
+// sameState checks that the engine's incrementally maintained state equals that of its restored twin.
 func (p *player) sameState(t *rapid.T) {
 	if p.twin == nil {
 		return
@@ -61,7 +60,7 @@ func (p *player) sameState(t *rapid.T) {
 	}
 }
 
-// sameDecisions holds those of the restored engine against what was decided.
+// sameDecisions checks that the restored twin makes the same decisions as the engine.
 func (p *player) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refused error) {
 	if p.twin == nil {
 		return
@@ -74,8 +73,8 @@ func (p *player) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refus
 	}
 }
 
-// Each field is in the snapshot, or follows from what is, or matters only while an
-// event is applied. Who adds one says which.
+// Each field is either kept in the snapshot, derived from fields that are, or transient while an event is applied. A
+// new or renamed field must be classified here.
 func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	const kept, derived, passing = "kept", "derived", "passing"
 	fields := map[reflect.Type]map[string]string{
@@ -132,8 +131,8 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	}
 }
 
-// Why a gang waits is of now, whatever it was that took the room, such as GPUs that
-// others are found to hold. An engine that was restored in between says the same.
+// A wait code reflects the current cluster, whatever took the capacity, including an Occupy event. An engine that was
+// restored in between reports the same.
 func TestCodesAreOfTheClusterAsItIs(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	another := aNode()

@@ -19,24 +19,23 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")
 
-// TestStories plays each file of testdata against an engine. A file is a
-// sequence of blocks: commands, a line of dashes, what they must print, and an
-// empty line. Lines that begin with # are prose. After each command every index
-// of the cluster is rebuilt and compared.
+// TestScripts runs each script in testdata against an engine. A script is a sequence of blocks: commands, a line of
+// dashes, their expected output, and an empty line. Lines that begin with # are comments. After each command, every
+// index of the cluster is rebuilt and compared.
 //
-//	engine levels=spine,leaf          a new engine, by default with leaves alone; the tiers
+//	engine levels=spine,leaf          a new engine, by default with only leaves; the tiers
 //	                                  are interactive, production, background
-//	node n-0..3 at=s0/l0 gpus=8 ..    nodes appear, or what is told of them changes:
+//	node n-0..3 at=s0/l0 gpus=8 ..    adds or updates nodes:
 //	                                  model=, memory= (MiB), island= and numa= (GPUs in each),
-//	                                  ill=1,2, drained=true, spot=true
+//	                                  ill=1,2 (unhealthy GPUs), drained=true, spot=true
 //	submit a gpus=16 ..               per_node=, tier=, require=, prefer=, model=,
 //	                                  memory=, avoid=n-0,n-1, accepted=true,
 //	                                  checkpoint=true
-//	requeue a avoid=n-0               the gang waits again, with its old Seq
+//	requeue a avoid=n-0               queues the gang again, with its old Seq
 //	withdraw a
 //	release a                         all seats of its last attempt, or member=1
 //	adopt a attempt=1 member=0 node=n-0 gpus=0,1
-//	explain a, queue, free            print what is there
+//	explain a, queue, free            print the current state
 //	together                          the other lines of the block are one event
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
@@ -66,7 +65,7 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// story is an engine with what its commands refer to by name.
+// script holds an engine, and the nodes and gangs that a script's commands refer to by name.
 type story struct {
 	t       *testing.T
 	e       *Engine
@@ -90,10 +89,10 @@ func (s *story) reset(levels []string) {
 	s.members = make(map[gang.ID]int)
 }
 
-// play runs a story and returns it with what it printed this time.
+// execute runs a script, and returns its text with the actual output in place of the expected output.
 func (s *story) play(text string) string {
 	var block []string
-	printed := false // the lines are the output of an earlier run
+	printed := false // set while the lines are expected output
 	for line := range strings.Lines(text) {
 		line = strings.TrimSuffix(line, "\n")
 		switch {
@@ -187,7 +186,7 @@ func (c command) numbers(key string) []int {
 	return out
 }
 
-// names expands n-0..3.
+// names expands a range such as n-0..3.
 func (c command) names() []string {
 	first, last, ok := strings.Cut(c.name, "..")
 	if !ok {
@@ -369,7 +368,7 @@ func refusal(err error) string {
 	}
 }
 
-// describe prints a decision, e.g. "start a/1: n-0[0 1] n-1[0 1]".
+// describe formats a decision, such as "start a/1: n-0[0 1] n-1[0 1]".
 func describe(d Decision) string {
 	switch d := d.(type) {
 	case Start:
@@ -389,7 +388,7 @@ func describe(d Decision) string {
 	}
 }
 
-// queue lists the gangs that wait, in the order in which they would start.
+// queuedIDs returns the pending gangs, in the order in which they would start.
 func (e *Engine) queuedIDs() []gang.ID {
 	var out []gang.ID
 	for _, w := range order.QueueOrder(e.state) {

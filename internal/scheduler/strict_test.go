@@ -11,10 +11,9 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// strictPlayer plays the order of the policy fcfs: tiers and arrival alone, and
-// nothing goes ahead of a gang that does not fit. It is simple enough to be
-// held against an oracle that counts nodes one by one, and to be rebuilt from
-// the nodes, the seats and the queue.
+// strictFuzzer tests the policy fcfs: gangs start by tier and arrival, and none overtakes a blocked gang. That is
+// simple enough to check against an oracle that counts nodes one by one, and against an engine rebuilt from the
+// nodes, the seats and the queue.
 type strictPlayer struct{ *player }
 
 func TestTheStrictOrder(t *testing.T) {
@@ -40,8 +39,8 @@ func (p strictPlayer) Check(t *rapid.T) {
 	p.checkRebuilt(t)
 }
 
-// checkOrder: the queue is ordered by tier and arrival; of those that could
-// run, the first does not fit, and all before it are stuck.
+// checkOrder checks that the queue is ordered by tier and arrival, that the first gang that could ever run does not
+// fit now, and that all gangs before it are stuck.
 func (p strictPlayer) checkOrder(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	rank := map[string]int{"high": 0, "mid": 1, "low": 2}
@@ -58,18 +57,17 @@ func (p strictPlayer) checkOrder(t *rapid.T) {
 			continue
 		}
 		if p.e.state.Queue.ByID[id].Wait.Code == gang.CodeMaintenance {
-			return // it holds back the others
+			return // it blocks the others
 		}
 		if fits(p.e, g) {
 			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.state.Queue.ByID[id].Wait.Code, p.story())
 		} else if oracle(p.e, g, cluster.Usable) {
-			return // it holds back the others
+			return // it blocks the others
 		}
 	}
 }
 
-// checkRebuilt: an engine made from the records alone has the same queue,
-// starts nothing, and gives the same codes.
+// checkRebuilt checks that a rebuilt engine has the same queue, starts nothing, and reports the same codes.
 func (p strictPlayer) checkRebuilt(t *rapid.T) {
 	f := rebuilt(p.e)
 	out, err := f.Apply(Together{}, p.now)
@@ -91,9 +89,8 @@ func (p strictPlayer) checkRebuilt(t *rapid.T) {
 	}
 }
 
-// oracle answers by counting nodes one by one what the engine answers from its
-// indexes: whether some domain of the required level has enough nodes of one
-// model with enough GPUs in the view.
+// oracle reports whether some domain of the required level has enough nodes of one model with enough GPUs in the
+// view. It counts nodes one by one, where the engine uses its indexes.
 func oracle(e *Engine, g Gang, v cluster.View) bool {
 	s := g.Spec
 	level := -1
@@ -118,8 +115,8 @@ func oracle(e *Engine, g Gang, v cluster.View) bool {
 	return false
 }
 
-// fits is the oracle's answer for what is free, with what the gang avoids left out where
-// it could run without.
+// fits is the oracle's result for the free GPUs. It excludes the nodes that the gang avoids, if the gang could run
+// without them.
 func fits(e *Engine, g Gang) bool {
 	if len(g.Avoid) > 0 && oracle(without(e, g.Avoid), g, cluster.Usable) {
 		return oracle(without(e, g.Avoid), g, cluster.Free)
@@ -127,7 +124,7 @@ func fits(e *Engine, g Gang) bool {
 	return oracle(e, g, cluster.Free)
 }
 
-// without is a copy of an engine's cluster in which some nodes are drained.
+// withDrained returns an engine with a copy of e's cluster, in which the given nodes are drained.
 func without(e *Engine, avoid []string) *Engine {
 	c := rebuilt(e)
 	for _, id := range avoid {
@@ -142,8 +139,7 @@ func without(e *Engine, avoid []string) *Engine {
 	return c
 }
 
-// rebuilt makes the engine that a restart would make from the nodes, the seats
-// and the queue.
+// rebuilt returns the engine that a restart would build from the nodes, the seats and the queue.
 func rebuilt(e *Engine) *Engine {
 	f := New(e.state.Config)
 	f.state.Now = e.state.Now

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// movingAfter runs a gang for some time, and then has it ordered to move to faster GPUs.
+// movingAfter runs a gang for the given time, and then triggers its move to faster GPUs.
 func movingAfter(t *testing.T, ran time.Duration) (*bout, func() bool) {
 	b := newBout(t, benchNode("slow", "l0"))
 	rules := b.e.Rules()

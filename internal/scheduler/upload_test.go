@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// resuming is a gang with one member for each node of its home.
+// resuming returns a gang with one member for each node of its home.
 func resuming(upload Upload, home ...string) Gang {
 	g := needing("train", "low", 8*len(home), gang.Need{}, 24*time.Hour)
 	g.Spec.GPUsPerNode = 8

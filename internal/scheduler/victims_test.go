@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A tenant gives back no more than it was lent: where that frees one node of a segment,
-// and not the other, the segment is found elsewhere, be it dearer.
+// A tenant gives back only the GPUs that it borrowed. If those free only one node of a segment, the victims are
+// chosen in another segment, even at a higher cost.
 func TestASegmentThatATenantCannotGiveBack(t *testing.T) {
 	b := newBout(t)
 	b.e = New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "low", Priority: 1}},
@@ -17,7 +17,7 @@ func TestASegmentThatATenantCannotGiveBack(t *testing.T) {
 	for i, leaf := range []string{"l0", "l0", "l1", "l1"} {
 		b.apply(NodeSet{benchNode(fmt.Sprint("n-", i), leaf)})
 	}
-	for i := range 16 { // more than are weighed in each set
+	for i := range 16 { // too many candidates for the exact search
 		b.submit(needing(fmt.Sprint("small", i), "low", 1, gang.Need{}, 10*time.Hour))
 	}
 	b.pass(time.Hour)

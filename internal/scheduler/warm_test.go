@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// warmBout has whole-node gangs and the models a, b and c, which load in 40 s.
+// warmHarness returns a harness for whole-node gangs of the models a, b and c, which load in 40 s.
 func warmBout(t *testing.T, nodes, minWarmOfA int) *bout {
 	b := newBout(t)
 	cfg := b.e.state.Config
@@ -120,7 +120,7 @@ func TestReservedWarmLaneIsReportedAsReserved(t *testing.T) {
 	wide := needing("wide", "low", 16, gang.Need{}, time.Minute)
 	wide.Spec.GPUsPerNode = 8
 	b.submit(wide)
-	for i := range 6 { // more than get reservations
+	for i := range 6 { // more gangs than can hold reservations
 		id := fmt.Sprint("late-", i)
 		b.submitModel(id, "low", "a", 10*time.Minute)
 		if r, _, _ := b.e.Explainer(b.now).Reason(gang.ID(id)); r.Code != gang.CodeReservedOther || r.BlockedBy != "wide" {

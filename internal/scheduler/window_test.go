@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Window plans maintenance, of a few nodes, a domain or all.
+// Window schedules maintenance for a few nodes, a domain or the whole cluster.
 func (p *player) Window(t *rapid.T) {
 	from := p.now.Add(time.Duration(rapid.IntRange(-60, 900).Draw(t, "from")) * time.Second)
 	w := Window{Name: fmt.Sprint("w", rapid.IntRange(0, 3).Draw(t, "window")), From: from, Until: from.Add(time.Duration(rapid.IntRange(100, 900).Draw(t, "long")) * time.Second)}
@@ -29,7 +29,7 @@ func (p *player) Window(t *rapid.T) {
 	must(t, p.apply(t, WindowSet{w}))
 }
 
-// WindowGone calls one off.
+// WindowGone cancels a window.
 func (p *player) WindowGone(t *rapid.T) {
 	if len(p.windows) == 0 {
 		t.Skip("there is no window")
@@ -38,10 +38,10 @@ func (p *player) WindowGone(t *rapid.T) {
 	for i, w := range p.windows {
 		names[i] = w.Name
 	}
-	_ = p.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")}) // it may be over
+	_ = p.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")}) // it may have ended
 }
 
-// noteWindows follows which windows there are.
+// trackWindows updates the fuzzer's list of windows.
 func (p *player) noteWindows(ev Event) {
 	name := ""
 	switch ev := ev.(type) {
@@ -63,7 +63,7 @@ func (p *player) covers(w Window, node string) bool {
 	return len(w.Nodes) == 0 || slices.Contains(w.Nodes, node)
 }
 
-// checkOpen: nobody starts where it would run into a window, by its estimate.
+// checkNoOverlap checks that a gang does not start where its estimate would overlap a window.
 func (p *player) checkOpen(t *rapid.T, d Start) {
 	end := p.e.state.Runs.ByID[d.ID].End
 	for _, m := range d.Placement {
@@ -75,8 +75,7 @@ func (p *player) checkOpen(t *rapid.T, d Start) {
 	}
 }
 
-// checkWindows: nodes within a window take nothing, and reservations are held
-// outside of windows.
+// checkWindows checks that nodes in a window are unschedulable, and that no reservation overlaps a window.
 func (p *player) checkWindows(t *rapid.T) {
 	for _, n := range p.e.state.Cluster.Nodes() {
 		shut := slices.ContainsFunc(p.windows, func(w Window) bool { return !w.From.After(p.now) && p.covers(w, n.ID) })
@@ -100,7 +99,7 @@ func (p *player) checkWindows(t *rapid.T) {
 	}
 }
 
-// windowed is a bout on so many nodes of 8 GPUs.
+// windowHarness returns a harness with the given number of 8-GPU nodes.
 func windowed(t *testing.T, nodes int) *bout {
 	specs := make([]cluster.Spec, nodes)
 	for i := range specs {
@@ -113,8 +112,8 @@ func of8(id string, estimate time.Duration) Gang {
 	return needing(id, "high", 8, gang.Need{}, estimate)
 }
 
-// Ahead of a window a node runs what will be over by then; who takes longer goes
-// elsewhere, or waits until it is over, and is told why.
+// Before a window, a node runs the gangs that will end in time. A longer gang goes elsewhere, or waits until the
+// window is over with a reason that names it.
 func TestShortGangsRunUpToAWindow(t *testing.T) {
 	b := windowed(t, 2)
 	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(time.Hour), Until: b.now.Add(3 * time.Hour), Nodes: []string{"n-0"}}})
@@ -140,14 +139,14 @@ func TestShortGangsRunUpToAWindow(t *testing.T) {
 	if code != gang.CodeMaintenance || reason != want {
 		t.Errorf("%s: %s", code, reason)
 	}
-	// the window is called off
+	// Cancel the window.
 	b.apply(WindowGone{"night"})
 	if _, placed := b.start("longer"); placed == nil || placed[0].Node != "n-0" {
 		t.Errorf("then the longer one is on %v", placed)
 	}
 }
 
-// A window of all nodes does not keep a wide gang from a start before it.
+// A cluster-wide window does not keep a wide gang from starting before it.
 func TestAWideGangStartsBeforeAWindowOfAll(t *testing.T) {
 	b := windowed(t, 4)
 	b.apply(WindowSet{Window{Name: "power", From: b.now.Add(2 * time.Hour), Until: b.now.Add(8 * time.Hour)}})
@@ -169,8 +168,8 @@ func TestAWideGangStartsBeforeAWindowOfAll(t *testing.T) {
 	}
 }
 
-// Within a window nothing starts, and who can save leaves; the engine wants to be
-// asked when it begins, and when it is over.
+// During a window nothing starts on its nodes, and gangs that can save are stopped. The engine sets timers for the
+// window's start and end.
 func TestWithinAWindow(t *testing.T) {
 	b := windowed(t, 1)
 	saves := of8("saves", 10*time.Hour)
@@ -191,7 +190,7 @@ func TestWithinAWindow(t *testing.T) {
 	if n.State != cluster.NodeMaintenance || !strings.Contains(n.Why, "maintenance window w, until") {
 		t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
-	again := benchNode("n-0", "l0") // it is observed anew meanwhile
+	again := benchNode("n-0", "l0") // the node reports again during the window
 	again.GPUs[0].Healthy = false
 	b.apply(Together{Release{Seat{ID: "saves", Attempt: 1}}, NodeSet{again}})
 	b.submit(of8("other", time.Minute))
@@ -227,7 +226,7 @@ func TestWindowsThatAreNone(t *testing.T) {
 	for i := range MaxWindows {
 		b.apply(WindowSet{Window{Name: fmt.Sprint(i), From: hour(1), Until: hour(2)}})
 	}
-	b.apply(WindowSet{Window{Name: "7", From: hour(3), Until: hour(4)}}) // another than before
+	b.apply(WindowSet{Window{Name: "7", From: hour(3), Until: hour(4)}}) // replaces an existing window
 	if _, err := b.e.Apply(WindowSet{Window{Name: "more", From: hour(1), Until: hour(2)}}, b.now); err == nil {
 		t.Error("there are more windows than may be")
 	}
@@ -236,8 +235,7 @@ func TestWindowsThatAreNone(t *testing.T) {
 	}
 }
 
-// A preemptor is given room where it will not run into a window, and a plan whose
-// nodes get one is broken.
+// A preemptor is placed where it will not overlap a window, and a plan is cancelled if its nodes get one.
 func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 	b := windowed(t, 2)
 	low := func(id string) Gang {
@@ -246,7 +244,7 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 		return g
 	}
 	b.e.state.Tiers[0].Grace = 10 * time.Second
-	b.submit(low("a")) // on n-0, and cheaper, being younger
+	b.submit(low("a")) // on n-0, and the cheaper victim because it is younger
 	b.submit(low("b"))
 	window := Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}
 	b.apply(WindowSet{window})
@@ -263,8 +261,7 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 	}
 }
 
-// The reason names the window that is in the way, and none of nodes that have no
-// room anyway.
+// The reason names the window that blocks the gang, and ignores the windows of nodes that are full anyway.
 func TestTheWindowInTheWayIsNamed(t *testing.T) {
 	b := windowed(t, 2)
 	b.submit(of8("runs", 10*time.Hour))

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// recorded plays a gang that is preempted for another, and goes on after it.
+// recorded returns the records of a gang that is preempted and then resumes.
 func recorded(t *testing.T) (*config.Scenario, []Record) {
 	t.Helper()
 	s := read(t, "cluster {\n node \"n\" {\n count = 2\n }\n node \"l\" {\n gpu = \"L40S\"\n gpu_memory = \"48GiB\"\n }\n}\n"+
@@ -34,11 +34,10 @@ func recorded(t *testing.T) (*config.Scenario, []Record) {
 	return s, records
 }
 
-// on is a placement.
+// membersOn returns a placement with the given number of GPUs on each node.
 func on(gpus int, nodes ...string) Members { return Members(start("", 1, gpus, nodes...).Placement) }
 
-// Each case takes one record out of a sound play, or puts others in its place;
-// the checker finds what must not be.
+// Each case removes or replaces one record of a valid simulation. The checker must find the violation.
 func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 	s, sound := recorded(t)
 	startedOn := func(gpus int, m Members) func(Record) []Record {
@@ -139,7 +138,7 @@ func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 	}
 }
 
-// What a node's loss ends must be over in that moment.
+// An attempt on a lost node or GPU must end at the instant of the loss.
 func TestCheckerFindsWhatIsHeldTooLong(t *testing.T) {
 	for name, trouble := range map[string]string{
 		"node":  happens("20s", "node_down", "node = \"n\""),

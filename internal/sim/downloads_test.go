@@ -46,7 +46,7 @@ func runDownloads(t *testing.T, src string) downloadRun {
 	return out
 }
 
-// downloadCluster has models a, b and c, which take 25 s to download. A cache holds one of them.
+// downloadCluster returns a cluster with models a, b and c, which take 25 s to download. A cache holds one of them.
 func downloadCluster(nodes, perLeaf int, ofA string) string {
 	return fmt.Sprintf(`cluster {
   levels = ["spine", "leaf"]

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// drawer writes the HCL of a random scenario: all that the format knows, small
-// enough that things get into each other's way.
+// scenarioGenerator writes the HCL of a random scenario. It uses every feature of the format, on a cluster small
+// enough for gangs to compete.
 type drawer struct {
 	*rapid.T
 	text   strings.Builder
@@ -19,8 +19,7 @@ type drawer struct {
 	tiers  []string
 }
 
-// drawScenario draws a cluster, a workload and a set of troubles. In the end all
-// that broke is in order again.
+// drawScenario draws a cluster, a workload and a set of failures. Every failure is eventually repaired.
 func drawScenario(t *rapid.T) string {
 	d := &drawer{T: t, tiers: []string{"interactive", "production", "background"}}
 	d.cluster()
@@ -42,7 +41,7 @@ func (d *drawer) number(label string, low, high int) int {
 
 func (d *drawer) chance(label string, percent int) bool { return d.number(label, 1, 100) <= percent }
 
-// pick draws one of several.
+// pick draws one of the choices.
 func pick[V any](d *drawer, label string, of ...V) V { return rapid.SampledFrom(of).Draw(d.T, label) }
 
 func (d *drawer) cluster() {
@@ -164,7 +163,7 @@ func (d *drawer) gang(name string) {
 		d.add(" max_run = \"%ds\"", d.number("limit", 1, 90))
 	}
 	if d.chance("exit", 20) {
-		last := 0 // where the nodes say how many members there are, there is one at least
+		last := 0 // if the nodes determine the number of members, only member 0 is sure to exist
 		if told {
 			last = members - 1
 		}
@@ -174,7 +173,7 @@ func (d *drawer) gang(name string) {
 	d.add(" infra_retries = %d\n preemptible = %t\n}", d.number("retries", 0, 3), d.chance("preemptible", 80))
 }
 
-// elastic draws sizes: fewer members, or less than one, or more than preferred.
+// elastic draws elastic sizes: fewer members, part of one member, or more members than preferred.
 func (d *drawer) elastic(perNode, members int) {
 	sizes := map[int]bool{perNode * members: true}
 	for range d.number("sizes", 1, 3) {
@@ -206,7 +205,7 @@ func (d *drawer) topology(even bool) {
 	d.add(" }")
 }
 
-// trouble draws something that breaks, and its end.
+// failure draws a failure and its repair.
 func (d *drawer) trouble(i int) {
 	undo := map[string]string{"node_down": "node_up", "gpu_bad": "gpu_ok", "drain": "undrain", "spot_notice": "node_up", "slow": "slow"}
 	kind := pick(d, "kind", "node_down", "gpu_bad", "drain", "spot_notice", "slow", "cancel")

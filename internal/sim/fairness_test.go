@@ -13,28 +13,23 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// names of tenants.
+// tenantNames lists the tenants of generated workloads.
 var names = []string{"a", "b", "c", "d"}
 
-// Over 50 of the longest runs each tenant holds, on the mean of the time in
-// which it had gangs waiting, at least 0.95 of its weighted max-min share, less
-// one of its largest gangs.
+// Over a period of 50 longest runs, each tenant holds at least 0.95 of its weighted max-min share, less one of its
+// largest gangs, averaged over the time in which it had pending gangs.
 //
-// The share is of what was feasible: of what the tenants of the tier held in all
-// at each moment. What nobody held, because no gang that waited fitted there, or
-// because it was kept for a wide one, and what a tier above took, is nobody's
-// share. A tenant wants what its gangs ask for that run or wait, up to its cap.
+// Shares are computed from the GPUs that the tier's tenants held in total at each instant. GPUs that were idle
+// because no pending gang fitted or because they were reserved, and GPUs that a higher tier held, count towards no
+// share. A tenant's demand is the GPUs of its running and pending gangs, up to its quota.
 //
-// One gang is meant in GPUs: the rules compare what tenants hold now, beside
-// what they held, and it takes whole gangs to make that even. What one tenant has
-// too much by a gang of its own, others lack, and it is the past that makes up
-// for it: where it does not count, or is not forgotten in a tenth of the time that
-// is looked at, a tenant of narrow gangs may lack the widest of anybody.
+// The tolerance of one gang exists because the scheduler balances current and past usage in whole gangs. One tenant's
+// excess gang is another tenant's shortfall, and only past usage corrects that. If the half-life is 0, or more than a
+// tenth of the period, the tolerance is therefore the widest gang of any tenant.
 //
-// So it may where gangs are wider than their tenant's share: tenants take turns
-// then, which only the past can tell. (With a half-life of 0 who came first has
-// every turn.) Nobody is thought to run for a shorter time than it does: by the
-// rules it could pass those who hold a future start.
+// The same tolerance applies if gangs are wider than their tenant's share. Tenants then take turns, which requires
+// past usage: with a half-life of 0, the first tenant would get every turn. No estimate is shorter than the true run
+// time, because such a gang could legitimately backfill past reservations.
 func TestEachTenantGetsItsShare(t *testing.T) {
 	soak.Check(t, 150_000, func(t *rapid.T) int {
 		turns := rapid.Bool().Draw(t, "by turns")
@@ -64,9 +59,8 @@ func TestEachTenantGetsItsShare(t *testing.T) {
 	})
 }
 
-// rivals are two to four tenants of one tier: some want more than their share, some
-// less, and some are capped. Only by turns have they gangs that are wider than
-// their share.
+// addRivals adds two to four tenants in one tier. Some request more than their share, some less, and some have a
+// quota. Their gangs are wider than their share only if turns is set.
 func (w *town) rivals(turns bool) {
 	tenants := names[:rapid.IntRange(2, 4).Draw(w.T, "tenants")]
 	weights := make(map[string]float64)
@@ -90,18 +84,16 @@ func (w *town) rivals(turns bool) {
 	}
 }
 
-// Whatever the tiers above want, and however many others wait, a tenant holds
-// what it is guaranteed, and a tier its min_share, on the mean of the time in
-// which they had gangs waiting, less one of their largest gangs; and less what
-// they held while the others' runs, which nobody stops for them, came to an end.
+// Regardless of higher tiers and of the queue's length, a tenant holds its guarantee and a tier its min_share,
+// averaged over the time in which they had pending gangs. The tolerance is one of their largest gangs, plus the time
+// for other runs to end, because those are not preempted.
 //
-// The gangs have no more GPUs than are guaranteed to the one, and than are the
-// min_share of the other: what wider ones get is in TestWideGangsOfALowTier.
+// No gang is wider than the guarantee or the min_share that covers it. TestMinShare_WideGangsStartOnCredit covers wider gangs.
 func TestGuaranteesAndMinSharesAreKept(t *testing.T) {
 	soak.Check(t, 150_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(0, 20).Draw(t, "half-life")))
 		minShare := rapid.SampledFrom([]float64{0.125, 0.25, 0.4}).Draw(t, "min_share")
-		w.scenario.Rules.Tiers[2].MinShare = minShare // of background
+		w.scenario.Rules.Tiers[2].MinShare = minShare // the background tier
 		least := minShare * float64(w.gpus())
 		guaranteed := rapid.IntRange(1, w.gpus()/2).Draw(t, "guaranteed")
 		tier := rapid.SampledFrom([]string{"interactive", "production"}).Draw(t, "tier")
@@ -123,9 +115,9 @@ func TestGuaranteesAndMinSharesAreKept(t *testing.T) {
 	})
 }
 
-// A tier that is owed its min_share has a gang that is wider than that start
-// each time that it has saved up for it: when its shortfall comes to what the
-// gang costs, and the runs of the tiers above, which it does not stop, are over.
+// A gang that is wider than its tier's min_share starts each time that the tier has earned enough credit. That is
+// when the accumulated shortfall equals the gang's cost, and the runs of higher tiers, which it does not preempt,
+// have ended.
 func TestWideGangsOfALowTier(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longest)
@@ -158,10 +150,9 @@ func TestWideGangsOfALowTier(t *testing.T) {
 	})
 }
 
-// Who comes after a flood of another's gangs is not behind them, as long as the
-// past counts: its first gang starts within the longest run time, and it holds its
-// share, less a gang of its own and one of the other, as soon as so many of its
-// gangs had a future start: four at a time, each within the longest run time.
+// If past usage counts, a tenant that arrives after another tenant's flood of gangs does not queue behind it. Its
+// first gang starts within the longest run time. It holds its share, less one gang of each tenant, once enough of its
+// gangs have had reservations: four at a time, each within the longest run time.
 func TestAFloodBreaksNobodysShare(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(1, 60).Draw(t, "half-life")))
@@ -179,7 +170,7 @@ func TestAFloodBreaksNobodysShare(t *testing.T) {
 		sure := share - float64(w.largest["flood"]+late.spec.GPUs)
 		held := at + longest*time.Duration((gangs+3)/4)
 		w.over = held + longest
-		for done := at; done < w.over; done += late.runs { // as if it had all the cluster
+		for done := at; done < w.over; done += late.runs { // enough gangs to fill the whole cluster
 			for range w.gpus() / late.spec.GPUs {
 				w.arrive(at, late)
 			}

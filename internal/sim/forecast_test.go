@@ -39,7 +39,7 @@ func peakMixAt(tb testing.TB, nodes int, load float64, length time.Duration, see
 	return s
 }
 
-// promise is the wait that a gang was told at submission, and the wait that it had.
+// prediction is the wait that was forecast at a gang's submission, and its actual wait.
 type promise struct {
 	tier             string
 	at               time.Time
@@ -51,7 +51,7 @@ type forecastingEngine struct {
 	*scheduler.Engine
 	tb          testing.TB
 	from, until time.Time
-	// every is the sampling interval in gangs, steps the simulation's budget in decisions.
+	// every is the sampling interval in gangs. steps is the simulation's budget in decisions.
 	every, steps, queued int
 	traffic              forecast.Traffic
 	open                 map[gang.ID]*promise
@@ -123,7 +123,7 @@ func forecastPeakMix(tb testing.TB, seed uint64, every, steps int) []*promise {
 	return e.promises
 }
 
-// byTier groups promises, and has all of them under "all".
+// byTier groups predictions by tier, and also lists all of them under "all".
 func byTier(promises []*promise) map[string][]*promise {
 	out := map[string][]*promise{"all": promises}
 	for _, p := range promises {

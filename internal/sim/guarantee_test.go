@@ -50,15 +50,15 @@ func TestOrganization_GetsItsGuaranteeWhateverPolicyAllows(t *testing.T) {
 	})
 }
 
-// siege is a town in which the organization "sure" has a guarantee, and the others try to keep it
-// from that. Each tier has a max_run of at most longest.
+// hostileWorkload is a workload in which the organization "sure" has a guarantee, and the others try to keep it from
+// getting its GPUs. Each tier has a max_run of at most longestRun.
 type siege struct {
 	*town
 	policy policy.Rules
-	// guaranteed is that of "sure", and guarantees counts the organizations that have one.
+	// guaranteed is the guarantee of "sure", and guarantees counts the organizations that have one.
 	guaranteed, guarantees int
 	nonPreemptible         map[string]int // GPUs, by tenant
-	slowestSave            time.Duration  // of a gang that can resize
+	slowestSave            time.Duration  // among the gangs that can resize
 }
 
 func newSiege(t *rapid.T) *siege {
@@ -149,7 +149,8 @@ func (s *siege) hostileStream(n int) {
 	}
 }
 
-// exaggerator tells the engine that every checkpoint takes ages to restore, though it takes no time.
+// slowRestoreEngine overstates restore times: the engine sees some checkpoints as taking very long to restore,
+// although they take no time.
 type exaggerator struct{ counter }
 
 func (x *exaggerator) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
@@ -165,14 +166,14 @@ func (x *exaggerator) Apply(event scheduler.Event, now time.Time) ([]scheduler.D
 	return x.counter.Apply(event, now)
 }
 
-// guaranteeWatch times how long "sure", whose gangs all have one size, waits within its guarantee.
+// guaranteeWatch measures how long "sure", whose gangs all have one size, waits within its guarantee.
 type guaranteeWatch struct {
 	*siege
 	bound            time.Duration
 	gpus             int
 	own              map[gang.ID]bool
 	pending, running int           // gangs
-	since            time.Duration // -1 while it does not wait
+	since            time.Duration // -1 while it is not waiting
 }
 
 func (w *guaranteeWatch) take(r Record) error {

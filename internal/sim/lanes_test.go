@@ -30,7 +30,7 @@ func clusterOf(nodes int, attributes string) string {
 	return fmt.Sprintf("cluster {\n node \"n\" {\n count = %d\n %s\n }\n}\n", nodes, attributes)
 }
 
-// gangBlock is a gang that runs for 10 s.
+// gangBlock returns the HCL of a gang that runs for 10 s.
 func gangBlock(name, at string, gpus int, attributes ...string) string {
 	return fmt.Sprintf("gang %q {\n at = %q\n gpus = %d\n duration = \"10s\"\n %s\n}\n", name, at, gpus, strings.Join(attributes, "\n"))
 }

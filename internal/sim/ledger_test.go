@@ -12,27 +12,25 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// ledger adds up, from the records alone, which of the declared tenants held how
-// much, and how much of it would have been fair.
+// ledger computes, from the records alone, how much GPU time each declared tenant held, and how much would have been fair.
 type ledger struct {
 	at       time.Duration
 	halfLife time.Duration
 	gangs    map[gang.ID]*config.ScenarioGang
 	purses   []*purse
 	of       map[string]*purse
-	total    float64 // GPU-seconds that they held in all
+	total    float64 // the GPU-seconds that all tenants held
 }
 
-// purse is what a tenant has of the cluster: GPUs, and sums in GPU-seconds.
+// tenantUsage is a tenant's current GPUs, and its totals in GPU-seconds.
 type purse struct {
 	scheduler.Tenant
 	running, waiting int
 	past             float64 // GPUs
-	// held is what it had. fair sums up its shares of what all held at each
-	// moment; could is what it wanted of that, had it been alone; work is that of
-	// all its gangs.
+	// held is the GPU time that the tenant held. fair integrates its share of the GPUs that all tenants held at each
+	// instant. attainable integrates its demand, limited to those GPUs. work is the total work of its gangs.
 	held, fair, could, work float64
-	// queued is the time in which it had gangs waiting, in seconds.
+	// queued is the time for which the tenant had pending gangs, in seconds.
 	queued float64
 }
 
@@ -49,7 +47,7 @@ func newLedger(s *config.Scenario) *ledger {
 	return l
 }
 
-// take takes in a record.
+// observe updates the ledger with a record.
 func (l *ledger) take(r Record) error {
 	l.pass(r.At)
 	g := l.gangs[r.Gang]
@@ -75,7 +73,7 @@ func (l *ledger) take(r Record) error {
 	return nil
 }
 
-// pass lets time go by.
+// advance integrates the usage up to a time.
 func (l *ledger) pass(to time.Duration) {
 	d := (to - l.at).Seconds()
 	if d <= 0 {
@@ -105,7 +103,7 @@ func (l *ledger) pass(to time.Duration) {
 	l.total += float64(running) * d
 }
 
-// wants is what a tenant would hold at once, if it could, in GPUs.
+// demand returns the GPUs that the tenant would hold now if it could.
 func (p *purse) wants() float64 {
 	if all := p.running + p.waiting; p.MaxGPUs == 0 || all < p.MaxGPUs {
 		return float64(all)
@@ -113,11 +111,10 @@ func (p *purse) wants() float64 {
 	return float64(p.MaxGPUs)
 }
 
-// share is what decides who comes first.
+// share returns the tenant's usage per weight, which orders the queue.
 func (p *purse) share() float64 { return (float64(p.running) + p.past) / p.Weight }
 
-// divide gives each tenant its weighted max-min share of so much, of which none
-// takes more than it wants.
+// divide returns each tenant's weighted max-min share of total, given its demand.
 func (l *ledger) divide(much float64, wants func(*purse) float64) []float64 {
 	out := make([]float64, len(l.purses))
 	order := make([]int, len(l.purses))
@@ -138,10 +135,9 @@ func (l *ledger) divide(much float64, wants func(*purse) float64) []float64 {
 	return out
 }
 
-// fairly is what each tenant should have held in all, in GPU-seconds: its share
-// at each moment of what was held at that moment, or its share of all that was
-// held, whichever is less. The two differ for those who come and go: the rules
-// let past use count, so that who had much before others came has less now.
+// fairShares returns the GPU-seconds that each tenant should have held. That is the lesser of the integral of its
+// instantaneous share, and its share of the total GPU time. The two differ for tenants that come and go, because a
+// tenant that held a lot before others arrived gets less afterwards.
 func (l *ledger) fairly() []float64 {
 	out := l.divide(l.total, func(p *purse) float64 { return min(p.could, p.work) })
 	for i, p := range l.purses {

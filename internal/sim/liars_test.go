@@ -12,15 +12,13 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// Whoever says of their gangs that they are short, which they are not, and so has
-// them go before others that wait for more room, again and again, holds up nobody
-// for long, though each comes under a name of which nothing is known. By arrival
-// alone who came first is first: so once all that is before a gang has ended, it
-// is late when its start was put off by its own estimate, and starts when those end
-// that run on its GPUs then.
+// Gangs that understate their run time repeatedly backfill past wider gangs. They must not delay any gang for long,
+// even if each comes from a new tenant. Under the arrival policy, a gang is first once all earlier gangs have ended.
+// It becomes late when its start has been postponed by its own estimate, and then starts when the gangs on its GPUs
+// end.
 //
-// What it was told to start at then may be a run, and half of one, later: by those
-// who started before it held a future start, and whose estimates grow by half.
+// The limit allows another one and a half runs for gangs that started before it held a reservation, because their
+// estimates grow by half after an overrun.
 func TestLiarsHoldNobodyUp(t *testing.T) {
 	soak.Check(t, 200_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longest)
@@ -33,7 +31,7 @@ func TestLiarsHoldNobodyUp(t *testing.T) {
 		w.lie(rapid.Bool().Draw(t, "new names"))
 		p := &patience{told: make(map[gang.ID]span)}
 		events := w.play(p.take)
-		var before time.Duration // the last end of those who came first
+		var before time.Duration // the latest end of all earlier gangs
 		for _, g := range w.scenario.Gangs {
 			s := p.told[g.ID]
 			limit := max(before, g.At) + 5*longest/2 + g.Spec.Estimate + 2*time.Second
@@ -41,7 +39,7 @@ func TestLiarsHoldNobodyUp(t *testing.T) {
 				t.Fatalf("%s, of %d GPUs for %s, came at %s; all before it ended by %s; it started: %t, at %s", g.ID, g.Spec.GPUs, g.Spec.Estimate, g.At, before, s.started, s.start)
 			}
 			if !s.ended {
-				break // so nothing is known of when those are first that came after it
+				break // it is then unknown when the later gangs became first
 			}
 			before = max(before, s.end)
 		}
@@ -49,8 +47,8 @@ func TestLiarsHoldNobodyUp(t *testing.T) {
 	})
 }
 
-// lie has gangs be estimated at a part of what they run, which differs from one to
-// the next; under new names, each comes from a tenant of its own.
+// understateEstimates sets each gang's estimate to a varying fraction of its run time. If newTenants is set, each
+// gang gets its own tenant.
 func (w *town) lie(names bool) {
 	parts := rapid.SliceOfN(rapid.Float64Range(0.01, 1), 1, 7).Draw(w.T, "of the truth")
 	for i := range w.scenario.Gangs {
@@ -65,7 +63,7 @@ func (w *town) lie(names bool) {
 	}
 }
 
-// patience notes when each gang started and ended.
+// spanRecorder records when each gang started and ended.
 type patience struct{ told map[gang.ID]span }
 
 type span struct {

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A start that is taken back at once is no end of the waiting.
+// A start that is immediately preempted does not end the gang's waiting time.
 func TestWaitsEndWithTheLastStart(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"low\" {\n gpus = 8\n duration = \"60s\"\n tier = \"background\"\n}\n"+
@@ -41,7 +41,7 @@ func TestWaitsEndWithTheLastStart(t *testing.T) {
 	}
 }
 
-// guesser estimates an hour, and notes what it hears.
+// fakeEstimator always estimates an hour, and records its calls.
 type guesser struct{ heard []string }
 
 func (g *guesser) Estimate(of *config.ScenarioGang) time.Duration {
@@ -53,7 +53,7 @@ func (g *guesser) Finished(of *config.ScenarioGang) {
 	g.heard = append(g.heard, "finished "+string(of.ID))
 }
 
-// estimates is an engine that notes by which estimates it knows gangs.
+// estimateSpy is an engine that records the estimate of each submitted gang.
 type estimates struct {
 	Engine
 	of map[gang.ID]time.Duration
@@ -70,8 +70,7 @@ func (e *estimates) Apply(event scheduler.Event, now time.Time) ([]scheduler.Dec
 	return e.Engine.Apply(event, now)
 }
 
-// The engine knows the estimates that it is given, and the estimator hears of a
-// gang when it has ended well, and not before.
+// The engine receives the estimator's estimates, and the estimator learns of a gang only after it has succeeded.
 func TestEstimator(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"a\" {\n count = 2\n every = \"15s\"\n gpus = 8\n duration = \"10s\"\n}\n"+

@@ -21,7 +21,7 @@ func TestParking_TimeToFirstStep(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		gangs string
-		// firstStep is the last gang's, from its arrival.
+		// firstStep is the time from the last gang's arrival to its first step.
 		firstStep time.Duration
 		wakes     int
 	}{

@@ -12,10 +12,9 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// Where estimates are true and nothing fails, a future start that a gang was told
-// moves later only in a moment in which one before it in the order starts, or is told
-// another one: whoever is behind moves nobody. One that has nobody before it starts when
-// it was told, or sooner.
+// With true estimates and no failures, a gang's reservation moves later only at an instant at which an earlier gang
+// starts or has its own reservation changed. Later gangs never move it. The first gang therefore starts at its
+// reserved time or sooner.
 func TestNobodyBehindMovesAStart(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), 0)
@@ -28,12 +27,11 @@ func TestNobodyBehindMovesAStart(t *testing.T) {
 	})
 }
 
-// promises are the starts that gangs which wait were told, by the order of arrival.
+// reservationChecker holds the reserved start and the arrival position of each pending gang.
 type promises struct {
 	told  map[gang.ID]time.Duration
 	place map[gang.ID]int
-	// at is the present moment, and first the place of the first gang for which
-	// something changed in it.
+	// at is the current instant, and first is the position of the first gang for which anything changed at that instant.
 	at    time.Duration
 	first int
 }

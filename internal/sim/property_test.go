@@ -13,13 +13,13 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// counter is the engine, and counts the events that it is told of.
+// countingEngine wraps the engine, and counts the events that it receives.
 type counter struct {
 	*scheduler.Engine
 	events int
 }
 
-// Apply counts.
+// Apply counts the events and passes them on.
 func (c *counter) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	if all, together := event.(scheduler.Together); together {
 		c.events += len(all)
@@ -29,8 +29,7 @@ func (c *counter) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decis
 	return c.Engine.Apply(event, now)
 }
 
-// meddler is the engine, in whose place attempts are ordered to stop, to be
-// resized, and to carry on, as a test draws it.
+// randomStopEngine wraps the engine, and adds random stops, resizes and cancellations of stops to its decisions.
 type meddler struct {
 	counter
 	t       *rapid.T
@@ -41,7 +40,7 @@ type meddler struct {
 	ordered map[scheduler.Seat]bool
 }
 
-// Apply adds orders to what the engine decides.
+// Apply adds random orders to the engine's decisions.
 func (m *meddler) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	m.forget(event)
 	out, err := m.counter.Apply(event, now)
@@ -77,7 +76,7 @@ func (m *meddler) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decis
 	return append(out, stop), err
 }
 
-// forget drops the attempts that are over.
+// dropEnded removes the attempts that an event releases.
 func (m *meddler) forget(event scheduler.Event) {
 	switch e := event.(type) {
 	case scheduler.Together:
@@ -89,7 +88,7 @@ func (m *meddler) forget(event scheduler.Event) {
 	}
 }
 
-// Next asks to be asked when the next order may be given.
+// Next also returns the time at which the next random order may be added.
 func (m *meddler) Next() (time.Time, bool) {
 	at, wants := m.Engine.Next()
 	if m.left > 0 && len(m.running) > 0 && (!wants || m.at.Before(at)) {
@@ -98,8 +97,7 @@ func (m *meddler) Next() (time.Time, bool) {
 	return at, wants
 }
 
-// Random plays come to an end at which every gang has ended, keep all
-// invariants, and come out the same when they are played again.
+// In random simulations, every gang finishes, all invariants hold, and a second run has the same output.
 func TestRandomPlays(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
 		src := drawScenario(t)
@@ -119,7 +117,7 @@ func TestRandomPlays(t *testing.T) {
 	})
 }
 
-// The same with stops of every kind at any time.
+// The same holds with stops of every kind at random times.
 func TestRandomPlaysWithStops(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
 		src := drawScenario(t)
@@ -128,7 +126,7 @@ func TestRandomPlaysWithStops(t *testing.T) {
 			t.Fatalf("%v\n%s", err, src)
 		}
 		rules := s.Rules
-		rules.Policy.NoPreemption = true // nobody waits for what it would have stopped
+		rules.Policy.NoPreemption = true // so that no gang waits for victims that the engine itself would stop
 		m := &meddler{counter: counter{Engine: scheduler.New(rules)}, t: t, at: epoch, left: 30, pinned: make(map[gang.ID]bool), ordered: make(map[scheduler.Seat]bool)}
 		for _, g := range s.Gangs {
 			m.pinned[g.ID] = g.Spec.Pinned

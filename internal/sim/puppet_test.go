@@ -18,14 +18,13 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata")
 
-// puppet is an engine that decides what a test says, and writes down what it
-// is told.
+// scriptedEngine is an engine that returns the decisions of a test's script, and logs the events that it receives.
 type puppet struct {
 	script []order
 	log    *bytes.Buffer
 }
 
-// order is a decision, and when it is made.
+// timedDecision is a decision and the time at which it is made.
 type order struct {
 	at       time.Duration
 	decision scheduler.Decision
@@ -74,7 +73,7 @@ func sinceEpoch(t time.Time) string {
 	return t.Sub(epoch).String()
 }
 
-// Next is when the next decision is due.
+// Next returns when the next decision is due.
 func (p *puppet) Next() (time.Time, bool) {
 	if len(p.script) == 0 {
 		return time.Time{}, false
@@ -82,13 +81,13 @@ func (p *puppet) Next() (time.Time, bool) {
 	return epoch.Add(p.script[0].at), true
 }
 
-// Reasons gives none.
+// Reasons returns no meaningful reasons.
 func (p *puppet) Reasons(ids []gang.ID) []string {
 	return slices.Repeat([]string{"it waits"}, len(ids))
 }
 func (p *puppet) Waits(gang.ID) bool { return true }
 
-// start puts a gang on the first so many GPUs of some nodes.
+// start returns the decision that starts a gang on the first GPUs of the given nodes.
 func start(id gang.ID, attempt, each int, nodes ...string) scheduler.Start {
 	d := scheduler.Start{ID: id, Attempt: attempt, GPUs: each * len(nodes)}
 	for _, n := range nodes {
@@ -107,7 +106,7 @@ func by(s float64) time.Time { return epoch.Add(seconds(s)) }
 
 const saves = "checkpoint {\n every = \"10s\"\n cost = \"2s\"\n restore = \"5s\"\n }\n"
 
-// gangs of the stories: a block of HCL for one of 8 GPUs and 60 s.
+// oneGang returns the HCL of a gang with 8 GPUs that runs for 60 s.
 func one(more string) string {
 	return "gang \"A\" {\n gpus = 8\n duration = \"60s\"\n " + more + "}\n"
 }
@@ -116,8 +115,7 @@ func happens(at, kind, more string) string {
 	return fmt.Sprintf("event {\n at = %q\n kind = %q\n %s\n}\n", at, kind, more)
 }
 
-// What the world makes of decisions, of each kind and at awkward times. What
-// the engine is told, and the records, are in testdata/world.
+// The simulator executes each kind of decision, including at awkward times. testdata/world has the expected events and records.
 func TestWorld(t *testing.T) {
 	on := func(node string) string { return fmt.Sprintf("node = %q", node) }
 	first := order{0, start("A", 1, 8, "n-0")}

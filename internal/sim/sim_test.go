@@ -16,8 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// play runs a scenario on an engine, checks each record, and returns the
-// output.
+// simulate runs a scenario on an engine, checks each record, and returns the output.
 func play(s *config.Scenario, e Engine, until time.Duration) (string, *Checker, error) {
 	var out bytes.Buffer
 	checker := NewChecker(s)
@@ -33,8 +32,8 @@ func play(s *config.Scenario, e Engine, until time.Duration) (string, *Checker, 
 	return out.String(), checker, err
 }
 
-// addUp checks that gangs waited whenever they did not run, and that what the
-// summary tells is the sum of what befell them.
+// checkTotals checks that gangs were waiting whenever they were not running, and that the summary is the sum of the
+// gangs' statistics.
 func addUp(lives []Life, s *Summary) error {
 	var lost, loading float64
 	for _, l := range lives {
@@ -54,8 +53,7 @@ func addUp(lives []Life, s *Summary) error {
 	return nil
 }
 
-// TestScenarios plays each scenario of testdata; the file of the same name
-// with .txt is what comes of it.
+// TestScenarios runs each scenario in testdata, and compares its output with the .txt file of the same name.
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.hcl")
 	if err != nil || len(files) == 0 {
@@ -83,8 +81,7 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// A play can be cut off. What runs then is charged, and what was to come is
-// not spoken of.
+// A simulation can end early. Running attempts are then charged, and gangs that had not arrived are omitted.
 func TestUntil(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(saves)+"gang \"late\" {\n at = \"1h\"\n gpus = 8\n duration = \"1s\"\n}\n")
 	for until, want := range map[time.Duration]string{
@@ -99,7 +96,7 @@ func TestUntil(t *testing.T) {
 	}
 }
 
-// Gangs that can never run again do not keep a play from ending.
+// Gangs that can never run again do not keep a simulation from ending.
 func TestNothingCanChange(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one("")+happens("20s", "node_down", "node = \"n\""))
 	out, checker, err := play(s, scheduler.New(s.Rules), Forever)
@@ -108,8 +105,7 @@ func TestNothingCanChange(t *testing.T) {
 	}
 }
 
-// An engine that only wants to be asked again and again, and decides nothing,
-// does not keep a play from ending either, whatever time it names.
+// An engine that keeps setting timers and decides nothing does not keep a simulation from ending, whatever times it returns.
 func TestAnEngineThatOnlyAsks(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(""))
 	e := &stubborn{waits: true, decide: func(scheduler.Event) ([]scheduler.Decision, error) { return nil, nil }}
@@ -128,7 +124,7 @@ func TestAnEngineThatOnlyAsks(t *testing.T) {
 	}
 }
 
-// stubborn is an engine that contradicts the world.
+// stubEngine is an engine whose decisions may contradict the simulated cluster.
 type stubborn struct {
 	decide func(scheduler.Event) ([]scheduler.Decision, error)
 	next   func() (time.Time, bool)
@@ -177,7 +173,7 @@ func TestEnginesThatContradictTheWorld(t *testing.T) {
 	}
 }
 
-// Whatever cannot be written ends the play.
+// A write error ends the simulation.
 func TestOutputThatFails(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(""))
 	full := errors.New("the disk is full")
@@ -191,7 +187,7 @@ func TestOutputThatFails(t *testing.T) {
 	}
 }
 
-// Of several gangs that come at once each is told its own reason.
+// If several gangs are rejected at the same instant, each gets its own reason.
 func TestReasonsOfRefusal(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"wide\" {\n count = 2\n gpus = 16\n duration = \"1s\"\n}\n"+one("")+"gang \"odd\" {\n gpus = 8\n gpu = \"X\"\n duration = \"1s\"\n}\n")

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// waited makes jobs that started so many seconds after they came.
+// jobsWithWaits returns jobs that started the given numbers of seconds after they arrived.
 func waited(waits ...float64) []*job {
 	var out []*job
 	for i, w := range waits {
@@ -57,7 +57,7 @@ func TestPercentiles(t *testing.T) {
 	}
 }
 
-// What is printed has no noise of its arithmetic, and no exponents.
+// Numbers are encoded without floating-point noise and without exponents.
 func TestNumbers(t *testing.T) {
 	for value, want := range map[any]string{
 		Seconds(0): "0", Seconds(time.Microsecond): "0.000001", Seconds(100 * time.Millisecond): "0.1", Seconds(1499): "0.000001",

@@ -12,26 +12,25 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// longest is the longest run time of the gangs of a town.
+// longestRun is the longest run time of a workload's gangs.
 const longest = time.Minute
 
-// town is a long play in the making: nodes of 8 GPUs, two a leaf, and tenants
-// who want more of them than there are.
+// workload builds a long random scenario, with two 8-GPU nodes per leaf and tenants that request more GPUs than there are.
 type town struct {
 	*rapid.T
 	scenario *config.Scenario
-	over     time.Duration // the end of the play
-	// largest is the most GPUs that a gang of a tenant has.
+	over     time.Duration // the end of the simulation
+	// largest is the size of each tenant's largest gang, in GPUs.
 	largest map[string]int
 }
 
-// kind is one of a tenant's gangs.
+// gangKind is a template for a tenant's gangs.
 type kind struct {
 	spec *gang.Spec
 	runs time.Duration
 }
 
-// work is in GPU-seconds.
+// work returns the GPU-seconds of one gang.
 func (k kind) work() float64 { return float64(k.spec.GPUs) * k.runs.Seconds() }
 
 func newTown(t *rapid.T, nodes int, halfLife time.Duration) *town {
@@ -50,12 +49,12 @@ func newTown(t *rapid.T, nodes int, halfLife time.Duration) *town {
 
 func (w *town) gpus() int { return 8 * len(w.scenario.Nodes) }
 
-// settle adds a tenant.
+// addTenant adds a tenant to the configuration.
 func (w *town) settle(t scheduler.Tenant) {
 	w.scenario.Rules.Tenants = append(w.scenario.Rules.Tenants, t)
 }
 
-// arrive has a gang arrive, and returns its name.
+// arrive adds a gang, and returns its ID.
 func (w *town) arrive(at time.Duration, k kind) gang.ID {
 	id := gang.ID(fmt.Sprintf("%s-%d", k.spec.Name, len(w.scenario.Gangs)))
 	w.scenario.Gangs = append(w.scenario.Gangs, config.ScenarioGang{ID: id, Spec: k.spec, At: at, Duration: k.runs, Line: len(w.scenario.Gangs) + 1})
@@ -63,9 +62,8 @@ func (w *town) arrive(at time.Duration, k kind) gang.ID {
 	return id
 }
 
-// kinds draws up to three kinds of gangs of the sizes that are given, as far as
-// they have no more than so many GPUs. They run for a quarter of the longest
-// time and more, and where guesses is set one in three is thought to run for longer.
+// kinds draws up to three kinds of gangs with the given sizes, capped at maxGPUs. Each runs for between a quarter of
+// longestRun and all of it. If overestimate is set, one kind in three has an estimate that is too long.
 func (w *town) kinds(tenant, tier string, most int, guesses bool, sizes ...int) []kind {
 	var out []kind
 	for i := range rapid.IntRange(1, 3).Draw(w.T, "kinds") {
@@ -86,9 +84,8 @@ func (w *town) kinds(tenant, tier string, most int, guesses bool, sizes ...int) 
 	return out
 }
 
-// stream has a tenant's gangs arrive until the end: all at once, from the begin
-// or later, one after another, or in bursts. Their work is load times what the
-// cluster can do in that time.
+// stream adds a tenant's arrivals until the end: as one flood, at the start or later; steadily; or in bursts. Their
+// total work is load times the cluster's capacity over that time.
 func (w *town) stream(kinds []kind, load float64) {
 	pattern := rapid.SampledFrom([]string{"flood", "steady", "bursts", "late flood"}).Draw(w.T, "pattern")
 	from := time.Duration(0)
@@ -99,7 +96,7 @@ func (w *town) stream(kinds []kind, load float64) {
 	case "bursts":
 		burst = rapid.IntRange(2, 40).Draw(w.T, "burst")
 	}
-	rate := load * float64(w.gpus()) // GPU-seconds a second
+	rate := load * float64(w.gpus()) // GPU-seconds per second
 	work := 0.0
 	for n := 0; work < rate*(w.over-from).Seconds(); n++ {
 		at := from
@@ -114,8 +111,7 @@ func (w *town) stream(kinds []kind, load float64) {
 	}
 }
 
-// play plays the town, has each record looked at, and returns how many events
-// there were.
+// simulate runs the workload, passes each record to observe, and returns the number of events.
 func (w *town) play(look func(Record) error) int {
 	e := &counter{Engine: scheduler.New(w.scenario.Rules)}
 	if _, err := Run(w.scenario, e, Options{Until: w.over, Brief: true}, look); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// modelTown has one-node production gangs of three models, and no min_share.
+// modelWorkload returns a workload with one-node production gangs of three models, and no min_share.
 func modelTown(t *rapid.T) *town {
 	w := newTown(t, rapid.IntRange(2, 6).Draw(t, "nodes"), 0)
 	w.over = 8 * longest

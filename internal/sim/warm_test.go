@@ -21,8 +21,8 @@ func (w *town) addModel(name string) time.Duration {
 	return load
 }
 
-// The first gang in the order starts within its patience plus one run with its load,
-// however rare its model and however many warm gangs are behind it.
+// The first gang in the order starts within its wait for warm lanes plus one run with its load, however rare its
+// model and however many warm gangs are behind it.
 func TestWarmthStarvesNoGang(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), 0)
@@ -64,7 +64,7 @@ func TestWarmthStarvesNoGang(t *testing.T) {
 	})
 }
 
-// The bound of TestEachTenantGetsItsShare holds when moving GPUs between tenants costs a load.
+// The bound of TestFairShare_EachTenantGetsItsShare holds when moving GPUs between tenants costs a load.
 func TestTenantsWithAModelEachGetTheirShares(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(1, 5).Draw(t, "half-life")))

@@ -12,25 +12,23 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// A gang that needs all of the cluster, or most of it, starts against an endless
-// stream of small ones, of its own tenant and of others, though each of those
-// fits at once where it does not: within the work that is ahead of it, divided by
-// the capacity, and two of the longest estimates.
+// A gang that needs all or most of the cluster starts despite an endless stream of small gangs, from its own tenant
+// and others, that each fit immediately. It starts within the work ahead of it divided by the capacity, plus two of
+// the longest estimates.
 //
-// What is ahead of it is what runs when it comes, and what starts before it with
-// a better place in the order: all that does while older gangs of its own tenant
-// wait, which the tenant's share alone moves on; then those of tenants that have
-// less for their weight. What starts from behind it must not cost it anything.
-// Others that keep coming before it may each take of the room that it waits for,
-// until it has been the first blocked one for 5 minutes and keeps its place: so
-// where there are other tenants, that is added, and the time in which one of them
-// was before it and waited too.
+// The work ahead of it is the gangs that are running when it arrives, and those that precede it in the order and
+// start first. While older gangs of its own tenant are pending, that is every gang that starts. Afterwards it is the
+// gangs of tenants with lower usage per weight. Backfill must not delay it.
+//
+// Other tenants' gangs may keep taking the GPUs that it waits for, until it has been the first blocked gang for 5
+// minutes and keeps its position. With several tenants, the limit therefore includes those 5 minutes, and the time
+// for which a pending gang of another tenant was ahead of it.
 func TestWideGangsStart(t *testing.T) {
 	const keepsPlace = 5 * time.Minute
 	soak.Check(t, 100_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(1, 20).Draw(t, "half-life")))
 		tenants := names[:rapid.IntRange(1, 4).Draw(t, "tenants")]
-		small := rapid.SampledFrom([]int{1, 2, 4, 8}).Draw(t, "small") // one size, so that none is in the way of another
+		small := rapid.SampledFrom([]int{1, 2, 4, 8}).Draw(t, "small") // one size, so that small gangs do not block each other
 		for _, name := range tenants {
 			w.settle(scheduler.Tenant{Name: name, Weight: rapid.SampledFrom([]float64{0.5, 1, 2}).Draw(t, "weight")})
 			load := rapid.SampledFrom([]float64{0.3, 1.2}).Draw(t, "load")
@@ -53,21 +51,21 @@ func TestWideGangsStart(t *testing.T) {
 	})
 }
 
-// ahead adds up the work that is before a gang in the order, in GPU-seconds.
+// workAhead adds up the work that precedes a gang in the order, in GPU-seconds.
 type ahead struct {
 	*ledger
 	gang    gang.ID
 	waits   bool
-	started time.Duration // negative while it has not
+	started time.Duration // negative until the gang starts
 	work    float64
-	// second is the time in which others waited that were before it.
+	// notFirst is the time for which pending gangs of other tenants were ahead of the gang.
 	second time.Duration
-	// until is when what runs will be over.
+	// until holds the end of each running gang.
 	until map[gang.ID]time.Duration
 	seq   map[gang.ID]int
-	// passed are the gangs of its own tenant that started from behind it.
+	// passed holds the gangs of the same tenant that backfilled past the gang.
 	passed map[gang.ID]bool
-	// older counts the gangs of its own tenant that wait before it.
+	// older counts the older pending gangs of the same tenant.
 	older int
 }
 
@@ -116,7 +114,7 @@ func (a *ahead) take(r Record) error {
 
 func (a *ahead) own(id gang.ID) bool { return a.gangs[id].Spec.Tenant == a.gangs[a.gang].Spec.Tenant }
 
-// before reports whether a gang that starts was before the wide one in the order.
+// precedes reports whether a gang that starts was before the wide gang in the order.
 func (a *ahead) before(id gang.ID) bool {
 	if a.older > 0 || a.own(id) {
 		return a.older > 0
@@ -124,10 +122,10 @@ func (a *ahead) before(id gang.ID) bool {
 	return a.less(a.of[a.gangs[id].Spec.Tenant])
 }
 
-// less reports whether another tenant has less, for its weight, than the one of
-// the wide gang. What that one has from behind the gang does not cost it its place.
+// lighter reports whether another tenant has lower usage per weight than the wide gang's tenant. Backfill past the
+// wide gang does not count against its tenant.
 func (a *ahead) less(p *purse) bool {
-	const rounding = 1e-9 // the engine adds up at other moments
+	const rounding = 1e-9 // the engine sums the usage at different times
 	own := *a.of[a.gangs[a.gang].Spec.Tenant]
 	if p.Name == own.Name {
 		return false

@@ -41,7 +41,7 @@ func mustPanic(t *testing.T, what string, f func()) {
 	f()
 }
 
-// A spec belongs to its caller: what becomes of it later is not the cluster's.
+// Set copies its argument, so the caller may modify the spec afterwards.
 func TestSetKeepsNothingOfItsArgument(t *testing.T) {
 	c := New([]string{"leaf"})
 	s := nodeAt("n", "l0")
@@ -72,8 +72,7 @@ func TestOuterRollbackUndoesInnerCommit(t *testing.T) {
 	}
 }
 
-// machine drives a cluster at random beside a model that keeps, for each
-// node, what is held.
+// machine applies random operations to a cluster, and to a model that tracks each node's allocated GPUs.
 type machine struct {
 	c     *Cluster
 	ids   []string
@@ -81,7 +80,7 @@ type machine struct {
 	marks []mark
 }
 
-// mark remembers what was held when a trial began.
+// mark holds the model's allocations at the start of a trial.
 type mark struct {
 	at   int
 	held map[string]Mask
@@ -104,8 +103,7 @@ func (m *machine) Check(t *rapid.T) {
 	m.checkCounts(t, m.c.Root(), m.c.Nodes())
 }
 
-// checkCounts holds the counts of a domain, and of all below, against its
-// nodes.
+// checkCounts checks the counts of a domain and its descendants against their nodes.
 func (m *machine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
 	inside := 0
 	for _, model := range m.c.Models() {
@@ -209,8 +207,7 @@ func (m *machine) Release(t *rapid.T) {
 	m.held[n.ID] &^= gpus
 }
 
-// needFor is what some GPUs bring with them, so that what is held beside GPUs
-// follows from these.
+// needFor returns a CPU and memory need that depends only on the GPUs, so that the model need not track it.
 func needFor(gpus Mask) gang.Need {
 	return gang.Need{CPUMHz: 10 * gpus.Count(), Cores: gpus.Count(), MemoryMiB: 100 * gpus.Count()}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// tree prints domains with their nodes, e.g. "s0(l0[a b] l1[c])".
+// tree formats domains with their nodes, such as "s0(l0[a b] l1[c])".
 func tree(d *Domain) string {
 	var parts []string
 	for _, k := range d.Children() {
@@ -33,7 +33,7 @@ func TestDomainsAreOrderedByTheirFirstNode(t *testing.T) {
 	}
 }
 
-// A level's names need be unique within the domain above only.
+// A domain's name needs to be unique only within its parent.
 func TestEqualNamesBelowOtherDomains(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	mustSet(t, c, nodeAt("a", "s0", "l0"))
@@ -57,7 +57,7 @@ func TestNodesMove(t *testing.T) {
 		node Spec
 		want string
 	}{
-		// l0 now begins with c, and comes behind l1.
+		// The first node of l0 is then c, so l0 sorts after l1.
 		{nodeAt("a", "s1", "l2"), "(s1(l2[a d]) s0(l1[b] l0[c]))"},
 		{nodeAt("b", "s0", "l0"), "(s1(l2[a d]) s0(l0[b c]))"},
 		{nodeAt("a", "s2", "l3"), "(s2(l3[a]) s0(l0[b c]) s1(l2[d]))"},

@@ -30,7 +30,7 @@ func TestMask(t *testing.T) {
 	}
 }
 
-// gpus makes n healthy GPUs in islands of the given size.
+// gpus returns n healthy GPUs in islands of the given size.
 func gpus(model string, n, island int) []GPU {
 	out := make([]GPU, n)
 	for i := range out {
@@ -43,7 +43,7 @@ func nodeAt(id string, domains ...string) Spec {
 	return Spec{ID: id, Name: id, Domains: domains, GPUs: gpus("H100", 4, 2), Schedulable: true}
 }
 
-// What a node has, in each view, by the state of its GPUs and of itself.
+// Each view shows the right GPUs for each state of a node and its GPUs.
 func TestViews(t *testing.T) {
 	held := MaskOf([]int{0})
 	for _, c := range []struct {
@@ -94,7 +94,7 @@ func TestIslands(t *testing.T) {
 	}
 }
 
-// The memory that a member may count on is that of the smallest GPU.
+// A node's GPU memory is that of its smallest GPU.
 func TestNodeMemoryIsTheLeast(t *testing.T) {
 	s := nodeAt("n")
 	s.GPUs[2].MemoryMiB = 40 << 10

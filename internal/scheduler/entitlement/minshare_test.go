@@ -8,7 +8,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// overloaded has renders that request more than the cluster has, for three days.
+// overloaded returns a scenario in which renders request more than the cluster has, for three days.
 func overloaded() *Scenario {
 	s := OnNodes(4)
 	s.Gang("render", "blue", 8, 0, 20*time.Minute, Series(1080, 4*time.Minute))

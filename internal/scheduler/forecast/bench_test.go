@@ -21,7 +21,7 @@ func threadTime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// busySite is 2,000 full nodes and a queue, from 50 tenants and for seven models.
+// busyCluster returns 2,000 full nodes and a queue, from 50 tenants and for seven models.
 func busySite(b *testing.B, queued int) *site {
 	rules := testRules()
 	rules.HalfLife = time.Hour
@@ -43,7 +43,7 @@ func busySite(b *testing.B, queued int) *site {
 	return s
 }
 
-// measure reports the CPU time that a forecast takes from the leader's loop (capture), and in all.
+// measure reports the CPU time that a forecast takes on the leader's loop (capture), and in total.
 func (s *site) measure(b *testing.B, limit time.Duration, run func(State, func() bool) error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

@@ -13,7 +13,7 @@ const (
 	week = 7 * day
 )
 
-// longSite has an agent's default rules for long gangs.
+// longCluster returns a cluster with an agent's default configuration for long gangs.
 func longSite(t *testing.T, nodes int) *site {
 	rules := testRules()
 	rules.Reclaim = scheduler.ReclaimCheckpointed
@@ -25,14 +25,14 @@ func longSite(t *testing.T, nodes int) *site {
 	return newSite(t, rules, nodes)
 }
 
-// training is a gang that saves every 10 minutes, in 5 s.
+// training returns a gang that saves every 10 minutes, in 5 s.
 func (s *site) training(tenant string, gpus int, estimate time.Duration) scheduler.Gang {
 	g := s.gang("low", tenant, gpus, estimate)
 	g.Spec.Checkpoint = &gang.Checkpoint{Every: 10 * time.Minute, Cost: 5 * time.Second}
 	return g
 }
 
-// run starts a gang, and lets some time pass.
+// run starts a gang, and advances the clock by age.
 func (s *site) run(g scheduler.Gang, age time.Duration) gang.ID {
 	s.apply(scheduler.Began{ID: s.submit(g), Attempt: 1})
 	s.now = s.now.Add(age)

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// site is an engine with 8-GPU nodes.
+// testCluster is an engine with 8-GPU nodes.
 type site struct {
 	tb      testing.TB
 	engine  *scheduler.Engine
@@ -66,7 +66,7 @@ func (s *site) state() State {
 	return State{Rules: s.engine.Rules(), Snapshot: s.engine.Capture().Snapshot(), Now: s.now}
 }
 
-// The two methods of a forecast.
+// simulated and extrapolated are expired functions that force one of the two forecast methods.
 func simulated() bool    { return false }
 func extrapolated() bool { return true }
 
@@ -79,7 +79,7 @@ func (s *site) forecast(expired func() bool) *Result {
 	return r
 }
 
-// wait is a gang's expected wait, or -1 if it has none.
+// wait returns a gang's expected wait, or -1 if it has none.
 func (s *site) wait(r *Result, id gang.ID) time.Duration {
 	if times, _ := r.Of(id, 1); !times.Start.IsZero() {
 		return times.Start.Sub(s.now).Round(time.Second)

@@ -26,7 +26,8 @@ func TestStartup_LostWorkDoesNotHoldAGuarantee(t *testing.T) {
 	})
 }
 
-// afterALoss has a 14-minute gang without checkpoints lose 10 minutes, and a draft arrive just after its restart.
+// afterALoss returns a scenario in which a 14-minute gang without checkpoints loses 10 minutes, and a draft arrives
+// just after its restart.
 func afterALoss() *Scenario {
 	s := OnNodes(1)
 	s.Gang("tuning", "red", 8, 0, 14*time.Minute, Background)

@@ -13,8 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// eventful is a recording that begins in the middle of things and has a bit of
-// everything.
+// richRecording returns a recording that begins with a busy engine and has many kinds of events.
 func eventful(t testing.TB) []byte {
 	rules := rules
 	rules.Levels = []string{"spine", "leaf"}
@@ -82,8 +81,8 @@ func eventful(t testing.TB) []byte {
 	return out.Bytes()
 }
 
-// Whatever a value of a recording is turned into, it is refused, decided on as it
-// stands, or found to come out otherwise: nothing panics, and all of it ends.
+// Whichever value of a recording is corrupted, the replay refuses it, accepts it, or reports a difference. It never
+// panics or hangs.
 func TestReplay_DamageNeverPanics(t *testing.T) {
 	t.Run("current rules", func(t *testing.T) { damageEachValue(t, eventful(t)) })
 	t.Run("earlier rules", func(t *testing.T) { damageEachValue(t, []byte(relabeled(eventful(t), 2))) })
@@ -116,8 +115,7 @@ func damageEachValue(t *testing.T, recording []byte) {
 	}
 }
 
-// replayed reads a recording to its end, as far as that goes, and has all
-// explained that waits then.
+// replayAndExplain replays as much of a recording as it can, and then explains all pending gangs.
 func replayed(t *testing.T, name string, text []byte) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -140,7 +138,7 @@ func replayed(t *testing.T, name string, text []byte) {
 	}
 }
 
-// eachValue visits all values within one, with a way to set it.
+// eachValue visits every nested JSON value, with a function that replaces it.
 func eachValue(v any, path string, visit func(path string, was any, set func(any))) {
 	switch v := v.(type) {
 	case map[string]any:
@@ -156,7 +154,7 @@ func eachValue(v any, path string, visit func(path string, was any, set func(any
 	}
 }
 
-// damages are what a value may be turned into.
+// corruptions returns the replacements to try for a value.
 func damages(v any) []any {
 	switch v := v.(type) {
 	case json.Number:

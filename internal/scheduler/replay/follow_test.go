@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// released returns a recording from testdata. It has revision 1, unless its name says otherwise.
+// released returns a recording from testdata. It has revision 1, unless its name has another.
 func released(t testing.TB, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "format1-"+name+".jsonl"))

@@ -17,18 +17,18 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// stories record under the current rules. Each has a namesake in testdata that was recorded
-// under revision 1, and must never be rewritten.
+// recordings holds the functions that generate recordings under the current rules. Each has a file of the same name
+// in testdata that was recorded under revision 1, and must never be rewritten.
 var stories = map[string]func(*testing.T) []byte{
 	"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets, "reload": reloaded,
 }
 
-// Operators keep recordings, so every later version must read them and print their steps
-// unchanged. If this test fails
+// Operators keep recordings, so every later version must read them and print their steps unchanged. This test can
+// fail for two reasons:
 //
-//   - because a file cannot be read or is written differently, a kind or a field was renamed or
+//   - A file cannot be read or is written differently, because a kind or a field was renamed or
 //     removed. Restore its name, or add the field to removedFields and raise Revision.
-//   - because no recording has a kind or a field, add it to a story. It must be omitted if empty.
+//   - No recording has a new kind or field. Add it to one of the recordings. It must be omitted if empty.
 func TestRecording_RoundTrip(t *testing.T) {
 	all := make(fields)
 	all.of(reflect.TypeFor[scheduler.Config]())
@@ -62,7 +62,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 			}
 		}
 	}
-	// What is for the runner alone is not recorded.
+	// Fields that only the runner uses are not recorded.
 	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params)|Derived\.Submission)$`)
 	if missing, recorded := all.names(false), all.names(true); slices.ContainsFunc(recorded, private.MatchString) {
 		t.Errorf("private fields are among %v", recorded)
@@ -71,11 +71,10 @@ func TestRecording_RoundTrip(t *testing.T) {
 	}
 }
 
-// removedFields matches the fields that the steps of earlier revisions have, and today's lack.
+// removedFields matches the fields that the steps of earlier revisions have, and the current revision lacks.
 var removedFields = regexp.MustCompile(`,"(losses|restart_unfenced|training)":\w+`)
 
-// readAgain reads a recording, holds what it is written as against it, and notes the
-// fields that it has.
+// roundTrip decodes a recording, checks that encoding it again yields the same text, and marks the fields that it has.
 func (f fields) readAgain(t *testing.T, path string, text []byte) {
 	t.Helper()
 	r, err := NewReader(bytes.NewReader(text))
@@ -107,11 +106,10 @@ func (f fields) readAgain(t *testing.T, path string, text []byte) {
 	}
 }
 
-// fields are those of the types that a recording is made of, and whether one was met
-// that is not empty.
+// fields tracks, for each type in a recording, which of its fields were seen with a non-empty value.
 type fields map[reflect.Type][]bool
 
-// of adds the fields of a type, and of all within it.
+// addType adds the fields of a type and of all its nested types.
 func (f fields) of(t reflect.Type) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
@@ -124,7 +122,7 @@ func (f fields) of(t reflect.Type) {
 		for i := range t.NumField() {
 			f.of(t.Field(i).Type)
 		}
-	default: // a value
+	default: // a scalar
 	}
 }
 
@@ -148,11 +146,11 @@ func (f fields) see(v reflect.Value) {
 			}
 			f.see(v.Field(i))
 		}
-	default: // a value, or a map of such
+	default: // a scalar, or a map of scalars
 	}
 }
 
-// names lists the fields that were seen with a value, or those that were not.
+// names returns the fields that were seen with a value, or the fields that were not.
 func (f fields) names(seenWithValue bool) []string {
 	var out []string
 	for t, seen := range f {
@@ -166,7 +164,7 @@ func (f fields) names(seenWithValue bool) []string {
 	return out
 }
 
-// scribe has an engine take events, and records them once it has begun to.
+// recorder applies events to an engine, and records them once startRecording was called.
 type scribe struct {
 	t    *testing.T
 	e    *scheduler.Engine
@@ -175,7 +173,7 @@ type scribe struct {
 	out  bytes.Buffer
 }
 
-// then gives the engine events, each so long after the one before.
+// apply applies events to the engine, advancing the clock by after before each one.
 func (b *scribe) then(after time.Duration, events ...scheduler.Event) {
 	b.t.Helper()
 	for _, ev := range events {
@@ -190,7 +188,7 @@ func (b *scribe) then(after time.Duration, events ...scheduler.Event) {
 	}
 }
 
-// begin records from now on, from a snapshot.
+// startRecording begins a recording from a snapshot.
 func (b *scribe) begin(rules scheduler.Config, s scheduler.Snapshot) {
 	b.t.Helper()
 	var err error
@@ -203,7 +201,7 @@ func (b *scribe) begin(rules scheduler.Config, s scheduler.Snapshot) {
 	}
 }
 
-// twoGPUs is a node of two GPUs, changed if that is said.
+// twoGPUs returns a node with two GPUs. change, if not nil, modifies it.
 func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
 	n := aNode(id)
 	n.Domains = []string{"s0", leaf}
@@ -216,7 +214,7 @@ func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
 	return scheduler.NodeSet{Node: n}
 }
 
-// aSubmit is a gang for such nodes.
+// newSubmit returns the Submit event of a gang for twoGPUs nodes.
 func aSubmit(id string, seq uint64, tier, tenant string, gpus int, change func(*scheduler.Gang)) scheduler.Submit {
 	g := aGang(id, seq, tier)
 	g.Spec.Tenant = tenant
@@ -230,7 +228,7 @@ func aSubmit(id string, seq uint64, tier, tenant string, gpus int, change func(*
 	return scheduler.Submit{Gang: g}
 }
 
-// everything is a recording with most kinds of events, which begins with a busy cluster.
+// everything returns a recording with most kinds of events, which begins with a busy cluster.
 func everything(t *testing.T) []byte {
 	rules := scheduler.Config{
 		Levels: []string{"spine", "leaf"}, HalfLife: time.Hour, PlansPerMinute: 60, ConfirmsStarts: true, FloodLimit: time.Hour,
@@ -348,7 +346,7 @@ func everything(t *testing.T) []byte {
 	return b.out.Bytes()
 }
 
-// underAPolicy is a recording of an engine whose rules have parts taken away.
+// underAPolicy returns a recording of an engine whose Policy disables some rules.
 func underAPolicy(t *testing.T) []byte {
 	rules := rules
 	rules.Levels = []string{"spine", "leaf"}

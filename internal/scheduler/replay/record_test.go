@@ -44,7 +44,7 @@ func aGang(id string, seq uint64, tier string) scheduler.Gang {
 	}}
 }
 
-// play has an engine take events a second apart.
+// applyEvents applies events to an engine one second apart, and passes each step to record.
 func play(e *scheduler.Engine, take func(scheduler.Event, time.Time, []scheduler.Decision, error), from int, events ...scheduler.Event) {
 	for i, ev := range events {
 		at := noon.Add(time.Duration(from+i) * time.Second)
@@ -63,7 +63,7 @@ var story = []scheduler.Event{
 	scheduler.Withdraw{ID: "none"},
 }
 
-// recorded is a recording of the story.
+// recorded returns a recording of sampleEvents.
 func recorded(t testing.TB) []byte {
 	e := scheduler.New(rules)
 	var out bytes.Buffer
@@ -79,7 +79,7 @@ func recorded(t testing.TB) []byte {
 	return out.Bytes()
 }
 
-// Whatever an event or a decision says is there again when it is read.
+// Every field of every event and decision survives encoding and decoding.
 func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 	g := aGang("g", 7, "low")
 	g.Spec.Params = nil
@@ -152,7 +152,7 @@ func TestReplay(t *testing.T) {
 	if e.Waits("a") || e.Waits("b") {
 		t.Error("somebody waits")
 	}
-	// up to a moment
+	// Replay only up to a given time.
 	r, err = NewReader(bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
@@ -208,7 +208,7 @@ func TestWhatIsNoRecording(t *testing.T) {
 	}
 }
 
-// A program that was killed leaves half a line.
+// A killed process can leave half a line.
 func TestALineThatIsCutOffIsLeftOut(t *testing.T) {
 	text := recorded(t)
 	r, err := NewReader(bytes.NewReader(text[:len(text)-5]))
@@ -221,8 +221,7 @@ func TestALineThatIsCutOffIsLeftOut(t *testing.T) {
 	}
 }
 
-// A full file makes room for another; each can be replayed alone, and together
-// they have all.
+// A full file is rotated. Each file can be replayed alone, and together they have all steps.
 func TestFilesRotate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	w := NewWriter(Options{Path: path, MaxBytes: 3000, Keep: 2, Log: hclog.NewNullLogger()})
@@ -254,7 +253,7 @@ func TestFilesRotate(t *testing.T) {
 	}
 }
 
-// What a new leader takes over at once is written while it goes on.
+// The large event of a failover is encoded in the background while the engine continues.
 func TestALargeStepIsWrittenBesideOthers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	w := NewWriter(Options{Path: path, MaxBytes: 1 << 30, Log: hclog.NewNullLogger()})
@@ -271,7 +270,7 @@ func TestALargeStepIsWrittenBesideOthers(t *testing.T) {
 		runs = append(runs, scheduler.Adopt{Gang: aGang(id, 100_000+i, "low"), Began: noon, Placement: gang.Placement{{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}})
 	}
 	play(e, w.Take, 0, scheduler.Together{nodes, runs, queue})
-	var then []scheduler.Event // it changes all that it was told of
+	var then []scheduler.Event // these events change all state that the large event created
 	for i := range maxInlineEvents {
 		node := aNode(fmt.Sprint("n", i))
 		node.GPUs[i%8].Healthy = false
@@ -284,7 +283,7 @@ func TestALargeStepIsWrittenBesideOthers(t *testing.T) {
 	}
 }
 
-// stepsOf is how many steps a file has, which must all come out as they were recorded.
+// stepsOf replays a file, fails on any difference, and returns its number of steps.
 func stepsOf(t *testing.T, path string) uint64 {
 	t.Helper()
 	f, err := os.Open(path)
@@ -302,8 +301,7 @@ func stepsOf(t *testing.T, path string) uint64 {
 	return r.n
 }
 
-// A disk that fails makes nobody wait, and nothing is recorded that does not
-// belong to a beginning.
+// A failing disk never blocks the caller, and no step is written without a head before it.
 func TestADiskThatFails(t *testing.T) {
 	var log bytes.Buffer
 	w := NewWriter(Options{Path: filepath.Join(t.TempDir(), "none", "record.jsonl"), MaxBytes: 1000, Log: hclog.New(&hclog.LoggerOptions{Output: &log})})
@@ -316,7 +314,7 @@ func TestADiskThatFails(t *testing.T) {
 	}
 }
 
-// A disk that is full when a file should begin costs none of those that are there.
+// If the disk is full when a new file should start, the existing files are kept.
 func TestAFullDiskCostsNoRecording(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	f := &file{o: Options{Path: path, Keep: 2}, create: create}
@@ -345,7 +343,7 @@ func TestAFullDiskCostsNoRecording(t *testing.T) {
 	}
 }
 
-// fullDisk takes the half of what is written to it.
+// fullDisk writes only half of each buffer.
 type fullDisk struct{ io.WriteCloser }
 
 func (d fullDisk) Write(p []byte) (int, error) {
@@ -353,8 +351,7 @@ func (d fullDisk) Write(p []byte) (int, error) {
 	return n, cmp.Or(err, error(syscall.ENOSPC))
 }
 
-// What waits for a disk that hangs has a bound in bytes: a step may be large, and so
-// is a beginning.
+// The queue for a hung disk is limited in bytes, because steps and heads can be large.
 func TestADiskThatHangs(t *testing.T) {
 	large := scheduler.Wait{IDs: []gang.ID{gang.ID(strings.Repeat("g", 1<<20))}}
 	w := &Writer{o: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, maxQueued)}
@@ -365,7 +362,7 @@ func TestADiskThatHangs(t *testing.T) {
 	if queued := w.bytes.Load(); queued > maxQueuedBytes || w.Lost() == 0 || w.WantsBeginning() {
 		t.Errorf("%d bytes wait, %d steps are lost; it wants to begin: %t", queued, w.Lost(), w.WantsBeginning())
 	}
-	for range 100 { // each time that the agent leads
+	for range 100 { // once for each time that the agent becomes leader
 		w.Begin(rules, scheduler.Snapshot{})
 	}
 	if queued := w.bytes.Load(); queued > maxQueuedBytes {
@@ -373,8 +370,7 @@ func TestADiskThatHangs(t *testing.T) {
 	}
 }
 
-// Steps that come faster than the disk takes them are lost, up to the next
-// beginning.
+// Steps that arrive faster than the disk accepts them are dropped until the next file starts.
 func TestADiskThatIsSlow(t *testing.T) {
 	w := &Writer{o: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, 2)}
 	if !w.WantsBeginning() {
@@ -382,7 +378,7 @@ func TestADiskThatIsSlow(t *testing.T) {
 	}
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
-	play(e, w.Take, 0, story...) // one fits
+	play(e, w.Take, 0, story...) // one step fits in the queue
 	if got := w.Lost(); got != uint64(len(story))-1 {
 		t.Errorf("%d steps were lost", got)
 	}
@@ -401,7 +397,7 @@ func TestADiskThatIsSlow(t *testing.T) {
 	}
 }
 
-// What is no recording is refused, and nothing panics, whatever a file has.
+// The reader refuses input that is not a recording, and never panics.
 func FuzzReader(f *testing.F) {
 	f.Add(recorded(f))
 	f.Add([]byte(relabeled(recorded(f), 1)))

@@ -13,8 +13,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected files")
 
-// The files hold what simulator.proto asks for: names of fields in camel case,
-// quantities and durations as text.
+// The files follow simulator.proto: field names are in camel case, and quantities and durations are strings.
 func TestWhatArmadaReads(t *testing.T) {
 	src, err := os.ReadFile("testdata/scenario.hcl")
 	if err != nil {
@@ -48,7 +47,7 @@ func TestWhatArmadaReads(t *testing.T) {
 	}
 }
 
-// full takes nothing.
+// failingWriter fails every write.
 type full struct{}
 
 func (full) Write([]byte) (int, error) { return 0, errors.New("the disk is full") }

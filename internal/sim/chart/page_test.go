@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
-// played plays a scenario with a recorder.
+// simulate runs a scenario with a recorder.
 func played(t *testing.T, src string, until time.Duration) (*Recorder, report.Report) {
 	t.Helper()
 	s, err := config.ParseScenario("scenario.hcl", []byte(src))
@@ -86,8 +86,7 @@ func write(t *testing.T, r *Recorder, rep report.Report, all ...report.Report) s
 	return out.String()
 }
 
-// The page is whole, escapes what it is given, and asks for nothing from
-// elsewhere.
+// The page is complete, escapes its input, and loads no external resources.
 func TestPage(t *testing.T) {
 	r, rep := played(t, eventful, sim.Forever)
 	other := rep
@@ -107,7 +106,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	for _, class := range regexp.MustCompile(`class="(?:fill|cell|line) (\w+)"`).FindAllStringSubmatch(page, -1) {
-		if strings.Count(page, "--"+class[1]+":") < 2 { // by day and by night
+		if strings.Count(page, "--"+class[1]+":") < 2 { // once each for the light and the dark theme
 			t.Errorf("there is no colour for %s", class[1])
 		}
 	}
@@ -124,7 +123,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// A failure shows on the map, however long the play is beside it.
+// A failure is visible on the heat map, however long the simulation is.
 func TestAFailureIsSeen(t *testing.T) {
 	for _, c := range []struct {
 		name, begins, ends string
@@ -143,7 +142,7 @@ func TestAFailureIsSeen(t *testing.T) {
 	}
 }
 
-// What is drawn is what was held: by tier, by tenant and by place.
+// The recorded series match the allocated GPU time by tier, by tenant and by node group.
 func TestRecorderAddsUp(t *testing.T) {
 	for _, until := range []time.Duration{sim.Forever, 100 * time.Second} {
 		r, _ := played(t, eventful, until)
@@ -193,14 +192,14 @@ func TestRecorderAddsUp(t *testing.T) {
 	}
 }
 
-// A page stays small, whatever it is of.
+// A page stays small, regardless of the simulation's size.
 func TestPageIsBounded(t *testing.T) {
 	var src strings.Builder
 	src.WriteString("cluster {\n levels = [\"spine\", \"leaf\"]\n node \"n\" {\n count = 1000\n fanout = { leaf = 8, spine = 4 }\n }\n}\n")
 	for i := range 200 {
 		fmt.Fprintf(&src, "gang \"g%d\" {\n count = 10\n every = \"%dm\"\n gpus = %d\n duration = \"%dm\"\n tenant = \"t%d\"\n}\n", i, 7*i+1, 1<<(i%7), 30*(i%50)+1, i%40)
 	}
-	for i := range 4000 { // so many that every place has them all the time
+	for i := range 4000 { // enough failures for every row to have some all the time
 		fmt.Fprintf(&src, "event {\n at = \"%dm\"\n node = \"n-%d\"\n gpu = 7\n kind = %q\n}\n", i*5, i*37%1000, []string{"gpu_bad", "gpu_ok"}[i/1000%2])
 	}
 	r, rep := played(t, src.String(), sim.Forever)
@@ -213,7 +212,7 @@ func TestPageIsBounded(t *testing.T) {
 	}
 }
 
-// Rows follow the topology, also where the file does not.
+// Rows follow the topology, even if the scenario file does not.
 func TestPlaces(t *testing.T) {
 	node := func(name, at string) string { return fmt.Sprintf(" node %q {\n at = { %s }\n }\n", name, at) }
 	s, err := config.ParseScenario("s.hcl", []byte("cluster {\n levels = [\"spine\", \"leaf\"]\n"+
@@ -230,7 +229,7 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-// A play that has not come to its end is not drawn.
+// An unfinished simulation cannot be rendered.
 func TestNotAtItsEnd(t *testing.T) {
 	r := NewRecorder(&config.Scenario{})
 	if err := r.Write(io.Discard, "x", report.Report{}, nil); err == nil {

@@ -51,7 +51,7 @@ func TestTexts(t *testing.T) {
 	}
 }
 
-// Steps that go nowhere are not written.
+// Zero-length segments are omitted.
 func TestPath(t *testing.T) {
 	p := newPath()
 	p.move(0, 10)

@@ -8,8 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What was added up is the same however often columns were joined, and each
-// column has what happened in it.
+// Totals do not depend on how often columns were merged, and each column covers the right time.
 func TestLevels(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		on := newTimeline()

@@ -42,7 +42,7 @@ func randomScenario(rng *rand.Rand) string {
 	return b.String()
 }
 
-// failingOver replaces its planner at random with one that knows only the stored state.
+// failingOver simulates failovers: at random, it replaces its planner with one that has only the stored state.
 type failingOver struct {
 	cfg     capacity.Config
 	rng     *rand.Rand
@@ -65,7 +65,7 @@ func (f *failingOver) Plan(in capacity.Input) capacity.Plan {
 	return plan
 }
 
-// runChecked checks the limits against the provider's books, which include unfilled orders.
+// runChecked checks the limits against the provider's desired counts, which include unfilled orders.
 func runChecked(t *testing.T, seed uint64) []sim.Life {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	s := must(config.ParseScenario("random.hcl", []byte(randomScenario(rng))))

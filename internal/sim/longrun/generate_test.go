@@ -17,7 +17,7 @@ const (
 	slowest = 0.4
 )
 
-// The tenants beside the busy ones.
+// The tenants other than the busy ones.
 const (
 	owner    = "owner"    // has a guarantee, and uses it now and then
 	resident = "resident" // has a guarantee, and fills it with background work
@@ -27,7 +27,7 @@ const (
 	sweeps   = "sweeps"   // has a backlog of background work
 )
 
-// conduct is how the first busy tenant describes its gangs. The rest of the month is the same for each.
+// behavior is how the first busy tenant describes its gangs. The rest of the month is the same for each behavior.
 type conduct string
 
 const (
@@ -125,7 +125,7 @@ func (w *workload) addShortGangs(gpus int) {
 	}
 }
 
-// overload keeps a tenant's submissions five days ahead of what so many GPUs can do, until a time.
+// overload keeps a tenant's submissions five days ahead of what the given GPUs can do, until a time.
 func (w *workload) overload(tenant string, gpus float64, widest int, until time.Duration, more ...string) {
 	const ahead = 5 * Day
 	for at := -ahead; at < until-ahead; {

@@ -6,7 +6,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// history adds the checks of a month to its records.
+// history wraps a History with the checks for a month.
 type history struct {
 	*History
 	t *testing.T

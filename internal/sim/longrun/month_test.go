@@ -62,7 +62,7 @@ func (h *history) gangsWhere(match func(*Life) bool) (out []*Life) {
 	return out
 }
 
-// checkTiers looks for a gang that has no rival in the queue, and waits for lower tiers alone.
+// checkTiers looks for a gang that has no competitor in the queue, and waits only for lower tiers.
 func (h *history) checkTiers() {
 	for _, w := range h.windows(maxWait) {
 		waiting := h.gangsWhere(w.waitsIn)
@@ -83,7 +83,7 @@ func (h *history) checkTiers() {
 	}
 }
 
-// guarantee is what each of the two guarantees is worth in a window.
+// guarantee returns the effective size of each of the two guarantees in a window.
 func (h *history) guarantee(w *window) int {
 	configured := h.Scenario.Rules.Tenants[slices.IndexFunc(h.Scenario.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == owner })].Guaranteed
 	return min(configured, w.capacity()/2)
@@ -105,7 +105,7 @@ func (h *history) checkGuarantee() {
 		}
 		residents, _ := w.held(resident)
 		for _, g := range owned {
-			borrows := residents > guaranteed && g.Spec.GPUs <= 4 // one of the resident's gangs makes room
+			borrows := residents > guaranteed && g.Spec.GPUs <= 4 // preempting one of the resident's gangs frees enough GPUs
 			inItsWay := func(a *Attempt) bool {
 				return w.savesForAnother(a, g) || rank(a.Gang) < rank(g) || a.Gang.Spec.Tenant == owner || a.Gang.Spec.Tenant == resident && !borrows
 			}
@@ -122,7 +122,7 @@ func savesCheaply(g *Life) bool {
 	return c != nil && c.Cost+c.Restore <= 150*time.Second
 }
 
-// checkIdleGPUs looks for a gang that can yield, and waits for hours beside GPUs and quota that nobody uses.
+// checkIdleGPUs looks for a gang that can yield, and waits for hours although GPUs and quota are unused.
 func (h *history) checkIdleGPUs() {
 	for _, w := range h.windows(2 * time.Hour) {
 		_, quotaUsed := w.held(capped)
@@ -138,8 +138,8 @@ func (h *history) checkIdleGPUs() {
 	}
 }
 
-// checkNewcomers checks that the visitor starts a short gang within 30 minutes, and a batch within an hour,
-// if the gangs of tenants above their share save cheaply and would make room.
+// checkNewcomers checks that the visitor starts a short gang within 30 minutes, and a batch within an hour, if the
+// gangs of tenants above their share save cheaply and would free enough GPUs.
 func (h *history) checkNewcomers(weights []float64) {
 	total := 0.0
 	for _, weight := range weights {

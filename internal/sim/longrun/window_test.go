@@ -10,13 +10,13 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// window is a part of a history. It tells from the records alone where a gang could have run.
+// window is a time span of a history. It determines from the records alone where a gang could have run.
 type window struct {
 	Span
 	h *history
-	// attempts held GPUs at any time in it.
+	// attempts lists the attempts that held GPUs at any time in the window.
 	attempts []*Attempt
-	// down holds the nodes that were down at any time in it.
+	// down holds the nodes that were down at any time in the window.
 	down map[string]bool
 }
 
@@ -61,8 +61,8 @@ func (w *window) savesForAnother(a *Attempt, g *Life) bool {
 	return a.Preemptor != nil && a.Preemptor != g && w.Overlap(Span{From: a.Ordered, To: a.To}) > time.Minute
 }
 
-// changesHands reports whether a gang of half the cluster starts in the window or soon after. Its reservation
-// and its minimum run then come on top of any other wait.
+// changesHands reports whether a gang of half the cluster starts in the window or soon after. Its reservation and its
+// minimum run then add to any other wait.
 func (w *window) changesHands() bool {
 	return slices.ContainsFunc(w.h.Attempts, func(a *Attempt) bool {
 		return 2*a.GPUs >= w.capacity() && a.From > w.From && a.From < w.To+maxWait
@@ -98,18 +98,18 @@ func (w *window) held(tenant string) (least, most int) {
 	return least, most
 }
 
-// fits reports whether a gang fits on the healthy GPUs that no attempt in its way used in the window.
+// fits reports whether a gang fits on the healthy GPUs that no blocking attempt used in the window.
 func (w *window) fits(g *Life, inItsWay func(*Attempt) bool) bool {
 	return w.room(g, inItsWay) >= max(1, g.Spec.GPUs/8)
 }
 
-// fitsIdle reports whether a gang fits on the GPUs that nobody used in the window.
+// fitsIdle reports whether a gang fits on the GPUs that no attempt used in the window.
 func (w *window) fitsIdle(g *Life) bool { return w.fits(g, func(*Attempt) bool { return true }) }
 
 // awaitsFasterGPUs reports whether a gang may have declined idle GPUs on which its model is slow.
 func (w *window) awaitsFasterGPUs(g *Life) bool { return g.Spec.Model != "" && w.fitsIdle(g) }
 
-// room counts the members of a gang that fit on one GPU model. A gang of one member may have several on a node.
+// membersThatFit counts the members of a gang that fit on one GPU model. A gang of one member may fit several times on a node.
 func (w *window) room(g *Life, inItsWay func(*Attempt) bool) (most int) {
 	taken := make(map[string]map[int]bool)
 	for _, a := range w.attempts {
@@ -135,7 +135,7 @@ func (w *window) room(g *Life, inItsWay func(*Attempt) bool) (most int) {
 	return most
 }
 
-// useful is the GPU time of a tenant, before a time, that did not have to be repeated.
+// useful returns a tenant's GPU time before until that did not have to be repeated.
 func (h *history) useful(tenant string, until time.Duration) (gpuSeconds float64) {
 	for _, a := range h.Attempts {
 		if a.Gang.Spec.Tenant != tenant {

@@ -76,8 +76,7 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// Run time alone is on the fastest GPUs that the gang may use, at its fastest
-// size.
+// The ideal run time is on the fastest GPUs that the gang may use, at its fastest size.
 func TestAlone(t *testing.T) {
 	s := parse(t, "cluster {\n node \"h\" {}\n node \"a\" {\n gpu = \"A100\"\n gpu_memory = \"40GiB\"\n }\n}\n"+
 		"model \"wan\" {\n load = \"40s\"\n speed = { \"A100\" = 0.5, \"H100-80GB\" = 2 }\n}\nmodel \"old\" {\n speed = { \"H100-80GB\" = 0.5 }\n}\n"+
@@ -100,8 +99,7 @@ func TestAlone(t *testing.T) {
 	}
 }
 
-// Each policy lacks what its name says, and a scenario in which that counts
-// shows it.
+// Each policy disables the rule that its name says, as shown by a scenario in which that rule matters.
 func TestPolicies(t *testing.T) {
 	played := func(name, src string) Report {
 		p, err := PolicyNamed(name)

@@ -144,7 +144,7 @@ func atMost(t *testing.T, name string, got, want float64) {
 	judge(t, got <= want, "%s: %.3f, want at most %g", name, got, want)
 }
 
-// judge logs a figure whether or not it meets its target.
+// checkTarget logs a measurement, and fails the test if it misses its target.
 func judge(t *testing.T, met bool, format string, args ...any) {
 	t.Helper()
 	if met {
@@ -160,7 +160,7 @@ func newRandom(seed int) random { return random{rand.New(rand.NewPCG(uint64(seed
 
 func (r random) uniform(low, high float64) float64 { return low + (high-low)*r.Float64() }
 
-// between includes both bounds.
+// between returns a random number from low to high, inclusive.
 func (r random) between(low, high int) int { return low + r.IntN(high-low+1) }
 
 // weighted draws an index in proportion to its weight.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Short gangs are queued at once, for models that take longer to load than a gang takes to run.
+// Short gangs are all queued at the start, for models that take longer to load than a gang takes to run.
 func TestBacklog_Goodput(t *testing.T) {
 	for _, c := range []struct {
 		nodes, models int

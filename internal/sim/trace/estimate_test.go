@@ -52,7 +52,7 @@ func TestClassMedian(t *testing.T) {
 	expect("the newest of its kind", a, 5)
 }
 
-// A history has the newest in it, sorted, whatever came.
+// A history holds the most recent samples in sorted order, for any input.
 func TestHistory(t *testing.T) {
 	var h history
 	var all []time.Duration
@@ -88,8 +88,7 @@ func TestEstimatesByName(t *testing.T) {
 	}
 }
 
-// What has not finished tells nothing: the true run times of gangs that still
-// run, or are to come, change no estimate.
+// Only finished gangs count. The true run times of running and future gangs change no estimate.
 func TestMediansAreOfThePast(t *testing.T) {
 	jobs := func(later time.Duration) []Job {
 		var out []Job

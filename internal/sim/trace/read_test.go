@@ -85,8 +85,7 @@ func TestLimitsOfATrace(t *testing.T) {
 	}
 }
 
-// Whatever is read, what comes of it are jobs within bounds in the order of their
-// arrival, or a fault with its place.
+// For any input, Read returns either valid jobs in order of arrival, or an error with its position.
 func FuzzRead(f *testing.F) {
 	f.Add("submit_s,gpus,duration_s\n0,1,1\n")
 	f.Add("submit_s,gpus,duration_s,tenant,tier,model,elastic,estimate\n9,8,1e3,a,b,c,4:9;8:5,7\n1,1,1,,,,,\n")

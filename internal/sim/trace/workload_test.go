@@ -85,7 +85,7 @@ func TestWrongTierRules(t *testing.T) {
 	}
 }
 
-// A job is on as few nodes as can hold it, evenly.
+// A job is divided evenly among as few nodes as possible.
 func TestShapesOfJobs(t *testing.T) {
 	for _, c := range []struct{ gpus, largest, all, perNode int }{
 		{1, 8, 1, 1}, {8, 8, 8, 8}, {9, 8, 10, 5}, {12, 8, 12, 6}, {16, 8, 16, 8}, {17, 8, 18, 6}, {31, 8, 32, 8}, {100, 8, 104, 8}, {16, 4, 16, 4}, {3, 0, 3, 3},
@@ -104,7 +104,7 @@ func TestShapesOfJobs(t *testing.T) {
 	}
 }
 
-// Of a scenario's file a trace takes the cluster and what happens to it.
+// A trace takes the cluster and the node events from a scenario file.
 func TestWhatATraceTakesOfACluster(t *testing.T) {
 	on := scenario(t, twoNodes+"gang \"g\" {\n gpus = 1\n duration = \"1s\"\n}\n"+
 		"event {\n at = \"1s\"\n kind = \"cancel\"\n gang = \"g\"\n}\nevent {\n at = \"2s\"\n kind = \"drain\"\n node = \"n-0\"\n}\n")
@@ -118,7 +118,7 @@ func TestWhatATraceTakesOfACluster(t *testing.T) {
 	}
 }
 
-// befallen are the failures of a day on two spot nodes.
+// generatedFailures returns the failure events of a day on two spot nodes.
 func befallen(t *testing.T, src string, f Failures) []config.ScenarioEvent {
 	s := scenario(t, src+"gang \"g\" {\n at = \"24h\"\n gpus = 1\n duration = \"1s\"\n}\n")
 	f.Befall(s)
@@ -151,8 +151,7 @@ func TestFailuresAreOfTheirSeed(t *testing.T) {
 	}
 }
 
-// What fails is repaired before it fails again, and fails about as often as it
-// should.
+// A node or GPU is repaired before it fails again, and fails at about the configured rate.
 func TestFailuresComeAtTheirRate(t *testing.T) {
 	f := Failures{Seed: 1, GPUMean: 2 * time.Hour, NodeMean: 3 * time.Hour, SpotMean: 6 * time.Hour, Notice: 10 * time.Minute,
 		SlowMean: 4 * time.Hour, SlowFactor: 3, Repair: 30 * time.Minute}
@@ -160,7 +159,7 @@ func TestFailuresComeAtTheirRate(t *testing.T) {
 	f.Befall(s)
 	const hours = 2400
 	count := make(map[config.EventKind]float64)
-	free := make(map[string]time.Duration) // when a thing is in order
+	free := make(map[string]time.Duration) // when each node or GPU is healthy again
 	for _, e := range s.Events {
 		thing := fmt.Sprint(e.Node, " ", e.GPU, " ", e.Kind == config.Slow)
 		switch e.Kind {

@@ -19,7 +19,7 @@ func TestReservation_ReclaimsTheTenantsOwnBackfill(t *testing.T) {
 	h.LosesNothing()
 }
 
-// lending has a gang with checkpoints restart on GPUs that a wide gang has reserved for hour 11.
+// lending returns a scenario in which a gang with checkpoints restarts on GPUs that a wide gang has reserved for hour 11.
 func lending(previews string) *Scenario {
 	s := OnNodes(4)
 	s.Gang("borrower", "red", 8, 0, Week, Saves)
@@ -66,7 +66,8 @@ func TestLoan_EndsOnceAGuaranteeProtectsIt(t *testing.T) {
 	s.Run(t, Day).StartsWithin("small", 0)
 }
 
-// reservedSoon has half of the cluster idle until a wide gang, which arrives after a minute, starts after 20.
+// reservedSoon returns a scenario in which half of the cluster is idle for a wide gang, which arrives after a minute
+// and starts after 20.
 func reservedSoon() *Scenario {
 	s := OnNodes(4)
 	s.Gang("first", "red", 16, 0, 20*time.Minute)
