@@ -15,7 +15,7 @@ import (
 )
 
 // TakeOver simulates a failover: a new engine is rebuilt from the nodes and the running and pending gangs.
-func (p *player) TakeOver(t *rapid.T) {
+func (p *fuzzer) TakeOver(t *rapid.T) {
 	var all Together
 	for _, n := range p.e.Cluster().Nodes() {
 		all = append(all, NodeSet{p.e.state.Windows.Observed(n)})
@@ -40,7 +40,7 @@ func (p *player) TakeOver(t *rapid.T) {
 	p.e = New(p.cfg)
 	p.twin = nil
 	p.stopping = make(map[gang.ID]Stop)
-	must(t, p.take(t, timed{at: p.now, ev: all, anew: true}))
+	must(t, p.applyTimed(t, timedEvent{at: p.now, ev: all, failover: true}))
 	for name, tenant := range p.e.state.Ledger.Accounts() {
 		if old := past[name]; old != nil && old.Past != tenant.Past {
 			t.Fatalf("tenant %s used %f, and %f once it was taken over", name, old.Past, tenant.Past)
@@ -49,13 +49,13 @@ func (p *player) TakeOver(t *rapid.T) {
 }
 
 // adoptions returns an Adopt event for each of a gang's attempts that holds GPUs.
-func (p *player) adoptions(id gang.ID) []Event {
+func (p *fuzzer) adoptions(id gang.ID) []Event {
 	var out []Event
 	for attempt := range p.gangs[id].Attempt + 1 {
 		ev := Adopt{Gang: *p.gangs[id], Began: p.began[id], Ending: attempt < p.gangs[id].Attempt || p.waiting[id], Placement: make(gang.Placement, 4)}
 		ev.Gang.Attempt = attempt
 		for i := range ev.Placement {
-			ev.Placement[i] = p.was[Seat{ID: id, Attempt: attempt, Member: i}]
+			ev.Placement[i] = p.placed[Seat{ID: id, Attempt: attempt, Member: i}]
 			if p.held[Seat{ID: id, Attempt: attempt, Member: i}].Node != "" {
 				ev.Held = append(ev.Held, i)
 			}
@@ -68,7 +68,7 @@ func (p *player) adoptions(id gang.ID) []Event {
 	return out
 }
 
-func (p *player) Began(t *rapid.T) {
+func (p *fuzzer) Began(t *rapid.T) {
 	id := p.pick(t)
 	if p.waiting[id] {
 		t.Skip("it waits for another attempt")
@@ -77,7 +77,7 @@ func (p *player) Began(t *rapid.T) {
 }
 
 // Ending reports that the caller is stopping an attempt. The engine must not stop it again.
-func (p *player) Ending(t *rapid.T) {
+func (p *fuzzer) Ending(t *rapid.T) {
 	id := p.pick(t)
 	if p.waiting[id] {
 		t.Skip("it waits for another attempt")
@@ -88,7 +88,7 @@ func (p *player) Ending(t *rapid.T) {
 	must(t, p.apply(t, Ending{id, p.gangs[id].Attempt}))
 }
 
-func (p *player) HoldOrRelease(t *rapid.T) {
+func (p *fuzzer) HoldOrRelease(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	if len(queue) == 0 {
 		t.Skip("nothing waits")
@@ -101,7 +101,7 @@ func (p *player) HoldOrRelease(t *rapid.T) {
 }
 
 // Reorder reverses the pending gangs of one tenant and tier.
-func (p *player) Reorder(t *rapid.T) {
+func (p *fuzzer) Reorder(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	if len(queue) < 2 {
 		t.Skip("nothing to move")
@@ -125,7 +125,7 @@ func (p *player) Reorder(t *rapid.T) {
 	must(t, p.apply(t, ev))
 }
 
-func aNode() cluster.Spec {
+func testNode() cluster.Spec {
 	n := cluster.Spec{ID: "n", Name: "n", Schedulable: true}
 	for i := range 8 {
 		n.GPUs = append(n.GPUs, cluster.GPU{UUID: string(rune('a' + i)), Index: i, Model: "H100", Healthy: true})
@@ -133,14 +133,14 @@ func aNode() cluster.Spec {
 	return n
 }
 
-func aGang(id gang.ID, seq uint64, gpus int) Gang {
+func testGang(id gang.ID, seq uint64, gpus int) Gang {
 	return Gang{ID: id, Seq: seq, Attempt: 1, Spec: &gang.Spec{Name: string(id), Tenant: "a", Tier: "production", GPUs: gpus, GPUsPerNode: gpus, Estimate: time.Hour}}
 }
 
-func anEngine(t *testing.T, at time.Time, events ...Event) *Engine {
+func newTestEngine(t *testing.T, at time.Time, events ...Event) *Engine {
 	t.Helper()
 	e := New(Config{Tiers: []Tier{{Name: "production", Priority: 2, Preempts: []string{"background"}}, {Name: "background"}}})
-	for _, ev := range append([]Event{NodeSet{aNode()}}, events...) {
+	for _, ev := range append([]Event{NodeSet{testNode()}}, events...) {
 		if _, err := e.Apply(ev, at); err != nil {
 			t.Fatal(err)
 		}
@@ -149,22 +149,22 @@ func anEngine(t *testing.T, at time.Time, events ...Event) *Engine {
 }
 
 // An adopted run keeps its expected end, and can be preempted like a run that this engine started.
-func TestAdoptedRunsAreRuns(t *testing.T) {
+func TestAdopt_RunKeepsItsEndAndCanBePreempted(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	old := aGang("old", 1, 8)
+	old := testGang("old", 1, 8)
 	old.Spec.Tier = "background"
 	began := now.Add(-20 * time.Minute)
-	e := anEngine(t, now, Adopt{Gang: old, Placement: gang.Placement{{Node: "n", GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}, Held: []int{0}, Began: began, Ready: began})
+	e := newTestEngine(t, now, Adopt{Gang: old, Placement: gang.Placement{{Node: "n", GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}, Held: []int{0}, Began: began, Ready: began})
 	if at, any := e.Next(); any {
 		t.Errorf("nobody waits, and something is to happen at %s", at)
 	}
-	same := aGang("same", 2, 8)
+	same := testGang("same", 2, 8)
 	same.Spec.Tier = "background"
 	out, err := e.Apply(Submit{same}, now)
 	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "same", Start: began.Add(time.Hour)}) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
-	out, err = e.Apply(Submit{aGang("new", 3, 8)}, now)
+	out, err = e.Apply(Submit{testGang("new", 3, 8)}, now)
 	if stop, is := out[0].(Stop); err != nil || !is || stop.ID != "old" || stop.For != "new" {
 		t.Errorf("decided %+v, %v", out, err)
 	}
@@ -174,11 +174,11 @@ func TestAdoptedRunsAreRuns(t *testing.T) {
 }
 
 // An overdue stop does not postpone other gangs' reservations to the victim's original end.
-func TestAStopThatIsOverdue(t *testing.T) {
+func TestStop_OverdueDoesNotPostponeReservations(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	first := aGang("first", 1, 8)
+	first := testGang("first", 1, 8)
 	first.Spec.Tier = "background"
-	e := anEngine(t, now, Submit{first}, Submit{aGang("second", 2, 8)}, Submit{aGang("third", 3, 8)})
+	e := newTestEngine(t, now, Submit{first}, Submit{testGang("second", 2, 8)}, Submit{testGang("third", 3, 8)})
 	for range 5 {
 		now = now.Add(700 * time.Millisecond)
 		out, err := e.Apply(Tick{}, now)
@@ -197,14 +197,14 @@ func TestAStopThatIsOverdue(t *testing.T) {
 }
 
 // A run's expected end is computed from its Began event.
-func TestAGangRunsLaterThanSupposed(t *testing.T) {
+func TestBegan_MovesTheExpectedEnd(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	e := anEngine(t, now, Submit{aGang("first", 1, 8)})
+	e := newTestEngine(t, now, Submit{testGang("first", 1, 8)})
 	later := now.Add(time.Minute)
 	if _, err := e.Apply(Began{"first", 1}, later); err != nil {
 		t.Fatal(err)
 	}
-	out, err := e.Apply(Submit{aGang("second", 2, 8)}, later)
+	out, err := e.Apply(Submit{testGang("second", 2, 8)}, later)
 	if err != nil || out[0] != (Reserve{ID: "second", Start: later.Add(time.Hour)}) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
@@ -213,11 +213,11 @@ func TestAGangRunsLaterThanSupposed(t *testing.T) {
 	}
 }
 
-func TestHeldGangsDoNotStart(t *testing.T) {
+func TestHold_GangStartsOnlyWhenReleased(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	held := aGang("held", 1, 8)
+	held := testGang("held", 1, 8)
 	held.Held = true
-	e := anEngine(t, now, Submit{held})
+	e := newTestEngine(t, now, Submit{held})
 	out, err := e.Apply(Hold{"held", false}, now)
 	if start, is := out[0].(Start); err != nil || !is || start.ID != "held" {
 		t.Errorf("decided %+v, %v", out, err)
@@ -227,11 +227,11 @@ func TestHeldGangsDoNotStart(t *testing.T) {
 	}
 }
 
-func TestGangsExchangeTheirPlaces(t *testing.T) {
+func TestReorder_SwapsQueuePositions(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	other := aGang("other", 3, 8)
+	other := testGang("other", 3, 8)
 	other.Spec.Tenant = "b"
-	e := anEngine(t, now, Submit{aGang("runs", 1, 8)}, Submit{aGang("one", 2, 8)}, Submit{other}, Submit{aGang("two", 4, 8)})
+	e := newTestEngine(t, now, Submit{testGang("runs", 1, 8)}, Submit{testGang("one", 2, 8)}, Submit{other}, Submit{testGang("two", 4, 8)})
 	for _, wrong := range []Reorder{
 		{{"one", 4}, {"two", 4}}, {{"one", 1}, {"two", 2}}, {{"one", 3}, {"other", 2}}, {{"one", 2}, {"runs", 1}}, {{"one", 2}, {"one", 2}},
 	} {
@@ -253,12 +253,12 @@ func TestGangsExchangeTheirPlaces(t *testing.T) {
 }
 
 // A run that the caller is stopping is not a victim, and its GPUs are expected to be free soon.
-func TestARunThatEnds(t *testing.T) {
+func TestEnding_RunIsNotAVictim(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	old := aGang("old", 1, 8)
+	old := testGang("old", 1, 8)
 	old.Spec.Tier = "background"
-	e := anEngine(t, now, Submit{old}, Ending{"old", 1})
-	out, err := e.Apply(Submit{aGang("new", 2, 8)}, now)
+	e := newTestEngine(t, now, Submit{old}, Ending{"old", 1})
+	out, err := e.Apply(Submit{testGang("new", 2, 8)}, now)
 	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "new", Start: now.Add(state.StopOverdue)}) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
@@ -268,7 +268,7 @@ func TestARunThatEnds(t *testing.T) {
 }
 
 // An adoption with an invalid placement is refused. One without a start time still gets an expected end in the future.
-func TestAdoptionsThatCannotBe(t *testing.T) {
+func TestAdopt_InvalidOrIncompleteEvents(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	for name, ev := range map[string]Adopt{
 		"nowhere":      {},
@@ -276,12 +276,12 @@ func TestAdoptionsThatCannotBe(t *testing.T) {
 		"of one twice": {Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0, 0}},
 		"of no member": {Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{1}},
 	} {
-		ev.Gang = aGang("g", 1, 1)
-		if _, err := anEngine(t, now).Apply(ev, now); !errors.Is(err, ErrUnknown) {
+		ev.Gang = testGang("g", 1, 1)
+		if _, err := newTestEngine(t, now).Apply(ev, now); !errors.Is(err, ErrUnknown) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	e := anEngine(t, now, Adopt{Gang: aGang("g", 1, 1), Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0}})
+	e := newTestEngine(t, now, Adopt{Gang: testGang("g", 1, 1), Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0}})
 	if _, ends, _ := e.Expect("g", now); !ends.After(now) {
 		t.Errorf("it should be over at %s", ends)
 	}

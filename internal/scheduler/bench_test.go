@@ -15,7 +15,7 @@ import (
 // the slow decisions that users wait for.
 
 // benchCluster is a large cluster under load, with leaves of 16 nodes, spines of 8 leaves, 50 tenants, 3 tiers and 200 shapes.
-type site struct {
+type benchCluster struct {
 	tb     testing.TB
 	e      *Engine
 	rng    *rand.Rand
@@ -55,8 +55,8 @@ func benchConfig(guaranteed int) Config {
 	return c
 }
 
-func newSite(tb testing.TB, nodes, guaranteed int, seed uint64) *site {
-	s := &site{tb: tb, rng: rand.New(rand.NewPCG(seed, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
+func newBenchCluster(tb testing.TB, nodes, guaranteed int, seed uint64) *benchCluster {
+	s := &benchCluster{tb: tb, rng: rand.New(rand.NewPCG(seed, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
 	s.e = New(benchConfig(guaranteed))
 	var all Together
 	for i := range nodes {
@@ -91,7 +91,7 @@ func benchNode(id string, domains ...string) cluster.Spec {
 	return s
 }
 
-func (s *site) apply(ev Event) []Decision {
+func (s *benchCluster) apply(ev Event) []Decision {
 	out, err := s.e.Apply(ev, s.now)
 	if err != nil {
 		s.tb.Fatal(err)
@@ -108,7 +108,7 @@ func (s *site) apply(ev Event) []Decision {
 }
 
 // nextStop returns the event that completes an ordered stop, if there is one.
-func (s *site) obey() (Event, bool) {
+func (s *benchCluster) nextStop() (Event, bool) {
 	for len(s.stops) > 0 {
 		d := s.stops[0]
 		s.stops = s.stops[1:]
@@ -130,14 +130,14 @@ func (s *site) obey() (Event, bool) {
 }
 
 // completeStops completes all ordered stops.
-func (s *site) calm() {
-	for ev, is := s.obey(); is; ev, is = s.obey() {
+func (s *benchCluster) completeStops() {
+	for ev, is := s.nextStop(); is; ev, is = s.nextStop() {
 		s.apply(ev)
 	}
 }
 
 // submission returns the Submit event of a new gang with the given spec.
-func (s *site) submission(spec gang.Spec) Submit {
+func (s *benchCluster) submission(spec gang.Spec) Submit {
 	s.seq++
 	if spec.Tenant == "" {
 		spec.Tenant = fmt.Sprint("t", s.rng.IntN(50))
@@ -147,37 +147,39 @@ func (s *site) submission(spec gang.Spec) Submit {
 	return Submit{g}
 }
 
-func (s *site) any() Submit { return s.submission(s.shapes[s.rng.IntN(len(s.shapes))]) }
+func (s *benchCluster) randomSubmission() Submit {
+	return s.submission(s.shapes[s.rng.IntN(len(s.shapes))])
+}
 
 // fill starts gangs until the given share of the cluster is used.
-func (s *site) fill(share float64) {
+func (s *benchCluster) fill(share float64) {
 	for s.used() < share {
 		s.now = s.now.Add(20 * time.Millisecond)
-		s.apply(s.any())
-		s.calm()
+		s.apply(s.randomSubmission())
+		s.completeStops()
 	}
 }
 
-func (s *site) used() float64 {
+func (s *benchCluster) used() float64 {
 	root := s.e.Cluster().Root()
 	return 1 - float64(root.GPUs(cluster.Free, "H100-80GB"))/float64(root.GPUs(cluster.Usable, "H100-80GB"))
 }
 
 // queue adds n pending gangs.
-func (s *site) queue(n int) {
+func (s *benchCluster) queue(n int) {
 	for len(s.e.state.Queue.ByID) < n {
 		var all Together
 		for range 500 {
-			all = append(all, s.any())
+			all = append(all, s.randomSubmission())
 		}
 		s.now = s.now.Add(20 * time.Millisecond)
 		s.apply(all)
-		s.calm()
+		s.completeStops()
 	}
 }
 
 // finish returns the events that end one running attempt.
-func (s *site) finish() Together {
+func (s *benchCluster) finish() Together {
 	for {
 		i := s.rng.IntN(len(s.running))
 		d := s.running[i]
@@ -194,7 +196,7 @@ func (s *site) finish() Together {
 	}
 }
 
-func wanted(id string, members int, require string) Gang {
+func benchRequest(id string, members int, require string) Gang {
 	return Gang{ID: gang.ID(id), Seq: 1, Attempt: 1, Spec: &gang.Spec{
 		Name: id, Template: "wan", Tier: "production", GPUs: 8 * members, GPUsPerNode: 8, Topology: gang.Topology{Require: require},
 	}}

@@ -48,8 +48,8 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		gang.ProtectedSameTenant: {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
 	} {
 		t.Run(string(want), func(t *testing.T) {
-			b := scaledBout(t, 0, false)
-			s := setup{Config: b.e.state.Config, running: needing("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
+			b := scaledHarness(t, 0, false)
+			s := setup{Config: b.e.state.Config, running: gangNeeding("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
 			s.Reclaim = ReclaimCheckpointed
 			s.low = &s.Tiers[1]
 			s.running.Spec.Tenant = "red"
@@ -60,15 +60,15 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 
 			b.submit(s.running)
 			if rest := 8 - s.running.Spec.GPUs; rest > 0 {
-				sibling := needing("sibling", "low", rest, gang.Need{}, 2*day)
+				sibling := gangNeeding("sibling", "low", rest, gang.Need{}, 2*day)
 				sibling.Spec.Tenant = "red"
 				b.submit(sibling)
 			}
-			b.pass(s.age - time.Minute)
-			blocked := needing("blocked", c.tier, 4, gang.Need{}, s.wanted)
+			b.advance(s.age - time.Minute)
+			blocked := gangNeeding("blocked", c.tier, 4, gang.Need{}, s.wanted)
 			blocked.Spec.Tenant = "blue"
 			b.submit(blocked)
-			b.pass(time.Minute)
+			b.advance(time.Minute)
 
 			got, _, _ := b.e.Explainer(b.now).Reason("blocked")
 			blocker := gang.Blocker{ID: "running", Protection: want, Explanation: protect.Explanations[want], ForMillis: c.expires.Milliseconds(), EndsInMillis: (day - s.age).Milliseconds()}
@@ -81,16 +81,16 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 
 func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 	const week = 7 * 24 * time.Hour
-	b := newBout(t, benchNode("n-0", "l0"))
+	b := newHarness(t, benchNode("n-0", "l0"))
 	rules := b.e.Rules()
 	rules.Reclaim = ReclaimCheckpointable
 	b.apply(Reconfigure{rules})
 	submit := func(id, tenant string, gpus int, checkpoint *gang.Checkpoint) {
-		g := needing(id, "low", gpus, gang.Need{}, week)
+		g := gangNeeding(id, "low", gpus, gang.Need{}, week)
 		g.Spec.Tenant = tenant
 		g.Spec.Checkpoint = checkpoint
 		b.submit(g)
-		b.pass(time.Hour)
+		b.advance(time.Hour)
 	}
 	submit("running-0", "red", 4, &gang.Checkpoint{Every: time.Minute})
 	submit("running-1", "red", 4, &gang.Checkpoint{Every: time.Minute})
@@ -105,9 +105,9 @@ func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 
 func TestExplainer_QualifiesAnUncertainStart(t *testing.T) {
 	for estimate, want := range map[time.Duration]string{0: "exceeded it)", time.Hour: "0s", 24 * time.Hour: "(a rough forecast)"} {
-		b := newBout(t, benchNode("n-0", "l0"))
-		b.submit(needing("running", "low", 8, gang.Need{}, estimate))
-		b.submit(needing("blocked", "low", 8, gang.Need{}, time.Hour))
+		b := newHarness(t, benchNode("n-0", "l0"))
+		b.submit(gangNeeding("running", "low", 8, gang.Need{}, estimate))
+		b.submit(gangNeeding("blocked", "low", 8, gang.Need{}, time.Hour))
 		if _, got, _, _ := b.e.Explainer(b.now).Explain("blocked"); !strings.HasSuffix(got, want) {
 			t.Errorf("behind an estimate of %s: %s", estimate, got)
 		}

@@ -14,39 +14,39 @@ import (
 )
 
 // sameUncached applies an event to an engine without a cache, and checks that it makes the same decisions.
-func (p *player) sameUncached(t *rapid.T, x timed, decisions []Decision, refused error) {
-	if p.uncached == nil || x.anew {
+func (p *fuzzer) sameUncached(t *rapid.T, x timedEvent, decisions []Decision, refused error) {
+	if p.uncached == nil || x.failover {
 		p.uncached = New(p.cfg)
 		p.uncached.DisableCache()
 	}
 	other, otherRefused := p.uncached.Apply(x.ev, x.at)
 	if with, without := fmt.Sprintf("%+v %v", decisions, refused), fmt.Sprintf("%+v %v", other, otherRefused); with != without {
-		t.Fatalf("with the cache: %s\nwithout: %s\n%s", with, without, p.story())
+		t.Fatalf("with the cache: %s\nwithout: %s\n%s", with, without, p.history())
 	}
 }
 
 // checkUncached compares what the two engines report between decisions.
-func (p *player) checkUncached(t *rapid.T) {
+func (p *fuzzer) checkUncached(t *rapid.T) {
 	if p.uncached == nil {
 		return
 	}
 	at, _ := p.e.Next()
 	if other, _ := p.uncached.Next(); !at.Equal(other) {
-		t.Fatalf("next wakeup at %s with the cache, and at %s without\n%s", at, other, p.story())
+		t.Fatalf("next wakeup at %s with the cache, and at %s without\n%s", at, other, p.history())
 	}
 	ids := p.e.queuedIDs()
 	if other := p.uncached.queuedIDs(); !slices.Equal(ids, other) {
-		t.Fatalf("queue %v with the cache, and %v without\n%s", ids, other, p.story())
+		t.Fatalf("queue %v with the cache, and %v without\n%s", ids, other, p.history())
 	}
 	if with, without := p.e.Snapshot().Waiting, p.uncached.Snapshot().Waiting; !reflect.DeepEqual(with, without) {
-		t.Fatalf("pending with the cache: %+v\nwithout: %+v\n%s", with, without, p.story())
+		t.Fatalf("pending with the cache: %+v\nwithout: %+v\n%s", with, without, p.history())
 	}
 }
 
 // burstFuzzer builds deep queues of few shapes, in which the cache skips most gangs.
-type burstPlayer struct{ *player }
+type burstFuzzer struct{ *fuzzer }
 
-func (p burstPlayer) Burst(t *rapid.T) {
+func (p burstFuzzer) Burst(t *rapid.T) {
 	first := p.drawGang(t)
 	var all Together
 	for range rapid.IntRange(2, 8).Draw(t, "burst") {
@@ -61,7 +61,7 @@ func (p burstPlayer) Burst(t *rapid.T) {
 
 func TestCache_SameDecisionsInDeepQueues(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		p := burstPlayer{newPlayer(t)}
+		p := burstFuzzer{newFuzzer(t)}
 		for range 8 {
 			p.Node(t)
 		}
@@ -71,6 +71,6 @@ func TestCache_SameDecisionsInDeepQueues(t *testing.T) {
 		for range 2 {
 			t.Repeat(rapid.StateMachineActions(p))
 		}
-		return p.happened
+		return p.eventCount
 	})
 }

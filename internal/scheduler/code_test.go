@@ -11,8 +11,8 @@ import (
 
 // When one of a tenant's many gangs of one shape starts, the others have lost nothing to another tenant. The tracker
 // therefore never examines them individually, in that decision or later.
-func TestGangsOfOneTenantAreNotLookedAtOneByOne(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"))
+func TestWaitCodes_OneTenantsGangsShareTheirCode(t *testing.T) {
+	b := newHarness(t, benchNode("n-0", "l0"))
 	for i := range 100 {
 		b.submitOf("", fmt.Sprint("g", i), 1, time.Hour)
 	}

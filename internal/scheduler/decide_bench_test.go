@@ -25,16 +25,16 @@ const benchSamples = 5000
 
 // stopwatch collects the wall-clock time and the CPU time of each decision. On a shared machine, the CPU time is the
 // better measure.
-type clock struct{ took, worked []time.Duration }
+type stopwatch struct{ wall, cpu []time.Duration }
 
-func (c *clock) time(f func()) {
+func (c *stopwatch) time(f func()) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	worked := threadTime()
 	began := time.Now()
 	f()
-	c.took = append(c.took, time.Since(began))
-	c.worked = append(c.worked, threadTime()-worked)
+	c.wall = append(c.wall, time.Since(began))
+	c.cpu = append(c.cpu, threadTime()-worked)
 }
 
 // threadTime returns the CPU time of the current thread.
@@ -46,17 +46,17 @@ func threadTime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-func (c *clock) report(b *testing.B) {
-	slices.Sort(c.took)
-	slices.Sort(c.worked)
-	n := len(c.took)
+func (c *stopwatch) report(b *testing.B) {
+	slices.Sort(c.wall)
+	slices.Sort(c.cpu)
+	n := len(c.wall)
 	if n < benchSamples {
 		b.Fatalf("%d such decisions were made, and %d are to be measured", n, benchSamples)
 	}
-	b.ReportMetric(float64(c.took[n/2]), "p50-ns")
-	b.ReportMetric(float64(c.took[n*99/100]), "p99-ns")
-	b.ReportMetric(float64(c.took[n-1]), "max-ns")
-	b.ReportMetric(float64(c.worked[n*99/100]), "p99-cpu-ns")
+	b.ReportMetric(float64(c.wall[n/2]), "p50-ns")
+	b.ReportMetric(float64(c.wall[n*99/100]), "p99-ns")
+	b.ReportMetric(float64(c.wall[n-1]), "max-ns")
+	b.ReportMetric(float64(c.cpu[n*99/100]), "p99-cpu-ns")
 	b.ReportMetric(float64(n), "samples")
 }
 
@@ -76,7 +76,7 @@ func BenchmarkDecide(b *testing.B) {
 		{"reclaim", benchReclaim},
 		{"nodeloss", benchNodeLoss},
 		{"steady", benchSteady},
-		{"roomy", benchRoomy},
+		{"roomy", benchHalfFree},
 	} {
 		for _, nodes := range []int{2000, 12500} {
 			b.Run(fmt.Sprint(c.name, "/", nodes), func(b *testing.B) { c.run(b, nodes) })
@@ -93,10 +93,10 @@ func BenchmarkFixture(b *testing.B) {
 	}
 	for _, name := range []string{"frag90", "infeasible90", "empty"} {
 		b.Run(name, func(b *testing.B) {
-			y := readLot(b, filepath.Join(dir, name+".csv"))
+			y := readStaticCluster(b, filepath.Join(dir, name+".csv"))
 			b.ResetTimer()
 			for range b.N {
-				var c clock
+				var c stopwatch
 				for range benchSamples {
 					y.submit(&c)
 				}
@@ -114,74 +114,74 @@ func queuedOn(nodes int) int {
 }
 
 // cachedClusters caches clusters, because they take long to fill. A benchmark leaves a cluster as full as it found it.
-var kept = map[string]*site{}
+var cachedClusters = map[string]*benchCluster{}
 
 // busyCluster returns a cluster at 90 % with a long queue. If low is set, only the lower two tiers have pending
 // gangs. Otherwise the highest tier has already preempted all that it can.
-func busySite(b *testing.B, nodes, guaranteed int, low bool) *site {
+func busyCluster(b *testing.B, nodes, guaranteed int, low bool) *benchCluster {
 	key := fmt.Sprint(nodes, guaranteed, low)
-	if s := kept[key]; s != nil {
+	if s := cachedClusters[key]; s != nil {
 		s.tb = b
 		return s
 	}
-	clear(kept) // each cluster takes a lot of memory
+	clear(cachedClusters) // each cluster takes a lot of memory
 	runtime.GC()
-	s := newSite(b, nodes, guaranteed, 1)
+	s := newBenchCluster(b, nodes, guaranteed, 1)
 	s.all = s.shapes
 	if low {
 		s.shapes = slices.DeleteFunc(slices.Clone(s.shapes), func(g gang.Spec) bool { return g.Tier == "interactive" })
 	}
 	s.fill(0.9)
 	s.queue(queuedOn(nodes))
-	kept[key] = s
+	cachedClusters[key] = s
 	return s
 }
 
 // benchDecision measures alternating completions and submissions.
 func benchDecision(b *testing.B, nodes int) {
-	s := busySite(b, nodes, 0, false)
+	s := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
-			s.turn(&c)
+		var c stopwatch
+		for len(c.wall) < benchSamples {
+			s.cycle(&c)
 		}
 		c.report(b)
 	}
 }
 
 // cycle times one completion, one arrival, and the stops that they cause.
-func (s *site) turn(c *clock) {
+func (s *benchCluster) cycle(c *stopwatch) {
 	s.now = s.now.Add(70 * time.Millisecond)
 	ev := s.finish()
 	c.time(func() { s.apply(ev) })
-	more := s.any()
+	more := s.randomSubmission()
 	c.time(func() { s.apply(more) })
-	s.obeyAll(c)
+	s.timeStops(c)
 }
 
 // timeStops completes and times all ordered stops.
-func (s *site) obeyAll(c *clock) {
-	for ev, is := s.obey(); is; ev, is = s.obey() {
+func (s *benchCluster) timeStops(c *stopwatch) {
+	for ev, is := s.nextStop(); is; ev, is = s.nextStop() {
 		c.time(func() { s.apply(ev) })
 	}
 }
 
 // benchSteady measures 14 arrivals per second, with running gangs ending on schedule.
 func benchSteady(b *testing.B, nodes int) {
-	s := busySite(b, nodes, 0, false)
+	s := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
+		var c stopwatch
+		for len(c.wall) < benchSamples {
 			s.now = s.now.Add(time.Second / 14)
 			for len(s.e.state.Runs.ByEnd) > 0 && !s.e.state.Runs.ByEnd[0].End.After(s.now) && s.e.state.Runs.ByEnd[0].Stop == nil {
-				ev := s.ends(s.e.state.Runs.ByEnd[0])
+				ev := s.releaseEvents(s.e.state.Runs.ByEnd[0])
 				c.time(func() { s.apply(ev) })
 			}
-			more := s.any()
+			more := s.randomSubmission()
 			c.time(func() { s.apply(more) })
-			s.obeyAll(&c)
+			s.timeStops(&c)
 		}
 		c.report(b)
 	}
@@ -189,9 +189,9 @@ func benchSteady(b *testing.B, nodes int) {
 
 // benchHalfFree measures gangs of one model that arrive, start immediately and end, on a half-empty cluster with open
 // lanes. Other gangs wait for a different kind of node.
-func benchRoomy(b *testing.B, nodes int) {
+func benchHalfFree(b *testing.B, nodes int) {
 	cfg := benchConfig(0)
-	s := &site{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
+	s := &benchCluster{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
 	var all Together
 	for i := range nodes {
 		n := benchNode(fmt.Sprint("n-", i), fmt.Sprint("s", i/128), fmt.Sprint("l", i/16))
@@ -215,8 +215,8 @@ func benchRoomy(b *testing.B, nodes int) {
 	spec.Estimate = 2 * time.Second
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
+		var c stopwatch
+		for len(c.wall) < benchSamples {
 			s.now = s.now.Add(7 * time.Millisecond)
 			ev := s.submission(spec)
 			c.time(func() { s.apply(ev) })
@@ -228,7 +228,7 @@ func benchRoomy(b *testing.B, nodes int) {
 }
 
 // releaseEvents returns the events that end a run.
-func (s *site) ends(r *state.Run) Together {
+func (s *benchCluster) releaseEvents(r *state.Run) Together {
 	var out Together
 	for m := range r.Place {
 		if s.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}] != nil {
@@ -240,7 +240,7 @@ func (s *site) ends(r *state.Run) Together {
 
 // benchPreempt measures submissions that preempt other gangs. Submissions that do not are not counted.
 func benchPreempt(b *testing.B, nodes int) {
-	benchPlans(b, busySite(b, nodes, 0, true), func(s *site) Submit {
+	benchPlans(b, busyCluster(b, nodes, 0, true), func(s *benchCluster) Submit {
 		spec := s.all[s.rng.IntN(len(s.all))]
 		spec.Tier = "interactive"
 		return s.submission(spec)
@@ -249,7 +249,7 @@ func benchPreempt(b *testing.B, nodes int) {
 
 // benchReclaim measures the submissions of a tenant that reclaims its guarantee.
 func benchReclaim(b *testing.B, nodes int) {
-	benchPlans(b, busySite(b, nodes, 8*nodes/4, true), func(s *site) Submit {
+	benchPlans(b, busyCluster(b, nodes, 8*nodes/4, true), func(s *benchCluster) Submit {
 		spec := s.all[s.rng.IntN(len(s.all))]
 		spec.Tier = "production"
 		spec.Tenant = "owner"
@@ -257,26 +257,26 @@ func benchReclaim(b *testing.B, nodes int) {
 	})
 }
 
-func benchPlans(b *testing.B, s *site, next func(*site) Submit) {
+func benchPlans(b *testing.B, s *benchCluster, next func(*benchCluster) Submit) {
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for tries := 0; len(c.took) < benchSamples && tries < 40*benchSamples; tries++ {
+		var c stopwatch
+		for tries := 0; len(c.wall) < benchSamples && tries < 40*benchSamples; tries++ {
 			s.now = s.now.Add(70 * time.Millisecond)
 			ev := next(s)
-			var one clock
+			var one stopwatch
 			one.time(func() { s.apply(ev) })
 			if slices.ContainsFunc(s.stops, func(d Stop) bool { return d.For == ev.Gang.ID }) {
-				c.took = append(c.took, one.took...)
-				c.worked = append(c.worked, one.worked...)
+				c.wall = append(c.wall, one.wall...)
+				c.cpu = append(c.cpu, one.cpu...)
 			}
-			s.calm()
+			s.completeStops()
 			if r := s.e.state.Runs.ByID[ev.Gang.ID]; r != nil && r.Stop == nil {
-				s.apply(s.ends(r))
+				s.apply(s.releaseEvents(r))
 			} else if s.e.state.Queue.ByID[ev.Gang.ID] != nil {
 				s.apply(Withdraw{ev.Gang.ID})
 			}
-			s.calm()
+			s.completeStops()
 		}
 		c.report(b)
 	}
@@ -284,18 +284,18 @@ func benchPlans(b *testing.B, s *site, next func(*site) Submit) {
 
 // benchNodeLoss measures the loss of a node, which requeues all its gangs, and the node's return.
 func benchNodeLoss(b *testing.B, nodes int) {
-	s := busySite(b, nodes, 0, false)
+	s := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
+		var c stopwatch
+		for len(c.wall) < benchSamples {
 			s.now = s.now.Add(70 * time.Millisecond)
 			n := s.e.state.Cluster.Nodes()[s.rng.IntN(nodes)]
 			spec := n.Spec
 			spec.Schedulable = false
 			ev := Together{NodeSet{spec}}
-			for _, r := range s.on(n) {
-				ev = append(ev, s.ends(r)...)
+			for _, r := range s.runsOn(n) {
+				ev = append(ev, s.releaseEvents(r)...)
 				g := s.gangs[r.ID]
 				g.Attempt = r.Attempt + 1
 				g.Accepted = true
@@ -303,17 +303,17 @@ func benchNodeLoss(b *testing.B, nodes int) {
 				ev = append(ev, Submit{g})
 			}
 			c.time(func() { s.apply(ev) })
-			s.calm()
+			s.completeStops()
 			spec.Schedulable = true
 			s.apply(NodeSet{spec})
-			s.calm()
+			s.completeStops()
 		}
 		c.report(b)
 	}
 }
 
 // runsOn returns the runs that hold GPUs of a node.
-func (s *site) on(n *cluster.Node) []*state.Run {
+func (s *benchCluster) runsOn(n *cluster.Node) []*state.Run {
 	var out []*state.Run
 	for _, r := range s.e.state.Runs.ByArrival() {
 		if s.e.state.Runs.ByID[r.ID] != r {
@@ -331,11 +331,11 @@ func (s *site) on(n *cluster.Node) []*state.Run {
 
 // BenchmarkPlacements measures how many gangs per second can be placed, allocated and released on a cluster at 90 %.
 func BenchmarkPlacements(b *testing.B) {
-	s := newSite(b, 2000, 0, 1)
+	s := newBenchCluster(b, 2000, 0, 1)
 	s.fill(0.9)
 	var ws []*state.Pending
 	for range 1000 {
-		g := s.any().Gang
+		g := s.randomSubmission().Gang
 		w, err := admit.Check(s.e.state.Queue, g, s.e.state.Tiers[0], s.e.state.Ledger.Account(g.Spec.Tenant))
 		if err != nil {
 			b.Fatal(err)
@@ -382,7 +382,7 @@ const (
 const perLeaf = 16
 
 // staticCluster is a cluster with occupied GPUs and an empty queue.
-type lot struct {
+type staticCluster struct {
 	b     *testing.B
 	e     *Engine
 	rng   *rand.Rand
@@ -392,8 +392,8 @@ type lot struct {
 	seq   int
 }
 
-func newLot(b *testing.B, nodes int, p pattern, seed uint64) *lot {
-	y := emptyLot(b, rand.New(rand.NewPCG(seed, 3)))
+func newStaticCluster(b *testing.B, nodes int, p pattern, seed uint64) *staticCluster {
+	y := emptyStaticCluster(b, rand.New(rand.NewPCG(seed, 3)))
 	for i := range nodes {
 		y.add(fmt.Sprint("n-", i), fmt.Sprint("s", i/128), fmt.Sprint("l", i/perLeaf), 8)
 	}
@@ -403,11 +403,11 @@ func newLot(b *testing.B, nodes int, p pattern, seed uint64) *lot {
 	return y
 }
 
-func emptyLot(b *testing.B, rng *rand.Rand) *lot {
-	return &lot{b: b, e: New(benchConfig(0)), rng: rng, now: time.Unix(1_800_000_000, 0)}
+func emptyStaticCluster(b *testing.B, rng *rand.Rand) *staticCluster {
+	return &staticCluster{b: b, e: New(benchConfig(0)), rng: rng, now: time.Unix(1_800_000_000, 0)}
 }
 
-func (y *lot) add(name, spine, leaf string, gpus int) {
+func (y *staticCluster) add(name, spine, leaf string, gpus int) {
 	if _, err := y.e.Apply(NodeSet{benchNode(name, spine, leaf)}, y.now); err != nil {
 		y.b.Fatal(err)
 	}
@@ -416,7 +416,7 @@ func (y *lot) add(name, spine, leaf string, gpus int) {
 }
 
 // draw returns the number of used GPUs on each node for a pattern.
-func (y *lot) draw(nodes int, p pattern) []int {
+func (y *staticCluster) draw(nodes int, p pattern) []int {
 	used := make([]int, nodes)
 	for i := range used {
 		used[i] = 8
@@ -454,14 +454,14 @@ func (y *lot) draw(nodes int, p pattern) []int {
 }
 
 // fill occupies the given number of GPUs on each node.
-func (y *lot) fill(used []int) {
+func (y *staticCluster) fill(used []int) {
 	var all Together
 	for i, n := range used {
 		if y.held[i] > 0 {
 			all = append(all, Release{Seat{ID: "held", Attempt: 1, Member: i}})
 		}
 		if n > 0 {
-			all = append(all, Occupy{Seat: Seat{ID: "held", Attempt: 1, Member: i}, Place: gang.Member{Node: y.names[i], GPUs: allBut(n)}})
+			all = append(all, Occupy{Seat: Seat{ID: "held", Attempt: 1, Member: i}, Place: gang.Member{Node: y.names[i], GPUs: firstGPUs(n)}})
 		}
 	}
 	y.held = used
@@ -471,7 +471,7 @@ func (y *lot) fill(used []int) {
 }
 
 // firstGPUs returns the indexes of a node's first n GPUs.
-func allBut(n int) []int {
+func firstGPUs(n int) []int {
 	out := make([]int, n)
 	for i := range out {
 		out[i] = i
@@ -480,10 +480,10 @@ func allBut(n int) []int {
 }
 
 // submit times the decision on one gang of 8 nodes in a leaf, and then removes the gang.
-func (y *lot) submit(c *clock) {
+func (y *staticCluster) submit(c *stopwatch) {
 	y.now = y.now.Add(time.Second)
 	y.seq++
-	g := wanted(fmt.Sprint("g", y.seq), 8, "leaf")
+	g := benchRequest(fmt.Sprint("g", y.seq), 8, "leaf")
 	g.Spec.Tenant = "t1"
 	g.Spec.Estimate = time.Minute
 	g.Seq = uint64(y.seq)
@@ -500,17 +500,17 @@ func (y *lot) submit(c *clock) {
 	y.apply(Withdraw{g.ID})
 }
 
-func (y *lot) apply(ev Event) {
+func (y *staticCluster) apply(ev Event) {
 	if _, err := y.e.Apply(ev, y.now); err != nil {
 		y.b.Fatal(err)
 	}
 }
 
 func benchGang(b *testing.B, nodes int, p pattern) {
-	y := newLot(b, nodes, p, 1)
+	y := newStaticCluster(b, nodes, p, 1)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
+		var c stopwatch
 		for i := range benchSamples {
 			if p != vacant && i%100 == 99 {
 				b.StopTimer()
@@ -523,7 +523,7 @@ func benchGang(b *testing.B, nodes int, p pattern) {
 	}
 }
 
-func readLot(b *testing.B, path string) *lot {
+func readStaticCluster(b *testing.B, path string) *staticCluster {
 	f, err := os.Open(path)
 	if err != nil {
 		b.Fatal(err)
@@ -533,7 +533,7 @@ func readLot(b *testing.B, path string) *lot {
 	if err != nil {
 		b.Fatal(err)
 	}
-	y := emptyLot(b, rand.New(rand.NewPCG(1, 3)))
+	y := emptyStaticCluster(b, rand.New(rand.NewPCG(1, 3)))
 	var used []int
 	for i, row := range rows[1:] {
 		gpus, err := strconv.Atoi(row[2])
@@ -556,7 +556,7 @@ func readLot(b *testing.B, path string) *lot {
 func BenchmarkSnapshot(b *testing.B) {
 	for _, nodes := range []int{2000, 12500} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
-			s := busySite(b, nodes, 0, false)
+			s := busyCluster(b, nodes, 0, false)
 			b.ResetTimer()
 			for range b.N {
 				if got := s.e.Snapshot(); len(got.Cluster.Nodes) != nodes {

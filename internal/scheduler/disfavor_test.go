@@ -19,8 +19,8 @@ func TestDisfavor_Placement(t *testing.T) {
 		"all are needed":          {3, []string{"n-0"}, []string{"n-0", "n-1", "n-2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
-			g := needing("retry", "low", 8*c.nodes, gang.Need{}, time.Hour)
+			b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
+			g := gangNeeding("retry", "low", 8*c.nodes, gang.Need{}, time.Hour)
 			g.Spec.GPUsPerNode = 8
 			g.Disfavor = c.disfavor
 			b.submit(g)
@@ -48,9 +48,9 @@ func TestDisfavor_Preemption(t *testing.T) {
 		"avoided":    {free, nil, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+			b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 			b.submitOf("", "neighbour", 1, 10*time.Hour)
-			g := needing("retry", "high", 8, gang.Need{}, time.Hour)
+			g := gangNeeding("retry", "high", 8, gang.Need{}, time.Hour)
 			g.Avoid = c.avoid
 			g.Disfavor = c.disfavor
 			b.submit(g)

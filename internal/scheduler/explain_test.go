@@ -17,7 +17,7 @@ func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 	all := Together{NodeSet{node}, Occupy{Seat: Seat{ID: "busy", Attempt: 1, Member: 0}, Place: gang.Member{Node: "n-0", GPUs: []int{0}}}}
 	ids := make([]gang.ID, n)
 	for i := range n {
-		g := wanted(fmt.Sprintf("g%d", i), 1, []string{"", "leaf"}[i%2])
+		g := benchRequest(fmt.Sprintf("g%d", i), 1, []string{"", "leaf"}[i%2])
 		g.Seq = uint64(i + 1)
 		ids[i] = g.ID
 		all = append(all, Submit{g})
@@ -29,7 +29,7 @@ func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 }
 
 // The explanation that the gangs of a long queue share is computed once, whatever blocks them.
-func TestToExplainAllTakesLittleMoreThanToExplainOne(t *testing.T) {
+func TestExplainer_ComputesSharedReasonsOnce(t *testing.T) {
 	const n = 10_000
 	for _, c := range []struct {
 		name        string

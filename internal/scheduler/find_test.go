@@ -8,14 +8,14 @@ import (
 )
 
 // If GPUs of two models become free together, a gang that accepts either starts on the model that has enough.
-func TestGPUsOfTwoModelsBecomeFreeAtOnce(t *testing.T) {
+func TestStart_TwoGPUModelsFreedTogether(t *testing.T) {
 	other := benchNode("n-1", "l0")
 	for i := range other.GPUs {
 		other.GPUs[i].Model = "A100-80GB"
 	}
-	b := newBout(t, benchNode("n-0", "l0"), other)
-	b.submit(needing("half", "low", 4, gang.Need{}, time.Hour))
-	b.submit(needing("rest", "low", 4, gang.Need{}, time.Hour))
+	b := newHarness(t, benchNode("n-0", "l0"), other)
+	b.submit(gangNeeding("half", "low", 4, gang.Need{}, time.Hour))
+	b.submit(gangNeeding("rest", "low", 4, gang.Need{}, time.Hour))
 	b.submitOf("", "full", 1, time.Hour)
 	b.submitOf("", "either", 1, time.Hour)
 	b.apply(Together{Release{Seat{ID: "half", Attempt: 1}}, Release{Seat{ID: "full", Attempt: 1}}})

@@ -201,7 +201,9 @@ func (f *Follower) stop(d Stop) error {
 			w.Plan = &state.Plan{Owner: w.ID, Target: &placement.Result{}, By: d.By, Tenant: w.Tenant, More: w.Spec.GPUs}
 			e.state.Plans.Add(w.Plan)
 		}
-		w.Plan.Victims, r.Plan, resize.By = append(w.Plan.Victims, r), w.Plan, d.By
+		w.Plan.Victims = append(w.Plan.Victims, r)
+		r.Plan = w.Plan
+		resize.By = d.By
 	}
 	if d.Cause == Resized || d.Cause == Moved {
 		e.state.Plans.Add(resize)

@@ -9,14 +9,14 @@ import (
 )
 
 // A gang may grow onto free GPUs of its node if the memory that it needs is the memory that it releases itself.
-func TestAGangGrowsIntoTheMemoryThatItLeaves(t *testing.T) {
-	n := roomyNode("n-3")
+func TestGrow_ReusesTheGangsOwnMemory(t *testing.T) {
+	n := nodeWithResources("n-3")
 	for i := range 2 { // these GPUs are chosen last
 		n.GPUs[6+i].Faults = 3
 	}
-	b := newBout(t, n)
-	b.submit(needing("first", "high", 6, gang.Need{}, time.Hour))
-	g := needing("grows", "high", 4, gang.Need{MemoryMiB: 60 * gib}, time.Hour)
+	b := newHarness(t, n)
+	b.submit(gangNeeding("first", "high", 6, gang.Need{}, time.Hour))
+	g := gangNeeding("grows", "high", 4, gang.Need{MemoryMiB: 60 * gib}, time.Hour)
 	g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 	g.Spec.Elastic = []gang.Size{{GPUs: 2, Run: 2 * time.Hour}, {GPUs: 4, Run: time.Hour}}
 	g.Spec.GPUsPerNode = 0

@@ -10,7 +10,7 @@ import (
 
 // If one member of a gang must open a lane, the other members are still placed on open lanes. A lane that has closed
 // no longer affects placement.
-func TestMembersGoWhereRunnersAreUp(t *testing.T) {
+func TestPlacement_PrefersOpenLanes(t *testing.T) {
 	for name, c := range map[string]struct {
 		opening time.Duration
 		cold    string
@@ -58,7 +58,7 @@ func TestMembersGoWhereRunnersAreUp(t *testing.T) {
 
 // An open lane saves a second. That does not justify fragmenting a free node, although a longer load does. Among
 // otherwise equal nodes, a gang takes the warm one.
-func TestNoNodeIsBrokenUpToSaveAnOpening(t *testing.T) {
+func TestPlacement_DoesNotFragmentANodeForAnOpenLane(t *testing.T) {
 	for name, c := range map[string]struct {
 		load time.Duration
 		used int // the used GPUs of n-0

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOrganization_QuotaFollowsItsTenants(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+	b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 	b.reconfigure(func(c *Config) {
 		c.Organizations = []Organization{{Name: "o", MaxGPUs: 8}, {Name: "p"}}
 		c.Tenants = []Tenant{{Name: "a", Organization: "o"}, {Name: "b", Organization: "o"}}
@@ -30,13 +30,13 @@ func TestOrganization_QuotaFollowsItsTenants(t *testing.T) {
 	}
 
 	b.reconfigure(func(c *Config) { c.Tenants = []Tenant{{Name: "a", Organization: "p"}, {Name: "b", Organization: "o"}} })
-	if s := b.e.Shares(b.now).Organizations; !b.has("second") || s[0].Running != 8 || s[1].Running != 8 {
+	if s := b.e.Shares(b.now).Organizations; !b.isRunning("second") || s[0].Running != 8 || s[1].Running != 8 {
 		t.Errorf("after the move: %+v, %+v", s, b.out)
 	}
 }
 
 func TestOrganization_SharesHaveBothLevels(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+	b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 	b.reconfigure(func(c *Config) {
 		c.Organizations = []Organization{{Name: "o"}, {Name: "p"}}
 		c.Tenants = []Tenant{{Name: "a", Organization: "o", Weight: 3, Guaranteed: 2}, {Name: "b", Organization: "o"}}

@@ -15,9 +15,9 @@ import (
 )
 
 // Park reports the RAM of some lanes, with models that may be active or of another family.
-func (p *player) Park(t *rapid.T) {
+func (p *fuzzer) Park(t *rapid.T) {
 	keys := []string{"", "wan"}
-	for _, model := range loaded[1:] {
+	for _, model := range gangModels[1:] {
 		keys = append(keys, gang.LoadKey(model, "ddim"))
 	}
 	wake := rapid.SampledFrom([]time.Duration{0, time.Second, time.Hour}).Draw(t, "wake")
@@ -48,7 +48,7 @@ func familyKeys(models ...string) (keys []string) {
 
 // familyGang returns a gang for a warmHarness, whose models wake in 4 s by default.
 func familyGang(id, tier, model string, estimate time.Duration) Gang {
-	g := needing(id, tier, 8, gang.Need{}, estimate)
+	g := gangNeeding(id, tier, 8, gang.Need{}, estimate)
 	g.Spec.Model = model
 	g.Spec.Template = "family"
 	g.Spec.Checkpoint = &gang.Checkpoint{Restore: time.Second}
@@ -56,20 +56,20 @@ func familyGang(id, tier, model string, estimate time.Duration) Gang {
 }
 
 // park gives a node a lane with an active model, and parked ones.
-func (b *bout) park(node string, slots int, active string, parked ...string) {
+func (b *harness) park(node string, slots int, active string, parked ...string) {
 	b.t.Helper()
 	place := gang.Member{Node: node, GPUs: wholeNode}
 	b.apply(Together{Warm{place, familyKey(active)}, Parked{Place: place, Slots: slots, Models: familyKeys(parked...)}})
 }
 
-func (b *bout) ram(node string) *cluster.RAM {
+func (b *harness) ram(node string) *cluster.RAM {
 	if l := b.e.state.Cluster.Node(node).Lane(cluster.MaskOf(wholeNode)); l != nil {
 		return l.RAM
 	}
 	return nil
 }
 
-func decided[D Decision](b *bout) (out []D) {
+func decided[D Decision](b *harness) (out []D) {
 	for _, d := range b.out {
 		if d, is := d.(D); is {
 			out = append(out, d)
@@ -79,7 +79,7 @@ func decided[D Decision](b *bout) (out []D) {
 }
 
 func TestParking_StartWakesRatherThanLoads(t *testing.T) {
-	b := warmBout(t, 3, 0)
+	b := warmHarness(t, 3, 0)
 	b.park("n-1", 1, "a", "c")
 	b.park("n-2", 1, "a", "b")
 	b.submit(familyGang("g", "low", "b", time.Minute))
@@ -92,7 +92,7 @@ func TestParking_StartWakesRatherThanLoads(t *testing.T) {
 	}
 }
 
-func TestParking_WhatKeepsALanesRAM(t *testing.T) {
+func TestParking_WhichStartsKeepALanesRAM(t *testing.T) {
 	other := familyGang("g", "low", "c", time.Minute)
 	narrow := familyGang("g", "low", "c", time.Minute)
 	other.Spec.Template = "other"
@@ -109,7 +109,7 @@ func TestParking_WhatKeepsALanesRAM(t *testing.T) {
 		"other width":   {Submit{narrow}, nil},
 		"cooled":        {Warm{Place: place}, nil},
 	} {
-		b := warmBout(t, 1, 0)
+		b := warmHarness(t, 1, 0)
 		b.park("n-0", 2, "a", "b")
 		b.apply(c.event)
 		if ram := b.ram("n-0"); (ram == nil) != (c.want == nil) || ram != nil && !slices.Equal(ram.Parked, c.want) {
@@ -120,7 +120,7 @@ func TestParking_WhatKeepsALanesRAM(t *testing.T) {
 
 func TestParking_EvictsTheLeastValuableModel(t *testing.T) {
 	for requested, want := range map[string][]string{"a": {"a", "b"}, "b": {"b", "a"}} {
-		b := warmBout(t, 1, 0)
+		b := warmHarness(t, 1, 0)
 		b.e.OmitPreloads()
 		b.park("n-0", 1, "a", "b")
 		for _, id := range []gang.ID{"1", "2", "3"} {
@@ -137,36 +137,36 @@ func TestParking_EvictsTheLeastValuableModel(t *testing.T) {
 }
 
 func TestParking_PreemptsWhereTheModelIsParked(t *testing.T) {
-	b := warmBout(t, 2, 0)
+	b := warmHarness(t, 2, 0)
 	b.e.OmitPreloads()
 	b.park("n-0", 1, "a", "b")
 	b.park("n-1", 1, "a")
 	b.submit(familyGang("first", "low", "a", time.Hour))
 	b.submit(familyGang("second", "low", "a", time.Hour))
 	b.wantNode("first", "n-0")
-	b.pass(time.Minute)
+	b.advance(time.Minute)
 	b.submit(familyGang("draft", "high", "b", time.Minute))
 	b.wantVictim("draft", "first")
 }
 
 func TestParking_KeepsMinWarmOnTheGPUs(t *testing.T) {
-	b := warmBout(t, 2, 1)
+	b := warmHarness(t, 2, 1)
 	b.park("n-0", 1, "a", "b")
 	b.submit(familyGang("busy", "low", "c", time.Hour))
 	b.wantNode("busy", "n-1")
 	b.submit(familyGang("g", "low", "b", time.Minute))
-	b.pass(time.Minute)
+	b.advance(time.Minute)
 	if !b.e.Waits("g") {
 		t.Error("a wake took the last lane of a model with min_warm")
 	}
 }
 
 func TestPreload_ForAReservedLane(t *testing.T) {
-	b := warmBout(t, 1, 0)
+	b := warmHarness(t, 1, 0)
 	b.park("n-0", 1, "a")
 	b.submit(familyGang("busy", "low", "a", time.Hour))
 	b.submit(familyGang("g", "low", "b", time.Minute))
-	b.pass(2 * time.Second)
+	b.advance(2 * time.Second)
 	if got, want := decided[Preload](b), []Preload{{Place: gang.Member{Node: "n-0", GPUs: wholeNode}, Model: familyKey("b")}}; !reflect.DeepEqual(got, want) {
 		t.Fatalf("preloads %+v, want %+v", got, want)
 	}
@@ -180,7 +180,7 @@ func TestPreload_ForAReservedLane(t *testing.T) {
 }
 
 func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
-	b := warmBout(t, 4, 0)
+	b := warmHarness(t, 4, 0)
 	b.apply(DefineSet{Name: "has b", Nodes: []string{"n-0", "n-1", "n-3"}})
 	b.park("n-0", 1, "b")
 	b.park("n-1", 1, "a")
@@ -190,20 +190,20 @@ func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
 	g := familyGang("g", "low", "b", time.Minute)
 	g.Within = []string{"has b"}
 	b.submit(g)
-	b.pass(2 * time.Second)
+	b.advance(2 * time.Second)
 	if got := decided[Preload](b); len(got) != 1 || got[0].Place.Node != "n-1" {
 		t.Fatalf("preloads %+v, want one on n-1", got)
 	}
 
 	b.park("n-1", 1, "a") // the load failed
-	b.pass(2 * time.Second)
+	b.advance(2 * time.Second)
 	if len(decided[Preload](b)) != 1 {
 		t.Error("a failed load was repeated at once")
 	}
 	b.apply(Release{Seat{ID: "g", Attempt: 1, Member: 0}})
-	b.pass(time.Hour)
+	b.advance(time.Hour)
 	b.park("n-1", 1, "a")
-	b.pass(2 * time.Second)
+	b.advance(2 * time.Second)
 	if len(decided[Preload](b)) != 1 {
 		t.Error("a model was loaded an hour after its last request")
 	}
@@ -212,8 +212,8 @@ func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
 	}
 }
 
-func TestPreload_IgnoresWhatATenantInvents(t *testing.T) {
-	b := warmBout(t, 3, 0)
+func TestPreload_IgnoresUnknownModels(t *testing.T) {
+	b := warmHarness(t, 3, 0)
 	b.apply(DefineSet{Name: "none", Nodes: []string{}})
 	b.park("n-0", 1, "b")
 	b.park("n-1", 1, "a")
@@ -226,7 +226,7 @@ func TestPreload_IgnoresWhatATenantInvents(t *testing.T) {
 		}
 		b.submit(g)
 	}
-	b.pass(2 * time.Second)
+	b.advance(2 * time.Second)
 	if r := b.e.preloader.Requests.All(); len(r) != 2 || len(r[0].Nodes.Within) > 0 {
 		t.Errorf("requests %+v, want b on any node", r)
 	}
@@ -236,7 +236,7 @@ func TestPreload_IgnoresWhatATenantInvents(t *testing.T) {
 }
 
 func TestWake_MeasuredConfiguredOrAssumed(t *testing.T) {
-	b := warmBout(t, 0, 0)
+	b := warmHarness(t, 0, 0)
 	check := func(known, assumed time.Duration) {
 		t.Helper()
 		if k, a := b.e.Wake(familyKey("a")), b.e.state.Models.Wake(familyKey("a")); k != known || a != assumed {

@@ -12,10 +12,10 @@ import (
 )
 
 // batchFuzzer generates more simultaneous events, whose order must not matter.
-type eventfulPlayer struct{ *player }
+type batchFuzzer struct{ *fuzzer }
 
 // Upheaval changes nodes, ends gangs and submits others, all in one event.
-func (p eventfulPlayer) Upheaval(t *rapid.T) {
+func (p batchFuzzer) Upheaval(t *rapid.T) {
 	var all Together
 	for range rapid.IntRange(1, 4).Draw(t, "nodes") {
 		n := p.drawNode(t)
@@ -23,7 +23,7 @@ func (p eventfulPlayer) Upheaval(t *rapid.T) {
 	}
 	for _, id := range p.running() {
 		if !p.waiting[id] && rapid.Bool().Draw(t, "ends") {
-			all = append(all, p.gone(id)...)
+			all = append(all, p.releaseEvents(id)...)
 		}
 	}
 	for range rapid.IntRange(0, 4).Draw(t, "submissions") {
@@ -36,13 +36,13 @@ func (p eventfulPlayer) Upheaval(t *rapid.T) {
 
 // Decisions do not depend on the order of tenants, models and tiers in the configuration, or on the order of
 // simultaneous node changes, arrivals and ends. New nodes keep their order, because it breaks placement ties.
-func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
+func TestDecisions_IndependentOfInputOrder(t *testing.T) {
 	soak.Check(t, 30_000, func(t *rapid.T) int {
-		p := newPlayer(t)
+		p := newFuzzer(t)
 		for range 4 {
 			p.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(eventfulPlayer{p}))
+		t.Repeat(rapid.StateMachineActions(batchFuzzer{p}))
 		cfg := p.cfg
 		cfg.Tenants = shuffled(t, cfg.Tenants)
 		cfg.Models = shuffled(t, append(cfg.Models, Model{Name: "other"}))
@@ -50,7 +50,7 @@ func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
 		a := New(p.cfg)
 		b := New(cfg)
 		for _, x := range p.events {
-			if x.anew {
+			if x.failover {
 				a = New(p.cfg)
 				b = New(cfg)
 			}
@@ -60,11 +60,11 @@ func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
 			}
 			want, err1 := a.Apply(x.ev, x.at)
 			got, err2 := b.Apply(ev, x.at)
-			if told(got) != told(want) || (err1 == nil) != (err2 == nil) {
-				t.Fatalf("after %T%+v\nit decides %s, %v\nafter %+v it decides %s, %v", x.ev, x.ev, told(want), err1, ev, told(got), err2)
+			if formatDecisions(got) != formatDecisions(want) || (err1 == nil) != (err2 == nil) {
+				t.Fatalf("after %T%+v\nit decides %s, %v\nafter %+v it decides %s, %v", x.ev, x.ev, formatDecisions(want), err1, ev, formatDecisions(got), err2)
 			}
 		}
-		return p.happened
+		return p.eventCount
 	})
 }
 
@@ -93,7 +93,7 @@ func rearranged(t *rapid.T, e *Engine, all Together) Together {
 }
 
 // formatDecisions formats decisions for comparison. It sorts the waits, whose order is unspecified.
-func told(decisions []Decision) string {
+func formatDecisions(decisions []Decision) string {
 	var out, waits []string
 	for _, d := range decisions {
 		w, is := d.(Wait)

@@ -8,14 +8,14 @@ import (
 )
 
 // The times of preemption plans are kept for one minute, even without a rate limit.
-func TestPlansOfLongAgoAreForgotten(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"))
+func TestPreemption_OldPlanTimesExpire(t *testing.T) {
+	b := newHarness(t, benchNode("n-0", "l0"))
 	for range 5 {
-		b.submit(needing("victim", "low", 8, gang.Need{}, time.Hour))
-		b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour))
+		b.submit(gangNeeding("victim", "low", 8, gang.Need{}, time.Hour))
+		b.submit(gangNeeding("urgent", "high", 8, gang.Need{}, time.Hour))
 		b.apply(Release{Seat{ID: "victim", Attempt: 1}})
 		b.apply(Release{Seat{ID: "urgent", Attempt: 1}})
-		b.pass(time.Hour)
+		b.advance(time.Hour)
 	}
 	if n := len(b.e.Snapshot().PlansAt); n != 1 {
 		t.Errorf("%d plans are remembered", n)
@@ -23,22 +23,22 @@ func TestPlansOfLongAgoAreForgotten(t *testing.T) {
 }
 
 // A gang cannot preempt on GPUs that another gang has reserved. It preempts once an overrun moves that reservation elsewhere.
-func TestVictimsHelpOnceAClaimHasMoved(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+func TestPreemption_RetriedAfterAReservationMoves(t *testing.T) {
+	b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 	pinned := func(id string, gpus int, estimate time.Duration) {
-		g := needing(id, "low", gpus, gang.Need{}, estimate)
+		g := gangNeeding(id, "low", gpus, gang.Need{}, estimate)
 		g.Spec.Pinned = true
 		b.submit(g)
 	}
 	pinned("half", 4, 30*time.Minute)
-	b.submit(needing("victim", "low", 4, gang.Need{}, 30*time.Minute))
+	b.submit(gangNeeding("victim", "low", 4, gang.Need{}, 30*time.Minute))
 	pinned("full", 8, 2*time.Hour)
-	b.submit(needing("large", "high", 8, gang.Need{}, time.Hour))
-	b.submit(needing("small", "high", 4, gang.Need{}, 24*time.Hour))
+	b.submit(gangNeeding("large", "high", 8, gang.Need{}, time.Hour))
+	b.submit(gangNeeding("small", "high", 4, gang.Need{}, 24*time.Hour))
 	if b.e.state.Queue.ByID["small"].Plan != nil {
 		t.Fatal("it has the GPUs that the large gang is to have")
 	}
-	b.pass(110 * time.Minute) // "full" is now expected to end before "half"
+	b.advance(110 * time.Minute) // "full" is now expected to end before "half"
 	if b.e.state.Queue.ByID["small"].Plan == nil {
 		t.Error("the large gang is to have others, and nobody is stopped for the small one")
 	}
@@ -46,13 +46,13 @@ func TestVictimsHelpOnceAClaimHasMoved(t *testing.T) {
 
 // A start may use up the guarantee that put another gang first. The same decision then searches for victims again, on
 // the GPUs that this gang had reserved.
-func TestVictimsHelpOnceTheOrderIsAnother(t *testing.T) {
-	b := newBout(t)
+func TestPreemption_RetriedAfterTheOrderChanges(t *testing.T) {
+	b := newHarness(t)
 	b.e = New(Config{Levels: []string{"leaf"}, Tenants: []Tenant{{Name: "owner", Guaranteed: 8}},
 		Tiers: []Tier{{Name: "high", Priority: 2, Preempts: []string{"low"}}, {Name: "low", Priority: 1}}})
 	of := func(tenant, id, tier string, gpus int, estimate time.Duration, pinned bool) Submit {
 		b.seq++
-		g := needing(id, tier, gpus, gang.Need{}, estimate)
+		g := gangNeeding(id, tier, gpus, gang.Need{}, estimate)
 		g.Seq = b.seq
 		g.Spec.Tenant = tenant
 		g.Spec.Pinned = pinned
@@ -67,7 +67,7 @@ func TestVictimsHelpOnceTheOrderIsAnother(t *testing.T) {
 		of("owner", "tiny", "low", 2, time.Minute, false),
 		of("", "small", "high", 4, 24*time.Hour, false),
 	})
-	if !b.has("tiny") || b.e.state.Queue.ByID["small"].Plan == nil {
+	if !b.isRunning("tiny") || b.e.state.Queue.ByID["small"].Plan == nil {
 		t.Errorf("it decides %+v", b.out)
 	}
 }

@@ -11,13 +11,13 @@ import (
 
 func TestPrice_SpanningGrowsWithTheRunTime(t *testing.T) {
 	for estimate, warm := range map[time.Duration]bool{5 * time.Minute: true, time.Hour: false} {
-		b := warmBout(t, 0, 0)
+		b := warmHarness(t, 0, 0)
 		for i := range 4 {
 			n := benchNode(fmt.Sprint("n-", i), fmt.Sprint("l", i/2))
 			b.apply(NodeSet{n})
 		}
 		for _, node := range []string{"n-0", "n-2"} {
-			b.apply(Warm{Place: gang.Member{Node: node, GPUs: allBut(8)}, Model: (&gang.Spec{Model: "a"}).LaneKey()})
+			b.apply(Warm{Place: gang.Member{Node: node, GPUs: firstGPUs(8)}, Model: (&gang.Spec{Model: "a"}).LaneKey()})
 		}
 		spec := &gang.Spec{Name: "wide", Tier: "low", GPUs: 16, GPUsPerNode: 8, Model: "a", Estimate: estimate}
 		b.submit(Gang{ID: "wide", Attempt: 1, Spec: spec})
@@ -29,7 +29,7 @@ func TestPrice_SpanningGrowsWithTheRunTime(t *testing.T) {
 }
 
 func elasticVideo(id string, deadline time.Time) Gang {
-	g := needing(id, "low", 8, gang.Need{}, 338*time.Second)
+	g := gangNeeding(id, "low", 8, gang.Need{}, 338*time.Second)
 	g.Spec.Elastic = []gang.Size{{GPUs: 2, Run: 925 * time.Second}, {GPUs: 4, Run: 514 * time.Second}, {GPUs: 8, Run: 338 * time.Second}}
 	if !deadline.IsZero() {
 		g.Spec.DeadlineMillis = deadline.UnixMilli()
@@ -49,7 +49,7 @@ func TestPrice_ElasticWidth(t *testing.T) {
 		"under load, 6m deadline":  {20, 6 * time.Minute, 8},
 		"under load, hopeless":     {20, time.Minute, 2},
 	} {
-		b := newBout(t, benchNode("n-0", "l0"))
+		b := newHarness(t, benchNode("n-0", "l0"))
 		first := elasticVideo("first", time.Time{})
 		if c.deadline > 0 {
 			first = elasticVideo("first", b.now.Add(c.deadline))
@@ -69,12 +69,12 @@ func TestPrice_ElasticWidth(t *testing.T) {
 }
 
 func TestDeadline_OrdersATenantsGangs(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"))
+	b := newHarness(t, benchNode("n-0", "l0"))
 	for _, g := range []struct {
 		id       string
 		deadline time.Duration
 	}{{"running", 0}, {"none", 0}, {"distant", 24 * time.Hour}, {"hopeless", time.Second}, {"loose", 9 * time.Minute}, {"tight", 3 * time.Minute}} {
-		submitted := needing(g.id, "low", 8, gang.Need{}, time.Minute)
+		submitted := gangNeeding(g.id, "low", 8, gang.Need{}, time.Minute)
 		if g.deadline > 0 {
 			submitted.Spec.DeadlineMillis = b.now.Add(g.deadline).UnixMilli()
 		}
@@ -87,11 +87,11 @@ func TestDeadline_OrdersATenantsGangs(t *testing.T) {
 	b.wantNode("tight", "n-0")
 }
 
-func TestDeadline_SparesAVictimThatWouldMissIt(t *testing.T) {
-	b := warmBout(t, 2, 0)
+func TestDeadline_AvoidsAVictimThatWouldMissIt(t *testing.T) {
+	b := warmHarness(t, 2, 0)
 	b.submitModel("relaxed", "low", "", 10*time.Minute)
-	b.pass(time.Second)
-	due := needing("due", "low", 8, gang.Need{}, 10*time.Minute)
+	b.advance(time.Second)
+	due := gangNeeding("due", "low", 8, gang.Need{}, 10*time.Minute)
 	due.Spec.Checkpoint = &gang.Checkpoint{}
 	due.Spec.DeadlineMillis = b.now.Add(11 * time.Minute).UnixMilli()
 	b.submit(due)
@@ -101,17 +101,17 @@ func TestDeadline_SparesAVictimThatWouldMissIt(t *testing.T) {
 
 func TestTargetWait_PreemptsInsteadOfWaiting(t *testing.T) {
 	for target, preempts := range map[time.Duration]bool{0: false, 5 * time.Second: true} {
-		b := warmBout(t, 1, 0)
+		b := warmHarness(t, 1, 0)
 		cfg := b.e.state.Config
 		cfg.Tiers = slices.Clone(cfg.Tiers)
 		for i := range cfg.Tiers {
 			cfg.Tiers[i].TargetWait = target
 		}
 		b.apply(Reconfigure{cfg})
-		victim := needing("victim", "low", 8, gang.Need{}, 10*time.Minute)
+		victim := gangNeeding("victim", "low", 8, gang.Need{}, 10*time.Minute)
 		victim.Spec.Model = "a" // it cannot checkpoint, so stopping it loses almost 10 minutes
 		b.submit(victim)
-		b.pass(630 * time.Second)
+		b.advance(630 * time.Second)
 		b.submitModel("draft", "high", "a", time.Minute)
 		if b.e.Preempting("draft") != preempts {
 			t.Errorf("with a target_wait of %s and a lane due in 10s, preempts = %t", target, !preempts)

@@ -21,7 +21,7 @@ import (
 )
 
 // checkStart checks a placement against the gang's requirements and the allocated GPUs.
-func (p *player) checkStart(t *rapid.T, d Start) {
+func (p *fuzzer) checkStart(t *rapid.T, d Start) {
 	g := p.gangs[d.ID]
 	if g == nil || !p.waiting[d.ID] || d.Attempt != g.Attempt {
 		t.Fatalf("%s/%d started, and was not queued", d.ID, d.Attempt)
@@ -54,18 +54,18 @@ func (p *player) checkStart(t *rapid.T, d Start) {
 			t.Fatalf("%s cannot save its state, and is on the spot node %s", d.ID, m.Node)
 		}
 		p.checkGPUs(t, g, spec, first.GPUs[0].Model, m)
-		p.checkRoom(t, g, spec)
+		p.checkResources(t, g, spec)
 		p.held[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}] = m
-		p.was[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}] = m
+		p.placed[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}] = m
 	}
 	p.checkDomains(t, g, d)
-	p.checkOpen(t, d)
+	p.checkNoOverlap(t, d)
 	if most := p.e.state.Ledger.Accounts()[g.Spec.Tenant].MaxGPUs; most > 0 && p.uses(g.Spec.Tenant) > most {
 		t.Fatalf("tenant %s has %d GPUs after the start of %s, and may have %d", g.Spec.Tenant, p.uses(g.Spec.Tenant), d.ID, most)
 	}
 }
 
-func (p *player) uses(tenant string) int {
+func (p *fuzzer) uses(tenant string) int {
 	n := 0
 	for seat, m := range p.held {
 		if p.gangs[seat.ID].Spec.Tenant == tenant {
@@ -75,7 +75,7 @@ func (p *player) uses(tenant string) int {
 	return n
 }
 
-func (p *player) checkGPUs(t *rapid.T, g *Gang, on cluster.Spec, model string, m gang.Member) {
+func (p *fuzzer) checkGPUs(t *rapid.T, g *Gang, on cluster.Spec, model string, m gang.Member) {
 	for i, index := range m.GPUs {
 		gpu := on.GPUs[index]
 		if i > 0 && index <= m.GPUs[i-1] {
@@ -94,7 +94,7 @@ func (p *player) checkGPUs(t *rapid.T, g *Gang, on cluster.Spec, model string, m
 
 // checkResources checks that a node has the CPU and memory for one more member of a gang, in addition to other jobs
 // and the members that it has.
-func (p *player) checkRoom(t *rapid.T, g *Gang, on cluster.Spec) {
+func (p *fuzzer) checkResources(t *rapid.T, g *Gang, on cluster.Spec) {
 	need := g.Spec.MemberNeed
 	if need == (gang.Need{}) {
 		return
@@ -109,13 +109,13 @@ func (p *player) checkRoom(t *rapid.T, g *Gang, on cluster.Spec) {
 	memory := all.MemoryMiB + on.Foreign.MemoryMiB
 	if takes := need.CPUMHz + need.Cores; takes > 0 && on.Capacity.CPUMHz > 0 && cpu > on.Capacity.CPUMHz ||
 		need.MemoryMiB > 0 && on.Capacity.MemoryMiB > 0 && memory > on.Capacity.MemoryMiB {
-		t.Fatalf("%s was given a place on %s, where it makes %d MHz and %d MiB of %+v\n%s", g.ID, on.ID, cpu, memory, on.Capacity, p.story())
+		t.Fatalf("%s was given a place on %s, where it makes %d MHz and %d MiB of %+v\n%s", g.ID, on.ID, cpu, memory, on.Capacity, p.history())
 	}
 }
 
 // checkDomains checks that all members are in one domain of the required level, that the ranks of each domain are
 // consecutive, and that each segment shares a leaf.
-func (p *player) checkDomains(t *rapid.T, g *Gang, d Start) {
+func (p *fuzzer) checkDomains(t *rapid.T, g *Gang, d Start) {
 	for level := range p.cfg.Levels {
 		left := make(map[string]bool)
 		last := ""
@@ -139,7 +139,7 @@ func (p *player) checkDomains(t *rapid.T, g *Gang, d Start) {
 }
 
 // checkStop checks that the rules allow the victim to be stopped for its preemptor.
-func (p *player) checkStop(t *rapid.T, d Stop) {
+func (p *fuzzer) checkStop(t *rapid.T, d Stop) {
 	g := p.gangs[d.ID]
 	if _, again := p.stopping[d.ID]; again || g == nil || p.waiting[d.ID] || d.Attempt != g.Attempt {
 		t.Fatalf("%s/%d is told to stop: %+v", d.ID, d.Attempt, d)
@@ -159,12 +159,12 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 	lower := rank[g.Spec.Tier] < rank[by.Spec.Tier]
 	org := p.e.state.Ledger.Account(by.Spec.Tenant).Parent()
 	ofOrganization := org != nil && org.Guaranteed > 0
-	unhurried := d.Cause == Moved && p.cfg.Consolidate && rank[g.Spec.Tier] <= rank[by.Spec.Tier] ||
+	optional := d.Cause == Moved && p.cfg.Consolidate && rank[g.Spec.Tier] <= rank[by.Spec.Tier] ||
 		p.cfg.Reclaim != ReclaimNone && (g.Spec.Tier == by.Spec.Tier && g.Spec.Tenant != by.Spec.Tenant)
 	if p.e.state.Runs.ByID[d.ID].Loan.Lender != "" && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
 		return
 	}
-	if unhurried && g.Spec.Checkpoint != nil && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
+	if optional && g.Spec.Checkpoint != nil && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
 		return
 	}
 	returned := (by.Spec.Tenant == "b" || ofOrganization) && g.Spec.Tenant != by.Spec.Tenant && rank[g.Spec.Tier] <= rank[by.Spec.Tier]
@@ -177,7 +177,7 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 }
 
 // Check runs after every event.
-func (p *player) Check(t *rapid.T) {
+func (p *fuzzer) Check(t *rapid.T) {
 	if err := p.e.Cluster().Check(); err != nil {
 		t.Fatal(err)
 	}
@@ -188,17 +188,17 @@ func (p *player) Check(t *rapid.T) {
 	if !reflect.DeepEqual(seats, p.held) {
 		t.Fatalf("the engine has the seats %v, want %v", seats, p.held)
 	}
-	p.checkUse(t)
+	p.checkUsage(t)
 	p.checkPlans(t)
 	p.checkWindows(t)
 	p.checkNext(t)
 	p.checkUncached(t)
-	p.checkFixed(t)
+	p.checkFixedPoint(t)
 }
 
 // checkNext checks that Next is no later than the end of a gang's back-off, or the end of a protection that a pending
 // gang waits for.
-func (p *player) checkNext(t *rapid.T) {
+func (p *fuzzer) checkNext(t *rapid.T) {
 	next, any := p.e.Next()
 	by := func(at time.Time, why string) {
 		if at.After(p.e.state.Now) && (!any || next.After(at)) {
@@ -216,7 +216,7 @@ func (p *player) checkNext(t *rapid.T) {
 }
 
 // checkUsage checks the incrementally maintained usage against a recount.
-func (p *player) checkUse(t *rapid.T) {
+func (p *fuzzer) checkUsage(t *rapid.T) {
 	for name, tenant := range p.e.state.Ledger.Accounts() {
 		if got := p.uses(name); got != tenant.Running {
 			t.Fatalf("tenant %s is said to run on %d GPUs, and does on %d", name, tenant.Running, got)
@@ -282,7 +282,7 @@ func (p *player) checkUse(t *rapid.T) {
 }
 
 // checkPlans checks that no two plans hold the same GPU.
-func (p *player) checkPlans(t *rapid.T) {
+func (p *fuzzer) checkPlans(t *rapid.T) {
 	held := make(map[string]gang.ID)
 	for _, plan := range p.e.state.Plans.All {
 		for _, h := range plan.Holds {
@@ -298,20 +298,20 @@ func (p *player) checkPlans(t *rapid.T) {
 }
 
 // checkFixedPoint checks that the engine decides nothing more without a new event.
-func (p *player) checkFixed(t *rapid.T) {
-	p.events = append(p.events, timed{at: p.now, ev: Together{}})
+func (p *fuzzer) checkFixedPoint(t *rapid.T) {
+	p.events = append(p.events, timedEvent{at: p.now, ev: Together{}})
 	again, _ := p.e.Apply(Together{}, p.now)
 	p.sameDecisions(t, Together{}, again, nil)
-	p.sameUncached(t, timed{at: p.now, ev: Together{}}, again, nil)
+	p.sameUncached(t, timedEvent{at: p.now, ev: Together{}}, again, nil)
 	fmt.Fprintf(&p.log, "%+v %v\n", again, nil)
 	if len(again) > 0 {
-		t.Fatalf("with nothing new, it decides %+v\n%s", again, p.story())
+		t.Fatalf("with nothing new, it decides %+v\n%s", again, p.history())
 	}
 }
 
-func TestWhatMustAlwaysHold(t *testing.T) {
+func TestEngine_InvariantsHoldUnderRandomEvents(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
-		p := newPlayer(t)
+		p := newFuzzer(t)
 		for range 4 {
 			p.Node(t)
 		}
@@ -320,16 +320,16 @@ func TestWhatMustAlwaysHold(t *testing.T) {
 		}
 		p.sameState(t)
 		p.replay(t)
-		return p.happened
+		return p.eventCount
 	})
 }
 
 // replay checks that the same events yield the same decisions, byte for byte.
-func (p *player) replay(t *rapid.T) {
+func (p *fuzzer) replay(t *rapid.T) {
 	e := New(p.cfg)
 	var log strings.Builder
 	for _, x := range p.events {
-		if x.anew {
+		if x.failover {
 			e = New(p.cfg)
 		}
 		decisions, err := e.Apply(x.ev, x.at)
@@ -341,12 +341,12 @@ func (p *player) replay(t *rapid.T) {
 }
 
 // history describes all events so far, for failure messages.
-func (p *player) story() string {
+func (p *fuzzer) history() string {
 	var out strings.Builder
 	e := New(p.cfg)
 	fmt.Fprintf(&out, "%+v\n", p.cfg)
 	for _, x := range p.events {
-		if x.anew {
+		if x.failover {
 			e = New(p.cfg)
 		}
 		decisions, err := e.Apply(x.ev, x.at)

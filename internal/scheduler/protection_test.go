@@ -9,13 +9,13 @@ import (
 )
 
 // scaledHarness is warmHarness with the default protection.
-func scaledBout(t *testing.T, nodes int, confirms bool) *bout {
-	cfg := warmBout(t, 0, 0).e.state.Config
+func scaledHarness(t *testing.T, nodes int, confirms bool) *harness {
+	cfg := warmHarness(t, 0, 0).e.state.Config
 	for i := range cfg.Tiers {
 		cfg.Tiers[i].ScaledProtection = true
 	}
 	cfg.ConfirmsStarts = confirms
-	b := newBout(t)
+	b := newHarness(t)
 	b.e = New(cfg)
 	for i := range nodes {
 		b.apply(NodeSet{benchNode(fmt.Sprint("n-", i), "l0")})
@@ -24,7 +24,7 @@ func scaledBout(t *testing.T, nodes int, confirms bool) *bout {
 }
 
 // preemptedAfter advances the clock until a gang has victims, and returns how long that took.
-func (b *bout) preemptedAfter(id gang.ID) time.Duration {
+func (b *harness) preemptedAfter(id gang.ID) time.Duration {
 	b.t.Helper()
 	began := b.now
 	for !b.e.Preempting(id) {
@@ -43,7 +43,7 @@ func TestProtection_ScalesWithTheRestartCost(t *testing.T) {
 		"a": 40 * time.Second,                  // the victim keeps its lane, and saves instantly
 		"b": 40*time.Second + 2*40*time.Second, // it would have to load again
 	} {
-		b := scaledBout(t, 1, false)
+		b := scaledHarness(t, 1, false)
 		b.submitModel("victim", "low", "a", time.Hour)
 		b.submitModel("draft", "high", model, time.Minute)
 		if got := b.preemptedAfter("draft"); got != want {
@@ -53,10 +53,10 @@ func TestProtection_ScalesWithTheRestartCost(t *testing.T) {
 }
 
 func TestProtection_CountsFromTheConfirmedFirstStep(t *testing.T) {
-	b := scaledBout(t, 1, true)
+	b := scaledHarness(t, 1, true)
 	b.submitModel("victim", "low", "", time.Hour)
 	b.submitModel("draft", "high", "", time.Minute)
-	b.pass(5 * time.Minute)
+	b.advance(5 * time.Minute)
 	if b.e.Preempting("draft") {
 		t.Fatal("a gang is preempted before its first step")
 	}
@@ -67,12 +67,12 @@ func TestProtection_CountsFromTheConfirmedFirstStep(t *testing.T) {
 }
 
 func TestProtection_DoublesWithoutProgress(t *testing.T) {
-	b := scaledBout(t, 1, false)
-	b.submit(needing("victim", "low", 8, gang.Need{}, 10*time.Minute))
+	b := scaledHarness(t, 1, false)
+	b.submit(gangNeeding("victim", "low", 8, gang.Need{}, 10*time.Minute))
 	spec := b.e.state.Runs.ByID["victim"].Spec
 	for i, want := range []time.Duration{0, 30 * time.Second, time.Minute, 2 * time.Minute} {
 		draft := gang.ID(fmt.Sprint("draft-", i))
-		b.submit(needing(string(draft), "high", 8, gang.Need{}, time.Minute))
+		b.submit(gangNeeding(string(draft), "high", 8, gang.Need{}, time.Minute))
 		if got := b.preemptedAfter(draft); got != want {
 			t.Fatalf("attempt %d is preempted after %s, want %s", i+1, got, want)
 		}
@@ -82,14 +82,14 @@ func TestProtection_DoublesWithoutProgress(t *testing.T) {
 }
 
 func TestProtection_GrowsIfShortAttemptsSaveOnlyAtStartup(t *testing.T) {
-	b := scaledBout(t, 1, false)
-	g := needing("victim", "low", 8, gang.Need{}, 14*time.Minute)
+	b := scaledHarness(t, 1, false)
+	g := gangNeeding("victim", "low", 8, gang.Need{}, 14*time.Minute)
 	g.Spec.Checkpoint = &gang.Checkpoint{}
 	b.submit(g)
 	for i, want := range []time.Duration{0, 90 * time.Second, 270 * time.Second} {
-		b.pass(90 * time.Second)
+		b.advance(90 * time.Second)
 		draft := gang.ID(fmt.Sprint("draft-", i))
-		b.submit(needing(string(draft), "high", 8, gang.Need{}, time.Minute))
+		b.submit(gangNeeding(string(draft), "high", 8, gang.Need{}, time.Minute))
 		if got := b.preemptedAfter(draft); got != want {
 			t.Fatalf("attempt %d is preempted after %s, want %s", i+1, got, want)
 		}

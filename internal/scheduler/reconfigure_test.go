@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-func (b *bout) reconfigure(change func(*Config)) {
+func (b *harness) reconfigure(change func(*Config)) {
 	b.t.Helper()
 	rules := b.e.Rules()
 	rules.Tiers = slices.Clone(rules.Tiers)
@@ -19,7 +19,7 @@ func (b *bout) reconfigure(change func(*Config)) {
 	b.apply(Reconfigure{rules})
 }
 
-func (b *bout) wantCode(id gang.ID, want gang.Code) {
+func (b *harness) wantCode(id gang.ID, want gang.Code) {
 	b.t.Helper()
 	if w := b.e.state.Queue.ByID[id]; w == nil || w.Wait.Code != want {
 		b.t.Fatalf("%s is not pending with code %s: %+v", id, want, b.out)
@@ -27,7 +27,7 @@ func (b *bout) wantCode(id gang.ID, want gang.Code) {
 }
 
 func TestReconfigureQuota(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"))
+	b := newHarness(t, benchNode("n-0", "l0"))
 	b.submitOf("a", "first", 1, time.Hour)
 	b.submitOf("a", "second", 1, time.Hour)
 	b.reconfigure(func(c *Config) { c.Tenants = []Tenant{{Name: "a", MaxGPUs: 4}} })
@@ -35,13 +35,13 @@ func TestReconfigureQuota(t *testing.T) {
 	b.apply(NodeSet{benchNode("n-1", "l0")})
 	b.wantCode("second", gang.CodeQuota)
 	b.reconfigure(func(c *Config) { c.Tenants = nil })
-	if !b.has("second") || b.e.state.Runs.ByID["first"].Stop != nil {
+	if !b.isRunning("second") || b.e.state.Runs.ByID["first"].Stop != nil {
 		t.Errorf("want both gangs running: %+v", b.out)
 	}
 }
 
 func TestReconfigureGuaranteeAndProtection(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"))
+	b := newHarness(t, benchNode("n-0", "l0"))
 	b.submitOf("borrower", "first", 1, time.Hour)
 	b.submitOf("owner", "second", 1, time.Hour)
 	b.reconfigure(func(c *Config) {
@@ -49,17 +49,17 @@ func TestReconfigureGuaranteeAndProtection(t *testing.T) {
 		c.Tiers[1].Protected = time.Minute
 	})
 	b.wantCode("second", gang.CodeCapacity)
-	b.pass(2 * time.Minute)
+	b.advance(2 * time.Minute)
 	b.wantCode("second", gang.CodeVictims)
 }
 
 func TestReconfigureRemovesATier(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"))
+	b := newHarness(t, benchNode("n-0", "l0"))
 	for _, g := range [][2]string{{"running", "high"}, {"demoted", "high"}, {"other", "low"}} {
-		b.submit(needing(g[0], g[1], 8, gang.Need{}, time.Hour))
+		b.submit(gangNeeding(g[0], g[1], 8, gang.Need{}, time.Hour))
 	}
 	b.reconfigure(func(c *Config) { c.Tiers = c.Tiers[1:] })
-	if got := restored(t, b.e, b.e.Rules()).queuedIDs(); !slices.Equal(got, []gang.ID{"other", "demoted"}) || !b.has("running") {
+	if got := restored(t, b.e, b.e.Rules()).queuedIDs(); !slices.Equal(got, []gang.ID{"other", "demoted"}) || !b.isRunning("running") {
 		t.Errorf("the queue is %v", got)
 	}
 	if _, err := b.e.Check(*b.e.state.Queue.ByID["demoted"].Spec); err == nil {
@@ -68,9 +68,9 @@ func TestReconfigureRemovesATier(t *testing.T) {
 }
 
 // reloadingFuzzer also changes the configuration, within what the fuzzer's checks assume of preemption.
-type reloadingPlayer struct{ *player }
+type reloadingFuzzer struct{ *fuzzer }
 
-func (p reloadingPlayer) Reconfigure(t *rapid.T) {
+func (p reloadingFuzzer) Reconfigure(t *rapid.T) {
 	draw := func(label string, of ...int) int { return rapid.SampledFrom(of).Draw(t, label) }
 	seconds := func(label string, of ...int) time.Duration { return time.Duration(draw(label, of...)) * time.Second }
 	c := p.cfg
@@ -100,22 +100,22 @@ func (p reloadingPlayer) Reconfigure(t *rapid.T) {
 // After a Reconfigure the invariants hold, and the engine decides like one that was built with the new configuration.
 func TestReconfiguredEqualsRebuilt(t *testing.T) {
 	soak.Check(t, 10_000, func(t *rapid.T) int {
-		p := newPlayer(t)
+		p := newFuzzer(t)
 		for range 4 {
 			p.Node(t)
 		}
 		for range 8 {
 			p.Submit(t)
 		}
-		t.Repeat(rapid.StateMachineActions(reloadingPlayer{p}))
+		t.Repeat(rapid.StateMachineActions(reloadingFuzzer{p}))
 		p.sameState(t)
-		return p.happened
+		return p.eventCount
 	})
 }
 
 // BenchmarkReconfigure takes the slow path: every queued gang gets a new shape.
 func BenchmarkReconfigure(b *testing.B) {
-	s := newSite(b, 2000, 0, 1)
+	s := newBenchCluster(b, 2000, 0, 1)
 	var all Together
 	for range 100_000 {
 		spec := s.shapes[s.rng.IntN(len(s.shapes))]

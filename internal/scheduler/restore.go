@@ -341,7 +341,8 @@ func (x *restorer) reservations() error {
 		}
 		x.e.state.Calendar.Add(c)
 		if w != nil && w.Plan == nil {
-			c.Idle, w.Reservation = c.Free(), c
+			c.Idle = c.Free()
+			w.Reservation = c
 			x.e.state.Queue.Reserved = append(x.e.state.Queue.Reserved, w)
 		}
 	}

@@ -10,12 +10,12 @@ import (
 )
 
 func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
-	b := newBout(t, benchNode("n0", "l0"), benchNode("n1", "l0"), benchNode("n2", "l0"), benchNode("n3", "l0"))
+	b := newHarness(t, benchNode("n0", "l0"), benchNode("n1", "l0"), benchNode("n2", "l0"), benchNode("n3", "l0"))
 	rules := b.e.Rules()
 	rules.Reclaim = ReclaimCheckpointable
 	b.apply(Reconfigure{rules})
 	owned := func(id, tenant, tier string, gpus int, d time.Duration) Gang {
-		g := needing(id, tier, gpus, gang.Need{}, d)
+		g := gangNeeding(id, tier, gpus, gang.Need{}, d)
 		g.Spec.Tenant = tenant
 		g.Spec.GPUsPerNode = min(8, gpus)
 		return g
@@ -26,7 +26,7 @@ func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
 	victim := owned("victim", "c", "high", 8, 100*time.Hour)
 	victim.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 7*time.Minute + 30*time.Second} // a minimum run of an hour
 	b.submit(victim)
-	b.pass(21 * time.Minute)
+	b.advance(21 * time.Minute)
 	b.submit(owned("draining", "a", "high", 8, time.Hour))
 	for i := range contract.ReservationsPerTier {
 		b.submit(owned(fmt.Sprint("wide-", i), "b", "high", 16, time.Hour))
@@ -36,7 +36,7 @@ func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
 	}
 
 	// Its tenant's start puts the gang behind the wide gangs, in the same decision that reviews it.
-	b.pass(4 * time.Minute)
+	b.advance(4 * time.Minute)
 	b.submit(owned("small", "a", "low", 1, time.Minute))
 	if b.e.state.Runs.ByID["small"] == nil || b.e.state.Runs.ByID["victim"].Stop != nil {
 		t.Error("the small gang should start, and the victim finish its minimum run")

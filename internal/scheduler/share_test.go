@@ -17,14 +17,14 @@ import (
 )
 
 // gangOfTenant returns a gang of an unconfigured tenant.
-func ofTenant(tenant string, seq uint64) Gang {
-	g := aGang(gang.ID("of-"+tenant), seq, 8)
+func gangOfTenant(tenant string, seq uint64) Gang {
+	g := testGang(gang.ID("of-"+tenant), seq, 8)
 	g.Spec.Tenant = tenant
 	return g
 }
 
 // An unconfigured tenant's account is kept for as long as its past usage counts.
-func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
+func TestTenants_PrunedOnceUsageHasDecayed(t *testing.T) {
 	for _, c := range []struct{ halfLife, until time.Duration }{
 		{0, 0},
 		{time.Minute, 12 * time.Minute}, // its past usage is 4 GPUs when its gang ends, and 2^-12 of that is negligible
@@ -39,16 +39,16 @@ func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 				t.Fatal(err, again)
 			}
 		}
-		there := func() string { return strings.Join(slices.Sorted(maps.Keys(e.state.Ledger.Accounts())), " ") }
-		_, _ = e.Apply(NodeSet{aNode()}, now)
-		_, _ = e.Apply(Submit{ofTenant("x", 1)}, now)
-		_, _ = e.Apply(Submit{ofTenant("y", 2)}, now)
+		tenants := func() string { return strings.Join(slices.Sorted(maps.Keys(e.state.Ledger.Accounts())), " ") }
+		_, _ = e.Apply(NodeSet{testNode()}, now)
+		_, _ = e.Apply(Submit{gangOfTenant("x", 1)}, now)
+		_, _ = e.Apply(Submit{gangOfTenant("y", 2)}, now)
 		twin = restored(t, e, e.state.Config)
-		if got := there(); got != "named x y" {
+		if got := tenants(); got != "named x y" {
 			t.Fatalf("while one runs and one waits there are %s", got)
 		}
 		apply(Withdraw{"of-y"})
-		if got := there(); got != "named x" {
+		if got := tenants(); got != "named x" {
 			t.Errorf("with nothing, and no past, there are %s", got)
 		}
 		now = now.Add(time.Minute)
@@ -62,40 +62,40 @@ func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 				t.Fatalf("it has the tenants %v; restored, it has %v", one, other)
 			}
 		}
-		if got := now.Sub(ended); there() != "named" || got != c.until {
-			t.Errorf("half-life %s: %s after its end there are %s, want named alone after %s", c.halfLife, got, there(), c.until)
+		if got := now.Sub(ended); tenants() != "named" || got != c.until {
+			t.Errorf("half-life %s: %s after its end there are %s, want named alone after %s", c.halfLife, got, tenants(), c.until)
 		}
 	}
 }
 
 // A refused gang leaves no account behind, and the number of unconfigured tenants is limited.
-func TestTenantsHaveALimit(t *testing.T) {
+func TestTenants_UnconfiguredAreLimited(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	e := anEngine(t, now)
-	large := ofTenant("large", 1)
+	e := newTestEngine(t, now)
+	large := gangOfTenant("large", 1)
 	large.Spec.GPUs = 16
 	if _, err := e.Apply(Submit{large}, now); err == nil || len(e.state.Ledger.Accounts()) > 0 {
 		t.Fatalf("of a refused gang (%v) there are %d tenants", err, len(e.state.Ledger.Accounts()))
 	}
-	if _, err := e.Check(*ofTenant("checked", 1).Spec); err != nil || len(e.state.Ledger.Accounts()) > 0 {
+	if _, err := e.Check(*gangOfTenant("checked", 1).Spec); err != nil || len(e.state.Ledger.Accounts()) > 0 {
 		t.Fatalf("of a gang that was only looked at (%v) there are %d tenants", err, len(e.state.Ledger.Accounts()))
 	}
 	var all Together
 	for i := range fairshare.MaxUnconfigured {
-		all = append(all, Submit{ofTenant(fmt.Sprint("t", i), uint64(i+1))})
+		all = append(all, Submit{gangOfTenant(fmt.Sprint("t", i), uint64(i+1))})
 	}
 	if _, err := e.Apply(all, now); err != nil {
 		t.Fatal(err)
 	}
 	refused := new(gang.RefusedError)
-	_, err := e.Apply(Submit{ofTenant("more", fairshare.MaxUnconfigured+1)}, now)
+	_, err := e.Apply(Submit{gangOfTenant("more", fairshare.MaxUnconfigured+1)}, now)
 	if want := `"more" has no tenant block, and 1000 unconfigured tenants are already active (limit 1000); add a block`; !errors.As(err, &refused) ||
 		refused.Field != "tenant" || !strings.Contains(err.Error(), want) {
 		t.Errorf("one more: %v", err)
 	}
-	again := ofTenant("t7", fairshare.MaxUnconfigured+2)
+	again := gangOfTenant("t7", fairshare.MaxUnconfigured+2)
 	again.ID = "again"
-	accepted := ofTenant("accepted", fairshare.MaxUnconfigured+3)
+	accepted := gangOfTenant("accepted", fairshare.MaxUnconfigured+3)
 	accepted.Accepted = true
 	for _, g := range []Gang{again, accepted} {
 		if _, err := e.Apply(Submit{g}, now); err != nil {
@@ -108,10 +108,10 @@ func TestTenantsHaveALimit(t *testing.T) {
 }
 
 // A tenant with recent usage counts towards the limit until that usage has decayed, even if the engine has had no event since.
-func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
+func TestTenants_DecayedDoNotCountTowardsTheLimit(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Tiers: []Tier{{Name: "production"}}, HalfLife: time.Minute})
-	all := Together{NodeSet{aNode()}}
+	all := Together{NodeSet{testNode()}}
 	for i := range fairshare.MaxUnconfigured {
 		all = append(all, Past{fmt.Sprint("t", i), 1})
 	}
@@ -125,35 +125,35 @@ func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
 	if err := e.CheckTenants(now, "x", "y"); err != nil {
 		t.Errorf("ten half-lives later: %v", err)
 	}
-	if _, err := e.Apply(Submit{ofTenant("x", 1)}, now); err != nil || len(e.state.Ledger.Accounts()) != 1 {
+	if _, err := e.Apply(Submit{gangOfTenant("x", 1)}, now); err != nil || len(e.state.Ledger.Accounts()) != 1 {
 		t.Errorf("ten half-lives later: %v; there are %d tenants", err, len(e.state.Ledger.Accounts()))
 	}
 }
 
 // Pruning a tenant changes no decision. An engine that has all tenants configured, and so keeps them, decides the same.
-func TestNobodyMissesAForgottenTenant(t *testing.T) {
+func TestTenants_PruningChangesNoDecision(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		p := newPlayer(t)
+		p := newFuzzer(t)
 		p.cfg.HalfLife = 0 // even negligible past usage may break a tie
 		p.e = New(p.cfg)
 		for range 4 {
 			p.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(hastyPlayer{p}))
+		t.Repeat(rapid.StateMachineActions(uncheckedFuzzer{p}))
 		named := p.cfg
 		named.Tenants = append(slices.Clone(named.Tenants), Tenant{Name: "d"}, Tenant{Name: "e"})
 		var e, keeps *Engine
 		for i, x := range p.events {
-			if i == 0 || x.anew {
+			if i == 0 || x.failover {
 				e = New(p.cfg)
 				keeps = New(named)
 			}
 			one, refused := e.Apply(x.ev, x.at)
 			other, refusedToo := keeps.Apply(x.ev, x.at)
 			if a, b := fmt.Sprintf("%+v %v", one, refused), fmt.Sprintf("%+v %v", other, refusedToo); a != b {
-				t.Fatalf("it decides %s\nwith all tenants kept, it decides %s\n%s", a, b, p.story())
+				t.Fatalf("it decides %s\nwith all tenants kept, it decides %s\n%s", a, b, p.history())
 			}
 		}
-		return p.happened
+		return p.eventCount
 	})
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // A gang does not shrink onto GPUs that have failed, or onto an unschedulable node, because it could not restart there.
-func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
+func TestShrink_AvoidsUnhealthyGPUsAndNodes(t *testing.T) {
 	for name, breaks := range map[string]struct {
 		gpus []int
 		want Cause
@@ -20,18 +20,18 @@ func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := time.Unix(1_800_000_000, 0)
-			low := aGang("low", 1, 8)
+			low := testGang("low", 1, 8)
 			low.Spec.Tier = "background"
 			low.Spec.Elastic = []gang.Size{{GPUs: 2, Run: 4 * time.Hour}, {GPUs: 4, Run: 2 * time.Hour}, {GPUs: 8, Run: time.Hour}}
-			e := anEngine(t, now, Submit{low})
-			n := aNode()
+			e := newTestEngine(t, now, Submit{low})
+			n := testNode()
 			for _, i := range breaks.gpus {
 				n.GPUs[i].Healthy = false
 			}
 			if _, err := e.Apply(NodeSet{n}, now); err != nil {
 				t.Fatal(err)
 			}
-			high := aGang("high", 2, min(4, 8-len(breaks.gpus)))
+			high := testGang("high", 2, min(4, 8-len(breaks.gpus)))
 			out, err := e.Apply(Submit{high}, now)
 			if stop, is := out[0].(Stop); err != nil || !is || stop.Cause != breaks.want || stop.To != breaks.to {
 				t.Errorf("decided %+v, %v", out, err)
@@ -44,15 +44,15 @@ func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
 }
 
 // A gang shrinks to whole segments.
-func TestAGangShrinksBySegments(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l1"), benchNode("n-3", "l1"))
-	g := needing("elastic", "low", 32, gang.Need{}, time.Hour)
+func TestShrink_KeepsWholeSegments(t *testing.T) {
+	b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l1"), benchNode("n-3", "l1"))
+	g := gangNeeding("elastic", "low", 32, gang.Need{}, time.Hour)
 	g.Spec.GPUsPerNode = 8
 	g.Spec.Topology.Segment = 2
 	g.Spec.Checkpoint = &gang.Checkpoint{}
 	g.Spec.Elastic = []gang.Size{{GPUs: 16, Run: 2 * time.Hour}, {GPUs: 32, Run: time.Hour}}
 	b.submit(g)
-	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
+	b.submit(gangNeeding("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
 	var ends Together
 	for i := range 4 {
 		ends = append(ends, Release{Seat{ID: "elastic", Attempt: 1, Member: i}})
@@ -67,15 +67,15 @@ func TestAGangShrinksBySegments(t *testing.T) {
 }
 
 // If a shrinking gang fails on the node that it was going to keep, it restarts elsewhere.
-func TestNobodyShrinksToWhereItFailed(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
-	g := needing("elastic", "low", 16, gang.Need{}, time.Hour)
+func TestShrink_AvoidsTheNodeThatFailed(t *testing.T) {
+	b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
+	g := gangNeeding("elastic", "low", 16, gang.Need{}, time.Hour)
 	g.Spec.GPUsPerNode = 8
 	g.Spec.Checkpoint = &gang.Checkpoint{}
 	g.Spec.Elastic = []gang.Size{{GPUs: 8, Run: 2 * time.Hour}, {GPUs: 16, Run: time.Hour}}
-	b.submit(g)                                                    // on n-0 and n-1
-	b.submit(needing("other", "high", 8, gang.Need{}, time.Hour))  // on n-2
-	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
+	b.submit(g)                                                        // on n-0 and n-1
+	b.submit(gangNeeding("other", "high", 8, gang.Need{}, time.Hour))  // on n-2
+	b.submit(gangNeeding("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
 	g.Attempt = 2
 	g.Accepted = true
 	g.Avoid = []string{"n-1"}

@@ -38,7 +38,7 @@ func restored(t interface{ Fatal(...any) }, e *Engine, cfg Config) *Engine {
 }
 
 // Restored creates a twin from a snapshot. From then on, both engines get the same events.
-func (p *player) Restored(t *rapid.T) {
+func (p *fuzzer) Restored(t *rapid.T) {
 	p.sameState(t)
 	p.twin = restored(t, p.e, p.cfg)
 	p.sameState(t)
@@ -46,7 +46,7 @@ func (p *player) Restored(t *rapid.T) {
 }
 
 // sameState checks that the engine's incrementally maintained state equals that of its restored twin.
-func (p *player) sameState(t *rapid.T) {
+func (p *fuzzer) sameState(t *rapid.T) {
 	if p.twin == nil {
 		return
 	}
@@ -56,12 +56,12 @@ func (p *player) sameState(t *rapid.T) {
 		t.Fatal(err, again)
 	}
 	if !bytes.Equal(one, other) {
-		t.Fatalf("it keeps %s\nrestored, it has %s\n%s", one, other, p.story())
+		t.Fatalf("it keeps %s\nrestored, it has %s\n%s", one, other, p.history())
 	}
 }
 
 // sameDecisions checks that the restored twin makes the same decisions as the engine.
-func (p *player) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refused error) {
+func (p *fuzzer) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refused error) {
 	if p.twin == nil {
 		return
 	}
@@ -69,37 +69,37 @@ func (p *player) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refus
 	one := fmt.Sprintf("%+v %v", decisions, refused)
 	other := fmt.Sprintf("%+v %v", again, refusedAgain)
 	if one != other {
-		t.Fatalf("it decides %s\nrestored, it decides %s\n%s", one, other, p.story())
+		t.Fatalf("it decides %s\nrestored, it decides %s\n%s", one, other, p.history())
 	}
 }
 
 // Each field is either kept in the snapshot, derived from fields that are, or transient while an event is applied. A
 // new or renamed field must be classified here.
-func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
-	const kept, derived, passing = "kept", "derived", "passing"
+func TestSnapshot_CoversEveryField(t *testing.T) {
+	const kept, derived, transient = "kept", "derived", "transient"
 	fields := map[reflect.Type]map[string]string{
 		reflect.TypeFor[Engine](): {kept: "state preloader", derived: "waits"},
 		reflect.TypeFor[state.Engine](): {
-			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "config capped holds placer selector shapes cache", passing: "step",
+			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "config capped holds placer selector shapes cache", transient: "step",
 		},
 		reflect.TypeFor[shape.Models]():            {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
-		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced uploading reserved orgLeaders unresolved", passing: "orderings"},
-		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", passing: "preempted"},
+		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced uploading reserved orgLeaders unresolved", transient: "orderings"},
+		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", transient: "preempted"},
 		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "engine omitted"},
 		reflect.TypeFor[state.PlanTable]():         {kept: "all preemptions"},
 		reflect.TypeFor[state.Maintenance]():       {kept: "planned closed", derived: "cluster calendar nextChange"},
-		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
+		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle index"},
 		reflect.TypeFor[state.Tier]():              {kept: "Tier credit blockedFor peaks leader kept", derived: "rank holds lines classes queued running groups"},
-		reflect.TypeFor[state.Line]():              {derived: "tenant Queue deadlines gpus", passing: "ordering"},
+		reflect.TypeFor[state.Line]():              {derived: "tenant Queue deadlines gpus", transient: "ordering"},
 		reflect.TypeFor[fairshare.Account]():       {kept: "Tenant Past debt", derived: "Waiting Running Planned Backfilled Surcharge guarantee bias parent group"},
 		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured organizations halfLife capacity guaranteed"},
 		reflect.TypeFor[state.Class]():             {derived: "shape tier Queue subqueues gpus wait"},
-		reflect.TypeFor[state.Subqueue]():          {derived: "class tenant Queue gpus wait", passing: "skipped skippedFrom"},
+		reflect.TypeFor[state.Subqueue]():          {derived: "class tenant Queue gpus wait", transient: "skipped skippedFrom"},
 		reflect.TypeFor[shape.Shape]():             {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Home Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[state.Pending](): {
-			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
+			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", transient: "turn",
 		},
 		reflect.TypeFor[state.Run](): {
 			kept:    "id seq attempt spec shape place size gpu began ready handover unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost uploadTime download unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
@@ -109,10 +109,10 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[state.Plan]():       {kept: "owner resizes phase loan target victims made by tenant more", derived: "holds"},
 		reflect.TypeFor[placement.Result](): {kept: "Members Size GPU Warm End"},
 	}
-	for of, said := range fields {
-		names := strings.Fields(said[kept] + " " + said[derived] + " " + said[passing])
-		for i := range of.NumField() {
-			name := of.Field(i).Name
+	for typ, classes := range fields {
+		names := strings.Fields(classes[kept] + " " + classes[derived] + " " + classes[transient])
+		for i := range typ.NumField() {
+			name := typ.Field(i).Name
 			at := -1
 			for k := range names {
 				if strings.EqualFold(names[k], name) {
@@ -120,27 +120,27 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 				}
 			}
 			if at < 0 {
-				t.Errorf("%s.%s is not said to be kept, derived or passing", of.Name(), name)
+				t.Errorf("%s.%s is not classified as kept, derived or transient", typ.Name(), name)
 				continue
 			}
 			names = append(names[:at], names[at+1:]...)
 		}
 		if len(names) > 0 {
-			t.Errorf("%s has no fields %v", of.Name(), names)
+			t.Errorf("%s has no fields %v", typ.Name(), names)
 		}
 	}
 }
 
 // A wait code reflects the current cluster, whatever took the capacity, including an Occupy event. An engine that was
 // restored in between reports the same.
-func TestCodesAreOfTheClusterAsItIs(t *testing.T) {
+func TestWaitCodes_ReflectTheCurrentCluster(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	another := aNode()
+	another := testNode()
 	another.ID = "m"
 	held := func(member int, node string, gpus ...int) Occupy {
 		return Occupy{Seat: Seat{ID: "other", Attempt: 1, Member: member}, Place: gang.Member{Node: node, GPUs: gpus}}
 	}
-	e := anEngine(t, now, NodeSet{another}, held(0, "n", 0), held(1, "m", 0), Submit{aGang("wide", 1, 8)})
+	e := newTestEngine(t, now, NodeSet{another}, held(0, "n", 0), held(1, "m", 0), Submit{testGang("wide", 1, 8)})
 	if code, _, _, _ := e.Explainer(now).Explain("wide"); code != gang.CodeFragmented {
 		t.Fatalf("on two nodes with 7 free GPUs each it waits for %s", code)
 	}

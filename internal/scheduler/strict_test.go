@@ -14,11 +14,11 @@ import (
 // strictFuzzer tests the policy fcfs: gangs start by tier and arrival, and none overtakes a blocked gang. That is
 // simple enough to check against an oracle that counts nodes one by one, and against an engine rebuilt from the
 // nodes, the seats and the queue.
-type strictPlayer struct{ *player }
+type strictFuzzer struct{ *fuzzer }
 
-func TestTheStrictOrder(t *testing.T) {
+func TestFCFS_MatchesOracleAndRebuiltEngine(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
-		p := newPlayer(t)
+		p := newFuzzer(t)
 		p.plain = true
 		p.cfg.Tenants = nil
 		p.cfg.Policy = Policy{Arrival: true, NoBackfill: true, NoPreemption: true}
@@ -26,22 +26,22 @@ func TestTheStrictOrder(t *testing.T) {
 		for range 4 {
 			p.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(strictPlayer{p}))
+		t.Repeat(rapid.StateMachineActions(strictFuzzer{p}))
 		p.replay(t)
-		return p.happened
+		return p.eventCount
 	})
 }
 
 // Check runs after every event.
-func (p strictPlayer) Check(t *rapid.T) {
-	p.player.Check(t)
+func (p strictFuzzer) Check(t *rapid.T) {
+	p.fuzzer.Check(t)
 	p.checkOrder(t)
 	p.checkRebuilt(t)
 }
 
 // checkOrder checks that the queue is ordered by tier and arrival, that the first gang that could ever run does not
 // fit now, and that all gangs before it are stuck.
-func (p strictPlayer) checkOrder(t *rapid.T) {
+func (p strictFuzzer) checkOrder(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	rank := map[string]int{"high": 0, "mid": 1, "low": 2}
 	for i, id := range queue[min(1, len(queue)):] {
@@ -60,7 +60,7 @@ func (p strictPlayer) checkOrder(t *rapid.T) {
 			return // it blocks the others
 		}
 		if fits(p.e, g) {
-			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.state.Queue.ByID[id].Wait.Code, p.story())
+			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.state.Queue.ByID[id].Wait.Code, p.history())
 		} else if oracle(p.e, g, cluster.Usable) {
 			return // it blocks the others
 		}
@@ -68,7 +68,7 @@ func (p strictPlayer) checkOrder(t *rapid.T) {
 }
 
 // checkRebuilt checks that a rebuilt engine has the same queue, starts nothing, and reports the same codes.
-func (p strictPlayer) checkRebuilt(t *rapid.T) {
+func (p strictFuzzer) checkRebuilt(t *rapid.T) {
 	f := rebuilt(p.e)
 	out, err := f.Apply(Together{}, p.now)
 	if err != nil || slices.ContainsFunc(out, func(d Decision) bool { _, starts := d.(Start); return starts }) {
@@ -118,14 +118,14 @@ func oracle(e *Engine, g Gang, v cluster.View) bool {
 // fits is the oracle's result for the free GPUs. It excludes the nodes that the gang avoids, if the gang could run
 // without them.
 func fits(e *Engine, g Gang) bool {
-	if len(g.Avoid) > 0 && oracle(without(e, g.Avoid), g, cluster.Usable) {
-		return oracle(without(e, g.Avoid), g, cluster.Free)
+	if len(g.Avoid) > 0 && oracle(withDrained(e, g.Avoid), g, cluster.Usable) {
+		return oracle(withDrained(e, g.Avoid), g, cluster.Free)
 	}
 	return oracle(e, g, cluster.Free)
 }
 
 // withDrained returns an engine with a copy of e's cluster, in which the given nodes are drained.
-func without(e *Engine, avoid []string) *Engine {
+func withDrained(e *Engine, avoid []string) *Engine {
 	c := rebuilt(e)
 	for _, id := range avoid {
 		if n := c.Cluster().Node(id); n != nil {

@@ -10,7 +10,7 @@ import (
 
 // resuming returns a gang with one member for each node of its home.
 func resuming(upload Upload, home ...string) Gang {
-	g := needing("train", "low", 8*len(home), gang.Need{}, 24*time.Hour)
+	g := gangNeeding("train", "low", 8*len(home), gang.Need{}, 24*time.Hour)
 	g.Spec.GPUsPerNode = 8
 	g.Spec.Checkpoint = new(gang.Checkpoint)
 	g.Done = time.Hour
@@ -19,18 +19,18 @@ func resuming(upload Upload, home ...string) Gang {
 	return g
 }
 
-func fourNodes(t *testing.T) *bout {
-	return newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"), benchNode("n-3", "l0"))
+func fourNodes(t *testing.T) *harness {
+	return newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"), benchNode("n-3", "l0"))
 }
 
 // occupy holds all GPUs of a node, and returns the event that releases them.
-func (b *bout) occupy(node string) Release {
+func (b *harness) occupy(node string) Release {
 	seat := Seat{ID: gang.ID("on-" + node), Attempt: 1}
 	b.apply(Occupy{Seat: seat, Place: gang.Member{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}})
 	return Release{seat}
 }
 
-func (b *bout) wantMembersOn(id gang.ID, want ...string) {
+func (b *harness) wantMembersOn(id gang.ID, want ...string) {
 	b.t.Helper()
 	_, placed := b.start(id)
 	var got []string
@@ -66,7 +66,7 @@ func TestHome_YieldsToOtherRules(t *testing.T) {
 		"an avoided node":   func(g *Gang) { g.Avoid = []string{"far"} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("far", "l1"))
+			b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("far", "l1"))
 			g := resuming(UploadDone, "n-0", "far")
 			change(&g)
 			b.submit(g)
@@ -93,19 +93,19 @@ func TestUpload_AtHomeWaitsForItsNodesOrItsUpload(t *testing.T) {
 	}
 }
 
-func TestUpload_AwaitedBlocksNobodyAndKeepsItsPosition(t *testing.T) {
-	b := newBout(t, benchNode("n-0", "l0"))
+func TestUpload_AwaitedBlocksNoGangAndKeepsItsPosition(t *testing.T) {
+	b := newHarness(t, benchNode("n-0", "l0"))
 	g := resuming(UploadAwaited, "n-0")
 	g.Spec.Tier = "high"
 	b.submit(g)
-	b.submit(needing("filler", "low", 8, gang.Need{}, time.Hour))
+	b.submit(gangNeeding("filler", "low", 8, gang.Need{}, time.Hour))
 	b.wantMembersOn("filler", "n-0")
 	b.wantCode("train", gang.CodeUploading)
 	if reserved, _ := b.start("train"); !reserved.IsZero() || b.e.Preempting("train") {
 		t.Error("it has reserved or preempted during its upload")
 	}
 
-	later := needing("later", "high", 8, gang.Need{}, time.Hour)
+	later := gangNeeding("later", "high", 8, gang.Need{}, time.Hour)
 	later.Seq = 9
 	b.apply(Together{Submit{later}, Release{Seat{ID: "filler", Attempt: 1}}, CheckpointSet{ID: "train", Done: time.Minute}})
 	b.wantMembersOn("train", "n-0")

@@ -10,21 +10,21 @@ import (
 
 // A tenant gives back only the GPUs that it borrowed. If those free only one node of a segment, the victims are
 // chosen in another segment, even at a higher cost.
-func TestASegmentThatATenantCannotGiveBack(t *testing.T) {
-	b := newBout(t)
+func TestVictims_SkipASegmentBeyondTheBorrowedGPUs(t *testing.T) {
+	b := newHarness(t)
 	b.e = New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "low", Priority: 1}},
 		Tenants: []Tenant{{Name: "owner", Guaranteed: 16}, {Name: "lender", Guaranteed: 8}}})
 	for i, leaf := range []string{"l0", "l0", "l1", "l1"} {
 		b.apply(NodeSet{benchNode(fmt.Sprint("n-", i), leaf)})
 	}
 	for i := range 16 { // too many candidates for the exact search
-		b.submit(needing(fmt.Sprint("small", i), "low", 1, gang.Need{}, 10*time.Hour))
+		b.submit(gangNeeding(fmt.Sprint("small", i), "low", 1, gang.Need{}, 10*time.Hour))
 	}
-	b.pass(time.Hour)
+	b.advance(time.Hour)
 	b.submitOf("lender", "a", 1, 10*time.Hour)
 	b.submitOf("lender", "b", 1, 10*time.Hour)
-	b.pass(time.Minute)
-	g := needing("asks", "low", 16, gang.Need{}, time.Hour)
+	b.advance(time.Minute)
+	g := gangNeeding("asks", "low", 16, gang.Need{}, time.Hour)
 	g.Spec.Tenant = "owner"
 	g.Spec.GPUsPerNode = 8
 	g.Spec.Topology.Segment = 2

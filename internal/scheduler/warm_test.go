@@ -10,8 +10,8 @@ import (
 )
 
 // warmHarness returns a harness for whole-node gangs of the models a, b and c, which load in 40 s.
-func warmBout(t *testing.T, nodes, minWarmOfA int) *bout {
-	b := newBout(t)
+func warmHarness(t *testing.T, nodes, minWarmOfA int) *harness {
+	b := newHarness(t)
 	cfg := b.e.state.Config
 	cfg.Models = []Model{{Name: "a", Load: 40 * time.Second, MinWarm: minWarmOfA}, {Name: "b", Load: 40 * time.Second}, {Name: "c", Load: 40 * time.Second}}
 	b.e = New(cfg)
@@ -21,22 +21,22 @@ func warmBout(t *testing.T, nodes, minWarmOfA int) *bout {
 	return b
 }
 
-func (b *bout) submitModel(id, tier, model string, estimate time.Duration) {
+func (b *harness) submitModel(id, tier, model string, estimate time.Duration) {
 	b.t.Helper()
-	g := needing(id, tier, 8, gang.Need{}, estimate)
+	g := gangNeeding(id, tier, 8, gang.Need{}, estimate)
 	g.Spec.Model = model
 	g.Spec.Checkpoint = &gang.Checkpoint{Restore: time.Second}
 	b.submit(g)
 }
 
-func (b *bout) wantNode(id gang.ID, node string) {
+func (b *harness) wantNode(id gang.ID, node string) {
 	b.t.Helper()
 	if _, at := b.start(id); len(at) != 1 || at[0].Node != node {
 		b.t.Fatalf("%s started on %v, want %s", id, at, node)
 	}
 }
 
-func (b *bout) wantVictim(of, victim gang.ID) {
+func (b *harness) wantVictim(of, victim gang.ID) {
 	b.t.Helper()
 	if r, _, _ := b.e.Explainer(b.now).Reason(of); !slices.Equal(r.Victims, []gang.ID{victim}) {
 		b.t.Fatalf("%s: %+v, want victim %s", of, r, victim)
@@ -44,10 +44,10 @@ func (b *bout) wantVictim(of, victim gang.ID) {
 }
 
 func TestGangWaitsForAWarmLaneAtAMeasuredLoadTime(t *testing.T) {
-	b := warmBout(t, 2, 0)
+	b := warmHarness(t, 2, 0)
 	b.apply(ModelLoad{"new", 30 * time.Second})
 	b.submitModel("first", "low", "new", time.Minute)
-	b.pass(85 * time.Second)
+	b.advance(85 * time.Second)
 	b.submitModel("second", "low", "new", time.Minute)
 	r, _, _ := b.e.Explainer(b.now).Reason("second")
 	if r.Code != gang.CodeWarmLane || r.Model != "new" || r.SavesMillis != 30_000 || r.StartsInMillis != 5000 {
@@ -58,10 +58,10 @@ func TestGangWaitsForAWarmLaneAtAMeasuredLoadTime(t *testing.T) {
 }
 
 func TestFreedLaneGoesToItsModel(t *testing.T) {
-	b := warmBout(t, 2, 0)
+	b := warmHarness(t, 2, 0)
 	b.submitModel("a1", "low", "a", 5*time.Minute)
 	b.submitModel("b1", "low", "b", 6*time.Minute)
-	b.pass(5 * time.Minute)
+	b.advance(5 * time.Minute)
 	b.submitModel("b2", "low", "b", 5*time.Minute)
 	b.submitModel("a2", "low", "a", 5*time.Minute)
 	b.apply(Release{Seat{ID: "a1", Attempt: 1, Member: 0}})
@@ -69,18 +69,18 @@ func TestFreedLaneGoesToItsModel(t *testing.T) {
 }
 
 func TestPreemptorPrefersAVictimOfItsModel(t *testing.T) {
-	b := warmBout(t, 2, 0)
+	b := warmHarness(t, 2, 0)
 	b.submitModel("a1", "low", "a", time.Hour)
 	b.submitModel("b1", "low", "b", time.Hour)
-	b.pass(time.Minute)
+	b.advance(time.Minute)
 	b.submitModel("draft", "high", "b", time.Minute)
 	b.wantVictim("draft", "b1")
 }
 
-func TestLoadingGangIsSpared(t *testing.T) {
-	b := warmBout(t, 2, 0)
+func TestLoadingGangIsNotPreempted(t *testing.T) {
+	b := warmHarness(t, 2, 0)
 	b.submitModel("loaded", "low", "a", time.Hour)
-	b.pass(time.Minute)
+	b.advance(time.Minute)
 	b.submitModel("loading", "low", "b", time.Hour)
 	b.submitModel("draft", "high", "c", time.Minute)
 	b.wantVictim("draft", "loaded")
@@ -89,12 +89,12 @@ func TestLoadingGangIsSpared(t *testing.T) {
 func TestLeastValuableWeightsAreEvicted(t *testing.T) {
 	for _, model := range []string{"c", ""} {
 		for minWarm, node := range []string{"n-1", "n-0"} {
-			b := warmBout(t, 2, minWarm)
+			b := warmHarness(t, 2, minWarm)
 			b.submitModel("popular", "low", "b", time.Hour)
 			b.submitModel("rare", "low", "a", time.Hour)
-			b.pass(time.Minute)
+			b.advance(time.Minute)
 			b.apply(Release{Seat{ID: "rare", Attempt: 1, Member: 0}})
-			b.pass(10 * time.Minute)
+			b.advance(10 * time.Minute)
 			b.apply(Release{Seat{ID: "popular", Attempt: 1, Member: 0}})
 			b.submitModel("other", "low", model, time.Minute)
 			b.wantNode("other", node)
@@ -103,21 +103,21 @@ func TestLeastValuableWeightsAreEvicted(t *testing.T) {
 }
 
 func TestMinWarmDoesNotStallAnIdleCluster(t *testing.T) {
-	b := warmBout(t, 1, 1)
+	b := warmHarness(t, 1, 1)
 	b.submitModel("a1", "low", "a", time.Minute)
-	b.pass(100 * time.Second)
+	b.advance(100 * time.Second)
 	b.apply(Release{Seat{ID: "a1", Attempt: 1, Member: 0}})
 	b.submitModel("b1", "high", "b", 10*time.Minute)
 	b.wantNode("b1", "n-0")
 }
 
 func TestReservedWarmLaneIsReportedAsReserved(t *testing.T) {
-	b := warmBout(t, 2, 0)
+	b := warmHarness(t, 2, 0)
 	b.submitModel("long", "low", "a", 5*time.Minute)
 	b.submitModel("short", "low", "a", 10*time.Second)
-	b.pass(50 * time.Second)
+	b.advance(50 * time.Second)
 	b.apply(Release{Seat{ID: "short", Attempt: 1, Member: 0}})
-	wide := needing("wide", "low", 16, gang.Need{}, time.Minute)
+	wide := gangNeeding("wide", "low", 16, gang.Need{}, time.Minute)
 	wide.Spec.GPUsPerNode = 8
 	b.submit(wide)
 	for i := range 6 { // more gangs than can hold reservations

@@ -14,7 +14,7 @@ import (
 )
 
 // Window schedules maintenance for a few nodes, a domain or the whole cluster.
-func (p *player) Window(t *rapid.T) {
+func (p *fuzzer) Window(t *rapid.T) {
 	from := p.now.Add(time.Duration(rapid.IntRange(-60, 900).Draw(t, "from")) * time.Second)
 	w := Window{Name: fmt.Sprint("w", rapid.IntRange(0, 3).Draw(t, "window")), From: from, Until: from.Add(time.Duration(rapid.IntRange(100, 900).Draw(t, "long")) * time.Second)}
 	switch what := rapid.IntRange(0, 4).Draw(t, "of"); {
@@ -30,7 +30,7 @@ func (p *player) Window(t *rapid.T) {
 }
 
 // WindowGone cancels a window.
-func (p *player) WindowGone(t *rapid.T) {
+func (p *fuzzer) WindowGone(t *rapid.T) {
 	if len(p.windows) == 0 {
 		t.Skip("there is no window")
 	}
@@ -42,7 +42,7 @@ func (p *player) WindowGone(t *rapid.T) {
 }
 
 // trackWindows updates the fuzzer's list of windows.
-func (p *player) noteWindows(ev Event) {
+func (p *fuzzer) trackWindows(ev Event) {
 	name := ""
 	switch ev := ev.(type) {
 	case WindowSet:
@@ -56,7 +56,7 @@ func (p *player) noteWindows(ev Event) {
 	}
 }
 
-func (p *player) covers(w Window, node string) bool {
+func (p *fuzzer) covers(w Window, node string) bool {
 	if w.Level != "" {
 		return p.nodes[node].Domains[slices.Index(p.cfg.Levels, w.Level)] == w.Domain
 	}
@@ -64,23 +64,23 @@ func (p *player) covers(w Window, node string) bool {
 }
 
 // checkNoOverlap checks that a gang does not start where its estimate would overlap a window.
-func (p *player) checkOpen(t *rapid.T, d Start) {
+func (p *fuzzer) checkNoOverlap(t *rapid.T, d Start) {
 	end := p.e.state.Runs.ByID[d.ID].End
 	for _, m := range d.Placement {
 		for _, w := range p.windows {
 			if p.covers(w, m.Node) && w.From.Before(end) {
-				t.Fatalf("%s starts on %s at %s, and should end at %s; window %+v\n%s", d.ID, m.Node, p.now, end, w, p.story())
+				t.Fatalf("%s starts on %s at %s, and should end at %s; window %+v\n%s", d.ID, m.Node, p.now, end, w, p.history())
 			}
 		}
 	}
 }
 
 // checkWindows checks that nodes in a window are unschedulable, and that no reservation overlaps a window.
-func (p *player) checkWindows(t *rapid.T) {
+func (p *fuzzer) checkWindows(t *rapid.T) {
 	for _, n := range p.e.state.Cluster.Nodes() {
 		shut := slices.ContainsFunc(p.windows, func(w Window) bool { return !w.From.After(p.now) && p.covers(w, n.ID) })
 		if want := p.nodes[n.ID].Schedulable && !shut; n.Schedulable != want {
-			t.Fatalf("%s is within a window: %t; it takes members: %t\n%s", n.ID, shut, n.Schedulable, p.story())
+			t.Fatalf("%s is within a window: %t; it takes members: %t\n%s", n.ID, shut, n.Schedulable, p.history())
 		}
 	}
 	for _, c := range p.e.state.Calendar.All() {
@@ -92,7 +92,7 @@ func (p *player) checkWindows(t *rapid.T) {
 				from := max(c.Start, p.now.UnixNano())
 				until := c.Until
 				if p.covers(w, h.Timeline.Node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
-					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, p.story())
+					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, p.history())
 				}
 			}
 		}
@@ -100,37 +100,37 @@ func (p *player) checkWindows(t *rapid.T) {
 }
 
 // windowHarness returns a harness with the given number of 8-GPU nodes.
-func windowed(t *testing.T, nodes int) *bout {
+func windowHarness(t *testing.T, nodes int) *harness {
 	specs := make([]cluster.Spec, nodes)
 	for i := range specs {
 		specs[i] = benchNode(fmt.Sprint("n-", i), fmt.Sprint("l", i/2))
 	}
-	return newBout(t, specs...)
+	return newHarness(t, specs...)
 }
 
-func of8(id string, estimate time.Duration) Gang {
-	return needing(id, "high", 8, gang.Need{}, estimate)
+func wholeNodeGang(id string, estimate time.Duration) Gang {
+	return gangNeeding(id, "high", 8, gang.Need{}, estimate)
 }
 
 // Before a window, a node runs the gangs that will end in time. A longer gang goes elsewhere, or waits until the
 // window is over with a reason that names it.
-func TestShortGangsRunUpToAWindow(t *testing.T) {
-	b := windowed(t, 2)
+func TestWindow_OnlyShortGangsStartBeforeIt(t *testing.T) {
+	b := windowHarness(t, 2)
 	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(time.Hour), Until: b.now.Add(3 * time.Hour), Nodes: []string{"n-0"}}})
-	b.submit(of8("short", 59*time.Minute))
+	b.submit(wholeNodeGang("short", 59*time.Minute))
 	if _, placed := b.start("short"); placed == nil || placed[0].Node != "n-0" {
 		t.Errorf("the short one is on %v", placed)
 	}
 	b.apply(Release{Seat{ID: "short", Attempt: 1}})
-	b.submit(of8("long", 61*time.Minute))
+	b.submit(wholeNodeGang("long", 61*time.Minute))
 	if _, placed := b.start("long"); placed == nil || placed[0].Node != "n-1" {
 		t.Errorf("the long one is on %v", placed)
 	}
-	b.submit(of8("longer", 2*time.Hour))
+	b.submit(wholeNodeGang("longer", 2*time.Hour))
 	if at, placed := b.start("longer"); placed != nil || !at.Equal(b.now.Add(61*time.Minute)) {
 		t.Errorf("the longer one is on %v, should start at %s", placed, at)
 	}
-	b.submit(of8("longest", 90*time.Minute))
+	b.submit(wholeNodeGang("longest", 90*time.Minute))
 	if at, placed := b.start("longest"); placed != nil || !at.Equal(b.now.Add(3*time.Hour)) {
 		t.Errorf("the longest one is on %v, should start at %s", placed, at)
 	}
@@ -147,14 +147,14 @@ func TestShortGangsRunUpToAWindow(t *testing.T) {
 }
 
 // A cluster-wide window does not keep a wide gang from starting before it.
-func TestAWideGangStartsBeforeAWindowOfAll(t *testing.T) {
-	b := windowed(t, 4)
+func TestWindow_WideGangStartsBeforeAClusterWideOne(t *testing.T) {
+	b := windowHarness(t, 4)
 	b.apply(WindowSet{Window{Name: "power", From: b.now.Add(2 * time.Hour), Until: b.now.Add(8 * time.Hour)}})
 	for i := range 4 {
-		b.submit(of8(fmt.Sprint("now-", i), time.Duration(10+10*i)*time.Minute))
+		b.submit(wholeNodeGang(fmt.Sprint("now-", i), time.Duration(10+10*i)*time.Minute))
 	}
 	wide := func(id string, estimate time.Duration) Gang {
-		g := of8(id, estimate)
+		g := wholeNodeGang(id, estimate)
 		g.Spec.GPUs = 32
 		return g
 	}
@@ -170,9 +170,9 @@ func TestAWideGangStartsBeforeAWindowOfAll(t *testing.T) {
 
 // During a window nothing starts on its nodes, and gangs that can save are stopped. The engine sets timers for the
 // window's start and end.
-func TestWithinAWindow(t *testing.T) {
-	b := windowed(t, 1)
-	saves := of8("saves", 10*time.Hour)
+func TestWindow_DrainsAndBlocksItsNodes(t *testing.T) {
+	b := windowHarness(t, 1)
+	saves := wholeNodeGang("saves", 10*time.Hour)
 	saves.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 	b.submit(saves)
 	began := b.now
@@ -193,8 +193,8 @@ func TestWithinAWindow(t *testing.T) {
 	again := benchNode("n-0", "l0") // the node reports again during the window
 	again.GPUs[0].Healthy = false
 	b.apply(Together{Release{Seat{ID: "saves", Attempt: 1}}, NodeSet{again}})
-	b.submit(of8("other", time.Minute))
-	four := of8("four", time.Minute)
+	b.submit(wholeNodeGang("other", time.Minute))
+	four := wholeNodeGang("four", time.Minute)
 	four.Spec.GPUs = 4
 	four.Spec.GPUsPerNode = 4
 	b.submit(four)
@@ -211,8 +211,8 @@ func TestWithinAWindow(t *testing.T) {
 	}
 }
 
-func TestWindowsThatAreNone(t *testing.T) {
-	b := windowed(t, 1)
+func TestWindow_InvalidOnesAreRefused(t *testing.T) {
+	b := windowHarness(t, 1)
 	hour := func(n int) time.Time { return b.now.Add(time.Duration(n) * time.Hour) }
 	for name, w := range map[string]Window{
 		"it begins at its end": {Name: "w", From: hour(1), Until: hour(1)},
@@ -236,10 +236,10 @@ func TestWindowsThatAreNone(t *testing.T) {
 }
 
 // A preemptor is placed where it will not overlap a window, and a plan is cancelled if its nodes get one.
-func TestPreemptionKeepsOutOfWindows(t *testing.T) {
-	b := windowed(t, 2)
+func TestWindow_PreemptionAvoidsIt(t *testing.T) {
+	b := windowHarness(t, 2)
 	low := func(id string) Gang {
-		g := needing(id, "low", 8, gang.Need{}, 10*time.Hour)
+		g := gangNeeding(id, "low", 8, gang.Need{}, 10*time.Hour)
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		return g
 	}
@@ -249,7 +249,7 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 	window := Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}
 	b.apply(WindowSet{window})
 	b.out = nil
-	b.submit(of8("urgent", 2*time.Hour))
+	b.submit(wholeNodeGang("urgent", 2*time.Hour))
 	if stop, is := b.out[0].(Stop); !is || stop.ID != "b" {
 		t.Fatalf("decided %+v", b.out)
 	}
@@ -262,16 +262,16 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 }
 
 // The reason names the window that blocks the gang, and ignores the windows of nodes that are full anyway.
-func TestTheWindowInTheWayIsNamed(t *testing.T) {
-	b := windowed(t, 2)
-	b.submit(of8("runs", 10*time.Hour))
+func TestWindow_ReasonNamesTheBlockingOne(t *testing.T) {
+	b := windowHarness(t, 2)
+	b.submit(wholeNodeGang("runs", 10*time.Hour))
 	_, placed := b.start("runs")
 	if placed == nil || placed[0].Node != "n-0" {
 		t.Fatalf("the first one is on %v", placed)
 	}
 	b.apply(WindowSet{Window{Name: "early", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}})
 	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(3 * time.Hour), Until: b.now.Add(4 * time.Hour), Nodes: []string{"n-1"}}})
-	b.submit(of8("long", 5*time.Hour))
+	b.submit(wholeNodeGang("long", 5*time.Hour))
 	code, reason, _, _ := b.e.Explainer(b.now).Explain("long")
 	if code != gang.CodeMaintenance || !strings.Contains(reason, "window night, which begins in 3h0m0s") {
 		t.Errorf("%s: %s", code, reason)

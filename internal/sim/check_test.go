@@ -14,11 +14,11 @@ import (
 func recorded(t *testing.T) (*config.Scenario, []Record) {
 	t.Helper()
 	s := read(t, "cluster {\n node \"n\" {\n count = 2\n }\n node \"l\" {\n gpu = \"L40S\"\n gpu_memory = \"48GiB\"\n }\n}\n"+
-		"tenant \"default\" {\n max_gpus = 15\n}\n"+one(saves)+
+		"tenant \"default\" {\n max_gpus = 15\n}\n"+oneGang(saves)+
 		"gang \"B\" {\n at = \"25s\"\n gpus = 8\n gpus_per_node = 4\n duration = \"10s\"\n gpu = \"H100-80GB\"\n gpu_memory = \"60GiB\"\n}\n"+
-		happens("30s", "drain", "node = \"n-1\"")+happens("50s", "node_down", "node = \"l\""))
+		eventBlock("30s", "drain", "node = \"n-1\"")+eventBlock("50s", "node_down", "node = \"l\""))
 	var records []Record
-	e := &puppet{script: []order{
+	e := &scriptedEngine{script: []timedDecision{
 		{0, start("A", 1, 8, "n-0")},
 		{seconds(25), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Preempted, Mode: scheduler.Graceful, For: "B"}},
 		{seconds(27), start("B", 1, 4, "n-0", "n-1")}, {seconds(38), start("A", 2, 8, "n-0")},
@@ -35,11 +35,13 @@ func recorded(t *testing.T) (*config.Scenario, []Record) {
 }
 
 // membersOn returns a placement with the given number of GPUs on each node.
-func on(gpus int, nodes ...string) Members { return Members(start("", 1, gpus, nodes...).Placement) }
+func membersOn(gpus int, nodes ...string) Members {
+	return Members(start("", 1, gpus, nodes...).Placement)
+}
 
 // Each case removes or replaces one record of a valid simulation. The checker must find the violation.
-func TestCheckerFindsWhatMustNotBe(t *testing.T) {
-	s, sound := recorded(t)
+func TestChecker_DetectsViolations(t *testing.T) {
+	s, valid := recorded(t)
 	startedOn := func(gpus int, m Members) func(Record) []Record {
 		return func(r Record) []Record {
 			f := r.Fact.(Started)
@@ -81,14 +83,14 @@ func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 		{"B", "submitted", 1, twice, "occur once"},
 		{"B", "submitted", 1, later(1), "arrival at 25s"},
 		{"B", "submitted", 1, func(r Record) []Record { return []Record{{r.At, "C", r.Fact}} }, "no such gang"},
-		{"A", "started", 1, startedOn(4, on(4, "n-0")), "4 GPUs match neither"},
-		{"A", "started", 1, startedOn(8, on(7, "n-0")), "8 GPUs match neither"},
+		{"A", "started", 1, startedOn(4, membersOn(4, "n-0")), "4 GPUs match neither"},
+		{"A", "started", 1, startedOn(8, membersOn(7, "n-0")), "8 GPUs match neither"},
 		{"A", "started", 1, startedOn(8, nil), "8 GPUs match neither"},
-		{"B", "started", 1, startedOn(8, on(8, "n-0")), "its members have 8 GPUs, not 4"},
-		{"B", "started", 1, startedOn(8, on(4, "n-0", "n-0")), "duplicate member on node n-0"},
-		{"A", "started", 1, startedOn(8, on(8, "m")), "are not in the cluster"},
-		{"B", "started", 1, startedOn(8, on(4, "n-0", "l")), "model L40S"},
-		{"A", "started", 2, startedOn(8, on(8, "n-1")), "unschedulable"},
+		{"B", "started", 1, startedOn(8, membersOn(8, "n-0")), "its members have 8 GPUs, not 4"},
+		{"B", "started", 1, startedOn(8, membersOn(4, "n-0", "n-0")), "duplicate member on node n-0"},
+		{"A", "started", 1, startedOn(8, membersOn(8, "m")), "are not in the cluster"},
+		{"B", "started", 1, startedOn(8, membersOn(4, "n-0", "l")), "model L40S"},
+		{"A", "started", 2, startedOn(8, membersOn(8, "n-1")), "unschedulable"},
 		{"A", "started", 2, started(func(f *Started) { f.Attempt = 3 }), "attempt 3"},
 		{"A", "started", 2, started(func(f *Started) { f.ResumedFrom = 0 }), "from 0s"},
 		{"A", "started", 2, started(func(f *Started) { f.ResumedFrom = Seconds(seconds(61)) }), "from 1m1s"},
@@ -117,7 +119,7 @@ func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 	} {
 		var records []Record
 		nth := 0
-		for _, r := range sound {
+		for _, r := range valid {
 			if r.Gang == c.gang && r.Fact.Event() == c.event {
 				nth++
 				if nth == c.nth {
@@ -139,19 +141,19 @@ func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 }
 
 // An attempt on a lost node or GPU must end at the instant of the loss.
-func TestCheckerFindsWhatIsHeldTooLong(t *testing.T) {
+func TestChecker_DetectsGPUsHeldAfterAFailure(t *testing.T) {
 	for name, trouble := range map[string]string{
-		"node":  happens("20s", "node_down", "node = \"n\""),
-		"GPU":   happens("20s", "gpu_bad", "node = \"n\"\n gpu = 7"),
-		"spot":  happens("10s", "spot_notice", "node = \"n\"\n notice = \"10s\""),
+		"node":  eventBlock("20s", "node_down", "node = \"n\""),
+		"GPU":   eventBlock("20s", "gpu_bad", "node = \"n\"\n gpu = 7"),
+		"spot":  eventBlock("10s", "spot_notice", "node = \"n\"\n notice = \"10s\""),
 		"cap":   "tenant \"default\" {\n max_gpus = 7\n}\n",
-		"start": happens("0s", "gpu_bad", "node = \"n\"\n gpu = 7"),
+		"start": eventBlock("0s", "gpu_bad", "node = \"n\"\n gpu = 7"),
 	} {
-		c := NewChecker(read(t, "cluster {\n node \"n\" {}\n}\n"+one("")+trouble))
+		c := NewChecker(read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang("")+trouble))
 		err := error(nil)
 		for _, r := range []Record{
 			{0, "A", Submitted{"default", "production", 8}},
-			{0, "A", Started{Attempt: 1, GPUs: 8, Members: on(8, "n")}},
+			{0, "A", Started{Attempt: 1, GPUs: 8, Members: membersOn(8, "n")}},
 			{seconds(60), "A", Stopped{CauseFinished, 0}},
 		} {
 			if err == nil {
@@ -168,12 +170,12 @@ func TestChecker_CPUAndMemory(t *testing.T) {
 	for need, want := range map[string]string{`cpu = 3000`: "6000 MHz", `memory = "3GiB"`: "6144 MiB"} {
 		s := read(t, "cluster {\n node \"n\" {\n cpu = 5000\n memory = \"5GiB\"\n }\n}\n"+
 			"gang \"A\" {\n count = 2\n gpus = 1\n duration = \"1m\"\n"+need+"\n}\n")
-		if out, _, err := play(s, scheduler.New(s.Rules), Forever); err != nil || !strings.Contains(out, `"makespan":120`) {
+		if out, _, err := simulate(s, scheduler.New(s.Rules), Forever); err != nil || !strings.Contains(out, `"makespan":120`) {
 			t.Errorf("%s: the gangs did not run one after the other: %v\n%s", need, err, out)
 		}
 		second := start("A-1", 1, 1, "n")
 		second.Placement[0].GPUs = []int{1}
-		_, _, err := play(s, &puppet{[]order{{0, start("A-0", 1, 1, "n")}, {0, second}}, new(bytes.Buffer)}, Forever)
+		_, _, err := simulate(s, &scriptedEngine{[]timedDecision{{0, start("A-0", 1, 1, "n")}, {0, second}}, new(bytes.Buffer)}, Forever)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", need, err, want)
 		}

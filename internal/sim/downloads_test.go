@@ -188,7 +188,7 @@ func TestDownloads_AStreamOfOneModelStarvesNoOther(t *testing.T) {
 	}
 }
 
-func TestDownloads_ADrainThatFailsEndsAndSparesHigherTiers(t *testing.T) {
+func TestDownloads_FailedDrainEndsAndDoesNotDelayHigherTiers(t *testing.T) {
 	r := runDownloads(t, downloadCluster(1, 1, "cached = true")+modelGang("long", "a", 1, 0, 1000, "")+modelGang("other", "b", 1, 1, 10, "")+
 		modelGang("urgent", "a", 1, 650, 10, `tier = "interactive"`)+modelGang("later", "a", 1, 700, 10, ""))
 	if r.started["urgent"] > 652*time.Second || r.started["later"] < 750*time.Second || r.started["later"] > 760*time.Second {

@@ -10,7 +10,7 @@ import (
 
 // scenarioGenerator writes the HCL of a random scenario. It uses every feature of the format, on a cluster small
 // enough for gangs to compete.
-type drawer struct {
+type scenarioGenerator struct {
 	*rapid.T
 	text   strings.Builder
 	levels []string
@@ -21,30 +21,36 @@ type drawer struct {
 
 // drawScenario draws a cluster, a workload and a set of failures. Every failure is eventually repaired.
 func drawScenario(t *rapid.T) string {
-	d := &drawer{T: t, tiers: []string{"interactive", "production", "background"}}
+	d := &scenarioGenerator{T: t, tiers: []string{"interactive", "production", "background"}}
 	d.cluster()
 	d.rules()
 	for i := range d.number("gangs", 1, 8) {
 		d.gang(fmt.Sprint("g", i))
 	}
 	for i := range d.number("troubles", 0, 8) {
-		d.trouble(i)
+		d.failure(i)
 	}
 	return d.text.String()
 }
 
-func (d *drawer) add(format string, args ...any) { fmt.Fprintf(&d.text, format+"\n", args...) }
+func (d *scenarioGenerator) add(format string, args ...any) {
+	fmt.Fprintf(&d.text, format+"\n", args...)
+}
 
-func (d *drawer) number(label string, low, high int) int {
+func (d *scenarioGenerator) number(label string, low, high int) int {
 	return rapid.IntRange(low, high).Draw(d.T, label)
 }
 
-func (d *drawer) chance(label string, percent int) bool { return d.number(label, 1, 100) <= percent }
+func (d *scenarioGenerator) chance(label string, percent int) bool {
+	return d.number(label, 1, 100) <= percent
+}
 
 // pick draws one of the choices.
-func pick[V any](d *drawer, label string, of ...V) V { return rapid.SampledFrom(of).Draw(d.T, label) }
+func pick[V any](d *scenarioGenerator, label string, choices ...V) V {
+	return rapid.SampledFrom(choices).Draw(d.T, label)
+}
 
-func (d *drawer) cluster() {
+func (d *scenarioGenerator) cluster() {
 	d.levels = pick(d, "levels", []string{"spine", "leaf"}, []string{"spine", "leaf"}, []string{"leaf"}, []string{"region", "spine", "leaf"})
 	quoted := make([]string, len(d.levels))
 	for i, l := range d.levels {
@@ -61,7 +67,7 @@ func (d *drawer) cluster() {
 	d.add("}")
 }
 
-func (d *drawer) nodeBlock(name string) {
+func (d *scenarioGenerator) nodeBlock(name string) {
 	d.add(" node %q {", name)
 	if count := d.number("nodes", 0, 6); count > 0 {
 		d.add(" count = %d", count)
@@ -101,7 +107,7 @@ func (d *drawer) nodeBlock(name string) {
 	d.add(" }")
 }
 
-func (d *drawer) rules() {
+func (d *scenarioGenerator) rules() {
 	if d.chance("parking", 30) {
 		d.add("parking { models = %d }", d.number("parked models", 1, 2))
 	}
@@ -124,18 +130,18 @@ func (d *drawer) rules() {
 	d.add("fairness {\n half_life = \"%dm\"\n preemption_plans_per_minute = %d\n}", d.number("half_life", 0, 2), d.number("plans", 0, 2))
 }
 
-func (d *drawer) gang(name string) {
+func (d *scenarioGenerator) gang(name string) {
 	perNode := pick(d, "per_node", 1, 2, 3, 4, 8)
 	members := d.number("members", 1, 4)
-	told := d.chance("per node told", 80)
+	explicit := d.chance("per node told", 80)
 	d.add("gang %q {\n count = %d\n at = \"%ds\"\n every = \"%ds\"\n gpus = %d", name, d.number("count", 1, 3), d.number("at", 0, 60), d.number("every", 0, 9), perNode*members)
-	if told {
+	if explicit {
 		d.add(" gpus_per_node = %d", perNode)
 	}
 	d.add(" duration = \"%dms\"", d.number("duration", 0, 90_000))
 	d.add(" tier = %q\n tenant = %q", pick(d, "tier", d.tiers...), pick(d, "tenant", "a", "b", "c"))
 	if d.chance("elastic", 25) {
-		if told {
+		if explicit {
 			d.elastic(perNode, members)
 		} else {
 			d.elastic(perNode*members, 1)
@@ -164,17 +170,17 @@ func (d *drawer) gang(name string) {
 	}
 	if d.chance("exit", 20) {
 		last := 0 // if the nodes determine the number of members, only member 0 is sure to exist
-		if told {
+		if explicit {
 			last = members - 1
 		}
 		d.add(" exit {\n member = %d\n after = \"%ds\"\n retryable = %t\n}", d.number("member", 0, last), d.number("after", 0, 60), d.chance("retryable", 70))
 	}
-	d.topology(told && members%2 == 0)
+	d.topology(explicit && members%2 == 0)
 	d.add(" infra_retries = %d\n preemptible = %t\n}", d.number("retries", 0, 3), d.chance("preemptible", 80))
 }
 
 // elastic draws elastic sizes: fewer members, part of one member, or more members than preferred.
-func (d *drawer) elastic(perNode, members int) {
+func (d *scenarioGenerator) elastic(perNode, members int) {
 	sizes := map[int]bool{perNode * members: true}
 	for range d.number("sizes", 1, 3) {
 		sizes[pick(d, "size", 1, perNode, 2*perNode, (members+1)*perNode)] = true
@@ -188,7 +194,7 @@ func (d *drawer) elastic(perNode, members int) {
 	d.add(" elastic = { %s }", strings.Join(table, ", "))
 }
 
-func (d *drawer) topology(even bool) {
+func (d *scenarioGenerator) topology(even bool) {
 	if !d.chance("topology", 40) {
 		return
 	}
@@ -206,7 +212,7 @@ func (d *drawer) topology(even bool) {
 }
 
 // failure draws a failure and its repair.
-func (d *drawer) trouble(i int) {
+func (d *scenarioGenerator) failure(i int) {
 	undo := map[string]string{"node_down": "node_up", "gpu_bad": "gpu_ok", "drain": "undrain", "spot_notice": "node_up", "slow": "slow"}
 	kind := pick(d, "kind", "node_down", "gpu_bad", "drain", "spot_notice", "slow", "cancel")
 	at := d.number("begins", 0, 150)

@@ -14,7 +14,7 @@ import (
 )
 
 // tenantNames lists the tenants of generated workloads.
-var names = []string{"a", "b", "c", "d"}
+var tenantNames = []string{"a", "b", "c", "d"}
 
 // Over a period of 50 longest runs, each tenant holds at least 0.95 of its weighted max-min share, less one of its
 // largest gangs, averaged over the time in which it had pending gangs.
@@ -30,29 +30,29 @@ var names = []string{"a", "b", "c", "d"}
 // The same tolerance applies if gangs are wider than their tenant's share. Tenants then take turns, which requires
 // past usage: with a half-life of 0, the first tenant would get every turn. No estimate is shorter than the true run
 // time, because such a gang could legitimately backfill past reservations.
-func TestEachTenantGetsItsShare(t *testing.T) {
+func TestFairShare_EachTenantGetsItsShare(t *testing.T) {
 	soak.Check(t, 150_000, func(t *rapid.T) int {
 		turns := rapid.Bool().Draw(t, "by turns")
-		halfLives := []time.Duration{0, longest, 2 * longest, 5 * longest, 20 * longest, 60 * longest}
+		halfLives := []time.Duration{0, longestRun, 2 * longestRun, 5 * longestRun, 20 * longestRun, 60 * longestRun}
 		if turns {
 			halfLives = halfLives[1:4]
 		}
-		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), rapid.SampledFrom(halfLives).Draw(t, "half-life"))
-		w.rivals(turns)
+		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), rapid.SampledFrom(halfLives).Draw(t, "half-life"))
+		w.addRivals(turns)
 		if rapid.Bool().Draw(t, "a tier above") {
 			w.stream(w.kinds("above", "interactive", 8, false, 1, 2, 4, 8), 0.2)
 		}
 		l := newLedger(w.scenario)
-		events := w.play(l.take)
+		events := w.simulate(l.observe)
 		widest := slices.Max(slices.Collect(maps.Values(w.largest)))
-		for i, fair := range l.fairly() {
-			p := l.purses[i]
-			one := widest
-			if h := w.scenario.Rules.HalfLife; !turns && h > 0 && h <= w.over/10 {
-				one = w.largest[p.Name]
+		for i, fair := range l.fairShares() {
+			p := l.tenants[i]
+			tolerance := widest
+			if h := w.scenario.Rules.HalfLife; !turns && h > 0 && h <= w.end/10 {
+				tolerance = w.largest[p.Name]
 			}
-			if least := 0.95*fair - float64(one)*p.queued; p.held < least {
-				t.Fatalf("tenant %s held %.0f GPU-seconds, which should be at least %.0f: 0.95 of %.0f, less a gang of %d for %.0f s", p.Name, p.held, least, fair, one, p.queued)
+			if least := 0.95*fair - float64(tolerance)*p.queued; p.held < least {
+				t.Fatalf("tenant %s held %.0f GPU-seconds, which should be at least %.0f: 0.95 of %.0f, less a gang of %d for %.0f s", p.Name, p.held, least, fair, tolerance, p.queued)
 			}
 		}
 		return events
@@ -61,8 +61,8 @@ func TestEachTenantGetsItsShare(t *testing.T) {
 
 // addRivals adds two to four tenants in one tier. Some request more than their share, some less, and some have a
 // quota. Their gangs are wider than their share only if turns is set.
-func (w *town) rivals(turns bool) {
-	tenants := names[:rapid.IntRange(2, 4).Draw(w.T, "tenants")]
+func (w *workload) addRivals(turns bool) {
+	tenants := tenantNames[:rapid.IntRange(2, 4).Draw(w.T, "tenants")]
 	weights := make(map[string]float64)
 	all := 0.0
 	for _, name := range tenants {
@@ -70,17 +70,17 @@ func (w *town) rivals(turns bool) {
 		all += weights[name]
 	}
 	for _, name := range tenants {
-		most := w.gpus()
+		maxGPUs := w.gpus()
 		if !turns {
-			most = max(1, int(float64(most)*weights[name]/all))
+			maxGPUs = max(1, int(float64(maxGPUs)*weights[name]/all))
 		}
-		kinds := w.kinds(name, "production", most, true, 1, 2, 3, 4, 5, 8, 16, w.gpus())
+		kinds := w.kinds(name, "production", maxGPUs, true, 1, 2, 3, 4, 5, 8, 16, w.gpus())
 		w.stream(kinds, rapid.SampledFrom([]float64{0.1, 0.3, 0.6, 1.1, 1.1}).Draw(w.T, "load"))
 		limit := 0
 		if rapid.IntRange(0, 4).Draw(w.T, "capped") == 0 {
 			limit = rapid.IntRange(w.largest[name], w.gpus()).Draw(w.T, "max_gpus")
 		}
-		w.settle(scheduler.Tenant{Name: name, Weight: weights[name], MaxGPUs: limit})
+		w.addTenant(scheduler.Tenant{Name: name, Weight: weights[name], MaxGPUs: limit})
 	}
 }
 
@@ -89,9 +89,9 @@ func (w *town) rivals(turns bool) {
 // for other runs to end, because those are not preempted.
 //
 // No gang is wider than the guarantee or the min_share that covers it. TestMinShare_WideGangsStartOnCredit covers wider gangs.
-func TestGuaranteesAndMinSharesAreKept(t *testing.T) {
+func TestGuaranteesAndMinSharesAreMet(t *testing.T) {
 	soak.Check(t, 150_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(0, 20).Draw(t, "half-life")))
+		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longestRun*time.Duration(rapid.IntRange(0, 20).Draw(t, "half-life")))
 		minShare := rapid.SampledFrom([]float64{0.125, 0.25, 0.4}).Draw(t, "min_share")
 		w.scenario.Rules.Tiers[2].MinShare = minShare // the background tier
 		least := minShare * float64(w.gpus())
@@ -101,13 +101,13 @@ func TestGuaranteesAndMinSharesAreKept(t *testing.T) {
 		w.stream(w.kinds("low", "background", int(least), false, 1, 2, 4, 8), 1.1)
 		w.stream(w.kinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 1.1)
 		w.stream(w.kinds("mid", "production", w.gpus(), false, 1, 2, 4, 8, 16), rapid.SampledFrom([]float64{0.3, 1.1}).Draw(t, "load"))
-		w.settle(scheduler.Tenant{Name: "sure", Weight: 1, Guaranteed: guaranteed})
-		w.settle(scheduler.Tenant{Name: "low", Weight: 1})
+		w.addTenant(scheduler.Tenant{Name: "sure", Weight: 1, Guaranteed: guaranteed})
+		w.addTenant(scheduler.Tenant{Name: "low", Weight: 1})
 		l := newLedger(w.scenario)
-		events := w.play(l.take)
+		events := w.simulate(l.observe)
 		for name, due := range map[string]float64{"sure": float64(guaranteed), "low": least} {
-			p := l.of[name]
-			if want := (due-float64(w.largest[name]))*p.queued - due*longest.Seconds(); p.held < 0.95*want {
+			p := l.byName[name]
+			if want := (due-float64(w.largest[name]))*p.queued - due*longestRun.Seconds(); p.held < 0.95*want {
 				t.Fatalf("tenant %s held %.0f GPU-seconds of the %.0f that it is sure of", name, p.held, want)
 			}
 		}
@@ -118,20 +118,20 @@ func TestGuaranteesAndMinSharesAreKept(t *testing.T) {
 // A gang that is wider than its tier's min_share starts each time that the tier has earned enough credit. That is
 // when the accumulated shortfall equals the gang's cost, and the runs of higher tiers, which it does not preempt,
 // have ended.
-func TestWideGangsOfALowTier(t *testing.T) {
+func TestMinShare_WideGangsStartOnCredit(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longest)
+		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longestRun)
 		least := rapid.SampledFrom([]float64{0.05, 0.1, 0.25}).Draw(t, "min_share") * float64(w.gpus())
 		w.scenario.Rules.Tiers[2].MinShare = least / float64(w.gpus())
 		wide := w.kinds("low", "background", w.gpus(), false, w.gpus(), w.gpus()-8, 8)[0]
 		wide.spec.GPUs = max(8, wide.spec.GPUs)
-		w.stream([]kind{wide}, 1.1)
+		w.stream([]gangKind{wide}, 1.1)
 		w.stream(w.kinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 2)
-		w.settle(scheduler.Tenant{Name: "low", Weight: 1})
+		w.addTenant(scheduler.Tenant{Name: "low", Weight: 1})
 		l := newLedger(w.scenario)
 		starts := 0
 		from := time.Duration(-1)
-		events := w.play(func(r Record) error {
+		events := w.simulate(func(r Record) error {
 			if g := l.gangs[r.Gang]; g != nil && g.Spec == wide.spec {
 				switch r.Fact.(type) {
 				case Submitted:
@@ -140,11 +140,11 @@ func TestWideGangsOfALowTier(t *testing.T) {
 					starts++
 				}
 			}
-			return l.take(r)
+			return l.observe(r)
 		})
-		each := wide.work()/least + longest.Seconds() + wide.runs.Seconds()
-		if want := int(l.of["low"].queued / each); starts < want {
-			t.Fatalf("%d gangs of %d GPUs started in %.0f s, one in %.0f s, and %d should have", starts, wide.spec.GPUs, l.of["low"].queued, each, want)
+		each := wide.work()/least + longestRun.Seconds() + wide.duration.Seconds()
+		if want := int(l.byName["low"].queued / each); starts < want {
+			t.Fatalf("%d gangs of %d GPUs started in %.0f s, one in %.0f s, and %d should have", starts, wide.spec.GPUs, l.byName["low"].queued, each, want)
 		}
 		return events
 	})
@@ -153,9 +153,9 @@ func TestWideGangsOfALowTier(t *testing.T) {
 // If past usage counts, a tenant that arrives after another tenant's flood of gangs does not queue behind it. Its
 // first gang starts within the longest run time. It holds its share, less one gang of each tenant, once enough of its
 // gangs have had reservations: four at a time, each within the longest run time.
-func TestAFloodBreaksNobodysShare(t *testing.T) {
+func TestFairShare_NewcomerGetsItsShareDespiteAFlood(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(1, 60).Draw(t, "half-life")))
+		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longestRun*time.Duration(rapid.IntRange(1, 60).Draw(t, "half-life")))
 		flood := w.kinds("flood", "production", w.gpus(), false, 1, 2, 4, 8, 16)
 		for n := range 10_000 {
 			w.arrive(0, flood[n%len(flood)])
@@ -163,33 +163,33 @@ func TestAFloodBreaksNobodysShare(t *testing.T) {
 		weight := rapid.SampledFrom([]float64{0.5, 1, 3}).Draw(t, "weight")
 		share := float64(w.gpus()) * weight / (1 + weight)
 		late := w.kinds("late", "production", int(share), false, 1, 2, 4, 8)[0]
-		at := time.Duration(rapid.IntRange(0, 5*int(longest/time.Second)).Draw(t, "arrival")) * time.Second
-		w.settle(scheduler.Tenant{Name: "flood", Weight: 1})
-		w.settle(scheduler.Tenant{Name: "late", Weight: weight})
+		at := time.Duration(rapid.IntRange(0, 5*int(longestRun/time.Second)).Draw(t, "arrival")) * time.Second
+		w.addTenant(scheduler.Tenant{Name: "flood", Weight: 1})
+		w.addTenant(scheduler.Tenant{Name: "late", Weight: weight})
 		gangs := int(share) / late.spec.GPUs
-		sure := share - float64(w.largest["flood"]+late.spec.GPUs)
-		held := at + longest*time.Duration((gangs+3)/4)
-		w.over = held + longest
-		for done := at; done < w.over; done += late.runs { // enough gangs to fill the whole cluster
+		minGPUs := share - float64(w.largest["flood"]+late.spec.GPUs)
+		held := at + longestRun*time.Duration((gangs+3)/4)
+		w.end = held + longestRun
+		for done := at; done < w.end; done += late.duration { // enough gangs to fill the whole cluster
 			for range w.gpus() / late.spec.GPUs {
 				w.arrive(at, late)
 			}
 		}
 		l := newLedger(w.scenario)
 		first := time.Duration(-1)
-		events := w.play(func(r Record) error {
-			before := l.of["late"].running
+		events := w.simulate(func(r Record) error {
+			before := l.byName["late"].running
 			over := r.At > held && l.at <= held
-			err := l.take(r)
-			if l.of["late"].running > 0 && first < 0 {
+			err := l.observe(r)
+			if l.byName["late"].running > 0 && first < 0 {
 				first = r.At
 			}
-			if over && float64(before) < sure {
-				return fmt.Errorf("at %s it holds %d GPUs of the %.1f that it is sure of", held, before, sure)
+			if over && float64(before) < minGPUs {
+				return fmt.Errorf("at %s it holds %d GPUs of the %.1f that it is sure of", held, before, minGPUs)
 			}
 			return err
 		})
-		if first > at+longest {
+		if first > at+longestRun {
 			t.Fatalf("it came at %s, and starts at %s", at, first)
 		}
 		return events

@@ -40,7 +40,7 @@ func peakMixAt(tb testing.TB, nodes int, load float64, length time.Duration, see
 }
 
 // prediction is the wait that was forecast at a gang's submission, and its actual wait.
-type promise struct {
+type prediction struct {
 	tier             string
 	at               time.Time
 	expected, actual time.Duration
@@ -54,8 +54,8 @@ type forecastingEngine struct {
 	// every is the sampling interval in gangs. steps is the simulation's budget in decisions.
 	every, steps, queued int
 	traffic              forecast.Traffic
-	open                 map[gang.ID]*promise
-	promises             []*promise
+	open                 map[gang.ID]*prediction
+	predictions          []*prediction
 }
 
 func (e *forecastingEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
@@ -93,15 +93,15 @@ func (e *forecastingEngine) sample(g scheduler.Gang, now time.Time) {
 	if times.Start.IsZero() {
 		e.tb.Fatalf("gang %s has no expected start", g.ID)
 	}
-	e.open[g.ID] = &promise{tier: g.Spec.Tier, at: now, expected: times.Start.Sub(now)}
-	e.promises = append(e.promises, e.open[g.ID])
+	e.open[g.ID] = &prediction{tier: g.Spec.Tier, at: now, expected: times.Start.Sub(now)}
+	e.predictions = append(e.predictions, e.open[g.ID])
 }
 
 // medianError returns the median error in seconds, and as a multiple of the tolerance: 25 % of the
 // actual wait or 10 s, whichever is more.
-func medianError(promises []*promise) (seconds, tolerances float64) {
+func medianError(predictions []*prediction) (seconds, tolerances float64) {
 	var absolute, relative []float64
-	for _, p := range promises {
+	for _, p := range predictions {
 		off := (p.expected - p.actual).Abs().Seconds()
 		absolute = append(absolute, off)
 		relative = append(relative, off/max(10, p.actual.Seconds()/4))
@@ -111,22 +111,22 @@ func medianError(promises []*promise) (seconds, tolerances float64) {
 	return absolute[len(absolute)/2], relative[len(relative)/2]
 }
 
-func forecastPeakMix(tb testing.TB, seed uint64, every, steps int) []*promise {
+func forecastPeakMix(tb testing.TB, seed uint64, every, steps int) []*prediction {
 	s := peakMixAt(tb, 50, 0.95, 90*time.Minute, seed)
 	e := &forecastingEngine{
 		Engine: scheduler.New(peakRules(s)), tb: tb, from: epoch.Add(10 * time.Minute), until: epoch.Add(time.Hour),
-		every: every, steps: steps, open: make(map[gang.ID]*promise),
+		every: every, steps: steps, open: make(map[gang.ID]*prediction),
 	}
 	if _, err := Run(s, e, Options{Until: Forever, Brief: true}, func(Record) error { return nil }); err != nil {
 		tb.Fatal(err)
 	}
-	return e.promises
+	return e.predictions
 }
 
 // byTier groups predictions by tier, and also lists all of them under "all".
-func byTier(promises []*promise) map[string][]*promise {
-	out := map[string][]*promise{"all": promises}
-	for _, p := range promises {
+func byTier(predictions []*prediction) map[string][]*prediction {
+	out := map[string][]*prediction{"all": predictions}
+	for _, p := range predictions {
 		out[p.tier] = append(out[p.tier], p)
 	}
 	return out
@@ -147,13 +147,13 @@ func TestForecast_MedianErrorAt95PercentLoad(t *testing.T) {
 // limit allows about 1,000 decisions at this size.
 func BenchmarkForecastAccuracy(b *testing.B) {
 	for b.Loop() {
-		var all []*promise
+		var all []*prediction
 		for seed := range uint64(8) {
 			all = append(all, forecastPeakMix(b, seed+1, 3, 1000)...)
 		}
-		for name, promises := range byTier(all) {
-			seconds, tolerances := medianError(promises)
-			b.ReportMetric(float64(len(promises)), name+"-gangs")
+		for name, predictions := range byTier(all) {
+			seconds, tolerances := medianError(predictions)
+			b.ReportMetric(float64(len(predictions)), name+"-gangs")
 			b.ReportMetric(seconds, name+"-error-s")
 			b.ReportMetric(tolerances, name+"-tolerances")
 		}

@@ -17,44 +17,44 @@ type ledger struct {
 	at       time.Duration
 	halfLife time.Duration
 	gangs    map[gang.ID]*config.ScenarioGang
-	purses   []*purse
-	of       map[string]*purse
+	tenants  []*tenantUsage
+	byName   map[string]*tenantUsage
 	total    float64 // the GPU-seconds that all tenants held
 }
 
 // tenantUsage is a tenant's current GPUs, and its totals in GPU-seconds.
-type purse struct {
+type tenantUsage struct {
 	scheduler.Tenant
 	running, waiting int
 	past             float64 // GPUs
 	// held is the GPU time that the tenant held. fair integrates its share of the GPUs that all tenants held at each
 	// instant. attainable integrates its demand, limited to those GPUs. work is the total work of its gangs.
-	held, fair, could, work float64
+	held, fair, attainable, work float64
 	// queued is the time for which the tenant had pending gangs, in seconds.
 	queued float64
 }
 
 func newLedger(s *config.Scenario) *ledger {
-	l := &ledger{halfLife: s.Rules.HalfLife, gangs: make(map[gang.ID]*config.ScenarioGang), of: make(map[string]*purse)}
+	l := &ledger{halfLife: s.Rules.HalfLife, gangs: make(map[gang.ID]*config.ScenarioGang), byName: make(map[string]*tenantUsage)}
 	for i := range s.Gangs {
 		l.gangs[s.Gangs[i].ID] = &s.Gangs[i]
 	}
 	for _, t := range s.Rules.Tenants {
-		p := &purse{Tenant: t}
-		l.purses = append(l.purses, p)
-		l.of[t.Name] = p
+		p := &tenantUsage{Tenant: t}
+		l.tenants = append(l.tenants, p)
+		l.byName[t.Name] = p
 	}
 	return l
 }
 
 // observe updates the ledger with a record.
-func (l *ledger) take(r Record) error {
-	l.pass(r.At)
+func (l *ledger) observe(r Record) error {
+	l.advance(r.At)
 	g := l.gangs[r.Gang]
-	if g == nil || l.of[g.Spec.Tenant] == nil {
+	if g == nil || l.byName[g.Spec.Tenant] == nil {
 		return nil
 	}
-	p := l.of[g.Spec.Tenant]
+	p := l.byName[g.Spec.Tenant]
 	switch f := r.Fact.(type) {
 	case Submitted:
 		p.waiting += g.Spec.GPUs
@@ -74,37 +74,37 @@ func (l *ledger) take(r Record) error {
 }
 
 // advance integrates the usage up to a time.
-func (l *ledger) pass(to time.Duration) {
+func (l *ledger) advance(to time.Duration) {
 	d := (to - l.at).Seconds()
 	if d <= 0 {
 		return
 	}
 	l.at = to
 	running := 0
-	for _, p := range l.purses {
+	for _, p := range l.tenants {
 		running += p.running
 	}
-	kept := 0.0
+	decay := 0.0
 	if l.halfLife > 0 {
-		kept = math.Exp2(-d / l.halfLife.Seconds())
+		decay = math.Exp2(-d / l.halfLife.Seconds())
 	}
-	fair := l.divide(float64(running), (*purse).wants)
-	for i, p := range l.purses {
+	fair := l.divide(float64(running), (*tenantUsage).demand)
+	for i, p := range l.tenants {
 		p.held += float64(p.running) * d
 		p.fair += fair[i] * d
-		p.could += min(p.wants(), float64(running)) * d
+		p.attainable += min(p.demand(), float64(running)) * d
 		if p.waiting > 0 {
 			p.queued += d
 		}
 		if l.halfLife > 0 {
-			p.past = float64(p.running) + (p.past-float64(p.running))*kept
+			p.past = float64(p.running) + (p.past-float64(p.running))*decay
 		}
 	}
 	l.total += float64(running) * d
 }
 
 // demand returns the GPUs that the tenant would hold now if it could.
-func (p *purse) wants() float64 {
+func (p *tenantUsage) demand() float64 {
 	if all := p.running + p.waiting; p.MaxGPUs == 0 || all < p.MaxGPUs {
 		return float64(all)
 	}
@@ -112,24 +112,24 @@ func (p *purse) wants() float64 {
 }
 
 // share returns the tenant's usage per weight, which orders the queue.
-func (p *purse) share() float64 { return (float64(p.running) + p.past) / p.Weight }
+func (p *tenantUsage) share() float64 { return (float64(p.running) + p.past) / p.Weight }
 
 // divide returns each tenant's weighted max-min share of total, given its demand.
-func (l *ledger) divide(much float64, wants func(*purse) float64) []float64 {
-	out := make([]float64, len(l.purses))
-	order := make([]int, len(l.purses))
+func (l *ledger) divide(total float64, demand func(*tenantUsage) float64) []float64 {
+	out := make([]float64, len(l.tenants))
+	order := make([]int, len(l.tenants))
 	weights := 0.0
-	for i, p := range l.purses {
+	for i, p := range l.tenants {
 		order[i] = i
 		weights += p.Weight
 	}
 	slices.SortFunc(order, func(a, b int) int {
-		return cmp.Compare(wants(l.purses[a])/l.purses[a].Weight, wants(l.purses[b])/l.purses[b].Weight)
+		return cmp.Compare(demand(l.tenants[a])/l.tenants[a].Weight, demand(l.tenants[b])/l.tenants[b].Weight)
 	})
 	for _, i := range order {
-		p := l.purses[i]
-		out[i] = min(wants(p), much*p.Weight/weights)
-		much -= out[i]
+		p := l.tenants[i]
+		out[i] = min(demand(p), total*p.Weight/weights)
+		total -= out[i]
 		weights -= p.Weight
 	}
 	return out
@@ -138,9 +138,9 @@ func (l *ledger) divide(much float64, wants func(*purse) float64) []float64 {
 // fairShares returns the GPU-seconds that each tenant should have held. That is the lesser of the integral of its
 // instantaneous share, and its share of the total GPU time. The two differ for tenants that come and go, because a
 // tenant that held a lot before others arrived gets less afterwards.
-func (l *ledger) fairly() []float64 {
-	out := l.divide(l.total, func(p *purse) float64 { return min(p.could, p.work) })
-	for i, p := range l.purses {
+func (l *ledger) fairShares() []float64 {
+	out := l.divide(l.total, func(p *tenantUsage) float64 { return min(p.attainable, p.work) })
+	for i, p := range l.tenants {
 		out[i] = min(out[i], p.fair)
 	}
 	return out

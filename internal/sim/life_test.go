@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A start that is immediately preempted does not end the gang's waiting time.
-func TestWaitsEndWithTheLastStart(t *testing.T) {
+// A gang's wait includes the time in the queue after a preemption, not only before its first start.
+func TestLife_WaitIncludesRequeues(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"low\" {\n gpus = 8\n duration = \"60s\"\n tier = \"background\"\n}\n"+
 		"gang \"high\" {\n at = \"1s\"\n gpus = 8\n duration = \"100s\"\n tier = \"interactive\"\n}\n"+
@@ -42,28 +42,28 @@ func TestWaitsEndWithTheLastStart(t *testing.T) {
 }
 
 // fakeEstimator always estimates an hour, and records its calls.
-type guesser struct{ heard []string }
+type fakeEstimator struct{ calls []string }
 
-func (g *guesser) Estimate(of *config.ScenarioGang) time.Duration {
-	g.heard = append(g.heard, "estimate "+string(of.ID))
+func (g *fakeEstimator) Estimate(of *config.ScenarioGang) time.Duration {
+	g.calls = append(g.calls, "estimate "+string(of.ID))
 	return time.Hour
 }
 
-func (g *guesser) Finished(of *config.ScenarioGang) {
-	g.heard = append(g.heard, "finished "+string(of.ID))
+func (g *fakeEstimator) Finished(of *config.ScenarioGang) {
+	g.calls = append(g.calls, "finished "+string(of.ID))
 }
 
 // estimateSpy is an engine that records the estimate of each submitted gang.
-type estimates struct {
+type estimateSpy struct {
 	Engine
-	of map[gang.ID]time.Duration
+	byGang map[gang.ID]time.Duration
 }
 
-func (e *estimates) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+func (e *estimateSpy) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	if all, ok := event.(scheduler.Together); ok {
 		for _, one := range all {
 			if s, ok := one.(scheduler.Submit); ok {
-				e.of[s.Gang.ID] = s.Gang.Spec.Estimate
+				e.byGang[s.Gang.ID] = s.Gang.Spec.Estimate
 			}
 		}
 	}
@@ -75,16 +75,16 @@ func TestEstimator(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"a\" {\n count = 2\n every = \"15s\"\n gpus = 8\n duration = \"10s\"\n}\n"+
 		"gang \"fails\" {\n at = \"12s\"\n gpus = 4\n duration = \"20s\"\n exit {\n after = \"1s\"\n }\n}\n")
-	var g guesser
-	e := &estimates{scheduler.New(s.Rules), make(map[gang.ID]time.Duration)}
+	var g fakeEstimator
+	e := &estimateSpy{scheduler.New(s.Rules), make(map[gang.ID]time.Duration)}
 	if _, err := Run(s, e, Options{Until: Forever, Estimator: &g}, func(Record) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"estimate a-0", "finished a-0", "estimate fails", "estimate a-1", "finished a-1"}; !slices.Equal(g.heard, want) {
-		t.Errorf("the estimator heard %q, not %q", g.heard, want)
+	if want := []string{"estimate a-0", "finished a-0", "estimate fails", "estimate a-1", "finished a-1"}; !slices.Equal(g.calls, want) {
+		t.Errorf("the estimator heard %q, not %q", g.calls, want)
 	}
-	if want := map[gang.ID]time.Duration{"a-0": time.Hour, "a-1": time.Hour, "fails": time.Hour}; !reflect.DeepEqual(e.of, want) {
-		t.Errorf("the engine knew %v, not %v", e.of, want)
+	if want := map[gang.ID]time.Duration{"a-0": time.Hour, "a-1": time.Hour, "fails": time.Hour}; !reflect.DeepEqual(e.byGang, want) {
+		t.Errorf("the engine knew %v, not %v", e.byGang, want)
 	}
 	if s.Gangs[0].Spec.Estimate != 10*time.Second {
 		t.Errorf("the scenario now says %s", s.Gangs[0].Spec.Estimate)

@@ -92,9 +92,9 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 	a.paused = true
 	at := w.now + a.job.Spec.Checkpoint.Cost
 	do := func() { w.saveAndStop(a) }
-	if by := d.By.Sub(epoch); !d.By.IsZero() && by < at {
+	if by := d.By.Sub(epoch); !d.By.IsZero() && by < at { // the grace period ends before the save does
 		at = by
-		do = func() { w.requeue(a) } // the grace period ends before the save does
+		do = func() { w.requeue(a) }
 	}
 	w.timers.scheduleAttempt(a, at, do)
 }

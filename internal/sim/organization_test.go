@@ -18,36 +18,36 @@ import (
 // after minutes, but rounding to whole gangs can favor one side until its debt has grown, which takes hours.
 func TestOrganization_TenTenantsGetTheShareOfOne(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 3).Draw(t, "nodes"), longest*time.Duration(rapid.SampledFrom([]int{1, 5, 60}).Draw(t, "half-life")))
+		w := newWorkload(t, rapid.IntRange(1, 3).Draw(t, "nodes"), longestRun*time.Duration(rapid.SampledFrom([]int{1, 5, 60}).Draw(t, "half-life")))
 		w.scenario.Rules.Organizations = []scheduler.Organization{{Name: "ten"}, {Name: "one"}}
-		w.scenario.Rules.Tiers[1].TargetWait = rapid.SampledFrom([]time.Duration{0, longest / 2}).Draw(t, "target_wait")
-		w.settle(scheduler.Tenant{Name: "single", Organization: rapid.SampledFrom([]string{"one", ""}).Draw(t, "organization")})
+		w.scenario.Rules.Tiers[1].TargetWait = rapid.SampledFrom([]time.Duration{0, longestRun / 2}).Draw(t, "target_wait")
+		w.addTenant(scheduler.Tenant{Name: "single", Organization: rapid.SampledFrom([]string{"one", ""}).Draw(t, "organization")})
 		for i := range 10 {
-			w.settle(scheduler.Tenant{Name: fmt.Sprint("t", i), Organization: "ten", Weight: rapid.SampledFrom([]float64{1, 100}).Draw(t, "weight")})
+			w.addTenant(scheduler.Tenant{Name: fmt.Sprint("t", i), Organization: "ten", Weight: rapid.SampledFrom([]float64{1, 100}).Draw(t, "weight")})
 		}
 		kinds := w.kinds("single", "production", w.gpus()/2, true, 2, 3, 4, 8)
 		gap := rapid.SampledFrom([]float64{0, 1 / float64(w.gpus())}).Draw(t, "seconds between GPU-seconds")
 		var ten, one float64
 		events := 0
-		for _, w.over = range []time.Duration{15 * longest, 24 * time.Hour} {
+		for _, w.end = range []time.Duration{15 * longestRun, 24 * time.Hour} {
 			w.scenario.Gangs = nil
-			for n, work := 0, 0.0; work < 0.7*float64(w.gpus())*w.over.Seconds(); n++ {
+			for n, work := 0, 0.0; work < 0.7*float64(w.gpus())*w.end.Seconds(); n++ {
 				k := kinds[n%len(kinds)]
 				at := time.Duration(work * gap * float64(time.Second))
 				spec := *k.spec
 				spec.Tenant = fmt.Sprint("t", n%10)
-				w.arrive(at, kind{&spec, k.runs})
+				w.arrive(at, gangKind{&spec, k.duration})
 				w.arrive(at, k)
 				work += k.work()
 			}
-			events += w.play(func(r Record) error {
+			events += w.simulate(func(r Record) error {
 				if s, last := r.Fact.(*Summary); last {
 					ten = float64(s.PerOrganization["ten"].GPUSeconds)
 					one = float64(s.PerTenant["single"].GPUSeconds)
 				}
 				return nil
 			})
-			if math.Abs(ten-one) <= 0.05*(ten+one)+float64(w.largest["single"])*longest.Seconds() {
+			if math.Abs(ten-one) <= 0.05*(ten+one)+float64(w.largest["single"])*longestRun.Seconds() {
 				return events
 			}
 		}

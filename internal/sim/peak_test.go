@@ -109,7 +109,7 @@ func TestWarmPoolsRaiseGoodputInThePeakHour(t *testing.T) {
 	s := peakHour(t, 64)
 	rules := s.EngineRules()
 	goodput, delay := runPeakHour(t, s, scheduler.New(rules))
-	if g, d := runPeakHour(t, s, &counter{Engine: scheduler.New(rules)}); g != goodput || d != delay {
+	if g, d := runPeakHour(t, s, &countingEngine{Engine: scheduler.New(rules)}); g != goodput || d != delay {
 		t.Errorf("tracking wait codes changes goodput from %g to %g, and delay from %g to %g", goodput, g, delay, d)
 	}
 	rules.Policy.NoWarmPools = true

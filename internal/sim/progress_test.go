@@ -18,26 +18,28 @@ import (
 func TestPreemption_EveryGangMakesNetProgress(t *testing.T) {
 	const maxFruitless = 4
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), 0)
-		w.over = 30 * longest
+		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), 0)
+		w.end = 30 * longestRun
 		for i := range w.scenario.Rules.Tiers {
 			w.scenario.Rules.Tiers[i].ScaledProtection = true
 		}
-		model := func(label string) string { return rapid.SampledFrom([]string{"", names[0], names[1]}).Draw(t, label) }
-		w.addModel(names[0])
-		w.addModel(names[1])
+		model := func(label string) string {
+			return rapid.SampledFrom([]string{"", tenantNames[0], tenantNames[1]}).Draw(t, label)
+		}
+		w.addModel(tenantNames[0])
+		w.addModel(tenantNames[1])
 		w.streamModel("interactive", model("model of the preemptors"), rapid.SampledFrom([]float64{0.1, 0.5, 0.9}).Draw(t, "load"), 2, 8)
 		for range rapid.IntRange(1, 3).Draw(t, "victims") {
 			spec := &gang.Spec{
 				Name: "victim", Tenant: "b", Tier: rapid.SampledFrom([]string{"production", "background"}).Draw(t, "tier"), Model: model("model"),
-				GPUs: 8 * rapid.IntRange(1, len(w.scenario.Nodes)).Draw(t, "members"), GPUsPerNode: 8, Estimate: longest / 2,
-				Checkpoint: rapid.SampledFrom([]*gang.Checkpoint{nil, {Cost: time.Second, Restore: 5 * time.Second}, {Every: longest / 2, Cost: time.Minute}}).Draw(t, "checkpoint"),
+				GPUs: 8 * rapid.IntRange(1, len(w.scenario.Nodes)).Draw(t, "members"), GPUsPerNode: 8, Estimate: longestRun / 2,
+				Checkpoint: rapid.SampledFrom([]*gang.Checkpoint{nil, {Cost: time.Second, Restore: 5 * time.Second}, {Every: longestRun / 2, Cost: time.Minute}}).Draw(t, "checkpoint"),
 			}
-			w.arrive(0, kind{spec, longest})
+			w.arrive(0, gangKind{spec, longestRun})
 		}
 		from := make(map[gang.ID]Seconds)
 		fruitless := make(map[gang.ID]int)
-		return w.play(func(r Record) error {
+		return w.simulate(func(r Record) error {
 			if s, is := r.Fact.(Started); is {
 				fruitless[r.Gang]++
 				if s.ResumedFrom > from[r.Gang] {
@@ -66,9 +68,9 @@ func TestCache_SameRecordsInRandomScenarios(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v\n%s", err, src)
 		}
-		e := &counter{Engine: scheduler.New(s.Rules)}
-		with, _, err := play(s, e, Forever)
-		if without, _, _ := play(s, uncached(s.Rules), Forever); err != nil || with != without {
+		e := &countingEngine{Engine: scheduler.New(s.Rules)}
+		with, _, err := simulate(s, e, Forever)
+		if without, _, _ := simulate(s, uncached(s.Rules), Forever); err != nil || with != without {
 			t.Fatalf("%v\n%s\nwith the cache:\n%s\nwithout:\n%s", err, src, with, without)
 		}
 		return e.events

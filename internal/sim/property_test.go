@@ -14,13 +14,13 @@ import (
 )
 
 // countingEngine wraps the engine, and counts the events that it receives.
-type counter struct {
+type countingEngine struct {
 	*scheduler.Engine
 	events int
 }
 
 // Apply counts the events and passes them on.
-func (c *counter) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+func (c *countingEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	if all, together := event.(scheduler.Together); together {
 		c.events += len(all)
 	} else {
@@ -30,8 +30,8 @@ func (c *counter) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decis
 }
 
 // randomStopEngine wraps the engine, and adds random stops, resizes and cancellations of stops to its decisions.
-type meddler struct {
-	counter
+type randomStopEngine struct {
+	countingEngine
 	t       *rapid.T
 	at      time.Time
 	left    int
@@ -41,9 +41,9 @@ type meddler struct {
 }
 
 // Apply adds random orders to the engine's decisions.
-func (m *meddler) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
-	m.forget(event)
-	out, err := m.counter.Apply(event, now)
+func (m *randomStopEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	m.dropEnded(event)
+	out, err := m.countingEngine.Apply(event, now)
 	out = slices.DeleteFunc(out, func(d scheduler.Decision) bool { _, stops := d.(scheduler.Stop); return stops })
 	for _, d := range out {
 		if s, ok := d.(scheduler.Start); ok {
@@ -77,11 +77,11 @@ func (m *meddler) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decis
 }
 
 // dropEnded removes the attempts that an event releases.
-func (m *meddler) forget(event scheduler.Event) {
+func (m *randomStopEngine) dropEnded(event scheduler.Event) {
 	switch e := event.(type) {
 	case scheduler.Together:
 		for _, one := range e {
-			m.forget(one)
+			m.dropEnded(one)
 		}
 	case scheduler.Release:
 		m.running = slices.DeleteFunc(m.running, func(s scheduler.Start) bool { return s.ID == e.Seat.ID && s.Attempt == e.Seat.Attempt })
@@ -89,7 +89,7 @@ func (m *meddler) forget(event scheduler.Event) {
 }
 
 // Next also returns the time at which the next random order may be added.
-func (m *meddler) Next() (time.Time, bool) {
+func (m *randomStopEngine) Next() (time.Time, bool) {
 	at, wants := m.Engine.Next()
 	if m.left > 0 && len(m.running) > 0 && (!wants || m.at.Before(at)) {
 		return m.at, true
@@ -98,19 +98,19 @@ func (m *meddler) Next() (time.Time, bool) {
 }
 
 // In random simulations, every gang finishes, all invariants hold, and a second run has the same output.
-func TestRandomPlays(t *testing.T) {
+func TestRandomScenarios(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
 		src := drawScenario(t)
 		s, err := config.ParseScenario("drawn.hcl", []byte(src))
 		if err != nil {
 			t.Fatalf("%v\n%s", err, src)
 		}
-		e := &counter{Engine: scheduler.New(s.Rules)}
-		out, checker, err := play(s, e, Forever)
+		e := &countingEngine{Engine: scheduler.New(s.Rules)}
+		out, checker, err := simulate(s, e, Forever)
 		if left := checker.Unfinished(); err != nil || len(left) > 0 {
 			t.Fatalf("%v; unfinished: %v\n%s\n%s", err, left, src, out)
 		}
-		if again, _, _ := play(s, scheduler.New(s.Rules), Forever); again != out {
+		if again, _, _ := simulate(s, scheduler.New(s.Rules), Forever); again != out {
 			t.Fatalf("played again it gives something else:\n%s\nand\n%s", out, again)
 		}
 		return e.events
@@ -118,7 +118,7 @@ func TestRandomPlays(t *testing.T) {
 }
 
 // The same holds with stops of every kind at random times.
-func TestRandomPlaysWithStops(t *testing.T) {
+func TestRandomScenariosWithStops(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
 		src := drawScenario(t)
 		s, err := config.ParseScenario("drawn.hcl", []byte(src))
@@ -127,11 +127,11 @@ func TestRandomPlaysWithStops(t *testing.T) {
 		}
 		rules := s.Rules
 		rules.Policy.NoPreemption = true // so that no gang waits for victims that the engine itself would stop
-		m := &meddler{counter: counter{Engine: scheduler.New(rules)}, t: t, at: epoch, left: 30, pinned: make(map[gang.ID]bool), ordered: make(map[scheduler.Seat]bool)}
+		m := &randomStopEngine{countingEngine: countingEngine{Engine: scheduler.New(rules)}, t: t, at: epoch, left: 30, pinned: make(map[gang.ID]bool), ordered: make(map[scheduler.Seat]bool)}
 		for _, g := range s.Gangs {
 			m.pinned[g.ID] = g.Spec.Pinned
 		}
-		out, checker, err := play(s, m, Forever)
+		out, checker, err := simulate(s, m, Forever)
 		if left := checker.Unfinished(); err != nil || len(left) > 0 {
 			t.Fatalf("%v; unfinished: %v\n%s\n%s", err, left, src, out)
 		}

@@ -17,7 +17,7 @@ import (
 )
 
 // simulate runs a scenario on an engine, checks each record, and returns the output.
-func play(s *config.Scenario, e Engine, until time.Duration) (string, *Checker, error) {
+func simulate(s *config.Scenario, e Engine, until time.Duration) (string, *Checker, error) {
 	var out bytes.Buffer
 	checker := NewChecker(s)
 	write := WriteJSON(&out)
@@ -27,14 +27,14 @@ func play(s *config.Scenario, e Engine, until time.Duration) (string, *Checker, 
 		return errors.Join(checker.Take(r), write(r))
 	})
 	if err == nil {
-		err = addUp(lives, last)
+		err = checkTotals(lives, last)
 	}
 	return out.String(), checker, err
 }
 
 // checkTotals checks that gangs were waiting whenever they were not running, and that the summary is the sum of the
 // gangs' statistics.
-func addUp(lives []Life, s *Summary) error {
+func checkTotals(lives []Life, s *Summary) error {
 	var lost, loading float64
 	for _, l := range lives {
 		lost += l.Lost
@@ -66,14 +66,14 @@ func TestScenarios(t *testing.T) {
 				t.Fatal(err)
 			}
 			s := read(t, string(src))
-			out, checker, err := play(s, scheduler.New(s.Rules), Forever)
+			out, checker, err := simulate(s, scheduler.New(s.Rules), Forever)
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
 			if left := checker.Unfinished(); len(left) > 0 {
 				t.Errorf("%v never end", left)
 			}
-			if again, _, _ := play(s, scheduler.New(s.Rules), Forever); again != out {
+			if again, _, _ := simulate(s, scheduler.New(s.Rules), Forever); again != out {
 				t.Errorf("played again it gives something else:\n%s\nand\n%s", out, again)
 			}
 			compare(t, strings.TrimSuffix(name, ".hcl")+".txt", out)
@@ -82,14 +82,14 @@ func TestScenarios(t *testing.T) {
 }
 
 // A simulation can end early. Running attempts are then charged, and gangs that had not arrived are omitted.
-func TestUntil(t *testing.T) {
-	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(saves)+"gang \"late\" {\n at = \"1h\"\n gpus = 8\n duration = \"1s\"\n}\n")
+func TestRun_EndsAtUntil(t *testing.T) {
+	s := read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang(saves)+"gang \"late\" {\n at = \"1h\"\n gpus = 8\n duration = \"1s\"\n}\n")
 	for until, want := range map[time.Duration]string{
 		0:                `{"t":0,"event":"summary","gpu_seconds":{"capacity":0,"useful":0,`,
 		seconds(25.0005): `{"t":25.0005,"event":"summary","gpu_seconds":{"capacity":200.004,"useful":200.004,`,
 		seconds(100):     `{"t":100,"event":"summary","gpu_seconds":{"capacity":800,"useful":480,`,
 	} {
-		out, _, err := play(s, scheduler.New(s.Rules), until)
+		out, _, err := simulate(s, scheduler.New(s.Rules), until)
 		if err != nil || !strings.Contains(out, want) || strings.Contains(out, "late") {
 			t.Errorf("until %s: %v\n%s\nwant %s", until, err, out, want)
 		}
@@ -97,56 +97,56 @@ func TestUntil(t *testing.T) {
 }
 
 // Gangs that can never run again do not keep a simulation from ending.
-func TestNothingCanChange(t *testing.T) {
-	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one("")+happens("20s", "node_down", "node = \"n\""))
-	out, checker, err := play(s, scheduler.New(s.Rules), Forever)
+func TestRun_EndsWhenNoGangCanRun(t *testing.T) {
+	s := read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang("")+eventBlock("20s", "node_down", "node = \"n\""))
+	out, checker, err := simulate(s, scheduler.New(s.Rules), Forever)
 	if err != nil || !slices.Equal(checker.Unfinished(), []gang.ID{"A"}) || !strings.Contains(out, `"makespan":20`) {
 		t.Errorf("%v, %v\n%s", err, checker.Unfinished(), out)
 	}
 }
 
 // An engine that keeps setting timers and decides nothing does not keep a simulation from ending, whatever times it returns.
-func TestAnEngineThatOnlyAsks(t *testing.T) {
-	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(""))
-	e := &stubborn{waits: true, decide: func(scheduler.Event) ([]scheduler.Decision, error) { return nil, nil }}
+func TestRun_EndsIfTheEngineOnlySetsTimers(t *testing.T) {
+	s := read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang(""))
+	e := &stubEngine{waits: true, decide: func(scheduler.Event) ([]scheduler.Decision, error) { return nil, nil }}
 	asked := 0
 	e.next = func() (time.Time, bool) {
 		asked++
 		return epoch.Add(time.Duration(asked) * time.Minute), true
 	}
-	out, checker, err := play(s, e, Forever)
+	out, checker, err := simulate(s, e, Forever)
 	if err != nil || len(checker.Unfinished()) != 1 || asked > maxIdleRounds+10 {
 		t.Errorf("%v after %d questions\n%s", err, asked, out)
 	}
 	e.next = func() (time.Time, bool) { return epoch.Add(-time.Hour), true }
-	if out, _, err := play(s, e, Forever); err == nil || !strings.Contains(err.Error(), "converge") {
+	if out, _, err := simulate(s, e, Forever); err == nil || !strings.Contains(err.Error(), "converge") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
 // stubEngine is an engine whose decisions may contradict the simulated cluster.
-type stubborn struct {
+type stubEngine struct {
 	decide func(scheduler.Event) ([]scheduler.Decision, error)
 	next   func() (time.Time, bool)
 	waits  bool
 }
 
-func (s *stubborn) Apply(e scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+func (s *stubEngine) Apply(e scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	return s.decide(e)
 }
 
-func (s *stubborn) Next() (time.Time, bool) {
+func (s *stubEngine) Next() (time.Time, bool) {
 	if s.next == nil {
 		return time.Time{}, false
 	}
 	return s.next()
 }
 
-func (s *stubborn) Reasons(ids []gang.ID) []string { return make([]string, len(ids)) }
-func (s *stubborn) Waits(gang.ID) bool             { return s.waits }
+func (s *stubEngine) Reasons(ids []gang.ID) []string { return make([]string, len(ids)) }
+func (s *stubEngine) Waits(gang.ID) bool             { return s.waits }
 
-func TestEnginesThatContradictTheWorld(t *testing.T) {
-	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one("")+strings.Replace(one(""), "A", "other", 1))
+func TestRun_FailsOnInvalidDecisions(t *testing.T) {
+	s := read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang("")+strings.Replace(oneGang(""), "A", "other", 1))
 	always := func(d ...scheduler.Decision) func(scheduler.Event) ([]scheduler.Decision, error) {
 		return func(scheduler.Event) ([]scheduler.Decision, error) { return d, nil }
 	}
@@ -154,7 +154,7 @@ func TestEnginesThatContradictTheWorld(t *testing.T) {
 		return func(scheduler.Event) ([]scheduler.Decision, error) { return nil, err }
 	}
 	now := func() (time.Time, bool) { return epoch, true }
-	for words, e := range map[string]*stubborn{
+	for words, e := range map[string]*stubEngine{
 		"start: attempt 1 of gang B":                            {decide: always(start("B", 1, 8, "n"))},
 		"start: attempt 2 of gang A":                            {decide: always(start("A", 2, 8, "n"))},
 		"start: attempt 1 of gang A on [{m":                     {decide: always(start("A", 1, 8, "m"))},
@@ -167,15 +167,15 @@ func TestEnginesThatContradictTheWorld(t *testing.T) {
 		"scheduler event":                                       {decide: refuses(errors.New("a node has no name")), waits: true},
 		"submit gang A: it does not like":                       {decide: refuses(errors.New("it does not like it"))},
 	} {
-		if out, _, err := play(s, e, Forever); err == nil || !strings.Contains(err.Error(), words) {
+		if out, _, err := simulate(s, e, Forever); err == nil || !strings.Contains(err.Error(), words) {
 			t.Errorf("%s: got %v\n%s", words, err, out)
 		}
 	}
 }
 
 // A write error ends the simulation.
-func TestOutputThatFails(t *testing.T) {
-	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(""))
+func TestRun_EndsOnAWriteError(t *testing.T) {
+	s := read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang(""))
 	full := errors.New("the disk is full")
 	told := 0
 	_, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, func(Record) error {
@@ -188,9 +188,9 @@ func TestOutputThatFails(t *testing.T) {
 }
 
 // If several gangs are rejected at the same instant, each gets its own reason.
-func TestReasonsOfRefusal(t *testing.T) {
+func TestRun_MatchesRejectionsToGangs(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
-		"gang \"wide\" {\n count = 2\n gpus = 16\n duration = \"1s\"\n}\n"+one("")+"gang \"odd\" {\n gpus = 8\n gpu = \"X\"\n duration = \"1s\"\n}\n")
+		"gang \"wide\" {\n count = 2\n gpus = 16\n duration = \"1s\"\n}\n"+oneGang("")+"gang \"odd\" {\n gpus = 8\n gpu = \"X\"\n duration = \"1s\"\n}\n")
 	var got []string
 	_, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, func(r Record) error {
 		if f, ok := r.Fact.(Rejected); ok {

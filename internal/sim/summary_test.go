@@ -11,7 +11,7 @@ import (
 )
 
 // jobsWithWaits returns jobs that started the given numbers of seconds after they arrived.
-func waited(waits ...float64) []*job {
+func jobsWithWaits(waits ...float64) []*job {
 	var out []*job
 	for i, w := range waits {
 		at := seconds(float64(i))
@@ -20,14 +20,14 @@ func waited(waits ...float64) []*job {
 	return out
 }
 
-func TestWaitsOfATier(t *testing.T) {
-	never, rejected := waited(0)[0], waited(0)[0]
+func TestSummary_TierWaits(t *testing.T) {
+	never, rejected := jobsWithWaits(0)[0], jobsWithWaits(0)[0]
 	never.attempts = 0
 	rejected.attempts = 0
 	rejected.rejected = true
 	never.firstStep = nil
 	rejected.firstStep = nil
-	jobs := append(waited(9, 1, 5, 5.5), never, rejected)
+	jobs := append(jobsWithWaits(9, 1, 5, 5.5), never, rejected)
 	got := summarizeTier(scheduler.Tier{TargetWait: seconds(5)}, jobs)
 	for name, c := range map[string][2]float64{
 		"gangs": {float64(got.Gangs), 5}, "started": {float64(got.Started), 4}, "mean": {time.Duration(*got.MeanWait).Seconds(), 5.125},
@@ -58,7 +58,7 @@ func TestPercentiles(t *testing.T) {
 }
 
 // Numbers are encoded without floating-point noise and without exponents.
-func TestNumbers(t *testing.T) {
+func TestNumberEncoding(t *testing.T) {
 	for value, want := range map[any]string{
 		Seconds(0): "0", Seconds(time.Microsecond): "0.000001", Seconds(100 * time.Millisecond): "0.1", Seconds(1499): "0.000001",
 		Seconds(1500): "0.000002", Seconds(33333333333): "33.333333", Seconds(87_600 * time.Hour): "315360000",

@@ -13,20 +13,20 @@ import (
 )
 
 // modelWorkload returns a workload with one-node production gangs of three models, and no min_share.
-func modelTown(t *rapid.T) *town {
-	w := newTown(t, rapid.IntRange(2, 6).Draw(t, "nodes"), 0)
-	w.over = 8 * longest
+func modelWorkload(t *rapid.T) *workload {
+	w := newWorkload(t, rapid.IntRange(2, 6).Draw(t, "nodes"), 0)
+	w.end = 8 * longestRun
 	for i := range w.scenario.Rules.Tiers {
 		w.scenario.Rules.Tiers[i].MinShare = 0
 	}
 	for i, demand := range []float64{0.5, 0.3, 0.1} {
-		w.addModel(names[i])
-		w.streamModel("production", names[i], demand, 8)
+		w.addModel(tenantNames[i])
+		w.streamModel("production", tenantNames[i], demand, 8)
 	}
 	return w
 }
 
-func (w *town) streamModel(tier, model string, demand float64, sizes ...int) {
+func (w *workload) streamModel(tier, model string, demand float64, sizes ...int) {
 	kinds := w.kinds("a", tier, w.gpus(), true, sizes...)
 	for _, k := range kinds {
 		k.spec.Model = model
@@ -48,21 +48,21 @@ func (e *observedEngine) Apply(event scheduler.Event, now time.Time) ([]schedule
 	return decisions, err
 }
 
-func (w *town) observe(f func(*scheduler.Engine, []scheduler.Decision, time.Time)) (events int) {
+func (w *workload) observe(f func(*scheduler.Engine, []scheduler.Decision, time.Time)) (events int) {
 	e := &observedEngine{Engine: scheduler.New(w.scenario.Rules), observe: f}
-	if _, err := Run(w.scenario, e, Options{Until: w.over, Brief: true}, func(Record) error { return nil }); err != nil {
+	if _, err := Run(w.scenario, e, Options{Until: w.end, Brief: true}, func(Record) error { return nil }); err != nil {
 		w.Fatal(err)
 	}
 	return e.events
 }
 
 // A lower tier gets a node only if no pending gang of a higher tier would begin its work sooner there.
-func TestWarmthNeverBendsTierPriority(t *testing.T) {
+func TestWarmLanes_RespectTierPriority(t *testing.T) {
 	soak.Check(t, 5_000, func(t *rapid.T) int {
-		w := modelTown(t)
+		w := modelWorkload(t)
 		w.scenario.Rules.Policy.NoPreemption = true
 		production := w.scenario.Gangs
-		w.streamModel("background", rapid.SampledFrom([]string{"", names[0], names[2]}).Draw(t, "model"), 0.5, 8, 16, w.gpus())
+		w.streamModel("background", rapid.SampledFrom([]string{"", tenantNames[0], tenantNames[2]}).Draw(t, "model"), 0.5, 8, 16, w.gpus())
 		background := make(map[gang.ID]bool)
 		for _, g := range w.scenario.Gangs[len(production):] {
 			background[g.ID] = true
@@ -85,9 +85,9 @@ func TestWarmthNeverBendsTierPriority(t *testing.T) {
 
 // The bound is one load time, and a second one only while loading would be slower than waiting.
 // A waiting gang is repriced once a second, so it may notice a second later.
-func TestWarmthKeepsNoGangBesideAnIdleNode(t *testing.T) {
+func TestWarmLanes_BoundTheWaitBesideAnIdleNode(t *testing.T) {
 	soak.Check(t, 5_000, func(t *rapid.T) int {
-		w := modelTown(t)
+		w := modelWorkload(t)
 		for i := range w.scenario.Rules.Models {
 			w.scenario.Rules.Models[i].MinWarm = 0
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // addModel declares a model with a random load time of at most half the longest run.
-func (w *town) addModel(name string) time.Duration {
+func (w *workload) addModel(name string) time.Duration {
 	load := time.Duration(rapid.SampledFrom([]int{2, 10, 30}).Draw(w.T, "load time")) * time.Second
 	w.scenario.Rules.Models = append(w.scenario.Rules.Models, scheduler.Model{Name: name, Load: load, MinWarm: rapid.IntRange(0, 1).Draw(w.T, "min_warm")})
 	return load
@@ -23,27 +23,27 @@ func (w *town) addModel(name string) time.Duration {
 
 // The first gang in the order starts within its wait for warm lanes plus one run with its load, however rare its
 // model and however many warm gangs are behind it.
-func TestWarmthStarvesNoGang(t *testing.T) {
+func TestWarmLanes_StarveNoGang(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), 0)
-		w.over = 12 * longest
+		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), 0)
+		w.end = 12 * longestRun
 		loads := make(map[string]time.Duration)
 		for i, demand := range []float64{1.1, 0.3, 0.05} {
-			loads[names[i]] = w.addModel(names[i])
+			loads[tenantNames[i]] = w.addModel(tenantNames[i])
 			kinds := w.kinds("a", "production", w.gpus(), false, 2, 4, 8, 8, 16, w.gpus())
 			for _, k := range kinds {
-				k.spec.Model = names[i]
+				k.spec.Model = tenantNames[i]
 			}
 			w.stream(kinds, demand)
 		}
 		bounds := make(map[gang.ID]time.Duration)
 		for _, g := range w.scenario.Gangs {
 			load := loads[g.Spec.Model]
-			bounds[g.ID] = 10*load + longest + slices.Max(slices.Collect(maps.Values(loads)))
+			bounds[g.ID] = 10*load + longestRun + slices.Max(slices.Collect(maps.Values(loads)))
 		}
 		var pending []gang.ID
 		var firstSince time.Duration
-		return w.play(func(r Record) error {
+		return w.simulate(func(r Record) error {
 			if len(pending) > 0 && r.At-firstSince > bounds[pending[0]] {
 				return fmt.Errorf("%s has been first for %s; the bound is %s", pending[0], r.At-firstSince, bounds[pending[0]])
 			}
@@ -67,8 +67,8 @@ func TestWarmthStarvesNoGang(t *testing.T) {
 // The bound of TestFairShare_EachTenantGetsItsShare holds when moving GPUs between tenants costs a load.
 func TestTenantsWithAModelEachGetTheirShares(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(1, 5).Draw(t, "half-life")))
-		w.rivals(false)
+		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longestRun*time.Duration(rapid.IntRange(1, 5).Draw(t, "half-life")))
+		w.addRivals(false)
 		for _, tenant := range w.scenario.Rules.Tenants {
 			w.addModel(tenant.Name)
 		}
@@ -76,10 +76,10 @@ func TestTenantsWithAModelEachGetTheirShares(t *testing.T) {
 			g.Spec.Model = g.Spec.Tenant
 		}
 		l := newLedger(w.scenario)
-		events := w.play(l.take)
+		events := w.simulate(l.observe)
 		widest := slices.Max(slices.Collect(maps.Values(w.largest)))
-		for i, fair := range l.fairly() {
-			if p := l.purses[i]; p.held < 0.95*fair-float64(widest)*p.queued {
+		for i, fair := range l.fairShares() {
+			if p := l.tenants[i]; p.held < 0.95*fair-float64(widest)*p.queued {
 				t.Fatalf("tenant %s held %.0f GPU-seconds of a share of %.0f, and had gangs pending for %.0f s", p.Name, p.held, fair, p.queued)
 			}
 		}

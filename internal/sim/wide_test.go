@@ -23,43 +23,43 @@ import (
 // Other tenants' gangs may keep taking the GPUs that it waits for, until it has been the first blocked gang for 5
 // minutes and keeps its position. With several tenants, the limit therefore includes those 5 minutes, and the time
 // for which a pending gang of another tenant was ahead of it.
-func TestWideGangsStart(t *testing.T) {
+func TestWideGangs_StartWithinABound(t *testing.T) {
 	const keepsPlace = 5 * time.Minute
 	soak.Check(t, 100_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longest*time.Duration(rapid.IntRange(1, 20).Draw(t, "half-life")))
-		tenants := names[:rapid.IntRange(1, 4).Draw(t, "tenants")]
+		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longestRun*time.Duration(rapid.IntRange(1, 20).Draw(t, "half-life")))
+		tenants := tenantNames[:rapid.IntRange(1, 4).Draw(t, "tenants")]
 		small := rapid.SampledFrom([]int{1, 2, 4, 8}).Draw(t, "small") // one size, so that small gangs do not block each other
 		for _, name := range tenants {
-			w.settle(scheduler.Tenant{Name: name, Weight: rapid.SampledFrom([]float64{0.5, 1, 2}).Draw(t, "weight")})
+			w.addTenant(scheduler.Tenant{Name: name, Weight: rapid.SampledFrom([]float64{0.5, 1, 2}).Draw(t, "weight")})
 			load := rapid.SampledFrom([]float64{0.3, 1.2}).Draw(t, "load")
 			w.stream(w.kinds(name, "production", small, false, small), load)
 		}
-		spec := &gang.Spec{Name: "wide", Tenant: "a", Tier: "production", GPUsPerNode: 8, Estimate: longest}
+		spec := &gang.Spec{Name: "wide", Tenant: "a", Tier: "production", GPUsPerNode: 8, Estimate: longestRun}
 		spec.GPUs = w.gpus() - 8*rapid.IntRange(0, len(w.scenario.Nodes)/3).Draw(t, "spared")
-		came := time.Duration(rapid.IntRange(0, 600).Draw(t, "arrival")) * time.Second
-		wide := w.arrive(came, kind{spec, longest})
-		a := newAhead(w, wide)
-		events := w.play(a.take)
-		limit := time.Duration(a.work/float64(w.gpus())*float64(time.Second)) + 2*longest
+		arrival := time.Duration(rapid.IntRange(0, 600).Draw(t, "arrival")) * time.Second
+		wide := w.arrive(arrival, gangKind{spec, longestRun})
+		a := newWorkAhead(w, wide)
+		events := w.simulate(a.observe)
+		limit := time.Duration(a.work/float64(w.gpus())*float64(time.Second)) + 2*longestRun
 		if len(tenants) > 1 {
-			limit += keepsPlace + a.second
+			limit += keepsPlace + a.notFirst
 		}
-		if a.started < 0 && w.over-came > limit || a.started > came+limit {
-			t.Fatalf("%d of %d GPUs are asked for at %s, with %.0f GPU-seconds ahead, and had at %s", spec.GPUs, w.gpus(), came, a.work, a.started)
+		if a.started < 0 && w.end-arrival > limit || a.started > arrival+limit {
+			t.Fatalf("%d of %d GPUs are asked for at %s, with %.0f GPU-seconds ahead, and had at %s", spec.GPUs, w.gpus(), arrival, a.work, a.started)
 		}
 		return events
 	})
 }
 
 // workAhead adds up the work that precedes a gang in the order, in GPU-seconds.
-type ahead struct {
+type workAhead struct {
 	*ledger
 	gang    gang.ID
 	waits   bool
 	started time.Duration // negative until the gang starts
 	work    float64
 	// notFirst is the time for which pending gangs of other tenants were ahead of the gang.
-	second time.Duration
+	notFirst time.Duration
 	// until holds the end of each running gang.
 	until map[gang.ID]time.Duration
 	seq   map[gang.ID]int
@@ -69,15 +69,15 @@ type ahead struct {
 	older int
 }
 
-func newAhead(w *town, id gang.ID) *ahead {
-	return &ahead{ledger: newLedger(w.scenario), gang: id, started: -1, until: make(map[gang.ID]time.Duration), seq: make(map[gang.ID]int), passed: make(map[gang.ID]bool)}
+func newWorkAhead(w *workload, id gang.ID) *workAhead {
+	return &workAhead{ledger: newLedger(w.scenario), gang: id, started: -1, until: make(map[gang.ID]time.Duration), seq: make(map[gang.ID]int), passed: make(map[gang.ID]bool)}
 }
 
-func (a *ahead) take(r Record) error {
-	if a.waits && slices.ContainsFunc(a.purses, func(p *purse) bool { return p.waiting > 0 && a.less(p) }) {
-		a.second += r.At - a.at
+func (a *workAhead) observe(r Record) error {
+	if a.waits && slices.ContainsFunc(a.tenants, func(p *tenantUsage) bool { return p.waiting > 0 && a.lighter(p) }) {
+		a.notFirst += r.At - a.at
 	}
-	a.pass(r.At)
+	a.advance(r.At)
 	switch f := r.Fact.(type) {
 	case Submitted:
 		a.seq[r.Gang] = len(a.seq)
@@ -95,7 +95,7 @@ func (a *ahead) take(r Record) error {
 			a.waits = false
 			a.started = r.At
 		}
-		if a.waits && a.before(r.Gang) {
+		if a.waits && a.precedes(r.Gang) {
 			a.work += float64(f.GPUs) * a.gangs[r.Gang].Duration.Seconds()
 		}
 		if a.own(r.Gang) && (!a.waits || a.seq[r.Gang] < a.seq[a.gang]) {
@@ -109,24 +109,26 @@ func (a *ahead) take(r Record) error {
 		delete(a.until, r.Gang)
 		delete(a.passed, r.Gang)
 	}
-	return a.ledger.take(r)
+	return a.ledger.observe(r)
 }
 
-func (a *ahead) own(id gang.ID) bool { return a.gangs[id].Spec.Tenant == a.gangs[a.gang].Spec.Tenant }
+func (a *workAhead) own(id gang.ID) bool {
+	return a.gangs[id].Spec.Tenant == a.gangs[a.gang].Spec.Tenant
+}
 
 // precedes reports whether a gang that starts was before the wide gang in the order.
-func (a *ahead) before(id gang.ID) bool {
+func (a *workAhead) precedes(id gang.ID) bool {
 	if a.older > 0 || a.own(id) {
 		return a.older > 0
 	}
-	return a.less(a.of[a.gangs[id].Spec.Tenant])
+	return a.lighter(a.byName[a.gangs[id].Spec.Tenant])
 }
 
 // lighter reports whether another tenant has lower usage per weight than the wide gang's tenant. Backfill past the
 // wide gang does not count against its tenant.
-func (a *ahead) less(p *purse) bool {
+func (a *workAhead) lighter(p *tenantUsage) bool {
 	const rounding = 1e-9 // the engine sums the usage at different times
-	own := *a.of[a.gangs[a.gang].Spec.Tenant]
+	own := *a.byName[a.gangs[a.gang].Spec.Tenant]
 	if p.Name == own.Name {
 		return false
 	}

@@ -61,7 +61,8 @@ func newWorld(s *config.Scenario, e Engine, o Options, emit func(Record) error) 
 	for _, m := range s.Rules.Models {
 		w.models[m.Name] = m
 	}
-	w.downloads, w.lanes = newDownloads(w), newLanes(w)
+	w.downloads = newDownloads(w)
+	w.lanes = newLanes(w)
 	w.warmups = newMinWarm(w)
 	for _, spec := range s.Nodes {
 		n := &node{spec: spec, factor: 1}

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestTakingWhatIsHeldPanics(t *testing.T) {
+func TestAllocatingAGPUTwicePanics(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	n := c.Node("n")
@@ -42,7 +42,7 @@ func mustPanic(t *testing.T, what string, f func()) {
 }
 
 // Set copies its argument, so the caller may modify the spec afterwards.
-func TestSetKeepsNothingOfItsArgument(t *testing.T) {
+func TestSetCopiesItsArgument(t *testing.T) {
 	c := New([]string{"leaf"})
 	s := nodeAt("n", "l0")
 	mustSet(t, c, s)
@@ -243,7 +243,7 @@ func (m *machine) Commit(t *rapid.T) {
 	m.c.Commit()
 }
 
-func TestIndexesAreThoseOfARebuiltCluster(t *testing.T) {
+func TestIndexesMatchARebuiltCluster(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &machine{c: New(levels), held: make(map[string]Mask)}
 		t.Repeat(rapid.StateMachineActions(m))

@@ -34,7 +34,7 @@ func TestDomainsAreOrderedByTheirFirstNode(t *testing.T) {
 }
 
 // A domain's name needs to be unique only within its parent.
-func TestEqualNamesBelowOtherDomains(t *testing.T) {
+func TestDomainNamesMayRepeatUnderOtherParents(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	mustSet(t, c, nodeAt("a", "s0", "l0"))
 	mustSet(t, c, nodeAt("b", "s1", "l0"))
@@ -47,7 +47,7 @@ func TestEqualNamesBelowOtherDomains(t *testing.T) {
 	}
 }
 
-func TestNodesMove(t *testing.T) {
+func TestNodesMoveBetweenDomains(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	for _, n := range []Spec{nodeAt("a", "s0", "l0"), nodeAt("b", "s0", "l1"), nodeAt("c", "s0", "l0"), nodeAt("d", "s1", "l2")} {
 		mustSet(t, c, n)
@@ -76,7 +76,7 @@ func TestNodesMove(t *testing.T) {
 	}
 }
 
-func TestCountsOfADomain(t *testing.T) {
+func TestDomainCounts(t *testing.T) {
 	c := New([]string{"leaf"})
 	for i, held := range []int{0, 1, 4} {
 		id := fmt.Sprint("n", i)
@@ -100,7 +100,7 @@ func TestCountsOfADomain(t *testing.T) {
 	}
 }
 
-func TestModelOfANodeChanges(t *testing.T) {
+func TestNodeChangesGPUModel(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	s := nodeAt("n")

@@ -95,7 +95,7 @@ func TestIslands(t *testing.T) {
 }
 
 // A node's GPU memory is that of its smallest GPU.
-func TestNodeMemoryIsTheLeast(t *testing.T) {
+func TestNodeMemoryIsItsSmallestGPU(t *testing.T) {
 	s := nodeAt("n")
 	s.GPUs[2].MemoryMiB = 40 << 10
 	c := New(nil)
@@ -105,7 +105,7 @@ func TestNodeMemoryIsTheLeast(t *testing.T) {
 	}
 }
 
-func TestUnusableSpecsAreRefused(t *testing.T) {
+func TestInvalidSpecsAreRefused(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*Spec)

@@ -46,10 +46,10 @@ func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfL
 			t.Tenant = Tenant{Name: t.Name, Weight: 1}
 			l.unconfigured = append(l.unconfigured, t)
 		}
-		if halfLife == 0 {
+		if halfLife == 0 { // past usage and debt would never decay
 			t.Past = 0
 			t.debt = Debt{}
-			t.bias = 0 // without a half-life, these would never decay
+			t.bias = 0
 		}
 	}
 	l.organize(organizations, all)

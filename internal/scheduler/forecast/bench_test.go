@@ -22,14 +22,14 @@ func threadTime() time.Duration {
 }
 
 // busyCluster returns 2,000 full nodes and a queue, from 50 tenants and for seven models.
-func busySite(b *testing.B, queued int) *site {
+func busyCluster(b *testing.B, queued int) *testCluster {
 	rules := testRules()
 	rules.HalfLife = time.Hour
 	rules.Opening = time.Second
 	for i := range 7 {
 		rules.Models = append(rules.Models, scheduler.Model{Name: fmt.Sprint("m", i), Load: time.Duration(20+10*i) * time.Second})
 	}
-	s := newSite(b, rules, 2000)
+	s := newTestCluster(b, rules, 2000)
 	rng := rand.New(rand.NewPCG(1, 2))
 	for submitted := 0; submitted < queued+1000; submitted += 500 { // about 1,000 run
 		var all scheduler.Together
@@ -44,7 +44,7 @@ func busySite(b *testing.B, queued int) *site {
 }
 
 // measure reports the CPU time that a forecast takes on the leader's loop (capture), and in total.
-func (s *site) measure(b *testing.B, limit time.Duration, run func(State, func() bool) error) {
+func (s *testCluster) measure(b *testing.B, limit time.Duration, run func(State, func() bool) error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var inLoop, total time.Duration
@@ -73,7 +73,7 @@ func BenchmarkForecast(b *testing.B) {
 	for _, queued := range []int{10_000, 100_000} {
 		b.Run(fmt.Sprint("queue/", queued), func(b *testing.B) {
 			var r *Result
-			busySite(b, queued).measure(b, 100*time.Millisecond, func(from State, expired func() bool) (err error) {
+			busyCluster(b, queued).measure(b, 100*time.Millisecond, func(from State, expired func() bool) (err error) {
 				r, err = Queue(from, Traffic{}, expired)
 				return err
 			})
@@ -82,7 +82,7 @@ func BenchmarkForecast(b *testing.B) {
 		})
 	}
 	b.Run("plan/10000", func(b *testing.B) {
-		s := busySite(b, 10_000)
+		s := busyCluster(b, 10_000)
 		result := new(gang.PlannedGang)
 		g := s.gang("high", "t0", 32, time.Minute)
 		s.measure(b, 3*time.Second, func(from State, expired func() bool) error {

@@ -14,7 +14,7 @@ const (
 )
 
 // longCluster returns a cluster with an agent's default configuration for long gangs.
-func longSite(t *testing.T, nodes int) *site {
+func longCluster(t *testing.T, nodes int) *testCluster {
 	rules := testRules()
 	rules.Reclaim = scheduler.ReclaimCheckpointed
 	rules.Consolidate = true
@@ -22,25 +22,25 @@ func longSite(t *testing.T, nodes int) *site {
 	rules.HalfLife = time.Hour
 	rules.Tiers[0].ScaledGrace = true
 	rules.Models = []scheduler.Model{{Name: "wan", Load: time.Minute}}
-	return newSite(t, rules, nodes)
+	return newTestCluster(t, rules, nodes)
 }
 
 // training returns a gang that saves every 10 minutes, in 5 s.
-func (s *site) training(tenant string, gpus int, estimate time.Duration) scheduler.Gang {
+func (s *testCluster) training(tenant string, gpus int, estimate time.Duration) scheduler.Gang {
 	g := s.gang("low", tenant, gpus, estimate)
 	g.Spec.Checkpoint = &gang.Checkpoint{Every: 10 * time.Minute, Cost: 5 * time.Second}
 	return g
 }
 
 // run starts a gang, and advances the clock by age.
-func (s *site) run(g scheduler.Gang, age time.Duration) gang.ID {
+func (s *testCluster) run(g scheduler.Gang, age time.Duration) gang.ID {
 	s.apply(scheduler.Began{ID: s.submit(g), Attempt: 1})
 	s.now = s.now.Add(age)
 	return g.ID
 }
 
 // requireWait fails unless a simulation of at most 500 decisions predicts a wait within a range.
-func (s *site) requireWait(id gang.ID, from, to time.Duration) {
+func (s *testCluster) requireWait(id gang.ID, from, to time.Duration) {
 	s.tb.Helper()
 	decisions := 0
 	r := s.forecast(func() bool { decisions++; return decisions > 500 })
@@ -55,7 +55,7 @@ func TestQueue_WithoutEstimate(t *testing.T) {
 		"age":     {0, 3 * day, 3 * day, 6 * day},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := longSite(t, 1)
+			s := longCluster(t, 1)
 			first := s.gang("low", "a", 4, 0)
 			next := s.gang("low", "b", 8, time.Minute)
 			first.Spec.MaxRun = c.maxRun
@@ -71,7 +71,7 @@ func TestQueue_WithoutEstimate(t *testing.T) {
 
 func TestQueue_RetryWithoutEstimate(t *testing.T) {
 	bothMethods(t, func(t *testing.T, method func() bool) {
-		s := longSite(t, 1)
+		s := longCluster(t, 1)
 		g := s.training("a", 8, 0)
 		g.Spec.MaxRun = week
 		g.Done = day
@@ -90,7 +90,7 @@ func TestQueue_Reclaim(t *testing.T) {
 		"missed checkpoints":    {5 * time.Second, day, 6 * day, 6 * day},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := longSite(t, 1)
+			s := longCluster(t, 1)
 			for _, age := range []time.Duration{0, c.age} {
 				victim := s.training("a", 4, week)
 				victim.Spec.Checkpoint.Cost = c.cost
@@ -102,7 +102,7 @@ func TestQueue_Reclaim(t *testing.T) {
 }
 
 func TestQueue_StretchedGrace(t *testing.T) {
-	s := longSite(t, 1)
+	s := longCluster(t, 1)
 	g := s.training("a", 8, week)
 	g.Spec.Checkpoint.Every = day
 	s.apply(scheduler.Saved{ID: s.run(g, time.Hour), Attempt: 1, Done: time.Minute, Cost: 2 * time.Minute})
@@ -112,7 +112,7 @@ func TestQueue_StretchedGrace(t *testing.T) {
 }
 
 func TestQueue_RestartDoesNotExtendAGuess(t *testing.T) {
-	s := longSite(t, 1)
+	s := longCluster(t, 1)
 	old := s.run(s.training("a", 8, 0), day)
 	s.apply(scheduler.Saved{ID: old, Attempt: 1, Done: day})
 	last := s.submit(s.training("a", 8, 0))
@@ -124,7 +124,7 @@ func TestQueue_RestartDoesNotExtendAGuess(t *testing.T) {
 }
 
 func TestPlan_Move(t *testing.T) {
-	s := longSite(t, 2)
+	s := longCluster(t, 2)
 	s.run(s.training("a", 1, week), 0)
 	filler := s.run(s.gang("low", "a", 7, time.Minute), 0)
 	s.run(s.training("a", 1, week), time.Minute)

@@ -27,7 +27,8 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 	backlog := scale(time.Second, max(n.Backlog/float64(cluster.size), n.QuotaBacklog/float64(quota.size)))
 	for i := range slots {
 		byCluster, byQuota := cluster.await(n.GPUs), quota.await(n.GPUs)
-		cluster.free, quota.free = cluster.free-n.GPUs, quota.free-n.GPUs
+		cluster.free -= n.GPUs
+		quota.free -= n.GPUs
 		start := latest(byCluster, byQuota).Add(backlog)
 		waits := start.After(now)
 		if i == 0 && waits {

@@ -171,7 +171,8 @@ func (p *planner) started(d scheduler.Start) {
 }
 
 func (p *planner) stopped(d scheduler.Stop) {
-	if result, r := p.unstarted[d.For], p.runs[d.ID]; result != nil {
+	if result := p.unstarted[d.For]; result != nil {
+		r := p.runs[d.ID]
 		if d.Cause == scheduler.Moved {
 			d.To = 0 // it keeps its size
 		}

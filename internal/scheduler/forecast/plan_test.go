@@ -11,7 +11,7 @@ func TestPlan_ObeysTheDefaultRequire(t *testing.T) {
 	for require, waits := range map[string]bool{"": true, gang.RequireNone: false} {
 		rules := testRules()
 		rules.Require = "leaf"
-		s := newSite(t, rules, 17) // leaves of 16 nodes and of 1
+		s := newTestCluster(t, rules, 17) // leaves of 16 nodes and of 1
 		s.submit(s.gang("high", "acme", 15*8, time.Hour))
 		pair := Candidate{Gang: s.gang("low", "acme", 16, time.Minute), Result: new(gang.PlannedGang)}
 		pair.Gang.Spec.Topology.Require = require

@@ -11,7 +11,7 @@ import (
 )
 
 // testCluster is an engine with 8-GPU nodes.
-type site struct {
+type testCluster struct {
 	tb      testing.TB
 	engine  *scheduler.Engine
 	now     time.Time
@@ -30,8 +30,8 @@ func testRules() scheduler.Config {
 	}
 }
 
-func newSite(tb testing.TB, rules scheduler.Config, nodes int) *site {
-	s := &site{tb: tb, engine: scheduler.New(rules), now: time.Unix(1_800_000_000, 0)}
+func newTestCluster(tb testing.TB, rules scheduler.Config, nodes int) *testCluster {
+	s := &testCluster{tb: tb, engine: scheduler.New(rules), now: time.Unix(1_800_000_000, 0)}
 	var all scheduler.Together
 	for i := range nodes {
 		n := cluster.Spec{ID: fmt.Sprint("n", i), Domains: []string{fmt.Sprint("l", i/16)}, Schedulable: true}
@@ -44,25 +44,25 @@ func newSite(tb testing.TB, rules scheduler.Config, nodes int) *site {
 	return s
 }
 
-func (s *site) apply(ev scheduler.Event) {
+func (s *testCluster) apply(ev scheduler.Event) {
 	s.tb.Helper()
 	if _, err := s.engine.Apply(ev, s.now); err != nil {
 		s.tb.Fatal(err)
 	}
 }
 
-func (s *site) gang(tier, tenant string, gpus int, estimate time.Duration) scheduler.Gang {
+func (s *testCluster) gang(tier, tenant string, gpus int, estimate time.Duration) scheduler.Gang {
 	s.seq++
 	spec := &gang.Spec{Name: "g", Template: "t", Tier: tier, Tenant: tenant, GPUs: gpus, GPUsPerNode: min(gpus, 8), Estimate: estimate}
 	return scheduler.Gang{ID: gang.ID(fmt.Sprint("g", s.seq)), Seq: s.seq, Attempt: 1, Spec: spec, Accepted: true}
 }
 
-func (s *site) submit(g scheduler.Gang) gang.ID {
+func (s *testCluster) submit(g scheduler.Gang) gang.ID {
 	s.apply(scheduler.Submit{Gang: g})
 	return g.ID
 }
 
-func (s *site) state() State {
+func (s *testCluster) state() State {
 	return State{Rules: s.engine.Rules(), Snapshot: s.engine.Capture().Snapshot(), Now: s.now}
 }
 
@@ -70,7 +70,7 @@ func (s *site) state() State {
 func simulated() bool    { return false }
 func extrapolated() bool { return true }
 
-func (s *site) forecast(expired func() bool) *Result {
+func (s *testCluster) forecast(expired func() bool) *Result {
 	s.tb.Helper()
 	r, err := Queue(s.state(), s.traffic, expired)
 	if err != nil {
@@ -80,7 +80,7 @@ func (s *site) forecast(expired func() bool) *Result {
 }
 
 // wait returns a gang's expected wait, or -1 if it has none.
-func (s *site) wait(r *Result, id gang.ID) time.Duration {
+func (s *testCluster) wait(r *Result, id gang.ID) time.Duration {
 	if times, _ := r.Of(id, 1); !times.Start.IsZero() {
 		return times.Start.Sub(s.now).Round(time.Second)
 	}
@@ -94,7 +94,7 @@ func bothMethods(t *testing.T, test func(*testing.T, func() bool)) {
 
 func TestQueue_Backlog(t *testing.T) {
 	bothMethods(t, func(t *testing.T, method func() bool) {
-		s := newSite(t, testRules(), 2)
+		s := newTestCluster(t, testRules(), 2)
 		var ids []gang.ID
 		for range 100 {
 			ids = append(ids, s.submit(s.gang("low", "a", 8, time.Minute)))
@@ -110,7 +110,7 @@ func TestQueue_Backlog(t *testing.T) {
 
 func TestQueue_QuotaDelaysOnlyItsTenant(t *testing.T) {
 	bothMethods(t, func(t *testing.T, method func() bool) {
-		s := newSite(t, testRules(), 2)
+		s := newTestCluster(t, testRules(), 2)
 		var capped, other gang.ID
 		for range 10 {
 			capped = s.submit(s.gang("low", "capped", 8, time.Hour))
@@ -126,7 +126,7 @@ func TestQueue_QuotaDelaysOnlyItsTenant(t *testing.T) {
 
 func TestQueue_NoStartForGangsThatCannotRun(t *testing.T) {
 	bothMethods(t, func(t *testing.T, method func() bool) {
-		s := newSite(t, testRules(), 2)
+		s := newTestCluster(t, testRules(), 2)
 		s.submit(s.gang("low", "a", 16, time.Minute))
 		held := s.gang("low", "a", 8, time.Minute)
 		restricted := s.gang("low", "a", 8, time.Minute)
@@ -152,7 +152,7 @@ func TestQueue_NoStartForGangsThatCannotRun(t *testing.T) {
 }
 
 func TestQueue_VictimResumesFromItsCheckpoint(t *testing.T) {
-	s := newSite(t, testRules(), 1)
+	s := newTestCluster(t, testRules(), 1)
 	victim := s.gang("low", "a", 8, 10*time.Minute)
 	victim.Spec.Checkpoint = &gang.Checkpoint{Cost: 5 * time.Second}
 	s.submit(victim)
@@ -165,7 +165,7 @@ func TestQueue_VictimResumesFromItsCheckpoint(t *testing.T) {
 }
 
 func TestQueue_OverdueRunHasNotEnded(t *testing.T) {
-	s := newSite(t, testRules(), 1)
+	s := newTestCluster(t, testRules(), 1)
 	s.submit(s.gang("low", "a", 8, time.Minute))
 	next := s.submit(s.gang("low", "a", 8, time.Minute))
 	s.now = s.now.Add(61 * time.Second)
@@ -186,7 +186,7 @@ func TestQueue_ExpectsSteadyTrafficButNoBurst(t *testing.T) {
 			bothMethods(t, func(t *testing.T, method func() bool) {
 				rules := testRules()
 				rules.Tiers[0].Preempts = nil
-				s := newSite(t, rules, 1)
+				s := newTestCluster(t, rules, 1)
 				for range 20 {
 					s.traffic.Recent.Add(s.gang("high", "b", 8, 15*time.Second), s.now)
 					s.now = s.now.Add(c.gap)
@@ -204,7 +204,7 @@ func TestQueue_ExpectsSteadyTrafficButNoBurst(t *testing.T) {
 }
 
 func TestResult_Moved(t *testing.T) {
-	s := newSite(t, testRules(), 1)
+	s := newTestCluster(t, testRules(), 1)
 	running := s.submit(s.gang("low", "a", 8, time.Hour))
 	next := s.submit(s.gang("low", "a", 8, time.Minute))
 	first := s.forecast(simulated)

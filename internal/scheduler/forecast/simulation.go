@@ -212,7 +212,9 @@ func (s *simulation) scheduleEnd(r *run) {
 	id := r.gang.ID
 	_, r.end, _ = s.engine.Expect(id, s.now)
 	from := latest(s.now, s.engine.FirstStep(id))
-	if done, expected := s.engine.Done(id, from), s.engine.Done(id, r.end); min(s.work[id], expected) > done {
+	done := s.engine.Done(id, from)
+	expected := s.engine.Done(id, r.end)
+	if min(s.work[id], expected) > done {
 		r.end = from.Add(scale(r.end.Sub(from), float64(s.work[id]-done)/float64(expected-done)))
 	} else {
 		s.work[id] = expected
@@ -260,7 +262,8 @@ func (h runHeap) Swap(i, j int) {
 
 func (h *runHeap) Push(x any) {
 	r := x.(*run)
-	r.index, *h = len(*h), append(*h, r)
+	r.index = len(*h)
+	*h = append(*h, r)
 }
 
 func (h *runHeap) Pop() any {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestQueue_GangStartsWhenItsUploadEnds(t *testing.T) {
-	s := newSite(t, testRules(), 2)
+	s := newTestCluster(t, testRules(), 2)
 	g := s.gang("low", "t", 16, time.Hour)
 	g.Spec.Checkpoint = new(gang.Checkpoint)
 	g.Done = time.Minute

@@ -42,9 +42,9 @@ func Activate(e *state.Engine, n *cluster.Node, gpus cluster.Mask, key string, r
 	ram := l.RAM.Without(key)
 	if ram.Loading != "" {
 		ranking = ranking[:len(ranking)-1]
-		if !l.RAM.Has(key) {
+		if !l.RAM.Has(key) { // a lane loads one model at a time
 			ram.Loading = ""
-			ram.LoadedBy = 0 // a lane loads one model at a time
+			ram.LoadedBy = 0
 		}
 	}
 	ram.Parked = append([]string(nil), ranking[:min(len(ranking), ram.Slots-btoi(ram.Loading != ""))]...)

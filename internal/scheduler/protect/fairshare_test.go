@@ -177,7 +177,7 @@ func TestFairShare_TenantReachesItsShareWithinAnHour(t *testing.T) {
 	}
 }
 
-func TestFairShare_ShortGangWiderThanItsShareStartsAtOnce(t *testing.T) {
+func TestFairShare_ShortGangWiderThanItsShareStartsImmediately(t *testing.T) {
 	for _, gangs := range []int{1, 3} {
 		s := OnNodes(4)
 		s.Gang("training", "red", 24/gangs, 0, Week, Series(gangs, 0), SavesIn30s)

@@ -133,7 +133,7 @@ func TestFollow_Revision2(t *testing.T) {
 func TestFollow_Agreement(t *testing.T) {
 	for revision := range Revision {
 		r, _, err := replayUntil(relabeled(recorded(t), revision), 0)
-		if err != nil || r.Divergence != nil || r.n != uint64(len(story)) {
+		if err != nil || r.Divergence != nil || r.n != uint64(len(sampleEvents)) {
 			t.Errorf("revision %d: error %v, reader %+v", revision, err, r)
 		}
 	}
@@ -175,7 +175,7 @@ func TestFollow_Divergence(t *testing.T) {
 	}
 }
 
-func TestFollow_Damage(t *testing.T) {
+func TestFollow_CorruptRecording(t *testing.T) {
 	fresh := relabeled(recorded(t), 1)
 	old := released(t, "everything")
 	for name, c := range map[string]struct{ text, from, to, want string }{

@@ -19,7 +19,7 @@ import (
 
 // recordings holds the functions that generate recordings under the current rules. Each has a file of the same name
 // in testdata that was recorded under revision 1, and must never be rewritten.
-var stories = map[string]func(*testing.T) []byte{
+var recordings = map[string]func(*testing.T) []byte{
 	"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets, "reload": reloaded,
 }
 
@@ -31,21 +31,21 @@ var stories = map[string]func(*testing.T) []byte{
 //   - No recording has a new kind or field. Add it to one of the recordings. It must be omitted if empty.
 func TestRecording_RoundTrip(t *testing.T) {
 	all := make(fields)
-	all.of(reflect.TypeFor[scheduler.Config]())
+	all.addType(reflect.TypeFor[scheduler.Config]())
 	for _, kinds := range []map[string]reflect.Type{events, decisions} {
 		for _, kind := range kinds {
-			all.of(kind)
+			all.addType(kind)
 		}
 	}
 	var steps []byte
 	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(released(t, "revision2"))}
 	files["new uploads"] = uploads(t)
-	for name, record := range stories {
+	for name, record := range recordings {
 		files["released "+name] = []byte(released(t, name))
 		files["new "+name] = record(t)
 	}
 	for name, text := range files {
-		all.readAgain(t, name, text)
+		all.roundTrip(t, name, text)
 		if _, _, err := replayUntil(string(text), 0); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -64,9 +64,10 @@ func TestRecording_RoundTrip(t *testing.T) {
 	}
 	// Fields that only the runner uses are not recorded.
 	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params)|Derived\.Submission)$`)
-	if missing, recorded := all.names(false), all.names(true); slices.ContainsFunc(recorded, private.MatchString) {
+	missing := slices.DeleteFunc(all.names(false), private.MatchString)
+	if recorded := all.names(true); slices.ContainsFunc(recorded, private.MatchString) {
 		t.Errorf("private fields are among %v", recorded)
-	} else if missing = slices.DeleteFunc(missing, private.MatchString); len(missing) > 0 {
+	} else if len(missing) > 0 {
 		t.Errorf("no file has %v", missing)
 	}
 }
@@ -75,13 +76,13 @@ func TestRecording_RoundTrip(t *testing.T) {
 var removedFields = regexp.MustCompile(`,"(losses|restart_unfenced|training)":\w+`)
 
 // roundTrip decodes a recording, checks that encoding it again yields the same text, and marks the fields that it has.
-func (f fields) readAgain(t *testing.T, path string, text []byte) {
+func (f fields) roundTrip(t *testing.T, path string, text []byte) {
 	t.Helper()
 	r, err := NewReader(bytes.NewReader(text))
 	if err != nil {
 		t.Fatalf("%s: %v", path, err)
 	}
-	f.see(reflect.ValueOf(r.Head))
+	f.markSeen(reflect.ValueOf(r.Head))
 	again, err := r.Head.Encode()
 	for n := 1; err == nil; n++ {
 		line, rest, _ := bytes.Cut(text, []byte("\n"))
@@ -97,7 +98,7 @@ func (f fields) readAgain(t *testing.T, path string, text []byte) {
 		var s Step
 		s, err = r.Next()
 		if err == nil {
-			f.see(reflect.ValueOf(s))
+			f.markSeen(reflect.ValueOf(s))
 			again, err = s.Encode()
 		}
 	}
@@ -110,31 +111,31 @@ func (f fields) readAgain(t *testing.T, path string, text []byte) {
 type fields map[reflect.Type][]bool
 
 // addType adds the fields of a type and of all its nested types.
-func (f fields) of(t reflect.Type) {
+func (f fields) addType(t reflect.Type) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
-		f.of(t.Elem())
+		f.addType(t.Elem())
 	case reflect.Struct:
 		if f[t] != nil || t == reflect.TypeFor[time.Time]() {
 			return
 		}
 		f[t] = make([]bool, t.NumField())
 		for i := range t.NumField() {
-			f.of(t.Field(i).Type)
+			f.addType(t.Field(i).Type)
 		}
 	default: // a scalar
 	}
 }
 
-func (f fields) see(v reflect.Value) {
+func (f fields) markSeen(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			f.see(v.Elem())
+			f.markSeen(v.Elem())
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			f.see(v.Index(i))
+			f.markSeen(v.Index(i))
 		}
 	case reflect.Struct:
 		if v.Type() == reflect.TypeFor[time.Time]() {
@@ -144,7 +145,7 @@ func (f fields) see(v reflect.Value) {
 			if seen := f[v.Type()]; seen != nil {
 				seen[i] = seen[i] || !v.Field(i).IsZero()
 			}
-			f.see(v.Field(i))
+			f.markSeen(v.Field(i))
 		}
 	default: // a scalar, or a map of scalars
 	}
@@ -165,36 +166,36 @@ func (f fields) names(seenWithValue bool) []string {
 }
 
 // recorder applies events to an engine, and records them once startRecording was called.
-type scribe struct {
-	t    *testing.T
-	e    *scheduler.Engine
-	at   time.Time
-	tape *Tape
-	out  bytes.Buffer
+type recorder struct {
+	t      *testing.T
+	e      *scheduler.Engine
+	at     time.Time
+	writer *Tape
+	out    bytes.Buffer
 }
 
 // apply applies events to the engine, advancing the clock by after before each one.
-func (b *scribe) then(after time.Duration, events ...scheduler.Event) {
+func (b *recorder) apply(after time.Duration, events ...scheduler.Event) {
 	b.t.Helper()
 	for _, ev := range events {
 		b.at = b.at.Add(after)
 		decisions, refused := b.e.Apply(ev, b.at)
-		if b.tape == nil {
+		if b.writer == nil {
 			continue
 		}
-		if err := b.tape.Take(ev, b.at, decisions, refused); err != nil {
+		if err := b.writer.Take(ev, b.at, decisions, refused); err != nil {
 			b.t.Fatal(err)
 		}
 	}
 }
 
 // startRecording begins a recording from a snapshot.
-func (b *scribe) begin(rules scheduler.Config, s scheduler.Snapshot) {
+func (b *recorder) startRecording(rules scheduler.Config, s scheduler.Snapshot) {
 	b.t.Helper()
 	var err error
 	b.e, err = scheduler.Restore(rules, s)
 	if err == nil {
-		b.tape, err = NewTape(&b.out, "1.2.3", rules, s)
+		b.writer, err = NewTape(&b.out, "1.2.3", rules, s)
 	}
 	if err != nil {
 		b.t.Fatal(err)
@@ -203,7 +204,7 @@ func (b *scribe) begin(rules scheduler.Config, s scheduler.Snapshot) {
 
 // twoGPUs returns a node with two GPUs. change, if not nil, modifies it.
 func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
-	n := aNode(id)
+	n := testNode(id)
 	n.Domains = []string{"s0", leaf}
 	n.GPUs = n.GPUs[:2]
 	n.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 1 << 20}
@@ -215,8 +216,8 @@ func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
 }
 
 // newSubmit returns the Submit event of a gang for twoGPUs nodes.
-func aSubmit(id string, seq uint64, tier, tenant string, gpus int, change func(*scheduler.Gang)) scheduler.Submit {
-	g := aGang(id, seq, tier)
+func newSubmit(id string, seq uint64, tier, tenant string, gpus int, change func(*scheduler.Gang)) scheduler.Submit {
+	g := testGang(id, seq, tier)
 	g.Spec.Tenant = tenant
 	g.Spec.GPUs = gpus
 	g.Spec.GPUsPerNode = min(gpus, 2)
@@ -242,7 +243,7 @@ func everything(t *testing.T) []byte {
 	saves := func(g *scheduler.Gang) {
 		g.Spec.Checkpoint = &gang.Checkpoint{Every: 10 * time.Second, Cost: time.Second, Restore: 5 * time.Second}
 	}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
 	poor := func(n *cluster.Spec) {
 		n.GPUs = slices.Clone(n.GPUs)
 		n.GPUs[1] = cluster.GPU{UUID: "ill", Index: 1, Model: "H100", MemoryMiB: 81559, Island: 1, NUMA: 1, Reason: "held by Nomad job web", Job: "web", Faults: 1}
@@ -268,7 +269,7 @@ func everything(t *testing.T) []byte {
 		}
 	}
 	brief := func(g *scheduler.Gang) { g.Spec.Estimate = time.Minute }
-	b.then(time.Second,
+	b.apply(time.Second,
 		scheduler.Together{
 			twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), twoGPUs("n3", "l1", func(n *cluster.Spec) { n.Warm = []string{"wan"} }), twoGPUs("n4", "l1", nil),
 			twoGPUs("n5", "l1", poor), twoGPUs("n6", "l1", nil), twoGPUs("n7", "l1", nil), scheduler.Past{Tenant: "sure", GPUs: 1.5},
@@ -276,26 +277,26 @@ func everything(t *testing.T) []byte {
 		scheduler.WindowSet{Window: scheduler.Window{Name: "now", From: noon, Until: noon.Add(time.Hour), Nodes: []string{"n6"}}},
 		scheduler.WindowSet{Window: scheduler.Window{Name: "later", From: noon.Add(48 * time.Hour), Until: noon.Add(49 * time.Hour), Level: "leaf", Domain: "l0"}},
 		scheduler.Occupy{Seat: scheduler.Seat{ID: "old", Attempt: 1}, Place: gang.Member{Node: "n4", GPUs: []int{1}}, Need: gang.Need{MemoryMiB: 5}},
-		aSubmit("loads", 1, "low", "capped", 2, loads), scheduler.Saved{ID: "loads", Attempt: 2, Done: 2 * time.Minute},
-		aSubmit("flex", 2, "low", "t", 4, func(g *scheduler.Gang) {
+		newSubmit("loads", 1, "low", "capped", 2, loads), scheduler.Saved{ID: "loads", Attempt: 2, Done: 2 * time.Minute},
+		newSubmit("flex", 2, "low", "t", 4, func(g *scheduler.Gang) {
 			saves(g)
 			g.Spec.Elastic = []gang.Size{{GPUs: 2, Run: 20 * time.Minute}, {GPUs: 4, Run: 10 * time.Minute}}
 		}),
-		aSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) { g.Spec.Model = "wan" }),
-		aSubmit("wide", 4, "low", "t", 4, nil),
+		newSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) { g.Spec.Model = "wan" }),
+		newSubmit("wide", 4, "low", "t", 4, nil),
 	)
-	b.then(6*time.Minute, scheduler.Tick{})
-	b.then(time.Second,
-		aSubmit("small", 5, "low", "t", 1, brief),
-		scheduler.Together{twoGPUs("n9", "l1", func(n *cluster.Spec) { n.GPUs = n.GPUs[:1] }), aSubmit("one", 6, "low", "u", 1, brief), aSubmit("two", 7, "low", "v", 1, brief)},
-		aSubmit("urgent", 8, "high", "t", 2, func(g *scheduler.Gang) {
+	b.apply(6*time.Minute, scheduler.Tick{})
+	b.apply(time.Second,
+		newSubmit("small", 5, "low", "t", 1, brief),
+		scheduler.Together{twoGPUs("n9", "l1", func(n *cluster.Spec) { n.GPUs = n.GPUs[:1] }), newSubmit("one", 6, "low", "u", 1, brief), newSubmit("two", 7, "low", "v", 1, brief)},
+		newSubmit("urgent", 8, "high", "t", 2, func(g *scheduler.Gang) {
 			g.Spec.Submitter = "ci"
 			g.Spec.User = "first@laptop"
 			g.Spec.Labels = map[string]string{"run": "7"}
 		}),
-		scheduler.Together{twoGPUs("n10", "l1", nil), aSubmit("long", 9, "low", "u", 1, nil)},
-		aSubmit("asks", 10, "low", "sure", 2, nil), aSubmit("mighty", 15, "high", "t", 12, nil),
-		aSubmit("absent", 11, "low", "t", 2, func(g *scheduler.Gang) {
+		scheduler.Together{twoGPUs("n10", "l1", nil), newSubmit("long", 9, "low", "u", 1, nil)},
+		newSubmit("asks", 10, "low", "sure", 2, nil), newSubmit("mighty", 15, "high", "t", 12, nil),
+		newSubmit("absent", 11, "low", "t", 2, func(g *scheduler.Gang) {
 			g.Accepted = true
 			g.Spec.Topology.Require = "pod"
 			g.Spec.IdleTimeout = time.Hour
@@ -304,12 +305,12 @@ func everything(t *testing.T) []byte {
 			g.Spec.NoProgramRetry = true
 			g.Spec.LoadTogether = true
 		}),
-		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) {
+		newSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) {
 			g.NotBefore = noon.Add(time.Hour)
 			g.Avoid = []string{"n1"}
 			g.Only = 2
 		}),
-		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) {
+		newSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) {
 			g.Held = true
 			g.Disfavor = []string{"n1"}
 			g.Spec.LostAfter = time.Minute
@@ -317,14 +318,14 @@ func everything(t *testing.T) []byte {
 			g.Spec.Checks = []string{"GPU-1"}
 		}),
 	)
-	b.begin(rules, b.e.Snapshot())
+	b.startRecording(rules, b.e.Snapshot())
 	adopt := scheduler.Adopt{
-		Gang: aSubmit("adopted", 14, "low", "t", 1, nil).Gang, Placement: gang.Placement{{Node: "n8", GPUs: []int{0}, Lane: "lane"}}, Held: []int{0},
+		Gang: newSubmit("adopted", 14, "low", "t", 1, nil).Gang, Placement: gang.Placement{{Node: "n8", GPUs: []int{0}, Lane: "lane"}}, Held: []int{0},
 		Began: noon, Ready: noon, Owed: true, Ending: true,
 	}
-	b.then(time.Second,
-		scheduler.Withdraw{ID: "urgent"}, aSubmit("longer", 16, "low", "x", 1, nil),
-		scheduler.Together{scheduler.Release{Seat: scheduler.Seat{ID: "owed", Attempt: 1}}, aSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) {
+	b.apply(time.Second,
+		scheduler.Withdraw{ID: "urgent"}, newSubmit("longer", 16, "low", "x", 1, nil),
+		scheduler.Together{scheduler.Release{Seat: scheduler.Seat{ID: "owed", Attempt: 1}}, newSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) {
 			g.Attempt = 2
 			g.Done = time.Minute
 			g.Accepted = true
@@ -354,9 +355,9 @@ func underAPolicy(t *testing.T) []byte {
 	rules.Policy = scheduler.Policy{
 		Arrival: true, Head: true, NoReservations: true, NoBackfill: true, NoTopology: true, NoCheckpoints: true, NoPreemption: true,
 	}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-	b.begin(rules, b.e.Snapshot())
-	b.then(time.Second, twoGPUs("n1", "l0", nil), aSubmit("g", 1, "low", "t", 1, nil))
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	b.startRecording(rules, b.e.Snapshot())
+	b.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 1, nil))
 	return b.out.Bytes()
 }
 
@@ -365,14 +366,14 @@ func reloaded(t *testing.T) []byte {
 	capped := rules
 	capped.Levels = []string{"spine", "leaf"}
 	capped.Tenants = []scheduler.Tenant{{Name: "t", MaxGPUs: 2}}
-	b := &scribe{t: t, e: scheduler.New(capped), at: noon}
-	b.then(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), aSubmit("g", 1, "low", "t", 2, nil), aSubmit("h", 2, "low", "t", 2, nil))
-	b.begin(capped, b.e.Snapshot())
+	b := &recorder{t: t, e: scheduler.New(capped), at: noon}
+	b.apply(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), newSubmit("g", 1, "low", "t", 2, nil), newSubmit("h", 2, "low", "t", 2, nil))
+	b.startRecording(capped, b.e.Snapshot())
 	grouped := scheduler.Config{
 		Require: "spine", Tiers: rules.Tiers, Tenants: []scheduler.Tenant{{Name: "t", Organization: "o"}},
 		Organizations: []scheduler.Organization{{Name: "o", Weight: 2, Guaranteed: 2, MaxGPUs: 4}},
 	}
-	b.then(time.Second, scheduler.Reconfigure{Rules: grouped}, scheduler.Progress{ID: "g", Attempt: 1, Remaining: time.Minute})
+	b.apply(time.Second, scheduler.Reconfigure{Rules: grouped}, scheduler.Progress{ID: "g", Attempt: 1, Remaining: time.Minute})
 	return b.out.Bytes()
 }
 
@@ -394,11 +395,11 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 		g.Spec.Checkpoint = &gang.Checkpoint{StallTimeout: time.Minute, Retain: &retain, ResumeFrom: "earlier-00000000"}
 		g.Spec.Checkpoint.CheckpointOptions = gang.CheckpointOptions{Signal: "SIGUSR2", StopSignal: "none", Settle: time.Second, Layout: "merged", Keep: "newest", Marker: "done"}
 	}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-	b.then(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
-		aSubmit("g", 1, "low", "t", 2, wan), aSubmit("h", 2, "low", "t", 2, wan))
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	b.apply(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
+		newSubmit("g", 1, "low", "t", 2, wan), newSubmit("h", 2, "low", "t", 2, wan))
 	if !policy.NoWarmPools {
-		b.then(time.Second, twoGPUs("n2", "l0", nil), aSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) {
+		b.apply(time.Second, twoGPUs("n2", "l0", nil), newSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) {
 			g.Spec.Model = "wan"
 			g.Spec.Warmup = true
 			g.Spec.DeadlineMillis = 1
@@ -406,13 +407,13 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 			g.Spec.After = []gang.Dependency{{Gang: "a", AnyOutcome: true, Input: "image", Thumbnail: true}}
 		}),
 			scheduler.Together{scheduler.Hold{ID: "w", Held: true}, scheduler.Release{Seat: scheduler.Seat{ID: "h", Attempt: 1}}},
-			aSubmit("i", 4, "low", "t", 4, func(g *scheduler.Gang) {
+			newSubmit("i", 4, "low", "t", 4, func(g *scheduler.Gang) {
 				g.Spec.Model = "wan"
 				g.Spec.GPUsPerNode = 2
 			}))
 	}
-	b.begin(rules, b.e.Snapshot())
-	b.then(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
+	b.startRecording(rules, b.e.Snapshot())
+	b.apply(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
 	return b.out.Bytes()
 }
 
@@ -428,11 +429,11 @@ func nodeSets(t *testing.T) []byte {
 		g.Spec.Profile = "0123"
 	}
 	set := scheduler.DefineSet{Name: "s", Nodes: []string{"n2"}, Invert: true, Grows: true, Reason: "nodes that have the image"}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-	b.then(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), set,
-		aSubmit("g", 1, "low", "t", 2, restricted), aSubmit("h", 2, "low", "t", 2, restricted))
-	b.begin(rules, b.e.Snapshot())
-	b.then(time.Second, set, scheduler.Restrict{ID: "h", Within: []string{"s", "other"}},
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	b.apply(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), set,
+		newSubmit("g", 1, "low", "t", 2, restricted), newSubmit("h", 2, "low", "t", 2, restricted))
+	b.startRecording(rules, b.e.Snapshot())
+	b.apply(time.Second, set, scheduler.Restrict{ID: "h", Within: []string{"s", "other"}},
 		scheduler.UpdateSet{Name: "s", Add: []string{"n1"}, Remove: []string{"n2"}}, scheduler.DeleteSet{Name: "s"})
 	return b.out.Bytes()
 }
@@ -453,24 +454,24 @@ func moves(t *testing.T) []byte {
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		g.Spec.Estimate = 24 * time.Hour
 	}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-	b.then(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
-		aSubmit("g", 1, "low", "t", 1, saves), aSubmit("filler", 2, "low", "t", 1, nil), aSubmit("h", 3, "low", "t", 1, saves),
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	b.apply(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
+		newSubmit("g", 1, "low", "t", 1, saves), newSubmit("filler", 2, "low", "t", 1, nil), newSubmit("h", 3, "low", "t", 1, saves),
 		scheduler.Release{Seat: scheduler.Seat{ID: "filler", Attempt: 1}}, scheduler.Saved{ID: "g", Attempt: 1, Done: time.Minute},
-		aSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost = time.Hour }))
+		newSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost = time.Hour }))
 	if reason, _, _ := b.e.Explainer(b.at).Reason("wide"); !strings.HasSuffix(reason.String(), "; moving g") {
 		t.Errorf("the reason does not name the move: %s", reason)
 	}
-	b.begin(rules, b.e.Snapshot())
-	b.then(time.Second, scheduler.Saved{ID: "g", Attempt: 1, Done: 5 * time.Minute, Cost: time.Second}, scheduler.Together{
+	b.startRecording(rules, b.e.Snapshot())
+	b.apply(time.Second, scheduler.Saved{ID: "g", Attempt: 1, Done: 5 * time.Minute, Cost: time.Second}, scheduler.Together{
 		scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}},
-		aSubmit("g", 1, "low", "t", 1, func(g *scheduler.Gang) {
+		newSubmit("g", 1, "low", "t", 1, func(g *scheduler.Gang) {
 			saves(g)
 			g.Attempt = 2
 			g.Done = 5 * time.Minute
 		}),
 	})
-	b.then(time.Second, scheduler.Unsaved{ID: "h", Attempt: 1})
+	b.apply(time.Second, scheduler.Unsaved{ID: "h", Attempt: 1})
 	if !bytes.Contains(b.out.Bytes(), []byte(`"cause":"moved"`)) {
 		t.Error("no gang was moved")
 	}
@@ -479,7 +480,7 @@ func moves(t *testing.T) []byte {
 
 // uploads begins while a gang waits for its upload, and records how it resumes at home.
 func uploads(t *testing.T) []byte {
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
 	uploading := func(g *scheduler.Gang) {
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		g.Done = time.Second
@@ -487,10 +488,10 @@ func uploads(t *testing.T) []byte {
 		g.Upload = scheduler.UploadAwaited
 		g.UploadTime = time.Minute
 	}
-	b.then(time.Second, twoGPUs("n1", "l0", nil), aSubmit("g", 1, "low", "t", 2, uploading))
-	b.begin(rules, b.e.Snapshot())
-	b.then(time.Second,
-		aSubmit("h", 2, "low", "t", 2, uploading),
+	b.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 2, uploading))
+	b.startRecording(rules, b.e.Snapshot())
+	b.apply(time.Second,
+		newSubmit("h", 2, "low", "t", 2, uploading),
 		scheduler.CheckpointSet{ID: "g", Home: []string{"n1"}, Upload: scheduler.UploadAtHome, Done: time.Second},
 		scheduler.Saved{ID: "g", Attempt: 1, Done: time.Second, Upload: time.Minute})
 	return b.out.Bytes()
@@ -504,13 +505,13 @@ func loans(t *testing.T) []byte {
 	lasts := func(d time.Duration) func(*scheduler.Gang) {
 		return func(g *scheduler.Gang) { g.Spec.Estimate = d }
 	}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-	b.then(time.Second, twoGPUs("n1", "l0", nil),
-		aSubmit("first", 1, "low", "t", 1, lasts(time.Hour)),
-		aSubmit("wide", 2, "low", "t", 2, nil),
-		aSubmit("backfill", 3, "low", "t", 1, lasts(time.Minute)))
-	b.begin(rules, b.e.Snapshot())
-	b.then(time.Hour, scheduler.Release{Seat: scheduler.Seat{ID: "first", Attempt: 1}})
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	b.apply(time.Second, twoGPUs("n1", "l0", nil),
+		newSubmit("first", 1, "low", "t", 1, lasts(time.Hour)),
+		newSubmit("wide", 2, "low", "t", 2, nil),
+		newSubmit("backfill", 3, "low", "t", 1, lasts(time.Minute)))
+	b.startRecording(rules, b.e.Snapshot())
+	b.apply(time.Hour, scheduler.Release{Seat: scheduler.Seat{ID: "first", Attempt: 1}})
 	if !bytes.Contains(b.out.Bytes(), []byte(`"on_loan":true`)) {
 		t.Error("no loan was called in")
 	}
@@ -522,12 +523,12 @@ func lateNode(t *testing.T) []byte {
 	rules := reclaiming(rules)
 	rules.Levels = []string{"spine", "leaf"}
 	rules.Tiers = []scheduler.Tier{{Name: "low"}}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-	b.begin(rules, b.e.Snapshot())
+	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	b.startRecording(rules, b.e.Snapshot())
 	late := func(n *cluster.Spec) {
 		n.Late = true
 		n.Schedulable = false
 	}
-	b.then(time.Second, twoGPUs("n1", "l0", late), aSubmit("first", 1, "low", "t", 1, nil), twoGPUs("n1", "l0", nil))
+	b.apply(time.Second, twoGPUs("n1", "l0", late), newSubmit("first", 1, "low", "t", 1, nil), twoGPUs("n1", "l0", nil))
 	return b.out.Bytes()
 }

@@ -30,7 +30,7 @@ var (
 	}
 )
 
-func aNode(id string) cluster.Spec {
+func testNode(id string) cluster.Spec {
 	s := cluster.Spec{ID: id, Name: id, Domains: []string{"l0"}, Schedulable: true, Capacity: cluster.Room{MemoryMiB: 1 << 20}}
 	for i := range 8 {
 		s.GPUs = append(s.GPUs, cluster.GPU{UUID: fmt.Sprint(id, "/", i), Index: i, Model: "H100", MemoryMiB: 81559, Healthy: true})
@@ -38,26 +38,26 @@ func aNode(id string) cluster.Spec {
 	return s
 }
 
-func aGang(id string, seq uint64, tier string) scheduler.Gang {
+func testGang(id string, seq uint64, tier string) scheduler.Gang {
 	return scheduler.Gang{ID: gang.ID(id), Seq: seq, Attempt: 1, Spec: &gang.Spec{
 		Name: id, Tier: tier, Tenant: "t<&>", GPUs: 8, GPUsPerNode: 8, Estimate: time.Minute, Params: []byte(`{"prompt":"a < b"}`),
 	}}
 }
 
 // applyEvents applies events to an engine one second apart, and passes each step to record.
-func play(e *scheduler.Engine, take func(scheduler.Event, time.Time, []scheduler.Decision, error), from int, events ...scheduler.Event) {
+func applyEvents(e *scheduler.Engine, record func(scheduler.Event, time.Time, []scheduler.Decision, error), from int, events ...scheduler.Event) {
 	for i, ev := range events {
 		at := noon.Add(time.Duration(from+i) * time.Second)
 		decisions, refused := e.Apply(ev, at)
-		take(ev, at, decisions, refused)
+		record(ev, at, decisions, refused)
 	}
 }
 
-var story = []scheduler.Event{
-	scheduler.Together{scheduler.NodeSet{Node: aNode("n1")}, scheduler.Past{Tenant: "t<&>", GPUs: 0.1}},
-	scheduler.Submit{Gang: aGang("a", 1, "low")},
-	scheduler.Submit{Gang: aGang("b", 2, "high")},
-	scheduler.Submit{Gang: aGang("b", 2, "high")}, // refused
+var sampleEvents = []scheduler.Event{
+	scheduler.Together{scheduler.NodeSet{Node: testNode("n1")}, scheduler.Past{Tenant: "t<&>", GPUs: 0.1}},
+	scheduler.Submit{Gang: testGang("a", 1, "low")},
+	scheduler.Submit{Gang: testGang("b", 2, "high")},
+	scheduler.Submit{Gang: testGang("b", 2, "high")}, // refused
 	scheduler.Tick{},
 	scheduler.Release{Seat: scheduler.Seat{ID: "a", Attempt: 1}},
 	scheduler.Withdraw{ID: "none"},
@@ -71,17 +71,17 @@ func recorded(t testing.TB) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	play(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
+	applyEvents(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
 		if err := tape.Take(ev, at, d, refused); err != nil {
 			t.Fatal(err)
 		}
-	}, 0, story...)
+	}, 0, sampleEvents...)
 	return out.Bytes()
 }
 
 // Every field of every event and decision survives encoding and decoding.
-func TestEachKindIsReadAsItWasWritten(t *testing.T) {
-	g := aGang("g", 7, "low")
+func TestCodec_RoundTripsEveryKind(t *testing.T) {
+	g := testGang("g", 7, "low")
 	g.Spec.Params = nil
 	g.NotBefore = noon
 	g.Avoid = []string{"n"}
@@ -91,7 +91,7 @@ func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 	place := gang.Placement{{Node: "n", GPUs: []int{0, 1}}}
 	seat := scheduler.Seat{ID: "g", Attempt: 2, Member: 1}
 	all := scheduler.Together{
-		scheduler.NodeSet{Node: aNode("n")}, scheduler.NodeGone{ID: "n"}, scheduler.Submit{Gang: g}, scheduler.Withdraw{ID: "g"},
+		scheduler.NodeSet{Node: testNode("n")}, scheduler.NodeGone{ID: "n"}, scheduler.Submit{Gang: g}, scheduler.Withdraw{ID: "g"},
 		scheduler.Adopt{Gang: g, Placement: place, Held: []int{0}, Began: noon, Ready: noon, Owed: true, Ending: true},
 		scheduler.Occupy{Seat: seat, Place: place[0], Need: gang.Need{MemoryMiB: 5}}, scheduler.Began{ID: "g", Attempt: 2}, scheduler.Ending{ID: "g", Attempt: 2},
 		scheduler.Hold{ID: "g", Held: true}, scheduler.Reorder{{ID: "g", Seq: 3}, {ID: "h", Seq: 4}}, scheduler.Past{Tenant: "t", GPUs: 1.0 / 3},
@@ -146,7 +146,7 @@ func TestReplay(t *testing.T) {
 		}
 		return true, nil
 	})
-	if err != nil || steps != len(story) || refused != 2 || r.CutOff || r.Head.Version != "1.2.3" {
+	if err != nil || steps != len(sampleEvents) || refused != 2 || r.CutOff || r.Head.Version != "1.2.3" {
 		t.Errorf("%d steps, %d refused, %v", steps, refused, err)
 	}
 	if e.Waits("a") || e.Waits("b") {
@@ -163,7 +163,7 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-func TestADecisionThatComesOutOtherwise(t *testing.T) {
+func TestReplay_ReportsADifferentDecision(t *testing.T) {
 	text := strings.Replace(string(recorded(t)), `"mode":"hard"`, `"mode":"graceful"`, 1)
 	r, err := NewReader(strings.NewReader(text))
 	if err != nil {
@@ -175,7 +175,7 @@ func TestADecisionThatComesOutOtherwise(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoRecording(t *testing.T) {
+func TestReader_RefusesInvalidFiles(t *testing.T) {
 	lines := strings.SplitAfter(string(recorded(t)), "\n")
 	head := lines[0]
 	for name, c := range map[string]struct{ text, want string }{
@@ -209,20 +209,20 @@ func TestWhatIsNoRecording(t *testing.T) {
 }
 
 // A killed process can leave half a line.
-func TestALineThatIsCutOffIsLeftOut(t *testing.T) {
+func TestReader_IgnoresATruncatedLastLine(t *testing.T) {
 	text := recorded(t)
 	r, err := NewReader(bytes.NewReader(text[:len(text)-5]))
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := 0
-	if _, err := r.Replay(func(Step) (bool, error) { n++; return true, nil }); err != nil || n != len(story)-1 || !r.CutOff {
+	if _, err := r.Replay(func(Step) (bool, error) { n++; return true, nil }); err != nil || n != len(sampleEvents)-1 || !r.CutOff {
 		t.Errorf("%d steps, cut off: %t, %v", n, r.CutOff, err)
 	}
 }
 
 // A full file is rotated. Each file can be replayed alone, and together they have all steps.
-func TestFilesRotate(t *testing.T) {
+func TestWriter_RotatesFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	w := NewWriter(Options{Path: path, MaxBytes: 3000, Keep: 2, Log: hclog.NewNullLogger()})
 	e := scheduler.New(rules)
@@ -233,7 +233,7 @@ func TestFilesRotate(t *testing.T) {
 			w.Begin(rules, e.Snapshot())
 			begins++
 		}
-		play(e, w.Take, n, scheduler.NodeSet{Node: aNode(fmt.Sprint("n", n%50))}, scheduler.Submit{Gang: aGang(fmt.Sprint("g", n), uint64(n+1), "low")})
+		applyEvents(e, w.Take, n, scheduler.NodeSet{Node: testNode(fmt.Sprint("n", n%50))}, scheduler.Submit{Gang: testGang(fmt.Sprint("g", n), uint64(n+1), "low")})
 		n += 2
 		for len(w.queue) > 0 { // the disk is slower than a loop
 			runtime.Gosched()
@@ -254,29 +254,29 @@ func TestFilesRotate(t *testing.T) {
 }
 
 // The large event of a failover is encoded in the background while the engine continues.
-func TestALargeStepIsWrittenBesideOthers(t *testing.T) {
+func TestWriter_EncodesLargeStepsInTheBackground(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	w := NewWriter(Options{Path: path, MaxBytes: 1 << 30, Log: hclog.NewNullLogger()})
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
 	var queue scheduler.Together
 	for i := range uint64(10 * maxInlineEvents) {
-		queue = append(queue, scheduler.Submit{Gang: aGang(fmt.Sprint("q", i), i+1, "low")})
+		queue = append(queue, scheduler.Submit{Gang: testGang(fmt.Sprint("q", i), i+1, "low")})
 	}
 	var nodes, runs scheduler.Together
 	for i := range uint64(2 * maxInlineEvents) {
 		node, id := fmt.Sprint("n", i), fmt.Sprint("r", i)
-		nodes = append(nodes, scheduler.NodeSet{Node: aNode(node)})
-		runs = append(runs, scheduler.Adopt{Gang: aGang(id, 100_000+i, "low"), Began: noon, Placement: gang.Placement{{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}})
+		nodes = append(nodes, scheduler.NodeSet{Node: testNode(node)})
+		runs = append(runs, scheduler.Adopt{Gang: testGang(id, 100_000+i, "low"), Began: noon, Placement: gang.Placement{{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}})
 	}
-	play(e, w.Take, 0, scheduler.Together{nodes, runs, queue})
+	applyEvents(e, w.Take, 0, scheduler.Together{nodes, runs, queue})
 	var then []scheduler.Event // these events change all state that the large event created
 	for i := range maxInlineEvents {
-		node := aNode(fmt.Sprint("n", i))
+		node := testNode(fmt.Sprint("n", i))
 		node.GPUs[i%8].Healthy = false
 		then = append(then, scheduler.Release{Seat: scheduler.Seat{ID: gang.ID(fmt.Sprint("r", i)), Attempt: 1}}, scheduler.NodeSet{Node: node})
 	}
-	play(e, w.Take, 1, then...)
+	applyEvents(e, w.Take, 1, then...)
 	w.Close()
 	if n := stepsOf(t, path); n != uint64(1+len(then)) || w.Lost() > 0 {
 		t.Errorf("%d steps of %d, %d lost", n, 1+len(then), w.Lost())
@@ -302,20 +302,20 @@ func stepsOf(t *testing.T, path string) uint64 {
 }
 
 // A failing disk never blocks the caller, and no step is written without a head before it.
-func TestADiskThatFails(t *testing.T) {
+func TestWriter_FailingDiskDoesNotBlock(t *testing.T) {
 	var log bytes.Buffer
 	w := NewWriter(Options{Path: filepath.Join(t.TempDir(), "none", "record.jsonl"), MaxBytes: 1000, Log: hclog.New(&hclog.LoggerOptions{Output: &log})})
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
-	play(e, w.Take, 0, story...)
+	applyEvents(e, w.Take, 0, sampleEvents...)
 	w.Close()
-	if w.Lost() != uint64(len(story)) || strings.Count(log.String(), "recording paused") != 1 {
-		t.Errorf("%d of %d steps were lost; log: %s", w.Lost(), len(story), log.String())
+	if w.Lost() != uint64(len(sampleEvents)) || strings.Count(log.String(), "recording paused") != 1 {
+		t.Errorf("%d of %d steps were lost; log: %s", w.Lost(), len(sampleEvents), log.String())
 	}
 }
 
 // If the disk is full when a new file should start, the existing files are kept.
-func TestAFullDiskCostsNoRecording(t *testing.T) {
+func TestWriter_FullDiskKeepsExistingFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	f := &file{o: Options{Path: path, Keep: 2}, create: create}
 	for n := range 3 {
@@ -352,7 +352,7 @@ func (d fullDisk) Write(p []byte) (int, error) {
 }
 
 // The queue for a hung disk is limited in bytes, because steps and heads can be large.
-func TestADiskThatHangs(t *testing.T) {
+func TestWriter_HungDiskHasABoundedQueue(t *testing.T) {
 	large := scheduler.Wait{IDs: []gang.ID{gang.ID(strings.Repeat("g", 1<<20))}}
 	w := &Writer{o: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, maxQueued)}
 	w.Begin(rules, scheduler.Snapshot{})
@@ -371,15 +371,15 @@ func TestADiskThatHangs(t *testing.T) {
 }
 
 // Steps that arrive faster than the disk accepts them are dropped until the next file starts.
-func TestADiskThatIsSlow(t *testing.T) {
+func TestWriter_SlowDiskDropsSteps(t *testing.T) {
 	w := &Writer{o: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, 2)}
 	if !w.WantsBeginning() {
 		t.Error("nothing is begun, and it wants no beginning")
 	}
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
-	play(e, w.Take, 0, story...) // one step fits in the queue
-	if got := w.Lost(); got != uint64(len(story))-1 {
+	applyEvents(e, w.Take, 0, sampleEvents...) // one step fits in the queue
+	if got := w.Lost(); got != uint64(len(sampleEvents))-1 {
 		t.Errorf("%d steps were lost", got)
 	}
 	<-w.queue
@@ -390,7 +390,7 @@ func TestADiskThatIsSlow(t *testing.T) {
 	if w.WantsBeginning() {
 		t.Error("it has begun, and wants to again")
 	}
-	play(e, w.Take, 10, scheduler.Tick{})
+	applyEvents(e, w.Take, 10, scheduler.Tick{})
 	<-w.queue
 	if next := <-w.queue; !bytes.Contains(next.([]byte), []byte(`"n":1,`)) {
 		t.Errorf("after the second beginning comes %s", next)

@@ -44,7 +44,9 @@ func (cal *Calendar) openGaps(z *option) {
 		if before < cal.now.UnixNano() || b.Node.Model != z.model || b.freeBy(before) < z.PerNode {
 			continue
 		}
-		if i, first := b.Node.Index(), b.slots(z.PerNode, z.duration)[0].From; first < times[i] {
+		i := b.Node.Index()
+		first := b.slots(z.PerNode, z.duration)[0].From
+		if first < times[i] {
 			times[i] = first
 			cal.gaps = append(cal.gaps, b)
 		}

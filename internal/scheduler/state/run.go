@@ -121,7 +121,8 @@ func (r *Run) Overtake(w *Pending) {
 		return
 	}
 	r.Tenant.AddBackfilled(r.Size.GPUs() * btoi(len(r.Overtook) == 0))
-	w.Passed, r.Overtook = w.Passed+r.Size.GPUs(), append(r.Overtook, w)
+	w.Passed += r.Size.GPUs()
+	r.Overtook = append(r.Overtook, w)
 }
 
 // Claimed returns when the run's GPUs became unavailable to other gangs.

@@ -213,7 +213,8 @@ func (h endHeap) Swap(i, j int) {
 }
 func (h *endHeap) Push(x any) {
 	r := x.(*Run)
-	r.heapIndex, *h = len(*h), append(*h, r)
+	r.heapIndex = len(*h)
+	*h = append(*h, r)
 }
 func (h *endHeap) Pop() any {
 	last := len(*h) - 1

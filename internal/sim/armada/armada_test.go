@@ -14,7 +14,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the expected files")
 
 // The files follow simulator.proto: field names are in camel case, and quantities and durations are strings.
-func TestWhatArmadaReads(t *testing.T) {
+func TestExportMatchesGoldenFiles(t *testing.T) {
 	src, err := os.ReadFile("testdata/scenario.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -48,13 +48,13 @@ func TestWhatArmadaReads(t *testing.T) {
 }
 
 // failingWriter fails every write.
-type full struct{}
+type failingWriter struct{}
 
-func (full) Write([]byte) (int, error) { return 0, errors.New("the disk is full") }
+func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("the disk is full") }
 
-func TestOutputThatFails(t *testing.T) {
+func TestExportReportsWriteErrors(t *testing.T) {
 	s := &config.Scenario{}
-	for _, err := range []error{WriteCluster(full{}, s), WriteWorkload(full{}, s, 1), WriteConfig(full{}, s)} {
+	for _, err := range []error{WriteCluster(failingWriter{}, s), WriteWorkload(failingWriter{}, s, 1), WriteConfig(failingWriter{}, s)} {
 		if err == nil {
 			t.Error("it is written to a disk that is full")
 		}

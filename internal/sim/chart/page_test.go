@@ -18,7 +18,7 @@ import (
 )
 
 // simulate runs a scenario with a recorder.
-func played(t *testing.T, src string, until time.Duration) (*Recorder, report.Report) {
+func simulate(t *testing.T, src string, until time.Duration) (*Recorder, report.Report) {
 	t.Helper()
 	s, err := config.ParseScenario("scenario.hcl", []byte(src))
 	if err != nil {
@@ -32,7 +32,7 @@ func played(t *testing.T, src string, until time.Duration) (*Recorder, report.Re
 	return r, report.New(report.Ours, s, lives, r.summary, 0)
 }
 
-const eventful = `
+const busyScenario = `
 cluster {
   node "n" {
     count  = 4
@@ -88,7 +88,7 @@ func write(t *testing.T, r *Recorder, rep report.Report, all ...report.Report) s
 
 // The page is complete, escapes its input, and loads no external resources.
 func TestPage(t *testing.T) {
-	r, rep := played(t, eventful, sim.Forever)
+	r, rep := simulate(t, busyScenario, sim.Forever)
 	other := rep
 	other.Policy = "fcfs"
 	page := write(t, r, rep, other)
@@ -124,7 +124,7 @@ func TestPage(t *testing.T) {
 }
 
 // A failure is visible on the heat map, however long the simulation is.
-func TestAFailureIsSeen(t *testing.T) {
+func TestHeatMapShowsBriefFailures(t *testing.T) {
 	for _, c := range []struct {
 		name, begins, ends string
 		red                bool
@@ -133,7 +133,7 @@ func TestAFailureIsSeen(t *testing.T) {
 		{"a node fails", "kind = \"node_down\"", "kind = \"node_up\"", true},
 		{"a node is drained", "kind = \"drain\"", "kind = \"undrain\"", false},
 	} {
-		r, rep := played(t, "cluster {\n node \"n\" {}\n}\ngang \"g\" {\n gpus = 1\n duration = \"1200h\"\n checkpoint {\n every = \"1h\"\n }\n}\n"+
+		r, rep := simulate(t, "cluster {\n node \"n\" {}\n}\ngang \"g\" {\n gpus = 1\n duration = \"1200h\"\n checkpoint {\n every = \"1h\"\n }\n}\n"+
 			"event {\n at = \"700h\"\n node = \"n\"\n "+c.begins+"\n}\nevent {\n at = \"700.1h\"\n node = \"n\"\n "+c.ends+"\n}\n", sim.Forever)
 		drawn := regexp.MustCompile(`class="cell mx" stroke-width="\S+" d="M(\S+) \S+H(\S+)"`).FindStringSubmatch(write(t, r, rep))
 		if (drawn != nil) != c.red {
@@ -143,9 +143,9 @@ func TestAFailureIsSeen(t *testing.T) {
 }
 
 // The recorded series match the allocated GPU time by tier, by tenant and by node group.
-func TestRecorderAddsUp(t *testing.T) {
+func TestRecorderTotalsMatchTheSummary(t *testing.T) {
 	for _, until := range []time.Duration{sim.Forever, 100 * time.Second} {
-		r, _ := played(t, eventful, until)
+		r, _ := simulate(t, busyScenario, until)
 		g := r.summary.GPUSeconds
 		held := float64(g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving)
 		total := func(levels ...*gauge) float64 {
@@ -202,7 +202,7 @@ func TestPageIsBounded(t *testing.T) {
 	for i := range 4000 { // enough failures for every row to have some all the time
 		fmt.Fprintf(&src, "event {\n at = \"%dm\"\n node = \"n-%d\"\n gpu = 7\n kind = %q\n}\n", i*5, i*37%1000, []string{"gpu_bad", "gpu_ok"}[i/1000%2])
 	}
-	r, rep := played(t, src.String(), sim.Forever)
+	r, rep := simulate(t, src.String(), sim.Forever)
 	if len(r.nodeGroups.rows) > maxNodeGroups || len(r.tenants) > maxTenants+1 {
 		t.Errorf("%d places, %d tenants", len(r.nodeGroups.rows), len(r.tenants))
 	}
@@ -213,7 +213,7 @@ func TestPageIsBounded(t *testing.T) {
 }
 
 // Rows follow the topology, even if the scenario file does not.
-func TestPlaces(t *testing.T) {
+func TestNodeGroupsFollowTheTopology(t *testing.T) {
 	node := func(name, at string) string { return fmt.Sprintf(" node %q {\n at = { %s }\n }\n", name, at) }
 	s, err := config.ParseScenario("s.hcl", []byte("cluster {\n levels = [\"spine\", \"leaf\"]\n"+
 		node("a", `spine = "s0", leaf = "l"`)+node("b", `spine = "s1", leaf = "l"`)+node("c", `spine = "s0", leaf = "k"`)+node("d", `spine = "s0", leaf = "l"`)+"}\n"))
@@ -230,7 +230,7 @@ func TestPlaces(t *testing.T) {
 }
 
 // An unfinished simulation cannot be rendered.
-func TestNotAtItsEnd(t *testing.T) {
+func TestWriteRefusesAnUnfinishedSimulation(t *testing.T) {
 	r := NewRecorder(&config.Scenario{})
 	if err := r.Write(io.Discard, "x", report.Report{}, nil); err == nil {
 		t.Error("it is drawn")

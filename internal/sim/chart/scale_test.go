@@ -37,7 +37,7 @@ func TestTimeTicks(t *testing.T) {
 	}
 }
 
-func TestTexts(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	for got, want := range map[string]string{
 		formatDuration(0): "0 s", formatDuration(1500 * time.Millisecond): "1.5 s", formatDuration(60 * time.Second): "1 min", formatDuration(61 * time.Second): "1 min 1 s",
 		formatDuration(2*time.Hour + 59*time.Second): "2 h", formatDuration(25*time.Hour + time.Minute): "1 d 1 h", formatDuration(14 * day): "14 d",

@@ -9,7 +9,7 @@ import (
 )
 
 // Totals do not depend on how often columns were merged, and each column covers the right time.
-func TestLevels(t *testing.T) {
+func TestGauge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		on := newTimeline()
 		l, other := newGauge(on), newGauge(on)
@@ -47,7 +47,7 @@ func TestLevels(t *testing.T) {
 	})
 }
 
-func TestTotals(t *testing.T) {
+func TestCounter(t *testing.T) {
 	on := newTimeline()
 	sum := newCounter(on)
 	for at := time.Duration(0); at <= 1000*time.Hour; at += time.Hour {

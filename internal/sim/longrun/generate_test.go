@@ -28,29 +28,29 @@ const (
 )
 
 // behavior is how the first busy tenant describes its gangs. The rest of the month is the same for each behavior.
-type conduct string
+type behavior string
 
 const (
-	honest     conduct = "states true estimates"
-	lying      conduct = "states false estimates or none"
-	neverSaves conduct = "never saves"
+	honest     behavior = "states true estimates"
+	lying      behavior = "states false estimates or none"
+	neverSaves behavior = "never saves"
 )
 
 // workload is a month on a mixed cluster with outages. Its gangs save quickly, slowly or never, and their
 // estimates are true, false or missing.
 type workload struct {
 	Scenario
-	random  *rand.Rand
-	conduct conduct
-	gangs   int
-	weights []float64 // of the busy tenants
+	random   *rand.Rand
+	behavior behavior
+	gangs    int
+	weights  []float64 // of the busy tenants
 }
 
 func busyTenant(i int) string { return fmt.Sprint("team", i) }
 
 // generate returns a seed's workload. One seed in twenty has 25 to 50 nodes, and the others 4 to 16.
-func generate(seed uint64, c conduct) *workload {
-	w := &workload{random: rand.New(rand.NewPCG(seed, 0)), conduct: c}
+func generate(seed uint64, c behavior) *workload {
+	w := &workload{random: rand.New(rand.NewPCG(seed, 0)), behavior: c}
 	nodes := 4 + w.random.IntN(13)
 	if seed%20 == 0 {
 		nodes = 25 + w.random.IntN(26)
@@ -151,7 +151,7 @@ func (w *workload) submit(tenant string, at time.Duration, widest int, longest t
 	falsehood := w.pick(NoEstimate, tooShort, tooShort, tooLong)
 	if tenant == busyTenant(0) {
 		estimate = ""
-		switch w.conduct {
+		switch w.behavior {
 		case lying:
 			estimate = falsehood
 		case neverSaves:

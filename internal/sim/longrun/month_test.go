@@ -20,12 +20,12 @@ const maxWait = 15*time.Minute + time.Second
 func TestMonth_Properties(t *testing.T) {
 	for seed := range soak.Seeds(t, 2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			conducts := []conduct{honest, lying}
+			behaviors := []behavior{honest, lying}
 			if seed%4 == 2 {
-				conducts = append(conducts, neverSaves)
+				behaviors = append(behaviors, neverSaves)
 			}
-			histories := make(map[conduct]*history)
-			for _, c := range conducts {
+			histories := make(map[behavior]*history)
+			for _, c := range behaviors {
 				t.Run(string(c), func(t *testing.T) {
 					w := generate(seed, c)
 					h := &history{w.Run(t, month), t}
@@ -38,7 +38,7 @@ func TestMonth_Properties(t *testing.T) {
 					histories[c] = h
 				})
 			}
-			for _, c := range conducts[1:] {
+			for _, c := range behaviors[1:] {
 				if histories[honest] != nil && histories[c] != nil {
 					checkGain(t, histories, c)
 				}
@@ -72,10 +72,10 @@ func (h *history) checkTiers() {
 				continue
 			}
 			withinMinShare := g.Spec.Tenant != previews && float64(g.Spec.GPUs) <= 0.05*float64(w.capacity())
-			inItsWay := func(a *Attempt) bool {
+			blocks := func(a *Attempt) bool {
 				return w.savesForAnother(a, g) || rank(a.Gang) <= rank(g) || hasGuarantee(a.Gang) || withinMinShare
 			}
-			if w.fits(g, inItsWay) && !w.fitsIdle(g) {
+			if w.fits(g, blocks) && !w.fitsIdle(g) {
 				h.t.Errorf("tiers: %s waited for lower tiers from %s to %s", g.ID, w.From, w.To)
 				return
 			}
@@ -106,10 +106,10 @@ func (h *history) checkGuarantee() {
 		residents, _ := w.held(resident)
 		for _, g := range owned {
 			borrows := residents > guaranteed && g.Spec.GPUs <= 4 // preempting one of the resident's gangs frees enough GPUs
-			inItsWay := func(a *Attempt) bool {
+			blocks := func(a *Attempt) bool {
 				return w.savesForAnother(a, g) || rank(a.Gang) < rank(g) || a.Gang.Spec.Tenant == owner || a.Gang.Spec.Tenant == resident && !borrows
 			}
-			if w.waitsThroughout(g) && w.fits(g, inItsWay) && !w.awaitsFasterGPUs(g) {
+			if w.waitsThroughout(g) && w.fits(g, blocks) && !w.awaitsFasterGPUs(g) {
 				h.t.Errorf("guarantee: %s waited for borrowers from %s to %s", g.ID, w.From, w.To)
 				return
 			}
@@ -165,11 +165,11 @@ func (h *history) checkNewcomers(weights []float64) {
 			excess[busyTenant(i)] = float64(held) - float64(all)*weight/total
 		}
 		batch := len(h.gangsWhere(func(o *Life) bool { return o.Spec.Tenant == visitor && o.At == g.At }))
-		inItsWay := func(a *Attempt) bool {
+		blocks := func(a *Attempt) bool {
 			return !savesCheaply(a.Gang) || excess[a.Gang.Spec.Tenant] < float64(batch*g.Spec.GPUs)
 		}
 		share := float64(all) / (total + 3) // the visitor, the owner and the capped tenant have a weight of 1
-		if float64(batch*g.Spec.GPUs) <= share && w.room(g, inItsWay) >= batch {
+		if float64(batch*g.Spec.GPUs) <= share && w.membersThatFit(g, blocks) >= batch {
 			h.t.Errorf("newcomer: %s waited from %s to %s", g.ID, w.From, w.To)
 			return
 		}
@@ -178,7 +178,7 @@ func (h *history) checkNewcomers(weights []float64) {
 
 // checkGain compares the first busy tenant's useful GPU time with that of the month in which it is honest.
 // The months diverge by chance too, so it may gain a tenth, and its largest gang.
-func checkGain(t *testing.T, histories map[conduct]*history, c conduct) {
+func checkGain(t *testing.T, histories map[behavior]*history, c behavior) {
 	tenant := busyTenant(0)
 	largest := 0.0
 	for _, g := range histories[honest].gangsWhere(func(g *Life) bool { return g.Spec.Tenant == tenant }) {

@@ -99,8 +99,8 @@ func (w *window) held(tenant string) (least, most int) {
 }
 
 // fits reports whether a gang fits on the healthy GPUs that no blocking attempt used in the window.
-func (w *window) fits(g *Life, inItsWay func(*Attempt) bool) bool {
-	return w.room(g, inItsWay) >= max(1, g.Spec.GPUs/8)
+func (w *window) fits(g *Life, blocks func(*Attempt) bool) bool {
+	return w.membersThatFit(g, blocks) >= max(1, g.Spec.GPUs/8)
 }
 
 // fitsIdle reports whether a gang fits on the GPUs that no attempt used in the window.
@@ -110,10 +110,10 @@ func (w *window) fitsIdle(g *Life) bool { return w.fits(g, func(*Attempt) bool {
 func (w *window) awaitsFasterGPUs(g *Life) bool { return g.Spec.Model != "" && w.fitsIdle(g) }
 
 // membersThatFit counts the members of a gang that fit on one GPU model. A gang of one member may fit several times on a node.
-func (w *window) room(g *Life, inItsWay func(*Attempt) bool) (most int) {
+func (w *window) membersThatFit(g *Life, blocks func(*Attempt) bool) (most int) {
 	taken := make(map[string]map[int]bool)
 	for _, a := range w.attempts {
-		for i := 0; i < len(a.Members) && inItsWay(a); i++ {
+		for i := 0; i < len(a.Members) && blocks(a); i++ {
 			m := a.Members[i]
 			if taken[m.Node] == nil {
 				taken[m.Node] = make(map[int]bool)

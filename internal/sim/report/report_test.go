@@ -77,7 +77,7 @@ func TestReport(t *testing.T) {
 }
 
 // The ideal run time is on the fastest GPUs that the gang may use, at its fastest size.
-func TestAlone(t *testing.T) {
+func TestIdealRunTime(t *testing.T) {
 	s := parse(t, "cluster {\n node \"h\" {}\n node \"a\" {\n gpu = \"A100\"\n gpu_memory = \"40GiB\"\n }\n}\n"+
 		"model \"wan\" {\n load = \"40s\"\n speed = { \"A100\" = 0.5, \"H100-80GB\" = 2 }\n}\nmodel \"old\" {\n speed = { \"H100-80GB\" = 0.5 }\n}\n"+
 		"gang \"any\" {\n gpus = 1\n duration = \"60s\"\n}\n"+

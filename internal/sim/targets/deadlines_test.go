@@ -79,7 +79,7 @@ func (l steadyLoad) compare(t *testing.T) (visible, hidden totals) {
 	t.Logf("missed %d of %d deadlines, and %d with deadlines hidden", visible.missed, visible.deadlines, hidden.missed)
 	for i, held := range visible.heldByTenant {
 		ratio := held / hidden.heldByTenant[i]
-		judge(t, 1-shareTolerance <= ratio && ratio <= 1+shareTolerance,
+		checkTarget(t, 1-shareTolerance <= ratio && ratio <= 1+shareTolerance,
 			"GPU time of tenant t%d, visible / hidden: %.3f, want within %g of 1", i, ratio, shareTolerance)
 	}
 	return visible, hidden

@@ -136,16 +136,16 @@ func (r result) tier(name string) report.Row {
 
 func atLeast(t *testing.T, name string, got, want float64) {
 	t.Helper()
-	judge(t, got >= want, "%s: %.3f, want at least %g", name, got, want)
+	checkTarget(t, got >= want, "%s: %.3f, want at least %g", name, got, want)
 }
 
 func atMost(t *testing.T, name string, got, want float64) {
 	t.Helper()
-	judge(t, got <= want, "%s: %.3f, want at most %g", name, got, want)
+	checkTarget(t, got <= want, "%s: %.3f, want at most %g", name, got, want)
 }
 
 // checkTarget logs a measurement, and fails the test if it misses its target.
-func judge(t *testing.T, met bool, format string, args ...any) {
+func checkTarget(t *testing.T, met bool, format string, args ...any) {
 	t.Helper()
 	if met {
 		t.Logf(format, args...)

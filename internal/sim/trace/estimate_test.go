@@ -89,7 +89,7 @@ func TestEstimatesByName(t *testing.T) {
 }
 
 // Only finished gangs count. The true run times of running and future gangs change no estimate.
-func TestMediansAreOfThePast(t *testing.T) {
+func TestClassMedian_UsesOnlyFinishedGangs(t *testing.T) {
 	jobs := func(later time.Duration) []Job {
 		var out []Job
 		for i := range 12 {

@@ -32,7 +32,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-func TestFaultsOfATrace(t *testing.T) {
+func TestRead_Errors(t *testing.T) {
 	const head = "submit_s,gpus,duration_s,tenant,tier,model,elastic,estimate\n"
 	for _, c := range []struct {
 		name, text, want string
@@ -69,7 +69,7 @@ func TestFaultsOfATrace(t *testing.T) {
 	}
 }
 
-func TestLimitsOfATrace(t *testing.T) {
+func TestRead_Limits(t *testing.T) {
 	const head = "submit_s,gpus,duration_s,note\n"
 	lines := strings.Repeat("1,1,1,\n", MaxJobs)
 	if got, err := Read("t.csv", strings.NewReader(head+lines), Options{}); err != nil || len(got.Jobs) != MaxJobs {

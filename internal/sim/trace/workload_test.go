@@ -36,7 +36,7 @@ func rules(t *testing.T, texts ...string) []TierRule {
 	return out
 }
 
-func TestTiersOfJobs(t *testing.T) {
+func TestWorkload_AssignsTiers(t *testing.T) {
 	on := scenario(t, twoNodes)
 	w := Workload{File: "t.csv", Tiers: rules(t, "interactive:max-gpus=1,max-estimate=10m", "background:tenant=lab,min-gpus=2"), Jobs: []Job{
 		{Line: 2, GPUs: 1, Duration: 10 * time.Minute},
@@ -77,7 +77,7 @@ func TestUnknownTiers(t *testing.T) {
 	}
 }
 
-func TestWrongTierRules(t *testing.T) {
+func TestInvalidTierRules(t *testing.T) {
 	for _, text := range []string{"", ":max-gpus=1", "a b", "a:", "a:max-gpus", "a:max-gpus=0", "a:max-gpus=x", "a:max-estimate=5", "a:max-estimate=-5s", "a:tenant=", "a:gpus=1"} {
 		if r, err := ParseTierRule(text); err == nil {
 			t.Errorf("%q is read as %+v", text, r)
@@ -86,7 +86,7 @@ func TestWrongTierRules(t *testing.T) {
 }
 
 // A job is divided evenly among as few nodes as possible.
-func TestShapesOfJobs(t *testing.T) {
+func TestWorkload_SplitsJobsAcrossNodes(t *testing.T) {
 	for _, c := range []struct{ gpus, largest, all, perNode int }{
 		{1, 8, 1, 1}, {8, 8, 8, 8}, {9, 8, 10, 5}, {12, 8, 12, 6}, {16, 8, 16, 8}, {17, 8, 18, 6}, {31, 8, 32, 8}, {100, 8, 104, 8}, {16, 4, 16, 4}, {3, 0, 3, 3},
 	} {
@@ -105,7 +105,7 @@ func TestShapesOfJobs(t *testing.T) {
 }
 
 // A trace takes the cluster and the node events from a scenario file.
-func TestWhatATraceTakesOfACluster(t *testing.T) {
+func TestWorkload_KeepsTheClusterAndItsEvents(t *testing.T) {
 	on := scenario(t, twoNodes+"gang \"g\" {\n gpus = 1\n duration = \"1s\"\n}\n"+
 		"event {\n at = \"1s\"\n kind = \"cancel\"\n gang = \"g\"\n}\nevent {\n at = \"2s\"\n kind = \"drain\"\n node = \"n-0\"\n}\n")
 	w := Workload{Jobs: []Job{{Line: 2, GPUs: 1, Duration: 1}}}
@@ -119,18 +119,18 @@ func TestWhatATraceTakesOfACluster(t *testing.T) {
 }
 
 // generatedFailures returns the failure events of a day on two spot nodes.
-func befallen(t *testing.T, src string, f Failures) []config.ScenarioEvent {
+func generatedFailures(t *testing.T, src string, f Failures) []config.ScenarioEvent {
 	s := scenario(t, src+"gang \"g\" {\n at = \"24h\"\n gpus = 1\n duration = \"1s\"\n}\n")
 	f.Befall(s)
 	return s.Events
 }
 
-func TestFailuresAreOfTheirSeed(t *testing.T) {
+func TestRandomFailures_DependOnlyOnTheSeed(t *testing.T) {
 	f := Failures{Seed: 1, GPUMean: 3 * time.Hour, NodeMean: 6 * time.Hour, Repair: time.Hour}
 	text := func(seed uint64, src string, keep func(config.ScenarioEvent) bool) string {
 		f.Seed = seed
 		var b strings.Builder
-		for _, e := range befallen(t, src, f) {
+		for _, e := range generatedFailures(t, src, f) {
 			if keep(e) {
 				fmt.Fprintf(&b, "%s %s %s %d\n", e.At, e.Kind, e.Node, e.GPU)
 			}
@@ -152,7 +152,7 @@ func TestFailuresAreOfTheirSeed(t *testing.T) {
 }
 
 // A node or GPU is repaired before it fails again, and fails at about the configured rate.
-func TestFailuresComeAtTheirRate(t *testing.T) {
+func TestRandomFailures_OccurAtTheConfiguredRate(t *testing.T) {
 	f := Failures{Seed: 1, GPUMean: 2 * time.Hour, NodeMean: 3 * time.Hour, SpotMean: 6 * time.Hour, Notice: 10 * time.Minute,
 		SlowMean: 4 * time.Hour, SlowFactor: 3, Repair: 30 * time.Minute}
 	s := scenario(t, strings.Replace(twoNodes, "count = 2", "count = 40", 1)+"gang \"g\" {\n at = \"2400h\"\n gpus = 1\n duration = \"1s\"\n}\n")
@@ -195,12 +195,12 @@ func TestFailuresComeAtTheirRate(t *testing.T) {
 	}
 }
 
-func TestWithoutMeansNothingFails(t *testing.T) {
-	if got := befallen(t, twoNodes, Failures{Seed: 7, Repair: time.Hour, SlowFactor: 2}); len(got) > 0 {
+func TestRandomFailures_ZeroMeansDisableThem(t *testing.T) {
+	if got := generatedFailures(t, twoNodes, Failures{Seed: 7, Repair: time.Hour, SlowFactor: 2}); len(got) > 0 {
 		t.Errorf("got %+v", got)
 	}
 	lasting := strings.Replace(twoNodes, "spot = true", "", 1)
-	if got := befallen(t, lasting, Failures{Seed: 7, SpotMean: time.Minute}); len(got) > 0 {
+	if got := generatedFailures(t, lasting, Failures{Seed: 7, SpotMean: time.Minute}); len(got) > 0 {
 		t.Errorf("nodes that are not spot get notice: %+v", got)
 	}
 }

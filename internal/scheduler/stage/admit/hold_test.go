@@ -20,7 +20,7 @@ func TestQuota_NotHeldForAGangThatWaitsForCapacity(t *testing.T) {
 	}
 }
 
-func TestHold_GangAtItsCapBlocksNobodyAtFirst(t *testing.T) {
+func TestHold_GangAtItsCapBlocksNoOtherAtFirst(t *testing.T) {
 	s := OnNodes(4)
 	s.Block("tenant red", "max_gpus = 16")
 	s.Gang("first", "red", 8, 0, 8*time.Minute)

@@ -31,7 +31,7 @@ func TestPayback_CostlyVictimBacksOffForAtMostAnHour(t *testing.T) {
 	}
 }
 
-func TestPayback_CheapVictimRestartsAtOnce(t *testing.T) {
+func TestPayback_CheapVictimRestartsImmediately(t *testing.T) {
 	h := underDrafts(Saves).Run(t, 12*time.Hour)
 	for _, wait := range h.Gangs["training"].Waits {
 		if wait.To-wait.From > 30*time.Second {

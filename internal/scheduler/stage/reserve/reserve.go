@@ -25,7 +25,9 @@ func Enter(p *order.Pass, w *state.Pending, r *reservation.Reservation, ph state
 	if closed := r.From == math.MinInt64; closed != wasClosed && !w.Draining && (closed || mayStayOpen(e, w, r)) {
 		p.Repeat = true // its options depend on whether it keeps these GPUs
 	}
-	r.Owner, r.Need, r.Idle = w.ID, w.Spec.NodeNeed(), r.Free()
+	r.Owner = w.ID
+	r.Need = w.Spec.NodeNeed()
+	r.Idle = r.Free()
 	if w.Reservation == nil {
 		e.Queue.Reserved = append(e.Queue.Reserved, w)
 	}
@@ -62,7 +64,8 @@ func Publish(e *state.Engine) {
 		default:
 			d.MovedBy = "order"
 		}
-		w.Promise.Start, w.Promise.Due = at, dueAt(w.Promise, at, &e.Step)
+		w.Promise.Due = dueAt(w.Promise, at, &e.Step) // reads the previous Start
+		w.Promise.Start = at
 		e.Emit(d)
 	}
 }

@@ -19,20 +19,20 @@ import (
 var update = flag.Bool("update", false, "rewrite the expected output in testdata")
 
 // scriptedEngine is an engine that returns the decisions of a test's script, and logs the events that it receives.
-type puppet struct {
-	script []order
+type scriptedEngine struct {
+	script []timedDecision
 	log    *bytes.Buffer
 }
 
 // timedDecision is a decision and the time at which it is made.
-type order struct {
+type timedDecision struct {
 	at       time.Duration
 	decision scheduler.Decision
 }
 
 // Apply returns the decisions that are due.
-func (p *puppet) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
-	p.hear(event, now)
+func (p *scriptedEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	p.logEvent(event, now)
 	var out []scheduler.Decision
 	for len(p.script) > 0 && !epoch.Add(p.script[0].at).After(now) {
 		out = append(out, p.script[0].decision)
@@ -41,14 +41,14 @@ func (p *puppet) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decisi
 	return out, nil
 }
 
-func (p *puppet) hear(event scheduler.Event, now time.Time) {
+func (p *scriptedEngine) logEvent(event scheduler.Event, now time.Time) {
 	say := func(format string, args ...any) {
 		fmt.Fprintf(p.log, "%8s  engine: "+format+"\n", append([]any{now.Sub(epoch)}, args...)...)
 	}
 	switch e := event.(type) {
 	case scheduler.Together:
 		for _, one := range e {
-			p.hear(one, now)
+			p.logEvent(one, now)
 		}
 	case scheduler.NodeSet:
 		if now.After(epoch) {
@@ -74,18 +74,18 @@ func sinceEpoch(t time.Time) string {
 }
 
 // Next returns when the next decision is due.
-func (p *puppet) Next() (time.Time, bool) {
+func (p *scriptedEngine) Next() (time.Time, bool) {
 	if len(p.script) == 0 {
 		return time.Time{}, false
 	}
 	return epoch.Add(p.script[0].at), true
 }
 
-// Reasons returns no meaningful reasons.
-func (p *puppet) Reasons(ids []gang.ID) []string {
+// Reasons returns the same placeholder for every gang.
+func (p *scriptedEngine) Reasons(ids []gang.ID) []string {
 	return slices.Repeat([]string{"it waits"}, len(ids))
 }
-func (p *puppet) Waits(gang.ID) bool { return true }
+func (p *scriptedEngine) Waits(gang.ID) bool { return true }
 
 // start returns the decision that starts a gang on the first GPUs of the given nodes.
 func start(id gang.ID, attempt, each int, nodes ...string) scheduler.Start {
@@ -107,83 +107,83 @@ func by(s float64) time.Time { return epoch.Add(seconds(s)) }
 const saves = "checkpoint {\n every = \"10s\"\n cost = \"2s\"\n restore = \"5s\"\n }\n"
 
 // oneGang returns the HCL of a gang with 8 GPUs that runs for 60 s.
-func one(more string) string {
+func oneGang(more string) string {
 	return "gang \"A\" {\n gpus = 8\n duration = \"60s\"\n " + more + "}\n"
 }
 
-func happens(at, kind, more string) string {
+func eventBlock(at, kind, more string) string {
 	return fmt.Sprintf("event {\n at = %q\n kind = %q\n %s\n}\n", at, kind, more)
 }
 
 // The simulator executes each kind of decision, including at awkward times. testdata/world has the expected events and records.
 func TestWorld(t *testing.T) {
 	on := func(node string) string { return fmt.Sprintf("node = %q", node) }
-	first := order{0, start("A", 1, 8, "n-0")}
+	first := timedDecision{0, start("A", 1, 8, "n-0")}
 	preempt := func(mode scheduler.Mode, until time.Time) scheduler.Stop {
 		return scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Preempted, Mode: mode, For: "B", By: until}
 	}
 	for name, c := range map[string]struct {
 		scenario string
-		script   []order
+		script   []timedDecision
 	}{
-		"graceful":             {one(saves), []order{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(40), start("A", 2, 8, "n-1")}}},
-		"graceful-too-late":    {one(saves), []order{first, {seconds(25), preempt(scheduler.Graceful, by(26))}, {seconds(40), start("A", 2, 8, "n-1")}}},
-		"graceful-in-no-time":  {one("checkpoint {}\n"), []order{first, {seconds(25), preempt(scheduler.Graceful, by(25))}, {seconds(26), start("A", 2, 8, "n-1")}}},
-		"hard":                 {one(saves), []order{first, {seconds(25), preempt(scheduler.Hard, by(25))}, {seconds(25), start("A", 2, 8, "n-1")}}},
-		"hard-at-a-checkpoint": {one(saves), []order{first, {seconds(30), preempt(scheduler.Hard, by(30))}, {seconds(30), start("A", 2, 8, "n-1")}}},
-		"no-checkpoints":       {one(""), []order{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(25), start("A", 2, 8, "n-1")}}},
-		"stopped-as-it-loads": {model("40s", "") + one("model = \"wan\"\n"+saves),
-			[]order{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(25), start("A", 2, 8, "n-1")}}},
-		"loads-and-restores": {model("40s", "") + one("model = \"wan\"\n"+saves), []order{
+		"graceful":             {oneGang(saves), []timedDecision{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(40), start("A", 2, 8, "n-1")}}},
+		"graceful-too-late":    {oneGang(saves), []timedDecision{first, {seconds(25), preempt(scheduler.Graceful, by(26))}, {seconds(40), start("A", 2, 8, "n-1")}}},
+		"graceful-in-no-time":  {oneGang("checkpoint {}\n"), []timedDecision{first, {seconds(25), preempt(scheduler.Graceful, by(25))}, {seconds(26), start("A", 2, 8, "n-1")}}},
+		"hard":                 {oneGang(saves), []timedDecision{first, {seconds(25), preempt(scheduler.Hard, by(25))}, {seconds(25), start("A", 2, 8, "n-1")}}},
+		"hard-at-a-checkpoint": {oneGang(saves), []timedDecision{first, {seconds(30), preempt(scheduler.Hard, by(30))}, {seconds(30), start("A", 2, 8, "n-1")}}},
+		"no-checkpoints":       {oneGang(""), []timedDecision{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(25), start("A", 2, 8, "n-1")}}},
+		"stopped-as-it-loads": {model("40s", "") + oneGang("model = \"wan\"\n"+saves),
+			[]timedDecision{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(25), start("A", 2, 8, "n-1")}}},
+		"loads-and-restores": {model("40s", "") + oneGang("model = \"wan\"\n"+saves), []timedDecision{
 			first, {seconds(60), preempt(scheduler.Hard, by(60))}, {seconds(60), start("A", 2, 8, "n-1")},
 			{seconds(105), scheduler.Stop{ID: "A", Attempt: 2, Cause: scheduler.Drained, Mode: scheduler.Graceful}}, {seconds(107), warm(start("A", 3, 8, "n-1"))}}},
-		"called-off": {one(saves), []order{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(26.5), scheduler.CallOff{ID: "A", Attempt: 1}}}},
-		"second-order": {one(saves), []order{first, {seconds(25), preempt(scheduler.Graceful, by(35))},
+		"called-off": {oneGang(saves), []timedDecision{first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(26.5), scheduler.CallOff{ID: "A", Attempt: 1}}}},
+		"second-order": {oneGang(saves), []timedDecision{first, {seconds(25), preempt(scheduler.Graceful, by(35))},
 			{seconds(26), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Spot, Mode: scheduler.Graceful}}, {seconds(40), start("A", 2, 8, "n-1")}}},
-		"resized": {"gang \"A\" {\n gpus = 16\n duration = \"60s\"\n elastic = { \"8\" = \"100s\", \"16\" = \"60s\" }\n" + saves + "}\n", []order{
+		"resized": {"gang \"A\" {\n gpus = 16\n duration = \"60s\"\n elastic = { \"8\" = \"100s\", \"16\" = \"60s\" }\n" + saves + "}\n", []timedDecision{
 			{0, start("A", 1, 8, "n-0", "n-1")},
 			{seconds(25), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Resized, Mode: scheduler.Graceful, To: 8}}, {seconds(27), start("A", 2, 8, "n-1")},
 			{seconds(47), scheduler.Stop{ID: "A", Attempt: 2, Cause: scheduler.Resized, Mode: scheduler.Hard, To: 16}}, {seconds(47), start("A", 3, 8, "n-0", "n-1")}}},
-		"moved": {one(saves), []order{first,
+		"moved": {oneGang(saves), []timedDecision{first,
 			{seconds(25), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Moved, Mode: scheduler.Graceful, For: "B", To: 8}}, {seconds(27), start("A", 2, 8, "n-1")}}},
-		"speed": {model("0s", `speed = { "H100-80GB" = 0.3 }`) + one("model = \"wan\"\n"+saves),
-			[]order{first, {seconds(25), preempt(scheduler.Hard, by(25))}, {seconds(25), start("A", 2, 8, "n-1")}}},
-		"slow": {one(saves) + happens("15s", "slow", on("n-0")+"\n factor = 3") + happens("45s", "slow", on("n-0")+"\n factor = 1"), []order{
+		"speed": {model("0s", `speed = { "H100-80GB" = 0.3 }`) + oneGang("model = \"wan\"\n"+saves),
+			[]timedDecision{first, {seconds(25), preempt(scheduler.Hard, by(25))}, {seconds(25), start("A", 2, 8, "n-1")}}},
+		"slow": {oneGang(saves) + eventBlock("15s", "slow", on("n-0")+"\n factor = 3") + eventBlock("45s", "slow", on("n-0")+"\n factor = 1"), []timedDecision{
 			first, {seconds(55), preempt(scheduler.Hard, by(55))}, {seconds(55), start("A", 2, 8, "n-0")}}},
-		"node-down-as-it-saves": {one(saves) + happens("26s", "node_down", on("n-0")), []order{
+		"node-down-as-it-saves": {oneGang(saves) + eventBlock("26s", "node_down", on("n-0")), []timedDecision{
 			first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(26), start("A", 2, 8, "n-1")}}},
-		"ends-as-the-node-is-lost": {one("") + happens("60s", "node_down", on("n-0")), []order{first}},
-		"other-gpu-is-bad":         {one("gpus_per_node = 4\n") + happens("20s", "gpu_bad", on("n-0")+"\n gpu = 7"), []order{{0, start("A", 1, 4, "n-0", "n-1")}}},
-		"gpu-is-bad": {one("gpus_per_node = 4\n") + happens("20s", "gpu_bad", on("n-1")+"\n gpu = 3") + happens("30s", "gpu_ok", on("n-1")+"\n gpu = 3"),
-			[]order{{0, start("A", 1, 4, "n-0", "n-1")}, {seconds(30), start("A", 2, 4, "n-0", "n-1")}}},
-		"retries-run-out": {one("infra_retries = 2\n") + happens("10s", "node_down", on("n-0")) + happens("20s", "node_down", on("n-1")) +
-			happens("30s", "node_up", on("n-0")) + happens("40s", "node_down", on("n-0")),
-			[]order{first, {seconds(10), start("A", 2, 8, "n-1")}, {seconds(30), start("A", 3, 8, "n-0")}}},
-		"spot-runs-out": {one("infra_retries = 0\n"+saves) + happens("20s", "spot_notice", on("n-0")+"\n notice = \"5s\""),
-			[]order{first, {seconds(25), start("A", 2, 8, "n-1")}}},
-		"spot-is-taken-back": {one("") + happens("20s", "spot_notice", on("n-0")+"\n notice = \"5s\"") + happens("22s", "node_up", on("n-0")), []order{first}},
-		"spot-has-longer": {one("") + happens("20s", "spot_notice", on("n-0")+"\n notice = \"5s\"") + happens("23s", "spot_notice", on("n-0")+"\n notice = \"9s\""),
-			[]order{first, {seconds(32), start("A", 2, 8, "n-1")}}},
-		"slow-as-it-saves": {one(saves) + happens("26s", "slow", on("n-0")+"\n factor = 0.5"), []order{
+		"ends-as-the-node-is-lost": {oneGang("") + eventBlock("60s", "node_down", on("n-0")), []timedDecision{first}},
+		"other-gpu-is-bad":         {oneGang("gpus_per_node = 4\n") + eventBlock("20s", "gpu_bad", on("n-0")+"\n gpu = 7"), []timedDecision{{0, start("A", 1, 4, "n-0", "n-1")}}},
+		"gpu-is-bad": {oneGang("gpus_per_node = 4\n") + eventBlock("20s", "gpu_bad", on("n-1")+"\n gpu = 3") + eventBlock("30s", "gpu_ok", on("n-1")+"\n gpu = 3"),
+			[]timedDecision{{0, start("A", 1, 4, "n-0", "n-1")}, {seconds(30), start("A", 2, 4, "n-0", "n-1")}}},
+		"retries-run-out": {oneGang("infra_retries = 2\n") + eventBlock("10s", "node_down", on("n-0")) + eventBlock("20s", "node_down", on("n-1")) +
+			eventBlock("30s", "node_up", on("n-0")) + eventBlock("40s", "node_down", on("n-0")),
+			[]timedDecision{first, {seconds(10), start("A", 2, 8, "n-1")}, {seconds(30), start("A", 3, 8, "n-0")}}},
+		"spot-runs-out": {oneGang("infra_retries = 0\n"+saves) + eventBlock("20s", "spot_notice", on("n-0")+"\n notice = \"5s\""),
+			[]timedDecision{first, {seconds(25), start("A", 2, 8, "n-1")}}},
+		"spot-is-taken-back": {oneGang("") + eventBlock("20s", "spot_notice", on("n-0")+"\n notice = \"5s\"") + eventBlock("22s", "node_up", on("n-0")), []timedDecision{first}},
+		"spot-has-longer": {oneGang("") + eventBlock("20s", "spot_notice", on("n-0")+"\n notice = \"5s\"") + eventBlock("23s", "spot_notice", on("n-0")+"\n notice = \"9s\""),
+			[]timedDecision{first, {seconds(32), start("A", 2, 8, "n-1")}}},
+		"slow-as-it-saves": {oneGang(saves) + eventBlock("26s", "slow", on("n-0")+"\n factor = 0.5"), []timedDecision{
 			first, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(40), start("A", 2, 8, "n-1")}}},
-		"drained": {one("") + happens("20s", "drain", on("n-0")) + happens("22s", "undrain", on("n-0")), []order{first}},
-		"max-run": {one("max_run = \"50s\"\n"), []order{first, {seconds(20), preempt(scheduler.Hard, by(20))}, {seconds(25), start("A", 2, 8, "n-1")}}},
-		"exit": {one("gpus_per_node = 4\nexit {\n after = \"30s\"\n member = 1\n retryable = true\n }\n" + saves), []order{
+		"drained": {oneGang("") + eventBlock("20s", "drain", on("n-0")) + eventBlock("22s", "undrain", on("n-0")), []timedDecision{first}},
+		"max-run": {oneGang("max_run = \"50s\"\n"), []timedDecision{first, {seconds(20), preempt(scheduler.Hard, by(20))}, {seconds(25), start("A", 2, 8, "n-1")}}},
+		"exit": {oneGang("gpus_per_node = 4\nexit {\n after = \"30s\"\n member = 1\n retryable = true\n }\n" + saves), []timedDecision{
 			{0, start("A", 1, 4, "n-0", "n-1")}, {seconds(25), preempt(scheduler.Graceful, by(35))}, {seconds(27), start("A", 2, 4, "n-0", "n-1")},
 			{seconds(40), start("A", 3, 4, "n-0", "n-1")}}},
-		"exit-for-good":      {one("exit {\n after = \"30s\"\n }\n"), []order{first}},
-		"cancelled-at-once":  {one("") + happens("0s", "cancel", "gang = \"A\""), nil},
-		"cancelled-waiting":  {one("") + happens("9s", "cancel", "gang = \"A\""), nil},
-		"cancelled-running":  {one(saves) + happens("19s", "cancel", "gang = \"A\""), []order{first}},
-		"cancelled-requeued": {one("") + happens("19s", "node_down", on("n-0")) + happens("19s", "cancel", "gang = \"A\""), []order{first}},
-		"no-time-at-all":     {"gang \"A\" {\n gpus = 8\n duration = \"0s\"\n}\n", []order{first}},
+		"exit-for-good":      {oneGang("exit {\n after = \"30s\"\n }\n"), []timedDecision{first}},
+		"cancelled-at-once":  {oneGang("") + eventBlock("0s", "cancel", "gang = \"A\""), nil},
+		"cancelled-waiting":  {oneGang("") + eventBlock("9s", "cancel", "gang = \"A\""), nil},
+		"cancelled-running":  {oneGang(saves) + eventBlock("19s", "cancel", "gang = \"A\""), []timedDecision{first}},
+		"cancelled-requeued": {oneGang("") + eventBlock("19s", "node_down", on("n-0")) + eventBlock("19s", "cancel", "gang = \"A\""), []timedDecision{first}},
+		"no-time-at-all":     {"gang \"A\" {\n gpus = 8\n duration = \"0s\"\n}\n", []timedDecision{first}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := read(t, "cluster {\n node \"n\" {\n count = 2\n }\n}\n"+c.scenario)
 			var out bytes.Buffer
 			checker := NewChecker(s)
 			write := WriteJSON(&out)
-			_, err := Run(s, &puppet{c.script, &out}, Options{Until: Forever}, func(r Record) error {
+			_, err := Run(s, &scriptedEngine{c.script, &out}, Options{Until: Forever}, func(r Record) error {
 				if err := checker.Take(r); err != nil {
 					t.Error(err)
 				}

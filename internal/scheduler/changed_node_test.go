@@ -9,7 +9,7 @@ import (
 )
 
 // nodeChanges lists the ways in which a node may have changed when it reports again under the same ID.
-var others = map[string]func(*cluster.Spec){
+var nodeChanges = map[string]func(*cluster.Spec){
 	"with another model": func(n *cluster.Spec) {
 		for i := range n.GPUs {
 			n.GPUs[i].Model = "A100-80GB"
@@ -24,8 +24,8 @@ var others = map[string]func(*cluster.Spec){
 }
 
 // constrainedGang returns a gang that cannot run on a node after any of nodeChanges.
-func picky(id, tier string, nodes int) Gang {
-	g := needing(id, tier, 8*nodes, gang.Need{}, time.Minute)
+func constrainedGang(id, tier string, nodes int) Gang {
+	g := gangNeeding(id, tier, 8*nodes, gang.Need{}, time.Minute)
 	g.Spec.GPUsPerNode = 8
 	g.Spec.GPU = "H100-80GB"
 	g.Spec.GPUMemoryMiB = 81559
@@ -34,12 +34,12 @@ func picky(id, tier string, nodes int) Gang {
 }
 
 // A plan's GPUs no longer count for its gang once their node stops meeting the gang's requirements.
-func TestNobodyStartsOnANodeThatIsAnother(t *testing.T) {
-	for how, change := range others {
-		b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+func TestChangedNode_CancelsThePlan(t *testing.T) {
+	for how, change := range nodeChanges {
+		b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 		b.submitOf("", "a", 1, time.Hour)
 		b.submitOf("", "b", 1, time.Hour)
-		b.submit(picky("urgent", "high", 2)) // preempts both gangs
+		b.submit(constrainedGang("urgent", "high", 2)) // preempts both gangs
 		n := benchNode("n-1", "l0")
 		change(&n)
 		b.apply(NodeSet{n})
@@ -52,13 +52,13 @@ func TestNobodyStartsOnANodeThatIsAnother(t *testing.T) {
 }
 
 // A gang, whether or not it is late, also loses its reservation on such a node.
-func TestNobodyHasAClaimToANodeThatIsAnother(t *testing.T) {
-	for how, change := range others {
+func TestChangedNode_MovesTheReservation(t *testing.T) {
+	for how, change := range nodeChanges {
 		for _, late := range []time.Duration{0, 2 * time.Hour} {
-			b := newBout(t, benchNode("n-2", "l1"), benchNode("n-3", "l1"), benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+			b := newHarness(t, benchNode("n-2", "l1"), benchNode("n-3", "l1"), benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 			b.submitOf("", "longest", 2, 10*time.Hour)
 			b.submitOf("", "long", 2, time.Hour)
-			b.submit(picky("wide", "low", 2)) // reserves n-0 and n-1 in an hour
+			b.submit(constrainedGang("wide", "low", 2)) // reserves n-0 and n-1 in an hour
 			w := b.e.state.Queue.ByID["wide"]
 			w.Promise.Due = w.Promise.Due.Add(-late) // as if backfill had delayed it for that long
 			b.apply(Tick{})

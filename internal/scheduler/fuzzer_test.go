@@ -14,7 +14,7 @@ import (
 
 // fuzzer drives an engine with random events, tracks the allocated GPUs independently, and checks every decision
 // against the rules. rapid calls its exported methods as actions.
-type player struct {
+type fuzzer struct {
 	cfg   Config
 	plain bool // gangs have one size, and no segments
 	lean  bool // GPUs run out before CPU and memory, unless other jobs hold much of them
@@ -25,7 +25,7 @@ type player struct {
 	// held holds the members of each attempt that were not released.
 	held map[Seat]gang.Member
 	// placed holds all members, including released ones.
-	was     map[Seat]gang.Member
+	placed  map[Seat]gang.Member
 	began   map[gang.ID]time.Time
 	waiting map[gang.ID]bool
 	// stopping holds the attempts that were ordered to stop.
@@ -34,25 +34,25 @@ type player struct {
 	windows  []Window
 	// log and events record the run for a replay.
 	log    strings.Builder
-	events []timed
+	events []timedEvent
 	// twin was restored from a snapshot, and gets the same events.
 	twin *Engine
 	// uncached gets the same events with its cache off.
 	uncached *Engine
 	// eventCount counts the events, except those that only check for a fixed point.
-	happened int
+	eventCount int
 }
 
-type timed struct {
-	at   time.Time
-	ev   Event
-	anew bool // the event rebuilds a new engine after a failover
+type timedEvent struct {
+	at       time.Time
+	ev       Event
+	failover bool // the event rebuilds a new engine after a failover
 }
 
-func newPlayer(t *rapid.T) *player {
+func newFuzzer(t *rapid.T) *fuzzer {
 	levels := []string{"region", "spine", "leaf"}[:rapid.IntRange(0, 3).Draw(t, "levels")]
 	share := func(label string) float64 { return rapid.SampledFrom([]float64{0, 0, 0.1, 0.3}).Draw(t, label) }
-	p := &player{
+	p := &fuzzer{
 		cfg: Config{
 			Levels: levels,
 			Tiers: []Tier{
@@ -67,7 +67,7 @@ func newPlayer(t *rapid.T) *player {
 			Opening:    rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "opening"),
 		},
 		now:   time.Unix(1_800_000_000, 0),
-		nodes: make(map[string]cluster.Spec), gangs: make(map[gang.ID]*Gang), held: make(map[Seat]gang.Member), was: make(map[Seat]gang.Member),
+		nodes: make(map[string]cluster.Spec), gangs: make(map[gang.ID]*Gang), held: make(map[Seat]gang.Member), placed: make(map[Seat]gang.Member),
 		began: make(map[gang.ID]time.Time), waiting: make(map[gang.ID]bool), stopping: make(map[gang.ID]Stop),
 	}
 	if rapid.Bool().Draw(t, "reviews") {
@@ -93,12 +93,12 @@ func drawOrganizations(t *rapid.T, c Config) Config {
 	return c
 }
 
-var models = []string{"H100", "B200"}
+var gpuModels = []string{"H100", "B200"}
 
 // gangModels lists the models of gangs: none, two with weights, and one without.
-var loaded = []string{"", "wan", "light", "ltx"}
+var gangModels = []string{"", "wan", "light", "ltx"}
 
-func (p *player) drawNode(t *rapid.T) cluster.Spec {
+func (p *fuzzer) drawNode(t *rapid.T) cluster.Spec {
 	id := fmt.Sprint("n", rapid.IntRange(0, 9).Draw(t, "node"))
 	s, known := p.nodes[id]
 	if !known {
@@ -106,7 +106,7 @@ func (p *player) drawNode(t *rapid.T) cluster.Spec {
 		for range p.cfg.Levels {
 			s.Domains = append(s.Domains, fmt.Sprint("d", rapid.IntRange(0, 1).Draw(t, "domain")))
 		}
-		model := rapid.SampledFrom(models).Draw(t, "model")
+		model := rapid.SampledFrom(gpuModels).Draw(t, "model")
 		island := rapid.SampledFrom([]int{2, 4, 8}).Draw(t, "island")
 		numa := rapid.SampledFrom([]int{8, 4, 3}).Draw(t, "numa")
 		memory := rapid.SampledFrom([]int{40, 80}).Draw(t, "memory") << 10
@@ -129,7 +129,7 @@ func (p *player) drawNode(t *rapid.T) cluster.Spec {
 	return s
 }
 
-func (p *player) drawGang(t *rapid.T) Gang {
+func (p *fuzzer) drawGang(t *rapid.T) Gang {
 	p.seq++
 	perNode := rapid.SampledFrom([]int{1, 2, 4, 8}).Draw(t, "per_node")
 	members := rapid.IntRange(1, 4).Draw(t, "members")
@@ -138,7 +138,7 @@ func (p *player) drawGang(t *rapid.T) Gang {
 		Tenant: rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}).Draw(t, "tenant"), GPUsPerNode: perNode, GPUs: perNode * members,
 		GPU:          rapid.SampledFrom([]string{"", "", "H100", "B200"}).Draw(t, "model"),
 		GPUMemoryMiB: rapid.SampledFrom([]int{0, 0, 60}).Draw(t, "memory") << 10,
-		Model:        rapid.SampledFrom(loaded).Draw(t, "weights"),
+		Model:        rapid.SampledFrom(gangModels).Draw(t, "weights"),
 		Estimate:     time.Duration(rapid.IntRange(1, 600).Draw(t, "estimate")) * time.Second,
 		Derived: gang.Derived{MemberNeed: rapid.SampledFrom([]gang.Need{
 			{}, {}, {CPUMHz: 100, MemoryMiB: 50}, {CPUMHz: 700, MemoryMiB: 400}, {Cores: 3}, {MemoryMiB: 700},
@@ -174,28 +174,28 @@ func (p *player) drawGang(t *rapid.T) Gang {
 	return Gang{ID: gang.ID(fmt.Sprint("g", p.seq)), Seq: p.seq, Attempt: 1, Spec: s}
 }
 
-func (p *player) drawTopology(t *rapid.T, s *gang.Spec) {
+func (p *fuzzer) drawTopology(t *rapid.T, s *gang.Spec) {
 	any := append([]string{""}, p.cfg.Levels...)
 	s.Topology.Require = rapid.SampledFrom(any).Draw(t, "require")
 	s.Topology.Prefer = rapid.SampledFrom(any).Draw(t, "prefer")
 }
 
 // apply applies an event to the engine and checks all its decisions.
-func (p *player) apply(t *rapid.T, ev Event) error {
+func (p *fuzzer) apply(t *rapid.T, ev Event) error {
 	p.now = p.now.Add(time.Duration(rapid.IntRange(0, 30_000).Draw(t, "ms")) * time.Millisecond)
-	return p.take(t, timed{at: p.now, ev: ev})
+	return p.applyTimed(t, timedEvent{at: p.now, ev: ev})
 }
 
-func (p *player) take(t *rapid.T, x timed) error {
+func (p *fuzzer) applyTimed(t *rapid.T, x timedEvent) error {
 	ev := x.ev
 	p.events = append(p.events, x)
-	p.happened++
+	p.eventCount++
 	decisions, err := p.e.Apply(ev, p.now)
-	p.noteWindows(ev)
+	p.trackWindows(ev)
 	p.sameDecisions(t, ev, decisions, err)
 	p.sameUncached(t, x, decisions, err)
 	fmt.Fprintf(&p.log, "%+v %v\n", decisions, err)
-	p.note(ev)
+	p.track(ev)
 	for _, d := range decisions {
 		switch d := d.(type) {
 		case Start:
@@ -223,7 +223,7 @@ func (p *player) take(t *rapid.T, x timed) error {
 }
 
 // track updates the fuzzer's queue and allocations for an event that the engine accepted.
-func (p *player) note(ev Event) {
+func (p *fuzzer) track(ev Event) {
 	switch ev := ev.(type) {
 	case Submit:
 		g := ev.Gang
@@ -243,15 +243,15 @@ func (p *player) note(ev Event) {
 		delete(p.stopping, ev.Seat.ID)
 	case Together:
 		for _, one := range ev {
-			p.note(one)
+			p.track(one)
 		}
 	}
 }
 
-func (p *player) Node(t *rapid.T) { must(t, p.apply(t, NodeSet{p.drawNode(t)})) }
+func (p *fuzzer) Node(t *rapid.T) { must(t, p.apply(t, NodeSet{p.drawNode(t)})) }
 
 // Gone removes a node. The engine must refuse that while a member runs on it.
-func (p *player) Gone(t *rapid.T) {
+func (p *fuzzer) Gone(t *rapid.T) {
 	nodes := p.e.Cluster().Nodes()
 	if len(nodes) < 2 {
 		t.Skip("it is the last")
@@ -266,18 +266,18 @@ func (p *player) Gone(t *rapid.T) {
 	}
 }
 
-func (p *player) Submit(t *rapid.T) { _ = p.apply(t, Submit{p.drawGang(t)}) }
+func (p *fuzzer) Submit(t *rapid.T) { _ = p.apply(t, Submit{p.drawGang(t)}) }
 
 // Learn reports a measured load time.
-func (p *player) Learn(t *rapid.T) {
+func (p *fuzzer) Learn(t *rapid.T) {
 	load := rapid.SampledFrom([]time.Duration{0, 2 * time.Second, time.Minute}).Draw(t, "load")
-	must(t, p.apply(t, ModelLoad{rapid.SampledFrom(loaded[1:]).Draw(t, "model"), load}))
+	must(t, p.apply(t, ModelLoad{rapid.SampledFrom(gangModels[1:]).Draw(t, "model"), load}))
 }
 
-func (p *player) Tick(t *rapid.T) { must(t, p.apply(t, Tick{})) }
+func (p *fuzzer) Tick(t *rapid.T) { must(t, p.apply(t, Tick{})) }
 
 // Together applies several events at one instant.
-func (p *player) Together(t *rapid.T) {
+func (p *fuzzer) Together(t *rapid.T) {
 	all := Together{NodeSet{p.drawNode(t)}}
 	for range rapid.IntRange(0, 3).Draw(t, "submissions") {
 		g := p.drawGang(t)
@@ -288,7 +288,7 @@ func (p *player) Together(t *rapid.T) {
 }
 
 // running returns the gangs that hold GPUs, in a fixed order.
-func (p *player) running() []gang.ID {
+func (p *fuzzer) running() []gang.ID {
 	seen := make(map[gang.ID]bool)
 	var out []gang.ID
 	for s := range p.held {
@@ -302,7 +302,7 @@ func (p *player) running() []gang.ID {
 }
 
 // releaseEvents returns the events that end a gang's attempt.
-func (p *player) gone(id gang.ID) Together {
+func (p *fuzzer) releaseEvents(id gang.ID) Together {
 	var out Together
 	for i := range 8 {
 		for attempt := range p.gangs[id].Attempt + 1 {
@@ -314,7 +314,7 @@ func (p *player) gone(id gang.ID) Together {
 	return out
 }
 
-func (p *player) pick(t *rapid.T) gang.ID {
+func (p *fuzzer) pick(t *rapid.T) gang.ID {
 	ids := p.running()
 	if len(ids) == 0 {
 		t.Skip("nothing runs")
@@ -322,16 +322,16 @@ func (p *player) pick(t *rapid.T) gang.ID {
 	return rapid.SampledFrom(ids).Draw(t, "gang")
 }
 
-func (p *player) Finish(t *rapid.T) {
+func (p *fuzzer) Finish(t *rapid.T) {
 	id := p.pick(t)
 	if p.waiting[id] {
 		t.Skip("it waits for another attempt")
 	}
-	must(t, p.apply(t, p.gone(id)))
+	must(t, p.apply(t, p.releaseEvents(id)))
 }
 
 // Requeue ends a running or stopping attempt, and queues its gang again.
-func (p *player) Requeue(t *rapid.T) {
+func (p *fuzzer) Requeue(t *rapid.T) {
 	id := p.pick(t)
 	if p.waiting[id] {
 		t.Skip("it waits already")
@@ -356,13 +356,13 @@ func (p *player) Requeue(t *rapid.T) {
 		g.Upload = rapid.SampledFrom([]Upload{UploadDone, UploadAtHome, UploadAwaited}).Draw(t, "upload")
 		g.UploadTime = time.Duration(rapid.IntRange(0, 60).Draw(t, "upload time")) * time.Second
 	}
-	must(t, p.apply(t, append(p.gone(id), Submit{g})))
+	must(t, p.apply(t, append(p.releaseEvents(id), Submit{g})))
 }
 
 // nodesOf lists the nodes of a gang's last attempt, by member.
-func (p *player) nodesOf(id gang.ID) (nodes []string) {
+func (p *fuzzer) nodesOf(id gang.ID) (nodes []string) {
 	for {
-		m, placed := p.was[Seat{ID: id, Attempt: p.gangs[id].Attempt, Member: len(nodes)}]
+		m, placed := p.placed[Seat{ID: id, Attempt: p.gangs[id].Attempt, Member: len(nodes)}]
 		if !placed {
 			return nodes
 		}
@@ -371,7 +371,7 @@ func (p *player) nodesOf(id gang.ID) (nodes []string) {
 }
 
 // Uploaded ends a pending gang's upload, or loses it.
-func (p *player) Uploaded(t *rapid.T) {
+func (p *fuzzer) Uploaded(t *rapid.T) {
 	uploading := slices.DeleteFunc(p.e.queuedIDs(), func(id gang.ID) bool { return p.gangs[id].Upload == UploadDone })
 	if len(uploading) == 0 {
 		t.Skip("nothing is uploaded")
@@ -385,7 +385,7 @@ func (p *player) Uploaded(t *rapid.T) {
 }
 
 // Warm reports that a lane has closed, or that a lane from an earlier engine was found.
-func (p *player) Warm(t *rapid.T) {
+func (p *fuzzer) Warm(t *rapid.T) {
 	n := p.drawNode(t)
 	if p.e.Cluster().Node(n.ID) == nil {
 		t.Skip("there is no such node yet")
@@ -395,10 +395,10 @@ func (p *player) Warm(t *rapid.T) {
 	for _, g := range n.GPUs[:k] {
 		m.GPUs = append(m.GPUs, g.Index)
 	}
-	must(t, p.apply(t, Together{NodeSet{n}, Warm{Place: m, Model: rapid.SampledFrom(loaded).Draw(t, "model")}}))
+	must(t, p.apply(t, Together{NodeSet{n}, Warm{Place: m, Model: rapid.SampledFrom(gangModels).Draw(t, "model")}}))
 }
 
-func (p *player) anyNode(id gang.ID) string {
+func (p *fuzzer) anyNode(id gang.ID) string {
 	for i := range 8 {
 		if m := p.held[Seat{ID: id, Attempt: p.gangs[id].Attempt, Member: i}]; m.Node != "" {
 			return m.Node
@@ -407,7 +407,7 @@ func (p *player) anyNode(id gang.ID) string {
 	return "n0"
 }
 
-func (p *player) Withdraw(t *rapid.T) {
+func (p *fuzzer) Withdraw(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	if len(queue) == 0 {
 		t.Skip("nothing waits")

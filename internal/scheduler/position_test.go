@@ -12,9 +12,9 @@ import (
 // tenant a waits for all of it.
 func twoTenants(t *testing.T, now time.Time) *Engine {
 	t.Helper()
-	runs := aGang("runs", 1, 4)
+	runs := testGang("runs", 1, 4)
 	runs.Spec.Tenant = "b"
-	e := anEngine(t, now, Submit{runs}, Submit{aGang("wide", 2, 8)})
+	e := newTestEngine(t, now, Submit{runs}, Submit{testGang("wide", 2, 8)})
 	if start := e.state.Queue.ByID["wide"].Promise.Start; !start.Equal(now.Add(time.Hour)) {
 		t.Fatalf("the wide gang has a start at %s", start)
 	}
@@ -27,15 +27,15 @@ func movesWide(out []Decision) bool {
 }
 
 // A tenant's backfill past its own gang does not put that gang behind the gangs of other tenants.
-func TestAPassedGangKeepsItsPlace(t *testing.T) {
+func TestPosition_KeptDespiteOwnTenantsBackfill(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)
-	out, err := e.Apply(Submit{aGang("small", 3, 4)}, now)
+	out, err := e.Apply(Submit{testGang("small", 3, 4)}, now)
 	if start, is := out[0].(Start); err != nil || !is || start.ID != "small" {
 		t.Fatalf("decided %+v, %v", out, err)
 	}
 	e.state.Ledger.Accounts()["b"].Weight = 2
-	other := aGang("other", 4, 8) // its tenant now has the lower usage per weight
+	other := testGang("other", 4, 8) // its tenant now has the lower usage per weight
 	other.Spec.Tenant = "b"
 	out, err = e.Apply(Submit{other}, now)
 	if err != nil || movesWide(out) {
@@ -44,14 +44,14 @@ func TestAPassedGangKeepsItsPlace(t *testing.T) {
 }
 
 // A gang that has been the first blocked gang for 5 minutes in total stays first, even if other gangs were first in between.
-func TestAGangKeepsThePlaceThatItHadOffAndOn(t *testing.T) {
+func TestPosition_LeadingTimeAccumulates(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)
 	led := time.Duration(0)
 	for i := range 4 {
 		now = now.Add(2 * time.Minute)
 		led += 2 * time.Minute
-		newcomer := aGang("newcomer", uint64(10+i), 8)
+		newcomer := testGang("newcomer", uint64(10+i), 8)
 		newcomer.Spec.Tenant = "c"
 		e.state.Ledger.Account("a").Past = 1
 		e.state.Ledger.Account("c").Past = 0

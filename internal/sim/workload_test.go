@@ -13,28 +13,28 @@ import (
 )
 
 // longestRun is the longest run time of a workload's gangs.
-const longest = time.Minute
+const longestRun = time.Minute
 
 // workload builds a long random scenario, with two 8-GPU nodes per leaf and tenants that request more GPUs than there are.
-type town struct {
+type workload struct {
 	*rapid.T
 	scenario *config.Scenario
-	over     time.Duration // the end of the simulation
+	end      time.Duration // the end of the simulation
 	// largest is the size of each tenant's largest gang, in GPUs.
 	largest map[string]int
 }
 
 // gangKind is a template for a tenant's gangs.
-type kind struct {
-	spec *gang.Spec
-	runs time.Duration
+type gangKind struct {
+	spec     *gang.Spec
+	duration time.Duration
 }
 
 // work returns the GPU-seconds of one gang.
-func (k kind) work() float64 { return float64(k.spec.GPUs) * k.runs.Seconds() }
+func (k gangKind) work() float64 { return float64(k.spec.GPUs) * k.duration.Seconds() }
 
-func newTown(t *rapid.T, nodes int, halfLife time.Duration) *town {
-	w := &town{T: t, over: 50 * longest, largest: make(map[string]int)}
+func newWorkload(t *rapid.T, nodes int, halfLife time.Duration) *workload {
+	w := &workload{T: t, end: 50 * longestRun, largest: make(map[string]int)}
 	w.scenario = &config.Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}, Tiers: config.BuiltInTiers(), HalfLife: halfLife}}
 	for i := range nodes {
 		id := fmt.Sprint("n-", i)
@@ -47,58 +47,58 @@ func newTown(t *rapid.T, nodes int, halfLife time.Duration) *town {
 	return w
 }
 
-func (w *town) gpus() int { return 8 * len(w.scenario.Nodes) }
+func (w *workload) gpus() int { return 8 * len(w.scenario.Nodes) }
 
 // addTenant adds a tenant to the configuration.
-func (w *town) settle(t scheduler.Tenant) {
+func (w *workload) addTenant(t scheduler.Tenant) {
 	w.scenario.Rules.Tenants = append(w.scenario.Rules.Tenants, t)
 }
 
 // arrive adds a gang, and returns its ID.
-func (w *town) arrive(at time.Duration, k kind) gang.ID {
+func (w *workload) arrive(at time.Duration, k gangKind) gang.ID {
 	id := gang.ID(fmt.Sprintf("%s-%d", k.spec.Name, len(w.scenario.Gangs)))
-	w.scenario.Gangs = append(w.scenario.Gangs, config.ScenarioGang{ID: id, Spec: k.spec, At: at, Duration: k.runs, Line: len(w.scenario.Gangs) + 1})
+	w.scenario.Gangs = append(w.scenario.Gangs, config.ScenarioGang{ID: id, Spec: k.spec, At: at, Duration: k.duration, Line: len(w.scenario.Gangs) + 1})
 	w.largest[k.spec.Tenant] = max(w.largest[k.spec.Tenant], k.spec.GPUs)
 	return id
 }
 
 // kinds draws up to three kinds of gangs with the given sizes, capped at maxGPUs. Each runs for between a quarter of
 // longestRun and all of it. If overestimate is set, one kind in three has an estimate that is too long.
-func (w *town) kinds(tenant, tier string, most int, guesses bool, sizes ...int) []kind {
-	var out []kind
+func (w *workload) kinds(tenant, tier string, maxGPUs int, overestimate bool, sizes ...int) []gangKind {
+	var out []gangKind
 	for i := range rapid.IntRange(1, 3).Draw(w.T, "kinds") {
-		gpus := min(rapid.SampledFrom(sizes).Draw(w.T, "gpus"), most)
+		gpus := min(rapid.SampledFrom(sizes).Draw(w.T, "gpus"), maxGPUs)
 		if gpus > 8 {
 			gpus -= gpus % 8
 		}
-		runs := longest * time.Duration(rapid.IntRange(1, 4).Draw(w.T, "quarters")) / 4
+		runs := longestRun * time.Duration(rapid.IntRange(1, 4).Draw(w.T, "quarters")) / 4
 		spec := &gang.Spec{Name: fmt.Sprint(tenant, i), Tenant: tenant, Tier: tier, GPUs: gpus, GPUsPerNode: min(gpus, 8), Estimate: runs}
-		if guesses && rapid.IntRange(0, 2).Draw(w.T, "guess") == 0 {
+		if overestimate && rapid.IntRange(0, 2).Draw(w.T, "guess") == 0 {
 			spec.Estimate = time.Duration(rapid.Float64Range(1, 3).Draw(w.T, "estimate") * float64(runs))
 		}
 		if gpus == 16 && rapid.Bool().Draw(w.T, "one leaf") {
 			spec.Topology.Require = "leaf"
 		}
-		out = append(out, kind{spec, runs})
+		out = append(out, gangKind{spec, runs})
 	}
 	return out
 }
 
 // stream adds a tenant's arrivals until the end: as one flood, at the start or later; steadily; or in bursts. Their
 // total work is load times the cluster's capacity over that time.
-func (w *town) stream(kinds []kind, load float64) {
+func (w *workload) stream(kinds []gangKind, load float64) {
 	pattern := rapid.SampledFrom([]string{"flood", "steady", "bursts", "late flood"}).Draw(w.T, "pattern")
 	from := time.Duration(0)
 	burst := 1
 	switch pattern {
 	case "late flood":
-		from = w.over * time.Duration(rapid.IntRange(1, 5).Draw(w.T, "from")) / 10
+		from = w.end * time.Duration(rapid.IntRange(1, 5).Draw(w.T, "from")) / 10
 	case "bursts":
 		burst = rapid.IntRange(2, 40).Draw(w.T, "burst")
 	}
 	rate := load * float64(w.gpus()) // GPU-seconds per second
 	work := 0.0
-	for n := 0; work < rate*(w.over-from).Seconds(); n++ {
+	for n := 0; work < rate*(w.end-from).Seconds(); n++ {
 		at := from
 		if pattern == "steady" || pattern == "bursts" {
 			at = time.Duration(work / rate * float64(time.Second))
@@ -112,9 +112,9 @@ func (w *town) stream(kinds []kind, load float64) {
 }
 
 // simulate runs the workload, passes each record to observe, and returns the number of events.
-func (w *town) play(look func(Record) error) int {
-	e := &counter{Engine: scheduler.New(w.scenario.Rules)}
-	if _, err := Run(w.scenario, e, Options{Until: w.over, Brief: true}, look); err != nil {
+func (w *workload) simulate(observe func(Record) error) int {
+	e := &countingEngine{Engine: scheduler.New(w.scenario.Rules)}
+	if _, err := Run(w.scenario, e, Options{Until: w.end, Brief: true}, observe); err != nil {
 		w.Fatal(err)
 	}
 	return e.events

@@ -14,19 +14,19 @@ import (
 )
 
 // richRecording returns a recording that begins with a busy engine and has many kinds of events.
-func eventful(t testing.TB) []byte {
+func richRecording(t testing.TB) []byte {
 	rules := rules
 	rules.Levels = []string{"spine", "leaf"}
 	rules.Models = []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"H100": 2}}}
 	rules.Tenants = []scheduler.Tenant{{Name: "capped", MaxGPUs: 8}, {Name: "sure", Guaranteed: 8, Weight: 2}}
 	node := func(id, leaf string) scheduler.NodeSet {
-		n := aNode(id)
+		n := testNode(id)
 		n.Domains = []string{"s0", leaf}
 		n.CoreMHz = 500
 		return scheduler.NodeSet{Node: n}
 	}
 	gangOf := func(id string, seq uint64, tier string, gpus, perNode int, more func(*gang.Spec)) scheduler.Submit {
-		g := aGang(id, seq, tier)
+		g := testGang(id, seq, tier)
 		g.Spec.GPUs = gpus
 		g.Spec.GPUsPerNode = perNode
 		g.Spec.Estimate = 10 * time.Minute
@@ -52,13 +52,13 @@ func eventful(t testing.TB) []byte {
 		scheduler.WindowSet{Window: scheduler.Window{Name: "now", From: noon, Until: noon.Add(2 * time.Minute), Nodes: []string{"n3"}}},
 	}
 	e := scheduler.New(rules)
-	play(e, func(scheduler.Event, time.Time, []scheduler.Decision, error) {}, 0, before...)
+	applyEvents(e, func(scheduler.Event, time.Time, []scheduler.Decision, error) {}, 0, before...)
 	var out bytes.Buffer
 	tape, err := NewTape(&out, "1.2.3", rules, e.Snapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
-	adopted := aGang("adopted", 9, "low")
+	adopted := testGang("adopted", 9, "low")
 	adopted.Spec.GPUs = 1
 	adopted.Spec.GPUsPerNode = 1
 	after := []scheduler.Event{
@@ -73,7 +73,7 @@ func eventful(t testing.TB) []byte {
 		scheduler.WindowGone{Name: "w"}, scheduler.Ending{ID: "adopted", Attempt: 1}, scheduler.Tick{}, scheduler.NodeGone{ID: "n1"}, scheduler.Withdraw{ID: "wider"},
 		scheduler.Tick{}, scheduler.Tick{},
 	}
-	play(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
+	applyEvents(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
 		if err := tape.Take(ev, at, d, refused); err != nil {
 			t.Fatal(err)
 		}
@@ -83,15 +83,15 @@ func eventful(t testing.TB) []byte {
 
 // Whichever value of a recording is corrupted, the replay refuses it, accepts it, or reports a difference. It never
 // panics or hangs.
-func TestReplay_DamageNeverPanics(t *testing.T) {
-	t.Run("current rules", func(t *testing.T) { damageEachValue(t, eventful(t)) })
-	t.Run("earlier rules", func(t *testing.T) { damageEachValue(t, []byte(relabeled(eventful(t), 2))) })
+func TestReplay_CorruptionNeverPanics(t *testing.T) {
+	t.Run("current rules", func(t *testing.T) { corruptEachValue(t, richRecording(t)) })
+	t.Run("earlier rules", func(t *testing.T) { corruptEachValue(t, []byte(relabeled(richRecording(t), 2))) })
 }
 
-func damageEachValue(t *testing.T, recording []byte) {
+func corruptEachValue(t *testing.T, recording []byte) {
 	t.Parallel()
 	lines := bytes.SplitAfter(bytes.TrimSpace(recording), []byte("\n"))
-	replayed(t, "nothing", bytes.Join(lines, nil))
+	replayAndExplain(t, "nothing", bytes.Join(lines, nil))
 	for i, line := range lines {
 		var root any
 		d := json.NewDecoder(bytes.NewReader(line))
@@ -100,7 +100,7 @@ func damageEachValue(t *testing.T, recording []byte) {
 			t.Fatal(err)
 		}
 		eachValue(root, fmt.Sprint("line ", i+1), func(path string, was any, set func(any)) {
-			for _, is := range damages(was) {
+			for _, is := range corruptions(was) {
 				set(is)
 				text, err := json.Marshal(root)
 				if err != nil {
@@ -108,7 +108,7 @@ func damageEachValue(t *testing.T, recording []byte) {
 				}
 				damaged := slices.Clone(lines)
 				damaged[i] = append(text, '\n')
-				replayed(t, fmt.Sprintf("%s is %.80v", path, is), bytes.Join(damaged, nil))
+				replayAndExplain(t, fmt.Sprintf("%s is %.80v", path, is), bytes.Join(damaged, nil))
 			}
 			set(was)
 		})
@@ -116,7 +116,7 @@ func damageEachValue(t *testing.T, recording []byte) {
 }
 
 // replayAndExplain replays as much of a recording as it can, and then explains all pending gangs.
-func replayed(t *testing.T, name string, text []byte) {
+func replayAndExplain(t *testing.T, name string, text []byte) {
 	defer func() {
 		if p := recover(); p != nil {
 			t.Errorf("%s: it panics: %v", name, p)
@@ -155,7 +155,7 @@ func eachValue(v any, path string, visit func(path string, was any, set func(any
 }
 
 // corruptions returns the replacements to try for a value.
-func damages(v any) []any {
+func corruptions(v any) []any {
 	switch v := v.(type) {
 	case json.Number:
 		var out []any

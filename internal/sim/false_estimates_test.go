@@ -19,23 +19,23 @@ import (
 //
 // The limit allows another one and a half runs for gangs that started before it held a reservation, because their
 // estimates grow by half after an overrun.
-func TestLiarsHoldNobodyUp(t *testing.T) {
+func TestBackfill_FalseEstimatesCauseBoundedDelay(t *testing.T) {
 	soak.Check(t, 200_000, func(t *rapid.T) int {
-		w := newTown(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longest)
+		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longestRun)
 		w.scenario.Rules.Policy.Arrival = true
 		kinds := w.kinds("a", "production", w.gpus(), false, 1, 2, 4, 8)
 		for range rapid.IntRange(1, 2).Draw(t, "wide kinds") {
 			kinds = append(kinds, w.kinds("a", "production", w.gpus(), false, 8, 16, w.gpus())...)
 		}
 		w.stream(kinds, rapid.SampledFrom([]float64{0.5, 0.9, 1.2}).Draw(t, "load"))
-		w.lie(rapid.Bool().Draw(t, "new names"))
-		p := &patience{told: make(map[gang.ID]span)}
-		events := w.play(p.take)
+		w.understateEstimates(rapid.Bool().Draw(t, "new names"))
+		p := &spanRecorder{spans: make(map[gang.ID]span)}
+		events := w.simulate(p.observe)
 		var before time.Duration // the latest end of all earlier gangs
 		for _, g := range w.scenario.Gangs {
-			s := p.told[g.ID]
-			limit := max(before, g.At) + 5*longest/2 + g.Spec.Estimate + 2*time.Second
-			if limit < w.over && !s.started || s.start > limit {
+			s := p.spans[g.ID]
+			limit := max(before, g.At) + 5*longestRun/2 + g.Spec.Estimate + 2*time.Second
+			if limit < w.end && !s.started || s.start > limit {
 				t.Fatalf("%s, of %d GPUs for %s, came at %s; all before it ended by %s; it started: %t, at %s", g.ID, g.Spec.GPUs, g.Spec.Estimate, g.At, before, s.started, s.start)
 			}
 			if !s.ended {
@@ -49,30 +49,30 @@ func TestLiarsHoldNobodyUp(t *testing.T) {
 
 // understateEstimates sets each gang's estimate to a varying fraction of its run time. If newTenants is set, each
 // gang gets its own tenant.
-func (w *town) lie(names bool) {
+func (w *workload) understateEstimates(newTenants bool) {
 	parts := rapid.SliceOfN(rapid.Float64Range(0.01, 1), 1, 7).Draw(w.T, "of the truth")
 	for i := range w.scenario.Gangs {
 		g := &w.scenario.Gangs[i]
 		spec := *g.Spec
 		spec.Estimate = max(time.Second, time.Duration(parts[i%len(parts)]*float64(g.Duration)))
-		if names {
+		if newTenants {
 			spec.Tenant = string(g.ID)
-			w.settle(scheduler.Tenant{Name: spec.Tenant, Weight: 1}) // unconfigured tenants are limited to 1,000
+			w.addTenant(scheduler.Tenant{Name: spec.Tenant, Weight: 1}) // unconfigured tenants are limited to 1,000
 		}
 		g.Spec = &spec
 	}
 }
 
 // spanRecorder records when each gang started and ended.
-type patience struct{ told map[gang.ID]span }
+type spanRecorder struct{ spans map[gang.ID]span }
 
 type span struct {
 	started, ended bool
 	start, end     time.Duration
 }
 
-func (p *patience) take(r Record) error {
-	s := p.told[r.Gang]
+func (p *spanRecorder) observe(r Record) error {
+	s := p.spans[r.Gang]
 	switch f := r.Fact.(type) {
 	case Rejected:
 		return fmt.Errorf("%s is rejected: %s", r.Gang, f.Reason)
@@ -85,6 +85,6 @@ func (p *patience) take(r Record) error {
 	default:
 		return nil
 	}
-	p.told[r.Gang] = s
+	p.spans[r.Gang] = s
 	return nil
 }

@@ -44,11 +44,11 @@ func TestEntitlements(t *testing.T) {
 
 func TestSharesAddUp(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	big := aGang("big", 2, 8)
-	held := aGang("held", 3, 8)
+	big := testGang("big", 2, 8)
+	held := testGang("held", 3, 8)
 	big.Spec.Tenant = "b"
 	held.Held = true
-	e := anEngine(t, now, Submit{aGang("small", 1, 2)}, Submit{big}, Submit{held})
+	e := newTestEngine(t, now, Submit{testGang("small", 1, 2)}, Submit{big}, Submit{held})
 	s := e.Shares(now)
 	if s.Capacity != 8 || s.Running != 2 || s.Free != 6 || len(s.Tenants) != 2 {
 		t.Fatalf("%+v", s)
@@ -71,10 +71,10 @@ func TestSharesAddUp(t *testing.T) {
 }
 
 // In a quiet cluster, time passes without events. Queries must answer for the current time, not the time of the last event.
-func TestWhatIsSaidIsOfNow(t *testing.T) {
+func TestQueries_UseTheCurrentTime(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Tiers: []Tier{{Name: "production", Protected: time.Minute}}, HalfLife: time.Hour})
-	for _, ev := range []Event{NodeSet{aNode()}, Submit{aGang("runs", 1, 8)}, Submit{aGang("waits", 2, 8)}} {
+	for _, ev := range []Event{NodeSet{testNode()}, Submit{testGang("runs", 1, 8)}, Submit{testGang("waits", 2, 8)}} {
 		if _, err := e.Apply(ev, now); err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,7 @@ var update = flag.Bool("update", false, "rewrite the expected output in testdata
 //	adopt a attempt=1 member=0 node=n-0 gpus=0,1
 //	explain a, queue, free            print the current state
 //	together                          the other lines of the block are one event
-func TestStories(t *testing.T) {
+func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no stories: %v", err)
@@ -48,7 +48,7 @@ func TestStories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := newStory(t).play(string(text))
+			got := newScript(t).execute(string(text))
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -66,7 +66,7 @@ func TestStories(t *testing.T) {
 }
 
 // script holds an engine, and the nodes and gangs that a script's commands refer to by name.
-type story struct {
+type script struct {
 	t       *testing.T
 	e       *Engine
 	nodes   map[string]cluster.Spec
@@ -76,13 +76,13 @@ type story struct {
 	out     strings.Builder
 }
 
-func newStory(t *testing.T) *story {
-	s := &story{t: t}
+func newScript(t *testing.T) *script {
+	s := &script{t: t}
 	s.reset([]string{"leaf"})
 	return s
 }
 
-func (s *story) reset(levels []string) {
+func (s *script) reset(levels []string) {
 	s.e = New(Config{Levels: levels, Tiers: []Tier{{Name: "background", Priority: 100}, {Name: "interactive", Priority: 300}, {Name: "production", Priority: 200}}})
 	s.nodes = make(map[string]cluster.Spec)
 	s.gangs = make(map[gang.ID]*Gang)
@@ -90,7 +90,7 @@ func (s *story) reset(levels []string) {
 }
 
 // execute runs a script, and returns its text with the actual output in place of the expected output.
-func (s *story) play(text string) string {
+func (s *script) execute(text string) string {
 	var block []string
 	printed := false // set while the lines are expected output
 	for line := range strings.Lines(text) {
@@ -116,7 +116,7 @@ func (s *story) play(text string) string {
 	return s.out.String()
 }
 
-func (s *story) run(block []string) {
+func (s *script) run(block []string) {
 	before := s.out.Len()
 	if block[0] == "together" {
 		var all Together
@@ -205,7 +205,7 @@ func (c command) names() []string {
 	return out
 }
 
-func (s *story) command(c command) {
+func (s *script) command(c command) {
 	switch c.verb {
 	case "engine":
 		levels := []string{"leaf"}
@@ -233,7 +233,7 @@ func (s *story) command(c command) {
 	}
 }
 
-func (s *story) events(c command) []Event {
+func (s *script) events(c command) []Event {
 	id := gang.ID(c.name)
 	switch c.verb {
 	case "node":
@@ -269,14 +269,14 @@ func (s *story) events(c command) []Event {
 	return nil
 }
 
-func (s *story) attempt(id gang.ID) int {
+func (s *script) attempt(id gang.ID) int {
 	if g := s.gangs[id]; g != nil {
 		return g.Attempt
 	}
 	return 1
 }
 
-func (s *story) node(c command, name string) cluster.Spec {
+func (s *script) node(c command, name string) cluster.Spec {
 	spec, known := s.nodes[name]
 	if !known {
 		spec = cluster.Spec{ID: name, Name: name, Schedulable: true}
@@ -315,7 +315,7 @@ func (s *story) node(c command, name string) cluster.Spec {
 	return spec
 }
 
-func (s *story) submitted(c command) Gang {
+func (s *script) submitted(c command) Gang {
 	tier := "production"
 	if c.has("tier") {
 		tier = c.options["tier"]
@@ -336,9 +336,9 @@ func (s *story) submitted(c command) Gang {
 	return g
 }
 
-func (s *story) printf(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
+func (s *script) printf(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
 
-func (s *story) apply(ev Event) {
+func (s *script) apply(ev Event) {
 	decisions, err := s.e.Apply(ev, time.Unix(0, 0))
 	if err != nil {
 		s.printf("%s: %s", refusal(err), strings.ReplaceAll(err.Error(), "\n", "; "))
