@@ -155,7 +155,7 @@ func TestAdopt_RunKeepsItsEndAndCanBePreempted(t *testing.T) {
 	old.Spec.Tier = "background"
 	began := now.Add(-20 * time.Minute)
 	e := newTestEngine(t, now, Adopt{Gang: old, Placement: gang.Placement{{Node: "n", GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}, Held: []int{0}, Began: began, Ready: began})
-	if at, any := e.Next(); any {
+	if at, ok := e.Next(); ok {
 		t.Errorf("nobody waits, and something is to happen at %s", at)
 	}
 	same := testGang("same", 2, 8)
@@ -191,8 +191,8 @@ func TestStop_OverdueDoesNotPostponeReservations(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if at, any := e.Next(); !any || !at.After(now) || at.After(now.Add(state.StopOverdue)) {
-		t.Errorf("next is at %s, %t, and it is %s", at, any, now)
+	if at, ok := e.Next(); !ok || !at.After(now) || at.After(now.Add(state.StopOverdue)) {
+		t.Errorf("next is at %s, %t, and it is %s", at, ok, now)
 	}
 }
 

@@ -162,7 +162,7 @@ type ModelLoad struct {
 	Load  time.Duration `json:"load_ns,omitempty"`
 }
 
-// MaxLearnedLoads bounds the number of models that have a measured load time.
+// MaxLearnedLoads limits the number of models that have a measured load time.
 const MaxLearnedLoads = 4096
 
 // Unsaved cancels an optional stop because the attempt failed to save. The attempt is then neither reclaimed nor

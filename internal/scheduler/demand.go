@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
-// maxDemandPerTier bounds the pending gangs that Demand lists, however deep the queue is.
+// maxDemandPerTier limits the pending gangs that Demand lists, however deep the queue is.
 const maxDemandPerTier = 8192
 
 // Demand is a read-only view for capacity planning. It is valid until the next event.

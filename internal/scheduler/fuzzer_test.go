@@ -175,9 +175,9 @@ func (p *fuzzer) drawGang(t *rapid.T) Gang {
 }
 
 func (p *fuzzer) drawTopology(t *rapid.T, s *gang.Spec) {
-	any := append([]string{""}, p.cfg.Levels...)
-	s.Topology.Require = rapid.SampledFrom(any).Draw(t, "require")
-	s.Topology.Prefer = rapid.SampledFrom(any).Draw(t, "prefer")
+	ok := append([]string{""}, p.cfg.Levels...)
+	s.Topology.Require = rapid.SampledFrom(ok).Draw(t, "require")
+	s.Topology.Prefer = rapid.SampledFrom(ok).Draw(t, "prefer")
 }
 
 // apply applies an event to the engine and checks all its decisions.

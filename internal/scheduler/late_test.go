@@ -41,7 +41,7 @@ func (b *harness) backfill(tenant, id string, estimate, actual time.Duration) {
 func (b *harness) advance(d time.Duration) {
 	b.t.Helper()
 	end := b.now.Add(d)
-	for at, any := b.e.Next(); any && at.Before(end); at, any = b.e.Next() {
+	for at, ok := b.e.Next(); ok && at.Before(end); at, ok = b.e.Next() {
 		b.now = at
 		b.apply(Tick{})
 	}

@@ -207,7 +207,7 @@ func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
 	if len(decided[Preload](b)) != 1 {
 		t.Error("a model was loaded an hour after its last request")
 	}
-	if at, any := b.e.Next(); any {
+	if at, ok := b.e.Next(); ok {
 		t.Errorf("an idle engine wakes up at %s", at)
 	}
 }

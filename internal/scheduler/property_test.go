@@ -199,10 +199,10 @@ func (p *fuzzer) Check(t *rapid.T) {
 // checkNext checks that Next is no later than the end of a gang's back-off, or the end of a protection that a pending
 // gang waits for.
 func (p *fuzzer) checkNext(t *rapid.T) {
-	next, any := p.e.Next()
+	next, ok := p.e.Next()
 	by := func(at time.Time, why string) {
-		if at.After(p.e.state.Now) && (!any || next.After(at)) {
-			t.Fatalf("%s at %s, and the engine wants to be asked at %s (%t)", why, at, next, any)
+		if at.After(p.e.state.Now) && (!ok || next.After(at)) {
+			t.Fatalf("%s at %s, and the engine wants to be asked at %s (%t)", why, at, next, ok)
 		}
 	}
 	for id, w := range p.e.state.Queue.ByID {

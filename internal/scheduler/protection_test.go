@@ -28,8 +28,8 @@ func (b *harness) preemptedAfter(id gang.ID) time.Duration {
 	b.t.Helper()
 	began := b.now
 	for !b.e.Preempting(id) {
-		at, any := b.e.Next()
-		if !any || at.Sub(began) > 24*time.Hour {
+		at, ok := b.e.Next()
+		if !ok || at.Sub(began) > 24*time.Hour {
 			b.t.Fatalf("%s never preempts", id)
 		}
 		b.now = at

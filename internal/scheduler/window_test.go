@@ -177,7 +177,7 @@ func TestWindow_DrainsAndBlocksItsNodes(t *testing.T) {
 	b.submit(saves)
 	began := b.now
 	b.apply(WindowSet{Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Level: "leaf", Domain: "l0"}})
-	if at, any := b.e.Next(); !any || !at.Equal(began.Add(time.Hour)) {
+	if at, ok := b.e.Next(); !ok || !at.Equal(began.Add(time.Hour)) {
 		t.Errorf("it wants to be asked at %s", at)
 	}
 	b.now = began.Add(time.Hour)

@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// maxRivals bounds the pending gangs that a Newcomer lists.
+// maxRivals limits the pending gangs that a Newcomer lists.
 const maxRivals = 256
 
 // Newcomer describes the queue and the cluster as a gang would find them if it were submitted. It shares no memory

@@ -13,7 +13,7 @@ const (
 	window  = time.Minute
 	windows = 10
 	period  = windows * window
-	// maxPerWindow bounds the memory of Arrivals. 2,000 busy nodes receive about 850 gangs a minute.
+	// maxPerWindow limits the memory of Arrivals. 2,000 busy nodes receive about 850 gangs a minute.
 	maxPerWindow = 4096
 	// recurring is the number of windows in which a tier's traffic must reach a level before that
 	// level is expected again. A single burst is not expected to repeat.

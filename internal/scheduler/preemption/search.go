@@ -70,17 +70,17 @@ type vacancy struct {
 }
 
 // with returns v plus the resources of an occupant.
-func (y *host) with(v vacancy, g occupant) vacancy {
-	v.free |= g.gpus
-	if g.need != (gang.Need{}) {
-		v.left = v.left.Plus(y.node.Cost(g.need))
+func (h *host) with(v vacancy, occ occupant) vacancy {
+	v.free |= occ.gpus
+	if occ.need != (gang.Need{}) {
+		v.left = v.left.Plus(h.node.Cost(occ.need))
 	}
 	return v
 }
 
 // suffices reports whether a vacancy on a host fits a member.
-func (s *search) suffices(y *host, v vacancy) bool {
-	return v.free.Count() >= s.k && (!s.resourceLimited || y.node.Holds(v.left, s.need))
+func (s *search) suffices(h *host, v vacancy) bool {
+	return v.free.Count() >= s.k && (!s.resourceLimited || h.node.Holds(v.left, s.need))
 }
 
 // newSearch starts a search over the nodes that fit a member already and the nodes that have candidates. The entries
@@ -156,7 +156,7 @@ func (s *search) addCandidates(from []release) {
 	s.hostsOfBuf = slices.Grow(s.hostsOfBuf, len(from))
 	s.occupants = slices.Grow(s.occupants[:0], len(from))
 	for _, l := range from {
-		y := s.hostOf(l.seat.Node)
+		h := s.hostOf(l.seat.Node)
 		c := len(s.cands) - 1
 		if c < 0 || s.cands[c].Run != l.Run {
 			c++
@@ -164,18 +164,18 @@ func (s *search) addCandidates(from []release) {
 			s.hostsOf = append(s.hostsOf, nil)
 			s.chosen = append(s.chosen, false)
 		}
-		if y.on == nil {
+		if h.on == nil {
 			at := len(s.occupants)
-			s.occupants = s.occupants[:at+y.occupants]
-			y.on = s.occupants[at:at]
+			s.occupants = s.occupants[:at+h.occupants]
+			h.on = s.occupants[at:at]
 		}
-		if last := len(y.on) - 1; last >= 0 && y.on[last].cand == c { // the candidate has two members on this node
-			y.on[last].gpus |= l.gpus
-			y.on[last].need = y.on[last].need.Plus(l.seat.Need)
+		if last := len(h.on) - 1; last >= 0 && h.on[last].cand == c { // the candidate has two members on this node
+			h.on[last].gpus |= l.gpus
+			h.on[last].need = h.on[last].need.Plus(l.seat.Need)
 			continue
 		}
-		y.on = append(y.on, occupant{c, l.gpus, l.seat.Need})
-		s.hostsOfBuf = append(s.hostsOfBuf, y)
+		h.on = append(h.on, occupant{c, l.gpus, l.seat.Need})
+		s.hostsOfBuf = append(s.hostsOfBuf, h)
 		s.hostsOf[c] = s.hostsOfBuf[len(s.hostsOfBuf)-len(s.hostsOf[c])-1:]
 	}
 }
@@ -183,16 +183,16 @@ func (s *search) addCandidates(from []release) {
 // collectHosts lists the hosts in node order, and separates the crowded hosts from those that already fit a member.
 func (s *search) collectHosts() {
 	for i := s.first; i <= s.last; i++ {
-		y := s.byNode[i]
-		if y == nil {
+		h := s.byNode[i]
+		if h == nil {
 			continue
 		}
 		s.byNode[i] = nil
-		s.hosts = append(s.hosts, y)
-		if s.suffices(y, vacancy{y.free, y.left}) {
+		s.hosts = append(s.hosts, h)
+		if s.suffices(h, vacancy{h.free, h.left}) {
 			s.fitting++
 		} else {
-			s.crowded = append(s.crowded, y)
+			s.crowded = append(s.crowded, h)
 		}
 	}
 }
@@ -226,11 +226,11 @@ func (s *search) enough() bool {
 		return s.inSegments() >= s.want
 	}
 	n := s.fitting
-	for _, y := range s.crowded {
+	for _, h := range s.crowded {
 		if n >= s.want {
 			break
 		}
-		if s.suffices(y, s.vacant(y)) {
+		if s.suffices(h, s.vacant(h)) {
 			n++
 		}
 	}
@@ -242,8 +242,8 @@ func (s *search) inSegments() int {
 	n := 0
 	for leaf := range s.leaves() {
 		fitting := 0
-		for _, y := range leaf {
-			fitting += btoi(s.suffices(y, s.vacant(y)))
+		for _, h := range leaf {
+			fitting += btoi(s.suffices(h, s.vacant(h)))
 		}
 		n += fitting / s.segment * s.segment
 	}
@@ -267,11 +267,11 @@ func (s *search) leaves() iter.Seq[[]*host] {
 }
 
 // vacant returns a host's free resources once the chosen candidates are stopped.
-func (s *search) vacant(y *host) vacancy {
-	v := vacancy{y.free, y.left}
-	for _, g := range y.on {
-		if s.chosen[g.cand] {
-			v = y.with(v, g)
+func (s *search) vacant(h *host) vacancy {
+	v := vacancy{h.free, h.left}
+	for _, occ := range h.on {
+		if s.chosen[occ.cand] {
+			v = h.with(v, occ)
 		}
 	}
 	return v
@@ -329,8 +329,8 @@ func (s *search) exact(incumbent *victimSet) *victimSet {
 // greedy takes the cheapest nodes one at a time. A victim chosen for one node costs nothing on the others. Finally it
 // drops the unnecessary victims, the most expensive first.
 func (s *search) greedy() *victimSet {
-	for _, y := range s.hosts {
-		y.price = s.priceOf(y)
+	for _, h := range s.hosts {
+		h.price = s.priceOf(h)
 	}
 	for n := 0; n < s.want; {
 		next := s.next()
@@ -351,10 +351,10 @@ func (s *search) take(hosts []*host) bool {
 	if len(hosts) > 1 {
 		before = slices.Clone(s.chosen)
 	}
-	for i, y := range hosts {
-		y.taken = true
-		s.clear(y)
-		if before == nil || s.suffices(y, s.vacant(y)) {
+	for i, h := range hosts {
+		h.taken = true
+		s.clear(h)
+		if before == nil || s.suffices(h, s.vacant(h)) {
 			continue
 		}
 		for _, o := range hosts[:i] {
@@ -376,8 +376,8 @@ func (s *search) restore(before []bool) {
 		}
 	}
 	for _, c := range removed {
-		for _, y := range s.hostsOf[c] {
-			y.price = s.priceOf(y)
+		for _, h := range s.hostsOf[c] {
+			h.price = s.priceOf(h)
 		}
 	}
 }
@@ -393,15 +393,15 @@ func (s *search) next() []*host {
 	var best []*host
 	least := math.Inf(1)
 	for leaf := range s.leaves() {
-		left := slices.DeleteFunc(slices.Clone(leaf), func(y *host) bool { return y.taken })
+		left := slices.DeleteFunc(slices.Clone(leaf), func(h *host) bool { return h.taken })
 		if len(left) < s.segment {
 			continue
 		}
 		slices.SortStableFunc(left, func(a, b *host) int { return cmp.Compare(a.price, b.price) })
 		left = left[:s.segment]
 		price := 0.0
-		for _, y := range left {
-			price += y.price
+		for _, h := range left {
+			price += h.price
 		}
 		if price < least {
 			best = left
@@ -415,9 +415,9 @@ func (s *search) next() []*host {
 func (s *search) cheapest() *host {
 	for {
 		var best *host
-		for _, y := range s.hosts {
-			if !y.taken && !math.IsInf(y.price, 1) && (best == nil || y.price < best.price) {
-				best = y
+		for _, h := range s.hosts {
+			if !h.taken && !math.IsInf(h.price, 1) && (best == nil || h.price < best.price) {
+				best = h
 			}
 			if best != nil && best.price == 0 {
 				break
@@ -431,37 +431,37 @@ func (s *search) cheapest() *host {
 }
 
 // priceOf returns the additional loss needed to fit a member on a host, given the victims chosen so far.
-func (s *search) priceOf(y *host) float64 {
-	v := s.vacant(y)
+func (s *search) priceOf(h *host) float64 {
+	v := s.vacant(h)
 	price := 0.0
-	for _, g := range y.on {
-		if s.suffices(y, v) {
+	for _, occ := range h.on {
+		if s.suffices(h, v) {
 			return price
 		}
-		if !s.chosen[g.cand] && s.affordable(g.cand) {
-			v = y.with(v, g)
-			price += s.cands[g.cand].Loss
+		if !s.chosen[occ.cand] && s.affordable(occ.cand) {
+			v = h.with(v, occ)
+			price += s.cands[occ.cand].Loss
 		}
 	}
-	if s.suffices(y, v) {
+	if s.suffices(h, v) {
 		return price
 	}
 	return math.Inf(1)
 }
 
 // clear chooses the victims that priceOf counted for a host.
-func (s *search) clear(y *host) {
-	v := s.vacant(y)
-	for _, g := range y.on {
-		if s.suffices(y, v) {
+func (s *search) clear(h *host) {
+	v := s.vacant(h)
+	for _, occ := range h.on {
+		if s.suffices(h, v) {
 			return
 		}
-		if s.chosen[g.cand] || !s.affordable(g.cand) {
+		if s.chosen[occ.cand] || !s.affordable(occ.cand) {
 			continue
 		}
-		v = y.with(v, g)
-		s.choose(g.cand, true)
-		for _, other := range s.hostsOf[g.cand] {
+		v = h.with(v, occ)
+		s.choose(occ.cand, true)
+		for _, other := range s.hostsOf[occ.cand] {
 			other.price = s.priceOf(other)
 		}
 	}
@@ -470,8 +470,8 @@ func (s *search) clear(y *host) {
 // dropUnneeded removes the victims that the members do not need, the most expensive first, and returns the rest.
 func (s *search) dropUnneeded() *victimSet {
 	fitting := s.fitting
-	for _, y := range s.crowded {
-		fitting += btoi(s.suffices(y, s.vacant(y)))
+	for _, h := range s.crowded {
+		fitting += btoi(s.suffices(h, s.vacant(h)))
 	}
 	v := &victimSet{}
 	for i := len(s.cands) - 1; i >= 0; i-- {
@@ -497,10 +497,10 @@ func (s *search) dropIfUnneeded(i, fitting int) int {
 		return fitting
 	}
 	without := fitting
-	for _, y := range s.hostsOf[i] {
-		before := s.suffices(y, s.vacant(y))
+	for _, h := range s.hostsOf[i] {
+		before := s.suffices(h, s.vacant(h))
 		s.chosen[i] = false
-		without -= btoi(before && !s.suffices(y, s.vacant(y)))
+		without -= btoi(before && !s.suffices(h, s.vacant(h)))
 		s.chosen[i] = true
 	}
 	if without < s.want {

@@ -16,7 +16,7 @@ const (
 	requestHalfLife = 10 * time.Minute
 	// minWeight is the weight below which a pool no longer counts as recently requested.
 	minWeight = 0.1
-	// MaxRequests bounds the pools whose recent demand is tracked.
+	// MaxRequests limits the pools whose recent demand is tracked.
 	MaxRequests = 512
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// maxListed bounds the items in a note.
+// maxListed limits the items in a note.
 const maxListed = 15
 
 // tally counts rows by reason, in order of first occurrence.
