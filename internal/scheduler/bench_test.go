@@ -11,20 +11,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// The benchmarks measure decisions one by one, each on a state of its own, and
-// print percentiles: an average hides what a user waits for.
+// The benchmarks time each decision separately, on a different state, and report percentiles, because a mean hides
+// the slow decisions that users wait for.
 
-// site is a large cluster under load: leaves of 16 nodes, spines of 8 leaves,
-// 50 tenants, 3 tiers, 200 shapes.
-type site struct {
+// benchCluster is a large cluster under load, with leaves of 16 nodes, spines of 8 leaves, 50 tenants, 3 tiers and 200 shapes.
+type benchCluster struct {
 	tb     testing.TB
 	e      *Engine
 	rng    *rand.Rand
 	now    time.Time
 	seq    uint64
-	shapes []gang.Spec // that are submitted
+	shapes []gang.Spec // the shapes that are submitted
 	all    []gang.Spec
-	// running are the attempts that hold GPUs, by start.
+	// running lists the attempts that hold GPUs, by start.
 	running []Start
 	stops   []Stop
 	gangs   map[gang.ID]Gang
@@ -32,8 +31,7 @@ type site struct {
 
 const benchModels = 7
 
-// benchConfig has the agent's defaults, 50 tenants, 3 tiers. The last tenant is
-// guaranteed what a benchmark says.
+// benchConfig returns the agent's defaults with 50 tenants and 3 tiers. The last tenant has the given guarantee.
 func benchConfig(guaranteed int) Config {
 	c := Config{
 		Levels: []string{"spine", "leaf"},
@@ -57,8 +55,8 @@ func benchConfig(guaranteed int) Config {
 	return c
 }
 
-func newSite(tb testing.TB, nodes, guaranteed int, seed uint64) *site {
-	s := &site{tb: tb, rng: rand.New(rand.NewPCG(seed, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
+func newBenchCluster(tb testing.TB, nodes, guaranteed int, seed uint64) *benchCluster {
+	s := &benchCluster{tb: tb, rng: rand.New(rand.NewPCG(seed, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
 	s.e = New(benchConfig(guaranteed))
 	var all Together
 	for i := range nodes {
@@ -93,7 +91,7 @@ func benchNode(id string, domains ...string) cluster.Spec {
 	return s
 }
 
-func (s *site) apply(ev Event) []Decision {
+func (s *benchCluster) apply(ev Event) []Decision {
 	out, err := s.e.Apply(ev, s.now)
 	if err != nil {
 		s.tb.Fatal(err)
@@ -109,8 +107,8 @@ func (s *site) apply(ev Event) []Decision {
 	return out
 }
 
-// obey is the end of an attempt that was ordered to stop, if there is one.
-func (s *site) obey() (Event, bool) {
+// nextStop returns the event that completes an ordered stop, if there is one.
+func (s *benchCluster) nextStop() (Event, bool) {
 	for len(s.stops) > 0 {
 		d := s.stops[0]
 		s.stops = s.stops[1:]
@@ -131,15 +129,15 @@ func (s *site) obey() (Event, bool) {
 	return nil, false
 }
 
-// calm obeys all orders to stop.
-func (s *site) calm() {
-	for ev, is := s.obey(); is; ev, is = s.obey() {
+// completeStops completes all ordered stops.
+func (s *benchCluster) completeStops() {
+	for ev, is := s.nextStop(); is; ev, is = s.nextStop() {
 		s.apply(ev)
 	}
 }
 
-// submission is a gang of some shape.
-func (s *site) submission(spec gang.Spec) Submit {
+// submission returns the Submit event of a new gang with the given spec.
+func (s *benchCluster) submission(spec gang.Spec) Submit {
 	s.seq++
 	if spec.Tenant == "" {
 		spec.Tenant = fmt.Sprint("t", s.rng.IntN(50))
@@ -149,37 +147,39 @@ func (s *site) submission(spec gang.Spec) Submit {
 	return Submit{g}
 }
 
-func (s *site) any() Submit { return s.submission(s.shapes[s.rng.IntN(len(s.shapes))]) }
+func (s *benchCluster) randomSubmission() Submit {
+	return s.submission(s.shapes[s.rng.IntN(len(s.shapes))])
+}
 
-// fill starts gangs until so much of the cluster is used.
-func (s *site) fill(share float64) {
+// fill starts gangs until the given share of the cluster is used.
+func (s *benchCluster) fill(share float64) {
 	for s.used() < share {
 		s.now = s.now.Add(20 * time.Millisecond)
-		s.apply(s.any())
-		s.calm()
+		s.apply(s.randomSubmission())
+		s.completeStops()
 	}
 }
 
-func (s *site) used() float64 {
+func (s *benchCluster) used() float64 {
 	root := s.e.Cluster().Root()
 	return 1 - float64(root.GPUs(cluster.Free, "H100-80GB"))/float64(root.GPUs(cluster.Usable, "H100-80GB"))
 }
 
-// queue has so many gangs wait.
-func (s *site) queue(n int) {
+// queue adds n pending gangs.
+func (s *benchCluster) queue(n int) {
 	for len(s.e.state.Queue.ByID) < n {
 		var all Together
 		for range 500 {
-			all = append(all, s.any())
+			all = append(all, s.randomSubmission())
 		}
 		s.now = s.now.Add(20 * time.Millisecond)
 		s.apply(all)
-		s.calm()
+		s.completeStops()
 	}
 }
 
-// finish is the end of a run that holds GPUs.
-func (s *site) finish() Together {
+// finish returns the events that end one running attempt.
+func (s *benchCluster) finish() Together {
 	for {
 		i := s.rng.IntN(len(s.running))
 		d := s.running[i]
@@ -196,7 +196,7 @@ func (s *site) finish() Together {
 	}
 }
 
-func wanted(id string, members int, require string) Gang {
+func benchRequest(id string, members int, require string) Gang {
 	return Gang{ID: gang.ID(id), Seq: 1, Attempt: 1, Spec: &gang.Spec{
 		Name: id, Template: "wan", Tier: "production", GPUs: 8 * members, GPUsPerNode: 8, Topology: gang.Topology{Require: require},
 	}}

@@ -20,24 +20,24 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// benchSamples is how many decisions a benchmark measures at least.
+// benchSamples is the minimum number of decisions that a benchmark measures.
 const benchSamples = 5000
 
-// clock collects the times of decisions, and those for which a core worked on each:
-// where others share the machine, the latter are what a decision takes by itself.
-type clock struct{ took, worked []time.Duration }
+// stopwatch collects the wall-clock time and the CPU time of each decision. On a shared machine, the CPU time is the
+// better measure.
+type stopwatch struct{ wall, cpu []time.Duration }
 
-func (c *clock) time(f func()) {
+func (c *stopwatch) time(f func()) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	worked := threadTime()
 	began := time.Now()
 	f()
-	c.took = append(c.took, time.Since(began))
-	c.worked = append(c.worked, threadTime()-worked)
+	c.wall = append(c.wall, time.Since(began))
+	c.cpu = append(c.cpu, threadTime()-worked)
 }
 
-// threadTime is for how long cores have run this thread.
+// threadTime returns the CPU time of the current thread.
 func threadTime() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t); err != nil {
@@ -46,24 +46,23 @@ func threadTime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-func (c *clock) report(b *testing.B) {
-	slices.Sort(c.took)
-	slices.Sort(c.worked)
-	n := len(c.took)
+func (c *stopwatch) report(b *testing.B) {
+	slices.Sort(c.wall)
+	slices.Sort(c.cpu)
+	n := len(c.wall)
 	if n < benchSamples {
 		b.Fatalf("%d such decisions were made, and %d are to be measured", n, benchSamples)
 	}
-	b.ReportMetric(float64(c.took[n/2]), "p50-ns")
-	b.ReportMetric(float64(c.took[n*99/100]), "p99-ns")
-	b.ReportMetric(float64(c.took[n-1]), "max-ns")
-	b.ReportMetric(float64(c.worked[n*99/100]), "p99-cpu-ns")
+	b.ReportMetric(float64(c.wall[n/2]), "p50-ns")
+	b.ReportMetric(float64(c.wall[n*99/100]), "p99-ns")
+	b.ReportMetric(float64(c.wall[n-1]), "max-ns")
+	b.ReportMetric(float64(c.cpu[n*99/100]), "p99-cpu-ns")
 	b.ReportMetric(float64(n), "samples")
 }
 
-// BenchmarkDecide measures decisions: an event to its fixed point, as Apply
-// makes it. The first three are of one gang of 64 GPUs that requires a leaf, on a
-// cluster at 90 % with nobody else waiting; the others have five gangs a node
-// waiting, eight on the large cluster.
+// BenchmarkDecide measures Apply, from an event to the last resulting decision. The first three cases place one gang
+// of 64 GPUs that requires a leaf, on a cluster at 90 % with an empty queue. The other cases have five pending gangs
+// per node, or eight on the large cluster.
 func BenchmarkDecide(b *testing.B) {
 	for _, c := range []struct {
 		name string
@@ -77,7 +76,7 @@ func BenchmarkDecide(b *testing.B) {
 		{"reclaim", benchReclaim},
 		{"nodeloss", benchNodeLoss},
 		{"steady", benchSteady},
-		{"roomy", benchRoomy},
+		{"roomy", benchHalfFree},
 	} {
 		for _, nodes := range []int{2000, 12500} {
 			b.Run(fmt.Sprint(c.name, "/", nodes), func(b *testing.B) { c.run(b, nodes) })
@@ -85,8 +84,8 @@ func BenchmarkDecide(b *testing.B) {
 	}
 }
 
-// BenchmarkFixture is the same gang on the states that lie in a directory which
-// GANGD_FIXTURES names: CSV files with the columns node, rack, gpus, used.
+// BenchmarkFixture places the same gang on the cluster states in the directory that GANGD_FIXTURES names. They are
+// CSV files with the columns node, rack, gpus and used.
 func BenchmarkFixture(b *testing.B) {
 	dir := os.Getenv("GANGD_FIXTURES")
 	if dir == "" {
@@ -94,10 +93,10 @@ func BenchmarkFixture(b *testing.B) {
 	}
 	for _, name := range []string{"frag90", "infeasible90", "empty"} {
 		b.Run(name, func(b *testing.B) {
-			y := readLot(b, filepath.Join(dir, name+".csv"))
+			y := readStaticCluster(b, filepath.Join(dir, name+".csv"))
 			b.ResetTimer()
 			for range b.N {
-				var c clock
+				var c stopwatch
 				for range benchSamples {
 					y.submit(&c)
 				}
@@ -114,87 +113,85 @@ func queuedOn(nodes int) int {
 	return 5 * nodes
 }
 
-// kept sites, since they take long to fill; a benchmark leaves one as full as it
-// was.
-var kept = map[string]*site{}
+// cachedClusters caches clusters, because they take long to fill. A benchmark leaves a cluster as full as it found it.
+var cachedClusters = map[string]*benchCluster{}
 
-// busySite is a cluster at 90 % with a long queue, of the lower two tiers alone if
-// that is said: else those of the highest have stopped all that may be.
-func busySite(b *testing.B, nodes, guaranteed int, low bool) *site {
+// busyCluster returns a cluster at 90 % with a long queue. If low is set, only the lower two tiers have pending
+// gangs. Otherwise the highest tier has already preempted all that it can.
+func busyCluster(b *testing.B, nodes, guaranteed int, low bool) *benchCluster {
 	key := fmt.Sprint(nodes, guaranteed, low)
-	if s := kept[key]; s != nil {
+	if s := cachedClusters[key]; s != nil {
 		s.tb = b
 		return s
 	}
-	clear(kept) // one is large
+	clear(cachedClusters) // each cluster takes a lot of memory
 	runtime.GC()
-	s := newSite(b, nodes, guaranteed, 1)
+	s := newBenchCluster(b, nodes, guaranteed, 1)
 	s.all = s.shapes
 	if low {
 		s.shapes = slices.DeleteFunc(slices.Clone(s.shapes), func(g gang.Spec) bool { return g.Tier == "interactive" })
 	}
 	s.fill(0.9)
 	s.queue(queuedOn(nodes))
-	kept[key] = s
+	cachedClusters[key] = s
 	return s
 }
 
-// benchDecision: what runs ends, and what is submitted comes.
+// benchDecision measures alternating completions and submissions.
 func benchDecision(b *testing.B, nodes int) {
-	s := busySite(b, nodes, 0, false)
+	s := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
-			s.turn(&c)
+		var c stopwatch
+		for len(c.wall) < benchSamples {
+			s.cycle(&c)
 		}
 		c.report(b)
 	}
 }
 
-// turn is an end, an arrival, and the ends that they bring about.
-func (s *site) turn(c *clock) {
+// cycle times one completion, one arrival, and the stops that they cause.
+func (s *benchCluster) cycle(c *stopwatch) {
 	s.now = s.now.Add(70 * time.Millisecond)
 	ev := s.finish()
 	c.time(func() { s.apply(ev) })
-	more := s.any()
+	more := s.randomSubmission()
 	c.time(func() { s.apply(more) })
-	s.obeyAll(c)
+	s.timeStops(c)
 }
 
-// obeyAll times the ends that were ordered.
-func (s *site) obeyAll(c *clock) {
-	for ev, is := s.obey(); is; ev, is = s.obey() {
+// timeStops completes and times all ordered stops.
+func (s *benchCluster) timeStops(c *stopwatch) {
+	for ev, is := s.nextStop(); is; ev, is = s.nextStop() {
 		c.time(func() { s.apply(ev) })
 	}
 }
 
-// benchSteady: 14 arrivals a second, and the ends of what runs at the times at
-// which they come.
+// benchSteady measures 14 arrivals per second, with running gangs ending on schedule.
 func benchSteady(b *testing.B, nodes int) {
-	s := busySite(b, nodes, 0, false)
+	s := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
+		var c stopwatch
+		for len(c.wall) < benchSamples {
 			s.now = s.now.Add(time.Second / 14)
 			for len(s.e.state.Runs.ByEnd) > 0 && !s.e.state.Runs.ByEnd[0].End.After(s.now) && s.e.state.Runs.ByEnd[0].Stop == nil {
-				ev := s.ends(s.e.state.Runs.ByEnd[0])
+				ev := s.releaseEvents(s.e.state.Runs.ByEnd[0])
 				c.time(func() { s.apply(ev) })
 			}
-			more := s.any()
+			more := s.randomSubmission()
 			c.time(func() { s.apply(more) })
-			s.obeyAll(&c)
+			s.timeStops(&c)
 		}
 		c.report(b)
 	}
 }
 
-// benchRoomy: gangs of a model come, find room at once, and end, on a cluster of which half is
-// free, and where runners are up. Others wait for a node of another kind.
-func benchRoomy(b *testing.B, nodes int) {
+// benchHalfFree measures gangs of one model that arrive, start immediately and end, on a half-empty cluster with open
+// lanes. Other gangs wait for a different kind of node.
+func benchHalfFree(b *testing.B, nodes int) {
 	cfg := benchConfig(0)
-	s := &site{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
+	s := &benchCluster{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
 	var all Together
 	for i := range nodes {
 		n := benchNode(fmt.Sprint("n-", i), fmt.Sprint("s", i/128), fmt.Sprint("l", i/16))
@@ -218,8 +215,8 @@ func benchRoomy(b *testing.B, nodes int) {
 	spec.Estimate = 2 * time.Second
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
+		var c stopwatch
+		for len(c.wall) < benchSamples {
 			s.now = s.now.Add(7 * time.Millisecond)
 			ev := s.submission(spec)
 			c.time(func() { s.apply(ev) })
@@ -230,8 +227,8 @@ func benchRoomy(b *testing.B, nodes int) {
 	}
 }
 
-// ends is the end of a run.
-func (s *site) ends(r *state.Run) Together {
+// releaseEvents returns the events that end a run.
+func (s *benchCluster) releaseEvents(r *state.Run) Together {
 	var out Together
 	for m := range r.Place {
 		if s.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}] != nil {
@@ -241,19 +238,18 @@ func (s *site) ends(r *state.Run) Together {
 	return out
 }
 
-// benchPreempt: gangs that others are stopped for. What does not lead to that is
-// not counted.
+// benchPreempt measures submissions that preempt other gangs. Submissions that do not are not counted.
 func benchPreempt(b *testing.B, nodes int) {
-	benchPlans(b, busySite(b, nodes, 0, true), func(s *site) Submit {
+	benchPlans(b, busyCluster(b, nodes, 0, true), func(s *benchCluster) Submit {
 		spec := s.all[s.rng.IntN(len(s.all))]
 		spec.Tier = "interactive"
 		return s.submission(spec)
 	})
 }
 
-// benchReclaim: gangs of a tenant that takes back what is guaranteed to it.
+// benchReclaim measures the submissions of a tenant that reclaims its guarantee.
 func benchReclaim(b *testing.B, nodes int) {
-	benchPlans(b, busySite(b, nodes, 8*nodes/4, true), func(s *site) Submit {
+	benchPlans(b, busyCluster(b, nodes, 8*nodes/4, true), func(s *benchCluster) Submit {
 		spec := s.all[s.rng.IntN(len(s.all))]
 		spec.Tier = "production"
 		spec.Tenant = "owner"
@@ -261,46 +257,45 @@ func benchReclaim(b *testing.B, nodes int) {
 	})
 }
 
-func benchPlans(b *testing.B, s *site, next func(*site) Submit) {
+func benchPlans(b *testing.B, s *benchCluster, next func(*benchCluster) Submit) {
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for tries := 0; len(c.took) < benchSamples && tries < 40*benchSamples; tries++ {
+		var c stopwatch
+		for tries := 0; len(c.wall) < benchSamples && tries < 40*benchSamples; tries++ {
 			s.now = s.now.Add(70 * time.Millisecond)
 			ev := next(s)
-			var one clock
+			var one stopwatch
 			one.time(func() { s.apply(ev) })
 			if slices.ContainsFunc(s.stops, func(d Stop) bool { return d.For == ev.Gang.ID }) {
-				c.took = append(c.took, one.took...)
-				c.worked = append(c.worked, one.worked...)
+				c.wall = append(c.wall, one.wall...)
+				c.cpu = append(c.cpu, one.cpu...)
 			}
-			s.calm()
+			s.completeStops()
 			if r := s.e.state.Runs.ByID[ev.Gang.ID]; r != nil && r.Stop == nil {
-				s.apply(s.ends(r))
+				s.apply(s.releaseEvents(r))
 			} else if s.e.state.Queue.ByID[ev.Gang.ID] != nil {
 				s.apply(Withdraw{ev.Gang.ID})
 			}
-			s.calm()
+			s.completeStops()
 		}
 		c.report(b)
 	}
 }
 
-// benchNodeLoss: a node is lost with all that runs on it, which waits again; then
-// it is back.
+// benchNodeLoss measures the loss of a node, which requeues all its gangs, and the node's return.
 func benchNodeLoss(b *testing.B, nodes int) {
-	s := busySite(b, nodes, 0, false)
+	s := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
-		for len(c.took) < benchSamples {
+		var c stopwatch
+		for len(c.wall) < benchSamples {
 			s.now = s.now.Add(70 * time.Millisecond)
 			n := s.e.state.Cluster.Nodes()[s.rng.IntN(nodes)]
 			spec := n.Spec
 			spec.Schedulable = false
 			ev := Together{NodeSet{spec}}
-			for _, r := range s.on(n) {
-				ev = append(ev, s.ends(r)...)
+			for _, r := range s.runsOn(n) {
+				ev = append(ev, s.releaseEvents(r)...)
 				g := s.gangs[r.ID]
 				g.Attempt = r.Attempt + 1
 				g.Accepted = true
@@ -308,17 +303,17 @@ func benchNodeLoss(b *testing.B, nodes int) {
 				ev = append(ev, Submit{g})
 			}
 			c.time(func() { s.apply(ev) })
-			s.calm()
+			s.completeStops()
 			spec.Schedulable = true
 			s.apply(NodeSet{spec})
-			s.calm()
+			s.completeStops()
 		}
 		c.report(b)
 	}
 }
 
-// on lists the runs that hold GPUs of a node.
-func (s *site) on(n *cluster.Node) []*state.Run {
+// runsOn returns the runs that hold GPUs of a node.
+func (s *benchCluster) runsOn(n *cluster.Node) []*state.Run {
 	var out []*state.Run
 	for _, r := range s.e.state.Runs.ByArrival() {
 		if s.e.state.Runs.ByID[r.ID] != r {
@@ -334,14 +329,13 @@ func (s *site) on(n *cluster.Node) []*state.Run {
 	return out
 }
 
-// BenchmarkPlacements is how many gangs are placed and released in a second, at
-// 90 %: each is found its place, given its GPUs, and gone.
+// BenchmarkPlacements measures how many gangs per second can be placed, allocated and released on a cluster at 90 %.
 func BenchmarkPlacements(b *testing.B) {
-	s := newSite(b, 2000, 0, 1)
+	s := newBenchCluster(b, 2000, 0, 1)
 	s.fill(0.9)
 	var ws []*state.Pending
 	for range 1000 {
-		g := s.any().Gang
+		g := s.randomSubmission().Gang
 		w, err := admit.Check(s.e.state.Queue, g, s.e.state.Tiers[0], s.e.state.Ledger.Account(g.Spec.Tenant))
 		if err != nil {
 			b.Fatal(err)
@@ -372,35 +366,34 @@ func BenchmarkPlacements(b *testing.B) {
 	b.ReportMetric(float64(placed)/b.Elapsed().Seconds(), "placements/s")
 }
 
-// pattern is a state of a cluster for one gang of 8 nodes in a leaf of 16.
+// pattern is a layout of used GPUs, against which one gang of 8 nodes in a leaf of 16 is placed.
 type pattern int
 
 const (
-	// vacant: nothing runs.
+	// vacant has no used GPUs.
 	vacant pattern = iota
-	// frag90: 90 % are used. One leaf has 8 nodes that are free, one node in 20
-	// more is free, at most 7 in a leaf, and the other GPUs that are free lie one
-	// by one on busy nodes.
+	// frag90 has 90 % of the GPUs in use. One leaf has 8 free nodes. One in 20 of the other nodes is free, at most 7
+	// per leaf. The remaining free GPUs are scattered singly over busy nodes.
 	frag90
-	// infeasible90: the same, and no leaf has more than 7 free nodes.
+	// infeasible90 is like frag90, but no leaf has more than 7 free nodes.
 	infeasible90
 )
 
 const perLeaf = 16
 
-// lot is a cluster of which GPUs are held, with nobody waiting.
-type lot struct {
+// staticCluster is a cluster with occupied GPUs and an empty queue.
+type staticCluster struct {
 	b     *testing.B
 	e     *Engine
 	rng   *rand.Rand
 	now   time.Time
-	held  []int // GPUs of each node
+	held  []int // the occupied GPUs of each node
 	names []string
 	seq   int
 }
 
-func newLot(b *testing.B, nodes int, p pattern, seed uint64) *lot {
-	y := emptyLot(b, rand.New(rand.NewPCG(seed, 3)))
+func newStaticCluster(b *testing.B, nodes int, p pattern, seed uint64) *staticCluster {
+	y := emptyStaticCluster(b, rand.New(rand.NewPCG(seed, 3)))
 	for i := range nodes {
 		y.add(fmt.Sprint("n-", i), fmt.Sprint("s", i/128), fmt.Sprint("l", i/perLeaf), 8)
 	}
@@ -410,11 +403,11 @@ func newLot(b *testing.B, nodes int, p pattern, seed uint64) *lot {
 	return y
 }
 
-func emptyLot(b *testing.B, rng *rand.Rand) *lot {
-	return &lot{b: b, e: New(benchConfig(0)), rng: rng, now: time.Unix(1_800_000_000, 0)}
+func emptyStaticCluster(b *testing.B, rng *rand.Rand) *staticCluster {
+	return &staticCluster{b: b, e: New(benchConfig(0)), rng: rng, now: time.Unix(1_800_000_000, 0)}
 }
 
-func (y *lot) add(name, spine, leaf string, gpus int) {
+func (y *staticCluster) add(name, spine, leaf string, gpus int) {
 	if _, err := y.e.Apply(NodeSet{benchNode(name, spine, leaf)}, y.now); err != nil {
 		y.b.Fatal(err)
 	}
@@ -422,8 +415,8 @@ func (y *lot) add(name, spine, leaf string, gpus int) {
 	y.held = append(y.held, 0)
 }
 
-// draw lays out how many GPUs of each node are used.
-func (y *lot) draw(nodes int, p pattern) []int {
+// draw returns the number of used GPUs on each node for a pattern.
+func (y *staticCluster) draw(nodes int, p pattern) []int {
 	used := make([]int, nodes)
 	for i := range used {
 		used[i] = 8
@@ -460,15 +453,15 @@ func (y *lot) draw(nodes int, p pattern) []int {
 	return used
 }
 
-// fill has so many GPUs of each node held.
-func (y *lot) fill(used []int) {
+// fill occupies the given number of GPUs on each node.
+func (y *staticCluster) fill(used []int) {
 	var all Together
 	for i, n := range used {
 		if y.held[i] > 0 {
 			all = append(all, Release{Seat{ID: "held", Attempt: 1, Member: i}})
 		}
 		if n > 0 {
-			all = append(all, Occupy{Seat: Seat{ID: "held", Attempt: 1, Member: i}, Place: gang.Member{Node: y.names[i], GPUs: allBut(n)}})
+			all = append(all, Occupy{Seat: Seat{ID: "held", Attempt: 1, Member: i}, Place: gang.Member{Node: y.names[i], GPUs: firstGPUs(n)}})
 		}
 	}
 	y.held = used
@@ -477,8 +470,8 @@ func (y *lot) fill(used []int) {
 	}
 }
 
-// allBut are the first n of 8 GPUs.
-func allBut(n int) []int {
+// firstGPUs returns the indexes of a node's first n GPUs.
+func firstGPUs(n int) []int {
 	out := make([]int, n)
 	for i := range out {
 		out[i] = i
@@ -486,11 +479,11 @@ func allBut(n int) []int {
 	return out
 }
 
-// submit times the decision on one gang of 8 nodes in a leaf, and takes it back.
-func (y *lot) submit(c *clock) {
+// submit times the decision on one gang of 8 nodes in a leaf, and then removes the gang.
+func (y *staticCluster) submit(c *stopwatch) {
 	y.now = y.now.Add(time.Second)
 	y.seq++
-	g := wanted(fmt.Sprint("g", y.seq), 8, "leaf")
+	g := benchRequest(fmt.Sprint("g", y.seq), 8, "leaf")
 	g.Spec.Tenant = "t1"
 	g.Spec.Estimate = time.Minute
 	g.Seq = uint64(y.seq)
@@ -507,17 +500,17 @@ func (y *lot) submit(c *clock) {
 	y.apply(Withdraw{g.ID})
 }
 
-func (y *lot) apply(ev Event) {
+func (y *staticCluster) apply(ev Event) {
 	if _, err := y.e.Apply(ev, y.now); err != nil {
 		y.b.Fatal(err)
 	}
 }
 
 func benchGang(b *testing.B, nodes int, p pattern) {
-	y := newLot(b, nodes, p, 1)
+	y := newStaticCluster(b, nodes, p, 1)
 	b.ResetTimer()
 	for range b.N {
-		var c clock
+		var c stopwatch
 		for i := range benchSamples {
 			if p != vacant && i%100 == 99 {
 				b.StopTimer()
@@ -530,7 +523,7 @@ func benchGang(b *testing.B, nodes int, p pattern) {
 	}
 }
 
-func readLot(b *testing.B, path string) *lot {
+func readStaticCluster(b *testing.B, path string) *staticCluster {
 	f, err := os.Open(path)
 	if err != nil {
 		b.Fatal(err)
@@ -540,7 +533,7 @@ func readLot(b *testing.B, path string) *lot {
 	if err != nil {
 		b.Fatal(err)
 	}
-	y := emptyLot(b, rand.New(rand.NewPCG(1, 3)))
+	y := emptyStaticCluster(b, rand.New(rand.NewPCG(1, 3)))
 	var used []int
 	for i, row := range rows[1:] {
 		gpus, err := strconv.Atoi(row[2])
@@ -558,12 +551,12 @@ func readLot(b *testing.B, path string) *lot {
 	return y
 }
 
-// BenchmarkSnapshot is what the loop of an agent that records pays when a file is
-// full; to write it down is another's work.
+// BenchmarkSnapshot measures the cost to a recording agent's main loop when it starts a new file. Another goroutine
+// encodes the snapshot.
 func BenchmarkSnapshot(b *testing.B) {
 	for _, nodes := range []int{2000, 12500} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
-			s := busySite(b, nodes, 0, false)
+			s := busyCluster(b, nodes, 0, false)
 			b.ResetTimer()
 			for range b.N {
 				if got := s.e.Snapshot(); len(got.Cluster.Nodes) != nodes {

@@ -9,8 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// queueOf makes an engine with one node and n gangs that wait, of two shapes in
-// turn.
+// queueOf returns an engine with one node and n pending gangs, which alternate between two shapes.
 func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 	e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production", Priority: 1}}, Policy: Policy{Arrival: true, NoBackfill: true}})
 	node := benchNode("n-0", "l0")
@@ -18,7 +17,7 @@ func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 	all := Together{NodeSet{node}, Occupy{Seat: Seat{ID: "busy", Attempt: 1, Member: 0}, Place: gang.Member{Node: "n-0", GPUs: []int{0}}}}
 	ids := make([]gang.ID, n)
 	for i := range n {
-		g := wanted(fmt.Sprintf("g%d", i), 1, []string{"", "leaf"}[i%2])
+		g := benchRequest(fmt.Sprintf("g%d", i), 1, []string{"", "leaf"}[i%2])
 		g.Seq = uint64(i + 1)
 		ids[i] = g.ID
 		all = append(all, Submit{g})
@@ -29,8 +28,8 @@ func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 	return e, ids
 }
 
-// What a long queue has in common is found once, whoever holds it up.
-func TestToExplainAllTakesLittleMoreThanToExplainOne(t *testing.T) {
+// The explanation that the gangs of a long queue share is computed once, whatever blocks them.
+func TestExplainer_ComputesSharedReasonsOnce(t *testing.T) {
 	const n = 10_000
 	for _, c := range []struct {
 		name        string
@@ -45,7 +44,7 @@ func TestToExplainAllTakesLittleMoreThanToExplainOne(t *testing.T) {
 			e, ids := queueOf(t, n, c.schedulable)
 			x := e.Explainer(e.state.Now)
 			codes := make(map[gang.Code]int)
-			made := make(map[*byte]bool) // sentences, not the gangs that share one
+			made := make(map[*byte]bool) // the distinct reason strings, by address
 			for i, id := range ids {
 				r, position, waits := x.Reason(id)
 				code := r.Code

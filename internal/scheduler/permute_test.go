@@ -11,12 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// eventfulPlayer has more happen at one instant, so that there is an order that
-// must not matter.
-type eventfulPlayer struct{ *player }
+// batchFuzzer generates more simultaneous events, whose order must not matter.
+type batchFuzzer struct{ *fuzzer }
 
-// Upheaval: nodes change, gangs end, and others come, all at once.
-func (p eventfulPlayer) Upheaval(t *rapid.T) {
+// Upheaval changes nodes, ends gangs and submits others, all in one event.
+func (p batchFuzzer) Upheaval(t *rapid.T) {
 	var all Together
 	for range rapid.IntRange(1, 4).Draw(t, "nodes") {
 		n := p.drawNode(t)
@@ -24,7 +23,7 @@ func (p eventfulPlayer) Upheaval(t *rapid.T) {
 	}
 	for _, id := range p.running() {
 		if !p.waiting[id] && rapid.Bool().Draw(t, "ends") {
-			all = append(all, p.gone(id)...)
+			all = append(all, p.releaseEvents(id)...)
 		}
 	}
 	for range rapid.IntRange(0, 4).Draw(t, "submissions") {
@@ -35,17 +34,15 @@ func (p eventfulPlayer) Upheaval(t *rapid.T) {
 	must(t, p.apply(t, all))
 }
 
-// The order in which equal things are told changes no decision: that of tenants,
-// models and tiers in the configuration, and of the changes of nodes, arrivals and
-// ends of one instant. (Nodes that appear are told in the order that decides
-// between equal places.)
-func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
+// Decisions do not depend on the order of tenants, models and tiers in the configuration, or on the order of
+// simultaneous node changes, arrivals and ends. New nodes keep their order, because it breaks placement ties.
+func TestDecisions_IndependentOfInputOrder(t *testing.T) {
 	soak.Check(t, 30_000, func(t *rapid.T) int {
-		p := newPlayer(t)
+		p := newFuzzer(t)
 		for range 4 {
 			p.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(eventfulPlayer{p}))
+		t.Repeat(rapid.StateMachineActions(batchFuzzer{p}))
 		cfg := p.cfg
 		cfg.Tenants = shuffled(t, cfg.Tenants)
 		cfg.Models = shuffled(t, append(cfg.Models, Model{Name: "other"}))
@@ -53,7 +50,7 @@ func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
 		a := New(p.cfg)
 		b := New(cfg)
 		for _, x := range p.events {
-			if x.anew {
+			if x.failover {
 				a = New(p.cfg)
 				b = New(cfg)
 			}
@@ -63,11 +60,11 @@ func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
 			}
 			want, err1 := a.Apply(x.ev, x.at)
 			got, err2 := b.Apply(ev, x.at)
-			if told(got) != told(want) || (err1 == nil) != (err2 == nil) {
-				t.Fatalf("after %T%+v\nit decides %s, %v\nafter %+v it decides %s, %v", x.ev, x.ev, told(want), err1, ev, told(got), err2)
+			if formatDecisions(got) != formatDecisions(want) || (err1 == nil) != (err2 == nil) {
+				t.Fatalf("after %T%+v\nit decides %s, %v\nafter %+v it decides %s, %v", x.ev, x.ev, formatDecisions(want), err1, ev, formatDecisions(got), err2)
 			}
 		}
-		return p.happened
+		return p.eventCount
 	})
 }
 
@@ -75,8 +72,7 @@ func shuffled[E any](t *rapid.T, of []E) []E {
 	return rapid.Permutation(of).Draw(t, "order")
 }
 
-// rearranged gives events of one instant another order, among those of one kind
-// that follow each other. Nodes that the engine does not know stay in theirs.
+// rearranged shuffles each run of consecutive events of the same type. Events that add new nodes keep their order.
 func rearranged(t *rapid.T, e *Engine, all Together) Together {
 	kind := func(ev Event) string {
 		if n, is := ev.(NodeSet); is && e.Cluster().Node(n.Node.ID) == nil {
@@ -96,8 +92,8 @@ func rearranged(t *rapid.T, e *Engine, all Together) Together {
 	return out
 }
 
-// told is what decisions say: who waits for what comes in no order.
-func told(decisions []Decision) string {
+// formatDecisions formats decisions for comparison. It sorts the waits, whose order is unspecified.
+func formatDecisions(decisions []Decision) string {
 	var out, waits []string
 	for _, d := range decisions {
 		w, is := d.(Wait)

@@ -11,15 +11,14 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// strictPlayer plays the order of the policy fcfs: tiers and arrival alone, and
-// nothing goes ahead of a gang that does not fit. It is simple enough to be
-// held against an oracle that counts nodes one by one, and to be rebuilt from
-// the nodes, the seats and the queue.
-type strictPlayer struct{ *player }
+// strictFuzzer tests the policy fcfs: gangs start by tier and arrival, and none overtakes a blocked gang. That is
+// simple enough to check against an oracle that counts nodes one by one, and against an engine rebuilt from the
+// nodes, the seats and the queue.
+type strictFuzzer struct{ *fuzzer }
 
-func TestTheStrictOrder(t *testing.T) {
+func TestFCFS_MatchesOracleAndRebuiltEngine(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
-		p := newPlayer(t)
+		p := newFuzzer(t)
 		p.plain = true
 		p.cfg.Tenants = nil
 		p.cfg.Policy = Policy{Arrival: true, NoBackfill: true, NoPreemption: true}
@@ -27,22 +26,22 @@ func TestTheStrictOrder(t *testing.T) {
 		for range 4 {
 			p.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(strictPlayer{p}))
+		t.Repeat(rapid.StateMachineActions(strictFuzzer{p}))
 		p.replay(t)
-		return p.happened
+		return p.eventCount
 	})
 }
 
 // Check runs after every event.
-func (p strictPlayer) Check(t *rapid.T) {
-	p.player.Check(t)
+func (p strictFuzzer) Check(t *rapid.T) {
+	p.fuzzer.Check(t)
 	p.checkOrder(t)
 	p.checkRebuilt(t)
 }
 
-// checkOrder: the queue is ordered by tier and arrival; of those that could
-// run, the first does not fit, and all before it are stuck.
-func (p strictPlayer) checkOrder(t *rapid.T) {
+// checkOrder checks that the queue is ordered by tier and arrival, that the first gang that could ever run does not
+// fit now, and that all gangs before it are stuck.
+func (p strictFuzzer) checkOrder(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	rank := map[string]int{"high": 0, "mid": 1, "low": 2}
 	for i, id := range queue[min(1, len(queue)):] {
@@ -58,19 +57,18 @@ func (p strictPlayer) checkOrder(t *rapid.T) {
 			continue
 		}
 		if p.e.state.Queue.ByID[id].Wait.Code == gang.CodeMaintenance {
-			return // it holds back the others
+			return // it blocks the others
 		}
 		if fits(p.e, g) {
-			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.state.Queue.ByID[id].Wait.Code, p.story())
+			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.state.Queue.ByID[id].Wait.Code, p.history())
 		} else if oracle(p.e, g, cluster.Usable) {
-			return // it holds back the others
+			return // it blocks the others
 		}
 	}
 }
 
-// checkRebuilt: an engine made from the records alone has the same queue,
-// starts nothing, and gives the same codes.
-func (p strictPlayer) checkRebuilt(t *rapid.T) {
+// checkRebuilt checks that a rebuilt engine has the same queue, starts nothing, and reports the same codes.
+func (p strictFuzzer) checkRebuilt(t *rapid.T) {
 	f := rebuilt(p.e)
 	out, err := f.Apply(Together{}, p.now)
 	if err != nil || slices.ContainsFunc(out, func(d Decision) bool { _, starts := d.(Start); return starts }) {
@@ -91,9 +89,8 @@ func (p strictPlayer) checkRebuilt(t *rapid.T) {
 	}
 }
 
-// oracle answers by counting nodes one by one what the engine answers from its
-// indexes: whether some domain of the required level has enough nodes of one
-// model with enough GPUs in the view.
+// oracle reports whether some domain of the required level has enough nodes of one model with enough GPUs in the
+// view. It counts nodes one by one, where the engine uses its indexes.
 func oracle(e *Engine, g Gang, v cluster.View) bool {
 	s := g.Spec
 	level := -1
@@ -118,17 +115,17 @@ func oracle(e *Engine, g Gang, v cluster.View) bool {
 	return false
 }
 
-// fits is the oracle's answer for what is free, with what the gang avoids left out where
-// it could run without.
+// fits is the oracle's result for the free GPUs. It excludes the nodes that the gang avoids, if the gang could run
+// without them.
 func fits(e *Engine, g Gang) bool {
-	if len(g.Avoid) > 0 && oracle(without(e, g.Avoid), g, cluster.Usable) {
-		return oracle(without(e, g.Avoid), g, cluster.Free)
+	if len(g.Avoid) > 0 && oracle(withDrained(e, g.Avoid), g, cluster.Usable) {
+		return oracle(withDrained(e, g.Avoid), g, cluster.Free)
 	}
 	return oracle(e, g, cluster.Free)
 }
 
-// without is a copy of an engine's cluster in which some nodes are drained.
-func without(e *Engine, avoid []string) *Engine {
+// withDrained returns an engine with a copy of e's cluster, in which the given nodes are drained.
+func withDrained(e *Engine, avoid []string) *Engine {
 	c := rebuilt(e)
 	for _, id := range avoid {
 		if n := c.Cluster().Node(id); n != nil {
@@ -142,8 +139,7 @@ func without(e *Engine, avoid []string) *Engine {
 	return c
 }
 
-// rebuilt makes the engine that a restart would make from the nodes, the seats
-// and the queue.
+// rebuilt returns the engine that a restart would build from the nodes, the seats and the queue.
 func rebuilt(e *Engine) *Engine {
 	f := New(e.state.Config)
 	f.state.Now = e.state.Now

@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Window plans maintenance, of a few nodes, a domain or all.
-func (p *player) Window(t *rapid.T) {
+// Window schedules maintenance for a few nodes, a domain or the whole cluster.
+func (p *fuzzer) Window(t *rapid.T) {
 	from := p.now.Add(time.Duration(rapid.IntRange(-60, 900).Draw(t, "from")) * time.Second)
 	w := Window{Name: fmt.Sprint("w", rapid.IntRange(0, 3).Draw(t, "window")), From: from, Until: from.Add(time.Duration(rapid.IntRange(100, 900).Draw(t, "long")) * time.Second)}
 	switch what := rapid.IntRange(0, 4).Draw(t, "of"); {
@@ -29,8 +29,8 @@ func (p *player) Window(t *rapid.T) {
 	must(t, p.apply(t, WindowSet{w}))
 }
 
-// WindowGone calls one off.
-func (p *player) WindowGone(t *rapid.T) {
+// WindowGone cancels a window.
+func (p *fuzzer) WindowGone(t *rapid.T) {
 	if len(p.windows) == 0 {
 		t.Skip("there is no window")
 	}
@@ -38,11 +38,11 @@ func (p *player) WindowGone(t *rapid.T) {
 	for i, w := range p.windows {
 		names[i] = w.Name
 	}
-	_ = p.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")}) // it may be over
+	_ = p.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")}) // it may have ended
 }
 
-// noteWindows follows which windows there are.
-func (p *player) noteWindows(ev Event) {
+// trackWindows updates the fuzzer's list of windows.
+func (p *fuzzer) trackWindows(ev Event) {
 	name := ""
 	switch ev := ev.(type) {
 	case WindowSet:
@@ -56,32 +56,31 @@ func (p *player) noteWindows(ev Event) {
 	}
 }
 
-func (p *player) covers(w Window, node string) bool {
+func (p *fuzzer) covers(w Window, node string) bool {
 	if w.Level != "" {
 		return p.nodes[node].Domains[slices.Index(p.cfg.Levels, w.Level)] == w.Domain
 	}
 	return len(w.Nodes) == 0 || slices.Contains(w.Nodes, node)
 }
 
-// checkOpen: nobody starts where it would run into a window, by its estimate.
-func (p *player) checkOpen(t *rapid.T, d Start) {
+// checkNoOverlap checks that a gang does not start where its estimate would overlap a window.
+func (p *fuzzer) checkNoOverlap(t *rapid.T, d Start) {
 	end := p.e.state.Runs.ByID[d.ID].End
 	for _, m := range d.Placement {
 		for _, w := range p.windows {
 			if p.covers(w, m.Node) && w.From.Before(end) {
-				t.Fatalf("%s starts on %s at %s, and should end at %s; window %+v\n%s", d.ID, m.Node, p.now, end, w, p.story())
+				t.Fatalf("%s starts on %s at %s, and should end at %s; window %+v\n%s", d.ID, m.Node, p.now, end, w, p.history())
 			}
 		}
 	}
 }
 
-// checkWindows: nodes within a window take nothing, and reservations are held
-// outside of windows.
-func (p *player) checkWindows(t *rapid.T) {
+// checkWindows checks that nodes in a window are unschedulable, and that no reservation overlaps a window.
+func (p *fuzzer) checkWindows(t *rapid.T) {
 	for _, n := range p.e.state.Cluster.Nodes() {
 		shut := slices.ContainsFunc(p.windows, func(w Window) bool { return !w.From.After(p.now) && p.covers(w, n.ID) })
 		if want := p.nodes[n.ID].Schedulable && !shut; n.Schedulable != want {
-			t.Fatalf("%s is within a window: %t; it takes members: %t\n%s", n.ID, shut, n.Schedulable, p.story())
+			t.Fatalf("%s is within a window: %t; it takes members: %t\n%s", n.ID, shut, n.Schedulable, p.history())
 		}
 	}
 	for _, c := range p.e.state.Calendar.All() {
@@ -93,45 +92,45 @@ func (p *player) checkWindows(t *rapid.T) {
 				from := max(c.Start, p.now.UnixNano())
 				until := c.Until
 				if p.covers(w, h.Timeline.Node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
-					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, p.story())
+					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, p.history())
 				}
 			}
 		}
 	}
 }
 
-// windowed is a bout on so many nodes of 8 GPUs.
-func windowed(t *testing.T, nodes int) *bout {
+// windowHarness returns a harness with the given number of 8-GPU nodes.
+func windowHarness(t *testing.T, nodes int) *harness {
 	specs := make([]cluster.Spec, nodes)
 	for i := range specs {
 		specs[i] = benchNode(fmt.Sprint("n-", i), fmt.Sprint("l", i/2))
 	}
-	return newBout(t, specs...)
+	return newHarness(t, specs...)
 }
 
-func of8(id string, estimate time.Duration) Gang {
-	return needing(id, "high", 8, gang.Need{}, estimate)
+func wholeNodeGang(id string, estimate time.Duration) Gang {
+	return gangNeeding(id, "high", 8, gang.Need{}, estimate)
 }
 
-// Ahead of a window a node runs what will be over by then; who takes longer goes
-// elsewhere, or waits until it is over, and is told why.
-func TestShortGangsRunUpToAWindow(t *testing.T) {
-	b := windowed(t, 2)
+// Before a window, a node runs the gangs that will end in time. A longer gang goes elsewhere, or waits until the
+// window is over with a reason that names it.
+func TestWindow_OnlyShortGangsStartBeforeIt(t *testing.T) {
+	b := windowHarness(t, 2)
 	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(time.Hour), Until: b.now.Add(3 * time.Hour), Nodes: []string{"n-0"}}})
-	b.submit(of8("short", 59*time.Minute))
+	b.submit(wholeNodeGang("short", 59*time.Minute))
 	if _, placed := b.start("short"); placed == nil || placed[0].Node != "n-0" {
 		t.Errorf("the short one is on %v", placed)
 	}
 	b.apply(Release{Seat{ID: "short", Attempt: 1}})
-	b.submit(of8("long", 61*time.Minute))
+	b.submit(wholeNodeGang("long", 61*time.Minute))
 	if _, placed := b.start("long"); placed == nil || placed[0].Node != "n-1" {
 		t.Errorf("the long one is on %v", placed)
 	}
-	b.submit(of8("longer", 2*time.Hour))
+	b.submit(wholeNodeGang("longer", 2*time.Hour))
 	if at, placed := b.start("longer"); placed != nil || !at.Equal(b.now.Add(61*time.Minute)) {
 		t.Errorf("the longer one is on %v, should start at %s", placed, at)
 	}
-	b.submit(of8("longest", 90*time.Minute))
+	b.submit(wholeNodeGang("longest", 90*time.Minute))
 	if at, placed := b.start("longest"); placed != nil || !at.Equal(b.now.Add(3*time.Hour)) {
 		t.Errorf("the longest one is on %v, should start at %s", placed, at)
 	}
@@ -140,22 +139,22 @@ func TestShortGangsRunUpToAWindow(t *testing.T) {
 	if code != gang.CodeMaintenance || reason != want {
 		t.Errorf("%s: %s", code, reason)
 	}
-	// the window is called off
+	// Cancel the window.
 	b.apply(WindowGone{"night"})
 	if _, placed := b.start("longer"); placed == nil || placed[0].Node != "n-0" {
 		t.Errorf("then the longer one is on %v", placed)
 	}
 }
 
-// A window of all nodes does not keep a wide gang from a start before it.
-func TestAWideGangStartsBeforeAWindowOfAll(t *testing.T) {
-	b := windowed(t, 4)
+// A cluster-wide window does not keep a wide gang from starting before it.
+func TestWindow_WideGangStartsBeforeAClusterWideOne(t *testing.T) {
+	b := windowHarness(t, 4)
 	b.apply(WindowSet{Window{Name: "power", From: b.now.Add(2 * time.Hour), Until: b.now.Add(8 * time.Hour)}})
 	for i := range 4 {
-		b.submit(of8(fmt.Sprint("now-", i), time.Duration(10+10*i)*time.Minute))
+		b.submit(wholeNodeGang(fmt.Sprint("now-", i), time.Duration(10+10*i)*time.Minute))
 	}
 	wide := func(id string, estimate time.Duration) Gang {
-		g := of8(id, estimate)
+		g := wholeNodeGang(id, estimate)
 		g.Spec.GPUs = 32
 		return g
 	}
@@ -169,16 +168,16 @@ func TestAWideGangStartsBeforeAWindowOfAll(t *testing.T) {
 	}
 }
 
-// Within a window nothing starts, and who can save leaves; the engine wants to be
-// asked when it begins, and when it is over.
-func TestWithinAWindow(t *testing.T) {
-	b := windowed(t, 1)
-	saves := of8("saves", 10*time.Hour)
+// During a window nothing starts on its nodes, and gangs that can save are stopped. The engine sets timers for the
+// window's start and end.
+func TestWindow_DrainsAndBlocksItsNodes(t *testing.T) {
+	b := windowHarness(t, 1)
+	saves := wholeNodeGang("saves", 10*time.Hour)
 	saves.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 	b.submit(saves)
 	began := b.now
 	b.apply(WindowSet{Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Level: "leaf", Domain: "l0"}})
-	if at, any := b.e.Next(); !any || !at.Equal(began.Add(time.Hour)) {
+	if at, ok := b.e.Next(); !ok || !at.Equal(began.Add(time.Hour)) {
 		t.Errorf("it wants to be asked at %s", at)
 	}
 	b.now = began.Add(time.Hour)
@@ -191,11 +190,11 @@ func TestWithinAWindow(t *testing.T) {
 	if n.State != cluster.NodeMaintenance || !strings.Contains(n.Why, "maintenance window w, until") {
 		t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
-	again := benchNode("n-0", "l0") // it is observed anew meanwhile
+	again := benchNode("n-0", "l0") // the node reports again during the window
 	again.GPUs[0].Healthy = false
 	b.apply(Together{Release{Seat{ID: "saves", Attempt: 1}}, NodeSet{again}})
-	b.submit(of8("other", time.Minute))
-	four := of8("four", time.Minute)
+	b.submit(wholeNodeGang("other", time.Minute))
+	four := wholeNodeGang("four", time.Minute)
 	four.Spec.GPUs = 4
 	four.Spec.GPUsPerNode = 4
 	b.submit(four)
@@ -212,8 +211,8 @@ func TestWithinAWindow(t *testing.T) {
 	}
 }
 
-func TestWindowsThatAreNone(t *testing.T) {
-	b := windowed(t, 1)
+func TestWindow_InvalidOnesAreRefused(t *testing.T) {
+	b := windowHarness(t, 1)
 	hour := func(n int) time.Time { return b.now.Add(time.Duration(n) * time.Hour) }
 	for name, w := range map[string]Window{
 		"it begins at its end": {Name: "w", From: hour(1), Until: hour(1)},
@@ -227,7 +226,7 @@ func TestWindowsThatAreNone(t *testing.T) {
 	for i := range MaxWindows {
 		b.apply(WindowSet{Window{Name: fmt.Sprint(i), From: hour(1), Until: hour(2)}})
 	}
-	b.apply(WindowSet{Window{Name: "7", From: hour(3), Until: hour(4)}}) // another than before
+	b.apply(WindowSet{Window{Name: "7", From: hour(3), Until: hour(4)}}) // replaces an existing window
 	if _, err := b.e.Apply(WindowSet{Window{Name: "more", From: hour(1), Until: hour(2)}}, b.now); err == nil {
 		t.Error("there are more windows than may be")
 	}
@@ -236,22 +235,21 @@ func TestWindowsThatAreNone(t *testing.T) {
 	}
 }
 
-// A preemptor is given room where it will not run into a window, and a plan whose
-// nodes get one is broken.
-func TestPreemptionKeepsOutOfWindows(t *testing.T) {
-	b := windowed(t, 2)
+// A preemptor is placed where it will not overlap a window, and a plan is cancelled if its nodes get one.
+func TestWindow_PreemptionAvoidsIt(t *testing.T) {
+	b := windowHarness(t, 2)
 	low := func(id string) Gang {
-		g := needing(id, "low", 8, gang.Need{}, 10*time.Hour)
+		g := gangNeeding(id, "low", 8, gang.Need{}, 10*time.Hour)
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		return g
 	}
 	b.e.state.Tiers[0].Grace = 10 * time.Second
-	b.submit(low("a")) // on n-0, and cheaper, being younger
+	b.submit(low("a")) // on n-0, and the cheaper victim because it is younger
 	b.submit(low("b"))
 	window := Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}
 	b.apply(WindowSet{window})
 	b.out = nil
-	b.submit(of8("urgent", 2*time.Hour))
+	b.submit(wholeNodeGang("urgent", 2*time.Hour))
 	if stop, is := b.out[0].(Stop); !is || stop.ID != "b" {
 		t.Fatalf("decided %+v", b.out)
 	}
@@ -263,18 +261,17 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 	}
 }
 
-// The reason names the window that is in the way, and none of nodes that have no
-// room anyway.
-func TestTheWindowInTheWayIsNamed(t *testing.T) {
-	b := windowed(t, 2)
-	b.submit(of8("runs", 10*time.Hour))
+// The reason names the window that blocks the gang, and ignores the windows of nodes that are full anyway.
+func TestWindow_ReasonNamesTheBlockingOne(t *testing.T) {
+	b := windowHarness(t, 2)
+	b.submit(wholeNodeGang("runs", 10*time.Hour))
 	_, placed := b.start("runs")
 	if placed == nil || placed[0].Node != "n-0" {
 		t.Fatalf("the first one is on %v", placed)
 	}
 	b.apply(WindowSet{Window{Name: "early", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}})
 	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(3 * time.Hour), Until: b.now.Add(4 * time.Hour), Nodes: []string{"n-1"}}})
-	b.submit(of8("long", 5*time.Hour))
+	b.submit(wholeNodeGang("long", 5*time.Hour))
 	code, reason, _, _ := b.e.Explainer(b.now).Explain("long")
 	if code != gang.CodeMaintenance || !strings.Contains(reason, "window night, which begins in 3h0m0s") {
 		t.Errorf("%s: %s", code, reason)

@@ -14,8 +14,8 @@ import (
 const (
 	// scalingInterval is the Nomad Autoscaler's default evaluation interval.
 	scalingInterval = 10 * time.Second
-	// scalingPatience ends a simulation in which the last gangs get no nodes.
-	scalingPatience = 48 * time.Hour
+	// scalingTimeout ends a simulation in which the last gangs get no nodes.
+	scalingTimeout = 48 * time.Hour
 )
 
 // Scaler decides the size of each pool. *capacity.Planner is one.
@@ -23,11 +23,11 @@ type Scaler interface {
 	Plan(capacity.Input) capacity.Plan
 }
 
-// FleetOptions apply to a scenario with pools.
+// FleetOptions configures the simulation of a scenario with pools.
 type FleetOptions struct {
-	// Scaler is the capacity planner if nil.
+	// Scaler sizes the pools. If it is nil, the capacity planner is used.
 	Scaler Scaler
-	// Initial is the ready nodes at the start, by pool. A pool has at least its minimum.
+	// Initial is the number of ready nodes at the start, by pool. A pool has at least its minimum.
 	Initial map[string]int
 	// Seed selects boot times, stock-outs and reclaims.
 	Seed uint64
@@ -39,17 +39,17 @@ type demandSource interface {
 	Demand(time.Time) scheduler.Demand
 }
 
-// fleet connects a scaler and the simulated provider to the world. It is nil for a
-// scenario without pools, and the methods that the world calls accept that.
+// fleet connects a scaler and the simulated provider to the world. It is nil for a scenario without pools, and the
+// methods that world calls accept a nil receiver.
 type fleet struct {
 	FleetOptions
 	world   *world
 	engine  demandSource
 	ceiling *capacity.Ceiling
 	groups  []*cloud.Group
-	// due is set between a tick and the scheduler's decision on what it brought.
+	// due is set from a tick until the scheduler has decided on that tick's events.
 	due bool
-	// progress is when gangs last ran or were still to arrive.
+	// progress is the last time at which any gang was running or still to arrive.
 	progress time.Duration
 	// prefetches wait for the first report of the new nodes.
 	prefetches []prefetch
@@ -82,7 +82,7 @@ func newFleet(w *world) *fleet {
 	for _, p := range c.Pools {
 		f.groups = append(f.groups, cloud.NewGroup(p, *c.Markets[p.Name], f, max(p.Min, f.Initial[p.Name]), f.Seed))
 	}
-	w.agenda.note(0, 0, f.tick)
+	w.timers.schedule(0, 0, f.tick)
 	return f
 }
 
@@ -100,16 +100,16 @@ func (f *fleet) admit(j *job) error {
 
 func (f *fleet) tick() {
 	w := f.world
-	w.rounds-- // a tick is no sign of a scheduler that loops
+	w.rounds-- // ticks do not count towards the limit that detects a looping scheduler
 	for _, g := range f.groups {
 		g.Advance(w.now)
 	}
 	f.due = true
-	if w.waiting < w.living {
+	if w.waiting < w.unfinished {
 		f.progress = w.now
 	}
-	if w.now-f.progress < scalingPatience {
-		w.agenda.note(w.now+scalingInterval, 0, f.tick)
+	if w.now-f.progress < scalingTimeout {
+		w.timers.schedule(w.now+scalingInterval, 0, f.tick)
 	}
 }
 
@@ -168,16 +168,16 @@ func (f *fleet) drain(in capacity.Input, drains []capacity.Drain) {
 		if evict, listed := evicts[member.ID]; n.cordoned != listed || n.drained != evict {
 			n.cordoned = listed
 			n.drained = evict
-			w.changed(n)
+			w.nodeChanged(n)
 		}
 		if n.cordoned && n.held == 0 && n.hasLanes {
 			n.hasLanes = false
-			w.inform(scheduler.Warm{Place: gang.Member{Node: member.ID, GPUs: n.indexes()}})
+			w.queueEvents(scheduler.Warm{Place: gang.Member{Node: member.ID, GPUs: n.indexes()}})
 		}
 	}
 }
 
-// prefetch has the nodes that joined in the previous round download the models in demand.
+// prefetch makes the nodes that joined in the previous round download the models in demand.
 func (f *fleet) prefetch(plan capacity.Plan) {
 	d := f.world.downloads
 	if d == nil {
@@ -202,7 +202,7 @@ func (f *fleet) Join(g *cloud.Group, m *cloud.Machine) {
 	n.spec.ID = m.ID
 	n.spec.Name = m.ID
 	f.world.nodes[m.ID] = n
-	f.world.changed(n)
+	f.world.nodeChanged(n)
 }
 
 // Notify implements cloud.Cluster.
@@ -210,7 +210,7 @@ func (f *fleet) Notify(m *cloud.Machine) {
 	n := f.world.nodes[m.ID]
 	n.noticed = true
 	n.goneAt = m.GoneAt
-	f.world.changed(n)
+	f.world.nodeChanged(n)
 }
 
 // Leave implements cloud.Cluster.
@@ -218,12 +218,12 @@ func (f *fleet) Leave(m *cloud.Machine) {
 	w := f.world
 	n := f.world.nodes[m.ID]
 	n.down = true
-	w.changed(n)
+	w.nodeChanged(n)
 	for _, a := range slices.Clone(n.attempts) {
-		w.endToRepeat(a, scheduler.Spot)
+		w.endForRestart(a, scheduler.Spot)
 		w.submit(a.job, time.Time{})
 	}
-	w.inform(scheduler.NodeGone{ID: m.ID})
+	w.queueEvents(scheduler.NodeGone{ID: m.ID})
 }
 
 // Empty implements cloud.Cluster.

@@ -10,13 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// checkpoint says where the saves of a gang with a checkpoint_size are. A save counts once it is on
-// the nodes' disks, and is uploaded afterwards. A newer save replaces an upload in progress.
-// The saves of other gangs are everywhere at once, and leave this at its zero value.
+// checkpoint tracks the location of the saves of a gang with a checkpoint_size. A save counts once it is on the
+// nodes' disks, and is uploaded afterwards. A newer save replaces an upload in progress. The saves of other gangs are
+// available everywhere immediately, and leave this at its zero value.
 type checkpoint struct {
 	// home lists, by member, the nodes that have the newest save.
 	home []string
-	// uploading is nil unless the newest save is on those nodes alone.
+	// uploading is the upload of the newest save, or nil if none is in progress.
 	uploading *upload
 	// durable is the progress that the blob store has.
 	durable time.Duration
@@ -31,7 +31,7 @@ type upload struct {
 // hasSize reports whether the gang's saves take time to write and to upload.
 func (j *job) hasSize() bool { return j.Upload > 0 }
 
-// uploadState says where the gang can start.
+// uploadState returns the gang's upload state, which determines where it can start.
 func (j *job) uploadState() scheduler.Upload {
 	c := &j.checkpoint
 	if c.uploading == nil {
@@ -44,7 +44,7 @@ func (j *job) uploadState() scheduler.Upload {
 	return scheduler.UploadAtHome
 }
 
-// download is the time that the members of a placement take to fetch the files that they lack.
+// download returns the time that the members of a placement take to fetch the files that they lack.
 func (j *job) download(p gang.Placement) time.Duration {
 	if j.done == 0 {
 		return 0
@@ -53,13 +53,13 @@ func (j *job) download(p gang.Placement) time.Duration {
 	if len(home) != len(p) {
 		return j.Upload
 	}
-	away := 0
+	downloading := 0
 	for i, m := range p {
 		if m.Node != home[i] {
-			away++
+			downloading++
 		}
 	}
-	return j.Upload / time.Duration(len(p)) * time.Duration(away)
+	return j.Upload / time.Duration(len(p)) * time.Duration(downloading)
 }
 
 // canRestore reports whether the gang's checkpoint is available on a placement.
@@ -76,28 +76,28 @@ func nodesOf(p gang.Placement) []string {
 	return nodes
 }
 
-// pauseToSave has an attempt stand still for a periodic save.
+// pauseToSave pauses an attempt for a periodic save.
 func (w *world) pauseToSave(a *attempt) {
-	a.settle(w.now)
-	a.stands = true
-	w.agenda.foresee(a, w.now+a.job.Spec.Checkpoint.Cost, func() {
+	a.updateProgress(w.now)
+	a.paused = true
+	w.timers.scheduleAttempt(a, w.now+a.job.Spec.Checkpoint.Cost, func() {
 		if a.order != nil { // it was ordered to stop meanwhile
 			w.saveAndStop(a)
 			return
 		}
 		w.save(a)
-		a.stands = false
-		w.foresee(a)
+		a.paused = false
+		w.scheduleNext(a)
 	})
 }
 
 // save completes a save on the nodes' disks, and begins its upload.
 func (w *world) save(a *attempt) {
 	j := a.job
-	a.settle(w.now)
+	a.updateProgress(w.now)
 	a.savedRan = a.ran
 	a.saved = a.done
-	w.inform(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.done, Upload: j.Upload})
+	w.queueEvents(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.done, Upload: j.Upload})
 	if !j.hasSize() {
 		return
 	}
@@ -105,7 +105,7 @@ func (w *world) save(a *attempt) {
 	j.checkpoint.home = nodesOf(a.members)
 	j.checkpoint.uploading = u
 	w.uploading[j] = true
-	w.agenda.note(w.now+j.Upload, 0, func() { w.uploaded(j, u) })
+	w.timers.schedule(w.now+j.Upload, 0, func() { w.uploaded(j, u) })
 }
 
 // uploaded makes a save durable, unless it was replaced or lost.
@@ -116,7 +116,7 @@ func (w *world) uploaded(j *job, u *upload) {
 	j.checkpoint.durable = u.done
 	w.endUpload(j)
 	if a := j.attempt; a != nil && a.awaitsUpload {
-		w.repeat(a)
+		w.requeue(a)
 	}
 }
 
@@ -124,14 +124,14 @@ func (w *world) endUpload(j *job) {
 	j.checkpoint.uploading = nil
 	delete(w.uploading, j)
 	if j.stage == waiting {
-		w.inform(scheduler.CheckpointSet{ID: j.ID, Home: j.checkpoint.home, Done: j.done})
+		w.queueEvents(scheduler.CheckpointSet{ID: j.ID, Home: j.checkpoint.home, Done: j.done})
 	}
 }
 
-// loseUploads takes the gangs whose uploads need a lost node back to their durable checkpoints.
+// loseUploads rolls back the gangs whose uploads depend on a lost node to their durable checkpoints.
 func (w *world) loseUploads(n *node) {
 	for _, j := range slices.SortedFunc(maps.Keys(w.uploading), bySeq) {
-		if j.stage != over && slices.Contains(j.checkpoint.home, n.spec.ID) {
+		if j.stage != finished && slices.Contains(j.checkpoint.home, n.spec.ID) {
 			w.fallBack(j)
 		}
 	}
@@ -146,7 +146,7 @@ func (w *world) fallBack(j *job) {
 		a.savedRan = max(0, a.savedRan-scaled(a.saved-c.durable, 1/a.rate))
 		a.saved = c.durable
 	}
-	if j.done > c.durable { // earlier attempts were credited with it
+	if j.done > c.durable { // earlier attempts counted the lost progress as useful
 		lost := min(j.kept, float64(c.uploading.gpus)*(j.done-c.durable).Seconds())
 		w.account.useful -= lost
 		w.account.lost += lost

@@ -10,87 +10,77 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Engine decides. *schedule.Engine is one.
+// Engine is the scheduler under simulation. *scheduler.Engine implements it.
 type Engine interface {
-	// Apply takes in an event, and decides until nothing more can be decided.
+	// Apply applies an event, and returns all decisions that follow from it.
 	Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error)
-	// Next is when time alone will change something.
+	// Next returns the next time at which a decision may change without any event.
 	Next() (time.Time, bool)
-	// Reasons says in sentences why gangs wait, in their order; one that does not
-	// wait has none.
+	// Reasons returns the wait reason of each gang. The reason is empty for a gang that is not pending.
 	Reasons(ids []gang.ID) []string
-	// Waits reports whether a gang waits.
+	// IsPending reports whether a gang is in the queue.
 	Waits(id gang.ID) bool
 }
 
-// Forever is the end of a simulation that is to run until nothing can change
-// any more.
+// Forever is the Options.Until of a simulation that runs until nothing more can happen.
 const Forever = time.Duration(math.MaxInt64)
 
-// Bounds on a play that does not come to an end.
+// Limits that stop a simulation that would never end.
 const (
-	// maxRounds are decisions, beside so many for each gang and event.
+	// A simulation may have maxRounds decisions, plus roundsPerItem for each gang and event.
 	maxRounds     = 1_000_000
-	roundsForEach = 1_000
-	// maxRoundsAtOnce are decisions within one moment, beside so many for each
-	// gang and event.
-	maxRoundsAtOnce = 1_000
-	atOnceForEach   = 10
-	// maxQuiet are moments in a row in which the engine alone wanted to be
-	// asked, nothing ran, and nothing was decided.
-	maxQuiet = 10_000
+	roundsPerItem = 1_000
+	// One instant may have maxInstantRounds decisions, plus instantRoundsPerItem for each gang and event.
+	maxInstantRounds     = 1_000
+	instantRoundsPerItem = 10
+	// maxIdleRounds limits the consecutive rounds in which only the engine's timer fired, no gang ran, and nothing was decided.
+	maxIdleRounds = 10_000
 )
 
-// Options are how a scenario is played.
+// Options configures a simulation.
 type Options struct {
-	// Until is the moment of virtual time at which the play ends, if it has not by
-	// itself; Forever for none.
+	// Until is the virtual time at which the simulation ends at the latest, or Forever.
 	Until time.Duration
-	// Estimator gives gangs the estimates that the engine knows them by; nil for
-	// those of the scenario.
+	// Estimator supplies the run time estimates that the engine sees. If it is nil, the scenario's estimates are used.
 	Estimator Estimator
-	// Capacity is told how many GPUs of a node can be held, whenever that changes,
-	// and at the start; nil where nobody wants to know.
+	// Capacity, if not nil, is called with a node's number of usable or allocated GPUs, at the start and after every change.
 	Capacity func(at time.Duration, node string, gpus int)
-	// Brief leaves out why gangs wait: to say so takes longer than to decide.
+	// Brief omits the wait reasons, which take longer to compute than the decisions.
 	Brief bool
 	Fleet FleetOptions
 }
 
-// Estimator stands for what people and services know of run times.
+// Estimator models what users and services know about run times.
 type Estimator interface {
-	// Estimate is that of a gang that arrives, at its preferred size and at speed
-	// 1, or 0 for none.
+	// Estimate returns the estimate of an arriving gang, at its preferred size and speed 1, or 0 for none.
 	Estimate(g *config.ScenarioGang) time.Duration
-	// Finished tells of a gang that has succeeded.
+	// Finished is called when a gang has succeeded.
 	Finished(g *config.ScenarioGang)
 }
 
-// Run plays a scenario until nothing can change any more, or until a moment of
-// virtual time, and tells each record as it comes; the last is the *Summary.
-// The engine must be new, and made with the scenario's EngineRules. It returns what
-// became of each gang, in the order of the scenario. An error of tell ends the
-// play; any other means that engine and world contradict each other.
-func Run(s *config.Scenario, e Engine, o Options, tell func(Record) error) ([]Life, error) {
+// Run simulates a scenario until nothing more can happen, or until o.Until, and passes each record to emit. The last
+// record is the *Summary. The engine must be new, and created with the scenario's EngineRules. Run returns the Life
+// of each gang, in scenario order. An error from emit ends the simulation. Any other error means that the engine and
+// the simulator disagree.
+func Run(s *config.Scenario, e Engine, o Options, emit func(Record) error) ([]Life, error) {
 	if bare, is := e.(*scheduler.Engine); is && o.Brief { // a wrapper may record the waits
 		bare.OmitWaits()
 	}
-	w := newWorld(s, e, o, tell)
-	if err := w.play(o.Until); err != nil {
+	w := newWorld(s, e, o, emit)
+	if err := w.run(o.Until); err != nil {
 		return nil, fmt.Errorf("simulate the scenario at %s: %w", w.now, err)
 	}
 	return w.lives(), nil
 }
 
-// play is the whole of a simulation: time goes on to the next moment at which
-// something is due, all of it happens, and the engine decides.
-func (w *world) play(until time.Duration) error {
-	for (w.living > 0 || w.downloads.unfinished()) && w.err == nil {
+// run is the main loop. It advances the clock to the next timer, fires all timers that are due, and lets the engine decide.
+func (w *world) run(until time.Duration) error {
+	for (w.unfinished > 0 || w.downloads.unfinished()) && w.err == nil {
 		at, due := w.next()
 		if w.downloads.stepBefore(at, due, until) {
 			continue
 		}
-		if !due || w.quiet > maxQuiet {
+		if !due || w.idleRounds > maxIdleRounds {
 			w.stalled = true
 			break
 		}
@@ -99,40 +89,39 @@ func (w *world) play(until time.Duration) error {
 			break
 		}
 		w.advance(at)
-		w.happen()
+		w.fireTimers()
 		if err := w.decide(); err != nil {
 			return err
 		}
 		w.fleet.scale()
 	}
-	w.tell("", w.summary())
+	w.emit("", w.summary())
 	return w.err
 }
 
-// next is the moment at which something happens, or the engine wants to be
-// asked.
+// next returns the time of the next event, or of the engine's next timer if that is earlier.
 func (w *world) next() (time.Duration, bool) {
 	if len(w.events) > 0 {
 		return w.now, true
 	}
-	at, due := w.agenda.next()
+	at, due := w.timers.next()
 	if t, expires := w.lanes.next(); expires && (!due || t < at) {
 		at = t
 		due = true
 	}
-	if asked, wants := w.engine.Next(); wants {
-		if t := asked.Sub(epoch); !due || t < at {
+	if wakeup, ok := w.engine.Next(); ok {
+		if t := wakeup.Sub(epoch); !due || t < at {
 			return t, true
 		}
 	}
 	return at, due
 }
 
-// happen lets everything happen that is due now.
-func (w *world) happen() {
+// fireTimers runs all timers that are due now.
+func (w *world) fireTimers() {
 	w.lanes.expire()
 	for {
-		do, due := w.agenda.pop(w.now)
+		do, due := w.timers.pop(w.now)
 		if !due {
 			return
 		}
@@ -140,10 +129,9 @@ func (w *world) happen() {
 	}
 }
 
-// decide tells the engine all that happened in this moment, and carries out
-// what it decides.
+// decide sends the engine the events of the current instant, and executes its decisions.
 func (w *world) decide() error {
-	if err := w.bound(); err != nil {
+	if err := w.countRound(); err != nil {
 		return err
 	}
 	var event scheduler.Event = scheduler.Tick{}
@@ -152,30 +140,30 @@ func (w *world) decide() error {
 	}
 	w.events = nil
 	decisions, refused := w.engine.Apply(event, w.clock())
-	if err := w.refuse(refused, decisions); err != nil {
+	if err := w.rejectRefused(refused, decisions); err != nil {
 		return err
 	}
 	for _, d := range decisions {
-		if err := w.carryOut(d); err != nil {
+		if err := w.execute(d); err != nil {
 			return err
 		}
 	}
-	w.quiet++
-	if _, due := w.agenda.next(); due || len(decisions) > 0 || w.running > 0 {
-		w.quiet = 0
+	w.idleRounds++
+	if _, due := w.timers.next(); due || len(decisions) > 0 || w.running > 0 {
+		w.idleRounds = 0
 	}
 	return nil
 }
 
-// bound ends a play that would go on for ever.
-func (w *world) bound() error {
-	each := len(w.scenario.Gangs) + len(w.scenario.Events)
+// countRound counts a round, and returns an error if the simulation appears to loop forever.
+func (w *world) countRound() error {
+	items := len(w.scenario.Gangs) + len(w.scenario.Events)
 	w.rounds++
-	w.atOnce++
-	if w.atOnce > maxRoundsAtOnce+atOnceForEach*each {
-		return fmt.Errorf("the scheduler did not converge after %d rounds at the same instant", w.atOnce)
+	w.instantRounds++
+	if w.instantRounds > maxInstantRounds+instantRoundsPerItem*items {
+		return fmt.Errorf("the scheduler did not converge after %d rounds at the same instant", w.instantRounds)
 	}
-	if w.rounds > maxRounds+roundsForEach*each {
+	if w.rounds > maxRounds+roundsPerItem*items {
 		return fmt.Errorf("the simulation did not finish after %d scheduler rounds", w.rounds)
 	}
 	return nil

@@ -22,24 +22,24 @@ type WarmupSubmitted struct {
 	Model string `json:"model"`
 	Tier  string `json:"tier"`
 	GPUs  int    `json:"gpus"`
-	// Template tells the Checker which lanes the gang can switch.
+	// Template lets the Checker determine which lanes the gang can switch.
 	Template string `json:"-"`
 }
 
-// Event names the fact.
+// Event implements Fact.
 func (WarmupSubmitted) Event() string { return "warmup" }
 
-// IsWarmup reports whether an ID is that of a warm-up gang.
+// IsWarmup reports whether an ID belongs to a warm-up gang.
 func IsWarmup(id gang.ID) bool { return strings.HasPrefix(string(id), warmupPrefix) }
 
-// minWarm applies the leader's warm-up planner. To save time, it runs the planner only after a change,
-// and at the interval at which that may submit gangs.
+// minWarm runs the leader's warm-up planner. To save time, it runs the planner only after a change, at the next
+// interval at which the planner may submit gangs.
 type minWarm struct {
 	world   *world
 	planner *warmups.Planner
 	// lanes has an entry for each model whose min_warm applies: its open lanes, oldest first.
 	lanes map[string][]*lane
-	// jobs are all warm-up gangs, and recent those that the planner still needs.
+	// jobs lists all warm-up gangs, and recent lists those that the planner still needs.
 	jobs, recent []*job
 	scheduled    bool
 }
@@ -71,7 +71,7 @@ func (u *minWarm) changed(model string) bool {
 	_, applies := u.lanes[model]
 	if applies && !u.scheduled {
 		u.scheduled = true
-		u.world.agenda.note(u.world.now.Truncate(warmups.MinWarmInterval)+warmups.MinWarmInterval, 0, u.reconcile)
+		u.world.timers.schedule(u.world.now.Truncate(warmups.MinWarmInterval)+warmups.MinWarmInterval, 0, u.reconcile)
 	}
 	return applies
 }
@@ -117,13 +117,13 @@ func (u *minWarm) reconcile() {
 		Lanes: u.lanesOf, Succeeded: slices.Values([]*gang.Spec{}),
 	}
 	u.recent = slices.DeleteFunc(u.recent, func(j *job) bool {
-		return j.stage == over && (j.outcome != Failed || w.now-j.ended >= warmups.Backoff)
+		return j.stage == finished && (j.outcome != Failed || w.now-j.ended >= warmups.Backoff)
 	})
 	for _, j := range u.recent {
 		switch j.stage {
 		case waiting:
 			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Queued})
-		case over:
+		case finished:
 			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Failed, Ended: epoch.Add(j.ended)})
 			u.changed(j.Spec.Model) // until the back-off ends
 		}
@@ -151,7 +151,7 @@ func (u *minWarm) submit(r warmups.Request) {
 		w.jobs[id] = j
 		u.jobs = append(u.jobs, j)
 		u.recent = append(u.recent, j)
-		w.tell(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
+		w.emit(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
 		w.submit(j, time.Time{})
 	}
 	u.planner.Submitted(r.Spec.Model, "")

@@ -10,23 +10,23 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// epoch is the engine's time at the start of a play.
+// epoch is the engine's time at the start of a simulation.
 var epoch = time.Unix(0, 0).UTC()
 
-// world is the cluster and the gangs as they truly are.
+// world holds the true state of the simulated cluster and its gangs. The engine learns of it only through events.
 type world struct {
 	scenario *config.Scenario
 	engine   Engine
 	options  Options
 	sink     func(Record) error
-	// err is the first error of the sink.
+	// err is the first error, from the sink or from setting up the simulation.
 	err error
 
 	now    time.Duration
-	agenda agenda
+	timers timerQueue
 	nodes  map[string]*node
 	jobs   map[gang.ID]*job
-	order  []*job // as in the file
+	order  []*job // in scenario order
 	models map[string]scheduler.Model
 
 	downloads *downloads
@@ -36,37 +36,38 @@ type world struct {
 	// uploading holds the jobs whose checkpoints are being uploaded.
 	uploading map[*job]bool
 
-	// events are what the engine has not been told yet of this moment, and
-	// submitted the jobs that came with them.
+	// events holds the events of the current instant that the engine has not received yet. submitted lists the jobs
+	// that arrive with them.
 	events    []scheduler.Event
 	submitted []*job
 
-	// living are the jobs that have not ended, those to come included; waiting
-	// and running are some of them.
-	living, waiting, running int
-	account                  account
-	// rounds are the engine's decisions, atOnce those of this moment, and quiet
-	// those in a row in which nothing came of it.
-	rounds, atOnce, quiet int
+	// unfinished counts the jobs that have not ended, including those that have not arrived. waiting and running
+	// count subsets of them.
+	unfinished, waiting, running int
+	account                      account
+	// rounds counts the engine's decisions, instantRounds counts those at the current instant, and idleRounds counts
+	// the consecutive ones without any effect.
+	rounds, instantRounds, idleRounds int
 	// stalled is set if the simulation ended with gangs that can never finish.
 	stalled bool
 }
 
-func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) *world {
+func newWorld(s *config.Scenario, e Engine, o Options, emit func(Record) error) *world {
 	w := &world{
-		scenario: s, engine: e, options: o, sink: tell,
+		scenario: s, engine: e, options: o, sink: emit,
 		nodes: make(map[string]*node, len(s.Nodes)), jobs: make(map[gang.ID]*job, len(s.Gangs)),
-		models: make(map[string]scheduler.Model), living: len(s.Gangs), uploading: make(map[*job]bool),
+		models: make(map[string]scheduler.Model), unfinished: len(s.Gangs), uploading: make(map[*job]bool),
 	}
 	for _, m := range s.Rules.Models {
 		w.models[m.Name] = m
 	}
-	w.downloads, w.lanes = newDownloads(w), newLanes(w)
+	w.downloads = newDownloads(w)
+	w.lanes = newLanes(w)
 	w.warmups = newMinWarm(w)
 	for _, spec := range s.Nodes {
 		n := &node{spec: spec, factor: 1}
 		w.nodes[spec.ID] = n
-		w.changed(n)
+		w.nodeChanged(n)
 		w.lanes.preload(n)
 	}
 	w.fleet = newFleet(w)
@@ -74,43 +75,42 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 		j := &job{ScenarioGang: s.Gangs[i]}
 		w.jobs[j.ID] = j
 		w.order = append(w.order, j)
-		w.agenda.note(j.At, j.Line, func() { w.arrive(j) })
+		w.timers.schedule(j.At, j.Line, func() { w.arrive(j) })
 	}
 	for _, e := range s.Events {
-		w.agenda.note(e.At, e.Line, func() { w.befall(e) })
+		w.timers.schedule(e.At, e.Line, func() { w.applyEvent(e) })
 	}
 	return w
 }
 
-// clock is the present moment as the engine sees it.
+// clock returns the current time on the engine's clock.
 func (w *world) clock() time.Time { return epoch.Add(w.now) }
 
-// advance lets time pass.
+// advance moves the clock forward.
 func (w *world) advance(to time.Duration) {
 	if to > w.now {
-		w.account.pass(to-w.now, w.waiting > 0)
+		w.account.advance(to-w.now, w.waiting > 0)
 		w.now = to
-		w.atOnce = 0
+		w.instantRounds = 0
 	}
 }
 
-// tell hands on a record.
-func (w *world) tell(id gang.ID, f Fact) {
+// emit passes a record to the sink.
+func (w *world) emit(id gang.ID, f Fact) {
 	if w.err == nil {
 		w.err = w.sink(Record{w.now, id, f})
 	}
 }
 
-// inform notes what the engine is to be told of this moment.
-func (w *world) inform(events ...scheduler.Event) { w.events = append(w.events, events...) }
+// queueEvents queues events for the engine's next decision.
+func (w *world) queueEvents(events ...scheduler.Event) { w.events = append(w.events, events...) }
 
-// refuse rejects the gangs that the engine did not take. Its reasons come in the
-// order in which gangs were submitted: the first is that of the first gang that
-// neither waits nor has started, and so on.
-func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
+// rejectRefused rejects the gangs that the engine refused. The engine's errors are in submission order, so the first
+// error belongs to the first submitted gang that is neither pending nor started, and so on.
+func (w *world) rejectRefused(refused error, decisions []scheduler.Decision) error {
 	submitted := w.submitted
 	w.submitted = nil
-	reasons := apart(refused)
+	reasons := flattenErrors(refused)
 	if len(reasons) == 0 {
 		return nil
 	}
@@ -127,12 +127,12 @@ func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 		if len(reasons) == 0 {
 			return fmt.Errorf("the scheduler neither accepted nor rejected gang %s", j.ID)
 		}
-		why := new(gang.RefusedError)
-		if !errors.As(reasons[0], &why) {
+		refusal := new(gang.RefusedError)
+		if !errors.As(reasons[0], &refusal) {
 			return fmt.Errorf("submit gang %s: %w", j.ID, reasons[0])
 		}
 		reasons = reasons[1:]
-		w.reject(j, why.Error())
+		w.reject(j, refusal.Error())
 	}
 	if len(reasons) > 0 {
 		return fmt.Errorf("apply a scheduler event: %w", reasons[0])
@@ -140,8 +140,8 @@ func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 	return nil
 }
 
-// apart returns the errors that were joined.
-func apart(err error) []error {
+// flattenErrors returns the individual errors in a tree of joined errors.
+func flattenErrors(err error) []error {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
 		if err == nil {
@@ -151,7 +151,7 @@ func apart(err error) []error {
 	}
 	var all []error
 	for _, one := range joined.Unwrap() {
-		all = append(all, apart(one)...)
+		all = append(all, flattenErrors(one)...)
 	}
 	return all
 }

@@ -8,45 +8,45 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Cluster is all nodes and the domains above them.
+// Cluster holds all nodes and the topology domains above them. Its per-domain counts and lane indexes always agree
+// with the nodes, which Check verifies.
 type Cluster struct {
 	levels  []string // widest first
 	nodes   []*Node
-	seen    int // how many nodes ever came, which orders them
+	seen    int // the number of nodes ever added, and the next node's index
 	byID    map[string]*Node
 	root    *Domain
 	lanes   laneIndex
 	models  []string
-	memory  []int // least memory of a GPU, by model as models has them
+	memory  []int // the smallest GPU memory of each entry in models, in MiB
 	spots   int
 	late    []*Node // see Spec.Late
 	subsets map[string]*Subset
-	// expected counts the needs for each GPU that are, most is the greatest of them,
-	// or was until fewer were expected. Tight counts the nodes of each model that it
-	// may exhaust.
-	expected map[gang.Need]int
-	most     gang.Need
-	fewer    bool
-	tight    map[string]int
-	journal  []undo
-	marks    int
+	// needs counts the registered per-GPU needs for CPU and memory (AddNeed). maxNeed is their maximum, and may be
+	// too high while maxNeedStale is set. tight counts, by GPU model, the nodes whose CPU or memory maxNeed could
+	// exhaust.
+	needs        map[gang.Need]int
+	maxNeed      gang.Need
+	maxNeedStale bool
+	tight        map[string]int
+	journal      []undo
+	marks        int
 }
 
-// New makes an empty cluster with the given levels, widest first; the node is
-// below the last one.
+// New returns an empty cluster with the given topology levels, widest first. Nodes are below the last level.
 func New(levels []string) *Cluster {
 	return &Cluster{
-		levels:   slices.Clone(levels),
-		lanes:    laneIndex{pools: poolIndex{}, parked: poolIndex{}, loading: poolIndex{}},
-		byID:     make(map[string]*Node),
-		subsets:  make(map[string]*Subset),
-		tight:    make(map[string]int),
-		expected: make(map[gang.Need]int),
-		root:     newDomain(nil, "", new(kinds)),
+		levels:  slices.Clone(levels),
+		lanes:   laneIndex{pools: poolIndex{}, parked: poolIndex{}, loading: poolIndex{}},
+		byID:    make(map[string]*Node),
+		subsets: make(map[string]*Subset),
+		tight:   make(map[string]int),
+		needs:   make(map[gang.Need]int),
+		root:    newDomain(nil, "", new(modelIDs)),
 	}
 }
 
-// Levels names the levels, widest first.
+// Levels returns the names of the topology levels, widest first.
 func (c *Cluster) Levels() []string { return c.levels }
 
 // DomainPath joins a node's domains down to a level with slashes. It is empty for an unknown level.
@@ -60,7 +60,7 @@ func (c *Cluster) Level(name string) (int, bool) {
 	return i, i >= 0
 }
 
-// Root is the domain of all nodes.
+// Root returns the domain that contains all nodes.
 func (c *Cluster) Root() *Domain { return c.root }
 
 // Nodes lists the nodes in the order in which they were first seen.
@@ -69,7 +69,7 @@ func (c *Cluster) Nodes() []*Node { return c.nodes }
 // Node returns the node with this ID, or nil.
 func (c *Cluster) Node(id string) *Node { return c.byID[id] }
 
-// Models lists the GPU models that there are, by their first node.
+// Models returns the cluster's GPU models, in the order of each model's first node.
 func (c *Cluster) Models() []string { return c.models }
 
 // GPUs counts the GPUs of all models in a view.
@@ -80,8 +80,7 @@ func (c *Cluster) GPUs(v View) (n int) {
 	return n
 }
 
-// LeastMemory is the memory that each node of a model has on its GPUs, or more,
-// in MiB.
+// LeastMemory returns the smallest GPU memory among the nodes of a model, in MiB.
 func (c *Cluster) LeastMemory(model string) int {
 	if i := slices.Index(c.models, model); i >= 0 {
 		return c.memory[i]
@@ -89,7 +88,7 @@ func (c *Cluster) LeastMemory(model string) int {
 	return 0
 }
 
-func (c *Cluster) findModels() {
+func (c *Cluster) updateModels() {
 	c.models = c.models[:0]
 	c.memory = c.memory[:0]
 	for _, n := range c.nodes {
@@ -106,26 +105,26 @@ func (c *Cluster) findModels() {
 	}
 }
 
-// Spots counts the nodes that may be taken away.
+// SpotNodes returns the number of spot nodes.
 func (c *Cluster) Spots() int { return c.spots }
 
-// Set adds a node, or replaces what was observed of it; what members hold on
-// it stays held. It may not be called within a trial.
+// Set adds a node or replaces its observed state. GPUs that are allocated on the node stay allocated. Set must not be
+// called within a trial.
 func (c *Cluster) Set(spec Spec) error {
-	c.mustNotTry("Set")
-	if err := spec.check(len(c.levels)); err != nil {
+	c.assertNoTrial("Set")
+	if err := spec.validate(len(c.levels)); err != nil {
 		return fmt.Errorf("take node %s into the cluster: %w", spec.ID, err)
 	}
 	n := c.byID[spec.ID]
-	fresh := n == nil
-	if fresh {
+	isNew := n == nil
+	if isNew {
 		n = &Node{index: c.seen, lanes: &c.lanes}
 		c.seen++
 		c.nodes = append(c.nodes, n)
 		c.byID[spec.ID] = n
 	} else {
 		c.count(n, -1)
-		c.leave(n)
+		c.removeFromDomains(n)
 	}
 	model := n.Model
 	memory := n.MemoryMiB
@@ -135,19 +134,19 @@ func (c *Cluster) Set(spec Spec) error {
 	n.Domains = slices.Clone(spec.Domains)
 	n.GPUs = slices.Clone(spec.GPUs)
 	n.derive()
-	n.kind = c.root.kinds.number(n.Model)
-	n.Model = c.root.kinds.names[n.kind] // one copy, so that comparing it costs no cache miss per node
-	if fresh {
+	n.modelID = c.root.modelIDs.number(n.Model)
+	n.Model = c.root.modelIDs.names[n.modelID] // one copy, so that comparing it costs no cache miss per node
+	if isNew {
 		n.declareWarm(spec.Warm)
 		for _, s := range c.subsets {
 			s.index(n)
 		}
 	}
 	if n.Model != model || n.MemoryMiB != memory {
-		c.findModels()
+		c.updateModels()
 	}
-	c.findTight(n)
-	c.join(n)
+	c.updateTight(n)
+	c.addToDomains(n)
 	c.count(n, +1)
 	return nil
 }
@@ -159,10 +158,10 @@ func spot(s Spec) int {
 	return 0
 }
 
-// Remove forgets a node, on which nothing may be held. A node that comes again
-// is a new one, and the last in order. It may not be called within a trial.
+// Remove deletes a node, which must have no allocated GPUs. If the node is added again, it gets a new index, after
+// all others. Remove must not be called within a trial.
 func (c *Cluster) Remove(id string) error {
-	c.mustNotTry("Remove")
+	c.assertNoTrial("Remove")
 	n := c.byID[id]
 	if n == nil {
 		return fmt.Errorf("remove node %s from the cluster: it is not there", id)
@@ -171,21 +170,21 @@ func (c *Cluster) Remove(id string) error {
 		return fmt.Errorf("remove node %s from the cluster: GPUs %v are held on it", id, n.used.Indexes())
 	}
 	c.count(n, -1)
-	c.leave(n)
+	c.removeFromDomains(n)
 	c.spots -= spot(n.Spec)
 	c.setLate(n, false)
-	c.loosen(n)
+	c.clearTight(n)
 	for _, s := range c.subsets {
 		s.exclude(n, false)
 	}
 	delete(c.byID, id)
 	c.nodes = slices.DeleteFunc(c.nodes, func(m *Node) bool { return m == n })
-	c.findModels()
+	c.updateModels()
 	return nil
 }
 
-// Take gives GPUs of a node to a member, and what it needs beside. It panics when one of them is held:
-// two gangs on one GPU is the one thing that must never be.
+// Allocate gives a member GPUs of a node, and the CPU and memory that it needs. It panics if any of the GPUs is
+// already allocated, because two gangs must never share a GPU.
 func (c *Cluster) Take(n *Node, gpus Mask, need gang.Need) {
 	if n.used&gpus != 0 {
 		panic(fmt.Sprintf("GPUs %v of node %s are held already", (n.used & gpus).Indexes(), n.ID))
@@ -193,8 +192,7 @@ func (c *Cluster) Take(n *Node, gpus Mask, need gang.Need) {
 	c.setUsed(n, n.used|gpus, n.held.Plus(need))
 }
 
-// Release takes GPUs back from a member, and what it needed beside. It panics when one of them is not
-// held.
+// Release frees a member's GPUs, CPU and memory. It panics if any of the GPUs is not allocated.
 func (c *Cluster) Release(n *Node, gpus Mask, need gang.Need) {
 	if !n.used.Has(gpus) {
 		panic(fmt.Sprintf("GPUs %v of node %s are not held", (gpus &^ n.used).Indexes(), n.ID))
@@ -212,14 +210,14 @@ func (c *Cluster) setUsed(n *Node, used Mask, held gang.Need) {
 	c.recount(n, before)
 }
 
-// undo restores what members held of a node.
+// undo is a journal entry: a node's allocated resources before a change.
 type undo struct {
 	node *Node
 	used Mask
 	held gang.Need
 }
 
-// Mark begins a trial and returns where to roll back to. Trials nest.
+// Mark begins a trial, and returns the journal position to pass to Rollback. Trials nest.
 func (c *Cluster) Mark() int {
 	c.marks++
 	return len(c.journal)
@@ -238,7 +236,7 @@ func (c *Cluster) Rollback(mark int) {
 	c.marks--
 }
 
-// Commit ends the innermost trial, and keeps what it did.
+// Commit ends the innermost trial and keeps its changes.
 func (c *Cluster) Commit() {
 	c.marks--
 	if c.marks == 0 {
@@ -246,37 +244,36 @@ func (c *Cluster) Commit() {
 	}
 }
 
-func (c *Cluster) mustNotTry(what string) {
+func (c *Cluster) assertNoTrial(what string) {
 	if c.marks > 0 {
 		panic("cluster: " + what + " within a trial")
 	}
 }
 
-// Check rebuilds every index from the nodes alone, and returns how it differs
-// from the one that was kept.
+// Check rebuilds every index from the nodes alone, and returns an error if the incrementally maintained index differs.
 func (c *Cluster) Check() error {
-	fresh := New(c.levels)
-	fresh.most = c.most
+	rebuilt := New(c.levels)
+	rebuilt.maxNeed = c.maxNeed
 	for _, n := range c.nodes {
-		if err := fresh.Set(n.Spec); err != nil {
+		if err := rebuilt.Set(n.Spec); err != nil {
 			return err
 		}
-		fresh.setUsed(fresh.byID[n.ID], n.used, n.held)
-		fresh.byID[n.ID].setWarmth(n.warm)
+		rebuilt.setUsed(rebuilt.byID[n.ID], n.used, n.held)
+		rebuilt.byID[n.ID].setWarmLanes(n.warm)
 		if err := n.checkRAM(); err != nil {
 			return err
 		}
 	}
-	if kept, want := &c.lanes, &fresh.lanes; !kept.parked.equal(want.parked) || !kept.loading.equal(want.loading) || kept.parking != want.parking {
-		return fmt.Errorf("%d lanes have parked %v and load %v, rebuilt %d, %v and %v", kept.parking, kept.parked, kept.loading, want.parking, want.parked, want.loading)
+	if got, want := &c.lanes, &rebuilt.lanes; !got.parked.equal(want.parked) || !got.loading.equal(want.loading) || got.parking != want.parking {
+		return fmt.Errorf("%d lanes have parked %v and load %v, rebuilt %d, %v and %v", got.parking, got.parked, got.loading, want.parking, want.parked, want.loading)
 	}
-	if !c.lanes.pools.equal(fresh.lanes.pools) {
-		return fmt.Errorf("the pools are %v, rebuilt %v", c.lanes.pools, fresh.lanes.pools)
+	if !c.lanes.pools.equal(rebuilt.lanes.pools) {
+		return fmt.Errorf("the pools are %v, rebuilt %v", c.lanes.pools, rebuilt.lanes.pools)
 	}
-	for _, model := range fresh.models {
-		if kept, want := c.tight[model], fresh.tight[model]; want > kept {
-			return fmt.Errorf("%d nodes of model %q are kept as tight, rebuilt %d", kept, model, want)
+	for _, model := range rebuilt.models {
+		if got, want := c.tight[model], rebuilt.tight[model]; want > got {
+			return fmt.Errorf("%d nodes of model %q are kept as tight, rebuilt %d", got, model, want)
 		}
 	}
-	return c.root.differs(fresh.root)
+	return c.root.diff(rebuilt.root)
 }

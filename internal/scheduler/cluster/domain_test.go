@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// tree prints domains with their nodes, e.g. "s0(l0[a b] l1[c])".
+// tree formats domains with their nodes, such as "s0(l0[a b] l1[c])".
 func tree(d *Domain) string {
 	var parts []string
 	for _, k := range d.Children() {
@@ -33,8 +33,8 @@ func TestDomainsAreOrderedByTheirFirstNode(t *testing.T) {
 	}
 }
 
-// A level's names need be unique within the domain above only.
-func TestEqualNamesBelowOtherDomains(t *testing.T) {
+// A domain's name needs to be unique only within its parent.
+func TestDomainNamesMayRepeatUnderOtherParents(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	mustSet(t, c, nodeAt("a", "s0", "l0"))
 	mustSet(t, c, nodeAt("b", "s1", "l0"))
@@ -47,7 +47,7 @@ func TestEqualNamesBelowOtherDomains(t *testing.T) {
 	}
 }
 
-func TestNodesMove(t *testing.T) {
+func TestNodesMoveBetweenDomains(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	for _, n := range []Spec{nodeAt("a", "s0", "l0"), nodeAt("b", "s0", "l1"), nodeAt("c", "s0", "l0"), nodeAt("d", "s1", "l2")} {
 		mustSet(t, c, n)
@@ -57,7 +57,7 @@ func TestNodesMove(t *testing.T) {
 		node Spec
 		want string
 	}{
-		// l0 now begins with c, and comes behind l1.
+		// The first node of l0 is then c, so l0 sorts after l1.
 		{nodeAt("a", "s1", "l2"), "(s1(l2[a d]) s0(l1[b] l0[c]))"},
 		{nodeAt("b", "s0", "l0"), "(s1(l2[a d]) s0(l0[b c]))"},
 		{nodeAt("a", "s2", "l3"), "(s2(l3[a]) s0(l0[b c]) s1(l2[d]))"},
@@ -76,7 +76,7 @@ func TestNodesMove(t *testing.T) {
 	}
 }
 
-func TestCountsOfADomain(t *testing.T) {
+func TestDomainCounts(t *testing.T) {
 	c := New([]string{"leaf"})
 	for i, held := range []int{0, 1, 4} {
 		id := fmt.Sprint("n", i)
@@ -100,7 +100,7 @@ func TestCountsOfADomain(t *testing.T) {
 	}
 }
 
-func TestModelOfANodeChanges(t *testing.T) {
+func TestNodeChangesGPUModel(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	s := nodeAt("n")

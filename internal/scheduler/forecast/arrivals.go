@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	// Arrivals are remembered in windows of one minute, for ten complete windows.
+	// Arrivals are kept in windows of one minute, for ten complete windows.
 	window  = time.Minute
 	windows = 10
 	period  = windows * window
-	// maxPerWindow bounds the memory of Arrivals. 2,000 busy nodes receive about 850 gangs a minute.
+	// maxPerWindow limits the memory of Arrivals. 2,000 busy nodes receive about 850 gangs a minute.
 	maxPerWindow = 4096
 	// recurring is the number of windows in which a tier's traffic must reach a level before that
 	// level is expected again. A single burst is not expected to repeat.
 	recurring = 3
 )
 
-// Arrivals remembers recent submissions, so that a forecast can expect more of the same. The zero
-// value is ready to use. A copy is not affected by later calls to Add on the original.
+// Arrivals holds recent submissions, so that a forecast can assume that they repeat. The zero value is ready to use.
+// A copy is not affected by later calls to Add on the original.
 type Arrivals struct {
 	// recent is a ring, indexed by window number.
 	recent [windows + 1]arrivalWindow

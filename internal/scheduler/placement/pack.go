@@ -9,41 +9,42 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// maxMasks bounds how many sets of GPU indexes are tried for a gang whose
-// members are smaller than a node; 8 GPUs have at most 70 of one size. Beyond
-// it members may get different indexes where equal ones could have been found.
+// maxMasks limits the sets of GPU indexes that are tried for a gang whose members are smaller than a node. A node
+// with 8 GPUs has at most 70 sets of one size. Beyond the limit, members may get different indexes although equal
+// ones were available.
 const maxMasks = 128
 
-// aim is the preferred layout of members smaller than a node: the same GPU
-// indexes on each node, and a locality on each.
-type aim struct {
+// layout is a preference for the GPUs of members that are smaller than a node. rail requires the same GPU indexes on
+// every node, and locality applies within each node.
+type layout struct {
 	rail     bool
 	locality cluster.Locality
 }
 
-// aims, best first: one island matters most, then equal rails, then one NUMA node. The last takes any GPUs.
-var aims = []aim{
+// layouts lists the layouts, best first. One NVLink island matters most, then equal rails, then one NUMA node. The
+// last layout accepts any GPUs.
+var layouts = []layout{
 	{true, cluster.SameIslandAndNUMA}, {true, cluster.SameIsland}, {false, cluster.SameIslandAndNUMA}, {false, cluster.SameIsland},
 	{true, cluster.SameNUMA}, {true, cluster.SameNode}, {false, cluster.SameNUMA}, {false, cluster.SameNode},
 }
 
-// within places the request inside one of the domains that suffice: the first
-// of those where the best aim can be met.
-func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
+// placeInBest places the request in one of the sufficient domains. It uses the best layout that any of them allows,
+// and the best domain that allows it.
+func (pl *Placer) placeInBest(r *Request, found []choice) (gang.Placement, *choice) {
 	best := &found[0]
 	for i := range found {
 		if pl.compare(&found[i], best) < 0 {
 			best = &found[i]
 		}
 	}
-	// The best domain usually meets the best aim, which saves sorting the others.
-	if p := pl.placeIn(best, r, aims[0]); p != nil {
+	// The best domain usually allows the best layout, which saves sorting the others.
+	if p := pl.placeIn(best, r, layouts[0]); p != nil {
 		return p, best
 	}
 	slices.SortStableFunc(found, func(a, b choice) int { return pl.compare(&a, &b) })
-	for _, aim := range aims {
+	for _, want := range layouts {
 		for i := range found {
-			if p := pl.placeIn(&found[i], r, aim); p != nil {
+			if p := pl.placeIn(&found[i], r, want); p != nil {
 				return p, &found[i]
 			}
 		}
@@ -51,8 +52,8 @@ func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
 	return nil, nil
 }
 
-// placeIn places the request inside one domain that suffices, if the aim can be met there.
-func (pl *Placer) placeIn(c *choice, r *Request, aim aim) gang.Placement {
+// placeIn places the request in one sufficient domain. It returns nil if the layout is impossible there.
+func (pl *Placer) placeIn(c *choice, r *Request, want layout) gang.Placement {
 	if c.nodes == nil {
 		own := *r
 		own.Warm = c.warm
@@ -61,38 +62,38 @@ func (pl *Placer) placeIn(c *choice, r *Request, aim aim) gang.Placement {
 			c.nodes = wholeSegments(c.nodes, r.Segment)
 		}
 	}
-	return c.place(r, aim)
+	return c.place(r, want)
 }
 
-func (c *choice) place(r *Request, aim aim) gang.Placement {
-	if !aim.rail {
-		return c.anyIndexes(r, aim.locality)
+func (c *choice) place(r *Request, want layout) gang.Placement {
+	if !want.rail {
+		return c.anyIndexes(r, want.locality)
 	}
-	p := c.onOneRail(r, c.masks(r.PerNode, aim.locality, c.offer()), aim.locality)
+	p := c.onOneRail(r, c.masks(r.PerNode, want.locality, c.maskSource()), want.locality)
 	if p == nil && c.warm == "" {
-		p = c.onOneRail(r, c.masks(r.PerNode, aim.locality, subsetsOf), aim.locality)
+		p = c.onOneRail(r, c.masks(r.PerNode, want.locality, allMasks), want.locality)
 	}
 	return p
 }
 
-// offer lists the sets of k free GPUs of a node that may be taken, best first.
-type offer func(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask
+// maskSource returns candidate sets of k free GPUs on a node, best first.
+type maskSource func(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask
 
-// offer returns the preferred sets of GPUs for a choice.
-func (c *choice) offer() offer {
+// maskSource returns the source of the preferred GPU sets for a choice.
+func (c *choice) maskSource() maskSource {
 	if c.warm != "" {
-		return c.warmOf
+		return c.warmMasks
 	}
-	return masksOf
+	return preferredMasks
 }
 
-// warmOf offers what is warm.
-func (c *choice) warmOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+// warmMasks is the maskSource for a node's free warm lanes.
+func (c *choice) warmMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	return slices.DeleteFunc(n.FreeLanes(c.selection(k)), func(m cluster.Mask) bool { return !n.HasLocality(l, m) })
 }
 
-// onOneRail looks for the set of GPU indexes among masks that enough nodes have
-// free, so that rank i of each member sits on the same rail.
+// onOneRail searches masks for a set of GPU indexes that is free on enough nodes, so that rank i of each member is on
+// the same rail.
 func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality) gang.Placement {
 	var best []*cluster.Node
 	var bestMask cluster.Mask
@@ -106,7 +107,7 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 		if len(fit) < r.Members {
 			continue
 		}
-		picked := pick(c.domain, fit, r.Members, c.lanes(func(*cluster.Node) cluster.Mask { return mask }))
+		picked := pick(c.domain, fit, r.Members, c.hasOpenLane(func(*cluster.Node) cluster.Mask { return mask }))
 		if best == nil || compactness(picked, mask).compare(compactness(best, bestMask)) < 0 {
 			best = picked
 			bestMask = mask
@@ -118,9 +119,9 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 	return membersOn(best, func(*cluster.Node) cluster.Mask { return bestMask })
 }
 
-// anyIndexes lets each member have indexes of its own.
+// anyIndexes places the members without requiring the same GPU indexes on every node.
 func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
-	from := c.offer()
+	from := c.maskSource()
 	best := func(n *cluster.Node) cluster.Mask {
 		for _, m := range from(n, r.PerNode, l) {
 			return m
@@ -134,12 +135,12 @@ func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
 	if len(fit) < r.Members {
 		return nil
 	}
-	return membersOn(pick(c.domain, fit, r.Members, c.lanes(best)), best)
+	return membersOn(pick(c.domain, fit, r.Members, c.hasOpenLane(best)), best)
 }
 
-// lanes tells the nodes where a member would find a runner that is up; nil where
-// that saves nothing.
-func (c *choice) lanes(gpus func(*cluster.Node) cluster.Mask) func(*cluster.Node) bool {
+// hasOpenLane returns a predicate for the nodes on which a member would reuse a running runner. It returns nil if
+// that saves no time.
+func (c *choice) hasOpenLane(gpus func(*cluster.Node) cluster.Mask) func(*cluster.Node) bool {
 	if c.runner == "" {
 		return nil
 	}
@@ -154,14 +155,14 @@ func membersOn(nodes []*cluster.Node, gpus func(*cluster.Node) cluster.Mask) gan
 	return p
 }
 
-// masks collects the sets of k GPUs that nodes offer, without repetition.
-func (c *choice) masks(k int, l cluster.Locality, offer offer) []cluster.Mask {
+// masks returns the distinct sets of k GPUs that the source yields for the choice's nodes.
+func (c *choice) masks(k int, l cluster.Locality, source maskSource) []cluster.Mask {
 	var out []cluster.Mask
 	for i, n := range c.nodes {
-		if i > 0 && sameOffer(c.nodes[i-1], n, k, l) && (c.warm == "" || n.Free().Count() == k) {
+		if i > 0 && sameMasks(c.nodes[i-1], n, k, l) && (c.warm == "" || n.Free().Count() == k) {
 			continue
 		}
-		for _, m := range offer(n, k, l) {
+		for _, m := range source(n, k, l) {
 			if len(out) < maxMasks && !slices.Contains(out, m) {
 				out = append(out, m)
 			}
@@ -170,17 +171,16 @@ func (c *choice) masks(k int, l cluster.Locality, offer offer) []cluster.Mask {
 	return out
 }
 
-// sameOffer reports whether two nodes have the same sets of free GPUs.
-func sameOffer(a, b *cluster.Node, k int, l cluster.Locality) bool {
+// sameMasks reports whether two nodes have the same sets of free GPUs.
+func sameMasks(a, b *cluster.Node, k int, l cluster.Locality) bool {
 	return a.Free() == b.Free() && a.Faults() == 0 && b.Faults() == 0 && slices.Equal(a.Groups(l, k), b.Groups(l, k))
 }
 
-// masksOf lists sets of k free GPUs of a node, best first: from the piece
-// with the least room, aligned blocks before others; where GPUs of the node had
-// faults, first those with the fewest.
-func masksOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+// preferredMasks returns sets of k free GPUs on a node, best first. Sets with fewer faults come first, then sets from
+// the group with the fewest free GPUs, and within a group, aligned blocks.
+func preferredMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
-	for _, piece := range pieces(n, k, l) {
+	for _, piece := range freeGroups(n, k, l) {
 		for at := 0; piece>>at != 0; at += k {
 			if block := piece >> at & (1<<k - 1); block.Count() == k {
 				out = append(out, block<<at)
@@ -194,8 +194,8 @@ func masksOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	return out
 }
 
-// subsetsOf lists all sets of k free GPUs of a node, up to maxMasks.
-func subsetsOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+// allMasks returns all sets of k free GPUs on a node, up to maxMasks.
+func allMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	var grow func(chosen, rest cluster.Mask, missing int)
 	grow = func(chosen, rest cluster.Mask, missing int) {
@@ -208,15 +208,15 @@ func subsetsOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 			grow(chosen|low, rest&^low, missing-1)
 		}
 	}
-	for _, piece := range pieces(n, k, l) {
+	for _, piece := range freeGroups(n, k, l) {
 		grow(0, piece, k)
 	}
 	return out
 }
 
-// pieces lists the parts of a node's free GPUs from which k may be taken. Those in the
-// island with the least room come first, and then the smallest.
-func pieces(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
+// freeGroups returns the free GPUs of each locality group that has at least k. Groups in the island with the fewest
+// free GPUs come first, and then the smallest.
+func freeGroups(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	for _, group := range n.Groups(l, k) {
 		if piece := group & n.Free(); piece.Count() >= k {
@@ -224,13 +224,13 @@ func pieces(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 		}
 	}
 	slices.SortStableFunc(out, func(a, b cluster.Mask) int {
-		return cmp.Or(freeAround(n, a)-freeAround(n, b), a.Count()-b.Count())
+		return cmp.Or(freeInIslands(n, a)-freeInIslands(n, b), a.Count()-b.Count())
 	})
 	return out
 }
 
-// freeAround counts the free GPUs of the islands that a piece touches.
-func freeAround(n *cluster.Node, piece cluster.Mask) (free int) {
+// freeInIslands counts the free GPUs of the NVLink islands that a set of GPUs touches.
+func freeInIslands(n *cluster.Node, piece cluster.Mask) (free int) {
 	for _, island := range n.Islands() {
 		if island&piece != 0 {
 			free += (island & n.Free()).Count()
@@ -249,9 +249,8 @@ func keepIf(nodes []*cluster.Node, keep func(*cluster.Node) bool) []*cluster.Nod
 	return out
 }
 
-// spread says how compact a choice of nodes is: first the leaves that it
-// touches, then the GPUs free on its nodes, then the faults of those that are
-// taken.
+// spread measures how compact a set of nodes is. Lower is better: first the leaves that it spans, then the free GPUs
+// on its nodes, then the faults of the chosen GPUs.
 type spread struct{ leaves, free, faults int }
 
 func compactness(nodes []*cluster.Node, taken cluster.Mask) spread {
@@ -279,10 +278,9 @@ func leafOf(n *cluster.Node) string {
 	return n.Domains[len(n.Domains)-1]
 }
 
-// pick chooses want of the nodes that fit, all inside d: from the fewest
-// sub-domains, those that leave the least over, and in the narrowest domain
-// the nodes with the fewest free GPUs, then with the fewest faults, then those that
-// are ready for it. The result is in rank order.
+// pick chooses want nodes from fit, which are all in d, and returns them in rank order. It uses as few sub-domains as
+// possible, and leaves the fewest nodes unused in them. Within a leaf it prefers the fewest free GPUs, then the
+// fewest faults, then nodes for which ready is true.
 func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.Node) bool) []*cluster.Node {
 	if len(d.Children()) == 0 {
 		chosen := slices.Clone(fit)
@@ -298,20 +296,20 @@ func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.
 		return chosen
 	}
 	var out []*cluster.Node
-	for _, part := range fewest(split(d, fit), want) {
+	for _, part := range fewestParts(split(d, fit), want) {
 		n := min(want-len(out), len(part.nodes))
 		out = append(out, pick(part.domain, part.nodes, n, ready)...)
 	}
 	return out
 }
 
-// part is a sub-domain with those of its nodes that fit.
+// part is a sub-domain with its candidate nodes.
 type part struct {
 	domain *cluster.Domain
 	nodes  []*cluster.Node
 }
 
-// split sorts nodes of d, which come in the order of its sub-domains, by these.
+// split groups nodes of d, which must be in topology order, by sub-domain.
 func split(d *cluster.Domain, fit []*cluster.Node) []part {
 	var out []part
 	for _, k := range d.Children() {
@@ -327,26 +325,25 @@ func split(d *cluster.Domain, fit []*cluster.Node) []part {
 	return out
 }
 
-// fewest chooses as few parts as hold want nodes, and among so few, those that
-// leave the least over; of parts of one size the earlier ones. The result keeps
-// the order of parts.
-func fewest(parts []part, want int) []part {
+// fewestParts chooses the fewest parts that together have want nodes. Among such sets it minimizes the unused nodes,
+// and prefers earlier parts of equal size. The result keeps the order of parts.
+func fewestParts(parts []part, want int) []part {
 	groups := bySize(parts)
-	n, most := 0, 0
+	n, limit := 0, 0
 	for _, g := range groups {
 		for range g {
-			if most < want {
+			if limit < want {
 				n = n + 1
-				most = most + len(g[0].nodes)
+				limit = limit + len(g[0].nodes)
 			}
 		}
 	}
-	chosen := exactly(groups, n, want, most)
+	chosen := smallestSum(groups, n, want, limit)
 	slices.SortFunc(chosen, func(a, b part) int { return a.domain.First() - b.domain.First() })
 	return chosen
 }
 
-// bySize groups parts with equally many nodes, the largest first.
+// bySize groups the parts by their number of nodes, largest first.
 func bySize(parts []part) [][]part {
 	sorted := slices.Clone(parts)
 	slices.SortStableFunc(sorted, func(a, b part) int { return cmp.Compare(len(b.nodes), len(a.nodes)) })
@@ -360,18 +357,18 @@ func bySize(parts []part) [][]part {
 	return out
 }
 
-// exactly chooses n parts with the least sum of nodes that is at least want; it
-// is told that a sum of most can be had.
-func exactly(groups [][]part, n, want, most int) []part {
-	can := sums(groups, n)
-	for want < most && can[0][n].Bit(want) == 0 {
+// smallestSum chooses n parts whose total number of nodes is the smallest that is at least want. The caller
+// guarantees that a total of limit is reachable.
+func smallestSum(groups [][]part, n, want, limit int) []part {
+	table := reachableSums(groups, n)
+	for want < limit && table[0][n].Bit(want) == 0 {
 		want++
 	}
 	var chosen []part
 	for i, g := range groups {
 		size := len(g[0].nodes)
 		for k := min(len(g), n, want/size); k >= 0; k-- {
-			if can[i+1][n-k].Bit(want-k*size) == 1 {
+			if table[i+1][n-k].Bit(want-k*size) == 1 {
 				chosen = append(chosen, g[:k]...)
 				n = n - k
 				want = want - k*size
@@ -382,22 +379,21 @@ func exactly(groups [][]part, n, want, most int) []part {
 	return chosen
 }
 
-// sums tells what can be had: bit s of sums[i][c] is set if c parts of the
-// groups from i on have s nodes together.
-func sums(groups [][]part, n int) [][]big.Int {
-	can := make([][]big.Int, len(groups)+1)
+// reachableSums returns a subset-sum table. Bit s of table[i][c] is set if c parts from groups[i:] have s nodes in total.
+func reachableSums(groups [][]part, n int) [][]big.Int {
+	table := make([][]big.Int, len(groups)+1)
 	var shifted big.Int
 	for i := len(groups); i >= 0; i-- {
-		can[i] = make([]big.Int, n+1)
+		table[i] = make([]big.Int, n+1)
 		if i == len(groups) {
-			can[i][0].SetInt64(1)
+			table[i][0].SetInt64(1)
 			continue
 		}
-		for c := range can[i] {
+		for c := range table[i] {
 			for k := range min(len(groups[i]), c) + 1 {
-				can[i][c].Or(&can[i][c], shifted.Lsh(&can[i+1][c-k], uint(k*len(groups[i][0].nodes))))
+				table[i][c].Or(&table[i][c], shifted.Lsh(&table[i+1][c-k], uint(k*len(groups[i][0].nodes))))
 			}
 		}
 	}
-	return can
+	return table
 }

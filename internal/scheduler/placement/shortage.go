@@ -8,35 +8,35 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Shortage is what keeps a request from being placed now.
+// Shortage describes why a request cannot be placed now.
 type Shortage struct {
 	Code gang.Code
 	Match
 }
 
-// Match is the domain that comes nearest to having room for a request.
+// Match is the domain that comes closest to fitting a request.
 type Match struct {
 	Domain *cluster.Domain
 	Model  string
-	Nodes  int // with enough free GPUs there
+	Nodes  int // the domain's nodes that have enough free GPUs
 }
 
 // WaitCode returns why a request does not fit.
 func (pl *Placer) WaitCode(r Request) gang.Code {
 	r = pl.Relax(r)
-	return pl.lacks(&r)
+	return pl.shortageCode(&r)
 }
 
-// Diagnose is WaitCode with the domain that comes nearest to having room.
+// Diagnose returns the WaitCode and the domain that comes closest to fitting the request.
 func (pl *Placer) Diagnose(r Request) Shortage {
 	r = pl.Relax(r)
-	return Shortage{pl.lacks(&r), pl.nearest(r)}
+	return Shortage{pl.shortageCode(&r), pl.nearest(r)}
 }
 
-// lacks finds what a request has too little of.
-func (pl *Placer) lacks(r *Request) gang.Code {
+// shortageCode returns the wait code for the resource that a request lacks.
+func (pl *Placer) shortageCode(r *Request) gang.Code {
 	switch {
-	case r.PerNode == 0: // no node was ever seen that could tell
+	case r.PerNode == 0: // the member size is unknown until a node reports
 		return gang.CodeCapacity
 	case r.Missing != "":
 		return gang.CodeTopology
@@ -100,15 +100,15 @@ func (pl *Placer) hasGPUs(r *Request, level int) bool {
 	for _, model := range pl.ModelsFor(*r) {
 		if anyDomain(pl.cluster.Root(), level,
 			func(d *cluster.Domain) bool { return d.GPUs(cluster.Free, model) >= need },
-			func(d *cluster.Domain) bool { return pl.Exact(r, model) || pl.suitable(d, r, model, need) >= need }) {
+			func(d *cluster.Domain) bool { return pl.Exact(r, model) || pl.countSuitable(d, r, model, need) >= need }) {
 			return true
 		}
 	}
 	return false
 }
 
-// suitable counts a domain's free GPUs on nodes that a request accepts. It may stop at a limit.
-func (pl *Placer) suitable(d *cluster.Domain, r *Request, model string, limit int) int {
+// countSuitable counts a domain's free GPUs on nodes that a request accepts. It may stop once it reaches limit.
+func (pl *Placer) countSuitable(d *cluster.Domain, r *Request, model string, limit int) int {
 	anywhere := *r
 	anywhere.PerNode = 1
 	anywhere.Need = gang.Need{}
@@ -123,15 +123,15 @@ func (pl *Placer) suitable(d *cluster.Domain, r *Request, model string, limit in
 	return gpus
 }
 
-// nearest finds the domain that comes nearest to having room, of the models that
-// could hold the request: others have nothing that it waits for.
+// nearest returns the domain that comes closest to fitting a request. It considers only the GPU models that could run
+// the request.
 func (pl *Placer) nearest(r Request) Match {
 	root := pl.cluster.Root()
 	best := Match{Domain: root, Model: r.GPU, Nodes: -1}
 	if r.PerNode == 0 || r.Missing != "" {
 		return best
 	}
-	for _, model := range pl.holders(r) {
+	for _, model := range pl.capableModels(r) {
 		f := pl.filter(&r, model, cluster.Free)
 		pl.Descend(root, -1, r.Require, always, func(d *cluster.Domain) {
 			if n := f.count(d, 1, math.MaxInt); n > best.Nodes {
@@ -142,24 +142,22 @@ func (pl *Placer) nearest(r Request) Match {
 	return best
 }
 
-// holders lists the models that could hold a request: with what is in order now,
-// or else with all that there is.
-func (pl *Placer) holders(r Request) []string {
-	r = r.anywhere()
+// capableModels returns the GPU models that could run a request on the usable nodes or, failing that, on all nodes.
+func (pl *Placer) capableModels(r Request) []string {
+	r = r.withoutAvoid()
 	models := pl.ModelsFor(r)
 	for _, v := range []cluster.View{cluster.Usable, cluster.Total} {
-		could := slices.DeleteFunc(slices.Clone(models), func(model string) bool {
+		capable := slices.DeleteFunc(slices.Clone(models), func(model string) bool {
 			return !pl.sufficient(pl.filter(&r, model, v), r.Require, always)
 		})
-		if len(could) > 0 {
-			return could
+		if len(capable) > 0 {
+			return capable
 		}
 	}
-	return models // of nodes that are gone
+	return models // the nodes that could run it are gone
 }
 
-// LacksRoom reports whether a node has GPUs for a member of a request, and not
-// the CPU and memory.
+// LacksResources reports whether a node has enough free GPUs for a member, but not enough CPU or memory.
 func LacksRoom(n *cluster.Node, r Request) bool {
 	return n.Free().Count() >= r.PerNode && !n.Fits(cluster.Free, r.Need)
 }

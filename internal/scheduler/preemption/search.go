@@ -11,84 +11,82 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// search looks for victims within one domain.
+// search finds victims within one domain.
 type search struct {
 	sel  *Selector
-	want int // members
-	k    int // GPUs of each
-	// segment is how many members must have room in one leaf; 0 where that is not
-	// asked for. The hosts are in the order of their leaves then.
+	want int // the number of members
+	k    int // GPUs per member
+	// segment is the number of members that must share a leaf, or 0. If it is set, hosts is sorted by leaf.
 	segment int
 	need    gang.Need
-	// scarce: something else than GPUs may be short.
-	scarce bool
-	hosts  []*host
-	// room counts the hosts that have room for a member as they are, with nobody
-	// to leave; crowded are the others.
-	room    int
+	// resourceLimited is set if CPU or memory may run out before GPUs.
+	resourceLimited bool
+	hosts           []*host
+	// fitting counts the hosts that fit a member without any preemption. crowded lists the others.
+	fitting int
 	crowded []*host
 	cands   []Candidate
-	// at lists, for each candidate, where its end frees something.
-	at   [][]*host
-	gone []bool // of the candidates, those that are chosen
-	// spent is what the chosen candidates have drawn.
+	// hostsOf lists, for each candidate, the hosts on which it holds resources.
+	hostsOf [][]*host
+	chosen  []bool // by candidate: whether it is a victim
+	// spent is the amount that the chosen candidates have drawn from each budget.
 	spent map[*Budget]float64
-	// binding is the time before which reserved GPUs are of no use.
+	// binding is the cutoff for reservations: GPUs that are reserved before it cannot be used.
 	binding int64
-	// all, where and occupants are what hosts, at and on are parts of; byNode has the
-	// hosts by the index of their nodes, first to last, while they are found.
-	all         []host
-	where       []*host
+	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.on. While the hosts are
+	// being collected, byNode holds them by node index, in the range from first to last.
+	hostBuf     []host
+	hostsOfBuf  []*host
 	occupants   []occupant
 	byNode      []*host
 	first, last int
 }
 
-// host is a node with what is free on it, or would be.
+// host is a node with its free resources.
 type host struct {
 	node *cluster.Node
 	free cluster.Mask
 	left cluster.Room
-	// on are the candidates that hold something here, cheapest first.
+	// on lists the candidates that hold resources on the node, cheapest first.
 	on        []occupant
-	occupants int // how many they will be, at most
-	// price is the loss for which a member would have room here beside those that
-	// are gone; infinite where it would not. taken is for one that will have it.
+	occupants int // an upper bound on the length of on
+	// price is the additional loss needed to fit a member here, given the victims chosen so far. It is infinite if no
+	// member can fit. taken is set once the host is assigned a member.
 	price float64
 	taken bool
 }
 
-// occupant is what the end of a candidate frees on a node.
+// occupant is the resources that a candidate holds on one node.
 type occupant struct {
 	cand int
 	gpus cluster.Mask
 	need gang.Need
 }
 
-// vacancy is what a host would have.
+// vacancy is the resources that would be free on a host.
 type vacancy struct {
 	free cluster.Mask
 	left cluster.Room
 }
 
-// with is a vacancy of a host once an occupant is gone.
-func (y *host) with(v vacancy, g occupant) vacancy {
-	v.free |= g.gpus
-	if g.need != (gang.Need{}) {
-		v.left = v.left.Plus(y.node.Cost(g.need))
+// with returns v plus the resources of an occupant.
+func (h *host) with(v vacancy, occ occupant) vacancy {
+	v.free |= occ.gpus
+	if occ.need != (gang.Need{}) {
+		v.left = v.left.Plus(h.node.Cost(occ.need))
 	}
 	return v
 }
 
-// suffices reports whether a vacancy of a host has room for a member.
-func (s *search) suffices(y *host, v vacancy) bool {
-	return v.free.Count() >= s.k && (!s.scarce || y.node.Holds(v.left, s.need))
+// suffices reports whether a vacancy on a host fits a member.
+func (s *search) suffices(h *host, v vacancy) bool {
+	return v.free.Count() >= s.k && (!s.resourceLimited || h.node.Holds(v.left, s.need))
 }
 
-// newSearch begins with the nodes that have room, and those where somebody may
-// leave; what one candidate leaves comes in a row. Nodes that will be out of use
-// before an end would not do. It ends the last search.
-func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
+// newSearch starts a search over the nodes that fit a member already and the nodes that have candidates. The entries
+// of each candidate in from must be adjacent. Nodes with a maintenance window before the preemptor's end are skipped.
+// newSearch invalidates the previous search.
+func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []release) *search {
 	s := &sel.search
 	z := q.Size
 	end := q.End
@@ -98,10 +96,10 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	s.k = z.PerNode
 	s.segment = z.Segment
 	s.need = z.Need
-	s.scarce = sel.placer.Scarce(&z.Request, model)
+	s.resourceLimited = sel.placer.Scarce(&z.Request, model)
 	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()
-	s.begin(len(free)+len(from), nodes)
+	s.reset(len(free)+len(from), nodes)
 	for _, n := range free {
 		if !sel.calendar.Timeline(n).HitsWindow(end) {
 			s.hostOf(n)
@@ -110,13 +108,13 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	for _, l := range from {
 		s.hostOf(l.seat.Node).occupants++
 	}
-	for i := range s.all {
-		if h := &s.all[i]; z.Warm != "" && !h.node.HasFreeLane(z.Lanes()) {
+	for i := range s.hostBuf {
+		if h := &s.hostBuf[i]; z.Warm != "" && !h.node.HasFreeLane(z.Lanes()) {
 			h.free = 0 // cold GPUs are of no use
 		}
 	}
 	s.addCandidates(from)
-	s.line()
+	s.collectHosts()
 	if s.segment > 0 {
 		slices.SortStableFunc(s.hosts, func(a, b *host) int {
 			return cmp.Compare(sel.placer.Leaf(a.node).First(), sel.placer.Leaf(b.node).First())
@@ -125,134 +123,134 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	return s
 }
 
-// begin drops what was found, and makes room for so many hosts on so many nodes.
-func (s *search) begin(hosts, nodes int) {
-	s.all = slices.Grow(s.all[:0], hosts)
-	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // nil, each of them
+// reset clears the search, and sizes its buffers for the given numbers of hosts and nodes.
+func (s *search) reset(hosts, nodes int) {
+	s.hostBuf = slices.Grow(s.hostBuf[:0], hosts)
+	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // all entries are nil
 	s.hosts = s.hosts[:0]
 	s.crowded = s.crowded[:0]
-	s.room = 0
+	s.fitting = 0
 	s.cands = s.cands[:0]
-	s.at = s.at[:0]
-	s.where = s.where[:0]
-	s.gone = s.gone[:0]
+	s.hostsOf = s.hostsOf[:0]
+	s.hostsOfBuf = s.hostsOfBuf[:0]
+	s.chosen = s.chosen[:0]
 	s.first = nodes
 	s.last = -1
 	clear(s.spent)
 }
 
-// hostOf finds or makes the host of a node.
+// hostOf returns the host of a node, and creates it if necessary.
 func (s *search) hostOf(n *cluster.Node) *host {
 	i := n.Index()
 	if s.byNode[i] == nil {
-		s.all = append(s.all, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Left(cluster.Free)})
-		s.byNode[i] = &s.all[len(s.all)-1]
+		s.hostBuf = append(s.hostBuf, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Left(cluster.Free)})
+		s.byNode[i] = &s.hostBuf[len(s.hostBuf)-1]
 		s.first = min(s.first, i)
 		s.last = max(s.last, i)
 	}
 	return s.byNode[i]
 }
 
-// addCandidates notes the candidates, and what each has on which host.
-func (s *search) addCandidates(from []leaving) {
-	s.where = slices.Grow(s.where, len(from))
+// addCandidates records the candidates and their resources on each host.
+func (s *search) addCandidates(from []release) {
+	s.hostsOfBuf = slices.Grow(s.hostsOfBuf, len(from))
 	s.occupants = slices.Grow(s.occupants[:0], len(from))
 	for _, l := range from {
-		y := s.hostOf(l.seat.Node)
+		h := s.hostOf(l.seat.Node)
 		c := len(s.cands) - 1
 		if c < 0 || s.cands[c].Run != l.Run {
 			c++
 			s.cands = append(s.cands, *l.Candidate)
-			s.at = append(s.at, nil)
-			s.gone = append(s.gone, false)
+			s.hostsOf = append(s.hostsOf, nil)
+			s.chosen = append(s.chosen, false)
 		}
-		if y.on == nil {
+		if h.on == nil {
 			at := len(s.occupants)
-			s.occupants = s.occupants[:at+y.occupants]
-			y.on = s.occupants[at:at]
+			s.occupants = s.occupants[:at+h.occupants]
+			h.on = s.occupants[at:at]
 		}
-		if last := len(y.on) - 1; last >= 0 && y.on[last].cand == c { // two members of it are here
-			y.on[last].gpus |= l.gpus
-			y.on[last].need = y.on[last].need.Plus(l.seat.Need)
+		if last := len(h.on) - 1; last >= 0 && h.on[last].cand == c { // the candidate has two members on this node
+			h.on[last].gpus |= l.gpus
+			h.on[last].need = h.on[last].need.Plus(l.seat.Need)
 			continue
 		}
-		y.on = append(y.on, occupant{c, l.gpus, l.seat.Need})
-		s.where = append(s.where, y)
-		s.at[c] = s.where[len(s.where)-len(s.at[c])-1:]
+		h.on = append(h.on, occupant{c, l.gpus, l.seat.Need})
+		s.hostsOfBuf = append(s.hostsOfBuf, h)
+		s.hostsOf[c] = s.hostsOfBuf[len(s.hostsOfBuf)-len(s.hostsOf[c])-1:]
 	}
 }
 
-// line puts the hosts in the order of their nodes, and parts those that have room.
-func (s *search) line() {
+// collectHosts lists the hosts in node order, and separates the crowded hosts from those that already fit a member.
+func (s *search) collectHosts() {
 	for i := s.first; i <= s.last; i++ {
-		y := s.byNode[i]
-		if y == nil {
+		h := s.byNode[i]
+		if h == nil {
 			continue
 		}
 		s.byNode[i] = nil
-		s.hosts = append(s.hosts, y)
-		if s.suffices(y, vacancy{y.free, y.left}) {
-			s.room++
+		s.hosts = append(s.hosts, h)
+		if s.suffices(h, vacancy{h.free, h.left}) {
+			s.fitting++
 		} else {
-			s.crowded = append(s.crowded, y)
+			s.crowded = append(s.crowded, h)
 		}
 	}
 }
 
-// victims is the cheapest set that frees enough, if it is better than another.
-func (s *search) victims(than *victimSet) *victimSet {
+// victims returns the cheapest set of candidates that frees enough resources, or nil. It may skip sets that are no
+// better than incumbent.
+func (s *search) victims(incumbent *victimSet) *victimSet {
 	if !s.enoughFrom(0) {
 		return nil
 	}
 	if len(s.cands) <= maxExact {
-		return s.exact(than)
+		return s.exact(incumbent)
 	}
 	s.sel.truncated++
-	return s.oneByOne()
+	return s.greedy()
 }
 
-// enoughFrom reports whether there might be room for all members if the candidates from an index on went too.
+// enoughFrom reports whether all members might fit if the candidates from index first on were stopped too.
 func (s *search) enoughFrom(first int) bool {
-	for c := first; c < len(s.gone); c++ {
-		s.gone[c] = s.may(c)
+	for c := first; c < len(s.chosen); c++ {
+		s.chosen[c] = s.affordable(c)
 	}
 	enough := s.enough()
-	clear(s.gone[first:])
+	clear(s.chosen[first:])
 	return enough
 }
 
-// enough reports whether there is room for all members once those are gone who
-// are chosen.
+// enough reports whether all members fit once the chosen candidates are stopped.
 func (s *search) enough() bool {
 	if s.segment > 0 {
 		return s.inSegments() >= s.want
 	}
-	n := s.room
-	for _, y := range s.crowded {
+	n := s.fitting
+	for _, h := range s.crowded {
 		if n >= s.want {
 			break
 		}
-		if s.suffices(y, s.vacant(y)) {
+		if s.suffices(h, s.vacant(h)) {
 			n++
 		}
 	}
 	return n >= s.want
 }
 
-// inSegments counts the members that would have room, in whole segments.
+// inSegments counts the members that would fit, in whole segments.
 func (s *search) inSegments() int {
 	n := 0
 	for leaf := range s.leaves() {
-		room := 0
-		for _, y := range leaf {
-			room += btoi(s.suffices(y, s.vacant(y)))
+		fitting := 0
+		for _, h := range leaf {
+			fitting += btoi(s.suffices(h, s.vacant(h)))
 		}
-		n += room / s.segment * s.segment
+		n += fitting / s.segment * s.segment
 	}
 	return n
 }
 
-// leaves parts the hosts by their leaves.
+// leaves yields the hosts of each leaf.
 func (s *search) leaves() iter.Seq[[]*host] {
 	return func(yield func([]*host) bool) {
 		for rest := s.hosts; len(rest) > 0; {
@@ -268,33 +266,33 @@ func (s *search) leaves() iter.Seq[[]*host] {
 	}
 }
 
-// vacant is what a host has once those are gone who are chosen.
-func (s *search) vacant(y *host) vacancy {
-	v := vacancy{y.free, y.left}
-	for _, g := range y.on {
-		if s.gone[g.cand] {
-			v = y.with(v, g)
+// vacant returns a host's free resources once the chosen candidates are stopped.
+func (s *search) vacant(h *host) vacancy {
+	v := vacancy{h.free, h.left}
+	for _, occ := range h.on {
+		if s.chosen[occ.cand] {
+			v = h.with(v, occ)
 		}
 	}
 	return v
 }
 
-// may reports whether a candidate's budgets allow it to be stopped too.
-func (s *search) may(c int) bool {
+// affordable reports whether a candidate's budgets allow it to be stopped too.
+func (s *search) affordable(c int) bool {
 	return !slices.ContainsFunc(s.cands[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.Needs })
 }
 
-// choose has a candidate go, or stay after all.
-func (s *search) choose(c int, gone bool) {
-	s.gone[c] = gone
+// choose adds a candidate to the victims or removes it, and updates the budgets.
+func (s *search) choose(c int, chosen bool) {
+	s.chosen[c] = chosen
 	for _, d := range s.cands[c].Draws {
-		s.spent[d.From] += d.GPUs * float64(2*btoi(gone)-1)
+		s.spent[d.From] += d.GPUs * float64(2*btoi(chosen)-1)
 	}
 }
 
-// exact weighs every set of candidates.
-func (s *search) exact(than *victimSet) *victimSet {
-	best := than
+// exact searches all sets of candidates. It returns nil unless it finds a set that is better than incumbent.
+func (s *search) exact(incumbent *victimSet) *victimSet {
+	best := incumbent
 	var try func(i int, loss float64)
 	try = func(i int, loss float64) {
 		if best != nil && loss > best.loss {
@@ -302,8 +300,8 @@ func (s *search) exact(than *victimSet) *victimSet {
 		}
 		if s.enough() {
 			v := &victimSet{loss: loss}
-			for c, gone := range s.gone {
-				if gone {
+			for c, chosen := range s.chosen {
+				if chosen {
 					v.runs = append(v.runs, s.cands[c])
 				}
 			}
@@ -313,7 +311,7 @@ func (s *search) exact(than *victimSet) *victimSet {
 			return
 		}
 		for c := i; c < len(s.cands) && (best != nil || s.enoughFrom(c)); c++ {
-			if !s.may(c) {
+			if !s.affordable(c) {
 				continue
 			}
 			s.choose(c, true)
@@ -322,18 +320,17 @@ func (s *search) exact(than *victimSet) *victimSet {
 		}
 	}
 	try(0, 0)
-	if best == than {
+	if best == incumbent {
 		return nil
 	}
 	return best
 }
 
-// oneByOne takes the cheapest nodes one after another; a gang that is stopped for
-// one is free of charge on the others. Who is not needed is spared in the end,
-// the dearest first.
-func (s *search) oneByOne() *victimSet {
-	for _, y := range s.hosts {
-		y.price = s.priceOf(y)
+// greedy takes the cheapest nodes one at a time. A victim chosen for one node costs nothing on the others. Finally it
+// drops the unnecessary victims, the most expensive first.
+func (s *search) greedy() *victimSet {
+	for _, h := range s.hosts {
+		h.price = s.priceOf(h)
 	}
 	for n := 0; n < s.want; {
 		next := s.next()
@@ -344,20 +341,20 @@ func (s *search) oneByOne() *victimSet {
 			n += len(next)
 		}
 	}
-	return s.spare()
+	return s.dropUnneeded()
 }
 
-// take clears hosts, all of them or none: a tenant may have too little to give back for
-// a whole segment. The host that this shows at is not looked at again.
+// take chooses victims for all of the hosts or for none, because a budget may not cover a whole segment. It reports
+// whether it succeeded. The host on which it failed is not considered again.
 func (s *search) take(hosts []*host) bool {
 	var before []bool
 	if len(hosts) > 1 {
-		before = slices.Clone(s.gone)
+		before = slices.Clone(s.chosen)
 	}
-	for i, y := range hosts {
-		y.taken = true
-		s.clear(y)
-		if before == nil || s.suffices(y, s.vacant(y)) {
+	for i, h := range hosts {
+		h.taken = true
+		s.clear(h)
+		if before == nil || s.suffices(h, s.vacant(h)) {
 			continue
 		}
 		for _, o := range hosts[:i] {
@@ -369,24 +366,23 @@ func (s *search) take(hosts []*host) bool {
 	return true
 }
 
-// restore has those stay after all who were not chosen before.
+// restore removes the victims that were chosen since before was copied.
 func (s *search) restore(before []bool) {
-	var stay []int
-	for c, gone := range s.gone {
-		if gone && !before[c] {
+	var removed []int
+	for c, chosen := range s.chosen {
+		if chosen && !before[c] {
 			s.choose(c, false)
-			stay = append(stay, c)
+			removed = append(removed, c)
 		}
 	}
-	for _, c := range stay {
-		for _, y := range s.at[c] {
-			y.price = s.priceOf(y)
+	for _, c := range removed {
+		for _, h := range s.hostsOf[c] {
+			h.price = s.priceOf(h)
 		}
 	}
 }
 
-// next is the cheapest host, or those of the cheapest segment; nil where there is
-// none.
+// next returns the cheapest host or the hosts of the cheapest segment, or nil if there is none.
 func (s *search) next() []*host {
 	if s.segment == 0 {
 		if best := s.cheapest(); best != nil {
@@ -397,15 +393,15 @@ func (s *search) next() []*host {
 	var best []*host
 	least := math.Inf(1)
 	for leaf := range s.leaves() {
-		left := slices.DeleteFunc(slices.Clone(leaf), func(y *host) bool { return y.taken })
+		left := slices.DeleteFunc(slices.Clone(leaf), func(h *host) bool { return h.taken })
 		if len(left) < s.segment {
 			continue
 		}
 		slices.SortStableFunc(left, func(a, b *host) int { return cmp.Compare(a.price, b.price) })
 		left = left[:s.segment]
 		price := 0.0
-		for _, y := range left {
-			price += y.price
+		for _, h := range left {
+			price += h.price
 		}
 		if price < least {
 			best = left
@@ -415,14 +411,13 @@ func (s *search) next() []*host {
 	return best
 }
 
-// cheapest is the host with the least price of those that are not taken; nil
-// where there is none.
+// cheapest returns the cheapest host that is not taken, or nil if there is none.
 func (s *search) cheapest() *host {
 	for {
 		var best *host
-		for _, y := range s.hosts {
-			if !y.taken && !math.IsInf(y.price, 1) && (best == nil || y.price < best.price) {
-				best = y
+		for _, h := range s.hosts {
+			if !h.taken && !math.IsInf(h.price, 1) && (best == nil || h.price < best.price) {
+				best = h
 			}
 			if best != nil && best.price == 0 {
 				break
@@ -431,61 +426,61 @@ func (s *search) cheapest() *host {
 		if best == nil || s.priceOf(best) <= best.price {
 			return best
 		}
-		best.price = s.priceOf(best) // a tenant has nothing more to give back
+		best.price = s.priceOf(best) // the price was stale, because a budget has run out
 	}
 }
 
-// priceOf is the least loss for which a host has room, beside those that are gone
-// already.
-func (s *search) priceOf(y *host) float64 {
-	v := s.vacant(y)
+// priceOf returns the additional loss needed to fit a member on a host, given the victims chosen so far.
+func (s *search) priceOf(h *host) float64 {
+	v := s.vacant(h)
 	price := 0.0
-	for _, g := range y.on {
-		if s.suffices(y, v) {
+	for _, occ := range h.on {
+		if s.suffices(h, v) {
 			return price
 		}
-		if !s.gone[g.cand] && s.may(g.cand) {
-			v = y.with(v, g)
-			price += s.cands[g.cand].Loss
+		if !s.chosen[occ.cand] && s.affordable(occ.cand) {
+			v = h.with(v, occ)
+			price += s.cands[occ.cand].Loss
 		}
 	}
-	if s.suffices(y, v) {
+	if s.suffices(h, v) {
 		return price
 	}
 	return math.Inf(1)
 }
 
-// clear has those of a host go for whom that price is paid.
-func (s *search) clear(y *host) {
-	v := s.vacant(y)
-	for _, g := range y.on {
-		if s.suffices(y, v) {
+// clear chooses the victims that priceOf counted for a host.
+func (s *search) clear(h *host) {
+	v := s.vacant(h)
+	for _, occ := range h.on {
+		if s.suffices(h, v) {
 			return
 		}
-		if s.gone[g.cand] || !s.may(g.cand) {
+		if s.chosen[occ.cand] || !s.affordable(occ.cand) {
 			continue
 		}
-		v = y.with(v, g)
-		s.choose(g.cand, true)
-		for _, other := range s.at[g.cand] {
+		v = h.with(v, occ)
+		s.choose(occ.cand, true)
+		for _, other := range s.hostsOf[occ.cand] {
 			other.price = s.priceOf(other)
 		}
 	}
 }
 
-func (s *search) spare() *victimSet {
-	room := s.room
-	for _, y := range s.crowded {
-		room += btoi(s.suffices(y, s.vacant(y)))
+// dropUnneeded removes the victims that the members do not need, the most expensive first, and returns the rest.
+func (s *search) dropUnneeded() *victimSet {
+	fitting := s.fitting
+	for _, h := range s.crowded {
+		fitting += btoi(s.suffices(h, s.vacant(h)))
 	}
 	v := &victimSet{}
 	for i := len(s.cands) - 1; i >= 0; i-- {
-		if s.gone[i] {
-			room = s.spareOne(i, room)
+		if s.chosen[i] {
+			fitting = s.dropIfUnneeded(i, fitting)
 		}
 	}
 	for i, c := range s.cands {
-		if s.gone[i] {
+		if s.chosen[i] {
 			v.runs = append(v.runs, c)
 			v.loss += c.Loss
 		}
@@ -493,24 +488,24 @@ func (s *search) spare() *victimSet {
 	return v
 }
 
-// spareOne has a candidate stay if there is still room for all members then. So
-// many hosts have room; it returns how many do after it.
-func (s *search) spareOne(i, room int) int {
+// dropIfUnneeded removes victim i if all members still fit without it. fitting is the number of hosts that fit a
+// member, and the result is the updated number.
+func (s *search) dropIfUnneeded(i, fitting int) int {
 	if s.segment > 0 {
-		s.gone[i] = false
-		s.gone[i] = !s.enough()
-		return room
+		s.chosen[i] = false
+		s.chosen[i] = !s.enough()
+		return fitting
 	}
-	without := room
-	for _, y := range s.at[i] {
-		before := s.suffices(y, s.vacant(y))
-		s.gone[i] = false
-		without -= btoi(before && !s.suffices(y, s.vacant(y)))
-		s.gone[i] = true
+	without := fitting
+	for _, h := range s.hostsOf[i] {
+		before := s.suffices(h, s.vacant(h))
+		s.chosen[i] = false
+		without -= btoi(before && !s.suffices(h, s.vacant(h)))
+		s.chosen[i] = true
 	}
 	if without < s.want {
-		return room
+		return fitting
 	}
-	s.gone[i] = false
+	s.chosen[i] = false
 	return without
 }

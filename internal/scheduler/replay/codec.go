@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Format is the number of the format that is written, and read.
+// Format is the version of the file format that this package reads and writes.
 const Format = 1
 
 // Revision numbers the scheduling rules and the recorded fields. Raise it when the rules decide
@@ -21,12 +21,12 @@ const Format = 1
 // revisions 0 to 4.
 const Revision = 5
 
-// Head begins a file.
+// Head is the first line of a recording.
 type Head struct {
 	Format int `json:"gangd_record"`
-	// Revision is that of the scheduling rules under which it was recorded.
+	// Revision is the revision of the scheduling rules under which the file was recorded.
 	Revision int `json:"rules_revision,omitempty"`
-	// Version is that of the program that wrote it.
+	// Version is the version of the program that wrote the file.
 	Version  string             `json:"version"`
 	Rules    scheduler.Config   `json:"rules"`
 	Snapshot scheduler.Snapshot `json:"snapshot"`
@@ -35,11 +35,10 @@ type Head struct {
 // Earlier reports whether the file was recorded under earlier rules than the current ones.
 func (h *Head) Earlier() bool { return h.Revision < Revision }
 
-// Encode writes a head as its line.
-func (h *Head) Encode() ([]byte, error) { return line(h) }
+// Encode returns the head as a line of JSON.
+func (h *Head) Encode() ([]byte, error) { return encodeLine(h) }
 
-// Step is one event with what was decided. Refused says what the engine refused
-// of it.
+// Step is one event and the resulting decisions. Refused is the engine's error for the event, if any.
 type Step struct {
 	N         uint64
 	At        time.Time
@@ -48,8 +47,8 @@ type Step struct {
 	Refused   string
 }
 
-// step is how a Step is written.
-type step struct {
+// stepJSON is the stored form of a Step.
+type stepJSON struct {
 	N         uint64            `json:"n"`
 	At        time.Time         `json:"at"`
 	Event     json.RawMessage   `json:"event"`
@@ -57,7 +56,7 @@ type step struct {
 	Refused   string            `json:"refused,omitempty"`
 }
 
-// Kinds are the names of events and decisions: those of their types.
+// events and decisions map each Kind to its type.
 var (
 	events = kindsOf(
 		scheduler.DefineSet{}, scheduler.UpdateSet{}, scheduler.DeleteSet{}, scheduler.Restrict{},
@@ -78,7 +77,7 @@ func kindsOf(values ...any) map[string]reflect.Type {
 	return out
 }
 
-// Kind names an event or a decision: its type, as node_set or call_off.
+// Kind returns the stored name of an event or a decision: its Go type name in snake case, such as node_set or call_off.
 func Kind(v any) string {
 	var out strings.Builder
 	for i, r := range reflect.TypeOf(v).Name() {
@@ -90,23 +89,23 @@ func Kind(v any) string {
 	return strings.ToLower(out.String())
 }
 
-// Encode writes a step as its line.
+// Encode returns the step as a line of JSON.
 func (s Step) Encode() ([]byte, error) {
-	half, err := s.begin()
+	partial, err := s.encodePartial()
 	if err != nil {
 		return nil, err
 	}
-	return half.finish()
+	return partial.finish()
 }
 
-// half is a step whose event is not written yet.
-type half struct {
-	step
+// partialStep is a step whose decisions are encoded but whose event is not.
+type partialStep struct {
+	stepJSON
 	event scheduler.Event
 }
 
-func (s Step) begin() (*half, error) {
-	out := &half{step: step{N: s.N, At: s.At, Refused: s.Refused}, event: s.Event}
+func (s Step) encodePartial() (*partialStep, error) {
+	out := &partialStep{stepJSON: stepJSON{N: s.N, At: s.At, Refused: s.Refused}, event: s.Event}
 	for _, d := range s.Decisions {
 		raw, err := tagged(d, d)
 		if err != nil {
@@ -117,13 +116,13 @@ func (s Step) begin() (*half, error) {
 	return out, nil
 }
 
-func (h *half) finish() ([]byte, error) {
+func (h *partialStep) finish() ([]byte, error) {
 	var err error
 	h.Event, err = encodeEvent(h.event)
 	if err != nil {
 		return nil, err
 	}
-	return line(h.step)
+	return encodeLine(h.stepJSON)
 }
 
 func encodeEvent(ev scheduler.Event) (json.RawMessage, error) {
@@ -153,12 +152,12 @@ func encodeAll(all scheduler.Together) (json.RawMessage, error) {
 	return tagged(all, list)
 }
 
-// tagged is a value as the one field of an object that names its kind.
-func tagged(of, as any) (json.RawMessage, error) {
-	return line(map[string]any{Kind(of): as})
+// tagged encodes body as the only field of an object. The field's name is the Kind of v.
+func tagged(v, body any) (json.RawMessage, error) {
+	return encodeLine(map[string]any{Kind(v): body})
 }
 
-func line(v any) ([]byte, error) {
+func encodeLine(v any) ([]byte, error) {
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
@@ -168,9 +167,9 @@ func line(v any) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// step reads the line of a step.
+// step decodes the line of a step.
 func (decode decoder) step(text []byte) (Step, error) {
-	var raw step
+	var raw stepJSON
 	if err := decode(text, &raw); err != nil {
 		return Step{}, err
 	}
@@ -191,10 +190,10 @@ func (decode decoder) step(text []byte) (Step, error) {
 		}
 		s.Decisions = append(s.Decisions, d)
 	}
-	return s, bounded(s.At)
+	return s, checkLimits(s.At)
 }
 
-// maxDepth bounds how deep events lie in others.
+// maxDepth limits the nesting of Together events.
 const maxDepth = 8
 
 func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, error) {
@@ -226,9 +225,9 @@ func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, er
 	return all, nil
 }
 
-// checkEvent finds what the engine relies on, and no decoder ensures.
+// checkEvent validates the properties of an event that the engine relies on and that decoding does not ensure.
 func checkEvent(ev scheduler.Event) error {
-	if err := bounded(ev); err != nil {
+	if err := checkLimits(ev); err != nil {
 		return err
 	}
 	var g scheduler.Gang
@@ -254,8 +253,8 @@ func checkEvent(ev scheduler.Event) error {
 	return nil
 }
 
-// untagged reads an object with one field, which names the kind of its value.
-// Those of a Together are left in body.
+// untagged decodes an object with one field, whose name is the kind of its value. For a Together, the nested events
+// are left undecoded in body.
 func (decode decoder) untagged(raw json.RawMessage, kinds map[string]reflect.Type) (v any, body json.RawMessage, err error) {
 	var fields map[string]json.RawMessage
 	if err := decode(raw, &fields); err != nil {
@@ -278,11 +277,11 @@ func (decode decoder) untagged(raw json.RawMessage, kinds map[string]reflect.Typ
 		}
 		return into.Elem().Interface(), body, nil
 	}
-	return nil, nil, nil // not reached: there is one
+	return nil, nil, nil // not reached: fields has one entry
 }
 
-// strict reads one JSON value that has no field which is not known.
-func strict(text []byte, into any) error {
+// decodeStrict decodes exactly one JSON value, and rejects unknown fields.
+func decodeStrict(text []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); errors.Is(err, io.EOF) {

@@ -10,26 +10,25 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// DifferenceError is a decision that did not come out as it is recorded.
+// DifferenceError reports a step whose replayed decisions differ from the recorded ones.
 type DifferenceError struct {
-	// Recorded and Decided are the same event with what was decided, then and now.
+	// Recorded and Decided are the same event, with the recorded and the replayed decisions.
 	Recorded, Decided Step
 }
 
 func (e *DifferenceError) Error() string {
 	return fmt.Sprintf("event %d, at %s, has different decisions on replay\nrecorded:\n  %s\nreplayed:\n  %s",
-		e.Recorded.N, e.Recorded.At.Format("2006-01-02T15:04:05.000Z07:00"), e.Recorded.verdicts(), e.Decided.verdicts())
+		e.Recorded.N, e.Recorded.At.Format("2006-01-02T15:04:05.000Z07:00"), e.Recorded.formatDecisions(), e.Decided.formatDecisions())
 }
 
-// Visitor sees each step before it is replayed, and ends the replay there by returning false.
+// Visitor is called with each step before it is replayed. Returning false ends the replay.
 type Visitor func(Step) (more bool, err error)
 
-// Replay returns the engine after the last step, or before the one at which visit, which may
-// be nil, ends the replay.
+// Replay returns the engine after the last step, or before the step for which visit returns false. visit may be nil.
 //
-// Under the current rules it decides again, and the first step whose decisions differ in any
-// byte is a *DifferenceError. Under earlier rules it follows the recorded decisions and sets
-// r.Divergence; the engine is then for queries only.
+// For a recording of the current rules, Replay decides again, and returns a *DifferenceError for the first step whose
+// decisions differ in any byte. For earlier rules, it applies the recorded decisions and sets r.Divergence. The
+// engine is then for queries only.
 func (r *Reader) Replay(visit Visitor) (*scheduler.Engine, error) {
 	if r.Head.Earlier() {
 		return r.follow(visit)
@@ -38,7 +37,7 @@ func (r *Reader) Replay(visit Visitor) (*scheduler.Engine, error) {
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
-	if err := r.each(visit, func(s Step) error { return s.repeat(e) }); err != nil {
+	if err := r.each(visit, func(s Step) error { return s.replay(e) }); err != nil {
 		return nil, err
 	}
 	return e, nil
@@ -65,29 +64,29 @@ func (r *Reader) each(visit Visitor, apply func(Step) error) error {
 	}
 }
 
-// repeat has an engine take in a step again.
-func (s Step) repeat(e *scheduler.Engine) error {
+// replay applies a step's event to an engine, and compares the decisions with the recorded ones.
+func (s Step) replay(e *scheduler.Engine) error {
 	decisions, refused := e.Apply(s.Event, s.At)
 	again := newStep(s.N, s.Event, s.At, decisions, refused)
 	if s.Refused != "" && again.Refused != "" {
 		again.Refused = s.Refused // the wording of an error is not a decision
 	}
-	then, err := s.Encode()
+	recorded, err := s.Encode()
 	if err != nil {
 		return err
 	}
-	now, err := again.Encode()
+	replayed, err := again.Encode()
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(then, now) {
+	if !bytes.Equal(recorded, replayed) {
 		return &DifferenceError{s, again}
 	}
 	return nil
 }
 
-// verdicts are the decisions as text.
-func (s Step) verdicts() string {
+// formatDecisions returns the step's decisions and error as text.
+func (s Step) formatDecisions() string {
 	var out []string
 	for _, d := range s.Decisions {
 		text, err := tagged(d, d)

@@ -15,184 +15,182 @@ import (
 	"github.com/gangd/gangd/internal/store/logfile"
 )
 
-// Options say where a recording is kept.
+// Options configures a Writer.
 type Options struct {
-	// Path is the file that is written. When its steps have MaxBytes it becomes
-	// Path.1, what was that Path.2, and so on; Keep of these stay.
+	// Path is the current file. When its steps reach MaxBytes, it is rotated to Path.1, Path.1 to Path.2, and so on.
+	// Keep is the number of rotated files to retain.
 	Path     string
 	MaxBytes int64
 	Keep     int
-	Version  string // of the program
+	Version  string // the program's version
 	Log      hclog.Logger
 }
 
 const (
-	// maxQueued and maxQueuedBytes bound the steps that wait for the disk. What comes
-	// then is lost, up to the next beginning: no decision waits for the recording of
-	// another. A beginning, whose size is not known before it is written, counts as
-	// headBytes.
+	// maxQueued and maxQueuedBytes limit the steps that wait for the disk. Beyond them, steps are dropped until the
+	// next file starts, so that recording never delays a decision. A head counts as headBytes, because its size is
+	// unknown until it is encoded.
 	maxQueued      = 8192
 	maxQueuedBytes = 64 << 20
 	headBytes      = maxQueuedBytes / 4
-	// smallParts is how many events a step has at most that is encoded at once.
-	smallParts = 256
-	// closeWithin bounds how long the end of a recording waits for the disk.
-	closeWithin = 5 * time.Second
-	// restAfterFault is how long a disk that failed is left alone.
-	restAfterFault = 30 * time.Second
-	// flushEvery bounds how old the file is, while there is nothing more to write.
+	// maxInlineEvents is the largest number of events in a step that is encoded on the caller's goroutine.
+	maxInlineEvents = 256
+	// closeTimeout limits how long Close waits for the disk.
+	closeTimeout = 5 * time.Second
+	// errorBackoff is how long recording pauses after a write error.
+	errorBackoff = 30 * time.Second
+	// flushEvery is the longest that written steps stay in the buffer.
 	flushEvery = 200 * time.Millisecond
 )
 
-// Writer records what one goroutine tells it, and never makes it wait.
+// Writer writes a recording in the background, and never blocks its caller. Only one goroutine may add heads and steps.
 type Writer struct {
 	o     Options
-	queue chan any // *Head, []byte, or *half where a step is large
+	queue chan any // *Head, []byte, or *partialStep for a large step
 	bytes atomic.Int64
 	done  chan struct{}
-	// begun: what comes belongs to a beginning that was queued.
-	begun bool
-	n     uint64
-	// full: the file has all that it may have, or the disk failed and has rested.
-	full atomic.Bool
-	// lost counts the steps that were left out.
+	// started is set while steps follow a queued head without a gap.
+	started bool
+	n       uint64
+	// needsFile is set if the file is full, or if the back-off after a write error has ended.
+	needsFile atomic.Bool
+	// lost counts the dropped steps.
 	lost atomic.Uint64
 }
 
-// NewWriter makes a recorder. It opens nothing before the first beginning.
+// NewWriter returns a writer. It opens no file before the first call to Begin.
 func NewWriter(o Options) *Writer {
 	w := &Writer{o: o, queue: make(chan any, maxQueued), done: make(chan struct{})}
 	go w.run()
 	return w
 }
 
-// Close writes what is queued, and ends the recording. A disk that hangs does not
-// have it hang.
+// Close writes the queued steps and ends the recording. It gives up after closeTimeout if the disk hangs.
 func (w *Writer) Close() {
 	close(w.queue)
 	select {
 	case <-w.done:
-	case <-time.After(closeWithin):
-		w.o.Log.Warn("the end of the recording is lost: the disk is not responding", "file", w.o.Path, "waited", closeWithin)
+	case <-time.After(closeTimeout):
+		w.o.Log.Warn("the end of the recording is lost: the disk is not responding", "file", w.o.Path, "waited", closeTimeout)
 	}
 }
 
 // Lost counts the steps that were not recorded.
 func (w *Writer) Lost() uint64 { return w.lost.Load() }
 
-// WantsBeginning reports whether Begin should be called before the next step:
-// nothing is recorded yet, the file is full, or steps were lost.
+// WantsBeginning reports whether Begin should be called before the next step, because nothing is recorded yet, the
+// file is full, or steps were dropped.
 func (w *Writer) WantsBeginning() bool {
-	return w.full.Load() || !w.begun && len(w.queue) < maxQueued/2 && w.bytes.Load() < maxQueuedBytes/2
+	return w.needsFile.Load() || !w.started && len(w.queue) < maxQueued/2 && w.bytes.Load() < maxQueuedBytes/2
 }
 
-// Begin starts a new file with the rules and the state that the next step meets.
+// Begin starts a new file with the configuration and the engine's state before the next step.
 func (w *Writer) Begin(rules scheduler.Config, s scheduler.Snapshot) {
-	w.full.Store(false)
+	w.needsFile.Store(false)
 	w.n = 0
-	w.begun = w.offer(&Head{Format: Format, Revision: Revision, Version: w.o.Version, Rules: rules, Snapshot: s})
+	w.started = w.enqueue(&Head{Format: Format, Revision: Revision, Version: w.o.Version, Rules: rules, Snapshot: s})
 }
 
-// Take records a step. The event must not change after that: a new leader takes over all that waits
-// in one, and is to decide on it before that is written down.
+// Take records a step. The caller must not modify the event afterwards, because a large event is encoded in the
+// background. That lets a new leader, which submits the whole queue in one event, act on the decisions without
+// waiting.
 func (w *Writer) Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
-	if !w.begun {
+	if !w.started {
 		w.lost.Add(1)
 		return
 	}
 	w.n++
-	what, err := encodeSmall(newStep(w.n, ev, at, decisions, refused))
+	item, err := encodeSmall(newStep(w.n, ev, at, decisions, refused))
 	switch {
 	case err != nil:
 		w.o.Log.Error("failed to record an event; dropping events until the next file", "error", err)
-	case w.offer(what):
+	case w.enqueue(item):
 		return
 	default:
 		w.o.Log.Warn("the disk is too slow for the recording; dropping events until the next file", "file", w.o.Path)
 	}
-	w.begun = false
+	w.started = false
 	w.lost.Add(1)
 }
 
-// encodeSmall writes a step as its line, or leaves the event of a large one to who writes the file.
+// encodeSmall returns a step's line. For a large step it returns a *partialStep, which the writing goroutine completes.
 func encodeSmall(s Step) (any, error) {
-	if parts(s.Event) > smallParts {
-		return s.begin()
+	if countEvents(s.Event) > maxInlineEvents {
+		return s.encodePartial()
 	}
 	return s.Encode()
 }
 
-// parts counts the events in one.
-func parts(ev scheduler.Event) int {
+// countEvents counts the events in ev, expanding Together events.
+func countEvents(ev scheduler.Event) int {
 	all, many := ev.(scheduler.Together)
 	if !many {
 		return 1
 	}
 	n := 0
 	for _, one := range all {
-		n += parts(one)
+		n += countEvents(one)
 	}
 	return n
 }
 
-func (w *Writer) offer(what any) bool {
-	if w.bytes.Load()+sizeOf(what) > maxQueuedBytes {
+func (w *Writer) enqueue(item any) bool {
+	if w.bytes.Load()+sizeOf(item) > maxQueuedBytes {
 		return false
 	}
 	select {
-	case w.queue <- what:
-		w.bytes.Add(sizeOf(what))
+	case w.queue <- item:
+		w.bytes.Add(sizeOf(item))
 		return true
 	default:
 		return false
 	}
 }
 
-func sizeOf(what any) int64 {
-	if text, is := what.([]byte); is {
+func sizeOf(item any) int64 {
+	if text, is := item.([]byte); is {
 		return int64(len(text))
 	}
 	return headBytes
 }
 
-// run is the goroutine that writes.
+// run is the writing goroutine.
 func (w *Writer) run() {
 	defer close(w.done)
 	f := &file{o: w.o, create: create}
 	tick := time.NewTicker(flushEvery)
 	defer tick.Stop()
-	var until time.Time // a disk that failed rests
-	fault := func(err error) {
+	var retryAt time.Time // the end of the back-off after a write error
+	handleError := func(err error) {
 		if err != nil {
-			w.o.Log.Warn("recording paused", "error", err, "rest", restAfterFault)
-			until = time.Now().Add(restAfterFault)
-			f.drop()
+			w.o.Log.Warn("recording paused", "error", err, "rest", errorBackoff)
+			retryAt = time.Now().Add(errorBackoff)
+			f.abandon()
 		}
 	}
 	for {
 		select {
-		case what, more := <-w.queue:
+		case item, more := <-w.queue:
 			if !more {
-				fault(f.close())
+				handleError(f.close())
 				return
 			}
-			fault(w.write(f, what))
-			w.bytes.Add(-sizeOf(what))
+			handleError(w.write(f, item))
+			w.bytes.Add(-sizeOf(item))
 		case <-tick.C:
-			fault(f.flush())
-			if !until.IsZero() && time.Now().After(until) {
-				until = time.Time{}
-				w.full.Store(true)
+			handleError(f.flush())
+			if !retryAt.IsZero() && time.Now().After(retryAt) {
+				retryAt = time.Time{}
+				w.needsFile.Store(true)
 			}
 		}
 	}
 }
 
-// write writes a head to a new file, or a step to the one that is open; without
-// one the step is lost.
-func (w *Writer) write(f *file, what any) error {
-	if head, is := what.(*Head); is {
-		if err := f.begin(head); err != nil {
+// write writes a head to a new file, or a step to the open file. If no file is open, the step is dropped.
+func (w *Writer) write(f *file, item any) error {
+	if head, is := item.(*Head); is {
+		if err := f.start(head); err != nil {
 			return fmt.Errorf("begin the recording %s: %w", w.o.Path, err)
 		}
 		return nil
@@ -201,40 +199,40 @@ func (w *Writer) write(f *file, what any) error {
 		w.lost.Add(1)
 		return nil
 	}
-	text, err := lineOf(what)
+	text, err := lineOf(item)
 	if err == nil {
 		err = f.add(text)
 	}
 	if err != nil {
 		return fmt.Errorf("write to the recording %s: %w", w.o.Path, err)
 	}
-	if f.steps >= w.o.MaxBytes && !f.told {
-		f.told = true
-		w.full.Store(true)
+	if f.stepBytes >= w.o.MaxBytes && !f.notified {
+		f.notified = true
+		w.needsFile.Store(true)
 	}
 	return nil
 }
 
 func lineOf(step any) ([]byte, error) {
-	if h, is := step.(*half); is {
+	if h, is := step.(*partialStep); is {
 		return h.finish()
 	}
 	return step.([]byte), nil
 }
 
-// file is the one that is written.
+// file is the recording file that is being written.
 type file struct {
-	o      Options
-	create func(path string) (io.WriteCloser, error)
-	out    io.WriteCloser
-	buf    *bufio.Writer
-	steps  int64 // bytes
-	told   bool  // that it is full
+	o         Options
+	create    func(path string) (io.WriteCloser, error)
+	out       io.WriteCloser
+	buf       *bufio.Writer
+	stepBytes int64 // the size of the steps written
+	notified  bool  // the Writer was notified that the file is full
 }
 
-// begin opens a new file, and moves the others on by one once its head is written:
-// a full disk has room for the name of a file, and each try would cost a recording.
-func (f *file) begin(h *Head) error {
+// start opens a new file, and rotates the old files only after its head is written. A full disk still allows an empty
+// file to be created, so rotating first would lose one recording on every retry.
+func (f *file) start(h *Head) error {
 	if err := f.close(); err != nil {
 		return err
 	}
@@ -259,8 +257,8 @@ func (f *file) begin(h *Head) error {
 	}
 	f.out = out
 	f.buf = bufio.NewWriterSize(out, 1<<16)
-	f.steps = 0
-	f.told = false
+	f.stepBytes = 0
+	f.notified = false
 	return nil
 }
 
@@ -270,7 +268,7 @@ func create(path string) (io.WriteCloser, error) {
 
 func (f *file) add(text []byte) error {
 	n, err := f.buf.Write(text)
-	f.steps += int64(n)
+	f.stepBytes += int64(n)
 	return err
 }
 
@@ -290,10 +288,10 @@ func (f *file) close() error {
 	return err
 }
 
-// drop leaves a file that cannot be written as it is.
-func (f *file) drop() {
+// abandon closes the file after a write error, without flushing it.
+func (f *file) abandon() {
 	if f.out != nil {
-		_ = f.out.Close() // it has failed already
+		_ = f.out.Close() // the write error was already reported
 		f.out = nil
 	}
 }

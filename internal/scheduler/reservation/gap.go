@@ -12,11 +12,11 @@ import (
 // A reserved GPU may be free before or between its reservations. A gang that fits
 // into such a gap reserves it.
 
-// intoGap finds whether a gang can start sooner than at a slot, which is behind all
-// claims, if it is through before others start.
-func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *slot) {
+// tryGaps replaces best, a slot after all reservations, if the gang can start sooner in a gap and end before the next
+// reservation.
+func (cal *Calendar) tryGaps(t placement.Timing, sizes []placement.Size, best *slot) {
 	for z := range cal.options(t, sizes) {
-		if deadline(best.from, best.until, z.lasts) < cal.now.UnixNano() {
+		if deadline(best.from, best.until, z.duration) < cal.now.UnixNano() {
 			continue
 		}
 		cal.openGaps(&z)
@@ -27,7 +27,7 @@ func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *s
 				d = b.Node.Domain(z.Require)
 			}
 			if d != seen {
-				cal.improve(best, &z, d, cal.whenOpen(d, &z, deadline(best.from, best.until, z.lasts)), true)
+				cal.improve(best, &z, d, cal.whenOpen(d, &z, deadline(best.from, best.until, z.duration)), true)
 			}
 			seen = d
 		}
@@ -35,16 +35,18 @@ func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *s
 	}
 }
 
-// openGaps has those timelines count as free from their first gap on that have one in
-// which a member finds its GPUs for so long. They are few of those that are claimed.
+// openGaps temporarily treats nodes as free from their first gap that is long and wide enough for a member, until
+// closeGaps. Few reserved nodes have such a gap.
 func (cal *Calendar) openGaps(z *option) {
 	times := cal.times[z.PerNode-1]
-	for _, b := range cal.claimed {
-		before := b.lastStart - int64(z.lasts)
-		if before < cal.now.UnixNano() || b.Node.Model != z.on || b.freeBy(before) < z.PerNode {
+	for _, b := range cal.reservedTimelines {
+		before := b.lastStart - int64(z.duration)
+		if before < cal.now.UnixNano() || b.Node.Model != z.model || b.freeBy(before) < z.PerNode {
 			continue
 		}
-		if i, first := b.Node.Index(), b.slots(z.PerNode, z.lasts)[0].From; first < times[i] {
+		i := b.Node.Index()
+		first := b.slots(z.PerNode, z.duration)[0].From
+		if first < times[i] {
 			times[i] = first
 			cal.gaps = append(cal.gaps, b)
 		}
@@ -60,7 +62,7 @@ func (cal *Calendar) closeGaps() {
 	cal.refresh()
 }
 
-// freeBy counts the GPUs whose holders should have gone by a time.
+// freeBy counts the GPUs whose holders are expected to have ended by a time.
 func (b *Timeline) freeBy(at int64) int {
 	n := 0
 	for m := b.Node.Usable(); m != 0; m &= m - 1 {
@@ -71,9 +73,9 @@ func (b *Timeline) freeBy(at int64) int {
 	return n
 }
 
-// slots are the times at which k GPUs of a timeline could be had for so long, beside
-// those who run there, claims, and windows: each span has the first and the last.
-func (b *Timeline) slots(k int, takes time.Duration) []Span {
+// slots returns the possible start times for a member that needs k GPUs for a duration, given the node's runs,
+// reservations and windows. Each span holds the first and the last start of a range.
+func (b *Timeline) slots(k int, duration time.Duration) []Span {
 	changes := make([]change, 0, 32) // when the number of available GPUs changes
 	for m := b.Node.Usable(); m != 0; {
 		gpu := m.First()
@@ -82,20 +84,20 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 		at := b.until[gpu]
 		n := alike.Count()
 		for _, s := range b.busy(gpu) {
-			if s.From > at && s.From-int64(takes) >= at {
-				changes = append(changes, change{at: at, by: n}, change{at: s.From - int64(takes) + 1, by: -n})
+			if s.From > at && s.From-int64(duration) >= at {
+				changes = append(changes, change{at: at, delta: n}, change{at: s.From - int64(duration) + 1, delta: -n})
 			}
 			at = max(at, s.Until)
 		}
-		changes = append(changes, change{at: at, by: n})
+		changes = append(changes, change{at: at, delta: n})
 	}
-	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.by, b.by)) })
+	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.delta, b.delta)) })
 	var out []Span
 	gpus := 0
 	for i, c := range changes {
-		gpus += c.by
+		gpus += c.delta
 		if i+1 < len(changes) && changes[i+1].at == c.at {
-			continue // what counts is how many there are in the end
+			continue // only the net count at each time matters
 		}
 		switch open := len(out) > 0 && out[len(out)-1].Until == Never; {
 		case !open && gpus >= k:
@@ -107,7 +109,7 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 	return out
 }
 
-// alike returns the GPUs that have the same expected end and the same reservations as one, including itself.
+// alike returns the GPUs that have the same expected end and the same reservations as gpu, including gpu itself.
 func (b *Timeline) alike(gpu int) cluster.Mask {
 	alike := b.Node.Usable()
 	for _, s := range b.bookings {
@@ -125,10 +127,9 @@ func (b *Timeline) alike(gpu int) cluster.Mask {
 	return alike
 }
 
-// busy is when others have a reservation on a GPU, or its node is out of use, by the
-// beginning. The result is valid until the next call.
+// busy returns a GPU's reservations and maintenance windows, sorted by start. The result is valid until the next call.
 func (b *Timeline) busy(gpu int) []Span {
-	out := append(b.scratch[:0], b.closed...)
+	out := append(b.scratch[:0], b.windows...)
 	for _, s := range b.bookings {
 		if s.gpus.Has(1 << gpu) {
 			out = append(out, Span{s.by.From, s.by.Until})
@@ -140,25 +141,25 @@ func (b *Timeline) busy(gpu int) []Span {
 }
 
 // freeSince reports whether a GPU is free for a duration from a time on, and since when.
-func (b *Timeline) freeSince(gpu int, at int64, takes time.Duration) (since int64, free bool) {
+func (b *Timeline) freeSince(gpu int, at int64, duration time.Duration) (since int64, free bool) {
 	since = b.until[gpu]
 	for _, s := range b.busy(gpu) {
 		if s.Until <= at {
 			since = max(since, s.Until)
-		} else if s.From < After(at, takes) {
+		} else if s.From < After(at, duration) {
 			return 0, false
 		}
 	}
 	return since, since <= at
 }
 
-// next is a time from one on before which nobody can have GPUs for so long: that one
-// where they are free then.
-func (b *Timeline) next(gpus cluster.Mask, at int64, takes time.Duration) int64 {
+// nextFree returns a lower bound, at or after at, on when the GPUs are free for a duration. It returns at itself if
+// they are free then.
+func (b *Timeline) nextFree(gpus cluster.Mask, at int64, duration time.Duration) int64 {
 	for m := gpus; m != 0; m &= m - 1 {
 		at = max(at, b.until[m.First()])
 		for _, s := range b.busy(m.First()) {
-			if s.From < After(at, takes) && at < s.Until {
+			if s.From < After(at, duration) && at < s.Until {
 				at = s.Until
 			}
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// Roomless tells of the node that comes nearest of those that have GPUs for a
-// member, and not the CPU or memory; it is empty where none is such.
+// DescribeResourceShortage describes the best of the nodes that have enough GPUs for a member but too little CPU or
+// memory. It returns "" if there is no such node.
 func (f Feasibility) Roomless(r placement.Request) string {
 	r = f.Placer.Relax(r)
 	var best *cluster.Node
@@ -40,13 +40,12 @@ func (f Feasibility) Roomless(r placement.Request) string {
 	if others > 0 {
 		more = fmt.Sprintf(" (likewise on %s more)", nodes(others))
 	}
-	left, takes := beside(best, r.Need)
+	left, takes := describeMissing(best, r.Need)
 	return fmt.Sprintf("; %s has %d free GPUs and %s left, but a member needs %s%s", best.Name, best.Free().Count(), left, takes, more)
 }
 
-// beside says what a node has left of what a member needs more of, and how much
-// a member takes of that.
-func beside(n *cluster.Node, need gang.Need) (left, takes string) {
+// describeMissing formats the remaining and the needed amount of the resource that a node lacks for a member.
+func describeMissing(n *cluster.Node, need gang.Need) (left, takes string) {
 	has := n.Left(cluster.Free)
 	cost := n.Cost(need)
 	if n.Capacity.MemoryMiB > 0 && cost.MemoryMiB > has.MemoryMiB {
@@ -59,29 +58,29 @@ func beside(n *cluster.Node, need gang.Need) (left, takes string) {
 	return fmt.Sprintf("%d MHz of CPU", max(0, has.CPUMHz)), takes
 }
 
-// AwaitsRecovery ends the reason of a gang that the usable nodes could not hold even if idle.
+// AwaitsRecovery is the suffix of the wait reason of a gang that would not fit on the usable nodes even if they were idle.
 const AwaitsRecovery = "; it cannot start until unavailable nodes or GPUs recover"
 
-// Sentence says what the request needs, what is there, and so what is short.
+// DescribeShortage returns a message that states what a request needs and what is available.
 func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string {
 	if r.Missing != "" {
 		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.Missing, f.Cluster.Levels())
 	}
 	if r.Require >= 0 && r.Require == f.Require.Level && !f.Placer.CouldRun(r) {
-		if way := f.widen(r, f.Placer.CouldRun); way != "" {
-			return fmt.Sprintf("needs %s%s, but no %s has enough usable nodes (it would fit with %s)%s", gpusOf(r, ""), f.bounds(r), f.Require.name, way, AwaitsRecovery)
+		if way := f.suggestWiderLevel(r, f.Placer.CouldRun); way != "" {
+			return fmt.Sprintf("needs %s%s, but no %s has enough usable nodes (it would fit with %s)%s", describeGPUs(r, ""), f.describeConstraints(r), f.Require.name, way, AwaitsRecovery)
 		}
 	}
-	have := f.have(s.Model)
+	have := f.describeAvailable(s.Model)
 	switch s.Code {
 	case gang.CodeConstraint:
-		return "needs " + gpusOf(r, "") + f.bounds(r) + "; too few usable nodes qualify"
+		return "needs " + describeGPUs(r, "") + f.describeConstraints(r) + "; too few usable nodes qualify"
 	case gang.CodeTopology, gang.CodeFragmented:
 		each := ""
 		if r.Members > 1 {
 			each = " each"
 		}
-		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, f.bounds(r), f.comesNear(r, s), have)
+		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, f.describeConstraints(r), f.describeBestMatch(r, s), have)
 	case gang.CodeGPUModel:
 		kind := " of one model"
 		if r.GPU != "" {
@@ -94,18 +93,18 @@ func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string 
 		default:
 			have = fmt.Sprintf("the free GPUs have too little memory or are of different models (%s)", have)
 		}
-		return "needs " + gpusOf(r, kind+withMemory(r.MemoryMiB)) + f.bounds(r) + "; " + have
+		return "needs " + describeGPUs(r, kind+withMemory(r.MemoryMiB)) + f.describeConstraints(r) + "; " + have
 	}
 	bare := r
-	bare.Need = gang.Need{} // that is told by itself
+	bare.Need = gang.Need{} // DescribeResourceShortage covers CPU and memory
 	if !f.Placer.CouldRun(bare) {
 		have += AwaitsRecovery
 	}
-	return "needs " + gpusOf(r, "") + f.bounds(r) + "; " + have
+	return "needs " + describeGPUs(r, "") + f.describeConstraints(r) + "; " + have
 }
 
-// have says how many GPUs of a model there are, whatever their places.
-func (f Feasibility) have(model string) string {
+// describeAvailable describes the free and usable GPUs of a model in the whole cluster.
+func (f Feasibility) describeAvailable(model string) string {
 	root := f.Cluster.Root()
 	free := root.GPUs(cluster.Free, model)
 	usable := root.GPUs(cluster.Usable, model)
@@ -116,8 +115,8 @@ func (f Feasibility) have(model string) string {
 	return fmt.Sprintf("%d of %d usable %s are free", free, usable, model)
 }
 
-// bounds says where the members of a request may lie, as the end of a phrase.
-func (f Feasibility) bounds(r placement.Request) string {
+// describeConstraints describes where a request's members may run, as the end of a phrase.
+func (f Feasibility) describeConstraints(r placement.Request) string {
 	text := ""
 	if r.Require >= 0 {
 		text = " in one " + f.Cluster.Levels()[r.Require]
@@ -135,11 +134,11 @@ func (f Feasibility) bounds(r placement.Request) string {
 	if r.NoSpot && f.Cluster.Spots() > 0 {
 		text += " outside spot nodes, which require a checkpoint block"
 	}
-	return text + f.restriction(r.Within)
+	return text + f.describeSets(r.Within)
 }
 
-// comesNear says how far the best domain is from what the request needs.
-func (f Feasibility) comesNear(r placement.Request, s placement.Shortage) string {
+// describeBestMatch describes how close the best domain is to fitting the request.
+func (f Feasibility) describeBestMatch(r placement.Request, s placement.Shortage) string {
 	switch {
 	case s.Nodes <= 0:
 		return "no node qualifies"
@@ -151,14 +150,14 @@ func (f Feasibility) comesNear(r placement.Request, s placement.Shortage) string
 	return fmt.Sprintf("%s is the best match, with %d", path(s.Domain), s.Nodes)
 }
 
-// gpusOf names the GPUs of a request, of a kind, and how they are to lie.
-func gpusOf(r placement.Request, kind string) string {
+// describeGPUs describes a request's GPUs and their division among nodes. kind is a qualifier such as " of model H100".
+func describeGPUs(r placement.Request, kind string) string {
 	gpus := fmt.Sprintf("%d GPUs%s", r.Members*max(r.PerNode, 1), kind)
 	if r.Members*r.PerNode == 1 {
 		gpus = "1 GPU" + kind
 	}
 	switch {
-	case r.PerNode == 0: // unknown yet
+	case r.PerNode == 0: // the member size is not known yet
 		return gpus
 	case r.Members == 1:
 		return gpus + " on one node"
@@ -194,7 +193,7 @@ func memory(mib int) string {
 	return fmt.Sprintf("%d MiB", mib)
 }
 
-// path names a domain with those around it, f.g. "s0/l1".
+// path returns a domain's name with those of its ancestors, such as "s0/l1".
 func path(d *cluster.Domain) string {
 	if d == nil || d.Parent == nil {
 		return "the cluster"
@@ -205,8 +204,8 @@ func path(d *cluster.Domain) string {
 	return path(d.Parent) + "/" + d.Name
 }
 
-// restriction describes the sets that exclude nodes, as the end of a phrase.
-func (f Feasibility) restriction(within cluster.Subsets) string {
+// describeSets describes the sets that exclude nodes, as the end of a phrase.
+func (f Feasibility) describeSets(within cluster.Subsets) string {
 	var parts []string
 	for _, s := range within {
 		if s.Excludes() == 0 {

@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
-// played plays a scenario with a recorder.
-func played(t *testing.T, src string, until time.Duration) (*Recorder, report.Report) {
+// simulate runs a scenario with a recorder.
+func simulate(t *testing.T, src string, until time.Duration) (*Recorder, report.Report) {
 	t.Helper()
 	s, err := config.ParseScenario("scenario.hcl", []byte(src))
 	if err != nil {
@@ -32,7 +32,7 @@ func played(t *testing.T, src string, until time.Duration) (*Recorder, report.Re
 	return r, report.New(report.Ours, s, lives, r.summary, 0)
 }
 
-const eventful = `
+const busyScenario = `
 cluster {
   node "n" {
     count  = 4
@@ -86,10 +86,9 @@ func write(t *testing.T, r *Recorder, rep report.Report, all ...report.Report) s
 	return out.String()
 }
 
-// The page is whole, escapes what it is given, and asks for nothing from
-// elsewhere.
+// The page is complete, escapes its input, and loads no external resources.
 func TestPage(t *testing.T) {
-	r, rep := played(t, eventful, sim.Forever)
+	r, rep := simulate(t, busyScenario, sim.Forever)
 	other := rep
 	other.Policy = "fcfs"
 	page := write(t, r, rep, other)
@@ -107,7 +106,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	for _, class := range regexp.MustCompile(`class="(?:fill|cell|line) (\w+)"`).FindAllStringSubmatch(page, -1) {
-		if strings.Count(page, "--"+class[1]+":") < 2 { // by day and by night
+		if strings.Count(page, "--"+class[1]+":") < 2 { // once each for the light and the dark theme
 			t.Errorf("there is no colour for %s", class[1])
 		}
 	}
@@ -124,8 +123,8 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// A failure shows on the map, however long the play is beside it.
-func TestAFailureIsSeen(t *testing.T) {
+// A failure is visible on the heat map, however long the simulation is.
+func TestHeatMapShowsBriefFailures(t *testing.T) {
 	for _, c := range []struct {
 		name, begins, ends string
 		red                bool
@@ -134,7 +133,7 @@ func TestAFailureIsSeen(t *testing.T) {
 		{"a node fails", "kind = \"node_down\"", "kind = \"node_up\"", true},
 		{"a node is drained", "kind = \"drain\"", "kind = \"undrain\"", false},
 	} {
-		r, rep := played(t, "cluster {\n node \"n\" {}\n}\ngang \"g\" {\n gpus = 1\n duration = \"1200h\"\n checkpoint {\n every = \"1h\"\n }\n}\n"+
+		r, rep := simulate(t, "cluster {\n node \"n\" {}\n}\ngang \"g\" {\n gpus = 1\n duration = \"1200h\"\n checkpoint {\n every = \"1h\"\n }\n}\n"+
 			"event {\n at = \"700h\"\n node = \"n\"\n "+c.begins+"\n}\nevent {\n at = \"700.1h\"\n node = \"n\"\n "+c.ends+"\n}\n", sim.Forever)
 		drawn := regexp.MustCompile(`class="cell mx" stroke-width="\S+" d="M(\S+) \S+H(\S+)"`).FindStringSubmatch(write(t, r, rep))
 		if (drawn != nil) != c.red {
@@ -143,27 +142,27 @@ func TestAFailureIsSeen(t *testing.T) {
 	}
 }
 
-// What is drawn is what was held: by tier, by tenant and by place.
-func TestRecorderAddsUp(t *testing.T) {
+// The recorded series match the allocated GPU time by tier, by tenant and by node group.
+func TestRecorderTotalsMatchTheSummary(t *testing.T) {
 	for _, until := range []time.Duration{sim.Forever, 100 * time.Second} {
-		r, _ := played(t, eventful, until)
+		r, _ := simulate(t, busyScenario, until)
 		g := r.summary.GPUSeconds
 		held := float64(g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving)
-		total := func(levels ...*level) float64 {
+		total := func(levels ...*gauge) float64 {
 			sum := 0.0
 			for _, l := range levels {
 				sum += r.mean(l.averages(r.at)) * r.at.Seconds()
 			}
 			return sum
 		}
-		var tiers, tenants, places, usable []*level
+		var tiers, tenants, places, usable []*gauge
 		for _, x := range r.tiers {
 			tiers = append(tiers, x.held)
 		}
 		for _, x := range r.tenants {
 			tenants = append(tenants, x.held)
 		}
-		for _, x := range r.places.rows {
+		for _, x := range r.nodeGroups.rows {
 			places = append(places, x.held)
 			usable = append(usable, x.usable)
 		}
@@ -177,7 +176,7 @@ func TestRecorderAddsUp(t *testing.T) {
 		}
 		lost := 0.0
 		for _, l := range r.lost {
-			row := l.sofar(r.at)
+			row := l.cumulative(r.at)
 			lost += row[len(row)-1]
 		}
 		if math.Abs(lost-float64(g.Lost)) > 1e-6 {
@@ -193,19 +192,19 @@ func TestRecorderAddsUp(t *testing.T) {
 	}
 }
 
-// A page stays small, whatever it is of.
+// A page stays small, regardless of the simulation's size.
 func TestPageIsBounded(t *testing.T) {
 	var src strings.Builder
 	src.WriteString("cluster {\n levels = [\"spine\", \"leaf\"]\n node \"n\" {\n count = 1000\n fanout = { leaf = 8, spine = 4 }\n }\n}\n")
 	for i := range 200 {
 		fmt.Fprintf(&src, "gang \"g%d\" {\n count = 10\n every = \"%dm\"\n gpus = %d\n duration = \"%dm\"\n tenant = \"t%d\"\n}\n", i, 7*i+1, 1<<(i%7), 30*(i%50)+1, i%40)
 	}
-	for i := range 4000 { // so many that every place has them all the time
+	for i := range 4000 { // enough failures for every row to have some all the time
 		fmt.Fprintf(&src, "event {\n at = \"%dm\"\n node = \"n-%d\"\n gpu = 7\n kind = %q\n}\n", i*5, i*37%1000, []string{"gpu_bad", "gpu_ok"}[i/1000%2])
 	}
-	r, rep := played(t, src.String(), sim.Forever)
-	if len(r.places.rows) > maxPlaces || len(r.tenants) > maxTenants+1 {
-		t.Errorf("%d places, %d tenants", len(r.places.rows), len(r.tenants))
+	r, rep := simulate(t, src.String(), sim.Forever)
+	if len(r.nodeGroups.rows) > maxNodeGroups || len(r.tenants) > maxTenants+1 {
+		t.Errorf("%d places, %d tenants", len(r.nodeGroups.rows), len(r.tenants))
 	}
 	const most = 512 << 10
 	if page := write(t, r, rep); len(page) > most || !strings.Contains(page, "GPU failure") {
@@ -213,8 +212,8 @@ func TestPageIsBounded(t *testing.T) {
 	}
 }
 
-// Rows follow the topology, also where the file does not.
-func TestPlaces(t *testing.T) {
+// Rows follow the topology, even if the scenario file does not.
+func TestNodeGroupsFollowTheTopology(t *testing.T) {
 	node := func(name, at string) string { return fmt.Sprintf(" node %q {\n at = { %s }\n }\n", name, at) }
 	s, err := config.ParseScenario("s.hcl", []byte("cluster {\n levels = [\"spine\", \"leaf\"]\n"+
 		node("a", `spine = "s0", leaf = "l"`)+node("b", `spine = "s1", leaf = "l"`)+node("c", `spine = "s0", leaf = "k"`)+node("d", `spine = "s0", leaf = "l"`)+"}\n"))
@@ -222,7 +221,7 @@ func TestPlaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []string
-	for _, p := range newPlaces(s, newTimeline()).rows {
+	for _, p := range newNodeGroups(s, newTimeline()).rows {
 		got = append(got, p.name+" "+strings.ReplaceAll(p.domain, "\x00", "/"))
 	}
 	if want := "a s0/l, d s0/l, c s0/k, b s1/l"; strings.Join(got, ", ") != want {
@@ -230,8 +229,8 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-// A play that has not come to its end is not drawn.
-func TestNotAtItsEnd(t *testing.T) {
+// An unfinished simulation cannot be rendered.
+func TestWriteRefusesAnUnfinishedSimulation(t *testing.T) {
 	r := NewRecorder(&config.Scenario{})
 	if err := r.Write(io.Discard, "x", report.Report{}, nil); err == nil {
 		t.Error("it is drawn")

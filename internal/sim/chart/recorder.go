@@ -13,64 +13,64 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// Recorder listens to a play, and keeps of it what is drawn.
+// Recorder receives a simulation's records, and aggregates the data for the charts in bounded memory.
 type Recorder struct {
-	scenario *config.Scenario
-	on       *timeline
-	at       time.Duration
-	gangs    map[gang.ID]*watched
-	capacity *level
-	tiers    []*group // by priority, those that gangs are of
-	tenants  []*group // those that want most, by what they want, then all others
-	warmups  *group
-	places   *places
-	lost     map[scheduler.Cause]*total // GPU-seconds
-	summary  *sim.Summary
+	scenario   *config.Scenario
+	timeline   *timeline
+	at         time.Duration
+	gangs      map[gang.ID]*trackedGang
+	capacity   *gauge
+	tiers      []*group // the tiers that have gangs, by priority
+	tenants    []*group // the tenants with the most work, largest first, then groups for all others
+	warmups    *group
+	nodeGroups *nodeGroups
+	lost       map[scheduler.Cause]*counter // GPU-seconds
+	summary    *sim.Summary
 }
 
-// watched is a gang as the records show it.
-type watched struct {
+// trackedGang is a gang's state according to the records.
+type trackedGang struct {
 	tier, tenant *group
-	wants        float64 // GPUs
-	waits        bool
-	holds        gang.Placement
+	gpus         float64 // GPUs
+	pending      bool
+	placement    gang.Placement
 }
 
-// group is what gangs that have something in common hold and want.
+// group holds the allocation and demand of a tier or a tenant over time.
 type group struct {
 	name    string
-	class   string // of a tier's colour, the same in every play with these tiers
+	class   string // a tier's CSS class, which is the same in every simulation with these tiers
 	tenant  scheduler.Tenant
-	held    *level // GPUs
-	wanted  *level // GPUs, by those that wait
-	waiting *level // gangs
+	held    *gauge // GPUs
+	wanted  *gauge // GPUs that pending gangs request
+	waiting *gauge // gangs
 }
 
-// maxTenants bounds how many tenants are drawn by themselves.
+// maxTenants limits the tenants that are drawn individually.
 const maxTenants = 7
 
-// NewRecorder makes one for a play of the scenario.
+// NewRecorder returns a recorder for one simulation of the scenario.
 func NewRecorder(s *config.Scenario) *Recorder {
 	r := &Recorder{
-		scenario: s, on: newTimeline(), gangs: make(map[gang.ID]*watched, len(s.Gangs)), lost: make(map[scheduler.Cause]*total),
+		scenario: s, timeline: newTimeline(), gangs: make(map[gang.ID]*trackedGang, len(s.Gangs)), lost: make(map[scheduler.Cause]*counter),
 	}
-	r.capacity = newLevel(r.on)
+	r.capacity = newGauge(r.timeline)
 	r.warmups = r.group(gang.WarmupTenant)
-	r.places = newPlaces(s, r.on)
+	r.nodeGroups = newNodeGroups(s, r.timeline)
 	tiers := make(map[string]*group)
 	tenants := r.groupTenants()
 	for _, g := range s.Gangs {
 		if tiers[g.Spec.Tier] == nil {
 			tiers[g.Spec.Tier] = r.group(g.Spec.Tier)
 		}
-		r.gangs[g.ID] = &watched{tier: tiers[g.Spec.Tier], tenant: tenants[g.Spec.Tenant], wants: float64(g.Spec.GPUs)}
+		r.gangs[g.ID] = &trackedGang{tier: tiers[g.Spec.Tier], tenant: tenants[g.Spec.Tenant], gpus: float64(g.Spec.GPUs)}
 	}
-	own := config.BuiltInTiers() // which have the first colours, whatever others there are
+	ordered := config.BuiltInTiers() // these always get the first colors
 	for _, t := range s.Rules.Tiers {
-		at := slices.IndexFunc(own, func(o scheduler.Tier) bool { return o.Name == t.Name })
+		at := slices.IndexFunc(ordered, func(o scheduler.Tier) bool { return o.Name == t.Name })
 		if at < 0 {
-			at = len(own)
-			own = append(own, t)
+			at = len(ordered)
+			ordered = append(ordered, t)
 		}
 		if g := tiers[t.Name]; g != nil {
 			g.class = series(at)
@@ -81,7 +81,7 @@ func NewRecorder(s *config.Scenario) *Recorder {
 }
 
 func (r *Recorder) group(name string) *group {
-	return &group{name: name, held: newLevel(r.on), wanted: newLevel(r.on), waiting: newLevel(r.on)}
+	return &group{name: name, held: newGauge(r.timeline), wanted: newGauge(r.timeline), waiting: newGauge(r.timeline)}
 }
 
 // groupTenants finds the group of each tenant.
@@ -95,7 +95,7 @@ func (r *Recorder) groupTenants() map[string]*group {
 		declared[t.Name] = t
 	}
 	names := slices.SortedFunc(maps.Keys(work), func(a, b string) int { return cmp.Or(cmp.Compare(work[b], work[a]), cmp.Compare(a, b)) })
-	of := make(map[string]*group)
+	byTenant := make(map[string]*group)
 	others := make(map[string]*group) // by organization
 	for i, name := range names {
 		t := declared[name]
@@ -104,7 +104,7 @@ func (r *Recorder) groupTenants() map[string]*group {
 			g := r.group(name)
 			g.tenant = t
 			r.tenants = append(r.tenants, g)
-			of[name] = g
+			byTenant[name] = g
 			continue
 		}
 		g := others[t.Organization]
@@ -118,87 +118,86 @@ func (r *Recorder) groupTenants() map[string]*group {
 			others[t.Organization] = g
 		}
 		g.tenant.Weight += t.Weight
-		of[name] = g
+		byTenant[name] = g
 	}
-	return of
+	return byTenant
 }
 
-// Capacity is told how many GPUs of a node can be held from a moment on.
+// Capacity records a node's number of usable GPUs from a time on. It fits sim.Options.Capacity.
 func (r *Recorder) Capacity(at time.Duration, node string, gpus int) {
 	r.at = at
-	r.capacity.add(at, r.places.capacity(at, node, float64(gpus)))
+	r.capacity.add(at, r.nodeGroups.capacity(at, node, float64(gpus)))
 }
 
-// Take is told of the next record. It returns no error; it is a listener as
-// others are.
+// Observe adds the next record. It always returns nil, and has an error result only to fit sim.Run's callback.
 func (r *Recorder) Take(rec sim.Record) error {
 	r.at = rec.At
 	g := r.gangs[rec.Gang]
 	switch f := rec.Fact.(type) {
 	case sim.Submitted:
-		r.wait(g, true)
+		r.setPending(g, true)
 	case sim.WarmupSubmitted: // drawn in its tier, and under no tenant
 		tier := r.tiers[slices.IndexFunc(r.tiers, func(t *group) bool { return t.name == f.Tier })]
-		r.gangs[rec.Gang] = &watched{tier: tier, tenant: r.warmups}
+		r.gangs[rec.Gang] = &trackedGang{tier: tier, tenant: r.warmups}
 	case sim.Rejected:
-		r.wait(g, false)
+		r.setPending(g, false)
 	case sim.Started:
-		r.wait(g, false)
-		g.holds = gang.Placement(f.Members)
+		r.setPending(g, false)
+		g.placement = gang.Placement(f.Members)
 		r.hold(g, +1)
 	case sim.Stopped:
 		r.hold(g, -1)
-		g.holds = nil
-		r.wait(g, true) // or it has finished, of which we hear at once
+		g.placement = nil
+		r.setPending(g, true) // if the gang has finished, the Finished record follows immediately
 		if f.Lost > 0 {
 			if r.lost[f.Cause] == nil {
-				r.lost[f.Cause] = newTotal(r.on)
+				r.lost[f.Cause] = newCounter(r.timeline)
 			}
 			r.lost[f.Cause].add(r.at, float64(f.Lost))
 		}
 	case sim.Finished:
-		r.wait(g, false)
+		r.setPending(g, false)
 	case *sim.Summary:
 		r.summary = f
 	}
 	return nil
 }
 
-// wait puts a gang into the queue, or takes it out.
-func (r *Recorder) wait(g *watched, waits bool) {
-	if g.waits == waits {
+// setPending adds a gang to the queue statistics, or removes it.
+func (r *Recorder) setPending(g *trackedGang, pending bool) {
+	if g.pending == pending {
 		return
 	}
 	by := 1.0
-	if !waits {
+	if !pending {
 		by = -1
 	}
 	for _, of := range []*group{g.tier, g.tenant} {
 		of.waiting.add(r.at, by)
-		of.wanted.add(r.at, by*g.wants)
+		of.wanted.add(r.at, by*g.gpus)
 	}
-	g.waits = waits
+	g.pending = pending
 }
 
-// hold gives a gang its GPUs, or takes them back.
-func (r *Recorder) hold(g *watched, by float64) {
-	gpus := by * float64(g.holds.GPUs())
+// hold adds a gang's GPUs to the allocation (sign +1), or removes them (-1).
+func (r *Recorder) hold(g *trackedGang, sign float64) {
+	gpus := sign * float64(g.placement.GPUs())
 	g.tier.held.add(r.at, gpus)
 	g.tenant.held.add(r.at, gpus)
-	for _, m := range g.holds {
-		r.places.hold(r.at, m.Node, by*float64(len(m.GPUs)))
+	for _, m := range g.placement {
+		r.nodeGroups.hold(r.at, m.Node, sign*float64(len(m.GPUs)))
 	}
 }
 
-// share is what a tenant or organization holds and is entitled to, by column.
+// share is a tenant's or organization's allocation and entitlement, by column.
 type share struct {
 	account        *fairshare.Account
 	kind           string
 	held, entitled []float64
 }
 
-// entitlements divides the capacity as the scheduler does, over what all hold and want. It
-// returns the largest organizations, and then the tenants.
+// entitlements divides the capacity as the scheduler does, given every tenant's allocation and demand. It returns the
+// largest organizations, and then the tenants.
 func (r *Recorder) entitlements() []*share {
 	capacity := r.capacity.averages(r.at)
 	var settings []scheduler.Tenant

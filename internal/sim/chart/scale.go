@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// scale takes values to places on the page.
+// scale maps values in [low, high] linearly to page coordinates in [from, to].
 type scale struct{ low, high, from, to float64 }
 
 func (s scale) at(v float64) float64 { return s.from + (v-s.low)/(s.high-s.low)*(s.to-s.from) }
@@ -19,15 +19,14 @@ type tick struct {
 	Label, Anchor string
 }
 
-// numberTicks are about as many round numbers from 0 to the highest, which is
-// the last of them.
-func numberTicks(highest float64, about int) []float64 {
+// numberTicks returns roughly count round numbers from 0. The last is at least highest.
+func numberTicks(highest float64, count int) []float64 {
 	if !(highest > 0) {
 		highest = 1
 	}
-	step := math.Pow(10, math.Floor(math.Log10(highest/float64(about))))
+	step := math.Pow(10, math.Floor(math.Log10(highest/float64(count))))
 	for _, by := range []float64{2, 2.5, 2} { // 1, 2, 5, 10
-		if step*float64(about) >= highest {
+		if step*float64(count) >= highest {
 			break
 		}
 		step *= by
@@ -39,7 +38,7 @@ func numberTicks(highest float64, about int) []float64 {
 	return out
 }
 
-// timeSteps are round distances in time.
+// timeSteps lists the possible intervals between the ticks of a time axis.
 var timeSteps = []time.Duration{
 	time.Second, 2 * time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second,
 	time.Minute, 2 * time.Minute, 5 * time.Minute, 10 * time.Minute, 30 * time.Minute,
@@ -48,10 +47,10 @@ var timeSteps = []time.Duration{
 
 const day = 24 * time.Hour
 
-// timeTicks are at most so many round moments from 0 to the end.
-func timeTicks(end time.Duration, most int) []time.Duration {
+// timeTicks returns at most limit round times from 0 to end.
+func timeTicks(end time.Duration, limit int) []time.Duration {
 	step := timeSteps[0]
-	for i := 0; end/step >= time.Duration(most); i++ {
+	for i := 0; end/step >= time.Duration(limit); i++ {
 		if i < len(timeSteps) {
 			step = timeSteps[i]
 		} else {
@@ -65,10 +64,10 @@ func timeTicks(end time.Duration, most int) []time.Duration {
 	return out
 }
 
-// span shows a time in its two largest units, and no unit that is zero.
-func span(d time.Duration) string {
+// formatDuration formats a duration in its two largest units, omitting a unit that is zero.
+func formatDuration(d time.Duration) string {
 	if d < time.Minute {
-		return number(math.Round(d.Seconds()*10)/10) + " s"
+		return formatNumber(math.Round(d.Seconds()*10)/10) + " s"
 	}
 	units := []struct {
 		of   time.Duration
@@ -87,48 +86,47 @@ func span(d time.Duration) string {
 	return "0 s"
 }
 
-func seconds(s float64) string { return span(time.Duration(s * float64(time.Second))) }
+func seconds(s float64) string { return formatDuration(time.Duration(s * float64(time.Second))) }
 
-// fitted cuts a name to a width: what tells names apart is mostly at their ends.
-func fitted(name string, width float64) string {
-	const letter = 6.8 // the width of most, at the size of labels
+// truncateLabel shortens a name to fit a width. It keeps the end, where names usually differ.
+func truncateLabel(name string, width float64) string {
+	const charWidth = 6.8 // the typical character width at the labels' font size
 	runes := []rune(name)
-	if most := int(width / letter); len(runes) > most {
-		return "…" + string(runes[len(runes)-most+1:])
+	if limit := int(width / charWidth); len(runes) > limit {
+		return "…" + string(runes[len(runes)-limit+1:])
 	}
 	return name
 }
 
-// number shows a number with as many digits as say something, in groups of
-// three.
-func number(v float64) string {
+// formatNumber formats a number without trailing zeros. A long integer part is grouped in threes.
+func formatNumber(v float64) string {
 	text := strconv.FormatFloat(v, 'f', -1, 64)
-	whole, rest, broken := strings.Cut(text, ".")
+	whole, rest, hasFraction := strings.Cut(text, ".")
 	if len(whole) > 4 {
 		for i := len(whole) - 3; i > 0; i -= 3 {
 			whole = whole[:i] + "\u202f" + whole[i:]
 		}
 	}
-	if broken {
+	if hasFraction {
 		return whole + "." + rest
 	}
 	return whole
 }
 
-// short shows a number to three digits.
-func short(v float64) string {
+// formatShort formats a number to about three significant digits.
+func formatShort(v float64) string {
 	switch {
 	case v >= 100:
-		return number(math.Round(v))
+		return formatNumber(math.Round(v))
 	case v >= 10:
-		return number(math.Round(v*10) / 10)
+		return formatNumber(math.Round(v*10) / 10)
 	}
-	return number(math.Round(v*100) / 100)
+	return formatNumber(math.Round(v*100) / 100)
 }
 
 func percent(share float64) string {
 	if share > 0 && share < 0.001 {
 		return "< 0.1 %"
 	}
-	return number(math.Round(share*1000)/10) + " %"
+	return formatNumber(math.Round(share*1000)/10) + " %"
 }

@@ -2,31 +2,30 @@ package chart
 
 import "time"
 
-// columns is how many parts of the time are told apart at most, and at least
-// half as many where the play was long enough for that.
+// columns is the maximum number of time buckets. A long simulation uses at least half of them.
 const columns = 480
 
-// timeline divides the time of a play, whose end is not known while it goes on,
-// into columns of equal width. When the play outgrows them, two become one.
+// timeline divides a simulation, whose length is not known in advance, into columns of equal width. When the
+// simulation outgrows them, adjacent columns are merged in pairs.
 type timeline struct {
-	width time.Duration
-	kept  []*[columns]float64 // what is added up by column
+	width     time.Duration
+	allSeries []*[columns]float64 // every series, as sums by column
 }
 
 func newTimeline() *timeline { return &timeline{width: time.Second} }
 
-// series is a new row of sums.
+// series adds an empty series and returns it.
 func (t *timeline) series() *[columns]float64 {
 	s := new([columns]float64)
-	t.kept = append(t.kept, s)
+	t.allSeries = append(t.allSeries, s)
 	return s
 }
 
-// reach makes the columns wide enough for a moment.
+// reach widens the columns until they cover a time.
 func (t *timeline) reach(at time.Duration) {
 	for at > t.width*columns {
 		t.width *= 2
-		for _, s := range t.kept {
+		for _, s := range t.allSeries {
 			for i := range columns / 2 {
 				s[i] = s[2*i] + s[2*i+1]
 			}
@@ -35,80 +34,79 @@ func (t *timeline) reach(at time.Duration) {
 	}
 }
 
-// column is that in which a moment lies; the end of the last one counts to it.
+// column returns the column that contains a time. The last column includes its end.
 func (t *timeline) column(at time.Duration) int { return int(min(at/t.width, columns-1)) }
 
-// used is the number of columns that a play of this length has begun.
+// used returns the number of columns that a simulation ending at end has begun.
 func (t *timeline) used(end time.Duration) int {
 	return max(int((end+t.width-1)/t.width), 1)
 }
 
-// seconds is how much of a column a play of this length has had.
+// seconds returns how much of a column a simulation ending at end has covered.
 func (t *timeline) seconds(column int, end time.Duration) float64 {
 	return min(t.width, end-time.Duration(column)*t.width).Seconds()
 }
 
-// level is something that has a value at any time, and keeps it until it is set
-// again.
-type level struct {
-	on    *timeline
-	value float64
-	since time.Duration
-	sums  *[columns]float64 // value x seconds
+// gauge is a value that is constant between changes, integrated over each column.
+type gauge struct {
+	timeline *timeline
+	value    float64
+	since    time.Duration
+	sums     *[columns]float64 // value x seconds
 }
 
-func newLevel(on *timeline) *level { return &level{on: on, sums: on.series()} }
+func newGauge(on *timeline) *gauge { return &gauge{timeline: on, sums: on.series()} }
 
-// add changes the value from a moment on, which is not before the last change.
-func (l *level) add(at time.Duration, by float64) {
-	l.pass(at)
+// add changes the value at a time, which must not be before the last change.
+func (l *gauge) add(at time.Duration, by float64) {
+	l.advance(at)
 	l.value += by
 }
 
-// pass keeps the value until a moment.
-func (l *level) pass(to time.Duration) {
-	l.on.reach(to)
+// advance integrates the current value up to a time.
+func (l *gauge) advance(to time.Duration) {
+	l.timeline.reach(to)
 	if l.value == 0 {
 		l.since = max(to, l.since)
 		return
 	}
 	for l.since < to {
-		column := l.on.column(l.since)
-		until := min(to, time.Duration(column+1)*l.on.width)
+		column := l.timeline.column(l.since)
+		until := min(to, time.Duration(column+1)*l.timeline.width)
 		l.sums[column] += l.value * (until - l.since).Seconds()
 		l.since = until
 	}
 }
 
-// averages are the values by column, of a play that ended then.
-func (l *level) averages(end time.Duration) []float64 {
-	l.pass(end)
-	out := make([]float64, l.on.used(end))
+// averages returns the mean value in each column, for a simulation that ended at end.
+func (l *gauge) averages(end time.Duration) []float64 {
+	l.advance(end)
+	out := make([]float64, l.timeline.used(end))
 	for i := range out {
-		if s := l.on.seconds(i, end); s > 0 {
+		if s := l.timeline.seconds(i, end); s > 0 {
 			out[i] = l.sums[i] / s
 		}
 	}
 	return out
 }
 
-// total is something that is added to now and then.
-type total struct {
-	on   *timeline
-	sums *[columns]float64
+// counter sums increments by column.
+type counter struct {
+	timeline *timeline
+	sums     *[columns]float64
 }
 
-func newTotal(on *timeline) *total { return &total{on, on.series()} }
+func newCounter(on *timeline) *counter { return &counter{on, on.series()} }
 
-func (t *total) add(at time.Duration, much float64) {
-	t.on.reach(at)
-	t.sums[t.on.column(at)] += much
+func (t *counter) add(at time.Duration, amount float64) {
+	t.timeline.reach(at)
+	t.sums[t.timeline.column(at)] += amount
 }
 
-// sofar are the sums of all until the end of each column.
-func (t *total) sofar(end time.Duration) []float64 {
-	t.on.reach(end)
-	out := make([]float64, t.on.used(end))
+// cumulative returns the running total at the end of each column.
+func (t *counter) cumulative(end time.Duration) []float64 {
+	t.timeline.reach(end)
+	out := make([]float64, t.timeline.used(end))
 	sum := 0.0
 	for i := range out {
 		sum += t.sums[i]

@@ -8,12 +8,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What was added up is the same however often columns were joined, and each
-// column has what happened in it.
-func TestLevels(t *testing.T) {
+// Totals do not depend on how often columns were merged, and each column covers the right time.
+func TestGauge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		on := newTimeline()
-		l, other := newLevel(on), newLevel(on)
+		l, other := newGauge(on), newGauge(on)
 		type change struct {
 			at time.Duration
 			by float64
@@ -25,7 +24,7 @@ func TestLevels(t *testing.T) {
 			c := change{now, float64(rapid.IntRange(-8, 8).Draw(t, "by"))}
 			changes = append(changes, c)
 			l.add(c.at, c.by)
-			other.pass(now / 2 * 2)
+			other.advance(now / 2 * 2)
 		}
 		end := now + time.Duration(rapid.IntRange(0, 1e6).Draw(t, "rest"))*time.Millisecond
 		got := l.averages(end)
@@ -48,13 +47,13 @@ func TestLevels(t *testing.T) {
 	})
 }
 
-func TestTotals(t *testing.T) {
+func TestCounter(t *testing.T) {
 	on := newTimeline()
-	sum := newTotal(on)
+	sum := newCounter(on)
 	for at := time.Duration(0); at <= 1000*time.Hour; at += time.Hour {
 		sum.add(at, 1)
 	}
-	got := sum.sofar(1000 * time.Hour)
+	got := sum.cumulative(1000 * time.Hour)
 	for i, v := range got {
 		until := min(time.Duration(i+1)*on.width, 1000*time.Hour)
 		want := math.Ceil(until.Hours())

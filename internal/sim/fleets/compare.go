@@ -23,7 +23,7 @@ const (
 // Period is a span of simulated time.
 type Period struct{ From, To time.Duration }
 
-// Comparison is a workload on pools. All of its fleets see the same stock-outs and reclaims.
+// Comparison compares fleets for one workload on capacity pools. All fleets see the same stock-outs and reclaims.
 type Comparison struct {
 	Scenario *config.Scenario
 	Policy   scheduler.Policy
@@ -64,12 +64,12 @@ func (c *Comparison) Run(ctx context.Context) ([]*Result, error) {
 func (c *Comparison) smallestFixed(ctx context.Context, planned *Result) (*Result, error) {
 	pools := c.Scenario.Capacity.Pools
 	step := pools[0].GPUs
-	most := 0
+	maxGPUs := 0
 	for _, p := range pools {
 		step = min(step, p.GPUs)
-		most = most + p.Max*p.GPUs
+		maxGPUs = maxGPUs + p.Max*p.GPUs
 	}
-	return bisect(0, (most+step-1)/step, func(i int) (*Result, error) {
+	return bisect(0, (maxGPUs+step-1)/step, func(i int) (*Result, error) {
 		counts := spread(pools, i*step)
 		return c.simulate(ctx, &Result{Fleet: "fixed"}, sim.FleetOptions{Scaler: fixed{pools, counts}, Initial: counts}, planned)
 	})
@@ -121,7 +121,7 @@ func (c *Comparison) excluded(at time.Duration) bool {
 	return slices.ContainsFunc(c.Exclude, func(p Period) bool { return p.From <= at && at < p.To })
 }
 
-// simulate fills in a result. Its service is judged against that of planned, unless that is nil.
+// simulate fills in a result. Its service is compared with that of planned, unless planned is nil.
 func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOptions, planned *Result) (*Result, error) {
 	rules := c.Scenario.EngineRulesUnder(c.Policy)
 	m := newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())
@@ -140,7 +140,7 @@ func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOpt
 	if err != nil {
 		return nil, fmt.Errorf("%s fleet: %w", r.Fleet, err)
 	}
-	c.judge(r, lives, planned)
+	c.evaluate(r, lives, planned)
 	if c.Progress != nil {
 		c.Progress(r)
 	}

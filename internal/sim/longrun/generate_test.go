@@ -17,7 +17,7 @@ const (
 	slowest = 0.4
 )
 
-// The tenants beside the busy ones.
+// The tenants other than the busy ones.
 const (
 	owner    = "owner"    // has a guarantee, and uses it now and then
 	resident = "resident" // has a guarantee, and fills it with background work
@@ -27,30 +27,30 @@ const (
 	sweeps   = "sweeps"   // has a backlog of background work
 )
 
-// conduct is how the first busy tenant describes its gangs. The rest of the month is the same for each.
-type conduct string
+// behavior is how the first busy tenant describes its gangs. The rest of the month is the same for each behavior.
+type behavior string
 
 const (
-	honest     conduct = "states true estimates"
-	lying      conduct = "states false estimates or none"
-	neverSaves conduct = "never saves"
+	honest     behavior = "states true estimates"
+	lying      behavior = "states false estimates or none"
+	neverSaves behavior = "never saves"
 )
 
 // workload is a month on a mixed cluster with outages. Its gangs save quickly, slowly or never, and their
 // estimates are true, false or missing.
 type workload struct {
 	Scenario
-	random  *rand.Rand
-	conduct conduct
-	gangs   int
-	weights []float64 // of the busy tenants
+	random   *rand.Rand
+	behavior behavior
+	gangs    int
+	weights  []float64 // of the busy tenants
 }
 
 func busyTenant(i int) string { return fmt.Sprint("team", i) }
 
 // generate returns a seed's workload. One seed in twenty has 25 to 50 nodes, and the others 4 to 16.
-func generate(seed uint64, c conduct) *workload {
-	w := &workload{random: rand.New(rand.NewPCG(seed, 0)), conduct: c}
+func generate(seed uint64, c behavior) *workload {
+	w := &workload{random: rand.New(rand.NewPCG(seed, 0)), behavior: c}
 	nodes := 4 + w.random.IntN(13)
 	if seed%20 == 0 {
 		nodes = 25 + w.random.IntN(26)
@@ -125,7 +125,7 @@ func (w *workload) addShortGangs(gpus int) {
 	}
 }
 
-// overload keeps a tenant's submissions five days ahead of what so many GPUs can do, until a time.
+// overload keeps a tenant's submissions five days ahead of what the given GPUs can do, until a time.
 func (w *workload) overload(tenant string, gpus float64, widest int, until time.Duration, more ...string) {
 	const ahead = 5 * Day
 	for at := -ahead; at < until-ahead; {
@@ -151,7 +151,7 @@ func (w *workload) submit(tenant string, at time.Duration, widest int, longest t
 	falsehood := w.pick(NoEstimate, tooShort, tooShort, tooLong)
 	if tenant == busyTenant(0) {
 		estimate = ""
-		switch w.conduct {
+		switch w.behavior {
 		case lying:
 			estimate = falsehood
 		case neverSaves:

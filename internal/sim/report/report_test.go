@@ -76,9 +76,8 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// Run time alone is on the fastest GPUs that the gang may use, at its fastest
-// size.
-func TestAlone(t *testing.T) {
+// The ideal run time is on the fastest GPUs that the gang may use, at its fastest size.
+func TestIdealRunTime(t *testing.T) {
 	s := parse(t, "cluster {\n node \"h\" {}\n node \"a\" {\n gpu = \"A100\"\n gpu_memory = \"40GiB\"\n }\n}\n"+
 		"model \"wan\" {\n load = \"40s\"\n speed = { \"A100\" = 0.5, \"H100-80GB\" = 2 }\n}\nmodel \"old\" {\n speed = { \"H100-80GB\" = 0.5 }\n}\n"+
 		"gang \"any\" {\n gpus = 1\n duration = \"60s\"\n}\n"+
@@ -94,14 +93,13 @@ func TestAlone(t *testing.T) {
 	}
 	c := speeds(s)
 	for i := range s.Gangs {
-		if g := &s.Gangs[i]; c.alone(g) != want[g.Spec.Name] {
-			t.Errorf("%s alone: %s, want %s", g.ID, c.alone(g), want[g.Spec.Name])
+		if g := &s.Gangs[i]; c.idealRunTime(g) != want[g.Spec.Name] {
+			t.Errorf("%s alone: %s, want %s", g.ID, c.idealRunTime(g), want[g.Spec.Name])
 		}
 	}
 }
 
-// Each policy lacks what its name says, and a scenario in which that counts
-// shows it.
+// Each policy disables the rule that its name says, as shown by a scenario in which that rule matters.
 func TestPolicies(t *testing.T) {
 	played := func(name, src string) Report {
 		p, err := PolicyNamed(name)

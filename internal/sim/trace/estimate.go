@@ -12,9 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// NewEstimator makes the estimator of a name: given, none, exact, class-median or
-// factor:N. Each play needs one of its own. It is nil for given, which leaves
-// gangs the estimates of their users.
+// NewEstimator returns the estimator with the given name: given, none, exact, class-median or factor:N. Each
+// simulation needs its own estimator. The result is nil for given, which keeps the users' estimates.
 func NewEstimator(name string) (sim.Estimator, error) {
 	factor, byFactor := strings.CutPrefix(name, "factor:")
 	switch {
@@ -36,7 +35,7 @@ func NewEstimator(name string) (sim.Estimator, error) {
 	return nil, fmt.Errorf("invalid estimates %q: must be given, none, exact, class-median or factor:N", name)
 }
 
-// scaled knows true run times, and is wrong by a factor. A factor of 0 gives no estimate.
+// scaled estimates the true run time multiplied by a factor. A factor of 0 yields no estimate.
 type scaled float64
 
 // Estimate is part of sim.Estimator.
@@ -50,27 +49,26 @@ func (f scaled) Estimate(g *config.ScenarioGang) time.Duration {
 // Finished is part of sim.Estimator.
 func (scaled) Finished(*config.ScenarioGang) {}
 
-// classMedian knows the run times of gangs that have finished, and takes the
-// median of those that are alike. The narrowest class counts in which enough
-// have finished: tenant, tier, model and GPUs; then tier, model and GPUs; then
-// the tier; then all.
+// classMedian estimates the median run time of similar gangs that have finished. It uses the narrowest class that has
+// enough samples: the same tenant, tier, model and GPUs; then the same tier, model and GPUs; then the same tier; then
+// all gangs.
 type classMedian struct {
 	finished map[class]*history
 }
 
-// class is a kind of gang; what is zero is of no account.
+// class is a group of similar gangs. Zero fields match any gang.
 type class struct {
 	tenant, tier, model string
 	gpus                int
 }
 
 const (
-	// enough have finished for a median to say something.
-	enough = 5
-	// remembered are the newest of a class.
-	remembered = 101
-	// supposed is the estimate as long as hardly anything has finished.
-	supposed = 10 * time.Minute
+	// minSamples is the number of finished gangs that a class needs for a meaningful median.
+	minSamples = 5
+	// maxSamples is the number of recent run times that a class keeps.
+	maxSamples = 101
+	// fallbackEstimate applies until any class has minSamples.
+	fallbackEstimate = 10 * time.Minute
 )
 
 func newClassMedian() *classMedian { return &classMedian{make(map[class]*history)} }
@@ -83,11 +81,11 @@ func classesOf(g *config.ScenarioGang) [4]class {
 // Estimate is part of sim.Estimator.
 func (c *classMedian) Estimate(g *config.ScenarioGang) time.Duration {
 	for _, k := range classesOf(g) {
-		if h := c.finished[k]; h != nil && len(h.sorted) >= enough {
+		if h := c.finished[k]; h != nil && len(h.sorted) >= minSamples {
 			return h.sorted[len(h.sorted)/2]
 		}
 	}
-	return supposed
+	return fallbackEstimate
 }
 
 // Finished is part of sim.Estimator.
@@ -102,16 +100,16 @@ func (c *classMedian) Finished(g *config.ScenarioGang) {
 	}
 }
 
-// history is the newest run times of a class, as they came and sorted.
-type history struct{ came, sorted []time.Duration }
+// history holds the most recent run times of a class, both in order of completion and sorted.
+type history struct{ recent, sorted []time.Duration }
 
 func (h *history) add(d time.Duration) {
-	if len(h.came) == remembered {
-		oldest, _ := slices.BinarySearch(h.sorted, h.came[0])
+	if len(h.recent) == maxSamples {
+		oldest, _ := slices.BinarySearch(h.sorted, h.recent[0])
 		h.sorted = slices.Delete(h.sorted, oldest, oldest+1)
-		h.came = slices.Delete(h.came, 0, 1)
+		h.recent = slices.Delete(h.recent, 0, 1)
 	}
 	at, _ := slices.BinarySearch(h.sorted, d)
 	h.sorted = slices.Insert(h.sorted, at, d)
-	h.came = append(h.came, d)
+	h.recent = append(h.recent, d)
 }

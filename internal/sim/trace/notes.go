@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// maxListed bounds the items in a note.
+// maxListed limits the items in a note.
 const maxListed = 15
 
 // tally counts rows by reason, in order of first occurrence.
@@ -72,7 +72,7 @@ func (r *reader) notes(jobs []Job) []string {
 	}
 	for _, text := range slices.Sorted(maps.Keys(r.labels)) {
 		if r.labels[text] != text {
-			renamed = append(renamed, fmt.Sprintf("%q to %s", shown(text), r.labels[text]))
+			renamed = append(renamed, fmt.Sprintf("%q to %s", truncate(text), r.labels[text]))
 		}
 	}
 	return slices.Concat(notes, listing("Columns", inferred), listing("Unused columns", r.unused()), listing("Renamed", renamed),

@@ -32,7 +32,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-func TestFaultsOfATrace(t *testing.T) {
+func TestRead_Errors(t *testing.T) {
 	const head = "submit_s,gpus,duration_s,tenant,tier,model,elastic,estimate\n"
 	for _, c := range []struct {
 		name, text, want string
@@ -69,7 +69,7 @@ func TestFaultsOfATrace(t *testing.T) {
 	}
 }
 
-func TestLimitsOfATrace(t *testing.T) {
+func TestRead_Limits(t *testing.T) {
 	const head = "submit_s,gpus,duration_s,note\n"
 	lines := strings.Repeat("1,1,1,\n", MaxJobs)
 	if got, err := Read("t.csv", strings.NewReader(head+lines), Options{}); err != nil || len(got.Jobs) != MaxJobs {
@@ -85,8 +85,7 @@ func TestLimitsOfATrace(t *testing.T) {
 	}
 }
 
-// Whatever is read, what comes of it are jobs within bounds in the order of their
-// arrival, or a fault with its place.
+// For any input, Read returns either valid jobs in order of arrival, or an error with its position.
 func FuzzRead(f *testing.F) {
 	f.Add("submit_s,gpus,duration_s\n0,1,1\n")
 	f.Add("submit_s,gpus,duration_s,tenant,tier,model,elastic,estimate\n9,8,1e3,a,b,c,4:9;8:5,7\n1,1,1,,,,,\n")
@@ -106,7 +105,7 @@ func FuzzRead(f *testing.F) {
 		}
 		last := time.Duration(0)
 		for _, j := range got.Jobs {
-			if j.At < last || j.At > longest || j.GPUs < 1 || j.GPUs > gang.MaxGPUs || j.Duration <= 0 || j.Duration > longest || j.Estimate < 0 {
+			if j.At < last || j.At > maxTime || j.GPUs < 1 || j.GPUs > gang.MaxGPUs || j.Duration <= 0 || j.Duration > maxTime || j.Estimate < 0 {
 				t.Errorf("job %+v after %s", j, last)
 			}
 			last = j.At

@@ -10,36 +10,36 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// TierRule gives a tier to jobs for which the trace names none. Bounds that are
-// zero hold for every job.
+// TierRule assigns a tier to the jobs that have none in the trace and that meet its conditions. A zero condition
+// matches every job.
 type TierRule struct {
 	Tier             string
 	MinGPUs, MaxGPUs int
-	// MaxEstimate bounds what its user says of its run time.
+	// MaxEstimate is an upper limit on the user's run time estimate.
 	MaxEstimate time.Duration
 	Tenant      string
 }
 
-// ParseTierRule reads TIER, or TIER:BOUND,BOUND.. with the bounds min-gpus=N,
-// max-gpus=N, max-estimate=DURATION and tenant=NAME.
+// ParseTierRule parses TIER, or TIER:CONDITION,CONDITION,... with the conditions min-gpus=N, max-gpus=N,
+// max-estimate=DURATION and tenant=NAME.
 func ParseTierRule(text string) (TierRule, error) {
-	name, bounds, bounded := strings.Cut(text, ":")
+	name, conditions, hasConditions := strings.Cut(text, ":")
 	r := TierRule{Tier: name}
 	if !gang.IsLabel(name) {
 		return r, fmt.Errorf("%q has no tier name: use TIER, or TIER:max-gpus=1,max-estimate=10m", text)
 	}
-	if !bounded {
+	if !hasConditions {
 		return r, nil
 	}
-	for one := range strings.SplitSeq(bounds, ",") {
-		if err := r.bound(one); err != nil {
+	for one := range strings.SplitSeq(conditions, ",") {
+		if err := r.parseCondition(one); err != nil {
 			return r, err
 		}
 	}
 	return r, nil
 }
 
-func (r *TierRule) bound(text string) error {
+func (r *TierRule) parseCondition(text string) error {
 	what, value, _ := strings.Cut(text, "=")
 	var err error
 	ok := true
@@ -65,17 +65,16 @@ func (r *TierRule) bound(text string) error {
 	return nil
 }
 
-// takes reports whether the rule is for a job.
-func (r TierRule) takes(j *Job) bool {
+// matches reports whether the rule applies to a job.
+func (r TierRule) matches(j *Job) bool {
 	return j.GPUs >= r.MinGPUs &&
 		(r.MaxGPUs == 0 || j.GPUs <= r.MaxGPUs) &&
-		(r.MaxEstimate == 0 || j.said() <= r.MaxEstimate) &&
+		(r.MaxEstimate == 0 || j.userEstimate() <= r.MaxEstimate) &&
 		(r.Tenant == "" || j.Tenant == r.Tenant)
 }
 
-// said is what the job's user says of its run time. Where the trace has no word
-// of that, users know it.
-func (j *Job) said() time.Duration {
+// userEstimate returns the user's run time estimate. If the trace has none, it returns the true run time.
+func (j *Job) userEstimate() time.Duration {
 	if j.Estimate > 0 {
 		return j.Estimate
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// clock is a way to write a point in time.
+// clock is a format for points in time.
 type clock string
 
 const (
@@ -48,7 +48,7 @@ func (l Locale) duration(text string) (time.Duration, error) {
 	if errors.Is(err, errSyntax) {
 		s, err = parseElapsed(text)
 	}
-	if err == nil && (s < 0 || s > longest.Seconds()) {
+	if err == nil && (s < 0 || s > maxTime.Seconds()) {
 		return 0, errSyntax
 	}
 	return fromSeconds(s), err

@@ -7,7 +7,8 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// underDrafts has a gang that fills the cluster, and a draft every eight minutes from the first hour to the ninth.
+// underDrafts returns a scenario with a gang that fills the cluster, and a draft every eight minutes from the first
+// hour to the ninth.
 func underDrafts(checkpoint string) *Scenario {
 	s := OnNodes(1)
 	s.Gang("training", "red", 8, 0, Week, Background, checkpoint)
@@ -30,7 +31,7 @@ func TestPayback_CostlyVictimBacksOffForAtMostAnHour(t *testing.T) {
 	}
 }
 
-func TestPayback_CheapVictimRestartsAtOnce(t *testing.T) {
+func TestPayback_CheapVictimRestartsImmediately(t *testing.T) {
 	h := underDrafts(Saves).Run(t, 12*time.Hour)
 	for _, wait := range h.Gangs["training"].Waits {
 		if wait.To-wait.From > 30*time.Second {

@@ -12,15 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// ground is the cluster as a checker sees it: what is out of order when, and
-// what is held.
-type ground struct {
+// checkedCluster is the Checker's model of the cluster: which nodes and GPUs are unhealthy when, and which GPUs are allocated.
+type checkedCluster struct {
 	required func(*gang.Spec) string
 	at       time.Duration
 	levels   []string
-	plots    map[string]*plot
-	order    []*plot
-	// changes are what happens to it, by time; those before next have happened.
+	nodes    map[string]*checkedNode
+	order    []*checkedNode
+	// changes lists the scenario's node events by time. The entries before next have been applied.
 	changes []change
 	next    int
 	// laneIdle is nil if lanes never time out. Models with a min_warm are exempt.
@@ -29,16 +28,16 @@ type ground struct {
 	parks    bool
 }
 
-// plot is a node.
-type plot struct {
+// checkedNode is a node of a checkedCluster.
+type checkedNode struct {
 	spec   cluster.Spec
 	down   bool
-	closed int // by what: nothing new starts
+	closed int // the reasons that it takes no new members, as bits
 	goneAt time.Duration
 	bad    cluster.Mask
 	held   cluster.Mask
-	need   gang.Need // of all members here
-	// uses are what ran here, oldest first.
+	need   gang.Need // the CPU and memory of all members on the node
+	// uses lists the members that ran on the node, oldest first.
 	uses []use
 }
 
@@ -54,27 +53,27 @@ type change struct {
 	do   func()
 }
 
-// The bits of plot.closed.
+// The bits of checkedNode.closed.
 const (
 	byDrain = 1 << iota
 	byNotice
 )
 
-func newGround(s *config.Scenario) *ground {
-	g := &ground{levels: s.Rules.Levels, required: s.Rules.RequiredLevel, plots: make(map[string]*plot), laneIdle: s.LaneIdle, exempt: make(map[string]bool), parks: s.ParkedModels > 0}
+func newCheckedCluster(s *config.Scenario) *checkedCluster {
+	g := &checkedCluster{levels: s.Rules.Levels, required: s.Rules.RequiredLevel, nodes: make(map[string]*checkedNode), laneIdle: s.LaneIdle, exempt: make(map[string]bool), parks: s.ParkedModels > 0}
 	for _, m := range s.Rules.Models {
 		g.exempt[m.Name] = m.MinWarm > 0
 	}
 	for _, spec := range s.Nodes {
-		p := &plot{spec: spec}
-		g.plots[spec.ID] = p
+		p := &checkedNode{spec: spec}
+		g.nodes[spec.ID] = p
 		g.order = append(g.order, p)
 	}
 	for _, e := range s.Events {
-		if p := g.plots[e.Node]; p != nil {
-			g.changes = append(g.changes, change{e.At, e.Line, func() { p.befall(e) }})
+		if p := g.nodes[e.Node]; p != nil {
+			g.changes = append(g.changes, change{e.At, e.Line, func() { p.applyEvent(e) }})
 		}
-		if p := g.plots[e.Node]; p != nil && e.Kind == config.SpotNotice {
+		if p := g.nodes[e.Node]; p != nil && e.Kind == config.SpotNotice {
 			gone := e.At + e.Notice
 			g.changes = append(g.changes, change{gone, e.Line, func() { p.down = p.down || p.closed&byNotice != 0 && p.goneAt == gone }})
 		}
@@ -85,7 +84,7 @@ func newGround(s *config.Scenario) *ground {
 	return g
 }
 
-func (p *plot) befall(e config.ScenarioEvent) {
+func (p *checkedNode) applyEvent(e config.ScenarioEvent) {
 	switch e.Kind {
 	case config.NodeDown:
 		p.down = true
@@ -106,28 +105,28 @@ func (p *plot) befall(e config.ScenarioEvent) {
 	}
 }
 
-// lost are the held GPUs that nobody can hold.
-func (p *plot) lost() cluster.Mask {
+// lost returns the allocated GPUs that are unhealthy or on a node that is down.
+func (p *checkedNode) lost() cluster.Mask {
 	if p.down {
 		return p.held
 	}
 	return p.held & p.bad
 }
 
-// pass goes on to a moment. What was lost at the one before it must not be
-// held any more.
-func (g *ground) pass(to time.Duration) error {
+// advance applies the scenario's events up to a time. It returns an error if a lost GPU stayed allocated beyond the
+// instant of its failure.
+func (g *checkedCluster) advance(to time.Duration) error {
 	for ; g.next < len(g.changes) && g.changes[g.next].at <= to; g.next++ {
-		if err := g.leave(g.changes[g.next].at); err != nil {
+		if err := g.endInstant(g.changes[g.next].at); err != nil {
 			return err
 		}
 		g.changes[g.next].do()
 	}
-	return g.leave(to)
+	return g.endInstant(to)
 }
 
-// leave ends a moment.
-func (g *ground) leave(to time.Duration) error {
+// endInstant moves the clock to a time, after checking that no lost GPU is still allocated.
+func (g *checkedCluster) endInstant(to time.Duration) error {
 	if to == g.at {
 		return nil
 	}
@@ -140,19 +139,19 @@ func (g *ground) leave(to time.Duration) error {
 	return nil
 }
 
-func (g *ground) model(node string) string { return g.plots[node].spec.GPUs[0].Model }
+func (g *checkedCluster) model(node string) string { return g.nodes[node].spec.GPUs[0].Model }
 
-// take gives an attempt its GPUs, which must be there, free, and such as the
-// gang asked for.
-func (g *ground) take(s *gang.Spec, f Started) error {
-	first := g.plots[f.Members[0].Node]
+// allocate gives an attempt its GPUs. It returns an error unless they exist, are free and healthy, and meet the
+// gang's requirements.
+func (g *checkedCluster) allocate(s *gang.Spec, f Started) error {
+	first := g.nodes[f.Members[0].Node]
 	warm := 0
 	lanes := 0
 	for _, m := range f.Members {
-		p := g.plots[m.Node]
+		p := g.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
 		switch {
-		case p == nil || !cluster.MaskOf(all(p.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
+		case p == nil || !cluster.MaskOf(gpuIndexes(p.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
 			return fmt.Errorf("GPUs %v of node %s are not in the cluster", m.GPUs, m.Node)
 		case p.held&gpus != 0:
 			return fmt.Errorf("GPUs %v of node %s are already allocated", (p.held & gpus).Indexes(), m.Node)
@@ -185,12 +184,12 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 	if f.Woken > lanes {
 		return fmt.Errorf("%d members are reported as woken, but %d reuse a lane that parks", f.Woken, lanes)
 	}
-	return g.near(s, f)
+	return g.checkTopology(s, f)
 }
 
-func (g *ground) release(s *gang.Spec, f Started) {
+func (g *checkedCluster) release(s *gang.Spec, f Started) {
 	for _, m := range f.Members {
-		p := g.plots[m.Node]
+		p := g.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
 		p.held &^= gpus
 		p.need = p.need.Less(s.MemberNeed)
@@ -199,7 +198,7 @@ func (g *ground) release(s *gang.Spec, f Started) {
 }
 
 // lastUse returns the latest use of any of the GPUs, or nil.
-func (p *plot) lastUse(gpus cluster.Mask) *use {
+func (p *checkedNode) lastUse(gpus cluster.Mask) *use {
 	for i := len(p.uses) - 1; i >= 0; i-- {
 		if p.uses[i].gpus&gpus != 0 {
 			return &p.uses[i]
@@ -209,7 +208,7 @@ func (p *plot) lastUse(gpus cluster.Mask) *use {
 }
 
 // timedOut reports whether a model's lane on the GPUs must have closed after lane_idle.
-func (g *ground) timedOut(p *plot, model string, gpus cluster.Mask) bool {
+func (g *checkedCluster) timedOut(p *checkedNode, model string, gpus cluster.Mask) bool {
 	if g.laneIdle == nil || g.exempt[model] || slices.Contains(p.spec.Warm, model) {
 		return false
 	}
@@ -217,7 +216,7 @@ func (g *ground) timedOut(p *plot, model string, gpus cluster.Mask) bool {
 	return last == nil || g.at-last.ended >= *g.laneIdle
 }
 
-func all(s cluster.Spec) []int {
+func gpuIndexes(s cluster.Spec) []int {
 	var out []int
 	for _, g := range s.GPUs {
 		out = append(out, g.Index)
@@ -226,7 +225,7 @@ func all(s cluster.Spec) []int {
 }
 
 // warm reports whether the model's weights can be on exactly these GPUs.
-func (p *plot) warm(model string, gpus cluster.Mask) bool {
+func (p *checkedNode) warm(model string, gpus cluster.Mask) bool {
 	if model == "" {
 		return false
 	}
@@ -237,10 +236,10 @@ func (p *plot) warm(model string, gpus cluster.Mask) bool {
 	return warm
 }
 
-// near checks what the gang requires of the topology.
-func (g *ground) near(s *gang.Spec, f Started) error {
+// checkTopology checks a gang's topology requirements.
+func (g *checkedCluster) checkTopology(s *gang.Spec, f Started) error {
 	domain := func(i, level int) string {
-		return fmt.Sprintf("%q", g.plots[f.Members[i].Node].spec.Domains[:level+1])
+		return fmt.Sprintf("%q", g.nodes[f.Members[i].Node].spec.Domains[:level+1])
 	}
 	required := slices.Index(g.levels, g.required(s))
 	for i := range f.Members {

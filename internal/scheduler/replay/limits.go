@@ -12,12 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// What an engine is told and knows lies within these bounds. A file that has
-// something beyond them is damaged, and what the engine would make of it has none:
-// sums that overflow, estimates that never grow to an end, lists for nodes that
-// there are not.
+// All values in a valid recording are within these limits. A file with values beyond them is corrupt, and replaying
+// it could overflow sums, extend estimates forever, or allocate lists for nodes that do not exist.
 const (
-	maxCount    = 1 << 30 // of anything, positive or negative
+	maxCount    = 1 << 30 // the largest magnitude of any int
 	maxQuantity = 1e15
 	maxDuration = 100 * 365 * 24 * time.Hour
 )
@@ -27,11 +25,11 @@ var (
 	lastTime  = time.Date(2150, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
-// bounded finds a value that is out of bounds in what was decoded. Times that are
-// numbers are not: the engine has some that are never.
-func bounded(v any) error { return within(reflect.ValueOf(v)) }
+// checkLimits returns an error if a decoded value is out of range. Times stored as int64 are not checked, because the
+// engine uses the maximum for "never".
+func checkLimits(v any) error { return checkValue(reflect.ValueOf(v)) }
 
-func within(v reflect.Value) error {
+func checkValue(v reflect.Value) error {
 	switch v.Type() {
 	case reflect.TypeFor[time.Time]():
 		if at := v.Interface().(time.Time); !at.IsZero() && (at.Before(firstTime) || at.After(lastTime)) {
@@ -44,7 +42,7 @@ func within(v reflect.Value) error {
 		}
 		return nil
 	case reflect.TypeFor[gang.Member]():
-		return indexes(v.Interface().(gang.Member).GPUs)
+		return checkGPUIndexes(v.Interface().(gang.Member).GPUs)
 	case reflect.TypeFor[scheduler.Reclaim]():
 		if r := v.Interface(); r != scheduler.ReclaimNone && r != scheduler.ReclaimCheckpointed && r != scheduler.ReclaimCheckpointable {
 			return fmt.Errorf("unknown value %q", r)
@@ -69,23 +67,23 @@ func within(v reflect.Value) error {
 		}
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			return within(v.Elem())
+			return checkValue(v.Elem())
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if err := within(v.Field(i)); err != nil {
+			if err := checkValue(v.Field(i)); err != nil {
 				return fmt.Errorf("%s: %w", fieldName(v.Type().Field(i)), err)
 			}
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			if err := within(v.Index(i)); err != nil {
+			if err := checkValue(v.Index(i)); err != nil {
 				return fmt.Errorf("number %d: %w", i, err)
 			}
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
-			if err := within(v.MapIndex(key)); err != nil {
+			if err := checkValue(v.MapIndex(key)); err != nil {
 				return fmt.Errorf("%v: %w", key, err)
 			}
 		}
@@ -93,7 +91,7 @@ func within(v reflect.Value) error {
 	return nil
 }
 
-// fieldName is the name of a field in JSON.
+// fieldName returns the JSON name of a field.
 func fieldName(f reflect.StructField) string {
 	if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
 		return name
@@ -101,7 +99,7 @@ func fieldName(f reflect.StructField) string {
 	return f.Name
 }
 
-func indexes(gpus []int) error {
+func checkGPUIndexes(gpus []int) error {
 	for i, at := range gpus {
 		if at < 0 || at >= cluster.MaxGPUsPerNode || i > 0 && at <= gpus[i-1] {
 			return fmt.Errorf("invalid GPU indexes %v: must be ascending, from 0 to %d", gpus, cluster.MaxGPUsPerNode-1)

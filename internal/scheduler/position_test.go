@@ -8,35 +8,34 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 )
 
-// twoTenants has the node half taken by a gang of tenant b for an hour, and a wide
-// gang of tenant a wait for all of it.
+// twoTenants returns an engine in which a gang of tenant b holds half of the node for an hour, and a wide gang of
+// tenant a waits for all of it.
 func twoTenants(t *testing.T, now time.Time) *Engine {
 	t.Helper()
-	runs := aGang("runs", 1, 4)
+	runs := testGang("runs", 1, 4)
 	runs.Spec.Tenant = "b"
-	e := anEngine(t, now, Submit{runs}, Submit{aGang("wide", 2, 8)})
+	e := newTestEngine(t, now, Submit{runs}, Submit{testGang("wide", 2, 8)})
 	if start := e.state.Queue.ByID["wide"].Promise.Start; !start.Equal(now.Add(time.Hour)) {
 		t.Fatalf("the wide gang has a start at %s", start)
 	}
 	return e
 }
 
-// movesWide reports whether decisions move the start of the wide gang.
+// movesWide reports whether the decisions move the wide gang's reservation.
 func movesWide(out []Decision) bool {
 	return slices.ContainsFunc(out, func(d Decision) bool { r, is := d.(Reserve); return is && r.ID == "wide" })
 }
 
-// What a tenant starts from behind a gang that holds a reservation does not put
-// that gang behind those of others.
-func TestAPassedGangKeepsItsPlace(t *testing.T) {
+// A tenant's backfill past its own gang does not put that gang behind the gangs of other tenants.
+func TestPosition_KeptDespiteOwnTenantsBackfill(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)
-	out, err := e.Apply(Submit{aGang("small", 3, 4)}, now)
+	out, err := e.Apply(Submit{testGang("small", 3, 4)}, now)
 	if start, is := out[0].(Start); err != nil || !is || start.ID != "small" {
 		t.Fatalf("decided %+v, %v", out, err)
 	}
 	e.state.Ledger.Accounts()["b"].Weight = 2
-	other := aGang("other", 4, 8) // its tenant has less for its weight now
+	other := testGang("other", 4, 8) // its tenant now has the lower usage per weight
 	other.Spec.Tenant = "b"
 	out, err = e.Apply(Submit{other}, now)
 	if err != nil || movesWide(out) {
@@ -44,16 +43,15 @@ func TestAPassedGangKeepsItsPlace(t *testing.T) {
 	}
 }
 
-// A gang that was the first blocked one for 5 minutes in all comes first, though
-// others were that in between.
-func TestAGangKeepsThePlaceThatItHadOffAndOn(t *testing.T) {
+// A gang that has been the first blocked gang for 5 minutes in total stays first, even if other gangs were first in between.
+func TestPosition_LeadingTimeAccumulates(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)
 	led := time.Duration(0)
 	for i := range 4 {
 		now = now.Add(2 * time.Minute)
 		led += 2 * time.Minute
-		newcomer := aGang("newcomer", uint64(10+i), 8)
+		newcomer := testGang("newcomer", uint64(10+i), 8)
 		newcomer.Spec.Tenant = "c"
 		e.state.Ledger.Account("a").Past = 1
 		e.state.Ledger.Account("c").Past = 0

@@ -19,26 +19,25 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")
 
-// TestStories plays each file of testdata against an engine. A file is a
-// sequence of blocks: commands, a line of dashes, what they must print, and an
-// empty line. Lines that begin with # are prose. After each command every index
-// of the cluster is rebuilt and compared.
+// TestScripts runs each script in testdata against an engine. A script is a sequence of blocks: commands, a line of
+// dashes, their expected output, and an empty line. Lines that begin with # are comments. After each command, every
+// index of the cluster is rebuilt and compared.
 //
-//	engine levels=spine,leaf          a new engine, by default with leaves alone; the tiers
+//	engine levels=spine,leaf          a new engine, by default with only leaves; the tiers
 //	                                  are interactive, production, background
-//	node n-0..3 at=s0/l0 gpus=8 ..    nodes appear, or what is told of them changes:
+//	node n-0..3 at=s0/l0 gpus=8 ..    adds or updates nodes:
 //	                                  model=, memory= (MiB), island= and numa= (GPUs in each),
-//	                                  ill=1,2, drained=true, spot=true
+//	                                  ill=1,2 (unhealthy GPUs), drained=true, spot=true
 //	submit a gpus=16 ..               per_node=, tier=, require=, prefer=, model=,
 //	                                  memory=, avoid=n-0,n-1, accepted=true,
 //	                                  checkpoint=true
-//	requeue a avoid=n-0               the gang waits again, with its old Seq
+//	requeue a avoid=n-0               queues the gang again, with its old Seq
 //	withdraw a
 //	release a                         all seats of its last attempt, or member=1
 //	adopt a attempt=1 member=0 node=n-0 gpus=0,1
-//	explain a, queue, free            print what is there
+//	explain a, queue, free            print the current state
 //	together                          the other lines of the block are one event
-func TestStories(t *testing.T) {
+func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no stories: %v", err)
@@ -49,7 +48,7 @@ func TestStories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := newStory(t).play(string(text))
+			got := newScript(t).execute(string(text))
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -66,8 +65,8 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// story is an engine with what its commands refer to by name.
-type story struct {
+// script holds an engine, and the nodes and gangs that a script's commands refer to by name.
+type script struct {
 	t       *testing.T
 	e       *Engine
 	nodes   map[string]cluster.Spec
@@ -77,23 +76,23 @@ type story struct {
 	out     strings.Builder
 }
 
-func newStory(t *testing.T) *story {
-	s := &story{t: t}
+func newScript(t *testing.T) *script {
+	s := &script{t: t}
 	s.reset([]string{"leaf"})
 	return s
 }
 
-func (s *story) reset(levels []string) {
+func (s *script) reset(levels []string) {
 	s.e = New(Config{Levels: levels, Tiers: []Tier{{Name: "background", Priority: 100}, {Name: "interactive", Priority: 300}, {Name: "production", Priority: 200}}})
 	s.nodes = make(map[string]cluster.Spec)
 	s.gangs = make(map[gang.ID]*Gang)
 	s.members = make(map[gang.ID]int)
 }
 
-// play runs a story and returns it with what it printed this time.
-func (s *story) play(text string) string {
+// execute runs a script, and returns its text with the actual output in place of the expected output.
+func (s *script) execute(text string) string {
 	var block []string
-	printed := false // the lines are the output of an earlier run
+	printed := false // set while the lines are expected output
 	for line := range strings.Lines(text) {
 		line = strings.TrimSuffix(line, "\n")
 		switch {
@@ -117,7 +116,7 @@ func (s *story) play(text string) string {
 	return s.out.String()
 }
 
-func (s *story) run(block []string) {
+func (s *script) run(block []string) {
 	before := s.out.Len()
 	if block[0] == "together" {
 		var all Together
@@ -187,7 +186,7 @@ func (c command) numbers(key string) []int {
 	return out
 }
 
-// names expands n-0..3.
+// names expands a range such as n-0..3.
 func (c command) names() []string {
 	first, last, ok := strings.Cut(c.name, "..")
 	if !ok {
@@ -206,7 +205,7 @@ func (c command) names() []string {
 	return out
 }
 
-func (s *story) command(c command) {
+func (s *script) command(c command) {
 	switch c.verb {
 	case "engine":
 		levels := []string{"leaf"}
@@ -234,7 +233,7 @@ func (s *story) command(c command) {
 	}
 }
 
-func (s *story) events(c command) []Event {
+func (s *script) events(c command) []Event {
 	id := gang.ID(c.name)
 	switch c.verb {
 	case "node":
@@ -270,14 +269,14 @@ func (s *story) events(c command) []Event {
 	return nil
 }
 
-func (s *story) attempt(id gang.ID) int {
+func (s *script) attempt(id gang.ID) int {
 	if g := s.gangs[id]; g != nil {
 		return g.Attempt
 	}
 	return 1
 }
 
-func (s *story) node(c command, name string) cluster.Spec {
+func (s *script) node(c command, name string) cluster.Spec {
 	spec, known := s.nodes[name]
 	if !known {
 		spec = cluster.Spec{ID: name, Name: name, Schedulable: true}
@@ -316,7 +315,7 @@ func (s *story) node(c command, name string) cluster.Spec {
 	return spec
 }
 
-func (s *story) submitted(c command) Gang {
+func (s *script) submitted(c command) Gang {
 	tier := "production"
 	if c.has("tier") {
 		tier = c.options["tier"]
@@ -337,9 +336,9 @@ func (s *story) submitted(c command) Gang {
 	return g
 }
 
-func (s *story) printf(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
+func (s *script) printf(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
 
-func (s *story) apply(ev Event) {
+func (s *script) apply(ev Event) {
 	decisions, err := s.e.Apply(ev, time.Unix(0, 0))
 	if err != nil {
 		s.printf("%s: %s", refusal(err), strings.ReplaceAll(err.Error(), "\n", "; "))
@@ -369,7 +368,7 @@ func refusal(err error) string {
 	}
 }
 
-// describe prints a decision, e.g. "start a/1: n-0[0 1] n-1[0 1]".
+// describe formats a decision, such as "start a/1: n-0[0 1] n-1[0 1]".
 func describe(d Decision) string {
 	switch d := d.(type) {
 	case Start:
@@ -389,7 +388,7 @@ func describe(d Decision) string {
 	}
 }
 
-// queue lists the gangs that wait, in the order in which they would start.
+// queuedIDs returns the pending gangs, in the order in which they would start.
 func (e *Engine) queuedIDs() []gang.ID {
 	var out []gang.ID
 	for _, w := range order.QueueOrder(e.state) {
