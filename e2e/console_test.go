@@ -25,7 +25,7 @@ const markup = "<img src=x><u>text</u>"
 type consoleTest struct {
 	*testCluster
 	tab    context.Context
-	faults *uitest.Faults
+	faults *uitest.PageErrors
 	// Tenant studio owns all but the queued gang, which belongs to tenant research.
 	succeeded, failed, running, queued gang.ID
 }
@@ -42,7 +42,7 @@ func console(t *testing.T, cluster *testCluster) {
 	c.tab = tab
 	c.faults = faults
 
-	c.do("sign-in", uitest.On(uitest.Desktop), c.open(""), uitest.Enter("wrong"), uitest.Shows("form", "invalid"))
+	c.do("sign-in", uitest.On(uitest.Desktop), c.open(""), uitest.SignIn("wrong"), uitest.Shows("form", "invalid"))
 	c.do("overview", c.signIn("operator.token"), uitest.MapDrawn(), uitest.Shows(".legend", "studio 2"))
 	c.exploreMap()
 	c.filterAndHold()
@@ -91,7 +91,7 @@ func (c *consoleTest) openGang(id gang.ID) uitest.Action { return c.open("/gangs
 func (c *consoleTest) signIn(tokenFile string) uitest.Action {
 	secret, err := os.ReadFile(filepath.Join(c.dir, tokenFile))
 	must(c.t, err)
-	return chromedp.Steps(uitest.Enter(strings.TrimSpace(string(secret))), uitest.Shows("#session", "Live"))
+	return chromedp.Steps(uitest.SignIn(strings.TrimSpace(string(secret))), uitest.Shows("#session", "Live"))
 }
 
 func tableRow[Key ~string](key Key) string { return fmt.Sprintf("tr[data-key=%q]", key) }

@@ -82,7 +82,7 @@ func (c *testCluster) leftovers(seen *lanesSeen) leftovers {
 	out["specifications of no gang"] = len(c.records("specs/")) - len(c.records("gangs/"))
 	out["objects of checkpoints"] = c.blobs("checkpoints")
 	for _, g := range all.Gangs {
-		if _, isVideo := video.OfGang(g.ID); g.State.Terminal() && !isVideo { // an ended gang keeps its checkpoints
+		if _, isVideo := video.FromGangID(g.ID); g.State.Terminal() && !isVideo { // an ended gang keeps its checkpoints
 			out["objects of checkpoints"] -= c.blobs("checkpoints/" + string(g.ID))
 		}
 	}

@@ -28,9 +28,9 @@ var preemptionScenarios = []scenario{
 }
 
 // explain returns the output of gangd explain -json.
-func (c *testCluster) explain(id gang.ID) gang.Outlook {
+func (c *testCluster) explain(id gang.ID) gang.Explanation {
 	c.t.Helper()
-	var o gang.Outlook
+	var o gang.Explanation
 	must(c.t, json.Unmarshal([]byte(c.run("gangd", "explain", "-json", string(id))), &o))
 	return o
 }
@@ -40,7 +40,7 @@ func (c *testCluster) awaitPreemptible(ids ...gang.ID) {
 	c.t.Helper()
 	c.eventually(waitTimeout, "nobody is protected", func() string {
 		for _, id := range ids {
-			var o gang.Outlook
+			var o gang.Explanation
 			must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &o))
 			if o.Protected != 0 {
 				return fmt.Sprintf("%s is, until %s", id, time.UnixMilli(o.Protected))

@@ -83,10 +83,10 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	c.facts.Autoscaled = len(cfg.Capacity.Pools) > 0
 	for _, level := range cfg.Topology.Levels {
 		if level != gang.LevelDatacenter { // the datacenter needs no metadata, because it defaults to Nomad's
-			c.facts.Keys = append(c.facts.Keys, cfg.Topology.MetaPrefix+level)
+			c.facts.TopologyKeys = append(c.facts.TopologyKeys, cfg.Topology.MetaPrefix+level)
 		}
 	}
-	c.facts.Blob.URL = cfg.Blob.Shown()
+	c.facts.Blob.URL = cfg.Blob.Redacted()
 	decoder := make(chan error, 1)
 	if cfg.Videos != nil {
 		go func() { decoder <- media.SelfTest(ctx) }()
@@ -153,7 +153,7 @@ func (c *checkup) gatherFacts(ctx context.Context) {
 		c.reportMissingRecords()
 		return
 	}
-	c.facts.Leads = true
+	c.facts.IsLeader = true
 	c.facts.Known = make(map[gang.LaneID]bool)
 	c.facts.Conditions = append(c.facts.Conditions, after.Conditions...)
 	states := make(map[gang.LaneID]gang.LaneState)
@@ -217,7 +217,7 @@ func (c *checkup) checkConsul(ctx context.Context) {
 		return
 	}
 	out.Leader = leader.Name
-	out.Leading = c.consul.TryLeading(ctx)
+	out.ElectionErr = c.consul.TryLeading(ctx)
 	c.checkAgents(ctx)
 	first, err := c.corruptRecords(ctx)
 	if err != nil {
@@ -233,7 +233,7 @@ func (c *checkup) checkConsul(ctx context.Context) {
 	again, _ := c.corruptRecords(ctx) // errors are ignored, because Consul answered the first read
 	for _, d := range again {
 		if slices.ContainsFunc(first, func(was recovery.Damage) bool { return was.Key == d.Key }) {
-			out.Damaged = append(out.Damaged, doctor.Damage{Key: c.cfg.Consul.Prefix + "/" + d.Key, Problem: d.Err.Error(), Do: d.Then})
+			out.Damaged = append(out.Damaged, doctor.Damage{Key: c.cfg.Consul.Prefix + "/" + d.Key, Problem: d.Err.Error(), Remedy: d.Remedy})
 		}
 	}
 }
@@ -257,7 +257,7 @@ func (c *checkup) corruptRecords(ctx context.Context) ([]recovery.Damage, error)
 
 func (c *checkup) checkNomad(ctx context.Context, census *coordinator.Census) {
 	out := &c.facts.Nomad
-	all, err := c.nomad.All(ctx)
+	all, err := c.nomad.Snapshot(ctx)
 	if err != nil {
 		out.Err = err
 		return
@@ -368,10 +368,10 @@ func (c *checkup) repair(ctx context.Context, f *doctor.Finding) {
 		return
 	}
 	if err != nil {
-		f.Do = fmt.Sprintf("repair failed: %v", err)
+		f.Remedy = fmt.Sprintf("repair failed: %v", err)
 		return
 	}
-	f.Mended = done
+	f.Repaired = done
 }
 
 // Diagnose runs the doctor's checks from this process, without a running agent.

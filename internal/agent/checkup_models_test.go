@@ -42,7 +42,7 @@ func TestCheckModelSizes(t *testing.T) {
 			for _, gpus := range c.counts {
 				took[gpus] = time.Minute
 			}
-			model := video.Model{Name: "wide", Template: c.template, Measured: video.Table{{Took: took}}, Tiers: []video.Tier{{Name: "a"}, {Name: "b"}}}
+			model := video.Model{Name: "wide", Template: c.template, Measured: video.RunTimeTable{{Took: took}}, Tiers: []video.Tier{{Name: "a"}, {Name: "b"}}}
 
 			findings, warnings := checkModelSizes(t.Context(), twoNodes{}, []video.Model{model})
 

@@ -114,7 +114,7 @@ func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &checkup{nomad: client, facts: doctor.Facts{
-		Leads:     true,
+		IsLeader:  true,
 		Ownership: doctor.Ownership{Installation: installation},
 		Nomad:     doctor.Nomad{Jobs: map[gang.LaneID]string{stray: jobOf(stray), closed: jobOf(closed)}},
 	}}

@@ -38,7 +38,7 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 		record.Version = a.version
 		record.Credentials = a.sampleCredentials(ctx)
 		record.StoreID = a.storeID.get()
-		record.NomadUnreachable = a.nomad.WatchFails()
+		record.NomadUnreachable = a.nomad.WatchFailing()
 		if err := a.storeMonitor.Err(); err != nil {
 			record.StoreError = err.Error()
 		}

@@ -25,7 +25,7 @@ func (p consulPort) Load(ctx context.Context, prefix string) ([]recovery.KV, err
 func records(found []consul.KV) []recovery.KV {
 	out := make([]recovery.KV, len(found))
 	for i, kv := range found {
-		out[i] = recovery.KV{Key: kv.Key, Value: kv.Value, Read: kv.Read}
+		out[i] = recovery.KV{Key: kv.Key, Value: kv.Value, Read: kv.Decoded}
 	}
 	return out
 }

@@ -99,7 +99,7 @@ func (g *guards) auditRefusal(token auth.Token, from string, err error) {
 		status = http.StatusUnauthorized
 	}
 	g.audit.Write(audit.Entry{Time: time.Now().UTC(), Token: token.ID, Name: token.Name, Role: string(token.Role), Tenant: token.Tenant, Node: token.Node,
-		Address: from, Method: "LINK", Why: auth.Hide(err.Error()), Status: status})
+		Address: from, Method: "LINK", Why: auth.Redact(err.Error()), Status: status})
 }
 
 // warnOfPlainTokens warns if tokens cross the network without TLS.
@@ -117,7 +117,7 @@ func (a *agent) followTokens(ctx context.Context, log hclog.Logger) error {
 		for _, kv := range all {
 			record, err := auth.Decode(kv.Key, kv.Value)
 			if err != nil {
-				if !errors.Is(err, gang.ErrLaterSchema) {
+				if !errors.Is(err, gang.ErrNewerSchema) {
 					err = fmt.Errorf("%w: delete the record and create a new token", err)
 				}
 				log.Error("ignoring an invalid token record", "error", err)

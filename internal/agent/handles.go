@@ -48,8 +48,8 @@ func (a *agent) idleNodes(ctx context.Context) (map[string]bool, error) {
 
 // leadHandles makes the loop run the handle service during each term.
 func leadHandles(loop *leader.LoopConfig, service *handles.Service) {
-	others := loop.Beside
-	loop.Beside = func(ctx context.Context, held leader.Term) {
+	others := loop.WhileLeading
+	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		running.Go(func() { service.Lead(ctx, held) })

@@ -17,7 +17,7 @@ func (a *agent) handOverInOutages(ctx context.Context) {
 	var timer handover.Timer
 	var before handover.Outages
 	for retry.Sleep(ctx, handover.Poll) == nil {
-		own := handover.Outages{BlobStore: a.storeMonitor.Err() != nil, Nomad: a.nomad.WatchFails()}
+		own := handover.Outages{BlobStore: a.storeMonitor.Err() != nil, Nomad: a.nomad.WatchFailing()}
 		if own != before {
 			mailbox.Notify(a.outagesChanged)
 		}

@@ -32,8 +32,8 @@ func (p historyPort) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Stat
 
 // addIndexers maintains the archive's index during each term.
 func (a *agent) addIndexers(loop *leader.LoopConfig, log hclog.Logger) {
-	others := loop.Beside
-	loop.Beside = func(ctx context.Context, held leader.Term) {
+	others := loop.WhileLeading
+	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		running.Go(func() {

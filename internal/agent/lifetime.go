@@ -48,8 +48,8 @@ func (p *runsPort) StoredBytes(ctx context.Context) (map[string]int64, error) {
 // addLifetimes manages the data of ended gangs during each term.
 func (a *agent) addLifetimes(loop *leader.LoopConfig, log hclog.Logger) *runsPort {
 	port := new(runsPort)
-	others := loop.Beside
-	loop.Beside = func(ctx context.Context, held leader.Term) {
+	others := loop.WhileLeading
+	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
 		service := lifetime.New(a.blobs, a.loop, retentionOf(a.cfg.Retention), time.Now)
 		port.service.Store(service)
 		defer port.service.Store(nil)

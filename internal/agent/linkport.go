@@ -20,7 +20,7 @@ func (p nodesPort) Lead(leading bool, term gang.Sealed) { p.agent.setLeading(lea
 
 // Heard implements leader.Nodes.
 func (p nodesPort) Heard(uuid string) (time.Duration, bool) {
-	at, known := p.server.LastHeard(uuid)
+	at, known := p.server.LastContact(uuid)
 	return time.Since(at), known
 }
 

@@ -93,7 +93,7 @@ func (n *simNode) view() msg.NodeView {
 }
 
 func (n *simNode) hello() *linkpb.NodeHello {
-	hello := &linkpb.NodeHello{Protocol: link.Protocol, Host: n.id, BootId: "boot", BeatMillis: uint32(link.BeatInterval.Milliseconds()), Decoders: n.work.decoders}
+	hello := &linkpb.NodeHello{Protocol: link.Protocol, Host: n.id, BootId: "boot", BeatMillis: uint32(link.HeartbeatInterval.Milliseconds()), Decoders: n.work.decoders}
 	for _, g := range n.gpus {
 		hello.GpuUuids = append(hello.GpuUuids, g.Uuid)
 	}
@@ -107,7 +107,7 @@ func (n *simNode) run(ctx context.Context) {
 	go link.RunDevice(ctx, n.link, inventory)
 	samples := make(chan *linkpb.GpuSamples)
 	go n.sample(ctx, samples)
-	_ = link.RunNode(ctx, n.link, link.BeatInterval, link.Node{ // ends with ctx
+	_ = link.RunNode(ctx, n.link, link.HeartbeatInterval, link.Node{ // ends with ctx
 		Hello: n.hello, Samples: samples, Decode: n.work.decode, Relay: n.relay,
 	})
 }
@@ -204,7 +204,7 @@ func (n *simNode) runKeeper(ctx context.Context, j msg.LaneJob, uuids []string, 
 		states <- now
 	}
 	select {
-	case <-time.After(2 * link.BeatInterval): // enough time to send the last report
+	case <-time.After(2 * link.HeartbeatInterval): // enough time to send the last report
 	case <-ctx.Done():
 	}
 	ended()

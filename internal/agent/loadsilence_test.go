@@ -31,7 +31,7 @@ func (b *nomadBench) timeSilence() time.Duration {
 	started := time.Now()
 	_ = process.Signal(syscall.SIGSTOP) // if the process has exited, its gangs fail the test
 	defer process.Signal(syscall.SIGCONT)
-	time.Sleep(link.SilentAfter - link.BeatInterval) // the earliest time at which the node can count as silent
+	time.Sleep(link.SilentAfter - link.HeartbeatInterval) // the earliest time at which the node can count as silent
 	for ; time.Since(started) < testTimeout; time.Sleep(20 * time.Millisecond) {
 		var cluster client.Cluster
 		b.get(path, &cluster)

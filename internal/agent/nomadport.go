@@ -30,7 +30,7 @@ func (p *nomadPort) CheckTemplate(ctx context.Context, name string) (msg.Templat
 
 // OpenLane implements leader.Nomad.
 func (p *nomadPort) OpenLane(ctx context.Context, o msg.OpenLane) (uint64, error) {
-	opened, err := p.client.OpenLane(ctx, nomad.LaneOrder{
+	opened, err := p.client.OpenLane(ctx, nomad.LaneRequest{
 		Lane: o.Lane, Template: o.Template, TemplateVersion: o.TemplateVersion, Node: o.Node, UUIDs: o.UUIDs, Overrides: o.Overrides,
 	})
 	return opened.TemplateVersion, templateError(err)

@@ -28,7 +28,7 @@ func TestOutage_GangsSurviveConsul(t *testing.T) {
 		name         string
 		stop, resume func()
 	}{
-		{"killed", b.consul.Kill, func() { b.must(b.consul.Again()) }},
+		{"killed", b.consul.Kill, func() { b.must(b.consul.Restart()) }},
 		{"stopped", func() { b.must(b.consul.Suspend()) }, func() { b.must(b.consul.Resume()) }},
 	} {
 		accepted := b.running()

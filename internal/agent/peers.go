@@ -112,5 +112,5 @@ func fetchHealth(ctx context.Context, tlsConfig config.TLS, address string) doct
 }
 
 func (a *agent) failing() client.FailingTasks {
-	return client.FailingTasks{Election: a.store.ElectionFails(), Mirror: a.store.MirrorFails(), Nomad: a.nomad.WatchFails()}
+	return client.FailingTasks{Election: a.store.ElectionFailing(), Mirror: a.store.MirrorFailing(), Nomad: a.nomad.WatchFailing()}
 }

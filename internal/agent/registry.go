@@ -22,10 +22,10 @@ import (
 func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *registry.Registry {
 	port := registryPort{a}
 	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Log: log})
-	others := loop.Beside
+	others := loop.WhileLeading
 	loop.Pinner = models
 	loop.Images = models
-	loop.Beside = func(ctx context.Context, held leader.Term) {
+	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		if others != nil {

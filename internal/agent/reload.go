@@ -138,7 +138,7 @@ func (r *reloader) replace(load ConfigLoader) error {
 // describeReloadError returns a summary for Consul and the detail for the log. Neither quotes
 // lines of the agent's files, which can hold tokens.
 func describeReloadError(err error) (summary, detail string) {
-	var unreadable *config.UnreadableError
+	var unreadable *config.ParseError
 	if !errors.As(err, &unreadable) || len(unreadable.Diagnostics) == 0 {
 		summary, _, _ = strings.Cut(err.Error(), "\n")
 		return fmt.Sprintf("%.500s", summary), err.Error()

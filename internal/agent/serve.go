@@ -206,7 +206,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		registry.MustRegister(recordingLoss(recorder.Lost))
 	}
 	// These services are created below, because they depend on the loop. The closures run only after that.
-	loop.Beside = func(ctx context.Context, held leader.Term) { a.webhooks.Lead(ctx, held) }
+	loop.WhileLeading = func(ctx context.Context, held leader.Term) { a.webhooks.Lead(ctx, held) }
 	loop.Subscribers = func(ctx context.Context) ([]string, error) { return a.webhooks.Subscribers(ctx) }
 	if cfg.Videos != nil {
 		loop.Changed = func(id gang.ID) { a.videos.GangChanged(id) }
@@ -272,7 +272,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 
 // observe passes a link event to the coordinator's loop.
 func (a *agent) observe(e link.Event) {
-	if _, isolated := e.(link.Alone); isolated {
+	if _, isolated := e.(link.Isolated); isolated {
 		a.loop.HeartbeatsStopped()
 		return
 	}

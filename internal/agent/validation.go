@@ -58,27 +58,27 @@ func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder
 			to = &report.Findings
 		}
 		*to = append(*to, doctor.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
-			Do: "install a working ffmpeg on every agent, for the videos that no node can decode"})
+			Remedy: "install a working ffmpeg on every agent, for the videos that no node can decode"})
 	}
 	if len(unable) > 0 {
 		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
 			Problem: fmt.Sprintf("%d of %d nodes do not validate videos, such as %s; other nodes or the leader do their work", len(unable), len(hosts), slices.Min(unable)),
-			Do:      "upgrade their driver plugin, and install ffmpeg for all users on Nomad's PATH; Nomad's log there has the reason"})
+			Remedy:  "upgrade their driver plugin, and install ffmpeg for all users on Nomad's PATH; Nomad's log there has the reason"})
 	}
 	for _, c := range status.Outage.Conditions() {
-		report.Warnings = append(report.Warnings, doctor.Finding{Where: c.Where, Problem: c.Problem, Do: c.Remedy})
+		report.Warnings = append(report.Warnings, doctor.Finding{Where: c.Where, Problem: c.Problem, Remedy: c.Remedy})
 	}
 	for _, model := range slices.Sorted(maps.Keys(status.Unplayable)) {
 		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
 			Problem: fmt.Sprintf("common browsers cannot play the latest video of model %s (%s)", model, status.Unplayable[model]),
-			Do:      "have its runner encode H.264 with the pixel format yuv420p"})
+			Remedy:  "have its runner encode H.264 with the pixel format yuv420p"})
 	}
 }
 
 // retainsResult reports whether a gang's result should be in the blob store. A video's result is expected only while
 // the video is published.
 func (c *checkup) retainsResult(ctx context.Context, id gang.ID) bool {
-	videoID, isVideo := video.OfGang(id)
+	videoID, isVideo := video.FromGangID(id)
 	if !isVideo || c.video == nil {
 		return !isVideo
 	}

@@ -56,8 +56,8 @@ func newVideoService(reloader *reloader, loop *leader.Loop, pinner service.Pinne
 
 func videoSettings(loaded *loadedConfig) service.Settings {
 	cfg := loaded.Videos
-	return service.Settings{Catalog: cfg.Catalog, Review: reviewer{loaded.review}, Validation: validationSettings(loaded), Desk: video.Config{
-		Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Keep: cfg.Keep,
+	return service.Settings{Catalog: cfg.Catalog, Review: reviewer{loaded.review}, Validation: validationSettings(loaded), Machine: video.Config{
+		Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Retention: cfg.Keep,
 		ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
 	}}
 }

@@ -17,7 +17,7 @@ import (
 
 // webhookService is the service that delivers webhook events, with the rules for their URLs.
 type webhookService struct {
-	*service.Studio
+	*service.Service
 	rules webhook.Rules
 }
 
@@ -32,13 +32,13 @@ func newWebhookService(cfg *config.Agent, serviceConfig service.Config, endings 
 	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
 	serviceConfig.Records = recordsPort{store}
 	serviceConfig.Endings = endings
-	serviceConfig.Mailer = webhookSender{webhook.NewSender(rules, net.DefaultResolver), serviceConfig.Log}
+	serviceConfig.Sender = webhookSender{webhook.NewSender(rules, net.DefaultResolver), serviceConfig.Log}
 	return webhookService{service.New(serviceConfig), rules}
 }
 
 // webhooksOnly returns the service configuration for a cluster without videos.
 func webhooksOnly(log hclog.Logger) service.Config {
-	return service.Config{WebhooksOnly: true, Settings: service.Settings{Desk: video.Config{NextSend: webhook.Next}}, Log: log}
+	return service.Config{WebhooksOnly: true, Settings: service.Settings{Machine: video.Config{NextSend: webhook.Next}}, Log: log}
 }
 
 // webhookSender delivers webhook events for the service.
@@ -53,14 +53,14 @@ func (m webhookSender) Send(ctx context.Context, s video.Send) video.SendResult 
 	for _, text := range s.Secrets {
 		secret, err := webhook.ParseSecret(text)
 		if err != nil {
-			return video.SendResult{Never: true, Err: "invalid webhook secret"}
+			return video.SendResult{Permanent: true, Err: "invalid webhook secret"}
 		}
 		to.Secrets = append(to.Secrets, secret)
 	}
 	d := &s.Delivery
-	r := m.sender.Send(ctx, to, webhook.Message{ID: d.Event, Created: time.UnixMilli(d.Made), Body: []byte(d.Body)}, time.Now())
+	r := m.sender.Send(ctx, to, webhook.Message{ID: d.Event, Created: time.UnixMilli(d.Created), Body: []byte(d.Body)}, time.Now())
 	out := video.SendResult{
-		Delivered: r.Outcome == webhook.Delivered, Gone: r.Outcome == webhook.Gone, Never: r.Outcome == webhook.Refused,
+		Delivered: r.Outcome == webhook.Delivered, Gone: r.Outcome == webhook.Gone, Permanent: r.Outcome == webhook.Refused,
 		Busy: errors.Is(r.Err, webhook.ErrBusy), Status: r.Status, RetryAfter: r.RetryAfter,
 	}
 	if !out.Delivered && !out.Busy {

@@ -20,9 +20,9 @@ import (
 // Gate authenticates tokens. An error of Enter wraps auth.ErrMissing, auth.ErrUnknown or auth.ErrUnmapped, or else
 // means that the token cannot be checked at the moment.
 type Gate interface {
-	Enter(ctx context.Context, secret string) (auth.Token, error)
-	// Stay returns a context that is cancelled when the token expires or is revoked. The caller must call release.
-	Stay(ctx context.Context, token auth.Token) (valid context.Context, release func())
+	Authenticate(ctx context.Context, secret string) (auth.Token, error)
+	// WatchToken returns a context that is cancelled when the token expires or is revoked. The caller must call release.
+	WatchToken(ctx context.Context, token auth.Token) (valid context.Context, release func())
 }
 
 // Auditor writes the audit log.
@@ -31,8 +31,8 @@ type Auditor interface{ Write(audit.Entry) }
 // withAccessControl admits only the callers that may use a route. It audits changes and refused requests.
 func (s *Server) withAccessControl(rt rest.Route, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v := &rest.Visit{Scope: rt.Access.Scope(), BaseURL: baseURL(r), AllowedOrigin: s.fromAllowedOrigin(r, rt)}
-		r = r.WithContext(rest.WithVisit(r.Context(), v))
+		v := &rest.RequestInfo{Scope: rt.Access.Scope(), BaseURL: baseURL(r), AllowedOrigin: s.fromAllowedOrigin(r, rt)}
+		r = r.WithContext(rest.WithInfo(r.Context(), v))
 		defer func() { s.writeAudit(w, r, v) }()
 		if err := s.authorize(r, rt.Access, v); err != nil {
 			s.fail(w, r, err)
@@ -43,7 +43,7 @@ func (s *Server) withAccessControl(rt rest.Route, next http.HandlerFunc) http.Ha
 			s.fail(w, r, rest.Invalid("", "invalid query string: %v; percent-encode its values", err))
 			return
 		}
-		if v.Who.Role == auth.Viewer {
+		if v.Caller.Role == auth.Viewer {
 			next(viewerResponse{w}, r)
 			return
 		}
@@ -51,37 +51,37 @@ func (s *Server) withAccessControl(rt rest.Route, next http.HandlerFunc) http.Ha
 	}
 }
 
-func (s *Server) authorize(r *http.Request, to rest.Access, v *rest.Visit) (err error) {
+func (s *Server) authorize(r *http.Request, to rest.Access, v *rest.RequestInfo) (err error) {
 	local, isLocal := r.Context().Value(localCallerKey{}).(auth.Token)
 	switch {
 	case isLocal:
 	case s.gate == nil:
-		v.Who.Role = auth.Operator
-		if to == rest.Anybody {
+		v.Caller.Role = auth.Operator
+		if to == rest.Public {
 			return nil
 		}
 		return checkOrigin(r, v.AllowedOrigin)
-	case to == rest.Anybody:
+	case to == rest.Public:
 		return nil
 	case to == rest.Linked && videoapi.IsLink(r):
-		v.Who.Role = auth.Operator
+		v.Caller.Role = auth.Operator
 		v.ByLink = true
 		return nil
 	}
-	v.Who = local
+	v.Caller = local
 	if !isLocal {
-		v.Who, err = s.gate.Enter(r.Context(), bearer(r))
+		v.Caller, err = s.gate.Authenticate(r.Context(), bearer(r))
 		if err != nil {
 			return err
 		}
 	}
-	if !to.May(v.Who.Role) {
+	if !to.Allows(v.Caller.Role) {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
-			Message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.Who.ID, v.Who.Role, to.Whose())}
+			Message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.Caller.ID, v.Caller.Role, to.RequiredToken())}
 	}
-	if !to.IgnoresScope() && !v.Who.Scope.Allows(to.Scope()) {
+	if !to.IgnoresScope() && !v.Caller.Scope.Allows(to.Scope()) {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
-			Message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, v.Who.ID, v.Who.Scope, to.Scope())}
+			Message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, v.Caller.ID, v.Caller.Scope, to.Scope())}
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func bearer(r *http.Request) string {
 	return secret
 }
 
-func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, v *rest.Visit) {
+func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, v *rest.RequestInfo) {
 	status := 0
 	if out, is := w.(*response); is {
 		status = out.status
@@ -148,9 +148,9 @@ func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, v *rest.Visi
 	}
 	s.audit.Write(audit.Entry{
 		Time: time.Now().UTC(), Request: r.Header.Get(requestIDHeader),
-		Token: v.Who.ID, Name: v.Who.Name, Role: string(v.Who.Role), Tenant: v.Who.Tenant, Node: v.Who.Node,
-		Address: r.RemoteAddr, For: auth.Hide(r.Header.Get("X-Forwarded-For")),
-		Method: r.Method, Path: auth.Hide(r.URL.Path), Touched: v.Touched, Status: status, Exec: v.Exec,
+		Token: v.Caller.ID, Name: v.Caller.Name, Role: string(v.Caller.Role), Tenant: v.Caller.Tenant, Node: v.Caller.Node,
+		Address: r.RemoteAddr, For: auth.Redact(r.Header.Get("X-Forwarded-For")),
+		Method: r.Method, Path: auth.Redact(r.URL.Path), Touched: v.Touched, Status: status, Exec: v.Exec,
 	})
 }
 

@@ -80,7 +80,7 @@ func (s *Server) changeArray(action gang.ArrayAction) rest.Handler {
 // refuseVideoDependencies keeps dependants from reading a video's unmoderated output.
 func refuseVideoDependencies(spec *gang.Spec) error {
 	for _, d := range spec.After {
-		if _, is := video.OfGang(gang.ID(d.Target())); is {
+		if _, is := video.FromGangID(gang.ID(d.Target())); is {
 			return gang.NameRefused(spec.Name, gang.RefuseField(d.Attribute(), "a gang of the video service cannot be a dependency"))
 		}
 	}

@@ -32,7 +32,7 @@ func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, what strin
 	if err != nil {
 		return err
 	}
-	if v, isVideo := video.OfGang(g.ID); isVideo { // the ID shows this even if the specification is lost
+	if v, isVideo := video.FromGangID(g.ID); isVideo { // the ID shows this even if the specification is lost
 		// Moderation has not checked it yet, or has rejected it.
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id",
 			Message: fmt.Sprintf("%s belongs to a video: download it from /v1/videos/%s/content", g.ID, v)}

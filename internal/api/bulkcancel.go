@@ -38,7 +38,7 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	err := group.Wait()
 	for _, result := range results {
 		if result.State != "" {
-			rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, result.ID)
+			rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, result.ID)
 		}
 	}
 	if err != nil {

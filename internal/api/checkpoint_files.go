@@ -79,7 +79,7 @@ func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error
 }
 
 func checkDownloadable(g gang.Status, now time.Time) error {
-	makesVideo := func(id gang.ID) bool { _, makes := video.OfGang(id); return makes }
+	makesVideo := func(id gang.ID) bool { _, makes := video.FromGangID(id); return makes }
 	var why string
 	switch {
 	case makesVideo(g.ID) || slices.ContainsFunc(g.Saved, func(s gang.Saved) bool { return makesVideo(s.FromGang) }):

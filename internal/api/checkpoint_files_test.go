@@ -38,7 +38,7 @@ func TestCheckpointRoutes_AccessControl(t *testing.T) {
 	ourKey := save(ours, "acme", "f")
 	theirKey := save(theirs, "other", "f")
 	runnerKey := save(runner, "acme", "")
-	a.gangs[0].Saves = true
+	a.gangs[0].HasCheckpointData = true
 	a.gangs[0].Unlisted = 1
 	inherits := gang.Record{ID: heir, Tenant: "acme", State: gang.Queued}
 	inherits.Inherit(&a.gangs[1].Record)

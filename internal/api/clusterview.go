@@ -76,7 +76,7 @@ func quarantineView(q gang.QuarantineStatus) client.QuarantineStatus {
 }
 
 func tokenView(t auth.Token) client.Token {
-	return client.Token{ID: t.ID, Name: t.Name, Role: client.Role(t.Role), Tenant: t.Tenant, Scope: client.Scope(t.Scope), Node: t.Node, Created: t.Made, Expires: t.Expires}
+	return client.Token{ID: t.ID, Name: t.Name, Role: client.Role(t.Role), Tenant: t.Tenant, Scope: client.Scope(t.Scope), Node: t.Node, Created: t.Created, Expires: t.Expires}
 }
 
 // ReportView converts a diagnostic report to its API type.
@@ -86,7 +86,7 @@ func ReportView(r doctor.Report) client.Report {
 
 func findingView(f doctor.Finding) client.Finding {
 	return client.Finding{
-		Where: f.Where, Problem: f.Problem, Advice: f.Do, Repaired: f.Mended,
+		Where: f.Where, Problem: f.Problem, Advice: f.Remedy, Repaired: f.Repaired,
 		Job: f.Job, Lane: string(f.Lane),
 	}
 }

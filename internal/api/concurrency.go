@@ -20,7 +20,7 @@ func limitConcurrency(limit int, serve rest.Handler) rest.Handler {
 // requestSlots is the limit of limitConcurrency, for a handler that needs it for only a part of its work.
 type requestSlots struct {
 	limit     int
-	all, each *connlimit.Tally
+	all, each *connlimit.Counter
 }
 
 func newRequestSlots(limit int) requestSlots {
@@ -29,15 +29,15 @@ func newRequestSlots(limit int) requestSlots {
 
 // use calls work if a slot is free.
 func (s requestSlots) use(r *http.Request, work func() error) error {
-	if tenant := rest.VisitOf(r).Who.Tenant; tenant != "" {
-		if !s.each.Take(tenant) {
+	if tenant := rest.InfoOf(r).Caller.Tenant; tenant != "" {
+		if !s.each.Acquire(tenant) {
 			return fmt.Errorf("a tenant may have %d such requests in progress: %w", s.limit/4, gang.ErrOverloaded)
 		}
-		defer s.each.Give(tenant)
+		defer s.each.Release(tenant)
 	}
-	if !s.all.Take("") {
+	if !s.all.Acquire("") {
 		return fmt.Errorf("%d such requests are in progress: %w", s.limit, gang.ErrOverloaded)
 	}
-	defer s.all.Give("")
+	defer s.all.Release("")
 	return work()
 }

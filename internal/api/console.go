@@ -74,7 +74,7 @@ func (s *Server) consoleRoutes() []rest.Route {
 			if err != nil {
 				return err
 			}
-			if caller := rest.VisitOf(r).Who; caller.Role == auth.Tenant {
+			if caller := rest.InfoOf(r).Caller; caller.Role == auth.Tenant {
 				return serve(w, r, snapshot, caller.Tenant)
 			}
 			return serve(w, r, snapshot, "")
@@ -100,14 +100,14 @@ func (s *Server) consoleRoutes() []rest.Route {
 }
 
 func consoleIdentity(w http.ResponseWriter, r *http.Request) error {
-	rest.WriteJSON(w, http.StatusOK, tokenView(rest.VisitOf(r).Who))
+	rest.WriteJSON(w, http.StatusOK, tokenView(rest.InfoOf(r).Caller))
 	return nil
 }
 
 func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
 	out := ConsoleSummary{
-		Role: string(rest.VisitOf(r).Who.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
-		Videos: s.videos != nil && rest.VisitOf(r).Who.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
+		Role: string(rest.InfoOf(r).Caller.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
+		Videos: s.videos != nil && rest.InfoOf(r).Caller.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
 	}
 	conditions := snapshot.Conditions
 	if tenant == "" && s.videos != nil {

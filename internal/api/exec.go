@@ -62,7 +62,7 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 // an ordinary response, and nothing runs unrecorded.
 func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessionKind) error {
 	entry := &audit.Exec{Event: audit.ExecDenied}
-	rest.VisitOf(r).Exec = entry
+	rest.InfoOf(r).Exec = entry
 	g, req, err := s.checkExec(r, kind, entry)
 	if err != nil {
 		return denyExec(entry, err)
@@ -87,14 +87,14 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessi
 	defer conn.CloseNow()
 	entry.Event = audit.ExecStarted
 	entry.Attempt = g.Attempt
-	s.writeAudit(w, r, rest.VisitOf(r))
+	s.writeAudit(w, r, rest.InfoOf(r))
 	last := execRelay{conn, session, limiter, execStallTimeout}.run(ctx, cancel, s.eventStreams.Closing, req.ExecRequest)
-	rest.VisitOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, Port: req.port, ExitCode: last.ExitCode, Error: last.Error}
+	rest.InfoOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, Port: req.port, ExitCode: last.ExitCode, Error: last.Error}
 	return nil
 }
 
 func denyExec(entry *audit.Exec, err error) error {
-	entry.Error = auth.Hide(problemOf(err).Message)
+	entry.Error = auth.Redact(problemOf(err).Message)
 	return err
 }
 
@@ -106,7 +106,7 @@ func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec)
 		entry.Member = req.Member
 		entry.Port = req.port
 		for _, arg := range req.Command {
-			entry.Command = append(entry.Command, auth.Hide(arg))
+			entry.Command = append(entry.Command, auth.Redact(arg))
 		}
 	}
 	id, err := gangID(r)

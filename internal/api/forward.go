@@ -50,7 +50,7 @@ func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve rest.Han
 	case err != nil:
 		s.fail(w, r, fmt.Errorf("forward to the leader at %q: %w", address, err))
 	default:
-		rest.VisitOf(r).Forwarded = true
+		rest.InfoOf(r).Forwarded = true
 		s.proxy.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), leaderKey{}, target)))
 	}
 }

@@ -62,7 +62,7 @@ func readOwner(r *http.Request, want *gang.Selection) error {
 		want.Owner = &owner
 	case client.OwnerToken:
 		want.Owner = &gang.Owner{Token: owner.Token}
-		want.Tenant = cmp.Or(want.Tenant, rest.VisitOf(r).Who.Tenant, config.DefaultTenant)
+		want.Tenant = cmp.Or(want.Tenant, rest.InfoOf(r).Caller.Tenant, config.DefaultTenant)
 	}
 	return checkChoice(r.URL.Query(), "owner", client.OwnerMe, client.OwnerToken)
 }

@@ -47,7 +47,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 
 // submitSpecs submits gangs for the caller. The gangs may use the caller's uploads, and those of owners.
 func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gang.Spec, owners ...string) error {
-	if err := setOwner(specs, rest.VisitOf(r).Who, rest.OwnerOf(r)); err != nil {
+	if err := setOwner(specs, rest.InfoOf(r).Caller, rest.OwnerOf(r)); err != nil {
 		return err
 	}
 	if err := bindKey(r, specs); err != nil {
@@ -55,7 +55,7 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 	}
 	accepted, err := s.replay(r, specs)
 	if err == nil && len(accepted) == 0 {
-		if err := s.bindUploads(r, specs, append(owners, rest.VisitOf(r).Who.Tenant)); err != nil {
+		if err := s.bindUploads(r, specs, append(owners, rest.InfoOf(r).Caller.Tenant)); err != nil {
 			return err
 		}
 		accepted, err = s.queue(r).Submit(r.Context(), specs)
@@ -68,7 +68,7 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 		if g.Array != nil {
 			id = g.Array.ID
 		}
-		rest.VisitOf(r).Touched = slices.Compact(append(rest.VisitOf(r).Touched, string(id)))
+		rest.InfoOf(r).Touched = slices.Compact(append(rest.InfoOf(r).Touched, string(id)))
 		if isReplay(g, specs[0].Submission) {
 			w.Header().Set("Idempotent-Replayed", "true")
 		}

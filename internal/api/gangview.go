@@ -52,7 +52,7 @@ func GangView(g gang.Status) client.Gang {
 		Fence:               client.Fence{Epoch: g.Fence.Epoch, Index: g.Fence.Index},
 		Members:             viewAll(g.Members, memberView),
 		Avoid:               g.Avoid,
-		BackoffUntil:        g.RestUntil,
+		BackoffUntil:        g.BackoffUntil,
 		Failures:            g.Failures,
 		RunMillis:           g.RunMillis,
 		GPUMillis:           g.GPUMillis,
@@ -60,13 +60,13 @@ func GangView(g gang.Status) client.Gang {
 		Telemetry:           telemetryView(g.Telemetry),
 		IdleMillis:          g.IdleMillis,
 		IdleWarning:         g.IdleWarning,
-		FixedSize:           g.Rigid,
-		Guaranteed:          g.Owed,
+		FixedSize:           g.FixedSize,
+		Guaranteed:          g.Guaranteed,
 		Why:                 g.Why,
 		Times:               timesView(g.Times),
 		Checkpoints:         viewAll(g.Saved, savedView),
 		UploadingCheckpoint: localSaveView(g.Local),
-		HasCheckpointData:   g.Saves,
+		HasCheckpointData:   g.HasCheckpointData,
 		RetainedUntil:       g.RetainedUntil,
 		FinalCheckpoint:     viewOptional(g.Final, finalCheckpointView),
 		CheckpointError:     g.CheckpointError,
@@ -176,7 +176,7 @@ func progressView(p gang.Progress) client.Progress {
 }
 
 // ExplanationView converts a gang's explanation to its API type. It does not redact.
-func ExplanationView(o gang.Outlook) client.Explanation {
+func ExplanationView(o gang.Explanation) client.Explanation {
 	return client.Explanation{
 		Gang: GangView(o.Status), Waiting: o.Waiting, Ahead: viewAll(o.Ahead, aheadView),
 		Starts: o.Starts, Ends: o.Ends, Protected: o.Protected, ModelLocation: viewOptional(o.ModelLocation, modelLocationView),

@@ -99,7 +99,7 @@ func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
 		return q, rest.Invalid("model", "usage is not recorded by version: use the model's name")
 	}
 	err := cmp.Or(onlyParameters(values, allowed), readDates(values, &q), readGrouping(values, &q))
-	if caller := rest.VisitOf(r).Who; caller.Role == auth.Tenant {
+	if caller := rest.InfoOf(r).Caller; caller.Role == auth.Tenant {
 		err = cmp.Or(confineUsage(&q, caller.Tenant), err)
 	}
 	return q, err

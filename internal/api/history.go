@@ -31,7 +31,7 @@ func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (o
 		return out, err
 	}
 	var next *gang.Cursor
-	if withArchive && s.history != nil && want.TakesFinished() {
+	if withArchive && s.history != nil && want.MatchesFinished() {
 		archived, err := s.listArchived(r, want, rows)
 		if err != nil {
 			s.log.Warn("listing gangs without the archive", "id", r.Header.Get(requestIDHeader), "error", err)

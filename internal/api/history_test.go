@@ -14,7 +14,7 @@ type archivedGangs []gang.Status
 
 func (a archivedGangs) List(_ context.Context, want gang.Selection, _ *gang.Cursor) (page gang.ArchivePage, _ error) {
 	for _, g := range a {
-		if want.Takes(&g.Record) {
+		if want.Matches(&g.Record) {
 			page.Gangs = append(page.Gangs, g)
 		}
 	}

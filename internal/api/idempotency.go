@@ -20,7 +20,7 @@ func bindKey(r *http.Request, specs []gang.Spec) error {
 		return rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
 	}
 	submission := &gang.Submission{
-		Key:    shortHash([]byte(rest.VisitOf(r).Who.Tenant + "\x00" + key)),
+		Key:    shortHash([]byte(rest.InfoOf(r).Caller.Tenant + "\x00" + key)),
 		Digest: shortHash(gang.Canonical(specs)),
 		Nonce:  rand.Text(),
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestIdempotencyKeysAreScopedToTheTenant(t *testing.T) {
 	bind := func(tenant, name string) *gang.Submission {
-		ctx := rest.WithVisit(t.Context(), &rest.Visit{Who: auth.Token{Tenant: tenant}})
+		ctx := rest.WithInfo(t.Context(), &rest.RequestInfo{Caller: auth.Token{Tenant: tenant}})
 		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/gangs", nil)
 		r.Header.Set("Idempotency-Key", "k")
 		specs := []gang.Spec{{Name: name}}

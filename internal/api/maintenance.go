@@ -33,7 +33,7 @@ func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) cancelWindow(w http.ResponseWriter, r *http.Request) error {
-	if err := s.scheduler.CallWindowOff(r.Context(), r.PathValue("name")); err != nil {
+	if err := s.scheduler.CancelWindow(r.Context(), r.PathValue("name")); err != nil {
 		return err
 	}
 	return s.windows(w, r)

@@ -48,7 +48,7 @@ func (s *Server) withRequestContext(next http.Handler) http.Handler {
 			if panicValue := recover(); panicValue != nil {
 				s.handlePanic(out, r, panicValue)
 			}
-			s.log.Debug("request", "id", id, "method", r.Method, "path", auth.Hide(r.URL.Path), "status", out.status,
+			s.log.Debug("request", "id", id, "method", r.Method, "path", auth.Redact(r.URL.Path), "status", out.status,
 				"bytes", out.written, "took", time.Since(start), "remote", r.RemoteAddr)
 		}()
 		next.ServeHTTP(out, r)
@@ -75,7 +75,7 @@ func (s *Server) handlePanic(out *response, r *http.Request, panicValue any) {
 	if panicValue == http.ErrAbortHandler {
 		panic(panicValue)
 	}
-	s.log.Error("panic while handling request", "method", r.Method, "path", auth.Hide(r.URL.Path), "panic", panicValue, "stack", string(debug.Stack()))
+	s.log.Error("panic while handling request", "method", r.Method, "path", auth.Redact(r.URL.Path), "panic", panicValue, "stack", string(debug.Stack()))
 	if out.status == 0 {
 		writeProblem(out, internalProblem())
 		return

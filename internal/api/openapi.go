@@ -201,7 +201,7 @@ func describeRoute(rt rest.Route, types *schemas) object {
 		responses[strconv.Itoa(status)] = describeResponse(rt, status, body, types)
 	}
 	security := []object{}
-	if rt.Access != rest.Anybody {
+	if rt.Access != rest.Public {
 		security = append(security, object{"bearer": []string{}})
 		rt.Errors = append([]int{401, 403, 429}, rt.Errors...)
 		responses["5XX"] = reference("responses", "5XX")
@@ -254,7 +254,7 @@ func tagOf(rt rest.Route) string {
 	switch part := strings.Split(rt.Path, "/"); {
 	case strings.HasPrefix(rt.Path, registryPath):
 		return "registry"
-	case rt.Access == rest.Operators || rt.Access == rest.Viewers || rt.Access == rest.Anybody:
+	case rt.Access == rest.Operators || rt.Access == rest.Viewers || rt.Access == rest.Public:
 		return "operators"
 	case rt.Path == "/v1/usage":
 		return "videos"

@@ -51,7 +51,7 @@ func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.R
 			return err
 		}
 		var l gang.OutputListing
-		if _, ofVideo := video.OfGang(g.ID); !ofVideo && s.outputs != nil {
+		if _, ofVideo := video.FromGangID(g.ID); !ofVideo && s.outputs != nil {
 			l, err = list(s.outputs, r.Context(), &g.Record, q.Attempt)
 		}
 		if err != nil {

@@ -26,7 +26,7 @@ func (s specStore) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status
 func (s specStore) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
 	var found []gang.Status
 	for _, g := range s.gangs {
-		if g.Spec != nil && want.Takes(&g.Record) && want.TakesSpec(g.Spec) {
+		if g.Spec != nil && want.Matches(&g.Record) && want.MatchesSpec(g.Spec) {
 			found = append(found, g)
 		}
 	}

@@ -17,7 +17,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	caller := rest.VisitOf(r).Who
+	caller := rest.InfoOf(r).Caller
 	if err := setOwner(specs, caller, rest.OwnerOf(r)); err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func internalProblem() *rest.Problem {
 func problemOf(err error) *rest.Problem {
 	var (
 		known      *rest.Problem
-		unreadable *config.UnreadableError
+		unreadable *config.ParseError
 		refused    *gang.RefusedError
 		limited    *gang.RateLimitError
 		tooLarge   *http.MaxBytesError
@@ -96,9 +96,9 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		return // the client has disconnected
 	}
 	p := videoapi.ForCaller(r, problemOf(err))
-	s.refusals.Note(r, p)
+	s.refusals.Record(r, p)
 	if p.Status >= http.StatusInternalServerError && p.Cause != nil {
-		s.log.Error("request failed", "method", r.Method, "path", auth.Hide(r.URL.Path), "status", p.Status,
+		s.log.Error("request failed", "method", r.Method, "path", auth.Redact(r.URL.Path), "status", p.Status,
 			"id", r.Header.Get(requestIDHeader), "error", p.Cause)
 	}
 	writeProblem(w, p)

@@ -14,7 +14,7 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out, err := s.queue(r).Outlook(r.Context(), id)
+	out, err := s.queue(r).Explain(r.Context(), id)
 	if err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (s *Server) hold(w http.ResponseWriter, r *http.Request) error    { return 
 func (s *Server) release(w http.ResponseWriter, r *http.Request) error { return s.setHeld(w, r, false) }
 
 func actorOf(r *http.Request) gang.Actor {
-	if rest.VisitOf(r).Who.Role == auth.Operator {
+	if rest.InfoOf(r).Caller.Role == auth.Operator {
 		return gang.ByOperator
 	}
 	return gang.ByTenant

@@ -129,12 +129,12 @@ func codeList(value any) string {
 }
 
 func rolesOf(a rest.Access) string {
-	if a == rest.Anybody {
+	if a == rest.Public {
 		return "no token needed"
 	}
 	var roles []string
 	for _, role := range []auth.Role{auth.Tenant, auth.Viewer, auth.Operator} {
-		if a.May(role) {
+		if a.Allows(role) {
 			roles = append(roles, string(role))
 		}
 	}

@@ -135,14 +135,14 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, v.Digest)
+	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, v.Digest)
 	rest.WriteJSON(w, http.StatusCreated, modelVersionView(v))
 	return nil
 }
 
 func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
-	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(rest.VisitOf(r).Who, m) })
+	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(rest.InfoOf(r).Caller, m) })
 	if err == nil {
 		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...), Imports: a.imports(r)})
 	}
@@ -152,7 +152,7 @@ func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 // imports returns the imports that the caller may see.
 func (a registryAPI) imports(r *http.Request) (visible []client.ImageImport) {
 	for _, i := range a.models.Imports() {
-		if !hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: i.Name}) {
+		if !hiddenFrom(rest.InfoOf(r).Caller, catalog.Model{Name: i.Name}) {
 			visible = append(visible, client.ImageImport(i))
 		}
 	}
@@ -165,7 +165,7 @@ func hiddenFrom(caller auth.Token, m catalog.Model) bool {
 }
 
 func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {
-	if name := r.PathValue("name"); hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: name}) {
+	if name := r.PathValue("name"); hiddenFrom(rest.InfoOf(r).Caller, catalog.Model{Name: name}) {
 		return fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound)
 	}
 	status, err := a.models.Status(r.Context(), r.PathValue("name"))

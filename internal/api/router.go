@@ -27,7 +27,7 @@ func (s *Server) router() http.Handler {
 		mux.Handle(pattern, s.withMetrics(rt, serve))
 	}
 	public := func(pattern, method, path string, serve rest.Handler) {
-		handle(pattern, rest.Route{Method: method, Path: path, Serve: serve, Access: rest.Anybody, Mode: rest.Local})
+		handle(pattern, rest.Route{Method: method, Path: path, Serve: serve, Access: rest.Public, Mode: rest.Local})
 	}
 	allowed := map[string][]string{}
 	for _, rt := range s.table {
@@ -68,20 +68,20 @@ func (s *Server) serveLocal(rt rest.Route) http.HandlerFunc {
 // serveStream serves a long-lived route on the leader, for as long as the caller's token is valid.
 func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if caller := rest.VisitOf(r).Who; s.gate != nil {
+		if caller := rest.InfoOf(r).Caller; s.gate != nil {
 			open := s.streams
 			by := "token " + caller.ID
 			if videoapi.IsLink(r) {
 				open = s.linked
 				by = "signed URLs of " + r.PathValue("id")
 			}
-			if !open.Take(by) {
+			if !open.Acquire(by) {
 				s.fail(w, r, fmt.Errorf("concurrent stream limit reached for %s: %w", by, gang.ErrOverloaded))
 				return
 			}
-			defer open.Give(by)
+			defer open.Release(by)
 			if caller.ID != "" {
-				ctx, release := s.gate.Stay(r.Context(), caller)
+				ctx, release := s.gate.WatchToken(r.Context(), caller)
 				defer release()
 				r = r.WithContext(ctx)
 			}
@@ -96,13 +96,13 @@ func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
 func (s *Server) serveQuick(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s.refusals.ResetRetry(r)
-		if caller := rest.VisitOf(r).Who; caller.Role != auth.Operator {
+		if caller := rest.InfoOf(r).Caller; caller.Role != auth.Operator {
 			if err := s.admitTenantRequest(caller); err != nil {
 				s.fail(w, r, err)
 				return
 			}
-			defer s.inFlightByToken.Give(caller.ID)
-			defer s.inFlight.Give("")
+			defer s.inFlightByToken.Release(caller.ID)
+			defer s.inFlight.Release("")
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
@@ -113,11 +113,11 @@ func (s *Server) serveQuick(rt rest.Route) http.HandlerFunc {
 // admitTenantRequest limits the tenants' requests that wait for the leader. One tenant cannot crowd out the others,
 // and all tenants together cannot crowd out an operator.
 func (s *Server) admitTenantRequest(caller auth.Token) error {
-	if !s.inFlightByToken.Take(caller.ID) {
+	if !s.inFlightByToken.Acquire(caller.ID) {
 		return fmt.Errorf("concurrent request limit reached for token %s: %w", caller.ID, gang.ErrOverloaded)
 	}
-	if !s.inFlight.Take("") {
-		s.inFlightByToken.Give(caller.ID)
+	if !s.inFlight.Acquire("") {
+		s.inFlightByToken.Release(caller.ID)
 		return fmt.Errorf("concurrent request limit reached across all tenants: %w", gang.ErrOverloaded)
 	}
 	return nil

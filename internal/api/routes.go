@@ -133,13 +133,13 @@ func (s *Server) clusterRoutes() []rest.Route {
 // agentRoutes returns the routes that each agent answers itself.
 func (s *Server) agentRoutes(exposition http.Handler) []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/healthz", Serve: s.healthz, Access: rest.Anybody, Mode: rest.Local, ID: "getHealth",
+		{Method: "GET", Path: "/healthz", Serve: s.healthz, Access: rest.Public, Mode: rest.Local, ID: "getHealth",
 			Summary:   "Liveness check",
 			Responses: rest.Responses{200: Health{}}},
-		{Method: "GET", Path: "/readyz", Serve: s.readyz, Access: rest.Anybody, Mode: rest.Local, ID: "getReadiness",
+		{Method: "GET", Path: "/readyz", Serve: s.readyz, Access: rest.Public, Mode: rest.Local, ID: "getReadiness",
 			Summary:   "Readiness check: the agent is the leader or knows the leader",
 			Responses: rest.Responses{200: client.Readiness{}}, Errors: []int{503}},
-		{Method: "GET", Path: "/openapi.json", Serve: s.describe, Access: rest.Anybody, Mode: rest.Local, ID: "getDocument",
+		{Method: "GET", Path: "/openapi.json", Serve: s.describe, Access: rest.Public, Mode: rest.Local, ID: "getDocument",
 			Summary:   "Get this OpenAPI document",
 			Responses: rest.Responses{200: rest.File{"application/json"}}},
 		{Method: "GET", Path: "/metrics", Serve: serveWith(exposition), Access: rest.Viewers, Mode: rest.Local, ID: "getMetrics",
@@ -150,7 +150,7 @@ func (s *Server) agentRoutes(exposition http.Handler) []rest.Route {
 
 func pageRoutes(page http.Handler) []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/ui/", Serve: serveWith(page), Access: rest.Anybody, Mode: rest.Local, ID: "getPage",
+		{Method: "GET", Path: "/ui/", Serve: serveWith(page), Access: rest.Public, Mode: rest.Local, ID: "getPage",
 			Summary:   "Get the web UI",
 			Responses: rest.Responses{200: rest.File{"text/html"}}},
 	}

@@ -37,7 +37,7 @@ func (s *Server) deleteGangs(w http.ResponseWriter, r *http.Request) error {
 	if err := checkIDs(body.IDs, client.MaxDeleteIDs); err != nil {
 		return err
 	}
-	visit := rest.VisitOf(r)
+	visit := rest.InfoOf(r)
 	results := make([]client.DeleteResult, len(body.IDs))
 	var group errgroup.Group
 	group.SetLimit(parallelDeletions)

@@ -107,9 +107,9 @@ func (s *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool
 	return gang.Status{Record: gang.Record{ID: id, State: gang.Queued}}, s.fail
 }
 
-func (s *fakeScheduler) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
+func (s *fakeScheduler) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
 	g, err := s.Gang(ctx, id)
-	return gang.Outlook{Status: g, Waiting: 7}, err
+	return gang.Explanation{Status: g, Waiting: 7}, err
 }
 
 func (s *fakeScheduler) Shares(context.Context) (gang.Shares, error) {
@@ -128,7 +128,7 @@ func (s *fakeScheduler) PlanWindow(_ context.Context, w gang.Window) error {
 	return s.fail
 }
 
-func (s *fakeScheduler) CallWindowOff(_ context.Context, name string) error {
+func (s *fakeScheduler) CancelWindow(_ context.Context, name string) error {
 	kept := slices.DeleteFunc(slices.Clone(s.windows), func(w gang.WindowStatus) bool { return w.Name == name })
 	if len(kept) == len(s.windows) {
 		return fmt.Errorf("call %s off: %w", name, gang.ErrNoWindow)
@@ -156,7 +156,7 @@ func (s *fakeScheduler) EndQuarantine(_ context.Context, gpu string) error {
 func (s *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.Status, total int, err error) {
 	list = []gang.Status{}
 	for _, g := range s.gangs {
-		if !want.Takes(&g.Record) {
+		if !want.Matches(&g.Record) {
 			continue
 		}
 		total++

@@ -18,10 +18,10 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 		record, secret := auth.New(auth.Token{Role: auth.Tenant, Tenant: "acme", Scope: scope}, [auth.RandomBytes]byte{byte(100 + i)})
 		a.gate.Set(append(a.records, record))
 		for _, rt := range a.server.table {
-			if rt.Access == rest.Anybody {
+			if rt.Access == rest.Public {
 				continue
 			}
-			allowed := rt.Access.May(auth.Tenant) && videoAPI.MatchString(rt.Path) == (scope == auth.ScopeVideos)
+			allowed := rt.Access.Allows(auth.Tenant) && videoAPI.MatchString(rt.Path) == (scope == auth.ScopeVideos)
 			if strings.HasPrefix(rt.Path, "/v1/webhooks") && !videoAPI.MatchString(rt.Path) {
 				allowed = true // see TestWebhooks_ScopeCoversAllEvents
 			}
@@ -30,7 +30,7 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 			}
 			r := httptest.NewRequest(rt.Method, rt.Path, nil)
 			r.Header.Set("Authorization", "Bearer "+secret)
-			err := a.server.authorize(r, rt.Access, new(rest.Visit))
+			err := a.server.authorize(r, rt.Access, new(rest.RequestInfo))
 			if allowed != (err == nil) || err != nil && problemOf(err).Status != http.StatusForbidden {
 				t.Errorf("%s %s with scope %s: %v", rt.Method, rt.Path, scope, err)
 			}

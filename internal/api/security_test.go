@@ -174,7 +174,7 @@ func (a *securedAgent) checkRefusals(t *testing.T, rt rest.Route) {
 	for caller, secret := range map[string]string{"nobody": "", "a wrong token": a.acme[:len(a.acme)-1] + "v", "a node": a.node, "a tenant": a.acme} {
 		want := http.StatusUnauthorized
 		switch {
-		case rt.Access == rest.Anybody, rt.Access != rest.Operators && rt.Access != rest.Viewers && caller == "a tenant":
+		case rt.Access == rest.Public, rt.Access != rest.Operators && rt.Access != rest.Viewers && caller == "a tenant":
 			continue
 		case caller == "a node", caller == "a tenant":
 			want = http.StatusForbidden
@@ -320,7 +320,10 @@ func TestConcurrentRequestsAreLimitedPerTenant(t *testing.T) {
 		s.inFlight = connlimit.New(3)
 		s.inFlightByToken = connlimit.New(2)
 	})
-	inProgress := func(tenant int) { a.server.inFlight.Take(""); a.server.inFlightByToken.Take(a.records[tenant].ID) }
+	inProgress := func(tenant int) {
+		a.server.inFlight.Acquire("")
+		a.server.inFlightByToken.Acquire(a.records[tenant].ID)
+	}
 	expect := func(when string, statuses map[string]int) {
 		for secret, want := range statuses {
 			if status, body := a.call(t, secret, "GET", "/v1/gangs", ""); status != want {

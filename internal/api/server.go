@@ -64,7 +64,7 @@ type Queue interface {
 	Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error)
 	ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error)
 	Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error)
-	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
+	Explain(ctx context.Context, id gang.ID) (gang.Explanation, error)
 	Shares(ctx context.Context) (gang.Shares, error)
 	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
 	// Gangs returns a page of the matching gangs, without their specifications. total counts all matches.
@@ -86,7 +86,7 @@ type Scheduler interface {
 	// Tokens lists the valid tokens. CreateToken durably creates a token, and returns its secret, which is not
 	// stored. The error of RevokeToken wraps auth.ErrNoToken if no token has the ID.
 	Tokens(ctx context.Context) ([]auth.Token, error)
-	MakeToken(ctx context.Context, token auth.Token) (made auth.Token, secret string, err error)
+	CreateToken(ctx context.Context, token auth.Token) (made auth.Token, secret string, err error)
 	RevokeToken(ctx context.Context, id string) error
 	Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error)
 	// Pools returns the capacity plan once it is durable.
@@ -95,7 +95,7 @@ type Scheduler interface {
 	// error of CancelWindow wraps gang.ErrNoWindow if no window has the name.
 	Windows(ctx context.Context) ([]gang.WindowStatus, error)
 	PlanWindow(ctx context.Context, w gang.Window) error
-	CallWindowOff(ctx context.Context, name string) error
+	CancelWindow(ctx context.Context, name string) error
 	// Quarantines lists the quarantined GPUs. EndQuarantine releases a GPU, given its UUID or a prefix of that. Its
 	// error wraps gang.ErrNoQuarantine if no such GPU is quarantined.
 	Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
@@ -149,10 +149,10 @@ type Server struct {
 	gate    Gate
 	audit   Auditor
 	tls     TLS
-	streams *connlimit.Tally // open streams, by token
-	linked  *connlimit.Tally // downloads through signed links, by video
+	streams *connlimit.Counter // open streams, by token
+	linked  *connlimit.Counter // downloads through signed links, by video
 	// inFlight counts the tenants' requests in progress, and inFlightByToken counts them for each token.
-	inFlight, inFlightByToken *connlimit.Tally
+	inFlight, inFlightByToken *connlimit.Counter
 	// parsing limits how many bodies are parsed concurrently, because the parser needs a hundred times the size of
 	// its input in memory.
 	parsing chan struct{}

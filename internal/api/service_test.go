@@ -17,10 +17,10 @@ import (
 // videos is an in-memory video service with a real catalog. Its videos change only when a test changes them.
 type videos struct {
 	mu          sync.Mutex
-	all         []video.View   // the oldest first
-	fail        error          // returned by the next Create
-	lastRequest video.Ask      // the last request
-	catalog     *video.Catalog // replaces the default
+	all         []video.View     // the oldest first
+	fail        error            // returned by the next Create
+	lastRequest video.Submission // the last request
+	catalog     *video.Catalog   // replaces the default
 	files       map[string]string
 	changed     chan struct{}
 	endpoints   []video.Endpoint
@@ -54,7 +54,7 @@ func (s *videos) Catalog() *video.Catalog {
 		Models: []video.Model{{
 			Name: "wan-2.2", Description: "short films", Template: "wan", Sizes: []video.Size{{Width: 1280, Height: 720}, {Width: 832, Height: 480}}, Seconds: []int{4, 8},
 			FramesPerSecond: 16, Steps: 30, Tiers: []video.Tier{{Name: "interactive", Price: 300}}, MaxPromptBytes: 1000, TakesImage: true,
-			Measured: video.Table{{Size: video.Size{Width: 1280, Height: 720}, Seconds: 4, Took: map[int]time.Duration{8: 50 * time.Second}}},
+			Measured: video.RunTimeTable{{Size: video.Size{Width: 1280, Height: 720}, Seconds: 4, Took: map[int]time.Duration{8: 50 * time.Second}}},
 		}},
 		Aliases: map[string]string{"wan": "wan-2.2"}, Default: "wan",
 	}
@@ -65,7 +65,7 @@ func (s *videos) Estimate(_ context.Context, _ string, r *video.Request) (*video
 }
 func (s *videos) Currency() string { return "USD" }
 
-func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Receipt, error) {
+func (s *videos) Create(_ context.Context, ask video.Submission) (video.View, video.Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastRequest = ask
@@ -93,7 +93,7 @@ func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Rec
 		switch {
 		case v.ID == id && v.Sum != sum:
 			return v, video.Receipt{}, fmt.Errorf("ask for a video: %w", video.ErrKeyTaken)
-		case v.ID == id || ask.Again && v.Sum == sum:
+		case v.ID == id || ask.Retry && v.Sum == sum:
 			return v, video.Receipt{Replayed: true}, nil
 		}
 	}
@@ -133,7 +133,7 @@ func (s *videos) Delete(_ context.Context, id video.ID) error {
 	return s.find(id, func(i int, _ *video.View) { s.all = slices.Delete(s.all, i, i+1) })
 }
 
-func (s *videos) List(_ context.Context, want video.Selection) (page video.Page, err error) {
+func (s *videos) List(_ context.Context, want video.ListOptions) (page video.Page, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	mine := slices.DeleteFunc(slices.Clone(s.all), func(v video.View) bool { return want.Tenant != "" && v.Tenant != want.Tenant })
@@ -158,7 +158,7 @@ func (s *videos) Waits(_ context.Context, all []video.View) []video.Wait {
 	s.waitCalls++
 	out := make([]video.Wait, len(all))
 	for i := range all {
-		if all[i].Awaited() {
+		if all[i].HasWait() {
 			out[i] = s.wait
 		}
 	}
@@ -205,9 +205,9 @@ func (s *videos) configure(serving video.Serving) {
 	s.serving = serving
 }
 
-func (s *videos) Usage(_ context.Context, tenant string) (video.Statement, error) {
-	return video.Statement{
-		Days:   []video.Usage{{Tenant: tenant, Day: video.DayOf(time.Now()), Videos: 3, Others: 1, GPUMillis: 1500, Cost: 120_000}},
+func (s *videos) Usage(_ context.Context, tenant string) (video.UsageReport, error) {
+	return video.UsageReport{
+		Days:   []video.Usage{{Tenant: tenant, Day: video.DayOf(time.Now()), Videos: 3, Unsuccessful: 1, GPUMillis: 1500, Cost: 120_000}},
 		Limits: video.Limits{Spend: 5_000_000},
 	}, nil
 }
@@ -228,7 +228,7 @@ func (s *videos) SecretOf(tenant string) (string, error) { return "whsec_of_" + 
 func (s *videos) Register(_ context.Context, e video.Endpoint) error {
 	_ = s.Unregister(context.Background(), e.ID)
 	s.endpoints = append(s.endpoints, e)
-	s.deliveries = append(s.deliveries, video.Delivery{ID: "evt_1." + e.ID, Endpoint: e.ID, URL: e.URL, Video: exampleID, Type: e.Wanted()[0], Event: "evt_1", Attempts: 1, Status: 500, Next: 1796085397000})
+	s.deliveries = append(s.deliveries, video.Delivery{ID: "evt_1." + e.ID, Endpoint: e.ID, URL: e.URL, Video: exampleID, Type: e.SubscribedEvents()[0], Event: "evt_1", Attempts: 1, Status: 500, NextAttempt: 1796085397000})
 	return nil
 }
 
@@ -250,7 +250,7 @@ func (s *videos) Endpoint(_ context.Context, id string) (video.Endpoint, error) 
 	return video.Endpoint{}, fmt.Errorf("look for endpoint %s: %w", id, video.ErrNotFound)
 }
 
-func (s *videos) Mail(_ context.Context, tenant string) (out video.Mail, err error) {
+func (s *videos) Webhooks(_ context.Context, tenant string) (out video.WebhookList, err error) {
 	for _, e := range s.endpoints {
 		if tenant != "" && e.Tenant != tenant {
 			continue

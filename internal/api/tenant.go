@@ -17,7 +17,7 @@ import (
 // queue returns the gangs that the caller may see and change. The handlers of routes that tenants can call must reach
 // gangs only through it.
 func (s *Server) queue(r *http.Request) Queue {
-	switch caller := rest.VisitOf(r).Who; caller.Role {
+	switch caller := rest.InfoOf(r).Caller; caller.Role {
 	case auth.Tenant:
 		return tenantQueue{s.scheduler, caller.Tenant}
 	case auth.Viewer:
@@ -136,13 +136,13 @@ func (q tenantQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Sta
 }
 
 // Explain implements Queue. It shows only the size and tier of other tenants' gangs that are ahead.
-func (q tenantQueue) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
-	out, err := q.all.Outlook(ctx, id)
+func (q tenantQueue) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
+	out, err := q.all.Explain(ctx, id)
 	if err != nil {
-		return gang.Outlook{}, err
+		return gang.Explanation{}, err
 	}
 	if out.Tenant != q.tenant {
-		return gang.Outlook{}, gang.ErrNotFound
+		return gang.Explanation{}, gang.ErrNotFound
 	}
 	out.Ahead = slices.Clone(out.Ahead)
 	for i := range out.Ahead {

@@ -30,18 +30,18 @@ func (s *Server) createToken(w http.ResponseWriter, r *http.Request) error {
 	if body.TTLMillis < 0 || body.TTLMillis > maxTokenTTL.Milliseconds() {
 		return rest.Invalid("ttl_ms", "invalid ttl_ms %d: must be between 0 and %d", body.TTLMillis, maxTokenTTL.Milliseconds())
 	}
-	token := auth.Token{Name: body.Name, Role: auth.Role(body.Role), Tenant: body.Tenant, Scope: auth.Scope(body.Scope), Node: body.Node, Made: gang.Millis(time.Now())}
+	token := auth.Token{Name: body.Name, Role: auth.Role(body.Role), Tenant: body.Tenant, Scope: auth.Scope(body.Scope), Node: body.Node, Created: gang.Millis(time.Now())}
 	if body.TTLMillis > 0 {
-		token.Expires = token.Made + body.TTLMillis
+		token.Expires = token.Created + body.TTLMillis
 	}
 	if err := token.Validate(); err != nil {
 		return err
 	}
-	made, secret, err := s.scheduler.MakeToken(r.Context(), token)
+	made, secret, err := s.scheduler.CreateToken(r.Context(), token)
 	if err != nil {
 		return err
 	}
-	rest.VisitOf(r).Touched = []string{made.ID}
+	rest.InfoOf(r).Touched = []string{made.ID}
 	w.Header().Set("Cache-Control", "no-store")
 	rest.WriteJSON(w, http.StatusCreated, client.CreatedToken{Token: tokenView(made), Secret: secret})
 	return nil

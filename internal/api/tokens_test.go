@@ -27,8 +27,8 @@ func (s *fakeScheduler) Tokens(context.Context) ([]auth.Token, error) {
 	return append([]auth.Token{}, s.tokens...), s.fail
 }
 
-// MakeToken implements Scheduler.
-func (s *fakeScheduler) MakeToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
+// CreateToken implements Scheduler.
+func (s *fakeScheduler) CreateToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
 	record, secret := auth.New(t, [auth.RandomBytes]byte{byte(len(s.tokens))})
 	s.tokens = append(s.tokens, record.Token)
 	return record.Token, secret, s.fail

@@ -43,7 +43,7 @@ func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), uploadTimeout)
 	defer cancel()
 	body := &uploadBody{Reader: r.Body}
-	a, err := s.uploads.Put(ctx, now, rest.VisitOf(r).Who.Tenant, body)
+	a, err := s.uploads.Put(ctx, now, rest.InfoOf(r).Caller.Tenant, body)
 	switch {
 	case body.err != nil:
 		return asBadRequest(body.err)
@@ -53,13 +53,13 @@ func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
 		return storeProblem("store upload", err)
 	}
 	out := client.Upload{ID: "sha256:" + a.SHA256, Bytes: a.Bytes}
-	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, out.ID)
+	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, out.ID)
 	rest.WriteJSON(w, http.StatusCreated, out)
 	return nil
 }
 
 func (s *Server) listUploads(w http.ResponseWriter, r *http.Request) error {
-	unexpired, err := s.uploads.Available(r.Context(), time.Now().Add(24*time.Hour), rest.VisitOf(r).Who.Tenant)
+	unexpired, err := s.uploads.Available(r.Context(), time.Now().Add(24*time.Hour), rest.InfoOf(r).Caller.Tenant)
 	if err != nil {
 		return storeProblem("list uploads", err)
 	}

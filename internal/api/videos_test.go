@@ -34,7 +34,7 @@ func newVideoAgent(t testing.TB, adjust ...func(*Server)) *videoAgent {
 	s := &videoAgent{videos: newVideos()}
 	s.securedAgent = newSecuredAgentWith(t, Options{Videos: s.videos, Webhooks: s.videos}, adjust...)
 	for tenant, id := range map[string]*video.ID{"acme": &s.mine, "other": &s.others} {
-		v, _, err := s.Create(t.Context(), video.Ask{Tenant: tenant, Key: "k", Request: video.Request{Prompt: "a boat"}})
+		v, _, err := s.Create(t.Context(), video.Submission{Tenant: tenant, Key: "k", Request: video.Request{Prompt: "a boat"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -182,8 +182,8 @@ func TestVideoLimits_SetRetryHeaders(t *testing.T) {
 		status      int
 		code, retry string
 	}{
-		{&video.LimitError{Reason: "60 a minute", After: 1500 * time.Millisecond}, 429, "rate_limit_exceeded", "1"},
-		{&video.LimitError{Quota: true, Reason: "50 USD a day", After: time.Hour}, 429, "insufficient_quota", ""},
+		{&video.LimitError{Reason: "60 a minute", RetryAfter: 1500 * time.Millisecond}, 429, "rate_limit_exceeded", "1"},
+		{&video.LimitError{Quota: true, Reason: "50 USD a day", RetryAfter: time.Hour}, 429, "insufficient_quota", ""},
 		{fmt.Errorf("ask: %w", gang.ErrOverloaded), 429, client.CodeOverloaded, "1"},
 		{fmt.Errorf("store the image: %w", gang.ErrNotNow), 503, client.CodeNotNow, "1"},
 		{errors.New("a secret of the house"), 500, client.CodeInternal, ""},

@@ -24,9 +24,9 @@ func (q viewerQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Sta
 	return viewAll(gangs, withoutContent), total, err
 }
 
-// Outlook implements Queue.
-func (q viewerQueue) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
-	out, err := q.Queue.Outlook(ctx, id)
+// Explain implements Queue.
+func (q viewerQueue) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
+	out, err := q.Queue.Explain(ctx, id)
 	out.Status = withoutContent(out.Status)
 	return out, err
 }

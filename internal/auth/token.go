@@ -44,7 +44,7 @@ type Token struct {
 	// Node restricts a node token to one node, given by its Nomad name or ID. If it is empty, any node may use the token.
 	Node string `json:"node,omitempty"`
 	// Created and Expires are in Unix milliseconds. Expires is 0 if the token never expires.
-	Made    int64 `json:"made_ms,omitempty"`
+	Created int64 `json:"made_ms,omitempty"`
 	Expires int64 `json:"expires_ms,omitempty"`
 }
 
@@ -71,7 +71,7 @@ func (t Token) Validate() error {
 		return gang.RefuseField("node", "invalid node name %q", t.Node)
 	case t.Name != "" && !gang.IsLabel(t.Name):
 		return gang.RefuseField("name", "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", t.Name, gang.MaxLabelLen)
-	case t.Expires != 0 && t.Expires <= t.Made:
+	case t.Expires != 0 && t.Expires <= t.Created:
 		return gang.RefuseField("expires_ms", "the token's expiry must be after its creation")
 	}
 	return t.Scope.validate(t.Role)
@@ -195,7 +195,7 @@ func IsSecret(text string) bool {
 }
 
 // StillValid reports whether a token that was accepted earlier still exists, is unchanged and has not expired.
-func (t Table) Stands(token Token, now time.Time) bool {
+func (t Table) StillValid(token Token, now time.Time) bool {
 	r, known := t.byID[token.ID]
 	return known && r.Token == token && !r.Expired(now)
 }
@@ -203,7 +203,7 @@ func (t Table) Stands(token Token, now time.Time) bool {
 // Sorted sorts tokens in place for display, by role and then by creation time, and returns them.
 func Sorted(tokens []Token) []Token {
 	slices.SortFunc(tokens, func(a, b Token) int {
-		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Made, b.Made), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Created, b.Created), cmp.Compare(a.ID, b.ID))
 	})
 	return tokens
 }
@@ -211,4 +211,4 @@ func Sorted(tokens []Token) []Token {
 var secretInText = regexp.MustCompile(fmt.Sprintf(`%s([0-9a-v]{%d})_[0-9a-zA-Z]*`, secretPrefix, encoding.EncodedLen(idBytes)))
 
 // Redact removes secrets from text before it is logged, for example from a URL that contains one.
-func Hide(text string) string { return secretInText.ReplaceAllString(text, secretPrefix+"${1}_...") }
+func Redact(text string) string { return secretInText.ReplaceAllString(text, secretPrefix+"${1}_...") }

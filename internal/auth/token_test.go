@@ -93,7 +93,7 @@ func TestValidate_RejectsInvalidTokens(t *testing.T) {
 		"tenant":     {Role: Operator, Tenant: "acme"},
 		"node":       {Role: Tenant, Tenant: "acme", Node: "n"},
 		"name":       {Role: Operator, Name: "a\nb"},
-		"expires_ms": {Role: Operator, Made: 10, Expires: 9},
+		"expires_ms": {Role: Operator, Created: 10, Expires: 9},
 	} {
 		refused := new(gang.RefusedError)
 		if err := token.Validate(); !errors.As(err, &refused) || refused.Field != field {
@@ -106,12 +106,12 @@ func TestValidate_RejectsInvalidTokens(t *testing.T) {
 func TestStillValid_RejectsRevokedOrChangedTokens(t *testing.T) {
 	r, _ := newTestToken(6, Token{Role: Tenant, Tenant: "acme", Expires: gang.Millis(noon)})
 	table := NewTable([]Record{r})
-	if !table.Stands(r.Token, noon.Add(-time.Second)) {
+	if !table.StillValid(r.Token, noon.Add(-time.Second)) {
 		t.Error("it does not stand")
 	}
 	other := r.Token
 	other.Tenant = "else"
-	if table.Stands(r.Token, noon) || table.Stands(other, noon.Add(-time.Second)) || NewTable(nil).Stands(r.Token, noon.Add(-time.Second)) {
+	if table.StillValid(r.Token, noon) || table.StillValid(other, noon.Add(-time.Second)) || NewTable(nil).StillValid(r.Token, noon.Add(-time.Second)) {
 		t.Error("it stands though it is expired, another, or revoked")
 	}
 }

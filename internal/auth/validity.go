@@ -61,7 +61,7 @@ type Credential struct {
 
 // Credential describes the token's expiry.
 func (t Token) Credential() Credential {
-	c := Credential{Kind: APIToken, Name: t.ID, Validity: Validity{t.Made, t.Expires}}
+	c := Credential{Kind: APIToken, Name: t.ID, Validity: Validity{t.Created, t.Expires}}
 	if t.Name != "" {
 		c.Name += " (" + t.Name + ")"
 	}

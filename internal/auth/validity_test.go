@@ -20,12 +20,12 @@ func TestToken_Expiring(t *testing.T) {
 		"short-lived, not renewed": {Tenant, 20 * time.Hour, 4 * time.Hour, true},
 		"short-lived, of a node":   {Node, 0, time.Hour, true},
 	} {
-		token := Token{Role: c.role, Made: now.Add(-c.age).UnixMilli(), Expires: now.Add(c.left).UnixMilli()}
+		token := Token{Role: c.role, Created: now.Add(-c.age).UnixMilli(), Expires: now.Add(c.left).UnixMilli()}
 		if got := token.Credential().Expiring(now); got != c.want {
 			t.Errorf("%s: expiring is %t", name, got)
 		}
 	}
-	if (Token{Made: 1}).Credential().Expiring(now) {
+	if (Token{Created: 1}).Credential().Expiring(now) {
 		t.Error("a token without an expiry is expiring")
 	}
 }

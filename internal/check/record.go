@@ -47,7 +47,7 @@ func DecodeRecord(key string, value []byte) (*Record, error) {
 	}
 	switch {
 	case r.Version > gang.SchemaVersion:
-		return nil, fmt.Errorf("decode %s: %w", key, gang.ErrLaterSchema)
+		return nil, fmt.Errorf("decode %s: %w", key, gang.ErrNewerSchema)
 	case r.GPU != "" && r.Node == "" && key == GPUKey(r.GPU), r.GPU == "" && r.Node != "" && key == NodeKey(r.Node):
 		return r, nil
 	}

@@ -121,12 +121,12 @@ func (w *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool
 	return next, nil
 }
 
-func (w *fakeScheduler) Outlook(_ context.Context, id gang.ID) (gang.Outlook, error) {
+func (w *fakeScheduler) Explain(_ context.Context, id gang.ID) (gang.Explanation, error) {
 	g, err := w.find(id)
 	if err != nil {
-		return gang.Outlook{}, err
+		return gang.Explanation{}, err
 	}
-	o := gang.Outlook{Status: *g}
+	o := gang.Explanation{Status: *g}
 	switch {
 	case g.State == gang.Queued:
 		o.Waiting, o.Starts = 12, gang.Millis(commandtest.Now.Add(95*time.Second))
@@ -149,7 +149,7 @@ func (w *fakeScheduler) PlanWindow(_ context.Context, of gang.Window) error {
 	return nil
 }
 
-func (w *fakeScheduler) CallWindowOff(_ context.Context, name string) error {
+func (w *fakeScheduler) CancelWindow(_ context.Context, name string) error {
 	if len(w.windows) == 0 {
 		return fmt.Errorf("call maintenance window %q off: %w", name, gang.ErrNoWindow)
 	}
@@ -187,7 +187,7 @@ func (w *fakeScheduler) Owners(context.Context, map[gang.ID]bool) (map[gang.ID]s
 
 func (w *fakeScheduler) Tokens(context.Context) ([]auth.Token, error) { return w.tokens, nil }
 
-func (w *fakeScheduler) MakeToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
+func (w *fakeScheduler) CreateToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
 	record, secret := auth.New(t, [auth.RandomBytes]byte{7})
 	return record.Token, secret, nil
 }
@@ -203,7 +203,7 @@ func (w *fakeScheduler) RevokeToken(_ context.Context, id string) error {
 
 func (w *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.Status, total int, err error) {
 	for _, g := range w.gangs {
-		if !want.Takes(&g.Record) {
+		if !want.Matches(&g.Record) {
 			continue
 		}
 		if total++; len(list) < want.Limit {
@@ -288,7 +288,7 @@ func (w *fakeScheduler) diagnose(_ context.Context, fix bool) (doctor.Report, er
 	out := doctor.Report{By: "gangd-0", Findings: slices.Clone(w.findings)}
 	for i := range out.Findings {
 		if f := &out.Findings[i]; fix && f.Job != "" {
-			f.Mended = "it is purged"
+			f.Repaired = "it is purged"
 		}
 	}
 	return out, nil

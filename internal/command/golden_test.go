@@ -127,8 +127,8 @@ func TestCommands_MatchGoldenOutput(t *testing.T) {
 func testTokens() []auth.Token {
 	at := func(d time.Duration) int64 { return gang.Millis(commandtest.Now.Add(d)) }
 	return []auth.Token{
-		{ID: "k3v9qd2m", Name: "dgx-07", Role: auth.Node, Node: "dgx-07", Made: at(-time.Hour)},
-		{ID: "7ks2mfq0", Name: "ci", Role: auth.Tenant, Tenant: "acme", Made: at(-48 * time.Hour), Expires: at(72 * time.Hour)},
+		{ID: "k3v9qd2m", Name: "dgx-07", Role: auth.Node, Node: "dgx-07", Created: at(-time.Hour)},
+		{ID: "7ks2mfq0", Name: "ci", Role: auth.Tenant, Tenant: "acme", Created: at(-48 * time.Hour), Expires: at(72 * time.Hour)},
 	}
 }
 
@@ -161,9 +161,9 @@ func TestMaintenance(t *testing.T) {
 
 // Each finding is one line with its remedy, and affects the exit code.
 func TestDoctor(t *testing.T) {
-	stray := doctor.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Do: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
-	clock := doctor.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Do: "have both hosts set their clocks by NTP"}
-	faulty := doctor.Finding{Where: "dgx-03", Problem: "GPU 3 is out of order: reboot the node.", Do: "see `gangd nodes dgx-03`"}
+	stray := doctor.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Remedy: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
+	clock := doctor.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Remedy: "have both hosts set their clocks by NTP"}
+	faulty := doctor.Finding{Where: "dgx-03", Problem: "GPU 3 is out of order: reboot the node.", Remedy: "see `gangd nodes dgx-03`"}
 	for _, c := range []struct {
 		golden, args string
 		findings     []doctor.Finding

@@ -35,7 +35,7 @@ func (w *archiveScheduler) Gang(ctx context.Context, id gang.ID) (gang.Status, e
 
 func (w *archiveScheduler) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
 	all := slices.DeleteFunc(slices.Clone(w.gangs), func(g gang.Status) bool {
-		return !want.Takes(&g.Record) || !want.TakesSpec(g.Spec) || want.After != nil && want.Order.Key(&g).Compare(*want.After) <= 0
+		return !want.Matches(&g.Record) || !want.MatchesSpec(g.Spec) || want.After != nil && want.Order.Key(&g).Compare(*want.After) <= 0
 	})
 	slices.SortFunc(all, func(a, b gang.Status) int { return want.Order.Key(&a).Compare(want.Order.Key(&b)) })
 	return all[:min(len(all), want.Limit)], len(all), nil

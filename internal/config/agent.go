@@ -101,7 +101,7 @@ type Blob struct {
 }
 
 // Redacted returns the URL without its password.
-func (b Blob) Shown() string {
+func (b Blob) Redacted() string {
 	u, err := url.Parse(b.URL)
 	if err != nil {
 		return "the blob store"

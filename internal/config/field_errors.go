@@ -21,7 +21,7 @@ func (e fileRefusal) Unwrap() error { return e.error }
 // generated the gang file.
 func FieldErrors(err error) []gang.FieldError {
 	var diags hcl.Diagnostics
-	if e, ok := errors.AsType[*UnreadableError](err); ok {
+	if e, ok := errors.AsType[*ParseError](err); ok {
 		diags = e.Diagnostics
 	} else if e, ok := errors.AsType[fileRefusal](err); ok {
 		diags = e.diags

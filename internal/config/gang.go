@@ -85,7 +85,7 @@ func (r *gangReader) result() error {
 	r.checkPipeline()
 	if !r.diags.HasErrors() && r.refusals.HasErrors() {
 		parseErr := newParseError(r.refusals, r.sources)
-		return fileRefusal{&gang.RefusedError{Field: fieldOf(r.refusals), Shown: parseErr.Error()}, r.refusals}
+		return fileRefusal{&gang.RefusedError{Field: fieldOf(r.refusals), Formatted: parseErr.Error()}, r.refusals}
 	}
 	return newParseError(append(r.diags, r.refusals...), r.sources)
 }

@@ -150,13 +150,13 @@ func TestHostileInput(t *testing.T) {
 }
 
 func isParseError(err error) bool {
-	var unreadable *UnreadableError
+	var unreadable *ParseError
 	return errors.As(err, &unreadable) && len(err.Error()) < 64<<10
 }
 
 func TestParseError_FieldNamesTheFirstInvalidAttribute(t *testing.T) {
 	_, err := ParseGangsJSON("request", []byte(`{"name": "a", "template": "t", "gpus": 0, "infra_retries": -1}`))
-	var unreadable *UnreadableError
+	var unreadable *ParseError
 	if !errors.As(err, &unreadable) || unreadable.Field() != "gpus" {
 		t.Fatalf("got %v", err)
 	}

@@ -35,7 +35,7 @@ func TestDiagnostics(t *testing.T) {
 					t.Fatal(err)
 				}
 				err = parse(name, src)
-				var unreadable *UnreadableError
+				var unreadable *ParseError
 				if !errors.As(err, &unreadable) {
 					t.Fatalf("got %v, want an UnreadableError", err)
 				}

@@ -41,6 +41,6 @@ func Locate(filename string, src []byte, err error) error {
 	if !IsJSON(src) {
 		reason.Gang = "" // the position already names the gang
 	}
-	shown.Shown = newParseError(hcl.Diagnostics{newDiagnostic(refused.Field, at, "Refused", reason.Error())}, r.sources).Error()
+	shown.Formatted = newParseError(hcl.Diagnostics{newDiagnostic(refused.Field, at, "Refused", reason.Error())}, r.sources).Error()
 	return &shown
 }

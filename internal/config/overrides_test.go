@@ -79,7 +79,7 @@ func TestResolveFiles(t *testing.T) {
 			t.Errorf("%s: got %s, %v", name, gang.Encode(specs), err)
 		}
 	}
-	if _, err := ResolveFiles("g", gangWith(`files = ["missing"]`), resolve); !errors.As(err, new(*UnreadableError)) {
+	if _, err := ResolveFiles("g", gangWith(`files = ["missing"]`), resolve); !errors.As(err, new(*ParseError)) {
 		t.Errorf("a missing file gives %v, want an UnreadableError", err)
 	}
 }

@@ -21,14 +21,14 @@ const (
 
 // ParseError reports malformed or invalid input. The CLI exits with 2 for it, and the API responds with 400. Its
 // message is meant for people, and has several lines per diagnostic.
-type UnreadableError struct {
+type ParseError struct {
 	Diagnostics hcl.Diagnostics
 	sources     map[string]*hcl.File
 }
 
 // Error formats each diagnostic with its file and line. It also quotes the offending text, unless the input may
 // contain secrets.
-func (e *UnreadableError) Error() string {
+func (e *ParseError) Error() string {
 	var b strings.Builder
 	quote := !e.mayHoldSecrets()
 	for i, d := range e.Diagnostics {
@@ -48,7 +48,7 @@ func (e *UnreadableError) Error() string {
 var secretAttribute = regexp.MustCompile(`(?i)secrets?[_-]?env|image[_-]?auth|password"?\s*[=:]`)
 
 // mayHoldSecrets searches the raw text, because input with syntax errors has no attributes to inspect.
-func (e *UnreadableError) mayHoldSecrets() bool {
+func (e *ParseError) mayHoldSecrets() bool {
 	for _, file := range e.sources {
 		if file != nil && secretAttribute.Match(file.Bytes) {
 			return true
@@ -58,7 +58,7 @@ func (e *UnreadableError) mayHoldSecrets() bool {
 }
 
 // Field returns the attribute name of the first diagnostic that has one, or "".
-func (e *UnreadableError) Field() string { return fieldOf(e.Diagnostics) }
+func (e *ParseError) Field() string { return fieldOf(e.Diagnostics) }
 
 func fieldOf(diags hcl.Diagnostics) string {
 	for _, d := range diags {
@@ -72,7 +72,7 @@ func fieldOf(diags hcl.Diagnostics) string {
 // attributeName is stored in a diagnostic's Extra field, to identify the attribute that it concerns.
 type attributeName string
 
-func (e *UnreadableError) write(b *strings.Builder, d *hcl.Diagnostic, quote bool) {
+func (e *ParseError) write(b *strings.Builder, d *hcl.Diagnostic, quote bool) {
 	if d.Subject == nil {
 		fmt.Fprintf(b, "%s: %s\n", d.Summary, d.Detail)
 		return
@@ -88,7 +88,7 @@ func (e *UnreadableError) write(b *strings.Builder, d *hcl.Diagnostic, quote boo
 }
 
 // blockContext returns " (in BLOCK)" for the block that contains a range, or "" if that is unknown.
-func (e *UnreadableError) blockContext(at hcl.Range) string {
+func (e *ParseError) blockContext(at hcl.Range) string {
 	file := e.sources[at.Filename]
 	if file == nil {
 		return ""
@@ -159,12 +159,12 @@ func newParseError(diags hcl.Diagnostics, sources map[string]*hcl.File) error {
 	slices.SortStableFunc(diags, func(a, b *hcl.Diagnostic) int {
 		return cmp.Or(cmp.Compare(a.Subject.Filename, b.Subject.Filename), cmp.Compare(a.Subject.Start.Byte, b.Subject.Start.Byte))
 	})
-	return &UnreadableError{Diagnostics: diags, sources: sources}
+	return &ParseError{Diagnostics: diags, sources: sources}
 }
 
 // fileError returns a *ParseError without a source position, such as for a file that cannot be read.
 func fileError(summary, format string, args ...any) error {
-	return &UnreadableError{Diagnostics: hcl.Diagnostics{{
+	return &ParseError{Diagnostics: hcl.Diagnostics{{
 		Severity: hcl.DiagError, Summary: summary, Detail: fmt.Sprintf(format, args...),
 	}}}
 }

@@ -103,7 +103,7 @@ func modelAttributes(m *video.Model) []attribute {
 
 // measured reads a measured block, which gives the run times of videos of one size and length.
 func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
-	var one video.Measured
+	var one video.Measurement
 	var took []gang.Size
 	var err error
 	one.Size, err = video.ParseSize(b.Labels[0])
@@ -117,7 +117,7 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 			doc: "The run time by GPU count, such as `{ \"1\" = \"1041s\", \"8\" = \"155s\" }`. A video may run elastically at any of these " +
 				"counts. It is neither quoted nor run at a count that its template, its tier, its tenant's quota or the cluster's size rules out."},
 	})
-	if slices.ContainsFunc(m.Measured, func(o video.Measured) bool { return o.Size == one.Size && o.Seconds == one.Seconds }) {
+	if slices.ContainsFunc(m.Measured, func(o video.Measurement) bool { return o.Size == one.Size && o.Seconds == one.Seconds }) {
 		r.errorf("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", one.Size, one.Seconds)
 		return
 	}

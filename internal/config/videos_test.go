@@ -36,7 +36,7 @@ func TestVideos_ReadsAllSettings(t *testing.T) {
 		Sizes: []video.Size{hd, sd}, Seconds: []int{5, 10}, FramesPerSecond: 16, Steps: 40, MaxPromptBytes: 4096,
 		GPU: "H100-80GB", GPUMemoryMiB: 70 << 10, Require: "leaf", Reuse: gang.ReuseNever, Checkpoint: &gang.Checkpoint{Every: 30 * time.Second},
 		Params: map[string]json.RawMessage{"guidance_scale": json.RawMessage("4")},
-		Measured: video.Table{
+		Measured: video.RunTimeTable{
 			{Size: hd, Seconds: 5, Took: map[int]time.Duration{1: 1041 * time.Second, 4: 289 * time.Second, 8: 155 * time.Second}},
 			{Size: sd, Seconds: 5, Took: map[int]time.Duration{1: 327 * time.Second, 4: 92 * time.Second, 8: 52 * time.Second}},
 		},

@@ -107,7 +107,7 @@ func TestBreaker_BoundsManyTenantsAndABrokenHealthCheck(t *testing.T) {
 	if got := w.inQuarantine(); len(got) != 8 || !w.reportsCondition(breakerCondition) {
 		t.Fatalf("%v are quarantined; conditions: %v", got, w.core.View().Conditions())
 	}
-	w.jump(health.ConfirmedFor)
+	w.jump(health.ConfirmedTTL)
 	if b := w.breaker(); b.Removed != 0 || b.Open {
 		t.Errorf("a day later, the breaker is %+v", b)
 	}

@@ -20,7 +20,7 @@ func (st *stopper) endLane(l *lanes.Lane, why string) {
 }
 
 // dispositionOf returns what happens next to a gang whose attempt is ending. g may be nil.
-func dispositionOf(g *gangs.Gang) lanes.RunFate {
+func dispositionOf(g *gangs.Gang) lanes.RunDisposition {
 	switch {
 	case g == nil:
 		return lanes.RunAborted
@@ -44,7 +44,7 @@ func (st *stopper) closeIdle(l *lanes.Lane, why string) {
 // GPUs are withheld until its processes are known to be gone.
 func (st *stopper) loseLane(l *lanes.Lane, why string) {
 	st.awaitLostWriter(l)
-	if !st.lanes.Lose(l, why) {
+	if !st.lanes.MarkLost(l, why) {
 		return
 	}
 	st.pools.LaneInterrupted(l)
@@ -101,7 +101,7 @@ func (st *stopper) release(l *lanes.Lane) {
 		st.nodes.Refresh(l.UUIDs()) // its node may have another ID by now
 		st.dropNode(l.Node())
 	}
-	st.lanes.Forget(l)
+	st.lanes.Delete(l)
 }
 
 // abandon gives up on a lane that did not close in time. Its gang continues without it, and its GPUs
@@ -109,7 +109,7 @@ func (st *stopper) release(l *lanes.Lane) {
 func (st *stopper) abandon(l *lanes.Lane) {
 	st.awaitLostWriter(l)
 	st.lanes.Abandon(l, fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", st.nodes.Name(l.Node())))
-	st.step.Note("lane did not close; its GPUs remain reserved", "lane", l.ID(), "gang", l.Gang(), "node", st.nodes.Name(l.Node()))
+	st.step.Log("lane did not close; its GPUs remain reserved", "lane", l.ID(), "gang", l.Gang(), "node", st.nodes.Name(l.Node()))
 	st.isolate(l.UUIDs(), gang.Quarantine{Why: l.Why(), Gang: l.Gang(), Attempt: l.Attempt(), Lane: l.ID()})
 	st.settleRun(l.Run())
 }
@@ -121,11 +121,11 @@ func (st *stopper) dropNode(id string) {
 	if !st.nodes.Removed(id) || known == nil || known.Used() != 0 {
 		return
 	}
-	if err := st.engine.Tell(scheduler.NodeGone{ID: id}); err != nil {
+	if err := st.engine.Send(scheduler.NodeGone{ID: id}); err != nil {
 		st.step.Fault("remove node %s: %w", id, err)
 		return
 	}
-	st.nodes.Forget(id)
+	st.nodes.Delete(id)
 	st.step.Lanes.WakeAll() // so that the node's idle lanes close
 	st.pools.NodeChanged(id)
 }

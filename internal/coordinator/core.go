@@ -175,7 +175,7 @@ func (c *Core) dispatch(in msg.Input) {
 		c.nodes.MarkSilent(in.UUIDs)
 		c.wakeHolders(in.UUIDs...)
 	case msg.HostHeard:
-		c.nodes.MarkHeard(in.UUIDs)
+		c.nodes.MarkResponsive(in.UUIDs)
 	case msg.LaneJobsListed:
 		c.listLaneJobs(in.Jobs, c.step.Now().Add(-in.Age))
 		c.pools.NomadListed()

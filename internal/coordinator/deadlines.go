@@ -54,7 +54,7 @@ func (c *Core) tick() {
 	c.tokens.Expire(c.step.Now())
 	c.admission.rates.expire(c.step.Now())
 	c.budgets.enforce()
-	c.engine.TellDeferred()
+	c.engine.SendDeferred()
 	c.engine.AdvanceClock()
 	for _, g := range c.reclaims.Review() {
 		c.step.Reserve()
@@ -110,7 +110,7 @@ func (c *Core) gangDeadlines(g *gangs.Gang) {
 	if c.gangs.Active(g.Run()) == nil {
 		return
 	}
-	c.gangs.NoteRunning(g)
+	c.gangs.RecordRunning(g)
 	switch {
 	case c.storeDeadline(g):
 	case g.Paced():

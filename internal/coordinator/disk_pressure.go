@@ -39,6 +39,6 @@ func (st *stopper) blameDisk(g *gangs.Gang) {
 		st.gangs.CorrectCause(g, l, kind, why+"; "+g.Why())
 		st.gangs.Avoid(g, l.Node())
 	default:
-		st.gangs.Acquit(g, l, kind, why+"; "+g.Why())
+		st.gangs.CorrectAndRefund(g, l, kind, why+"; "+g.Why())
 	}
 }

@@ -41,7 +41,7 @@ func (st *stopper) failOrRefund(l *lanes.Lane, kind failure.Kind, why string) {
 	if g := st.gangs.OfRun(l.Run()); st.gangs.Active(l.Run()) != nil {
 		st.Fail(g, kind, why, l)
 	} else if g != nil && g.CauseGuessed() {
-		st.gangs.Acquit(g, l, kind, why)
+		st.gangs.CorrectAndRefund(g, l, kind, why)
 	}
 }
 
@@ -173,7 +173,7 @@ func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
 	case st.gangs.Active(l.Run()) != nil && l.State() != gang.LaneClosing:
 		st.stop(g, gang.Preempting, "", why, l)
 	case g.CauseGuessed() && l.Purge() == lanes.PurgeNone:
-		st.gangs.Acquit(g, l, "", why)
+		st.gangs.CorrectAndRefund(g, l, "", why)
 	}
 }
 
@@ -201,7 +201,7 @@ func (st *stopper) templateRejected(l *lanes.Lane, what, why string) {
 func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) {
 	kind, why := st.checkpoints.Rejected(g, l.Node(), why)
 	if g.CauseGuessed() { // a peer's error has already ended the attempt
-		st.gangs.Acquit(g, l, kind, why)
+		st.gangs.CorrectAndRefund(g, l, kind, why)
 		return
 	}
 	st.stop(g, gang.Preempting, "", why, l)
@@ -211,7 +211,7 @@ func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) 
 // caused the failure, which then spends no retry.
 func (st *stopper) probeFinished(g *gangs.Gang, isolated string) {
 	if isolated != "" {
-		st.gangs.Acquit(g, nil, failure.NodeUnreachable, isolated)
+		st.gangs.CorrectAndRefund(g, nil, failure.NodeUnreachable, isolated)
 	}
 	st.settle(g)
 }

@@ -80,8 +80,8 @@ func TestNomadPreemption_ReportedByKeeperFirst(t *testing.T) {
 	w.send(msg.KeeperClosed{Keeper: k.id(), Reason: "killing", ByNomad: true})
 	delete(w.keepers, k.lane)
 	rec := w.core.gangs.Get(id).Record()
-	if !slices.Contains(rec.Avoid, k.node.id) || rec.RestUntil == 0 || !strings.Contains(rec.Why, "1234") {
-		t.Errorf("it avoids %v, backs off until %d, why %q", rec.Avoid, rec.RestUntil, rec.Why)
+	if !slices.Contains(rec.Avoid, k.node.id) || rec.BackoffUntil == 0 || !strings.Contains(rec.Why, "1234") {
+		t.Errorf("it avoids %v, backs off until %d, why %q", rec.Avoid, rec.BackoffUntil, rec.Why)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestFaultsCountForADay(t *testing.T) {
 	if got, want := faults(), []int{1, 1, 1, 0, 0, 0, 0, 0}; !slices.Equal(got, want) {
 		t.Errorf("after the loss of a member: faults %v, want %v", got, want)
 	}
-	w.now = w.now.Add(nodes.FaultsFor)
+	w.now = w.now.Add(nodes.FaultTTL)
 	w.send(msg.Tick{})
 	if got := faults(); !slices.Equal(got, make([]int, 8)) {
 		t.Errorf("a day later: faults %v", got)

@@ -63,7 +63,7 @@ func (w *world) setRules(change func(*scheduler.Config)) {
 	rules := w.core.engine.Rules()
 	change(&rules)
 	w.core.cfg.Rules = rules
-	w.must(w.core.engine.Tell(scheduler.Reconfigure{Rules: rules}))
+	w.must(w.core.engine.Send(scheduler.Reconfigure{Rules: rules}))
 	w.send(msg.Tick{})
 }
 

@@ -88,7 +88,7 @@ func FuzzTakeOver(f *testing.F) {
 		kv := decodeStore(mutateValue(text, place, what))
 		found, err := recovery.Reconcile(recordsOf(kv), time.Time{})
 		if err != nil {
-			if !errors.Is(err, gang.ErrLaterSchema) {
+			if !errors.Is(err, gang.ErrNewerSchema) {
 				t.Fatalf("the failover fails with %v", err)
 			}
 			return

@@ -88,11 +88,11 @@ func TestNode_IsUnknownWithoutInventory(t *testing.T) {
 	if state() != cluster.NodeReady {
 		t.Errorf("at first it is %s", state())
 	}
-	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), msg.Tick{})
+	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostTTL), msg.Tick{})
 	if state() != cluster.NodeUnknown {
 		t.Errorf("without an inventory it is %s", state())
 	}
-	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), msg.Inventory{GPUs: n.gpus()})
+	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostTTL), msg.Inventory{GPUs: n.gpus()})
 	if state() != cluster.NodeReady {
 		t.Errorf("after an inventory it is %s", state())
 	}

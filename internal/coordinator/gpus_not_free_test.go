@@ -63,7 +63,7 @@ func TestForeignUse_NomadJobTakesPrecedence(t *testing.T) {
 
 func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 	for name, release := range map[string]func(*world){
-		"the device plugin sees nothing": func(w *world) { w.now = w.now.Add(nodes.WithheldFor) },
+		"the device plugin sees nothing": func(w *world) { w.now = w.now.Add(nodes.WithholdPeriod) },
 		"the device plugin names the GPU": func(w *world) {
 			w.reportForeignUse("PID 42", true)
 			if !w.firstNode().GPUs[0].Healthy {

@@ -100,7 +100,7 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 		w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes.All()) == 0 })
 	}
 	w.until(4, "the node is set aside", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
-	w.now = w.now.Add(checks.SetAsideFor)
+	w.now = w.now.Add(checks.SetAsidePeriod)
 	w.send(msg.Tick{})
 	if w.failedCheck(bad) != "" {
 		t.Error("the node did not return")

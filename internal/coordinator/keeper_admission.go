@@ -30,11 +30,11 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.epochRaised:
 		// The keeper would refuse every order, so only Nomad can stop it.
-		c.step.Note("stopping a lane that claims an unverified later term; the node may be compromised",
+		c.step.Log("stopping a lane that claims an unverified later term; the node may be compromised",
 			"lane", l.ID(), "node", c.nodes.Name(l.Node()), "keeper_term", in.Term, "term", c.cfg.Fence)
 		c.stopper.loseLane(l, fmt.Sprintf("keeper claims term %v, which cannot be verified", in.Term))
 	case l.State() == gang.LaneLost:
-		c.step.Note("a lost lane has reconnected; stopping it", "lane", l.ID(), "node", c.nodes.Name(l.Node()))
+		c.step.Log("a lost lane has reconnected; stopping it", "lane", l.ID(), "node", c.nodes.Name(l.Node()))
 		c.stopper.endLane(l, l.Why())
 	case in.Run.Gang != "" && in.Run != l.Run() && (in.State == msg.KeeperBusy || in.State == msg.KeeperIdle && l.State() == gang.LaneBusy):
 		c.runMismatch(l, in)
@@ -65,7 +65,7 @@ func (c *Core) resumeLane(l *lanes.Lane) {
 		return
 	}
 	g := c.gangs.Active(l.Run())
-	c.step.Note("resuming a paused lane", "lane", l.ID(), "gang", g.ID(), "since", l.PausedAt())
+	c.step.Log("resuming a paused lane", "lane", l.ID(), "gang", g.ID(), "since", l.PausedAt())
 	c.gangs.Resumed(g, l.PausedAt()) // the order is sent after this write commits, so a deposed leader cannot send it
 	c.lanes.Resume(l, g.KeeperMaxRun())
 }
@@ -77,12 +77,12 @@ func (c *Core) resumeLane(l *lanes.Lane) {
 // The keeper must present the term's seal, which only a leader can create. Otherwise a compromised node could end
 // every term. Once the epoch is raised, the same seal has no further effect.
 func (c *Core) raiseEpoch(in msg.KeeperAdmit) {
-	if c.epochRaised || !c.cfg.Fence.Before(in.Term.Fence) || !c.cfg.SealKey.Proves(in.Term) {
+	if c.epochRaised || !c.cfg.Fence.Before(in.Term.Fence) || !c.cfg.SealKey.Verify(in.Term) {
 		return
 	}
 	c.epochRaised = true
 	epoch := max(in.Term.Epoch, c.cfg.Fence.Epoch) + 1
-	c.step.Note("Consul snapshot restore detected: a keeper has seen a later term; raising the epoch and stepping down",
+	c.step.Log("Consul snapshot restore detected: a keeper has seen a later term; raising the epoch and stepping down",
 		"lane", in.Lane, "keeper_term", in.Term, "term", c.cfg.Fence, "epoch", epoch)
 	c.step.Cut()
 	c.step.Write(gang.Batch{{Key: gang.EpochKey, Value: strconv.AppendUint(nil, epoch, 10)}})
@@ -95,9 +95,9 @@ func (c *Core) runMismatch(l *lanes.Lane, in msg.KeeperAdmit) {
 	newer := in.State == msg.KeeperBusy && l.Purge() == lanes.PurgeNone && !c.strays.Superseded(in.Run)
 	c.lanes.Retire(l)
 	if newer {
-		c.lanes.Shield(l)
+		c.lanes.SuppressOrders(l)
 	} else {
-		c.step.Note("closing a lane that is running an unexpected gang", "lane", l.ID(), "gang", l.Gang(), "runs", in.Run.Gang, "attempt", in.Run.Attempt)
+		c.step.Log("closing a lane that is running an unexpected gang", "lane", l.ID(), "gang", l.Gang(), "runs", in.Run.Gang, "attempt", in.Run.Attempt)
 		c.step.Act(msg.RefuseLane{To: l.Keeper(), Reason: why})
 	}
 	if g := c.gangs.Active(l.Run()); g != nil {

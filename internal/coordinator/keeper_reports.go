@@ -22,7 +22,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		return
 	}
 	if r := msg.RunOf(in); c.gangs.Foreign(l, r) {
-		c.step.Note("ignoring keeper report for a gang outside its lane; the node may be compromised", "lane", l.ID(), "node", c.nodes.Name(l.Node()), "gang", r.Gang)
+		c.step.Log("ignoring keeper report for a gang outside its lane; the node may be compromised", "lane", l.ID(), "node", c.nodes.Name(l.Node()), "gang", r.Gang)
 		return
 	}
 	if _, progress := in.(msg.KeeperStep); !progress {
@@ -123,7 +123,7 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 		if !in.Locked {
 			c.probes.SuspectStore(l.Node())
 		}
-		c.step.Note("gang is waiting for the blob store", "gang", g.ID(), "node", c.nodes.Name(l.Node()), "error", step.Elide(in.Err, step.MaxCause))
+		c.step.Log("gang is waiting for the blob store", "gang", g.ID(), "node", c.nodes.Name(l.Node()), "error", step.Elide(in.Err, step.MaxCause))
 	}
 	c.gangs.StoreWaited(g)
 	c.gangs.ExtendBarrier(g, c.step.Now().Add(c.cfg.readyTimeout(g)))
@@ -207,7 +207,7 @@ func (c *Core) orderRefused(l *lanes.Lane, in msg.KeeperRefused) {
 	case l.State() == gang.LaneClosing && l.Run() == in.Run:
 		c.step.Act(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
 	default:
-		c.step.Note("keeper rejected an order", "lane", in.Lane, "gang", in.Run.Gang, "attempt", in.Run.Attempt, "reason", in.Reason)
+		c.step.Log("keeper rejected an order", "lane", in.Lane, "gang", in.Run.Gang, "attempt", in.Run.Attempt, "reason", in.Reason)
 	}
 }
 
@@ -291,7 +291,7 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 		c.gangs.PeerLost(g)
 	case !in.Retryable:
 		if g.CauseGuessed() {
-			c.gangs.Acquit(g, l, failure.Fatal, why)
+			c.gangs.CorrectAndRefund(g, l, failure.Fatal, why)
 		}
 		c.gangs.TearDownAfter(g, in)
 		c.stopper.Fail(g, failure.Fatal, why, l)

@@ -150,7 +150,7 @@ func (c *Core) laneOpened(in msg.LaneOpened) {
 	case g == nil || l.State() != gang.LaneOpening:
 	case errors.Is(in.Err, msg.ErrTemplateVersion) && l.TemplateVersion() != 0:
 		// Drop the missing version, or the retry could use it again before Nomad reports the next one.
-		c.templates.ForgetVersion(l.Template(), l.TemplateVersion())
+		c.templates.DropVersion(l.Template(), l.TemplateVersion())
 		c.stopper.Fail(g, failure.TemplateChanged, fmt.Sprintf("template %s changed while lanes were opening: %v", l.Template(), in.Err), nil)
 	case errors.Is(in.Err, msg.ErrGangDenied):
 		c.stopper.Fail(g, failure.Fatal, in.Err.Error(), nil)
@@ -193,10 +193,10 @@ func (c *Core) preempted(l *lanes.Lane, by string) {
 	case g == nil || l.Stage() >= lanes.Done || !c.lanes.Preempted(l):
 	case c.gangs.Active(l.Run()) != nil:
 		c.gangs.Avoid(g, l.Node())
-		c.gangs.BackOff(g, c.step.Now().Add(gang.Pause(2)))
+		c.gangs.BackOff(g, c.step.Now().Add(gang.Backoff(2)))
 		c.stopper.stop(g, gang.Preempting, "", why, l)
 	case g.State() == gang.Preempting: // its keeper reported the stop first
-		c.gangs.BackOff(g, c.step.Now().Add(gang.Pause(2)))
+		c.gangs.BackOff(g, c.step.Now().Add(gang.Backoff(2)))
 		c.gangs.CorrectCause(g, l, "", why)
 		c.gangs.Avoid(g, l.Node())
 	}

@@ -88,7 +88,7 @@ func (ln *launcher) launch(d scheduler.Start) {
 // startCheck launches a required check on GPUs that the engine considers unhealthy.
 func (ln *launcher) startCheck(g *gangs.Gang, place gang.Placement) {
 	ln.queue.Dequeue(g)
-	if err := ln.engine.Tell(scheduler.Adopt{Gang: ln.demand.ForEngine(g), Placement: place, Held: []int{0}, Began: ln.step.Now()}); err != nil {
+	if err := ln.engine.Send(scheduler.Adopt{Gang: ln.demand.ForEngine(g), Placement: place, Held: []int{0}, Began: ln.step.Now()}); err != nil {
 		ln.step.Fault("place required check %s: %w", g.ID(), err)
 		ln.stopper.endQueued(g, gang.Failed, err.Error())
 		return

@@ -362,7 +362,7 @@ func TestLostLane_HoldsItsGPUsAfterReconnecting(t *testing.T) {
 	for range 2 * closeWithin / time.Second {
 		w.now = w.now.Add(time.Second)
 		for _, a := range w.core.Step(w.now, msg.Tick{}).Actions {
-			if n, is := a.(msg.Note); is && slices.Contains(n.Args, any(l.ID())) {
+			if n, is := a.(msg.Log); is && slices.Contains(n.Args, any(l.ID())) {
 				notes++
 			}
 		}

@@ -182,7 +182,7 @@ func TestSwitch_OnlyIfNothingElseDiffers(t *testing.T) {
 		"no report": func(w parkWorld, _ *gang.Spec) {
 			parked := w.lastParked()
 			w.newLeader()
-			w.must(w.core.engine.Tell(parked)) // only the engine expects a switch
+			w.must(w.core.engine.Send(parked)) // only the engine expects a switch
 		},
 	} {
 		w := newParkWorld(t, modelSpec("a"), "b")

@@ -72,7 +72,7 @@ func (c *Core) listNodes(views []msg.NodeView) {
 }
 
 func (c *Core) changeNode(v msg.NodeView) {
-	if c.health.BackedOff(v.ID) != "" && c.nodes.MayHaveRoom(v) {
+	if c.health.BackedOff(v.ID) != "" && c.nodes.MayHaveCapacity(v) {
 		c.health.EndBackoff(v.ID)
 	}
 	c.nodes.Set(v)
@@ -110,7 +110,7 @@ func (c *Core) beginDeciding() {
 		if waited := c.step.Now().Sub(c.restoredAt); waited < warmUp || waited < lanes.FailoverGrace && c.strays.Unreported() != "" {
 			return
 		}
-		c.step.Note("warm-up timed out; scheduling without reports from all nodes", "after", c.step.Now().Sub(c.restoredAt), "missing", missing)
+		c.step.Log("warm-up timed out; scheduling without reports from all nodes", "after", c.step.Now().Sub(c.restoredAt), "missing", missing)
 	}
 	c.step.BeginDeciding()
 	c.queue.EnqueueAll()

@@ -80,13 +80,13 @@ func TestRemovedNodesAndTemplates_LeaveNoState(t *testing.T) {
 	}
 	w.send(msg.HostSilent{UUIDs: n.uuids})
 	w.send(msg.DriverDown{UUIDs: n.uuids})
-	w.now = w.now.Add(nodes.HostForgotten)
+	w.now = w.now.Add(nodes.HostTTL)
 	w.send(msg.Tick{})
 	if w.size("nodes.Registry.hosts") != 8 {
 		t.Errorf("%d GPUs of hosts are known, want 8", w.size("nodes.Registry.hosts"))
 	}
 	w.send(msg.HostSilent{UUIDs: w.nodes[1].uuids})
-	w.now = w.now.Add(nodes.HostForgotten)
+	w.now = w.now.Add(nodes.HostTTL)
 	w.send(msg.Tick{})
 	if w.size("nodes.Registry.hosts") != 8 {
 		t.Errorf("a host that is silent for a while is forgotten")
@@ -121,7 +121,7 @@ func TestHost_SilentBeforeItsNodeIsListed(t *testing.T) {
 		for _, in := range []msg.Input{msg.NodeRemoved{ID: n.id}, silent, msg.DriverDown{UUIDs: n.uuids}} {
 			c.Step(w.now, in)
 		}
-		c.Step(w.now.Add(nodes.HostForgotten), msg.Tick{})
+		c.Step(w.now.Add(nodes.HostTTL), msg.Tick{})
 		if n, known := sizes(c)["nodes.Registry.hosts"]; n != 0 || !known {
 			t.Errorf("%d GPUs of a machine that was taken away are remembered (field found: %t)", n, known)
 		}

@@ -62,7 +62,7 @@ func (st *stopper) lossRemedies(g, preemptor *gangs.Gang) []string {
 // lacksAccurateEstimate reports whether a running gang has no estimate, or has run past it.
 func (st *stopper) lacksAccurateEstimate(g *gangs.Gang) bool {
 	estimate := st.estimator.Complete(g.Spec()).ExpectedRun()
-	return estimate == 0 || st.engine.Done(g.ID(), st.step.Now()) > estimate
+	return estimate == 0 || st.engine.ProgressAt(g.ID(), st.step.Now()) > estimate
 }
 
 // wholeMinutes formats a duration of at least a minute, as in "3h12m".

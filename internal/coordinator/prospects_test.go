@@ -12,7 +12,7 @@ import (
 )
 
 // inquire returns the prospects, and checks that computing them does not change the scheduler.
-func (w *world) inquire(in gang.Inquiry) gang.Prospects {
+func (w *world) inquire(in gang.ForecastQuery) gang.ForecastResult {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
 	out := w.core.View().Prospects(in).Run()
@@ -22,12 +22,12 @@ func (w *world) inquire(in gang.Inquiry) gang.Prospects {
 	return out
 }
 
-func (w *world) prospect(id gang.ID) gang.Prospect {
-	return w.inquire(gang.Inquiry{Gangs: []gang.ID{id}}).Gangs[id]
+func (w *world) prospect(id gang.ID) gang.Forecast {
+	return w.inquire(gang.ForecastQuery{Gangs: []gang.ID{id}}).Gangs[id]
 }
 
-func (w *world) opening(spec gang.Spec) gang.Opening {
-	return w.inquire(gang.Inquiry{Specs: []gang.Spec{spec}}).Openings[0]
+func (w *world) opening(spec gang.Spec) gang.SpecForecast {
+	return w.inquire(gang.ForecastQuery{Specs: []gang.Spec{spec}}).Specs[0]
 }
 
 // near reports whether a time is the given duration from now, to within 10 s.
@@ -92,7 +92,7 @@ func TestOpening_Backfills(t *testing.T) {
 func TestOpening_WaitsForItsQuota(t *testing.T) {
 	w := readyWorld(t, 63, 2, 2)
 	w.core.cfg.Rules.Tenants = []scheduler.Tenant{{Name: "default", Weight: 1, MaxGPUs: 8}}
-	w.must(w.core.engine.Tell(scheduler.Reconfigure{Rules: w.core.cfg.Rules}))
+	w.must(w.core.engine.Send(scheduler.Reconfigure{Rules: w.core.cfg.Rules}))
 	w.running(2, hourLong("running", 8))
 	if o := w.opening(hourLong("video", 8)); o.Code != gang.CodeQuota || o.Parallel != 1 {
 		t.Errorf("%+v", o)

@@ -16,7 +16,7 @@ func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 	protectedFor := func() time.Duration {
 		w.await(low, gang.Running)
 		g := w.core.gangs.Get(low)
-		_, _, until := w.core.engine.Expect(low, g.RunBegan())
+		_, _, until := w.core.engine.ExpectedTimes(low, g.RunBegan())
 		return until.Sub(g.RunBegan())
 	}
 	first := protectedFor()

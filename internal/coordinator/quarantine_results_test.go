@@ -247,13 +247,13 @@ func TestQuarantine_RequiredCheckThatCannotRunDoesNotProlongItForever(t *testing
 	w := readyWorld(t, 13, 1, 2)
 	w.requireCheck(check.OnQuarantine)
 	suspect := w.divergeOnce("alice")
-	w.jump(health.UnconfirmedFor)
+	w.jump(health.UnconfirmedTTL)
 	w.must(w.requestErr(msg.CheckRefused{UUIDs: []string{suspect}, Why: "template gangd-check is not registered", Reply: 901}))
 	w.failOver()
 	if got, b := w.awaitingCheck(), w.breaker(); !slices.Equal(got, []string{suspect}) || b.Removed != 1 {
 		t.Fatalf("%v await a check, and the breaker is %+v", got, b)
 	}
-	w.jump(health.UnconfirmedFor)
+	w.jump(health.UnconfirmedTTL)
 	if free := w.firstNode().Free; free != 8 {
 		t.Errorf("%d GPUs are free, and %v await a check", free, w.awaitingCheck())
 	}
@@ -282,13 +282,13 @@ func TestQuarantine_FailedRequiredCheckKeepsTheGPUOut(t *testing.T) {
 	w := readyWorld(t, 14, 1, 2)
 	w.requireCheck(check.OnQuarantine)
 	suspect := w.divergeOnce("alice")
-	w.jump(health.UnconfirmedFor)
+	w.jump(health.UnconfirmedTTL)
 	g := w.submitCheck()
 	w.await(g.ID(), gang.Running)
 	k := w.keepers[g.Members()[0].Lane]
 	w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "check", Message: "it computes wrong results"})
 	w.until(2, "doctor reports it", func() bool { return w.reportsCondition("it computes wrong results") })
-	w.jump(2 * health.UnconfirmedFor)
+	w.jump(2 * health.UnconfirmedTTL)
 	if got := w.awaitingCheck(); !slices.Equal(got, []string{suspect}) {
 		t.Errorf("%v await a check; want %s", got, suspect)
 	}

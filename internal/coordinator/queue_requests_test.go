@@ -139,7 +139,7 @@ func TestReorder_NeverSpansTransactions(t *testing.T) {
 		ids = append(ids, id)
 		g := w.core.gangs.Get(id).Record()
 		for n := range gang.MaxAttempts {
-			g.Keep(gang.Attempt{N: n, Cause: "preempted", For: busy, Why: strings.Repeat("to make room ", 10), Members: make([]gang.AttemptMember, gang.MaxAttemptMembers)})
+			g.AddAttempt(gang.Attempt{N: n, Cause: "preempted", For: busy, Why: strings.Repeat("to make room ", 10), Members: make([]gang.AttemptMember, gang.MaxAttemptMembers)})
 		}
 		w.kv[gang.RecordKey(id)] = gang.Encode(&g)
 	}

@@ -385,7 +385,7 @@ func (w *world) checkClockJump(t *testing.T, step time.Duration) {
 	k := others[0]
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
 	w.until(2, "a backoff", func() bool {
-		return w.state(backingOff) == gang.Queued && w.core.gangs.Get(backingOff).Record().RestUntil > 0
+		return w.state(backingOff) == gang.Queued && w.core.gangs.Get(backingOff).Record().BackoffUntil > 0
 	})
 	w.now = w.now.Add(step)
 	before := w.now

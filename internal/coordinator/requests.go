@@ -176,7 +176,7 @@ func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
 	if err != nil {
 		return fmt.Errorf("release GPU %q from quarantine: %w", in.GPU, err)
 	}
-	c.step.Note("GPU released from quarantine by "+by, "gpu", q.UUID, "was", q.Why)
+	c.step.Log("GPU released from quarantine by "+by, "gpu", q.UUID, "was", q.Why)
 	c.health.Release(func(o gang.Quarantine) bool { return o.UUID == q.UUID || q.Lane != "" && o.Lane == q.Lane })
 	if l := c.lanes.Get(q.Lane); l != nil && !l.Freed() {
 		c.lanes.AllocationEnded(l)

@@ -134,7 +134,7 @@ func (c *Core) adopt() {
 	}
 	for _, r := range order {
 		ev, known := c.adoption(r, runs[r])
-		if !known || c.engine.Tell(ev) != nil { // the records are inconsistent
+		if !known || c.engine.Send(ev) != nil { // the records are inconsistent
 			for _, l := range runs[r] {
 				c.lanes.Occupy(l)
 			}

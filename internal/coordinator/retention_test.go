@@ -109,7 +109,7 @@ func coreWithEndedGangs(count int) (*Core, []msg.Action) {
 	for i := range count {
 		id := gang.NewID("x", [5]byte{0, 0, byte(i >> 16), byte(i >> 8), byte(i)})
 		in.Gangs = append(in.Gangs, &gang.Record{ID: id, State: gang.Failed, Seq: uint64(i + 1), Template: "ddim", GPUs: 1, Times: gang.Times{Ended: int64(i + 1)}})
-		in.Gangs[i].Saves = true
+		in.Gangs[i].HasCheckpointData = true
 		in.Gangs[i].Saved = []gang.Saved{{Attempt: 1, Step: 1}}
 		in.Specs[id] = &gang.Spec{Checkpoint: new(gang.Checkpoint)}
 	}

@@ -168,7 +168,7 @@ func (st *stopper) vacated(l *lanes.Lane) {
 // shortenTeardown applies a cancel's time limit to a gang that is waiting for its ranks to stop after a runner
 // refused the request.
 func (st *stopper) shortenTeardown(g *gangs.Gang) {
-	if !st.gangs.Hasten(g) {
+	if !st.gangs.ShortenTeardown(g) {
 		return
 	}
 	for _, l := range g.Lanes() {

@@ -21,8 +21,8 @@ func tokenOf(n byte, t auth.Token) auth.Record {
 func TestTokens_SurviveFailover(t *testing.T) {
 	w := readyWorld(t, 304, 1, 1)
 	now := gang.Millis(w.now)
-	short := tokenOf(1, auth.Token{Role: auth.Tenant, Tenant: "acme", Made: now, Expires: now + 60_000})
-	long := tokenOf(2, auth.Token{Role: auth.Node, Node: "client-0", Made: now})
+	short := tokenOf(1, auth.Token{Role: auth.Tenant, Tenant: "acme", Created: now, Expires: now + 60_000})
+	long := tokenOf(2, auth.Token{Role: auth.Node, Node: "client-0", Created: now})
 	for _, r := range []auth.Record{short, long} {
 		if err := w.requestErr(msg.TokenRequest{Record: r, Reply: 901}); err != nil {
 			t.Fatal(err)
@@ -52,7 +52,7 @@ func TestTokens_InvalidAreRefused(t *testing.T) {
 	refused := new(gang.RefusedError)
 	for what, token := range map[string]auth.Token{
 		"a role there is not": {Role: "root"},
-		"one that is over":    {Role: auth.Operator, Made: 1, Expires: now},
+		"one that is over":    {Role: auth.Operator, Created: 1, Expires: now},
 	} {
 		if err := w.requestErr(msg.TokenRequest{Record: tokenOf(3, token), Reply: 901}); !errors.As(err, &refused) {
 			t.Errorf("%s: %v", what, err)

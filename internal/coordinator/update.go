@@ -99,8 +99,8 @@ func (ad *admitter) respecify(g *gangs.Gang, spec *gang.Spec) {
 		return
 	}
 	if run := ad.estimator.Complete(spec).ExpectedRun(); run > 0 && run != ad.estimator.Complete(old).ExpectedRun() {
-		remaining := max(0, run-ad.engine.Done(g.ID(), ad.step.Now()))
-		ad.engine.TellLater(scheduler.Progress{ID: g.ID(), Attempt: g.Attempt(), Remaining: remaining})
+		remaining := max(0, run-ad.engine.ProgressAt(g.ID(), ad.step.Now()))
+		ad.engine.SendLater(scheduler.Progress{ID: g.ID(), Attempt: g.Attempt(), Remaining: remaining})
 	}
 	for _, l := range g.Lanes() {
 		if spec.MaxRun != old.MaxRun && l.Connected() && l.Run() == g.Run() && l.Order() == lanes.OrderRun {

@@ -141,7 +141,7 @@ func TestWaits_AHoldWithoutAKnownCauseIsStartable(t *testing.T) {
 	w := endlessWorld(t, 1)
 	first, _ := w.running(2, simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
-	w.must(w.core.engine.Tell(scheduler.Hold{ID: id, Held: true}))
+	w.must(w.core.engine.Send(scheduler.Hold{ID: id, Held: true}))
 	w.send(msg.Tick{})
 	held := reasons{gang.CodeHeld: 1}
 	w.wantWaits(held, nil)

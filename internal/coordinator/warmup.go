@@ -47,7 +47,7 @@ func (w *warmupAdapter) submitted(in msg.WarmupsSubmitted) {
 	if in.Err == nil {
 		w.planner.Submitted(in.Model, "")
 	} else if w.planner.Submitted(in.Model, step.Clip(in.Err.Error())) && !errors.Is(in.Err, gang.ErrNotNow) {
-		w.step.Note("failed to submit warm-up gangs; will retry", "model", in.Model, "error", in.Err)
+		w.step.Log("failed to submit warm-up gangs; will retry", "model", in.Model, "error", in.Err)
 	}
 }
 

@@ -117,8 +117,8 @@ func (wd *watchdog) migrateSlow(g *gangs.Gang, f rankhealth.Finding) {
 			why += ", throttled by " + strings.Join(by, " and ")
 		}
 	}
-	if wd.checkpoints.LeaveStraggler(g, why) {
-		wd.step.Note("migrating gang off a straggler GPU", "gang", g.ID(), "why", why, "gain", gain, "cost", cost)
+	if wd.checkpoints.MigrateOffStraggler(g, why) {
+		wd.step.Log("migrating gang off a straggler GPU", "gang", g.ID(), "why", why, "gain", gain, "cost", cost)
 		wd.nodes.AddFaults(uuids)
 	}
 }
@@ -171,7 +171,7 @@ func (wd *watchdog) stopWrong(g *gangs.Gang, from int, ranks []int, why string, 
 	case wd.gangs.Active(run) != nil:
 		wd.stopper.Fail(g, failure.WrongResult, why, culprit)
 	case g.CauseGuessed() && culprit != nil:
-		wd.gangs.Acquit(g, culprit, failure.WrongResult, why)
+		wd.gangs.CorrectAndRefund(g, culprit, failure.WrongResult, why)
 	}
 }
 
@@ -272,7 +272,7 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	if suspect, uuids := g.LocateRank(in.Suspect); suspect != nil {
 		args = append(args, "node", wd.nodes.Name(suspect.Node()), "gpus", uuids)
 	}
-	wd.step.Note("runner warning", append(args, "message", step.Clip(in.Message))...)
+	wd.step.Log("runner warning", append(args, "message", step.Clip(in.Message))...)
 	wd.step.Act(msg.WarningMeasured{Class: in.Class})
 }
 
@@ -323,7 +323,7 @@ func (wd *watchdog) watchIdle(g *gangs.Gang, l *lanes.Lane, sample telemetry.Sam
 	timeout := wd.cfg.Policy.IdleTimeout(g.Spec())
 	switch w.Judge(wd.step.Now(), timeout.After) {
 	case telemetry.Warn:
-		wd.step.Note("gang is idle, and will be stopped at its idle timeout", "gang", g.ID(), "tenant", g.Tenant(), "idle", w.Idle(wd.step.Now()), "idle_timeout", timeout.After)
+		wd.step.Log("gang is idle, and will be stopped at its idle timeout", "gang", g.ID(), "tenant", g.Tenant(), "idle", w.Idle(wd.step.Now()), "idle_timeout", timeout.After)
 		wd.step.Act(msg.IdleMeasured{Workload: g.Workload()})
 		wd.step.Notify(g.ID())
 	case telemetry.Withdraw:

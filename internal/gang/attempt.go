@@ -66,7 +66,7 @@ type AttemptMember struct {
 
 // AddAttempt records an attempt that has ended, and replaces any earlier entry with the same number. It allocates a
 // new slice, because copies of the record share the old one.
-func (r *Record) Keep(a Attempt) {
+func (r *Record) AddAttempt(a Attempt) {
 	a.OmittedMembers += max(0, len(a.Members)-MaxAttemptMembers)
 	a.Members = a.Members[:min(len(a.Members), MaxAttemptMembers)]
 	kept := slices.DeleteFunc(slices.Clone(r.Attempts), func(b Attempt) bool { return b.N == a.N })

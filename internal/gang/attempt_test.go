@@ -32,7 +32,7 @@ func TestAddAttempt_BoundsTheRecordSize(t *testing.T) {
 		bare := len(Encode(r))
 		for n := 1; n <= 100; n++ {
 			r.Attempt = n
-			r.Keep(attempt(n, members))
+			r.AddAttempt(attempt(n, members))
 		}
 		if len(r.Attempts) != MaxAttempts || r.Attempts[0].N != 93 || len(r.Attempts[0].Members) != MaxAttemptMembers {
 			t.Errorf("%d attempts from %d on, of %d members", len(r.Attempts), r.Attempts[0].N, len(r.Attempts[0].Members))
@@ -52,16 +52,16 @@ func TestAddAttempt_BoundsTheRecordSize(t *testing.T) {
 
 func TestAddAttempt_ReplacesTheSameAttempt(t *testing.T) {
 	r := Record{Attempt: 2}
-	r.Keep(attempt(1, 1))
+	r.AddAttempt(attempt(1, 1))
 	if r.EndedAttempt() != nil || r.EndedAttempt().Allocation(0) != "" {
 		t.Errorf("the present attempt has ended: %+v", r.EndedAttempt())
 	}
-	r.Keep(attempt(2, 2))
+	r.AddAttempt(attempt(2, 2))
 	before := r.Attempts
 	better := attempt(2, 2)
 	better.Why = "now it is known"
 	slices.Reverse(better.Members)
-	r.Keep(better)
+	r.AddAttempt(better)
 	if len(r.Attempts) != 2 || r.EndedAttempt().Why != better.Why || r.EndedAttempt().Members[0].Member != 1 {
 		t.Errorf("kept %+v", r.Attempts)
 	}

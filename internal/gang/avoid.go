@@ -59,7 +59,7 @@ func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
 }
 
 // DropProvisionalAvoidance removes the nodes that were added to Avoid without a call of FailedOn.
-func (r *Record) Exonerate() { r.setAvoidances(r.Avoidance) }
+func (r *Record) DropProvisionalAvoidance() { r.setAvoidances(r.Avoidance) }
 
 // ExpireAvoidance reports whether any entry expired, and whether a refusal ended.
 func (r *Record) ExpireAvoidance(now time.Time) (changed, relaxed bool) {

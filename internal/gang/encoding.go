@@ -69,7 +69,7 @@ func checkVersion(key string, value []byte) error {
 		supported = maxGangVersion
 	}
 	if head.Version > supported {
-		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, supported, ErrLaterSchema)
+		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, supported, ErrNewerSchema)
 	}
 	if head.Version < SchemaVersion {
 		return fmt.Errorf("read record %s: invalid schema version %d", key, head.Version)
@@ -79,4 +79,4 @@ func checkVersion(key string, value []byte) error {
 
 // ErrNewerSchema is wrapped if a record has a higher schema version than this gangd supports. Such a record is not
 // corrupt, and must be kept.
-var ErrLaterSchema = errors.New("written by a newer gangd: upgrade this agent")
+var ErrNewerSchema = errors.New("written by a newer gangd: upgrade this agent")

@@ -21,7 +21,7 @@ type ArchivePage struct {
 }
 
 // MatchesFinished reports whether a finished gang can match the selection.
-func (s *Selection) TakesFinished() bool {
+func (s *Selection) MatchesFinished() bool {
 	return s.Code == "" && (len(s.States) == 0 || slices.ContainsFunc(s.States, State.Terminal))
 }
 

@@ -19,7 +19,7 @@ func (l LocalSave) Is(s Saved) bool { return l.same(s) }
 
 // AddLocalSave records a local save, from which the gang now resumes. It allocates a new slice, because copies of the
 // record share the old one.
-func (r *Record) SaveLocally(s LocalSave) {
+func (r *Record) AddLocalSave(s LocalSave) {
 	r.Local = append([]LocalSave{s}, r.Local...)
 	if len(r.Local) > maxLocalSaves {
 		r.Local = slices.Delete(r.Local, 1, 2) // keep the oldest, whose upload is furthest along
@@ -27,7 +27,7 @@ func (r *Record) SaveLocally(s LocalSave) {
 }
 
 // DropLocalSaves removes the local saves that match.
-func (r *Record) ForgetLocal(match func(LocalSave) bool) {
+func (r *Record) DropLocalSaves(match func(LocalSave) bool) {
 	r.Local = slices.DeleteFunc(slices.Clone(r.Local), match)
 	if len(r.Local) == 0 {
 		r.Local = nil

@@ -3,7 +3,7 @@ package gang
 import "slices"
 
 // Explanation is a gang's status with its forecast, as shown by `gangd explain`.
-type Outlook struct {
+type Explanation struct {
 	Status
 	// Waiting is the number of pending gangs. Ahead has the first MaxAhead of the gangs that precede this one in the queue.
 	Waiting int     `json:"waiting,omitempty"`

@@ -1,22 +1,22 @@
 package gang
 
 // ForecastQuery asks the leader when several gangs will run.
-type Inquiry struct {
+type ForecastQuery struct {
 	Gangs []ID
 	// Specs have not been submitted. Each is considered alone.
 	Specs []Spec
 }
 
 // ForecastResult is the response to a ForecastQuery. It names no gang, tenant or node that the query did not.
-type Prospects struct {
+type ForecastResult struct {
 	// Gangs omits the gangs that are unknown or archived.
-	Gangs map[ID]Prospect
+	Gangs map[ID]Forecast
 	// Specs has one entry for each of the query's Specs.
-	Openings []Opening
+	Specs []SpecForecast
 }
 
 // Forecast predicts when an accepted gang runs.
-type Prospect struct {
+type Forecast struct {
 	State State
 	// Code says why it waits. It is CodeConstraint whenever the usable nodes could not hold it even if idle.
 	Code Code
@@ -30,10 +30,10 @@ type Prospect struct {
 }
 
 // MaxForecastStarts limits SpecForecast.Ready.
-const MaxOpenings = 256
+const MaxForecastStarts = 256
 
 // SpecForecast predicts when gangs of one specification would run if they were submitted now.
-type Opening struct {
+type SpecForecast struct {
 	// Code says why the first gang would wait. It is empty if that gang would start immediately.
 	Code     Code
 	Position int

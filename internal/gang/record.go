@@ -79,7 +79,7 @@ type Record struct {
 	Avoid     []string    `json:"avoid,omitempty"`
 	Avoidance []Avoidance `json:"avoidance,omitempty"`
 	// BackoffUntil is when a queued gang may be scheduled again, in Unix milliseconds. It is 0 without a backoff.
-	RestUntil int64 `json:"rest_until_ms,omitempty"`
+	BackoffUntil int64 `json:"rest_until_ms,omitempty"`
 	// Failures counts the consecutive failures without progress, against the specification's InfraRetries.
 	Failures int `json:"failures,omitempty"`
 	// FailedAtStep is the step of the checkpoint that was newest at the latest failure.
@@ -91,9 +91,9 @@ type Record struct {
 	// Utilization is the part of that time that has samples.
 	Utilization Utilization `json:"utilization,omitzero"`
 	// FixedSize is set if the runner can resume only at the size at which it saved.
-	Rigid bool `json:"rigid,omitempty"`
+	FixedSize bool `json:"rigid,omitempty"`
 	// Guaranteed is set if the current attempt started under a tier's min_share or within a guarantee.
-	Owed bool `json:"owed,omitempty"`
+	Guaranteed bool `json:"owed,omitempty"`
 	// Why is the human-readable cause of the current state. It is empty in an undisturbed run. The reason for which
 	// an attempt ended stays until the gang ends.
 	Why   string `json:"why,omitempty"`
@@ -116,7 +116,7 @@ type Record struct {
 	// listing the blob store.
 	Unlisted int `json:"unlisted,omitempty"`
 	// HasCheckpointData is set if the blob store may hold checkpoint data of the gang, other than Final.
-	Saves bool `json:"saves,omitempty"`
+	HasCheckpointData bool `json:"saves,omitempty"`
 	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds, or 0 if they are
 	// kept as long as the gang.
 	RetainedUntil int64 `json:"retained_until_ms,omitempty"`

@@ -105,7 +105,7 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 			{"that is empty", ``, "unexpected end"},
 		} {
 			err := read("some/key", []byte(c.value))
-			if later := strings.Contains(c.name, "later"); errors.Is(err, ErrLaterSchema) != later {
+			if later := strings.Contains(c.name, "later"); errors.Is(err, ErrNewerSchema) != later {
 				t.Errorf("%s %s: of a later schema: %t, want %t", kind, c.name, !later, later)
 			}
 			if err == nil || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), "some/key") {
@@ -143,7 +143,7 @@ func TestDecode_RefusesCorruptRecords(t *testing.T) {
 		default:
 			_, err = DecodeSpec(c.key, []byte(c.value))
 		}
-		if err == nil || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), c.key) || errors.Is(err, ErrLaterSchema) {
+		if err == nil || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), c.key) || errors.Is(err, ErrNewerSchema) {
 			t.Errorf("%s: %v, want an error with the key and %q", c.value, err, c.words)
 		}
 	}

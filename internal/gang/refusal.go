@@ -14,12 +14,12 @@ type RefusedError struct {
 	Gang, Field string
 	Reason      string
 	// Formatted, if set, replaces the whole message. It adds the position in the gang file.
-	Shown string
+	Formatted string
 }
 
 func (e *RefusedError) Error() string {
-	if e.Shown != "" {
-		return e.Shown
+	if e.Formatted != "" {
+		return e.Formatted
 	}
 	text := e.Reason
 	if e.Field != "" {

@@ -15,7 +15,7 @@ const (
 
 // Backoff returns how long a gang waits after the given number of consecutive failures. It is 0 after the first, and
 // then 5 s, 10 s, 20 s and so on, up to 5 minutes.
-func Pause(failures int) time.Duration {
+func Backoff(failures int) time.Duration {
 	if failures < 2 {
 		return 0
 	}

@@ -10,7 +10,7 @@ import (
 func TestBackoff(t *testing.T) {
 	for failures, want := range []time.Duration{0, 0, 5 * time.Second, 10 * time.Second, 20 * time.Second, 40 * time.Second,
 		80 * time.Second, 160 * time.Second, 5 * time.Minute, 5 * time.Minute} {
-		if got := Pause(failures); got != want {
+		if got := Backoff(failures); got != want {
 			t.Errorf("after failure %d: %s, want %s", failures, got, want)
 		}
 	}

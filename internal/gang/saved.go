@@ -52,7 +52,9 @@ func (r *Record) Checkpoints() []Saved {
 }
 
 // AwaitsListing reports whether the blob store may have a newer checkpoint than Checkpoints returns.
-func (r *Record) AwaitsListing() bool { return r.Unlisted != 0 && r.Saves && r.Final == nil }
+func (r *Record) AwaitsListing() bool {
+	return r.Unlisted != 0 && r.HasCheckpointData && r.Final == nil
+}
 
 // CheckNewestKnown fails with ErrNotNow if Checkpoints is about to return a newer checkpoint.
 func (r *Record) CheckNewestKnown() error {
@@ -74,15 +76,15 @@ func (r *Record) Inherit(source *Record) {
 		}
 		s.Attempt = 0
 		s.RunMillis = 0 // the new gang's estimate covers only its own work
-		r.Unsave(s.Attempt, s.Step)
+		r.DropCheckpoint(s.Attempt, s.Step)
 		r.Saved = slices.Insert(r.Saved, 0, s)
 	}
-	r.Saves = true
+	r.HasCheckpointData = true
 }
 
 // AddCheckpoint records a committed checkpoint. It ignores one that is not the newest, or whose step is known to have
 // wrong results. It allocates a new slice, because copies of the record share the old one.
-func (r *Record) Save(s Saved) {
+func (r *Record) AddCheckpoint(s Saved) {
 	if slices.ContainsFunc(r.Attempts, func(a Attempt) bool { return a.N == s.Attempt && a.WrongFrom > 0 && s.Step >= a.WrongFrom }) {
 		return
 	}
@@ -92,19 +94,19 @@ func (r *Record) Save(s Saved) {
 	if len(r.Saved) > 0 { // an attempt has resumed from the previous checkpoint, so any rejection of that one was wrong
 		r.dropRejection(r.Saved[0])
 	}
-	r.ForgetLocal(func(l LocalSave) bool { return !s.before(l.Saved) })
+	r.DropLocalSaves(func(l LocalSave) bool { return !s.before(l.Saved) })
 	r.Saved = append([]Saved{s}, r.Saved[:min(len(r.Saved), MaxSaved-1)]...)
 }
 
 // DropCheckpoint removes a checkpoint from the record. The next commit then deletes its data.
-func (r *Record) Unsave(attempt, step int) {
+func (r *Record) DropCheckpoint(attempt, step int) {
 	s := Saved{Attempt: attempt, Step: step}
 	r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), s.same)
 	r.dropRejection(s)
 }
 
 // DropCheckpointsFrom removes an attempt's checkpoints of the given step and all later steps.
-func (r *Record) UnsaveFrom(attempt, step int) {
+func (r *Record) DropCheckpointsFrom(attempt, step int) {
 	r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), func(s Saved) bool { return s.Attempt == attempt && s.Step >= step })
 }
 

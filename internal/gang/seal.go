@@ -31,6 +31,6 @@ func (k SealKey) Seal(f Fence) Sealed {
 }
 
 // Verify reports whether s has a valid signature for its fence.
-func (k SealKey) Proves(s Sealed) bool {
+func (k SealKey) Verify(s Sealed) bool {
 	return s.Seal != "" && hmac.Equal([]byte(k.Seal(s.Fence).Seal), []byte(s.Seal))
 }

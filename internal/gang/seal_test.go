@@ -17,7 +17,7 @@ func TestSeal_IsValidOnlyForItsFence(t *testing.T) {
 		"of another cluster":             {key, SealKey("other").Seal(made.Fence), false},
 		"no seal, where there is no key": {"", SealKey("").Seal(made.Fence), false},
 	} {
-		if got := c.key.Proves(c.shown); got != c.want {
+		if got := c.key.Verify(c.shown); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

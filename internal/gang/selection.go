@@ -37,7 +37,7 @@ type Selection struct {
 }
 
 // Matches applies the filters that need only the record: all but Model, Submitter, User, Owner, Labels and Code.
-func (s *Selection) Takes(r *Record) bool {
+func (s *Selection) Matches(r *Record) bool {
 	matches := func(want, have string) bool { return want == "" || want == have }
 	return (len(s.States) == 0 || slices.Contains(s.States, r.State)) &&
 		matches(s.Tenant, r.Tenant) && matches(s.Tier, r.Tier) && matches(s.Template, r.Template) &&
@@ -47,7 +47,7 @@ func (s *Selection) Takes(r *Record) bool {
 }
 
 // MatchesSpec applies the filters that need the specification.
-func (s *Selection) TakesSpec(spec *Spec) bool {
+func (s *Selection) MatchesSpec(spec *Spec) bool {
 	for key, want := range s.Labels {
 		if have, set := spec.Labels[key]; !set || have != want {
 			return false

@@ -84,7 +84,7 @@ func (n Need) Plus(o Need) Need {
 }
 
 // Minus returns the difference of two needs.
-func (n Need) Less(o Need) Need {
+func (n Need) Minus(o Need) Need {
 	return Need{CPUMHz: n.CPUMHz - o.CPUMHz, Cores: n.Cores - o.Cores, MemoryMiB: n.MemoryMiB - o.MemoryMiB}
 }
 

@@ -56,7 +56,7 @@ func TestDecode_ReadsGangsOfVersions1To3(t *testing.T) {
 	for version := 1; version <= 4; version++ {
 		r := Record{Version: version, ID: "sea-00000000", State: Queued, GPUs: 1}
 		_, err := DecodeRecord(RecordKey(r.ID), Encode(r))
-		if version <= 3 && err != nil || version > 3 && !errors.Is(err, ErrLaterSchema) {
+		if version <= 3 && err != nil || version > 3 && !errors.Is(err, ErrNewerSchema) {
 			t.Errorf("version %d: %v", version, err)
 		}
 	}

@@ -108,7 +108,7 @@ func (s *Spec) checkIntegrity(string) error {
 	if s.GPUs < 1 || s.GPUs > MaxGPUs || s.Template == "" {
 		return fmt.Errorf("invalid lane: %d GPUs, template %q", s.GPUs, s.Template)
 	}
-	return s.Sound()
+	return s.ValidateStored()
 }
 
 func (s *Spec) validateNumbers(f *fieldErrors) {
@@ -228,7 +228,7 @@ func isObject(raw json.RawMessage) bool {
 
 // ValidateStored checks a specification that was read from storage. It was valid when it was written, but the rules
 // may have changed since. So this checks only the numbers and sizes that would break computations.
-func (s *Spec) Sound() error {
+func (s *Spec) ValidateStored() error {
 	var f fieldErrors
 	if s.GPUs < 1 {
 		f.invalid("gpus", "%d is less than 1", s.GPUs)

@@ -35,7 +35,7 @@ func TestGang_SatisfiesVersion(t *testing.T) {
 		"purged and run again":    {0, []Job{recreated}, "purged", false},
 	} {
 		g := Gang{Index: 10, Ended: c.ended}
-		if why, satisfies := Withdrawn(10, c.versions), g.StandsFor(c.versions[0], c.versions); why != c.withdrawn || satisfies != c.satisfies {
+		if why, satisfies := Withdrawn(10, c.versions), g.Satisfies(c.versions[0], c.versions); why != c.withdrawn || satisfies != c.satisfies {
 			t.Errorf("%s: withdrawn %q, stands %v", name, why, satisfies)
 		}
 	}
@@ -75,7 +75,7 @@ func TestPlace_MoveReason(t *testing.T) {
 		{NodeIdle: true, GangRunning: true}:                 false,
 		{NodeIdle: true, GangRunning: true, Age: idleGrace}: true,
 	} {
-		if got := place.Move(); (got != "") != want {
+		if got := place.MoveReason(); (got != "") != want {
 			t.Errorf("%+v: %q", place, got)
 		}
 	}

@@ -103,7 +103,7 @@ func Withdrawn(index uint64, versions []Job) string {
 
 // Satisfies reports whether g, the job's newest gang, is the gang that a version requests, so that no other must be
 // submitted. A version that was registered after the gang had ended runs it again.
-func (g Gang) StandsFor(version Job, versions []Job) bool {
+func (g Gang) Satisfies(version Job, versions []Job) bool {
 	if g.Index >= version.Index {
 		return true
 	}

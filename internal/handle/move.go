@@ -22,7 +22,7 @@ type Place struct {
 
 // MoveReason returns the reason why Nomad should replace the allocation, or "". Nomad itself never migrates a batch
 // job, so a drain would otherwise wait for the gang to end, wherever the gang runs.
-func (p Place) Move() string {
+func (p Place) MoveReason() string {
 	switch {
 	case p.GangEnded:
 		return ""

@@ -28,7 +28,7 @@ func (r *Replies) Expect() (int, <-chan any, error) { return r.expect(r.limit) }
 
 // ExpectUnlimited is like Expect, but ignores the limit. It is for requests that other requests must not crowd out,
 // and whose number is limited elsewhere.
-func (r *Replies) ExpectAnyway() (int, <-chan any, error) { return r.expect(math.MaxInt) }
+func (r *Replies) ExpectUnlimited() (int, <-chan any, error) { return r.expect(math.MaxInt) }
 
 func (r *Replies) expect(limit int) (int, <-chan any, error) {
 	r.mu.Lock()
@@ -46,7 +46,7 @@ func (r *Replies) expect(limit int) (int, <-chan any, error) {
 }
 
 // Deliver sends the reply to a request, if that request is still pending.
-func (r *Replies) Give(reply int, value any) {
+func (r *Replies) Deliver(reply int, value any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if c := r.waiting[reply]; c != nil {
@@ -63,7 +63,7 @@ func (r *Replies) Drop(reply int) {
 }
 
 // Close replies to all pending requests with err, and rejects new requests.
-func (r *Replies) Abandon(err error) {
+func (r *Replies) Close(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = true

@@ -13,7 +13,7 @@ func TestReplies_CloseAnswersPendingRequests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Abandon(gang.ErrNotLeading)
+	r.Close(gang.ErrNotLeading)
 	if err, _ := (<-pending).(error); !errors.Is(err, gang.ErrNotLeading) {
 		t.Errorf("who waited is answered with %v", err)
 	}
@@ -31,10 +31,10 @@ func TestReplies_LimitsPendingRequests(t *testing.T) {
 	if _, _, err := r.Expect(); !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("one too many is told %v", err)
 	}
-	if _, _, err := r.ExpectAnyway(); err != nil {
+	if _, _, err := r.ExpectUnlimited(); err != nil {
 		t.Errorf("who must not wait is told %v", err)
 	}
-	r.Give(reply, "yes")
+	r.Deliver(reply, "yes")
 	if got := <-answer; got != "yes" {
 		t.Errorf("the answer is %v", got)
 	}
@@ -50,9 +50,9 @@ func TestWatchers_CoalescesNotifications(t *testing.T) {
 	if _, _, err := w.Add("b"); !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("one too many is told %v", err)
 	}
-	w.Poke("b")
-	w.Poke("a")
-	w.Poke("a")
+	w.Notify("b")
+	w.Notify("a")
+	w.Notify("a")
 	<-notified
 	select {
 	case <-notified:

@@ -49,7 +49,7 @@ func (w *Watchers[K]) Add(id K) (<-chan struct{}, func(), error) {
 }
 
 // Notify signals all subscribers of a key. It never blocks.
-func (w *Watchers[K]) Poke(id K) {
+func (w *Watchers[K]) Notify(id K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for c := range w.byKey[id] {

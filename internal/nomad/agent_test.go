@@ -386,7 +386,7 @@ func onlyNode(t *testing.T, c *Client) Node {
 }
 
 // openLane opens a lane and purges it at the end of the test.
-func openLane(t *testing.T, c *Client, o LaneOrder) Opened {
+func openLane(t *testing.T, c *Client, o LaneRequest) OpenedLane {
 	t.Helper()
 	opened, err := c.OpenLane(t.Context(), o)
 	if err != nil {

@@ -59,7 +59,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	c := open(t, server)
 	dir := t.TempDir()
 	register(t, c, template("away", fmt.Sprintf("cd %s && echo $$ > $NOMAD_META_gangd_lane.part && mv $NOMAD_META_gangd_lane.part $NOMAD_META_gangd_lane && exec sleep 600", dir)))
-	lanes := make(map[string]Opened)
+	lanes := make(map[string]OpenedLane)
 	pids := make(map[string]int)
 	reaches := func(name, status string) {
 		t.Helper()
@@ -69,7 +69,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 		})
 	}
 	for i, name := range []string{"kept", "stopped", "collected"} {
-		lanes[name] = openLane(t, c, LaneOrder{Lane: gang.LaneID(name), Template: "away", Node: onlyNode(t, c).ID, UUIDs: gpus[i : i+1]})
+		lanes[name] = openLane(t, c, LaneRequest{Lane: gang.LaneID(name), Template: "away", Node: onlyNode(t, c).ID, UUIDs: gpus[i : i+1]})
 		reaches(name, api.AllocClientStatusRunning)
 		pids[name], _ = strconv.Atoi(strings.TrimSpace(readFile(t, filepath.Join(dir, name))))
 	}

@@ -132,7 +132,7 @@ func FuzzTemplate(f *testing.F) {
 		f.Add(text)
 	}
 	f.Add([]byte(`{"TaskGroups": [null, {"Tasks": [null]}]}`))
-	order := LaneOrder{Lane: "0lane", Template: "wan", Node: "6a8f1d9e-1c2b", UUIDs: []string{"GPU-0", "GPU-1"}}
+	order := LaneRequest{Lane: "0lane", Template: "wan", Node: "6a8f1d9e-1c2b", UUIDs: []string{"GPU-0", "GPU-1"}}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		job := new(api.Job)
 		if json.Unmarshal(text, job) != nil {
@@ -140,7 +140,7 @@ func FuzzTemplate(f *testing.F) {
 		}
 		if err := checkTemplate(job, Driver); err != nil {
 			var templateErr *TemplateError
-			if !errors.As(err, &templateErr) || len(templateErr.Faults) == 0 || templateErr.Faults[0].Where == "" || templateErr.Faults[0].Problem == "" {
+			if !errors.As(err, &templateErr) || len(templateErr.Errors) == 0 || templateErr.Errors[0].Where == "" || templateErr.Errors[0].Problem == "" {
 				t.Errorf("refused without a reason: %#v", err)
 			}
 			return

@@ -116,7 +116,7 @@ func (c *Client) StartGPUCheck(ctx context.Context, name, template, node, uuid s
 	if err != nil {
 		return err
 	}
-	job, err = pinned(job, LaneOrder{Template: template, Node: node, UUIDs: []string{uuid}})
+	job, err = pinned(job, LaneRequest{Template: template, Node: node, UUIDs: []string{uuid}})
 	if err != nil {
 		return err
 	}

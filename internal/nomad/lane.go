@@ -13,7 +13,7 @@ import (
 )
 
 // OpenedLane identifies the Nomad jobs of a lane that OpenLane opened.
-type Opened struct {
+type OpenedLane struct {
 	// Job is the ID of the pinned parent, and Child is the ID of the dispatched job.
 	Job, Child string
 	// TemplateVersion is the version of the template from which the lane was created.
@@ -27,18 +27,18 @@ type Opened struct {
 //
 // The error wraps ErrNoTemplate if the template is missing, ErrTemplateVersion if only the requested version is gone,
 // and a *TemplateError if the template is invalid. After any other error, the call may be retried.
-func (c *Client) OpenLane(ctx context.Context, o LaneOrder) (Opened, error) {
+func (c *Client) OpenLane(ctx context.Context, o LaneRequest) (OpenedLane, error) {
 	if err := o.validate(); err != nil {
-		return Opened{}, err
+		return OpenedLane{}, err
 	}
 	opened, err := c.openLane(ctx, o)
 	if err != nil {
-		return Opened{}, fmt.Errorf("open lane %s: %w", o.Lane, err)
+		return OpenedLane{}, fmt.Errorf("open lane %s: %w", o.Lane, err)
 	}
 	return opened, nil
 }
 
-func (c *Client) openLane(ctx context.Context, o LaneOrder) (opened Opened, err error) {
+func (c *Client) openLane(ctx context.Context, o LaneRequest) (opened OpenedLane, err error) {
 	opened.Job = o.job()
 	err = c.createParent(ctx, o, &opened)
 	if err != nil {
@@ -55,7 +55,7 @@ func (c *Client) openLane(ctx context.Context, o LaneOrder) (opened Opened, err 
 }
 
 // createParent registers the lane's pinned parent. It fails if the parent exists.
-func (c *Client) createParent(ctx context.Context, o LaneOrder, opened *Opened) error {
+func (c *Client) createParent(ctx context.Context, o LaneRequest, opened *OpenedLane) error {
 	template, err := c.template(ctx, o.Template, o.TemplateVersion)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (c *Client) createParent(ctx context.Context, o LaneOrder, opened *Opened) 
 
 // findParent looks for the parent after createParent failed with cause. It fills in opened if the parent exists, and
 // returns cause if it does not.
-func (c *Client) findParent(ctx context.Context, opened *Opened, cause error) error {
+func (c *Client) findParent(ctx context.Context, opened *OpenedLane, cause error) error {
 	found, exists, err := c.info(ctx, opened.Job)
 	if err != nil || !exists {
 		return errors.Join(cause, err)
@@ -146,7 +146,7 @@ func (c *Client) children(ctx context.Context, parentID string) ([]string, error
 	return ids, nil
 }
 
-func (c *Client) dispatch(ctx context.Context, parentID string, o LaneOrder) (string, error) {
+func (c *Client) dispatch(ctx context.Context, parentID string, o LaneRequest) (string, error) {
 	opts, cancel := write(ctx)
 	defer cancel()
 	opts.IdempotencyToken = string(o.Lane)

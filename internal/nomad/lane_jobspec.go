@@ -24,7 +24,7 @@ func setKillTimeout(task *api.Task, timeout time.Duration) {
 	if timeout == 0 {
 		return
 	}
-	settings, _ := taskconfig.Review(task.Config)
+	settings, _ := taskconfig.Parse(task.Config)
 	timeout = min(timeout, max(settings.KillGrace, gang.MaxKillTimeout))
 	task.Config["kill_grace"] = timeout.String()
 	task.KillTimeout = new(max(timeout, value(task.KillTimeout)))

@@ -26,7 +26,7 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	}
 	task := group.Tasks[0]
 	// If the template has since withdrawn a volume, the keeper refuses the gang.
-	if settings, _ := taskconfig.Review(task.Config); settings.Overrides.CheckVolumes(o) == nil {
+	if settings, _ := taskconfig.Parse(task.Config); settings.Overrides.CheckVolumes(o) == nil {
 		addVolumes(group, o)
 	}
 	addPorts(group, o.Ports)
@@ -57,7 +57,7 @@ func markSingleUse(job *api.Job) {
 }
 
 // scaleResources applies the template's CPU and memory per GPU.
-func scaleResources(r *api.Resources, perGPU gang.Need, o LaneOrder) {
+func scaleResources(r *api.Resources, perGPU gang.Need, o LaneRequest) {
 	if n := o.Overrides.ScaleNeed(need(r), perGPU, len(o.UUIDs)); n != need(r) {
 		r.CPU = new(n.CPUMHz)
 		r.MemoryMB = new(n.MemoryMiB)

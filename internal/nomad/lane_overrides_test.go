@@ -38,7 +38,7 @@ func TestPinned_ResourcesPerGPU(t *testing.T) {
 		job.Meta = map[string]string{"gangd_cpu_per_gpu": "100", "gangd_memory_per_gpu": "1000"}
 		r := &api.Resources{CPU: new(500), MemoryMB: new(256), MemoryMaxMB: new(512)}
 		job.TaskGroups[0].Tasks[0].Resources = r
-		_, err := pinned(job, LaneOrder{UUIDs: []string{"a", "b"}, Overrides: overrides})
+		_, err := pinned(job, LaneRequest{UUIDs: []string{"a", "b"}, Overrides: overrides})
 		if got := [3]int{*r.CPU, *r.MemoryMB, value(r.MemoryMaxMB)}; err != nil || got != want {
 			t.Errorf("%+v: got %v, %v, want %v", overrides, got, err, want)
 		}
@@ -60,7 +60,7 @@ func TestPinned_ProfileDeterminesTheJob(t *testing.T) {
 				config := job.TaskGroups[0].Tasks[0].Config
 				config["allow_overrides"] = []any{"volumes"}
 				config["allow_volumes"] = []any{"d:rw"}
-				if _, err := pinned(job, LaneOrder{UUIDs: []string{"a"}, Overrides: o}); err != nil {
+				if _, err := pinned(job, LaneRequest{UUIDs: []string{"a"}, Overrides: o}); err != nil {
 					t.Fatal(err)
 				}
 				profile := o.Profile()
@@ -87,7 +87,7 @@ func TestPinned_SingleUse(t *testing.T) {
 	} {
 		job := template("single", "true")
 		change(job.TaskGroups[0])
-		_, err := pinned(job, LaneOrder{UUIDs: []string{"a"}, Overrides: &gang.Overrides{Jobspec: new(gang.Jobspec)}})
+		_, err := pinned(job, LaneRequest{UUIDs: []string{"a"}, Overrides: &gang.Overrides{Jobspec: new(gang.Jobspec)}})
 		if single := job.Meta["gangd_single_use"] != ""; err != nil || single != (name != "") {
 			t.Errorf("%q: single use is %t: %v", name, single, err)
 		}

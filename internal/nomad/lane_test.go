@@ -25,7 +25,7 @@ func TestLane_OpenAndPurgeAreIdempotent(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	script, envFile := sleeper(t)
 	register(t, c, template("lives", script))
-	order := LaneOrder{Lane: "lane0lives", Template: "lives", Node: onlyNode(t, c).ID, UUIDs: []string{gpus[2], gpus[1]}}
+	order := LaneRequest{Lane: "lane0lives", Template: "lives", Node: onlyNode(t, c).ID, UUIDs: []string{gpus[2], gpus[1]}}
 	opened := openLane(t, c, order)
 	if opened.Existed || opened.TemplateVersion == 0 || !strings.HasPrefix(opened.Child, opened.Job+childMark) {
 		t.Errorf("opened %+v", opened)
@@ -91,7 +91,7 @@ func readFile(t *testing.T, path string) string {
 func TestOpenLane_CompletesInterruptedCall(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	register(t, c, template("begun", "exec sleep 600"))
-	order := LaneOrder{Lane: "lane0begun", Template: "begun", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]}
+	order := LaneRequest{Lane: "lane0begun", Template: "begun", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]}
 
 	t.Run("registered", func(t *testing.T) {
 		job, err := c.template(t.Context(), order.Template, 0)
@@ -139,7 +139,7 @@ func TestOpenLane_CompletesInterruptedCall(t *testing.T) {
 
 // dispatchWithoutEvaluation simulates a server that crashes between writing a child and its evaluation. It deletes
 // the evaluation before Nomad processes it.
-func dispatchWithoutEvaluation(t *testing.T, c *Client, order LaneOrder) (child string) {
+func dispatchWithoutEvaluation(t *testing.T, c *Client, order LaneRequest) (child string) {
 	t.Helper()
 	pauseBroker(t, c, true)
 	defer pauseBroker(t, c, false)
@@ -175,7 +175,7 @@ func TestOpenLane_Concurrent(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range lanes {
 		wg.Go(func() {
-			order := LaneOrder{Lane: gang.LaneID(fmt.Sprintf("lane%02dmany", i)), Template: "many", Node: node, UUIDs: gpus[i%len(gpus):][:1]}
+			order := LaneRequest{Lane: gang.LaneID(fmt.Sprintf("lane%02dmany", i)), Template: "many", Node: node, UUIDs: gpus[i%len(gpus):][:1]}
 			// Open the lane twice, as two leaders might.
 			for range 2 {
 				opened, err := c.OpenLane(t.Context(), order)
@@ -226,7 +226,7 @@ func TestTemplate_ReadsAndValidates(t *testing.T) {
 	bad.TaskGroups[0].RestartPolicy = nil // Nomad fills in its default
 	register(t, c, bad)
 	var templateErr *TemplateError
-	if _, err := c.OpenLane(t.Context(), LaneOrder{Lane: "l", Template: "bad", Node: "n", UUIDs: gpus}); !errors.As(err, &templateErr) {
+	if _, err := c.OpenLane(t.Context(), LaneRequest{Lane: "l", Template: "bad", Node: "n", UUIDs: gpus}); !errors.As(err, &templateErr) {
 		t.Errorf("a template that restarts: %v", err)
 	}
 	mistyped := template("mistyped", "true")
@@ -263,7 +263,7 @@ func TestOpenLane_UsesRequestedTemplateVersion(t *testing.T) {
 	}
 	register(t, c, job)
 	first := change(51)
-	order := LaneOrder{Lane: "lane0versions", Template: "versions", TemplateVersion: first, Node: "no-such-node", UUIDs: gpus[:1]}
+	order := LaneRequest{Lane: "lane0versions", Template: "versions", TemplateVersion: first, Node: "no-such-node", UUIDs: gpus[:1]}
 	openAt := func(lane gang.LaneID, version uint64) error {
 		o := order
 		o.Lane = lane
@@ -289,7 +289,7 @@ func TestOpenLane_UsesRequestedTemplateVersion(t *testing.T) {
 	}
 	job.TaskGroups[0].RestartPolicy.Attempts = new(0)
 	third := change(53)
-	if opened := openLane(t, c, LaneOrder{Lane: "lane2versions", Template: "versions", Node: order.Node, UUIDs: gpus[:1]}); opened.TemplateVersion != third {
+	if opened := openLane(t, c, LaneRequest{Lane: "lane2versions", Template: "versions", Node: order.Node, UUIDs: gpus[:1]}); opened.TemplateVersion != third {
 		t.Errorf("the newest version is %d, and it opened %+v", third, opened)
 	}
 

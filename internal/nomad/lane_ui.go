@@ -9,7 +9,7 @@ import (
 
 // describe sets what Nomad's web UI shows on the page of a lane's job. It keeps the template's
 // links. Nomad before 1.8 ignores the block.
-func describe(job *api.Job, o LaneOrder, agentURL string) {
+func describe(job *api.Job, o LaneRequest, agentURL string) {
 	job.UI = &api.JobUIConfig{
 		Description: fmt.Sprintf("A gangd lane with %d GPU(s). It runs one gang at a time, or is idle: "+
 			"the task's latest event says which. To stop a gang, use `gangd cancel`.", len(o.UUIDs)),

@@ -51,7 +51,7 @@ func TestListsAreCompleteWhenIndexesDifferInLength(t *testing.T) {
 	if blocked, _, err := c.blockedChildren(t.Context()); err != nil || len(blocked) != jobs {
 		t.Fatalf("%d of %d blocked jobs, error %v", len(blocked), jobs, err)
 	}
-	if all, err := c.All(t.Context()); err != nil || len(all.Lanes) != jobs {
+	if all, err := c.Snapshot(t.Context()); err != nil || len(all.Lanes) != jobs {
 		t.Errorf("%d of %d lanes, error %v", len(all.Lanes), jobs, err)
 	}
 }

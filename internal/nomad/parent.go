@@ -32,7 +32,7 @@ const (
 )
 
 // LaneRequest describes a lane to open.
-type LaneOrder struct {
+type LaneRequest struct {
 	Lane     gang.LaneID
 	Template string
 	// TemplateVersion is the version of the template to use. Zero means the latest.
@@ -45,7 +45,7 @@ type LaneOrder struct {
 }
 
 // job returns the ID of the lane's pinned parent.
-func (o LaneOrder) job() string { return gang.LaneJobID(o.Template, o.Node, o.Lane) }
+func (o LaneRequest) job() string { return gang.LaneJobID(o.Template, o.Node, o.Lane) }
 
 // LaneOf returns the parent job ID and the lane for the ID of a pinned parent or a dispatched child. It is the
 // inverse of gang.LaneJobID.
@@ -65,7 +65,7 @@ func LaneOf(jobID string) (parent string, lane gang.LaneID, ok bool) {
 	return parent, gang.LaneID(parent[i+1:]), true
 }
 
-func (o LaneOrder) validate() error {
+func (o LaneRequest) validate() error {
 	switch {
 	case o.Lane == "" || strings.ContainsAny(string(o.Lane), "./ "):
 		return fmt.Errorf("open lane %q: invalid lane ID", o.Lane)
@@ -83,7 +83,7 @@ func (o LaneOrder) validate() error {
 }
 
 // pinned turns a validated template into the pinned parent of one lane. It modifies and returns job.
-func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
+func pinned(job *api.Job, o LaneRequest) (*api.Job, error) {
 	if len(job.TaskGroups) != 1 || len(job.TaskGroups[0].Tasks) != 1 || job.ParameterizedJob == nil {
 		return nil, errors.New("pin a job: the template was not validated")
 	}

@@ -48,7 +48,7 @@ func TestACLPolicy_GrantsOnlyWhatGangdNeeds(t *testing.T) {
 	if _, err := c.CheckScheduler(t.Context()); err != nil {
 		t.Errorf("it cannot read the scheduler's configuration: %v", err)
 	}
-	opened := openLane(t, c, LaneOrder{Lane: "lane0policy", Template: "policy", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
+	opened := openLane(t, c, LaneRequest{Lane: "lane0policy", Template: "policy", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	eventually(t, "the lane runs", func() bool {
 		l := lane(t, c, opened.Job)
 		return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == api.AllocClientStatusRunning

@@ -13,7 +13,7 @@ func assignPool(job *api.Job, pool string) error {
 	case named != pool && named != api.NodePoolAll && pool != api.NodePoolAll:
 		var r validator
 		r.addError("job", "node_pool is %q, but gangd uses %q (nomad.node_pool); remove the attribute", named, pool)
-		return &TemplateError{Template: value(job.ID), Faults: r.errs}
+		return &TemplateError{Template: value(job.ID), Errors: r.errs}
 	}
 	return nil
 }

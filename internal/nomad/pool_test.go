@@ -33,7 +33,7 @@ func TestLanesAreDispatchedInTheConfiguredPool(t *testing.T) {
 			}
 			continue
 		}
-		opened := openLane(t, c, LaneOrder{Lane: gang.LaneID(name), Template: name, Node: "absent", UUIDs: gpus[:1]})
+		opened := openLane(t, c, LaneRequest{Lane: gang.LaneID(name), Template: name, Node: "absent", UUIDs: gpus[:1]})
 		child, _, err := c.api.Jobs().Info(opened.Child, nil)
 		if err != nil {
 			t.Fatal(err)

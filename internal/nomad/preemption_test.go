@@ -14,12 +14,12 @@ func enablePreemption(t *testing.T, c *Client) {
 }
 
 // runningLane opens a lane on one GPU from a template with the given priority, and waits until it runs.
-func runningLane(t *testing.T, c *Client, name string, priority int) Opened {
+func runningLane(t *testing.T, c *Client, name string, priority int) OpenedLane {
 	t.Helper()
 	job := template(name, "exec sleep 600")
 	job.Priority = new(priority)
 	register(t, c, job)
-	opened := openLane(t, c, LaneOrder{Lane: "lane0held", Template: name, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
+	opened := openLane(t, c, LaneRequest{Lane: "lane0held", Template: name, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	eventually(t, "the lane runs", func() bool {
 		l := lane(t, c, opened.Job)
 		return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == api.AllocClientStatusRunning
@@ -38,7 +38,7 @@ func TestLanesDoNotPreemptEachOther(t *testing.T) {
 	job := template("high", "exec sleep 600")
 	job.Priority = new(90)
 	register(t, c, job)
-	wants := openLane(t, c, LaneOrder{Lane: "lane1wants", Template: "high", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
+	wants := openLane(t, c, LaneRequest{Lane: "lane1wants", Template: "high", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	until(w, "block", func(e LaneBlocked) bool { return e.Job == wants.Job })
 	if a := lane(t, c, held.Job).Children[0].Allocation; a.DesiredStatus != api.AllocDesiredStatusRun || a.ClientStatus != api.AllocClientStatusRunning {
 		t.Errorf("the lane that ran: %+v", a)

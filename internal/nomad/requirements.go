@@ -54,7 +54,7 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 
 // isolationConstraints returns constraints that select the nodes that support the isolation that a task requests.
 func isolationConstraints(task *api.Task) (constraints []*api.Constraint) {
-	settings, _ := taskconfig.Review(task.Config) // checkTemplate reports the validation errors
+	settings, _ := taskconfig.Parse(task.Config) // checkTemplate reports the validation errors
 	for _, attribute := range settings.Isolation.ErrorAttributes() {
 		constraints = append(constraints, api.NewConstraint("${attr."+attribute+"}", "is_not_set", ""))
 	}

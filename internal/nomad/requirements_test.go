@@ -76,7 +76,7 @@ func TestLaneBlocked_DetectsTemplateMismatch(t *testing.T) {
 	constrained := template("constrained", "true").Constrain(api.NewConstraint("${meta.leaf}", "=", "another"))
 	for job, mismatch := range map[*api.Job]bool{disk: true, memory: false, constrained: true} {
 		register(t, c, job)
-		opened := openLane(t, c, LaneOrder{Lane: "attributed", Template: *job.ID, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
+		opened := openLane(t, c, LaneRequest{Lane: "attributed", Template: *job.ID, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 		if e := until(w, "block", func(e LaneBlocked) bool { return e.Job == opened.Job }); e.Mismatch != mismatch {
 			t.Errorf("%s: %+v", *job.ID, e)
 		}

@@ -84,24 +84,24 @@ type Template struct {
 }
 
 // ValidationError is one reason why a job is not a valid template.
-type Fault struct {
+type ValidationError struct {
 	// Where is the path of blocks, e.g. `group "member" > restart`.
 	Where string
 	// Problem describes what is wrong and how to fix it.
 	Problem string
 }
 
-func (f Fault) Error() string { return f.Where + ": " + f.Problem }
+func (f ValidationError) Error() string { return f.Where + ": " + f.Problem }
 
 // TemplateError lists all validation errors of a template.
 type TemplateError struct {
 	Template string
-	Faults   []Fault
+	Errors   []ValidationError
 }
 
 func (e *TemplateError) Error() string {
-	lines := make([]string, len(e.Faults))
-	for i, err := range e.Faults {
+	lines := make([]string, len(e.Errors))
+	for i, err := range e.Errors {
 		lines[i] = err.Error()
 	}
 	if len(lines) == 1 {
@@ -122,7 +122,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.Requirements = new(requirements(job, job.TaskGroups[0]))
 	t.Estimate, _ = timespan.Parse(job.Meta[MetaEstimate])
 	t.MaxGPUs, _ = strconv.Atoi(job.Meta[MetaMaxGPUs])
-	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
+	settings, _ := taskconfig.Parse(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout = settings.ReadyTimeout
 	t.Overrides = settings.Overrides
 	t.Image = settings.Image
@@ -213,18 +213,18 @@ func checkTemplate(job *api.Job, driver string) error {
 	if len(r.errs) == 0 {
 		return nil
 	}
-	return &TemplateError{Template: value(job.ID), Faults: r.errs}
+	return &TemplateError{Template: value(job.ID), Errors: r.errs}
 }
 
 // validator collects the validation errors of a template.
 type validator struct {
 	driver string
 	perGPU gang.Need
-	errs   []Fault
+	errs   []ValidationError
 }
 
 func (r *validator) addError(where, format string, args ...any) {
-	r.errs = append(r.errs, Fault{Where: where, Problem: fmt.Sprintf(format, args...)})
+	r.errs = append(r.errs, ValidationError{Where: where, Problem: fmt.Sprintf(format, args...)})
 }
 
 func (r *validator) job(job *api.Job) {
@@ -326,7 +326,7 @@ func (r *validator) task(group string, t *api.Task) {
 	if t.Driver != r.driver {
 		r.addError(where, "driver is %q: set driver = %q", t.Driver, r.driver)
 	} else {
-		settings, configErrs := taskconfig.Review(t.Config)
+		settings, configErrs := taskconfig.Parse(t.Config)
 		switch {
 		case (settings.RunAsTenant || settings.RunAsService) && t.User != "":
 			r.addError(where, "user cannot be combined with run_as: remove one of them")

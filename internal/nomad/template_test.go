@@ -88,8 +88,8 @@ func TestCheckTemplate(t *testing.T) {
 		var templateErr *TemplateError
 		if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) {
 			t.Errorf("%s: %v", name, err)
-		} else if len(templateErr.Faults) != 1 || templateErr.Faults[0].Where != c.where {
-			t.Errorf("%s: %q", name, templateErr.Faults)
+		} else if len(templateErr.Errors) != 1 || templateErr.Errors[0].Where != c.where {
+			t.Errorf("%s: %q", name, templateErr.Errors)
 		}
 	}
 
@@ -99,7 +99,7 @@ func TestCheckTemplate(t *testing.T) {
 	task(job).Driver = "exec"
 	group(job).Count = new(8)
 	var templateErr *TemplateError
-	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Faults) != 3 || !strings.Contains(err.Error(), "\"wan\"") {
+	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Errors) != 3 || !strings.Contains(err.Error(), "\"wan\"") {
 		t.Errorf("three faults: %v", err)
 	}
 
@@ -108,7 +108,7 @@ func TestCheckTemplate(t *testing.T) {
 	group(job).RestartPolicy.Attempts = new(3)
 	policy := *group(job).RestartPolicy
 	task(job).RestartPolicy = &policy
-	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Faults) != 1 {
+	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Errors) != 1 {
 		t.Errorf("inherited restarts: %v", err)
 	}
 }
@@ -216,17 +216,17 @@ func TestNode_IgnoresDevicesOfOtherPlugins(t *testing.T) {
 }
 
 func TestLaneRequest_Validate(t *testing.T) {
-	good := LaneOrder{Lane: "l", Template: "t", Node: "n", UUIDs: []string{"a", "b"}}
+	good := LaneRequest{Lane: "l", Template: "t", Node: "n", UUIDs: []string{"a", "b"}}
 	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}
-	for name, mutate := range map[string]func(*LaneOrder){
-		"no lane":       func(o *LaneOrder) { o.Lane = "" },
-		"lane with dot": func(o *LaneOrder) { o.Lane = "a.b" },
-		"no node":       func(o *LaneOrder) { o.Node = "" },
-		"no GPU":        func(o *LaneOrder) { o.UUIDs = nil },
-		"twice a GPU":   func(o *LaneOrder) { o.UUIDs = []string{"a", "b", "a"} },
-		"empty GPU":     func(o *LaneOrder) { o.UUIDs = []string{"a", ""} },
+	for name, mutate := range map[string]func(*LaneRequest){
+		"no lane":       func(o *LaneRequest) { o.Lane = "" },
+		"lane with dot": func(o *LaneRequest) { o.Lane = "a.b" },
+		"no node":       func(o *LaneRequest) { o.Node = "" },
+		"no GPU":        func(o *LaneRequest) { o.UUIDs = nil },
+		"twice a GPU":   func(o *LaneRequest) { o.UUIDs = []string{"a", "b", "a"} },
+		"empty GPU":     func(o *LaneRequest) { o.UUIDs = []string{"a", ""} },
 	} {
 		o := good
 		mutate(&o)
@@ -243,7 +243,7 @@ func TestPinnedParent(t *testing.T) {
 	job.Status = new("running")
 	job.Constraints = []*api.Constraint{api.NewConstraint("${attr.cpu.arch}", "=", "amd64")}
 	job.Priority = new(90)
-	p, err := pinned(job, LaneOrder{Lane: "0l", Template: "wan", Node: "4cf8a1b2-77", UUIDs: []string{"GPU-a", "GPU-b"}})
+	p, err := pinned(job, LaneRequest{Lane: "0l", Template: "wan", Node: "4cf8a1b2-77", UUIDs: []string{"GPU-a", "GPU-b"}})
 	if err != nil {
 		t.Fatal(err)
 	}

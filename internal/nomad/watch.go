@@ -71,7 +71,7 @@ func (LaneGone) event()          {}
 func (TemplateChanged) event()   {}
 
 // Snapshot returns the current nodes, lanes and templates.
-func (c *Client) All(ctx context.Context) (Resync, error) {
+func (c *Client) Snapshot(ctx context.Context) (Resync, error) {
 	_, all, err := c.resync(ctx)
 	return all, err
 }
@@ -113,7 +113,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 }
 
 // WatchFailing reports whether Watch has lost its connection to Nomad.
-func (c *Client) WatchFails() bool { return c.watchFailing.Load() }
+func (c *Client) WatchFailing() bool { return c.watchFailing.Load() }
 
 // follow emits a Resync and then each change, until the stream breaks.
 func (c *Client) follow(ctx context.Context, emit func(Event)) error {

@@ -58,7 +58,7 @@ func TestWatch_StartsWithResync(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	register(t, c, template("before", "exec sleep 600"))
 	node := onlyNode(t, c)
-	opened := openLane(t, c, LaneOrder{Lane: "lane0before", Template: "before", Node: node.ID, UUIDs: gpus[:2]})
+	opened := openLane(t, c, LaneRequest{Lane: "lane0before", Template: "before", Node: node.ID, UUIDs: gpus[:2]})
 	eventually(t, "the lane runs", func() bool {
 		l := lane(t, c, opened.Job)
 		return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == api.AllocClientStatusRunning
@@ -107,7 +107,7 @@ func TestWatch_ReportsLaneLifecycle(t *testing.T) {
 	register(t, c, template("failing", "sleep 0.1; echo boom >&2; exit 3"))
 	registered := until(w, "template", func(e TemplateChanged) bool { return e.Name == "failing" && e.Version > 0 })
 
-	opened := openLane(t, c, LaneOrder{Lane: "lane0failing", Template: "failing", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
+	opened := openLane(t, c, LaneRequest{Lane: "lane0failing", Template: "failing", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	a := until(w, "failure", func(e AllocationChanged) bool {
 		return e.Lane == "lane0failing" && e.Failed && e.ClientStatus == ClientFailed
 	})
@@ -147,7 +147,7 @@ func TestWatch_ReportsTemplateErrorsFromNode(t *testing.T) {
 		test.mutate(job.TaskGroups[0].Tasks[0].Config)
 		register(t, c, job)
 		lane := gang.LaneID("lane0" + name)
-		openLane(t, c, LaneOrder{Lane: lane, Template: name, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
+		openLane(t, c, LaneRequest{Lane: lane, Template: name, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 		a := until(w, "failure of "+name, func(e AllocationChanged) bool { return e.Lane == lane && e.ClientStatus == ClientFailed })
 		if a.Invalid != test.invalid || !strings.HasPrefix(a.Message, test.want) {
 			t.Errorf("%s: invalid: %v, message %q", name, a.Invalid, a.Message)
@@ -161,10 +161,10 @@ func TestWatch_ReportsBlockedLane(t *testing.T) {
 	until(w, "resync", func(Resync) bool { return true })
 	register(t, c, template("blocked", "exec sleep 600"))
 	node := onlyNode(t, c).ID
-	first := openLane(t, c, LaneOrder{Lane: "lane0blocked", Template: "blocked", Node: node, UUIDs: gpus[3:]})
+	first := openLane(t, c, LaneRequest{Lane: "lane0blocked", Template: "blocked", Node: node, UUIDs: gpus[3:]})
 	until(w, "placement", func(e AllocationChanged) bool { return e.Job == first.Job })
 
-	second := openLane(t, c, LaneOrder{Lane: "lane1blocked", Template: "blocked", Node: node, UUIDs: gpus[3:]})
+	second := openLane(t, c, LaneRequest{Lane: "lane1blocked", Template: "blocked", Node: node, UUIDs: gpus[3:]})
 	e := until(w, "block", func(e LaneBlocked) bool { return e.Job == second.Job && e.Lane == "lane1blocked" })
 	if !strings.Contains(e.Reason, "1 nodes evaluated") || !strings.Contains(e.Reason, "device") {
 		t.Errorf("reason %q", e.Reason)
@@ -176,7 +176,7 @@ func TestWatch_ReportsBlockedLane(t *testing.T) {
 		t.Errorf("the list says %+v of the lane that runs", l)
 	}
 
-	elsewhere := openLane(t, c, LaneOrder{Lane: "lane2blocked", Template: "blocked", Node: "no-such-node", UUIDs: gpus[:1]})
+	elsewhere := openLane(t, c, LaneRequest{Lane: "lane2blocked", Template: "blocked", Node: "no-such-node", UUIDs: gpus[:1]})
 	e = until(w, "block", func(e LaneBlocked) bool { return e.Job == elsewhere.Job })
 	if !strings.Contains(e.Reason, "no-such-node") {
 		t.Errorf("reason %q", e.Reason)
@@ -201,15 +201,15 @@ func TestLanes_ListsStoppedLanesAsGone(t *testing.T) {
 	}
 	for i, how := range []struct {
 		name string
-		stop func(Opened)
+		stop func(OpenedLane)
 	}{
-		{"the parent is stopped", func(o Opened) { deregister(o.Job, false) }},
-		{"the parent is purged", func(o Opened) { deregister(o.Job, true) }},
-		{"the dispatched is stopped", func(o Opened) { deregister(o.Child, false) }},
-		{"the dispatched is purged", func(o Opened) { deregister(o.Child, true) }},
+		{"the parent is stopped", func(o OpenedLane) { deregister(o.Job, false) }},
+		{"the parent is purged", func(o OpenedLane) { deregister(o.Job, true) }},
+		{"the dispatched is stopped", func(o OpenedLane) { deregister(o.Child, false) }},
+		{"the dispatched is purged", func(o OpenedLane) { deregister(o.Child, true) }},
 	} {
 		t.Run(how.name, func(t *testing.T) {
-			opened := openLane(t, c, LaneOrder{Lane: gang.LaneID(fmt.Sprintf("lane%dstopped", i)), Template: "stopped", Node: "no-such-node", UUIDs: gpus[:1]})
+			opened := openLane(t, c, LaneRequest{Lane: gang.LaneID(fmt.Sprintf("lane%dstopped", i)), Template: "stopped", Node: "no-such-node", UUIDs: gpus[:1]})
 			if l := lane(t, c, opened.Job); l.Gone {
 				t.Errorf("before: %+v", l)
 			}
@@ -267,7 +267,7 @@ func TestWatch_SurvivesServerRestart(t *testing.T) {
 		return slices.ContainsFunc(append(all.Templates, changed), func(t TemplateChanged) bool { return t.Name == "two" })
 	})
 	// The Resync after a restart lists the lane.
-	order := LaneOrder{Lane: "lane0one", Template: "one", Node: "n", UUIDs: gpus[:1]}
+	order := LaneRequest{Lane: "lane0one", Template: "one", Node: "n", UUIDs: gpus[:1]}
 	openLane(t, c, order)
 	a.kill()
 	if err := a.start(); err != nil {

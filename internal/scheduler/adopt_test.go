@@ -282,7 +282,7 @@ func TestAdopt_InvalidOrIncompleteEvents(t *testing.T) {
 		}
 	}
 	e := newTestEngine(t, now, Adopt{Gang: testGang("g", 1, 1), Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0}})
-	if _, ends, _ := e.Expect("g", now); !ends.After(now) {
+	if _, ends, _ := e.ExpectedTimes("g", now); !ends.After(now) {
 		t.Errorf("it should be over at %s", ends)
 	}
 }

@@ -97,7 +97,7 @@ func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 	submit("whole", "blue", 8, nil)
 	submit("half", "blue", 4, nil) // it would delay the reservation of the gang "whole"
 	for id, want := range map[gang.ID]gang.Protection{"whole": gang.ProtectedNoTurn, "half": ""} {
-		if got, _, _ := b.e.Explainer(b.now).Reason(id); !b.e.Waits(id) || got.Blocker.Protection != want {
+		if got, _, _ := b.e.Explainer(b.now).Reason(id); !b.e.IsPending(id) || got.Blocker.Protection != want {
 			t.Errorf("%s: got %+v, want it pending with the protection %q", id, got.Blocker, want)
 		}
 	}

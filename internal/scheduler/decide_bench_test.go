@@ -355,7 +355,7 @@ func BenchmarkPlacements(b *testing.B) {
 		placed++
 		mark := s.e.state.Cluster.Mark()
 		for _, m := range f.Members {
-			s.e.state.Cluster.Take(s.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
+			s.e.state.Cluster.Allocate(s.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
 		}
 		s.e.state.Cluster.Commit()
 		_ = mark

@@ -121,7 +121,7 @@ func oldestPending(t *state.Tier, limit int) []*state.Pending {
 
 // sizeWithinQuota returns the gang's best size that the quotas allow in addition to the GPUs already granted, or 0.
 func sizeWithinQuota(w *state.Pending, granted *fairshare.Grants) int {
-	fits := func(gpus int) bool { return granted.Room(w.Tenant, gpus) == gpus }
+	fits := func(gpus int) bool { return granted.Allowed(w.Tenant, gpus) == gpus }
 	if w.Only > 0 {
 		return w.Only * btoi(fits(w.Only))
 	}

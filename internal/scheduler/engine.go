@@ -45,12 +45,12 @@ func (e *Engine) Rules() Config { return e.state.Config }
 // Apply applies one event at the time now, and returns all decisions that follow from it. An error describes the
 // parts of the event that were refused, which changed nothing. The engine's clock never moves backwards.
 func (e *Engine) Apply(event Event, now time.Time) ([]Decision, error) {
-	refused := e.Take(event, now)
+	refused := e.Ingest(event, now)
 	return e.Decide(), refused
 }
 
 // Ingest applies an event without deciding. A later call to Decide covers all events ingested since the last decision.
-func (e *Engine) Take(event Event, now time.Time) error {
+func (e *Engine) Ingest(event Event, now time.Time) error {
 	defer e.state.Cache.Invalidate(state.UntilEvent)
 	var err error
 	if !e.state.Step.Open {
@@ -64,7 +64,7 @@ func (e *Engine) advance(now time.Time) error {
 	period := e.state.PeriodStart()
 	sampled := entitlement.SampledPeriod(e.state)
 	if now.After(e.state.Now) || e.state.Now.IsZero() {
-		admit.ExpectFirstsInQuotas(e.state)
+		admit.UpdateExpectedStarts(e.state)
 		e.state.Now = now
 	}
 	e.state.Step = state.Step{Open: true, NewPeriod: e.state.PeriodStart().After(period)}
@@ -83,11 +83,11 @@ func (e *Engine) advance(now time.Time) error {
 // Decide returns the decisions that follow from the ingested events. It must follow at least one call to Ingest.
 func (e *Engine) Decide() []Decision {
 	e.state.ResolveShapes()
-	e.state.Cluster.Relax()
+	e.state.Cluster.RefreshTight()
 	e.state.ExtendOverruns()
 	e.state.ExtendGuesses()
 	reserve.RenewLoans(e.state)
-	admit.ForgetDisplaced(e.state.Queue, e.state.Now)
+	admit.PruneDisplaced(e.state.Queue, e.state.Now)
 	e.completePlans()
 	e.evacuate()
 	e.state.Cache.Invalidate(state.UntilEvent)
@@ -98,7 +98,7 @@ func (e *Engine) Decide() []Decision {
 		p = e.runPasses()
 	}
 	reserve.Publish(e.state)
-	order.NoteLeaders(e.state)
+	order.UpdateLeaders(e.state)
 	e.waits.Update(p)
 	return e.finish()
 }
@@ -119,7 +119,7 @@ func (e *Engine) runPasses() *order.Pass {
 // finish ends the current decision step and returns its decisions.
 func (e *Engine) finish() []Decision {
 	e.state.Step.Open = false
-	e.state.Runs.ForgetPreempted()
+	e.state.Runs.ClearPreempted()
 	e.state.Ledger.Prune(e.state.Now)
 	return e.state.Step.Decisions
 }

@@ -31,7 +31,7 @@ func (ev NodeSet) apply(e *Engine) error {
 	before := cluster.Room{}
 	if old != nil {
 		gpus = old.Usable().Count()
-		before = old.Left(cluster.Usable)
+		before = old.Remaining(cluster.Usable)
 	}
 	if err := e.state.Cluster.Set(e.state.Windows.Overlay(ev.Node, e.state.Now)); err != nil {
 		return err
@@ -39,7 +39,7 @@ func (ev NodeSet) apply(e *Engine) error {
 	n := e.state.Cluster.Node(ev.Node.ID)
 	e.state.Calendar.SetNode(n)
 	e.state.Windows.Schedule(n, e.state.Now)
-	after := n.Left(cluster.Usable)
+	after := n.Remaining(cluster.Usable)
 	e.nodesChanged(n.Usable().Count() < gpus || old != nil && (after.CPUMHz < before.CPUMHz || after.MemoryMiB < before.MemoryMiB))
 	e.state.Step.Evacuate = e.state.Step.Evacuate || state.MustLeave(n)
 	return nil
@@ -51,7 +51,7 @@ func (ev NodeGone) apply(e *Engine) error {
 		return err
 	}
 	e.state.Calendar.RemoveNode(n)
-	e.state.Windows.ForgetNode(ev.ID)
+	e.state.Windows.RemoveNode(ev.ID)
 	e.nodesChanged(true)
 	return nil
 }
@@ -70,7 +70,7 @@ func (ev Warm) apply(e *Engine) error {
 	if n == nil {
 		return fmt.Errorf("note what is warm on node %s: %w", ev.Place.Node, ErrUnknown)
 	}
-	n.Heat(e.state.Models.LaneKey(ev.Model), cluster.MaskOf(ev.Place.GPUs), e.state.Now.UnixNano())
+	n.SetWarm(e.state.Models.LaneKey(ev.Model), cluster.MaskOf(ev.Place.GPUs), e.state.Now.UnixNano())
 	return nil
 }
 
@@ -204,7 +204,7 @@ func (ev Began) apply(e *Engine) error {
 	if before := r.End; r.Stop == nil {
 		e.state.Runs.Reestimate(r, e.state.Now)
 		if r.End.After(before) {
-			e.state.Step.NoteOverrun(r)
+			e.state.Step.RecordOverrun(r)
 		}
 	}
 	return nil
@@ -254,7 +254,7 @@ func (ev Progress) apply(e *Engine) error {
 	r.Estimate = r.Progress(e.state.Now) + time.Duration(min(float64(ev.Remaining)*r.Rate, float64(gang.MaxDuration)))
 	e.state.Runs.Reestimate(r, e.state.Now)
 	if r.End.After(before) {
-		e.state.Step.NoteOverrun(r)
+		e.state.Step.RecordOverrun(r)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // ExpectedTimes returns a pending gang's reserved start, or a running gang's expected end and the end of its
 // protection. A time that is unknown or does not apply is zero. now must not be before the last event.
-func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time.Time) {
+func (e *Engine) ExpectedTimes(id gang.ID, now time.Time) (starts, ends, protected time.Time) {
 	if w := e.state.Queue.ByID[id]; w != nil {
 		starts = w.ReservedStart()
 	}
@@ -31,7 +31,7 @@ func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time
 
 // ProgressAt returns the run time that a gang has completed by now, measured at its preferred size and speed 1. It
 // returns 0 if the gang is not running. now must not be before the last event.
-func (e *Engine) Done(id gang.ID, now time.Time) time.Duration {
+func (e *Engine) ProgressAt(id gang.ID, now time.Time) time.Duration {
 	if r := e.state.Runs.ByID[id]; r != nil {
 		return r.Progress(now)
 	}

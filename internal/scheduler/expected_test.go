@@ -60,8 +60,8 @@ func TestSharesAddUp(t *testing.T) {
 	if top := s.Tiers[0]; top.Name != "production" || top.Running != 2 || top.Waiting != 1 || top.Wanted != 8 {
 		t.Errorf("%+v", top)
 	}
-	starts, _, _ := e.Expect("big", now)
-	_, ends, _ := e.Expect("small", now)
+	starts, _, _ := e.ExpectedTimes("big", now)
+	_, ends, _ := e.ExpectedTimes("small", now)
 	if !starts.Equal(now.Add(time.Hour)) || !ends.Equal(starts) {
 		t.Errorf("one starts at %s, the other ends at %s", starts, ends)
 	}
@@ -86,7 +86,7 @@ func TestQueries_UseTheCurrentTime(t *testing.T) {
 		past      float64
 		says      string
 	}{{now, true, 0, "expected to start in 1h0m0s"}, {later, false, 8 * (1 - math.Exp2(-0.5)), "expected to start in 30m0s"}} {
-		if _, _, protected := e.Expect("runs", c.at); protected.IsZero() == c.protected {
+		if _, _, protected := e.ExpectedTimes("runs", c.at); protected.IsZero() == c.protected {
 			t.Errorf("at %s it is protected until %s", c.at, protected)
 		}
 		if past := e.Shares(c.at).Tenants[0].Past; math.Abs(past-c.past) > 1e-9 {

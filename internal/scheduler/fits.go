@@ -13,7 +13,7 @@ import (
 // CouldRun reports whether a gang could run at a size on the usable GPUs if they were idle.
 func (e *Engine) CouldRun(g Gang, gpus int) bool {
 	r, err := e.state.Shapes.Request(g, gpus)
-	return err == nil && e.state.Placer.CouldRun(r.Grown())
+	return err == nil && e.state.Placer.CouldRun(r.AfterTransfers())
 }
 
 // FitsUnevenly is like FitsOn for all known nodes, but lets each node take as many members as fit on it.

@@ -57,16 +57,16 @@ func NewFollower(c Config, s Snapshot) (*Follower, error) {
 }
 
 // Ingest applies a recorded event, like Engine.Ingest.
-func (f *Follower) Take(event Event, now time.Time) error {
-	return f.e.Take(event, now)
+func (f *Follower) Ingest(event Event, now time.Time) error {
+	return f.e.Ingest(event, now)
 }
 
 // ApplyDecisions applies recorded decisions in place of Engine.Decide. An error describes a decision that contradicts
 // the state, and leaves the follower unusable.
-func (f *Follower) Impose(decisions []Decision) error {
+func (f *Follower) ApplyDecisions(decisions []Decision) error {
 	e := f.e
 	e.state.ResolveShapes()
-	e.state.Cluster.Relax()
+	e.state.Cluster.RefreshTight()
 	e.state.ExtendOverruns()
 	e.state.Calendar.Reset(e.state.Now)
 	for _, d := range decisions {
@@ -79,7 +79,7 @@ func (f *Follower) Impose(decisions []Decision) error {
 	f.inferReservations(decisions)
 	f.recordOvertaking()
 	e.state.Cache.Invalidate(state.UntilEvent)
-	order.NoteLeaders(e.state)
+	order.UpdateLeaders(e.state)
 	e.waits.DropFlags()
 	e.finish()
 	return nil
@@ -324,7 +324,7 @@ func (f *Follower) Finish() *Engine {
 		resizing[p.Owner] = p.Resizes
 	}
 	for _, w := range e.state.Queue.ByID { // a blocker is recorded only when the code changes
-		if !e.Waits(w.Wait.By) && !resizing[w.Wait.By] {
+		if !e.IsPending(w.Wait.By) && !resizing[w.Wait.By] {
 			w.Wait.By = ""
 		}
 		if w.Reservation != nil { // drop the GPUs, so that the runs on them are not explained by the current rules

@@ -55,7 +55,7 @@ func TestGangWaitsOnlyForLanesThatItCanReuse(t *testing.T) {
 		submit("first", "render", "acme")
 		b.advance(95 * time.Second)
 		submit("second", c.template, c.tenant)
-		if b.e.Waits("second") != c.waits {
+		if b.e.IsPending("second") != c.waits {
 			t.Errorf("%+v: waits = %t", c, !c.waits)
 		}
 	}

@@ -39,7 +39,7 @@ func (p driver) placeElsewhere(late *state.Plan, w *state.Pending) *placement.Re
 	if !p.Engine.Shapes.FitsFree(sizes) {
 		return nil
 	}
-	c := place.Choices(p.Pass, w, late.Phase)
+	c := place.NewChooser(p.Pass, w, late.Phase)
 	c.Sizes = sizes
 	c.EachSize(true, place.Anywhere, c.OfferStart)
 	if c.Best == nil {

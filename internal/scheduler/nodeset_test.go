@@ -140,7 +140,7 @@ func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
 		case roll == 8:
 			ev = DeleteSet{name}
 			sets[name] = nil
-		case roll < 15 && (f.e.Waits(recent) || f.e.state.Runs.ByID[recent] != nil):
+		case roll < 15 && (f.e.IsPending(recent) || f.e.state.Runs.ByID[recent] != nil):
 			within[recent] = some("a", "b")
 			ev = Restrict{recent, within[recent]}
 		case roll >= 15 && len(running) > 0:

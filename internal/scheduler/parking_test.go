@@ -156,7 +156,7 @@ func TestParking_KeepsMinWarmOnTheGPUs(t *testing.T) {
 	b.wantNode("busy", "n-1")
 	b.submit(familyGang("g", "low", "b", time.Minute))
 	b.advance(time.Minute)
-	if !b.e.Waits("g") {
+	if !b.e.IsPending("g") {
 		t.Error("a wake took the last lane of a model with min_warm")
 	}
 }

@@ -101,7 +101,7 @@ func (p driver) serveLenders(w *state.Pending) (served bool) {
 
 // turn executes a gang's cheapest option, and reports whether the gang is blocked.
 func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
-	c := place.Choices(p.Pass, w, ph)
+	c := place.NewChooser(p.Pass, w, ph)
 	best := choose(c)
 	switch {
 	case best != nil && best.Action == place.StartNow:
@@ -169,7 +169,7 @@ func choose(c *place.Chooser) *place.Option {
 	}
 	c.EachSize(mayStart, place.OnWarm, c.OfferStart)
 	warm = warm && !c.Satisfied
-	if mayWait && warm && !c.Insists && c.Best == nil && reserve.KeepWaiting(c) {
+	if mayWait && warm && !c.MustStart && c.Best == nil && reserve.KeepWaiting(c) {
 		return c.Best
 	}
 	if c.Front {
@@ -180,7 +180,7 @@ func choose(c *place.Chooser) *place.Option {
 		late = nil // the reserved GPUs are free, so there is nothing to wait for
 	}
 	c.EachSize(mayStart, place.OnParked, c.OfferStart)
-	if mayWait && warm && !c.Insists {
+	if mayWait && warm && !c.MustStart {
 		reserve.OfferWarmWait(c, late)
 	}
 	lightLoad := warm && mayPreempt && c.LightlyLoaded()
@@ -209,5 +209,5 @@ func (p driver) launch(w *state.Pending, f *placement.Result, ph state.Phase) {
 			r.Overtake(holder)
 		}
 	}
-	p.Acted()
+	p.RecordAction()
 }

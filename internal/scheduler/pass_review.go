@@ -39,7 +39,7 @@ func (p driver) lendNext(t *state.Tier) bool {
 	}
 	slices.SortFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
 	for _, w := range gangs {
-		c := place.Choices(p.Pass, w, state.ByShare)
+		c := place.NewChooser(p.Pass, w, state.ByShare)
 		if o := reserve.LoanOption(c); o != nil {
 			p.launch(w, c.Adjust(o.Target), state.ByShare)
 			return true
@@ -88,7 +88,7 @@ func (p driver) reviewAllBehindFront(t *state.Tier) {
 
 // reviewBehindFront reviews one gang, and reports whether that started it or began a preemption for it.
 func (p driver) reviewBehindFront(w *state.Pending) bool {
-	c := place.Choices(p.Pass, w, state.ByShare)
+	c := place.NewChooser(p.Pass, w, state.ByShare)
 	c.Front = false
 	preempt.Review(c)
 	switch {

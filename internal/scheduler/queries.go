@@ -13,7 +13,7 @@ func (e *Engine) Explainer(now time.Time) *Explainer {
 }
 
 // IsPending reports whether a gang is in the queue.
-func (e *Engine) Waits(id gang.ID) bool { return e.state.Queue.ByID[id] != nil }
+func (e *Engine) IsPending(id gang.ID) bool { return e.state.Queue.ByID[id] != nil }
 
 // Reasons returns the wait reason of each gang. The reason is empty for a gang that is not pending.
 func (e *Engine) Reasons(ids []gang.ID) []string {

@@ -20,7 +20,7 @@ type Reconfigure struct {
 func (ev Reconfigure) apply(e *Engine) error {
 	e.state.Config = e.state.Config.Reconfigured(ev.Rules)
 	e.configure()
-	order.ForgetOvertaking(e.state)
+	order.DropStaleOvertaking(e.state)
 	e.refreshModelTimes()
 	e.state.Step.Reconfigured = true
 	e.nodesChanged(false)

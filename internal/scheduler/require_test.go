@@ -63,7 +63,7 @@ func TestDefaultRequire_AppliesToQueuedGangsWhenADatacenterAppears(t *testing.T)
 	for _, e := range []*Engine{b.e, restored(t, b.e, b.e.Rules())} {
 		r := e.state.Queue.ByID["g"].Sizes[0].Request
 		f := e.state.Shapes.Feasibility
-		if why := f.Sentence(r, f.Placer.Diagnose(r)); !strings.Contains(why, `no datacenter has enough usable nodes (it would fit with topology.require = "none")`) {
+		if why := f.DescribeShortage(r, f.Placer.Diagnose(r)); !strings.Contains(why, `no datacenter has enough usable nodes (it would fit with topology.require = "none")`) {
 			t.Errorf("got %q", why)
 		}
 	}

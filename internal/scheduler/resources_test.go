@@ -208,7 +208,7 @@ func TestTightNodes_DoNotChangeStarts(t *testing.T) {
 			if i == 0 || x.failover {
 				e = New(p.cfg)
 				allTight = New(p.cfg)
-				allTight.state.Cluster.Expect(gang.Need{CPUMHz: 1 << 30, Cores: 1 << 20, MemoryMiB: 1 << 30}, 1)
+				allTight.state.Cluster.AddNeed(gang.Need{CPUMHz: 1 << 30, Cores: 1 << 20, MemoryMiB: 1 << 30}, 1)
 			}
 			one, refused := e.Apply(x.ev, x.at)
 			other, refusedToo := allTight.Apply(x.ev, x.at)

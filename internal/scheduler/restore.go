@@ -178,7 +178,7 @@ func (x *restorer) validateRun(r RunState) error {
 	case !(r.Rate > 0):
 		return fmt.Errorf("it runs at %g times its speed", r.Rate)
 	}
-	return errors.Join(r.Spec.Sound(), x.validateSize(r.Size))
+	return errors.Join(r.Spec.ValidateStored(), x.validateSize(r.Size))
 }
 
 func (x *restorer) seats() error {
@@ -243,8 +243,8 @@ func (x *restorer) pendingGang(s WaiterState) error {
 		return err
 	case s.Gang.Spec == nil:
 		return errors.New("it has no specification")
-	case s.Gang.Spec.Sound() != nil:
-		return s.Gang.Spec.Sound()
+	case s.Gang.Spec.ValidateStored() != nil:
+		return s.Gang.Spec.ValidateStored()
 	case e.state.Queue.ByID[s.Gang.ID] != nil:
 		return errors.New("it is there twice")
 	case e.state.Tier(s.Gang.Spec.Tier) == nil:

@@ -54,7 +54,7 @@ func (e *Engine) viable(p *state.Plan, w *state.Pending, r *state.Run) bool {
 	} else if w.Plan == nil { // it was requeued, perhaps after a failure or with fewer sizes
 		z.Avoid = w.Avoid
 		z.Within = w.Sizes[0].Within
-		z.Request = e.state.Placer.Relax(z.Request)
+		z.Request = e.state.Placer.RelaxAvoid(z.Request)
 		if w.Only > 0 && w.Only != z.GPUs() || slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool {
 			return slices.Contains(z.Avoid, h.Timeline.Node.ID) || !z.Within.Has(h.Timeline.Node)
 		}) {
@@ -116,7 +116,7 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 	r.Slice = entitlement.Of(e.state).Grant(w, f.Size.GPUs(), ph)
 	r.End = r.ExpectedEnd()
 	e.preloader.Restart()
-	e.preloader.Note(w.Shape, &f.Size, len(holds), 0)
+	e.preloader.RecordDemand(w.Shape, &f.Size, len(holds), 0)
 	lane := w.Shape.Lane
 	warm := 0
 	rankings := e.preloader.Rankings(w.Shape.Lane, holds)
@@ -127,7 +127,7 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 		n := h.Timeline.Node
 		warm += btoi(w.Spec.Model != "" && n.Warm(w.Shape.Lane, h.GPUs))
 		if rankings == nil {
-			n.Heat(lane, h.GPUs, e.state.Now.UnixNano())
+			n.SetWarm(lane, h.GPUs, e.state.Now.UnixNano())
 		} else {
 			preload.Activate(e.state, n, h.GPUs, lane, rankings[i])
 		}
@@ -137,7 +137,7 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 	protect.Protect(r)
 	e.state.Runs.Add(r)
 	reserve.PutOnLoan(e.state, r, l)
-	admit.NotePeak(e.state, w)
+	admit.RecordPeak(e.state, w)
 	e.state.Queue.Remove(w)
 	e.state.Step.Started = append(e.state.Step.Started, r)
 	e.state.Cache.Invalidate(state.UntilAllocation)

@@ -100,7 +100,7 @@ func oracle(e *Engine, g Gang, v cluster.View) bool {
 	type place struct{ domain, model string }
 	nodes := make(map[place]int)
 	for _, n := range e.Cluster().Nodes() {
-		if s.GPU != "" && s.GPU != n.Model || n.MemoryMiB < s.GPUMemoryMiB || n.In(v).Count() < s.GPUsPerNode || n.Spot && s.Checkpoint == nil || !n.Fits(v, s.MemberNeed) {
+		if s.GPU != "" && s.GPU != n.Model || n.MemoryMiB < s.GPUMemoryMiB || n.GPUsIn(v).Count() < s.GPUsPerNode || n.Spot && s.Checkpoint == nil || !n.Fits(v, s.MemberNeed) {
 			continue
 		}
 		p := place{model: n.Model}

@@ -109,7 +109,7 @@ func TestUpload_AwaitedBlocksNoGangAndKeepsItsPosition(t *testing.T) {
 	later.Seq = 9
 	b.apply(Together{Submit{later}, Release{Seat{ID: "filler", Attempt: 1}}, CheckpointSet{ID: "train", Done: time.Minute}})
 	b.wantMembersOn("train", "n-0")
-	if done := b.e.Done("train", b.now); done != time.Minute {
+	if done := b.e.ProgressAt("train", b.now); done != time.Minute {
 		t.Errorf("it resumes from %s, want its older checkpoint of 1m", done)
 	}
 }

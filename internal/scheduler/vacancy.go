@@ -51,7 +51,7 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 		}
 		b := groups[w.Subqueue.Class]
 		gpus := contract.Smallest(w.Spec)
-		if requested.Room(w.Tenant, gpus) < gpus && b != nil {
+		if requested.Allowed(w.Tenant, gpus) < gpus && b != nil {
 			continue
 		}
 		requested.Add(w.Tenant, gpus)
@@ -105,7 +105,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 	if r.Missing != "" {
 		return nil
 	}
-	r = e.state.Placer.Relax(r)
+	r = e.state.Placer.RelaxAvoid(r)
 	releases := b.releases(e, now)
 	for _, model := range e.state.Placer.ModelsFor(r) {
 		for _, n := range e.state.Placer.Eligible(e.state.Cluster.Root(), r, model, cluster.Usable) {
@@ -146,7 +146,7 @@ func (b *Backlog) releases(e *Engine, now time.Time) map[*cluster.Node][]gpuRele
 		}
 		for _, s := range r.Seats {
 			if s != nil {
-				gpus := (s.GPUs & s.Node.In(cluster.Usable)).Count()
+				gpus := (s.GPUs & s.Node.GPUsIn(cluster.Usable)).Count()
 				out[s.Node] = append(out[s.Node], gpuRelease{in, gpus, r.Shape.Lane == b.shape.Lane})
 			}
 		}

@@ -50,7 +50,7 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, ok bool) {
 	}
 	for _, w := range e.state.Queue.OrgLeaders {
 		if w.Shape.LoadMatters {
-			next.Add(place.InsistsAt(w))
+			next.Add(place.WarmWaitDeadline(w))
 		}
 	}
 	for _, t := range e.state.Tiers {

@@ -54,7 +54,7 @@ func NewChecker(s *config.Scenario) *Checker {
 }
 
 // Check checks the next record. An error describes the violated invariant, and makes the results for later records meaningless.
-func (c *Checker) Take(r Record) error {
+func (c *Checker) Check(r Record) error {
 	if err := c.check(r); err != nil {
 		return fmt.Errorf("at %s gang %q %s: %w", r.At, r.Gang, r.Fact.Event(), err)
 	}

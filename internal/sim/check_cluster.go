@@ -192,7 +192,7 @@ func (g *checkedCluster) release(s *gang.Spec, f Started) {
 		p := g.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
 		p.held &^= gpus
-		p.need = p.need.Less(s.MemberNeed)
+		p.need = p.need.Minus(s.MemberNeed)
 		p.lastUse(gpus).ended = g.at
 	}
 }

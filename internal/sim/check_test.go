@@ -26,7 +26,7 @@ func recorded(t *testing.T) (*config.Scenario, []Record) {
 	checker := NewChecker(s)
 	_, err := Run(s, e, Options{Until: Forever}, func(r Record) error {
 		records = append(records, r)
-		return checker.Take(r)
+		return checker.Check(r)
 	})
 	if err != nil || len(checker.Unfinished()) > 0 {
 		t.Fatal(err, checker.Unfinished())
@@ -132,7 +132,7 @@ func TestChecker_DetectsViolations(t *testing.T) {
 		checker := NewChecker(s)
 		var err error
 		for i := 0; i < len(records) && err == nil; i++ {
-			err = checker.Take(records[i])
+			err = checker.Check(records[i])
 		}
 		if nth < c.nth || err == nil || !strings.Contains(err.Error(), c.words) {
 			t.Errorf("%s %s: %v, want %q", c.gang, c.event, err, c.words)
@@ -157,7 +157,7 @@ func TestChecker_DetectsGPUsHeldAfterAFailure(t *testing.T) {
 			{seconds(60), "A", Stopped{CauseFinished, 0}},
 		} {
 			if err == nil {
-				err = c.Take(r)
+				err = c.Check(r)
 			}
 		}
 		if err == nil {

@@ -38,7 +38,7 @@ func runDownloads(t *testing.T, src string) downloadRun {
 		case *Summary:
 			out.downloads = f.Downloads
 		}
-		return checker.Take(r)
+		return checker.Check(r)
 	})
 	if err != nil || len(out.started) != len(s.Gangs) {
 		t.Fatalf("%d of %d gangs started: %v", len(out.started), len(s.Gangs), err)

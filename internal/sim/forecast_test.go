@@ -70,7 +70,7 @@ func (e *forecastingEngine) Apply(event scheduler.Event, now time.Time) ([]sched
 	for _, ev := range events {
 		if submit, ok := ev.(scheduler.Submit); ok && submit.Gang.Attempt == 1 {
 			e.traffic.Recent.Add(submit.Gang, now)
-			if e.Waits(submit.Gang.ID) && now.After(e.from) && now.Before(e.until) {
+			if e.IsPending(submit.Gang.ID) && now.After(e.from) && now.Before(e.until) {
 				e.sample(submit.Gang, now)
 			}
 		}

@@ -172,5 +172,5 @@ func (w *world) fail(a *attempt, cause scheduler.Cause, node string, retryable b
 	}
 	j.avoid = gang.AddAvoided(j.avoid, node)
 	w.endForRestart(a, cause)
-	w.submit(j, w.clock().Add(gang.Pause(j.failures)))
+	w.submit(j, w.clock().Add(gang.Backoff(j.failures)))
 }

@@ -18,7 +18,7 @@ func checkedRun(t *testing.T, s *config.Scenario, until time.Duration) ([]Life, 
 	checker := NewChecker(s)
 	lives, err := Run(s, scheduler.New(s.EngineRulesUnder(scheduler.Policy{})), Options{Until: until}, func(r Record) error {
 		summary, _ = r.Fact.(*Summary)
-		return checker.Take(r)
+		return checker.Check(r)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestChecker_WarmStartAfterLaneIdle(t *testing.T) {
 	s := read(t, clusterOf(1, "")+model("40s", "")+gangBlock("a", "0s", 8, `model = "wan"`)+gangBlock("b", "1h", 8, `model = "wan"`))
 	strict := *s
 	strict.LaneIdle = new(time.Minute)
-	if _, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, NewChecker(&strict).Take); err == nil {
+	if _, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, NewChecker(&strict).Check); err == nil {
 		t.Error("the checker accepted a warm start on a lane that had timed out")
 	}
 }

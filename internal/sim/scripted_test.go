@@ -85,7 +85,7 @@ func (p *scriptedEngine) Next() (time.Time, bool) {
 func (p *scriptedEngine) Reasons(ids []gang.ID) []string {
 	return slices.Repeat([]string{"it waits"}, len(ids))
 }
-func (p *scriptedEngine) Waits(gang.ID) bool { return true }
+func (p *scriptedEngine) IsPending(gang.ID) bool { return true }
 
 // start returns the decision that starts a gang on the first GPUs of the given nodes.
 func start(id gang.ID, attempt, each int, nodes ...string) scheduler.Start {
@@ -184,7 +184,7 @@ func TestWorld(t *testing.T) {
 			checker := NewChecker(s)
 			write := WriteJSON(&out)
 			_, err := Run(s, &scriptedEngine{c.script, &out}, Options{Until: Forever}, func(r Record) error {
-				if err := checker.Take(r); err != nil {
+				if err := checker.Check(r); err != nil {
 					t.Error(err)
 				}
 				return write(r)

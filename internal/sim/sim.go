@@ -19,7 +19,7 @@ type Engine interface {
 	// Reasons returns the wait reason of each gang. The reason is empty for a gang that is not pending.
 	Reasons(ids []gang.ID) []string
 	// IsPending reports whether a gang is in the queue.
-	Waits(id gang.ID) bool
+	IsPending(id gang.ID) bool
 }
 
 // Forever is the Options.Until of a simulation that runs until nothing more can happen.

@@ -24,7 +24,7 @@ func simulate(s *config.Scenario, e Engine, until time.Duration) (string, *Check
 	var last *Summary
 	lives, err := Run(s, e, Options{Until: until}, func(r Record) error {
 		last, _ = r.Fact.(*Summary)
-		return errors.Join(checker.Take(r), write(r))
+		return errors.Join(checker.Check(r), write(r))
 	})
 	if err == nil {
 		err = checkTotals(lives, last)
@@ -143,7 +143,7 @@ func (s *stubEngine) Next() (time.Time, bool) {
 }
 
 func (s *stubEngine) Reasons(ids []gang.ID) []string { return make([]string, len(ids)) }
-func (s *stubEngine) Waits(gang.ID) bool             { return s.waits }
+func (s *stubEngine) IsPending(gang.ID) bool         { return s.waits }
 
 func TestRun_FailsOnInvalidDecisions(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang("")+strings.Replace(oneGang(""), "A", "other", 1))

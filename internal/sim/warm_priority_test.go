@@ -74,7 +74,7 @@ func TestWarmLanes_RespectTierPriority(t *testing.T) {
 					continue
 				}
 				for _, g := range production {
-					if due, _, _ := e.Expect(g.ID, now); e.Waits(g.ID) && (due.IsZero() || due.Sub(now) >= e.Load(g.Spec.Model)) {
+					if due, _, _ := e.ExpectedTimes(g.ID, now); e.IsPending(g.ID) && (due.IsZero() || due.Sub(now) >= e.Load(g.Spec.Model)) {
 						t.Fatalf("at %s, %s starts before %s, which is due at %s", now, start.ID, g.ID, due)
 					}
 				}
@@ -105,9 +105,9 @@ func TestWarmLanes_BoundTheWaitBesideAnIdleNode(t *testing.T) {
 			next := make(map[pair]time.Time)
 			for n := range e.Cluster().FreeNodes() {
 				for i, g := range w.scenario.Gangs {
-					if p := (pair{i, n.Index()}); e.Waits(g.ID) {
+					if p := (pair{i, n.Index()}); e.IsPending(g.ID) {
 						next[p] = cmp.Or(since[p], now)
-						due, _, _ := e.Expect(g.ID, now)
+						due, _, _ := e.ExpectedTimes(g.ID, now)
 						dueSoon[g.ID] = !due.IsZero() && due.Sub(now) < e.Load(g.Spec.Model)
 					}
 				}

@@ -121,7 +121,7 @@ func (w *world) rejectRefused(refused error, decisions []scheduler.Decision) err
 		}
 	}
 	for _, j := range submitted {
-		if w.engine.Waits(j.ID) || started[j.ID] {
+		if w.engine.IsPending(j.ID) || started[j.ID] {
 			continue
 		}
 		if len(reasons) == 0 {

@@ -65,8 +65,8 @@ func noSecretInHistory(t *testing.T) uitest.Action {
 
 func TestSession_SignInAndOut(t *testing.T) {
 	do := open(t, withTenants(t))
-	do(uitest.Enter("wrong"), uitest.Shows("#token-error", "not valid"), stores(""), uitest.Shot(shots("session"), "invalid"),
-		uitest.Enter("secret-first"), uitest.Shows("#account", "Tenant first"), uitest.Until(uitest.Card("A private kite")), stores("secret-first"),
+	do(uitest.SignIn("wrong"), uitest.Shows("#token-error", "not valid"), stores(""), uitest.Shot(shots("session"), "invalid"),
+		uitest.SignIn("secret-first"), uitest.Shows("#account", "Tenant first"), uitest.Until(uitest.Card("A private kite")), stores("secret-first"),
 		uitest.Write("A private draft"), uitest.Shot(shots("session"), "tenant"),
 		uitest.On(uitest.Phone), uitest.Shot(shots("session"), "phone"), uitest.On(uitest.Desktop),
 		uitest.Click("#account", "Sign out"), uitest.Shows("#token:not([hidden])", "Access token"), nothingPrivate, stores(""),
@@ -74,24 +74,24 @@ func TestSession_SignInAndOut(t *testing.T) {
 }
 
 func TestSession_NoAccountWithoutAuthentication(t *testing.T) {
-	open(t, newFakeServer(t, time.Hour))(uitest.Enter(""), uitest.Absent("#account:not([hidden])"))
+	open(t, newFakeServer(t, time.Hour))(uitest.SignIn(""), uitest.Absent("#account:not([hidden])"))
 }
 
 func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 	for name, end := range map[string]func(*fakeServer, func(...uitest.Action)){
 		"revoked while idle": func(s *fakeServer, do func(...uitest.Action)) {
 			s.revoke("secret-first")
-			do(uitest.Shows("#token-error", "revoked"), nothingPrivate, uitest.Enter("secret-second"))
+			do(uitest.Shows("#token-error", "revoked"), nothingPrivate, uitest.SignIn("secret-second"))
 		},
 		"revoked before a submission": func(s *fakeServer, do func(...uitest.Action)) {
 			s.revoke("secret-first")
-			do(uitest.Submit(), uitest.Enter("secret-second"))
+			do(uitest.Submit(), uitest.SignIn("secret-second"))
 		},
 		"signed out during retries": func(s *fakeServer, do func(...uitest.Action)) {
 			s.locked(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
 			do(uitest.Submit(), shows("#composer .waiting"), uitest.Click("#account", "Sign out"))
 			s.locked(func() { clear(s.refuse) })
-			do(uitest.Enter("secret-second"))
+			do(uitest.SignIn("secret-second"))
 		},
 		"link during retries": func(s *fakeServer, do func(...uitest.Action)) {
 			s.locked(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
@@ -99,7 +99,7 @@ func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 			s.locked(func() { clear(s.refuse) })
 		},
 		"back from the console": func(s *fakeServer, do func(...uitest.Action)) {
-			do(script(`location.assign("/ui/cluster/shares")`), uitest.Click("#session", "Sign out"), uitest.Enter("secret-second"),
+			do(script(`location.assign("/ui/cluster/shares")`), uitest.Click("#session", "Sign out"), uitest.SignIn("secret-second"),
 				uitest.Shows("#session", "Live"), script(`history.back()`))
 		},
 	} {
@@ -110,7 +110,7 @@ func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 				t.Fatal(err)
 			}
 			do := open(t, s)
-			do(uitest.Enter("secret-first"), uitest.Until(uitest.Card("A private kite")), uitest.Write("A private draft"),
+			do(uitest.SignIn("secret-first"), uitest.Until(uitest.Card("A private kite")), uitest.Write("A private draft"),
 				chromedp.SetUploadFiles(chromedp.ID("input_reference"), []string{picture}))
 			end(s, do)
 			do(uitest.Shows("#account", "Tenant second"), uitest.Until(uitest.Card("A balloon")), nothingPrivate,
@@ -126,14 +126,14 @@ func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 
 func TestSession_ATokenWithoutVideosIsKeptUntilAnotherIsEntered(t *testing.T) {
 	do := open(t, withTenants(t))
-	do(uitest.Enter("secret-viewer"), uitest.Shows("#token-error", "viewer"), stores("secret-viewer"), uitest.Shot(shots("session"), "viewer"),
-		uitest.Enter("secret-gangs"), uitest.Shows("#token-error", "scope"),
-		uitest.Enter("secret-second"), uitest.Until(uitest.Card("A balloon")))
+	do(uitest.SignIn("secret-viewer"), uitest.Shows("#token-error", "viewer"), stores("secret-viewer"), uitest.Shot(shots("session"), "viewer"),
+		uitest.SignIn("secret-gangs"), uitest.Shows("#token-error", "scope"),
+		uitest.SignIn("secret-second"), uitest.Until(uitest.Card("A balloon")))
 }
 
 func TestSession_TheConsoleKeepsATokenForVideos(t *testing.T) {
 	do := open(t, withTenants(t))
-	do(uitest.Enter("secret-videos"), uitest.Until(uitest.Card("A private kite")), uitest.Click(".mark", "Console"),
+	do(uitest.SignIn("secret-videos"), uitest.Until(uitest.Card("A private kite")), uitest.Click(".mark", "Console"),
 		uitest.Shows(".sign-in", "scope"), uitest.Shot(shots("session"), "console-scope"),
 		uitest.Click(".sign-in", "Go to the video page"), uitest.Until(uitest.Card("A private kite")))
 }
@@ -143,7 +143,7 @@ func TestSession_ARevocationClosesTheConsolesDialog(t *testing.T) {
 	do := open(t, s)
 	do(chromedp.Navigate(s.URL+"/ui/cluster/shares#token=secret-operator"), uitest.Click("#session", "?"), uitest.Shows("dialog", "Keyboard"))
 	s.revoke("secret-operator")
-	do(uitest.Shows("h1", "Sign in"), uitest.Absent("dialog, table"), stores(""), uitest.Enter("secret-second"), uitest.Shows("#session", "Live"))
+	do(uitest.Shows("h1", "Sign in"), uitest.Absent("dialog, table"), stores(""), uitest.SignIn("secret-second"), uitest.Shows("#session", "Live"))
 }
 
 func TestSession_ALinkSignsIn(t *testing.T) {

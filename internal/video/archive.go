@@ -18,11 +18,11 @@ var deletedByUser = &Failure{CodeCancelled, "the video was deleted"}
 
 // delete handles a request to delete a video. An unfinished video is cancelled first. If a publication is in flight,
 // it completes, and the files are then removed.
-func (m *Desk) delete(in Delete) {
+func (m *StateMachine) delete(in Delete) {
 	m.redactEvents(in.ID)
 	v := m.videos[in.ID]
 	if v == nil || v.rec.Deleted {
-		m.emit(Answer{Reply: in.Reply, Err: notFound("delete", in.ID)})
+		m.emit(Response{ReplyID: in.ReplyID, Err: notFound("delete", in.ID)})
 		return
 	}
 	if v.rec.State.Terminal() {
@@ -37,12 +37,12 @@ func (m *Desk) delete(in Delete) {
 	}
 	m.abort(v, Cancelled, deletedByUser)
 	m.startNextTask(v)
-	m.emit(Answer{Reply: in.Reply, Video: v.view()})
+	m.emit(Response{ReplyID: in.ReplyID, Video: v.view()})
 }
 
 // retire adds a finished video to the ended or the deleted queue. For a deleted video, it also drops the user's
 // content from the record, and clears Erased so that cleanUp removes any retained files and archived copy.
-func (m *Desk) retire(v *entry) {
+func (m *StateMachine) retire(v *entry) {
 	r := &v.rec
 	if !r.Deleted {
 		m.ended.add(r.Ended, r.Seq, v)
@@ -72,7 +72,7 @@ func (r *Record) keyExpiry() int64 {
 
 // cleanUp takes the next cleanup step for a finished video. It erases the files unless they are still retained, and
 // purges a deleted video once its idempotency key has expired.
-func (m *Desk) cleanUp(v *entry) {
+func (m *StateMachine) cleanUp(v *entry) {
 	r := &v.rec
 	switch {
 	case r.Files != nil && !r.Deleted && (r.Expires == 0 || m.millis() < r.Expires):
@@ -87,7 +87,7 @@ func (m *Desk) cleanUp(v *entry) {
 	}
 }
 
-func (m *Desk) handleErased(in Erased) {
+func (m *StateMachine) handleErased(in Erased) {
 	v := m.videos[in.ID]
 	if v == nil || !v.rec.State.Terminal() {
 		return
@@ -114,7 +114,7 @@ func (m *Desk) handleErased(in Erased) {
 // archiveOld archives the oldest finished videos in excess of MaxEnded. It takes them only from tenants that have
 // more than an equal share. Otherwise, a tenant that keeps creating and cancelling videos would push the videos of
 // all others out of Consul. Videos that still need cleanup are skipped.
-func (m *Desk) archiveOld() {
+func (m *StateMachine) archiveOld() {
 	limit := max(1, m.cfg.MaxEnded)
 	excess := m.ended.size() - limit
 	inFlight := 0
@@ -149,7 +149,7 @@ func (m *Desk) archiveOld() {
 }
 
 // archiveDeleted moves the idempotency keys of the oldest deleted videos to the archive, if there are too many.
-func (m *Desk) archiveDeleted() {
+func (m *StateMachine) archiveDeleted() {
 	for i := range min(m.deleted.size()-maxDeleted, maxArchiving) {
 		s, _ := m.deleted.tree.GetAt(i)
 		if v := s.value; v.rec.Erased && !v.taskPending && m.millis() >= v.retryAt {
@@ -158,7 +158,7 @@ func (m *Desk) archiveDeleted() {
 	}
 }
 
-func (m *Desk) handleArchived(in Archived) {
+func (m *StateMachine) handleArchived(in Archived) {
 	v := m.videos[in.ID]
 	if v == nil || !v.rec.State.Terminal() {
 		return
@@ -181,13 +181,13 @@ func (m *Desk) handleArchived(in Archived) {
 }
 
 // purge removes the record and the last traces of a deleted video.
-func (m *Desk) purge(v *entry) {
-	m.emit(Forget{v.rec.ID, v.rec.logsToRemove()})
+func (m *StateMachine) purge(v *entry) {
+	m.emit(Purge{v.rec.ID, v.rec.logsToRemove()})
 	m.remove(v)
 }
 
 // remove deletes a finished video from Consul and from all indexes.
-func (m *Desk) remove(v *entry) {
+func (m *StateMachine) remove(v *entry) {
 	r := &v.rec
 	v.removed = true
 	m.markDirty(v)

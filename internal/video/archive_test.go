@@ -33,8 +33,8 @@ func TestArchive_TakesOldestVideosFirst(t *testing.T) {
 	w.tick(time.Minute)
 	w.settle()
 	for i, id := range all {
-		if _, kept := w.archive[id]; kept != (i < 5) || w.machine.Knows(id) == kept {
-			t.Errorf("video %d is in the archive: %t, and in Consul: %t", i, kept, w.machine.Knows(id))
+		if _, kept := w.archive[id]; kept != (i < 5) || w.machine.Has(id) == kept {
+			t.Errorf("video %d is in the archive: %t, and in Consul: %t", i, kept, w.machine.Has(id))
 		}
 	}
 	w.checkEnd()
@@ -54,7 +54,7 @@ func TestArchive_KeepsEachTenantsShareInConsul(t *testing.T) {
 		w.settle()
 	}
 	for tenant, want := range map[string]int{"a": 7, "b": 3} {
-		if page, err := w.machine.List(Selection{Tenant: tenant, Limit: 100}); err != nil || len(page.Videos) != want {
+		if page, err := w.machine.List(ListOptions{Tenant: tenant, Limit: 100}); err != nil || len(page.Videos) != want {
 			t.Errorf("%s has %d videos in its list, want %d", tenant, len(page.Videos), want)
 		}
 	}
@@ -62,7 +62,7 @@ func TestArchive_KeepsEachTenantsShareInConsul(t *testing.T) {
 }
 
 func TestArchive_LongOutageRefusesNewVideos(t *testing.T) {
-	snapshot := Found{}
+	snapshot := Snapshot{}
 	for i := range maxArchiveBacklog + 2 {
 		r := request("a", "1", nil)
 		r.ID = NewID(secret, "a", fmt.Sprint(i))
@@ -71,7 +71,7 @@ func TestArchive_LongOutageRefusesNewVideos(t *testing.T) {
 		r.Erased = true
 		snapshot.Videos = append(snapshot.Videos, &r)
 	}
-	m := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, snapshot)
+	m := NewStateMachine(Config{MaxLive: 10, MaxEnded: 1}, noon, snapshot)
 	archiving := 0
 	for _, a := range m.Step(noon, Tick{}).Actions {
 		if a, is := a.(Archive); is {
@@ -84,7 +84,7 @@ func TestArchive_LongOutageRefusesNewVideos(t *testing.T) {
 	}
 	create := func() error {
 		actions := m.Step(noon, Create{Record: request("b", "1", nil)}).Actions
-		return actions[len(actions)-1].(Answer).Err
+		return actions[len(actions)-1].(Response).Err
 	}
 	if err := create(); !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("another one: %v", err)
@@ -99,7 +99,7 @@ func TestRetention_RemovesFilesWhenTheyExpire(t *testing.T) {
 	w := newWorld(t)
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
-	w.tick(w.cfg.Keep - time.Second)
+	w.tick(w.cfg.Retention - time.Second)
 	w.settle()
 	if !w.published[id] {
 		t.Error("its files were removed too early")
@@ -113,7 +113,7 @@ func TestRetention_RemovesFilesWhenTheyExpire(t *testing.T) {
 	}
 }
 
-func deletedVideos(n int) (snapshot Found) {
+func deletedVideos(n int) (snapshot Snapshot) {
 	for i := range n {
 		r := request("a", "1", nil)
 		r.ID = NewID(secret, "a", fmt.Sprint(i))
@@ -128,7 +128,7 @@ func deletedVideos(n int) (snapshot Found) {
 }
 
 func TestArchive_BacklogOfDeletedVideosIsBounded(t *testing.T) {
-	m := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, deletedVideos(maxDeleted+maxArchiveBacklog+1))
+	m := NewStateMachine(Config{MaxLive: 10, MaxEnded: 1}, noon, deletedVideos(maxDeleted+maxArchiveBacklog+1))
 	next := &Create{Record: request("a", "1", nil)}
 	if err := m.checkLimits(next); !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("with a full backlog: %v", err)
@@ -146,7 +146,7 @@ func TestArchive_BacklogOfDeletedVideosIsBounded(t *testing.T) {
 
 func TestArchive_TakesKeysOfExcessDeletedVideos(t *testing.T) {
 	snapshot := deletedVideos(maxDeleted + 2)
-	m := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, snapshot)
+	m := NewStateMachine(Config{MaxLive: 10, MaxEnded: 1}, noon, snapshot)
 	for i, err := range []error{errUnavailable, nil} {
 		now := noon.Add(time.Duration(i) * time.Minute)
 		actions := m.Step(now, Tick{}).Actions
@@ -159,7 +159,7 @@ func TestArchive_TakesKeysOfExcessDeletedVideos(t *testing.T) {
 			}
 		}
 	}
-	if len(m.videos) != maxDeleted || m.Knows(snapshot.Videos[1].ID) || !m.Knows(snapshot.Videos[2].ID) {
+	if len(m.videos) != maxDeleted || m.Has(snapshot.Videos[1].ID) || !m.Has(snapshot.Videos[2].ID) {
 		t.Errorf("%d are remembered", len(m.videos))
 	}
 }

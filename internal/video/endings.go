@@ -18,7 +18,7 @@ var GangEvents = []string{EventGangEnded, EventArrayEnded}
 // Announce queues the webhook events of gangs and arrays that have ended. It is idempotent.
 type Announce struct {
 	Endings []gang.Ending
-	Reply   int
+	ReplyID int
 }
 
 // Subscribe tells the scheduler which tenants have an endpoint for one of GangEvents.
@@ -40,7 +40,7 @@ func Subscribers(endpoints []*Endpoint) []string {
 }
 
 // updateSubscribers emits Subscribe if a change to the endpoints has changed the set of subscribers.
-func (m *Desk) updateSubscribers() {
+func (m *StateMachine) updateSubscribers() {
 	var endpoints []*Endpoint
 	for _, t := range m.tenants {
 		for _, e := range t.endpoints {
@@ -53,7 +53,7 @@ func (m *Desk) updateSubscribers() {
 	}
 }
 
-func (m *Desk) announce(in Announce) {
+func (m *StateMachine) announce(in Announce) {
 	for _, ending := range in.Endings {
 		p := endingPayloadOf(ending)
 		body := string(gang.Encode(p))
@@ -65,7 +65,7 @@ func (m *Desk) announce(in Announce) {
 			}
 		}
 	}
-	m.emit(Answer{Reply: in.Reply})
+	m.emit(Response{ReplyID: in.ReplyID})
 }
 
 // endingPayload has the envelope of a video's payload. client.GangEvent documents its fields.

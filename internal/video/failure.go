@@ -38,8 +38,8 @@ func (d Delivery) outgoing() Delivery {
 }
 
 // logFailure logs the cause of a failure. Cancellations, deadlines and rejections have none to add.
-func (m *Desk) logFailure(r *Record) {
+func (m *StateMachine) logFailure(r *Record) {
 	if r.State == Failed && r.Failure != nil && !r.Deleted {
-		m.emit(Note{"video failed", []any{"video", r.ID, "gang", r.ID.GangID(), "tenant", r.Tenant, "code", r.Failure.Code, "cause", r.Failure.Message}})
+		m.emit(Log{"video failed", []any{"video", r.ID, "gang", r.ID.GangID(), "tenant", r.Tenant, "code", r.Failure.Code, "cause", r.Failure.Message}})
 	}
 }

@@ -30,7 +30,7 @@ func TestOutbox_OmitsInternalFailureMessage(t *testing.T) {
 	w.runUntil(id, Running)
 	w.gangs[id].State = gang.Failed
 	w.gangs[id].Why = traceback
-	w.step(GangSeen{id, *w.gangs[id]})
+	w.step(GangUpdated{id, *w.gangs[id]})
 	w.restart() // the next leader sends the stored event, which is also what earlier releases stored
 	w.tick(0)
 	w.settle()

@@ -103,7 +103,7 @@ func (w *world) stop(id ID) error {
 }
 
 func (w *world) inspect(a Inspect) Input {
-	in := Inspected{ID: a.ID, Files: a.Made, Verdict: Verdict{Stage: "output", At: w.now.UnixMilli()}}
+	in := Inspected{ID: a.ID, Files: a.Output, Verdict: Verdict{Stage: "output", At: w.now.UnixMilli()}}
 	switch w.outcome("the video", "is valid", "is invalid", "is flagged", "cannot be read", "is not moderated") {
 	case "is invalid":
 		in.Failure = &Failure{CodeInvalidOutput, "all of it is black"}

@@ -23,21 +23,21 @@ func FuzzRecords(f *testing.F) {
 		f.Add(gang.Encode(r), gang.Encode(u), gang.Encode(e), gang.Encode(s))
 	}
 	f.Fuzz(func(t *testing.T, video, usage, endpoint, delivery []byte) {
-		var snapshot Found
+		var snapshot Snapshot
 		snapshot.Videos = decodeAtOwnKey(Decode, video, func(r *Record) string { return Key(r.ID) })
 		snapshot.Usage = decodeAtOwnKey(DecodeUsage, usage, func(u *Usage) string { return usageKey(u.Tenant, u.Day) })
 		snapshot.Endpoints = decodeAtOwnKey(DecodeEndpoint, endpoint, func(e *Endpoint) string { return endpointKey(e.ID) })
 		snapshot.Deliveries = decodeAtOwnKey(DecodeDelivery, delivery, func(s *Delivery) string { return deliveryKey(s.ID) })
 		cfg := newWorld(t).cfg
 		for _, inputs := range inputSequences(snapshot) {
-			m := NewDesk(cfg, noon, snapshot)
+			m := NewStateMachine(cfg, noon, snapshot)
 			m.Step(noon, Tick{})
 			m.Step(noon.Add(time.Minute), inputs...)
 			m.Step(noon.Add(100*24*time.Hour), Tick{}, Tick{})
-			if _, err := m.List(Selection{Limit: 9}); err != nil {
+			if _, err := m.List(ListOptions{Limit: 9}); err != nil {
 				t.Error(err)
 			}
-			m.Mail("")
+			m.Webhooks("")
 		}
 	})
 }
@@ -56,14 +56,14 @@ func decodeAtOwnKey[T any](decode func(string, []byte) (*T, error), value []byte
 }
 
 // inputSequences returns sequences of inputs that could follow for the snapshot's video and delivery.
-func inputSequences(snapshot Found) [][]Input {
+func inputSequences(snapshot Snapshot) [][]Input {
 	out := [][]Input{{Create{Record: request("a", "2", nil)}}}
 	for _, s := range snapshot.Deliveries {
 		out = append(out, []Input{Sent{ID: s.ID}, Resend{ID: s.ID}, Sent{s.ID, SendResult{Gone: true}}, Unregister{ID: s.Endpoint}})
 	}
 	for _, r := range snapshot.Videos {
 		out = append(out, []Input{Cancel{ID: r.ID}, Stopped{r.ID, gang.ErrNotFound}}, []Input{Delete{ID: r.ID}, Erased{ID: r.ID}}, []Input{
-			Reviewed{ID: r.ID}, Started{ID: r.ID}, GangSeen{r.ID, gang.Status{Record: gang.Record{State: gang.Succeeded, Artifact: &gang.Artifact{}, GPUMillis: 1}}},
+			Reviewed{ID: r.ID}, Started{ID: r.ID}, GangUpdated{r.ID, gang.Status{Record: gang.Record{State: gang.Succeeded, Artifact: &gang.Artifact{}, GPUMillis: 1}}},
 			Inspected{ID: r.ID}, Published{ID: r.ID}, Archived{ID: r.ID},
 		})
 	}

@@ -40,4 +40,4 @@ type ArchivePage struct {
 }
 
 // IsDeleted reports whether a video is deleted, although the archive may still have it.
-func (m *Desk) IsDeleted(id ID) bool { return m.videos[id] != nil && m.videos[id].rec.Deleted }
+func (m *StateMachine) IsDeleted(id ID) bool { return m.videos[id] != nil && m.videos[id].rec.Deleted }

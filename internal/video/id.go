@@ -55,12 +55,12 @@ var gangIDPattern = regexp.MustCompile(`^video-([0-9a-v]{18})-([0-9a-v]{8})$`)
 
 // IsGangName reports whether name has the form reserved for the gangs of videos. Users cannot submit such a name.
 func IsGangName(name string) bool {
-	_, ok := OfGang(gang.ID(name + "-" + strings.Repeat("0", gang.UniqueLen)))
+	_, ok := FromGangID(gang.ID(name + "-" + strings.Repeat("0", gang.UniqueLen)))
 	return ok
 }
 
 // FromGangID returns the video that a gang renders, or false if the gang is not a video's.
-func OfGang(id gang.ID) (ID, bool) {
+func FromGangID(id gang.ID) (ID, bool) {
 	m := gangIDPattern.FindStringSubmatch(string(id))
 	if m == nil {
 		return "", false

@@ -109,7 +109,7 @@ func (w *world) checkAccounts() {
 		case r.State == Succeeded:
 			u.Videos++
 		case r.State.Terminal():
-			u.Others++
+			u.Unsuccessful++
 		}
 		if r.State == Succeeded && r.Cost != r.Plan.Cost || r.State != Succeeded && r.State != Cancelled && r.Cost != 0 || r.Cost > r.Plan.Cost {
 			w.t.Fatalf("%s is %s, and costs %s of %s", r.ID, r.State, r.Cost, r.Plan.Cost)
@@ -128,7 +128,7 @@ func (w *world) checkAccounts() {
 		u.GPUMillis = u.GPUMillis + day.GPUMillis
 		u.Cost = u.Cost + day.Cost
 		u.Videos = u.Videos + day.Videos
-		u.Others = u.Others + day.Others
+		u.Unsuccessful = u.Unsuccessful + day.Unsuccessful
 		got[day.Tenant] = u
 	}
 	unused := func(_ string, u Usage) bool { return u == Usage{} }

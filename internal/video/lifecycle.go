@@ -18,8 +18,8 @@ var ErrEnded = errors.New("the video has already finished")
 var ErrNotModerated = errors.New("moderation is unavailable")
 
 // create accepts a new video, or responds with the existing one if the request is a replay.
-func (m *Desk) create(in Create) {
-	resp := Answer{Reply: in.Reply}
+func (m *StateMachine) create(in Create) {
+	resp := Response{ReplyID: in.ReplyID}
 	v, err := m.findReplay(in)
 	switch {
 	case err != nil:
@@ -41,7 +41,7 @@ func (m *Desk) create(in Create) {
 }
 
 // accept adds a new video in the Queued state, and admits it immediately if its tenant has a free slot.
-func (m *Desk) accept(r Record) *entry {
+func (m *StateMachine) accept(r Record) *entry {
 	r.Version = gang.SchemaVersion
 	r.State = Queued
 	r.Seq = m.nextSeq()
@@ -57,9 +57,9 @@ func (m *Desk) accept(r Record) *entry {
 }
 
 // findReplay returns the video that an earlier copy of the request created, or nil if the request is new.
-func (m *Desk) findReplay(in Create) (*entry, error) {
+func (m *StateMachine) findReplay(in Create) (*entry, error) {
 	v := m.videos[in.Record.ID]
-	if v == nil && in.Again {
+	if v == nil && in.Retry {
 		v = m.findRetried(&in)
 	}
 	switch {
@@ -76,7 +76,7 @@ func (m *Desk) findReplay(in Create) (*entry, error) {
 }
 
 // checkLimits returns an error if the tenant or the service cannot accept another video.
-func (m *Desk) checkLimits(in *Create) error {
+func (m *StateMachine) checkLimits(in *Create) error {
 	switch {
 	case in.OverBudget != "":
 		return &LimitError{Quota: true, Reason: in.OverBudget}
@@ -91,29 +91,29 @@ func (m *Desk) checkLimits(in *Create) error {
 }
 
 // nextSeq returns a sequence number greater than all earlier ones, even if the clock was set back.
-func (m *Desk) nextSeq() uint64 {
+func (m *StateMachine) nextSeq() uint64 {
 	m.seq = max(m.seq+1, uint64(m.now.UnixMicro()))
 	return m.seq
 }
 
-func (m *Desk) cancel(in Cancel) {
+func (m *StateMachine) cancel(in Cancel) {
 	v := m.videos[in.ID]
 	switch {
 	case v == nil || v.rec.Deleted:
-		m.emit(Answer{Reply: in.Reply, Err: notFound("cancel", in.ID)})
+		m.emit(Response{ReplyID: in.ReplyID, Err: notFound("cancel", in.ID)})
 	case v.rec.State == Cancelled || v.rec.Target == Cancelled:
-		m.emit(Answer{Reply: in.Reply, Video: v.view(), Replayed: true})
+		m.emit(Response{ReplyID: in.ReplyID, Video: v.view(), Replayed: true})
 	case v.rec.State.Terminal() || v.rec.State == Publishing || v.rec.Target != "":
-		m.emit(Answer{Reply: in.Reply, Video: v.view(), Err: fmt.Errorf("cancel video %s, which is %s: %w", in.ID, cmp.Or(v.rec.Target, v.rec.State), ErrEnded)})
+		m.emit(Response{ReplyID: in.ReplyID, Video: v.view(), Err: fmt.Errorf("cancel video %s, which is %s: %w", in.ID, cmp.Or(v.rec.Target, v.rec.State), ErrEnded)})
 	default:
 		m.abort(v, Cancelled, &Failure{CodeCancelled, "the video was cancelled"})
-		m.emit(Answer{Reply: in.Reply, Video: v.view()})
+		m.emit(Response{ReplyID: in.ReplyID, Video: v.view()})
 	}
 }
 
 // abort ends a video that was cancelled or has expired: immediately, or once its gang has stopped if it may have one.
 // It does nothing to a video that is publishing or finished.
-func (m *Desk) abort(v *entry, to State, why *Failure) {
+func (m *StateMachine) abort(v *entry, to State, why *Failure) {
 	switch v.rec.State {
 	case Queued, Moderating, Validating:
 		m.finish(v, to, why)
@@ -133,7 +133,7 @@ func (m *Desk) abort(v *entry, to State, why *Failure) {
 // ErrStoreOutage is wrapped if a review failed because of the blob store, and not of the classifier.
 var ErrStoreOutage = errors.New("the blob store is unavailable")
 
-func (m *Desk) handleReviewed(in Reviewed) {
+func (m *StateMachine) handleReviewed(in Reviewed) {
 	v := m.completeTask(in.ID, Moderating)
 	if v == nil {
 		return
@@ -158,13 +158,13 @@ func (m *Desk) handleReviewed(in Reviewed) {
 	}
 }
 
-func (m *Desk) retryModeration(v *entry, err error) {
+func (m *StateMachine) retryModeration(v *entry, err error) {
 	if !m.retryTask(v, "moderation is unavailable", m.cfg.ModerationWait, err) {
 		m.finish(v, Failed, &Failure{CodeNotModerated, fmt.Sprintf("moderation did not respond within %s (moderation_wait): %v", m.cfg.ModerationWait, err)})
 	}
 }
 
-func (m *Desk) handleStarted(in Started) {
+func (m *StateMachine) handleStarted(in Started) {
 	v := m.completeTask(in.ID, Scheduled)
 	if v == nil {
 		return
@@ -181,7 +181,7 @@ func (m *Desk) handleStarted(in Started) {
 	}
 }
 
-func (m *Desk) handleStopped(in Stopped) {
+func (m *StateMachine) handleStopped(in Stopped) {
 	v := m.videos[in.ID]
 	if v == nil || v.rec.Target == "" {
 		return
@@ -198,7 +198,7 @@ func (m *Desk) handleStopped(in Stopped) {
 }
 
 // handleGangUpdated brings a video's state, progress and GPU time in line with its gang.
-func (m *Desk) handleGangUpdated(in GangSeen) {
+func (m *StateMachine) handleGangUpdated(in GangUpdated) {
 	v := m.videos[in.ID]
 	if v == nil {
 		return
@@ -241,7 +241,7 @@ func (m *Desk) handleGangUpdated(in GangSeen) {
 
 // handleGangMissing submits or stops the gang again. Either Consul was restored from a backup or the observation is
 // stale, and the result of that action settles which.
-func (m *Desk) handleGangMissing(in GangGone) {
+func (m *StateMachine) handleGangMissing(in GangMissing) {
 	v := m.videos[in.ID]
 	if v == nil || !v.gangExists || v.rec.State != Scheduled && v.rec.State != Running {
 		return
@@ -256,7 +256,7 @@ func (m *Desk) handleGangMissing(in GangGone) {
 
 // finishAfterGang finishes a video whose gang has ended or was refused. A pending cancellation or expiry takes
 // precedence over the given outcome.
-func (m *Desk) finishAfterGang(v *entry, to State, code, message string) {
+func (m *StateMachine) finishAfterGang(v *entry, to State, code, message string) {
 	if v.rec.Target != "" {
 		m.finish(v, v.rec.Target, v.rec.Failure)
 		return
@@ -266,7 +266,7 @@ func (m *Desk) finishAfterGang(v *entry, to State, code, message string) {
 
 // recordGPUTime adds the gang's new GPU time to the video and to its tenant's usage. More GPU time can be reported
 // after the gang has ended.
-func (m *Desk) recordGPUTime(v *entry, gpuMillis int64) {
+func (m *StateMachine) recordGPUTime(v *entry, gpuMillis int64) {
 	added := gpuMillis - v.rec.GPUMillis
 	if added <= 0 {
 		return
@@ -287,7 +287,7 @@ func (m *Desk) recordGPUTime(v *entry, gpuMillis int64) {
 
 // markRunning moves a video to Running if it is not there yet, and reports whether it is running. The first start
 // queues the in-progress event.
-func (m *Desk) markRunning(v *entry) bool {
+func (m *StateMachine) markRunning(v *entry) bool {
 	if v.rec.State == Running {
 		return true
 	}
@@ -302,7 +302,7 @@ func (m *Desk) markRunning(v *entry) bool {
 }
 
 // updateProgress records the gang's progress, and notifies watchers.
-func (m *Desk) updateProgress(v *entry, p *gang.Progress) {
+func (m *StateMachine) updateProgress(v *entry, p *gang.Progress) {
 	if p == nil || p.Step == v.step && p.Steps == v.steps {
 		return
 	}
@@ -323,7 +323,7 @@ func (m *Desk) updateProgress(v *entry, p *gang.Progress) {
 const renderedPercent = 95
 
 // handleGangSuccess starts validating the output of a gang that has succeeded.
-func (m *Desk) handleGangSuccess(v *entry, g *gang.Status) {
+func (m *StateMachine) handleGangSuccess(v *entry, g *gang.Status) {
 	switch {
 	case v.rec.Target != "":
 		m.finish(v, v.rec.Target, v.rec.Failure)
@@ -340,7 +340,7 @@ func (m *Desk) handleGangSuccess(v *entry, g *gang.Status) {
 	}
 }
 
-func (m *Desk) handleInspected(in Inspected) {
+func (m *StateMachine) handleInspected(in Inspected) {
 	v := m.completeTask(in.ID, Validating)
 	if v == nil {
 		return
@@ -367,13 +367,13 @@ func (m *Desk) handleInspected(in Inspected) {
 	}
 }
 
-func (m *Desk) retryStorage(v *entry, problem string, err error) {
+func (m *StateMachine) retryStorage(v *entry, problem string, err error) {
 	if !m.retryTask(v, problem, storageWait, err) {
 		m.finish(v, Failed, &Failure{CodeStorage, fmt.Sprintf("%s: %v", problem, err)})
 	}
 }
 
-func (m *Desk) handlePublished(in Published) {
+func (m *StateMachine) handlePublished(in Published) {
 	switch v := m.completeTask(in.ID, Publishing); {
 	case v == nil:
 	case in.Err != nil:
@@ -385,7 +385,7 @@ func (m *Desk) handlePublished(in Published) {
 
 // finish moves a video to a terminal state. The charge, the usage counters and the webhook events are written in the
 // same transaction.
-func (m *Desk) finish(v *entry, to State, why *Failure) {
+func (m *StateMachine) finish(v *entry, to State, why *Failure) {
 	// Validation can be wrong or unavailable, so operators can still fetch an output that failed it.
 	keepsFiles := to == Succeeded || to == Failed && v.rec.State == Validating
 	if !m.transition(v, to) {
@@ -402,8 +402,8 @@ func (m *Desk) finish(v *entry, to State, why *Failure) {
 	m.logFailure(r)
 	if !keepsFiles {
 		r.Files = nil
-	} else if m.cfg.Keep > 0 {
-		r.Expires = m.now.Add(m.cfg.Keep).UnixMilli()
+	} else if m.cfg.Retention > 0 {
+		r.Expires = m.now.Add(m.cfg.Retention).UnixMilli()
 	}
 	event := EventFailed
 	if to == Succeeded {
@@ -411,7 +411,7 @@ func (m *Desk) finish(v *entry, to State, why *Failure) {
 		r.Progress = 100
 		today.Videos++
 	} else {
-		today.Others++
+		today.Unsuccessful++
 	}
 	r.Cost = m.charge(r)
 	today.Cost += r.Cost
@@ -423,7 +423,7 @@ func (m *Desk) finish(v *entry, to State, why *Failure) {
 
 // charge returns the cost of a finished video: the quoted price if it succeeded, or the completed part of that if it
 // was cancelled and ChargeCancelled is set.
-func (m *Desk) charge(r *Record) Money {
+func (m *StateMachine) charge(r *Record) Money {
 	switch {
 	case r.State == Succeeded:
 		return r.Plan.Cost

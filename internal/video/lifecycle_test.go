@@ -18,7 +18,7 @@ func TestLifecycle_Succeeds(t *testing.T) {
 	w.settle()
 	w.checkEnd()
 	v, err := w.machine.View(id)
-	if err != nil || v.Progress != 100 || v.Cost != v.Plan.Cost || v.Expires != v.Ended+w.cfg.Keep.Milliseconds() || v.Files == nil {
+	if err != nil || v.Progress != 100 || v.Cost != v.Plan.Cost || v.Expires != v.Ended+w.cfg.Retention.Milliseconds() || v.Files == nil {
 		t.Errorf("got %+v, %v", v, err)
 	}
 }
@@ -77,9 +77,9 @@ func TestLifecycle_IgnoresStaleInputsAfterTheEnd(t *testing.T) {
 	for _, id := range []ID{succeeded, cancelled} {
 		before := w.kv[Key(id)]
 		for _, row := range gang.Transitions() {
-			w.step(GangSeen{id, gang.Status{Record: gang.Record{State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &gang.Progress{Step: 1, Steps: 2}}})
+			w.step(GangUpdated{id, gang.Status{Record: gang.Record{State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &gang.Progress{Step: 1, Steps: 2}}})
 		}
-		w.step(GangGone{id}, Reviewed{ID: id}, Started{ID: id}, Started{id, gang.Refuse("no")}, Stopped{ID: id}, Stopped{id, gang.ErrNotFound},
+		w.step(GangMissing{id}, Reviewed{ID: id}, Started{ID: id}, Started{id, gang.Refuse("no")}, Stopped{ID: id}, Stopped{id, gang.ErrNotFound},
 			Inspected{ID: id}, Published{ID: id}, Published{id, errUnavailable})
 		w.settle()
 		if after := w.kv[Key(id)]; !bytes.Equal(before, after) {
@@ -182,7 +182,7 @@ func TestLifecycle_ResubmitsMissingGang(t *testing.T) {
 			w.cancel(id)
 			want = Cancelled
 		}
-		w.step(GangGone{id})
+		w.step(GangMissing{id})
 		w.settle()
 		w.requireState(id, want)
 		w.checkEnd()

@@ -20,7 +20,7 @@ type Config struct {
 	// MaxLive limits the number of unfinished videos. MaxEnded limits the number of finished videos that stay in Consul.
 	MaxLive, MaxEnded int
 	// Retention is how long a video's files are kept after it ends. If 0, they are kept forever.
-	Keep time.Duration
+	Retention time.Duration
 	// ModerationWait is how long a video waits while moderation is unavailable. If 0, it waits until its deadline, if any.
 	ModerationWait time.Duration
 	// ChargeCancelled bills a cancelled video for its completed steps.
@@ -52,7 +52,7 @@ const (
 // tenant's counters equal the sums over its unfinished videos. A video's next action can be derived from its record
 // alone, so a new StateMachine built from Consul continues where the previous one stopped. If a commit fails, the
 // caller must discard the StateMachine and build a new one.
-type Desk struct {
+type StateMachine struct {
 	cfg Config
 	// now is the state machine's own time, which never goes back. callerTime is the time last passed to Step.
 	now, callerTime time.Time
@@ -131,7 +131,7 @@ func (v *entry) change() gang.Change {
 }
 
 // Snapshot holds the records, loaded from Consul, from which a StateMachine starts.
-type Found struct {
+type Snapshot struct {
 	Videos     []*Record
 	Usage      []*Usage
 	Endpoints  []*Endpoint
@@ -139,8 +139,8 @@ type Found struct {
 }
 
 // NewStateMachine restores a state machine from stored records. Its first tick resumes their unfinished work.
-func NewDesk(cfg Config, now time.Time, snapshot Found) *Desk {
-	m := &Desk{
+func NewStateMachine(cfg Config, now time.Time, snapshot Snapshot) *StateMachine {
+	m := &StateMachine{
 		cfg: cfg, now: now.Round(0), callerTime: now, lastPruned: now.Round(0),
 		videos: make(map[ID]*entry), bySum: make(map[string]*entry), tenants: make(map[string]*tenant),
 		recentlyArchived: make(map[ID]int64), wakeups: newTimerQueue[*entry](), ended: newTimerQueue[*entry](), deleted: newTimerQueue[*entry](),
@@ -158,7 +158,7 @@ func NewDesk(cfg Config, now time.Time, snapshot Found) *Desk {
 }
 
 // Step applies the inputs in order, and returns the resulting writes and actions.
-func (m *Desk) Step(now time.Time, inputs ...Input) Effects {
+func (m *StateMachine) Step(now time.Time, inputs ...Input) Effects {
 	m.advanceClock(now)
 	for _, in := range inputs {
 		m.apply(in)
@@ -172,7 +172,7 @@ func (m *Desk) Step(now time.Time, inputs ...Input) Effects {
 
 // advanceClock updates the state machine's time, which never goes back. If the wall clock was set back, that time
 // advances at half speed until the wall clock has caught up.
-func (m *Desk) advanceClock(now time.Time) {
+func (m *StateMachine) advanceClock(now time.Time) {
 	elapsed := max(0, now.Sub(m.callerTime)) // uses the monotonic clock, if available
 	m.callerTime = now
 	now = now.Round(0)
@@ -182,9 +182,9 @@ func (m *Desk) advanceClock(now time.Time) {
 	m.now = now
 }
 
-func (m *Desk) millis() int64 { return m.now.UnixMilli() }
+func (m *StateMachine) millis() int64 { return m.now.UnixMilli() }
 
-func (m *Desk) apply(in Input) {
+func (m *StateMachine) apply(in Input) {
 	switch in := in.(type) {
 	case Create:
 		m.create(in)
@@ -198,9 +198,9 @@ func (m *Desk) apply(in Input) {
 		m.handleStarted(in)
 	case Stopped:
 		m.handleStopped(in)
-	case GangSeen:
+	case GangUpdated:
 		m.handleGangUpdated(in)
-	case GangGone:
+	case GangMissing:
 		m.handleGangMissing(in)
 	case Inspected:
 		m.handleInspected(in)
@@ -227,12 +227,14 @@ func (m *Desk) apply(in Input) {
 	}
 }
 
-func (m *Desk) emit(a Action) { m.out.Actions = append(m.out.Actions, a) }
+func (m *StateMachine) emit(a Action) { m.out.Actions = append(m.out.Actions, a) }
 
-func (m *Desk) internalError(format string, args ...any) { m.emit(Fault{fmt.Errorf(format, args...)}) }
+func (m *StateMachine) internalError(format string, args ...any) {
+	m.emit(InternalError{fmt.Errorf(format, args...)})
+}
 
 // markDirty adds a record to the current transaction.
-func (m *Desk) markDirty(r record) {
+func (m *StateMachine) markDirty(r record) {
 	if !*r.dirtyFlag() {
 		*r.dirtyFlag() = true
 		m.dirtyRecords = append(m.dirtyRecords, r)
@@ -241,7 +243,7 @@ func (m *Desk) markDirty(r record) {
 
 // markDirtyInBulk is like markDirty, for a write or removal that need not be atomic with others. It flushes the
 // transaction when that grows large.
-func (m *Desk) markDirtyInBulk(r record) {
+func (m *StateMachine) markDirtyInBulk(r record) {
 	m.markDirty(r)
 	if len(m.dirtyRecords) >= gang.MaxBatch/2 {
 		m.flush()
@@ -249,7 +251,7 @@ func (m *Desk) markDirtyInBulk(r record) {
 }
 
 // flush turns the dirty records into one transaction, and schedules each video among them for the next tick.
-func (m *Desk) flush() {
+func (m *StateMachine) flush() {
 	if len(m.dirtyRecords) == 0 {
 		return
 	}
@@ -267,7 +269,7 @@ func (m *Desk) flush() {
 	m.out.Batches = append(m.out.Batches, batch)
 }
 
-func (m *Desk) tenant(name string) *tenant {
+func (m *StateMachine) tenant(name string) *tenant {
 	t := m.tenants[name]
 	if t == nil {
 		t = m.blankTenant(name)
@@ -277,7 +279,7 @@ func (m *Desk) tenant(name string) *tenant {
 }
 
 // blankTenant returns a tenant that has its configured limits and no other state.
-func (m *Desk) blankTenant(name string) *tenant {
+func (m *StateMachine) blankTenant(name string) *tenant {
 	limits, named := m.cfg.Limits[name]
 	if !named {
 		limits = m.cfg.Limits[""]
@@ -286,7 +288,7 @@ func (m *Desk) blankTenant(name string) *tenant {
 }
 
 // insert adds a video to all indexes and counters.
-func (m *Desk) insert(v *entry) {
+func (m *StateMachine) insert(v *entry) {
 	r := &v.rec
 	v.tenant = m.tenant(r.Tenant)
 	v.updated = max(m.millis(), r.Entered+1)
@@ -314,7 +316,7 @@ func (m *Desk) insert(v *entry) {
 }
 
 // countLive adds an unfinished video to the counters that limits are checked against (n = 1), or removes it (n = -1).
-func (m *Desk) countLive(v *entry, n int) {
+func (m *StateMachine) countLive(v *entry, n int) {
 	t := v.tenant
 	m.live += n
 	t.live += n
@@ -330,14 +332,14 @@ func (v *entry) view() View {
 }
 
 // notifyWatchers advances the video's update time, and emits Changed.
-func (m *Desk) notifyWatchers(v *entry) {
+func (m *StateMachine) notifyWatchers(v *entry) {
 	v.updated = max(v.updated+1, m.millis())
 	m.emit(Changed{v.rec.ID})
 }
 
 // transition moves a video to another state, and reports whether it did. An illegal transition is an internal error,
 // and changes nothing.
-func (m *Desk) transition(v *entry, to State) bool {
+func (m *StateMachine) transition(v *entry, to State) bool {
 	next, err := v.rec.State.Next(to)
 	if err != nil {
 		m.internalError("change the state of video %s: %w", v.rec.ID, err)
@@ -364,7 +366,7 @@ func (m *Desk) transition(v *entry, to State) bool {
 }
 
 // admitWaiting admits queued videos whose tenants have a free slot, each in a separate transaction.
-func (m *Desk) admitWaiting() {
+func (m *StateMachine) admitWaiting() {
 	for len(m.tenantsToAdmit) > 0 {
 		t := m.tenantsToAdmit[0]
 		m.tenantsToAdmit = m.tenantsToAdmit[1:]
@@ -376,7 +378,7 @@ func (m *Desk) admitWaiting() {
 }
 
 // admitFirst admits the tenant's oldest queued video if the tenant is below its active limit, and reports whether it did.
-func (m *Desk) admitFirst(t *tenant) bool {
+func (m *StateMachine) admitFirst(t *tenant) bool {
 	_, v, ok := t.waiting.Min()
 	if !ok || t.limits.Active > 0 && t.active >= t.limits.Active || !m.transition(v, Moderating) {
 		return false
@@ -387,7 +389,7 @@ func (m *Desk) admitFirst(t *tenant) bool {
 
 // startNextTask starts the video's next action, unless one is pending or backing off. The action follows from the
 // record alone, so a new leader continues where the previous one stopped.
-func (m *Desk) startNextTask(v *entry) {
+func (m *StateMachine) startNextTask(v *entry) {
 	if v.taskPending || m.millis() < v.retryAt {
 		return
 	}
@@ -410,7 +412,7 @@ func (m *Desk) startNextTask(v *entry) {
 	}
 }
 
-func (m *Desk) startGang(v *entry) {
+func (m *StateMachine) startGang(v *entry) {
 	spec, err := v.rec.Spec()
 	if err != nil {
 		m.internalError("create a gang: %w", err)
@@ -420,14 +422,14 @@ func (m *Desk) startGang(v *entry) {
 	m.startTask(v, StartGang{v.rec.ID, spec, v.rec.Accepted})
 }
 
-func (m *Desk) startTask(v *entry, a Action) {
+func (m *StateMachine) startTask(v *entry, a Action) {
 	v.taskPending = true
 	m.emit(a)
 }
 
 // completeTask marks the video's pending action as finished, and returns the video. It returns nil if the result is
 // stale, because the video is no longer in the given state.
-func (m *Desk) completeTask(id ID, state State) *entry {
+func (m *StateMachine) completeTask(id ID, state State) *entry {
 	v := m.videos[id]
 	if v == nil || v.rec.State != state {
 		return nil
@@ -443,7 +445,7 @@ const (
 
 // retryTask schedules a retry of a failed action, with exponential backoff. It returns false instead if the video has
 // been in its state for the timeout. A timeout of 0 means no limit.
-func (m *Desk) retryTask(v *entry, problem string, timeout time.Duration, err error) bool {
+func (m *StateMachine) retryTask(v *entry, problem string, timeout time.Duration, err error) bool {
 	if timeout > 0 && m.millis()-v.rec.Entered >= timeout.Milliseconds() {
 		return false
 	}
@@ -452,13 +454,13 @@ func (m *Desk) retryTask(v *entry, problem string, timeout time.Duration, err er
 	v.retryAt = m.millis() + delay.Milliseconds()
 	m.scheduleWakeup(v, v.retryAt)
 	if v.failures == 1 || delay == maxRetryDelay && v.failures%10 == 0 {
-		m.emit(Note{"video delayed: " + problem, []any{"video", v.rec.ID, "tries", v.failures, "error", err}})
+		m.emit(Log{"video delayed: " + problem, []any{"video", v.rec.ID, "tries", v.failures, "error", err}})
 	}
 	return true
 }
 
 // tick handles the timers that are due, and the periodic archiving and pruning.
-func (m *Desk) tick() {
+func (m *StateMachine) tick() {
 	for _, v := range m.wakeups.popDue(m.millis()) {
 		v.wakeAt = 0
 		m.checkVideo(v)
@@ -475,7 +477,7 @@ func (m *Desk) tick() {
 }
 
 // checkVideo expires a video whose deadline has passed, starts its next action, and schedules its next wakeup.
-func (m *Desk) checkVideo(v *entry) {
+func (m *StateMachine) checkVideo(v *entry) {
 	if end := v.rec.Expiry(); end != 0 && end <= m.millis() {
 		why := fmt.Sprintf("the video did not finish within its deadline of %d s; its stage was %s", v.rec.Plan.DeadlineSeconds, v.rec.State)
 		if v.lacksGang() {
@@ -501,7 +503,7 @@ func (v *entry) nextWakeup(now int64) int64 {
 }
 
 // scheduleWakeup sets the time at which a tick checks the video, replacing any earlier setting. A time of 0 cancels it.
-func (m *Desk) scheduleWakeup(v *entry, at int64) {
+func (m *StateMachine) scheduleWakeup(v *entry, at int64) {
 	if v.wakeAt != 0 {
 		m.wakeups.remove(v.wakeAt, v.rec.Seq)
 	}

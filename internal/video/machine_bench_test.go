@@ -13,8 +13,8 @@ import (
 const manyVideos = 100_000
 
 // loadedMachine returns a state machine with manyVideos videos, of which one tenth are active.
-func loadedMachine(b *testing.B) *Desk {
-	m := NewDesk(Config{MaxLive: 1 << 30, MaxEnded: 1000, Limits: map[string]Limits{"": {Active: manyVideos / 100}}}, noon, Found{})
+func loadedMachine(b *testing.B) *StateMachine {
+	m := NewStateMachine(Config{MaxLive: 1 << 30, MaxEnded: 1000, Limits: map[string]Limits{"": {Active: manyVideos / 100}}}, noon, Snapshot{})
 	r := request("a", "1", nil)
 	for i := range manyVideos {
 		r.Tenant = fmt.Sprint("tenant-", i%10)
@@ -67,7 +67,7 @@ func BenchmarkProgress(b *testing.B) {
 	g := gang.Status{Record: gang.Record{State: gang.Running}, Progress: &gang.Progress{Steps: 1 << 30}}
 	for b.Loop() {
 		g.Progress.Step++
-		m.Step(now, GangSeen{id, g})
+		m.Step(now, GangUpdated{id, g})
 	}
 }
 
@@ -76,7 +76,7 @@ func BenchmarkMemory(b *testing.B) {
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
-	var m *Desk
+	var m *StateMachine
 	for b.Loop() {
 		m = loadedMachine(b)
 	}

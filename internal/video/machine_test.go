@@ -107,20 +107,20 @@ func (w *world) createRandom(t *rapid.T) {
 			r.DeadlineSeconds = 7200
 		}
 	})
-	if _, kept := w.archive[r.ID]; kept && !w.machine.Knows(r.ID) {
+	if _, kept := w.archive[r.ID]; kept && !w.machine.Has(r.ID) {
 		return // the service responds from the archive
 	}
 	before := w.last[r.ID]
-	if before != nil && !w.machine.Knows(r.ID) {
+	if before != nil && !w.machine.Has(r.ID) {
 		return // it was deleted long ago
 	}
 	again := before != nil && !before.Deleted && w.now.UnixMilli()-before.Accepted < 60_000
 	in := Create{Record: r}
 	if again && rapid.Bool().Draw(t, "without its key") {
-		in.Again = true
+		in.Retry = true
 		in.Record.ID = NewID(secret, tenant, "random")
 	}
-	a, responded := w.call(func(reply int) Input { in.Reply = reply; return in })
+	a, responded := w.call(func(reply int) Input { in.ReplyID = reply; return in })
 	var limit *LimitError
 	switch {
 	case !responded || errors.As(a.Err, &limit) && before == nil:

@@ -14,21 +14,21 @@ type (
 	Create struct {
 		Record Record
 		// Retry is set if the client marked the request as a retry of one that got no response.
-		Again bool
+		Retry bool
 		// Keyless is set if the request has no idempotency key.
 		Keyless bool
 		// OverBudget, if set, names the budget that the tenant has used up.
 		OverBudget string
-		Reply      int
+		ReplyID    int
 	}
 	// Cancel stops an unfinished video. Delete also removes the video and its files.
 	Cancel struct {
-		ID    ID
-		Reply int
+		ID      ID
+		ReplyID int
 	}
 	Delete struct {
-		ID    ID
-		Reply int
+		ID      ID
+		ReplyID int
 	}
 	// Reviewed is the result of Review. Err is set if there is no verdict yet.
 	Reviewed struct {
@@ -47,12 +47,12 @@ type (
 		Err error
 	}
 	// GangUpdated reports the current status of a video's gang.
-	GangSeen struct {
+	GangUpdated struct {
 		ID     ID
 		Status gang.Status
 	}
 	// GangMissing reports that a video's gang was not found. The observation may already be stale.
-	GangGone struct{ ID ID }
+	GangMissing struct{ ID ID }
 	// Inspected is the result of Inspect. Failure is set if the output is invalid, and Err if it could not be checked
 	// and the action should be retried.
 	Inspected struct {
@@ -79,11 +79,11 @@ type (
 	// Register adds an endpoint, or updates the one with the same ID. Unregister removes an endpoint.
 	Register struct {
 		Endpoint Endpoint
-		Reply    int
+		ReplyID  int
 	}
 	Unregister struct {
-		ID    string
-		Reply int
+		ID      string
+		ReplyID int
 	}
 	// Sent is the result of Send. Resend requests another attempt at a delivery, whatever its outcome so far.
 	Sent struct {
@@ -91,30 +91,30 @@ type (
 		Result SendResult
 	}
 	Resend struct {
-		ID    string
-		Reply int
+		ID      string
+		ReplyID int
 	}
 	// Tick makes the state machine handle the timers that are due.
 	Tick struct{}
 )
 
-func (Create) input()     {}
-func (Cancel) input()     {}
-func (Delete) input()     {}
-func (Reviewed) input()   {}
-func (Started) input()    {}
-func (Stopped) input()    {}
-func (GangSeen) input()   {}
-func (GangGone) input()   {}
-func (Inspected) input()  {}
-func (Published) input()  {}
-func (Erased) input()     {}
-func (Archived) input()   {}
-func (Register) input()   {}
-func (Unregister) input() {}
-func (Sent) input()       {}
-func (Resend) input()     {}
-func (Tick) input()       {}
+func (Create) input()      {}
+func (Cancel) input()      {}
+func (Delete) input()      {}
+func (Reviewed) input()    {}
+func (Started) input()     {}
+func (Stopped) input()     {}
+func (GangUpdated) input() {}
+func (GangMissing) input() {}
+func (Inspected) input()   {}
+func (Published) input()   {}
+func (Erased) input()      {}
+func (Archived) input()    {}
+func (Register) input()    {}
+func (Unregister) input()  {}
+func (Sent) input()        {}
+func (Resend) input()      {}
+func (Tick) input()        {}
 
 // Action is a side effect that the caller performs once the step's batches are committed. Every action except
 // Response may be performed more than once.
@@ -122,9 +122,9 @@ type Action interface{ action() }
 
 type (
 	// Response is the reply to the request with the same ReplyID.
-	Answer struct {
-		Reply int
-		Video View
+	Response struct {
+		ReplyID int
+		Video   View
 		// Replayed is set if an earlier request had already created or cancelled the video.
 		Replayed bool
 		// Allowance is the tenant's remaining rate limit. It is set only in response to Create.
@@ -151,7 +151,7 @@ type (
 		ID     ID
 		Tenant string
 		Plan   Plan
-		Made   Files
+		Output Files
 		// Node is the node that rendered the video. It is empty after a failover.
 		Node   string
 		Expiry int64
@@ -172,7 +172,7 @@ type (
 		Logs *Lifetime
 	}
 	// Purge removes the last traces of a deleted video: its manifest, and any logs that keepers uploaded after Erase.
-	Forget struct {
+	Purge struct {
 		ID   ID
 		Logs *Lifetime
 	}
@@ -189,27 +189,27 @@ type (
 	// Changed notifies the video's watchers of an update.
 	Changed struct{ ID ID }
 	// InternalError reports a condition that indicates a bug.
-	Fault struct{ Err error }
+	InternalError struct{ Err error }
 	// Log writes a log message. Args holds alternating keys and values.
-	Note struct {
+	Log struct {
 		Text string
 		Args []any
 	}
 )
 
-func (Answer) action()    {}
-func (Review) action()    {}
-func (StartGang) action() {}
-func (StopGang) action()  {}
-func (Inspect) action()   {}
-func (Publish) action()   {}
-func (Erase) action()     {}
-func (Forget) action()    {}
-func (Archive) action()   {}
-func (Send) action()      {}
-func (Changed) action()   {}
-func (Fault) action()     {}
-func (Note) action()      {}
+func (Response) action()      {}
+func (Review) action()        {}
+func (StartGang) action()     {}
+func (StopGang) action()      {}
+func (Inspect) action()       {}
+func (Publish) action()       {}
+func (Erase) action()         {}
+func (Purge) action()         {}
+func (Archive) action()       {}
+func (Send) action()          {}
+func (Changed) action()       {}
+func (InternalError) action() {}
+func (Log) action()           {}
 
 // Effects is the output of a step. The caller commits the batches in order, and then performs the actions.
 type Effects struct {
@@ -231,7 +231,7 @@ type View struct {
 type SendResult struct {
 	Delivered bool
 	// Gone is set if the endpoint wants no more events. Permanent is set if no retry can succeed.
-	Gone, Never bool
+	Gone, Permanent bool
 	// Busy is set if nothing was sent, because too many requests to the host are in flight.
 	Busy bool
 	// Status is the HTTP status code, or 0 if there was no response.

@@ -27,7 +27,7 @@ type Model struct {
 	// FramesPerSecond and Steps are the defaults, at which Measured applies.
 	FramesPerSecond, Steps int
 	// Measured holds the run times from which gang sizes, expected times and prices are derived.
-	Measured Table
+	Measured RunTimeTable
 	// Tiers lists the supported tiers. The first is the default.
 	Tiers []Tier
 	// Params are passed to the runner unchanged, together with the params derived from the request.

@@ -54,11 +54,11 @@ type Endpoint struct {
 	Events  []string `json:"events,omitempty"` // if empty, video.completed and video.failed
 	// Secrets sign the deliveries. The newest is first, followed by its predecessor during a rotation.
 	Secrets []string `json:"secrets"`
-	Made    int64    `json:"made"`
+	Created int64    `json:"made"`
 	// Disabled, if set, is the reason why the endpoint receives no more events.
 	Disabled string `json:"disabled,omitempty"`
 	// PerRequest is set if the endpoint is the webhook URL of one video's request. It is removed with its last delivery.
-	Once bool `json:"once,omitempty"`
+	PerRequest bool `json:"once,omitempty"`
 }
 
 // Delivery is the stored state of one event for one endpoint, pending or finished.
@@ -74,17 +74,17 @@ type Delivery struct {
 	Event string `json:"event"`
 	Body  string `json:"body"`
 	// Seq orders the deliveries of an endpoint.
-	Seq  uint64 `json:"seq"`
-	Made int64  `json:"made"`
+	Seq     uint64 `json:"seq"`
+	Created int64  `json:"made"`
 	// Attempts counts the attempts so far. Status and Error describe the last one.
-	Attempts int    `json:"attempts,omitempty"`
-	First    int64  `json:"first,omitempty"` // when the first attempt ended
-	Status   int    `json:"status,omitempty"`
-	Error    string `json:"error,omitempty"`
+	Attempts     int    `json:"attempts,omitempty"`
+	FirstAttempt int64  `json:"first,omitempty"` // when the first attempt ended
+	Status       int    `json:"status,omitempty"`
+	Error        string `json:"error,omitempty"`
 	// NextAttempt is the time of the next retry. Finished is when the delivery succeeded or was abandoned.
-	Next      int64 `json:"next,omitempty"`
-	Over      int64 `json:"over,omitempty"`
-	Delivered bool  `json:"delivered,omitempty"`
+	NextAttempt int64 `json:"next,omitempty"`
+	Finished    int64 `json:"over,omitempty"`
+	Delivered   bool  `json:"delivered,omitempty"`
 	// URL is the endpoint's URL. It is set only in lists.
 	URL string `json:"-"`
 }
@@ -139,7 +139,7 @@ func (d *delivery) change() gang.Change {
 	return change
 }
 
-func (m *Desk) restoreOutbox(snapshot Found) {
+func (m *StateMachine) restoreOutbox(snapshot Snapshot) {
 	for _, e := range snapshot.Endpoints {
 		m.addEndpoint(&endpoint{rec: *e})
 	}
@@ -158,11 +158,11 @@ func (m *Desk) restoreOutbox(snapshot Found) {
 	}
 }
 
-func (m *Desk) addEndpoint(e *endpoint) {
+func (m *StateMachine) addEndpoint(e *endpoint) {
 	m.endpoints[e.rec.ID] = e
 	t := m.tenant(e.rec.Tenant)
 	e.tenant = t
-	if e.rec.Once {
+	if e.rec.PerRequest {
 		t.perRequestEndpoints++
 		e.queue = &t.perRequestQueue
 	} else {
@@ -171,11 +171,11 @@ func (m *Desk) addEndpoint(e *endpoint) {
 	}
 }
 
-func (m *Desk) addDelivery(d *delivery) {
+func (m *StateMachine) addDelivery(d *delivery) {
 	m.seq = max(m.seq, d.rec.Seq)
 	m.deliveries[d.rec.ID] = d
 	d.endpoint.tenant.deliveries.Set(d.rec.Seq, d)
-	if d.rec.Over != 0 {
+	if d.rec.Finished != 0 {
 		d.endpoint.history = append(d.endpoint.history, d)
 		return
 	}
@@ -183,50 +183,50 @@ func (m *Desk) addDelivery(d *delivery) {
 	m.scheduleDelivery(d)
 }
 
-func (m *Desk) register(in Register) {
+func (m *StateMachine) register(in Register) {
 	e := in.Endpoint
 	t := m.tenant(e.Tenant)
 	old := m.endpoints[e.ID]
 	switch {
 	case old != nil && old.rec.Tenant != e.Tenant, old == nil && len(e.Secrets) > 1: // not this tenant's, or removed during a secret rotation
-		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("change endpoint %s: %w", e.ID, ErrNotFound)})
+		m.emit(Response{ReplyID: in.ReplyID, Err: fmt.Errorf("change endpoint %s: %w", e.ID, ErrNotFound)})
 		return
 	case old == nil && len(t.endpoints) >= maxEndpoints:
-		m.emit(Answer{Reply: in.Reply, Err: gang.Refuse("%s has reached the limit of %d endpoints: remove one", e.Tenant, maxEndpoints)})
+		m.emit(Response{ReplyID: in.ReplyID, Err: gang.Refuse("%s has reached the limit of %d endpoints: remove one", e.Tenant, maxEndpoints)})
 		return
 	case old == nil:
 		old = &endpoint{rec: e}
 		m.addEndpoint(old)
 	}
 	e.Version = gang.SchemaVersion
-	e.Once = old.rec.Once
+	e.PerRequest = old.rec.PerRequest
 	e.Secrets = e.Secrets[:min(len(e.Secrets), maxSecrets)]
 	old.rec = e
 	m.markDirty(old)
 	m.updateSubscribers()
-	m.emit(Answer{Reply: in.Reply})
+	m.emit(Response{ReplyID: in.ReplyID})
 	m.sendNext(old)
 }
 
-func (m *Desk) unregister(in Unregister) {
+func (m *StateMachine) unregister(in Unregister) {
 	e := m.endpoints[in.ID]
 	if e == nil {
-		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("remove endpoint %s: %w", in.ID, ErrNotFound)})
+		m.emit(Response{ReplyID: in.ReplyID, Err: fmt.Errorf("remove endpoint %s: %w", in.ID, ErrNotFound)})
 		return
 	}
 	m.removeEndpoint(e)
 	m.updateSubscribers()
-	m.emit(Answer{Reply: in.Reply})
+	m.emit(Response{ReplyID: in.ReplyID})
 }
 
 // removeEndpoint removes an endpoint, and then its deliveries, which may take several transactions. If a failover
 // interrupts that, the next leader removes the orphaned deliveries.
-func (m *Desk) removeEndpoint(e *endpoint) {
+func (m *StateMachine) removeEndpoint(e *endpoint) {
 	e.removed = true
 	m.markDirty(e)
 	delete(m.endpoints, e.rec.ID)
 	t := m.tenant(e.rec.Tenant)
-	if e.rec.Once {
+	if e.rec.PerRequest {
 		t.perRequestEndpoints--
 	}
 	t.endpoints = slices.DeleteFunc(t.endpoints, func(o *endpoint) bool { return o == e })
@@ -236,7 +236,7 @@ func (m *Desk) removeEndpoint(e *endpoint) {
 	m.sendNext(e) // other per-request endpoints may share its send queue
 }
 
-func (m *Desk) removeDelivery(d *delivery) {
+func (m *StateMachine) removeDelivery(d *delivery) {
 	m.unscheduleDelivery(d)
 	if d.sending { // its result will be ignored, so free its slot here
 		d.endpoint.queue.sending--
@@ -249,7 +249,7 @@ func (m *Desk) removeDelivery(d *delivery) {
 }
 
 // queueEvent queues a video's event for each subscribed endpoint, in the same transaction as the change that caused it.
-func (m *Desk) queueEvent(v *entry, event string) {
+func (m *StateMachine) queueEvent(v *entry, event string) {
 	if v.rec.Deleted {
 		return
 	}
@@ -264,14 +264,14 @@ func (m *Desk) queueEvent(v *entry, event string) {
 }
 
 // queueRequestWebhook queues an event for the webhook URL in the video's request.
-func (m *Desk) queueRequestWebhook(v *entry, event string) {
+func (m *StateMachine) queueRequestWebhook(v *entry, event string) {
 	if v.tenant.perRequestEndpoints >= maxPending {
-		m.emit(Note{"skipping a request's callback URL", []any{"video", v.rec.ID, "waiting", v.tenant.perRequestEndpoints}})
+		m.emit(Log{"skipping a request's callback URL", []any{"video", v.rec.ID, "waiting", v.tenant.perRequestEndpoints}})
 		return
 	}
 	e := &endpoint{rec: Endpoint{
 		Version: gang.SchemaVersion, ID: "once_" + v.rec.ID.unique(), Tenant: v.rec.Tenant, URL: v.rec.Request.Webhook,
-		Secrets: []string{v.rec.WebhookSecret}, Made: m.millis(), Once: true,
+		Secrets: []string{v.rec.WebhookSecret}, Created: m.millis(), PerRequest: true,
 	}}
 	m.addEndpoint(e)
 	m.markDirty(e)
@@ -279,7 +279,7 @@ func (m *Desk) queueRequestWebhook(v *entry, event string) {
 }
 
 // queueEventFor queues a video's event for one endpoint.
-func (m *Desk) queueEventFor(v *entry, e *endpoint, event string) {
+func (m *StateMachine) queueEventFor(v *entry, e *endpoint, event string) {
 	p := payload{ID: eventID(v.rec.ID, event), Object: "event", Created: m.now.Unix(), Type: event}
 	p.Data.ID = v.rec.ID
 	p.Data.Error = v.rec.Failure
@@ -291,7 +291,7 @@ func (m *Desk) queueEventFor(v *entry, e *endpoint, event string) {
 
 // createDelivery fills in a delivery's record, and queues it for the endpoint. If the endpoint already has maxPending
 // undelivered events, it is disabled instead.
-func (m *Desk) createDelivery(e *endpoint, r Delivery) {
+func (m *StateMachine) createDelivery(e *endpoint, r Delivery) {
 	if e.pending.Len() >= maxPending {
 		e.rec.Disabled = fmt.Sprintf("no successful delivery while %d events were queued", maxPending)
 		m.markDirty(e)
@@ -301,7 +301,7 @@ func (m *Desk) createDelivery(e *endpoint, r Delivery) {
 	r.ID = deliveryID(r.Event, e.rec.ID)
 	r.Endpoint = e.rec.ID
 	r.Seq = m.nextSeq()
-	r.Made = m.millis()
+	r.Created = m.millis()
 	d := &delivery{endpoint: e, rec: r}
 	m.addDelivery(d)
 	m.markDirty(d)
@@ -309,14 +309,16 @@ func (m *Desk) createDelivery(e *endpoint, r Delivery) {
 }
 
 // SubscribedEvents returns the event types that the endpoint receives.
-func (e *Endpoint) Wanted() []string {
+func (e *Endpoint) SubscribedEvents() []string {
 	if len(e.Events) == 0 {
 		return []string{EventCompleted, EventFailed}
 	}
 	return e.Events
 }
 
-func (e *Endpoint) subscribesTo(event string) bool { return slices.Contains(e.Wanted(), event) }
+func (e *Endpoint) subscribesTo(event string) bool {
+	return slices.Contains(e.SubscribedEvents(), event)
+}
 
 // payload is the body of a video's event, in the format of OpenAI's webhooks.
 type payload struct {
@@ -339,26 +341,26 @@ func deliveryID(event, endpoint string) string { return event + "." + endpoint }
 
 // scheduleDelivery puts a delivery in the send queue, or in the retry queue if it is backing off. A delivery that
 // must follow the video's unfinished in-progress event goes in neither, and scheduleSuccessors picks it up later.
-func (m *Desk) scheduleDelivery(d *delivery) {
+func (m *StateMachine) scheduleDelivery(d *delivery) {
 	r := &d.rec
 	start := m.deliveries[deliveryID(eventID(r.Video, EventInProgress), r.Endpoint)]
 	switch {
-	case d.sending || start != nil && start != d && start.rec.Over == 0:
-	case r.Next > m.millis():
-		m.retries.add(r.Next, r.Seq, d)
+	case d.sending || start != nil && start != d && start.rec.Finished == 0:
+	case r.NextAttempt > m.millis():
+		m.retries.add(r.NextAttempt, r.Seq, d)
 	default:
 		d.endpoint.queue.ready.Set(r.Seq, d)
 	}
 }
 
-func (m *Desk) unscheduleDelivery(d *delivery) {
-	m.retries.remove(d.rec.Next, d.rec.Seq)
+func (m *StateMachine) unscheduleDelivery(d *delivery) {
+	m.retries.remove(d.rec.NextAttempt, d.rec.Seq)
 	d.endpoint.queue.ready.Delete(d.rec.Seq)
 }
 
 // sendNext starts deliveries from the endpoint's send queue, up to maxSending.
-func (m *Desk) sendNext(e *endpoint) {
-	for (e.rec.Once || !e.removed && e.rec.Disabled == "") && e.queue.sending < maxSending {
+func (m *StateMachine) sendNext(e *endpoint) {
+	for (e.rec.PerRequest || !e.removed && e.rec.Disabled == "") && e.queue.sending < maxSending {
 		_, d, ok := e.queue.ready.PopMin()
 		if !ok {
 			return
@@ -369,7 +371,7 @@ func (m *Desk) sendNext(e *endpoint) {
 	}
 }
 
-func (m *Desk) handleSent(in Sent) {
+func (m *StateMachine) handleSent(in Sent) {
 	d := m.deliveries[in.ID]
 	if d == nil || !d.sending {
 		return
@@ -379,18 +381,18 @@ func (m *Desk) handleSent(in Sent) {
 	d.sending = false
 	e.queue.sending--
 	if in.Result.Busy { // nothing was sent, so this is not a failure of the endpoint
-		r.Next = m.now.Add(busyDelay).UnixMilli()
+		r.NextAttempt = m.now.Add(busyDelay).UnixMilli()
 		m.scheduleDelivery(d)
 		return
 	}
 	r.Attempts++
-	if r.First == 0 {
-		r.First = m.millis()
+	if r.FirstAttempt == 0 {
+		r.FirstAttempt = m.millis()
 	}
 	r.Status = in.Result.Status
 	r.Error = truncateMessage(in.Result.Err)
 	m.markDirty(d)
-	at, more := m.cfg.NextSend(r.Attempts, time.UnixMilli(r.First), m.now, in.Result.RetryAfter, jitter(r))
+	at, more := m.cfg.NextSend(r.Attempts, time.UnixMilli(r.FirstAttempt), m.now, in.Result.RetryAfter, jitter(r))
 	switch {
 	case in.Result.Delivered:
 		r.Delivered = true
@@ -399,10 +401,10 @@ func (m *Desk) handleSent(in Sent) {
 		e.rec.Disabled = "the endpoint returned 410 Gone"
 		m.markDirty(e)
 		m.finishDelivery(d)
-	case in.Result.Never || !more:
+	case in.Result.Permanent || !more:
 		m.finishDelivery(d)
 	default:
-		r.Next = at.UnixMilli()
+		r.NextAttempt = at.UnixMilli()
 		m.scheduleDelivery(d)
 	}
 	m.sendNext(e)
@@ -416,10 +418,10 @@ func jitter(r *Delivery) float64 {
 }
 
 // finishDelivery moves a delivery to its endpoint's history, and unblocks the video's next event.
-func (m *Desk) finishDelivery(d *delivery) {
+func (m *StateMachine) finishDelivery(d *delivery) {
 	e := d.endpoint
-	d.rec.Over = m.millis()
-	d.rec.Next = 0
+	d.rec.Finished = m.millis()
+	d.rec.NextAttempt = 0
 	e.pending.Delete(d.rec.Seq)
 	e.history = append(e.history, d)
 	if len(e.history) > maxHistory {
@@ -427,46 +429,46 @@ func (m *Desk) finishDelivery(d *delivery) {
 		e.history = slices.Delete(e.history, 0, 1)
 	}
 	m.scheduleSuccessors(d)
-	if e.rec.Once {
+	if e.rec.PerRequest {
 		m.removeEndpoint(e)
 	}
 }
 
 // scheduleSuccessors schedules the video's final event, which may have been waiting for the delivery s.
-func (m *Desk) scheduleSuccessors(d *delivery) {
+func (m *StateMachine) scheduleSuccessors(d *delivery) {
 	for _, event := range Events[1:] {
-		if next := m.deliveries[deliveryID(eventID(d.rec.Video, event), d.rec.Endpoint)]; next != nil && next.rec.Over == 0 {
+		if next := m.deliveries[deliveryID(eventID(d.rec.Video, event), d.rec.Endpoint)]; next != nil && next.rec.Finished == 0 {
 			m.scheduleDelivery(next)
 		}
 	}
 }
 
 // resend schedules a finished or pending delivery for an immediate attempt.
-func (m *Desk) resend(in Resend) {
+func (m *StateMachine) resend(in Resend) {
 	d := m.deliveries[in.ID]
 	switch {
 	case d == nil:
-		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: %w", in.ID, ErrNotFound)})
+		m.emit(Response{ReplyID: in.ReplyID, Err: fmt.Errorf("redeliver %s: %w", in.ID, ErrNotFound)})
 		return
 	case d.endpoint.rec.Disabled != "":
-		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: endpoint %s is disabled (%s): register it again: %w", in.ID, d.rec.Endpoint, d.endpoint.rec.Disabled, ErrEnded)})
+		m.emit(Response{ReplyID: in.ReplyID, Err: fmt.Errorf("redeliver %s: endpoint %s is disabled (%s): register it again: %w", in.ID, d.rec.Endpoint, d.endpoint.rec.Disabled, ErrEnded)})
 		return
 	}
 	e := d.endpoint
 	m.unscheduleDelivery(d)
 	e.history = slices.DeleteFunc(e.history, func(o *delivery) bool { return o == d })
 	e.pending.Set(d.rec.Seq, d)
-	d.rec.Over = 0
-	d.rec.Next = 0
+	d.rec.Finished = 0
+	d.rec.NextAttempt = 0
 	d.rec.Delivered = false
 	m.markDirty(d)
 	m.scheduleDelivery(d)
-	m.emit(Answer{Reply: in.Reply})
+	m.emit(Response{ReplyID: in.ReplyID})
 	m.sendNext(e)
 }
 
 // sendDue starts the deliveries whose backoff has ended.
-func (m *Desk) sendDue() {
+func (m *StateMachine) sendDue() {
 	for _, d := range m.retries.popDue(m.millis()) {
 		m.scheduleDelivery(d)
 		m.sendNext(d.endpoint)
@@ -475,15 +477,15 @@ func (m *Desk) sendDue() {
 
 // pruneOutbox removes the deliveries that finished more than historyTTL ago. If the endpoint is disabled, it also
 // removes pending deliveries of that age.
-func (m *Desk) pruneOutbox(e *endpoint) {
+func (m *StateMachine) pruneOutbox(e *endpoint) {
 	before := m.millis() - historyTTL.Milliseconds()
-	for len(e.history) > 0 && e.history[0].rec.Over < before {
+	for len(e.history) > 0 && e.history[0].rec.Finished < before {
 		m.removeDelivery(e.history[0])
 		e.history = e.history[1:]
 	}
 	for e.rec.Disabled != "" {
 		_, d, ok := e.pending.Min()
-		if !ok || d.sending || d.rec.Made >= before {
+		if !ok || d.sending || d.rec.Created >= before {
 			return
 		}
 		m.removeDelivery(d)

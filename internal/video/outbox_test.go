@@ -50,7 +50,7 @@ func TestOutbox_DisablesEndpointOn410(t *testing.T) {
 	w.forced[allEventsURL] = "is gone"
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
-	endpoints, sent := w.machine.Mail("a")
+	endpoints, sent := w.machine.Webhooks("a")
 	if len(endpoints) != 1 || !strings.Contains(endpoints[0].Disabled, "410") || endpoints[0].Secrets != nil || len(sent) != 1 || sent[0].Status != 410 {
 		t.Fatalf("got the endpoints %+v and the deliveries %+v", endpoints, sent)
 	}
@@ -133,7 +133,7 @@ func TestOutbox_DisablesEndpointWithFullBacklog(t *testing.T) {
 	w.forced[allEventsURL] = "is down"
 	for i := range maxPending {
 		id := NewID(secret, "a", fmt.Sprint("before ", i))
-		s := Delivery{Version: gang.SchemaVersion, ID: deliveryID(eventID(id, EventFailed), "we_0"), Endpoint: "we_0", Video: id, Seq: uint64(i + 1), Made: noon.UnixMilli()}
+		s := Delivery{Version: gang.SchemaVersion, ID: deliveryID(eventID(id, EventFailed), "we_0"), Endpoint: "we_0", Video: id, Seq: uint64(i + 1), Created: noon.UnixMilli()}
 		w.kv[deliveryKey(s.ID)] = gang.Encode(s)
 	}
 	w.restart()
@@ -141,12 +141,12 @@ func TestOutbox_DisablesEndpointWithFullBacklog(t *testing.T) {
 	if e, err := w.machine.Endpoint("we_0"); err != nil || !strings.Contains(e.Disabled, "10000 events") || len(e.Secrets) != 1 {
 		t.Errorf("got %+v, %v", e, err)
 	}
-	if _, sent := w.machine.Mail(""); len(sent) != maxListed {
+	if _, sent := w.machine.Webhooks(""); len(sent) != maxListed {
 		t.Errorf("%d deliveries are shown", len(sent))
 	}
 	w.settle()
 	w.tick(historyTTL + time.Minute)
-	if _, sent := w.machine.Mail("a"); len(sent) != 0 {
+	if _, sent := w.machine.Webhooks("a"); len(sent) != 0 {
 		t.Errorf("%d events are still pending a day later", len(sent))
 	}
 }
@@ -182,7 +182,7 @@ func TestOutbox_RegistersAndLooksUpEndpoints(t *testing.T) {
 	}
 	w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = requestURL }))
 	w.settle()
-	_, sent := w.machine.Mail("a")
+	_, sent := w.machine.Webhooks("a")
 	if len(sent) != maxEndpoints {
 		t.Fatalf("%d deliveries", len(sent))
 	}

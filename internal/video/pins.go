@@ -1,7 +1,7 @@
 package video
 
 // Pinned counts the unfinished videos that were accepted with a version of a model's weights.
-func (m *Desk) Pinned(digest string) (n int) {
+func (m *StateMachine) Pinned(digest string) (n int) {
 	for _, v := range m.videos {
 		if pins := v.rec.Plan.Gang.Pins; len(pins) > 0 && pins[0].Digest == digest && !v.rec.State.Terminal() {
 			n++

@@ -85,7 +85,7 @@ func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, er
 		return nil, err
 	}
 	// Run times were measured at the default frame rate.
-	expected := scaled(m.Measured.Expect(size, float64(l.frames)/float64(m.FramesPerSecond)), work)
+	expected := scaled(m.Measured.Estimate(size, float64(l.frames)/float64(m.FramesPerSecond)), work)
 	for _, refusal := range refused {
 		delete(expected, refusal.GPUs)
 	}

@@ -83,7 +83,7 @@ func TestRecord_Spec(t *testing.T) {
 	if string(spec.Params) != want {
 		t.Errorf("the params are %s, want %s", spec.Params, want)
 	}
-	if id, is := OfGang(r.ID.GangID()); !is || id != r.ID || spec.Video != string(r.ID) || spec.Inputs["image"] != *r.Request.Image {
+	if id, is := FromGangID(r.ID.GangID()); !is || id != r.ID || spec.Video != string(r.ID) || spec.Inputs["image"] != *r.Request.Image {
 		t.Errorf("the gang %s of %s has the spec %+v", r.ID.GangID(), r.ID, spec)
 	}
 	if strings.Contains(string(r.Plan.Gang.Params), "sea") {
@@ -183,7 +183,7 @@ func TestCatalog_RejectsInvalidModels(t *testing.T) {
 		"duplicate tier":     func(c *Catalog) { c.Models[0].Tiers = append(c.Models[0].Tiers, c.Models[0].Tiers[0]) },
 		"negative":           func(c *Catalog) { c.Models[0].Tiers[0].Price = -1 },
 		"is not between 1 and 1024": func(c *Catalog) {
-			c.Models[0].Measured = Table{{Size{1280, 720}, 5, map[int]time.Duration{2048: time.Second}}}
+			c.Models[0].Measured = RunTimeTable{{Size{1280, 720}, 5, map[int]time.Duration{2048: time.Second}}}
 		},
 		"params": func(c *Catalog) { c.Models[0].Params = map[string]json.RawMessage{"x": json.RawMessage("{")} },
 	} {

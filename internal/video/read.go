@@ -9,7 +9,7 @@ import (
 )
 
 // ListOptions filters and paginates a list of videos.
-type Selection struct {
+type ListOptions struct {
 	// Tenant is empty to list the videos of all tenants.
 	Tenant string
 	// After is the last video of the previous page, or empty for the first page. AfterSeq is that video's Seq, and is
@@ -36,7 +36,7 @@ type Page struct {
 }
 
 // View returns a video. The error wraps ErrNotFound if the video is unknown or deleted.
-func (m *Desk) View(id ID) (View, error) {
+func (m *StateMachine) View(id ID) (View, error) {
 	v := m.videos[id]
 	if v == nil || v.rec.Deleted {
 		return View{}, notFound("look up", id)
@@ -45,10 +45,10 @@ func (m *Desk) View(id ID) (View, error) {
 }
 
 // Has reports whether Consul has a record of the video, even a deleted one.
-func (m *Desk) Knows(id ID) bool { return m.videos[id] != nil }
+func (m *StateMachine) Has(id ID) bool { return m.videos[id] != nil }
 
 // List returns a page of videos. The error wraps ErrNotFound if the cursor's video is unknown.
-func (m *Desk) List(opts Selection) (Page, error) {
+func (m *StateMachine) List(opts ListOptions) (Page, error) {
 	all := &m.bySeq
 	if opts.Tenant != "" {
 		all = &m.peekTenant(opts.Tenant).videos
@@ -87,7 +87,7 @@ func (m *Desk) List(opts Selection) (Page, error) {
 }
 
 // Live returns the scheduled and running videos. After a restart, the caller must look up the status of their gangs.
-func (m *Desk) Live() []ID {
+func (m *StateMachine) Live() []ID {
 	var out []ID
 	m.bySeq.Scan(func(_ uint64, v *entry) bool {
 		if v.rec.State == Scheduled || v.rec.State == Running {
@@ -99,7 +99,7 @@ func (m *Desk) Live() []ID {
 }
 
 // peekTenant returns a tenant for reading. Unlike the tenant method, it does not add an unknown one.
-func (m *Desk) peekTenant(name string) *tenant {
+func (m *StateMachine) peekTenant(name string) *tenant {
 	if t := m.tenants[name]; t != nil {
 		return t
 	}
@@ -107,7 +107,7 @@ func (m *Desk) peekTenant(name string) *tenant {
 }
 
 // UsageOf returns a tenant's daily usage, newest first, and its limits.
-func (m *Desk) UsageOf(name string) ([]Usage, Limits) {
+func (m *StateMachine) UsageOf(name string) ([]Usage, Limits) {
 	t := m.peekTenant(name)
 	var out []Usage
 	for _, day := range slices.Backward(slices.Sorted(maps.Keys(t.days))) {
@@ -118,7 +118,7 @@ func (m *Desk) UsageOf(name string) ([]Usage, Limits) {
 
 // Webhooks returns a tenant's registered endpoints, without their secrets, and its deliveries, newest first. An empty
 // name selects all tenants.
-func (m *Desk) Mail(name string) ([]Endpoint, []Delivery) {
+func (m *StateMachine) Webhooks(name string) ([]Endpoint, []Delivery) {
 	tenants := []*tenant{m.peekTenant(name)}
 	if name == "" {
 		tenants = slices.Collect(maps.Values(m.tenants))
@@ -148,7 +148,7 @@ func (m *Desk) Mail(name string) ([]Endpoint, []Delivery) {
 const maxListed = 1000
 
 // Endpoint returns an endpoint including its secrets, so that the caller can update it.
-func (m *Desk) Endpoint(id string) (Endpoint, error) {
+func (m *StateMachine) Endpoint(id string) (Endpoint, error) {
 	e := m.endpoints[id]
 	if e == nil {
 		return Endpoint{}, fmt.Errorf("look up endpoint %s: %w", id, ErrNotFound)
@@ -157,7 +157,7 @@ func (m *Desk) Endpoint(id string) (Endpoint, error) {
 }
 
 // EndpointOfDelivery returns the endpoint to which a delivery is addressed.
-func (m *Desk) EndpointOfDelivery(id string) (Endpoint, error) {
+func (m *StateMachine) EndpointOfDelivery(id string) (Endpoint, error) {
 	d := m.deliveries[id]
 	if d == nil {
 		return Endpoint{}, fmt.Errorf("look up delivery %s: %w", id, ErrNotFound)

@@ -15,17 +15,17 @@ func TestList_Paginates(t *testing.T) {
 	}
 	w.delete(all[2])
 	for _, test := range []struct {
-		want Selection
+		want ListOptions
 		ids  []ID
 		more bool
 	}{
-		{Selection{Limit: 3}, []ID{all[6], all[5], all[4]}, true},
-		{Selection{Limit: 3, After: all[4]}, []ID{all[3], all[1], all[0]}, false},
-		{Selection{Limit: 2, Oldest: true}, []ID{all[0], all[1]}, true},
-		{Selection{Limit: 9, Oldest: true, Tenant: "a"}, []ID{all[0], all[4], all[6]}, false},
-		{Selection{Limit: 9, Tenant: "a", After: all[2]}, []ID{all[0]}, false},
-		{Selection{Limit: 9, Tenant: "b", After: all[1]}, nil, false},
-		{Selection{Limit: 9, Tenant: "c"}, nil, false},
+		{ListOptions{Limit: 3}, []ID{all[6], all[5], all[4]}, true},
+		{ListOptions{Limit: 3, After: all[4]}, []ID{all[3], all[1], all[0]}, false},
+		{ListOptions{Limit: 2, Oldest: true}, []ID{all[0], all[1]}, true},
+		{ListOptions{Limit: 9, Oldest: true, Tenant: "a"}, []ID{all[0], all[4], all[6]}, false},
+		{ListOptions{Limit: 9, Tenant: "a", After: all[2]}, []ID{all[0]}, false},
+		{ListOptions{Limit: 9, Tenant: "b", After: all[1]}, nil, false},
+		{ListOptions{Limit: 9, Tenant: "c"}, nil, false},
 	} {
 		page, err := w.machine.List(test.want)
 		var ids []ID
@@ -36,7 +36,7 @@ func TestList_Paginates(t *testing.T) {
 			t.Errorf("%+v: %v, more: %t, %v", test.want, ids, page.More, err)
 		}
 	}
-	if _, err := w.machine.List(Selection{Tenant: "b", After: all[0]}); !errors.Is(err, ErrNotFound) {
+	if _, err := w.machine.List(ListOptions{Tenant: "b", After: all[0]}); !errors.Is(err, ErrNotFound) {
 		t.Errorf("after another tenant's: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ type Reconfigure struct{ Config Config }
 
 func (Reconfigure) input() {}
 
-func (m *Desk) reconfigure(in Reconfigure) {
+func (m *StateMachine) reconfigure(in Reconfigure) {
 	m.cfg = in.Config
 	for _, name := range slices.Sorted(maps.Keys(m.tenants)) {
 		t := m.tenants[name]

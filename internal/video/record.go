@@ -159,7 +159,7 @@ func Decode(key string, value []byte) (*Record, error) {
 		case r.Plan.Cost < 0 || r.Plan.Cost > MaxMoney || r.Plan.GPUs < 0 || r.Plan.GPUs > gang.MaxGPUs || r.Plan.RunMillis < 0 || r.Plan.RunMillis > gang.MaxDuration.Milliseconds() || r.Plan.DeadlineSeconds < 0 || r.GPUMillis < 0:
 			return errors.New("costs, usage and durations must not be negative")
 		}
-		return r.Plan.Gang.Sound()
+		return r.Plan.Gang.ValidateStored()
 	})
 	r.Upgrade()
 	return r, err

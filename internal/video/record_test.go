@@ -33,7 +33,7 @@ func TestDecode_RejectsInvalidVideos(t *testing.T) {
 			t.Errorf("accepted %s in place of %s", change[1], change[0])
 		}
 	}
-	if _, err := Decode(Key(r.ID), bytes.Replace(good, []byte(`"v":1`), []byte(`"v":99`), 1)); !errors.Is(err, gang.ErrLaterSchema) {
+	if _, err := Decode(Key(r.ID), bytes.Replace(good, []byte(`"v":1`), []byte(`"v":99`), 1)); !errors.Is(err, gang.ErrNewerSchema) {
 		t.Errorf("a record with a newer schema: %v", err)
 	}
 }
@@ -82,7 +82,7 @@ func TestIDs(t *testing.T) {
 	if _, err := gang.ParseID(string(id.GangID())); err != nil {
 		t.Error(err)
 	}
-	if got, is := OfGang("sea-k3v9qd2m"); is {
+	if got, is := FromGangID("sea-k3v9qd2m"); is {
 		t.Errorf("an ordinary gang maps to the video %s", got)
 	}
 }

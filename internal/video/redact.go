@@ -18,7 +18,7 @@ func (f *Failure) redacted() *Failure {
 
 // redactEvents removes a deleted video's failure message from the webhook outbox, which can
 // outlive the video's record.
-func (m *Desk) redactEvents(id ID) {
+func (m *StateMachine) redactEvents(id ID) {
 	event := eventID(id, EventFailed)
 	var found []*delivery
 	for endpoint := range m.endpoints {

@@ -16,7 +16,7 @@ func TestDelete_RedactsAVideoThatHasJustFailed(t *testing.T) {
 	w.runUntil(id, Running)
 	w.gangs[id].State = gang.Failed
 	w.gangs[id].Why = "cannot render " + r.Request.Prompt
-	w.step(GangSeen{id, *w.gangs[id]})
+	w.step(GangUpdated{id, *w.gangs[id]})
 	w.delete(id)
 	for key, value := range w.kv {
 		if bytes.Contains(value, []byte(r.Request.Prompt)) || bytes.Contains(value, []byte(r.Sum)) {

@@ -33,7 +33,7 @@ func (r *refusals) recent(sum string, now int64) bool {
 }
 
 // lastIdentical returns the latest video of the same request, if that may still be retried.
-func (m *Desk) lastIdentical(sum string) *entry {
+func (m *StateMachine) lastIdentical(sum string) *entry {
 	if v := m.bySum[sum]; v != nil && !v.rec.Deleted && m.millis()-v.rec.Accepted < retryWindow.Milliseconds() {
 		return v
 	}
@@ -41,7 +41,7 @@ func (m *Desk) lastIdentical(sum string) *entry {
 }
 
 // findRetried returns the video that a retry without a key repeats, or nil.
-func (m *Desk) findRetried(in *Create) *entry {
+func (m *StateMachine) findRetried(in *Create) *entry {
 	v := m.lastIdentical(in.Record.Sum)
 	if v == nil || v.rec.NoReplay {
 		return nil
@@ -50,7 +50,7 @@ func (m *Desk) findRetried(in *Create) *entry {
 }
 
 // recordRefusal prevents the retry of a refused request from being treated as a replay, even after a failover.
-func (m *Desk) recordRefusal(in *Create) {
+func (m *StateMachine) recordRefusal(in *Create) {
 	m.tenant(in.Record.Tenant).refusals.add(in.Record.Sum, m.millis())
 	if v := m.findRetried(in); v != nil {
 		v.rec.NoReplay = true
@@ -59,7 +59,7 @@ func (m *Desk) recordRefusal(in *Create) {
 }
 
 // othersMayRetry reports whether refused requests that are identical to this one may still be retried.
-func (m *Desk) othersMayRetry(in Create) bool {
+func (m *StateMachine) othersMayRetry(in Create) bool {
 	// A retry that creates a video may follow a refusal by another agent or an earlier leader.
-	return in.Again || m.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, m.millis())
+	return in.Retry || m.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, m.millis())
 }

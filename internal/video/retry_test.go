@@ -16,7 +16,7 @@ func TestRetry_IdenticalRefusedRequestsGetDistinctVideos(t *testing.T) {
 		for round, pending := 0, 5; pending > 0 && round < 5; round++ {
 			for i := range pending {
 				r := request("a", fmt.Sprint(round, i), func(r *Request) { r.Prompt = "the same sea" })
-				if a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: round > 0, Keyless: true, Reply: reply} }); a.Err == nil {
+				if a, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: round > 0, Keyless: true, ReplyID: reply} }); a.Err == nil {
 					videos[a.Video.ID] = true
 					pending--
 				}
@@ -53,7 +53,7 @@ func TestRetry_RequestsRefusedByAnotherAgentGetDistinctVideos(t *testing.T) {
 	w.restart()
 	for i := range 3 {
 		r := request("a", fmt.Sprint(i), func(r *Request) { r.Prompt = "the same sea" })
-		if a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: true, Keyless: true, Reply: reply} }); a.Err != nil || a.Replayed {
+		if a, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: true, Keyless: true, ReplyID: reply} }); a.Err != nil || a.Replayed {
 			t.Errorf("take %d: replayed %t, error %v", i, a.Replayed, a.Err)
 		}
 	}
@@ -83,7 +83,7 @@ func TestRetry_WithIdempotencyKey(t *testing.T) {
 	w.tick(deletedKeyTTL - time.Minute)
 	again(first, ErrKeyTaken)
 	w.tick(2 * time.Minute)
-	if w.machine.Knows(id) || w.kv[Key(id)] != nil {
+	if w.machine.Has(id) || w.kv[Key(id)] != nil {
 		t.Error("the deleted video's record is never removed")
 	}
 	if b := w.mustCreate(request("b", "1", nil)); b == id {
@@ -94,9 +94,9 @@ func TestRetry_WithIdempotencyKey(t *testing.T) {
 // SDKs retry a request that got no response, and send no idempotency key.
 func TestRetry_WithoutKeyCreatesOneVideo(t *testing.T) {
 	w := newWorld(t)
-	createKeyless := func(key string, again bool) Answer {
+	createKeyless := func(key string, again bool) Response {
 		r := request("a", key, func(r *Request) { r.Prompt = "the same sea" })
-		a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: again, Reply: reply} })
+		a, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: again, ReplyID: reply} })
 		return a
 	}
 	first := createKeyless("x", false)

@@ -34,7 +34,7 @@ func ParseSize(text string) (Size, error) {
 }
 
 // Measurement holds a model's run times for videos of one size and duration, by GPU count.
-type Measured struct {
+type Measurement struct {
 	Size    Size
 	Seconds float64 // the video's duration
 	Took    map[int]time.Duration
@@ -47,10 +47,10 @@ func work(s Size, seconds float64) float64 { return float64(s.Width) * float64(s
 // RunTimeTable holds a model's measured run times. No formula fits all models: because of attention, a video of twice
 // the length takes between two and four times as long, and the gain from each additional GPU depends on both the
 // model and the video.
-type Table []Measured
+type RunTimeTable []Measurement
 
 // Check returns an error if the table is empty or has an invalid measurement.
-func (t Table) Check() error {
+func (t RunTimeTable) Check() error {
 	if len(t) == 0 {
 		return fmt.Errorf("no measured run times: add at least one")
 	}
@@ -69,7 +69,7 @@ func (t Table) Check() error {
 
 // Estimate returns a video's expected run time for each measured GPU count. It interpolates between the two nearest
 // measurements, or extrapolates from them outside the measured range.
-func (t Table) Expect(s Size, seconds float64) map[int]time.Duration {
+func (t RunTimeTable) Estimate(s Size, seconds float64) map[int]time.Duration {
 	points := make(map[int][]point)
 	for _, m := range t {
 		for gpus, took := range m.Took {

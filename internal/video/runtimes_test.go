@@ -6,7 +6,7 @@ import (
 )
 
 // wan holds the published run times of Wan2.2-A14B on H100s, for 81 frames at 16 fps.
-var wan = Table{
+var wan = RunTimeTable{
 	{Size{1280, 720}, 5, map[int]time.Duration{1: 1041500 * time.Millisecond, 4: 288700 * time.Millisecond, 8: 155100 * time.Millisecond}},
 	{Size{832, 480}, 5, map[int]time.Duration{1: 326900 * time.Millisecond, 4: 91700 * time.Millisecond, 8: 51500 * time.Millisecond}},
 }
@@ -15,30 +15,30 @@ func TestRunTimeTable_Estimate(t *testing.T) {
 	if err := wan.Check(); err != nil {
 		t.Fatal(err)
 	}
-	if got := wan.Expect(Size{832, 480}, 5)[8]; got != 51500*time.Millisecond {
+	if got := wan.Estimate(Size{832, 480}, 5)[8]; got != 51500*time.Millisecond {
 		t.Errorf("the estimate for a measured size is %s", got)
 	}
-	small := wan.Expect(Size{832, 480}, 5)[4]
-	between := wan.Expect(Size{1024, 576}, 5)[4]
-	large := wan.Expect(Size{1280, 720}, 5)[4]
+	small := wan.Estimate(Size{832, 480}, 5)[4]
+	between := wan.Estimate(Size{1024, 576}, 5)[4]
+	large := wan.Estimate(Size{1280, 720}, 5)[4]
 	if between <= small || between >= large {
 		t.Errorf("%s is not between %s and %s", between, small, large)
 	}
 	// A video of twice the length takes between two and four times as long.
-	if longer := wan.Expect(Size{1280, 720}, 10)[8]; longer < 2*155*time.Second || longer > 4*155*time.Second {
+	if longer := wan.Estimate(Size{1280, 720}, 10)[8]; longer < 2*155*time.Second || longer > 4*155*time.Second {
 		t.Errorf("10 s take %s", longer)
 	}
-	if less := wan.Expect(Size{640, 360}, 5)[8]; less <= 0 || less >= 51500*time.Millisecond {
+	if less := wan.Estimate(Size{640, 360}, 5)[8]; less <= 0 || less >= 51500*time.Millisecond {
 		t.Errorf("a smaller one takes %s", less)
 	}
-	one := Table{{Size{100, 100}, 1, map[int]time.Duration{2: time.Second}}}
-	if got := one.Expect(Size{100, 100}, 3); len(got) != 1 || got[2] != 3*time.Second {
+	one := RunTimeTable{{Size{100, 100}, 1, map[int]time.Duration{2: time.Second}}}
+	if got := one.Estimate(Size{100, 100}, 3); len(got) != 1 || got[2] != 3*time.Second {
 		t.Errorf("by one measurement it takes %v", got)
 	}
 }
 
 func TestFewestGPUs_MeetsTheTargetTime(t *testing.T) {
-	expected := wan.Expect(Size{1280, 720}, 5)
+	expected := wan.Estimate(Size{1280, 720}, 5)
 	for within, want := range map[time.Duration]int{time.Hour: 1, 5 * time.Minute: 4, 4 * time.Minute: 8, time.Minute: 8} {
 		if got := fewestGPUs(expected, within); got != want {
 			t.Errorf("within %s: %d GPUs, want %d", within, got, want)
@@ -50,7 +50,7 @@ func TestFewestGPUs_MeetsTheTargetTime(t *testing.T) {
 }
 
 func TestRunTimeTable_RejectsInvalidMeasurements(t *testing.T) {
-	for _, table := range []Table{
+	for _, table := range []RunTimeTable{
 		nil, {{Size: Size{1, 1}, Seconds: 1}}, {{Size: Size{1, 1}, Took: map[int]time.Duration{1: 1}}},
 		{{Size{1, 1}, 1, map[int]time.Duration{0: time.Second}}}, {{Size{1, 1}, 1, map[int]time.Duration{1: 0}}},
 	} {

@@ -10,13 +10,13 @@ import (
 )
 
 // Submission is a client's request for a video, together with the caller's identity and the uploaded files.
-type Ask struct {
+type Submission struct {
 	Tenant string
 	// Owner is recorded in the video's gang.
 	Owner gang.Owner
 	// Key is the client's idempotency key, or empty. Retry is set if the client marked the request as a retry.
 	Key     string
-	Again   bool
+	Retry   bool
 	Request Request
 	// Image is the video's first frame, or empty. ImageType is its content type, such as "image/png".
 	Image     []byte
@@ -37,7 +37,7 @@ func (u Upload) artifact() gang.Artifact {
 }
 
 // WithImages returns the request with the digests of the uploaded images, which have no keys yet.
-func (s *Ask) WithImages() Request {
+func (s *Submission) WithImages() Request {
 	r := s.Request
 	if len(s.Image) > 0 {
 		r.Image = new(Upload{s.Image, s.ImageType}.artifact())
@@ -57,13 +57,13 @@ type Receipt struct {
 }
 
 // UsageReport holds a tenant's daily usage, newest first, and its limits.
-type Statement struct {
+type UsageReport struct {
 	Days   []Usage
 	Limits Limits
 }
 
 // WebhookList holds a tenant's webhook endpoints, and its pending and finished deliveries.
-type Mail struct {
+type WebhookList struct {
 	Endpoints  []Endpoint
 	Deliveries []Delivery
 }

@@ -31,8 +31,8 @@ type Usage struct {
 	Tenant  string `json:"tenant"`
 	Day     string `json:"day"`
 	// Videos counts the videos that succeeded, and Unsuccessful those that ended in another state.
-	Videos int `json:"videos"`
-	Others int `json:"others,omitempty"`
+	Videos       int `json:"videos"`
+	Unsuccessful int `json:"others,omitempty"`
 	// GPUMillis is the time for which GPUs were held, including failed attempts. It is not billed.
 	GPUMillis int64 `json:"gpu_ms"`
 	Cost      Money `json:"cost"`
@@ -53,7 +53,7 @@ func DecodeUsage(key string, value []byte) (*Usage, error) {
 			return err
 		case usageKey(u.Tenant, u.Day) != key:
 			return fmt.Errorf("record belongs to tenant %q on %s", u.Tenant, u.Day)
-		case u.Videos < 0 || u.Others < 0 || u.GPUMillis < 0 || u.Cost < 0:
+		case u.Videos < 0 || u.Unsuccessful < 0 || u.GPUMillis < 0 || u.Cost < 0:
 			return errors.New("usage must not be negative")
 		}
 		return nil
@@ -131,7 +131,7 @@ const (
 )
 
 // prune removes old usage records, old deliveries, and tenants that have no state left.
-func (m *Desk) prune() {
+func (m *StateMachine) prune() {
 	first := DayOf(m.now.Add(-usageRetention))
 	for _, name := range slices.Sorted(maps.Keys(m.tenants)) {
 		t := m.tenants[name]
@@ -157,7 +157,7 @@ type LimitError struct {
 	Quota  bool
 	Reason string
 	// RetryAfter is how long to wait before retrying.
-	After time.Duration
+	RetryAfter time.Duration
 }
 
 func (e *LimitError) Error() string { return e.Reason }
@@ -173,13 +173,13 @@ func (t *tenant) admit(plan *Plan, now time.Time) error {
 	gpus := float64(today.GPUMillis+t.reservedMillis) / 1000
 	switch {
 	case t.limits.Live > 0 && t.live >= t.limits.Live:
-		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.live, t.name), After: 5 * time.Second}
+		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.live, t.name), RetryAfter: 5 * time.Second}
 	case t.limits.Spend > 0 && spent+plan.Cost > t.limits.Spend:
-		return &LimitError{Quota: true, After: tomorrow, Reason: fmt.Sprintf("the video costs %s; the daily budget is %s for tenant %s, of which %s is spent or reserved", plan.Cost, t.limits.Spend, t.name, spent)}
+		return &LimitError{Quota: true, RetryAfter: tomorrow, Reason: fmt.Sprintf("the video costs %s; the daily budget is %s for tenant %s, of which %s is spent or reserved", plan.Cost, t.limits.Spend, t.name, spent)}
 	case t.limits.GPUSeconds > 0 && gpus+plan.GPUSeconds() > float64(t.limits.GPUSeconds):
-		return &LimitError{Quota: true, After: tomorrow, Reason: fmt.Sprintf("the video needs %.0f GPU-seconds; the daily quota is %d for tenant %s, of which %.0f are used or reserved", plan.GPUSeconds(), t.limits.GPUSeconds, t.name, gpus)}
+		return &LimitError{Quota: true, RetryAfter: tomorrow, Reason: fmt.Sprintf("the video needs %.0f GPU-seconds; the daily quota is %d for tenant %s, of which %.0f are used or reserved", plan.GPUSeconds(), t.limits.GPUSeconds, t.name, gpus)}
 	case t.bucket != nil && !t.bucket.AllowN(now, 1):
-		return &LimitError{Reason: fmt.Sprintf("tenant %s has reached its rate limit of %d videos per minute", t.name, t.limits.PerMinute), After: time.Duration(float64(time.Minute) / float64(t.limits.PerMinute))}
+		return &LimitError{Reason: fmt.Sprintf("tenant %s has reached its rate limit of %d videos per minute", t.name, t.limits.PerMinute), RetryAfter: time.Duration(float64(time.Minute) / float64(t.limits.PerMinute))}
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func TestLimits_RefuseRequestsUntilFreed(t *testing.T) {
 		id := w.mustCreate(request("a", "1", nil))
 		w.mustCreate(request("a", "2", nil))
 		var limit *LimitError
-		if a, _ := w.create(request("a", "3", nil)); !errors.As(a.Err, &limit) || limit.Quota != test.quota || limit.After <= 0 {
+		if a, _ := w.create(request("a", "3", nil)); !errors.As(a.Err, &limit) || limit.Quota != test.quota || limit.RetryAfter <= 0 {
 			t.Errorf("%+v: the third: %v", test.limits, a.Err)
 		}
 		if a, _ := w.create(request("a", "1", nil)); a.Err != nil || a.Allowance.Limit != test.limits.PerMinute || a.Allowance.Left != 0 {

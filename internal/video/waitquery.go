@@ -13,8 +13,8 @@ import (
 // what it knows. The caller then sends Inquiry to the scheduler, and passes the response to Waits.
 //
 // Invariant: a WaitQuery shares no mutable state with the StateMachine, so another goroutine can use it.
-type Survey struct {
-	Inquiry  gang.Inquiry
+type WaitQuery struct {
+	Inquiry  gang.ForecastQuery
 	videos   []queriedVideo
 	backlogs map[string]*backlog // by tenant
 	classes  map[queueClass]int  // index in Inquiry.Specs
@@ -44,16 +44,16 @@ type queriedVideo struct {
 	cause       Cause
 }
 
-func newWaitQuery() *Survey {
-	return &Survey{backlogs: make(map[string]*backlog), classes: make(map[queueClass]int)}
+func newWaitQuery() *WaitQuery {
+	return &WaitQuery{backlogs: make(map[string]*backlog), classes: make(map[queueClass]int)}
 }
 
 // WaitQuery prepares a query for the waits of the given videos.
-func (m *Desk) Survey(ids []ID, forecast ValidationForecast) *Survey {
+func (m *StateMachine) WaitQuery(ids []ID, forecast ValidationForecast) *WaitQuery {
 	q := newWaitQuery()
 	for _, id := range ids {
 		v := m.videos[id]
-		if v == nil || !v.rec.Awaited() {
+		if v == nil || !v.rec.HasWait() {
 			q.videos = append(q.videos, queriedVideo{})
 			continue
 		}
@@ -77,7 +77,7 @@ func (m *Desk) Survey(ids []ID, forecast ValidationForecast) *Survey {
 }
 
 // WaitQueryForPlan prepares a query for the wait of a hypothetical video that is accepted now.
-func (m *Desk) SurveyPlan(tenant string, p *Plan, now time.Time, forecast ValidationForecast) *Survey {
+func (m *StateMachine) WaitQueryForPlan(tenant string, p *Plan, now time.Time, forecast ValidationForecast) *WaitQuery {
 	q := newWaitQuery()
 	t := m.peekTenant(tenant)
 	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p, Accepted: now.UnixMilli()}
@@ -91,7 +91,7 @@ func (m *Desk) SurveyPlan(tenant string, p *Plan, now time.Time, forecast Valida
 }
 
 // HasWait reports whether the video has a Wait: its validation has not finished, and it is not being stopped.
-func (r *Record) Awaited() bool {
+func (r *Record) HasWait() bool {
 	return r.Target == "" && (r.State == Queued || r.State == Moderating || r.State == Scheduled || r.State == Running || r.State == Validating)
 }
 
@@ -120,7 +120,7 @@ func (v *entry) waitCause() Cause {
 	return CauseGPUs
 }
 
-func (q *Survey) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
+func (q *WaitQuery) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 	if q.backlogs[t.name] == nil {
 		q.backlogs[t.name] = newBacklog(t)
 		q.Inquiry.Gangs = append(q.Inquiry.Gangs, q.backlogs[t.name].gangs()...)
@@ -146,10 +146,10 @@ func (q *Survey) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 }
 
 // State returns the state of the i-th video at the time of the query, or "" if that video has no Wait.
-func (q *Survey) State(i int) State { return q.videos[i].state }
+func (q *WaitQuery) State(i int) State { return q.videos[i].state }
 
 // Waits returns one wait for each video. If the scheduler did not answer, pass the zero Prospects.
-func (q *Survey) Waits(p gang.Prospects, now time.Time) []Wait {
+func (q *WaitQuery) Waits(p gang.ForecastResult, now time.Time) []Wait {
 	out := make([]Wait, len(q.videos))
 	forecasts := make(map[int]*startForecast)
 	for i, qv := range q.videos {
@@ -157,11 +157,11 @@ func (q *Survey) Waits(p gang.Prospects, now time.Time) []Wait {
 		switch g, found := p.Gangs[qv.gang]; {
 		case found && !g.State.Terminal():
 			w = qv.waitFromGang(g, now)
-		case qv.backlog != nil && len(p.Openings) == 0:
+		case qv.backlog != nil && len(p.Specs) == 0:
 			w = Wait{Cause: qv.cause, Position: qv.ahead + 1}
 		case qv.backlog != nil:
 			if forecasts[qv.spec] == nil {
-				forecasts[qv.spec] = qv.backlog.simulate(p.Gangs, p.Openings[qv.spec], now.UnixMilli())
+				forecasts[qv.spec] = qv.backlog.simulate(p.Gangs, p.Specs[qv.spec], now.UnixMilli())
 			}
 			w = qv.waitFromBacklog(forecasts[qv.spec])
 		}
@@ -182,7 +182,7 @@ func (qv *queriedVideo) waitForValidation(now time.Time) Wait {
 	return Wait{Cause: qv.cause, End: now.Add(qv.validation).UnixMilli()}
 }
 
-func (qv *queriedVideo) waitFromGang(g gang.Prospect, now time.Time) Wait {
+func (qv *queriedVideo) waitFromGang(g gang.Forecast, now time.Time) Wait {
 	w := Wait{Cause: causes[g.Code], Position: g.Position, Start: g.Ready, End: g.Ends, GPUs: g.GPUs}
 	switch {
 	case g.Position > 0 && qv.started:

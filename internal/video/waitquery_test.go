@@ -13,19 +13,19 @@ import (
 
 // queueFixture is a state machine with videos of tenant "a" that take 10 s, or 6 s at best.
 type queueFixture struct {
-	*Desk
+	*StateMachine
 	ids   []ID
 	plan  Plan
-	gangs map[gang.ID]gang.Prospect
+	gangs map[gang.ID]gang.Forecast
 }
 
 func afterNoon(seconds int) int64 { return noon.UnixMilli() + int64(seconds)*1000 }
 
 func newQueueFixture(active, videos, deadline int) *queueFixture {
 	q := &queueFixture{
-		Desk:  NewDesk(Config{MaxLive: 10_000, Limits: map[string]Limits{"": {Active: active}}}, noon, Found{}),
-		plan:  Plan{GPUs: 2, RunMillis: 10_000, DeadlineSeconds: deadline, Gang: gang.Spec{Params: []byte("{}"), Elastic: []gang.Size{{GPUs: 1, Run: 6 * time.Second}}}},
-		gangs: make(map[gang.ID]gang.Prospect),
+		StateMachine: NewStateMachine(Config{MaxLive: 10_000, Limits: map[string]Limits{"": {Active: active}}}, noon, Snapshot{}),
+		plan:         Plan{GPUs: 2, RunMillis: 10_000, DeadlineSeconds: deadline, Gang: gang.Spec{Params: []byte("{}"), Elastic: []gang.Size{{GPUs: 1, Run: 6 * time.Second}}}},
+		gangs:        make(map[gang.ID]gang.Forecast),
 	}
 	for i := range videos {
 		q.ids = append(q.ids, NewID("secret", "a", fmt.Sprint(i)))
@@ -34,14 +34,14 @@ func newQueueFixture(active, videos, deadline int) *queueFixture {
 	return q
 }
 
-func (q *queueFixture) submit(i int, p gang.Prospect) {
+func (q *queueFixture) submit(i int, p gang.Forecast) {
 	q.Step(noon, Reviewed{ID: q.ids[i]}, Started{ID: q.ids[i]})
 	q.gangs[q.ids[i].GangID()] = p
 }
 
 // resolve completes a query with a scheduler response that covers exactly the gangs and specs in its Inquiry.
-func (q *queueFixture) resolve(s *Survey, o gang.Opening) []Wait {
-	p := gang.Prospects{Gangs: make(map[gang.ID]gang.Prospect), Openings: slices.Repeat([]gang.Opening{o}, len(s.Inquiry.Specs))}
+func (q *queueFixture) resolve(s *WaitQuery, o gang.SpecForecast) []Wait {
+	p := gang.ForecastResult{Gangs: make(map[gang.ID]gang.Forecast), Specs: slices.Repeat([]gang.SpecForecast{o}, len(s.Inquiry.Specs))}
 	for _, id := range s.Inquiry.Gangs {
 		if g, known := q.gangs[id]; known {
 			p.Gangs[id] = g
@@ -51,12 +51,12 @@ func (q *queueFixture) resolve(s *Survey, o gang.Opening) []Wait {
 }
 
 // all returns the waits of all videos, and that of one more.
-func (q *queueFixture) all(o gang.Opening) []Wait {
-	return append(q.resolve(q.Survey(q.ids, instantValidation), o), q.resolve(q.SurveyPlan("a", &q.plan, noon, instantValidation), o)...)
+func (q *queueFixture) all(o gang.SpecForecast) []Wait {
+	return append(q.resolve(q.WaitQuery(q.ids, instantValidation), o), q.resolve(q.WaitQueryForPlan("a", &q.plan, noon, instantValidation), o)...)
 }
 
-func openingAt(position int, seconds ...int) gang.Opening {
-	o := gang.Opening{Code: gang.CodeCapacity, Position: position, Parallel: len(seconds), Slowdown: 1}
+func openingAt(position int, seconds ...int) gang.SpecForecast {
+	o := gang.SpecForecast{Code: gang.CodeCapacity, Position: position, Parallel: len(seconds), Slowdown: 1}
 	for _, s := range seconds {
 		o.Ready = append(o.Ready, afterNoon(s))
 	}
@@ -81,32 +81,32 @@ func TestWaitQuery_VideosInModerationStartInOrder(t *testing.T) {
 
 func TestWaitQuery_CountsAFreshlySubmittedGangOnce(t *testing.T) {
 	q := newQueueFixture(0, 2, 0)
-	q.gangs[q.ids[0].GangID()] = gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(20), Ends: afterNoon(30)}
+	q.gangs[q.ids[0].GangID()] = gang.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(20), Ends: afterNoon(30)}
 	wantWaits(t, q.all(openingAt(2, 30)), waitAt(CauseGPUs, 1, 20), waitAt(CauseModeration, 2, 30), waitAt(CauseGPUs, 3, 40))
 }
 
 func TestWaitQuery_ActiveLimitWaitsForEarlierVideos(t *testing.T) {
 	q := newQueueFixture(2, 4, 0)
-	q.submit(0, gang.Prospect{State: gang.Launching, Ready: afterNoon(50), Ends: afterNoon(60)})
-	q.submit(1, gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
+	q.submit(0, gang.Forecast{State: gang.Launching, Ready: afterNoon(50), Ends: afterNoon(60)})
+	q.submit(1, gang.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
 	wantWaits(t, q.all(openingAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
 		waitAt(CauseActiveLimit, 2, 35), waitAt(CauseActiveLimit, 3, 45), waitAt(CauseActiveLimit, 4, 55))
-	other := q.resolve(q.SurveyPlan("b", &q.plan, noon, instantValidation), openingAt(2, 5))
+	other := q.resolve(q.WaitQueryForPlan("b", &q.plan, noon, instantValidation), openingAt(2, 5))
 	wantWaits(t, other, waitAt(CauseGPUs, 2, 5))
 }
 
 func TestWaitQuery_ExtrapolatesALongBacklog(t *testing.T) {
 	q := newQueueFixture(1, 1000, 0)
 	q.Step(noon, Cancel{ID: q.ids[500]})
-	wantWaits(t, q.resolve(q.Survey(q.ids[999:], instantValidation), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
+	wantWaits(t, q.resolve(q.WaitQuery(q.ids[999:], instantValidation), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
 }
 
 func TestWaitQuery_OmitsUnknownTimes(t *testing.T) {
 	q := newQueueFixture(1, 2, 0)
-	wantWaits(t, q.all(gang.Opening{Code: gang.CodeConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
-	wantWaits(t, q.Survey(q.ids, instantValidation).Waits(gang.Prospects{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+	wantWaits(t, q.all(gang.SpecForecast{Code: gang.CodeConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
+	wantWaits(t, q.WaitQuery(q.ids, instantValidation).Waits(gang.ForecastResult{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
-	q.submit(0, gang.Prospect{State: gang.Queued, Code: gang.CodeHeld, Position: 1})
+	q.submit(0, gang.Forecast{State: gang.Queued, Code: gang.CodeHeld, Position: 1})
 	wantWaits(t, q.all(openingAt(2, 5))[:2], Wait{Cause: CauseHeld, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
 	q = newQueueFixture(0, 1, 0)
@@ -116,24 +116,24 @@ func TestWaitQuery_OmitsUnknownTimes(t *testing.T) {
 
 func TestWaitQuery_StartIsNeverInThePast(t *testing.T) {
 	q := newQueueFixture(0, 1, 0)
-	q.submit(0, gang.Prospect{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
-	wantWaits(t, q.resolve(q.Survey(q.ids, instantValidation), gang.Opening{}), waitAt(CauseLoading, 0, 1))
+	q.submit(0, gang.Forecast{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
+	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), gang.SpecForecast{}), waitAt(CauseLoading, 0, 1))
 }
 
 func TestWaitQuery_PreemptedVideoHasAPosition(t *testing.T) {
 	q := newQueueFixture(0, 1, 0)
-	q.submit(0, gang.Prospect{State: gang.Queued, Code: gang.CodeCapacity, Position: 4, Ready: afterNoon(20), Ends: afterNoon(30)})
+	q.submit(0, gang.Forecast{State: gang.Queued, Code: gang.CodeCapacity, Position: 4, Ready: afterNoon(20), Ends: afterNoon(30)})
 	for _, state := range []gang.State{gang.Running, gang.Queued} {
-		q.Step(noon, GangSeen{ID: q.ids[0], Status: gang.Status{Record: gang.Record{State: state}}})
+		q.Step(noon, GangUpdated{ID: q.ids[0], Status: gang.Status{Record: gang.Record{State: state}}})
 	}
-	wantWaits(t, q.resolve(q.Survey(q.ids, instantValidation), gang.Opening{}), waitAt(CauseInterrupted, 4, 20))
+	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), gang.SpecForecast{}), waitAt(CauseInterrupted, 4, 20))
 }
 
 func TestWaitQuery_DeadlineAtRisk(t *testing.T) {
-	blocked := gang.Opening{Code: gang.CodeConstraint, Position: 1}
+	blocked := gang.SpecForecast{Code: gang.CodeConstraint, Position: 1}
 	for name, c := range map[string]struct {
 		deadline int
-		opening  gang.Opening
+		opening  gang.SpecForecast
 		want     bool
 	}{
 		"no deadline":          {0, openingAt(1, 900), false},
@@ -171,7 +171,7 @@ func TestPlan_RefusesAnImpossibleDeadline(t *testing.T) {
 		size := Size{160, 90}
 		catalog := Catalog{Default: "m", Models: []Model{{
 			Name: "m", Template: "t", Sizes: []Size{size}, Seconds: []int{2}, FramesPerSecond: 10, Steps: 2, MaxPromptBytes: 100, Strict: c.declares,
-			Measured: Table{{Size: size, Seconds: 2, Took: map[int]time.Duration{1: time.Minute, 4: 20500 * time.Millisecond}}},
+			Measured: RunTimeTable{{Size: size, Seconds: 2, Took: map[int]time.Duration{1: time.Minute, 4: 20500 * time.Millisecond}}},
 			Tiers:    []Tier{{Name: "production", Deadline: time.Second}},
 		}}}
 		_, err := catalog.Plan(&Request{Prompt: "x", DeadlineSeconds: c.deadline})

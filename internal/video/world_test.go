@@ -18,7 +18,7 @@ type world struct {
 	t       rapid.TB
 	now     time.Time
 	cfg     Config
-	machine *Desk
+	machine *StateMachine
 	// choose picks one of the possible outcomes of an operation. The first is the normal one. forced overrides the
 	// choice for a component.
 	choose func(what string, can []string) string
@@ -30,7 +30,7 @@ type world struct {
 	last        map[ID]*Record // the last version written, even if since removed from Consul
 	seen        map[ID]int     // the progress that users have seen
 	tasks       []Action
-	responses   []Answer
+	responses   []Response
 	lastReplyID int
 
 	gangs        map[ID]*gang.Status
@@ -52,7 +52,7 @@ func newWorld(t rapid.TB) *world {
 	w := &world{
 		t: t, now: noon, choose: chooseNormal, forced: make(map[string]string), committedBeforeCrash: func(n int) int { return n }, steps: 8,
 		cfg: Config{
-			MaxLive: 100_000, MaxEnded: 1000, Keep: 30 * 24 * time.Hour, ModerationWait: time.Hour, ChargeCancelled: true,
+			MaxLive: 100_000, MaxEnded: 1000, Retention: 30 * 24 * time.Hour, ModerationWait: time.Hour, ChargeCancelled: true,
 			NextSend: func(_ int, first, now time.Time, _ time.Duration, _ float64) (time.Time, bool) {
 				return now.Add(time.Minute), now.Sub(first) < 7*24*time.Hour
 			},
@@ -67,7 +67,7 @@ func newWorld(t rapid.TB) *world {
 
 // restart builds a new state machine from the records in Consul, as a new leader does.
 func (w *world) restart() {
-	var snapshot Found
+	var snapshot Snapshot
 	for _, key := range slices.Sorted(maps.Keys(w.kv)) {
 		var err error
 		switch value := w.kv[key]; {
@@ -85,7 +85,7 @@ func (w *world) restart() {
 		}
 	}
 	w.tasks = nil
-	w.machine = NewDesk(w.cfg, w.now, snapshot)
+	w.machine = NewStateMachine(w.cfg, w.now, snapshot)
 	w.changedGangs = w.machine.Live()
 }
 
@@ -152,9 +152,9 @@ func (w *world) commit(batch gang.Batch) {
 // dispatch handles an action as the service does: responses immediately, and tasks later.
 func (w *world) dispatch(a Action) {
 	switch a := a.(type) {
-	case Answer:
+	case Response:
 		w.responses = append(w.responses, a)
-	case Fault:
+	case InternalError:
 		w.t.Fatalf("%v", a.Err)
 	case Publish:
 		if r := w.last[a.ID]; r.State != Publishing || r.Deleted {
@@ -163,7 +163,7 @@ func (w *world) dispatch(a Action) {
 		w.tasks = append(w.tasks, a)
 	case Subscribe:
 		w.subscribers = a.Tenants
-	case Changed, Note:
+	case Changed, Log:
 	default:
 		w.tasks = append(w.tasks, a)
 	}
@@ -195,7 +195,7 @@ func videoOf(a Action) ID {
 		return a.ID
 	case Erase:
 		return a.ID
-	case Forget:
+	case Purge:
 		return a.ID
 	case Archive:
 		return a.Record.ID
@@ -211,9 +211,9 @@ func (w *world) reportGangChange() {
 	id := w.changedGangs[0]
 	w.changedGangs = w.changedGangs[1:]
 	if g := w.gangs[id]; g == nil {
-		w.step(GangGone{id})
+		w.step(GangMissing{id})
 	} else {
-		w.step(GangSeen{id, *g})
+		w.step(GangUpdated{id, *g})
 	}
 }
 
@@ -270,29 +270,29 @@ func request(tenant, key string, change func(*Request)) Record {
 }
 
 // call sends a request, and returns its response. It returns false if the agent crashed before responding.
-func (w *world) call(in func(reply int) Input) (Answer, bool) {
+func (w *world) call(in func(reply int) Input) (Response, bool) {
 	w.t.Helper()
 	w.lastReplyID++
 	w.responses = nil
 	w.step(in(w.lastReplyID))
 	if len(w.responses) == 0 {
-		return Answer{}, false
+		return Response{}, false
 	}
-	if len(w.responses) > 1 || w.responses[0].Reply != w.lastReplyID {
+	if len(w.responses) > 1 || w.responses[0].ReplyID != w.lastReplyID {
 		w.t.Fatalf("request %d got the responses %v", w.lastReplyID, w.responses)
 	}
 	return w.responses[0], true
 }
 
-func (w *world) create(r Record) (Answer, bool) {
-	return w.call(func(reply int) Input { return Create{Record: r, Reply: reply} })
+func (w *world) create(r Record) (Response, bool) {
+	return w.call(func(reply int) Input { return Create{Record: r, ReplyID: reply} })
 }
 
-func (w *world) cancel(id ID) (Answer, bool) {
+func (w *world) cancel(id ID) (Response, bool) {
 	return w.call(func(reply int) Input { return Cancel{id, reply} })
 }
 
-func (w *world) delete(id ID) (Answer, bool) {
+func (w *world) delete(id ID) (Response, bool) {
 	return w.call(func(reply int) Input { return Delete{id, reply} })
 }
 
@@ -306,7 +306,7 @@ const (
 func (w *world) register(urls ...string) {
 	w.urls = urls
 	for i, url := range urls {
-		e := Endpoint{ID: fmt.Sprintf("we_%d", i), Tenant: "a", URL: url, Secrets: []string{"whsec_a"}, Made: 1}
+		e := Endpoint{ID: fmt.Sprintf("we_%d", i), Tenant: "a", URL: url, Secrets: []string{"whsec_a"}, Created: 1}
 		if url == allEventsURL {
 			e.Events = Events
 		}

@@ -155,7 +155,7 @@ func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
 		return nil, err
 	}
 	query := bank.Parse(r.Prompt, r.NegativePrompt)
-	query.Seen = bank.ColoursOf(r.picture)
+	query.ImageColors = bank.ColorsOf(r.picture)
 	if len(query.Unknown) > 0 && r.order.Rank == 0 {
 		// Only the count: node logs outlive a deleted video.
 		r.log.Printf("gang %s: unknown prompt words ignored: %d", r.order.Gang, len(query.Unknown))

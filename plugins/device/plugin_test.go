@@ -440,8 +440,8 @@ func TestStats(t *testing.T) {
 // A value that the driver does not report is omitted, rather than shown as a number.
 func TestStats_OmitsUnreportedValues(t *testing.T) {
 	m := gpu.Measurement{
-		TotalMiB: 10, BusyPercent: gpu.Unread, Celsius: gpu.Unread, Watts: 5, LimitWatts: gpu.Unread,
-		CorrectedErrors: gpu.Unread, UncorrectedErrors: gpu.Unread, RemappedRows: gpu.Unread, NVLinks: gpu.Unread,
+		TotalMiB: 10, BusyPercent: gpu.Unknown, Celsius: gpu.Unknown, Watts: 5, LimitWatts: gpu.Unknown,
+		CorrectedErrors: gpu.Unknown, UncorrectedErrors: gpu.Unknown, RemappedRows: gpu.Unknown, NVLinks: gpu.Unknown,
 	}
 	got := slices.Sorted(maps.Keys(statsOf(gpu.GPU{}, m)))
 	if want := []string{"Memory state", "Throttle reasons"}; !slices.Equal(got, want) {

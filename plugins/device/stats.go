@@ -41,7 +41,7 @@ func statsOf(g gpu.GPU, m gpu.Measurement) map[string]plugin.Stat {
 			"Causes of clock throttling, excluding idleness and the power limit"),
 	}
 	count := func(name string, value int64, unit, description string) {
-		if value != gpu.Unread {
+		if value != gpu.Unknown {
 			values[name] = plugin.IntStat(value, unit, description)
 		}
 	}
@@ -49,14 +49,14 @@ func statsOf(g gpu.GPU, m gpu.Measurement) map[string]plugin.Stat {
 	count("Temperature", int64(m.Celsius), "C", "GPU die temperature")
 	count("ECC corrected errors", m.CorrectedErrors, "#", "Corrected memory errors since the driver was loaded")
 	count("ECC uncorrectable errors", m.UncorrectedErrors, "#", "Uncorrectable memory errors since the driver was loaded")
-	if m.Watts != gpu.Unread && m.LimitWatts != gpu.Unread {
+	if m.Watts != gpu.Unknown && m.LimitWatts != gpu.Unknown {
 		values["Power usage"] = plugin.IntRatioStat(int64(m.Watts), int64(m.LimitWatts), "W", "Power draw and enforced power limit")
 	}
-	if m.RemappedRows != gpu.Unread {
+	if m.RemappedRows != gpu.Unknown {
 		count("Remapped rows", int64(m.RemappedRows), "#", "Faulty memory rows replaced by spare rows")
 		values["Row remapping"] = plugin.StringStat(remapping(m), "Whether a row remapping is pending a reset or has failed")
 	}
-	if m.NVLinks != gpu.Unread && g.NVLinks > 0 {
+	if m.NVLinks != gpu.Unknown && g.NVLinks > 0 {
 		values["NVLinks"] = plugin.IntRatioStat(int64(m.NVLinks), int64(g.NVLinks), "#", "Active and expected NVLinks")
 	}
 	return values

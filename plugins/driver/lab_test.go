@@ -236,7 +236,7 @@ func (l *lab) destroy(id string) {
 func (l *lab) dir(id string) lane.Dir { return lane.DirOf(l.stateDir, id) }
 
 func (l *lab) state(id string) string {
-	reply, err := l.dir(id).Ask(context.Background(), lane.Request{Op: lane.OpStatus})
+	reply, err := l.dir(id).Call(context.Background(), lane.Request{Op: lane.OpStatus})
 	if err != nil {
 		return err.Error()
 	}
@@ -245,7 +245,7 @@ func (l *lab) state(id string) string {
 
 func (l *lab) pids(id string) []int {
 	l.t.Helper()
-	reply, err := l.dir(id).Ask(context.Background(), lane.Request{Op: lane.OpStatus})
+	reply, err := l.dir(id).Call(context.Background(), lane.Request{Op: lane.OpStatus})
 	if err != nil {
 		l.t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func TestReference_PageIsCurrent(t *testing.T) {
 }
 
 func taskList(t *testing.T) string {
-	kinds := map[taskconfig.Kind]string{taskconfig.Text: "string", taskconfig.List: "list", taskconfig.Variables: "block"}
+	kinds := map[taskconfig.Kind]string{taskconfig.KindString: "string", taskconfig.KindList: "list", taskconfig.KindVariables: "block"}
 	var entries []configtest.Entry
 	for _, a := range taskconfig.Attributes {
 		e := configtest.Entry{Name: a.Name, Facts: []string{kinds[a.Kind], defaultFact(a.Implied)}, Doc: a.Doc}
@@ -111,10 +111,10 @@ func defaultFact(value string) string {
 }
 
 func TestTaskConfig_WritingAnImpliedValueChangesNothing(t *testing.T) {
-	want, _ := taskconfig.Review(map[string]any{"command": "train"})
+	want, _ := taskconfig.Parse(map[string]any{"command": "train"})
 	for _, a := range taskconfig.Attributes {
 		if value, err := strconv.Unquote(a.Implied); err == nil && a.Implied[0] == '"' {
-			if got, problems := taskconfig.Review(map[string]any{"command": "train", a.Name: value}); len(problems) > 0 || !reflect.DeepEqual(got, want) {
+			if got, problems := taskconfig.Parse(map[string]any{"command": "train", a.Name: value}); len(problems) > 0 || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s = %s is not the default: %v", a.Name, a.Implied, problems)
 			}
 		}

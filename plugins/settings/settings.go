@@ -120,7 +120,7 @@ var Driver = []Setting{
 	{Name: "spot", Type: schema.String,
 		Doc: "Marks a spot node, which takes only gangs with a `checkpoint` block, and names its [source of termination " +
 			"notices](#spot-notices)."},
-	{Name: "beat_millis", Type: schema.Number, Default: link.BeatInterval.Milliseconds(),
+	{Name: "beat_millis", Type: schema.Number, Default: link.HeartbeatInterval.Milliseconds(),
 		Doc: "The interval of the node's heartbeats, from 50 to 500 ms."},
 }
 

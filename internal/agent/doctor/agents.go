@@ -32,7 +32,9 @@ const consulRemedy = "on its host, check that the Consul agent runs and reaches 
 
 func (f Facts) agents() (out []Finding) {
 	for _, a := range f.Consul.Agents {
-		add := func(problem, remedy string) { out = append(out, Finding{Where: a.Name, Problem: problem, Do: remedy}) }
+		add := func(problem, remedy string) {
+			out = append(out, Finding{Where: a.Name, Problem: problem, Remedy: remedy})
+		}
 		switch {
 		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, no agent is ready
 			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready),

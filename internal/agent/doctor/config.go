@@ -33,7 +33,9 @@ const mountRemedy = "restore the store's server or this host's access to it, mou
 func (f Facts) configuration() (out []Finding) {
 	leader := f.Consul.Configs[f.Consul.Leader]
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
-		add := func(problem, remedy string) { out = append(out, Finding{Where: name, Problem: problem, Do: remedy}) }
+		add := func(problem, remedy string) {
+			out = append(out, Finding{Where: name, Problem: problem, Remedy: remedy})
+		}
 		status := f.Consul.Configs[name]
 		if status.ReloadError != "" {
 			add("the last reload failed: "+status.ReloadError, "run `gangd validate` on the agent's files, correct them and send SIGHUP; the previous configuration is in force")

@@ -16,8 +16,8 @@ type Finding struct {
 	Where   string `json:"where"`
 	Problem string `json:"problem"`
 	// Remedy tells the operator what to do. Repaired describes the repair that was already made, if any.
-	Do     string `json:"do"`
-	Mended string `json:"mended,omitempty"`
+	Remedy   string `json:"do"`
+	Repaired string `json:"mended,omitempty"`
 	// Job, if set, is the job of a lane that does not exist, and is safe to purge. Lane, if set, is a lane whose job
 	// is gone without the leader having noticed.
 	Job  string      `json:"job,omitempty"`
@@ -45,12 +45,12 @@ type Facts struct {
 	// Autoscaled clusters may have no nodes.
 	Autoscaled bool
 	// TopologyKeys are the node metadata keys that give a node's position in the topology.
-	Keys   []string
-	Consul Consul
-	Nomad  Nomad
-	Blob   Blob
+	TopologyKeys []string
+	Consul       Consul
+	Nomad        Nomad
+	Blob         Blob
 	// IsLeader is true if the agent that runs the checks is the leader. Only then are Lanes, Known, Nodes and Ownership set.
-	Leads bool
+	IsLeader bool
 	// Lanes are the lanes that existed, in the same state, before and after Nomad's jobs were listed. Known is the
 	// set of all lanes that existed afterwards.
 	Lanes     []gang.Lane
@@ -65,7 +65,7 @@ type Facts struct {
 type Consul struct {
 	Err error
 	// ElectionErr is the reason why no agent could be elected with gangd's token, or nil.
-	Leading error
+	ElectionErr error
 	// Leader is the agent that holds the lock, or empty. Idle means that this agent is not acting as the leader.
 	Leader string
 	Idle   bool
@@ -79,7 +79,7 @@ type Consul struct {
 }
 
 // Damage describes a corrupt record and its remedy.
-type Damage struct{ Key, Problem, Do string }
+type Damage struct{ Key, Problem, Remedy string }
 
 // Nomad holds the facts about Nomad.
 type Nomad struct {

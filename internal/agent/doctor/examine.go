@@ -37,20 +37,20 @@ func Examine(f Facts) []Finding {
 
 func (f Facts) conditions() (out []Finding) {
 	for _, c := range f.Conditions {
-		out = append(out, Finding{Where: c.Where, Problem: c.Problem, Do: c.Remedy})
+		out = append(out, Finding{Where: c.Where, Problem: c.Problem, Remedy: c.Remedy})
 	}
 	return out
 }
 
 func (f Facts) consul() (out []Finding) {
 	add := func(problem, remedy string) {
-		out = append(out, Finding{Where: "consul", Problem: problem, Do: remedy})
+		out = append(out, Finding{Where: "consul", Problem: problem, Remedy: remedy})
 	}
 	if err := f.Consul.Err; err != nil {
 		add(fmt.Sprintf("%s cannot use Consul: %v", f.Agent, err), consulRemedy+"; or correct address and token in its consul block")
 		return out
 	}
-	if err := f.Consul.Leading; err != nil {
+	if err := f.Consul.ElectionErr; err != nil {
 		add(fmt.Sprintf("leader election is unavailable: %v", err),
 			"attach the policy terraform/policies/gangd.consul.policy.hcl to gangd's Consul token")
 	}
@@ -63,14 +63,14 @@ func (f Facts) consul() (out []Finding) {
 	}
 	out = append(out, f.agents()...)
 	for _, d := range f.Consul.Damaged {
-		add(fmt.Sprintf("record %s is corrupt: %s", d.Key, d.Problem), d.Do)
+		add(fmt.Sprintf("record %s is corrupt: %s", d.Key, d.Problem), d.Remedy)
 	}
 	return out
 }
 
 func (f Facts) nomad() (out []Finding) {
 	add := func(where, problem, remedy string) {
-		out = append(out, Finding{Where: where, Problem: problem, Do: remedy})
+		out = append(out, Finding{Where: where, Problem: problem, Remedy: remedy})
 	}
 	if err := f.Nomad.Err; err != nil {
 		add("nomad", err.Error(), "start Nomad, or correct address, namespace and token in the nomad block of gangd's configuration")
@@ -103,7 +103,7 @@ func (f Facts) nomad() (out []Finding) {
 			add(n.Name, "GPUs can be double-booked because another device plugin also offers them as "+strings.Join(n.DuplicateGroups, ", "),
 				`disable that plugin on this node, and restart its Nomad client; gangd-device serves nvidia/gpu jobs with grouping = "shared"`)
 		}
-		if lacks := slices.DeleteFunc(slices.Clone(f.Keys), func(key string) bool { return n.Meta[key] != "" }); len(lacks) > 0 {
+		if lacks := slices.DeleteFunc(slices.Clone(f.TopologyKeys), func(key string) bool { return n.Meta[key] != "" }); len(lacks) > 0 {
 			add(n.Name, "incomplete topology metadata: "+strings.Join(lacks, ", "), "set it in the Nomad client's meta block, or change the levels in gangd's topology block")
 		}
 	}
@@ -113,11 +113,11 @@ func (f Facts) nomad() (out []Finding) {
 func (f Facts) blob() (out []Finding) {
 	if err := f.Blob.Err; err != nil {
 		return []Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write, read and delete objects in %s: %v", f.Blob.URL, err),
-			Do: "check the store's server, the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
+			Remedy: "check the store's server, the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
 	}
 	for _, id := range slices.Sorted(maps.Keys(f.Blob.Missing)) {
 		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("the result of gang %s is missing: %s", id, f.Blob.Missing[id]),
-			Do: "check that " + f.Blob.URL + " is the same store on the nodes and gangd's hosts: a directory must be on a shared file system"})
+			Remedy: "check that " + f.Blob.URL + " is the same store on the nodes and gangd's hosts: a directory must be on a shared file system"})
 	}
 	return out
 }
@@ -135,7 +135,7 @@ var remedies = map[cluster.HealthCheck]string{
 func (f Facts) nodes() (out []Finding) {
 	for _, n := range f.Nodes {
 		add := func(problem, remedy string) {
-			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Do: remedy})
+			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Remedy: remedy})
 		}
 		switch n.State {
 		case cluster.NodeUnhealthy:
@@ -161,7 +161,7 @@ func (f Facts) nodes() (out []Finding) {
 // inconsistencies compares the leader's lanes with Nomad's jobs. The leader repairs most differences itself when it
 // is notified of them, so this finds only those that it has missed.
 func (f Facts) inconsistencies() (out []Finding) {
-	if !f.Leads {
+	if !f.IsLeader {
 		return nil
 	}
 	out = f.strays()
@@ -169,7 +169,7 @@ func (f Facts) inconsistencies() (out []Finding) {
 		held := l.State == gang.LaneIdle || l.State == gang.LaneBusy
 		if held && f.Nomad.Err == nil && f.Nomad.Jobs[l.ID] == "" {
 			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s is missing, but its lane is %s", l.Job, l.State),
-				Do: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: l.ID})
+				Remedy: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: l.ID})
 		}
 	}
 	return out

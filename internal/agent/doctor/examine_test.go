@@ -14,7 +14,7 @@ import (
 // healthyFacts returns the facts of a healthy, consistent cluster.
 func healthyFacts() Facts {
 	return Facts{
-		Version: "1.2", Agent: "gangd-0", Keys: []string{"gangd_leaf"}, Leads: true,
+		Version: "1.2", Agent: "gangd-0", TopologyKeys: []string{"gangd_leaf"}, IsLeader: true,
 		Consul: Consul{Leader: "gangd-0"},
 		Nomad: Nomad{
 			Nodes: []Node{{Name: "n", Ready: true, GPUs: 8, Meta: map[string]string{"gangd_leaf": "l0"}}},
@@ -31,7 +31,7 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 	for want, mutate := range map[string]func(f *Facts){
 		"": func(*Facts) {},
 		"consul: gangd-0 cannot use Consul: connection refused": func(f *Facts) { f.Consul.Err = broken },
-		"consul: leader election is unavailable: 403":           func(f *Facts) { f.Consul.Leading = errors.New("403") },
+		"consul: leader election is unavailable: 403":           func(f *Facts) { f.Consul.ElectionErr = errors.New("403") },
 		"consul: no leader":                              func(f *Facts) { f.Consul.Leader = "" },
 		"consul: gangd-0 holds the leader lock":          func(f *Facts) { f.Consul.Idle = true },
 		"gangd-2: the agent's Consul health check":       func(f *Facts) { f.Consul.Agents = []Agent{{Name: "gangd-2", Silent: true}} },
@@ -69,7 +69,7 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 		f := healthyFacts()
 		mutate(&f)
 		got := Examine(f)
-		is := func(one Finding) bool { return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Do != "" }
+		is := func(one Finding) bool { return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Remedy != "" }
 		if want == "" && len(got) == 0 || want != "" && len(got) == 1 && is(got[0]) {
 			continue
 		}
@@ -80,7 +80,7 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 // Only the leader knows which jobs are strays.
 func TestExamine_ReportsNoStraysWithoutALeader(t *testing.T) {
 	f := healthyFacts()
-	f.Leads = false
+	f.IsLeader = false
 	f.Known = nil
 	f.Lanes = nil
 	if got := Examine(f); slices.ContainsFunc(got, func(one Finding) bool { return one.Job != "" }) {

@@ -40,7 +40,7 @@ func Input(e link.Event) msg.Input {
 		return inventory(e.GPUs)
 	case link.HostSilent:
 		return msg.HostSilent{UUIDs: e.UUIDs}
-	case link.HostHeard:
+	case link.HostResponsive:
 		return msg.HostHeard{UUIDs: e.UUIDs}
 	case link.KeeperGone:
 		return msg.KeeperGone{Keeper: msg.Keeper(e.Keeper)}

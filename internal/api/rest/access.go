@@ -11,7 +11,7 @@ type Access int
 const (
 	_ Access = iota
 	// Public routes need no token. They are for load balancers' health checks, and for responses such as 404.
-	Anybody
+	Public
 	// Tenants routes are open to tenants for their own gangs, and to operators for all.
 	Tenants
 	Operators
@@ -42,20 +42,20 @@ func (a Access) Scope() auth.Scope {
 }
 
 // Allows reports whether a role may use the route.
-func (a Access) May(role auth.Role) bool {
+func (a Access) Allows(role auth.Role) bool {
 	switch role {
 	case auth.Operator:
 		return a != 0
 	case auth.Viewer:
-		return a == Anybody || a == Viewers || a == Readers || a == VideoReaders || a == ReadersOfAnyScope
+		return a == Public || a == Viewers || a == Readers || a == VideoReaders || a == ReadersOfAnyScope
 	case auth.Tenant:
-		return a == Anybody || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders || a.IgnoresScope()
+		return a == Public || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders || a.IgnoresScope()
 	}
-	return a == Anybody
+	return a == Public
 }
 
 // RequiredToken describes the token that the route needs, for error messages.
-func (a Access) Whose() string {
+func (a Access) RequiredToken() string {
 	switch a {
 	case Tenants, VideoTenants, TenantsOfAnyScope, Linked:
 		return "tenant or operator"

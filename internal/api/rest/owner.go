@@ -9,5 +9,5 @@ import (
 
 // OwnerOf returns the owner of the gangs that a request submits.
 func OwnerOf(r *http.Request) gang.Owner {
-	return gang.Owner{Token: VisitOf(r).Who.Submitter(), User: client.CleanUser(r.Header.Get(client.UserHeader))}
+	return gang.Owner{Token: InfoOf(r).Caller.Submitter(), User: client.CleanUser(r.Header.Get(client.UserHeader))}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // RequestInfo is what the server knows about a request, for handlers and the audit log.
-type Visit struct {
-	Who auth.Token
+type RequestInfo struct {
+	Caller auth.Token
 	// ByLink is set if a signed link admitted the request. Caller then has the operator's role, for that file only.
 	ByLink bool
 	// Scope is the API that the route belongs to.
@@ -28,14 +28,14 @@ type Visit struct {
 }
 
 // IsOperator reports whether the caller may see the causes of failures.
-func (v *Visit) IsOperator() bool { return v.Who.Role == auth.Operator && !v.ByLink }
+func (v *RequestInfo) IsOperator() bool { return v.Caller.Role == auth.Operator && !v.ByLink }
 
 type infoKey struct{}
 
 // WithInfo attaches v to a request's context.
-func WithVisit(ctx context.Context, v *Visit) context.Context {
+func WithInfo(ctx context.Context, v *RequestInfo) context.Context {
 	return context.WithValue(ctx, infoKey{}, v)
 }
 
 // InfoOf returns the RequestInfo of a request that has passed access control.
-func VisitOf(r *http.Request) *Visit { return r.Context().Value(infoKey{}).(*Visit) }
+func InfoOf(r *http.Request) *RequestInfo { return r.Context().Value(infoKey{}).(*RequestInfo) }

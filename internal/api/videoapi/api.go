@@ -20,12 +20,12 @@ import (
 // addition of video.ErrNotFound, video.ErrKeyTaken, video.ErrEnded and *video.LimitError.
 type Service interface {
 	// Create returns once the video is durable.
-	Create(ctx context.Context, sub video.Ask) (video.View, video.Receipt, error)
+	Create(ctx context.Context, sub video.Submission) (video.View, video.Receipt, error)
 	// Cancel also reports whether cancellation had already been requested.
 	Cancel(ctx context.Context, id video.ID) (v video.View, before bool, err error)
 	Delete(ctx context.Context, id video.ID) error
 	Video(ctx context.Context, id video.ID) (video.View, error)
-	List(ctx context.Context, want video.Selection) (video.Page, error)
+	List(ctx context.Context, want video.ListOptions) (video.Page, error)
 	// Waits returns the queue position and expected times of each video.
 	Waits(ctx context.Context, videos []video.View) []video.Wait
 	// Validation summarizes the videos that are being validated.
@@ -48,7 +48,7 @@ type Service interface {
 	ImageSize(content []byte) video.Size
 	// Currency returns the currency of all amounts, such as "USD".
 	Currency() string
-	Usage(ctx context.Context, tenant string) (video.Statement, error)
+	Usage(ctx context.Context, tenant string) (video.UsageReport, error)
 
 	// CheckURL returns an error if a request's webhook_url is not allowed. SecretOf returns the secret that signs the
 	// events sent to such URLs.
@@ -62,7 +62,7 @@ type API struct {
 	events *rest.Streams
 	log    hclog.Logger
 	// largeUploads counts the requests with large bodies, and largeUploadsByToken counts them for each token.
-	largeUploads, largeUploadsByToken *connlimit.Tally
+	largeUploads, largeUploadsByToken *connlimit.Counter
 	// presignResumes is when presigning is tried again after a failure, in Unix milliseconds.
 	presignResumes atomic.Int64
 }

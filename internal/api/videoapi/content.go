@@ -68,7 +68,7 @@ func (s *API) readProblem(r *http.Request, id video.ID, what string, err error) 
 
 // readsUnpublished reports whether a request gets a failed video's output. Only operators do, because it is not moderated.
 func readsUnpublished(r *http.Request, v *video.View, variant string) bool {
-	return variant == "unpublished" && v.State == video.Failed && rest.VisitOf(r).IsOperator()
+	return variant == "unpublished" && v.State == video.Failed && rest.InfoOf(r).IsOperator()
 }
 
 // fileOf returns the requested file of a video.

@@ -27,7 +27,7 @@ const (
 )
 
 // readSubmission parses a request for a video, and lists its unknown fields.
-func (s *API) readSubmission(r *http.Request) (sub video.Ask, ignored []string, err error) {
+func (s *API) readSubmission(r *http.Request) (sub video.Submission, ignored []string, err error) {
 	body := newVideoBody(s.videos.Catalog())
 	sub, err = s.readVideoBody(r, body)
 	if err != nil {
@@ -56,13 +56,13 @@ func (s *API) readSubmission(r *http.Request) (sub video.Ask, ignored []string, 
 
 // readVideoBody decodes a JSON or multipart body, and returns a submission with the idempotency key and retry flag
 // from the headers. OpenAI's SDKs use both encodings, and send a retry count instead of a key.
-func (s *API) readVideoBody(r *http.Request, into *videoBody) (sub video.Ask, err error) {
+func (s *API) readVideoBody(r *http.Request, into *videoBody) (sub video.Submission, err error) {
 	sub.Key = r.Header.Get("Idempotency-Key")
 	if len(sub.Key) > rest.MaxKeyBytes {
 		return sub, rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
 	}
 	retries, err := strconv.Atoi(r.Header.Get(retryCountHeader))
-	sub.Again = err == nil && retries > 0 && sub.Key == "" // a key identifies retries by itself
+	sub.Retry = err == nil && retries > 0 && sub.Key == "" // a key identifies retries by itself
 
 	body := &largeBody{Reader: r.Body, reserve: func() error { return s.reserveLargeUpload(r) }}
 	kind, params, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
@@ -107,17 +107,17 @@ func (b *largeBody) Read(p []byte) (int, error) {
 
 // reserveLargeUpload takes a large-upload slot, which is released when the request ends.
 func (s *API) reserveLargeUpload(r *http.Request) error {
-	token := rest.VisitOf(r).Who.ID
-	if !s.largeUploadsByToken.Take(token) {
+	token := rest.InfoOf(r).Caller.ID
+	if !s.largeUploadsByToken.Acquire(token) {
 		return fmt.Errorf("limit of %d concurrent large uploads per token reached: %w", maxLargeUploadsPerToken, gang.ErrOverloaded)
 	}
-	if !s.largeUploads.Take("") {
-		s.largeUploadsByToken.Give(token)
+	if !s.largeUploads.Acquire("") {
+		s.largeUploadsByToken.Release(token)
 		return fmt.Errorf("limit of %d concurrent large uploads reached: %w", maxLargeUploads, gang.ErrOverloaded)
 	}
 	context.AfterFunc(r.Context(), func() {
-		s.largeUploads.Give("")
-		s.largeUploadsByToken.Give(token)
+		s.largeUploads.Release("")
+		s.largeUploadsByToken.Release(token)
 	})
 	return nil
 }

@@ -14,7 +14,7 @@ func showFailure(r *http.Request, f *video.Failure) *client.VideoError {
 		return nil
 	}
 	out := &client.VideoError{Code: f.Code, Message: f.PublicMessage()}
-	if rest.VisitOf(r).IsOperator() && f.Message != out.Message {
+	if rest.InfoOf(r).IsOperator() && f.Message != out.Message {
 		out.Cause = f.Message
 	}
 	return out
@@ -23,7 +23,7 @@ func showFailure(r *http.Request, f *video.Failure) *client.VideoError {
 // ForCaller replaces the message of a server error or overload on a video route, unless the caller is an operator.
 // The original can name agents, Consul, the blob store or the cluster's load, and becomes the cause.
 func ForCaller(r *http.Request, p *rest.Problem) *rest.Problem {
-	visit := rest.VisitOf(r)
+	visit := rest.InfoOf(r)
 	overloaded := p.Code == client.CodeOverloaded
 	if p.Status < http.StatusInternalServerError && !overloaded || visit.Scope != auth.ScopeVideos || visit.IsOperator() {
 		return p

@@ -39,7 +39,7 @@ func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
 	}
 	serving := s.videos.Serving()
 	expires := v.ServedUntil(now, linkLifetime)
-	base := cmp.Or(serving.PublicURL, rest.VisitOf(r).BaseURL)
+	base := cmp.Or(serving.PublicURL, rest.InfoOf(r).BaseURL)
 	links, urls := make(map[string]string), make(map[string]string)
 	for variant := range variants(v.Files) {
 		signature, err := s.videos.SignLink(v.ID, variant, expires.Unix())

@@ -76,7 +76,7 @@ func (s *API) usage(w http.ResponseWriter, r *http.Request) error {
 		out.Budget.Cost = &amount
 	}
 	for _, u := range found.Days {
-		out.Days = append(out.Days, client.UsageDay{Day: u.Day, Videos: u.Videos, Others: u.Others, GPUSeconds: float64(u.GPUMillis) / 1000, Cost: s.amount(u.Cost)})
+		out.Days = append(out.Days, client.UsageDay{Day: u.Day, Videos: u.Videos, Others: u.Unsuccessful, GPUSeconds: float64(u.GPUMillis) / 1000, Cost: s.amount(u.Cost)})
 	}
 	out.UsageDay = client.UsageDay{Day: video.DayOf(time.Now()), Cost: s.amount(0)}
 	if len(out.Days) > 0 && out.Days[0].Day == out.Day {

@@ -50,7 +50,7 @@ func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 // loadImages reads a video's images into a new request, which stores its own copies.
-func (s *API) loadImages(r *http.Request, v *video.View, into *video.Ask) (err error) {
+func (s *API) loadImages(r *http.Request, v *video.View, into *video.Submission) (err error) {
 	var total int64
 	for _, a := range v.Request.StoredImages() {
 		total += a.Bytes

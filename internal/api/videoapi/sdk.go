@@ -34,7 +34,7 @@ func isKeylessCreate(r *http.Request) bool {
 }
 
 // Record remembers p if it refuses a first attempt. A later attempt may follow one that was accepted.
-func (s *Refusals) Note(r *http.Request, p *rest.Problem) {
+func (s *Refusals) Record(r *http.Request, p *rest.Problem) {
 	refused := p.Status == http.StatusServiceUnavailable || p.Code == client.CodeOverloaded
 	if !refused || !isKeylessCreate(r) || r.Header.Get(retryCountHeader) != "0" {
 		return
@@ -45,7 +45,7 @@ func (s *Refusals) Note(r *http.Request, p *rest.Problem) {
 		s.last = make(map[string]time.Time)
 	}
 	maps.DeleteFunc(s.last, func(_ string, at time.Time) bool { return time.Since(at) > refusalMemory })
-	s.last[rest.VisitOf(r).Who.Tenant] = time.Now()
+	s.last[rest.InfoOf(r).Caller.Tenant] = time.Now()
 }
 
 // ResetRetry turns a retry that may follow a refusal into a first attempt, also for the leader.
@@ -55,7 +55,7 @@ func (s *Refusals) ResetRetry(r *http.Request) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.last[rest.VisitOf(r).Who.Tenant]) <= refusalMemory {
+	if time.Since(s.last[rest.InfoOf(r).Caller.Tenant]) <= refusalMemory {
 		r.Header.Set(retryCountHeader, "0")
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 // tenantOf returns the tenant that a request is billed to. An operator may name any tenant.
 func tenantOf(r *http.Request, named string) (string, error) {
-	who := rest.VisitOf(r).Who
+	who := rest.InfoOf(r).Caller
 	if who.Role == auth.Tenant && named != "" && named != who.Tenant {
 		return "", gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", named, who.ID, who.Tenant)
 	}
@@ -41,7 +41,7 @@ func videoProblem(err error) error {
 		// No Retry-After, because retrying soon does not help.
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeInsufficientQuota, Message: limit.Reason}
 	case errors.As(err, &limit):
-		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: limit.Reason, RetryAfter: max(1, int(limit.After/time.Second))}
+		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: limit.Reason, RetryAfter: max(1, int(limit.RetryAfter/time.Second))}
 	case errors.Is(err, video.ErrKeyTaken):
 		return &rest.Problem{Status: http.StatusUnprocessableEntity, Code: client.CodeIdempotencyKeyReused, Param: "Idempotency-Key", Message: err.Error()}
 	case errors.Is(err, video.ErrNotFound): // a fixed message, so that hidden and missing objects look alike
@@ -60,7 +60,7 @@ func (s *API) createVideo(w http.ResponseWriter, r *http.Request) error {
 	return s.create(w, r, sub, ignored)
 }
 
-func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Ask, ignored []string) error {
+func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Submission, ignored []string) error {
 	sub.Owner = rest.OwnerOf(r)
 	v, receipt, err := s.videos.Create(r.Context(), sub)
 	if err != nil {
@@ -74,7 +74,7 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Ask, igno
 		w.Header().Set("X-Ratelimit-Remaining-Requests", strconv.Itoa(a.Left))
 		w.Header().Set("X-Ratelimit-Reset-Requests", a.Reset.String())
 	}
-	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, string(v.ID))
+	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
 	shown := s.show(r, &v, s.waitOf(r, &v))
 	shown.IgnoredFields = ignored
@@ -92,7 +92,7 @@ func (s *API) video(r *http.Request) (video.View, error) {
 	if err != nil {
 		return v, videoProblem(err)
 	}
-	if who := rest.VisitOf(r).Who; who.Role == auth.Tenant && who.Tenant != v.Tenant {
+	if who := rest.InfoOf(r).Caller; who.Role == auth.Tenant && who.Tenant != v.Tenant {
 		return v, videoProblem(video.ErrNotFound)
 	}
 	return v, nil
@@ -150,9 +150,9 @@ func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func listOptions(r *http.Request) (video.Selection, error) {
+func listOptions(r *http.Request) (video.ListOptions, error) {
 	q := r.URL.Query()
-	opts := video.Selection{Limit: DefaultPage, Tenant: cmp.Or(rest.VisitOf(r).Who.Tenant, q.Get("tenant"))}
+	opts := video.ListOptions{Limit: DefaultPage, Tenant: cmp.Or(rest.InfoOf(r).Caller.Tenant, q.Get("tenant"))}
 	if text := q.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
 		if err != nil || limit < 1 || limit > MaxPage {

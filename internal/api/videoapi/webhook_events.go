@@ -25,7 +25,7 @@ func mayManage(who auth.Token, e *video.Endpoint) bool {
 	if who.Role == auth.Tenant && who.Tenant != e.Tenant {
 		return false
 	}
-	return !slices.ContainsFunc(e.Wanted(), func(event string) bool { return !who.Scope.Allows(scopeOf(event)) })
+	return !slices.ContainsFunc(e.SubscribedEvents(), func(event string) bool { return !who.Scope.Allows(scopeOf(event)) })
 }
 
 // selectEvents validates the events of a new webhook, and returns the list to store.

@@ -23,7 +23,7 @@ type Webhooks interface {
 	Unregister(ctx context.Context, id string) error
 	Endpoint(ctx context.Context, id string) (video.Endpoint, error)
 	// Webhooks lists a tenant's endpoints and deliveries. An empty tenant selects all tenants.
-	Mail(ctx context.Context, tenant string) (video.Mail, error)
+	Webhooks(ctx context.Context, tenant string) (video.WebhookList, error)
 	EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error)
 	// Resend returns an error that wraps video.ErrEnded if the endpoint is disabled.
 	Resend(ctx context.Context, id string) error
@@ -48,17 +48,17 @@ type Resent struct {
 }
 
 func showWebhook(e *video.Endpoint) client.Webhook {
-	return client.Webhook{ID: e.ID, Object: "webhook", Tenant: e.Tenant, URL: e.URL, Events: e.Wanted(), Created: e.Made / 1000, Disabled: e.Disabled}
+	return client.Webhook{ID: e.ID, Object: "webhook", Tenant: e.Tenant, URL: e.URL, Events: e.SubscribedEvents(), Created: e.Created / 1000, Disabled: e.Disabled}
 }
 
 func (s *WebhookAPI) listWebhooks(w http.ResponseWriter, r *http.Request) error {
-	list, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
+	list, err := s.webhooks.Webhooks(r.Context(), rest.InfoOf(r).Caller.Tenant)
 	if err != nil {
 		return err
 	}
 	out := client.WebhookList{Object: "list", Data: []client.Webhook{}}
 	for i := range list.Endpoints {
-		if e := &list.Endpoints[i]; mayManage(rest.VisitOf(r).Who, e) {
+		if e := &list.Endpoints[i]; mayManage(rest.InfoOf(r).Caller, e) {
 			out.Data = append(out.Data, showWebhook(e))
 		}
 	}
@@ -74,7 +74,7 @@ func (s *WebhookAPI) addWebhook(w http.ResponseWriter, r *http.Request) error {
 	if err := s.webhooks.CheckURL(body.URL); err != nil {
 		return rest.Invalid("url", "%v", err)
 	}
-	events, err := s.selectEvents(rest.VisitOf(r).Who, body.Events)
+	events, err := s.selectEvents(rest.InfoOf(r).Caller, body.Events)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s *WebhookAPI) addWebhook(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
-	e := video.Endpoint{ID: newWebhookID(), Tenant: tenant, URL: body.URL, Events: events, Secrets: []string{s.webhooks.NewSecret()}, Made: time.Now().UnixMilli()}
+	e := video.Endpoint{ID: newWebhookID(), Tenant: tenant, URL: body.URL, Events: events, Secrets: []string{s.webhooks.NewSecret()}, Created: time.Now().UnixMilli()}
 	return s.putWebhook(w, r, e)
 }
 
@@ -90,7 +90,7 @@ func (s *WebhookAPI) putWebhook(w http.ResponseWriter, r *http.Request, e video.
 	if err := s.webhooks.Register(r.Context(), e); err != nil {
 		return videoProblem(err)
 	}
-	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, e.ID)
+	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, e.ID)
 	out := showWebhook(&e)
 	out.Secret = e.Secrets[0]
 	w.Header().Set("Cache-Control", "no-store")
@@ -107,7 +107,7 @@ func newWebhookID() string {
 // webhook returns the endpoint named in the path. If the caller may not manage it, it is reported as not found.
 func (s *WebhookAPI) webhook(r *http.Request) (video.Endpoint, error) {
 	e, err := s.webhooks.Endpoint(r.Context(), r.PathValue("id"))
-	if err == nil && !mayManage(rest.VisitOf(r).Who, &e) {
+	if err == nil && !mayManage(rest.InfoOf(r).Caller, &e) {
 		err = video.ErrNotFound
 	}
 	return e, videoProblem(err)
@@ -138,12 +138,12 @@ func (s *WebhookAPI) rotateWebhook(w http.ResponseWriter, r *http.Request) error
 }
 
 func (s *WebhookAPI) listDeliveries(w http.ResponseWriter, r *http.Request) error {
-	list, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
+	list, err := s.webhooks.Webhooks(r.Context(), rest.InfoOf(r).Caller.Tenant)
 	if err != nil {
 		return err
 	}
 	out := client.DeliveryList{Object: "list", Data: []client.Delivery{}}
-	who := rest.VisitOf(r).Who
+	who := rest.InfoOf(r).Caller
 	hidden := make(map[string]bool)
 	for i, e := range list.Endpoints {
 		hidden[e.ID] = !mayManage(who, &list.Endpoints[i])
@@ -154,12 +154,12 @@ func (s *WebhookAPI) listDeliveries(w http.ResponseWriter, r *http.Request) erro
 		}
 		shown := client.Delivery{
 			ID: d.ID, Event: d.Event, Type: d.Type, Video: string(d.Video), Gang: string(d.Gang), Webhook: d.Endpoint, URL: d.URL,
-			State: "waiting", Attempts: d.Attempts, Status: d.Status, Error: d.Error, CreatedAt: d.Made / 1000, NextAt: d.Next / 1000,
+			State: "waiting", Attempts: d.Attempts, Status: d.Status, Error: d.Error, CreatedAt: d.Created / 1000, NextAt: d.NextAttempt / 1000,
 		}
 		switch {
 		case d.Delivered:
 			shown.State = "delivered"
-		case d.Over != 0:
+		case d.Finished != 0:
 			shown.State = "given_up"
 		}
 		out.Data = append(out.Data, shown)
@@ -171,7 +171,7 @@ func (s *WebhookAPI) listDeliveries(w http.ResponseWriter, r *http.Request) erro
 func (s *WebhookAPI) resendDelivery(w http.ResponseWriter, r *http.Request) error {
 	id := r.PathValue("id")
 	e, err := s.webhooks.EndpointOfDelivery(r.Context(), id)
-	if err == nil && !mayManage(rest.VisitOf(r).Who, &e) {
+	if err == nil && !mayManage(rest.InfoOf(r).Caller, &e) {
 		err = video.ErrNotFound
 	}
 	if err == nil {

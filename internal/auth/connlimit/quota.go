@@ -9,7 +9,7 @@ import (
 )
 
 // Counter counts the slots that each client holds, and enforces a per-client limit. It is safe for concurrent use.
-type Tally struct {
+type Counter struct {
 	limit int
 
 	mu   sync.Mutex
@@ -17,10 +17,10 @@ type Tally struct {
 }
 
 // New returns a Counter that allows each client up to limit slots.
-func New(limit int) *Tally { return &Tally{limit: limit, held: make(map[string]int)} }
+func New(limit int) *Counter { return &Counter{limit: limit, held: make(map[string]int)} }
 
 // Acquire takes a slot for the client. It returns false if the client is at its limit.
-func (t *Tally) Take(client string) bool {
+func (t *Counter) Acquire(client string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.held[client] >= t.limit {
@@ -31,7 +31,7 @@ func (t *Tally) Take(client string) bool {
 }
 
 // Release frees a slot taken by Acquire.
-func (t *Tally) Give(client string) {
+func (t *Counter) Release(client string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.held[client]--
@@ -48,7 +48,7 @@ func Listen(l net.Listener, total, perHost int) net.Listener {
 
 type perHostListener struct {
 	net.Listener
-	open *Tally
+	open *Counter
 }
 
 // Accept implements net.Listener.
@@ -59,8 +59,8 @@ func (l perHostListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		from := host(conn.RemoteAddr())
-		if l.open.Take(from) {
-			return &countedConn{Conn: conn, closed: func() { l.open.Give(from) }}, nil
+		if l.open.Acquire(from) {
+			return &countedConn{Conn: conn, closed: func() { l.open.Release(from) }}, nil
 		}
 		conn.Close()
 	}

@@ -138,12 +138,12 @@ func (g *Gate) stillValid(s *session, now time.Time) bool {
 	if s.token.ID == fileID {
 		return s.operator == g.operator
 	}
-	return g.table.Stands(s.token, now)
+	return g.table.StillValid(s.token, now)
 }
 
 // Authenticate returns the token that the secret belongs to. Its errors wrap auth.ErrMissing, auth.ErrUnknown, or
 // gang.ErrNotNow if the tokens have not been loaded yet.
-func (g *Gate) Enter(ctx context.Context, secret string) (auth.Token, error) {
+func (g *Gate) Authenticate(ctx context.Context, secret string) (auth.Token, error) {
 	if secret == "" {
 		return auth.Token{}, auth.ErrMissing
 	}
@@ -193,7 +193,7 @@ func (g *Gate) awaitToken(ctx context.Context, secret string) (auth.Token, error
 
 // WatchToken returns a context that is canceled with the cause ErrRevoked once the token is no longer valid. The
 // caller must call release when it is done.
-func (g *Gate) Stay(ctx context.Context, token auth.Token) (watched context.Context, release func()) {
+func (g *Gate) WatchToken(ctx context.Context, token auth.Token) (watched context.Context, release func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -72,21 +72,21 @@ func TestReadSecret_RejectsFilesThatOthersCanRead(t *testing.T) {
 
 func TestGate_Authenticate(t *testing.T) {
 	g := newGate(t)
-	if identity, err := g.Enter(t.Context(), operatorSecret); err != nil || identity.Role != auth.Operator {
+	if identity, err := g.Authenticate(t.Context(), operatorSecret); err != nil || identity.Role != auth.Operator {
 		t.Errorf("the first operator: %+v, %v", identity, err)
 	}
 	record, secret := newTestToken(auth.Token{Role: auth.Tenant, Tenant: "acme"})
 	ended, cancel := context.WithCancel(t.Context())
 	cancel() // so that Authenticate does not wait
-	if _, err := g.Enter(ended, secret); !errors.Is(err, gang.ErrNotNow) {
+	if _, err := g.Authenticate(ended, secret); !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("before the tokens are known: %v", err)
 	}
 	g.Set([]auth.Record{record})
-	if identity, err := g.Enter(t.Context(), secret); err != nil || identity != record.Token {
+	if identity, err := g.Authenticate(t.Context(), secret); err != nil || identity != record.Token {
 		t.Errorf("a tenant: %+v, %v", identity, err)
 	}
 	for secret, want := range map[string]error{"": auth.ErrMissing, operatorSecret[1:]: auth.ErrUnknown, operatorSecret + "0": auth.ErrUnknown, record.ID: auth.ErrUnknown} {
-		if _, err := g.Enter(t.Context(), secret); !errors.Is(err, want) {
+		if _, err := g.Authenticate(t.Context(), secret); !errors.Is(err, want) {
 			t.Errorf("%q: %v, want %v", secret, err, want)
 		}
 	}
@@ -99,7 +99,7 @@ func TestGate_WaitsForANewToken(t *testing.T) {
 	record, secret := newTestToken(auth.Token{Role: auth.Operator})
 	authenticated := make(chan error, 1)
 	go func() {
-		_, err := g.Enter(t.Context(), secret)
+		_, err := g.Authenticate(t.Context(), secret)
 		authenticated <- err
 	}()
 	g.Set([]auth.Record{record})
@@ -122,7 +122,7 @@ func TestGate_DelaysWrongAndUnknownTokensEqually(t *testing.T) {
 		wrong := secret[:len(secret)-1] + "v"
 		for name, secret := range map[string]string{"wrong": wrong, "unknown": strings.Replace(wrong, record.ID, "00000000", 1)} {
 			started := time.Now()
-			if _, err := g.Enter(t.Context(), secret); !errors.Is(err, auth.ErrUnknown) || time.Since(started) != propagationTimeout {
+			if _, err := g.Authenticate(t.Context(), secret); !errors.Is(err, auth.ErrUnknown) || time.Since(started) != propagationTimeout {
 				t.Errorf("%s: %v after %s", name, err, time.Since(started))
 			}
 		}
@@ -144,11 +144,11 @@ func TestGate_CancelsSessionsOfInvalidTokens(t *testing.T) {
 	g := newGate(t)
 	record, secret := newTestToken(auth.Token{Role: auth.Tenant, Tenant: "acme", Expires: gang.Millis(noon.Add(time.Second))})
 	g.Set([]auth.Record{record})
-	identity, err := g.Enter(t.Context(), secret)
+	identity, err := g.Authenticate(t.Context(), secret)
 	if err != nil {
 		t.Fatal(err)
 	}
-	revoked, _ := g.Stay(t.Context(), identity)
+	revoked, _ := g.WatchToken(t.Context(), identity)
 	g.cancelInvalidSessions()
 	if revoked.Err() != nil {
 		t.Fatal("it ended while the token stands")
@@ -157,13 +157,13 @@ func TestGate_CancelsSessionsOfInvalidTokens(t *testing.T) {
 	if err := awaitCause(t, revoked); !errors.Is(err, ErrRevoked) {
 		t.Errorf("after it was revoked: %v", err)
 	}
-	if late, _ := g.Stay(t.Context(), identity); !errors.Is(awaitCause(t, late), ErrRevoked) {
+	if late, _ := g.WatchToken(t.Context(), identity); !errors.Is(awaitCause(t, late), ErrRevoked) {
 		t.Error("it begins after it was revoked")
 	}
 
 	g.Set([]auth.Record{record})
-	expired, _ := g.Stay(t.Context(), identity)
-	released, release := g.Stay(t.Context(), identity)
+	expired, _ := g.WatchToken(t.Context(), identity)
+	released, release := g.WatchToken(t.Context(), identity)
 	release()
 	g.now = func() time.Time { return noon.Add(time.Second) }
 	g.cancelInvalidSessions()
@@ -178,17 +178,17 @@ func TestGate_CancelsSessionsOfInvalidTokens(t *testing.T) {
 // The bootstrap operator token is rotated by overwriting its file on each agent. An invalid file is ignored.
 func TestGate_ReloadsTheOperatorTokenFile(t *testing.T) {
 	g := newGate(t)
-	identity, err := g.Enter(t.Context(), operatorSecret)
+	identity, err := g.Authenticate(t.Context(), operatorSecret)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sessionCtx, _ := g.Stay(t.Context(), identity)
+	sessionCtx, _ := g.WatchToken(t.Context(), identity)
 	write(t, g.path, "short", 0o600)
 	if errText := g.readOperator(); errText == "" {
 		t.Error("a short token is taken")
 	}
 	g.cancelInvalidSessions()
-	if _, err := g.Enter(t.Context(), operatorSecret); err != nil || sessionCtx.Err() != nil {
+	if _, err := g.Authenticate(t.Context(), operatorSecret); err != nil || sessionCtx.Err() != nil {
 		t.Errorf("a spoiled file locks the operator out: %v", err)
 	}
 	next := strings.Repeat("b2", 32)
@@ -197,10 +197,10 @@ func TestGate_ReloadsTheOperatorTokenFile(t *testing.T) {
 		t.Error(errText)
 	}
 	g.cancelInvalidSessions()
-	if _, err := g.Enter(t.Context(), next); err != nil || !errors.Is(awaitCause(t, sessionCtx), ErrRevoked) {
+	if _, err := g.Authenticate(t.Context(), next); err != nil || !errors.Is(awaitCause(t, sessionCtx), ErrRevoked) {
 		t.Errorf("the new token: %v; what was opened with the old one: %v", err, sessionCtx.Err())
 	}
-	if _, err := g.Enter(t.Context(), operatorSecret); !errors.Is(err, auth.ErrUnknown) {
+	if _, err := g.Authenticate(t.Context(), operatorSecret); !errors.Is(err, auth.ErrUnknown) {
 		t.Errorf("the old token: %v", err)
 	}
 }

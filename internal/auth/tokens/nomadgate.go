@@ -27,8 +27,8 @@ func (g *Gate) WithNomad(identify Identify, login func() auth.NomadLogin) *Nomad
 
 // Authenticate is like Gate.Authenticate. Its error may also wrap auth.ErrUnmapped or gang.ErrOverloaded, and wraps
 // gang.ErrNotNow while Nomad is unreachable.
-func (n *NomadGate) Enter(ctx context.Context, secret string) (auth.Token, error) {
-	token, err := n.gate.Enter(ctx, secret)
+func (n *NomadGate) Authenticate(ctx context.Context, secret string) (auth.Token, error) {
+	token, err := n.gate.Authenticate(ctx, secret)
 	if !errors.Is(err, auth.ErrUnknown) || !auth.IsNomadSecret(secret) {
 		return token, err
 	}
@@ -57,9 +57,9 @@ func (n *NomadGate) verify(secret string) (auth.Token, error) {
 
 // WatchToken is like Gate.WatchToken. For a Nomad token, the context also ends if the token's rights change or cannot
 // be verified.
-func (n *NomadGate) Stay(ctx context.Context, token auth.Token) (watched context.Context, release func()) {
+func (n *NomadGate) WatchToken(ctx context.Context, token auth.Token) (watched context.Context, release func()) {
 	if !token.FromNomad() {
-		return n.gate.Stay(ctx, token)
+		return n.gate.WatchToken(ctx, token)
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	secret, known := n.secrets.Get(token.ID)

@@ -76,11 +76,11 @@ func TestNomadGate_ChangesApplyWithinTheTTL(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g, nomad := newNomadGate(t)
-				token, err := g.Enter(t.Context(), nomadSecret(0))
+				token, err := g.Authenticate(t.Context(), nomadSecret(0))
 				if want := (auth.Token{ID: "nomad:a1", Name: "sso-user", Role: auth.Tenant, Tenant: "acme", Scope: auth.ScopeGangs}); err != nil || token != want {
 					t.Fatalf("got %+v, %v", token, err)
 				}
-				stream, release := g.Stay(t.Context(), token)
+				stream, release := g.WatchToken(t.Context(), token)
 				defer release()
 				nomad.change(c.change)
 				started := time.Now()
@@ -88,7 +88,7 @@ func TestNomadGate_ChangesApplyWithinTheTTL(t *testing.T) {
 				if took := time.Since(started); took < c.within || took > c.within+pollInterval {
 					t.Errorf("the stream ended after %s, want %s", took, c.within)
 				}
-				if token, err := g.Enter(t.Context(), nomadSecret(0)); !errors.Is(err, c.err) || token.Role != c.role {
+				if token, err := g.Authenticate(t.Context(), nomadSecret(0)); !errors.Is(err, c.err) || token.Role != c.role {
 					t.Errorf("got %+v, %v; want role %q, %v", token, err, c.role, c.err)
 				}
 				if nomad.lookups > 2 {
@@ -103,7 +103,7 @@ func TestNomadGate_WrongSecretsNeitherFloodNomadNorLockUsersOut(t *testing.T) {
 	g, nomad := newNomadGate(t)
 	now := noon
 	g.cache.now = func() time.Time { return now }
-	if _, err := g.Enter(t.Context(), nomadSecret(0)); err != nil {
+	if _, err := g.Authenticate(t.Context(), nomadSecret(0)); err != nil {
 		t.Fatal(err)
 	}
 	now = now.Add(loginTTL)
@@ -112,11 +112,11 @@ func TestNomadGate_WrongSecretsNeitherFloodNomadNorLockUsersOut(t *testing.T) {
 		if n >= newSecretsBurst {
 			want = gang.ErrOverloaded
 		}
-		if _, err := g.Enter(t.Context(), nomadSecret(n+1)); !errors.Is(err, want) {
+		if _, err := g.Authenticate(t.Context(), nomadSecret(n+1)); !errors.Is(err, want) {
 			t.Fatalf("secret %d: got %v, want %v", n, err, want)
 		}
 	}
-	if _, err := g.Enter(t.Context(), nomadSecret(0)); err != nil || nomad.lookups != 2+newSecretsBurst {
+	if _, err := g.Authenticate(t.Context(), nomadSecret(0)); err != nil || nomad.lookups != 2+newSecretsBurst {
 		t.Errorf("got %v after %d lookups", err, nomad.lookups)
 	}
 }
@@ -124,11 +124,11 @@ func TestNomadGate_WrongSecretsNeitherFloodNomadNorLockUsersOut(t *testing.T) {
 func TestNomadGate_OtherSecretsNeverReachNomad(t *testing.T) {
 	g, nomad := newNomadGate(t)
 	for secret, want := range map[string]error{operatorSecret: nil, "": auth.ErrMissing, "anonymous": auth.ErrUnknown, "eyJhbGciOiJSUzI1NiJ9.e30.c2ln": auth.ErrUnknown} {
-		if _, err := g.Enter(t.Context(), secret); !errors.Is(err, want) {
+		if _, err := g.Authenticate(t.Context(), secret); !errors.Is(err, want) {
 			t.Errorf("%q: got %v, want %v", secret, err, want)
 		}
 	}
-	if _, err := g.gate.Enter(t.Context(), nomadSecret(0)); !errors.Is(err, auth.ErrUnknown) {
+	if _, err := g.gate.Authenticate(t.Context(), nomadSecret(0)); !errors.Is(err, auth.ErrUnknown) {
 		t.Errorf("the link's gate: %v", err)
 	}
 	if nomad.lookups > 0 {

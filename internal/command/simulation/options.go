@@ -25,7 +25,7 @@ func (p *Options) Declare(f *flag.FlagSet) {
 	f.BoolVar(&p.compare, "compare", false, "Simulate every policy and compare the results.")
 	policies := report.PolicyNames()
 	half := (len(policies) + 1) / 2
-	f.StringVar(&p.policy, "policy", report.Ours, "Scheduling policy `NAME`: "+strings.Join(policies[:half], ", ")+",\n"+strings.Join(policies[half:], ", ")+". -compare describes each policy.")
+	f.StringVar(&p.policy, "policy", report.DefaultPolicy, "Scheduling policy `NAME`: "+strings.Join(policies[:half], ", ")+",\n"+strings.Join(policies[half:], ", ")+". -compare describes each policy.")
 	f.StringVar(&p.html, "html", "", "Write a self-contained HTML report to `FILE`, with charts of allocation, demand,\nwait times, shares and lost work.")
 	timespan.Var(f, &p.until, "until", sim.Forever, "Stop after this `DURATION` of simulated time, such as 90s or 1.5h. By default, the\nsimulation runs until no events remain.")
 	f.Uint64Var(&p.failures.Seed, "seed", 1, "Random seed `N` for the failures injected by -gpu-mtbf, -node-mtbf, -slow-mtbf and\n-spot-mtbf.")

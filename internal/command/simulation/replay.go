@@ -244,7 +244,7 @@ func showReplayedQueue(t *terminal.Terminal, e *scheduler.Engine) {
 	s, reasons := e.Snapshot(), e.Explainer(t.Now())
 	runs := [][]string{{"Running", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Expected end"}}
 	for _, r := range s.Runs[:min(len(s.Runs), maxShown)] {
-		_, ends, _ := e.Expect(r.ID, t.Now())
+		_, ends, _ := e.ExpectedTimes(r.ID, t.Now())
 		stops := t.FutureTime(atMillis(ends))
 		if r.Stop != nil && r.Stop.Cause != "" {
 			stops = string(r.Stop.Cause)
@@ -256,7 +256,7 @@ func showReplayedQueue(t *terminal.Terminal, e *scheduler.Engine) {
 	waits := [][]string{{"Pending", "Tier", "Tenant", "GPUs", "Position", "Code", "Expected start", "Reason"}}
 	for _, w := range s.Waiting[:min(len(s.Waiting), maxShown)] {
 		code, reason, place, _ := reasons.Explain(w.Gang.ID)
-		starts, _, _ := e.Expect(w.Gang.ID, t.Now())
+		starts, _, _ := e.ExpectedTimes(w.Gang.ID, t.Now())
 		waits = append(waits, []string{
 			string(w.Gang.ID), w.Gang.Spec.Tier, w.Gang.Spec.Tenant, fmt.Sprint(w.Gang.Spec.GPUs), fmt.Sprint(place), string(code), t.FutureTime(atMillis(starts)), reason,
 		})
@@ -283,9 +283,9 @@ func atMillis(at time.Time) int64 {
 // explainReplayed prints what "gangd explain" would have printed, and the gang's history.
 func explainReplayed(t *terminal.Terminal, e *scheduler.Engine, id gang.ID, history [][]string) {
 	x := e.Explainer(t.Now())
-	o := gang.Outlook{Status: gang.Status{Record: gang.Record{ID: id, State: gang.Running}}}
+	o := gang.Explanation{Status: gang.Status{Record: gang.Record{ID: id, State: gang.Running}}}
 	reason, place, waits := x.Reason(id)
-	starts, ends, protected := e.Expect(id, t.Now())
+	starts, ends, protected := e.ExpectedTimes(id, t.Now())
 	switch {
 	case waits:
 		o.State, o.Position = gang.Queued, place

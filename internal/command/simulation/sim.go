@@ -76,7 +76,7 @@ func simulate(ctx context.Context, t *terminal.Terminal, path string, o *Options
 	if o.html != "" && len(scenario.Capacity.Pools) > 0 {
 		return cmdline.UsageError(t, "sim cannot chart pools: use gangd trace -html")
 	}
-	o.failures.Befall(scenario)
+	o.failures.AddTo(scenario)
 	p := simulator{Options: o, scenario: scenario, estimator: func() sim.Estimator { return nil }, now: t.Now, title: filepath.Base(path), record: record}
 	if o.compare {
 		return printReports(ctx, t, &p)

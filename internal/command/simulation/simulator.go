@@ -81,7 +81,7 @@ func (p *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 	rules := p.scenario.EngineRulesUnder(policy.Rules)
 	var observers []func(sim.Record) error
 	if p.check {
-		observers = append(observers, sim.NewChecker(p.scenario).Take)
+		observers = append(observers, sim.NewChecker(p.scenario).Check)
 	}
 	if policy.Name == p.policy && p.observer != nil {
 		observers = append(observers, p.observer)
@@ -91,7 +91,7 @@ func (p *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 	}
 	o := sim.Options{Until: p.until, Estimator: p.estimator(), Brief: !p.reasons, Fleet: sim.FleetOptions{Seed: p.failures.Seed}}
 	if charts != nil {
-		observers, o.Capacity = append(observers, charts.Take), charts.Capacity
+		observers, o.Capacity = append(observers, charts.Observe), charts.Capacity
 	}
 	var last *sim.Summary
 	engine, closeRecording, err := p.newEngine(rules)
@@ -131,7 +131,7 @@ func (p *simulator) newEngine(rules scheduler.Config) (sim.Engine, func() error,
 		return nil, nil, fmt.Errorf("create recording: %w", err)
 	}
 	out := bufio.NewWriter(f)
-	tape, err := replay.NewTape(out, buildinfo.Version, rules, e.Snapshot())
+	tape, err := replay.NewSyncWriter(out, buildinfo.Version, rules, e.Snapshot())
 	if err != nil {
 		f.Close()
 		return nil, nil, err
@@ -152,14 +152,14 @@ func (p *simulator) newEngine(rules scheduler.Config) (sim.Engine, func() error,
 // recordingEngine is a scheduler that records its events and decisions.
 type recordingEngine struct {
 	*scheduler.Engine
-	tape *replay.Tape
+	tape *replay.SyncWriter
 	err  error // the first error from tape
 }
 
 // Apply applies an event to the scheduler, and records it with the decisions.
 func (e *recordingEngine) Apply(ev scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	decisions, refused := e.Engine.Apply(ev, now)
-	if err := e.tape.Take(ev, now, decisions, refused); e.err == nil {
+	if err := e.tape.Record(ev, now, decisions, refused); e.err == nil {
 		e.err = err
 	}
 	return decisions, refused

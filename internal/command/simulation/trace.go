@@ -198,7 +198,7 @@ func (cmd *TraceCommand) loadScenario(t *terminal.Terminal, path string) (*confi
 	} else if len(notes) > 0 {
 		fmt.Fprintf(t.Err, "Read %s.\n", display.Count(len(read.Jobs), "job"))
 	}
-	cmd.failures.Befall(s)
+	cmd.failures.AddTo(s)
 	return s, nil
 }
 

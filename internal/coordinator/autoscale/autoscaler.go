@@ -182,7 +182,7 @@ func (a *Autoscaler) phase(o nodes.Observed, pool *capacity.Pool) capacity.Phase
 		return capacity.Leaving
 	case o.Noticed, pool.Spot && o.State == cluster.NodeSilent: // Nomad takes minutes to notice
 		return capacity.Reclaimed
-	case pool.Spot && o.Eligible && !o.Heard && a.InService(pool.Name, o.ID): // it vanished during a failover
+	case pool.Spot && o.Eligible && !o.Reported && a.InService(pool.Name, o.ID): // it vanished during a failover
 		return capacity.Reclaimed
 	case n == nil || n.State == cluster.NodeMaintenance || o.Superseded:
 		return capacity.NotReady

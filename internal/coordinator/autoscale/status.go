@@ -15,7 +15,7 @@ import (
 func (a *Autoscaler) announce(previous, plan capacity.Plan) {
 	for i, p := range plan.Pools {
 		if i >= len(previous.Pools) || previous.Pools[i].Wanted != p.Wanted {
-			a.step.Note("planned pool size", "pool", p.Name, "wanted", p.Wanted, "ready", p.Ready, "reason", p.Reason)
+			a.step.Log("planned pool size", "pool", p.Name, "wanted", p.Wanted, "ready", p.Ready, "reason", p.Reason)
 		}
 	}
 	for _, id := range step.SortedKeys(plan.Waits) {
@@ -37,7 +37,7 @@ func (a *Autoscaler) Provisions(g *gangs.Gang, code gang.Code) bool {
 	if ready.IsZero() || !nodesWouldHelp(code) {
 		return false
 	}
-	reserved, _, _ := a.engine.Expect(g.ID(), a.step.Now())
+	reserved, _, _ := a.engine.ExpectedTimes(g.ID(), a.step.Now())
 	return reserved.IsZero() || !ready.After(step.Latest(reserved, a.step.Now()))
 }
 
@@ -132,7 +132,7 @@ func (a *Autoscaler) AllLeaving() bool {
 	}
 	for _, id := range a.nodes.IDs() {
 		o := a.nodes.Observe(id)
-		if !o.Heard || o.Down || o.Removed {
+		if !o.Reported || o.Down || o.Removed {
 			continue
 		}
 		n := a.engine.Cluster().Node(id)

@@ -49,7 +49,7 @@ func (a *Autoscaler) holdNodes(members []capacity.Node) {
 	for _, n := range members {
 		if n.Uploading && !n.Ineligible && a.holds[n.ID].IsZero() && needsHold(a.nodes.Observe(n.ID)) {
 			a.holds[n.ID] = a.step.Now()
-			a.step.Note("keeping a node until its failed uploads end", "node", a.nodes.Name(n.ID), "pool", n.Pool)
+			a.step.Log("keeping a node until its failed uploads end", "node", a.nodes.Name(n.ID), "pool", n.Pool)
 			a.step.Act(msg.HoldNode{Node: n.ID})
 		}
 	}

@@ -108,16 +108,16 @@ func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 // victimsOn returns the idle lanes that must close for one allocation to fit on a node. It keeps the most recently used lanes.
 func (b *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
 	// The engine counts the resources of idle lanes as free.
-	left := n.Left(cluster.Free)
+	left := n.Remaining(cluster.Free)
 	gpus := n.Free().Count() - group.GPUs()
-	if gpus < 0 || !n.Holds(left, group.Need) {
+	if gpus < 0 || !n.Accommodates(left, group.Need) {
 		return nil, false
 	}
 	slices.SortStableFunc(idle, func(x, y *lanes.Lane) int { return y.IdleUntil().Compare(x.IdleUntil()) })
 	for _, l := range idle {
 		t := b.templateNodes.Placement(l.Template())
-		after := left.Less(n.Cost(cmp.Or(l.Need(), new(gang.Overrides).ScaleNeed(t.Need, t.NeedPerGPU, len(l.GPUs())))))
-		if len(l.GPUs()) <= gpus && n.Holds(after, group.Need) {
+		after := left.Minus(n.Cost(cmp.Or(l.Need(), new(gang.Overrides).ScaleNeed(t.Need, t.NeedPerGPU, len(l.GPUs())))))
+		if len(l.GPUs()) <= gpus && n.Accommodates(after, group.Need) {
 			left = after
 			gpus = gpus - len(l.GPUs())
 		} else {

@@ -141,7 +141,7 @@ func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 		if cached.Fault.Code == "" || slices.ContainsFunc(previous.Copies, known) {
 			continue
 		}
-		n.step.Note("download failed", "node", n.nodes.Name(h.node), "digest", cached.Digest, "source", n.nodes.Name(cached.Source), "error", cached.Fault.Message)
+		n.step.Log("download failed", "node", n.nodes.Name(h.node), "digest", cached.Digest, "source", n.nodes.Name(cached.Source), "error", cached.Fault.Message)
 		full = full || cached.Fault.Code == weights.CacheFull && n.Tree().Prioritized(cached.Digest)
 	}
 	return full

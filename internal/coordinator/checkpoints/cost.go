@@ -57,9 +57,9 @@ func (k *Manager) report(g *gangs.Gang, s *gang.Saved) {
 		return
 	}
 	// Not s.RunMillis: after a failover, the engine may count the earlier attempts differently.
-	done := k.engine.Done(g.ID(), time.UnixMilli(s.At))
+	done := k.engine.ProgressAt(g.ID(), time.UnixMilli(s.At))
 	cost := max(g.SaveCost(), time.Nanosecond) // 0 would keep the previous cost
-	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost, Upload: g.UploadTime()})
+	k.engine.SendLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost, Upload: g.UploadTime()})
 }
 
 // WorthSaving reports whether to try a last save before a stop. A plain program's measured cost is too rough to rule

@@ -169,7 +169,7 @@ func (k *Manager) Preemptors() map[gang.ID]bool {
 func (k *Manager) StopReason(g *gangs.Gang) string { return cmp.Or(k.peek(g).grace, new(grace)).why }
 
 // MigrateOffStraggler stops an attempt after a checkpoint, and reports whether the checkpoint could be ordered.
-func (k *Manager) LeaveStraggler(target *gangs.Gang, why string) bool {
+func (k *Manager) MigrateOffStraggler(target *gangs.Gang, why string) bool {
 	g := k.track(target)
 	if !k.save(g, true) {
 		return false

@@ -40,7 +40,7 @@ func (g *tracked) savesLocally() bool {
 	if cause := g.grace.stop.Cause; cause.Evacuates() || cause == CauseShutdown {
 		return false
 	}
-	uploadsFirst := func(l *lanes.Lane) bool { return !l.Delivers() }
+	uploadsFirst := func(l *lanes.Lane) bool { return !l.SpoolsOutput() }
 	return g.PendingStop().Action != gang.StopCancel && !slices.ContainsFunc(g.Lanes(), uploadsFirst)
 }
 
@@ -210,7 +210,7 @@ func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Ga
 	case errors.Is(in.Err, msg.ErrSaveLost):
 		k.abandonLocalSave(g, save, in.Err.Error())
 	case in.Err != nil:
-		k.step.Note("failed to commit a local save; will retry", "gang", g.ID(), "attempt", save.Attempt, "error", in.Err)
+		k.step.Log("failed to commit a local save; will retry", "gang", g.ID(), "attempt", save.Attempt, "error", in.Err)
 		for member := range u.parts {
 			u.parts[member].seenAt = k.step.Now()
 		}
@@ -251,9 +251,9 @@ func (g *tracked) sinceEndOf(attempt int, now time.Time) time.Duration {
 
 // abandonLocalSave drops a local save. It records a checkpoint error only if the gang was going to resume from that save.
 func (k *Manager) abandonLocalSave(g *tracked, save gang.LocalSave, why string) {
-	k.step.Note("giving up a local save", "gang", g.ID(), "attempt", save.Attempt, "why", why)
+	k.step.Log("giving up a local save", "gang", g.ID(), "attempt", save.Attempt, "why", why)
 	needed := g.LocalSaves()[0].Is(save.Saved) && g.State() != gang.Running
-	k.gangs.ForgetLocalSaves(g.Gang, func(l gang.LocalSave) bool { return l.Is(save.Saved) })
+	k.gangs.DropLocalSaves(g.Gang, func(l gang.LocalSave) bool { return l.Is(save.Saved) })
 	if needed {
 		k.recordFallback(g.Gang, save.Saved, why)
 	}

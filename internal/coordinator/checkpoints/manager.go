@@ -108,7 +108,7 @@ func (k *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(k.byGang[g], &unt
 var untracked tracked
 
 // Remove drops the state of a gang that was deleted from Consul.
-func (k *Manager) Forget(g *gangs.Gang) {
+func (k *Manager) Remove(g *gangs.Gang) {
 	delete(k.byGang, g)
 	delete(k.uploading, g.ID())
 }

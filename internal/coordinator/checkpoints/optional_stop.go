@@ -15,7 +15,7 @@ func (k *Manager) cancelOverdueStop(g *tracked) {
 	if now.Before(d.By) || g.saving != nil && g.saving.hold && now.Before(d.By.Add(MaxLastSave)) {
 		return
 	}
-	k.step.Note("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", d.Cause, "for", d.For)
+	k.step.Log("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", d.Cause, "for", d.For)
 	k.CancelStop(g.Gang)
-	k.engine.TellLater(scheduler.Unsaved{ID: d.ID, Attempt: d.Attempt})
+	k.engine.SendLater(scheduler.Unsaved{ID: d.ID, Attempt: d.Attempt})
 }

@@ -42,7 +42,7 @@ func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 		return nil // a later call may find more
 	}
 	if in.Err != nil {
-		k.step.Note("failed to list checkpoints; will retry", "gang", in.Run.Gang, "error", in.Err)
+		k.step.Log("failed to list checkpoints; will retry", "gang", in.Run.Gang, "error", in.Err)
 		g.listing.cause = step.Elide(in.Err.Error(), step.MaxCause)
 		k.listRetryAt[g.ID()] = k.step.Now().Add(listBackoff)
 		k.step.Notify(g.ID())
@@ -135,7 +135,7 @@ func (k *Manager) SavedVerified(in msg.SavedVerified) *gangs.Gang {
 		k.gangs.CheckpointDamaged(g.Gang, v.saved)
 		k.recordFallback(g.Gang, v.saved, v.report)
 	case in.Err != nil:
-		k.step.Note("failed to verify a checkpoint", "gang", g.ID(), "error", in.Err)
+		k.step.Log("failed to verify a checkpoint", "gang", g.ID(), "error", in.Err)
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint at step %d could be neither read nor verified, and is kept: %s", v.saved.Step, v.report)
 	default:
 		v.intactAt = k.step.Now()

@@ -20,7 +20,7 @@ func (k *Manager) GangEnded(target *gangs.Gang) {
 		return
 	}
 	if g.State() == gang.Succeeded || !g.NeedsCheckpoints() {
-		k.gangs.ForgetLocalSaves(target, func(gang.LocalSave) bool { return true })
+		k.gangs.DropLocalSaves(target, func(gang.LocalSave) bool { return true })
 	}
 	if g.NeedsCheckpoints() && len(g.writing) > 0 {
 		k.list(g)
@@ -57,7 +57,7 @@ func (k *Manager) RetryDeletions() {
 
 func (k *Manager) SavedDropped(in msg.SavedDropped) {
 	if in.Err != nil {
-		k.step.Note("failed to delete checkpoints of an ended gang; will retry", "gang", in.Gang, "error", in.Err)
+		k.step.Log("failed to delete checkpoints of an ended gang; will retry", "gang", in.Gang, "error", in.Err)
 		k.deleteRetryAt[in.Gang] = k.step.Now().Add(deleteBackoff)
 		return
 	}

@@ -155,7 +155,7 @@ func (k *Manager) markSaved(g *tracked, at time.Time) {
 	s.doneAt = k.step.Now()
 	s.saved = gang.Saved{
 		Attempt: g.Attempt(), Step: s.step, Steps: g.Progress().Steps, At: gang.Millis(at), GPUs: g.Members().GPUs(),
-		RunMillis: k.engine.Done(g.ID(), at).Milliseconds(),
+		RunMillis: k.engine.ProgressAt(g.ID(), at).Milliseconds(),
 	}
 }
 
@@ -258,7 +258,7 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 		return
 	}
 	if in.Err != "" {
-		k.step.Note("checkpoint failed", "gang", g.ID(), "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
+		k.step.Log("checkpoint failed", "gang", g.ID(), "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", in.Err)
 		k.retrySave(g)
 		return
@@ -310,7 +310,7 @@ func (k *Manager) Deadlines(target *gangs.Gang) {
 		return
 	}
 	if g.saving != nil && !k.step.Now().Before(g.saving.deadline) {
-		k.step.Note("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
+		k.step.Log("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
 		what := "checkpoint save made no progress"
 		if b := g.saving.barrier; b != nil && b.probing && !b.allAnswered() {
 			what = unsentPrefix + "no status from some members" // cleared when they report a handler

@@ -43,7 +43,7 @@ func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 		g.interruption = step.Clip(killedPrefix + in.Message)
 		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy)
 		if !active { // a peer's error came first
-			k.gangs.Acquit(g.Gang, l, "", g.interruption)
+			k.gangs.CorrectAndRefund(g.Gang, l, "", g.interruption)
 		}
 	case active && g.interruption == "":
 		g.interruption = step.Clip(exitedPrefix + in.Message)

@@ -114,7 +114,7 @@ func (p *Probes) reportNetwork(ids []string) {
 
 // reportStore reports the outcome of a blob store check for the nodes with this GPU.
 func (p *Probes) reportStore(uuid, problem string) {
-	for _, id := range p.nodes.Showing(uuid) {
+	for _, id := range p.nodes.NodesWithGPU(uuid) {
 		p.report(id, cluster.CheckBlobStore, problem)
 	}
 }
@@ -188,7 +188,7 @@ func (p *Probes) reviewStrikes() {
 		if !s.SetAside {
 			continue
 		}
-		p.judge.NodeFailed(s.Node, cluster.CheckGangFailures, fmt.Sprintf("set aside for %d minutes: %s", SetAsideFor/time.Minute, s))
+		p.judge.NodeFailed(s.Node, cluster.CheckGangFailures, fmt.Sprintf("set aside for %d minutes: %s", SetAsidePeriod/time.Minute, s))
 		if !slices.Contains(before, s) {
 			changed = append(changed, s.Node)
 		}

@@ -182,11 +182,11 @@ func (r *Required) obstacle(g *gangs.Gang, n *cluster.Node, indexes []int) strin
 func (r *Required) conclude(g *gangs.Gang) {
 	delete(r.pending, g.ID())
 	if g.State() == gang.Succeeded && g.CheckpointError() == "" {
-		r.step.Note("required check passed", "gang", g.ID(), "node", g.Spec().Nodes)
+		r.step.Log("required check passed", "gang", g.ID(), "node", g.Spec().Nodes)
 		r.gate.Pass(g.Spec().Checks, time.UnixMilli(g.Times().Decided))
 	} else {
 		why := cmp.Or(g.Why(), g.CheckpointError())
-		r.step.Note("required check did not pass", "gang", g.ID(), "node", g.Spec().Nodes, "why", why)
+		r.step.Log("required check did not pass", "gang", g.ID(), "node", g.Spec().Nodes, "why", why)
 		r.judge.CheckFailed(g.Spec().Checks, step.Clip(fmt.Sprintf("gang %s: %s", g.ID(), why)), gang.Millis(r.step.Now().Add(r.retryDelay(g))))
 		if g.State() == gang.Failed && g.Times().Started != 0 {
 			r.gate.Confirm(g.Spec().Checks, r.step.Now())
@@ -214,11 +214,11 @@ func (r *Required) sweep() {
 		return
 	}
 	r.swept = r.step.Now()
-	r.gate.Forget(func(rec check.Record) bool {
+	r.gate.DeleteFunc(func(rec check.Record) bool {
 		if rec.Node != "" {
 			return r.engine.Cluster().Node(rec.Node) == nil
 		}
-		return len(r.nodes.Showing(rec.GPU)) == 0 && r.step.Now().Sub(time.UnixMilli(rec.Since)) >= replacedAfter
+		return len(r.nodes.NodesWithGPU(rec.GPU)) == 0 && r.step.Now().Sub(time.UnixMilli(rec.Since)) >= replacedAfter
 	})
 }
 

@@ -14,7 +14,7 @@ const (
 	// StrikeWindow is how long a failure or a success counts.
 	StrikeWindow = time.Hour
 	// SetAsidePeriod is how long a node takes no gangs after repeated gang failures.
-	SetAsideFor = 10 * time.Minute
+	SetAsidePeriod = 10 * time.Minute
 	// minStrikes is how many failed gangs make a node suspect. The node is set aside if the gangs are unrelated.
 	minStrikes = 3
 	// maxTracked limits the number of gangs, and of workloads, that are remembered.
@@ -126,7 +126,7 @@ func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
 	for i, o := range s.suspects {
 		_, aside := s.aside[o.Node]
 		if !aside && o.unrelated && clusterSize > 1 {
-			s.aside[o.Node] = now.Add(SetAsideFor)
+			s.aside[o.Node] = now.Add(SetAsidePeriod)
 			aside = true
 		}
 		s.suspects[i].SetAside = aside

@@ -61,7 +61,7 @@ func TestStrikes_Expiry(t *testing.T) {
 		s.runGangs(node, 2, func(fail, succeed func(...string)) { fail(node); succeed("c") })
 	}
 	for after, want := range []string{"a:true b:true ", ""} {
-		if got := summary(s.Review(start.Add(time.Duration(after)*SetAsideFor), 2)); got != want {
+		if got := summary(s.Review(start.Add(time.Duration(after)*SetAsidePeriod), 2)); got != want {
 			t.Errorf("after %d periods: got %q, want %q", after, got, want)
 		}
 	}

@@ -95,7 +95,7 @@ func (e *Estimator) Saved(g *gangs.Gang, took time.Duration) {
 func (e *Estimator) Succeeded(g *gangs.Gang) bool {
 	class := timings.ClassOf(g.Spec())
 	before := e.history.Estimate(class)
-	if done := e.engine.Done(g.ID(), e.step.Now()); done > 0 {
+	if done := e.engine.ProgressAt(g.ID(), e.step.Now()); done > 0 {
 		e.observe(g, timings.Run, done)
 	}
 	return before == 0 && e.history.Estimate(class) > 0
@@ -129,11 +129,11 @@ func (e *Estimator) reportLoad(class timings.Class) {
 	if e.engine.Model(class.Model).Load > 0 || !timings.Differs(e.engine.Load(key), load) {
 		return
 	}
-	if err := e.engine.Tell(scheduler.ModelLoad{Model: key, Load: load}); err != nil {
+	if err := e.engine.Send(scheduler.ModelLoad{Model: key, Load: load}); err != nil {
 		e.step.Fault("report load time to scheduler: %w", err)
 		return
 	}
-	e.step.Note("updated model load time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "load", load.Round(time.Millisecond))
+	e.step.Log("updated model load time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "load", load.Round(time.Millisecond))
 }
 
 // reportWake is like reportLoad, for wake times. A first sample always counts, because the engine reads 0 as unknown.
@@ -144,9 +144,9 @@ func (e *Estimator) reportWake(class timings.Class) {
 	if e.engine.Model(class.Model).Wake > 0 || (known == 0) == (wake == 0) && !timings.Differs(known, wake) {
 		return
 	}
-	if err := e.engine.Tell(scheduler.ModelWake{Model: key, Wake: wake}); err != nil {
+	if err := e.engine.Send(scheduler.ModelWake{Model: key, Wake: wake}); err != nil {
 		e.step.Fault("report wake time to scheduler: %w", err)
 		return
 	}
-	e.step.Note("updated model wake time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "wake", wake.Round(time.Millisecond))
+	e.step.Log("updated model wake time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "wake", wake.Round(time.Millisecond))
 }

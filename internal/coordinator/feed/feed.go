@@ -37,9 +37,9 @@ func New(s *step.Step, rules scheduler.Config, record Recorder) *Engine {
 
 // Send applies an event to the engine's cluster immediately, and returns an error if the engine refused it. Decisions
 // wait for Conclude.
-func (f *Engine) Tell(ev scheduler.Event) error {
-	f.TellDeferred()
-	refused := f.Take(ev, f.step.Now())
+func (f *Engine) Send(ev scheduler.Event) error {
+	f.SendDeferred()
+	refused := f.Ingest(ev, f.step.Now())
 	if all, together := ev.(scheduler.Together); together {
 		f.taken = append(f.taken, all...)
 	} else {
@@ -51,24 +51,24 @@ func (f *Engine) Tell(ev scheduler.Event) error {
 
 // Report is like Send, for an event that must not be refused. It reports an error as a fault, which format describes.
 func (f *Engine) Report(ev scheduler.Event, format string, args ...any) {
-	if err := f.Tell(ev); err != nil {
+	if err := f.Send(ev); err != nil {
 		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
 	}
 }
 
 // ReportIfKnown is like Report, but ignores the error if the engine no longer knows the event's subject.
 func (f *Engine) ReportIfKnown(ev scheduler.Event, format string, args ...any) {
-	if err := f.Tell(ev); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
+	if err := f.Send(ev); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
 		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
 	}
 }
 
 // SendLater defers an event until the next Send or tick. It suits checkpoints and progress, which are frequent and
 // not urgent: they cause at most one decision per tick.
-func (f *Engine) TellLater(ev scheduler.Event) { f.deferred = append(f.deferred, ev) }
+func (f *Engine) SendLater(ev scheduler.Event) { f.deferred = append(f.deferred, ev) }
 
 // SendDeferred applies the pending events of SendLater.
-func (f *Engine) TellDeferred() {
+func (f *Engine) SendDeferred() {
 	deferred := f.deferred
 	f.deferred = nil
 	for _, ev := range deferred {
@@ -97,9 +97,9 @@ func (f *Engine) Conclude() []scheduler.Decision {
 func (f *Engine) joinedQueue(ev scheduler.Event) bool {
 	switch ev := ev.(type) {
 	case scheduler.Submit:
-		return !ev.Gang.Held && f.Waits(ev.Gang.ID)
+		return !ev.Gang.Held && f.IsPending(ev.Gang.ID)
 	case scheduler.Hold:
-		return !ev.Held && f.Waits(ev.ID)
+		return !ev.Held && f.IsPending(ev.ID)
 	}
 	return false
 }

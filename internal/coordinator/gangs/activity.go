@@ -82,7 +82,7 @@ func (t *Table) Transferring(l *lanes.Lane, run msg.Run) {
 }
 
 // DisplayedIdle returns how long the GPUs have been idle, or 0 for the short pauses that every gang has.
-func (g *Gang) ShownIdle(now time.Time) time.Duration {
+func (g *Gang) DisplayedIdle(now time.Time) time.Duration {
 	if idle := g.gpus.Idle(now); idle >= gang.MinIdleTimeout {
 		return idle
 	}
@@ -93,7 +93,7 @@ func (g *Gang) GPUActivity(now time.Time) (a gang.GPUActivity) {
 	for i := range g.lanes {
 		a = a.Plus(g.gpus.Member(now, i).Activity())
 	}
-	if g.ShownIdle(now) > 0 {
+	if g.DisplayedIdle(now) > 0 {
 		a.Idle = a.Measured
 	}
 	return a

@@ -81,10 +81,10 @@ func (q *Queue) Launch(g *Gang, d scheduler.Start, fence gang.Fence, laneFor fun
 	r.Attempt = d.Attempt
 	r.Fence = fence
 	r.Members = slices.Clone(d.Placement)
-	r.Owed = d.Owed
+	r.Guaranteed = d.Owed
 	r.Times = gang.Times{Queued: r.Times.Queued, Decided: gang.Millis(q.step.Now())}
 	r.StopError = ""
-	r.Saves = r.Saves || g.spec.Checkpoint != nil
+	r.HasCheckpointData = r.HasCheckpointData || g.spec.Checkpoint != nil
 	q.gangs.BackOff(g, time.Time{})
 	g.attempt = attempt{ranks: make(map[int]int), lanes: make([]*lanes.Lane, len(d.Placement))}
 	g.refusedNodes, _ = r.NodePreferences()
@@ -220,7 +220,7 @@ func (t *Table) RecordAttempt(g *Gang, why string, culprit *lanes.Lane) {
 			a.Members = append(a.Members, t.attemptMember(i, l))
 		}
 	}
-	t.edit(g).Keep(a)
+	t.edit(g).AddAttempt(a)
 }
 
 func (t *Table) attemptMember(member int, l *lanes.Lane) gang.AttemptMember {

@@ -26,7 +26,7 @@ func (q *Queue) learnFromAttempt(g *Gang) {
 	nodes := g.blamed
 	switch {
 	case g.failure == failure.NodeUnreachable:
-		q.gangs.edit(g).Exonerate()
+		q.gangs.edit(g).DropProvisionalAvoidance()
 		nodes = nil
 	case g.failure == "": // Nomad preempted it
 		suspicion = gang.Unfit

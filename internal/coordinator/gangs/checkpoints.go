@@ -30,7 +30,7 @@ func (g *Gang) CheckpointsSettled() bool {
 	if g.NeedsCheckpoints() {
 		return !g.rec.AwaitsListing() && len(g.rec.Local) == 0
 	}
-	return !g.rec.Saves
+	return !g.rec.HasCheckpointData
 }
 
 // CanSave reports whether the gang is running with checkpoints enabled.
@@ -85,7 +85,7 @@ func (t *Table) Committed(g *Gang, saved ...gang.Saved) {
 		defer g.resume()
 	}
 	for _, s := range slices.Backward(saved) {
-		edit(g).Save(s)
+		edit(g).AddCheckpoint(s)
 	}
 }
 
@@ -114,8 +114,8 @@ func (t *Table) Listed(g *Gang) {
 // CheckpointDamaged falls back to the checkpoint before s.
 func (t *Table) CheckpointDamaged(g *Gang, s gang.Saved) {
 	r := t.edit(g)
-	r.Unsave(s.Attempt, s.Step)
-	r.Rigid = false
+	r.DropCheckpoint(s.Attempt, s.Step)
+	r.FixedSize = false
 	g.resume()
 }
 
@@ -129,7 +129,7 @@ func (t *Table) CheckpointVerified(g *Gang, attempt int) {
 }
 
 // DisableResizing confines a gang to the size at which it saved its checkpoint.
-func (t *Table) DisableResizing(g *Gang) { t.edit(g).Rigid = true }
+func (t *Table) DisableResizing(g *Gang) { t.edit(g).FixedSize = true }
 
 // CheckpointRejected records that a node rejected the checkpoint, and reports whether the checkpoint was removed as a
 // result. Otherwise the gang tries another node.
@@ -137,7 +137,7 @@ func (t *Table) CheckpointRejected(g *Gang, s gang.Saved, node string) (removed 
 	r := t.edit(g)
 	removed = r.Reject(s, node, slices.Contains(g.refusedNodes, node))
 	if removed {
-		r.Rigid = false
+		r.FixedSize = false
 	} else {
 		t.Avoid(g, node)
 		g.failure = failure.CheckpointRejected
@@ -158,7 +158,7 @@ func (t *Table) RetainCheckpoints(g *Gang) {
 // CheckpointsDeleted records that the blob store has none of an ended gang's checkpoints, other than the final one.
 func (t *Table) CheckpointsDeleted(g *Gang) {
 	r := t.edit(g)
-	r.Saves = false
+	r.HasCheckpointData = false
 	r.Saved = nil
 	r.RetainedUntil = 0
 }

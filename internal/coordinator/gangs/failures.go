@@ -39,9 +39,9 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, culprit *lanes.Lane
 	case failure.Retry:
 		q.gangs.spendRetry(g, verdict.Party, startupStep)
 		next = gang.Recovering
-		pause = gang.Pause(g.rec.Failures)
+		pause = gang.Backoff(g.rec.Failures)
 	case failure.BackOff:
-		pause = max(pause, gang.Pause(kind.Streak(g.rec.Attempts)+1))
+		pause = max(pause, gang.Backoff(kind.Streak(g.rec.Attempts)+1))
 	case failure.HoldTemplate:
 		if q.templates.Hold(g.rec.Template, why) {
 			q.FollowTemplate(g.rec.Template)
@@ -149,7 +149,7 @@ func (t *Table) TemplateRejected(g *Gang, node string) (first string, repeated b
 // that step.
 func (t *Table) DiscardResults(g *Gang, from int) {
 	g.wrongFrom = max(1, from)
-	t.edit(g).UnsaveFrom(g.rec.Attempt, g.wrongFrom)
+	t.edit(g).DropCheckpointsFrom(g.rec.Attempt, g.wrongFrom)
 }
 
 // PreviousFailure returns the failure of the previous attempt. It is stored, so it survives a failover.
@@ -193,7 +193,7 @@ func (t *Table) Blame(g *Gang, l *lanes.Lane, why string) {
 }
 
 // CorrectAndRefund replaces a guessed failure with a cause that costs no retry and no backoff.
-func (t *Table) Acquit(g *Gang, l *lanes.Lane, kind failure.Kind, why string) {
+func (t *Table) CorrectAndRefund(g *Gang, l *lanes.Lane, kind failure.Kind, why string) {
 	t.CorrectCause(g, l, kind, why)
 	t.edit(g).Failures--
 	t.BackOff(g, time.Time{})
@@ -252,8 +252,8 @@ func ReclaimedWhy(node, symptom string) string {
 // BackOff delays the next attempt until the given time. A zero or past time ends the backoff.
 func (t *Table) BackOff(g *Gang, until time.Time) {
 	g.notBefore = until
-	t.edit(g).RestUntil = 0
+	t.edit(g).BackoffUntil = 0
 	if !until.IsZero() {
-		t.edit(g).RestUntil = gang.Millis(until)
+		t.edit(g).BackoffUntil = gang.Millis(until)
 	}
 }

@@ -15,7 +15,7 @@ func (t *Table) addFinalPart(g *Gang, member int, in msg.KeeperResult) {
 	if in.FinalPart && !slices.Contains(g.rec.FinalMembers, member) {
 		r := t.edit(g)
 		r.FinalMembers = append(slices.Clone(r.FinalMembers), member) // copies of the record share it
-		r.Saves = true
+		r.HasCheckpointData = true
 	}
 }
 

@@ -64,7 +64,7 @@ func (g *Gang) ForEngine() scheduler.Gang {
 	out.UploadTime = g.UploadTime()
 	if g.resumed != nil {
 		out.Done = time.Duration(g.resumed.RunMillis) * time.Millisecond
-		if g.rec.Rigid {
+		if g.rec.FixedSize {
 			out.Only = g.resumed.GPUs
 		}
 	}
@@ -109,7 +109,7 @@ func (g *Gang) PastMaxRun(now time.Time) bool {
 }
 
 // Matches reports whether a selection includes the gang.
-func (g *Gang) Matches(s *gang.Selection) bool { return s.Takes(&g.rec) && s.TakesSpec(g.spec) }
+func (g *Gang) Matches(s *gang.Selection) bool { return s.Matches(&g.rec) && s.MatchesSpec(g.spec) }
 
 // Cursor returns the gang's key in a listing.
 func (g *Gang) Cursor(o gang.ListOrder, position int) gang.Cursor { return o.Cursor(&g.rec, position) }
@@ -143,7 +143,7 @@ func (g *Gang) Members() gang.Placement       { return g.rec.Members }
 func (g *Gang) Newest() *gang.Saved           { return copyOf(g.rec.Newest()) }
 func (g *Gang) NotBefore() time.Time          { return g.notBefore }
 func (g *Gang) OperatorHold() bool            { return g.rec.OperatorHold }
-func (g *Gang) Owed() bool                    { return g.rec.Owed }
+func (g *Gang) Owed() bool                    { return g.rec.Guaranteed }
 func (g *Gang) PerNode() int                  { return g.rec.PerNode }
 func (g *Gang) Plain() bool                   { return g.plain }
 func (g *Gang) Progress() gang.Progress       { return g.progress }
@@ -154,7 +154,7 @@ func (g *Gang) Resumed() *gang.Saved          { return copyOf(g.resumed) }
 func (g *Gang) RunBegan() time.Time           { return g.runBegan }
 func (g *Gang) RunMillis() int64              { return g.rec.RunMillis }
 func (g *Gang) Saved() []gang.Saved           { return g.rec.Saved }
-func (g *Gang) Saves() bool                   { return g.rec.Saves }
+func (g *Gang) Saves() bool                   { return g.rec.HasCheckpointData }
 func (g *Gang) Seq() uint64                   { return g.rec.Seq }
 func (g *Gang) Size() int                     { return g.rec.Size() }
 func (g *Gang) Spec() *gang.Spec              { return g.spec }

@@ -18,19 +18,19 @@ func (g *Gang) ResumesLocally() bool {
 // SavedLocally records a save that is complete on the nodes of the current attempt. leaving is true if the gang has
 // stopped in order to run on other GPUs.
 func (t *Table) SavedLocally(g *Gang, s gang.Saved, leaving bool) {
-	t.edit(g).SaveLocally(gang.LocalSave{Saved: s, Nodes: g.nodeIDs(), MustUpload: leaving})
+	t.edit(g).AddLocalSave(gang.LocalSave{Saved: s, Nodes: g.nodeIDs(), MustUpload: leaving})
 	g.resumableAtHome = false
 }
 
 // DropLocalSaves drops the local saves that match. A gang that has not started to run falls back to the newest
 // remaining checkpoint.
-func (t *Table) ForgetLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
+func (t *Table) DropLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
 	if !slices.ContainsFunc(g.rec.Local, match) {
 		return
 	}
 	g.resumableAtHome = g.resumableAtHome && !match(g.rec.Local[0])
 	r := t.edit(g)
-	r.ForgetLocal(match)
+	r.DropLocalSaves(match)
 	r.ReinstateRejected()
 	if g.canChooseCheckpoint() {
 		g.resume()
@@ -41,7 +41,7 @@ func (t *Table) ForgetLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
 func (t *Table) LocalSaveCommitted(g *Gang, s gang.Saved) {
 	t.Committed(g, s)
 	r := t.edit(g)
-	r.ForgetLocal(func(l gang.LocalSave) bool { return l.Is(s) }) // Committed does not remove an obsolete save
+	r.DropLocalSaves(func(l gang.LocalSave) bool { return l.Is(s) }) // Committed does not remove an obsolete save
 	r.ReinstateRejected()
 }
 

@@ -50,7 +50,7 @@ func (q *Queue) ExpireWriters() {
 		limit := q.LostWriterWait(g)
 		expired := func(w gang.LostWriter) bool { return w.Expired(q.step.Now(), limit) }
 		if q.dropWriters(g, expired) {
-			q.step.Note("stopped waiting for a lost writer", "gang", g.ID(), "lost_writer_wait", limit)
+			q.step.Log("stopped waiting for a lost writer", "gang", g.ID(), "lost_writer_wait", limit)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (t *Table) withdrawResult(g *Gang) {
 
 // DiscardExits clears the successful exits of an attempt that did not succeed as a whole. The files of those members
 // become partial output.
-func (t *Table) ForgetExits(g *Gang) {
+func (t *Table) DiscardExits(g *Gang) {
 	r := t.edit(g)
 	for _, member := range r.Uploading {
 		t.ExpectPartial(g.Run(), member)

@@ -58,7 +58,7 @@ func (t *Table) DeductPause(g *Gang, laneGone bool) {
 
 // RecordRunning periodically stores that a gang with max_run and a writable volume is not paused. A later leader's
 // DeductPause uses that time.
-func (t *Table) NoteRunning(g *Gang) {
+func (t *Table) RecordRunning(g *Gang) {
 	now := t.step.Now()
 	if g.rec.State != gang.Running || g.spec.MaxRun == 0 || now.Sub(time.UnixMilli(max(g.rec.Times.Started, g.rec.SeenRunning))) < seenInterval {
 		return

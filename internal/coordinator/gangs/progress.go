@@ -179,12 +179,12 @@ func (t *Table) correctEnd(g *Gang) {
 	if !known {
 		return
 	}
-	_, end, _ := t.engine.Expect(g.rec.ID, now)
+	_, end, _ := t.engine.ExpectedTimes(g.rec.ID, now)
 	expected := end.Sub(now)
 	whole := now.Sub(g.meter.firstAt) + left
 	if end.IsZero() || left-expected < max(minCorrection, left/20) && expected-left < max(minCorrection, whole/4) {
 		return
 	}
 	g.meter.quietUntil = now.Add(paceTime)
-	t.engine.TellLater(scheduler.Progress{ID: g.rec.ID, Attempt: g.rec.Attempt, Remaining: left + min(whole/20, maxTail)})
+	t.engine.SendLater(scheduler.Progress{ID: g.rec.ID, Attempt: g.rec.Attempt, Remaining: left + min(whole/20, maxTail)})
 }

@@ -125,7 +125,7 @@ func (g *Gang) manifest(now time.Time) msg.Publish {
 // Complete records the published manifest, which may belong to an earlier run.
 func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
 	if m.Fence != g.rec.Fence || m.Attempt != g.rec.Attempt {
-		p.step.Note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", m.Attempt, "term", m.Fence)
+		p.step.Log("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", m.Attempt, "term", m.Fence)
 	}
 	r := p.gangs.edit(g)
 	r.Artifact = m.Artifact
@@ -184,7 +184,7 @@ func (p *Publisher) RetryLater(g *Gang, err error) {
 	s.retryAt = p.step.Now().Add(s.pause)
 	s.Missing = errors.Is(err, msg.ErrResultMissing)
 	p.setCause(g, err.Error())
-	p.step.Note("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
+	p.step.Log("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
 }
 
 // RetryDue retries the publications whose backoff has expired.

@@ -163,7 +163,7 @@ func (q *Queue) Reestimate(like *gang.Spec, preempts map[gang.ID]bool) {
 		}
 	}
 	for _, g := range stale {
-		if starts, _, _ := q.engine.Expect(g.rec.ID, q.step.Now()); starts.IsZero() && !preempts[g.rec.ID] {
+		if starts, _, _ := q.engine.ExpectedTimes(g.rec.ID, q.step.Now()); starts.IsZero() && !preempts[g.rec.ID] {
 			q.Resubmit(g)
 		}
 	}
@@ -174,7 +174,7 @@ func (q *Queue) Requeue(g *Gang) {
 	if !q.gangs.move(g, gang.Queued) {
 		return
 	}
-	q.gangs.ForgetExits(g)
+	q.gangs.DiscardExits(g)
 	if g.rec.EndedAttempt() == nil { // a failover stopped it because of a damaged record
 		q.gangs.RecordAttempt(g, g.rec.Why, nil)
 	}

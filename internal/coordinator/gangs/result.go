@@ -23,7 +23,7 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 		o.Incomplete = in.Incomplete
 		r.AddKeeperOutput(o)
 	case g.rec.Artifact != nil && g.rec.Artifact.SHA256 != in.Artifact.SHA256:
-		t.step.Note("multiple members produced an artifact; keeping the first", "gang", g.rec.ID, "lane", in.Lane)
+		t.step.Log("multiple members produced an artifact; keeping the first", "gang", g.rec.ID, "lane", in.Lane)
 	default:
 		r := t.edit(g)
 		r.Artifact = in.Artifact

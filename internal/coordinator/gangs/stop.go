@@ -35,7 +35,7 @@ func (t *Table) Stop(g *Gang, to, target gang.State, why string, culprit *lanes.
 	r.Target = target
 	r.Why = step.Clip(why)
 	t.withdrawResult(g)
-	t.step.Note("stopping attempt", "gang", r.ID, "attempt", r.Attempt, "state", to, "why", r.Why)
+	t.step.Log("stopping attempt", "gang", r.ID, "attempt", r.Attempt, "state", to, "why", r.Why)
 	t.countRun(g)
 	if r.EndedAttempt() == nil {
 		t.RecordAttempt(g, r.Why, culprit)
@@ -71,7 +71,7 @@ func (t *Table) KillOnStop(g *Gang) { g.teardown = teardownKill }
 
 // ShortenTeardown applies a cancel's time limit to a gang that is waiting for its ranks to stop after a runner
 // refused the request. It reports whether it did.
-func (t *Table) Hasten(g *Gang) bool {
+func (t *Table) ShortenTeardown(g *Gang) bool {
 	if g.teardown != teardownRefused {
 		return false
 	}

@@ -47,7 +47,7 @@ func (t *Table) move(g *Gang, to gang.State) bool {
 // End moves a gang to a terminal state, and reports whether the transition is valid.
 func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	if g.rec.State.Placed() {
-		t.ForgetExits(g)
+		t.DiscardExits(g)
 	}
 	if !t.move(g, outcome) {
 		return false
@@ -148,8 +148,8 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 	if !g.rec.State.Placed() {
 		g.resumed = g.rec.Newest()
 	}
-	if g.rec.RestUntil > 0 {
-		g.notBefore = t.step.Now().Add(min(time.UnixMilli(g.rec.RestUntil).Sub(t.step.Now()), gang.Pause(g.rec.Failures+2)))
+	if g.rec.BackoffUntil > 0 {
+		g.notBefore = t.step.Now().Add(min(time.UnixMilli(g.rec.BackoffUntil).Sub(t.step.Now()), gang.Backoff(g.rec.Failures+2)))
 	}
 	t.insert(g)
 	return g

@@ -95,9 +95,9 @@ func (j *Judge) logBreaker() {
 	b := j.Breaker()
 	switch {
 	case b.Open && !j.loggedOpen:
-		j.step.Note("health circuit breaker opened; no more GPUs are taken out of service for suspected faults", "removed", b.Removed, "limit", b.Limit)
+		j.step.Log("health circuit breaker opened; no more GPUs are taken out of service for suspected faults", "removed", b.Removed, "limit", b.Limit)
 	case !b.Open && j.loggedOpen:
-		j.step.Note("health circuit breaker closed", "removed", b.Removed, "limit", b.Limit)
+		j.step.Log("health circuit breaker closed", "removed", b.Removed, "limit", b.Limit)
 	}
 	j.loggedOpen = b.Open
 }

@@ -91,7 +91,7 @@ func (j *Judge) exclude(node string, cause cluster.HealthCheck, why string, peri
 func (j *Judge) apply(node string) {
 	for i, e := range j.exclusions[node] {
 		if !e.applied && e.cause != backoff {
-			j.step.Note("node failed a health check and takes no new gangs", "node", j.nodes.Name(node), "check", e.cause, "why", e.why)
+			j.step.Log("node failed a health check and takes no new gangs", "node", j.nodes.Name(node), "check", e.cause, "why", e.why)
 		}
 		j.exclusions[node][i].applied = true
 	}
@@ -114,7 +114,7 @@ func (j *Judge) endExclusions(node string, match func(exclusion) bool) {
 	}
 	for _, e := range j.exclusions[node] {
 		if match(e) && e.applied && e.cause != backoff {
-			j.step.Note("node no longer fails its health check", "node", j.nodes.Name(node), "check", e.cause)
+			j.step.Log("node no longer fails its health check", "node", j.nodes.Name(node), "check", e.cause)
 		}
 	}
 	j.exclusions[node] = slices.DeleteFunc(j.exclusions[node], match)

@@ -13,7 +13,7 @@ func (j *Judge) CheckFailed(uuids []string, why string, retryAt int64) {
 	permitted := j.permits(uuids)
 	j.gate.fail(uuids, why, retryAt)
 	if !permitted {
-		j.step.Note("GPUs enter service without passing the required check, because the health circuit breaker is open", "gpus", uuids, "why", why)
+		j.step.Log("GPUs enter service without passing the required check, because the health circuit breaker is open", "gpus", uuids, "why", why)
 		j.gate.setDeferred(uuids, true)
 	}
 	j.nodes.Refresh(uuids)

@@ -62,7 +62,7 @@ func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
 	old, awaits := g.gpus.Get(q.UUID)
 	mustPass := awaits && old.Until == 0
 	if q.Inferred() && !mustPass {
-		r.Until = gang.Millis(now.Add(UnconfirmedFor))
+		r.Until = gang.Millis(now.Add(UnconfirmedTTL))
 	}
 	g.gpus.Put(q.UUID, r)
 }
@@ -71,7 +71,7 @@ func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
 func (g *Gate) Confirm(uuids []string, now time.Time) {
 	for _, uuid := range uuids {
 		if r, _ := g.gpus.Get(uuid); r.Until != 0 {
-			r.Until = gang.Millis(now.Add(ConfirmedFor))
+			r.Until = gang.Millis(now.Add(ConfirmedTTL))
 			g.gpus.Put(uuid, r)
 		}
 	}
@@ -174,7 +174,7 @@ func (g *Gate) fail(uuids []string, why string, retryAt int64) {
 }
 
 // DeleteFunc deletes the records for which gone returns true.
-func (g *Gate) Forget(gone func(check.Record) bool) {
+func (g *Gate) DeleteFunc(gone func(check.Record) bool) {
 	g.nodes.DeleteFunc(gone)
 	g.gpus.DeleteFunc(gone)
 }

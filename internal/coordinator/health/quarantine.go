@@ -33,7 +33,7 @@ func (j *Judge) Quarantine(uuids []string, cause gang.Quarantine) {
 		}
 		q := j.record(uuid, cause)
 		j.quarantines.Put(uuid, q)
-		j.step.Note("GPU quarantined", "gpu", uuid, "gang", q.Gang, "manual", q.Manual, "why", q.Why)
+		j.step.Log("GPU quarantined", "gpu", uuid, "gang", q.Gang, "manual", q.Manual, "why", q.Why)
 	}
 	j.nodes.Refresh(uuids)
 }
@@ -61,9 +61,9 @@ func (j *Judge) Release(match func(gang.Quarantine) bool) {
 }
 
 // DeleteReplaced deletes the quarantines that started before the given time, and whose GPUs no node has.
-func (j *Judge) ForgetReplaced(before time.Time) {
+func (j *Judge) DeleteReplaced(before time.Time) {
 	j.quarantines.DeleteFunc(func(q gang.Quarantine) bool {
-		return q.Since < gang.Millis(before) && len(j.nodes.Showing(q.UUID)) == 0
+		return q.Since < gang.Millis(before) && len(j.nodes.NodesWithGPU(q.UUID)) == 0
 	})
 }
 

@@ -12,10 +12,10 @@ import (
 
 const (
 	// UnconfirmedTTL is how long one tenant's wrong results keep a GPU in quarantine.
-	UnconfirmedFor = time.Hour
+	UnconfirmedTTL = time.Hour
 	// ConfirmedTTL is how long a quarantine lasts after its latest confirmation. It is also how long another tenant's
 	// gang can confirm a quarantine that has expired.
-	ConfirmedFor = 24 * time.Hour
+	ConfirmedTTL = 24 * time.Hour
 	// renewEvery limits the writes for a health check that keeps failing.
 	renewEvery = time.Hour
 
@@ -32,7 +32,7 @@ func (j *Judge) WrongResults(g *gangs.Gang, uuids []string, why string) bool {
 		return j.refuse(g, uuids, "the tenant's gangs have quarantined their share of GPUs")
 	}
 	if len(verdicts) > 0 && !j.permits(uuids) {
-		j.refusedUntil = j.step.Now().Add(UnconfirmedFor)
+		j.refusedUntil = j.step.Now().Add(UnconfirmedTTL)
 		return j.refuse(g, uuids, "the health circuit breaker is open")
 	}
 	undo := j.try(verdicts)
@@ -41,7 +41,7 @@ func (j *Judge) WrongResults(g *gangs.Gang, uuids []string, why string) bool {
 		return j.refuse(g, uuids, "the gang would not fit on the remaining GPUs")
 	}
 	for _, q := range verdicts {
-		j.step.Note("GPU quarantined", "gpu", q.UUID, "gang", q.Gang, "until", time.UnixMilli(q.Until).UTC(), "why", q.Why)
+		j.step.Log("GPU quarantined", "gpu", q.UUID, "gang", q.Gang, "until", time.UnixMilli(q.Until).UTC(), "why", q.Why)
 	}
 	return true
 }
@@ -49,7 +49,7 @@ func (j *Judge) WrongResults(g *gangs.Gang, uuids []string, why string) bool {
 // verdicts returns the quarantines that a gang's wrong results would start or confirm.
 func (j *Judge) verdicts(g *gangs.Gang, uuids []string, why string) (out []gang.Quarantine) {
 	for _, uuid := range uuids {
-		q := j.record(uuid, gang.Quarantine{Why: why, Gang: g.ID(), Attempt: g.Attempt(), Tenant: g.Tenant(), Until: j.after(UnconfirmedFor)})
+		q := j.record(uuid, gang.Quarantine{Why: why, Gang: g.ID(), Attempt: g.Attempt(), Tenant: g.Tenant(), Until: j.after(UnconfirmedTTL)})
 		earlier, current := j.quarantines.Get(uuid)
 		if current {
 			q.Since = earlier.Since // Since identifies the quarantine to its health check
@@ -58,7 +58,7 @@ func (j *Judge) verdicts(g *gangs.Gang, uuids []string, why string) (out []gang.
 		}
 		if earlier.Unconfirmed() && earlier.Tenant != "" && earlier.Tenant != q.Tenant {
 			q.ConfirmedBy = gang.ConfirmedByTenant
-			q.Until = j.after(ConfirmedFor)
+			q.Until = j.after(ConfirmedTTL)
 		} else if current {
 			continue
 		}
@@ -111,7 +111,7 @@ func (j *Judge) try(verdicts []gang.Quarantine) (undo func()) {
 
 // refuse logs why GPUs stay in service, and returns false.
 func (j *Judge) refuse(g *gangs.Gang, uuids []string, why string) bool {
-	j.step.Note("GPUs with wrong results stay in service", "gpus", uuids, "gang", g.ID(), "why", why)
+	j.step.Log("GPUs with wrong results stay in service", "gpus", uuids, "gang", g.ID(), "why", why)
 	return false
 }
 
@@ -139,22 +139,22 @@ func (j *Judge) Confirm(uuid string, since int64) {
 		return
 	}
 	if q.ConfirmedBy != gang.ConfirmedByCheck {
-		j.step.Note("health check confirmed a quarantine", "gpu", uuid)
-	} else if q.Until > j.after(ConfirmedFor-renewEvery) {
+		j.step.Log("health check confirmed a quarantine", "gpu", uuid)
+	} else if q.Until > j.after(ConfirmedTTL-renewEvery) {
 		return
 	}
 	q.ConfirmedBy = gang.ConfirmedByCheck
-	q.Until = j.after(ConfirmedFor)
+	q.Until = j.after(ConfirmedTTL)
 	j.quarantines.Put(uuid, q)
 }
 
 // reviewQuarantines ends the quarantines that have expired, and those that keep their own gang from running.
 func (j *Judge) reviewQuarantines() {
-	maps.DeleteFunc(j.expired, func(_ string, q gang.Quarantine) bool { return q.Until <= j.after(-ConfirmedFor) })
+	maps.DeleteFunc(j.expired, func(_ string, q gang.Quarantine) bool { return q.Until <= j.after(-ConfirmedTTL) })
 	for uuid, q := range j.quarantines.All() {
 		switch {
 		case q.Inferred() && q.Until <= gang.Millis(j.step.Now()):
-			j.step.Note("GPU quarantine expired", "gpu", uuid, "was", q.Why)
+			j.step.Log("GPU quarantine expired", "gpu", uuid, "was", q.Why)
 			j.step.Reserve()
 			j.quarantines.Delete(uuid)
 			j.gate.afterQuarantine(q, j.step.Now())
@@ -163,7 +163,7 @@ func (j *Judge) reviewQuarantines() {
 				j.expired[uuid] = q
 			}
 		case basedOnResults(q) && j.cannotRun(q.Gang):
-			j.step.Note("GPU released from quarantine because its gang does not fit without it", "gpu", uuid, "gang", q.Gang)
+			j.step.Log("GPU released from quarantine because its gang does not fit without it", "gpu", uuid, "gang", q.Gang)
 			j.step.Reserve()
 			j.quarantines.Delete(uuid) // a required check would keep the gang waiting
 			j.nodes.Refresh([]string{uuid})

@@ -32,7 +32,7 @@ func (p *Pool) GPUFailed(l *Lane, saving time.Duration) {
 
 // BeginClose orders a lane to close, and kills its ranks unless they have finished. It reports
 // whether the lane is empty, because no keeper was ever admitted.
-func (p *Pool) BeginClose(l *Lane, why string, run RunFate) (empty bool) {
+func (p *Pool) BeginClose(l *Lane, why string, run RunDisposition) (empty bool) {
 	switch l.rec.State {
 	case gang.LaneClosed:
 		return false
@@ -59,13 +59,13 @@ func (p *Pool) BeginClose(l *Lane, why string, run RunFate) (empty bool) {
 }
 
 // RunDisposition is what happens next to the gang whose lane closes.
-type RunFate int
+type RunDisposition int
 
 // The values of RunDisposition.
 const (
-	RunAborted  RunFate = iota // it fails or is cancelled
-	RunFinished                // it has succeeded
-	RunRestarts                // it will have another attempt
+	RunAborted  RunDisposition = iota // it fails or is cancelled
+	RunFinished                       // it has succeeded
+	RunRestarts                       // it will have another attempt
 )
 
 // AwaitClose sets the close deadline, unless it is already set.
@@ -76,7 +76,7 @@ func (p *Pool) AwaitClose(l *Lane) {
 }
 
 // MarkLost gives up on a lane's keeper. It reports false if the lane is already lost or closed.
-func (p *Pool) Lose(l *Lane, why string) bool {
+func (p *Pool) MarkLost(l *Lane, why string) bool {
 	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !p.moveTo(l, gang.LaneLost) {
 		return false
 	}
@@ -127,7 +127,7 @@ func (p *Pool) Release(l *Lane) bool {
 
 // SuppressOrders marks a keeper as disconnected, so that it gets no orders. It is for a keeper whose work is newer
 // than the lane's record.
-func (p *Pool) Shield(l *Lane) { l.conn = keeperConn{} }
+func (p *Pool) SuppressOrders(l *Lane) { l.conn = keeperConn{} }
 
 // Disown calls closeLane to delete a lane's record, but leaves its job and its keeper running.
 func (p *Pool) Disown(l *Lane, closeLane func(*Lane)) {
@@ -141,7 +141,7 @@ func (p *Pool) Disown(l *Lane, closeLane func(*Lane)) {
 func (l *Lane) CloseOverdue(now time.Time) bool { return !l.Abandoned() && !now.Before(l.closeBy) }
 
 // Delete deletes a closed lane, once its GPUs are freed and its Nomad jobs are purged.
-func (p *Pool) Forget(l *Lane) {
+func (p *Pool) Delete(l *Lane) {
 	if l.purge == PurgeDone && l.tenure == tenureFreed {
 		l.tenure = tenureDeleted
 		delete(p.byID, p.edit(l).ID)

@@ -60,16 +60,16 @@ func (p *Pool) overcommitted(node string) (excess []*Lane) {
 	if n == nil {
 		return nil
 	}
-	left := n.Left(cluster.Free)
+	left := n.Remaining(cluster.Free)
 	for _, resets := range []bool{false, true} {
 		for _, gpu := range n.GPUs {
 			switch o := p.Holder(gpu.UUID); {
 			case o == nil || o.rec.UUIDs[0] != gpu.UUID || o.Resets() != resets || o.rec.Gang != "" || o.rec.State != gang.LaneIdle:
 			case !n.Free().Has(cluster.MaskOf(o.rec.GPUs)): // a gang of the same plan reuses or replaces it
-			case resets && o.Connected() && !n.Holds(left, o.rec.Need):
+			case resets && o.Connected() && !n.Accommodates(left, o.rec.Need):
 				excess = append(excess, o)
 			default:
-				left = left.Less(n.Cost(o.rec.Need))
+				left = left.Minus(n.Cost(o.rec.Need))
 			}
 		}
 	}
@@ -209,7 +209,7 @@ func (p *Pool) Purged(l *Lane, err error) {
 	if err != nil {
 		l.purge = PurgeNone
 		l.purgeAt = p.step.Now().Add(PurgeBackoff)
-		p.step.Note("failed to purge lane jobs; will retry", "lane", l.rec.ID, "job", l.rec.Job, "error", err)
+		p.step.Log("failed to purge lane jobs; will retry", "lane", l.rec.ID, "job", l.rec.Job, "error", err)
 	}
 }
 

@@ -57,7 +57,7 @@ func (l *Lane) parked() (models []string) {
 }
 
 // ParkingReport returns the keeper's latest parking report, or nil if the lane cannot switch models or is ending.
-func (l *Lane) ShownParking() *gang.Parking {
+func (l *Lane) ParkingReport() *gang.Parking {
 	if s := l.rec.State; s != gang.LaneOpening && s != gang.LaneIdle && s != gang.LaneBusy {
 		return nil
 	}
@@ -66,13 +66,13 @@ func (l *Lane) ShownParking() *gang.Parking {
 
 // HasParked reports whether a model is ready to be woken in the lane.
 func (l *Lane) HasParked(model string) bool {
-	p := l.ShownParking()
+	p := l.ParkingReport()
 	return p != nil && slices.ContainsFunc(p.Models, func(m gang.ParkedModel) bool { return m.Model == model && !m.Loading })
 }
 
 // HasParkedVersion is like HasParked, but matches a version by its digest, under any model name.
 func (l *Lane) HasParkedVersion(digest string) bool {
-	p := l.ShownParking()
+	p := l.ParkingReport()
 	return p != nil && slices.ContainsFunc(p.Models, func(m gang.ParkedModel) bool { return isVersion(m.Model, digest) && !m.Loading })
 }
 

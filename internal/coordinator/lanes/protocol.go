@@ -34,4 +34,4 @@ func (x *Index) VersionConditions() (out []gang.Condition) {
 
 // SpoolsOutput reports whether the keeper leaves the upload of an attempt's files to its node. A keeper of release
 // 0.5 uploads them itself.
-func (l *Lane) Delivers() bool { return l.protocol >= gang.DeliveryProtocol }
+func (l *Lane) SpoolsOutput() bool { return l.protocol >= gang.DeliveryProtocol }

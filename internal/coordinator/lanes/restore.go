@@ -67,7 +67,7 @@ func (p *Pool) Occupy(l *Lane) {
 	if g := p.gangs.Occupant(l.rec.Gang); g != nil {
 		held.Need = g.Spec().MemberNeed
 	}
-	if err := p.engine.Tell(held); err != nil {
+	if err := p.engine.Send(held); err != nil {
 		p.step.Fault("restore lane %s: %w", l.rec.ID, err)
 		p.free(l)
 	}

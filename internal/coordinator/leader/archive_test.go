@@ -32,7 +32,7 @@ func TestLoop_ServesArchivedGangs(t *testing.T) {
 		if g, err := b.loop.Gang(ctx, old.ID); err != nil || g.State != gang.Succeeded {
 			t.Errorf("get: %+v, %v", g, err)
 		}
-		if o, err := b.loop.Outlook(ctx, old.ID); err != nil || o.State != gang.Succeeded {
+		if o, err := b.loop.Explain(ctx, old.ID); err != nil || o.State != gang.Succeeded {
 			t.Errorf("explain: %+v, %v", o, err)
 		}
 		events, err := b.loop.Watch(ctx, old.ID)

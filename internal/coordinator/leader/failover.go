@@ -65,7 +65,7 @@ func (l *Loop) read(ctx context.Context) (recovery.Inheritance, error) {
 	for i, damage := range found.Damages {
 		l.cfg.Metrics.faults.Inc()
 		if i < maxLoggedDamages {
-			l.cfg.Log.Error("skipping corrupt record", "key", damage.Key, "error", damage.Err, "remedy", damage.Then)
+			l.cfg.Log.Error("skipping corrupt record", "key", damage.Key, "error", damage.Err, "remedy", damage.Remedy)
 		}
 	}
 	if more := len(found.Damages) - maxLoggedDamages; more > 0 {

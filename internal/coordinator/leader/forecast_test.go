@@ -17,7 +17,7 @@ func TestForecaster_ReachesTheEndOfTheQueue(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * tickEvery) // virtual time
-		if o, err := b.loop.Outlook(ctx, accepted[39].ID); err != nil || o.Starts == 0 || o.Ends <= o.Starts {
+		if o, err := b.loop.Explain(ctx, accepted[39].ID); err != nil || o.Starts == 0 || o.Ends <= o.Starts {
 			t.Errorf("%+v, %v", o, err)
 		}
 	})

@@ -64,8 +64,8 @@ type LoopConfig struct {
 	Recorder Recorder
 	// WhileLeading runs for as long as this agent leads, and writes under the same term. It must return when its
 	// context ends. Changed is called for each gang whose status has changed, and must not block. Both may be nil.
-	Beside  func(context.Context, Term)
-	Changed func(gang.ID)
+	WhileLeading func(context.Context, Term)
+	Changed      func(gang.ID)
 	// Subscribers is called at the start of a term to read the tenants that get webhook events for ended gangs. It may be nil.
 	Subscribers func(context.Context) ([]string, error)
 	// MaxRequests limits the requests that can wait for a reply at the same time; 0 means 1024.
@@ -295,8 +295,8 @@ func (l *Loop) lead(ctx context.Context, held Term, cache *nomadCache) error {
 	workers.Go(func() { l.submitRequiredChecks(termCtx) })
 	t.forecasts = newForecaster(&l.cfg, t)
 	workers.Go(t.forecasts.run)
-	if l.cfg.Beside != nil {
-		workers.Go(func() { l.cfg.Beside(termCtx, held) })
+	if l.cfg.WhileLeading != nil {
+		workers.Go(func() { l.cfg.WhileLeading(termCtx, held) })
 	}
 	workers.Go(func() {
 		cache.replay(t.send)

@@ -122,7 +122,7 @@ func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
 		synctest.Wait()
 		for range 2 {
 			q := <-stalled.queries
-			stalled.replies.Give(q.reply, q.read(coordinator.NewCore(coordinator.Config{}).View()))
+			stalled.replies.Deliver(q.reply, q.read(coordinator.NewCore(coordinator.Config{}).View()))
 		}
 		if err := <-owns; err != nil {
 			t.Errorf("a node gets %v", err)

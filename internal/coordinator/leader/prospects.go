@@ -21,16 +21,16 @@ const (
 )
 
 // Prospects estimates when gangs will run. The loop only copies state, in time proportional to the inquiry's size.
-func (l *Loop) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error) {
+func (l *Loop) Prospects(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
 	in.Specs = slices.Clone(in.Specs)
 	refused := l.completeSpecs(ctx, in.Specs)
 	job, err := readCore(ctx, l, func(v coordinator.View) *view.ProspectJob { return v.Prospects(in) })
 	if err != nil {
-		return gang.Prospects{}, err
+		return gang.ForecastResult{}, err
 	}
 	out := job.Run()
 	for _, i := range refused {
-		out.Openings[i] = gang.Opening{Code: gang.CodeTemplateUnavailable, Position: out.Openings[i].Position}
+		out.Specs[i] = gang.SpecForecast{Code: gang.CodeTemplateUnavailable, Position: out.Specs[i].Position}
 	}
 	return out, nil
 }

@@ -15,12 +15,12 @@ func TestProspects_NewcomerFollowsTheQueue(t *testing.T) {
 			t.Fatal(err)
 		}
 		id := accepted[39].ID
-		got, err := b.loop.Prospects(ctx, gang.Inquiry{Gangs: []gang.ID{id, "unknown"}, Specs: []gang.Spec{simSpec(8, 8)}})
-		if err != nil || len(got.Gangs) != 1 || len(got.Openings) != 1 {
+		got, err := b.loop.Prospects(ctx, gang.ForecastQuery{Gangs: []gang.ID{id, "unknown"}, Specs: []gang.Spec{simSpec(8, 8)}})
+		if err != nil || len(got.Gangs) != 1 || len(got.Specs) != 1 {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		last := got.Gangs[id]
-		next := got.Openings[0]
+		next := got.Specs[0]
 		if last.Ready == 0 || next.Position != last.Position+1 || len(next.Ready) == 0 || next.Ready[0] < last.Ready {
 			t.Errorf("%+v follows %+v", next, last)
 		}

@@ -33,15 +33,15 @@ func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
 	return readCore(ctx, l, coordinator.View.Quarantines)
 }
 
-// Outlook returns a gang with its expected start and end.
-func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
-	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Outlook { return v.Outlook(id) })
+// Explain returns a gang with its expected start and end.
+func (l *Loop) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
+	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Explanation { return v.Outlook(id) })
 	switch {
 	case err != nil:
-		return gang.Outlook{}, err
+		return gang.Explanation{}, err
 	case found == nil:
 		g, err := l.archived(ctx, id)
-		return gang.Outlook{Status: g}, err
+		return gang.Explanation{Status: g}, err
 	}
 	return *found, nil
 }

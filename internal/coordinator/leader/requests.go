@@ -166,7 +166,7 @@ func (l *Loop) PlanWindow(ctx context.Context, w gang.Window) error {
 }
 
 // CancelWindow cancels a current or future maintenance window.
-func (l *Loop) CallWindowOff(ctx context.Context, name string) error {
+func (l *Loop) CancelWindow(ctx context.Context, name string) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.WindowGoneRequest{Name: name, Reply: reply} })
 }
 
@@ -248,7 +248,7 @@ func (t *term) expect() (int, <-chan any, error) {
 
 // expectNode reserves a reply slot for a node's request. It ignores MaxRequests, so that users cannot delay a node
 // that has a lease to renew. The number of such requests is bounded by the number of streams.
-func (t *term) expectNode() (int, <-chan any, error) { return t.replies.ExpectAnyway() }
+func (t *term) expectNode() (int, <-chan any, error) { return t.replies.ExpectUnlimited() }
 
 // timeoutError returns the error for a request that has exceeded enqueueTimeout.
 func (t *term) timeoutError() error {
@@ -306,7 +306,7 @@ func (l *Loop) FailHealthCheck(ctx context.Context, q gang.Quarantine) error {
 }
 
 // CreateToken stores a new token durably, and returns it with its secret, which is not stored.
-func (l *Loop) MakeToken(ctx context.Context, t auth.Token) (created auth.Token, secret string, err error) {
+func (l *Loop) CreateToken(ctx context.Context, t auth.Token) (created auth.Token, secret string, err error) {
 	var random [auth.RandomBytes]byte
 	rand.Read(random[:])
 	record, secret := auth.New(t, random)

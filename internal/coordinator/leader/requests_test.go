@@ -112,7 +112,7 @@ func TestWatch_RetriesWhenOverloaded(t *testing.T) {
 		hold := make(chan struct{})
 		b.set(func() { b.commitGate = hold })
 		cancel := b.startCancel(ctx, id)
-		b.loop.watchers.Poke(id) // one watcher gets the last request slot and holds it
+		b.loop.watchers.Notify(id) // one watcher gets the last request slot and holds it
 		synctest.Wait()
 		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) {
 			t.Errorf("at the request limit: %v", a.err)

@@ -60,7 +60,7 @@ func newWriter(l *Loop, t *term, held Term) *writer {
 // waits for the calls in progress to return.
 func (w *writer) run(effects <-chan msg.Effects) {
 	w.term.end(w.writeAll(effects))
-	w.term.replies.Abandon(errTermEnded)
+	w.term.replies.Close(errTermEnded)
 	w.calls.Wait()
 }
 
@@ -209,13 +209,13 @@ func (w *writer) replyAfterFailure(group []msg.Effects, committed int) {
 			switch a := a.(type) {
 			case msg.Answer:
 				if committed >= 0 {
-					w.term.replies.Give(a.Reply, a)
+					w.term.replies.Deliver(a.Reply, a)
 				} else if len(e.Batches) > 0 {
-					w.term.replies.Give(a.Reply, errOutcomeUnknown)
+					w.term.replies.Deliver(a.Reply, errOutcomeUnknown)
 				}
 			case msg.QueryResult:
 				if committed >= 0 && !authorizesDeletion(a) {
-					w.term.replies.Give(a.Reply, a.Value)
+					w.term.replies.Deliver(a.Reply, a.Value)
 				}
 			}
 		}
@@ -239,11 +239,11 @@ func (w *writer) perform(a msg.Action) {
 		if errors.Is(a.Err, gang.ErrOverloaded) {
 			w.term.full("gangs")
 		}
-		w.term.replies.Give(a.Reply, a)
+		w.term.replies.Deliver(a.Reply, a)
 	case msg.QueryResult:
-		w.term.replies.Give(a.Reply, a.Value)
+		w.term.replies.Deliver(a.Reply, a.Value)
 	case msg.Changed:
-		w.loop.watchers.Poke(a.ID)
+		w.loop.watchers.Notify(a.ID)
 		w.loop.cfg.Changed(a.ID)
 	case msg.EndingRecorded:
 		mailbox.Notify(w.term.endings)
@@ -252,7 +252,7 @@ func (w *writer) perform(a msg.Action) {
 		log.Error("internal error", "error", a.Err)
 	case msg.Measurement:
 		w.loop.cfg.Metrics.record(a)
-	case msg.Note:
+	case msg.Log:
 		log.Info(a.Text, a.Args...)
 	default:
 		w.callFor(a)

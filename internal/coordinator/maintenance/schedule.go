@@ -56,7 +56,7 @@ func (m *Schedule) Plan(rec gang.Window) error {
 		err = m.findDomain(rec.Level, rec.Domain)
 	}
 	if err == nil {
-		if refused := m.engine.Tell(scheduler.WindowSet{Window: m.engineWindow(&rec)}); refused != nil {
+		if refused := m.engine.Send(scheduler.WindowSet{Window: m.engineWindow(&rec)}); refused != nil {
 			err = gang.Refuse("%v", refused)
 		}
 	}

@@ -62,7 +62,7 @@ type Changed struct{ ID gang.ID }
 type Fault struct{ Err error }
 
 // Log is a log message for operators.
-type Note struct {
+type Log struct {
 	Text string
 	Args []any
 }
@@ -98,5 +98,5 @@ func (Tick) input()             {}
 func (WarmupsSubmitted) input() {}
 func (Changed) action()         {}
 func (Fault) action()           {}
-func (Note) action()            {}
+func (Log) action()             {}
 func (SubmitWarmups) action()   {}

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	// FaultTTL is how long a GPU's fault counts.
-	FaultsFor = 24 * time.Hour
+	FaultTTL = 24 * time.Hour
 	// maxFaults limits the faults that are kept. Beyond it, the oldest are dropped.
 	maxFaults = 1 << 16
 )
@@ -37,7 +37,7 @@ func (f *faultLog) count(uuid string) int { return f.counts[uuid] }
 
 // expire drops the faults that are older than FaultTTL, and returns their GPUs.
 func (f *faultLog) expire(now time.Time) (uuids []string) {
-	for len(f.entries) > 0 && now.Sub(f.entries[0].at) >= FaultsFor {
+	for len(f.entries) > 0 && now.Sub(f.entries[0].at) >= FaultTTL {
 		uuids = append(uuids, f.entries[0].uuid)
 		f.dropOldest()
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // WithholdPeriod is how long GPUs take no gangs after a keeper has found them in use, if the device plugin does not report why.
-const WithheldFor = time.Minute
+const WithholdPeriod = time.Minute
 
 // withholding is a keeper's report that the GPUs of its lane were not free.
 type withholding struct {
@@ -27,7 +27,7 @@ func (r *Registry) foreignUse(g GPU) string {
 // Withhold keeps gangs off the GPUs of a lane whose keeper found them in use. That covers what the
 // device plugin cannot see, such as a process that has outlived its Nomad task.
 func (r *Registry) Withhold(uuids []string, why string) {
-	w := withholding{lane: uuids, until: r.hooks.Now().Add(WithheldFor)}
+	w := withholding{lane: uuids, until: r.hooks.Now().Add(WithholdPeriod)}
 	w.why = fmt.Sprintf("%s. Check nvidia-smi on the node; gangd tries the GPU again at %s.", why, w.until.UTC().Format("15:04:05 UTC"))
 	for _, u := range uuids {
 		r.withheld[u] = w

@@ -167,7 +167,7 @@ func (r *Registry) lastKnown(h *host, uuid string) (was GPU) {
 
 // HostTTL is how long a host must be silent before its reports may be deleted. A host that returns reports again: its
 // driver plugin on a new stream, because idle streams are closed soon, and its device plugin within minutes.
-const HostForgotten = time.Minute
+const HostTTL = time.Minute
 
 // InventoryTimeout is how long Nomad's list of a host's GPUs is trusted without a report from the host's device
 // plugin. The plugin repeats its report within four minutes (link.RunDevice), and is the only source of GPU failures.
@@ -186,13 +186,13 @@ func (r *Registry) markOverdueInventories() {
 // SweepHosts checks all hosts once a minute, and deletes the ones whose machines are gone: the host is silent, Nomad
 // lists none of its GPUs, and no lane holds them.
 func (r *Registry) SweepHosts() {
-	if r.hooks.Now().Before(r.hostsSwept.Add(HostForgotten)) {
+	if r.hooks.Now().Before(r.hostsSwept.Add(HostTTL)) {
 		return
 	}
 	r.hostsSwept = r.hooks.Now()
 	r.markOverdueInventories()
 	maps.DeleteFunc(r.hosts, func(u string, h *host) bool {
-		return h.silent && !h.driver && r.hooks.Now().Sub(h.silentSince) >= HostForgotten && len(r.byGPU[u]) == 0 && r.hooks.Holder(u) == nil
+		return h.silent && !h.driver && r.hooks.Now().Sub(h.silentSince) >= HostTTL && len(r.byGPU[u]) == 0 && r.hooks.Holder(u) == nil
 	})
 	maps.DeleteFunc(r.silent, func(h *host, _ bool) bool {
 		return !slices.ContainsFunc(h.uuids, func(u string) bool { return r.hosts[u] == h })
@@ -252,7 +252,7 @@ func (r *Registry) MarkSilent(uuids []string) {
 }
 
 // MarkResponsive reverses MarkSilent.
-func (r *Registry) MarkHeard(uuids []string) {
+func (r *Registry) MarkResponsive(uuids []string) {
 	h := r.host(uuids)
 	h.silent = false
 	delete(r.silent, h)

@@ -17,7 +17,7 @@ func TestFaultLog_IsBounded(t *testing.T) {
 	if len(f.entries) != maxFaults || f.count("GPU-0") != 0 || f.count("GPU-1") != 1 || f.count("GPU-2") != 2 {
 		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.entries), f.count("GPU-0"), f.count("GPU-1"), f.count("GPU-2"))
 	}
-	f.expire(at.Add(FaultsFor))
+	f.expire(at.Add(FaultTTL))
 	if len(f.entries) != 0 || len(f.counts) != 0 {
 		t.Errorf("a day later %d are kept, of %d GPUs", len(f.entries), len(f.counts))
 	}

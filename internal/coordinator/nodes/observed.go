@@ -11,7 +11,7 @@ type Observed struct {
 	// Superseded is true if a newer node has its GPUs. Reports from the host's plugins then belong to that node.
 	Superseded bool
 	// Reported is true if its plugins have ever reported to this leader.
-	Heard bool
+	Reported bool
 	// Connected is true while its driver plugin has a stream. Noticed is true after a spot notice.
 	Connected, Silent, Noticed bool
 	// Uploading is true while it may have partial output left to upload, unless it is silent.
@@ -41,7 +41,7 @@ func (r *Registry) Observe(id string) Observed {
 	h := r.hostOf(n)
 	o.State, _ = r.state(n, h)
 	if h != nil {
-		o.Heard = true
+		o.Reported = true
 		o.Uploading = !h.silent && (h.uploading || r.hooks.Now().Before(h.uploadExpectedBy))
 		o.UploadsFailing = !o.Removed && !o.Down && r.hooks.Now().Before(h.uploadsFailingUntil)
 		o.Connected = h.driver

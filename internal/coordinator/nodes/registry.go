@@ -108,7 +108,7 @@ func (r *Registry) Set(v View) {
 }
 
 // MayHaveCapacity reports whether a node on which Nomad could not place a lane may have capacity after this update.
-func (r *Registry) MayHaveRoom(update View) bool {
+func (r *Registry) MayHaveCapacity(update View) bool {
 	n := r.nodes[update.ID]
 	return n != nil && mayHaveCapacity(n.view, update)
 }
@@ -186,7 +186,7 @@ func (r *Registry) Remove(id string) bool {
 func (r *Registry) Removed(id string) bool { return r.nodes[id] != nil && r.nodes[id].gone }
 
 // Delete drops a node for which Removed is true.
-func (r *Registry) Forget(id string) {
+func (r *Registry) Delete(id string) {
 	n := r.nodes[id]
 	delete(r.nodes, id)
 	for u := range n.view.Devices {
@@ -196,7 +196,7 @@ func (r *Registry) Forget(id string) {
 
 // NodesWithGPU returns the IDs of the nodes for which Nomad lists a GPU. There are several if a machine has
 // registered again under a new ID.
-func (r *Registry) Showing(uuid string) (ids []string) {
+func (r *Registry) NodesWithGPU(uuid string) (ids []string) {
 	for _, n := range r.byGPU[uuid] {
 		ids = append(ids, n.view.ID)
 	}

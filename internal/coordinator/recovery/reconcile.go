@@ -39,9 +39,9 @@ type Inheritance struct {
 
 // Damage is a record that recovery skips.
 type Damage struct {
-	Key  string
-	Err  error
-	Then string // the consequence or the remedy
+	Key    string
+	Err    error
+	Remedy string // the consequence or the remedy
 }
 
 // Prefixes returns the key prefixes of all records that a new leader reads.
@@ -63,13 +63,13 @@ func Inherit(records []KV, now time.Time) (found msg.Restored, repairs []gang.Ba
 }
 
 // Reconcile decodes, repairs and upgrades the records. It skips a damaged one, so that only its own gang is affected.
-// A record of a later schema fails with gang.ErrLaterSchema, because the leader would act on partial state.
+// A record of a later schema fails with gang.ErrNewerSchema, because the leader would act on partial state.
 func Reconcile(kvs []KV, now time.Time) (Inheritance, error) {
 	out := Inheritance{Restored: msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}}
 	kvs, out.Repairs = rollBack(kvs)
 	for _, kv := range kvs {
 		value, err := decode(kv)
-		if errors.Is(err, gang.ErrLaterSchema) {
+		if errors.Is(err, gang.ErrNewerSchema) {
 			return Inheritance{}, err
 		}
 		if err != nil {
@@ -286,7 +286,7 @@ func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, owners 
 		if damaged[key] == nil || slices.ContainsFunc(m.GPUs, left) {
 			continue
 		}
-		damaged[key].Then = fmt.Sprintf("the lane is marked lost and its record is rebuilt from gang %s", g.ID)
+		damaged[key].Remedy = fmt.Sprintf("the lane is marked lost and its record is rebuilt from gang %s", g.ID)
 		l := &gang.Lane{
 			Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneLost, Node: m.Node, GPUs: m.GPUs, Template: g.Template,
 			Gang: g.ID, Attempt: g.Attempt, Member: i, Fence: g.Fence, Job: gang.LaneJobID(g.Template, m.Node, m.Lane),

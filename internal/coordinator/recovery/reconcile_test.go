@@ -166,7 +166,7 @@ func TestReconcile_CorruptLaneDoesNotClaimReassignedGPUs(t *testing.T) {
 func TestReconcile_FailsOnNewerSchema(t *testing.T) {
 	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", laneKeyOf("b")} {
 		_, err := Reconcile(records(gangRecords("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":99,"id":{"name":"b"}}`)}), upgradedAt)
-		if !errors.Is(err, gang.ErrLaterSchema) || !strings.Contains(err.Error(), key) {
+		if !errors.Is(err, gang.ErrNewerSchema) || !strings.Contains(err.Error(), key) {
 			t.Errorf("%s: %v", key, err)
 		}
 	}

@@ -158,7 +158,7 @@ func (r *Archiver) GangArchived(in msg.GangArchived) {
 	switch {
 	case !slices.Contains(r.ended[:r.archiving], g):
 	case in.Err != nil:
-		r.step.Note("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.archiving, "error", in.Err)
+		r.step.Log("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.archiving, "error", in.Err)
 		r.retryAt[in.Gang] = r.step.Now().Add(archiveBackoff)
 	default:
 		r.removeGang(g)
@@ -175,7 +175,7 @@ func (r *Archiver) removeGang(g *gangs.Gang) {
 		return
 	}
 	r.gangs.Remove(g)
-	r.checkpoints.Forget(g)
+	r.checkpoints.Remove(g)
 }
 
 // Expire deletes old records other than gangs.
@@ -185,12 +185,12 @@ func (r *Archiver) Expire() {
 	}
 	r.expireAt = r.step.Now().Add(ExpireEvery)
 	if skew := r.nodes.ClockError(); skew.Abs() > MaxClockError {
-		r.step.Note("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", skew)
+		r.step.Log("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", skew)
 		return
 	}
 	before := r.step.Now().Add(-r.keepFor)
 	r.expireUsage()
-	r.health.ForgetReplaced(before)
+	r.health.DeleteReplaced(before)
 	r.estimator.Expire(before)
 }
 

@@ -275,7 +275,7 @@ func (a *agent) watchLock() {
 		t.end(errors.New("the lock in Consul is lost"))
 	case a.w.now.Sub(t.epochChecked) > epochCheckInterval && !t.writer.busy:
 		t.epochChecked = a.w.now
-		if !a.w.mutation.noEpochCheck && t.chain.Outlived(a.w.store.pairs[epochKey], a.w.store.pairs[headKey]) {
+		if !a.w.mutation.noEpochCheck && t.chain.Diverged(a.w.store.pairs[epochKey], a.w.store.pairs[headKey]) {
 			t.end(errors.New("Consul was restored"))
 		}
 	}

@@ -375,7 +375,7 @@ func (w *world) pendingWork() string {
 		if w.rolledBack.gangs[gang.ID(id)] {
 			continue // the restore lost its gang's record; `gangd delete` removes it
 		}
-		if g := w.blobs.latestOf(gang.ID(id)); g.Saves && g.RetainedUntil > g.Times.Ended {
+		if g := w.blobs.latestOf(gang.ID(id)); g.HasCheckpointData && g.RetainedUntil > g.Times.Ended {
 			continue // package lifetime, which is not simulated, removes it after its retention period
 		}
 		return fmt.Sprintf("there is still %s of gang %s", key, id)

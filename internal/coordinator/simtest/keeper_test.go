@@ -213,7 +213,7 @@ func (k *keeper) perform(a real.Action) {
 	switch a := a.(type) {
 	case real.Report:
 		k.report(a.KeeperReport)
-	case real.Tell:
+	case real.EmitTaskEvent:
 		k.w.logf("%s: %s", k, a.Message)
 	case real.Prepare:
 		k.w.checkAdmitted(k)
@@ -237,7 +237,7 @@ func (k *keeper) perform(a real.Action) {
 		k.dispatch(a)
 	case real.Store:
 		k.store(a)
-	case real.Ask:
+	case real.RequestCheckpoint:
 		if k.run != nil {
 			k.run.requestSave(a.Order)
 		}
@@ -245,14 +245,14 @@ func (k *keeper) perform(a real.Action) {
 		k.upload(a)
 	case real.Commit:
 		k.commit(a)
-	case real.GiveUp:
+	case real.CancelUploads:
 		k.cancelTransfers(a.Commits)
-	case real.Dismiss:
+	case real.CancelRun:
 		if k.run != nil {
 			k.run.cancel()
 		}
-	case real.Sweep:
-		k.afterSIGTERM(a.Grace, func() { k.sweep(real.Swept{Attempt: real.AttemptOf(a.Run)}) })
+	case real.KillRun:
+		k.afterSIGTERM(a.Grace, func() { k.sweep(real.RunKilled{Attempt: real.AttemptOf(a.Run)}) })
 	case real.Pause:
 		k.frozen = true
 		k.w.counts["writers paused"]++
@@ -261,7 +261,7 @@ func (k *keeper) perform(a real.Action) {
 	case real.Clear:
 	case real.Reset:
 		k.dirty = false
-	case real.End:
+	case real.Terminate:
 		k.end(a)
 	case real.Finish:
 		k.finish(a.Exit)
@@ -323,7 +323,7 @@ func (k *keeper) prepared(err error, parking bool) {
 func (k *keeper) noProtocol() bool { return k.cfg.Protocol == taskconfig.ProtocolNone }
 
 // sweep kills the processes of a run, and notifies the state machine once none is left.
-func (k *keeper) sweep(done real.Swept) {
+func (k *keeper) sweep(done real.RunKilled) {
 	for _, r := range slices.Clone(k.ranks) {
 		if !r.hung {
 			r.remove()
@@ -468,7 +468,7 @@ func (k *keeper) commit(a real.Commit) {
 }
 
 // end terminates the lane's processes. They exit on their own, or are killed after the grace period.
-func (k *keeper) end(a real.End) {
+func (k *keeper) end(a real.Terminate) {
 	first := !k.ending
 	k.ending = true
 	if k.run != nil {
@@ -497,7 +497,7 @@ func (k *keeper) ended() {
 		return
 	}
 	k.over = true
-	k.handle(real.Gone{})
+	k.handle(real.ProcessesGone{})
 }
 
 // finish ends the keeper after a delay for its final reports.

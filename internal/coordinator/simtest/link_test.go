@@ -223,7 +223,7 @@ func (s *server) recordContact(n *node) {
 	s.lastNodeContact = s.w.now
 	if h.silent {
 		h.silent = false
-		s.forward(link.HostHeard{UUIDs: n.uuids})
+		s.forward(link.HostResponsive{UUIDs: n.uuids})
 	}
 }
 

@@ -79,7 +79,7 @@ func (p mutation) afterStep(t *term, inputs []msg.Input) {
 	for _, n := range c.Nodes() {
 		if free := n.Free(); free != 0 {
 			c.Mark()
-			c.Take(n, free, gang.Need{})
+			c.Allocate(n, free, gang.Need{})
 			c.Commit()
 			return
 		}

@@ -60,7 +60,7 @@ func (r *rank) isAlive() bool { return slices.Contains(r.ranks, r) }
 // sendToKeeper sends a message to the keeper.
 func (r *rank) sendToKeeper(m runner.Message) {
 	if r.isAlive() && !r.hung {
-		r.handle(real.Said{Local: r.local, Message: m})
+		r.handle(real.RankMessage{Local: r.local, Message: m})
 	}
 }
 
@@ -70,7 +70,7 @@ func (r *rank) exit(how process.Exit, unasked bool) {
 		return
 	}
 	r.remove()
-	r.handle(real.Exited{Local: r.local, Exit: how, Unasked: unasked, Of: r.attempt})
+	r.handle(real.Exited{Local: r.local, Exit: how, BeforeStop: unasked, Attempt: r.attempt})
 	r.ended()
 }
 

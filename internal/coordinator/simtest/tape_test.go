@@ -15,7 +15,7 @@ const tapeEvents = 200
 // tape records a core's engine and checks that a replay produces the same decisions. A nil tape does nothing.
 type tape struct {
 	text bytes.Buffer
-	into *replay.Tape
+	into *replay.SyncWriter
 	n    int
 	err  error
 }
@@ -23,7 +23,7 @@ type tape struct {
 func (p *tape) record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
 	p.n++
 	if p.err == nil {
-		p.err = p.into.Take(ev, at, decisions, refused)
+		p.err = p.into.Record(ev, at, decisions, refused)
 	}
 }
 
@@ -35,7 +35,7 @@ func (p *tape) begin(core *coordinator.Core) (err error) {
 	p.n = 0
 	p.text.Reset()
 	rules, state := core.Engine()
-	p.into, err = replay.NewTape(&p.text, "drill", rules, state)
+	p.into, err = replay.NewSyncWriter(&p.text, "drill", rules, state)
 	return err
 }
 

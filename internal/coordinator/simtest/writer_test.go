@@ -87,7 +87,7 @@ func needsLock(e msg.Effects) bool {
 
 // confirm checks that this agent is still the leader.
 func (wr *writer) confirm(deadline time.Time, wait time.Duration, then func()) {
-	call(wr.w, wr.agent, atConsul, func() (*api.TxnResponse, error) { return wr.w.store.transact(wr.chain.Leads()) }, func(response *api.TxnResponse, err error) {
+	call(wr.w, wr.agent, atConsul, func() (*api.TxnResponse, error) { return wr.w.store.transact(wr.chain.LeadershipCheck()) }, func(response *api.TxnResponse, err error) {
 		switch {
 		case err == nil && len(response.Errors) == 0:
 			then()
@@ -130,7 +130,7 @@ func (wr *writer) transact(ops api.TxnOps, n int, deadline time.Time, wait time.
 	}, func(response *api.TxnResponse, err error) {
 		switch {
 		case wr.w.maybeCrash(wr.agent):
-		case err == nil && n > 1 && consul.Overtaken(response.Errors):
+		case err == nil && n > 1 && consul.HeadMoved(response.Errors):
 			wr.resolveOutcome(response, then)
 		case err == nil && len(response.Errors) == 0:
 			wr.w.must(wr.chain.Advance(response))
@@ -153,7 +153,7 @@ func (wr *writer) resolveOutcome(response *api.TxnResponse, then func()) {
 			wr.end(fmt.Errorf("it is unknown whether a commit took effect: %w", err))
 			return
 		}
-		took, err := wr.chain.Took(head)
+		took, err := wr.chain.Applied(head)
 		wr.w.must(err)
 		if !took {
 			wr.refused(response)
@@ -219,7 +219,7 @@ func (wr *writer) do(a msg.Action) {
 		w.users.answered(wr.term, a)
 	case msg.Fault:
 		w.failf("%s: %v", wr.agent, a.Err)
-	case msg.Note:
+	case msg.Log:
 		w.logf("%s notes: %s %v", wr.agent, a.Text, a.Args)
 	case msg.HoldNode: // the simulated Nomad does not wait for allocations in a drain
 	case msg.Changed, msg.Measurement:

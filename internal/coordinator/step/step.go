@@ -105,7 +105,7 @@ func (s *Step) Act(a msg.Action) { s.out.Actions = append(s.out.Actions, a) }
 func (s *Step) Fault(format string, args ...any) { s.Act(msg.Fault{Err: fmt.Errorf(format, args...)}) }
 
 // Log logs a message for operators. args are alternating keys and values.
-func (s *Step) Note(text string, args ...any) { s.Act(msg.Note{Text: text, Args: args}) }
+func (s *Step) Log(text string, args ...any) { s.Act(msg.Log{Text: text, Args: args}) }
 
 // orderOf returns an action's sort key. Replies and notifications come after all other actions.
 func orderOf(a msg.Action) int {

@@ -158,7 +158,7 @@ func (s *Tracker) review(id gang.LaneID) {
 	case s.Superseded(o.run) || s.replaced(o):
 		s.stop(id, "its attempt is over")
 	case o.job != "":
-		s.step.Note("leaving a lane without a record running; `gangd doctor -fix` stops it", "lane", id, "gang", o.run.Gang, "attempt", o.run.Attempt)
+		s.step.Log("leaving a lane without a record running; `gangd doctor -fix` stops it", "lane", id, "gang", o.run.Gang, "attempt", o.run.Attempt)
 		s.step.Act(msg.AdmitLane{To: o.keeper})
 	case s.listed:
 		s.Removed(id)
@@ -229,7 +229,7 @@ func (s *Tracker) untrack(id gang.LaneID) {
 }
 
 func (s *Tracker) purge(id gang.LaneID, job string) {
-	s.step.Note("purging jobs of an unknown lane", "job", job, "lane", id)
+	s.step.Log("purging jobs of an unknown lane", "job", job, "lane", id)
 	s.untrack(id)
 	s.purging[id] = strayPurge{job: job}
 	s.step.Act(msg.PurgeLane{Lane: id, Job: job})

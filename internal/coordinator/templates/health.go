@@ -113,7 +113,7 @@ func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
 	if changed {
 		k.hold.why = ""
 		r.raiseVersion(k, in.Version)
-		r.step.Note("template is available again", "template", in.Name)
+		r.step.Log("template is available again", "template", in.Name)
 	}
 	return changed
 }
@@ -123,7 +123,7 @@ func (r *Registry) Hold(name, why string) (began bool) {
 	h := &r.byName[name].hold
 	began = h.why == ""
 	if began {
-		r.step.Note("holding the gangs of an unavailable template", "template", name, "why", why)
+		r.step.Log("holding the gangs of an unavailable template", "template", name, "why", why)
 	}
 	h.why = step.Clip(why)
 	h.probeLater(r.step.Now())

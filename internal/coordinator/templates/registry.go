@@ -77,7 +77,7 @@ func (r *Registry) raiseVersion(k *template, version uint64) {
 }
 
 // DropVersion discards a version that Nomad no longer has.
-func (r *Registry) ForgetVersion(name string, version uint64) {
+func (r *Registry) DropVersion(name string, version uint64) {
 	if k := r.byName[name]; k != nil && k.version == version {
 		k.version = 0
 	}

@@ -40,7 +40,7 @@ func Decode(key string, value []byte) (*Record, error) {
 	case err != nil:
 		return nil, fmt.Errorf("decode %s: %w", key, err)
 	case r.Version > gang.SchemaVersion:
-		return nil, fmt.Errorf("decode %s: %w", key, gang.ErrLaterSchema)
+		return nil, fmt.Errorf("decode %s: %w", key, gang.ErrNewerSchema)
 	case key != Prefix+strconv.Itoa(r.ID) || !gang.IsAssignedID(r.ID) || !gang.IsLabel(r.Tenant):
 		return nil, fmt.Errorf("decode %s: invalid ID or tenant", key)
 	case r.SubordinateIDs != 0 && (r.SubordinateIDs%gang.SubordinateIDs != 0 || (r.SubordinateIDs-firstRange)/gang.SubordinateIDs >= MaxRanges):

@@ -149,7 +149,7 @@ func (v *Reader) summarize(g *gangs.Gang, reasons *scheduler.Explainer, scratch 
 		s.Steps = g.Progress().Steps
 		if v.src.Gangs.Active(g.Run()) != nil {
 			s.Telemetry = g.Telemetry(v.Now())
-			s.IdleMillis = g.ShownIdle(v.Now()).Milliseconds()
+			s.IdleMillis = g.DisplayedIdle(v.Now()).Milliseconds()
 		}
 	default:
 		status := v.describeInto(g, false, reasons, scratch)

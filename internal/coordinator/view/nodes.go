@@ -20,7 +20,7 @@ func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
 		}
 		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1, Parking: parking[n.ID]}
 		if n.Capacity != (cluster.Room{}) {
-			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
+			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Remaining(cluster.Free)}
 		}
 		s.FailedCheck = v.src.Nodes.FailedCheck(n)
 		s.Fabric = v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
@@ -65,7 +65,7 @@ func (v *Reader) NotOwned(who string, lane gang.LaneID, uuids []string) string {
 		return fmt.Sprintf("lane %s is on %s", lane, v.src.Nodes.Name(l.Node()))
 	}
 	for _, u := range uuids {
-		if owners := v.src.Nodes.Showing(u); len(owners) > 0 && !slices.ContainsFunc(owners, func(id string) bool { return is(id, id) }) {
+		if owners := v.src.Nodes.NodesWithGPU(u); len(owners) > 0 && !slices.ContainsFunc(owners, func(id string) bool { return is(id, id) }) {
 			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(owners[0]))
 		}
 		if l := v.src.Lanes.Holder(u); l != nil && !is(l.Node(), l.NodeName()) {

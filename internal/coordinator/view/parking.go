@@ -11,7 +11,7 @@ import (
 func (v *Reader) parkingByNode() map[string][]gang.LaneParking {
 	out := make(map[string][]gang.LaneParking)
 	for _, l := range v.src.Lanes.All() {
-		if p := l.ShownParking(); p != nil {
+		if p := l.ParkingReport(); p != nil {
 			out[l.Node()] = append(out[l.Node()], gang.LaneParking{
 				Lane: l.ID(), GPUs: slices.Clone(l.GPUs()), Active: l.Model(), Parked: slices.Clone(p.Models),
 				ActiveBytes: p.ActiveBytes, UsedBytes: p.UsedBytes(), BudgetBytes: p.BudgetBytes, Switching: l.Switching(),
@@ -29,7 +29,7 @@ func (v *Reader) parkingSummary() *gang.ParkingSummary {
 	var out gang.ParkingSummary
 	models := make(map[string]*gang.ModelParking)
 	for _, l := range v.src.Lanes.All() {
-		p := l.ShownParking()
+		p := l.ParkingReport()
 		if p == nil {
 			continue
 		}

@@ -29,7 +29,7 @@ type occupancy struct {
 // ProspectJob is a copy of what an inquiry needs. It shares nothing mutable with the Core.
 type ProspectJob struct {
 	now      time.Time
-	gangs    map[gang.ID]gang.Prospect
+	gangs    map[gang.ID]gang.Forecast
 	openings []*opening
 	guesses  []guess
 }
@@ -39,10 +39,10 @@ type opening struct {
 	spec      gang.Spec
 	newcomer  scheduler.Newcomer
 	occupants []scheduler.Occupant
-	result    *gang.Opening
+	result    *gang.SpecForecast
 }
 
-func (o *opening) compute(now time.Time) *gang.Opening {
+func (o *opening) compute(now time.Time) *gang.SpecForecast {
 	if o.result == nil {
 		o.result = new(forecast.Opening(&o.spec, o.newcomer, o.occupants, now))
 	}
@@ -59,10 +59,10 @@ type guess struct {
 }
 
 // Prospects copies what an inquiry needs. It simulates nothing, and leaves the arithmetic to Run.
-func (v *Reader) Prospects(in gang.Inquiry) *ProspectJob {
+func (v *Reader) Prospects(in gang.ForecastQuery) *ProspectJob {
 	b := &prospectBuilder{
 		Reader: v, reasons: v.src.Engine.Explainer(v.Now()), classes: make(map[prospectClass]*opening), outside: make(map[string][]uint64),
-		job: &ProspectJob{now: v.Now(), gangs: make(map[gang.ID]gang.Prospect, len(in.Gangs))},
+		job: &ProspectJob{now: v.Now(), gangs: make(map[gang.ID]gang.Forecast, len(in.Gangs))},
 	}
 	for _, id := range in.Gangs {
 		if g := v.src.Gangs.Get(id); g != nil {
@@ -76,10 +76,10 @@ func (v *Reader) Prospects(in gang.Inquiry) *ProspectJob {
 }
 
 // Run computes the prospects, on any goroutine. Call it once.
-func (j *ProspectJob) Run() gang.Prospects {
-	out := gang.Prospects{Gangs: j.gangs}
+func (j *ProspectJob) Run() gang.ForecastResult {
+	out := gang.ForecastResult{Gangs: j.gangs}
 	for _, o := range j.openings {
-		out.Openings = append(out.Openings, *o.compute(j.now))
+		out.Specs = append(out.Specs, *o.compute(j.now))
 	}
 	for _, g := range j.guesses {
 		p := out.Gangs[g.id]
@@ -112,14 +112,14 @@ type prospectClass struct {
 	hasDeadline        bool
 }
 
-func (b *prospectBuilder) prospect(g *gangs.Gang) gang.Prospect {
+func (b *prospectBuilder) prospect(g *gangs.Gang) gang.Forecast {
 	s := b.Describe(g, false, b.reasons)
-	p := gang.Prospect{State: s.State, Code: s.Code, Position: s.Position, GPUs: s.Size()}
+	p := gang.Forecast{State: s.State, Code: s.Code, Position: s.Position, GPUs: s.Size()}
 	switch s.State {
 	case gang.Queued, gang.Preempting, gang.Recovering:
 		b.waiting(g, cmp.Or(s.Wait, new(gang.WaitReason)), &p)
 	case gang.Launching, gang.Running, gang.Finishing:
-		_, ends, _ := b.src.Engine.Expect(s.ID, b.Now())
+		_, ends, _ := b.src.Engine.ExpectedTimes(s.ID, b.Now())
 		p.Ends = max(0, gang.Millis(ends))
 		if s.State == gang.Launching && !ends.IsZero() {
 			p.Ready = gang.Millis(b.src.Engine.FirstStep(s.ID))
@@ -128,7 +128,7 @@ func (b *prospectBuilder) prospect(g *gangs.Gang) gang.Prospect {
 	return p
 }
 
-func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.Prospect) {
+func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.Forecast) {
 	code, position := b.obstacle(g)
 	p.Position = cmp.Or(p.Position, position)
 	switch {
@@ -189,7 +189,7 @@ func (b *prospectBuilder) outsideAhead(g *gangs.Gang, template string) int {
 
 func (b *prospectBuilder) opening(g *gangs.Gang) *opening {
 	if code, position := b.obstacle(g); code != "" {
-		return &opening{result: &gang.Opening{Code: code, Position: position}}
+		return &opening{result: &gang.SpecForecast{Code: code, Position: position}}
 	}
 	next := b.src.Demand.ForForecast(g)
 	return &opening{spec: *next.Spec, newcomer: b.reasons.Newcomer(next), occupants: b.occupants(g.Tier())}

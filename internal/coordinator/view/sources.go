@@ -35,7 +35,7 @@ type Sources struct {
 		Capture() scheduler.Capture
 		Explainer(time.Time) *scheduler.Explainer
 		Shares(time.Time) gang.Shares
-		Expect(gang.ID, time.Time) (starts, ends, protected time.Time)
+		ExpectedTimes(gang.ID, time.Time) (starts, ends, protected time.Time)
 		FirstStep(gang.ID) time.Time
 		Load(key string) time.Duration
 		Wake(key string) time.Duration
@@ -55,7 +55,7 @@ type Sources struct {
 		HungMountNodes() int
 		ClockError() time.Duration
 		Locate(uuid string) (id, name string, index int)
-		Showing(uuid string) (ids []string)
+		NodesWithGPU(uuid string) (ids []string)
 		Plugin(id string) (version string, clockAhead time.Duration)
 		Versions(id string) cluster.NodeVersions
 	}

@@ -151,13 +151,13 @@ func (v *Reader) storeWaitDetail(g *gangs.Gang) string {
 }
 
 // Outlook returns a gang with its expected start and end, or nil if it is unknown.
-func (v *Reader) Outlook(id gang.ID) *gang.Outlook {
+func (v *Reader) Outlook(id gang.ID) *gang.Explanation {
 	g := v.src.Gangs.Get(id)
 	if g == nil {
 		return nil
 	}
 	reasons := v.src.Engine.Explainer(v.Now())
-	out := &gang.Outlook{Status: v.Describe(g, true, reasons)}
+	out := &gang.Explanation{Status: v.Describe(g, true, reasons)}
 	if g.InEngine() {
 		out.Ahead, out.Waiting = reasons.Ahead(g.ID(), gang.MaxAhead)
 		for i, ahead := range out.Ahead { // show the same codes as their own statuses
@@ -171,7 +171,7 @@ func (v *Reader) Outlook(id gang.ID) *gang.Outlook {
 	}
 	out.Starts, out.Ends = v.expectedTimes(g, out.Wait)
 	if g.State().Placed() {
-		_, ends, protected := v.src.Engine.Expect(g.ID(), v.Now())
+		_, ends, protected := v.src.Engine.ExpectedTimes(g.ID(), v.Now())
 		if !ends.IsZero() {
 			out.Ends = gang.Millis(ends)
 		}

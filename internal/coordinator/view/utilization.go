@@ -21,7 +21,7 @@ func (v *Reader) describeGPUs(g *gangs.Gang, s *gang.Status) {
 	}
 	now := v.Now()
 	s.Telemetry = g.Telemetry(now)
-	s.IdleMillis = g.ShownIdle(now).Milliseconds()
+	s.IdleMillis = g.DisplayedIdle(now).Milliseconds()
 	s.IdleWarning = v.idleWarning(g)
 	for i := range s.Lanes {
 		s.Lanes[i].Telemetry = g.MemberTelemetry(now, i)

@@ -140,12 +140,12 @@ func (s *waitSurvey) fitsOnFreeGPUs(g *gangs.Gang) bool {
 	case !s.Deciding(): // the nodes are unknown, but the metrics must reveal a leader that never starts anything
 		return true
 	case g.InEngine():
-		return s.engine.HasRoom(g.ID())
+		return s.engine.HasCapacity(g.ID())
 	case s.shaped == maxShaped:
 		return false
 	}
 	s.shaped++
-	return s.engine.WouldHaveRoom(s.src.Demand.ForForecast(g))
+	return s.engine.WouldHaveCapacity(s.src.Demand.ForForecast(g))
 }
 
 // awaitsLane reports whether a launching gang lacks a keeper. Once it has all its keepers, it is loading, which is

@@ -39,7 +39,7 @@ func (c *Ceiling) SetNode(spec cluster.Spec) error {
 	if c.oneDatacenter {
 		spec.Domains = append([]string{""}, spec.Domains[1:]...)
 	}
-	return c.engine.Take(scheduler.NodeSet{Node: spec}, time.Time{})
+	return c.engine.Ingest(scheduler.NodeSet{Node: spec}, time.Time{})
 }
 
 // RemoveNode removes a fixed node, if it is present.
@@ -47,7 +47,7 @@ func (c *Ceiling) RemoveNode(id string) error {
 	if c.engine.Cluster().Node(id) == nil {
 		return nil
 	}
-	return c.engine.Take(scheduler.NodeGone{ID: id}, time.Time{})
+	return c.engine.Ingest(scheduler.NodeGone{ID: id}, time.Time{})
 }
 
 // Check is like scheduler.Engine.Check, for the largest possible cluster.

@@ -141,7 +141,7 @@ func (s Shape) slots(gpus int, need gang.Need) int {
 
 // fits reports whether a machine of an offer can run a member of a class.
 func (r *round) fits(c *class, o *offer, m *machine) bool {
-	if len(m.free) < o.slots || m.node != nil && !m.node.Holds(m.node.Capacity.Less(m.node.Foreign), c.need) {
+	if len(m.free) < o.slots || m.node != nil && !m.node.Accommodates(m.node.Capacity.Minus(m.node.Foreign), c.need) {
 		return false
 	}
 	return m.node == nil || r.AllowsNode == nil || r.AllowsNode(c.sample.Spec, m.node)

@@ -139,5 +139,5 @@ func TestNodeThatCannotBeDeletedIsReportedAndReused(t *testing.T) {
 	r.expect(slices.Equal(r.plan.Pools[0].Stuck, []string{"on-demand-0"}) && r.plan.Pools[0].CommittedCost == 100, "a stuck node that still costs")
 	id := r.submit(1, 8, time.Hour)
 	r.wants(1)
-	r.expect(!r.engine.Waits(id) && r.plan.Pools[0].Pending == 0, "the gang to run on it")
+	r.expect(!r.engine.IsPending(id) && r.plan.Pools[0].Pending == 0, "the gang to run on it")
 }

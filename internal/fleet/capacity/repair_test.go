@@ -24,7 +24,7 @@ func TestOneMissingMachineDoesNotLoseAGangsOtherNodes(t *testing.T) {
 	r.advance(boot)
 	r.wants(65)
 	r.join(onDemand(), 1)
-	r.expect(!r.engine.Waits(id), "the gang to start")
+	r.expect(!r.engine.IsPending(id), "the gang to start")
 }
 
 func TestPartialDeliveryFallsBackAfterOneMoreOrder(t *testing.T) {

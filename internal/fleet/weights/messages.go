@@ -109,7 +109,7 @@ const (
 )
 
 // IsSourceFault reports whether the fault was caused by the source.
-func (c FaultCode) OfSource() bool { return c == SourceUnavailable || c == SourceCorrupt }
+func (c FaultCode) IsSourceFault() bool { return c == SourceUnavailable || c == SourceCorrupt }
 
 // Errorf returns a Fault with this code.
 func (c FaultCode) Errorf(format string, args ...any) error {

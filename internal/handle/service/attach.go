@@ -99,7 +99,7 @@ func (t *term) gangFor(ctx context.Context, alloc handle.Allocation) (client.Gan
 	if err != nil {
 		return client.Gang{}, fmt.Errorf("gangd cannot tell whether the job already has a gang: %w", err)
 	}
-	if g, ok := gangOf(job.Namespace, newest); ok && g.StandsFor(job, versions) {
+	if g, ok := gangOf(job.Namespace, newest); ok && g.Satisfies(job, versions) {
 		return newest, nil
 	}
 	tenant := t.Tenants()[job.Namespace]

@@ -45,7 +45,7 @@ func (s *sweeper) move(ctx context.Context, id string, a *attachment, place hand
 	place.GangEnded = state.state.Terminal()
 	place.LogsStalled = state.logsStalled
 	place.LeftIdleBefore = tr == nil || tr.leftIdle[a.nodeID]
-	why := place.Move()
+	why := place.MoveReason()
 	a.update(func(s *attachmentState) { s.moving = why })
 	if why == "" {
 		a.update(func(s *attachmentState) { s.moveError = "" })

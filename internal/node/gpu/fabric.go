@@ -8,7 +8,7 @@ type Fabric int
 
 const (
 	// FabricHealthy also applies to a GPU without a fabric.
-	FabricFine Fabric = iota
+	FabricHealthy Fabric = iota
 	// FabricWaiting means that the fabric manager has not registered the GPU, so CUDA does not start on it (error 802).
 	FabricWaiting
 	FabricRefused
@@ -32,7 +32,7 @@ func (l *Library) fabric(device nvml.Device) Fabric {
 			return fabricOf(info.State, info.Status, 0)
 		}
 	}
-	return FabricFine
+	return FabricHealthy
 }
 
 // fabricOf interprets the fabric info using nvml.h's constants. Each kind of problem has a bit field in the mask, in
@@ -42,7 +42,7 @@ func fabricOf(state uint8, status, mask uint32) Fabric {
 	bits := func(shift, width uint32) uint32 { return mask >> shift & width }
 	switch {
 	case state == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED:
-		return FabricFine
+		return FabricHealthy
 	case state != nvml.GPU_FABRIC_STATE_COMPLETED:
 		return FabricWaiting
 	case nvml.Return(status) != nvml.SUCCESS:
@@ -54,6 +54,6 @@ func fabricOf(state uint8, status, mask uint32) Fabric {
 		nvml.GPU_FABRIC_HEALTH_MASK_ROUTE_UNHEALTHY_TRUE:
 		return FabricRouteBroken
 	default:
-		return FabricFine
+		return FabricHealthy
 	}
 }

@@ -357,7 +357,7 @@ func parseMiB(word string) (uint64, error) {
 
 func parseAction(word string) (RecoveryAction, error) {
 	for action, name := range actionNames {
-		if name == word && action != ActionUnread {
+		if name == word && action != ActionUnknown {
 			return action, nil
 		}
 	}

@@ -127,7 +127,7 @@ func (h *handle) countActiveLinks() int {
 	if sweep {
 		c.swept = time.Now()
 	}
-	c.active = Unread
+	c.active = Unknown
 	for link := range nvml.NVLINK_MAX_LINKS {
 		if !sweep && c.present&(1<<link) == 0 {
 			continue

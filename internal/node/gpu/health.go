@@ -12,26 +12,26 @@ import (
 // Policy configures how often GPUs are probed, and when an unhealthy GPU returns to service.
 type Policy struct {
 	// Poll is the probe interval for a GPU whose events are watched. PollUnwatched is the interval for any other GPU.
-	Poll, PollBlind time.Duration
+	Poll, PollUnwatched time.Duration
 	// Retry is the delay between a fault and the first probe. It doubles, up to RetryMax, with each failed probe, and
 	// with each fault that follows the previous one within RepeatWindow.
 	Retry, RetryMax time.Duration
-	Forgive         time.Duration
+	RepeatWindow    time.Duration
 	// ProbesWithoutAction is the number of consecutive successful probes required if the driver cannot report a
 	// recovery action. A response alone is weak evidence that the GPU needs no reset. If the driver reports the
 	// action, one probe is enough.
-	BlindProbes int
+	ProbesWithoutAction int
 }
 
 // DefaultPolicy returns the policy that the device plugin uses.
 func DefaultPolicy() Policy {
 	return Policy{
-		Poll:        10 * time.Second,
-		PollBlind:   time.Second,
-		Retry:       5 * time.Second,
-		RetryMax:    time.Minute,
-		Forgive:     time.Hour,
-		BlindProbes: 10,
+		Poll:                10 * time.Second,
+		PollUnwatched:       time.Second,
+		Retry:               5 * time.Second,
+		RetryMax:            time.Minute,
+		RepeatWindow:        time.Hour,
+		ProbesWithoutAction: 10,
 	}
 }
 
@@ -128,7 +128,7 @@ type Health struct {
 func NewHealth(gpus []GPU, policy Policy) *Health {
 	h := &Health{policy: policy}
 	for _, g := range gpus {
-		h.states = append(h.states, &gpuState{gpu: g, memoryErrors: Unread, linkRecoveries: Unread})
+		h.states = append(h.states, &gpuState{gpu: g, memoryErrors: Unknown, linkRecoveries: Unknown})
 	}
 	slices.SortFunc(h.states, func(a, b *gpuState) int { return cmp.Compare(a.gpu.Index, b.gpu.Index) })
 	return h
@@ -137,7 +137,7 @@ func NewHealth(gpus []GPU, policy Policy) *Health {
 // RecordXID applies an XID error, and returns a record for each affected GPU. If uuid is empty or unknown, the error
 // applies to all GPUs. Pausing placement for the few seconds until probes clear the healthy GPUs is cheaper than
 // starting a gang on a broken one.
-func (h *Health) XID(now time.Time, uuid string, xid uint64) []Record {
+func (h *Health) RecordXID(now time.Time, uuid string, xid uint64) []Record {
 	var records []Record
 	for _, c := range h.lookupOrAll(uuid) {
 		c.lastEventAt = now
@@ -194,7 +194,7 @@ func (h *Health) Watch(now time.Time, watched func(uuid string) bool) {
 
 // RecordProbe applies the result of a probe that began at started. If an event has arrived since then, the result is
 // dropped and the GPU stays due.
-func (h *Health) Probed(now, started time.Time, uuid string, p Probe) {
+func (h *Health) RecordProbe(now, started time.Time, uuid string, p Probe) {
 	for _, c := range h.states {
 		if c.gpu.UUID != uuid || started.Before(c.lastEventAt) {
 			continue
@@ -233,7 +233,7 @@ func (h *Health) diagnose(c *gpuState, p Probe) *fault {
 		f = faultOfProbeError(c.gpu, p.Err)
 	case p.Action > ActionNone:
 		f = faultOfAction(c.gpu, p.Action)
-	case p.Action == ActionUnread && c.actionChanged && c.fault == nil:
+	case p.Action == ActionUnknown && c.actionChanged && c.fault == nil:
 		f = faultOfUnknownAction(c.gpu)
 	case p.RemapFailed:
 		f = faultOfFailedRemap(c.gpu)
@@ -245,7 +245,7 @@ func (h *Health) diagnose(c *gpuState, p Probe) *fault {
 		f = faultOfMemoryErrors(c.gpu, p.MemoryErrors)
 	case p.Fabric == FabricWaiting && h.needsFabric(c, p), p.Fabric > FabricWaiting:
 		f = faultOfFabric(c.gpu, p.Fabric)
-	case p.NVLinks != Unread && p.NVLinks < c.gpu.NVLinks:
+	case p.NVLinks != Unknown && p.NVLinks < c.gpu.NVLinks:
 		f = faultOfLostLinks(c.gpu, p.NVLinks)
 	case increased(c.linkRecoveries, p.LinkRecoveries):
 		f = faultOfLinkRecoveries(c.gpu, p.LinkRecoveries)
@@ -261,14 +261,14 @@ func (p Probe) timedOut() bool {
 }
 
 // increased reports whether a counter went up. A GPU reset sets the counter back to 0.
-func increased(from, to int64) bool { return from != Unread && to > from }
+func increased(from, to int64) bool { return from != Unknown && to > from }
 
 // handleCleanProbe returns an unhealthy GPU to service once enough probes have found no fault.
 func (h *Health) handleCleanProbe(now time.Time, c *gpuState, p Probe) {
 	c.cleanProbes++
 	needed := 1
-	if p.Action == ActionUnread {
-		needed = h.policy.BlindProbes
+	if p.Action == ActionUnknown {
+		needed = h.policy.ProbesWithoutAction
 	}
 	if c.cleanProbes < needed {
 		c.nextProbe = now.Add(c.retry)
@@ -287,7 +287,7 @@ func (h *Health) handleFailedProbe(now time.Time, c *gpuState, f fault) {
 
 // fail records a new fault of a GPU, which may already be unhealthy, and schedules the next probe.
 func (h *Health) fail(now time.Time, c *gpuState, f fault) {
-	if !c.faultedAt.IsZero() && now.Sub(c.faultedAt) < h.policy.Forgive {
+	if !c.faultedAt.IsZero() && now.Sub(c.faultedAt) < h.policy.RepeatWindow {
 		c.repeats++
 	} else {
 		c.repeats = 0
@@ -392,7 +392,7 @@ func (h *Health) interval(c *gpuState) time.Duration {
 	if c.watched {
 		return h.policy.Poll
 	}
-	return h.policy.PollBlind
+	return h.policy.PollUnwatched
 }
 
 // lookupOrAll returns the GPU with this UUID, or all GPUs if none matches.

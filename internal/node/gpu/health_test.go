@@ -21,9 +21,9 @@ func fourGPUs() []GPU {
 }
 
 var testPolicy = Policy{
-	Poll: 10 * time.Second, PollBlind: time.Second,
-	Retry: 4 * time.Second, RetryMax: 15 * time.Second, Forgive: time.Hour,
-	BlindProbes: 3,
+	Poll: 10 * time.Second, PollUnwatched: time.Second,
+	Retry: 4 * time.Second, RetryMax: 15 * time.Second, RepeatWindow: time.Hour,
+	ProbesWithoutAction: 3,
 }
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -59,7 +59,7 @@ func TestXIDClasses(t *testing.T) {
 	for _, tt := range tests {
 		for _, xid := range tt.xids {
 			h := NewHealth(fourGPUs(), testPolicy)
-			records := h.XID(start, "GPU-2", xid)
+			records := h.RecordXID(start, "GPU-2", xid)
 			if len(records) != 1 || records[0].Class != tt.class || records[0].UUID != "GPU-2" {
 				t.Errorf("XID %d: recorded %+v, want one of class %v", xid, records, tt.class)
 			}
@@ -92,7 +92,7 @@ func TestHealth_ReasonsIncludeTheRemedy(t *testing.T) {
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
-		h.XID(start, "GPU-2", tt.xid)
+		h.RecordXID(start, "GPU-2", tt.xid)
 		if r := reason(h, tt.index); !strings.Contains(r, tt.want) {
 			t.Errorf("XID %d on GPU 2, GPU %d: reason %q does not say %q", tt.xid, tt.index, r, tt.want)
 		}
@@ -113,8 +113,8 @@ func TestHealth_SecondaryXIDRecordsItsCause(t *testing.T) {
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
-		h.XID(start, "GPU-1", tt.first)
-		r := h.XID(start.Add(tt.after), "GPU-1", 45)
+		h.RecordXID(start, "GPU-1", tt.first)
+		r := h.RecordXID(start.Add(tt.after), "GPU-1", 45)
 		if r[0].Cause != tt.cause || !slices.Equal(unhealthy(h), tt.bad) {
 			t.Errorf("45 after %d by %v: cause %d, bad %v; want %d, %v", tt.first, tt.after, r[0].Cause, unhealthy(h), tt.cause, tt.bad)
 		}
@@ -123,7 +123,7 @@ func TestHealth_SecondaryXIDRecordsItsCause(t *testing.T) {
 
 func TestHealth_XIDOfAnUnknownGPUAffectsAll(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.XID(start, "", 119)
+	h.RecordXID(start, "", 119)
 	if got := unhealthy(h); len(got) != 4 {
 		t.Errorf("bad GPUs %v, want all", got)
 	}
@@ -144,20 +144,20 @@ func TestRecoveryAction(t *testing.T) {
 		{ActionRecoverIMEX, []int{1}, "nvidia-imex"},
 		{ActionReboot, []int{0, 1, 2, 3}, "reboot the node"},
 		{ActionSystemReboot, []int{0, 1, 2, 3}, "reboot the node"},
-		{ActionUnread, []int{1}, "XID 154"},
+		{ActionUnknown, []int{1}, "XID 154"},
 		{RecoveryAction(42), []int{1}, "action_42"},
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
 		h.Watch(start, func(string) bool { return true })
 		for i := range 4 {
-			h.Probed(start, start, fmt.Sprintf("GPU-%d", i), Probe{})
+			h.RecordProbe(start, start, fmt.Sprintf("GPU-%d", i), Probe{})
 		}
-		h.XID(start, "GPU-1", 154)
+		h.RecordXID(start, "GPU-1", 154)
 		if due := h.Due(start); !slices.Equal(due, []string{"GPU-1"}) {
 			t.Errorf("action %v: due %v at once, want GPU-1", tt.action, due)
 		}
-		h.Probed(start, start, "GPU-1", Probe{Action: tt.action})
+		h.RecordProbe(start, start, "GPU-1", Probe{Action: tt.action})
 		if got := unhealthy(h); !slices.Equal(got, tt.bad) || !strings.Contains(reason(h, 1), tt.reason) {
 			t.Errorf("action %v: bad %v for %q, want %v for %q", tt.action, got, reason(h, 1), tt.bad, tt.reason)
 		}
@@ -167,7 +167,7 @@ func TestRecoveryAction(t *testing.T) {
 // A GPU is not unhealthy merely because its driver cannot report the recovery action.
 func TestHealth_UnknownActionIsNotAFault(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.Probed(start, start, "GPU-0", Probe{Action: ActionUnread})
+	h.RecordProbe(start, start, "GPU-0", Probe{Action: ActionUnknown})
 	if got := unhealthy(h); got != nil {
 		t.Errorf("bad GPUs %v, want none", got)
 	}
@@ -203,14 +203,14 @@ func TestProbeFindsFaults(t *testing.T) {
 		{"wrong in the fabric", healthy(func(p *Probe) { p.Fabric = FabricMisconfigured }), []int{1}, "misconfigured"},
 		{"no route", healthy(func(p *Probe) { p.Fabric = FabricRouteBroken }), []int{1}, "broken route"},
 		{"sound", healthy(func(*Probe) {}), nil, ""},
-		{"tells nothing", Probe{Action: ActionUnread, NVLinks: Unread, MemoryErrors: Unread, LinkRecoveries: Unread}, nil, ""},
+		{"tells nothing", Probe{Action: ActionUnknown, NVLinks: Unknown, MemoryErrors: Unknown, LinkRecoveries: Unknown}, nil, ""},
 	}
 	for _, tt := range tests {
 		gpus := fourGPUs()
 		gpus[1].NVLinks = 18
 		h := NewHealth(gpus, testPolicy)
-		h.Probed(start, start, "GPU-1", healthy(func(*Probe) {}))
-		h.Probed(start, start, "GPU-1", tt.probe)
+		h.RecordProbe(start, start, "GPU-1", healthy(func(*Probe) {}))
+		h.RecordProbe(start, start, "GPU-1", tt.probe)
 		r := reason(h, 1)
 		if got := unhealthy(h); !slices.Equal(got, tt.bad) || !strings.Contains(r, tt.reason) {
 			t.Errorf("%s: bad GPUs %v for %q, want %v for %q", tt.name, got, r, tt.bad, tt.reason)
@@ -224,7 +224,7 @@ func TestProbeFindsFaults(t *testing.T) {
 // A single-GPU machine has no links to switches, and does not wait for the fabric manager.
 func TestHealth_GPUWithoutLinksNeedsNoFabric(t *testing.T) {
 	h := NewHealth(fourGPUs()[:1], testPolicy)
-	h.Probed(start, start, "GPU-0", Probe{Fabric: FabricWaiting})
+	h.RecordProbe(start, start, "GPU-0", Probe{Fabric: FabricWaiting})
 	if got := unhealthy(h); got != nil {
 		t.Errorf("bad GPUs %v, want none: %s", got, reason(h, 0))
 	}
@@ -249,16 +249,16 @@ func TestHealth_CountsOnlyNewErrors(t *testing.T) {
 		{"contained", []int64{5, 6}, 94, false},
 		{"row remapped", []int64{5, 6}, 63, false},
 		{"a program's fault explains none", []int64{5, 6}, 31, true},
-		{"told of late", []int64{Unread, 6}, none, false},
+		{"told of late", []int64{Unknown, 6}, none, false},
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
 		for i, count := range tt.counts {
 			now := start.Add(time.Duration(i) * time.Minute)
 			if tt.xid != none && i == len(tt.counts)-1 {
-				h.XID(now, "GPU-2", tt.xid)
+				h.RecordXID(now, "GPU-2", tt.xid)
 			}
-			h.Probed(now, now, "GPU-2", Probe{MemoryErrors: count})
+			h.RecordProbe(now, now, "GPU-2", Probe{MemoryErrors: count})
 		}
 		if got := len(unhealthy(h)) > 0; got != tt.bad {
 			t.Errorf("%s: bad is %v, want %v: %s", tt.name, got, tt.bad, reason(h, 2))
@@ -272,9 +272,9 @@ func TestHealth_ProbesImmediatelyAfterAMemoryError(t *testing.T) {
 		h := NewHealth(fourGPUs(), testPolicy)
 		h.Watch(start, func(string) bool { return true })
 		for i := range 4 {
-			h.Probed(start, start, fmt.Sprintf("GPU-%d", i), Probe{})
+			h.RecordProbe(start, start, fmt.Sprintf("GPU-%d", i), Probe{})
 		}
-		h.XID(start, "GPU-3", xid)
+		h.RecordXID(start, "GPU-3", xid)
 		if due := h.Due(start); !slices.Equal(due, []string{"GPU-3"}) {
 			t.Errorf("XID %d: due %v at once, want GPU-3", xid, due)
 		}
@@ -297,11 +297,11 @@ func TestHealth_NewerProbeReplacesTheReason(t *testing.T) {
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
 		if tt.xid != 0 {
-			h.XID(start, "GPU-2", tt.xid)
+			h.RecordXID(start, "GPU-2", tt.xid)
 		}
 		for i, p := range tt.probes {
 			now := start.Add(time.Duration(i+1) * time.Minute)
-			h.Probed(now, now, "GPU-2", p)
+			h.RecordProbe(now, now, "GPU-2", p)
 		}
 		if r := reason(h, 2); !strings.Contains(r, tt.want) {
 			t.Errorf("%s: reason %q does not say %q", tt.name, r, tt.want)
@@ -327,18 +327,18 @@ func TestRecovery(t *testing.T) {
 		{"node follows", 79, []Probe{{}}, nil},
 		{"node waits", 79, []Probe{{Err: errors.New("lost")}}, []int{0, 1, 2, 3}},
 		{"worse than thought", 119, []Probe{{Action: ActionReboot}}, []int{0, 1, 2, 3}},
-		{"old driver, little evidence", 119, []Probe{{Action: ActionUnread}, {Action: ActionUnread}}, []int{2}},
-		{"old driver, enough evidence", 119, []Probe{{Action: ActionUnread}, {Action: ActionUnread}, {Action: ActionUnread}}, nil},
-		{"old driver, evidence begins anew", 119, []Probe{{Action: ActionUnread}, {Action: ActionUnread}, {RemapPending: true}, {Action: ActionUnread}}, []int{2}},
+		{"old driver, little evidence", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}}, []int{2}},
+		{"old driver, enough evidence", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}, {Action: ActionUnknown}}, nil},
+		{"old driver, evidence begins anew", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}, {RemapPending: true}, {Action: ActionUnknown}}, []int{2}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			h := NewHealth(fourGPUs(), testPolicy)
 			now := start
-			h.XID(now, "GPU-2", tt.xid)
+			h.RecordXID(now, "GPU-2", tt.xid)
 			for _, p := range tt.probes {
 				now = now.Add(time.Minute)
-				h.Probed(now, now, "GPU-2", p)
+				h.RecordProbe(now, now, "GPU-2", p)
 			}
 			if got := unhealthy(h); !slices.Equal(got, tt.bad) {
 				t.Errorf("bad GPUs %v, want %v", got, tt.bad)
@@ -349,8 +349,8 @@ func TestRecovery(t *testing.T) {
 
 func TestHealth_ReportsMissingSpareRows(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.XID(start, "GPU-2", 64)
-	h.Probed(start.Add(time.Minute), start.Add(time.Minute), "GPU-2", Probe{RemapFailed: true})
+	h.RecordXID(start, "GPU-2", 64)
+	h.RecordProbe(start.Add(time.Minute), start.Add(time.Minute), "GPU-2", Probe{RemapFailed: true})
 	if r := reason(h, 2); !strings.Contains(r, "XID 64") || !strings.Contains(r, "replace the board") {
 		t.Errorf("reason %q", r)
 	}
@@ -363,24 +363,24 @@ func TestBackoff(t *testing.T) {
 	wait := func() time.Duration {
 		return h.Next(now.Add(24*time.Hour), func(string) bool { return false }).Sub(now)
 	}
-	h.XID(now, "GPU-0", 119)
+	h.RecordXID(now, "GPU-0", 119)
 	for _, want := range []time.Duration{4, 8, 15, 15} {
 		if got := wait(); got != want*time.Second {
 			t.Fatalf("wait before the next probe %v, want %vs", got, int(want))
 		}
 		now = now.Add(wait())
-		h.Probed(now, now, "GPU-0", Probe{Action: ActionReset})
+		h.RecordProbe(now, now, "GPU-0", Probe{Action: ActionReset})
 	}
-	h.Probed(now, now, "GPU-0", Probe{})
-	if got := wait(); got != testPolicy.PollBlind {
-		t.Errorf("wait before the poll of a sound GPU without events %v, want %v", got, testPolicy.PollBlind)
+	h.RecordProbe(now, now, "GPU-0", Probe{})
+	if got := wait(); got != testPolicy.PollUnwatched {
+		t.Errorf("wait before the poll of a sound GPU without events %v, want %v", got, testPolicy.PollUnwatched)
 	}
-	h.XID(now, "GPU-0", 119)
+	h.RecordXID(now, "GPU-0", 119)
 	if got := wait(); got != 8*time.Second {
 		t.Errorf("wait after a second fault %v, want 8s", got)
 	}
-	now = now.Add(testPolicy.Forgive)
-	h.XID(now, "GPU-0", 119)
+	now = now.Add(testPolicy.RepeatWindow)
+	h.RecordXID(now, "GPU-0", 119)
 	if got := wait(); got != 4*time.Second {
 		t.Errorf("wait after a fault long after the last %v, want 4s", got)
 	}
@@ -390,8 +390,8 @@ func TestBackoff(t *testing.T) {
 func TestHealth_DropsStaleProbeResults(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
 	started := start
-	h.XID(started.Add(time.Millisecond), "GPU-0", 119)
-	h.Probed(started.Add(2*time.Millisecond), started, "GPU-0", Probe{})
+	h.RecordXID(started.Add(time.Millisecond), "GPU-0", 119)
+	h.RecordProbe(started.Add(2*time.Millisecond), started, "GPU-0", Probe{})
 	if got := unhealthy(h); !slices.Equal(got, []int{0}) {
 		t.Errorf("bad GPUs %v, want [0]", got)
 	}
@@ -400,13 +400,13 @@ func TestHealth_DropsStaleProbeResults(t *testing.T) {
 // A GPU's own fault takes precedence over a neighbor's, and remains after the neighbor recovers.
 func TestHealth_OwnFaultOutlastsANeighbors(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.XID(start, "GPU-0", 79)
-	h.XID(start, "GPU-3", 119)
+	h.RecordXID(start, "GPU-0", 79)
+	h.RecordXID(start, "GPU-3", 119)
 	if r := reason(h, 3); !strings.Contains(r, "XID 119") {
 		t.Errorf("reason of GPU 3 %q, want its own", r)
 	}
 	later := start.Add(time.Minute)
-	h.Probed(later, later, "GPU-0", Probe{})
+	h.RecordProbe(later, later, "GPU-0", Probe{})
 	if got := unhealthy(h); !slices.Equal(got, []int{3}) {
 		t.Errorf("bad GPUs %v, want [3]", got)
 	}
@@ -414,9 +414,9 @@ func TestHealth_OwnFaultOutlastsANeighbors(t *testing.T) {
 
 func TestHealth_UnresponsiveFollowsTheLastProbe(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.XID(start, "GPU-2", 9999) // the XID's reason takes precedence over a probe's
+	h.RecordXID(start, "GPU-2", 9999) // the XID's reason takes precedence over a probe's
 	for _, err := range []error{errProbeTimeout, nil, nvml.ERROR_TIMEOUT} {
-		h.Probed(start, start, "GPU-2", Probe{Err: err, Action: ActionUnread})
+		h.RecordProbe(start, start, "GPU-2", Probe{Err: err, Action: ActionUnknown})
 		if s := h.Statuses(); s[2].Unresponsive != (err != nil) || s[2].Failed || s[3].Unresponsive {
 			t.Errorf("after %v: %+v", err, s)
 		}

@@ -140,7 +140,7 @@ func TestMockServers(t *testing.T) {
 			t.Errorf("%s: %d GPUs, the last is %+v", tt.nvml, len(gpus), g)
 		}
 		h := NewHealth(gpus, testPolicy)
-		h.Probed(start, start, g.UUID, l.Probe(g.UUID))
+		h.RecordProbe(start, start, g.UUID, l.Probe(g.UUID))
 		if unhealthy(h) != nil {
 			t.Errorf("%s: a GPU is bad from the start: %s", tt.nvml, reason(h, 7))
 		}
@@ -341,7 +341,7 @@ func TestProbeFollowsTheFaultFile(t *testing.T) {
 		{"action reboot gpu 2", ActionReboot, false},
 		{"recover all", ActionNone, false},
 		{"xid 154 gpu 2 action drain_p2p", ActionDrainP2P, false},
-		{"xid 79 gpu 2", ActionUnread, true},
+		{"xid 79 gpu 2", ActionUnknown, true},
 		{"recover gpu 2", ActionNone, false},
 	} {
 		appendLines(t, path, tt.line)
@@ -427,7 +427,7 @@ func TestGPUs_DetectsLinksLostBeforeListing(t *testing.T) {
 		t.Errorf("the GPU is listed as %+v", g)
 	}
 	h := NewHealth(gpus, testPolicy)
-	h.Probed(start, start, gpus[2].UUID, l.Probe(gpus[2].UUID))
+	h.RecordProbe(start, start, gpus[2].UUID, l.Probe(gpus[2].UUID))
 	if got := unhealthy(h); !slices.Equal(got, []int{2}) {
 		t.Errorf("bad GPUs %v, want [2]", got)
 	}
@@ -440,16 +440,16 @@ func TestFabric(t *testing.T) {
 		status, mask uint32
 		want         Fabric
 	}{
-		{nvml.GPU_FABRIC_STATE_NOT_SUPPORTED, 0, 0, FabricFine},
+		{nvml.GPU_FABRIC_STATE_NOT_SUPPORTED, 0, 0, FabricHealthy},
 		{nvml.GPU_FABRIC_STATE_NOT_STARTED, 0, 0, FabricWaiting},
 		{nvml.GPU_FABRIC_STATE_IN_PROGRESS, 0, 0, FabricWaiting},
-		{completed, 0, 0, FabricFine},
+		{completed, 0, 0, FabricHealthy},
 		{completed, uint32(nvml.ERROR_UNKNOWN), 0, FabricRefused},
-		{completed, 0, 1 << 8, FabricFine},          // correctly configured
+		{completed, 0, 1 << 8, FabricHealthy},       // correctly configured
 		{completed, 0, 5 << 8, FabricMisconfigured}, // too few links
 		{completed, 0, 1 << 4, FabricRouteBroken},
-		{completed, 0, 2 << 4, FabricFine}, // healthy route
-		{completed, 0, 1, FabricFine},      // degraded bandwidth
+		{completed, 0, 2 << 4, FabricHealthy}, // healthy route
+		{completed, 0, 1, FabricHealthy},      // degraded bandwidth
 	} {
 		if got := fabricOf(tt.state, tt.status, tt.mask); got != tt.want {
 			t.Errorf("state %d, status %d, mask %#x: %v, want %v", tt.state, tt.status, tt.mask, got, tt.want)

@@ -35,7 +35,7 @@ func (l *Library) Measure(uuid string) (Measurement, error) {
 	device := h.device
 	m := Measurement{
 		TotalMiB: usage.TotalMiB, UsedMiB: usage.UsedMiB,
-		BusyPercent: Unread, Celsius: Unread, Watts: Unread, LimitWatts: Unread,
+		BusyPercent: Unknown, Celsius: Unknown, Watts: Unknown, LimitWatts: Unknown,
 		CorrectedErrors:   memoryErrors(device, nvml.MEMORY_ERROR_TYPE_CORRECTED),
 		UncorrectedErrors: memoryErrors(device, nvml.MEMORY_ERROR_TYPE_UNCORRECTED),
 		NVLinks:           h.activeLinks(),

@@ -180,7 +180,7 @@ func (m *Monitor) Run(ctx context.Context) {
 			delete(m.inFlight, a.uuid)
 			delete(m.timedOut, a.uuid)
 			m.health.updateTopology(a)
-			m.health.Probed(time.Now(), a.started, a.uuid, a.probe)
+			m.health.RecordProbe(time.Now(), a.started, a.uuid, a.probe)
 		case r := <-m.foreignReports:
 			m.foreign[r.uuid] = r.use
 		case <-first:
@@ -223,7 +223,7 @@ func (m *Monitor) handleSignal(s signal) {
 		m.log.Info("probing a GPU after a non-XID event", "gpu", s.event.UUID)
 		m.health.Suspect(now, s.event.UUID)
 	default:
-		for _, r := range m.health.XID(now, s.event.UUID, s.event.XID) {
+		for _, r := range m.health.RecordXID(now, s.event.UUID, s.event.XID) {
 			m.log.Warn("a GPU reported an error", "gpu", r.UUID, "xid", r.XID, "class", r.Class.String(), "came_with", r.Cause)
 		}
 	}
@@ -244,7 +244,7 @@ func (m *Monitor) probe(now time.Time) time.Duration {
 	for uuid, started := range m.inFlight {
 		if !m.timedOut[uuid] && now.Sub(started) >= probeTimeout {
 			m.timedOut[uuid] = true
-			m.health.Probed(now, now, uuid, Probe{Err: errProbeTimeout, Action: ActionUnread})
+			m.health.RecordProbe(now, now, uuid, Probe{Err: errProbeTimeout, Action: ActionUnknown})
 		}
 	}
 	next := m.health.Next(now.Add(m.health.policy.Poll), running)

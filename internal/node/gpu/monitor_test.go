@@ -249,7 +249,7 @@ func fakeMonitor(t *testing.T, s *fakeSource, p Policy) *inventories {
 func TestMonitorPollsWithoutEvents(t *testing.T) {
 	s := newFakeSource()
 	s.watchErr = errors.New("not supported")
-	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollBlind: 5 * time.Millisecond, Retry: 5 * time.Millisecond, RetryMax: 20 * time.Millisecond, BlindProbes: 1})
+	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollUnwatched: 5 * time.Millisecond, Retry: 5 * time.Millisecond, RetryMax: 20 * time.Millisecond, ProbesWithoutAction: 1})
 	got.wantUnhealthy(t, time.Second)
 	s.set("GPU-2", Probe{Action: ActionReset})
 	got.wantUnhealthy(t, time.Second, 2)
@@ -260,7 +260,7 @@ func TestMonitorPollsWithoutEvents(t *testing.T) {
 // Faults that occurred while the watch was broken are found once it is restored.
 func TestMonitorProbesAfterAGap(t *testing.T) {
 	s := newFakeSource()
-	never := Policy{Poll: time.Hour, PollBlind: time.Hour, Retry: time.Hour, RetryMax: time.Hour, BlindProbes: 1}
+	never := Policy{Poll: time.Hour, PollUnwatched: time.Hour, Retry: time.Hour, RetryMax: time.Hour, ProbesWithoutAction: 1}
 	got := fakeMonitor(t, s, never)
 	got.wantUnhealthy(t, time.Second)
 	s.set("GPU-3", Probe{Action: ActionReset})
@@ -290,7 +290,7 @@ func TestMonitor_IsNotBlockedByAHungProbe(t *testing.T) {
 // An event without an XID triggers an immediate probe.
 func TestMonitor_ProbesAfterANonXIDEvent(t *testing.T) {
 	s := newFakeSource()
-	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollBlind: time.Hour, Retry: time.Hour, RetryMax: time.Hour})
+	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollUnwatched: time.Hour, Retry: time.Hour, RetryMax: time.Hour})
 	got.wantUnhealthy(t, time.Second)
 	s.set("GPU-1", Probe{Err: errors.New("lost")})
 	s.events <- Event{UUID: "GPU-1"}

@@ -12,7 +12,7 @@ type RecoveryAction int
 
 const (
 	// ActionUnknown is not an NVML value. It means that the driver is too old to report the action.
-	ActionUnread RecoveryAction = -1
+	ActionUnknown RecoveryAction = -1
 
 	ActionNone          = RecoveryAction(nvml.GPU_RECOVERY_ACTION_NONE)
 	ActionReset         = RecoveryAction(nvml.GPU_RECOVERY_ACTION_GPU_RESET)
@@ -25,7 +25,7 @@ const (
 )
 
 var actionNames = map[RecoveryAction]string{
-	ActionUnread:        "unread",
+	ActionUnknown:       "unread",
 	ActionNone:          "none",
 	ActionReset:         "reset",
 	ActionReboot:        "reboot",
@@ -45,7 +45,7 @@ func (a RecoveryAction) String() string {
 
 // Unknown stands for a number that the driver does not report, because the GPU lacks the feature or the driver is too
 // old. It never makes a GPU unhealthy.
-const Unread = -1
+const Unknown = -1
 
 // Probe is the result of querying NVML for a GPU's health.
 type Probe struct {
@@ -70,7 +70,7 @@ type Probe struct {
 func (l *Library) Probe(uuid string) Probe {
 	h, _, err := l.findResponsive(uuid)
 	if err != nil {
-		return Probe{Err: err, Action: ActionUnread}
+		return Probe{Err: err, Action: ActionUnknown}
 	}
 	device := h.device
 	p := Probe{
@@ -99,13 +99,13 @@ func healthFields(device nvml.Device) (RecoveryAction, int64) {
 		values = append(values, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_COUNT_LINK_RECOVERY_EVENTS, ScopeId: uint32(link)})
 	}
 	if ret := device.GetFieldValues(values); ret != nvml.SUCCESS {
-		return ActionUnread, Unread
+		return ActionUnknown, Unknown
 	}
-	action := ActionUnread
+	action := ActionUnknown
 	if number, ok := fieldNumber(values[0]); ok {
 		action = RecoveryAction(number)
 	}
-	recoveries := int64(Unread)
+	recoveries := int64(Unknown)
 	for _, value := range values[1:] {
 		if number, ok := fieldNumber(value); ok {
 			recoveries = max(recoveries, 0) + number
@@ -131,7 +131,7 @@ func fieldNumber(v nvml.FieldValue) (int64, bool) {
 func memoryErrors(device nvml.Device, kind nvml.MemoryErrorType) int64 {
 	count, ret := device.GetTotalEccErrors(kind, nvml.VOLATILE_ECC)
 	if ret != nvml.SUCCESS {
-		return Unread
+		return Unknown
 	}
 	return int64(count)
 }
@@ -139,11 +139,11 @@ func memoryErrors(device nvml.Device, kind nvml.MemoryErrorType) int64 {
 // remappedRows returns the number of remapped memory rows, and whether a remapping is pending or has failed.
 func (l *Library) remappedRows(device nvml.Device) (rows int, pending, failed bool) {
 	if !l.has("nvmlDeviceGetRemappedRows") {
-		return Unread, false, false
+		return Unknown, false, false
 	}
 	correctable, uncorrectable, pending, failed, ret := device.GetRemappedRows()
 	if ret != nvml.SUCCESS {
-		return Unread, false, false
+		return Unknown, false, false
 	}
 	return correctable + uncorrectable, pending, failed
 }

@@ -44,5 +44,5 @@ func (h *Health) updateTopology(a probeResult) {
 // need not. On a node with several GPUs, links that have never been up mean that the fabric manager has not trained
 // them.
 func (h *Health) needsFabric(c *gpuState, p Probe) bool {
-	return c.gpu.NVLinks > 0 || p.NVLinks != Unread && len(h.states) > 1
+	return c.gpu.NVLinks > 0 || p.NVLinks != Unknown && len(h.states) > 1
 }

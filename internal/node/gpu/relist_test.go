@@ -39,12 +39,12 @@ func TestFabricManagerThatNeverStarted(t *testing.T) {
 		healthy     bool
 	}{
 		"untrained links": {2, 0, false},
-		"NVLink disabled": {2, Unread, true},
+		"NVLink disabled": {2, Unknown, true},
 		"a single GPU":    {1, 0, true},
 	} {
 		h := NewHealth(gpus[:c.gpus], DefaultPolicy())
 		now := time.Unix(1, 0)
-		h.Probed(now, now, "a", Probe{Fabric: FabricWaiting, NVLinks: c.links})
+		h.RecordProbe(now, now, "a", Probe{Fabric: FabricWaiting, NVLinks: c.links})
 		if s := h.Statuses()[0]; s.Healthy != c.healthy {
 			t.Errorf("%s: healthy = %t: %s", name, s.Healthy, s.Reason)
 		}

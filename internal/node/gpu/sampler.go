@@ -63,7 +63,7 @@ func (s *Sampler) read(g *sampledGPU) *Sample {
 		s.library.log.Debug("failed to sample a GPU", "gpu", g.uuid, "error", err)
 		return nil
 	}
-	sample := &Sample{BusyPercent: s.busyPercent(g, h.device), UsedMiB: int(usage.UsedMiB), Celsius: Unread, Watts: Unread}
+	sample := &Sample{BusyPercent: s.busyPercent(g, h.device), UsedMiB: int(usage.UsedMiB), Celsius: Unknown, Watts: Unknown}
 	if celsius, ret := h.device.GetTemperature(nvml.TEMPERATURE_GPU); ret == nvml.SUCCESS {
 		sample.Celsius = int(celsius)
 	}
@@ -79,7 +79,7 @@ func (s *Sampler) busyPercent(g *sampledGPU, device nvml.Device) int {
 	if s.library.has("nvmlDeviceGetSamples") {
 		kind, buffered, ret := device.GetSamples(nvml.GPU_UTILIZATION_SAMPLES, g.seen)
 		if ret == nvml.SUCCESS && kind == nvml.VALUE_TYPE_UNSIGNED_INT {
-			if percent := g.mean(buffered); percent != Unread {
+			if percent := g.mean(buffered); percent != Unknown {
 				return percent
 			}
 		}
@@ -87,7 +87,7 @@ func (s *Sampler) busyPercent(g *sampledGPU, device nvml.Device) int {
 	if rates, ret := device.GetUtilizationRates(); ret == nvml.SUCCESS {
 		return int(min(rates.Gpu, 100))
 	}
-	return Unread
+	return Unknown
 }
 
 // mean returns the average of the entries that are newer than g.seen, rounded up, or Unknown if there are none.
@@ -103,7 +103,7 @@ func (g *sampledGPU) mean(buffered []nvml.Sample) int {
 		}
 	}
 	if count == 0 {
-		return Unread
+		return Unknown
 	}
 	return (sum + count - 1) / count
 }

@@ -12,7 +12,7 @@ func TestHarmlessXIDsLeaveTheGPUHealthy(t *testing.T) {
 	} {
 		for xid := span[0]; xid <= span[1]; xid++ {
 			h := NewHealth(fourGPUs(), testPolicy)
-			h.XID(start, "GPU-2", xid)
+			h.RecordXID(start, "GPU-2", xid)
 			if unhealthy(h) != nil {
 				t.Errorf("XID %d: unhealthy GPUs %v", xid, unhealthy(h))
 			}
@@ -42,9 +42,9 @@ func TestAmbiguousXIDsStopGangsOnlyWhenConfirmed(t *testing.T) {
 		for _, event := range tc.events {
 			switch e := event.(type) {
 			case int:
-				h.XID(start, "GPU-2", uint64(e))
+				h.RecordXID(start, "GPU-2", uint64(e))
 			case Probe:
-				h.Probed(start, start, "GPU-2", e)
+				h.RecordProbe(start, start, "GPU-2", e)
 			}
 		}
 		var failed []int
@@ -61,8 +61,8 @@ func TestAmbiguousXIDsStopGangsOnlyWhenConfirmed(t *testing.T) {
 
 func TestAMinorFaultDoesNotHideAFatalFaultOfAPeer(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.Probed(start, start, "GPU-0", Probe{RemapPending: true})
-	h.XID(start, "GPU-2", xidOffTheBus)
+	h.RecordProbe(start, start, "GPU-0", Probe{RemapPending: true})
+	h.RecordXID(start, "GPU-2", xidOffTheBus)
 	if s := h.Statuses()[0]; !s.Failed {
 		t.Errorf("GPU 0: %+v", s)
 	}

@@ -23,10 +23,10 @@ const Protocol = gang.LinkProtocol
 // heartbeat to be 0.4 s late. Lease is how long a keeper waits for a leader before it enforces its run's limits
 // itself. It is longer than a failover, so that a failover pauses no run.
 const (
-	BeatInterval  = 500 * time.Millisecond
-	SilentAfter   = 900 * time.Millisecond
-	Lease         = 15 * time.Second
-	renewInterval = 1200 * time.Millisecond
+	HeartbeatInterval = 500 * time.Millisecond
+	SilentAfter       = 900 * time.Millisecond
+	Lease             = 15 * time.Second
+	renewInterval     = 1200 * time.Millisecond
 	// deadAfter is how long a client waits for a message from its agent before it looks for another agent. An agent
 	// sends something every renewInterval. By this time, a frozen leader has lost the lock or is about to. See the
 	// timeouts type for agents that are only slow.

@@ -108,15 +108,15 @@ func TestHostIndex_ReportsAnEvictedHostThatReturns(t *testing.T) {
 	s.join([]string{"u0", "u1"})
 	s.silentSince(time.Now().Add(time.Minute))
 	s.silentSince(time.Now().Add(2 * evictAfter))
-	if _, known := s.LastHeard("u0"); known {
+	if _, known := s.LastContact("u0"); known {
 		t.Fatal("it is not forgotten")
 	}
 	s.join([]string{"u0", "u1"})
-	if events := await[HostHeard](t, r, 1); !slices.Equal(events[0].UUIDs, []string{"u0", "u1"}) {
+	if events := await[HostResponsive](t, r, 1); !slices.Equal(events[0].UUIDs, []string{"u0", "u1"}) {
 		t.Errorf("heard again is %v", events)
 	}
 	s.join([]string{"u0", "u1"})
-	if events := await[HostHeard](t, r, 1); len(events) != 1 {
+	if events := await[HostResponsive](t, r, 1); len(events) != 1 {
 		t.Errorf("it is told %d times", len(events))
 	}
 }

@@ -40,9 +40,9 @@ type Guard struct {
 
 // Gate authenticates tokens.
 type Gate interface {
-	Enter(ctx context.Context, secret string) (auth.Token, error)
+	Authenticate(ctx context.Context, secret string) (auth.Token, error)
 	// WatchToken returns a context that ends once the token is no longer valid.
-	Stay(ctx context.Context, token auth.Token) (staying context.Context, release func())
+	WatchToken(ctx context.Context, token auth.Token) (staying context.Context, release func())
 }
 
 // maxClaims limits concurrent ownership checks, because all nodes reconnect at the same time after a failover.
@@ -68,7 +68,7 @@ func (g *Guard) identify(ctx context.Context) (principal, error) {
 	}
 	header := strings.Join(metadata.ValueFromIncomingContext(ctx, tokenHeader), ",")
 	var err error
-	client.token, err = g.Gate.Enter(ctx, strings.TrimPrefix(header, "Bearer "))
+	client.token, err = g.Gate.Authenticate(ctx, strings.TrimPrefix(header, "Bearer "))
 	switch {
 	case errors.Is(err, gang.ErrNotNow):
 		return client, status.Error(codes.Unavailable, err.Error())
@@ -113,16 +113,16 @@ func (s *Server) authenticate(server any, stream grpc.ServerStream, info *grpc.S
 		if isExec(info) { // counted separately, so that exec sessions cannot crowd out keepers
 			streams = s.execStreams
 		}
-		if !streams.Take(client.node) {
+		if !streams.Acquire(client.node) {
 			err := status.Errorf(codes.ResourceExhausted, "node %s has reached the limit of %d open streams", client.node, maxNodeStreams)
 			s.refuse(ctx, client, err)
 			return err
 		}
-		defer streams.Give(client.node)
+		defer streams.Release(client.node)
 	}
 	if s.guard.Gate != nil {
 		var release func()
-		ctx, release = s.guard.Gate.Stay(ctx, client.token)
+		ctx, release = s.guard.Gate.WatchToken(ctx, client.token)
 		defer release()
 	}
 	err = serve(server, guardedStream{stream, context.WithValue(ctx, principalKey{}, client)})

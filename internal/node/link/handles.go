@@ -112,7 +112,7 @@ func (c *HandleClient) Run(ctx context.Context, cfg ClientConfig) error {
 }
 
 // Query sets the query's ID, sends it, and returns the complete response.
-func (c *HandleClient) Ask(ctx context.Context, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
+func (c *HandleClient) Query(ctx context.Context, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
 	call := &handleCall{query: query, answer: make(chan *linkpb.HandleStatus, 1)}
 	for calls := c.calls; ; calls = nil {
 		select {

@@ -147,7 +147,7 @@ func (s *Server) markAlive(h *host) {
 	uuids := slices.Clone(h.uuids)
 	s.mu.Unlock()
 	if wasSilent {
-		s.observe(HostHeard{uuids})
+		s.observe(HostResponsive{uuids})
 	}
 }
 
@@ -161,7 +161,7 @@ func (s *Server) recordContact(h *host) {
 }
 
 // LastContact returns when a message was last received from the host with this GPU.
-func (s *Server) LastHeard(uuid string) (time.Time, bool) {
+func (s *Server) LastContact(uuid string) (time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if h := s.hosts.byUUID[uuid]; h != nil {
@@ -219,7 +219,7 @@ func (s *Server) watchHosts(ctx context.Context) {
 		}
 		s.eventMu.Unlock()
 		if s.becameIsolated(now) {
-			s.observe(Alone{})
+			s.observe(Isolated{})
 		}
 	}
 }

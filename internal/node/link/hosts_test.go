@@ -30,14 +30,14 @@ func TestSilence(t *testing.T) {
 		if got := silent[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
 			t.Fatalf("%v is silent, want [u0 u1]", got)
 		}
-		lastContact, ok := a.LastHeard("u1")
+		lastContact, ok := a.LastContact("u1")
 		if !ok || time.Since(lastContact) < a.silentAfter {
 			t.Errorf("it was heard %s ago, %t; want at least %s", time.Since(lastContact), ok, a.silentAfter)
 		}
 		if err := node.Send(new(linkpb.NodeReport)); err != nil {
 			t.Fatal(err)
 		}
-		if got := await[HostHeard](t, a.recorder, i+1)[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
+		if got := await[HostResponsive](t, a.recorder, i+1)[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
 			t.Fatalf("%v is heard again, want [u0 u1]", got)
 		}
 	}
@@ -51,7 +51,7 @@ func TestSilence(t *testing.T) {
 				t.Fatalf("suspected twice: %v", events)
 			}
 			silent = true
-		case HostHeard:
+		case HostResponsive:
 			if !silent {
 				t.Fatalf("heard again without having been silent: %v", events)
 			}
@@ -109,7 +109,7 @@ func TestSilentSince_ReportsAHostOnce(t *testing.T) {
 
 // sendHeartbeats sends heartbeats from the hosts in [first, end) for the virtual duration d.
 func sendHeartbeats(s *Server, first, end int, d time.Duration) {
-	for started := time.Now(); time.Since(started) < d; time.Sleep(BeatInterval / 4) {
+	for started := time.Now(); time.Since(started) < d; time.Sleep(HeartbeatInterval / 4) {
 		for i := first; i < end; i++ {
 			s.join([]string{fmt.Sprint("u", i)})
 		}
@@ -123,7 +123,7 @@ func TestWatchHosts_ReportsWithinASecondAtAnySize(t *testing.T) {
 			s, r := newIdleServer()
 			go s.watchHosts(t.Context())
 			sendHeartbeats(s, 0, c.all, time.Second)
-			sendHeartbeats(s, c.silent, c.all, time.Second-BeatInterval/4)
+			sendHeartbeats(s, c.silent, c.all, time.Second-HeartbeatInterval/4)
 			if got := len(await[HostSilent](t, r, 0)); got != c.silent {
 				t.Errorf("%d of %d hosts are silent, and %d were reported", c.silent, c.all, got)
 			}
@@ -138,7 +138,7 @@ func TestWatchHosts_ReportsIsolationOncePerOutage(t *testing.T) {
 		expect := func(after time.Duration, want int, when string) {
 			t.Helper()
 			sendHeartbeats(s, 0, 0, after)
-			if got := len(await[Alone](t, r, 0)); got != want {
+			if got := len(await[Isolated](t, r, 0)); got != want {
 				t.Errorf("%s: alone %d times, want %d", when, got, want)
 			}
 		}
@@ -166,7 +166,7 @@ func TestWatchHosts_HostsWithOnlyKeepersAreNotSilent(t *testing.T) {
 			uuids := []string{fmt.Sprint("u", i)}
 			s.join(uuids)
 			k := &keeperStream{uuids: uuids, probe: make(chan struct{}, 1)}
-			every := BeatInterval // the driver plugin's heartbeats, or else the keeper's responses to renewals
+			every := HeartbeatInterval // the driver plugin's heartbeats, or else the keeper's responses to renewals
 			if i < keeperOnly {
 				every = renewInterval
 				s.keepers[Keeper{Lane: gang.LaneID(uuids[0])}] = k
@@ -186,7 +186,7 @@ func TestWatchHosts_HostsWithOnlyKeepersAreNotSilent(t *testing.T) {
 			}()
 		}
 		go s.watchHosts(ctx)
-		time.Sleep(5*time.Second + BeatInterval + time.Second)
+		time.Sleep(5*time.Second + HeartbeatInterval + time.Second)
 		events, _ := r.all()
 		if len(events) != 1 || !slices.Equal(events[0].(HostSilent).UUIDs, []string{fmt.Sprint("u", all-1)}) {
 			t.Errorf("the last host died, and it tells %v", events)
@@ -210,10 +210,10 @@ func TestHostIndex_AnyProcessKeepsItsHostAlive(t *testing.T) {
 	if len(silent) != 1 || !slices.Equal(silent[0], []string{"u9"}) {
 		t.Errorf("%v are silent, want [u9] alone", silent)
 	}
-	if lastContact, ok := s.LastHeard("u2"); !ok || time.Since(lastContact) > time.Minute/2 {
+	if lastContact, ok := s.LastContact("u2"); !ok || time.Since(lastContact) > time.Minute/2 {
 		t.Errorf("the GPU u2 was heard of %s ago, %t", time.Since(lastContact), ok)
 	}
-	if _, ok := s.LastHeard("u8"); ok {
+	if _, ok := s.LastContact("u8"); ok {
 		t.Error("a GPU was heard of that nobody told of")
 	}
 }
@@ -249,14 +249,14 @@ func TestProbeKeepers_WhileTheDriverIsDown(t *testing.T) {
 	ageHosts(a.Server, 50*time.Minute)
 	a.probeKeepers(time.Now())
 	for deadline := time.Now().Add(testTimeout); ; <-time.After(time.Millisecond) {
-		if lastContact, _ := a.LastHeard("u0"); time.Since(lastContact) < time.Minute {
+		if lastContact, _ := a.LastContact("u0"); time.Since(lastContact) < time.Minute {
 			break
 		}
 		if time.Now().After(deadline) {
 			t.Fatal("the keeper says nothing")
 		}
 	}
-	if lastContact, _ := a.LastHeard("u1"); time.Since(lastContact) < time.Minute {
+	if lastContact, _ := a.LastContact("u1"); time.Since(lastContact) < time.Minute {
 		t.Error("a host was heard on which nothing runs")
 	}
 }
@@ -317,7 +317,7 @@ func TestRunNode_ResendsAChangedHello(t *testing.T) {
 		hello := func() *linkpb.NodeHello {
 			return &linkpb.NodeHello{Protocol: Protocol, GpuUuids: []string{"u0"}, Spot: true, Notice: notice.Load()}
 		}
-		return RunNode(ctx, clientOf(a.address), BeatInterval, Node{Hello: hello, Changed: changed})
+		return RunNode(ctx, clientOf(a.address), HeartbeatInterval, Node{Hello: hello, Changed: changed})
 	})
 	if first := await[DriverHello](t, a.recorder, 1)[0].Hello; !first.Spot || first.Notice != nil {
 		t.Errorf("first it said %v", first)

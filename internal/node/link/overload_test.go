@@ -71,14 +71,14 @@ func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 				t.Fatalf("%d hosts became silent, want %d", got, wantSilent)
 			}
 		}
-		const slow = heartbeatSlowdown * BeatInterval
+		const slow = heartbeatSlowdown * HeartbeatInterval
 		heartbeat(99, slow, 3*time.Second, 1)
 		for s.Overloaded() {
 			heartbeat(99, slow, slow, 1)
 		}
 		heartbeat(99, slow, renewalSlowdown*renewInterval, 1) // the nodes have not yet learned that the overload has ended
-		heartbeat(99, BeatInterval, 10*time.Second, 1)
-		heartbeat(98, BeatInterval, 2*BeatInterval, 2)
+		heartbeat(99, HeartbeatInterval, 10*time.Second, 1)
+		heartbeat(98, HeartbeatInterval, 2*HeartbeatInterval, 2)
 	})
 }
 
@@ -235,7 +235,7 @@ func (c inboundDropConn) Read(b []byte) (int, error) {
 
 func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 	driver := func(ctx context.Context, cfg ClientConfig) {
-		_ = RunNode(ctx, cfg, BeatInterval, Node{Hello: helloOf("u0").GetHello})
+		_ = RunNode(ctx, cfg, HeartbeatInterval, Node{Hello: helloOf("u0").GetHello})
 	}
 	keeper := func(ctx context.Context, cfg ClientConfig) {
 		_ = RunKeeper(ctx, cfg, admitOf("l", linkpb.LaneState_LANE_STATE_BUSY).GetAdmit, NewQueue(10), make(chan *linkpb.KeeperOrder, 1000))

@@ -47,7 +47,7 @@ func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Du
 	})}
 	for i := range hosts {
 		uuid := fmt.Sprint("u", i)
-		go RunNode(t.Context(), cfg, BeatInterval, Node{Hello: helloOf(uuid).GetHello})
+		go RunNode(t.Context(), cfg, HeartbeatInterval, Node{Hello: helloOf(uuid).GetHello})
 		go RunKeeper(t.Context(), cfg, admitOf(uuid, linkpb.LaneState_LANE_STATE_IDLE, uuid).GetAdmit, NewQueue(10), make(chan *linkpb.KeeperOrder, 100))
 	}
 	time.Sleep(10 * time.Second)

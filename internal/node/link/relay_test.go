@@ -99,7 +99,7 @@ func (n *relayNode) startDriver(f *faults) (stop func()) {
 	ctx, cancel := context.WithCancel(n.t.Context())
 	relay := NewRelay()
 	n.relay.Store(relay)
-	go RunNode(ctx, n.client(f), BeatInterval, Node{Hello: helloOf("u0", "u1").GetHello, Relay: relay})
+	go RunNode(ctx, n.client(f), HeartbeatInterval, Node{Hello: helloOf("u0", "u1").GetHello, Relay: relay})
 	return func() {
 		cancel()
 		relay.mu.Lock()

@@ -75,8 +75,8 @@ func TestUntilSlot_EndsOnTheGridAndNeverLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for range 100 {
 			time.Sleep(777 * time.Microsecond)
-			wait := untilSlot(BeatInterval)
-			if end := time.Now().Add(wait); wait > BeatInterval || wait <= BeatInterval-slot || !end.Equal(end.Truncate(slot)) {
+			wait := untilSlot(HeartbeatInterval)
+			if end := time.Now().Add(wait); wait > HeartbeatInterval || wait <= HeartbeatInterval-slot || !end.Equal(end.Truncate(slot)) {
 				t.Fatalf("a wait of %s ends at %s", wait, end)
 			}
 		}

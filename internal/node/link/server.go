@@ -38,13 +38,13 @@ type DriverGone struct{ UUIDs []string }
 type Inventory struct{ GPUs []*linkpb.Gpu }
 
 // Isolated means that this agent is the leader, and no longer receives messages from any host. It may be cut off from them.
-type Alone struct{}
+type Isolated struct{}
 
 // HostSilent means that no process of the host with these GPUs has sent a message for SilentAfter.
 type HostSilent struct{ UUIDs []string }
 
 // HostResponsive means that a silent host has sent a message again.
-type HostHeard struct{ UUIDs []string }
+type HostResponsive struct{ UUIDs []string }
 
 // Keeper identifies a keeper. It includes the allocation, because Nomad may start a second allocation of a lane,
 // which has a different keeper.
@@ -65,9 +65,9 @@ type KeeperGone struct{ Keeper Keeper }
 func (DriverHello) event()    {}
 func (DriverGone) event()     {}
 func (Inventory) event()      {}
-func (Alone) event()          {}
+func (Isolated) event()       {}
 func (HostSilent) event()     {}
-func (HostHeard) event()      {}
+func (HostResponsive) event() {}
 func (KeeperReported) event() {}
 func (KeeperGone) event()     {}
 
@@ -83,8 +83,8 @@ type Server struct {
 	silentAfter, renewEvery time.Duration
 	maxMissed               int
 	guard                   Guard
-	claims                  chan struct{}    // semaphore of size maxClaims
-	streams, execStreams    *connlimit.Tally // open streams per identified node
+	claims                  chan struct{}      // semaphore of size maxClaims
+	streams, execStreams    *connlimit.Counter // open streams per identified node
 
 	// eventMu is held while a stream or host changes state and its event is emitted, so that events arrive in the
 	// order of the changes. It must be acquired before mu.

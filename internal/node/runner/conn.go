@@ -76,7 +76,7 @@ func (c *Conn) Send(m Message) error {
 
 // TrySend is like Send, but never blocks, and messages stay in order. A full queue means that the peer has not read
 // for a long time, so it is considered dead, and the connection is closed.
-func (c *Conn) Post(m Message) error {
+func (c *Conn) TrySend(m Message) error {
 	line, err := c.encode(m)
 	if err != nil {
 		return err

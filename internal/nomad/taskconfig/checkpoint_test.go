@@ -49,7 +49,7 @@ func TestParse_CheckpointDir(t *testing.T) {
 		{map[string]any{"protocol": "none", "checkpoint_marker": "done-{step}"}, false},
 	} {
 		c.block["command"] = "train"
-		if _, errs := Review(c.block); (len(errs) == 0) != c.valid {
+		if _, errs := Parse(c.block); (len(errs) == 0) != c.valid {
 			t.Errorf("%v: %v", c.block, errs)
 		}
 	}

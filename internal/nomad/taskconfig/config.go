@@ -186,17 +186,17 @@ type Settings struct {
 }
 
 // ValidationError describes what is wrong with one attribute, and how to fix it.
-type Fault struct{ Attribute, Problem string }
+type ValidationError struct{ Attribute, Problem string }
 
-func (f Fault) Error() string { return f.Attribute + ": " + f.Problem }
+func (f ValidationError) Error() string { return f.Attribute + ": " + f.Problem }
 
 // Settings validates and parses the block. It returns all validation errors, in the order of Attributes.
-func (c Config) Settings() (Settings, []Fault) {
+func (c Config) Settings() (Settings, []ValidationError) {
 	var s Settings
-	var errs []Fault
+	var errs []ValidationError
 	check := func(attribute, problem string) {
 		if problem != "" {
-			errs = append(errs, Fault{attribute, problem})
+			errs = append(errs, ValidationError{attribute, problem})
 		}
 	}
 	s.Overrides = c.overridePolicy(check)

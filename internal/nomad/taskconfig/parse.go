@@ -11,11 +11,11 @@ import (
 // Parse parses and validates a config block from a job that Nomad stores. Its values are decoded JSON, in which a
 // nested block is an object or a list of one object. Parse returns all validation errors, sorted by attribute name. A
 // string with a Nomad variable, ${...}, has a value only on the node, and is validated there.
-func Review(block map[string]any) (Settings, []Fault) {
+func Parse(block map[string]any) (Settings, []ValidationError) {
 	c := Default()
-	var errs []Fault
+	var errs []ValidationError
 	addError := func(attribute, format string, args ...any) {
-		errs = append(errs, Fault{attribute, fmt.Sprintf(format, args...)})
+		errs = append(errs, ValidationError{attribute, fmt.Sprintf(format, args...)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(block)) {
 		if !slices.ContainsFunc(Attributes, func(a Attribute) bool { return a.Name == name }) {
@@ -37,7 +37,7 @@ func Review(block map[string]any) (Settings, []Fault) {
 			errs = append(errs, f)
 		}
 	}
-	slices.SortStableFunc(errs, func(x, y Fault) int { return strings.Compare(x.Attribute, y.Attribute) })
+	slices.SortStableFunc(errs, func(x, y ValidationError) int { return strings.Compare(x.Attribute, y.Attribute) })
 	return s, errs
 }
 
@@ -52,7 +52,7 @@ func names() []string {
 // read stores the value of an attribute in c, or returns a description of the problem.
 func (c *Config) read(a Attribute, value any) (problem string) {
 	switch a.Kind {
-	case List:
+	case KindList:
 		list, ok := value.([]any)
 		if !ok {
 			return fmt.Sprintf("expected a list of strings, found %s", kindOf(value))
@@ -66,7 +66,7 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 		}
 		*c.listField(a.Name) = texts
 		return ""
-	case Variables:
+	case KindVariables:
 		return c.readVariables(a, value)
 	}
 	text, ok := textOf(value)

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-func parseJSON(t *testing.T, block string) (Settings, []Fault) {
+func parseJSON(t *testing.T, block string) (Settings, []ValidationError) {
 	t.Helper()
 	var values map[string]any
 	if err := json.Unmarshal([]byte(block), &values); err != nil {
 		t.Fatal(err)
 	}
-	return Review(values)
+	return Parse(values)
 }
 
 func TestParse_ValidatesAttributes(t *testing.T) {
@@ -52,7 +52,7 @@ func TestParse_ValidatesAttributes(t *testing.T) {
 	}
 }
 
-func joinErrors(errs []Fault) string {
+func joinErrors(errs []ValidationError) string {
 	var all error
 	for _, f := range errs {
 		all = errors.Join(all, f)
@@ -106,11 +106,11 @@ func TestParse_ReturnsSettings(t *testing.T) {
 func TestAttributes_MatchConfigFields(t *testing.T) {
 	c := Default()
 	for _, a := range Attributes {
-		if is := c.stringField(a.Name) != nil; is != (a.Kind == Text) {
-			t.Errorf("attribute %s: a text in the table: %v, in Config: %v", a.Name, a.Kind == Text, is)
+		if is := c.stringField(a.Name) != nil; is != (a.Kind == KindString) {
+			t.Errorf("attribute %s: a text in the table: %v, in Config: %v", a.Name, a.Kind == KindString, is)
 		}
-		if is := c.listField(a.Name) != nil; is != (a.Kind == List) {
-			t.Errorf("attribute %s: a list in the table: %v, in Config: %v", a.Name, a.Kind == List, is)
+		if is := c.listField(a.Name) != nil; is != (a.Kind == KindList) {
+			t.Errorf("attribute %s: a list in the table: %v, in Config: %v", a.Name, a.Kind == KindList, is)
 		}
 	}
 	if s, errs := c.Settings(); len(errs) != 1 || s.KillGrace != 5*time.Second || c.Processes != PerGPU || c.Protocol != ProtocolGangd {

@@ -29,7 +29,7 @@ func TestInvalidCheckpointAttributes(t *testing.T) {
 	for attribute, value := range map[string]string{
 		"checkpoint_signal": "SIGKILL", "stop_signal": "15", "checkpoint_settle": "0s", "checkpoint_layout": "dcp",
 	} {
-		if _, errs := Review(map[string]any{"command": "sh", attribute: value}); len(errs) != 1 || errs[0].Attribute != attribute {
+		if _, errs := Parse(map[string]any{"command": "sh", attribute: value}); len(errs) != 1 || errs[0].Attribute != attribute {
 			t.Errorf("%s = %q: got %v", attribute, value, errs)
 		}
 	}

@@ -106,7 +106,7 @@ func (c *Cluster) updateModels() {
 }
 
 // SpotNodes returns the number of spot nodes.
-func (c *Cluster) Spots() int { return c.spots }
+func (c *Cluster) SpotNodes() int { return c.spots }
 
 // Set adds a node or replaces its observed state. GPUs that are allocated on the node stay allocated. Set must not be
 // called within a trial.
@@ -185,7 +185,7 @@ func (c *Cluster) Remove(id string) error {
 
 // Allocate gives a member GPUs of a node, and the CPU and memory that it needs. It panics if any of the GPUs is
 // already allocated, because two gangs must never share a GPU.
-func (c *Cluster) Take(n *Node, gpus Mask, need gang.Need) {
+func (c *Cluster) Allocate(n *Node, gpus Mask, need gang.Need) {
 	if n.used&gpus != 0 {
 		panic(fmt.Sprintf("GPUs %v of node %s are held already", (n.used & gpus).Indexes(), n.ID))
 	}
@@ -197,7 +197,7 @@ func (c *Cluster) Release(n *Node, gpus Mask, need gang.Need) {
 	if !n.used.Has(gpus) {
 		panic(fmt.Sprintf("GPUs %v of node %s are not held", (gpus &^ n.used).Indexes(), n.ID))
 	}
-	c.setUsed(n, n.used&^gpus, n.held.Less(need))
+	c.setUsed(n, n.used&^gpus, n.held.Minus(need))
 }
 
 func (c *Cluster) setUsed(n *Node, used Mask, held gang.Need) {

@@ -14,8 +14,8 @@ func TestAllocatingAGPUTwicePanics(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	n := c.Node("n")
-	c.Take(n, MaskOf([]int{1, 2}), gang.Need{})
-	mustPanic(t, "take a held GPU", func() { c.Take(n, MaskOf([]int{2, 3}), gang.Need{}) })
+	c.Allocate(n, MaskOf([]int{1, 2}), gang.Need{})
+	mustPanic(t, "take a held GPU", func() { c.Allocate(n, MaskOf([]int{2, 3}), gang.Need{}) })
 	mustPanic(t, "release what nobody holds", func() { c.Release(n, MaskOf([]int{1, 3}), gang.Need{}) })
 	if got := n.Used(); got != MaskOf([]int{1, 2}) {
 		t.Errorf("after the panics %v are held, want [1 2]", got.Indexes())
@@ -59,9 +59,9 @@ func TestOuterRollbackUndoesInnerCommit(t *testing.T) {
 	mustSet(t, c, nodeAt("n"))
 	n := c.Node("n")
 	outer := c.Mark()
-	c.Take(n, 1, gang.Need{})
+	c.Allocate(n, 1, gang.Need{})
 	c.Mark()
-	c.Take(n, 2, gang.Need{})
+	c.Allocate(n, 2, gang.Need{})
 	c.Commit()
 	if got := c.Root().GPUs(Free, "H100"); got != 2 {
 		t.Errorf("%d free within the trial, want 2", got)
@@ -115,7 +115,7 @@ func (m *machine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
 					continue
 				}
 				inside++
-				count := n.In(v).Count()
+				count := n.GPUsIn(v).Count()
 				gpus += count
 				for k := range count + 1 {
 					with[k]++
@@ -196,7 +196,7 @@ func (m *machine) node(t *rapid.T) *Node {
 func (m *machine) Take(t *rapid.T) {
 	n := m.node(t)
 	gpus := n.Free().Lowest(rapid.IntRange(0, 8).Draw(t, "gpus"))
-	m.c.Take(n, gpus, needFor(gpus))
+	m.c.Allocate(n, gpus, needFor(gpus))
 	m.held[n.ID] |= gpus
 }
 

@@ -165,7 +165,7 @@ func (d *Domain) add(n *Node, sign int) {
 			d.tallies[v] = append(d.tallies[v], tally{})
 		}
 		t := &d.tallies[v][n.modelID]
-		gpus := n.In(View(v)).Count()
+		gpus := n.GPUsIn(View(v)).Count()
 		for k := range gpus + 1 {
 			t.atLeast[k] += sign
 		}

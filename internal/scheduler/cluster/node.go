@@ -136,7 +136,7 @@ const (
 )
 
 // GPUsIn returns the node's GPUs in a view.
-func (n *Node) In(v View) Mask {
+func (n *Node) GPUsIn(v View) Mask {
 	switch v {
 	case Free:
 		return n.Free()

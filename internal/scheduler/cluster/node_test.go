@@ -61,12 +61,12 @@ func TestViews(t *testing.T) {
 			cl := New(nil)
 			mustSet(t, cl, nodeAt("n"))
 			n := cl.Node("n")
-			cl.Take(n, held, gang.Need{})
+			cl.Allocate(n, held, gang.Need{})
 			s := nodeAt("n")
 			c.change(&s)
 			mustSet(t, cl, s)
 			for v, want := range map[View][]int{Free: c.free, Usable: c.usable, Total: c.total} {
-				if got := n.In(v); got != MaskOf(want) {
+				if got := n.GPUsIn(v); got != MaskOf(want) {
 					t.Errorf("view %d shows %v, want %v", v, got.Indexes(), want)
 				}
 				if got := cl.Root().GPUs(v, "H100"); got != len(want) {

@@ -12,7 +12,7 @@ type Room struct {
 func (r Room) Plus(o Room) Room { return Room{r.CPUMHz + o.CPUMHz, r.MemoryMiB + o.MemoryMiB} }
 
 // Minus returns r less o.
-func (r Room) Less(o Room) Room { return Room{r.CPUMHz - o.CPUMHz, r.MemoryMiB - o.MemoryMiB} }
+func (r Room) Minus(o Room) Room { return Room{r.CPUMHz - o.CPUMHz, r.MemoryMiB - o.MemoryMiB} }
 
 // Cost converts a need to CPU and memory on this node, counting whole cores at the node's core speed.
 func (n *Node) Cost(need gang.Need) Room {
@@ -21,20 +21,20 @@ func (n *Node) Cost(need gang.Need) Room {
 
 // Remaining returns the node's available CPU and memory in a view. The result is negative if the node is
 // overcommitted, and meaningless if Capacity is unknown.
-func (n *Node) Left(v View) Room {
+func (n *Node) Remaining(v View) Room {
 	left := n.Capacity
 	if v != Total {
-		left = left.Less(n.Foreign)
+		left = left.Minus(n.Foreign)
 	}
 	if v == Free {
-		left = left.Less(n.Cost(n.held))
+		left = left.Minus(n.Cost(n.held))
 	}
 	return left
 }
 
 // Accommodates reports whether needs fit into the available resources. A resource imposes no limit if the node's
 // capacity for it is unknown, or if none of it is needed.
-func (n *Node) Holds(available Room, needs gang.Need) bool {
+func (n *Node) Accommodates(available Room, needs gang.Need) bool {
 	cost := n.Cost(needs)
 	return (n.Capacity.CPUMHz == 0 || cost.CPUMHz == 0 || cost.CPUMHz <= available.CPUMHz) &&
 		(n.Capacity.MemoryMiB == 0 || cost.MemoryMiB == 0 || cost.MemoryMiB <= available.MemoryMiB)
@@ -42,7 +42,7 @@ func (n *Node) Holds(available Room, needs gang.Need) bool {
 
 // Fits reports whether the node has enough CPU and memory for one member in a view.
 func (n *Node) Fits(v View, need gang.Need) bool {
-	return need == gang.Need{} || n.Holds(n.Left(v), need)
+	return need == gang.Need{} || n.Accommodates(n.Remaining(v), need)
 }
 
 // Tight reports whether the node may run out of CPU or memory before it runs out of GPUs.
@@ -54,7 +54,7 @@ func (c *Cluster) Tight(model string) int { return c.tight[model] }
 // AddNeed registers the CPU and memory need of pending or running members with the given number of GPUs, until
 // RemoveNeed is called. The largest registered need per GPU decides which nodes are tight, because no member uses
 // more than that for each of its GPUs.
-func (c *Cluster) Expect(need gang.Need, gpus int) {
+func (c *Cluster) AddNeed(need gang.Need, gpus int) {
 	if need == (gang.Need{}) {
 		return
 	}
@@ -64,7 +64,7 @@ func (c *Cluster) Expect(need gang.Need, gpus int) {
 }
 
 // RemoveNeed undoes AddNeed. Nodes stay tight until RefreshTight, because the same need is usually added again right away.
-func (c *Cluster) Dismiss(need gang.Need, gpus int) {
+func (c *Cluster) RemoveNeed(need gang.Need, gpus int) {
 	if need == (gang.Need{}) {
 		return
 	}
@@ -78,7 +78,7 @@ func (c *Cluster) Dismiss(need gang.Need, gpus int) {
 }
 
 // RefreshTight recomputes which nodes are tight from the needs that are still registered.
-func (c *Cluster) Relax() {
+func (c *Cluster) RefreshTight() {
 	if !c.maxNeedStale {
 		return
 	}
@@ -111,7 +111,7 @@ func (c *Cluster) setMaxNeed(maxNeed gang.Need) {
 }
 
 // CoversNeed reports whether the need of a member with the given GPUs is within the largest registered need per GPU.
-func (c *Cluster) Expects(need gang.Need, gpus int) bool {
+func (c *Cluster) CoversNeed(need gang.Need, gpus int) bool {
 	return need.CPUMHz <= gpus*c.maxNeed.CPUMHz && need.Cores <= gpus*c.maxNeed.Cores && need.MemoryMiB <= gpus*c.maxNeed.MemoryMiB
 }
 

@@ -53,7 +53,7 @@ func (n *Node) HasFreeLane(l Lanes) bool {
 
 // SetWarm records that GPUs were loaded with a model at now, in Unix nanoseconds. An empty model marks them cold. A
 // lane that switches to the model keeps the other models in its RAM.
-func (n *Node) Heat(model string, gpus Mask, now int64) {
+func (n *Node) SetWarm(model string, gpus Mask, now int64) {
 	if slices.ContainsFunc(n.warm.ran, func(s WarmSet) bool { return s.Model == model && s.GPUs == gpus }) {
 		return
 	}

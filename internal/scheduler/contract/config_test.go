@@ -9,7 +9,7 @@ import (
 )
 
 func TestBaselines_NeitherReclaimNorMove(t *testing.T) {
-	for _, name := range []string{"fcfs", "easy", "no-shares", "no-preemption", report.Ours} {
+	for _, name := range []string{"fcfs", "easy", "no-shares", "no-preemption", report.DefaultPolicy} {
 		policy, err := report.PolicyNamed(name)
 		if err != nil {
 			t.Fatal(err)
@@ -22,7 +22,7 @@ func TestBaselines_NeitherReclaimNorMove(t *testing.T) {
 		s.Gang("second", "red", 8, Day, 7*Day, Saves)
 		s.Gang("newcomer", "blue", 1, 2*Day, time.Hour)
 		got := s.Run(t, 3*Day).Summary
-		want := name == report.Ours
+		want := name == report.DefaultPolicy
 		if (got.Moves > 0) != want || (got.Preemptions > got.Moves) != want {
 			t.Errorf("%s: %d preemptions, of which %d are moves", name, got.Preemptions, got.Moves)
 		}

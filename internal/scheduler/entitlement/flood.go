@@ -16,7 +16,7 @@ func (en Rules) flooded(w *state.Pending) bool {
 		var grants fairshare.Grants
 		for _, l := range higher.Lines {
 			if l.GPUs > 0 && l.Tenant.Heavier(w.Tenant) {
-				wanted[l.Tenant.Against(w.Tenant)] += Demand(l, &grants)
+				wanted[l.Tenant.AccountAgainst(w.Tenant)] += Demand(l, &grants)
 			}
 		}
 	}
@@ -34,5 +34,5 @@ func Demand(l *state.Line, grants *fairshare.Grants) int {
 	if t := l.Tenant; t.MaxGPUs > 0 {
 		gpus = max(0, min(gpus, t.MaxGPUs-t.Running))
 	}
-	return grants.Take(l.Tenant.Parent(), gpus)
+	return grants.Grant(l.Tenant.Parent(), gpus)
 }

@@ -25,7 +25,7 @@ func (x *Explainer) DefersRestart(id gang.ID) bool {
 
 // HasCapacity reports whether a pending gang fits on the free GPUs and within its quotas. It ignores anything else
 // that keeps the gang from starting, such as a hold, a reservation or a download.
-func (x *Explainer) HasRoom(id gang.ID) bool {
+func (x *Explainer) HasCapacity(id gang.ID) bool {
 	w := x.e.Queue.ByID[id]
 	if w == nil {
 		return false
@@ -36,7 +36,7 @@ func (x *Explainer) HasRoom(id gang.ID) bool {
 
 // WouldHaveCapacity is HasCapacity for a gang that is not pending. It has to derive the gang's shape, and so takes a
 // few microseconds.
-func (x *Explainer) WouldHaveRoom(g contract.Gang) bool {
+func (x *Explainer) WouldHaveCapacity(g contract.Gang) bool {
 	e := x.e
 	g.Within = slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
 	s, err := e.Shapes.Of(g)
@@ -61,7 +61,7 @@ func (x *Explainer) fewestFreeGPUs(s *shape.Shape) int {
 		return fewest
 	}
 	for _, z := range s.Sizes {
-		z.Request = z.Grown()
+		z.Request = z.AfterTransfers()
 		if (fewest == 0 || z.GPUs() < fewest) && x.e.Shapes.Fits(&z) {
 			fewest = z.GPUs()
 		}

@@ -75,7 +75,7 @@ func (x *Explainer) Unmatched(id gang.ID) bool {
 	}
 	if _, known := x.unmatched[w.Shape]; !known {
 		x.unmatched[w.Shape] = !slices.ContainsFunc(w.Sizes, func(z placement.Size) bool {
-			return x.e.Placer.WaitCode(z.Grown()) != gang.CodeConstraint
+			return x.e.Placer.WaitCode(z.AfterTransfers()) != gang.CodeConstraint
 		})
 	}
 	return x.unmatched[w.Shape]
@@ -135,7 +135,7 @@ func (x *Explainer) addParking(w *state.Pending, r *gang.WaitReason) {
 	s := w.Shape
 	if w.Reservation == nil {
 		if r.Code == gang.CodeWarmLane && s.AnyParked(x.e.Cluster) {
-			r.Detail = fmt.Sprintf("waiting for a lane that has model %s loaded or parked in host RAM, which saves up to %s of loading", s.Model, place.Tenths(s.Load))
+			r.Detail = fmt.Sprintf("waiting for a lane that has model %s loaded or parked in host RAM, which saves up to %s of loading", s.Model, place.RoundTenths(s.Load))
 		}
 		return
 	}
@@ -156,13 +156,13 @@ func (x *Explainer) addParking(w *state.Pending, r *gang.WaitReason) {
 	}
 	if r.Code == gang.CodeWarmLane {
 		saves := s.Load - w.LaneSetup(w.Reservation.Holds, state.StartOf(w.Reservation, x.now))
-		r.Detail = fmt.Sprintf("waiting to save %s of loading", place.Tenths(saves))
+		r.Detail = fmt.Sprintf("waiting to save %s of loading", place.RoundTenths(saves))
 		r.SavesMillis = saves.Milliseconds()
 	}
 	if loading > 0 {
 		r.Detail += fmt.Sprintf("; its reserved lanes are loading model %s into host RAM", s.Model)
 	} else {
-		r.Detail += fmt.Sprintf("; its reserved lanes have model %s parked in host RAM, and wake it in %s", s.Model, place.Tenths(s.Wake))
+		r.Detail += fmt.Sprintf("; its reserved lanes have model %s parked in host RAM, and wake it in %s", s.Model, place.RoundTenths(s.Wake))
 	}
 }
 
@@ -221,9 +221,9 @@ func (x *Explainer) detail(w *state.Pending) string {
 		r := w.Sizes[0].Request
 		f := x.e.Shapes.Feasibility
 		if x.Unmatched(w.ID) {
-			r = r.Grown()
+			r = r.AfterTransfers()
 		}
-		x.shortages[w.Shape] = f.Sentence(r, f.Placer.Diagnose(r)) + f.Roomless(r)
+		x.shortages[w.Shape] = f.DescribeShortage(r, f.Placer.Diagnose(r)) + f.DescribeResourceShortage(r)
 	}
 	return x.shortages[w.Shape]
 }
@@ -244,7 +244,7 @@ func (x *Explainer) nextWindow(s *shape.Shape) *contract.Window {
 	e := x.e
 	next, known := x.windows[s]
 	for i := 0; !known && i < len(s.Sizes); i++ {
-		r := e.Placer.Relax(s.Sizes[i].Request)
+		r := e.Placer.RelaxAvoid(s.Sizes[i].Request)
 		for _, model := range e.Placer.ModelsFor(r) {
 			for _, n := range e.Placer.Eligible(e.Cluster.Root(), r, model, cluster.Free) {
 				if all := e.Windows.Upcoming(n, e.Now); len(all) > 0 && (next == nil || all[0].From.Before(next.From)) {

@@ -78,7 +78,7 @@ func (x *Explainer) Occupants(tier string) []Occupant {
 			continue
 		}
 		at := state.Later(x.now, x.e.TimeAt(protect.ProtectedUntil(r, t, false)))
-		at = at.Add(protect.HaltFor(r, t, false, at, x.e.Config.Policy).Takes())
+		at = at.Add(protect.HaltFor(r, t, false, at, x.e.Config.Policy).Duration())
 		if at.Before(r.End) {
 			out[i].Until = at
 		}

@@ -24,7 +24,7 @@ func TestUsageDecaysByHalfLifeAndIsWeighted(t *testing.T) {
 }
 
 func TestMaxMinRedistributesUnusedShares(t *testing.T) {
-	if got := MaxMin([]Want{{100, 1}, {4, 1}, {100, 3}}, 44); !slices.Equal(got, []float64{10, 4, 30}) {
+	if got := MaxMin([]WeightedDemand{{100, 1}, {4, 1}, {100, 3}}, 44); !slices.Equal(got, []float64{10, 4, 30}) {
 		t.Errorf("shares %v", got)
 	}
 }

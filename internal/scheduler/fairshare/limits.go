@@ -21,7 +21,7 @@ func (t *Account) Allows(gpus int) bool {
 type Grants struct{ gpus map[*Account]int }
 
 // Allowed returns how many of the requested GPUs the quotas of an account and its parent still allow.
-func (g *Grants) Room(t *Account, gpus int) int {
+func (g *Grants) Allowed(t *Account, gpus int) int {
 	for a := t; a != nil; a = a.parent {
 		if a.MaxGPUs > 0 {
 			gpus = max(0, min(gpus, a.MaxGPUs-a.Running-g.gpus[a]))
@@ -44,8 +44,8 @@ func (g *Grants) Add(t *Account, gpus int) {
 }
 
 // Grant adds as many of the requested GPUs as the quotas allow, and returns that number.
-func (g *Grants) Take(t *Account, gpus int) int {
-	gpus = g.Room(t, gpus)
+func (g *Grants) Grant(t *Account, gpus int) int {
+	gpus = g.Allowed(t, gpus)
 	g.Add(t, gpus)
 	return gpus
 }

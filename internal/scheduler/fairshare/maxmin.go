@@ -9,20 +9,20 @@ import (
 // tenants of each. It adds the shares of both levels to granted, and counts what is already in granted against the
 // quotas.
 func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Account]float64) []float64 {
-	want := func(a *Account, demand float64) Want {
+	want := func(a *Account, demand float64) WeightedDemand {
 		if a.MaxGPUs > 0 {
 			demand = min(demand, float64(a.MaxGPUs)-granted[a])
 		}
-		return Want{demand, a.Weight}
+		return WeightedDemand{demand, a.Weight}
 	}
-	var tops []Want
+	var tops []WeightedDemand
 	var members [][]int // the tenants of each entry in tops, as indexes into tenants
 	position := make(map[*Account]int)
 	for i, t := range tenants {
 		at, known := position[t.parent]
 		if !known {
 			at = len(tops)
-			tops = append(tops, Want{})
+			tops = append(tops, WeightedDemand{})
 			members = append(members, nil)
 		}
 		if t.parent != nil {
@@ -39,7 +39,7 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 			shares[first] = share
 			continue
 		}
-		var wants []Want
+		var wants []WeightedDemand
 		for _, i := range members[at] {
 			wants = append(wants, want(tenants[i], demands[i]))
 		}
@@ -53,11 +53,11 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 }
 
 // WeightedDemand is one competitor's demand and its fair-share weight.
-type Want struct{ Demand, Weight float64 }
+type WeightedDemand struct{ Demand, Weight float64 }
 
 // MaxMin divides total into weighted max-min shares by progressive filling. Competitors are served in order of demand
 // per weight, and any share that one does not need goes to the others.
-func MaxMin(demands []Want, total float64) []float64 {
+func MaxMin(demands []WeightedDemand, total float64) []float64 {
 	order := make([]int, len(demands))
 	weights := 0.0
 	for i, w := range demands {

@@ -83,7 +83,7 @@ func (t *Account) Top() *Account {
 
 // AccountAgainst returns the account under which a tenant competes with other: its own if both are in the same
 // organization, and otherwise Top.
-func (t *Account) Against(other *Account) *Account {
+func (t *Account) AccountAgainst(other *Account) *Account {
 	if t.parent == other.parent {
 		return t
 	}
@@ -92,7 +92,7 @@ func (t *Account) Against(other *Account) *Account {
 
 // Heavier reports whether a tenant has higher fair-share usage than other, and so goes after it.
 func (t *Account) Heavier(other *Account) bool {
-	return t.Against(other).Usage(0) > other.Against(t).Usage(0)
+	return t.AccountAgainst(other).Usage(0) > other.AccountAgainst(t).Usage(0)
 }
 
 // Lead returns how far a tenant's usage exceeds the lowest usage among its organization's tenants with pending gangs.

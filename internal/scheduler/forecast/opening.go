@@ -13,8 +13,8 @@ import (
 // Opening estimates when gangs with the given spec would start if they were submitted now, without a simulation. It
 // treats GPUs as interchangeable, so it ignores topology. occupants must be the result of Explainer.Occupants for the
 // gang's tier.
-func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) gang.Opening {
-	out := gang.Opening{Code: n.Code, Position: n.Position}
+func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) gang.SpecForecast {
+	out := gang.SpecForecast{Code: n.Code, Position: n.Position}
 	cluster, quota := occupy(n, occupants, now)
 	if n.GPUs == 0 || n.GPUs > min(cluster.size, quota.size) {
 		out.Code = cmp.Or(n.Code, gang.CodeConstraint)
@@ -22,7 +22,7 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 	}
 	out.Parallel = min(cluster.size, quota.size) / n.GPUs
 	out.Slowdown = 1 / spec.SpeedAt(n.GPUs)
-	slots := min(out.Parallel, gang.MaxOpenings)
+	slots := min(out.Parallel, gang.MaxForecastStarts)
 	serveRivals(n, scale(scheduler.Gang{Spec: spec}.Remaining(), out.Slowdown), cluster, quota)
 	backlog := scale(time.Second, max(n.Backlog/float64(cluster.size), n.QuotaBacklog/float64(quota.size)))
 	for i := range slots {

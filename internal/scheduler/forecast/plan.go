@@ -86,7 +86,7 @@ func newPlanner(from State, in Submission) (*planner, error) {
 		p.unstarted[c.Gang.ID] = c.Result
 	}
 	for _, set := range in.Sets {
-		if err := s.engine.Take(set, s.now); err != nil {
+		if err := s.engine.Ingest(set, s.now); err != nil {
 			return nil, err
 		}
 	}
@@ -185,7 +185,7 @@ func (p *planner) stopped(d scheduler.Stop) {
 
 func (p *planner) useReservations() {
 	for id, result := range p.unstarted {
-		if starts, _, _ := p.engine.Expect(id, p.now); !starts.IsZero() {
+		if starts, _, _ := p.engine.ExpectedTimes(id, p.now); !starts.IsZero() {
 			result.Starts = gang.Millis(starts)
 		}
 	}

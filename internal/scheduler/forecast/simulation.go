@@ -129,7 +129,7 @@ func (s *simulation) next() (time.Time, bool) {
 
 // submit queues a gang for the next decision.
 func (s *simulation) submit(g scheduler.Gang) error {
-	err := s.engine.Take(scheduler.Submit{Gang: g}, s.now)
+	err := s.engine.Ingest(scheduler.Submit{Gang: g}, s.now)
 	if err == nil {
 		s.queued[g.ID] = &g
 		s.expectUpload(&g, s.now)
@@ -149,7 +149,7 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		g := r.gang
 		for member := range r.place {
 			release := scheduler.Release{Seat: scheduler.Seat{ID: g.ID, Attempt: g.Attempt, Member: member}}
-			if refused := s.engine.Take(release, s.now); !errors.Is(refused, scheduler.ErrUnknown) { // members may finish early
+			if refused := s.engine.Ingest(release, s.now); !errors.Is(refused, scheduler.ErrUnknown) { // members may finish early
 				err = errors.Join(err, refused)
 			}
 		}
@@ -198,9 +198,9 @@ func (s *simulation) decide() ([]scheduler.Decision, error) {
 func (s *simulation) firstDecision() ([]scheduler.Decision, error) {
 	decisions, err := s.decide()
 	for _, r := range s.ends {
-		if _, end, _ := s.engine.Expect(r.gang.ID, s.now); r.stop == nil && !end.IsZero() {
+		if _, end, _ := s.engine.ExpectedTimes(r.gang.ID, s.now); r.stop == nil && !end.IsZero() {
 			r.end = end
-			s.work[r.gang.ID] = s.engine.Done(r.gang.ID, end)
+			s.work[r.gang.ID] = s.engine.ProgressAt(r.gang.ID, end)
 		}
 	}
 	heap.Init(&s.ends)
@@ -210,10 +210,10 @@ func (s *simulation) firstDecision() ([]scheduler.Decision, error) {
 // scheduleEnd sets the end of a run that starts or continues, unless the same decision stops it.
 func (s *simulation) scheduleEnd(r *run) {
 	id := r.gang.ID
-	_, r.end, _ = s.engine.Expect(id, s.now)
+	_, r.end, _ = s.engine.ExpectedTimes(id, s.now)
 	from := latest(s.now, s.engine.FirstStep(id))
-	done := s.engine.Done(id, from)
-	expected := s.engine.Done(id, r.end)
+	done := s.engine.ProgressAt(id, from)
+	expected := s.engine.ProgressAt(id, r.end)
 	if min(s.work[id], expected) > done {
 		r.end = from.Add(scale(r.end.Sub(from), float64(s.work[id]-done)/float64(expected-done)))
 	} else {
@@ -238,7 +238,7 @@ func (s *simulation) stop(r *run, order scheduler.Stop) {
 // savedBy returns the run time covered by the last checkpoint of an attempt that stops now.
 func (s *simulation) savedBy(r *run) time.Duration {
 	c := r.gang.Spec.Checkpoint
-	done := s.engine.Done(r.gang.ID, s.now)
+	done := s.engine.ProgressAt(r.gang.ID, s.now)
 	switch {
 	case c != nil && r.stop.Mode == scheduler.Graceful:
 		return done

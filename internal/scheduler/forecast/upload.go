@@ -36,7 +36,7 @@ func (s *simulation) finishUploads() (err error) {
 		g := s.uploads[0].gang
 		s.uploads = s.uploads[1:]
 		if s.queued[g.ID] == g {
-			err = errors.Join(err, s.engine.Take(scheduler.CheckpointSet{ID: g.ID, Home: g.Home, Done: g.Done}, s.now))
+			err = errors.Join(err, s.engine.Ingest(scheduler.CheckpointSet{ID: g.ID, Home: g.Home, Done: g.Done}, s.now))
 		}
 	}
 	return err

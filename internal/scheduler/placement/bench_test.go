@@ -23,10 +23,10 @@ func BenchmarkPlacer(b *testing.B) {
 		c := clustertest.New(b, leaves...)
 		for i, n := range c.Nodes() {
 			if i%7 == 0 {
-				n.Heat("wan", clustertest.Whole, 0)
+				n.SetWarm("wan", clustertest.Whole, 0)
 			}
 			if i*37%100 >= freePercent {
-				c.Take(n, clustertest.Whole, gang.Need{})
+				c.Allocate(n, clustertest.Whole, gang.Need{})
 			}
 		}
 		pl := New(c, Options{})
@@ -47,7 +47,7 @@ func BenchmarkPlacer(b *testing.B) {
 			{"Fits/leaf", func() { pl.Fits(size(4, 0, "").Request, cluster.Free) }},
 			{"Fits/warm-leaf", func() { pl.Fits(size(4, 0, "wan").Request, cluster.Free) }},
 			{"WaitCode/leaf", func() {
-				c.Take(c.Nodes()[0], 0, gang.Need{}) // the cluster changes between decisions
+				c.Allocate(c.Nodes()[0], 0, gang.Need{}) // the cluster changes between decisions
 				pl.WaitCode(size(16, 0, "").Request)
 			}},
 		} {

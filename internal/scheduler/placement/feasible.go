@@ -70,8 +70,8 @@ func (pl *Placer) Fits(r Request, v cluster.View) bool {
 }
 
 // RelaxAvoid clears the request's Avoid list if the gang could not run without those nodes, even after a download to others.
-func (pl *Placer) Relax(r Request) Request {
-	if len(r.Avoid) > 0 && !pl.Fits(r.Grown(), cluster.Usable) {
+func (pl *Placer) RelaxAvoid(r Request) Request {
+	if len(r.Avoid) > 0 && !pl.Fits(r.AfterTransfers(), cluster.Usable) {
 		r.Avoid = nil
 	}
 	return r
@@ -88,12 +88,12 @@ func (pl *Placer) Leaf(n *cluster.Node) *cluster.Domain {
 // Exact reports whether the domains' node counts alone decide if the request fits, so that no node needs to be examined.
 func (pl *Placer) Exact(r *Request, model string) bool {
 	return r.Warm == "" && r.Segment == 0 && len(r.Avoid) == 0 && len(r.Home) == 0 && !r.Within.Restricts() &&
-		(!r.NoSpot || pl.cluster.Spots() == 0) && (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model)
+		(!r.NoSpot || pl.cluster.SpotNodes() == 0) && (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.ResourceLimited(r, model)
 }
 
 // ResourceLimited reports whether nodes may run out of CPU or memory for the request before they run out of GPUs.
-func (pl *Placer) Scarce(r *Request, model string) bool {
-	return r.Need != gang.Need{} && (pl.cluster.Tight(model) > 0 || !pl.cluster.Expects(r.Need, r.PerNode))
+func (pl *Placer) ResourceLimited(r *Request, model string) bool {
+	return r.Need != gang.Need{} && (pl.cluster.Tight(model) > 0 || !pl.cluster.CoversNeed(r.Need, r.PerNode))
 }
 
 // wholeSegments trims the nodes of each leaf to a multiple of the segment size. It drops the nodes with the most free GPUs.

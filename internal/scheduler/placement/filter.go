@@ -42,7 +42,7 @@ func (pl *Placer) useLaneIndex(f *filter) int {
 }
 
 func (f *filter) passes(n *cluster.Node) bool {
-	return n.In(f.view).Count() >= f.PerNode && n.Model == f.model && n.MemoryMiB >= f.MemoryMiB && f.accepts(n, f.view)
+	return n.GPUsIn(f.view).Count() >= f.PerNode && n.Model == f.model && n.MemoryMiB >= f.MemoryMiB && f.accepts(n, f.view)
 }
 
 // leaves visits, in order, the leaves of a domain that may have at least count nodes that

@@ -11,8 +11,8 @@ import (
 
 func TestPlacePrefersWarmNodesThenTheTightestLeaf(t *testing.T) {
 	c := clustertest.New(t, "a", "a", "a", "b", "b")
-	c.Node("n1").Heat("wan", clustertest.Whole, 0)
-	c.Node("n2").Heat("wan", clustertest.Whole, 0)
+	c.Node("n1").SetWarm("wan", clustertest.Whole, 0)
+	c.Node("n2").SetWarm("wan", clustertest.Whole, 0)
 	for _, tc := range []struct {
 		model   string
 		members int
@@ -31,9 +31,9 @@ func TestPlacePrefersWarmNodesThenTheTightestLeaf(t *testing.T) {
 func TestFits_WarmLanes(t *testing.T) {
 	c := clustertest.New(t, "a", "b", "a", "b", "a")
 	for _, id := range []string{"n0", "n1", "n2", "n3"} {
-		c.Node(id).Heat("wan", clustertest.Whole, 0)
+		c.Node(id).SetWarm("wan", clustertest.Whole, 0)
 	}
-	c.Take(c.Node("n3"), 1, gang.Need{})
+	c.Allocate(c.Node("n3"), 1, gang.Need{})
 	pl := New(c, Options{})
 	for _, tc := range []struct {
 		members, require, segment int
@@ -51,9 +51,9 @@ func TestFits_WarmLanes(t *testing.T) {
 
 func TestPlace_SingleMemberTakesFullestNode(t *testing.T) {
 	c := clustertest.New(t, "a", "a", "b", "b", "b")
-	c.Take(c.Node("n0"), 0x7f, gang.Need{})
-	c.Take(c.Node("n1"), 0x0f, gang.Need{})
-	c.Take(c.Node("n4"), 0x3f, gang.Need{})
+	c.Allocate(c.Node("n0"), 0x7f, gang.Need{})
+	c.Allocate(c.Node("n1"), 0x0f, gang.Need{})
+	c.Allocate(c.Node("n4"), 0x3f, gang.Need{})
 	for gpus, want := range map[int]string{1: "n0", 2: "n4", 4: "n1", 8: "n2"} {
 		got := New(c, Options{}).Place(Timing{}, Size{Request{Members: 1, PerNode: gpus, Require: -1}, 1})
 		if got == nil || got.Members[0].Node != want {

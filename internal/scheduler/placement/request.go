@@ -73,7 +73,7 @@ func (r Request) withoutAvoid() Request {
 
 // AfterTransfers returns the request without the restrictions that a file transfer would lift: its home, and the node
 // sets that grow on demand.
-func (r Request) Grown() Request {
+func (r Request) AfterTransfers() Request {
 	r.Home = nil
 	r.Within = r.Within.Fixed()
 	return r

@@ -15,7 +15,7 @@ func (pl *Placer) Place(t Timing, z Size) *Result {
 	if z.PerNode == 0 || z.Missing != "" || !pl.HasNodes(&z.Request) {
 		return nil
 	}
-	z.Request = pl.Relax(z.Request)
+	z.Request = pl.RelaxAvoid(z.Request)
 	if z.Members == 1 {
 		return pl.placeSingle(&t, &z)
 	}

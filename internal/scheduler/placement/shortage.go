@@ -23,13 +23,13 @@ type Match struct {
 
 // WaitCode returns why a request does not fit.
 func (pl *Placer) WaitCode(r Request) gang.Code {
-	r = pl.Relax(r)
+	r = pl.RelaxAvoid(r)
 	return pl.shortageCode(&r)
 }
 
 // Diagnose returns the WaitCode and the domain that comes closest to fitting the request.
 func (pl *Placer) Diagnose(r Request) Shortage {
-	r = pl.Relax(r)
+	r = pl.RelaxAvoid(r)
 	return Shortage{pl.shortageCode(&r), pl.nearest(r)}
 }
 
@@ -115,7 +115,7 @@ func (pl *Placer) countSuitable(d *cluster.Domain, r *Request, model string, lim
 	f := pl.filter(&anywhere, model, cluster.Free)
 	gpus := 0
 	f.nodes(d, func(n *cluster.Node) bool {
-		if !LacksRoom(n, *r) {
+		if !LacksResources(n, *r) {
 			gpus += n.Free().Count()
 		}
 		return gpus < limit
@@ -158,6 +158,6 @@ func (pl *Placer) capableModels(r Request) []string {
 }
 
 // LacksResources reports whether a node has enough free GPUs for a member, but not enough CPU or memory.
-func LacksRoom(n *cluster.Node, r Request) bool {
+func LacksResources(n *cluster.Node, r Request) bool {
 	return n.Free().Count() >= r.PerNode && !n.Fits(cluster.Free, r.Need)
 }

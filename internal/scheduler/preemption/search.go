@@ -80,7 +80,7 @@ func (h *host) with(v vacancy, occ occupant) vacancy {
 
 // suffices reports whether a vacancy on a host fits a member.
 func (s *search) suffices(h *host, v vacancy) bool {
-	return v.free.Count() >= s.k && (!s.resourceLimited || h.node.Holds(v.left, s.need))
+	return v.free.Count() >= s.k && (!s.resourceLimited || h.node.Accommodates(v.left, s.need))
 }
 
 // newSearch starts a search over the nodes that fit a member already and the nodes that have candidates. The entries
@@ -96,7 +96,7 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	s.k = z.PerNode
 	s.segment = z.Segment
 	s.need = z.Need
-	s.resourceLimited = sel.placer.Scarce(&z.Request, model)
+	s.resourceLimited = sel.placer.ResourceLimited(&z.Request, model)
 	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()
 	s.reset(len(free)+len(from), nodes)
@@ -143,7 +143,7 @@ func (s *search) reset(hosts, nodes int) {
 func (s *search) hostOf(n *cluster.Node) *host {
 	i := n.Index()
 	if s.byNode[i] == nil {
-		s.hostBuf = append(s.hostBuf, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Left(cluster.Free)})
+		s.hostBuf = append(s.hostBuf, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Remaining(cluster.Free)})
 		s.byNode[i] = &s.hostBuf[len(s.hostBuf)-1]
 		s.first = min(s.first, i)
 		s.last = max(s.last, i)

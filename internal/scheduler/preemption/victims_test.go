@@ -30,7 +30,7 @@ func TestVictimsAreTheCheapestSetWithinOneDomain(t *testing.T) {
 	var candidates []Candidate
 	for i, n := range c.Nodes() {
 		calendar.SetNode(n)
-		c.Take(n, clustertest.Whole, gang.Need{})
+		c.Allocate(n, clustertest.Whole, gang.Need{})
 		candidates = append(candidates, Candidate{Run: &nodeRun{Holding{Node: n, GPUs: clustertest.Whole}}, Loss: []float64{1, 2, 3, 9}[i]})
 	}
 	chosen, at, _ := NewSelector(c, placer, calendar).ChooseVictims(&Query{

@@ -63,7 +63,7 @@ func (p *Preloader) Next() time.Time {
 }
 
 // RecordDemand adds started and queued members of a size to the recent demand for its pool.
-func (p *Preloader) Note(s *shape.Shape, z *placement.Size, started, queued int) {
+func (p *Preloader) RecordDemand(s *shape.Shape, z *placement.Size, started, queued int) {
 	if p.Engine.Cluster.Parks() && s.Lane != "" && !s.Warmup && z.PerNode > 0 {
 		p.Requests.Add(s.Pool(z), warmpool.Nodes{Within: z.Within.Names(), GPU: z.GPU, MemoryMiB: z.MemoryMiB}, started, queued, p.Engine.Now)
 	}
@@ -107,7 +107,7 @@ func (p *Preloader) countQueued() {
 	for _, t := range p.Engine.Tiers {
 		for _, c := range t.Classes {
 			if z := &c.Shape.Sizes[0]; c.GPUs > 0 && z.PerNode > 0 {
-				p.Note(c.Shape, z, 0, min(max(1, c.GPUs/z.PerNode), len(p.Engine.Cluster.Nodes())))
+				p.RecordDemand(c.Shape, z, 0, min(max(1, c.GPUs/z.PerNode), len(p.Engine.Cluster.Nodes())))
 			}
 		}
 	}

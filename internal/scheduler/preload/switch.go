@@ -36,7 +36,7 @@ func (p *Preloader) Rankings(key string, holds []reservation.Hold) (out [][]stri
 func Activate(e *state.Engine, n *cluster.Node, gpus cluster.Mask, key string, ranking []string) {
 	l := n.Lane(gpus)
 	if l == nil || !l.Switches(key, gpus) {
-		n.Heat(key, gpus, e.Now.UnixNano())
+		n.SetWarm(key, gpus, e.Now.UnixNano())
 		return
 	}
 	ram := l.RAM.Without(key)
@@ -48,6 +48,6 @@ func Activate(e *state.Engine, n *cluster.Node, gpus cluster.Mask, key string, r
 		}
 	}
 	ram.Parked = append([]string(nil), ranking[:min(len(ranking), ram.Slots-btoi(ram.Loading != ""))]...)
-	n.Heat(key, gpus, e.Now.UnixNano())
+	n.SetWarm(key, gpus, e.Now.UnixNano())
 	n.SetRAM(gpus, ram)
 }

@@ -104,7 +104,7 @@ func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 	v.postpone(gang.ProtectedStartup, e.TimeAt(ProtectedUntil(r, c.Gang.Tier, keepsLanes)))
 	if v.Ground >= ByMove {
 		v.Optional = true
-		v.postpone(gang.ProtectedMinRun, MatureAt(r, &e.Config, e.Now))
+		v.postpone(gang.ProtectedMinRun, MinRunEnd(r, &e.Config, e.Now))
 	}
 	return v
 }
@@ -120,16 +120,16 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 	case w.Tier.Outranks(r):
 		v.Ground = ByTier
 		ownLimit := c.ownsLower(r) && (c.Guaranteed || c.AtQuota)
-		if !ownLimit && !(c.UpTo >= ByLoan && Owes(c.Engine, r, w)) {
+		if !ownLimit && !(c.UpTo >= ByLoan && MayRecall(c.Engine, r, w)) {
 			c.protectMinShare(&v, r)
 		}
-	case c.UpTo >= ByLoan && Owes(c.Engine, r, w):
+	case c.UpTo >= ByLoan && MayRecall(c.Engine, r, w):
 		v = c.recallLoan(r)
 	case r.Tier == w.Tier && r.Tenant == w.Tenant:
 		v.Rule = gang.ProtectedSameTenant
 	case r.Tier != w.Tier || c.UpTo < ByFairShare || !c.Engine.Config.Reclaims():
 		v.Rule = gang.ProtectedTier
-	case MatureAt(r, &c.Engine.Config, c.Engine.Now).IsZero():
+	case MinRunEnd(r, &c.Engine.Config, c.Engine.Now).IsZero():
 		v.Rule = gang.ProtectedNoCheckpoint
 	default:
 		v.Ground = ByFairShare

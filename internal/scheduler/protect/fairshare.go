@@ -20,11 +20,11 @@ const (
 // by side take turns.
 func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	e := c.Engine
-	mine := c.Gang.Tenant.Against(r.Tenant)
-	other := r.Tenant.Against(c.Gang.Tenant)
+	mine := c.Gang.Tenant.AccountAgainst(r.Tenant)
+	other := r.Tenant.AccountAgainst(c.Gang.Tenant)
 	s := entitlement.StandingIn(e, r.Tier, r.Spec.GPU)
 	held, theirs := float64(s.Held(mine)), float64(s.Held(other))
-	given := float64(r.LeastGiven() + r.Surcharge())
+	given := float64(r.MinGPUsLost() + r.Surcharge())
 	wanted := float64(c.GPUs + entitlement.SurchargeOf(e, c.Gang))
 	key := budgetKey{gang.ProtectedFairShare, other, r.Tier, r.Spec.GPU}
 	takesTurns := ReturnsTurn(e, c.Gang)

@@ -29,7 +29,7 @@ func longestGrace(t *state.Tier) time.Duration {
 }
 
 // OptionalStopGrace returns the grace period for a reclaim or a move, which can wait for a slow save.
-func UnhurriedGrace(r *state.Run) time.Duration { return 2*r.SaveTime() + time.Minute }
+func OptionalStopGrace(r *state.Run) time.Duration { return 2*r.SaveTime() + time.Minute }
 
 // Halt describes how a run is stopped, and what that costs.
 type Halt struct {
@@ -48,7 +48,7 @@ func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy c
 	}
 	saves := Halt{contract.Graceful, r.SaveTime(), Grace(t)}
 	if optional {
-		saves.Grace = max(saves.Grace, UnhurriedGrace(r))
+		saves.Grace = max(saves.Grace, OptionalStopGrace(r))
 	} else if r.Lost > 0 || hard.Wasted/lossPerSave >= saves.Wasted {
 		saves.Grace = max(saves.Grace, min(2*saves.Wasted, longestGrace(t)))
 	}
@@ -59,6 +59,6 @@ func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy c
 }
 
 // Duration returns the time until the run's GPUs are free.
-func (h Halt) Takes() time.Duration {
+func (h Halt) Duration() time.Duration {
 	return h.Wasted * time.Duration(btoi(h.Mode == contract.Graceful))
 }

@@ -13,7 +13,7 @@ const explainGuarantee = "is within its owner's guarantee"
 func (c *Claim) borrowsGuarantee(r *state.Run) bool {
 	w := c.Gang
 	return c.Guaranteed && r.Tenant != w.Tenant && r.Tier.Priority <= w.Tier.Priority && !c.ownsLower(r) &&
-		entitlement.Of(c.Engine).Covers(w.Tenant.Against(r.Tenant), w.Tier, c.GPUs)
+		entitlement.Of(c.Engine).Covers(w.Tenant.AccountAgainst(r.Tenant), w.Tier, c.GPUs)
 }
 
 // protectGuarantees protects a run unless its owners borrow at least one GPU beyond their guarantees. Owners that the
@@ -25,12 +25,12 @@ func (c *Claim) protectGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
 			continue
 		}
 		// CPU and memory count as borrowed too, but only if the gang stays within its own guarantee by the same measure.
-		mine := c.Gang.Tenant.Against(r.Tenant)
+		mine := c.Gang.Tenant.AccountAgainst(r.Tenant)
 		dominant := btoi(v.Ground == AsOwner && a.Surcharge > 0 && mine.Covers(c.GPUs+mine.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
 		borrowed := c.budget(budgetKey{rule: gang.ProtectedGuarantee, account: a, tier: t}, func() float64 {
 			h := entitlement.HoldingsOf(c.Engine, a)
 			return float64(h.DownTo(t) + dominant*h.Surcharge() - a.Guarantee())
 		})
-		v.draw(gang.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.LeastGiven() + dominant*r.Surcharge()), Needs: 1})
+		v.draw(gang.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.MinGPUsLost() + dominant*r.Surcharge()), Needs: 1})
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // MayRecall reports whether a gang may recall a run's loan. The lender may. So may a gang whose reservation depends
 // on the loan, if the run backfilled past it too or would lose no work.
-func Owes(e *state.Engine, r *state.Run, w *state.Pending) bool {
+func MayRecall(e *state.Engine, r *state.Run, w *state.Pending) bool {
 	switch {
 	case r.Loan.Lender == "" || !e.Config.Reclaims():
 		return false
@@ -27,13 +27,13 @@ func Passed(r *state.Run, w *state.Pending) bool { return slices.Contains(r.Loan
 
 // SavesInTime reports whether a run on loan can be expected to save on request by the time that it must yield.
 func SavesInTime(e *state.Engine, r *state.Run) bool {
-	minRunEnd := MatureAt(r, &e.Config, e.Now)
+	minRunEnd := MinRunEnd(r, &e.Config, e.Now)
 	return !minRunEnd.IsZero() && !minRunEnd.After(state.Later(e.Now, r.Loan.Due))
 }
 
 // YieldsAt returns when a run on loan may be stopped.
 func YieldsAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
-	if minRunEnd := MatureAt(r, c, now); r.Loan.Backfill && !minRunEnd.IsZero() {
+	if minRunEnd := MinRunEnd(r, c, now); r.Loan.Backfill && !minRunEnd.IsZero() {
 		return state.Earlier(minRunEnd, r.Loan.Due)
 	}
 	return r.Loan.Due

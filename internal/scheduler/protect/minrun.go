@@ -26,7 +26,7 @@ func MinRun(c *contract.Config, restart time.Duration) time.Duration {
 
 // MinRunEnd returns when a run has had its minimum run, so that it may be reclaimed or moved. It returns the zero
 // time if the run cannot be relied on to checkpoint. Periodic checkpoints are trusted until the first one is overdue.
-func MatureAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
+func MinRunEnd(r *state.Run, c *contract.Config, now time.Time) time.Time {
 	if !c.Policy.Checkpoints(r.Spec) {
 		return time.Time{}
 	}
@@ -73,7 +73,7 @@ func PendingRestartCost(w *state.Pending) time.Duration {
 // mayMove reports whether a run might continue on other GPUs. The victim search finds the destination.
 func (c *Claim) mayMove(r *state.Run) bool {
 	e := c.Engine
-	if !e.Config.Consolidates() || r.Tier.Priority > c.Gang.Tier.Priority || MatureAt(r, &e.Config, e.Now).IsZero() {
+	if !e.Config.Consolidates() || r.Tier.Priority > c.Gang.Tier.Priority || MinRunEnd(r, &e.Config, e.Now).IsZero() {
 		return false
 	}
 	return c.Guaranteed || slices.ContainsFunc(e.Placer.ModelsFor(r.Size.Request), func(model string) bool {

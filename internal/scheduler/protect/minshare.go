@@ -18,10 +18,10 @@ func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	switch {
 	case surplus >= r.Tier.Running, reviewed && c.withholdsMore(r):
 	case c.Stuck && c.isShort():
-		v.Turn = surplus < r.LeastGiven()
+		v.Turn = surplus < r.MinGPUsLost()
 	default:
 		b := c.budget(budgetKey{rule: gang.ProtectedMinShare, tier: r.Tier}, func() float64 { return float64(surplus) })
-		v.draw(gang.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.LeastGiven()), Needs: 1})
+		v.draw(gang.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.MinGPUsLost()), Needs: 1})
 	}
 }
 

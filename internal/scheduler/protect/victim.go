@@ -15,7 +15,7 @@ type Victim struct {
 }
 
 // GPUsLost returns the number of GPUs that the victim's owner loses.
-func (v *Victim) Given() int {
+func (v *Victim) GPUsLost() int {
 	if v.Next != nil {
 		return v.Size.GPUs() - v.Next.Size.GPUs()
 	}

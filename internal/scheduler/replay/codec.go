@@ -247,7 +247,7 @@ func checkEvent(ev scheduler.Event) error {
 	if g.Spec == nil {
 		return fmt.Errorf("gang %s has no specification", g.ID)
 	}
-	if err := g.Spec.Sound(); err != nil {
+	if err := g.Spec.ValidateStored(); err != nil {
 		return fmt.Errorf("gang %s: %w", g.ID, err)
 	}
 	return nil

@@ -54,7 +54,7 @@ func richRecording(t testing.TB) []byte {
 	e := scheduler.New(rules)
 	applyEvents(e, func(scheduler.Event, time.Time, []scheduler.Decision, error) {}, 0, before...)
 	var out bytes.Buffer
-	tape, err := NewTape(&out, "1.2.3", rules, e.Snapshot())
+	tape, err := NewSyncWriter(&out, "1.2.3", rules, e.Snapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func richRecording(t testing.TB) []byte {
 		scheduler.Tick{}, scheduler.Tick{},
 	}
 	applyEvents(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
-		if err := tape.Take(ev, at, d, refused); err != nil {
+		if err := tape.Record(ev, at, d, refused); err != nil {
 			t.Fatal(err)
 		}
 	}, 600, after...)

@@ -66,13 +66,13 @@ func (s Step) applyTo(f *scheduler.Follower) error {
 			return fmt.Errorf("%s: %w", Kind(d), err)
 		}
 	}
-	switch refused := f.Take(s.Event, s.At); {
+	switch refused := f.Ingest(s.Event, s.At); {
 	case refused != nil && s.Refused == "":
 		return refused
 	case refused == nil && s.Refused != "":
 		return errors.New("a valid event is recorded as refused")
 	}
-	return f.Impose(s.Decisions)
+	return f.ApplyDecisions(s.Decisions)
 }
 
 // divergence compares a step's starts and stops with those in current, ignoring order. It returns nil if they agree.

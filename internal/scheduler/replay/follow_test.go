@@ -62,7 +62,7 @@ func TestFollow_ReleasedState(t *testing.T) {
 	for _, w := range s.Waiting {
 		reason, position, _ := x.Reason(w.Gang.ID)
 		got[position-1] = fmt.Sprintf("%s %s %v %s", w.Gang.ID, reason.Code, reason.Victims, reason.BlockedBy)
-		if start, _, _ := e.Expect(w.Gang.ID, s.Now); !start.IsZero() {
+		if start, _, _ := e.ExpectedTimes(w.Gang.ID, s.Now); !start.IsZero() {
 			got[position-1] += start.Format(" 15:04:05")
 		}
 	}

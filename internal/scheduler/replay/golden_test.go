@@ -170,7 +170,7 @@ type recorder struct {
 	t      *testing.T
 	e      *scheduler.Engine
 	at     time.Time
-	writer *Tape
+	writer *SyncWriter
 	out    bytes.Buffer
 }
 
@@ -183,7 +183,7 @@ func (b *recorder) apply(after time.Duration, events ...scheduler.Event) {
 		if b.writer == nil {
 			continue
 		}
-		if err := b.writer.Take(ev, b.at, decisions, refused); err != nil {
+		if err := b.writer.Record(ev, b.at, decisions, refused); err != nil {
 			b.t.Fatal(err)
 		}
 	}
@@ -195,7 +195,7 @@ func (b *recorder) startRecording(rules scheduler.Config, s scheduler.Snapshot) 
 	var err error
 	b.e, err = scheduler.Restore(rules, s)
 	if err == nil {
-		b.writer, err = NewTape(&b.out, "1.2.3", rules, s)
+		b.writer, err = NewSyncWriter(&b.out, "1.2.3", rules, s)
 	}
 	if err != nil {
 		b.t.Fatal(err)

@@ -67,12 +67,12 @@ var sampleEvents = []scheduler.Event{
 func recorded(t testing.TB) []byte {
 	e := scheduler.New(rules)
 	var out bytes.Buffer
-	tape, err := NewTape(&out, "1.2.3", rules, e.Snapshot())
+	tape, err := NewSyncWriter(&out, "1.2.3", rules, e.Snapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
 	applyEvents(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
-		if err := tape.Take(ev, at, d, refused); err != nil {
+		if err := tape.Record(ev, at, d, refused); err != nil {
 			t.Fatal(err)
 		}
 	}, 0, sampleEvents...)
@@ -149,7 +149,7 @@ func TestReplay(t *testing.T) {
 	if err != nil || steps != len(sampleEvents) || refused != 2 || r.CutOff || r.Head.Version != "1.2.3" {
 		t.Errorf("%d steps, %d refused, %v", steps, refused, err)
 	}
-	if e.Waits("a") || e.Waits("b") {
+	if e.IsPending("a") || e.IsPending("b") {
 		t.Error("somebody waits")
 	}
 	// Replay only up to a given time.
@@ -158,8 +158,8 @@ func TestReplay(t *testing.T) {
 		t.Fatal(err)
 	}
 	e, err = r.Replay(func(s Step) (bool, error) { return s.N <= 3, nil })
-	if err != nil || !e.Waits("b") {
-		t.Errorf("after event 3 b waits: %t, %v", e.Waits("b"), err)
+	if err != nil || !e.IsPending("b") {
+		t.Errorf("after event 3 b waits: %t, %v", e.IsPending("b"), err)
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 )
 
 // SyncWriter writes a recording synchronously, and never drops a step. It is for simulations, which can wait for the disk.
-type Tape struct {
+type SyncWriter struct {
 	out io.Writer
 	n   uint64
 }
 
 // NewSyncWriter writes the head of a recording, and returns the writer for its steps.
-func NewTape(out io.Writer, version string, rules scheduler.Config, s scheduler.Snapshot) (*Tape, error) {
+func NewSyncWriter(out io.Writer, version string, rules scheduler.Config, s scheduler.Snapshot) (*SyncWriter, error) {
 	text, err := (&Head{Format: Format, Revision: Revision, Version: version, Rules: rules, Snapshot: s}).Encode()
 	if err == nil {
 		_, err = out.Write(text)
@@ -23,11 +23,11 @@ func NewTape(out io.Writer, version string, rules scheduler.Config, s scheduler.
 	if err != nil {
 		return nil, fmt.Errorf("begin a recording: %w", err)
 	}
-	return &Tape{out: out}, nil
+	return &SyncWriter{out: out}, nil
 }
 
 // Record writes a step.
-func (t *Tape) Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) error {
+func (t *SyncWriter) Record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) error {
 	t.n++
 	text, err := newStep(t.n, ev, at, decisions, refused).Encode()
 	if err == nil {

@@ -27,12 +27,12 @@ func loadTestCalendar(b *testing.B, idleEvery int) (*Calendar, placement.Request
 	}
 	c.DefineSubset(cluster.SubsetSpec{Name: "ready", Nodes: []string{"n1"}, Invert: true})
 	r := placement.Request{PerNode: 8, GPU: "H100", Need: gang.Need{CPUMHz: 100, MemoryMiB: 2048}, Within: c.Subsets([]string{"ready"}), NoSpot: true}
-	c.Expect(r.Need, r.PerNode)
+	c.AddNeed(r.Need, r.PerNode)
 	cal := calendarOf(c)
 	for i, n := range c.Nodes()[1:] {
 		if i%idleEvery != 0 {
-			c.Take(n, clustertest.Whole, r.Need)
-			n.Heat(fmt.Sprint("model", i%3), clustertest.Whole, 0)
+			c.Allocate(n, clustertest.Whole, r.Need)
+			n.SetWarm(fmt.Sprint("model", i%3), clustertest.Whole, 0)
 			cal.SetUntil(n, clustertest.Whole, time.Unix(int64(1+i*37%100), 0))
 		}
 	}

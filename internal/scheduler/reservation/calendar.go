@@ -256,7 +256,7 @@ func (cal *Calendar) resourceConflict(need gang.Need, b *Timeline, end int64) *R
 		return nil
 	}
 	needs, last := reservedNeeds(b, end)
-	if last == nil || b.Node.Holds(b.Node.Left(cluster.Free).Less(b.Node.Cost(needs)), need) {
+	if last == nil || b.Node.Accommodates(b.Node.Remaining(cluster.Free).Minus(b.Node.Cost(needs)), need) {
 		return nil
 	}
 	return last
@@ -283,7 +283,7 @@ func (cal *Calendar) resourcesAt(b *Timeline, need gang.Need) int64 {
 		return math.MinInt64 // no later than the GPUs
 	}
 	needs, _ := reservedNeeds(b, Never)
-	if b.Node.Holds(b.Node.Left(cluster.Free).Less(b.Node.Cost(needs)), need) {
+	if b.Node.Accommodates(b.Node.Remaining(cluster.Free).Minus(b.Node.Cost(needs)), need) {
 		return math.MinInt64
 	}
 	at := int64(0)
@@ -345,7 +345,7 @@ func (cal *Calendar) FenceWhere(match func(*Reservation) bool) {
 				need = c.Need
 			}
 			if free := h.GPUs & n.Free(); free != 0 || need != (gang.Need{}) {
-				cal.cluster.Take(n, free, need)
+				cal.cluster.Allocate(n, free, need)
 			}
 		}
 	}

@@ -68,7 +68,7 @@ func (cal *Calendar) Keep(c *Reservation, sizes []placement.Size) *Reservation {
 	if at < 0 || c.From <= cal.now.UnixNano() {
 		return nil
 	}
-	same := slot{option: option{cal.placer.Relax(sizes[at].Request), c.Holds[0].Timeline.Node.Model, time.Duration(c.Until - c.Start)}, from: c.Start}
+	same := slot{option: option{cal.placer.RelaxAvoid(sizes[at].Request), c.Holds[0].Timeline.Node.Model, time.Duration(c.Until - c.Start)}, from: c.Start}
 	if cal.reuseHolds(c, &same) == nil {
 		return nil
 	}
@@ -148,7 +148,7 @@ func Satisfies(r placement.Request, at []Hold, model string) bool {
 func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Seq[option] {
 	return func(yield func(option) bool) {
 		for _, z := range sizes {
-			r := cal.placer.Relax(z.Request)
+			r := cal.placer.RelaxAvoid(z.Request)
 			if r.PerNode == 0 || r.PerNode > len(cal.times) || r.Missing != "" {
 				continue
 			}

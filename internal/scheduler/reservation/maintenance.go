@@ -37,7 +37,7 @@ func (b *Timeline) HitsWindow(end int64) bool { return len(b.windows) > 0 && b.w
 func (cal *Calendar) FenceWindows(end int64) {
 	for _, b := range cal.withWindows {
 		if free := b.Node.Free(); free != 0 && b.HitsWindow(end) {
-			cal.cluster.Take(b.Node, free, gang.Need{})
+			cal.cluster.Allocate(b.Node, free, gang.Need{})
 		}
 	}
 }

@@ -19,7 +19,7 @@ type Feasibility struct {
 func (f Feasibility) Fits(z *placement.Size) bool {
 	return z.PerNode > 0 && f.Placer.HasNodes(&z.Request) &&
 		(z.Warm == "" || f.HasFreeLanes(z.Lanes(), z.Members)) &&
-		f.Placer.Fits(f.Placer.Relax(z.Request), cluster.Free)
+		f.Placer.Fits(f.Placer.RelaxAvoid(z.Request), cluster.Free)
 }
 
 // FitsFree reports whether any size fits on the free GPUs.

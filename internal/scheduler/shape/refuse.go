@@ -63,7 +63,7 @@ func (f Feasibility) neverFitsError(s *gang.Spec, r placement.Request) error {
 	if !slices.ContainsFunc(models, func(model string) bool { return gang.GPUMatches(r.GPU, model) }) {
 		return gang.Unschedulable.Refuse("gpu", "unknown GPU model %q; the cluster has %s", r.GPU, strings.Join(models, ", "))
 	}
-	if r.NoSpot && f.Cluster.Spots() > 0 {
+	if r.NoSpot && f.Cluster.SpotNodes() > 0 {
 		saving := *s
 		saving.Checkpoint = new(gang.Checkpoint)
 		if f.wouldRun(saving) {

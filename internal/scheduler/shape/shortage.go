@@ -12,22 +12,22 @@ import (
 
 // DescribeResourceShortage describes the best of the nodes that have enough GPUs for a member but too little CPU or
 // memory. It returns "" if there is no such node.
-func (f Feasibility) Roomless(r placement.Request) string {
-	r = f.Placer.Relax(r)
+func (f Feasibility) DescribeResourceShortage(r placement.Request) string {
+	r = f.Placer.RelaxAvoid(r)
 	var best *cluster.Node
 	others := 0
 	for _, model := range f.Placer.ModelsFor(r) {
-		if r.PerNode == 0 || !f.Placer.Scarce(&r, model) {
+		if r.PerNode == 0 || !f.Placer.ResourceLimited(&r, model) {
 			continue
 		}
 		free := r
 		free.Need = gang.Need{}
 		for _, n := range f.Placer.Eligible(f.Cluster.Root(), free, model, cluster.Free) {
-			if !placement.LacksRoom(n, r) {
+			if !placement.LacksResources(n, r) {
 				continue
 			}
 			others++
-			if best == nil || n.Left(cluster.Free).MemoryMiB > best.Left(cluster.Free).MemoryMiB {
+			if best == nil || n.Remaining(cluster.Free).MemoryMiB > best.Remaining(cluster.Free).MemoryMiB {
 				best = n
 			}
 		}
@@ -46,7 +46,7 @@ func (f Feasibility) Roomless(r placement.Request) string {
 
 // describeMissing formats the remaining and the needed amount of the resource that a node lacks for a member.
 func describeMissing(n *cluster.Node, need gang.Need) (left, takes string) {
-	has := n.Left(cluster.Free)
+	has := n.Remaining(cluster.Free)
 	cost := n.Cost(need)
 	if n.Capacity.MemoryMiB > 0 && cost.MemoryMiB > has.MemoryMiB {
 		return memory(max(0, has.MemoryMiB)) + " of memory", memory(cost.MemoryMiB)
@@ -62,7 +62,7 @@ func describeMissing(n *cluster.Node, need gang.Need) (left, takes string) {
 const AwaitsRecovery = "; it cannot start until unavailable nodes or GPUs recover"
 
 // DescribeShortage returns a message that states what a request needs and what is available.
-func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string {
+func (f Feasibility) DescribeShortage(r placement.Request, s placement.Shortage) string {
 	if r.Missing != "" {
 		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.Missing, f.Cluster.Levels())
 	}
@@ -122,7 +122,7 @@ func (f Feasibility) describeConstraints(r placement.Request) string {
 		text = " in one " + f.Cluster.Levels()[r.Require]
 	}
 	var avoid []string
-	for _, id := range f.Placer.Relax(r).Avoid {
+	for _, id := range f.Placer.RelaxAvoid(r).Avoid {
 		if n := f.Cluster.Node(id); n != nil {
 			id = n.Name
 		}
@@ -131,7 +131,7 @@ func (f Feasibility) describeConstraints(r placement.Request) string {
 	if len(avoid) > 0 {
 		text += fmt.Sprintf(" outside %s, where it failed", strings.Join(avoid, ", "))
 	}
-	if r.NoSpot && f.Cluster.Spots() > 0 {
+	if r.NoSpot && f.Cluster.SpotNodes() > 0 {
 		text += " outside spot nodes, which require a checkpoint block"
 	}
 	return text + f.describeSets(r.Within)

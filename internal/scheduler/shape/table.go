@@ -100,7 +100,7 @@ func (t *Table) Dequeue(s *Shape) {
 func (t *Table) Use(s *Shape) {
 	s.users++
 	if s.users == 1 {
-		s.eachNeed(t.Cluster.Expect)
+		s.eachNeed(t.Cluster.AddNeed)
 	}
 }
 
@@ -108,7 +108,7 @@ func (t *Table) Use(s *Shape) {
 func (t *Table) Release(s *Shape) {
 	s.users--
 	if s.users == 0 {
-		s.eachNeed(t.Cluster.Dismiss)
+		s.eachNeed(t.Cluster.RemoveNeed)
 	}
 }
 

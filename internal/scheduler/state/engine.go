@@ -82,7 +82,7 @@ type Step struct {
 }
 
 // RecordOverrun records that a run has outlasted its estimate.
-func (s *Step) NoteOverrun(r *Run) {
+func (s *Step) RecordOverrun(r *Run) {
 	var at time.Time
 	if r.Backfilled {
 		at = r.Began

@@ -32,7 +32,7 @@ func (r *Run) NextEnd(now time.Time) time.Time {
 // ExtendOverruns postpones the expected ends that have passed.
 func (e *Engine) ExtendOverruns() {
 	for len(e.Runs.ByEnd) > 0 && !e.Runs.ByEnd[0].End.After(e.Now) {
-		e.Step.NoteOverrun(e.Runs.ByEnd[0])
+		e.Step.RecordOverrun(e.Runs.ByEnd[0])
 		e.Runs.Reestimate(e.Runs.ByEnd[0], e.Now)
 	}
 }
@@ -54,7 +54,7 @@ func (e *Engine) ExtendGuesses() {
 		if estimate := contract.ByAge(r.Spec, r.Estimate, r.Progress(e.PeriodStart())); r.Guessed(e.Now) && estimate > r.Estimate {
 			r.Estimate = estimate
 			e.Runs.Reestimate(r, e.Now)
-			e.Step.NoteOverrun(r)
+			e.Step.RecordOverrun(r)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (m *Maintenance) FindNextChange(now time.Time) {
 }
 
 // RemoveNode drops the state of a node that has left the cluster.
-func (m *Maintenance) ForgetNode(id string) { delete(m.Closed, id) }
+func (m *Maintenance) RemoveNode(id string) { delete(m.Closed, id) }
 
 // Observed returns a node as it was reported, without the effect of windows.
 func (m *Maintenance) Observed(n *cluster.Node) cluster.Spec {

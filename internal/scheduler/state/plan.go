@@ -89,7 +89,7 @@ func (t *PlanTable) Remove(p *Plan, w *Pending) {
 }
 
 // RecordPreemption counts a preemption against the rate limit.
-func (t *PlanTable) NotePreemption(now time.Time) {
+func (t *PlanTable) RecordPreemption(now time.Time) {
 	t.Preemptions = append(slices.DeleteFunc(t.Preemptions, func(at time.Time) bool { return now.Sub(at) >= time.Minute }), now)
 }
 

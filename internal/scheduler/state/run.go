@@ -188,7 +188,7 @@ func (r *Run) RestartCost() time.Duration {
 func (r *Run) MoveCost() time.Duration { return r.RestartCost() + 2*r.UploadTime }
 
 // MinGPUsLost returns the fewest GPUs that the run can give up as a victim, by shrinking or stopping.
-func (r *Run) LeastGiven() int {
+func (r *Run) MinGPUsLost() int {
 	least := r.Size.GPUs()
 	for i := range r.Shape.Sizes {
 		if fewer := r.Size.GPUs() - r.Shape.Sizes[i].GPUs(); fewer > 0 {

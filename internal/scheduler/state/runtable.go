@@ -92,8 +92,8 @@ func (t *RunTable) Occupy(at contract.Seat, r *Run, h preemption.Holding, until 
 	gpus := h.GPUs.Count()
 	t.Seats[at] = s
 	t.ByNode[h.Node] = append(t.ByNode[h.Node], s)
-	t.cluster.Expect(h.Need, max(1, gpus))
-	t.cluster.Take(h.Node, h.GPUs, h.Need)
+	t.cluster.AddNeed(h.Need, max(1, gpus))
+	t.cluster.Allocate(h.Node, h.GPUs, h.Need)
 	t.calendar.SetUntil(h.Node, h.GPUs, until)
 	if r != nil {
 		r.Seats[at.Member] = s
@@ -118,14 +118,14 @@ func (t *RunTable) Release(at contract.Seat, now time.Time) bool {
 		delete(t.ByNode, s.Node)
 	}
 	t.cluster.Release(s.Node, s.GPUs, s.Need)
-	t.cluster.Dismiss(s.Need, max(1, gpus))
+	t.cluster.RemoveNeed(s.Need, max(1, gpus))
 	t.calendar.SetUntil(s.Node, s.GPUs, time.Time{})
 	s.Node.MarkIdle(s.GPUs, now.UnixNano())
 	if r == nil {
 		return true
 	}
 	if r.Loading(now) && r.Stop != nil && r.Stop.Cause != "" {
-		s.Node.Heat("", s.GPUs, 0) // the load was interrupted
+		s.Node.SetWarm("", s.GPUs, 0) // the load was interrupted
 	}
 	for _, w := range r.Overtook {
 		w.Passed -= gpus
@@ -190,7 +190,7 @@ func (t *RunTable) On(holds []reservation.Hold) iter.Seq[*Run] {
 }
 
 // ClearPreempted empties Preempted. Call it after each decision.
-func (t *RunTable) ForgetPreempted() { clear(t.Preempted) }
+func (t *RunTable) ClearPreempted() { clear(t.Preempted) }
 
 // ByArrival lists the runs in the order of their gangs' arrival.
 func (t *RunTable) ByArrival() []*Run {

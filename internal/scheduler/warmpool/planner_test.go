@@ -13,7 +13,7 @@ import (
 func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 	c := clustertest.New(t, slices.Repeat([]string{"leaf"}, 18)...)
 	for _, n := range c.Nodes() {
-		n.Heat("old", clustertest.Whole, 0)
+		n.SetWarm("old", clustertest.Whole, 0)
 	}
 	old := cluster.Pool{Model: "old", Width: 8}
 	launched := cluster.Pool{Model: "new", Width: 8}
@@ -29,7 +29,7 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 		t.Errorf("18 lanes for a share of 9: spare %t, need %.3f; no lanes: need %.3f", p.Spare(old, 1), p.Need(old), p.Need(launched))
 	}
 	for _, n := range c.Nodes()[:3] {
-		n.Heat("", clustertest.Whole, 0)
+		n.SetWarm("", clustertest.Whole, 0)
 	}
 	if p.Spare(old, 1) || !p.Spare(old, 0) {
 		t.Error("15 lanes are a share of 9 with its headroom, and are spare only for a higher tier")
@@ -47,7 +47,7 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 func TestMinimumCoversAllVersions(t *testing.T) {
 	c := clustertest.New(t, "leaf", "leaf", "leaf")
 	for i, key := range []string{"wan@aaaa|wan", "wan@bbbb|wan", "wan@bbbb|wan"} {
-		c.Nodes()[i].Heat(key, clustertest.Whole, 0)
+		c.Nodes()[i].SetWarm(key, clustertest.Whole, 0)
 	}
 	p := NewPlanner(c)
 	p.SetMinimum(map[string]int{"wan": 2})

@@ -381,10 +381,10 @@ func comparisonFigure(reports []report.Report) figure {
 		b := newBars(m.title+", by policy", halfWidth, 130, 110)
 		for _, r := range reports {
 			class := "grey"
-			if r.Policy == report.Ours {
+			if r.Policy == report.DefaultPolicy {
 				class = "good"
 			}
-			b.row(r.Policy, m.text(m.value(r)), r.Policy == report.Ours, []float64{m.value(r) / max(highest, 1e-9)}, []string{class}, nil, false)
+			b.row(r.Policy, m.text(m.value(r)), r.Policy == report.DefaultPolicy, []float64{m.value(r) / max(highest, 1e-9)}, []string{class}, nil, false)
 		}
 		f.Panels = append(f.Panels, panel{Title: m.title, Bars: b})
 	}

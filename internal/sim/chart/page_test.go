@@ -25,11 +25,11 @@ func simulate(t *testing.T, src string, until time.Duration) (*Recorder, report.
 		t.Fatal(err)
 	}
 	r := NewRecorder(s)
-	lives, err := sim.Run(s, scheduler.New(s.Rules), sim.Options{Until: until, Brief: true, Capacity: r.Capacity}, r.Take)
+	lives, err := sim.Run(s, scheduler.New(s.Rules), sim.Options{Until: until, Brief: true, Capacity: r.Capacity}, r.Observe)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r, report.New(report.Ours, s, lives, r.summary, 0)
+	return r, report.New(report.DefaultPolicy, s, lives, r.summary, 0)
 }
 
 const busyScenario = `

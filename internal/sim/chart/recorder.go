@@ -130,7 +130,7 @@ func (r *Recorder) Capacity(at time.Duration, node string, gpus int) {
 }
 
 // Observe adds the next record. It always returns nil, and has an error result only to fit sim.Run's callback.
-func (r *Recorder) Take(rec sim.Record) error {
+func (r *Recorder) Observe(rec sim.Record) error {
 	r.at = rec.At
 	g := r.gangs[rec.Gang]
 	switch f := rec.Fact.(type) {

@@ -17,7 +17,7 @@ type Policy struct {
 }
 
 // DefaultPolicy is the name of the policy with all rules enabled.
-const Ours = "gangd"
+const DefaultPolicy = "gangd"
 
 // Policies returns the policies to compare, in display order. All of them run with the same tiers, quotas, estimates
 // and failures, and use the same placement unless their rules disable it.
@@ -25,7 +25,7 @@ func Policies() []Policy {
 	return []Policy{
 		{"fcfs", "by tier and arrival, with head-of-line blocking", scheduler.Policy{Arrival: true, NoBackfill: true, NoPreemption: true, NoWarmPools: true}},
 		{"easy", "EASY backfill: by tier and arrival; the first blocked gang of a tier gets a reservation", scheduler.Policy{Arrival: true, Head: true, NoPreemption: true, NoWarmPools: true}},
-		{Ours, "all rules", scheduler.Policy{}},
+		{DefaultPolicy, "all rules", scheduler.Policy{}},
 		{"no-topology", "all but topology: first-fit placement", scheduler.Policy{NoTopology: true}},
 		{"no-checkpoints", "all but checkpoints: preemption ignores them", scheduler.Policy{NoCheckpoints: true}},
 		{"no-shares", "all but shares: by tier and arrival", scheduler.Policy{Arrival: true}},

@@ -130,11 +130,11 @@ func TestPolicies(t *testing.T) {
 		of        func(Report) float64
 		want      map[string]float64
 	}{
-		{"backfill", blocked, func(r Report) float64 { return r.All.Wait.Mean * 3 }, map[string]float64{"fcfs": 99 + 108, "easy": 99, Ours: 99}},
-		{"preemption", preempts, func(r Report) float64 { return r.ByTier[0].Wait.Max }, map[string]float64{"fcfs": 45, "easy": 45, Ours: 0, "no-preemption": 45}},
-		{"checkpoints", preempts, func(r Report) float64 { return r.All.Lost }, map[string]float64{Ours: 0, "no-checkpoints": 40}},
-		{"shares", shared, func(r Report) float64 { return r.All.Wait.Max }, map[string]float64{"fcfs": 39, "easy": 39, "no-shares": 39, Ours: 40}},
-		{"reservations", stream, func(r Report) float64 { return r.Widest.Wait }, map[string]float64{Ours: 13, "easy": 13, "no-reservations": 298}},
+		{"backfill", blocked, func(r Report) float64 { return r.All.Wait.Mean * 3 }, map[string]float64{"fcfs": 99 + 108, "easy": 99, DefaultPolicy: 99}},
+		{"preemption", preempts, func(r Report) float64 { return r.ByTier[0].Wait.Max }, map[string]float64{"fcfs": 45, "easy": 45, DefaultPolicy: 0, "no-preemption": 45}},
+		{"checkpoints", preempts, func(r Report) float64 { return r.All.Lost }, map[string]float64{DefaultPolicy: 0, "no-checkpoints": 40}},
+		{"shares", shared, func(r Report) float64 { return r.All.Wait.Max }, map[string]float64{"fcfs": 39, "easy": 39, "no-shares": 39, DefaultPolicy: 40}},
+		{"reservations", stream, func(r Report) float64 { return r.Widest.Wait }, map[string]float64{DefaultPolicy: 13, "easy": 13, "no-reservations": 298}},
 	} {
 		for policy, want := range c.want {
 			if got := c.of(played(policy, c.src)); got != want {

@@ -10,7 +10,7 @@ import (
 
 func TestGoodput_CountsFailedGangsButNoLastSave(t *testing.T) {
 	summary := &sim.Summary{GPUSeconds: sim.GPUSeconds{Capacity: 128, Useful: 32, Wasted: 16, Lost: 8, Loading: 4, Saving: 2}}
-	if got := New(Ours, parse(t, cluster1), nil, summary, 0).Goodput; got != 0.375 {
+	if got := New(DefaultPolicy, parse(t, cluster1), nil, summary, 0).Goodput; got != 0.375 {
 		t.Errorf("goodput is %g, want 48/128", got)
 	}
 }
@@ -31,7 +31,7 @@ func TestGoodputAndFirstStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := New(Ours, s, lives, summary, 0)
+		r := New(DefaultPolicy, s, lives, summary, 0)
 		if got := [3]float64{r.Goodput, r.All.WarmShare, r.All.FirstStep.Mean}; got != want {
 			t.Errorf("until %s: goodput, warm share and first step are %v, want %v", until, got, want)
 		}

@@ -77,7 +77,7 @@ func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
 	checker := sim.NewChecker(parsed)
 	_, err := sim.Run(parsed, scheduler.New(parsed.EngineRules()), sim.Options{Until: until, Brief: true}, func(r sim.Record) error {
 		h.addRecord(r)
-		return checker.Take(r)
+		return checker.Check(r)
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -123,7 +123,7 @@ func (w workload) simulate(t *testing.T) result {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := report.New(report.Ours, s, lives, summary, 0)
+	r := report.New(report.DefaultPolicy, s, lives, summary, 0)
 	if r.All.Rejected > 0 || r.All.Failed > 0 || w.until == 0 && r.All.Unfinished > 0 {
 		t.Fatalf("%d gangs were rejected, %d failed and %d did not finish", r.All.Rejected, r.All.Failed, r.All.Unfinished)
 	}

@@ -38,7 +38,7 @@ const (
 )
 
 // AddTo adds failure events to a scenario, up to a time by which it has most likely finished.
-func (f *Failures) Befall(s *config.Scenario) {
+func (f *Failures) AddTo(s *config.Scenario) {
 	d := &generator{Failures: f, until: horizon(s)}
 	for i, n := range s.Nodes {
 		d.outages(i, n)

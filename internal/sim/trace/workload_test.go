@@ -121,7 +121,7 @@ func TestWorkload_KeepsTheClusterAndItsEvents(t *testing.T) {
 // generatedFailures returns the failure events of a day on two spot nodes.
 func generatedFailures(t *testing.T, src string, f Failures) []config.ScenarioEvent {
 	s := scenario(t, src+"gang \"g\" {\n at = \"24h\"\n gpus = 1\n duration = \"1s\"\n}\n")
-	f.Befall(s)
+	f.AddTo(s)
 	return s.Events
 }
 
@@ -156,7 +156,7 @@ func TestRandomFailures_OccurAtTheConfiguredRate(t *testing.T) {
 	f := Failures{Seed: 1, GPUMean: 2 * time.Hour, NodeMean: 3 * time.Hour, SpotMean: 6 * time.Hour, Notice: 10 * time.Minute,
 		SlowMean: 4 * time.Hour, SlowFactor: 3, Repair: 30 * time.Minute}
 	s := scenario(t, strings.Replace(twoNodes, "count = 2", "count = 40", 1)+"gang \"g\" {\n at = \"2400h\"\n gpus = 1\n duration = \"1s\"\n}\n")
-	f.Befall(s)
+	f.AddTo(s)
 	const hours = 2400
 	count := make(map[config.EventKind]float64)
 	free := make(map[string]time.Duration) // when each node or GPU is healthy again

@@ -78,7 +78,7 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 	due := Expiry{Before: end.Add(time.Hour)}
 
 	early := visits(a.Expire, Expiry{Before: end}, Removed)
-	skipped := visits(a.Expire, Expiry{Before: due.Before, Stays: map[gang.ID]bool{g.ID: true}}, Removed)
+	skipped := visits(a.Expire, Expiry{Before: due.Before, Skip: map[gang.ID]bool{g.ID: true}}, Removed)
 	if early+skipped > 0 {
 		t.Errorf("%d visits too early, and %d of a gang that stays", early, skipped)
 	}

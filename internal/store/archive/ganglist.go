@@ -130,7 +130,7 @@ func gangFilter(want gang.Selection) func(*entry) bool {
 		if e.array != "" {
 			r.Array = &gang.ArrayElement{ID: gang.ID(e.array)}
 		}
-		return e.tags.contains(&tags) && want.Takes(&r)
+		return e.tags.contains(&tags) && want.Matches(&r)
 	}
 }
 
@@ -138,7 +138,7 @@ func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry
 	if err := a.collection().read(ctx, entries[0].id, &g); err != nil {
 		return g, false, err
 	}
-	matches = g.Seq == entries[0].seq && want.Takes(&g.Record) && want.TakesSpec(cmp.Or(g.Spec, new(gang.Spec)))
+	matches = g.Seq == entries[0].seq && want.Matches(&g.Record) && want.MatchesSpec(cmp.Or(g.Spec, new(gang.Spec)))
 	g.Owner = g.Spec.Owner()
 	g.Spec = nil
 	g.Attempts = nil

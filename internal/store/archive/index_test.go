@@ -213,7 +213,7 @@ func TestIndexer_IndexesReleasedArchives(t *testing.T) {
 		if got := strings.Fields(a.names(t, gang.Selection{})); strings.Join(slices.Sorted(slices.Values(got)), " ") != want || indexing() {
 			t.Errorf("%s: listed %v", release, got)
 		}
-		if page := must(videos.List(t.Context(), video.Selection{Limit: 10}, 0)); len(page.Videos) != 1 || page.Indexing {
+		if page := must(videos.List(t.Context(), video.ListOptions{Limit: 10}, 0)); len(page.Videos) != 1 || page.Indexing {
 			t.Errorf("%s: listed %+v", release, page)
 		}
 	}
@@ -234,7 +234,7 @@ func TestIndex_ListsReleasedEntries(t *testing.T) {
 		}
 	}
 	for _, tenant := range []string{"", "acme"} {
-		page := must((&Videos{Store: a.Store}).List(t.Context(), video.Selection{Tenant: tenant, Limit: 10}, 0))
+		page := must((&Videos{Store: a.Store}).List(t.Context(), video.ListOptions{Tenant: tenant, Limit: 10}, 0))
 		if len(page.Videos) != 1 || page.Indexing {
 			t.Errorf("tenant %q: listed %+v", tenant, page)
 		}

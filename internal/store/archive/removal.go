@@ -40,7 +40,7 @@ const (
 type Expiry struct {
 	Before time.Time
 	// Skip holds the gangs not to visit.
-	Stays map[gang.ID]bool
+	Skip map[gang.ID]bool
 	// Decide is called concurrently. g is nil if the ID has no readable gang, for example if it is an array's header.
 	Decide func(ctx context.Context, id gang.ID, g *gang.Status) (Verdict, error)
 }
@@ -59,7 +59,7 @@ func (a *Archive) ExpireKept(ctx context.Context, e Expiry) (more bool, err erro
 // expire visits the expired gangs in a folder of hour keys. It removes each hour key last, so that an interrupted
 // visit is repeated.
 func (a *Archive) expire(ctx context.Context, folder string, e Expiry) (more bool, err error) {
-	skip := func(name string) bool { return e.Stays[gang.ID(name)] }
+	skip := func(name string) bool { return e.Skip[gang.ID(name)] }
 	return a.collection().expire(ctx, folder, e.Before, skip, func(ctx context.Context, name, hour string) error {
 		id, err := gang.ParseID(name)
 		if err != nil {

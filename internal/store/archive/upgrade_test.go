@@ -31,7 +31,7 @@ func TestRead_GivesVideosAFrameRate(t *testing.T) {
 		check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/"+release+"/blob")))
 		videos := &Videos{Store: openAt(t, "file://"+dir).Store}
 		drain(t, videos.Indexer())
-		listed := must(videos.List(t.Context(), video.Selection{Limit: 1}, 0)).Videos[0]
+		listed := must(videos.List(t.Context(), video.ListOptions{Limit: 1}, 0)).Videos[0]
 		found := must(videos.Find(t.Context(), listed.ID))
 		stored := must(videos.Store.ReadRange(t.Context(), videos.collection().record(string(listed.ID)), 0, -1))
 		decoded := must(video.Decode(video.Key(listed.ID), stored)) // as if it were still in Consul

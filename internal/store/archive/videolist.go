@@ -48,7 +48,7 @@ func (v *Videos) Indexer() *Indexer {
 
 // List returns a page of the archived videos that match want and follow want.AfterSeq. Unless
 // until is 0, it ends before that Seq.
-func (v *Videos) List(ctx context.Context, want video.Selection, until uint64) (page video.ArchivePage, err error) {
+func (v *Videos) List(ctx context.Context, want video.ListOptions, until uint64) (page video.ArchivePage, err error) {
 	q := query[video.Record]{
 		collection: v.collection(), scopes: []string{v.collection().tenantScope(want.Tenant)},
 		after: want.AfterSeq, until: until, oldestFirst: want.Oldest, limit: want.Limit, budget: videoBudget,

@@ -25,8 +25,8 @@ var faults = map[string]blobtest.Fault{
 	"an internal error":          blobtest.Refuse(http.StatusInternalServerError, "InternalError"),
 	"too many requests":          blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown"),
 	"half a request":             blobtest.CutRequest,
-	"half an answer":             blobtest.CutAnswer,
-	noResponse:                   blobtest.Silence,
+	"half an answer":             blobtest.CutResponse,
+	noResponse:                   blobtest.NeverRespond,
 }
 
 const noResponse = "no answer"
@@ -173,7 +173,7 @@ func TestMultipartUpload_IsAtomicUnderFaults(t *testing.T) {
 		"half a part":                       {"PUT", []blobtest.Fault{blobtest.CutRequest}},
 		"another write ends first":          {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict")}},
 		"an error that begins as a success": {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusOK, "InternalError")}},
-		"half an answer":                    {"POST", []blobtest.Fault{nil, blobtest.CutAnswer}},
+		"half an answer":                    {"POST", []blobtest.Fault{nil, blobtest.CutResponse}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := blobtest.NewS3(t)

@@ -29,7 +29,7 @@ func TestMonitor_FailsRequestsDuringAnOutage(t *testing.T) {
 			root := t.TempDir()
 			return newBound(t, root), blobtest.Hang(t, root)
 		}, "does not respond"},
-		"black hole":    {s3Fault(blobtest.Silence), "does not respond"},
+		"black hole":    {s3Fault(blobtest.NeverRespond), "does not respond"},
 		"server errors": {s3Fault(blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown")), "SlowDown"},
 		"refused connection": {func(t *testing.T) (string, func()) {
 			closed := httptest.NewServer(nil)

@@ -67,7 +67,7 @@ func TestFetchFile_RequestsRangesInParallelAndResumesThem(t *testing.T) {
 	together := func(server http.Handler, w http.ResponseWriter, r *http.Request) {
 		arrived.Done()
 		arrived.Wait()
-		blobtest.CutAnswer(server, w, r)
+		blobtest.CutResponse(server, w, r)
 	}
 	server.Plan(http.MethodGet, together, together, together)
 	if got, err := fetchFile(t, s, a); err != nil || !bytes.Equal(got, content) {

@@ -117,7 +117,7 @@ func TestS3Upload_RetriesOnlyFailedRequests(t *testing.T) {
 		"a broken connection":      {puts: plan{nil, blobtest.CutRequest}, moreParts: 1},
 		"a throttled start":        {posts: slowDown, moreParts: 2},
 		"a throttled completion":   {posts: append(plan{nil}, slowDown...), moreParts: 2},
-		"a lost response":          {posts: plan{nil, blobtest.CutAnswer, gone}, moreParts: 2},
+		"a lost response":          {posts: plan{nil, blobtest.CutResponse, gone}, moreParts: 2},
 		"an expired upload":        {posts: plan{nil, gone}, moreParts: 4},
 		"a conflicting completion": {posts: plan{nil, blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict")}, moreParts: 4},
 	} {

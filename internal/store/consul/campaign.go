@@ -40,7 +40,7 @@ func (s *Store) Campaign(ctx context.Context) (*Term, error) {
 }
 
 // ElectionFailing reports whether the last attempt to compete for the lock failed with an error.
-func (s *Store) ElectionFails() bool { return s.electionFailing.Load() }
+func (s *Store) ElectionFailing() bool { return s.electionFailing.Load() }
 
 // candidacy holds the session and health check with which an agent competes for the lock.
 type candidacy struct {

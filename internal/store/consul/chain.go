@@ -167,7 +167,7 @@ func batchBytes(b gang.Batch) (int, error) {
 }
 
 // LeadershipCheck returns a read-only transaction that Consul rejects if the term is over.
-func (c *Chain) Leads() api.TxnOps {
+func (c *Chain) LeadershipCheck() api.TxnOps {
 	return api.TxnOps{
 		guardSession: {KV: &api.KVTxnOp{Verb: api.KVCheckSession, Key: c.prefix + leaderKey, Session: c.session}},
 		guardEpoch:   {KV: &api.KVTxnOp{Verb: api.KVCheckIndex, Key: c.prefix + epochKey, Index: c.epochIndex}},
@@ -189,7 +189,7 @@ func (c *Chain) Operations(changes []gang.Change) (api.TxnOps, error) {
 		return nil, fmt.Errorf("encode the log: %w", err)
 	}
 	ops := make(api.TxnOps, 0, guards+len(changes))
-	ops = append(ops, c.Leads()...)
+	ops = append(ops, c.LeadershipCheck()...)
 	ops = append(ops,
 		&api.TxnOp{KV: &api.KVTxnOp{Verb: api.KVCAS, Key: c.prefix + headKey, Value: head, Index: c.headIndex}},
 		&api.TxnOp{KV: &api.KVTxnOp{Verb: api.KVSet, Key: c.prefix + slotKey(entry.N), Value: slot}},
@@ -222,7 +222,7 @@ func (c *Chain) Advance(response *api.TxnResponse) error {
 
 // Applied reports whether a transaction whose response was lost took effect, judging by the log's head. If so, it
 // advances the chain.
-func (c *Chain) Took(head *api.KVPair) (bool, error) {
+func (c *Chain) Applied(head *api.KVPair) (bool, error) {
 	var at logHead
 	if head != nil {
 		if err := json.Unmarshal(head.Value, &at); err != nil {
@@ -240,7 +240,7 @@ func (c *Chain) Took(head *api.KVPair) (bool, error) {
 // Diverged reports whether the epoch or the log's head differs from what this term last wrote. No one else may write
 // them, so a difference is treated as a restore of Consul from a snapshot. Pass nil for a missing key. No transaction
 // of the term may be in flight.
-func (c *Chain) Outlived(epoch, head *api.KVPair) bool {
+func (c *Chain) Diverged(epoch, head *api.KVPair) bool {
 	modifyIndex := func(pair *api.KVPair) uint64 {
 		if pair == nil {
 			return 0
@@ -257,7 +257,7 @@ func Deposed(refusals api.TxnErrors) bool {
 
 // HeadMoved reports whether a transaction was rejected because the log's head has moved. If the transaction is a
 // retry, its own earlier attempt may have moved the head.
-func Overtaken(refusals api.TxnErrors) bool { return failedAt(refusals, guardHead) }
+func HeadMoved(refusals api.TxnErrors) bool { return failedAt(refusals, guardHead) }
 
 func failedAt(refusals api.TxnErrors, op int) bool {
 	return slices.ContainsFunc(refusals, func(refusal *api.TxnError) bool { return refusal.OpIndex == op })

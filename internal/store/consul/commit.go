@@ -75,7 +75,7 @@ func (t *Term) apply(ctx context.Context, p Packet) error {
 
 // confirm checks with Consul that this agent is still the leader.
 func (t *Term) confirm(ctx context.Context) error {
-	response, err := t.send(ctx, t.chain.Leads())
+	response, err := t.send(ctx, t.chain.LeadershipCheck())
 	if err != nil {
 		return fmt.Errorf("verify leadership: %w", err)
 	}
@@ -97,7 +97,7 @@ func (t *Term) send(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, erro
 	for n := 1; ; n++ {
 		// The caller cannot cancel an attempt, because its outcome must be known.
 		response, err := t.store.transact(context.WithoutCancel(ctx), ops)
-		if err == nil && n > 1 && Overtaken(response.Errors) {
+		if err == nil && n > 1 && HeadMoved(response.Errors) {
 			return t.outcome(ctx, response)
 		}
 		if err == nil || isRefusal(err) {
@@ -134,7 +134,7 @@ func (t *Term) outcome(ctx context.Context, response *api.TxnResponse) (*api.Txn
 		t.finish()
 		return nil, fmt.Errorf("%w: it is unknown whether the commit took effect: %w", ErrDeposed, err)
 	}
-	applied, err := t.chain.Took(pair)
+	applied, err := t.chain.Applied(pair)
 	if err != nil || !applied {
 		return response, err
 	}

@@ -40,7 +40,7 @@ func FuzzLog(f *testing.F) {
 		if err := json.Unmarshal(ops[guardHead+1].KV.Value, &entry); err != nil || entry.Fence != c.Fence() || len(entry.Keys) != 1 {
 			t.Errorf("the log's entry is %s: %v", ops[guardHead+1].KV.Value, err)
 		}
-		if took, err := c.Took(&api.KVPair{Key: "gangd/" + headKey, Value: ops[guardHead].KV.Value, ModifyIndex: 10}); err != nil || !took {
+		if took, err := c.Applied(&api.KVPair{Key: "gangd/" + headKey, Value: ops[guardHead].KV.Value, ModifyIndex: 10}); err != nil || !took {
 			t.Errorf("its own transaction, of %s, is not found again: %v", ops[guardHead].KV.Value, err)
 		}
 	})

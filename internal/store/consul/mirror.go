@@ -55,7 +55,7 @@ func NewMirror(s *Store, decode func(key string, value []byte) any, prefixes ...
 func (m *Mirror) put(records map[string]KV, key string, value []byte) {
 	if m.decode != nil {
 		if out := m.decode(key, value); out != nil {
-			records[key] = KV{Key: key, Read: out}
+			records[key] = KV{Key: key, Decoded: out}
 			return
 		}
 	}
@@ -98,7 +98,7 @@ func (m *Mirror) Follow(ctx context.Context) {
 }
 
 // MirrorFailing reports whether the last attempt of Mirror.Follow to catch up failed.
-func (s *Store) MirrorFails() bool { return s.mirrorFailing.Load() }
+func (s *Store) MirrorFailing() bool { return s.mirrorFailing.Load() }
 
 // Take returns all current records, sorted by key, and empties the mirror. It reads only the changes that the copy
 // lacks. The caller must hold the leader lock, so that there are no concurrent writes.

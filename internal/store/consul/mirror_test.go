@@ -139,7 +139,7 @@ func TestMirror_ReadsOnlyChangedRecords(t *testing.T) {
 func held(m *Mirror) string {
 	var out strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(m.records)) {
-		fmt.Fprintf(&out, "%s: %v, %s; ", key, m.records[key].Read, m.records[key].Value)
+		fmt.Fprintf(&out, "%s: %v, %s; ", key, m.records[key].Decoded, m.records[key].Value)
 	}
 	return out.String()
 }

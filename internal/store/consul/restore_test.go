@@ -58,7 +58,7 @@ func TestARestoreEndsTheTerm(t *testing.T) {
 	if !term.Fence().Before(next.Fence()) {
 		t.Errorf("the next term %v does not come after %v", next.Fence(), term.Fence())
 	}
-	if !next.SealKey().Proves(term.SealKey().Seal(term.Fence())) {
+	if !next.SealKey().Verify(term.SealKey().Seal(term.Fence())) {
 		t.Errorf("the next term does not know the seal of %v", term.Fence())
 	}
 	for who, read := range map[string]func() ([]KV, error){

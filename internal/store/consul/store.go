@@ -125,7 +125,7 @@ type KV struct {
 	Key   string
 	Value []byte
 	// Decoded is the value as a Mirror has decoded it. If it is set, Value is nil.
-	Read any
+	Decoded any
 }
 
 // Get returns one key, with a consistent read.

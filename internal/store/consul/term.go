@@ -106,7 +106,7 @@ func (t *Term) diverged(ctx context.Context) bool {
 		return false
 	}
 	head, _, err := t.store.get(ctx, headKey, opts)
-	return err == nil && before.Outlived(epoch, head) && t.settledChain().headIndex == before.headIndex
+	return err == nil && before.Diverged(epoch, head) && t.settledChain().headIndex == before.headIndex
 }
 
 // settledChain copies the chain at a moment when no commit is in flight.

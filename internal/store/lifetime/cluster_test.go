@@ -167,7 +167,7 @@ func withOutput(c *cluster, g *gang.Status) { c.write(gang.ResultPrefix(g.ID), "
 func withCheckpoint(c *cluster, g *gang.Status) {
 	_, err := checkpoint.Put(c.t.Context(), c.store, checkpoint.Point{Gang: g.ID, Attempt: 1, Step: 1}, 0, strings.NewReader("checkpoint"))
 	c.must(err)
-	g.Saves = true
+	g.HasCheckpointData = true
 	g.Saved = []gang.Saved{{Attempt: 1, Step: 1}}
 }
 

@@ -29,7 +29,7 @@ type deletion struct {
 }
 
 func isVideo(id gang.ID) bool {
-	_, ok := video.OfGang(id)
+	_, ok := video.FromGangID(id)
 	return ok
 }
 

@@ -97,7 +97,7 @@ func (s *Service) archiveRules() []archiveRule {
 // restore, or when a new gang depends on one.
 func (s *Service) expireArchive(ctx context.Context, refs gang.References) error {
 	for _, rule := range s.archiveRules() {
-		expiry := archive.Expiry{Before: s.now().Add(-rule.age), Stays: refs.Gangs}
+		expiry := archive.Expiry{Before: s.now().Add(-rule.age), Skip: refs.Gangs}
 		expiry.Decide = func(ctx context.Context, id gang.ID, g *gang.Status) (archive.Verdict, error) {
 			if g == nil {
 				return archive.Removed, s.archive.RemoveHeader(ctx, id, refs.Gangs)

@@ -56,10 +56,10 @@ func (s *Service) collectUpload(ctx context.Context, key string, references func
 		return err
 	}
 	if used {
-		return s.uploads.Spare(ctx, key)
+		return s.uploads.CancelCollect(ctx, key)
 	}
 	if refs.Uploads[key] || !upgraded {
-		if err := s.uploads.Spare(ctx, key); err != nil {
+		if err := s.uploads.CancelCollect(ctx, key); err != nil {
 			return err
 		}
 		return schedule(ctx, s.store, s.now().Add(recheckInterval).Truncate(recheckInterval), task{Upload: key})

@@ -17,7 +17,7 @@ func (f *fixture) endAttempt(state gang.State, members int) {
 	now := time.Now().UnixMilli()
 	f.gang.State = state
 	f.gang.Times.Ended = now
-	f.gang.Keep(gang.Attempt{N: 1, Started: now, Ended: now, Members: make([]gang.AttemptMember, members)})
+	f.gang.AddAttempt(gang.Attempt{N: 1, Started: now, Ended: now, Members: make([]gang.AttemptMember, members)})
 }
 
 // Each of two members writes two lines, and uploads none, one or both.
@@ -148,7 +148,7 @@ func TestRead_MissingLogOfAnAttemptWithoutARecord(t *testing.T) {
 		}
 		for n := range gang.MaxAttempts + 1 {
 			f.gang.Attempt = n + 1
-			f.gang.Keep(gang.Attempt{N: n + 1, Started: 1, Members: make([]gang.AttemptMember, 2)})
+			f.gang.AddAttempt(gang.Attempt{N: n + 1, Started: 1, Members: make([]gang.AttemptMember, 2)})
 		}
 		if lines, _ := f.drain(&gang.LogQuery{Attempt: 1}); countDropped(lines) != want {
 			t.Errorf("%d of 2 logs: got %v", stored, lines)

@@ -172,7 +172,7 @@ func TestReaderWaitsForTheFinalUpload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.gang.State = gang.Failed
-		f.gang.Keep(gang.Attempt{N: 1, Ended: time.Now().UnixMilli(), Members: make([]gang.AttemptMember, 1)})
+		f.gang.AddAttempt(gang.Attempt{N: 1, Ended: time.Now().UnixMilli(), Members: make([]gang.AttemptMember, 1)})
 		f.expect(&gang.LogQuery{}, true) // gives up, as for a lost node
 		w := NewWriter(f.prefix(), 0)
 		w.Event(0, gang.LogStdout, "late")

@@ -49,7 +49,7 @@ func (s Store) Collect(ctx context.Context, now time.Time, key string) (deleted 
 
 // CancelCollect removes the marker that a failed Collect may have left. Call it instead of repeating Collect if a
 // gang has since started to use the file.
-func (s Store) Spare(ctx context.Context, key string) error {
+func (s Store) CancelCollect(ctx context.Context, key string) error {
 	return s.Blobs.Remove(ctx, key+collectingSuffix)
 }
 

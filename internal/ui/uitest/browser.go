@@ -32,14 +32,14 @@ func Browser(ctx context.Context) (browser context.Context, stop context.CancelF
 }
 
 // PageErrors collects a page's uncaught exceptions and Content-Security-Policy violations.
-type Faults struct {
+type PageErrors struct {
 	mu    sync.Mutex
 	found []string
 }
 
 // Watch starts the browser if necessary, and records the errors of its page from now on.
-func Watch(tab context.Context) (*Faults, error) {
-	f := new(Faults)
+func Watch(tab context.Context) (*PageErrors, error) {
+	f := new(PageErrors)
 	err := chromedp.Listen(tab, func(event any) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -66,7 +66,7 @@ func exceptionText(d *runtime.ExceptionDetails) string {
 }
 
 // Err returns the recorded errors, or nil if there are none.
-func (f *Faults) Err() error {
+func (f *PageErrors) Err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.found) == 0 {

@@ -31,7 +31,7 @@ func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Actio
 		does string
 		how  Action
 	}{
-		{"open the page", chromedp.Steps(On(Desktop), chromedp.Navigate(strings.TrimSuffix(baseURL, "/")+"/ui/"), Enter(token))},
+		{"open the page", chromedp.Steps(On(Desktop), chromedp.Navigate(strings.TrimSuffix(baseURL, "/")+"/ui/"), SignIn(token))},
 		{"read the estimate", chromedp.Steps(Write(completed), Until(`document.getElementById("estimate").textContent !== ""`), Shot(shots, "1-estimate"))},
 		{"submit", chromedp.Steps(Submit(), Until(Card(completed)+` !== undefined`), Shot(shots, "2-submitted"))},
 		{"see steps", chromedp.Steps(Until(Card(completed)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
@@ -49,7 +49,7 @@ func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Actio
 }
 
 // SignIn enters a token in the sign-in form. With an empty token, it waits for the page to be ready without one.
-func Enter(token string) Action {
+func SignIn(token string) Action {
 	if token == "" {
 		return Until(`document.activeElement.id === "prompt"`)
 	}

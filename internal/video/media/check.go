@@ -20,33 +20,33 @@ type Want struct {
 }
 
 // Defect describes how a video differs from its request, or why it is unusable.
-type Fault struct {
-	Code FaultCode
+type Defect struct {
+	Code DefectCode
 	Text string // a sentence for the user
 }
 
 // DefectCode identifies a kind of defect.
-type FaultCode string
+type DefectCode string
 
 const (
-	WrongSize    FaultCode = "wrong_size"
-	WrongLength  FaultCode = "wrong_length"
-	TooFewFrames FaultCode = "too_few_frames"
-	Black        FaultCode = "black"
-	Frozen       FaultCode = "frozen"
+	WrongSize    DefectCode = "wrong_size"
+	WrongLength  DefectCode = "wrong_length"
+	TooFewFrames DefectCode = "too_few_frames"
+	Black        DefectCode = "black"
+	Frozen       DefectCode = "frozen"
 
 	// These are only warnings.
-	MostlyBlack   FaultCode = "mostly_black"
-	MostlyStill   FaultCode = "mostly_still"
-	Unplayable    FaultCode = "unplayable"
-	SparseSamples FaultCode = "sparse_samples"
+	MostlyBlack   DefectCode = "mostly_black"
+	MostlyStill   DefectCode = "mostly_still"
+	Unplayable    DefectCode = "unplayable"
+	SparseSamples DefectCode = "sparse_samples"
 )
 
 // defects returns the defects that make a clip invalid. A black clip is not also reported as frozen.
-func (c clip) defects(want Want) []Fault {
-	var defects []Fault
-	add := func(code FaultCode, format string, args ...any) {
-		defects = append(defects, Fault{code, fmt.Sprintf(format, args...)})
+func (c clip) defects(want Want) []Defect {
+	var defects []Defect
+	add := func(code DefectCode, format string, args ...any) {
+		defects = append(defects, Defect{code, fmt.Sprintf(format, args...)})
 	}
 	if want.Width != 0 && want.Width != c.size.X || want.Height != 0 && want.Height != c.size.Y {
 		add(WrongSize, "The video is %dx%d pixels, but %dx%d was requested.", c.size.X, c.size.Y, want.Width, want.Height)
@@ -78,7 +78,7 @@ var playable = map[string][]string{
 }
 
 // warnings returns the defects that do not prevent publication.
-func (c clip) warnings() (out []Fault) {
+func (c clip) warnings() (out []Defect) {
 	black := time.Duration(0)
 	end := c.duration
 	for _, s := range slices.Backward(c.stills) {
@@ -88,12 +88,12 @@ func (c clip) warnings() (out []Fault) {
 		end = s.at
 	}
 	if black > c.duration/2 {
-		out = append(out, Fault{MostlyBlack, "Most of the video is black or blank."})
+		out = append(out, Defect{MostlyBlack, "Most of the video is black or blank."})
 	} else if c.frozenFrom(c.duration / 2) {
-		out = append(out, Fault{MostlyStill, "The second half of the video has no motion."})
+		out = append(out, Defect{MostlyStill, "The second half of the video has no motion."})
 	}
 	if !slices.Contains(playable[c.codec], c.pixelFormat) {
-		out = append(out, Fault{Unplayable, "Some browsers cannot play the video's codec or pixel format."})
+		out = append(out, Defect{Unplayable, "Some browsers cannot play the video's codec or pixel format."})
 	}
 	return out
 }

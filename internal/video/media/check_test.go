@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-func codes(defects []Fault) []FaultCode {
-	var out []FaultCode
+func codes(defects []Defect) []DefectCode {
+	var out []DefectCode
 	for _, f := range defects {
 		out = append(out, f.Code)
 	}
@@ -23,15 +23,15 @@ func TestDefects_SizeLengthAndFrameCount(t *testing.T) {
 	wan := clip{size: image.Pt(1280, 720), frames: 81, duration: 5062500 * time.Microsecond, stills: moving(8)}
 	for _, c := range []struct {
 		want   Want
-		faults []FaultCode
+		faults []DefectCode
 	}{
 		{Want{}, nil},
 		{Want{1280, 720, 5, 80}, nil},
 		{Want{Seconds: 4.83}, nil},
-		{Want{Seconds: 4.8}, []FaultCode{WrongLength}},
-		{Want{Seconds: 5.4}, []FaultCode{WrongLength}},
-		{Want{Width: 720}, []FaultCode{WrongSize}},
-		{Want{720, 1280, 10, 160}, []FaultCode{WrongSize, WrongLength, TooFewFrames}},
+		{Want{Seconds: 4.8}, []DefectCode{WrongLength}},
+		{Want{Seconds: 5.4}, []DefectCode{WrongLength}},
+		{Want{Width: 720}, []DefectCode{WrongSize}},
+		{Want{720, 1280, 10, 160}, []DefectCode{WrongSize, WrongLength, TooFewFrames}},
 	} {
 		if got := wan.defects(c.want); !slices.Equal(codes(got), c.faults) {
 			t.Errorf("%+v: %v", c.want, got)
@@ -88,7 +88,7 @@ func TestDefects_BlackAndFrozen(t *testing.T) {
 	grey := color.Gray{90}
 	for name, c := range map[string]struct {
 		img   func(i int) *image.RGBA
-		fault FaultCode
+		fault DefectCode
 	}{
 		"black":                      {func(int) *image.RGBA { return plain(color.Black) }, Black},
 		"black with noise":           {func(i int) *image.RGBA { return noisy(plain(color.Black), 12, uint64(i)) }, Black},
@@ -101,9 +101,9 @@ func TestDefects_BlackAndFrozen(t *testing.T) {
 		"a candle that flickers":     {func(i int) *image.RGBA { return spot(plain(grey), 300, 200, 10, color.Gray{uint8(150 + 50*(i%2))}) }, ""},
 		"a slow dawn":                {func(i int) *image.RGBA { return plain(color.Gray{uint8(90 + 3*i)}) }, ""},
 	} {
-		var want []FaultCode
+		var want []DefectCode
 		if c.fault != "" {
-			want = []FaultCode{c.fault}
+			want = []DefectCode{c.fault}
 		}
 		if got := (clip{size: screen.Max, stills: samples(4, c.img)}).defects(Want{}); !slices.Equal(codes(got), want) {
 			t.Errorf("%s: %v, want %v", name, got, want)
@@ -121,7 +121,7 @@ func TestInspect_DefectsAndWarnings(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		filter         string
-		fault, warning FaultCode
+		fault, warning DefectCode
 	}{
 		"noisy black":                   {black + ",noise=alls=8:allf=t", Black, ""},
 		"black after a frame":           {black + ":enable='gt(n,0)'", Black, ""},
@@ -163,7 +163,7 @@ func TestInspect_DefectsAndWarnings(t *testing.T) {
 func TestInspect_WarnsOfUnplayableFormats(t *testing.T) {
 	for codec, args := range map[string][]string{"mpeg4": {"-c:v", "mpeg4"}, "h264": {"-pix_fmt", "yuv444p"}} {
 		r := inspectFile(t, generateVideo(t, "a.mp4", "testsrc2=s=96x54:r=10:d=1", args...), Options{})
-		if r.Codec != codec || !slices.Equal(codes(r.Warnings), []FaultCode{Unplayable}) {
+		if r.Codec != codec || !slices.Equal(codes(r.Warnings), []DefectCode{Unplayable}) {
 			t.Errorf("%v: %s, %v", args, r.Codec, r.Warnings)
 		}
 	}

@@ -45,7 +45,7 @@ type Sample struct {
 // Report describes a readable video. If it has defects in Faults, it has no samples or images.
 type Report struct {
 	Codec                  string // ffmpeg's name
-	Faults, Warnings       []Fault
+	Faults, Warnings       []Defect
 	Samples                []Sample
 	Thumbnail, Spritesheet []byte // JPEG
 }
@@ -67,7 +67,7 @@ func Inspect(ctx context.Context, file *os.File, o Options) (Report, error) {
 	r.Warnings = c.warnings()
 	r.Thumbnail = c.thumbnail()
 	if g.step > cmp.Or(o.Interval, DefaultInterval) {
-		r.Warnings = append(r.Warnings, Fault{SparseSamples, "The video is too long to be sampled at the configured interval."})
+		r.Warnings = append(r.Warnings, Defect{SparseSamples, "The video is too long to be sampled at the configured interval."})
 	}
 	for _, s := range c.stills {
 		sample := Sample{At: s.at}

@@ -40,7 +40,7 @@ type ClassifierConfig struct {
 	// Attempts is the maximum number of requests for one input. The default is 3.
 	Attempts int
 	// Concurrency is the maximum number of requests in flight. The default is 8.
-	AtOnce int
+	Concurrency int
 	// Batch is the maximum number of frames in one request. The default is 1, because OpenAI's service refuses more.
 	Batch int
 	// Instances, if not nil, replace the host:port of URL. Concurrency is multiplied by their number.
@@ -96,14 +96,14 @@ type Classifier struct {
 func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	c.Timeout = cmp.Or(c.Timeout, 20*time.Second)
 	c.Attempts = cmp.Or(c.Attempts, 3)
-	c.AtOnce = cmp.Or(c.AtOnce, 8)
+	c.Concurrency = cmp.Or(c.Concurrency, 8)
 	c.Batch = max(c.Batch, 1)
 	endpoint, err := url.Parse(c.URL)
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" || endpoint.User != nil {
 		return nil, fmt.Errorf("classifier: the URL must have a form like https://api.openai.com/v1/moderations, without a password")
 	}
-	if c.Timeout < 0 || c.Attempts < 1 || c.Attempts > 10 || c.AtOnce < 1 || c.AtOnce > maxConcurrency {
-		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, concurrency %d: want a positive timeout, 1 to 10 attempts and a concurrency of 1 to %d", c.Timeout, c.Attempts, c.AtOnce, maxConcurrency)
+	if c.Timeout < 0 || c.Attempts < 1 || c.Attempts > 10 || c.Concurrency < 1 || c.Concurrency > maxConcurrency {
+		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, concurrency %d: want a positive timeout, 1 to 10 attempts and a concurrency of 1 to %d", c.Timeout, c.Attempts, c.Concurrency, maxConcurrency)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Thresholds)) {
 		if t := c.Thresholds[name]; !(t > 0 && t <= 1) {
@@ -195,7 +195,7 @@ func (c *Classifier) requestBody(text string, pictures [][]byte) []byte {
 
 // attempt waits for a free slot, and sends one request unless the circuit breaker is open.
 func (c *Classifier) attempt(ctx context.Context, rank priority.Rank, text string, pictures [][]byte) (classification, error) {
-	limit := c.config.AtOnce
+	limit := c.config.Concurrency
 	if c.config.Instances != nil {
 		limit *= max(1, c.config.Instances.Len())
 	}

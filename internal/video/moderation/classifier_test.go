@@ -160,7 +160,7 @@ func TestClassifier_DoesNotRetryAfterCancellation(t *testing.T) {
 func TestClassifier_LimitsConcurrency(t *testing.T) {
 	var inFlight atomic.Int32
 	full := make(chan struct{})
-	c, _ := fakeClassifier(t, ClassifierConfig{AtOnce: 2}, func(n int, w http.ResponseWriter, _ *http.Request) {
+	c, _ := fakeClassifier(t, ClassifierConfig{Concurrency: 2}, func(n int, w http.ResponseWriter, _ *http.Request) {
 		if at := inFlight.Add(1); at > 2 {
 			t.Errorf("%d requests are in flight", at)
 		}
@@ -303,7 +303,7 @@ func TestClassifier_RefusedInputsDoNotOpenTheBreaker(t *testing.T) {
 
 func TestNewClassifier_RejectsInvalidConfigs(t *testing.T) {
 	for _, c := range []ClassifierConfig{
-		{}, {URL: "api.openai.com"}, {URL: "ftp://a/b"}, {URL: "https://user:secret@a/b"}, {URL: "https://a", Attempts: 11}, {URL: "https://a", AtOnce: -1},
+		{}, {URL: "api.openai.com"}, {URL: "ftp://a/b"}, {URL: "https://user:secret@a/b"}, {URL: "https://a", Attempts: 11}, {URL: "https://a", Concurrency: -1},
 		{URL: "https://a", Timeout: -1}, {URL: "https://a", Thresholds: map[string]float64{"violence": 0}}, {URL: "https://a", Thresholds: map[string]float64{"violence": 50}},
 	} {
 		if _, err := NewClassifier(c); err == nil || strings.Contains(err.Error(), "secret") {

@@ -29,7 +29,7 @@ type Frames struct {
 }
 
 // Classified returns the number of batches for which the classifier has returned a result.
-func (f *Frames) Answered() int { return len(f.results) }
+func (f *Frames) Classified() int { return len(f.results) }
 
 // classify sends the remaining batches to the classifier. It starts no more once one has failed or was flagged.
 func (f *Frames) classify(ctx context.Context, c *Classifier, batches [][][]byte) error {

@@ -78,7 +78,7 @@ func TestClassifier_ThroughputGrowsWithInstances(t *testing.T) {
 		io.WriteString(w, harmless)
 	}
 	for n, want := range map[instances]time.Duration{1: 40 * time.Second, 40: time.Second} {
-		inVirtualTime(t, ClassifierConfig{AtOnce: 3, Instances: n}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
+		inVirtualTime(t, ClassifierConfig{Concurrency: 3, Instances: n}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
 			var requests sync.WaitGroup
 			start := time.Now()
 			for range 120 {

@@ -120,7 +120,7 @@ func TestFramesAreReviewed(t *testing.T) {
 // If a frame could not be classified, there is no verdict, unless another frame is flagged.
 func TestReviewFrames_UnclassifiedFrameGivesNoVerdict(t *testing.T) {
 	for _, flagged := range []bool{false, true} {
-		c, requests := fakeClassifier(t, ClassifierConfig{AtOnce: 1}, func(n int, w http.ResponseWriter, _ *http.Request) {
+		c, requests := fakeClassifier(t, ClassifierConfig{Concurrency: 1}, func(n int, w http.ResponseWriter, _ *http.Request) {
 			if n == 2 {
 				w.WriteHeader(http.StatusBadRequest)
 				return

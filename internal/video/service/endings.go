@@ -26,7 +26,7 @@ type Endings interface {
 }
 
 // Subscribers reads which tenants have a webhook for endings. It works before the service runs.
-func (s *Studio) Subscribers(ctx context.Context) ([]string, error) {
+func (s *Service) Subscribers(ctx context.Context) ([]string, error) {
 	records, err := s.cfg.Records.Load(ctx, video.EndpointPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("read webhooks: %w", err)
@@ -41,7 +41,7 @@ func (s *Studio) Subscribers(ctx context.Context) ([]string, error) {
 }
 
 // announce turns endings into webhook deliveries until the term ends.
-func (s *Studio) announce(t *term) {
+func (s *Service) announce(t *term) {
 	for {
 		if err := s.announceBatch(t); err != nil && t.ctx.Err() == nil {
 			s.cfg.Log.Debug("failed to announce ended gangs; will retry", "error", err)
@@ -54,12 +54,12 @@ func (s *Studio) announce(t *term) {
 
 // announceBatch announces one batch of endings, and releases them only once their deliveries are durable. After a
 // failover in between, the next leader announces them again, with the same event IDs.
-func (s *Studio) announceBatch(t *term) error {
+func (s *Service) announceBatch(t *term) error {
 	endings, err := s.cfg.Endings.AwaitEndings(t.ctx, maxEndings)
 	if err != nil {
 		return err
 	}
-	_, err = s.callInTerm(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, Reply: reply} })
+	_, err = s.callInTerm(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, ReplyID: reply} })
 	if err != nil {
 		return err
 	}

@@ -55,14 +55,14 @@ func (c *changeSet) take(limit int) []video.ID {
 }
 
 // GangChanged notifies the service that a gang has changed. It does not block.
-func (s *Studio) GangChanged(id gang.ID) {
-	if v, ok := video.OfGang(id); ok {
+func (s *Service) GangChanged(id gang.ID) {
+	if v, ok := video.FromGangID(id); ok {
 		s.changedGangs.add(v)
 	}
 }
 
 // watchGangs reports the status of changed gangs to the state machine, until the term ends.
-func (s *Studio) watchGangs(t *term) {
+func (s *Service) watchGangs(t *term) {
 	for {
 		select {
 		case <-s.changedGangs.ready:
@@ -82,7 +82,7 @@ func (s *Studio) watchGangs(t *term) {
 	}
 }
 
-func (s *Studio) pollGangs(t *term, changed []video.ID) error {
+func (s *Service) pollGangs(t *term, changed []video.ID) error {
 	ids := make([]gang.ID, len(changed))
 	unseen := make(map[gang.ID]video.ID, len(changed))
 	for i, id := range changed {
@@ -96,7 +96,7 @@ func (s *Studio) pollGangs(t *term, changed []video.ID) error {
 		return err
 	}
 	for _, g := range found {
-		t.send(video.GangSeen{ID: unseen[g.ID], Status: g})
+		t.send(video.GangUpdated{ID: unseen[g.ID], Status: g})
 		delete(unseen, g.ID)
 	}
 	for id, videoID := range unseen {
@@ -107,14 +107,14 @@ func (s *Studio) pollGangs(t *term, changed []video.ID) error {
 
 // lookUpGang finds a gang that may have moved from Consul to the archive. It runs as a task, so that a slow archive
 // does not delay the updates of other gangs.
-func (s *Studio) lookUpGang(ctx context.Context, id gang.ID, videoID video.ID) video.Input {
+func (s *Service) lookUpGang(ctx context.Context, id gang.ID, videoID video.ID) video.Input {
 	g, err := s.cfg.Gangs.Gang(ctx, id)
 	switch {
 	case errors.Is(err, gang.ErrNotFound):
-		return video.GangGone{ID: videoID}
+		return video.GangMissing{ID: videoID}
 	case err != nil:
 		s.changedGangs.add(videoID)
 		return nil
 	}
-	return video.GangSeen{ID: videoID, Status: g}
+	return video.GangUpdated{ID: videoID, Status: g}
 }

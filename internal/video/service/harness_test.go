@@ -41,7 +41,7 @@ type harness struct {
 
 	mu            sync.Mutex
 	machineConfig video.Config
-	service       *Studio // on the current leader
+	service       *Service // on the current leader
 	term          *fakeTerm
 	terms         uint64
 	// downSince is the start of the classifier's outage.
@@ -67,12 +67,12 @@ type harness struct {
 	endings     []gang.Ending // not yet announced
 	ended       chan struct{}
 
-	prospect gang.Prospect // returned for every gang
-	opening  gang.Opening
+	prospect gang.Forecast // returned for every gang
+	opening  gang.SpecForecast
 	maxGPUs  int // per gang, if set
 
 	nodes            []validation.Node
-	faults, warnings []media.Fault
+	faults, warnings []media.Defect
 	outputWarning    string
 	notices          []gang.Notice
 }
@@ -98,7 +98,7 @@ func newHarness(t *testing.T) *harness {
 
 var catalog = video.Catalog{Default: "m", Models: []video.Model{{
 	Name: "m", Template: "t", Sizes: []video.Size{{Width: 160, Height: 90}}, Seconds: []int{2}, FramesPerSecond: 10, Steps: 2, MaxPromptBytes: 1000, TakesImage: true,
-	Measured: video.Table{{Size: video.Size{Width: 160, Height: 90}, Seconds: 2, Took: map[int]time.Duration{1: time.Second}}},
+	Measured: video.RunTimeTable{{Size: video.Size{Width: 160, Height: 90}, Seconds: 2, Took: map[int]time.Duration{1: time.Second}}},
 	Tiers:    []video.Tier{{Name: "production", Within: 10 * time.Second}, {Name: "interactive", Within: 10 * time.Second}},
 }}}
 
@@ -128,18 +128,18 @@ func runServiceWith(t *testing.T, change func(h *harness), f func(ctx context.Co
 }
 
 // elect starts a term with a new service, which knows only the committed records.
-func (h *harness) elect() (*Studio, *fakeTerm) {
+func (h *harness) elect() (*Service, *fakeTerm) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.terms++
 	h.term = &fakeTerm{h, gang.Fence{Epoch: 1, Index: h.terms}, make(chan struct{})}
 	cfg := Config{
 		Settings: Settings{h.machineConfig, catalog, h, ValidationSettings{Tiers: map[string]int{"interactive": 1}, Limit: 100}},
-		Records:  h, Endings: h, Gangs: h, Nodes: h, Inspect: h.inspect, Mailer: h, Archive: h, Blobs: h.blobs,
+		Records:  h, Endings: h, Gangs: h, Nodes: h, Inspect: h.inspect, Sender: h, Archive: h, Blobs: h.blobs,
 		Log: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: h}),
 	}
 	if h.webhooksOnly {
-		cfg = Config{WebhooksOnly: true, Settings: Settings{Desk: h.machineConfig}, Records: h, Endings: h, Mailer: h, Log: cfg.Log}
+		cfg = Config{WebhooksOnly: true, Settings: Settings{Machine: h.machineConfig}, Records: h, Endings: h, Sender: h, Log: cfg.Log}
 	}
 	if h.indexed != nil {
 		cfg.Archive = h.indexed
@@ -161,7 +161,7 @@ func (h *harness) logged(text string) (ok bool) {
 	return ok
 }
 
-func (h *harness) leader() *Studio {
+func (h *harness) leader() *Service {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.service
@@ -371,13 +371,13 @@ func (h *harness) Statuses(ctx context.Context, ids []gang.ID) (out []gang.Statu
 	return out, err
 }
 
-func (h *harness) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error) {
+func (h *harness) Prospects(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
 	if err := h.call(ctx, "prospects"); err != nil {
-		return gang.Prospects{}, err
+		return gang.ForecastResult{}, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := gang.Prospects{Gangs: make(map[gang.ID]gang.Prospect), Openings: slices.Repeat([]gang.Opening{h.opening}, len(in.Specs))}
+	out := gang.ForecastResult{Gangs: make(map[gang.ID]gang.Forecast), Specs: slices.Repeat([]gang.SpecForecast{h.opening}, len(in.Specs))}
 	for _, id := range in.Gangs {
 		if h.gangs[id] != nil {
 			out.Gangs[id] = h.prospect
@@ -500,12 +500,12 @@ func (h *harness) untilLocked(what string, cond func() bool) {
 }
 
 // submission returns a request for a video, with the prompt as its idempotency key.
-func submission(prompt string) video.Ask {
-	return video.Ask{Tenant: "a", Key: prompt, Request: video.Request{Prompt: prompt, Webhook: "https://a.example"}}
+func submission(prompt string) video.Submission {
+	return video.Submission{Tenant: "a", Key: prompt, Request: video.Request{Prompt: prompt, Webhook: "https://a.example"}}
 }
 
 // create creates a video. It retries while there is no leader, or the outcome is unknown.
-func (h *harness) create(ctx context.Context, sub video.Ask) (v video.View) {
+func (h *harness) create(ctx context.Context, sub video.Submission) (v video.View) {
 	h.t.Helper()
 	h.until("a video is accepted", func() bool {
 		var err error

@@ -18,7 +18,7 @@ import (
 
 // storeImages normalizes and stores a request's images before the video exists. After an error,
 // the caller must drop those that were stored.
-func (s *Studio) storeImages(ctx context.Context, r *video.Record, sub video.Ask) error {
+func (s *Service) storeImages(ctx context.Context, r *video.Record, sub video.Submission) error {
 	if len(sub.Image) > 0 {
 		stored, err := s.storeImage(ctx, r, "input_reference", sub.Image)
 		if err != nil {
@@ -38,7 +38,7 @@ func (s *Studio) storeImages(ctx context.Context, r *video.Record, sub video.Ask
 
 // storeImage uses a new prefix each time, so that a refused request can remove its images without
 // affecting another request with the same idempotency key.
-func (s *Studio) storeImage(ctx context.Context, r *video.Record, field string, content []byte) (gang.Artifact, error) {
+func (s *Service) storeImage(ctx context.Context, r *video.Record, field string, content []byte) (gang.Artifact, error) {
 	size, err := video.ParseSize(r.Plan.Size)
 	if err != nil {
 		return gang.Artifact{}, err
@@ -58,7 +58,7 @@ func (s *Studio) storeImage(ctx context.Context, r *video.Record, field string, 
 }
 
 // dropImages removes the stored images of a request that created no video.
-func (s *Studio) dropImages(ctx context.Context, r *video.Record) {
+func (s *Service) dropImages(ctx context.Context, r *video.Record) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	for _, image := range r.Request.StoredImages() {
@@ -72,7 +72,7 @@ func (s *Studio) dropImages(ctx context.Context, r *video.Record) {
 }
 
 // review moderates the prompt together with the text inputs and the first frame, then each image input.
-func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, error) {
+func (s *Service) review(ctx context.Context, a video.Review) (video.Verdict, error) {
 	review := s.settings.Load().Review
 	text := review.PromptText(a.Tenant, a.Request.Prompt, a.Request.Negative)
 	for _, name := range slices.Sorted(maps.Keys(a.Request.Texts)) {

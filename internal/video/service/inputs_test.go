@@ -41,7 +41,7 @@ func withInputs(t *testing.T, f func(ctx context.Context, h *harness)) {
 	})
 }
 
-func submissionWithInputs(audio, last, mask string) video.Ask {
+func submissionWithInputs(audio, last, mask string) video.Submission {
 	sub := submission("a calm sea")
 	sub.Key = audio + last + mask
 	sub.Request.Texts = map[string]string{"audio": audio}
@@ -67,7 +67,7 @@ func TestInputs_ReachTheGangAndAreDeleted(t *testing.T) {
 
 func TestInputs_AreModerated(t *testing.T) {
 	for _, c := range []struct {
-		sub  video.Ask
+		sub  video.Submission
 		code string
 	}{
 		{submissionWithInputs("forbidden", "a", "b"), video.CodeInputText},

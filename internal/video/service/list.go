@@ -14,7 +14,7 @@ import (
 // Index lists the archived videos.
 type Index interface {
 	// List returns the videos that follow want.AfterSeq. Unless until is 0, it ends before that Seq.
-	List(ctx context.Context, opts video.Selection, until uint64) (video.ArchivePage, error)
+	List(ctx context.Context, opts video.ListOptions, until uint64) (video.ArchivePage, error)
 	// MarkDeleted keeps a deleted video's list position and idempotency key for a day.
 	MarkDeleted(ctx context.Context, r *video.Record) error
 	// DeletedSeq returns a deleted video's list position, or an error that wraps video.ErrNotFound. tenant may be empty.
@@ -23,8 +23,8 @@ type Index interface {
 
 // List returns a page of the videos in Consul and in the archive. It reads Consul first, so it
 // cannot miss a video that moves meanwhile.
-func (s *Studio) List(ctx context.Context, opts video.Selection) (video.Page, error) {
-	list := func(m *video.Desk) (video.Page, error) { return m.List(opts) }
+func (s *Service) List(ctx context.Context, opts video.ListOptions) (video.Page, error) {
+	list := func(m *video.StateMachine) (video.Page, error) { return m.List(opts) }
 	page, err := read(ctx, s, list)
 	if errors.Is(err, video.ErrNotFound) {
 		opts.AfterSeq, err = s.archivedSeq(ctx, opts.After, opts.Tenant)
@@ -41,13 +41,13 @@ func (s *Studio) List(ctx context.Context, opts video.Selection) (video.Page, er
 		page.ArchiveUnavailable = true
 		return page, ctx.Err()
 	}
-	archived.Videos, err = read(ctx, s, func(m *video.Desk) ([]video.Record, error) {
+	archived.Videos, err = read(ctx, s, func(m *video.StateMachine) ([]video.Record, error) {
 		return slices.DeleteFunc(archived.Videos, func(r video.Record) bool { return m.IsDeleted(r.ID) }), nil
 	})
 	return mergePages(opts, page, archived), err
 }
 
-func (s *Studio) listArchived(ctx context.Context, opts video.Selection, live video.Page) (video.ArchivePage, error) {
+func (s *Service) listArchived(ctx context.Context, opts video.ListOptions, live video.Page) (video.ArchivePage, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	var until uint64
@@ -59,7 +59,7 @@ func (s *Studio) listArchived(ctx context.Context, opts video.Selection, live vi
 	return s.cfg.Index.List(ctx, opts, until)
 }
 
-func mergePages(opts video.Selection, page video.Page, archived video.ArchivePage) video.Page {
+func mergePages(opts video.ListOptions, page video.Page, archived video.ArchivePage) video.Page {
 	order := func(a, b uint64) int {
 		if opts.Oldest {
 			return cmp.Compare(a, b)
@@ -87,7 +87,7 @@ func mergePages(opts video.Selection, page video.Page, archived video.ArchivePag
 }
 
 // archivedSeq returns the list position of a video that is archived, or was deleted from the archive.
-func (s *Studio) archivedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
+func (s *Service) archivedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
 	r, err := s.findArchived(ctx, id)
 	if errors.Is(err, video.ErrNotFound) || err == nil && tenant != "" && r.Tenant != tenant {
 		return s.deletedSeq(ctx, id, tenant)
@@ -95,14 +95,14 @@ func (s *Studio) archivedSeq(ctx context.Context, id video.ID, tenant string) (u
 	return r.Seq, err
 }
 
-func (s *Studio) markDeleted(ctx context.Context, r *video.Record) error {
+func (s *Service) markDeleted(ctx context.Context, r *video.Record) error {
 	if s.cfg.Index == nil {
 		return nil
 	}
 	return s.cfg.Index.MarkDeleted(ctx, r)
 }
 
-func (s *Studio) deletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
+func (s *Service) deletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
 	if s.cfg.Index == nil {
 		return 0, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)
 	}
@@ -116,8 +116,8 @@ func (s *Studio) deletedSeq(ctx context.Context, id video.ID, tenant string) (ui
 }
 
 // checkNotDeleted returns video.ErrKeyTaken if the ID belongs to a video that was recently deleted from the archive.
-func (s *Studio) checkNotDeleted(ctx context.Context, id video.ID) error {
-	known, err := read(ctx, s, func(m *video.Desk) (bool, error) { return m.Knows(id), nil })
+func (s *Service) checkNotDeleted(ctx context.Context, id video.ID) error {
+	known, err := read(ctx, s, func(m *video.StateMachine) (bool, error) { return m.Has(id), nil })
 	if known || err != nil {
 		return err
 	}

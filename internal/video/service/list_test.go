@@ -26,7 +26,7 @@ func withArchive(t *testing.T, f func(ctx context.Context, h *harness, ids []vid
 }
 
 // prompts follows all pages of a list, and calls visit with each video.
-func (h *harness) prompts(ctx context.Context, want video.Selection, visit func(video.ID)) (prompts string) {
+func (h *harness) prompts(ctx context.Context, want video.ListOptions, visit func(video.ID)) (prompts string) {
 	for want.Limit = 2; ; {
 		page, err := h.leader().List(ctx, want)
 		if err != nil || page.More && len(page.Videos) != want.Limit {
@@ -45,7 +45,7 @@ func (h *harness) prompts(ctx context.Context, want video.Selection, visit func(
 
 func TestList_CoversTheArchive(t *testing.T) {
 	withArchive(t, func(ctx context.Context, h *harness, _ []video.ID) {
-		for want, prompts := range map[video.Selection]string{
+		for want, prompts := range map[video.ListOptions]string{
 			{}: "edcba", {Tenant: "a", Oldest: true}: "abcde", {Tenant: "b"}: "",
 			{Status: video.StatusCompleted}: "edcba", {Status: video.StatusFailed}: "", {Status: video.StatusQueued}: "",
 		} {
@@ -58,18 +58,18 @@ func TestList_CoversTheArchive(t *testing.T) {
 
 func TestList_ContinuesAfterADeletedVideo(t *testing.T) {
 	withArchive(t, func(ctx context.Context, h *harness, ids []video.ID) {
-		deleted := h.prompts(ctx, video.Selection{Tenant: "a"}, func(id video.ID) {
+		deleted := h.prompts(ctx, video.ListOptions{Tenant: "a"}, func(id video.ID) {
 			if err := h.leader().Delete(ctx, id); err != nil {
 				h.t.Error(err)
 			}
 		})
-		if left := h.prompts(ctx, video.Selection{}, func(video.ID) {}); deleted != "edcba" || left != "" {
+		if left := h.prompts(ctx, video.ListOptions{}, func(video.ID) {}); deleted != "edcba" || left != "" {
 			h.t.Errorf("deleted %q, and %q is left", deleted, left)
 		}
 		if keys, err := h.blobs.Keys(ctx, "index/ended-videos/"); err != nil || len(keys) > 0 {
 			h.t.Errorf("the index has %v, %v", keys, err)
 		}
-		if _, err := h.leader().List(ctx, video.Selection{Tenant: "b", After: ids[0], Limit: 1}); !errors.Is(err, video.ErrNotFound) {
+		if _, err := h.leader().List(ctx, video.ListOptions{Tenant: "b", After: ids[0], Limit: 1}); !errors.Is(err, video.ErrNotFound) {
 			h.t.Errorf("after another tenant's video: %v", err)
 		}
 		if _, _, err := h.leader().Create(ctx, submission("a")); !errors.Is(err, video.ErrKeyTaken) {
@@ -80,7 +80,7 @@ func TestList_ContinuesAfterADeletedVideo(t *testing.T) {
 
 type unavailableIndex struct{ Index }
 
-func (unavailableIndex) List(ctx context.Context, _ video.Selection, _ uint64) (video.ArchivePage, error) {
+func (unavailableIndex) List(ctx context.Context, _ video.ListOptions, _ uint64) (video.ArchivePage, error) {
 	<-ctx.Done()
 	return video.ArchivePage{}, ctx.Err()
 }
@@ -88,7 +88,7 @@ func (unavailableIndex) List(ctx context.Context, _ video.Selection, _ uint64) (
 func TestList_DuringAnOutage(t *testing.T) {
 	withArchive(t, func(ctx context.Context, h *harness, _ []video.ID) {
 		h.leader().cfg.Index = unavailableIndex{}
-		if page, err := h.leader().List(ctx, video.Selection{Limit: 10}); err != nil || len(page.Videos) != 2 || !page.ArchiveUnavailable {
+		if page, err := h.leader().List(ctx, video.ListOptions{Limit: 10}); err != nil || len(page.Videos) != 2 || !page.ArchiveUnavailable {
 			h.t.Errorf("got %d videos, %t, %v", len(page.Videos), page.ArchiveUnavailable, err)
 		}
 	})

@@ -13,7 +13,7 @@ type Pinner interface {
 }
 
 // pin pins the video's weights. The container image is pinned later, when the gang is submitted and its template is read.
-func (s *Studio) pin(ctx context.Context, r *video.Record) (release func(), err error) {
+func (s *Service) pin(ctx context.Context, r *video.Record) (release func(), err error) {
 	if s.cfg.Pinner == nil {
 		return func() {}, nil
 	}
@@ -21,6 +21,6 @@ func (s *Studio) pin(ctx context.Context, r *video.Record) (release func(), err 
 }
 
 // Pinned counts the unfinished videos that use the weights with the given digest.
-func (s *Studio) Pinned(ctx context.Context, digest string) (int, error) {
-	return read(ctx, s, func(m *video.Desk) (int, error) { return m.Pinned(digest), nil })
+func (s *Service) Pinned(ctx context.Context, digest string) (int, error) {
+	return read(ctx, s, func(m *video.StateMachine) (int, error) { return m.Pinned(digest), nil })
 }

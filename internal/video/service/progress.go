@@ -134,7 +134,7 @@ func (t *tracker) setUnplayable(model, codec string) {
 }
 
 // Validation summarizes the validations in progress on this agent.
-func (s *Studio) Validation() video.ValidationStatus {
+func (s *Service) Validation() video.ValidationStatus {
 	t := s.validations
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -147,7 +147,7 @@ func (s *Studio) Validation() video.ValidationStatus {
 
 // forecastValidation implements video.ValidationForecast. For a video that is not rendered yet, it assumes that the
 // queues keep their current length.
-func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, remaining time.Duration) {
+func (s *Service) forecastValidation(r *video.Record) (cause video.Cause, remaining time.Duration) {
 	t := s.validations
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -23,7 +23,7 @@ type offer struct {
 }
 
 // Estimate plans a tenant's request with a GPU count that the scheduler accepts.
-func (s *Studio) Estimate(ctx context.Context, tenant string, r *video.Request) (*video.Plan, error) {
+func (s *Service) Estimate(ctx context.Context, tenant string, r *video.Request) (*video.Plan, error) {
 	catalog := s.Catalog()
 	plan, err := catalog.Plan(r)
 	if err != nil {
@@ -42,7 +42,7 @@ func (s *Studio) Estimate(ctx context.Context, tenant string, r *video.Request) 
 
 // refusedSizes returns the GPU counts that the scheduler refuses for an offer. It returns nil if the scheduler cannot
 // tell, as when Nomad is down. Videos are then accepted, and wait.
-func (s *Studio) refusedSizes(ctx context.Context, o offer) []gang.SizeRefusal {
+func (s *Service) refusedSizes(ctx context.Context, o offer) []gang.SizeRefusal {
 	ctx, cancel := context.WithTimeout(ctx, sizeCheckTimeout)
 	defer cancel()
 	refused, err := s.sizeChecks.Get(ctx, o, func(ctx context.Context) ([]gang.SizeRefusal, error) {

@@ -15,7 +15,7 @@ import (
 func offerWideModel(h *harness) {
 	model := catalog.Models[0]
 	took := map[int]time.Duration{4: 19 * time.Minute, 8: 10 * time.Minute, 16: 4 * time.Minute}
-	model.Measured = video.Table{{Size: model.Sizes[0], Seconds: 2, Took: took}}
+	model.Measured = video.RunTimeTable{{Size: model.Sizes[0], Seconds: 2, Took: took}}
 	model.Tiers = []video.Tier{{Name: "production", Within: 5 * time.Minute, Price: 1}}
 	settings := *h.leader().settings.Load()
 	settings.Catalog = video.Catalog{Default: model.Name, Models: []video.Model{model}}

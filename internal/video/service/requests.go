@@ -22,7 +22,7 @@ const storeTimeout = 5 * time.Second
 
 // Create accepts a video, and returns once it is durable. An error is a *gang.RefusedError or a *video.LimitError, or
 // wraps video.ErrKeyTaken, gang.ErrOverloaded or gang.ErrNotLeading.
-func (s *Studio) Create(ctx context.Context, sub video.Ask) (v video.View, receipt video.Receipt, err error) {
+func (s *Service) Create(ctx context.Context, sub video.Submission) (v video.View, receipt video.Receipt, err error) {
 	t, err := s.currentTerm()
 	if err != nil {
 		return v, receipt, err
@@ -53,7 +53,7 @@ func (s *Studio) Create(ctx context.Context, sub video.Ask) (v video.View, recei
 		return v, receipt, err
 	}
 	resp, err := s.callInTerm(ctx, t, func(reply int) video.Input {
-		return video.Create{Record: *r, Again: sub.Again, Keyless: sub.Key == "", OverBudget: overBudget, Reply: reply}
+		return video.Create{Record: *r, Retry: sub.Retry, Keyless: sub.Key == "", OverBudget: overBudget, ReplyID: reply}
 	})
 	switch {
 	case err == nil && !resp.Replayed:
@@ -65,7 +65,7 @@ func (s *Studio) Create(ctx context.Context, sub video.Ask) (v video.View, recei
 }
 
 // newRecord returns the record of a new video, with its ID, plan and seed.
-func (s *Studio) newRecord(ctx context.Context, t *term, sub video.Ask) (*video.Record, error) {
+func (s *Service) newRecord(ctx context.Context, t *term, sub video.Submission) (*video.Record, error) {
 	r := &video.Record{Tenant: sub.Tenant, Request: sub.WithImages()}
 	plan, err := s.Estimate(ctx, sub.Tenant, &r.Request)
 	if err != nil {
@@ -94,7 +94,7 @@ func (s *Studio) newRecord(ctx context.Context, t *term, sub video.Ask) (*video.
 }
 
 // findArchivedReplay returns the archived video that has the request's idempotency key, if there is one.
-func (s *Studio) findArchivedReplay(ctx context.Context, r *video.Record) (v video.View, found bool, err error) {
+func (s *Service) findArchivedReplay(ctx context.Context, r *video.Record) (v video.View, found bool, err error) {
 	existing, err := s.findArchived(ctx, r.ID)
 	switch {
 	case errors.Is(err, video.ErrNotFound):
@@ -109,8 +109,8 @@ func (s *Studio) findArchivedReplay(ctx context.Context, r *video.Record) (v vid
 
 // findArchived returns a video that is in the archive and not in Consul. If Consul has the video, it returns
 // video.ErrNotFound, because a deleted video can stay in the archive for a short time.
-func (s *Studio) findArchived(ctx context.Context, id video.ID) (video.Record, error) {
-	known, err := read(ctx, s, func(m *video.Desk) (bool, error) { return m.Knows(id), nil })
+func (s *Service) findArchived(ctx context.Context, id video.ID) (video.Record, error) {
+	known, err := read(ctx, s, func(m *video.StateMachine) (bool, error) { return m.Has(id), nil })
 	if err != nil {
 		return video.Record{}, err
 	}
@@ -128,14 +128,14 @@ func (s *Studio) findArchived(ctx context.Context, id video.ID) (video.Record, e
 
 // Cancel cancels a video. replayed is true if cancellation had already been requested. The error wraps
 // video.ErrNotFound, or video.ErrEnded if it is too late.
-func (s *Studio) Cancel(ctx context.Context, id video.ID) (v video.View, replayed bool, err error) {
-	resp, err := s.call(ctx, func(reply int) video.Input { return video.Cancel{ID: id, Reply: reply} })
+func (s *Service) Cancel(ctx context.Context, id video.ID) (v video.View, replayed bool, err error) {
+	resp, err := s.call(ctx, func(reply int) video.Input { return video.Cancel{ID: id, ReplyID: reply} })
 	return resp.Video, resp.Replayed, err
 }
 
 // Delete deletes a video from Consul or from the archive.
-func (s *Studio) Delete(ctx context.Context, id video.ID) error {
-	resp, err := s.call(ctx, func(reply int) video.Input { return video.Delete{ID: id, Reply: reply} })
+func (s *Service) Delete(ctx context.Context, id video.ID) error {
+	resp, err := s.call(ctx, func(reply int) video.Input { return video.Delete{ID: id, ReplyID: reply} })
 	if err == nil && resp.Video.State.Terminal() {
 		// Normally the prompt is gone before the response. If not, Erase retries until it is.
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
@@ -159,11 +159,11 @@ func (s *Studio) Delete(ctx context.Context, id video.ID) error {
 }
 
 // Catalog returns the current model catalog.
-func (s *Studio) Catalog() *video.Catalog { return &s.settings.Load().Catalog }
+func (s *Service) Catalog() *video.Catalog { return &s.settings.Load().Catalog }
 
 // Video returns a video from Consul or from the archive.
-func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
-	v, err := read(ctx, s, func(m *video.Desk) (video.View, error) { return m.View(id) })
+func (s *Service) Video(ctx context.Context, id video.ID) (video.View, error) {
+	v, err := read(ctx, s, func(m *video.StateMachine) (video.View, error) { return m.View(id) })
 	if errors.Is(err, video.ErrNotFound) {
 		v.Record, err = s.findArchived(ctx, id)
 		v.Step = v.StepsDone
@@ -173,15 +173,15 @@ func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
 }
 
 // Usage returns a tenant's daily usage and limits.
-func (s *Studio) Usage(ctx context.Context, tenant string) (video.Statement, error) {
-	return read(ctx, s, func(m *video.Desk) (video.Statement, error) {
+func (s *Service) Usage(ctx context.Context, tenant string) (video.UsageReport, error) {
+	return read(ctx, s, func(m *video.StateMachine) (video.UsageReport, error) {
 		days, limits := m.UsageOf(tenant)
-		return video.Statement{Days: days, Limits: limits}, nil
+		return video.UsageReport{Days: days, Limits: limits}, nil
 	})
 }
 
 // SignLink returns the signature of a download link for one file of a video.
-func (s *Studio) SignLink(id video.ID, variant string, expires int64) (string, error) {
+func (s *Service) SignLink(id video.ID, variant string, expires int64) (string, error) {
 	t, err := s.currentTerm()
 	if err != nil {
 		return "", err
@@ -190,7 +190,7 @@ func (s *Studio) SignLink(id video.ID, variant string, expires int64) (string, e
 }
 
 // Open returns a seekable reader for one of a video's files. The error wraps video.ErrNotFound if the file is gone.
-func (s *Studio) Open(ctx context.Context, resp gang.Artifact) (io.ReadSeekCloser, error) {
+func (s *Service) Open(ctx context.Context, resp gang.Artifact) (io.ReadSeekCloser, error) {
 	r, err := s.cfg.Blobs.Open(ctx, resp.Key)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, fmt.Errorf("%w: %w", err, video.ErrNotFound)
@@ -199,23 +199,23 @@ func (s *Studio) Open(ctx context.Context, resp gang.Artifact) (io.ReadSeekClose
 }
 
 // Watch returns a channel that is signaled whenever the video changes, and a function that stops the watch.
-func (s *Studio) Watch(id video.ID) (changed <-chan struct{}, stop func(), err error) {
+func (s *Service) Watch(id video.ID) (changed <-chan struct{}, stop func(), err error) {
 	return s.watchers.Add(id)
 }
 
 // call sends a request to the state machine of the current term, and waits for the response.
-func (s *Studio) call(ctx context.Context, in func(reply int) video.Input) (video.Answer, error) {
+func (s *Service) call(ctx context.Context, in func(reply int) video.Input) (video.Response, error) {
 	t, err := s.currentTerm()
 	if err != nil {
-		return video.Answer{}, err
+		return video.Response{}, err
 	}
 	return s.callInTerm(ctx, t, in)
 }
 
-func (s *Studio) callInTerm(ctx context.Context, t *term, in func(reply int) video.Input) (video.Answer, error) {
+func (s *Service) callInTerm(ctx context.Context, t *term, in func(reply int) video.Input) (video.Response, error) {
 	reply, response, err := t.replies.Expect()
 	if err != nil {
-		return video.Answer{}, err
+		return video.Response{}, err
 	}
 	defer t.replies.Drop(reply)
 	timeout := time.NewTimer(enqueueTimeout)
@@ -223,26 +223,26 @@ func (s *Studio) callInTerm(ctx context.Context, t *term, in func(reply int) vid
 	select {
 	case t.requests <- in(reply):
 	case <-timeout.C:
-		return video.Answer{}, fmt.Errorf("the request timed out after %s in the write queue and was not processed: %w", enqueueTimeout, gang.ErrOverloaded)
+		return video.Response{}, fmt.Errorf("the request timed out after %s in the write queue and was not processed: %w", enqueueTimeout, gang.ErrOverloaded)
 	case <-ctx.Done():
-		return video.Answer{}, ctx.Err()
+		return video.Response{}, ctx.Err()
 	case <-t.ctx.Done():
-		return video.Answer{}, gang.ErrNotLeading
+		return video.Response{}, gang.ErrNotLeading
 	}
 	select {
 	case value := <-response:
 		if err, failed := value.(error); failed {
-			return video.Answer{}, err
+			return video.Response{}, err
 		}
-		resp := value.(video.Answer)
+		resp := value.(video.Response)
 		return resp, resp.Err
 	case <-ctx.Done():
-		return video.Answer{}, ctx.Err()
+		return video.Response{}, ctx.Err()
 	}
 }
 
 // read runs a query on the loop's goroutine between two steps, so that it sees only committed state.
-func read[T any](ctx context.Context, s *Studio, query func(*video.Desk) (T, error)) (T, error) {
+func read[T any](ctx context.Context, s *Service, query func(*video.StateMachine) (T, error)) (T, error) {
 	t, err := s.currentTerm()
 	if err != nil {
 		var zero T
@@ -252,18 +252,18 @@ func read[T any](ctx context.Context, s *Studio, query func(*video.Desk) (T, err
 		value T
 		err   error
 	}
-	r, err := readInTerm(ctx, t, func(m *video.Desk) result {
+	r, err := readInTerm(ctx, t, func(m *video.StateMachine) result {
 		value, err := query(m)
 		return result{value, err}
 	})
 	return r.value, errors.Join(r.err, err)
 }
 
-func readInTerm[T any](ctx context.Context, t *term, query func(*video.Desk) T) (T, error) {
+func readInTerm[T any](ctx context.Context, t *term, query func(*video.StateMachine) T) (T, error) {
 	result := make(chan T, 1)
 	var zero T
 	select {
-	case t.queries <- func(m *video.Desk) { result <- query(m) }:
+	case t.queries <- func(m *video.StateMachine) { result <- query(m) }:
 		return <-result, nil
 	case <-ctx.Done():
 		return zero, ctx.Err()

@@ -51,14 +51,14 @@ func TestService_RefusesRequestsWhenNotLeading(t *testing.T) {
 		"cancel":     func() error { _, _, err := s.Cancel(ctx, "v"); return err }(),
 		"delete":     s.Delete(ctx, "v"),
 		"video":      func() error { _, err := s.Video(ctx, "v"); return err }(),
-		"list":       func() error { _, err := s.List(ctx, video.Selection{}); return err }(),
+		"list":       func() error { _, err := s.List(ctx, video.ListOptions{}); return err }(),
 		"usage":      func() error { _, err := s.Usage(ctx, "a"); return err }(),
 		"link":       func() error { _, err := s.SignLink("v", "video", 1); return err }(),
 		"secret":     func() error { _, err := s.SecretOf("a"); return err }(),
 		"register":   s.Register(ctx, video.Endpoint{}),
 		"unregister": s.Unregister(ctx, "e"),
 		"resend":     s.Resend(ctx, "d"),
-		"mail":       func() error { _, err := s.Mail(ctx, "a"); return err }(),
+		"mail":       func() error { _, err := s.Webhooks(ctx, "a"); return err }(),
 	} {
 		if !errors.Is(err, gang.ErrNotLeading) || errors.Is(err, gang.ErrOutcomeUnknown) {
 			t.Errorf("%s: %v", name, err)
@@ -135,7 +135,7 @@ func TestArchive_FindsVideoByIdempotencyKey(t *testing.T) {
 			t.Errorf("it is %s, %v", v.State, err)
 		}
 		for tenant, want := range map[string]error{first.Tenant: nil, "": nil, "another": video.ErrNotFound} {
-			page, err := h.leader().List(ctx, video.Selection{Tenant: tenant, After: first.ID, Oldest: true, Limit: 10})
+			page, err := h.leader().List(ctx, video.ListOptions{Tenant: tenant, After: first.ID, Oldest: true, Limit: 10})
 			if !errors.Is(err, want) || want == nil && len(page.Videos) != 1 {
 				t.Errorf("the page after it for tenant %q has %d videos, %v", tenant, len(page.Videos), err)
 			}

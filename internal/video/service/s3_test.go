@@ -14,7 +14,7 @@ import (
 
 // onS3 returns a service that stores its files on S3, and a video to publish. The next write takes effect, but its
 // response is lost.
-func onS3(t *testing.T) (*Studio, video.Publish) {
+func onS3(t *testing.T) (*Service, video.Publish) {
 	server := blobtest.NewS3(t)
 	store, err := blob.Open(t.Context(), server.URL)
 	if err != nil {
@@ -26,7 +26,7 @@ func onS3(t *testing.T) (*Studio, video.Publish) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server.Plan("PUT", blobtest.CutAnswer)
+	server.Plan("PUT", blobtest.CutResponse)
 	return New(Config{Blobs: store, Archive: &archive.Videos{Store: store}}), video.Publish{ID: id, Files: video.Files{Video: file}}
 }
 

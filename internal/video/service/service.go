@@ -50,7 +50,7 @@ type Config struct {
 	Pinner  Pinner // optional
 	Nodes   validation.Nodes
 	Inspect validation.Inspector
-	Mailer  Mailer
+	Sender  Sender
 	Archive Archive
 	Index   Index // optional
 	Blobs   *blob.Store
@@ -63,7 +63,7 @@ type Config struct {
 //
 // Invariant: only the loop's goroutine touches the state machine, and it commits a step's writes before it performs
 // the step's actions or serves a query. Thus no response or side effect reflects a write that a failover could undo.
-type Studio struct {
+type Service struct {
 	cfg          Config
 	settings     atomic.Pointer[Settings] // supersedes their initial values in cfg
 	watchers     *mailbox.Watchers[video.ID]
@@ -81,11 +81,11 @@ type Studio struct {
 }
 
 // New returns a service. Call Lead to run it.
-func New(cfg Config) *Studio {
+func New(cfg Config) *Service {
 	if cfg.Metrics == nil {
 		cfg.Metrics = NewMetrics()
 	}
-	s := &Studio{
+	s := &Service{
 		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), changedGangs: newChangeSet(),
 		sizeChecks: mailbox.NewMemo[offer, []gang.SizeRefusal](maxSizeChecks, sizeCheckTTL),
 		admission:  priority.Semaphore{Overcommit: true}, validations: newTracker(cfg.Metrics.validating),
@@ -102,7 +102,7 @@ type term struct {
 	leadership Term
 	inputs     chan video.Input
 	requests   chan video.Input
-	queries    chan func(*video.Desk)
+	queries    chan func(*video.StateMachine)
 	replies    *mailbox.Replies
 	pool       *pool
 	settings   *Settings // the settings last passed to the state machine
@@ -112,7 +112,7 @@ type term struct {
 
 // Lead runs the state machine until ctx is done or leadership is lost. A failure in the video service does not end
 // the term: the scheduler keeps running, and the service restarts from the stored records.
-func (s *Studio) Lead(ctx context.Context, leadership Term) {
+func (s *Service) Lead(ctx context.Context, leadership Term) {
 	for ctx.Err() == nil {
 		err := s.run(ctx, leadership)
 		select {
@@ -132,7 +132,7 @@ func (s *Studio) Lead(ctx context.Context, leadership Term) {
 	}
 }
 
-func (s *Studio) run(parent context.Context, leadership Term) error {
+func (s *Service) run(parent context.Context, leadership Term) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
 	snapshot, corrupt, err := s.load(ctx)
@@ -141,10 +141,10 @@ func (s *Studio) run(parent context.Context, leadership Term) error {
 	}
 	t := &term{
 		ctx: ctx, leadership: leadership, inputs: make(chan video.Input, maxInputs), requests: make(chan video.Input),
-		queries: make(chan func(*video.Desk)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), corrupt: corrupt,
+		queries: make(chan func(*video.StateMachine)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), corrupt: corrupt,
 	}
 	t.settings = s.settings.Load()
-	machine := video.NewDesk(t.settings.Desk, time.Now(), snapshot)
+	machine := video.NewStateMachine(t.settings.Machine, time.Now(), snapshot)
 	// A restart within the term may follow a commit whose outcome was unknown.
 	if err := s.cfg.Endings.Subscribe(ctx, video.Subscribers(snapshot.Endpoints)); err != nil {
 		return err
@@ -164,7 +164,7 @@ func (s *Studio) run(parent context.Context, leadership Term) error {
 	defer func() {
 		s.setTerm(nil)
 		cancel()
-		t.replies.Abandon(errTermEnded)
+		t.replies.Close(errTermEnded)
 		background.Wait()
 		if !t.pool.wait(shutdownTimeout) {
 			s.cfg.Log.Warn("abandoning a video task that did not stop", "waited", shutdownTimeout)
@@ -173,13 +173,13 @@ func (s *Studio) run(parent context.Context, leadership Term) error {
 	return s.loop(t, machine)
 }
 
-func (s *Studio) setTerm(t *term) {
+func (s *Service) setTerm(t *term) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.term = t
 }
 
-func (s *Studio) currentTerm() (*term, error) {
+func (s *Service) currentTerm() (*term, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term == nil {
@@ -189,7 +189,7 @@ func (s *Studio) currentTerm() (*term, error) {
 }
 
 // loop feeds inputs, queries and ticks to the state machine. Inputs that arrive during a commit form the next step.
-func (s *Studio) loop(t *term, machine *video.Desk) error {
+func (s *Service) loop(t *term, machine *video.StateMachine) error {
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
 	if err := s.step(t, machine, video.Tick{}); err != nil {
@@ -223,7 +223,7 @@ func (t *term) gatherInputs(first video.Input) []video.Input {
 
 // step runs one step of the state machine, commits its writes, and then performs its actions. If there are no writes,
 // it still verifies leadership before actions that publish or remove data, which a deposed leader must not do.
-func (s *Studio) step(t *term, machine *video.Desk, inputs ...video.Input) error {
+func (s *Service) step(t *term, machine *video.StateMachine, inputs ...video.Input) error {
 	out := machine.Step(time.Now(), t.withSettings(s.settings.Load(), inputs)...)
 	if len(out.Batches) > 0 || needsLeadershipCheck(out.Actions) {
 		if _, err := t.leadership.Commit(t.ctx, out.Batches); err != nil {
@@ -239,7 +239,7 @@ func (s *Studio) step(t *term, machine *video.Desk, inputs ...video.Input) error
 func needsLeadershipCheck(actions []video.Action) bool {
 	for _, a := range actions {
 		switch a.(type) {
-		case video.Publish, video.Erase, video.Forget, video.Archive:
+		case video.Publish, video.Erase, video.Purge, video.Archive:
 			return true
 		}
 	}
@@ -255,8 +255,8 @@ func (t *term) send(in video.Input) {
 }
 
 // expireArchive periodically removes videos whose retention has ended from the archive, until the term ends.
-func (s *Studio) expireArchive(t *term) {
-	retention := s.cfg.Desk.Keep
+func (s *Service) expireArchive(t *term) {
+	retention := s.cfg.Machine.Retention
 	for more := false; retention > 0 && t.ctx.Err() == nil; {
 		if !more {
 			select {
@@ -277,7 +277,7 @@ func (s *Studio) expireArchive(t *term) {
 }
 
 // load reads all records from Consul. Corrupt records are logged, skipped and left in place.
-func (s *Studio) load(ctx context.Context) (snapshot video.Found, corrupt map[string]bool, err error) {
+func (s *Service) load(ctx context.Context) (snapshot video.Snapshot, corrupt map[string]bool, err error) {
 	corrupt = make(map[string]bool)
 	for _, kind := range []struct {
 		prefix   string
@@ -298,7 +298,7 @@ func (s *Studio) load(ctx context.Context) (snapshot video.Found, corrupt map[st
 		}
 		for _, kv := range records {
 			err := kind.add(kv)
-			if errors.Is(err, gang.ErrLaterSchema) {
+			if errors.Is(err, gang.ErrNewerSchema) {
 				return snapshot, nil, err
 			}
 			if err != nil {

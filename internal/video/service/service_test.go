@@ -123,7 +123,7 @@ func TestService_DeposedLeaderRemovesNothing(t *testing.T) {
 
 func TestArchive_LeaderExpiresOldVideos(t *testing.T) {
 	runServiceWith(t, func(h *harness) {
-		h.machineConfig.Keep = 24 * time.Hour
+		h.machineConfig.Retention = 24 * time.Hour
 		h.expireBatches = 3
 	}, func(ctx context.Context, h *harness) {
 		time.Sleep(expireInterval) // virtual

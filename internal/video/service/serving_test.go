@@ -29,7 +29,7 @@ func TestList_FiltersTheArchiveByStatusInFullPages(t *testing.T) {
 		h.until("seven are archived", func() bool {
 			return !slices.ContainsFunc(ids[:7], func(id video.ID) bool { return h.written(video.Key(id)) })
 		})
-		for want, prompts := range map[video.Selection]string{
+		for want, prompts := range map[video.ListOptions]string{
 			{Status: video.StatusCompleted}: "dcba", {Status: video.StatusCompleted, Oldest: true, Tenant: "a"}: "abcd",
 			{Status: video.StatusFailed}: "54321", {Status: video.StatusFailed, Oldest: true}: "12345",
 			{Status: video.StatusFailed, Tenant: "b"}: "", {Status: video.StatusInProgress}: "",
@@ -49,14 +49,14 @@ func (redirectingSender) Send(context.Context, video.Send) video.SendResult {
 
 func TestWebhooks_ShowsURLsWithoutTheirQuery(t *testing.T) {
 	runService(t, func(ctx context.Context, h *harness) {
-		h.leader().cfg.Mailer = redirectingSender{}
+		h.leader().cfg.Sender = redirectingSender{}
 		if err := h.leader().Register(ctx, video.Endpoint{ID: "wh_1", Tenant: "a", URL: "https://a.example/all?key=secret", Secrets: []string{"s"}}); err != nil {
 			h.t.Fatal(err)
 		}
 		sub := submission("calm")
 		sub.Request.Webhook = "https://a.example/once?key=secret"
 		h.awaitState(ctx, h.create(ctx, sub).ID, video.Succeeded)
-		mail, err := h.leader().Mail(ctx, "a")
+		mail, err := h.leader().Webhooks(ctx, "a")
 		var urls []string
 		for _, d := range mail.Deliveries {
 			urls = append(urls, d.URL)
@@ -69,7 +69,7 @@ func TestWebhooks_ShowsURLsWithoutTheirQuery(t *testing.T) {
 
 func TestService_LogsTheCauseOfAFailure(t *testing.T) {
 	runService(t, func(ctx context.Context, h *harness) {
-		h.faults = []media.Fault{{Text: "The video has no motion."}}
+		h.faults = []media.Defect{{Text: "The video has no motion."}}
 		h.leader().cfg.Log.SetLevel(hclog.Info)
 		h.awaitState(ctx, h.create(ctx, submission("calm")).ID, video.Failed)
 		h.until("the cause is logged", func() bool { return h.logged(`code=invalid_output cause="The video has no motion."`) })

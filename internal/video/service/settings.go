@@ -7,7 +7,7 @@ import (
 
 // Settings are the parts of Config that can change while the service runs.
 type Settings struct {
-	Desk       video.Config
+	Machine    video.Config
 	Catalog    video.Catalog
 	Review     Reviewer
 	Validation ValidationSettings
@@ -24,7 +24,7 @@ type ValidationSettings struct {
 }
 
 // Reconfigure replaces the settings. They apply to every request made after it returns.
-func (s *Studio) Reconfigure(settings Settings) {
+func (s *Service) Reconfigure(settings Settings) {
 	s.settings.Store(&settings)
 	if t, err := s.currentTerm(); err == nil {
 		select {
@@ -40,5 +40,5 @@ func (t *term) withSettings(current *Settings, inputs []video.Input) []video.Inp
 		return inputs
 	}
 	t.settings = current
-	return append([]video.Input{video.Reconfigure{Config: current.Desk}}, inputs...)
+	return append([]video.Input{video.Reconfigure{Config: current.Machine}}, inputs...)
 }

@@ -25,7 +25,7 @@ const (
 const maxClockSkew = time.Hour
 
 // startTask runs do in the pool with a timeout, and passes its result, if any, to the state machine.
-func (s *Studio) startTask(t *term, k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
+func (s *Service) startTask(t *term, k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
 	t.pool.add(task{k, id, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -36,19 +36,19 @@ func (s *Studio) startTask(t *term, k taskKind, id video.ID, timeout time.Durati
 }
 
 // perform executes an action. Responses, notifications and logs are handled inline, and slow actions become tasks.
-func (s *Studio) perform(t *term, a video.Action) {
+func (s *Service) perform(t *term, a video.Action) {
 	task := func(k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
 		s.startTask(t, k, id, timeout, do)
 	}
 	switch a := a.(type) {
-	case video.Answer:
-		t.replies.Give(a.Reply, a)
+	case video.Response:
+		t.replies.Deliver(a.ReplyID, a)
 	case video.Changed:
-		s.watchers.Poke(a.ID)
-	case video.Fault:
+		s.watchers.Notify(a.ID)
+	case video.InternalError:
 		s.cfg.Metrics.faults.Inc()
 		s.cfg.Log.Error("internal error", "error", a.Err)
-	case video.Note:
+	case video.Log:
 		s.cfg.Log.Info(a.Text, a.Args...)
 	case video.Subscribe: // not a task, because it must precede the response to the request that caused it
 		_ = s.cfg.Endings.Subscribe(t.ctx, a.Tenants) // fails only at the end of the term
@@ -78,7 +78,7 @@ func (s *Studio) perform(t *term, a video.Action) {
 		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
 			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.purgeGang(ctx, a.ID, a.Logs))}
 		})
-	case video.Forget:
+	case video.Purge:
 		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
 			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.purgeGang(ctx, a.ID, a.Logs)); err != nil {
 				s.cfg.Log.Warn("failed to remove a publication fence", "video", a.ID, "error", err)
@@ -91,12 +91,12 @@ func (s *Studio) perform(t *term, a video.Action) {
 		})
 	case video.Send:
 		task(webhookTask, "", webhookTimeout, func(ctx context.Context) video.Input {
-			return video.Sent{ID: a.Delivery.ID, Result: s.cfg.Mailer.Send(ctx, a)}
+			return video.Sent{ID: a.Delivery.ID, Result: s.cfg.Sender.Send(ctx, a)}
 		})
 	}
 }
 
-func (s *Studio) archive(ctx context.Context, r *video.Record) error {
+func (s *Service) archive(ctx context.Context, r *video.Record) error {
 	if r.Deleted {
 		return s.markDeleted(ctx, r)
 	}
@@ -104,7 +104,7 @@ func (s *Studio) archive(ctx context.Context, r *video.Record) error {
 }
 
 // submitGang submits a video's gang, unless the gang already exists in Consul or in the archive.
-func (s *Studio) submitGang(ctx context.Context, a video.StartGang) error {
+func (s *Service) submitGang(ctx context.Context, a video.StartGang) error {
 	existing, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
 	switch {
 	case errors.Is(err, gang.ErrNotFound):
@@ -118,7 +118,7 @@ func (s *Studio) submitGang(ctx context.Context, a video.StartGang) error {
 
 // publish writes the video's manifest, which can be written only once. It also succeeds if an earlier attempt or
 // leader has published the same video file.
-func (s *Studio) publish(ctx context.Context, fence gang.Fence, a video.Publish) error {
+func (s *Service) publish(ctx context.Context, fence gang.Fence, a video.Publish) error {
 	manifest := video.Manifest{Video: a.ID, Gang: a.ID.GangID(), Fence: fence, Files: &a.Files}
 	err := s.cfg.Blobs.Publish(ctx, video.ManifestKey(a.ID), manifest)
 	if !errors.Is(err, blob.ErrAlreadyPublished) {
@@ -136,7 +136,7 @@ func (s *Studio) publish(ctx context.Context, fence gang.Fence, a video.Publish)
 
 // erase removes a video's files. It also removes the video from the archive, because archiving may have been in
 // flight. If the video has no manifest, erase writes an empty one to block a late publication.
-func (s *Studio) erase(ctx context.Context, id video.ID) error {
+func (s *Service) erase(ctx context.Context, id video.ID) error {
 	if r, err := s.cfg.Archive.Find(ctx, id); err == nil {
 		if err := s.cfg.Archive.Remove(ctx, &r); err != nil {
 			return err
@@ -161,7 +161,7 @@ func (s *Studio) erase(ctx context.Context, id video.ID) error {
 
 // purgeGang redacts the gang of a deleted video and removes its logs. It does nothing if lifetime is nil, as it is
 // for other videos.
-func (s *Studio) purgeGang(ctx context.Context, id video.ID, lifetime *video.Lifetime) error {
+func (s *Service) purgeGang(ctx context.Context, id video.ID, lifetime *video.Lifetime) error {
 	if lifetime == nil {
 		return nil
 	}

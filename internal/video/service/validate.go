@@ -24,25 +24,25 @@ const usualSamples = 48
 
 // startValidation validates the output of a gang. The task has no time limit of its own, because it may wait
 // behind more urgent videos. Each of its steps has one.
-func (s *Studio) startValidation(t *term, a video.Inspect) {
+func (s *Service) startValidation(t *term, a video.Inspect) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	v := s.validations.add(a.ID, s.rank(&a.Plan, a.Expiry, a.Seq), &a.Plan, cancel)
 	context.AfterFunc(ctx, func() { s.validations.remove(a.ID, v) }) // the term may end before the task starts
 	t.pool.add(task{validationTask, a.ID, func(context.Context) {
-		out := video.Inspected{ID: a.ID, Files: a.Made}
+		out := video.Inspected{ID: a.ID, Files: a.Output}
 		out.Err = s.validate(ctx, a, v, &out)
 		s.validations.remove(a.ID, v)
 		t.send(out)
 	}})
 }
 
-func (s *Studio) rank(p *video.Plan, expiry int64, seq uint64) priority.Rank {
+func (s *Service) rank(p *video.Plan, expiry int64, seq uint64) priority.Rank {
 	return priority.Rank{Tier: s.settings.Load().Validation.Tiers[p.Tier], Deadline: expiry, Seq: seq}
 }
 
 // validate decodes and moderates a video, and stores the outcome in out. An error means that there is no outcome yet,
 // and the state machine retries.
-func (s *Studio) validate(ctx context.Context, a video.Inspect, v *progress, out *video.Inspected) error {
+func (s *Service) validate(ctx context.Context, a video.Inspect, v *progress, out *video.Inspected) error {
 	size, err := video.ParseSize(a.Plan.Size)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (s *Studio) validate(ctx context.Context, a video.Inspect, v *progress, out
 	defer release()
 	s.validations.enter(v, awaitingDecoder)
 
-	job := validation.Job{File: a.Made.Video, Options: sampling}
+	job := validation.Job{File: a.Output.Video, Options: sampling}
 	job.Options.Want = media.Want{Width: size.Width, Height: size.Height, Seconds: a.Plan.PlaySeconds(), Frames: a.Plan.Frames}
 	result, err := s.decoders.Decode(ctx, job, v.rank, a.Node, func() time.Duration {
 		s.validations.enter(v, decoding)
@@ -104,7 +104,7 @@ func whyInvalid(result *validation.Result, err error) string {
 
 // moderate classifies a video's frames. During an outage of the classifier, it keeps the frames and retries, so that
 // the video need not be decoded again.
-func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sampling media.Options, samples []media.Sample) (video.Verdict, error) {
+func (s *Service) moderate(ctx context.Context, a video.Inspect, v *progress, sampling media.Options, samples []media.Sample) (video.Verdict, error) {
 	frames := &moderation.Frames{Rank: v.rank, Samples: samples}
 	var failingSince time.Time
 	for delays := retry.Jittered(time.Second, 10*time.Second); ; {
@@ -112,29 +112,29 @@ func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sam
 		if settings.Validation.Sampling != sampling {
 			return video.Verdict{}, errors.New("the moderation settings changed while it was decoded")
 		}
-		answered := frames.Answered()
+		answered := frames.Classified()
 		verdict, err := settings.Review.Frames(ctx, a.Tenant, frames)
 		if err == nil || ctx.Err() != nil {
 			return verdict, err
 		}
-		if failingSince.IsZero() || frames.Answered() > answered {
+		if failingSince.IsZero() || frames.Classified() > answered {
 			failingSince = time.Now()
 			s.validations.enter(v, awaitingClassifier)
 			s.cfg.Log.Info("video delayed: moderation is unavailable", "video", a.ID, "error", err)
 		}
 		waited := max(time.Since(failingSince), min(settings.Review.Outage().For, time.Since(v.started))) // includes time spent queued during the outage
-		if wait := settings.Desk.ModerationWait; wait > 0 && waited >= wait || retry.Sleep(ctx, delays.NextBackOff()) != nil {
+		if wait := settings.Machine.ModerationWait; wait > 0 && waited >= wait || retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return verdict, err
 		}
 	}
 }
 
 // collectWarnings returns the warnings of a video that passed validation, and reports them in the log and metrics.
-func (s *Studio) collectWarnings(a video.Inspect, report *media.Report) []video.Warning {
+func (s *Service) collectWarnings(a video.Inspect, report *media.Report) []video.Warning {
 	warnings := slices.Clone(a.Warnings)
 	codec := ""
-	for _, code := range []media.FaultCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a fixed list, so that a node cannot add metric labels
-		i := slices.IndexFunc(report.Warnings, func(w media.Fault) bool { return w.Code == code })
+	for _, code := range []media.DefectCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a fixed list, so that a node cannot add metric labels
+		i := slices.IndexFunc(report.Warnings, func(w media.Defect) bool { return w.Code == code })
 		if i < 0 {
 			continue
 		}
@@ -155,7 +155,7 @@ func (s *Studio) collectWarnings(a video.Inspect, report *media.Report) []video.
 }
 
 // storePreviews stores the thumbnail and the spritesheet. They replace the runner's own, which have not been moderated.
-func (s *Studio) storePreviews(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
+func (s *Service) storePreviews(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
 	ctx, cancel := context.WithTimeout(ctx, blobTimeout)
 	defer cancel()
 	for to, content := range map[**gang.Artifact][]byte{&files.Thumbnail: report.Thumbnail, &files.Spritesheet: report.Spritesheet} {

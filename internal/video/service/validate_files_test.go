@@ -51,6 +51,6 @@ func validateFile(t *testing.T, content []byte, plan video.Plan) (*video.Failure
 	s, _ := h.elect()
 	s.cfg.Inspect = media.Inspect
 	var out video.Inspected
-	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: video.ID("video_" + strings.Repeat("a", 26)), Plan: plan, Node: "origin", Made: video.Files{Video: stored}}, new(progress), &out)
+	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: video.ID("video_" + strings.Repeat("a", 26)), Plan: plan, Node: "origin", Output: video.Files{Video: stored}}, new(progress), &out)
 	return out.Failure, err
 }

@@ -46,7 +46,7 @@ func (h *harness) Decode(ctx context.Context, key string, encoded []byte) ([]byt
 		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Unreadable: "out of memory"})
 	}
 	if h.call(ctx, "see on "+key) != nil {
-		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Report: media.Report{Faults: []media.Fault{{Code: media.Black}}}})
+		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Report: media.Report{Faults: []media.Defect{{Code: media.Black}}}})
 	}
 	return cbor.Marshal(validation.Result{SHA256: job.File.SHA256})
 }
@@ -105,7 +105,7 @@ func TestValidation_DraftOvertakesFinalRenders(t *testing.T) {
 	for _, draft := range []video.Request{{Prompt: "draft", Tier: "interactive"}, {Prompt: "draft", DeadlineSeconds: 30}} {
 		runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
 			h.createSixFinalRenders(ctx)
-			h.awaitState(ctx, h.create(ctx, video.Ask{Tenant: "a", Request: draft}).ID, video.Succeeded)
+			h.awaitState(ctx, h.create(ctx, video.Submission{Tenant: "a", Request: draft}).ID, video.Succeeded)
 			if got := h.leader().Validation().Phases; !maps.Equal(got, map[string]int{"decoding": 2, "queued": 4}) {
 				t.Errorf("after %+v, the final renders are %v", draft, got)
 			}
@@ -200,7 +200,7 @@ func TestValidation_EndsWithItsVideo(t *testing.T) {
 }
 
 func TestValidation_KeepsWarnings(t *testing.T) {
-	runServiceWith(t, func(h *harness) { h.warnings = []media.Fault{{Code: media.Unplayable, Text: "text"}} }, func(ctx context.Context, h *harness) {
+	runServiceWith(t, func(h *harness) { h.warnings = []media.Defect{{Code: media.Unplayable, Text: "text"}} }, func(ctx context.Context, h *harness) {
 		v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded)
 		if status := h.leader().Validation(); len(v.Warnings) != 1 || v.FramesClassified() || status.Unplayable["m"] != "mpeg4" {
 			t.Errorf("the video is %+v, and the status %+v", v, status)
@@ -211,7 +211,7 @@ func TestValidation_KeepsWarnings(t *testing.T) {
 func TestValidation_ReportsTheGangsWarningWithoutItsText(t *testing.T) {
 	runServiceWith(t, func(h *harness) {
 		h.outputWarning = "push the weights"
-		h.warnings = []media.Fault{{Code: media.MostlyStill, Text: "text"}}
+		h.warnings = []media.Defect{{Code: media.MostlyStill, Text: "text"}}
 	}, func(ctx context.Context, h *harness) {
 		w := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded).Warnings
 		if len(w) != 2 || w[0].Code != "generation_warning" || strings.Contains(w[0].Message, "push") || w[1].Code != "mostly_still" {
@@ -258,8 +258,8 @@ func TestValidation_OneNodeDecidesIfTheAgentHasNoDecoder(t *testing.T) {
 
 func TestValidation_InvalidOutputIsKeptUntilItExpires(t *testing.T) {
 	runServiceWith(t, func(h *harness) {
-		h.machineConfig.Keep = 30 * time.Second
-		h.faults = []media.Fault{{Code: media.Black}}
+		h.machineConfig.Retention = 30 * time.Second
+		h.faults = []media.Defect{{Code: media.Black}}
 	}, func(ctx context.Context, h *harness) {
 		v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Failed)
 		if v.Files == nil {
@@ -273,7 +273,7 @@ func TestValidation_InvalidOutputIsKeptUntilItExpires(t *testing.T) {
 			}
 			return err != nil
 		})
-		if kept := time.Since(time.UnixMilli(v.Ended)); kept < h.machineConfig.Keep {
+		if kept := time.Since(time.UnixMilli(v.Ended)); kept < h.machineConfig.Retention {
 			t.Errorf("it was kept for %s", kept)
 		}
 	})
@@ -283,7 +283,7 @@ func TestValidation_MeetsDeadlinesDespiteHungNode(t *testing.T) {
 	runServiceWith(t, withNodes("origin", "other"), func(ctx context.Context, h *harness) {
 		h.locked(func() { h.hangs["decode on origin"] = true })
 		for range 3 {
-			h.awaitState(ctx, h.create(ctx, video.Ask{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 30}}).ID, video.Succeeded)
+			h.awaitState(ctx, h.create(ctx, video.Submission{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 30}}).ID, video.Succeeded)
 		}
 		if n := h.called("decode on origin"); n != 1 {
 			t.Errorf("the hung node got %d videos", n)
@@ -324,7 +324,7 @@ func TestValidation_OutageReachesQueuedVideosAndEstimates(t *testing.T) {
 		})
 		h.downSince.Store(new(time.Now()))
 		ids := h.createSixFinalRenders(ctx)
-		urgent := h.create(ctx, video.Ask{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 100}})
+		urgent := h.create(ctx, video.Submission{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 100}})
 		if w := h.waitOf(ctx, urgent.ID); w.AtRisk {
 			t.Errorf("a brief outage gives %+v", w)
 		}
@@ -335,7 +335,7 @@ func TestValidation_OutageReachesQueuedVideosAndEstimates(t *testing.T) {
 		if queued.Cause != video.CauseNotModerated || !late.AtRisk || estimate.Cause != video.CauseNotModerated || estimate.Ready() != 0 {
 			t.Errorf("queued: %+v; late: %+v; estimate: %+v", queued, late, estimate)
 		}
-		time.Sleep(settings.Desk.ModerationWait)
+		time.Sleep(settings.Machine.ModerationWait)
 		for _, id := range ids {
 			h.awaitState(ctx, id, video.Failed)
 		}

@@ -38,14 +38,14 @@ func (w *waitCache) get(id video.ID) (last watchedWait, known bool) {
 }
 
 // Waits returns the wait of each video, with at most one query to the scheduler. If that fails, times are unknown.
-func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
+func (s *Service) Waits(ctx context.Context, videos []video.View) []video.Wait {
 	out := make([]video.Wait, len(videos))
 	var ids []video.ID
 	var indexes []int
 	for i := range videos {
 		v := &videos[i]
 		switch last, known := s.waits.get(v.ID); {
-		case !v.Awaited():
+		case !v.HasWait():
 		case known && last.state == v.State:
 			out[i] = last.At(time.Now())
 		default:
@@ -54,7 +54,7 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 		}
 	}
 	if len(ids) > 0 {
-		found, _ := s.queryWaits(ctx, func(m *video.Desk) *video.Survey { return m.Survey(ids, s.forecastValidation) })
+		found, _ := s.queryWaits(ctx, func(m *video.StateMachine) *video.WaitQuery { return m.WaitQuery(ids, s.forecastValidation) })
 		for n, w := range found {
 			out[indexes[n]] = w
 		}
@@ -63,8 +63,10 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 }
 
 // Preview returns the wait of a video if it were created now.
-func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait {
-	found, _ := s.queryWaits(ctx, func(m *video.Desk) *video.Survey { return m.SurveyPlan(tenant, p, time.Now(), s.forecastValidation) })
+func (s *Service) Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait {
+	found, _ := s.queryWaits(ctx, func(m *video.StateMachine) *video.WaitQuery {
+		return m.WaitQueryForPlan(tenant, p, time.Now(), s.forecastValidation)
+	})
 	if len(found) == 0 {
 		return video.Wait{}
 	}
@@ -73,10 +75,10 @@ func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) vide
 
 // queryWaits queries the state machine, and then the scheduler. If only the latter fails, it returns waits without
 // times, and the error.
-func (s *Studio) queryWaits(ctx context.Context, prepare func(*video.Desk) *video.Survey) ([]video.Wait, error) {
+func (s *Service) queryWaits(ctx context.Context, prepare func(*video.StateMachine) *video.WaitQuery) ([]video.Wait, error) {
 	ctx, cancel := context.WithTimeout(ctx, waitQueryTimeout)
 	defer cancel()
-	query, err := read(ctx, s, func(m *video.Desk) (*video.Survey, error) { return prepare(m), nil })
+	query, err := read(ctx, s, func(m *video.StateMachine) (*video.WaitQuery, error) { return prepare(m), nil })
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +88,7 @@ func (s *Studio) queryWaits(ctx context.Context, prepare func(*video.Desk) *vide
 
 // refreshWatchedWaits periodically refreshes the cache, and wakes the streams whose waits have changed, until the
 // term ends.
-func (s *Studio) refreshWatchedWaits(t *term) {
+func (s *Service) refreshWatchedWaits(t *term) {
 	defer s.waits.watched.Store(nil)
 	for {
 		select {
@@ -101,16 +103,16 @@ func (s *Studio) refreshWatchedWaits(t *term) {
 		}
 		s.waits.watched.Store(&next)
 		for _, id := range changed {
-			s.watchers.Poke(id)
+			s.watchers.Notify(id)
 		}
 	}
 }
 
 // refreshWaits adds the waits of some videos to next, and returns those that differ from what was announced.
-func (s *Studio) refreshWaits(ctx context.Context, ids []video.ID, next map[video.ID]watchedWait) (changed []video.ID) {
-	var query *video.Survey
-	found, err := s.queryWaits(ctx, func(m *video.Desk) *video.Survey {
-		query = m.Survey(ids, s.forecastValidation)
+func (s *Service) refreshWaits(ctx context.Context, ids []video.ID, next map[video.ID]watchedWait) (changed []video.ID) {
+	var query *video.WaitQuery
+	found, err := s.queryWaits(ctx, func(m *video.StateMachine) *video.WaitQuery {
+		query = m.WaitQuery(ids, s.forecastValidation)
 		return query
 	})
 	for i, id := range ids {

@@ -33,7 +33,7 @@ func TestWaits_StreamsShareOneQuery(t *testing.T) {
 			defer stop()
 			streams = append(streams, changed)
 		}
-		h.locked(func() { h.opening = gang.Opening{Code: gang.CodeConstraint, Position: 1} })
+		h.locked(func() { h.opening = gang.SpecForecast{Code: gang.CodeConstraint, Position: 1} })
 		time.Sleep(time.Minute + waitRefreshInterval/2) // virtual time
 		last := streams[maxPollBatch]
 		woken(last)
@@ -62,7 +62,7 @@ func TestWaits_StreamsShareOneQuery(t *testing.T) {
 
 func TestWaits_OneQueryForAList(t *testing.T) {
 	runService(t, func(ctx context.Context, h *harness) {
-		h.locked(func() { h.prospect = gang.Prospect{State: gang.Queued, Position: 3} })
+		h.locked(func() { h.prospect = gang.Forecast{State: gang.Queued, Position: 3} })
 		views := []video.View{h.create(ctx, submission("one")), h.create(ctx, submission("two"))}
 		synctest.Wait()
 		if waits := h.leader().Waits(ctx, views); waits[0].Position != 3 || waits[1].Position != 3 || h.called("prospects") != 1 {
@@ -79,7 +79,9 @@ func TestPreview_IsCurrentAndSubmitsNothing(t *testing.T) {
 		}
 		for position := 1; position <= 2; position++ {
 			start := time.Now().Add(time.Duration(position) * time.Minute).UnixMilli()
-			h.locked(func() { h.opening = gang.Opening{Position: position, Parallel: 1, Ready: []int64{start}, Slowdown: 1} })
+			h.locked(func() {
+				h.opening = gang.SpecForecast{Position: position, Parallel: 1, Ready: []int64{start}, Slowdown: 1}
+			})
 			if w := h.leader().Preview(ctx, "a", plan); w.Position != position || w.Start != start || w.End != start+plan.RunMillis {
 				t.Errorf("at position %d: %+v", position, w)
 			}

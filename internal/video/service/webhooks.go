@@ -14,14 +14,14 @@ import (
 
 // RequestSecret returns the secret that signs the events for a tenant's per-request webhook URLs. It is derived from
 // the cluster's secret, so it needs no storage, and the tenant can fetch it at any time.
-func (s *Studio) RequestSecret(key gang.SealKey, tenant string) string {
+func (s *Service) RequestSecret(key gang.SealKey, tenant string) string {
 	mac := hmac.New(sha256.New, []byte(key))
 	fmt.Fprintf(mac, "webhooks of %s", tenant)
 	return "whsec_" + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
 // SecretOf returns a tenant's RequestSecret.
-func (s *Studio) SecretOf(tenant string) (string, error) {
+func (s *Service) SecretOf(tenant string) (string, error) {
 	t, err := s.currentTerm()
 	if err != nil {
 		return "", err
@@ -30,29 +30,29 @@ func (s *Studio) SecretOf(tenant string) (string, error) {
 }
 
 // Register adds or updates a webhook endpoint.
-func (s *Studio) Register(ctx context.Context, e video.Endpoint) error {
-	_, err := s.call(ctx, func(reply int) video.Input { return video.Register{Endpoint: e, Reply: reply} })
+func (s *Service) Register(ctx context.Context, e video.Endpoint) error {
+	_, err := s.call(ctx, func(reply int) video.Input { return video.Register{Endpoint: e, ReplyID: reply} })
 	return err
 }
 
 // Unregister removes a webhook endpoint and its deliveries.
-func (s *Studio) Unregister(ctx context.Context, id string) error {
-	_, err := s.call(ctx, func(reply int) video.Input { return video.Unregister{ID: id, Reply: reply} })
+func (s *Service) Unregister(ctx context.Context, id string) error {
+	_, err := s.call(ctx, func(reply int) video.Input { return video.Unregister{ID: id, ReplyID: reply} })
 	return err
 }
 
 // Resend schedules another attempt at a delivery.
-func (s *Studio) Resend(ctx context.Context, id string) error {
-	_, err := s.call(ctx, func(reply int) video.Input { return video.Resend{ID: id, Reply: reply} })
+func (s *Service) Resend(ctx context.Context, id string) error {
+	_, err := s.call(ctx, func(reply int) video.Input { return video.Resend{ID: id, ReplyID: reply} })
 	return err
 }
 
 // Webhooks returns a tenant's endpoints, without their secrets, and its deliveries, newest first. An empty tenant
 // selects all tenants.
-func (s *Studio) Mail(ctx context.Context, tenant string) (video.Mail, error) {
-	list, err := read(ctx, s, func(m *video.Desk) (video.Mail, error) {
-		endpoints, deliveries := m.Mail(tenant)
-		return video.Mail{Endpoints: endpoints, Deliveries: deliveries}, nil
+func (s *Service) Webhooks(ctx context.Context, tenant string) (video.WebhookList, error) {
+	list, err := read(ctx, s, func(m *video.StateMachine) (video.WebhookList, error) {
+		endpoints, deliveries := m.Webhooks(tenant)
+		return video.WebhookList{Endpoints: endpoints, Deliveries: deliveries}, nil
 	})
 	for i := range list.Deliveries {
 		list.Deliveries[i].URL = webhook.DisplayURL(list.Deliveries[i].URL)
@@ -61,11 +61,11 @@ func (s *Studio) Mail(ctx context.Context, tenant string) (video.Mail, error) {
 }
 
 // Endpoint returns an endpoint, including its secrets.
-func (s *Studio) Endpoint(ctx context.Context, id string) (video.Endpoint, error) {
-	return read(ctx, s, func(m *video.Desk) (video.Endpoint, error) { return m.Endpoint(id) })
+func (s *Service) Endpoint(ctx context.Context, id string) (video.Endpoint, error) {
+	return read(ctx, s, func(m *video.StateMachine) (video.Endpoint, error) { return m.Endpoint(id) })
 }
 
 // EndpointOfDelivery returns the endpoint to which a delivery is addressed.
-func (s *Studio) EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error) {
-	return read(ctx, s, func(m *video.Desk) (video.Endpoint, error) { return m.EndpointOfDelivery(id) })
+func (s *Service) EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error) {
+	return read(ctx, s, func(m *video.StateMachine) (video.Endpoint, error) { return m.EndpointOfDelivery(id) })
 }

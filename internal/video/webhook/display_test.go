@@ -26,7 +26,7 @@ func TestResult_Summary(t *testing.T) {
 			t.Errorf("%d to %q: got %d %q, want %q", c.status, c.location, got.Status, got.Summary(), want)
 		}
 	}
-	if got := (Result{Outcome: Again}).Summary(); got != "no response" {
+	if got := (Result{Outcome: Retry}).Summary(); got != "no response" {
 		t.Errorf("without a response: %q", got)
 	}
 }

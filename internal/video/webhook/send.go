@@ -47,7 +47,7 @@ const (
 	// Delivered means that the receiver accepted the message.
 	Delivered Outcome = "delivered"
 	// Retry means that a later attempt may succeed. Next returns when to make it.
-	Again Outcome = "again"
+	Retry Outcome = "again"
 	// Gone means that the receiver returned 410, and wants no more messages. The caller should disable the endpoint.
 	Gone Outcome = "gone"
 	// Refused means that the message was not sent, because it or its destination is not allowed. Retrying does not help.
@@ -90,7 +90,7 @@ var idPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
 type Sender struct {
 	rules     Rules
 	transport *http.Transport
-	inFlight  *connlimit.Tally
+	inFlight  *connlimit.Counter
 	timeout   time.Duration
 }
 
@@ -187,10 +187,10 @@ func sign(secrets []Secret, m Message, now time.Time) (string, error) {
 }
 
 func (s *Sender) attempt(ctx context.Context, request *http.Request, host string, now time.Time) Result {
-	if !s.inFlight.Take(host) {
-		return Result{Outcome: Again, Err: ErrBusy}
+	if !s.inFlight.Acquire(host) {
+		return Result{Outcome: Retry, Err: ErrBusy}
 	}
-	defer s.inFlight.Give(host)
+	defer s.inFlight.Release(host)
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	response, err := s.transport.RoundTrip(request.WithContext(ctx))
@@ -198,7 +198,7 @@ func (s *Sender) attempt(ctx context.Context, request *http.Request, host string
 	case errors.Is(err, ssrf.ErrProhibitedIP):
 		return Result{Outcome: Refused, Err: err}
 	case err != nil:
-		return Result{Outcome: Again, Err: err}
+		return Result{Outcome: Retry, Err: err}
 	}
 	defer response.Body.Close()
 	_, _ = io.CopyN(io.Discard, response.Body, maxResponseBytes)
@@ -215,10 +215,10 @@ func classifyResponse(status int, retryAfter string, now time.Time) Result {
 	case status == http.StatusGone:
 		return Result{Outcome: Gone, Status: status, Err: errors.New("the receiver returned 410 Gone")}
 	case status/100 == 3:
-		return Result{Outcome: Again, Status: status, Err: fmt.Errorf("the receiver returned a redirect (%d), which is not followed: update the endpoint's URL", status)}
+		return Result{Outcome: Retry, Status: status, Err: fmt.Errorf("the receiver returned a redirect (%d), which is not followed: update the endpoint's URL", status)}
 	}
 	return Result{
-		Outcome: Again, Status: status, RetryAfter: parseRetryAfter(retryAfter, now),
+		Outcome: Retry, Status: status, RetryAfter: parseRetryAfter(retryAfter, now),
 		Err: fmt.Errorf("the receiver returned %d %s", status, http.StatusText(status)),
 	}
 }

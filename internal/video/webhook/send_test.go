@@ -95,14 +95,14 @@ func TestSend_MapsStatusesToOutcomes(t *testing.T) {
 	}{
 		{status: 200, want: Delivered},
 		{status: 204, want: Delivered},
-		{status: 301, header: "Location", value: elsewhere.URL, want: Again},
-		{status: 302, header: "Location", value: elsewhere.URL, want: Again},
-		{status: 307, header: "Location", value: elsewhere.URL, want: Again},
-		{status: 308, header: "Location", value: elsewhere.URL, want: Again},
-		{status: 400, want: Again},
+		{status: 301, header: "Location", value: elsewhere.URL, want: Retry},
+		{status: 302, header: "Location", value: elsewhere.URL, want: Retry},
+		{status: 307, header: "Location", value: elsewhere.URL, want: Retry},
+		{status: 308, header: "Location", value: elsewhere.URL, want: Retry},
+		{status: 400, want: Retry},
 		{status: 410, want: Gone},
-		{status: 429, header: "Retry-After", value: "120", want: Again, retryAfter: 2 * time.Minute},
-		{status: 503, header: "Retry-After", value: noon.Add(time.Hour).Format(http.TimeFormat), want: Again, retryAfter: time.Hour},
+		{status: 429, header: "Retry-After", value: "120", want: Retry, retryAfter: 2 * time.Minute},
+		{status: 503, header: "Retry-After", value: noon.Add(time.Hour).Format(http.TimeFormat), want: Retry, retryAfter: time.Hour},
 	} {
 		server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
 			if c.header != "" {
@@ -175,7 +175,7 @@ func TestSend_VerifiesTheTLSHostName(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	for host, want := range map[string]Outcome{"example.com": Delivered, "example.org": Again} {
+	for host, want := range map[string]Outcome{"example.com": Delivered, "example.org": Retry} {
 		sender := NewSender(Rules{Private: true}, fakeResolver("127.0.0.1"))
 		sender.transport.TLSClientConfig = &tls.Config{RootCAs: server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}
 		if got := sender.Send(t.Context(), endpointAt("https://"+host+":"+port), event, noon); got.Outcome != want {
@@ -197,11 +197,11 @@ func TestSend_TimesOutOnSlowReceiver(t *testing.T) {
 		<-entered
 		cancel()
 	}()
-	if got := sender.Send(ctx, endpointAt(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.Canceled) {
+	if got := sender.Send(ctx, endpointAt(server.URL), event, noon); got.Outcome != Retry || !errors.Is(got.Err, context.Canceled) {
 		t.Errorf("after cancellation: %+v", got)
 	}
 	sender.timeout = time.Millisecond
-	if got := sender.Send(t.Context(), endpointAt(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.DeadlineExceeded) {
+	if got := sender.Send(t.Context(), endpointAt(server.URL), event, noon); got.Outcome != Retry || !errors.Is(got.Err, context.DeadlineExceeded) {
 		t.Errorf("after the timeout: %+v", got)
 	}
 }
@@ -224,12 +224,12 @@ func TestSend_LimitsEndlessResponses(t *testing.T) {
 		}, Delivered},
 		"headers": {func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-Long", strings.Repeat("a", 1<<20))
-		}, Again},
+		}, Retry},
 		"early hints": {func(w http.ResponseWriter, r *http.Request) {
 			for r.Context().Err() == nil {
 				w.WriteHeader(http.StatusEarlyHints)
 			}
-		}, Again},
+		}, Retry},
 	} {
 		t.Run(what, func(t *testing.T) {
 			if got := NewSender(localRules, nil).Send(t.Context(), endpointAt(receiver(t, c.answer).URL), event, noon); got.Outcome != c.want {
@@ -264,7 +264,7 @@ func TestSend_LimitsConcurrencyPerHost(t *testing.T) {
 	for range maxPerHost {
 		<-entered
 	}
-	if got := send("SLOW"); got.Outcome != Again || !errors.Is(got.Err, ErrBusy) {
+	if got := send("SLOW"); got.Outcome != Retry || !errors.Is(got.Err, ErrBusy) {
 		t.Errorf("one more to that host: %+v", got)
 	}
 	if got := send("other"); got.Outcome != Delivered {

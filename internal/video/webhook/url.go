@@ -22,7 +22,7 @@ type Rules struct {
 	// PlainHTTP allows URLs without TLS.
 	PlainHTTP bool
 	// Blocked lists networks that are always refused, such as the cluster's own if its addresses are public.
-	Never []netip.Prefix
+	Blocked []netip.Prefix
 }
 
 const (
@@ -91,7 +91,7 @@ func (r Rules) checkAddress(a netip.Addr) error {
 		bytes := a.As16()
 		a = netip.AddrFrom4([4]byte(bytes[12:]))
 	}
-	if slices.ContainsFunc(r.Never, func(p netip.Prefix) bool { return p.Contains(a) }) {
+	if slices.ContainsFunc(r.Blocked, func(p netip.Prefix) bool { return p.Contains(a) }) {
 		return fmt.Errorf("%w: %s is in a network that is blocked for webhooks", ssrf.ErrProhibitedIP, a)
 	}
 	if r.Private && (a.IsPrivate() || a.IsLoopback() || sharedAddressSpace.Contains(a)) {

@@ -8,8 +8,8 @@ import (
 )
 
 func TestCheckURL_AppliesRules(t *testing.T) {
-	strict := Rules{Never: []netip.Prefix{netip.MustParsePrefix("8.8.0.0/16")}}
-	private := Rules{Private: true, PlainHTTP: true, Never: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("fd01::/16")}}
+	strict := Rules{Blocked: []netip.Prefix{netip.MustParsePrefix("8.8.0.0/16")}}
+	private := Rules{Private: true, PlainHTTP: true, Blocked: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("fd01::/16")}}
 	for _, c := range []struct {
 		rules   Rules
 		url     string

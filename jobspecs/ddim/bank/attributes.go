@@ -5,7 +5,7 @@ import "fmt"
 // The attributes of a clip. The zero value of each is a valid choice.
 type (
 	Shape  int
-	Colour int
+	Color  int
 	Motion int
 	Scene  int
 	Light  int
@@ -28,7 +28,7 @@ const (
 )
 
 const (
-	Red Colour = iota
+	Red Color = iota
 	Orange
 	Yellow
 	Green
@@ -90,7 +90,7 @@ var (
 )
 
 func (s Shape) String() string  { return shapeNames[s] }
-func (c Colour) String() string { return colorNames[c] }
+func (c Color) String() string  { return colorNames[c] }
 func (m Motion) String() string { return motionNames[m] }
 func (s Scene) String() string  { return sceneNames[s] }
 func (l Light) String() string  { return lightNames[l] }
@@ -99,16 +99,16 @@ func (t Tint) String() string {
 	if t == NoTint {
 		return "natural"
 	}
-	return Colour(t - 1).String()
+	return Color(t - 1).String()
 }
 
 // TintOf returns the tint of a color.
-func TintOf(c Colour) Tint { return Tint(c) + 1 }
+func TintOf(c Color) Tint { return Tint(c) + 1 }
 
 // Clip is one entry of the bank.
 type Clip struct {
 	Shape   Shape
-	Colour  Colour
+	Color   Color
 	Motion  Motion
 	Scene   Scene
 	Light   Light
@@ -117,7 +117,7 @@ type Clip struct {
 }
 
 func (c Clip) String() string {
-	return fmt.Sprintf("%s %s, %s, %s %s by %s, variant %d", c.Colour, c.Shape, c.Motion, c.Tint, c.Scene, c.Light, c.Variant)
+	return fmt.Sprintf("%s %s, %s, %s %s by %s, variant %d", c.Color, c.Shape, c.Motion, c.Tint, c.Scene, c.Light, c.Variant)
 }
 
 func (c Clip) leftward() bool { return c.Variant&1 != 0 }

@@ -7,17 +7,17 @@ import (
 
 // ColorsOf returns the dominant colors of a frame in the format of Draw. A color counts more the larger its area and
 // the more saturated it is.
-func ColoursOf(frame []float32) []Colour {
+func ColorsOf(frame []float32) []Color {
 	var weights [colorCount]float64
 	for pixel := range slices.Chunk(frame, Channels) {
 		c := perceptual(rgb{float64(pixel[0]), float64(pixel[1]), float64(pixel[2])})
 		vivid := max(c.r, c.g, c.b) - min(c.r, c.g, c.b)
 		weights[nearest(c)] += 0.001 + vivid*vivid
 	}
-	var dominant []Colour
+	var dominant []Color
 	for c, weight := range weights {
 		if weight > 0 && weight >= slices.Max(weights[:])/2 {
-			dominant = append(dominant, Colour(c))
+			dominant = append(dominant, Color(c))
 		}
 	}
 	return dominant
@@ -28,13 +28,13 @@ func perceptual(c rgb) rgb {
 	return rgb{math.Sqrt(clamp01(c.r)), math.Sqrt(clamp01(c.g)), math.Sqrt(clamp01(c.b))}
 }
 
-func nearest(c rgb) Colour {
-	best := Colour(0)
+func nearest(c rgb) Color {
+	best := Color(0)
 	least := math.Inf(1)
 	for ink := range inks {
 		d := c.add(perceptual(inks[ink]).scale(-1))
 		if distance := d.r*d.r + d.g*d.g + d.b*d.b; distance < least {
-			best = Colour(ink)
+			best = Color(ink)
 			least = distance
 		}
 	}

@@ -114,8 +114,8 @@ func (q Query) looks() []Weighted {
 		}
 	}
 	var all []Weighted
-	for c := (Clip{}); c.Colour < colorCount; c.Colour++ {
-		color := penaltyOr(q.Colours, c.Colour, q.Seen)
+	for c := (Clip{}); c.Color < colorCount; c.Color++ {
+		color := penaltyOr(q.Colors, c.Color, q.ImageColors)
 		for _, c.Light = range lights {
 			light := penalty(q.Lights, c.Light)
 			for _, c.Tint = range tints {
@@ -161,7 +161,7 @@ func anyWanted[T comparable](wants map[T]float64) bool {
 // key returns a number that is unique to the clip within the bank.
 func (c Clip) key() uint64 {
 	k := uint64(c.Shape)
-	k = k*uint64(colorCount) + uint64(c.Colour)
+	k = k*uint64(colorCount) + uint64(c.Color)
 	k = k*uint64(motionCount) + uint64(c.Motion)
 	k = k*uint64(sceneCount) + uint64(c.Scene)
 	k = k*uint64(lightCount) + uint64(c.Light)

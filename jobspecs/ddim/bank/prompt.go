@@ -12,14 +12,14 @@ const MaxPrompt = 4096
 // Query holds a prompt's preferences for each attribute. A value without an entry was not mentioned.
 type Query struct {
 	Shapes  map[Shape]float64 // positive if wanted, negative if avoided
-	Colours map[Colour]float64
+	Colors  map[Color]float64
 	Motions map[Motion]float64
 	Scenes  map[Scene]float64
 	Lights  map[Light]float64
 	Tints   map[Tint]float64
 
 	// ImageColors holds the dominant colors of the input image. They are preferred if the prompt names no color.
-	Seen []Colour
+	ImageColors []Color
 
 	// starry is set if the prompt has the word "stars", which is a shape in "two stars spin", but means night in "a
 	// boat under the stars".
@@ -32,7 +32,7 @@ type Query struct {
 // meaning is the attribute value that a word stands for. Exactly one of the pointers is set.
 type meaning struct {
 	shape  *Shape
-	color  *Colour
+	color  *Color
 	motion *Motion
 	scene  *Scene
 	light  *Light
@@ -45,7 +45,7 @@ const reach = 2
 // to the scene as its tint. A color without such a noun applies to the shape.
 func Parse(prompt, negative string) Query {
 	q := Query{
-		Shapes: map[Shape]float64{}, Colours: map[Colour]float64{}, Motions: map[Motion]float64{},
+		Shapes: map[Shape]float64{}, Colors: map[Color]float64{}, Motions: map[Motion]float64{},
 		Scenes: map[Scene]float64{}, Lights: map[Light]float64{}, Tints: map[Tint]float64{},
 	}
 	q.read(prompt, +1)
@@ -80,11 +80,11 @@ func (q *Query) settleStars() {
 }
 
 func (q *Query) read(text string, sign float64) {
-	var color *Colour // seen, not yet bound to a noun
+	var color *Color // seen, not yet bound to a noun
 	age := 0
 	bind := func() {
 		if color != nil {
-			q.Colours[*color] += sign
+			q.Colors[*color] += sign
 			color = nil
 		}
 	}

@@ -11,18 +11,18 @@ func TestPromptsChooseTheirClips(t *testing.T) {
 		prompt, negative string
 		want             Clip // except for the variant
 	}{
-		{"a red ball bounces over a blue sea", "", Clip{Shape: Ball, Colour: Red, Motion: Bounce, Scene: Sea}},
-		{"Two yellow stars spinning in space!", "", Clip{Shape: Star, Colour: Yellow, Motion: Spin, Scene: Space}},
-		{"a small wooden boat sails on the ocean at sunset", "", Clip{Shape: Boat, Colour: Brown, Motion: Drift, Scene: Sea, Light: Sunset}},
-		{"a white gull is flying over the forest", "", Clip{Shape: Bird, Colour: White, Motion: Fly, Scene: Forest}},
-		{"the balloon rises from a meadow; it is orange", "", Clip{Shape: Balloon, Colour: Orange, Motion: Rise, Scene: Meadow}},
-		{"a green cube rolls along the street at night", "", Clip{Shape: Box, Colour: Green, Motion: Roll, Scene: City, Light: Night}},
-		{"a purple ring rolling on a pink desert", "", Clip{Shape: Ring, Colour: Purple, Motion: Roll, Scene: Desert, Tint: TintOf(Pink)}},
-		{"hearts falling onto snowy mountains, red hearts", "", Clip{Shape: Heart, Colour: Red, Motion: Fall, Scene: Snow}},
-		{"a white boat drifting under the stars on a sea", "", Clip{Shape: Boat, Colour: White, Motion: Drift, Scene: Sea, Light: Night}},
-		{"a pink bird flies among stars", "", Clip{Shape: Bird, Colour: Pink, Motion: Fly, Scene: Space}},
-		{"a red, shiny ball rolls, snow", "", Clip{Shape: Ball, Colour: Red, Motion: Roll, Scene: Snow}},
-		{"a teal rocket launches in the city", "day", Clip{Shape: Rocket, Colour: Teal, Motion: Rise, Scene: City, Light: Sunset}},
+		{"a red ball bounces over a blue sea", "", Clip{Shape: Ball, Color: Red, Motion: Bounce, Scene: Sea}},
+		{"Two yellow stars spinning in space!", "", Clip{Shape: Star, Color: Yellow, Motion: Spin, Scene: Space}},
+		{"a small wooden boat sails on the ocean at sunset", "", Clip{Shape: Boat, Color: Brown, Motion: Drift, Scene: Sea, Light: Sunset}},
+		{"a white gull is flying over the forest", "", Clip{Shape: Bird, Color: White, Motion: Fly, Scene: Forest}},
+		{"the balloon rises from a meadow; it is orange", "", Clip{Shape: Balloon, Color: Orange, Motion: Rise, Scene: Meadow}},
+		{"a green cube rolls along the street at night", "", Clip{Shape: Box, Color: Green, Motion: Roll, Scene: City, Light: Night}},
+		{"a purple ring rolling on a pink desert", "", Clip{Shape: Ring, Color: Purple, Motion: Roll, Scene: Desert, Tint: TintOf(Pink)}},
+		{"hearts falling onto snowy mountains, red hearts", "", Clip{Shape: Heart, Color: Red, Motion: Fall, Scene: Snow}},
+		{"a white boat drifting under the stars on a sea", "", Clip{Shape: Boat, Color: White, Motion: Drift, Scene: Sea, Light: Night}},
+		{"a pink bird flies among stars", "", Clip{Shape: Bird, Color: Pink, Motion: Fly, Scene: Space}},
+		{"a red, shiny ball rolls, snow", "", Clip{Shape: Ball, Color: Red, Motion: Roll, Scene: Snow}},
+		{"a teal rocket launches in the city", "day", Clip{Shape: Rocket, Color: Teal, Motion: Rise, Scene: City, Light: Sunset}},
 	} {
 		q := Parse(c.prompt, c.negative)
 		got := q.Select(7, 1)[0].Clip
@@ -42,7 +42,7 @@ func TestPromptsChooseTheirClips(t *testing.T) {
 func TestSelect_AvoidsTheNegativePrompt(t *testing.T) {
 	q := Parse("a ball", "red, sea")
 	for _, w := range q.Select(3, MaxClips) {
-		if w.Colour == Red || w.Scene == Sea || w.Shape != Ball {
+		if w.Color == Red || w.Scene == Sea || w.Shape != Ball {
 			t.Errorf("%v was picked against the prompt", w.Clip)
 		}
 	}
@@ -59,14 +59,14 @@ func TestSelect_PrefersTheImagesColors(t *testing.T) {
 		}
 		picture = append(picture, float32(c.r), float32(c.g), float32(c.b))
 	}
-	for prompt, want := range map[string]Colour{"a ball": Blue, "a red ball": Red} {
+	for prompt, want := range map[string]Color{"a ball": Blue, "a red ball": Red} {
 		q := Parse(prompt, "")
-		q.Seen = ColoursOf(picture)
-		if got := q.Select(7, 1)[0].Clip; got.Colour != want || got.Shape != Ball {
-			t.Errorf("%s, after a picture in %v: %v", prompt, q.Seen, got)
+		q.ImageColors = ColorsOf(picture)
+		if got := q.Select(7, 1)[0].Clip; got.Color != want || got.Shape != Ball {
+			t.Errorf("%s, after a picture in %v: %v", prompt, q.ImageColors, got)
 		}
 	}
-	if all := ColoursOf(picture[90:]); !slices.Equal(all, []Colour{Grey}) {
+	if all := ColorsOf(picture[90:]); !slices.Equal(all, []Color{Grey}) {
 		t.Errorf("a grey picture is %v", all)
 	}
 }
@@ -103,7 +103,7 @@ func TestSelectIsADistributionAndDeterministic(t *testing.T) {
 		}
 		p := math.Exp(w.LogPrior)
 		total += p
-		if w.Shape == Ball && w.Colour == Red && w.Motion == Bounce && w.Scene == Sea {
+		if w.Shape == Ball && w.Color == Red && w.Motion == Bounce && w.Scene == Sea {
 			wanted += p
 		}
 	}

@@ -58,7 +58,7 @@ type actor struct {
 func newActor(c Clip, s *stage) *actor {
 	p := c.place(s.t)
 	a := &actor{pose: p, stage: s, draw: shapes[c.Shape]}
-	a.brush = brush{ink: inks[c.Colour], flap: p.flap, pixel: s.pixel / p.size}
+	a.brush = brush{ink: inks[c.Color], flap: p.flap, pixel: s.pixel / p.size}
 	a.sin, a.cos = math.Sincos(p.turn)
 	a.reach = 1.5 * p.size / math.Min(p.squash, 1)
 	return a

@@ -64,13 +64,13 @@ func TestARedBallOverABlueSeaLooksLikeIt(t *testing.T) {
 
 // Every attribute value draws a frame that is finite, in range, and different from all others.
 func TestDraw_EveryAttributeChangesTheFrame(t *testing.T) {
-	base := Clip{Shape: Box, Colour: Green, Motion: Drift, Scene: Meadow}
+	base := Clip{Shape: Box, Color: Green, Motion: Drift, Scene: Meadow}
 	var clips []Clip
 	for v := range shapeCount {
 		clips = append(clips, with(base, func(c *Clip) { c.Shape = v }))
 	}
 	for v := range colorCount {
-		clips = append(clips, with(base, func(c *Clip) { c.Colour = v }), with(base, func(c *Clip) { c.Tint = TintOf(v) }))
+		clips = append(clips, with(base, func(c *Clip) { c.Color = v }), with(base, func(c *Clip) { c.Tint = TintOf(v) }))
 	}
 	for v := range motionCount {
 		clips = append(clips, with(base, func(c *Clip) { c.Motion = v }))

@@ -3,7 +3,7 @@ package bank
 import "strings"
 
 // naturalColor is each scene's natural color: "a blue sea" is an ordinary sea, not a tinted one.
-var naturalColor = [sceneCount]Colour{
+var naturalColor = [sceneCount]Color{
 	Sea: Blue, Sky: Blue, Desert: Yellow, Forest: Green, City: Grey, Space: Black, Snow: White, Meadow: Green,
 }
 
@@ -77,7 +77,7 @@ var vocabulary = func() map[string]meaning {
 		addWords(v, words, meaning{shape: ptr(Shape(i))})
 	}
 	for i, words := range colorWords {
-		addWords(v, words, meaning{color: ptr(Colour(i))})
+		addWords(v, words, meaning{color: ptr(Color(i))})
 	}
 	for i, words := range motionWords {
 		addWords(v, words, meaning{motion: ptr(Motion(i))})

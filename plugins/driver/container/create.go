@@ -134,10 +134,10 @@ func (r *Runtime) runMain(ctx context.Context, o setupRequest, mounts []*os.File
 		sources = append(sources, b.Source)
 	}
 	// Detect a hung mount early. Otherwise ready_timeout would expire long before createTimeout, and blame the gang.
-	if err := r.spawner.ReachPaths(sources); err != nil {
+	if err := r.spawner.ProbePaths(sources); err != nil {
 		return nil, fmt.Errorf("create the container: %w", err)
 	}
-	reached, err := r.spawner.Reach(r.command(Argument, mounts...))
+	reached, err := r.spawner.Prepare(r.command(Argument, mounts...))
 	if err != nil {
 		return nil, err
 	}

@@ -99,7 +99,7 @@ func (l lab) output(c process.Command) string {
 	r, w, err := os.Pipe()
 	l.must(err)
 	defer r.Close()
-	reached, err := spawner.Reach(c)
+	reached, err := spawner.Prepare(c)
 	l.must(err)
 	child, err := reached.Start(w, w)
 	l.must(cmp.Or(err, w.Close()))
@@ -113,7 +113,7 @@ func (l lab) output(c process.Command) string {
 
 func (l lab) host(script string) string {
 	l.Helper()
-	return l.output(process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: l.dir, Env: []string{"PATH=" + process.UsualPath}})
+	return l.output(process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: l.dir, Env: []string{"PATH=" + process.DefaultPath}})
 }
 
 // want runs a script in a container, and checks its output. The script can call "denied COMMAND", which fails unless

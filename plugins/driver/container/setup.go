@@ -257,7 +257,7 @@ func (o setupRequest) check(kept map[string]fs.FileInfo) error {
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
 		return fmt.Errorf("create the working directory: %w", err)
 	}
-	if err := cmp.Or(os.Chdir(o.Dir), os.Setenv("PATH", cmp.Or(o.SearchPath, process.UsualPath))); err != nil {
+	if err := cmp.Or(os.Chdir(o.Dir), os.Setenv("PATH", cmp.Or(o.SearchPath, process.DefaultPath))); err != nil {
 		return err
 	}
 	switch _, err := exec.LookPath(o.Program); {

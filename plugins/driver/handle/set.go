@@ -16,8 +16,8 @@ import (
 
 // Link is the connection to the leader. Query works only while Run is running.
 type Link struct {
-	Run func(context.Context)
-	Ask func(context.Context, *linkpb.HandleQuery) (*linkpb.HandleStatus, error)
+	Run   func(context.Context)
+	Query func(context.Context, *linkpb.HandleQuery) (*linkpb.HandleStatus, error)
 }
 
 // Set holds the handles of a node. It runs the link only while it has at least one handle.

@@ -50,7 +50,7 @@ func (t *Task) query(ctx context.Context, timeout time.Duration, query *linkpb.H
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	query.Allocation = t.config.AllocID
-	return t.set.link.Ask(ctx, query)
+	return t.set.link.Query(ctx, query)
 }
 
 func (t *Task) event(message string) {

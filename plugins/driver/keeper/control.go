@@ -235,7 +235,7 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 }
 
 func (r *ranks) startCommand(c process.Command, stdout, stderr *os.File) (*process.Child, error) {
-	reached, err := r.spawner.Reach(c)
+	reached, err := r.spawner.Prepare(c)
 	if err != nil {
 		return nil, err
 	}

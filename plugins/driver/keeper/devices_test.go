@@ -115,8 +115,8 @@ func runShell(t *testing.T, dir, script string) string {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	command := process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: dir, Env: []string{"PATH=" + process.UsualPath}}
-	reached, err := theSpawner(t).Reach(command)
+	command := process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: dir, Env: []string{"PATH=" + process.DefaultPath}}
+	reached, err := theSpawner(t).Prepare(command)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -143,7 +143,7 @@ func (r *ranks) remaining() []int {
 	if pids := r.started(); len(pids) > 0 {
 		return pids
 	}
-	pids, err := r.dir.Strays()
+	pids, err := r.dir.ProcessesByEnv()
 	if err != nil {
 		r.log.Warn("failed to find processes started indirectly by the lane's launcher", "error", err)
 	}

@@ -153,7 +153,7 @@ func (g *gangLog) observeStartup(e machine.Event) {
 	case machine.Exited:
 		kind, text := describeExit(machine.KilledBy(e))
 		g.writer.Event(int(g.run.GetFirstRank())+e.Local, kind, text)
-	case machine.Said:
+	case machine.RankMessage:
 		f, failed := e.Message.(runner.Failure)
 		if m, is := e.Message.(runner.ModelError); is && !g.switched && m.Class != runner.ClassTooLarge && m.Class != runner.ClassWake {
 			f.Class = m.Class

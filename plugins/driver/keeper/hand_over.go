@@ -49,7 +49,7 @@ func (k *keeper) handOver(actions []machine.Action) {
 		return
 	}
 	returnErr := k.checkpoints.ReturnHome()
-	if err := k.checkpoints.LeaveForResume(); err != nil {
+	if err := k.checkpoints.PrepareForResume(); err != nil {
 		k.log.Warn("failed to keep a local copy of the checkpoint", "error", err)
 	}
 	kept, err := spool.KeepUnfinished(k.cfg.AllocDir, k.dir, restartsAfter(ended, k.lastCancel))

@@ -36,10 +36,10 @@ func newJournal(log hclog.Logger) *journal {
 
 // record records a task event. A status event replaces any status that is still held. An idle status is always held,
 // so that a change of gangs produces one event instead of two.
-func (j *journal) record(now time.Time, t machine.Tell) {
+func (j *journal) record(now time.Time, t machine.EmitTaskEvent) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if t.Kind == machine.TellAlways {
+	if t.Kind == machine.TaskEventAlways {
 		j.release(now)
 		j.add(now, t.Message)
 		return
@@ -47,7 +47,7 @@ func (j *journal) record(now time.Time, t machine.Tell) {
 	event := &lane.Event{At: now, Message: t.Message}
 	j.held = event
 	wait := statusInterval
-	if t.Kind == machine.TellBusy {
+	if t.Kind == machine.TaskEventBusy {
 		wait = j.statusAt.Add(statusInterval).Sub(now)
 	}
 	if wait <= 0 {

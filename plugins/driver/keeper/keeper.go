@@ -177,7 +177,7 @@ func (k *keeper) setUp() error {
 	k.self.Group, err = hierarchies.Create(k.dir.Name(), k.cfg.Limits())
 	if err != nil {
 		k.log.Warn("cgroup support is incomplete; also tracking processes by ancestry", "mode", hierarchies.Mode(), "error", err)
-		k.journal.record(time.Now(), machine.Tell{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
+		k.journal.record(time.Now(), machine.EmitTaskEvent{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
 	}
 	spawner, err := process.NewSpawner(k.self.Group)
 	if err == nil && k.cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before the hooks run
@@ -300,7 +300,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	switch a := a.(type) {
 	case machine.Report:
 		k.relay.send(now, a.KeeperReport)
-	case machine.Tell:
+	case machine.EmitTaskEvent:
 		k.log.Info(a.Message)
 		k.output.writeNotice(now, a.Message)
 		a.Message = gang.WithoutQuotes(a.Message) // Nomad shows task events without the capability read-logs
@@ -322,12 +322,12 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		go func() { k.post(k.store(ctx, a)) }()
 	case machine.Broadcast:
 		k.ranks.broadcast(a.Message)
-	case machine.Ask:
+	case machine.RequestCheckpoint:
 		k.ranks.broadcast(a.Order)
 	case machine.Upload:
 		k.checkpoints.Upload(ctx, a)
-	case machine.GiveUp:
-		k.checkpoints.GiveUp(a)
+	case machine.CancelUploads:
+		k.checkpoints.CancelUploads(a)
 		if a.Commits && k.cfg.Resident() {
 			k.cancelStore()
 		}
@@ -337,11 +337,11 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.checkpoints.Release(a)
 	case machine.Commit:
 		k.checkpoints.Commit(ctx, a)
-	case machine.Dismiss:
+	case machine.CancelRun:
 		k.ranks.broadcast(runner.Cancel{Attempt: a.Attempt})
-	case machine.Sweep:
+	case machine.KillRun:
 		go func() {
-			k.post(machine.Swept{Attempt: machine.AttemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
+			k.post(machine.RunKilled{Attempt: machine.AttemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
 		}()
 	case machine.Clear:
 		k.stopRun()
@@ -351,12 +351,12 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.pause(a)
 	case machine.Resume:
 		k.resume(a)
-	case machine.End:
+	case machine.Terminate:
 		k.freezer.killStopped()
 		k.checkpoints.Resume()
 		k.ranks.end(ctx, a.Signal, a.Grace, func() {
 			k.checkpoints.Close() // gangd deletes a gang's checkpoints once its lanes have closed
-			k.post(machine.Gone{})
+			k.post(machine.ProcessesGone{})
 		})
 	}
 }

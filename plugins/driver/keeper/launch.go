@@ -57,9 +57,9 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 // prepare prepares the lane, and starts a resident runner.
 func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
 	k.output.secrets.Store(secretsOf(a.For))
-	if a.Again && k.resetter.err != nil {
+	if a.AfterReset && k.resetter.err != nil {
 		return k.resetter.err
-	} else if !a.Again && k.cfg.Resettable() && len(a.For.GetOverrides()) > 0 {
+	} else if !a.AfterReset && k.cfg.Resettable() && len(a.For.GetOverrides()) > 0 {
 		k.resetter.recordBaseline(k.cfg)
 	}
 	k.resetter.vacant.Store(false)

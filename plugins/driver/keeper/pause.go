@@ -24,7 +24,7 @@ func (k *keeper) pause(a machine.Pause) {
 		go k.post(machine.PauseFailed{Err: err})
 		return
 	}
-	k.output.gangLog.writeNotice("paused: " + a.Why)
+	k.output.gangLog.writeNotice("paused: " + a.Reason)
 	var overrides gang.Overrides
 	_ = json.Unmarshal(a.Run.GetOverrides(), &overrides) // empty if the gang has none
 	k.checkpoints.Pause(k.flushPaths(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths())))
@@ -93,10 +93,10 @@ func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error 
 	}
 	for before := -1; before < len(seen); { // repeat until a pass finds no new process
 		before = len(seen)
-		roots, err := dir.Strays()
+		roots, err := dir.ProcessesByEnv()
 		for err != nil && time.Now().Before(deadline) { // the search times out on a busy host
 			time.Sleep(endPollLimit)
-			roots, err = dir.Strays()
+			roots, err = dir.ProcessesByEnv()
 		}
 		if err == nil {
 			err = f.stopTrees(append([]int{os.Getpid()}, roots...), seen)

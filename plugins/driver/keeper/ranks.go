@@ -86,7 +86,7 @@ func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt) (*pro
 	if err != nil {
 		return nil, err
 	}
-	reached, err := r.spawner.Reach(command)
+	reached, err := r.spawner.Prepare(command)
 	if err != nil {
 		return nil, c.StartError(local, err)
 	}
@@ -140,7 +140,7 @@ func (r *ranks) watch(local int, attempt runner.Attempt, child *process.Child, o
 	}
 	r.post(machine.Exited{
 		Local: local, Exit: exit, LastLine: lastLine,
-		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: beforeStop, Of: attempt,
+		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, BeforeStop: beforeStop, Attempt: attempt,
 		HasState: checkpoints.LocalBytes(r.cfg.TaskDir) > 0,
 	})
 }
@@ -157,7 +157,7 @@ func (r *ranks) relayMessages(ctx context.Context, local int, listener *runner.L
 	select {
 	case <-child.Done(): // the Exited event reports the failure
 	case <-time.After(exitAfterCloseTimeout):
-		r.post(machine.Broke{Local: local, Err: err})
+		r.post(machine.ConnectionFailed{Local: local, Err: err})
 	}
 }
 
@@ -174,7 +174,7 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 	r.mu.Lock()
 	r.conns[local] = conn
 	r.mu.Unlock()
-	r.post(machine.Said{Local: local, Message: hello})
+	r.post(machine.RankMessage{Local: local, Message: hello})
 	for {
 		message, err := conn.Receive()
 		if err != nil {
@@ -188,7 +188,7 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 			failure.Message = r.explain(failure.Message)
 			message = failure
 		}
-		r.post(machine.Said{Local: local, Message: message})
+		r.post(machine.RankMessage{Local: local, Message: message})
 	}
 }
 
@@ -233,7 +233,7 @@ func (r *ranks) broadcast(m runner.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for local, conn := range r.conns {
-		if err := conn.Post(m); err != nil {
+		if err := conn.TrySend(m); err != nil {
 			r.log.Warn("failed to send a message to a rank", "rank", local, "message", m.Type(), "error", err)
 		}
 	}

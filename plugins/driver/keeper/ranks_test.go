@@ -58,7 +58,7 @@ func awaitGone(t *testing.T, events <-chan machine.Event) {
 	eventually(t, "all are gone", func() bool {
 		select {
 		case e := <-events:
-			_, is := e.(machine.Gone)
+			_, is := e.(machine.ProcessesGone)
 			return is
 		default:
 			return false
@@ -85,7 +85,7 @@ func TestEnd_WorksWithoutCgroups(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.perform(t.Context(), t0, machine.End{Signal: syscall.SIGTERM, Grace: 50 * time.Millisecond})
+	k.perform(t.Context(), t0, machine.Terminate{Signal: syscall.SIGTERM, Grace: 50 * time.Millisecond})
 	if _, err := k.ranks.start(k.hooks.Latest(), 1, runner.Attempt{}); !errors.Is(err, errEnding) {
 		t.Errorf("a rank of an ending lane started: %v", err)
 	}
@@ -102,9 +102,9 @@ func TestEnd_WorksWithoutCgroups(t *testing.T) {
 func TestEnd_WaitsForCheckpointUploads(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{Command: "/bin/true"})
 	startBlockedSaves(t, k)
-	k.perform(t.Context(), t0, machine.End{})
+	k.perform(t.Context(), t0, machine.Terminate{})
 	for i := range 3 {
-		if _, is := (<-k.events).(machine.Gone); is != (i == 2) {
+		if _, is := (<-k.events).(machine.ProcessesGone); is != (i == 2) {
 			t.Errorf("event %d: the lane is gone: %t", i, is)
 		}
 	}
@@ -125,14 +125,14 @@ func TestEnd_MarksEarlierExits(t *testing.T) {
 			}
 			eventually(t, "the rank is dead", func() bool { return deadOf(k.ranks.children)[0] })
 		}
-		k.perform(t.Context(), t0, machine.End{})
+		k.perform(t.Context(), t0, machine.Terminate{})
 		var e machine.Exited
 		for range 2 { // in any order; wait for both, or the next lane's processes would be killed too
 			if exited, is := (<-k.events).(machine.Exited); is {
 				e = exited
 			}
 		}
-		if e.Unasked != killed || e.Exit.Signal != syscall.SIGKILL {
+		if e.BeforeStop != killed || e.Exit.Signal != syscall.SIGKILL {
 			t.Errorf("killed before: %t; told %+v", killed, e)
 		}
 	}
@@ -164,7 +164,7 @@ func TestEnd_IgnoresABlockedStart(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		k.perform(t.Context(), t0, machine.End{Signal: syscall.SIGKILL, Grace: 0})
+		k.perform(t.Context(), t0, machine.Terminate{Signal: syscall.SIGKILL, Grace: 0})
 	}()
 	select {
 	case <-ended:
@@ -352,7 +352,7 @@ func TestRanks_SecondEndShortensTheGrace(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, grace := range []time.Duration{time.Hour, 0, time.Hour} {
-		k.perform(t.Context(), t0, machine.End{Signal: syscall.SIGCONT, Grace: grace})
+		k.perform(t.Context(), t0, machine.Terminate{Signal: syscall.SIGCONT, Grace: grace})
 	}
 	awaitGone(t, k.events)
 	if child.Exit().Signal != syscall.SIGKILL {

@@ -99,7 +99,7 @@ func (k *keeper) resetLane(actions []machine.Action) []machine.Action {
 	for _, a := range actions {
 		if report, _ := a.(machine.Report); report.GetEnded() != nil && err != nil {
 			report.GetEnded().Closing = true
-			return append(actions, machine.Tell{Message: machine.Clip("The lane cannot be reused: "+err.Error(), machine.MaxMessageBytes)})
+			return append(actions, machine.EmitTaskEvent{Message: machine.Clip("The lane cannot be reused: "+err.Error(), machine.MaxMessageBytes)})
 		}
 	}
 	return actions

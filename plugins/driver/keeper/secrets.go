@@ -29,10 +29,10 @@ func maskEvent(secrets *mask.Secrets, event machine.Event) machine.Event {
 		return event
 	}
 	switch e := event.(type) {
-	case machine.Said:
+	case machine.RankMessage:
 		e.Message = maskMessage(secrets, e.Message)
 		return e
-	case machine.Broke:
+	case machine.ConnectionFailed:
 		e.Err = secrets.Error(e.Err)
 		return e
 	case machine.Prepared:

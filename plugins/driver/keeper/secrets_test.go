@@ -174,11 +174,11 @@ func TestMaskEvent_CoversRunnersAndLaunchErrors(t *testing.T) {
 	const text = "bad token hunter2"
 	err := errors.New(text)
 	for _, event := range []machine.Event{
-		machine.Said{Message: runner.Failure{Error: runner.Error{Message: text}}},
-		machine.Said{Message: runner.ModelError{Message: text}},
-		machine.Said{Message: runner.Warning{Message: text}},
-		machine.Said{Message: runner.Stage{Stage: text}},
-		machine.Broke{Err: err},
+		machine.RankMessage{Message: runner.Failure{Error: runner.Error{Message: text}}},
+		machine.RankMessage{Message: runner.ModelError{Message: text}},
+		machine.RankMessage{Message: runner.Warning{Message: text}},
+		machine.RankMessage{Message: runner.Stage{Stage: text}},
+		machine.ConnectionFailed{Err: err},
 		machine.Prepared{Err: err},
 		machine.Dispatched{Err: err},
 		machine.Uploaded{Err: err},

@@ -61,7 +61,7 @@ func (s *spawns) spawn(request spawnRequest) (*spawned, error) {
 	if err != nil {
 		return nil, err
 	}
-	reached, err := s.spawner.Reach(command)
+	reached, err := s.spawner.Prepare(command)
 	if err != nil {
 		return nil, err
 	}

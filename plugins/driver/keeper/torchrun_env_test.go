@@ -107,7 +107,7 @@ func (c torchrunCase) printEnv(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	reached, err := theSpawner(t).Reach(rank)
+	reached, err := theSpawner(t).Prepare(rank)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -97,7 +97,7 @@ func dispatchedRun(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
 	m := machine.New(c, t0)
 	m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{OpenedFor: order}}}})
 	for local := range c.Ranks() {
-		m.Apply(t0, machine.Said{Local: local, Message: runner.Ready{}})
+		m.Apply(t0, machine.RankMessage{Local: local, Message: runner.Ready{}})
 	}
 	return m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: order}}})[0].(machine.Dispatch).Run
 }

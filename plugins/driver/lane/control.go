@@ -97,7 +97,7 @@ type Exec struct {
 var ErrNoKeeper = errors.New("the keeper is not responding")
 
 // Call sends a request to the keeper, and returns its single reply.
-func (d Dir) Ask(ctx context.Context, r Request) (Reply, error) {
+func (d Dir) Call(ctx context.Context, r Request) (Reply, error) {
 	var reply Reply
 	err := d.call(ctx, r, func(got Reply) bool { reply = got; return false })
 	if err == nil && reply.Error != "" {

@@ -72,7 +72,7 @@ func (d Dir) KeeperLog() string { return d.path("keeper.log") }
 func (d Dir) Output(stream string) string { return d.path(stream + ".log") }
 
 // ErrLocked is wrapped if a lane already has a keeper.
-var ErrKept = errors.New("the lane already has a keeper")
+var ErrLocked = errors.New("the lane already has a keeper")
 
 // Lock creates the directory if necessary, and locks the lane. The lock belongs to the open file: a keeper inherits
 // it at its start, and holds it until it exits. Runners, which may run as another user, can traverse the directory to
@@ -94,7 +94,7 @@ func (d Dir) Lock() (*os.File, error) {
 func (d Dir) take(f *os.File) error {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		err = ErrKept
+		err = ErrLocked
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("lock lane %s: %w", d, err), f.Close())
@@ -228,7 +228,7 @@ const envSearchTimeout = time.Second
 
 // ProcessesByEnv returns all processes on the host that have this lane's EnvDir in their environment. A launcher such
 // as docker has a daemon start them, so they are neither in the lane's cgroup nor descendants of its keeper.
-func (d Dir) Strays() ([]int, error) {
+func (d Dir) ProcessesByEnv() ([]int, error) {
 	type result struct {
 		found []process.Ref
 		err   error

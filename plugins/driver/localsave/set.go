@@ -83,7 +83,7 @@ func (s *Set) Discard() error { return os.Remove(filepath.Join(s.Dir, indexName)
 
 // IsFromCurrentBoot reports whether the set was created since the host last booted. Otherwise a crash may have
 // truncated the files, and a restore would not notice, because it does not read them.
-func (s *Set) IsOfThisBoot() bool { return s.BootID == link.BootID() }
+func (s *Set) IsFromCurrentBoot() bool { return s.BootID == link.BootID() }
 
 func (s *Set) linked(i int) linkedFile {
 	return linkedFile{s.Files[i], filepath.Join(s.Dir, strconv.Itoa(i))}

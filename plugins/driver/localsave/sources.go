@@ -42,7 +42,7 @@ func Gather(alloc allocdir.Dir, dirs []string) *Sources {
 			continue
 		}
 		set, err := Open(own)
-		if err != nil || !set.IsOfThisBoot() {
+		if err != nil || !set.IsFromCurrentBoot() {
 			continue
 		}
 		s.add(set)

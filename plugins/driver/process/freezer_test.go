@@ -105,7 +105,7 @@ func TestFreeze_SuspendsRanksButNotTheirParent(t *testing.T) {
 		command, size := appender(t)
 		must(start(s, command))
 		eventually(t, "a first write", func() bool { return size() > 0 })
-		early := must(s.Reach(shell("true", nil)))
+		early := must(s.Prepare(shell("true", nil)))
 
 		freeze(t, g)
 		frozenAt := size()

@@ -11,7 +11,7 @@ import (
 )
 
 // DefaultPath is searched if PATH is not set.
-const UsualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+const DefaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // LookPath finds the program of a command, which is an absolute path, a name in the search path, or a path relative
 // to dir. The error wraps fs.ErrNotExist if the program is missing, and fs.ErrPermission if it may not be executed.
@@ -25,7 +25,7 @@ func LookPath(command, searchPath, dir string) (path string, err error) {
 		return command, executable(command)
 	}
 	if !strings.ContainsRune(command, '/') {
-		searchPath = cmp.Or(searchPath, UsualPath)
+		searchPath = cmp.Or(searchPath, DefaultPath)
 		for _, in := range filepath.SplitList(searchPath) {
 			if path := filepath.Join(in, command); filepath.IsAbs(in) && executable(path) == nil {
 				return path, nil

@@ -190,7 +190,7 @@ func (s *Spawner) reap() bool {
 var ErrFileSystemHung = errors.New("a file system did not respond")
 
 // Prepared is a command whose file systems have responded, so that they will not block its start.
-type Reached struct {
+type Prepared struct {
 	spawner *Spawner
 	command Command
 	tree    *os.File // the mount namespace for command.Tree; the finalizer closes it if the command never starts
@@ -201,8 +201,8 @@ type Reached struct {
 //
 // Go's runtime is blocked from a child's fork until its exec, so a child that hung on a network file system would
 // hang this process too. For the same reason, Prepare also waits for as long as the group is frozen.
-func (s *Spawner) Reach(c Command) (Reached, error) {
-	r := Reached{spawner: s, command: c}
+func (s *Spawner) Prepare(c Command) (Prepared, error) {
+	r := Prepared{spawner: s, command: c}
 	done := make(chan error, 1)
 	go func() {
 		var err error
@@ -220,12 +220,12 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 		}
 		return r, err
 	case <-time.After(s.limit):
-		return Reached{}, fmt.Errorf("start %v: %w within %v", c, ErrFileSystemHung, s.limit)
+		return Prepared{}, fmt.Errorf("start %v: %w within %v", c, ErrFileSystemHung, s.limit)
 	}
 }
 
 // ProbePaths waits for the file systems of the paths to respond, as Prepare does for a command.
-func (s *Spawner) ReachPaths(paths []string) error {
+func (s *Spawner) ProbePaths(paths []string) error {
 	done := make(chan struct{})
 	go func() {
 		for _, path := range paths {
@@ -243,12 +243,12 @@ func (s *Spawner) ReachPaths(paths []string) error {
 
 // Start starts the command with the given standard output and error, and no other open files. It returns once the
 // command is running, or with the reason why it could not start.
-func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
+func (r Prepared) Start(stdout, stderr *os.File) (*Child, error) {
 	return r.StartWith(Stdio{Out: stdout, Err: stderr})
 }
 
 // StartWith is like Start, but can also set the standard input.
-func (r Reached) StartWith(stdio Stdio) (*Child, error) {
+func (r Prepared) StartWith(stdio Stdio) (*Child, error) {
 	s := r.spawner
 	c := r.command
 	defer r.tree.Close()

@@ -49,7 +49,7 @@ type response struct {
 }
 
 func start(s *Spawner, c Command) (*Child, error) {
-	reached, err := s.Reach(c)
+	reached, err := s.Prepare(c)
 	if err != nil {
 		return nil, err
 	}
@@ -349,7 +349,7 @@ func TestPrepare_TimesOutOnAHungFileSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &Spawner{limit: 20 * time.Millisecond}
-	_, err := s.Reach(Command{Path: path, Dir: "/"})
+	_, err := s.Prepare(Command{Path: path, Dir: "/"})
 	if err == nil || !strings.Contains(err.Error(), "within 20ms") {
 		t.Errorf("got %v", err)
 	}

@@ -96,7 +96,7 @@ func (r run) spooledDirs(dir string) (output, checkpoints []taskdir.OutputDir) {
 		if _, err := os.Lstat(filepath.Join(d.Base, d.Name)); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if d.Kind == taskdir.OfCheckpoint {
+		if d.Kind == taskdir.KindCheckpoint {
 			checkpoints = append(checkpoints, d)
 		} else {
 			output = append(output, d)

@@ -82,7 +82,7 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 	current := alloc.CurrentRun()
 	moved := false
 	for i, d := range r.Dirs {
-		isCheckpoint := d.Kind == taskdir.OfCheckpoint
+		isCheckpoint := d.Kind == taskdir.KindCheckpoint
 		to := filepath.Join(current, strconv.Itoa(i))
 		switch _, err := os.Lstat(to); {
 		case !d.Delivered() || isCheckpoint && outcome.DiscardCheckpoint:
@@ -115,7 +115,7 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 func (o *Outcome) recordUnmoved(d taskdir.OutputDir, err error) {
 	first, _, _ := strings.Cut(err.Error(), "\n")
 	o.Unmoved = cmp.Or(o.Unmoved, fmt.Sprintf("files could not be taken from the lane: %.300s", first))
-	if d.Kind == taskdir.OfCheckpoint {
+	if d.Kind == taskdir.KindCheckpoint {
 		o.Final = nil
 	}
 }
@@ -130,7 +130,7 @@ func unchanged(d taskdir.OutputDir) bool {
 }
 
 func move(d taskdir.OutputDir, to string) error {
-	if d.Kind == taskdir.OfLane || d.Name == "." {
+	if d.Kind == taskdir.KindLane || d.Name == "." {
 		return moveAdditions(d, to)
 	}
 	return unlessDeleted(moveEntry(d, ".", to))

@@ -26,7 +26,7 @@ func mount(t *testing.T, kind, target, options string) {
 
 func TestKeep_BeforeARestartOmitsOnlyWhatTheCheckpointHas(t *testing.T) {
 	l := newLab(t, t.TempDir())
-	l.draft.CheckpointDirs = []taskdir.OutputDir{{Base: string(l.alloc), Name: "saves", Kind: taskdir.OfCheckpoint}}
+	l.draft.CheckpointDirs = []taskdir.OutputDir{{Base: string(l.alloc), Name: "saves", Kind: taskdir.KindCheckpoint}}
 	l.register()
 	l.run("mkdir ../saves; cd ../saves; printf 1 >saved; printf 2 >changed; printf 3 >new; touch -d @5 saved")
 

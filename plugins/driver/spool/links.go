@@ -40,7 +40,7 @@ func ResolveLinks(alloc allocdir.Dir) error {
 	var errs []error
 	var links []place
 	for _, d := range dirs {
-		if d.Kind == taskdir.OfCheckpoint {
+		if d.Kind == taskdir.KindCheckpoint {
 			errs = append(errs, d.removeWithheld())
 		}
 		if d.Delivered() {
@@ -127,7 +127,7 @@ func (dirs laneDirs) resolve(link place) error {
 	if linkErr != nil || err != nil {
 		return nil
 	}
-	cached := target.dir.Kind == taskdir.Scratch || target.dir.Baseline.InCache(target.dir.root, target.name)
+	cached := target.dir.Kind == taskdir.KindScratch || target.dir.Baseline.InCache(target.dir.root, target.name)
 	staysValid := !left && !cached && !target.dir.Baseline.Omits(target.dir.root, target.name)
 	isParent := strings.HasPrefix(link.path(), target.path()+"/")
 	isWritten := target.dir.Delivered() && !target.dir.Baseline.Has(target.name)
@@ -232,7 +232,7 @@ func (dirs laneDirs) hardLink(from, to place, linkOwner int) (linked bool, err e
 		return true, dirs.hardLinkDir(from, to, linkOwner)
 	}
 	// A hard link would change the ctime of an input file, which would then count as written.
-	isGiven := from.dir.Kind != taskdir.OfCheckpoint && from.dir.Baseline.Has(from.name) && from.dir.Baseline.Omits(from.dir.root, from.name)
+	isGiven := from.dir.Kind != taskdir.KindCheckpoint && from.dir.Baseline.Has(from.name) && from.dir.Baseline.Omits(from.dir.root, from.name)
 	if isGiven && copyFile(from.dir.root, from.name, to.dir.root, to.name) == nil {
 		return true, nil
 	}

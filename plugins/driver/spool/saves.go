@@ -110,7 +110,7 @@ func (u *Uploader) uploadSave(ctx context.Context, set *localsave.Set, r run, st
 	var checker sync.WaitGroup
 	defer checker.Wait()
 	defer stop()
-	if set.IsOfThisBoot() {
+	if set.IsFromCurrentBoot() {
 		checker.Go(func() { u.checkResumable(checking, set, store) })
 	}
 	if err := u.awaitTurn(ctx, set.Dir); err != nil {

@@ -112,7 +112,7 @@ func makeLink(from, spool string) error {
 }
 
 // RecordLocation records the location of the spool in a directory that, unlike state_dir, survives a reboot.
-func Remember(durableDir string, alloc allocdir.Dir) error {
+func RecordLocation(durableDir string, alloc allocdir.Dir) error {
 	return makeLink(durableDir, beside(alloc))
 }
 

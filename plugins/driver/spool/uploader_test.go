@@ -91,7 +91,7 @@ func TestUpload_DistrustsFilesThatWereNotFlushedBeforeAReboot(t *testing.T) {
 	for _, flushed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLab(t, t.TempDir())
-			l.draft.CheckpointDirs = []taskdir.OutputDir{{Base: string(l.alloc), Name: "saves", Kind: taskdir.OfCheckpoint}}
+			l.draft.CheckpointDirs = []taskdir.OutputDir{{Base: string(l.alloc), Name: "saves", Kind: taskdir.KindCheckpoint}}
 			l.register()
 			l.run("printf 1 >$out/model; mkdir ../saves; printf 2 >../saves/state")
 			tree := checkpoint.Tree{Files: []checkpoint.File{{Path: "state", Mode: 0o644}}}

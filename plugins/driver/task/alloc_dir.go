@@ -20,7 +20,7 @@ func (d *Driver) prepareAllocDir(task plugin.TaskConfig) error {
 	if _, busy := purging.Load(alloc); busy {
 		return errors.New("the lane has closed, and its files are being deleted")
 	}
-	if err := cmp.Or(cache.MakeDir(durable), spool.Remember(durable, alloc)); err != nil {
+	if err := cmp.Or(cache.MakeDir(durable), spool.RecordLocation(durable, alloc)); err != nil {
 		d.log.Warn("failed to write to weights_dir; after a reboot, partial output will wait for the next lane", "error", err)
 	}
 	own, _ := laneBlock(task) // laneConfig reports the error

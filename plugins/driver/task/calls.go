@@ -119,7 +119,7 @@ func (d *Driver) InspectTask(ctx context.Context, id string) (plugin.TaskStatus,
 		status.Exit = exitResult(exit)
 		return status, nil
 	}
-	reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpStatus})
+	reply, err := t.dir.Call(ctx, lane.Request{Op: lane.OpStatus})
 	if err == nil && reply.Status != nil {
 		status.Attributes = map[string]string{
 			"lane": reply.Status.Lane, "lane_state": reply.Status.State, "gang": reply.Status.Gang,
@@ -135,7 +135,7 @@ func (d *Driver) SignalTask(ctx context.Context, id, signal string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpSignal, Signal: signal}); err != nil {
+	if _, err := t.dir.Call(ctx, lane.Request{Op: lane.OpSignal, Signal: signal}); err != nil {
 		return fmt.Errorf("signal task %s: %w", id, err)
 	}
 	return nil
@@ -147,7 +147,7 @@ func (d *Driver) ExecTask(ctx context.Context, id string, command []string, time
 	if err != nil {
 		return plugin.ExecResult{}, err
 	}
-	reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpExec, Command: command, Timeout: timeout})
+	reply, err := t.dir.Call(ctx, lane.Request{Op: lane.OpExec, Command: command, Timeout: timeout})
 	if err == nil && reply.Exec == nil {
 		err = errors.New("the keeper returned no result")
 	}

@@ -22,7 +22,7 @@ import (
 // The range of beat_millis. gangd suspects a node after 0.9 s without a heartbeat.
 const (
 	minBeatMillis = 50
-	maxBeatMillis = int(link.BeatInterval / time.Millisecond)
+	maxBeatMillis = int(link.HeartbeatInterval / time.Millisecond)
 )
 
 // defaultConsulAddress is the address of the node's local Consul agent.
@@ -71,7 +71,7 @@ type nodeConfig struct {
 }
 
 // nodeDefaults is the configuration of an empty block.
-var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal,
+var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.HeartbeatInterval.Milliseconds()), NVML: gpu.NVMLReal,
 	PartialOutputTimeout: settings.PartialOutputTimeout, MaxProcessesPerGPU: settings.MaxProcessesPerGPU,
 	VideoDecoders: defaultDecoders()}
 

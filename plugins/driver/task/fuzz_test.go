@@ -45,7 +45,7 @@ func FuzzBlock(f *testing.F) {
 		if err != nil || strings.Contains(string(kept), "${") || strings.Contains(string(kept), "%{") {
 			return // only the node knows the value of a variable
 		}
-		settings, problems := taskconfig.Review(block)
+		settings, problems := taskconfig.Parse(block)
 		c := taskconfig.Default()
 		sent, err := plugintest.ParseBlock(taskSchema, kept)
 		if err == nil {

@@ -56,7 +56,7 @@ func (d *Driver) newHandles() *handle.Set {
 		c := d.node()
 		_ = client.Run(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}) // it fails only when ctx ends
 	}
-	return handle.NewSet(handle.Link{Run: run, Ask: client.Ask}, d.events.put, d.log)
+	return handle.NewSet(handle.Link{Run: run, Query: client.Query}, d.events.put, d.log)
 }
 
 func (d *Driver) startHandle(config plugin.TaskConfig) (plugin.Started, error) {

@@ -111,7 +111,7 @@ func (t *task) drain(ctx context.Context, saveBy time.Time, log hclog.Logger) er
 	saving, cancel := context.WithDeadline(ctx, saveBy)
 	defer cancel()
 	for logged := false; t.keeper.Alive(); {
-		reply, _ := t.dir.Ask(saving, lane.Request{Op: lane.OpStatus})
+		reply, _ := t.dir.Call(saving, lane.Request{Op: lane.OpStatus})
 		s := reply.Status // nil while the keeper exits or hangs
 		if s != nil && s.State != lane.StateBusy && s.State != lane.StateClosing {
 			break

@@ -35,7 +35,7 @@ func (s *simulatedLoad) measure(ctx context.Context) map[string]gpu.Load {
 		if err != nil {
 			continue
 		}
-		reply, err := dir.Ask(ctx, lane.Request{Op: lane.OpUsage})
+		reply, err := dir.Call(ctx, lane.Request{Op: lane.OpUsage})
 		if err != nil {
 			continue // the lane has ended
 		}

@@ -115,7 +115,7 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 
 func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (lane.Keeper, error) {
 	lock, err := dir.Lock()
-	if errors.Is(err, lane.ErrKept) {
+	if errors.Is(err, lane.ErrLocked) {
 		return awaitKeeper(ctx, dir, nil)
 	}
 	if err != nil {
@@ -168,7 +168,7 @@ func awaitKeeper(ctx context.Context, dir lane.Dir, died <-chan struct{}) (lane.
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		reply, err := dir.Ask(ctx, lane.Request{Op: lane.OpStatus})
+		reply, err := dir.Call(ctx, lane.Request{Op: lane.OpStatus})
 		if err == nil && reply.Status != nil {
 			return reply.Status.Keeper, nil
 		}

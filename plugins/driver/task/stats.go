@@ -28,7 +28,7 @@ func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duratio
 	interval = max(interval, minStatsInterval)
 	var last sample
 	for {
-		reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpUsage})
+		reply, err := t.dir.Call(ctx, lane.Request{Op: lane.OpUsage})
 		if err == nil {
 			next := sample{at: time.Now(), processes: make(map[int]lane.Usage, len(reply.Usage))}
 			for _, u := range reply.Usage {

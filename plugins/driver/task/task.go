@@ -85,7 +85,7 @@ func (t *task) describeLoss() string {
 // wait returns when the lane has ended. If the keeper was lost, it kills the remaining processes.
 func (t *task) wait(ctx context.Context) (lane.Exit, error) {
 	for delays := retry.Exponential(retryFirst, retryLimit); ; {
-		reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpWait})
+		reply, err := t.dir.Call(ctx, lane.Request{Op: lane.OpWait})
 		if err == nil && reply.Exit != nil {
 			return *reply.Exit, nil
 		}
@@ -147,7 +147,7 @@ func (t *task) stop(ctx context.Context, timeout time.Duration, signal string) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout+stopMargin)
 	defer cancel()
-	_, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpStop, Timeout: timeout, Signal: signal, Reason: t.stopReason})
+	_, err := t.dir.Call(ctx, lane.Request{Op: lane.OpStop, Timeout: timeout, Signal: signal, Reason: t.stopReason})
 	if err == nil || errors.Is(err, lane.ErrNoKeeper) {
 		_, err = t.wait(ctx)
 		if err == nil {

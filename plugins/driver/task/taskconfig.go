@@ -40,9 +40,9 @@ var taskSchema = func() *schema.Spec {
 // Settings validates the attributes of a lane.
 func attribute(a taskconfig.Attribute) *schema.Spec {
 	switch a.Kind {
-	case taskconfig.List:
+	case taskconfig.KindList:
 		return schema.Attr(a.Name, "list(string)", false)
-	case taskconfig.Variables:
+	case taskconfig.KindVariables:
 		return schema.BlockAttrs(a.Name, schema.String, false)
 	}
 	spec := schema.Attr(a.Name, schema.String, false)

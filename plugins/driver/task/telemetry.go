@@ -61,7 +61,7 @@ func sampleGPUs(ctx context.Context, library *gpu.Library, uuids []string, state
 
 func samplesReport(uuids []string, read map[string]gpu.Sample, window time.Duration) *linkpb.GpuSamples {
 	known := func(value int) *uint32 {
-		if value == gpu.Unread {
+		if value == gpu.Unknown {
 			return nil
 		}
 		return new(uint32(value))

@@ -105,7 +105,7 @@ func printSelection(t *terminal.Terminal, s lookup.Selection, user string) {
 
 func cancelOne(ctx context.Context, t *terminal.Terminal, c *client.Client, id string, asJSON bool) int {
 	g, err := c.Cancel(ctx, id)
-	if v, isVideo := video.OfGang(gang.ID(id)); isVideo && client.ErrorCode(err) == client.CodeEnded {
+	if v, isVideo := video.FromGangID(gang.ID(id)); isVideo && client.ErrorCode(err) == client.CodeEnded {
 		err = fmt.Errorf("%w; if its video is still being validated, run: gangd cancel %s", err, v)
 	}
 	if err != nil {

@@ -93,7 +93,7 @@ func selectForDeletion(ctx context.Context, t *terminal.Terminal, c *client.Clie
 	filter.State = cmp.Or(filter.State, client.AnyFinished)
 	selected, err := lookup.Select(ctx, t, c, nil, filter, lookup.ToChange)
 	for _, g := range selected.Gangs.Gangs {
-		if _, isVideo := video.OfGang(gang.ID(g.ID)); !isVideo {
+		if _, isVideo := video.FromGangID(gang.ID(g.ID)); !isVideo {
 			ids = append(ids, g.ID)
 		}
 	}

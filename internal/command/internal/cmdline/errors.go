@@ -38,7 +38,7 @@ func Fail(ctx context.Context, t *terminal.Terminal, err error) int {
 	if hint := connect.StaleDevTokenHint(ctx, t, err); hint != "" {
 		fmt.Fprintln(t.Err, hint)
 	}
-	var unreadable *config.UnreadableError
+	var unreadable *config.ParseError
 	if errors.As(err, &unreadable) || errors.Is(err, errUnreadable) || client.ErrorCode(err) == client.CodeUnreadable || errors.Is(err, replay.ErrUnreadable) {
 		return exit.Usage
 	}
@@ -56,7 +56,7 @@ func FailQuery(ctx context.Context, t *terminal.Terminal, err error) int {
 // FailInput prints an error in an input file, and returns exit.Usage.
 func FailInput(t *terminal.Terminal, err error) int {
 	var traceErr *trace.Error
-	var configErr *config.UnreadableError
+	var configErr *config.ParseError
 	switch {
 	case errors.As(err, &traceErr): // both types of error start with their position in the file
 		fmt.Fprintln(t.Err, traceErr)

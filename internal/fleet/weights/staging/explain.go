@@ -82,7 +82,7 @@ func (s *Stager) progress(pin gang.Pin, v *version) string {
 	if sum.Unpacking > 0 {
 		text += fmt.Sprintf(", %d unpacking", sum.Unpacking)
 	}
-	if remaining := v.summary.Left.Round(time.Second); remaining > 0 && v.summary.Problem == "" {
+	if remaining := v.summary.Remaining.Round(time.Second); remaining > 0 && v.summary.Problem == "" {
 		text += fmt.Sprintf(", about %s left", remaining)
 	}
 	return text

@@ -62,7 +62,7 @@ func (s *Stager) downloadTime(bytes int64) time.Duration {
 // stage downloads a backlog's versions to the nodes on which its gangs would start first. It
 // reports whether it had to price the cluster.
 func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
-	b.Gangs = slices.DeleteFunc(b.Gangs, func(id gang.ID) bool { return !s.engine.Waits(id) })
+	b.Gangs = slices.DeleteFunc(b.Gangs, func(id gang.ID) bool { return !s.engine.IsPending(id) })
 	if len(b.Gangs) == 0 {
 		return false
 	}
@@ -78,7 +78,7 @@ func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
 	})
 	found := notWeights
 	for i := 0; i < len(b.Sizes) && found != noObstacle && !everywhere; i++ {
-		found = min(found, s.stageSize(now, b, b.Sizes[i].Grown()))
+		found = min(found, s.stageSize(now, b, b.Sizes[i].AfterTransfers()))
 	}
 	for i, id := range b.Gangs {
 		g := s.gangs[id]

@@ -31,7 +31,7 @@ const (
 // Engine is the read-only part of *scheduler.Engine that a Stager needs.
 type Engine interface {
 	Cluster() *cluster.Cluster
-	Waits(gang.ID) bool
+	IsPending(gang.ID) bool
 	Preempting(gang.ID) bool
 	Occupies(id gang.ID, node string) bool
 	Backlogs([]gang.ID) []*scheduler.Backlog

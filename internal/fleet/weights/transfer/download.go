@@ -67,7 +67,7 @@ func (d *download) status() weights.Copy {
 		Digest: d.digest, Source: d.fetch.Source.Node, Assignment: d.fetch.Assignment, Verified: d.verified, Received: d.received, Fault: d.fault,
 	}
 	switch {
-	case d.fault.Code != "" && !d.fault.Code.OfSource():
+	case d.fault.Code != "" && !d.fault.Code.IsSourceFault():
 		c.State = weights.Failed
 	case d.verified != d.fetch.Verify:
 		c.State = weights.Downloading
@@ -111,7 +111,7 @@ func (d *download) runAssignment(ctx, assigned context.Context, o weights.Order,
 		d.node.cfg.Log.Warn("download failed", "digest", d.digest, "source", f.Source.Node, "error", err)
 		d.setFault(assigned, fault)
 		d.node.wake()
-		if !fault.Code.OfSource() {
+		if !fault.Code.IsSourceFault() {
 			d.release()
 			return
 		}

@@ -61,7 +61,7 @@ type Summary struct {
 	Unpacking                int
 	UnpackBytes, UnpackTotal int64
 	// Remaining estimates the time until the last download ends. It is 0 until a rate has been measured.
-	Left time.Duration
+	Remaining time.Duration
 	// Invalid is set if no node can ever use the version.
 	Invalid weights.Fault
 	// Problem describes a failing origin, or else the latest failure on a node.
@@ -94,7 +94,7 @@ func (p *Planner) Summarize(digest string) Summary {
 		case r.state == weights.Downloading:
 			s.Bytes += r.bytes
 			if r.rate >= weights.BytesPerMbit {
-				s.Left = max(s.Left, time.Duration(float64(v.total-r.bytes)/r.rate*float64(time.Second)))
+				s.Remaining = max(s.Remaining, time.Duration(float64(v.total-r.bytes)/r.rate*float64(time.Second)))
 			}
 		case failed == nil || cmp.Or(r.since.Compare(failed.since), cmp.Compare(failed.host.ID, r.host.ID)) > 0:
 			failed = r

@@ -41,7 +41,7 @@ func RestartsAt(e *state.Engine, w *state.Pending) time.Time {
 }
 
 // PruneDisplaced removes the gangs from q.Displaced whose displacement no longer delays them.
-func ForgetDisplaced(q *state.Queue, now time.Time) {
+func PruneDisplaced(q *state.Queue, now time.Time) {
 	q.Displaced = slices.DeleteFunc(q.Displaced, func(w *state.Pending) bool {
 		if !now.Before(w.Displaced.PreemptsFrom) {
 			w.Displaced.PreemptsFrom = time.Time{}

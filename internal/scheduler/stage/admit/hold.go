@@ -122,7 +122,7 @@ func quotaWindow(e *state.Engine, a *fairshare.Account, w *state.Pending) time.D
 // UpdateExpectedStarts records when each quota's first gang should get its GPUs. Quota holds and reservations depend
 // on each other, so this runs only when time advances. A gang behind the front of its tier is expected to start after
 // the gangs that have reservations.
-func ExpectFirstsInQuotas(e *state.Engine) {
+func UpdateExpectedStarts(e *state.Engine) {
 	if !e.Capped {
 		return
 	}

@@ -13,7 +13,7 @@ const MaxPayback = time.Hour
 
 // RecordPeak records the higher tiers' usage after a gang starts, in each tier that the gang preempts. The peak is
 // dated at the gang's arrival, because waiting for victims spreads starts out.
-func NotePeak(e *state.Engine, started *state.Pending) {
+func RecordPeak(e *state.Engine, started *state.Pending) {
 	above := 0
 	for _, t := range e.Tiers {
 		if slices.Contains(started.Tier.Preempts, t.Name) {

@@ -36,7 +36,7 @@ func (o *Ordering) Guaranteed(t *state.Tier) *state.Pending {
 }
 
 // CreditCandidate returns the gang for which a tier accumulates credit.
-func Saver(en entitlement.Rules, t *state.Tier) *state.Pending {
+func CreditCandidate(en entitlement.Rules, t *state.Tier) *state.Pending {
 	return OrderRunnable(en.Engine).firstToPass(t)
 }
 
@@ -48,7 +48,7 @@ func EntitledAt(en entitlement.Rules, t *state.Tier) time.Time {
 	case t.MinShare == 0 && t.Rank > 0:
 		return e.Now.Add(e.Config.FloodLimit - t.BlockedFor)
 	case en.Shortfall(t) > 0:
-		if w := Saver(en, t); w != nil && en.Passes(w) == state.ByShare {
+		if w := CreditCandidate(en, t); w != nil && en.Passes(w) == state.ByShare {
 			return e.Now.Add(time.Duration(math.Ceil((en.CreditCost(w) - t.Credit) / en.Shortfall(t) * float64(time.Second))))
 		}
 	}

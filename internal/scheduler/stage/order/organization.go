@@ -38,7 +38,7 @@ func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pen
 
 // DropStaleOvertaking updates Run.Overtook after organizations are reconfigured. Once a tenant has left a gang's
 // organization, its backfill is not in that organization's usage, and must not be subtracted from it.
-func ForgetOvertaking(e *state.Engine) {
+func DropStaleOvertaking(e *state.Engine) {
 	for _, r := range e.Runs.ByEnd {
 		if len(r.Overtook) == 0 {
 			continue

@@ -58,7 +58,7 @@ func (p *Pass) BlockedAtFront(w *state.Pending) bool {
 }
 
 // RecordAction updates the pass after a start, a preemption or a resize.
-func (p *Pass) Acted() {
+func (p *Pass) RecordAction() {
 	p.Actions++
 	p.Repeat = admit.HoldQuotas(p.Engine) || p.Repeat || p.PassedOver || slices.ContainsFunc(p.Engine.Tiers, p.Order.Behind)
 	clear(p.Searched)
@@ -70,5 +70,5 @@ func (p *Pass) Commit(plan *state.Plan, w *state.Pending) {
 	p.Engine.Plans.Add(plan)
 	p.Engine.Calendar.Add(plan.Reservation(w))
 	p.Engine.Cache.Invalidate(state.UntilReservation)
-	p.Acted()
+	p.RecordAction()
 }

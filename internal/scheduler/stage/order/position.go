@@ -29,7 +29,7 @@ func inDebt(w *state.Pending) bool { return w.Tenant.Bias() > 0 }
 
 // UpdateLeaders finds each tier's first blocked gang after a decision. It ignores deadlines, so that urgent gangs
 // cannot starve the others.
-func NoteLeaders(e *state.Engine) {
+func UpdateLeaders(e *state.Engine) {
 	o := newOrdering(e, func(w *state.Pending) bool { return !w.Spec.Warmup && admit.Blocked(e, w) })
 	for _, t := range e.Tiers {
 		t.Leader = o.kept(t)

@@ -28,7 +28,7 @@ func (c *Chooser) avoidDisfavored(f *placement.Result) *placement.Result {
 	size := f.Size
 	size.Warm = ""
 	size.Parked = false
-	avoided := c.Engine.Placer.Relax(size.Request).Avoid
+	avoided := c.Engine.Placer.RelaxAvoid(size.Request).Avoid
 	uses := func(f *placement.Result, nodes []string) bool {
 		return slices.ContainsFunc(f.Members, func(m gang.Member) bool { return slices.Contains(nodes, m.Node) })
 	}

@@ -26,9 +26,9 @@ type Chooser struct {
 	Phase state.Phase
 	Front bool
 	// MustStart is set if the gang may wait only when it can neither start nor preempt.
-	Insists bool
-	Sizes   []placement.Size
-	Lanes   LaneClaim
+	MustStart bool
+	Sizes     []placement.Size
+	Lanes     LaneClaim
 
 	Best *Option
 	// Obstacle is the first reservation or window that ruled out a start. Declined is set if the gang could have
@@ -42,7 +42,7 @@ type Chooser struct {
 }
 
 // NewChooser returns the chooser for a gang's turn.
-func Choices(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
+func NewChooser(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 	c := &Chooser{Pass: p, Phase: ph, Front: p.AtFront(w.Tier, w.Shape), Sizes: admit.AllowedSizes(w)}
 	if len(c.Sizes) == 0 && !w.Spec.Warmup { // it must preempt to get within its quota
 		c.Sizes = w.Sizes
@@ -52,7 +52,7 @@ func Choices(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 	}
 	if w.LeadsOrganization() {
 		c.Front = p.Engine.Config.Policy.Reservations() > 0
-		c.Insists = !p.Engine.Now.Before(InsistsAt(w))
+		c.MustStart = !p.Engine.Now.Before(WarmWaitDeadline(w))
 	}
 	c.Lanes = newLaneClaim(p.Engine, w.Tier, w.Shape, c.access(w))
 	if c.Front {
@@ -81,7 +81,9 @@ func (c *Chooser) access(w *state.Pending) access {
 }
 
 // WarmWaitDeadline returns when an organization's leader stops waiting for warm lanes, whose release time is only an estimate.
-func InsistsAt(w *state.Pending) time.Time { return w.OrgLeaderSince.Add(maxLeadLoads * w.Shape.Load) }
+func WarmWaitDeadline(w *state.Pending) time.Time {
+	return w.OrgLeaderSince.Add(maxLeadLoads * w.Shape.Load)
+}
 
 // EachSize calls offer for each size, restricted to a source of lanes, that might beat the best option. It does
 // nothing unless enabled is set.
@@ -140,8 +142,8 @@ func (c *Chooser) blockedOnWarm() bool { return c.Engine.Shapes.FitsWarm(c.Gang.
 
 // ExplainWarmLane describes the wait code warm_lane.
 func ExplainWarmLane(w *state.Pending) string {
-	return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.Shape.Model, Tenths(w.Shape.Load))
+	return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.Shape.Model, RoundTenths(w.Shape.Load))
 }
 
 // RoundTenths rounds a duration to tenths of a second, for messages.
-func Tenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
+func RoundTenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }

@@ -285,7 +285,7 @@ func (c *LaneClaim) HideForbidden(z *placement.Size) {
 	}
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; c.forbids(l, z) {
-			c.engine.Cluster.Take(l.node, l.GPUs, gang.Need{})
+			c.engine.Cluster.Allocate(l.node, l.GPUs, gang.Need{})
 		}
 	}
 }
@@ -318,7 +318,7 @@ func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
 	for i := range lanes {
 		l := &lanes[i]
 		if own := l.value.pool == c.shape.Pool(z); !own || c.access == warmupLanes {
-			nodes.Take(l.node, l.GPUs, gang.Need{})
+			nodes.Allocate(l.node, l.GPUs, gang.Need{})
 			if !own && !c.forbids(l, z) && (!z.Parked || l.RAM.Has(z.Warm)) {
 				hidden = append(hidden, c.rank(l, z.PerNode))
 			}

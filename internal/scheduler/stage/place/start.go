@@ -57,7 +57,7 @@ func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *plac
 		for _, s := range n.Loaded() {
 			if !gang.KeepsWeights(s.Model) && n.Free().Has(s.GPUs) && s.Pool() != c.Gang.Shape.Pool(&z) {
 				closes = closes || s.GPUs&h.GPUs != 0
-				nodes.Take(n, s.GPUs, gang.Need{})
+				nodes.Allocate(n, s.GPUs, gang.Need{})
 			}
 		}
 	}

@@ -43,7 +43,7 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Resul
 	for a := s.Gang.Tenant; a != nil; a = a.Parent() {
 		excess := admit.QuotaExcess(s.Gang, a, f.Size.GPUs())
 		for _, v := range victims {
-			if v.Ground == protect.AsOwner && !s.Gang.Tier.Outranks(v.Run) && s.Gang.Tenant.Against(v.Tenant) == a {
+			if v.Ground == protect.AsOwner && !s.Gang.Tier.Outranks(v.Run) && s.Gang.Tenant.AccountAgainst(v.Tenant) == a {
 				excess = max(excess, entitlement.HoldingsOf(s.Engine, a).DownTo(nil)+a.Planned+f.Size.GPUs()-a.Guarantee())
 				without = v.Run
 			}
@@ -75,7 +75,7 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 			continue
 		}
 		v.Grace = left
-		if v.Takes() > left {
+		if v.Duration() > left {
 			v.Halt = protect.Halt{Mode: contract.Hard, Wasted: v.Unsaved(s.Engine.Now), Grace: protect.Grace(w.Tier)}
 		}
 	}
@@ -91,7 +91,7 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 			for _, o := range victims {
 				if at := slices.IndexFunc(o.Draws, func(e preemption.Draw) bool { return e.From == d.From }); at >= 0 {
 					e := o.Draws[at]
-					more := float64(o.Given() - o.LeastGiven())
+					more := float64(o.GPUsLost() - o.MinGPUsLost())
 					spent += e.GPUs + more
 					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // a run that borrows any GPU may be stopped entirely
 				}
@@ -108,7 +108,7 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 // account's GPUs. It also returns how many GPUs are still missing.
 func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, gpus int) ([]*protect.Victim, int) {
 	for _, v := range victims {
-		gpus -= v.Given() * btoi(a.Includes(v.Tenant))
+		gpus -= v.GPUsLost() * btoi(a.Includes(v.Tenant))
 	}
 	if gpus <= 0 {
 		return victims, 0
@@ -124,11 +124,11 @@ func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, g
 	for i := 0; i < len(own) && gpus > 0; i++ {
 		if v := s.victim(own[i].Run.(*state.Run)); v.Ground != protect.ByMove && v.Ground != protect.ByEnd && overdrawn(append(victims, &v)) == nil {
 			victims = append(victims, &v)
-			gpus = gpus - v.Given()
+			gpus = gpus - v.GPUsLost()
 		}
 	}
 	for i := len(victims) - 1; i >= placed; i-- {
-		if given := victims[i].Given(); gpus+given <= 0 { // a wider victim made this one unnecessary
+		if given := victims[i].GPUsLost(); gpus+given <= 0 { // a wider victim made this one unnecessary
 			victims = slices.Delete(victims, i, i+1)
 			gpus = gpus + given
 		}
@@ -145,7 +145,7 @@ func relocate(e *state.Engine, victims []*protect.Victim, f *placement.Result) *
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	take := func(f *placement.Result) {
 		for _, h := range e.Calendar.HoldsOf(f.Members) {
-			e.Cluster.Take(h.Timeline.Node, h.GPUs&h.Timeline.Node.Free(), f.Size.Need)
+			e.Cluster.Allocate(h.Timeline.Node, h.GPUs&h.Timeline.Node.Free(), f.Size.Need)
 		}
 	}
 	for _, v := range victims {

@@ -41,7 +41,7 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 	o.Target.End = reservation.After(o.Target.End, grace)
 	w.SetPlan(plan)
 	p.Commit(plan, w)
-	e.Plans.NotePreemption(e.Now)
+	e.Plans.RecordPreemption(e.Now)
 	for _, v := range o.Victims {
 		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: plan.By}
 		if v.Next != nil {
@@ -67,13 +67,13 @@ func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool 
 	if v.Ground != protect.ByFairShare {
 		return v.Turn
 	}
-	mine := c.Gang.Tenant.Against(v.Tenant)
-	other := v.Tenant.Against(c.Gang.Tenant)
+	mine := c.Gang.Tenant.AccountAgainst(v.Tenant)
+	other := v.Tenant.AccountAgainst(c.Gang.Tenant)
 	s := entitlement.StandingIn(c.Engine, v.Tier, v.Spec.GPU)
 	left := s.Held(other)
 	for _, o := range all {
 		if o.Tier == v.Tier && other.Includes(o.Tenant) {
-			left -= o.Given()
+			left -= o.GPUsLost()
 		}
 	}
 	return v.Next == nil && float64(left)/other.Weight < float64(s.Held(mine)+c.GPUs)/mine.Weight

@@ -14,7 +14,7 @@ import (
 
 // ChooseAtQuota returns the option of a gang that can start only if it preempts within its quotas, or nil.
 func ChooseAtQuota(c *place.Chooser) *place.Option {
-	c.Insists = true
+	c.MustStart = true
 	c.Gang.Draining = false
 	c.EachSize((c.Front || c.Phase == state.ByGuarantee) && allowedToPreempt(c), place.Anywhere, func(z placement.Size) { OfferPreemption(c, z) })
 	if c.Best == nil && c.Front && !c.Engine.Config.Policy.NoBackfill && !c.Engine.Shapes.FitsFree(c.Sizes) {

@@ -53,7 +53,7 @@ func Review(c *place.Chooser) {
 		return // among short gangs, the rules for warm lanes bound its wait with fewer loads
 	}
 	if !allowedToPreempt(c) || !slices.ContainsFunc(e.Runs.ByEnd, func(r *state.Run) bool {
-		return urgent || w.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.Owes(e, r, w)
+		return urgent || w.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.MayRecall(e, r, w)
 	}) {
 		return
 	}
@@ -104,7 +104,7 @@ func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
 	for r := range e.Runs.On(c.Best.Holds) {
 		if lent := r.FreeAt().Before(r.End); lent || r.Guessed(e.Now) {
 			expected = max(expected, waited, r.End.Sub(e.Now)*time.Duration(btoi(lent)))
-			loanDue = loanDue || lent && c.Best.Delay <= e.Config.ReviewPeriod() && protect.Owes(e, r, w)
+			loanDue = loanDue || lent && c.Best.Delay <= e.Config.ReviewPeriod() && protect.MayRecall(e, r, w)
 		}
 	}
 	return expected, loanDue

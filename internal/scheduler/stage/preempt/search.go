@@ -41,7 +41,7 @@ type victimSearch struct {
 }
 
 func newSearch(c *place.Chooser, z placement.Size, upTo protect.Ground) victimSearch {
-	z.Request = c.Engine.Placer.Relax(z.Request)
+	z.Request = c.Engine.Placer.RelaxAvoid(z.Request)
 	return victimSearch{Chooser: c, size: z, claim: protect.Claim{
 		Engine: c.Engine, Gang: c.Gang, GPUs: z.GPUs(), Guaranteed: reclaims(c, z.GPUs()), AtQuota: admit.OverQuota(c.Gang), UpTo: upTo,
 	}}
@@ -53,7 +53,7 @@ func OfferPreemption(c *place.Chooser, z placement.Size) {
 	if s.claim.AtQuota {
 		s.claim.UpTo = protect.ByLoan
 	}
-	if z.Warm != "" && c.Front && !c.Insists {
+	if z.Warm != "" && c.Front && !c.MustStart {
 		s.maxDelay = c.Gang.Shape.Load
 	}
 	if o := s.option(); o != nil {
@@ -76,7 +76,7 @@ func (s *victimSearch) option() *place.Option {
 	for _, v := range o.Victims {
 		protected := max(0, v.From.Sub(e.Now))
 		o.Loss += s.loss(v.Run, v.Wasted)
-		o.Delay = max(o.Delay, protected+v.Takes()*time.Duration(btoi(s.claim.UpTo != protect.ByEnd)))
+		o.Delay = max(o.Delay, protected+v.Duration()*time.Duration(btoi(s.claim.UpTo != protect.ByEnd)))
 		if protected > 0 {
 			o.Action = place.Wait
 		}
@@ -137,7 +137,7 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run)
 	if protected > s.maxDelay {
 		return out
 	}
-	delay := protected + max(0, v.Takes()-protect.Grace(w.Tier))
+	delay := protected + max(0, v.Duration()-protect.Grace(w.Tier))
 	c := preemption.Candidate{Run: r, Draws: v.Draws, Loss: s.loss(r, v.Wasted) + float64(s.size.GPUs())*delay.Seconds()/place.WasteBase}
 	if by := contract.DeadlineOf(r.Spec); !by.IsZero() && !r.End.After(by) && r.End.Add(v.Wasted+w.Shape.Load+w.Shortest).After(by) {
 		c.Loss += float64(r.Size.GPUs()) * missedDeadlineLoss.Seconds()
@@ -186,7 +186,7 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	if !general {
 		models := e.UsableModels(w.Shape)
 		for _, r := range e.Runs.ByEnd {
-			if (r.Tier.Priority <= w.Tier.Priority || w.Tier.Outranks(r) || protect.Owes(e, r, w) || s.claim.UpTo == protect.ByEnd) &&
+			if (r.Tier.Priority <= w.Tier.Priority || w.Tier.Outranks(r) || protect.MayRecall(e, r, w) || s.claim.UpTo == protect.ByEnd) &&
 				slices.Contains(models, r.GPU) && s.Lanes.Reaches(r.Shape.Pool(&r.Size), &s.size) {
 				add(r)
 			}
@@ -329,7 +329,7 @@ func (s *victimSearch) veto(chosen []preemption.Candidate, f *placement.Result) 
 // quota or guarantee, and so do a borrower's lower tiers. A move goes after other victims, because it may find no
 // destination.
 func lastResort(c *protect.Claim, v *protect.Victim) bool {
-	switch mine := c.Gang.Tenant.Against(v.Tenant); {
+	switch mine := c.Gang.Tenant.AccountAgainst(v.Tenant); {
 	case c.AtQuota:
 		return v.Tenant.Top() != c.Gang.Tenant.Top()
 	case v.Ground == protect.AsOwner:

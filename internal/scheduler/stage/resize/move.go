@@ -63,7 +63,7 @@ func MoveToFaster(p *order.Pass, tiers []*state.Tier) {
 	runs := e.Runs.ByArrival()
 	first := int(uint64(e.Now.UnixNano()/int64(e.Config.ReviewPeriod())) * uint64(contract.MaxReviews) % uint64(max(1, len(runs))))
 	for _, r := range slices.Concat(runs[first:], runs[:first]) {
-		at := protect.MatureAt(r, &e.Config, e.Now)
+		at := protect.MinRunEnd(r, &e.Config, e.Now)
 		speed := contract.MuchFaster * r.Shape.SpeedOn(r.GPU)
 		hasRoom := func(model string) bool {
 			return r.Shape.SpeedOn(model) >= speed && e.Cluster.Root().NodesWith(cluster.Free, model, r.Size.PerNode) >= r.Shape.Sizes[len(r.Shape.Sizes)-1].Members
@@ -77,7 +77,7 @@ func MoveToFaster(p *order.Pass, tiers []*state.Tier) {
 			return
 		}
 		if f := Destination(e, r, speed); f != nil && reservation.After(f.End, e.Config.LongWait()) < r.End.UnixNano() {
-			by := e.Now.Add(protect.UnhurriedGrace(r))
+			by := e.Now.Add(protect.OptionalStopGrace(r))
 			HoldFor(p, r, f, by)
 			e.Stop(r, contract.Stop{Cause: contract.Moved, Mode: contract.Graceful, Optional: true, To: r.Size.GPUs(), By: by})
 			p.Repeat = true

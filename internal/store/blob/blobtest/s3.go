@@ -146,7 +146,7 @@ func CutRequest(server http.Handler, _ http.ResponseWriter, r *http.Request) {
 
 // CutResponse lets the server execute the request, and breaks the connection halfway through the response body. If
 // the response has no body, it sends nothing.
-func CutAnswer(server http.Handler, w http.ResponseWriter, r *http.Request) {
+func CutResponse(server http.Handler, w http.ResponseWriter, r *http.Request) {
 	response := httptest.NewRecorder()
 	server.ServeHTTP(response, r)
 	if size := response.Body.Len(); size > 0 {
@@ -162,7 +162,7 @@ func CutAnswer(server http.Handler, w http.ResponseWriter, r *http.Request) {
 }
 
 // NeverRespond lets the server execute the request, and then blocks until the client disconnects.
-func Silence(server http.Handler, _ http.ResponseWriter, r *http.Request) {
+func NeverRespond(server http.Handler, _ http.ResponseWriter, r *http.Request) {
 	server.ServeHTTP(httptest.NewRecorder(), r)
 	<-r.Context().Done()
 	panic(http.ErrAbortHandler)

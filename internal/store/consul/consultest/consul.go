@@ -78,7 +78,7 @@ func start(bins, management string, hcl ...string) (*Server, error) {
 	s.ports, err = freeport.Take(4)
 	if err == nil {
 		s.Addr = fmt.Sprintf("127.0.0.1:%d", s.ports[0])
-		err = s.Again()
+		err = s.Restart()
 	}
 	if err != nil {
 		s.Remove()
@@ -88,7 +88,7 @@ func start(bins, management string, hcl ...string) (*Server, error) {
 }
 
 // Restart starts a server that was killed.
-func (s *Server) Again() error {
+func (s *Server) Restart() error {
 	s.log = output{}
 	cmd := exec.Command(s.binary, "agent", "-server", "-bootstrap", "-node=test", "-data-dir="+s.dir,
 		"-bind=127.0.0.1", "-client=127.0.0.1", "-dns-port=-1", "-grpc-port=-1", "-grpc-tls-port=-1",

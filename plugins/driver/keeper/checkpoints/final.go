@@ -28,12 +28,12 @@ func (c *Dirs) OutputDirs() []taskdir.OutputDir {
 				Paths: []string{filepath.Join(c.paths[rank], name), filepath.Join(h.Task, inTask)},
 			}
 		}
-		saves := inParent(savedir.Base, taskdir.OfCheckpoint)
+		saves := inParent(savedir.Base, taskdir.KindCheckpoint)
 		saves.Baseline = dirtar.Baseline{}
-		parent := inParent(".", taskdir.OfLane)
+		parent := inParent(".", taskdir.KindLane)
 		parent.Baseline = dirtar.Baseline{}
 		parent.Baseline.Exclude(savedir.Base, tempDir)
-		dirs = append(dirs, saves, parent, inParent(tempDir, taskdir.Scratch))
+		dirs = append(dirs, saves, parent, inParent(tempDir, taskdir.KindScratch))
 	}
 	return dirs
 }

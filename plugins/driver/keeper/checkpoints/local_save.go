@@ -67,7 +67,7 @@ func (c *Dirs) closeLocalSave() {
 
 // PrepareForResume prepares the files of a run that has not succeeded for spool.Keep: its local save, if any, and the
 // files that are already in the blob store. The ranks must have ended.
-func (u *Uploader) LeaveForResume() error {
+func (u *Uploader) PrepareForResume() error {
 	c := u.dirs.Load()
 	if c == nil || !c.member.canSaveLocally() || !c.member.run.GetResumes() {
 		return nil

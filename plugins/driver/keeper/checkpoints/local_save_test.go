@@ -128,7 +128,7 @@ func (g *preemptedGang) preempt(member int, save, afterwards string) {
 
 func (g *preemptedGang) stop(m *testMember) {
 	g.Helper()
-	g.must(m.ReturnHome(), m.LeaveForResume())
+	g.must(m.ReturnHome(), m.PrepareForResume())
 	_, err := spool.KeepUnfinished(m.Lane.AllocDir, m.laneDir, true)
 	g.must(err)
 }

@@ -93,7 +93,7 @@ func TestRootSquash_WorksInTheUsersOwnDirectory(t *testing.T) {
 		if !strings.HasPrefix(path, checkpointMount) {
 			t.Errorf("the directory is not mounted: %s", path)
 		}
-		reached, err := spawner.Reach(process.Command{
+		reached, err := spawner.Prepare(process.Command{
 			Path: "/bin/sh", Argv: []string{"sh", "-c", "cd " + path + " && " + script + " && exec sleep 600"}, Dir: "/", Credential: testUser,
 		})
 		check(t, err)

@@ -67,7 +67,7 @@ func (u *Uploader) Commit(ctx context.Context, a machine.Commit) {
 }
 
 // CancelUploads cancels the uploads and, if a.Commits is set, the commits.
-func (u *Uploader) GiveUp(a machine.GiveUp) {
+func (u *Uploader) CancelUploads(a machine.CancelUploads) {
 	u.uploads.cancelAll()
 	if a.Commits {
 		u.commits.cancelAll()

@@ -167,5 +167,5 @@ func ranksOf(dir lane.Dir) ([]int, error) {
 	if pids, err := k.Group.PIDs(); len(pids) > 0 || err != nil {
 		return pids, err
 	}
-	return dir.Strays()
+	return dir.ProcessesByEnv()
 }

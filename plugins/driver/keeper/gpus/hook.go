@@ -35,7 +35,7 @@ type Hook struct {
 func (h *Hook) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
 	channel := imexChannel(d.Lane, a.For.GetTenant())
 	more := append([]string{devfiles.IMEXChannel(channel)}, d.Lane.Node.Devices...)
-	if !a.Again { // the lane keeps its GPUs and cgroup
+	if !a.AfterReset { // the lane keeps its GPUs and cgroup
 		if err := h.awaitEarlierLanes(ctx, d); err != nil {
 			return err
 		}

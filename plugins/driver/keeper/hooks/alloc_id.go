@@ -15,7 +15,7 @@ import (
 type AllocID struct{ launch.LaneOnly }
 
 func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
-	if a.Again {
+	if a.AfterReset {
 		id := uuid.NewString()
 		env := make(map[string]string)
 		maps.Copy(env, d.Lane.Env)

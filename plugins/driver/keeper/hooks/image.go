@@ -29,7 +29,7 @@ var (
 	// containerEnv holds default variables. Without them, Triton would need the image's ldconfig, and Open MPI would
 	// refuse to run even as an unprivileged root.
 	containerEnv = []string{
-		"PATH=" + process.UsualPath, "TRITON_LIBCUDA_PATH=" + container.DriverDir, "OMPI_ALLOW_RUN_AS_ROOT=1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1",
+		"PATH=" + process.DefaultPath, "TRITON_LIBCUDA_PATH=" + container.DriverDir, "OMPI_ALLOW_RUN_AS_ROOT=1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1",
 	}
 )
 

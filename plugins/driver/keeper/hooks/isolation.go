@@ -78,7 +78,7 @@ func (h *Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.
 			d.Log.Warn("failed to protect Nomad's logs from the ranks", "error", err)
 		}
 	}
-	if a.Again && os.Geteuid() == 0 { // the logs hold the output of earlier gangs
+	if a.AfterReset && os.Geteuid() == 0 { // the logs hold the output of earlier gangs
 		if err := errors.Join(os.Chmod(d.Lane.AllocDir.Logs(), 0o700), h.Spawner.Hide(d.Lane.AllocDir.Logs())); err != nil {
 			d.Log.Warn("failed to hide Nomad's logs from the ranks", "error", err)
 		}

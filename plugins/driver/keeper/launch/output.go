@@ -17,7 +17,7 @@ import (
 // OutputDirs returns the directories in which the run writes, with their state before it starts. An earlier directory
 // takes precedence in the merged output, and is moved before a later one that contains it.
 func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
-	dirs := []taskdir.OutputDir{d.inTask(taskdir.RunOutput(d.Run), taskdir.OfRun, "")}
+	dirs := []taskdir.OutputDir{d.inTask(taskdir.RunOutput(d.Run), taskdir.KindRun, "")}
 	if d.Lane.Resident() { // a runner names its own results
 		return dirs, nil
 	}
@@ -25,7 +25,7 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 		dirs = append(dirs, d.allocData())
 	}
 	if d.FilesBaseline != nil {
-		project := d.inTask(taskdir.Files, taskdir.OfRun, ".project")
+		project := d.inTask(taskdir.Files, taskdir.KindRun, ".project")
 		project.Baseline = maps.Clone(d.FilesBaseline)
 		dirs = append(dirs, project)
 	}
@@ -43,7 +43,7 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 
 // allocData returns a Nomad job's alloc/data. Nomad created that directory, so it must remain for the lane's next gang.
 func (d *RunDraft) allocData() taskdir.OutputDir {
-	data := d.inAlloc("alloc/data", taskdir.OfLane, ".alloc-data")
+	data := d.inAlloc("alloc/data", taskdir.KindLane, ".alloc-data")
 	data.Paths = append(data.Paths, d.Task.Join("alloc/data"), d.Task.Local("alloc/data"))
 	data.Baseline = dirtar.Baseline{}
 	data.Baseline.KeepCaches()
@@ -68,11 +68,11 @@ func record(dir taskdir.OutputDir) error {
 // laneDirs returns the output directories that outlast a run. They are the task directory, in which a Nomad job
 // starts, and its local/, which is the program's home directory and the parent of its project. alloc/ is included for a Nomad job, and for any program that starts there.
 func (d *RunDraft) laneDirs() []taskdir.OutputDir {
-	task := d.inTask(".", taskdir.OfLane, ".task")
+	task := d.inTask(".", taskdir.KindLane, ".task")
 	task.Paths = slices.DeleteFunc(task.Paths, func(path string) bool { return path == "/" })
 	task.Baseline = d.newBaseline(task, "alloc", "local", "private", "secrets", "tmp")
 
-	home := d.inTask("local", taskdir.OfLane, ".home")
+	home := d.inTask("local", taskdir.KindLane, ".home")
 	var own []string
 	for _, name := range []string{taskdir.Files, taskdir.RunOutput(d.Run), taskdir.RunCheckpoints(d.Run), taskdir.RunInputs(d.Run)} {
 		own = append(own, strings.TrimPrefix(name, "local/"))
@@ -81,7 +81,7 @@ func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 	home.Baseline.MarkHome()
 
 	dirs := []taskdir.OutputDir{task, home}
-	alloc := d.inAlloc("alloc", taskdir.OfLane, ".alloc")
+	alloc := d.inAlloc("alloc", taskdir.KindLane, ".alloc")
 	start := cmp.Or(d.Program.ContainerDir, d.Program.Dir) + "/"
 	startsInAlloc := slices.ContainsFunc(alloc.Paths, func(path string) bool { return strings.HasPrefix(start, path+"/") })
 	if d.Overrides.Jobspec != nil || startsInAlloc {
@@ -143,15 +143,15 @@ func (d *RunDraft) containerDirs() []taskdir.OutputDir {
 		inLayer := func(path string, kind taskdir.DirKind, suffix string) taskdir.OutputDir {
 			return taskdir.OutputDir{Base: c.Layer, Name: filepath.Join(".", path), Kind: kind, Paths: []string{path}, Suffix: suffix}
 		}
-		home := inLayer(c.Home, taskdir.OfLane, ".home"+suffix)
-		start := inLayer(c.Dir, taskdir.OfLane, cmp.Or(suffix, ".workdir"))
+		home := inLayer(c.Home, taskdir.KindLane, ".home"+suffix)
+		start := inLayer(c.Dir, taskdir.KindLane, cmp.Or(suffix, ".workdir"))
 		home.Baseline = layerBaseline(home, start)
 		home.Baseline.MarkHome()
 		start.Baseline = layerBaseline(start, home)
 		if c.Dir != c.Home {
 			dirs = append(dirs, start)
 		}
-		dirs = append(dirs, home, inLayer("/", taskdir.Scratch, ""))
+		dirs = append(dirs, home, inLayer("/", taskdir.KindScratch, ""))
 	}
 	return dirs
 }
@@ -173,13 +173,13 @@ func layerBaseline(dir, other taskdir.OutputDir) dirtar.Baseline {
 // linkTargets returns the lane's other directories, to which the output may have links.
 func (d *RunDraft) linkTargets() []taskdir.OutputDir {
 	dirs := []taskdir.OutputDir{
-		d.inTask(taskdir.RunInputs(d.Run), taskdir.Given, ""),
-		d.inTask("tmp", taskdir.Scratch, ""),
-		d.inAlloc("alloc", taskdir.Scratch, ""),
+		d.inTask(taskdir.RunInputs(d.Run), taskdir.KindInput, ""),
+		d.inTask("tmp", taskdir.KindScratch, ""),
+		d.inAlloc("alloc", taskdir.KindScratch, ""),
 	}
 	dirs[2].Baseline = dirtar.Baseline{}
 	dirs[2].Baseline.Exclude("logs")
-	temp := taskdir.OutputDir{Base: d.Lane.AllocDir.Temp(), Name: ".", Kind: taskdir.Scratch, Paths: slices.Clone(d.TempDirs)}
+	temp := taskdir.OutputDir{Base: d.Lane.AllocDir.Temp(), Name: ".", Kind: taskdir.KindScratch, Paths: slices.Clone(d.TempDirs)}
 	if path := d.IsolationEnv["TMPDIR"]; path != "" {
 		temp.Paths = append(temp.Paths, path)
 	}

@@ -21,7 +21,7 @@ func TestStoppedRanksMayFinishALongStep(t *testing.T) {
 		"huge steps":  {1e300, []Event{yield, maxStepWait + abortTimeout}, "dismiss end/0s"},
 	} {
 		m := newTestMachine("")
-		applyEvents(t, m, []Event{admit, lease, readyA, readyB, runOrder, dispatchedOK, Said{0, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: c.millis}}})
+		applyEvents(t, m, []Event{admit, lease, readyA, readyB, runOrder, dispatchedOK, RankMessage{0, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: c.millis}}})
 		if got := applyEvents(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -30,7 +30,7 @@ func TestStoppedRanksMayFinishALongStep(t *testing.T) {
 
 func TestAbort_WaitsForADeclaredStartup(t *testing.T) {
 	lease := orderOf(5, &linkpb.Lease{LeaseMillis: 3_600_000})
-	step := func(local int) Event { return Said{local, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: 100}} }
+	step := func(local int) Event { return RankMessage{local, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: 100}} }
 	for name, c := range map[string]struct {
 		startup float64
 		events  []Event
@@ -43,7 +43,7 @@ func TestAbort_WaitsForADeclaredStartup(t *testing.T) {
 		"above the cap": {1e300, []Event{yield, maxStepWait + abortTimeout}, "dismiss end/0s"},
 	} {
 		m := newTestMachine("")
-		applyEvents(t, m, []Event{admit, lease, Said{0, runner.Ready{ModelDigest: "d", StartupMillis: c.startup}}, readyB, runOrder, dispatchedOK})
+		applyEvents(t, m, []Event{admit, lease, RankMessage{0, runner.Ready{ModelDigest: "d", StartupMillis: c.startup}}, readyB, runOrder, dispatchedOK})
 		if got := applyEvents(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}

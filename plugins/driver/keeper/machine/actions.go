@@ -18,9 +18,9 @@ type (
 	// Report sends a message to gangd.
 	Report struct{ *linkpb.KeeperReport }
 	// EmitTaskEvent adds a Nomad task event, which `nomad alloc status` shows.
-	Tell struct {
+	EmitTaskEvent struct {
 		Message string
-		Kind    TellKind
+		Kind    TaskEventKind
 	}
 	// Prepare waits until the GPUs are free, and starts a resident runner. Its result is a Prepared event.
 	Prepare struct {
@@ -28,13 +28,13 @@ type (
 		// Parking is true if the runner is offered the option to park models.
 		Parking bool
 		// AfterReset is true if the lane is being prepared again after a Reset.
-		Again bool
+		AfterReset bool
 	}
 	// Reset removes every trace of a gang with overrides. It includes Clear.
 	Reset struct{}
 	// Terminate sends Signal to the lane's processes, and SIGKILL after Grace. A second Terminate can only shorten
 	// the grace period. Its result is a ProcessesGone event.
-	End struct {
+	Terminate struct {
 		Signal syscall.Signal
 		Grace  time.Duration
 	}
@@ -43,13 +43,13 @@ type (
 )
 
 // TaskEventKind distinguishes the task events that must reach Nomad from status updates, of which only the newest matters.
-type TellKind int
+type TaskEventKind int
 
 // TaskEventAlways is always delivered. TaskEventBusy and TaskEventIdle are status updates, which a newer one may replace.
 const (
-	TellAlways TellKind = iota
-	TellBusy
-	TellIdle
+	TaskEventAlways TaskEventKind = iota
+	TaskEventBusy
+	TaskEventIdle
 )
 
 // The actions of a run.
@@ -72,9 +72,9 @@ type (
 		Grace   time.Duration   // the grace period of a program that is still running
 	}
 	// CancelRun orders all resident ranks to end a run.
-	Dismiss struct{ Attempt runner.Attempt }
+	CancelRun struct{ Attempt runner.Attempt }
 	// KillRun kills the processes of a run whose ranks are not resident. Its result is a RunKilled event.
-	Sweep struct {
+	KillRun struct {
 		Run   *linkpb.Run
 		Grace time.Duration // between SIGTERM and SIGKILL
 	}
@@ -84,9 +84,9 @@ type (
 	LogExit struct{ Exited }
 	// Pause freezes all processes of the lane. Terminate kills frozen processes without letting them run again.
 	Pause struct {
-		Run *linkpb.Run
-		Why string
-		At  time.Time
+		Run    *linkpb.Run
+		Reason string
+		At     time.Time
 	}
 	// Resume thaws the processes that Pause has frozen.
 	Resume struct{ After time.Duration }
@@ -95,7 +95,7 @@ type (
 // The actions of a checkpoint.
 type (
 	// RequestCheckpoint sends a checkpoint order to all ranks.
-	Ask struct{ Order runner.CheckpointOrder }
+	RequestCheckpoint struct{ Order runner.CheckpointOrder }
 	// Upload makes the shard that a rank wrote durable. Its result is an Uploaded event.
 	Upload struct {
 		Run   *linkpb.Run
@@ -104,7 +104,7 @@ type (
 	}
 	// CancelUploads cancels the uploads of shards. With Commits, it also cancels a Commit and a Store, which may lose
 	// a checkpoint. Each cancelled action still produces its result event.
-	GiveUp struct{ Commits bool }
+	CancelUploads struct{ Commits bool }
 	// Collect makes ranks with protocol "none" save their state, and after Release uploads what each wrote. Its
 	// result is an Uploaded event for each rank.
 	Collect struct {

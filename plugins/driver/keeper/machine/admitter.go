@@ -46,8 +46,8 @@ func (a *admitter) reuse(next *linkpb.Run) {
 	a.status.admit(a.clock.Now(), next)
 	a.out.clearRetained()
 	a.transfers.clearWait()
-	a.out.do(Tell{Message: "Preparing gang " + next.GetGang() + describeOwner(next), Kind: TellIdle})
-	a.out.do(Prepare{For: a.status.preparedFor(), Again: true})
+	a.out.do(EmitTaskEvent{Message: "Preparing gang " + next.GetGang() + describeOwner(next), Kind: TaskEventIdle})
+	a.out.do(Prepare{For: a.status.preparedFor(), AfterReset: true})
 }
 
 func (a *admitter) refused(reason string) {

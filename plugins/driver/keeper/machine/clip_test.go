@@ -49,16 +49,16 @@ func anyEvent(t *rapid.T) Event {
 	failed := func() error { return errors.New(text("error")) }
 	switch rapid.IntRange(0, 10).Draw(t, "event") {
 	case 0:
-		return Said{local, runner.Ready{ModelDigest: text("digest")}}
+		return RankMessage{local, runner.Ready{ModelDigest: text("digest")}}
 	case 1:
-		return Said{local, runner.Stage{Attempt: sea1, Stage: text("stage")}}
+		return RankMessage{local, runner.Stage{Attempt: sea1, Stage: text("stage")}}
 	case 2:
 		attempt := rapid.SampledFrom([]runner.Attempt{{}, sea1}).Draw(t, "attempt")
-		return Said{local, runner.Failure{Attempt: attempt, Error: runner.Error{Class: text("class"), Message: text("message")}}}
+		return RankMessage{local, runner.Failure{Attempt: attempt, Error: runner.Error{Class: text("class"), Message: text("message")}}}
 	case 3:
 		return Exited{Local: local, Exit: process.Exit{Code: rapid.IntRange(0, 2).Draw(t, "code")}, LastLine: text("last line")}
 	case 4:
-		return Broke{local, failed()}
+		return ConnectionFailed{local, failed()}
 	case 5:
 		return Prepared{failed()}
 	case 6:
@@ -88,12 +88,12 @@ func TestEveryReportMarshals(t *testing.T) {
 		for range rapid.IntRange(1, 5).Draw(t, "events") {
 			events = append(events, anyEvent(t))
 		}
-		for _, e := range append(events, Gone{}) {
+		for _, e := range append(events, ProcessesGone{}) {
 			for _, a := range m.Apply(t0, e) {
 				switch a := a.(type) {
 				case Report:
 					marshals(t, e, a.KeeperReport)
-				case Tell:
+				case EmitTaskEvent:
 					readable(t, e, a.Message)
 				case Finish:
 					readable(t, e, a.Exit.Message)

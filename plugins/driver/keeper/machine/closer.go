@@ -70,7 +70,7 @@ func (c *closer) close(e ending, signal syscall.Signal, grace time.Duration) {
 		c.ending = &e
 		c.status.setClosing()
 	}
-	c.out.do(End{Signal: signal, Grace: grace})
+	c.out.do(Terminate{Signal: signal, Grace: grace})
 }
 
 // fail kills the lane's processes, and fails its task.
@@ -100,7 +100,7 @@ func (c *closer) isInGrace() bool { return c.inGrace }
 // endGrace kills the ranks early, when the lease expires.
 func (c *closer) endGrace() {
 	c.inGrace = false
-	c.out.do(End{Signal: syscall.SIGKILL})
+	c.out.do(Terminate{Signal: syscall.SIGKILL})
 }
 
 func (c *closer) stopped(e Stopped) {

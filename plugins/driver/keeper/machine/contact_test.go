@@ -93,7 +93,7 @@ func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
 	if !slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetResult() }) {
 		t.Errorf("the replay does not say that the ranks have finished: %v", m.Replay())
 	}
-	applyEvents(t, m, []Event{durable, Gone{}})
+	applyEvents(t, m, []Event{durable, ProcessesGone{}})
 	if !m.HoldsResult() {
 		t.Error("the keeper would exit with an unreported result")
 	}

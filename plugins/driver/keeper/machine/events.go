@@ -35,7 +35,7 @@ type (
 		Exited []int
 	}
 	// ProcessesGone is the result of Terminate: no process of the lane is left.
-	Gone struct{}
+	ProcessesGone struct{}
 	// Tick means that time has passed.
 	Tick struct{}
 )
@@ -43,12 +43,12 @@ type (
 // The events of a rank.
 type (
 	// RankMessage is a message from a rank.
-	Said struct {
+	RankMessage struct {
 		Local   int
 		Message runner.Message
 	}
 	// ConnectionFailed means that a rank's connection has failed, although its process is alive.
-	Broke struct {
+	ConnectionFailed struct {
 		Local int
 		Err   error
 	}
@@ -58,10 +58,10 @@ type (
 		Exit        process.Exit
 		OutOfMemory bool
 		LastLine    string // the last line of its standard error
-		Unasked     bool   // it ended before the keeper began to stop the lane's processes
+		BeforeStop  bool   // it ended before the keeper began to stop the lane's processes
 		HasState    bool   // the lane has checkpoint files
 		// Attempt is the run that the process was started for. It is zero for a resident rank.
-		Of runner.Attempt
+		Attempt runner.Attempt
 	}
 )
 
@@ -110,7 +110,7 @@ type (
 		HeldBytes uint64
 	}
 	// RunKilled is the result of KillRun. If Err is nil, no process of the run is left.
-	Swept struct {
+	RunKilled struct {
 		Attempt runner.Attempt
 		Err     error
 	}

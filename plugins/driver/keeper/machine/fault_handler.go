@@ -109,7 +109,7 @@ func (h *faultHandler) releaseFailure() {
 		return
 	}
 	wait := r.memberZeroWait()
-	if e, due := r.worker.releaseFailure(h.contact.LeaderAt(), wait); due {
+	if e, due := r.worker.releaseFailure(h.contact.LeaderRenewedAt(), wait); due {
 		h.handleExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
 	}
 }
@@ -197,7 +197,7 @@ func (h *faultHandler) exitedWhileClosing(e Exited) {
 	if r == nil || r.isDispatching() || r.hasResult(e.Local) {
 		return
 	}
-	if e.Unasked && e.Exit.Signal != 0 && h.closer.wasCancelled() {
+	if e.BeforeStop && e.Exit.Signal != 0 && h.closer.wasCancelled() {
 		h.reportExit(r, e.Local, KilledBy(e))
 	}
 }

@@ -32,7 +32,7 @@ func (f *finisher) result(r *run, local int, result runner.Result) {
 		if f.settings.resident {
 			r.saves.cancelUploads()
 		} else if r.saves.isUploading() { // the run's GPUs must not wait for the blob store
-			f.out.do(GiveUp{Commits: true})
+			f.out.do(CancelUploads{Commits: true})
 		}
 		f.advance(r)
 	}
@@ -113,7 +113,7 @@ func (f *finisher) stored(e Stored) {
 	retirement := cmp.Or(r.retirementReason(), leak)
 	f.stopper.removeFiles(r)
 	if e.Err != nil {
-		f.out.emitIdle(TellAlways, "Gang %s attempt %d could not store its result: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
+		f.out.emitIdle(TaskEventAlways, "Gang %s attempt %d could not store its result: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
 		f.stopper.release(r, linkpb.Outcome_OUTCOME_STORE_FAILED, e.Err.Error(), retirement)
 		return
 	}
@@ -124,6 +124,6 @@ func (f *finisher) stored(e Stored) {
 		result.FinalPart = &e.FinalPart
 	}
 	f.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: result}})
-	f.out.emitIdle(TellIdle, "Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
+	f.out.emitIdle(TaskEventIdle, "Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
 	f.stopper.release(r, linkpb.Outcome_OUTCOME_SUCCEEDED, "", retirement)
 }

@@ -21,7 +21,7 @@ var (
 )
 
 func failed(local int, class string) Event {
-	return Said{local, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}}}
+	return RankMessage{local, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}}}
 }
 
 // orderedLane returns a machine that is dispatching sea-1.
@@ -64,10 +64,10 @@ func TestRefusal_KeepsTheLane(t *testing.T) {
 
 func TestRetire_ClosesTheLaneAfterTheRun(t *testing.T) {
 	retires := func(class string) Event {
-		return Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}, Retire: true}}
+		return RankMessage{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}, Retire: true}}
 	}
 	for want, events := range map[string][]Event{
-		"Accepted store Result Ended/SUCCEEDED/false end/0s":           {dispatchedOK, Said{0, runner.Result{Attempt: sea1, Retire: true}}, resultB, durable},
+		"Accepted store Result Ended/SUCCEEDED/false end/0s":           {dispatchedOK, RankMessage{0, runner.Result{Attempt: sea1, Retire: true}}, resultB, durable},
 		"Accepted dismiss Ended/YIELDED/false end/0s":                  {dispatchedOK, promptYield, retires(runner.ClassCancelled), stoppedB},
 		"Accepted Error/bad_params dismiss Ended/YIELDED/false end/0s": {dispatchedOK, retires("bad_params"), stoppedB},
 	} {
@@ -91,7 +91,7 @@ func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
 	} {
 		m := orderedLane(t, "", runOf("sea-1", 1))
 		m.Apply(t0, dispatchedOK)
-		reported := m.Apply(t0, Said{0, runner.Failure{Attempt: sea1, Error: e}})[0].(Report).GetError()
+		reported := m.Apply(t0, RankMessage{0, runner.Failure{Attempt: sea1, Error: e}})[0].(Report).GetError()
 		if kept := m.closer.ending == nil; kept != want || reported.GetRefusal() != want {
 			t.Errorf("%+v: kept %t, reported %v", e, kept, reported)
 		}
@@ -125,23 +125,23 @@ func TestPromptYield_KeepsTheLaneOrKills(t *testing.T) {
 		kept   = "Ended/YIELDED/false dispatch"
 		killed = "end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"
 	)
-	longStep := Said{0, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: 26_000}}
+	longStep := RankMessage{0, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: 26_000}}
 	for name, c := range map[string]struct {
 		events []Event
 		want   string
 	}{
 		"in time":          {[]Event{dispatchedOK, promptYield, cancelLimit - 1, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
-		"late":             {[]Event{dispatchedOK, longStep, promptYield, stoppedA, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
-		"shortens a yield": {[]Event{dispatchedOK, longStep, yield, time.Second, promptYield, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
-		"after a refusal":  {[]Event{dispatchedOK, failed(0, "bad_params"), promptYield, cancelLimit, Gone{}}, "Accepted Error/bad_params dismiss " + killed},
-		"is not extended":  {[]Event{dispatchedOK, promptYield, cancelLimit / 2, promptYield, yield, cancelLimit / 2, Gone{}}, "Accepted dismiss " + killed},
+		"late":             {[]Event{dispatchedOK, longStep, promptYield, stoppedA, cancelLimit, ProcessesGone{}}, "Accepted Step/2 dismiss " + killed},
+		"shortens a yield": {[]Event{dispatchedOK, longStep, yield, time.Second, promptYield, cancelLimit, ProcessesGone{}}, "Accepted Step/2 dismiss " + killed},
+		"after a refusal":  {[]Event{dispatchedOK, failed(0, "bad_params"), promptYield, cancelLimit, ProcessesGone{}}, "Accepted Error/bad_params dismiss " + killed},
+		"is not extended":  {[]Event{dispatchedOK, promptYield, cancelLimit / 2, promptYield, yield, cancelLimit / 2, ProcessesGone{}}, "Accepted dismiss " + killed},
 		"dispatching":      {[]Event{promptYield, dispatchedOK, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
-		"dispatch hangs":   {[]Event{promptYield, cancelLimit, Gone{}}, killed},
+		"dispatch hangs":   {[]Event{promptYield, cancelLimit, ProcessesGone{}}, killed},
 		"late results":     {[]Event{dispatchedOK, promptYield, resultA, resultB, runNext}, "Accepted dismiss " + kept},
 		"result withheld":  {[]Event{dispatchedOK, resultA, resultB, promptYield, durable, runNext}, "Accepted store give-up-all dismiss " + kept},
 		"upload aborted": {[]Event{dispatchedOK, resultA, resultB, promptYield, Stored{Attempt: sea1, Err: context.Canceled}, runNext},
 			"Accepted store give-up-all dismiss " + kept},
-		"upload hangs": {[]Event{dispatchedOK, resultA, resultB, promptYield, cancelLimit, abortTimeout, Gone{}},
+		"upload hangs": {[]Event{dispatchedOK, resultA, resultB, promptYield, cancelLimit, abortTimeout, ProcessesGone{}},
 			"Accepted store give-up-all dismiss give-up-all " + killed},
 		"upload not begun": {[]Event{dispatchedOK, shard(0, 7), resultA, resultB, promptYield, saved(0, 7), runNext},
 			"Accepted upload/0 give-up dismiss give-up " + kept},
@@ -181,8 +181,8 @@ func TestStopTimeout_ExtendsEveryYield(t *testing.T) {
 		"cancel in time":     {[]Event{promptYield, limit - 1, stoppedA, stoppedB, runNext}, kept},
 		"preemption in time": {[]Event{yield, limit - 1, stoppedA, stoppedB, runNext}, kept},
 		"no run meanwhile":   {[]Event{promptYield, stoppedA, limit - 1, runNext}, "Refused"},
-		"late cancel":        {[]Event{promptYield, limit, Gone{}}, killed + "0"},
-		"is not extended":    {[]Event{yield, limit / 2, promptYield, yield, limit / 2, Gone{}}, killed + "1"},
+		"late cancel":        {[]Event{promptYield, limit, ProcessesGone{}}, killed + "0"},
+		"is not extended":    {[]Event{yield, limit / 2, promptYield, yield, limit / 2, ProcessesGone{}}, killed + "1"},
 	} {
 		m := orderedLane(t, "", runOf("sea-1", 1))
 		m.settings.stopTimeout = limit

@@ -44,7 +44,7 @@ func (d *leakDetector) afterRun(heldBytes uint64) string {
 	if d.inFlux {
 		return ""
 	}
-	if len(d.known) < modelset.MaxRemembered && !slices.Contains(d.known, d.active) {
+	if len(d.known) < modelset.MaxHistory && !slices.Contains(d.known, d.active) {
 		limit := int64(heldBytes+max(heldBytes/2, minLeakBytes)) - d.modelBytes
 		if d.known == nil {
 			d.firstBytes = heldBytes

@@ -32,7 +32,7 @@ func (l *loader) prepared(err error) {
 	case !l.settings.resident:
 		l.readiness.clearModel()
 		l.becomeIdle()
-		l.out.emitIdle(TellIdle, "Lane ready: its GPUs are free")
+		l.out.emitIdle(TaskEventIdle, "Lane ready: its GPUs are free")
 	}
 }
 
@@ -90,7 +90,7 @@ func (l *loader) runnerReady() {
 		ranks = "1 rank"
 	}
 	l.becomeIdle()
-	l.out.emitIdle(TellAlways, "Runner ready: %s in %.1f s", ranks, l.status.loadTime(l.clock.Now()).Seconds())
+	l.out.emitIdle(TaskEventAlways, "Runner ready: %s in %.1f s", ranks, l.status.loadTime(l.clock.Now()).Seconds())
 }
 
 func (l *loader) becomeIdle() {

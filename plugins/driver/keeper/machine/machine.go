@@ -76,7 +76,7 @@ func (m *Machine) route(e Event) {
 		m.loader.prepared(e.Err)
 	case PinDiscarded:
 		m.faults.pinDiscarded(e.Err)
-	case Said, Broke, Exited:
+	case RankMessage, ConnectionFailed, Exited:
 		m.monitor.rankEvent(e)
 	case Dispatched:
 		m.monitor.dispatched(e)
@@ -98,7 +98,7 @@ func (m *Machine) route(e Event) {
 		m.finisher.memberZeroEnded(e.Attempt)
 	case Stored:
 		m.finisher.stored(e)
-	case Swept:
+	case RunKilled:
 		m.stopper.runKilled(e)
 	case LockHeld:
 		m.watchdog.lockHeld(e)
@@ -106,7 +106,7 @@ func (m *Machine) route(e Event) {
 		m.watchdog.pauseFailed(e.Err)
 	case Stopped:
 		m.closer.stopped(e)
-	case Gone:
+	case ProcessesGone:
 		m.closer.processesGone()
 	}
 }

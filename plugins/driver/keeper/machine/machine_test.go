@@ -61,19 +61,19 @@ func runOf(gang string, attempt uint32) *linkpb.Run {
 
 var (
 	admit        = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, OpenedFor: runOf("sea-1", 1)})
-	readyA       = Said{0, runner.Ready{ModelDigest: "d"}}
-	readyB       = Said{1, runner.Ready{ModelDigest: "d"}}
+	readyA       = RankMessage{0, runner.Ready{ModelDigest: "d"}}
+	readyB       = RankMessage{1, runner.Ready{ModelDigest: "d"}}
 	runOrder     = orderOf(5, runOf("sea-1", 1))
 	dispatchedOK = Dispatched{Attempt: sea1}
-	resultA      = Said{0, runner.Result{Attempt: sea1, Path: "x.mp4"}}
-	resultB      = Said{1, runner.Result{Attempt: sea1}}
+	resultA      = RankMessage{0, runner.Result{Attempt: sea1, Path: "x.mp4"}}
+	resultB      = RankMessage{1, runner.Result{Attempt: sea1}}
 	durable      = Stored{Attempt: sea1, Artifact: &linkpb.Artifact{Key: "k"}}
 )
 
 var (
 	yield    = orderOf(5, &linkpb.Yield{Gang: "sea-1", Attempt: 1, Reason: "it makes room"})
-	stoppedA = Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: runner.ClassCancelled}}}
-	stoppedB = Said{1, runner.Failure{Attempt: sea1, Error: runner.Error{Class: runner.ClassCancelled}}}
+	stoppedA = RankMessage{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: runner.ClassCancelled}}}
+	stoppedB = RankMessage{1, runner.Failure{Attempt: sea1, Error: runner.Error{Class: runner.ClassCancelled}}}
 )
 
 func saveAt(step uint32, hold bool) Event {
@@ -81,7 +81,7 @@ func saveAt(step uint32, hold bool) Event {
 }
 
 func shard(local, step int) Event {
-	return Said{local, runner.Checkpoint{Attempt: sea1, I: step, Path: "x"}}
+	return RankMessage{local, runner.Checkpoint{Attempt: sea1, I: step, Path: "x"}}
 }
 
 func saved(local, step int) Event {
@@ -97,26 +97,26 @@ func describe(a Action) string {
 		return "dispatch"
 	case Store:
 		return "store"
-	case End:
+	case Terminate:
 		return fmt.Sprintf("end/%v", a.Grace)
 	case Finish:
 		return fmt.Sprintf("finish/%d", a.Exit.Code)
-	case Tell, Clear, LogExit:
+	case EmitTaskEvent, Clear, LogExit:
 		return ""
-	case Ask:
+	case RequestCheckpoint:
 		return fmt.Sprintf("ask/%d/%v", a.Order.AtStep, a.Order.Hold)
 	case Upload:
 		return fmt.Sprintf("upload/%d", a.Local)
 	case Commit:
 		return "commit"
-	case GiveUp:
+	case CancelUploads:
 		if a.Commits {
 			return "give-up-all"
 		}
 		return "give-up"
-	case Dismiss:
+	case CancelRun:
 		return "dismiss"
-	case Sweep:
+	case KillRun:
 		return "sweep"
 	case Report:
 		switch r := a.Report.(type) {
@@ -158,7 +158,7 @@ func describe(a Action) string {
 }
 
 func lostPeer(local int) Event {
-	return Said{local, runner.Failure{Attempt: sea1, Error: runner.Error{Class: runner.ClassPeerLost, Retryable: true}}}
+	return RankMessage{local, runner.Failure{Attempt: sea1, Error: runner.Error{Class: runner.ClassPeerLost, Retryable: true}}}
 }
 
 func applyEvents(t *testing.T, m *Machine, events []Event) string {
@@ -195,33 +195,33 @@ func TestMachine_LaneLifecycle(t *testing.T) {
 		events   []Event
 		want     string
 	}{
-		"nobody admits":             {events: []Event{29 * time.Second, 2 * time.Second, Gone{}}, want: "end/0s Closed/nomad=false/failed=false finish/1"},
-		"refused":                   {events: []Event{orderOf(5, &linkpb.Refused{Reason: "stray"}), Gone{}}, want: "end/0s Closed/nomad=false/failed=false finish/1"},
+		"nobody admits":             {events: []Event{29 * time.Second, 2 * time.Second, ProcessesGone{}}, want: "end/0s Closed/nomad=false/failed=false finish/1"},
+		"refused":                   {events: []Event{orderOf(5, &linkpb.Refused{Reason: "stray"}), ProcessesGone{}}, want: "end/0s Closed/nomad=false/failed=false finish/1"},
 		"a lease admits nobody":     {events: []Event{orderOf(5, &linkpb.Lease{LeaseMillis: 15000})}, want: ""},
 		"admitted twice":            {events: []Event{admit, admit}, want: "prepare"},
-		"GPUs in use":               {events: []Event{admit, Prepared{errors.New("process 7 uses GPU 0")}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
-		"no program":                {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrNotExist)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/127"},
-		"a program of no rights":    {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrPermission)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/126"},
+		"GPUs in use":               {events: []Event{admit, Prepared{errors.New("process 7 uses GPU 0")}, ProcessesGone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
+		"no program":                {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrNotExist)}, ProcessesGone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/127"},
+		"a program of no rights":    {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrPermission)}, ProcessesGone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/126"},
 		"order before ready":        {events: []Event{admit, Prepared{}, readyA, runOrder}, want: "prepare Refused"},
-		"weights differ":            {events: []Event{admit, readyA, Said{1, runner.Ready{ModelDigest: "e"}}}, want: "prepare end/0s"},
-		"never ready":               {events: []Event{admit, readyA, 14 * time.Second, orderOf(5, &linkpb.Lease{LeaseMillis: 60000}), 50 * time.Second, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
-		"exits before ready":        {events: []Event{admit, Exited{Local: 1, Exit: process.Exit{Code: 3}}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/3"},
-		"load fails":                {events: []Event{admit, Said{1, runner.Failure{Error: runner.Error{Class: "load"}}}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
-		"missing model":             {events: []Event{admit, Said{1, runner.Failure{Error: runner.Error{Class: runner.ClassBadModel}}}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/127"},
-		"exits while idle":          {events: []Event{admit, readyA, readyB, Exited{Local: 0}, Gone{}}, want: "prepare Ready end/0s Closed/nomad=false/failed=true finish/1"},
+		"weights differ":            {events: []Event{admit, readyA, RankMessage{1, runner.Ready{ModelDigest: "e"}}}, want: "prepare end/0s"},
+		"never ready":               {events: []Event{admit, readyA, 14 * time.Second, orderOf(5, &linkpb.Lease{LeaseMillis: 60000}), 50 * time.Second, ProcessesGone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
+		"exits before ready":        {events: []Event{admit, Exited{Local: 1, Exit: process.Exit{Code: 3}}, ProcessesGone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/3"},
+		"load fails":                {events: []Event{admit, RankMessage{1, runner.Failure{Error: runner.Error{Class: "load"}}}, ProcessesGone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
+		"missing model":             {events: []Event{admit, RankMessage{1, runner.Failure{Error: runner.Error{Class: runner.ClassBadModel}}}, ProcessesGone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/127"},
+		"exits while idle":          {events: []Event{admit, readyA, readyB, Exited{Local: 0}, ProcessesGone{}}, want: "prepare Ready end/0s Closed/nomad=false/failed=true finish/1"},
 		"two runs":                  {events: after(running, resultA, resultB, durable, orderOf(5, runOf("sea-2", 1)), Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}), want: started + " store Result Ended/SUCCEEDED/false dispatch Accepted"},
-		"memory grows":              {events: after(running, resultA, resultB, Stored{Attempt: sea1, HeldBytes: 1 << 30}, orderOf(5, runOf("sea-2", 1)), Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}, Said{0, runner.Result{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, Said{1, runner.Result{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, Stored{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}, HeldBytes: 1<<30 + 600<<20}), want: started + " store Result Ended/SUCCEEDED/false dispatch Accepted store Result Ended/SUCCEEDED/false end/0s"},
-		"progress":                  {events: after(running, Said{1, runner.Stage{Attempt: sea1, Stage: "denoise"}}, Said{1, runner.Step{Attempt: sea1, I: 1, N: 2}}), want: started + " Stage/3 Step/3"},
-		"stale words":               {events: after(running, Said{1, runner.Step{Attempt: runner.Attempt{Gang: "sea-1", Number: 9}, I: 1, N: 2}}, Said{0, runner.Result{Attempt: runner.Attempt{Gang: "sea-0", Number: 1}}}), want: started},
+		"memory grows":              {events: after(running, resultA, resultB, Stored{Attempt: sea1, HeldBytes: 1 << 30}, orderOf(5, runOf("sea-2", 1)), Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}, RankMessage{0, runner.Result{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, RankMessage{1, runner.Result{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, Stored{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}, HeldBytes: 1<<30 + 600<<20}), want: started + " store Result Ended/SUCCEEDED/false dispatch Accepted store Result Ended/SUCCEEDED/false end/0s"},
+		"progress":                  {events: after(running, RankMessage{1, runner.Stage{Attempt: sea1, Stage: "denoise"}}, RankMessage{1, runner.Step{Attempt: sea1, I: 1, N: 2}}), want: started + " Stage/3 Step/3"},
+		"stale words":               {events: after(running, RankMessage{1, runner.Step{Attempt: runner.Attempt{Gang: "sea-1", Number: 9}, I: 1, N: 2}}, RankMessage{0, runner.Result{Attempt: runner.Attempt{Gang: "sea-0", Number: 1}}}), want: started},
 		"store fails":               {events: after(running, resultA, resultB, Stored{Attempt: sea1, Err: errors.New("full")}), want: started + " store Ended/STORE_FAILED/false"},
-		"rank leaves after its run": {events: after(running, resultA, resultB, Exited{Local: 0}, durable, Gone{}), want: started + " store Result Ended/SUCCEEDED/false end/0s Closed/nomad=false/failed=true finish/1"},
-		"runner error":              {events: after(running, Said{1, runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom"}}}, Exited{Local: 0, Exit: killed9}, Gone{}), want: started + " Error/oom end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
+		"rank leaves after its run": {events: after(running, resultA, resultB, Exited{Local: 0}, durable, ProcessesGone{}), want: started + " store Result Ended/SUCCEEDED/false end/0s Closed/nomad=false/failed=true finish/1"},
+		"runner error":              {events: after(running, RankMessage{1, runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom"}}}, Exited{Local: 0, Exit: killed9}, ProcessesGone{}), want: started + " Error/oom end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
 		"a peer elsewhere is lost":  {events: after(running, lostPeer(0), lostPeer(1), blameTimeout), want: started + " Error/peer_lost dismiss Ended/YIELDED/false"},
 		"a remote cause goes first": {events: after(running, lostPeer(0), lostPeer(1), blameTimeout/2, yield), want: started + " dismiss Ended/YIELDED/false"},
-		"exit after a lost peer":    {events: after(running, lostPeer(0), lostPeer(1), Exited{Local: 0}, blameTimeout, Gone{}), want: started + " Error/peer_lost dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
-		"exit during a yield":       {events: after(running, yield, lostPeer(0), Exited{Local: 0}, stoppedB, Gone{}), want: started + " dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
-		"yield after a rank left":   {events: after(running, resultA, Exited{Local: 0}, yield, stoppedB, Gone{}), want: started + " dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
-		"who is to blame":           {events: after(running, lostPeer(0), Said{1, runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom"}}}), want: started + " Error/oom end/0s"},
+		"exit after a lost peer":    {events: after(running, lostPeer(0), lostPeer(1), Exited{Local: 0}, blameTimeout, ProcessesGone{}), want: started + " Error/peer_lost dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
+		"exit during a yield":       {events: after(running, yield, lostPeer(0), Exited{Local: 0}, stoppedB, ProcessesGone{}), want: started + " dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
+		"yield after a rank left":   {events: after(running, resultA, Exited{Local: 0}, yield, stoppedB, ProcessesGone{}), want: started + " dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
+		"who is to blame":           {events: after(running, lostPeer(0), RankMessage{1, runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom"}}}), want: started + " Error/oom end/0s"},
 		"who was killed":            {events: after(running, lostPeer(0), Exited{Local: 1, Exit: killed9}), want: started + " RankExit end/0s"},
 		"nobody is to blame":        {events: after(running, lostPeer(0), blameTimeout/2, blameTimeout/2, stoppedB), want: started + " Error/peer_lost dismiss Ended/YIELDED/false"},
 		"yield":                     {events: after(running, yield, stoppedA, stoppedB, orderOf(5, runOf("sea-2", 1))), want: started + " dismiss Ended/YIELDED/false dispatch"},
@@ -229,11 +229,11 @@ func TestMachine_LaneLifecycle(t *testing.T) {
 		"yield before all run":      {events: []Event{admit, readyA, readyB, runOrder, yield, dispatchedOK, stoppedA, stoppedB}, want: started + " dismiss Ended/YIELDED/false"},
 		"yield at the end":          {events: after(running, resultA, resultB, yield, durable), want: started + " store Result Ended/SUCCEEDED/false"},
 		"yield with one at its end": {events: after(running, resultA, yield, stoppedB), want: started + " dismiss Ended/YIELDED/false"},
-		"a rank does not yield":     {events: after(running, yield, stoppedA, 3*time.Second, Gone{}), want: started + " dismiss end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/1"},
+		"a rank does not yield":     {events: after(running, yield, stoppedA, 3*time.Second, ProcessesGone{}), want: started + " dismiss end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/1"},
 		"a rank dies as it yields":  {events: after(running, yield, Exited{Local: 0, Exit: killed9}), want: started + " dismiss RankExit end/0s"},
-		"yield without protocol":    {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, yield, Exited{Local: 0, Exit: killed9, Of: sea1}, Swept{Attempt: sea1}, orderOf(5, runOf("sea-2", 1)), Exited{Local: 1, Exit: killed9, Of: sea1}, Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, want: "prepare Ready dispatch Accepted sweep Ended/YIELDED/true dispatch Accepted"},
+		"yield without protocol":    {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, yield, Exited{Local: 0, Exit: killed9, Attempt: sea1}, RunKilled{Attempt: sea1}, orderOf(5, runOf("sea-2", 1)), Exited{Local: 1, Exit: killed9, Attempt: sea1}, Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, want: "prepare Ready dispatch Accepted sweep Ended/YIELDED/true dispatch Accepted"},
 		"save":                      {events: after(running, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), saved(1, 7), orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7}), Committed{Attempt: sea1, Step: 7}), want: started + " ask/7/false upload/0 upload/1 Saved/7 commit Committed/7/true"},
-		"save too late":             {events: after(running, saveAt(7, false), Said{1, runner.Checkpoint{Attempt: sea1, I: 8}}), want: started + " ask/7/false Missed/8"},
+		"save too late":             {events: after(running, saveAt(7, false), RankMessage{1, runner.Checkpoint{Attempt: sea1, I: 8}}), want: started + " ask/7/false Missed/8"},
 		"save fails":                {events: after(running, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Uploaded{Attempt: sea1, Step: 7, Local: 1, Err: errors.New("full")}), want: started + " ask/7/false upload/0 upload/1 Committed/7/false"},
 		"an end waits for a shard":  {events: after(running, shard(0, 7), resultA, resultB, saved(0, 7), durable), want: started + " upload/0 give-up store Result Ended/SUCCEEDED/false"},
 		"a yield waits for a shard": {events: after(running, shard(0, 7), yield, stoppedA, stoppedB, shard(1, 7), saved(0, 7)), want: started + " upload/0 dismiss give-up Ended/YIELDED/false"},
@@ -241,26 +241,26 @@ func TestMachine_LaneLifecycle(t *testing.T) {
 		"a commit takes too long":   {events: after(running, orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7}), yield, stoppedA, stoppedB, 3*time.Second, Committed{Attempt: sea1, Step: 7, Err: errors.New("given up")}), want: started + " commit dismiss give-up give-up-all Committed/7/false Ended/YIELDED/false"},
 		"a yield awaits a commit":   {events: after(running, orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7}), yield, stoppedA, stoppedB, Committed{Attempt: sea1, Step: 7}), want: started + " commit dismiss give-up Committed/7/true Ended/YIELDED/false"},
 		"a hold ends with its term": {events: after(running, saveAt(7, true), admit, orderOf(6, &linkpb.Admitted{})), want: started + " ask/7/true ask/7/false"},
-		"rank lost":                 {events: after(running, Exited{Local: 1, Exit: killed9}, Exited{Local: 0, Exit: killed9}, Gone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
-		"rank does not speak":       {events: after(running, Broke{Local: 1, Err: errors.New("gibberish")}, Gone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/1"},
-		"order does not arrive":     {events: []Event{admit, readyA, readyB, runOrder, Dispatched{Attempt: sea1, Err: errors.New("closed")}, Gone{}}, want: "prepare Ready dispatch Error/dispatch end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
+		"rank lost":                 {events: after(running, Exited{Local: 1, Exit: killed9}, Exited{Local: 0, Exit: killed9}, ProcessesGone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
+		"rank does not speak":       {events: after(running, ConnectionFailed{Local: 1, Err: errors.New("gibberish")}, ProcessesGone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/1"},
+		"order does not arrive":     {events: []Event{admit, readyA, readyB, runOrder, Dispatched{Attempt: sea1, Err: errors.New("closed")}, ProcessesGone{}}, want: "prepare Ready dispatch Error/dispatch end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
 		"quicker than the order":    {events: []Event{admit, readyA, readyB, runOrder, resultA, resultB, dispatchedOK}, want: started + " store"},
-		"cancel":                    {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), Exited{Local: 0, Exit: killed9}, Gone{}), want: started + " end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
-		"cancel while stored":       {events: after(running, resultA, resultB, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), durable, Gone{}), want: started + " store end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
+		"cancel":                    {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), Exited{Local: 0, Exit: killed9}, ProcessesGone{}), want: started + " end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
+		"cancel while stored":       {events: after(running, resultA, resultB, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), durable, ProcessesGone{}), want: started + " store end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
 		"cancel of another":         {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 2})), want: started + " Refused"},
-		"cancel before any run":     {events: []Event{admit, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), Gone{}}, want: "prepare end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
+		"cancel before any run":     {events: []Event{admit, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), ProcessesGone{}}, want: "prepare end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
 		"cancel after the run":      {events: after(running, resultA, resultB, durable, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1})), want: started + " store Result Ended/SUCCEEDED/false Refused"},
 		"deposed leader":            {events: []Event{admit, Prepared{}, readyA, readyB, orderOf(4, runOf("sea-1", 1)), orderOf(4, &linkpb.Close{}), orderOf(4, &linkpb.Refused{})}, want: "prepare Ready Refused Refused Refused"},
 		"order again":               {events: after(running, orderOf(6, runOf("sea-1", 1)), resultA, resultB, durable, orderOf(7, runOf("sea-1", 1))), want: started + " Accepted store Result Ended/SUCCEEDED/false Accepted Result Ended/SUCCEEDED/false"},
 		"run while busy":            {events: after(running, orderOf(5, runOf("sea-2", 1))), want: started + " Refused"},
 		"close while busy":          {events: after(running, orderOf(5, &linkpb.Close{})), want: started + " Refused"},
-		"killed before the cancel":  {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), Exited{Local: 0, Exit: killed9, Unasked: true}, Exited{Local: 1, Exit: killed9}, Gone{}), want: started + " end/0s RankExit Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
-		"close":                     {events: []Event{admit, readyA, readyB, orderOf(5, &linkpb.Close{}), Exited{Local: 0}, Gone{}}, want: "prepare Ready end/5s Closed/nomad=false/failed=false finish/0"},
-		"stopped by Nomad":          {events: after(running, Stopped{ByNomad: true, Grace: time.Second}, Exited{Local: 0}, Stopped{ByNomad: true}, Gone{}), want: started + " end/1s end/0s Ended/TASK_STOPPED/true Closed/nomad=true/failed=false finish/0"},
-		"stopped before admission":  {events: []Event{Stopped{ByNomad: true}, admit, Gone{}}, want: "end/0s Closed/nomad=true/failed=false finish/0"},
+		"killed before the cancel":  {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), Exited{Local: 0, Exit: killed9, BeforeStop: true}, Exited{Local: 1, Exit: killed9}, ProcessesGone{}), want: started + " end/0s RankExit Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
+		"close":                     {events: []Event{admit, readyA, readyB, orderOf(5, &linkpb.Close{}), Exited{Local: 0}, ProcessesGone{}}, want: "prepare Ready end/5s Closed/nomad=false/failed=false finish/0"},
+		"stopped by Nomad":          {events: after(running, Stopped{ByNomad: true, Grace: time.Second}, Exited{Local: 0}, Stopped{ByNomad: true}, ProcessesGone{}), want: started + " end/1s end/0s Ended/TASK_STOPPED/true Closed/nomad=true/failed=false finish/0"},
+		"stopped before admission":  {events: []Event{Stopped{ByNomad: true}, admit, ProcessesGone{}}, want: "end/0s Closed/nomad=true/failed=false finish/0"},
 		"no protocol":               {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, Exited{Local: 0}, dispatchedOK, Exited{Local: 1}, durable}, want: "prepare Ready dispatch Accepted store Result Ended/SUCCEEDED/true"},
-		"no protocol, bad exit":     {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, Exited{Local: 0, Exit: process.Exit{Code: 2}}, Gone{}}, want: "prepare Ready dispatch Accepted Error/exit end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
-		"no protocol, killed":       {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, Exited{Local: 0, Exit: killed9}, Gone{}}, want: "prepare Ready dispatch Accepted RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
+		"no protocol, bad exit":     {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, Exited{Local: 0, Exit: process.Exit{Code: 2}}, ProcessesGone{}}, want: "prepare Ready dispatch Accepted Error/exit end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
+		"no protocol, killed":       {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, Exited{Local: 0, Exit: killed9}, ProcessesGone{}}, want: "prepare Ready dispatch Accepted RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := applyEvents(t, newTestMachine(c.protocol), c.events); got != c.want {
@@ -272,7 +272,7 @@ func TestMachine_LaneLifecycle(t *testing.T) {
 
 // A rank that sends messages or writes shards endlessly is treated as lost, so that the buffers stay bounded.
 func TestMachine_LosesARankThatFloods(t *testing.T) {
-	step := func(i int) Event { return Said{1, runner.Step{Attempt: sea1, I: i + 1, N: 1 << 20}} }
+	step := func(i int) Event { return RankMessage{1, runner.Step{Attempt: sea1, I: i + 1, N: 1 << 20}} }
 	for name, c := range map[string]struct {
 		before []Event
 		more   func(i int) Event
@@ -347,10 +347,10 @@ func TestReplay_AfterAReconnect(t *testing.T) {
 		{[]Event{admit}, "", linkpb.LaneState_LANE_STATE_LOADING, ""},
 		{[]Event{readyA, readyB}, "Ready", linkpb.LaneState_LANE_STATE_IDLE, ""},
 		{[]Event{runOrder, dispatchedOK}, "Accepted", linkpb.LaneState_LANE_STATE_BUSY, "sea-1"},
-		{[]Event{Said{1, runner.Stage{Attempt: sea1, Stage: "load"}}, Said{0, runner.Stage{Attempt: sea1, Stage: "denoise"}}}, "Accepted Stage/2", linkpb.LaneState_LANE_STATE_BUSY, "sea-1"},
+		{[]Event{RankMessage{1, runner.Stage{Attempt: sea1, Stage: "load"}}, RankMessage{0, runner.Stage{Attempt: sea1, Stage: "denoise"}}}, "Accepted Stage/2", linkpb.LaneState_LANE_STATE_BUSY, "sea-1"},
 		{[]Event{resultA, resultB, durable}, "Ready Accepted Result Ended/SUCCEEDED/false", linkpb.LaneState_LANE_STATE_IDLE, "sea-1"},
 		{[]Event{orderOf(5, runOf("sea-2", 3))}, "", linkpb.LaneState_LANE_STATE_BUSY, "sea-2"},
-		{[]Event{Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 3}}, Exited{Local: 0, Exit: killed9}, Gone{}},
+		{[]Event{Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 3}}, Exited{Local: 0, Exit: killed9}, ProcessesGone{}},
 			"Accepted RankExit Ended/RANK_LOST/true Closed/nomad=false/failed=false", linkpb.LaneState_LANE_STATE_CLOSING, ""},
 	} {
 		applyEvents(t, m, c.events)

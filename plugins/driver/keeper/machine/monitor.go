@@ -27,7 +27,7 @@ func (m *monitor) rankEvent(e Event) {
 	r := m.status.current()
 	switch {
 	case isExit && m.wasKilledWithRun(exit):
-		if exit.OutOfMemory && m.status.find(exit.Of) != nil { // probably why its peers failed
+		if exit.OutOfMemory && m.status.find(exit.Attempt) != nil { // probably why its peers failed
 			m.out.do(LogExit{exit})
 		}
 	case m.status.isClosing():
@@ -44,7 +44,7 @@ func (m *monitor) rankEvent(e Event) {
 // postpone buffers an event during a dispatch. Only messages count against the buffer's limit, because a rank has
 // only one connection failure and one exit.
 func (m *monitor) postpone(r *run, e Event) {
-	if message, ok := e.(Said); ok {
+	if message, ok := e.(RankMessage); ok {
 		if err := r.checkEarly(); err != nil {
 			m.faults.connectionFailed(message.Local, err)
 			return
@@ -55,20 +55,20 @@ func (m *monitor) postpone(r *run, e Event) {
 
 // wasKilledWithRun reports whether a process belongs to a run that is being aborted, or has ended.
 func (m *monitor) wasKilledWithRun(e Exited) bool {
-	if e.Of == (runner.Attempt{}) {
+	if e.Attempt == (runner.Attempt{}) {
 		return false
 	}
-	r := m.status.find(e.Of)
+	r := m.status.find(e.Attempt)
 	return r == nil || r.isAborting()
 }
 
 func (m *monitor) deliver(e Event) {
 	switch e := e.(type) {
-	case Said:
+	case RankMessage:
 		if err := m.handleMessage(e.Local, e.Message); err != nil {
 			m.faults.connectionFailed(e.Local, err)
 		}
-	case Broke:
+	case ConnectionFailed:
 		m.faults.connectionFailed(e.Local, e.Err)
 	case Exited:
 		m.faults.exited(e)
@@ -228,7 +228,7 @@ func (m *monitor) reportStart(r *run, e Dispatched) {
 	ranks := describeRanks(order.GetFirstRank(), m.settings.ranks)
 	message := fmt.Sprintf("Gang %s attempt %d started (member %d, %s)%s",
 		order.GetGang(), order.GetAttempt(), order.GetMember(), ranks, describeOwner(order))
-	m.out.do(Tell{Message: message, Kind: TellBusy})
+	m.out.do(EmitTaskEvent{Message: message, Kind: TaskEventBusy})
 }
 
 func (m *monitor) replayEarly(r *run) {

@@ -74,14 +74,14 @@ func (o *outbox) refuse(order *linkpb.KeeperOrder, reason string) {
 }
 
 func (o *outbox) emit(format string, args ...any) {
-	o.do(Tell{Message: Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
+	o.do(EmitTaskEvent{Message: Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
 }
 
 // emitIdle adds a task event after which the lane runs no gang.
-func (o *outbox) emitIdle(kind TellKind, format string, args ...any) {
+func (o *outbox) emitIdle(kind TaskEventKind, format string, args ...any) {
 	const suffix = "; the lane is idle"
 	message := Clip(fmt.Sprintf(format, args...), MaxMessageBytes-len(suffix))
-	o.do(Tell{Message: message + suffix, Kind: kind})
+	o.do(EmitTaskEvent{Message: message + suffix, Kind: kind})
 }
 
 func describeOwner(run *linkpb.Run) string {

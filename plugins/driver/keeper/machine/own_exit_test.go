@@ -18,8 +18,8 @@ var (
 		"a refusal":            orderOf(5, &linkpb.Refused{}),
 		"a stop by Nomad":      Stopped{ByNomad: true},
 	}
-	exitsA = Exited{Of: sea1}
-	exitsB = Exited{Of: sea1, Local: 1}
+	exitsA = Exited{Attempt: sea1}
+	exitsB = Exited{Attempt: sea1, Local: 1}
 )
 
 func runningProgram(t *testing.T) *Machine {
@@ -32,8 +32,8 @@ func runningProgram(t *testing.T) *Machine {
 func TestOwnExit_AStopAfterItChangesNothing(t *testing.T) {
 	for ending, events := range map[string][]Event{
 		"success": {exitsA, exitsB, Stored{Attempt: sea1, Uploading: true}},
-		"failure": {exitsA, Exited{Of: sea1, Local: 1, Exit: process.Exit{Code: 7}}},
-		"crash":   {Exited{Of: sea1, Exit: killed9}},
+		"failure": {exitsA, Exited{Attempt: sea1, Local: 1, Exit: process.Exit{Code: 7}}},
+		"crash":   {Exited{Attempt: sea1, Exit: killed9}},
 	} {
 		want := applyEvents(t, runningProgram(t), events)
 		for name, stop := range stops {

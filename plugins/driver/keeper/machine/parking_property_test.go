@@ -45,7 +45,7 @@ func (c *parkingChecker) check(a Action) {
 		if a.GetReady() != nil || a.GetSwitchFailed() != nil {
 			c.awaited = ""
 		}
-	case End:
+	case Terminate:
 		if c.awaited != "" || c.reports[len(c.reports)-1].GetSwitchFailed() == nil {
 			c.t.Fatalf("the lane closes without a failed switch: %v", c.words)
 		}

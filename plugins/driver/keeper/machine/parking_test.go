@@ -66,7 +66,7 @@ func (l *parkingLane) admit(model string) {
 
 func (l *parkingLane) start(model string) {
 	l.admit(model)
-	l.apply(Said{0, runner.Hello{Parking: true}}, Said{1, runner.Hello{Parking: true}})
+	l.apply(RankMessage{0, runner.Hello{Parking: true}}, RankMessage{1, runner.Hello{Parking: true}})
 	l.settle()
 }
 
@@ -99,7 +99,7 @@ func (l *parkingLane) run(model string) (finish func(heldBytes uint64)) {
 	l.apply(orderOf(5, run), Dispatched{Attempt: attempt})
 	return func(heldBytes uint64) {
 		result := runner.Result{Attempt: attempt}
-		l.apply(Said{0, result}, Said{1, result}, Stored{Attempt: attempt, HeldBytes: heldBytes})
+		l.apply(RankMessage{0, result}, RankMessage{1, result}, Stored{Attempt: attempt, HeldBytes: heldBytes})
 	}
 }
 
@@ -165,11 +165,11 @@ func (l *parkingLane) perform(a Action) {
 	case Broadcast:
 		reply := l.respond(a.Message)
 		for local := range 2 {
-			l.queues[local] = append(l.queues[local], Said{local, reply})
+			l.queues[local] = append(l.queues[local], RankMessage{local, reply})
 		}
 	case Dispatch:
 		l.tracef("run:%s", a.Model)
-	case End:
+	case Terminate:
 		l.tracef("end")
 	case Report:
 		l.record(a.KeeperReport)
@@ -423,12 +423,12 @@ func TestParking_Startup(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"accepted":      {"a", []Event{Said{0, parks}, Said{1, parks}}, "load:a/100 wake:a Ready:a"},
-		"declined":      {"a", []Event{Said{0, declines}, Said{1, declines}, readyA, readyB}, "Ready:"},
-		"mixed":         {"a", []Event{Said{0, declines}, Said{1, parks}}, "end"},
-		"not offered":   {"", []Event{Said{0, parks}}, "end"},
-		"ready unasked": {"a", []Event{Said{0, parks}, readyA}, "end"},
-		"too large":     {"huge", []Event{Said{0, parks}, Said{1, parks}}, "load:huge/100 evict:huge load:huge/0 wake:huge Ready:huge"},
+		"accepted":      {"a", []Event{RankMessage{0, parks}, RankMessage{1, parks}}, "load:a/100 wake:a Ready:a"},
+		"declined":      {"a", []Event{RankMessage{0, declines}, RankMessage{1, declines}, readyA, readyB}, "Ready:"},
+		"mixed":         {"a", []Event{RankMessage{0, declines}, RankMessage{1, parks}}, "end"},
+		"not offered":   {"", []Event{RankMessage{0, parks}}, "end"},
+		"ready unasked": {"a", []Event{RankMessage{0, parks}, readyA}, "end"},
+		"too large":     {"huge", []Event{RankMessage{0, parks}, RankMessage{1, parks}}, "load:huge/100 evict:huge load:huge/0 wake:huge Ready:huge"},
 	} {
 		l := newParkingLane(t)
 		l.admit(c.model)
@@ -444,9 +444,9 @@ func TestParking_FirstLoadFailsAsWithoutParking(t *testing.T) {
 	parks, plain := newParkingLane(t), newParkingLane(t)
 	parks.start("none")
 	plain.admit("none")
-	plain.apply(Said{0, runner.Failure{Error: runner.Error{Class: runner.ClassBadModel, Message: "no such model"}}})
-	parks.apply(Gone{})
-	plain.apply(Gone{})
+	plain.apply(RankMessage{0, runner.Failure{Error: runner.Error{Class: runner.ClassBadModel, Message: "no such model"}}})
+	parks.apply(ProcessesGone{})
+	plain.apply(ProcessesGone{})
 	if got, want := fmt.Sprint(parks.reports), fmt.Sprint(plain.reports); got != want || len(plain.reports) != 1 {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -39,7 +39,7 @@ func (p *pause) postpone(e Event) bool {
 
 func needsRunningRanks(e Event) bool {
 	switch e := e.(type) {
-	case Said, Broke, Exited, MemberZeroEnded:
+	case RankMessage, ConnectionFailed, Exited, MemberZeroEnded:
 		return true
 	case Ordered:
 		return e.Order.GetSave() != nil || e.Order.GetComplete() != nil

@@ -30,11 +30,11 @@ func TestMachine_PausedWriter(t *testing.T) {
 		"saves afterwards":                {[]Event{saveAt(7, false), resumeOrder}, " Resume ask/7/false"},
 		"is killed by a yield":            {[]Event{yield, resumeOrder}, " end/0s"},
 		"gets no grace period":            {[]Event{Stopped{ByNomad: true, Signal: syscall.SIGTERM, Grace: time.Minute}, resumeOrder}, " end/0s"},
-		"ends with an exclusive lock":     {[]Event{exclusive, time.Duration(0), Gone{}}, expired},
+		"ends with an exclusive lock":     {[]Event{exclusive, time.Duration(0), ProcessesGone{}}, expired},
 		"keeps a shared lock for a time":  {[]Event{shared, 9 * time.Minute, resumeOrder}, " Resume"},
-		"ends with a shared lock later":   {[]Event{shared, 10 * time.Minute, Gone{}}, expired},
+		"ends with a shared lock later":   {[]Event{shared, 10 * time.Minute, ProcessesGone{}}, expired},
 		"ignores an earlier pause's lock": {[]Event{resumeOrder, 2 * time.Minute, exclusive, time.Hour}, " Resume " + paused},
-		"ends if it cannot be frozen":     {[]Event{PauseFailed{errors.New("no")}, Gone{}}, expired},
+		"ends if it cannot be frozen":     {[]Event{PauseFailed{errors.New("no")}, ProcessesGone{}}, expired},
 	} {
 		events := append([]Event{admit, 2 * time.Minute}, c.events...)
 		if got := applyEvents(t, runningMachine(t, true, time.Hour), events); got != paused+c.want {
@@ -56,7 +56,7 @@ func TestMachine_ReplaysAPauseUntilItEnds(t *testing.T) {
 	if replayed() {
 		t.Error("a new leader would deduct the pause again")
 	}
-	applyEvents(t, m, []Event{2 * time.Minute, PauseFailed{errors.New("no")}, Gone{}})
+	applyEvents(t, m, []Event{2 * time.Minute, PauseFailed{errors.New("no")}, ProcessesGone{}})
 	if !replayed() {
 		t.Error("a new leader would count the last pause as run time")
 	}

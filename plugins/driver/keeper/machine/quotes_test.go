@@ -28,5 +28,5 @@ func TestTaskEvents_OmitTheErrorOfASave(t *testing.T) {
 	s := saves{out: &outbox{}, order: runOf("sea-1", 1), ranks: 1}
 	s.begin(4)
 	s.fail(errors.New("open private.pt: permission denied"))
-	checkQuoted(t, s.out.actions[0].(Tell).Message)
+	checkQuoted(t, s.out.actions[0].(EmitTaskEvent).Message)
 }

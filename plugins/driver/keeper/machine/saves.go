@@ -48,7 +48,7 @@ func (s *saves) request(order *linkpb.Save) {
 	if order.GetHold() {
 		s.heldAt = int(step)
 	}
-	s.out.do(Ask{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: int(step), Hold: order.GetHold()}})
+	s.out.do(RequestCheckpoint{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: int(step), Hold: order.GetHold()}})
 
 	// Ranks do not save a step twice, and the first response may have been lost when a stream failed.
 	if cmp.Or(s.response.GetSaved().GetStep(), s.response.GetCommitted().GetStep()) == step {
@@ -61,7 +61,7 @@ func (s *saves) holdsRanks() bool { return s.heldAt != 0 }
 // releaseHold lets the ranks continue if the leader that ordered them to wait is gone.
 func (s *saves) releaseHold() {
 	if s.holdsRanks() {
-		s.out.do(Ask{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: s.heldAt}})
+		s.out.do(RequestCheckpoint{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: s.heldAt}})
 		s.heldAt = 0
 	}
 }
@@ -104,7 +104,7 @@ func (s *saves) uploadEnded() { s.uploads-- }
 // cancelUploads cancels the uploads of shards that will not become a checkpoint.
 func (s *saves) cancelUploads() {
 	if s.isUploading() {
-		s.out.do(GiveUp{})
+		s.out.do(CancelUploads{})
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
 	done := runner.Result{Attempt: sea1}
-	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Said{0, done}, Said{1, done}} {
+	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), RankMessage{0, done}, RankMessage{1, done}} {
 		m.Apply(t0, e)
 	}
 	actions := m.Apply(t0, Uploaded{Attempt: sea1, Step: 7, Local: 1, Err: context.Canceled})
@@ -26,11 +26,11 @@ func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
 
 func TestNewerSaveCancelsOlderUploads(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
-	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, Said{0, runner.Checkpoint{Attempt: sea1, I: 1, Path: "a"}}} {
+	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, RankMessage{0, runner.Checkpoint{Attempt: sea1, I: 1, Path: "a"}}} {
 		m.Apply(t0, e)
 	}
-	actions := m.Apply(t0, Said{0, runner.Checkpoint{Attempt: sea1, I: 2, Path: "b"}})
-	if len(actions) != 2 || slices.Index(actions, Action(GiveUp{})) != 0 {
+	actions := m.Apply(t0, RankMessage{0, runner.Checkpoint{Attempt: sea1, I: 2, Path: "b"}})
+	if len(actions) != 2 || slices.Index(actions, Action(CancelUploads{})) != 0 {
 		t.Errorf("actions = %+v, want CancelUploads and Upload", actions)
 	}
 }

@@ -56,7 +56,7 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"failover before the upload":  {[]Event{periodic}, failover, "give-up Collect Release Saved/1"},
 		"failover during the upload":  {[]Event{periodic, collect}, failover, "give-up Collect Release Saved/1"},
 		"cancel has one grace":        {nil, []Event{cancel, cancel}, "end/5s"},
-		"yield outlasts the grace":    {nil, []Event{yield, 6 * time.Second, Swept{Attempt: sea1}}, "sweep Ended/YIELDED/true"},
+		"yield outlasts the grace":    {nil, []Event{yield, 6 * time.Second, RunKilled{Attempt: sea1}}, "sweep Ended/YIELDED/true"},
 	} {
 		m := newTestMachine(taskconfig.ProtocolNone)
 		applyEvents(t, m, append([]Event{admit, Prepared{}, runOrder, dispatchedOK}, c.before...))

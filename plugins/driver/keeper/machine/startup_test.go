@@ -11,7 +11,7 @@ import (
 )
 
 func TestARunnerCannotClaimUnusableWeights(t *testing.T) {
-	claim := Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: weights.ErrorClass}}}
+	claim := RankMessage{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: weights.ErrorClass}}}
 	if got := applyEvents(t, newTestMachine(""), []Event{admit, readyA, readyB, runOrder, dispatchedOK, claim}); strings.Contains(got, "Error/weights_unusable") {
 		t.Errorf("got %s", got)
 	}
@@ -55,7 +55,7 @@ func TestMachine_GPUsNotFreeIsTheKeepersClass(t *testing.T) {
 	}{
 		"a new lane":       {[]Event{admit, Prepared{Err: ErrGPUsNotFree}}, true},
 		"a reused lane":    {[]Event{admit, readyA, readyB, runOrder, Dispatched{Attempt: sea1, Err: ErrGPUsNotFree}}, true},
-		"a runner's claim": {[]Event{admit, readyA, readyB, runOrder, dispatchedOK, Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: gang.ClassGPUsNotFree}}}}, false},
+		"a runner's claim": {[]Event{admit, readyA, readyB, runOrder, dispatchedOK, RankMessage{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: gang.ClassGPUsNotFree}}}}, false},
 	} {
 		if got := applyEvents(t, newTestMachine(""), c.events); strings.Contains(got, class) != c.want {
 			t.Errorf("%s: %s", name, got)

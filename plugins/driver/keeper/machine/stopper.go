@@ -53,7 +53,7 @@ func (s *stopper) yieldWithin(r *run, limit time.Duration, reason string) {
 		return
 	}
 	if r.isStoring() {
-		s.out.do(GiveUp{Commits: true})
+		s.out.do(CancelUploads{Commits: true})
 	}
 	s.abort(r, reason)
 	if s.status.current() == r {
@@ -137,10 +137,10 @@ func (s *stopper) beginAbort(r *run, reason string) {
 func (s *stopper) cancelRanks(r *run) {
 	if !s.settings.resident {
 		r.saves.cancelUploads()
-		s.out.do(Sweep{Run: r.order, Grace: s.settings.stopGrace()})
+		s.out.do(KillRun{Run: r.order, Grace: s.settings.stopGrace()})
 		return
 	}
-	s.out.do(Dismiss{r.attempt()})
+	s.out.do(CancelRun{r.attempt()})
 	r.saves.cancelUploads()
 	for local := range s.settings.ranks {
 		if r.hasResult(local) || r.lostPeers.has(local) {
@@ -155,7 +155,7 @@ func (s *stopper) rankStopped(r *run, local int) {
 	s.tryRelease(r)
 }
 
-func (s *stopper) runKilled(e Swept) {
+func (s *stopper) runKilled(e RunKilled) {
 	r := s.status.findLive(e.Attempt)
 	if r == nil || !r.isAborting() {
 		return
@@ -173,7 +173,7 @@ func (s *stopper) runKilled(e Swept) {
 func (s *stopper) overdue(r *run) {
 	l := r.abort
 	if l.extendForUploads(s.clock.Now().Add(abortTimeout)) {
-		s.out.do(GiveUp{Commits: true})
+		s.out.do(CancelUploads{Commits: true})
 		return
 	}
 	reason := fmt.Sprintf("%s; its ranks did not stop within %v", l.reason, l.limit)
@@ -194,7 +194,7 @@ func (s *stopper) tryRelease(r *run) {
 	}
 	reason := r.abort.reason
 	s.removeFiles(r)
-	s.out.emitIdle(TellAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), reason)
+	s.out.emitIdle(TaskEventAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), reason)
 	s.release(r, linkpb.Outcome_OUTCOME_YIELDED, reason, r.retirementReason())
 }
 

@@ -30,7 +30,7 @@ func (s *switcher) consume(e Event) bool {
 	if s.status.isClosing() {
 		return false
 	}
-	if said, ok := e.(Said); ok {
+	if said, ok := e.(RankMessage); ok {
 		return s.consumeMessage(said.Local, said.Message)
 	}
 	models := s.parking.models()
@@ -140,7 +140,7 @@ func (s *switcher) switchModel(order *linkpb.KeeperOrder, o *linkpb.Switch) {
 	s.transfers.discardPrefetch()
 	s.out.do(BeginSwitch{s.status.preparedFor()})
 	message := fmt.Sprintf("Switching to model %s: preparing gang %s%s", run.GetModel(), run.GetGang(), describeOwner(run))
-	s.out.do(Tell{Message: Clip(message, MaxMessageBytes), Kind: TellBusy})
+	s.out.do(EmitTaskEvent{Message: Clip(message, MaxMessageBytes), Kind: TaskEventBusy})
 	s.parking.beginSwitch(previous, run)
 	s.advance()
 }
@@ -214,7 +214,7 @@ func (s *switcher) switchSucceeded(w *modelset.Switch) {
 	}
 	s.status.setIdle()
 	s.out.send(report)
-	s.out.emitIdle(TellIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
+	s.out.emitIdle(TaskEventIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
 }
 
 func positiveMillis(d time.Duration) uint32 { return uint32(max(d.Milliseconds(), 1)) }
@@ -234,5 +234,5 @@ func (s *switcher) switchFailed(w *modelset.Switch) {
 	}
 	s.parking.reportChanges()
 	s.loader.becomeIdle()
-	s.out.emitIdle(TellIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
+	s.out.emitIdle(TaskEventIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
 }

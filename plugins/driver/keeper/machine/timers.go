@@ -70,7 +70,7 @@ func (m *Machine) nextTimer() timer {
 	default:
 		next.consider(maxRunTimer, m.watchdog.maxRunEnd(r))
 		if r.saves.holdsRanks() {
-			next.consider(holdTimer, m.contact.AloneAt())
+			next.consider(holdTimer, m.contact.LeaseExpiresAt())
 		}
 	}
 	return next

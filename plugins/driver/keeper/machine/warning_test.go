@@ -14,7 +14,7 @@ func TestWarning_ReportedUpToALimit(t *testing.T) {
 	warnings = append(warnings, slices.Repeat([]runner.Warning{{Attempt: sea1}}, maxWarnings)...)
 	var suspects []uint32
 	for _, w := range warnings {
-		for _, a := range m.Apply(t0, Said{1, w}) {
+		for _, a := range m.Apply(t0, RankMessage{1, w}) {
 			suspects = append(suspects, a.(Report).GetWarning().GetSuspect())
 		}
 	}

@@ -51,7 +51,7 @@ func (w *watchdog) leaseEnd() time.Time {
 	if !w.status.wasAdmitted() || !w.status.writesSharedStorage() || !w.status.isWorking() {
 		return time.Time{}
 	}
-	return w.contact.LeaderAt().Add(w.contact.LostAfter(w.status.current().order))
+	return w.contact.LeaderRenewedAt().Add(w.contact.LostAfter(w.status.current().order))
 }
 
 func (w *watchdog) leaseExpired() {
@@ -72,7 +72,7 @@ func (w *watchdog) pause(r *run) {
 	why := fmt.Sprintf("no contact with gangd's leader for %v (lost_after, at least 15s), and the gang can write shared storage",
 		w.contact.LostAfter(r.order))
 	r.freeze(now)
-	w.out.do(Pause{Run: r.order, Why: why, At: now})
+	w.out.do(Pause{Run: r.order, Reason: why, At: now})
 	r.saves.cancelUploads() // frozen files would look settled
 	w.out.send(r.pause.report)
 	w.out.emit("Paused: %s", why)
@@ -110,7 +110,7 @@ func (w *watchdog) maxRunEnd(r *run) time.Time {
 	if end.IsZero() || r.hasAllResults() {
 		return time.Time{}
 	}
-	if alone := w.contact.AloneAt(); alone.After(end) {
+	if alone := w.contact.LeaseExpiresAt(); alone.After(end) {
 		return alone
 	}
 	return end

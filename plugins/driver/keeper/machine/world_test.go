@@ -15,7 +15,7 @@ import (
 
 // Every report identifies a process by its own rank number, however many GPUs a process has.
 func TestReports_UseProcessRanks(t *testing.T) {
-	oom := Said{Message: runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom", Message: "no room"}}}
+	oom := RankMessage{Message: runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom", Message: "no room"}}}
 	for processes, want := range map[string]string{
 		taskconfig.PerGPU: "Gang sea-1 attempt 1 started (member 1, ranks 4-7) for tenant acme in tier production; stage 7; step 7; error 7; rank 7 failed (oom): no room; " +
 			"exit 7; rank 7 was killed by SIGKILL",
@@ -28,7 +28,7 @@ func TestReports_UseProcessRanks(t *testing.T) {
 		var words []string
 		for _, end := range []Event{oom, Exited{Local: last, Exit: killed9}} {
 			m, _ := dispatchedRun(t, c, memberOf(1))
-			for _, e := range []Event{dispatchedOK, Said{last, runner.Stage{Attempt: sea1, Stage: "denoise"}}, Said{last, runner.Step{Attempt: sea1, I: 1, N: 2}}, end} {
+			for _, e := range []Event{dispatchedOK, RankMessage{last, runner.Stage{Attempt: sea1, Stage: "denoise"}}, RankMessage{last, runner.Step{Attempt: sea1, I: 1, N: 2}}, end} {
 				for _, a := range m.Apply(t0, e) {
 					if word := rankIn(a); word != "" && !slices.Contains(words, word) {
 						words = append(words, word)
@@ -46,7 +46,7 @@ func TestReports_UseProcessRanks(t *testing.T) {
 // rankIn returns the rank that an action refers to, as text.
 func rankIn(a Action) string {
 	switch a := a.(type) {
-	case Tell:
+	case EmitTaskEvent:
 		return a.Message
 	case Report:
 		switch r := a.Report.(type) {
@@ -88,7 +88,7 @@ func dispatchedRun(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *l
 	m.Apply(t0, admit)
 	m.Apply(t0, Prepared{})
 	for local := range c.Ranks() {
-		m.Apply(t0, Said{local, runner.Ready{ModelDigest: "d"}})
+		m.Apply(t0, RankMessage{local, runner.Ready{ModelDigest: "d"}})
 	}
 	for _, a := range m.Apply(t0, orderOf(5, order)) {
 		if d, ok := a.(Dispatch); ok {

@@ -32,7 +32,7 @@ type Pins struct {
 func (p *Pins) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
 	for _, pin := range a.For.GetPins() {
 		kind := gang.PinKind(pin.GetKind())
-		if !a.Again {
+		if !a.AfterReset {
 			lease, err := cache.Acquire(d.Lane.Node.WeightsDir, pin.GetDigest())
 			if err != nil {
 				return unusablePin(kind, pin.GetDigest(), err)
@@ -41,7 +41,7 @@ func (p *Pins) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 		}
 		protect(p.Spawner, p.dir(kind), d.Log)
 	}
-	if len(a.For.GetPins()) > 0 && !a.Again {
+	if len(a.For.GetPins()) > 0 && !a.AfterReset {
 		go p.watch(ctx)
 	}
 	d.ModelDir = p.dir(gang.PinModel)

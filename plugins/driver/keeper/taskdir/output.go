@@ -27,19 +27,19 @@ type DirKind string
 
 const (
 	// KindRun is output, and is moved out of the lane as a whole.
-	OfRun DirKind = ""
+	KindRun DirKind = ""
 	// KindLane outlasts the run. Only its new entries are output, and are moved.
-	OfLane DirKind = "lane"
+	KindLane DirKind = "lane"
 	// KindCheckpoint is like KindRun, but its files are stored separately from the output.
-	OfCheckpoint DirKind = "checkpoint"
+	KindCheckpoint DirKind = "checkpoint"
 	// KindScratch is not output, but a link in the output can deliver a file or directory from it.
-	Scratch DirKind = "scratch"
+	KindScratch DirKind = "scratch"
 	// KindInput holds the run's inputs. A link in the output can deliver a file from it, but not a directory.
-	Given DirKind = "given"
+	KindInput DirKind = "given"
 )
 
 // Delivered reports whether the program's files in the directory are kept.
-func (d OutputDir) Delivered() bool { return d.Kind != Scratch && d.Kind != Given }
+func (d OutputDir) Delivered() bool { return d.Kind != KindScratch && d.Kind != KindInput }
 
 // ListOutput returns the merged listing of dirs. omit may be nil. The caller closes the listing.
 func ListOutput(ctx context.Context, dirs []OutputDir, omit func(name string, entry fs.DirEntry) bool) *dirtar.Listing {

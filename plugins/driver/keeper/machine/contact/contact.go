@@ -73,10 +73,10 @@ func (c *Contact) Renew(now time.Time, millis uint32, term gang.Sealed) {
 }
 
 // LeaderRenewedAt returns the time of the leader's last renewal.
-func (c *Contact) LeaderAt() time.Time { return c.leaderAt }
+func (c *Contact) LeaderRenewedAt() time.Time { return c.leaderAt }
 
 // LeaseExpiresAt returns when the keeper stops expecting orders, and applies the run's limits itself.
-func (c *Contact) AloneAt() time.Time { return c.leaderAt.Add(c.lease) }
+func (c *Contact) LeaseExpiresAt() time.Time { return c.leaderAt.Add(c.lease) }
 
 // WritableUntil returns the time until which the keeper may commit writes and deletions in the blob store.
 func (c *Contact) WritableUntil() time.Time { return c.leaderAt.Add(WriteWindow) }

@@ -3,7 +3,7 @@ package modelset
 import "slices"
 
 // MaxHistory limits how many records a lane keeps about models that it no longer holds.
-const MaxRemembered = 64
+const MaxHistory = 64
 
 // history holds what a lane has learned about models. The least recently updated record comes first.
 type history []record
@@ -29,7 +29,7 @@ func (h history) bytes(key Key) int64 { return h.get(key).bytes }
 func (h *history) put(newest record) {
 	all := slices.DeleteFunc(*h, func(r record) bool { return r.key == newest.key })
 	all = append(all, newest)
-	*h = all[max(0, len(all)-MaxRemembered):]
+	*h = all[max(0, len(all)-MaxHistory):]
 }
 
 // typicalBytes returns the mean size of the models that fit in a budget, and at least 1.
