@@ -44,7 +44,8 @@ func checkCluster() (c client.Cluster) {
 		}
 		c.Nodes = append(c.Nodes, n)
 	}
-	c.Nodes[4].GPUs[1].Healthy, c.Nodes[4].GPUs[1].Reason = false, "XID 79"
+	c.Nodes[4].GPUs[1].Healthy = false
+	c.Nodes[4].GPUs[1].Reason = "XID 79"
 	c.Nodes[5].State = "draining"
 	return c
 }
@@ -54,7 +55,8 @@ func (a *checkAgent) accept(req client.GangRequest) client.Gang {
 	a.gangs[g.ID] = g
 	var gpus []string
 	for j := range req.GPUsPerNode {
-		uuid, verdict := fmt.Sprintf("GPU-%s%d", req.Nodes[0][4:], j), fmt.Sprintf(`"tflops":%d`, 690+j)
+		uuid := fmt.Sprintf("GPU-%s%d", req.Nodes[0][4:], j)
+		verdict := fmt.Sprintf(`"tflops":%d`, 690+j)
 		if uuid == "GPU-21" {
 			verdict = `"failure":{"test":"compute","message":"bfloat16 matmul: 3 of 16777216 values are wrong"}`
 		}
@@ -62,7 +64,8 @@ func (a *checkAgent) accept(req client.GangRequest) client.Gang {
 	}
 	result := fmt.Sprintf(`{"device":"cuda","versions":{"driver":"570.86"},"gpus":[%s],"all_reduce":{"ranks":%d,"gb_per_second":370,"network":"IB"}}`,
 		strings.Join(gpus, ","), req.GPUs)
-	a.results[g.ID], g.Artifact = result, &client.Artifact{SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(result))), Bytes: int64(len(result))}
+	a.results[g.ID] = result
+	g.Artifact = &client.Artifact{SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(result))), Bytes: int64(len(result))}
 	switch {
 	case a.queued != nil:
 		g.State = client.Queued
@@ -70,13 +73,15 @@ func (a *checkAgent) accept(req client.GangRequest) client.Gang {
 		g.State = client.Failed
 		g.Why = a.crash
 	case req.Name == "check-pair" && slices.Contains(req.Nodes, "gpu-4"):
-		g.State, g.Why = client.Failed, "rank 1: check_connect: cannot connect to 10.0.0.4:40001 within 30 s: timed out"
+		g.State = client.Failed
+		g.Why = "rank 1: check_connect: cannot connect to 10.0.0.4:40001 within 30 s: timed out"
 	}
 	return *g
 }
 
 func (a *checkAgent) start(t *testing.T) string {
-	a.gangs, a.results = make(map[string]*client.Gang), make(map[string]string)
+	a.gangs = make(map[string]*client.Gang)
+	a.results = make(map[string]string)
 	mux := http.NewServeMux()
 	handle := func(pattern string, respond func(http.ResponseWriter, *http.Request) any) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {

@@ -34,7 +34,8 @@ func completions(t *testing.T, address, line string) []string {
 }
 
 func TestCompletion(t *testing.T) {
-	address, empty := startAgent(t, &fakeScheduler{gangs: testGangs(), shares: testShares()}), startAgent(t, &fakeScheduler{})
+	address := startAgent(t, &fakeScheduler{gangs: testGangs(), shares: testShares()})
+	empty := startAgent(t, &fakeScheduler{})
 	for line, want := range map[string]string{
 		"wai": "wait", "model roll": "rollback rollout", "token ": "create list revoke", "submit complete_": "complete_test.go",
 		"cancel -json la": "lake-0a1b2c3d lake-0a1bvvvv", "logs -address " + empty + " la": "",

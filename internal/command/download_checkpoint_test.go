@@ -65,7 +65,8 @@ func newSavingGang(t *testing.T) *savingGang {
 }
 
 func (g *savingGang) must(err error) {
-	if g.t.Helper(); err != nil {
+	g.t.Helper()
+	if err != nil {
 		g.t.Fatal(err)
 	}
 }
@@ -134,7 +135,8 @@ func (g *savingGang) wantFiles(want map[string]string) (errOut string) {
 	if code != exit.OK {
 		g.t.Fatalf("exit code %d: %s", code, errOut)
 	}
-	got, dir := make(map[string]string), os.DirFS(g.target)
+	got := make(map[string]string)
+	dir := os.DirFS(g.target)
 	g.must(fs.WalkDir(dir, ".", func(name string, _ fs.DirEntry, err error) error {
 		if target, err := fs.ReadLink(dir, name); err == nil {
 			got[name] = "-> " + target
@@ -168,7 +170,9 @@ func TestDownloadCheckpoint_Layouts(t *testing.T) {
 		"merged": func(g *savingGang) {
 			first := treeOf(g.file("last", "new", 2), g.file("old/0", "a", 1), g.file("best", "file", 2))
 			second := treeOf(g.file("last", "stale", 1), g.file("new/1", "b", 2), g.file("best/x", "c", 1))
-			first.Merged, second.Merged, second.Removed = true, true, checkpoint.Removals{"old": 1}
+			first.Merged = true
+			second.Merged = true
+			second.Removed = checkpoint.Removals{"old": 1}
 			g.save(first, second)
 			g.wantFiles(map[string]string{"last": "new", "new/1": "b", "best": "file"})
 		},
@@ -205,14 +209,16 @@ func TestDownloadCheckpoint_InheritedFromRelease(t *testing.T) {
 	inherit := func(release string, id gang.ID, step int) *savingGang {
 		g := newSavingGang(t)
 		g.must(os.CopyFS(filepath.Join(g.storeDir, "checkpoints"), os.DirFS("../../e2e/compat/testdata/"+release+"/blob/checkpoints")))
-		g.State, g.Held = gang.Queued, true
+		g.State = gang.Queued
+		g.Held = true
 		g.Inherit(&gang.Record{ID: id, Saved: []gang.Saved{{Attempt: 1, Step: step}}})
 		return g
 	}
 	inherit("6e0c557", "running-d1tk5cif", 18).wantError("runner protocol")
 	inherit("2957c51d", "retained-9l73j91u", 1).wantFiles(map[string]string{"model/layer.bin": "saved by retained-9l73j91u\n", "optimizer.bin": "momentum\n"})
 	for _, id := range []gang.ID{"retained-merged-4i2q1f2c", "retained-auto-d7mv5rgp"} {
-		g, text := inherit("3bb55ab6", id, 2), fmt.Sprintf("saved by %s\n", id)
+		g := inherit("3bb55ab6", id, 2)
+		text := fmt.Sprintf("saved by %s\n", id)
 		g.wantFiles(map[string]string{
 			"model/layer.bin": text, "model/tied.bin": text, "latest": "-> model/layer.bin",
 			"optimizer_0.bin": "save 2 of rank 0\n", "optimizer_1.bin": "save 2 of rank 1\n",
@@ -226,8 +232,12 @@ func TestDownloadCheckpoint_InheritedFromRelease(t *testing.T) {
 
 func TestDownloadCheckpoint_Refusals(t *testing.T) {
 	for text, prepare := range map[string]func(*savingGang){
-		"the gang has none":            func(*savingGang) {},
-		"it has expired":               func(g *savingGang) { g.saveStep(); g.State, g.RetainedUntil = gang.Cancelled, 1 },
+		"the gang has none": func(*savingGang) {},
+		"it has expired": func(g *savingGang) {
+			g.saveStep()
+			g.State = gang.Cancelled
+			g.RetainedUntil = 1
+		},
 		"/nfs/sea-k3v9qd2m/checkpoint": func(g *savingGang) { g.save(checkpoint.Tree{External: true, Merged: true}) },
 		"expired (retain)":             func(g *savingGang) { g.Final = &gang.FinalCheckpoint{Attempt: 1, Until: 1} },
 		"invalid path":                 func(g *savingGang) { g.saveShards("../state", "a") },
@@ -249,10 +259,12 @@ func TestDownloadCheckpoint_Refusals(t *testing.T) {
 }
 
 func TestDownloadCheckpoint_PrunedBetweenTwoFiles(t *testing.T) {
-	g, requests := newSavingGang(t), 0
+	g := newSavingGang(t)
+	requests := 0
 	g.saveStep()
 	g.onContent = func(string) {
-		if requests++; requests == 2 {
+		requests++
+		if requests == 2 {
 			g.saveStep()
 		}
 	}
@@ -266,7 +278,8 @@ func TestDownloadCheckpoint_SucceedsOnceTheGangStopsSaving(t *testing.T) {
 	g.wantError("pause it")
 
 	g.mu.Lock()
-	g.onContent, g.State = nil, gang.Cancelled
+	g.onContent = nil
+	g.State = gang.Cancelled
 	step := g.Newest().Step
 	g.mu.Unlock()
 	g.wantFiles(map[string]string{"model": fmt.Sprint("model ", step), "optimizer": fmt.Sprint("optimizer ", step)})

@@ -110,7 +110,10 @@ func TestDownload_PartialOutput(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newSavingGang(t)
-			g.State, g.Attempt, g.GPUs, g.PerNode = gang.Failed, 4, 16, 8
+			g.State = gang.Failed
+			g.Attempt = 4
+			g.GPUs = 16
+			g.PerNode = 8
 			c.prepare(g)
 			code, _, errOut := runCLI(t.Context(), session{address: g.address, args: []string{"download", c.flag, string(g.ID), g.target}})
 			got := downloaded(t, g.target)

@@ -87,7 +87,8 @@ func (w *fakeScheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, erro
 		return gang.Status{}, err
 	}
 	next := *g
-	next.State, next.Target = gang.Stopping, gang.Cancelled
+	next.State = gang.Stopping
+	next.Target = gang.Cancelled
 	return next, nil
 }
 
@@ -129,10 +130,12 @@ func (w *fakeScheduler) Explain(_ context.Context, id gang.ID) (gang.Explanation
 	o := gang.Explanation{Status: *g}
 	switch {
 	case g.State == gang.Queued:
-		o.Waiting, o.Starts = 12, gang.Millis(commandtest.Now.Add(95*time.Second))
+		o.Waiting = 12
+		o.Starts = gang.Millis(commandtest.Now.Add(95 * time.Second))
 		o.Ahead = []gang.Ahead{{ID: "peak-00000001", Tier: "interactive", Tenant: "acme", GPUs: 64, Code: gang.CodeCapacity}}
 	case g.State.Placed():
-		o.Ends, o.Protected = gang.Millis(commandtest.Now.Add(6*time.Minute)), gang.Millis(commandtest.Now.Add(20*time.Second))
+		o.Ends = gang.Millis(commandtest.Now.Add(6 * time.Minute))
+		o.Protected = gang.Millis(commandtest.Now.Add(20 * time.Second))
 	}
 	return o, nil
 }
@@ -206,7 +209,8 @@ func (w *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []ga
 		if !want.Matches(&g.Record) {
 			continue
 		}
-		if total++; len(list) < want.Limit {
+		total++
+		if len(list) < want.Limit {
 			list = append(list, g)
 		}
 	}
@@ -312,17 +316,23 @@ func testCluster() []cluster.NodeStatus {
 	}
 	for i := range 6 {
 		g := &nodes[1].GPUs[i]
-		g.Gang, g.Lane = "sea-k3v9qd2m", "7ks2mfq09abcdefg"
+		g.Gang = "sea-k3v9qd2m"
+		g.Lane = "7ks2mfq09abcdefg"
 	}
-	nodes[1].GPUs[6].Healthy, nodes[1].GPUs[6].Reason = false, "XID 79: GPU has fallen off the bus"
+	nodes[1].GPUs[6].Healthy = false
+	nodes[1].GPUs[6].Reason = "XID 79: GPU has fallen off the bus"
 	nodes[1].GPUs[6].Faults = 2
-	nodes[1].GPUs[7].Healthy, nodes[1].GPUs[7].Reason, nodes[1].GPUs[7].Job = false, "held by Nomad job notebook", "notebook"
+	nodes[1].GPUs[7].Healthy = false
+	nodes[1].GPUs[7].Reason = "held by Nomad job notebook"
+	nodes[1].GPUs[7].Job = "notebook"
 	nodes[1].Free = 0
 	nodes[1].Room = &cluster.RoomStatus{
 		Capacity: cluster.Room{CPUMHz: 192_000, MemoryMiB: 1000 << 10}, Foreign: cluster.Room{CPUMHz: 8000, MemoryMiB: 100 << 10},
 		Left: cluster.Room{CPUMHz: 136_000, MemoryMiB: 516 << 10},
 	}
-	nodes[2].State, nodes[2].Why, nodes[2].HeardMillis = "silent", "its plugins and keepers were last heard 12.4s ago", 12_400
+	nodes[2].State = "silent"
+	nodes[2].Why = "its plugins and keepers were last heard 12.4s ago"
+	nodes[2].HeardMillis = 12_400
 	nodes = append(nodes, cluster.NodeStatus{
 		ID: "70c4f1de-5a0b-4e52-9d0c-7b8f6a3e2199", Name: "spare", State: "unknown", Why: "no plugin has spoken for it", HeardMillis: -1,
 	})
@@ -378,22 +388,35 @@ func testLanes(state gang.LaneState) []gang.MemberStatus {
 func testGangs() []gang.Status {
 	waiting := gang.Status{Record: gang.Record{Version: 1, ID: "lake-0a1b2c3d", State: gang.Queued, Tenant: "acme", Tier: "production",
 		Template: "ddim", GPUs: 32, PerNode: 8, Accepted: commandtest.MillisAfter(100 * time.Second)}}
-	waiting.Code, waiting.Position = gang.CodeFragmented, 1
+	waiting.Code = gang.CodeFragmented
+	waiting.Position = 1
 	waiting.Reason = "32 GPUs are wanted within one leaf; leaf l0 has 9 free in whole nodes of 8, leaf l1 has 16 | 2 gangs are ahead"
 	stopping := gang.Status{Record: gang.Record{Version: 1, ID: "lake-9z", State: gang.Stopping, Target: gang.Cancelled}}
-	stopping.ID, stopping.Tenant, stopping.Tier, stopping.GPUs, stopping.Accepted = "lake-0a1bvvvv", "acme", "interactive", 1, commandtest.MillisAfter(30*time.Second)
+	stopping.ID = "lake-0a1bvvvv"
+	stopping.Tenant = "acme"
+	stopping.Tier = "interactive"
+	stopping.GPUs = 1
+	stopping.Accepted = commandtest.MillisAfter(30 * time.Second)
 	failed := gang.Status{Record: gang.Record{Version: 1, ID: "dune-5m5m5m5m", State: gang.Failed, Tenant: "acme", Tier: "background",
 		Template: "ddim", GPUs: 8, PerNode: 8, Attempt: 1, Accepted: commandtest.MillisAfter(0) - 3_600_000,
 		Why: "rank 3 said: \x1b[31mCUDA out of memory\ntried to allocate 2 GiB", Times: gang.Times{Admitted: commandtest.MillisAfter(0) - 3_299_000, Ended: commandtest.MillisAfter(0) - 3_000_000}}}
-	failed.Failures, failed.Spec = 2, &gang.Spec{InfraRetries: 1}
-	failed.Attempt, failed.Attempts = 2, []gang.Attempt{
+	failed.Failures = 2
+	failed.Spec = &gang.Spec{InfraRetries: 1}
+	failed.Attempt = 2
+	failed.Attempts = []gang.Attempt{
 		endedAttempt(1, -time.Hour, -55*time.Minute, "rank 9 on n-3 ended in the midst of the run: killed by signal 9", 1, 0),
 		endedAttempt(2, -55*time.Minute, -50*time.Minute, failed.Why, 0, 1),
 	}
 	done := runningGang()
-	done.ID, done.State, done.Progress, done.Lanes, done.Spec = "hill-7v7v7v7v", gang.Succeeded, nil, nil, nil
+	done.ID = "hill-7v7v7v7v"
+	done.State = gang.Succeeded
+	done.Progress = nil
+	done.Lanes = nil
+	done.Spec = nil
 	done.Artifact = &gang.Artifact{Key: "hill-7v7v7v7v/video.mp4", SHA256: strings.Repeat("ab", 32), Bytes: 1_300_000, ContentType: "video/mp4"}
-	done.Times.Ended, done.RunMillis, done.Why = commandtest.MillisAfter(100*time.Second), 57_689, ""
+	done.Times.Ended = commandtest.MillisAfter(100 * time.Second)
+	done.RunMillis = 57_689
+	done.Why = ""
 	done.Attempts = append(done.Attempts, endedAttempt(2, 61_003*time.Millisecond, 100*time.Second, "", 0, 1))
 	return []gang.Status{stopping, runningGang(), waiting, done, failed}
 }

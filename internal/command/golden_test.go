@@ -229,7 +229,8 @@ func TestStatus_TruncatesToTheTerminalWidth(t *testing.T) {
 
 // A name that was used before selects the active gang.
 func TestLookup_PrefersTheActiveGang(t *testing.T) {
-	ended, active := testGangs()[3], runningGang()
+	ended := testGangs()[3]
+	active := runningGang()
 	ended.ID = "sea-00000000"
 	address := startAgent(t, &fakeScheduler{gangs: []gang.Status{active, ended}})
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"cancel", "sea"}, address: address})
@@ -258,13 +259,25 @@ func lifecycle(name string, end gang.State) []gang.Status {
 		change()
 		all = append(all, g)
 	}
-	add(func() { g.Position, g.Code, g.Reason = 2, gang.CodeCapacity, "16 GPUs are wanted, 8 are free" })
+	add(func() {
+		g.Position = 2
+		g.Code = gang.CodeCapacity
+		g.Reason = "16 GPUs are wanted, 8 are free"
+	})
 	add(func() { g.Position = 1 })
 	add(func() {
-		g.State, g.Position, g.Code, g.Reason, g.Attempt = gang.Launching, 0, "", "", 1
-		g.Lanes, g.Times.Decided = testLanes(gang.LaneOpening), commandtest.MillisAfter(1200*time.Millisecond)
+		g.State = gang.Launching
+		g.Position = 0
+		g.Code = ""
+		g.Reason = ""
+		g.Attempt = 1
+		g.Lanes = testLanes(gang.LaneOpening)
+		g.Times.Decided = commandtest.MillisAfter(1200 * time.Millisecond)
 	})
-	add(func() { g.State, g.Times.Started = gang.Running, commandtest.MillisAfter(2500*time.Millisecond) })
+	add(func() {
+		g.State = gang.Running
+		g.Times.Started = commandtest.MillisAfter(2500 * time.Millisecond)
+	})
 	for _, step := range []int{1, 2, 5, 8, 20} {
 		add(func() {
 			g.Progress = &gang.Progress{Stage: "denoise", Step: step, Steps: 20, StepMillis: 410}
@@ -280,12 +293,17 @@ func lifecycle(name string, end gang.State) []gang.Status {
 			SHA256: "9088f7c5e9abe464d3476f785ffe6e7e16236f4c43fc06d365e29843b27019eb"}
 	} else {
 		add(func() {
-			g.State, g.Target, g.Why = gang.Stopping, end, "rank 3 said: out of memory"
+			g.State = gang.Stopping
+			g.Target = end
+			g.Why = "rank 3 said: out of memory"
 			g.Attempts = []gang.Attempt{endedAttempt(1, 1200*time.Millisecond, 8*time.Second, g.Why, 0, 1)}
 		})
 	}
 	add(func() {
-		g.State, g.Target, g.Progress, g.Times.Ended = end, "", nil, commandtest.MillisAfter(9*time.Second)
+		g.State = end
+		g.Target = ""
+		g.Progress = nil
+		g.Times.Ended = commandtest.MillisAfter(9 * time.Second)
 	})
 	return all
 }
@@ -298,7 +316,8 @@ func TestSubmit(t *testing.T) {
 	nothing.lifecycles["sea"][len(nothing.lifecycles["sea"])-1].Artifact = nil
 	still := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	a := still.lifecycles["sea"][len(still.lifecycles["sea"])-1].Artifact
-	a.Key, a.ContentType = "sea/video.gif", "image/gif"
+	a.Key = "sea/video.gif"
+	a.ContentType = "image/gif"
 	dir := t.TempDir()
 	for name, c := range map[string]struct {
 		world *fakeScheduler

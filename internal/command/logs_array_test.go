@@ -31,7 +31,8 @@ type sweepScheduler struct{ *arrayScheduler }
 func (w sweepScheduler) Submit(context.Context, []gang.Spec) ([]gang.Status, error) {
 	queued := slices.Clone(w.gangs)
 	for i := range queued {
-		queued[i].State, queued[i].Attempt = gang.Queued, 0
+		queued[i].State = gang.Queued
+		queued[i].Attempt = 0
 	}
 	return queued, nil
 }
@@ -49,9 +50,12 @@ func startSweep(t *testing.T) (address string) {
 		}
 		switch i {
 		case 1:
-			g.State, g.Attempt, g.Attempts = gang.Failed, 2, []gang.Attempt{{N: 1}, {N: 2}}
+			g.State = gang.Failed
+			g.Attempt = 2
+			g.Attempts = []gang.Attempt{{N: 1}, {N: 2}}
 		case sweepSize:
-			g.State, g.Attempt = gang.Cancelled, 0
+			g.State = gang.Cancelled
+			g.Attempt = 0
 		}
 		for attempt := 1; attempt <= g.Attempt; attempt++ {
 			log := ranklog.NewWriter(ranklog.Prefix(g.ID, g.Accepted, attempt), 0)
@@ -94,7 +98,8 @@ func (l *limitedLogs) Read(ctx context.Context, g *gang.Record, q gang.LogQuery)
 
 func TestLogs_Array(t *testing.T) {
 	address := startSweep(t)
-	last, failed := string(endedArray.Element(sweepSize-1)), string(endedArray.Element(1))
+	last := string(endedArray.Element(sweepSize - 1))
+	failed := string(endedArray.Element(1))
 	for command, c := range map[string]struct {
 		lines int
 		has   string

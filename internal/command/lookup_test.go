@@ -86,7 +86,8 @@ func startAgentWithArchive(t *testing.T) (*archiveScheduler, session) {
 			g.Spec.Labels = map[string]string{"run": "a,b", "state": state}
 		}
 		if g.State.Terminal() {
-			w.archived.gangs, err = append(w.archived.gangs, g), errors.Join(err, w.archive.Keep(t.Context(), g))
+			w.archived.gangs = append(w.archived.gangs, g)
+			err = errors.Join(err, w.archive.Keep(t.Context(), g))
 		} else {
 			w.gangs = append(w.gangs, g)
 		}

@@ -43,7 +43,8 @@ func Main(buildVersion, buildCommit string, args []string) int {
 
 // execute runs one command line, and returns the exit code.
 func execute(ctx context.Context, t *terminal.Terminal, args []string) int {
-	t.Out, t.Err = safetext.NewWriter(t.Out), safetext.NewWriter(t.Err)
+	t.Out = safetext.NewWriter(t.Out)
+	t.Err = safetext.NewWriter(t.Err)
 	if len(args) == 2 && args[0] == "help" && topic(args[1]) != "" {
 		fmt.Fprint(t.Out, topic(args[1]))
 		return exit.OK

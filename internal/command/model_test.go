@@ -85,7 +85,8 @@ func modelTree(t *testing.T, files map[string]string) string {
 func TestModelCommands(t *testing.T) {
 	t.Parallel()
 	const hub = "models--org--wan/"
-	address, dir := startRegistry(t, t.TempDir()), modelTree(t, map[string]string{
+	address := startRegistry(t, t.TempDir())
+	dir := modelTree(t, map[string]string{
 		"plain/config.json": "{}", "plain/vae/weights": "first", "plain/.git/HEAD": "skipped", "plain/.cache/huggingface/lock": "skipped",
 		hub + "refs/main": "c2\n", hub + "blobs/0": "{}", hub + "blobs/1": "first", hub + "blobs/2": "second",
 		hub + "snapshots/c1/config.json": "->../../blobs/0", hub + "snapshots/c1/vae/weights": "->../../../blobs/1",
@@ -122,7 +123,8 @@ func TestPushResumesWithinAFileAndRepairs(t *testing.T) {
 	t.Parallel()
 	data := make([]byte, 10*weights.PieceBytes+1)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
-	store, dir := t.TempDir(), modelTree(t, map[string]string{"weights": string(data)})
+	store := t.TempDir()
+	dir := modelTree(t, map[string]string{"weights": string(data)})
 	c, err := client.New(client.Config{Address: startRegistry(t, store)})
 	noError(t, err)
 	var before, after client.PushProgress

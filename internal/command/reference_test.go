@@ -38,7 +38,9 @@ type optionGroup struct {
 }
 
 func optionGroups() []optionGroup {
-	connection, filter, simOptions := cmdline.NewFlagSet(""), cmdline.NewFlagSet(""), cmdline.NewFlagSet("")
+	connection := cmdline.NewFlagSet("")
+	filter := cmdline.NewFlagSet("")
+	simOptions := cmdline.NewFlagSet("")
 	new(connect.Connector).Declare(connection)
 	gangflags.Filter(new(terminal.Terminal), filter, new(client.GangFilter))
 	new(simulation.Options).Declare(simOptions)
@@ -91,10 +93,12 @@ func commandOptions(t *testing.T, c *cmdline.Adapter) (text string) {
 	shared := make(map[string]bool)
 	var links []string
 	for _, g := range optionGroups() {
-		names, all := make(map[string]bool), true
+		names := make(map[string]bool)
+		all := true
 		g.flags.VisitAll(func(f *flag.Flag) {
 			own := c.Flags.Lookup(f.Name)
-			names[f.Name], all = true, all && own != nil && own.Usage == f.Usage
+			names[f.Name] = true
+			all = all && own != nil && own.Usage == f.Usage
 		})
 		if all {
 			maps.Copy(shared, names)

@@ -30,7 +30,10 @@ func (testReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport
 	l.Restore([]*gang.Account{{Tenant: "acme", GPUMillis: 90_000_000}}, nil)
 	use := ledger.Use{UsageKey: gang.UsageKey{Tenant: "acme", Tier: "production", Model: "wan"}, GPUs: 8, From: commandtest.Epoch.AddDate(0, 0, -14), Until: commandtest.Epoch, GPUHourPrice: 2.5}
 	l.Charge(use)
-	use.Tenant, use.Model, use.From, use.GPUHourPrice = formulaTenant, "1e5", commandtest.Epoch.Add(-time.Minute), 0
+	use.Tenant = formulaTenant
+	use.Model = "1e5"
+	use.From = commandtest.Epoch.Add(-time.Minute)
+	use.GPUHourPrice = 0
 	l.Charge(use)
 	return l.Snapshot([]ledger.Use{use}).Report(q)
 }
@@ -39,7 +42,8 @@ func (testReports) Finished(context.Context) ([]gang.Status, error) { return tes
 
 func (testReports) Scan(_ context.Context, _ func(time.Time) bool, visit func(gang.Status) error) error {
 	g := runningGang()
-	g.Tenant, g.RunMillis = formulaTenant, 1234
+	g.Tenant = formulaTenant
+	g.RunMillis = 1234
 	return visit(g)
 }
 

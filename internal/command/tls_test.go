@@ -48,7 +48,8 @@ func TestConnect_OverTLSThroughAFollower(t *testing.T) {
 		opts := api.Options{Scheduler: w, Registry: prometheus.NewRegistry(), Log: log, Gate: gate, Audit: audit.ToLog(log)}
 		files := tlsconfig.Files{Cert: cert, Key: key, CA: ca.File, ServerName: "gangd"}
 		opts.TLS.Client = files.Client
-		if opts.TLS.Server, err = files.Server("http/1.1", "", log); err != nil {
+		opts.TLS.Server, err = files.Server("http/1.1", "", log)
+		if err != nil {
 			t.Fatal(err)
 		}
 		s, err := api.New(opts)

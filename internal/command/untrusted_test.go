@@ -18,11 +18,18 @@ func TestOutput_EscapesUntrustedText(t *testing.T) {
 	for _, gangs := range [][]gang.Status{w.gangs, w.lifecycles["sea"]} {
 		for i := range gangs {
 			g := &gangs[i]
-			g.Why, g.Reason, g.CheckpointError, g.Progress = text, text, text, &gang.Progress{Stage: text, Step: 1, Steps: 2}
+			g.Why = text
+			g.Reason = text
+			g.CheckpointError = text
+			g.Progress = &gang.Progress{Stage: text, Step: 1, Steps: 2}
 			g.Artifact = &gang.Artifact{ContentType: text}
 		}
 	}
-	w.nodes[1].Why, w.nodes[1].GPUs[6].Reason, w.tokens[0].Name, w.windows[0].Name, w.shares.Tenants[0].Name = text, text, text, text, text
+	w.nodes[1].Why = text
+	w.nodes[1].GPUs[6].Reason = text
+	w.tokens[0].Name = text
+	w.windows[0].Name = text
+	w.shares.Tenants[0].Name = text
 	check := func(s session) {
 		_, out, errOut := runCLI(t.Context(), s)
 		shown := strings.NewReplacer("\r\x1b[K", "", "\x1b[1m", "", "\x1b[0m", "").Replace(out + errOut)

@@ -38,7 +38,13 @@ func testVideos() (map[string]client.Video, []gang.Status) {
 		"rejected": {Status: client.VideoFailed, Stage: client.StageRejected, Error: &client.VideoError{Code: "moderation.input.text", Message: "the prompt was rejected by moderation"},
 			Moderation: []client.Verdict{{Stage: "input", Flagged: true, Categories: []string{"violence"}, Scores: map[string]float64{"violence": 0.93}, Policy: "7c1d"}}},
 	} {
-		v.ID, v.Tenant, v.Tier, v.ModelVersion, v.Size, v.Seconds, v.CreatedAt = videoID(name), "acme", "production", "wan-2.2", "1280x720", "4", commandtest.Epoch.Unix()
+		v.ID = videoID(name)
+		v.Tenant = "acme"
+		v.Tier = "production"
+		v.ModelVersion = "wan-2.2"
+		v.Size = "1280x720"
+		v.Seconds = "4"
+		v.CreatedAt = commandtest.Epoch.Unix()
 		videos[v.ID] = v
 	}
 	var gangs []gang.Status
@@ -80,13 +86,16 @@ func startWithVideos(t *testing.T, forbidden string) session {
 			w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sha256.Sum256([]byte(videoFile))))
 			fmt.Fprint(w, videoFile)
 		case action == "events":
-			v.Status, v.Stage, v.Reason = client.VideoCompleted, client.StageSucceeded, ""
+			v.Status = client.VideoCompleted
+			v.Stage = client.StageSucceeded
+			v.Reason = ""
 			data, _ := json.Marshal(v)
 			fmt.Fprintf(w, "event: done\nid: 1\ndata: %s\n\n", data)
 		case action == "cancel" && v.Status.Terminal():
 			refuse(w, http.StatusConflict, client.CodeEnded, "the video has already finished")
 		case action == "cancel" && v.Stage == client.StageQueued:
-			v.Status, v.Stage = client.VideoFailed, client.StageCancelled
+			v.Status = client.VideoFailed
+			v.Stage = client.StageCancelled
 			fallthrough
 		default:
 			_ = json.NewEncoder(w).Encode(v)
@@ -127,7 +136,8 @@ func TestLookupVideo_TokenCannotReadGangs(t *testing.T) {
 }
 
 func TestDownload_Video(t *testing.T) {
-	s, path := startWithVideos(t, ""), filepath.Join(t.TempDir(), "out.mp4")
+	s := startWithVideos(t, "")
+	path := filepath.Join(t.TempDir(), "out.mp4")
 	s.args = []string{"download", videoID("done"), path}
 	code, _, errOut := runCLI(t.Context(), s)
 	if got, err := os.ReadFile(path); code != exit.OK || string(got) != videoFile {

@@ -20,7 +20,8 @@ func (t *translation) executable(config block, driver string) {
 	}
 	for i, file := range t.context.Files { // Nomad looks here before PATH, and makes the file executable
 		if file.Destination == path.Join("local", command) || file.Destination == path.Join(".", command) {
-			command, t.context.Files[i].Mode = "./"+file.Destination, file.Mode|0o555
+			command = "./" + file.Destination
+			t.context.Files[i].Mode = file.Mode | 0o555
 		}
 	}
 	if t.env.values["PATH"] != "" && !strings.Contains(command, "/") {
@@ -99,7 +100,8 @@ func (t *translation) containerCommand(config block) {
 	if command := config.text("command"); command != "" {
 		args = append(args, t.interpolate(command, config, "command"))
 	}
-	if args = append(args, t.arguments(config, "args")...); len(args) > 0 {
+	args = append(args, t.arguments(config, "args")...)
+	if len(args) > 0 {
 		t.set(gang.OverrideArgs, args, config.at("args"))
 	}
 }
@@ -142,7 +144,8 @@ func (t *translation) binds(config block) {
 		case kind == "bind":
 			t.bind(v, mount, "")
 		case kind == "volume" && v.Source != "":
-			v.Source, v.Destination = t.literal(v.Source, mount, "source"), t.path(v.Destination, mount, "target")
+			v.Source = t.literal(v.Source, mount, "source")
+			v.Destination = t.path(v.Destination, mount, "target")
 			mount.note("", "a gang has no Docker volumes, so it mounts the host volume %q", v.Source)
 			t.mount(v, mount)
 		default:
@@ -154,7 +157,8 @@ func (t *translation) binds(config block) {
 }
 
 func (t *translation) bind(v gang.Volume, b block, field string) {
-	v.Source, v.Destination = path.Clean(t.relativePath(v.Source, b, field)), t.path(v.Destination, b, field)
+	v.Source = path.Clean(t.relativePath(v.Source, b, field))
+	v.Destination = t.path(v.Destination, b, field)
 	if rest, shared := strings.CutPrefix(v.Source+"/", "../alloc/"); shared {
 		v.Source = path.Join("alloc", rest)
 	}

@@ -28,13 +28,15 @@ var taskDirectories = map[string]string{"local": "NOMAD_TASK_DIR", "alloc": "NOM
 
 // lookup returns a variable's value, or a reference that the keeper expands.
 func (t *translation) lookup(name string) (value string, known bool) {
-	if value, known = t.env.values[name]; known {
+	value, known = t.env.values[name]
+	if known {
 		return value, true
 	}
 	if label, isMeta := strings.CutPrefix(name, "NOMAD_META_"); isMeta {
 		name = "NOMAD_META_" + notInVariable.ReplaceAllString(label, "_")
 	}
-	if value, known = t.context.Env[name]; known {
+	value, known = t.context.Env[name]
+	if known {
 		return value, true
 	}
 	if strings.HasPrefix(name, "NOMAD_") {
@@ -89,12 +91,14 @@ var ignoredVariables = []string{"NVIDIA_VISIBLE_DEVICES", "CUDA_VISIBLE_DEVICES"
 func (t *translation) readEnv(task block) {
 	pending := take[map[string]string](task, "Env")
 	b := block{findings: task.findings, path: task.at("Env")}
-	t.env.values, t.env.inSecrets = make(map[string]string), make(map[string]bool)
+	t.env.values = make(map[string]string)
+	t.env.inSecrets = make(map[string]bool)
 	t.env.inherits = !t.inContainer
 	var resolve func(name string)
 	resolve = func(name string) {
 		text, unresolved := pending[name]
-		if delete(pending, name); !unresolved {
+		delete(pending, name)
+		if !unresolved {
 			return
 		}
 		same := t.hasGangdsValue(name, text)
@@ -108,7 +112,8 @@ func (t *translation) readEnv(task block) {
 			return
 		}
 		for _, match := range envReference.FindAllStringSubmatch(text, -1) {
-			if resolve(match[1]); slices.Contains(t.env.secret, name) {
+			resolve(match[1])
+			if slices.Contains(t.env.secret, name) {
 				t.env.inSecrets[notInVariable.ReplaceAllString(match[1], "_")] = true
 			}
 		}
@@ -120,9 +125,11 @@ func (t *translation) readEnv(task block) {
 }
 
 func (t *translation) setEnv(task block) {
-	plain, secret := maps.Clone(t.env.values), make(map[string]string)
+	plain := maps.Clone(t.env.values)
+	secret := make(map[string]string)
 	for _, name := range t.env.secret {
-		if secret[name] = t.env.values[name]; secret[name] == "" {
+		secret[name] = t.env.values[name]
+		if secret[name] == "" {
 			task.refuse("Env", "%s has no value, but the meta key gangd_secret_env lists it", name)
 		}
 		delete(plain, name)

@@ -21,7 +21,9 @@ const (
 
 // retries allows as many runs as restart and reschedule would, if the job has either.
 func (t *translation) retries(job, group, task block) {
-	restarts, reschedules, origin := defaultRestarts, defaultReschedules, ""
+	restarts := defaultRestarts
+	reschedules := defaultReschedules
+	origin := ""
 	read := func(policies []block, into *int) {
 		for _, policy := range policies {
 			origin = policy.at("")

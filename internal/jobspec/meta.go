@@ -111,7 +111,8 @@ func dispatchMeta(job block, o Options) map[string]string {
 // suggestMeta suggests the job's or gangd's key that differs from key only by the prefix or two edits. It returns "" if
 // there is none.
 func suggestMeta(key string, allowed []string) string {
-	key, keys := strings.ToLower(key), slices.Clone(allowed)
+	key = strings.ToLower(key)
+	keys := slices.Clone(allowed)
 	for _, name := range MetaKeys() {
 		keys = append(keys, metaPrefix+name)
 	}
@@ -133,11 +134,13 @@ func (t *translation) meta(values map[string]metaValue) {
 		if attribute, own := strings.CutPrefix(key, metaPrefix); own {
 			t.metaAttribute(attribute, v)
 		}
-		name, text := notInVariable.ReplaceAllString(key, "_"), t.interpolateEnv(v.text, v.in, key)
+		name := notInVariable.ReplaceAllString(key, "_")
+		text := t.interpolateEnv(v.text, v.in, key)
 		if strings.Contains(key, ".") {
 			v.in.note("", "the variable of %s is NOMAD_META_%s, without dots", key, name)
 		}
-		t.context.Env["NOMAD_META_"+strings.ToUpper(name)], t.context.Env["NOMAD_META_"+name] = text, text
+		t.context.Env["NOMAD_META_"+strings.ToUpper(name)] = text
+		t.context.Env["NOMAD_META_"+name] = text
 	}
 	maps.DeleteFunc(t.attributes, func(name string, value any) bool { return metaKeys[name].Block != nil && value == false })
 }
@@ -154,7 +157,8 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 		v.in.refuse(key, "%v", err)
 	case value == nil:
 	case attribute == gang.FieldSecretEnv:
-		t.env.secret, t.origins[attribute] = value.([]string), v.in.at(key)
+		t.env.secret = value.([]string)
+		t.origins[attribute] = v.in.at(key)
 	case attribute == gang.OverrideFiles:
 		t.set(attribute, uploadNames(value.([]string)), v.in.at(key))
 	case attribute == gang.FieldProject && attrs.UploadID.MatchString(v.text):
@@ -166,7 +170,8 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 			t.set(a.parent, map[string]any{}, v.in.at(key))
 		}
 		if attributes, enabled := t.attributes[a.parent].(map[string]any); enabled {
-			attributes[a.Name], t.origins[a.Name] = value, v.in.at(key)
+			attributes[a.Name] = value
+			t.origins[a.Name] = v.in.at(key)
 		} else {
 			v.in.note(key, "not used: %s is false", metaPrefix+a.parent)
 		}

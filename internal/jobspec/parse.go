@@ -96,7 +96,8 @@ var errorPosition = regexp.MustCompile(`:(\d+),[\d,-]+: `)
 
 // escapeHint explains how to pass ${...} to a shell, if Nomad's error concerns an interpolation or a line that has one.
 func escapeHint(diagnostics, src []byte) string {
-	n, lines := 0, strings.Split("\n"+string(src), "\n") // they count from 1
+	n := 0
+	lines := strings.Split("\n"+string(src), "\n") // line numbers start at 1
 	if at := errorPosition.FindSubmatch(diagnostics); at != nil {
 		n, _ = strconv.Atoi(string(at[1]))
 	}

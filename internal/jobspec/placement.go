@@ -85,7 +85,8 @@ func datacenterConstraint(patterns []string) gang.Constraint {
 		for i, pattern := range patterns {
 			patterns[i] = strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
 		}
-		c.Operator, c.Value = "regexp", "^("+strings.Join(patterns, "|")+")$"
+		c.Operator = "regexp"
+		c.Value = "^(" + strings.Join(patterns, "|") + ")$"
 	case len(patterns) == 1:
 		c.Operator = "="
 	}

@@ -101,7 +101,8 @@ func (t *translation) network(n block) {
 		n.refuse("Mode", "%q is not supported: %s", mode, useHostNetwork)
 	}
 	for _, port := range append(n.children("ReservedPorts", "Label"), n.children("DynamicPorts", "Label")...) {
-		static, to := take[int](port, "Value"), max(take[int](port, "To"), 0)
+		static := take[int](port, "Value")
+		to := max(take[int](port, "To"), 0)
 		if static != 0 && to != 0 && static != to {
 			port.refuse("To", "a gang uses the node's network, so it cannot map port %d to %d: remove static or to", static, to)
 		} else if static == 0 && to != 0 {

@@ -31,10 +31,12 @@ func (t *translation) templates(task block) {
 			b.refuse("DestPath", "a gang has only one task, so write the file to local/")
 		}
 		mode, err := strconv.ParseUint(cmp.Or(b.text("Perms"), "644"), 8, 9)
-		if file.Mode = uint32(mode); err != nil {
+		file.Mode = uint32(mode)
+		if err != nil {
 			b.refuse("Perms", `must be octal permissions, such as "755"`)
 		}
-		if file.Data, err = t.render(b); err != nil {
+		file.Data, err = t.render(b)
+		if err != nil {
 			b.refuse("EmbeddedTmpl", "%v; a gang's template can read only the environment, with env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
 		}
 		if !take[bool](b, "Envvars") || !t.addEnv(file.Data, b) {
@@ -54,7 +56,8 @@ func (t *translation) addEnv(data string, b block) (secret bool) {
 	}
 	maps.Copy(t.env.rendered, variables)
 	t.protect(data)
-	if secret = slices.ContainsFunc(t.env.secret, func(name string) bool { return variables[name] != "" }); secret {
+	secret = slices.ContainsFunc(t.env.secret, func(name string) bool { return variables[name] != "" })
+	if secret {
 		b.note("DestPath", "not written, because it has a secret: read the environment instead")
 	}
 	return secret

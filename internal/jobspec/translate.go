@@ -63,7 +63,8 @@ type translation struct {
 }
 
 func (t *translation) set(attribute string, value any, origin string) {
-	t.attributes[attribute], t.origins[attribute] = value, origin
+	t.attributes[attribute] = value
+	t.origins[attribute] = origin
 }
 
 // Translate converts a job from Parse. The error is a *RefusedError unless the JSON is not a job.
@@ -102,7 +103,8 @@ func (t *translation) job(job block, o Options) {
 		task.refuse("Driver", `is "gang": submit this job with `+"`nomad job run`")
 		return
 	}
-	if t.members = 1; group.fields["Count"] != nil {
+	t.members = 1
+	if group.fields["Count"] != nil {
 		t.members = take[int](group, "Count")
 	}
 	if t.members < 1 {
@@ -137,7 +139,8 @@ func only(parent block, field, advice string) (block, bool) {
 // identity sets the gang's name, its settings from meta, and the variables that describe the job.
 func (t *translation) identity(job, group, task block, o Options) {
 	id, name := job.text("ID"), job.text("Name")
-	id, name = cmp.Or(id, name), cmp.Or(name, id)
+	id = cmp.Or(id, name)
+	name = cmp.Or(name, id)
 	t.set("name", gang.NameFromJob(id), "job")
 	t.context.Env = map[string]string{
 		"NOMAD_JOB_ID": id, "NOMAD_JOB_NAME": name, "NOMAD_GROUP_NAME": group.text("Name"), "NOMAD_TASK_NAME": task.text("Name"),
@@ -185,7 +188,8 @@ func (t *translation) task(group, task block) {
 }
 
 func (t *translation) user(task block) {
-	t.context.User, t.origins["user"] = gang.UnixUser(task.text("User")), task.at("User")
+	t.context.User = gang.UnixUser(task.text("User"))
+	t.origins["user"] = task.at("User")
 	switch name, _, _ := strings.Cut(string(t.context.User), ":"); {
 	case name == "" || t.inContainer:
 	case name == "root" || name == "0":

@@ -10,7 +10,8 @@ import (
 
 // volumes joins the task's mounts with the group's host volumes.
 func (t *translation) volumes(group, task block) {
-	declared, mounts := make(map[string]gang.Volume), task.children("VolumeMounts", "Volume")
+	declared := make(map[string]gang.Volume)
+	mounts := task.children("VolumeMounts", "Volume")
 	byName := take[map[string]map[string]any](group, "Volumes")
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		v := block{group.findings, group.at("Volumes") + ` "` + name + `"`, byName[name]}
@@ -31,7 +32,8 @@ func (t *translation) volumes(group, task block) {
 		if !known {
 			mount.refuse("", "the group has no such volume: add a volume block")
 		}
-		v.Destination, v.ReadOnly = t.path(mount.text("Destination"), mount, "Destination"), take[bool](mount, "ReadOnly") || v.ReadOnly
+		v.Destination = t.path(mount.text("Destination"), mount, "Destination")
+		v.ReadOnly = take[bool](mount, "ReadOnly") || v.ReadOnly
 		if t.inContainer && !strings.HasPrefix(v.Destination, "/") {
 			v.Destination = "/" + v.Destination
 		}

@@ -61,7 +61,8 @@ func (cmd *MaintenanceCommand) Run(ctx context.Context, t *terminal.Terminal, c 
 		m, err = c.DeleteWindow(ctx, args[0])
 	default:
 		var w client.Window
-		if w, err = cmd.window(t.Now()); err != nil {
+		w, err = cmd.window(t.Now())
+		if err != nil {
 			return cmdline.UsageError(t, "%v", err)
 		}
 		w.Name = args[0]
@@ -90,10 +91,13 @@ func (cmd *MaintenanceCommand) window(now time.Time) (client.Window, error) {
 	if err != nil {
 		return w, fmt.Errorf("-until: %w", err)
 	}
-	w.From, w.Until, w.Nodes = from.UnixMilli(), until.UnixMilli(), cmd.nodes
+	w.From = from.UnixMilli()
+	w.Until = until.UnixMilli()
+	w.Nodes = cmd.nodes
 	if cmd.domain != "" {
 		var found bool
-		if w.Level, w.Domain, found = strings.Cut(cmd.domain, "="); !found || w.Level == "" || w.Domain == "" {
+		w.Level, w.Domain, found = strings.Cut(cmd.domain, "=")
+		if !found || w.Level == "" || w.Domain == "" {
 			return w, fmt.Errorf("invalid -domain %q: expected LEVEL=NAME, such as leaf=l3", cmd.domain)
 		}
 	}

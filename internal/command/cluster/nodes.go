@@ -169,9 +169,12 @@ func showNode(t *terminal.Terminal, n client.NodeStatus, levels []string) {
 	rows := [][]string{append([]string{"Index", "UUID", "Model", "Memory", "NUMA", "Island", "Gang", "Lane", "Faults", "Health"}, view.TelemetryTitles...)}
 	var reasons []string
 	for _, g := range n.GPUs {
-		model, memory, faults := "", "", ""
+		model := ""
+		memory := ""
+		faults := ""
 		if commonGPUText(n.GPUs) == "" {
-			model, memory = g.Model, display.Memory(g.MemoryMiB)
+			model = g.Model
+			memory = display.Memory(g.MemoryMiB)
 		}
 		if faulty {
 			faults = fmt.Sprint(g.Faults)

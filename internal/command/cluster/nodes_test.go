@@ -8,7 +8,8 @@ import (
 
 // The model and memory that all GPUs of a node share are printed once, above their table.
 func TestCommonGPUText_RequiresTheSameModelAndMemory(t *testing.T) {
-	h100, a100 := client.GPUStatus{Model: "H100-80GB", MemoryMiB: 81920}, client.GPUStatus{Model: "A100-80GB", MemoryMiB: 81920}
+	h100 := client.GPUStatus{Model: "H100-80GB", MemoryMiB: 81920}
+	a100 := client.GPUStatus{Model: "A100-80GB", MemoryMiB: 81920}
 	half := h100
 	half.MemoryMiB = 40960
 	for _, c := range []struct {

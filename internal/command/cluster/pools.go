@@ -72,7 +72,9 @@ func showPools(t *terminal.Terminal, all client.Pools) {
 }
 
 func poolRow(p client.PoolStatus) []string {
-	node, ready, pending := fmt.Sprintf("%d x %s", p.GPUsPerNode, p.GPU), fmt.Sprint(p.Ready), fmt.Sprint(p.Pending)
+	node := fmt.Sprintf("%d x %s", p.GPUsPerNode, p.GPU)
+	ready := fmt.Sprint(p.Ready)
+	pending := fmt.Sprint(p.Pending)
 	if p.Spot {
 		node += ", spot"
 	}

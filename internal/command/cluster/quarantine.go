@@ -92,9 +92,11 @@ func showQuarantine(t *terminal.Terminal, q client.Quarantine) {
 	}
 	rows := [][]string{{"GPU", "Node", "Index", "Since", "Expires", "Gang", "Reason"}}
 	for _, g := range q.GPUs {
-		node, index := "(unknown)", ""
+		node := "(unknown)"
+		index := ""
 		if g.Node != "" {
-			node, index = g.Node, fmt.Sprint(g.Index)
+			node = g.Node
+			index = fmt.Sprint(g.Index)
 		}
 		rows = append(rows, []string{g.UUID, node, index, display.Duration(t.Now().Sub(display.UnixMilli(g.Since))) + " ago", quarantineExpiry(t, g), g.Gang, g.Why})
 	}

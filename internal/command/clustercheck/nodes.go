@@ -29,12 +29,16 @@ func nodesToCheck(selected []client.NodeStatus, named map[string]bool) (nodes []
 		case n.State != "ready" && n.State != "full":
 			skip.Reason = strings.TrimSuffix("it is "+n.State+": "+n.Why, ": ")
 		case seen[n.Name]:
-			skip.Reason, skip.Fails = fmt.Sprintf("node %s has the same name as another one", display.ShortID(n.ID)), true
+			skip.Reason = fmt.Sprintf("node %s has the same name as another one", display.ShortID(n.ID))
+			skip.Fails = true
 		case len(node.GPUs) == 0:
-			skip.Reason, skip.Fails = cmp.Or(strings.Join(unusable, "; "), "it has no GPUs"), skip.Fails || faultyGPU
+			skip.Reason = cmp.Or(strings.Join(unusable, "; "), "it has no GPUs")
+			skip.Fails = skip.Fails || faultyGPU
 		default:
-			nodes, seen[n.Name] = append(nodes, node), true
-			skip.Reason, skip.Fails = strings.Join(unusable, "; "), faultyGPU
+			nodes = append(nodes, node)
+			seen[n.Name] = true
+			skip.Reason = strings.Join(unusable, "; ")
+			skip.Fails = faultyGPU
 		}
 		if skip.Reason != "" {
 			skip.Reason = redact(skip.Reason)

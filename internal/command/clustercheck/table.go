@@ -84,7 +84,8 @@ func bandwidthCell(a *check.AllReduce) string {
 func checkNodeRows(nodes []*check.Node) [][]string {
 	rows := [][]string{{"Node", "GPUs", "Compute", "TFLOPS", "All-reduce", "Network", "Checkpoint", "Resume", "Blob store"}}
 	for _, n := range nodes {
-		compute, speed := statusCell(n.Compute()), "-"
+		compute := statusCell(n.Compute())
+		speed := "-"
 		var bad []int
 		var tflops []float64
 		for _, g := range n.GPUs {

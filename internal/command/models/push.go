@@ -65,7 +65,8 @@ func (cmd *PushCommand) push(ctx context.Context, c *modelCall) (any, error) {
 	started := c.t.Now()
 	drawn := started
 	cmd.opts.Progress = func(p client.PushProgress) {
-		if last = p; c.t.Now().Sub(drawn) >= interval {
+		last = p
+		if c.t.Now().Sub(drawn) >= interval {
 			drawn = c.t.Now()
 			c.report(pushBar(p, drawn.Sub(started)))
 		}
@@ -106,7 +107,8 @@ func refuseModelCredentials(finder *credential.Finder, dir string, names, includ
 
 func pushBar(p client.PushProgress, elapsed time.Duration) string {
 	const width = 24
-	full, rate := int(width*p.Done/p.Total), float64(p.Done)/elapsed.Seconds()
+	full := int(width * p.Done / p.Total)
+	rate := float64(p.Done) / elapsed.Seconds()
 	return fmt.Sprintf("[%s%s] %3d%%  %s of %s  %s/s  ETA %s", strings.Repeat("#", full), strings.Repeat(".", width-full),
 		100*p.Done/p.Total, display.Bytes(p.Done), display.Bytes(p.Total), display.Bytes(int64(rate)),
 		display.Duration(time.Duration(float64(p.Total-p.Done)/rate)*time.Second))

@@ -114,7 +114,8 @@ func (cmd *RolloutCommand) Run(ctx context.Context, t *terminal.Terminal, args [
 }
 
 func (cmd *RolloutCommand) rollout(ctx context.Context, c *modelCall) (any, error) {
-	if cmd.req.Version = c.version; c.version == "" {
+	cmd.req.Version = c.version
+	if c.version == "" {
 		return nil, usageError(`expected NAME@VERSION; "gangd model list" shows the versions`)
 	}
 	m, err := c.client.RollOutModel(ctx, c.name, cmd.req)

@@ -66,7 +66,8 @@ func (c *modelCall) showModel(m client.RegistryModel) {
 	downloads := [][]string{{"Node", "Version", "State", "Done", "Source", "Reason"}}
 	for _, v := range slices.Backward(m.Versions) {
 		u := v.Usage
-		active, failed := copiesIn(u.Nodes, "downloading"), copiesIn(u.Nodes, "failed")
+		active := copiesIn(u.Nodes, "downloading")
+		failed := copiesIn(u.Nodes, "failed")
 		row := []string{view.ShortDigest(v.Digest), versionRole(m, v), display.Bytes(v.Bytes)}
 		for _, n := range []int{len(copiesIn(u.Nodes, "ready")), len(active), len(failed), u.Lanes, u.Gangs, u.Videos} {
 			row = append(row, strconv.Itoa(n))

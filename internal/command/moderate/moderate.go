@@ -84,7 +84,9 @@ func loadReviewer(t *terminal.Terminal, path, tenant string) (*moderation.Review
 }
 
 func (cmd *Command) moderate(ctx context.Context, t *terminal.Terminal, reviewer *moderation.Reviewer, args []string) int {
-	code, total, rejected := exit.OK, 0, 0
+	code := exit.OK
+	total := 0
+	rejected := 0
 	for prompt, err := range promptsFrom(t, args) {
 		total++
 		var result moderatedPrompt
@@ -95,14 +97,16 @@ func (cmd *Command) moderate(ctx context.Context, t *terminal.Terminal, reviewer
 			return cmdline.FailInput(t, fmt.Errorf("prompt %d: %w", total, err))
 		}
 		if result.Rejected {
-			code, rejected = exit.Refused, rejected+1
+			code = exit.Refused
+			rejected = rejected + 1
 		}
 		if cmd.asJSON {
 			err = json.NewEncoder(t.Out).Encode(result)
 		} else {
 			_, err = fmt.Fprintln(t.Out, result)
 		}
-		if err = errors.Join(err, ctx.Err()); err != nil {
+		err = errors.Join(err, ctx.Err())
+		if err != nil {
 			return cmdline.Fail(ctx, t, err)
 		}
 	}

@@ -75,9 +75,11 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 	for i := range of(reports[0]) {
 		for n, r := range reports {
 			c := of(r)[i]
-			name, gangs := c.Class, fmt.Sprint(c.Gangs)
+			name := c.Class
+			gangs := fmt.Sprint(c.Gangs)
 			if n > 0 {
-				name, gangs = "", ""
+				name = ""
+				gangs = ""
 			}
 			row := []string{
 				name, gangs, r.Policy, seconds(c.Delay.Mean), seconds(c.Delay.P50), seconds(c.Delay.P99), ratio(c.Slowdown.Mean),

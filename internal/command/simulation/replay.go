@@ -84,7 +84,8 @@ type stopPoint struct {
 // of a newly started agent has no time, so the first event supplies it.
 func (m *stopPoint) resolveOffset(at time.Time) {
 	if m.after != nil && !at.IsZero() {
-		m.at, m.after = at.Add(*m.after), nil
+		m.at = at.Add(*m.after)
+		m.after = nil
 	}
 }
 
@@ -141,7 +142,8 @@ func runReplay(ctx context.Context, t *terminal.Terminal, o *replayFlags, asJSON
 		log.recordName(n.Spec)
 	}
 	engine, err := r.Replay(func(s replay.Step) (bool, error) {
-		if until.resolveOffset(s.At); until.isPassed(s) {
+		until.resolveOffset(s.At)
+		if until.isPassed(s) {
 			log.until = until.at
 			return false, nil
 		}
@@ -241,7 +243,8 @@ const maxShown = 100
 
 // showReplayedQueue prints the running and pending gangs.
 func showReplayedQueue(t *terminal.Terminal, e *scheduler.Engine) {
-	s, reasons := e.Snapshot(), e.Explainer(t.Now())
+	s := e.Snapshot()
+	reasons := e.Explainer(t.Now())
 	runs := [][]string{{"Running", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Expected end"}}
 	for _, r := range s.Runs[:min(len(s.Runs), maxShown)] {
 		_, ends, _ := e.ExpectedTimes(r.ID, t.Now())
@@ -288,12 +291,14 @@ func explainReplayed(t *terminal.Terminal, e *scheduler.Engine, id gang.ID, hist
 	starts, ends, protected := e.ExpectedTimes(id, t.Now())
 	switch {
 	case waits:
-		o.State, o.Position = gang.Queued, place
+		o.State = gang.Queued
+		o.Position = place
 		o.SetWait(&reason)
 		o.Ahead, o.Waiting = x.Ahead(id, gang.MaxAhead)
 		o.Starts = atMillis(starts)
 	case !ends.IsZero():
-		o.Ends, o.Protected = atMillis(ends), atMillis(protected)
+		o.Ends = atMillis(ends)
+		o.Protected = atMillis(protected)
 	default:
 		fmt.Fprintf(t.Out, "%s is not pending or running\n", id)
 		t.Section("History", display.Table(history))

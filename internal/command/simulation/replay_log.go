@@ -108,7 +108,8 @@ func (l *replayLog) resolve(s scheduler.Snapshot) (gang.ID, error) {
 	var live []gang.ID
 	addActive := func(id gang.ID, state string) {
 		if l.matches(id) {
-			found[id], live = state, append(live, id)
+			found[id] = state
+			live = append(live, id)
 		}
 	}
 	for _, w := range s.Waiting {

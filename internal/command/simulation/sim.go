@@ -82,7 +82,8 @@ func simulate(ctx context.Context, t *terminal.Terminal, path string, o *Options
 		return printReports(ctx, t, &p)
 	}
 	out := bufio.NewWriter(t.Out)
-	p.reasons, p.observer = true, newSimLog(out, scenario).printRecord
+	p.reasons = true
+	p.observer = newSimLog(out, scenario).printRecord
 	if o.asJSON {
 		p.observer = sim.WriteJSON(out)
 	}

@@ -91,7 +91,8 @@ func (p *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 	}
 	o := sim.Options{Until: p.until, Estimator: p.estimator(), Brief: !p.reasons, Fleet: sim.FleetOptions{Seed: p.failures.Seed}}
 	if charts != nil {
-		observers, o.Capacity = append(observers, charts.Observe), charts.Capacity
+		observers = append(observers, charts.Observe)
+		o.Capacity = charts.Capacity
 	}
 	var last *sim.Summary
 	engine, closeRecording, err := p.newEngine(rules)

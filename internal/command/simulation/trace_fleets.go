@@ -56,7 +56,8 @@ func compareFleets(ctx context.Context, t *terminal.Terminal, p *simulator, o *f
 	results, err := simulateFleets(ctx, t, p, o)
 	if err == nil && p.html != "" {
 		var page bytes.Buffer
-		if err = chart.WriteFleets(&page, p.title, results); err == nil {
+		err = chart.WriteFleets(&page, p.title, results)
+		if err == nil {
 			err = os.WriteFile(p.html, page.Bytes(), 0o644)
 		}
 	}

@@ -12,7 +12,8 @@ const traceProgressInterval = 5 * time.Second
 
 // traceProgress returns an observer of one simulation that prints a line at intervals.
 func traceProgress(w io.Writer, now func() time.Time, policy string, jobs int) func(sim.Record) error {
-	last, ended := now(), 0
+	last := now()
+	ended := 0
 	return func(r sim.Record) error {
 		switch r.Fact.(type) {
 		case sim.Finished, sim.Rejected:

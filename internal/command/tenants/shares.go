@@ -115,14 +115,16 @@ func showShares(t *terminal.Terminal, s client.Shares) {
 func tierRows(s client.Shares) [][]string {
 	rows := [][]string{{"Tier", "Priority", "Min share", "Credit", "Running", "Pending", "Requested", "Oldest", "Median wait", "Target", "Met", "Warm", "First step"}}
 	for _, r := range s.Tiers {
-		share, met := "", ""
+		share := ""
+		met := ""
 		if r.MinShare > 0 {
 			share = strconv.FormatFloat(r.MinShare*100, 'g', 3, 64) + " %"
 		}
 		if r.TargetMillis > 0 && r.FirstSteps > 0 {
 			met = fmt.Sprintf("%d of %d", r.Met, r.FirstSteps)
 		}
-		median, warm := "", ""
+		median := ""
+		warm := ""
 		if r.Attempts > 0 {
 			warm = display.Percent(float64(r.WarmAttempts) / float64(r.Attempts))
 		}

@@ -96,7 +96,8 @@ func (cmd *TokenCommand) createToken(ctx context.Context, t *terminal.Terminal, 
 	}
 	var file io.WriteCloser
 	if cmd.out != "" { // create the file first, so that a failure cannot lose the secret
-		if file, err = os.OpenFile(cmd.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
+		file, err = os.OpenFile(cmd.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		if err != nil {
 			return cmdline.Fail(ctx, t, fmt.Errorf("create token file: %w", err))
 		}
 	}
@@ -126,7 +127,8 @@ func createAndSave(ctx context.Context, c *client.Client, req client.TokenReques
 	if file != nil {
 		defer func() { err = errors.Join(err, file.Close()) }()
 	}
-	if created, err = c.CreateToken(ctx, req); err != nil {
+	created, err = c.CreateToken(ctx, req)
+	if err != nil {
 		return created, err
 	}
 	if file != nil {

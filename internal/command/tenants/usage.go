@@ -134,7 +134,8 @@ func usageTable(report client.GPUUsage) string {
 	}
 	total := report.Total
 	total.Period = "total"
-	hoursWidth, costWidth := max(len("GPU-hours"), len(fixedPoint(total.GPUHours, 3))), len(fixedPoint(total.Cost, 2))
+	hoursWidth := max(len("GPU-hours"), len(fixedPoint(total.GPUHours, 3)))
+	costWidth := len(fixedPoint(total.Cost, 2))
 	rows := [][]string{{"Period", "Organization", "Tenant", "Tier", "Model", "GPU-hours", fmt.Sprintf("%*s", costWidth, "Cost"), "Utilization", "Measured"}}
 	for _, r := range append(slices.Clip(report.Rows), total) {
 		cost := ""
@@ -185,7 +186,8 @@ func printUsageCSV(ctx context.Context, t *terminal.Terminal, report client.GPUU
 			fixedPoint(r.GPUHours, 6), fixedPoint(r.Cost, 6), safetext.Value(fmt.Sprint(r.GPUMillis)), safetext.Text(r.Organization)}
 		mean, measured := safetext.Value(""), safetext.Value("0")
 		if u := r.Utilization; u != nil {
-			mean, measured = fixedPoint(u.Percent, 1), safetext.Value(fmt.Sprint(u.MeasuredMillis))
+			mean = fixedPoint(u.Percent, 1)
+			measured = safetext.Value(fmt.Sprint(u.MeasuredMillis))
 		}
 		if w.Write(append(row[:columns], mean, measured)[:len(header)]...) != nil {
 			break

@@ -128,7 +128,8 @@ func listDeliveries(ctx context.Context, t *terminal.Terminal, c *client.Client,
 	}
 	rows := [][]string{{"ID", "Event", "State", "Attempts", "Response", "Created", "Next", "URL"}}
 	for _, d := range all.Data {
-		response, next := d.Error, ""
+		response := d.Error
+		next := ""
 		if d.Status != 0 {
 			response = strings.TrimSpace(strconv.Itoa(d.Status) + " " + d.Error)
 		}

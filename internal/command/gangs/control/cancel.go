@@ -75,7 +75,8 @@ func (cmd *CancelCommand) Run(ctx context.Context, t *terminal.Terminal, c *clie
 	}
 	cmd.filter.State = cmp.Or(cmd.filter.State, client.AnyActive)
 	selected, err := lookup.Select(ctx, t, c, args, cmd.filter, lookup.ToChange)
-	gangs, videos := selected.Gangs.Gangs, selected.Videos
+	gangs := selected.Gangs.Gangs
+	videos := selected.Videos
 	switch {
 	case err != nil:
 		return cmdline.FailQuery(ctx, t, err)
@@ -134,7 +135,8 @@ func cancelMany(ctx context.Context, t *terminal.Terminal, c *client.Client, gan
 	}
 	done, err := c.CancelMany(ctx, pending...)
 	add := func(more client.CancelResults, failure error) {
-		done.Results, err = append(done.Results, more.Results...), failure
+		done.Results = append(done.Results, more.Results...)
+		err = failure
 	}
 	if err == nil {
 		add(cancelVideos(ctx, c, videos))

@@ -93,7 +93,8 @@ func saveAndStop(ctx context.Context, t *terminal.Terminal, c *client.Client, st
 	if len(selected.Videos) > 0 {
 		return cmdline.Fail(ctx, t, errors.New("a video cannot be paused or saved on request"))
 	}
-	gangs, accepted := selected.Gangs.Gangs, []client.Gang{}
+	gangs := selected.Gangs.Gangs
+	accepted := []client.Gang{}
 	slices.SortStableFunc(gangs, func(a, b client.Gang) int { return btoi(a.State.Placed()) - btoi(b.State.Placed()) })
 	for _, g := range gangs {
 		g, err := stop(ctx, g.ID, client.StopRequest{Force: f.force, TimeoutMillis: f.timeout.Milliseconds()})
@@ -110,14 +111,16 @@ func saveAndStop(ctx context.Context, t *terminal.Terminal, c *client.Client, st
 	for i, g := range accepted {
 		if !f.detach && g.PendingStop.Action != "" {
 			var err error
-			if g, err = awaitStop(ctx, t, c, g.ID); err != nil {
+			g, err = awaitStop(ctx, t, c, g.ID)
+			if err != nil {
 				return cmdline.Fail(ctx, t, err)
 			}
 			if g.State == client.Failed || !isPaused(g) && !g.State.Terminal() || g.StopError != "" && !f.force {
 				code = exit.Refused
 			}
 		}
-		if accepted[i] = g; !asJSON {
+		accepted[i] = g
+		if !asJSON {
 			fmt.Fprintln(t.Out, stopLine(g))
 		}
 	}
@@ -153,7 +156,8 @@ func awaitStop(ctx context.Context, t *terminal.Terminal, c *client.Client, id s
 func isPaused(g client.Gang) bool { return g.Held && g.State == client.Queued }
 
 func stopLine(g client.Gang) string {
-	line, problem := fmt.Sprintf("%s is %s", g.ID, g.State), g.StopError
+	line := fmt.Sprintf("%s is %s", g.ID, g.State)
+	problem := g.StopError
 	switch {
 	case g.State.Terminal():
 		line = view.OutcomeLine(g)
@@ -162,7 +166,8 @@ func stopLine(g client.Gang) string {
 	case g.PendingStop.Action == "":
 		problem = cmp.Or(problem, "the request was withdrawn")
 	case g.State == client.Running:
-		line, problem = line+": "+g.Reason, view.CheckpointWarning(g)
+		line = line + ": " + g.Reason
+		problem = view.CheckpointWarning(g)
 	}
 	if problem != "" {
 		line += "; " + problem

@@ -71,8 +71,11 @@ func (cmd *StatusCommand) Run(ctx context.Context, t *terminal.Terminal, c *clie
 	var err error
 	if len(args) == 0 {
 		err = cmd.listGangs(ctx, t, c, cmd.filter)
-	} else if err = showGang(ctx, t, c, args[0], cmd.asJSON); (errors.Is(err, lookup.ErrNoMatch) || lookup.IsNotFound(err)) && !cmd.asJSON {
-		imageimport.List(ctx, t, c)
+	} else {
+		err = showGang(ctx, t, c, args[0], cmd.asJSON)
+		if (errors.Is(err, lookup.ErrNoMatch) || lookup.IsNotFound(err)) && !cmd.asJSON {
+			imageimport.List(ctx, t, c)
+		}
 	}
 	if err != nil {
 		return cmdline.FailQuery(ctx, t, err)

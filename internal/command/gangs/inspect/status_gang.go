@@ -33,7 +33,9 @@ func attemptTable(t *terminal.Terminal, g client.Gang) string {
 		}
 		if len(a.Members) > 0 {
 			m := a.Members[0]
-			row[3], row[4], row[5] = fmt.Sprint(m.Member), m.NodeName, display.ShortID(m.Allocation)
+			row[3] = fmt.Sprint(m.Member)
+			row[4] = m.NodeName
+			row[5] = display.ShortID(m.Allocation)
 		}
 		rows = append(rows, row)
 	}
@@ -271,9 +273,11 @@ func startTable(g client.Gang) string {
 	if g.Attempt == 0 || g.Times.Decided == 0 {
 		return ""
 	}
-	from, begin := "accepted", g.Accepted
+	from := "accepted"
+	begin := g.Accepted
 	if g.Times.Queued != 0 {
-		from, begin = "requeued", g.Times.Queued
+		from = "requeued"
+		begin = g.Times.Queued
 	}
 	if g.Attempt == 1 && g.Unblocked != 0 {
 		from = "unblocked"

@@ -79,18 +79,21 @@ func waitFor(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix
 	if err != nil {
 		return cmdline.FailQuery(ctx, t, err)
 	}
-	gangs, videos := selected.Gangs.Gangs, selected.Videos
+	gangs := selected.Gangs.Gangs
+	videos := selected.Videos
 	if len(gangs)+len(videos) == 0 && filter.State == "" {
 		return cmdline.Fail(ctx, t, errors.New("no gang matches the filters"))
 	}
 	code := exit.OK
 	for i, g := range gangs {
 		if !g.State.Terminal() {
-			if g, err = c.Wait(ctx, g.ID); err != nil {
+			g, err = c.Wait(ctx, g.ID)
+			if err != nil {
 				return cmdline.Fail(ctx, t, err)
 			}
 		}
-		if gangs[i] = g; g.State != client.Succeeded {
+		gangs[i] = g
+		if g.State != client.Succeeded {
 			code = exit.Refused
 		}
 		if !asJSON {
@@ -100,11 +103,13 @@ func waitFor(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix
 	// A video can still fail after its gang has succeeded.
 	for i, v := range videos {
 		if !v.Status.Terminal() {
-			if v, err = c.WaitVideo(ctx, v.ID); err != nil {
+			v, err = c.WaitVideo(ctx, v.ID)
+			if err != nil {
 				return cmdline.Fail(ctx, t, err)
 			}
 		}
-		if videos[i] = v; v.Status != client.VideoCompleted {
+		videos[i] = v
+		if v.Status != client.VideoCompleted {
 			code = exit.Refused
 		}
 		if !asJSON {

@@ -147,7 +147,8 @@ func readLogs(ctx context.Context, c *client.Client, of lookup.Target, query cli
 			if err != nil {
 				return err
 			}
-			q.Cursor, more = page.Cursor, page.More
+			q.Cursor = page.Cursor
+			more = page.More
 			page.Complete = !more // no later page will finish its lines
 			if err := printer.Print(id, page); err != nil {
 				return err

@@ -110,7 +110,9 @@ func insideArray(gangs []client.PlannedGang, i int) bool {
 }
 
 func plannedRow(p client.Plan, g client.PlannedGang) []string {
-	start, warm, placement := cmp.Or(plannedTime(p, g.Starts), "unknown"), "", ""
+	start := cmp.Or(plannedTime(p, g.Starts), "unknown")
+	warm := ""
+	placement := ""
 	if g.Starts == 0 && p.CutOff > p.At {
 		start = "in more than " + display.Duration(display.UnixMilli(p.CutOff).Sub(display.UnixMilli(p.At)))
 	}

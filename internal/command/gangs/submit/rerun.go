@@ -41,7 +41,8 @@ func (cmd *RerunCommand) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 	flags.BoolVar(&cmd.rerun.Resume, "resume", false, "Start from the finished gang's newest checkpoint.")
 	cmd.rerun.SecretEnv = make(map[string]string)
 	flags.Func("secret", "Take the value of the secret_env variable `NAME` from the environment. Repeatable.", func(name string) error {
-		if cmd.rerun.SecretEnv[name] = t.Getenv(name); cmd.rerun.SecretEnv[name] == "" {
+		cmd.rerun.SecretEnv[name] = t.Getenv(name)
+		if cmd.rerun.SecretEnv[name] == "" {
 			return errors.New("no such environment variable is set")
 		}
 		return nil

@@ -100,7 +100,8 @@ func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.
 		fmt.Fprintln(t.Err, err)
 		return exit.Usage
 	}
-	if s.final = finalGang(f.Specs); s.output != "" && s.final < 0 {
+	s.final = finalGang(f.Specs)
+	if s.output != "" && s.final < 0 {
 		fmt.Fprintf(t.Err, "Error: -o requires a single gang, or a pipeline that ends in one, but %s defines %d\n", path, gang.CountGangs(f.Specs))
 		return exit.Usage
 	}

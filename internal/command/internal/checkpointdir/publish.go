@@ -22,7 +22,8 @@ import (
 func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (omitted []client.CheckpointFile, err error) {
 	var kept []client.CheckpointFile
 	for _, f := range files {
-		if f.Target = path.Clean(f.Target); f.Type == client.FileSymlink && !dirtar.StaysInside(f.Path, f.Target) {
+		f.Target = path.Clean(f.Target)
+		if f.Type == client.FileSymlink && !dirtar.StaysInside(f.Path, f.Target) {
 			omitted = append(omitted, f)
 		} else {
 			kept = append(kept, f)
@@ -82,7 +83,8 @@ func (b builder) create(name string, f client.CheckpointFile) error {
 	case f.Type != client.FileRegular:
 		return fmt.Errorf("invalid entry of type %q", f.Type)
 	}
-	if b.regular[f.Path] = true; b.linked[f.SHA256] {
+	b.regular[f.Path] = true
+	if b.linked[f.SHA256] {
 		return b.copy(f.SHA256, name) // equal files stay separate files
 	}
 	b.linked[f.SHA256] = true

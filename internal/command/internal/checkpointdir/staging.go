@@ -62,7 +62,8 @@ func Open(target string) (_ *Staging, err error) {
 	if err := os.Mkdir(s.Path(), 0o700); err != nil && !isOwnDirectory(s.Path()) {
 		return nil, err
 	}
-	if s.root, err = os.OpenRoot(s.Path()); err != nil {
+	s.root, err = os.OpenRoot(s.Path())
+	if err != nil {
 		return nil, err
 	}
 	s.lock, err = s.root.Open(".")
@@ -134,10 +135,12 @@ func (s *Staging) fetchFile(ctx context.Context, f client.CheckpointFile, from S
 	if err != nil {
 		return err
 	}
-	if err = from(ctx, f, meteredFile{ctx, part, &s.done}); err == nil {
+	err = from(ctx, f, meteredFile{ctx, part, &s.done})
+	if err == nil {
 		err = part.Sync() // the next download trusts the final name, also after a crash
 	}
-	switch err = errors.Join(err, part.Close()); {
+	err = errors.Join(err, part.Close())
+	switch {
 	case errors.Is(err, client.ErrChecksum):
 		return errors.Join(err, s.root.Remove(name))
 	case err != nil:

@@ -26,7 +26,8 @@ func symlink(name, target string) client.CheckpointFile {
 }
 
 func must(t *testing.T, err error) {
-	if t.Helper(); err != nil {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -52,7 +53,8 @@ func fetch(t *testing.T, s *Staging, list files) int64 {
 
 func TestFetch_ContinuesUnlessCorrupt(t *testing.T) {
 	for failure, missing := range map[error]int64{io.ErrUnexpectedEOF: 4, client.ErrChecksum: 7} {
-		target, list := t.TempDir(), files{file("a", "frozen"), file("b", "weights")}
+		target := t.TempDir()
+		list := files{file("a", "frozen"), file("b", "weights")}
 		s := open(t, target)
 		fetch(t, s, files{list[0], file("b", "obsolete")})
 		err := s.Fetch(t.Context(), list, func(_ context.Context, _ client.CheckpointFile, local io.ReadWriter) error {
@@ -92,7 +94,8 @@ func TestPublish_SetsAttributesOfEachEntry(t *testing.T) {
 	must(t, err)
 	for i, mode := range []fs.FileMode{fs.ModeDir | 0o750, 0o500, 0o644, fs.ModeSymlink | 0o777} {
 		info, err := os.Lstat(filepath.Join(target, list[i].Path))
-		if must(t, err); info.Mode() != mode || info.ModTime().UnixNano() != list[i].Modified {
+		must(t, err)
+		if info.Mode() != mode || info.ModTime().UnixNano() != list[i].Modified {
 			t.Errorf("%+v became %s", list[i], fs.FormatFileInfo(info))
 		}
 	}

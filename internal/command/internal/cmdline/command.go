@@ -131,7 +131,8 @@ func (a *Adapter) parse(args []string) ([]string, error) {
 	}
 	var tail []string
 	if i := slices.Index(args, "--"); a.Description.Verbatim && i >= 0 {
-		args, tail = args[:i], args[i+1:]
+		tail = args[i+1:]
+		args = args[:i]
 	}
 	rest, err := parseFlags(a.Flags, args)
 	return append(rest, tail...), err

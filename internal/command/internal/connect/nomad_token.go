@@ -20,7 +20,8 @@ func nomadToken(t *terminal.Terminal, addressFlag string) (string, error) {
 	if err != nil {
 		return "", errors.New("GANGD_NOMAD_LOGIN must be 1 or 0")
 	}
-	secret, address := t.Getenv("NOMAD_TOKEN"), cmp.Or(t.Getenv("GANGD_ADDR"), client.DefaultAddress)
+	secret := t.Getenv("NOMAD_TOKEN")
+	address := cmp.Or(t.Getenv("GANGD_ADDR"), client.DefaultAddress)
 	switch {
 	case !enabled:
 		return "", nil

@@ -38,7 +38,8 @@ func (r *escapeReader) Read(p []byte) (n int, _ error) {
 			}
 		}
 		_, _ = r.in.Discard(1)
-		p[n], r.midLine = b, b != '\r' && b != '\n'
+		p[n] = b
+		r.midLine = b != '\r' && b != '\n'
 		n++
 	}
 	return n, nil

@@ -56,7 +56,8 @@ func Run(ctx context.Context, t *terminal.Terminal, c *client.Client, id string,
 			_, err := term.MakeRaw(fd)
 			return err
 		}
-		req.Resize, req.Size = watchSize(ctx, fd), terminalSize(fd)
+		req.Resize = watchSize(ctx, fd)
+		req.Size = terminalSize(fd)
 		if o.Escape != "none" {
 			req.Stdin = newEscapeReader(in, o.Escape[0], func() { cancel(errEscaped) })
 		}
@@ -78,7 +79,8 @@ func terminalSize(fd int) client.TerminalSize {
 }
 
 func watchSize(ctx context.Context, fd int) <-chan client.TerminalSize {
-	changed, sizes := make(chan os.Signal, 1), make(chan client.TerminalSize)
+	changed := make(chan os.Signal, 1)
+	sizes := make(chan client.TerminalSize)
 	signal.Notify(changed, syscall.SIGWINCH)
 	go func() {
 		defer signal.Stop(changed)

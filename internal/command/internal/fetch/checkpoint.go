@@ -91,7 +91,8 @@ func downloadCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Cli
 	}
 	defer staging.Close()
 	var omitted []client.CheckpointFile
-	if list, err = fetchNewest(ctx, t, c, g.ID, list, staging); err == nil {
+	list, err = fetchNewest(ctx, t, c, g.ID, list, staging)
+	if err == nil {
 		omitted, err = staging.Publish(ctx, list.Files)
 	}
 	if err != nil {

@@ -65,7 +65,8 @@ func typeMismatchNote(path string, a *client.Artifact) string {
 	if a == nil || a.ContentType == gang.DirectoryType { // without an artifact, all files are from earlier attempts
 		return " (a directory)"
 	}
-	named, actual := filepath.Ext(path), filepath.Ext(a.Key)
+	named := filepath.Ext(path)
+	actual := filepath.Ext(a.Key)
 	if named == "" || actual == "" || strings.EqualFold(named, actual) || mime.TypeByExtension(named) == mime.TypeByExtension(actual) && mime.TypeByExtension(actual) != "" {
 		return ""
 	}

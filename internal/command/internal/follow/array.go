@@ -51,7 +51,9 @@ func arrayWaitReason(a client.Array) (reason string) {
 
 // applyArray prints what has changed, and reports whether the array has ended.
 func (f *Follower) applyArray(g *followedGang, a client.Array) bool {
-	g.State, g.elements, g.ended = a.State, a.Gangs, a.State.Terminal()
+	g.State = a.State
+	g.elements = a.Gangs
+	g.ended = a.State.Terminal()
 	reason := arrayWaitReason(a)
 	now := phase{why: view.CountsText(a), reason: stableReason(reason)}
 	if !g.ended {

@@ -20,7 +20,8 @@ func (n *delayedNote) set(text string) {
 	if n.timer != nil {
 		n.timer.Stop()
 	}
-	if n.text = text; text != "" {
+	n.text = text
+	if text != "" {
 		n.timer = time.AfterFunc(noteDelay, func() { n.show(text) })
 	}
 }

@@ -95,7 +95,10 @@ func New(t *terminal.Terminal, c *client.Client, gangs []client.Gang, quiet bool
 	f := &Follower{t: t, Client: c, quiet: quiet, logLimits: logstream.NewLimits()}
 	for _, g := range view.FirstOfGroups(gangs) {
 		if g.Array != nil {
-			g.ID, g.Position, g.Progress, g.Reason = g.Array.ID, 0, nil, ""
+			g.ID = g.Array.ID
+			g.Position = 0
+			g.Progress = nil
+			g.Reason = ""
 		}
 		f.gangs = append(f.gangs, &followedGang{Gang: g, stops: endedAttempts(g)})
 	}
@@ -145,7 +148,8 @@ func (f *Follower) Run(ctx context.Context) ([]client.Gang, error) {
 	}
 	var ended []client.Gang
 	for _, g := range f.gangs {
-		if ended = append(ended, g.elements...); g.Array == nil {
+		ended = append(ended, g.elements...)
+		if g.Array == nil {
 			ended = append(ended, g.Gang)
 		}
 	}
@@ -354,7 +358,8 @@ func (f *Follower) plainProgress(g *followedGang) {
 	if tenths == g.tenths && stage == g.stage {
 		return
 	}
-	g.tenths, g.stage = tenths, stage
+	g.tenths = tenths
+	g.stage = stage
 	f.printStatus(g, view.ProgressText(*g.Progress, 0, 20))
 }
 

@@ -138,7 +138,9 @@ func (e *earlyFailure) report(ctx context.Context, c *client.Client, gangs []cli
 		ctx, cancel := context.WithTimeout(ctx, tracebackTimeout)
 		text := logstream.Traceback(ctx, c, g, e.format)
 		cancel()
-		if e.examined[g.ID], e.done = g.Failures, text != ""; e.done {
+		e.examined[g.ID] = g.Failures
+		e.done = text != ""
+		if e.done {
 			send(update{notice: fmt.Sprintf("\n%s\nTo stop here: gangd cancel %s\n", text, view.GroupID(g))})
 		}
 		return

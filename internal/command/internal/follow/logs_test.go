@@ -27,7 +27,8 @@ func TestFollower_ShowsOnlyNewTracebacks(t *testing.T) {
 
 // programFollower follows a running gang as "gangd run" does.
 func programFollower(g client.Gang, out, errOut *bytes.Buffer, live bool) *Follower {
-	g.ID, g.State = "sea", client.Running
+	g.ID = "sea"
+	g.State = client.Running
 	f := New(commandtest.BufferedTerminal(errOut, errOut, live), nil, []client.Gang{g}, false)
 	f.Program = commandtest.BufferedTerminal(out, errOut, live)
 	f.SelectLogs([]client.Gang{g})

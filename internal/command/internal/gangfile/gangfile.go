@@ -79,7 +79,8 @@ func (f *File) AddLabels(path string, labels map[string]string) (err error) {
 	if len(labels) == 0 {
 		return nil
 	}
-	if f.resolved, err = config.AddLabels(cmdline.FileName(path), f.resolved, labels); err == nil {
+	f.resolved, err = config.AddLabels(cmdline.FileName(path), f.resolved, labels)
+	if err == nil {
 		f.Specs, err = parse(path, f.resolved)
 	}
 	return err

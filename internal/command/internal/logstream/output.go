@@ -73,9 +73,11 @@ func (o *output) continues(source logSource, text string) bool {
 // extend writes the part of text that the open line lacks, or else starts a new line. Text is escaped unless it has no
 // label.
 func (o *output) extend(source logSource, label, text string) {
-	added, start := text, label
+	added := text
+	start := label
 	if o.continues(source, text) {
-		added, start = text[len(o.pending):], ""
+		added = text[len(o.pending):]
+		start = ""
 	} else {
 		o.endLine()
 	}
@@ -83,7 +85,8 @@ func (o *output) extend(source logSource, label, text string) {
 		added = strings.ReplaceAll(display.CleanLines(added), "\n", " ")
 	}
 	o.write(start + added)
-	o.open, o.pending = &source, text
+	o.open = &source
+	o.pending = text
 }
 
 // commit makes the source's next line continue the open one.
@@ -93,7 +96,8 @@ func (o *output) commit() { o.pending = "" }
 func (o *output) endLine() {
 	if o.open != nil {
 		o.write("\n")
-		o.open, o.pending = nil, ""
+		o.open = nil
+		o.pending = ""
 	}
 }
 
@@ -116,7 +120,8 @@ func (a *liveArea) draw(on *output, lines []string) {
 		return
 	}
 	a.erase()
-	a.on, a.rows = on, rows
+	a.on = on
+	a.rows = rows
 	if len(rows) > 0 {
 		// With automatic wrapping off, a row of wide characters still takes one row.
 		on.write("\x1b[?7l" + strings.Join(rows, "\n") + "\x1b[?7h")

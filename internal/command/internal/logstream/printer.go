@@ -84,7 +84,8 @@ func NewPrinter(t *terminal.Terminal, stdout, stderr, headings io.Writer, style 
 }
 
 func sameDestination(a, b io.Writer) bool {
-	a, b = safetext.Unwrap(a), safetext.Unwrap(b)
+	a = safetext.Unwrap(a)
+	b = safetext.Unwrap(b)
 	fileA, isFileA := a.(*os.File)
 	fileB, isFileB := b.(*os.File)
 	if !isFileA || !isFileB {
@@ -176,7 +177,8 @@ func (p *Printer) printLine(source logSource, line client.LogLine, unfinished bo
 	delete(p.unfinished, source)
 	p.Printed = true
 	p.area.erase()
-	out, label := p.outputFor(source), p.label(source, line)
+	out := p.outputFor(source)
+	label := p.label(source, line)
 	switch {
 	case p.style.JSON:
 		p.printJSON(source, line, unfinished)
@@ -262,7 +264,8 @@ func (p *Printer) Draw() bool {
 	var screen *output
 	var lines []string
 	for _, source := range p.unfinishedSources() {
-		out, line := p.outputFor(source), p.unfinished[source]
+		out := p.outputFor(source)
+		line := p.unfinished[source]
 		if out.live && !isBlank(line.Text) {
 			screen = out
 			lines = append(lines, p.label(source, line.LogLine)+display.Clean(line.Text))

@@ -32,9 +32,11 @@ func TestLogPrinter_UnfinishedLines(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.Draw()
-			got, want := out.String(), step.file
+			got := out.String()
+			want := step.file
 			if live {
-				got, want = commandtest.Screen(got), step.terminal
+				got = commandtest.Screen(got)
+				want = step.terminal
 			}
 			if got != want {
 				t.Fatalf("terminal %t, page %d: got %q, want %q", live, i, got, want)

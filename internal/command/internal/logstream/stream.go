@@ -155,7 +155,8 @@ func (s *Streams) read(ctx context.Context, id string, q client.LogQuery, gangEn
 		}
 		interrupted = false
 		if page.Complete && q.Attempt != s.query.Attempt { // only the first attempt is complete
-			page.Complete, page.More = false, true
+			page.Complete = false
+			page.More = true
 		}
 		deliver(Delivery{Gang: id, Page: page})
 		if page.Complete {

@@ -50,7 +50,8 @@ type AmbiguousError struct {
 }
 
 func (e *AmbiguousError) Error() string {
-	kind, more := "prefix", ""
+	kind := "prefix"
+	more := ""
 	if e.isName {
 		kind = "name"
 	}

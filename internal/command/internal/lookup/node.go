@@ -20,7 +20,8 @@ func Node(nodes []client.NodeStatus, name string) (client.NodeStatus, error) {
 			continue
 		}
 		found = n
-		if ambiguous.Total++; ambiguous.Total <= MaxCandidates {
+		ambiguous.Total++
+		if ambiguous.Total <= MaxCandidates {
 			ambiguous.Candidates = append(ambiguous.Candidates, display.Clean(n.ID+"  "+n.Name))
 		}
 	}

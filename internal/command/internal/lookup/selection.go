@@ -51,7 +51,8 @@ func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []
 		}
 		if v := found.Video; v != nil {
 			if !seen[v.ID] {
-				videos, seen[v.ID] = append(videos, *v), true
+				videos = append(videos, *v)
+				seen[v.ID] = true
 			}
 			continue
 		}
@@ -61,7 +62,8 @@ func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []
 		}
 		for _, g := range named {
 			if !seen[g.ID] {
-				gangs, seen[g.ID] = append(gangs, g), true
+				gangs = append(gangs, g)
+				seen[g.ID] = true
 			}
 		}
 	}
@@ -71,14 +73,19 @@ func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []
 // ListPages fetches pages until it has filter.Limit gangs, or has made the given number of requests. A page of the
 // archive can be short.
 func ListPages(ctx context.Context, c *client.Client, filter client.GangFilter, requests int) (client.Gangs, error) {
-	limit, whole := cmp.Or(filter.Limit, api.DefaultListLimit), filter.Cursor == ""
+	limit := cmp.Or(filter.Limit, api.DefaultListLimit)
+	whole := filter.Cursor == ""
 	list, err := c.Gangs(ctx, filter)
 	for ; err == nil && list.Next != "" && len(list.Gangs) < limit && requests > 1; requests-- {
 		var page client.Gangs
-		filter.Cursor, filter.Limit = list.Next, limit-len(list.Gangs)
+		filter.Cursor = list.Next
+		filter.Limit = limit - len(list.Gangs)
 		page, err = c.Gangs(ctx, filter)
-		list.Gangs, list.Next, list.Incomplete = append(list.Gangs, page.Gangs...), page.Next, cmp.Or(list.Incomplete, page.Incomplete)
-		list.Total, list.TotalIsMinimum = max(list.Total, len(list.Gangs)), !whole || list.Next != "" || list.Incomplete != ""
+		list.Gangs = append(list.Gangs, page.Gangs...)
+		list.Next = page.Next
+		list.Incomplete = cmp.Or(list.Incomplete, page.Incomplete)
+		list.Total = max(list.Total, len(list.Gangs))
+		list.TotalIsMinimum = !whole || list.Next != "" || list.Incomplete != ""
 	}
 	return list, err
 }

@@ -40,9 +40,11 @@ func lookupVideo(ctx context.Context, c *client.Client, arg string) (Target, err
 	_, err = c.Gang(ctx, found.ID)
 	switch {
 	case videoErr == nil && IsNotFound(err):
-		found.Video, found.NoSingleGang = &v, fmt.Errorf("%s %w; its stage is %s", arg, ErrNoGang, view.VideoOutcome(v))
+		found.Video = &v
+		found.NoSingleGang = fmt.Errorf("%s %w; its stage is %s", arg, ErrNoGang, view.VideoOutcome(v))
 	case videoErr == nil:
-		found.Video, found.NoSingleGang = &v, err
+		found.Video = &v
+		found.NoSingleGang = err
 	case IsNotFound(videoErr) && isHidden(err):
 		return Target{}, fmt.Errorf("video %s not found", arg)
 	case IsNotFound(err):

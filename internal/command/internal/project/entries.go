@@ -79,7 +79,8 @@ func (w *entryWriter) write(ctx context.Context, f file) error {
 			return err
 		}
 		left -= int64(len(chunk))
-		if chunk, err = w.read(ctx, content, left); err != nil {
+		chunk, err = w.read(ctx, content, left)
+		if err != nil {
 			return err
 		}
 	}

@@ -87,7 +87,8 @@ func inRepository(dir string) bool {
 func git(ctx context.Context, dir, input string, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "git", args...)
-	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
 	cmd.Stdin = strings.NewReader(input)
 	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), repositoryVariable.MatchString), "LC_ALL=C", "GIT_DISCOVERY_ACROSS_FILESYSTEM=1")
 	out, err := cmd.Output()

@@ -25,7 +25,8 @@ func shell(t *testing.T, script string, stdin []byte) (dir, out string) {
 	t.Setenv("XDG_CONFIG_HOME", "")
 	cmd := exec.Command("bash", "-ec", `git() { command git -c user.name=a -c user.email=a@example.com -c protocol.file.allow=always "$@"; }
 		repo() { git init -q; git add .; git commit -qm a; }; export LC_ALL=C; `+script)
-	cmd.Dir, cmd.Stdin = t.TempDir(), bytes.NewReader(stdin)
+	cmd.Dir = t.TempDir()
+	cmd.Stdin = bytes.NewReader(stdin)
 	text, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, text)

@@ -105,7 +105,9 @@ func DependencyTable(g client.Gang) string {
 	}
 	rows := [][]string{{"Gang or array", "Must", "Input", "Done"}}
 	for i, d := range g.Spec.After {
-		must, input, done := "succeed", d.Input, ""
+		must := "succeed"
+		input := d.Input
+		done := ""
 		if d.AnyOutcome {
 			must = "end"
 		}

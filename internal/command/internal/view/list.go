@@ -25,9 +25,15 @@ func PrintGangs(t *terminal.Terminal, gangs []client.Gang, user string) {
 		if shared {
 			submitter = SubmitterText(g)
 		}
-		id, state, step, used, why := g.ID, StateText(g), StepText(g.Progress), utilizationCell(g), cmp.Or(g.IdleWarning, whyText(g))
+		id := g.ID
+		state := StateText(g)
+		step := StepText(g.Progress)
+		used := utilizationCell(g)
+		why := cmp.Or(g.IdleWarning, whyText(g))
 		if g.Array != nil && len(g.ArrayCounts) > 0 {
-			id, step, used = g.Array.ID, "", ""
+			id = g.Array.ID
+			step = ""
+			used = ""
 			state, why = arrayLine(g)
 		}
 		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, used, display.Duration(t.Now().Sub(display.UnixMilli(g.Accepted))), submitter, why})
@@ -44,7 +50,8 @@ func arrayLine(g client.Gang) (state, why string) {
 	state = string(gang.ArrayState(elements))
 	why = fmt.Sprintf("array of %d: %s", g.Array.Size, CountsText(client.Array{Counts: g.ArrayCounts}))
 	if state == string(client.Queued) && !g.State.Terminal() {
-		if state = StateText(g); g.Reason != "" {
+		state = StateText(g)
+		if g.Reason != "" {
 			why += "; " + g.Reason
 		}
 	}

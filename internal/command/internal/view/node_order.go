@@ -26,7 +26,8 @@ func compareNatural(a, b string) int {
 		} else if c := cmp.Compare(x, y); c != 0 {
 			return c
 		}
-		a, b = a[len(x):], b[len(y):]
+		a = a[len(x):]
+		b = b[len(y):]
 	}
 	return cmp.Compare(len(a), len(b))
 }

@@ -53,7 +53,8 @@ func ArrayOutputNote(a client.Array) (note string) {
 	var indexes []int
 	for _, g := range a.Gangs {
 		if notes := OutputNotes(g); notes != nil {
-			indexes, note = append(indexes, g.Array.Index), cmp.Or(note, g.ID+": "+notes[0])
+			indexes = append(indexes, g.Array.Index)
+			note = cmp.Or(note, g.ID+": "+notes[0])
 		}
 	}
 	if len(indexes) > 1 {
