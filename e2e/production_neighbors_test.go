@@ -98,8 +98,8 @@ func (c *testCluster) awaitForeignUse(gpus, memoryMiB int) {
 	c.eventually(2*waitTimeout, fmt.Sprintf("other jobs hold %d GPUs and %d MiB", gpus, memoryMiB), func() string {
 		n := c.node(sharedClient)
 		held := slices.DeleteFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Job == "" })
-		if len(held) != gpus || n.Room.Foreign.MemoryMiB != memoryMiB {
-			return fmt.Sprintf("they hold %d GPUs and %d MiB", len(held), n.Room.Foreign.MemoryMiB)
+		if len(held) != gpus || n.Resources.OtherJobs.MemoryMiB != memoryMiB {
+			return fmt.Sprintf("they hold %d GPUs and %d MiB", len(held), n.Resources.OtherJobs.MemoryMiB)
 		}
 		return ""
 	})

@@ -368,7 +368,7 @@ func (c *checkup) repair(ctx context.Context, f *doctor.Finding) {
 		return
 	}
 	if err != nil {
-		f.Remedy = fmt.Sprintf("repair failed: %v", err)
+		f.Advice = fmt.Sprintf("repair failed: %v", err)
 		return
 	}
 	f.Repaired = done

@@ -42,7 +42,7 @@ func checkSizesOf(ctx context.Context, leader sizeChecker, model *video.Model) (
 			return &doctor.Finding{
 				Where:   "gangd",
 				Problem: fmt.Sprintf("model %s cannot run in tier %s with any of its GPU counts: %v", model.Name, tier.Name, refusals[0].Reason),
-				Remedy:  "add a count that can run to the model's `took`, or remove the model; until then its requests are refused",
+				Advice:  "add a count that can run to the model's `took`, or remove the model; until then its requests are refused",
 			}, false
 		}
 		for _, refusal := range refusals {
@@ -50,7 +50,7 @@ func checkSizesOf(ctx context.Context, leader sizeChecker, model *video.Model) (
 				problem = &doctor.Finding{
 					Where:   "gangd",
 					Problem: fmt.Sprintf("model %s lists more GPUs than its template supports: %s", model.Name, refusal.Reason.Reason),
-					Remedy:  "remove the larger counts from the model's `took`, or change its template; until then its videos use fewer GPUs",
+					Advice:  "remove the larger counts from the model's `took`, or change its template; until then its videos use fewer GPUs",
 				}
 			}
 		}

@@ -58,10 +58,10 @@ func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(co
 	for _, l := range leftovers {
 		f := doctor.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s was stopped, but stays pending because its node was disconnected", l.Job)}
 		if l.MayRun {
-			f.Remedy = "its processes may still run; gangd purges it after the node has returned, or was purged from Nomad"
+			f.Advice = "its processes may still run; gangd purges it after the node has returned, or was purged from Nomad"
 		} else {
 			f.Job = l.Job
-			f.Remedy = "gangd purges it within a minute, and `gangd doctor -fix` at once"
+			f.Advice = "gangd purges it within a minute, and `gangd doctor -fix` at once"
 		}
 		out = append(out, f)
 	}

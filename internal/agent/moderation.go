@@ -64,7 +64,7 @@ func checkModeration(cfg *config.Videos) []doctor.Finding {
 	if cfg == nil || cfg.Moderation == "" {
 		return nil
 	}
-	f := doctor.Finding{Where: "gangd", Remedy: "correct the file, test it with gangd moderate, and reload the agents"}
+	f := doctor.Finding{Where: "gangd", Advice: "correct the file, test it with gangd moderate, and reload the agents"}
 	switch policy, err := moderation.Load(cfg.Moderation); {
 	case err != nil:
 		f.Problem = err.Error()
@@ -85,7 +85,7 @@ func (c *checkup) checkClassifier(ctx context.Context) {
 	}
 	if path := v.Classifier.TokenFile; path != "" {
 		if _, err := tokens.ReadSecret(path); err != nil {
-			c.classifier = []doctor.Finding{{Where: "gangd", Problem: "classifier: " + err.Error(), Remedy: "correct the classifier's token_file"}}
+			c.classifier = []doctor.Finding{{Where: "gangd", Problem: "classifier: " + err.Error(), Advice: "correct the classifier's token_file"}}
 		}
 	}
 	if v.Classifier.Service == "" {
@@ -95,7 +95,7 @@ func (c *checkup) checkClassifier(ctx context.Context) {
 		c.classifier = append(c.classifier, doctor.Finding{
 			Where:   "gangd",
 			Problem: "the classifier's service " + v.Classifier.Service + " has no healthy instance in Consul, so no video is published",
-			Remedy:  "check its Nomad job, and that the agents' Consul token may read the service; see docs/operate/moderation.md",
+			Advice:  "check its Nomad job, and that the agents' Consul token may read the service; see docs/operate/moderation.md",
 		})
 	}
 }
@@ -109,6 +109,6 @@ func moderationWarnings(cfg *config.Videos) []doctor.Finding {
 	return []doctor.Finding{{
 		Where:   "gangd",
 		Problem: "rendered frames are not classified: a moderation policy checks only text and known images, so a video is published whatever it shows",
-		Remedy:  "run jobspecs/moderation, add a classifier block to the videos block, and reload the agents; see docs/operate/moderation.md",
+		Advice:  "run jobspecs/moderation, add a classifier block to the videos block, and reload the agents; see docs/operate/moderation.md",
 	}}
 }

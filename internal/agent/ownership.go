@@ -64,6 +64,6 @@ func (c *checkup) confirmOrphans(ctx context.Context) {
 
 func (c *checkup) warnUnconfirmed(where, what string, err error) {
 	if err != nil {
-		c.skipped = append(c.skipped, doctor.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Remedy: "run `gangd doctor` again"})
+		c.skipped = append(c.skipped, doctor.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Advice: "run `gangd doctor` again"})
 	}
 }

@@ -58,20 +58,20 @@ func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder
 			to = &report.Findings
 		}
 		*to = append(*to, doctor.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
-			Remedy: "install a working ffmpeg on every agent, for the videos that no node can decode"})
+			Advice: "install a working ffmpeg on every agent, for the videos that no node can decode"})
 	}
 	if len(unable) > 0 {
 		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
 			Problem: fmt.Sprintf("%d of %d nodes do not validate videos, such as %s; other nodes or the leader do their work", len(unable), len(hosts), slices.Min(unable)),
-			Remedy:  "upgrade their driver plugin, and install ffmpeg for all users on Nomad's PATH; Nomad's log there has the reason"})
+			Advice:  "upgrade their driver plugin, and install ffmpeg for all users on Nomad's PATH; Nomad's log there has the reason"})
 	}
 	for _, c := range status.Outage.Conditions() {
-		report.Warnings = append(report.Warnings, doctor.Finding{Where: c.Where, Problem: c.Problem, Remedy: c.Remedy})
+		report.Warnings = append(report.Warnings, doctor.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy})
 	}
 	for _, model := range slices.Sorted(maps.Keys(status.Unplayable)) {
 		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
 			Problem: fmt.Sprintf("common browsers cannot play the latest video of model %s (%s)", model, status.Unplayable[model]),
-			Remedy:  "have its runner encode H.264 with the pixel format yuv420p"})
+			Advice:  "have its runner encode H.264 with the pixel format yuv420p"})
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 func nodeView(n cluster.NodeStatus) client.NodeStatus {
 	return client.NodeStatus{
 		ID: n.ID, Name: n.Name, Datacenter: n.Datacenter, Fabric: n.Fabric, Domains: n.Domains, State: string(n.State), Why: n.Why, FailedCheck: string(n.FailedCheck),
-		GPUs: viewAll(n.GPUs, gpuView), Free: n.Free, Resources: viewOptional(n.Room, nodeResourcesView),
-		HeartbeatAgeMillis: n.HeardMillis, Plugin: n.Plugin, ClockAheadMillis: n.ClockAheadMillis, Telemetry: telemetryView(n.Telemetry),
+		GPUs: viewAll(n.GPUs, gpuView), Free: n.Free, Resources: viewOptional(n.Resources, nodeResourcesView),
+		HeartbeatAgeMillis: n.HeartbeatAgeMillis, Plugin: n.Plugin, ClockAheadMillis: n.ClockAheadMillis, Telemetry: telemetryView(n.Telemetry),
 		Parking: viewAll(n.Parking, laneParkingView), Versions: client.NodeVersions(n.Versions),
 	}
 }
@@ -21,7 +21,7 @@ func nodeResourcesView(r cluster.RoomStatus) client.NodeResources {
 	view := func(r cluster.Room) client.Resources {
 		return client.Resources{CPUMHz: r.CPUMHz, MemoryMiB: r.MemoryMiB}
 	}
-	return client.NodeResources{Capacity: view(r.Capacity), OtherJobs: view(r.Foreign), Free: view(r.Left)}
+	return client.NodeResources{Capacity: view(r.Capacity), OtherJobs: view(r.OtherJobs), Free: view(r.Free)}
 }
 
 func gpuView(g cluster.GPUStatus) client.GPUStatus {
@@ -86,7 +86,7 @@ func ReportView(r doctor.Report) client.Report {
 
 func findingView(f doctor.Finding) client.Finding {
 	return client.Finding{
-		Where: f.Where, Problem: f.Problem, Advice: f.Remedy, Repaired: f.Repaired,
+		Where: f.Where, Problem: f.Problem, Advice: f.Advice, Repaired: f.Repaired,
 		Job: f.Job, Lane: string(f.Lane),
 	}
 }

@@ -304,7 +304,7 @@ func testCluster() []cluster.NodeStatus {
 	for i := range 4 {
 		n := cluster.NodeStatus{
 			ID: fmt.Sprintf("%d0c4f1de-5a0b-4e52-9d0c-7b8f6a3e21%02d", 3+i, i), Name: fmt.Sprintf("n-%d", i),
-			Domains: []string{"s0", fmt.Sprintf("l%d", i/2)}, State: "ready", Free: 8, HeardMillis: 150,
+			Domains: []string{"s0", fmt.Sprintf("l%d", i/2)}, State: "ready", Free: 8, HeartbeatAgeMillis: 150,
 		}
 		for j := range 8 {
 			n.GPUs = append(n.GPUs, cluster.GPUStatus{
@@ -326,15 +326,15 @@ func testCluster() []cluster.NodeStatus {
 	nodes[1].GPUs[7].Reason = "held by Nomad job notebook"
 	nodes[1].GPUs[7].Job = "notebook"
 	nodes[1].Free = 0
-	nodes[1].Room = &cluster.RoomStatus{
-		Capacity: cluster.Room{CPUMHz: 192_000, MemoryMiB: 1000 << 10}, Foreign: cluster.Room{CPUMHz: 8000, MemoryMiB: 100 << 10},
-		Left: cluster.Room{CPUMHz: 136_000, MemoryMiB: 516 << 10},
+	nodes[1].Resources = &cluster.RoomStatus{
+		Capacity: cluster.Room{CPUMHz: 192_000, MemoryMiB: 1000 << 10}, OtherJobs: cluster.Room{CPUMHz: 8000, MemoryMiB: 100 << 10},
+		Free: cluster.Room{CPUMHz: 136_000, MemoryMiB: 516 << 10},
 	}
 	nodes[2].State = "silent"
 	nodes[2].Why = "its plugins and keepers were last heard 12.4s ago"
-	nodes[2].HeardMillis = 12_400
+	nodes[2].HeartbeatAgeMillis = 12_400
 	nodes = append(nodes, cluster.NodeStatus{
-		ID: "70c4f1de-5a0b-4e52-9d0c-7b8f6a3e2199", Name: "spare", State: "unknown", Why: "no plugin has spoken for it", HeardMillis: -1,
+		ID: "70c4f1de-5a0b-4e52-9d0c-7b8f6a3e2199", Name: "spare", State: "unknown", Why: "no plugin has spoken for it", HeartbeatAgeMillis: -1,
 	})
 	return nodes
 }

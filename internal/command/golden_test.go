@@ -161,9 +161,9 @@ func TestMaintenance(t *testing.T) {
 
 // Each finding is one line with its remedy, and affects the exit code.
 func TestDoctor(t *testing.T) {
-	stray := doctor.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Remedy: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
-	clock := doctor.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Remedy: "have both hosts set their clocks by NTP"}
-	faulty := doctor.Finding{Where: "dgx-03", Problem: "GPU 3 is out of order: reboot the node.", Remedy: "see `gangd nodes dgx-03`"}
+	stray := doctor.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Advice: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
+	clock := doctor.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Advice: "have both hosts set their clocks by NTP"}
+	faulty := doctor.Finding{Where: "dgx-03", Problem: "GPU 3 is out of order: reboot the node.", Advice: "see `gangd nodes dgx-03`"}
 	for _, c := range []struct {
 		golden, args string
 		findings     []doctor.Finding

@@ -12,7 +12,7 @@ func TestOutput_EscapesUntrustedText(t *testing.T) {
 	const text = "\x1b]52;c;eA==\a\u009b2J\u202e\u2066\u2028\r\x1f\nFORGED"
 	w := &fakeScheduler{
 		gangs: testGangs(), nodes: testCluster(), tokens: testTokens(), windows: testWindows(), shares: testShares(),
-		findings: []doctor.Finding{{Where: text, Problem: text, Remedy: "x" + text}}, quarantined: []gang.QuarantineStatus{{Node: text}},
+		findings: []doctor.Finding{{Where: text, Problem: text, Advice: "x" + text}}, quarantined: []gang.QuarantineStatus{{Node: text}},
 		lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)},
 	}
 	for _, gangs := range [][]gang.Status{w.gangs, w.lifecycles["sea"]} {

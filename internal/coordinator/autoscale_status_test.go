@@ -84,7 +84,7 @@ func TestPoolWithLateNodesPromisesNoStart(t *testing.T) {
 	w.awaitWanted("demand", 1)
 	w.tickFor(2 * pool.Boot)
 	w.wantWaitReason(id, gang.CodeProvisioning, "longer than expected")
-	if starts := w.core.View().Outlook(id).Starts; starts != 0 {
+	if starts := w.core.View().Explain(id).Starts; starts != 0 {
 		t.Errorf("expected start: %d", starts)
 	}
 }

@@ -160,7 +160,7 @@ func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
 	id := w.submit(simSpec(16, 0))
 	w.awaitWanted("demand", 2)
 	w.wantWaitReason(id, gang.CodeProvisioning, "demand")
-	if starts := w.core.View().Outlook(id).Starts; starts <= gang.Millis(w.now) {
+	if starts := w.core.View().Explain(id).Starts; starts <= gang.Millis(w.now) {
 		t.Errorf("expected start: %d", starts)
 	}
 	w.wantNoConditions()
@@ -202,7 +202,7 @@ func TestPoolCostLimitIsExplained(t *testing.T) {
 	wide := w.submit(simSpec(24, 8))
 	w.awaitPlan()
 	w.wantWaitReason(wide, gang.CodeCapacity, "24 GPUs", "max_hourly_cost")
-	if ahead := w.core.View().Outlook(wide).Ahead; ahead[0].Code != gang.CodeProvisioning {
+	if ahead := w.core.View().Explain(wide).Ahead; ahead[0].Code != gang.CodeProvisioning {
 		t.Errorf("ahead: %+v", ahead)
 	}
 }

@@ -28,7 +28,7 @@ func (w *world) forecast() {
 func (w *world) wantStart(id gang.ID, want time.Duration) {
 	w.t.Helper()
 	v := w.core.View()
-	o := v.Outlook(id)
+	o := v.Explain(id)
 	got := time.Duration(o.Wait.StartsInMillis) * time.Millisecond
 	if (got-want).Abs() > 5*time.Second || (got == 0) != (want == 0) {
 		w.t.Errorf("expected start in %s, want %s: %s", got, want, o.Reason)
@@ -127,10 +127,10 @@ func TestForecast_CoversTheWholeQueue(t *testing.T) {
 	w.wantStart(held, 0)
 	w.wantStart(blocked, 0)
 	w.wantStart(queued[0], time.Hour)
-	if o := w.core.View().Outlook(queued[39]); (o.Starts-gang.Millis(w.now))/time.Minute.Milliseconds() != 40*60 || (o.Ends-o.Starts)/time.Minute.Milliseconds() != 60 {
+	if o := w.core.View().Explain(queued[39]); (o.Starts-gang.Millis(w.now))/time.Minute.Milliseconds() != 40*60 || (o.Ends-o.Starts)/time.Minute.Milliseconds() != 60 {
 		t.Errorf("the last gang: %+v", o)
 	}
-	if late := w.core.View().Outlook(w.submit(hourLong("late", 8))); late.Starts < gang.Millis(w.now.Add(40*time.Hour)) {
+	if late := w.core.View().Explain(w.submit(hourLong("late", 8))); late.Starts < gang.Millis(w.now.Add(40*time.Hour)) {
 		t.Errorf("before the next forecast, a new gang has %+v", late.Wait)
 	}
 }
@@ -142,7 +142,7 @@ func TestForecast_CoversBackoff(t *testing.T) {
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
 	w.forecast()
-	if o, g := w.core.View().Outlook(id), w.core.gangs.Get(id); o.Code != gang.CodeBackoff || o.Starts < gang.Millis(g.NotBefore()) {
+	if o, g := w.core.View().Explain(id), w.core.gangs.Get(id); o.Code != gang.CodeBackoff || o.Starts < gang.Millis(g.NotBefore()) {
 		t.Errorf("backing off until %s: %+v", g.NotBefore(), o.Wait)
 	}
 }

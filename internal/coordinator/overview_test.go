@@ -19,7 +19,7 @@ func TestOverviewAgreesWithStatuses(t *testing.T) {
 		t.Fatalf("rows: %+v", rows)
 	}
 	for _, row := range rows {
-		want := w.core.View().Outlook(row.ID)
+		want := w.core.View().Explain(row.ID)
 		if row.State != want.State || row.Code != want.Code || row.Position != want.Position || row.GPUs != want.Size() || row.Since == 0 {
 			t.Errorf("row %+v\ndiffers from %+v", row, want)
 		}

@@ -67,7 +67,7 @@ func TestLocateModel_CountsOnlyLanesThatTheGangCouldUse(t *testing.T) {
 		rec := gangs.New(spec, w.core.gangs.NextSeq(w.now), w.now).Record()
 		rec.PerNode = spec.GPUsPerNode
 		w.core.gangs.Restore(&rec, &spec) // a submitted gang would take the lane
-		if got := w.core.View().Outlook(rec.ID).ModelLocation; got.ActiveLanes != c.active || got.ParkedLanes != c.parked || *got.DiskNodes != 0 {
+		if got := w.core.View().Explain(rec.ID).ModelLocation; got.ActiveLanes != c.active || got.ParkedLanes != c.parked || *got.DiskNodes != 0 {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}
@@ -78,10 +78,10 @@ func TestOutlook_LocatesTheModelOfAQueuedGang(t *testing.T) {
 	running := w.submit(simSpec(8, 8))
 	w.await(running, gang.Running)
 	queued := w.submit(simSpec(8, 8))
-	if got := w.core.View().Outlook(queued).ModelLocation; got == nil || got.ActiveLanes != 1 || got.DiskNodes != nil {
+	if got := w.core.View().Explain(queued).ModelLocation; got == nil || got.ActiveLanes != 1 || got.DiskNodes != nil {
 		t.Errorf("the queued gang has %+v", got)
 	}
-	if got := w.core.View().Outlook(running).ModelLocation; got != nil {
+	if got := w.core.View().Explain(running).ModelLocation; got != nil {
 		t.Errorf("the running gang has %+v", got)
 	}
 }

@@ -15,7 +15,7 @@ import (
 func (w *world) inquire(in gang.ForecastQuery) gang.ForecastResult {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
-	out := w.core.View().Prospects(in).Run()
+	out := w.core.View().ForecastGangs(in).Run()
 	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) {
 		w.t.Error("the inquiry changed the scheduler")
 	}

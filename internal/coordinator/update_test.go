@@ -86,7 +86,7 @@ func TestUpdate_EstimateKeepsEarlierRights(t *testing.T) {
 	w.setPolicy(policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: time.Minute}}})
 	w.must(w.update(id, gang.Update{Estimate: new(5 * time.Hour)}))
 	w.send(msg.Tick{})
-	o := w.core.View().Outlook(id)
+	o := w.core.View().Explain(id)
 	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, 5*time.Hour) || o.Spec.MaxRun != 0 {
 		t.Errorf("expected run time %s, max_run %s", run, o.Spec.MaxRun)
 	}

@@ -54,7 +54,7 @@ func TestLearnedTimesSurviveFailover(t *testing.T) {
 	w.runSteps = 1000
 	busy, _ := w.running(2, simSpec(8, 8))
 	for _, leader := range []string{"first", "second"} {
-		o := w.core.View().Outlook(busy)
+		o := w.core.View().Explain(busy)
 		if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, 5*time.Second) || o.Spec.Estimate != 0 {
 			t.Errorf("%s leader: expected run time %s, declared estimate %s", leader, run, o.Spec.Estimate)
 		}
@@ -76,7 +76,7 @@ func TestABurstLearnsFromItsFirstRuns(t *testing.T) {
 		last = w.submit(simSpec(8, 8))
 	}
 	w.await(last, gang.Running)
-	o := w.core.View().Outlook(last)
+	o := w.core.View().Explain(last)
 	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, time.Second) || len(w.manifest) < 8 {
 		t.Errorf("expected run time %s, after %d other gangs", run, len(w.manifest))
 	}

@@ -33,7 +33,7 @@ const consulRemedy = "on its host, check that the Consul agent runs and reaches 
 func (f Facts) agents() (out []Finding) {
 	for _, a := range f.Consul.Agents {
 		add := func(problem, remedy string) {
-			out = append(out, Finding{Where: a.Name, Problem: problem, Remedy: remedy})
+			out = append(out, Finding{Where: a.Name, Problem: problem, Advice: remedy})
 		}
 		switch {
 		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, no agent is ready

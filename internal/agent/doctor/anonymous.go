@@ -18,12 +18,12 @@ func (a Anonymous) Warnings() (out []Finding) {
 	if a.ReadsConsul {
 		out = append(out, Finding{Where: "consul",
 			Problem: "a client without a token can read gangd's state, including tenants' prompts and secrets",
-			Remedy:  `enable ACLs with default_policy = "deny", and give neither the anonymous nor the agents' default token access to gangd's keys; ` + aclGuide})
+			Advice:  `enable ACLs with default_policy = "deny", and give neither the anonymous nor the agents' default token access to gangd's keys; ` + aclGuide})
 	}
 	if a.NomadNamespace != "" {
 		out = append(out, Finding{Where: "nomad",
 			Problem: fmt.Sprintf("a client without a token can run a job in the namespace %s", a.NomadNamespace),
-			Remedy:  "enable ACLs, and remove submit-job from the policy named anonymous; " + aclGuide})
+			Advice:  "enable ACLs, and remove submit-job from the policy named anonymous; " + aclGuide})
 	}
 	return out
 }

@@ -34,7 +34,7 @@ func (f Facts) configuration() (out []Finding) {
 	leader := f.Consul.Configs[f.Consul.Leader]
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
 		add := func(problem, remedy string) {
-			out = append(out, Finding{Where: name, Problem: problem, Remedy: remedy})
+			out = append(out, Finding{Where: name, Problem: problem, Advice: remedy})
 		}
 		status := f.Consul.Configs[name]
 		if status.ReloadError != "" {

@@ -54,7 +54,7 @@ func expiring(now time.Time, where string, all []auth.Credential) (out []Finding
 		if len(due) > 1 {
 			problem += fmt.Sprintf("; %d more are due for renewal", len(due)-1)
 		}
-		out = append(out, Finding{Where: where, Problem: problem, Remedy: credentialTexts[kind].do})
+		out = append(out, Finding{Where: where, Problem: problem, Advice: credentialTexts[kind].do})
 	}
 	return out
 }

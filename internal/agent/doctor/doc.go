@@ -15,8 +15,8 @@ type Finding struct {
 	// Where is consul, nomad, blob, gangd, or the name of a node.
 	Where   string `json:"where"`
 	Problem string `json:"problem"`
-	// Remedy tells the operator what to do. Repaired describes the repair that was already made, if any.
-	Remedy   string `json:"do"`
+	// Advice tells the operator what to do. Repaired describes the repair that was already made, if any.
+	Advice   string `json:"do"`
 	Repaired string `json:"mended,omitempty"`
 	// Job, if set, is the job of a lane that does not exist, and is safe to purge. Lane, if set, is a lane whose job
 	// is gone without the leader having noticed.

@@ -12,7 +12,7 @@ func RemovedDriverSettings(nodes []Node) []Finding {
 	var findings []Finding
 	names := namesByAttribute(nodes, removed.DriverAttribute)
 	for _, message := range slices.Sorted(maps.Keys(names)) {
-		findings = append(findings, Finding{Where: listSome(names[message]), Problem: message, Remedy: "see docs/reference/releases.md"})
+		findings = append(findings, Finding{Where: listSome(names[message]), Problem: message, Advice: "see docs/reference/releases.md"})
 	}
 	return findings
 }

@@ -37,14 +37,14 @@ func Examine(f Facts) []Finding {
 
 func (f Facts) conditions() (out []Finding) {
 	for _, c := range f.Conditions {
-		out = append(out, Finding{Where: c.Where, Problem: c.Problem, Remedy: c.Remedy})
+		out = append(out, Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy})
 	}
 	return out
 }
 
 func (f Facts) consul() (out []Finding) {
 	add := func(problem, remedy string) {
-		out = append(out, Finding{Where: "consul", Problem: problem, Remedy: remedy})
+		out = append(out, Finding{Where: "consul", Problem: problem, Advice: remedy})
 	}
 	if err := f.Consul.Err; err != nil {
 		add(fmt.Sprintf("%s cannot use Consul: %v", f.Agent, err), consulRemedy+"; or correct address and token in its consul block")
@@ -70,7 +70,7 @@ func (f Facts) consul() (out []Finding) {
 
 func (f Facts) nomad() (out []Finding) {
 	add := func(where, problem, remedy string) {
-		out = append(out, Finding{Where: where, Problem: problem, Remedy: remedy})
+		out = append(out, Finding{Where: where, Problem: problem, Advice: remedy})
 	}
 	if err := f.Nomad.Err; err != nil {
 		add("nomad", err.Error(), "start Nomad, or correct address, namespace and token in the nomad block of gangd's configuration")
@@ -113,11 +113,11 @@ func (f Facts) nomad() (out []Finding) {
 func (f Facts) blob() (out []Finding) {
 	if err := f.Blob.Err; err != nil {
 		return []Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write, read and delete objects in %s: %v", f.Blob.URL, err),
-			Remedy: "check the store's server, the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
+			Advice: "check the store's server, the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
 	}
 	for _, id := range slices.Sorted(maps.Keys(f.Blob.Missing)) {
 		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("the result of gang %s is missing: %s", id, f.Blob.Missing[id]),
-			Remedy: "check that " + f.Blob.URL + " is the same store on the nodes and gangd's hosts: a directory must be on a shared file system"})
+			Advice: "check that " + f.Blob.URL + " is the same store on the nodes and gangd's hosts: a directory must be on a shared file system"})
 	}
 	return out
 }
@@ -135,7 +135,7 @@ var remedies = map[cluster.HealthCheck]string{
 func (f Facts) nodes() (out []Finding) {
 	for _, n := range f.Nodes {
 		add := func(problem, remedy string) {
-			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Remedy: remedy})
+			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Advice: remedy})
 		}
 		switch n.State {
 		case cluster.NodeUnhealthy:
@@ -169,7 +169,7 @@ func (f Facts) inconsistencies() (out []Finding) {
 		held := l.State == gang.LaneIdle || l.State == gang.LaneBusy
 		if held && f.Nomad.Err == nil && f.Nomad.Jobs[l.ID] == "" {
 			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s is missing, but its lane is %s", l.Job, l.State),
-				Remedy: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: l.ID})
+				Advice: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: l.ID})
 		}
 	}
 	return out

@@ -69,7 +69,7 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 		f := healthyFacts()
 		mutate(&f)
 		got := Examine(f)
-		is := func(one Finding) bool { return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Remedy != "" }
+		is := func(one Finding) bool { return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Advice != "" }
 		if want == "" && len(got) == 0 || want != "" && len(got) == 1 && is(got[0]) {
 			continue
 		}

@@ -34,16 +34,16 @@ func (i Isolation) Warnings() (out []Finding) {
 		t := i.Templates[name]
 		if t.InputAsRoot {
 			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s parses tenants' inputs as the Nomad client's user, which is normally root", name),
-				Remedy: `add run_as = "service" to its config, or register the shipped template again; see docs/operate/templates.md#the-service-user`})
+				Advice: `add run_as = "service" to its config, or register the shipped template again; see docs/operate/templates.md#the-service-user`})
 		}
 		if t.Overrides != nil && t.User != "" {
 			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s runs tenants' code as the user %s: %s", name, t.User, i.exposure(name)),
-				Remedy: `replace its user with run_as = "tenant"; see docs/operate/templates.md#tenant-users`})
+				Advice: `replace its user with run_as = "tenant"; see docs/operate/templates.md#tenant-users`})
 		}
 	}
 	if i.PublicBlobDir != "" {
 		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("every local user, including tenants' code, can read the blob store %s", i.PublicBlobDir),
-			Remedy: fmt.Sprintf("run `chmod o-rwx %s`", i.PublicBlobDir)})
+			Advice: fmt.Sprintf("run `chmod o-rwx %s`", i.PublicBlobDir)})
 	}
 	return append(out, i.weakNodes()...)
 }

@@ -37,7 +37,7 @@ func (i Isolation) describeNodes(prefix string, attributesOf func(gang.Isolation
 		nodes := namesByAttribute(i.Nodes, attribute)
 		for _, text := range slices.Sorted(maps.Keys(nodes)) {
 			problem := fmt.Sprintf("%s %s: %s", prefix, listSome(templates[attribute]), text)
-			out = append(out, Finding{Where: listSome(nodes[text]), Problem: problem, Remedy: supportedHosts})
+			out = append(out, Finding{Where: listSome(nodes[text]), Problem: problem, Advice: supportedHosts})
 		}
 	}
 	return out

@@ -23,11 +23,11 @@ type Access struct {
 func (a Access) Warnings() (out []Finding) {
 	if !a.Authenticated {
 		return []Finding{{Where: "gangd", Problem: "authentication is disabled, so any client can act as any tenant, or as an operator",
-			Remedy: "enable it before tenants share the cluster; see docs/operate/security.md#secure-a-running-cluster"}}
+			Advice: "enable it before tenants share the cluster; see docs/operate/security.md#secure-a-running-cluster"}}
 	}
 	warn := func(open func(policy.Tenant) bool, problem, remedy string) {
 		if tenants := a.tenantsWhere(open); tenants != "" {
-			out = append(out, Finding{Where: "policy", Problem: tenants + " " + problem, Remedy: remedy})
+			out = append(out, Finding{Where: "policy", Problem: tenants + " " + problem, Advice: remedy})
 		}
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(a.VideoTemplates))) {

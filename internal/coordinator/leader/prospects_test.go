@@ -15,7 +15,7 @@ func TestProspects_NewcomerFollowsTheQueue(t *testing.T) {
 			t.Fatal(err)
 		}
 		id := accepted[39].ID
-		got, err := b.loop.Prospects(ctx, gang.ForecastQuery{Gangs: []gang.ID{id, "unknown"}, Specs: []gang.Spec{simSpec(8, 8)}})
+		got, err := b.loop.ForecastGangs(ctx, gang.ForecastQuery{Gangs: []gang.ID{id, "unknown"}, Specs: []gang.Spec{simSpec(8, 8)}})
 		if err != nil || len(got.Gangs) != 1 || len(got.Specs) != 1 {
 			t.Fatalf("%+v, %v", got, err)
 		}

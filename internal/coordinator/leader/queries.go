@@ -35,7 +35,7 @@ func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
 
 // Explain returns a gang with its expected start and end.
 func (l *Loop) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
-	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Explanation { return v.Outlook(id) })
+	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Explanation { return v.Explain(id) })
 	switch {
 	case err != nil:
 		return gang.Explanation{}, err
@@ -121,7 +121,7 @@ func (l *Loop) Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus,
 	for i := range nodes {
 		for _, g := range nodes[i].GPUs {
 			if age, known := l.cfg.Nodes.Heard(g.UUID); known {
-				nodes[i].HeardMillis = age.Milliseconds()
+				nodes[i].HeartbeatAgeMillis = age.Milliseconds()
 				break
 			}
 		}

@@ -18,9 +18,9 @@ func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
 		if len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name) {
 			continue
 		}
-		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1, Parking: parking[n.ID]}
+		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeartbeatAgeMillis: -1, Parking: parking[n.ID]}
 		if n.Capacity != (cluster.Room{}) {
-			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Remaining(cluster.Free)}
+			s.Resources = &cluster.RoomStatus{Capacity: n.Capacity, OtherJobs: n.Foreign, Free: n.Remaining(cluster.Free)}
 		}
 		s.FailedCheck = v.src.Nodes.FailedCheck(n)
 		s.Fabric = v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)

@@ -150,8 +150,8 @@ func (v *Reader) storeWaitDetail(g *gangs.Gang) string {
 	return ""
 }
 
-// Outlook returns a gang with its expected start and end, or nil if it is unknown.
-func (v *Reader) Outlook(id gang.ID) *gang.Explanation {
+// Explain returns a gang with its expected start and end, or nil if it is unknown.
+func (v *Reader) Explain(id gang.ID) *gang.Explanation {
 	g := v.src.Gangs.Get(id)
 	if g == nil {
 		return nil

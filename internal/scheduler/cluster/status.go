@@ -56,10 +56,10 @@ type NodeStatus struct {
 	Free int         `json:"free"`
 	// FailedCheck is set for an unhealthy node.
 	FailedCheck HealthCheck `json:"failed_check,omitempty"`
-	// Room is the node's CPU and memory. It is nil if Nomad does not report them.
-	Room *RoomStatus `json:"room,omitempty"`
-	// HeardMillis is the time since the last message from the node, or -1 if there was none.
-	HeardMillis int64 `json:"heard_ms"`
+	// Resources is the node's CPU and memory. It is nil if Nomad does not report them.
+	Resources *RoomStatus `json:"room,omitempty"`
+	// HeartbeatAgeMillis is the time since the last message from the node, or -1 if there was none.
+	HeartbeatAgeMillis int64 `json:"heard_ms"`
 	// Plugin is the version of the node's driver plugin. ClockAheadMillis is how far the node's clock was ahead of
 	// the leader's when the plugin connected. Both are zero if the plugin has not reported.
 	Plugin           string       `json:"plugin,omitempty"`
@@ -80,9 +80,9 @@ type NodeVersions struct {
 
 // RoomStatus is a node's CPU and memory: the total for tasks, the part held by jobs other than lanes, and the remainder.
 type RoomStatus struct {
-	Capacity Room `json:"capacity"`
-	Foreign  Room `json:"foreign"`
-	Left     Room `json:"left"`
+	Capacity  Room `json:"capacity"`
+	OtherJobs Room `json:"foreign"`
+	Free      Room `json:"left"`
 }
 
 // GPUStatus is one GPU of a node.

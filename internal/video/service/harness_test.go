@@ -371,7 +371,7 @@ func (h *harness) Statuses(ctx context.Context, ids []gang.ID) (out []gang.Statu
 	return out, err
 }
 
-func (h *harness) Prospects(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
+func (h *harness) ForecastGangs(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
 	if err := h.call(ctx, "prospects"); err != nil {
 		return gang.ForecastResult{}, err
 	}

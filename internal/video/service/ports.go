@@ -41,7 +41,7 @@ type Gangs interface {
 	// Gang finds a gang in Consul or in the archive. Statuses finds only live and recently ended gangs.
 	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
 	Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error)
-	Prospects(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error)
+	ForecastGangs(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error)
 	// RefusedSizes returns a refusal for each gang that can never run at its size, in the same order.
 	RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.SizeRefusal, error)
 }

@@ -82,7 +82,7 @@ func (s *Service) queryWaits(ctx context.Context, prepare func(*video.StateMachi
 	if err != nil {
 		return nil, err
 	}
-	prospects, err := s.cfg.Gangs.Prospects(ctx, query.Inquiry)
+	prospects, err := s.cfg.Gangs.ForecastGangs(ctx, query.Inquiry)
 	return query.Waits(prospects, time.Now()), err
 }
 

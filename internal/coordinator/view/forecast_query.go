@@ -58,8 +58,8 @@ type guess struct {
 	remaining time.Duration
 }
 
-// Prospects copies what an inquiry needs. It simulates nothing, and leaves the arithmetic to Run.
-func (v *Reader) Prospects(in gang.ForecastQuery) *ProspectJob {
+// ForecastGangs copies what an inquiry needs. It simulates nothing, and leaves the arithmetic to Run.
+func (v *Reader) ForecastGangs(in gang.ForecastQuery) *ProspectJob {
 	b := &prospectBuilder{
 		Reader: v, reasons: v.src.Engine.Explainer(v.Now()), classes: make(map[prospectClass]*opening), outside: make(map[string][]uint64),
 		job: &ProspectJob{now: v.Now(), gangs: make(map[gang.ID]gang.Forecast, len(in.Gangs))},

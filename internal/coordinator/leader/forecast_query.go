@@ -20,11 +20,11 @@ const (
 	completeTimeout = 100 * time.Millisecond
 )
 
-// Prospects estimates when gangs will run. The loop only copies state, in time proportional to the inquiry's size.
-func (l *Loop) Prospects(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
+// ForecastGangs estimates when gangs will run. The loop only copies state, in time proportional to the inquiry's size.
+func (l *Loop) ForecastGangs(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
 	in.Specs = slices.Clone(in.Specs)
 	refused := l.completeSpecs(ctx, in.Specs)
-	job, err := readCore(ctx, l, func(v coordinator.View) *view.ProspectJob { return v.Prospects(in) })
+	job, err := readCore(ctx, l, func(v coordinator.View) *view.ProspectJob { return v.ForecastGangs(in) })
 	if err != nil {
 		return gang.ForecastResult{}, err
 	}
