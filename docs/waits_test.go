@@ -31,8 +31,8 @@ var (
 func TestTroubleshooting_HasEveryWaitCode(t *testing.T) {
 	page := readText(t, troubleshooting)
 	codes := 0
-	inspectSource(t, token.NewFileSet(), "gang", func(n ast.Node) {
-		if spec, ok := n.(*ast.ValueSpec); ok && nameOf(spec.Type) == "Code" && len(spec.Values) > 0 {
+	inspectSource(t, token.NewFileSet(), "../gangd/client", func(n ast.Node) {
+		if spec, ok := n.(*ast.ValueSpec); ok && nameOf(spec.Type) == "WaitCode" && len(spec.Values) > 0 {
 			codes++
 			if heading := "### `" + stringOf(spec.Values[0]) + "`"; !strings.Contains(page, "\n"+heading+"\n") {
 				t.Errorf("%s lacks the section %s", troubleshooting, heading)
@@ -40,7 +40,7 @@ func TestTroubleshooting_HasEveryWaitCode(t *testing.T) {
 		}
 	})
 	if codes == 0 {
-		t.Error("found no constants of the type gang.Code")
+		t.Error("found no constants of the type client.WaitCode")
 	}
 }
 
@@ -76,7 +76,7 @@ func waitTexts(t *testing.T) map[string]token.Position {
 		return filepath.Dir(files.File(at.Pos()).Name()) + "." + name
 	}
 	for _, dir := range waitSources {
-		inspectSource(t, files, dir, func(n ast.Node) {
+		inspectSource(t, files, "../internal/"+dir, func(n ast.Node) {
 			if startsWaitText(n) {
 				pending = append(pending, n)
 			} else if f, ok := n.(*ast.FuncDecl); ok && f.Type.Results != nil && nameOf(f.Type.Results.List[0].Type) == "string" {
@@ -104,7 +104,7 @@ func waitTexts(t *testing.T) map[string]token.Position {
 	return texts
 }
 
-// startsWaitText selects the functions that handle a gang.WaitReason, and the texts that reach them in a constant or a field.
+// startsWaitText selects the functions that handle a ganginfo.WaitReason, and the texts that reach them in a constant or a field.
 func startsWaitText(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.FuncDecl:
@@ -121,10 +121,10 @@ func startsWaitText(n ast.Node) bool {
 	return false
 }
 
-// inspectSource visits the syntax of the Go files under a directory of internal, except tests.
+// inspectSource visits the syntax of the Go files under a directory, except tests.
 func inspectSource(t *testing.T, files *token.FileSet, dir string, visit func(ast.Node)) {
 	t.Helper()
-	err := filepath.WalkDir("../internal/"+dir, func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}

@@ -16,8 +16,9 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // disturbances returns the parts that run gangs on four nodes in two leaves while agents, plugins, GPUs and nodes
@@ -144,10 +145,10 @@ func (c *testCluster) succeedsAs(id gang.ID, attempt int, want referenceVideo) {
 }
 
 // awaitProgress waits until a gang has completed its first few steps.
-func (c *testCluster) awaitProgress(id gang.ID) gang.Status {
+func (c *testCluster) awaitProgress(id gang.ID) ganginfo.Status {
 	c.t.Helper()
 	c.awaitState(id, time.Minute, gang.Running)
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(time.Minute, fmt.Sprintf("gang %s makes steps", id), func() string {
 		s = c.status(id)
 		if s.State != gang.Running {
@@ -162,7 +163,7 @@ func (c *testCluster) awaitProgress(id gang.ID) gang.Status {
 }
 
 // requireSameRanks checks that the ranks of a placement are still the same processes.
-func (c *testCluster) requireSameRanks(s gang.Status, ranks []process) {
+func (c *testCluster) requireSameRanks(s ganginfo.Status, ranks []process) {
 	c.t.Helper()
 	if was, is := pids(ranks), pids(c.ranks(s)); len(was) != s.GPUs || !slices.Equal(was, is) {
 		c.t.Errorf("the ranks of gang %s were processes %v and are %v", s.ID, was, is)
@@ -191,7 +192,7 @@ func (c *testCluster) notReadyReason(name string) string {
 }
 
 // node returns gangd's status of a node. nomadNode returns Nomad's.
-func (c *testCluster) node(name string) cluster.NodeStatus {
+func (c *testCluster) node(name string) client.NodeStatus {
 	c.t.Helper()
 	for _, n := range c.nodes() {
 		if n.Name == name {
@@ -199,7 +200,7 @@ func (c *testCluster) node(name string) cluster.NodeStatus {
 		}
 	}
 	c.t.Fatalf("gangd does not know %s", name)
-	return cluster.NodeStatus{}
+	return client.NodeStatus{}
 }
 
 func (c *testCluster) nomadNode(name string) *nomadapi.Node {
@@ -360,7 +361,7 @@ func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 }
 
 // stillDesired describes an allocation of the lane that Nomad would keep running when its node returns.
-func (c *testCluster) stillDesired(lane gang.MemberStatus) string {
+func (c *testCluster) stillDesired(lane client.MemberStatus) string {
 	c.t.Helper()
 	allocations, _, err := c.nomad.Nodes().Allocations(lane.Node, nil)
 	must(c.t, err)
@@ -392,9 +393,9 @@ func (c *testCluster) killNode(node string) {
 
 // awaitRestartElsewhere waits for attempt 2, which must not use the dead node. The failures of its peers must trigger
 // the placement, long before lost_after. The benchmarks measure its start time.
-func (c *testCluster) awaitRestartElsewhere(id gang.ID, dead gang.MemberStatus) gang.Status {
+func (c *testCluster) awaitRestartElsewhere(id gang.ID, dead client.MemberStatus) ganginfo.Status {
 	c.t.Helper()
-	var s gang.Status
+	var s ganginfo.Status
 	died := time.Now()
 	c.eventually(waitTimeout, fmt.Sprintf("gang %s starts elsewhere", id), func() string {
 		c.requireNoStrayRank(dead)
@@ -416,7 +417,7 @@ func (c *testCluster) awaitRestartElsewhere(id gang.ID, dead gang.MemberStatus) 
 }
 
 // requireNoStrayRank checks that no rank of the dead member is running.
-func (c *testCluster) requireNoStrayRank(dead gang.MemberStatus) {
+func (c *testCluster) requireNoStrayRank(dead client.MemberStatus) {
 	c.t.Helper()
 	for _, p := range c.allRanks() {
 		if p.getenv("GANGD_LANE") == string(dead.Lane) {
@@ -427,7 +428,7 @@ func (c *testCluster) requireNoStrayRank(dead gang.MemberStatus) {
 
 // awaitNoAllocation waits until all allocations of the dead member are terminal in Nomad. A lost allocation is
 // stopped once its agent returns.
-func (c *testCluster) awaitNoAllocation(dead gang.MemberStatus) {
+func (c *testCluster) awaitNoAllocation(dead client.MemberStatus) {
 	c.t.Helper()
 	c.eventually(time.Minute, "no allocation of lane "+string(dead.Lane)+" lives", func() string {
 		c.requireNoStrayRank(dead)

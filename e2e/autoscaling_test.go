@@ -11,6 +11,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
@@ -130,10 +131,10 @@ func (c *scalingCluster) awaitPool(name, what string, done func(client.PoolStatu
 }
 
 // pollState is like awaitState, but tolerates an unplanned election.
-func (c *scalingCluster) pollState(id gang.ID, want gang.State) (s gang.Status) {
+func (c *scalingCluster) pollState(id gang.ID, want gang.State) (s ganginfo.Status) {
 	c.t.Helper()
 	c.eventually(scalingTimeout, fmt.Sprintf("gang %s is %s", id, want), func() string {
-		s = gang.Status{}
+		s = ganginfo.Status{}
 		err := c.get("/v1/gangs/"+string(id), &s)
 		if s.State == want {
 			return ""
@@ -168,7 +169,7 @@ func (c *scalingCluster) awaitEmptyFleet() {
 	}
 }
 
-func (c *scalingCluster) runsIn(s gang.Status, pool string) {
+func (c *scalingCluster) runsIn(s ganginfo.Status, pool string) {
 	c.t.Helper()
 	if len(s.Lanes) != 2 || !strings.HasPrefix(s.Lanes[0].NodeName, pool) || !strings.HasPrefix(s.Lanes[1].NodeName, pool) {
 		c.t.Fatalf("want two %s nodes, got %+v", pool, s.Lanes)

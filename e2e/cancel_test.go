@@ -14,7 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
@@ -40,7 +42,7 @@ func cancellations(t *testing.T, c *testCluster) {
 	for _, s := range []struct {
 		part string
 		gang string
-		is   func(*testCluster, gang.Status) bool
+		is   func(*testCluster, ganginfo.Status) bool
 		// killed is true if the ranks cannot acknowledge a cancel.
 		killed bool
 	}{
@@ -59,26 +61,28 @@ func cancellations(t *testing.T, c *testCluster) {
 	t.Run("the doctor finds nothing, and mends what somebody left", func(t *testing.T) { c.with(t).checkDoctorRepairs() })
 }
 
-func (c *testCluster) allRanksStarted(s gang.Status) bool { return len(c.ranks(s)) == s.GPUs }
+func (c *testCluster) allRanksStarted(s ganginfo.Status) bool { return len(c.ranks(s)) == s.GPUs }
 
-func hasStepped(_ *testCluster, s gang.Status) bool { return s.Progress != nil && s.Progress.Step > 0 }
+func hasStepped(_ *testCluster, s ganginfo.Status) bool {
+	return s.Progress != nil && s.Progress.Step > 0
+}
 
 // writesCheckpoint reports whether the blob store has any checkpoint file of the gang.
-func (c *testCluster) writesCheckpoint(g gang.Status) bool {
+func (c *testCluster) writesCheckpoint(g ganginfo.Status) bool {
 	return c.blobs("checkpoints/"+string(g.ID)) > 0
 }
 
-func inStage(stages ...string) func(*testCluster, gang.Status) bool {
-	return func(_ *testCluster, s gang.Status) bool {
+func inStage(stages ...string) func(*testCluster, ganginfo.Status) bool {
+	return func(_ *testCluster, s ganginfo.Status) bool {
 		return s.Progress != nil && slices.Contains(stages, s.Progress.Stage)
 	}
 }
 
 // cancelInPhase cancels a gang once it is in the given phase, and measures the time from the response until the gang
 // has ended. By then, its lane must be idle or its last process reaped.
-func (c *testCluster) cancelInPhase(file string, is func(*testCluster, gang.Status) bool, killed bool) {
+func (c *testCluster) cancelInPhase(file string, is func(*testCluster, ganginfo.Status) bool, killed bool) {
 	id := c.submit(file)
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(waitTimeout, "it is there", func() string {
 		s = c.status(id)
 		if is(c, s) {
@@ -100,7 +104,7 @@ func (c *testCluster) cancelInPhase(file string, is func(*testCluster, gang.Stat
 	left := living(ranks)
 	state := s.Lanes[0].LaneState
 	c.t.Logf("it was cancelled %s after the answer; its lane is %s", time.Since(ordered).Round(time.Millisecond), state)
-	if warm := !killed && state == gang.LaneIdle; warm && len(left) != len(ranks) || !warm && len(left) > 0 {
+	if warm := !killed && state == string(gang.LaneIdle); warm && len(left) != len(ranks) || !warm && len(left) > 0 {
 		c.t.Errorf("its lane is %s, and %v of its %d ranks live", state, pidsOf(left), len(ranks))
 	}
 }
@@ -118,7 +122,7 @@ func (c *testCluster) cancelAndVerify(id gang.ID) gang.State {
 		c.t.Errorf("cancel %s: %v", id, a.err)
 		return ""
 	}
-	var s gang.Status
+	var s ganginfo.Status
 	deadline := time.Now().Add(waitTimeout)
 	for s = c.status(id); !s.State.Terminal(); s = c.status(id) {
 		if time.Now().After(deadline) {
@@ -138,8 +142,8 @@ func (c *testCluster) cancelAndVerify(id gang.ID) gang.State {
 	if s.State == gang.Cancelled && len(s.Members) > 0 {
 		// Ignore lanes that outlived the gang. Other gangs may be using or closing them by now.
 		s.Members = slices.DeleteFunc(s.Members, func(m gang.Member) bool {
-			return slices.ContainsFunc(s.Lanes, func(l gang.MemberStatus) bool {
-				return l.Lane == m.Lane && l.LaneState != gang.LaneClosed
+			return slices.ContainsFunc(s.Lanes, func(l client.MemberStatus) bool {
+				return l.Lane == string(m.Lane) && l.LaneState != string(gang.LaneClosed)
 			})
 		})
 		if left := c.ranks(s); len(left) > 0 {
@@ -176,14 +180,14 @@ func (c *testCluster) cancelRaces(seen *lanesSeen) {
 // moments lists the points in a gang's life after which a race cancels it.
 var moments = []struct {
 	name    string
-	reached func(gang.Status) bool
+	reached func(ganginfo.Status) bool
 }{
-	{"submitted", func(gang.Status) bool { return true }},
-	{"launched", func(s gang.Status) bool { return s.State == gang.Launching }},
-	{"running", func(s gang.Status) bool { return s.State == gang.Running }},
-	{"written", func(s gang.Status) bool { return inStage(runner.StageWrite)(nil, s) }},
-	{"finishing", func(s gang.Status) bool { return s.State == gang.Finishing }},
-	{"ended", func(gang.Status) bool { return false }},
+	{"submitted", func(ganginfo.Status) bool { return true }},
+	{"launched", func(s ganginfo.Status) bool { return s.State == gang.Launching }},
+	{"running", func(s ganginfo.Status) bool { return s.State == gang.Running }},
+	{"written", func(s ganginfo.Status) bool { return inStage(runner.StageWrite)(nil, s) }},
+	{"finishing", func(s ganginfo.Status) bool { return s.State == gang.Finishing }},
+	{"ended", func(ganginfo.Status) bool { return false }},
 }
 
 // cancelRace cancels one random gang. It returns the chosen moment, the state at the cancel and the final state.

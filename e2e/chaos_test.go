@@ -21,6 +21,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -192,7 +193,7 @@ func (x *chaos) submitAndVerify(f chaosWorkload, agent int) {
 }
 
 // follow polls the agents in turn until a gang has ended. An agent may be briefly unavailable, but must never lose the gang.
-func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
+func (x *chaos) follow(id gang.ID, agent int) (s ganginfo.Status) {
 	for deadline := time.Now().Add(x.duration + drainTimeout); time.Now().Before(deadline); agent = (agent + 1) % chaosAgents {
 		time.Sleep(time.Second)
 		code, body, err := x.request(agent, http.MethodGet, "/v1/gangs/"+string(id), "")
@@ -203,7 +204,7 @@ func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
 			x.t.Errorf("%s was accepted, and gangd-%d answers with %d: %s", id, agent, code, body)
 			return s
 		}
-		s = gang.Status{}
+		s = ganginfo.Status{}
 		if err := json.Unmarshal(body, &s); err != nil {
 			x.t.Errorf("%s: %v", id, err)
 			return s
@@ -273,9 +274,9 @@ var chaosFaults = []chaosFault{
 }
 
 // runningGang waits for a gang to run, so that a fault has a victim.
-func (x *chaos) runningGang() (s gang.Status) {
+func (x *chaos) runningGang() (s ganginfo.Status) {
 	x.eventually(2*waitTimeout, "a gang runs", func() string {
-		var running struct{ Gangs []gang.Status }
+		var running struct{ Gangs []ganginfo.Status }
 		if err := x.get("/v1/gangs?state=running", &running); len(running.Gangs) == 0 {
 			return fmt.Sprint("none does: ", err)
 		}
@@ -285,7 +286,7 @@ func (x *chaos) runningGang() (s gang.Status) {
 	return s
 }
 
-func (x *chaos) keepersOf(s gang.Status) []process {
+func (x *chaos) keepersOf(s ganginfo.Status) []process {
 	ranks := x.ranks(s)
 	return slices.DeleteFunc(x.keepers(), func(keeper process) bool {
 		return !slices.ContainsFunc(ranks, func(rank process) bool { return rank.parent == keeper.pid })

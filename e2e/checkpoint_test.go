@@ -10,8 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // checkpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce the
@@ -20,7 +21,7 @@ func checkpoints(t *testing.T, c *testCluster) {
 	want := c.awaitState(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range []struct {
 		name    string
-		disturb func(c *testCluster, s gang.Status)
+		disturb func(c *testCluster, s ganginfo.Status)
 		// cause is the expected Cause of the first attempt. steps is the most steps that may be repeated.
 		cause string
 		steps int
@@ -64,9 +65,9 @@ func savingGang(name string, step time.Duration, params ...string) string {
 }
 
 // awaitFirstCheckpoint waits until a running gang has a checkpoint.
-func (c *testCluster) awaitFirstCheckpoint(id gang.ID) gang.Status {
+func (c *testCluster) awaitFirstCheckpoint(id gang.ID) ganginfo.Status {
 	c.t.Helper()
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(waitTimeout, "it has saved its state", func() string {
 		s = c.status(id)
 		if s.State == gang.Running && len(s.Saved) > 0 {
@@ -77,11 +78,11 @@ func (c *testCluster) awaitFirstCheckpoint(id gang.ID) gang.Status {
 	return s
 }
 
-func (c *testCluster) killOneRank(s gang.Status) {
+func (c *testCluster) killOneRank(s ganginfo.Status) {
 	must(c.t, syscall.Kill(c.ranks(s)[11].pid, syscall.SIGKILL))
 }
 
-func (c *testCluster) preemptGang(s gang.Status) {
+func (c *testCluster) preemptGang(s ganginfo.Status) {
 	c.awaitPreemptible(s.ID)
 	requested := time.Now()
 	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), brief))
@@ -89,7 +90,7 @@ func (c *testCluster) preemptGang(s gang.Status) {
 	c.t.Logf("the urgent gang ran %s after it was asked for", time.Since(requested).Round(time.Millisecond))
 }
 
-func (c *testCluster) drainGangNode(s gang.Status) {
+func (c *testCluster) drainGangNode(s ganginfo.Status) {
 	node := s.Members[1].Node
 	c.run("nomad", "node", "drain", "-enable", "-detach", "-deadline", "1m", "-yes", node)
 	c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", node) })
@@ -97,7 +98,7 @@ func (c *testCluster) drainGangNode(s gang.Status) {
 }
 
 // sendSpotNotice sends a termination notice to a spot node, and checks that the gang leaves it in time.
-func (c *testCluster) sendSpotNotice(s gang.Status) {
+func (c *testCluster) sendSpotNotice(s ganginfo.Status) {
 	node := s.Lanes[1].NodeName
 	within := 20 * time.Second
 	notice := filepath.Join(c.dir, node, "spot")
@@ -105,8 +106,8 @@ func (c *testCluster) sendSpotNotice(s gang.Status) {
 	c.t.Cleanup(func() { must(c.t, os.Remove(notice)) })
 	c.eventually(within, "nothing is left there", func() string {
 		for _, n := range c.nodes() {
-			inUse := slices.ContainsFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Lane != "" })
-			if n.Name == node && (n.State != cluster.NodeLeaving || inUse) {
+			inUse := slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return g.Lane != "" })
+			if n.Name == node && (n.State != client.NodeLeaving || inUse) {
 				return fmt.Sprintf("it is %s (%s), in use: %t", n.State, n.Why, inUse)
 			}
 		}

@@ -22,7 +22,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var everything = flag.Bool("everything", false, "add the long and the exhaustive cases, as make soak does")
@@ -133,7 +133,7 @@ func start(t testing.TB, o options) *testCluster {
 func (c *testCluster) requireServing() {
 	c.t.Helper()
 	for _, n := range c.nodes() {
-		if n.State != cluster.NodeReady && n.State != cluster.NodeSilent { // a busy machine delays heartbeats
+		if n.State != client.NodeReady && n.State != client.NodeSilent { // a busy machine delays heartbeats
 			c.t.Errorf("the cluster is up, and gangd says that %s is %s: %s", n.Name, n.State, n.Why)
 		}
 	}
@@ -314,16 +314,16 @@ func (c *testCluster) cancel(id gang.ID) {
 	}
 }
 
-func (c *testCluster) status(id gang.ID) gang.Status {
+func (c *testCluster) status(id gang.ID) ganginfo.Status {
 	c.t.Helper()
-	var s gang.Status
+	var s ganginfo.Status
 	c.getFromLeader("/v1/gangs/"+string(id), &s)
 	return s
 }
 
-func (c *testCluster) nodes() []cluster.NodeStatus {
+func (c *testCluster) nodes() []client.NodeStatus {
 	c.t.Helper()
-	var response struct{ Nodes []cluster.NodeStatus }
+	var response struct{ Nodes []client.NodeStatus }
 	c.getFromLeader("/v1/cluster", &response)
 	return response.Nodes
 }
@@ -346,9 +346,9 @@ func (c *testCluster) eventually(within time.Duration, what string, done func() 
 }
 
 // awaitState waits until a gang is in one of the states. It fails the test if the gang ends in another.
-func (c *testCluster) awaitState(id gang.ID, within time.Duration, states ...gang.State) gang.Status {
+func (c *testCluster) awaitState(id gang.ID, within time.Duration, states ...gang.State) ganginfo.Status {
 	c.t.Helper()
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(within, fmt.Sprintf("gang %s becomes %v", id, states), func() string {
 		s = c.status(id)
 		for _, want := range states {

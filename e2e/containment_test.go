@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const containmentPort = 9000
@@ -58,7 +59,7 @@ func (c containment) script(tenant, command string, attributes ...string) gang.I
 	return c.submit(scriptGang(tenant, "custom", common+strings.Join(attributes, "\n")))
 }
 
-func (c containment) runningScript(tenant, command string, attributes ...string) gang.Status {
+func (c containment) runningScript(tenant, command string, attributes ...string) ganginfo.Status {
 	c.t.Helper()
 	return c.awaitState(c.script(tenant, command, attributes...), waitTimeout, gang.Running)
 }
@@ -192,7 +193,7 @@ func (c containment) keepsWarmLanes() {
 	render := func(tier, params string) gang.ID {
 		return c.submit(gangFile(tier, shape(16, 8, fmt.Sprintf("tier = %q", tier)), params))
 	}
-	requireWarm := func(after string, earlier, later gang.Status) {
+	requireWarm := func(after string, earlier, later ganginfo.Status) {
 		for _, m := range later.Members {
 			if m.Lane != earlier.Members[0].Lane && m.Lane != earlier.Members[1].Lane {
 				c.t.Errorf("after %s, the next gang opened lane %s instead of using %v", after, m.Lane, earlier.Members)
@@ -256,8 +257,8 @@ func (c containment) deadNode() {
 	c.run("gangd", "release", "-force", string(sweep))
 }
 
-func (c containment) elements(array gang.ID) []gang.Status {
-	var response struct{ Gangs []gang.Status }
+func (c containment) elements(array gang.ID) []ganginfo.Status {
+	var response struct{ Gangs []ganginfo.Status }
 	c.getFromLeader("/v1/arrays/"+string(array), &response)
 	return response.Gangs
 }
@@ -270,7 +271,7 @@ func (c containment) lostWriter() {
 	c.powerOff(victimNode)
 	c.eventually(waitTimeout, "the gang waits for its node", func() string {
 		s := c.status(id)
-		return missingUnless(s.Code == gang.CodeHeld && strings.Contains(s.Reason, victimNode), "%s", describe(s))
+		return missingUnless(s.Code == client.WaitHeld && strings.Contains(s.Reason, victimNode), "%s", describe(s))
 	})
 	c.otherTenantRuns(8)
 	c.requireState(id, gang.Queued)

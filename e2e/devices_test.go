@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -31,7 +32,7 @@ func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 	}
 	want := "needs 32 GPUs (4 nodes x 8); 23 of 23 usable H100-80GB are free; it cannot start until unavailable nodes or GPUs recover"
 	c.eventually(waitTimeout, "the gang of 32 says why it waits", func() string {
-		if s := c.status(all); s.State != gang.Queued || s.Code != gang.CodeCapacity || s.Reason != want {
+		if s := c.status(all); s.State != gang.Queued || s.Code != client.WaitCapacity || s.Reason != want {
 			return fmt.Sprintf("it is %s with code %s and the reason %q", s.State, s.Code, s.Reason)
 		}
 		return ""

@@ -10,7 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -30,7 +32,7 @@ func diskPressure(t *testing.T, c *testCluster) {
 	proceed := func(id gang.ID) { // creates $TMPDIR/go
 		must(t, os.WriteFile(filepath.Join(allocs, c.status(id).Lanes[0].Allocation, ".gangd", "tmp", "go"), nil, 0o644))
 	}
-	wantAttempts := func(s gang.Status, first string, n int) {
+	wantAttempts := func(s ganginfo.Status, first string, n int) {
 		t.Helper()
 		if s.Attempt != n || s.Attempts[0].Failure != first || (s.Failures != 0) != (first == "disk_exceeded") {
 			t.Errorf("%s spent %d retries; want %d attempts, the first with %s: %+v", s.ID, s.Failures, n, first, s.Attempts)
@@ -48,8 +50,8 @@ func diskPressure(t *testing.T, c *testCluster) {
 	}
 	c.awaitFindings(true, "disk pressure: "+allocs, "largest user")
 	proceed(victim)
-	c.awaitWaitCode(victim, gang.CodeCapacity, "disk pressure")
-	if n := c.node(node); n.State != cluster.NodeUnhealthy || n.FailedCheck != cluster.CheckDisk {
+	c.awaitWaitCode(victim, client.WaitCapacity, "disk pressure")
+	if n := c.node(node); n.State != client.NodeUnhealthy || n.FailedCheck != string(cluster.CheckDisk) {
 		t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
 	must(t, os.Remove(filler))

@@ -8,8 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -107,7 +108,7 @@ func (c *testCluster) losesKeepers() {
 	}
 	ids := []gang.ID{gangOfVideo("undisturbed", ""), gangOfVideo("bereft", "step_ms = 100"+slowFirstAttempt(20))}
 	for attempt := 1; attempt <= 2; attempt++ {
-		var s gang.Status
+		var s ganginfo.Status
 		c.eventually(waitTimeout, "it saves its state", func() string {
 			s = c.status(ids[1])
 			if s.Attempt < attempt || s.State != gang.Running || len(s.Saved) == 0 || s.Saved[0].Attempt < attempt {
@@ -139,10 +140,10 @@ func (c *testCluster) survivesDisruptions() {
 	id := c.submit(gangOfVideo("eventful", 150*time.Millisecond))
 	events := []struct {
 		name   string
-		inject func(*testCluster, gang.Status) (repair func())
+		inject func(*testCluster, ganginfo.Status) (repair func())
 	}{
 		{"it shrinks to 8 GPUs, and grows to 16 again", (*testCluster).shrinkAndGrow},
-		{"a rank is killed", func(c *testCluster, s gang.Status) func() {
+		{"a rank is killed", func(c *testCluster, s ganginfo.Status) func() {
 			c.ranks(s)[random.IntN(s.Members.GPUs())].kill(c.t)
 			return func() {}
 		}},
@@ -154,7 +155,7 @@ func (c *testCluster) survivesDisruptions() {
 	others := events[1:]
 	random.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	for _, e := range events {
-		var s gang.Status
+		var s ganginfo.Status
 		after := 1 + random.IntN(4)
 		c.eventually(waitTimeout, "it goes on", func() string {
 			s = c.status(id)
@@ -189,13 +190,13 @@ func (c *testCluster) survivesDisruptions() {
 	}
 }
 
-func (c *testCluster) failGPU(s gang.Status) (repair func()) {
+func (c *testCluster) failGPU(s ganginfo.Status) (repair func()) {
 	node := s.Lanes[1].NodeName
 	c.fault(node, "xid 79 gpu 3")
 	return func() { c.fault(node, "recover all") }
 }
 
-func (c *testCluster) drainFirstMember(s gang.Status) (repair func()) {
+func (c *testCluster) drainFirstMember(s ganginfo.Status) (repair func()) {
 	return c.startDrain(s.Members[0].Node)
 }
 
@@ -208,7 +209,7 @@ func (c *testCluster) startDrain(node string) (repair func()) {
 }
 
 // preemptBriefly preempts the gang with a short one that takes the whole cluster.
-func (c *testCluster) preemptBriefly(s gang.Status) (repair func()) {
+func (c *testCluster) preemptBriefly(s ganginfo.Status) (repair func()) {
 	c.awaitHealthyGPUs()
 	c.awaitPreemptible(s.ID)
 	c.awaitState(c.submit(gangFile("urgent", shape(32, 8, `tier = "interactive"`), for32Ranks(brief))), waitTimeout, gang.Succeeded)
@@ -220,7 +221,7 @@ func (c *testCluster) awaitHealthyGPUs() {
 	c.t.Helper()
 	c.eventually(waitTimeout, "all GPUs are sound", func() string {
 		for _, n := range c.nodes() {
-			if n.State != cluster.NodeReady {
+			if n.State != client.NodeReady {
 				return fmt.Sprintf("%s is %s: %s", n.Name, n.State, n.Why)
 			}
 			for _, g := range n.GPUs {
@@ -233,7 +234,7 @@ func (c *testCluster) awaitHealthyGPUs() {
 	})
 }
 
-func (c *testCluster) shrinkAndGrow(s gang.Status) (repair func()) {
+func (c *testCluster) shrinkAndGrow(s ganginfo.Status) (repair func()) {
 	c.awaitHealthyGPUs()
 	c.awaitPreemptible(s.ID)
 	id := c.submit(gangFile("beside", shape(24, 8, `tier = "interactive"`), for32Ranks(long)))

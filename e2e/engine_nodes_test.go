@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const multiNodeTemplate = "sglang-multi-node"
@@ -202,7 +203,7 @@ func (e *spanningEngine) gangOf(id string) (of gang.ID) {
 		v, err := e.api.Video(e.t.Context(), id)
 		must(e.t, err)
 		of = gang.ID(v.Gang)
-		exists := of != "" && e.get("/v1/gangs/"+v.Gang, new(gang.Status)) == nil
+		exists := of != "" && e.get("/v1/gangs/"+v.Gang, new(ganginfo.Status)) == nil
 		return missingUnless(exists, "it is %s: %+v", v.Stage, v.Error)
 	})
 	return of

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var (
@@ -28,7 +29,7 @@ const slowFailover = 5 * time.Second
 // failoverCluster is a cluster of three agents with one running gang, many queued gangs, and free GPUs for small ones.
 type failoverCluster struct {
 	*testCluster
-	running gang.Status
+	running ganginfo.Status
 	ranks   []process
 }
 
@@ -87,7 +88,7 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 func (c *failoverCluster) cancelEverything() {
 	c.t.Helper()
 	for {
-		var all struct{ Gangs []gang.Status }
+		var all struct{ Gangs []ganginfo.Status }
 		must(c.t, c.get("/v1/gangs", &all)) // live gangs are listed first
 		if len(all.Gangs) == 0 || all.Gangs[0].State.Terminal() {
 			break
@@ -124,7 +125,7 @@ func (c *failoverCluster) fillQueue(n int) {
 	c.t.Logf("%d gangs were accepted in %s", n, time.Since(began).Round(time.Millisecond))
 }
 
-func (c *failoverCluster) post(ctx context.Context, address, file string) ([]gang.Status, error) {
+func (c *failoverCluster) post(ctx context.Context, address, file string) ([]ganginfo.Status, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address+"/v1/gangs", strings.NewReader(file))
 	if err != nil {
 		return nil, err
@@ -135,7 +136,7 @@ func (c *failoverCluster) post(ctx context.Context, address, file string) ([]gan
 		return nil, err
 	}
 	defer resp.Body.Close()
-	var body struct{ Gangs []gang.Status }
+	var body struct{ Gangs []ganginfo.Status }
 	if err := json.NewDecoder(resp.Body).Decode(&body); err != nil || resp.StatusCode != http.StatusCreated {
 		return nil, fmt.Errorf("%s: %v", resp.Status, err)
 	}
@@ -186,11 +187,11 @@ func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) t
 
 // probe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next leader
 // has written its decision on the gang.
-func (c *failoverCluster) probe(t *testing.T, agents []string) gang.Status {
+func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	accepted := make(chan gang.Status, len(agents))
+	accepted := make(chan ganginfo.Status, len(agents))
 	for _, agent := range agents {
 		go func() {
 			for ctx.Err() == nil {

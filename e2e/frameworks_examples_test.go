@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // The examples save every 20 steps, and testdata/frameworks/paced.py pauses them at each of pauseSteps.
@@ -89,7 +90,7 @@ func (e examples) trainer(c trainingCase) {
 func (e examples) train(c trainingCase, gangFile, script string) (output func(string) string, reference string) {
 	id := e.submit(c, gangFile, script)
 	for i, step := range pauseSteps {
-		c.await(id, fmt.Sprintf("attempt %d to pause", i+1), func(s gang.Status) bool {
+		c.await(id, fmt.Sprintf("attempt %d to pause", i+1), func(s ganginfo.Status) bool {
 			if s.Attempt <= i {
 				return false
 			}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // interruptedSaves makes two complete saves under a bash wrapper with an EXIT trap, and then part of a third.
@@ -31,7 +32,7 @@ func interruptedSaveCase(name, part, marker string, want ...gang.Evidence) func(
 		shared := c.shellTemplate(name, fmt.Sprintf(interruptedSaves, part), fmt.Sprintf("checkpoint_marker = %q", marker))
 		id := c.submitTraining(name, 2, "background", "checkpoint {\nlayout = \"merged\"\nevery = \"2s\"\n}")
 		for _, step := range []int{1, 2} {
-			c.await(id, fmt.Sprint("checkpoint ", step), func(s gang.Status) bool { return len(s.Saved) == step })
+			c.await(id, fmt.Sprint("checkpoint ", step), func(s ganginfo.Status) bool { return len(s.Saved) == step })
 			must(c.t, os.WriteFile(filepath.Join(shared, fmt.Sprint("collected-", step)), nil, 0o644))
 		}
 		out := c.run("gangd", "status", string(id))

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // checkpointPath is GANGD_CHECKPOINT_DIR in every attempt and on every node.
@@ -30,7 +31,7 @@ func (c trainingCase) saveTwiceAndPreempt(id gang.ID, shared string, ranks int) 
 	c.t.Helper()
 	c.await(id, "a periodic checkpoint", hasCheckpoint)
 	must(c.t, os.WriteFile(filepath.Join(shared, "collected"), nil, 0o644))
-	c.await(id, "the second save", func(gang.Status) bool {
+	c.await(id, "the second save", func(ganginfo.Status) bool {
 		found, _ := filepath.Glob(filepath.Join(shared, "saved-*"))
 		return len(found) == ranks
 	})
@@ -222,7 +223,7 @@ func (c trainingCase) warnsOfNoSaves() {
 	})
 	c.awaitState(id, trainingTimeout, gang.Running)
 	c.run("gangd", "pause", "-detach", string(id)) // the warning appears only once a save is needed
-	warning := c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" }).CheckpointError
+	warning := c.await(id, "a checkpoint error", func(s ganginfo.Status) bool { return s.CheckpointError != "" }).CheckpointError
 	c.t.Log(warning)
 	if out := c.run("gangd", "status", string(id)); !strings.Contains(warning, "GANGD_CHECKPOINT_DIR") || !strings.Contains(out, warning) {
 		c.t.Errorf("want a warning that names GANGD_CHECKPOINT_DIR in the status:\n%s", out)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var frameworksPort = flag.Int("frameworks.port", 7600, "first of the 200 ports of TestFrameworks' cluster")
@@ -148,7 +148,7 @@ func (c *testCluster) setEligible(names []string, eligible bool) {
 	}
 	c.eventually(waitTimeout, "gangd sees the nodes' eligibility", func() string {
 		for _, n := range c.nodes() {
-			if slices.Contains(names, n.Name) && (n.State == cluster.NodeIneligible) == eligible {
+			if slices.Contains(names, n.Name) && (n.State == client.NodeIneligible) == eligible {
 				return fmt.Sprintf("%s is %s", n.Name, n.State)
 			}
 		}
@@ -165,7 +165,7 @@ const (
 )
 
 // wantResumes checks that the gang never failed, and where it resumed after each preemption.
-func (c trainingCase) wantResumes(s gang.Status, places ...keptNodes) {
+func (c trainingCase) wantResumes(s ganginfo.Status, places ...keptNodes) {
 	c.t.Helper()
 	if len(s.Attempts) != len(places)+1 {
 		c.t.Fatalf("want %d attempts: %+v", len(places)+1, s.Attempts)
@@ -188,7 +188,7 @@ func (c trainingCase) wantResumes(s gang.Status, places ...keptNodes) {
 }
 
 // logs returns what the ranks have printed so far, in all attempts.
-func (c trainingCase) logs(s gang.Status) string {
+func (c trainingCase) logs(s ganginfo.Status) string {
 	c.t.Helper()
 	api, err := client.New(client.Config{Address: c.gangd})
 	must(c.t, err)

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // brokenNode cuts a node off from its peers only. It still reaches gangd, Nomad and Consul, and its idle lane makes
@@ -25,7 +25,7 @@ func (c hostCluster) brokenNode() {
 	if hit.Attempt != 2 || !ranOn(hit.Attempts[0], broken) {
 		c.t.Errorf("want one failed attempt, on %s: %s", broken.name, describe(hit))
 	}
-	c.awaitNodeState(broken, cluster.NodeUnhealthy)
+	c.awaitNodeState(broken, client.NodeUnhealthy)
 	report, err := c.doctor()
 	if findings := containing(strings.Split(report, "\n"), "unhealthy"); err == nil || len(findings) != 1 || !strings.Contains(findings[0], broken.name) {
 		c.t.Errorf("doctor should fail, and name only %s as unhealthy:\n%s", broken.name, report)

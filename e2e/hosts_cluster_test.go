@@ -14,7 +14,7 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var hostLogs = flag.String("hosts.logs", "", "a directory that keeps the logs of TestHosts")
@@ -286,7 +286,7 @@ func (c hostCluster) leaderName() string {
 // cancelGangs ends all gangs, and waits until no GPU is held. Idle lanes stay warm.
 func (c hostCluster) cancelGangs() {
 	c.t.Helper()
-	var all struct{ Gangs []gang.Status }
+	var all struct{ Gangs []ganginfo.Status }
 	c.getFromLeader("/v1/gangs", &all)
 	for _, s := range all.Gangs {
 		if s.State.Terminal() {

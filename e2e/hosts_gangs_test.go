@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // templateOn registers a variant of the reference template that is constrained to some nodes, and returns its name.
@@ -44,7 +45,7 @@ func scriptGang(name, template, attributes string) string {
 }
 
 // await waits until the gang's status meets a condition, and fails the test if the gang ends first.
-func (c hostCluster) await(id gang.ID, what string, holds func(gang.Status) bool) (s gang.Status) {
+func (c hostCluster) await(id gang.ID, what string, holds func(ganginfo.Status) bool) (s ganginfo.Status) {
 	c.t.Helper()
 	c.poll(2*waitTimeout, fmt.Sprintf("%s: %s", id, what), func() string {
 		s = c.status(id)
@@ -59,16 +60,16 @@ func (c hostCluster) await(id gang.ID, what string, holds func(gang.Status) bool
 	return s
 }
 
-func describe(s gang.Status) string {
+func describe(s ganginfo.Status) string {
 	return fmt.Sprintf("%s is %s in attempt %d with %d failures and checkpoints %v: %s%s; earlier attempts: %+v",
 		s.ID, s.State, s.Attempt, s.Failures, s.Saved, s.Why, s.Reason, s.Attempts)
 }
 
-func isRunning(s gang.Status) bool    { return s.State == gang.Running }
-func hasSucceeded(s gang.Status) bool { return s.State == gang.Succeeded }
+func isRunning(s ganginfo.Status) bool    { return s.State == gang.Running }
+func hasSucceeded(s ganginfo.Status) bool { return s.State == gang.Succeeded }
 
 // rankPIDs returns the sorted process IDs of a placement's ranks, whatever their protocol.
-func rankPIDs(s gang.Status) []int {
+func rankPIDs(s ganginfo.Status) []int {
 	all := slices.DeleteFunc(processes(), func(p process) bool {
 		return p.getenv("LOCAL_RANK") == "" || !slices.ContainsFunc(s.Members, func(m gang.Member) bool { return string(m.Lane) == p.getenv("GANGD_LANE") })
 	})
@@ -83,7 +84,7 @@ func rankPIDs(s gang.Status) []int {
 }
 
 // rankLog reads what the ranks of a gang's first member wrote, from the node's disk.
-func (c hostCluster) rankLog(s gang.Status) string {
+func (c hostCluster) rankLog(s ganginfo.Status) string {
 	files, _ := filepath.Glob(filepath.Join(c.dir, s.Lanes[0].NodeName, "data/alloc", s.Lanes[0].Allocation, "alloc/logs/*.std???.[0-9]*"))
 	var log strings.Builder
 	for _, file := range files {
@@ -95,11 +96,11 @@ func (c hostCluster) rankLog(s gang.Status) string {
 
 // survivor is a running gang that no fault may affect.
 type survivor struct {
-	gang.Status
+	ganginfo.Status
 	ranks []int
 }
 
-func (c hostCluster) watch(s gang.Status) survivor {
+func (c hostCluster) watch(s ganginfo.Status) survivor {
 	c.t.Helper()
 	var ranks []int
 	c.poll(waitTimeout, fmt.Sprintf("the ranks of %s run", s.ID), func() string {
@@ -121,14 +122,14 @@ func (c hostCluster) startSurvivors() (all []survivor) {
 		file.WriteString(scriptGang("script-"+h.name, c.scriptOn("tick", []*host{h}, script), "gpus = 1"))
 	}
 	for id := range strings.FieldsSeq(string(c.submit(file.String()))) {
-		s := c.await(gang.ID(id), "it runs", func(s gang.Status) bool { return isRunning(s) && c.progress(s) > 0 })
+		s := c.await(gang.ID(id), "it runs", func(s ganginfo.Status) bool { return isRunning(s) && c.progress(s) > 0 })
 		all = append(all, c.watch(s))
 	}
 	return all
 }
 
 // progress returns the step of a two-node gang's newest checkpoint, or the number of ticks that a script has written.
-func (c hostCluster) progress(s gang.Status) int {
+func (c hostCluster) progress(s ganginfo.Status) int {
 	if len(s.Saved) > 0 {
 		return s.Saved[0].Step
 	}
@@ -144,9 +145,9 @@ func (c hostCluster) requireUnharmed(survivors []survivor) {
 		before[was.ID] = c.progress(c.status(was.ID))
 	}
 	for _, was := range survivors {
-		harmed := func(s gang.Status) bool { return !isRunning(s) || s.Attempt != 1 || s.Failures != 0 }
+		harmed := func(s ganginfo.Status) bool { return !isRunning(s) || s.Attempt != 1 || s.Failures != 0 }
 		// Wait a few more steps, so that a returning node has received any orders from Nomad and the leader.
-		s := c.await(was.ID, "progress", func(s gang.Status) bool { return harmed(s) || c.progress(s) > before[was.ID]+2 })
+		s := c.await(was.ID, "progress", func(s ganginfo.Status) bool { return harmed(s) || c.progress(s) > before[was.ID]+2 })
 		if ranks := rankPIDs(s); harmed(s) || !slices.Equal(ranks, was.ranks) {
 			c.t.Errorf("%s; its ranks were %v and are %v", describe(s), was.ranks, ranks)
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
@@ -41,9 +42,9 @@ func (c hostCluster) lostNodes() {
 	}
 	eligible := c.makeIneligible(spare)
 	ids := strings.Fields(string(c.submit(strings.Join(files, ""))))
-	var first []gang.Status
+	var first []ganginfo.Status
 	for _, id := range ids {
-		first = append(first, c.await(gang.ID(id), "a placement", func(s gang.Status) bool { return s.State.Placed() }))
+		first = append(first, c.await(gang.ID(id), "a placement", func(s ganginfo.Status) bool { return s.State.Placed() }))
 	}
 	eligible()
 
@@ -92,8 +93,8 @@ func (c hostCluster) isolate(h *host) {
 	h.cut(c.t, append([]*host{c.server}, c.agents...), exceptGossip)
 }
 
-func inAttempt(n int) func(gang.Status) bool {
-	return func(s gang.Status) bool { return s.Attempt >= n && isRunning(s) }
+func inAttempt(n int) func(ganginfo.Status) bool {
+	return func(s ganginfo.Status) bool { return s.Attempt >= n && isRunning(s) }
 }
 
 func (c hostCluster) resumesAfterPowerOff(h *host, id gang.ID, want string) {
@@ -146,7 +147,7 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 		c.t.Errorf("the cut-off attempt changed its checkpoints from %v to %v", before, after)
 	}
 
-	c.await(id, "a checkpoint of the successor", func(s gang.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 2 })
+	c.await(id, "a checkpoint of the successor", func(s ganginfo.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 2 })
 	reaches(lostSteps)
 	// A third attempt can only resume from the successor's checkpoint if that is intact.
 	second := c.status(id)
@@ -154,7 +155,7 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 		c.t.Fatalf("the successor did not outlast the cut-off attempt: %s", describe(second))
 	}
 	c.ranks(second)[0].kill(c.t)
-	third := c.await(id, "a checkpoint of a third attempt", func(s gang.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 3 })
+	third := c.await(id, "a checkpoint of a third attempt", func(s ganginfo.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 3 })
 	if files := containing(c.resultFiles(), string(id)); len(files) > 0 && isRunning(c.status(id)) {
 		c.t.Errorf("the cut-off attempt stored its result: %v", files)
 	}
@@ -165,7 +166,7 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 }
 
 // requireFreeGPUs requires that the lost attempts' ranks are gone, and runs a gang on all GPUs of their nodes.
-func (c hostCluster) requireFreeGPUs(lost []gang.Status, nodes ...*host) {
+func (c hostCluster) requireFreeGPUs(lost []ganginfo.Status, nodes ...*host) {
 	size := fmt.Sprintf("gpus = %d\ngpus_per_node = %d", len(nodes)*hostGPUs, hostGPUs)
 	c.await(c.submit(scriptGang("whole-nodes", c.scriptOn("true", nodes, "true"), size)), "success", hasSucceeded)
 	for _, s := range lost {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const trainingStep = 2 * time.Second
@@ -47,9 +48,9 @@ func (c hostCluster) longOutage() {
 	c.template("video", []string{})
 	viewer := user{testCluster: c.testCluster}
 	video := viewer.requestVideo("", "a red ball bounces over a blue sea")
-	var rendering gang.Status
+	var rendering ganginfo.Status
 	c.poll(waitTimeout, "the video renders", func() string {
-		var all struct{ Gangs []gang.Status }
+		var all struct{ Gangs []ganginfo.Status }
 		c.getFromLeader("/v1/gangs", &all)
 		for _, s := range all.Gangs {
 			if s.Template == "video" && isRunning(s) {
@@ -93,7 +94,7 @@ var savedStepLine = regexp.MustCompile(`saved step (\d+),`)
 
 // lastSavedStep reads the step from the training's log, because gangd does not know the steps of a program with
 // protocol "none".
-func (c hostCluster) lastSavedStep(s gang.Status) (step int) {
+func (c hostCluster) lastSavedStep(s ganginfo.Status) (step int) {
 	for _, line := range savedStepLine.FindAllStringSubmatch(c.rankLog(s), -1) {
 		n, err := strconv.Atoi(line[1])
 		must(c.t, err)

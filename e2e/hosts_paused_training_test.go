@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // shortTimeoutTraining runs train.py with a collective timeout of 30 s. Rank 0 spends its steps waiting in a collective.
@@ -38,7 +39,7 @@ lost_after = "15s"
 params = { steps = 60, step_seconds = %v }
 checkpoint { every = "10s" }`, step.Seconds())))
 	}
-	model := func(id gang.ID) ([]byte, gang.Status) {
+	model := func(id gang.ID) ([]byte, ganginfo.Status) {
 		s := c.awaitState(id, trainingTimeout, gang.Succeeded)
 		dir := filepath.Join(c.t.TempDir(), "output")
 		c.run("gangd", "download", string(id), dir)

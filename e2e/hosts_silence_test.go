@@ -8,7 +8,7 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // startFaultTimer returns a function that sleeps until -hosts.fault has passed since this call.
@@ -32,10 +32,10 @@ func (c hostCluster) nodesCutOff() {
 	withoutNomad.cut(c.t, []*host{c.server}, tcpPort(nomadRPCPort)...)
 	stopped.stop(c.t, "nomad", syscall.SIGTERM)
 	wait := startFaultTimer()
-	c.awaitNodeState(withoutAgents, cluster.NodeSilent)
+	c.awaitNodeState(withoutAgents, client.NodeSilent)
 	waiting := c.submit(newGang)
 	wait()
-	if s, n := c.status(waiting), c.node(withoutAgents.name); s.Attempt != 0 || n.State != cluster.NodeSilent {
+	if s, n := c.status(waiting), c.node(withoutAgents.name); s.Attempt != 0 || n.State != client.NodeSilent {
 		c.t.Errorf("%s is %s, and should be silent and get no work: %s", n.Name, n.State, describe(s))
 	}
 	withoutAgents.heal(c.t)
@@ -70,7 +70,7 @@ func (c hostCluster) awaitReportedAllocations() {
 	})
 }
 
-func (c hostCluster) awaitNodeState(h *host, want cluster.NodeState) {
+func (c hostCluster) awaitNodeState(h *host, want string) {
 	c.t.Helper()
 	c.poll(waitTimeout, fmt.Sprintf("%s is %s", h.name, want), func() string {
 		n := c.node(h.name)

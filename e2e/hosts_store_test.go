@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // unmountStore hides the blob store from a host behind an empty mount point, until the returned function is called.
@@ -32,14 +32,14 @@ func (c hostCluster) unmountedStore() {
 	c.target.Store(leader)
 	node := c.workers[3]
 	id := c.submit(hostGang("resumes", c.ddimOn(node), "gpus = 1\ncheckpoint { every = \"1s\" }", 1000, 500*time.Millisecond))
-	running := c.watch(c.await(id, "a checkpoint", func(s gang.Status) bool { return len(s.Saved) > 0 }))
+	running := c.watch(c.await(id, "a checkpoint", func(s ganginfo.Status) bool { return len(s.Saved) > 0 }))
 
 	mountNode := c.unmountStore(node)
 	mountFollower := c.unmountStore(follower)
 	defer mountNode()
 	defer mountFollower()
 	must(c.t, syscall.Kill(running.ranks[0], syscall.SIGKILL))
-	c.awaitWaitCode(id, gang.CodeBlobStore, "not mounted")
+	c.awaitWaitCode(id, client.WaitBlobStore, "not mounted")
 	waiting := c.status(id)
 	manifests, _ := filepath.Glob(filepath.Join(c.dir, "../blob/checkpoints", string(id), "*/manifest.json"))
 	if len(waiting.Saved) == 0 || len(manifests) < len(waiting.Saved) {
@@ -48,7 +48,7 @@ func (c hostCluster) unmountedStore() {
 
 	follower.stop(c.t, "gangd", syscall.SIGTERM)
 	follower.start(c.t, "gangd")
-	c.awaitNodeState(node, cluster.NodeUnhealthy)
+	c.awaitNodeState(node, client.NodeUnhealthy)
 	c.poll(waitTimeout, "doctor names both hosts, and no other", func() string {
 		report, _ := c.doctor()
 		found := strings.Join(containing(strings.Split(report, "\n"), "not mounted"), "\n")
@@ -62,10 +62,10 @@ func (c hostCluster) unmountedStore() {
 
 	mountNode()
 	mountFollower()
-	resumed := c.await(id, "a new checkpoint", func(s gang.Status) bool { return len(s.Saved) == 0 || s.Saved[0].Attempt > 1 })
+	resumed := c.await(id, "a new checkpoint", func(s ganginfo.Status) bool { return len(s.Saved) == 0 || s.Saved[0].Attempt > 1 })
 	if resumed.Attempt != 2 || c.progress(resumed) <= c.progress(waiting) {
 		c.t.Errorf("after step %d was saved: %s", c.progress(waiting), describe(resumed))
 	}
-	c.awaitNodeState(node, cluster.NodeReady)
+	c.awaitNodeState(node, client.NodeReady)
 	c.awaitFindings(false, "not mounted")
 }

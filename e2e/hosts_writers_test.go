@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // volumeWriterOn registers a template whose attempts keep appending their number to a file on a host volume.
@@ -23,12 +24,12 @@ func (c hostCluster) written(id gang.ID) string {
 	return string(text)
 }
 
-func (c hostCluster) awaitWrite(id gang.ID, attempt string) gang.Status {
+func (c hostCluster) awaitWrite(id gang.ID, attempt string) ganginfo.Status {
 	c.t.Helper()
-	return c.await(id, "a write of attempt "+attempt, func(s gang.Status) bool { return isRunning(s) && strings.Contains(c.written(id), attempt) })
+	return c.await(id, "a write of attempt "+attempt, func(s ganginfo.Status) bool { return isRunning(s) && strings.Contains(c.written(id), attempt) })
 }
 
-func (c hostCluster) startWriter(tier string) gang.Status {
+func (c hostCluster) startWriter(tier string) ganginfo.Status {
 	return c.awaitWrite(c.submit(scriptGang("writer", c.volumeWriterOn(c.workers...), "gpus = 2\ngpus_per_node = 1\ntier = \""+tier+"\"")), "1")
 }
 
@@ -37,7 +38,7 @@ func lockingWriter(template string) string {
 	return scriptGang("locking", template, "gpus = 1\ntier = \"interactive\"\nparams = { lock = true }")
 }
 
-func (c hostCluster) awaitPause(s gang.Status) {
+func (c hostCluster) awaitPause(s ganginfo.Status) {
 	c.t.Helper()
 	c.poll(waitTimeout, "the writer is paused", func() string {
 		log := c.rankLog(s)
@@ -46,10 +47,10 @@ func (c hostCluster) awaitPause(s gang.Status) {
 }
 
 // finishWriter requires that a gang from startWriter writes again, and succeeds in its first attempt.
-func (c hostCluster) finishWriter(writer gang.Status) {
+func (c hostCluster) finishWriter(writer ganginfo.Status) {
 	c.t.Helper()
 	before := c.written(writer.ID)
-	c.await(writer.ID, "further writes", func(gang.Status) bool { return len(c.written(writer.ID)) > len(before) })
+	c.await(writer.ID, "further writes", func(ganginfo.Status) bool { return len(c.written(writer.ID)) > len(before) })
 	must(c.t, os.WriteFile(c.sharedFile(writer.ID)+".end", nil, 0o644))
 	s := c.await(writer.ID, "success", hasSucceeded)
 	if s.Attempt != 1 || s.Failures != 0 || strings.Trim(c.written(s.ID), "1") != "" {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var inputScenarios = []scenario{
@@ -191,7 +192,7 @@ func (c *testCluster) changedTemplate() {
 		}
 	}
 	c.run("gangd", "cancel", string(changed))
-	var after gang.Status
+	var after ganginfo.Status
 	c.eventually(waitTimeout, "the old gang makes another step", func() string {
 		after = c.awaitFirstStep(old)
 		return missingUnless(after.Progress.Step > before.Progress.Step, "it is at step %d", after.Progress.Step)

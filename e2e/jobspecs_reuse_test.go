@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // litterScript leaves a secret in every writable directory of the lane, in IPC objects, in the log and in a daemon.
@@ -29,7 +30,7 @@ grep -rlsa 'hunter[2]' $roots /proc/[0-9]*/environ || true
 ipcs; cat /proc/[0-9]*/comm; umask; ls /proc/self/fd; env | cut -d= -f1 | sort
 `
 
-func (c *testCluster) succeedsInUsedLanes(id gang.ID) gang.Status {
+func (c *testCluster) succeedsInUsedLanes(id gang.ID) ganginfo.Status {
 	c.t.Helper()
 	s := c.awaitState(id, waitTimeout, gang.Succeeded)
 	if s.Attempt != 1 || s.Times.Dispatched != 0 {

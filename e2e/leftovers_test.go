@@ -14,7 +14,7 @@ import (
 
 	consulapi "github.com/hashicorp/consul/api"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -72,7 +72,7 @@ func (c *testCluster) leftovers(seen *lanesSeen) leftovers {
 	out["mounts"] = c.mounts()
 	out["jobs of lanes in Nomad"] = len(c.laneJobs())
 	out["lanes in Consul"] = len(c.records("lanes/"))
-	var all struct{ Gangs []gang.Status }
+	var all struct{ Gangs []ganginfo.Status }
 	must(c.t, c.get("/v1/gangs?limit=10000", &all))
 	for _, g := range all.Gangs {
 		if !g.State.Terminal() {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var lifecycleScenarios = []scenario{
@@ -47,7 +48,7 @@ func (c *testCluster) awaitReaped(ps []process, within time.Duration) {
 }
 
 // awaitAllocationsEnded waits until Nomad's servers show none of an attempt's allocations as pending or running.
-func (c *testCluster) awaitAllocationsEnded(lanes []gang.MemberStatus, within time.Duration) {
+func (c *testCluster) awaitAllocationsEnded(lanes []client.MemberStatus, within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "allocations end", func() string {
 		for _, m := range lanes {
@@ -65,9 +66,9 @@ func (c *testCluster) awaitAllocationsEnded(lanes []gang.MemberStatus, within ti
 }
 
 // awaitSecondAttempt waits until a gang runs in its second attempt, and requires that it uses new lanes.
-func (c *testCluster) awaitSecondAttempt(first gang.Status) gang.Status {
+func (c *testCluster) awaitSecondAttempt(first ganginfo.Status) ganginfo.Status {
 	c.t.Helper()
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(waitTimeout, "it runs again", func() string {
 		s = c.status(first.ID)
 		if hasRun(s) && s.Attempt == 2 {
@@ -110,9 +111,9 @@ func (c *testCluster) killedRank() {
 }
 
 // awaitFirstStep waits until a gang is running and has completed a step.
-func (c *testCluster) awaitFirstStep(id gang.ID) gang.Status {
+func (c *testCluster) awaitFirstStep(id gang.ID) ganginfo.Status {
 	c.t.Helper()
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(waitTimeout, fmt.Sprintf("gang %s makes a step", id), func() string {
 		s = c.status(id)
 		if s.State == gang.Running && s.Progress != nil && s.Progress.Step > 0 {
@@ -126,7 +127,7 @@ func (c *testCluster) awaitFirstStep(id gang.ID) gang.Status {
 func (c *testCluster) runnerError() {
 	fail := "fail = {\n rank = 3\n step = 2\n class = \"bad_prompt\"\n retryable = false\n message = \"no clip shows a sea without water\"\n}\n"
 	id := c.submit(gangFile("failing", shape(16, 8), brief+fail))
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(waitTimeout, "it fails", func() string {
 		s = c.status(id)
 		if s.State == gang.Failed {
@@ -226,7 +227,7 @@ func (c *testCluster) cancelAnyTime() {
 }
 
 func (c *testCluster) stopChild() {
-	c.stopLane(func(m gang.MemberStatus) string {
+	c.stopLane(func(m client.MemberStatus) string {
 		children, _, err := c.nomad.Jobs().PrefixList(m.Job + "/")
 		must(c.t, err)
 		if len(children) != 1 {
@@ -237,11 +238,11 @@ func (c *testCluster) stopChild() {
 }
 
 func (c *testCluster) stopParent() {
-	c.stopLane(func(m gang.MemberStatus) string { return m.Job })
+	c.stopLane(func(m client.MemberStatus) string { return m.Job })
 }
 
 // stopLane stops a Nomad job of member 1's lane, as an operator would.
-func (c *testCluster) stopLane(job func(gang.MemberStatus) string) {
+func (c *testCluster) stopLane(job func(client.MemberStatus) string) {
 	id := c.submit(gangFile("stopped", shape(16, 8), paced(300*time.Millisecond)+slowFirstAttempt(2)))
 	first := c.awaitFirstStep(id)
 	ranks := c.ranks(first)
@@ -264,7 +265,7 @@ func (c *testCluster) avoidsStalledNode() {
 	c.template("stalling", []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`)
 	id := c.submit(withTemplate("stalling", gangFile("stalling", shape(16, 8), brief)))
 	var bad process
-	var first gang.Status
+	var first ganginfo.Status
 	c.eventually(readyTimeout, "a rank stalls", func() string {
 		first = c.status(id)
 		ranks := c.ranks(first)
@@ -275,9 +276,9 @@ func (c *testCluster) avoidsStalledNode() {
 		bad = ranks[i]
 		return ""
 	})
-	i := slices.IndexFunc(first.Lanes, func(m gang.MemberStatus) bool { return string(m.Lane) == bad.getenv("GANGD_LANE") })
+	i := slices.IndexFunc(first.Lanes, func(m client.MemberStatus) bool { return string(m.Lane) == bad.getenv("GANGD_LANE") })
 	late := first.Lanes[i]
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(2*readyTimeout, "it is launched again", func() string {
 		s = c.status(id)
 		if s.Attempt == 2 {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // resumeUndisturbed checks that the preemptor starts during the upload, and that only the sharded gang waits for the upload.
@@ -16,7 +16,7 @@ func (x *saveFaults) resumeUndisturbed(string) {
 	if !x.isUploading(x.home.id) {
 		x.t.Errorf("%s resumed only after its upload", x.home.id)
 	}
-	if s := x.status(x.sharded.id); x.isUploading(x.sharded.id) && s.Code != gang.CodeUploading {
+	if s := x.status(x.sharded.id); x.isUploading(x.sharded.id) && s.Code != client.WaitUploading {
 		x.t.Errorf("want a wait for the upload: %s", describe(s))
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const switchTenant, switchGPUs = "switching", 16
@@ -22,8 +23,8 @@ const switchTenant, switchGPUs = "switching", 16
 type modelSwitches struct {
 	*testCluster
 	gangs []gang.ID
-	last  gang.Status // the latest gang that succeeded
-	video string      // the video hash of an undisturbed run
+	last  ganginfo.Status // the latest gang that succeeded
+	video string          // the video hash of an undisturbed run
 }
 
 // switchFault selects the faults to inject during a model switch. They happen in the order of the fields.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // linkProxy is a TCP proxy that simulates a network partition. While it is cut, it keeps its connections and accepts
@@ -146,9 +147,9 @@ func (c *testCluster) cutOff(node string, w *linkProxy) (heal func()) {
 
 // awaitResumeElsewhere waits for the second attempt, and requires that it runs on another node while the old ranks
 // are still alive.
-func (c *testCluster) awaitResumeElsewhere(first gang.Status, old []process) {
+func (c *testCluster) awaitResumeElsewhere(first ganginfo.Status, old []process) {
 	c.t.Helper()
-	var s gang.Status
+	var s ganginfo.Status
 	c.eventually(waitTimeout, "it goes on elsewhere", func() string {
 		c.requireNoSharedGPU()
 		s = c.status(first.ID)

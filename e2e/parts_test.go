@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // part is one subtest on a shared cluster. It must also pass alone, because a failed part is reproduced on a new cluster.
@@ -54,7 +54,7 @@ func (c *testCluster) limitNodes(nodes int) {
 	c.eventually(waitTimeout, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
 		// Counting ready nodes is not enough: a node that the previous part excluded may return after this part's have left.
 		for _, n := range c.nodes() {
-			if (n.State == cluster.NodeReady) == excluded[n.Name] {
+			if (n.State == client.NodeReady) == excluded[n.Name] {
 				return fmt.Sprintf("%s is %s", n.Name, n.State)
 			}
 		}

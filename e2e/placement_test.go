@@ -11,8 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // scenario is a subtest that runs a few gangs. It begins and ends with an idle cluster.
@@ -51,7 +52,7 @@ func (c *testCluster) cancelAll() {
 	if !c.t.Failed() {
 		return
 	}
-	var all struct{ Gangs []gang.Status }
+	var all struct{ Gangs []ganginfo.Status }
 	must(c.t, c.get("/v1/gangs", &all))
 	for _, g := range all.Gangs {
 		if !g.State.Terminal() {
@@ -78,7 +79,7 @@ const (
 )
 
 // hasRun reports whether the current attempt has started. A short one may end between two polls.
-func hasRun(s gang.Status) bool {
+func hasRun(s ganginfo.Status) bool {
 	return s.State == gang.Running || s.State == gang.Finishing || s.State == gang.Succeeded
 }
 
@@ -143,7 +144,7 @@ func (c *testCluster) placesInOneLeaf() {
 }
 
 // leaves returns the leaves in which a gang has members.
-func (c *testCluster) leaves(s gang.Status) []string {
+func (c *testCluster) leaves(s ganginfo.Status) []string {
 	var out []string
 	for _, m := range s.Members {
 		if leaf := strings.Join(c.nodeByID(m.Node).Domains, "/"); !slices.Contains(out, leaf) {
@@ -153,10 +154,10 @@ func (c *testCluster) leaves(s gang.Status) []string {
 	return out
 }
 
-func (c *testCluster) nodeByID(node string) cluster.NodeStatus {
+func (c *testCluster) nodeByID(node string) client.NodeStatus {
 	c.t.Helper()
 	nodes := c.nodes()
-	i := slices.IndexFunc(nodes, func(n cluster.NodeStatus) bool { return n.ID == node })
+	i := slices.IndexFunc(nodes, func(n client.NodeStatus) bool { return n.ID == node })
 	if i < 0 {
 		c.t.Fatalf("gangd does not list node %s", node)
 	}
@@ -164,7 +165,7 @@ func (c *testCluster) nodeByID(node string) cluster.NodeStatus {
 }
 
 // requireRecordedGPUs requires that the runners see exactly the GPUs in the gang's record.
-func (c *testCluster) requireRecordedGPUs(s gang.Status) {
+func (c *testCluster) requireRecordedGPUs(s ganginfo.Status) {
 	c.t.Helper()
 	ranks := c.ranks(s)
 	if len(ranks) != s.Members.GPUs() {
@@ -258,7 +259,7 @@ func (c *testCluster) setsTorchrunVariables() {
 	})
 	seen := map[string]bool{}
 	for _, p := range ranks {
-		i := slices.IndexFunc(s.Lanes, func(m gang.MemberStatus) bool { return string(m.Lane) == p.getenv("GANGD_LANE") })
+		i := slices.IndexFunc(s.Lanes, func(m client.MemberStatus) bool { return string(m.Lane) == p.getenv("GANGD_LANE") })
 		if i < 0 {
 			c.t.Fatalf("process %d runs in lane %q, which the record does not have", p.pid, p.getenv("GANGD_LANE"))
 		}
@@ -311,7 +312,7 @@ func (c *testCluster) startsAllOrNothing() {
 			}
 			return ""
 		})
-		if s := c.status(wide); s.State != gang.Queued || s.Attempt != 0 || len(s.Members) != 0 || s.Code != gang.CodeTopology {
+		if s := c.status(wide); s.State != gang.Queued || s.Attempt != 0 || len(s.Members) != 0 || s.Code != client.WaitTopology {
 			c.t.Errorf("it is %s with attempt %d, members %v, code %s", s.State, s.Attempt, s.Members, s.Code)
 		}
 	}

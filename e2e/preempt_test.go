@@ -7,8 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // protected is how long the gangs of startGangsCluster run before they may be preempted.
@@ -28,9 +29,9 @@ var preemptionScenarios = []scenario{
 }
 
 // explain returns the output of gangd explain -json.
-func (c *testCluster) explain(id gang.ID) gang.Explanation {
+func (c *testCluster) explain(id gang.ID) ganginfo.Explanation {
 	c.t.Helper()
-	var o gang.Explanation
+	var o ganginfo.Explanation
 	must(c.t, json.Unmarshal([]byte(c.run("gangd", "explain", "-json", string(id))), &o))
 	return o
 }
@@ -40,7 +41,7 @@ func (c *testCluster) awaitPreemptible(ids ...gang.ID) {
 	c.t.Helper()
 	c.eventually(waitTimeout, "nobody is protected", func() string {
 		for _, id := range ids {
-			var o gang.Explanation
+			var o ganginfo.Explanation
 			must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &o))
 			if o.Protected != 0 {
 				return fmt.Sprintf("%s is, until %s", id, time.UnixMilli(o.Protected))
@@ -50,9 +51,9 @@ func (c *testCluster) awaitPreemptible(ids ...gang.ID) {
 	})
 }
 
-func (c *testCluster) shares() gang.Shares {
+func (c *testCluster) shares() client.Shares {
 	c.t.Helper()
-	var s gang.Shares
+	var s client.Shares
 	must(c.t, json.Unmarshal([]byte(c.run("gangd", "shares", "-json")), &s))
 	return s
 }
@@ -124,20 +125,20 @@ func (c *testCluster) maintenance() {
 	c.contains(c.run("gangd", "maintenance", "power", "-all", "-from", "1m", "-until", "1h"), "power")
 	id := c.submit(gangFile("long", shape(8, 8, `estimate = "10m"`), paced(50*time.Millisecond)))
 	c.eventually(waitTimeout, "it waits for the window", func() string {
-		if o := c.explain(id); o.Code != gang.CodeMaintenance {
+		if o := c.explain(id); o.Code != client.WaitMaintenance {
 			return fmt.Sprintf("%s, %s: %s", o.State, o.Code, o.Reason)
 		}
 		return ""
 	})
 	text := c.run("gangd", "explain", string(id))
-	c.contains(text, string(gang.CodeMaintenance), "power")
+	c.contains(text, string(client.WaitMaintenance), "power")
 	c.t.Logf("gangd explain %s\n%s", id, text)
 	c.contains(c.run("gangd", "maintenance", "power", "-delete", "-json"), `"windows": []`)
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 	c.run("gangd", "maintenance", "now", "-node", "client-0", "-until", "1h")
 	c.eventually(waitTimeout, "the node is under maintenance", func() string {
 		for _, n := range c.nodes() {
-			if n.Name == "client-0" && n.State != cluster.NodeMaintenance {
+			if n.Name == "client-0" && n.State != client.NodeMaintenance {
 				return fmt.Sprintf("%s: %s", n.State, n.Why)
 			}
 		}
@@ -165,7 +166,7 @@ func (c *testCluster) requireChargesMatchUsage() {
 	c.t.Helper()
 	c.awaitIdle(waitTimeout)
 	used := make(map[string]int64)
-	var all struct{ Gangs []gang.Status }
+	var all struct{ Gangs []ganginfo.Status }
 	must(c.t, c.get("/v1/gangs?limit=1000", &all))
 	for _, g := range all.Gangs {
 		used[g.Tenant] += g.GPUMillis
@@ -202,7 +203,7 @@ func (c *testCluster) holdsAndReorders() {
 	c.run("gangd", "hold", string(one))
 	three := c.submit(gangFile("three", shape(16, 8), brief))
 	c.contains(c.run("gangd", "reorder", "-before", string(two), string(three)), string(three))
-	c.contains(c.run("gangd", "explain", string(one)), "= "+string(gang.CodeHeld))
+	c.contains(c.run("gangd", "explain", string(one)), "= "+string(client.WaitHeld))
 	c.run("gangd", "cancel", string(busy))
 	for _, id := range []gang.ID{three, two} {
 		c.awaitState(id, 2*waitTimeout, gang.Succeeded)

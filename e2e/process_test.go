@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // process is a process listed in /proc.
@@ -89,7 +89,7 @@ func (c *testCluster) allRanks() []process {
 }
 
 // ranks lists the runner processes of a gang's current placement, in rank order.
-func (c *testCluster) ranks(s gang.Status) []process {
+func (c *testCluster) ranks(s ganginfo.Status) []process {
 	all := c.allRanks()
 	var out []process
 	for _, m := range s.Members {

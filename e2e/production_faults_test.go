@@ -11,8 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // attributesFailures checks, on one node, that a failure affects only the party at fault.
@@ -57,10 +58,10 @@ func (c *testCluster) awaitFindings(present bool, phrases ...string) {
 	})
 }
 
-func (c *testCluster) awaitWaitCode(id gang.ID, code gang.Code, phrase string) {
+func (c *testCluster) awaitWaitCode(id gang.ID, code client.WaitCode, phrase string) {
 	c.t.Helper()
 	c.eventually(2*waitTimeout, fmt.Sprintf("%s waits with %s and %q", id, code, phrase), func() string {
-		var s gang.Status
+		var s ganginfo.Status
 		if err := c.get("/v1/gangs/"+string(id), &s); err != nil || s.Code != code || !strings.Contains(s.Reason, phrase) {
 			return fmt.Sprintf("it is %s with %q: %s (%s, %v)", s.State, s.Code, s.Reason, s.Why, err)
 		}
@@ -81,10 +82,10 @@ func (c *testCluster) uploadsAfterOutage() {
 	c.run("nomad", "job", "stop", "-detach", c.status(resumed).Lanes[0].Job)
 	id := c.submit(withoutRetries("upload", 1, brief, "checkpoint {}"))
 	cancelled := c.submit(withoutRetries("cancelled", 1, brief))
-	c.awaitWaitCode(resumed, gang.CodeBlobStore, "download")
-	c.awaitWaitCode(id, gang.CodeBlobStore, "connection refused")
+	c.awaitWaitCode(resumed, client.WaitBlobStore, "download")
+	c.awaitWaitCode(id, client.WaitBlobStore, "connection refused")
 	c.awaitFindings(true, string(resumed), "the blob store")
-	c.awaitWaitCode(cancelled, gang.CodeBlobStore, "connection refused")
+	c.awaitWaitCode(cancelled, client.WaitBlobStore, "connection refused")
 	c.run("gangd", "cancel", string(cancelled))
 	c.awaitState(cancelled, waitTimeout, gang.Cancelled)
 	if *everything {
@@ -132,7 +133,7 @@ func (c *testCluster) excludesFullNode() {
 	id := c.submit(withoutRetries("full", 1, brief))
 	c.awaitFindings(true, node, "cannot write to state_dir")
 	c.t.Logf("attempts: %+v", c.awaitState(id, waitTimeout, gang.Queued).Attempts)
-	if n := c.node(node); n.State != cluster.NodeUnhealthy {
+	if n := c.node(node); n.State != client.NodeUnhealthy {
 		c.t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
 	free()
@@ -146,7 +147,7 @@ func (c *testCluster) waitsForTemplate() {
 	id := c.submit(withTemplate("stoppable", withoutRetries("waits", 8, brief)))
 	c.run("nomad", "job", "stop", "-detach", "stoppable")
 	c.run("gangd", "cancel", string(blocker))
-	c.awaitWaitCode(id, gang.CodeTemplateUnavailable, "stopped")
+	c.awaitWaitCode(id, client.WaitTemplateUnavailable, "stopped")
 	c.awaitState(c.submit(withoutRetries("unaffected", 1, brief)), waitTimeout, gang.Succeeded)
 	c.awaitFindings(true, "template stoppable")
 	c.template("stoppable", []string{})
@@ -174,9 +175,9 @@ func (c *testCluster) extraAgentConfig() func(extra string) {
 			c.agent("start", filepath.Base(filepath.Dir(file)))
 		}
 		c.eventually(waitTimeout, "a new leader schedules", func() string {
-			var response struct{ Nodes []cluster.NodeStatus }
+			var response struct{ Nodes []client.NodeStatus }
 			err := c.get("/v1/cluster", &response)
-			if err != nil || !slices.ContainsFunc(response.Nodes, func(n cluster.NodeStatus) bool { return n.State == cluster.NodeReady }) {
+			if err != nil || !slices.ContainsFunc(response.Nodes, func(n client.NodeStatus) bool { return n.State == client.NodeReady }) {
 				return fmt.Sprint("no node is ready: ", err)
 			}
 			return ""
@@ -194,7 +195,7 @@ func (c *testCluster) reportsChangedRules() {
 	// The gang waits because it needs two nodes.
 	id := c.submit(gangFile("capped", shape(16, 8, `tenant = "capped"`, `tier = "nightly"`), brief))
 	configure(`tenant "capped" { max_gpus = 4 }` + "\n" + `tenant "promised" { guaranteed = 1000 }`)
-	c.awaitWaitCode(id, gang.CodeQuota, "max_gpus = 4")
+	c.awaitWaitCode(id, client.WaitQuota, "max_gpus = 4")
 	c.awaitFindings(true, "max_gpus = 4", "tier nightly", "guaranteed 1000 GPUs")
 	c.run("gangd", "cancel", string(id))
 	c.awaitFindings(false, "max_gpus", "tier nightly")

@@ -11,8 +11,9 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // sharedClient is the node of TestProduction with grouping = "shared".
@@ -28,7 +29,7 @@ func ordinaryJobs(t *testing.T, c *testCluster) {
 	})
 	purgeUngrouped := c.ordinaryGPUJob("ungrouped", "client-0")
 	c.template("neighbour", []string{}, `group "member" {`, constraintBlock("${node.unique.name}", "=", sharedClient)+`group "member" {`)
-	runGang := func(gpus int) gang.Status {
+	runGang := func(gpus int) ganginfo.Status {
 		return c.awaitState(c.submit(withTemplate("neighbour", gangFile("neighbour", shape(gpus, gpus), brief))), waitTimeout, gang.Succeeded)
 	}
 	runGang(8)
@@ -65,9 +66,9 @@ func (c *testCluster) restartWithLaneIdle(idle time.Duration) {
 func (c *testCluster) awaitAllReady() {
 	c.t.Helper()
 	c.eventually(waitTimeout, "all nodes are ready", func() string {
-		var view struct{ Nodes []cluster.NodeStatus }
+		var view struct{ Nodes []client.NodeStatus }
 		err := c.get("/v1/cluster", &view)
-		if len(view.Nodes) != chaosClients || slices.ContainsFunc(view.Nodes, func(n cluster.NodeStatus) bool { return n.State != cluster.NodeReady || n.Free != 8 }) {
+		if len(view.Nodes) != chaosClients || slices.ContainsFunc(view.Nodes, func(n client.NodeStatus) bool { return n.State != client.NodeReady || n.Free != 8 }) {
 			return fmt.Sprintf("%+v (error: %v)", view.Nodes, err)
 		}
 		return ""
@@ -97,7 +98,7 @@ func (c *testCluster) awaitForeignUse(gpus, memoryMiB int) {
 	began := time.Now()
 	c.eventually(2*waitTimeout, fmt.Sprintf("other jobs hold %d GPUs and %d MiB", gpus, memoryMiB), func() string {
 		n := c.node(sharedClient)
-		held := slices.DeleteFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Job == "" })
+		held := slices.DeleteFunc(n.GPUs, func(g client.GPUStatus) bool { return g.Job == "" })
 		if len(held) != gpus || n.Resources.OtherJobs.MemoryMiB != memoryMiB {
 			return fmt.Sprintf("they hold %d GPUs and %d MiB", len(held), n.Resources.OtherJobs.MemoryMiB)
 		}
@@ -107,7 +108,7 @@ func (c *testCluster) awaitForeignUse(gpus, memoryMiB int) {
 }
 
 // requireAllocatedGPUs compares gangd's placement with the Nomad allocation of the gang's idle lane.
-func (c *testCluster) requireAllocatedGPUs(s gang.Status) {
+func (c *testCluster) requireAllocatedGPUs(s ganginfo.Status) {
 	n := c.node(sharedClient)
 	var want, got []string
 	for _, index := range s.Members[0].GPUs {
@@ -145,8 +146,8 @@ func reinstalledInWindow(t *testing.T, c *testCluster) {
 	must(t, err)
 	c.agent("start", name)
 	c.eventually(waitTimeout, "the new node is in the window", func() string {
-		if !slices.ContainsFunc(c.nodes(), func(n cluster.NodeStatus) bool {
-			return n.Name == name && n.ID != old && n.Plugin != "" && n.State == cluster.NodeMaintenance
+		if !slices.ContainsFunc(c.nodes(), func(n client.NodeStatus) bool {
+			return n.Name == name && n.ID != old && n.Plugin != "" && n.State == client.NodeMaintenance
 		}) {
 			time.Sleep(commandPoll)
 			return c.run("gangd", "nodes")
@@ -154,7 +155,7 @@ func reinstalledInWindow(t *testing.T, c *testCluster) {
 		return ""
 	})
 	c.eventually(waitTimeout, "the purged node is gone", func() string {
-		if slices.ContainsFunc(c.nodes(), func(n cluster.NodeStatus) bool { return n.ID == old }) {
+		if slices.ContainsFunc(c.nodes(), func(n client.NodeStatus) bool { return n.ID == old }) {
 			return "it is still listed"
 		}
 		return ""

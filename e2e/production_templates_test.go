@@ -11,8 +11,8 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // templatesInProduction covers the template features that depend on Nomad. The cases mostly wait for Nomad, so they
@@ -69,13 +69,13 @@ func (c *testCluster) unmetConstraint() {
 	c.awaitState(c.submit(gangFile("bystander", shape(1, 1, `tier = "interactive"`, `tenant = "other"`), brief)), waitTimeout, gang.Succeeded)
 	c.awaitFindings(true, "template picky's constraint ${meta.disk} = nvme")
 	for _, id := range ids {
-		if s := c.status(id); s.Attempt != 0 || s.Code != gang.CodeConstraint || !strings.Contains(s.Reason, "${meta.disk} = nvme") {
+		if s := c.status(id); s.Attempt != 0 || s.Code != client.WaitConstraint || !strings.Contains(s.Reason, "${meta.disk} = nvme") {
 			c.t.Errorf("gang %s had %d attempts, and waits with %s: %s", id, s.Attempt, s.Code, s.Reason)
 		}
 	}
 	c.t.Log(c.status(ids[0]).Reason)
 	for _, n := range c.nodes() {
-		if n.State == cluster.NodeFull {
+		if n.State == client.NodeFull {
 			c.t.Errorf("%s is full: %s", n.Name, n.Why)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // commandPoll is the interval between repetitions of a command, so that a wait does not use a whole core.
@@ -83,9 +84,9 @@ func requiresCredentials(t *testing.T, c *testCluster) {
 func runsInProduction(t *testing.T, c *testCluster) {
 	saved := filepath.Join(t.TempDir(), "sea.mp4")
 	c.run("gangd", "submit", "-o", saved, c.write("sea.hcl", gangFile("sea", shape(16, 8), brief)))
-	var all struct{ Gangs []gang.Status }
+	var all struct{ Gangs []ganginfo.Status }
 	must(t, c.get("/v1/gangs", &all))
-	s := all.Gangs[slices.IndexFunc(all.Gangs, func(s gang.Status) bool { return strings.HasPrefix(string(s.ID), "sea-") })]
+	s := all.Gangs[slices.IndexFunc(all.Gangs, func(s ganginfo.Status) bool { return strings.HasPrefix(string(s.ID), "sea-") })]
 	s = c.awaitState(s.ID, waitTimeout, gang.Succeeded)
 
 	bucket := c.bucket()

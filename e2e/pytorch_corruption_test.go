@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func (c *testCluster) faultyGPUFile() string { return filepath.Join(c.dir, "faulty-gpu") }
@@ -19,7 +20,7 @@ func (c *testCluster) registerFaultyWan(model string, env ...string) {
 }
 
 // breakGPU makes the GPU of rank 2 compute wrong values until the test ends, and returns its UUID.
-func (c *testCluster) breakGPU(s gang.Status) string {
+func (c *testCluster) breakGPU(s ganginfo.Status) string {
 	uuid := s.Lanes[1].UUIDs[0]
 	must(c.t, os.WriteFile(c.faultyGPUFile(), []byte(uuid), 0o644))
 	c.t.Cleanup(func() { must(c.t, os.Remove(c.faultyGPUFile())) })
@@ -28,7 +29,7 @@ func (c *testCluster) breakGPU(s gang.Status) string {
 
 // corruptWan breaks a GPU of a gang that has resumed from a checkpoint, and has saved another since. Cancelling the
 // spare gang frees a replacement GPU.
-func (c *testCluster) corruptWan(want wanReference, before gang.Status, spare gang.ID) {
+func (c *testCluster) corruptWan(want wanReference, before ganginfo.Status, spare gang.ID) {
 	uuid := c.breakGPU(before)
 	c.run("gangd", "cancel", string(spare))
 	s := c.awaitState(before.ID, wanTimeout, gang.Succeeded)

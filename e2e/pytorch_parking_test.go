@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func init() { pytorchParts = append(pytorchParts, part{"parking", 0, parking}) }
@@ -35,7 +36,7 @@ func (l *sharedLanes) start(model, params string, attributes ...string) gang.ID 
 	return id
 }
 
-func (l *sharedLanes) finish(id gang.ID, attempt int) gang.Status {
+func (l *sharedLanes) finish(id gang.ID, attempt int) ganginfo.Status {
 	l.t.Helper()
 	s := l.awaitState(id, wanTimeout, gang.Succeeded)
 	lanes := []gang.LaneID{s.Members[0].Lane, s.Members[1].Lane}
@@ -97,7 +98,7 @@ func (c *testCluster) alternatesWanModels() {
 	params := func(steps int) string { return fmt.Sprintf("width = 48\nheight = 48\nframes = 9\nsteps = %d", steps) }
 	l := &sharedLanes{testCluster: c, templateName: "diffusers"}
 	videos := make(map[string]string) // hash by model
-	check := func(model string, s gang.Status) {
+	check := func(model string, s ganginfo.Status) {
 		if want, seen := videos[model]; seen && s.Artifact.SHA256 != want {
 			c.t.Errorf("gang %s made another video than the first of model %s", s.ID, model)
 		}

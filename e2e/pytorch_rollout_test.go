@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -27,7 +28,7 @@ func (w *wanTraffic) request() (v client.Video) {
 	return v
 }
 
-func (w *wanTraffic) finish(v client.Video) (version string, s gang.Status) {
+func (w *wanTraffic) finish(v client.Video) (version string, s ganginfo.Status) {
 	v = w.awaitEnd(v.ID, wanTimeout)
 	if *v.Outcome != client.StageSucceeded {
 		w.t.Fatalf("video %s of %s is %s: %+v", v.ID, v.Weights, *v.Outcome, v.Error)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // shellCases need neither PyTorch nor a preemption.
@@ -63,7 +64,7 @@ const (
 // awaitMarks waits until both ranks have created their file.
 func (c trainingCase) awaitMarks(id gang.ID, shared, mark string) {
 	c.t.Helper()
-	c.await(id, "the files "+mark, func(gang.Status) bool {
+	c.await(id, "the files "+mark, func(ganginfo.Status) bool {
 		found, _ := filepath.Glob(filepath.Join(shared, mark+"-[01]"))
 		return len(found) == 2
 	})
@@ -124,7 +125,7 @@ func (c trainingCase) resumesAfterExit() {
 	const traps = `until [ $RANK = 0 ] || [ -e $SHARED/loaded ]; do sleep 0.5; done; trap 'save; exit 0' USR2`
 	shared := c.shellTemplate("train-exit", countingScript(traps, "[ $GANGD_ATTEMPT -ge 3 ]"), `checkpoint_signal = "SIGUSR2"`)
 	id := c.submitTraining("train-exit", 2, "background", "infra_retries = 0\ncheckpoint { every = \"2s\" }")
-	c.await(id, "a report of the missing handler", func(s gang.Status) bool { return s.CheckpointError != "" })
+	c.await(id, "a report of the missing handler", func(s ganginfo.Status) bool { return s.CheckpointError != "" })
 	must(c.t, os.WriteFile(filepath.Join(shared, "loaded"), nil, 0o644))
 	c.resumedFromLastSave(id, shared)
 	for _, attempt := range c.status(id).Attempts[:2] {
@@ -200,7 +201,7 @@ func (c trainingCase) explainsMissingHandler() {
 	id := c.submitTraining("train-unhandled", 2, "background", `checkpoint { every = "2s" }`)
 	c.awaitState(id, trainingTimeout, gang.Running)
 	c.run("gangd", "pause", "-detach", string(id))
-	c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" })
+	c.await(id, "a checkpoint error", func(s ganginfo.Status) bool { return s.CheckpointError != "" })
 	if out := c.run("gangd", "explain", string(id)); !strings.Contains(out, "checkpoint_signal") {
 		c.t.Errorf("explain does not name the setting:\n%s", out)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func init() { pytorchParts = append(pytorchParts, part{"training", 0, training}) }
@@ -87,7 +88,7 @@ func (c *testCluster) logFailedAttempts(id gang.ID) {
 }
 
 // await waits until the gang's status meets a condition. It polls slowly, to leave the CPU to the programs.
-func (c trainingCase) await(id gang.ID, what string, holds func(gang.Status) bool) gang.Status {
+func (c trainingCase) await(id gang.ID, what string, holds func(ganginfo.Status) bool) ganginfo.Status {
 	c.t.Helper()
 	for deadline := time.Now().Add(trainingTimeout); ; time.Sleep(250 * time.Millisecond) {
 		s := c.status(id)
@@ -100,12 +101,12 @@ func (c trainingCase) await(id gang.ID, what string, holds func(gang.Status) boo
 	}
 }
 
-func (c trainingCase) awaitOutcome(id gang.ID, state gang.State) gang.Status {
+func (c trainingCase) awaitOutcome(id gang.ID, state gang.State) ganginfo.Status {
 	c.t.Helper()
-	return c.await(id, string(state), func(s gang.Status) bool { return s.State == state })
+	return c.await(id, string(state), func(s ganginfo.Status) bool { return s.State == state })
 }
 
-func hasCheckpoint(s gang.Status) bool { return len(s.Saved) > 0 }
+func hasCheckpoint(s ganginfo.Status) bool { return len(s.Saved) > 0 }
 
 // output waits for success, downloads the output directory and returns a reader of its files.
 func (c trainingCase) output(id gang.ID) func(name string) string {
@@ -135,7 +136,7 @@ func (c trainingCase) finetuneTemplate(name, launcher string) string {
 
 // finetunes trains with one preemption, and expects the exact weights of an undisturbed run.
 // With -everything it trains for longer than every default timeout on its path.
-func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, layout string) gang.Status {
+func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, layout string) ganginfo.Status {
 	seconds := scaled[int64](40, 90)
 	params := func(stepSeconds float64) string {
 		return fmt.Sprintf("params = { strategy = %q, format = %q, steps = %d, step_seconds = %v }\n", strategy, format, 2*seconds+2, stepSeconds)
@@ -144,7 +145,7 @@ func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, lay
 	id := c.submitTraining(c.finetuneTemplate("train-"+launcher, launcher), gpus, "background", params(0.5)+checkpoint)
 	c.await(id, "a periodic checkpoint", hasCheckpoint)
 	c.preempt()
-	c.await(id, "a checkpoint after resuming", func(s gang.Status) bool {
+	c.await(id, "a checkpoint after resuming", func(s ganginfo.Status) bool {
 		return hasCheckpoint(s) && s.Saved[0].Attempt > 1 || s.State == gang.Succeeded
 	})
 	want := c.output(c.submitTraining(c.finetuneTemplate("train-reference-"+launcher, "direct"), gpus, "background", params(0)))

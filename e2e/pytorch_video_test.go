@@ -15,6 +15,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -162,7 +163,7 @@ func (c *testCluster) sixWanVideos(model string) {
 
 // wanReference is an undisturbed render.
 type wanReference struct {
-	gang.Status
+	ganginfo.Status
 	steps int
 }
 
@@ -178,12 +179,12 @@ func (c *testCluster) undisturbedWan() wanReference {
 }
 
 // wanCheckpointed submits a gang and waits until it runs with a checkpoint.
-func (c *testCluster) wanCheckpointed(steps int, attributes ...string) gang.Status {
+func (c *testCluster) wanCheckpointed(steps int, attributes ...string) ganginfo.Status {
 	return c.wanSavedIn(c.submitWan("background", steps, attributes...), 1)
 }
 
 // wanSavedIn waits until a gang runs and has a checkpoint from the given attempt.
-func (c *testCluster) wanSavedIn(id gang.ID, attempt int) (s gang.Status) {
+func (c *testCluster) wanSavedIn(id gang.ID, attempt int) (s ganginfo.Status) {
 	c.eventually(wanTimeout, "the gang has a checkpoint", func() string {
 		s = c.awaitState(id, wanTimeout, gang.Running)
 		if len(s.Saved) == 0 || s.Saved[0].Attempt != attempt {
@@ -195,7 +196,7 @@ func (c *testCluster) wanSavedIn(id gang.ID, attempt int) (s gang.Status) {
 }
 
 // wanResumed checks that a gang has resumed once from a checkpoint, and how many of its lanes stayed warm.
-func (c *testCluster) wanResumed(before, s gang.Status, wantWarm int) gang.Status {
+func (c *testCluster) wanResumed(before, s ganginfo.Status, wantWarm int) ganginfo.Status {
 	c.t.Helper()
 	if s.Attempt != 2 || s.Attempts[0].SavedStep == 0 {
 		c.t.Fatalf("the attempts are %+v, want one resume from a checkpoint", s.Attempts)
@@ -214,7 +215,7 @@ func (c *testCluster) wanResumed(before, s gang.Status, wantWarm int) gang.Statu
 }
 
 // preemptWan preempts a gang, and returns it once it has resumed on its warm lanes.
-func (c *testCluster) preemptWan(want wanReference) gang.Status {
+func (c *testCluster) preemptWan(want wanReference) ganginfo.Status {
 	before := c.wanCheckpointed(want.steps)
 	c.awaitState(c.submitWan("interactive", 2), wanTimeout, gang.Succeeded)
 	return c.wanResumed(before, c.wanSavedIn(before.ID, 2), 2)
@@ -243,8 +244,8 @@ func (c *testCluster) shrinkWan(want wanReference) {
 }
 
 // psnr compares the decoded videos of two gangs, in dB. It is +Inf if they are equal.
-func (c *testCluster) psnr(a, b gang.Status) float64 {
-	decode := func(s gang.Status) []byte {
+func (c *testCluster) psnr(a, b ganginfo.Status) float64 {
+	decode := func(s ganginfo.Status) []byte {
 		path := filepath.Join(filepath.Dir(c.dir), "blob", s.Artifact.Key)
 		pixels, err := exec.Command("ffmpeg", "-v", "error", "-i", path, "-f", "rawvideo", "-").Output()
 		must(c.t, err)

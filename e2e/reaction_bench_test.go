@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // reactions lists the latencies that BenchmarkReactions measures, with their budgets.
@@ -95,8 +95,8 @@ func (c *testCluster) timeSilenceDetection(node string) time.Duration {
 	}
 	signal(syscall.SIGSTOP)
 	silent := time.Now()
-	took := c.timeUntil(silent, "the silence is noticed", func() bool { return c.node(node).State == cluster.NodeSilent })
+	took := c.timeUntil(silent, "the silence is noticed", func() bool { return c.node(node).State == client.NodeSilent })
 	signal(syscall.SIGCONT)
-	c.timeUntil(time.Now(), "the node is back", func() bool { return c.node(node).State == cluster.NodeReady })
+	c.timeUntil(time.Now(), "the node is back", func() bool { return c.node(node).State == client.NodeReady })
 	return took
 }

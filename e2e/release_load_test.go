@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // upgradeSteps is the number of steps of every ddim gang whose video TestRelease compares.
@@ -72,7 +73,7 @@ echo $step $sum >$GANGD_OUTPUT_DIR/rank-$RANK`
 // releasedLoad is the cluster's workload when its upgrade begins. On each node, three GPUs are busy and one has a warm lane.
 type releasedLoad struct {
 	// survivor and trainer run through the whole upgrade. survivorRanks are the processes of survivor.
-	survivor      gang.Status
+	survivor      ganginfo.Status
 	survivorRanks []process
 	trainer       gang.ID
 	// queue lists the gangs that wait for blocker's GPUs, in the order of their submission.
@@ -107,7 +108,7 @@ func (c *testCluster) startLoad() (load releasedLoad) {
 	return load
 }
 
-func sortedLanes(s gang.Status) []gang.LaneID {
+func sortedLanes(s ganginfo.Status) []gang.LaneID {
 	var lanes []gang.LaneID
 	for _, member := range s.Members {
 		lanes = append(lanes, member.Lane)

@@ -21,6 +21,7 @@ import (
 	"github.com/gangd/gangd/e2e/compat"
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // restoredNode has the same GPUs as the node of the fixtures, but another ID.
@@ -275,7 +276,7 @@ func (c *testCluster) requireUsageSince(restored map[string]int64) {
 // finishReleasedWork runs the gangs and videos that were live when the release's state was exported.
 func (c *testCluster) finishReleasedWork(release string) {
 	var videos []string
-	gangs := make(map[string]gang.Status) // by name
+	gangs := make(map[string]ganginfo.Status) // by name
 	for _, e := range c.recordedExchanges(release, "live.json") {
 		recorded := e.Response.(map[string]any)
 		kept := make(map[string]any)
@@ -340,7 +341,7 @@ func (c *testCluster) startHeldWriters(release string) {
 		c.awaitState(id, waitTimeout, gang.Succeeded)
 	}
 	for _, id := range gangs.Held {
-		c.awaitWaitCode(id, gang.CodeHeld, "release -force")
+		c.awaitWaitCode(id, client.WaitHeld, "release -force")
 		c.run("gangd", "release", "-force", string(id))
 	}
 }

@@ -68,10 +68,10 @@ func (c *testCluster) doctorReports(count int, text string) {
 	})
 }
 
-func (c *testCluster) tenantShare(name string) (share gang.TenantShare, err error) {
-	var shares gang.Shares
+func (c *testCluster) tenantShare(name string) (share client.TenantShare, err error) {
+	var shares client.Shares
 	err = c.get("/v1/shares", &shares)
-	if i := slices.IndexFunc(shares.Tenants, func(t gang.TenantShare) bool { return t.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(shares.Tenants, func(t client.TenantShare) bool { return t.Name == name }); i >= 0 {
 		share = shares.Tenants[i]
 	}
 	return share, err
@@ -134,7 +134,7 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 		t.Helper()
 		c.eventually(waitTimeout, "the gang waits for its quota", func() string {
 			s := c.status(id)
-			return missingUnless(s.Code == gang.CodeQuota, "it is %s: %s", s.State, s.Reason)
+			return missingUnless(s.Code == client.WaitQuota, "it is %s: %s", s.State, s.Reason)
 		})
 	}
 

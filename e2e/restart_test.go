@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -97,7 +98,7 @@ func (c *testCluster) requireRunOnceInOrder(ids []gang.ID) {
 	c.t.Helper()
 	var decided []int64
 	for _, id := range ids {
-		var s gang.Status
+		var s ganginfo.Status
 		c.eventually(time.Minute, fmt.Sprintf("gang %s succeeds", id), func() string {
 			c.requireLanesOpenedOnce()
 			s = c.status(id)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // TestRestore loses the records of running gangs, first in part and then entirely. Their ranks keep running until the
@@ -19,7 +20,7 @@ func TestRestore(t *testing.T) {
 	old := c.awaitState(c.submit(gangFile("old", shape(8, 8), long)), waitTimeout, gang.Running)
 	c.run("consul", "snapshot", "save", snapshot)
 	submitNewer := func() gang.ID { // with the same idempotency key each time, as a handle does
-		var accepted struct{ Gangs []gang.Status }
+		var accepted struct{ Gangs []ganginfo.Status }
 		request := `{"name": "newer", "template": "ddim", "gpus": 8, "gpus_per_node": 8, "params": {"frames": 8, "clips": 2, "width": 64, "height": 64, "prompt": "a boat", "steps": 1000, "step_ms": 300}}`
 		c.eventually(waitTimeout, "the leader accepts the gang", func() string { // a new leader reconciles first
 			err := user{testCluster: c}.callOnce("POST", "/v1/gangs", "newer", []byte(request), &accepted)
@@ -28,7 +29,7 @@ func TestRestore(t *testing.T) {
 		return accepted.Gangs[0].ID
 	}
 	newer := c.awaitState(submitNewer(), waitTimeout, gang.Running)
-	requireRanks := func(s gang.Status, want int) {
+	requireRanks := func(s ganginfo.Status, want int) {
 		c.t.Helper()
 		c.eventually(waitTimeout, "the ranks of "+string(s.ID), func() string {
 			return missingUnless(len(c.ranks(s)) == want, "%d run, want %d", len(c.ranks(s)), want)

@@ -99,7 +99,7 @@ func budgetsAndHolds(t *testing.T, c *testCluster) {
 	id := a.submit(gangFile("spend", shape(1, 1, "checkpoint {}"), long))
 	c.eventually(waitTimeout, "the gang waits for its budget", func() string {
 		s := a.status(id)
-		return missingUnless(s.Code == gang.CodeBudget, "it is %s: %s", s.State, s.Reason)
+		return missingUnless(s.Code == client.WaitBudget, "it is %s: %s", s.State, s.Reason)
 	})
 	b.refuses([]string{"submit", "-detach", c.oneGPU("more", brief)}, `organization "lab" has used its budget`)
 	if status, code := b.createVideo(); status != http.StatusTooManyRequests || code != client.CodeInsufficientQuota {

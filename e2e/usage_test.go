@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // accountedGang runs until it is cancelled, unless steps is small.
@@ -141,7 +142,7 @@ func (c *testCluster) usageMatchesLedger() map[string]int64 {
 		var itemized int64
 		for _, r := range report.Rows {
 			reported[r.Tenant] += r.GPUMillis
-			if r.Period != gang.UndatedPeriod {
+			if r.Period != ganginfo.UndatedPeriod {
 				itemized += r.GPUMillis
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // slowToStop is the params of a long gang that responds to a stop as slowly as Wan 14B does on one H100.
@@ -65,7 +66,7 @@ func slowStops(t *testing.T, c *testCluster) {
 		attributes := shape(8, 8, fmt.Sprintf("tier = %q", tier), worthPreempting)
 		return c.submitForTest(withTemplate("diffusers", gangFile("video", attributes, params)))
 	}
-	requireSameLane := func(c *testCluster, first gang.Status, next gang.ID) {
+	requireSameLane := func(c *testCluster, first ganginfo.Status, next gang.ID) {
 		got := c.awaitState(next, waitTimeout, gang.Succeeded)
 		if got.Members[0].Lane != first.Members[0].Lane {
 			c.t.Errorf("the next gang ran in lane %s, want %s", got.Members[0].Lane, first.Members[0].Lane)

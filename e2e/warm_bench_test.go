@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
@@ -126,7 +127,7 @@ func (c *testCluster) simulateArrivals(trace []arrival) report.Row {
 // countStarts counts a start as warm if it reused a Nomad allocation. This works with
 // any version, and does not depend on the agent's own counters.
 func (c *testCluster) countStarts() (starts, warm, succeeded int) {
-	var all struct{ Gangs []gang.Status }
+	var all struct{ Gangs []ganginfo.Status }
 	must(c.t, c.get("/v1/gangs?limit=1000", &all))
 	used := make(map[string]bool)
 	count := func(allocation string) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var (
@@ -33,11 +34,11 @@ func warmLanes(t *testing.T, c *testCluster) {
 		}
 		ids = append(ids, strings.Fields(string(c.submit(file.String())))...)
 	}
-	var runs []gang.Status
+	var runs []ganginfo.Status
 	for _, id := range ids {
 		runs = append(runs, c.awaitState(gang.ID(id), time.Minute, gang.Succeeded))
 	}
-	slices.SortFunc(runs, func(a, b gang.Status) int { return int(a.Times.Started - b.Times.Started) })
+	slices.SortFunc(runs, func(a, b ganginfo.Status) int { return int(a.Times.Started - b.Times.Started) })
 	t.Logf("in an idle lane it came %d ms after the submission", runs[0].Times.Stepped-runs[0].Accepted)
 	var pauses []int64
 	for i, s := range runs {
@@ -66,7 +67,7 @@ func warmLanes(t *testing.T, c *testCluster) {
 }
 
 // staysWarm checks that neither a rejected input nor a cancel ends the processes in which the first gang ran.
-func (c *testCluster) staysWarm(first gang.Status) {
+func (c *testCluster) staysWarm(first ganginfo.Status) {
 	submit := func(name, params string) gang.ID {
 		return c.submit(withTemplate("warm", gangFile(name, shape(8, 8), params)))
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
@@ -124,7 +125,7 @@ func (m pushedModel) use(nodes int) gang.ID {
 	return m.submit(fmt.Sprintf("gang %q {\n template = \"compare-weights\"\n model = %[1]q\n gpus = %d\n params = { original = %q }\n}\n", m.name, nodes, m.source))
 }
 
-func (m pushedModel) succeeds(id gang.ID) gang.Status {
+func (m pushedModel) succeeds(id gang.ID) ganginfo.Status {
 	m.t.Helper()
 	s := m.awaitState(id, weightsTimeout, gang.Succeeded)
 	if s.Failures > 0 {
@@ -136,7 +137,7 @@ func (m pushedModel) succeeds(id gang.ID) gang.Status {
 func (m pushedModel) waitsWith(id gang.ID, text string) {
 	m.t.Helper()
 	m.eventually(weightsTimeout, "the gang waits with "+text, func() string {
-		if s := m.status(id); s.Code != gang.CodeWeights || !strings.Contains(s.Reason, text) {
+		if s := m.status(id); s.Code != client.WaitWeights || !strings.Contains(s.Reason, text) {
 			return fmt.Sprintf("it is %s: %s: %s", s.State, s.Code, s.Reason)
 		}
 		return ""

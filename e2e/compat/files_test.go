@@ -19,7 +19,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/delivery"
@@ -73,11 +75,13 @@ func TestCheckpoints_KeepEveryValue(t *testing.T) {
 // noRecords is the leader of a cluster whose records have all expired.
 type noRecords struct{ lifetime.Leader }
 
-func (noRecords) Gang(context.Context, gang.ID) (gang.Status, error) {
-	return gang.Status{}, gang.ErrNotFound
+func (noRecords) Gang(context.Context, gang.ID) (ganginfo.Status, error) {
+	return ganginfo.Status{}, gang.ErrNotFound
 }
 
-func (noRecords) EndedGangs(context.Context) (gang.EndedGangs, error) { return gang.EndedGangs{}, nil }
+func (noRecords) EndedGangs(context.Context) (ganginfo.EndedGangs, error) {
+	return ganginfo.EndedGangs{}, nil
+}
 
 func (noRecords) Inherited(context.Context, gang.ID) (bool, error) { return false, nil }
 
@@ -123,7 +127,7 @@ func TestLogs_KeepUnfinishedLines(t *testing.T) {
 		blobs := t.TempDir()
 		must(t, os.CopyFS(blobs, os.DirFS(filepath.Join(dir, "unfinished-log"))))
 
-		page, err := ranklog.Reader{Store: openStore(t, blobs)}.Read(t.Context(), &record, gang.LogQuery{})
+		page, err := ranklog.Reader{Store: openStore(t, blobs)}.Read(t.Context(), &record, client.LogQuery{})
 		must(t, err)
 		if !slices.Equal(texts(page.Lines), want.Lines) || !slices.Equal(texts(page.Unfinished), want.Unfinished) {
 			t.Errorf("the log has %q and then %q, want %q and then %q", texts(page.Lines), texts(page.Unfinished), want.Lines, want.Unfinished)

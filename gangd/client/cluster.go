@@ -33,6 +33,20 @@ type NodeStatus struct {
 	Parking            []LaneParking  `json:"parking,omitempty" jsonschema:"Its lanes that can switch models"`
 }
 
+// Values of NodeStatus.State. Only a ready node accepts gangs.
+const (
+	NodeReady       = "ready"
+	NodeDraining    = "draining"    // it is being drained in Nomad
+	NodeIneligible  = "ineligible"  // it is marked ineligible in Nomad
+	NodeDown        = "down"        // Nomad reports it as down
+	NodeMaintenance = "maintenance" // it is in a maintenance window
+	NodeSilent      = "silent"      // its plugins and keepers send no heartbeats
+	NodeLeaving     = "leaving"     // it is a spot node with a termination notice
+	NodeUnhealthy   = "unhealthy"   // it fails a health check; see NodeStatus.FailedCheck
+	NodeFull        = "full"        // Nomad has just found too few resources for a lane on it
+	NodeUnknown     = "unknown"     // Nomad or the node's plugins have not reported it yet
+)
+
 // NodeVersions are the versions of a node's software. Unknown ones are empty.
 type NodeVersions struct {
 	Nomad  string `json:"nomad,omitempty" jsonschema:"Version of the Nomad client"`
@@ -70,6 +84,9 @@ type GPUStatus struct {
 	Lane        string `json:"lane,omitempty" jsonschema:"Lane that holds the GPU; idle if gang is absent"`
 
 	Telemetry *Telemetry `json:"telemetry,omitempty" jsonschema:"Current load; absent without a recent sample"`
+	// TelemetryOfGang is set if Telemetry shows only the work of Gang. The agent uses it to keep one tenant's
+	// samples from the next. It is not sent to clients.
+	TelemetryOfGang bool `json:"-"`
 }
 
 // Cluster returns the nodes with the given IDs or names, or all nodes if none is

@@ -1,5 +1,5 @@
 // Package client is the Go client for gangd's HTTP API, and defines the API's
-// request and response types. It imports no server code.
+// request and response types. The server uses the same types. The package imports no server code.
 //
 // It covers gangs, cluster operations, tokens, videos and webhooks.
 //

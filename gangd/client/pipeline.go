@@ -6,12 +6,6 @@ import (
 	"net/url"
 )
 
-// Wait codes of a blocked gang.
-const (
-	WaitDependency WaitCode = "dependency"  // a gang that it depends on has not ended
-	WaitArrayLimit WaitCode = "array_limit" // its array is at its concurrency limit
-)
-
 // ArrayElement is a gang's place in an array.
 type ArrayElement struct {
 	ID          string `json:"id" jsonschema:"ID of the array"`

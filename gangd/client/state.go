@@ -30,34 +30,6 @@ func (s State) Placed() bool {
 	return false
 }
 
-// WaitCode says why a gang is pending. Later releases may add codes.
-type WaitCode string
-
-// Wait codes.
-const (
-	WaitStarting    WaitCode = "starting"            // a new leader is reconciling
-	WaitHeld        WaitCode = "held"                // held by its user
-	WaitUploading   WaitCode = "uploading"           // its checkpoint is still being uploaded
-	WaitVictims     WaitCode = "waiting_for_victims" // preempted gangs are still stopping
-	WaitQuota       WaitCode = "quota"               // the tenant is at its GPU limit
-	WaitBackoff     WaitCode = "backoff"             // backing off after a failure
-	WaitReserved    WaitCode = "reserved_for_other"  // would delay another gang's reservation
-	WaitMaintenance WaitCode = "maintenance"         // would overlap a maintenance window
-	WaitFairShare   WaitCode = "fair_share"          // a tenant with less usage went first
-	WaitCapacity    WaitCode = "capacity"            // too few free GPUs
-	WaitGPUModel    WaitCode = "gpu_model"           // too few of one suitable model
-	WaitTopology    WaitCode = "topology"            // too few in one required domain
-	WaitFragmented  WaitCode = "fragmented"          // too few on individual nodes
-	WaitConstraint  WaitCode = "constraint"          // too few nodes meet its restrictions
-	WaitWarmLane    WaitCode = "warm_lane"           // waiting for lanes that have its model loaded
-
-	WaitProvisioning        WaitCode = "provisioning"         // nodes are ordered for it
-	WaitTemplateUnavailable WaitCode = "template_unavailable" // its template is stopped, missing or invalid
-	WaitLastSave            WaitCode = "last_save"            // it is running, and stops on request once it has saved
-	WaitNodeSuspect         WaitCode = "node_suspect"         // it is placed, and one of its nodes is silent
-	WaitBlobStore           WaitCode = "blob_store"           // it is placed, and the blob store is unavailable
-)
-
 // WaitReason explains why a gang is pending. For a tenant token, it omits the
 // gangs of other tenants.
 type WaitReason struct {

@@ -8,9 +8,6 @@ import (
 	"net/url"
 )
 
-// WaitBudget means that the budget of the gang's tenant or organization is used up.
-const WaitBudget WaitCode = "budget"
-
 // UpdateRequest changes a gang. Fields that are not set keep their values.
 type UpdateRequest struct {
 	Tier     string    `json:"tier,omitempty" jsonschema:"Can change only while the gang is queued"`

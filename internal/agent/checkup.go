@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
@@ -60,22 +61,22 @@ type checkup struct {
 	// publicBlobDir is the store's directory if every user can enter it.
 	publicBlobDir string
 	// skipped are warnings about checks that could not be completed.
-	skipped []doctor.Finding
+	skipped []client.Finding
 	// leftovers are warnings about stopped jobs that Nomad will not collect.
-	leftovers    []doctor.Finding
+	leftovers    []client.Finding
 	leftoversErr error
 
 	// video is nil without the video service.
 	video      func(context.Context, video.ID) (video.View, error)
 	decoders   []link.Decoder
 	validation video.ValidationStatus
-	classifier []doctor.Finding
+	classifier []client.Finding
 	// modelFindings and modelWarnings are about the GPU counts of video models.
-	modelFindings, modelWarnings []doctor.Finding
+	modelFindings, modelWarnings []client.Finding
 }
 
 // run runs all checks. If fix is set, it also repairs the problems that are safe to repair.
-func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Report, error) {
+func (c *checkup) run(ctx context.Context, version string, fix bool) (client.Report, error) {
 	cfg := c.cfg
 	c.facts.Version = version
 	c.facts.Now = time.Now()
@@ -92,13 +93,13 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 		go func() { decoder <- media.SelfTest(ctx) }()
 	}
 	c.gatherFacts(ctx)
-	report := doctor.Report{Findings: doctor.Examine(c.facts)}
+	report := client.Report{Findings: doctor.Examine(c.facts)}
 	if !c.private {
 		report.Warnings = accessOf(cfg).Warnings()
 	}
 	isolation := doctor.Isolation{Templates: c.templates, Nodes: c.facts.Nomad.Nodes, PublicBlobDir: c.publicBlobDir}
 	report.Warnings = slices.Concat(c.skipped, c.anonymous.Warnings(), report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
-	report.Findings = slices.Concat(report.Findings, isolation.Findings(), checkModeration(cfg.Videos), c.classifier)
+	report.Findings = append(report.Findings, slices.Concat(isolation.Findings(), checkModeration(cfg.Videos), c.classifier)...)
 	report.Findings = append(report.Findings, doctor.RemovedDriverSettings(c.facts.Nomad.Nodes)...)
 	if len(c.classifier) > 0 {
 		c.validation.Outage = video.Outage{} // the classifier finding already names the outage's cause
@@ -123,7 +124,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 }
 
 // checkUp implements api.Doctor.
-func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
+func (a *agent) checkUp(ctx context.Context, fix bool) (client.Report, error) {
 	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs}
 	c.private = a.guards.gate != nil && !a.guards.gate.AdmitsTenants() && !admitsOthers(c.cfg)
 	if a.videos != nil {
@@ -349,7 +350,7 @@ func (c *checkup) probeBlobs(ctx context.Context) (err error) {
 var errOverwritten = errors.New("the second write was accepted")
 
 // repair fixes the problem of a finding, if it is repairable, and records the outcome in the finding.
-func (c *checkup) repair(ctx context.Context, f *doctor.Finding) {
+func (c *checkup) repair(ctx context.Context, f *client.Finding) {
 	var err error
 	var done string
 	switch parent, _, _ := nomad.LaneOf(f.Job); {
@@ -361,7 +362,7 @@ func (c *checkup) repair(ctx context.Context, f *doctor.Finding) {
 		err = c.nomad.PurgeLane(ctx, f.Job)
 	case f.Lane != "":
 		done = "the leader is closing the lane"
-		if !c.loop.Observe(msg.LaneJobRemoved{Lane: f.Lane}) {
+		if !c.loop.Observe(msg.LaneJobRemoved{Lane: gang.LaneID(f.Lane)}) {
 			err = gang.ErrNotLeading
 		}
 	default:
@@ -375,17 +376,17 @@ func (c *checkup) repair(ctx context.Context, f *doctor.Finding) {
 }
 
 // Diagnose runs the doctor's checks from this process, without a running agent.
-func Diagnose(ctx context.Context, cfg *config.Agent, version string, fix bool) (doctor.Report, error) {
+func Diagnose(ctx context.Context, cfg *config.Agent, version string, fix bool) (client.Report, error) {
 	c := &checkup{cfg: cfg}
 	log := hclog.NewNullLogger()
 	var err error
 	c.consul, err = openConsul(cfg, log)
 	if err != nil {
-		return doctor.Report{}, err
+		return client.Report{}, err
 	}
 	c.nomad, err = openNomad(cfg, log)
 	if err != nil {
-		return doctor.Report{}, err
+		return client.Report{}, err
 	}
 	c.blobs, c.facts.Blob.Err = blob.Open(ctx, blob.WithID(cfg.Blob.URL, recordedStoreID(ctx, c.consul)))
 	if c.blobs != nil {

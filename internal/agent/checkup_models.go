@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -17,7 +17,7 @@ type sizeChecker interface {
 // checkModelSizes returns a finding for each model that cannot run at all, and a warning for each that lists more
 // GPUs than its template supports. A count above a tier's limit or the cluster's size is not an error, because the
 // same model block may be used in many clusters.
-func checkModelSizes(ctx context.Context, leader sizeChecker, models []video.Model) (findings, warnings []doctor.Finding) {
+func checkModelSizes(ctx context.Context, leader sizeChecker, models []video.Model) (findings, warnings []client.Finding) {
 	for _, model := range models {
 		problem, canRun := checkSizesOf(ctx, leader, &model)
 		switch {
@@ -31,7 +31,7 @@ func checkModelSizes(ctx context.Context, leader sizeChecker, models []video.Mod
 	return findings, warnings
 }
 
-func checkSizesOf(ctx context.Context, leader sizeChecker, model *video.Model) (problem *doctor.Finding, canRun bool) {
+func checkSizesOf(ctx context.Context, leader sizeChecker, model *video.Model) (problem *client.Finding, canRun bool) {
 	for _, tier := range model.Tiers {
 		specs := model.GangsByCount("", tier.Name)
 		refusals, err := leader.RefusedSizes(ctx, specs)
@@ -39,7 +39,7 @@ func checkSizesOf(ctx context.Context, leader sizeChecker, model *video.Model) (
 			return nil, true // other checks report a missing template or an outage
 		}
 		if len(refusals) == len(specs) && refusals[0].Reason.Code != gang.OverQuota { // some tenants may have a larger quota
-			return &doctor.Finding{
+			return &client.Finding{
 				Where:   "gangd",
 				Problem: fmt.Sprintf("model %s cannot run in tier %s with any of its GPU counts: %v", model.Name, tier.Name, refusals[0].Reason),
 				Advice:  "add a count that can run to the model's `took`, or remove the model; until then its requests are refused",
@@ -47,7 +47,7 @@ func checkSizesOf(ctx context.Context, leader sizeChecker, model *video.Model) (
 		}
 		for _, refusal := range refusals {
 			if refusal.ByTemplate && problem == nil {
-				problem = &doctor.Finding{
+				problem = &client.Finding{
 					Where:   "gangd",
 					Problem: fmt.Sprintf("model %s lists more GPUs than its template supports: %s", model.Name, refusal.Reason.Reason),
 					Advice:  "remove the larger counts from the model's `took`, or change its template; until then its videos use fewer GPUs",

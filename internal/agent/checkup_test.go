@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
@@ -40,15 +41,15 @@ func TestDoctorFindsDuplicateGPUsAndModelsWithoutATemplate(t *testing.T) {
 	defer server.Close()
 	cfg := &config.Agent{Nomad: config.Nomad{Address: server.URL}, Videos: new(config.Videos)}
 	cfg.Videos.Catalog = video.Catalog{Models: []video.Model{{Name: "orphan-model", Template: "absent"}}}
-	client, err := openNomad(cfg, nil)
+	nomadClient, err := openNomad(cfg, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &checkup{cfg: cfg, nomad: client}
+	c := &checkup{cfg: cfg, nomad: nomadClient}
 	c.checkNomad(t.Context(), nil)
 	findings := doctor.Examine(c.facts)
 	for name, want := range map[string]bool{"orphan-model": true, "nvidia/gpu/H100": true, "nvidia/gpu/T4": false} {
-		if got := slices.ContainsFunc(findings, func(f doctor.Finding) bool { return strings.Contains(f.Problem, name) }); got != want {
+		if got := slices.ContainsFunc(findings, func(f client.Finding) bool { return strings.Contains(f.Problem, name) }); got != want {
 			t.Errorf("%s reported: %t; findings: %+v", name, got, findings)
 		}
 	}
@@ -109,11 +110,11 @@ func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
 		fmt.Fprintf(w, `[{"ID": %q}]`, jobOf(stray))
 	}))
 	defer server.Close()
-	client, err := openNomad(&config.Agent{Nomad: config.Nomad{Address: server.URL}}, nil)
+	nomadClient, err := openNomad(&config.Agent{Nomad: config.Nomad{Address: server.URL}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &checkup{nomad: client, facts: doctor.Facts{
+	c := &checkup{nomad: nomadClient, facts: doctor.Facts{
 		IsLeader:  true,
 		Ownership: doctor.Ownership{Installation: installation},
 		Nomad:     doctor.Nomad{Jobs: map[gang.LaneID]string{stray: jobOf(stray), closed: jobOf(closed)}},

@@ -16,8 +16,8 @@ import (
 type execPort struct{ server *link.Server }
 
 // Open implements api.Execs.
-func (p execPort) Open(ctx context.Context, id gang.ID, attempt int, m gang.MemberStatus, port uint16) (api.ExecSession, error) {
-	stream, first, err := p.server.OpenExec(ctx, link.Keeper{Lane: m.Lane, Allocation: m.Allocation}, id, attempt, port)
+func (p execPort) Open(ctx context.Context, id gang.ID, attempt int, m client.MemberStatus, port uint16) (api.ExecSession, error) {
+	stream, first, err := p.server.OpenExec(ctx, link.Keeper{Lane: gang.LaneID(m.Lane), Allocation: m.Allocation}, id, attempt, port)
 	switch {
 	case errors.Is(err, link.ErrKeeperUnreachable):
 		return nil, fmt.Errorf("member %d on node %s: %w: %w", m.Member, m.NodeName, err, gang.ErrNotNow)

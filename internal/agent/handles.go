@@ -8,12 +8,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/coordinator/leader"
 	handles "github.com/gangd/gangd/internal/handle/service"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // newHandleService returns the service for the gangs of Nomad jobs. It uses the loop and the API only once they run.
@@ -41,7 +41,7 @@ func (a *agent) idleNodes(ctx context.Context) (map[string]bool, error) {
 	nodes, err := a.loop.Nodes(ctx)
 	idle := make(map[string]bool)
 	for _, n := range nodes {
-		idle[n.ID] = len(n.GPUs) > 0 && !slices.ContainsFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Gang != "" })
+		idle[n.ID] = len(n.GPUs) > 0 && !slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return g.Gang != "" })
 	}
 	return idle, err
 }

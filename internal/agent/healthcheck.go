@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/retry"
 )
@@ -26,7 +27,7 @@ type healthChecker struct {
 		PurgeGPUCheck(ctx context.Context, name string) error
 	}
 	leader interface {
-		Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
+		Quarantines(ctx context.Context) ([]ganginfo.QuarantineStatus, error)
 		PassHealthCheck(ctx context.Context, q gang.Quarantine) error
 		FailHealthCheck(ctx context.Context, q gang.Quarantine) error
 	}
@@ -90,13 +91,13 @@ func (h healthChecker) reconcile(ctx context.Context, now time.Time) error {
 }
 
 // checkHealthChecks reports an unusable health check template, and failed health checks.
-func (c *checkup) checkHealthChecks(ctx context.Context) (out []gang.Condition) {
+func (c *checkup) checkHealthChecks(ctx context.Context) (out []ganginfo.Condition) {
 	cfg := c.cfg.HealthCheck
 	if cfg.Template == "" {
 		return nil
 	}
 	if err := c.nomad.ValidateGPUCheck(ctx, cfg.Template); err != nil {
-		return []gang.Condition{{Where: "nomad", Problem: "the health check cannot run: " + err.Error(), Remedy: "register the job that health_check.template names"}}
+		return []ganginfo.Condition{{Where: "nomad", Problem: "the health check cannot run: " + err.Error(), Remedy: "register the job that health_check.template names"}}
 	}
 	if c.loop == nil {
 		return nil
@@ -106,7 +107,7 @@ func (c *checkup) checkHealthChecks(ctx context.Context) (out []gang.Condition) 
 	quarantines, _ := c.loop.Quarantines(ctx)
 	for _, q := range quarantines {
 		if check := checks[checkName(q.Quarantine)]; check.Failure != "" {
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where:   q.Node,
 				Problem: fmt.Sprintf("GPU %d failed its health check: %s", q.Index, check.Failure),
 				Remedy:  fmt.Sprintf("repair the GPU; the check repeats every %s, or at once after `nomad job stop -purge %s`", cfg.Interval, check.Job),

@@ -8,12 +8,13 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/nomad"
 )
 
 // checkRecorder fakes Nomad and the leader, and records their calls.
 type checkRecorder struct {
-	quarantine gang.QuarantineStatus
+	quarantine ganginfo.QuarantineStatus
 	checks     map[string]nomad.GPUCheck
 	calls      []string
 }
@@ -35,8 +36,8 @@ func (r *checkRecorder) PurgeGPUCheck(_ context.Context, name string) error {
 	return r.record("purge " + name)
 }
 
-func (r *checkRecorder) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
-	return []gang.QuarantineStatus{r.quarantine}, nil
+func (r *checkRecorder) Quarantines(context.Context) ([]ganginfo.QuarantineStatus, error) {
+	return []ganginfo.QuarantineStatus{r.quarantine}, nil
 }
 
 func (r *checkRecorder) PassHealthCheck(_ context.Context, q gang.Quarantine) error {
@@ -68,7 +69,7 @@ func TestHealthCheckReconciliation(t *testing.T) {
 		"passed an earlier one": {checks: checks{"GPU-a.1": {Submitted: now, Passed: true}}, want: "start GPU-a.2, purge GPU-a.1"},
 	} {
 		r := &checkRecorder{checks: tc.checks}
-		r.quarantine = gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: "GPU-a", Since: 2, Lane: tc.lane, Manual: tc.manual}, NodeID: "node"}
+		r.quarantine = ganginfo.QuarantineStatus{Quarantine: gang.Quarantine{UUID: "GPU-a", Since: 2, Lane: tc.lane, Manual: tc.manual}, NodeID: "node"}
 		err := healthChecker{config.HealthCheck{Template: "check", Interval: time.Hour}, r, r}.reconcile(t.Context(), now)
 		if got := strings.Join(r.calls, ", "); err != nil || got != tc.want {
 			t.Errorf("%s: calls %q, error %v; want %q", name, got, err, tc.want)

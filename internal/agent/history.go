@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/leader"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/archive"
 )
@@ -26,7 +27,7 @@ type historyPort struct {
 }
 
 // Replay implements api.History.
-func (p historyPort) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (p historyPort) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	return p.loop.Replay(ctx, specs)
 }
 

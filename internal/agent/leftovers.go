@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
@@ -41,7 +41,7 @@ func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
 
 // findLeftovers describes this installation's leftover jobs, and sets Job for those that can be purged.
 // A lost lane keeps its record, and needs its allocation, until its processes are known to be gone.
-func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(context.Context) (coordinator.Census, error)) (out []doctor.Finding, _ error) {
+func findLeftovers(ctx context.Context, nomadClient *nomad.Client, takeCensus func(context.Context) (coordinator.Census, error)) (out []client.Finding, _ error) {
 	var censusErr error
 	var own gang.Installation
 	recorded := sync.OnceValue(func() map[gang.LaneID]bool { // runs after Nomad's first listing, and only if that contains a job
@@ -54,9 +54,9 @@ func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(co
 		censusErr = err
 		return ids
 	})
-	leftovers, err := client.Leftovers(ctx, func(id gang.LaneID) bool { return !recorded()[id] && censusErr == nil && id.Installation() == own })
+	leftovers, err := nomadClient.Leftovers(ctx, func(id gang.LaneID) bool { return !recorded()[id] && censusErr == nil && id.Installation() == own })
 	for _, l := range leftovers {
-		f := doctor.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s was stopped, but stays pending because its node was disconnected", l.Job)}
+		f := client.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s was stopped, but stays pending because its node was disconnected", l.Job)}
 		if l.MayRun {
 			f.Advice = "its processes may still run; gangd purges it after the node has returned, or was purged from Nomad"
 		} else {

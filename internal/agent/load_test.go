@@ -35,6 +35,7 @@ import (
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
@@ -385,8 +386,8 @@ func (b *loadBench) unready() string {
 }
 
 // list returns the status of all gangs from the agent.
-func (b *loadBench) list() []gang.Status {
-	var answer struct{ Gangs []gang.Status }
+func (b *loadBench) list() []ganginfo.Status {
+	var answer struct{ Gangs []ganginfo.Status }
 	resp, err := http.Get(b.address + "/v1/gangs")
 	if err != nil {
 		return nil
@@ -402,7 +403,7 @@ func (b *loadBench) list() []gang.Status {
 // does not respond.
 func (b *loadBench) running() int {
 	all := b.list()
-	if all == nil || slices.ContainsFunc(all, func(g gang.Status) bool { return g.State != gang.Running }) {
+	if all == nil || slices.ContainsFunc(all, func(g ganginfo.Status) bool { return g.State != gang.Running }) {
 		return -1
 	}
 	return len(all)
@@ -414,7 +415,7 @@ type reply struct {
 	took       time.Duration
 	retryAfter string // the Retry-After header
 	message    string // the error message, if refused
-	gangs      []gang.Status
+	gangs      []ganginfo.Status
 	phases     []string // the Server-Timing headers
 }
 
@@ -434,7 +435,7 @@ func (b *loadBench) submit(ctx context.Context, file string) reply {
 	}
 	defer resp.Body.Close()
 	var answer struct {
-		Gangs []gang.Status
+		Gangs []ganginfo.Status
 		client.ErrorBody
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
@@ -472,7 +473,7 @@ func (b *loadBench) atRate(rate int) {
 	b.t.Helper()
 	var mu sync.Mutex
 	var acknowledged, decided latencies
-	var accepted []gang.Status
+	var accepted []ganginfo.Status
 	refused := make(map[int]int)
 	withoutRetryAfter := 0 // refusals without a Retry-After header
 	b.simulatorLag()
@@ -607,7 +608,7 @@ func resident(pid int) int {
 }
 
 // flood overloads the agent with submissions. It checks that the agent refuses the excess with Retry-After, and keeps serving.
-func (b *loadBench) flood() (accepted []gang.Status) {
+func (b *loadBench) flood() (accepted []ganginfo.Status) {
 	b.t.Helper()
 	var mu sync.Mutex
 	statuses := make(map[int]int)

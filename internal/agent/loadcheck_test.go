@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // specifiedRate is the number of submissions per second up to which none may be refused.
@@ -22,7 +23,7 @@ func (b *loadBench) checkRefusals(byStatus map[int]int, overload bool) {
 
 // awaitState waits until each accepted gang is in a wanted state. It fails the
 // test if one is unknown to the agent or has ended without success.
-func (b *loadBench) awaitState(accepted []gang.Status, want func(gang.State) bool) {
+func (b *loadBench) awaitState(accepted []ganginfo.Status, want func(gang.State) bool) {
 	b.t.Helper()
 	for _, g := range accepted {
 		b.await("gang "+string(g.ID)+" reaches its state", func() bool {

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 )
@@ -11,10 +12,10 @@ import (
 type logPort struct{ server *link.Server }
 
 // Follow implements api.LiveLogs.
-func (p logPort) Follow(ctx context.Context, members []gang.MemberStatus) {
+func (p logPort) Follow(ctx context.Context, members []client.MemberStatus) {
 	keepers := make([]link.Keeper, len(members))
 	for i, m := range members {
-		keepers[i] = link.Keeper{Lane: m.Lane, Allocation: m.Allocation}
+		keepers[i] = link.Keeper{Lane: gang.LaneID(m.Lane), Allocation: m.Allocation}
 	}
 	p.server.FollowLogs(ctx, keepers)
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/store/consul"
@@ -60,11 +60,11 @@ func newClassifier(c *config.Classifier, store *consul.Store, log hclog.Logger) 
 }
 
 // checkModeration reports a policy file that is invalid or has no rules.
-func checkModeration(cfg *config.Videos) []doctor.Finding {
+func checkModeration(cfg *config.Videos) []client.Finding {
 	if cfg == nil || cfg.Moderation == "" {
 		return nil
 	}
-	f := doctor.Finding{Where: "gangd", Advice: "correct the file, test it with gangd moderate, and reload the agents"}
+	f := client.Finding{Where: "gangd", Advice: "correct the file, test it with gangd moderate, and reload the agents"}
 	switch policy, err := moderation.Load(cfg.Moderation); {
 	case err != nil:
 		f.Problem = err.Error()
@@ -73,7 +73,7 @@ func checkModeration(cfg *config.Videos) []doctor.Finding {
 	default:
 		return nil
 	}
-	return []doctor.Finding{f}
+	return []client.Finding{f}
 }
 
 // checkClassifier reports an unusable token, and a service without healthy instances. It ignores Consul errors, which
@@ -85,14 +85,14 @@ func (c *checkup) checkClassifier(ctx context.Context) {
 	}
 	if path := v.Classifier.TokenFile; path != "" {
 		if _, err := tokens.ReadSecret(path); err != nil {
-			c.classifier = []doctor.Finding{{Where: "gangd", Problem: "classifier: " + err.Error(), Advice: "correct the classifier's token_file"}}
+			c.classifier = []client.Finding{{Where: "gangd", Problem: "classifier: " + err.Error(), Advice: "correct the classifier's token_file"}}
 		}
 	}
 	if v.Classifier.Service == "" {
 		return
 	}
 	if healthy, err := c.consul.Instances(ctx, v.Classifier.Service); err == nil && len(healthy) == 0 {
-		c.classifier = append(c.classifier, doctor.Finding{
+		c.classifier = append(c.classifier, client.Finding{
 			Where:   "gangd",
 			Problem: "the classifier's service " + v.Classifier.Service + " has no healthy instance in Consul, so no video is published",
 			Advice:  "check its Nomad job, and that the agents' Consul token may read the service; see docs/operate/moderation.md",
@@ -102,11 +102,11 @@ func (c *checkup) checkClassifier(ctx context.Context) {
 
 // moderationWarnings reports a video service without a classifier. A policy's rules, including
 // those of tenants, apply only to text, and its image list finds only known images.
-func moderationWarnings(cfg *config.Videos) []doctor.Finding {
+func moderationWarnings(cfg *config.Videos) []client.Finding {
 	if cfg == nil || cfg.Classifier != nil {
 		return nil
 	}
-	return []doctor.Finding{{
+	return []client.Finding{{
 		Where:   "gangd",
 		Problem: "rendered frames are not classified: a moderation policy checks only text and known images, so a video is published whatever it shows",
 		Advice:  "run jobspecs/moderation, add a classifier block to the videos block, and reload the agents; see docs/operate/moderation.md",

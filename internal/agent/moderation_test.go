@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/video"
 	"github.com/gangd/gangd/internal/video/media"
@@ -96,7 +96,7 @@ func TestDoctor_ReportsUnusableClassifierToken(t *testing.T) {
 }
 
 func TestDoctor_WarnsOfAClassifierOutage(t *testing.T) {
-	var report doctor.Report
+	var report client.Report
 	checkValidation(&report, nil, nil, video.ValidationStatus{Outage: video.Outage{Cause: "connection refused"}})
 	if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0].Problem, "connection refused") {
 		t.Errorf("doctor reports %+v", report)

@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var (
@@ -96,7 +97,7 @@ func TestLoadWithNomad(t *testing.T) {
 	t.Logf("before the load: %s", b.resources())
 	var (
 		mu       sync.Mutex
-		accepted []gang.Status
+		accepted []ganginfo.Status
 		requests []submission
 		sent     atomic.Int64
 		load     sync.WaitGroup
@@ -313,7 +314,7 @@ func (b *nomadBench) allocations() []*nomadapi.AllocationListStub {
 }
 
 // failOver kills the leader, and waits until its successor accepts a submission.
-func (b *nomadBench) failOver() (interval, []gang.Status) {
+func (b *nomadBench) failOver() (interval, []ganginfo.Status) {
 	b.t.Logf("killing the leader: %s", b.resources())
 	if *loadProfile != "" {
 		b.must(b.first.Process.Signal(syscall.SIGUSR1))
@@ -348,7 +349,7 @@ func (b *nomadBench) checkTerms() {
 }
 
 // checkResults requires that every gang succeeds without spending a retry.
-func (b *nomadBench) checkResults(accepted []gang.Status) {
+func (b *nomadBench) checkResults(accepted []ganginfo.Status) {
 	deadline := time.Now().Add(2*testTimeout + 4**loadRunTime)
 	launch := make(map[string]latencies)
 	for _, g := range accepted {

@@ -7,9 +7,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -180,8 +181,8 @@ func (p *nomadPort) node(n nomad.Node) msg.NodeView {
 }
 
 // versionsOf returns a node's software versions. The node must have a GPU.
-func versionsOf(n nomad.Node) cluster.NodeVersions {
-	versions := cluster.NodeVersions{Driver: n.Devices[0].Attributes["driver_version"].String}
+func versionsOf(n nomad.Node) client.NodeVersions {
+	versions := client.NodeVersions{Driver: n.Devices[0].Attributes["driver_version"].String}
 	if n.Properties != nil {
 		versions.Nomad = n.Properties.Attributes["nomad.version"]
 		versions.Kernel = n.Properties.Attributes["kernel.version"]
@@ -198,7 +199,7 @@ func device(d nomad.Device) msg.GPUView {
 	}
 	return msg.GPUView{
 		UUID: d.ID, Index: number("index"), Model: d.Attributes["model"].String, MemoryMiB: number("memory"),
-		Variant: gang.GPUVariant(d.Attributes["product"].String),
+		Variant: gpumodel.Variant(d.Attributes["product"].String),
 		Island:  number("nvlink_island"), NUMA: numa, Healthy: d.Healthy, Reason: d.Description,
 	}
 }

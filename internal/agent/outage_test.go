@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/node/link"
 )
 
@@ -69,7 +69,7 @@ func TestOutage_GangsSurviveNomad(t *testing.T) {
 	b.cluster.setUnavailable(true)
 	b.submitMany(2, longGang)
 	b.await("lanes are not opened", func() bool {
-		return slices.ContainsFunc(b.list(), func(g gang.Status) bool { return len(g.Why) > 0 })
+		return slices.ContainsFunc(b.list(), func(g ganginfo.Status) bool { return len(g.Why) > 0 })
 	})
 	b.cluster.setUnavailable(false)
 	b.await("all run", func() bool { return b.running() == 4 })

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/strays"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // liveLanes lists the lanes that run on the nodes of the configured pool, sorted.
@@ -42,8 +42,8 @@ func (c *checkup) recordOwnership(census *coordinator.Census) {
 		c.facts.Ownership.Orphans[id] = run.Gang
 	}
 	// Omit the nodes that such lanes occupy. The findings about the lanes cover them, and are repairable.
-	c.facts.Nodes = slices.DeleteFunc(c.facts.Nodes, func(n cluster.NodeStatus) bool {
-		return n.State == cluster.NodeFull && slices.Contains(census.Withheld, n.ID)
+	c.facts.Nodes = slices.DeleteFunc(c.facts.Nodes, func(n client.NodeStatus) bool {
+		return n.State == client.NodeFull && slices.Contains(census.Withheld, n.ID)
 	})
 }
 
@@ -64,6 +64,6 @@ func (c *checkup) confirmOrphans(ctx context.Context) {
 
 func (c *checkup) warnUnconfirmed(where, what string, err error) {
 	if err != nil {
-		c.skipped = append(c.skipped, doctor.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Advice: "run `gangd doctor` again"})
+		c.skipped = append(c.skipped, client.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Advice: "run `gangd doctor` again"})
 	}
 }

@@ -3,10 +3,10 @@ package agent
 import (
 	"context"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // domainsOf reads a node's domain at each level from its metadata. The datacenter defaults to Nomad's.
@@ -23,7 +23,7 @@ func domainsOf(n nomad.Node, t config.Topology) (domains []string) {
 
 // Nodes reports the implicit datacenter level separately, because API clients index domains by
 // the configured levels.
-func (s apiScheduler) Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error) {
+func (s apiScheduler) Nodes(ctx context.Context, only ...string) ([]client.NodeStatus, error) {
 	nodes, err := s.Loop.Nodes(ctx, only...)
 	for i := range nodes {
 		if n := &nodes[i]; len(n.Domains) > len(s.agent.cfg.Topology.Levels) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/video"
@@ -45,7 +45,7 @@ func validationSettings(loaded *loadedConfig) service.ValidationSettings {
 }
 
 // checkValidation adds the problems that keep videos from being decoded, moderated or played to the doctor's report.
-func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder, status video.ValidationStatus) {
+func checkValidation(report *client.Report, agentErr error, hosts []link.Decoder, status video.ValidationStatus) {
 	var unable []string
 	for _, h := range hosts {
 		if h.Slots == 0 {
@@ -57,19 +57,19 @@ func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder
 		if len(unable) == len(hosts) && media.CheckDecoder() == nil { // a missing ffmpeg is only a warning, because the service may serve only GIFs
 			to = &report.Findings
 		}
-		*to = append(*to, doctor.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
+		*to = append(*to, client.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
 			Advice: "install a working ffmpeg on every agent, for the videos that no node can decode"})
 	}
 	if len(unable) > 0 {
-		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
+		report.Warnings = append(report.Warnings, client.Finding{Where: "gangd",
 			Problem: fmt.Sprintf("%d of %d nodes do not validate videos, such as %s; other nodes or the leader do their work", len(unable), len(hosts), slices.Min(unable)),
 			Advice:  "upgrade their driver plugin, and install ffmpeg for all users on Nomad's PATH; Nomad's log there has the reason"})
 	}
 	for _, c := range status.Outage.Conditions() {
-		report.Warnings = append(report.Warnings, doctor.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy})
+		report.Warnings = append(report.Warnings, client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy})
 	}
 	for _, model := range slices.Sorted(maps.Keys(status.Unplayable)) {
-		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
+		report.Warnings = append(report.Warnings, client.Finding{Where: "gangd",
 			Problem: fmt.Sprintf("common browsers cannot play the latest video of model %s (%s)", model, status.Unplayable[model]),
 			Advice:  "have its runner encode H.264 with the pixel format yuv420p"})
 	}

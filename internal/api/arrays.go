@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -14,7 +15,7 @@ import (
 type Arrays interface {
 	// Array returns at least one element, or an error. Unless tenant is empty, the error for
 	// another tenant's array wraps gang.ErrNotFound.
-	Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Status, error)
+	Array(ctx context.Context, id gang.ID, tenant string) ([]ganginfo.Status, error)
 	ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction, by gang.Actor) error
 }
 
@@ -39,7 +40,7 @@ func (s *Server) arrayRoutes() []rest.Route {
 }
 
 // elements returns the elements of the array in the request's path, filtered for the caller.
-func (s *Server) elements(r *http.Request) ([]gang.Status, error) {
+func (s *Server) elements(r *http.Request) ([]ganginfo.Status, error) {
 	id, err := gangID(r)
 	if err != nil {
 		return nil, err

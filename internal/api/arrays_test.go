@@ -7,17 +7,18 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // acmeArrays has one array, which waits behind another tenant's gang.
 type acmeArrays struct{ actions []gang.ArrayAction }
 
-func (a *acmeArrays) Array(_ context.Context, id gang.ID, tenant string) ([]gang.Status, error) {
+func (a *acmeArrays) Array(_ context.Context, id gang.ID, tenant string) ([]ganginfo.Status, error) {
 	if tenant != "" && tenant != "acme" {
 		return nil, gang.ErrNotFound
 	}
 	record := gang.Record{ID: id.Element(0), State: gang.Queued, Array: &gang.ArrayElement{ID: id, Size: 1}}
-	return []gang.Status{{Record: record, Spec: &gang.Spec{}, Wait: &gang.WaitReason{BlockedBy: theirs}}}, nil
+	return []ganginfo.Status{{Record: record, Spec: &gang.Spec{}, Wait: &ganginfo.WaitReason{BlockedBy: theirs}}}, nil
 }
 
 func (a *acmeArrays) ChangeArray(_ context.Context, _ gang.ID, action gang.ArrayAction, _ gang.Actor) error {

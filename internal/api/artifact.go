@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -19,15 +20,15 @@ func (s *Server) artifact(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Has("member") {
 		return s.memberOutput(w, r)
 	}
-	return s.sendArtifact(w, r, "artifact", func(g gang.Status) *gang.Artifact { return g.Artifact })
+	return s.sendArtifact(w, r, "artifact", func(g ganginfo.Status) *gang.Artifact { return g.Artifact })
 }
 
 func (s *Server) thumbnail(w http.ResponseWriter, r *http.Request) error {
-	return s.sendArtifact(w, r, "thumbnail", func(g gang.Status) *gang.Artifact { return g.Thumbnail })
+	return s.sendArtifact(w, r, "thumbnail", func(g ganginfo.Status) *gang.Artifact { return g.Thumbnail })
 }
 
 // sendArtifact sends the artifact that of selects from the gang's status. what names it in errors.
-func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, what string, of func(gang.Status) *gang.Artifact) error {
+func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, what string, of func(ganginfo.Status) *gang.Artifact) error {
 	g, err := s.gang(r)
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -21,7 +22,7 @@ const maxCheckpointLists = 4
 // Checkpoints reads directory checkpoints. Its errors wrap gang.ErrNotDownloadable unless the blob store has failed.
 type Checkpoints interface {
 	// List returns the entries of the gang's newest checkpoint.
-	List(ctx context.Context, g *gang.Record) (files []gang.CheckpointFile, perRank bool, err error)
+	List(ctx context.Context, g *gang.Record) (files []client.CheckpointFile, perRank bool, err error)
 	// Open refuses a key that does not belong to the gang.
 	Open(ctx context.Context, g *gang.Record, key string) (body io.ReadSeekCloser, sha256 string, err error)
 }
@@ -55,7 +56,7 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 	}
 	rest.WriteJSON(w, http.StatusOK, client.CheckpointFiles{
 		Checkpoint: savedView(g.Checkpoints()[0]), PerRank: perRank,
-		Files: viewAll(files, func(f gang.CheckpointFile) client.CheckpointFile { return client.CheckpointFile(f) }),
+		Files: viewAll(files, func(f client.CheckpointFile) client.CheckpointFile { return client.CheckpointFile(f) }),
 	})
 	return nil
 }
@@ -78,7 +79,7 @@ func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error
 	return nil
 }
 
-func checkDownloadable(g gang.Status, now time.Time) error {
+func checkDownloadable(g ganginfo.Status, now time.Time) error {
 	makesVideo := func(id gang.ID) bool { _, makes := video.FromGangID(id); return makes }
 	var why string
 	switch {

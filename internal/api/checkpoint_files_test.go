@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
@@ -29,7 +30,7 @@ func TestCheckpointRoutes_AccessControl(t *testing.T) {
 		shard.Name = name
 		m.Shards = []checkpoint.Shard{shard}
 		must(checkpoint.Commit(t.Context(), store, m))
-		a.gangs = append(a.gangs, gang.Status{Record: gang.Record{ID: id, Tenant: tenant, State: gang.Queued, Saved: []gang.Saved{m.Saved}}})
+		a.gangs = append(a.gangs, ganginfo.Status{Record: gang.Record{ID: id, Tenant: tenant, State: gang.Queued, Saved: []gang.Saved{m.Saved}}})
 		return shard.Key
 	}
 	const ofVideo, heir, runner, unlisted = "video-u2kuj3lraae8ulpann-9ljfnv2s", "heir-00000000", "runner-00000000", "unlisted-00000000"
@@ -42,7 +43,7 @@ func TestCheckpointRoutes_AccessControl(t *testing.T) {
 	a.gangs[0].Unlisted = 1
 	inherits := gang.Record{ID: heir, Tenant: "acme", State: gang.Queued}
 	inherits.Inherit(&a.gangs[1].Record)
-	a.gangs = append(a.gangs, gang.Status{Record: inherits})
+	a.gangs = append(a.gangs, ganginfo.Status{Record: inherits})
 	pooled, err := store.PutContent(t.Context(), "checkpoints/"+string(theirs)+"/files/000001/", strings.NewReader("state"), ".state", "text/plain")
 	must(err)
 

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/api/console"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // ConsoleSummary is what every page of the console shows. A tenant gets no windows, quarantines or conditions.
@@ -116,11 +116,11 @@ func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot
 		conditions = append(status.Outage.Conditions(), conditions...)
 	}
 	if tenant != "" {
-		out.Shares = sharesView(snapshot.Shares.Visible(tenant))
+		out.Shares = sharesView(tenantShares(snapshot.Shares, tenant))
 	} else {
 		out.Windows = viewAll(snapshot.Windows, windowView)
 		out.Quarantines = viewAll(snapshot.Quarantines, quarantineView)
-		out.Conditions = viewAll(conditions, func(c gang.Condition) client.Finding {
+		out.Conditions = viewAll(conditions, func(c ganginfo.Condition) client.Finding {
 			return client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy}
 		})
 	}
@@ -152,11 +152,11 @@ func consoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snap
 		return err
 	}
 	gangs, page, total := snapshot.Gangs(tenant, filter)
-	rows := viewAll(gangs, func(g *gang.Summary) ConsoleGang {
+	rows := viewAll(gangs, func(g *ganginfo.Summary) ConsoleGang {
 		return ConsoleGang{
 			ID: string(g.ID), State: string(g.State), Tenant: g.Tenant, Tier: g.Tier, Model: g.Model, GPUs: g.GPUs, Held: g.Held,
 			Since: g.Since, Position: g.Position, Code: string(g.Code), Starts: g.Starts, Step: g.Step, Steps: g.Steps,
-			Telemetry: telemetryView(g.Telemetry), IdleMillis: g.IdleMillis, Utilization: utilizationView(g.Utilization),
+			Telemetry: g.Telemetry, IdleMillis: g.IdleMillis, Utilization: utilizationView(g.Utilization),
 			Reason: cmp.Or(g.Detail, g.Why),
 		}
 	})
@@ -176,7 +176,7 @@ func consoleFilter(q url.Values) (console.Filter, error) {
 		return console.Filter{}, rest.Invalid("page", "page must be a positive integer")
 	}
 	return console.Filter{
-		Phase: phase, Tenant: q.Get("tenant"), Tier: q.Get("tier"), Code: gang.Code(q.Get("code")), Search: strings.TrimSpace(q.Get("search")), Page: page,
+		Phase: phase, Tenant: q.Get("tenant"), Tier: q.Get("tier"), Code: client.WaitCode(q.Get("code")), Search: strings.TrimSpace(q.Get("search")), Page: page,
 	}, nil
 }
 
@@ -185,6 +185,6 @@ func consoleNode(w http.ResponseWriter, r *http.Request, snapshot *console.Snaps
 	if !found {
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "name", Message: fmt.Sprintf("node %q not found", r.PathValue("name"))}
 	}
-	rest.WriteJSON(w, http.StatusOK, nodeView(node))
+	rest.WriteJSON(w, http.StatusOK, node)
 	return nil
 }

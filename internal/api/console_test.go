@@ -6,23 +6,24 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func (s *fakeScheduler) Overview(context.Context) (out gang.Overview, err error) {
+func (s *fakeScheduler) Overview(context.Context) (out ganginfo.Overview, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.gangs {
-		out.Gangs = append(out.Gangs, gang.Summary{ID: g.ID, State: g.State, Tenant: g.Tenant, GPUs: g.GPUs, Why: g.Why})
+		out.Gangs = append(out.Gangs, ganginfo.Summary{ID: g.ID, State: g.State, Tenant: g.Tenant, GPUs: g.GPUs, Why: g.Why})
 	}
 	return out, s.fail
 }
 
-func (s *fakeScheduler) Conditions(context.Context) ([]gang.Condition, error) {
-	return []gang.Condition{{Where: "gangd", Problem: "gang " + string(theirs) + " cannot start"}}, s.fail
+func (s *fakeScheduler) Conditions(context.Context) ([]ganginfo.Condition, error) {
+	return []ganginfo.Condition{{Where: "gangd", Problem: "gang " + string(theirs) + " cannot start"}}, s.fail
 }
 
 func (s *fakeScheduler) StartQuarantine(_ context.Context, uuid, why string) error {
-	s.quarantined = append(s.quarantined, gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
+	s.quarantined = append(s.quarantined, ganginfo.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
 	return s.fail
 }
 
@@ -37,7 +38,7 @@ func TestConsoleIdentity_DescribesTheCallerWithoutItsSecret(t *testing.T) {
 
 func TestConsoleShowsATenantOnlyItsOwnWork(t *testing.T) {
 	a := newSecuredAgent(t)
-	a.quarantined = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}
+	a.quarantined = []ganginfo.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}
 	for path, want := range map[string]string{
 		"summary": `"pending":1,`, "gangs": string(ours), "gangs?tenant=other": `"total":0`, "gangs?search=theirs": `"total":0`,
 	} {

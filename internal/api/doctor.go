@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
@@ -13,14 +13,15 @@ import (
 const maxDoctors = 4
 
 // Doctor diagnoses the cluster. With fix, it also makes the repairs that are safe.
-type Doctor func(ctx context.Context, fix bool) (doctor.Report, error)
+type Doctor func(ctx context.Context, fix bool) (client.Report, error)
 
 func (s *Server) diagnose(w http.ResponseWriter, r *http.Request) error {
 	report, err := s.doctor(r.Context(), r.Method == http.MethodPost)
 	if err != nil {
 		return err
 	}
-	rest.WriteJSON(w, http.StatusOK, ReportView(report))
+	report.Findings = nonNil(report.Findings)
+	rest.WriteJSON(w, http.StatusOK, report)
 	return nil
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func TestDoctor_ConcurrencyLimit(t *testing.T) {
@@ -14,14 +14,14 @@ func TestDoctor_ConcurrencyLimit(t *testing.T) {
 	var started, refused atomic.Int32
 	url = serve(t, &fakeScheduler{}, nil, func(s *Server) {
 		// Each run starts the next, so that all overlap.
-		s.doctor = func(context.Context, bool) (doctor.Report, error) {
+		s.doctor = func(context.Context, bool) (client.Report, error) {
 			if n := started.Add(1); n < 20 {
 				response, _ := call(t, []string{"GET", "POST"}[n%2], url+"/v1/doctor", "", "")
 				if response.StatusCode == http.StatusTooManyRequests && response.Header.Get("Retry-After") != "" {
 					refused.Add(1)
 				}
 			}
-			return doctor.Report{Findings: []doctor.Finding{}}, nil
+			return client.Report{Findings: []client.Finding{}}, nil
 		}
 	}).URL
 	call(t, "GET", url+"/v1/doctor", "", "")

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // events streams a gang's status until the gang has ended. A client must reconnect if the stream ends without a done
@@ -55,11 +56,11 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 // gangEvents writes the events of one gang.
 type gangEvents struct {
 	*rest.EventWriter
-	last *gang.Status
+	last *ganginfo.Status
 }
 
 // status sends a status event, or a smaller progress event if nothing else has changed.
-func (e *gangEvents) status(g gang.Status) error {
+func (e *gangEvents) status(g ganginfo.Status) error {
 	kind := client.EventStatus
 	data := any(GangView(g))
 	switch {
@@ -67,7 +68,7 @@ func (e *gangEvents) status(g gang.Status) error {
 		kind = client.EventDone
 	case g.Progress != nil && e.last != nil && sameButProgress(*e.last, g):
 		kind = client.EventProgress
-		data = progressView(*g.Progress)
+		data = g.Progress
 	}
 	e.last = &g
 	return e.Event(kind, data)
@@ -75,13 +76,13 @@ func (e *gangEvents) status(g gang.Status) error {
 
 // sameButProgress also ignores GPU samples, which would turn most progress events of a wide gang
 // into full statuses.
-func sameButProgress(a, b gang.Status) bool {
-	for _, s := range []*gang.Status{&a, &b} {
+func sameButProgress(a, b ganginfo.Status) bool {
+	for _, s := range []*ganginfo.Status{&a, &b} {
 		s.Progress = nil
 		s.Telemetry = nil
 		s.Utilization = gang.Utilization{}
 		s.IdleMillis = 0
-		s.Lanes = viewAll(s.Lanes, func(m gang.MemberStatus) gang.MemberStatus {
+		s.Lanes = viewAll(s.Lanes, func(m client.MemberStatus) client.MemberStatus {
 			m.Telemetry = nil
 			return m
 		})

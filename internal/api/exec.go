@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/audit"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Execs reaches the lanes of running gangs.
@@ -26,7 +27,7 @@ type Execs interface {
 	// Open returns a session that lasts until ctx ends, which kills its command. Its error is a
 	// *gang.RefusedError if the lane does not allow it, or wraps gang.ErrNotNow. Unless port is 0,
 	// the session carries a tunnel to that port, and has no command.
-	Open(ctx context.Context, id gang.ID, attempt int, member gang.MemberStatus, port uint16) (ExecSession, error)
+	Open(ctx context.Context, id gang.ID, attempt int, member client.MemberStatus, port uint16) (ExecSession, error)
 }
 
 // ExecSession is a connection to a lane. Send and Recv may run concurrently, and block for a slow peer.
@@ -68,7 +69,7 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessi
 		return denyExec(entry, err)
 	}
 	member := g.Lanes[req.Member]
-	limiter, release, err := kind.limits.take(g.Tenant, member.Lane)
+	limiter, release, err := kind.limits.take(g.Tenant, gang.LaneID(member.Lane))
 	if err != nil {
 		return denyExec(entry, err)
 	}
@@ -99,7 +100,7 @@ func denyExec(entry *audit.Exec, err error) error {
 }
 
 // checkExec validates a request, and records in entry what it asks for.
-func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec) (g gang.Status, req sessionRequest, err error) {
+func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec) (g ganginfo.Status, req sessionRequest, err error) {
 	name := kind.limits.name
 	req, malformed := kind.parse(r.URL.RawQuery)
 	if malformed == nil {
@@ -132,7 +133,7 @@ func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec)
 		err = notRunning("gang %s is %s; %s requires a running gang", g.ID, g.State, name)
 	case req.Member >= len(g.Lanes):
 		err = rest.Invalid("member", "member must be an integer from 0 to %d for this gang", len(g.Lanes)-1)
-	case g.Lanes[req.Member].LaneState != gang.LaneBusy:
+	case g.Lanes[req.Member].LaneState != string(gang.LaneBusy):
 		err = notRunning("member %d of %s is not running; choose another member", req.Member, g.ID)
 	}
 	return g, req, err

@@ -6,11 +6,13 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestForward_Refusals(t *testing.T) {
-	url := serve(t, &fakeScheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/forward?"
+	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/forward?"
 	upgrade := []string{"Upgrade", "websocket"}
 	for _, c := range []struct {
 		query   string
@@ -33,7 +35,7 @@ func TestForward_Refusals(t *testing.T) {
 func TestForward_DoesNotUseExecSlots(t *testing.T) {
 	a := newSecuredAgentWith(t, Options{Execs: echoLane{}})
 	a.gangs[0].State = gang.Running
-	a.gangs[0].Lanes = []gang.MemberStatus{{LaneState: gang.LaneBusy}}
+	a.gangs[0].Lanes = []client.MemberStatus{{LaneState: string(gang.LaneBusy)}}
 	open := func(route string) (status int) {
 		options := &websocket.DialOptions{HTTPHeader: http.Header{"Authorization": {"Bearer " + a.acme}}}
 		conn, response, err := websocket.Dial(t.Context(), a.url+"/v1/gangs/"+string(ours)+route, options)

@@ -15,10 +15,11 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestExec_Refusals(t *testing.T) {
-	url := serve(t, &fakeScheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/exec?"
+	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/exec?"
 	upgrade := []string{"Upgrade", "websocket"}
 	for _, c := range []struct {
 		query   string
@@ -46,7 +47,7 @@ type echoLane struct {
 	data chan []byte
 }
 
-func (echoLane) Open(ctx context.Context, _ gang.ID, _ int, _ gang.MemberStatus, _ uint16) (ExecSession, error) {
+func (echoLane) Open(ctx context.Context, _ gang.ID, _ int, _ client.MemberStatus, _ uint16) (ExecSession, error) {
 	return echoLane{ctx, make(chan []byte, 2)}, nil
 }
 
@@ -69,7 +70,7 @@ func (l echoLane) Recv() (client.ExecOutput, error) {
 func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
 	leader := newSecuredAgentWith(t, Options{Execs: echoLane{}})
 	leader.gangs[0].State = gang.Running
-	leader.gangs[0].Lanes = []gang.MemberStatus{{LaneState: gang.LaneBusy}}
+	leader.gangs[0].Lanes = []client.MemberStatus{{LaneState: string(gang.LaneBusy)}}
 	follower := serve(t, &fakeScheduler{follow: true, leader: leader.url}, nil)
 	c, err := client.New(client.Config{Address: follower.URL, Token: leader.acme})
 	if err != nil {

@@ -13,15 +13,15 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // gangd responds to every request, and explains each error. A tenant learns nothing about other tenants, and changes
 // nothing of theirs.
 func FuzzRequests(f *testing.F) {
 	a := newVideoAgent(f)
-	a.server.doctor = func(context.Context, bool) (doctor.Report, error) { return doctor.Report{}, nil }
+	a.server.doctor = func(context.Context, bool) (client.Report, error) { return client.Report{}, nil }
 	close(a.server.eventStreams.Closing) // streams end
 	gangs := slices.Clone(a.gangs)
 	videoAgent := slices.Clone(a.all)
@@ -47,7 +47,7 @@ func FuzzRequests(f *testing.F) {
 		if err != nil {
 			return // net/http rejects such a request itself
 		}
-		watch := make(chan gang.Status)
+		watch := make(chan ganginfo.Status)
 		close(watch)
 		a.fakeScheduler.gangs = slices.Clone(gangs)
 		a.watch = watch

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // listParameters are the keys in parameters that GET /v1/gangs accepts.
@@ -35,10 +36,10 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func selection(q url.Values) (gang.Selection, error) {
-	want := gang.Selection{
+func selection(q url.Values) (ganginfo.Selection, error) {
+	want := ganginfo.Selection{
 		Tenant: q.Get("tenant"), Tier: q.Get("tier"), Template: q.Get("template"), Model: q.Get("model"),
-		Name: q.Get("name"), Array: gang.ID(q.Get("array")), Prefix: q.Get("prefix"), Code: gang.Code(q.Get("code")),
+		Name: q.Get("name"), Array: gang.ID(q.Get("array")), Prefix: q.Get("prefix"), Code: client.WaitCode(q.Get("code")),
 		Submitter: q.Get("submitter"), User: q.Get("user"),
 	}
 	limit := int64(DefaultListLimit)
@@ -55,7 +56,7 @@ func selection(q url.Values) (gang.Selection, error) {
 }
 
 // readOwner restricts a selection to the caller's gangs, if the request asks for that.
-func readOwner(r *http.Request, want *gang.Selection) error {
+func readOwner(r *http.Request, want *ganginfo.Selection) error {
 	owner := rest.OwnerOf(r)
 	switch r.URL.Query().Get("owner") {
 	case client.OwnerMe:
@@ -125,7 +126,7 @@ func stateFilterNames() []string {
 	return append(names, string(client.AnyPending), string(client.AnyActive), string(client.AnyFinished))
 }
 
-func readStates(q url.Values, want *gang.Selection) error {
+func readStates(q url.Values, want *ganginfo.Selection) error {
 	for _, name := range listValues(q, "state") {
 		if stateFilters[name] == nil {
 			return rest.Invalid("state", "invalid state %q: must be one of %s", name, strings.Join(stateFilterNames(), ", "))
@@ -137,7 +138,7 @@ func readStates(q url.Values, want *gang.Selection) error {
 	return nil
 }
 
-func readLabels(q url.Values, want *gang.Selection) error {
+func readLabels(q url.Values, want *ganginfo.Selection) error {
 	for _, text := range q["label"] {
 		key, value, ok := strings.Cut(text, "=")
 		if earlier, repeated := want.Labels[key]; !ok || repeated && earlier != value {
@@ -154,15 +155,15 @@ func readLabels(q url.Values, want *gang.Selection) error {
 	return nil
 }
 
-func readOrder(q url.Values, want *gang.Selection) error {
-	want.Order = cmp.Or(gang.ListOrder(q.Get("sort")), gang.ActiveFirst)
-	if !slices.Contains(gang.ListOrders(), want.Order) {
+func readOrder(q url.Values, want *ganginfo.Selection) error {
+	want.Order = cmp.Or(ganginfo.ListOrder(q.Get("sort")), ganginfo.ActiveFirst)
+	if !slices.Contains(ganginfo.ListOrders(), want.Order) {
 		return rest.Invalid("sort", "invalid sort %q: must be active, queue, newest or oldest", want.Order)
 	}
 	if q.Get("cursor") == "" {
 		return nil
 	}
-	order, after, err := gang.ParseCursor(q.Get("cursor"))
+	order, after, err := ganginfo.ParseCursor(q.Get("cursor"))
 	if err != nil {
 		return rest.Invalid("cursor", "%v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/timeline"
 )
 
@@ -125,10 +126,10 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 }
 
 // gang returns the gang in the request's path.
-func (s *Server) gang(r *http.Request) (gang.Status, error) {
+func (s *Server) gang(r *http.Request) (ganginfo.Status, error) {
 	id, err := gangID(r)
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	return s.queue(r).Gang(r.Context(), id)
 }
@@ -154,7 +155,7 @@ func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func cancelOrdered(g gang.Status) bool {
+func cancelOrdered(g ganginfo.Status) bool {
 	return g.State == gang.Cancelled || g.State == gang.Stopping && g.Target == gang.Cancelled
 }
 
@@ -163,11 +164,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := client.Cluster{Levels: s.levels, Nodes: []client.NodeStatus{}}
-	for _, n := range nodes {
-		out.Nodes = append(out.Nodes, nodeView(n))
-	}
-	rest.WriteJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, client.Cluster{Levels: s.levels, Nodes: nonNil(nodes)})
 	return nil
 }
 

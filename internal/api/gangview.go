@@ -2,14 +2,15 @@ package api
 
 import (
 	"cmp"
+	"math"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// The views convert stored records to API types field by field, so that a new
-// stored field is never published by accident. TestViewsMapEveryField fails until
-// it is mapped here or listed as omitted.
+// The views convert stored records to API types, so that a new stored field is never published by accident.
+// TestViewsMapEveryField fails until such a field is mapped, or listed as omitted.
 
 // viewAll converts a slice. The result is never nil, so that it encodes as [].
 func viewAll[From, To any](in []From, view func(From) To) []To {
@@ -20,6 +21,14 @@ func viewAll[From, To any](in []From, view func(From) To) []To {
 	return out
 }
 
+// nonNil returns an empty slice for nil, so that a required list encodes as [].
+func nonNil[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}
+
 func viewOptional[From, To any](in *From, view func(From) To) *To {
 	if in == nil {
 		return nil
@@ -28,7 +37,7 @@ func viewOptional[From, To any](in *From, view func(From) To) *To {
 }
 
 // GangView converts a gang's status to its API type. It does not redact.
-func GangView(g gang.Status) client.Gang {
+func GangView(g ganginfo.Status) client.Gang {
 	owner := cmp.Or(g.Spec.Owner(), g.Owner)
 	return client.Gang{
 		Version:             g.Version,
@@ -57,7 +66,7 @@ func GangView(g gang.Status) client.Gang {
 		RunMillis:           g.RunMillis,
 		GPUMillis:           g.GPUMillis,
 		Utilization:         utilizationView(g.Utilization),
-		Telemetry:           telemetryView(g.Telemetry),
+		Telemetry:           g.Telemetry,
 		IdleMillis:          g.IdleMillis,
 		IdleWarning:         g.IdleWarning,
 		FixedSize:           g.FixedSize,
@@ -86,25 +95,18 @@ func GangView(g gang.Status) client.Gang {
 		Reason:              g.Reason,
 		Wait:                viewOptional(g.Wait, waitView),
 		Position:            g.Position,
-		Progress:            viewOptional(g.Progress, progressView),
-		Lanes:               viewAll(g.Lanes, memberStatusView),
+		Progress:            g.Progress,
+		Lanes:               g.Lanes,
 		AvoidNames:          g.AvoidNames,
 		Array:               viewOptional(g.Array, elementView),
 		Blocked:             g.Blocked,
 		Unblocked:           g.Unblocked,
-		Dependencies:        viewAll(g.Dependencies, dependencyStatusView),
+		Dependencies:        g.Dependencies,
 	}
 }
 
 func memberView(m gang.Member) client.Member {
 	return client.Member{Node: m.Node, GPUs: m.GPUs, Lane: string(m.Lane)}
-}
-
-func memberStatusView(m gang.MemberStatus) client.MemberStatus {
-	return client.MemberStatus{
-		Member: m.Member, Node: m.Node, NodeName: m.NodeName, GPUs: m.GPUs, UUIDs: m.UUIDs, Done: m.Done,
-		Lane: string(m.Lane), LaneState: string(m.LaneState), Job: m.Job, Allocation: m.Allocation, Ports: m.Ports, Telemetry: telemetryView(m.Telemetry),
-	}
 }
 
 func timesView(t gang.Times) client.Times {
@@ -153,7 +155,7 @@ func artifactView(a gang.Artifact) client.Artifact {
 	return client.Artifact{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType}
 }
 
-func waitView(r gang.WaitReason) client.WaitReason {
+func waitView(r ganginfo.WaitReason) client.WaitReason {
 	return client.WaitReason{
 		Code: client.WaitCode(r.Code), Detail: r.Detail, BlockedBy: string(r.BlockedBy),
 		Victims: viewAll(r.Victims, func(id gang.ID) string { return string(id) }),
@@ -162,8 +164,8 @@ func waitView(r gang.WaitReason) client.WaitReason {
 	}
 }
 
-func blockerView(b gang.Blocker) client.Blocker {
-	if b == (gang.Blocker{}) {
+func blockerView(b ganginfo.Blocker) client.Blocker {
+	if b == (ganginfo.Blocker{}) {
 		return client.Blocker{}
 	}
 	return client.Blocker{
@@ -171,22 +173,23 @@ func blockerView(b gang.Blocker) client.Blocker {
 	}
 }
 
-func progressView(p gang.Progress) client.Progress {
-	return client.Progress{Stage: p.Stage, Step: p.Step, Steps: p.Steps, StepMillis: p.StepMillis}
-}
-
 // ExplanationView converts a gang's explanation to its API type. It does not redact.
-func ExplanationView(o gang.Explanation) client.Explanation {
+func ExplanationView(o ganginfo.Explanation) client.Explanation {
 	return client.Explanation{
-		Gang: GangView(o.Status), Waiting: o.Waiting, Ahead: viewAll(o.Ahead, aheadView),
-		Starts: o.Starts, Ends: o.Ends, Protected: o.Protected, ModelLocation: viewOptional(o.ModelLocation, modelLocationView),
+		Gang: GangView(o.Status), Waiting: o.Waiting, Ahead: o.Ahead,
+		Starts: o.Starts, Ends: o.Ends, Protected: o.Protected, ModelLocation: o.ModelLocation,
 	}
-}
-
-func aheadView(a gang.Ahead) client.Ahead {
-	return client.Ahead{ID: string(a.ID), Tier: a.Tier, Tenant: a.Tenant, GPUs: a.GPUs, Code: client.WaitCode(a.Code)}
 }
 
 func noticeView(n gang.Notice) client.Notice {
 	return client.Notice{Code: string(n.Code), Message: n.Message}
+}
+
+// utilizationView returns nil if nothing was measured.
+func utilizationView(u gang.Utilization) *client.Utilization {
+	if u == (gang.Utilization{}) {
+		return nil
+	}
+	percent := math.Round(1000*float64(u.BusyMillis)/float64(max(1, u.MeasuredMillis))) / 10
+	return &client.Utilization{Percent: percent, MeasuredMillis: u.MeasuredMillis, BusyMillis: u.BusyMillis}
 }

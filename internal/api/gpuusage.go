@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
@@ -24,11 +25,11 @@ var usagePeriods = []string{"day", "week", "month", "all"}
 
 // Reports computes answers from a copy of the leader's state.
 type Reports interface {
-	Usage(ctx context.Context, q gang.UsageQuery) (gang.UsageReport, error)
+	Usage(ctx context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error)
 	// Finished returns the finished gangs that are still in Consul.
-	Finished(ctx context.Context) ([]gang.Status, error)
+	Finished(ctx context.Context) ([]ganginfo.Status, error)
 	// Plan predicts what submitting the gangs would do, and changes nothing.
-	Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error)
+	Plan(ctx context.Context, specs []gang.Spec) (client.Plan, error)
 }
 
 // reportRoutes returns the routes of Reports. Without one, they respond with 404.
@@ -64,7 +65,7 @@ func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var total gang.UsageRow
+	var total ganginfo.UsageRow
 	for i := range report.Rows {
 		row := &report.Rows[i]
 		if q.OrganizationOf != "" { // it includes the gangs of other tenants
@@ -81,7 +82,7 @@ func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func usageRowView(r gang.UsageRow) client.GPUUsageRow {
+func usageRowView(r ganginfo.UsageRow) client.GPUUsageRow {
 	return client.GPUUsageRow{
 		Period: r.Period, Organization: r.Organization, Tenant: r.Tenant, Tier: r.Tier, Model: r.Model, GPUMillis: r.GPUMillis,
 		GPUHours: float64(r.GPUMillis) / float64(time.Hour.Milliseconds()), Cost: float64(r.CostMicros) / 1e6,
@@ -89,9 +90,9 @@ func usageRowView(r gang.UsageRow) client.GPUUsageRow {
 	}
 }
 
-func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
+func usageQuery(r *http.Request, allowed string) (ganginfo.UsageQuery, error) {
 	values := r.URL.Query()
-	q := gang.UsageQuery{
+	q := ganginfo.UsageQuery{
 		Organization: values.Get("organization"),
 		Filter:       gang.UsageKey{Tenant: values.Get("tenant"), Tier: values.Get("tier"), Model: values.Get("model")},
 	}
@@ -106,7 +107,7 @@ func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
 }
 
 // confineUsage limits a query to a tenant's own usage, or to the totals of its organization.
-func confineUsage(q *gang.UsageQuery, tenant string) error {
+func confineUsage(q *ganginfo.UsageQuery, tenant string) error {
 	forbidden := func(param, message string) error {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Param: param, Message: message}
 	}
@@ -123,7 +124,7 @@ func confineUsage(q *gang.UsageQuery, tenant string) error {
 	return nil
 }
 
-func readDates(values url.Values, q *gang.UsageQuery) (err error) {
+func readDates(values url.Values, q *ganginfo.UsageQuery) (err error) {
 	q.From, _, err = dateRange(values, "from")
 	if err != nil {
 		return err
@@ -152,7 +153,7 @@ func dateRange(values url.Values, name string) (start, end time.Time, err error)
 	return start, end, rest.Invalid(name, "invalid %s %q: expected a date such as 2026-03-14, or a month such as 2026-03", name, text)
 }
 
-func readGrouping(values url.Values, q *gang.UsageQuery) error {
+func readGrouping(values url.Values, q *ganginfo.UsageQuery) error {
 	q.Period = cmp.Or(values.Get("period"), "month")
 	if !slices.Contains(usagePeriods, q.Period) {
 		return rest.Invalid("period", "invalid period %q: must be day, week, month or all", q.Period)

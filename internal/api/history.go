@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // archiveTimeout bounds how long a blob store outage delays a list.
@@ -16,13 +17,13 @@ const archiveTimeout = 5 * time.Second
 // History extends lists and idempotency keys to the archive.
 type History interface {
 	// List returns the archived gangs between want.After and until, which may be nil.
-	List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error)
+	List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error)
 	// Replay returns the gangs of an earlier submission with the same idempotency key, if any.
-	Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
+	Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error)
 }
 
 // page returns up to want.Limit rows from Consul and, if withArchive is set, from the archive.
-func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (out client.Gangs, _ error) {
+func (s *Server) page(r *http.Request, want ganginfo.Selection, withArchive bool) (out client.Gangs, _ error) {
 	limit := want.Limit
 	order := want.Order
 	want.Limit++ // shows whether another page follows
@@ -30,7 +31,7 @@ func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (o
 	if err != nil {
 		return out, err
 	}
-	var next *gang.Cursor
+	var next *ganginfo.Cursor
 	if withArchive && s.history != nil && want.MatchesFinished() {
 		archived, err := s.listArchived(r, want, rows)
 		if err != nil {
@@ -57,8 +58,8 @@ func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (o
 }
 
 // listArchived returns the archived gangs that the caller may see and that can share a page with live.
-func (s *Server) listArchived(r *http.Request, want gang.Selection, live []gang.Status) (page gang.ArchivePage, err error) {
-	var until *gang.Cursor
+func (s *Server) listArchived(r *http.Request, want ganginfo.Selection, live []ganginfo.Status) (page ganginfo.ArchivePage, err error) {
+	var until *ganginfo.Cursor
 	if len(live) == want.Limit {
 		until = new(want.Order.Key(&live[len(live)-1]))
 		if want.Order.FinishedSeq(until) == 0 {
@@ -87,7 +88,7 @@ func (s *Server) listArchived(r *http.Request, want gang.Selection, live []gang.
 	return page, err
 }
 
-func rowView(g gang.Status) client.Gang {
+func rowView(g ganginfo.Status) client.Gang {
 	out := GangView(g)
 	if len(g.Elements) > 0 {
 		out.ArrayCounts = make(map[string]int)
@@ -100,7 +101,7 @@ func rowView(g gang.Status) client.Gang {
 
 // replay returns the gangs that an earlier request with the same idempotency key created, if any.
 // Submit also finds those that are all in Consul.
-func (s *Server) replay(r *http.Request, specs []gang.Spec) ([]gang.Status, error) {
+func (s *Server) replay(r *http.Request, specs []gang.Spec) ([]ganginfo.Status, error) {
 	if s.history == nil || len(specs) == 0 || specs[0].Submission == nil || r.Header.Get(client.NewKeyHeader) == "true" {
 		return nil, nil
 	}

@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // archivedGangs is a History without idempotency keys.
-type archivedGangs []gang.Status
+type archivedGangs []ganginfo.Status
 
-func (a archivedGangs) List(_ context.Context, want gang.Selection, _ *gang.Cursor) (page gang.ArchivePage, _ error) {
+func (a archivedGangs) List(_ context.Context, want ganginfo.Selection, _ *ganginfo.Cursor) (page ganginfo.ArchivePage, _ error) {
 	for _, g := range a {
 		if want.Matches(&g.Record) {
 			page.Gangs = append(page.Gangs, g)
@@ -21,7 +22,7 @@ func (a archivedGangs) List(_ context.Context, want gang.Selection, _ *gang.Curs
 	return page, nil
 }
 
-func (archivedGangs) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
+func (archivedGangs) Replay(context.Context, []gang.Spec) ([]ganginfo.Status, error) { return nil, nil }
 
 func TestList_ATenantSeesOnlyItsOwnArchivedGangs(t *testing.T) {
 	a := newSecuredAgentWith(t, Options{History: archivedGangs{

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // bindKey records the request's Idempotency-Key, if it has one, in specs.
@@ -36,6 +37,6 @@ func shortHash(data []byte) string {
 }
 
 // isReplay reports whether g was created by an earlier request than sent.
-func isReplay(g gang.Status, sent *gang.Submission) bool {
+func isReplay(g ganginfo.Status, sent *gang.Submission) bool {
 	return sent != nil && g.Spec != nil && g.Spec.Submission != nil && g.Spec.Submission.Nonce != sent.Nonce
 }

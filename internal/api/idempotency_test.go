@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestIdempotencyKeysAreScopedToTheTenant(t *testing.T) {
@@ -22,7 +23,7 @@ func TestIdempotencyKeysAreScopedToTheTenant(t *testing.T) {
 		return specs[0].Submission
 	}
 	first, retry := bind("acme", "sea"), bind("acme", "sea")
-	stored := gang.Status{Spec: &gang.Spec{Derived: gang.Derived{Submission: first}}}
+	stored := ganginfo.Status{Spec: &gang.Spec{Derived: gang.Derived{Submission: first}}}
 	if retry.Key != first.Key || retry.Digest != first.Digest || !isReplay(stored, retry) || isReplay(stored, first) {
 		t.Errorf("first %+v, retry %+v", first, retry)
 	}

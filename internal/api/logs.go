@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // maxLogReads limits the pages of logs that are in memory at once.
@@ -21,20 +22,20 @@ const maxLogReads = 32
 
 // Logs reads the stored output of ranks.
 type Logs interface {
-	// Read returns gang.ErrLogCursor for an invalid cursor.
-	Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang.LogPage, error)
+	// Read returns ganginfo.ErrLogCursor for an invalid cursor.
+	Read(ctx context.Context, g *gang.Record, q client.LogQuery) (ganginfo.LogPage, error)
 	// FirstFailure returns nil if no rank failed.
-	FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*gang.RankFailure, error)
+	FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*ganginfo.RankFailure, error)
 }
 
 // LiveLogs reaches the members of running gangs, which upload their logs infrequently unless someone reads them.
 type LiveLogs interface {
 	// Follow keeps the members' stored logs current for a few seconds. It waits briefly until they are.
-	Follow(ctx context.Context, members []gang.MemberStatus)
+	Follow(ctx context.Context, members []client.MemberStatus)
 }
 
 // follow brings the stored logs that a query selects up to date.
-func (s *Server) follow(ctx context.Context, g gang.Status, q gang.LogQuery) {
+func (s *Server) follow(ctx context.Context, g ganginfo.Status, q client.LogQuery) {
 	if s.liveLogs == nil || q.Attempt != 0 && q.Attempt != g.Attempt {
 		return
 	}
@@ -42,7 +43,7 @@ func (s *Server) follow(ctx context.Context, g gang.Status, q gang.LogQuery) {
 }
 
 // membersOfRank returns the member that has a rank, or all members for nil.
-func membersOfRank(members []gang.MemberStatus, rank *int) []gang.MemberStatus {
+func membersOfRank(members []client.MemberStatus, rank *int) []client.MemberStatus {
 	if rank == nil {
 		return members
 	}
@@ -69,9 +70,9 @@ func (s *Server) readLogs() rest.Handler {
 	}
 }
 
-func (s *Server) sendLogPage(w http.ResponseWriter, r *http.Request, g gang.Status, q gang.LogQuery) error {
+func (s *Server) sendLogPage(w http.ResponseWriter, r *http.Request, g ganginfo.Status, q client.LogQuery) error {
 	page, err := s.logs.Read(r.Context(), &g.Record, q)
-	if errors.Is(err, gang.ErrLogCursor) {
+	if errors.Is(err, ganginfo.ErrLogCursor) {
 		return rest.Invalid("cursor", "%v", err)
 	}
 	if err != nil {
@@ -113,7 +114,7 @@ func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
 }
 
 // gangQuery returns the request's gang, and the lines that its parameters select.
-func (s *Server) gangQuery(r *http.Request, allowed ...string) (g gang.Status, q gang.LogQuery, err error) {
+func (s *Server) gangQuery(r *http.Request, allowed ...string) (g ganginfo.Status, q client.LogQuery, err error) {
 	g, err = s.gang(r)
 	if err == nil {
 		q, err = logQuery(r.URL.Query(), g, allowed...)
@@ -121,7 +122,7 @@ func (s *Server) gangQuery(r *http.Request, allowed ...string) (g gang.Status, q
 	return g, q, err
 }
 
-func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQuery, err error) {
+func logQuery(values url.Values, g ganginfo.Status, allowed ...string) (q client.LogQuery, err error) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(allowed, name) {
 			return q, rest.Invalid(name, "unknown parameter %q: expected %s", name, strings.Join(allowed, ", "))
@@ -136,7 +137,7 @@ func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQu
 	}
 	if values.Has("tail") {
 		q.Tail = new(int)
-		*q.Tail, err = intParameter(values, "tail", 0, gang.MaxLogTail)
+		*q.Tail, err = intParameter(values, "tail", 0, ganginfo.MaxLogTail)
 		if err != nil {
 			return q, err
 		}

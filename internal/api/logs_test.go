@@ -69,7 +69,7 @@ func TestLogRoutes(t *testing.T) {
 // followedMembers records the members whose logs are followed.
 type followedMembers []int
 
-func (f *followedMembers) Follow(_ context.Context, members []gang.MemberStatus) {
+func (f *followedMembers) Follow(_ context.Context, members []client.MemberStatus) {
 	for _, m := range members {
 		*f = append(*f, m.Member)
 	}
@@ -79,7 +79,7 @@ func TestReadingALogFollowsItsMembers(t *testing.T) {
 	a := newSecuredAgent(t)
 	a.gangs[0].State = gang.Running
 	a.gangs[0].Attempt = 2
-	a.gangs[0].Lanes = []gang.MemberStatus{{Member: 0, GPUs: []int{0, 1, 2, 3}}, {Member: 1, GPUs: []int{0, 1, 2, 3}}}
+	a.gangs[0].Lanes = []client.MemberStatus{{Member: 0, GPUs: []int{0, 1, 2, 3}}, {Member: 1, GPUs: []int{0, 1, 2, 3}}}
 	for query, want := range map[string][]int{"": {0, 1}, "attempt=2": {0, 1}, "rank=3": {0}, "rank=4": {1}, "attempt=1": nil} {
 		var followed followedMembers
 		a.server.liveLogs = &followed

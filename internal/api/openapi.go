@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -51,14 +52,14 @@ var parameters = map[string]object{
 	"by":              query("by", "Comma-separated columns to group by (organization, tenant, tier and model), or none", object{"type": "string", "default": "tenant,tier,model"}),
 	"since_ms":        query("since_ms", "Accepted at or after this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
 	"until_ms":        query("until_ms", "Accepted before this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
-	"sort":            query("sort", "Sort order; by default that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": gang.ListOrders()}),
+	"sort":            query("sort", "Sort order; by default that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": ganginfo.ListOrders()}),
 	"tenant":          query("tenant", "Tenant name. A tenant token can access only its own tenant", object{"type": "string"}),
 	"prefix":          query("prefix", "Filter by ID prefix", object{"type": "string"}),
 	"most":            query("limit", "Maximum number of results. A shorter page is the last only if it has no next", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
 	"node":            query("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
 	"attempt":         query("attempt", "Attempt number, starting at 1. Default: the latest, or all for /output", object{"type": "integer", "minimum": 1}),
 	"rank":            query("rank", "Filter by rank", object{"type": "integer", "minimum": 0}),
-	"tail":            query("tail", "Start at the attempt's last lines, this many. Ignored with a cursor", object{"type": "integer", "minimum": 0, "maximum": gang.MaxLogTail}),
+	"tail":            query("tail", "Start at the attempt's last lines, this many. Ignored with a cursor", object{"type": "integer", "minimum": 0, "maximum": ganginfo.MaxLogTail}),
 	"cursor":          query("cursor", "Continue from the cursor that the previous page returned", object{"type": "string"}),
 	"command":         query("command", "The program, repeated for each argument", object{"type": "array", "items": object{"type": "string"}}),
 	"exec_member":     query("member", "The member in whose lane the command runs", object{"type": "integer", "minimum": 0, "default": 0}),

@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // scopeReports answers with the tenant filter and the organization that a query was confined to.
 type scopeReports struct{ fakeReports }
 
-func (scopeReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
-	return gang.UsageReport{Rows: []gang.UsageRow{{Period: "tenant=" + q.Filter.Tenant + " of=" + q.OrganizationOf}}}, nil
+func (scopeReports) Usage(_ context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error) {
+	return ganginfo.UsageReport{Rows: []ganginfo.UsageRow{{Period: "tenant=" + q.Filter.Tenant + " of=" + q.OrganizationOf}}}, nil
 }
 
 func TestUsage_TenantTokenSeesOnlyOrganizationTotals(t *testing.T) {

@@ -12,15 +12,16 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
 // Outputs finds the files that gangs wrote.
 type Outputs interface {
 	// List returns the files of one attempt, or the gang's whole output if attempt is 0.
-	List(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error)
+	List(ctx context.Context, g *gang.Record, attempt int) (ganginfo.OutputListing, error)
 	// ListPartial returns the files of an attempt that did not succeed. For 0, it takes the newest such attempt that has files.
-	ListPartial(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error)
+	ListPartial(ctx context.Context, g *gang.Record, attempt int) (ganginfo.OutputListing, error)
 }
 
 func (s *Server) outputRoutes() []rest.Route {
@@ -42,7 +43,7 @@ func (s *Server) outputRoutes() []rest.Route {
 }
 
 // outputLister is a method of Outputs.
-type outputLister func(Outputs, context.Context, *gang.Record, int) (gang.OutputListing, error)
+type outputLister func(Outputs, context.Context, *gang.Record, int) (ganginfo.OutputListing, error)
 
 func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.Request) error {
 	return func(w http.ResponseWriter, r *http.Request) error {
@@ -50,7 +51,7 @@ func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.R
 		if err != nil {
 			return err
 		}
-		var l gang.OutputListing
+		var l ganginfo.OutputListing
 		if _, ofVideo := video.FromGangID(g.ID); !ofVideo && s.outputs != nil {
 			l, err = list(s.outputs, r.Context(), &g.Record, q.Attempt)
 		}
@@ -71,7 +72,7 @@ func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.R
 func (s *Server) outputPart(w http.ResponseWriter, r *http.Request) error {
 	a := &gang.Artifact{Key: r.URL.Query().Get("key"), ContentType: "application/octet-stream"}
 	a.SHA256, _, _ = strings.Cut(path.Base(a.Key), ".")
-	return s.sendArtifact(w, r, "output with this key", func(g gang.Status) *gang.Artifact {
+	return s.sendArtifact(w, r, "output with this key", func(g ganginfo.Status) *gang.Artifact {
 		if !a.IsResultOf(g.ID) && !a.IsPartOf(g.ID) && !a.IsFinalContentOf(g.ID) {
 			return nil
 		}
@@ -85,7 +86,7 @@ func (s *Server) memberOutput(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || member < 0 {
 		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeInvalidParameter, Param: "member", Message: "member must be a non-negative integer"}
 	}
-	return s.sendArtifact(w, r, fmt.Sprintf("output of member %d", member), func(g gang.Status) *gang.Artifact {
+	return s.sendArtifact(w, r, fmt.Sprintf("output of member %d", member), func(g ganginfo.Status) *gang.Artifact {
 		for _, o := range g.Outputs {
 			if o.Member == member {
 				return o.Artifact(g.ID)

@@ -9,12 +9,13 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // specStore is a scheduler that keeps the specifications of submitted gangs, and filters by them.
 type specStore struct{ *fakeScheduler }
 
-func (s specStore) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (s specStore) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	accepted, err := s.fakeScheduler.Submit(ctx, specs)
 	for i := range accepted {
 		accepted[i].Spec = &specs[i]
@@ -23,8 +24,8 @@ func (s specStore) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status
 	return accepted, err
 }
 
-func (s specStore) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
-	var found []gang.Status
+func (s specStore) Gangs(_ context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
+	var found []ganginfo.Status
 	for _, g := range s.gangs {
 		if g.Spec != nil && want.Matches(&g.Record) && want.MatchesSpec(g.Spec) {
 			found = append(found, g)

@@ -7,9 +7,10 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func (s *fakeScheduler) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, _ gang.Actor) (gang.Status, error) {
+func (s *fakeScheduler) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, _ gang.Actor) (ganginfo.Status, error) {
 	g, err := s.Gang(ctx, id)
 	g.PendingStop = gang.PendingStop{Action: o.Action, Force: o.Force, Deadline: o.Timeout.Milliseconds()}
 	return g, err

@@ -3,21 +3,18 @@ package api
 import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func elementView(e gang.ArrayElement) client.ArrayElement {
 	return client.ArrayElement{ID: string(e.ID), Index: e.Index, Size: e.Size, MaxParallel: e.MaxParallel}
 }
 
-func dependencyStatusView(d gang.DependencyStatus) client.DependencyStatus {
-	return client.DependencyStatus{Gang: string(d.Gang), Met: d.Met, Size: d.Size}
-}
-
 // arrayView needs at least one element.
-func arrayView(elements []gang.Status) client.Array {
+func arrayView(elements []ganginfo.Status) client.Array {
 	of := elements[0].Array
 	out := client.Array{
-		ID: string(of.ID), State: client.State(gang.ArrayState(elements)), Size: of.Size, MaxParallel: of.MaxParallel, Counts: make(map[string]int),
+		ID: string(of.ID), State: client.State(ganginfo.ArrayState(elements)), Size: of.Size, MaxParallel: of.MaxParallel, Counts: make(map[string]int),
 	}
 	for _, g := range elements {
 		g.Spec = nil

@@ -6,7 +6,6 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 // maxPlans limits the plans that wait; the leader computes one at a time.
@@ -25,22 +24,22 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	rest.WriteJSON(w, http.StatusOK, planView(plan, caller))
+	if caller.Role == auth.Tenant {
+		hideOtherTenants(plan, caller.Tenant)
+	}
+	plan.Gangs = nonNil(plan.Gangs)
+	rest.WriteJSON(w, http.StatusOK, plan)
 	return nil
 }
 
-func planView(p gang.Plan, caller auth.Token) client.Plan {
-	victimView := func(v gang.Victim) client.Victim {
-		if caller.Role == auth.Tenant && v.Tenant != caller.Tenant {
-			v.ID = ""
-			v.Tenant = ""
+// hideOtherTenants erases the ID and tenant of each victim that is not the tenant's own.
+func hideOtherTenants(plan client.Plan, tenant string) {
+	for _, planned := range plan.Gangs {
+		for i := range planned.Victims {
+			if victim := &planned.Victims[i]; victim.Tenant != tenant {
+				victim.ID = ""
+				victim.Tenant = ""
+			}
 		}
-		return client.Victim{ID: string(v.ID), Tenant: v.Tenant, Tier: v.Tier, GPUs: v.GPUs, ShrinksTo: v.ShrinksTo, Moves: v.Moves, Mode: v.Mode, At: v.At}
 	}
-	return client.Plan{At: p.At, CutOff: p.CutOff, Gangs: viewAll(p.Gangs, func(g gang.PlannedGang) client.PlannedGang {
-		return client.PlannedGang{
-			Name: g.Name, GPUs: g.GPUs, Starts: g.Starts, Ends: g.Ends, Members: viewAll(g.Members, memberStatusView), Warm: g.Warm,
-			Code: client.WaitCode(g.Code), Reason: g.Reason, Position: g.Position, Victims: viewAll(g.Victims, victimView), Downloads: g.Downloads,
-		}
-	})}
 }

@@ -81,12 +81,3 @@ func (s *Server) reorder(w http.ResponseWriter, r *http.Request) error {
 	rest.WriteJSON(w, http.StatusOK, GangView(g))
 	return nil
 }
-
-func (s *Server) shares(w http.ResponseWriter, r *http.Request) error {
-	out, err := s.queue(r).Shares(r.Context())
-	if err != nil {
-		return err
-	}
-	rest.WriteJSON(w, http.StatusOK, sharesView(out))
-	return nil
-}

@@ -6,14 +6,15 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestHoldReleaseAndReorder(t *testing.T) {
-	s := &fakeScheduler{gangs: []gang.Status{
+	s := &fakeScheduler{gangs: []ganginfo.Status{
 		{Record: gang.Record{Version: 1, ID: "sea-00000000", State: gang.Queued}},
 		{Record: gang.Record{Version: 1, ID: "lake-00000000", State: gang.Running}},
 	}}
-	s.quarantined = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1"}}}
+	s.quarantined = []ganginfo.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1"}}}
 	url := serve(t, s, nil).URL
 	for _, c := range []struct {
 		method, path, body string

@@ -5,19 +5,20 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func (q tenantQueue) redact(ctx context.Context, g gang.Status) (gang.Status, error) {
-	out, err := q.redactAll(ctx, []gang.Status{g})
+func (q tenantQueue) redact(ctx context.Context, g ganginfo.Status) (ganginfo.Status, error) {
+	out, err := q.redactAll(ctx, []ganginfo.Status{g})
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	return out[0], nil
 }
 
 // redactAll removes references to other tenants' gangs. A gang whose owner is no
 // longer known counts as another tenant's.
-func (q tenantQueue) redactAll(ctx context.Context, gangs []gang.Status) ([]gang.Status, error) {
+func (q tenantQueue) redactAll(ctx context.Context, gangs []ganginfo.Status) ([]ganginfo.Status, error) {
 	referenced := make(map[gang.ID]bool)
 	for _, g := range gangs {
 		// A dry run collects the references, so that one lookup serves the whole list.
@@ -34,11 +35,11 @@ func (q tenantQueue) redactAll(ctx context.Context, gangs []gang.Status) ([]gang
 		return nil, err
 	}
 	hidden := func(id gang.ID) bool { return owners[id] != q.tenant }
-	return viewAll(gangs, func(g gang.Status) gang.Status { return redacted(g, hidden) }), nil
+	return viewAll(gangs, func(g ganginfo.Status) ganginfo.Status { return redacted(g, hidden) }), nil
 }
 
 // redacted returns a copy of g without the hidden gangs.
-func redacted(g gang.Status, hidden func(gang.ID) bool) gang.Status {
+func redacted(g ganginfo.Status, hidden func(gang.ID) bool) ganginfo.Status {
 	if g.Wait != nil {
 		wait := g.Wait.Redacted(hidden)
 		g.SetWait(&wait)

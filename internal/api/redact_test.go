@@ -8,13 +8,14 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 	a := newSecuredAgent(t)
 	stored := &a.gangs[0]
-	stored.SetWait(&gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, missing},
-		Blocker: gang.Blocker{ID: theirs, Protection: gang.ProtectedMinRun, ForMillis: 3_600_000}})
+	stored.SetWait(&ganginfo.WaitReason{Code: client.WaitVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, missing},
+		Blocker: ganginfo.Blocker{ID: theirs, Protection: ganginfo.ProtectedMinRun, ForMillis: 3_600_000}})
 	stored.Attempts = []gang.Attempt{{N: 1, For: missing}, {N: 2, For: theirs}, {N: 3, For: ours}}
 	original := gang.Encode(stored)
 	last := *stored

@@ -209,7 +209,7 @@ func TestReference_ExplainsEveryCode(t *testing.T) {
 		{"Error codes", "../../gangd/client", `Code\w+`, nil},
 		{"Refusal codes", "../gang", `\w+ +RefusalCode`, nil},
 		{"Refusal codes", "../policy", `\w+ +gang.RefusalCode`, nil},
-		{"Wait codes", "../gang", `Code\w+ +Code`, nil},
+		{"Wait codes", "../../gangd/client", `Wait\w+ +WaitCode`, nil},
 		{"Failure codes", "../coordinator/failure", `\w+ +Kind`, func(code string) string {
 			v := failure.Kind(code).Verdict()
 			return fmt.Sprintf(" %s | %s |", v.Party, responses[v.Response])

@@ -9,29 +9,30 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // fakeReports has work of the tenants acme and other, both in Consul and in the archive.
 type fakeReports struct{ scanError error }
 
-func (fakeReports) Usage(_ context.Context, q gang.UsageQuery) (out gang.UsageReport, _ error) {
+func (fakeReports) Usage(_ context.Context, q ganginfo.UsageQuery) (out ganginfo.UsageReport, _ error) {
 	for _, key := range []gang.UsageKey{{Tenant: "acme"}, {Tenant: "other"}} {
 		if q.Matches(key) {
-			out.Rows = append(out.Rows, gang.UsageRow{UsageKey: key, GPUMillis: 1})
+			out.Rows = append(out.Rows, ganginfo.UsageRow{UsageKey: key, GPUMillis: 1})
 		}
 	}
 	return out, nil
 }
 
-func (fakeReports) Plan(context.Context, []gang.Spec) (gang.Plan, error) {
-	return gang.Plan{Gangs: []gang.PlannedGang{{Victims: []gang.Victim{{ID: ours, Tenant: "acme"}, {ID: theirs, Tenant: "other"}}}}}, nil
+func (fakeReports) Plan(context.Context, []gang.Spec) (client.Plan, error) {
+	return client.Plan{Gangs: []client.PlannedGang{{Victims: []client.Victim{{ID: string(ours), Tenant: "acme"}, {ID: string(theirs), Tenant: "other"}}}}}, nil
 }
 
-func (fakeReports) Finished(context.Context) ([]gang.Status, error) {
-	return []gang.Status{{Record: gang.Record{ID: ours, Tenant: "acme", RunMillis: 1}}, {Record: gang.Record{ID: theirs, Tenant: "other", RunMillis: 1}}}, nil
+func (fakeReports) Finished(context.Context) ([]ganginfo.Status, error) {
+	return []ganginfo.Status{{Record: gang.Record{ID: ours, Tenant: "acme", RunMillis: 1}}, {Record: gang.Record{ID: theirs, Tenant: "other", RunMillis: 1}}}, nil
 }
 
-func (f fakeReports) Scan(ctx context.Context, _ func(time.Time) bool, visit func(gang.Status) error) error {
+func (f fakeReports) Scan(ctx context.Context, _ func(time.Time) bool, visit func(ganginfo.Status) error) error {
 	gangs, _ := f.Finished(ctx)
 	return errors.Join(visit(gangs[0]), visit(gangs[1]), f.scanError)
 }

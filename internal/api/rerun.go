@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 )
 
@@ -34,7 +35,7 @@ func (s *Server) rerun(w http.ResponseWriter, r *http.Request) error {
 }
 
 // rerunSpec returns the specification that runs a finished gang again, with the same model version.
-func rerunSpec(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
+func rerunSpec(g ganginfo.Status, body client.RerunRequest) (gang.Spec, error) {
 	switch {
 	case !g.State.Terminal():
 		return gang.Spec{}, &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // The expected bytes are the input of the idempotency digest, which is stored with the gang.
@@ -17,7 +18,7 @@ func TestRerun_OmitsWhatAcceptanceAdded(t *testing.T) {
 		"run_as":"ann","infra_retries":3,"model":"m@0123","pins":[{"digest":"0123"}],"reuse":"tenant","submission":{"key":"k"}}`
 	const want = `[{"name":"a","template":"t","tenant":"acme","tier":"low","gpus":8,"gpus_per_node":4,"estimate_ns":5,` +
 		`"timeouts":{"step_ns":7},"infra_retries":3,"model":"m@0123","reuse":"tenant"}]`
-	g := gang.Status{Record: gang.Record{State: gang.Failed}}
+	g := ganginfo.Status{Record: gang.Record{State: gang.Failed}}
 	if err := json.Unmarshal([]byte(stored), &g.Spec); err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
@@ -94,7 +95,7 @@ func (s *Server) storageUsage(w http.ResponseWriter, r *http.Request) error {
 	if err := onlyParameters(r.URL.Query(), "tenant"); err != nil {
 		return err
 	}
-	q := gang.UsageQuery{Filter: gang.UsageKey{Tenant: r.URL.Query().Get("tenant")}}
+	q := ganginfo.UsageQuery{Filter: gang.UsageKey{Tenant: r.URL.Query().Get("tenant")}}
 	if tenant := s.confinedTenant(r); tenant != "" {
 		if err := confineUsage(&q, tenant); err != nil {
 			return err

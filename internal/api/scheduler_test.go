@@ -17,20 +17,21 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // fakeScheduler is an in-memory Scheduler. Its calls return fail if that is set.
 type fakeScheduler struct {
 	mu          sync.Mutex
-	gangs       []gang.Status
-	nodes       []cluster.NodeStatus
+	gangs       []ganginfo.Status
+	nodes       []client.NodeStatus
 	moved       []string // the reorder requests
-	watch       chan gang.Status
-	windows     []gang.WindowStatus
-	quarantined []gang.QuarantineStatus
+	watch       chan ganginfo.Status
+	windows     []ganginfo.WindowStatus
+	quarantined []ganginfo.QuarantineStatus
 	tokens      []auth.Token
 	fail        error
 	leader      string
@@ -39,7 +40,7 @@ type fakeScheduler struct {
 	arrived, hold chan struct{}
 }
 
-func (s *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (s *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.hold != nil {
@@ -49,17 +50,17 @@ func (s *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]gang.Sta
 	if s.fail != nil {
 		return nil, s.fail
 	}
-	var accepted []gang.Status
+	var accepted []ganginfo.Status
 	for _, spec := range specs {
 		id := gang.NewID(spec.Name, [5]byte{byte(len(s.gangs))})
-		g := gang.Status{Record: gang.Record{Version: 1, ID: id, State: gang.Queued, Tenant: spec.Tenant, Tier: spec.Tier, GPUs: spec.GPUs}}
+		g := ganginfo.Status{Record: gang.Record{Version: 1, ID: id, State: gang.Queued, Tenant: spec.Tenant, Tier: spec.Tier, GPUs: spec.GPUs}}
 		s.gangs = append(s.gangs, g)
 		accepted = append(accepted, g)
 	}
 	return accepted, nil
 }
 
-func (s *fakeScheduler) Gang(_ context.Context, id gang.ID) (gang.Status, error) {
+func (s *fakeScheduler) Gang(_ context.Context, id gang.ID) (ganginfo.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.gangs {
@@ -67,10 +68,10 @@ func (s *fakeScheduler) Gang(_ context.Context, id gang.ID) (gang.Status, error)
 			return g, s.fail
 		}
 	}
-	return gang.Status{}, fmt.Errorf("%w: %s", gang.ErrNotFound, id)
+	return ganginfo.Status{}, fmt.Errorf("%w: %s", gang.ErrNotFound, id)
 }
 
-func (s *fakeScheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
+func (s *fakeScheduler) Cancel(_ context.Context, id gang.ID) (ganginfo.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.gangs {
@@ -80,12 +81,12 @@ func (s *fakeScheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, erro
 			return *g, nil
 		}
 	}
-	return gang.Status{}, gang.ErrNotFound
+	return ganginfo.Status{}, gang.ErrNotFound
 }
 
 func (s *fakeScheduler) Update(context.Context, gang.ID, gang.Update) error { return nil }
 
-func (s *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (gang.Status, error) {
+func (s *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (ganginfo.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.gangs {
@@ -97,39 +98,39 @@ func (s *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Ac
 			return *g, nil
 		}
 	}
-	return gang.Status{}, gang.ErrNotFound
+	return ganginfo.Status{}, gang.ErrNotFound
 }
 
-func (s *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (gang.Status, error) {
+func (s *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (ganginfo.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.moved = append(s.moved, fmt.Sprint(id, " ", before, " ", last))
-	return gang.Status{Record: gang.Record{ID: id, State: gang.Queued}}, s.fail
+	return ganginfo.Status{Record: gang.Record{ID: id, State: gang.Queued}}, s.fail
 }
 
-func (s *fakeScheduler) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
+func (s *fakeScheduler) Explain(ctx context.Context, id gang.ID) (ganginfo.Explanation, error) {
 	g, err := s.Gang(ctx, id)
-	return gang.Explanation{Status: g, Waiting: 7}, err
+	return ganginfo.Explanation{Status: g, Waiting: 7}, err
 }
 
-func (s *fakeScheduler) Shares(context.Context) (gang.Shares, error) {
-	return gang.Shares{Capacity: 16, Tenants: []gang.TenantShare{{Name: "a"}}, Tiers: []gang.TierShare{}}, s.fail
+func (s *fakeScheduler) Shares(context.Context) (client.Shares, error) {
+	return client.Shares{Capacity: 16, Tenants: []client.TenantShare{{Name: "a"}}, Tiers: []client.TierShare{}}, s.fail
 }
 
-func (s *fakeScheduler) Windows(context.Context) ([]gang.WindowStatus, error) {
-	return append([]gang.WindowStatus{}, s.windows...), s.fail
+func (s *fakeScheduler) Windows(context.Context) ([]ganginfo.WindowStatus, error) {
+	return append([]ganginfo.WindowStatus{}, s.windows...), s.fail
 }
 
 func (s *fakeScheduler) PlanWindow(_ context.Context, w gang.Window) error {
 	if err := w.Validate(); err != nil {
 		return err
 	}
-	s.windows = append(s.windows, gang.WindowStatus{Window: w})
+	s.windows = append(s.windows, ganginfo.WindowStatus{Window: w})
 	return s.fail
 }
 
 func (s *fakeScheduler) CancelWindow(_ context.Context, name string) error {
-	kept := slices.DeleteFunc(slices.Clone(s.windows), func(w gang.WindowStatus) bool { return w.Name == name })
+	kept := slices.DeleteFunc(slices.Clone(s.windows), func(w ganginfo.WindowStatus) bool { return w.Name == name })
 	if len(kept) == len(s.windows) {
 		return fmt.Errorf("call %s off: %w", name, gang.ErrNoWindow)
 	}
@@ -137,12 +138,12 @@ func (s *fakeScheduler) CancelWindow(_ context.Context, name string) error {
 	return s.fail
 }
 
-func (s *fakeScheduler) Pools(context.Context) (gang.Pools, error) {
-	return gang.Pools{Pools: []gang.PoolStatus{{Name: "spot", Wanted: 2}}}, s.fail
+func (s *fakeScheduler) Pools(context.Context) (client.Pools, error) {
+	return client.Pools{Pools: []client.PoolStatus{{Name: "spot", Wanted: 2}}}, s.fail
 }
 
-func (s *fakeScheduler) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
-	return append([]gang.QuarantineStatus{}, s.quarantined...), s.fail
+func (s *fakeScheduler) Quarantines(context.Context) ([]ganginfo.QuarantineStatus, error) {
+	return append([]ganginfo.QuarantineStatus{}, s.quarantined...), s.fail
 }
 
 func (s *fakeScheduler) EndQuarantine(_ context.Context, gpu string) error {
@@ -153,8 +154,8 @@ func (s *fakeScheduler) EndQuarantine(_ context.Context, gpu string) error {
 	return s.fail
 }
 
-func (s *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.Status, total int, err error) {
-	list = []gang.Status{}
+func (s *fakeScheduler) Gangs(_ context.Context, want ganginfo.Selection) (list []ganginfo.Status, total int, err error) {
+	list = []ganginfo.Status{}
 	for _, g := range s.gangs {
 		if !want.Matches(&g.Record) {
 			continue
@@ -167,13 +168,13 @@ func (s *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []ga
 	return list, total, s.fail
 }
 
-func (s *fakeScheduler) Nodes(_ context.Context, only ...string) ([]cluster.NodeStatus, error) {
-	return slices.DeleteFunc(slices.Clone(s.nodes), func(n cluster.NodeStatus) bool {
+func (s *fakeScheduler) Nodes(_ context.Context, only ...string) ([]client.NodeStatus, error) {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n client.NodeStatus) bool {
 		return len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name)
 	}), s.fail
 }
 
-func (s *fakeScheduler) Watch(_ context.Context, id gang.ID) (<-chan gang.Status, error) {
+func (s *fakeScheduler) Watch(_ context.Context, id gang.ID) (<-chan ganginfo.Status, error) {
 	if s.watch == nil {
 		return nil, fmt.Errorf("%w: %s", gang.ErrNotFound, id)
 	}
@@ -240,6 +241,6 @@ func call(t *testing.T, method, url, contentType, body string, headers ...string
 	return response, string(text)
 }
 
-func (s *fakeScheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+func (s *fakeScheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error) {
 	return s.Hold(ctx, id, false, by)
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // These tests make unauthorized and hostile requests. SECURITY.md has the threat model.
@@ -104,10 +105,10 @@ func newSecuredAgentWith(t testing.TB, o Options, adjust ...func(*Server)) *secu
 	}
 	a.gate.Set(a.records)
 	artifact := &gang.Artifact{Key: "k", SHA256: "s"}
-	a.fakeScheduler = &fakeScheduler{gangs: []gang.Status{
+	a.fakeScheduler = &fakeScheduler{gangs: []ganginfo.Status{
 		{Record: gang.Record{ID: ours, Tenant: "acme", State: gang.Queued, GPUs: 8, Artifact: artifact, Thumbnail: artifact}},
 		{Record: gang.Record{ID: theirs, Tenant: "other", State: gang.Queued, GPUs: 8, Artifact: artifact, Thumbnail: artifact}},
-	}, watch: make(chan gang.Status)}
+	}, watch: make(chan ganginfo.Status)}
 	o.Scheduler = a.fakeScheduler
 	o.Blobs = blobs{"k": "moov"}
 	o.Registry = prometheus.NewRegistry()

@@ -24,7 +24,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Limits of the server.
@@ -54,24 +54,24 @@ const (
 // Queue is the set of operations on gangs. Server.queue wraps it to restrict what a caller can see and change.
 type Queue interface {
 	// Submit accepts all gangs or none, and returns once that is durable.
-	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
-	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
+	Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error)
+	Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error)
 	// SaveAndStop returns once the request is durable, which may be long before the gang stops.
-	SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error)
+	SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (ganginfo.Status, error)
 	// Hold holds or releases a pending gang, and is idempotent. Reorder moves a gang before another of its tenant and
 	// tier. If before is empty, it moves the gang to the front, or with last to the back. The errors of both wrap
 	// gang.ErrNotWaiting if the gang is not pending.
-	Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error)
-	ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error)
-	Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error)
-	Explain(ctx context.Context, id gang.ID) (gang.Explanation, error)
-	Shares(ctx context.Context) (gang.Shares, error)
-	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
+	Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (ganginfo.Status, error)
+	ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error)
+	Reorder(ctx context.Context, id, before gang.ID, last bool) (ganginfo.Status, error)
+	Explain(ctx context.Context, id gang.ID) (ganginfo.Explanation, error)
+	Shares(ctx context.Context) (client.Shares, error)
+	Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error)
 	// Gangs returns a page of the matching gangs, without their specifications. total counts all matches.
-	Gangs(ctx context.Context, want gang.Selection) (gangs []gang.Status, total int, err error)
+	Gangs(ctx context.Context, want ganginfo.Selection) (gangs []ganginfo.Status, total int, err error)
 	// Watch sends the current status, and then the latest status after each change. It closes the channel after a
 	// terminal status, when ctx ends, or when this agent loses the leadership.
-	Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error)
+	Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error)
 }
 
 // Scheduler is what the API needs from the agent. problemOf maps its errors to responses, and treats an unknown error
@@ -88,17 +88,17 @@ type Scheduler interface {
 	Tokens(ctx context.Context) ([]auth.Token, error)
 	CreateToken(ctx context.Context, token auth.Token) (made auth.Token, secret string, err error)
 	RevokeToken(ctx context.Context, id string) error
-	Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error)
+	Nodes(ctx context.Context, only ...string) ([]client.NodeStatus, error)
 	// Pools returns the capacity plan once it is durable.
-	Pools(ctx context.Context) (gang.Pools, error)
+	Pools(ctx context.Context) (client.Pools, error)
 	// Windows lists the maintenance windows by start time. PlanWindow creates or replaces the window of a name. The
 	// error of CancelWindow wraps gang.ErrNoWindow if no window has the name.
-	Windows(ctx context.Context) ([]gang.WindowStatus, error)
+	Windows(ctx context.Context) ([]ganginfo.WindowStatus, error)
 	PlanWindow(ctx context.Context, w gang.Window) error
 	CancelWindow(ctx context.Context, name string) error
 	// Quarantines lists the quarantined GPUs. EndQuarantine releases a GPU, given its UUID or a prefix of that. Its
 	// error wraps gang.ErrNoQuarantine if no such GPU is quarantined.
-	Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
+	Quarantines(ctx context.Context) ([]ganginfo.QuarantineStatus, error)
 	EndQuarantine(ctx context.Context, gpu string) error
 	// StartQuarantine excludes a GPU from scheduling. It may be repeated.
 	StartQuarantine(ctx context.Context, uuid, why string) error

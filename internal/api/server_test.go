@@ -21,10 +21,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
@@ -33,8 +32,8 @@ const (
 	sea     = gang.ID("sea-00000000")
 )
 
-func seaIn(state gang.State) gang.Status {
-	return gang.Status{Record: gang.Record{Version: 1, ID: sea, State: state, GPUs: 16}}
+func seaIn(state gang.State) ganginfo.Status {
+	return ganginfo.Status{Record: gang.Record{Version: 1, ID: sea, State: state, GPUs: 16}}
 }
 
 func TestSubmit(t *testing.T) {
@@ -183,7 +182,7 @@ func detail(t *testing.T, body string) client.ErrorDetail {
 }
 
 func TestPathsAndMethods(t *testing.T) {
-	url := serve(t, &fakeScheduler{gangs: []gang.Status{seaIn(gang.Running)}}, nil).URL
+	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{seaIn(gang.Running)}}, nil).URL
 	for _, c := range []struct {
 		method, path string
 		status       int
@@ -221,7 +220,7 @@ func TestPathsAndMethods(t *testing.T) {
 func TestListFilters(t *testing.T) {
 	s := &fakeScheduler{}
 	for i := range 6 {
-		g := gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprintf("g%d-00000000", i)), Tenant: "acme", State: gang.Queued}}
+		g := ganginfo.Status{Record: gang.Record{ID: gang.ID(fmt.Sprintf("g%d-00000000", i)), Tenant: "acme", State: gang.Queued}}
 		if i%2 == 1 {
 			g.Tenant = "other"
 		}
@@ -258,7 +257,7 @@ func TestCancel(t *testing.T) {
 	stopping.Target = gang.Failed
 	for _, c := range []struct {
 		name   string
-		g      gang.Status
+		g      ganginfo.Status
 		first  int
 		second int
 	}{
@@ -268,7 +267,7 @@ func TestCancel(t *testing.T) {
 		{"succeeded", seaIn(gang.Succeeded), 409, 409},
 		{"failed", seaIn(gang.Failed), 409, 409},
 	} {
-		url := serve(t, &fakeScheduler{gangs: []gang.Status{c.g}}, nil).URL + "/v1/gangs/" + string(sea) + "/cancel"
+		url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{c.g}}, nil).URL + "/v1/gangs/" + string(sea) + "/cancel"
 		for i, want := range []int{c.first, c.second} {
 			response, body := call(t, "POST", url, "", "")
 			if response.StatusCode != want {
@@ -291,7 +290,7 @@ func TestList_ReportsInvalidFiltersDeterministically(t *testing.T) {
 }
 
 func TestClusterByNode(t *testing.T) {
-	s := &fakeScheduler{nodes: []cluster.NodeStatus{{ID: "1", Name: "n-1", Domains: []string{}, GPUs: []cluster.GPUStatus{}}, {ID: "2", Name: "n-2", Domains: []string{}, GPUs: []cluster.GPUStatus{}}, {ID: "3", Name: "n-3", Domains: []string{}, GPUs: []cluster.GPUStatus{}}}}
+	s := &fakeScheduler{nodes: []client.NodeStatus{{ID: "1", Name: "n-1", Domains: []string{}, GPUs: []client.GPUStatus{}}, {ID: "2", Name: "n-2", Domains: []string{}, GPUs: []client.GPUStatus{}}, {ID: "3", Name: "n-3", Domains: []string{}, GPUs: []client.GPUStatus{}}}}
 	url := serve(t, s, nil).URL
 	for query, want := range map[string]int{"": 3, "?node=1&node=n-3": 2, "?node=x": 0} {
 		_, body := call(t, "GET", url+"/v1/cluster"+query, "", "")
@@ -303,7 +302,7 @@ func TestClusterByNode(t *testing.T) {
 }
 
 func TestEvents(t *testing.T) {
-	changes := make(chan gang.Status)
+	changes := make(chan ganginfo.Status)
 	s := &fakeScheduler{watch: changes}
 	url := serve(t, s, nil, func(s *Server) { s.eventStreams.Ping = time.Millisecond }).URL
 	r, err := http.NewRequestWithContext(t.Context(), "GET", url+"/v1/gangs/"+string(sea)+"/events", nil)
@@ -326,12 +325,12 @@ func TestEvents(t *testing.T) {
 	running := seaIn(gang.Running)
 	step := seaIn(gang.Running)
 	changed := seaIn(gang.Running)
-	running.Progress = &gang.Progress{Step: 1, Steps: 9}
-	step.Progress = &gang.Progress{Step: 2, Steps: 9}
+	running.Progress = &client.Progress{Step: 1, Steps: 9}
+	step.Progress = &client.Progress{Step: 2, Steps: 9}
 	changed.Progress = step.Progress
 	changed.Why = "news"
 	go func() {
-		for _, g := range []gang.Status{seaIn(gang.Queued), running, step, changed, seaIn(gang.Succeeded)} {
+		for _, g := range []ganginfo.Status{seaIn(gang.Queued), running, step, changed, seaIn(gang.Succeeded)} {
 			changes <- g
 		}
 	}()
@@ -356,7 +355,7 @@ func TestArtifact(t *testing.T) {
 	g.Thumbnail = &gang.Artifact{Key: "a/gone.png", SHA256: "def"}
 	none := seaIn(gang.Running)
 	none.ID = "lake-00000000"
-	url := serve(t, &fakeScheduler{gangs: []gang.Status{g, none}}, blobs{"a/video.mp4": "moov!"}).URL + "/v1/gangs/"
+	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{g, none}}, blobs{"a/video.mp4": "moov!"}).URL + "/v1/gangs/"
 
 	response, body := call(t, "GET", url+"sea-00000000/artifact", "", "")
 	h := response.Header
@@ -395,7 +394,7 @@ func TestRequestID(t *testing.T) {
 }
 
 func TestForwarding(t *testing.T) {
-	leading := &fakeScheduler{watch: make(chan gang.Status, 1)}
+	leading := &fakeScheduler{watch: make(chan ganginfo.Status, 1)}
 	leader := serve(t, leading, nil)
 	follower := serve(t, &fakeScheduler{follow: true, leader: leader.URL}, nil)
 
@@ -465,7 +464,7 @@ func TestForwarding_BrokenConnectionIsNotSafeToRetry(t *testing.T) {
 }
 
 func TestPanicReturns500(t *testing.T) {
-	url := serve(t, &fakeScheduler{gangs: []gang.Status{{Record: gang.Record{ID: sea, Artifact: &gang.Artifact{Key: "k"}}}}}, nil).URL
+	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{{Record: gang.Record{ID: sea, Artifact: &gang.Artifact{Key: "k"}}}}}, nil).URL
 	response, body := call(t, "GET", url+"/v1/gangs/"+string(sea)+"/artifact", "", "") // no blob store: nil
 	if response.StatusCode != 500 || detail(t, body).Code != client.CodeInternal {
 		t.Errorf("got %d %s", response.StatusCode, body)
@@ -486,9 +485,9 @@ func TestDoctor_HasATimeout(t *testing.T) {
 	for _, leader := range []string{"127.0.0.1:4750", ""} {
 		bounded := false
 		url := serve(t, &fakeScheduler{leader: leader}, nil, func(s *Server) {
-			s.doctor = func(ctx context.Context, _ bool) (doctor.Report, error) {
+			s.doctor = func(ctx context.Context, _ bool) (client.Report, error) {
 				_, bounded = ctx.Deadline()
-				return doctor.Report{Findings: []doctor.Finding{}}, nil
+				return client.Report{Findings: []client.Finding{}}, nil
 			}
 		}).URL
 		if response, body := call(t, "GET", url+"/v1/doctor", "", ""); response.StatusCode != http.StatusOK || !bounded {
@@ -499,7 +498,7 @@ func TestDoctor_HasATimeout(t *testing.T) {
 
 // At shutdown, streams end immediately, requests in progress finish, and new requests are refused.
 func TestServe_ShutsDownGracefully(t *testing.T) {
-	s := &fakeScheduler{watch: make(chan gang.Status), arrived: make(chan struct{}), hold: make(chan struct{})}
+	s := &fakeScheduler{watch: make(chan ganginfo.Status), arrived: make(chan struct{}), hold: make(chan struct{})}
 	server, err := New(Options{Scheduler: s, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
@@ -568,7 +567,7 @@ func (m *strictObject) Read(p []byte) (int, error) {
 func TestAnObjectIsReadToItsEndAndNoFurther(t *testing.T) {
 	g := seaIn(gang.Succeeded)
 	g.Artifact = &gang.Artifact{Key: "a/video.mp4", SHA256: "abc", Bytes: 5, ContentType: "video/mp4"}
-	url := serve(t, &fakeScheduler{gangs: []gang.Status{g}}, strictBlobs{t}).URL
+	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{g}}, strictBlobs{t}).URL
 	if _, body := call(t, "GET", url+"/v1/gangs/sea-00000000/artifact", "", ""); body != "movie" {
 		t.Errorf("it sends %q", body)
 	}

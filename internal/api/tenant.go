@@ -6,10 +6,12 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -57,7 +59,7 @@ func setOwner(specs []gang.Spec, caller auth.Token, owner gang.Owner) error {
 }
 
 // Submit implements Queue.
-func (q tenantQueue) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (q tenantQueue) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	accepted, err := q.all.Submit(ctx, specs)
 	if err != nil {
 		return nil, err
@@ -66,55 +68,55 @@ func (q tenantQueue) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Stat
 }
 
 // Gang implements Queue.
-func (q tenantQueue) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (q tenantQueue) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	g, err := q.all.Gang(ctx, id)
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	if g.Tenant != q.tenant {
-		return gang.Status{}, gang.ErrNotFound
+		return ganginfo.Status{}, gang.ErrNotFound
 	}
 	return q.redact(ctx, g)
 }
 
 // change calls do if the gang belongs to the tenant, and redacts the result.
-func (q tenantQueue) change(ctx context.Context, id gang.ID, do func() (gang.Status, error)) (gang.Status, error) {
+func (q tenantQueue) change(ctx context.Context, id gang.ID, do func() (ganginfo.Status, error)) (ganginfo.Status, error) {
 	if _, err := q.Gang(ctx, id); err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	g, err := do()
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	return q.redact(ctx, g)
 }
 
 // Cancel implements Queue.
-func (q tenantQueue) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
-	return q.change(ctx, id, func() (gang.Status, error) { return q.all.Cancel(ctx, id) })
+func (q tenantQueue) Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.Cancel(ctx, id) })
 }
 
 // SaveAndStop implements Queue.
-func (q tenantQueue) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error) {
-	return q.change(ctx, id, func() (gang.Status, error) { return q.all.SaveAndStop(ctx, id, o, by) })
+func (q tenantQueue) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (ganginfo.Status, error) {
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.SaveAndStop(ctx, id, o, by) })
 }
 
 // Hold implements Queue.
-func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
-	return q.change(ctx, id, func() (gang.Status, error) { return q.all.Hold(ctx, id, held, by) })
+func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (ganginfo.Status, error) {
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.Hold(ctx, id, held, by) })
 }
 
 // ForceRelease implements Queue.
-func (q tenantQueue) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
-	return q.change(ctx, id, func() (gang.Status, error) { return q.all.ForceRelease(ctx, id, by) })
+func (q tenantQueue) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error) {
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.ForceRelease(ctx, id, by) })
 }
 
 // Reorder implements Queue.
-func (q tenantQueue) Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error) {
-	return q.change(ctx, id, func() (gang.Status, error) {
+func (q tenantQueue) Reorder(ctx context.Context, id, before gang.ID, last bool) (ganginfo.Status, error) {
+	return q.change(ctx, id, func() (ganginfo.Status, error) {
 		if before != "" {
 			if _, err := q.Gang(ctx, before); err != nil {
-				return gang.Status{}, err
+				return ganginfo.Status{}, err
 			}
 		}
 		return q.all.Reorder(ctx, id, before, last)
@@ -122,9 +124,9 @@ func (q tenantQueue) Reorder(ctx context.Context, id, before gang.ID, last bool)
 }
 
 // Gangs implements Queue.
-func (q tenantQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Status, int, error) {
+func (q tenantQueue) Gangs(ctx context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
 	if want.Tenant != "" && want.Tenant != q.tenant {
-		return []gang.Status{}, 0, nil
+		return []ganginfo.Status{}, 0, nil
 	}
 	want.Tenant = q.tenant
 	found, total, err := q.all.Gangs(ctx, want)
@@ -136,13 +138,13 @@ func (q tenantQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Sta
 }
 
 // Explain implements Queue. It shows only the size and tier of other tenants' gangs that are ahead.
-func (q tenantQueue) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
+func (q tenantQueue) Explain(ctx context.Context, id gang.ID) (ganginfo.Explanation, error) {
 	out, err := q.all.Explain(ctx, id)
 	if err != nil {
-		return gang.Explanation{}, err
+		return ganginfo.Explanation{}, err
 	}
 	if out.Tenant != q.tenant {
-		return gang.Explanation{}, gang.ErrNotFound
+		return ganginfo.Explanation{}, gang.ErrNotFound
 	}
 	out.Ahead = slices.Clone(out.Ahead)
 	for i := range out.Ahead {
@@ -156,13 +158,13 @@ func (q tenantQueue) Explain(ctx context.Context, id gang.ID) (gang.Explanation,
 }
 
 // Shares implements Queue.
-func (q tenantQueue) Shares(ctx context.Context) (gang.Shares, error) {
+func (q tenantQueue) Shares(ctx context.Context) (client.Shares, error) {
 	out, err := q.all.Shares(ctx)
-	return out.Visible(q.tenant), err
+	return tenantShares(out, q.tenant), err
 }
 
 // Watch implements Queue.
-func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error) {
+func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error) {
 	if _, err := q.Gang(ctx, id); err != nil {
 		return nil, err
 	}
@@ -174,8 +176,8 @@ func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 }
 
 // redactStream forwards redacted changes until they end, ctx ends or redact fails.
-func redactStream(ctx context.Context, changes <-chan gang.Status, redact func(context.Context, gang.Status) (gang.Status, error)) <-chan gang.Status {
-	out := make(chan gang.Status)
+func redactStream(ctx context.Context, changes <-chan ganginfo.Status, redact func(context.Context, ganginfo.Status) (ganginfo.Status, error)) <-chan ganginfo.Status {
+	out := make(chan ganginfo.Status)
 	go func() {
 		defer close(out)
 		for g := range changes {

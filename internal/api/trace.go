@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 // Archive holds the finished gangs that have left Consul.
 type Archive interface {
 	// Scan visits the gangs that ended in the hours that covers accepts, one at a time.
-	Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(gang.Status) error) error
+	Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(ganginfo.Status) error) error
 }
 
 // trace reads Consul before the archive, so it cannot miss a gang that moves meanwhile.
@@ -45,7 +46,7 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	_ = http.NewResponseController(w).Flush() // a forwarding agent waits only so long for the header
 	out := json.NewEncoder(w)
 	sent := make(map[gang.ID]bool)
-	send := func(g gang.Status) error {
+	send := func(g ganginfo.Status) error {
 		if job, selected := traceJob(&g, &q); selected && !sent[g.ID] && inOrganization(g.Tenant) {
 			return out.Encode(job)
 		}
@@ -70,7 +71,7 @@ func (s *Server) organizationFilter(ctx context.Context, organization string) (f
 	if organization == "" {
 		return func(string) bool { return true }, nil
 	}
-	report, err := s.reports.Usage(ctx, gang.UsageQuery{Organization: organization, ByTenant: true})
+	report, err := s.reports.Usage(ctx, ganginfo.UsageQuery{Organization: organization, ByTenant: true})
 	members := make(map[string]bool)
 	for _, row := range report.Rows {
 		members[row.Tenant] = true
@@ -78,7 +79,7 @@ func (s *Server) organizationFilter(ctx context.Context, organization string) (f
 	return func(tenant string) bool { return members[tenant] }, err
 }
 
-func traceJob(g *gang.Status, q *gang.UsageQuery) (job client.TraceJob, selected bool) {
+func traceJob(g *ganginfo.Status, q *ganginfo.UsageQuery) (job client.TraceJob, selected bool) {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	key := gang.UsageKey{Tenant: g.Tenant, Tier: g.Tier, Model: gang.ModelName(cmp.Or(spec.Model, g.Template))}
 	return client.TraceJob{

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -118,7 +119,7 @@ func TestWebhookSecretsAreShownOnlyOnce(t *testing.T) {
 // A video cannot be downloaded before moderation, not even through its gang.
 func TestUnmoderatedVideoCannotBeDownloaded(t *testing.T) {
 	s := newVideoAgent(t)
-	s.fakeScheduler.gangs = append(s.fakeScheduler.gangs, gang.Status{ // its specification is lost
+	s.fakeScheduler.gangs = append(s.fakeScheduler.gangs, ganginfo.Status{ // its specification is lost
 		Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", State: gang.Succeeded, Artifact: &gang.Artifact{Key: "k"}, Thumbnail: &gang.Artifact{Key: "k"}},
 	})
 	for _, state := range []video.State{video.Validating, video.Publishing, video.Rejected, video.Cancelled, video.Failed} {

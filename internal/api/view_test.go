@@ -45,9 +45,9 @@ var omitted = map[string]string{
 	"gang.Output.Pieces":       "downloads join the pieces",
 	"gang.Window.Names":        "resolved to nodes",
 
-	"gang.Status.Elements":  "counted in array_counts",
-	"gang.Status.Owner":     "served as submitter and user",
-	"gang.Record.Avoidance": "its nodes are served as avoid",
+	"ganginfo.Status.Elements": "counted in array_counts",
+	"ganginfo.Status.Owner":    "served as submitter and user",
+	"gang.Record.Avoidance":    "its nodes are served as avoid",
 
 	"gang.Pin.Layered":            "only placement and nodes need it",
 	"gang.Pin.Unpacked":           "only placement and nodes need it",
@@ -59,7 +59,7 @@ var omitted = map[string]string{
 
 	"gang.Record.Redacted":        "only the log reader needs it",
 	"gang.Attempt.OmittedMembers": "only the log reader needs it",
-	"gang.WaitReason.Moves":       "the reason says it",
+	"ganginfo.WaitReason.Moves":   "the reason says it",
 }
 
 // serverSet lists the specification fields that a submission cannot set.
@@ -76,13 +76,10 @@ var serverSet = map[string]string{
 
 func TestViewsMapEveryField(t *testing.T) {
 	checkView(t, ExplanationView) // includes the status, record and specification
-	checkView(t, nodeView)
-	checkView(t, sharesView)
 	checkView(t, windowView)
 	checkView(t, windowRecord)
 	checkView(t, quarantineView)
 	checkView(t, tokenView)
-	checkView(t, ReportView)
 }
 
 // checkView sets one field at a time, and expects its value at the same JSON path

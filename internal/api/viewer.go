@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // viewerQueue shows every gang without its tenant's content. The route
@@ -13,38 +14,38 @@ import (
 type viewerQueue struct{ Queue }
 
 // Gang implements Queue.
-func (q viewerQueue) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (q viewerQueue) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	g, err := q.Queue.Gang(ctx, id)
 	return withoutContent(g), err
 }
 
 // Gangs implements Queue.
-func (q viewerQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Status, int, error) {
+func (q viewerQueue) Gangs(ctx context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
 	gangs, total, err := q.Queue.Gangs(ctx, want)
 	return viewAll(gangs, withoutContent), total, err
 }
 
 // Explain implements Queue.
-func (q viewerQueue) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
+func (q viewerQueue) Explain(ctx context.Context, id gang.ID) (ganginfo.Explanation, error) {
 	out, err := q.Queue.Explain(ctx, id)
 	out.Status = withoutContent(out.Status)
 	return out, err
 }
 
 // Watch implements Queue.
-func (q viewerQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error) {
+func (q viewerQueue) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error) {
 	changes, err := q.Queue.Watch(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	return redactStream(ctx, changes, func(_ context.Context, g gang.Status) (gang.Status, error) {
+	return redactStream(ctx, changes, func(_ context.Context, g ganginfo.Status) (ganginfo.Status, error) {
 		return withoutContent(g), nil
 	}), nil
 }
 
 // withoutContent removes the parts of a specification that can hold prompts or secrets, or name a private image.
 // It also removes the messages that can name a tenant's files or quote its runner.
-func withoutContent(g gang.Status) gang.Status {
+func withoutContent(g ganginfo.Status) ganginfo.Status {
 	if g.Spec != nil {
 		spec := *g.Spec // shared with the coordinator
 		spec.Params = nil

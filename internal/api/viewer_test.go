@@ -6,8 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // viewer creates a viewer token and returns its secret.
@@ -52,7 +54,7 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 		Overrides: &gang.Overrides{Env: map[string]string{"API_KEY": "private"}},
 		Derived:   gang.Derived{ImageWarning: "private", Pins: gang.Pins{{Kind: gang.PinImage, Name: gang.TenantImagePrefix + "acme:ghcr.io/private", Digest: "private"}}},
 	}
-	a.watch = make(chan gang.Status, 1)
+	a.watch = make(chan ganginfo.Status, 1)
 	a.watch <- a.gangs[0]
 	close(a.watch)
 	secret := a.viewer()
@@ -74,14 +76,14 @@ func TestViewerSeesNoQuotedOutput(t *testing.T) {
 	g.State = gang.Failed
 	g.Why = why
 	g.Attempts = []gang.Attempt{{N: 1, Why: "rank 0: c10::Error: private"}}
-	g.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "backing off: " + why})
+	g.SetWait(&ganginfo.WaitReason{Code: client.WaitBackoff, Detail: "backing off: " + why})
 	g.OutputWarning = "private"
 	g.CheckpointError = "private"
 	g.CheckpointWarning = "private"
 	g.StopError = "private"
 	g.Outputs = []gang.Output{{Warning: "private"}}
 	g.Notices = []gang.Notice{{Message: "private"}}
-	a.watch = make(chan gang.Status, 1)
+	a.watch = make(chan ganginfo.Status, 1)
 	a.watch <- *g
 	close(a.watch)
 

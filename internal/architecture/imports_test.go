@@ -64,6 +64,8 @@ func TestViolationsAreDetected(t *testing.T) {
 		{"internal/nomad/x.go", ours("store/consul"), ruleLayer},
 		{"internal/agent/x.go", ours("store/blob/blobtest"), ruleLayer},
 		{"internal/command/cluster/x.go", ours("command/models"), ruleLayer},
+		{"internal/coordinator/x.go", `import "` + module + `gangd/client"; var connect = client.New`, ruleImpure},
+		{"internal/gang/x.go", `import "` + module + `gangd/client"`, ruleLayer},
 		{"gangd/client/x.go", ours("gang"), ruleLayer},
 		{"gangd/client/x.go", `import "github.com/hashicorp/consul/api"`, ruleLibrary},
 	} {

@@ -19,13 +19,17 @@ type layer struct {
 	libraries []string
 }
 
+// apiTypes lets a pure layer fill in the API's types. impureNames keeps it from making requests.
+var apiTypes = map[string][]string{module + "gangd/client": nil}
+
 // layers is ordered from the bottom up: a layer uses only those before it.
 var layers = []layer{
 	// Pure cores.
 	{name: "model", pure: true, libraries: []string{"github.com/hashicorp/go-version", "github.com/ryanuber/go-glob"},
 		values:   map[string][]string{module + "internal/timespan": {"Parse"}},
-		packages: []string{"nomad/feasibility", "gang", "gang/attrs", "gang/saves", "config/decode", "config/removed", "handle", "auth", "check", "policy", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
-	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
+		packages: []string{"nomad/feasibility", "gang", "gang/attrs", "gang/gpumodel", "gang/saves", "config/decode", "config/removed", "handle", "auth", "check", "policy", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
+	{name: "queries", pure: true, uses: []string{"model"}, values: apiTypes, packages: []string{"gang/ganginfo"}},
+	{name: "scheduler", pure: true, uses: []string{"model", "queries"}, values: apiTypes, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/forecast", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
 		"scheduler/contract", "scheduler/shape", "scheduler/state", "scheduler/entitlement", "scheduler/protect", "scheduler/preload", "scheduler/explain",
@@ -33,14 +37,14 @@ var layers = []layer{
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
 	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, packages: []string{"coordinator/warmups"}},
-	{name: "coordinator", pure: true, uses: []string{"model", "scheduler", "warm-ups"}, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
+	{name: "coordinator", pure: true, uses: []string{"model", "queries", "scheduler", "warm-ups"}, values: apiTypes, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/health", "coordinator/ledger", "coordinator/nodes", "coordinator/pools",
 		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
 		"coordinator/autoscale", "coordinator/blockedjobs", "coordinator/caches", "coordinator/checkpoints", "coordinator/checks", "coordinator/estimates", "coordinator/feed",
 		"coordinator/gangs", "coordinator/lanes", "coordinator/liveness", "coordinator/maintenance", "coordinator/msg", "coordinator/nodesets", "coordinator/recovery",
 		"coordinator/retention", "coordinator/stats", "coordinator/step", "coordinator/strays", "coordinator/templates", "coordinator/view",
 	}},
-	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},
+	{name: "video", pure: true, uses: []string{"model", "queries"}, values: apiTypes, packages: []string{"video"},
 		libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}},
 
 	{name: "durations", packages: []string{"timespan"}},
@@ -59,35 +63,35 @@ var layers = []layer{
 	}},
 	{name: "config", uses: []string{"durations", "text", "model", "scheduler", "video"}, packages: []string{"config"}},
 	{name: "jobspec", uses: []string{"text", "model", "base"}, packages: []string{"jobspec"}},
-	{name: "doctor", uses: []string{"model"}, packages: []string{"agent/doctor"}},
+	{name: "doctor", uses: []string{"model", "queries", "client"}, packages: []string{"agent/doctor"}},
 	{name: "replay", uses: []string{"model", "scheduler", "base"}, packages: []string{"scheduler/replay"}},
 
 	// Adapters import neither each other nor the coordinator.
 	{name: "consul", uses: []string{"model", "base"}, packages: []string{"store/consul"}},
 	{name: "nomad", uses: []string{"durations", "model", "base"}, packages: []string{"nomad"}},
 	{name: "link", uses: []string{"model", "base"}, packages: []string{"node/link", "node/link/linkpb"}},
-	{name: "blob", uses: []string{"model", "video", "base"}, packages: []string{
+	{name: "blob", uses: []string{"model", "queries", "client", "video", "base"}, packages: []string{
 		"store/archive", "store/blob", "store/checkpoint", "store/delivery", "store/lifetime", "store/pieces", "store/ranklog", "store/upload",
 		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
-	{name: "api", uses: []string{"model", "video", "client", "base", "config", "doctor"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
+	{name: "api", uses: []string{"model", "queries", "video", "client", "base", "config"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
 
 	// I/O loops. The leader reaches the adapters through its own interfaces.
-	{name: "leader", uses: []string{"model", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
+	{name: "leader", uses: []string{"model", "queries", "client", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
 	{name: "registry", uses: []string{"model", "base", "blob"}, packages: []string{"fleet/image", "fleet/registry"}},
 	{name: "handle service", uses: []string{"text", "model", "client", "base"}, packages: []string{"handle/service"}},
 	{name: "validation", uses: []string{"model", "base", "blob"}, packages: []string{"video/media", "video/priority", "video/validation"}},
-	{name: "video service", uses: []string{"text", "model", "video", "base", "blob", "validation"}, packages: []string{
+	{name: "video service", uses: []string{"text", "model", "queries", "video", "base", "blob", "validation"}, packages: []string{
 		"video/moderation", "video/service", "video/webhook",
 	}},
 
 	// Programs.
 	{name: "dev cluster", uses: []string{"client", "base"}, packages: []string{"devcluster", "jobspecs", "terraform/dev"}},
-	{name: "simulator", uses: []string{"durations", "text", "model", "scheduler", "warm-ups", "config"}, packages: []string{
+	{name: "simulator", uses: []string{"durations", "text", "model", "queries", "client", "scheduler", "warm-ups", "config"}, packages: []string{
 		"sim", "sim/armada", "sim/chart", "sim/cloud", "sim/fleets", "sim/network", "sim/report", "sim/trace",
 	}},
 	{name: "agent", packages: []string{"agent", "agent/handover", "agent/linkadapter"}, uses: []string{
-		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
+		"model", "queries", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "validation", "video service",
 	}},
 
@@ -201,6 +205,8 @@ var pureStandard = []string{
 
 // impureNames lists what a pure layer may not use from those packages.
 var impureNames = map[string][]string{
+	module + "gangd/client": {"Client", "New", "Tunnel"},
+
 	"fmt":  {"Print", "Printf", "Println", "Scan", "Scanf", "Scanln"},
 	"time": {"After", "AfterFunc", "LoadLocation", "NewTicker", "NewTimer", "Now", "Since", "Sleep", "Tick", "Until"},
 }

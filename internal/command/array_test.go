@@ -10,9 +10,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // arrayScheduler has an active array, an older one of the same name, and a gang that depends on the active one.
@@ -27,7 +29,7 @@ func newArrayScheduler() *arrayScheduler {
 	w := &arrayScheduler{fakeScheduler: new(fakeScheduler)}
 	add := func(array gang.ID, states ...gang.State) {
 		for i, state := range states {
-			g := gang.Status{Record: gang.Record{
+			g := ganginfo.Status{Record: gang.Record{
 				ID: array.Element(i), State: state, Tenant: "default", Tier: "production", Template: "ddim", GPUs: 8, Accepted: commandtest.MillisAfter(0),
 				Array: &gang.ArrayElement{ID: array, Index: i, Size: len(states), MaxParallel: 1},
 			}}
@@ -39,22 +41,22 @@ func newArrayScheduler() *arrayScheduler {
 	}
 	add(activeArray, gang.Running, gang.Queued)
 	add(endedArray, gang.Succeeded, gang.Failed, gang.Failed)
-	dependant := gang.Status{
+	dependant := ganginfo.Status{
 		Record:       gang.Record{ID: "upscale-00000001", State: gang.Queued, Blocked: true},
 		Spec:         &gang.Spec{After: []gang.Dependency{{Gang: string(activeArray), Input: "clips"}}},
-		Dependencies: []gang.DependencyStatus{{Gang: activeArray, Size: 2}},
+		Dependencies: []client.DependencyStatus{{Gang: string(activeArray), Size: 2}},
 	}
-	dependant.SetWait(&gang.WaitReason{Code: gang.CodeDependency, Detail: "waiting for " + string(activeArray)})
+	dependant.SetWait(&ganginfo.WaitReason{Code: client.WaitDependency, Detail: "waiting for " + string(activeArray)})
 	w.gangs = append(w.gangs, dependant)
 	return w
 }
 
-func (w *arrayScheduler) Submit(ctx context.Context, _ []gang.Spec) ([]gang.Status, error) {
+func (w *arrayScheduler) Submit(ctx context.Context, _ []gang.Spec) ([]ganginfo.Status, error) {
 	return w.Array(ctx, endedArray, "")
 }
 
-func (w *arrayScheduler) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
-	found := slices.DeleteFunc(slices.Clone(w.gangs), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
+func (w *arrayScheduler) Array(_ context.Context, id gang.ID, _ string) ([]ganginfo.Status, error) {
+	found := slices.DeleteFunc(slices.Clone(w.gangs), func(g ganginfo.Status) bool { return g.Array == nil || g.Array.ID != id })
 	if len(found) == 0 {
 		return nil, gang.ErrNotFound
 	}

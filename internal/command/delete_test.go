@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Delete changes nothing, so that each command of a session sees all gangs.
 func (w *archiveScheduler) Delete(ctx context.Context, id gang.ID, _ string) error {
-	if slices.ContainsFunc(w.gangs, func(g gang.Status) bool { return g.ID == id }) {
+	if slices.ContainsFunc(w.gangs, func(g ganginfo.Status) bool { return g.ID == id }) {
 		return gang.ErrInUse
 	}
 	_, err := w.archived.Gang(ctx, id)

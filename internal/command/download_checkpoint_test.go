@@ -21,6 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/delivery"
@@ -28,7 +29,7 @@ import (
 
 // savingGang is a running gang behind the real API and a real blob store.
 type savingGang struct {
-	*gang.Status
+	*ganginfo.Status
 	t                         *testing.T
 	store                     *blob.Store
 	storeDir, address, target string
@@ -39,7 +40,7 @@ type savingGang struct {
 }
 
 func newSavingGang(t *testing.T) *savingGang {
-	w := &fakeScheduler{gangs: []gang.Status{runningGang()}}
+	w := &fakeScheduler{gangs: []ganginfo.Status{runningGang()}}
 	g := &savingGang{Status: &w.gangs[0], t: t, storeDir: t.TempDir(), target: filepath.Join(t.TempDir(), "out")}
 	var err error
 	g.store, err = blob.Open(t.Context(), "file://"+g.storeDir)

@@ -15,26 +15,26 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // fakeScheduler implements api.Scheduler with the gangs and state changes that a test defines.
 type fakeScheduler struct {
-	gangs       []gang.Status
-	nodes       []cluster.NodeStatus
-	shares      gang.Shares
-	windows     []gang.WindowStatus
-	findings    []doctor.Finding
-	quarantined []gang.QuarantineStatus
-	pools       gang.Pools
+	gangs       []ganginfo.Status
+	nodes       []client.NodeStatus
+	shares      client.Shares
+	windows     []ganginfo.WindowStatus
+	findings    []client.Finding
+	quarantined []ganginfo.QuarantineStatus
+	pools       client.Pools
 	tokens      []auth.Token
 	// lifecycles holds the states that a submitted gang goes through, by its name.
-	lifecycles map[string][]gang.Status
+	lifecycles map[string][]ganginfo.Status
 	submitErr  error
 	// busy is how many submissions fail with the retryable error busyErr. broken is how many streams end before their
 	// gang does, and leaderless is how many are refused afterwards because there is no leader.
@@ -42,16 +42,16 @@ type fakeScheduler struct {
 	busyErr                  error
 }
 
-func (w *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (w *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	if w.submitErr != nil {
 		return nil, w.submitErr
 	}
 	if w.busy.Add(-1) >= 0 {
 		return nil, w.busyErr
 	}
-	var accepted []gang.Status
+	var accepted []ganginfo.Status
 	for _, s := range specs {
-		accepted = append(accepted, gang.Status{Record: gang.Record{
+		accepted = append(accepted, ganginfo.Status{Record: gang.Record{
 			Version: 1, ID: gang.NewID(s.Name, [5]byte{}), State: gang.Queued, Template: s.Template, Tier: s.Tier, Tenant: s.Tenant,
 			GPUs: s.GPUs, PerNode: s.GPUsPerNode, Accepted: commandtest.MillisAfter(0),
 		}})
@@ -59,7 +59,7 @@ func (w *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]gang.Sta
 	return accepted, nil
 }
 
-func (w *fakeScheduler) find(id gang.ID) (*gang.Status, error) {
+func (w *fakeScheduler) find(id gang.ID) (*ganginfo.Status, error) {
 	for i := range w.gangs {
 		if w.gangs[i].ID == id {
 			return &w.gangs[i], nil
@@ -68,7 +68,7 @@ func (w *fakeScheduler) find(id gang.ID) (*gang.Status, error) {
 	return nil, fmt.Errorf("%w: %s", gang.ErrNotFound, id)
 }
 
-func (w *fakeScheduler) Gang(_ context.Context, id gang.ID) (gang.Status, error) {
+func (w *fakeScheduler) Gang(_ context.Context, id gang.ID) (ganginfo.Status, error) {
 	for name, life := range w.lifecycles {
 		if gang.NewID(name, [5]byte{}) == id {
 			return life[len(life)-1], nil
@@ -76,15 +76,15 @@ func (w *fakeScheduler) Gang(_ context.Context, id gang.ID) (gang.Status, error)
 	}
 	g, err := w.find(id)
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	return *g, nil
 }
 
-func (w *fakeScheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
+func (w *fakeScheduler) Cancel(_ context.Context, id gang.ID) (ganginfo.Status, error) {
 	g, err := w.find(id)
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	next := *g
 	next.State = gang.Stopping
@@ -94,10 +94,10 @@ func (w *fakeScheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, erro
 
 func (w *fakeScheduler) Update(context.Context, gang.ID, gang.Update) error { return nil }
 
-func (w *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (gang.Status, error) {
+func (w *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (ganginfo.Status, error) {
 	g, err := w.find(id)
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	if g.State != gang.Queued {
 		return *g, fmt.Errorf("hold gang %s: it is %s: %w", id, g.State, gang.ErrNotWaiting)
@@ -107,13 +107,13 @@ func (w *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Ac
 	return next, nil
 }
 
-func (w *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (gang.Status, error) {
+func (w *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (ganginfo.Status, error) {
 	g, err := w.find(id)
 	if err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	if _, err := w.find(before); before != "" && err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	next := *g
 	if last {
@@ -122,17 +122,17 @@ func (w *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool
 	return next, nil
 }
 
-func (w *fakeScheduler) Explain(_ context.Context, id gang.ID) (gang.Explanation, error) {
+func (w *fakeScheduler) Explain(_ context.Context, id gang.ID) (ganginfo.Explanation, error) {
 	g, err := w.find(id)
 	if err != nil {
-		return gang.Explanation{}, err
+		return ganginfo.Explanation{}, err
 	}
-	o := gang.Explanation{Status: *g}
+	o := ganginfo.Explanation{Status: *g}
 	switch {
 	case g.State == gang.Queued:
 		o.Waiting = 12
 		o.Starts = gang.Millis(commandtest.Now.Add(95 * time.Second))
-		o.Ahead = []gang.Ahead{{ID: "peak-00000001", Tier: "interactive", Tenant: "acme", GPUs: 64, Code: gang.CodeCapacity}}
+		o.Ahead = []client.Ahead{{ID: "peak-00000001", Tier: "interactive", Tenant: "acme", GPUs: 64, Code: client.WaitCapacity}}
 	case g.State.Placed():
 		o.Ends = gang.Millis(commandtest.Now.Add(6 * time.Minute))
 		o.Protected = gang.Millis(commandtest.Now.Add(20 * time.Second))
@@ -140,15 +140,17 @@ func (w *fakeScheduler) Explain(_ context.Context, id gang.ID) (gang.Explanation
 	return o, nil
 }
 
-func (w *fakeScheduler) Shares(context.Context) (gang.Shares, error) { return w.shares, nil }
+func (w *fakeScheduler) Shares(context.Context) (client.Shares, error) { return w.shares, nil }
 
-func (w *fakeScheduler) Windows(context.Context) ([]gang.WindowStatus, error) { return w.windows, nil }
+func (w *fakeScheduler) Windows(context.Context) ([]ganginfo.WindowStatus, error) {
+	return w.windows, nil
+}
 
 func (w *fakeScheduler) PlanWindow(_ context.Context, of gang.Window) error {
 	if err := of.Validate(); err != nil {
 		return err
 	}
-	w.windows = append(w.windows, gang.WindowStatus{Window: of, NodeNames: of.Nodes})
+	w.windows = append(w.windows, ganginfo.WindowStatus{Window: of, NodeNames: of.Nodes})
 	return nil
 }
 
@@ -160,23 +162,25 @@ func (w *fakeScheduler) CancelWindow(_ context.Context, name string) error {
 	return nil
 }
 
-func (w *fakeScheduler) Pools(context.Context) (gang.Pools, error) { return w.pools, nil }
+func (w *fakeScheduler) Pools(context.Context) (client.Pools, error) { return w.pools, nil }
 
-func (w *fakeScheduler) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
+func (w *fakeScheduler) Quarantines(context.Context) ([]ganginfo.QuarantineStatus, error) {
 	return w.quarantined, nil
 }
 
-func (w *fakeScheduler) Overview(context.Context) (gang.Overview, error) { return gang.Overview{}, nil }
+func (w *fakeScheduler) Overview(context.Context) (ganginfo.Overview, error) {
+	return ganginfo.Overview{}, nil
+}
 
-func (w *fakeScheduler) Conditions(context.Context) ([]gang.Condition, error) { return nil, nil }
+func (w *fakeScheduler) Conditions(context.Context) ([]ganginfo.Condition, error) { return nil, nil }
 
 func (w *fakeScheduler) StartQuarantine(_ context.Context, uuid, why string) error {
-	w.quarantined = append(w.quarantined, gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
+	w.quarantined = append(w.quarantined, ganginfo.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
 	return nil
 }
 
 func (w *fakeScheduler) EndQuarantine(_ context.Context, gpu string) error {
-	left := slices.DeleteFunc(slices.Clone(w.quarantined), func(q gang.QuarantineStatus) bool { return strings.HasPrefix(q.UUID, gpu) })
+	left := slices.DeleteFunc(slices.Clone(w.quarantined), func(q ganginfo.QuarantineStatus) bool { return strings.HasPrefix(q.UUID, gpu) })
 	if len(left) == len(w.quarantined) {
 		return fmt.Errorf("end the quarantine of GPU %q: %w", gpu, gang.ErrNoQuarantine)
 	}
@@ -204,7 +208,7 @@ func (w *fakeScheduler) RevokeToken(_ context.Context, id string) error {
 	return nil
 }
 
-func (w *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.Status, total int, err error) {
+func (w *fakeScheduler) Gangs(_ context.Context, want ganginfo.Selection) (list []ganginfo.Status, total int, err error) {
 	for _, g := range w.gangs {
 		if !want.Matches(&g.Record) {
 			continue
@@ -217,8 +221,8 @@ func (w *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []ga
 	return list, total, nil
 }
 
-func (w *fakeScheduler) Nodes(_ context.Context, only ...string) ([]cluster.NodeStatus, error) {
-	return slices.DeleteFunc(slices.Clone(w.nodes), func(n cluster.NodeStatus) bool {
+func (w *fakeScheduler) Nodes(_ context.Context, only ...string) ([]client.NodeStatus, error) {
+	return slices.DeleteFunc(slices.Clone(w.nodes), func(n client.NodeStatus) bool {
 		return len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name)
 	}), nil
 }
@@ -229,11 +233,11 @@ func (*fakeScheduler) Waiting() error { return nil }
 
 func (w *fakeScheduler) Leader() (string, bool) { return "", true }
 
-func (w *fakeScheduler) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error) {
+func (w *fakeScheduler) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error) {
 	if w.broken.Load() == 0 && w.leaderless.Add(-1) >= 0 {
 		return nil, gang.ErrNotLeading
 	}
-	changes := make(chan gang.Status)
+	changes := make(chan ganginfo.Status)
 	go func() {
 		defer close(changes)
 		for name, life := range w.lifecycles {
@@ -288,8 +292,8 @@ func startAgent(t *testing.T, w *fakeScheduler) string {
 }
 
 // diagnose returns the findings. With fix, it repairs those that concern a job.
-func (w *fakeScheduler) diagnose(_ context.Context, fix bool) (doctor.Report, error) {
-	out := doctor.Report{By: "gangd-0", Findings: slices.Clone(w.findings)}
+func (w *fakeScheduler) diagnose(_ context.Context, fix bool) (client.Report, error) {
+	out := client.Report{By: "gangd-0", Findings: slices.Clone(w.findings)}
 	for i := range out.Findings {
 		if f := &out.Findings[i]; fix && f.Job != "" {
 			f.Repaired = "it is purged"
@@ -299,15 +303,15 @@ func (w *fakeScheduler) diagnose(_ context.Context, fix bool) (doctor.Report, er
 }
 
 // testCluster has nodes in each state that a table must show.
-func testCluster() []cluster.NodeStatus {
-	var nodes []cluster.NodeStatus
+func testCluster() []client.NodeStatus {
+	var nodes []client.NodeStatus
 	for i := range 4 {
-		n := cluster.NodeStatus{
+		n := client.NodeStatus{
 			ID: fmt.Sprintf("%d0c4f1de-5a0b-4e52-9d0c-7b8f6a3e21%02d", 3+i, i), Name: fmt.Sprintf("n-%d", i),
 			Domains: []string{"s0", fmt.Sprintf("l%d", i/2)}, State: "ready", Free: 8, HeartbeatAgeMillis: 150,
 		}
 		for j := range 8 {
-			n.GPUs = append(n.GPUs, cluster.GPUStatus{
+			n.GPUs = append(n.GPUs, client.GPUStatus{
 				Index: j, UUID: fmt.Sprintf("GPU-%d0000000-0000-4000-8000-00000000000%d", i, j), Model: "NVIDIA H100 80GB HBM3",
 				MemoryMiB: 80 << 10, Island: j / 4, NUMA: j / 4, Healthy: true,
 			})
@@ -326,22 +330,22 @@ func testCluster() []cluster.NodeStatus {
 	nodes[1].GPUs[7].Reason = "held by Nomad job notebook"
 	nodes[1].GPUs[7].Job = "notebook"
 	nodes[1].Free = 0
-	nodes[1].Resources = &cluster.RoomStatus{
-		Capacity: cluster.Room{CPUMHz: 192_000, MemoryMiB: 1000 << 10}, OtherJobs: cluster.Room{CPUMHz: 8000, MemoryMiB: 100 << 10},
-		Free: cluster.Room{CPUMHz: 136_000, MemoryMiB: 516 << 10},
+	nodes[1].Resources = &client.NodeResources{
+		Capacity: client.Resources{CPUMHz: 192_000, MemoryMiB: 1000 << 10}, OtherJobs: client.Resources{CPUMHz: 8000, MemoryMiB: 100 << 10},
+		Free: client.Resources{CPUMHz: 136_000, MemoryMiB: 516 << 10},
 	}
 	nodes[2].State = "silent"
 	nodes[2].Why = "its plugins and keepers were last heard 12.4s ago"
 	nodes[2].HeartbeatAgeMillis = 12_400
-	nodes = append(nodes, cluster.NodeStatus{
+	nodes = append(nodes, client.NodeStatus{
 		ID: "70c4f1de-5a0b-4e52-9d0c-7b8f6a3e2199", Name: "spare", State: "unknown", Why: "no plugin has spoken for it", HeartbeatAgeMillis: -1,
 	})
 	return nodes
 }
 
 // runningGang is a gang of two nodes in the middle of its second attempt.
-func runningGang() gang.Status {
-	g := gang.Status{Record: gang.Record{
+func runningGang() ganginfo.Status {
+	g := ganginfo.Status{Record: gang.Record{
 		Version: 1, ID: "sea-k3v9qd2m", State: gang.Running, Tenant: "default", Tier: "production", Template: "ddim",
 		GPUs: 16, PerNode: 8, Accepted: commandtest.MillisAfter(0), Attempt: 2, Failures: 1, RunMillis: 20_000,
 		Avoid: []string{"60c4f1de-5a0b-4e52-9d0c-7b8f6a3e2103"},
@@ -357,7 +361,7 @@ func runningGang() gang.Status {
 	}
 	g.AvoidNames = []string{"n-3"}
 	g.Attempts = []gang.Attempt{endedAttempt(1, 250*time.Millisecond, 60*time.Second, g.Why, 1, 0)}
-	g.Progress = &gang.Progress{Stage: "denoise", Step: 24, Steps: 50, StepMillis: 1210}
+	g.Progress = &client.Progress{Stage: "denoise", Step: 24, Steps: 50, StepMillis: 1210}
 	g.Lanes = testLanes(gang.LaneBusy)
 	return g
 }
@@ -375,29 +379,29 @@ func endedAttempt(n int, decided, end time.Duration, why string, members ...int)
 	return a
 }
 
-func testLanes(state gang.LaneState) []gang.MemberStatus {
-	return []gang.MemberStatus{
+func testLanes(state gang.LaneState) []client.MemberStatus {
+	return []client.MemberStatus{
 		{Member: 0, Node: "30c4f1de-5a0b-4e52-9d0c-7b8f6a3e2100", NodeName: "n-0", GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7},
-			Lane: "7ks2mfq09abcdefg", LaneState: state, Allocation: "8c1f0a77-1111-2222-3333-444455556666"},
+			Lane: "7ks2mfq09abcdefg", LaneState: string(state), Allocation: "8c1f0a77-1111-2222-3333-444455556666"},
 		{Member: 1, Node: "40c4f1de-5a0b-4e52-9d0c-7b8f6a3e2101", NodeName: "n-1", GPUs: []int{4, 5, 6, 7, 0, 1, 2, 3},
-			Lane: "q0vb77m1c8abcdef", LaneState: state, Allocation: "d09e4b12-1111-2222-3333-444455556666"},
+			Lane: "q0vb77m1c8abcdef", LaneState: string(state), Allocation: "d09e4b12-1111-2222-3333-444455556666"},
 	}
 }
 
 // testGangs has one gang in each state that a table must show.
-func testGangs() []gang.Status {
-	waiting := gang.Status{Record: gang.Record{Version: 1, ID: "lake-0a1b2c3d", State: gang.Queued, Tenant: "acme", Tier: "production",
+func testGangs() []ganginfo.Status {
+	waiting := ganginfo.Status{Record: gang.Record{Version: 1, ID: "lake-0a1b2c3d", State: gang.Queued, Tenant: "acme", Tier: "production",
 		Template: "ddim", GPUs: 32, PerNode: 8, Accepted: commandtest.MillisAfter(100 * time.Second)}}
-	waiting.Code = gang.CodeFragmented
+	waiting.Code = client.WaitFragmented
 	waiting.Position = 1
 	waiting.Reason = "32 GPUs are wanted within one leaf; leaf l0 has 9 free in whole nodes of 8, leaf l1 has 16 | 2 gangs are ahead"
-	stopping := gang.Status{Record: gang.Record{Version: 1, ID: "lake-9z", State: gang.Stopping, Target: gang.Cancelled}}
+	stopping := ganginfo.Status{Record: gang.Record{Version: 1, ID: "lake-9z", State: gang.Stopping, Target: gang.Cancelled}}
 	stopping.ID = "lake-0a1bvvvv"
 	stopping.Tenant = "acme"
 	stopping.Tier = "interactive"
 	stopping.GPUs = 1
 	stopping.Accepted = commandtest.MillisAfter(30 * time.Second)
-	failed := gang.Status{Record: gang.Record{Version: 1, ID: "dune-5m5m5m5m", State: gang.Failed, Tenant: "acme", Tier: "background",
+	failed := ganginfo.Status{Record: gang.Record{Version: 1, ID: "dune-5m5m5m5m", State: gang.Failed, Tenant: "acme", Tier: "background",
 		Template: "ddim", GPUs: 8, PerNode: 8, Attempt: 1, Accepted: commandtest.MillisAfter(0) - 3_600_000,
 		Why: "rank 3 said: \x1b[31mCUDA out of memory\ntried to allocate 2 GiB", Times: gang.Times{Admitted: commandtest.MillisAfter(0) - 3_299_000, Ended: commandtest.MillisAfter(0) - 3_000_000}}}
 	failed.Failures = 2
@@ -418,9 +422,9 @@ func testGangs() []gang.Status {
 	done.RunMillis = 57_689
 	done.Why = ""
 	done.Attempts = append(done.Attempts, endedAttempt(2, 61_003*time.Millisecond, 100*time.Second, "", 0, 1))
-	return []gang.Status{stopping, runningGang(), waiting, done, failed}
+	return []ganginfo.Status{stopping, runningGang(), waiting, done, failed}
 }
 
-func (w *fakeScheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+func (w *fakeScheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error) {
 	return w.Hold(ctx, id, false, by)
 }

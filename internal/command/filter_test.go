@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // compareSession checks several command lines against one golden file.
@@ -35,7 +36,7 @@ func TestFilters(t *testing.T) {
 
 func TestWaitSurvivesAFailover(t *testing.T) {
 	t.Parallel()
-	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)}}
+	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)}}
 	w.gangs = w.lifecycles["sea"][:1]
 	w.broken.Store(1)
 	w.leaderless.Store(1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestSubmit_ShowsOneTracebackDuringRetries(t *testing.T) {
@@ -19,7 +20,7 @@ func TestSubmit_ShowsOneTracebackDuringRetries(t *testing.T) {
 		for i := range states[4:] {
 			states[4+i].Failures = 1 + i/3
 		}
-		address := startAgent(t, &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": states}})
+		address := startAgent(t, &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": states}})
 		code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", c.flag, "-"}, stdin: testGangHCL, address: address})
 		if code != c.code || strings.Contains(out, "ValueError") || strings.Count(errOut, "ValueError") != c.tracebacks || strings.Count(errOut, "gangd cancel") != 1 {
 			t.Errorf("%v: exit %d\nstdout:\n%s\nstderr:\n%s", c, code, out, errOut)
@@ -28,7 +29,7 @@ func TestSubmit_ShowsOneTracebackDuringRetries(t *testing.T) {
 }
 
 func TestSubmit_LogsGoToStandardError(t *testing.T) {
-	address := startAgent(t, &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)}})
+	address := startAgent(t, &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)}})
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-logs", "-json", "-"}, stdin: testGangHCL, address: address})
 	const end = "step 1\n==> attempt 2\ngangd  | rank 1 failed: exited with code 1\n"
 	if code != exit.Refused || !json.Valid([]byte(out)) || !strings.HasSuffix(errOut, end) || strings.Contains(errOut, "\x1b") {

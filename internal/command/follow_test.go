@@ -13,11 +13,12 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // An interrupt does not cancel the gang, and the output says so.
 func TestSubmit_InterruptDoesNotCancel(t *testing.T) {
-	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)[:5]}}
+	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)[:5]}}
 	ctx, interrupt := context.WithCancel(t.Context())
 	s := session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)}
 	out := &triggerWriter{word: "running", fire: interrupt}
@@ -46,7 +47,7 @@ func (w *triggerWriter) Write(b []byte) (int, error) {
 }
 
 func TestSubmit_FollowsSeveralGangsConcurrently(t *testing.T) {
-	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded), "lake": lifecycle("lake", gang.Failed)}}
+	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded), "lake": lifecycle("lake", gang.Failed)}}
 	src := testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: src, address: startAgent(t, w)})
 	if code != exit.Refused || errOut != "" {
@@ -61,8 +62,8 @@ func TestSubmit_FollowsSeveralGangsConcurrently(t *testing.T) {
 
 func TestSubmit_NamesThePlacementOnceEvenIfItMissesTheLaunch(t *testing.T) {
 	for _, missed := range [][]gang.State{nil, {gang.Launching}, {gang.Launching, gang.Running, gang.Finishing}} {
-		seen := slices.DeleteFunc(lifecycle("sea", gang.Succeeded), func(s gang.Status) bool { return slices.Contains(missed, s.State) })
-		w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": seen}}
+		seen := slices.DeleteFunc(lifecycle("sea", gang.Succeeded), func(s ganginfo.Status) bool { return slices.Contains(missed, s.State) })
+		w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": seen}}
 		_, out, _ := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)})
 		if strings.Count(out, "launching on") != 1 {
 			t.Errorf("without %v:\n%s", missed, out)
@@ -72,7 +73,7 @@ func TestSubmit_NamesThePlacementOnceEvenIfItMissesTheLaunch(t *testing.T) {
 
 // A broken stream is reopened until the gang has ended.
 func TestSubmit_ReopensABrokenStream(t *testing.T) {
-	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	w.broken.Store(1)
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)})
 	if code != exit.OK || strings.Count(out, "succeeded") != 1 || w.broken.Load() > 0 {
@@ -83,7 +84,7 @@ func TestSubmit_ReopensABrokenStream(t *testing.T) {
 // A leader that loses its lock closes its streams, and for a moment there is no leader.
 func TestSubmit_FollowsAcrossAFailover(t *testing.T) {
 	t.Parallel()
-	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	w.broken.Store(1)
 	w.leaderless.Store(2)
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)})

@@ -11,12 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // session is one command line, with the terminal and agent that it runs against.
@@ -132,9 +133,9 @@ func testTokens() []auth.Token {
 	}
 }
 
-func testWindows() []gang.WindowStatus {
+func testWindows() []ganginfo.WindowStatus {
 	at := func(d time.Duration) int64 { return gang.Millis(commandtest.Now.Add(d)) }
-	return []gang.WindowStatus{
+	return []ganginfo.WindowStatus{
 		{Window: gang.Window{Version: 1, Name: "now", From: at(-time.Hour), Until: at(time.Hour), Nodes: []string{"7f0a"}}, NodeNames: []string{"dgx-07"}},
 		{Window: gang.Window{Version: 1, Name: "rack-3", From: at(5 * time.Hour), Until: at(9 * time.Hour), Level: "leaf", Domain: "l3"}},
 		{Window: gang.Window{Version: 1, Name: "power", From: at(50 * time.Hour), Until: at(60 * time.Hour)}},
@@ -161,18 +162,18 @@ func TestMaintenance(t *testing.T) {
 
 // Each finding is one line with its remedy, and affects the exit code.
 func TestDoctor(t *testing.T) {
-	stray := doctor.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Advice: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
-	clock := doctor.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Advice: "have both hosts set their clocks by NTP"}
-	faulty := doctor.Finding{Where: "dgx-03", Problem: "GPU 3 is out of order: reboot the node.", Advice: "see `gangd nodes dgx-03`"}
+	stray := client.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Advice: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
+	clock := client.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Advice: "have both hosts set their clocks by NTP"}
+	faulty := client.Finding{Where: "dgx-03", Problem: "GPU 3 is out of order: reboot the node.", Advice: "see `gangd nodes dgx-03`"}
 	for _, c := range []struct {
 		golden, args string
-		findings     []doctor.Finding
+		findings     []client.Finding
 	}{
 		{"doctor-well", "doctor", nil},
-		{"doctor", "doctor", []doctor.Finding{stray, clock, faulty}},
-		{"doctor-json", "doctor -json", []doctor.Finding{stray}},
-		{"doctor-fix", "doctor -fix", []doctor.Finding{stray}},
-		{"doctor-fix-some", "doctor -fix", []doctor.Finding{stray, clock}},
+		{"doctor", "doctor", []client.Finding{stray, clock, faulty}},
+		{"doctor-json", "doctor -json", []client.Finding{stray}},
+		{"doctor-fix", "doctor -fix", []client.Finding{stray}},
+		{"doctor-fix-some", "doctor -fix", []client.Finding{stray, clock}},
 	} {
 		s := session{args: strings.Fields(c.args), address: startAgent(t, &fakeScheduler{findings: c.findings})}
 		code, out, errOut := runCLI(t.Context(), s)
@@ -183,7 +184,7 @@ func TestDoctor(t *testing.T) {
 // Quarantined GPUs are listed, and then released one at a time.
 func TestQuarantine(t *testing.T) {
 	at := func(ago time.Duration) int64 { return gang.Millis(commandtest.Now.Add(-ago)) }
-	address := startAgent(t, &fakeScheduler{quarantined: []gang.QuarantineStatus{
+	address := startAgent(t, &fakeScheduler{quarantined: []ganginfo.QuarantineStatus{
 		{Node: "dgx-02", Index: 6, Quarantine: gang.Quarantine{UUID: "GPU-ea0c5e34-b985-5df8-b246-5efa5c144a57", Since: at(90 * time.Second), Gang: "sea-0a1b2c3d", Attempt: 1,
 			Until: at(90*time.Second - time.Hour), Why: "rank 6 had another result of step 12 than the other 7 ranks"}},
 		{Quarantine: gang.Quarantine{UUID: "GPU-1b2c5e34-b985-5df8-b246-5efa5c144a57", Since: at(50 * time.Hour), Lane: "91ra6e5rbshb0p5r", Why: "its processes did not end"}},
@@ -205,14 +206,14 @@ func TestQuarantine(t *testing.T) {
 	}
 }
 
-func testShares() gang.Shares {
-	return gang.Shares{
+func testShares() client.Shares {
+	return client.Shares{
 		Capacity: 30, Running: 24, Free: 6, Goodput: 0.725, GoodputMillis: 3_600_000,
-		Tenants: []gang.TenantShare{
+		Tenants: []client.TenantShare{
 			{Name: "acme", Weight: 2, Guaranteed: 8, Running: 8, Waiting: 1, Wanted: 64, Entitled: 20, Past: 6.25, GPUMillis: 90_000_000},
 			{Name: "default", Weight: 1, MaxGPUs: 16, Running: 16, Waiting: 2, Wanted: 12, Entitled: 10, Past: 11.5, GPUMillis: 1_786_044},
 		},
-		Tiers: []gang.TierShare{
+		Tiers: []client.TierShare{
 			{Name: "interactive", Priority: 300, Running: 8, Waiting: 1, Wanted: 64, OldestMillis: 61_000, Starts: 40, MedianMillis: 180, TargetMillis: 30_000, FirstSteps: 40, Met: 38,
 				Attempts: 40, WarmAttempts: 37, FirstStepMillis: 1400},
 			{Name: "background", Priority: 100, MinShare: 0.05, CreditGPUSeconds: 420, Running: 16, Waiting: 2, Wanted: 12, OldestMillis: 7_260_000, Starts: 256, MedianMillis: 95_000},
@@ -232,7 +233,7 @@ func TestLookup_PrefersTheActiveGang(t *testing.T) {
 	ended := testGangs()[3]
 	active := runningGang()
 	ended.ID = "sea-00000000"
-	address := startAgent(t, &fakeScheduler{gangs: []gang.Status{active, ended}})
+	address := startAgent(t, &fakeScheduler{gangs: []ganginfo.Status{active, ended}})
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"cancel", "sea"}, address: address})
 	if code != exit.OK || !strings.HasPrefix(out, string(active.ID)+" is stopping") {
 		t.Errorf("%d, %s%s", code, out, errOut)
@@ -251,17 +252,17 @@ func TestEmptyCluster(t *testing.T) {
 const testGangHCL = "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 16\n  gpus_per_node = 8\n}\n"
 
 // lifecycle returns a gang's states from acceptance to its end, with each kind of change.
-func lifecycle(name string, end gang.State) []gang.Status {
-	g := gang.Status{Record: gang.Record{Version: 1, ID: gang.NewID(name, [5]byte{}), State: gang.Queued, Template: "ddim", Tier: "production",
+func lifecycle(name string, end gang.State) []ganginfo.Status {
+	g := ganginfo.Status{Record: gang.Record{Version: 1, ID: gang.NewID(name, [5]byte{}), State: gang.Queued, Template: "ddim", Tier: "production",
 		Tenant: "default", GPUs: 16, PerNode: 8, Accepted: commandtest.MillisAfter(0)}}
-	var all []gang.Status
+	var all []ganginfo.Status
 	add := func(change func()) {
 		change()
 		all = append(all, g)
 	}
 	add(func() {
 		g.Position = 2
-		g.Code = gang.CodeCapacity
+		g.Code = client.WaitCapacity
 		g.Reason = "16 GPUs are wanted, 8 are free"
 	})
 	add(func() { g.Position = 1 })
@@ -280,10 +281,10 @@ func lifecycle(name string, end gang.State) []gang.Status {
 	})
 	for _, step := range []int{1, 2, 5, 8, 20} {
 		add(func() {
-			g.Progress = &gang.Progress{Stage: "denoise", Step: step, Steps: 20, StepMillis: 410}
+			g.Progress = &client.Progress{Stage: "denoise", Step: step, Steps: 20, StepMillis: 410}
 		})
 	}
-	add(func() { g.Progress = &gang.Progress{Stage: "decode", Step: 20, Steps: 20, StepMillis: 410} })
+	add(func() { g.Progress = &client.Progress{Stage: "decode", Step: 20, Steps: 20, StepMillis: 410} })
 	if end == gang.Succeeded {
 		add(func() {
 			g.State = gang.Finishing
@@ -309,12 +310,12 @@ func lifecycle(name string, end gang.State) []gang.Status {
 }
 
 func TestSubmit(t *testing.T) {
-	good := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
-	corrupted := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	good := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	corrupted := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	corrupted.lifecycles["sea"][len(corrupted.lifecycles["sea"])-1].Artifact.SHA256 = strings.Repeat("0", 64)
-	nothing := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	nothing := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	nothing.lifecycles["sea"][len(nothing.lifecycles["sea"])-1].Artifact = nil
-	still := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	still := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	a := still.lifecycles["sea"][len(still.lifecycles["sea"])-1].Artifact
 	a.Key = "sea/video.gif"
 	a.ContentType = "image/gif"
@@ -327,7 +328,7 @@ func TestSubmit(t *testing.T) {
 		"submit-live":    {good, session{args: []string{"submit", "-"}, stdin: testGangHCL, live: true}},
 		"submit-json":    {good, session{args: []string{"submit", "-json", "-"}, stdin: testGangHCL}},
 		"submit-detach":  {good, session{args: []string{"submit", "-detach", "-"}, stdin: testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)}},
-		"submit-failed":  {&fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)}}, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
+		"submit-failed":  {&fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)}}, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
 		"submit-refused": {&fakeScheduler{submitErr: gang.Refuse("a submission has 1 to 50 gangs, this one has 51")}, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
 		"submit-located": {&fakeScheduler{submitErr: gang.NameRefused("lake", gang.RefuseField("template", "Nomad has no job %q", "ddim"))},
 			session{args: []string{"submit", "-"}, stdin: testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)}},
@@ -358,8 +359,8 @@ func TestSubmit(t *testing.T) {
 
 func TestStatus_OrdinaryProgramHasNoProgressBar(t *testing.T) {
 	gangs := testGangs()
-	running := &gangs[slices.IndexFunc(gangs, func(g gang.Status) bool { return g.State == gang.Running })]
-	running.Progress = new(gang.Progress)
+	running := &gangs[slices.IndexFunc(gangs, func(g ganginfo.Status) bool { return g.State == gang.Running })]
+	running.Progress = new(client.Progress)
 	code, out, _ := runCLI(t.Context(), session{args: []string{"status", string(running.ID)}, address: startAgent(t, &fakeScheduler{gangs: gangs})})
 	if code != exit.OK || strings.Contains(out, "Progress") {
 		t.Errorf("exit code %d:\n%s", code, out)

@@ -13,11 +13,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/logstream"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/ranklog"
 )
@@ -28,7 +30,7 @@ const sweepSize = 40
 // twice, and the last was cancelled before it started.
 type sweepScheduler struct{ *arrayScheduler }
 
-func (w sweepScheduler) Submit(context.Context, []gang.Spec) ([]gang.Status, error) {
+func (w sweepScheduler) Submit(context.Context, []gang.Spec) ([]ganginfo.Status, error) {
 	queued := slices.Clone(w.gangs)
 	for i := range queued {
 		queued[i].State = gang.Queued
@@ -69,7 +71,7 @@ func startSweep(t *testing.T) (address string) {
 				t.Fatal(err)
 			}
 		}
-		w.gangs = append(w.gangs, gang.Status{Record: g})
+		w.gangs = append(w.gangs, ganginfo.Status{Record: g})
 	}
 	logs := &limitedLogs{Logs: ranklog.Reader{Store: store}, t: t}
 	agent, err := api.New(api.Options{Scheduler: w, Arrays: w, Logs: logs, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
@@ -88,7 +90,7 @@ type limitedLogs struct {
 	reading atomic.Int32
 }
 
-func (l *limitedLogs) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang.LogPage, error) {
+func (l *limitedLogs) Read(ctx context.Context, g *gang.Record, q client.LogQuery) (ganginfo.LogPage, error) {
 	defer l.reading.Add(-1)
 	if n := l.reading.Add(1); n > logstream.MaxReads {
 		l.t.Errorf("%d reads are in progress", n)

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 )
@@ -26,33 +27,35 @@ type archiveScheduler struct {
 	down     bool
 }
 
-func (w *archiveScheduler) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (w *archiveScheduler) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	if g, err := w.archived.Gang(ctx, id); err == nil {
 		return g, nil
 	}
 	return w.fakeScheduler.Gang(ctx, id)
 }
 
-func (w *archiveScheduler) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
-	all := slices.DeleteFunc(slices.Clone(w.gangs), func(g gang.Status) bool {
+func (w *archiveScheduler) Gangs(_ context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
+	all := slices.DeleteFunc(slices.Clone(w.gangs), func(g ganginfo.Status) bool {
 		return !want.Matches(&g.Record) || !want.MatchesSpec(g.Spec) || want.After != nil && want.Order.Key(&g).Compare(*want.After) <= 0
 	})
-	slices.SortFunc(all, func(a, b gang.Status) int { return want.Order.Key(&a).Compare(want.Order.Key(&b)) })
+	slices.SortFunc(all, func(a, b ganginfo.Status) int { return want.Order.Key(&a).Compare(want.Order.Key(&b)) })
 	return all[:min(len(all), want.Limit)], len(all), nil
 }
 
-func (w *archiveScheduler) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error) {
+func (w *archiveScheduler) List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error) {
 	if w.down {
-		return gang.ArchivePage{}, errors.New("connection refused")
+		return ganginfo.ArchivePage{}, errors.New("connection refused")
 	}
 	want.Limit = 1 // as short as the pages of a sparse filter
 	return w.archive.List(ctx, want, until)
 }
 
-func (*archiveScheduler) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
+func (*archiveScheduler) Replay(context.Context, []gang.Spec) ([]ganginfo.Status, error) {
+	return nil, nil
+}
 
-func (w *archiveScheduler) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
-	elements := slices.DeleteFunc(slices.Clone(w.archived.gangs), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
+func (w *archiveScheduler) Array(_ context.Context, id gang.ID, _ string) ([]ganginfo.Status, error) {
+	elements := slices.DeleteFunc(slices.Clone(w.archived.gangs), func(g ganginfo.Status) bool { return g.Array == nil || g.Array.ID != id })
 	if len(elements) == 0 {
 		return nil, gang.ErrNotFound
 	}
@@ -77,7 +80,7 @@ func startAgentWithArchive(t *testing.T) (*archiveScheduler, session) {
 		"train-00000001-00000007 queued",
 	} {
 		id, state, _ := strings.Cut(line, " ")
-		g := gang.Status{Spec: &gang.Spec{Derived: gang.Derived{User: testUser}}, Record: gang.Record{
+		g := ganginfo.Status{Spec: &gang.Spec{Derived: gang.Derived{User: testUser}}, Record: gang.Record{
 			ID: gang.ID(id), State: gang.State(state), Seq: uint64(commandtest.Epoch.UnixMicro()) + uint64(i), Accepted: commandtest.MillisAfter(0), Tenant: "acme", Tier: "production", GPUs: 1,
 		}}
 		if strings.HasPrefix(id, "sweep") {

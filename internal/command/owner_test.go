@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/lookup"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var (
@@ -20,7 +21,7 @@ var (
 // add submits a gang after all others, and archives it if it has finished. An ID such as grid-0-00000001 is an array's element.
 func (w *archiveScheduler) add(t *testing.T, id gang.ID, state gang.State, tenant string, owner gang.Owner) {
 	t.Helper()
-	g := gang.Status{
+	g := ganginfo.Status{
 		Record: gang.Record{ID: id, State: state, Accepted: commandtest.MillisAfter(0), Tenant: tenant, Tier: "production", GPUs: 1},
 		Spec:   &gang.Spec{Derived: gang.Derived{Submitter: owner.Token, User: owner.User}},
 	}

@@ -6,15 +6,16 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func (w *fakeScheduler) SaveAndStop(_ context.Context, id gang.ID, _ gang.StopOptions, _ gang.Actor) (gang.Status, error) {
+func (w *fakeScheduler) SaveAndStop(_ context.Context, id gang.ID, _ gang.StopOptions, _ gang.Actor) (ganginfo.Status, error) {
 	return w.lifecycles[id.Name()][0], nil
 }
 
 func TestPause_ReportsTheOutcome(t *testing.T) {
 	id := gang.NewID("sea", [5]byte{})
-	saving := gang.Status{Record: gang.Record{ID: id, State: gang.Running, PendingStop: gang.PendingStop{Action: gang.StopPause}}, Reason: "saving"}
+	saving := ganginfo.Status{Record: gang.Record{ID: id, State: gang.Running, PendingStop: gang.PendingStop{Action: gang.StopPause}}, Reason: "saving"}
 	unsaved := gang.Record{State: gang.Queued, Held: true, StopError: "no save"}
 	for _, c := range []struct {
 		line    string
@@ -35,7 +36,7 @@ func TestPause_ReportsTheOutcome(t *testing.T) {
 		{"status", unsaved, 0, "no save"},
 	} {
 		c.outcome.ID = id
-		address := startAgent(t, &fakeScheduler{gangs: []gang.Status{saving}, lifecycles: map[string][]gang.Status{"sea": {saving, {Record: c.outcome}}}})
+		address := startAgent(t, &fakeScheduler{gangs: []ganginfo.Status{saving}, lifecycles: map[string][]ganginfo.Status{"sea": {saving, {Record: c.outcome}}}})
 		code, out, errOut := runCLI(t.Context(), session{args: append(strings.Fields(c.line), string(id)), address: address})
 		if code != c.code || !strings.Contains(out+errOut, c.want) {
 			t.Errorf("%s: want %d and %q, got %d: %s%s", c.line, c.code, c.want, code, out, errOut)

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestPreemptionWarning_IsShownUntilTheGangEnds(t *testing.T) {
@@ -31,7 +32,7 @@ func TestPreemptionWarning_IsPrintedOnceWhileFollowing(t *testing.T) {
 	for i := 1; i < len(updates); i++ {
 		updates[i].PreemptionWarning = commandtest.PreemptionWarning
 	}
-	address := startAgent(t, &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": updates}})
+	address := startAgent(t, &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": updates}})
 	_, out, _ := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: address})
 	if strings.Count(out, "warning: "+commandtest.PreemptionWarning) != 1 {
 		t.Errorf("want one warning, got:\n%s", out)

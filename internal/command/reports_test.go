@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // formulaTenant is a valid name that a spreadsheet would evaluate.
@@ -25,7 +27,7 @@ func (testReports) StoredBytes(context.Context) (map[string]int64, error) {
 	return map[string]int64{"acme": 3 << 30, "other": 1500}, nil
 }
 
-func (testReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
+func (testReports) Usage(_ context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error) {
 	l := ledger.New(new(writeset.Set), time.Hour)
 	l.Restore([]*gang.Account{{Tenant: "acme", GPUMillis: 90_000_000}}, nil)
 	use := ledger.Use{UsageKey: gang.UsageKey{Tenant: "acme", Tier: "production", Model: "wan"}, GPUs: 8, From: commandtest.Epoch.AddDate(0, 0, -14), Until: commandtest.Epoch, GPUHourPrice: 2.5}
@@ -38,26 +40,26 @@ func (testReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport
 	return l.Snapshot([]ledger.Use{use}).Report(q)
 }
 
-func (testReports) Finished(context.Context) ([]gang.Status, error) { return testGangs()[3:], nil }
+func (testReports) Finished(context.Context) ([]ganginfo.Status, error) { return testGangs()[3:], nil }
 
-func (testReports) Scan(_ context.Context, _ func(time.Time) bool, visit func(gang.Status) error) error {
+func (testReports) Scan(_ context.Context, _ func(time.Time) bool, visit func(ganginfo.Status) error) error {
 	g := runningGang()
 	g.Tenant = formulaTenant
 	g.RunMillis = 1234
 	return visit(g)
 }
 
-func (testReports) Plan(_ context.Context, specs []gang.Spec) (gang.Plan, error) {
+func (testReports) Plan(_ context.Context, specs []gang.Spec) (client.Plan, error) {
 	if specs[0].GPUs > 16 {
-		return gang.Plan{}, gang.NameRefused(specs[0].Name, gang.RefuseField("gpus", "the cluster has 16"))
+		return client.Plan{}, gang.NameRefused(specs[0].Name, gang.RefuseField("gpus", "the cluster has 16"))
 	}
-	p := gang.Plan{At: commandtest.MillisAfter(0), CutOff: commandtest.MillisAfter(time.Hour)}
+	p := client.Plan{At: commandtest.MillisAfter(0), CutOff: commandtest.MillisAfter(time.Hour)}
 	for i := range specs[0].Count() {
 		starts := time.Duration(i) * time.Minute
-		p.Gangs = append(p.Gangs, gang.PlannedGang{Name: fmt.Sprintf("sea[%d]", i), GPUs: specs[0].GPUs, Starts: commandtest.MillisAfter(starts), Ends: commandtest.MillisAfter(starts + time.Minute), Members: testLanes("")})
+		p.Gangs = append(p.Gangs, client.PlannedGang{Name: fmt.Sprintf("sea[%d]", i), GPUs: specs[0].GPUs, Starts: commandtest.MillisAfter(starts), Ends: commandtest.MillisAfter(starts + time.Minute), Members: testLanes("")})
 	}
-	p.Gangs[0].Victims = []gang.Victim{{ID: "dune-5m5m5m5m", Tenant: "acme", Tier: "background", GPUs: 16, ShrinksTo: 8, Mode: "graceful", At: p.At}}
-	p.Gangs = append(p.Gangs, gang.PlannedGang{Name: "cut", GPUs: 1, Code: gang.CodeDependency, Reason: "waiting for its dependencies", Downloads: true})
+	p.Gangs[0].Victims = []client.Victim{{ID: "dune-5m5m5m5m", Tenant: "acme", Tier: "background", GPUs: 16, ShrinksTo: 8, Mode: "graceful", At: p.At}}
+	p.Gangs = append(p.Gangs, client.PlannedGang{Name: "cut", GPUs: 1, Code: client.WaitDependency, Reason: "waiting for its dependencies", Downloads: true})
 	return p, nil
 }
 

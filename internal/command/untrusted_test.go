@@ -4,24 +4,25 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestOutput_EscapesUntrustedText(t *testing.T) {
 	const text = "\x1b]52;c;eA==\a\u009b2J\u202e\u2066\u2028\r\x1f\nFORGED"
 	w := &fakeScheduler{
 		gangs: testGangs(), nodes: testCluster(), tokens: testTokens(), windows: testWindows(), shares: testShares(),
-		findings: []doctor.Finding{{Where: text, Problem: text, Advice: "x" + text}}, quarantined: []gang.QuarantineStatus{{Node: text}},
-		lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)},
+		findings: []client.Finding{{Where: text, Problem: text, Advice: "x" + text}}, quarantined: []ganginfo.QuarantineStatus{{Node: text}},
+		lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)},
 	}
-	for _, gangs := range [][]gang.Status{w.gangs, w.lifecycles["sea"]} {
+	for _, gangs := range [][]ganginfo.Status{w.gangs, w.lifecycles["sea"]} {
 		for i := range gangs {
 			g := &gangs[i]
 			g.Why = text
 			g.Reason = text
 			g.CheckpointError = text
-			g.Progress = &gang.Progress{Stage: text, Step: 1, Steps: 2}
+			g.Progress = &client.Progress{Stage: text, Step: 1, Steps: 2}
 			g.Artifact = &gang.Artifact{ContentType: text}
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -25,7 +26,7 @@ const videoFile = "moov!"
 // videoID pads a name to the length of an ID.
 func videoID(name string) string { return "video_" + name + strings.Repeat("0", 26-len(name)) }
 
-func testVideos() (map[string]client.Video, []gang.Status) {
+func testVideos() (map[string]client.Video, []ganginfo.Status) {
 	videos := make(map[string]client.Video)
 	for name, v := range map[string]client.Video{
 		"queued": {Status: client.VideoQueued, Stage: client.StageQueued, Reason: "the tenant has 4 active videos", QueuePosition: 7,
@@ -47,9 +48,9 @@ func testVideos() (map[string]client.Video, []gang.Status) {
 		v.CreatedAt = commandtest.Epoch.Unix()
 		videos[v.ID] = v
 	}
-	var gangs []gang.Status
+	var gangs []ganginfo.Status
 	for name, state := range map[string]gang.State{"running": gang.Running, "done": gang.Succeeded, "failed": gang.Failed, "deleted": gang.Succeeded} {
-		g := gang.Status{Spec: &gang.Spec{Video: videoID(name)}, Record: gang.Record{
+		g := ganginfo.Status{Spec: &gang.Spec{Video: videoID(name)}, Record: gang.Record{
 			ID: video.ID(videoID(name)).GangID(), State: state, Tenant: "acme", Tier: "production", GPUs: 8, Accepted: commandtest.MillisAfter(0),
 		}}
 		if state == gang.Failed {

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/attrs"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 // arrival reads a gang block, which submits one gang or a series of them.
@@ -127,7 +128,7 @@ func (r *scenarioReader) checkReferences(spec *gang.Spec, found attrRanges) {
 func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits attrRanges) {
 	largest := 0
 	for _, n := range r.scenario.Nodes {
-		if gang.GPUMatches(g.Spec.GPU, n.GPUs[0].Model) {
+		if gpumodel.Matches(g.Spec.GPU, n.GPUs[0].Model) {
 			largest = max(largest, len(n.GPUs))
 		}
 	}

@@ -52,7 +52,7 @@ func TestAttempts_RecordTheirAllocations(t *testing.T) {
 		t.Errorf("the second is kept as %+v, its allocations were %v", b, second)
 	}
 	for i, m := range s.Lanes {
-		if m.LaneState != gang.LaneClosed || m.Allocation != second[i] {
+		if m.LaneState != string(gang.LaneClosed) || m.Allocation != second[i] {
 			t.Errorf("member %d is shown as %+v", i, m)
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
@@ -83,7 +83,7 @@ func TestPoolWithLateNodesPromisesNoStart(t *testing.T) {
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
 	w.tickFor(2 * pool.Boot)
-	w.wantWaitReason(id, gang.CodeProvisioning, "longer than expected")
+	w.wantWaitReason(id, client.WaitProvisioning, "longer than expected")
 	if starts := w.core.View().Explain(id).Starts; starts != 0 {
 		t.Errorf("expected start: %d", starts)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/capacity"
@@ -45,11 +46,11 @@ func (w *world) awaitPlan() {
 	w.until(2, "a plan", func() bool { _, err := w.core.View().Pools(); return err == nil && w.core.step.Deciding() })
 }
 
-func (w *world) pool(name string) gang.PoolStatus {
+func (w *world) pool(name string) client.PoolStatus {
 	w.t.Helper()
 	all, err := w.core.View().Pools()
 	w.must(err)
-	return all.Pools[slices.IndexFunc(all.Pools, func(p gang.PoolStatus) bool { return p.Name == name })]
+	return all.Pools[slices.IndexFunc(all.Pools, func(p client.PoolStatus) bool { return p.Name == name })]
 }
 
 func (w *world) awaitWanted(pool string, nodes int) {
@@ -159,7 +160,7 @@ func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
 	w := withPools(t, onDemandPool())
 	id := w.submit(simSpec(16, 0))
 	w.awaitWanted("demand", 2)
-	w.wantWaitReason(id, gang.CodeProvisioning, "demand")
+	w.wantWaitReason(id, client.WaitProvisioning, "demand")
 	if starts := w.core.View().Explain(id).Starts; starts <= gang.Millis(w.now) {
 		t.Errorf("expected start: %d", starts)
 	}
@@ -201,8 +202,8 @@ func TestPoolCostLimitIsExplained(t *testing.T) {
 	w.submit(simSpec(8, 8))
 	wide := w.submit(simSpec(24, 8))
 	w.awaitPlan()
-	w.wantWaitReason(wide, gang.CodeCapacity, "24 GPUs", "max_hourly_cost")
-	if ahead := w.core.View().Explain(wide).Ahead; ahead[0].Code != gang.CodeProvisioning {
+	w.wantWaitReason(wide, client.WaitCapacity, "24 GPUs", "max_hourly_cost")
+	if ahead := w.core.View().Explain(wide).Ahead; ahead[0].Code != client.WaitProvisioning {
 		t.Errorf("ahead: %+v", ahead)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -16,7 +17,7 @@ const breakerCondition = "circuit breaker is open"
 
 func (w *world) breaker() health.Breaker { return w.core.View().Gauges().Breaker }
 
-func (w *world) nodesIn(state cluster.NodeState) (ids []string) {
+func (w *world) nodesIn(state string) (ids []string) {
 	for _, n := range w.core.View().Nodes() {
 		if n.State == state {
 			ids = append(ids, n.ID)
@@ -40,7 +41,7 @@ func TestBreaker_StopsAtATenthOfTheClusterOrOneNode(t *testing.T) {
 	for nodes, want := range map[int]int{6: 1, 10: 1, 30: 3} {
 		w := checkedWorld(t, nodes)
 		w.breakStore(5)
-		if got := w.nodesIn(cluster.NodeUnhealthy); len(got) != want || !w.reportsCondition(breakerCondition) {
+		if got := w.nodesIn(client.NodeUnhealthy); len(got) != want || !w.reportsCondition(breakerCondition) {
 			t.Errorf("of %d nodes, %v are unhealthy, want %d; conditions: %v", nodes, got, want, w.core.View().Conditions())
 		}
 	}
@@ -58,12 +59,12 @@ func TestBreaker_OneFaultyNodeDoesNotOpenIt(t *testing.T) {
 func TestBreaker_RemovesTheNextNodeAndClosesByItself(t *testing.T) {
 	w := checkedWorld(t, 4)
 	w.breakStore(2)
-	repaired := w.nodesIn(cluster.NodeUnhealthy)[0]
+	repaired := w.nodesIn(client.NodeUnhealthy)[0]
 	w.readOnly = slices.DeleteFunc(w.readOnly, func(id string) bool { return id == repaired })
 	if !w.reportsCondition("still in service: " + w.core.nodes.Name(w.readOnly[0])) {
 		t.Errorf("conditions: %v", w.core.View().Conditions())
 	}
-	w.until(4, "the other node is excluded instead", func() bool { return slices.Equal(w.nodesIn(cluster.NodeUnhealthy), w.readOnly) })
+	w.until(4, "the other node is excluded instead", func() bool { return slices.Equal(w.nodesIn(client.NodeUnhealthy), w.readOnly) })
 	if b := w.breaker(); b.Open {
 		t.Errorf("the breaker is %+v", b)
 	}
@@ -120,7 +121,7 @@ func TestBreaker_BoundsNodesBlamedForFailedLaunches(t *testing.T) {
 		w.send(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: "memory exhausted"})
 	}
 	w.tickFor(blockedAfter + time.Second)
-	if got := w.nodesIn(cluster.NodeFull); len(got) != 1 || !w.breaker().Open {
+	if got := w.nodesIn(client.NodeFull); len(got) != 1 || !w.breaker().Open {
 		t.Fatalf("%v are full, and the breaker is %+v", got, w.breaker())
 	}
 }
@@ -182,7 +183,7 @@ func TestExclusion_GangFailuresNeverRemoveTheOnlyNode(t *testing.T) {
 		w.await(id, gang.Failed)
 	}
 	w.tickFor(2 * time.Second)
-	if got := w.nodesIn(cluster.NodeUnhealthy); len(got) > 0 {
+	if got := w.nodesIn(client.NodeUnhealthy); len(got) > 0 {
 		t.Errorf("%v is unhealthy: %v", got, w.core.View().Conditions())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -160,7 +161,7 @@ func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 		}
 		g := w.core.gangs.Get(id)
 		newest := w.saved[id][0]
-		if retryable && (g.Failures() != 1 || w.core.View().Gang(id).Code != gang.CodeBlobStore) {
+		if retryable && (g.Failures() != 1 || w.core.View().Gang(id).Code != client.WaitBlobStore) {
 			t.Errorf("record = %+v", g.Record())
 		}
 		heir := gangs.New(resuming(id), w.core.gangs.NextSeq(w.now), w.now)

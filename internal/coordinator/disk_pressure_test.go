@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -36,10 +37,10 @@ func TestDiskPressure_NodeTakesNoGangsUntilItEnds(t *testing.T) {
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "the idle lane is closed", func() bool { return w.core.lanes.Count() == 0 })
-	if n := w.firstNode(); n.State != cluster.NodeUnhealthy || n.FailedCheck != cluster.CheckDisk || n.Why != fullDisk.Problem {
+	if n := w.firstNode(); n.State != client.NodeUnhealthy || n.FailedCheck != string(cluster.CheckDisk) || n.Why != fullDisk.Problem {
 		t.Errorf("the node is %+v", n)
 	}
-	w.wantWaitReason(id, gang.CodeCapacity, "disk pressure")
+	w.wantWaitReason(id, client.WaitCapacity, "disk pressure")
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	w.succeedsIn(id, 1)
 }

@@ -8,28 +8,29 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-func (w *world) wantWaitReason(id gang.ID, code gang.Code, facts ...string) {
+func (w *world) wantWaitReason(id gang.ID, code client.WaitCode, facts ...string) {
 	w.t.Helper()
 	if s := w.core.View().Gang(id); s.Code != code || !mentions(s.Reason, facts...) {
 		w.t.Fatalf("gang is %s with code %q: %s; want %q with %q (%s)", s.State, s.Code, s.Reason, code, facts, s.Why)
 	}
 	// The metrics split the reason "held" by its cause.
-	if counted := w.waitingByReason(); code != "" && code != gang.CodeHeld && counted[code] == 0 {
+	if counted := w.waitingByReason(); code != "" && code != client.WaitHeld && counted[code] == 0 {
 		w.t.Fatalf("the metrics count no gang with reason %q: %v", code, counted)
 	}
 }
 
 func (w *world) wantProblem(facts ...string) {
 	w.t.Helper()
-	if all := w.core.View().Conditions(); !slices.ContainsFunc(all, func(c gang.Condition) bool { return mentions(c.Problem, facts...) }) {
+	if all := w.core.View().Conditions(); !slices.ContainsFunc(all, func(c ganginfo.Condition) bool { return mentions(c.Problem, facts...) }) {
 		w.t.Fatalf("no condition mentions %q: %+v", facts, all)
 	}
 }
@@ -51,8 +52,8 @@ func TestGangsWaitForAStoppedTemplate(t *testing.T) {
 	other := simSpec(8, 8)
 	other.Template = "other"
 	w.await(w.submit(other), gang.Succeeded)
-	w.wantWaitReason(first, gang.CodeTemplateUnavailable, "ddim", "stopped")
-	w.wantWaitReason(second, gang.CodeTemplateUnavailable, "ddim", "stopped")
+	w.wantWaitReason(first, client.WaitTemplateUnavailable, "ddim", "stopped")
+	w.wantWaitReason(second, client.WaitTemplateUnavailable, "ddim", "stopped")
 	w.templateErr = nil
 	w.succeedsIn(first, 2)
 	w.succeedsIn(second, 1)
@@ -62,7 +63,7 @@ func TestStoppedTemplateIsNoticedWithoutALaunch(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	w.startLongRun(simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
-	held := func() bool { return w.core.View().Gang(id).Code == gang.CodeTemplateUnavailable }
+	held := func() bool { return w.core.View().Gang(id).Code == client.WaitTemplateUnavailable }
 	w.templateErr = msg.ErrTemplate
 	w.send(msg.TemplateSeen{Name: "ddim", Version: w.version + 1})
 	w.until(2, "the hold", held)
@@ -88,7 +89,7 @@ func TestResultWaitsForTheBlobStore(t *testing.T) {
 	id, k := w.uploading(cause)
 	preemptor := w.submit(simSpec(8, 8))
 	w.elapse(50 * time.Minute) // beyond max_run and finish_timeout
-	w.wantWaitReason(id, gang.CodeBlobStore, cause)
+	w.wantWaitReason(id, client.WaitBlobStore, cause)
 	w.wantProblem(string(id), cause)
 	w.send(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: ""})
 	w.wantWaitReason(id, "")
@@ -116,7 +117,7 @@ func TestDownloadOutageSpendsNoRetry(t *testing.T) {
 			g := w.downloading()
 			w.send(msg.KeeperStoreWait{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Result: false, Err: "connection refused"})
 			w.elapse(downloadOutageTimeout - 2*time.Minute)
-			w.wantWaitReason(g.ID(), gang.CodeBlobStore, "member 1")
+			w.wantWaitReason(g.ID(), client.WaitBlobStore, "member 1")
 			end(w, g)
 			w.wantVerdict(g.ID(), failure.BlobUnavailable, gang.PartyService, 0)
 		})
@@ -128,7 +129,7 @@ func TestDelayedPublicationIsExplained(t *testing.T) {
 	id := w.submit(simSpec(8, 8))
 	w.await(id, gang.Finishing)
 	w.send(msg.Published{Run: msg.Run{Gang: id, Attempt: 1}, Err: errors.New("connection refused")})
-	w.wantWaitReason(id, gang.CodeBlobStore, "connection refused")
+	w.wantWaitReason(id, client.WaitBlobStore, "connection refused")
 	w.wantProblem("publish")
 	w.succeedsIn(id, 1)
 }
@@ -139,7 +140,7 @@ func TestFailedSelfCheckExcludesANodeUntilItRecovers(t *testing.T) {
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Problem: "no space left"})
 	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
 	w.until(2, "no lane", func() bool { return w.core.lanes.Count() == 0 })
-	if n := w.core.View().Nodes()[0]; n.State != cluster.NodeUnhealthy || n.Why != "no space left" || w.state(id) != gang.Queued {
+	if n := w.core.View().Nodes()[0]; n.State != client.NodeUnhealthy || n.Why != "no space left" || w.state(id) != gang.Queued {
 		t.Fatalf("node is %s (%s), gang is %s", n.State, n.Why, w.state(id))
 	}
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
@@ -154,7 +155,7 @@ func TestFailingGangsExcludeNoNode(t *testing.T) {
 		id, keepers := w.running(2, spec)
 		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "io", Retryable: true, Message: "no space left on device"})
 		w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
-		if n := w.core.View().Nodes()[0]; n.State != cluster.NodeReady {
+		if n := w.core.View().Nodes()[0]; n.State != client.NodeReady {
 			t.Fatalf("node is %s: %s", n.State, n.Why)
 		}
 	}
@@ -175,7 +176,7 @@ func TestChangedRulesAreReported(t *testing.T) {
 		rules.Tenants = []scheduler.Tenant{{Name: "a", Guaranteed: 9}, {Name: "b", MaxGPUs: 4}}
 	}
 	w.failOver()
-	w.wantWaitReason(id, gang.CodeQuota, "8 GPUs", "max_gpus = 4", "tier background")
+	w.wantWaitReason(id, client.WaitQuota, "8 GPUs", "max_gpus = 4", "tier background")
 	w.wantProblem("max_gpus = 4", string(id))
 	w.wantProblem("tier background", string(id))
 	w.wantProblem("guaranteed 9", "8")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
@@ -71,7 +72,7 @@ func TestOtherJobs_ResourcesAreUnavailableToGangs(t *testing.T) {
 	template.Fill(&spec)
 	id := w.submit(spec)
 	code, reason, _, waits := w.core.engine.Explainer(w.core.step.Now()).Explain(id)
-	if want := "12 GiB"; !waits || code != gang.CodeCapacity || !strings.Contains(reason, want) {
+	if want := "12 GiB"; !waits || code != client.WaitCapacity || !strings.Contains(reason, want) {
 		t.Errorf("it waits (%t) for %s: %q, want %q", waits, code, reason, want)
 	}
 	v.Foreign = cluster.Room{}

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // succeededWithFinalCheckpoint runs a gang whose member 1 stores a part, and fails over before member 0 ends.
@@ -37,7 +38,7 @@ func TestFinalCheckpoint_CanBeResumedFromTheArchiveUntilItExpires(t *testing.T) 
 	spec := simSpec(16, 8)
 	spec.Checkpoint = &gang.Checkpoint{Retain: new(time.Hour)}
 	g := w.succeededWithFinalCheckpoint(spec)
-	archived := map[gang.ID]gang.Status{g.ID(): *w.core.View().Gang(g.ID())}
+	archived := map[gang.ID]ganginfo.Status{g.ID(): *w.core.View().Gang(g.ID())}
 	w.core.gangs.Remove(g)
 	resume := func(tenant string) ([]*gangs.Gang, error) {
 		heir := resuming(g.ID())

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -37,7 +38,7 @@ func TestFinishing_WaitsForEveryUploadAcrossFailovers(t *testing.T) {
 		w.restart(2)
 		w.runWithReports(5 * time.Minute)
 		w.wantAttempt(id, gang.Finishing, 1)
-		w.wantWaitReason(id, gang.CodeBlobStore, "is uploading its files")
+		w.wantWaitReason(id, client.WaitBlobStore, "is uploading its files")
 		w.upload(k, k.run)
 	}
 	w.flush()
@@ -81,7 +82,7 @@ func TestFinishing_RunsAgainIfTheOnlyCopyIsLost(t *testing.T) {
 		}
 		w.runWithReports(110 * time.Second)
 		w.wantAttempt(id, gang.Finishing, 1)
-		w.wantWaitReason(id, gang.CodeBlobStore, "its node does not report them")
+		w.wantWaitReason(id, client.WaitBlobStore, "its node does not report them")
 		g := w.core.gangs.Get(id)
 		w.until(2, "a second attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
 		w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
@@ -118,7 +119,7 @@ func TestFinishing_OutlastsOtherFaults(t *testing.T) {
 			w.runWithReports(10 * time.Minute)
 			w.restart(2)
 			w.runWithReports(10 * time.Minute)
-			w.wantWaitReason(k.run.Gang, gang.CodeBlobStore, "cannot upload", "connection refused")
+			w.wantWaitReason(k.run.Gang, client.WaitBlobStore, "cannot upload", "connection refused")
 			w.storeDown = false
 		},
 	} {

@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -34,7 +36,7 @@ func (w *world) wantStart(id gang.ID, want time.Duration) {
 		w.t.Errorf("expected start in %s, want %s: %s", got, want, o.Reason)
 	}
 	rows := v.Overview().Gangs
-	row := rows[slices.IndexFunc(rows, func(s gang.Summary) bool { return s.ID == id })]
+	row := rows[slices.IndexFunc(rows, func(s ganginfo.Summary) bool { return s.ID == id })]
 	if row.Starts != o.Starts || got > 0 && o.Starts != gang.Millis(w.now.Add(got)) || v.Statuses([]gang.ID{id})[0].Reason != o.Reason {
 		w.t.Errorf("views disagree: %+v and %+v", row, o)
 	}
@@ -142,7 +144,7 @@ func TestForecast_CoversBackoff(t *testing.T) {
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
 	w.forecast()
-	if o, g := w.core.View().Explain(id), w.core.gangs.Get(id); o.Code != gang.CodeBackoff || o.Starts < gang.Millis(g.NotBefore()) {
+	if o, g := w.core.View().Explain(id), w.core.gangs.Get(id); o.Code != client.WaitBackoff || o.Starts < gang.Millis(g.NotBefore()) {
 		t.Errorf("backing off until %s: %+v", g.NotBefore(), o.Wait)
 	}
 }
@@ -175,7 +177,7 @@ func TestShares_TargetIsMetAtTheFirstStep(t *testing.T) {
 	w.await(w.startCold(simSpec(8, 8)), gang.Succeeded)
 	w.await(w.submit(simSpec(8, 8)), gang.Succeeded)
 	tiers := w.core.View().Shares().Tiers
-	if got := tiers[slices.IndexFunc(tiers, func(t gang.TierShare) bool { return t.Name == "production" })]; got.FirstSteps != 2 || got.Met != 1 {
+	if got := tiers[slices.IndexFunc(tiers, func(t client.TierShare) bool { return t.Name == "production" })]; got.FirstSteps != 2 || got.Met != 1 {
 		t.Errorf("after a cold and a warm start: %+v", got)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -19,7 +20,7 @@ func TestGangConstraints_RestrictOnlyTheirGang(t *testing.T) {
 	w := readyWorld(t, 1, 3, 2)
 	w.inDatacenters("a", "b", "c")
 	stuck, other := w.submit(specIn("z")), w.submit(specIn("b"))
-	if code, why, _, _ := w.core.engine.Explainer(w.now).Explain(stuck); code != gang.CodeConstraint || !strings.Contains(why, "the gang's constraint ${node.datacenter} = z") {
+	if code, why, _, _ := w.core.engine.Explainer(w.now).Explain(stuck); code != client.WaitConstraint || !strings.Contains(why, "the gang's constraint ${node.datacenter} = z") {
 		t.Fatalf("it waits with %q: %s", code, why)
 	}
 	w.inDatacenters("a", "b", "z")

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func TestGaugesCountTheQueueAndGPUs(t *testing.T) {
@@ -24,7 +24,7 @@ func TestGaugesCountTheQueueAndGPUs(t *testing.T) {
 	if *load != (view.WorkloadGauges{QueuedGangs: 1, QueuedGPUs: 16, RunningGPUs: 8, Oldest: load.Oldest}) || !about(load.Oldest, 5*time.Second) {
 		t.Errorf("workload %+v", load)
 	}
-	if gpus := got.GPUs[w.core.Cluster().Models()[0]]; *gpus != (view.GPUStates{Free: 8, Allocated: 8}) || got.Nodes[cluster.NodeReady] != 2 {
+	if gpus := got.GPUs[w.core.Cluster().Models()[0]]; *gpus != (view.GPUStates{Free: 8, Allocated: 8}) || got.Nodes[client.NodeReady] != 2 {
 		t.Errorf("GPUs %+v, nodes %v", gpus, got.Nodes)
 	}
 }

@@ -5,13 +5,14 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 // h100World has an SXM node and two PCIe nodes, which report their real memory.
 func h100World(t *testing.T) *world {
 	w := readyWorld(t, 1, 3, 3)
 	for i := 1; i < 3; i++ {
-		w.nodes[i].variant = gang.GPUVariant("NVIDIA H100 PCIe")
+		w.nodes[i].variant = gpumodel.Variant("NVIDIA H100 PCIe")
 		w.send(msg.NodeChanged{Node: w.view(i, 3)})
 	}
 	return w

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
@@ -85,15 +86,15 @@ func TestNode_IsUnknownWithoutInventory(t *testing.T) {
 	for _, in := range []msg.Input{msg.Restored{}, msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 1)}}, msg.DriverUp{UUIDs: n.uuids}} {
 		c.Step(w.now, in)
 	}
-	if state() != cluster.NodeReady {
+	if state() != client.NodeReady {
 		t.Errorf("at first it is %s", state())
 	}
 	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostTTL), msg.Tick{})
-	if state() != cluster.NodeUnknown {
+	if state() != client.NodeUnknown {
 		t.Errorf("without an inventory it is %s", state())
 	}
 	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostTTL), msg.Inventory{GPUs: n.gpus()})
-	if state() != cluster.NodeReady {
+	if state() != client.NodeReady {
 		t.Errorf("after an inventory it is %s", state())
 	}
 }

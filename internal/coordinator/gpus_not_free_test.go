@@ -4,12 +4,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // reportForeignUse sends the first node's inventory with a use of GPU 5.
@@ -20,7 +20,7 @@ func (w *world) reportForeignUse(use string, certain bool) {
 	w.send(msg.Inventory{GPUs: gpus})
 }
 
-func (w *world) firstNode() cluster.NodeStatus { return w.core.View().Nodes()[0] }
+func (w *world) firstNode() client.NodeStatus { return w.core.View().Nodes()[0] }
 
 func TestForeignUse_BlocksNewGangsUntilItEnds(t *testing.T) {
 	w := readyWorld(t, 1, 1, 1)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/checks"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
@@ -41,7 +42,7 @@ func checkedWorld(t *testing.T, nodes int) *world {
 
 func (w *world) failedCheck(id string) cluster.HealthCheck {
 	all := w.core.View().Nodes()
-	return all[slices.IndexFunc(all, func(n cluster.NodeStatus) bool { return n.ID == id })].FailedCheck
+	return cluster.HealthCheck(all[slices.IndexFunc(all, func(n client.NodeStatus) bool { return n.ID == id })].FailedCheck)
 }
 
 // failAttempt reports an error in one lane, and waits for the next attempt or the end.
@@ -79,7 +80,7 @@ func TestHealth_LostPeerChangesPlacement(t *testing.T) {
 		g := w.failAttempt(keepers[0], msg.ClassPeerLost)
 		w.until(4, "it is placed again", func() bool { return g.Attempt() == 2 })
 		moved := slices.ContainsFunc(g.Members(), func(m gang.Member) bool { return !slices.Contains(before, m.Node) })
-		if !moved || g.Failures() != 1 || w.core.View().Gauges().Nodes[cluster.NodeReady] != 3 {
+		if !moved || g.Failures() != 1 || w.core.View().Gauges().Nodes[client.NodeReady] != 3 {
 			t.Errorf("%s: after %v the gang is %+v", name, before, g)
 		}
 	}

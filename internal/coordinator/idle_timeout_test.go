@@ -4,18 +4,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/telemetry"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 )
 
 func samplesOf(n *simNode, percent int) msg.GPUsSampled {
 	r := telemetry.Report{UUIDs: n.uuids, Window: gang.SampleInterval}
 	for range n.uuids {
-		r.GPUs = append(r.GPUs, &gang.Telemetry{GPUs: 1, Percent: &percent, MemoryMiB: new(1), Celsius: new(40), Watts: new(100)})
+		r.GPUs = append(r.GPUs, &client.Telemetry{GPUs: 1, Percent: &percent, MemoryMiB: new(1), Celsius: new(40), Watts: new(100)})
 	}
 	return msg.GPUsSampled{Report: r}
 }
@@ -52,7 +54,7 @@ func idleWorld(t *testing.T, timeout time.Duration) (w *world, g *gangs.Gang, id
 
 func TestIdleTimeout_WarnsThenStops(t *testing.T) {
 	w, g, idle := idleWorld(t, time.Minute)
-	status := func() *gang.Status { return w.core.View().Gang(g.ID()) }
+	status := func() *ganginfo.Status { return w.core.View().Gang(g.ID()) }
 	w.sampleFor(40*time.Second, idle...)
 	if s, shares := status(), w.core.View().Shares(); s.IdleWarning == "" || s.IdleMillis != 40_000 || shares.Activity.Idle != 16 {
 		t.Fatalf("warning %q after %d ms; activity %+v", s.IdleWarning, s.IdleMillis, shares.Activity)
@@ -178,7 +180,7 @@ func TestUtilization_IsChargedWithTheGang(t *testing.T) {
 	w.until(2, "the charge", func() bool { return !w.core.lanes.Uncharged(id) })
 	measured := 16 * saveUtilizationAfter.Milliseconds()
 	want := gang.Utilization{MeasuredMillis: measured, BusyMillis: measured * 3 / 4}
-	report, err := w.core.View().Usage().Report(gang.UsageQuery{})
+	report, err := w.core.View().Usage().Report(ganginfo.UsageQuery{})
 	if got := w.core.View().Gang(id).Utilization; err != nil || got != want || report.Rows[0].Utilization != want {
 		t.Errorf("the gang has %+v, and usage %+v (%v); want %+v", got, report.Rows, err, want)
 	}

@@ -96,7 +96,9 @@ func TestFinishedMember_ReleasesItsLane(t *testing.T) {
 func TestStatus_ShowsReleasedLane(t *testing.T) {
 	w := warmWorld(t, 84, 1, 1)
 	first := w.submit(simSpec(8, 8))
-	shown := func() gang.LaneState { return w.statusOf(w.core.gangs.Get(first), true).Lanes[0].LaneState }
+	shown := func() gang.LaneState {
+		return gang.LaneState(w.statusOf(w.core.gangs.Get(first), true).Lanes[0].LaneState)
+	}
 	w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
 	if s := shown(); s != gang.LaneIdle {
 		t.Errorf("the lane waits for another gang, and is shown as %q", s)

@@ -10,12 +10,12 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // running submits a gang, waits until it runs, and returns it with its members'
@@ -160,7 +160,7 @@ func TestFullNode_IsExcludedDuringBackoff(t *testing.T) {
 		t.Errorf("the next one is %s", w.state(next))
 	}
 	status := w.core.View().Nodes()[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id == m.Node })]
-	if status.State != cluster.NodeFull || !strings.Contains(status.Why, "memory exhausted") {
+	if status.State != client.NodeFull || !strings.Contains(status.Why, "memory exhausted") {
 		t.Errorf("the node is %q: %s", status.State, status.Why)
 	}
 	w.until(2, "the first one's success", func() bool { return w.state(first) == gang.Succeeded })
@@ -411,7 +411,7 @@ func TestNomadPreemption_MovesTheGang(t *testing.T) {
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.until(2, "queued", func() bool { return w.state(id) == gang.Queued })
 	s := w.statusOf(w.core.gangs.Get(id), false)
-	if s.Code != gang.CodeBackoff || !strings.Contains(s.Why, "preempted by allocation 1234") {
+	if s.Code != client.WaitBackoff || !strings.Contains(s.Why, "preempted by allocation 1234") {
 		t.Errorf("it waits for %q, why = %q", s.Code, s.Why)
 	}
 	w.until(2, "running again", func() bool { return w.state(id) == gang.Running })

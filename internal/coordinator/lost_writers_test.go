@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -43,7 +44,7 @@ func (w *world) wantWriterWait(id gang.ID, after string) {
 	w.t.Helper()
 	w.runFor(time.Minute)
 	s := w.core.View().Gang(id)
-	if s.Attempt != 1 || s.Code != gang.CodeHeld || !w.reportsCondition("lost_writer_wait") {
+	if s.Attempt != 1 || s.Code != client.WaitHeld || !w.reportsCondition("lost_writer_wait") {
 		w.t.Fatalf("after %s, it is %s in attempt %d: %s", after, s.State, s.Attempt, s.Reason)
 	}
 }

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func TestNodeState(t *testing.T) {
@@ -21,32 +21,32 @@ func TestNodeState(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		want   cluster.NodeState
+		want   string
 		change func(*world)
 	}{
-		{cluster.NodeReady, func(*world) {}},
-		{cluster.NodeDown, nomad(func(v *msg.NodeView) {
+		{client.NodeReady, func(*world) {}},
+		{client.NodeDown, nomad(func(v *msg.NodeView) {
 			v.Down = true
 			v.Draining = true
 		})},
-		{cluster.NodeDown, nomad(func(v *msg.NodeView) { v.Ready = false })},
-		{cluster.NodeDraining, nomad(func(v *msg.NodeView) {
+		{client.NodeDown, nomad(func(v *msg.NodeView) { v.Ready = false })},
+		{client.NodeDraining, nomad(func(v *msg.NodeView) {
 			v.Draining = true
 			v.Eligible = false
 		})},
-		{cluster.NodeIneligible, nomad(func(v *msg.NodeView) { v.Eligible = false })},
-		{cluster.NodeSilent, func(w *world) { w.send(msg.HostSilent{UUIDs: uuids(w)}) }},
-		{cluster.NodeReady, func(w *world) { w.send(msg.HostSilent{UUIDs: uuids(w)}); w.send(msg.HostHeard{UUIDs: uuids(w)}) }},
-		{cluster.NodeLeaving, func(w *world) { w.send(msg.DriverUp{UUIDs: uuids(w), Spot: true, Notice: &msg.SpotNotice{}}) }},
-		{cluster.NodeReady, func(w *world) { w.send(msg.DriverUp{UUIDs: uuids(w), Spot: true}) }},
-		{cluster.NodeUnknown, func(w *world) { w.send(msg.DriverDown{UUIDs: uuids(w)}) }},
-		{cluster.NodeUnknown, nomad(func(v *msg.NodeView) { v.Devices = nil })},
-		{cluster.NodeFull, func(w *world) { w.core.health.BackOff(w.nodes[0].id, placementBackoff, "memory exhausted") }},
+		{client.NodeIneligible, nomad(func(v *msg.NodeView) { v.Eligible = false })},
+		{client.NodeSilent, func(w *world) { w.send(msg.HostSilent{UUIDs: uuids(w)}) }},
+		{client.NodeReady, func(w *world) { w.send(msg.HostSilent{UUIDs: uuids(w)}); w.send(msg.HostHeard{UUIDs: uuids(w)}) }},
+		{client.NodeLeaving, func(w *world) { w.send(msg.DriverUp{UUIDs: uuids(w), Spot: true, Notice: &msg.SpotNotice{}}) }},
+		{client.NodeReady, func(w *world) { w.send(msg.DriverUp{UUIDs: uuids(w), Spot: true}) }},
+		{client.NodeUnknown, func(w *world) { w.send(msg.DriverDown{UUIDs: uuids(w)}) }},
+		{client.NodeUnknown, nomad(func(v *msg.NodeView) { v.Devices = nil })},
+		{client.NodeFull, func(w *world) { w.core.health.BackOff(w.nodes[0].id, placementBackoff, "memory exhausted") }},
 	} {
 		w := readyWorld(t, 50, 1, 1)
 		c.change(w)
 		n := w.core.View().Nodes()[0]
-		if n.State != c.want || (n.Why == "") != (c.want == cluster.NodeReady) || (n.Free == 8) != (c.want == cluster.NodeReady) {
+		if n.State != c.want || (n.Why == "") != (c.want == client.NodeReady) || (n.Free == 8) != (c.want == client.NodeReady) {
 			t.Errorf("it is %s with %d GPUs free (%s), want %s", n.State, n.Free, n.Why, c.want)
 		}
 	}
@@ -56,7 +56,7 @@ func TestNode_KnownOnlyFromALaneIsUnknown(t *testing.T) {
 	c := NewCore(Config{Rules: scheduler.Config{Levels: []string{"leaf"}}})
 	lane := &gang.Lane{Version: 1, ID: "l", State: gang.LaneLost, Node: "n", GPUs: []int{0}, Gang: "sim-00000000", Job: "gangd.x"}
 	c.Step(simStart, msg.Restored{Lanes: []*gang.Lane{lane}})
-	if n := c.View().Nodes(); len(n) != 1 || n[0].State != cluster.NodeUnknown || n[0].Why == "" {
+	if n := c.View().Nodes(); len(n) != 1 || n[0].State != client.NodeUnknown || n[0].Why == "" {
 		t.Errorf("it is shown as %+v", n)
 	}
 }

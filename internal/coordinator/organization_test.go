@@ -3,7 +3,7 @@ package coordinator
 import (
 	"testing"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -16,7 +16,7 @@ func TestConditions_NameTheOrganization(t *testing.T) {
 		rules.Tenants = []scheduler.Tenant{{Name: "default", Organization: "o"}, {Name: "a", Organization: "p", Guaranteed: 2}}
 	}
 	w.failOver()
-	w.wantWaitReason(id, gang.CodeQuota, "organization o now has max_gpus = 4")
+	w.wantWaitReason(id, client.WaitQuota, "organization o now has max_gpus = 4")
 	w.wantProblem("organization o has max_gpus = 4", string(id))
 	w.wantProblem("guaranteed 9", "8")
 }

@@ -3,8 +3,8 @@ package coordinator
 import (
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestOverviewAgreesWithStatuses(t *testing.T) {
@@ -15,7 +15,7 @@ func TestOverviewAgreesWithStatuses(t *testing.T) {
 	w.send(msg.CancelRequest{ID: w.submit(simSpec(4, 4)), Reply: 900})
 
 	rows := w.core.View().Overview().Gangs
-	if len(rows) != 4 || rows[1].Starts == 0 || rows[2].Code != gang.CodeHeld {
+	if len(rows) != 4 || rows[1].Starts == 0 || rows[2].Code != client.WaitHeld {
 		t.Fatalf("rows: %+v", rows)
 	}
 	for _, row := range rows {

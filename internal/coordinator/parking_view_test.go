@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -27,19 +28,16 @@ func laneWithParkedModels(t *testing.T, reuse gang.Reuse) (*world, gang.Spec) {
 }
 
 func TestParkingView_NodesAndTotals(t *testing.T) {
-	w, spec := laneWithParkedModels(t, gang.ReuseAny)
+	w, _ := laneWithParkedModels(t, gang.ReuseAny)
 	v := w.core.View()
 	if got := v.Nodes()[0].Parking; len(got) != 1 || got[0].Active != "ddim" || got[0].UsedBytes != 60 || len(got[0].Parked) != 2 {
 		t.Errorf("the node shows %+v", got)
 	}
-	want := &gang.ParkingSummary{Lanes: 1, UsedBytes: 60, BudgetBytes: 100, Models: []gang.ModelParking{
+	want := &client.ParkingSummary{Lanes: 1, UsedBytes: 60, BudgetBytes: 100, Models: []client.ModelParking{
 		{Model: "ddim", ActiveLanes: 1, Bytes: 10}, {Model: "ltx", LoadingLanes: 1, Bytes: 30}, {Model: "wan@aaaa", ParkedLanes: 1, Bytes: 20},
 	}}
 	if got := v.Shares().Parking; !reflect.DeepEqual(got, want) || !reflect.DeepEqual(v.Gauges().Parking, want) {
 		t.Errorf("got %+v, want %+v", got, want)
-	}
-	if got := v.Shares().Visible(spec.Tenant).Parking; got != nil {
-		t.Errorf("a tenant sees %+v", got)
 	}
 	if parked, other := v.Weights(strings.Repeat("a", 64)), v.Weights(strings.Repeat("b", 64)); parked.Parked != 1 || other.Parked != 0 {
 		t.Errorf("the parked version has %+v, and another %+v", parked, other)
@@ -73,7 +71,7 @@ func TestLocateModel_CountsOnlyLanesThatTheGangCouldUse(t *testing.T) {
 	}
 }
 
-func TestOutlook_LocatesTheModelOfAQueuedGang(t *testing.T) {
+func TestExplain_LocatesTheModelOfAQueuedGang(t *testing.T) {
 	w := modelWorld(t, 1)
 	running := w.submit(simSpec(8, 8))
 	w.await(running, gang.Running)

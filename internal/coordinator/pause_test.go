@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -71,7 +72,7 @@ func TestPause_SavesAndResumes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w, id := unsavedRunner(t)
 			w.must(w.requestStop(id, plainPause))
-			w.wantWaitReason(id, gang.CodeLastSave, "pause")
+			w.wantWaitReason(id, client.WaitLastSave, "pause")
 			disturb(w, id)
 			g := w.awaitPaused(id, true)
 			w.must(w.releaseGang(id))

@@ -9,10 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func stageSpec(name, array string, after ...gang.Dependency) gang.Spec {
@@ -49,7 +51,7 @@ func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
 	ids := w.submitAll(stageSpec("draft", "0-1%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
 	for range 2 {
 		_, engine := w.core.Engine()
-		for id, code := range map[gang.ID]gang.Code{ids[0]: "", ids[1]: gang.CodeArrayLimit, ids[2]: gang.CodeDependency} {
+		for id, code := range map[gang.ID]client.WaitCode{ids[0]: "", ids[1]: client.WaitArrayLimit, ids[2]: client.WaitDependency} {
 			s := w.core.View().Gang(id)
 			known := bytes.Contains(gang.Encode(engine), []byte(id))
 			if s.Code != code || known != (code == "") {
@@ -135,7 +137,7 @@ func TestHoldingAndCancellingAnArray(t *testing.T) {
 	w.awaitSuccess(ids[2]) // the held first element gave up its slot
 	w.send(msg.ArrayRequest{ID: array, Action: gang.ReleaseArray})
 	w.send(msg.ArrayRequest{ID: array, Action: gang.CancelArray})
-	w.until(2, "the end", func() bool { return gang.ArrayState(w.core.View().Group(array)) == gang.Cancelled })
+	w.until(2, "the end", func() bool { return ganginfo.ArrayState(w.core.View().Group(array)) == gang.Cancelled })
 	for i, attempts := range []int{1, 0, 1, 0} {
 		if s := w.core.View().Gang(ids[i]); s.Attempt != attempts || (s.State == gang.Succeeded) != (i == 2) {
 			t.Errorf("%s is %s after %d attempts", s.ID, s.State, s.Attempt)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
@@ -25,7 +26,7 @@ type DryRun struct {
 	sets       map[string]scheduler.DefineSet
 	candidates []forecast.Candidate
 	arrays     map[gang.ID]gang.ID // see forecast.Submission
-	results    []gang.PlannedGang
+	results    []client.PlannedGang
 	names      map[gang.ID]string
 	autoscaled bool
 }
@@ -54,7 +55,7 @@ func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.results = make([]gang.PlannedGang, len(all))
+	b.results = make([]client.PlannedGang, len(all))
 	for i, g := range all {
 		b.add(g, &b.results[i])
 	}
@@ -91,7 +92,7 @@ func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gan
 }
 
 // Plan runs the scheduler on the copied state, and stops early if expired returns true. Call it once.
-func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
+func (d *DryRun) Plan(expired func() bool) (client.Plan, error) {
 	in := forecast.Submission{Candidates: d.candidates, Arrays: d.arrays}
 	for _, name := range step.SortedKeys(d.sets) {
 		in.Sets = append(in.Sets, d.sets[name])
@@ -102,10 +103,10 @@ func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
 			d.results[n].Reason = shortage + "; it cannot start until more nodes are in service"
 		}
 		for i, v := range g.Victims {
-			g.Victims[i].ID = cmp.Or(gang.ID(d.names[v.ID]), v.ID)
+			g.Victims[i].ID = cmp.Or(d.names[gang.ID(v.ID)], v.ID)
 		}
 	}
-	return gang.Plan{At: gang.Millis(d.now), CutOff: max(0, gang.Millis(cutOff)), Gangs: d.results}, err
+	return client.Plan{At: gang.Millis(d.now), CutOff: max(0, gang.Millis(cutOff)), Gangs: d.results}, err
 }
 
 type dryRunBuilder struct {
@@ -134,7 +135,7 @@ func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) error 
 	return err
 }
 
-func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
+func (b *dryRunBuilder) add(g *gangs.Gang, result *client.PlannedGang) {
 	result.Name = g.Spec().Name
 	result.GPUs = g.Spec().GPUs
 	if a := g.Array(); a != nil {
@@ -145,7 +146,7 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
 	c := forecast.Candidate{Gang: g.ForEngine(), MaxParallel: g.MaxParallel(), Result: result}
 	for _, d := range g.Spec().After {
 		if broken := b.track(d); broken != "" {
-			result.Code = gang.CodeDependency
+			result.Code = client.WaitDependency
 			result.Reason = broken
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -14,7 +15,7 @@ import (
 func noTimeLimit() bool { return false }
 
 // dryRun plans a submission, and checks that planning does not change the core.
-func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p gang.Plan, err error) {
+func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p client.Plan, err error) {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
 	run, err := w.core.View().DryRun(msg.SubmitRequest{Specs: specs})
@@ -47,7 +48,7 @@ func TestPlanPredictsPlacementAndVictims(t *testing.T) {
 	p, err := w.dryRun(noTimeLimit, urgent)
 	w.must(err)
 	got := p.Gangs[0]
-	if got.Code != gang.CodeVictims || len(got.Victims) != 1 || got.Victims[0].ID != low || got.Starts != p.At {
+	if got.Code != client.WaitVictims || len(got.Victims) != 1 || got.Victims[0].ID != string(low) || got.Starts != p.At {
 		t.Fatalf("%+v", p)
 	}
 	id := w.submit(urgent)

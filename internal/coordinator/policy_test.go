@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -105,7 +106,7 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 	}
 	for range 2 {
 		for _, id := range []gang.ID{saves, restarts, queued} {
-			w.wantWaitReason(id, gang.CodeBudget, `organization "acme"`, "an operator can change budget")
+			w.wantWaitReason(id, client.WaitBudget, `organization "acme"`, "an operator can change budget")
 		}
 		w.wantRefusal(policy.OverBudget, ofTenant("a", simSpec(1, 1)))
 		w.failOver()
@@ -125,7 +126,7 @@ func TestBudget_RenewsWithItsPeriod(t *testing.T) {
 	w.wantRunning(running)
 	w.must(w.requestErr(msg.CancelRequest{ID: running, Reply: 901}))
 	w.until(2, "the last charge", func() bool { return w.core.lanes.Count() == 0 })
-	w.wantWaitReason(next, gang.CodeBudget, "0.02 GPU-hours per day")
+	w.wantWaitReason(next, client.WaitBudget, "0.02 GPU-hours per day")
 	w.now = w.now.Add(24 * time.Hour)
 	w.await(next, gang.Running)
 }
@@ -162,7 +163,7 @@ func TestHold_OnlyAnOperatorReleasesAnOperatorsHold(t *testing.T) {
 			t.Errorf("a tenant's release: %v", err)
 		}
 	}
-	w.wantWaitReason(element.ID, gang.CodeHeld, "operator")
+	w.wantWaitReason(element.ID, client.WaitHeld, "operator")
 	w.must(hold(false, gang.ByOperator))
 	w.must(hold(true, gang.ByTenant))
 	w.must(hold(false, gang.ByTenant))

@@ -8,9 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // requestAnswer sends a request with reply 900, and returns the response.
@@ -31,7 +33,7 @@ func TestHold_KeepsGangQueuedUntilReleased(t *testing.T) {
 	busy := w.submit(simSpec(16, 8))
 	held, next := w.submit(simSpec(16, 8)), w.submit(simSpec(16, 8))
 	for range 2 { // holding is idempotent
-		if a := w.requestAnswer(msg.HoldRequest{ID: held, Held: true, Reply: 900}); a.Err != nil || !a.Statuses[0].Held || a.Statuses[0].Code != gang.CodeHeld {
+		if a := w.requestAnswer(msg.HoldRequest{ID: held, Held: true, Reply: 900}); a.Err != nil || !a.Statuses[0].Held || a.Statuses[0].Code != client.WaitHeld {
 			t.Fatalf("%+v", a)
 		}
 	}
@@ -69,7 +71,7 @@ func TestGangsAreReordered(t *testing.T) {
 		names := map[gang.ID]string{one: "1", two: "2", three: "3"}
 		out := ""
 		line := w.core.View().Statuses([]gang.ID{one, two, three})
-		slices.SortFunc(line, func(a, b gang.Status) int { return a.Position - b.Position })
+		slices.SortFunc(line, func(a, b ganginfo.Status) int { return a.Position - b.Position })
 		for _, s := range line {
 			out += names[s.ID]
 		}

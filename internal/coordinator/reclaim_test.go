@@ -6,6 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -52,7 +53,7 @@ func TestReclaim_OnlyAGuaranteeStopsAGangWhoseSaveFails(t *testing.T) {
 		w.send(msg.KeeperCommitted{Keeper: w.members[0].id(), Run: w.entry().Run(), Step: w.order.Step, Err: "disk full"})
 		w.runFor(2 * time.Minute)
 		s := w.statusOf(w.core.gangs.Get(newcomer), false)
-		if w.state(w.id) != want || w.core.checkpoints.InGrace(w.entry()) || want == gang.Running && s.Wait.Blocker.Protection != gang.ProtectedMinRun {
+		if w.state(w.id) != want || w.core.checkpoints.InGrace(w.entry()) || want == gang.Running && s.Wait.Blocker.Protection != ganginfo.ProtectedMinRun {
 			t.Errorf("the victim is %s, and the gang of tenant %s is %s: %s", w.state(w.id), tenant, s.State, s.Reason)
 		}
 	}

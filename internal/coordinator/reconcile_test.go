@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -183,7 +184,7 @@ var inconsistencies = []struct {
 		w.succeedsIn(runs, 1)
 		w.until(2, "the next one's launch", func() bool { return w.state(next) == gang.Launching })
 		w.send(msg.LaneOpened{Lane: w.core.gangs.Get(next).Members()[0].Lane, Err: msg.ErrTemplate})
-		w.until(2, "the next one's wait", func() bool { return w.core.View().Gang(next).Code == gang.CodeTemplateUnavailable })
+		w.until(2, "the next one's wait", func() bool { return w.core.View().Gang(next).Code == client.WaitTemplateUnavailable })
 		if why := w.core.gangs.Get(next).Why(); !strings.Contains(why, "template ddim") {
 			t.Errorf("why = %q", why)
 		}

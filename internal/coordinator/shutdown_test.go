@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func (w *world) reportShutdown(n *simNode) {
@@ -108,7 +108,7 @@ func TestShutdown_TheNodeReturnsByItself(t *testing.T) {
 	w.reportShutdown(w.nodes[0])
 	id := w.submit(simSpec(8, 8))
 	w.wait(5 * time.Second)
-	if n := w.firstNode(); n.State != cluster.NodeDraining || w.state(id) != gang.Queued {
+	if n := w.firstNode(); n.State != client.NodeDraining || w.state(id) != gang.Queued {
 		t.Fatalf("the node is %s, and the gang %s", n.State, w.state(id))
 	}
 	w.powerOff(w.nodes[0])

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -75,7 +76,7 @@ func TestSilence_LostAfter(t *testing.T) {
 			w.disconnect(keepers[0])
 			w.wait(c.want - time.Second)
 			w.wantRunning(id)
-			w.wantWaitReason(id, gang.CodeNodeSuspect, "restarts in 1s")
+			w.wantWaitReason(id, client.WaitNodeSuspect, "restarts in 1s")
 			w.wait(time.Second)
 			w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/coordinator/userids"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/policy"
 )
 
@@ -208,7 +209,7 @@ func (ad *admitter) derivePerNode(spec *gang.Spec, sets nodesets.Sets) {
 		return
 	}
 	for _, n := range ad.engine.Cluster().Nodes() {
-		if sets.Has(n.ID) && gang.GPUMatches(spec.GPU, n.Model) {
+		if sets.Has(n.ID) && gpumodel.Matches(spec.GPU, n.Model) {
 			largest = max(largest, len(n.GPUs))
 		}
 	}

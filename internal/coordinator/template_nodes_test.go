@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // inDatacenters gives each node a datacenter, a shared device group and 1000 MiB of memory.
@@ -45,7 +45,7 @@ func TestGangsFollowTheNodesOfTheirTemplate(t *testing.T) {
 			w.send(msg.TemplatePlacement{Name: "ddim", Version: 1}) // stale
 			id := w.submit(simSpec(8, 8))
 			code, why, _, _ := w.core.engine.Explainer(w.now).Explain(id)
-			if code != gang.CodeConstraint || !strings.Contains(why, `datacenters = ["z"]`) || !w.reportsCondition("0 of 3 nodes") {
+			if code != client.WaitConstraint || !strings.Contains(why, `datacenters = ["z"]`) || !w.reportsCondition("0 of 3 nodes") {
 				t.Fatalf("it waits with %q: %s; conditions: %v", code, why, w.core.View().Conditions())
 			}
 			repair(w)
@@ -78,7 +78,7 @@ func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 		w.send(input(g.Members()[0].Lane))
 		w.tickFor(blockedAfter + time.Second)
-		if state := w.core.View().Nodes()[0].State; state != cluster.NodeReady || g.Failures() != 0 || len(g.Avoid()) != 1 {
+		if state := w.core.View().Nodes()[0].State; state != client.NodeReady || g.Failures() != 0 || len(g.Avoid()) != 1 {
 			t.Errorf("%s: the node is %s, and the gang %+v", name, state, g.Record())
 		}
 	}

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -68,7 +69,7 @@ func TestTooOld_NodeKeepsItsGangAndGetsNoOtherUntilItIsUpgraded(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
 	running, _ := w.running(1, simSpec(4, 4))
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, TooOld: true})
-	if n := w.firstNode(); n.State != cluster.NodeUnhealthy || n.FailedCheck != cluster.CheckVersion {
+	if n := w.firstNode(); n.State != client.NodeUnhealthy || n.FailedCheck != string(cluster.CheckVersion) {
 		t.Errorf("the node is %s, with the failed check %q", n.State, n.FailedCheck)
 	}
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestCostKeepsThePriceAtPlacement(t *testing.T) {
@@ -19,7 +20,7 @@ func TestCostKeepsThePriceAtPlacement(t *testing.T) {
 	w.restart(2)
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	w.restart(2)
-	report, err := w.core.View().Usage().Report(gang.UsageQuery{ByTenant: true, ByTier: true, ByModel: true})
+	report, err := w.core.View().Usage().Report(ganginfo.UsageQuery{ByTenant: true, ByTier: true, ByModel: true})
 	w.must(err)
 	row := report.Rows[0]
 	millis := w.core.gangs.Get(id).Record().GPUMillis
@@ -33,11 +34,11 @@ func TestUsageCountsAMemberThatFinishesEarlyOnce(t *testing.T) {
 	w, id, _ := runningOn(t, "demand")
 	w.now = w.now.Add(time.Second)
 	w.send(msg.Tick{})
-	before, err := w.core.View().Usage().Report(gang.UsageQuery{})
+	before, err := w.core.View().Usage().Report(ganginfo.UsageQuery{})
 	w.must(err)
 	g := w.core.gangs.Get(id)
 	w.core.doneEarly(g, g.Lanes()[1])
-	after, err := w.core.View().Usage().Report(gang.UsageQuery{})
+	after, err := w.core.View().Usage().Report(ganginfo.UsageQuery{})
 	w.must(err)
 	if half := before.UnchargedMillis / 2; len(after.Rows) != 1 || after.Rows[0].GPUMillis != half || after.UnchargedMillis != half {
 		t.Errorf("before: %+v, after: %+v", before, after)

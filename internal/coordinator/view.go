@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/coordinator/goodput"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
@@ -16,6 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -34,22 +36,22 @@ func (c *Core) View() View { return View{c.reader, c} }
 func (v View) Tokens() []auth.Token { return v.core.tokens.List() }
 
 // Unannounced returns up to limit ended gangs and arrays whose webhook events are not stored yet.
-func (v View) Unannounced(limit int) []gang.Ending { return v.core.gangs.Unannounced(limit) }
+func (v View) Unannounced(limit int) []ganginfo.Ending { return v.core.gangs.Unannounced(limit) }
 
 // Windows lists the maintenance windows by start time.
-func (v View) Windows() []gang.WindowStatus { return v.core.maintenance.Statuses() }
+func (v View) Windows() []ganginfo.WindowStatus { return v.core.maintenance.Statuses() }
 
 // SilenceExpected reports whether scale-in and spot notices explain why no node sends heartbeats.
 func (v View) SilenceExpected() bool { return v.core.pools.AllLeaving() }
 
 // Pools returns the capacity plan. The error wraps gang.ErrNotNow until this leader has one.
-func (v View) Pools() (gang.Pools, error) { return v.core.pools.Status() }
+func (v View) Pools() (client.Pools, error) { return v.core.pools.Status() }
 
 // OverBudget describes the budget that a tenant has used up, or returns "".
 func (v View) OverBudget(tenant string) string { return v.core.budgets.exhausted[tenant].why }
 
 // Conditions lists the ongoing problems that only the leader can see.
-func (v View) Conditions() []gang.Condition {
+func (v View) Conditions() []ganginfo.Condition {
 	return slices.Concat(
 		v.StoreConditions(),
 		v.core.health.Conditions(),
@@ -70,7 +72,7 @@ func (v View) Conditions() []gang.Condition {
 }
 
 // constraintConditions returns a condition for each template that allows fewer nodes than its queued gangs need.
-func (v View) constraintConditions() (out []gang.Condition) {
+func (v View) constraintConditions() (out []ganginfo.Condition) {
 	t := v.core.templateNodes
 	stuck := make(map[string]view.Affected)
 	for _, g := range v.core.gangs.All() {
@@ -84,7 +86,7 @@ func (v View) constraintConditions() (out []gang.Condition) {
 			continue // the autoscaler can add more nodes
 		}
 		s := t.TemplateSet(template)
-		out = append(out, gang.Condition{
+		out = append(out, ganginfo.Condition{
 			Where: "nomad",
 			Problem: fmt.Sprintf("%d of %d nodes meet template %s's %s, too few for queued %s",
 				t.NodeCount()-s.Excluded(), t.NodeCount(), template, s.Excluding(), stuck[template]),
@@ -131,8 +133,8 @@ func (v View) Credentials() []auth.Credential {
 }
 
 // EndedGangs lists the ended gangs in Consul whose checkpoints are settled.
-func (v View) EndedGangs() gang.EndedGangs {
-	ended := gang.EndedGangs{At: make(map[gang.ID]int64), ClockWrong: v.core.nodes.ClockError().Abs() > retention.MaxClockError}
+func (v View) EndedGangs() ganginfo.EndedGangs {
+	ended := ganginfo.EndedGangs{At: make(map[gang.ID]int64), ClockWrong: v.core.nodes.ClockError().Abs() > retention.MaxClockError}
 	for _, g := range v.core.gangs.All() {
 		if g.State().Terminal() && g.CheckpointsSettled() {
 			ended.At[g.ID()] = g.Times().Ended
@@ -152,7 +154,7 @@ type Census struct {
 	// Results holds the results of the most recently ended gangs, at most censusResults.
 	Results map[gang.ID]gang.Artifact
 
-	Conditions []gang.Condition
+	Conditions []ganginfo.Condition
 
 	Installation gang.Installation
 	// Orphans are this installation's live lanes that have no record. Withheld lists the nodes that run orphans or
@@ -187,7 +189,7 @@ const reconnectWithin = 10 * time.Second
 // absence does not indicate a fault.
 func (v View) Reconnecting() bool {
 	c := v.core
-	unknown := func(n *cluster.Node) bool { return n.State == cluster.NodeUnknown }
+	unknown := func(n *cluster.Node) bool { return n.State == client.NodeUnknown }
 	return v.Now().Sub(c.restoredAt) < reconnectWithin &&
 		(!c.nodes.Listed() || !c.strays.Listed() || c.strays.Unreported() != "" || slices.ContainsFunc(c.engine.Cluster().Nodes(), unknown))
 }
@@ -205,4 +207,4 @@ func (v View) DueChecks() []msg.DueCheck { return v.core.checks.DueChecks() }
 func (v View) ForeignLane(id gang.LaneID) bool { return v.core.strays.ForeignLane(id) }
 
 // Displaced returns the reason why this agent must not lead, or nil.
-func (v View) Displaced() *gang.Condition { return v.core.strays.Displaced() }
+func (v View) Displaced() *ganginfo.Condition { return v.core.strays.Displaced() }

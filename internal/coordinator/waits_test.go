@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -15,7 +16,7 @@ import (
 )
 
 // reasons counts gangs by the reason for their wait.
-type reasons map[gang.Code]int
+type reasons map[client.WaitCode]int
 
 func (w *world) waitingByReason() reasons {
 	out := make(reasons)
@@ -53,13 +54,13 @@ func TestWaits_OwnersAndDependenciesAreExcused(t *testing.T) {
 	w.send(msg.HoldRequest{ID: ids[2], Held: true})
 	w.await(ids[0], gang.Running)
 	wide := w.submit(simSpec(8, 8))
-	w.wantWaits(reasons{gang.CodeArrayLimit: 1, gang.CodeHeld: 1, gang.CodeDependency: 1, gang.CodeCapacity: 1}, nil)
+	w.wantWaits(reasons{client.WaitArrayLimit: 1, client.WaitHeld: 1, client.WaitDependency: 1, client.WaitCapacity: 1}, nil)
 
 	w.send(msg.HoldRequest{ID: wide, Held: true})
 	w.send(w.cancelRequest(ids[1]))
 	w.send(w.cancelRequest(ids[0]))
 	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
-	w.wantWaits(reasons{gang.CodeHeld: 2}, nil)
+	w.wantWaits(reasons{client.WaitHeld: 2}, nil)
 	if n := w.queuedGangs(); n != 0 {
 		t.Errorf("%d held gangs count as queued, and would raise the alerts on the queue's age", n)
 	}
@@ -75,7 +76,7 @@ func TestWaits_QuotasAndBudgetsAreExcused(t *testing.T) {
 	w.submit(ofTenant("capped", simSpec(8, 8)))
 	poor, _ := w.running(2, ofTenant("poor", simSpec(8, 8)))
 	w.await(poor, gang.Queued)
-	w.wantWaits(reasons{gang.CodeQuota: 1, gang.CodeBudget: 1}, nil)
+	w.wantWaits(reasons{client.WaitQuota: 1, client.WaitBudget: 1}, nil)
 }
 
 func TestWaits_ReservationsAreExcused(t *testing.T) {
@@ -85,14 +86,14 @@ func TestWaits_ReservationsAreExcused(t *testing.T) {
 	long := simSpec(8, 8)
 	long.Estimate = 10 * time.Hour
 	w.submit(long)
-	w.wantWaits(reasons{gang.CodeCapacity: 1, gang.CodeReservedOther: 1}, nil)
+	w.wantWaits(reasons{client.WaitCapacity: 1, client.WaitReserved: 1}, nil)
 }
 
 func TestWaits_AMaintenanceWindowIsExcused(t *testing.T) {
 	w := readyWorld(t, 301, 1, 1)
 	w.must(w.planWindow("night", "client-0", 30*time.Second, 90*time.Second))
 	w.submit(hourLong("long", 8))
-	w.wantWaits(reasons{gang.CodeMaintenance: 1}, nil)
+	w.wantWaits(reasons{client.WaitMaintenance: 1}, nil)
 }
 
 func TestWaits_AGangWithoutATemplateIsStartableWhileItFits(t *testing.T) {
@@ -103,13 +104,13 @@ func TestWaits_AGangWithoutATemplateIsStartableWhileItFits(t *testing.T) {
 	w.send(msg.LaneOpened{Lane: w.core.gangs.Get(narrow).Members()[0].Lane, Err: w.templateErr})
 	w.await(narrow, gang.Queued)
 	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
-	both := reasons{gang.CodeTemplateUnavailable: 2}
+	both := reasons{client.WaitTemplateUnavailable: 2}
 	w.wantWaits(both, both)
 
 	other := simSpec(8, 8)
 	other.Template = "other"
 	w.running(2, other)
-	w.wantWaits(both, reasons{gang.CodeTemplateUnavailable: 1})
+	w.wantWaits(both, reasons{client.WaitTemplateUnavailable: 1})
 
 	w.running(2, other)
 	w.wantWaits(both, nil)
@@ -119,8 +120,8 @@ func TestWaits_AGangWithoutItsWeightsIsStartable(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
 	w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	id := w.submit(spec)
-	w.until(2, "the download", func() bool { return w.core.View().Gang(id).Code == gang.CodeWeights })
-	w.wantWaits(reasons{gang.CodeWeights: 1}, reasons{gang.CodeWeights: 1})
+	w.until(2, "the download", func() bool { return w.core.View().Gang(id).Code == client.WaitWeights })
+	w.wantWaits(reasons{client.WaitWeights: 1}, reasons{client.WaitWeights: 1})
 }
 
 func TestWaits_AGangThatWaitsForALostWriterIsStartable(t *testing.T) {
@@ -133,7 +134,7 @@ func TestWaits_AGangThatWaitsForALostWriterIsStartable(t *testing.T) {
 	}
 
 	w.send(msg.HoldRequest{ID: id, Held: true})
-	w.wantWaits(reasons{gang.CodeHeld: 1}, nil)
+	w.wantWaits(reasons{client.WaitHeld: 1}, nil)
 }
 
 // Release 0.4 told the engine to hold every gang after a cancel. No rule does that now, so the test does.
@@ -143,7 +144,7 @@ func TestWaits_AHoldWithoutAKnownCauseIsStartable(t *testing.T) {
 	id := w.submit(simSpec(8, 8))
 	w.must(w.core.engine.Send(scheduler.Hold{ID: id, Held: true}))
 	w.send(msg.Tick{})
-	held := reasons{gang.CodeHeld: 1}
+	held := reasons{client.WaitHeld: 1}
 	w.wantWaits(held, nil)
 
 	w.send(w.cancelRequest(first))
@@ -158,7 +159,7 @@ func TestWaits_FollowAGangThroughARestart(t *testing.T) {
 	w := endlessWorld(t, 2)
 	id := w.submit(simSpec(8, 8))
 	g := w.core.gangs.Get(id)
-	launching := reasons{gang.Code(gang.Launching): 1}
+	launching := reasons{client.WaitCode(gang.Launching): 1}
 	w.wantWaits(launching, launching)
 
 	w.until(2, "its keeper", func() bool { return g.Times().Admitted != 0 })
@@ -167,7 +168,7 @@ func TestWaits_FollowAGangThroughARestart(t *testing.T) {
 	w.wantWaits(nil, nil)
 
 	w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "crashed"})
-	recovering := reasons{gang.Code(gang.Recovering): 1}
+	recovering := reasons{client.WaitCode(gang.Recovering): 1}
 	w.wantWaits(recovering, recovering)
 }
 
@@ -177,7 +178,7 @@ func TestWaits_AreCountedWhileALeaderReconciles(t *testing.T) {
 	w.submit(simSpec(8, 8))
 	w.send(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true})
 	w.restart(2)
-	if got := w.waitingByReason()[gang.CodeNotReconciled]; got != 2 {
+	if got := w.waitingByReason()[client.WaitStarting]; got != 2 {
 		t.Errorf("%d gangs wait for the leader, want 2", got)
 	}
 	if got := w.core.View().Waits().Startable; len(got) != 1 {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -61,7 +62,7 @@ func TestLearnedTimesSurviveFailover(t *testing.T) {
 		// A node is free, but the busy lane will be ready sooner.
 		next := w.submit(simSpec(8, 8))
 		reason, _, _ := w.core.engine.Explainer(w.now).Reason(next)
-		if w.core.View().Gang(next).Code != gang.CodeWarmLane || !about(time.Duration(reason.SavesMillis)*time.Millisecond, testLoad) {
+		if w.core.View().Gang(next).Code != client.WaitWarmLane || !about(time.Duration(reason.SavesMillis)*time.Millisecond, testLoad) {
 			t.Errorf("%s leader: the next gang is %s: %+v", leader, w.state(next), reason)
 		}
 		w.send(msg.CancelRequest{ID: next, Reply: len(w.answers) + 1})

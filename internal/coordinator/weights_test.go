@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -104,7 +105,7 @@ func TestWeights_AreDownloadedElsewhereForAGangThatRefusesItsNode(t *testing.T) 
 		state, _ := w.core.caches.Tree().State(w.now, "node-1", cachedPin.Digest)
 		return state == weights.Downloading || g.Attempt() > 2
 	})
-	if s := w.core.View().Gang(g.ID()); s.Code != gang.CodeWeights {
+	if s := w.core.View().Gang(g.ID()); s.Code != client.WaitWeights {
 		t.Fatalf("attempt %d is %s on %v: %s: %s", s.Attempt, s.State, s.Members, s.Code, s.Reason)
 	}
 	w.tickFor(3 * time.Minute)
@@ -121,7 +122,7 @@ func TestUnmatchedGang_ReportsConstraintBeforeDownload(t *testing.T) {
 	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
 	w.must(w.answers[1].Err)
 	s := w.answers[1].Statuses[0]
-	if s.Code != gang.CodeConstraint || !mentions(s.Reason, "not-here") || mentions(s.Reason, "on disk") {
+	if s.Code != client.WaitConstraint || !mentions(s.Reason, "not-here") || mentions(s.Reason, "on disk") {
 		t.Errorf("it is accepted with the code %q: %s", s.Code, s.Reason)
 	}
 }

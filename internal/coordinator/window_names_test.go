@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
@@ -23,7 +23,7 @@ func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
 		view.ID = "reinstalled"
 		w.send(msg.NodeChanged{Node: view})
 		for id, want := range map[string]bool{"reinstalled": true, "node-1": false} {
-			if n := w.core.engine.Cluster().Node(id); (n.State == cluster.NodeMaintenance) != want || n.Schedulable == want {
+			if n := w.core.engine.Cluster().Node(id); (n.State == client.NodeMaintenance) != want || n.Schedulable == want {
 				t.Errorf("failover %t: %s is %s", failover, id, n.State)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -39,7 +40,7 @@ func TestWindow_SurvivesFailover(t *testing.T) {
 	id := w.submit(spec)
 	check := func() {
 		t.Helper()
-		if s := w.statusOf(w.core.gangs.Get(id), true); s.State != gang.Queued || s.Code != gang.CodeMaintenance {
+		if s := w.statusOf(w.core.gangs.Get(id), true); s.State != gang.Queued || s.Code != client.WaitMaintenance {
 			t.Fatalf("it is %s, for %s: %s", s.State, s.Code, s.Reason)
 		}
 	}

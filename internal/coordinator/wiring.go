@@ -27,6 +27,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/coordinator/warmups"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -85,7 +86,7 @@ func (c *Core) createOwners() {
 	c.blockedJobs = blockedjobs.New(c.step, c.engine, &c.lanes.Index, c.templateNodes)
 	c.stats = stats.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index)
 	c.retention = retention.New(c.step, c.engine, c.gangs, &c.lanes.Index, c.checkpoints, c.nodes, c.ledger, c.health, c.estimator,
-		cfg.MaxFinished, cfg.Retention, func(id gang.ID) *gang.Status { return c.reader.Gang(id) })
+		cfg.MaxFinished, cfg.Retention, func(id gang.ID) *ganginfo.Status { return c.reader.Gang(id) })
 }
 
 // connect wires the transitions and the views to the components that they use. None of them refers to the Core.

@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -52,7 +53,7 @@ type world struct {
 	answers  map[int]msg.Answer
 	manifest map[gang.ID]msg.Manifest
 	saved    map[gang.ID][]gang.Saved // committed checkpoints, newest first
-	archived map[gang.ID]gang.Status
+	archived map[gang.ID]ganginfo.Status
 	// delivered holds the members whose files their nodes have uploaded.
 	delivered []simDelivery
 	counts    map[string]int
@@ -137,7 +138,7 @@ func newWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1_800_000_000, 0),
 		kv: make(map[string][]byte), jobs: make(map[string]*simJob), keepers: make(map[gang.LaneID]*simKeeper),
 		mail: make(map[string][]msg.Input), calls: make(map[string][]msg.Action),
-		ended: make(map[gang.ID]gang.State), answers: make(map[int]msg.Answer), manifest: make(map[gang.ID]msg.Manifest), saved: make(map[gang.ID][]gang.Saved), archived: make(map[gang.ID]gang.Status), counts: make(map[string]int),
+		ended: make(map[gang.ID]gang.State), answers: make(map[int]msg.Answer), manifest: make(map[gang.ID]msg.Manifest), saved: make(map[gang.ID][]gang.Saved), archived: make(map[gang.ID]ganginfo.Status), counts: make(map[string]int),
 		finished: make(map[msg.Run]int), version: 1, runSteps: simSteps,
 	}
 	for i := range nodes {
@@ -617,6 +618,6 @@ func (w *world) state(id gang.ID) gang.State {
 	return ""
 }
 
-func (w *world) statusOf(g *gangs.Gang, full bool) gang.Status {
+func (w *world) statusOf(g *gangs.Gang, full bool) ganginfo.Status {
 	return w.core.reader.Describe(g, full, w.core.engine.Explainer(w.core.step.Now()))
 }

@@ -15,8 +15,6 @@ const (
 	// MaxArraySize lets the elements of an array take consecutive Seqs within one SeqStep.
 	MaxArraySize  = SeqStep
 	maxArrayBytes = 1024
-	// CodeArrayLimit means that the gang's array has as many active elements as it allows.
-	CodeArrayLimit Code = "array_limit"
 
 	indexVariable = "${GANGD_ARRAY_INDEX}"
 )
@@ -133,16 +131,6 @@ func (s *Spec) ParamsAt(index int) []byte {
 		}
 		return bytes.ReplaceAll(quoted, variable, number)
 	})
-}
-
-// ArrayState summarizes the elements of an array. It is terminal once all of them are.
-func ArrayState(elements []Status) State {
-	for _, state := range []State{Running, Queued, Failed, Cancelled} {
-		if slices.ContainsFunc(elements, func(g Status) bool { return g.State == state || g.State.Placed() }) {
-			return state
-		}
-	}
-	return Succeeded
 }
 
 // ArrayAction is a change to all elements of an array.

@@ -28,13 +28,3 @@ func TestParamsAtReplacesOnlyValues(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
-
-func TestArrayState(t *testing.T) {
-	for want, states := range map[State][2]State{
-		Running: {Queued, Stopping}, Queued: {Failed, Queued}, Failed: {Cancelled, Failed}, Cancelled: {Succeeded, Cancelled}, Succeeded: {Succeeded, Succeeded},
-	} {
-		if got := ArrayState([]Status{{Record: Record{State: states[0]}}, {Record: Record{State: states[1]}}}); got != want {
-			t.Errorf("%v: got %s, want %s", states, got, want)
-		}
-	}
-}

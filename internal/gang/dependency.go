@@ -11,8 +11,6 @@ const (
 	MaxDependencies = 50
 	// MaxSubmissionGangs limits a submission, with its arrays expanded.
 	MaxSubmissionGangs = 4 * MaxArraySize
-	// CodeDependency means that a gang which this one depends on has not ended.
-	CodeDependency Code = "dependency"
 )
 
 // Dependency is a gang or array that must end before another gang starts.
@@ -26,14 +24,6 @@ type Dependency struct {
 	Input string `json:"input,omitempty"`
 	// Thumbnail makes the input receive the gang's thumbnail instead of its output.
 	Thumbnail bool `json:"thumbnail,omitempty"`
-}
-
-// DependencyStatus is the progress of one dependency.
-type DependencyStatus struct {
-	Gang ID `json:"gang"`
-	// Met of its Size gangs have ended as required.
-	Met  int `json:"met"`
-	Size int `json:"size"`
 }
 
 var referenceRule = regexp.MustCompile(`^[a-z0-9-]{1,49}(\[(i|\d{1,9})\])?$`)

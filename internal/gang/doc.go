@@ -1,7 +1,16 @@
-// Package gang holds the values that the rest of gangd speaks of: the gang and
-// its specification, members and placements, lanes, their states with the
-// legal transitions, the fence, and the records in which all of it is kept.
+// Package gang defines a gang's specification, its stored records, and the states of gangs and lanes.
 //
-// It is pure: no clock, no I/O. Whoever needs a time or an identifier passes
-// one in.
+// A Spec is what a user requested, and changes rarely. A Record is the gang's mutable state, and a Lane is that of one
+// Nomad job which runs a member. All three are stored in Consul as JSON, so their field names must not change, and
+// upgrade.go converts what earlier releases wrote. state.go has both state machines.
+//
+// Related definitions are in other packages:
+//
+//   - gangd/client has the requests and responses of the HTTP API, and the wait codes.
+//   - ganginfo has the leader's query results that the API filters or converts, such as a gang's Status.
+//   - attrs has the table of attributes from which a Spec is read.
+//   - gpumodel names and matches GPU models.
+//   - saves decides whether a program's checkpoint directories hold a whole save.
+//
+// The package is pure. It has no clock and does no I/O, so callers pass in times and IDs.
 package gang

@@ -42,13 +42,3 @@ func TestJobspec_NeedsOverrides(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
-
-func TestGPUModelOfProduct_Names(t *testing.T) {
-	for product, want := range map[string]string{
-		"NVIDIA H100 80GB HBM3": "H100-80GB-SXM", "NVIDIA H100 PCIe": "H100-PCIe", "Tesla T4": "T4", "NVIDIA RTX A4000": "RTX-A4000", "Tesla": "",
-	} {
-		if got := GPUModelOfProduct(product); got != want {
-			t.Errorf("%q: got %q, want %q", product, got, want)
-		}
-	}
-}

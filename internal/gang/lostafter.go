@@ -8,9 +8,6 @@ const (
 	MaxLostAfter = 24 * time.Hour
 )
 
-// CodeNodeSuspect means that a member of a placed gang is on a silent node.
-const CodeNodeSuspect Code = "node_suspect"
-
 // DefaultLostAfter applies if neither the gang nor its tier sets lost_after.
 func DefaultLostAfter(tier string) time.Duration {
 	switch tier {

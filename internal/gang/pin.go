@@ -82,6 +82,3 @@ func (ps Pins) String() string {
 	}
 	return strings.Join(names, " and ")
 }
-
-// CodeWeights means that too few nodes have the gang's pinned versions on disk.
-const CodeWeights Code = "weights"

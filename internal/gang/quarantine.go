@@ -42,15 +42,6 @@ func (q Quarantine) Inferred() bool { return q.Until != 0 }
 // Unconfirmed reports whether one tenant's results are its only evidence.
 func (q Quarantine) Unconfirmed() bool { return q.Inferred() && q.ConfirmedBy == "" }
 
-// QuarantineStatus is a quarantine with the location of its GPU.
-type QuarantineStatus struct {
-	Quarantine
-	// Node and Index locate the GPU. Node is empty if no node has it.
-	Node   string `json:"node,omitempty"`
-	Index  int    `json:"index"`
-	NodeID string `json:"-"`
-}
-
 // QuarantineKey returns the Consul key of a GPU's quarantine.
 func QuarantineKey(uuid string) string { return "quarantine/" + uuid }
 

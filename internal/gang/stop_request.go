@@ -3,8 +3,6 @@ package gang
 import "time"
 
 const (
-	// CodeLastSave means that a running gang stops on request once it has saved.
-	CodeLastSave Code = "last_save"
 	// DefaultStopTimeout is enough to upload 200 GB at 60 MB/s.
 	DefaultStopTimeout = time.Hour
 )

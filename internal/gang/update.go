@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// CodeBudget means that the budget of the gang's tenant or organization is used up.
-const CodeBudget Code = "budget"
-
 // Update changes a gang's specification. A nil or empty field changes nothing.
 type Update struct {
 	Tier             string

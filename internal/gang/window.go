@@ -23,13 +23,6 @@ type Window struct {
 	Names []string `json:"names,omitempty"`
 }
 
-// WindowStatus is a window with the current names of its nodes.
-type WindowStatus struct {
-	Window
-	// NodeNames are the names of Nodes.
-	NodeNames []string `json:"node_names,omitempty"`
-}
-
 // MaxWindowNodes limits Window.Nodes. A larger window must name a domain.
 const MaxWindowNodes = 1000
 

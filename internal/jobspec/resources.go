@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 const needsDevice = `a gang needs GPUs: add device "nvidia/gpu" { count = N } to resources, or run the job with Nomad`
@@ -81,7 +82,7 @@ func (t *translation) deviceConstraint(c gang.Constraint, b block) {
 }
 
 func (t *translation) gpuModel(product string, b block) {
-	model := gang.GPUModelOfProduct(product)
+	model := gpumodel.FromProduct(product)
 	if model == "" && t.attributes["gpu"] == nil {
 		b.refuse("", "%q does not identify a GPU model: set the meta key gangd_gpu to one that `gangd nodes` shows", product)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/protect"
 )
 
@@ -19,33 +20,33 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		wanted  time.Duration // the pending gang's estimate
 		age     time.Duration // the running gang's age when the pending gang is explained
 	}
-	for want, c := range map[gang.Protection]struct {
+	for want, c := range map[ganginfo.Protection]struct {
 		tier    string // the pending gang's tier
 		change  func(*setup)
 		expires time.Duration
 	}{
-		gang.ProtectedPinned:    {"high", func(s *setup) { s.running.Spec.Pinned = true }, 0},
-		gang.ProtectedTier:      {"low", func(s *setup) { s.running.Spec.Tier = "high" }, 0},
-		gang.ProtectedGuarantee: {"high", func(s *setup) { s.Tenants = []Tenant{{Name: "red", Weight: 1, Guaranteed: 8}} }, 0},
-		gang.ProtectedMinShare:  {"high", func(s *setup) { s.low.MinShare = 1 }, 0},
-		gang.ProtectedStartup: {"high", func(s *setup) {
+		ganginfo.ProtectedPinned:    {"high", func(s *setup) { s.running.Spec.Pinned = true }, 0},
+		ganginfo.ProtectedTier:      {"low", func(s *setup) { s.running.Spec.Tier = "high" }, 0},
+		ganginfo.ProtectedGuarantee: {"high", func(s *setup) { s.Tenants = []Tenant{{Name: "red", Weight: 1, Guaranteed: 8}} }, 0},
+		ganginfo.ProtectedMinShare:  {"high", func(s *setup) { s.low.MinShare = 1 }, 0},
+		ganginfo.ProtectedStartup: {"high", func(s *setup) {
 			s.low.ScaledProtection = false
 			s.low.Protected = 20 * time.Minute
 		}, 15 * time.Minute},
-		gang.ProtectedNoCheckpoint: {"low", func(s *setup) { s.running.Spec.Checkpoint.Every = 0 }, 0},
-		gang.ProtectedMinRun: {"low", func(s *setup) {
+		ganginfo.ProtectedNoCheckpoint: {"low", func(s *setup) { s.running.Spec.Checkpoint.Every = 0 }, 0},
+		ganginfo.ProtectedMinRun: {"low", func(s *setup) {
 			s.running.Spec.GPUs = 4
 			s.running.Spec.GPUsPerNode = 4
 		}, 10 * time.Minute},
-		gang.ProtectedFairShare: {"low", func(s *setup) {
+		ganginfo.ProtectedFairShare: {"low", func(s *setup) {
 			s.age = time.Hour
 			s.Tenants = []Tenant{{Name: "red", Weight: 3}}
 		}, 0},
-		gang.ProtectedNoTurn: {"low", func(s *setup) {
+		ganginfo.ProtectedNoTurn: {"low", func(s *setup) {
 			s.age = time.Hour
 			s.wanted = day
 		}, 0},
-		gang.ProtectedSameTenant: {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
+		ganginfo.ProtectedSameTenant: {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
 	} {
 		t.Run(string(want), func(t *testing.T) {
 			b := scaledHarness(t, 0, false)
@@ -71,7 +72,7 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 			b.advance(time.Minute)
 
 			got, _, _ := b.e.Explainer(b.now).Reason("blocked")
-			blocker := gang.Blocker{ID: "running", Protection: want, Explanation: protect.Explanations[want], ForMillis: c.expires.Milliseconds(), EndsInMillis: (day - s.age).Milliseconds()}
+			blocker := ganginfo.Blocker{ID: "running", Protection: want, Explanation: protect.Explanations[want], ForMillis: c.expires.Milliseconds(), EndsInMillis: (day - s.age).Milliseconds()}
 			if got.Blocker != blocker {
 				t.Errorf("got %+v (%s), want %+v", got.Blocker, got.Code, blocker)
 			}
@@ -96,7 +97,7 @@ func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 	submit("running-1", "red", 4, &gang.Checkpoint{Every: time.Minute})
 	submit("whole", "blue", 8, nil)
 	submit("half", "blue", 4, nil) // it would delay the reservation of the gang "whole"
-	for id, want := range map[gang.ID]gang.Protection{"whole": gang.ProtectedNoTurn, "half": ""} {
+	for id, want := range map[gang.ID]ganginfo.Protection{"whole": ganginfo.ProtectedNoTurn, "half": ""} {
 		if got, _, _ := b.e.Explainer(b.now).Reason(id); !b.e.IsPending(id) || got.Blocker.Protection != want {
 			t.Errorf("%s: got %+v, want it pending with the protection %q", id, got.Blocker, want)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
@@ -40,12 +41,12 @@ func (e *Engine) ProgressAt(id gang.ID, now time.Time) time.Duration {
 
 // Shares returns the GPUs that each tier, tenant and organization holds, requests and is entitled to. now must not be
 // before the last event. The tiers' credit is as of that event.
-func (e *Engine) Shares(now time.Time) gang.Shares {
-	out := gang.Shares{Capacity: e.state.Capacity()}
+func (e *Engine) Shares(now time.Time) client.Shares {
+	out := client.Shares{Capacity: e.state.Capacity()}
 	waiting := make(map[*fairshare.Account]int)
 	wanted := make(map[*fairshare.Account]int)
 	for _, t := range e.state.Tiers {
-		row := gang.TierShare{
+		row := client.TierShare{
 			Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.Credit, Running: t.Running,
 			TargetMillis: t.TargetWait.Milliseconds(),
 		}
@@ -71,8 +72,8 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 		demands[i] = float64(t.Running + wanted[t])
 	}
 	fairshare.Divide(tenants, demands, float64(out.Capacity), entitled)
-	row := func(a *fairshare.Account) gang.TenantShare {
-		return gang.TenantShare{
+	row := func(a *fairshare.Account) client.TenantShare {
+		return client.TenantShare{
 			Name: a.Name, Organization: a.Organization, Weight: a.Weight, Guaranteed: a.Guaranteed, MaxGPUs: a.MaxGPUs,
 			Running: a.Running, Waiting: waiting[a], Wanted: wanted[a], Entitled: entitled[a], Past: e.state.Ledger.PastAt(a, now),
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
@@ -15,13 +15,13 @@ func TestEntitlements(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		gpus    int
-		tenants []gang.TenantShare
+		tenants []client.TenantShare
 		want    []float64
 	}{
-		{"who wants little leaves the rest", 100, []gang.TenantShare{{Weight: 1, Wanted: 10}, {Weight: 1, Wanted: 500}, {Weight: 2, Running: 400}}, []float64{10, 30, 60}},
-		{"all have room", 100, []gang.TenantShare{{Weight: 1, Running: 10, Wanted: 10}, {Weight: 5, Wanted: 30}}, []float64{20, 30}},
-		{"a cap bounds what is wanted", 100, []gang.TenantShare{{Weight: 3, Wanted: 900, MaxGPUs: 20}, {Weight: 1, Wanted: 900}}, []float64{20, 80}},
-		{"no GPU is in order", 0, []gang.TenantShare{{Weight: 1, Wanted: 3}}, []float64{0}},
+		{"who wants little leaves the rest", 100, []client.TenantShare{{Weight: 1, Wanted: 10}, {Weight: 1, Wanted: 500}, {Weight: 2, Running: 400}}, []float64{10, 30, 60}},
+		{"all have room", 100, []client.TenantShare{{Weight: 1, Running: 10, Wanted: 10}, {Weight: 5, Wanted: 30}}, []float64{20, 30}},
+		{"a cap bounds what is wanted", 100, []client.TenantShare{{Weight: 3, Wanted: 900, MaxGPUs: 20}, {Weight: 1, Wanted: 900}}, []float64{20, 80}},
+		{"no GPU is in order", 0, []client.TenantShare{{Weight: 1, Wanted: 3}}, []float64{0}},
 	} {
 		ledger := fairshare.NewLedger(nil, nil, 0)
 		var accounts []*fairshare.Account
@@ -65,7 +65,7 @@ func TestSharesAddUp(t *testing.T) {
 	if !starts.Equal(now.Add(time.Hour)) || !ends.Equal(starts) {
 		t.Errorf("one starts at %s, the other ends at %s", starts, ends)
 	}
-	if ahead, waiting := e.Explainer(now).Ahead("held", 5); waiting != 2 || len(ahead) != 1 || ahead[0].ID != "big" || ahead[0].Code != gang.CodeCapacity {
+	if ahead, waiting := e.Explainer(now).Ahead("held", 5); waiting != 2 || len(ahead) != 1 || ahead[0].ID != "big" || ahead[0].Code != client.WaitCapacity {
 		t.Errorf("%d wait, ahead are %+v", waiting, ahead)
 	}
 }

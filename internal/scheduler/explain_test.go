@@ -6,6 +6,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -34,16 +35,16 @@ func TestExplainer_ComputesSharedReasonsOnce(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		schedulable bool
-		codes       map[gang.Code]int
+		codes       map[client.WaitCode]int
 		sentences   int
 	}{
-		{"behind the first", true, map[gang.Code]int{gang.CodeCapacity: 1, gang.CodeReservedOther: n - 1}, 2},
-		{"each by itself", false, map[gang.Code]int{gang.CodeCapacity: n}, 2},
+		{"behind the first", true, map[client.WaitCode]int{client.WaitCapacity: 1, client.WaitReserved: n - 1}, 2},
+		{"each by itself", false, map[client.WaitCode]int{client.WaitCapacity: n}, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			e, ids := queueOf(t, n, c.schedulable)
 			x := e.Explainer(e.state.Now)
-			codes := make(map[gang.Code]int)
+			codes := make(map[client.WaitCode]int)
 			made := make(map[*byte]bool) // the distinct reason strings, by address
 			for i, id := range ids {
 				r, position, waits := x.Reason(id)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
@@ -265,7 +266,7 @@ func (f *Follower) updatePlans() {
 	e := f.e
 	for _, p := range slices.Clone(e.state.Plans.All) {
 		switch w := e.state.Queue.ByID[p.Owner]; {
-		case w != nil && w.Wait.Code == gang.CodeVictims:
+		case w != nil && w.Wait.Code == client.WaitVictims:
 			w.Plan = p
 		case w != nil || !p.Resizes || e.state.Runs.ByID[p.Owner] == nil:
 			e.state.Plans.Remove(p, w)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -22,7 +23,7 @@ func preemptBesideANeighbor(t *testing.T) (*harness, time.Time) {
 func TestLateVictim_PreemptorStartsOnOtherFreeGPUs(t *testing.T) {
 	b, deadline := preemptBesideANeighbor(t)
 	b.apply(Release{Seat{ID: "neighbor", Attempt: 1}})
-	b.wantCode("urgent", gang.CodeVictims)
+	b.wantCode("urgent", client.WaitVictims)
 	b.advance(deadline.Sub(b.now) + time.Second)
 	b.wantNodes("urgent", "n-1")
 
@@ -35,7 +36,7 @@ func TestLateVictim_PreemptorKeepsItsPlanWithoutOtherGPUs(t *testing.T) {
 	b, deadline := preemptBesideANeighbor(t)
 	b.submit(gangNeeding("rival", "high", 8, gang.Need{}, time.Minute))
 	b.advance(deadline.Sub(b.now) + 10*time.Minute)
-	b.wantCode("urgent", gang.CodeVictims)
+	b.wantCode("urgent", client.WaitVictims)
 	b.apply(Release{Seat{ID: "victim", Attempt: 1}})
 	b.wantNodes("urgent", "n-0")
 }
@@ -52,7 +53,7 @@ func TestLateVictim_PreemptorLeavesReservedGPUsAlone(t *testing.T) {
 	b.preemptedAfter("urgent")
 
 	b.advance(decided[Stop](b)[0].By.Sub(b.now) + time.Second)
-	b.wantCode("urgent", gang.CodeVictims)
+	b.wantCode("urgent", client.WaitVictims)
 	b.apply(Release{Seat{ID: "short", Attempt: 1}})
 	b.wantNodes("wide", "n-1")
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -96,7 +97,7 @@ func TestNodeSetWithoutNodesAffectsOnlyItsGangs(t *testing.T) {
 	f.apply(DefineSet{Name: "a", Reason: "nodes with a fast disk"})
 	f.expect(f.apply(f.gang("running", "low", 1)), "running on n0")
 	f.expect(f.apply(f.gang("x", "high", 1, "a")), "")
-	if code, why, _, _ := f.e.Explainer(f.now).Explain("x"); code != gang.CodeConstraint || !strings.Contains(why, "nodes with a fast disk (0 of 2 nodes)") {
+	if code, why, _, _ := f.e.Explainer(f.now).Explain("x"); code != client.WaitConstraint || !strings.Contains(why, "nodes with a fast disk (0 of 2 nodes)") {
 		t.Fatalf("x waits with %s: %s", code, why)
 	}
 	f.expect(f.apply(f.gang("other", "low", 1)), "other on n1")

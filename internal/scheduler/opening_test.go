@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -32,7 +33,7 @@ func TestPlacement_PrefersOpenLanes(t *testing.T) {
 				return out
 			}
 			for _, id := range []string{"n-0", "n-1", "n-2", "n-3"} {
-				n := cluster.Spec{ID: id, Name: id, Domains: []string{"l0"}, State: cluster.NodeReady, Schedulable: true}
+				n := cluster.Spec{ID: id, Name: id, Domains: []string{"l0"}, State: client.NodeReady, Schedulable: true}
 				for i := range 8 {
 					n.GPUs = append(n.GPUs, cluster.GPU{UUID: id + string(rune('0'+i)), Index: i, Model: "H100", Healthy: true})
 				}
@@ -85,7 +86,7 @@ func TestPlacement_DoesNotFragmentANodeForAnOpenLane(t *testing.T) {
 				}
 			}
 			for _, id := range []string{"n-0", "n-1"} {
-				n := cluster.Spec{ID: id, Name: id, Domains: []string{"l0"}, State: cluster.NodeReady, Schedulable: true}
+				n := cluster.Spec{ID: id, Name: id, Domains: []string{"l0"}, State: client.NodeReady, Schedulable: true}
 				for i := range 8 {
 					n.GPUs = append(n.GPUs, cluster.GPU{UUID: id + string(rune('0'+i)), Index: i, Model: "H100", Healthy: true})
 				}

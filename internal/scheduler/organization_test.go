@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -16,7 +17,7 @@ func TestOrganization_QuotaFollowsItsTenants(t *testing.T) {
 	})
 	b.submitOf("a", "first", 1, time.Hour)
 	b.submitOf("b", "second", 1, time.Hour)
-	b.wantCode("second", gang.CodeQuota)
+	b.wantCode("second", client.WaitQuota)
 	if got, want := b.e.Reasons([]gang.ID{"second"})[0], "organization o uses 8 GPUs of its quota of 8"; !strings.Contains(got, want) {
 		t.Errorf("reason %q, want %q", got, want)
 	}
@@ -50,13 +51,7 @@ func TestOrganization_SharesHaveBothLevels(t *testing.T) {
 			t.Errorf("%+v, want it entitled to %g", s.Tenants[i], want)
 		}
 	}
-	if got, want := s.Organizations[0], (gang.TenantShare{Name: "o", Weight: 1, Guaranteed: 2, Running: 16, Waiting: 1, Wanted: 16, Entitled: 8}); got != want {
+	if got, want := s.Organizations[0], (client.TenantShare{Name: "o", Weight: 1, Guaranteed: 2, Running: 16, Waiting: 1, Wanted: 16, Entitled: 8}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
-	}
-	if own := s.Visible("b"); len(own.Tenants) != 1 || len(own.Organizations) != 1 || own.Organizations[0].Name != "o" {
-		t.Errorf("tenant b sees %+v", own)
-	}
-	if own := s.Visible("c"); len(own.Tenants) != 1 || len(own.Organizations) != 0 {
-		t.Errorf("tenant c sees %+v", own)
 	}
 }

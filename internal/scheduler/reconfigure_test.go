@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
@@ -19,7 +20,7 @@ func (b *harness) reconfigure(change func(*Config)) {
 	b.apply(Reconfigure{rules})
 }
 
-func (b *harness) wantCode(id gang.ID, want gang.Code) {
+func (b *harness) wantCode(id gang.ID, want client.WaitCode) {
 	b.t.Helper()
 	if w := b.e.state.Queue.ByID[id]; w == nil || w.Wait.Code != want {
 		b.t.Fatalf("%s is not pending with code %s: %+v", id, want, b.out)
@@ -31,9 +32,9 @@ func TestReconfigureQuota(t *testing.T) {
 	b.submitOf("a", "first", 1, time.Hour)
 	b.submitOf("a", "second", 1, time.Hour)
 	b.reconfigure(func(c *Config) { c.Tenants = []Tenant{{Name: "a", MaxGPUs: 4}} })
-	b.wantCode("second", gang.CodeQuota)
+	b.wantCode("second", client.WaitQuota)
 	b.apply(NodeSet{benchNode("n-1", "l0")})
-	b.wantCode("second", gang.CodeQuota)
+	b.wantCode("second", client.WaitQuota)
 	b.reconfigure(func(c *Config) { c.Tenants = nil })
 	if !b.isRunning("second") || b.e.state.Runs.ByID["first"].Stop != nil {
 		t.Errorf("want both gangs running: %+v", b.out)
@@ -48,9 +49,9 @@ func TestReconfigureGuaranteeAndProtection(t *testing.T) {
 		c.Tenants = []Tenant{{Name: "owner", Guaranteed: 8}}
 		c.Tiers[1].Protected = time.Minute
 	})
-	b.wantCode("second", gang.CodeCapacity)
+	b.wantCode("second", client.WaitCapacity)
 	b.advance(2 * time.Minute)
-	b.wantCode("second", gang.CodeVictims)
+	b.wantCode("second", client.WaitVictims)
 }
 
 func TestReconfigureRemovesATier(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -59,7 +60,7 @@ func TestDefaultRequire_AppliesToQueuedGangsWhenADatacenterAppears(t *testing.T)
 	g.Accepted = true
 	b.submit(g)
 	b.join("b1")
-	b.wantCode("g", gang.CodeTopology)
+	b.wantCode("g", client.WaitTopology)
 	for _, e := range []*Engine{b.e, restored(t, b.e, b.e.Rules())} {
 		r := e.state.Queue.ByID["g"].Sizes[0].Request
 		f := e.state.Shapes.Feasibility
@@ -79,7 +80,7 @@ func TestDefaultRequire_Reload(t *testing.T) {
 	wide.Accepted = true
 	b.submit(wide)
 	b.apply(Release{Seat: Seat{ID: "small", Attempt: 1}})
-	b.wantCode("wide", gang.CodeTopology)
+	b.wantCode("wide", client.WaitTopology)
 	b.reconfigure(func(c *Config) { c.Require = gang.RequireNone })
 	b.wantNodes("wide", "a1 a2 b1")
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/sim/soak"
@@ -100,7 +101,7 @@ func TestResources_GangWithoutMemoryWaitsWithAReason(t *testing.T) {
 		b := newHarness(t, n)
 		b.submit(gangNeeding("g", "low", 4, c.need, time.Minute))
 		code, reason, _, waits := b.e.Explainer(b.now).Explain("g")
-		if waits != (c.want != "") || waits && (code != gang.CodeCapacity || !strings.HasSuffix(reason, "; "+c.want)) {
+		if waits != (c.want != "") || waits && (code != client.WaitCapacity || !strings.HasSuffix(reason, "; "+c.want)) {
 			t.Errorf("%+v: it waits (%t) for %s: %q, want %q", c.need, waits, code, reason, c.want)
 		}
 	}

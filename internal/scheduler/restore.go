@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -261,7 +262,7 @@ func (x *restorer) pendingGang(s WaiterState) error {
 		e.state.Queue.OrgLeaders = append(e.state.Queue.OrgLeaders, w)
 	}
 	e.state.Queue.Add(w)
-	if s.Code == gang.CodeFairShare {
+	if s.Code == client.WaitFairShare {
 		w.Subqueue.Wait.Lost = true
 		w.Subqueue.Class.Wait.Lost = true
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
@@ -105,8 +106,8 @@ type WaiterState struct {
 	Estimate time.Duration `json:"estimate_ns"`
 	Shape    int           `json:"shape"`
 	// Code is the gang's wait code. For is the gang that blocks it, if the code refers to one.
-	Code gang.Code `json:"code,omitempty"`
-	For  gang.ID   `json:"for,omitempty"`
+	Code client.WaitCode `json:"code,omitempty"`
+	For  gang.ID         `json:"for,omitempty"`
 	// Start, Since and Due describe the gang's last reservation (state.Promise).
 	Start         time.Time          `json:"start,omitzero"`
 	Since         time.Time          `json:"since,omitzero"`

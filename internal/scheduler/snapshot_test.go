@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -141,7 +142,7 @@ func TestWaitCodes_ReflectTheCurrentCluster(t *testing.T) {
 		return Occupy{Seat: Seat{ID: "other", Attempt: 1, Member: member}, Place: gang.Member{Node: node, GPUs: gpus}}
 	}
 	e := newTestEngine(t, now, NodeSet{another}, held(0, "n", 0), held(1, "m", 0), Submit{testGang("wide", 1, 8)})
-	if code, _, _, _ := e.Explainer(now).Explain("wide"); code != gang.CodeFragmented {
+	if code, _, _, _ := e.Explainer(now).Explain("wide"); code != client.WaitFragmented {
 		t.Fatalf("on two nodes with 7 free GPUs each it waits for %s", code)
 	}
 	twin := restored(t, e, e.state.Config)
@@ -152,7 +153,7 @@ func TestWaitCodes_ReflectTheCurrentCluster(t *testing.T) {
 			t.Errorf("it decides %+v; restored, it decides %+v", one, other)
 		}
 	}
-	if code, reason, _, _ := e.Explainer(now).Explain("wide"); code != gang.CodeCapacity {
+	if code, reason, _, _ := e.Explainer(now).Explain("wide"); code != client.WaitCapacity {
 		t.Errorf("it waits for %s: %s", code, reason)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/sim/soak"
@@ -56,7 +57,7 @@ func (p strictFuzzer) checkOrder(t *rapid.T) {
 		if g.Held || p.now.Before(g.NotBefore) {
 			continue
 		}
-		if p.e.state.Queue.ByID[id].Wait.Code == gang.CodeMaintenance {
+		if p.e.state.Queue.ByID[id].Wait.Code == client.WaitMaintenance {
 			return // it blocks the others
 		}
 		if fits(p.e, g) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -81,7 +82,7 @@ func TestUpload_AtHomeWaitsForItsNodesOrItsUpload(t *testing.T) {
 			b := fourNodes(t)
 			release := b.occupy("n-3")
 			b.submit(resuming(UploadAtHome, "n-3"))
-			b.wantCode("train", gang.CodeUploading)
+			b.wantCode("train", client.WaitUploading)
 			if released {
 				b.apply(release)
 				b.wantMembersOn("train", "n-3")
@@ -100,7 +101,7 @@ func TestUpload_AwaitedBlocksNoGangAndKeepsItsPosition(t *testing.T) {
 	b.submit(g)
 	b.submit(gangNeeding("filler", "low", 8, gang.Need{}, time.Hour))
 	b.wantMembersOn("filler", "n-0")
-	b.wantCode("train", gang.CodeUploading)
+	b.wantCode("train", client.WaitUploading)
 	if reserved, _ := b.start("train"); !reserved.IsZero() || b.e.Preempting("train") {
 		t.Error("it has reserved or preempted during its upload")
 	}

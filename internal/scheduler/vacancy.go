@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
@@ -46,7 +47,7 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	requested := fairshare.Grants{}
 	for _, id := range ids {
 		w := e.state.Queue.ByID[id]
-		if w == nil || w.Held || w.Upload != UploadDone || w.Plan != nil || w.Shape.Unresolved() || w.Wait.Code == gang.CodeWarmLane {
+		if w == nil || w.Held || w.Upload != UploadDone || w.Plan != nil || w.Shape.Unresolved() || w.Wait.Code == client.WaitWarmLane {
 			continue
 		}
 		b := groups[w.Subqueue.Class]
@@ -58,7 +59,7 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 		if b == nil {
 			b = &Backlog{Sizes: slices.Clone(w.Sizes), Load: w.Shape.Load, shape: w.Shape, tier: w.Tier}
 			b.OverQuota = true
-			b.Constrained = w.Wait.Code == gang.CodeConstraint
+			b.Constrained = w.Wait.Code == client.WaitConstraint
 			out = append(out, b)
 			groups[w.Subqueue.Class] = b
 		}

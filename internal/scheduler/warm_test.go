@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -50,7 +51,7 @@ func TestGangWaitsForAWarmLaneAtAMeasuredLoadTime(t *testing.T) {
 	b.advance(85 * time.Second)
 	b.submitModel("second", "low", "new", time.Minute)
 	r, _, _ := b.e.Explainer(b.now).Reason("second")
-	if r.Code != gang.CodeWarmLane || r.Model != "new" || r.SavesMillis != 30_000 || r.StartsInMillis != 5000 {
+	if r.Code != client.WaitWarmLane || r.Model != "new" || r.SavesMillis != 30_000 || r.StartsInMillis != 5000 {
 		t.Fatalf("reason %+v", r)
 	}
 	b.apply(ModelLoad{Model: "new"})
@@ -123,7 +124,7 @@ func TestReservedWarmLaneIsReportedAsReserved(t *testing.T) {
 	for i := range 6 { // more gangs than can hold reservations
 		id := fmt.Sprint("late-", i)
 		b.submitModel(id, "low", "a", 10*time.Minute)
-		if r, _, _ := b.e.Explainer(b.now).Reason(gang.ID(id)); r.Code != gang.CodeReservedOther || r.BlockedBy != "wide" {
+		if r, _, _ := b.e.Explainer(b.now).Reason(gang.ID(id)); r.Code != client.WaitReserved || r.BlockedBy != "wide" {
 			t.Errorf("%s: %+v", id, r)
 		}
 	}

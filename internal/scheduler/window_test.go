@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -136,7 +137,7 @@ func TestWindow_OnlyShortGangsStartBeforeIt(t *testing.T) {
 	}
 	code, reason, _, _ := b.e.Explainer(b.now).Explain("longest")
 	const want = "it would overlap maintenance window night, which begins in 1h0m0s (estimated run time 1h30m0s); expected to start in 3h0m0s"
-	if code != gang.CodeMaintenance || reason != want {
+	if code != client.WaitMaintenance || reason != want {
 		t.Errorf("%s: %s", code, reason)
 	}
 	// Cancel the window.
@@ -187,7 +188,7 @@ func TestWindow_DrainsAndBlocksItsNodes(t *testing.T) {
 		t.Errorf("when it begins: %+v", b.out)
 	}
 	n := b.e.state.Cluster.Node("n-0")
-	if n.State != cluster.NodeMaintenance || !strings.Contains(n.Why, "maintenance window w, until") {
+	if n.State != client.NodeMaintenance || !strings.Contains(n.Why, "maintenance window w, until") {
 		t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
 	again := benchNode("n-0", "l0") // the node reports again during the window
@@ -273,7 +274,7 @@ func TestWindow_ReasonNamesTheBlockingOne(t *testing.T) {
 	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(3 * time.Hour), Until: b.now.Add(4 * time.Hour), Nodes: []string{"n-1"}}})
 	b.submit(wholeNodeGang("long", 5*time.Hour))
 	code, reason, _, _ := b.e.Explainer(b.now).Explain("long")
-	if code != gang.CodeMaintenance || !strings.Contains(reason, "window night, which begins in 3h0m0s") {
+	if code != client.WaitMaintenance || !strings.Contains(reason, "window night, which begins in 3h0m0s") {
 		t.Errorf("%s: %s", code, reason)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -93,7 +94,7 @@ func (w *world) rate(a *attempt) float64 {
 	slowest := math.Inf(1)
 	for _, m := range a.members {
 		n := w.nodes[m.Node]
-		slowest = min(slowest, gang.GPUSpeed(speeds, n.spec.GPUs[0].Model)/n.factor)
+		slowest = min(slowest, gpumodel.Speed(speeds, n.spec.GPUs[0].Model)/n.factor)
 	}
 	return slowest * a.job.Spec.SpeedAt(a.gpus)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -297,7 +298,7 @@ func (c *Checker) completed(g *checkedGang, run Started) error {
 		slowest += pauses
 		quickest += pauses
 	}
-	speed := gang.GPUSpeed(speeds, c.cluster.model(run.Members[0].Node))
+	speed := gpumodel.Speed(speeds, c.cluster.model(run.Members[0].Node))
 	rate := speed * g.Spec.SpeedAt(run.GPUs)
 	left := float64(g.Duration - time.Duration(run.ResumedFrom))
 	actual := min(max(left, float64(c.at-g.began-slowest)*rate), float64(c.at-g.began-quickest)*rate)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -157,9 +158,9 @@ func (g *checkedCluster) allocate(s *gang.Spec, f Started) error {
 			return fmt.Errorf("GPUs %v of node %s are already allocated", (p.held & gpus).Indexes(), m.Node)
 		case p.down || p.closed != 0 || p.bad&gpus != 0:
 			return fmt.Errorf("GPUs %v of node %s are unhealthy, or the node is unschedulable", m.GPUs, m.Node)
-		case !gang.GPUMatches(s.GPU, g.model(m.Node)) || g.model(m.Node) != g.model(first.spec.ID):
+		case !gpumodel.Matches(s.GPU, g.model(m.Node)) || g.model(m.Node) != g.model(first.spec.ID):
 			return fmt.Errorf("wrong GPU model %s", g.model(m.Node))
-		case gang.NominalGPUMemory(p.spec.GPUs[0].MemoryMiB) < s.GPUMemoryMiB:
+		case gpumodel.NominalMemory(p.spec.GPUs[0].MemoryMiB) < s.GPUMemoryMiB:
 			return fmt.Errorf("the GPUs of node %s have too little memory", m.Node)
 		}
 		p.need = p.need.Plus(s.MemberNeed)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -99,7 +100,7 @@ func TestChecker_DetectsViolations(t *testing.T) {
 		{"A", "started", 1, twice, "already running"},
 		{"A", "stopped", 1, gone, "already allocated"},
 		{"A", "checkpointed", 1, instead(Checkpointed{Seconds(seconds(70))}), "progress 1m10s"},
-		{"A", "stopped", 1, instead(Pending{gang.CodeCapacity, "why not"}), "is running"},
+		{"A", "stopped", 1, instead(Pending{client.WaitCapacity, "why not"}), "is running"},
 		{"A", "checkpointed", 1, instead(Resizing{16, 8}), "has 8 GPUs"},
 		{"B", "stopped", 1, later(1), "ran for 11s"},
 		{"B", "stopped", 1, later(-13), "time went back"},

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/staging"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/sim/network"
 )
 
@@ -139,7 +140,7 @@ func (d *downloads) nodeChanged(n *node) {
 
 // explain replaces the scheduler's reason for a wait where downloads are the cause.
 func (d *downloads) explain(id gang.ID, p Pending) Pending {
-	r := gang.WaitReason{Code: p.Code, Detail: p.Reason}
+	r := ganginfo.WaitReason{Code: p.Code, Detail: p.Reason}
 	if d != nil {
 		d.stager.Explain(id, &r)
 	}

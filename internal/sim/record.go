@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -55,8 +56,8 @@ type Rejected struct {
 
 // Pending records that a gang's wait code has changed.
 type Pending struct {
-	Code   gang.Code `json:"code"`
-	Reason string    `json:"reason"`
+	Code   client.WaitCode `json:"code"`
+	Reason string          `json:"reason"`
 }
 
 // Reserved records a gang's new or changed reservation. MovedBy is the cause if the start moved later.

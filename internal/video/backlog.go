@@ -5,10 +5,11 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // maxBacklog is the number of a tenant's videos whose start times are simulated one by one. Later ones are extrapolated.
-const maxBacklog = gang.MaxForecastStarts
+const maxBacklog = ganginfo.MaxForecastStarts
 
 // never is the end time of a video whose end cannot be forecast.
 const never = math.MaxInt64
@@ -89,7 +90,7 @@ func (b *backlog) gangs() []gang.ID {
 
 // startForecast holds the queue position and start time of each video in a backlog, and of one more video after them.
 type startForecast struct {
-	opening   gang.SpecForecast
+	opening   ganginfo.SpecForecast
 	positions []int
 	starts    []int64 // 0 if unknown
 	// interval is the mean time between the starts of any later videos, in milliseconds.
@@ -112,7 +113,7 @@ func (f *startForecast) at(ahead int) (position int, start int64) {
 
 // simulate starts the backlog's videos in order, as GPUs and slots under the tenant's limit become free. It assumes
 // that all of them have the same opening.
-func (b *backlog) simulate(gangs map[gang.ID]gang.Forecast, o gang.SpecForecast, now int64) *startForecast {
+func (b *backlog) simulate(gangs map[gang.ID]ganginfo.Forecast, o ganginfo.SpecForecast, now int64) *startForecast {
 	f := &startForecast{opening: o}
 	gpus := sortedTimes(slices.Clone(o.Ready))
 	active := sortedTimes(nil)
@@ -151,7 +152,7 @@ func (b *backlog) simulate(gangs map[gang.ID]gang.Forecast, o gang.SpecForecast,
 }
 
 // endOf returns when an active video frees its slot. A video whose gang has ended only needs publishing.
-func endOf(gangs map[gang.ID]gang.Forecast, id gang.ID, now int64) int64 {
+func endOf(gangs map[gang.ID]ganginfo.Forecast, id gang.ID, now int64) int64 {
 	if g := gangs[id]; g.Ends == 0 && g.Position > 0 {
 		return never
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // The events of gangs other than those of videos. An array's elements have none.
@@ -17,7 +18,7 @@ var GangEvents = []string{EventGangEnded, EventArrayEnded}
 
 // Announce queues the webhook events of gangs and arrays that have ended. It is idempotent.
 type Announce struct {
-	Endings []gang.Ending
+	Endings []ganginfo.Ending
 	ReplyID int
 }
 
@@ -98,7 +99,7 @@ type elementCounts struct {
 }
 
 // endingPayloadOf returns the event for an ending. It depends on nothing else, so every leader sends the same event.
-func endingPayloadOf(e gang.Ending) endingPayload {
+func endingPayloadOf(e ganginfo.Ending) endingPayload {
 	p := endingPayload{ID: "evt_" + string(e.ID), Object: "event", Created: e.Ended / 1000, Type: EventGangEnded}
 	p.Data = endingData{
 		ID: e.ID, Name: e.Name, Tenant: e.Tenant, State: e.State, Why: truncateMessage(e.Why), Labels: e.Labels, ExitCode: e.ExitCode,

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func (w *world) subscribe(id, tenant string, events ...string) {
@@ -17,7 +18,7 @@ func (w *world) subscribe(id, tenant string, events ...string) {
 }
 
 // announce sends an Announce, and returns the deliveries that it starts.
-func (w *world) announce(endings ...gang.Ending) (started []Delivery) {
+func (w *world) announce(endings ...ganginfo.Ending) (started []Delivery) {
 	w.tasks = nil
 	w.call(func(reply int) Input { return Announce{endings, reply} })
 	for _, a := range w.tasks {
@@ -36,7 +37,7 @@ func TestEndings_GoOnlyToTheTenantsSubscribedEndpoints(t *testing.T) {
 	w.subscribe("gangs", "a", EventGangEnded)
 	w.subscribe("arrays", "a", EventArrayEnded)
 	w.subscribe("other", "b", GangEvents...)
-	endings := []gang.Ending{
+	endings := []ganginfo.Ending{
 		{ID: "train-k3v9qd2m", Name: "train", Tenant: "a", State: gang.Failed, ExitCode: 7, Labels: map[string]string{"run": "7"}, Accepted: 1000, Ended: 5000},
 		{ID: "sweep-0p5c1d2m", Name: "sweep", Tenant: "a", State: gang.Failed, Why: "element 2: oops", Accepted: 1000, Ended: 9000,
 			Elements: map[gang.State]int{gang.Succeeded: 3, gang.Failed: 2, gang.Cancelled: 1}},
@@ -71,7 +72,7 @@ func TestEndings_LargestEventFitsSizeLimits(t *testing.T) {
 	for i := range maxEndpoints {
 		w.subscribe(fmt.Sprint("wh_", i), "a", EventGangEnded)
 	}
-	ending := gang.Ending{ID: "train-k3v9qd2m", Tenant: "a", Why: strings.Repeat("<", 5000), Labels: make(map[string]string)}
+	ending := ganginfo.Ending{ID: "train-k3v9qd2m", Tenant: "a", Why: strings.Repeat("<", 5000), Labels: make(map[string]string)}
 	for i := range gang.MaxLabels {
 		ending.Labels[fmt.Sprintf("%0*d", gang.MaxLabelLen, i)] = strings.Repeat("<", gang.MaxLabelValueBytes)
 	}
@@ -87,9 +88,9 @@ func TestEndings_LargestEventFitsSizeLimits(t *testing.T) {
 func TestEndings_ADeadReceiverIsDisabled(t *testing.T) {
 	w := newWorld(t)
 	w.subscribe("dead", "a", EventGangEnded)
-	endings := make([]gang.Ending, maxPending+10)
+	endings := make([]ganginfo.Ending, maxPending+10)
 	for i := range endings {
-		endings[i] = gang.Ending{ID: gang.ID(fmt.Sprintf("train-%08d", i)), Tenant: "a"}
+		endings[i] = ganginfo.Ending{ID: gang.ID(fmt.Sprintf("train-%08d", i)), Tenant: "a"}
 	}
 	w.announce(endings...)
 	w.restart()

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var errUnavailable = errors.New("unavailable")
@@ -79,7 +81,7 @@ func (w *world) submit(a StartGang) error {
 		return gang.Refuse("no node has so many GPUs")
 	case w.gangs[a.ID] == nil:
 		w.specs[a.ID] = spec
-		w.gangs[a.ID] = &gang.Status{Record: gang.Record{ID: a.ID.GangID(), State: gang.Queued}}
+		w.gangs[a.ID] = &ganginfo.Status{Record: gang.Record{ID: a.ID.GangID(), State: gang.Queued}}
 	}
 	w.changedGangs = append(w.changedGangs, a.ID)
 	if outcome == "accepts but the response is lost" {
@@ -153,7 +155,7 @@ func (w *world) advanceGang(id ID) {
 	w.changedGangs = append(w.changedGangs, id)
 }
 
-func (w *world) advanceRunningGang(g *gang.Status) {
+func (w *world) advanceRunningGang(g *ganginfo.Status) {
 	done := 0
 	if g.Progress != nil {
 		done = g.Progress.Step
@@ -175,6 +177,6 @@ func (w *world) advanceRunningGang(g *gang.Status) {
 		g.State = gang.Succeeded
 		g.Artifact = &gang.Artifact{Key: "artifacts/" + string(g.ID) + "/x.mp4"}
 	default:
-		g.Progress = &gang.Progress{Step: done + 1, Steps: w.steps}
+		g.Progress = &client.Progress{Step: done + 1, Steps: w.steps}
 	}
 }

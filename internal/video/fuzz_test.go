@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // FuzzRecords fuzzes the records in Consul. The state machine must handle any record that decodes, whatever inputs follow.
@@ -63,7 +64,7 @@ func inputSequences(snapshot Snapshot) [][]Input {
 	}
 	for _, r := range snapshot.Videos {
 		out = append(out, []Input{Cancel{ID: r.ID}, Stopped{r.ID, gang.ErrNotFound}}, []Input{Delete{ID: r.ID}, Erased{ID: r.ID}}, []Input{
-			Reviewed{ID: r.ID}, Started{ID: r.ID}, GangUpdated{r.ID, gang.Status{Record: gang.Record{State: gang.Succeeded, Artifact: &gang.Artifact{}, GPUMillis: 1}}},
+			Reviewed{ID: r.ID}, Started{ID: r.ID}, GangUpdated{r.ID, ganginfo.Status{Record: gang.Record{State: gang.Succeeded, Artifact: &gang.Artifact{}, GPUMillis: 1}}},
 			Inspected{ID: r.ID}, Published{ID: r.ID}, Archived{ID: r.ID},
 		})
 	}

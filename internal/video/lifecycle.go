@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // ErrKeyTaken means that an idempotency key belongs to a different request, or to a deleted video.
@@ -302,7 +304,7 @@ func (m *StateMachine) markRunning(v *entry) bool {
 }
 
 // updateProgress records the gang's progress, and notifies watchers.
-func (m *StateMachine) updateProgress(v *entry, p *gang.Progress) {
+func (m *StateMachine) updateProgress(v *entry, p *client.Progress) {
 	if p == nil || p.Step == v.step && p.Steps == v.steps {
 		return
 	}
@@ -323,7 +325,7 @@ func (m *StateMachine) updateProgress(v *entry, p *gang.Progress) {
 const renderedPercent = 95
 
 // handleGangSuccess starts validating the output of a gang that has succeeded.
-func (m *StateMachine) handleGangSuccess(v *entry, g *gang.Status) {
+func (m *StateMachine) handleGangSuccess(v *entry, g *ganginfo.Status) {
 	switch {
 	case v.rec.Target != "":
 		m.finish(v, v.rec.Target, v.rec.Failure)

@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestLifecycle_Succeeds(t *testing.T) {
@@ -77,7 +79,7 @@ func TestLifecycle_IgnoresStaleInputsAfterTheEnd(t *testing.T) {
 	for _, id := range []ID{succeeded, cancelled} {
 		before := w.kv[Key(id)]
 		for _, row := range gang.Transitions() {
-			w.step(GangUpdated{id, gang.Status{Record: gang.Record{State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &gang.Progress{Step: 1, Steps: 2}}})
+			w.step(GangUpdated{id, ganginfo.Status{Record: gang.Record{State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &client.Progress{Step: 1, Steps: 2}}})
 		}
 		w.step(GangMissing{id}, Reviewed{ID: id}, Started{ID: id}, Started{id, gang.Refuse("no")}, Stopped{ID: id}, Stopped{id, gang.ErrNotFound},
 			Inspected{ID: id}, Published{ID: id}, Published{id, errUnavailable})

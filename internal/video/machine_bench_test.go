@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const manyVideos = 100_000
@@ -64,7 +66,7 @@ func BenchmarkProgress(b *testing.B) {
 		}
 	}
 	m.Step(now, Reviewed{ID: id}, Started{ID: id})
-	g := gang.Status{Record: gang.Record{State: gang.Running}, Progress: &gang.Progress{Steps: 1 << 30}}
+	g := ganginfo.Status{Record: gang.Record{State: gang.Running}, Progress: &client.Progress{Steps: 1 << 30}}
 	for b.Loop() {
 		g.Progress.Step++
 		m.Step(now, GangUpdated{id, g})

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Input is a request, an action's result or an observation that is passed to [StateMachine.Step].
@@ -49,7 +50,7 @@ type (
 	// GangUpdated reports the current status of a video's gang.
 	GangUpdated struct {
 		ID     ID
-		Status gang.Status
+		Status ganginfo.Status
 	}
 	// GangMissing reports that a video's gang was not found. The observation may already be stale.
 	GangMissing struct{ ID ID }

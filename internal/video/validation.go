@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Warning reports that a published video omits part of the request, or may be flawed. Its message is safe to show
@@ -18,7 +18,7 @@ type Warning struct {
 var generationWarning = Warning{Code: "generation_warning", Message: "Its generation reported a problem, so the video may be wrong."}
 
 // warningsOf converts a gang's notices and output warning to warnings for the video's client.
-func warningsOf(g *gang.Status) []Warning {
+func warningsOf(g *ganginfo.Status) []Warning {
 	var warnings []Warning
 	for _, notice := range g.Notices {
 		warnings = append(warnings, Warning{Code: string(notice.Code), Message: notice.Message})
@@ -45,11 +45,11 @@ type Outage struct {
 }
 
 // Conditions describes the outage to operators.
-func (o Outage) Conditions() []gang.Condition {
+func (o Outage) Conditions() []ganginfo.Condition {
 	if o.Cause == "" {
 		return nil
 	}
-	return []gang.Condition{{
+	return []ganginfo.Condition{{
 		Where: "gangd", Remedy: "restore the classifier; videos wait for it up to moderation_wait",
 		Problem: fmt.Sprintf("requests to the classifier have failed for %s, so no video is published: %s", o.For.Round(time.Second), o.Cause),
 	}}

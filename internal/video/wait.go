@@ -3,6 +3,7 @@ package video
 import (
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -34,11 +35,11 @@ const (
 )
 
 // causes maps the scheduler's codes to causes. Codes that are not listed mean an ordinary wait for GPUs.
-var causes = map[gang.Code]Cause{
-	gang.CodeQuota: CauseQuota, gang.CodeBudget: CauseBudget, gang.CodeHeld: CauseHeld, gang.CodeConstraint: CauseNoCapacity,
-	gang.CodeProvisioning: CauseProvisioning, gang.CodeMaintenance: CauseMaintenance, gang.CodeBackoff: CauseInterrupted,
-	gang.CodeTemplateUnavailable: CauseModelMissing, gang.CodeWeights: CauseModelDownload,
-	gang.CodeNotReconciled: CauseRecovering, gang.CodeBlobStore: CauseRecovering, gang.CodeNodeSuspect: CauseRecovering,
+var causes = map[client.WaitCode]Cause{
+	client.WaitQuota: CauseQuota, client.WaitBudget: CauseBudget, client.WaitHeld: CauseHeld, client.WaitConstraint: CauseNoCapacity,
+	client.WaitProvisioning: CauseProvisioning, client.WaitMaintenance: CauseMaintenance, client.WaitBackoff: CauseInterrupted,
+	client.WaitTemplateUnavailable: CauseModelMissing, client.WaitWeights: CauseModelDownload,
+	client.WaitStarting: CauseRecovering, client.WaitBlobStore: CauseRecovering, client.WaitNodeSuspect: CauseRecovering,
 }
 
 // Wait is the forecast for an unfinished video. The zero value means that nothing is known.

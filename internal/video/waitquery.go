@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // WaitQuery computes the queue positions and expected times of some videos, in two steps. The StateMachine fills in
-// what it knows. The caller then sends Inquiry to the scheduler, and passes the response to Waits.
+// what it knows. The caller then sends Request to the scheduler, and passes the response to Waits.
 //
 // Invariant: a WaitQuery shares no mutable state with the StateMachine, so another goroutine can use it.
 type WaitQuery struct {
-	Inquiry  gang.ForecastQuery
+	Request  ganginfo.ForecastQuery
 	videos   []queriedVideo
 	backlogs map[string]*backlog // by tenant
-	classes  map[queueClass]int  // index in Inquiry.Specs
+	classes  map[queueClass]int  // index in Request.Specs
 }
 
 // queueClass groups the videos whose gangs the scheduler would treat alike.
@@ -66,7 +67,7 @@ func (m *StateMachine) WaitQuery(ids []ID, forecast ValidationForecast) *WaitQue
 			continue
 		}
 		qv.gang = id.GangID()
-		q.Inquiry.Gangs = append(q.Inquiry.Gangs, qv.gang)
+		q.Request.Gangs = append(q.Request.Gangs, qv.gang)
 		if v.lacksGang() {
 			qv.cause = v.waitCause()
 			q.addToBacklog(&qv, v.tenant, &v.rec)
@@ -123,7 +124,7 @@ func (v *entry) waitCause() Cause {
 func (q *WaitQuery) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 	if q.backlogs[t.name] == nil {
 		q.backlogs[t.name] = newBacklog(t)
-		q.Inquiry.Gangs = append(q.Inquiry.Gangs, q.backlogs[t.name].gangs()...)
+		q.Request.Gangs = append(q.Request.Gangs, q.backlogs[t.name].gangs()...)
 	}
 	c := queueClass{t.name, r.Plan.Tier, r.Plan.Model, r.Plan.Gang.Model, r.Plan.GPUs, r.Plan.DeadlineSeconds, r.Plan.RunMillis}
 	if _, known := q.classes[c]; !known {
@@ -131,8 +132,8 @@ func (q *WaitQuery) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 		spec.Tenant = t.name
 		spec.Params = nil
 		spec.DeadlineMillis = r.Expiry()
-		q.classes[c] = len(q.Inquiry.Specs)
-		q.Inquiry.Specs = append(q.Inquiry.Specs, spec)
+		q.classes[c] = len(q.Request.Specs)
+		q.Request.Specs = append(q.Request.Specs, spec)
 	}
 	if qv.blocked && (r.State == Queued || r.State == Moderating) {
 		qv.cause = CauseNotModerated
@@ -148,8 +149,8 @@ func (q *WaitQuery) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 // State returns the state of the i-th video at the time of the query, or "" if that video has no Wait.
 func (q *WaitQuery) State(i int) State { return q.videos[i].state }
 
-// Waits returns one wait for each video. If the scheduler did not answer, pass the zero Prospects.
-func (q *WaitQuery) Waits(p gang.ForecastResult, now time.Time) []Wait {
+// Waits returns one wait for each video. If the scheduler did not answer, pass the zero ForecastResult.
+func (q *WaitQuery) Waits(p ganginfo.ForecastResult, now time.Time) []Wait {
 	out := make([]Wait, len(q.videos))
 	forecasts := make(map[int]*startForecast)
 	for i, qv := range q.videos {
@@ -182,7 +183,7 @@ func (qv *queriedVideo) waitForValidation(now time.Time) Wait {
 	return Wait{Cause: qv.cause, End: now.Add(qv.validation).UnixMilli()}
 }
 
-func (qv *queriedVideo) waitFromGang(g gang.Forecast, now time.Time) Wait {
+func (qv *queriedVideo) waitFromGang(g ganginfo.Forecast, now time.Time) Wait {
 	w := Wait{Cause: causes[g.Code], Position: g.Position, Start: g.Ready, End: g.Ends, GPUs: g.GPUs}
 	switch {
 	case g.Position > 0 && qv.started:

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // queueFixture is a state machine with videos of tenant "a" that take 10 s, or 6 s at best.
@@ -16,7 +18,7 @@ type queueFixture struct {
 	*StateMachine
 	ids   []ID
 	plan  Plan
-	gangs map[gang.ID]gang.Forecast
+	gangs map[gang.ID]ganginfo.Forecast
 }
 
 func afterNoon(seconds int) int64 { return noon.UnixMilli() + int64(seconds)*1000 }
@@ -25,7 +27,7 @@ func newQueueFixture(active, videos, deadline int) *queueFixture {
 	q := &queueFixture{
 		StateMachine: NewStateMachine(Config{MaxLive: 10_000, Limits: map[string]Limits{"": {Active: active}}}, noon, Snapshot{}),
 		plan:         Plan{GPUs: 2, RunMillis: 10_000, DeadlineSeconds: deadline, Gang: gang.Spec{Params: []byte("{}"), Elastic: []gang.Size{{GPUs: 1, Run: 6 * time.Second}}}},
-		gangs:        make(map[gang.ID]gang.Forecast),
+		gangs:        make(map[gang.ID]ganginfo.Forecast),
 	}
 	for i := range videos {
 		q.ids = append(q.ids, NewID("secret", "a", fmt.Sprint(i)))
@@ -34,15 +36,15 @@ func newQueueFixture(active, videos, deadline int) *queueFixture {
 	return q
 }
 
-func (q *queueFixture) submit(i int, p gang.Forecast) {
+func (q *queueFixture) submit(i int, p ganginfo.Forecast) {
 	q.Step(noon, Reviewed{ID: q.ids[i]}, Started{ID: q.ids[i]})
 	q.gangs[q.ids[i].GangID()] = p
 }
 
-// resolve completes a query with a scheduler response that covers exactly the gangs and specs in its Inquiry.
-func (q *queueFixture) resolve(s *WaitQuery, o gang.SpecForecast) []Wait {
-	p := gang.ForecastResult{Gangs: make(map[gang.ID]gang.Forecast), Specs: slices.Repeat([]gang.SpecForecast{o}, len(s.Inquiry.Specs))}
-	for _, id := range s.Inquiry.Gangs {
+// resolve completes a query with a scheduler response that covers exactly the gangs and specs in its Request.
+func (q *queueFixture) resolve(s *WaitQuery, o ganginfo.SpecForecast) []Wait {
+	p := ganginfo.ForecastResult{Gangs: make(map[gang.ID]ganginfo.Forecast), Specs: slices.Repeat([]ganginfo.SpecForecast{o}, len(s.Request.Specs))}
+	for _, id := range s.Request.Gangs {
 		if g, known := q.gangs[id]; known {
 			p.Gangs[id] = g
 		}
@@ -51,12 +53,12 @@ func (q *queueFixture) resolve(s *WaitQuery, o gang.SpecForecast) []Wait {
 }
 
 // all returns the waits of all videos, and that of one more.
-func (q *queueFixture) all(o gang.SpecForecast) []Wait {
+func (q *queueFixture) all(o ganginfo.SpecForecast) []Wait {
 	return append(q.resolve(q.WaitQuery(q.ids, instantValidation), o), q.resolve(q.WaitQueryForPlan("a", &q.plan, noon, instantValidation), o)...)
 }
 
-func openingAt(position int, seconds ...int) gang.SpecForecast {
-	o := gang.SpecForecast{Code: gang.CodeCapacity, Position: position, Parallel: len(seconds), Slowdown: 1}
+func openingAt(position int, seconds ...int) ganginfo.SpecForecast {
+	o := ganginfo.SpecForecast{Code: client.WaitCapacity, Position: position, Parallel: len(seconds), Slowdown: 1}
 	for _, s := range seconds {
 		o.Ready = append(o.Ready, afterNoon(s))
 	}
@@ -81,14 +83,14 @@ func TestWaitQuery_VideosInModerationStartInOrder(t *testing.T) {
 
 func TestWaitQuery_CountsAFreshlySubmittedGangOnce(t *testing.T) {
 	q := newQueueFixture(0, 2, 0)
-	q.gangs[q.ids[0].GangID()] = gang.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(20), Ends: afterNoon(30)}
+	q.gangs[q.ids[0].GangID()] = ganginfo.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(20), Ends: afterNoon(30)}
 	wantWaits(t, q.all(openingAt(2, 30)), waitAt(CauseGPUs, 1, 20), waitAt(CauseModeration, 2, 30), waitAt(CauseGPUs, 3, 40))
 }
 
 func TestWaitQuery_ActiveLimitWaitsForEarlierVideos(t *testing.T) {
 	q := newQueueFixture(2, 4, 0)
-	q.submit(0, gang.Forecast{State: gang.Launching, Ready: afterNoon(50), Ends: afterNoon(60)})
-	q.submit(1, gang.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
+	q.submit(0, ganginfo.Forecast{State: gang.Launching, Ready: afterNoon(50), Ends: afterNoon(60)})
+	q.submit(1, ganginfo.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
 	wantWaits(t, q.all(openingAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
 		waitAt(CauseActiveLimit, 2, 35), waitAt(CauseActiveLimit, 3, 45), waitAt(CauseActiveLimit, 4, 55))
 	other := q.resolve(q.WaitQueryForPlan("b", &q.plan, noon, instantValidation), openingAt(2, 5))
@@ -103,10 +105,10 @@ func TestWaitQuery_ExtrapolatesALongBacklog(t *testing.T) {
 
 func TestWaitQuery_OmitsUnknownTimes(t *testing.T) {
 	q := newQueueFixture(1, 2, 0)
-	wantWaits(t, q.all(gang.SpecForecast{Code: gang.CodeConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
-	wantWaits(t, q.WaitQuery(q.ids, instantValidation).Waits(gang.ForecastResult{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+	wantWaits(t, q.all(ganginfo.SpecForecast{Code: client.WaitConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
+	wantWaits(t, q.WaitQuery(q.ids, instantValidation).Waits(ganginfo.ForecastResult{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
-	q.submit(0, gang.Forecast{State: gang.Queued, Code: gang.CodeHeld, Position: 1})
+	q.submit(0, ganginfo.Forecast{State: gang.Queued, Code: client.WaitHeld, Position: 1})
 	wantWaits(t, q.all(openingAt(2, 5))[:2], Wait{Cause: CauseHeld, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
 	q = newQueueFixture(0, 1, 0)
@@ -116,24 +118,24 @@ func TestWaitQuery_OmitsUnknownTimes(t *testing.T) {
 
 func TestWaitQuery_StartIsNeverInThePast(t *testing.T) {
 	q := newQueueFixture(0, 1, 0)
-	q.submit(0, gang.Forecast{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
-	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), gang.SpecForecast{}), waitAt(CauseLoading, 0, 1))
+	q.submit(0, ganginfo.Forecast{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
+	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), ganginfo.SpecForecast{}), waitAt(CauseLoading, 0, 1))
 }
 
 func TestWaitQuery_PreemptedVideoHasAPosition(t *testing.T) {
 	q := newQueueFixture(0, 1, 0)
-	q.submit(0, gang.Forecast{State: gang.Queued, Code: gang.CodeCapacity, Position: 4, Ready: afterNoon(20), Ends: afterNoon(30)})
+	q.submit(0, ganginfo.Forecast{State: gang.Queued, Code: client.WaitCapacity, Position: 4, Ready: afterNoon(20), Ends: afterNoon(30)})
 	for _, state := range []gang.State{gang.Running, gang.Queued} {
-		q.Step(noon, GangUpdated{ID: q.ids[0], Status: gang.Status{Record: gang.Record{State: state}}})
+		q.Step(noon, GangUpdated{ID: q.ids[0], Status: ganginfo.Status{Record: gang.Record{State: state}}})
 	}
-	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), gang.SpecForecast{}), waitAt(CauseInterrupted, 4, 20))
+	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), ganginfo.SpecForecast{}), waitAt(CauseInterrupted, 4, 20))
 }
 
 func TestWaitQuery_DeadlineAtRisk(t *testing.T) {
-	blocked := gang.SpecForecast{Code: gang.CodeConstraint, Position: 1}
+	blocked := ganginfo.SpecForecast{Code: client.WaitConstraint, Position: 1}
 	for name, c := range map[string]struct {
 		deadline int
-		opening  gang.SpecForecast
+		opening  ganginfo.SpecForecast
 		want     bool
 	}{
 		"no deadline":          {0, openingAt(1, 900), false},

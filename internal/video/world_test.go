@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // world simulates the environment of a StateMachine: the service that runs it, Consul, the scheduler, moderation, the
@@ -33,7 +34,7 @@ type world struct {
 	responses   []Response
 	lastReplyID int
 
-	gangs        map[ID]*gang.Status
+	gangs        map[ID]*ganginfo.Status
 	specs        map[ID][]byte
 	changedGangs []ID // videos whose gangs have changed
 	published    map[ID]bool
@@ -58,7 +59,7 @@ func newWorld(t rapid.TB) *world {
 			},
 		},
 		kv: make(map[string][]byte), last: make(map[ID]*Record), seen: make(map[ID]int),
-		gangs: make(map[ID]*gang.Status), specs: make(map[ID][]byte), published: make(map[ID]bool),
+		gangs: make(map[ID]*ganginfo.Status), specs: make(map[ID][]byte), published: make(map[ID]bool),
 		archive: make(map[ID]Record), received: make(map[string][]Delivery),
 	}
 	w.restart()

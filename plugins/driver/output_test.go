@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -33,7 +34,7 @@ func (l *lab) drainSpool() {
 }
 
 // fetchOutput returns a gang's output. That includes the files of a final checkpoint, because no leader commits it here.
-func (l *lab) fetchOutput(id string) (deliverytest.Files, gang.OutputListing) {
+func (l *lab) fetchOutput(id string) (deliverytest.Files, ganginfo.OutputListing) {
 	l.drainSpool()
 	store, err := blob.Open(l.t.Context(), "file://"+l.blobDir)
 	l.must(err)

@@ -3,6 +3,8 @@ package doctor
 import (
 	"fmt"
 	"time"
+
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // Agent is a gangd agent that is in Consul's catalog, or has left a status in Consul.
@@ -30,10 +32,10 @@ type Failing struct{ Election, Mirror, Nomad bool }
 
 const consulRemedy = "on its host, check that the Consul agent runs and reaches the servers (`consul catalog services`), and read gangd's log"
 
-func (f Facts) agents() (out []Finding) {
+func (f Facts) agents() (out []client.Finding) {
 	for _, a := range f.Consul.Agents {
 		add := func(problem, remedy string) {
-			out = append(out, Finding{Where: a.Name, Problem: problem, Advice: remedy})
+			out = append(out, client.Finding{Where: a.Name, Problem: problem, Advice: remedy})
 		}
 		switch {
 		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, no agent is ready

@@ -1,6 +1,10 @@
 package doctor
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/gangd/gangd/gangd/client"
+)
 
 const aclGuide = "see docs/operate/install.md#consul-and-nomad-acls"
 
@@ -14,14 +18,14 @@ type Anonymous struct {
 }
 
 // Warnings names the services through which a client can bypass gangd's authentication.
-func (a Anonymous) Warnings() (out []Finding) {
+func (a Anonymous) Warnings() (out []client.Finding) {
 	if a.ReadsConsul {
-		out = append(out, Finding{Where: "consul",
+		out = append(out, client.Finding{Where: "consul",
 			Problem: "a client without a token can read gangd's state, including tenants' prompts and secrets",
 			Advice:  `enable ACLs with default_policy = "deny", and give neither the anonymous nor the agents' default token access to gangd's keys; ` + aclGuide})
 	}
 	if a.NomadNamespace != "" {
-		out = append(out, Finding{Where: "nomad",
+		out = append(out, client.Finding{Where: "nomad",
 			Problem: fmt.Sprintf("a client without a token can run a job in the namespace %s", a.NomadNamespace),
 			Advice:  "enable ACLs, and remove submit-job from the policy named anonymous; " + aclGuide})
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 )
 
@@ -30,11 +31,11 @@ type ConfigStatus struct {
 
 const mountRemedy = "restore the store's server or this host's access to it, mount a file:// store at that path, or correct blob.url; if the store is lost, see \"Replace the store\" in docs/operate/recovery.md"
 
-func (f Facts) configuration() (out []Finding) {
+func (f Facts) configuration() (out []client.Finding) {
 	leader := f.Consul.Configs[f.Consul.Leader]
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
 		add := func(problem, remedy string) {
-			out = append(out, Finding{Where: name, Problem: problem, Advice: remedy})
+			out = append(out, client.Finding{Where: name, Problem: problem, Advice: remedy})
 		}
 		status := f.Consul.Configs[name]
 		if status.ReloadError != "" {

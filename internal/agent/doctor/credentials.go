@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 )
 
@@ -27,7 +28,7 @@ var credentialTexts = map[auth.CredentialKind]struct{ noun, do string }{
 	auth.AgentCAOnNode:    {"gangd_ca_file of node", "add the new CA certificate to that file; it is reloaded automatically"},
 }
 
-func (f Facts) credentials() []Finding {
+func (f Facts) credentials() []client.Finding {
 	out := expiring(f.Now, "gangd", f.Credentials)
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
 		if name != f.Agent { // f.Credentials has more recent data for this agent
@@ -38,7 +39,7 @@ func (f Facts) credentials() []Finding {
 }
 
 // expiring reports each kind once, because thousands of node certificates may expire together.
-func expiring(now time.Time, where string, all []auth.Credential) (out []Finding) {
+func expiring(now time.Time, where string, all []auth.Credential) (out []client.Finding) {
 	for _, kind := range auth.CredentialKinds() {
 		due := slices.DeleteFunc(slices.Clone(all), func(c auth.Credential) bool { return c.Kind != kind || !c.Expiring(now) })
 		if len(due) == 0 {
@@ -54,7 +55,7 @@ func expiring(now time.Time, where string, all []auth.Credential) (out []Finding
 		if len(due) > 1 {
 			problem += fmt.Sprintf("; %d more are due for renewal", len(due)-1)
 		}
-		out = append(out, Finding{Where: where, Problem: problem, Advice: credentialTexts[kind].do})
+		out = append(out, client.Finding{Where: where, Problem: problem, Advice: credentialTexts[kind].do})
 	}
 	return out
 }

@@ -5,33 +5,11 @@ package doctor
 import (
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
-
-// Finding describes one problem and its remedy.
-type Finding struct {
-	// Where is consul, nomad, blob, gangd, or the name of a node.
-	Where   string `json:"where"`
-	Problem string `json:"problem"`
-	// Advice tells the operator what to do. Repaired describes the repair that was already made, if any.
-	Advice   string `json:"do"`
-	Repaired string `json:"mended,omitempty"`
-	// Job, if set, is the job of a lane that does not exist, and is safe to purge. Lane, if set, is a lane whose job
-	// is gone without the leader having noticed.
-	Job  string      `json:"job,omitempty"`
-	Lane gang.LaneID `json:"lane,omitempty"`
-}
-
-// Report is the result of all checks.
-type Report struct {
-	// By is the agent that ran the checks. It is empty if the CLI ran them.
-	By       string    `json:"by,omitempty"`
-	Findings []Finding `json:"findings"`
-	// Warnings are risks that the operator may have accepted. They do not affect the exit code.
-	Warnings []Finding `json:"warnings,omitempty"`
-}
 
 // Facts holds everything that the checks observed. For a service that could not be checked, only the error is set.
 type Facts struct {
@@ -55,10 +33,10 @@ type Facts struct {
 	// set of all lanes that existed afterwards.
 	Lanes     []gang.Lane
 	Known     map[gang.LaneID]bool
-	Nodes     []cluster.NodeStatus
+	Nodes     []client.NodeStatus
 	Ownership Ownership
 	// Conditions are the ongoing problems that the leader reports.
-	Conditions []gang.Condition
+	Conditions []ganginfo.Condition
 }
 
 // Consul holds the facts about Consul.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -30,21 +31,21 @@ func clockProblem(ahead time.Duration) string {
 }
 
 // Examine returns all problems in the facts, starting with those that keep gangd from working at all.
-func Examine(f Facts) []Finding {
-	found := []Finding{} // not nil, so that JSON has an empty list
+func Examine(f Facts) []client.Finding {
+	found := []client.Finding{} // not nil, so that JSON has an empty list
 	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.configuration(), f.credentials(), f.conditions(), f.inconsistencies())...)
 }
 
-func (f Facts) conditions() (out []Finding) {
+func (f Facts) conditions() (out []client.Finding) {
 	for _, c := range f.Conditions {
-		out = append(out, Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy})
+		out = append(out, client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy})
 	}
 	return out
 }
 
-func (f Facts) consul() (out []Finding) {
+func (f Facts) consul() (out []client.Finding) {
 	add := func(problem, remedy string) {
-		out = append(out, Finding{Where: "consul", Problem: problem, Advice: remedy})
+		out = append(out, client.Finding{Where: "consul", Problem: problem, Advice: remedy})
 	}
 	if err := f.Consul.Err; err != nil {
 		add(fmt.Sprintf("%s cannot use Consul: %v", f.Agent, err), consulRemedy+"; or correct address and token in its consul block")
@@ -68,9 +69,9 @@ func (f Facts) consul() (out []Finding) {
 	return out
 }
 
-func (f Facts) nomad() (out []Finding) {
+func (f Facts) nomad() (out []client.Finding) {
 	add := func(where, problem, remedy string) {
-		out = append(out, Finding{Where: where, Problem: problem, Advice: remedy})
+		out = append(out, client.Finding{Where: where, Problem: problem, Advice: remedy})
 	}
 	if err := f.Nomad.Err; err != nil {
 		add("nomad", err.Error(), "start Nomad, or correct address, namespace and token in the nomad block of gangd's configuration")
@@ -110,13 +111,13 @@ func (f Facts) nomad() (out []Finding) {
 	return out
 }
 
-func (f Facts) blob() (out []Finding) {
+func (f Facts) blob() (out []client.Finding) {
 	if err := f.Blob.Err; err != nil {
-		return []Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write, read and delete objects in %s: %v", f.Blob.URL, err),
+		return []client.Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write, read and delete objects in %s: %v", f.Blob.URL, err),
 			Advice: "check the store's server, the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
 	}
 	for _, id := range slices.Sorted(maps.Keys(f.Blob.Missing)) {
-		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("the result of gang %s is missing: %s", id, f.Blob.Missing[id]),
+		out = append(out, client.Finding{Where: "blob", Problem: fmt.Sprintf("the result of gang %s is missing: %s", id, f.Blob.Missing[id]),
 			Advice: "check that " + f.Blob.URL + " is the same store on the nodes and gangd's hosts: a directory must be on a shared file system"})
 	}
 	return out
@@ -132,25 +133,25 @@ var remedies = map[cluster.HealthCheck]string{
 }
 
 // nodes reports the node problems that the leader sees.
-func (f Facts) nodes() (out []Finding) {
+func (f Facts) nodes() (out []client.Finding) {
 	for _, n := range f.Nodes {
 		add := func(problem, remedy string) {
-			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Advice: remedy})
+			out = append(out, client.Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Advice: remedy})
 		}
 		switch n.State {
-		case cluster.NodeUnhealthy:
-			add("node is unhealthy: "+n.Why, remedies[cmp.Or(n.FailedCheck, cluster.CheckStateDir)])
-		case cluster.NodeUnknown, cluster.NodeSilent, cluster.NodeDown, cluster.NodeFull:
+		case client.NodeUnhealthy:
+			add("node is unhealthy: "+n.Why, remedies[cmp.Or(cluster.HealthCheck(n.FailedCheck), cluster.CheckStateDir)])
+		case client.NodeUnknown, client.NodeSilent, client.NodeDown, client.NodeFull:
 			add(fmt.Sprintf("node is %s: %s", n.State, n.Why), "see docs/operate/troubleshooting.md#a-node-accepts-no-gangs")
 		}
-		if n.Plugin != "" && n.Plugin != f.Version && n.FailedCheck != cluster.CheckVersion {
+		if n.Plugin != "" && n.Plugin != f.Version && n.FailedCheck != string(cluster.CheckVersion) {
 			add(fmt.Sprintf("plugin version %s differs from gangd version %s", n.Plugin, f.Version), "install the plugins that match gangd's version and restart Nomad; running gangs are not affected")
 		}
 		if problem := clockProblem(time.Duration(n.ClockAheadMillis) * time.Millisecond); problem != "" {
 			add(problem, clockRemedy)
 		}
 		for _, g := range n.GPUs {
-			if !g.Healthy && g.Job == "" && !g.AwaitsCheck && n.State == cluster.NodeReady {
+			if !g.Healthy && g.Job == "" && !g.AwaitsCheck && n.State == client.NodeReady {
 				add(fmt.Sprintf("GPU %d is unhealthy: %s", g.Index, g.Reason), "see `gangd nodes "+n.Name+"`, and `gangd quarantine` if it is quarantined")
 			}
 		}
@@ -160,7 +161,7 @@ func (f Facts) nodes() (out []Finding) {
 
 // inconsistencies compares the leader's lanes with Nomad's jobs. The leader repairs most differences itself when it
 // is notified of them, so this finds only those that it has missed.
-func (f Facts) inconsistencies() (out []Finding) {
+func (f Facts) inconsistencies() (out []client.Finding) {
 	if !f.IsLeader {
 		return nil
 	}
@@ -168,8 +169,8 @@ func (f Facts) inconsistencies() (out []Finding) {
 	for _, l := range f.Lanes {
 		held := l.State == gang.LaneIdle || l.State == gang.LaneBusy
 		if held && f.Nomad.Err == nil && f.Nomad.Jobs[l.ID] == "" {
-			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s is missing, but its lane is %s", l.Job, l.State),
-				Advice: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: l.ID})
+			out = append(out, client.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s is missing, but its lane is %s", l.Job, l.State),
+				Advice: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: string(l.ID)})
 		}
 	}
 	return out

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // healthyFacts returns the facts of a healthy, consistent cluster.
@@ -22,7 +22,7 @@ func healthyFacts() Facts {
 		},
 		Blob:  Blob{URL: "file:///blobs"},
 		Lanes: []gang.Lane{{ID: "a", State: gang.LaneBusy, Job: "gangd.ddim.n.a"}}, Known: map[gang.LaneID]bool{"a": true},
-		Nodes: []cluster.NodeStatus{{Name: "n", State: cluster.NodeReady, Plugin: "1.2", ClockAheadMillis: 300, GPUs: []cluster.GPUStatus{{Healthy: true}}}},
+		Nodes: []client.NodeStatus{{Name: "n", State: client.NodeReady, Plugin: "1.2", ClockAheadMillis: 300, GPUs: []client.GPUStatus{{Healthy: true}}}},
 	}
 }
 
@@ -49,11 +49,11 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 		"blob: gangd cannot write":                       func(f *Facts) { f.Blob.Err = broken },
 		"blob: the result of gang sea-00000000":          func(f *Facts) { f.Blob.Missing = map[gang.ID]string{"sea-00000000": "artifacts/x"} },
 		"n: node is unknown: its driver": func(f *Facts) {
-			f.Nodes[0].State = cluster.NodeUnknown
+			f.Nodes[0].State = client.NodeUnknown
 			f.Nodes[0].Why = "its driver"
 		},
 		"n: node is down: Nomad calls it down": func(f *Facts) {
-			f.Nodes[0].State = cluster.NodeDown
+			f.Nodes[0].State = client.NodeDown
 			f.Nodes[0].Why = "Nomad calls it down"
 		},
 		"n: plugin version 1.1": func(f *Facts) { f.Nodes[0].Plugin = "1.1" },
@@ -64,12 +64,14 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 			f.Consul.Agents = []Agent{{Name: "gangd-1", Expected: true, Health: Health{Err: broken}}, {Name: "stopped", Health: Health{Err: broken}}}
 		},
 		"n: its clock is 1m0s behind": func(f *Facts) { f.Nodes[0].ClockAheadMillis = -60_000 },
-		"n: GPU 0 is unhealthy: ECC":  func(f *Facts) { f.Nodes[0].GPUs[0] = cluster.GPUStatus{Reason: "ECC"} },
+		"n: GPU 0 is unhealthy: ECC":  func(f *Facts) { f.Nodes[0].GPUs[0] = client.GPUStatus{Reason: "ECC"} },
 	} {
 		f := healthyFacts()
 		mutate(&f)
 		got := Examine(f)
-		is := func(one Finding) bool { return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Advice != "" }
+		is := func(one client.Finding) bool {
+			return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Advice != ""
+		}
 		if want == "" && len(got) == 0 || want != "" && len(got) == 1 && is(got[0]) {
 			continue
 		}
@@ -83,7 +85,7 @@ func TestExamine_ReportsNoStraysWithoutALeader(t *testing.T) {
 	f.IsLeader = false
 	f.Known = nil
 	f.Lanes = nil
-	if got := Examine(f); slices.ContainsFunc(got, func(one Finding) bool { return one.Job != "" }) {
+	if got := Examine(f); slices.ContainsFunc(got, func(one client.Finding) bool { return one.Job != "" }) {
 		t.Errorf("found %+v", got)
 	}
 }

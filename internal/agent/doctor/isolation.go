@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -29,20 +30,20 @@ type TemplateAccess struct {
 }
 
 // Warnings names the files and processes that tenants' own code can reach.
-func (i Isolation) Warnings() (out []Finding) {
+func (i Isolation) Warnings() (out []client.Finding) {
 	for _, name := range slices.Sorted(maps.Keys(i.Templates)) {
 		t := i.Templates[name]
 		if t.InputAsRoot {
-			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s parses tenants' inputs as the Nomad client's user, which is normally root", name),
+			out = append(out, client.Finding{Where: "nomad", Problem: fmt.Sprintf("template %s parses tenants' inputs as the Nomad client's user, which is normally root", name),
 				Advice: `add run_as = "service" to its config, or register the shipped template again; see docs/operate/templates.md#the-service-user`})
 		}
 		if t.Overrides != nil && t.User != "" {
-			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s runs tenants' code as the user %s: %s", name, t.User, i.exposure(name)),
+			out = append(out, client.Finding{Where: "nomad", Problem: fmt.Sprintf("template %s runs tenants' code as the user %s: %s", name, t.User, i.exposure(name)),
 				Advice: `replace its user with run_as = "tenant"; see docs/operate/templates.md#tenant-users`})
 		}
 	}
 	if i.PublicBlobDir != "" {
-		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("every local user, including tenants' code, can read the blob store %s", i.PublicBlobDir),
+		out = append(out, client.Finding{Where: "blob", Problem: fmt.Sprintf("every local user, including tenants' code, can read the blob store %s", i.PublicBlobDir),
 			Advice: fmt.Sprintf("run `chmod o-rwx %s`", i.PublicBlobDir)})
 	}
 	return append(out, i.weakNodes()...)

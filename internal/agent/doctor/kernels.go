@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -15,18 +16,18 @@ const (
 )
 
 // Findings names the nodes that do not run a template, because they cannot isolate its tenants.
-func (i Isolation) Findings() []Finding {
+func (i Isolation) Findings() []client.Finding {
 	return i.describeNodes("cannot run", gang.Isolation.ErrorAttributes)
 }
 
 // weakNodes names the nodes that run such a template anyway, because of allow_weak_isolation.
-func (i Isolation) weakNodes() []Finding {
+func (i Isolation) weakNodes() []client.Finding {
 	return i.describeNodes("allow_weak_isolation applies to", gang.Isolation.RiskAttributes)
 }
 
 // describeNodes reports the node attributes that concern a template. It groups the nodes by the attribute's text,
 // since a cluster's nodes usually have the same kernel.
-func (i Isolation) describeNodes(prefix string, attributesOf func(gang.Isolation) []string) (out []Finding) {
+func (i Isolation) describeNodes(prefix string, attributesOf func(gang.Isolation) []string) (out []client.Finding) {
 	templates := make(map[string][]string) // by attribute
 	for _, name := range slices.Sorted(maps.Keys(i.Templates)) {
 		for _, attribute := range attributesOf(i.Templates[name].Needs) {
@@ -37,7 +38,7 @@ func (i Isolation) describeNodes(prefix string, attributesOf func(gang.Isolation
 		nodes := namesByAttribute(i.Nodes, attribute)
 		for _, text := range slices.Sorted(maps.Keys(nodes)) {
 			problem := fmt.Sprintf("%s %s: %s", prefix, listSome(templates[attribute]), text)
-			out = append(out, Finding{Where: listSome(nodes[text]), Problem: problem, Advice: supportedHosts})
+			out = append(out, client.Finding{Where: listSome(nodes[text]), Problem: problem, Advice: supportedHosts})
 		}
 	}
 	return out

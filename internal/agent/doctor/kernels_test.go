@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -26,11 +27,11 @@ func TestIsolation_ReportsKernelsOnlyForTemplatesThatNeedMore(t *testing.T) {
 	}
 
 	facts.Templates["jobspec"] = TemplateAccess{Needs: gang.Isolation{TenantCode: true, RunAs: true}}
-	want := Finding{Where: "old-0, old-1, old-2 and 2 more", Problem: "cannot run jobspec: needs Linux 5.8", Advice: supportedHosts}
+	want := client.Finding{Where: "old-0, old-1, old-2 and 2 more", Problem: "cannot run jobspec: needs Linux 5.8", Advice: supportedHosts}
 	if got := facts.Findings(); len(got) != 1 || got[0] != want {
 		t.Errorf("the findings are %v, want %v", got, want)
 	}
-	want = Finding{Where: "weak", Problem: "allow_weak_isolation applies to jobspec: processes are visible", Advice: supportedHosts}
+	want = client.Finding{Where: "weak", Problem: "allow_weak_isolation applies to jobspec: processes are visible", Advice: supportedHosts}
 	if got := facts.Warnings(); len(got) != 1 || got[0] != want {
 		t.Errorf("the warnings are %v, want %v", got, want)
 	}

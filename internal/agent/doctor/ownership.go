@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -23,10 +24,10 @@ func (f Facts) UnrecordedLanes() []gang.LaneID {
 	})
 }
 
-func (f Facts) strays() (out []Finding) {
+func (f Facts) strays() (out []client.Finding) {
 	for _, lane := range f.UnrecordedLanes() {
 		job := f.Nomad.Jobs[lane]
-		stray := Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Advice: "`gangd doctor -fix` purges it", Job: job}
+		stray := client.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Advice: "`gangd doctor -fix` purges it", Job: job}
 		if id := f.Ownership.Orphans[lane]; id != "" {
 			stray.Problem = fmt.Sprintf("job %s runs gang %s, but Consul has no record of that run, as after the restore of an older snapshot; its node takes no gangs", job, id)
 			stray.Advice = "restore a newer snapshot, wait for the run to end, or stop it with `gangd doctor -fix`; without its record, its result is not published"

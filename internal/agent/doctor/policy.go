@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/policy"
 )
 
@@ -20,14 +21,14 @@ type Access struct {
 }
 
 // Warnings names the ways in which one tenant could still harm others.
-func (a Access) Warnings() (out []Finding) {
+func (a Access) Warnings() (out []client.Finding) {
 	if !a.Authenticated {
-		return []Finding{{Where: "gangd", Problem: "authentication is disabled, so any client can act as any tenant, or as an operator",
+		return []client.Finding{{Where: "gangd", Problem: "authentication is disabled, so any client can act as any tenant, or as an operator",
 			Advice: "enable it before tenants share the cluster; see docs/operate/security.md#secure-a-running-cluster"}}
 	}
 	warn := func(open func(policy.Tenant) bool, problem, remedy string) {
 		if tenants := a.tenantsWhere(open); tenants != "" {
-			out = append(out, Finding{Where: "policy", Problem: tenants + " " + problem, Advice: remedy})
+			out = append(out, client.Finding{Where: "policy", Problem: tenants + " " + problem, Advice: remedy})
 		}
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(a.VideoTemplates))) {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 )
 
@@ -24,11 +24,11 @@ func sampled(e link.Sampled) (in msg.GPUsSampled) {
 		return new(int(*value))
 	}
 	in.UUIDs = e.UUIDs
-	in.GPUs = make([]*gang.Telemetry, len(e.UUIDs))
+	in.GPUs = make([]*client.Telemetry, len(e.UUIDs))
 	in.Window = time.Duration(min(e.Samples.WindowMillis, maxMillis)) * time.Millisecond
 	for _, s := range e.Samples.Gpus {
 		if i := slices.Index(e.UUIDs, s.Uuid); i >= 0 {
-			in.GPUs[i] = &gang.Telemetry{
+			in.GPUs[i] = &client.Telemetry{
 				GPUs: 1, Percent: upTo(s.BusyPercent, 100), MemoryMiB: upTo(s.MemoryUsedMib, maxMemoryMiB),
 				Celsius: upTo(s.Celsius, maxCelsius), Watts: upTo(s.Watts, maxWatts),
 			}

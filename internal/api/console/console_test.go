@@ -10,33 +10,34 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 type fakeSource struct {
-	nodes []cluster.NodeStatus
-	gangs []gang.Summary
+	nodes []client.NodeStatus
+	gangs []ganginfo.Summary
 	delay time.Duration
 	err   error
 	reads int
 }
 
-func (f *fakeSource) Nodes(context.Context, ...string) ([]cluster.NodeStatus, error) {
+func (f *fakeSource) Nodes(context.Context, ...string) ([]client.NodeStatus, error) {
 	return f.nodes, nil
 }
-func (*fakeSource) Shares(context.Context) (gang.Shares, error)          { return gang.Shares{}, nil }
-func (*fakeSource) Windows(context.Context) ([]gang.WindowStatus, error) { return nil, nil }
-func (*fakeSource) Conditions(context.Context) ([]gang.Condition, error) { return nil, nil }
+func (*fakeSource) Shares(context.Context) (client.Shares, error)            { return client.Shares{}, nil }
+func (*fakeSource) Windows(context.Context) ([]ganginfo.WindowStatus, error) { return nil, nil }
+func (*fakeSource) Conditions(context.Context) ([]ganginfo.Condition, error) { return nil, nil }
 
-func (*fakeSource) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
-	return []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-bad"}}}, nil
+func (*fakeSource) Quarantines(context.Context) ([]ganginfo.QuarantineStatus, error) {
+	return []ganginfo.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-bad"}}}, nil
 }
 
-func (f *fakeSource) Overview(ctx context.Context) (gang.Overview, error) {
+func (f *fakeSource) Overview(ctx context.Context) (ganginfo.Overview, error) {
 	f.reads++
 	time.Sleep(f.delay)
-	return gang.Overview{Gangs: f.gangs, WarmModels: map[gang.LaneID]string{"idle": "wan"}}, errors.Join(f.err, ctx.Err())
+	return ganginfo.Overview{Gangs: f.gangs, WarmModels: map[gang.LaneID]string{"idle": "wan"}}, errors.Join(f.err, ctx.Err())
 }
 
 func snapshotOf(t *testing.T, f *fakeSource) *Snapshot {
@@ -89,12 +90,12 @@ func TestErrorsAreNotCached(t *testing.T) {
 
 func TestMapClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
 	s := snapshotOf(t, &fakeSource{
-		gangs: []gang.Summary{{ID: "a", Tenant: "acme", State: gang.Running, Model: "wan"}, {ID: "b", Tenant: "other", State: gang.Launching}},
-		nodes: []cluster.NodeStatus{
-			{Name: "n0", State: cluster.NodeReady, GPUs: []cluster.GPUStatus{
+		gangs: []ganginfo.Summary{{ID: "a", Tenant: "acme", State: gang.Running, Model: "wan"}, {ID: "b", Tenant: "other", State: gang.Launching}},
+		nodes: []client.NodeStatus{
+			{Name: "n0", State: client.NodeReady, GPUs: []client.GPUStatus{
 				{Healthy: true, Gang: "a", Faults: 1}, {Healthy: true, Gang: "b"}, {Healthy: true, Lane: "idle"}, {Healthy: true}, {Job: "batch"}, {UUID: "GPU-bad"}, {},
 			}},
-			{Name: "n1", State: cluster.NodeDown, GPUs: []cluster.GPUStatus{{Healthy: true}}},
+			{Name: "n1", State: client.NodeDown, GPUs: []client.GPUStatus{{Healthy: true}}},
 		},
 	})
 	want := []GPUUse{
@@ -111,13 +112,13 @@ func TestMapClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
 }
 
 func TestGangsAreFilteredAndPagedInQueueOrder(t *testing.T) {
-	gangs := []gang.Summary{
+	gangs := []ganginfo.Summary{
 		{ID: "done", Tenant: "acme", State: gang.Failed},
-		{ID: "retry", Tenant: "acme", State: gang.Queued, Code: gang.CodeBackoff},
+		{ID: "retry", Tenant: "acme", State: gang.Queued, Code: client.WaitBackoff},
 		{ID: "busy", Tenant: "other", State: gang.Running, Tier: "batch", Model: "wan"},
 	}
 	for position := 2 * PageSize; position > 0; position-- {
-		gangs = append(gangs, gang.Summary{ID: gang.ID(fmt.Sprint("q", position)), Tenant: "acme", State: gang.Queued, Position: position})
+		gangs = append(gangs, ganginfo.Summary{ID: gang.ID(fmt.Sprint("q", position)), Tenant: "acme", State: gang.Queued, Position: position})
 	}
 	s := snapshotOf(t, &fakeSource{gangs: gangs})
 	for _, c := range []struct {
@@ -130,7 +131,7 @@ func TestGangsAreFilteredAndPagedInQueueOrder(t *testing.T) {
 		{Filter{Phase: Pending, Page: 9}, "retry", 3, 101},
 		{Filter{Tenant: "acme"}, "q1", 1, 102},
 		{Filter{Tier: "batch"}, "busy", 1, 1},
-		{Filter{Code: gang.CodeBackoff}, "retry", 1, 1},
+		{Filter{Code: client.WaitBackoff}, "retry", 1, 1},
 		{Filter{Search: "wa"}, "busy", 1, 1},
 		{Filter{Search: "failed"}, "done", 1, 1},
 	} {
@@ -141,10 +142,10 @@ func TestGangsAreFilteredAndPagedInQueueOrder(t *testing.T) {
 }
 
 func TestMap_ShowsATenantOnlyItsOwnLoad(t *testing.T) {
-	sample := &gang.Telemetry{GPUs: 1, Percent: new(90), MemoryMiB: new(7), Watts: new(600)}
+	sample := &client.Telemetry{GPUs: 1, Percent: new(90), MemoryMiB: new(7), Watts: new(600)}
 	s := snapshotOf(t, &fakeSource{
-		gangs: []gang.Summary{{ID: "a", Tenant: "acme", State: gang.Running}, {ID: "b", Tenant: "other", State: gang.Running}},
-		nodes: []cluster.NodeStatus{{Name: "n0", State: cluster.NodeReady, Telemetry: sample, GPUs: []cluster.GPUStatus{
+		gangs: []ganginfo.Summary{{ID: "a", Tenant: "acme", State: gang.Running}, {ID: "b", Tenant: "other", State: gang.Running}},
+		nodes: []client.NodeStatus{{Name: "n0", State: client.NodeReady, Telemetry: sample, GPUs: []client.GPUStatus{
 			{Gang: "a", Telemetry: sample, TelemetryOfGang: true}, {Gang: "a", Telemetry: sample}, {Gang: "b", Telemetry: sample, TelemetryOfGang: true}, {},
 		}}},
 	})

@@ -5,7 +5,8 @@ import (
 	"math"
 	"strings"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // PageSize is the number of gangs in a page.
@@ -22,7 +23,7 @@ const (
 	Finished
 )
 
-func phaseOf(g *gang.Summary) Phase {
+func phaseOf(g *ganginfo.Summary) Phase {
 	switch {
 	case g.State.Terminal():
 		return Finished
@@ -33,7 +34,7 @@ func phaseOf(g *gang.Summary) Phase {
 }
 
 // tableOrder sorts pending gangs by queue position, and the others newest first.
-func tableOrder(a, b *gang.Summary) int {
+func tableOrder(a, b *ganginfo.Summary) int {
 	if a.Position > 0 && b.Position > 0 {
 		return cmp.Compare(a.Position, b.Position)
 	}
@@ -45,20 +46,20 @@ func tableOrder(a, b *gang.Summary) int {
 	)
 }
 
-func visible(g *gang.Summary, tenant string) bool { return tenant == "" || g.Tenant == tenant }
+func visible(g *ganginfo.Summary, tenant string) bool { return tenant == "" || g.Tenant == tenant }
 
 // Filter selects gangs. Zero fields match all.
 type Filter struct {
 	Phase        Phase
 	Tenant, Tier string
-	Code         gang.Code
+	Code         client.WaitCode
 	// Search matches a state, or a part of the ID, template or model.
 	Search string
 	// Page counts from 1. A page beyond the end selects the last.
 	Page int
 }
 
-func (f Filter) matches(g *gang.Summary) bool {
+func (f Filter) matches(g *ganginfo.Summary) bool {
 	return (f.Phase == AnyPhase || phaseOf(g) == f.Phase) && visible(g, f.Tenant) &&
 		(f.Tier == "" || g.Tier == f.Tier) && (f.Code == "" || g.Code == f.Code) &&
 		(strings.Contains(string(g.ID), f.Search) || strings.Contains(g.Template, f.Search) ||
@@ -66,7 +67,7 @@ func (f Filter) matches(g *gang.Summary) bool {
 }
 
 // Gangs returns a page of the matching gangs, its number, and the number of matches.
-func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*gang.Summary, page, total int) {
+func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*ganginfo.Summary, page, total int) {
 	page = 1
 	for _, g := range s.gangs {
 		if !visible(g, tenant) || !f.matches(g) {
@@ -120,7 +121,7 @@ func (s *Snapshot) count(tenant string) GangCounts {
 	return c
 }
 
-func (c *GangCounts) addPending(g *gang.Summary) {
+func (c *GangCounts) addPending(g *ganginfo.Summary) {
 	c.Pending++
 	c.PendingGPUs += g.GPUs
 	if g.Code != "" {

@@ -8,8 +8,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // GPUMap says what each GPU is doing. GPUs with the same use share one entry.
@@ -34,7 +34,7 @@ type MapNode struct {
 type GPULoad [4]int
 
 // loads returns nil if the node has no samples. A tenant sees only those of its own gangs' work.
-func (s *Snapshot) loads(n *cluster.NodeStatus, tenant string) []GPULoad {
+func (s *Snapshot) loads(n *client.NodeStatus, tenant string) []GPULoad {
 	if n.Telemetry == nil {
 		return nil
 	}
@@ -123,8 +123,8 @@ func (s *Snapshot) gpuMap(tenant string) GPUMap {
 	return out
 }
 
-func (s *Snapshot) hosts(n *cluster.NodeStatus, tenant string) bool {
-	return slices.ContainsFunc(n.GPUs, func(gpu cluster.GPUStatus) bool {
+func (s *Snapshot) hosts(n *client.NodeStatus, tenant string) bool {
+	return slices.ContainsFunc(n.GPUs, func(gpu client.GPUStatus) bool {
 		g := s.placed[gang.ID(gpu.Gang)]
 		return g != nil && g.Tenant == tenant
 	})
@@ -141,7 +141,7 @@ func (u GPUUse) seenBy(tenant string) GPUUse {
 	return GPUUse{State: "hidden"}
 }
 
-func (s *Snapshot) use(n *cluster.NodeStatus, gpu *cluster.GPUStatus) GPUUse {
+func (s *Snapshot) use(n *client.NodeStatus, gpu *client.GPUStatus) GPUUse {
 	use := GPUUse{State: "free", Health: s.health(n, gpu), Gang: gpu.Gang}
 	switch g := s.placed[gang.ID(gpu.Gang)]; {
 	case g != nil:
@@ -152,7 +152,7 @@ func (s *Snapshot) use(n *cluster.NodeStatus, gpu *cluster.GPUStatus) GPUUse {
 		use.State = "stopping"
 	case gpu.Job != "":
 		use.State = "other_job"
-	case !gpu.Healthy || n.State != cluster.NodeReady:
+	case !gpu.Healthy || n.State != client.NodeReady:
 		use.State = "unavailable"
 	case gpu.Lane != "":
 		use.State = "warm"
@@ -171,13 +171,13 @@ func activity(state gang.State) string {
 	return "stopping"
 }
 
-func (s *Snapshot) health(n *cluster.NodeStatus, gpu *cluster.GPUStatus) string {
+func (s *Snapshot) health(n *client.NodeStatus, gpu *client.GPUStatus) string {
 	switch {
 	case s.quarantined[gpu.UUID]:
 		return "quarantined"
 	case !gpu.Healthy && gpu.Job == "":
 		return "unhealthy"
-	case n.State != cluster.NodeReady:
+	case n.State != client.NodeReady:
 		return "node_not_ready"
 	case gpu.Faults > 0:
 		return "recent_faults"

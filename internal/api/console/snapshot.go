@@ -9,30 +9,31 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Source reads the leader's state. The caller owns the results.
 type Source interface {
-	Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error)
-	Overview(ctx context.Context) (gang.Overview, error)
-	Shares(ctx context.Context) (gang.Shares, error)
-	Windows(ctx context.Context) ([]gang.WindowStatus, error)
-	Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
-	Conditions(ctx context.Context) ([]gang.Condition, error)
+	Nodes(ctx context.Context, only ...string) ([]client.NodeStatus, error)
+	Overview(ctx context.Context) (ganginfo.Overview, error)
+	Shares(ctx context.Context) (client.Shares, error)
+	Windows(ctx context.Context) ([]ganginfo.WindowStatus, error)
+	Quarantines(ctx context.Context) ([]ganginfo.QuarantineStatus, error)
+	Conditions(ctx context.Context) ([]ganginfo.Condition, error)
 }
 
 // Snapshot is the cluster's state. Viewers share it and must not modify it.
 type Snapshot struct {
-	Shares      gang.Shares
-	Windows     []gang.WindowStatus
-	Quarantines []gang.QuarantineStatus
-	Conditions  []gang.Condition
+	Shares      client.Shares
+	Windows     []ganginfo.WindowStatus
+	Quarantines []ganginfo.QuarantineStatus
+	Conditions  []ganginfo.Condition
 
-	nodes       []cluster.NodeStatus
-	gangs       []*gang.Summary // in table order
-	placed      map[gang.ID]*gang.Summary
+	nodes       []client.NodeStatus
+	gangs       []*ganginfo.Summary // in table order
+	placed      map[gang.ID]*ganginfo.Summary
 	warmModels  map[gang.LaneID]string
 	quarantined map[string]bool
 
@@ -77,9 +78,9 @@ func take(ctx context.Context, source Source) (*Snapshot, error) {
 
 // qualifyDomains puts the datacenter before each node's domains if there are several, because
 // they may use the same names.
-func qualifyDomains(nodes []cluster.NodeStatus) {
-	first := slices.IndexFunc(nodes, func(n cluster.NodeStatus) bool { return len(n.GPUs) > 0 })
-	if !slices.ContainsFunc(nodes, func(n cluster.NodeStatus) bool { return len(n.GPUs) > 0 && n.Datacenter != nodes[first].Datacenter }) {
+func qualifyDomains(nodes []client.NodeStatus) {
+	first := slices.IndexFunc(nodes, func(n client.NodeStatus) bool { return len(n.GPUs) > 0 })
+	if !slices.ContainsFunc(nodes, func(n client.NodeStatus) bool { return len(n.GPUs) > 0 && n.Datacenter != nodes[first].Datacenter }) {
 		return
 	}
 	for i := range nodes {
@@ -87,9 +88,9 @@ func qualifyDomains(nodes []cluster.NodeStatus) {
 	}
 }
 
-func (s *Snapshot) index(overview gang.Overview) {
-	s.gangs = make([]*gang.Summary, len(overview.Gangs))
-	s.placed = make(map[gang.ID]*gang.Summary)
+func (s *Snapshot) index(overview ganginfo.Overview) {
+	s.gangs = make([]*ganginfo.Summary, len(overview.Gangs))
+	s.placed = make(map[gang.ID]*ganginfo.Summary)
 	for i := range overview.Gangs {
 		g := &overview.Gangs[i]
 		s.gangs[i] = g
@@ -108,12 +109,12 @@ func (s *Snapshot) index(overview gang.Overview) {
 }
 
 // Node finds a node by ID, or else by name.
-func (s *Snapshot) Node(key string) (cluster.NodeStatus, bool) {
+func (s *Snapshot) Node(key string) (client.NodeStatus, bool) {
 	// A host that rejoined Nomad has several nodes of one name, and the last is current.
 	for _, n := range slices.Backward(s.nodes) {
 		if n.ID == key || n.Name == key {
 			return n, true
 		}
 	}
-	return cluster.NodeStatus{}, false
+	return client.NodeStatus{}, false
 }

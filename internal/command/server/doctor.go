@@ -8,7 +8,6 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent"
-	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/command/internal/buildinfo"
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
 	"github.com/gangd/gangd/internal/command/internal/display"
@@ -88,8 +87,7 @@ func diagnoseLocally(ctx context.Context, t *terminal.Terminal, files []string, 
 	if err != nil {
 		return client.Report{}, err
 	}
-	report, err := agent.Diagnose(ctx, cfg, buildinfo.Version, fix)
-	return api.ReportView(report), err
+	return agent.Diagnose(ctx, cfg, buildinfo.Version, fix)
 }
 
 func showFindings(t *terminal.Terminal, found []client.Finding) {

@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/replay"
 	"github.com/gangd/gangd/internal/timespan"
@@ -286,7 +287,7 @@ func atMillis(at time.Time) int64 {
 // explainReplayed prints what "gangd explain" would have printed, and the gang's history.
 func explainReplayed(t *terminal.Terminal, e *scheduler.Engine, id gang.ID, history [][]string) {
 	x := e.Explainer(t.Now())
-	o := gang.Explanation{Status: gang.Status{Record: gang.Record{ID: id, State: gang.Running}}}
+	o := ganginfo.Explanation{Status: ganginfo.Status{Record: gang.Record{ID: id, State: gang.Running}}}
 	reason, place, waits := x.Reason(id)
 	starts, ends, protected := e.ExpectedTimes(id, t.Now())
 	switch {
@@ -294,7 +295,7 @@ func explainReplayed(t *terminal.Terminal, e *scheduler.Engine, id gang.ID, hist
 		o.State = gang.Queued
 		o.Position = place
 		o.SetWait(&reason)
-		o.Ahead, o.Waiting = x.Ahead(id, gang.MaxAhead)
+		o.Ahead, o.Waiting = x.Ahead(id, ganginfo.MaxAhead)
 		o.Starts = atMillis(starts)
 	case !ends.IsZero():
 		o.Ends = atMillis(ends)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
@@ -24,7 +25,7 @@ func TestSimLog(t *testing.T) {
 	for _, f := range []sim.Fact{
 		sim.Submitted{Tenant: "acme", Tier: "production", GPUs: 16},
 		sim.Rejected{Reason: "there is no such GPU"},
-		sim.Pending{Code: gang.CodeVictims, Reason: "2 gangs are to stop"},
+		sim.Pending{Code: client.WaitVictims, Reason: "2 gangs are to stop"},
 		sim.Reserved{Start: sim.Seconds(90 * time.Second)},
 		sim.Reserved{Start: sim.Seconds(2 * time.Hour), MovedBy: "overrun"},
 		sim.Started{Attempt: 2, GPUs: 24, Members: many, Warm: 3, ResumedFrom: sim.Seconds(1500 * time.Millisecond)},

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/caches"
 	"github.com/gangd/gangd/internal/coordinator/feed"
@@ -180,15 +181,15 @@ func (a *Autoscaler) phase(o nodes.Observed, pool *capacity.Pool) capacity.Phase
 	switch {
 	case o.Draining:
 		return capacity.Leaving
-	case o.Noticed, pool.Spot && o.State == cluster.NodeSilent: // Nomad takes minutes to notice
+	case o.Noticed, pool.Spot && o.State == client.NodeSilent: // Nomad takes minutes to notice
 		return capacity.Reclaimed
 	case pool.Spot && o.Eligible && !o.Reported && a.InService(pool.Name, o.ID): // it vanished during a failover
 		return capacity.Reclaimed
-	case n == nil || n.State == cluster.NodeMaintenance || o.Superseded:
+	case n == nil || n.State == client.NodeMaintenance || o.Superseded:
 		return capacity.NotReady
 	case !a.InService(pool.Name, o.ID) && a.unchecked(n): // the check is part of its boot
 		return capacity.NotReady
-	case o.State == cluster.NodeReady || o.State == cluster.NodeFull:
+	case o.State == client.NodeReady || o.State == client.NodeFull:
 		return capacity.Ready
 	}
 	return capacity.NotReady

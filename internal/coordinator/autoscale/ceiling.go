@@ -6,6 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 // Check is like scheduler.Engine.Check, but assumes that every pool is at its maximum.
@@ -60,7 +61,7 @@ func (a *Autoscaler) updateCeiling(id string) {
 func (a *Autoscaler) LargestPoolNode(spec *gang.Spec) (gpus int, restricted bool) {
 	allowed := a.AllowedPools(a.templateNodes.Requirements(spec))
 	for _, p := range allowed {
-		if gang.GPUMatches(spec.GPU, p.GPU) {
+		if gpumodel.Matches(spec.GPU, p.GPU) {
 			gpus = max(gpus, p.GPUs)
 		}
 	}

@@ -5,10 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/fleet/capacity"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // announce logs changed counts, and wakes the watchers of gangs whose wait has changed.
@@ -26,13 +27,13 @@ func (a *Autoscaler) announce(previous, plan capacity.Plan) {
 }
 
 // nodesWouldHelp reports whether more nodes could end a wait with this code from the engine.
-func nodesWouldHelp(code gang.Code) bool {
-	return code != gang.CodeHeld && code != gang.CodeQuota && code != gang.CodeVictims && code != gang.CodeUploading
+func nodesWouldHelp(code client.WaitCode) bool {
+	return code != client.WaitHeld && code != client.WaitQuota && code != client.WaitVictims && code != client.WaitUploading
 }
 
 // Provisions reports whether a pending gang is waiting for nodes that have been ordered, and that should arrive
 // before its reserved GPUs, if any, are free. code is the engine's wait code.
-func (a *Autoscaler) Provisions(g *gangs.Gang, code gang.Code) bool {
+func (a *Autoscaler) Provisions(g *gangs.Gang, code client.WaitCode) bool {
 	ready := a.Current().Waits[g.ID()].Ready
 	if ready.IsZero() || !nodesWouldHelp(code) {
 		return false
@@ -42,7 +43,7 @@ func (a *Autoscaler) Provisions(g *gangs.Gang, code gang.Code) bool {
 }
 
 // Explain adds to a pending gang's wait reason which nodes it is waiting for, or why none are ordered.
-func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
+func (a *Autoscaler) Explain(g *gangs.Gang, reason *ganginfo.WaitReason) {
 	wait, needsNodes := a.Current().Waits[g.ID()]
 	if !needsNodes || !nodesWouldHelp(reason.Code) {
 		return
@@ -51,13 +52,13 @@ func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
 	left := wait.Ready.Sub(a.step.Now())
 	switch {
 	case a.Provisions(g, reason.Code):
-		*reason = gang.WaitReason{Code: gang.CodeProvisioning, Detail: wait.Reason}
+		*reason = ganginfo.WaitReason{Code: client.WaitProvisioning, Detail: wait.Reason}
 		if left <= time.Second { // the planner always expects a late node within a second
 			reason.Detail += ", but are taking longer than expected"
 		} else {
 			reason.StartsInMillis = left.Milliseconds()
 		}
-	case !reserved && reason.Code == gang.CodeCapacity: // the engine would blame unavailable nodes
+	case !reserved && reason.Code == client.WaitCapacity: // the engine would blame unavailable nodes
 		reason.Detail = fmt.Sprintf("needs %d GPUs, but %s", g.SmallestSize(), wait.Reason)
 	default:
 		reason.Detail += "; " + wait.Reason
@@ -65,14 +66,14 @@ func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
 }
 
 // Problems lists the problems of the pools for `gangd doctor`.
-func (a *Autoscaler) Problems() []gang.Condition {
+func (a *Autoscaler) Problems() []ganginfo.Condition {
 	out := slices.Concat(a.Conditions(a.nodes.Name), a.templateConditions(), a.uploadConditions())
 	for i, plan := range a.Current().Pools {
 		if plan.Overdue == 0 && len(plan.Stuck) == 0 {
 			continue
 		}
 		if node := a.pausedBy(&a.Config().Pools[i]); node != "" {
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where:   "pool " + plan.Name,
 				Problem: fmt.Sprintf("node %s is initializing or draining in Nomad, which by default pauses the Autoscaler for the whole pool", node),
 				Remedy:  "set node_filter_ignore_init and node_filter_ignore_drain in the Autoscaler's target plugin",
@@ -83,13 +84,13 @@ func (a *Autoscaler) Problems() []gang.Condition {
 }
 
 // templateConditions reports the templates in use whose requirements no node and no pool meets.
-func (a *Autoscaler) templateConditions() (out []gang.Condition) {
+func (a *Autoscaler) templateConditions() (out []ganginfo.Condition) {
 	if !a.Enabled() || a.templateNodes.NodeCount() > 0 {
 		return nil // coordinator.View.Conditions covers clusters with nodes
 	}
 	for _, template := range a.templates.Names() {
 		if len(a.AllowedPools(a.templateNodes.Placement(template).Requirements)) == 0 {
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where:   "nomad",
 				Problem: fmt.Sprintf("no pool can supply nodes that meet the requirements of template %s", template),
 				Remedy:  "correct the template, or correct the pools and reload gangd",

@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // How long a driver plugin may take to report an upload: spooledWait after a keeper has spooled the output, and
@@ -56,10 +57,10 @@ func (a *Autoscaler) holdNodes(members []capacity.Node) {
 }
 
 // uploadConditions names the nodes that scale-in keeps for their failed uploads.
-func (a *Autoscaler) uploadConditions() (out []gang.Condition) {
+func (a *Autoscaler) uploadConditions() (out []ganginfo.Condition) {
 	for _, id := range a.nodes.IDs() {
 		if pool := a.PoolOf(id); pool != nil && a.nodes.Observe(id).UploadsFailing {
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where:   a.nodes.Name(id),
 				Problem: fmt.Sprintf("it failed to upload gangs' files or logs, so pool %s keeps it for up to %.0f hours", pool.Name, gang.UploadRetryPeriod.Hours()),
 				Remedy:  "restore its access to the blob store, or give them up by deleting .gangd-partial-output/*.deferred in its alloc_dir",

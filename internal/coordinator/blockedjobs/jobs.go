@@ -14,6 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -128,15 +130,15 @@ func (b *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*la
 }
 
 // Conditions reports the ordinary jobs that Nomad cannot place because of gangd.
-func (b *Tracker) Conditions() []gang.Condition {
+func (b *Tracker) Conditions() []ganginfo.Condition {
 	return slices.Concat(b.blockedByIdleLanes(), b.blockedByGrouping())
 }
 
-func (b *Tracker) blockedByIdleLanes() (out []gang.Condition) {
+func (b *Tracker) blockedByIdleLanes() (out []ganginfo.Condition) {
 	for i := range min(len(b.groups), maxIdleLaneChecks) {
 		group := &b.groups[i]
 		if lanes := b.victims(group); len(lanes) > 0 {
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where: "nomad",
 				Problem: fmt.Sprintf("job %s in namespace %s is blocked by idle lanes on nodes such as %s",
 					group.Job, group.Namespace, b.engine.Cluster().Node(lanes[0].Node()).Name),
@@ -148,7 +150,7 @@ func (b *Tracker) blockedByIdleLanes() (out []gang.Condition) {
 }
 
 // blockedByGrouping reports the jobs that cannot run on gangd's nodes only because of the device plugin's grouping setting.
-func (b *Tracker) blockedByGrouping() (out []gang.Condition) {
+func (b *Tracker) blockedByGrouping() (out []ganginfo.Condition) {
 	for _, group := range b.groups {
 		if group.Exhausted || group.GPUs() == 0 {
 			continue
@@ -160,11 +162,11 @@ func (b *Tracker) blockedByGrouping() (out []gang.Condition) {
 				continue
 			}
 			d := group.MissingDevice(p)
-			shared := feasibility.Device{Name: "nvidia/gpu/" + gang.GPUBaseModel(n.Model), Count: len(n.GPUs)}
+			shared := feasibility.Device{Name: "nvidia/gpu/" + gpumodel.Base(n.Model), Count: len(n.GPUs)}
 			if d == nil || !shared.Satisfies(*d) && d.Name != "gangd/gpu" {
 				continue
 			}
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where: "nomad",
 				Problem: fmt.Sprintf("job %s in namespace %s is blocked: it asks for %d of device %q, which no device group of nodes such as %s offers",
 					group.Job, group.Namespace, d.Count, d.Name, n.Name),

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -14,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -118,8 +120,8 @@ func (d *Disks) Expire() {
 }
 
 // ExplainWait adds disk pressure to the wait reason of a gang that lacks nodes.
-func (d *Disks) ExplainWait(wait *gang.WaitReason) {
-	lacksNodes := []gang.Code{gang.CodeCapacity, gang.CodeConstraint, gang.CodeFragmented, gang.CodeTopology, gang.CodeGPUModel}
+func (d *Disks) ExplainWait(wait *ganginfo.WaitReason) {
+	lacksNodes := []client.WaitCode{client.WaitCapacity, client.WaitConstraint, client.WaitFragmented, client.WaitTopology, client.WaitGPUModel}
 	if len(d.hosts) > 0 && slices.Contains(lacksNodes, wait.Code) {
 		shortage := strings.TrimSuffix(wait.Detail, scheduler.AwaitsRecovery) // this suffix must stay last
 		wait.Detail = fmt.Sprintf("%s; disk pressure excludes %d of the cluster's nodes%s", shortage, len(d.hosts), wait.Detail[len(shortage):])
@@ -128,10 +130,10 @@ func (d *Disks) ExplainWait(wait *gang.WaitReason) {
 
 // Conditions names the largest disk user of each host under pressure. A node's status cannot name it, because all
 // tenants can read that status.
-func (d *Disks) Conditions() (out []gang.Condition) {
+func (d *Disks) Conditions() (out []ganginfo.Condition) {
 	for _, uuid := range step.SortedKeys(d.hosts) {
 		if _, node, _ := d.nodes.Locate(uuid); node != "" && d.hosts[uuid].use != "" {
-			out = append(out, gang.Condition{Where: node, Problem: fmt.Sprintf("under disk pressure, gangd's largest user is %s: %s", d.hosts[uuid].name, d.hosts[uuid].use),
+			out = append(out, ganginfo.Condition{Where: node, Problem: fmt.Sprintf("under disk pressure, gangd's largest user is %s: %s", d.hosts[uuid].name, d.hosts[uuid].use),
 				Remedy: "gangd stops a gang that has filled the disk; if something else has, free that space; see docs/operate/nodes.md#disk-pressure"})
 		}
 	}

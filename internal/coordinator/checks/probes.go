@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/health"
@@ -20,6 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -86,7 +88,7 @@ func (p *Probes) probe(suspects []string) {
 	}
 	var reachable []Peer
 	for _, n := range p.engine.Cluster().Nodes() {
-		if len(n.GPUs) == 0 || n.State == cluster.NodeDown {
+		if len(n.GPUs) == 0 || n.State == client.NodeDown {
 			continue
 		}
 		if address := p.nodes.ProbeAddress(n.GPUs[0].UUID); address != "" {
@@ -169,7 +171,7 @@ func nodesOf(p gang.Placement) []string {
 func (p *Probes) gpuNodes() int {
 	count := 0
 	for _, n := range p.engine.Cluster().Nodes() {
-		if len(n.GPUs) > 0 && n.State != cluster.NodeDown {
+		if len(n.GPUs) > 0 && n.State != client.NodeDown {
 			count++
 		}
 	}
@@ -250,16 +252,16 @@ func (p *Probes) NodeChecked(in msg.NodeChecked) {
 }
 
 // Conditions reports the problems that do not make a node unhealthy.
-func (p *Probes) Conditions() (out []gang.Condition) {
+func (p *Probes) Conditions() (out []ganginfo.Condition) {
 	for _, s := range p.strikes.Suspects() {
 		if !s.SetAside {
-			out = append(out, gang.Condition{Where: p.nodes.Name(s.Node), Problem: s.String(),
+			out = append(out, ganginfo.Condition{Where: p.nodes.Name(s.Node), Problem: s.String(),
 				Remedy: "read the logs of the failed attempts; to take the node out of service, run `nomad node eligibility -disable`"})
 		}
 	}
 	failures := slices.DeleteFunc(p.store.Failures(), func(f StoreFailure) bool { return f.Excluded })
 	if len(failures) > 0 {
-		out = append(out, gang.Condition{Where: "blob", Problem: fmt.Sprintf("%s cannot use the blob store: %s", p.nameHosts(failures), failures[0].Err),
+		out = append(out, ganginfo.Condition{Where: "blob", Problem: fmt.Sprintf("%s cannot use the blob store: %s", p.nameHosts(failures), failures[0].Err),
 			Remedy: "restore the store, or the nodes' access to it: a file:// store must be one file system, mounted at the same path on all nodes and agents; " +
 				"the nodes stay in service while no other node can use it either"})
 	}

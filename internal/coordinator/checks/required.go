@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/caches"
 	"github.com/gangd/gangd/internal/coordinator/feed"
@@ -18,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -252,16 +254,16 @@ func (r *Required) byNode() map[string]*gangs.Gang {
 }
 
 // WaitReason returns the wait reason of a queued check.
-func (r *Required) WaitReason(g *gangs.Gang) gang.WaitReason {
+func (r *Required) WaitReason(g *gangs.Gang) ganginfo.WaitReason {
 	n, indexes := r.target(g)
 	if why := r.obstacle(g, n, indexes); why != "" {
-		return gang.WaitReason{Code: gang.CodeHeld, Detail: "the required check cannot start: " + why}
+		return ganginfo.WaitReason{Code: client.WaitHeld, Detail: "the required check cannot start: " + why}
 	}
-	return gang.WaitReason{Code: gang.CodeHeld, Detail: "the required check is about to start"}
+	return ganginfo.WaitReason{Code: client.WaitHeld, Detail: "the required check is about to start"}
 }
 
 // Conditions reports each node whose check has failed, or has not started within the interval.
-func (r *Required) Conditions() (out []gang.Condition) {
+func (r *Required) Conditions() (out []ganginfo.Condition) {
 	if r.gate.Empty() {
 		return nil
 	}
@@ -282,7 +284,7 @@ func (r *Required) Conditions() (out []gang.Condition) {
 			problems = slices.Insert(problems, 0, fmt.Sprintf("gang %s: %s", g.ID(), r.WaitReason(g).Detail))
 		}
 		if len(problems) > 0 {
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where:   n.Name,
 				Problem: fmt.Sprintf("GPUs %v have not passed the required check: %s", indexes, problems[0]),
 				Remedy: fmt.Sprintf("correct the cause; a failed check repeats at least every %s. "+

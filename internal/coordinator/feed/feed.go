@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
@@ -139,7 +140,7 @@ func (f *Engine) UUIDs(m gang.Member) []string {
 
 // AddPlaceholder adds a node that is known only from restored lanes.
 func (f *Engine) AddPlaceholder(id string) {
-	spec := cluster.Spec{ID: id, Domains: make([]string, len(f.Rules().Levels)), State: cluster.NodeUnknown, Why: "not yet reported by Nomad"}
+	spec := cluster.Spec{ID: id, Domains: make([]string, len(f.Rules().Levels)), State: client.NodeUnknown, Why: "not yet reported by Nomad"}
 	f.Report(scheduler.NodeSet{Node: spec}, "restore node %s", id)
 }
 

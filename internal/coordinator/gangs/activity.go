@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -89,9 +90,9 @@ func (g *Gang) DisplayedIdle(now time.Time) time.Duration {
 	return 0
 }
 
-func (g *Gang) GPUActivity(now time.Time) (a gang.GPUActivity) {
+func (g *Gang) GPUActivity(now time.Time) (a client.GPUActivity) {
 	for i := range g.lanes {
-		a = a.Plus(g.gpus.Member(now, i).Activity())
+		a = telemetry.AddActivity(a, g.gpus.Member(now, i).Activity())
 	}
 	if g.DisplayedIdle(now) > 0 {
 		a.Idle = a.Measured
@@ -103,10 +104,10 @@ func (g *Gang) GPUActivity(now time.Time) (a gang.GPUActivity) {
 func (g *Gang) Sampled() bool { return g.gpus != nil }
 
 // Telemetry returns the current total of all members, or nil.
-func (g *Gang) Telemetry(now time.Time) *gang.Telemetry { return g.gpus.Total(now) }
+func (g *Gang) Telemetry(now time.Time) *client.Telemetry { return g.gpus.Total(now) }
 
 // MemberTelemetry returns the current telemetry of member i, or nil.
-func (g *Gang) MemberTelemetry(now time.Time, i int) *gang.Telemetry {
+func (g *Gang) MemberTelemetry(now time.Time, i int) *client.Telemetry {
 	return g.gpus.Member(now, i).Total
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -21,7 +22,7 @@ type attempt struct {
 	readyBy  time.Time     // the deadline of the start barrier
 	runBegan time.Time
 	resumed  *gang.Saved // the checkpoint that it starts from, or nil
-	progress gang.Progress
+	progress client.Progress
 
 	ranks       map[int]int   // completed steps, by rank
 	rankPerGPU  bool          // reports show one rank per GPU, rather than one per member
@@ -54,7 +55,7 @@ type attempt struct {
 
 // resume sets the next attempt to start from the newest checkpoint, and resets the reported progress to match.
 func (g *Gang) resume() {
-	g.progress = gang.Progress{}
+	g.progress = client.Progress{}
 	g.resumed = g.rec.Newest()
 	if g.resumed != nil {
 		g.progress.Step = g.resumed.Step

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // New returns a candidate for acceptance. Shape, AssignUser, Inherit and Expand complete it in memory,
@@ -29,7 +30,7 @@ func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 
 // ResumeSource returns the gang that g's resume_from names, or nil. An archived gang is taken from lookedUp, which
 // holds the gangs that were looked up for the submission.
-func (t *Table) ResumeSource(g *Gang, lookedUp map[gang.ID]gang.Status) *Gang {
+func (t *Table) ResumeSource(g *Gang, lookedUp map[gang.ID]ganginfo.Status) *Gang {
 	if source := t.Get(g.ResumeFrom()); source != nil {
 		return source
 	}

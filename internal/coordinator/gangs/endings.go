@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // SetSubscribers sets the tenants that get a webhook event when one of their gangs ends.
@@ -44,8 +45,8 @@ func (t *Table) Announced(ids []gang.ID) {
 }
 
 // Unannounced returns up to limit ended gangs and arrays whose webhook events are not stored yet.
-func (x *Index) Unannounced(limit int) []gang.Ending {
-	var endings []gang.Ending
+func (x *Index) Unannounced(limit int) []ganginfo.Ending {
+	var endings []ganginfo.Ending
 	for _, id := range step.SortedKeys(x.unannounced) {
 		if len(endings) == limit {
 			break
@@ -59,9 +60,9 @@ func (x *Index) Unannounced(limit int) []gang.Ending {
 }
 
 // endingOf describes one gang, or all elements of an array.
-func endingOf(elements []*Gang) gang.Ending {
+func endingOf(elements []*Gang) ganginfo.Ending {
 	first := elements[0]
-	e := gang.Ending{
+	e := ganginfo.Ending{
 		ID: first.groupID(), Name: first.spec.Name, Tenant: first.rec.Tenant, Labels: first.spec.Labels,
 		State: first.rec.State, Why: first.announcedWhy(), Accepted: first.rec.Accepted, Ended: first.rec.Times.Ended,
 	}
@@ -76,7 +77,7 @@ func endingOf(elements []*Gang) gang.Ending {
 		e.Elements[g.rec.State]++
 		e.Ended = max(e.Ended, g.rec.Times.Ended)
 	}
-	for _, state := range []gang.State{gang.Failed, gang.Cancelled} { // the same precedence as gang.ArrayState
+	for _, state := range []gang.State{gang.Failed, gang.Cancelled} { // the same precedence as ganginfo.ArrayState
 		if i := slices.IndexFunc(elements, func(g *Gang) bool { return g.rec.State == state }); i >= 0 {
 			e.State = state
 			e.Why = fmt.Sprintf("element %d: %s", elements[i].rec.Array.Index, elements[i].announcedWhy())

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Expansion turns the checked specifications of one submission into gangs.
@@ -17,25 +18,25 @@ type Expansion struct {
 	blocks []*Gang
 
 	// archived holds the request's archived gangs under their own IDs and their arrays'.
-	archived map[gang.ID][]*gang.Status
+	archived map[gang.ID][]*ganginfo.Status
 	// owners holds the tenants of the existing dependencies that have been checked.
 	owners map[gang.ID]string
 	// recalled holds the archived dependencies, which must return to Consul.
-	recalled map[gang.ID]*gang.Status
+	recalled map[gang.ID]*ganginfo.Status
 }
 
 // NewExpansion returns the expansion that Expand would apply, without changing the table.
 func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang) *Expansion {
 	x := &Expansion{
 		gangs: &t.Index, in: in, blocks: blocks,
-		archived: make(map[gang.ID][]*gang.Status), owners: make(map[gang.ID]string), recalled: make(map[gang.ID]*gang.Status),
+		archived: make(map[gang.ID][]*ganginfo.Status), owners: make(map[gang.ID]string), recalled: make(map[gang.ID]*ganginfo.Status),
 	}
 	for _, id := range step.SortedKeys(in.Archived) {
 		s := in.Archived[id]
 		if s.Spec == nil || !s.State.Terminal() || t.Get(id) != nil || t.IsDamaged(id) {
 			continue
 		}
-		x.archived[id] = []*gang.Status{&s}
+		x.archived[id] = []*ganginfo.Status{&s}
 		if s.Array != nil {
 			x.archived[s.Array.ID] = append(x.archived[s.Array.ID], &s)
 		}
@@ -60,7 +61,7 @@ func (t *Table) Expand(in msg.SubmitRequest, blocks []*Gang) ([]*Gang, error) {
 }
 
 // recall copies an archived gang back to Consul, because a new gang depends on it.
-func (t *Table) recall(s *gang.Status) {
+func (t *Table) recall(s *ganginfo.Status) {
 	g := &Gang{rec: s.Record, spec: new(*s.Spec), storage: storageNew}
 	g.spec.Submission = nil // its idempotency key may be in use again
 	t.insert(g)
@@ -164,4 +165,4 @@ func (x *Expansion) claim(id gang.ID) (tenant string) {
 }
 
 // Archived returns the usable archived dependencies, by gang and array ID. The map must not be modified.
-func (x *Expansion) Archived() map[gang.ID][]*gang.Status { return x.archived }
+func (x *Expansion) Archived() map[gang.ID][]*ganginfo.Status { return x.archived }

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -109,10 +111,12 @@ func (g *Gang) PastMaxRun(now time.Time) bool {
 }
 
 // Matches reports whether a selection includes the gang.
-func (g *Gang) Matches(s *gang.Selection) bool { return s.Matches(&g.rec) && s.MatchesSpec(g.spec) }
+func (g *Gang) Matches(s *ganginfo.Selection) bool { return s.Matches(&g.rec) && s.MatchesSpec(g.spec) }
 
 // Cursor returns the gang's key in a listing.
-func (g *Gang) Cursor(o gang.ListOrder, position int) gang.Cursor { return o.Cursor(&g.rec, position) }
+func (g *Gang) Cursor(o ganginfo.ListOrder, position int) ganginfo.Cursor {
+	return o.Cursor(&g.rec, position)
+}
 
 // The accessors below return the field of the same name in Gang or gang.Record, or call the record's
 // method. The specification, all slices and the pointers in Record's result are shared, and must not be modified.
@@ -146,7 +150,7 @@ func (g *Gang) OperatorHold() bool            { return g.rec.OperatorHold }
 func (g *Gang) Owed() bool                    { return g.rec.Guaranteed }
 func (g *Gang) PerNode() int                  { return g.rec.PerNode }
 func (g *Gang) Plain() bool                   { return g.plain }
-func (g *Gang) Progress() gang.Progress       { return g.progress }
+func (g *Gang) Progress() client.Progress     { return g.progress }
 func (g *Gang) Publication() Publication      { return g.publication }
 func (g *Gang) ReadyBy() time.Time            { return g.readyBy }
 func (g *Gang) Record() gang.Record           { return g.rec }

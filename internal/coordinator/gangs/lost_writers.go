@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 )
 
@@ -79,13 +80,13 @@ func (q *Queue) TrackWriters(g *Gang) {
 }
 
 // DescribeWriterWait describes what a gang with lost writers is waiting for, and how to end the wait.
-func (q *Queue) DescribeWriterWait(g *Gang) gang.Condition {
+func (q *Queue) DescribeWriterWait(g *Gang) ganginfo.Condition {
 	writer := g.rec.LostWriters[len(g.rec.LostWriters)-1] // it expires last
 	limit := "without a time limit"
 	if wait := q.LostWriterWait(g); wait != gang.UnlimitedWait {
 		limit = "until " + time.UnixMilli(writer.Since).Add(wait).UTC().Format(time.DateTime) + " UTC at the latest"
 	}
-	return gang.Condition{
+	return ganginfo.Condition{
 		Where:   "gang " + string(g.ID()),
 		Problem: fmt.Sprintf("waiting for node %s to flush the last attempt's writes or to reboot, %s (lost_writer_wait)", writer.NodeName, limit),
 		Remedy:  fmt.Sprintf("if the node is powered off, run `gangd release -force %s`", g.ID()),
@@ -93,8 +94,8 @@ func (q *Queue) DescribeWriterWait(g *Gang) gang.Condition {
 }
 
 // WriterConditions lists the queued gangs that wait for a lost writer.
-func (q *Queue) WriterConditions() []gang.Condition {
-	var conditions []gang.Condition
+func (q *Queue) WriterConditions() []ganginfo.Condition {
+	var conditions []ganginfo.Condition
 	for _, g := range q.AwaitingWriters() {
 		if g.State() == gang.Queued {
 			conditions = append(conditions, q.DescribeWriterWait(g))

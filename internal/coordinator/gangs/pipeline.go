@@ -6,8 +6,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // A blocked gang is queued but unknown to the engine, so it has no position, reservation or victims. All pipeline
@@ -105,9 +107,9 @@ func lostDependency(d gang.Dependency) error {
 	return fmt.Errorf("the records of dependency %s are missing or corrupt", d.Gang)
 }
 
-func (x *Index) progress(d gang.Dependency) gang.DependencyStatus {
+func (x *Index) progress(d gang.Dependency) client.DependencyStatus {
 	group := x.group(gang.ID(d.Gang))
-	s := gang.DependencyStatus{Gang: gang.ID(d.Gang), Met: group.succeeded, Size: group.size}
+	s := client.DependencyStatus{Gang: d.Gang, Met: group.succeeded, Size: group.size}
 	if d.AnyOutcome {
 		s.Met = group.ended
 	}
@@ -123,7 +125,7 @@ func (x *Index) unmet(d gang.Dependency) bool {
 const maxNamedDependencies = 3
 
 // DescribeBlocked adds the wait reason of a blocked gang to its status.
-func (x *Index) DescribeBlocked(g *Gang, s *gang.Status) {
+func (x *Index) DescribeBlocked(g *Gang, s *ganginfo.Status) {
 	var pending []string
 	for _, d := range g.spec.After {
 		p := x.progress(d)
@@ -141,11 +143,11 @@ func (x *Index) DescribeBlocked(g *Gang, s *gang.Status) {
 	if more := len(pending) - maxNamedDependencies; more > 0 {
 		pending = append(pending[:maxNamedDependencies], fmt.Sprintf("and %d more", more))
 	}
-	wait := gang.WaitReason{Code: x.BlockedCode(g)}
+	wait := ganginfo.WaitReason{Code: x.BlockedCode(g)}
 	switch wait.Code {
-	case gang.CodeHeld:
+	case client.WaitHeld:
 		wait.Detail = "held until it is released"
-	case gang.CodeDependency:
+	case client.WaitDependency:
 		wait.Detail = "waiting for " + strings.Join(pending, ", ")
 	default:
 		wait.Detail = fmt.Sprintf("its array runs at most %d at a time", g.MaxParallel())
@@ -154,14 +156,14 @@ func (x *Index) DescribeBlocked(g *Gang, s *gang.Status) {
 }
 
 // BlockedCode returns the wait code of a blocked gang.
-func (x *Index) BlockedCode(g *Gang) gang.Code {
+func (x *Index) BlockedCode(g *Gang) client.WaitCode {
 	switch {
 	case g.rec.Held:
-		return gang.CodeHeld
+		return client.WaitHeld
 	case slices.ContainsFunc(g.spec.After, x.unmet):
-		return gang.CodeDependency
+		return client.WaitDependency
 	}
-	return gang.CodeArrayLimit
+	return client.WaitArrayLimit
 }
 
 // CheckInputs returns an error if the dependencies of g, which have succeeded, cannot supply its inputs.

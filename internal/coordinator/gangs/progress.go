@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
@@ -159,7 +160,7 @@ type paceMeter struct {
 }
 
 // remaining records a step, and estimates the time for the remaining steps. It returns false until enough steps were measured.
-func (m *paceMeter) remaining(p gang.Progress, now time.Time) (time.Duration, bool) {
+func (m *paceMeter) remaining(p client.Progress, now time.Time) (time.Duration, bool) {
 	if m.firstAt.IsZero() {
 		*m = paceMeter{p.Step, now, now.Add(paceTime)}
 	}

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/step"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -77,7 +78,7 @@ func (j *Judge) removed() map[string]bool {
 // or Nomad has taken it out of service anyway.
 func (j *Judge) counts(node string) bool {
 	n := j.engine.Cluster().Node(node)
-	return n != nil && n.State != cluster.NodeDown && n.State != cluster.NodeDraining && n.State != cluster.NodeIneligible
+	return n != nil && n.State != client.NodeDown && n.State != client.NodeDraining && n.State != client.NodeIneligible
 }
 
 // gpusOf returns the GPUs that excluding a node would take out of service.
@@ -103,7 +104,7 @@ func (j *Judge) logBreaker() {
 }
 
 // Conditions returns a condition if the breaker is open.
-func (j *Judge) Conditions() []gang.Condition {
+func (j *Judge) Conditions() []ganginfo.Condition {
 	b := j.Breaker()
 	if !b.Open {
 		return nil
@@ -112,7 +113,7 @@ func (j *Judge) Conditions() []gang.Condition {
 	if suspects := j.suspectsInService(); len(suspects) > 0 {
 		problem += "; still in service: " + j.describeSuspects(suspects)
 	}
-	return []gang.Condition{{
+	return []ganginfo.Condition{{
 		Where:   "cluster",
 		Problem: problem,
 		Remedy: "look for a common cause in `gangd nodes` and `gangd quarantine`, such as a broken health check or template; " +

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -74,9 +76,9 @@ func (j *Judge) Quarantined(uuid string) (string, bool) {
 }
 
 // ExplainWait adds the quarantines to the wait reason of a gang that cannot start until GPUs recover.
-func (j *Judge) ExplainWait(wait *gang.WaitReason) {
+func (j *Judge) ExplainWait(wait *ganginfo.WaitReason) {
 	shortage, needsRecovery := strings.CutSuffix(wait.Detail, scheduler.AwaitsRecovery) // this suffix must stay last
-	if count := j.quarantines.Len(); count > 0 && (needsRecovery || wait.Code == gang.CodeFragmented) {
+	if count := j.quarantines.Len(); count > 0 && (needsRecovery || wait.Code == client.WaitFragmented) {
 		wait.Detail = fmt.Sprintf("%s; `gangd quarantine` withholds %d of the cluster's GPUs%s", shortage, count, wait.Detail[len(shortage):])
 	}
 }

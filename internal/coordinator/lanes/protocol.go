@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // KeeperKnown reports whether the lane's keeper has connected in this term. It may have disconnected since.
@@ -18,12 +19,12 @@ func (p *Pool) TooOldFor(l *Lane, id gang.ID) bool {
 }
 
 // VersionConditions returns a condition for each lane that runs a gang with a keeper that is too old.
-func (x *Index) VersionConditions() (out []gang.Condition) {
+func (x *Index) VersionConditions() (out []ganginfo.Condition) {
 	for _, l := range x.All() {
 		if !l.TooOld() || l.rec.Gang == "" || l.rec.State == gang.LaneClosed {
 			continue
 		}
-		out = append(out, gang.Condition{
+		out = append(out, ganginfo.Condition{
 			Where:   l.rec.NodeName,
 			Problem: fmt.Sprintf("lane %s runs gang %s with a keeper older than release %s, so its checkpoints may fail", l.rec.ID, l.rec.Gang, gang.MinNodeRelease),
 			Remedy:  "let the gang finish, or drain the node to restart it in a new lane; the lane gets no other gang",

@@ -7,13 +7,14 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // archived looks up a gang that is not in the core in the archive.
-func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (l *Loop) archived(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	g, err := l.cfg.Archive.Find(ctx, id)
 	if err == nil && g.ID != id {
-		return gang.Status{}, fmt.Errorf("%s is an array: %w", id, gang.ErrNotFound)
+		return ganginfo.Status{}, fmt.Errorf("%s is an array: %w", id, gang.ErrNotFound)
 	}
 	if err != nil && !errors.Is(err, gang.ErrNotFound) {
 		err = fmt.Errorf("%w: the gang is not in Consul and the archive is unavailable: %w", gang.ErrNotNow, err)
@@ -37,12 +38,12 @@ func (l *Loop) Redact(ctx context.Context, id gang.ID) error {
 // noArchive is an Archive that is always empty, and discards all writes.
 type noArchive struct{}
 
-func (noArchive) Keep(context.Context, gang.Status) error { return nil }
+func (noArchive) Keep(context.Context, ganginfo.Status) error { return nil }
 
 func (noArchive) Submitted(context.Context, string) ([]gang.ID, error) { return nil, nil }
 
 func (noArchive) Redact(context.Context, gang.ID) error { return nil }
 
-func (noArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
-	return gang.Status{}, fmt.Errorf("find gang %s: %w", id, gang.ErrNotFound)
+func (noArchive) Find(_ context.Context, id gang.ID) (ganginfo.Status, error) {
+	return ganginfo.Status{}, fmt.Errorf("find gang %s: %w", id, gang.ErrNotFound)
 }

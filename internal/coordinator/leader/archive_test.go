@@ -7,16 +7,17 @@ import (
 	"testing/synctest"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // fakeArchive is an archive with one gang.
 type fakeArchive struct {
 	noArchive
-	g   gang.Status
+	g   ganginfo.Status
 	err error
 }
 
-func (s fakeArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
+func (s fakeArchive) Find(_ context.Context, id gang.ID) (ganginfo.Status, error) {
 	if id != s.g.ID && s.err == nil {
 		return s.noArchive.Find(context.Background(), id)
 	}
@@ -25,7 +26,7 @@ func (s fakeArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
 
 // Clients cannot tell whether a gang is in Consul or in the archive.
 func TestLoop_ServesArchivedGangs(t *testing.T) {
-	old := gang.Status{}
+	old := ganginfo.Status{}
 	old.ID = "old-00000000"
 	old.State = gang.Succeeded
 	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
@@ -46,10 +47,10 @@ func TestLoop_ServesArchivedGangs(t *testing.T) {
 		if _, more := <-events; more {
 			t.Error("there are events after the last one")
 		}
-		for wantErr, request := range map[error]func() (gang.Status, error){
-			gang.ErrTerminal:   func() (gang.Status, error) { return b.loop.Cancel(ctx, old.ID) },
-			gang.ErrNotWaiting: func() (gang.Status, error) { return b.loop.Hold(ctx, old.ID, true, gang.ByTenant) },
-			gang.ErrNotFound:   func() (gang.Status, error) { return b.loop.Gang(ctx, "other-00000000") },
+		for wantErr, request := range map[error]func() (ganginfo.Status, error){
+			gang.ErrTerminal:   func() (ganginfo.Status, error) { return b.loop.Cancel(ctx, old.ID) },
+			gang.ErrNotWaiting: func() (ganginfo.Status, error) { return b.loop.Hold(ctx, old.ID, true, gang.ByTenant) },
+			gang.ErrNotFound:   func() (ganginfo.Status, error) { return b.loop.Gang(ctx, "other-00000000") },
 		} {
 			if _, err := request(); !errors.Is(err, wantErr) {
 				t.Errorf("%v, not %v", err, wantErr)

@@ -11,11 +11,12 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 type stalledArchive struct{ noArchive }
 
-func (stalledArchive) Keep(ctx context.Context, _ gang.Status) error {
+func (stalledArchive) Keep(ctx context.Context, _ ganginfo.Status) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -24,7 +25,7 @@ func TestResultsDoNotWaitForTheArchive(t *testing.T) {
 	withWriter(t, func(b *harness, w *writer, _ <-chan msg.Input) {
 		b.loop.cfg.Archive = stalledArchive{}
 		for i := range 2 * maxCalls {
-			w.perform(msg.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
+			w.perform(msg.ArchiveGang{Gang: ganginfo.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
 		}
 		synctest.Wait()
 		w.perform(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
@@ -14,11 +14,11 @@ func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
 	for _, c := range []struct {
 		name                       string
 		leading, reconnects, waits time.Duration
-		want                       cluster.NodeState
+		want                       string
 	}{
-		{"the driver plugin reconnects late", 0, 4 * time.Second, 4 * time.Second, cluster.NodeReady},
-		{"it never reconnects", 0, never, 10 * time.Second, cluster.NodeUnknown},
-		{"it disconnects from an established leader", time.Minute, never, 0, cluster.NodeUnknown},
+		{"the driver plugin reconnects late", 0, 4 * time.Second, 4 * time.Second, client.NodeReady},
+		{"it never reconnects", 0, never, 10 * time.Second, client.NodeUnknown},
+		{"it disconnects from an established leader", time.Minute, never, 0, client.NodeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/retry"
 )
 
@@ -56,7 +57,7 @@ func (l *Loop) claimArchived(ctx context.Context, id gang.ID, names []gang.ID) (
 }
 
 // EndedGangs lists the ended gangs that are still in Consul.
-func (l *Loop) EndedGangs(ctx context.Context) (gang.EndedGangs, error) {
+func (l *Loop) EndedGangs(ctx context.Context) (ganginfo.EndedGangs, error) {
 	return readCore(ctx, l, coordinator.View.EndedGangs)
 }
 

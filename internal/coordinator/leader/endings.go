@@ -6,6 +6,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Subscribe replaces the list of tenants that get a webhook event when one of their gangs ends. It applies to every
@@ -16,13 +17,13 @@ func (l *Loop) Subscribe(ctx context.Context, tenants []string) error {
 
 // AwaitEndings waits until gangs or arrays have durably ended, and returns up to limit of them. It returns the same
 // ones until Announced is called, even in a later term. Only one caller may wait at a time.
-func (l *Loop) AwaitEndings(ctx context.Context, limit int) ([]gang.Ending, error) {
+func (l *Loop) AwaitEndings(ctx context.Context, limit int) ([]ganginfo.Ending, error) {
 	t := l.leading()
 	if t == nil {
 		return nil, gang.ErrNotLeading
 	}
 	for {
-		endings, err := readCore(ctx, l, func(v coordinator.View) []gang.Ending { return v.Unannounced(limit) })
+		endings, err := readCore(ctx, l, func(v coordinator.View) []ganginfo.Ending { return v.Unannounced(limit) })
 		if err != nil || len(endings) > 0 {
 			return endings, err
 		}

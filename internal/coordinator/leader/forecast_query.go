@@ -6,31 +6,33 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
 	// Inquiries share a cache of up to maxRecentTemplates templates, each for recentTemplateTTL.
 	maxRecentTemplates = 256
 	recentTemplateTTL  = 5 * time.Second
-	// completeTimeout is how long an inquiry waits for templates and model versions before it continues without them.
+	// completeTimeout is how long a query waits for templates and model versions before it continues without them.
 	completeTimeout = 100 * time.Millisecond
 )
 
-// ForecastGangs estimates when gangs will run. The loop only copies state, in time proportional to the inquiry's size.
-func (l *Loop) ForecastGangs(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
+// ForecastGangs estimates when gangs will run. The loop only copies state, in time proportional to the query's size.
+func (l *Loop) ForecastGangs(ctx context.Context, in ganginfo.ForecastQuery) (ganginfo.ForecastResult, error) {
 	in.Specs = slices.Clone(in.Specs)
 	refused := l.completeSpecs(ctx, in.Specs)
-	job, err := readCore(ctx, l, func(v coordinator.View) *view.ProspectJob { return v.ForecastGangs(in) })
+	job, err := readCore(ctx, l, func(v coordinator.View) *view.ForecastQueryJob { return v.ForecastGangs(in) })
 	if err != nil {
-		return gang.ForecastResult{}, err
+		return ganginfo.ForecastResult{}, err
 	}
 	out := job.Run()
 	for _, i := range refused {
-		out.Specs[i] = gang.SpecForecast{Code: gang.CodeTemplateUnavailable, Position: out.Specs[i].Position}
+		out.Specs[i] = ganginfo.SpecForecast{Code: client.WaitTemplateUnavailable, Position: out.Specs[i].Position}
 	}
 	return out, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // keyLookupTimeout limits how long a blob store outage delays a submission.
@@ -21,9 +22,9 @@ var errLeftConsul = errors.New("the submission is no longer in Consul")
 // Replay returns the gangs that an earlier submission with the same idempotency key created, or
 // nil if there was none. It reads Consul before the archive, so it cannot miss a gang that moves
 // meanwhile. If the archive is needed and unavailable, the error wraps gang.ErrNotNow.
-func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	sent := specs[0].Submission
-	live, err := readCore(ctx, l, func(v coordinator.View) []gang.Status { return v.Submitted(sent.Key) })
+	live, err := readCore(ctx, l, func(v coordinator.View) []ganginfo.Status { return v.Submitted(sent.Key) })
 	if err != nil {
 		return nil, err
 	}
@@ -67,15 +68,15 @@ func (l *Loop) archivedUnder(ctx context.Context, key string) ([]gang.ID, error)
 
 // submitted returns the gangs of the latest submission among live and ids, in order of acceptance.
 // Earlier releases freed a key with its gangs, so there may be several submissions.
-func (l *Loop) submitted(ctx context.Context, live []gang.Status, ids []gang.ID) ([]gang.Status, error) {
+func (l *Loop) submitted(ctx context.Context, live []ganginfo.Status, ids []gang.ID) ([]ganginfo.Status, error) {
 	archived, err := l.readArchive(ctx, ids)
-	gangs := slices.DeleteFunc(slices.Concat(live, archived), func(g gang.Status) bool { return g.Spec == nil || g.Spec.Submission == nil })
+	gangs := slices.DeleteFunc(slices.Concat(live, archived), func(g ganginfo.Status) bool { return g.Spec == nil || g.Spec.Submission == nil })
 	if err != nil || len(gangs) == 0 {
 		return nil, err
 	}
-	bySeq := func(a, b gang.Status) int { return cmp.Compare(a.Seq, b.Seq) }
+	bySeq := func(a, b ganginfo.Status) int { return cmp.Compare(a.Seq, b.Seq) }
 	nonce := slices.MaxFunc(gangs, bySeq).Spec.Submission.Nonce
-	gangs = slices.DeleteFunc(gangs, func(g gang.Status) bool { return g.Spec.Submission.Nonce != nonce })
+	gangs = slices.DeleteFunc(gangs, func(g ganginfo.Status) bool { return g.Spec.Submission.Nonce != nonce })
 	var missing []gang.ID
 	seen := make(map[gang.ID]bool)
 	for _, g := range gangs {
@@ -87,5 +88,5 @@ func (l *Loop) submitted(ctx context.Context, live []gang.Status, ids []gang.ID)
 	elements, err := l.readArchive(ctx, missing)
 	gangs = append(gangs, elements...)
 	slices.SortStableFunc(gangs, bySeq)
-	return slices.CompactFunc(gangs, func(a, b gang.Status) bool { return a.ID == b.ID }), err
+	return slices.CompactFunc(gangs, func(a, b ganginfo.Status) bool { return a.ID == b.ID }), err
 }

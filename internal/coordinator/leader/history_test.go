@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 )
@@ -39,7 +40,7 @@ type leadingLoop struct {
 	fixture *apiFixture
 }
 
-func (l leadingLoop) Gangs(ctx context.Context, want gang.Selection) ([]gang.Status, int, error) {
+func (l leadingLoop) Gangs(ctx context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
 	if l.fixture.beforeList != nil {
 		defer l.fixture.beforeList()
 	}
@@ -58,14 +59,14 @@ func (s *apiFixture) Submitted(ctx context.Context, key string) ([]gang.ID, erro
 	return s.Archive.Submitted(ctx, key)
 }
 
-func (s *apiFixture) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error) {
+func (s *apiFixture) List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error) {
 	if s.down.Load() {
-		return gang.ArchivePage{}, errStoreDown
+		return ganginfo.ArchivePage{}, errStoreDown
 	}
 	return s.Archive.List(ctx, want, until)
 }
 
-func (s *apiFixture) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (s *apiFixture) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	return s.loop.Replay(ctx, specs)
 }
 

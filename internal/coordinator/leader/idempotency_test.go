@@ -7,11 +7,12 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestSubmit_IsReplayedAfterFailover(t *testing.T) {
 	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		submit := func(key, digest string) ([]gang.Status, error) {
+		submit := func(key, digest string) ([]ganginfo.Status, error) {
 			spec := simSpec(8, 8)
 			spec.Submission = &gang.Submission{Key: key, Digest: digest}
 			return b.loop.Submit(ctx, []gang.Spec{spec, spec})
@@ -35,7 +36,7 @@ func TestSubmit_IsReplayedAfterFailover(t *testing.T) {
 		if _, err := submit("new", "d"); !errors.As(err, new(*gang.RefusedError)) {
 			t.Errorf("new key without a template: %v", err)
 		}
-		if _, total, err := b.loop.Gangs(ctx, gang.Selection{Limit: 10}); err != nil || total != 2 {
+		if _, total, err := b.loop.Gangs(ctx, ganginfo.Selection{Limit: 10}); err != nil || total != 2 {
 			t.Errorf("%d gangs, error %v", total, err)
 		}
 	})

@@ -4,13 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // nextPage returns the last digit of each ID, and advances the cursor.
-func nextPage(c *coordinator.Core, want *gang.Selection) (digits string) {
+func nextPage(c *coordinator.Core, want *ganginfo.Selection) (digits string) {
 	for _, g := range c.View().List(*want).Gangs {
 		digits += strings.TrimPrefix(string(g.ID), "sim-0000000")
 		want.After = new(want.Order.Cursor(&g.Record, g.Position))
@@ -23,18 +24,18 @@ func TestListPages(t *testing.T) {
 	c.Step(simStart, msg.CancelRequest{ID: "sim-00000001"}, msg.CancelRequest{ID: "sim-00000003"},
 		msg.ReorderRequest{ID: "sim-00000007"}, msg.HoldRequest{ID: "sim-00000008", Held: true})
 	for _, test := range []struct {
-		gang.Selection
+		ganginfo.Selection
 		want string
 	}{
-		{gang.Selection{}, "024567831"},
-		{gang.Selection{Order: gang.QueueOrder}, "072456831"},
-		{gang.Selection{Order: gang.NewestFirst}, "876543210"},
-		{gang.Selection{Order: gang.OldestFirst, Name: "sim", Tier: "production", Template: "ddim", Until: 1}, "012345678"},
-		{gang.Selection{Code: gang.CodeHeld}, "8"},
-		{gang.Selection{Name: "si"}, ""},
-		{gang.Selection{Model: "wan"}, ""},
-		{gang.Selection{Array: "sim-00000000"}, ""},
-		{gang.Selection{Since: 1}, ""},
+		{ganginfo.Selection{}, "024567831"},
+		{ganginfo.Selection{Order: ganginfo.QueueOrder}, "072456831"},
+		{ganginfo.Selection{Order: ganginfo.NewestFirst}, "876543210"},
+		{ganginfo.Selection{Order: ganginfo.OldestFirst, Name: "sim", Tier: "production", Template: "ddim", Until: 1}, "012345678"},
+		{ganginfo.Selection{Code: client.WaitHeld}, "8"},
+		{ganginfo.Selection{Name: "si"}, ""},
+		{ganginfo.Selection{Model: "wan"}, ""},
+		{ganginfo.Selection{Array: "sim-00000000"}, ""},
+		{ganginfo.Selection{Since: 1}, ""},
 	} {
 		for test.Limit = 1; test.Limit <= 10; test.Limit++ {
 			got := ""
@@ -51,7 +52,7 @@ func TestListPages(t *testing.T) {
 
 func TestPagingSkipsNothingWhenTheQueueAdvances(t *testing.T) {
 	c := queuedCore(t, 9)
-	want := gang.Selection{Order: gang.QueueOrder, Limit: 4}
+	want := ganginfo.Selection{Order: ganginfo.QueueOrder, Limit: 4}
 	got := nextPage(c, &want)
 	c.Step(simStart, msg.CancelRequest{ID: "sim-00000001"})
 	got += nextPage(c, &want)

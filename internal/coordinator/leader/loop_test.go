@@ -18,6 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -262,7 +263,7 @@ func TestSubmit_RespondsOnlyOnceDurable(t *testing.T) {
 	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		hold := make(chan struct{})
 		b.set(func() { b.commitGate = hold })
-		answered := make(chan []gang.Status, 1)
+		answered := make(chan []ganginfo.Status, 1)
 		go func() {
 			statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
 			if err != nil {
@@ -298,7 +299,7 @@ func TestLoop_ReadsReturnOnlyDurableState(t *testing.T) {
 		b.set(func() { b.commitGate = hold })
 		go b.loop.Cancel(ctx, statuses[1].ID)
 		synctest.Wait()
-		seen := make(chan gang.Status, 1)
+		seen := make(chan ganginfo.Status, 1)
 		go func() {
 			s, _ := b.loop.Gang(ctx, statuses[1].ID)
 			seen <- s
@@ -328,7 +329,7 @@ func TestLoop_FailedCommitStartsNewTerm(t *testing.T) {
 			t.Errorf("the submission that was not written is answered with %v", err)
 		}
 		b.waitForNextTerm(t, ctx)
-		all, _, err := b.loop.Gangs(ctx, gang.Selection{Limit: 10})
+		all, _, err := b.loop.Gangs(ctx, ganginfo.Selection{Limit: 10})
 		if err != nil || len(all) != 1 || all[0].ID != first[0].ID || all[0].State != gang.Launching {
 			t.Errorf("the next term knows %+v, %v", all, err)
 		}
@@ -511,7 +512,7 @@ func TestWatch_DeliversTerminalState(t *testing.T) {
 		if _, err := b.loop.Cancel(ctx, id); err != nil {
 			t.Fatal(err)
 		}
-		last := gang.Status{}
+		last := ganginfo.Status{}
 		for s := range watch {
 			last = s
 		}
@@ -551,7 +552,7 @@ func TestSubmit_RejectsInvalidSpecs(t *testing.T) {
 				t.Errorf("%s: %#v, want %q of %q", name, err, c.field, c.gang)
 			}
 		}
-		if all, _, err := b.loop.Gangs(ctx, gang.Selection{Limit: 10}); err != nil || len(all) != 0 {
+		if all, _, err := b.loop.Gangs(ctx, ganginfo.Selection{Limit: 10}); err != nil || len(all) != 0 {
 			t.Errorf("%d gangs are there, %v", len(all), err)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // recheckRecords is how often a displaced agent checks for restored records.
@@ -50,7 +51,7 @@ func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found recov
 	l.waiting.Store(&errAwaitingNomad)
 	defer l.waiting.Store(nil)
 	var verdict error
-	err := l.watchLanes(ctx, key, func(displaced *gang.Condition) bool {
+	err := l.watchLanes(ctx, key, func(displaced *ganginfo.Condition) bool {
 		if displaced != nil {
 			verdict = errDisplaced
 		}
@@ -64,7 +65,7 @@ func (l *Loop) awaitRecords(ctx context.Context, key gang.SealKey) {
 	l.waiting.Store(&errDisplaced)
 	defer l.waiting.Store(nil)
 	var checked time.Time
-	err := l.watchLanes(ctx, key, func(displaced *gang.Condition) bool {
+	err := l.watchLanes(ctx, key, func(displaced *ganginfo.Condition) bool {
 		if displaced == nil {
 			return true
 		}
@@ -95,7 +96,7 @@ func (l *Loop) restored(ctx context.Context, key gang.SealKey) bool {
 
 // watchLanes feeds Nomad's events to a core without records, whose effects are discarded. It calls done with that
 // core's Displaced result once the lanes are listed, and then periodically until done returns true.
-func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displaced *gang.Condition) bool) error {
+func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displaced *ganginfo.Condition) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	inputs := make(chan msg.Input)

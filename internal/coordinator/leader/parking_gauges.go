@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -23,8 +24,8 @@ var (
 	parkingBudgetDesc = gaugeDesc("gangd_parking_budget_bytes", "The park_memory of all lanes that can switch models.")
 )
 
-func collectParking(out chan<- prometheus.Metric, s *gang.ParkingSummary) {
-	s = cmp.Or(s, new(gang.ParkingSummary))
+func collectParking(out chan<- prometheus.Metric, s *client.ParkingSummary) {
+	s = cmp.Or(s, new(client.ParkingSummary))
 	sendGauge(out, parkingUsedDesc, s.UsedBytes)
 	sendGauge(out, parkingBudgetDesc, s.BudgetBytes)
 	for model, lanes := range parkedLanesByLabel(s.Models) {
@@ -34,7 +35,7 @@ func collectParking(out chan<- prometheus.Metric, s *gang.ParkingSummary) {
 
 // parkedLanesByLabel counts parked lanes by model. The models with the most lanes keep their names, and the rest
 // share otherParked.
-func parkedLanesByLabel(models []gang.ModelParking) map[string]int {
+func parkedLanesByLabel(models []client.ModelParking) map[string]int {
 	lanes := make(map[string]int)
 	for _, m := range models {
 		lanes[gang.ModelName(m.Model)] += m.ParkedLanes

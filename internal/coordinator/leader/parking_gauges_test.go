@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func TestParkedLanesByLabel_IsBounded(t *testing.T) {
-	models := []gang.ModelParking{{Model: "wan@aaaa", ParkedLanes: 2}, {Model: "wan@bbbb", ParkedLanes: 3}}
+	models := []client.ModelParking{{Model: "wan@aaaa", ParkedLanes: 2}, {Model: "wan@bbbb", ParkedLanes: 3}}
 	for i := range maxParkedLabels + 9 {
-		models = append(models, gang.ModelParking{Model: fmt.Sprint("m", i), ParkedLanes: 1})
+		models = append(models, client.ModelParking{Model: fmt.Sprint("m", i), ParkedLanes: 1})
 	}
 	if got := parkedLanesByLabel(models); len(got) != maxParkedLabels+1 || got["wan"] != 5 || got[otherParked] != 10 {
 		t.Errorf("got %v", got)

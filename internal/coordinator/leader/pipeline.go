@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // parallelArchiveReads limits the requests to the blob store for one array.
@@ -18,16 +19,16 @@ const parallelArchiveReads = 16
 
 // Array returns the elements of an array that have not been deleted, by index. Unless tenant is
 // empty, the arrays of other tenants are not found.
-func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Status, error) {
+func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]ganginfo.Status, error) {
 	current, archived, err := l.findGroup(ctx, id, tenant)
 	if err != nil {
 		return nil, err
 	}
-	all := slices.DeleteFunc(append(current, archived...), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
+	all := slices.DeleteFunc(append(current, archived...), func(g ganginfo.Status) bool { return g.Array == nil || g.Array.ID != id })
 	if len(all) == 0 {
 		return nil, fmt.Errorf("find array %s: %w", id, gang.ErrNotFound)
 	}
-	slices.SortFunc(all, func(a, b gang.Status) int { return a.Array.Index - b.Array.Index })
+	slices.SortFunc(all, func(a, b ganginfo.Status) int { return a.Array.Index - b.Array.Index })
 	return all, nil
 }
 
@@ -38,9 +39,9 @@ func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAct
 
 // findGroup returns a gang or the elements of an array, from Consul and from the archive.
 // Another tenant's ID takes the same path as an unknown one, even during an outage.
-func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (current, archived []gang.Status, err error) {
-	hidden := func(g gang.Status) bool { return tenant != "" && g.Tenant != tenant }
-	current, err = readCore(ctx, l, func(v coordinator.View) []gang.Status { return v.Group(id) })
+func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (current, archived []ganginfo.Status, err error) {
+	hidden := func(g ganginfo.Status) bool { return tenant != "" && g.Tenant != tenant }
+	current, err = readCore(ctx, l, func(v coordinator.View) []ganginfo.Status { return v.Group(id) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -58,7 +59,7 @@ func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (curren
 }
 
 // missingElements lists the elements of array id that are not in present. sample is any of its elements, or its header.
-func missingElements(id gang.ID, sample gang.Status, present []gang.Status) (missing []gang.ID) {
+func missingElements(id gang.ID, sample ganginfo.Status, present []ganginfo.Status) (missing []gang.ID) {
 	if sample.ID == id || sample.Spec == nil {
 		return nil
 	}
@@ -75,8 +76,8 @@ func missingElements(id gang.ID, sample gang.Status, present []gang.Status) (mis
 }
 
 // readArchive returns the records that exist among ids.
-func (l *Loop) readArchive(ctx context.Context, ids []gang.ID) ([]gang.Status, error) {
-	found := make([]gang.Status, len(ids))
+func (l *Loop) readArchive(ctx context.Context, ids []gang.ID) ([]ganginfo.Status, error) {
+	found := make([]ganginfo.Status, len(ids))
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(parallelArchiveReads)
 	for i, id := range ids {
@@ -91,7 +92,7 @@ func (l *Loop) readArchive(ctx context.Context, ids []gang.ID) ([]gang.Status, e
 	if err := reads.Wait(); err != nil {
 		return nil, fmt.Errorf("%w: the archive is unavailable: %w", gang.ErrNotNow, err)
 	}
-	return slices.DeleteFunc(found, func(g gang.Status) bool { return g.ID == "" }), nil
+	return slices.DeleteFunc(found, func(g ganginfo.Status) bool { return g.ID == "" }), nil
 }
 
 // findDependencies adds the existing gangs that a submission names to its request.
@@ -100,7 +101,7 @@ func (l *Loop) findDependencies(ctx context.Context, in *msg.SubmitRequest) erro
 		return err
 	}
 	seen := make(map[string]bool)
-	in.Archived = make(map[gang.ID]gang.Status)
+	in.Archived = make(map[gang.ID]ganginfo.Status)
 	for _, s := range in.Specs {
 		for _, d := range s.After {
 			if seen[d.Target()] || gang.Pipeline(in.Specs).Find(d.Target()) >= 0 {
@@ -127,7 +128,7 @@ func (l *Loop) findDependencies(ctx context.Context, in *msg.SubmitRequest) erro
 
 // findResumeSources adds the gangs that a submission resumes from to its request.
 func (l *Loop) findResumeSources(ctx context.Context, in *msg.SubmitRequest) error {
-	in.ResumeSources = make(map[gang.ID]gang.Status)
+	in.ResumeSources = make(map[gang.ID]ganginfo.Status)
 	for _, s := range in.Specs {
 		if s.Checkpoint == nil || s.Checkpoint.ResumeFrom == "" {
 			continue

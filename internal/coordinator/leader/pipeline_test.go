@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 )
@@ -22,7 +23,7 @@ func TestArray_ArchivedIsVisibleToItsTenant(t *testing.T) {
 		b.loop.cfg.Archive = &archive.Archive{Store: store}
 		for _, index := range []int{5, 10} {
 			record := gang.Record{ID: id.Element(index), State: gang.Succeeded, Tenant: "acme", Array: &gang.ArrayElement{ID: id, Index: index, Size: 2}}
-			if err := b.loop.cfg.Archive.Keep(ctx, gang.Status{Record: record, Spec: &gang.Spec{Array: "10,5"}}); err != nil {
+			if err := b.loop.cfg.Archive.Keep(ctx, ganginfo.Status{Record: record, Spec: &gang.Spec{Array: "10,5"}}); err != nil {
 				t.Fatal(err)
 			}
 		}

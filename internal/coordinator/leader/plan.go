@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
@@ -21,20 +22,20 @@ const (
 
 // Plan predicts what Submit would do. The loop only checks the gangs and copies the scheduler's
 // state. The simulation runs on the caller's goroutine, one at a time.
-func (l *Loop) Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error) {
+func (l *Loop) Plan(ctx context.Context, specs []gang.Spec) (client.Plan, error) {
 	if err := gangs.CheckCount(specs); err != nil {
-		return gang.Plan{}, err
+		return client.Plan{}, err
 	}
 	in, err := l.checkSubmission(ctx, specs, func(spec *gang.Spec, image string) error { return l.peek(ctx, spec, image) })
 	if err != nil {
-		return gang.Plan{}, err
+		return client.Plan{}, err
 	}
 	select {
 	case l.planning <- struct{}{}:
 	case <-time.After(planWait):
-		return gang.Plan{}, fmt.Errorf("other plans are in progress: %w", gang.ErrOverloaded)
+		return client.Plan{}, fmt.Errorf("other plans are in progress: %w", gang.ErrOverloaded)
 	case <-ctx.Done():
-		return gang.Plan{}, ctx.Err()
+		return client.Plan{}, ctx.Err()
 	}
 	type copied struct {
 		run     *coordinator.DryRun
@@ -49,7 +50,7 @@ func (l *Loop) Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error) {
 	})
 	defer func() { time.AfterFunc(time.Until(c.next), func() { <-l.planning }) }()
 	if c.run == nil {
-		return gang.Plan{}, cmp.Or(err, c.refusal)
+		return client.Plan{}, cmp.Or(err, c.refusal)
 	}
 	ctx, cancel := context.WithTimeout(ctx, planTime)
 	defer cancel()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // fixedVersion resolves every model to one version.
@@ -39,7 +40,7 @@ func TestPlan_RunsConcurrentlyWithSubmissions(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if _, total, err := b.loop.Gangs(ctx, gang.Selection{}); total != 4 || err != nil {
+		if _, total, err := b.loop.Gangs(ctx, ganginfo.Selection{}); total != 4 || err != nil {
 			t.Errorf("%d gangs exist: %v", total, err)
 		}
 	}, func(cfg *LoopConfig) { cfg.Pinner = fixedVersion("ddim@aaaa") })

@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 var (
@@ -24,7 +24,7 @@ func poolDesc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 // poolMetrics exports the gauges of one consistent capacity plan, or none if there is no plan.
-type poolMetrics struct{ latest atomic.Pointer[gang.Pools] }
+type poolMetrics struct{ latest atomic.Pointer[client.Pools] }
 
 func (m *poolMetrics) observe(v coordinator.View) {
 	if pools, err := v.Pools(); err == nil {
@@ -64,6 +64,6 @@ func (m *poolMetrics) Collect(out chan<- prometheus.Metric) {
 		gauge(poolWanted, float64(p.Wanted), p.Name)
 		gauge(poolMax, float64(p.Max), p.Name)
 		gauge(poolCost, p.HourlyCost, p.Name)
-		gauge(poolBoot, p.Boot.Seconds(), p.Name)
+		gauge(poolBoot, float64(p.BootMillis)/1000, p.Name)
 	}
 }

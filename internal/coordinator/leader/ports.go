@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -89,10 +90,10 @@ type Checkpoints interface {
 // Archive stores ended gangs after they are deleted from Consul.
 type Archive interface {
 	// Keep archives a gang, and returns once it is durable. It is idempotent.
-	Keep(ctx context.Context, g gang.Status) error
+	Keep(ctx context.Context, g ganginfo.Status) error
 	// Find returns an archived gang. For an array, it returns the tenant and indexes, with the ID of the first
 	// element. The error wraps gang.ErrNotFound if neither exists.
-	Find(ctx context.Context, id gang.ID) (gang.Status, error)
+	Find(ctx context.Context, id gang.ID) (ganginfo.Status, error)
 	// Submitted returns the recently ended gangs with a gang.Submission.Key. For an array, it returns only the first element.
 	Submitted(ctx context.Context, key string) ([]gang.ID, error)
 	// Redact removes a gang's parameters, inputs and messages, if it is archived.

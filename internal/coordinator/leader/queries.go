@@ -5,14 +5,15 @@ import (
 	"errors"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/retry"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // OverBudget describes the budget that a tenant has used up, or returns "".
@@ -24,35 +25,35 @@ func (l *Loop) OverBudget(ctx context.Context, tenant string) (string, error) {
 }
 
 // Windows lists the scheduled maintenance windows by start time.
-func (l *Loop) Windows(ctx context.Context) ([]gang.WindowStatus, error) {
+func (l *Loop) Windows(ctx context.Context) ([]ganginfo.WindowStatus, error) {
 	return readCore(ctx, l, coordinator.View.Windows)
 }
 
 // Quarantines lists the quarantined GPUs, newest first.
-func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error) {
+func (l *Loop) Quarantines(ctx context.Context) ([]ganginfo.QuarantineStatus, error) {
 	return readCore(ctx, l, coordinator.View.Quarantines)
 }
 
 // Explain returns a gang with its expected start and end.
-func (l *Loop) Explain(ctx context.Context, id gang.ID) (gang.Explanation, error) {
-	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Explanation { return v.Explain(id) })
+func (l *Loop) Explain(ctx context.Context, id gang.ID) (ganginfo.Explanation, error) {
+	found, err := readCore(ctx, l, func(v coordinator.View) *ganginfo.Explanation { return v.Explain(id) })
 	switch {
 	case err != nil:
-		return gang.Explanation{}, err
+		return ganginfo.Explanation{}, err
 	case found == nil:
 		g, err := l.archived(ctx, id)
-		return gang.Explanation{Status: g}, err
+		return ganginfo.Explanation{Status: g}, err
 	}
 	return *found, nil
 }
 
 // References returns the objects in the blob store that the gangs in Consul still need.
-func (l *Loop) References(ctx context.Context) (gang.References, error) {
+func (l *Loop) References(ctx context.Context) (ganginfo.References, error) {
 	return readCore(ctx, l, coordinator.View.References)
 }
 
 // Shares returns each tenant's share of the cluster.
-func (l *Loop) Shares(ctx context.Context) (gang.Shares, error) {
+func (l *Loop) Shares(ctx context.Context) (client.Shares, error) {
 	return readCore(ctx, l, coordinator.View.Shares)
 }
 
@@ -87,11 +88,11 @@ func readCoreAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-
 }
 
 // Gang returns one gang, with its specification.
-func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
-	found, err := readCore(ctx, l, func(v coordinator.View) *gang.Status { return v.Gang(id) })
+func (l *Loop) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
+	found, err := readCore(ctx, l, func(v coordinator.View) *ganginfo.Status { return v.Gang(id) })
 	switch {
 	case err != nil:
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	case found == nil:
 		return l.archived(ctx, id)
 	}
@@ -99,13 +100,13 @@ func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
 }
 
 // Statuses returns the statuses of the given gangs, without specifications. It omits unknown and archived gangs.
-func (l *Loop) Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error) {
-	return readCore(ctx, l, func(v coordinator.View) []gang.Status { return v.Statuses(ids) })
+func (l *Loop) Statuses(ctx context.Context, ids []gang.ID) ([]ganginfo.Status, error) {
+	return readCore(ctx, l, func(v coordinator.View) []ganginfo.Status { return v.Statuses(ids) })
 }
 
 // Gangs lists the gangs that match a selection: live gangs in order of acceptance, then ended gangs, newest first.
 // total also counts the matches beyond the limit.
-func (l *Loop) Gangs(ctx context.Context, want gang.Selection) (gangs []gang.Status, total int, err error) {
+func (l *Loop) Gangs(ctx context.Context, want ganginfo.Selection) (gangs []ganginfo.Status, total int, err error) {
 	found, err := readCore(ctx, l, func(v coordinator.View) view.Listing { return v.List(want) })
 	return found.Gangs, found.Total, err
 }
@@ -116,8 +117,8 @@ func (l *Loop) Owners(ctx context.Context, ids map[gang.ID]bool) (map[gang.ID]st
 }
 
 // Nodes returns the nodes in the order in which they were first seen: all, or only those with these names or IDs.
-func (l *Loop) Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error) {
-	nodes, err := readCore(ctx, l, func(v coordinator.View) []cluster.NodeStatus { return v.Nodes(only...) })
+func (l *Loop) Nodes(ctx context.Context, only ...string) ([]client.NodeStatus, error) {
+	nodes, err := readCore(ctx, l, func(v coordinator.View) []client.NodeStatus { return v.Nodes(only...) })
 	for i := range nodes {
 		for _, g := range nodes[i].GPUs {
 			if age, known := l.cfg.Nodes.Heard(g.UUID); known {
@@ -145,26 +146,26 @@ func (l *Loop) Owns(ctx context.Context, node string, lane gang.LaneID, uuids []
 }
 
 // Overview summarizes all gangs. It occupies the loop in proportion to their number, so callers cache it.
-func (l *Loop) Overview(ctx context.Context) (gang.Overview, error) {
+func (l *Loop) Overview(ctx context.Context) (ganginfo.Overview, error) {
 	return readCore(ctx, l, coordinator.View.Overview)
 }
 
 // Conditions lists the ongoing problems that only the leader can see.
-func (l *Loop) Conditions(ctx context.Context) ([]gang.Condition, error) {
+func (l *Loop) Conditions(ctx context.Context) ([]ganginfo.Condition, error) {
 	return readCore(ctx, l, coordinator.View.Conditions)
 }
 
 // Usage reports charged GPU time.
-func (l *Loop) Usage(ctx context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
+func (l *Loop) Usage(ctx context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error) {
 	snapshot, err := readCore(ctx, l, coordinator.View.Usage)
 	if err != nil {
-		return gang.UsageReport{}, err
+		return ganginfo.UsageReport{}, err
 	}
 	return snapshot.Report(q)
 }
 
 // Finished returns the finished gangs that are still in Consul.
-func (l *Loop) Finished(ctx context.Context) ([]gang.Status, error) {
+func (l *Loop) Finished(ctx context.Context) ([]ganginfo.Status, error) {
 	return readCore(ctx, l, coordinator.View.Finished)
 }
 
@@ -210,18 +211,18 @@ func (l *Loop) Census(ctx context.Context) (coordinator.Census, error) {
 // poolsAnswer is delivered only after a commit that proves the leader lock, so that a deposed
 // leader cannot resize a pool.
 type poolsAnswer struct {
-	pools gang.Pools
+	pools client.Pools
 	err   error
 }
 
 // Pools returns the capacity plan once it is durable.
-func (l *Loop) Pools(ctx context.Context) (gang.Pools, error) {
+func (l *Loop) Pools(ctx context.Context) (client.Pools, error) {
 	answer, err := readCore(ctx, l, func(v coordinator.View) (a poolsAnswer) {
 		a.pools, a.err = v.Pools()
 		return a
 	})
 	if err != nil {
-		return gang.Pools{}, err
+		return client.Pools{}, err
 	}
 	return answer.pools, answer.err
 }

@@ -15,11 +15,12 @@ import (
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/timeline"
 )
 
 // Submit accepts all gangs or none. The gangs that it returns are durable.
-func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	if err := gangs.CheckCount(specs); err != nil {
 		return nil, err
 	}
@@ -33,7 +34,7 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 	})
 }
 
-func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	unclaim, err := l.claims.acquire(claimToUse, namedGangs(specs)...)
 	if err != nil {
 		return nil, err
@@ -122,26 +123,26 @@ func (l *Loop) CheckTemplate(ctx context.Context, name string) (msg.Template, er
 }
 
 // Cancel ends a gang permanently.
-func (l *Loop) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (l *Loop) Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) msg.Input { return msg.CancelRequest{ID: id, Reply: reply} })
 }
 
 // SaveAndStop pauses or cancels a gang after a last save.
-func (l *Loop) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error) {
+func (l *Loop) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (ganginfo.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) msg.Input {
 		return msg.StopRequest{ID: id, StopOptions: o, By: by, Reply: reply}
 	})
 }
 
 // Hold keeps a queued gang from starting or, if held is false, releases it.
-func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
+func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (ganginfo.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
 		return msg.HoldRequest{ID: id, Held: held, By: by, Reply: reply}
 	})
 }
 
 // ForceRelease releases a gang and ends its wait for lost writers.
-func (l *Loop) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+func (l *Loop) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
 		return msg.HoldRequest{ID: id, Force: true, By: by, Reply: reply}
 	})
@@ -154,7 +155,7 @@ func (l *Loop) Update(ctx context.Context, id gang.ID, update gang.Update) error
 
 // Reorder moves a queued gang before another gang of the same tenant and tier. If before is empty, it moves the gang
 // to the front or, with last, to the back.
-func (l *Loop) Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error) {
+func (l *Loop) Reorder(ctx context.Context, id, before gang.ID, last bool) (ganginfo.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
 		return msg.ReorderRequest{ID: id, Before: before, Last: last, Reply: reply}
 	})
@@ -181,7 +182,7 @@ func (l *Loop) EndQuarantine(ctx context.Context, gpu string) error {
 }
 
 // requestOne sends a request whose reply is one gang. If the gang is already archived, the error wraps tooLate.
-func (l *Loop) requestOne(ctx context.Context, id gang.ID, tooLate error, in func(reply int) msg.Input) (gang.Status, error) {
+func (l *Loop) requestOne(ctx context.Context, id gang.ID, tooLate error, in func(reply int) msg.Input) (ganginfo.Status, error) {
 	statuses, err := l.request(ctx, in)
 	if len(statuses) == 1 {
 		return statuses[0], err
@@ -191,7 +192,7 @@ func (l *Loop) requestOne(ctx context.Context, id gang.ID, tooLate error, in fun
 			return g, fmt.Errorf("gang %s is in state %s: %w", id, g.State, tooLate)
 		}
 	}
-	return gang.Status{}, err
+	return ganginfo.Status{}, err
 }
 
 // enqueueTimeout is how long a request waits for the loop to receive it. Under overload, requests are refused after
@@ -205,7 +206,7 @@ func (l *Loop) command(ctx context.Context, in func(reply int) msg.Input) error 
 }
 
 // request sends an input to the core, and waits for the reply.
-func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gang.Status, error) {
+func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]ganginfo.Status, error) {
 	t := l.leading()
 	if t == nil {
 		return nil, gang.ErrNotLeading

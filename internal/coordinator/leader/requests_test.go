@@ -10,18 +10,19 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // response is the result of a request.
 type response struct {
-	gangs []gang.Status
+	gangs []ganginfo.Status
 	err   error
 }
 
 // startRequest makes a request in the background.
-func startRequest(f func() ([]gang.Status, error)) <-chan response {
+func startRequest(f func() ([]ganginfo.Status, error)) <-chan response {
 	out := make(chan response, 1)
 	go func() {
 		gangs, err := f()
@@ -47,20 +48,20 @@ func mustRespond(t *testing.T, pending <-chan response) response {
 }
 
 func (b *harness) startSubmit(ctx context.Context) <-chan response {
-	return startRequest(func() ([]gang.Status, error) { return b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}) })
+	return startRequest(func() ([]ganginfo.Status, error) { return b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}) })
 }
 
 func (b *harness) startCancel(ctx context.Context, id gang.ID) <-chan response {
-	return startRequest(func() ([]gang.Status, error) {
+	return startRequest(func() ([]ganginfo.Status, error) {
 		g, err := b.loop.Cancel(ctx, id)
-		return []gang.Status{g}, err
+		return []ganginfo.Status{g}, err
 	})
 }
 
 func (b *harness) startGet(ctx context.Context, id gang.ID) <-chan response {
-	return startRequest(func() ([]gang.Status, error) {
+	return startRequest(func() ([]ganginfo.Status, error) {
 		g, err := b.loop.Gang(ctx, id)
-		return []gang.Status{g}, err
+		return []ganginfo.Status{g}, err
 	})
 }
 
@@ -100,7 +101,7 @@ func TestWatch_EndsWithTerm(t *testing.T) {
 func TestWatch_RetriesWhenOverloaded(t *testing.T) {
 	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
-		var watches []<-chan gang.Status
+		var watches []<-chan ganginfo.Status
 		for range 4 {
 			w, err := b.loop.Watch(ctx, id)
 			if err != nil {
@@ -123,7 +124,7 @@ func TestWatch_RetriesWhenOverloaded(t *testing.T) {
 			t.Error(a.err)
 		}
 		for i, w := range watches {
-			last := gang.Status{}
+			last := ganginfo.Status{}
 			for s := range w {
 				last = s
 			}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -116,7 +117,7 @@ func collectFleet(out chan<- prometheus.Metric, g *view.Gauges) {
 	for state, n := range g.Nodes {
 		sendGauge(out, nodesDesc, n, string(state))
 	}
-	for _, state := range []cluster.NodeState{cluster.NodeReady, cluster.NodeSilent, cluster.NodeUnhealthy, cluster.NodeUnknown, cluster.NodeDown} {
+	for _, state := range []cluster.NodeState{client.NodeReady, client.NodeSilent, client.NodeUnhealthy, client.NodeUnknown, client.NodeDown} {
 		if g.Nodes[state] == 0 { // alerts need these series to exist
 			sendGauge(out, nodesDesc, 0, string(state))
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -45,16 +46,16 @@ func TestList_AppliesSelection(t *testing.T) {
 		c.Step(simStart, msg.CancelRequest{ID: id})
 	}
 	for _, l := range []struct {
-		want  gang.Selection
+		want  ganginfo.Selection
 		ids   []gang.ID
 		total int
 	}{
-		{gang.Selection{Limit: 10}, []gang.ID{"sim-00000000", "sim-00000002", "sim-00000004", "sim-00000005", "sim-00000006", "sim-00000007", "sim-00000003", "sim-00000001"}, 8},
-		{gang.Selection{Limit: 2}, []gang.ID{"sim-00000000", "sim-00000002"}, 8},
-		{gang.Selection{Limit: 10, States: []gang.State{gang.Cancelled}}, []gang.ID{"sim-00000003", "sim-00000001"}, 2},
-		{gang.Selection{Limit: 1, States: []gang.State{gang.Queued}}, []gang.ID{"sim-00000002"}, 5},
-		{gang.Selection{Limit: 10, Tenant: "nobody"}, nil, 0},
-		{gang.Selection{Limit: 10, Prefix: "sim-00000007"}, []gang.ID{"sim-00000007"}, 1},
+		{ganginfo.Selection{Limit: 10}, []gang.ID{"sim-00000000", "sim-00000002", "sim-00000004", "sim-00000005", "sim-00000006", "sim-00000007", "sim-00000003", "sim-00000001"}, 8},
+		{ganginfo.Selection{Limit: 2}, []gang.ID{"sim-00000000", "sim-00000002"}, 8},
+		{ganginfo.Selection{Limit: 10, States: []gang.State{gang.Cancelled}}, []gang.ID{"sim-00000003", "sim-00000001"}, 2},
+		{ganginfo.Selection{Limit: 1, States: []gang.State{gang.Queued}}, []gang.ID{"sim-00000002"}, 5},
+		{ganginfo.Selection{Limit: 10, Tenant: "nobody"}, nil, 0},
+		{ganginfo.Selection{Limit: 10, Prefix: "sim-00000007"}, []gang.ID{"sim-00000007"}, 1},
 	} {
 		got := c.View().List(l.want)
 		var ids []gang.ID
@@ -79,8 +80,8 @@ func TestList_AllocationsDoNotGrowWithQueue(t *testing.T) {
 		name string
 		show func(*coordinator.Core)
 	}{
-		{"ten", func(c *coordinator.Core) { c.View().List(gang.Selection{Limit: 10}) }},
-		{"one by its ID", func(c *coordinator.Core) { c.View().List(gang.Selection{Limit: 10, Prefix: "sim-00000019"}) }},
+		{"ten", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10}) }},
+		{"one by its ID", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10, Prefix: "sim-00000019"}) }},
 		{"gauges", func(c *coordinator.Core) {
 			m.observed = time.Time{}
 			m.observe(c.View())
@@ -93,7 +94,7 @@ func TestList_AllocationsDoNotGrowWithQueue(t *testing.T) {
 		}
 	}
 	const n = 9_999
-	perGang := testing.AllocsPerRun(1, func() { long.View().List(gang.Selection{Limit: n, States: []gang.State{gang.Queued}}) }) / n
+	perGang := testing.AllocsPerRun(1, func() { long.View().List(ganginfo.Selection{Limit: n, States: []gang.State{gang.Queued}}) }) / n
 	if perGang > 0.1 {
 		t.Errorf("a list of all that wait makes %v allocations for each", perGang)
 	}
@@ -147,7 +148,7 @@ func BenchmarkGangs(b *testing.B) {
 		b.Run(fmt.Sprint(limit), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if got := c.View().List(gang.Selection{Limit: limit}); len(got.Gangs) != limit || got.Total != 10_000 {
+				if got := c.View().List(ganginfo.Selection{Limit: limit}); len(got.Gangs) != limit || got.Total != 10_000 {
 					b.Fatalf("%d of %d", len(got.Gangs), got.Total)
 				}
 			}

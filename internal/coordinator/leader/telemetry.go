@@ -3,9 +3,9 @@ package leader
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 // maxSamples limits the reports that wait for the next tick. It holds 20 s of reports from 2,000 nodes.
@@ -52,7 +52,7 @@ func newTelemetryDescs(kind, of string, labels ...string) telemetryDescs {
 }
 
 // send exports the telemetry values that are known.
-func (d telemetryDescs) send(out chan<- prometheus.Metric, t *gang.Telemetry, labels ...string) {
+func (d telemetryDescs) send(out chan<- prometheus.Metric, t *client.Telemetry, labels ...string) {
 	if t.Percent != nil {
 		sendGauge(out, d.utilization, float64(*t.Percent)/100, labels...)
 	}

@@ -7,9 +7,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestTelemetryMetrics_OmitWhatIsUnknown(t *testing.T) {
@@ -17,9 +17,9 @@ func TestTelemetryMetrics_OmitWhatIsUnknown(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(state)
 	state.latest.Store(&view.Gauges{
-		NodeTelemetry: map[string]*gang.Telemetry{"n0": {GPUs: 8, Watts: new(560)}},
+		NodeTelemetry: map[string]*client.Telemetry{"n0": {GPUs: 8, Watts: new(560)}},
 		Gangs: []view.GangGauges{
-			{Workload: msg.Workload{Tier: "production", Tenant: "acme"}, ID: "train", Telemetry: &gang.Telemetry{GPUs: 8, Percent: new(50)}},
+			{Workload: msg.Workload{Tier: "production", Tenant: "acme"}, ID: "train", Telemetry: &client.Telemetry{GPUs: 8, Percent: new(50)}},
 		},
 	})
 	families, err := registry.Gather()

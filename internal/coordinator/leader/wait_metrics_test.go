@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // startable returns the waits of some gangs of the tenant acme, which all fit on free GPUs.
-func startable(reason gang.Code, ids ...gang.ID) view.Waits {
+func startable(reason client.WaitCode, ids ...gang.ID) view.Waits {
 	group := view.WaitGroup{Workload: msg.Workload{Tier: "production", Tenant: "acme"}, Reason: reason}
 	waits := view.Waits{Groups: map[view.WaitGroup]int{group: len(ids)}}
 	for _, id := range ids {
@@ -27,12 +28,12 @@ func TestStartableWait_IsTimedForEachGang(t *testing.T) {
 		wantGangs   float64
 		wantSeconds float64
 	}{
-		{"a begins to wait", startable(gang.CodeBackoff, "a"), 1, 0},
-		{"b joins it", startable(gang.CodeBackoff, "a", "b"), 2, 60},
-		{"their reason changes", startable(gang.CodeWeights, "a", "b"), 2, 120},
-		{"a starts", startable(gang.CodeWeights, "b"), 1, 120},
-		{"c replaces b", startable(gang.CodeWeights, "c"), 1, 0},
-		{"b returns", startable(gang.CodeWeights, "b"), 1, 0},
+		{"a begins to wait", startable(client.WaitBackoff, "a"), 1, 0},
+		{"b joins it", startable(client.WaitBackoff, "a", "b"), 2, 60},
+		{"their reason changes", startable(client.WaitWeights, "a", "b"), 2, 120},
+		{"a starts", startable(client.WaitWeights, "b"), 1, 120},
+		{"c replaces b", startable(client.WaitWeights, "c"), 1, 0},
+		{"b returns", startable(client.WaitWeights, "b"), 1, 0},
 		{"nothing waits", view.Waits{}, 0, 0},
 	} {
 		m.waits.sample(sample.waits, simStart.Add(time.Duration(minute)*time.Minute))

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Watch sends a gang's current status, and then each change. A slow reader skips to the latest status. The channel is
 // closed after a terminal status, or when ctx or the term ends. The caller can then watch the gang on the next
 // leader.
-func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error) {
+func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error) {
 	t := l.leading()
 	if t == nil {
 		return nil, gang.ErrNotLeading
@@ -27,7 +28,7 @@ func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error
 		unsubscribe()
 		return nil, err
 	}
-	out := make(chan gang.Status, 1)
+	out := make(chan ganginfo.Status, 1)
 	go func() {
 		defer close(out)
 		defer unsubscribe()
@@ -52,16 +53,16 @@ func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error
 const watchRetryDelay = 250 * time.Millisecond
 
 // nextStatus waits until a gang has changed, and returns its status.
-func (l *Loop) nextStatus(ctx context.Context, t *term, id gang.ID, changed <-chan struct{}) (gang.Status, error) {
+func (l *Loop) nextStatus(ctx context.Context, t *term, id gang.ID, changed <-chan struct{}) (ganginfo.Status, error) {
 	var retry <-chan time.Time
 	for {
 		select {
 		case <-changed:
 		case <-retry:
 		case <-ctx.Done():
-			return gang.Status{}, ctx.Err()
+			return ganginfo.Status{}, ctx.Err()
 		case <-t.ctx.Done():
-			return gang.Status{}, errTermEnded
+			return ganginfo.Status{}, errTermEnded
 		}
 		s, err := l.Gang(ctx, id)
 		if !errors.Is(err, gang.ErrOverloaded) {

@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
@@ -192,7 +193,7 @@ func needsLock(e msg.Effects) bool {
 func authorizesDeletion(a msg.Action) bool {
 	d, _ := a.(msg.QueryResult)
 	switch value := d.Value.(type) {
-	case coordinator.Census, gang.References, gang.EndedGangs, inheritedAnswer:
+	case coordinator.Census, ganginfo.References, ganginfo.EndedGangs, inheritedAnswer:
 		return true
 	case poolsAnswer:
 		return len(value.pools.Pools) > 0

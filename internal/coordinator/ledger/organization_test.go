@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestReport_Organizations(t *testing.T) {
@@ -18,7 +19,7 @@ func TestReport_Organizations(t *testing.T) {
 		running = append(running, use)
 	}
 	snapshot := l.Snapshot(running).WithOrganizations(map[string]string{"a": "o", "b": "o"})
-	for want, q := range map[string]gang.UsageQuery{
+	for want, q := range map[string]ganginfo.UsageQuery{
 		"/c 4, /d 8, o/ 3, +15": {ByOrganization: true},
 		"o/a 1, o/b 2, +3":      {ByTenant: true, Organization: "o"},
 		"o/ 3, +3":              {ByOrganization: true, OrganizationOf: "a"},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const maxReportRows = 100_000
@@ -33,8 +34,8 @@ func (s Snapshot) WithOrganizations(byTenant map[string]string) Snapshot {
 
 // Report groups the charges. Any amount by which an account exceeds its months is reported as undated, so an
 // unfiltered report adds up to the accounts.
-func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
-	groups := grouping{q, s.organizations, make(map[group]gang.UsageRow)}
+func (s Snapshot) Report(q ganginfo.UsageQuery) (out ganginfo.UsageReport, err error) {
+	groups := grouping{q, s.organizations, make(map[group]ganginfo.UsageRow)}
 	undated := maps.Clone(s.totals)
 	for _, m := range s.months {
 		undated[m.Tenant] -= groups.addMonth(m)
@@ -46,7 +47,7 @@ func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
 		switch key := (gang.UsageKey{Tenant: tenant}); {
 		case millis == 0, !groups.includes(tenant):
 		case q.Matches(key) && q.From.IsZero() && q.Until.IsZero():
-			groups.add(gang.UndatedPeriod, key, millis, 0, gang.Utilization{})
+			groups.add(ganginfo.UndatedPeriod, key, millis, 0, gang.Utilization{})
 		default:
 			out.OmittedMillis += millis
 		}
@@ -58,7 +59,7 @@ func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
 			}
 		}
 	}
-	out.Rows = slices.SortedFunc(maps.Values(groups.rows), func(a, b gang.UsageRow) int {
+	out.Rows = slices.SortedFunc(maps.Values(groups.rows), func(a, b ganginfo.UsageRow) int {
 		return cmp.Or(cmp.Compare(a.Period, b.Period), cmp.Compare(a.Organization, b.Organization),
 			cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Tier, b.Tier), cmp.Compare(a.Model, b.Model))
 	})
@@ -66,9 +67,9 @@ func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
 }
 
 type grouping struct {
-	gang.UsageQuery
+	ganginfo.UsageQuery
 	organizations map[string]string
-	rows          map[group]gang.UsageRow
+	rows          map[group]ganginfo.UsageRow
 }
 
 type group struct {
@@ -126,7 +127,7 @@ func (g *grouping) add(period string, key gang.UsageKey, millis, micros int64, u
 		key.Model = ""
 	}
 	sum := g.rows[group{period, org, key}]
-	g.rows[group{period, org, key}] = gang.UsageRow{
+	g.rows[group{period, org, key}] = ganginfo.UsageRow{
 		Period: period, Organization: org, UsageKey: key,
 		GPUMillis: sum.GPUMillis + millis, CostMicros: sum.CostMicros + micros, Utilization: sum.Utilization.Plus(used),
 	}

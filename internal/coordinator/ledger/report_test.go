@@ -12,6 +12,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 var (
@@ -27,7 +28,7 @@ func TestReport(t *testing.T) {
 	l.Charge(Use{UsageKey: acme, GPUs: 8, From: local.Add(-time.Hour), Until: local.Add(26 * time.Hour), GPUHourPrice: 2.5})
 	snapshot := l.Snapshot([]Use{{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(3 * time.Hour)}})
 	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Hour)}) // must not change the snapshot
-	for want, q := range map[string]gang.UsageQuery{
+	for want, q := range map[string]ganginfo.UsageQuery{
 		"2026-12-31 8 20, 2027-01-01 192 480, 2027-01-02 16 40, undated 100 0, +3 +0": {Period: "day"},
 		"2026-W53acme 216 540, undatedacme 100 0, +3 +0":                              {Period: "week", ByTenant: true},
 		"2027-01wan 208 520, +3 +100":                                                 {Period: "month", ByModel: true, From: newYear},
@@ -63,7 +64,7 @@ func TestReportsAddUpToTheAccounts(t *testing.T) {
 				t.Fatalf("%d writes for %d months", writes.Len(), u.Months())
 			}
 			l.Expire(now, func(tenant string) bool { return tenant == "kept" })
-			report, _ := l.Snapshot(nil).Report(gang.UsageQuery{Period: "month", ByTenant: true})
+			report, _ := l.Snapshot(nil).Report(ganginfo.UsageQuery{Period: "month", ByTenant: true})
 			left := l.Totals()
 			for _, r := range report.Rows {
 				left[r.Tenant] -= r.GPUMillis
@@ -86,7 +87,7 @@ func TestModelNamesCannotFillTheHistory(t *testing.T) {
 		u.Model = fmt.Sprint("model-", i)
 		l.Charge(u)
 	}
-	report, _ := l.Snapshot(nil).Report(gang.UsageQuery{ByModel: true})
+	report, _ := l.Snapshot(nil).Report(ganginfo.UsageQuery{ByModel: true})
 	if first := report.Rows[0]; len(report.Rows) != maxTenantMonths+1 || first.Model != OtherModels || first.GPUMillis != 50 {
 		t.Errorf("%d rows, starting with %+v", len(report.Rows), first)
 	}
@@ -116,7 +117,7 @@ func TestHistoryOfAnUnconfiguredTenantLastsThirteenMonths(t *testing.T) {
 	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Hour)})
 	for _, c := range []struct{ months, rows int }{{12, 1}, {13, 0}} {
 		l.Expire(newYear.AddDate(0, c.months, 20), func(string) bool { return false })
-		report, err := l.Snapshot(nil).Report(gang.UsageQuery{Period: "month", ByTenant: true})
+		report, err := l.Snapshot(nil).Report(ganginfo.UsageQuery{Period: "month", ByTenant: true})
 		if err != nil || len(report.Rows) != c.rows || len(l.Totals()) != c.rows {
 			t.Errorf("after %d months: the rows %+v, the accounts %v, %v", c.months, report.Rows, l.Totals(), err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -145,11 +146,11 @@ func (m *Schedule) Restore(recs []*gang.Window) {
 }
 
 // Statuses lists the windows by start time.
-func (m *Schedule) Statuses() []gang.WindowStatus {
-	out := []gang.WindowStatus{}
+func (m *Schedule) Statuses() []ganginfo.WindowStatus {
+	out := []ganginfo.WindowStatus{}
 	for _, w := range m.windows.All() {
 		w.Nodes = m.covered(&w)
-		s := gang.WindowStatus{Window: w}
+		s := ganginfo.WindowStatus{Window: w}
 		for _, id := range w.Nodes {
 			name := id
 			if n := m.engine.Cluster().Node(id); n != nil {
@@ -159,7 +160,7 @@ func (m *Schedule) Statuses() []gang.WindowStatus {
 		}
 		out = append(out, s)
 	}
-	slices.SortStableFunc(out, func(a, b gang.WindowStatus) int { return cmp.Compare(a.From, b.From) })
+	slices.SortStableFunc(out, func(a, b ganginfo.WindowStatus) int { return cmp.Compare(a.From, b.From) })
 	return out
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -20,10 +21,10 @@ type SubmitRequest struct {
 	// Rejected, if set, is returned as the error, unless the request repeats an accepted one.
 	Rejected error
 	// Archived and Unarchived are the existing gangs that Specs depend on, as they were looked up.
-	Archived   map[gang.ID]gang.Status
+	Archived   map[gang.ID]ganginfo.Status
 	Unarchived []gang.ID
 	// ResumeSources are the existing gangs that Specs resume from, archived or not.
-	ResumeSources map[gang.ID]gang.Status
+	ResumeSources map[gang.ID]ganginfo.Status
 }
 
 // CancelRequest cancels a gang.
@@ -156,7 +157,7 @@ type Reconfigure struct {
 // Answer is the reply to a request. It holds the current statuses, or the reason why the request was refused.
 type Answer struct {
 	Reply    int
-	Statuses []gang.Status
+	Statuses []ganginfo.Status
 	Err      error
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Publish writes the manifest of a gang's result, at most once.
@@ -90,7 +91,7 @@ type SavedVerified struct {
 }
 
 // ArchiveGang writes an ended gang to the archive.
-type ArchiveGang struct{ Gang gang.Status }
+type ArchiveGang struct{ Gang ganginfo.Status }
 
 // GangArchived is the response to ArchiveGang. The copy is durable if Err is nil.
 type GangArchived struct {

@@ -1,10 +1,13 @@
 package nodes
 
-import "github.com/gangd/gangd/internal/scheduler/cluster"
+import (
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
 
 // FailedCheck returns the check that makes a node unhealthy, or "".
 func (r *Registry) FailedCheck(n *cluster.Node) cluster.HealthCheck {
-	if n.State != cluster.NodeUnhealthy || len(n.GPUs) == 0 {
+	if n.State != client.NodeUnhealthy || len(n.GPUs) == 0 {
 		return ""
 	}
 	switch h := r.hosts[n.GPUs[0].UUID]; {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // host holds what the plugins on one machine have reported. Hosts are identified by their GPUs.
@@ -284,11 +284,11 @@ func (r *Registry) ShutdownBy(uuids []string) time.Time {
 }
 
 // Versions returns the versions of a node's software, as Nomad reports them.
-func (r *Registry) Versions(id string) cluster.NodeVersions {
+func (r *Registry) Versions(id string) client.NodeVersions {
 	if n := r.nodes[id]; n != nil {
 		return n.view.Versions
 	}
-	return cluster.NodeVersions{}
+	return client.NodeVersions{}
 }
 
 // Plugin returns a node's driver plugin version and how far its clock is ahead,

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // maxNamedNodes limits the nodes that one condition lists. A file server's outage can affect all nodes.
@@ -42,16 +42,16 @@ func (r *Registry) hungMountsOf(n *node) []string {
 
 // MountConditions lists the network mounts that do not respond, each once. Their nodes stay in service,
 // because only the gangs that use such a mount are affected.
-func (r *Registry) MountConditions() []gang.Condition {
+func (r *Registry) MountConditions() []ganginfo.Condition {
 	nodesByMount := make(map[string][]string)
 	for _, id := range sortedIDs(r.nodes) {
 		for _, mount := range r.hungMountsOf(r.nodes[id]) {
 			nodesByMount[mount] = append(nodesByMount[mount], r.Name(id))
 		}
 	}
-	var conditions []gang.Condition
+	var conditions []ganginfo.Condition
 	for _, mount := range sortedIDs(nodesByMount) {
-		conditions = append(conditions, gang.Condition{
+		conditions = append(conditions, ganginfo.Condition{
 			Where:   "mount " + mount,
 			Problem: fmt.Sprintf("it does not respond on %s, so gangs that use it are blocked", listNodes(nodesByMount[mount])),
 			Remedy:  "check its file server and the network path to it",

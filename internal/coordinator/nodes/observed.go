@@ -1,6 +1,9 @@
 package nodes
 
-import "github.com/gangd/gangd/internal/scheduler/cluster"
+import (
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
 
 // Observed is a node as Nomad and its plugins report it, before Hooks.Amend.
 type Observed struct {
@@ -35,7 +38,7 @@ func (r *Registry) Class(id string) string {
 func (r *Registry) Observe(id string) Observed {
 	n := r.nodes[id]
 	if n == nil {
-		return Observed{View: View{ID: id}, State: cluster.NodeDown, Removed: true}
+		return Observed{View: View{ID: id}, State: client.NodeDown, Removed: true}
 	}
 	o := Observed{View: n.view, Removed: n.gone, Superseded: r.superseded(n)}
 	h := r.hostOf(n)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -236,7 +237,7 @@ func (r *Registry) Unreported() string {
 	}
 	first := "" // the smallest ID, found without sorting because this runs on every step of the warm-up
 	for id, n := range r.nodes {
-		if (first == "" || id < first) && n.view.Ready && n.view.Eligible && !n.published.Schedulable && n.published.State != cluster.NodeUnhealthy && n.published.State != cluster.NodeDraining {
+		if (first == "" || id < first) && n.view.Ready && n.view.Eligible && !n.published.Schedulable && n.published.State != client.NodeUnhealthy && n.published.State != client.NodeDraining {
 			first = id
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -53,8 +54,8 @@ func (r *Registry) compose(n *node) cluster.Spec {
 		spec.GoneAt = h.goneAt
 	}
 	spec.State, spec.Why = r.state(n, h)
-	spec.Schedulable = spec.State == cluster.NodeReady
-	spec.Late = !r.graceOver && spec.State == cluster.NodeUnknown && (h == nil || !h.driver)
+	spec.Schedulable = spec.State == client.NodeReady
+	spec.Late = !r.graceOver && spec.State == client.NodeUnknown && (h == nil || !h.driver)
 	if r.hooks.Amend != nil {
 		r.hooks.Amend(n.view.Class, &spec)
 	}
@@ -102,39 +103,39 @@ func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string)
 	backoff := r.hooks.BackedOff(n.view.ID)
 	switch {
 	case n.gone:
-		return cluster.NodeDown, "removed from Nomad"
+		return client.NodeDown, "removed from Nomad"
 	case n.view.Down:
-		return cluster.NodeDown, "down in Nomad"
+		return client.NodeDown, "down in Nomad"
 	case !n.view.Ready:
-		return cluster.NodeDown, "not ready in Nomad"
+		return client.NodeDown, "not ready in Nomad"
 	case n.view.Draining:
-		return cluster.NodeDraining, "draining in Nomad"
+		return client.NodeDraining, "draining in Nomad"
 	case !n.view.Eligible:
-		return cluster.NodeIneligible, "marked ineligible in Nomad"
+		return client.NodeIneligible, "marked ineligible in Nomad"
 	case h == nil:
-		return cluster.NodeUnknown, "no gangd plugin has connected to the current leader; check the node's network and the Nomad client's logs"
+		return client.NodeUnknown, "no gangd plugin has connected to the current leader; check the node's network and the Nomad client's logs"
 	case h.silent:
-		return cluster.NodeSilent, "suspect: no heartbeat from its plugins or keepers"
+		return client.NodeSilent, "suspect: no heartbeat from its plugins or keepers"
 	case !h.goneAt.IsZero():
-		return cluster.NodeLeaving, fmt.Sprintf("spot termination at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
+		return client.NodeLeaving, fmt.Sprintf("spot termination at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
 	case !h.shutdownBy.IsZero():
-		return cluster.NodeDraining, "the host is shutting down"
+		return client.NodeDraining, "the host is shutting down"
 	case !h.driver:
-		return cluster.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
+		return client.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
 	case h.tooOld:
-		return cluster.NodeUnhealthy, "its gangd-driver is older than release " + gang.MinNodeRelease
+		return client.NodeUnhealthy, "its gangd-driver is older than release " + gang.MinNodeRelease
 	case h.diskPressure != "":
-		return cluster.NodeUnhealthy, h.diskPressure
+		return client.NodeUnhealthy, h.diskPressure
 	case h.problem != "":
-		return cluster.NodeUnhealthy, h.problem
+		return client.NodeUnhealthy, h.problem
 	case failed != "":
-		return cluster.NodeUnhealthy, exclusion
+		return client.NodeUnhealthy, exclusion
 	case h.inventory == inventoryOverdue:
-		return cluster.NodeUnknown, "device plugin has not reported any GPUs; check the Nomad client's logs"
+		return client.NodeUnknown, "device plugin has not reported any GPUs; check the Nomad client's logs"
 	case backoff != "":
-		return cluster.NodeFull, backoff
+		return client.NodeFull, backoff
 	}
-	return cluster.NodeReady, ""
+	return client.NodeReady, ""
 }
 
 // heldElsewhere returns why a GPU that a node lists is not the node's to use, or "". The GPU may be held by a lost

@@ -3,6 +3,7 @@ package nodes
 import (
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
@@ -31,7 +32,7 @@ type View struct {
 	// Properties are the attributes that jobs' constraints can match. It is nil for a node without GPUs.
 	Properties *feasibility.Node
 	// Versions are empty for a node without GPUs.
-	Versions cluster.NodeVersions
+	Versions client.NodeVersions
 }
 
 // GPU is a GPU as its device plugin reports it, either directly or through Nomad.

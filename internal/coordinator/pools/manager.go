@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
@@ -135,7 +136,7 @@ func (m *Manager) Amend(class string, spec *cluster.Spec) {
 	if drain, planned := m.drains[spec.ID]; planned && spec.Schedulable {
 		spec.Schedulable = false
 		spec.Draining = drain.Evict
-		spec.State = cluster.NodeDraining
+		spec.State = client.NodeDraining
 		spec.Why = "pool " + pool.Name + " is scaling in"
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -52,7 +53,7 @@ type Archiver struct {
 	// maxFinished and keepFor are MaxFinished and Retention of coordinator.Config.
 	maxFinished int
 	keepFor     time.Duration
-	status      func(gang.ID) *gang.Status
+	status      func(gang.ID) *ganginfo.Status
 
 	// ended is sorted by end time. The gangs in ended[:archiving] are being archived.
 	ended     []*gangs.Gang
@@ -65,7 +66,7 @@ type Archiver struct {
 // New returns an Archiver without gangs. status describes a gang for the archive.
 func New(s *step.Step, engine *feed.Engine, table *gangs.Table, allLanes *lanes.Index, saves *checkpoints.Manager, registry *nodes.Registry,
 	accounts *ledger.Ledger, judge *health.Judge, times *estimates.Estimator, maxFinished int, keepFor time.Duration,
-	status func(gang.ID) *gang.Status) *Archiver {
+	status func(gang.ID) *ganginfo.Status) *Archiver {
 	return &Archiver{
 		step: s, engine: engine, gangs: table, lanes: allLanes, checkpoints: saves, nodes: registry, ledger: accounts,
 		health: judge, estimator: times, maxFinished: maxFinished, keepFor: keepFor, status: status,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/delivery"
@@ -23,7 +24,7 @@ type blobs struct {
 	checkpoints map[string]checkpoint.Manifest
 	shards      map[string]shardData
 	// ended holds the first archived status of each gang, and latest holds the most recent one.
-	ended, latest map[gang.ID]gang.Status
+	ended, latest map[gang.ID]ganginfo.Status
 	delivered     []delivery.Ref
 	down          bool
 }
@@ -31,7 +32,7 @@ type blobs struct {
 var errStoreDown = errors.New("the store is unavailable")
 
 func newBlobs(w *world) *blobs {
-	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]shardData), ended: make(map[gang.ID]gang.Status), latest: make(map[gang.ID]gang.Status)}
+	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]shardData), ended: make(map[gang.ID]ganginfo.Status), latest: make(map[gang.ID]ganginfo.Status)}
 }
 
 // publish writes a result's manifest unless one exists, and returns the stored manifest.
@@ -62,7 +63,7 @@ func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 }
 
 // archive stores a finished gang. It does not overwrite an earlier entry in ended.
-func (b *blobs) archive(g gang.Status) error {
+func (b *blobs) archive(g ganginfo.Status) error {
 	if b.down {
 		return errStoreDown
 	}

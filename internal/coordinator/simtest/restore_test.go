@@ -12,6 +12,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // snapshot is a Consul snapshot, with the invariants' history at that time.
@@ -20,7 +21,7 @@ type snapshot struct {
 	pairs    map[string]*api.KVPair
 	sessions []string
 	ended    map[gang.ID]gang.State
-	archived map[gang.ID]gang.Status
+	archived map[gang.ID]ganginfo.Status
 }
 
 func (s *store) save() snapshot {

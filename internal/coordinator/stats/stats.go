@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/goodput"
@@ -113,7 +114,7 @@ func (s *Stats) Sample() {
 }
 
 // AddTo fills in the goodput, and the recent statistics of each tier.
-func (s *Stats) AddTo(shares *gang.Shares) {
+func (s *Stats) AddTo(shares *client.Shares) {
 	share, period := s.meter.Recent()
 	shares.Goodput = share
 	shares.GoodputMillis = period.Milliseconds()

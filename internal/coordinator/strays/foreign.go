@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // ForeignLane reports whether a lane has no record and lacks this installation's stamp. Such a lane is
@@ -16,7 +17,7 @@ func (s *Tracker) ForeignLane(id gang.LaneID) bool {
 
 // Displaced returns the reason why this agent must not lead, or nil. The reason is that it has no records, and its
 // nodes run foreign lanes. Nodes that followed it would abandon their real leader.
-func (s *Tracker) Displaced() *gang.Condition {
+func (s *Tracker) Displaced() *ganginfo.Condition {
 	if !s.gangs.Empty() || s.lanes.Count() > 0 {
 		return nil
 	}
@@ -43,12 +44,12 @@ func (s *Tracker) foreignOnNodes() (out []gang.LaneID) {
 }
 
 // Conditions reports the foreign lanes that keep nodes from taking gangs.
-func (s *Tracker) Conditions() []gang.Condition {
+func (s *Tracker) Conditions() []ganginfo.Condition {
 	lanes := s.foreignOnNodes()
 	if len(lanes) == 0 {
 		return nil
 	}
-	return []gang.Condition{{
+	return []ganginfo.Condition{{
 		Where:   "nomad",
 		Problem: fmt.Sprintf("nodes take no gangs because they run lanes of another installation that have no record here (%s)", sample(lanes)),
 		Remedy:  "give each installation its own nomad.node_pool, or restore the Consul snapshot with their records; " + stopCommand(lanes),
@@ -56,8 +57,8 @@ func (s *Tracker) Conditions() []gang.Condition {
 }
 
 // MissingRecords returns the condition for an empty store while Nomad runs the given lanes, which must be sorted.
-func MissingRecords(lanes []gang.LaneID) gang.Condition {
-	return gang.Condition{
+func MissingRecords(lanes []gang.LaneID) ganginfo.Condition {
+	return ganginfo.Condition{
 		Where:   "consul",
 		Problem: fmt.Sprintf("Consul has no records under consul.prefix, but Nomad runs lanes on gangd's nodes (%s), so this agent waits and does not lead", sample(lanes)),
 		Remedy: "check this agent's consul.prefix, consul.address and nomad.node_pool; " +

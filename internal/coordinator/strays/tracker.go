@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -273,8 +274,8 @@ func (s *Tracker) Occupies(node string) bool { return len(s.onNode[node]) > 0 }
 // Withhold keeps new gangs off a node for which Occupies is true. It withholds the whole node, because Nomad's lists
 // do not show which GPUs are taken.
 func (s *Tracker) Withhold(spec *cluster.Spec) {
-	if spec.State == cluster.NodeReady && s.Occupies(spec.ID) {
-		spec.State = cluster.NodeFull
+	if spec.State == client.NodeReady && s.Occupies(spec.ID) {
+		spec.State = client.NodeFull
 		spec.Schedulable = false
 		spec.Why = "it runs lanes that have no record in Consul; see `gangd doctor`"
 	}

@@ -3,12 +3,13 @@ package telemetry
 import (
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // Sample is the part of a Report that concerns one member of a gang.
 type Sample struct {
-	Total *gang.Telemetry
+	Total *client.Telemetry
 	// Time is the GPU time that it measures.
 	Time   gang.Utilization
 	Window time.Duration
@@ -19,7 +20,7 @@ type Sample struct {
 // For aggregates the samples of a member's GPUs.
 func (r *Report) For(uuids []string) Sample {
 	s := Sample{Window: r.Window, Idle: true}
-	var sum gang.TelemetrySum
+	var sum Sum
 	for _, uuid := range uuids {
 		gpu := r.Of(uuid)
 		sum.Add(gpu)
@@ -48,7 +49,7 @@ type member struct {
 }
 
 // grew records the memory in use, and reports whether it has reached a new peak.
-func (m *member) grew(t *gang.Telemetry) bool {
+func (m *member) grew(t *client.Telemetry) bool {
 	if t == nil || t.MemoryMiB == nil || *t.MemoryMiB < m.peakMiB+minLoadMiB {
 		return false
 	}

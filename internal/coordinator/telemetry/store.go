@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -21,13 +22,13 @@ const (
 type Report struct {
 	// UUIDs are all GPUs of the host. GPUs has their samples in the same order, with nil for a GPU that did not respond.
 	UUIDs []string
-	GPUs  []*gang.Telemetry
+	GPUs  []*client.Telemetry
 	// Window is the period, up to now, that the utilization covers. It is 0 in a plugin's first report.
 	Window time.Duration
 }
 
 // Of returns the sample of a GPU, or nil.
-func (r *Report) Of(uuid string) *gang.Telemetry {
+func (r *Report) Of(uuid string) *client.Telemetry {
 	if i := slices.Index(r.UUIDs, uuid); i >= 0 {
 		return r.GPUs[i]
 	}
@@ -44,7 +45,7 @@ func (r *Report) Within(since, now time.Time) bool {
 type Host struct {
 	Report
 	Received time.Time
-	Total    *gang.Telemetry
+	Total    *client.Telemetry
 }
 
 // Store holds the latest report of each host. The zero value is empty.
@@ -58,7 +59,7 @@ func (s *Store) Put(now time.Time, r Report) {
 	if s.byUUID == nil {
 		s.byUUID = make(map[string]*Host)
 	}
-	var sum gang.TelemetrySum
+	var sum Sum
 	for _, sample := range r.GPUs {
 		sum.Add(sample)
 	}

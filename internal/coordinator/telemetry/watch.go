@@ -3,7 +3,7 @@ package telemetry
 import (
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // Watch tracks the GPU activity of one attempt. Idle time grows only on evidence: consecutive samples in which no GPU
@@ -106,22 +106,22 @@ func (w *Watch) Member(now time.Time, member int) Sample {
 }
 
 // Total aggregates the current samples of all members. It returns nil if there is none.
-func (w *Watch) Total(now time.Time) *gang.Telemetry {
+func (w *Watch) Total(now time.Time) *client.Telemetry {
 	if w == nil {
 		return nil
 	}
-	var sum gang.TelemetrySum
+	var sum Sum
 	for i := range w.members {
 		sum.Add(w.Member(now, i).Total)
 	}
 	return sum.Total()
 }
 
-// Activity returns the sample's share of a gang.GPUActivity.
-func (s Sample) Activity() gang.GPUActivity {
+// Activity returns the sample's share of a client.GPUActivity.
+func (s Sample) Activity() client.GPUActivity {
 	millis := s.Window.Milliseconds()
 	if millis == 0 {
-		return gang.GPUActivity{}
+		return client.GPUActivity{}
 	}
-	return gang.GPUActivity{Measured: int(s.Time.MeasuredMillis / millis), Busy: float64(s.Time.BusyMillis) / float64(millis)}
+	return client.GPUActivity{Measured: int(s.Time.MeasuredMillis / millis), Busy: float64(s.Time.BusyMillis) / float64(millis)}
 }

@@ -8,26 +8,26 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // faultTTL is how long `gangd doctor` reports a fault, unless a lane of the template starts first.
 const faultTTL = 15 * time.Minute
 
 type templateFault struct {
-	gang.Condition
+	ganginfo.Condition
 	until time.Time
 }
 
 // RecordFault records why Nomad did not start a lane of the template, for `gangd doctor`.
 func (r *Registry) RecordFault(template, problem, remedy string) {
 	maps.DeleteFunc(r.faults, func(_ string, old templateFault) bool { return r.step.Now().After(old.until) })
-	condition := gang.Condition{Where: "nomad", Problem: fmt.Sprintf("template %s: %s", template, problem), Remedy: remedy}
+	condition := ganginfo.Condition{Where: "nomad", Problem: fmt.Sprintf("template %s: %s", template, problem), Remedy: remedy}
 	r.faults[template] = templateFault{condition, r.step.Now().Add(faultTTL)}
 }
 
 // Conditions returns the faults that have not expired.
-func (r *Registry) Conditions() (out []gang.Condition) {
+func (r *Registry) Conditions() (out []ganginfo.Condition) {
 	for _, template := range step.SortedKeys(r.faults) {
 		if r.step.Now().Before(r.faults[template].until) {
 			out = append(out, r.faults[template].Condition)

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -34,8 +36,8 @@ func (a Affected) String() string {
 }
 
 // explainRules adds to a wait reason what has changed in the configuration since the gang was accepted.
-func (v *Reader) explainRules(g *gangs.Gang, wait *gang.WaitReason) {
-	if wait.Code == gang.CodeQuota {
+func (v *Reader) explainRules(g *gangs.Gang, wait *ganginfo.WaitReason) {
+	if wait.Code == client.WaitQuota {
 		if q := tightestQuota(v.src.Rules, g.Tenant()); q.gpus > 0 && g.SmallestSize() > q.gpus {
 			wait.Detail = fmt.Sprintf("needs %d GPUs, but %s now has max_gpus = %d; it cannot start until that is raised", g.SmallestSize(), q, q.gpus)
 		}
@@ -46,11 +48,11 @@ func (v *Reader) explainRules(g *gangs.Gang, wait *gang.WaitReason) {
 }
 
 // RuleConditions reports the quotas, tiers and guarantees that conflict with the gangs or the cluster.
-func (v *Reader) RuleConditions() []gang.Condition {
+func (v *Reader) RuleConditions() []ganginfo.Condition {
 	return slices.Concat(v.quotaConditions(), v.tierConditions(), v.guaranteeConditions())
 }
 
-func (v *Reader) quotaConditions() (out []gang.Condition) {
+func (v *Reader) quotaConditions() (out []ganginfo.Condition) {
 	caps := make(map[string]quota)
 	for _, t := range v.src.Rules.Tenants {
 		caps[t.Name] = tightestQuota(v.src.Rules, t.Name)
@@ -62,7 +64,7 @@ func (v *Reader) quotaConditions() (out []gang.Condition) {
 		}
 	}
 	for _, tenant := range step.SortedKeys(over) {
-		out = append(out, gang.Condition{
+		out = append(out, ganginfo.Condition{
 			Where:   "gangd",
 			Problem: fmt.Sprintf("%s has max_gpus = %d, which is too low for queued %s", caps[tenant], caps[tenant].gpus, over[tenant]),
 			Remedy:  "raise max_gpus or cancel the gangs; they cannot start until then",
@@ -76,7 +78,7 @@ func (v *Reader) tierRemoved(name string) bool {
 	return len(tiers) > 0 && !slices.ContainsFunc(tiers, func(t scheduler.Tier) bool { return t.Name == name })
 }
 
-func (v *Reader) tierConditions() (out []gang.Condition) {
+func (v *Reader) tierConditions() (out []ganginfo.Condition) {
 	orphans := make(map[string]Affected)
 	for _, g := range v.src.Gangs.All() {
 		if !g.State().Terminal() && v.tierRemoved(g.Tier()) {
@@ -84,7 +86,7 @@ func (v *Reader) tierConditions() (out []gang.Condition) {
 		}
 	}
 	for _, tier := range step.SortedKeys(orphans) {
-		out = append(out, gang.Condition{
+		out = append(out, ganginfo.Condition{
 			Where:   "gangd",
 			Problem: fmt.Sprintf("tier %s is no longer configured, but is used by %s", tier, orphans[tier]),
 			Remedy:  "restore the tier, or let the gangs finish at the lowest priority",
@@ -93,13 +95,13 @@ func (v *Reader) tierConditions() (out []gang.Condition) {
 	return out
 }
 
-func (v *Reader) guaranteeConditions() []gang.Condition {
+func (v *Reader) guaranteeConditions() []ganginfo.Condition {
 	guaranteed := totalGuarantee(v.src.Rules)
 	total := v.src.Pools.MaxGPUs()
 	if guaranteed <= total || !v.Deciding() {
 		return nil
 	}
-	return []gang.Condition{{
+	return []ganginfo.Condition{{
 		Where:   "gangd",
 		Problem: fmt.Sprintf("tenants are guaranteed %d GPUs in total, but the cluster has %d", guaranteed, total),
 		Remedy:  "lower the guaranteed values of tenants and organizations, or add nodes; the guarantees cannot all be met at once",
@@ -144,7 +146,7 @@ func totalGuarantee(rules *scheduler.Config) int {
 }
 
 // StoreConditions reports the gangs that wait for the blob store.
-func (v *Reader) StoreConditions() []gang.Condition {
+func (v *Reader) StoreConditions() []ganginfo.Condition {
 	var gangs Affected
 	var example string
 	for _, g := range v.src.Gangs.All() {
@@ -156,7 +158,7 @@ func (v *Reader) StoreConditions() []gang.Condition {
 	if gangs.count == 0 {
 		return nil
 	}
-	return []gang.Condition{{
+	return []ganginfo.Condition{{
 		Where:   "blob",
 		Problem: fmt.Sprintf("%s: %s", gangs, example),
 		Remedy:  "restore the store, or the node's access to it; the gangs then continue",

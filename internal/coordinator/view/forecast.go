@@ -3,9 +3,11 @@ package view
 import (
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/forecast"
 )
@@ -86,8 +88,8 @@ func (j *ForecastJob) Run(expired func() bool) (msg.Forecasted, error) {
 }
 
 // expectStart replaces the reserved start in a queued gang's wait reason with its expected start.
-func (v *Reader) expectStart(g *gangs.Gang, position int, wait *gang.WaitReason) {
-	if v.src.Demand.Held(g) || wait.Code == gang.CodeConstraint || wait.Code == gang.CodeWeights || wait.Code == gang.CodeProvisioning {
+func (v *Reader) expectStart(g *gangs.Gang, position int, wait *ganginfo.WaitReason) {
+	if v.src.Demand.Held(g) || wait.Code == client.WaitConstraint || wait.Code == client.WaitWeights || wait.Code == client.WaitProvisioning {
 		return // the scheduler cannot end this wait
 	}
 	result := v.src.Forecasts.latest.Result
@@ -96,7 +98,7 @@ func (v *Reader) expectStart(g *gangs.Gang, position int, wait *gang.WaitReason)
 	case covered && times.Start.IsZero():
 	case covered && times.Start.After(v.Now()):
 		in = times.Start.Sub(v.Now())
-	case covered && wait.Code == gang.CodeVictims: // its victims are late, and may stop at any moment
+	case covered && wait.Code == client.WaitVictims: // its victims are late, and may stop at any moment
 		in = time.Second
 	case g.InEngine():
 		in = result.Provisional(g.Tier(), position, *wait)
@@ -108,7 +110,7 @@ func (v *Reader) expectStart(g *gangs.Gang, position int, wait *gang.WaitReason)
 }
 
 // expectedTimes returns the start and end of a queued gang in Unix milliseconds, or 0 if unknown.
-func (v *Reader) expectedTimes(g *gangs.Gang, wait *gang.WaitReason) (starts, ends int64) {
+func (v *Reader) expectedTimes(g *gangs.Gang, wait *ganginfo.WaitReason) (starts, ends int64) {
 	if wait == nil || wait.StartsInMillis == 0 {
 		return 0, 0
 	}

@@ -6,9 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/forecast"
 )
@@ -26,10 +28,10 @@ type occupancy struct {
 	covers msg.EngineVersion
 }
 
-// ProspectJob is a copy of what an inquiry needs. It shares nothing mutable with the Core.
-type ProspectJob struct {
+// ForecastQueryJob is a copy of what a query needs. It shares nothing mutable with the Core.
+type ForecastQueryJob struct {
 	now      time.Time
-	gangs    map[gang.ID]gang.Forecast
+	gangs    map[gang.ID]ganginfo.Forecast
 	openings []*opening
 	guesses  []guess
 }
@@ -39,10 +41,10 @@ type opening struct {
 	spec      gang.Spec
 	newcomer  scheduler.Newcomer
 	occupants []scheduler.Occupant
-	result    *gang.SpecForecast
+	result    *ganginfo.SpecForecast
 }
 
-func (o *opening) compute(now time.Time) *gang.SpecForecast {
+func (o *opening) compute(now time.Time) *ganginfo.SpecForecast {
 	if o.result == nil {
 		o.result = new(forecast.Opening(&o.spec, o.newcomer, o.occupants, now))
 	}
@@ -58,15 +60,15 @@ type guess struct {
 	remaining time.Duration
 }
 
-// ForecastGangs copies what an inquiry needs. It simulates nothing, and leaves the arithmetic to Run.
-func (v *Reader) ForecastGangs(in gang.ForecastQuery) *ProspectJob {
-	b := &prospectBuilder{
-		Reader: v, reasons: v.src.Engine.Explainer(v.Now()), classes: make(map[prospectClass]*opening), outside: make(map[string][]uint64),
-		job: &ProspectJob{now: v.Now(), gangs: make(map[gang.ID]gang.Forecast, len(in.Gangs))},
+// ForecastGangs copies what a query needs. It simulates nothing, and leaves the arithmetic to Run.
+func (v *Reader) ForecastGangs(in ganginfo.ForecastQuery) *ForecastQueryJob {
+	b := &queryBuilder{
+		Reader: v, reasons: v.src.Engine.Explainer(v.Now()), classes: make(map[forecastClass]*opening), outside: make(map[string][]uint64),
+		job: &ForecastQueryJob{now: v.Now(), gangs: make(map[gang.ID]ganginfo.Forecast, len(in.Gangs))},
 	}
 	for _, id := range in.Gangs {
 		if g := v.src.Gangs.Get(id); g != nil {
-			b.job.gangs[id] = b.prospect(g)
+			b.job.gangs[id] = b.gangForecast(g)
 		}
 	}
 	for _, spec := range in.Specs {
@@ -75,9 +77,9 @@ func (v *Reader) ForecastGangs(in gang.ForecastQuery) *ProspectJob {
 	return b.job
 }
 
-// Run computes the prospects, on any goroutine. Call it once.
-func (j *ProspectJob) Run() gang.ForecastResult {
-	out := gang.ForecastResult{Gangs: j.gangs}
+// Run computes the forecasts, on any goroutine. Call it once.
+func (j *ForecastQueryJob) Run() ganginfo.ForecastResult {
+	out := ganginfo.ForecastResult{Gangs: j.gangs}
 	for _, o := range j.openings {
 		out.Specs = append(out.Specs, *o.compute(j.now))
 	}
@@ -97,27 +99,27 @@ func (j *ProspectJob) Run() gang.ForecastResult {
 	return out
 }
 
-type prospectBuilder struct {
+type queryBuilder struct {
 	*Reader
-	job     *ProspectJob
+	job     *ForecastQueryJob
 	reasons *scheduler.Explainer
-	classes map[prospectClass]*opening
+	classes map[forecastClass]*opening
 	// outside holds the Seq of each gang that cannot enter the engine, by template. The key "" stands for all templates.
 	outside map[string][]uint64
 }
 
-type prospectClass struct {
+type forecastClass struct {
 	tenant, tier, lane string
 	gpus               int
 	hasDeadline        bool
 }
 
-func (b *prospectBuilder) prospect(g *gangs.Gang) gang.Forecast {
+func (b *queryBuilder) gangForecast(g *gangs.Gang) ganginfo.Forecast {
 	s := b.Describe(g, false, b.reasons)
-	p := gang.Forecast{State: s.State, Code: s.Code, Position: s.Position, GPUs: s.Size()}
+	p := ganginfo.Forecast{State: s.State, Code: s.Code, Position: s.Position, GPUs: s.Size()}
 	switch s.State {
 	case gang.Queued, gang.Preempting, gang.Recovering:
-		b.waiting(g, cmp.Or(s.Wait, new(gang.WaitReason)), &p)
+		b.waiting(g, cmp.Or(s.Wait, new(ganginfo.WaitReason)), &p)
 	case gang.Launching, gang.Running, gang.Finishing:
 		_, ends, _ := b.src.Engine.ExpectedTimes(s.ID, b.Now())
 		p.Ends = max(0, gang.Millis(ends))
@@ -128,17 +130,17 @@ func (b *prospectBuilder) prospect(g *gangs.Gang) gang.Forecast {
 	return p
 }
 
-func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.Forecast) {
+func (b *queryBuilder) waiting(g *gangs.Gang, wait *ganginfo.WaitReason, p *ganginfo.Forecast) {
 	code, position := b.obstacle(g)
 	p.Position = cmp.Or(p.Position, position)
 	switch {
 	case code != "":
 		p.Code = code
 		return
-	case wait.Code == gang.CodeHeld, wait.Code == gang.CodeWeights, wait.Code == gang.CodeProvisioning && wait.StartsInMillis == 0:
+	case wait.Code == client.WaitHeld, wait.Code == client.WaitWeights, wait.Code == client.WaitProvisioning && wait.StartsInMillis == 0:
 		return
 	case !forecast.Startable(*wait):
-		p.Code = gang.CodeConstraint
+		p.Code = client.WaitConstraint
 		return
 	}
 	starts, ends := b.expectedTimes(g, wait)
@@ -147,7 +149,7 @@ func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.
 		p.Ready = starts + times.Startup.Milliseconds()
 		p.Ends = ends
 	case starts != 0 || !covered || !times.Start.IsZero():
-		class := prospectClass{g.Tenant(), g.Tier(), g.Spec().LaneKey(), g.Spec().GPUs, g.Spec().DeadlineMillis != 0}
+		class := forecastClass{g.Tenant(), g.Tier(), g.Spec().LaneKey(), g.Spec().GPUs, g.Spec().DeadlineMillis != 0}
 		if b.classes[class] == nil {
 			b.classes[class] = b.opening(g)
 		}
@@ -158,22 +160,22 @@ func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.
 
 // obstacle returns what keeps a gang from the scheduler for an unknown time, or "", and the position
 // that it would have if it joined the engine's queue now.
-func (b *prospectBuilder) obstacle(g *gangs.Gang) (code gang.Code, position int) {
+func (b *queryBuilder) obstacle(g *gangs.Gang) (code client.WaitCode, position int) {
 	if !g.InEngine() {
 		position = b.reasons.PositionFor(g.ForEngine())
 	}
 	switch {
 	case !b.Deciding():
-		return gang.CodeNotReconciled, position + b.outsideAhead(g, "")
+		return client.WaitStarting, position + b.outsideAhead(g, "")
 	case !g.InEngine() && b.src.Templates.Problem(g.Template()) != "":
-		return gang.CodeTemplateUnavailable, position + b.outsideAhead(g, g.Template())
+		return client.WaitTemplateUnavailable, position + b.outsideAhead(g, g.Template())
 	case b.src.Budgets.Exhausted(g) != "":
-		return gang.CodeBudget, position
+		return client.WaitBudget, position
 	}
 	return "", position
 }
 
-func (b *prospectBuilder) outsideAhead(g *gangs.Gang, template string) int {
+func (b *queryBuilder) outsideAhead(g *gangs.Gang, template string) int {
 	all, known := b.outside[template]
 	if !known {
 		for _, o := range b.src.Gangs.All() {
@@ -187,15 +189,15 @@ func (b *prospectBuilder) outsideAhead(g *gangs.Gang, template string) int {
 	return ahead
 }
 
-func (b *prospectBuilder) opening(g *gangs.Gang) *opening {
+func (b *queryBuilder) opening(g *gangs.Gang) *opening {
 	if code, position := b.obstacle(g); code != "" {
-		return &opening{result: &gang.SpecForecast{Code: code, Position: position}}
+		return &opening{result: &ganginfo.SpecForecast{Code: code, Position: position}}
 	}
 	next := b.src.Demand.ForForecast(g)
 	return &opening{spec: *next.Spec, newcomer: b.reasons.Newcomer(next), occupants: b.occupants(g.Tier())}
 }
 
-func (b *prospectBuilder) occupants(tier string) []scheduler.Occupant {
+func (b *queryBuilder) occupants(tier string) []scheduler.Occupant {
 	last, known := b.src.Forecasts.occupancy[tier]
 	if known && b.Now().Sub(last.at) < occupantsTTL && (last.covers == b.src.Engine.Version() || len(last.runs) > manyOccupants) {
 		return last.runs

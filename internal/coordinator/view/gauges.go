@@ -5,9 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/telemetry"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -16,7 +18,7 @@ import (
 // Gauges is the state that the metrics export. It shares nothing with the core.
 type Gauges struct {
 	Workloads map[msg.Workload]*WorkloadGauges
-	Shares    gang.Shares
+	Shares    client.Shares
 	Nodes     map[cluster.NodeState]int
 	GPUs      map[string]*GPUStates // by model
 	// Unhealthy counts nodes by the check that they fail.
@@ -29,10 +31,10 @@ type Gauges struct {
 	Copies         map[weights.State]int
 	RemainingBytes int64
 	// NodeTelemetry is keyed by node name.
-	NodeTelemetry map[string]*gang.Telemetry
+	NodeTelemetry map[string]*client.Telemetry
 	Gangs         []GangGauges
 	// Parking is nil if no lane can switch models.
-	Parking *gang.ParkingSummary
+	Parking *client.ParkingSummary
 }
 
 // WorkloadGauges holds a workload's queued and allocated GPUs. Deferred gangs, such as those that a user has held, do
@@ -41,7 +43,7 @@ type WorkloadGauges struct {
 	QueuedGangs, QueuedGPUs   int
 	Oldest                    time.Duration
 	RunningGPUs, OverheadGPUs int
-	Activity                  gang.GPUActivity
+	Activity                  client.GPUActivity
 }
 
 // Add merges another workload into w.
@@ -51,7 +53,7 @@ func (w *WorkloadGauges) Add(o WorkloadGauges) {
 	w.Oldest = max(w.Oldest, o.Oldest)
 	w.RunningGPUs += o.RunningGPUs
 	w.OverheadGPUs += o.OverheadGPUs
-	w.Activity = w.Activity.Plus(o.Activity)
+	w.Activity = telemetry.AddActivity(w.Activity, o.Activity)
 }
 
 // GPUStates counts each GPU once. Foreign GPUs belong to other Nomad jobs, and
@@ -114,9 +116,9 @@ func (v *Reader) countGPUs(n *cluster.Node, states *GPUStates) {
 		switch _, quarantined := v.src.Health.Quarantined(g.UUID); {
 		case quarantined:
 			states.Quarantined++
-		case g.Job != "" && n.State != cluster.NodeDown && n.State != cluster.NodeSilent: // a dead node keeps the allocations of purged lanes
+		case g.Job != "" && n.State != client.NodeDown && n.State != client.NodeSilent: // a dead node keeps the allocations of purged lanes
 			states.Foreign++
-		case !g.Healthy && n.State == cluster.NodeReady && !v.src.Checks.Checkable(g):
+		case !g.Healthy && n.State == client.NodeReady && !v.src.Checks.Checkable(g):
 			states.Unhealthy++
 		case n.Used().Has(bit):
 			states.Allocated++
@@ -139,12 +141,12 @@ const (
 type GangGauges struct {
 	msg.Workload
 	ID        gang.ID
-	Telemetry *gang.Telemetry
+	Telemetry *client.Telemetry
 }
 
 func (v *Reader) addTelemetryGauges(out *Gauges) {
 	now := v.Now()
-	out.NodeTelemetry = make(map[string]*gang.Telemetry, len(v.Cluster().Nodes()))
+	out.NodeTelemetry = make(map[string]*client.Telemetry, len(v.Cluster().Nodes()))
 	for _, n := range v.Cluster().Nodes() {
 		if host := v.hostTelemetry(n); host != nil && host.Total != nil {
 			out.NodeTelemetry[cmp.Or(n.Name, n.ID)] = host.Total
@@ -168,7 +170,7 @@ func (v *Reader) addTelemetryGauges(out *Gauges) {
 }
 
 // Shares returns each tenant's allocation and charged usage, and each tier's queue times.
-func (v *Reader) Shares() gang.Shares {
+func (v *Reader) Shares() client.Shares {
 	s := v.src.Engine.Shares(v.Now())
 	v.src.Stats.AddTo(&s)
 	totals := v.src.Ledger.Totals()
@@ -184,9 +186,9 @@ func (v *Reader) Shares() gang.Shares {
 		s.Organizations[i].GPUMillis = byOrganization[o.Name]
 	}
 	for name, total := range totals { // the ledger keeps tenants that the engine has dropped
-		s.Tenants = append(s.Tenants, gang.TenantShare{Name: name, Weight: 1, GPUMillis: total})
+		s.Tenants = append(s.Tenants, client.TenantShare{Name: name, Weight: 1, GPUMillis: total})
 	}
-	slices.SortFunc(s.Tenants, func(a, b gang.TenantShare) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(s.Tenants, func(a, b client.TenantShare) int { return cmp.Compare(a.Name, b.Name) })
 	v.addActivity(&s)
 	s.Parking = v.parkingSummary()
 	oldest := make(map[string]int64)

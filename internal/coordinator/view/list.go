@@ -6,31 +6,32 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Listing is a page of gangs, and the number of matches on all pages.
 type Listing struct {
-	Gangs []gang.Status
+	Gangs []ganginfo.Status
 	Total int
 }
 
 // List returns a page of gangs. It runs in the leader's loop, so it sorts and describes little more than that page.
-func (v *Reader) List(want gang.Selection) Listing {
+func (v *Reader) List(want ganginfo.Selection) Listing {
 	reasons := v.src.Engine.Explainer(v.Now())
 	found := listPage{limit: want.Limit, after: v.refreshCursor(want.After, reasons)}
 	scan := slices.All(v.src.Gangs.All())
-	if want.Order == gang.NewestFirst {
+	if want.Order == ganginfo.NewestFirst {
 		scan = slices.Backward(v.src.Gangs.All())
 	}
-	var wait gang.WaitReason
+	var wait ganginfo.WaitReason
 	var array listRow // its elements have consecutive Seqs
 	for _, g := range scan {
 		if !g.Matches(&want) || want.Code != "" && v.describeInto(g, false, reasons, &wait).Code != want.Code {
 			continue
 		}
 		position := 0
-		if want.Order == gang.QueueOrder {
+		if want.Order == ganginfo.QueueOrder {
 			position = reasons.Position(g.ID())
 		}
 		row := listRow{gang: g, key: g.Cursor(want.Order, position)}
@@ -48,8 +49,8 @@ func (v *Reader) List(want gang.Selection) Listing {
 		found.add(array)
 	}
 	found.trim()
-	out := Listing{make([]gang.Status, len(found.rows)), found.total}
-	waits := make([]gang.WaitReason, len(found.rows))
+	out := Listing{make([]ganginfo.Status, len(found.rows)), found.total}
+	waits := make([]ganginfo.WaitReason, len(found.rows))
 	for i, row := range found.rows {
 		out.Gangs[i] = v.describeInto(row.gang, false, reasons, &waits[i])
 		out.Gangs[i].Elements = row.elements
@@ -60,7 +61,7 @@ func (v *Reader) List(want gang.Selection) Listing {
 
 // refreshCursor updates a cursor to the current queue position of its gang. The old position would skip as many gangs
 // as have started since the previous page.
-func (v *Reader) refreshCursor(c *gang.Cursor, reasons *scheduler.Explainer) *gang.Cursor {
+func (v *Reader) refreshCursor(c *ganginfo.Cursor, reasons *scheduler.Explainer) *ganginfo.Cursor {
 	if c == nil || c.Position == 0 {
 		return c
 	}
@@ -76,15 +77,15 @@ func (v *Reader) refreshCursor(c *gang.Cursor, reasons *scheduler.Explainer) *ga
 type listPage struct {
 	limit, total int
 	// Keys outside these bounds cannot be on the page. Either may be nil.
-	after, before *gang.Cursor
+	after, before *ganginfo.Cursor
 	rows          []listRow
 }
 
 type listRow struct {
 	gang *gangs.Gang
-	key  gang.Cursor
+	key  ganginfo.Cursor
 	// elements is set in the row of an array.
-	elements []gang.ElementState
+	elements []ganginfo.ElementState
 }
 
 // include adds an element to the row of its array, which sorts like its first element.
@@ -93,7 +94,7 @@ func (r *listRow) include(element listRow) {
 		r.gang = element.gang
 		r.key = element.key
 	}
-	r.elements = append(r.elements, gang.ElementState{Seq: element.gang.Seq(), State: element.gang.State()})
+	r.elements = append(r.elements, ganginfo.ElementState{Seq: element.gang.Seq(), State: element.gang.State()})
 }
 
 func (p *listPage) add(row listRow) {
@@ -117,11 +118,11 @@ func (p *listPage) trim() {
 }
 
 // Overview summarizes all gangs and idle lanes.
-func (v *Reader) Overview() gang.Overview {
+func (v *Reader) Overview() ganginfo.Overview {
 	all := v.src.Gangs.All()
-	out := gang.Overview{Gangs: make([]gang.Summary, len(all)), WarmModels: make(map[gang.LaneID]string)}
+	out := ganginfo.Overview{Gangs: make([]ganginfo.Summary, len(all)), WarmModels: make(map[gang.LaneID]string)}
 	reasons := v.src.Engine.Explainer(v.Now())
-	scratch := new(gang.WaitReason)
+	scratch := new(ganginfo.WaitReason)
 	for i, g := range all {
 		out.Gangs[i] = v.summarize(g, reasons, scratch)
 	}
@@ -133,8 +134,8 @@ func (v *Reader) Overview() gang.Overview {
 	return out
 }
 
-func (v *Reader) summarize(g *gangs.Gang, reasons *scheduler.Explainer, scratch *gang.WaitReason) gang.Summary {
-	s := gang.Summary{ID: g.ID(), State: g.State(), Tenant: g.Tenant(), Tier: g.Tier(), Template: g.Template(), GPUs: g.Size(), Held: g.Held(), Blocked: g.Blocked()}
+func (v *Reader) summarize(g *gangs.Gang, reasons *scheduler.Explainer, scratch *ganginfo.WaitReason) ganginfo.Summary {
+	s := ganginfo.Summary{ID: g.ID(), State: g.State(), Tenant: g.Tenant(), Tier: g.Tier(), Template: g.Template(), GPUs: g.Size(), Held: g.Held(), Blocked: g.Blocked()}
 	if g.Spec() != nil {
 		s.Model = gang.ModelName(g.Spec().Model)
 	}

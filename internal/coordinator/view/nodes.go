@@ -5,32 +5,41 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Nodes returns the status of all nodes, or only of those with the given names or IDs.
-func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
+func (v *Reader) Nodes(only ...string) []client.NodeStatus {
 	nodes := v.src.Engine.Cluster().Nodes()
-	out := make([]cluster.NodeStatus, 0, cmp.Or(len(only), len(nodes)))
+	out := make([]client.NodeStatus, 0, cmp.Or(len(only), len(nodes)))
 	parking := v.parkingByNode()
 	for _, n := range nodes {
 		if len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name) {
 			continue
 		}
-		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeartbeatAgeMillis: -1, Parking: parking[n.ID]}
-		if n.Capacity != (cluster.Room{}) {
-			s.Resources = &cluster.RoomStatus{Capacity: n.Capacity, OtherJobs: n.Foreign, Free: n.Remaining(cluster.Free)}
+		s := client.NodeStatus{
+			ID: n.ID, Name: n.Name, Domains: n.Domains, State: string(n.State), Why: n.Why,
+			Free: n.Free().Count(), HeartbeatAgeMillis: -1, Parking: parking[n.ID],
 		}
-		s.FailedCheck = v.src.Nodes.FailedCheck(n)
+		if n.Capacity != (cluster.Room{}) {
+			s.Resources = &client.NodeResources{
+				Capacity:  client.Resources(n.Capacity),
+				OtherJobs: client.Resources(n.Foreign),
+				Free:      client.Resources(n.Remaining(cluster.Free)),
+			}
+		}
+		s.FailedCheck = string(v.src.Nodes.FailedCheck(n))
 		s.Fabric = v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
 		plugin, ahead := v.src.Nodes.Plugin(n.ID)
 		s.Plugin = plugin
 		s.ClockAheadMillis = ahead.Milliseconds()
 		s.Versions = v.src.Nodes.Versions(n.ID)
-		s.GPUs = make([]cluster.GPUStatus, 0, len(n.GPUs))
+		s.GPUs = make([]client.GPUStatus, 0, len(n.GPUs))
 		for _, g := range n.GPUs {
-			gs := cluster.GPUStatus{
+			gs := client.GPUStatus{
 				Index: g.Index, UUID: g.UUID, Model: g.Model, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA,
 				Healthy: g.Healthy, Reason: g.Reason, Job: g.Job, Faults: g.Faults, AwaitsCheck: v.src.Checks.Checkable(g),
 			}
@@ -47,10 +56,10 @@ func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
 }
 
 // Quarantines lists the quarantined GPUs, newest first.
-func (v *Reader) Quarantines() []gang.QuarantineStatus {
-	out := []gang.QuarantineStatus{}
+func (v *Reader) Quarantines() []ganginfo.QuarantineStatus {
+	out := []ganginfo.QuarantineStatus{}
 	for _, q := range v.src.Health.Quarantines() {
-		s := gang.QuarantineStatus{Quarantine: q}
+		s := ganginfo.QuarantineStatus{Quarantine: q}
 		s.NodeID, s.Node, s.Index = v.src.Nodes.Locate(q.UUID)
 		out = append(out, s)
 	}

@@ -3,31 +3,32 @@ package view
 import (
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // parkingByNode lists the lanes that can switch models, by node ID and in the order of their GPUs.
-func (v *Reader) parkingByNode() map[string][]gang.LaneParking {
-	out := make(map[string][]gang.LaneParking)
+func (v *Reader) parkingByNode() map[string][]client.LaneParking {
+	out := make(map[string][]client.LaneParking)
 	for _, l := range v.src.Lanes.All() {
 		if p := l.ParkingReport(); p != nil {
-			out[l.Node()] = append(out[l.Node()], gang.LaneParking{
-				Lane: l.ID(), GPUs: slices.Clone(l.GPUs()), Active: l.Model(), Parked: slices.Clone(p.Models),
+			out[l.Node()] = append(out[l.Node()], client.LaneParking{
+				Lane: string(l.ID()), GPUs: slices.Clone(l.GPUs()), Active: l.Model(), Parked: parkedModels(p.Models),
 				ActiveBytes: p.ActiveBytes, UsedBytes: p.UsedBytes(), BudgetBytes: p.BudgetBytes, Switching: l.Switching(),
 			})
 		}
 	}
 	for _, lanes := range out {
-		slices.SortStableFunc(lanes, func(a, b gang.LaneParking) int { return slices.Compare(a.GPUs, b.GPUs) })
+		slices.SortStableFunc(lanes, func(a, b client.LaneParking) int { return slices.Compare(a.GPUs, b.GPUs) })
 	}
 	return out
 }
 
 // parkingSummary totals the parked models of all lanes. It returns nil if no lane can switch models.
-func (v *Reader) parkingSummary() *gang.ParkingSummary {
-	var out gang.ParkingSummary
-	models := make(map[string]*gang.ModelParking)
+func (v *Reader) parkingSummary() *client.ParkingSummary {
+	var out client.ParkingSummary
+	models := make(map[string]*client.ModelParking)
 	for _, l := range v.src.Lanes.All() {
 		p := l.ParkingReport()
 		if p == nil {
@@ -62,9 +63,9 @@ func (v *Reader) parkingSummary() *gang.ParkingSummary {
 // locateModel returns where a gang's model is loaded, parked or cached, or nil if there is nothing to report, as for
 // a plain command. It counts only lanes that the gang could use, so it reveals nothing about other tenants' private
 // lanes.
-func (v *Reader) locateModel(spec *gang.Spec) *gang.ModelLocation {
+func (v *Reader) locateModel(spec *gang.Spec) *client.ModelLocation {
 	key := spec.LaneKey()
-	out := gang.ModelLocation{Model: spec.Model, LoadMillis: v.src.Engine.Load(spec.LoadKey()).Milliseconds()}
+	out := client.ModelLocation{Model: spec.Model, LoadMillis: v.src.Engine.Load(spec.LoadKey()).Milliseconds()}
 	reuses := spec.Overrides == nil && spec.Reuse != gang.ReuseNever
 	for _, l := range v.src.Lanes.All() {
 		switch {
@@ -81,7 +82,7 @@ func (v *Reader) locateModel(spec *gang.Spec) *gang.ModelLocation {
 			out.DiskNodes = new(v.src.Caches.ReadyNodes(pin.Digest))
 		}
 	}
-	if out == (gang.ModelLocation{Model: spec.Model}) {
+	if out == (client.ModelLocation{Model: spec.Model}) {
 		return nil
 	}
 	return &out
@@ -90,4 +91,11 @@ func (v *Reader) locateModel(spec *gang.Spec) *gang.ModelLocation {
 // hasMembersOf reports whether the gang, at any of its sizes, has members with this number of GPUs.
 func hasMembersOf(spec *gang.Spec, gpus int) bool {
 	return spec.GPUsPerNode == gpus || slices.ContainsFunc(spec.Elastic, func(z gang.Size) bool { return min(z.GPUs, spec.GPUsPerNode) == gpus })
+}
+
+func parkedModels(models []gang.ParkedModel) (out []client.ParkedModel) {
+	for _, m := range models {
+		out = append(out, client.ParkedModel(m))
+	}
+	return out
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -21,7 +22,7 @@ func (v *Reader) Now() time.Time { return v.src.Step.Now() }
 func (v *Reader) Deciding() bool { return v.src.Step.Deciding() }
 
 // Gang returns a gang with its specification, or nil if it is unknown.
-func (v *Reader) Gang(id gang.ID) *gang.Status {
+func (v *Reader) Gang(id gang.ID) *ganginfo.Status {
 	if g := v.src.Gangs.Get(id); g != nil {
 		return new(v.Describe(g, true, v.src.Engine.Explainer(v.Now())))
 	}
@@ -29,8 +30,8 @@ func (v *Reader) Gang(id gang.ID) *gang.Status {
 }
 
 // Statuses returns the known gangs among ids, without specifications.
-func (v *Reader) Statuses(ids []gang.ID) []gang.Status {
-	var out []gang.Status
+func (v *Reader) Statuses(ids []gang.ID) []ganginfo.Status {
+	var out []ganginfo.Status
 	reasons := v.src.Engine.Explainer(v.Now())
 	for _, id := range ids {
 		if g := v.src.Gangs.Get(id); g != nil {
@@ -41,8 +42,8 @@ func (v *Reader) Statuses(ids []gang.ID) []gang.Status {
 }
 
 // Group returns the gang with this ID, or the unarchived elements of the array with this ID, sorted by index.
-func (v *Reader) Group(id gang.ID) []gang.Status {
-	var out []gang.Status
+func (v *Reader) Group(id gang.ID) []ganginfo.Status {
+	var out []ganginfo.Status
 	reasons := v.src.Engine.Explainer(v.Now())
 	for _, g := range v.src.Gangs.Elements(id) {
 		s := v.Describe(g, false, reasons)
@@ -53,8 +54,8 @@ func (v *Reader) Group(id gang.ID) []gang.Status {
 }
 
 // Submitted returns the gangs in Consul with a gang.Submission.Key, in order of acceptance.
-func (v *Reader) Submitted(key string) []gang.Status {
-	var out []gang.Status
+func (v *Reader) Submitted(key string) []ganginfo.Status {
+	var out []ganginfo.Status
 	reasons := v.src.Engine.Explainer(v.Now())
 	for _, g := range v.src.Gangs.WithKey(key) {
 		out = append(out, v.Describe(g, true, reasons))
@@ -92,11 +93,11 @@ func (v *Reader) Cluster() *cluster.Cluster { return v.src.Engine.Cluster() }
 func (v *Reader) Rules() scheduler.Config { return *v.src.Rules }
 
 // Finished returns the records and specifications of the finished gangs that are in Consul.
-func (v *Reader) Finished() []gang.Status {
-	out := make([]gang.Status, 0, len(v.src.Gangs.All())-v.src.Gangs.LiveTotal())
+func (v *Reader) Finished() []ganginfo.Status {
+	out := make([]ganginfo.Status, 0, len(v.src.Gangs.All())-v.src.Gangs.LiveTotal())
 	for _, g := range v.src.Gangs.All() {
 		if g.State().Terminal() {
-			out = append(out, gang.Status{Record: g.Record(), Spec: g.Spec().WithoutSecrets()})
+			out = append(out, ganginfo.Status{Record: g.Record(), Spec: g.Spec().WithoutSecrets()})
 		}
 	}
 	return out
@@ -124,8 +125,8 @@ func (v *Reader) LaneRecords() (out []gang.Lane) {
 }
 
 // References returns the objects in the blob store that the gangs in Consul still need.
-func (v *Reader) References() gang.References {
-	refs := gang.References{Gangs: make(map[gang.ID]bool), Started: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
+func (v *Reader) References() ganginfo.References {
+	refs := ganginfo.References{Gangs: make(map[gang.ID]bool), Started: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
 	for _, g := range v.src.Gangs.All() {
 		refs.Gangs[g.ID()] = true
 		if g.Attempt() > 0 && !g.State().Terminal() {

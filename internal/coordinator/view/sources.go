@@ -4,6 +4,7 @@ package view
 import (
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -12,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -34,7 +36,7 @@ type Sources struct {
 		Version() msg.EngineVersion
 		Capture() scheduler.Capture
 		Explainer(time.Time) *scheduler.Explainer
-		Shares(time.Time) gang.Shares
+		Shares(time.Time) client.Shares
 		ExpectedTimes(gang.ID, time.Time) (starts, ends, protected time.Time)
 		FirstStep(gang.ID) time.Time
 		Load(key string) time.Duration
@@ -43,7 +45,7 @@ type Sources struct {
 	Queue interface {
 		Empty() bool
 		BackingOff() []*gangs.Gang
-		DescribeWriterWait(*gangs.Gang) gang.Condition
+		DescribeWriterWait(*gangs.Gang) ganginfo.Condition
 	}
 	Demand interface {
 		Held(*gangs.Gang) bool
@@ -57,29 +59,29 @@ type Sources struct {
 		Locate(uuid string) (id, name string, index int)
 		NodesWithGPU(uuid string) (ids []string)
 		Plugin(id string) (version string, clockAhead time.Duration)
-		Versions(id string) cluster.NodeVersions
+		Versions(id string) client.NodeVersions
 	}
 	Caches interface {
-		Delays(gang.ID, gang.Code) bool
-		Explain(gang.ID, *gang.WaitReason)
+		Delays(gang.ID, client.WaitCode) bool
+		Explain(gang.ID, *ganginfo.WaitReason)
 		ReadyNodes(digest string) int
 		Totals() (copies map[weights.State]int, remaining int64)
 	}
 	Pools interface {
 		Current() capacity.Plan
-		Explain(*gangs.Gang, *gang.WaitReason)
+		Explain(*gangs.Gang, *ganginfo.WaitReason)
 		MaxGPUs() int
-		Provisions(*gangs.Gang, gang.Code) bool
+		Provisions(*gangs.Gang, client.WaitCode) bool
 	}
 	Health interface {
 		Breaker() health.Breaker
-		ExplainWait(*gang.WaitReason)
+		ExplainWait(*ganginfo.WaitReason)
 		Quarantined(uuid string) (string, bool)
 		Quarantines() []gang.Quarantine
 	}
 	Checks interface {
 		Checkable(cluster.GPU) bool
-		WaitReason(*gangs.Gang) gang.WaitReason
+		WaitReason(*gangs.Gang) ganginfo.WaitReason
 	}
 	Checkpoints interface {
 		Awaited(*gangs.Gang) (why string, failing bool)
@@ -88,11 +90,11 @@ type Sources struct {
 		Host(now time.Time, uuid string) *telemetry.Host
 	}
 	Probes    interface{ StoreFailures() int }
-	Disks     interface{ ExplainWait(*gang.WaitReason) }
+	Disks     interface{ ExplainWait(*ganginfo.WaitReason) }
 	Templates interface{ Problem(name string) string }
 	Liveness  interface{ SuspectDetail(*gangs.Gang) string }
 	Budgets   interface{ Exhausted(*gangs.Gang) string }
 	Ledger    interface{ Totals() map[string]int64 }
-	Stats     interface{ AddTo(*gang.Shares) }
+	Stats     interface{ AddTo(*client.Shares) }
 	Strays    interface{ Runs(*gangs.Gang) bool }
 }

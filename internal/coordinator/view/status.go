@@ -4,20 +4,22 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Describe returns a gang's status. full adds its specification and attempts.
-func (v *Reader) Describe(g *gangs.Gang, full bool, reasons *scheduler.Explainer) gang.Status {
-	return v.describeInto(g, full, reasons, new(gang.WaitReason))
+func (v *Reader) Describe(g *gangs.Gang, full bool, reasons *scheduler.Explainer) ganginfo.Status {
+	return v.describeInto(g, full, reasons, new(ganginfo.WaitReason))
 }
 
 // describeInto is like Describe, but stores any wait reason in wait, so that a listing can allocate all of them together.
-func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Explainer, wait *gang.WaitReason) gang.Status {
-	s := gang.Status{Record: g.Record()}
+func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Explainer, wait *ganginfo.WaitReason) ganginfo.Status {
+	s := ganginfo.Status{Record: g.Record()}
 	if full {
 		s.Spec = g.Spec().WithoutSecrets()
 		s.AwaitsUpload = v.src.Uploads.Uploading(g.ID())
@@ -31,16 +33,16 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 	case g.Paced():
 		s.Reason = "waiting for Nomad to place other lanes (limits.lanes_opening)"
 	case g.State() == gang.Queued && !v.Deciding():
-		s.SetWait(&gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
+		s.SetWait(&ganginfo.WaitReason{Code: client.WaitStarting, Detail: "the new leader is still reconciling cluster state"})
 	case g.Blocked():
 		v.src.Gangs.DescribeBlocked(g, &s)
 	case g.State() == gang.Queued && !g.InEngine() && v.src.Templates.Problem(g.Template()) != "":
-		s.SetWait(&gang.WaitReason{Code: gang.CodeTemplateUnavailable, Detail: v.src.Templates.Problem(g.Template())})
+		s.SetWait(&ganginfo.WaitReason{Code: client.WaitTemplateUnavailable, Detail: v.src.Templates.Problem(g.Template())})
 	case g.State() == gang.Queued && !g.InEngine() && v.src.Strays.Runs(g):
-		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "an attempt that Consul has no record of is still running; `gangd doctor -fix` stops it"})
+		s.SetWait(&ganginfo.WaitReason{Code: client.WaitBackoff, Detail: "an attempt that Consul has no record of is still running; `gangd doctor -fix` stops it"})
 	case g.State() == gang.Queued && !g.InEngine():
 		detail := fmt.Sprintf("backing off until %s: %s", g.NotBefore().UTC().Format(time.TimeOnly), g.Why())
-		*wait = gang.WaitReason{Code: gang.CodeBackoff, Detail: detail}
+		*wait = ganginfo.WaitReason{Code: client.WaitBackoff, Detail: detail}
 		v.expectStart(g, 0, wait)
 		s.SetWait(wait)
 	case g.State() == gang.Queued:
@@ -63,30 +65,30 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 		s.Progress = new(g.Progress())
 		if stop := g.PendingStop(); g.StopRequested() {
 			detail := fmt.Sprintf("a %s is waiting for its next save, until %s UTC", stop.Action, time.UnixMilli(stop.Deadline).UTC().Format(time.DateTime))
-			s.SetWait(&gang.WaitReason{Code: gang.CodeLastSave, Detail: detail})
+			s.SetWait(&ganginfo.WaitReason{Code: client.WaitLastSave, Detail: detail})
 		}
 		if detail := v.storeWaitDetail(g); detail != "" {
-			s.SetWait(&gang.WaitReason{Code: gang.CodeBlobStore, Detail: detail})
+			s.SetWait(&ganginfo.WaitReason{Code: client.WaitBlobStore, Detail: detail})
 		}
 		if detail := v.src.Liveness.SuspectDetail(g); detail != "" {
-			s.SetWait(&gang.WaitReason{Code: gang.CodeNodeSuspect, Detail: detail})
+			s.SetWait(&ganginfo.WaitReason{Code: client.WaitNodeSuspect, Detail: detail})
 		}
 	}
 	for i, m := range g.Members() {
-		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
+		ms := client.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: string(m.Lane)}
 		if l := v.src.Lanes.Get(m.Lane); l != nil && l.Run() == g.Run() {
-			ms.LaneState = l.State()
+			ms.LaneState = string(l.State())
 			ms.Job = l.Job()
 			ms.Allocation = l.AnyAllocation()
 			ms.UUIDs = l.UUIDs()
 			ms.Ports = l.Addresses(g.Spec().Overrides)
 			ms.Done = g.State() == gang.Running && !g.Unfinished(l)
 		} else if g.State() == gang.Running { // the member finished early
-			ms.LaneState = gang.LaneIdle
+			ms.LaneState = string(gang.LaneIdle)
 			ms.Allocation = g.Lanes()[i].AnyAllocation()
 			ms.Done = true
 		} else {
-			ms.LaneState = formerLaneState(l)
+			ms.LaneState = string(formerLaneState(l))
 			ms.Allocation = g.EndedAttempt().Allocation(i)
 		}
 		s.Lanes = append(s.Lanes, ms)
@@ -96,17 +98,17 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 }
 
 // explainHold replaces the wait reason of a held gang with the cause of the hold, unless its tenant requested the hold.
-func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
+func (v *Reader) explainHold(g *gangs.Gang, wait *ganginfo.WaitReason) {
 	switch {
 	case g.OperatorHold():
-		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: "held by an operator"}
+		*wait = ganginfo.WaitReason{Code: client.WaitHeld, Detail: "held by an operator"}
 	case !g.Held() && len(g.LostWriters()) > 0:
 		writer := v.src.Queue.DescribeWriterWait(g)
-		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: writer.Problem + "; " + writer.Remedy}
+		*wait = ganginfo.WaitReason{Code: client.WaitHeld, Detail: writer.Problem + "; " + writer.Remedy}
 	case !g.Held() && g.IsCheck():
 		*wait = v.src.Checks.WaitReason(g)
 	case !g.Held() && v.src.Budgets.Exhausted(g) != "":
-		*wait = gang.WaitReason{Code: gang.CodeBudget, Detail: v.src.Budgets.Exhausted(g)}
+		*wait = ganginfo.WaitReason{Code: client.WaitBudget, Detail: v.src.Budgets.Exhausted(g)}
 	}
 }
 
@@ -151,18 +153,19 @@ func (v *Reader) storeWaitDetail(g *gangs.Gang) string {
 }
 
 // Explain returns a gang with its expected start and end, or nil if it is unknown.
-func (v *Reader) Explain(id gang.ID) *gang.Explanation {
+func (v *Reader) Explain(id gang.ID) *ganginfo.Explanation {
 	g := v.src.Gangs.Get(id)
 	if g == nil {
 		return nil
 	}
 	reasons := v.src.Engine.Explainer(v.Now())
-	out := &gang.Explanation{Status: v.Describe(g, true, reasons)}
+	out := &ganginfo.Explanation{Status: v.Describe(g, true, reasons)}
 	if g.InEngine() {
-		out.Ahead, out.Waiting = reasons.Ahead(g.ID(), gang.MaxAhead)
+		out.Ahead, out.Waiting = reasons.Ahead(g.ID(), ganginfo.MaxAhead)
 		for i, ahead := range out.Ahead { // show the same codes as their own statuses
-			if _, needsNodes := v.src.Pools.Current().Waits[ahead.ID]; needsNodes {
-				out.Ahead[i].Code = v.Describe(v.src.Gangs.Get(ahead.ID), false, reasons).Code
+			id := gang.ID(ahead.ID)
+			if _, needsNodes := v.src.Pools.Current().Waits[id]; needsNodes {
+				out.Ahead[i].Code = v.Describe(v.src.Gangs.Get(id), false, reasons).Code
 			}
 		}
 	}

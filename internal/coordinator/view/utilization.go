@@ -3,14 +3,15 @@ package view
 import (
 	"fmt"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/telemetry"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // describeGPUs adds the telemetry of a placed gang, and the utilization that is not charged yet.
-func (v *Reader) describeGPUs(g *gangs.Gang, s *gang.Status) {
+func (v *Reader) describeGPUs(g *gangs.Gang, s *ganginfo.Status) {
 	for _, l := range g.Lanes() {
 		if l.Run() == g.Run() && !l.Charged() {
 			s.Utilization = s.Utilization.Plus(l.Utilization())
@@ -36,7 +37,7 @@ func (v *Reader) hostTelemetry(n *cluster.Node) *telemetry.Host {
 	return v.src.Telemetry.Host(v.Now(), n.GPUs[0].UUID)
 }
 
-func (v *Reader) describeNodeGPUs(n *cluster.Node, s *cluster.NodeStatus) {
+func (v *Reader) describeNodeGPUs(n *cluster.Node, s *client.NodeStatus) {
 	host := v.hostTelemetry(n)
 	if host == nil {
 		return
@@ -60,12 +61,12 @@ func (v *Reader) sampledGangs(yield func(*gangs.Gang) bool) {
 }
 
 // addActivity adds the current use of allocated GPUs to the shares.
-func (v *Reader) addActivity(s *gang.Shares) {
-	byTenant := make(map[string]gang.GPUActivity)
+func (v *Reader) addActivity(s *client.Shares) {
+	byTenant := make(map[string]client.GPUActivity)
 	for g := range v.sampledGangs {
 		a := g.GPUActivity(v.Now())
-		s.Activity = s.Activity.Plus(a)
-		byTenant[g.Tenant()] = byTenant[g.Tenant()].Plus(a)
+		s.Activity = telemetry.AddActivity(s.Activity, a)
+		byTenant[g.Tenant()] = telemetry.AddActivity(byTenant[g.Tenant()], a)
 	}
 	for i := range s.Tenants {
 		s.Tenants[i].Activity = byTenant[s.Tenants[i].Name]

@@ -1,6 +1,7 @@
 package view
 
 import (
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -10,8 +11,8 @@ import (
 
 // The API reports these waits with the code held. The metrics use that reason only for gangs that a user or operator has held.
 const (
-	ReasonLostWriter    gang.Code = "lost_writer"
-	ReasonRequiredCheck gang.Code = "required_check"
+	ReasonLostWriter    client.WaitCode = "lost_writer"
+	ReasonRequiredCheck client.WaitCode = "required_check"
 )
 
 // maxShaped limits how many gangs outside the engine's queue one call of Waits tries to fit onto the free GPUs,
@@ -22,7 +23,7 @@ const maxShaped = 2000
 // wait code, one of the constants above, or the state of a gang that is starting or restarting.
 type WaitGroup struct {
 	msg.Workload
-	Reason gang.Code
+	Reason client.WaitCode
 }
 
 // Waits summarizes all waiting gangs. It shares nothing with the core.
@@ -68,62 +69,62 @@ type waitSurvey struct {
 }
 
 // reason returns why a gang is waiting, or "" if it is not.
-func (s *waitSurvey) reason(g *gangs.Gang) gang.Code {
+func (s *waitSurvey) reason(g *gangs.Gang) client.WaitCode {
 	switch {
 	case g.State() != gang.Queued:
 		return s.placedReason(g)
 	case !s.Deciding():
-		return gang.CodeNotReconciled
+		return client.WaitStarting
 	case g.Blocked():
 		return s.src.Gangs.BlockedCode(g)
 	case g.InEngine():
 		return s.pendingReason(g)
 	case s.src.Templates.Problem(g.Template()) != "":
-		return gang.CodeTemplateUnavailable
+		return client.WaitTemplateUnavailable
 	}
-	return gang.CodeBackoff
+	return client.WaitBackoff
 }
 
-func (s *waitSurvey) pendingReason(g *gangs.Gang) gang.Code {
+func (s *waitSurvey) pendingReason(g *gangs.Gang) client.WaitCode {
 	code := s.engine.Code(g.ID())
 	switch {
 	case g.Held():
-		return gang.CodeHeld
+		return client.WaitHeld
 	case len(g.LostWriters()) > 0:
 		return ReasonLostWriter
 	case g.IsCheck():
 		return ReasonRequiredCheck
 	case s.src.Budgets.Exhausted(g) != "":
-		return gang.CodeBudget
+		return client.WaitBudget
 	case s.src.Pools.Provisions(g, code):
-		return gang.CodeProvisioning
+		return client.WaitProvisioning
 	case s.src.Caches.Delays(g.ID(), code) && !s.engine.Unmatched(g.ID()):
-		return gang.CodeWeights
+		return client.WaitWeights
 	}
 	return code
 }
 
-func (s *waitSurvey) placedReason(g *gangs.Gang) gang.Code {
+func (s *waitSurvey) placedReason(g *gangs.Gang) client.WaitCode {
 	switch {
 	case s.src.Liveness.SuspectDetail(g) != "":
-		return gang.CodeNodeSuspect
+		return client.WaitNodeSuspect
 	case s.storeWaitDetail(g) != "":
-		return gang.CodeBlobStore
+		return client.WaitBlobStore
 	case g.StopRequested():
-		return gang.CodeLastSave
+		return client.WaitLastSave
 	case g.State() == gang.Launching, g.State() == gang.Preempting, g.State() == gang.Recovering:
-		return gang.Code(g.State())
+		return client.WaitCode(g.State())
 	}
 	return ""
 }
 
 // startable reports whether a gang is waiting although it could run. It lists only the waits that are expected, so
 // any other wait counts, including one that a future rule adds.
-func (s *waitSurvey) startable(g *gangs.Gang, reason gang.Code) bool {
-	if s.deferred(g) || reason == gang.CodeReservedOther || reason == gang.CodeMaintenance {
+func (s *waitSurvey) startable(g *gangs.Gang, reason client.WaitCode) bool {
+	if s.deferred(g) || reason == client.WaitReserved || reason == client.WaitMaintenance {
 		return false
 	}
-	if reason == gang.CodeBackoff && s.engine.DefersRestart(g.ID()) {
+	if reason == client.WaitBackoff && s.engine.DefersRestart(g.ID()) {
 		return false
 	}
 	switch g.State() {

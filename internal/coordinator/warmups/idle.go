@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -26,7 +27,7 @@ type Lane struct {
 // Unusable returns why a lane on these GPUs must not be reused, or "". n is nil if the node is gone.
 func Unusable(n *cluster.Node, gpus []int) string {
 	switch {
-	case n != nil && (n.State == cluster.NodeSilent || n.State == cluster.NodeUnknown || n.State == cluster.NodeDown):
+	case n != nil && (n.State == client.NodeSilent || n.State == client.NodeUnknown || n.State == client.NodeDown):
 		return "" // it may only be a blip, or a restart of the Nomad client
 	case n == nil || !n.Schedulable:
 		return "node is unschedulable"

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -92,7 +93,7 @@ func TestUnusable_NodeStates(t *testing.T) {
 	}{
 		"gone":          {nil, 0, true},
 		"unschedulable": {&cluster.Node{}, 0, true},
-		"silent":        {&cluster.Node{Spec: cluster.Spec{State: cluster.NodeSilent}}, 0, false},
+		"silent":        {&cluster.Node{Spec: cluster.Spec{State: client.NodeSilent}}, 0, false},
 		"healthy GPU":   {faulty, 0, false},
 		"unhealthy GPU": {faulty, 1, true},
 	} {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -97,7 +98,7 @@ func (r *round) classFor(key classKey, g *scheduler.GangDemand) *class {
 func (c *class) members() int { return max(1, (c.gpus+c.width-1)/c.width) }
 
 func (c *class) accepts(s Shape) bool {
-	return gang.GPUMatches(c.gpu, s.GPU) && c.memoryMiB <= gang.NominalGPUMemory(s.GPUMemoryMiB)
+	return gpumodel.Matches(c.gpu, s.GPU) && c.memoryMiB <= gpumodel.NominalMemory(s.GPUMemoryMiB)
 }
 
 func (c *class) offerOf(s *source, now time.Time) (offer, bool) {
@@ -125,7 +126,7 @@ func (c *class) reclaimLoss(boot time.Duration) time.Duration {
 }
 
 func speedOn(g *scheduler.GangDemand, gpu string) float64 {
-	return cmp.Or(gang.GPUSpeed(g.Speed, gpu), 1)
+	return cmp.Or(gpumodel.Speed(g.Speed, gpu), 1)
 }
 
 // slots converts a member's dominant resource to GPUs of this shape.

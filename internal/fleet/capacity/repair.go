@@ -4,11 +4,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // faultStates are the states of a node that is unusable for a reason other than an operator's request.
-var faultStates = []cluster.NodeState{cluster.NodeUnhealthy, cluster.NodeUnknown, cluster.NodeSilent}
+var faultStates = []cluster.NodeState{client.NodeUnhealthy, client.NodeUnknown, client.NodeSilent}
 
 // drainFaulty removes the empty nodes that have been unusable for the order timeout. Faults in over a fifth of a pool
 // suggest an outage that new nodes would share, so those nodes are removed only if there is no demand.

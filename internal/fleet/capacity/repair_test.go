@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -50,7 +51,7 @@ func TestOneDeadClientDoesNotStopGrowth(t *testing.T) {
 
 func TestFaultyNodesLeaveAnIdlePool(t *testing.T) {
 	for state, wanted := range map[cluster.NodeState]int{
-		cluster.NodeUnhealthy: 0, cluster.NodeUnknown: 0, cluster.NodeSilent: 0, cluster.NodeIneligible: 2,
+		client.NodeUnhealthy: 0, client.NodeUnknown: 0, client.NodeSilent: 0, client.NodeIneligible: 2,
 	} {
 		r := newHarness(t, onDemand())
 		r.join(onDemand(), 2)
@@ -70,7 +71,7 @@ func TestFaultyNodeStaysWhileItRunsAGang(t *testing.T) {
 	r.join(onDemand(), 1)
 	r.submit(1, 8, 5*time.Hour)
 	r.round()
-	r.setState(0, NotReady, cluster.NodeUnhealthy)
+	r.setState(0, NotReady, client.NodeUnhealthy)
 	r.advance(4 * boot)
 	r.expect(len(r.plan.Drains) == 0, "no drain, which would evict the gang once the node recovers")
 }
@@ -82,7 +83,7 @@ func TestOutageDoesNotDrainBelowTheMinimum(t *testing.T) {
 	r.join(pool, 10)
 	r.round()
 	for i := range 10 {
-		r.setState(i, NotReady, cluster.NodeUnhealthy)
+		r.setState(i, NotReady, client.NodeUnhealthy)
 	}
 	r.advance(2 * boot)
 	if p := r.plan.Pools[0]; p.Wanted != 2 || p.Pending != 0 {
@@ -106,11 +107,11 @@ func TestOnlyIsolatedLastingFaultsAreReplaced(t *testing.T) {
 		for range 2 {
 			r.round()
 			for i := range c.faulty {
-				r.setState(i, NotReady, cluster.NodeUnhealthy)
+				r.setState(i, NotReady, client.NodeUnhealthy)
 			}
 			r.advance(boot)
 			if c.recovers {
-				r.setState(0, Ready, cluster.NodeReady)
+				r.setState(0, Ready, client.NodeReady)
 			}
 		}
 		r.wants(5)

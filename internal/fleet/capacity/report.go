@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -85,7 +85,7 @@ func (r *round) reason(s *source, p *PoolPlan) string {
 func (s Shape) shortOf(want Shape) string {
 	less := func(have, want int) bool { return have > 0 && have*100 < want*95 }
 	switch {
-	case s.GPUs < want.GPUs || !gang.GPUMatches(want.GPU, s.GPU):
+	case s.GPUs < want.GPUs || !gpumodel.Matches(want.GPU, s.GPU):
 		return fmt.Sprintf("nodes have %d x %s, not %d x %s", s.GPUs, s.GPU, want.GPUs, want.GPU)
 	case less(s.GPUMemoryMiB, want.GPUMemoryMiB):
 		return fmt.Sprintf("GPUs have %d MiB, not %d", s.GPUMemoryMiB, want.GPUMemoryMiB)

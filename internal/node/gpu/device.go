@@ -8,7 +8,7 @@ import (
 
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 // GPU holds the properties of a GPU that do not change while its driver is loaded.
@@ -126,7 +126,7 @@ func (l *Library) describe(device nvml.Device, index int) (GPU, error) {
 		return GPU{}, fmt.Errorf("its CUDA capability: %w", ret)
 	}
 	g.MemoryMiB = memoryMiB(memory.Total)
-	g.Model = gang.GPUModel(g.Name, g.MemoryMiB)
+	g.Model = gpumodel.Name(g.Name, g.MemoryMiB)
 	g.PCIBusID = pciBusID(pci)
 	g.CUDACapability = fmt.Sprintf("%d.%d", major, minor)
 	g.NUMANode = l.numaNode(device)

@@ -15,7 +15,7 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 func openMock(t *testing.T, m Mock) *Library {
@@ -277,7 +277,7 @@ func TestModelNames(t *testing.T) {
 		{"NVIDIA X900 Ultra", 262144, "X900-ULTRA-256GB"},
 		{"", 8192, "GPU-8GB"},
 	} {
-		if got := gang.GPUModel(tt.name, tt.memoryMiB); got != tt.want {
+		if got := gpumodel.Name(tt.name, tt.memoryMiB); got != tt.want {
 			t.Errorf("%q with %d MiB: %q, want %q", tt.name, tt.memoryMiB, got, tt.want)
 		}
 	}

@@ -3,7 +3,7 @@ package cluster
 import (
 	"slices"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 // setLate updates the list of late nodes. It must be called before the node's Spec changes.
@@ -19,13 +19,13 @@ func (c *Cluster) setLate(n *Node, late bool) {
 // ExpectsNode reports whether one of the allowed nodes is late, and has GPUs of a requested model.
 func (c *Cluster) ExpectsNode(model string, allowed func(id string) bool) bool {
 	return slices.ContainsFunc(c.late, func(n *Node) bool {
-		return len(n.GPUs) > 0 && gang.GPUMatches(model, n.Model) && allowed(n.ID)
+		return len(n.GPUs) > 0 && gpumodel.Matches(model, n.Model) && allowed(n.ID)
 	})
 }
 
 // ExpectsIdleGPUs reports whether a late node has unused GPUs of a requested model.
 func (c *Cluster) ExpectsIdleGPUs(model string) bool {
 	return slices.ContainsFunc(c.late, func(n *Node) bool {
-		return n.healthy&^n.used != 0 && gang.GPUMatches(model, n.Model)
+		return n.healthy&^n.used != 0 && gpumodel.Matches(model, n.Model)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 // MaxGPUsPerNode is the most GPUs that a node may have, so that they fit in a Mask.
@@ -235,9 +236,9 @@ func (n *Node) derive() {
 	for i, g := range n.GPUs {
 		if i == 0 {
 			n.Model = g.Model
-			n.MemoryMiB = gang.NominalGPUMemory(g.MemoryMiB)
+			n.MemoryMiB = gpumodel.NominalMemory(g.MemoryMiB)
 		}
-		n.MemoryMiB = min(n.MemoryMiB, gang.NominalGPUMemory(g.MemoryMiB))
+		n.MemoryMiB = min(n.MemoryMiB, gpumodel.NominalMemory(g.MemoryMiB))
 		n.faults += g.Faults
 		if g.Healthy {
 			n.healthy |= 1 << g.Index

@@ -3,6 +3,7 @@ package contract
 import (
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -82,8 +83,8 @@ type CallOff struct {
 
 // Wait reports that the wait code of pending gangs has changed.
 type Wait struct {
-	IDs  []gang.ID `json:"ids,omitempty"`
-	Code gang.Code `json:"code,omitempty"`
+	IDs  []gang.ID       `json:"ids,omitempty"`
+	Code client.WaitCode `json:"code,omitempty"`
 	// For is the gang that blocks them, if the code refers to one.
 	For gang.ID `json:"for,omitempty"`
 }

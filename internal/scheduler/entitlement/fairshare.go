@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -34,7 +34,7 @@ func StandingIn(e *state.Engine, t *state.Tier, gpu string) standing {
 func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
 	contest := requests(e, t)
 	wanted := wantedModels(e, t)
-	counts := func(model string) bool { return gang.GPUMatches(gpu, model) || slices.Contains(wanted, model) }
+	counts := func(model string) bool { return gpumodel.Matches(gpu, model) || slices.Contains(wanted, model) }
 	free := 0
 	for _, model := range e.Cluster.Models() {
 		free += e.Cluster.Root().GPUs(cluster.Free, model) * btoi(counts(model))

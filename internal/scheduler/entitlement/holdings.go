@@ -2,6 +2,7 @@ package entitlement
 
 import (
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/shape"
@@ -65,7 +66,7 @@ func SurchargeOf(e *state.Engine, w *state.Pending) int {
 	}
 	return surchargeMemo.Get(e, w.Shape, func() int {
 		for _, n := range e.Cluster.Nodes() {
-			if gang.GPUMatches(z.GPU, n.Model) && len(n.GPUs) >= z.PerNode && z.Accepts(n, cluster.Total) {
+			if gpumodel.Matches(z.GPU, n.Model) && len(n.GPUs) >= z.PerNode && z.Accepts(n, cluster.Total) {
 				return z.Members * state.Surcharge(n, z.PerNode, z.Need)
 			}
 		}

@@ -3,7 +3,8 @@ package explain
 import (
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
@@ -13,11 +14,11 @@ import (
 
 // runningBlocker describes the run that keeps a gang from its reserved GPUs longest. For a gang without a
 // reservation, it uses the reservation of the gang that it waits behind.
-func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
+func (x *Explainer) runningBlocker(w *state.Pending) (b ganginfo.Blocker) {
 	e := x.e
 	reserved := w.Reservation
 	for _, ahead := range []*state.Pending{w.Subqueue.Class.All()[0], w.Tier.Leader} {
-		if reserved == nil && ahead.Queued() && ahead.Spec.GPU == w.Spec.GPU && w.Wait.Code != gang.CodeReservedOther && !e.Stuck(w.Shape) {
+		if reserved == nil && ahead.Queued() && ahead.Spec.GPU == w.Spec.GPU && w.Wait.Code != client.WaitReserved && !e.Stuck(w.Shape) {
 			reserved = ahead.Reservation
 		}
 	}
@@ -37,8 +38,8 @@ func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
 			}
 			v = c.WithOthers(r, drawn)
 		}
-		if v.Rule == gang.ProtectedFairShare && !protect.ReturnsTurn(e, w) {
-			v.Rule = gang.ProtectedNoTurn
+		if v.Rule == ganginfo.ProtectedFairShare && !protect.ReturnsTurn(e, w) {
+			v.Rule = ganginfo.ProtectedNoTurn
 		}
 		if v.Ground != protect.NoGround && v.From.Before(until) {
 			until = v.From
@@ -47,7 +48,7 @@ func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
 			continue
 		}
 		last = until
-		b = gang.Blocker{ID: r.ID, Protection: v.Rule, Explanation: protect.Explain(v.Rule), EndsInMillis: r.End.Sub(x.now).Milliseconds(), Guessed: r.Guessed(x.now)}
+		b = ganginfo.Blocker{ID: r.ID, Protection: v.Rule, Explanation: protect.Explain(v.Rule), EndsInMillis: r.End.Sub(x.now).Milliseconds(), Guessed: r.Guessed(x.now)}
 		if v.Ground != protect.NoGround {
 			b.ForMillis = max(1, v.From.Sub(x.now).Milliseconds())
 		}

@@ -3,6 +3,7 @@ package explain
 import (
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/shape"
@@ -10,7 +11,7 @@ import (
 )
 
 // Code returns a pending gang's wait code, without the cost of describing it. It is empty for other gangs.
-func (x *Explainer) Code(id gang.ID) gang.Code {
+func (x *Explainer) Code(id gang.ID) client.WaitCode {
 	if w := x.e.Queue.ByID[id]; w != nil {
 		return w.Wait.Code
 	}

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
@@ -42,18 +44,18 @@ func New(e *state.Engine, now time.Time) *Explainer {
 }
 
 // Explain is Reason with the reason rendered as text.
-func (x *Explainer) Explain(id gang.ID) (code gang.Code, reason string, position int, waits bool) {
+func (x *Explainer) Explain(id gang.ID) (code client.WaitCode, reason string, position int, waits bool) {
 	r, position, waits := x.Reason(id)
 	return r.Code, r.String(), position, waits
 }
 
 // Reason returns why a gang is pending and its queue position, from 1. It reports
 // false for a gang that is not pending.
-func (x *Explainer) Reason(id gang.ID) (reason gang.WaitReason, position int, waits bool) {
+func (x *Explainer) Reason(id gang.ID) (reason ganginfo.WaitReason, position int, waits bool) {
 	if w := x.e.Queue.ByID[id]; w != nil {
 		return x.ReasonOf(w), x.Position(id), true
 	}
-	return gang.WaitReason{}, 0, false
+	return ganginfo.WaitReason{}, 0, false
 }
 
 // Position returns a gang's place in the queue, from 1, or 0 if it is not pending.
@@ -70,50 +72,50 @@ func (x *Explainer) Position(id gang.ID) int {
 // node had its image and model.
 func (x *Explainer) Unmatched(id gang.ID) bool {
 	w := x.e.Queue.ByID[id]
-	if w == nil || w.Wait.Code != gang.CodeConstraint {
+	if w == nil || w.Wait.Code != client.WaitConstraint {
 		return false
 	}
 	if _, known := x.unmatched[w.Shape]; !known {
 		x.unmatched[w.Shape] = !slices.ContainsFunc(w.Sizes, func(z placement.Size) bool {
-			return x.e.Placer.WaitCode(z.AfterTransfers()) != gang.CodeConstraint
+			return x.e.Placer.WaitCode(z.AfterTransfers()) != client.WaitConstraint
 		})
 	}
 	return x.unmatched[w.Shape]
 }
 
 // Ahead returns up to limit gangs from the head of the queue that precede a gang, and the number of all pending gangs.
-func (x *Explainer) Ahead(id gang.ID, limit int) (ahead []gang.Ahead, waiting int) {
+func (x *Explainer) Ahead(id gang.ID, limit int) (ahead []client.Ahead, waiting int) {
 	position := x.Position(id)
 	if position == 0 {
 		return nil, 0
 	}
 	all := order.QueueOrder(x.e)
 	for _, w := range all[:min(limit, position-1)] {
-		ahead = append(ahead, gang.Ahead{ID: w.ID, Tier: w.Tier.Name, Tenant: w.Tenant.Name, GPUs: w.Spec.GPUs, Code: w.Wait.Code})
+		ahead = append(ahead, client.Ahead{ID: string(w.ID), Tier: w.Tier.Name, Tenant: w.Tenant.Name, GPUs: w.Spec.GPUs, Code: w.Wait.Code})
 	}
 	return ahead, len(all)
 }
 
 // ReasonOf returns why a gang is pending.
-func (x *Explainer) ReasonOf(w *state.Pending) gang.WaitReason {
-	r := gang.WaitReason{Code: w.Wait.Code, Detail: x.detail(w)}
+func (x *Explainer) ReasonOf(w *state.Pending) ganginfo.WaitReason {
+	r := ganginfo.WaitReason{Code: w.Wait.Code, Detail: x.detail(w)}
 	switch r.Code {
-	case gang.CodeHeld, gang.CodeBackoff, gang.CodeQuota:
+	case client.WaitHeld, client.WaitBackoff, client.WaitQuota:
 		return r
-	case gang.CodeUploading:
+	case client.WaitUploading:
 		if w.AwaitsUpload() {
 			return r
 		}
-	case gang.CodeVictims:
+	case client.WaitVictims:
 		for i := 0; w.Plan != nil && i < len(w.Plan.Victims); i++ {
 			v := w.Plan.Victims[i]
 			r.Victims = append(r.Victims, v.ID)
 			r.Moves = (i == 0 || r.Moves) && v.Stop != nil && v.Stop.Cause == contract.Moved
 		}
 		return r
-	case gang.CodeReservedOther:
+	case client.WaitReserved:
 		r.BlockedBy = x.blocker(w)
-	case gang.CodeWarmLane:
+	case client.WaitWarmLane:
 		r.Model = w.Shape.Model
 		r.SavesMillis = w.Shape.Load.Milliseconds()
 	}
@@ -131,10 +133,10 @@ func (x *Explainer) ReasonOf(w *state.Pending) gang.WaitReason {
 }
 
 // addParking amends a reason if the gang has reserved lanes that hold its model in host RAM, or are loading it there.
-func (x *Explainer) addParking(w *state.Pending, r *gang.WaitReason) {
+func (x *Explainer) addParking(w *state.Pending, r *ganginfo.WaitReason) {
 	s := w.Shape
 	if w.Reservation == nil {
-		if r.Code == gang.CodeWarmLane && s.AnyParked(x.e.Cluster) {
+		if r.Code == client.WaitWarmLane && s.AnyParked(x.e.Cluster) {
 			r.Detail = fmt.Sprintf("waiting for a lane that has model %s loaded or parked in host RAM, which saves up to %s of loading", s.Model, place.RoundTenths(s.Load))
 		}
 		return
@@ -154,7 +156,7 @@ func (x *Explainer) addParking(w *state.Pending, r *gang.WaitReason) {
 	if parked+loading == 0 {
 		return
 	}
-	if r.Code == gang.CodeWarmLane {
+	if r.Code == client.WaitWarmLane {
 		saves := s.Load - w.LaneSetup(w.Reservation.Holds, state.StartOf(w.Reservation, x.now))
 		r.Detail = fmt.Sprintf("waiting to save %s of loading", place.RoundTenths(saves))
 		r.SavesMillis = saves.Milliseconds()
@@ -191,27 +193,27 @@ func (x *Explainer) blocker(w *state.Pending) gang.ID {
 func (x *Explainer) detail(w *state.Pending) string {
 	e := x.e
 	switch w.Wait.Code {
-	case gang.CodeHeld:
+	case client.WaitHeld:
 		return "held by its user"
-	case gang.CodeUploading:
+	case client.WaitUploading:
 		return admit.ExplainUploading(w)
-	case gang.CodeBackoff:
+	case client.WaitBackoff:
 		return admit.ExplainBackoff(e, w, x.now)
-	case gang.CodeQuota:
+	case client.WaitQuota:
 		return admit.ExplainQuota(w)
-	case gang.CodeVictims:
+	case client.WaitVictims:
 		return preempt.ExplainPlan(w.Plan, x.now)
-	case gang.CodeReservedOther:
+	case client.WaitReserved:
 		return reserve.ExplainReserved(e)
-	case gang.CodeWarmLane:
+	case client.WaitWarmLane:
 		return place.ExplainWarmLane(w)
-	case gang.CodeGPUModel:
+	case client.WaitGPUModel:
 		if detail := reserve.ExplainFaster(e, w); detail != "" {
 			return detail
 		}
-	case gang.CodeMaintenance:
+	case client.WaitMaintenance:
 		return x.windowDetail(w)
-	case gang.CodeFairShare:
+	case client.WaitFairShare:
 		return order.ExplainFairShare(w)
 	}
 	if w.Spec.Warmup {

@@ -5,7 +5,8 @@ import (
 	"sort"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
@@ -27,7 +28,7 @@ type Newcomer struct {
 	Position int
 	// GPUs is the size at which the gang would run. If it is 0, the gang cannot start, and Code is the reason.
 	GPUs int
-	Code gang.Code
+	Code client.WaitCode
 	// Models lists the GPU models that the gang may use, and Free counts their free GPUs.
 	Models []string
 	Free   int
@@ -91,7 +92,7 @@ func (x *Explainer) Occupants(tier string) []Occupant {
 func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
 	e := x.e
 	t := x.e.Tier(g.Spec.Tier)
-	n := Newcomer{Position: x.PositionFor(g), Code: gang.CodeConstraint}
+	n := Newcomer{Position: x.PositionFor(g), Code: client.WaitConstraint}
 	g.Accepted = true
 	g.Within = slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
 	s, err := e.Shapes.Of(g)
@@ -108,7 +109,7 @@ func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
 		switch z := &s.Sizes[i]; {
 		case !e.Placer.CouldRun(z.Request):
 		case quota != nil && z.GPUs() > quota.MaxGPUs:
-			n.Code = gang.CodeQuota
+			n.Code = client.WaitQuota
 		default:
 			n.GPUs = z.GPUs()
 			n.Code = ""
@@ -219,7 +220,7 @@ func (x *Explainer) addRivals(n *Newcomer, own *state.Tier, g contract.Gang, quo
 // addLine appends gangs to Rivals until it is full. It estimates the backlog of the remaining gangs from the first of them.
 func (x *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota bool) {
 	for i, w := range gangs[:min(len(gangs), maxRivals+1)] {
-		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gang.GPUMatches(w.Spec.GPU, model) })
+		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gpumodel.Matches(w.Spec.GPU, model) })
 		if w.Held || w.Spec.Warmup || !competes || !sharesQuota && admit.OverQuota(w) || x.e.Stuck(w.Shape) {
 			continue
 		}

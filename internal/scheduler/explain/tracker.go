@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
@@ -40,7 +41,7 @@ func (t *Tracker) Update(p *order.Pass) {
 		for _, c := range tier.Classes {
 			u := classUpdate{Pass: p, class: c, reason: t.classReason(c, p.Head)}
 			u.winner, u.lost = losers[c]
-			u.keepsLost = !e.Step.GainedCapacity && u.reason.Code != gang.CodeReservedOther
+			u.keepsLost = !e.Step.GainedCapacity && u.reason.Code != client.WaitReserved
 			if e.Cache.Off || quotas || u.lost || c.Wait.Lost && !u.keepsLost {
 				u.updateTenants()
 			}
@@ -64,9 +65,9 @@ func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacl
 	s := c.Shape
 	switch {
 	case s.Warmup:
-		return state.Obstacle{Code: gang.CodeCapacity}
+		return state.Obstacle{Code: client.WaitCapacity}
 	case head != nil && !e.Stuck(s):
-		return state.Obstacle{Code: gang.CodeReservedOther, By: head.ID}
+		return state.Obstacle{Code: client.WaitReserved, By: head.ID}
 	case !e.Shapes.FitsFree(s.Sizes):
 		return state.Obstacle{Code: e.Placer.WaitCode(s.Sizes[0].Request)}
 	}
@@ -75,16 +76,16 @@ func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacl
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	e.Calendar.FenceWindows(end)
 	if len(e.Windows.Planned) > 0 && !e.Shapes.FitsFree(s.Sizes) {
-		return state.Obstacle{Code: gang.CodeMaintenance}
+		return state.Obstacle{Code: client.WaitMaintenance}
 	}
 	if !reserved {
 		e.Calendar.Fence(end)
 		reserved = !e.Shapes.FitsFree(s.Sizes)
 	}
 	if reserved {
-		return state.Obstacle{Code: gang.CodeReservedOther}
+		return state.Obstacle{Code: client.WaitReserved}
 	}
-	return state.Obstacle{Code: gang.CodeWarmLane}
+	return state.Obstacle{Code: client.WaitWarmLane}
 }
 
 // findLosers returns the classes that fitted before this decision's starts in their tier, and
@@ -182,18 +183,18 @@ func (u *classUpdate) recompute(w *state.Pending) {
 	switch {
 	case own.Code != "":
 	case w.Upload == contract.UploadAtHome:
-		own.Code = gang.CodeUploading
+		own.Code = client.WaitUploading
 	case w.Turn == u.Order.ID && u.Obstacles[w].Code != "":
 		own = u.Obstacles[w]
-	case u.lostBy(q) || u.keepsLost && w.Wait.Code == gang.CodeFairShare:
-		own.Code = gang.CodeFairShare
+	case u.lostBy(q) || u.keepsLost && w.Wait.Code == client.WaitFairShare:
+		own.Code = client.WaitFairShare
 	case w == u.Head:
 		own.Code = u.Engine.Placer.WaitCode(w.Sizes[0].Request)
 	}
 	u.set(w, cmp.Or(own, u.reason), 1)
 	w.Wait.Shared = own.Code == ""
 	w.Wait.Flagged = false
-	stable := w.Suspended() || q.Wait.OverQuota && own.Code == gang.CodeQuota || q.Wait.Lost && own.Code == gang.CodeFairShare || !q.Wait.Lost && w.Wait.Shared
+	stable := w.Suspended() || q.Wait.OverQuota && own.Code == client.WaitQuota || q.Wait.Lost && own.Code == client.WaitFairShare || !q.Wait.Lost && w.Wait.Shared
 	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // whether a quota hold blocks it depends on its run time
 	if !stable || mayBeHeldBack {
 		w.Flag()

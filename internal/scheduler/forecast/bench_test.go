@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -83,10 +84,10 @@ func BenchmarkForecast(b *testing.B) {
 	}
 	b.Run("plan/10000", func(b *testing.B) {
 		s := busyCluster(b, 10_000)
-		result := new(gang.PlannedGang)
+		result := new(client.PlannedGang)
 		g := s.gang("high", "t0", 32, time.Minute)
 		s.measure(b, 3*time.Second, func(from State, expired func() bool) error {
-			*result = gang.PlannedGang{}
+			*result = client.PlannedGang{}
 			_, err := Plan(from, Submission{Candidates: []Candidate{{Gang: g, Result: result}}, Arrays: map[gang.ID]gang.ID{g.ID: ""}}, expired)
 			return err
 		})

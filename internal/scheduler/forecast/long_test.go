@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -129,7 +131,7 @@ func TestPlan_Move(t *testing.T) {
 	filler := s.run(s.gang("low", "a", 7, time.Minute), 0)
 	s.run(s.training("a", 1, week), time.Minute)
 	s.apply(scheduler.Release{Seat: scheduler.Seat{ID: filler, Attempt: 1}})
-	wide := Candidate{Gang: s.gang("low", "a", 8, time.Hour), Result: new(gang.PlannedGang)}
+	wide := Candidate{Gang: s.gang("low", "a", 8, time.Hour), Result: new(client.PlannedGang)}
 	if _, err := Plan(s.state(), Submission{Candidates: []Candidate{wide}}, simulated); err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +141,7 @@ func TestPlan_Move(t *testing.T) {
 }
 
 func TestResult_ProvisionalUsesTheBlocker(t *testing.T) {
-	reason := gang.WaitReason{StartsInMillis: week.Milliseconds(), Blocker: gang.Blocker{ForMillis: 60_000}}
+	reason := ganginfo.WaitReason{StartsInMillis: week.Milliseconds(), Blocker: ganginfo.Blocker{ForMillis: 60_000}}
 	if got := new(Result).Provisional("low", 1, reason); got != time.Minute {
 		t.Errorf("got %s, want the end of the blocker's protection", got)
 	}

@@ -6,23 +6,25 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Opening estimates when gangs with the given spec would start if they were submitted now, without a simulation. It
 // treats GPUs as interchangeable, so it ignores topology. occupants must be the result of Explainer.Occupants for the
 // gang's tier.
-func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) gang.SpecForecast {
-	out := gang.SpecForecast{Code: n.Code, Position: n.Position}
+func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) ganginfo.SpecForecast {
+	out := ganginfo.SpecForecast{Code: n.Code, Position: n.Position}
 	cluster, quota := occupy(n, occupants, now)
 	if n.GPUs == 0 || n.GPUs > min(cluster.size, quota.size) {
-		out.Code = cmp.Or(n.Code, gang.CodeConstraint)
+		out.Code = cmp.Or(n.Code, client.WaitConstraint)
 		return out
 	}
 	out.Parallel = min(cluster.size, quota.size) / n.GPUs
 	out.Slowdown = 1 / spec.SpeedAt(n.GPUs)
-	slots := min(out.Parallel, gang.MaxForecastStarts)
+	slots := min(out.Parallel, ganginfo.MaxForecastStarts)
 	serveRivals(n, scale(scheduler.Gang{Spec: spec}.Remaining(), out.Slowdown), cluster, quota)
 	backlog := scale(time.Second, max(n.Backlog/float64(cluster.size), n.QuotaBacklog/float64(quota.size)))
 	for i := range slots {
@@ -32,9 +34,9 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 		start := latest(byCluster, byQuota).Add(backlog)
 		waits := start.After(now)
 		if i == 0 && waits {
-			out.Code = gang.CodeCapacity
+			out.Code = client.WaitCapacity
 			if byQuota.After(byCluster) {
-				out.Code = gang.CodeQuota
+				out.Code = client.WaitQuota
 			}
 		}
 		if !n.Warm || !waits && !n.IdleWarm {

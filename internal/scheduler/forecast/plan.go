@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -17,7 +18,7 @@ type Candidate struct {
 	// MaxParallel limits how many elements of the gang's array are scheduled concurrently; 0 is unlimited.
 	MaxParallel int
 	// Result receives the prediction.
-	Result *gang.PlannedGang
+	Result *client.PlannedGang
 }
 
 // Submission is the input of Plan: gangs that would be submitted together.
@@ -66,7 +67,7 @@ type planner struct {
 	// submitted gangs of each array.
 	unfinished, active map[gang.ID]int
 	blocked            []Candidate
-	unstarted          map[gang.ID]*gang.PlannedGang
+	unstarted          map[gang.ID]*client.PlannedGang
 }
 
 func newPlanner(from State, in Submission) (*planner, error) {
@@ -76,7 +77,7 @@ func newPlanner(from State, in Submission) (*planner, error) {
 	}
 	p := &planner{
 		simulation: s, arrays: in.Arrays, blocked: slices.Clone(in.Candidates),
-		unfinished: make(map[gang.ID]int), active: make(map[gang.ID]int), unstarted: make(map[gang.ID]*gang.PlannedGang),
+		unfinished: make(map[gang.ID]int), active: make(map[gang.ID]int), unstarted: make(map[gang.ID]*client.PlannedGang),
 	}
 	for id, array := range in.Arrays {
 		p.unfinished[id]++
@@ -124,19 +125,19 @@ func (p *planner) step(decide func() ([]scheduler.Decision, error)) (refused err
 			p.stopped(d)
 		case scheduler.CallOff:
 			for _, result := range p.unstarted {
-				result.Victims = slices.DeleteFunc(result.Victims, func(v gang.Victim) bool { return v.ID == d.ID })
+				result.Victims = slices.DeleteFunc(result.Victims, func(v client.Victim) bool { return v.ID == string(d.ID) })
 			}
 		}
 	}
 	return cmp.Or(refused, err)
 }
 
-func (p *planner) obstacle(c Candidate) (gang.Code, string) {
+func (p *planner) obstacle(c Candidate) (client.WaitCode, string) {
 	switch {
 	case slices.ContainsFunc(c.After, func(id gang.ID) bool { return p.unfinished[id] > 0 }):
-		return gang.CodeDependency, "waiting for its dependencies"
+		return client.WaitDependency, "waiting for its dependencies"
 	case c.MaxParallel > 0 && p.active[p.arrays[c.Gang.ID]] >= c.MaxParallel:
-		return gang.CodeArrayLimit, "waiting for earlier elements of its array"
+		return client.WaitArrayLimit, "waiting for earlier elements of its array"
 	}
 	return "", ""
 }
@@ -166,7 +167,7 @@ func (p *planner) started(d scheduler.Start) {
 	result.Ends = gang.Millis(p.runs[d.ID].end)
 	for i, m := range d.Placement {
 		name := cmp.Or(p.engine.Cluster().Node(m.Node).Name, m.Node)
-		result.Members = append(result.Members, gang.MemberStatus{Member: i, Node: m.Node, NodeName: name, GPUs: m.GPUs})
+		result.Members = append(result.Members, client.MemberStatus{Member: i, Node: m.Node, NodeName: name, GPUs: m.GPUs})
 	}
 }
 
@@ -176,8 +177,8 @@ func (p *planner) stopped(d scheduler.Stop) {
 		if d.Cause == scheduler.Moved {
 			d.To = 0 // it keeps its size
 		}
-		result.Victims = append(result.Victims, gang.Victim{
-			ID: d.ID, Tenant: r.gang.Spec.Tenant, Tier: r.gang.Spec.Tier, GPUs: r.place.GPUs(), ShrinksTo: d.To,
+		result.Victims = append(result.Victims, client.Victim{
+			ID: string(d.ID), Tenant: r.gang.Spec.Tenant, Tier: r.gang.Spec.Tier, GPUs: r.place.GPUs(), ShrinksTo: d.To,
 			Moves: d.Cause == scheduler.Moved, Mode: string(d.Mode), At: gang.Millis(p.now),
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -13,7 +14,7 @@ func TestPlan_ObeysTheDefaultRequire(t *testing.T) {
 		rules.Require = "leaf"
 		s := newTestCluster(t, rules, 17) // leaves of 16 nodes and of 1
 		s.submit(s.gang("high", "acme", 15*8, time.Hour))
-		pair := Candidate{Gang: s.gang("low", "acme", 16, time.Minute), Result: new(gang.PlannedGang)}
+		pair := Candidate{Gang: s.gang("low", "acme", 16, time.Minute), Result: new(client.PlannedGang)}
 		pair.Gang.Spec.Topology.Require = require
 		if _, err := Plan(s.state(), Submission{Candidates: []Candidate{pair}, Arrays: map[gang.ID]gang.ID{pair.Gang.ID: ""}}, simulated); err != nil {
 			t.Fatal(err)

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -77,7 +79,7 @@ func (r *Result) Moved(earlier *Result, limit int) (ids []gang.ID) {
 
 // Provisional guesses the wait of a gang that the forecast does not cover, or returns 0. It uses
 // the gang's reservation or earliest preemption, or else the forecast for its queue position.
-func (r *Result) Provisional(tier string, position int, reason gang.WaitReason) time.Duration {
+func (r *Result) Provisional(tier string, position int, reason ganginfo.WaitReason) time.Duration {
 	if millis := cmp.Or(reason.PreemptsInMillis, min(reason.Blocker.ForMillis, reason.StartsInMillis), reason.StartsInMillis); millis > 0 {
 		return time.Duration(millis) * time.Millisecond
 	}
@@ -91,13 +93,13 @@ func (r *Result) Provisional(tier string, position int, reason gang.WaitReason) 
 
 // Startable reports whether a gang with this wait reason can start without outside action, such as a release by its
 // user or a node's recovery.
-func Startable(r gang.WaitReason) bool {
-	return r.Code != gang.CodeHeld && r.Code != gang.CodeConstraint && !strings.Contains(r.Detail, scheduler.AwaitsRecovery)
+func Startable(r ganginfo.WaitReason) bool {
+	return r.Code != client.WaitHeld && r.Code != client.WaitConstraint && !strings.Contains(r.Detail, scheduler.AwaitsRecovery)
 }
 
 // predictable reports whether the length of a wait follows from the queue position.
-func predictable(r gang.WaitReason) bool {
-	return Startable(r) && (r.StartsInMillis > 0 || r.Code != gang.CodeGPUModel && r.Code != gang.CodeMaintenance && r.Code != gang.CodeUploading)
+func predictable(r ganginfo.WaitReason) bool {
+	return Startable(r) && (r.StartsInMillis > 0 || r.Code != client.WaitGPUModel && r.Code != client.WaitMaintenance && r.Code != client.WaitUploading)
 }
 
 // Traffic describes the gangs that are expected to join the queue after the snapshot.

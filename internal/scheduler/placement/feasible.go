@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -30,7 +31,7 @@ func (pl *Placer) ModelsFor(r Request) []string {
 	var matching []string
 	for i, model := range all {
 		switch {
-		case !gang.GPUMatches(r.GPU, model):
+		case !gpumodel.Matches(r.GPU, model):
 		case matching == nil:
 			matching = all[i : i+1 : i+1] // usually the only one, which needs no allocation
 		default:
@@ -180,7 +181,7 @@ func (pl *Placer) LevelOf(p gang.Placement) int {
 // HasNodes reports whether enough nodes have enough free GPUs, ignoring other constraints.
 func (pl *Placer) HasNodes(r *Request) bool {
 	for _, gpu := range pl.cluster.Models() {
-		if gang.GPUMatches(r.GPU, gpu) && pl.cluster.Root().NodesWith(cluster.Free, gpu, r.PerNode) >= r.Members {
+		if gpumodel.Matches(r.GPU, gpu) && pl.cluster.Root().NodesWith(cluster.Free, gpu, r.PerNode) >= r.Members {
 			return true
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -122,7 +123,7 @@ func (t Timing) StartupOn(r *Request) time.Duration {
 
 // RunTime returns the run time at a size on a GPU model, excluding startup.
 func (t Timing) RunTime(z Size, gpu string) time.Duration {
-	return time.Duration(math.Ceil(float64(t.Work) * z.Slower / gang.GPUSpeed(t.Speed, gpu)))
+	return time.Duration(math.Ceil(float64(t.Work) * z.Slower / gpumodel.Speed(t.Speed, gpu)))
 }
 
 // warmModel returns the model if a warm start saves time, and otherwise "".

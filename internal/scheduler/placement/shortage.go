@@ -4,13 +4,14 @@ import (
 	"math"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Shortage describes why a request cannot be placed now.
 type Shortage struct {
-	Code gang.Code
+	Code client.WaitCode
 	Match
 }
 
@@ -22,7 +23,7 @@ type Match struct {
 }
 
 // WaitCode returns why a request does not fit.
-func (pl *Placer) WaitCode(r Request) gang.Code {
+func (pl *Placer) WaitCode(r Request) client.WaitCode {
 	r = pl.RelaxAvoid(r)
 	return pl.shortageCode(&r)
 }
@@ -34,24 +35,24 @@ func (pl *Placer) Diagnose(r Request) Shortage {
 }
 
 // shortageCode returns the wait code for the resource that a request lacks.
-func (pl *Placer) shortageCode(r *Request) gang.Code {
+func (pl *Placer) shortageCode(r *Request) client.WaitCode {
 	switch {
 	case r.PerNode == 0: // the member size is unknown until a node reports
-		return gang.CodeCapacity
+		return client.WaitCapacity
 	case r.Missing != "":
-		return gang.CodeTopology
+		return client.WaitTopology
 	case r.GPU != "" && !slices.ContainsFunc(pl.ModelsFor(*r), pl.hasUsable):
-		return gang.CodeGPUModel
+		return client.WaitGPUModel
 	case r.Within.Restricts() && !pl.Fits(*r, cluster.Usable) && pl.CouldRun(r.unrestricted()):
-		return gang.CodeConstraint
+		return client.WaitConstraint
 	case pl.needsOtherGPUs(r):
-		return gang.CodeGPUModel
+		return client.WaitGPUModel
 	case !pl.hasGPUs(r, -1):
-		return gang.CodeCapacity
+		return client.WaitCapacity
 	case r.Require >= 0 && !pl.hasGPUs(r, r.Require):
-		return gang.CodeTopology
+		return client.WaitTopology
 	}
-	return gang.CodeFragmented
+	return client.WaitFragmented
 }
 
 func (pl *Placer) hasUsable(model string) bool {

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
@@ -44,7 +44,7 @@ type branch struct {
 func (p *Bound) MayFree(z placement.Size) bool {
 	return slices.ContainsFunc(p.trees, func(tr tree) bool {
 		maxNodes := tr.maxNodes[z.Require+1]
-		return gang.GPUMatches(z.GPU, tr.model) && z.PerNode < len(maxNodes) && maxNodes[z.PerNode] >= z.Members
+		return gpumodel.Matches(z.GPU, tr.model) && z.PerNode < len(maxNodes) && maxNodes[z.PerNode] >= z.Members
 	})
 }
 

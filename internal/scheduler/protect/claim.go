@@ -3,7 +3,7 @@ package protect
 import (
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
@@ -40,7 +40,7 @@ type Claim struct {
 
 // budgetKey identifies the budget of GPUs that a rule lets an account, a tier or both give up.
 type budgetKey struct {
-	rule    gang.Protection
+	rule    ganginfo.Protection
 	account *fairshare.Account
 	tier    *state.Tier
 	gpu     string // the GPU model that the victims require
@@ -50,7 +50,7 @@ type budgetKey struct {
 type Verdict struct {
 	Ground Ground
 	// Rule protects the run until From, or indefinitely if Ground is NoGround.
-	Rule gang.Protection
+	Rule ganginfo.Protection
 	From time.Time
 	// Optional is set if the stop is not worth losing unsaved work.
 	Optional bool
@@ -60,7 +60,7 @@ type Verdict struct {
 	Draws []preemption.Draw
 }
 
-func (v *Verdict) postpone(rule gang.Protection, until time.Time) {
+func (v *Verdict) postpone(rule ganginfo.Protection, until time.Time) {
 	if until.After(v.From) {
 		v.Rule = rule
 		v.From = until
@@ -68,7 +68,7 @@ func (v *Verdict) postpone(rule gang.Protection, until time.Time) {
 }
 
 // draw charges the run to a budget. If the budget cannot cover even this run, the verdict becomes NoGround.
-func (v *Verdict) draw(rule gang.Protection, d preemption.Draw) {
+func (v *Verdict) draw(rule ganginfo.Protection, d preemption.Draw) {
 	switch {
 	case v.Ground == NoGround:
 	case d.From.GPUs < d.Needs:
@@ -91,7 +91,7 @@ func (c *Claim) budget(key budgetKey, gpus func() float64) *preemption.Budget {
 // Judge returns the verdict on a run. keepsLanes is set if the run would not lose its loaded weights.
 func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 	if r.Spec.Pinned {
-		return Verdict{Rule: gang.ProtectedPinned}
+		return Verdict{Rule: ganginfo.ProtectedPinned}
 	}
 	v := c.MayStop(r)
 	if v.Ground == NoGround && c.UpTo >= ByMove && c.mayMove(r) {
@@ -101,10 +101,10 @@ func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 		return v
 	}
 	e := c.Engine
-	v.postpone(gang.ProtectedStartup, e.TimeAt(ProtectedUntil(r, c.Gang.Tier, keepsLanes)))
+	v.postpone(ganginfo.ProtectedStartup, e.TimeAt(ProtectedUntil(r, c.Gang.Tier, keepsLanes)))
 	if v.Ground >= ByMove {
 		v.Optional = true
-		v.postpone(gang.ProtectedMinRun, MinRunEnd(r, &e.Config, e.Now))
+		v.postpone(ganginfo.ProtectedMinRun, MinRunEnd(r, &e.Config, e.Now))
 	}
 	return v
 }
@@ -126,11 +126,11 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 	case c.UpTo >= ByLoan && MayRecall(c.Engine, r, w):
 		v = c.recallLoan(r)
 	case r.Tier == w.Tier && r.Tenant == w.Tenant:
-		v.Rule = gang.ProtectedSameTenant
+		v.Rule = ganginfo.ProtectedSameTenant
 	case r.Tier != w.Tier || c.UpTo < ByFairShare || !c.Engine.Config.Reclaims():
-		v.Rule = gang.ProtectedTier
+		v.Rule = ganginfo.ProtectedTier
 	case MinRunEnd(r, &c.Engine.Config, c.Engine.Now).IsZero():
-		v.Rule = gang.ProtectedNoCheckpoint
+		v.Rule = ganginfo.ProtectedNoCheckpoint
 	default:
 		v.Ground = ByFairShare
 		c.protectFairShare(&v, r)

@@ -3,27 +3,27 @@ package protect
 import (
 	"cmp"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // Explain returns the text for a protection, as the predicate of a sentence about the protected run.
-func Explain(p gang.Protection) string { return cmp.Or(Explanations[p], "is protected") }
+func Explain(p ganginfo.Protection) string { return cmp.Or(Explanations[p], "is protected") }
 
 // Explanations holds the text that Explain returns for each protection.
-var Explanations = map[gang.Protection]string{
-	gang.ProtectedPinned:       explainPinned,
-	gang.ProtectedTier:         explainTier,
-	gang.ProtectedSameTenant:   explainSameTenant,
-	gang.ProtectedGuarantee:    explainGuarantee,
-	gang.ProtectedMinShare:     explainMinShare,
-	gang.ProtectedStartup:      explainStartup,
-	gang.ProtectedNoCheckpoint: explainNoCheckpoint,
-	gang.ProtectedMinRun:       explainMinRun,
-	gang.ProtectedFairShare:    explainShare,
-	gang.ProtectedNoTurn:       explainNoTurn,
+var Explanations = map[ganginfo.Protection]string{
+	ganginfo.ProtectedPinned:       explainPinned,
+	ganginfo.ProtectedTier:         explainTier,
+	ganginfo.ProtectedSameTenant:   explainSameTenant,
+	ganginfo.ProtectedGuarantee:    explainGuarantee,
+	ganginfo.ProtectedMinShare:     explainMinShare,
+	ganginfo.ProtectedStartup:      explainStartup,
+	ganginfo.ProtectedNoCheckpoint: explainNoCheckpoint,
+	ganginfo.ProtectedMinRun:       explainMinRun,
+	ganginfo.ProtectedFairShare:    explainShare,
+	ganginfo.ProtectedNoTurn:       explainNoTurn,
 }
 
 // DrawnBy adds up what stopping all runs on some GPUs would take from each budget.

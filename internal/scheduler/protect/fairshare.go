@@ -1,7 +1,7 @@
 package protect
 
 import (
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
@@ -26,14 +26,14 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	held, theirs := float64(s.Held(mine)), float64(s.Held(other))
 	given := float64(r.MinGPUsLost() + r.Surcharge())
 	wanted := float64(c.GPUs + entitlement.SurchargeOf(e, c.Gang))
-	key := budgetKey{gang.ProtectedFairShare, other, r.Tier, r.Spec.GPU}
+	key := budgetKey{ganginfo.ProtectedFairShare, other, r.Tier, r.Spec.GPU}
 	takesTurns := ReturnsTurn(e, c.Gang)
 
 	const rounding = 1e-6
 	excess := theirs - s.Fair[other] + rounding
 	owesNothing := takesTurns && mine.Bias() <= 0
 	if owesNothing && held+wanted <= s.Fair[mine]+rounding && excess >= 1 {
-		v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
+		v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
 		return
 	}
 	if owesNothing && held == 0 && c.isShort() { // the gang takes its turn first, and repays it afterwards
@@ -49,7 +49,7 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	lead := c.budget(key, func() float64 { return theirs + bias - ratio*(held+myBias) })
 	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && other.Surcharge == 0) // free GPUs that the gang takes do not count against it
 	gain := min(wanted, max(given, wanted-float64(free)))
-	v.draw(gang.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
+	v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
 }
 
 // ReturnsTurn reports whether a gang may take a turn on another tenant's GPUs. It may if it would return them, by

@@ -1,7 +1,7 @@
 package protect
 
 import (
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -27,10 +27,10 @@ func (c *Claim) protectGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
 		// CPU and memory count as borrowed too, but only if the gang stays within its own guarantee by the same measure.
 		mine := c.Gang.Tenant.AccountAgainst(r.Tenant)
 		dominant := btoi(v.Ground == AsOwner && a.Surcharge > 0 && mine.Covers(c.GPUs+mine.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
-		borrowed := c.budget(budgetKey{rule: gang.ProtectedGuarantee, account: a, tier: t}, func() float64 {
+		borrowed := c.budget(budgetKey{rule: ganginfo.ProtectedGuarantee, account: a, tier: t}, func() float64 {
 			h := entitlement.HoldingsOf(c.Engine, a)
 			return float64(h.DownTo(t) + dominant*h.Surcharge() - a.Guarantee())
 		})
-		v.draw(gang.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.MinGPUsLost() + dominant*r.Surcharge()), Needs: 1})
+		v.draw(ganginfo.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.MinGPUsLost() + dominant*r.Surcharge()), Needs: 1})
 	}
 }

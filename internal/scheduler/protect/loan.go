@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
@@ -44,6 +44,6 @@ func YieldsAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
 func (c *Claim) recallLoan(r *state.Run) Verdict {
 	e := c.Engine
 	v := Verdict{Ground: ByLoan, Optional: SavesInTime(e, r) && (r.UnsavedAfter == 0 || e.Now.Before(r.Loan.Due))}
-	v.postpone(gang.ProtectedMinRun, YieldsAt(r, &e.Config, e.Now))
+	v.postpone(ganginfo.ProtectedMinRun, YieldsAt(r, &e.Config, e.Now))
 	return v
 }

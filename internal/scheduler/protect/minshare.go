@@ -1,7 +1,7 @@
 package protect
 
 import (
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
@@ -20,8 +20,8 @@ func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	case c.Stuck && c.isShort():
 		v.Turn = surplus < r.MinGPUsLost()
 	default:
-		b := c.budget(budgetKey{rule: gang.ProtectedMinShare, tier: r.Tier}, func() float64 { return float64(surplus) })
-		v.draw(gang.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.MinGPUsLost()), Needs: 1})
+		b := c.budget(budgetKey{rule: ganginfo.ProtectedMinShare, tier: r.Tier}, func() float64 { return float64(surplus) })
+		v.draw(ganginfo.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.MinGPUsLost()), Needs: 1})
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -54,7 +54,7 @@ func inheritWaitCodes(head []byte, waiting []scheduler.WaiterState) error {
 				Name  string
 				Piles []struct {
 					Shape int
-					Code  gang.Code
+					Code  client.WaitCode
 				}
 			}
 			Waiting []struct{ Own bool }
@@ -67,7 +67,7 @@ func inheritWaitCodes(head []byte, waiting []scheduler.WaiterState) error {
 		tier  string
 		shape int
 	}
-	codes := make(map[pile]gang.Code)
+	codes := make(map[pile]client.WaitCode)
 	for _, tier := range stored.Snapshot.Tiers {
 		for _, p := range tier.Piles {
 			codes[pile{tier.Name, p.Shape}] = p.Code

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -251,7 +252,7 @@ func everything(t *testing.T) []byte {
 		n.GoneAt = noon.Add(time.Hour)
 		n.Draining = true
 		n.Schedulable = false
-		n.State = cluster.NodeDraining
+		n.State = client.NodeDraining
 		n.Why = "a drain was ordered in Nomad"
 		n.Foreign = cluster.Room{CPUMHz: 100, MemoryMiB: 100}
 	}

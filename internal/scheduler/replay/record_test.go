@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -113,7 +114,7 @@ func TestCodec_RoundTripsEveryKind(t *testing.T) {
 		scheduler.Start{ID: "g", Attempt: 2, Placement: place, GPUs: 2, Warm: 1, Done: time.Second, Owed: true, Rankings: [][]string{{"a"}}},
 		scheduler.Preload{Place: place[0], Model: "b", Evict: "a"},
 		scheduler.Stop{ID: "g", Attempt: 2, Cause: scheduler.Preempted, Mode: scheduler.Hard, For: "h", To: 4, By: noon}, scheduler.CallOff{ID: "g", Attempt: 2},
-		scheduler.Wait{IDs: []gang.ID{"g", "h"}, Code: gang.CodeQuota, For: "i"}, scheduler.Reserve{ID: "g", Start: noon, MovedBy: "order"},
+		scheduler.Wait{IDs: []gang.ID{"g", "h"}, Code: client.WaitQuota, For: "i"}, scheduler.Reserve{ID: "g", Start: noon, MovedBy: "order"},
 	}}
 	if len(want.Decisions) != len(decisions) {
 		t.Errorf("%d decisions are tried, there are %d", len(want.Decisions), len(decisions))

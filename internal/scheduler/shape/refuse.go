@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -60,7 +61,7 @@ func (f Feasibility) neverFitsError(s *gang.Spec, r placement.Request) error {
 	if len(models) == 0 {
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but no node has reported a GPU yet", s.GPUs)
 	}
-	if !slices.ContainsFunc(models, func(model string) bool { return gang.GPUMatches(r.GPU, model) }) {
+	if !slices.ContainsFunc(models, func(model string) bool { return gpumodel.Matches(r.GPU, model) }) {
 		return gang.Unschedulable.Refuse("gpu", "unknown GPU model %q; the cluster has %s", r.GPU, strings.Join(models, ", "))
 	}
 	if r.NoSpot && f.Cluster.SpotNodes() > 0 {
@@ -100,7 +101,7 @@ func (f Feasibility) neverFitsError(s *gang.Spec, r placement.Request) error {
 func (f Feasibility) hasResources(r placement.Request) bool {
 	some := false
 	for _, n := range f.Cluster.Nodes() {
-		if !gang.GPUMatches(r.GPU, n.Model) || n.All().Count() < max(1, r.PerNode) {
+		if !gpumodel.Matches(r.GPU, n.Model) || n.All().Count() < max(1, r.PerNode) {
 			continue
 		}
 		if n.Fits(cluster.Total, r.Need) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
@@ -48,7 +49,7 @@ func (s *Shape) Uses(pool cluster.Pool) bool {
 }
 
 // SpeedOn returns the speed of the shape's model on a GPU model.
-func (s *Shape) SpeedOn(gpu string) float64 { return gang.GPUSpeed(s.Speed, gpu) }
+func (s *Shape) SpeedOn(gpu string) float64 { return gpumodel.Speed(s.Speed, gpu) }
 
 // SizesFor returns the sizes with the run times of one gang.
 func (s *Shape) SizesFor(spec *gang.Spec) []placement.Size {

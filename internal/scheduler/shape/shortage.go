@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -73,15 +74,15 @@ func (f Feasibility) DescribeShortage(r placement.Request, s placement.Shortage)
 	}
 	have := f.describeAvailable(s.Model)
 	switch s.Code {
-	case gang.CodeConstraint:
+	case client.WaitConstraint:
 		return "needs " + describeGPUs(r, "") + f.describeConstraints(r) + "; too few usable nodes qualify"
-	case gang.CodeTopology, gang.CodeFragmented:
+	case client.WaitTopology, client.WaitFragmented:
 		each := ""
 		if r.Members > 1 {
 			each = " each"
 		}
 		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, f.describeConstraints(r), f.describeBestMatch(r, s), have)
-	case gang.CodeGPUModel:
+	case client.WaitGPUModel:
 		kind := " of one model"
 		if r.GPU != "" {
 			kind = ofModel(r.GPU)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/shape"
@@ -29,10 +29,10 @@ func (e *Engine) Fence(until int64) {
 func (e *Engine) ObstacleTo(f *placement.Result) Obstacle {
 	holds := e.Calendar.HoldsOf(f.Members)
 	if r := e.Calendar.Conflict(f.Size.Need, holds, f.End); r != nil {
-		return Obstacle{gang.CodeReservedOther, r.Owner}
+		return Obstacle{client.WaitReserved, r.Owner}
 	}
 	if reservation.HitsWindow(holds, f.End) {
-		return Obstacle{Code: gang.CodeMaintenance}
+		return Obstacle{Code: client.WaitMaintenance}
 	}
 	return Obstacle{}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
@@ -66,7 +67,7 @@ func (m *Maintenance) Overlay(s cluster.Spec, now time.Time) cluster.Spec {
 	s.Schedulable = false
 	s.Draining = true
 	if s.Why == "" {
-		s.State = cluster.NodeMaintenance
+		s.State = client.NodeMaintenance
 		s.Why = fmt.Sprintf("maintenance window %s, until %s", w.Name, w.Until.UTC().Format("2006-01-02 15:04 UTC"))
 	}
 	return s

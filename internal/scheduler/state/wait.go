@@ -1,12 +1,13 @@
 package state
 
 import (
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // Obstacle is the reason that a gang does not start on free GPUs. The zero value means that there is none.
 type Obstacle struct {
-	Code gang.Code
+	Code client.WaitCode
 	By   gang.ID
 }
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -30,7 +30,7 @@ type Nodes struct {
 
 // Has reports whether a node qualifies. No node is in a set that has been deleted.
 func (s *Nodes) Has(c *cluster.Cluster, n *cluster.Node) bool {
-	return (s.GPU == "" || gang.GPUMatches(s.GPU, n.Model)) && n.MemoryMiB >= s.MemoryMiB &&
+	return (s.GPU == "" || gpumodel.Matches(s.GPU, n.Model)) && n.MemoryMiB >= s.MemoryMiB &&
 		!slices.ContainsFunc(s.Within, func(name string) bool { return !c.InSubset(name, n) })
 }
 

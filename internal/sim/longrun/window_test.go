@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 	"github.com/gangd/gangd/internal/sim"
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
@@ -127,7 +127,7 @@ func (w *window) membersThatFit(g *Life, blocks func(*Attempt) bool) (most int) 
 	members := make(map[string]int)
 	for _, n := range w.h.Scenario.Nodes {
 		model := n.GPUs[0].Model
-		if !w.down[n.ID] && gang.GPUMatches(g.Spec.GPU, model) {
+		if !w.down[n.ID] && gpumodel.Matches(g.Spec.GPU, model) {
 			members[model] += (len(n.GPUs) - len(taken[n.ID])) / perNode
 			most = max(most, members[model])
 		}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
 // cluster holds the properties that determine a gang's run time on an otherwise idle cluster.
@@ -34,10 +34,10 @@ func speeds(s *config.Scenario) cluster {
 func (c cluster) idealRunTime(g *config.ScenarioGang) time.Duration {
 	fastest := 0.0
 	for gpu, memory := range c.memoryMiB {
-		if !gang.GPUMatches(g.Spec.GPU, gpu) || gang.NominalGPUMemory(memory) < g.Spec.GPUMemoryMiB {
+		if !gpumodel.Matches(g.Spec.GPU, gpu) || gpumodel.NominalMemory(memory) < g.Spec.GPUMemoryMiB {
 			continue
 		}
-		fastest = max(fastest, gang.GPUSpeed(c.speed[g.Spec.Model], gpu))
+		fastest = max(fastest, gpumodel.Speed(c.speed[g.Spec.Model], gpu))
 	}
 	if fastest == 0 { // it cannot run here at all
 		fastest = 1

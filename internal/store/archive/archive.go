@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
@@ -19,10 +20,10 @@ type Archive struct {
 func (a *Archive) collection() collection { return collection{a.Store, "ended"} }
 
 // Keep archives a gang that has ended, and returns once it is durable. It is idempotent.
-func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
+func (a *Archive) Keep(ctx context.Context, g ganginfo.Status) error {
 	conflict, err := a.collection().put(ctx, string(g.ID), g.Times.Ended, g)
 	if err == nil && isFirstElement(&g) {
-		header := gang.Status{Record: gang.Record{ID: g.ID, Tenant: g.Tenant, Array: g.Array}, Spec: &gang.Spec{Array: g.Spec.Array}}
+		header := ganginfo.Status{Record: gang.Record{ID: g.ID, Tenant: g.Tenant, Array: g.Array}, Spec: &gang.Spec{Array: g.Spec.Array}}
 		_, err = a.collection().put(ctx, string(g.Array.ID), g.Times.Ended, header)
 	}
 	if err == nil && conflict {
@@ -38,7 +39,7 @@ func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
 
 // Find returns an archived gang, or an array's header, which holds the array's tenant, its indexes and the ID of its
 // first element. The error wraps gang.ErrNotFound if there is neither.
-func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err error) {
+func (a *Archive) Find(ctx context.Context, id gang.ID) (g ganginfo.Status, err error) {
 	err = a.collection().read(ctx, string(id), &g)
 	if errors.Is(err, blob.ErrNotFound) {
 		return g, fmt.Errorf("look up gang %s: %w", id, gang.ErrNotFound)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
@@ -23,9 +24,9 @@ func open(t *testing.T) *Archive {
 }
 
 // ended returns a finished gang whose result is text.
-func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) gang.Status {
+func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) ganginfo.Status {
 	t.Helper()
-	g := gang.Status{Spec: &gang.Spec{Name: name, GPUs: 8, Template: "ddim"}, AvoidNames: []string{"client-1"}}
+	g := ganginfo.Status{Spec: &gang.Spec{Name: name, GPUs: 8, Template: "ddim"}, AvoidNames: []string{"client-1"}}
 	g.ID = gang.NewID(name, [5]byte{1})
 	g.State = gang.Succeeded
 	g.Times.Ended = at.UnixMilli()
@@ -45,7 +46,7 @@ func TestFind_ReturnsTheGangAsFirstArchived(t *testing.T) {
 	}
 	again := g
 	again.Why = "Consul was set back"
-	for _, kept := range []gang.Status{g, g, again} { // a caller that missed the response repeats the call
+	for _, kept := range []ganginfo.Status{g, g, again} { // a caller that missed the response repeats the call
 		if err := a.Keep(t.Context(), kept); err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +62,7 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 	g := a.ended(t, "sea", end, "a sea")
 	check(t, a.Keep(t.Context(), g))
 	visits := func(expire func(context.Context, Expiry) (bool, error), e Expiry, verdict Verdict) (n int) {
-		e.Decide = func(context.Context, gang.ID, *gang.Status) (Verdict, error) {
+		e.Decide = func(context.Context, gang.ID, *ganginfo.Status) (Verdict, error) {
 			n++
 			return verdict, nil
 		}
@@ -69,7 +70,7 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 		return n
 	}
 	scanned := func() (n int) {
-		check(t, a.Scan(t.Context(), func(time.Time) bool { return true }, func(gang.Status) error {
+		check(t, a.Scan(t.Context(), func(time.Time) bool { return true }, func(ganginfo.Status) error {
 			n++
 			return nil
 		}))

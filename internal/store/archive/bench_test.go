@@ -23,6 +23,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
@@ -40,13 +41,13 @@ type emptyConsul struct{ api.Scheduler }
 
 func (emptyConsul) Leader() (string, bool) { return "", true }
 
-func (emptyConsul) Gangs(context.Context, gang.Selection) ([]gang.Status, int, error) {
+func (emptyConsul) Gangs(context.Context, ganginfo.Selection) ([]ganginfo.Status, int, error) {
 	return nil, 0, nil
 }
 
 type listsOnly struct{ *Archive }
 
-func (listsOnly) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
+func (listsOnly) Replay(context.Context, []gang.Spec) ([]ganginfo.Status, error) { return nil, nil }
 
 // BenchmarkFirstPage requests one tenant's first 1,000 gangs of the last week from the HTTP handler.
 func BenchmarkFirstPage(b *testing.B) {
@@ -150,7 +151,7 @@ func populatedArchive(b *testing.B, dir string, size int) *Archive {
 }
 
 // benchGang is a gang of eight GPUs that has succeeded in one attempt.
-func benchGang(i int, accepted time.Time) gang.Status {
+func benchGang(i int, accepted time.Time) ganginfo.Status {
 	const node, sum = "30c4f1de-5a0b-4e52-9d0c-7b8f6a3e2100", "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
 	g := finished("train", fmt.Sprint("tenant-", i%benchTenants), accepted)
 	at := accepted.UnixMilli()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func (a *Archive) submissions() journal { return journal{a.Store, "index/keys/"} }
@@ -37,11 +38,11 @@ func (a *Archive) indexStored(ctx context.Context, id string) error {
 }
 
 // stored returns the archived gang with the given ID, or nil if it is missing or corrupt.
-func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
+func (a *Archive) stored(ctx context.Context, id string) (*ganginfo.Status, error) {
 	if _, err := gang.ParseID(id); err != nil {
 		return nil, nil
 	}
-	g := new(gang.Status)
+	g := new(ganginfo.Status)
 	switch err := a.collection().read(ctx, id, g); {
 	case unreadable(err), err == nil && string(g.ID) != id: // the latter is an array's header
 		return nil, nil
@@ -52,7 +53,7 @@ func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
 }
 
 // index writes the index entries of an archived gang. Only the first element of an array is recorded under the idempotency key.
-func (a *Archive) index(ctx context.Context, g *gang.Status) error {
+func (a *Archive) index(ctx context.Context, g *ganginfo.Status) error {
 	keys := a.IndexKeys(g)
 	ended := time.UnixMilli(g.Times.Ended)
 	if j := a.submissions(); g.Spec != nil && g.Spec.Submission != nil && j.retains(ended, time.Now()) && (g.Array == nil || isFirstElement(g)) {
@@ -61,7 +62,7 @@ func (a *Archive) index(ctx context.Context, g *gang.Status) error {
 	return a.Store.Mark(ctx, keys...)
 }
 
-func isFirstElement(g *gang.Status) bool {
+func isFirstElement(g *ganginfo.Status) bool {
 	return g.Array != nil && g.Spec != nil && slices.Index(g.Spec.Indexes(), g.Array.Index) == 0
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -24,7 +25,7 @@ const (
 
 // tagsOf returns the signature of a filter's attributes. A gang's signature is the signature of the narrowest filter
 // that matches the gang.
-func tagsOf(want *gang.Selection) (s signature) {
+func tagsOf(want *ganginfo.Selection) (s signature) {
 	s.add("tenant", want.Tenant)
 	s.add("tier", want.Tier)
 	s.add("template", want.Template)
@@ -42,10 +43,10 @@ func tagsOf(want *gang.Selection) (s signature) {
 }
 
 // IndexKeys returns the keys of a gang's index entries. Redact does not change them.
-func (a *Archive) IndexKeys(g *gang.Status) []string {
+func (a *Archive) IndexKeys(g *ganginfo.Status) []string {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	e := entry{seq: g.Seq, accepted: g.Accepted, state: string(g.State), id: string(g.ID)}
-	e.tags = tagsOf(&gang.Selection{
+	e.tags = tagsOf(&ganginfo.Selection{
 		Tenant: g.Tenant, Tier: g.Tier, Template: g.Template, Model: spec.Model, Owner: new(spec.Owner()), Labels: spec.Labels,
 	})
 	if g.Array != nil {
@@ -60,11 +61,11 @@ func (a *Archive) IndexKeys(g *gang.Status) []string {
 
 // List returns a page of the archived gangs that match want and sort after want.After. If until is not nil, it omits
 // the gangs that sort after until. The returned gangs have no specifications or attempts.
-func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (page gang.ArchivePage, err error) {
-	q := query[gang.Status]{
-		collection: a.collection(), limit: want.Limit, budget: gangBudget, oldestFirst: want.Order == gang.OldestFirst,
+func (a *Archive) List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (page ganginfo.ArchivePage, err error) {
+	q := query[ganginfo.Status]{
+		collection: a.collection(), limit: want.Limit, budget: gangBudget, oldestFirst: want.Order == ganginfo.OldestFirst,
 		groupArrays: want.GroupArrays, accepts: gangFilter(want),
-		row: func(ctx context.Context, entries []entry) (gang.Status, bool, error) {
+		row: func(ctx context.Context, entries []entry) (ganginfo.Status, bool, error) {
 			return a.row(ctx, &want, entries)
 		},
 	}
@@ -78,7 +79,7 @@ func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cur
 		page.Gangs, last, err = q.run(ctx)
 	}
 	if err != nil {
-		return gang.ArchivePage{}, fmt.Errorf("list archived gangs: %w", err)
+		return ganginfo.ArchivePage{}, fmt.Errorf("list archived gangs: %w", err)
 	}
 	if last != nil {
 		page.Next = new(want.Order.Cursor(&gang.Record{Seq: last.seq, State: gang.Succeeded}, 0))
@@ -87,7 +88,7 @@ func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cur
 }
 
 // seqBounds converts the cursors and the selection's time range to exclusive bounds on Seq.
-func seqBounds(want *gang.Selection, until *gang.Cursor) (after, end uint64) {
+func seqBounds(want *ganginfo.Selection, until *ganginfo.Cursor) (after, end uint64) {
 	micros := func(millis int64) uint64 { return uint64(min(millis, maxSeq/1000)) * 1000 }
 	lower := func(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) } // 0 means unbounded
 	low := max(1, micros(want.Since)) - 1
@@ -97,14 +98,14 @@ func seqBounds(want *gang.Selection, until *gang.Cursor) (after, end uint64) {
 	}
 	after = want.Order.FinishedSeq(want.After)
 	end = want.Order.FinishedSeq(until)
-	if want.Order == gang.OldestFirst {
+	if want.Order == ganginfo.OldestFirst {
 		return max(after, low), lower(end, high)
 	}
 	return lower(after, high), max(end, low)
 }
 
 // scopes returns the smallest part of the index that holds all matches.
-func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, error) {
+func (a *Archive) scopes(ctx context.Context, want *ganginfo.Selection) ([]string, error) {
 	s := a.collection()
 	name := cmp.Or(want.Name, want.Array.Name())
 	switch {
@@ -120,7 +121,7 @@ func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, e
 }
 
 // gangFilter returns a filter for the parts of a selection that can be checked from an index entry alone.
-func gangFilter(want gang.Selection) func(*entry) bool {
+func gangFilter(want ganginfo.Selection) func(*entry) bool {
 	tags := tagsOf(&want)
 	want.Tenant = ""
 	want.Tier = ""
@@ -134,7 +135,7 @@ func gangFilter(want gang.Selection) func(*entry) bool {
 	}
 }
 
-func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry) (g gang.Status, matches bool, _ error) {
+func (a *Archive) row(ctx context.Context, want *ganginfo.Selection, entries []entry) (g ganginfo.Status, matches bool, _ error) {
 	if err := a.collection().read(ctx, entries[0].id, &g); err != nil {
 		return g, false, err
 	}
@@ -145,7 +146,7 @@ func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry
 	if want.GroupArrays && g.Array != nil {
 		g.Elements = slices.Grow(g.Elements, len(entries))
 		for _, e := range entries {
-			g.Elements = append(g.Elements, gang.ElementState{Seq: e.seq, State: gang.State(e.state)})
+			g.Elements = append(g.Elements, ganginfo.ElementState{Seq: e.seq, State: gang.State(e.state)})
 		}
 	}
 	return g, matches, nil

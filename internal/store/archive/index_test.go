@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 	"github.com/gangd/gangd/internal/video"
@@ -39,9 +40,9 @@ func openAt(t *testing.T, url string) *Archive {
 	return &Archive{Store: store}
 }
 
-func finished(name, tenant string, accepted time.Time) gang.Status {
+func finished(name, tenant string, accepted time.Time) ganginfo.Status {
 	seq := uint64(accepted.UnixMicro())
-	return gang.Status{
+	return ganginfo.Status{
 		Record: gang.Record{
 			Version: gang.SchemaVersion, ID: gang.NewID(name, gang.Unique(seq)), Seq: seq, State: gang.Succeeded, Tenant: tenant, Tier: "production",
 			Template: "ddim", Accepted: accepted.UnixMilli(), Times: gang.Times{Ended: accepted.UnixMilli()},
@@ -51,7 +52,7 @@ func finished(name, tenant string, accepted time.Time) gang.Status {
 }
 
 // names returns the names of the gangs on all pages of a list.
-func (a *Archive) names(t *testing.T, want gang.Selection) string {
+func (a *Archive) names(t *testing.T, want ganginfo.Selection) string {
 	t.Helper()
 	var names []string
 	for want.Limit = 2; ; {
@@ -90,25 +91,25 @@ func TestList_FiltersAndOrders(t *testing.T) {
 			check(t, a.Keep(t.Context(), g))
 		}
 		for _, c := range []struct {
-			want  gang.Selection
+			want  ganginfo.Selection
 			names string
 		}{
-			{gang.Selection{}, "ab e a c b a"},
-			{gang.Selection{Order: gang.OldestFirst}, "a b c a e ab"},
-			{gang.Selection{Order: gang.NewestFirst, Tenant: "bob"}, "ab a b"},
-			{gang.Selection{Name: "a"}, "a a"},
-			{gang.Selection{Name: "a", Tenant: "bob"}, "a"},
-			{gang.Selection{Name: "unknown"}, ""},
-			{gang.Selection{Prefix: "a"}, "ab a a"},
-			{gang.Selection{States: []gang.State{gang.Failed}, Tier: "background", Template: "ddim"}, "c"},
-			{gang.Selection{Model: "wan@2.2"}, "c"},
-			{gang.Selection{User: "first@laptop"}, "c"},
-			{gang.Selection{Owner: &gang.Owner{Token: "carol", User: "first@laptop"}}, "c"},
-			{gang.Selection{Owner: &gang.Owner{Token: "carol"}}, ""},
-			{gang.Selection{Submitter: "carol", Labels: map[string]string{"run": "secret, 7", "empty": ""}}, "c"},
-			{gang.Selection{Labels: map[string]string{"run": "secret"}}, ""},
-			{gang.Selection{Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "c b"},
-			{gang.Selection{Order: gang.OldestFirst, Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "b c"},
+			{ganginfo.Selection{}, "ab e a c b a"},
+			{ganginfo.Selection{Order: ganginfo.OldestFirst}, "a b c a e ab"},
+			{ganginfo.Selection{Order: ganginfo.NewestFirst, Tenant: "bob"}, "ab a b"},
+			{ganginfo.Selection{Name: "a"}, "a a"},
+			{ganginfo.Selection{Name: "a", Tenant: "bob"}, "a"},
+			{ganginfo.Selection{Name: "unknown"}, ""},
+			{ganginfo.Selection{Prefix: "a"}, "ab a a"},
+			{ganginfo.Selection{States: []gang.State{gang.Failed}, Tier: "background", Template: "ddim"}, "c"},
+			{ganginfo.Selection{Model: "wan@2.2"}, "c"},
+			{ganginfo.Selection{User: "first@laptop"}, "c"},
+			{ganginfo.Selection{Owner: &gang.Owner{Token: "carol", User: "first@laptop"}}, "c"},
+			{ganginfo.Selection{Owner: &gang.Owner{Token: "carol"}}, ""},
+			{ganginfo.Selection{Submitter: "carol", Labels: map[string]string{"run": "secret, 7", "empty": ""}}, "c"},
+			{ganginfo.Selection{Labels: map[string]string{"run": "secret"}}, ""},
+			{ganginfo.Selection{Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "c b"},
+			{ganginfo.Selection{Order: ganginfo.OldestFirst, Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "b c"},
 		} {
 			if got := a.names(t, c.want); got != c.names {
 				t.Errorf("%s: %+v lists %q, want %q", url, c.want, got, c.names)
@@ -119,7 +120,7 @@ func TestList_FiltersAndOrders(t *testing.T) {
 				t.Errorf("%s holds content", key)
 			}
 		}
-		remove := func(ctx context.Context, _ gang.ID, g *gang.Status) (Verdict, error) {
+		remove := func(ctx context.Context, _ gang.ID, g *ganginfo.Status) (Verdict, error) {
 			return Removed, a.Store.Remove(ctx, a.Entries(g)...)
 		}
 		must(a.Expire(t.Context(), Expiry{Before: noon.Add(30 * day), Decide: remove}))
@@ -167,11 +168,11 @@ func TestList_AFullArrayIsOneRow(t *testing.T) {
 		name := filepath.Join(dir, a.IndexKeys(&g)[0])
 		check(t, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, nil, 0o644))
 	}
-	page := must(a.List(t.Context(), gang.Selection{Limit: 1, GroupArrays: true}, nil))
+	page := must(a.List(t.Context(), ganginfo.Selection{Limit: 1, GroupArrays: true}, nil))
 	if len(page.Gangs) != 1 || len(page.Gangs[0].Elements) != gang.MaxArraySize {
 		t.Fatalf("got %d rows", len(page.Gangs))
 	}
-	if rest := a.names(t, gang.Selection{After: page.Next, GroupArrays: true}); rest != "mine" {
+	if rest := a.names(t, ganginfo.Selection{After: page.Next, GroupArrays: true}); rest != "mine" {
 		t.Errorf("the next page has %q", rest)
 	}
 }
@@ -180,7 +181,7 @@ func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
 	a := open(t)
 	gone := finished("gone", "alice", noon.Add(time.Second))
 	check(t, a.Keep(t.Context(), finished("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.collection().record(string(gone.ID))))
-	if got := a.names(t, gang.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.collection().tenantScope("")))) != 1 {
+	if got := a.names(t, ganginfo.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.collection().tenantScope("")))) != 1 {
 		t.Errorf("listed %q", got)
 	}
 }
@@ -191,7 +192,7 @@ func TestKeep_IndexesTheExistingRecordOnConflict(t *testing.T) {
 	again := g
 	again.State = gang.Failed // Consul was restored from a snapshot
 	check(t, a.Keep(t.Context(), g), a.Keep(t.Context(), again), a.Redact(t.Context(), g.ID))
-	if got := a.names(t, gang.Selection{}); got != "sea" {
+	if got := a.names(t, ganginfo.Selection{}); got != "sea" {
 		t.Errorf("listed %q", got)
 	}
 }
@@ -202,7 +203,7 @@ func TestIndexer_IndexesReleasedArchives(t *testing.T) {
 		check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/"+release+"/blob")))
 		a := openAt(t, "file://"+dir)
 		videos := &Videos{Store: a.Store}
-		indexing := func() bool { return must(a.List(t.Context(), gang.Selection{Limit: 1}, nil)).Indexing }
+		indexing := func() bool { return must(a.List(t.Context(), ganginfo.Selection{Limit: 1}, nil)).Indexing }
 		before := indexing()
 		check(t, a.Indexer().Step(t.Context())) // this leader stops after its first step
 		if !before || !indexing() {
@@ -210,7 +211,7 @@ func TestIndexer_IndexesReleasedArchives(t *testing.T) {
 		}
 		drain(t, a.Indexer())
 		drain(t, videos.Indexer())
-		if got := strings.Fields(a.names(t, gang.Selection{})); strings.Join(slices.Sorted(slices.Values(got)), " ") != want || indexing() {
+		if got := strings.Fields(a.names(t, ganginfo.Selection{})); strings.Join(slices.Sorted(slices.Values(got)), " ") != want || indexing() {
 			t.Errorf("%s: listed %v", release, got)
 		}
 		if page := must(videos.List(t.Context(), video.ListOptions{Limit: 10}, 0)); len(page.Videos) != 1 || page.Indexing {
@@ -224,7 +225,7 @@ func TestIndex_ListsReleasedEntries(t *testing.T) {
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/3bb55ab6/blob")))
 	a := openAt(t, "file://"+dir)
-	for want, selection := range map[string]gang.Selection{
+	for want, selection := range map[string]ganginfo.Selection{
 		"archived-array archived-array archived": {Tenant: "billed"},
 		"archived-array archived-array":          {Name: "archived-array"},
 		"archived":                               {Tier: "background", Labels: map[string]string{"project": "search"}},
@@ -243,18 +244,18 @@ func TestIndex_ListsReleasedEntries(t *testing.T) {
 
 func TestIndexer_ResumesTheStoredBacklog(t *testing.T) {
 	a := open(t)
-	for _, g := range []gang.Status{finished("done", "alice", noon), finished("left", "alice", noon.Add(-time.Hour))} {
+	for _, g := range []ganginfo.Status{finished("done", "alice", noon), finished("left", "alice", noon.Add(-time.Hour))} {
 		must(a.collection().put(t.Context(), string(g.ID), g.Times.Ended, g)) // without entries
 	}
 	const stored = `{"backlog":{"2026-12-01T11":0},"open":["2026-12-01T12"],"open_from":"2026-12-01T13"}` // as 0.5 writes it
 	check(t, a.Store.Replace(t.Context(), a.collection().progressKey(), []byte(stored), "application/json"))
 	drain(t, a.Indexer())
-	if got := a.names(t, gang.Selection{}); got != "left" {
+	if got := a.names(t, ganginfo.Selection{}); got != "left" {
 		t.Errorf("after the backlog, listed %q", got)
 	}
 	check(t, a.Store.Replace(t.Context(), a.collection().progressKey(), []byte("{"), "application/json"))
 	drain(t, a.Indexer())
-	if got := a.names(t, gang.Selection{}); got != "done left" {
+	if got := a.names(t, ganginfo.Selection{}); got != "done left" {
 		t.Errorf("after starting over, listed %q", got)
 	}
 }

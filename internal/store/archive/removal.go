@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
@@ -16,7 +17,7 @@ func (a *Archive) Remove(ctx context.Context, id gang.ID) error {
 }
 
 // Entries returns the index and hour keys of an archived gang.
-func (a *Archive) Entries(g *gang.Status) []string {
+func (a *Archive) Entries(g *ganginfo.Status) []string {
 	s := a.collection()
 	hour := s.hour(string(g.ID), g.Times.Ended)
 	keys := append(a.IndexKeys(g), hour, s.keptHour(hour))
@@ -42,7 +43,7 @@ type Expiry struct {
 	// Skip holds the gangs not to visit.
 	Skip map[gang.ID]bool
 	// Decide is called concurrently. g is nil if the ID has no readable gang, for example if it is an array's header.
-	Decide func(ctx context.Context, id gang.ID, g *gang.Status) (Verdict, error)
+	Decide func(ctx context.Context, id gang.ID, g *ganginfo.Status) (Verdict, error)
 }
 
 // Expire visits the oldest gangs that have no Kept verdict, and reports whether there may be more. It visits the
@@ -85,7 +86,7 @@ func (a *Archive) expire(ctx context.Context, folder string, e Expiry) (more boo
 // RemoveHeader deletes the header of an array once none of its elements is in the archive or in the set elsewhere. If
 // the record with that ID is corrupt, it deletes the record.
 func (a *Archive) RemoveHeader(ctx context.Context, id gang.ID, elsewhere map[gang.ID]bool) error {
-	var header gang.Status
+	var header ganginfo.Status
 	err := a.collection().read(ctx, string(id), &header)
 	switch {
 	case errors.Is(err, blob.ErrNotFound):

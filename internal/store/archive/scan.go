@@ -9,12 +9,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const scanReaders = 32
 
 // Scan calls visit, one call at a time, for each gang that ended in a UTC hour for which covers returns true.
-func (a *Archive) Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(gang.Status) error) error {
+func (a *Archive) Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(ganginfo.Status) error) error {
 	hours, err := a.collection().hours(ctx)
 	for i := 0; err == nil && i < len(hours); i++ {
 		if covers(hours[i]) {
@@ -24,7 +25,7 @@ func (a *Archive) Scan(ctx context.Context, covers func(hour time.Time) bool, vi
 	return err
 }
 
-func (a *Archive) scanHour(ctx context.Context, hour time.Time, visit func(gang.Status) error) error {
+func (a *Archive) scanHour(ctx context.Context, hour time.Time, visit func(ganginfo.Status) error) error {
 	var visiting sync.Mutex
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(scanReaders)

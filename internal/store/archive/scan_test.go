@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestScanVisitsEachGangOfItsHoursOnce(t *testing.T) {
 	a := open(t)
 	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 	scan := func() (names []string) {
-		err := a.Scan(t.Context(), noon.Before, func(g gang.Status) error {
+		err := a.Scan(t.Context(), noon.Before, func(g ganginfo.Status) error {
 			names = append(names, g.Spec.Name)
 			return nil
 		})

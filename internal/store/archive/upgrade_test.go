@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -16,7 +17,7 @@ func TestRead_RemovesOtherGangsFromReasons(t *testing.T) {
 	g.Attempts = []gang.Attempt{{N: 1, Why: g.Why}}
 	check(t, a.Keep(t.Context(), g))
 	found := must(a.Find(t.Context(), g.ID))
-	listed := must(a.List(t.Context(), gang.Selection{Limit: 1}, nil)).Gangs[0]
+	listed := must(a.List(t.Context(), ganginfo.Selection{Limit: 1}, nil)).Gangs[0]
 	for _, got := range []string{found.Why, found.Attempts[0].Why, listed.Why} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -6,7 +6,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // combine returns the trees as one directory, keyed by path. Unless the trees are merged, no file is lost: if two
@@ -63,23 +63,23 @@ func Shadowed(dir map[string]File, name string) bool {
 }
 
 // describe returns the sorted entries of a directory whose contents belong to the checkpoint at p.
-func describe(p Point, dir map[string]File) []gang.CheckpointFile {
-	entries := make([]gang.CheckpointFile, 0, len(dir))
+func describe(p Point, dir map[string]File) []client.CheckpointFile {
+	entries := make([]client.CheckpointFile, 0, len(dir))
 	firstLinks := make(map[File]string)
 	for _, name := range slices.Sorted(maps.Keys(dir)) {
 		f := dir[name]
-		e := gang.CheckpointFile{Path: name, Mode: uint32(f.Mode.Perm()), Modified: f.Modified}
+		e := client.CheckpointFile{Path: name, Mode: uint32(f.Mode.Perm()), Modified: f.Modified}
 		switch inode := (File{Rank: f.Rank, Inode: f.Inode, Content: f.Content}); {
 		case f.Mode.IsDir():
-			e.Type = gang.FileDirectory
+			e.Type = client.FileDirectory
 		case !f.Mode.IsRegular():
-			e.Type = gang.FileSymlink
+			e.Type = client.FileSymlink
 			e.Target = f.Target
 		case firstLinks[inode] != "":
-			e.Type = gang.FileHardLink
+			e.Type = client.FileHardLink
 			e.Target = firstLinks[inode]
 		default:
-			e.Type = gang.FileRegular
+			e.Type = client.FileRegular
 			e.Key = f.key(p)
 			e.SHA256 = f.SHA256
 			e.Bytes = f.Bytes

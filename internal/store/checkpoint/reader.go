@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 )
@@ -29,7 +30,7 @@ type Reader struct {
 
 // List returns the newest checkpoint of g, which must have one, as one directory sorted by path.
 // If perRank is true, the files of each rank are below rank-N.
-func (r Reader) List(ctx context.Context, g *gang.Record) (files []gang.CheckpointFile, perRank bool, err error) {
+func (r Reader) List(ctx context.Context, g *gang.Record) (files []client.CheckpointFile, perRank bool, err error) {
 	m, err := r.load(ctx, Locate(g.ID, g.Checkpoints()[0]))
 	if err != nil {
 		return nil, false, err

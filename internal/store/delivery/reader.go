@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
@@ -26,10 +27,10 @@ const nodeLost = "node_lost"
 type Reader struct{ Store *blob.Store }
 
 // List returns the files of one attempt or, if attempt is 0, the gang's whole output.
-func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error) {
+func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (ganginfo.OutputListing, error) {
 	all, err := r.find(ctx, g)
 	if err != nil {
-		return gang.OutputListing{}, err
+		return ganginfo.OutputListing{}, err
 	}
 	include := func(n int) bool { return n == attempt || attempt == 0 && g.InOutput(n) }
 	return all.listing(g, include), nil
@@ -37,10 +38,10 @@ func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (gang.Out
 
 // ListPartial returns the files of an attempt that did not succeed. If attempt is 0, it picks the newest such attempt
 // that has files.
-func (r Reader) ListPartial(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error) {
+func (r Reader) ListPartial(ctx context.Context, g *gang.Record, attempt int) (ganginfo.OutputListing, error) {
 	all, err := r.find(ctx, g)
 	if err != nil {
-		return gang.OutputListing{}, err
+		return ganginfo.OutputListing{}, err
 	}
 	maps.DeleteFunc(all, func(ref Ref, _ Manifest) bool { return g.SucceededIn(ref.Attempt) })
 	if attempts := all.attempts(); attempt == 0 && len(attempts) > 0 {
@@ -150,8 +151,8 @@ func (all deliveries) attempts() []int {
 	return slices.Compact(attempts)
 }
 
-func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) gang.OutputListing {
-	out := gang.OutputListing{Attempts: all.attempts()}
+func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ganginfo.OutputListing {
+	out := ganginfo.OutputListing{Attempts: all.attempts()}
 	included := slices.DeleteFunc(all.attempts(), func(n int) bool { return !include(n) })
 	if len(included) == 0 {
 		return out

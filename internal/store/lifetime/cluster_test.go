@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -31,13 +32,13 @@ type cluster struct {
 	seq   uint64
 
 	mu     sync.Mutex
-	consul map[gang.ID]gang.Status
+	consul map[gang.ID]ganginfo.Status
 	// lookups counts the calls of Gang.
 	lookups int
 }
 
 func newCluster(t *testing.T, retention Retention) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), clock: time.Now(), consul: make(map[gang.ID]gang.Status)}
+	c := &cluster{t: t, dir: t.TempDir(), clock: time.Now(), consul: make(map[gang.ID]ganginfo.Status)}
 	store, err := blob.Open(t.Context(), "file://"+c.dir)
 	c.must(err)
 	t.Cleanup(func() { store.Close() })
@@ -69,7 +70,7 @@ func (c *cluster) advance(d time.Duration) {
 	}
 }
 
-func (c *cluster) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (c *cluster) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lookups++
@@ -79,10 +80,10 @@ func (c *cluster) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
 	return c.archive.Find(ctx, id)
 }
 
-func (c *cluster) EndedGangs(context.Context) (gang.EndedGangs, error) {
+func (c *cluster) EndedGangs(context.Context) (ganginfo.EndedGangs, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ended := gang.EndedGangs{At: make(map[gang.ID]int64)}
+	ended := ganginfo.EndedGangs{At: make(map[gang.ID]int64)}
 	for id, g := range c.consul {
 		if g.State.Terminal() {
 			ended.At[id] = g.Times.Ended
@@ -91,10 +92,10 @@ func (c *cluster) EndedGangs(context.Context) (gang.EndedGangs, error) {
 	return ended, nil
 }
 
-func (c *cluster) References(context.Context) (gang.References, error) {
+func (c *cluster) References(context.Context) (ganginfo.References, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	refs := gang.References{Gangs: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
+	refs := ganginfo.References{Gangs: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
 	for id, g := range c.consul {
 		refs.Gangs[id] = true
 		for _, key := range g.Spec.UploadKeys() {
@@ -139,12 +140,12 @@ func (c *cluster) archiveAll() {
 }
 
 // option modifies a gang that is being created.
-type option func(*cluster, *gang.Status)
+type option func(*cluster, *ganginfo.Status)
 
 // end adds a gang to Consul that belongs to tenant acme, has just failed, and has logs.
-func (c *cluster) end(name string, options ...option) gang.Status {
+func (c *cluster) end(name string, options ...option) ganginfo.Status {
 	c.seq += gang.SeqStep
-	g := gang.Status{Spec: &gang.Spec{Name: name}, Record: gang.Record{
+	g := ganginfo.Status{Spec: &gang.Spec{Name: name}, Record: gang.Record{
 		ID: gang.NewID(name, gang.Unique(c.seq)), Seq: c.seq, State: gang.Failed, Tenant: "acme", Attempt: 1,
 		Accepted: gang.Millis(c.clock), Times: gang.Times{Ended: gang.Millis(c.clock)},
 	}}
@@ -162,38 +163,38 @@ func (c *cluster) write(prefix, content string) gang.Artifact {
 	return a
 }
 
-func withOutput(c *cluster, g *gang.Status) { c.write(gang.ResultPrefix(g.ID), "output") }
+func withOutput(c *cluster, g *ganginfo.Status) { c.write(gang.ResultPrefix(g.ID), "output") }
 
-func withCheckpoint(c *cluster, g *gang.Status) {
+func withCheckpoint(c *cluster, g *ganginfo.Status) {
 	_, err := checkpoint.Put(c.t.Context(), c.store, checkpoint.Point{Gang: g.ID, Attempt: 1, Step: 1}, 0, strings.NewReader("checkpoint"))
 	c.must(err)
 	g.HasCheckpointData = true
 	g.Saved = []gang.Saved{{Attempt: 1, Step: 1}}
 }
 
-func withProject(c *cluster, g *gang.Status) {
+func withProject(c *cluster, g *ganginfo.Status) {
 	part, err := upload.Store{Blobs: c.store, DailyBytes: 100}.Put(c.t.Context(), c.clock, g.Tenant, strings.NewReader("project"))
 	c.must(err)
 	g.Spec.Overrides = &gang.Overrides{Project: []gang.Artifact{part}}
 }
 
 func withRetain(retain time.Duration) option {
-	return func(_ *cluster, g *gang.Status) {
+	return func(_ *cluster, g *ganginfo.Status) {
 		g.Spec.Checkpoint = &gang.Checkpoint{Retain: &retain}
 		g.RetainedUntil = g.Times.Ended + retain.Milliseconds()
 	}
 }
 
-func resuming(source gang.Status) option {
-	return func(_ *cluster, g *gang.Status) { g.Inherit(&source.Record) }
+func resuming(source ganginfo.Status) option {
+	return func(_ *cluster, g *ganginfo.Status) { g.Inherit(&source.Record) }
 }
 
 func inState(state gang.State) option {
-	return func(_ *cluster, g *gang.Status) { g.State = state }
+	return func(_ *cluster, g *ganginfo.Status) { g.State = state }
 }
 
 func element(array gang.ID, index, size int) option {
-	return func(_ *cluster, g *gang.Status) {
+	return func(_ *cluster, g *ganginfo.Status) {
 		g.ID = array.Element(index)
 		g.Array = &gang.ArrayElement{ID: array, Index: index, Size: size}
 		g.Spec.Array = fmt.Sprintf("0-%d", size-1)
@@ -201,7 +202,7 @@ func element(array gang.ID, index, size int) option {
 }
 
 // expect compares a gang's remaining data with a list such as "record logs".
-func (c *cluster) expect(g gang.Status, want string) {
+func (c *cluster) expect(g ganginfo.Status, want string) {
 	c.t.Helper()
 	var left []string
 	if _, err := c.Gang(c.t.Context(), g.ID); err == nil {
@@ -241,13 +242,13 @@ func (c *cluster) expectEmptyStore() {
 	}))
 }
 
-func (c *cluster) delete(g gang.Status) {
+func (c *cluster) delete(g ganginfo.Status) {
 	c.t.Helper()
 	c.must(c.Delete(c.t.Context(), g.ID, g.Tenant))
 }
 
 // archiveAsRelease05 archives a gang without anything that this package adds.
-func (c *cluster) archiveAsRelease05(g gang.Status) {
+func (c *cluster) archiveAsRelease05(g ganginfo.Status) {
 	c.must((&archive.Archive{Store: c.store}).Keep(c.t.Context(), g))
 	delete(c.consul, g.ID)
 }

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/video"
@@ -147,7 +148,7 @@ func (s *Service) erase(ctx context.Context, r run) error {
 }
 
 // finishDeletion erases a run, releases its shared data, and schedules another pass for files that nodes may upload later.
-func (s *Service) finishDeletion(ctx context.Context, r run, references func() (gang.References, error)) error {
+func (s *Service) finishDeletion(ctx context.Context, r run, references func() (ganginfo.References, error)) error {
 	d := r.Deletion
 	now := s.now()
 	if err := s.erase(ctx, r); err != nil {

@@ -27,6 +27,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/upload"
@@ -41,9 +42,9 @@ const (
 // Leader is the leader's view of Consul.
 type Leader interface {
 	// Gang returns a gang from Consul or the archive. The error wraps gang.ErrNotFound if neither has it.
-	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
-	EndedGangs(ctx context.Context) (gang.EndedGangs, error)
-	References(ctx context.Context) (gang.References, error)
+	Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error)
+	EndedGangs(ctx context.Context) (ganginfo.EndedGangs, error)
+	References(ctx context.Context) (ganginfo.References, error)
 	// Inherited reports whether a gang in Consul may still resume from the checkpoints of source.
 	Inherited(ctx context.Context, source gang.ID) (bool, error)
 	// Withdraw moves a gang to the archive, and then calls remove while no submission can refer to the gang. The
@@ -94,7 +95,7 @@ func (s *Service) Step(ctx context.Context) error {
 type Archive struct{ *archive.Archive }
 
 // Keep records a gang's shared data, schedules its review, and then archives it.
-func (a Archive) Keep(ctx context.Context, g gang.Status) error {
+func (a Archive) Keep(ctx context.Context, g ganginfo.Status) error {
 	if r := runOf(&g); r.needsTasks() {
 		if err := addUses(ctx, a.Store, r.ID, r.shared(time.Now())); err != nil {
 			return err

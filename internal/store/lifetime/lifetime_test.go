@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -39,7 +40,7 @@ func TestRetention_KeepsAllOfARunByDefault(t *testing.T) {
 func TestDelete_LeavesNothing(t *testing.T) {
 	c := newCluster(t, defaults)
 	array := gang.NewID("array", [5]byte{1})
-	gangs := []gang.Status{
+	gangs := []ganginfo.Status{
 		c.end("archived", withOutput, withCheckpoint, withProject),
 		c.end("array", element(array, 0, 2), withOutput),
 		c.end("array", element(array, 1, 2)),
@@ -88,7 +89,7 @@ func TestDelete_KeepsASharedProject(t *testing.T) {
 	c.archiveAll()
 	queued := c.end("queued", withProject, inState(gang.Queued))
 	c.advance(10 * day)
-	for _, g := range []gang.Status{first, second} {
+	for _, g := range []ganginfo.Status{first, second} {
 		c.delete(g)
 		c.advance(day)
 		c.expect(g, "project")
@@ -227,7 +228,7 @@ func TestFilesWithoutARecordCanBeDeleted(t *testing.T) {
 func TestVideosKeepTheirOwnExpiry(t *testing.T) {
 	c := newCluster(t, defaults)
 	id := video.NewID("secret", "acme", "key")
-	g := c.end("video", func(_ *cluster, g *gang.Status) { g.ID = id.GangID() }, withOutput)
+	g := c.end("video", func(_ *cluster, g *ganginfo.Status) { g.ID = id.GangID() }, withOutput)
 	c.archiveAll()
 	if err := c.Delete(t.Context(), g.ID, ""); !errors.As(err, new(*gang.RefusedError)) {
 		t.Errorf("deleting its gang: %v", err)
@@ -242,7 +243,7 @@ func TestVideosKeepTheirOwnExpiry(t *testing.T) {
 
 func TestVideos_LateShardsAreDeleted(t *testing.T) {
 	c := newCluster(t, defaults)
-	g := c.end("video", func(_ *cluster, g *gang.Status) {
+	g := c.end("video", func(_ *cluster, g *ganginfo.Status) {
 		id := video.NewID("secret", "acme", "key")
 		g.ID = id.GangID()
 		g.Spec.Video = string(id)
@@ -259,7 +260,7 @@ func TestUpgrade_KeepsTheUploadsOfArchivedGangs(t *testing.T) {
 	c := newCluster(t, defaults)
 	c.must(c.store.Remove(t.Context(), "index/ended/lifetime.json"))
 	oldUpload := func(content string) option {
-		return func(c *cluster, g *gang.Status) {
+		return func(c *cluster, g *ganginfo.Status) {
 			part := c.write("uploads/"+c.clock.UTC().Format(time.DateOnly)+"/t/", content)
 			g.Spec.Overrides = &gang.Overrides{Project: []gang.Artifact{part}}
 		}
@@ -293,7 +294,7 @@ func TestStoredBytes(t *testing.T) {
 	}
 	first := c.end("first", withOutput, withProject)
 	second := c.end("second", withCheckpoint, withProject)
-	other := c.end("other", func(_ *cluster, g *gang.Status) { g.Tenant = "a/b" })
+	other := c.end("other", func(_ *cluster, g *ganginfo.Status) { g.Tenant = "a/b" })
 	expect(2*log+output+saved+project, log)
 
 	c.archiveAll()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -50,7 +51,7 @@ func (s *Service) Expire(ctx context.Context) error {
 }
 
 // expireRecent applies Retention.Runs to the gangs that are still in Consul.
-func (s *Service) expireRecent(ctx context.Context, ended gang.EndedGangs) error {
+func (s *Service) expireRecent(ctx context.Context, ended ganginfo.EndedGangs) error {
 	if s.retention.Runs == 0 {
 		return nil
 	}
@@ -95,10 +96,10 @@ func (s *Service) archiveRules() []archiveRule {
 
 // expireArchive applies the archive rules. It skips gangs that are also in Consul, which happens after a snapshot
 // restore, or when a new gang depends on one.
-func (s *Service) expireArchive(ctx context.Context, refs gang.References) error {
+func (s *Service) expireArchive(ctx context.Context, refs ganginfo.References) error {
 	for _, rule := range s.archiveRules() {
 		expiry := archive.Expiry{Before: s.now().Add(-rule.age), Skip: refs.Gangs}
-		expiry.Decide = func(ctx context.Context, id gang.ID, g *gang.Status) (archive.Verdict, error) {
+		expiry.Decide = func(ctx context.Context, id gang.ID, g *ganginfo.Status) (archive.Verdict, error) {
 			if g == nil {
 				return archive.Removed, s.archive.RemoveHeader(ctx, id, refs.Gangs)
 			}
@@ -115,7 +116,7 @@ func (s *Service) expireArchive(ctx context.Context, refs gang.References) error
 	return nil
 }
 
-func (s *Service) expireGang(ctx context.Context, rule archiveRule, g *gang.Status) (archive.Verdict, error) {
+func (s *Service) expireGang(ctx context.Context, rule archiveRule, g *ganginfo.Status) (archive.Verdict, error) {
 	if isVideo(g.ID) {
 		return archive.Removed, s.removeVideoGang(ctx, g)
 	}
@@ -132,7 +133,7 @@ func (s *Service) expireGang(ctx context.Context, rule archiveRule, g *gang.Stat
 }
 
 // removeVideoGang removes the record of a video's gang, and any late uploads. The video's files and logs expire separately.
-func (s *Service) removeVideoGang(ctx context.Context, g *gang.Status) error {
+func (s *Service) removeVideoGang(ctx context.Context, g *ganginfo.Status) error {
 	r := runOf(g)
 	logsExpired := s.retention.Logs > 0 && s.now().Sub(time.UnixMilli(r.Ended)) > s.retention.Logs
 	if r.Late && logsExpired { // a node may have stored them after their expiry
@@ -153,7 +154,7 @@ func (s *Service) removeVideoGang(ctx context.Context, g *gang.Status) error {
 
 // isRun reports whether a user's gang has anything to download, rerun or resume. An element of an array
 // always counts, because the array's state would change without it.
-func (s *Service) isRun(ctx context.Context, g *gang.Status) (bool, error) {
+func (s *Service) isRun(ctx context.Context, g *ganginfo.Status) (bool, error) {
 	if g.Spec != nil && !policy.Governs(g.Spec) {
 		return false, nil
 	}
@@ -167,7 +168,7 @@ func (s *Service) isRun(ctx context.Context, g *gang.Status) (bool, error) {
 // videoLogsKey stores the hour before which all video logs have been removed.
 const videoLogsKey = "index/video-logs.json"
 
-func (s *Service) expireLogs(ctx context.Context, refs gang.References) error {
+func (s *Service) expireLogs(ctx context.Context, refs ganginfo.References) error {
 	if s.retention.Logs == 0 {
 		return nil
 	}

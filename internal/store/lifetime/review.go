@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
@@ -16,7 +17,7 @@ import (
 //
 // If the gang has a record, a pending deletion is dropped. Either the deletion was interrupted before it took effect,
 // or restoring a Consul snapshot has brought the gang back.
-func (s *Service) review(ctx context.Context, r run, references func() (gang.References, error)) error {
+func (s *Service) review(ctx context.Context, r run, references func() (ganginfo.References, error)) error {
 	g, err := s.leader.Gang(ctx, r.ID)
 	switch {
 	case err == nil && g.State.Terminal():
@@ -33,7 +34,7 @@ func (s *Service) review(ctx context.Context, r run, references func() (gang.Ref
 	return s.finishDeletion(ctx, r, references)
 }
 
-func (s *Service) reviewKept(ctx context.Context, g *gang.Status) error {
+func (s *Service) reviewKept(ctx context.Context, g *ganginfo.Status) error {
 	r := runOf(g)
 	now := s.now()
 	if r.video && !r.saves {
@@ -62,7 +63,7 @@ func (s *Service) reviewKept(ctx context.Context, g *gang.Status) error {
 }
 
 // reviewRecent reviews each ended gang in Consul that has not been reviewed in this term.
-func (s *Service) reviewRecent(ctx context.Context, ended gang.EndedGangs) error {
+func (s *Service) reviewRecent(ctx context.Context, ended ganginfo.EndedGangs) error {
 	s.reviewing.Lock()
 	defer s.reviewing.Unlock()
 	maps.DeleteFunc(s.reviewed, func(id gang.ID, _ bool) bool { return ended.At[id] == 0 })

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/ranklog"
 )
@@ -41,7 +42,7 @@ type run struct {
 	sources []gang.ID
 }
 
-func runOf(g *gang.Status) run {
+func runOf(g *ganginfo.Status) run {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	r := run{
 		ID: g.ID, Tenant: g.Tenant, Accepted: g.Accepted, Ended: g.Times.Ended,

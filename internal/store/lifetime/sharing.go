@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
@@ -45,7 +46,7 @@ func (s *Service) releaseUploads(ctx context.Context, user gang.ID, keys []strin
 }
 
 // collectUpload deletes an upload that nothing refers to.
-func (s *Service) collectUpload(ctx context.Context, key string, references func() (gang.References, error)) error {
+func (s *Service) collectUpload(ctx context.Context, key string, references func() (ganginfo.References, error)) error {
 	refs, err := references()
 	if err != nil {
 		return err

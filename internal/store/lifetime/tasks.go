@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
@@ -59,7 +59,7 @@ func (s *Service) runDueTasks(ctx context.Context) (failure error) {
 		// The references are read after this moment, so they include every gang that has taken over an upload
 		// from a run whose deletion is due.
 		now := s.now().UTC().Format(dueLayout)
-		references := sync.OnceValues(func() (gang.References, error) { return s.leader.References(ctx) })
+		references := sync.OnceValues(func() (ganginfo.References, error) { return s.leader.References(ctx) })
 
 		keys, err := s.store.Range(ctx, blob.Range{Folder: dueFolder, From: from, Limit: tasksPage})
 		if err != nil {
@@ -81,7 +81,7 @@ func (s *Service) runDueTasks(ctx context.Context) (failure error) {
 	}
 }
 
-func (s *Service) runTask(ctx context.Context, key string, references func() (gang.References, error)) error {
+func (s *Service) runTask(ctx context.Context, key string, references func() (ganginfo.References, error)) error {
 	var t task
 	err := s.store.ReadManifest(ctx, key, &t)
 	switch {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
@@ -33,7 +34,7 @@ var tracebackStart = regexp.MustCompile(`Traceback \(most recent call last\):|Fa
 
 // suspect is a rank that failed or printed a traceback.
 type suspect struct {
-	gang.RankFailure
+	ganginfo.RankFailure
 	// event is the rank's first recorded failure. Its Kind is empty if there is none.
 	event gang.LogLine
 }
@@ -42,7 +43,7 @@ type suspect struct {
 //
 // The order of exits is misleading: when one rank of a collective raises an exception, its peers often exit before it
 // does. Ranks are therefore compared by the time at which their traceback began.
-func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*gang.RankFailure, error) {
+func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*ganginfo.RankFailure, error) {
 	var wait cursor
 	for {
 		members, err := listMembers(ctx, r.Store, Prefix(g.ID, g.Accepted, attempt))
@@ -125,7 +126,7 @@ func examine(lines []gang.LogLine) (suspect, bool) {
 	start := slices.IndexFunc(stderr, func(l gang.LogLine) bool {
 		return l.Time.After(survived) && l.Time.After(oldest) && tracebackStart.MatchString(l.Text)
 	})
-	s := suspect{gang.RankFailure{Rank: lines[0].Rank, Time: event.Time, Message: strings.Clone(event.Text)}, gang.LogLine{Time: event.Time, Kind: event.Kind}}
+	s := suspect{ganginfo.RankFailure{Rank: lines[0].Rank, Time: event.Time, Message: strings.Clone(event.Text)}, gang.LogLine{Time: event.Time, Kind: event.Kind}}
 	if start < 0 {
 		s.Traceback = excerpt(stderr[max(0, len(stderr)-tailLines):])
 		return s, event.Kind != ""
@@ -149,7 +150,7 @@ func excerpt(lines []gang.LogLine) []string {
 	return texts
 }
 
-func earliest(suspects []suspect) *gang.RankFailure {
+func earliest(suspects []suspect) *ganginfo.RankFailure {
 	var first time.Time
 	for _, s := range suspects {
 		if s.event.Kind != "" && (first.IsZero() || s.event.Time.Before(first)) {

@@ -6,7 +6,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Any stored content and cursor give a finite log that can be sent as JSON.
@@ -20,12 +21,12 @@ func FuzzRead(f *testing.F) {
 			x.check(x.Store.Replace(t.Context(), segmentKey(x.prefix(), 0, number), content, "text/plain"))
 		}
 		x.check(x.Store.Replace(t.Context(), unfinishedKey(x.prefix(), 1), content, "text/plain"))
-		x.drain(&gang.LogQuery{Tail: new(2)})
-		lines, _ := x.drain(&gang.LogQuery{})
+		x.drain(&client.LogQuery{Tail: new(2)})
+		lines, _ := x.drain(&client.LogQuery{})
 		failure, err := x.FirstFailure(t.Context(), &x.gang, 1)
 		x.check(err)
-		page, err := x.Read(t.Context(), &x.gang, gang.LogQuery{Cursor: base64.RawURLEncoding.EncodeToString(cursor)})
-		if !errors.Is(err, gang.ErrLogCursor) {
+		page, err := x.Read(t.Context(), &x.gang, client.LogQuery{Cursor: base64.RawURLEncoding.EncodeToString(cursor)})
+		if !errors.Is(err, ganginfo.ErrLogCursor) {
 			x.check(err)
 		}
 		_, err = json.Marshal([]any{lines, failure, page})

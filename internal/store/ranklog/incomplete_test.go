@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -39,13 +40,13 @@ func TestRead_ReportsOutputThatWasNotUploaded(t *testing.T) {
 						f.flush(w)
 					}
 				}
-				var follow gang.LogQuery
+				var follow client.LogQuery
 				output, _ := f.drain(&follow)
 				if len(output) != uploaded[0]+uploaded[1] {
 					t.Fatalf("%v, running: got %v", uploaded, output)
 				}
 				f.endAttempt(state, 2)
-				for _, q := range []*gang.LogQuery{&follow, {Attempt: 1}} {
+				for _, q := range []*client.LogQuery{&follow, {Attempt: 1}} {
 					lines, complete := f.drain(q)
 					if (countDropped(lines) > 0) != (len(output) < 4) {
 						t.Errorf("%v, %s: got %v", uploaded, state, lines)
@@ -54,7 +55,7 @@ func TestRead_ReportsOutputThatWasNotUploaded(t *testing.T) {
 					time.Sleep(settledAfter)
 				}
 				for rank, n := range uploaded {
-					if lines, _ := f.drain(&gang.LogQuery{Rank: &rank}); (n < 2) != (countDropped(lines) > 0) {
+					if lines, _ := f.drain(&client.LogQuery{Rank: &rank}); (n < 2) != (countDropped(lines) > 0) {
 						t.Errorf("%v, %s: got %v for rank %d", uploaded, state, lines, rank)
 					}
 				}
@@ -68,14 +69,14 @@ func TestRead_ExpiredOrDeletedLogIsEmpty(t *testing.T) {
 		f := newFixture(t)
 		f.Retention = time.Hour
 		f.endAttempt(gang.Succeeded, 1)
-		if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != 1 {
+		if lines, _ := f.drain(&client.LogQuery{}); countDropped(lines) != 1 {
 			t.Errorf("within the retention: got %v", lines)
 		}
 		time.Sleep(f.Retention)
-		f.expect(&gang.LogQuery{}, true)
+		f.expect(&client.LogQuery{}, true)
 		f.Retention = 0
 		f.gang.RedactMessages()
-		f.expect(&gang.LogQuery{}, true)
+		f.expect(&client.LogQuery{}, true)
 	})
 }
 
@@ -88,7 +89,7 @@ func TestRead_MissingLogOfAWideAttempt(t *testing.T) {
 			f.flush(w)
 		}
 		f.endAttempt(gang.Queued, gang.MaxAttemptMembers+1)
-		if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != 1 {
+		if lines, _ := f.drain(&client.LogQuery{}); countDropped(lines) != 1 {
 			t.Errorf("got %v, want one notice", lines)
 		}
 	})
@@ -102,7 +103,7 @@ func TestRead_MissingLogOfAFailedLoad(t *testing.T) {
 			f.gang.Attempts[0].Started = 0
 			f.gang.Attempts[0].Party = party
 			f.gang.Attempts[0].Members[0].Allocation = "a"
-			if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != want {
+			if lines, _ := f.drain(&client.LogQuery{}); countDropped(lines) != want {
 				t.Errorf("party %q: got %v, want %d notices", party, lines, want)
 			}
 		}
@@ -115,7 +116,7 @@ func TestRead_AttemptWithoutAllocations(t *testing.T) {
 		f.endAttempt(gang.Failed, 2)
 		f.gang.Attempts[0].Started = 0
 		f.gang.Attempts[0].Party = gang.PartyGang
-		if lines, _ := f.drain(&gang.LogQuery{}); len(lines) != 0 {
+		if lines, _ := f.drain(&client.LogQuery{}); len(lines) != 0 {
 			t.Errorf("got %v", lines)
 		}
 	})
@@ -131,7 +132,7 @@ func TestRead_WaitsForASlowStore(t *testing.T) {
 			f.endAttempt(gang.Failed, 1)
 			f.gang.Attempts[0].Party = party
 			defer time.AfterFunc(20*time.Second, func() { f.flush(w) }).Stop()
-			if lines, _ := f.drain(&gang.LogQuery{}); len(lines) != 1 || lines[0].Kind != want {
+			if lines, _ := f.drain(&client.LogQuery{}); len(lines) != 1 || lines[0].Kind != want {
 				t.Errorf("party %q: got %v, want one %s line", party, lines, want)
 			}
 		})
@@ -150,7 +151,7 @@ func TestRead_MissingLogOfAnAttemptWithoutARecord(t *testing.T) {
 			f.gang.Attempt = n + 1
 			f.gang.AddAttempt(gang.Attempt{N: n + 1, Started: 1, Members: make([]gang.AttemptMember, 2)})
 		}
-		if lines, _ := f.drain(&gang.LogQuery{Attempt: 1}); countDropped(lines) != want {
+		if lines, _ := f.drain(&client.LogQuery{Attempt: 1}); countDropped(lines) != want {
 			t.Errorf("%d of 2 logs: got %v", stored, lines)
 		}
 	}
@@ -165,7 +166,7 @@ func TestRead_WaitsForAsLongAsLinesArrive(t *testing.T) {
 		f.endAttempt(gang.Succeeded, 1)
 		uploaded := make(chan error)
 		go func() { uploaded <- w.Run(t.Context(), slowSink{f.Store}) }()
-		f.expect(&gang.LogQuery{}, true, want...)
+		f.expect(&client.LogQuery{}, true, want...)
 		f.check(<-uploaded)
 	})
 }
@@ -181,7 +182,7 @@ func TestRead_LinesAreMissingUnlessAFailedNodesWorkIsRepeated(t *testing.T) {
 			f.endAttempt(c.state, 1)
 			f.gang.Attempts[0].Party = c.party
 			time.Sleep(settledAfter)
-			page, err := f.Read(t.Context(), &f.gang, gang.LogQuery{})
+			page, err := f.Read(t.Context(), &f.gang, client.LogQuery{})
 			if err != nil || countDropped(page.Lines) != 1 || page.LinesMissing != c.want {
 				t.Errorf("%+v: got %+v, %v", c, page, err)
 			}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
@@ -40,7 +41,7 @@ func TestWriter_ABurstDuringAnOutageWaitsOnDisk(t *testing.T) {
 	}
 	w.Close()
 	f.check(w.Run(t.Context(), f.Store))
-	f.expect(&gang.LogQuery{}, false, want...)
+	f.expect(&client.LogQuery{}, false, want...)
 	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
 		t.Errorf("%d files remain: %v", len(files), err)
 	}
@@ -52,11 +53,11 @@ func TestWriter_WithoutDiskSpaceTheLossIsReported(t *testing.T) {
 	w.SaveTo(os.DevNull)
 	written := writeSegments(w, memorySegments+4)
 	f.flush(w)
-	page, err := f.Read(t.Context(), &f.gang, gang.LogQuery{})
+	page, err := f.Read(t.Context(), &f.gang, client.LogQuery{})
 	if err != nil || !page.LinesMissing {
 		t.Errorf("the first page reports missing lines: %t, %v", page.LinesMissing, err)
 	}
-	f.expect(&gang.LogQuery{Tail: new(1)}, false, written[len(written)-1])
+	f.expect(&client.LogQuery{Tail: new(1)}, false, written[len(written)-1])
 }
 
 // Rank 1 prints only in the first segment, so its tail takes several requests.
@@ -75,10 +76,10 @@ func TestRead_LogsWithManySegments(t *testing.T) {
 				f.check(f.Store.Replace(t.Context(), segmentKey(f.prefix(), firstRank, number), record, "text/plain"))
 			}
 		}
-		f.expect(&gang.LogQuery{}, false, want...)
-		f.expect(&gang.LogQuery{Tail: new(3)}, false, want[len(want)-3:]...)
-		f.expect(&gang.LogQuery{Tail: new(3), Rank: new(1)}, false, want[0])
-		f.expect(&gang.LogQuery{Tail: new(3), Rank: new(2)}, false)
+		f.expect(&client.LogQuery{}, false, want...)
+		f.expect(&client.LogQuery{Tail: new(3)}, false, want[len(want)-3:]...)
+		f.expect(&client.LogQuery{Tail: new(3), Rank: new(1)}, false, want[0])
+		f.expect(&client.LogQuery{Tail: new(3), Rank: new(2)}, false)
 
 		members, err := listPage(t.Context(), f.Store, f.prefix(), map[int]int64{0: 50 * segmentBytes, 8: (segments - 1) * segmentBytes})
 		f.check(err)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -56,7 +57,7 @@ func TestWriter_ALateRequestLosesNoLines(t *testing.T) {
 				w.Close()
 				f.check(w.Run(t.Context(), sink))
 				f.check(sink.late())
-				f.expect(new(gang.LogQuery), false, want...)
+				f.expect(new(client.LogQuery), false, want...)
 			})
 		}
 	}
@@ -113,6 +114,6 @@ func TestWriter_ASlowStoreKeepsASmallLogWhole(t *testing.T) {
 			}
 		}()
 		f.check(w.Run(t.Context(), slowSink{f.Store}))
-		f.expect(new(gang.LogQuery), false, want...)
+		f.expect(new(client.LogQuery), false, want...)
 	})
 }

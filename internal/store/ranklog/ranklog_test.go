@@ -10,7 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
@@ -44,7 +46,7 @@ func (f *fixture) prefix() string { return Prefix(f.gang.ID, f.gang.Accepted, f.
 func (f *fixture) flush(w *Writer) { f.check(w.flush(f.Context(), f.Store)) }
 
 // drain reads all available pages and advances the query.
-func (f *fixture) drain(q *gang.LogQuery) (lines []gang.LogLine, complete bool) {
+func (f *fixture) drain(q *client.LogQuery) (lines []gang.LogLine, complete bool) {
 	f.Helper()
 	for {
 		page, err := f.Read(f.Context(), &f.gang, *q)
@@ -57,7 +59,7 @@ func (f *fixture) drain(q *gang.LogQuery) (lines []gang.LogLine, complete bool) 
 	}
 }
 
-func (f *fixture) expect(q *gang.LogQuery, complete bool, want ...string) {
+func (f *fixture) expect(q *client.LogQuery, complete bool, want ...string) {
 	f.Helper()
 	lines, done := f.drain(q)
 	if !slices.EqualFunc(lines, want, func(l gang.LogLine, text string) bool { return l.Text == text }) || done != complete {
@@ -67,7 +69,7 @@ func (f *fixture) expect(q *gang.LogQuery, complete bool, want ...string) {
 
 func TestFollowAcrossAttempts(t *testing.T) {
 	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
-		var follow gang.LogQuery
+		var follow client.LogQuery
 		f.expect(&follow, false)
 		w := NewWriter(f.prefix(), 0)
 		for rank, text := range []string{"one", "two"} {
@@ -86,11 +88,11 @@ func TestFollowAcrossAttempts(t *testing.T) {
 		w.Close()
 		f.check(w.Run(t.Context(), f.Store))
 		f.expect(&follow, true, "three")
-		f.expect(&gang.LogQuery{}, true, "three")
-		f.expect(&gang.LogQuery{Attempt: 1, Rank: new(1)}, true, "two")
-		for _, q := range []gang.LogQuery{{Cursor: "?"}, {Attempt: 1, Cursor: follow.Cursor}} {
-			if _, err := f.Read(t.Context(), &f.gang, q); !errors.Is(err, gang.ErrLogCursor) {
-				t.Errorf("%+v: got %v, want gang.ErrLogCursor", q, err)
+		f.expect(&client.LogQuery{}, true, "three")
+		f.expect(&client.LogQuery{Attempt: 1, Rank: new(1)}, true, "two")
+		for _, q := range []client.LogQuery{{Cursor: "?"}, {Attempt: 1, Cursor: follow.Cursor}} {
+			if _, err := f.Read(t.Context(), &f.gang, q); !errors.Is(err, ganginfo.ErrLogCursor) {
+				t.Errorf("%+v: got %v, want ganginfo.ErrLogCursor", q, err)
 			}
 		}
 	}
@@ -107,8 +109,8 @@ func TestLineSplitting(t *testing.T) {
 	}
 	s.Close()
 	f.check(w.Run(t.Context(), f.Store))
-	f.expect(&gang.LogQuery{}, false, "a b", "", "2%", long, "é", "\xff\x00")
-	lines, _ := f.drain(&gang.LogQuery{})
+	f.expect(&client.LogQuery{}, false, "a b", "", "2%", long, "é", "\xff\x00")
+	lines, _ := f.drain(&client.LogQuery{})
 	for _, l := range lines {
 		if want := l.Text == long || l.Text == "\xff\x00"; l.Partial != want {
 			t.Errorf("%.10q: Partial is %t", l.Text, l.Partial)
@@ -129,8 +131,8 @@ func TestPagesMergeMembersByTime(t *testing.T) {
 		}
 		f.flush(writers[0])
 		f.flush(writers[1])
-		f.expect(&gang.LogQuery{}, false, want...)
-		if lines, _ := f.drain(&gang.LogQuery{Rank: new(8)}); len(lines) != 2000 {
+		f.expect(&client.LogQuery{}, false, want...)
+		if lines, _ := f.drain(&client.LogQuery{Rank: new(8)}); len(lines) != 2000 {
 			t.Errorf("rank 8 has %d lines, want 2000", len(lines))
 		}
 	})
@@ -158,7 +160,7 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 		if len(segments) != limit {
 			t.Errorf("%d segments are stored, want %d", len(segments), limit)
 		}
-		lines, _ := f.drain(&gang.LogQuery{})
+		lines, _ := f.drain(&client.LogQuery{})
 		first := strings.TrimSpace(lines[0].Text)
 		last := strings.TrimSpace(lines[len(lines)-1].Text)
 		gaps := slices.DeleteFunc(lines, func(l gang.LogLine) bool { return l.Kind != gang.LogDropped })
@@ -173,13 +175,13 @@ func TestReaderWaitsForTheFinalUpload(t *testing.T) {
 		f := newFixture(t)
 		f.gang.State = gang.Failed
 		f.gang.AddAttempt(gang.Attempt{N: 1, Ended: time.Now().UnixMilli(), Members: make([]gang.AttemptMember, 1)})
-		f.expect(&gang.LogQuery{}, true) // gives up, as for a lost node
+		f.expect(&client.LogQuery{}, true) // gives up, as for a lost node
 		w := NewWriter(f.prefix(), 0)
 		w.Event(0, gang.LogStdout, "late")
 		time.AfterFunc(2*time.Second, w.Close)
 		go w.Run(t.Context(), f.Store)
 		started := time.Now()
-		f.expect(&gang.LogQuery{}, true, "late")
+		f.expect(&client.LogQuery{}, true, "late")
 		if waited := time.Since(started); waited < 2*time.Second || waited >= uploadWait {
 			t.Errorf("waited %v for a log that was complete after 2s", waited)
 		}
@@ -227,7 +229,7 @@ func TestDamagedRecordsAreSkipped(t *testing.T) {
 	for _, key := range []string{segmentKey(f.prefix(), 0, 0), f.prefix() + "stray"} {
 		f.check(f.Store.Replace(t.Context(), key, []byte(damaged), "text/plain"))
 	}
-	f.expect(&gang.LogQuery{}, false, "kept")
+	f.expect(&client.LogQuery{}, false, "kept")
 }
 
 func TestExpire(t *testing.T) {
@@ -244,8 +246,8 @@ func TestExpire(t *testing.T) {
 		expire(Expiry{Cutoff: time.Now().Add(-time.Hour)})
 		expire(Expiry{Cutoff: later, From: expire(Expiry{Cutoff: later, Only: func(gang.ID) bool { return false }})})
 		from := expire(Expiry{Cutoff: later, Live: map[gang.ID]bool{f.gang.ID: true}})
-		f.expect(&gang.LogQuery{}, false, "kept")
+		f.expect(&client.LogQuery{}, false, "kept")
 		expire(Expiry{Cutoff: later, From: from})
-		f.expect(&gang.LogQuery{}, false)
+		f.expect(&client.LogQuery{}, false)
 	}
 }

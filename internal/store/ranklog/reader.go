@@ -12,7 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
@@ -52,7 +54,7 @@ type cursor struct {
 
 func (c cursor) String() string { return base64.RawURLEncoding.EncodeToString(gang.Encode(c)) }
 
-func startCursor(g *gang.Record, q gang.LogQuery) (cursor, error) {
+func startCursor(g *gang.Record, q client.LogQuery) (cursor, error) {
 	c := cursor{Attempt: cmp.Or(q.Attempt, g.Attempt, 1), Positions: map[int]int64{}}
 	if q.Cursor == "" {
 		if q.Tail != nil {
@@ -62,37 +64,37 @@ func startCursor(g *gang.Record, q gang.LogQuery) (cursor, error) {
 	}
 	data, err := base64.RawURLEncoding.DecodeString(q.Cursor)
 	if err != nil || json.Unmarshal(data, &c) != nil || c.Attempt < 1 || c.Positions == nil || q.Attempt != 0 && q.Attempt != c.Attempt {
-		return c, gang.ErrLogCursor
+		return c, ganginfo.ErrLogCursor
 	}
-	if c.Tail != nil && (c.Tail.Lines < 0 || c.Tail.Lines > gang.MaxLogTail) {
-		return c, gang.ErrLogCursor
+	if c.Tail != nil && (c.Tail.Lines < 0 || c.Tail.Lines > ganginfo.MaxLogTail) {
+		return c, ganginfo.ErrLogCursor
 	}
 	return c, nil
 }
 
 // Read returns the next page of a gang's logs.
-func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang.LogPage, error) {
+func (r Reader) Read(ctx context.Context, g *gang.Record, q client.LogQuery) (ganginfo.LogPage, error) {
 	c, err := startCursor(g, q)
 	if err != nil {
-		return gang.LogPage{}, err
+		return ganginfo.LogPage{}, err
 	}
-	page := gang.LogPage{Attempt: c.Attempt}
+	page := ganginfo.LogPage{Attempt: c.Attempt}
 	prefix := Prefix(g.ID, g.Accepted, c.Attempt)
 	if c.Tail != nil {
 		if err := r.seekTail(ctx, prefix, q.Rank, &c); err != nil {
-			return gang.LogPage{}, err
+			return ganginfo.LogPage{}, err
 		}
 	}
 	if c.Tail != nil {
-		return gang.LogPage{Attempt: c.Attempt, Cursor: c.String(), More: true}, nil
+		return ganginfo.LogPage{Attempt: c.Attempt, Cursor: c.String(), More: true}, nil
 	}
 	members, err := listPage(ctx, r.Store, prefix, c.Positions)
 	if err != nil {
-		return gang.LogPage{}, err
+		return ganginfo.LogPage{}, err
 	}
 	batches, err := r.readMembers(ctx, membersFor(members, q.Rank), c.Positions)
 	if err != nil {
-		return gang.LogPage{}, err
+		return ganginfo.LogPage{}, err
 	}
 	if len(batches) > 0 {
 		c.WaitUntil = 0
@@ -111,7 +113,7 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 		if !c.GapsReported {
 			last, err := r.readUnfinished(ctx, unfinished, c.Positions, q.Rank) // these lines will never be finished
 			if err != nil {
-				return gang.LogPage{}, err
+				return ganginfo.LogPage{}, err
 			}
 			gaps := r.gaps(g, c.Attempt, q.Rank, members, unfinished)
 			page.Lines = slices.Concat(page.Lines, last, gaps)

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -24,17 +25,17 @@ func TestRead_TailIsTheEndOfTheWholeLog(t *testing.T) {
 			f.flush(w)
 		}
 		for _, rank := range []*int{nil, new(1), new(4)} {
-			all, _ := f.drain(&gang.LogQuery{Rank: rank})
+			all, _ := f.drain(&client.LogQuery{Rank: rank})
 			for _, n := range []int{0, 1, 10, 600, 5000} {
 				var want []string
 				for _, l := range all[max(0, len(all)-n):] {
 					want = append(want, l.Text)
 				}
-				f.expect(&gang.LogQuery{Rank: rank, Tail: &n}, false, want...)
+				f.expect(&client.LogQuery{Rank: rank, Tail: &n}, false, want...)
 			}
 		}
 
-		follow := gang.LogQuery{Tail: new(0)}
+		follow := client.LogQuery{Tail: new(0)}
 		f.expect(&follow, false)
 		for _, w := range writers[:2] {
 			w.Event(w.firstRank, gang.LogStdout, "new")
@@ -43,6 +44,6 @@ func TestRead_TailIsTheEndOfTheWholeLog(t *testing.T) {
 		}
 		f.endAttempt(gang.Succeeded, len(writers))
 		f.expect(&follow, true, "new", "new")
-		f.expect(&gang.LogQuery{Tail: new(1)}, true, "new")
+		f.expect(&client.LogQuery{Tail: new(1)}, true, "new")
 	})
 }

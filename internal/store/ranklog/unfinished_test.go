@@ -18,7 +18,7 @@ import (
 const uploadBudget = 2*time.Second - client.LogPollInterval
 
 // poll reads one page, and returns its lines followed by the unfinished ones, which end in "~".
-func (f *fixture) poll(q *gang.LogQuery) (texts []string) {
+func (f *fixture) poll(q *client.LogQuery) (texts []string) {
 	f.Helper()
 	page, err := f.Read(f.Context(), &f.gang, *q)
 	f.check(err)
@@ -32,7 +32,7 @@ func (f *fixture) poll(q *gang.LogQuery) (texts []string) {
 	return texts
 }
 
-func (f *fixture) expectPoll(q *gang.LogQuery, want ...string) {
+func (f *fixture) expectPoll(q *client.LogQuery, want ...string) {
 	f.Helper()
 	if got := f.poll(q); !slices.Equal(got, want) {
 		f.Fatalf("got %q, want %q", got, want)
@@ -46,7 +46,7 @@ func TestUnfinishedLine_AppearsAndIsFinishedOnce(t *testing.T) {
 		stderr := w.Stream(0, gang.LogStderr)
 		follow(w)
 		go w.Run(t.Context(), f.Store)
-		var query gang.LogQuery
+		var query client.LogQuery
 		for _, step := range []struct {
 			write string
 			want  []string
@@ -60,9 +60,9 @@ func TestUnfinishedLine_AppearsAndIsFinishedOnce(t *testing.T) {
 			io.WriteString(stderr, step.write)
 			time.Sleep(uploadBudget)
 			f.expectPoll(&query, step.want...)
-			f.expectPoll(&gang.LogQuery{Rank: new(1)})
+			f.expectPoll(&client.LogQuery{Rank: new(1)})
 		}
-		f.expectPoll(&gang.LogQuery{}, "epoch 3 of 3", "saving.é done")
+		f.expectPoll(&client.LogQuery{}, "epoch 3 of 3", "saving.é done")
 	})
 }
 
@@ -77,7 +77,7 @@ func TestUnfinishedLine_KeepsUpWithAProgramThatNeverPauses(t *testing.T) {
 		for written := 1; written <= 1000; written++ {
 			io.WriteString(stdout, ".")
 			time.Sleep(pace)
-			shown := strings.Count(strings.Join(f.poll(&gang.LogQuery{}), ""), ".")
+			shown := strings.Count(strings.Join(f.poll(&client.LogQuery{}), ""), ".")
 			if lag := time.Duration(written-shown) * pace; lag > uploadBudget {
 				t.Fatalf("%d of %d dots are shown", shown, written)
 			}
@@ -98,7 +98,7 @@ func TestProgressBars_LeaveOnlyTheirLastState(t *testing.T) {
 		io.WriteString(stderr, "Traceback (most recent call last):\nValueError\n")
 		w.Event(0, gang.LogFailed, "exit 1")
 		f.flush(w)
-		lines, _ := f.drain(&gang.LogQuery{})
+		lines, _ := f.drain(&client.LogQuery{})
 		failure, err := f.FirstFailure(t.Context(), &f.gang, 1)
 		f.check(err)
 		if len(lines) > 5 || len(failure.Traceback) != 2 || !strings.HasPrefix(failure.Traceback[0], "step 35999") {
@@ -114,10 +114,10 @@ func TestUnfinishedLine_IsHiddenOnceItsEndIsStored(t *testing.T) {
 		io.WriteString(stdout, "half")
 		w.streams[0].started = time.Time{}
 		f.check(w.upload(t.Context(), f.Store))
-		f.expectPoll(&gang.LogQuery{}, "half~")
+		f.expectPoll(&client.LogQuery{}, "half~")
 		io.WriteString(stdout, " and half\n")
 		f.flush(w)
-		f.expectPoll(&gang.LogQuery{}, "half and half")
+		f.expectPoll(&client.LogQuery{}, "half and half")
 	}
 }
 
@@ -129,7 +129,7 @@ func TestUnfinishedLine_OfALostNodeBecomesALine(t *testing.T) {
 		time.Sleep(unfinishedAfter)
 		f.check(w.upload(t.Context(), f.Store))
 		f.endAttempt(gang.Failed, 1)
-		lines, _ := f.drain(&gang.LogQuery{})
+		lines, _ := f.drain(&client.LogQuery{})
 		if len(lines) != 2 || lines[0].Text != "40%" || lines[1].Kind != gang.LogDropped {
 			t.Errorf("got %v", lines)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
@@ -173,15 +174,15 @@ func (f *fixture) writePieces(w *Writer, n int) (lines []string) {
 func TestRead_AFollowerGetsEachLineOnceAcrossMerges(t *testing.T) {
 	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
 		w := NewWriter(f.prefix(), 0)
-		var query gang.LogQuery
+		var query client.LogQuery
 		var all []string
 		for _, n := range []int{1, maxPieces - 2, 1, 1, 2, maxPieces + 3} {
 			lines := f.writePieces(w, n)
 			all = append(all, lines...)
 			f.expect(&query, false, lines...)
 		}
-		f.expect(&gang.LogQuery{}, false, all...)
-		f.expect(&gang.LogQuery{Tail: new(10)}, false, all[len(all)-10:]...)
+		f.expect(&client.LogQuery{}, false, all...)
+		f.expect(&client.LogQuery{Tail: new(10)}, false, all[len(all)-10:]...)
 	}
 }
 

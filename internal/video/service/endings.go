@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -21,7 +22,7 @@ type Endings interface {
 	// Subscribe selects the tenants whose endings are listed from now on.
 	Subscribe(ctx context.Context, tenants []string) error
 	// AwaitEndings blocks until there are endings. It returns the same ones until they are passed to Announced.
-	AwaitEndings(ctx context.Context, limit int) ([]gang.Ending, error)
+	AwaitEndings(ctx context.Context, limit int) ([]ganginfo.Ending, error)
 	Announced(ctx context.Context, ids []gang.ID) error
 }
 

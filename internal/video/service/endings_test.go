@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -16,7 +17,7 @@ func (h *harness) Subscribe(_ context.Context, tenants []string) error {
 	return nil
 }
 
-func (h *harness) AwaitEndings(ctx context.Context, _ int) (endings []gang.Ending, err error) {
+func (h *harness) AwaitEndings(ctx context.Context, _ int) (endings []ganginfo.Ending, err error) {
 	for {
 		h.locked(func() { endings = slices.Clone(h.endings) })
 		if len(endings) > 0 {
@@ -32,7 +33,7 @@ func (h *harness) AwaitEndings(ctx context.Context, _ int) (endings []gang.Endin
 
 func (h *harness) Announced(_ context.Context, ids []gang.ID) error {
 	h.locked(func() {
-		h.endings = slices.DeleteFunc(h.endings, func(e gang.Ending) bool { return slices.Contains(ids, e.ID) })
+		h.endings = slices.DeleteFunc(h.endings, func(e ganginfo.Ending) bool { return slices.Contains(ids, e.ID) })
 	})
 	return nil
 }
@@ -51,7 +52,7 @@ func TestEndings_AreAnnouncedWithoutVideosAcrossFailovers(t *testing.T) {
 				if tenants, err := h.leader().Subscribers(ctx); err != nil || !slices.Equal(tenants, []string{"a"}) {
 					t.Errorf("subscribers: %q, %v", tenants, err)
 				}
-				h.locked(func() { h.endings = []gang.Ending{{ID: "train-k3v9qd2m", Tenant: "a", State: gang.Succeeded}} })
+				h.locked(func() { h.endings = []ganginfo.Ending{{ID: "train-k3v9qd2m", Tenant: "a", State: gang.Succeeded}} })
 				mailbox.Notify(h.ended)
 				h.untilLocked("the next leader has nothing left to announce", func() bool { return h.terms == 2 && len(h.endings) == 0 })
 				synctest.Wait()

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/video"
@@ -57,19 +58,19 @@ type harness struct {
 	calls         []string
 	hangs         map[string]bool // calls that never return
 	fails         map[string]int  // how many more times each call fails
-	gangs         map[gang.ID]*gang.Status
+	gangs         map[gang.ID]*ganginfo.Status
 	archivedGangs map[gang.ID]bool // gangs that have moved from Consul to the archive
 	archive       map[video.ID]video.Record
 	expireBatches int      // Expire calls needed to remove all expired videos
 	delivered     []string // webhook events, in order of delivery
 
 	subscribers []string
-	endings     []gang.Ending // not yet announced
+	endings     []ganginfo.Ending // not yet announced
 	ended       chan struct{}
 
-	prospect gang.Forecast // returned for every gang
-	opening  gang.SpecForecast
-	maxGPUs  int // per gang, if set
+	gangForecast ganginfo.Forecast // returned for every gang
+	opening      ganginfo.SpecForecast
+	maxGPUs      int // per gang, if set
 
 	nodes            []validation.Node
 	faults, warnings []media.Defect
@@ -85,7 +86,7 @@ func newHarness(t *testing.T) *harness {
 	t.Cleanup(func() { blobs.Close() })
 	return &harness{
 		t: t, blobs: blobs, kv: make(map[string][]byte), hangs: make(map[string]bool), fails: make(map[string]int),
-		gangs: make(map[gang.ID]*gang.Status), archivedGangs: make(map[gang.ID]bool), archive: make(map[video.ID]video.Record),
+		gangs: make(map[gang.ID]*ganginfo.Status), archivedGangs: make(map[gang.ID]bool), archive: make(map[video.ID]video.Record),
 		ended: make(chan struct{}, 1),
 		machineConfig: video.Config{
 			MaxLive: 10_000, MaxEnded: 1000, ModerationWait: time.Hour,
@@ -298,14 +299,14 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-func (h *harness) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (h *harness) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	spec := specs[0]
 	var params struct{ Prompt string }
 	if err := errors.Join(json.Unmarshal(spec.Params, &params), h.call(ctx, "submit "+params.Prompt)); err != nil {
 		return nil, err
 	}
 	id := video.ID(spec.Video).GangID()
-	g := &gang.Status{Record: gang.Record{ID: id, State: gang.Running, Accepted: time.Now().UnixMilli(), Attempt: 1, Members: gang.Placement{{Node: "origin"}}}, Spec: &spec}
+	g := &ganginfo.Status{Record: gang.Record{ID: id, State: gang.Running, Accepted: time.Now().UnixMilli(), Attempt: 1, Members: gang.Placement{{Node: "origin"}}}, Spec: &spec}
 	h.locked(func() {
 		if h.gangs[id] != nil {
 			h.t.Errorf("gang %s is submitted twice", id)
@@ -313,7 +314,7 @@ func (h *harness) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status,
 		h.gangs[id] = g
 	})
 	time.AfterFunc(time.Second, func() { h.finishGang(id, params.Prompt) })
-	return []gang.Status{*g}, nil
+	return []ganginfo.Status{*g}, nil
 }
 
 // finishGang makes a gang succeed with an output file, unless the gang is configured to hang.
@@ -331,35 +332,35 @@ func (h *harness) finishGang(id gang.ID, prompt string) {
 	h.leader().GangChanged(id)
 }
 
-func (h *harness) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (h *harness) Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	if err := h.call(ctx, "cancel"); err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	g := h.gangs[id]
 	if g == nil {
-		return gang.Status{}, gang.ErrNotFound
+		return ganginfo.Status{}, gang.ErrNotFound
 	}
 	g.State = gang.Cancelled
 	return *g, nil
 }
 
-func (h *harness) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (h *harness) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	if err := h.call(ctx, "look for "+string(id)); err != nil {
-		return gang.Status{}, err
+		return ganginfo.Status{}, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if g := h.gangs[id]; g != nil {
 		return *g, nil
 	}
-	return gang.Status{}, gang.ErrNotFound
+	return ganginfo.Status{}, gang.ErrNotFound
 }
 
 func (h *harness) OverBudget(context.Context, string) (string, error) { return "", nil }
 
-func (h *harness) Statuses(ctx context.Context, ids []gang.ID) (out []gang.Status, err error) {
+func (h *harness) Statuses(ctx context.Context, ids []gang.ID) (out []ganginfo.Status, err error) {
 	err = h.call(ctx, "statuses")
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -371,16 +372,16 @@ func (h *harness) Statuses(ctx context.Context, ids []gang.ID) (out []gang.Statu
 	return out, err
 }
 
-func (h *harness) ForecastGangs(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error) {
-	if err := h.call(ctx, "prospects"); err != nil {
-		return gang.ForecastResult{}, err
+func (h *harness) ForecastGangs(ctx context.Context, in ganginfo.ForecastQuery) (ganginfo.ForecastResult, error) {
+	if err := h.call(ctx, "forecasts"); err != nil {
+		return ganginfo.ForecastResult{}, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := gang.ForecastResult{Gangs: make(map[gang.ID]gang.Forecast), Specs: slices.Repeat([]gang.SpecForecast{h.opening}, len(in.Specs))}
+	out := ganginfo.ForecastResult{Gangs: make(map[gang.ID]ganginfo.Forecast), Specs: slices.Repeat([]ganginfo.SpecForecast{h.opening}, len(in.Specs))}
 	for _, id := range in.Gangs {
 		if h.gangs[id] != nil {
-			out.Gangs[id] = h.prospect
+			out.Gangs[id] = h.gangForecast
 		}
 	}
 	return out, nil

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 	"github.com/gangd/gangd/internal/video/moderation"
 )
@@ -32,16 +33,16 @@ type Term interface {
 
 // Gangs is the service's interface to the scheduler.
 type Gangs interface {
-	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
-	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
+	Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error)
+	Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error)
 	// OverBudget returns the budget that a tenant has used up, or "".
 	OverBudget(ctx context.Context, tenant string) (string, error)
 	// Redact removes the prompt and inputs from a gang that has ended, if it exists.
 	Redact(ctx context.Context, id gang.ID) error
 	// Gang finds a gang in Consul or in the archive. Statuses finds only live and recently ended gangs.
-	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
-	Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error)
-	ForecastGangs(ctx context.Context, in gang.ForecastQuery) (gang.ForecastResult, error)
+	Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error)
+	Statuses(ctx context.Context, ids []gang.ID) ([]ganginfo.Status, error)
+	ForecastGangs(ctx context.Context, in ganginfo.ForecastQuery) (ganginfo.ForecastResult, error)
 	// RefusedSizes returns a refusal for each gang that can never run at its size, in the same order.
 	RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.SizeRefusal, error)
 }

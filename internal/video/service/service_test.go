@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 	"github.com/gangd/gangd/internal/video/validation"
 )
@@ -247,7 +248,7 @@ func TestSubmitGang_RefusesGangOfDeletedVideo(t *testing.T) {
 		runService(t, func(ctx context.Context, h *harness) {
 			id := video.NewID("secret", "a", "a storm")
 			h.locked(func() {
-				h.gangs[id.GangID()] = &gang.Status{Record: gang.Record{ID: id.GangID(), State: gang.Running, Accepted: time.Now().Add(-ahead).UnixMilli()}}
+				h.gangs[id.GangID()] = &ganginfo.Status{Record: gang.Record{ID: id.GangID(), State: gang.Running, Accepted: time.Now().Add(-ahead).UnixMilli()}}
 			})
 			h.create(ctx, submission("a storm"))
 			if refused {

@@ -82,8 +82,8 @@ func (s *Service) queryWaits(ctx context.Context, prepare func(*video.StateMachi
 	if err != nil {
 		return nil, err
 	}
-	prospects, err := s.cfg.Gangs.ForecastGangs(ctx, query.Inquiry)
-	return query.Waits(prospects, time.Now()), err
+	forecasts, err := s.cfg.Gangs.ForecastGangs(ctx, query.Request)
+	return query.Waits(forecasts, time.Now()), err
 }
 
 // refreshWatchedWaits periodically refreshes the cache, and wakes the streams whose waits have changed, until the

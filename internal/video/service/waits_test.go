@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -33,17 +35,17 @@ func TestWaits_StreamsShareOneQuery(t *testing.T) {
 			defer stop()
 			streams = append(streams, changed)
 		}
-		h.locked(func() { h.opening = gang.SpecForecast{Code: gang.CodeConstraint, Position: 1} })
+		h.locked(func() { h.opening = ganginfo.SpecForecast{Code: client.WaitConstraint, Position: 1} })
 		time.Sleep(time.Minute + waitRefreshInterval/2) // virtual time
 		last := streams[maxPollBatch]
 		woken(last)
 
-		h.locked(func() { h.fails["prospects"] = 2 })
+		h.locked(func() { h.fails["forecasts"] = 2 })
 		time.Sleep(3 * waitRefreshInterval)
 		if woken(last) {
 			t.Error("woken without a change")
 		}
-		before := h.called("prospects")
+		before := h.called("forecasts")
 		h.locked(func() { h.opening.Position = 7 })
 		time.Sleep(waitRefreshInterval)
 		if !woken(last) {
@@ -54,7 +56,7 @@ func TestWaits_StreamsShareOneQuery(t *testing.T) {
 				t.Fatalf("video %d: %+v", i, w)
 			}
 		}
-		if n := h.called("prospects") - before; n != 2 {
+		if n := h.called("forecasts") - before; n != 2 {
 			t.Errorf("%d queries for %d streams", n, len(streams))
 		}
 	})
@@ -62,11 +64,11 @@ func TestWaits_StreamsShareOneQuery(t *testing.T) {
 
 func TestWaits_OneQueryForAList(t *testing.T) {
 	runService(t, func(ctx context.Context, h *harness) {
-		h.locked(func() { h.prospect = gang.Forecast{State: gang.Queued, Position: 3} })
+		h.locked(func() { h.gangForecast = ganginfo.Forecast{State: gang.Queued, Position: 3} })
 		views := []video.View{h.create(ctx, submission("one")), h.create(ctx, submission("two"))}
 		synctest.Wait()
-		if waits := h.leader().Waits(ctx, views); waits[0].Position != 3 || waits[1].Position != 3 || h.called("prospects") != 1 {
-			t.Errorf("%d queries for %+v", h.called("prospects"), waits)
+		if waits := h.leader().Waits(ctx, views); waits[0].Position != 3 || waits[1].Position != 3 || h.called("forecasts") != 1 {
+			t.Errorf("%d queries for %+v", h.called("forecasts"), waits)
 		}
 	})
 }
@@ -80,7 +82,7 @@ func TestPreview_IsCurrentAndSubmitsNothing(t *testing.T) {
 		for position := 1; position <= 2; position++ {
 			start := time.Now().Add(time.Duration(position) * time.Minute).UnixMilli()
 			h.locked(func() {
-				h.opening = gang.SpecForecast{Position: position, Parallel: 1, Ready: []int64{start}, Slowdown: 1}
+				h.opening = ganginfo.SpecForecast{Position: position, Parallel: 1, Ready: []int64{start}, Slowdown: 1}
 			})
 			if w := h.leader().Preview(ctx, "a", plan); w.Position != position || w.Start != start || w.End != start+plan.RunMillis {
 				t.Errorf("at position %d: %+v", position, w)

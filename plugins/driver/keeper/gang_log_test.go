@@ -13,7 +13,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -141,8 +143,8 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	read := 0
-	for page := (gang.LogPage{}); !page.Complete; {
-		page, err = ranklog.Reader{Store: store}.Read(t.Context(), &record, gang.LogQuery{Cursor: page.Cursor})
+	for page := (ganginfo.LogPage{}); !page.Complete; {
+		page, err = ranklog.Reader{Store: store}.Read(t.Context(), &record, client.LogQuery{Cursor: page.Cursor})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -190,7 +192,7 @@ func TestGangLog_OutlastsAKilledKeeper(t *testing.T) {
 
 	store, err := blob.Open(t.Context(), url)
 	mustSucceed(t, err)
-	page, err := ranklog.Reader{Store: store}.Read(t.Context(), &gang.Record{ID: "a", Attempt: 1, State: gang.Running}, gang.LogQuery{})
+	page, err := ranklog.Reader{Store: store}.Read(t.Context(), &gang.Record{ID: "a", Attempt: 1, State: gang.Running}, client.LogQuery{})
 	mustSucceed(t, err)
 	if len(page.Lines) != 2 || page.Lines[1].Text != "gangd: deferred" {
 		t.Errorf("got %v", page.Lines)

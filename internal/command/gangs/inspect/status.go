@@ -16,6 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // StatusCommand implements "gangd status".
@@ -142,8 +143,8 @@ func (cmd *StatusCommand) listGangs(ctx context.Context, t *terminal.Terminal, c
 
 // sortQueue changes a list from client.SortActive to client.SortQueue.
 func sortQueue(gangs []client.Gang) {
-	key := func(g *client.Gang) gang.Cursor {
-		return gang.QueueOrder.Cursor(&gang.Record{State: gang.State(g.State)}, g.Position)
+	key := func(g *client.Gang) ganginfo.Cursor {
+		return ganginfo.QueueOrder.Cursor(&gang.Record{State: gang.State(g.State)}, g.Position)
 	}
 	slices.SortStableFunc(gangs, func(a, b client.Gang) int { return key(&a).Compare(key(&b)) })
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/logstream"
 	"github.com/gangd/gangd/internal/command/internal/lookup"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Command implements "gangd logs".
@@ -57,8 +57,8 @@ func (cmd *Command) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
 	})
 	flags.Func("tail", "Start at the last `N` finished lines of the gang, or of each element of an array.", func(value string) error {
 		lines, err := strconv.Atoi(value)
-		if err != nil || lines < 0 || lines > gang.MaxLogTail {
-			return fmt.Errorf("must be an integer from 0 to %d", gang.MaxLogTail)
+		if err != nil || lines < 0 || lines > ganginfo.MaxLogTail {
+			return fmt.Errorf("must be an integer from 0 to %d", ganginfo.MaxLogTail)
 		}
 		cmd.query.Tail = &lines
 		return nil

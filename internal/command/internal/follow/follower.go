@@ -15,7 +15,6 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/logstream"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 // Follower prints the progress of gangs: a line for each change and, on a terminal, a live line at the bottom that is
@@ -523,7 +522,7 @@ func (f *Follower) liveText() string {
 
 // plainDownload repeats the wait reason of a gang whose nodes are downloading its files, if there is no live line.
 func (f *Follower) plainDownload(g *followedGang) {
-	if !f.t.Live && g.State == client.Queued && string(g.Code) == string(gang.CodeWeights) && g.Reason != "" && f.t.Now().Sub(g.lastLine) >= imageimport.LogInterval {
+	if !f.t.Live && g.State == client.Queued && string(g.Code) == string(client.WaitWeights) && g.Reason != "" && f.t.Now().Sub(g.lastLine) >= imageimport.LogInterval {
 		f.printStatus(g, g.Reason)
 	}
 }

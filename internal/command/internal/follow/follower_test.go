@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 func TestFollower_OffersOnlyARetainedCheckpoint(t *testing.T) {
@@ -49,7 +49,7 @@ func TestFollower_PrintsAReasonThatChangesInMoreThanItsNumbers(t *testing.T) {
 		{client.Queued, "downloading the image to 2 nodes: 20% (2.0 GiB), about 55s left", false},
 		{client.Queued, "the GPUs are reserved for lake-abcdefgh", true},
 		{client.Queued, "the GPUs are reserved for hill-7v7v7v7v", false},
-		{client.Queued, gang.WaitReason{Detail: "the GPUs are reserved for hill-7v7v7v7v", StartsInMillis: 5000}.String(), false},
+		{client.Queued, ganginfo.WaitReason{Detail: "the GPUs are reserved for hill-7v7v7v7v", StartsInMillis: 5000}.String(), false},
 		{client.Running, "", true},
 		{client.Running, "the blob store is unavailable", true},
 	} {

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // PrintGangs prints a table of gangs. It includes the submitters, unless user has submitted all gangs with one token.
@@ -43,11 +44,11 @@ func PrintGangs(t *terminal.Terminal, gangs []client.Gang, user string) {
 
 // arrayLine describes an array that is listed as its first element.
 func arrayLine(g client.Gang) (state, why string) {
-	var elements []gang.Status
+	var elements []ganginfo.Status
 	for state := range g.ArrayCounts {
-		elements = append(elements, gang.Status{Record: gang.Record{State: gang.State(state)}})
+		elements = append(elements, ganginfo.Status{Record: gang.Record{State: gang.State(state)}})
 	}
-	state = string(gang.ArrayState(elements))
+	state = string(ganginfo.ArrayState(elements))
 	why = fmt.Sprintf("array of %d: %s", g.Array.Size, CountsText(client.Array{Counts: g.ArrayCounts}))
 	if state == string(client.Queued) && !g.State.Terminal() {
 		state = StateText(g)

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // maxProgressed is the maximum number of gangs per backlog whose watchers are notified of progress.
@@ -24,13 +26,13 @@ const (
 )
 
 // Delays reports whether a gang is waiting for its weights or its image. code is the engine's reason for the wait.
-func (s *Stager) Delays(id gang.ID, code gang.Code) bool {
+func (s *Stager) Delays(id gang.ID, code client.WaitCode) bool {
 	g := s.gangs[id]
-	return g != nil && g.obstacle != notWeights && code == gang.CodeConstraint
+	return g != nil && g.obstacle != notWeights && code == client.WaitConstraint
 }
 
 // Explain adds the state of a gang's downloads to the engine's reason for its wait.
-func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
+func (s *Stager) Explain(id gang.ID, reason *ganginfo.WaitReason) {
 	g := s.gangs[id]
 	if g == nil {
 		return
@@ -63,7 +65,7 @@ func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
 	case len(parts) == 0:
 		parts = []string{fmt.Sprintf("waiting to download %s", g.pins)}
 	}
-	reason.Code = gang.CodeWeights
+	reason.Code = client.WaitWeights
 	reason.Detail = strings.Join(append(parts, slices.Compact(problems)...), "; ")
 }
 
@@ -99,10 +101,10 @@ func (v *version) percent() int64 {
 }
 
 // Conditions lists the problems of the versions that gangs use.
-func (s *Stager) Conditions() (out []gang.Condition) {
+func (s *Stager) Conditions() (out []ganginfo.Condition) {
 	for _, digest := range slices.Sorted(maps.Keys(s.versions)) {
 		if v := s.versions[digest]; v.gpus > 0 && v.summary.Problem != "" {
-			out = append(out, gang.Condition{
+			out = append(out, ganginfo.Condition{
 				Where:   "gangd",
 				Problem: fmt.Sprintf("download of %s: %s", v.pin, v.summary.Problem),
 				Remedy:  "fix the cause; the download is retried while gangs wait for it",

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -46,7 +47,7 @@ func TestAPreemptingGangKeepsItsWeights(t *testing.T) {
 	f.enqueue("victim", "t", "low")
 	f.step(scheduler.Began{ID: "victim", Attempt: 1})
 	f.enqueue("urgent", "t", "high", model)
-	if reason, _, _ := f.engine.Explainer(f.now).Reason("urgent"); reason.Code != gang.CodeVictims {
+	if reason, _, _ := f.engine.Explainer(f.now).Reason("urgent"); reason.Code != client.WaitVictims {
 		t.Fatalf("the gang waits with %+v", reason)
 	}
 	f.enqueue("later", "t", "low", otherModel)

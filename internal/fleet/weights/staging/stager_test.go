@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -86,7 +87,7 @@ func (f *fixture) waitsWith(want string) {
 	f.Helper()
 	reason, _, _ := f.engine.Explainer(f.now).Reason("g")
 	f.stager.Explain("g", &reason)
-	if reason.Code != gang.CodeWeights || reason.Detail != want || len(f.failed) > 0 {
+	if reason.Code != client.WaitWeights || reason.Detail != want || len(f.failed) > 0 {
 		f.Fatalf("got %+v, failures %v; want %q", reason, f.failed, want)
 	}
 }

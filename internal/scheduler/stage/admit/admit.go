@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
@@ -43,18 +44,18 @@ func Blocked(e *state.Engine, w *state.Pending) bool {
 
 // Deferred returns the wait code of a gang that waits for something other than free GPUs, and therefore blocks no
 // other gang. It returns "" for other gangs.
-func Deferred(e *state.Engine, w *state.Pending) gang.Code {
+func Deferred(e *state.Engine, w *state.Pending) client.WaitCode {
 	switch {
 	case w.Held:
-		return gang.CodeHeld
+		return client.WaitHeld
 	case w.AwaitsUpload():
-		return gang.CodeUploading
+		return client.WaitUploading
 	case w.Plan != nil: // checked before the quota, because the plan already counts against it
-		return gang.CodeVictims
+		return client.WaitVictims
 	case OverQuota(w):
-		return gang.CodeQuota
+		return client.WaitQuota
 	case backsOff(e, w):
-		return gang.CodeBackoff
+		return client.WaitBackoff
 	}
 	return ""
 }

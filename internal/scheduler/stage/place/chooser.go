@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
@@ -128,10 +128,10 @@ func (c *Chooser) Reason() state.Obstacle {
 	switch {
 	case c.Unchanged:
 		return c.Gang.Wait.Obstacle
-	case c.Obstacle.Code != "" && (!c.Declined || c.Obstacle.Code == gang.CodeReservedOther && c.Gang.Shape.LoadMatters && c.blockedOnWarm()):
+	case c.Obstacle.Code != "" && (!c.Declined || c.Obstacle.Code == client.WaitReserved && c.Gang.Shape.LoadMatters && c.blockedOnWarm()):
 		return c.Obstacle
 	case c.Gang.Shape.LoadMatters && (c.Declined || e.Shapes.FitsFree(c.Sizes)):
-		return state.Obstacle{Code: gang.CodeWarmLane}
+		return state.Obstacle{Code: client.WaitWarmLane}
 	}
 	return state.Obstacle{}
 }

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
@@ -65,7 +65,7 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 	w := s.Gang
 	left := protect.MaxWait(w.Tier)
 	for _, v := range victims {
-		if v.Rule == gang.ProtectedStartup && v.Tier.ScaledProtection {
+		if v.Rule == ganginfo.ProtectedStartup && v.Tier.ScaledProtection {
 			left = min(left, protect.MaxWait(w.Tier)-v.From.Sub(state.Later(w.Submitted, v.Claimed())))
 		}
 	}

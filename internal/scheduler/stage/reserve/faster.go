@@ -1,7 +1,7 @@
 package reserve
 
 import (
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/stage/place"
@@ -33,7 +33,7 @@ func AwaitFaster(c *place.Chooser) {
 		if r != nil && r.Start > e.Now.UnixNano() && state.StartOf(r, e.Now).Sub(w.Submitted) <= saved/savedPerWait {
 			c.Best = &place.Option{Action: place.Wait, Reservation: r}
 			c.Declined = false
-			c.Obstacle = state.Obstacle{Code: gang.CodeGPUModel}
+			c.Obstacle = state.Obstacle{Code: client.WaitGPUModel}
 			return
 		}
 	}

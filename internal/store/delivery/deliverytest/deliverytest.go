@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/delivery"
 	"github.com/gangd/gangd/internal/store/dirtar"
@@ -18,7 +19,7 @@ import (
 type Files map[string]string
 
 // Fetch returns the merged files of all attempts, and their listing.
-func Fetch(t *testing.T, from *blob.Store, g *gang.Record) (Files, gang.OutputListing) {
+func Fetch(t *testing.T, from *blob.Store, g *gang.Record) (Files, ganginfo.OutputListing) {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -131,7 +132,7 @@ func (g *finishingGang) wantFinal(members []int, want map[string]string) {
 	g.must(err)
 	got := make(map[string]string)
 	for _, f := range files {
-		if f.Type != gang.FileRegular {
+		if f.Type != client.FileRegular {
 			continue
 		}
 		body, _, err := reader.Open(ctx, record, f.Key)

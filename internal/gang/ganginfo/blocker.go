@@ -1,8 +1,10 @@
-package gang
+package ganginfo
+
+import "github.com/gangd/gangd/internal/gang"
 
 // Blocker is a running gang whose GPUs a pending gang needs and cannot take.
 type Blocker struct {
-	ID         ID         `json:"id,omitempty"`
+	ID         gang.ID    `json:"id,omitempty"`
 	Protection Protection `json:"protection"`
 	// Explanation describes the protection. It completes a sentence whose subject is the blocker.
 	Explanation string `json:"-"`

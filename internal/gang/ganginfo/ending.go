@@ -1,11 +1,13 @@
-package gang
+package ganginfo
+
+import "github.com/gangd/gangd/internal/gang"
 
 // Ending describes a gang that has ended, or an array whose elements have all ended. Webhook events are built from it.
 type Ending struct {
 	// ID and Name are the array's, for an array.
-	ID           ID
+	ID           gang.ID
 	Name, Tenant string
-	State        State
+	State        gang.State
 	// Why is empty after a success. For an array, it is about the first element that has the array's state.
 	Why    string
 	Labels map[string]string
@@ -14,5 +16,5 @@ type Ending struct {
 	// Accepted and Ended are in Unix milliseconds.
 	Accepted, Ended int64
 	// Elements counts an array's elements by state. It is nil for a gang.
-	Elements map[State]int
+	Elements map[gang.State]int
 }

@@ -1,4 +1,4 @@
-package gang
+package gpumodel
 
 import (
 	"fmt"
@@ -49,10 +49,10 @@ var families = []family{
 	{"T4", "T4", []uint64{16}},
 }
 
-// GPUModel returns the model name by which gangs request a GPU, such as "H100-80GB", given NVML's product name and
-// memory size. It omits the memory type and the form factor, which the leader adds with GPUVariant. An unknown
+// Name returns the model name by which gangs request a GPU, such as "H100-80GB", given NVML's product name and
+// memory size. It omits the memory type and the form factor, which the leader adds with Variant. An unknown
 // product keeps the words of its name.
-func GPUModel(name string, memoryMiB uint64) string {
+func Name(name string, memoryMiB uint64) string {
 	words := splitName(name)
 	for _, f := range families {
 		if contains(words, splitName(f.words)) {
@@ -74,18 +74,18 @@ func GPUModel(name string, memoryMiB uint64) string {
 
 var memoryInName = regexp.MustCompile(`(?i)\b(\d{1,3})GB\b`)
 
-// GPUModelOfProduct converts a product name, such as "NVIDIA H100 80GB HBM3" or "Tesla T4", to the value of a gang's
+// FromProduct converts a product name, such as "NVIDIA H100 80GB HBM3" or "Tesla T4", to the value of a gang's
 // gpu attribute. The result has a memory size only if the name does. It is "" if the name is only a brand.
-func GPUModelOfProduct(name string) string {
-	variant := GPUVariant(name)
+func FromProduct(name string) string {
+	variant := Variant(name)
 	if slices.ContainsFunc(splitName(name), func(word string) bool { return strings.HasPrefix(word, "SXM") || word == "HBM3" }) {
 		variant = sxmSuffix
 	}
 	if match := memoryInName.FindStringSubmatch(name); match != nil {
 		gigabytes, _ := strconv.ParseUint(match[1], 10, 64)
-		return GPUModel(name, gigabytes*1024) + variant
+		return Name(name, gigabytes*1024) + variant
 	}
-	if product := withoutSize(GPUModel(name, 0)); product != "GPU" {
+	if product := withoutSize(Name(name, 0)); product != "GPU" {
 		return product + variant
 	}
 	return ""

@@ -1,4 +1,4 @@
-package gang
+package ganginfo
 
 import (
 	"cmp"
@@ -6,21 +6,21 @@ import (
 	"slices"
 	"strings"
 	"time"
-)
 
-// CodeWarmLane means that the gang waits for lanes that have its model loaded.
-const CodeWarmLane Code = "warm_lane"
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // WaitReason explains why a gang is pending. Only BlockedBy, Victims and Blocker identify
 // other gangs, and no field names another tenant.
 type WaitReason struct {
-	Code Code `json:"code"`
+	Code client.WaitCode `json:"code"`
 	// Detail describes the cause in terms of the gang itself and the cluster.
 	Detail string `json:"detail"`
 	// BlockedBy is the gang ahead in the queue that an immediate start would delay.
-	BlockedBy ID `json:"blocked_by,omitempty"`
+	BlockedBy gang.ID `json:"blocked_by,omitempty"`
 	// Victims are being preempted for this gang.
-	Victims []ID `json:"victims,omitempty"`
+	Victims []gang.ID `json:"victims,omitempty"`
 	// Moves is set if all the victims continue on other GPUs.
 	Moves bool `json:"moves,omitempty"`
 	// Model and SavesMillis accompany CodeWarmLane: the load time that waiting avoids.
@@ -81,7 +81,7 @@ func wholeSeconds(millis int64) time.Duration {
 }
 
 // Gangs lists the other gangs that the reason names.
-func (r WaitReason) Gangs() []ID {
+func (r WaitReason) Gangs() []gang.ID {
 	ids := slices.Clone(r.Victims)
 	if r.BlockedBy != "" {
 		ids = append(ids, r.BlockedBy)
@@ -93,7 +93,7 @@ func (r WaitReason) Gangs() []ID {
 }
 
 // Redacted returns a copy without the gangs for which hidden is true.
-func (r WaitReason) Redacted(hidden func(ID) bool) WaitReason {
+func (r WaitReason) Redacted(hidden func(gang.ID) bool) WaitReason {
 	if r.BlockedBy != "" && hidden(r.BlockedBy) {
 		r.BlockedBy = ""
 	}

@@ -6,28 +6,30 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// inquire returns the prospects, and checks that computing them does not change the scheduler.
-func (w *world) inquire(in gang.ForecastQuery) gang.ForecastResult {
+// queryForecasts returns the forecasts, and checks that computing them does not change the scheduler.
+func (w *world) queryForecasts(in ganginfo.ForecastQuery) ganginfo.ForecastResult {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
 	out := w.core.View().ForecastGangs(in).Run()
 	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) {
-		w.t.Error("the inquiry changed the scheduler")
+		w.t.Error("the query changed the scheduler")
 	}
 	return out
 }
 
-func (w *world) prospect(id gang.ID) gang.Forecast {
-	return w.inquire(gang.ForecastQuery{Gangs: []gang.ID{id}}).Gangs[id]
+func (w *world) gangForecast(id gang.ID) ganginfo.Forecast {
+	return w.queryForecasts(ganginfo.ForecastQuery{Gangs: []gang.ID{id}}).Gangs[id]
 }
 
-func (w *world) opening(spec gang.Spec) gang.SpecForecast {
-	return w.inquire(gang.ForecastQuery{Specs: []gang.Spec{spec}}).Specs[0]
+func (w *world) opening(spec gang.Spec) ganginfo.SpecForecast {
+	return w.queryForecasts(ganginfo.ForecastQuery{Specs: []gang.Spec{spec}}).Specs[0]
 }
 
 // near reports whether a time is the given duration from now, to within 10 s.
@@ -44,7 +46,7 @@ func (w *world) wantOpening(spec gang.Spec, position int, in time.Duration) {
 	}
 	id := w.submit(spec)
 	w.forecast()
-	if p := w.prospect(id); p.State == gang.Queued && p.Position != position || !w.near(p.Ready, in) || !w.near(p.Ends, in+spec.Estimate) {
+	if p := w.gangForecast(id); p.State == gang.Queued && p.Position != position || !w.near(p.Ready, in) || !w.near(p.Ends, in+spec.Estimate) {
 		w.t.Errorf("submitted at %d: %+v; want position %d and a start in %s", gang.Millis(w.now), p, position, in)
 	}
 }
@@ -94,7 +96,7 @@ func TestOpening_WaitsForItsQuota(t *testing.T) {
 	w.core.cfg.Rules.Tenants = []scheduler.Tenant{{Name: "default", Weight: 1, MaxGPUs: 8}}
 	w.must(w.core.engine.Send(scheduler.Reconfigure{Rules: w.core.cfg.Rules}))
 	w.running(2, hourLong("running", 8))
-	if o := w.opening(hourLong("video", 8)); o.Code != gang.CodeQuota || o.Parallel != 1 {
+	if o := w.opening(hourLong("video", 8)); o.Code != client.WaitQuota || o.Parallel != 1 {
 		t.Errorf("%+v", o)
 	}
 	w.wantOpening(hourLong("video", 8), 1, time.Hour)
@@ -111,10 +113,10 @@ func TestOpening_ExtrapolatesALongQueue(t *testing.T) {
 	}
 }
 
-func TestProspect_IncludesTheLoad(t *testing.T) {
+func TestForecastQuery_IncludesTheLoad(t *testing.T) {
 	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", Load: 5 * time.Minute}, scheduler.Model{Name: "other", Load: 10 * time.Minute})
 	w.wantOpening(hourLong("video", 8), 1, 5*time.Minute)
-	if p := w.prospect(w.core.gangs.All()[0].ID()); p.State != gang.Launching || p.Position != 0 {
+	if p := w.gangForecast(w.core.gangs.All()[0].ID()); p.State != gang.Launching || p.Position != 0 {
 		t.Errorf("%+v", p)
 	}
 	other := hourLong("video", 8)
@@ -122,32 +124,32 @@ func TestProspect_IncludesTheLoad(t *testing.T) {
 	w.wantOpening(other, 1, 75*time.Minute)
 }
 
-func TestProspect_BeforeTheFirstForecast(t *testing.T) {
+func TestForecastQuery_BeforeTheFirstForecast(t *testing.T) {
 	w := readyWorld(t, 65, 1, 1)
 	var last gang.ID
 	for range 41 {
 		last = w.submit(hourLong("queued", 8))
 	}
-	if p := w.prospect(last); p.Position != 40 || !w.near(p.Ready, 40*time.Hour) || !w.near(p.Ends, 41*time.Hour) {
+	if p := w.gangForecast(last); p.Position != 40 || !w.near(p.Ready, 40*time.Hour) || !w.near(p.Ends, 41*time.Hour) {
 		t.Errorf("at %d: %+v", gang.Millis(w.now), p)
 	}
 }
 
-func TestProspect_KeepsItsPositionWhileBackingOff(t *testing.T) {
+func TestForecastQuery_KeepsItsPositionWhileBackingOff(t *testing.T) {
 	w := readyWorld(t, 53, 2, 2)
 	id, keepers := w.running(2, hourLong("video", 8))
 	k := keepers[0]
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
 	w.forecast()
-	if p := w.prospect(id); p.Code != gang.CodeBackoff || p.Position != 1 || p.Ready < gang.Millis(w.core.gangs.Get(id).NotBefore()) {
+	if p := w.gangForecast(id); p.Code != client.WaitBackoff || p.Position != 1 || p.Ready < gang.Millis(w.core.gangs.Get(id).NotBefore()) {
 		t.Errorf("%+v", p)
 	}
 }
 
-func TestProspect_HasNoTimeIfItCannotStart(t *testing.T) {
+func TestForecastQuery_HasNoTimeIfItCannotStart(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
-	if o := w.opening(simSpec(16, 8)); o.Code != gang.CodeConstraint || o.Position != 1 || len(o.Ready) > 0 {
+	if o := w.opening(simSpec(16, 8)); o.Code != client.WaitConstraint || o.Position != 1 || len(o.Ready) > 0 {
 		t.Errorf("too large: %+v", o)
 	}
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
@@ -155,10 +157,10 @@ func TestProspect_HasNoTimeIfItCannotStart(t *testing.T) {
 	w.send(msg.LaneOpened{Lane: w.core.gangs.Get(first).Members()[0].Lane, Err: w.templateErr})
 	w.await(first, gang.Queued)
 	w.await(second, gang.Queued)
-	if p := w.prospect(second); p.Code != gang.CodeTemplateUnavailable || p.Position != 2 || p.Ready != 0 {
+	if p := w.gangForecast(second); p.Code != client.WaitTemplateUnavailable || p.Position != 2 || p.Ready != 0 {
 		t.Errorf("stopped template: %+v", p)
 	}
-	if o := w.opening(simSpec(8, 8)); o.Code != gang.CodeTemplateUnavailable || o.Position != 3 || len(o.Ready) > 0 {
+	if o := w.opening(simSpec(8, 8)); o.Code != client.WaitTemplateUnavailable || o.Position != 3 || len(o.Ready) > 0 {
 		t.Errorf("stopped template: %+v", o)
 	}
 }

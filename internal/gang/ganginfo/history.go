@@ -1,14 +1,16 @@
-package gang
+package ganginfo
 
 import (
 	"cmp"
 	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // ElementState is one element of an array that a list shows as a single row.
 type ElementState struct {
 	Seq   uint64
-	State State
+	State gang.State
 }
 
 // ArchivePage is a page of archived gangs.
@@ -22,12 +24,12 @@ type ArchivePage struct {
 
 // MatchesFinished reports whether a finished gang can match the selection.
 func (s *Selection) MatchesFinished() bool {
-	return s.Code == "" && (len(s.States) == 0 || slices.ContainsFunc(s.States, State.Terminal))
+	return s.Code == "" && (len(s.States) == 0 || slices.ContainsFunc(s.States, gang.State.Terminal))
 }
 
 // FinishedSeq returns the Seq of a cursor. It is 0 if c is nil or precedes all finished gangs.
 func (o ListOrder) FinishedSeq(c *Cursor) uint64 {
-	if c == nil || c.Section != o.Cursor(&Record{State: Succeeded}, 0).Section {
+	if c == nil || c.Section != o.Cursor(&gang.Record{State: gang.Succeeded}, 0).Section {
 		return 0
 	}
 	return uint64(max(c.Seq, -c.Seq))
@@ -41,7 +43,7 @@ func (o ListOrder) End(g *Status) Cursor {
 	end := o.Key(g)
 	if end.Position == 0 {
 		for _, e := range g.Elements {
-			end.Seq = max(end.Seq, o.Cursor(&Record{Seq: e.Seq, State: g.State}, 0).Seq)
+			end.Seq = max(end.Seq, o.Cursor(&gang.Record{Seq: e.Seq, State: g.State}, 0).Seq)
 		}
 	}
 	return end
@@ -51,7 +53,7 @@ func (o ListOrder) End(g *Status) Cursor {
 // enters the archive before it leaves Consul, so it is in at least one of them. added counts the
 // archived rows that the page from Consul lacks.
 func (o ListOrder) Merge(live []Status, archived ArchivePage) (rows []Status, added int) {
-	fresh := make(map[ID]*Status, len(archived.Gangs))
+	fresh := make(map[gang.ID]*Status, len(archived.Gangs))
 	for i := range archived.Gangs {
 		fresh[archived.Gangs[i].rowID()] = &archived.Gangs[i]
 	}
@@ -78,7 +80,7 @@ func (o ListOrder) Merge(live []Status, archived ArchivePage) (rows []Status, ad
 	return rows, len(fresh)
 }
 
-func (s *Status) rowID() ID {
+func (s *Status) rowID() gang.ID {
 	if len(s.Elements) > 0 {
 		return s.Array.ID
 	}

@@ -1,4 +1,4 @@
-package gang
+package ganginfo
 
 import (
 	"cmp"
@@ -6,22 +6,25 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // Selection is the filter, order and page of a list. An empty field matches every gang.
 type Selection struct {
-	States                 []State
+	States                 []gang.State
 	Tenant, Tier, Template string
 	// Prefix begins the ID. Name is the ID without its unique suffix and array index.
 	Prefix, Name string
-	Array        ID
+	Array        gang.ID
 	// Model is NAME, or NAME@ and the start of a version.
 	Model     string
-	Code      Code
+	Code      client.WaitCode
 	Submitter string
 	User      string
 	// Owner must match exactly, also where its fields are empty.
-	Owner *Owner
+	Owner *gang.Owner
 	// Labels must all be present, with these values.
 	Labels map[string]string
 	// Since (inclusive) and Until (exclusive) bound the acceptance, in Unix milliseconds.
@@ -37,7 +40,7 @@ type Selection struct {
 }
 
 // Matches applies the filters that need only the record: all but Model, Submitter, User, Owner, Labels and Code.
-func (s *Selection) Matches(r *Record) bool {
+func (s *Selection) Matches(r *gang.Record) bool {
 	matches := func(want, have string) bool { return want == "" || want == have }
 	return (len(s.States) == 0 || slices.Contains(s.States, r.State)) &&
 		matches(s.Tenant, r.Tenant) && matches(s.Tier, r.Tier) && matches(s.Template, r.Template) &&
@@ -47,7 +50,7 @@ func (s *Selection) Matches(r *Record) bool {
 }
 
 // MatchesSpec applies the filters that need the specification.
-func (s *Selection) MatchesSpec(spec *Spec) bool {
+func (s *Selection) MatchesSpec(spec *gang.Spec) bool {
 	for key, want := range s.Labels {
 		if have, set := spec.Labels[key]; !set || have != want {
 			return false
@@ -56,7 +59,7 @@ func (s *Selection) MatchesSpec(spec *Spec) bool {
 	return (s.Submitter == "" || s.Submitter == spec.Submitter) &&
 		(s.User == "" || s.User == spec.User) &&
 		(s.Owner == nil || *s.Owner == spec.Owner()) &&
-		(s.Model == "" || ModelName(spec.Model) == ModelName(s.Model) && strings.HasPrefix(spec.Model, s.Model))
+		(s.Model == "" || gang.ModelName(spec.Model) == gang.ModelName(s.Model) && strings.HasPrefix(spec.Model, s.Model))
 }
 
 // ListOrder sorts a list. The zero value means ActiveFirst.
@@ -88,7 +91,7 @@ const (
 )
 
 // Cursor returns the sort key of a gang with a queue position, which is 0 if it has none.
-func (o ListOrder) Cursor(r *Record, position int) Cursor {
+func (o ListOrder) Cursor(r *gang.Record, position int) Cursor {
 	seq := int64(r.Seq)
 	switch {
 	case o == OldestFirst:

@@ -6,16 +6,17 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func TestProspects_NewcomerFollowsTheQueue(t *testing.T) {
+func TestForecastQuery_NewcomerFollowsTheQueue(t *testing.T) {
 	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
 		accepted, err := b.loop.Submit(ctx, slices.Repeat([]gang.Spec{simSpec(8, 8)}, 40))
 		if err != nil {
 			t.Fatal(err)
 		}
 		id := accepted[39].ID
-		got, err := b.loop.ForecastGangs(ctx, gang.ForecastQuery{Gangs: []gang.ID{id, "unknown"}, Specs: []gang.Spec{simSpec(8, 8)}})
+		got, err := b.loop.ForecastGangs(ctx, ganginfo.ForecastQuery{Gangs: []gang.ID{id, "unknown"}, Specs: []gang.Spec{simSpec(8, 8)}})
 		if err != nil || len(got.Gangs) != 1 || len(got.Specs) != 1 {
 			t.Fatalf("%+v, %v", got, err)
 		}

@@ -1,25 +1,30 @@
-package gang
+package ganginfo
+
+import (
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // ForecastQuery asks the leader when several gangs will run.
 type ForecastQuery struct {
-	Gangs []ID
+	Gangs []gang.ID
 	// Specs have not been submitted. Each is considered alone.
-	Specs []Spec
+	Specs []gang.Spec
 }
 
 // ForecastResult is the response to a ForecastQuery. It names no gang, tenant or node that the query did not.
 type ForecastResult struct {
 	// Gangs omits the gangs that are unknown or archived.
-	Gangs map[ID]Forecast
+	Gangs map[gang.ID]Forecast
 	// Specs has one entry for each of the query's Specs.
 	Specs []SpecForecast
 }
 
 // Forecast predicts when an accepted gang runs.
 type Forecast struct {
-	State State
+	State gang.State
 	// Code says why it waits. It is CodeConstraint whenever the usable nodes could not hold it even if idle.
-	Code Code
+	Code client.WaitCode
 	// Position is the gang's place in the queue, from 1, or 0 if it does not wait for GPUs. A gang that is
 	// temporarily outside the scheduler's queue, as after a failure, has the position at which it would return.
 	Position int
@@ -35,7 +40,7 @@ const MaxForecastStarts = 256
 // SpecForecast predicts when gangs of one specification would run if they were submitted now.
 type SpecForecast struct {
 	// Code says why the first gang would wait. It is empty if that gang would start immediately.
-	Code     Code
+	Code     client.WaitCode
 	Position int
 	// Parallel is how many of them the cluster and their quota can run at once.
 	Parallel int

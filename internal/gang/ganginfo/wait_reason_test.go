@@ -1,19 +1,22 @@
-package gang
+package ganginfo
 
 import (
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestRedactedReasonNamesNoHiddenGang(t *testing.T) {
-	full := WaitReason{Code: CodeVictims, BlockedBy: "theirs-1", Victims: []ID{"theirs-2", "ours"}}
-	got := full.Redacted(func(id ID) bool { return id != "ours" })
-	if text := got.String(); !slices.Equal(got.Gangs(), []ID{"ours"}) || strings.Contains(text, "theirs") || !strings.Contains(text, "ours") {
+	full := WaitReason{Code: client.WaitVictims, BlockedBy: "theirs-1", Victims: []gang.ID{"theirs-2", "ours"}}
+	got := full.Redacted(func(id gang.ID) bool { return id != "ours" })
+	if text := got.String(); !slices.Equal(got.Gangs(), []gang.ID{"ours"}) || strings.Contains(text, "theirs") || !strings.Contains(text, "ours") {
 		t.Errorf("redacted to %v: %s", got.Gangs(), text)
 	}
-	if !slices.Equal(full.Gangs(), []ID{"theirs-2", "ours", "theirs-1"}) {
+	if !slices.Equal(full.Gangs(), []gang.ID{"theirs-2", "ours", "theirs-1"}) {
 		t.Errorf("the original changed to %v", full.Gangs())
 	}
 }

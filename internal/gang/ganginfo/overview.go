@@ -1,16 +1,21 @@
-package gang
+package ganginfo
+
+import (
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // Overview describes every gang that is not archived, at a fraction of the cost of their statuses.
 type Overview struct {
 	Gangs []Summary // in order of acceptance
 	// WarmModels has the model loaded in each idle lane.
-	WarmModels map[LaneID]string
+	WarmModels map[gang.LaneID]string
 }
 
 // Summary is one row of a gang table. It names no other gang. Times are Unix milliseconds.
 type Summary struct {
-	ID                            ID
-	State                         State
+	ID                            gang.ID
+	State                         gang.State
 	Tenant, Tier, Template, Model string
 	GPUs                          int
 	Held, Blocked                 bool
@@ -19,15 +24,15 @@ type Summary struct {
 
 	// Position, Code, Detail and Starts describe a pending gang. Starts is 0 without a reservation.
 	Position int
-	Code     Code
+	Code     client.WaitCode
 	Detail   string
 	Starts   int64
 
 	Step, Steps int
 	// Telemetry and IdleMillis are those of Status. Utilization is set once the gang has ended.
-	Telemetry   *Telemetry
+	Telemetry   *client.Telemetry
 	IdleMillis  int64
-	Utilization Utilization
+	Utilization gang.Utilization
 	// Why is the stop reason of a gang that has ended.
 	Why string
 }
