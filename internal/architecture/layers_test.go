@@ -36,7 +36,7 @@ var layers = []layer{
 		"scheduler/stage/admit", "scheduler/stage/order", "scheduler/stage/place", "scheduler/stage/reserve", "scheduler/stage/resize", "scheduler/stage/preempt",
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
-	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, packages: []string{"coordinator/warmups"}},
+	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, values: apiTypes, packages: []string{"coordinator/warmups"}},
 	{name: "coordinator", pure: true, uses: []string{"model", "queries", "scheduler", "warm-ups"}, values: apiTypes, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/health", "coordinator/ledger", "coordinator/nodes", "coordinator/pools",
 		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
@@ -64,7 +64,7 @@ var layers = []layer{
 	{name: "config", uses: []string{"durations", "text", "model", "scheduler", "video"}, packages: []string{"config"}},
 	{name: "jobspec", uses: []string{"text", "model", "base"}, packages: []string{"jobspec"}},
 	{name: "doctor", uses: []string{"model", "queries", "client"}, packages: []string{"agent/doctor"}},
-	{name: "replay", uses: []string{"model", "scheduler", "base"}, packages: []string{"scheduler/replay"}},
+	{name: "replay", uses: []string{"model", "client", "scheduler", "base"}, packages: []string{"scheduler/replay"}},
 
 	// Adapters import neither each other nor the coordinator.
 	{name: "consul", uses: []string{"model", "base"}, packages: []string{"store/consul"}},
@@ -104,7 +104,7 @@ var layers = []layer{
 	}, uses: []string{"text", "model", "client", "base", "config", "CLI basics"}},
 	{name: "CLI views", isolated: true, packages: []string{
 		"command/internal/connect", "command/internal/execsession", "command/internal/imageimport", "command/internal/view",
-	}, uses: []string{"text", "model", "scheduler", "client", "base", "dev cluster", "CLI basics", "CLI terminal"}},
+	}, uses: []string{"text", "model", "queries", "scheduler", "client", "base", "dev cluster", "CLI basics", "CLI terminal"}},
 	{name: "CLI framework", isolated: true, packages: []string{
 		"command/internal/cmdline", "command/internal/logstream", "command/internal/lookup",
 	}, uses: []string{"text", "model", "video", "client", "base", "config", "replay", "api", "simulator", "CLI basics", "CLI terminal", "CLI views"}},
@@ -118,7 +118,7 @@ var layers = []layer{
 		"command/gangs/control", "command/gangs/download", "command/gangs/inspect", "command/gangs/logs", "command/gangs/remote", "command/gangs/run", "command/gangs/submit",
 		"command/cluster", "command/clustercheck", "command/models", "command/moderate", "command/server", "command/simulation", "command/tenants", "command/version",
 	}, uses: []string{
-		"durations", "sockets", "tunnel", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
+		"durations", "sockets", "tunnel", "text", "model", "queries", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 		"CLI basics", "CLI terminal", "CLI views", "CLI framework", "CLI operations", "CLI gang files",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{"text", "client", "CLI basics", "CLI terminal", "CLI framework", "commands"}},
@@ -162,7 +162,7 @@ var layers = []layer{
 	}},
 
 	// Test suites and their helpers, which only tests may import.
-	{name: "tests", uses: []string{"model", "scheduler", "base", "config", "blob", "simulator", "plugin protocol", "validation", "video service"}, packages: []string{
+	{name: "tests", uses: []string{"model", "queries", "scheduler", "base", "config", "blob", "simulator", "plugin protocol", "validation", "video service"}, packages: []string{
 		"architecture",
 		"auth/tlsconfig/tlstest",
 		"config/configtest",
