@@ -11,7 +11,9 @@ import (
 // specView converts a specification to its API type by copying the fields that have the same JSON name.
 // client.Spec is therefore the list of what is published: a stored field that it lacks is dropped.
 func specView(s gang.Spec) client.Spec {
-	var out client.Spec
+	// Params can be large, and encoding would escape their HTML characters, so they bypass the conversion.
+	out := client.Spec{Params: s.Params}
+	s.Params = nil
 	if err := json.Unmarshal(gang.Encode(s.WithoutSecrets()), &out); err != nil {
 		// TestViewsMapEveryField shows that the types of the shared fields agree.
 		panic(fmt.Sprintf("convert a specification to its API type: %v", err))

@@ -96,7 +96,7 @@ func TestLoadAgent_RejectsConflictingFiles(t *testing.T) {
 func TestLoadAgent_RejectsMissingFiles(t *testing.T) {
 	for _, paths := range [][]string{nil, {filepath.Join(t.TempDir(), "none.hcl")}, {t.TempDir()}} {
 		if _, err := LoadAgent(paths...); !isParseError(err) {
-			t.Errorf("%v: got %v, want an UnreadableError", paths, err)
+			t.Errorf("%v: got %v, want an ParseError", paths, err)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func FuzzLoadAgent(f *testing.F) {
 		a, err := LoadAgent(file)
 		if err != nil {
 			if !isParseError(err) || err.Error() == "" {
-				t.Fatalf("not an UnreadableError that can be shown: %v", err)
+				t.Fatalf("not an ParseError that can be shown: %v", err)
 			}
 			return
 		}

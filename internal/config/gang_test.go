@@ -132,7 +132,7 @@ func TestHostileInput(t *testing.T) {
 	}
 	for name, src := range hcl {
 		if _, err := ParseGangs("g.hcl", []byte(src)); !isParseError(err) {
-			t.Errorf("HCL %s: got %v, want an UnreadableError", name, err)
+			t.Errorf("HCL %s: got %v, want an ParseError", name, err)
 		}
 	}
 	object := func(s string) string { return `{"name": "a", "template": "t", "gpus": 1, "params": {"x": ` + s + `}}` }
@@ -144,7 +144,7 @@ func TestHostileInput(t *testing.T) {
 		"size":         strings.Repeat(" ", MaxFileBytes) + object("1"),
 	} {
 		if _, err := ParseGangsJSON("request", []byte(src)); !isParseError(err) {
-			t.Errorf("JSON %s: got %v, want an UnreadableError", name, err)
+			t.Errorf("JSON %s: got %v, want an ParseError", name, err)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func TestParseGangs_RefusesImpossibleGangs(t *testing.T) {
 		var refused *gang.RefusedError
 		if c.wantErr == "" {
 			if !isParseError(err) || !strings.Contains(err.Error(), "5000") {
-				t.Errorf("%q: got %v, want an UnreadableError with both", c.attributes, err)
+				t.Errorf("%q: got %v, want an ParseError with both", c.attributes, err)
 			}
 		} else if !errors.As(err, &refused) || !strings.Contains(err.Error(), c.wantErr) {
 			t.Errorf("%q: got %v, want a refusal with %q", c.attributes, err, c.wantErr)
@@ -204,7 +204,7 @@ func checkParsed(t *testing.T, src []byte, parse func(string, []byte) ([]gang.Sp
 	if err != nil {
 		var refused *gang.RefusedError
 		if !isParseError(err) && !errors.As(err, &refused) || err.Error() == "" {
-			t.Fatalf("neither an UnreadableError that can be shown nor a refusal: %v", err)
+			t.Fatalf("neither an ParseError that can be shown nor a refusal: %v", err)
 		}
 		return
 	}

@@ -37,7 +37,7 @@ func TestDiagnostics(t *testing.T) {
 				err = parse(name, src)
 				var unreadable *ParseError
 				if !errors.As(err, &unreadable) {
-					t.Fatalf("got %v, want an UnreadableError", err)
+					t.Fatalf("got %v, want an ParseError", err)
 				}
 				compare(t, name+".txt", unreadable.Error()+"\n")
 			})

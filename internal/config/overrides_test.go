@@ -80,6 +80,6 @@ func TestResolveFiles(t *testing.T) {
 		}
 	}
 	if _, err := ResolveFiles("g", gangWith(`files = ["missing"]`), resolve); !errors.As(err, new(*ParseError)) {
-		t.Errorf("a missing file gives %v, want an UnreadableError", err)
+		t.Errorf("a missing file gives %v, want an ParseError", err)
 	}
 }

@@ -14,7 +14,7 @@ func TestRemovedSettings_InEveryFormatThatHadThem(t *testing.T) {
 	_, dev := LoadDevAgent(devFiles(t, tier)...)
 	for name, err := range map[string]error{"scenario": scenario, "directory": directory, "gangd dev": dev} {
 		if !isParseError(err) {
-			t.Fatalf("%s: got %v, want an UnreadableError", name, err)
+			t.Fatalf("%s: got %v, want an ParseError", name, err)
 		}
 		for _, part := range []string{"user.hcl:2: Removed setting", `lost_writer_wait = "1h"`} {
 			if !strings.Contains(err.Error(), part) {

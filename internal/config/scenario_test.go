@@ -207,7 +207,7 @@ func FuzzParseScenario(f *testing.F) {
 		s, err := ParseScenario("input", src)
 		if err != nil {
 			if !isParseError(err) || err.Error() == "" {
-				t.Fatalf("not an UnreadableError that can be shown: %v", err)
+				t.Fatalf("not an ParseError that can be shown: %v", err)
 			}
 			return
 		}

@@ -109,3 +109,15 @@ func TestPlanOnAnEmptyPoolWaitsForMoreNodes(t *testing.T) {
 		t.Errorf("reason: %s", reason)
 	}
 }
+
+func TestPools_TotalCostIsTheSumOfAllPools(t *testing.T) {
+	w := withPools(t, onDemandPool(), spotPool())
+	w.deliver("demand", 2)
+	w.deliver("spot", 1)
+	w.tickFor(2 * planInterval)
+	pools, err := w.core.View().Pools()
+	w.must(err)
+	if want := 2*onDemandPool().Price + spotPool().Price; pools.HourlyCost != want {
+		t.Errorf("the pools cost %g an hour, want %g", pools.HourlyCost, want)
+	}
+}

@@ -115,7 +115,7 @@ def record_names(release: Release) -> None:
             "meta key": section(gang_file, "can follow `gangd_`:\n\n", "\n\n", r"`(\w+)`"),
             "function": section(gang_file, "### Functions", "\n## ", r"`(\w+)`"),
         },
-        "codes": find(r'\b[cC]ode(?:\w* +(?:Code )?= |: +)"([\w.]+)"', *code_files),
+        "codes": find(r'\b(?:[cC]ode(?:\w* +(?:Code )?= |: +)|WaitCode = )"([\w.]+)"', *code_files),
         "metrics": find(r"^\| `(gangd_\w+)`", "docs/reference/metrics.md"),
         "targets": find(r"^([\w-]+):.*## ", "Makefile"),
         "variables": find(r'^variable "(\w+)"', variables),

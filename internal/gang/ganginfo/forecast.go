@@ -23,7 +23,7 @@ type ForecastResult struct {
 // Forecast predicts when an accepted gang runs.
 type Forecast struct {
 	State gang.State
-	// Code says why it waits. It is CodeConstraint whenever the usable nodes could not hold it even if idle.
+	// Code says why it waits. It is client.WaitConstraint whenever the usable nodes could not hold it even if idle.
 	Code client.WaitCode
 	// Position is the gang's place in the queue, from 1, or 0 if it does not wait for GPUs. A gang that is
 	// temporarily outside the scheduler's queue, as after a failure, has the position at which it would return.

@@ -23,7 +23,7 @@ type WaitReason struct {
 	Victims []gang.ID `json:"victims,omitempty"`
 	// Moves is set if all the victims continue on other GPUs.
 	Moves bool `json:"moves,omitempty"`
-	// Model and SavesMillis accompany CodeWarmLane: the load time that waiting avoids.
+	// Model and SavesMillis accompany client.WaitWarmLane: the load time that waiting avoids.
 	Model       string `json:"model,omitempty"`
 	SavesMillis int64  `json:"saves_ms,omitempty"`
 	// StartsInMillis is the time to the expected start; 0 if unknown. The scheduler sets the
