@@ -338,7 +338,7 @@ func testCluster() []client.NodeStatus {
 	nodes[2].Why = "its plugins and keepers were last heard 12.4s ago"
 	nodes[2].HeartbeatAgeMillis = 12_400
 	nodes = append(nodes, client.NodeStatus{
-		ID: "70c4f1de-5a0b-4e52-9d0c-7b8f6a3e2199", Name: "spare", State: "unknown", Why: "no plugin has spoken for it", HeartbeatAgeMillis: -1,
+		ID: "70c4f1de-5a0b-4e52-9d0c-7b8f6a3e2199", Name: "spare", State: "unknown", Why: "no plugin has spoken for it", GPUs: []client.GPUStatus{}, HeartbeatAgeMillis: -1,
 	})
 	return nodes
 }
