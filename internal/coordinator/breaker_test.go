@@ -120,7 +120,7 @@ func TestBreaker_BoundsNodesBlamedForFailedLaunches(t *testing.T) {
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 		w.send(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: "memory exhausted"})
 	}
-	w.tickFor(blockedAfter + time.Second)
+	w.tickFor(blockedLaneTimeout + time.Second)
 	if got := w.nodesIn(client.NodeFull); len(got) != 1 || !w.breaker().Open {
 		t.Fatalf("%v are full, and the breaker is %+v", got, w.breaker())
 	}

@@ -21,8 +21,8 @@ const (
 	causeBudget scheduler.Cause = "budget"
 )
 
-// budgets tracks which tenants have used up their own budget or their organization's. It is derived
-// from the ledger, and stores nothing.
+// budgets tracks which tenants have used up their own budget or their organization's. It computes that from the usage
+// ledger, and writes nothing to Consul.
 type budgets struct {
 	cfg         *Config
 	step        *step.Step
@@ -31,14 +31,14 @@ type budgets struct {
 	lanes       *lanes.Pool
 	checkpoints *checkpoints.Manager
 
-	exhausted map[string]budgetVerdict // by tenant
-	due       time.Time
+	exhausted map[string]budgetVerdict // keyed by tenant
+	nextCheck time.Time
 }
 
 // budgetVerdict describes an exhausted budget. It is the zero value for a gang that may run.
 type budgetVerdict struct {
 	why  string
-	stop bool // also stop running gangs, instead of only holding queued ones
+	stop bool // whether running gangs are stopped too; queued gangs are always held
 }
 
 func (b *budgets) verdict(s *gang.Spec) budgetVerdict {
@@ -56,12 +56,12 @@ func (b *budgets) blocks(g *gangs.Gang) bool { return b.Exhausted(g) != "" }
 // enforce holds the queued gangs of tenants that have exhausted a budget, and stops their running gangs. The gangs
 // continue when the budget renews or is raised.
 func (b *budgets) enforce() {
-	if b.step.Now().Before(b.due) {
+	if b.step.Now().Before(b.nextCheck) {
 		return
 	}
 	before := *b
 	b.exhausted = b.exhaustedBudgets()
-	b.due = b.step.Now().Add(budgetInterval)
+	b.nextCheck = b.step.Now().Add(budgetInterval)
 	if !maps.Equal(before.exhausted, b.exhausted) {
 		for _, g := range b.gangs.All() {
 			if g.InEngine() && before.blocks(g) != b.blocks(g) {
@@ -74,15 +74,20 @@ func (b *budgets) enforce() {
 		return
 	}
 	for _, l := range b.lanes.All() {
-		if g := b.gangs.Active(l.Run()); g != nil && (!b.checkpoints.InGrace(g) || b.checkpoints.SavingOnRequest(g)) && b.verdict(g.Spec()).stop {
+		g := b.gangs.Active(l.Run())
+		if g == nil {
+			continue
+		}
+		alreadyStopping := b.checkpoints.InGrace(g) && !b.checkpoints.SavingOnRequest(g)
+		if !alreadyStopping && b.verdict(g.Spec()).stop {
 			b.step.Reserve()
 			b.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: causeBudget, By: b.step.Now().Add(checkpoints.MaxLastSave)})
 		}
 	}
 }
 
-// exhaustedBudgets returns the exhausted budgets, by tenant. Usage is the amount charged in the budget's period, plus
-// the uncharged usage of running gangs.
+// exhaustedBudgets returns the exhausted budgets, keyed by tenant. Usage is the amount charged in the budget's
+// period, plus the uncharged usage of running gangs.
 func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
 	rules := b.cfg.Policy
 	if !rules.HasBudgets() {
@@ -97,10 +102,10 @@ func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
 		}
 		return byPeriod[period]
 	}
-	out := make(map[string]budgetVerdict)
+	exhausted := make(map[string]budgetVerdict)
 	record := func(tenant string, budget policy.Budget, why string) {
 		if why != "" {
-			out[tenant] = budgetVerdict{cmp.Or(out[tenant].why, why), out[tenant].stop || !budget.KeepRunning}
+			exhausted[tenant] = budgetVerdict{cmp.Or(exhausted[tenant].why, why), exhausted[tenant].stop || !budget.KeepRunning}
 		}
 	}
 	checkTenant := func(tenant string, budget policy.Budget) {
@@ -116,15 +121,15 @@ func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
 			checkTenant(tenant, rules.Tenant(tenant).Budget)
 		}
 	}
-	shared := make(map[string]policy.Amount)
+	usedByOrganization := make(map[string]policy.Amount)
 	for _, t := range b.cfg.Rules.Tenants {
 		if budget := rules.Organizations[t.Organization]; budget.IsSet() {
-			shared[t.Organization] = shared[t.Organization].Plus(used(budget.Period)[t.Name])
+			usedByOrganization[t.Organization] = usedByOrganization[t.Organization].Plus(used(budget.Period)[t.Name])
 		}
 	}
 	for _, t := range b.cfg.Rules.Tenants {
 		budget := rules.Organizations[t.Organization]
-		record(t.Name, budget, budget.Exhausted(shared[t.Organization], b.step.Now(), "organization", t.Organization))
+		record(t.Name, budget, budget.Exhausted(usedByOrganization[t.Organization], b.step.Now(), "organization", t.Organization))
 	}
-	return out
+	return exhausted
 }

@@ -29,7 +29,7 @@ func TestBulkInput_NeedsFewSchedulingRounds(t *testing.T) {
 			for _, l := range w.core.lanes.All() {
 				w.core.lanes.Opened(l, w.version)
 			}
-			w.now = w.now.Add(blockedAfter + time.Second)
+			w.now = w.now.Add(blockedLaneTimeout + time.Second)
 			return msg.LaneJobsListed{}
 		},
 		"nodes that are down": func(w *world) msg.Input {

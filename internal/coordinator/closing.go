@@ -15,7 +15,7 @@ import (
 // keeper was never admitted closes immediately.
 func (st *stopper) endLane(l *lanes.Lane, why string) {
 	if st.lanes.BeginClose(l, why, dispositionOf(st.gangs.OfRun(l.Run()))) {
-		st.closed(l)
+		st.laneClosed(l)
 	}
 }
 
@@ -56,12 +56,12 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 	st.blameLoss(l, why)
 	st.failLost(l, why)
 	st.endLane(l, why)
-	st.lostDeadlines(l)
+	st.applyLostLaneDeadlines(l)
 }
 
-// lostDeadlines applies the deadlines of a lost lane. It detaches the lane's gang only after the keeper's lease, if
-// any, has expired, so that two attempts of a gang with a writable volume never run concurrently.
-func (st *stopper) lostDeadlines(l *lanes.Lane) {
+// applyLostLaneDeadlines applies the deadlines of a lost lane. If the keeper has a lease, the lane's gang is detached
+// only after the lease has expired. Otherwise two attempts of a gang with a writable volume could run concurrently.
+func (st *stopper) applyLostLaneDeadlines(l *lanes.Lane) {
 	reachable := l.Connected() && !st.nodes.Silent(l.UUIDs())
 	if reachable {
 		st.lanes.AwaitClose(l)
@@ -69,21 +69,21 @@ func (st *stopper) lostDeadlines(l *lanes.Lane) {
 			st.abandon(l)
 		}
 	}
-	// A record that was rebuilt after corruption names no GPUs, so no node can confirm its end.
+	// A lane's record that was rebuilt after corruption lists no GPUs, so no node can confirm that the lane has ended.
 	holdsNothing := len(l.UUIDs()) == 0 && l.Gang() == ""
 	switch {
 	case st.step.Now().Before(l.LeaseEnd()):
 	case !reachable && (!l.WasAdmitted() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
 		st.lanes.AllocationEnded(l)
-		st.closed(l)
+		st.laneClosed(l)
 	case l.Gang() != "":
 		st.lanes.Detach(l, st.settleRun)
 	}
 }
 
-// closed handles a lane whose processes are gone. It settles the gang before it frees the GPUs, so that a requeued
-// gang is back at its old queue position when the GPUs are reassigned.
-func (st *stopper) closed(l *lanes.Lane) {
+// laneClosed handles a lane whose processes are gone. It settles the gang before it frees the GPUs, so that a
+// requeued gang is back at its old queue position when the GPUs are reassigned.
+func (st *stopper) laneClosed(l *lanes.Lane) {
 	if st.lanes.Closed(l) {
 		st.settleRun(l.Run())
 		st.release(l)
@@ -98,7 +98,7 @@ func (st *stopper) release(l *lanes.Lane) {
 	}
 	if st.lanes.Release(l) {
 		st.health.Release(func(q gang.Quarantine) bool { return q.Lane == l.ID() })
-		st.nodes.Refresh(l.UUIDs()) // its node may have another ID by now
+		st.nodes.Refresh(l.UUIDs()) // the lane's node may have registered under another ID since the lane opened
 		st.dropNode(l.Node())
 	}
 	st.lanes.Delete(l)
@@ -117,8 +117,8 @@ func (st *stopper) abandon(l *lanes.Lane) {
 // dropNode deletes a node that was removed from Nomad, once none of its GPUs is in use. Its host's reports are kept,
 // because the node may only have left gangd's node pool, and may return.
 func (st *stopper) dropNode(id string) {
-	known := st.engine.Cluster().Node(id)
-	if !st.nodes.Removed(id) || known == nil || known.Used() != 0 {
+	node := st.engine.Cluster().Node(id)
+	if !st.nodes.Removed(id) || node == nil || node.Used() != 0 {
 		return
 	}
 	if err := st.engine.Send(scheduler.NodeGone{ID: id}); err != nil {

@@ -29,7 +29,7 @@ type Config struct {
 	Capacity capacity.Config
 	// RequiredCheck specifies when GPUs must pass a check.
 	RequiredCheck check.Requirement
-	// SealKey verifies the terms that keepers claim to have seen.
+	// SealKey verifies that a term which a keeper claims to have seen was announced by a real leader.
 	SealKey gang.SealKey
 	// ReadyTimeout is the default limit on the time from placement until all members are ready.
 	ReadyTimeout time.Duration
@@ -46,9 +46,9 @@ type Config struct {
 	// Retention is how long unused learned timings and the quarantines of replaced GPUs are kept. If it is 0, they
 	// and the usage history are kept forever.
 	Retention time.Duration
-	// Applied records each round of the engine. It may be nil.
+	// Applied is called with each event that the engine has applied, so that the event can be recorded. It may be nil.
 	Applied feed.Recorder
-	// AuditTimers, for tests, compares the index of deadlines with a full scan on every tick.
+	// AuditTimers makes every tick verify the timers against a full scan of the lanes and gangs. Only tests set it.
 	AuditTimers bool
 }
 
@@ -70,7 +70,7 @@ func (cfg *Config) readyTimeout(g *gangs.Gang) time.Duration {
 func (c *Core) reconfigure(in msg.Reconfigure) {
 	c.cfg.Apply(in)
 	c.pools.Reload(in.Capacity)
-	c.budgets.due = time.Time{}
+	c.budgets.nextCheck = time.Time{}
 	defer c.budgets.enforce()
 	if reflect.DeepEqual(c.cfg.Rules, c.engine.Rules()) {
 		return

@@ -84,7 +84,7 @@ type Core struct {
 	replies []pendingReply
 }
 
-// Engine returns the engine's rules and a snapshot of its state. Call it between two steps.
+// Engine returns the rules and a state snapshot of the scheduling engine. Call it only between two steps.
 func (c *Core) Engine() (scheduler.Config, scheduler.Snapshot) {
 	return c.cfg.Rules, c.engine.Snapshot()
 }
@@ -102,7 +102,7 @@ func (c *Core) Step(now time.Time, inputs ...msg.Input) msg.Effects {
 		}
 		c.beginDeciding()
 		c.queue.AdvancePipelines(c.stopper.endQueued)
-		c.conclude()
+		c.runEngine()
 		c.lanes.Dispatch(c.cfg.MaxOpening)
 		c.sendReplies()
 	})
@@ -180,7 +180,7 @@ func (c *Core) dispatch(in msg.Input) {
 		c.listLaneJobs(in.Jobs, c.step.Now().Add(-in.Age))
 		c.pools.NomadListed()
 	case msg.LaneJobChanged:
-		c.laneJob(in.Job)
+		c.laneJobChanged(in.Job)
 	case msg.LaneJobRemoved:
 		if l := c.lanes.Get(in.Lane); l != nil && l.Purge() == lanes.PurgeNone {
 			c.laneJobGone(l)
@@ -199,7 +199,7 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.LanePurged:
 		c.lanePurged(in)
 	case msg.GPUsSampled:
-		c.watchdog.sampled(in)
+		c.watchdog.recordSamples(in)
 	case msg.CacheReported:
 		if c.caches.Observe(in) {
 			c.lanes.FreeCache(in.UUIDs, c.stopper.closeIdle)
@@ -249,8 +249,9 @@ func (c *Core) dispatch(in msg.Input) {
 	}
 }
 
-// conclude runs the engine until no event is pending. Executing a decision can cause more events.
-func (c *Core) conclude() {
+// runEngine has the scheduling engine decide, and executes its decisions. It repeats until no event is pending,
+// because executing a decision can cause more events.
+func (c *Core) runEngine() {
 	c.checks.WithholdNew()
 	for c.caches.Flush(); c.engine.Undecided(); c.caches.Flush() {
 		c.strays.HoldGangs(c.queue.Delay)

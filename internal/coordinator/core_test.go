@@ -242,7 +242,7 @@ func TestBlockedLane_ContinuesOncePlaced(t *testing.T) {
 	lane := w.core.gangs.Get(id).Members()[0].Lane
 	w.send(msg.LaneBlocked{Lane: lane, Reason: "no devices match"})
 	w.send(msg.KeeperAdmit{Keeper: msg.Keeper{Lane: lane, Allocation: "alloc"}, Address: "10.0.0.1"})
-	w.now = w.now.Add(2 * blockedAfter)
+	w.now = w.now.Add(2 * blockedLaneTimeout)
 	w.core.Step(w.now, msg.Tick{})
 	if w.state(id) != gang.Launching {
 		t.Errorf("it is %s: %s", w.state(id), w.core.gangs.Get(id).Why())

@@ -44,7 +44,7 @@ func (c *Core) tick() {
 	c.nodes.ExpireWithheld()
 	c.warmups.reconcile(c.stopper.endQueued)
 	c.maintenance.WakeLanes()
-	c.deadlines()
+	c.applyDueDeadlines()
 	c.stats.Sample()
 	c.blockedJobs.Yield(c.stopper.closeIdle)
 	c.templateNodes.Prune(c.templates.Names(), c.gangs.OwnSets())
@@ -63,24 +63,25 @@ func (c *Core) tick() {
 	c.autoscale()
 }
 
-// laneDeadlines applies a lane's deadlines. nextLaneCheck must cover each of them.
-func (c *Core) laneDeadlines(l *lanes.Lane) {
+// applyLaneDeadlines acts on each of a lane's deadlines that has passed. A deadline that is added here must also be
+// added to nextLaneCheck.
+func (c *Core) applyLaneDeadlines(l *lanes.Lane) {
 	switch {
 	case l.State() == gang.LaneLost:
-		c.stopper.lostDeadlines(l)
+		c.stopper.applyLostLaneDeadlines(l)
 	case l.State() == gang.LaneClosed:
 		c.stopper.release(l)
 	case c.liveness.Overdue(l):
-		c.silentTooLong(l)
+		c.handleSilentLane(l)
 	case !l.PausedAt().IsZero() && c.gangs.Active(l.Run()) != nil:
 		c.resumeLane(l)
-	case l.State() == gang.LaneOpening && l.WaitsForNomad() && c.step.Now().Sub(l.BlockedSince()) > blockedAfter:
+	case l.State() == gang.LaneOpening && l.WaitsForNomad() && c.step.Now().Sub(l.BlockedSince()) > blockedLaneTimeout:
 		c.launcher.notPlaced(l)
 	case c.lanes.TakeVariableTimeout(l):
 		c.launcher.variableUnreadable(l)
 	case (l.State() == gang.LaneClosing || l.Yielding()) && l.Connected() && l.CloseOverdue(c.step.Now()):
 		c.stopper.abandon(l)
-	case l.State() == gang.LaneIdle && l.Gang() == "" && c.step.Deciding(): // before the leader is deciding, the node may not have reported
+	case l.State() == gang.LaneIdle && l.Gang() == "" && c.step.Deciding(): // until the leader starts to schedule, the lane's node may not have reported
 		if why := c.warmups.closeReason(l); why != "" {
 			c.stopper.closeIdle(l, why)
 		}
@@ -92,7 +93,9 @@ func (c *Core) laneDeadlines(l *lanes.Lane) {
 	c.lanes.RetryPurge(l)
 }
 
-func (c *Core) silentTooLong(l *lanes.Lane) {
+// handleSilentLane gives up on a lane that has been silent past its deadline, unless the reports that have already
+// arrived show how the lane ended.
+func (c *Core) handleSilentLane(l *lanes.Lane) {
 	if c.applyKnownEnd(l) {
 		return
 	}
@@ -104,17 +107,18 @@ func (c *Core) silentTooLong(l *lanes.Lane) {
 	c.stopper.loseLane(l, why)
 }
 
-// gangDeadlines applies an active gang's deadlines. nextGangCheck must cover each of them.
-func (c *Core) gangDeadlines(g *gangs.Gang) {
+// applyGangDeadlines acts on each of an active gang's deadlines that has passed. A deadline that is added here must
+// also be added to nextGangCheck.
+func (c *Core) applyGangDeadlines(g *gangs.Gang) {
 	c.stopper.stopForShutdown(g)
 	if c.gangs.Active(g.Run()) == nil {
 		return
 	}
 	c.gangs.RecordRunning(g)
 	switch {
-	case c.storeDeadline(g):
+	case c.applyStoreDeadline(g):
 	case g.Paced():
-		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g)+maxSleep) // its timer may be up to maxSleep away when its lanes are dispatched
+		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g)+maxTimerInterval) // once its lanes are dispatched, the gang's next check may be up to maxTimerInterval away
 	case g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
 		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
 	case g.State() == gang.Launching && c.step.Now().After(g.ReadyBy()):
@@ -130,14 +134,14 @@ func (c *Core) gangDeadlines(g *gangs.Gang) {
 			c.watchdog.checkHang(g)
 		}
 		if g.State() == gang.Running {
-			c.watchdog.unresponsiveDeadline(g)
+			c.watchdog.applyUnresponsiveDeadline(g)
 		}
 	}
 }
 
-// storeDeadline limits a wait for the blob store. It reports whether the gang's other
+// applyStoreDeadline fails a gang that has waited too long for the blob store. It reports whether the gang's other
 // deadlines are suspended.
-func (c *Core) storeDeadline(g *gangs.Gang) bool {
+func (c *Core) applyStoreDeadline(g *gangs.Gang) bool {
 	if why, _ := c.checkpoints.Awaited(g); why != "" {
 		if c.step.Now().Sub(time.UnixMilli(g.Times().Decided)) >= downloadOutageTimeout {
 			c.stopper.Fail(g, failure.BlobUnavailable, fmt.Sprintf("gave up after %s: %s", downloadOutageTimeout, why), nil)
@@ -163,7 +167,7 @@ func (c *Core) storeDeadline(g *gangs.Gang) bool {
 	return g.State() == gang.Launching || g.OnlyUploadsLeft() && !c.checkpoints.InGrace(g)
 }
 
-// autoscale runs a planning round if one is due.
+// autoscale runs a planning round of the autoscaler if one is due.
 func (c *Core) autoscale() {
 	if !c.pools.Due() {
 		return
@@ -174,8 +178,8 @@ func (c *Core) autoscale() {
 			c.removeNode(id)
 		}
 	}
-	c.conclude() // a gang that can start now is not demand for more nodes
-	c.step.Cut() // write the pools' records in a separate transaction
+	c.runEngine() // start the gangs that fit first, so that they do not count as demand for more nodes
+	c.step.Cut()  // write the pools' records in a separate transaction
 	c.pools.PlanRound()
 	c.step.Cut()
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// demand describes gangs to the engine, with their estimates, holds and node sets.
+// demand converts gangs to the scheduling engine's form, and adds their estimates, holds and node sets.
 type demand struct {
 	step          *step.Step
 	engine        *feed.Engine
@@ -61,7 +61,8 @@ func (d *demand) Arrived(g *gangs.Gang) {
 	d.forecasts.Arrived(d.ForForecast(g), d.step.Now())
 }
 
-// ForForecast is like ForEngine, but has no side effects. It therefore omits the node sets for cached weights.
+// ForForecast is like ForEngine, but has no side effects. It omits the node sets for cached weights, because
+// computing them changes the caches' state.
 func (d *demand) ForForecast(g *gangs.Gang) scheduler.Gang {
 	out := g.ForEngine()
 	out.Spec = d.estimator.Complete(g.Spec())

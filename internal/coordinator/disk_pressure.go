@@ -17,13 +17,15 @@ func (st *stopper) relieveDisk(uuids []string, p nodes.DiskPressure) {
 		return
 	}
 	onNode := st.lanes.Holding(uuids)
-	// Spare the offender if the node has idle lanes. They close on the next tick, which may free enough space, and
-	// the node then reports again.
+	// Do not stop the gang that filled the disk while the node has idle lanes. They close on the next tick, which may
+	// free enough space, and the node then reports again.
 	p.Offender = p.Offender && !slices.ContainsFunc(onNode, func(l *lanes.Lane) bool {
 		return l.Gang() == "" && l.Connected() && !l.Abandoned() && (l.State() == gang.LaneIdle || l.State() == gang.LaneClosing)
 	})
 	for _, l := range onNode {
-		if g := st.gangs.Active(l.Run()); st.disks.Observe(l, p) && g != nil {
+		g := st.gangs.Active(l.Run())
+		isOffender := st.disks.Observe(l, p)
+		if isOffender && g != nil {
 			kind, why, _ := st.disks.Explain(g)
 			st.Fail(g, kind, why, l)
 		}

@@ -13,34 +13,36 @@ import (
 )
 
 const (
-	// holdAfter is how long a node must have been uploading before it gets a hold job, so that short uploads need none.
-	holdAfter = time.Second
-	// holdPlacedAfter is the time after a lane has closed by which the hold job should be running.
-	holdPlacedAfter = holdAfter + 3*time.Second
+	// holdJobDelay is how long a node must have been uploading before it gets a hold job, so that short uploads need
+	// none. See drainGuard.
+	holdJobDelay = time.Second
+	// holdJobPlacementTime is how long after a lane has closed the node's hold job is expected to be running.
+	holdJobPlacementTime = holdJobDelay + 3*time.Second
 )
 
-// drainGuard makes a drain wait for a node's uploads. Nomad waits only for allocations, and places none on a node
-// that is draining, so a node with uploads must already have one:
+// drainGuard makes a Nomad drain wait for a node's uploads. A drain waits only for allocations, and Nomad places no
+// new allocation on a draining node. A node with pending uploads must therefore have an allocation before the drain
+// starts:
 //
 //   - The driver plugin keeps a closed lane's allocation running until the uploads end. If the node is draining, the
 //     guard postpones the purge that would stop the allocation.
-//   - A node that has uploads and no open lane gets a hold job, which exits when the uploads end. The purge also
-//     waits for that job, unless a gang may need the lane's GPUs.
-//   - A node with a local save gets the hold job immediately. The save's gang is queued and may need the GPUs, so no
-//     closed lane's allocation is kept.
+//   - A node that has uploads and no open lane gets a hold job: a Nomad job that exits when the uploads end. The purge
+//     of a closed lane waits until that job is placed, unless a gang may need the lane's GPUs.
+//   - A node with a local save (a checkpoint that is still only on its disk) gets the hold job immediately. The save's
+//     gang is queued and may need the GPUs, so no closed lane's allocation is kept.
 type drainGuard struct {
 	step  *step.Step
 	nodes *nodes.Registry
 	lanes *lanes.Index
 	queue *gangs.Queue
-	// uploading holds the hosts with pending uploads, by the UUID of their first GPU.
+	// uploading holds the hosts with pending uploads, keyed by the UUID of each host's first GPU.
 	uploading map[string]*uploadingHost
 }
 
 type uploadingHost struct {
-	uuids []string
-	since time.Time
-	held  bool
+	uuids      []string
+	since      time.Time
+	hasHoldJob bool
 	// hasSave is true if a local save is among the uploads.
 	hasSave bool
 }
@@ -65,11 +67,11 @@ func (d *drainGuard) driverUp(in msg.DriverUp) {
 func (d *drainGuard) holdNodes() {
 	for _, key := range step.SortedKeys(d.uploading) {
 		h := d.uploading[key]
-		if h.held || !d.needsHold(h) {
+		if h.hasHoldJob || !d.needsHold(h) {
 			continue
 		}
 		if node, _, _ := d.nodes.Locate(key); d.nodes.Observe(node).Eligible {
-			h.held = true
+			h.hasHoldJob = true
 			d.step.Act(msg.HoldNode{Node: node})
 		}
 	}
@@ -79,7 +81,7 @@ func (d *drainGuard) needsHold(h *uploadingHost) bool {
 	if h.hasSave {
 		return true
 	}
-	return d.step.Now().Sub(h.since) >= holdAfter && !slices.ContainsFunc(d.lanes.Holding(h.uuids), isOpen)
+	return d.step.Now().Sub(h.since) >= holdJobDelay && !slices.ContainsFunc(d.lanes.Holding(h.uuids), isOpen)
 }
 
 func isOpen(l *lanes.Lane) bool { return l.State() != gang.LaneClosed }
@@ -89,11 +91,11 @@ func (d *drainGuard) keepsAllocation(l *lanes.Lane) bool {
 	if l.DelaysDrain() && !d.step.Deciding() { // its node has yet to report to this leader
 		return true
 	}
-	o := d.nodes.Observe(l.Node())
-	if l.Allocation() == "" || !o.Uploading && !o.UploadsFailing {
+	node := d.nodes.Observe(l.Node())
+	if l.Allocation() == "" || !node.Uploading && !node.UploadsFailing {
 		return false
 	}
-	isNeeded := l.BlocksAnother() || !d.queue.Empty()
-	awaitsHold := !isNeeded && d.step.Now().Sub(l.ClosedAt()) < holdPlacedAfter
-	return o.Draining || awaitsHold
+	gpusNeeded := l.BlocksAnother() || !d.queue.Empty()
+	awaitsHold := !gpusNeeded && d.step.Now().Sub(l.ClosedAt()) < holdJobPlacementTime
+	return node.Draining || awaitsHold
 }

@@ -21,7 +21,7 @@ func TestDrainGuard_AllocationStaysUntilAJobHoldsTheNode(t *testing.T) {
 		}
 		w.runWithReports(time.Second)
 	}
-	w.runWithReports(holdPlacedAfter)
+	w.runWithReports(holdJobPlacementTime)
 	if w.jobs[k.job] != nil {
 		t.Error("the lane's job was not purged")
 	}

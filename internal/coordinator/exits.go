@@ -13,10 +13,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A program's own exit is final: a later stop does not change the outcome. The keeper records the exit on the node's
-// disk, and the driver plugin reports it on the keeper's behalf once the keeper is gone.
+// When a program exits by itself, that exit decides the outcome, even if gangd stops the attempt later. The keeper
+// records the exit on the node's disk. Once the keeper is gone, the driver plugin reports the recorded exit on its
+// behalf.
 
-// exitsReported handles the recorded exits of a host's keepers that exited without reaching this leader.
+// exitsReported handles the recorded exits that a host reports. They come from keepers that exited before they could
+// reach this leader.
 func (c *Core) exitsReported(uuids []string, exits []msg.RecordedExit) {
 	holders := c.lanes.Holding(uuids)
 	for _, l := range holders {
@@ -50,13 +52,13 @@ func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
 	if g == nil {
 		return
 	}
-	unknown := func(l *lanes.Lane) bool {
+	outcomeUnknown := func(l *lanes.Lane) bool {
 		if l.HeldExit() != nil {
 			return l.Connected() // the keeper's own reports may still be in flight
 		}
 		return g.Unfinished(l) && l.Allocation() != "" && (!l.Connected() || c.nodes.Silent(l.UUIDs()))
 	}
-	if c.gangs.Active(run) == nil || !slices.ContainsFunc(g.Lanes(), unknown) {
+	if c.gangs.Active(run) == nil || !slices.ContainsFunc(g.Lanes(), outcomeUnknown) {
 		c.applyExits(g)
 	}
 }
@@ -102,8 +104,8 @@ func (c *Core) awaitsRecordedExit(l *lanes.Lane) bool {
 	if g == nil || g.Spec().Video != "" || !g.Unfinished(l) || givenUp {
 		return false
 	}
-	undecided := c.gangs.Active(l.Run()) != nil || g.Restarting() && l.Awaited()
-	return undecided && l.Allocation() != "" && !c.nodes.DriverReachable(l.UUIDs())
+	outcomeOpen := c.gangs.Active(l.Run()) != nil || g.Restarting() && l.Awaited()
+	return outcomeOpen && l.Allocation() != "" && !c.nodes.DriverReachable(l.UUIDs())
 }
 
 // applyPostponedEnd applies Nomad's report that a lane's allocation has ended, if the report was postponed to wait
@@ -142,7 +144,7 @@ func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode in
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
 	case g.CauseGuessed():
 		c.gangs.CorrectCause(g, l, failure.RunnerFailed, why)
-	case stoppedAfterItsFailure(g):
+	case failedBeforeStop(g):
 		c.queue.FailInstead(g, why, l, c.checkpoints.StartupStep(g))
 	default:
 		return
@@ -150,10 +152,10 @@ func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode in
 	c.gangs.RecordExit(g, exitCode)
 }
 
-// stoppedAfterItsFailure reports whether a failure that is reported now must have happened before gangd stopped the
-// attempt. A keeper does not report failures after its own stop order, but a member can fail because a peer was
-// stopped.
-func stoppedAfterItsFailure(g *gangs.Gang) bool {
+// failedBeforeStop reports whether a program failure that arrives after gangd stopped the attempt must have happened
+// before that stop. A keeper reports no failures after it has received its own stop order. That alone is not proof,
+// because a member can also fail when a peer is stopped.
+func failedBeforeStop(g *gangs.Gang) bool {
 	a := g.EndedAttempt()
 	if g.State() != gang.Preempting || !g.AllProgramsExited() || a == nil {
 		return false

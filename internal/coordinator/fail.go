@@ -13,9 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Fail ends the current attempt, and applies package failure's verdict. culprit is the lane in which the failure was
-// observed, or nil. Whether the retries are exhausted is decided only after the processes are gone, because later
-// reports can still correct the cause.
+// Fail ends the current attempt, and applies the verdict that package failure gives for kind. culprit is the lane in
+// which the failure was observed, or nil. Fail does not check whether the retries are exhausted: settle does so once
+// the processes are gone, because later reports can still correct the cause.
 func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, culprit *lanes.Lane) {
 	st.gangs.DeductPause(g, culprit != nil)
 	if mayBeSymptom(kind) && st.checkpoints.RestartKilled(g) {
@@ -50,7 +50,7 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, culpr
 	if g.PastMaxRun(st.step.Now()) && (kind.Verdict().Response == failure.Retry && kind != failure.ResultLost || kind == failure.LeaderUnavailable) {
 		return failure.Fatal, fmt.Sprintf("exceeded max_run of %s; %s", g.Spec().MaxRun, why), culprit
 	}
-	if l, _ := st.shuttingDown(g); l != nil && kind.Verdict().Response == failure.Retry {
+	if l, _ := st.laneOnStoppingHost(g); l != nil && kind.Verdict().Response == failure.Retry {
 		return failure.NodeShutdown, fmt.Sprintf("%s is shutting down; %s", st.nodes.Name(l.Node()), why), l
 	}
 	if l := st.liveness.SuspectMember(g); l != nil && mayBeSymptom(kind) {
@@ -72,7 +72,7 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, culpr
 	if culprit != nil && !g.BadModel() && kind.Verdict().Response == failure.Retry && st.lanes.TakeRefusal(culprit, g.Run()) {
 		kind = failure.AfterRefusal
 	}
-	if l := g.WaitingForStore(); l != nil && g.State() == gang.Launching && mayBeSymptom(kind) { // its peers gave up on the rendezvous
+	if l := g.WaitingForStore(); l != nil && g.State() == gang.Launching && mayBeSymptom(kind) { // the other members timed out waiting for the member that is blocked on the store
 		return failure.BlobUnavailable, why + "; " + l.DescribeStoreWait(st.nodes.Name), l
 	}
 	if culprit != nil && culprit.EndedIdle() && !g.BadModel() && mayBeSymptom(kind) && failure.LaneEnded.Streak(g.Attempts()) < maxEndedLanes {
@@ -90,7 +90,7 @@ func mayBeSymptom(kind failure.Kind) bool {
 func (st *stopper) blameUnresponsive(g *gangs.Gang, l *lanes.Lane, why string) (failure.Kind, string, *lanes.Lane) {
 	st.lanes.Retire(l)
 	kind := failure.GPUUnresponsive
-	if kind.Streak(g.Attempts()) >= maxUnresponsive {
+	if kind.Streak(g.Attempts()) >= maxUnresponsiveAttempts {
 		kind = failure.GPUFailed
 	}
 	return kind, fmt.Sprintf("GPU %d of member %d on %s has not responded to NVML for %s; %s",
@@ -100,7 +100,7 @@ func (st *stopper) blameUnresponsive(g *gangs.Gang, l *lanes.Lane, why string) (
 // blameSwitch returns SwitchFailed if a lane broke while it was switching models, and otherwise kind. Such a failure
 // is not the gang's fault, because the gang has not run anything in the lane.
 func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, culprit *lanes.Lane) failure.Kind {
-	switching := culprit != nil && (culprit.Switching() || culprit.Switched() && culprit.Awaited()) // a new leader cannot tell until the keeper reconnects
+	switching := culprit != nil && (culprit.Switching() || culprit.Switched() && culprit.Awaited()) // a new leader does not know whether the switch has finished until the keeper reconnects
 	broke := kind == failure.NotReady || kind == failure.RunnerFailed || kind == failure.NodeLost
 	if !switching || !broke || g.State() != gang.Launching || g.BadModel() {
 		return kind
@@ -112,8 +112,8 @@ func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, culprit *lanes.
 // lossKind classifies the loss of a member. A keeper with a writable volume stops its run if it cannot reach a
 // leader, which counts as LeaderUnavailable.
 func (st *stopper) lossKind(l *lanes.Lane) failure.Kind {
-	absent := l.Awaited() || !l.Connected() && st.liveness.InOutage()
-	if absent && st.lanes.Lease(l) > 0 && st.reclaims.TakenNode(gang.Placement{{Node: l.Node()}}) == "" {
+	disconnected := l.Awaited() || !l.Connected() && st.liveness.InOutage()
+	if disconnected && st.lanes.Lease(l) > 0 && st.reclaims.TakenNode(gang.Placement{{Node: l.Node()}}) == "" {
 		return failure.LeaderUnavailable
 	}
 	return failure.NodeLost
@@ -164,7 +164,7 @@ func (st *stopper) blameLoss(l *lanes.Lane, why string) {
 // endedByNomad requeues the gang of a lane that Nomad or an operator stopped. That spends no retry,
 // even if a peer reported the loss first. Stops that gangd itself requested are ignored.
 func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
-	if !st.nodes.ShutdownBy(l.UUIDs()).IsZero() { // the host stops lanes as Nomad does
+	if !st.nodes.ShutdownBy(l.UUIDs()).IsZero() { // to the keeper, a host shutdown looks like a stop by Nomad
 		why = fmt.Sprintf("member %d on %s was stopped because the node is shutting down", l.Member(), st.nodes.Name(l.Node()))
 	}
 	g := st.gangs.OfRun(l.Run())
@@ -179,22 +179,22 @@ func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
 
 // templateRejected handles a node that rejected a lane's template. The first rejection is tolerated, because one node
 // may have a different plugin version, or lack a value or program that the template names. A second rejection fails
-// the gang, because each further attempt could preempt other gangs. A rejection by the same node in a later attempt
-// also counts, because the gang returns there only as a last resort.
-func (st *stopper) templateRejected(l *lanes.Lane, what, why string) {
+// the gang, because each further attempt could preempt other gangs. The second rejection may come from the same node
+// in a later attempt, because the gang returns to that node only if no other is available.
+func (st *stopper) templateRejected(l *lanes.Lane, problem, why string) {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil {
 		return
 	}
-	first, repeated := st.gangs.TemplateRejected(g, l.Node())
+	firstNode, repeated := st.gangs.TemplateRejected(g, l.Node())
 	if !repeated || st.gangs.Active(l.Run()) == nil {
 		return
 	}
-	who := "two nodes"
-	if first == l.Node() {
-		who = fmt.Sprintf("in two attempts, node %s", st.nodes.Name(l.Node()))
+	rejecters := "two nodes"
+	if firstNode == l.Node() {
+		rejecters = fmt.Sprintf("in two attempts, node %s", st.nodes.Name(l.Node()))
 	}
-	st.Fail(g, failure.TemplateBroken, fmt.Sprintf("template %s: %s %s: %s", g.Template(), who, what, why), l)
+	st.Fail(g, failure.TemplateBroken, fmt.Sprintf("template %s: %s %s: %s", g.Template(), rejecters, problem, why), l)
 }
 
 // checkpointRejected ends an attempt whose runner rejected its checkpoint, without spending a retry.
@@ -207,36 +207,36 @@ func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) 
 	st.stop(g, gang.Preempting, "", why, l)
 }
 
-// probeFinished settles a gang that was waiting for a network probe. isolated is the reason if an isolated node
-// caused the failure, which then spends no retry.
-func (st *stopper) probeFinished(g *gangs.Gang, isolated string) {
-	if isolated != "" {
-		st.gangs.CorrectAndRefund(g, nil, failure.NodeUnreachable, isolated)
+// probeFinished settles a gang that was waiting for a network probe. If an isolated node caused the gang's failure,
+// isolationReason describes that, and the failure spends no retry. Otherwise isolationReason is empty.
+func (st *stopper) probeFinished(g *gangs.Gang, isolationReason string) {
+	if isolationReason != "" {
+		st.gangs.CorrectAndRefund(g, nil, failure.NodeUnreachable, isolationReason)
 	}
 	st.settle(g)
 }
 
 // isolate quarantines the GPUs of a lane whose processes cannot be killed.
-func (st *stopper) isolate(uuids []string, why gang.Quarantine) {
-	st.health.Quarantine(uuids, why)
-	st.evacuate(uuids, why)
+func (st *stopper) isolate(uuids []string, quarantine gang.Quarantine) {
+	st.health.Quarantine(uuids, quarantine)
+	st.evacuate(uuids, quarantine)
 }
 
-// evacuate stops any other gang that was placed on newly quarantined GPUs, whose results may also be wrong.
-func (st *stopper) evacuate(uuids []string, why gang.Quarantine) {
-	for _, u := range uuids {
-		l := st.lanes.Holder(u)
-		if l == nil || l.ID() == why.Lane || l.Run() == (msg.Run{Gang: why.Gang, Attempt: why.Attempt}) {
+// evacuate stops the other gangs that were placed on newly quarantined GPUs, because their results may also be wrong.
+func (st *stopper) evacuate(uuids []string, quarantine gang.Quarantine) {
+	for _, uuid := range uuids {
+		l := st.lanes.Holder(uuid)
+		if l == nil || l.ID() == quarantine.Lane || l.Run() == (msg.Run{Gang: quarantine.Gang, Attempt: quarantine.Attempt}) {
 			continue
 		}
 		g := st.gangs.Active(l.Run())
 		if g == nil {
 			continue // an idle lane closes on the next tick
 		}
-		if why.Lane == "" && g.State() == gang.Running {
+		if quarantine.Lane == "" && g.State() == gang.Running {
 			st.gangs.DiscardResults(g, 1)
 		}
-		cause := gang.WithoutQuotes(why.Why) // the reason may quote another tenant's runner
-		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{u}), l.Member(), st.nodes.Name(l.Node()), cause), l)
+		cause := gang.WithoutQuotes(quarantine.Why) // the reason may quote another tenant's runner
+		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{uuid}), l.Member(), st.nodes.Name(l.Node()), cause), l)
 	}
 }

@@ -169,7 +169,7 @@ func (h *successor) takeOver(found msg.Restored) {
 		h.send(msg.DriverUp{UUIDs: step.SortedKeys(v.Devices)})
 	}
 	for range 3 {
-		h.now = h.now.Add(warmUp)
+		h.now = h.now.Add(nodeReportTimeout)
 		h.send(msg.Tick{})
 	}
 	h.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: 1}}})

@@ -150,7 +150,7 @@ func TestWrongResult_AfterThePeersHaveFinished(t *testing.T) {
 	g := w.core.gangs.Get(id)
 	first := g.Lanes()[0]
 	want := []string{first.UUIDs()[0]}
-	w.core.doneEarly(g, g.Lanes()[1])
+	w.core.freeFinishedMember(g, g.Lanes()[1])
 	w.send(msg.KeeperError{Keeper: first.Keeper(), Run: g.Run(), Class: msg.ClassCorrupt, Culprit: ptr(0), Message: "decoder"})
 	if got := w.inQuarantine(); !slices.Equal(got, want) || g.State() == gang.Running || g.State().Terminal() {
 		t.Errorf("the gang is %s; in quarantine are %v, want %v", g.State(), got, want)

@@ -26,7 +26,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 		return
 	}
 	c.templates.Started(l.Template())
-	c.applyExitsOnceAllKnown(l.Run()) // before the keeper repeats its own reports
+	c.applyExitsOnceAllKnown(l.Run()) // apply recorded exits before the keeper repeats its own reports
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.epochRaised:
 		// The keeper would refuse every order, so only Nomad can stop it.
@@ -37,7 +37,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 		c.step.Log("a lost lane has reconnected; stopping it", "lane", l.ID(), "node", c.nodes.Name(l.Node()))
 		c.stopper.endLane(l, l.Why())
 	case in.Run.Gang != "" && in.Run != l.Run() && (in.State == msg.KeeperBusy || in.State == msg.KeeperIdle && l.State() == gang.LaneBusy):
-		c.runMismatch(l, in)
+		c.handleRunMismatch(l, in)
 	case c.launcher.readmitSwitched(l, in):
 	case l.Gang() == "" && l.State() == gang.LaneIdle && in.State == msg.KeeperIdle:
 		c.step.Act(msg.AdmitLane{To: l.Keeper()})
@@ -49,8 +49,8 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	}
 }
 
-// admitStray handles a keeper whose run has no record. If a snapshot restore has brought back an earlier attempt of
-// the same gang, that earlier attempt is stopped.
+// admitStray handles a stray keeper: one whose run has no record in Consul. If the restore of a Consul snapshot has
+// brought back an earlier attempt of the same gang, that earlier attempt is stopped.
 func (c *Core) admitStray(in msg.KeeperAdmit) {
 	c.strays.Admit(in)
 	if g := c.gangs.Get(in.Run.Gang); g != nil && c.gangs.Active(g.Run()) != nil && c.strays.Runs(g) {
@@ -58,8 +58,8 @@ func (c *Core) admitStray(in msg.KeeperAdmit) {
 	}
 }
 
-// resumeLane resumes the paused ranks of an active attempt. It first gives lanes without a record time to report,
-// because they may be running a later attempt.
+// resumeLane resumes the paused ranks of an active attempt. After a failover it first waits for the lanes that have
+// no record to report, because they may be running a later attempt of the same gang.
 func (c *Core) resumeLane(l *lanes.Lane) {
 	if (!c.strays.Listed() || c.strays.Unreported() != "") && c.step.Now().Sub(c.restoredAt) < lanes.FailoverGrace {
 		return
@@ -88,13 +88,14 @@ func (c *Core) raiseEpoch(in msg.KeeperAdmit) {
 	c.step.Write(gang.Batch{{Key: gang.EpochKey, Value: strconv.AppendUint(nil, epoch, 10)}})
 }
 
-// runMismatch handles a lane that is running, or has run, a different attempt from the one in its record. The
-// recorded gang is requeued. The lane is closed, unless it is busy with work that is newer than the records.
-func (c *Core) runMismatch(l *lanes.Lane, in msg.KeeperAdmit) {
+// handleRunMismatch handles a lane that is running, or has run, a different attempt from the one in its record. The
+// recorded gang is requeued. The lane is closed, unless it is running an attempt that is newer than the records in
+// Consul.
+func (c *Core) handleRunMismatch(l *lanes.Lane, in msg.KeeperAdmit) {
 	why := fmt.Sprintf("lane %s on %s is running an attempt that does not match its record in Consul", l.ID(), c.nodes.Name(l.Node()))
-	newer := in.State == msg.KeeperBusy && l.Purge() == lanes.PurgeNone && !c.strays.Superseded(in.Run)
+	newerThanRecord := in.State == msg.KeeperBusy && l.Purge() == lanes.PurgeNone && !c.strays.Superseded(in.Run)
 	c.lanes.Retire(l)
-	if newer {
+	if newerThanRecord {
 		c.lanes.SuppressOrders(l)
 	} else {
 		c.step.Log("closing a lane that is running an unexpected gang", "lane", l.ID(), "gang", l.Gang(), "runs", in.Run.Gang, "attempt", in.Run.Attempt)
@@ -105,9 +106,9 @@ func (c *Core) runMismatch(l *lanes.Lane, in msg.KeeperAdmit) {
 	} else {
 		c.stopper.endLane(l, why)
 	}
-	if newer {
+	if newerThanRecord {
 		c.strays.Adopt(l)
-		c.lanes.Disown(l, c.stopper.closed)
+		c.lanes.Disown(l, c.stopper.laneClosed)
 		c.admitStray(in)
 	}
 }

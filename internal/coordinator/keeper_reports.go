@@ -36,7 +36,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.applyExitsOnceAllKnown(l.Run())
 	case msg.KeeperReady:
 		c.lanes.EndLoad(l)
-		c.launcher.ready(l)
+		c.launcher.laneReady(l)
 	case msg.KeeperModelReady:
 		c.launcher.modelReady(l, in)
 	case msg.KeeperParking:
@@ -44,14 +44,14 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	case msg.KeeperSwitchFailed:
 		c.launcher.switchFailed(l, in)
 	case msg.KeeperAccepted:
-		c.launcher.accepted(l, in)
+		c.launcher.startAccepted(l, in)
 		c.followMemberZero(l)
 	case msg.KeeperRanksDone:
 		c.ranksDone(l, in)
 	case msg.KeeperStage:
 		c.gangs.ObserveStage(l, in)
 	case msg.KeeperStep:
-		c.watchdog.steps(l, in)
+		c.watchdog.recordSteps(l, in)
 	case msg.KeeperSaved:
 		c.checkpoints.ShardsSaved(l, in)
 	case msg.KeeperSaveStatus:
@@ -77,18 +77,18 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.lanes.ObserveClocks(l, in)
 	case msg.KeeperDiskPressure:
 		if c.disks.Observe(l, in.Pressure) {
-			c.lanes.Retire(l) // its files are deleted only when it closes
+			c.lanes.Retire(l) // the lane's files are deleted only when it closes
 		}
 	case msg.KeeperResult:
-		c.result(l, in)
+		c.resultReported(l, in)
 	case msg.KeeperError:
 		c.runnerError(l, in)
 	case msg.KeeperWarning:
 		c.watchdog.runnerWarning(l, in)
 	case msg.KeeperRankExit:
-		c.rankExit(l, in)
+		c.rankExited(l, in)
 	case msg.KeeperEnded:
-		c.endedRun(l, in)
+		c.runEnded(l, in)
 	case msg.KeeperRefused:
 		c.orderRefused(l, in)
 	case msg.KeeperClosed:
@@ -98,7 +98,8 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	}
 }
 
-func (c *Core) result(l *lanes.Lane, in msg.KeeperResult) {
+// resultReported records a member's result. If the attempt is no longer active, the result is kept as partial output.
+func (c *Core) resultReported(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.OfRun(in.Run); g != nil && in.Exited && l.Run() == in.Run {
 		c.gangs.MemberExited(g, l.Member(), in)
 	} else if g := c.gangs.Active(in.Run); g != nil {
@@ -108,6 +109,7 @@ func (c *Core) result(l *lanes.Lane, in msg.KeeperResult) {
 	}
 }
 
+// storeWaitChanged handles a keeper's report that it has started or stopped waiting for the blob store.
 func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	if l.Run() != in.Run {
 		return
@@ -133,8 +135,8 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	c.step.Notify(g.ID())
 }
 
-// endedRun handles the end of a run in one lane. The cause of a failure was usually reported earlier.
-func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
+// runEnded handles the end of a run in one lane. If the run failed, the keeper has usually reported the cause earlier.
+func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
 	if l.Run() != in.Run {
 		return
 	}
@@ -151,11 +153,11 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	}
 	where := fmt.Sprintf("member %d on %s", l.Member(), c.nodes.Name(l.Node()))
 	if in.Outcome == msg.OutcomeYielded || l.Yielding() && in.Outcome == msg.OutcomeSucceeded {
-		if g := c.gangs.Active(in.Run); g != nil { // a snapshot restore has erased the stop request
+		if g := c.gangs.Active(in.Run); g != nil { // the restore of a Consul snapshot has erased the stop request
 			c.stopper.stop(g, gang.Preempting, "", where+" left the run, but Consul has no record of a stop request", l)
 		}
 		if l.Run() == in.Run {
-			c.stopper.vacated(l)
+			c.stopper.laneVacated(l)
 		}
 		return
 	}
@@ -171,7 +173,7 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	case in.Outcome == msg.OutcomeSucceeded:
 		c.lanes.Succeeded(l)
 		c.stopper.finish(g)
-		c.doneEarly(g, l)
+		c.freeFinishedMember(g, l)
 	case in.Outcome == msg.OutcomeLeaseExpired:
 		c.stopper.Fail(g, failure.LeaderUnavailable, fmt.Sprintf("%s ended: %s", where, in.Message), l)
 	case in.Outcome == msg.OutcomeStoreFailed:
@@ -181,8 +183,9 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	}
 }
 
-// doneEarly frees the lane of a member that finishes before its peers, as while member 0 decodes a video.
-func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
+// freeFinishedMember frees the lane of a member that finishes before its peers. For example, the other members are
+// done while member 0 still decodes a video.
+func (c *Core) freeFinishedMember(g *gangs.Gang, l *lanes.Lane) {
 	if g.State() == gang.Running && l.Member() == 0 {
 		c.step.Notify(g.ID()) // the other members may never exit
 	}
@@ -190,11 +193,11 @@ func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
 		return // another gang that took only this lane would unload the model from all the lanes
 	}
 	if g.Plain() || l.Resets() {
-		return // its other members may run for days, and must remain preemptible
+		return // the gang's other members may run for days, and must remain preemptible
 	}
 	if g.State() == gang.Running && c.lanes.Reusable(l) {
-		c.engine.Ending(g.Run()) // its other GPUs will soon be free too
-		c.stopper.vacated(l)
+		c.engine.Ending(g.Run()) // the gang's other GPUs will soon be free too
+		c.stopper.laneVacated(l)
 	}
 }
 
@@ -203,7 +206,7 @@ func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
 func (c *Core) orderRefused(l *lanes.Lane, in msg.KeeperRefused) {
 	switch {
 	case l.Yielding() && l.Run() == in.Run:
-		c.stopper.vacated(l)
+		c.stopper.laneVacated(l)
 	case l.State() == gang.LaneClosing && l.Run() == in.Run:
 		c.step.Act(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
 	default:
@@ -247,7 +250,7 @@ func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	default:
 		c.stopper.failLost(l, in.Reason)
 	}
-	c.stopper.closed(l)
+	c.stopper.laneClosed(l)
 	c.applyPostponedEnd(l)
 }
 
@@ -303,10 +306,10 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	c.gangs.RecordExit(g, in.ExitCode)
 }
 
-// rankExit handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
-func (c *Core) rankExit(l *lanes.Lane, in msg.KeeperRankExit) {
+// rankExited handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
+func (c *Core) rankExited(l *lanes.Lane, in msg.KeeperRankExit) {
 	c.lanes.Retire(l)
-	if c.parkingOOM(l, in) {
+	if c.handleParkingOOM(l, in) {
 		return
 	}
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
@@ -341,8 +344,8 @@ func (c *Core) mountHung(l *lanes.Lane, in msg.KeeperError) {
 	c.stopper.failOrRefund(l, failure.MountHung, fmt.Sprintf("mount %s does not respond on %s: %s", mounts, c.nodes.Name(l.Node()), in.Message))
 }
 
-// weightsUnusable handles a lane whose keeper found a version evicted, modified or discarded.
-// The node repairs its copy even if the lane is idle or its attempt has already ended.
+// weightsUnusable handles a lane whose keeper found that its pinned weights were evicted, modified or discarded. The
+// node repairs its copy even if the lane is idle or its attempt has already ended.
 func (c *Core) weightsUnusable(l *lanes.Lane, message string) {
 	c.lanes.Retire(l)
 	for digest := range strings.SplitSeq(l.Pins(), "+") {
@@ -356,9 +359,9 @@ func (c *Core) weightsUnusable(l *lanes.Lane, message string) {
 	}
 }
 
-// parkingOOM handles an OOM kill if parked models may have caused it, and reports whether it handled the kill. The
-// next attempt runs without parked models, so an OOM kill in that attempt counts as an ordinary failure.
-func (c *Core) parkingOOM(l *lanes.Lane, in msg.KeeperRankExit) bool {
+// handleParkingOOM handles an OOM kill if parked models may have caused it, and reports whether it handled the kill.
+// The next attempt runs without parked models, so an OOM kill in that attempt counts as an ordinary failure.
+func (c *Core) handleParkingOOM(l *lanes.Lane, in msg.KeeperRankExit) bool {
 	g := c.gangs.OfRun(l.Run())
 	if !in.OOMKilled || !l.HoldsOtherModels() || g == nil || g.PreviousFailure() == failure.ParkingOOM {
 		return false

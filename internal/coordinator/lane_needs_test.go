@@ -31,7 +31,7 @@ func TestIncompatibleVolume_FailsUnlessExclusive(t *testing.T) {
 		for attempt := range maxVolumeMismatches {
 			w.until(2, "an attempt", func() bool { return g.State() == gang.Launching && len(g.Attempts()) == attempt })
 			w.send(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: `1 filtered by constraint "missing compatible host volumes"`, Mismatch: true})
-			w.tickFor(blockedAfter + time.Second)
+			w.tickFor(blockedLaneTimeout + time.Second)
 		}
 		w.until(2, "the end", func() bool { return g.State().Terminal() })
 		if g.State() != want || want == gang.Failed && !strings.Contains(g.Why(), "attachment_mode") {

@@ -12,9 +12,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// blockedAfter is how long a lane may stay blocked in Nomad before its attempt fails. The previous allocation on its
-// GPUs may still be ending.
-const blockedAfter = 5 * time.Second
+// blockedLaneTimeout is how long a lane may stay blocked in Nomad before its attempt fails. A short block is normal,
+// because the previous allocation on the lane's GPUs may still be ending.
+const blockedLaneTimeout = 5 * time.Second
 
 // listLaneJobs reconciles the lanes with Nomad's complete list of their parent jobs.
 func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
@@ -29,14 +29,14 @@ func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 		if l.Purge() == lanes.PurgeDone {
 			c.lanes.PurgeAgain(l)
 		}
-		c.laneJob(j)
+		c.laneJobChanged(j)
 	}
 	c.strays.Prune(listed)
 	for _, l := range c.lanes.All() {
 		switch {
-		case listed[l.ID()] || l.Stage() < lanes.Dispatched || listedAt.Sub(l.OpenedAt()) <= blockedAfter:
+		case listed[l.ID()] || l.Stage() < lanes.Dispatched || listedAt.Sub(l.OpenedAt()) <= blockedLaneTimeout:
 		case l.Inherited() && l.PlacedAllocation() == "" && l.Allocation() != "" && c.gangs.Active(l.Run()) != nil:
-			// This agent may have the wrong namespace. If the job is really gone, Nomad stops the keeper.
+			// This agent may be configured with the wrong Nomad namespace. If the job is really gone, Nomad stops the keeper.
 			c.lanes.JobUnlisted(l)
 		default:
 			c.laneJobGone(l)
@@ -44,16 +44,17 @@ func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 	}
 }
 
-// laneJob applies the state of a lane's allocation. Updates often arrive after the lane was deleted. Only a live
-// allocation is then treated as a stray, because a deposed leader's call can reopen a purged lane.
-func (c *Core) laneJob(j msg.LaneJob) {
+// laneJobChanged applies the state of a lane's allocation. Updates often arrive after the lane was deleted, and most
+// of those are ignored. A live allocation of a deleted lane is treated as a stray, because a deposed leader's call to
+// Nomad can reopen a purged lane.
+func (c *Core) laneJobChanged(j msg.LaneJob) {
 	l := c.lanes.Get(j.Lane)
 	if l == nil {
-		node, late := c.lanes.RecentlyDeleted(j.Lane)
-		if late && j.Allocation != "" {
+		node, recentlyDeleted := c.lanes.RecentlyDeleted(j.Lane)
+		if recentlyDeleted && j.Allocation != "" {
 			c.health.EndBackoff(node)
 		}
-		if c.strays.Tracks(j.Lane) || !j.Ended && !j.Ending && (!late || j.Allocation != "") {
+		if c.strays.Tracks(j.Lane) || !j.Ended && !j.Ending && (!recentlyDeleted || j.Allocation != "") {
 			c.strays.Observe(j)
 		}
 		return
@@ -66,7 +67,7 @@ func (c *Core) laneJob(j msg.LaneJob) {
 		return // Nomad has only missed heartbeats, which says nothing about the processes
 	}
 	if j.Preempted && (l.Allocation() == "" || j.Allocation == l.Allocation()) {
-		c.preempted(l, j.Message)
+		c.preemptedByNomad(l, j.Message)
 	}
 	if !j.Ended || (l.Allocation() != "" && j.Allocation != "" && j.Allocation != l.Allocation()) {
 		return
@@ -103,7 +104,7 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 	case j.Lost && g != nil:
 		c.stopper.Fail(g, failure.NodeExcluded, why, l)
 	case l.Inherited() && l.Allocation() == "" && g != nil:
-		// Its keeper gives up when no leader admits it, as during a Consul outage.
+		// The keeper gives up when no leader admits it, as happens during a Consul outage.
 		c.stopper.Fail(g, failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
 	case l.State() == gang.LaneOpening || l.State() == gang.LaneIdle:
 		c.stopper.failNotReady(l, why)
@@ -114,7 +115,7 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 	}
 	c.pools.LaneInterrupted(l)
 	c.stopper.awaitLostWriter(l) // Nomad does not wait for processes that hang in a write
-	c.stopper.closed(l)
+	c.stopper.laneClosed(l)
 }
 
 // laneJobGone handles a lane whose Nomad job was stopped or purged. Its gang is requeued even if the keeper is still
@@ -129,7 +130,7 @@ func (c *Core) laneJobGone(l *lanes.Lane) {
 	c.pools.LaneInterrupted(l)
 	c.stopper.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.Member(), c.nodes.Name(l.Node()), why))
 	if l.Allocation() == "" {
-		c.stopper.closed(l)
+		c.stopper.laneClosed(l)
 	}
 }
 
@@ -156,7 +157,7 @@ func (c *Core) laneOpened(in msg.LaneOpened) {
 		c.stopper.Fail(g, failure.Fatal, in.Err.Error(), nil)
 	case errors.Is(in.Err, msg.ErrTemplate):
 		c.stopper.Fail(g, failure.TemplateUnavailable, templates.Unavailable(g.Template(), in.Err), nil)
-	case errors.Is(in.Err, msg.ErrTemplateVersion): // the lane requested the newest version, which cannot be gone
+	case errors.Is(in.Err, msg.ErrTemplateVersion): // the lane requested no particular version, so there is no version to drop
 		c.stopper.failNotReady(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.Node()), in.Err))
 	default:
 		c.launcher.notOpened(g, l, in.Err)
@@ -165,9 +166,9 @@ func (c *Core) laneOpened(in msg.LaneOpened) {
 
 // closeIdleOnNode closes the idle lanes on the node of a blocked lane. They hold CPU and memory that the engine counts as free.
 func (c *Core) closeIdleOnNode(l *lanes.Lane) {
-	for _, o := range c.lanes.All() {
-		if o.Node() == l.Node() {
-			c.stopper.closeIdle(o, "CPU and memory are needed for another gang")
+	for _, other := range c.lanes.All() {
+		if other.Node() == l.Node() {
+			c.stopper.closeIdle(other, "CPU and memory are needed for another gang")
 		}
 	}
 }
@@ -184,11 +185,11 @@ func (c *Core) lanePurged(in msg.LanePurged) {
 	}
 }
 
-// preempted requeues the gang of a lane that Nomad preempted, without spending a retry.
-// The gang backs off and avoids the node, so that it is not preempted repeatedly.
-func (c *Core) preempted(l *lanes.Lane, by string) {
+// preemptedByNomad requeues the gang of a lane that Nomad preempted, without spending a retry. The gang backs off and
+// avoids the node, so that it is not preempted repeatedly.
+func (c *Core) preemptedByNomad(l *lanes.Lane, message string) {
 	g := c.gangs.OfRun(l.Run())
-	why := fmt.Sprintf("member %d on %s was preempted by Nomad: %s", l.Member(), c.nodes.Name(l.Node()), by)
+	why := fmt.Sprintf("member %d on %s was preempted by Nomad: %s", l.Member(), c.nodes.Name(l.Node()), message)
 	switch {
 	case g == nil || l.Stage() >= lanes.Done || !c.lanes.Preempted(l):
 	case c.gangs.Active(l.Run()) != nil:

@@ -21,7 +21,7 @@ func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 34, 1, 1)
 			id, _ := w.running(1, simSpec(8, 8))
-			w.now = w.now.Add(2 * blockedAfter)
+			w.now = w.now.Add(2 * blockedLaneTimeout)
 			w.send(msg.LaneJobsListed{Age: c.age})
 			if state := w.state(id); (state == gang.Running) != c.keepsRunning {
 				t.Errorf("the gang is %s after a list without its lane", state)

@@ -107,11 +107,11 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 		return
 	}
 	if in.State != msg.KeeperBusy && in.Run != g.Run() && ln.lanes.TooOldFor(l, g.ID()) {
-		ln.outdatedKeeper(g, l)
+		ln.rejectOutdatedKeeper(g, l)
 		return
 	}
 	switch {
-	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets(): // an idle keeper that resets may have missed its admission
+	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets(): // the idle keeper of a lane that resets between gangs may have missed its admission
 		ln.admitToLoad(g, l)
 	case in.State == msg.KeeperBusy:
 		ln.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // the keeper may have missed an update of max_run
@@ -125,7 +125,7 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	case msg.KeeperIdle:
 		ln.lanes.ReturnedIdle(l)
 		if vacant := l.Resets() && in.Run.Gang != "" && in.Run != g.Run(); !vacant {
-			ln.ready(l)
+			ln.laneReady(l)
 		}
 	case msg.KeeperBusy:
 		ln.checkpoints.ResendSave(g, l)
@@ -152,9 +152,13 @@ func (ln *launcher) admitWaiting(g *gangs.Gang) {
 	}
 }
 
-// ready handles a lane whose ranks have all started.
-func (ln *launcher) ready(l *lanes.Lane) {
-	if g := ln.gangs.OfRun(l.Run()); g != nil && g.State() == gang.Launching && ln.lanes.Ready(l) {
+// laneReady handles a lane whose ranks have all started.
+func (ln *launcher) laneReady(l *lanes.Lane) {
+	g := ln.gangs.OfRun(l.Run())
+	if g == nil || g.State() != gang.Launching {
+		return
+	}
+	if ln.lanes.Ready(l) {
 		ln.startMembers(g)
 	}
 }
@@ -166,7 +170,13 @@ func allReached(g *gangs.Gang, stage lanes.Stage) bool {
 // startMembers implements the start barrier. Once all lanes are ready, it starts member 0. Once member 0 has reported
 // its port, it starts the other members. An unacknowledged order is resent when the keeper reconnects.
 func (ln *launcher) startMembers(g *gangs.Gang) {
-	if !allReached(g, lanes.Ready) || ln.requeueIfPartlyRun(g) || !ln.checkpointSettled(g) {
+	if !allReached(g, lanes.Ready) {
+		return
+	}
+	if ln.requeueIfPartlyRun(g) {
+		return
+	}
+	if !ln.checkResumePoint(g) {
 		return
 	}
 	ln.gangs.MembersReady(g)
@@ -215,8 +225,8 @@ func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	ln.lanes.Start(l, g.Lanes()[0], order)
 }
 
-// accepted handles a keeper's acknowledgement of the start order.
-func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
+// startAccepted handles a keeper's acknowledgement of the start order.
+func (ln *launcher) startAccepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	g := ln.gangs.OfRun(in.Run)
 	if g != nil && in.Mute {
 		ln.checkpoints.RunsPlainProgram(g)
@@ -226,7 +236,7 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 		return
 	}
 	load := ln.lanes.Accepted(l, in)
-	if l.Together().Member == 0 { // other members may be ready before the shared model is loaded
+	if l.Together().Member == 0 { // with load_together, the other members may be ready before the shared model is loaded
 		ln.estimator.Loaded(g, load)
 	}
 	if l.Member() == 0 {
@@ -256,18 +266,18 @@ func (ln *launcher) finishWarmup(g *gangs.Gang) {
 // this attempt. It reports whether it did. Those lanes only repeat their outcome, so the other lanes would wait
 // forever.
 func (ln *launcher) requeueIfPartlyRun(g *gangs.Gang) bool {
-	ended := func(l *lanes.Lane) bool { return l.LastRun() == g.Run() }
-	begins := func(l *lanes.Lane) bool { return l.Connected() && l.Stage() < lanes.Accepted && !ended(l) }
-	if g.State() != gang.Launching || !slices.ContainsFunc(g.Lanes(), ended) || !slices.ContainsFunc(g.Lanes(), begins) {
+	alreadyRan := func(l *lanes.Lane) bool { return l.LastRun() == g.Run() }
+	yetToRun := func(l *lanes.Lane) bool { return l.Connected() && l.Stage() < lanes.Accepted && !alreadyRan(l) }
+	if g.State() != gang.Launching || !slices.ContainsFunc(g.Lanes(), alreadyRan) || !slices.ContainsFunc(g.Lanes(), yetToRun) {
 		return false
 	}
 	ln.stopper.stop(g, gang.Preempting, "", "some members already completed this attempt before Consul was restored from a snapshot", nil)
 	return true
 }
 
-// checkpointSettled reports whether the checkpoint to resume from is known, so that the members may start. It fails a
+// checkResumePoint reports whether the checkpoint to resume from is known, so that the members may start. It fails a
 // gang that has resume_from and no usable checkpoint left.
-func (ln *launcher) checkpointSettled(g *gangs.Gang) bool {
+func (ln *launcher) checkResumePoint(g *gangs.Gang) bool {
 	if why, _ := ln.checkpoints.Awaited(g); why != "" {
 		return false
 	}
@@ -331,8 +341,8 @@ func (ln *launcher) prefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
 	}
 }
 
-// prefetchStalled ends an attempt whose downloads have stopped. The node is avoided only if
-// another member's download shows that the blob store works.
+// prefetchStalled ends an attempt whose downloads have stopped making progress. The gang avoids the stalled node only
+// if another member has finished its download, which shows that the blob store works.
 func (ln *launcher) prefetchStalled(g *gangs.Gang) {
 	l := g.Lanes()[slices.IndexFunc(g.Lanes(), (*lanes.Lane).Prefetching)]
 	if slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Prefetch() == lanes.PrefetchDone }) {

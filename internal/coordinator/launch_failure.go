@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// placementBackoff is the backoff of a node on which Nomad could not place a lane.
+	// placementBackoff is how long a node takes no gangs after Nomad could not place a lane on it.
 	placementBackoff = time.Minute
-	// maxPortCollisions is how many consecutive attempts may find a fixed port taken. Each may
-	// preempt other gangs, and the scheduler cannot tell whether the port will ever be free.
+	// maxPortCollisions is how many consecutive attempts may find a fixed port taken before the gang fails. A limit
+	// is needed because each attempt may preempt other gangs, and the scheduler cannot tell whether the port will
+	// ever be free.
 	maxPortCollisions = 5
-	// maxVolumeMismatches is how many consecutive attempts may find a host volume incompatible. Nodes do not list
-	// their volumes' capabilities.
+	// maxVolumeMismatches is how many consecutive attempts may find a host volume incompatible before the gang fails.
+	// The scheduler cannot check that in advance, because nodes do not list their volumes' capabilities.
 	maxVolumeMismatches = 5
 	// maxEndedLanes is how many consecutive attempts may find their warm lane dead without spending a retry.
 	maxEndedLanes = 3
@@ -51,27 +52,27 @@ func (ln *launcher) notReady(g *gangs.Gang) {
 		ln.prefetchStalled(g)
 		return
 	}
-	var late []string
-	var blame *lanes.Lane
+	var lateMembers []string
+	var culprit *lanes.Lane
 	for _, l := range g.Lanes() {
-		if l.Stage() < lanes.Accepted && (l.Stage() < lanes.Ready || blame == nil) {
-			blame = l
+		if l.Stage() < lanes.Accepted && (l.Stage() < lanes.Ready || culprit == nil) {
+			culprit = l
 		}
 		if l.Stage() < lanes.Ready {
-			late = append(late, fmt.Sprintf("member %d on %s", l.Member(), ln.nodes.Name(l.Node())))
+			lateMembers = append(lateMembers, fmt.Sprintf("member %d on %s", l.Member(), ln.nodes.Name(l.Node())))
 			ln.gangs.Avoid(g, l.Node())
 		}
 	}
-	if len(late) == 0 {
-		late = append(late, fmt.Sprintf("member %d on %s did not acknowledge the start order", blame.Member(), ln.nodes.Name(blame.Node())))
+	if len(lateMembers) == 0 {
+		lateMembers = append(lateMembers, fmt.Sprintf("member %d on %s did not acknowledge the start order", culprit.Member(), ln.nodes.Name(culprit.Node())))
 	}
 	ln.stopper.Fail(g, failure.NotReady, fmt.Sprintf("not all members were ready within %s: %s; if loading takes longer, increase %s",
-		ln.cfg.readyTimeout(g), strings.Join(late, ", "), g.ReadyTimeoutSetting()), blame)
+		ln.cfg.readyTimeout(g), strings.Join(lateMembers, ", "), g.ReadyTimeoutSetting()), culprit)
 }
 
-// outdatedKeeper requeues a gang to keep it off a node whose keeper would run it incorrectly. This is not the gang's
+// rejectOutdatedKeeper requeues a gang to keep it off a node whose keeper would run it incorrectly. This is not the gang's
 // failure. The gang waits for an upgraded node, with increasing backoff.
-func (ln *launcher) outdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
+func (ln *launcher) rejectOutdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
 	ln.lanes.Retire(l)
 	why := fmt.Sprintf("the keeper on node %s is older than release %s: upgrade its gangd-driver", ln.nodes.Name(l.Node()), gang.MinNodeRelease)
 	if !l.TooOld() {
@@ -103,7 +104,7 @@ func (ln *launcher) notPlaced(l *lanes.Lane) {
 		ln.templates.RecordFault(l.Template(), why, "correct the template, or add a constraint that selects suitable nodes")
 	} else {
 		ln.health.BackOff(l.Node(), placementBackoff, "Nomad could not place a lane on this node: "+l.BlockedWhy())
-		if strings.Contains(l.BlockedWhy(), "devices") { // a stranded allocation may hold only these GPUs
+		if strings.Contains(l.BlockedWhy(), "devices") { // a leftover allocation may hold just these GPUs, so prefer the node's other GPUs
 			ln.nodes.AddFaults(l.UUIDs())
 		}
 	}
@@ -151,12 +152,12 @@ func (ln *launcher) portFailure(g *gangs.Gang, l *lanes.Lane, name string) (fail
 }
 
 // variableUnreadable fails a gang whose lane cannot read a Nomad variable, without waiting for ready_timeout. It does
-// nothing if another lane has started from the same template version.
+// nothing if another lane has started from the same template version, which shows that the template works.
 func (ln *launcher) variableUnreadable(l *lanes.Lane) {
 	problem := fmt.Sprintf("Nomad variable %s is missing or access is denied", l.MissingVariable())
 	g := ln.gangs.Active(l.Run())
-	if g == nil || slices.ContainsFunc(ln.lanes.All(), func(o *lanes.Lane) bool {
-		return o.Allocation() != "" && o.Template() == l.Template() && o.TemplateVersion() == l.TemplateVersion()
+	if g == nil || slices.ContainsFunc(ln.lanes.All(), func(other *lanes.Lane) bool {
+		return other.Allocation() != "" && other.Template() == l.Template() && other.TemplateVersion() == l.TemplateVersion()
 	}) {
 		return
 	}

@@ -151,7 +151,7 @@ func TestFullNode_IsExcludedDuringBackoff(t *testing.T) {
 	first := w.submit(simSpec(8, 8))
 	m := w.core.gangs.Get(first).Members()[0]
 	w.send(msg.LaneBlocked{Lane: m.Lane, Reason: "memory exhausted"})
-	w.tickFor(blockedAfter + time.Second)
+	w.tickFor(blockedLaneTimeout + time.Second)
 	next := w.submit(simSpec(16, 8))
 	if got := w.core.gangs.Get(first).Record(); got.Members[0].Node == m.Node {
 		t.Errorf("it is placed on %s again", m.Node)
@@ -193,7 +193,7 @@ func TestFullNode_ReturnsOnceNomadPlacesTheLane(t *testing.T) {
 		id := w.submit(simSpec(8, 8))
 		j.Lane = w.core.gangs.Get(id).Members()[0].Lane
 		w.send(msg.LaneBlocked{Lane: j.Lane, Reason: "devices exhausted"})
-		w.tickFor(blockedAfter + time.Second)
+		w.tickFor(blockedLaneTimeout + time.Second)
 		if w.size("health.Judge.exclusions") != 1 {
 			t.Fatalf("%d nodes are excluded", w.size("health.Judge.exclusions"))
 		}

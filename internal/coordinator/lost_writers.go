@@ -5,9 +5,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// awaitLostWriter must be called before giving up on a lane whose keeper has not reported its exit. It delays the
-// gang's restart if the tier sets lost_writer_wait. A node that reconnects to its file server flushes its cached
-// writes, even those of killed processes.
+// awaitLostWriter delays the restart of a lane's gang, if its tier sets lost_writer_wait and the lane may have
+// written to a file server. A node that reconnects to its file server flushes its cached writes, even those of killed
+// processes, and could overwrite the next attempt's files. Call it before giving up on a lane whose keeper has not
+// reported its exit.
 func (st *stopper) awaitLostWriter(l *lanes.Lane) {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil || !l.MayWriteToFileServer() {

@@ -5,7 +5,8 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-// ranksDone stops the other members of a gang that ends with member 0.
+// ranksDone handles a keeper's report that its ranks have succeeded. If the keeper is member 0's, and the gang ends
+// when member 0 does, the other members are stopped.
 func (c *Core) ranksDone(l *lanes.Lane, in msg.KeeperRanksDone) {
 	if g := c.gangs.Active(in.Run); g != nil && l == g.Lanes()[0] {
 		c.gangs.MemberZeroSucceeded(g)
@@ -17,8 +18,9 @@ func (c *Core) ranksDone(l *lanes.Lane, in msg.KeeperRanksDone) {
 	}
 }
 
-// followMemberZero completes a running member if the gang ends with member 0, and member 0 has succeeded. Nothing is
-// stored for this, because a keeper that reconnects repeats KeeperAccepted and KeeperRanksDone.
+// followMemberZero orders a running member to complete, if its gang ends when member 0 does and member 0 has
+// succeeded. The order is not stored, because a keeper that reconnects repeats KeeperAccepted and KeeperRanksDone,
+// which triggers it again.
 func (c *Core) followMemberZero(l *lanes.Lane) {
 	if g := c.gangs.Active(l.Run()); g != nil && l.Member() > 0 && l.Stage() == lanes.Accepted && g.EndedByMemberZero() {
 		c.step.Act(msg.CompleteRun{To: l.Keeper(), Run: l.Run()})

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// awaitedBy returns the gang that is waiting to start in a lane, or nil.
-func (ln *launcher) awaitedBy(l *lanes.Lane) *gangs.Gang {
+// waitingGang returns the gang that is waiting to start in a lane, or nil.
+func (ln *launcher) waitingGang(l *lanes.Lane) *gangs.Gang {
 	g := ln.gangs.OfRun(l.Run())
 	if g == nil || g.State() != gang.Launching || l.State() != gang.LaneIdle || l.Stage() >= lanes.Accepted || l.LastRun() == g.Run() {
 		return nil
@@ -27,7 +27,10 @@ func (ln *launcher) orderSwitch(g *gangs.Gang, l *lanes.Lane, ranking []string) 
 // adoptModel updates the record of a lane without a gang to the model that its keeper reports. It closes the lane if
 // that version is unknown.
 func (ln *launcher) adoptModel(l *lanes.Lane, model string) {
-	if l.Gang() == "" && l.State() == gang.LaneIdle && model != l.Model() && !ln.lanes.AdoptModel(l, model, ln.cfg.ReadyTimeout) {
+	if l.Gang() != "" || l.State() != gang.LaneIdle || model == l.Model() {
+		return
+	}
+	if !ln.lanes.AdoptModel(l, model, ln.cfg.ReadyTimeout) {
 		ln.stopper.closeIdle(l, "its keeper reports the unknown model version "+model)
 	}
 }
@@ -38,7 +41,7 @@ func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 	if !l.Switched() || l.State() != gang.LaneIdle || in.State != msg.KeeperIdle && in.State != msg.KeeperLoading {
 		return false
 	}
-	switch g := ln.awaitedBy(l); {
+	switch g := ln.waitingGang(l); {
 	case l.Gang() == "":
 		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
 		if !l.Switching() {
@@ -58,10 +61,10 @@ func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 
 // modelReady passes a lane through the start barrier only if the right model is active.
 func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
-	g := ln.awaitedBy(l)
+	g := ln.waitingGang(l)
 	switch {
 	case !ln.lanes.ModelActive(l, in.Model):
-		return // even for the right model: the keeper is about to switch away from it
+		return // even if this is the gang's model, because the keeper is about to switch away from it
 	case in.Model == l.Model():
 	case g != nil:
 		ln.orderSwitch(g, l, nil)
@@ -79,12 +82,12 @@ func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
 		ln.lanes.Switched(l, in)
 	}
 	ln.lanes.EndLoad(l)
-	ln.ready(l)
+	ln.laneReady(l)
 }
 
 // parkingReported stores a keeper's parking report, and reconciles the lane's recorded model with the keeper's.
 func (ln *launcher) parkingReported(l *lanes.Lane, in msg.KeeperParking) {
-	switch g := ln.awaitedBy(l); {
+	switch g := ln.waitingGang(l); {
 	case !ln.lanes.ObserveParking(l, in):
 	case g == nil:
 		ln.adoptModel(l, in.Model)
@@ -97,7 +100,7 @@ func (ln *launcher) parkingReported(l *lanes.Lane, in msg.KeeperParking) {
 func (ln *launcher) switchFailed(l *lanes.Lane, in msg.KeeperSwitchFailed) {
 	why := fmt.Sprintf("node %s could not switch to model %s: %s: %s", ln.nodes.Name(l.Node()), l.Model(), in.Class, in.Message)
 	if ln.lanes.SwitchFailed(l, in) {
-		if g := ln.awaitedBy(l); g != nil {
+		if g := ln.waitingGang(l); g != nil {
 			ln.failSwitch(g, l, in, why)
 		}
 		if model, ok := l.FallbackModel(); ok && !in.Closing {
@@ -107,8 +110,8 @@ func (ln *launcher) switchFailed(l *lanes.Lane, in msg.KeeperSwitchFailed) {
 	if !in.Closing {
 		return
 	}
-	// The keeper's text is about an earlier gang's model, which may be another tenant's.
-	if g := ln.awaitedBy(l); g != nil && l.Switching() {
+	// Do not quote the keeper's message: it is about an earlier gang's model, which may belong to another tenant.
+	if g := ln.waitingGang(l); g != nil && l.Switching() {
 		ln.stopper.Fail(g, failure.SwitchFailed, fmt.Sprintf("the lane on %s closed because an earlier model switch failed", ln.nodes.Name(l.Node())), l)
 	}
 	ln.stopper.closeIdle(l, why)
@@ -119,7 +122,8 @@ func (ln *launcher) failSwitch(g *gangs.Gang, l *lanes.Lane, in msg.KeeperSwitch
 	case in.Class == weights.ErrorClass && l.Pins() != "":
 		ln.stopper.Fail(g, failure.WeightsUnusable, why, l)
 	case in.Class == msg.ClassBadModel || !in.Closing:
-		// Blame the model. A new lane would fail too, and opening one would let any tenant evict the parked models.
+		// Blame the model instead of the lane. A new lane would fail too, and opening one would let any tenant evict
+		// the parked models with a broken model.
 		ln.gangs.BlameModel(g)
 		if in.Class == msg.ClassBadModel {
 			ln.stopper.templateRejected(l, "could not load model "+l.Model(), why)
@@ -133,16 +137,16 @@ func (ln *launcher) failSwitch(g *gangs.Gang, l *lanes.Lane, in msg.KeeperSwitch
 // switchTimedOut fails an attempt whose start barrier timed out while a lane was still switching models, and reports
 // whether it did.
 func (ln *launcher) switchTimedOut(g *gangs.Gang) bool {
-	var late *lanes.Lane
+	var lateLane *lanes.Lane
 	for _, l := range g.Lanes() {
 		if l.Switching() {
 			ln.lanes.AbortSwitch(l)
-			late = l
+			lateLane = l
 		}
 	}
-	if late != nil {
+	if lateLane != nil {
 		ln.stopper.Fail(g, failure.SwitchFailed, fmt.Sprintf("member %d on %s did not switch to model %s within %s; if loading takes longer, increase %s",
-			late.Member(), ln.nodes.Name(late.Node()), late.Model(), ln.cfg.readyTimeout(g), g.ReadyTimeoutSetting()), late)
+			lateLane.Member(), ln.nodes.Name(lateLane.Node()), lateLane.Model(), ln.cfg.readyTimeout(g), g.ReadyTimeoutSetting()), lateLane)
 	}
-	return late != nil
+	return lateLane != nil
 }

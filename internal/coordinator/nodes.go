@@ -15,9 +15,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// warmUp limits the wait for nodes to report after a failover. Nodes notice a stopped leader about a second after it
-// has lost the lock.
-const warmUp = 2500 * time.Millisecond
+// nodeReportTimeout limits how long a new leader waits for the nodes to report before it starts to schedule. Nodes
+// notice a stopped leader about a second after it has lost the lock.
+const nodeReportTimeout = 2500 * time.Millisecond
 
 func (c *Core) driverUp(in msg.DriverUp) {
 	if n := in.Notice; n != nil {
@@ -26,7 +26,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	in.Problem = step.Clip(in.Problem)
 	c.exitsReported(in.UUIDs, in.Exits)
 	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
-		c.closeVanished(in.UUIDs, in.LiveLanes) // before the shutdown is cleared, so that it explains the lanes' loss
+		c.closeVanished(in.UUIDs, in.LiveLanes) // do this before the shutdown is cleared, so that the shutdown is recorded as the cause
 	}
 	c.nodes.DriverUp(nodes.Driver(in))
 	c.wakeHolders(in.UUIDs...)
@@ -99,15 +99,16 @@ func (c *Core) unreported() string {
 	return c.strays.Unreported()
 }
 
-// beginDeciding submits the queue to the engine once the nodes have reported. Without the wait, a small gang could
-// overtake a large one whose nodes are late, or get new lanes although idle ones exist.
+// beginDeciding starts scheduling in this term: it submits the queue to the engine once the nodes have reported.
+// Without that wait, a small gang could overtake a large one whose nodes report late, and a gang could get new lanes
+// although idle ones exist.
 func (c *Core) beginDeciding() {
 	if c.restoredAt.IsZero() || c.step.Deciding() || !c.nodes.Listed() {
 		return
 	}
 	if missing := c.unreported(); missing != "" {
 		// Wait longer for a lane without a record, because its gang would otherwise run twice.
-		if waited := c.step.Now().Sub(c.restoredAt); waited < warmUp || waited < lanes.FailoverGrace && c.strays.Unreported() != "" {
+		if waited := c.step.Now().Sub(c.restoredAt); waited < nodeReportTimeout || waited < lanes.FailoverGrace && c.strays.Unreported() != "" {
 			return
 		}
 		c.step.Log("warm-up timed out; scheduling without reports from all nodes", "after", c.step.Now().Sub(c.restoredAt), "missing", missing)
@@ -124,8 +125,8 @@ func (c *Core) endFailoverGrace() {
 	}
 }
 
-// gpuFailed restarts the gang that is using a failed GPU on other GPUs. A checkpoint of a step that all ranks have
-// completed may still be committed.
+// gpuFailed moves the gang that is using a failed GPU to other GPUs. The gang may still commit a checkpoint of a step
+// that all of its ranks have completed.
 func (c *Core) gpuFailed(gpu msg.GPUView) {
 	l := c.lanes.Holder(gpu.UUID)
 	if l == nil {
@@ -143,7 +144,7 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 	c.confirmLostWriters(uuids, live)
 	for _, l := range c.lanes.Holding(uuids) {
 		if l.Awaited() && !c.strays.Listed() {
-			continue // Nomad may know a better reason, such as a drain; the plugin repeats its list
+			continue // wait for Nomad, which may know a better reason, such as a drain; the plugin repeats its list
 		}
 		if l.Allocation() != "" && !l.Connected() && l.HeldExit() == nil && !slices.Contains(live, l.ID()) {
 			c.lanes.Retire(l)
@@ -151,14 +152,14 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 			const why = "its processes are gone from the node"
 			c.stopper.blameLoss(l, why)
 			c.stopper.failLost(l, why)
-			c.stopper.closed(l)
+			c.stopper.laneClosed(l)
 		}
 	}
 }
 
 // requeueFromExcludedNode requeues the gangs that were about to start on a node that failed its self-check or is
-// under disk pressure. It skips admitted keepers: their gang's own code may be filling the disk, so blameDisk
-// decides.
+// under disk pressure. It skips lanes whose keepers are already admitted, because their own gang may be filling the
+// disk. blameDisk handles those.
 func (c *Core) requeueFromExcludedNode(uuids []string, problem string) {
 	for _, l := range c.lanes.Holding(uuids) {
 		if l.State() == gang.LaneOpening && l.Allocation() == "" {

@@ -61,11 +61,11 @@ func (c *Core) checkStop(g *gangs.Gang, in msg.StopRequest) error {
 	case !g.CanSave() && !in.Force:
 		return gang.RefuseField("checkpoint", "it has no checkpoint block, so it would start over; force the pause (-force) to accept that")
 	}
-	return checkRelease(in.By, g) // a tenant that amended an operator's request could make it time out
+	return checkRelease(in.By, g) // a tenant must not amend an operator's request, because it could make the request time out
 }
 
-// pausing reports whether a gang is held, but has not returned to the queue yet.
-func pausing(g *gangs.Gang) bool {
+// isPausing reports whether a gang is held, but has not returned to the queue yet.
+func isPausing(g *gangs.Gang) bool {
 	return g != nil && g.Held() && g.State().Placed() && g.PendingStop().Action != gang.StopCancel
 }
 

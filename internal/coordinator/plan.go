@@ -22,7 +22,7 @@ type DryRun struct {
 	now     time.Time
 	rules   scheduler.Config
 	capture scheduler.Capture
-	// sets are the node sets of the candidates.
+	// sets holds the node sets to which the candidates are restricted, keyed by name.
 	sets       map[string]scheduler.DefineSet
 	candidates []forecast.Candidate
 	arrays     map[gang.ID]gang.ID // see forecast.Submission
@@ -32,18 +32,18 @@ type DryRun struct {
 }
 
 // Precheck checks a submission against the limits and the policy, and changes nothing. Call it before work that a
-// refused submission must not cause, such as pulling an image. It also refuses a submission that was already
-// accepted, which Submit then replays.
+// refused submission must not cause, such as pulling an image. It also refuses a submission whose idempotency key was
+// already used. Submit then replies with the gangs of the earlier submission.
 func (v View) Precheck(in msg.SubmitRequest) error {
-	c := v.core.admission
-	if earlier, err := c.gangs.Replay(in.Specs); earlier != nil || err != nil {
+	ad := v.core.admission
+	if earlier, err := ad.gangs.Replay(in.Specs); earlier != nil || err != nil {
 		return gang.Refuse("the submission's idempotency key was already used")
 	}
-	if err := c.rates.check(c.cfg.Policy, in.Specs, v.Now()); err != nil {
+	if err := ad.rates.check(ad.cfg.Policy, in.Specs, v.Now()); err != nil {
 		return err
 	}
-	_, _, err := c.checkDry(in)
-	return v.core.provisional(err)
+	_, _, err := ad.checkDryRun(in)
+	return v.core.retryableWhileReconciling(err)
 }
 
 // DryRun validates a submission in the same way as Submit, and prepares a simulation of it. It changes nothing.
@@ -51,7 +51,7 @@ func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
 	if !v.Deciding() { // the engine does not have the queue or all the nodes yet
 		return nil, step.ErrReconciling
 	}
-	b, all, err := v.core.admission.checkDry(in)
+	b, all, err := v.core.admission.checkDryRun(in)
 	if err != nil {
 		return nil, err
 	}
@@ -63,13 +63,13 @@ func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
 	return b.DryRun, nil
 }
 
-// checkDry validates a submission, and returns its gangs without accepting them.
-func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gang, error) {
+// checkDryRun validates a submission, and returns its gangs without accepting them.
+func (ad *admitter) checkDryRun(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gang, error) {
 	if err := ad.checkLimits(in.Specs); err != nil {
 		return nil, nil, err
 	}
 	b := &dryRunBuilder{
-		admitter: ad, evaluated: make(map[string]*nodesets.Set), tracked: make(map[gang.Dependency]string),
+		admitter: ad, builtSets: make(map[string]*nodesets.Set), dependencyProblems: make(map[gang.Dependency]string),
 		DryRun: &DryRun{
 			now: ad.step.Now(), rules: ad.cfg.Rules, autoscaled: ad.pools.Enabled(),
 			sets: make(map[string]scheduler.DefineSet), arrays: make(map[gang.ID]gang.ID), names: make(map[gang.ID]string),
@@ -109,26 +109,27 @@ func (d *DryRun) Plan(expired func() bool) (client.Plan, error) {
 	return client.Plan{At: gang.Millis(d.now), CutOff: max(0, gang.Millis(cutOff)), Gangs: d.results}, err
 }
 
+// dryRunBuilder fills in a DryRun from the admitter's components, without changing them.
 type dryRunBuilder struct {
 	*DryRun
 	*admitter
 	expansion *gangs.Expansion
-	evaluated map[string]*nodesets.Set // by name
-	// tracked caches the results of track.
-	tracked map[gang.Dependency]string
+	builtSets map[string]*nodesets.Set // the node sets built so far, keyed by name
+	// dependencyProblems caches the results of trackDependency.
+	dependencyProblems map[gang.Dependency]string
 }
 
-func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) error {
+func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, template msg.Template) error {
 	var sets nodesets.Sets
 	for _, r := range b.templateNodes.Restrictions(spec) {
-		if r.Template != "" && read.Requirements != nil {
-			r.Requirements = *read.Requirements
+		if r.Template != "" && template.Requirements != nil {
+			r.Requirements = *template.Requirements
 		}
-		if b.evaluated[r.Name] == nil {
-			b.evaluated[r.Name] = b.templateNodes.Build(r)
-			b.sets[r.Name] = b.evaluated[r.Name].Definition()
+		if b.builtSets[r.Name] == nil {
+			b.builtSets[r.Name] = b.templateNodes.Build(r)
+			b.sets[r.Name] = b.builtSets[r.Name].Definition()
 		}
-		sets = append(sets, b.evaluated[r.Name])
+		sets = append(sets, b.builtSets[r.Name])
 	}
 	err := b.shareNodes(spec, sets)
 	b.derivePerNode(spec, sets)
@@ -142,12 +143,12 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *client.PlannedGang) {
 		result.Name = fmt.Sprintf("%s[%d]", g.Spec().Name, a.Index)
 	}
 	b.names[g.ID()] = result.Name
-	b.expect(g)
+	b.addUnfinished(g)
 	c := forecast.Candidate{Gang: g.ForEngine(), MaxParallel: g.MaxParallel(), Result: result}
 	for _, d := range g.Spec().After {
-		if broken := b.track(d); broken != "" {
+		if problem := b.trackDependency(d); problem != "" {
 			result.Code = client.WaitDependency
-			result.Reason = broken
+			result.Reason = problem
 			return
 		}
 		c.After = append(c.After, gang.ID(d.Gang))
@@ -171,36 +172,37 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *client.PlannedGang) {
 	b.candidates = append(b.candidates, c)
 }
 
-// expect registers a gang that has not ended, so that its dependents wait for it in the simulation.
-func (b *dryRunBuilder) expect(g *gangs.Gang) {
+// addUnfinished registers a gang that has not ended, so that its dependents wait for it in the simulation.
+func (b *dryRunBuilder) addUnfinished(g *gangs.Gang) {
 	b.arrays[g.ID()] = cmp.Or(g.Array(), new(gang.ArrayElement)).ID
 }
 
-// track registers the existing gangs of a dependency. It returns why the dependency can never be met, or "".
-func (b *dryRunBuilder) track(d gang.Dependency) string {
-	broken, known := b.tracked[d]
+// trackDependency registers the existing gangs of a dependency. It returns why the dependency can never be met, or "".
+func (b *dryRunBuilder) trackDependency(d gang.Dependency) string {
+	problem, known := b.dependencyProblems[d]
 	if known {
-		return broken
+		return problem
 	}
-	ended := func(id gang.ID, state gang.State) {
+	checkOutcome := func(id gang.ID, state gang.State) {
 		if !d.AnyOutcome && state != gang.Succeeded {
-			broken = fmt.Sprintf("would never run: dependency %s ended as %s", id, state)
+			problem = fmt.Sprintf("would never run: dependency %s ended as %s", id, state)
 		}
 	}
 	for _, g := range b.gangs.Elements(gang.ID(d.Gang)) {
 		if g.State().Terminal() {
-			ended(g.ID(), g.State())
+			checkOutcome(g.ID(), g.State())
 		} else {
-			b.expect(g)
+			b.addUnfinished(g)
 		}
 	}
 	for _, s := range b.expansion.Archived()[gang.ID(d.Gang)] {
-		ended(s.ID, s.State)
+		checkOutcome(s.ID, s.State)
 	}
-	b.tracked[d] = broken
-	return broken
+	b.dependencyProblems[d] = problem
+	return problem
 }
 
+// nodesWith returns the set of nodes that have a pinned version on disk, and adds the set to the dry run.
 func (b *dryRunBuilder) nodesWith(pin gang.Pin) scheduler.DefineSet {
 	set := scheduler.DefineSet{Name: "planned/" + pin.Digest}
 	if known, ok := b.sets[set.Name]; ok || pin.Digest == "" {

@@ -36,7 +36,7 @@ func TestFixedPort_FailsAfterRepeatedCollisions(t *testing.T) {
 		if attempt == 1 && idleLanes() != 1 { // the gang needs the other lane's GPUs
 			t.Fatalf("%d idle lanes are left, want 1", idleLanes())
 		}
-		w.tickFor(blockedAfter + time.Second)
+		w.tickFor(blockedLaneTimeout + time.Second)
 	}
 	w.until(2, "the failure", func() bool { return g.State() == gang.Failed })
 	if !strings.Contains(g.Why(), "port 8080 (web)") {

@@ -22,9 +22,9 @@ func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mo
 		return
 	}
 	if !policy.Governs(g.Spec()) {
-		return // gangd wrote its specification, so the owner cannot apply the remedies
+		return // gangd wrote this gang's specification, so no owner can apply the remedies
 	}
-	// A runner waits during its last save, and loses nothing. A plain program's last save may be old.
+	// A runner pauses during its last save, so a graceful stop loses nothing. A plain program's last save may be old.
 	if mode == scheduler.Graceful && !g.Plain() {
 		return
 	}

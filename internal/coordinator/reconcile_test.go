@@ -280,7 +280,7 @@ var inconsistencies = []struct {
 		delete(w.jobs, k.job) // an operator purged it, and the keeper could not report that
 		delete(w.keepers, k.lane)
 		stray := w.strayJob("stray")
-		w.tickFor(2 * blockedAfter)
+		w.tickFor(2 * blockedLaneTimeout)
 		w.mail = make(map[string][]msg.Input)
 		w.reconnect(w.keepers[w.jobs[stray].order.Lane])
 		w.post("nomad", msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 2), w.view(1, 2)}})
@@ -298,7 +298,7 @@ var inconsistencies = []struct {
 			w.stopTask(k, "the servers do not know it")
 		}
 		old := w.strayJob("old")
-		w.tickFor(2 * blockedAfter)
+		w.tickFor(2 * blockedLaneTimeout)
 		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[old].view(old)}})
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)

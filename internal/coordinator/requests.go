@@ -24,9 +24,9 @@ func (c *Core) sendReplies() {
 		return
 	}
 	reasons := c.engine.Explainer(c.step.Now())
-	for _, a := range c.replies {
-		out := msg.Answer{Reply: a.reply, Err: a.err}
-		for _, g := range a.gangs {
+	for _, reply := range c.replies {
+		out := msg.Answer{Reply: reply.reply, Err: reply.err}
+		for _, g := range reply.gangs {
 			out.Statuses = append(out.Statuses, c.reader.Describe(g, true, reasons))
 		}
 		c.step.Act(out)
@@ -41,15 +41,15 @@ func (c *Core) submit(in msg.SubmitRequest) {
 		err = in.Rejected
 		if err == nil {
 			accepted, err = c.admission.accept(in)
-			err = c.provisional(err)
+			err = c.retryableWhileReconciling(err)
 		}
 	}
 	c.replies = append(c.replies, pendingReply{in.Reply, accepted, err})
 }
 
-// provisional turns a new leader's refusal into a retryable error. Until the nodes have reported, the leader knows
-// them only from Nomad, which may not list their GPUs yet.
-func (c *Core) provisional(err error) error {
+// retryableWhileReconciling turns a new leader's refusal into a retryable error. Until the nodes have reported, the
+// leader knows them only from Nomad, which may not list their GPUs yet.
+func (c *Core) retryableWhileReconciling(err error) error {
 	if !c.step.Deciding() && errors.As(err, new(*gang.RefusedError)) {
 		return fmt.Errorf("accept gangs: %w", step.ErrReconciling)
 	}
@@ -63,7 +63,7 @@ func (c *Core) hold(in msg.HoldRequest) {
 	if errors.Is(err, gang.ErrNotWaiting) && !in.Held {
 		g = c.gangs.Get(in.ID)
 		switch {
-		case pausing(g):
+		case isPausing(g):
 			err = nil
 		case in.Force:
 			c.queue.WaiveWriters(g)
@@ -127,13 +127,14 @@ func (c *Core) changeArray(in msg.ArrayRequest) error {
 	if err := checkRelease(in.By, c.gangs.Elements(in.ID)...); err != nil && in.Action == gang.ReleaseArray {
 		return fmt.Errorf("release array %s: %w", in.ID, err)
 	}
-	// Iterate backward, so that a failover between two transactions does not free a slot for a later element.
+	// Iterate backward. The changes may span several transactions, and a failover between two of them must not leave
+	// a free slot in which a later element would start.
 	for _, g := range slices.Backward(c.gangs.Elements(in.ID)) {
 		c.step.Reserve()
 		switch {
 		case in.Action == gang.CancelArray:
 			_ = c.stopper.cancel(g) // it fails only for an element that has finished
-		case g.State() == gang.Queued, in.Action == gang.ReleaseArray && pausing(g):
+		case g.State() == gang.Queued, in.Action == gang.ReleaseArray && isPausing(g):
 			c.setHeld(g, in.Action == gang.HoldArray, in.By)
 		}
 	}
@@ -177,10 +178,10 @@ func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
 		return fmt.Errorf("release GPU %q from quarantine: %w", in.GPU, err)
 	}
 	c.step.Log("GPU released from quarantine by "+by, "gpu", q.UUID, "was", q.Why)
-	c.health.Release(func(o gang.Quarantine) bool { return o.UUID == q.UUID || q.Lane != "" && o.Lane == q.Lane })
+	c.health.Release(func(other gang.Quarantine) bool { return other.UUID == q.UUID || q.Lane != "" && other.Lane == q.Lane })
 	if l := c.lanes.Get(q.Lane); l != nil && !l.Freed() {
 		c.lanes.AllocationEnded(l)
-		c.stopper.closed(l)
+		c.stopper.laneClosed(l)
 	}
 	return nil
 }

@@ -29,17 +29,17 @@ func (c *Core) restore(in msg.Restored) {
 	c.userIDs.Restore(in.UserIDs)
 	c.ledger.Restore(in.Accounts, in.Months)
 	c.estimator.Restore(in.Timings)
-	// If two lanes claim a GPU, the later one holds it.
+	// If two lanes claim the same GPU, the lane that took it later holds it.
 	slices.SortStableFunc(in.Lanes, func(a, b *gang.Lane) int { return cmp.Compare(a.Held, b.Held) })
 	for _, rec := range in.Lanes {
 		c.lanes.Restore(*rec)
 	}
 	c.gate.Restore(in.Checks)
 	c.health.Restore(in.Quarantines)
-	c.health.Release(func(q gang.Quarantine) bool { // the quarantines of abandoned lanes that have since ended
+	c.health.Release(func(q gang.Quarantine) bool { // release the quarantines of abandoned lanes that have since ended
 		return q.Lane != "" && (c.lanes.Get(q.Lane) == nil || c.lanes.Get(q.Lane).Freed())
 	})
-	c.adopt()
+	c.adoptAttempts()
 	c.lanes.RestoreLedger()
 	for _, g := range slices.Clone(c.gangs.All()) { // the loop can end and remove gangs
 		if g.State().Placed() {
@@ -47,7 +47,7 @@ func (c *Core) restore(in msg.Restored) {
 		}
 	}
 	c.restoreIdle()
-	c.budgets.enforce() // before the first submission
+	c.budgets.enforce() // know the exhausted budgets before the first submission arrives
 }
 
 func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
@@ -81,12 +81,12 @@ func (c *Core) restoreIdle() {
 
 // restorePlaced links a gang to its lanes, and resumes its interrupted transition.
 func (c *Core) restorePlaced(g *gangs.Gang) {
-	written := c.gangs.Rejoin(g, c.lanes.Rejoin)
+	lanesStored := c.gangs.Rejoin(g, c.lanes.Rejoin)
 	c.reclaims.Restore(g)
 	c.probes.Started(g)
 	switch g.State() {
 	case gang.Launching:
-		if !written { // nothing runs in a lane that was not stored
+		if !lanesStored { // nothing runs in a lane that was not stored
 			c.stopper.stop(g, gang.Preempting, "", "leader failover before all lanes were persisted", nil)
 			return
 		}
@@ -118,8 +118,8 @@ func (c *Core) endLanes(g *gangs.Gang) {
 	}
 }
 
-// adopt reports the attempts that hold GPUs to the engine.
-func (c *Core) adopt() {
+// adoptAttempts reports the restored attempts that hold GPUs to the engine.
+func (c *Core) adoptAttempts() {
 	runs := make(map[msg.Run][]*lanes.Lane)
 	var order []msg.Run
 	for _, l := range c.lanes.All() {
@@ -133,8 +133,12 @@ func (c *Core) adopt() {
 		runs[r] = append(runs[r], l)
 	}
 	for _, r := range order {
-		ev, known := c.adoption(r, runs[r])
-		if !known || c.engine.Send(ev) != nil { // the records are inconsistent
+		ev, known := c.adoptEvent(r, runs[r])
+		adopted := known
+		if known {
+			adopted = c.engine.Send(ev) == nil
+		}
+		if !adopted { // the records are inconsistent
 			for _, l := range runs[r] {
 				c.lanes.Occupy(l)
 			}
@@ -142,9 +146,9 @@ func (c *Core) adopt() {
 	}
 }
 
-// adoption builds the engine's Adopt event for an attempt from its lanes that hold GPUs. It returns false if the gang
-// is unknown.
-func (c *Core) adoption(r msg.Run, lanes []*lanes.Lane) (scheduler.Adopt, bool) {
+// adoptEvent builds the engine's Adopt event for an attempt from its lanes that hold GPUs. It returns false if the
+// gang is unknown.
+func (c *Core) adoptEvent(r msg.Run, lanes []*lanes.Lane) (scheduler.Adopt, bool) {
 	g := c.gangs.Get(r.Gang)
 	if g == nil {
 		return scheduler.Adopt{}, false

@@ -115,8 +115,8 @@ func coreWithEndedGangs(count int) (*Core, []msg.Action) {
 	}
 	core.Step(now, in)
 	core.Step(now, msg.NodesListed{})
-	core.Step(now.Add(warmUp), msg.Tick{}) // it starts making decisions
-	return core, core.Step(now.Add(warmUp), msg.Tick{}).Actions
+	core.Step(now.Add(nodeReportTimeout), msg.Tick{}) // it starts making decisions
+	return core, core.Step(now.Add(nodeReportTimeout), msg.Tick{}).Actions
 }
 
 func wantFullQueue(t *testing.T, core *Core) {

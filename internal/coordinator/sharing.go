@@ -14,14 +14,14 @@ func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) error {
 	if !spec.MayShareNodes() {
 		return nil
 	}
-	inService := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Usable, sets.Has) }
-	known := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Total, sets.Has) }
-	acceptable := func(s gang.Spec) bool { _, err := ad.pools.Check(s); return err == nil }
+	fitsInService := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Usable, sets.Has) }
+	fitsKnownNodes := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Total, sets.Has) }
+	fitsPools := func(s gang.Spec) bool { _, err := ad.pools.Check(s); return err == nil }
 	if poolGPUs, _ := ad.pools.LargestPoolNode(spec); poolGPUs > 0 {
-		pack(spec, acceptable)
-	} else if ad.engine.Cluster().ExpectsNode(spec.GPU, sets.Has) && !inService(*spec) {
-		return step.ErrReconciling // the shape is stored permanently, and the late node could change it
-	} else if !pack(spec, inService) && !pack(spec, known) && pack(spec, acceptable) {
+		packMembers(spec, fitsPools)
+	} else if ad.engine.Cluster().ExpectsNode(spec.GPU, sets.Has) && !fitsInService(*spec) {
+		return step.ErrReconciling // the gang's shape is stored permanently, and the node that is still expected could change it
+	} else if !packMembers(spec, fitsInService) && !packMembers(spec, fitsKnownNodes) && packMembers(spec, fitsPools) {
 		return gang.NameRefused(spec.Name, ad.refuseUneven(spec, sets))
 	}
 	return nil
@@ -37,18 +37,19 @@ func (ad *admitter) refuseUneven(spec *gang.Spec, sets nodesets.Sets) error {
 		"change its count, resources or constraints", spec.Members())
 }
 
-// pack reports whether a gang fits. If it fits only when members share nodes, pack sets MembersPerNode to use the
-// fewest nodes. A gang that was spread over all the nodes would have to wait for every one of them.
-func pack(spec *gang.Spec, fits func(gang.Spec) bool) bool {
+// packMembers reports whether a gang fits. If it fits only when members share nodes, packMembers sets MembersPerNode
+// to use the fewest nodes, because a gang that was spread over all the nodes would have to wait for every one of
+// them.
+func packMembers(spec *gang.Spec, fits func(gang.Spec) bool) bool {
 	if fits(*spec) {
 		return true
 	}
 	for s, nodes := *spec, 1; nodes < s.Members(); nodes++ {
-		each := (s.Members() + nodes - 1) / nodes
-		if each == s.MembersPerNode || each*s.GPUsPerNode > cluster.MaxGPUsPerNode {
+		membersPerNode := (s.Members() + nodes - 1) / nodes
+		if membersPerNode == s.MembersPerNode || membersPerNode*s.GPUsPerNode > cluster.MaxGPUsPerNode {
 			continue
 		}
-		s.MembersPerNode = each
+		s.MembersPerNode = membersPerNode
 		if fits(s) {
 			*spec = s
 			return true

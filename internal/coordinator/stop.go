@@ -44,20 +44,21 @@ type stopper struct {
 	warmups     *warmupAdapter
 }
 
-// stop ends a gang's current attempt, and moves the gang to the state to. From Preempting and Recovering the gang
-// returns to the queue, and from Stopping it goes to target. culprit is the lane that caused the stop, or nil.
-func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, culprit *lanes.Lane) {
+// stop ends a gang's current attempt, and moves the gang to the state next. From Preempting and Recovering, the gang
+// later returns to the queue. From Stopping, it ends in the state target. culprit is the lane that caused the stop,
+// or nil.
+func (st *stopper) stop(g *gangs.Gang, next, target gang.State, why string, culprit *lanes.Lane) {
 	st.gangs.DeductPause(g, culprit != nil)
-	if g.PendingStop().Action == gang.StopCancel && to != gang.Stopping {
-		to = gang.Stopping
+	if g.PendingStop().Action == gang.StopCancel && next != gang.Stopping {
+		next = gang.Stopping
 		target = gang.Cancelled
 	}
-	if g.SpecLost() && (to == gang.Preempting || to == gang.Recovering) {
-		to = gang.Stopping
+	if g.SpecLost() && (next == gang.Preempting || next == gang.Recovering) {
+		next = gang.Stopping
 		target = gang.Failed
 		why += "; cannot retry because the specification is missing from Consul"
 	}
-	if !st.gangs.Stop(g, to, target, why, culprit) {
+	if !st.gangs.Stop(g, next, target, why, culprit) {
 		return
 	}
 	st.checkpoints.Stopped(g)
@@ -76,33 +77,34 @@ func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 	if requeues {
 		st.warnOfLoss(g, d, mode)
 	}
-	st.stop(g, gang.Preempting, "", st.whyStopped(g, d), nil)
-	if st.gangs.Preempted(g, d, mode) && requeues {
+	st.stop(g, gang.Preempting, "", st.describeStop(g, d), nil)
+	recorded := st.gangs.Preempted(g, d, mode)
+	if recorded && requeues {
 		st.stats.Preempted(g, d.Cause)
 	}
 }
 
 // keepsLanes reports whether a stopped gang's lanes are worth keeping. The keeper still kills ranks that do not yield.
 func (st *stopper) keepsLanes(g *gangs.Gang, d scheduler.Stop) bool {
-	switch by := st.gangs.Get(d.For); {
+	switch preemptor := st.gangs.Get(d.For); {
 	case d.Cause != scheduler.Preempted && d.Cause != scheduler.Resized && d.Cause != scheduler.Moved:
 		return false
 	case !g.Plain():
-		return true // the engine counts on its weights staying loaded
-	case by != nil && by.Spec().LaneKey() != g.Spec().LaneKey():
+		return true // the engine assumes that the gang's weights stay loaded
+	case preemptor != nil && preemptor.Spec().LaneKey() != g.Spec().LaneKey():
 		return false // the preemptor would wait for the lanes to reset, and then close them
 	}
 	return g.Spec().Profile != ""
 }
 
-func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
+func (st *stopper) describeStop(g *gangs.Gang, d scheduler.Stop) string {
 	why := "preempted"
-	by := st.gangs.Get(d.For)
+	preemptor := st.gangs.Get(d.For)
 	switch d.Cause {
 	case scheduler.Preempted:
 		if d.OnLoan {
 			why = "preempted because it started ahead of a waiting gang, and its time is up"
-		} else if by != nil && by.Tier() == g.Tier() && by.Tenant() != g.Tenant() {
+		} else if preemptor != nil && preemptor.Tier() == g.Tier() && preemptor.Tenant() != g.Tenant() {
 			why = "preempted for another tenant's share"
 		}
 	case scheduler.Moved:
@@ -130,9 +132,9 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 	case checkpoints.CauseSignalExit, checkpoints.CauseStraggler:
 		why = st.checkpoints.StopReason(g)
 	}
-	if by != nil {
-		// Tenants read this text, so the ID goes in Attempt.For, where it can be redacted.
-		why += fmt.Sprintf(", to free GPUs for another gang (tier %s, %d GPUs)", by.Tier(), by.GPUs())
+	if preemptor != nil {
+		// Tenants read this text, so it omits the preemptor's ID. The ID is in Attempt.For, where it can be redacted.
+		why += fmt.Sprintf(", to free GPUs for another gang (tier %s, %d GPUs)", preemptor.Tier(), preemptor.GPUs())
 	}
 	return why
 }
@@ -142,20 +144,20 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	switch {
 	case l.Run() != g.Run(): // the gang has already left the lane
 	case l.Switching() && l.Order() == lanes.OrderNone:
-		st.vacated(l) // the lane is running nothing, and finishes its switch for the next gang
+		st.laneVacated(l) // the lane is running nothing, and finishes its switch for the next gang
 	case g.Kills() || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
 		st.endLane(l, why)
 	case l.Stage() == lanes.Done || l.Order() == lanes.OrderNone:
-		st.vacated(l)
+		st.laneVacated(l)
 	default:
 		st.lanes.BeginYield(l, why)
 		st.step.Act(st.gangs.YieldOrder(l))
 	}
 }
 
-// vacated makes a lane idle once its ranks have ended the run. The gang is requeued in the same step, so it is back
-// at its old queue position when the GPUs are reassigned, and may get its lanes back.
-func (st *stopper) vacated(l *lanes.Lane) {
+// laneVacated makes a lane idle once its ranks have ended the run. The gang is requeued in the same step, so it is
+// back at its old queue position when the GPUs are reassigned, and may get its lanes back.
+func (st *stopper) laneVacated(l *lanes.Lane) {
 	switch {
 	case l.Gang() == "":
 	case st.lanes.Vacate(l):
@@ -165,8 +167,8 @@ func (st *stopper) vacated(l *lanes.Lane) {
 	}
 }
 
-// shortenTeardown applies a cancel's time limit to a gang that is waiting for its ranks to stop after a runner
-// refused the request.
+// shortenTeardown handles the cancellation of a gang that is already waiting for its ranks to stop, because a runner
+// refused the gang's request. The ranks then get only the shorter time limit of a cancellation.
 func (st *stopper) shortenTeardown(g *gangs.Gang) {
 	if !st.gangs.ShortenTeardown(g) {
 		return
@@ -180,7 +182,10 @@ func (st *stopper) shortenTeardown(g *gangs.Gang) {
 
 // finish publishes the result and frees the lanes, once every member has succeeded.
 func (st *stopper) finish(g *gangs.Gang) {
-	if slices.ContainsFunc(g.Lanes(), g.Unfinished) || !st.gangs.Finish(g) {
+	if slices.ContainsFunc(g.Lanes(), g.Unfinished) {
+		return
+	}
+	if !st.gangs.Finish(g) {
 		return
 	}
 	if !g.StoreOutage() && st.estimator.Succeeded(g) { // an outage would distort the learned run time
@@ -192,7 +197,7 @@ func (st *stopper) finish(g *gangs.Gang) {
 		switch {
 		case l.Run() != g.Run(): // its member finished early
 		case st.lanes.Reusable(l):
-			st.vacated(l)
+			st.laneVacated(l)
 		default:
 			st.endLane(l, "gang finished")
 		}
@@ -219,14 +224,15 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 	return nil
 }
 
-// settleRun settles the gang of a run, if the run is the gang's current attempt.
+// settleRun calls settle for the gang of a run, if the run is the gang's current attempt.
 func (st *stopper) settleRun(r msg.Run) {
 	if g := st.gangs.OfRun(r); g != nil {
 		st.settle(g)
 	}
 }
 
-// settle requeues, fails or completes a stopping or finishing gang, once all its lanes are closed, detached or abandoned.
+// settle moves a stopping or finishing gang to its next state: it requeues, fails or completes the gang. It does
+// nothing until all of the gang's lanes are closed, detached or abandoned.
 func (st *stopper) settle(g *gangs.Gang) {
 	for _, l := range g.Lanes() {
 		if l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned() {

@@ -44,6 +44,7 @@ type admitter struct {
 	rates submissionRates
 }
 
+// accept checks a submission, and queues all of its gangs or none.
 func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 	if err := ad.checkLimits(in.Specs); err != nil {
 		return nil, err
@@ -53,7 +54,7 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 	}
 	var accepted []*gangs.Gang
 	for i, spec := range in.Specs {
-		if err := ad.prepare(&spec, in.Templates[spec.Template]); err != nil {
+		if err := ad.applyTemplate(&spec, in.Templates[spec.Template]); err != nil {
 			return nil, err
 		}
 		g := gangs.New(spec, ad.gangs.NextSeq(ad.step.Now())+uint64(i)*gang.SeqStep, ad.step.Now())
@@ -92,7 +93,7 @@ func (ad *admitter) checkLimits(specs []gang.Spec) error {
 		return fmt.Errorf("accept gangs: %w", step.ErrReconciling)
 	}
 	if len(specs) == 1 && len(specs[0].Checks) > 0 {
-		return nil // a required check restores capacity, and each node has at most one
+		return nil // a required check is exempt, because it restores capacity and each node has at most one
 	}
 	if err := ad.gangs.CheckSlots(specs, ad.cfg.MaxQueue, ad.cfg.Rules); err != nil {
 		return fmt.Errorf("accept gangs: %w", err)
@@ -140,8 +141,9 @@ func (ad *admitter) checkFit(spec *gang.Spec, t msg.Template) (perNode int, err 
 	return perNode, err
 }
 
-// checkResume refuses to load a checkpoint that a tenant's code may have written into ranks that run as root by
-// default, or as the service user. Loading a checkpoint can execute code, as it does with pickle.
+// checkResume refuses a gang that would load an untrusted checkpoint into privileged ranks. A checkpoint is untrusted
+// if a tenant's code may have written it. Ranks are privileged if they run as root by default, or as the service
+// user. Loading a checkpoint can execute code, as it does with pickle.
 func (ad *admitter) checkResume(g, source *gangs.Gang, t msg.Template) error {
 	if t.RunAsTenant || t.User != "" {
 		return nil
@@ -163,16 +165,16 @@ func (ad *admitter) applyPolicy(spec *gang.Spec, earlier []gang.Spec) error {
 	if why := ad.budgets.verdict(spec).why; why != "" {
 		return policy.OverBudget.Refuse("", "%s", why)
 	}
-	others := 0
+	nonPreemptibleGPUs := 0
 	if spec.Pinned && ad.cfg.Policy.Tenant(spec.Tenant).MaxNonPreemptibleGPUs != nil {
-		others = ad.gangs.NonPreemptibleGPUs(spec.Tenant)
+		nonPreemptibleGPUs = ad.gangs.NonPreemptibleGPUs(spec.Tenant)
 		for i := range earlier {
 			if s := &earlier[i]; s.Tenant == spec.Tenant {
-				others += policy.NonPreemptibleGPUs(s, s.Count())
+				nonPreemptibleGPUs += policy.NonPreemptibleGPUs(s, s.Count())
 			}
 		}
 	}
-	return ad.cfg.Policy.Apply(spec, others)
+	return ad.cfg.Policy.Apply(spec, nonPreemptibleGPUs)
 }
 
 // checkResources applies the tenant's per-GPU resource limits. Cores are converted to MHz at the speed of the fastest node.
@@ -186,14 +188,15 @@ func (ad *admitter) checkResources(spec *gang.Spec) error {
 	return ad.cfg.Policy.CheckResources(spec, coreMHz)
 }
 
-// prepare applies the template that was read for a submission, which may be newer than Nomad's events. It derives a
-// missing gpus_per_node from the nodes that the gang may use.
-func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) error {
-	if read.Requirements == nil {
+// applyTemplate records the placement requirements of the template that was read for a submission, which may be newer
+// than Nomad's last event. If the gang omits gpus_per_node, applyTemplate derives it from the nodes that the gang may
+// use.
+func (ad *admitter) applyTemplate(spec *gang.Spec, template msg.Template) error {
+	if template.Requirements == nil {
 		return nil
 	}
-	ad.templateNodes.SetsOf(&gang.Spec{Template: spec.Template}) // the gang's own set is defined only after the gang is accepted
-	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, NeedPerGPU: read.NeedPerGPU, Requirements: *read.Requirements})
+	ad.templateNodes.SetsOf(&gang.Spec{Template: spec.Template}) // define only the template's node set; the gang's own set is defined once it is accepted
+	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: template.Version, Need: template.Need, NeedPerGPU: template.NeedPerGPU, Requirements: *template.Requirements})
 	if spec.GPUsPerNode == 0 {
 		ad.derivePerNode(spec, ad.templateNodes.PeekAll(spec))
 	} else if spec.MayShareNodes() {
@@ -202,6 +205,8 @@ func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) error {
 	return nil
 }
 
+// derivePerNode sets a missing gpus_per_node from the largest node that the gang may use. It does nothing for a gang
+// that may use every node.
 func (ad *admitter) derivePerNode(spec *gang.Spec, sets nodesets.Sets) {
 	largest, restricted := ad.pools.LargestPoolNode(spec)
 	restricted = restricted || slices.ContainsFunc(sets, func(s *nodesets.Set) bool { return s.Excluded() > 0 })
@@ -219,7 +224,7 @@ func (ad *admitter) derivePerNode(spec *gang.Spec, sets nodesets.Sets) {
 // checkUser refuses a gang that needs a Unix user and cannot get one. earlier is the number of preceding gangs in the
 // same submission.
 func (ad *admitter) checkUser(s gang.Spec, t msg.Template, earlier int) error {
-	if _, own := s.OwnImage(); own {
+	if _, hasOwnImage := s.OwnImage(); hasOwnImage {
 		return gang.NameRefused(s.Name, ad.userIDs.CheckRange(s.Tenant, earlier))
 	}
 	if o := s.Overrides; o != nil && o.Jobspec != nil && o.Jobspec.User != "" && (!t.RunAsTenant || o.Jobspec.User != ad.configuredUser(s.Tenant)) {
@@ -236,10 +241,10 @@ func (ad *admitter) checkUser(s gang.Spec, t msg.Template, earlier int) error {
 func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg.Template) {
 	for _, g := range accepted {
 		var user gang.UnixUser
-		var first uint32
+		var firstUserID uint32
 		var newUser, newRange bool
-		if _, own := g.Spec().OwnImage(); own {
-			first, newRange = ad.userIDs.AssignRange(g.Tenant())
+		if _, hasOwnImage := g.Spec().OwnImage(); hasOwnImage {
+			firstUserID, newRange = ad.userIDs.AssignRange(g.Tenant())
 		}
 		if templates[g.Spec().Template].RunAsTenant {
 			user = ad.configuredUser(g.Tenant())
@@ -247,7 +252,7 @@ func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg
 				user, newUser = ad.userIDs.Assign(g.Tenant())
 			}
 		}
-		ad.gangs.AssignUser(g, user, first)
+		ad.gangs.AssignUser(g, user, firstUserID)
 		if newUser || newRange {
 			ad.step.Cut() // store the assignment before the gang
 		}

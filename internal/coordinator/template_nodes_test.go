@@ -61,7 +61,7 @@ func TestMemberSizeFollowsTheNodesOfTheTemplate(t *testing.T) {
 	w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b"}})
 	w.inDatacenters("a", "a", "small")
 	spec := simSpec(8, 0)
-	w.must(w.core.admission.prepare(&spec, msg.Template{Version: 1, Requirements: new(onlyDatacenter("small"))}))
+	w.must(w.core.admission.applyTemplate(&spec, msg.Template{Version: 1, Requirements: new(onlyDatacenter("small"))}))
 	if spec.GPUsPerNode != 2 {
 		t.Errorf("gpus_per_node is %d, want 2", spec.GPUsPerNode)
 	}
@@ -77,7 +77,7 @@ func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
 		w := readyWorld(t, 1, 1, 2)
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 		w.send(input(g.Members()[0].Lane))
-		w.tickFor(blockedAfter + time.Second)
+		w.tickFor(blockedLaneTimeout + time.Second)
 		if state := w.core.View().Nodes()[0].State; state != client.NodeReady || g.Failures() != 0 || len(g.Avoid()) != 1 {
 			t.Errorf("%s: the node is %s, and the gang %+v", name, state, g.Record())
 		}
@@ -168,7 +168,7 @@ func TestNotPlaced_TriesOtherGPUsOfTheNode(t *testing.T) {
 	g := w.core.gangs.Get(w.submit(simSpec(1, 1)))
 	first := g.Members()[0]
 	w.send(msg.LaneBlocked{Lane: first.Lane, Reason: "devices: no devices match request"})
-	w.tickFor(blockedAfter + time.Second)
+	w.tickFor(blockedLaneTimeout + time.Second)
 	w.until(2, "the next attempt", func() bool { return g.Attempt() == 2 })
 	if next := g.Members()[0]; next.GPUs[0] == first.GPUs[0] {
 		t.Errorf("it is on GPU %v again", next.GPUs)

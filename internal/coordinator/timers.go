@@ -11,16 +11,17 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxSleep is the longest interval of any timer, so a change that sets a more distant deadline does not need to reset
-// the timer.
-const maxSleep = rankhealth.CheckInterval
+// maxTimerInterval is the longest time between two checks of a lane or gang. A change that sets a deadline further
+// away than this does not need to reset the timer.
+const maxTimerInterval = rankhealth.CheckInterval
 
-// deadlines applies the deadlines of the lanes and gangs whose timers are due. A healthy lane or gang is not checked
-// until its next deadline or change. One that is in a transition or has a problem is checked on every tick.
-func (c *Core) deadlines() {
+// applyDueDeadlines applies the deadlines of the lanes and gangs whose timers are due. A healthy lane or gang is not
+// checked until its next deadline or change. A lane or gang that is in a transition or has a problem is checked on
+// every tick.
+func (c *Core) applyDueDeadlines() {
 	for _, id := range c.step.Lanes.Take(c.step.Now()) {
 		if l := c.lanes.Get(id); l != nil {
-			c.laneDeadlines(l)
+			c.applyLaneDeadlines(l)
 			next := c.nextLaneCheck(l)
 			c.step.Lanes.Set(id, next)
 			if next.IsZero() {
@@ -35,7 +36,7 @@ func (c *Core) deadlines() {
 			continue
 		}
 		if c.gangs.Active(g.Run()) != nil {
-			c.gangDeadlines(g)
+			c.applyGangDeadlines(g)
 			c.step.Gangs.Set(id, c.nextGangCheck(g))
 		}
 		for _, l := range g.Lanes() {
@@ -47,23 +48,25 @@ func (c *Core) deadlines() {
 	}
 }
 
-func (c *Core) unsettled(l *lanes.Lane) bool {
+// isUnsettled reports whether a lane must be checked on every tick, because it is in a transition, or its host is
+// silent or shutting down.
+func (c *Core) isUnsettled(l *lanes.Lane) bool {
 	return !l.Settled(c.step.Now()) || !c.nodes.SilentSince(l.UUIDs()).IsZero() || !c.nodes.ShutdownBy(l.UUIDs()).IsZero()
 }
 
-// nextLaneCheck returns a time before which laneDeadlines does nothing, or zero for the next tick.
+// nextLaneCheck returns the earliest time at which applyLaneDeadlines may have work to do. The zero time means the next tick.
 func (c *Core) nextLaneCheck(l *lanes.Lane) time.Time {
-	if c.unsettled(l) || !c.step.Deciding() {
+	if c.isUnsettled(l) || !c.step.Deciding() {
 		return time.Time{}
 	}
-	return l.NextDeadline(c.step.Now().Add(maxSleep))
+	return l.NextDeadline(c.step.Now().Add(maxTimerInterval))
 }
 
-// nextGangCheck returns a time before which gangDeadlines does nothing, or zero for the next tick.
+// nextGangCheck returns the earliest time at which applyGangDeadlines may have work to do. The zero time means the next tick.
 func (c *Core) nextGangCheck(g *gangs.Gang) time.Time {
-	limit := c.step.Now().Add(maxSleep)
+	limit := c.step.Now().Add(maxTimerInterval)
 	switch awaited, _ := c.checkpoints.Awaited(g); {
-	case awaited != "", slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.Unfinished(l) || c.unsettled(l) }):
+	case awaited != "", slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.Unfinished(l) || c.isUnsettled(l) }):
 	case g.Paced():
 		return limit
 	case g.State() == gang.Running:
@@ -89,9 +92,9 @@ func (c *Core) auditTimers() {
 			continue
 		}
 		before := c.step.EffectCount()
-		c.laneDeadlines(l)
+		c.applyLaneDeadlines(l)
 		if g := c.gangs.Active(l.Run()); g != nil && !c.step.Gangs.Awake(g.ID()) {
-			c.gangDeadlines(g)
+			c.applyGangDeadlines(g)
 		}
 		if c.step.EffectCount() != before {
 			c.step.Fault("lane %s or its gang %q missed a deadline", l.ID(), l.Gang())

@@ -80,11 +80,11 @@ func TestUnresponsiveGPU_ExplainsAPeersCrash(t *testing.T) {
 func TestUnresponsiveGPU_FreeAttemptsAreLimited(t *testing.T) {
 	w := readyWorld(t, 1, 1, 1)
 	g := w.core.gangs.Get(w.startLongRun(simSpec(8, 8)))
-	for attempt := 1; attempt <= maxUnresponsive+1; attempt++ {
+	for attempt := 1; attempt <= maxUnresponsiveAttempts+1; attempt++ {
 		w.until(1, "the next attempt", func() bool { return g.Attempt() == attempt && g.State() == gang.Running })
 		w.reportUnresponsive(g, true)
 		w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
-		if want := btoi(attempt > maxUnresponsive); g.Failures() != want {
+		if want := btoi(attempt > maxUnresponsiveAttempts); g.Failures() != want {
 			t.Fatalf("attempt %d: spent %d retries, want %d", attempt, g.Failures(), want)
 		}
 		w.reportUnresponsive(g, false)

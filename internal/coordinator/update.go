@@ -15,13 +15,13 @@ import (
 )
 
 func (ad *admitter) update(in msg.UpdateRequest) error {
-	gangs, err := ad.updatable(in)
+	gangs, err := ad.updatableGangs(in)
 	if err != nil {
 		return fmt.Errorf("update %s: %w", in.ID, err)
 	}
 	specs := make([]gang.Spec, len(gangs))
 	for i, g := range gangs {
-		specs[i], err = ad.updated(g, in.Update)
+		specs[i], err = ad.updatedSpec(g, in.Update)
 		if err != nil {
 			return gang.NameRefused(g.Spec().Name, err)
 		}
@@ -33,15 +33,15 @@ func (ad *admitter) update(in msg.UpdateRequest) error {
 	for i, g := range gangs {
 		if s := &specs[i]; s.Tier != g.Spec().Tier || s.MaxRun != g.Spec().MaxRun || s.Estimate != g.Spec().Estimate {
 			ad.step.Reserve()
-			ad.respecify(g, s)
+			ad.replaceSpec(g, s)
 		}
 	}
 	return nil
 }
 
-// updatable returns the gangs to which an update applies. A placed gang cannot change its tier, because it got its
-// GPUs under that tier and is charged under it.
-func (ad *admitter) updatable(in msg.UpdateRequest) ([]*gangs.Gang, error) {
+// updatableGangs returns the gangs to which an update applies. A placed gang cannot change its tier, because it got
+// its GPUs under that tier and is charged under it.
+func (ad *admitter) updatableGangs(in msg.UpdateRequest) ([]*gangs.Gang, error) {
 	all := slices.DeleteFunc(slices.Clone(ad.gangs.Elements(in.ID)), func(g *gangs.Gang) bool { return g.State().Terminal() })
 	switch {
 	case !ad.step.Deciding():
@@ -58,8 +58,8 @@ func (ad *admitter) updatable(in msg.UpdateRequest) ([]*gangs.Gang, error) {
 	return all, nil
 }
 
-// updated returns a gang's new specification, if policy allows it.
-func (ad *admitter) updated(g *gangs.Gang, u gang.Update) (gang.Spec, error) {
+// updatedSpec returns a gang's new specification, if policy allows it.
+func (ad *admitter) updatedSpec(g *gangs.Gang, u gang.Update) (gang.Spec, error) {
 	spec := u.Apply(*g.Spec())
 	if !policy.Governs(&spec) || g.SpecLost() {
 		return spec, gang.Refuse("gangd manages this gang itself, so it cannot be updated")
@@ -78,12 +78,12 @@ func (ad *admitter) updated(g *gangs.Gang, u gang.Update) (gang.Spec, error) {
 			return spec, err
 		}
 	}
-	ran := time.Duration(g.RunMillis()) * time.Millisecond
+	runTime := time.Duration(g.RunMillis()) * time.Millisecond
 	if !g.RunBegan().IsZero() {
-		ran = g.RanFor(ad.step.Now())
+		runTime = g.RanFor(ad.step.Now())
 	}
-	if spec.MaxRun != g.Spec().MaxRun && spec.MaxRun > 0 && spec.MaxRun <= ran {
-		return spec, gang.RefuseField("max_run", "the gang has already run for %s, so %s would end it at once; cancel it instead", ran.Round(time.Second), spec.MaxRun)
+	if spec.MaxRun != g.Spec().MaxRun && spec.MaxRun > 0 && spec.MaxRun <= runTime {
+		return spec, gang.RefuseField("max_run", "the gang has already run for %s, so %s would end it at once; cancel it instead", runTime.Round(time.Second), spec.MaxRun)
 	}
 	if spec.MaxRun != g.Spec().MaxRun && ad.checkpoints.SavingAtMaxRun(g) {
 		return spec, gang.RefuseField("max_run", "the gang has reached its max_run and is saving its last checkpoint; continue it with gangd rerun -resume")
@@ -91,8 +91,8 @@ func (ad *admitter) updated(g *gangs.Gang, u gang.Update) (gang.Spec, error) {
 	return spec, nil
 }
 
-// respecify replaces a gang's specification, and updates the limits of its run.
-func (ad *admitter) respecify(g *gangs.Gang, spec *gang.Spec) {
+// replaceSpec replaces a gang's specification, and updates the limits of its run.
+func (ad *admitter) replaceSpec(g *gangs.Gang, spec *gang.Spec) {
 	old := g.Spec()
 	ad.queue.Respecify(g, spec)
 	if ad.gangs.Active(g.Run()) == nil {

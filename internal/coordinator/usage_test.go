@@ -37,7 +37,7 @@ func TestUsageCountsAMemberThatFinishesEarlyOnce(t *testing.T) {
 	before, err := w.core.View().Usage().Report(ganginfo.UsageQuery{})
 	w.must(err)
 	g := w.core.gangs.Get(id)
-	w.core.doneEarly(g, g.Lanes()[1])
+	w.core.freeFinishedMember(g, g.Lanes()[1])
 	after, err := w.core.View().Usage().Report(ganginfo.UsageQuery{})
 	w.must(err)
 	if half := before.UnchargedMillis / 2; len(after.Rows) != 1 || after.Rows[0].GPUMillis != half || after.UnchargedMillis != half {

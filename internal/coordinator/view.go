@@ -73,23 +73,23 @@ func (v View) Conditions() []ganginfo.Condition {
 
 // constraintConditions returns a condition for each template that allows fewer nodes than its queued gangs need.
 func (v View) constraintConditions() (out []ganginfo.Condition) {
-	t := v.core.templateNodes
+	templateNodes := v.core.templateNodes
 	stuck := make(map[string]view.Affected)
 	for _, g := range v.core.gangs.All() {
-		s := t.TemplateSet(g.Template())
-		if g.State() == gang.Queued && s != nil && s.Excluded() > 0 && (t.NodeCount()-s.Excluded())*g.PerNode()*g.Spec().Sharing() < g.SmallestSize() {
+		s := templateNodes.TemplateSet(g.Template())
+		if g.State() == gang.Queued && s != nil && s.Excluded() > 0 && (templateNodes.NodeCount()-s.Excluded())*g.PerNode()*g.Spec().Sharing() < g.SmallestSize() {
 			stuck[g.Template()] = stuck[g.Template()].With(g)
 		}
 	}
 	for _, template := range step.SortedKeys(stuck) {
-		if len(v.core.pools.AllowedPools(t.Placement(template).Requirements)) > 0 {
+		if len(v.core.pools.AllowedPools(templateNodes.Placement(template).Requirements)) > 0 {
 			continue // the autoscaler can add more nodes
 		}
-		s := t.TemplateSet(template)
+		s := templateNodes.TemplateSet(template)
 		out = append(out, ganginfo.Condition{
 			Where: "nomad",
 			Problem: fmt.Sprintf("%d of %d nodes meet template %s's %s, too few for queued %s",
-				t.NodeCount()-s.Excluded(), t.NodeCount(), template, s.Excluding(), stuck[template]),
+				templateNodes.NodeCount()-s.Excluded(), templateNodes.NodeCount(), template, s.Excluding(), stuck[template]),
 			Remedy: "correct the template or the nodes, or cancel the gangs; other gangs are not affected",
 		})
 	}
@@ -132,7 +132,7 @@ func (v View) Credentials() []auth.Credential {
 	return slices.DeleteFunc(all, func(c auth.Credential) bool { return c.Until == 0 })
 }
 
-// EndedGangs lists the ended gangs in Consul whose checkpoints are settled.
+// EndedGangs lists the ended gangs in Consul for which no work on checkpoints is pending.
 func (v View) EndedGangs() ganginfo.EndedGangs {
 	ended := ganginfo.EndedGangs{At: make(map[gang.ID]int64), ClockWrong: v.core.nodes.ClockError().Abs() > retention.MaxClockError}
 	for _, g := range v.core.gangs.All() {
@@ -146,7 +146,7 @@ func (v View) EndedGangs() ganginfo.EndedGangs {
 // Inherited reports whether a gang in Consul may still resume from the checkpoints of source.
 func (v View) Inherited(source gang.ID) bool { return v.core.gangs.Inherited(source, v.Now()) }
 
-// Census is the leader's inventory, which `gangd doctor` compares with the cluster.
+// Census lists what the leader believes to exist, so that `gangd doctor` can compare it with the cluster.
 type Census struct {
 	Lanes []gang.Lane
 	// Templates holds the templates that queued gangs use.
@@ -181,16 +181,16 @@ func (v View) Census() Census {
 	return out
 }
 
-// reconnectWithin is the longest time that a healthy node takes to find a new leader. The link may spend 4 s on
+// nodeReconnectTime is the longest time that a healthy node takes to find a new leader. The link may spend 4 s on
 // another agent, and then back off for 2 s.
-const reconnectWithin = 10 * time.Second
+const nodeReconnectTime = 10 * time.Second
 
 // Reconnecting reports whether nodes or keepers may still be reconnecting to this leader. During that time, their
 // absence does not indicate a fault.
 func (v View) Reconnecting() bool {
 	c := v.core
 	unknown := func(n *cluster.Node) bool { return n.State == client.NodeUnknown }
-	return v.Now().Sub(c.restoredAt) < reconnectWithin &&
+	return v.Now().Sub(c.restoredAt) < nodeReconnectTime &&
 		(!c.nodes.Listed() || !c.strays.Listed() || c.strays.Unreported() != "" || slices.ContainsFunc(c.engine.Cluster().Nodes(), unknown))
 }
 
@@ -206,5 +206,6 @@ func (v View) DueChecks() []msg.DueCheck { return v.core.checks.DueChecks() }
 // ForeignLane reports whether a lane belongs to another installation.
 func (v View) ForeignLane(id gang.LaneID) bool { return v.core.strays.ForeignLane(id) }
 
-// Displaced returns the reason why this agent must not lead, or nil.
+// Displaced returns the reason why this agent must not lead, or nil. An agent is displaced if it has no records while
+// its nodes run the lanes of another installation.
 func (v View) Displaced() *ganginfo.Condition { return v.core.strays.Displaced() }

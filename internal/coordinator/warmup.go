@@ -25,7 +25,7 @@ type warmupAdapter struct {
 	retention *retention.Archiver
 
 	planner *warmups.Planner
-	// pending are the warm-up gangs that are not obsolete, oldest first.
+	// pending holds the warm-up gangs that the planner still needs to know about, oldest first.
 	pending []*gangs.Gang
 }
 
@@ -36,17 +36,21 @@ func (w *warmupAdapter) track(g *gangs.Gang) {
 }
 
 func (w *warmupAdapter) ended(g *gangs.Gang) {
-	if shapesWarmups(g) {
+	if isWarmupExample(g) {
 		w.planner.Succeeded(g.Spec())
 	}
 }
 
-func shapesWarmups(g *gangs.Gang) bool { return g.State() == gang.Succeeded && !g.Plain() }
+// isWarmupExample reports whether the planner may copy a gang's shape for its warm-up gangs.
+func isWarmupExample(g *gangs.Gang) bool { return g.State() == gang.Succeeded && !g.Plain() }
 
 func (w *warmupAdapter) submitted(in msg.WarmupsSubmitted) {
 	if in.Err == nil {
 		w.planner.Submitted(in.Model, "")
-	} else if w.planner.Submitted(in.Model, step.Clip(in.Err.Error())) && !errors.Is(in.Err, gang.ErrNotNow) {
+		return
+	}
+	isNewProblem := w.planner.Submitted(in.Model, step.Clip(in.Err.Error()))
+	if isNewProblem && !errors.Is(in.Err, gang.ErrNotNow) {
 		w.step.Log("failed to submit warm-up gangs; will retry", "model", in.Model, "error", in.Err)
 	}
 }
@@ -64,15 +68,15 @@ func warmupLane(l *lanes.Lane) warmups.Lane {
 }
 
 func (w *warmupAdapter) state() warmups.State {
-	s := warmups.State{Now: w.step.Now(), Models: w.cfg.Rules.Models, LaneIdle: w.cfg.LaneIdle, Lanes: w.lanesOf, Succeeded: w.succeeded}
-	s.LargestNode = w.largestNode
+	s := warmups.State{Now: w.step.Now(), Models: w.cfg.Rules.Models, LaneIdle: w.cfg.LaneIdle, Lanes: w.lanesOf, Succeeded: w.exampleSpecs}
+	s.LargestNode = w.largestNodeGPUs
 	for _, g := range w.pending {
 		s.Gangs = append(s.Gangs, warmupGang(g))
 	}
 	return s
 }
 
-func (w *warmupAdapter) largestNode() (gpus int) {
+func (w *warmupAdapter) largestNodeGPUs() (gpus int) {
 	for _, n := range w.engine.Cluster().Nodes() {
 		gpus = max(gpus, len(n.GPUs))
 	}
@@ -89,9 +93,9 @@ func (w *warmupAdapter) lanesOf(model string) iter.Seq[warmups.Lane] {
 	}
 }
 
-func (w *warmupAdapter) succeeded(yield func(*gang.Spec) bool) {
+func (w *warmupAdapter) exampleSpecs(yield func(*gang.Spec) bool) {
 	for _, g := range w.retention.Ended() {
-		if shapesWarmups(g) && !yield(g.Spec()) {
+		if isWarmupExample(g) && !yield(g.Spec()) {
 			return
 		}
 	}

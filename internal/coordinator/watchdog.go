@@ -30,9 +30,9 @@ const (
 	maxWrongAttempts = 2
 	// unresponsiveLimit is how long a gang that reports no progress may run on an unresponsive GPU.
 	unresponsiveLimit = 5 * time.Minute
-	// maxUnresponsive is how many consecutive attempts may fail on an unresponsive GPU without spending a retry. The
-	// next one spends a retry, because a program can hang GPUs.
-	maxUnresponsive = 3
+	// maxUnresponsiveAttempts is how many consecutive attempts may fail on an unresponsive GPU without spending a
+	// retry. The next one spends a retry, because the program itself may be hanging the GPUs.
+	maxUnresponsiveAttempts = 3
 )
 
 // watchdog monitors the progress of running gangs, and stops gangs that hang, sit idle, have a straggler or compute
@@ -63,22 +63,22 @@ func (wd *watchdog) handleFinding(g *gangs.Gang, f rankhealth.Finding) {
 	case rankhealth.Slow:
 		wd.migrateSlow(g, f)
 	case rankhealth.Corrupt:
-		wd.stopWrong(g, f.Step, f.Ranks, f.Why, nil)
+		wd.stopWrongResults(g, f.Step, f.Ranks, f.Why, nil)
 	}
 }
 
 // checkHang stops a gang that has made no progress for too long.
 func (wd *watchdog) checkHang(g *gangs.Gang) {
 	if !g.ReportsActivity() {
-		wd.handleFinding(g, wd.gangs.Watch(g).Silence(wd.step.Now(), wd.busy(g)))
-	} else if f := wd.gangs.Watch(g).Inactivity(wd.step.Now(), wd.step.Now().Sub(g.RunBegan()), wd.busy(g)); f.Kind == rankhealth.Hang {
+		wd.handleFinding(g, wd.gangs.Watch(g).Silence(wd.step.Now(), wd.pauseReason(g)))
+	} else if f := wd.gangs.Watch(g).Inactivity(wd.step.Now(), wd.step.Now().Sub(g.RunBegan()), wd.pauseReason(g)); f.Kind == rankhealth.Hang {
 		f.Why += "; " + g.LastOutput()
 		wd.handleFinding(g, f)
 	}
 }
 
-// busy returns the reason, if any, why a gang's ranks are expected to pause.
-func (wd *watchdog) busy(g *gangs.Gang) rankhealth.Busy {
+// pauseReason returns the reason, if any, why a gang's ranks are expected to make no progress.
+func (wd *watchdog) pauseReason(g *gangs.Gang) rankhealth.Busy {
 	if !wd.liveness.Observed(g) || wd.liveness.SuspectMember(g) != nil && wd.liveness.InOutage() || g.WaitingForStore() != nil {
 		return rankhealth.Held
 	}
@@ -102,8 +102,8 @@ func (wd *watchdog) stopHung(g *gangs.Gang, f rankhealth.Finding) {
 // exceeds the cost of the move. A gang migrates only once: if it is slow again, its program is the cause.
 func (wd *watchdog) migrateSlow(g *gangs.Gang, f rankhealth.Finding) {
 	l, uuids := g.LocateRank(f.Ranks[0])
-	moved := slices.ContainsFunc(g.Attempts(), func(a gang.Attempt) bool { return a.Cause == string(checkpoints.CauseStraggler) })
-	if l == nil || moved || !g.CanSave() || wd.checkpoints.InGrace(g) {
+	alreadyMigrated := slices.ContainsFunc(g.Attempts(), func(a gang.Attempt) bool { return a.Cause == string(checkpoints.CauseStraggler) })
+	if l == nil || alreadyMigrated || !g.CanSave() || wd.checkpoints.InGrace(g) {
 		return
 	}
 	gain := time.Duration(g.Progress().Steps-g.FastestStep()) * f.Lost
@@ -113,8 +113,8 @@ func (wd *watchdog) migrateSlow(g *gangs.Gang, f rankhealth.Finding) {
 	}
 	why := fmt.Sprintf("%s; GPU %v on %s", f.Why, l.Indexes(uuids), wd.nodes.Name(l.Node()))
 	for _, u := range uuids {
-		if by := l.Clocks()[u]; len(by) > 0 {
-			why += ", throttled by " + strings.Join(by, " and ")
+		if throttleReasons := l.Clocks()[u]; len(throttleReasons) > 0 {
+			why += ", throttled by " + strings.Join(throttleReasons, " and ")
 		}
 	}
 	if wd.checkpoints.MigrateOffStraggler(g, why) {
@@ -127,39 +127,39 @@ func (wd *watchdog) migrateSlow(g *gangs.Gang, f rankhealth.Finding) {
 func (wd *watchdog) moveCost(g *gangs.Gang) time.Duration {
 	load := wd.cfg.Rules.Opening + wd.engine.Load(g.Spec().LoadKey())
 	checkpoint := wd.estimator.Complete(g.Spec()).Checkpoint
-	began := time.Duration(g.Times().Started-g.Times().Decided) * time.Millisecond
-	return max(load, began) + checkpoint.Cost + checkpoint.Restore
+	startTime := time.Duration(g.Times().Started-g.Times().Decided) * time.Millisecond
+	return max(load, startTime) + checkpoint.Cost + checkpoint.Restore
 }
 
 // canMove reports whether a member could move: its node has a free GPU, or another node has enough.
 func (wd *watchdog) canMove(l *lanes.Lane) bool {
 	model := func(n *cluster.Node) string { return n.GPUs[0].Model }
-	own := wd.engine.Cluster().Node(l.Node())
-	if own == nil || len(own.GPUs) == 0 {
+	ownNode := wd.engine.Cluster().Node(l.Node())
+	if ownNode == nil || len(ownNode.GPUs) == 0 {
 		return false
 	}
 	return slices.ContainsFunc(wd.engine.Cluster().Nodes(), func(n *cluster.Node) bool {
 		free := n.Free().Count()
-		return free > 0 && (n == own || free >= len(l.GPUs()) && model(n) == model(own))
+		return free > 0 && (n == ownNode || free >= len(l.GPUs()) && model(n) == model(ownNode))
 	})
 }
 
-// stopWrong ends an attempt whose results are wrong from the step from, without spending a retry. It reports the GPUs
-// of the given ranks to package health, and discards the checkpoints since that step. After maxWrongAttempts such
-// attempts, it fails the gang instead.
-func (wd *watchdog) stopWrong(g *gangs.Gang, from int, ranks []int, why string, culprit *lanes.Lane) {
-	before := 0
+// stopWrongResults ends an attempt whose results are wrong starting at fromStep, without spending a retry. It reports
+// the GPUs of the given ranks to package health, and discards the checkpoints since that step. After maxWrongAttempts
+// such attempts, it fails the gang instead.
+func (wd *watchdog) stopWrongResults(g *gangs.Gang, fromStep int, ranks []int, why string, culprit *lanes.Lane) {
+	earlierWrongAttempts := 0
 	for _, a := range g.Attempts() {
 		if a.WrongFrom > 0 && a.N != g.Attempt() {
-			before++
+			earlierWrongAttempts++
 		}
 	}
 	why = fmt.Sprintf("%s; detected at step %d", why, g.FastestStep())
-	wd.gangs.DiscardResults(g, from)
-	if before >= maxWrongAttempts {
+	wd.gangs.DiscardResults(g, fromStep)
+	if earlierWrongAttempts >= maxWrongAttempts {
 		wd.health.ProgramBlamed(g.ID())
 		wd.gangs.KillOnStop(g)
-		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts also computed wrong results; check the program and its params", why, before), culprit)
+		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts also computed wrong results; check the program and its params", why, earlierWrongAttempts), culprit)
 		return
 	}
 	run := g.Run()
@@ -181,9 +181,9 @@ func (wd *watchdog) suspectGPUs(g *gangs.Gang, ranks []int, why string) *lanes.L
 	var suspects []*lanes.Lane
 	var uuids []string
 	for _, r := range ranks {
-		if l, ofRank := g.LocateRank(r); l != nil {
+		if l, rankUUIDs := g.LocateRank(r); l != nil {
 			suspects = append(suspects, l)
-			uuids = append(uuids, ofRank...)
+			uuids = append(uuids, rankUUIDs...)
 		}
 	}
 	if len(suspects) == 0 { // any of the gang's GPUs could be faulty
@@ -208,10 +208,10 @@ func (wd *watchdog) suspectGPUs(g *gangs.Gang, ranks []int, why string) *lanes.L
 // wrongResult handles a runner's own report of wrong results.
 func (wd *watchdog) wrongResult(g *gangs.Gang, l *lanes.Lane, in msg.KeeperError, why string) {
 	var suspects []int
-	from := in.GoodStep + 1
+	fromStep := in.GoodStep + 1
 	switch {
 	case in.Class == msg.ClassNotFinite:
-		from = wd.gangs.Watch(g).NotFiniteSince()
+		fromStep = wd.gangs.Watch(g).NotFiniteSince()
 	case in.Culprit != nil && in.Class == msg.ClassDisputed:
 		suspects = []int{in.Rank, *in.Culprit}
 	case in.Culprit != nil:
@@ -219,35 +219,39 @@ func (wd *watchdog) wrongResult(g *gangs.Gang, l *lanes.Lane, in msg.KeeperError
 	default:
 		suspects = []int{in.Rank}
 	}
-	wd.stopWrong(g, from, suspects, why, l)
+	wd.stopWrongResults(g, fromStep, suspects, why, l)
 }
 
-// steps records the progress of a lane's ranks.
-func (wd *watchdog) steps(l *lanes.Lane, in msg.KeeperStep) {
-	wd.rankStep(l, in.Run, in.N, in.RankStep)
-	for _, o := range in.Others {
-		wd.rankStep(l, in.Run, in.N, o)
+// recordSteps records the progress of a lane's ranks.
+func (wd *watchdog) recordSteps(l *lanes.Lane, in msg.KeeperStep) {
+	wd.recordRankStep(l, in.Run, in.N, in.RankStep)
+	for _, other := range in.Others {
+		wd.recordRankStep(l, in.Run, in.N, other)
 	}
 }
 
-// rankStep records a rank's progress out of n steps, and compares the rank with its peers.
-func (wd *watchdog) rankStep(l *lanes.Lane, run msg.Run, n int, in msg.RankStep) {
+// recordRankStep records a rank's progress out of totalSteps, and compares the rank with its peers.
+func (wd *watchdog) recordRankStep(l *lanes.Lane, run msg.Run, totalSteps int, in msg.RankStep) {
 	g := wd.gangs.Active(run)
-	if g == nil || !wd.gangs.ObserveRank(g, in.Rank, l) || in.I <= g.StepsOf(in.Rank) {
+	if g == nil {
+		return
+	}
+	validRank := wd.gangs.ObserveRank(g, in.Rank, l)
+	if !validRank || in.I <= g.StepsOf(in.Rank) {
 		return
 	}
 	newest := rankhealth.Step{I: in.I, Millis: in.Millis, CRC: in.CRC, NotFinite: in.NotFinite}
-	found := wd.gangs.Watch(g).Step(wd.step.Now(), in.Rank, n, append(slices.Clip(in.Past), newest)...)
+	finding := wd.gangs.Watch(g).Step(wd.step.Now(), in.Rank, totalSteps, append(slices.Clip(in.Past), newest)...)
 	if wd.gangs.FirstStep(g, in) {
 		wd.estimator.Restored(g, in.Took())
 		if wd.gangs.ClaimFirstStep(g) {
 			wd.stats.Stepped(g)
 		}
 	}
-	if wd.gangs.Advance(g, n, in) {
+	if wd.gangs.Advance(g, totalSteps, in) {
 		wd.checkpoints.StepDone(g)
 	}
-	wd.handleFinding(g, found)
+	wd.handleFinding(g, finding)
 }
 
 // runnerWarning logs and counts a runner's warning, with the GPU that it is about. A warning that puts the result in
@@ -276,24 +280,25 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	wd.step.Act(msg.WarningMeasured{Class: in.Class})
 }
 
-// unresponsiveDeadline stops a running gang on an unresponsive GPU if hang detection does not cover the gang. NVML
-// can stall while GPUs compute, so an NVML timeout alone does not stop a gang that reports progress.
-func (wd *watchdog) unresponsiveDeadline(g *gangs.Gang) {
+// applyUnresponsiveDeadline stops a running gang on an unresponsive GPU if hang detection does not cover the gang.
+// NVML can stall while GPUs compute, so an NVML timeout alone does not stop a gang that reports progress.
+func (wd *watchdog) applyUnresponsiveDeadline(g *gangs.Gang) {
 	l := g.UnresponsiveMember()
 	if l == nil || wd.step.Now().Sub(l.Unresponsive().Since) < unresponsiveLimit {
 		return
 	}
-	if !g.ReportsActivity() && !wd.gangs.Watch(g).Bounded() && wd.busy(g) != rankhealth.Held {
+	if !g.ReportsActivity() && !wd.gangs.Watch(g).Bounded() && wd.pauseReason(g) != rankhealth.Held {
 		wd.stopper.Fail(g, failure.RanksStalled, "the program does not report progress", nil)
 	}
 }
 
-// loadAllowance is how long a runner may leave its GPUs idle before its first step, and after its last, unless the
-// gang sets start_timeout or finish_timeout. If an operator has set an idle limit, those settings cannot raise it.
+// loadAllowance is how long a runner may leave its GPUs idle before its first step, and after its last. A gang can
+// set other times with start_timeout and finish_timeout. If an operator has set an idle limit, those settings cannot
+// exceed loadAllowance.
 const loadAllowance = 15 * time.Minute
 
-// sampled attributes a host's samples to the gangs that held the GPUs throughout the sampling window.
-func (wd *watchdog) sampled(in msg.GPUsSampled) {
+// recordSamples attributes a host's samples to the gangs that held the GPUs throughout the sampling window.
+func (wd *watchdog) recordSamples(in msg.GPUsSampled) {
 	wd.telemetry.Put(wd.step.Now(), in.Report)
 	for _, l := range wd.lanes.Holding(in.UUIDs) {
 		if l.Gang() == "" || l.Charged() || !in.Within(l.HeldSince(), wd.step.Now()) || !wd.lanes.Occupies(l) {
@@ -337,19 +342,20 @@ func (wd *watchdog) watchIdle(g *gangs.Gang, l *lanes.Lane, sample telemetry.Sam
 // mayIdle reports whether a gang's GPUs are expected to be idle, for example while it loads or uploads.
 func (wd *watchdog) mayIdle(g *gangs.Gang) bool {
 	switch {
-	case g.State() != gang.Running, wd.busy(g) == rankhealth.Held, wd.liveness.SuspectMember(g) != nil, g.OnlyUploadsLeft(), wd.checkpoints.Uploading(g):
+	case g.State() != gang.Running, wd.pauseReason(g) == rankhealth.Held, wd.liveness.SuspectMember(g) != nil, g.OnlyUploadsLeft(), wd.checkpoints.Uploading(g):
 		return true
 	case g.Plain(): // a keeper that has not reconnected may be uploading
-		return !g.AllKeepersKnown() || wd.step.Now().Sub(g.RunBegan()) < wd.allowance(g, g.Spec().Timeouts.Start)
+		return !g.AllKeepersKnown() || wd.step.Now().Sub(g.RunBegan()) < wd.idleAllowance(g, g.Spec().Timeouts.Start)
 	case g.FastestStep() == 0: // the allowance restarts after a failover
-		return wd.step.Now().Sub(step.Latest(g.RunBegan(), wd.restoredAt)) < wd.allowance(g, cmp.Or(g.Spec().Timeouts.Start, loadAllowance))
+		return wd.step.Now().Sub(step.Latest(g.RunBegan(), wd.restoredAt)) < wd.idleAllowance(g, cmp.Or(g.Spec().Timeouts.Start, loadAllowance))
 	case g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps:
-		return wd.step.Now().Sub(g.SteppedAt()) < wd.allowance(g, cmp.Or(g.Spec().Timeouts.Finish, loadAllowance))
+		return wd.step.Now().Sub(g.SteppedAt()) < wd.idleAllowance(g, cmp.Or(g.Spec().Timeouts.Finish, loadAllowance))
 	}
 	return false
 }
 
-func (wd *watchdog) allowance(g *gangs.Gang, requested time.Duration) time.Duration {
+// idleAllowance returns the idle time that a gang requested, capped at loadAllowance if an operator has set an idle limit.
+func (wd *watchdog) idleAllowance(g *gangs.Gang, requested time.Duration) time.Duration {
 	if wd.cfg.Policy.IdleLimit(g.Spec()).After > 0 {
 		return min(requested, loadAllowance)
 	}

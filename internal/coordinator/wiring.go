@@ -41,16 +41,16 @@ func NewCore(cfg Config) *Core {
 		cfg.Rules.Policy.NoWarmPools = true // no lane outlives its gang
 	}
 	c := &Core{cfg: &cfg, step: new(step.Step), forecasts: new(view.Forecasts)}
-	// Components call these two through interfaces. connect fills them in.
+	// The components refer to the stopper and to demand through interfaces, so allocate both first. connect fills them in.
 	c.stopper = new(stopper)
 	c.demand = new(demand)
-	c.createOwners()
+	c.createComponents()
 	c.connect()
 	return c
 }
 
-// createOwners creates the components that own state, each after its dependencies.
-func (c *Core) createOwners() {
+// createComponents creates the components that own state, each after its dependencies.
+func (c *Core) createComponents() {
 	cfg := c.cfg
 	writes := c.step.Writes()
 	c.engine = feed.New(c.step, cfg.Rules, cfg.Applied)

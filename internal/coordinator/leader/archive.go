@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// archived looks up a gang that is not in the core in the archive.
-func (l *Loop) archived(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
+// findArchived looks up a gang in the archive. Call it for a gang that the core does not have.
+func (l *Loop) findArchived(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	g, err := l.cfg.Archive.Find(ctx, id)
 	if err == nil && g.ID != id {
 		return ganginfo.Status{}, fmt.Errorf("%s is an array: %w", id, gang.ErrNotFound)

@@ -51,8 +51,8 @@ func TestManyGangsAreSampledLessOften(t *testing.T) {
 		now := start.Add(time.Duration(second) * time.Second)
 		core.Step(now)
 		m.observe(core.View())
-		if m.observed.Equal(now) != want {
-			t.Errorf("after %d s, the last sample is from %s", second, m.observed)
+		if m.observedAt.Equal(now) != want {
+			t.Errorf("after %d s, the last sample is from %s", second, m.observedAt)
 		}
 	}
 }

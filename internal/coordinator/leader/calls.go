@@ -17,8 +17,10 @@ import (
 const (
 	// maxCalls limits the concurrent calls to Nomad, whose agents refuse more than 100 connections from one client.
 	// The blob store has a separate limit of the same size, so that results do not wait for Nomad's servers to
-	// recover. The number of waiting calls is bounded by the number of lanes and gangs, of which the retention
-	// package archives a limited number at a time.
+	// recover.
+	//
+	// Calls that wait for a slot need no limit. Their number is bounded by the number of lanes and gangs, and package
+	// retention archives only a limited number of gangs at a time.
 	maxCalls    = 32
 	callTimeout = 30 * time.Second
 	// maxVerifies limits the checkpoints that are read concurrently.
@@ -31,15 +33,15 @@ const (
 // callKey identifies a lane, gang or other subject whose calls run sequentially.
 type callKey string
 
-func laneCalls(id gang.LaneID) callKey { return callKey("lane/" + id) }
-func gangCalls(id gang.ID) callKey     { return callKey("gang/" + id) }
+func laneCallKey(id gang.LaneID) callKey { return callKey("lane/" + id) }
+func gangCallKey(id gang.ID) callKey     { return callKey("gang/" + id) }
 
 // call is one call to Nomad or the blob store, which runs concurrently with the writer.
 type call struct {
-	// purges is the job that the call purges, or "" for any other call.
-	purges  string
-	started bool
-	done    chan struct{} // closed when the call has finished
+	// purgedJob is the Nomad job that the call purges, or "" for any other call.
+	purgedJob string
+	started   bool
+	done      chan struct{} // closed when the call has finished
 }
 
 // callFor starts the call to Nomad or the blob store that an action requests. The result is sent to the core as an input.
@@ -47,83 +49,83 @@ func (w *writer) callFor(a msg.Action) {
 	cfg := &w.loop.cfg
 	switch a := a.(type) {
 	case msg.OpenLane:
-		w.call(laneCalls(a.Lane), &call{}, w.nomad, func(ctx context.Context) msg.Input {
+		w.startCall(laneCallKey(a.Lane), &call{}, w.nomadSlots, func(ctx context.Context) msg.Input {
 			version, err := withRetries(ctx, func() (uint64, error) { return cfg.Nomad.OpenLane(ctx, a) })
 			return msg.LaneOpened{Lane: a.Lane, Version: version, Err: err}
 		})
 	case msg.PurgeLane:
-		w.call(laneCalls(a.Lane), &call{purges: a.Job}, w.nomad, func(ctx context.Context) msg.Input {
+		w.startCall(laneCallKey(a.Lane), &call{purgedJob: a.Job}, w.nomadSlots, func(ctx context.Context) msg.Input {
 			err := doWithRetries(ctx, func() error { return cfg.Nomad.PurgeLane(ctx, a.Job) })
 			return msg.LanePurged{Lane: a.Lane, Err: err}
 		})
 	case msg.HoldNode:
-		w.call(callKey("node/"+a.Node), &call{}, w.nomad, func(ctx context.Context) msg.Input {
+		w.startCall(callKey("node/"+a.Node), &call{}, w.nomadSlots, func(ctx context.Context) msg.Input {
 			if err := cfg.Nomad.HoldNode(ctx, a.Node); err != nil {
 				cfg.Log.Warn("failed to hold a node with failed uploads, so its pool keeps its size; will retry", "node", a.Node, "error", err)
 			}
 			return nil
 		})
 	case msg.ProbeTemplate:
-		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) msg.Input {
+		w.startCall(callKey("template/"+a.Name), &call{}, w.nomadSlots, func(ctx context.Context) msg.Input {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
 			return msg.TemplateProbed{Name: a.Name, Version: t.Version, ParkBytes: t.ParkBytes, Err: err}
 		})
 	case msg.SubmitWarmups:
-		w.call(callKey("warmup/"+a.Spec.Model), &call{}, w.warmups, func(ctx context.Context) msg.Input {
+		w.startCall(callKey("warmup/"+a.Spec.Model), &call{}, w.warmupSlots, func(ctx context.Context) msg.Input {
 			_, err := w.loop.Submit(ctx, slices.Repeat([]gang.Spec{a.Spec}, a.Count))
 			return msg.WarmupsSubmitted{Model: a.Spec.Model, Err: err}
 		})
 	case msg.Publish:
-		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
+		w.startCall(gangCallKey(a.Run.Gang), &call{}, w.blobSlots, func(ctx context.Context) msg.Input {
 			key := fmt.Sprintf("gangs/%s.json", a.Run.Gang)
 			stored, err := withRetries(ctx, func() (msg.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
 			return msg.Published{Run: a.Run, Manifest: stored, Err: err}
 		})
 	case msg.FindSaved:
-		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
+		w.startCall(gangCallKey(a.Run.Gang), &call{}, w.blobSlots, func(ctx context.Context) msg.Input {
 			found, err := withRetries(ctx, func() ([]gang.Saved, error) { return cfg.Saved.Find(ctx, a.Run) })
 			return msg.SavedFound{Run: a.Run, Saved: found, Err: err}
 		})
 	case msg.CommitLocal:
-		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
+		w.startCall(gangCallKey(a.Gang), &call{}, w.blobSlots, func(ctx context.Context) msg.Input {
 			missing, err := cfg.Saved.CommitLocal(ctx, a) // no retries here: the core repeats the action
 			return msg.LocalCommitted{Gang: a.Gang, Saved: a.Saved, Missing: missing, Err: err}
 		})
 	case msg.VerifySaved:
-		w.call(callKey("verify/"+a.Run.Gang), &call{}, w.verifies, func(context.Context) msg.Input {
+		w.startCall(callKey("verify/"+a.Run.Gang), &call{}, w.verifySlots, func(context.Context) msg.Input {
 			// Use the term's context, because a large checkpoint takes longer than callTimeout. The store aborts a
 			// read that stalls.
 			return msg.SavedVerified{Run: a.Run, Err: cfg.Saved.Verify(w.term.ctx, a.Run.Gang, a.Saved)}
 		})
 	case msg.DropSaved:
-		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
+		w.startCall(gangCallKey(a.Gang), &call{}, w.blobSlots, func(ctx context.Context) msg.Input {
 			err := doWithRetries(ctx, func() error { return cfg.Saved.Drop(ctx, a.Gang, a.Keep) })
 			return msg.SavedDropped{Gang: a.Gang, Err: err}
 		})
 	case msg.ArchiveGang:
-		w.call(gangCalls(a.Gang.ID), &call{}, w.archive, func(ctx context.Context) msg.Input {
+		w.startCall(gangCallKey(a.Gang.ID), &call{}, w.archiveSlots, func(ctx context.Context) msg.Input {
 			err := doWithRetries(ctx, func() error { return cfg.Archive.Keep(ctx, a.Gang) })
 			return msg.GangArchived{Gang: a.Gang.ID, Err: err}
 		})
 	}
 }
 
-// call runs f in the background, after the previous call with the same key. It drops a purge if a purge of the same
-// job is already waiting, because Nomad may report a stray job many times.
-func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.Context) msg.Input) {
+// startCall runs f in the background, after the previous call with the same key. It drops a purge if a purge of the
+// same job is already waiting, because Nomad may report a stray job many times.
+func (w *writer) startCall(key callKey, c *call, slots chan struct{}, f func(context.Context) msg.Input) {
 	c.done = make(chan struct{})
 	w.mu.Lock()
-	before := w.last[key]
-	if before != nil && !before.started && c.purges != "" && before.purges == c.purges {
+	previous := w.lastCalls[key]
+	if previous != nil && !previous.started && c.purgedJob != "" && previous.purgedJob == c.purgedJob {
 		w.mu.Unlock()
 		return
 	}
-	w.last[key] = c
+	w.lastCalls[key] = c
 	w.mu.Unlock()
 	w.calls.Go(func() {
-		defer w.finished(key, c)
-		if before != nil {
-			<-before.done // every call has a timeout
+		defer w.finishCall(key, c)
+		if previous != nil {
+			<-previous.done // this cannot block forever, because every call has a timeout
 		}
 		if !w.acquire(c, slots) {
 			return
@@ -143,7 +145,7 @@ func (w *writer) acquire(c *call, slots chan struct{}) bool {
 	select {
 	case slots <- struct{}{}:
 	default:
-		w.loop.cfg.Metrics.full("calls")
+		w.loop.cfg.Metrics.countFull("calls")
 		select {
 		case slots <- struct{}{}:
 		case <-w.term.ctx.Done():
@@ -160,12 +162,12 @@ func (w *writer) acquire(c *call, slots chan struct{}) bool {
 	return true
 }
 
-func (w *writer) finished(key callKey, c *call) {
+func (w *writer) finishCall(key callKey, c *call) {
 	close(c.done)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.last[key] == c {
-		delete(w.last, key)
+	if w.lastCalls[key] == c {
+		delete(w.lastCalls, key)
 	}
 }
 
@@ -174,7 +176,7 @@ func (w *writer) finished(key callKey, c *call) {
 func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err error) {
 	_, _ = backoff.Retry(ctx, func() (T, error) {
 		out, err = f()
-		if permanent(err) {
+		if isPermanent(err) {
 			return out, backoff.Permanent(err)
 		}
 		return out, err
@@ -182,7 +184,7 @@ func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err er
 	return out, err
 }
 
-func permanent(err error) bool {
+func isPermanent(err error) bool {
 	return errors.Is(err, msg.ErrTemplate) || errors.Is(err, msg.ErrTemplateVersion) || errors.Is(err, msg.ErrPublished) ||
 		errors.Is(err, msg.ErrNotUploaded) || errors.Is(err, msg.ErrUploadDamaged)
 }

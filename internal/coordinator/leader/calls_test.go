@@ -29,10 +29,10 @@ func TestCallsAreRetriedWithBackoff(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 				defer cancel()
-				began := time.Now()
+				started := time.Now()
 				tries := 0
 				err := doWithRetries(ctx, func() error { tries++; return c.err })
-				if took := time.Since(began); !errors.Is(err, c.err) || tries != c.tries || took != c.took {
+				if took := time.Since(started); !errors.Is(err, c.err) || tries != c.tries || took != c.took {
 					t.Errorf("got %v after %d tries in %s, want %v after %d in %s", err, tries, took, c.err, c.tries, c.took)
 				}
 			})

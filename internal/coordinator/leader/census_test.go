@@ -28,11 +28,11 @@ func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
 				defer time.AfterFunc(c.reconnects, func() { b.loop.Observe(msg.DriverUp{UUIDs: uuids}) }).Stop()
 				time.Sleep(tickEvery) // the loop batches inputs, so a query could overtake the event
 
-				began := time.Now()
+				started := time.Now()
 				if _, err := b.loop.Census(ctx); err != nil {
 					t.Fatal(err)
 				}
-				if waited := time.Since(began); (waited - c.waits).Abs() > time.Second {
+				if waited := time.Since(started); (waited - c.waits).Abs() > time.Second {
 					t.Errorf("Census waited %s, want about %s", waited, c.waits)
 				}
 				if nodes, err := b.loop.Nodes(ctx); err != nil || nodes[0].State != c.want {

@@ -19,8 +19,8 @@ import (
 // withdrawTimeout limits how long a deletion waits for its gang to be removed from Consul.
 const withdrawTimeout = 10 * time.Second
 
-// Withdraw moves an ended gang to the archive, and then calls remove while no submission can name the
-// gang or its array. The error wraps gang.ErrInUse if the gang has to stay.
+// Withdraw moves an ended gang to the archive, and then calls remove. While remove runs, no submission can refer to
+// the gang or its array. The error wraps gang.ErrInUse if the gang must not be deleted yet.
 func (l *Loop) Withdraw(ctx context.Context, g *gang.Record, remove func() error) error {
 	ids := []gang.ID{g.ID}
 	if g.Array != nil {
@@ -42,9 +42,9 @@ func (l *Loop) Withdraw(ctx context.Context, g *gang.Record, remove func() error
 	return remove()
 }
 
-// claimArchived claims names for a deletion, and succeeds only if the gang is not in Consul.
-func (l *Loop) claimArchived(ctx context.Context, id gang.ID, names []gang.ID) (unclaim func(), err error) {
-	unclaim, err = l.claims.acquire(claimToDelete, names...)
+// claimArchived claims the IDs in ids for a deletion. It succeeds only if the gang with the given id is no longer in Consul.
+func (l *Loop) claimArchived(ctx context.Context, id gang.ID, ids []gang.ID) (unclaim func(), err error) {
+	unclaim, err = l.claims.acquire(claimToDelete, ids...)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,8 @@ func (l *Loop) Inherited(ctx context.Context, source gang.ID) (bool, error) {
 	return bool(answer), err
 }
 
-// inheritedAnswer is a distinct type, so that the writer confirms the lock before it sends the value.
+// inheritedAnswer is the result of Inherited. It is a distinct type, so that the writer recognizes it and confirms
+// the leader lock before it sends the value. See authorizesDeletion.
 type inheritedAnswer bool
 
 // namedGangs returns the gangs and arrays that a submission depends on or resumes from.
@@ -83,11 +84,12 @@ func namedGangs(specs []gang.Spec) (ids []gang.ID) {
 	return ids
 }
 
-// claims keeps a gang from being deleted between the moment when a submission reads it from the archive
-// and the moment when the core accepts that submission. Claims with the same purpose do not conflict.
+// claims keeps a gang from being deleted after a submission has read it from the archive, until the core has accepted
+// that submission. A submission's claim conflicts with a deletion's, but two claims with the same purpose do not
+// conflict.
 type claims struct {
-	mu   sync.Mutex
-	held map[claim]int
+	mu     sync.Mutex
+	counts map[claim]int
 }
 
 type claim struct {
@@ -107,27 +109,27 @@ func (c *claims) acquire(purpose claimPurpose, ids ...gang.ID) (release func(), 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range ids {
-		if c.held[claim{id, !purpose}] > 0 {
+		if c.counts[claim{id, !purpose}] > 0 {
 			return nil, fmt.Errorf("a submission and a deletion both name gang %s: %w", id, gang.ErrNotNow)
 		}
 	}
-	c.count(purpose, ids, 1)
+	c.add(purpose, ids, 1)
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.count(purpose, ids, -1)
+		c.add(purpose, ids, -1)
 	}, nil
 }
 
-func (c *claims) count(purpose claimPurpose, ids []gang.ID, n int) {
-	if c.held == nil {
-		c.held = make(map[claim]int)
+func (c *claims) add(purpose claimPurpose, ids []gang.ID, n int) {
+	if c.counts == nil {
+		c.counts = make(map[claim]int)
 	}
 	for _, id := range ids {
 		key := claim{id, purpose}
-		c.held[key] += n
-		if c.held[key] == 0 {
-			delete(c.held, key)
+		c.counts[key] += n
+		if c.counts[key] == 0 {
+			delete(c.counts, key)
 		}
 	}
 }

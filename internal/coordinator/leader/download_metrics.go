@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// downloadFaults lists the allowed values of the code label, because the values come from the nodes.
+// downloadFaults lists the allowed values of the code label. Nodes send the codes, so any other value is counted as otherFault.
 var downloadFaults = []weights.FaultCode{
 	weights.SourceUnavailable, weights.SourceCorrupt, weights.InvalidManifest,
 	weights.TooLarge, weights.CacheFull, weights.DiskFull, weights.DiskError, otherFault,

@@ -25,7 +25,7 @@ type initialState struct {
 }
 
 // load reads the previous term's records. It fails if the lock is lost meanwhile, or after loadTimeout.
-func (l *Loop) load(ctx context.Context, held Term) (initialState, error) {
+func (l *Loop) load(ctx context.Context, leadership Term) (initialState, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, loadTimeout, fmt.Errorf("loading records timed out after %s; stepping down", loadTimeout))
 	defer cancel()
 	type result struct {
@@ -36,7 +36,7 @@ func (l *Loop) load(ctx context.Context, held Term) (initialState, error) {
 	go func() {
 		found, err := l.read(ctx)
 		if err == nil {
-			err = l.checkOwnership(ctx, held.SealKey(), found)
+			err = l.checkOwnership(ctx, leadership.SealKey(), found)
 		}
 		var subscribers []string
 		if err == nil {
@@ -47,7 +47,7 @@ func (l *Loop) load(ctx context.Context, held Term) (initialState, error) {
 	select {
 	case r := <-done:
 		return r.initialState, r.err
-	case <-held.Lost():
+	case <-leadership.Lost():
 		return initialState{}, errors.New("lost the leader lock in Consul while loading records")
 	case <-ctx.Done():
 		return initialState{}, context.Cause(ctx)
@@ -55,7 +55,7 @@ func (l *Loop) load(ctx context.Context, held Term) (initialState, error) {
 }
 
 func (l *Loop) read(ctx context.Context) (recovery.Inheritance, error) {
-	found, err := l.readFollowed(ctx)
+	found, err := l.readMirrored(ctx)
 	if err == nil && found == nil {
 		found, err = l.readAll(ctx)
 	}
@@ -68,16 +68,16 @@ func (l *Loop) read(ctx context.Context) (recovery.Inheritance, error) {
 			l.cfg.Log.Error("skipping corrupt record", "key", damage.Key, "error", damage.Err, "remedy", damage.Remedy)
 		}
 	}
-	if more := len(found.Damages) - maxLoggedDamages; more > 0 {
-		l.cfg.Log.Error("skipping more corrupt records", "count", more)
+	if unlogged := len(found.Damages) - maxLoggedDamages; unlogged > 0 {
+		l.cfg.Log.Error("skipping more corrupt records", "count", unlogged)
 	}
 	return *found, nil
 }
 
-// readFollowed returns the records that this agent has mirrored as a follower. It returns nil if there is no
-// Follower, or if a record is damaged: an operator may have repaired it by hand since, and a follower does not see
-// such a write.
-func (l *Loop) readFollowed(ctx context.Context) (*recovery.Inheritance, error) {
+// readMirrored returns the records that this agent has mirrored as a follower. It returns nil if there is no
+// Follower. It also returns nil if a record is damaged, because an operator may have repaired the record by hand, and
+// a follower does not see such a write.
+func (l *Loop) readMirrored(ctx context.Context) (*recovery.Inheritance, error) {
 	if l.cfg.Follower == nil {
 		return nil, nil
 	}
@@ -105,7 +105,8 @@ func (l *Loop) readAll(ctx context.Context) (*recovery.Inheritance, error) {
 	return &found, err
 }
 
-// DecodeAll fills in KV.Read on all CPUs, because nothing is scheduled until the records are decoded. It returns its argument.
+// DecodeAll decodes the records into KV.Read, and returns its argument. It uses all CPUs, because a new leader
+// schedules nothing until the records are decoded.
 func DecodeAll(kvs []recovery.KV) []recovery.KV {
 	const chunk = 256
 	var next atomic.Int64

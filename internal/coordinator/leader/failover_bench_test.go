@@ -39,10 +39,10 @@ func BenchmarkFailover(b *testing.B) {
 }
 
 func measureFailover(b *testing.B, records []recovery.KV) {
-	began := time.Now()
+	started := time.Now()
 	lap := func(unit string) {
-		b.ReportMetric(float64(time.Since(began).Milliseconds()), unit)
-		began = time.Now()
+		b.ReportMetric(float64(time.Since(started).Milliseconds()), unit)
+		started = time.Now()
 	}
 	found, err := recovery.Reconcile(DecodeAll(slices.Clone(records)), time.Now())
 	if err != nil || len(found.Damages) > 0 {

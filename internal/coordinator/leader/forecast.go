@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// forecastTime limits the simulation of one forecast. Copying and extrapolating add to it.
+	// forecastTime limits the simulation of one forecast. Copying the state and extrapolating the result take additional time.
 	forecastTime = 100 * time.Millisecond
 	// forecastSpacing limits forecasts to 1/forecastSpacing of one CPU core.
 	forecastSpacing = 50
 	// forecastEvery is the minimum interval between two refreshes.
 	forecastEvery = 2 * time.Second
-	// forecastAdvance is how far forecasts for new gangs may run ahead of the schedule that forecastSpacing sets.
+	// forecastAdvance is how much earlier than forecastSpacing allows a forecast may run, if some gangs have no forecast yet.
 	forecastAdvance = 15 * time.Second
 )
 
@@ -26,33 +26,34 @@ type forecaster struct {
 	cfg  *LoopConfig
 	term *term
 	jobs chan forecastRun
-	// costs carries the duration of the last job. It is empty while a job is running.
+	// costs carries the duration of the last forecast back to the loop. It is empty while a forecast is running.
 	costs chan time.Duration
 	pace  forecastPace
 }
 
 type forecastRun struct {
-	job   *view.ForecastJob
-	began time.Time
+	job     *view.ForecastJob
+	started time.Time
 }
 
 // forecastPace spaces forecasts in proportion to their duration.
 type forecastPace struct {
-	// last is when the last forecast started. paid is when the pause for all forecasts so far ends.
-	last, paid time.Time
+	// lastStart is when the last forecast started. pauseEnd is when the pauses that all forecasts so far have incurred end.
+	lastStart, pauseEnd time.Time
 }
 
+// charge extends the pause by forecastSpacing times the duration of a forecast.
 func (p *forecastPace) charge(cost time.Duration) {
-	if p.paid.Before(p.last) {
-		p.paid = p.last
+	if p.pauseEnd.Before(p.lastStart) {
+		p.pauseEnd = p.lastStart
 	}
-	p.paid = p.paid.Add(forecastSpacing * cost)
+	p.pauseEnd = p.pauseEnd.Add(forecastSpacing * cost)
 }
 
-// threshold returns the lowest need that justifies a forecast now. It returns false if no forecast may run.
+// threshold returns how urgently a forecast must be needed to run now. It returns false if no forecast may run.
 func (p *forecastPace) threshold(now time.Time) (view.ForecastNeed, bool) {
-	if now.Before(p.paid) || now.Sub(p.last) < forecastEvery {
-		return view.ForecastMissing, p.paid.Sub(now) <= forecastAdvance
+	if now.Before(p.pauseEnd) || now.Sub(p.lastStart) < forecastEvery {
+		return view.ForecastMissing, p.pauseEnd.Sub(now) <= forecastAdvance
 	}
 	return view.ForecastStale, true
 }
@@ -63,7 +64,7 @@ func newForecaster(cfg *LoopConfig, t *term) *forecaster {
 	return f
 }
 
-// offer starts a forecast if one is needed and affordable.
+// offer starts a forecast if one is needed and the pace allows it.
 func (f *forecaster) offer(v coordinator.View) {
 	select {
 	case cost := <-f.costs:
@@ -72,11 +73,11 @@ func (f *forecaster) offer(v coordinator.View) {
 		return
 	}
 	now := time.Now()
-	if least, affordable := f.pace.threshold(now); !affordable || v.ForecastNeed() < least {
+	if minNeed, affordable := f.pace.threshold(now); !affordable || v.ForecastNeed() < minNeed {
 		f.costs <- 0
 		return
 	}
-	f.pace.last = now
+	f.pace.lastStart = now
 	f.jobs <- forecastRun{v.ForecastJob(), now}
 }
 
@@ -88,7 +89,7 @@ func (f *forecaster) run() {
 			return
 		case r := <-f.jobs:
 			result, err := f.compute(r.job)
-			cost := time.Since(r.began)
+			cost := time.Since(r.started)
 			if err != nil {
 				f.cfg.Log.Error("failed to forecast the queue; expected starts fall back on reservations", "error", err)
 				cost = max(cost, time.Second) // limits the log to about one line a minute
@@ -107,11 +108,11 @@ func (f *forecaster) compute(job *view.ForecastJob) (_ msg.Forecasted, err error
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
-	var began time.Time // the start of the simulation, after the copy is restored
+	var started time.Time // the start of the simulation, after the copy is restored
 	return job.Run(func() bool {
-		if began.IsZero() {
-			began = time.Now()
+		if started.IsZero() {
+			started = time.Now()
 		}
-		return time.Since(began) > forecastTime || f.term.ctx.Err() != nil
+		return time.Since(started) > forecastTime || f.term.ctx.Err() != nil
 	})
 }

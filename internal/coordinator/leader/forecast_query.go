@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// Inquiries share a cache of up to maxRecentTemplates templates, each for recentTemplateTTL.
+	// Forecast queries share a cache of up to maxRecentTemplates templates. Each template stays in it for recentTemplateTTL.
 	maxRecentTemplates = 256
 	recentTemplateTTL  = 5 * time.Second
 	// completeTimeout is how long a query waits for templates and model versions before it continues without them.
@@ -37,8 +37,8 @@ func (l *Loop) ForecastGangs(ctx context.Context, in ganginfo.ForecastQuery) (ga
 	return out, nil
 }
 
-// completeSpecs adds what a submission would: the template's defaults, and the model version, which
-// decides whether lanes are warm. It returns the indexes of the specs whose template or model is missing.
+// completeSpecs completes the specs as a submission would. It adds the template's defaults, and the model version,
+// which decides whether lanes are warm. It returns the indexes of the specs whose template or model is missing.
 func (l *Loop) completeSpecs(ctx context.Context, specs []gang.Spec) (refused []int) {
 	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()

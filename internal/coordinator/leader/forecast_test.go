@@ -31,7 +31,7 @@ func TestForecastPace_BoundsTheDutyCycle(t *testing.T) {
 			begin := time.Unix(0, 0)
 			for now := begin; now.Sub(begin) < time.Hour; now = now.Add(tickEvery) {
 				if least, ok := pace.threshold(now); ok && need >= least {
-					pace.last = now
+					pace.lastStart = now
 					spent = spent + cost
 					pace.charge(cost)
 				}

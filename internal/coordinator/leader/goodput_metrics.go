@@ -13,15 +13,15 @@ import (
 
 // goodputMetrics exports goodput and warm starts.
 type goodputMetrics struct {
-	starts  *prometheus.CounterVec
-	gpuTime *prometheus.CounterVec
-	lost    prometheus.Counter
-	ratio   *prometheus.GaugeVec // without labels, so that followers can omit it
-	lanes   *prometheus.GaugeVec
-	loads   *prometheus.GaugeVec
+	starts      *prometheus.CounterVec
+	gpuTime     *prometheus.CounterVec
+	lostGPUTime prometheus.Counter
+	ratio       *prometheus.GaugeVec // a vector without labels, so that followers can omit the series
+	lanes       *prometheus.GaugeVec
+	loads       *prometheus.GaugeVec
 
 	counted goodput.Totals             // the totals already counted in this term; used only by the loop
-	models  map[string]view.ModelStats // last exported
+	models  map[string]view.ModelStats // the values that were last exported, keyed by model
 }
 
 func newGoodputMetrics() *goodputMetrics {
@@ -30,7 +30,7 @@ func newGoodputMetrics() *goodputMetrics {
 			Name: "gangd_starts_total", Help: "Attempts started. A warm one opened no lane and switched no model."}, []string{"tier", "warm"}),
 		gpuTime: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "gangd_gpu_seconds_total", Help: "GPU time by use: idle, overhead (loading, restoring or stopping) or running."}, []string{"use"}),
-		lost: prometheus.NewCounter(prometheus.CounterOpts{
+		lostGPUTime: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "gangd_lost_gpu_seconds_total", Help: "Running GPU time that has to be repeated after a preemption or failure."}),
 		ratio: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "gangd_goodput_ratio", Help: "GPU time that gangs spend running, less work that must be repeated, as a share of all usable GPU time, over the leader's last hour."}, nil),
@@ -42,10 +42,10 @@ func newGoodputMetrics() *goodputMetrics {
 }
 
 func (m *goodputMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.starts, m.gpuTime, m.lost, m.ratio, m.lanes, m.loads}
+	return []prometheus.Collector{m.starts, m.gpuTime, m.lostGPUTime, m.ratio, m.lanes, m.loads}
 }
 
-func (m *goodputMetrics) started(a msg.StartMeasured) {
+func (m *goodputMetrics) recordStart(a msg.StartMeasured) {
 	m.starts.WithLabelValues(a.Tier, strconv.FormatBool(a.Warm)).Inc()
 }
 
@@ -57,7 +57,7 @@ func (m *goodputMetrics) observe(v coordinator.View) {
 	m.gpuTime.WithLabelValues("idle").Add(added.Idle)
 	m.gpuTime.WithLabelValues("overhead").Add(added.Overhead)
 	m.gpuTime.WithLabelValues("running").Add(added.Running)
-	m.lost.Add(added.Lost)
+	m.lostGPUTime.Add(added.Lost)
 	m.setModels(v.Models())
 }
 
@@ -77,7 +77,7 @@ func (m *goodputMetrics) setModels(models map[string]view.ModelStats) {
 	m.models = models
 }
 
-func (m *goodputMetrics) deposed() {
+func (m *goodputMetrics) clearGauges() {
 	m.counted = goodput.Totals{}
 	m.ratio.Reset()
 	m.setModels(nil)

@@ -23,12 +23,12 @@ var errLeftConsul = errors.New("the submission is no longer in Consul")
 // nil if there was none. It reads Consul before the archive, so it cannot miss a gang that moves
 // meanwhile. If the archive is needed and unavailable, the error wraps gang.ErrNotNow.
 func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
-	sent := specs[0].Submission
-	live, err := readCore(ctx, l, func(v coordinator.View) []ganginfo.Status { return v.Submitted(sent.Key) })
+	submission := specs[0].Submission
+	live, err := readCore(ctx, l, func(v coordinator.View) []ganginfo.Status { return v.Submitted(submission.Key) })
 	if err != nil {
 		return nil, err
 	}
-	if len(live) == gang.CountGangs(specs) { // the core replies once they are durable
+	if len(live) == gang.CountGangs(specs) { // ask the core, which replies only once the gangs are durable
 		gangs, err := l.request(ctx, func(reply int) msg.Input {
 			return msg.SubmitRequest{Specs: specs, Reply: reply, Rejected: errLeftConsul}
 		})
@@ -36,10 +36,10 @@ func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status
 			return gangs, err
 		}
 	}
-	if len(live) > 0 && live[0].Spec.Submission.Digest != sent.Digest {
+	if len(live) > 0 && live[0].Spec.Submission.Digest != submission.Digest {
 		return nil, gang.ErrKeyReused
 	}
-	ids, err := l.archivedUnder(ctx, sent.Key)
+	ids, err := l.archivedWithKey(ctx, submission.Key)
 	switch {
 	case err != nil && len(live) == 0:
 		return nil, fmt.Errorf("the idempotency key cannot be checked while the blob store is unavailable: %w: %w", err, gang.ErrNotNow)
@@ -48,11 +48,11 @@ func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status
 	case len(ids)+len(live) == 0:
 		return nil, nil
 	}
-	gangs, err := l.submitted(ctx, live, ids)
+	gangs, err := l.latestSubmission(ctx, live, ids)
 	switch {
 	case err != nil:
 		return nil, err
-	case len(gangs) > 0 && gangs[0].Spec.Submission.Digest != sent.Digest:
+	case len(gangs) > 0 && gangs[0].Spec.Submission.Digest != submission.Digest:
 		return nil, gang.ErrKeyReused
 	case len(gangs) != gang.CountGangs(specs):
 		return nil, fmt.Errorf("the submission was already accepted, and some of its gangs are no longer on record: %w", gang.ErrTerminal)
@@ -60,15 +60,16 @@ func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status
 	return gangs, nil
 }
 
-func (l *Loop) archivedUnder(ctx context.Context, key string) ([]gang.ID, error) {
+func (l *Loop) archivedWithKey(ctx context.Context, key string) ([]gang.ID, error) {
 	ctx, cancel := context.WithTimeout(ctx, keyLookupTimeout)
 	defer cancel()
 	return l.cfg.Archive.Submitted(ctx, key)
 }
 
-// submitted returns the gangs of the latest submission among live and ids, in order of acceptance.
-// Earlier releases freed a key with its gangs, so there may be several submissions.
-func (l *Loop) submitted(ctx context.Context, live []ganginfo.Status, ids []gang.ID) ([]ganginfo.Status, error) {
+// latestSubmission returns the gangs of the latest submission among the live gangs and the archived ids, in order of
+// acceptance. There may be several submissions with one key, because earlier releases of gangd allowed a key to be
+// reused once its gangs had left Consul.
+func (l *Loop) latestSubmission(ctx context.Context, live []ganginfo.Status, ids []gang.ID) ([]ganginfo.Status, error) {
 	archived, err := l.readArchive(ctx, ids)
 	gangs := slices.DeleteFunc(slices.Concat(live, archived), func(g ganginfo.Status) bool { return g.Spec == nil || g.Spec.Submission == nil })
 	if err != nil || len(gangs) == 0 {

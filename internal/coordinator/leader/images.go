@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// ImagePinner resolves the images that gangs name themselves to fixed versions, and pulls them if necessary. The
-// versions stay in the registry at least until release is called.
+// ImagePinner resolves the images that gangs specify themselves, instead of through their template, to fixed
+// versions. It pulls them if necessary. The versions stay in the registry at least until release is called.
 type ImagePinner interface {
 	PinImages(ctx context.Context, specs []gang.Spec, rules policy.Rules) (release func(), err error)
 }

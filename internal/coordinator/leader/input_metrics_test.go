@@ -8,7 +8,7 @@ import (
 
 func TestMetrics_InputLabelHasNoPackageName(t *testing.T) {
 	m := NewMetrics()
-	m.stepped([]msg.Input{msg.Tick{}}, 0)
+	m.recordStep([]msg.Input{msg.Tick{}}, 0)
 	if !m.inputs.DeleteLabelValues("Tick") {
 		t.Error(`gangd_inputs_total has no series with input="Tick"`)
 	}

@@ -20,8 +20,9 @@ import (
 
 const (
 	tickEvery = 100 * time.Millisecond
-	// inputBatchDelay is how long inputs from nodes and Nomad accumulate after a step has processed some. A large
-	// cluster sends a thousand inputs a second, and each step makes decisions for the whole cluster.
+	// inputBatchDelay is how long the loop lets inputs from nodes and Nomad accumulate after it has processed a batch
+	// of them. Batching matters because a large cluster sends a thousand inputs a second, and each step makes
+	// decisions for the whole cluster.
 	inputBatchDelay = 3 * time.Millisecond
 	// maxInputs and maxEffects are the queue sizes of the loop and the writer.
 	maxInputs  = 4096
@@ -29,8 +30,8 @@ const (
 	// maxStepInputs limits the inputs of one step. Each decision considers the whole cluster, so larger batches need
 	// fewer decisions under load.
 	maxStepInputs = 256
-	// maxReportsWithRequests limits the other inputs in a step that handles requests, so that a backlog of reports
-	// delays a request by at most the step in progress.
+	// maxReportsWithRequests limits the reports from nodes and Nomad in a step that handles requests. A backlog of
+	// reports then delays a request by at most the step in progress.
 	maxReportsWithRequests = 16
 	// An agent backs off between two terms, so that a fault that ends every term immediately, such as a store that
 	// refuses all writes, does not cause a busy loop. The backoff doubles from minTermBackoff to maxTermBackoff. It
@@ -55,7 +56,7 @@ type LoopConfig struct {
 	Archive Archive
 	// Pinner pins model and image versions. If it is nil, no gang is pinned.
 	Pinner Pinner
-	// Images pins the images that gangs name themselves. If it is nil, they are not pinned.
+	// Images pins the images that gangs specify themselves. If it is nil, they are not pinned.
 	Images ImagePinner
 	Log    hclog.Logger
 	// Follower, Metrics and Recorder may be nil.
@@ -85,9 +86,9 @@ type Loop struct {
 
 	recentTemplates *mailbox.Memo[string, msg.Template]
 
-	// prepared is true while this agent has a copy of the records, and could take over immediately.
-	prepared atomic.Bool
-	waiting  atomic.Pointer[error] // why it declines to lead
+	// prepared is true while this agent has a copy of the records, and could become the leader immediately.
+	prepared      atomic.Bool
+	declineReason atomic.Pointer[error] // why this agent declines to lead, or nil
 
 	mu   sync.Mutex
 	term *term // nil while this agent does not lead
@@ -126,11 +127,11 @@ type term struct {
 	replies *mailbox.Replies
 	// requests carries the requests of users. The loop alternates between them and the inputs from nodes and Nomad,
 	// so a flood of submissions delays nothing else.
-	requests chan msg.Input
-	deciding chan struct{}      // closed once the core starts to schedule
-	endings  chan struct{}      // signals a new ending to announce
-	full     func(queue string) // counts a full queue in the metrics
-	watchdog *time.Timer        // reset by each iteration of the loop
+	requests  chan msg.Input
+	deciding  chan struct{}      // closed once the core starts to schedule
+	endings   chan struct{}      // signals that a gang or array has ended, and needs a webhook event
+	countFull func(queue string) // counts a full queue in the metrics
+	watchdog  *time.Timer        // ends the term if the loop is stuck; each iteration resets it
 
 	forecasts *forecaster
 	timelines timelines
@@ -146,21 +147,21 @@ type query struct {
 func (l *Loop) Run(ctx context.Context) error {
 	delays := retry.Exponential(minTermBackoff, maxTermBackoff)
 	for ctx.Err() == nil {
-		held, cache, err := l.campaign(ctx)
+		leadership, cache, err := l.campaign(ctx)
 		if err != nil {
 			return nil // ctx has ended
 		}
-		l.cfg.Log.Info("leading", "fence", held.Fence())
-		began := time.Now()
-		reason := l.lead(ctx, held, cache)
-		if isClosed(held.Lost()) || time.Since(began) >= longTerm {
+		l.cfg.Log.Info("leading", "fence", leadership.Fence())
+		started := time.Now()
+		reason := l.lead(ctx, leadership, cache)
+		if isClosed(leadership.Lost()) || time.Since(started) >= longTerm {
 			delays.Reset() // the term ended normally
 		}
 		delay := delays.NextBackOff()
 		l.cfg.Log.Warn("no longer leading", "reason", reason, "backoff", delay)
-		l.resign(ctx, held)
+		l.resign(ctx, leadership)
 		if errors.Is(reason, errDisplaced) {
-			l.awaitRecords(ctx, held.SealKey())
+			l.awaitRecords(ctx, leadership.SealKey())
 		}
 		if retry.Sleep(ctx, delay) != nil {
 			break
@@ -169,10 +170,10 @@ func (l *Loop) Run(ctx context.Context) error {
 	return nil
 }
 
-func (l *Loop) resign(ctx context.Context, held Term) {
+func (l *Loop) resign(ctx context.Context, leadership Term) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := held.Resign(ctx); err != nil {
+	if err := leadership.Resign(ctx); err != nil {
 		l.cfg.Log.Debug("failed to release the leader lock; it will expire", "error", err)
 	}
 }
@@ -181,11 +182,11 @@ func (l *Loop) resign(ctx context.Context, held Term) {
 // for the lock only once it has a copy of the records, because reading them takes seconds, and another agent may have
 // them already.
 func (l *Loop) campaign(ctx context.Context) (Term, *nomadCache, error) {
-	following, stop := context.WithCancel(ctx)
+	followCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	cache := newNomadCache()
 	go func() {
-		if err := l.cfg.Nomad.Watch(following, cache.observe); err != nil && following.Err() == nil {
+		if err := l.cfg.Nomad.Watch(followCtx, cache.observe); err != nil && followCtx.Err() == nil {
 			l.cfg.Log.Warn("failed to watch Nomad as a follower; will retry on becoming leader", "error", err)
 		}
 	}()
@@ -193,12 +194,12 @@ func (l *Loop) campaign(ctx context.Context) (Term, *nomadCache, error) {
 		if err := l.cfg.Follower.Fill(ctx); err != nil {
 			return nil, nil, err
 		}
-		go l.cfg.Follower.Follow(following)
+		go l.cfg.Follower.Follow(followCtx)
 	}
 	l.prepared.Store(true)
 	defer l.prepared.Store(false)
-	held, err := l.cfg.Store.Campaign(ctx)
-	return held, cache, err
+	leadership, err := l.cfg.Store.Campaign(ctx)
+	return leadership, cache, err
 }
 
 // Observe sends an input to the core, and reports whether this agent leads. It blocks while the loop is behind,
@@ -209,7 +210,10 @@ func (l *Loop) Observe(in msg.Input) bool {
 		t.observeSamples(samples)
 		return true
 	}
-	return t != nil && t.observe(in)
+	if t == nil {
+		return false
+	}
+	return t.observe(in)
 }
 
 func (t *term) observe(in msg.Input) bool {
@@ -217,7 +221,7 @@ func (t *term) observe(in msg.Input) bool {
 	case t.inputs <- in:
 		return true
 	default:
-		t.full("inputs")
+		t.countFull("inputs")
 	}
 	select {
 	case t.inputs <- in:
@@ -248,21 +252,21 @@ func (l *Loop) leading() *term {
 }
 
 // lead runs one term, and returns why it ended.
-func (l *Loop) lead(ctx context.Context, held Term, cache *nomadCache) error {
+func (l *Loop) lead(ctx context.Context, leadership Term, cache *nomadCache) error {
 	termCtx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	t := &term{
-		ctx: termCtx, end: end, installation: held.SealKey().Installation(), full: l.cfg.Metrics.full,
+		ctx: termCtx, end: end, installation: leadership.SealKey().Installation(), countFull: l.cfg.Metrics.countFull,
 		inputs: make(chan msg.Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
 		requests: make(chan msg.Input), deciding: make(chan struct{}), samples: make(chan msg.Input, maxSamples),
 		endings: make(chan struct{}, 1),
 	}
-	began := time.Now()
-	found, err := l.load(termCtx, held)
+	started := time.Now()
+	found, err := l.load(termCtx, leadership)
 	if err != nil {
 		return err
 	}
-	l.cfg.Log.Info("loaded records", "gangs", len(found.Gangs), "lanes", len(found.Lanes), "took", time.Since(began).Round(time.Millisecond))
+	l.cfg.Log.Info("loaded records", "gangs", len(found.Gangs), "lanes", len(found.Lanes), "took", time.Since(started).Round(time.Millisecond))
 	l.mu.Lock()
 	l.term = t
 	l.mu.Unlock()
@@ -272,12 +276,12 @@ func (l *Loop) lead(ctx context.Context, held Term, cache *nomadCache) error {
 		l.mu.Unlock()
 		l.cfg.Nodes.Lead(false, gang.Sealed{})
 	})
-	// The lock is held for as long as the process runs, so a stuck loop or worker must give it up.
+	// The leader lock does not expire while the process runs, so step down explicitly if the loop or a worker is stuck.
 	t.watchdog = time.AfterFunc(stuckAfter, func() {
 		l.cfg.Log.Error("the event loop is stuck; stepping down", "after", stuckAfter)
 		end(errors.New("the event loop was stuck"))
 		withdraw()
-		l.resign(ctx, held)
+		l.resign(ctx, leadership)
 	})
 	defer t.watchdog.Stop()
 	var workers sync.WaitGroup
@@ -288,15 +292,15 @@ func (l *Loop) lead(ctx context.Context, held Term, cache *nomadCache) error {
 	}()
 	// Let the nodes connect only now. Before the records are loaded, the owners of lanes are unknown, and a node that
 	// was waiting for admission would be considered silent.
-	l.cfg.Nodes.Lead(true, held.SealKey().Seal(held.Fence()))
+	l.cfg.Nodes.Lead(true, leadership.SealKey().Seal(leadership.Fence()))
 
 	effects := make(chan msg.Effects, maxEffects)
-	workers.Go(func() { newWriter(l, t, held).run(effects) })
+	workers.Go(func() { newWriter(l, t, leadership).run(effects) })
 	workers.Go(func() { l.submitRequiredChecks(termCtx) })
 	t.forecasts = newForecaster(&l.cfg, t)
 	workers.Go(t.forecasts.run)
 	if l.cfg.WhileLeading != nil {
-		workers.Go(func() { l.cfg.WhileLeading(termCtx, held) })
+		workers.Go(func() { l.cfg.WhileLeading(termCtx, leadership) })
 	}
 	workers.Go(func() {
 		cache.replay(t.send)
@@ -304,28 +308,28 @@ func (l *Loop) lead(ctx context.Context, held Term, cache *nomadCache) error {
 			end(fmt.Errorf("watch Nomad: %w", err))
 		}
 	})
-	l.runLoop(t, held, found, effects)
-	l.cfg.Metrics.deposed()
+	l.runLoop(t, leadership, found, effects)
+	l.cfg.Metrics.clearGauges()
 	return context.Cause(termCtx)
 }
 
 // runLoop runs the event loop until the term ends.
-func (l *Loop) runLoop(t *term, held Term, found initialState, effects chan<- msg.Effects) {
-	s := l.newStepper(t, held, effects)
-	sendEffects(t, held, effects, msg.Effects{Batches: writeset.Pack(found.Repairs)})
+func (l *Loop) runLoop(t *term, leadership Term, found initialState, effects chan<- msg.Effects) {
+	s := l.newStepper(t, leadership, effects)
+	sendEffects(t, leadership, effects, msg.Effects{Batches: writeset.Pack(found.Repairs)})
 	s.step(msg.Subscribers{Tenants: found.subscribers}, found.Restored)
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
-	began := sync.OnceFunc(func() {
+	started := sync.OnceFunc(func() {
 		close(t.deciding)
-		l.cfg.Log.Info("deciding", "after", time.Since(s.began).Round(time.Millisecond))
+		l.cfg.Log.Info("deciding", "after", time.Since(s.started).Round(time.Millisecond))
 	})
 	inputs := t.inputs
-	more := time.NewTimer(0)
-	defer more.Stop()
+	batchTimer := time.NewTimer(0)
+	defer batchTimer.Stop()
 	for {
 		if s.core.View().Deciding() {
-			began()
+			started()
 		}
 		t.watchdog.Reset(stuckAfter)
 		select { // requests get at least every other step, whatever else is waiting
@@ -338,14 +342,14 @@ func (l *Loop) runLoop(t *term, held Term, found initialState, effects chan<- ms
 			s.step(mailbox.Gather(in, maxStepInputs, t.inputs, nil)...)
 			if len(inputs) < maxStepInputs {
 				inputs = nil
-				more.Reset(inputBatchDelay)
+				batchTimer.Reset(inputBatchDelay)
 			}
-		case <-more.C:
+		case <-batchTimer.C:
 			inputs = t.inputs
 		case in := <-t.requests:
 			s.step(t.withRequest(in)...)
 		case q := <-t.queries:
-			sendEffects(t, held, effects, msg.Effects{Actions: []msg.Action{msg.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
+			sendEffects(t, leadership, effects, msg.Effects{Actions: []msg.Action{msg.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
 		case <-tick.C:
 			s.step(t.tickInputs()...)
 			l.cfg.Metrics.observe(s.core.View())
@@ -353,7 +357,7 @@ func (l *Loop) runLoop(t *term, held Term, found initialState, effects chan<- ms
 			if s.core.View().Displaced() != nil {
 				t.end(errDisplaced)
 			}
-		case <-held.Lost():
+		case <-leadership.Lost():
 			t.end(errors.New("lost the leader lock in Consul"))
 			return
 		case <-t.ctx.Done():
@@ -364,22 +368,22 @@ func (l *Loop) runLoop(t *term, held Term, found initialState, effects chan<- ms
 
 // stepper runs the core of a term.
 type stepper struct {
-	cfg     *LoopConfig
-	term    *term
-	held    Term
-	effects chan<- msg.Effects
-	core    *coordinator.Core
-	began   time.Time
+	cfg        *LoopConfig
+	term       *term
+	leadership Term
+	effects    chan<- msg.Effects
+	core       *coordinator.Core
+	started    time.Time
 }
 
-func (l *Loop) newStepper(t *term, held Term, effects chan<- msg.Effects) *stepper {
+func (l *Loop) newStepper(t *term, leadership Term, effects chan<- msg.Effects) *stepper {
 	cfg := l.coreConfig()
-	cfg.Fence = held.Fence()
-	cfg.SealKey = held.SealKey()
+	cfg.Fence = leadership.Fence()
+	cfg.SealKey = leadership.SealKey()
 	if l.cfg.Recorder != nil {
 		cfg.Applied = l.cfg.Recorder.Take
 	}
-	s := &stepper{cfg: &l.cfg, term: t, held: held, effects: effects, core: coordinator.NewCore(cfg), began: time.Now()}
+	s := &stepper{cfg: &l.cfg, term: t, leadership: leadership, effects: effects, core: coordinator.NewCore(cfg), started: time.Now()}
 	if l.cfg.Recorder != nil {
 		l.cfg.Recorder.Begin(s.core.Engine())
 	}
@@ -389,21 +393,23 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- msg.Effects) *stepp
 // step applies inputs to the core, and sends the effects to the writer.
 func (s *stepper) step(inputs ...msg.Input) {
 	s.term.timelines.endSubmitted("queue", inputs)
-	began := time.Now()
-	// The time is the term's start plus the elapsed monotonic time. The monotonic reading is stripped, so that a
-	// recording holds all that the core knows about time. A jump of the wall clock takes effect in the next term.
-	out := s.core.Step(s.began.Round(0).UTC().Add(began.Sub(s.began)), inputs...)
-	s.cfg.Metrics.stepped(inputs, time.Since(began))
+	started := time.Now()
+	// The core's time is the term's start plus the elapsed monotonic time, so a jump of the wall clock takes effect
+	// only in the next term. Round(0) strips the monotonic reading, which a recording cannot store, so that a replay
+	// sees the same times as the core did.
+	out := s.core.Step(s.started.Round(0).UTC().Add(started.Sub(s.started)), inputs...)
+	s.cfg.Metrics.recordStep(inputs, time.Since(started))
 	s.term.timelines.endAnswered("decide", out)
 	if record := s.cfg.Recorder; record != nil && record.WantsBeginning() {
 		record.Begin(s.core.Engine())
 	}
 	if len(out.Batches)+len(out.Actions) > 0 { // do not queue empty effects, so that ticks do not pile up behind a slow commit
-		sendEffects(s.term, s.held, s.effects, out)
+		sendEffects(s.term, s.leadership, s.effects, out)
 	}
 }
 
-// withRequest returns the inputs of a step that handles requests. A few reports come first, because they may free GPUs.
+// withRequest returns the inputs of a step that handles requests: a few waiting reports, then first, and then the
+// other waiting requests. The reports come first because they may free GPUs.
 func (t *term) withRequest(first msg.Input) []msg.Input {
 	var reports []msg.Input
 	select {
@@ -415,16 +421,16 @@ func (t *term) withRequest(first msg.Input) []msg.Input {
 }
 
 // sendEffects queues effects for the writer, and blocks while the writer is behind.
-func sendEffects(t *term, held Term, effects chan<- msg.Effects, out msg.Effects) {
+func sendEffects(t *term, leadership Term, effects chan<- msg.Effects, out msg.Effects) {
 	select {
 	case effects <- out:
 		return
 	default:
-		t.full("effects")
+		t.countFull("effects")
 	}
 	select {
 	case effects <- out:
-	case <-held.Lost():
+	case <-leadership.Lost():
 		t.end(errors.New("lost the leader lock in Consul"))
 	case <-t.ctx.Done():
 	}

@@ -17,19 +17,19 @@ import (
 
 // Metrics holds the coordinator's Prometheus metrics.
 type Metrics struct {
-	steps   prometheus.Histogram
-	inputs  *prometheus.CounterVec
-	commits prometheus.Histogram
-	batches prometheus.Counter
-	faults  prometheus.Counter
-	gangs   *prometheus.GaugeVec
-	gpus    *prometheus.GaugeVec
-	lanes   prometheus.Gauge
-	queues  *prometheus.CounterVec
-	broken  prometheus.Counter
-	cut     prometheus.Counter
-	goodput *goodputMetrics
-	pools   poolMetrics
+	steps       prometheus.Histogram
+	inputs      *prometheus.CounterVec
+	commits     prometheus.Histogram
+	batches     prometheus.Counter
+	faults      prometheus.Counter
+	gangs       *prometheus.GaugeVec
+	gpus        *prometheus.GaugeVec
+	lanes       prometheus.Gauge
+	fullQueues  *prometheus.CounterVec
+	brokenPlans prometheus.Counter
+	cutSearches prometheus.Counter
+	goodput     *goodputMetrics
+	pools       poolMetrics
 
 	forecasts prometheus.Histogram
 	workloads *workloadMetrics
@@ -39,14 +39,14 @@ type Metrics struct {
 	state     *stateMetrics
 	waits     *waitMetrics
 
-	// observed is when the gauges were last read. Only the loop uses it.
-	observed time.Time
+	// observedAt is when the gauges were last read. Only the loop uses it.
+	observedAt time.Time
 	// waitsDue defers the wait gauges to the next pass of the loop, so that one pass does not scan the queue twice.
 	waitsDue bool
-	// visited is the number of gangs when the gauges were last read.
-	visited int
-	// counted holds the engine's counters for this term when the gauges were last read.
-	counted scheduler.Counts
+	// gangCount is the number of gangs when the gauges were last read.
+	gangCount int
+	// engineCounts holds the engine's counters for this term, as of the last time that the gauges were read.
+	engineCounts scheduler.Counts
 	// gpuModels holds the GPU models seen in this term. A model's gauges drop to 0 when its last node leaves.
 	gpuModels map[string]bool
 }
@@ -74,11 +74,11 @@ func NewMetrics() *Metrics {
 		faults:  prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_faults_total", Help: "Internal errors and corrupt records. See the log for details."}),
 		gangs:   prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gangs", Help: "Gangs by state, excluding archived gangs."}, []string{"state"}),
 		gpus:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gpus", Help: "GPUs by model and kind (total, usable or free)."}, []string{"model", "kind"}),
-		queues: prometheus.NewCounterVec(prometheus.CounterOpts{
+		fullQueues: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "gangd_queue_full_total", Help: "Times an internal queue was full. The inputs, effects and calls queues block; requests, followers and gangs reject; samples drops."}, []string{"queue"}),
-		broken: prometheus.NewCounter(prometheus.CounterOpts{
+		brokenPlans: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "gangd_broken_plans_total", Help: "Preemptions whose freed GPUs were lost before the preempting gang started."}),
-		cut: prometheus.NewCounter(prometheus.CounterOpts{
+		cutSearches: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "gangd_cut_searches_total", Help: "Scheduler searches (for victims, elastic sizes or a fixed point) that stopped at their limit."}),
 		lanes: prometheus.NewGauge(prometheus.GaugeOpts{Name: "gangd_lanes", Help: "Lanes tracked by the leader, including closed lanes awaiting cleanup."}),
 	}
@@ -89,7 +89,7 @@ func (m *Metrics) Register(r prometheus.Registerer) error {
 	parts := append(m.goodput.collectors(), m.workloads.collectors()...)
 	parts = append(parts, &m.pools, m.state, m.waits, m.downloads.bytes, m.downloads.failures, m.warnings)
 	parts = append(parts, m.switches.collectors()...)
-	for _, c := range append(parts, m.steps, m.forecasts, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
+	for _, c := range append(parts, m.steps, m.forecasts, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.fullQueues, m.brokenPlans, m.cutSearches) {
 		if err := r.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
@@ -97,25 +97,25 @@ func (m *Metrics) Register(r prometheus.Registerer) error {
 	return nil
 }
 
-func (m *Metrics) stepped(inputs []msg.Input, took time.Duration) {
+func (m *Metrics) recordStep(inputs []msg.Input, took time.Duration) {
 	m.steps.Observe(took.Seconds())
 	for _, in := range inputs {
 		m.inputs.WithLabelValues(reflect.TypeOf(in).Name()).Inc()
 	}
 }
 
-func (m *Metrics) committed(batches int, took time.Duration) {
+func (m *Metrics) recordCommit(batches int, took time.Duration) {
 	m.batches.Add(float64(batches))
 	m.commits.Observe(took.Seconds())
 }
 
-func (m *Metrics) full(queue string) { m.queues.WithLabelValues(queue).Inc() }
+func (m *Metrics) countFull(queue string) { m.fullQueues.WithLabelValues(queue).Inc() }
 
 func (m *Metrics) record(a msg.Measurement) {
 	m.workloads.record(a)
 	switch a := a.(type) {
 	case msg.StartMeasured:
-		m.goodput.started(a)
+		m.goodput.recordStart(a)
 	case msg.DownloadMeasured:
 		m.downloads.record(a)
 	case msg.WarningMeasured:
@@ -135,7 +135,8 @@ func (m *Metrics) sample(g view.Gauges, elapsed time.Duration) {
 // observeEvery is how often the gauges are read from the core, which visits all gangs.
 const observeEvery = time.Second
 
-// These lengthen observeEvery for a long queue or a large cluster, to limit the gauges' share of the loop's time.
+// The interval between two reads is at least observePerGang for each gang, and observePerNode for each node. That
+// limits the gauges' share of the loop's time with a long queue or a large cluster.
 const observePerGang, observePerNode = 100 * time.Microsecond, 2 * time.Millisecond
 
 // observe reads the gauges from the core. It runs on the loop's goroutine.
@@ -144,18 +145,18 @@ func (m *Metrics) observe(v coordinator.View) {
 		m.waitsDue = false
 		m.waits.sample(v.Waits(), v.Now())
 	}
-	if v.Now().Sub(m.observed) < max(observeEvery, time.Duration(m.visited)*observePerGang, time.Duration(len(v.Cluster().Nodes()))*observePerNode) {
+	if v.Now().Sub(m.observedAt) < max(observeEvery, time.Duration(m.gangCount)*observePerGang, time.Duration(len(v.Cluster().Nodes()))*observePerNode) {
 		return
 	}
-	if v.Deciding() && !m.observed.IsZero() { // nodes are unknown while a new leader reconciles
-		m.sample(v.Gauges(), v.Now().Sub(m.observed))
+	if v.Deciding() && !m.observedAt.IsZero() { // nodes are unknown while a new leader reconciles
+		m.sample(v.Gauges(), v.Now().Sub(m.observedAt))
 	}
 	m.waitsDue = true
-	m.observed = v.Now()
-	m.visited = 0
+	m.observedAt = v.Now()
+	m.gangCount = 0
 	states := v.GangsByState()
 	for _, row := range gang.Transitions() {
-		m.visited += states[row.From]
+		m.gangCount += states[row.From]
 		m.gangs.WithLabelValues(string(row.From)).Set(float64(states[row.From]))
 	}
 	root := v.Cluster().Root()
@@ -171,18 +172,18 @@ func (m *Metrics) observe(v coordinator.View) {
 	m.goodput.observe(v)
 	m.pools.observe(v)
 	counts := v.EngineCounts()
-	m.broken.Add(float64(counts.BrokenPlans - m.counted.BrokenPlans))
-	m.cut.Add(float64(counts.CutSearches - m.counted.CutSearches))
-	m.counted = counts
+	m.brokenPlans.Add(float64(counts.BrokenPlans - m.engineCounts.BrokenPlans))
+	m.cutSearches.Add(float64(counts.CutSearches - m.engineCounts.CutSearches))
+	m.engineCounts = counts
 }
 
-// deposed clears the gauges. Only the leader exports them, or they would be counted twice.
-func (m *Metrics) deposed() {
-	m.observed = time.Time{}
-	m.counted = scheduler.Counts{}
-	m.goodput.deposed()
+// clearGauges clears the gauges when a term ends. Only the leader exports them, or they would be counted twice.
+func (m *Metrics) clearGauges() {
+	m.observedAt = time.Time{}
+	m.engineCounts = scheduler.Counts{}
+	m.goodput.clearGauges()
 	m.pools.clear()
-	m.waits.deposed()
+	m.waits.clearGauges()
 	m.state.latest.Store(nil)
 	m.gangs.Reset()
 	m.gpus.Reset()

@@ -15,12 +15,13 @@ type nomadCache struct {
 	mu         sync.Mutex
 	listed     bool
 	nodes      map[string]msg.NodeView
-	templates  map[string]uint64 // the version of each template
+	templates  map[string]uint64 // the version of each template, keyed by name
 	placements map[string]msg.TemplatePlacement
 }
 
-// maxCachedTemplates limits the cached templates. Nomad also has templates that other installations use, and does not
-// report which ones are gone. A new leader reads the rest from Nomad.
+// maxCachedTemplates limits the cached templates. The cache could otherwise grow without bound, because Nomad also
+// reports templates that other installations use, and does not report deletions. A new leader reads the remaining
+// templates from Nomad.
 const maxCachedTemplates = 10_000
 
 func newNomadCache() *nomadCache {
@@ -28,48 +29,48 @@ func newNomadCache() *nomadCache {
 }
 
 // observe applies an event from Nomad.
-func (s *nomadCache) observe(in msg.Input) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *nomadCache) observe(in msg.Input) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	switch in := in.(type) {
 	case msg.NodesListed:
-		s.listed = true
-		clear(s.nodes)
+		c.listed = true
+		clear(c.nodes)
 		for _, n := range in.Nodes {
-			s.nodes[n.ID] = n
+			c.nodes[n.ID] = n
 		}
 	case msg.NodeChanged:
-		s.nodes[in.Node.ID] = in.Node
+		c.nodes[in.Node.ID] = in.Node
 	case msg.NodeRemoved:
-		delete(s.nodes, in.ID)
+		delete(c.nodes, in.ID)
 	case msg.TemplatePlacement:
-		if _, ok := s.placements[in.Name]; ok || len(s.placements) < maxCachedTemplates {
-			s.placements[in.Name] = in
+		if _, ok := c.placements[in.Name]; ok || len(c.placements) < maxCachedTemplates {
+			c.placements[in.Name] = in
 		}
 	case msg.TemplateSeen:
-		if _, ok := s.templates[in.Name]; ok || len(s.templates) < maxCachedTemplates {
-			s.templates[in.Name] = in.Version
+		if _, ok := c.templates[in.Name]; ok || len(c.templates) < maxCachedTemplates {
+			c.templates[in.Name] = in.Version
 		}
 	}
 }
 
 // replay sends the cached state to observe, in the form of Nomad's lists. Templates come first, because the decisions
 // that the node list triggers need them. It sends nothing if Nomad has not listed the nodes.
-func (s *nomadCache) replay(observe func(msg.Input)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.listed {
+func (c *nomadCache) replay(observe func(msg.Input)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.listed {
 		return
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.templates)) {
-		if p, known := s.placements[name]; known {
+	for _, name := range slices.Sorted(maps.Keys(c.templates)) {
+		if p, known := c.placements[name]; known {
 			observe(p)
 		}
-		observe(msg.TemplateSeen{Name: name, Version: s.templates[name]})
+		observe(msg.TemplateSeen{Name: name, Version: c.templates[name]})
 	}
 	var all msg.NodesListed
-	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
-		all.Nodes = append(all.Nodes, s.nodes[id])
+	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
+		all.Nodes = append(all.Nodes, c.nodes[id])
 	}
 	observe(all)
 }

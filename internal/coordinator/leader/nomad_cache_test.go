@@ -93,7 +93,7 @@ func TestStrayLane_PurgedOnlyByLeader(t *testing.T) {
 		stray := msg.LaneJobChanged{Job: msg.LaneJob{Job: "gangd.ddim.n.stray", Lane: gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1, 0)}}
 		b.set(func() { b.commitErr = errors.New("deposed") })
 		b.loop.Observe(stray)
-		time.Sleep(linger) // effects without a waiter linger
+		time.Sleep(lingerTime) // effects without a waiter linger
 		synctest.Wait()
 		if purged() {
 			t.Error("a deposed leader purges a lane")
@@ -101,7 +101,7 @@ func TestStrayLane_PurgedOnlyByLeader(t *testing.T) {
 		time.Sleep(10 * time.Second) // virtual time
 		b.waitForNextTerm(t, ctx)
 		b.loop.Observe(stray)
-		time.Sleep(linger) // effects without a waiter linger
+		time.Sleep(lingerTime) // effects without a waiter linger
 		synctest.Wait()
 		if !purged() {
 			t.Error("the leader does not purge it")

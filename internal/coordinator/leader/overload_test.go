@@ -49,7 +49,7 @@ func TestTemplateReader_StaysWithinNomadConnectionLimit(t *testing.T) {
 		c := newTemplateReader(nomad)
 		check := func(want uint64) func() {
 			return func() {
-				if found, err := c.template(t.Context(), "ddim"); err != nil || found.Version != want {
+				if found, err := c.get(t.Context(), "ddim"); err != nil || found.Version != want {
 					t.Errorf("the template is %+v, %v", found, err)
 				}
 			}
@@ -77,15 +77,15 @@ func TestTemplateReader_BoundsPendingReads(t *testing.T) {
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
 		for i := range maxTemplateReads + maxPendingReads {
-			if _, err := c.template(canceled, fmt.Sprint("template-", i)); !errors.Is(err, context.Canceled) {
+			if _, err := c.get(canceled, fmt.Sprint("template-", i)); !errors.Is(err, context.Canceled) {
 				t.Fatalf("template %d: %v", i, err)
 			}
 			synctest.Wait() // the first reads have started
 		}
-		if _, err := c.template(t.Context(), "one more"); !errors.Is(err, gang.ErrOverloaded) {
+		if _, err := c.get(t.Context(), "one more"); !errors.Is(err, gang.ErrOverloaded) {
 			t.Errorf("one more: %v", err)
 		}
-		if _, err := c.template(t.Context(), "template-1000"); err != nil {
+		if _, err := c.get(t.Context(), "template-1000"); err != nil {
 			t.Errorf("one that is to be read already: %v", err)
 		}
 		time.Sleep(time.Minute) // virtual time; lets all reads finish
@@ -98,17 +98,17 @@ func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
 		b := newHarness()
 		stalled := &term{
-			ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1),
+			ctx: ctx, end: end, countFull: b.loop.cfg.Metrics.countFull, replies: mailbox.NewReplies(1),
 			inputs: make(chan msg.Input), requests: make(chan msg.Input), queries: make(chan query, 1), deciding: make(chan struct{}),
 		}
 		b.loop.term = stalled
-		began := time.Now()
+		started := time.Now()
 		refused := func(want error) {
 			t.Helper()
-			if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(began) > enqueueTimeout {
-				t.Errorf("after %s a submission gets %v", time.Since(began), err)
+			if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(started) > enqueueTimeout {
+				t.Errorf("after %s a submission gets %v", time.Since(started), err)
 			}
-			began = time.Now()
+			started = time.Now()
 		}
 		refused(gang.ErrNotNow) // it has just become the leader
 		close(stalled.deciding)

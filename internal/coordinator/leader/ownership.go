@@ -13,17 +13,18 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// recheckRecords is how often a displaced agent checks for restored records.
-const recheckRecords = time.Second
+// recordsPollInterval is how often a displaced agent checks whether its records were restored. See errDisplaced.
+const recordsPollInterval = time.Second
 
-// errDisplaced ends the term of an agent that has no records while its nodes run foreign lanes.
+// errDisplaced ends the term of a displaced agent: one that has no records while its nodes run the lanes of another
+// installation.
 var errDisplaced = errors.New("the nodes run lanes that have no record here")
 
 var errAwaitingNomad = errors.New("there are no records under consul.prefix, so this agent leads only after Nomad has listed its lanes: check nomad.address and nomad.token")
 
 // Waiting returns why this agent declines to lead, or nil.
 func (l *Loop) Waiting() error {
-	if why := l.waiting.Load(); why != nil {
+	if why := l.declineReason.Load(); why != nil {
 		return *why
 	}
 	return nil
@@ -34,7 +35,7 @@ func (l *Loop) ForeignLane(ctx context.Context, lane gang.LaneID) bool {
 	if t := l.leading(); t == nil || lane.Installation() == t.installation {
 		return false
 	}
-	foreign, _ := readCoreAs(ctx, l, (*term).expectNode, func(v coordinator.View) bool { return v.ForeignLane(lane) })
+	foreign, _ := readCoreAs(ctx, l, (*term).reserveNodeReply, func(v coordinator.View) bool { return v.ForeignLane(lane) })
 	return foreign // false after an error, which is safe because the core ignores a foreign keeper
 }
 
@@ -48,8 +49,8 @@ func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found recov
 	if hasRecords(found) {
 		return nil
 	}
-	l.waiting.Store(&errAwaitingNomad)
-	defer l.waiting.Store(nil)
+	l.declineReason.Store(&errAwaitingNomad)
+	defer l.declineReason.Store(nil)
 	var verdict error
 	err := l.watchLanes(ctx, key, func(displaced *ganginfo.Condition) bool {
 		if displaced != nil {
@@ -62,31 +63,31 @@ func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found recov
 
 // awaitRecords waits without the lock until records appear or the foreign lanes end.
 func (l *Loop) awaitRecords(ctx context.Context, key gang.SealKey) {
-	l.waiting.Store(&errDisplaced)
-	defer l.waiting.Store(nil)
-	var checked time.Time
+	l.declineReason.Store(&errDisplaced)
+	defer l.declineReason.Store(nil)
+	var checkedAt time.Time
 	err := l.watchLanes(ctx, key, func(displaced *ganginfo.Condition) bool {
 		if displaced == nil {
 			return true
 		}
-		l.waiting.Store(new(fmt.Errorf("%s: %s", displaced.Problem, displaced.Remedy)))
-		if checked.IsZero() {
+		l.declineReason.Store(new(fmt.Errorf("%s: %s", displaced.Problem, displaced.Remedy)))
+		if checkedAt.IsZero() {
 			l.cfg.Log.Error(displaced.Problem, "remedy", displaced.Remedy)
 		}
-		if time.Since(checked) < recheckRecords {
+		if time.Since(checkedAt) < recordsPollInterval {
 			return false
 		}
-		checked = time.Now()
-		return l.restored(ctx, key)
+		checkedAt = time.Now()
+		return l.recordsRestored(ctx, key)
 	})
 	if err == nil {
 		l.cfg.Log.Info("the records are back, or the lanes have ended; standing for election")
 	}
 }
 
-// restored reports whether the store now has records, or another seal key.
-func (l *Loop) restored(ctx context.Context, key gang.SealKey) bool {
-	// A failure is retried with the next check.
+// recordsRestored reports whether the store has records again, or has a different seal key.
+func (l *Loop) recordsRestored(ctx context.Context, key gang.SealKey) bool {
+	// Ignore a failed read, because the next check repeats it.
 	if seal, _ := l.cfg.Store.Load(ctx, gang.SealKeyName); len(seal) > 0 && gang.SealKey(seal[0].Value) != key {
 		return true
 	}
@@ -94,8 +95,9 @@ func (l *Loop) restored(ctx context.Context, key gang.SealKey) bool {
 	return err == nil && hasRecords(*found)
 }
 
-// watchLanes feeds Nomad's events to a core without records, whose effects are discarded. It calls done with that
-// core's Displaced result once the lanes are listed, and then periodically until done returns true.
+// watchLanes feeds Nomad's events to a temporary core that has no records, and discards the core's effects. Once
+// Nomad has listed the lanes, watchLanes calls done with the result of the core's Displaced method. It repeats the
+// call periodically until done returns true.
 func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displaced *ganginfo.Condition) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -110,13 +112,13 @@ func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displ
 	}()
 	core := coordinator.NewCore(coordinator.Config{Rules: l.coreConfig().Rules, SealKey: key})
 	core.Step(time.Now(), msg.Restored{})
-	tick := time.NewTicker(recheckRecords)
+	tick := time.NewTicker(recordsPollInterval)
 	defer tick.Stop()
 	for listed := false; ; {
 		select {
 		case in := <-inputs:
 			core.Step(time.Now(), in)
-			if _, is := in.(msg.LaneJobsListed); !is {
+			if _, isList := in.(msg.LaneJobsListed); !isList {
 				continue
 			}
 			listed = true

@@ -41,7 +41,7 @@ func (l *Loop) peek(ctx context.Context, spec *gang.Spec, image string) error {
 }
 
 func (l *Loop) inheritVersion(ctx context.Context, spec *gang.Spec) error {
-	// A checkpoint fits only the version that saved it.
+	// A gang that resumes from a checkpoint uses the source gang's model version, because the checkpoint fits no other.
 	if c := spec.Checkpoint; c != nil && c.ResumeFrom != "" {
 		source, err := l.Gang(ctx, c.ResumeFrom)
 		if err != nil && !errors.Is(err, gang.ErrNotFound) {

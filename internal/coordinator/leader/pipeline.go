@@ -17,8 +17,8 @@ import (
 // parallelArchiveReads limits the requests to the blob store for one array.
 const parallelArchiveReads = 16
 
-// Array returns the elements of an array that have not been deleted, by index. Unless tenant is
-// empty, the arrays of other tenants are not found.
+// Array returns the elements of an array that have not been deleted, sorted by index. If tenant is not empty, another
+// tenant's array is reported as not found.
 func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]ganginfo.Status, error) {
 	current, archived, err := l.findGroup(ctx, id, tenant)
 	if err != nil {
@@ -37,8 +37,8 @@ func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAct
 	return l.command(ctx, func(reply int) msg.Input { return msg.ArrayRequest{ID: id, Action: action, By: by, Reply: reply} })
 }
 
-// findGroup returns a gang or the elements of an array, from Consul and from the archive.
-// Another tenant's ID takes the same path as an unknown one, even during an outage.
+// findGroup returns a gang or the elements of an array, from Consul and from the archive. It treats another tenant's
+// ID exactly like an unknown one, even during an outage, so that the response does not reveal whether the ID exists.
 func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (current, archived []ganginfo.Status, err error) {
 	hidden := func(g ganginfo.Status) bool { return tenant != "" && g.Tenant != tenant }
 	current, err = readCore(ctx, l, func(v coordinator.View) []ganginfo.Status { return v.Group(id) })
@@ -58,7 +58,8 @@ func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (curren
 	return nil, archived, err
 }
 
-// missingElements lists the elements of array id that are not in present. sample is any of its elements, or its header.
+// missingElements lists the elements of array id that are not in present. sample is the status of any of the array's
+// elements, or the status that Archive.Find returns for the array itself.
 func missingElements(id gang.ID, sample ganginfo.Status, present []ganginfo.Status) (missing []gang.ID) {
 	if sample.ID == id || sample.Spec == nil {
 		return nil

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// planTime limits the simulation of one plan, and planWait the wait for other plans.
+	// planTime limits the simulation of one plan. planWait limits how long a plan waits for other plans to finish.
 	planTime = 3 * time.Second
 	planWait = 10 * time.Second
 	// planSpacing limits plans to 1/planSpacing of the loop's time.
@@ -40,13 +40,13 @@ func (l *Loop) Plan(ctx context.Context, specs []gang.Spec) (client.Plan, error)
 	type copied struct {
 		run     *coordinator.DryRun
 		refusal error
-		next    time.Time // earliest start of another plan
+		next    time.Time // the earliest time at which another plan may start
 	}
 	// Ignore cancellation, so that a caller that gives up does not free the slot early.
 	c, err := readCore(context.WithoutCancel(ctx), l, func(v coordinator.View) copied {
-		began := time.Now()
+		started := time.Now()
 		run, refusal := v.DryRun(in)
-		return copied{run, refusal, began.Add(min(planWait, planSpacing*time.Since(began)))}
+		return copied{run, refusal, started.Add(min(planWait, planSpacing*time.Since(started)))}
 	})
 	defer func() { time.AfterFunc(time.Until(c.next), func() { <-l.planning }) }()
 	if c.run == nil {

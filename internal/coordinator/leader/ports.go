@@ -62,15 +62,15 @@ type Nodes interface {
 	// Order sends an order. It reports false if the lane's keeper is unreachable; the keeper reports its state when
 	// it reconnects.
 	Order(a msg.Action) bool
-	// Lead announces to the nodes that this agent leads, or no longer does. When it starts to lead, all the nodes'
-	// processes report their state again.
+	// Lead announces to the nodes that this agent leads, or no longer leads. When it starts to lead, all keepers and
+	// driver plugins report their state again.
 	Lead(leads bool, term gang.Sealed)
 	// Heard returns the time since the last message from the host of a GPU, and whether the host is known.
 	Heard(uuid string) (time.Duration, bool)
 }
 
-// Publisher writes manifests, at most once per key. Publish returns the stored manifest, which is an earlier one of
-// the same gang if one exists.
+// Publisher writes manifests, at most once per key. Publish returns the stored manifest. If the key already holds an
+// earlier manifest of the same gang, Publish returns that one.
 type Publisher interface {
 	Publish(ctx context.Context, key string, manifest msg.Manifest) (stored msg.Manifest, err error)
 }
@@ -94,7 +94,8 @@ type Archive interface {
 	// Find returns an archived gang. For an array, it returns the tenant and indexes, with the ID of the first
 	// element. The error wraps gang.ErrNotFound if neither exists.
 	Find(ctx context.Context, id gang.ID) (ganginfo.Status, error)
-	// Submitted returns the recently ended gangs with a gang.Submission.Key. For an array, it returns only the first element.
+	// Submitted returns the recently ended gangs whose gang.Submission.Key is key. For an array, it returns only the
+	// first element.
 	Submitted(ctx context.Context, key string) ([]gang.ID, error)
 	// Redact removes a gang's parameters, inputs and messages, if it is archived.
 	Redact(ctx context.Context, id gang.ID) error

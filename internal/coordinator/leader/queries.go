@@ -41,7 +41,7 @@ func (l *Loop) Explain(ctx context.Context, id gang.ID) (ganginfo.Explanation, e
 	case err != nil:
 		return ganginfo.Explanation{}, err
 	case found == nil:
-		g, err := l.archived(ctx, id)
+		g, err := l.findArchived(ctx, id)
 		return ganginfo.Explanation{Status: g}, err
 	}
 	return *found, nil
@@ -59,16 +59,16 @@ func (l *Loop) Shares(ctx context.Context) (client.Shares, error) {
 
 // readCore runs a query against the core on behalf of a user, and returns the result once the state is durable.
 func readCore[T any](ctx context.Context, l *Loop, read func(coordinator.View) T) (T, error) {
-	return readCoreAs(ctx, l, (*term).expect, read)
+	return readCoreAs(ctx, l, (*term).reserveReply, read)
 }
 
-func readCoreAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan any, error), read func(coordinator.View) T) (T, error) {
+func readCoreAs[T any](ctx context.Context, l *Loop, reserveReply func(*term) (int, <-chan any, error), read func(coordinator.View) T) (T, error) {
 	var zero T
 	t := l.leading()
 	if t == nil {
 		return zero, gang.ErrNotLeading
 	}
-	reply, answer, err := expect(t)
+	reply, answer, err := reserveReply(t)
 	if err != nil {
 		return zero, err
 	}
@@ -94,7 +94,7 @@ func (l *Loop) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
 	case err != nil:
 		return ganginfo.Status{}, err
 	case found == nil:
-		return l.archived(ctx, id)
+		return l.findArchived(ctx, id)
 	}
 	return *found, nil
 }
@@ -133,7 +133,7 @@ func (l *Loop) Nodes(ctx context.Context, only ...string) ([]client.NodeStatus, 
 // Owns returns an error if the lane, or any of the GPUs, is known to belong to a different node. node is a name or a
 // Nomad node ID. An agent that does not lead returns nil: it knows no owners, and acts on no reports.
 func (l *Loop) Owns(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
-	mismatch, err := readCoreAs(ctx, l, (*term).expectNode, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
+	mismatch, err := readCoreAs(ctx, l, (*term).reserveNodeReply, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
 	switch {
 	case errors.Is(err, gang.ErrNotLeading):
 		return nil
@@ -184,7 +184,7 @@ func (l *Loop) Credentials(ctx context.Context) ([]auth.Credential, error) {
 	return readCore(ctx, l, coordinator.View.Credentials)
 }
 
-// Warmth counts the lanes of the declared rollout of a NAME@VERSION.
+// Warmth counts the lanes in the rollout of a model, given as NAME@VERSION.
 func (l *Loop) Warmth(ctx context.Context, model string) (catalog.Warmth, error) {
 	return readCore(ctx, l, func(v coordinator.View) catalog.Warmth { return v.Warmth(model) })
 }
@@ -208,8 +208,8 @@ func (l *Loop) Census(ctx context.Context) (coordinator.Census, error) {
 	}
 }
 
-// poolsAnswer is delivered only after a commit that proves the leader lock, so that a deposed
-// leader cannot resize a pool.
+// poolsAnswer is the result of Pools. It is a distinct type, so that the writer confirms the leader lock before it
+// sends the value. A deposed leader could otherwise resize a pool.
 type poolsAnswer struct {
 	pools client.Pools
 	err   error

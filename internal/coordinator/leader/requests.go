@@ -28,7 +28,8 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status
 	if specs[0].Submission == nil || !errors.As(err, new(*gang.RefusedError)) {
 		return accepted, err
 	}
-	// An earlier request with the same key may have been accepted before its template changed.
+	// Let the core reply to the refusal. It may have accepted an earlier request with the same idempotency key,
+	// before the template changed, and then returns that request's gangs.
 	return l.request(ctx, func(reply int) msg.Input {
 		return msg.SubmitRequest{Specs: specs, Reply: reply, Rejected: err}
 	})
@@ -70,29 +71,29 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]ganginf
 
 // checkSubmission does the part of a submission that needs I/O. pin resolves each gang's versions.
 func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(spec *gang.Spec, image string) error) (in msg.SubmitRequest, _ error) {
-	checked := make(map[string]msg.Template)
+	templates := make(map[string]msg.Template)
 	for _, s := range specs {
 		if err := s.Validate(); err != nil {
 			return in, gang.NameRefused(s.Name, gang.Refuse("%v", err))
 		}
-		if _, done := checked[s.Template]; done {
+		if _, done := templates[s.Template]; done {
 			continue
 		}
 		template, err := l.CheckTemplate(ctx, s.Template)
 		if err != nil {
 			return in, gang.NameRefused(s.Name, err)
 		}
-		checked[s.Template] = template
+		templates[s.Template] = template
 	}
 	specs = slices.Clone(specs)
 	for i := range specs {
-		checked[specs[i].Template].Fill(&specs[i])
-		if err := checked[specs[i].Template].Admit(&specs[i]); err != nil {
+		templates[specs[i].Template].Fill(&specs[i])
+		if err := templates[specs[i].Template].Admit(&specs[i]); err != nil {
 			return in, gang.NameRefused(specs[i].Name, err)
 		}
 	}
 	for i := range specs {
-		image := checked[specs[i].Template].Image
+		image := templates[specs[i].Template].Image
 		if hasOwnImage(specs[i]) {
 			image = ""
 		}
@@ -103,7 +104,7 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 	if err := gangs.CheckSize(specs); err != nil {
 		return in, err
 	}
-	in = msg.SubmitRequest{Specs: specs, Templates: checked}
+	in = msg.SubmitRequest{Specs: specs, Templates: templates}
 	if err := l.findDependencies(ctx, &in); err != nil {
 		return in, err
 	}
@@ -112,7 +113,7 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 
 // CheckTemplate returns a template, or a *gang.RefusedError if it is missing or invalid.
 func (l *Loop) CheckTemplate(ctx context.Context, name string) (msg.Template, error) {
-	template, err := l.templates.template(ctx, name)
+	template, err := l.templates.get(ctx, name)
 	switch {
 	case errors.Is(err, msg.ErrTemplate):
 		err = gang.RefuseField("template", "%v", err)
@@ -135,9 +136,9 @@ func (l *Loop) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, 
 }
 
 // Hold keeps a queued gang from starting or, if held is false, releases it.
-func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (ganginfo.Status, error) {
+func (l *Loop) Hold(ctx context.Context, id gang.ID, leadership bool, by gang.Actor) (ganginfo.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
-		return msg.HoldRequest{ID: id, Held: held, By: by, Reply: reply}
+		return msg.HoldRequest{ID: id, Held: leadership, By: by, Reply: reply}
 	})
 }
 
@@ -181,15 +182,15 @@ func (l *Loop) EndQuarantine(ctx context.Context, gpu string) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.EndQuarantineRequest{GPU: gpu, Reply: reply} })
 }
 
-// requestOne sends a request whose reply is one gang. If the gang is already archived, the error wraps tooLate.
-func (l *Loop) requestOne(ctx context.Context, id gang.ID, tooLate error, in func(reply int) msg.Input) (ganginfo.Status, error) {
+// requestOne sends a request whose reply is one gang. If the gang is already archived, the error wraps errIfArchived.
+func (l *Loop) requestOne(ctx context.Context, id gang.ID, errIfArchived error, in func(reply int) msg.Input) (ganginfo.Status, error) {
 	statuses, err := l.request(ctx, in)
 	if len(statuses) == 1 {
 		return statuses[0], err
 	}
 	if errors.Is(err, gang.ErrNotFound) {
-		if g, archived := l.archived(ctx, id); archived == nil {
-			return g, fmt.Errorf("gang %s is in state %s: %w", id, g.State, tooLate)
+		if g, archiveErr := l.findArchived(ctx, id); archiveErr == nil {
+			return g, fmt.Errorf("gang %s is in state %s: %w", id, g.State, errIfArchived)
 		}
 	}
 	return ganginfo.Status{}, err
@@ -211,7 +212,7 @@ func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gan
 	if t == nil {
 		return nil, gang.ErrNotLeading
 	}
-	reply, answer, err := t.expect()
+	reply, answer, err := t.reserveReply()
 	if err != nil {
 		return nil, err
 	}
@@ -238,24 +239,24 @@ func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gan
 	return a.Statuses, a.Err
 }
 
-// expect reserves a reply slot for a user's request.
-func (t *term) expect() (int, <-chan any, error) {
+// reserveReply reserves a reply slot for a user's request.
+func (t *term) reserveReply() (int, <-chan any, error) {
 	reply, answer, err := t.replies.Expect()
 	if errors.Is(err, gang.ErrOverloaded) {
-		t.full("requests")
+		t.countFull("requests")
 	}
 	return reply, answer, err
 }
 
-// expectNode reserves a reply slot for a node's request. It ignores MaxRequests, so that users cannot delay a node
-// that has a lease to renew. The number of such requests is bounded by the number of streams.
-func (t *term) expectNode() (int, <-chan any, error) { return t.replies.ExpectUnlimited() }
+// reserveNodeReply reserves a reply slot for a node's request. It ignores MaxRequests, so that users cannot delay a
+// node that has a lease to renew. The number of such requests is bounded by the number of streams.
+func (t *term) reserveNodeReply() (int, <-chan any, error) { return t.replies.ExpectUnlimited() }
 
 // timeoutError returns the error for a request that has exceeded enqueueTimeout.
 func (t *term) timeoutError() error {
 	select {
 	case <-t.deciding:
-		t.full("requests")
+		t.countFull("requests")
 		return fmt.Errorf("the request waited %s and was not processed: %w", enqueueTimeout, gang.ErrOverloaded)
 	default:
 		return step.ErrReconciling
@@ -287,7 +288,8 @@ var (
 // Leading reports whether this agent leads.
 func (l *Loop) Leading() bool { return l.leading() != nil }
 
-// PrefetchWeights starts downloads and returns. They survive a failover once the nodes have their orders.
+// PrefetchWeights starts downloads, and returns without waiting for them. The downloads survive a failover once the
+// nodes have received their orders.
 func (l *Loop) PrefetchWeights(ctx context.Context, p weights.Prefetch) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.PrefetchRequest{Prefetch: p, Reply: reply} })
 }

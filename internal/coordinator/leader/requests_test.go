@@ -218,7 +218,7 @@ func TestWriter_WritesNothingAfterTermEnds(t *testing.T) {
 	for range 50 { // select picks a ready case at random
 		b := newHarness()
 		ctx, end := context.WithCancelCause(t.Context())
-		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1)}, &fakeTerm{harness: b})
+		w := newWriter(b.loop, &term{ctx: ctx, end: end, countFull: b.loop.cfg.Metrics.countFull, replies: mailbox.NewReplies(1)}, &fakeTerm{harness: b})
 		effects := make(chan msg.Effects, 1)
 		effects <- msg.Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
 		end(errors.New("over"))

@@ -24,7 +24,7 @@ func (l *Loop) submitRequiredChecks(ctx context.Context) {
 	}
 	tick := time.NewTicker(requiredCheckEvery)
 	defer tick.Stop()
-	refused := make(map[string]time.Time) // by node name
+	refusedAt := make(map[string]time.Time) // when each node's check was last refused, keyed by node name
 	for {
 		select {
 		case <-ctx.Done():
@@ -32,9 +32,9 @@ func (l *Loop) submitRequiredChecks(ctx context.Context) {
 		case <-tick.C:
 		}
 		due, _ := readCore(ctx, l, coordinator.View.DueChecks) // fails only while the term starts or ends
-		maps.DeleteFunc(refused, func(_ string, at time.Time) bool { return time.Since(at) >= refusedCheckDelay })
+		maps.DeleteFunc(refusedAt, func(_ string, at time.Time) bool { return time.Since(at) >= refusedCheckDelay })
 		for _, d := range due {
-			if _, recently := refused[d.Node]; recently {
+			if _, recently := refusedAt[d.Node]; recently {
 				continue
 			}
 			accepted, err := l.submitCheck(ctx, d)
@@ -45,7 +45,7 @@ func (l *Loop) submitRequiredChecks(ctx context.Context) {
 				break
 			}
 			if !accepted {
-				refused[d.Node] = time.Now()
+				refusedAt[d.Node] = time.Now()
 			}
 		}
 	}

@@ -86,7 +86,7 @@ func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *view.Gauges
 	}
 	for _, t := range g.Shares.Tenants {
 		if t.Entitled > 0 { // an idle tenant does not use up a label value
-			entitled[m.tenants.of(t.Name)] += t.Entitled
+			entitled[m.tenants.labelFor(t.Name)] += t.Entitled
 		}
 	}
 	for tenant, gpus := range entitled {

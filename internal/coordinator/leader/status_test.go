@@ -83,7 +83,7 @@ func TestList_AllocationsDoNotGrowWithQueue(t *testing.T) {
 		{"ten", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10}) }},
 		{"one by its ID", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10, Prefix: "sim-00000019"}) }},
 		{"gauges", func(c *coordinator.Core) {
-			m.observed = time.Time{}
+			m.observedAt = time.Time{}
 			m.observe(c.View())
 		}},
 	} {
@@ -137,7 +137,7 @@ func TestGauges(t *testing.T) {
 	m.observe(c.View())
 	expect("a second later", "queued", 3, true)
 	expect("a second later", "cancelled", 1, true)
-	m.deposed()
+	m.clearGauges()
 	expect("in the end", "queued", 0, false)
 }
 
@@ -162,7 +162,7 @@ func BenchmarkObserve(b *testing.B) {
 	m := NewMetrics()
 	b.ReportAllocs()
 	for b.Loop() {
-		m.observed = time.Time{}
+		m.observedAt = time.Time{}
 		m.observe(c.View())
 	}
 }

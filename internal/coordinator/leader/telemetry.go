@@ -17,7 +17,7 @@ func (t *term) observeSamples(in msg.GPUsSampled) {
 	select {
 	case t.samples <- in:
 	default:
-		t.full("samples")
+		t.countFull("samples")
 	}
 }
 
@@ -41,9 +41,9 @@ var (
 
 type telemetryDescs struct{ utilization, memory, temperature, power *prometheus.Desc }
 
-func newTelemetryDescs(kind, of string, labels ...string) telemetryDescs {
+func newTelemetryDescs(kind, subject string, labels ...string) telemetryDescs {
 	desc := func(name, help string) *prometheus.Desc {
-		return gaugeDesc("gangd_"+kind+"_gpu_"+name, help+" of "+of+".", labels...)
+		return gaugeDesc("gangd_"+kind+"_gpu_"+name, help+" of "+subject+".", labels...)
 	}
 	return telemetryDescs{
 		desc("utilization_ratio", "Mean GPU utilization"), desc("memory_used_bytes", "Total GPU memory use"),
@@ -86,7 +86,7 @@ func (m *stateMetrics) collectTelemetry(out chan<- prometheus.Metric, g *view.Ga
 	for name, t := range g.NodeTelemetry {
 		nodeTelemetry.send(out, t, name)
 	}
-	for _, each := range g.Gangs {
-		gangTelemetry.send(out, each.Telemetry, string(each.ID), each.Tier, m.tenants.of(each.Tenant))
+	for _, gangGauges := range g.Gangs {
+		gangTelemetry.send(out, gangGauges.Telemetry, string(gangGauges.ID), gangGauges.Tier, m.tenants.labelFor(gangGauges.Tenant))
 	}
 }

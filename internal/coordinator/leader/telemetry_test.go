@@ -36,7 +36,7 @@ func TestTelemetryMetrics_OmitWhatIsUnknown(t *testing.T) {
 
 func TestObserveSamples_DropsInsteadOfBlocking(t *testing.T) {
 	dropped := 0
-	leading := &term{samples: make(chan msg.Input, 2), full: func(string) { dropped++ }}
+	leading := &term{samples: make(chan msg.Input, 2), countFull: func(string) { dropped++ }}
 	for range 3 {
 		leading.observeSamples(msg.GPUsSampled{})
 	}

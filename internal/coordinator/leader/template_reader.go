@@ -18,14 +18,14 @@ const maxTemplateReads = 32
 const maxPendingReads = 1024
 
 // templateReader reads the templates of submissions from Nomad. While maxTemplateReads reads are in progress, all
-// callers that wait for the same template share one read. That read starts after each of them has arrived, so a user
-// can submit a gang immediately after registering its template.
+// callers that wait for the same template share one read. A caller never shares a read that started before it
+// arrived, so a user can submit a gang immediately after registering its template.
 type templateReader struct {
 	nomad Nomad
 	slots chan struct{}
 
 	mu sync.Mutex
-	// pending holds the reads that have not started, by template.
+	// pending holds the reads that have not started, keyed by template name.
 	pending map[string]*templateRead
 }
 
@@ -39,45 +39,45 @@ func newTemplateReader(nomad Nomad) *templateReader {
 	return &templateReader{nomad: nomad, slots: make(chan struct{}, maxTemplateReads), pending: make(map[string]*templateRead)}
 }
 
-// template reads a template, like Nomad.CheckTemplate.
-func (c *templateReader) template(ctx context.Context, name string) (msg.Template, error) {
-	k, err := c.share(name)
+// get reads a template, like Nomad.CheckTemplate.
+func (r *templateReader) get(ctx context.Context, name string) (msg.Template, error) {
+	read, err := r.pendingRead(name)
 	if err != nil {
 		return msg.Template{}, err
 	}
 	select {
-	case <-k.done:
-		return k.template, k.err
+	case <-read.done:
+		return read.template, read.err
 	case <-ctx.Done():
 		return msg.Template{}, ctx.Err()
 	}
 }
 
-// share returns the pending read of a template, and queues one if there is none. All callers that arrive before the
-// read starts share it, and no caller's cancellation aborts it.
-func (c *templateReader) share(name string) (*templateRead, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if k := c.pending[name]; k != nil {
-		return k, nil
+// pendingRead returns the pending read of a template, and queues one if there is none. All callers that arrive before
+// the read starts share it, and no caller's cancellation aborts it.
+func (r *templateReader) pendingRead(name string) (*templateRead, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if read := r.pending[name]; read != nil {
+		return read, nil
 	}
-	if len(c.pending) == maxPendingReads {
+	if len(r.pending) == maxPendingReads {
 		return nil, fmt.Errorf("%d template reads from Nomad are already pending: %w", maxPendingReads, gang.ErrOverloaded)
 	}
-	k := &templateRead{done: make(chan struct{})}
-	c.pending[name] = k
-	go c.read(name, k)
-	return k, nil
+	read := &templateRead{done: make(chan struct{})}
+	r.pending[name] = read
+	go r.read(name, read)
+	return read, nil
 }
 
-func (c *templateReader) read(name string, k *templateRead) {
-	defer close(k.done)
-	c.slots <- struct{}{}
-	defer func() { <-c.slots }()
-	c.mu.Lock()
-	delete(c.pending, name)
-	c.mu.Unlock()
+func (r *templateReader) read(name string, read *templateRead) {
+	defer close(read.done)
+	r.slots <- struct{}{}
+	defer func() { <-r.slots }()
+	r.mu.Lock()
+	delete(r.pending, name)
+	r.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	k.template, k.err = c.nomad.CheckTemplate(ctx, name)
+	read.template, read.err = r.nomad.CheckTemplate(ctx, name)
 }

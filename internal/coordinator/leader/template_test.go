@@ -41,7 +41,7 @@ func TestLanesAreOpenedFromTheTemplateThatWasChecked(t *testing.T) {
 		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(linger + 2*commitEvery) // until everything is written
+		time.Sleep(lingerTime + 2*commitEvery) // until everything is written
 		synctest.Wait()
 		b.set(func() {
 			// The retry does not ask for the version that is gone.

@@ -18,11 +18,11 @@ const (
 // process exits, so that its counters stay continuous.
 type tenantLabels struct {
 	mu                       sync.Mutex
-	named                    map[string]bool
+	hasOwnLabel              map[string]bool
 	configured, unconfigured int
 }
 
-func newTenantLabels() *tenantLabels { return &tenantLabels{named: make(map[string]bool)} }
+func newTenantLabels() *tenantLabels { return &tenantLabels{hasOwnLabel: make(map[string]bool)} }
 
 func (l *tenantLabels) configure(tenants []scheduler.Tenant) {
 	for _, t := range tenants {
@@ -30,18 +30,18 @@ func (l *tenantLabels) configure(tenants []scheduler.Tenant) {
 	}
 }
 
-func (l *tenantLabels) of(tenant string) string {
+func (l *tenantLabels) labelFor(tenant string) string {
 	return l.assign(tenant, &l.unconfigured, maxUnconfiguredLabels)
 }
 
 func (l *tenantLabels) assign(tenant string, used *int, limit int) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.named[tenant] {
+	if !l.hasOwnLabel[tenant] {
 		if *used == limit {
 			return otherTenants
 		}
-		l.named[tenant] = true
+		l.hasOwnLabel[tenant] = true
 		*used++
 	}
 	return tenant

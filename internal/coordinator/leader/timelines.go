@@ -7,7 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/timeline"
 )
 
-// timelines holds the timelines of the requests in progress, by reply number.
+// timelines holds the timelines of the requests in progress, keyed by reply number. A timeline measures the phases of
+// one request.
 type timelines struct{ byReply sync.Map }
 
 // track keeps a request's timeline, which may be nil, until the returned function is called.

@@ -17,17 +17,17 @@ func TestSubmit_RecordsWhereItWaited(t *testing.T) {
 		time.Sleep(time.Second)
 		slowConsul := make(chan struct{})
 		b.set(func() { b.commitGate = slowConsul })
-		began := time.Now()
+		started := time.Now()
 		ctx = timeline.Begin(ctx)
 		submission := b.startSubmit(ctx)
 		time.Sleep(70 * time.Millisecond)
-		held := time.Since(began).Milliseconds()
+		leadership := time.Since(started).Milliseconds()
 		close(slowConsul)
 		synctest.Wait()
 		if a := mustRespond(t, submission); a.err != nil {
 			t.Fatal(a.err)
 		}
-		want := []string{"check;dur=0.0", "queue;dur=0.0", "decide;dur=0.0", "batch;dur=0.0", fmt.Sprintf("commit;dur=%d.0", held)}
+		want := []string{"check;dur=0.0", "queue;dur=0.0", "decide;dur=0.0", "batch;dur=0.0", fmt.Sprintf("commit;dur=%d.0", leadership)}
 		if got := timeline.From(ctx).String(); got != strings.Join(want, ", ") {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -25,13 +25,14 @@ var (
 // waitGauges are the values of one set of labels.
 type waitGauges struct {
 	waiting, startable int
-	longest            time.Duration
+	longestWait        time.Duration
 }
 
 // waitMetrics exports the waiting gangs by reason, and measures how long gangs wait although GPUs are free.
 type waitMetrics struct {
 	tenants *tenantLabels
-	// startableSince is used only by the loop. A gang keeps its time when its reason changes.
+	// startableSince holds when each waiting gang became startable, that is, began to fit on free GPUs. The time is
+	// kept when the gang's wait reason changes. Only the loop uses this field.
 	startableSince map[gang.ID]time.Time
 	// latest is nil on followers. A stored map is never modified.
 	latest atomic.Pointer[map[view.WaitGroup]waitGauges]
@@ -46,11 +47,11 @@ func (m *waitMetrics) sample(waits view.Waits, now time.Time) {
 		}
 	}
 	for group, gauge := range m.timeStartable(waits, now) {
-		group.Tenant = m.tenants.of(group.Tenant)
+		group.Tenant = m.tenants.labelFor(group.Tenant)
 		sum := gauges[group]
 		sum.waiting += gauge.waiting
 		sum.startable += gauge.startable
-		sum.longest = max(sum.longest, gauge.longest)
+		sum.longestWait = max(sum.longestWait, gauge.longestWait)
 		gauges[group] = sum
 	}
 	m.latest.Store(&gauges)
@@ -71,13 +72,13 @@ func (m *waitMetrics) timeStartable(waits view.Waits, now time.Time) map[view.Wa
 		startableSince[g.ID] = since
 		gauge := groups[g.WaitGroup]
 		gauge.startable++
-		gauge.longest = max(gauge.longest, now.Sub(since))
+		gauge.longestWait = max(gauge.longestWait, now.Sub(since))
 	}
 	m.startableSince = startableSince
 	return groups
 }
 
-func (m *waitMetrics) deposed() {
+func (m *waitMetrics) clearGauges() {
 	m.startableSince = nil
 	m.latest.Store(nil)
 }
@@ -99,6 +100,6 @@ func (m *waitMetrics) Collect(out chan<- prometheus.Metric) {
 		labels := []string{group.Tier, group.Tenant, string(group.Reason)}
 		sendGauge(out, waitingDesc, gauge.waiting, labels...)
 		sendGauge(out, startableDesc, gauge.startable, labels...)
-		sendGauge(out, startableWaitDesc, gauge.longest.Seconds(), labels...)
+		sendGauge(out, startableWaitDesc, gauge.longestWait.Seconds(), labels...)
 	}
 }

@@ -56,7 +56,7 @@ func TestWaitingGangs_AreReportedOnlyByTheLeader(t *testing.T) {
 	if got := byTenant(t, m, "gangd_waiting_gangs")["default"]; got != 5 {
 		t.Errorf("%v gangs wait, want one that is launching and four that are queued", got)
 	}
-	m.deposed()
+	m.clearGauges()
 	if got := byTenant(t, m, "gangd_waiting_gangs"); len(got) > 0 {
 		t.Errorf("a follower reports %v", got)
 	}

@@ -10,7 +10,8 @@ import (
 
 const otherWarnings = "other"
 
-// warningClasses lists the allowed values of the class label, because runners choose the values.
+// warningClasses lists the allowed values of the class label. Runners choose the classes, so any other value is
+// counted as otherWarnings.
 var warningClasses = []string{msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged, otherWarnings}
 
 // warningMetrics counts the warnings of runners.
@@ -21,7 +22,7 @@ func newWarningMetrics() warningMetrics {
 		Name: "gangd_runner_warnings_total", Help: "Problems that runners reported without failing, by class: corrupt, disputed, model_changed or other. The first three mean that a result may be wrong. See the log for details.",
 	}, []string{"class"})
 	for _, class := range warningClasses {
-		counter.WithLabelValues(class) // increase() misses the increment that creates a series
+		counter.WithLabelValues(class) // create the series now, because PromQL's increase() misses the increment that creates one
 	}
 	return warningMetrics{counter}
 }

@@ -20,7 +20,7 @@ func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, e
 	}
 	changed, unsubscribe, err := l.watchers.Add(id)
 	if err != nil {
-		l.cfg.Metrics.full("followers")
+		l.cfg.Metrics.countFull("followers")
 		return nil, fmt.Errorf("watch gang %s: limit of %d watchers reached: %w", id, maxWatchers, err)
 	}
 	first, err := l.Gang(ctx, id)

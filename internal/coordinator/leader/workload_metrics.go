@@ -17,50 +17,50 @@ var delayBuckets = prometheus.ExponentialBuckets(0.125, 2, 21)
 
 // workloadMetrics exports the counters and histograms by tier and tenant.
 type workloadMetrics struct {
-	tenants                                    *tenantLabels
-	wait, firstStep                            *prometheus.HistogramVec
-	preemptions, finished, gpuTime, lost, idle *prometheus.CounterVec
+	tenants                                                   *tenantLabels
+	wait, firstStep                                           *prometheus.HistogramVec
+	preemptions, finished, gpuTime, lostGPUTime, idleTimeouts *prometheus.CounterVec
 
 	mu   sync.Mutex
-	seen map[msg.Workload]bool // by label values
+	seen map[msg.Workload]bool // the label values whose series exist
 }
 
 func newWorkloadMetrics() *workloadMetrics {
-	counter := func(name, help string, more ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"tier", "tenant"}, more...))
+	counter := func(name, help string, extraLabels ...string) *prometheus.CounterVec {
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"tier", "tenant"}, extraLabels...))
 	}
 	histogram := func(name, help string) *prometheus.HistogramVec {
 		return prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: delayBuckets}, []string{"tier", "tenant"})
 	}
 	return &workloadMetrics{
 		tenants: newTenantLabels(), seen: make(map[msg.Workload]bool),
-		wait:        histogram("gangd_wait_seconds", "Time in the queue before each attempt."),
-		firstStep:   histogram("gangd_first_step_seconds", "Time from a gang's acceptance, or from the end of its dependencies, to its first completed step. With protocol none, to its start."),
-		preemptions: counter("gangd_preemptions_total", "Attempts that gangd stopped and requeued, by cause, such as preempted, moved, resized, drained or spot.", "cause"),
-		finished:    counter("gangd_gangs_finished_total", "Gangs that reached a terminal state.", "state"),
-		gpuTime:     counter("gangd_tenant_gpu_seconds_total", "Allocated GPU time by use: overhead or running. It is sampled, so use gangd usage for billing.", "use"),
-		lost:        counter("gangd_tenant_lost_gpu_seconds_total", "Running GPU time that has to be repeated."),
-		idle:        counter("gangd_idle_timeouts_total", "Gangs that reached half or all of their idle timeout, by action: warned or stopped.", "action"),
+		wait:         histogram("gangd_wait_seconds", "Time in the queue before each attempt."),
+		firstStep:    histogram("gangd_first_step_seconds", "Time from a gang's acceptance, or from the end of its dependencies, to its first completed step. With protocol none, to its start."),
+		preemptions:  counter("gangd_preemptions_total", "Attempts that gangd stopped and requeued, by cause, such as preempted, moved, resized, drained or spot.", "cause"),
+		finished:     counter("gangd_gangs_finished_total", "Gangs that reached a terminal state.", "state"),
+		gpuTime:      counter("gangd_tenant_gpu_seconds_total", "Allocated GPU time by use: overhead or running. It is sampled, so use gangd usage for billing.", "use"),
+		lostGPUTime:  counter("gangd_tenant_lost_gpu_seconds_total", "Running GPU time that has to be repeated."),
+		idleTimeouts: counter("gangd_idle_timeouts_total", "Gangs that reached half or all of their idle timeout, by action: warned or stopped.", "action"),
 	}
 }
 
 func (m *workloadMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.wait, m.firstStep, m.preemptions, m.finished, m.gpuTime, m.lost, m.idle}
+	return []prometheus.Collector{m.wait, m.firstStep, m.preemptions, m.finished, m.gpuTime, m.lostGPUTime, m.idleTimeouts}
 }
 
 // labels returns a workload's label values. It starts new series at zero, because
 // rate() misses the increment that creates a series.
 func (m *workloadMetrics) labels(w msg.Workload) (tier, tenant string) {
-	w.Tenant = m.tenants.of(w.Tenant)
+	w.Tenant = m.tenants.labelFor(w.Tenant)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.seen[w] {
 		m.seen[w] = true
 		m.wait.WithLabelValues(w.Tier, w.Tenant)
 		m.firstStep.WithLabelValues(w.Tier, w.Tenant)
-		m.lost.WithLabelValues(w.Tier, w.Tenant)
-		m.idle.WithLabelValues(w.Tier, w.Tenant, "warned")
-		m.idle.WithLabelValues(w.Tier, w.Tenant, "stopped")
+		m.lostGPUTime.WithLabelValues(w.Tier, w.Tenant)
+		m.idleTimeouts.WithLabelValues(w.Tier, w.Tenant, "warned")
+		m.idleTimeouts.WithLabelValues(w.Tier, w.Tenant, "stopped")
 		for _, cause := range []scheduler.Cause{scheduler.Preempted, scheduler.Resized, scheduler.Moved, scheduler.Drained, scheduler.Maintained, scheduler.Spot} {
 			m.preemptions.WithLabelValues(w.Tier, w.Tenant, string(cause))
 		}
@@ -78,7 +78,7 @@ func (m *workloadMetrics) record(a msg.Measurement) {
 	case msg.FirstStepMeasured:
 		m.firstStep.WithLabelValues(m.labels(a.Workload)).Observe(a.Took.Seconds())
 	case msg.LossMeasured:
-		m.lost.WithLabelValues(m.labels(a.Workload)).Add(a.GPUSeconds)
+		m.lostGPUTime.WithLabelValues(m.labels(a.Workload)).Add(a.GPUSeconds)
 	case msg.PreemptionMeasured:
 		tier, tenant := m.labels(a.Workload)
 		m.preemptions.WithLabelValues(tier, tenant, a.Cause).Inc()
@@ -88,7 +88,7 @@ func (m *workloadMetrics) record(a msg.Measurement) {
 		if a.Stopped {
 			action = "stopped"
 		}
-		m.idle.WithLabelValues(tier, tenant, action).Inc()
+		m.idleTimeouts.WithLabelValues(tier, tenant, action).Inc()
 	case msg.EndMeasured:
 		tier, tenant := m.labels(a.Workload)
 		m.finished.WithLabelValues(tier, tenant, string(a.State)).Inc()

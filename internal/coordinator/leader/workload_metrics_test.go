@@ -60,7 +60,7 @@ func TestTenantLabelsAreBoundedAndLoseNothing(t *testing.T) {
 	if depth, present := byTenant(t, m, "gangd_queued_gangs")["t0"]; depth != 0 || !present {
 		t.Errorf("an emptied queue has depth %v (present: %t)", depth, present)
 	}
-	m.deposed()
+	m.clearGauges()
 	if len(byTenant(t, m, "gangd_queued_gangs")) > 0 {
 		t.Error("a follower reports the queue")
 	}

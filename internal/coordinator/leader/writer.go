@@ -15,13 +15,13 @@ import (
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
-// maxGroup limits the sum of the effects and their batches that are committed together, because no reply is sent
-// until all of them are committed.
-const maxGroup = 256
+// maxGroupSize limits how much is committed together, counted as the number of effects plus the number of their
+// batches. A limit is needed because no reply is sent until the whole group is committed.
+const maxGroupSize = 256
 
-// linger is how long non-urgent effects are delayed, so that more of them share one transaction. A gang's record
+// lingerTime is how long non-urgent effects are delayed, so that more of them share one transaction. A gang's record
 // changes five times in its life, and a transaction's overhead costs Consul more than its contents.
-const linger = 20 * time.Millisecond
+const lingerTime = 20 * time.Millisecond
 
 // commitEvery is the minimum time between the starts of two commits, unless a group is full. Without it, Consul and
 // the agent use a quarter more CPU at 140 submissions a second, and the slowest submissions take longer. At low load,
@@ -31,29 +31,29 @@ const commitEvery = 15 * time.Millisecond
 // writer commits the batches of effects, and then performs their actions, in order. Slow calls run in the background.
 // The calls for one lane or gang run sequentially.
 type writer struct {
-	loop  *Loop
-	term  *term
-	held  Term
-	nomad chan struct{} // a semaphore with maxCalls slots, like blobs
-	blobs chan struct{}
-	// archive has its own slots, so that results do not queue behind a bulk cancellation.
-	archive chan struct{}
-	// warmups has its own slots too, because a submission may wait for an image's conversion.
-	warmups chan struct{}
-	// verifies has few slots, because each call reads a whole checkpoint.
-	verifies chan struct{}
-	calls    sync.WaitGroup
-	next     time.Time // the earliest start of the next commit
+	loop       *Loop
+	term       *term
+	leadership Term
+	nomadSlots chan struct{} // a semaphore with maxCalls slots, as is blobSlots
+	blobSlots  chan struct{}
+	// archiveSlots is separate from blobSlots, so that results do not queue behind the archiving of a bulk cancellation.
+	archiveSlots chan struct{}
+	// warmupSlots is separate too, because the submission of a warm-up may wait for an image's conversion.
+	warmupSlots chan struct{}
+	// verifySlots has few slots, because each call reads a whole checkpoint.
+	verifySlots chan struct{}
+	calls       sync.WaitGroup
+	nextCommit  time.Time // the earliest start of the next commit
 
-	mu   sync.Mutex
-	last map[callKey]*call
+	mu        sync.Mutex
+	lastCalls map[callKey]*call
 }
 
-func newWriter(l *Loop, t *term, held Term) *writer {
+func newWriter(l *Loop, t *term, leadership Term) *writer {
 	return &writer{
-		loop: l, term: t, held: held, last: make(map[callKey]*call),
-		nomad: make(chan struct{}, maxCalls), blobs: make(chan struct{}, maxCalls), archive: make(chan struct{}, maxCalls),
-		warmups: make(chan struct{}, maxCalls), verifies: make(chan struct{}, maxVerifies),
+		loop: l, term: t, leadership: leadership, lastCalls: make(map[callKey]*call),
+		nomadSlots: make(chan struct{}, maxCalls), blobSlots: make(chan struct{}, maxCalls), archiveSlots: make(chan struct{}, maxCalls),
+		warmupSlots: make(chan struct{}, maxCalls), verifySlots: make(chan struct{}, maxVerifies),
 	}
 }
 
@@ -85,18 +85,18 @@ func (w *writer) writeAll(effects <-chan msg.Effects) error {
 
 // gather returns first and the effects already queued behind it, so that one transaction serves many. If the group
 // has writes, gather also waits for more effects: until the next commit may start if any effect is urgent, and
-// otherwise for linger.
+// otherwise for lingerTime.
 func (w *writer) gather(first msg.Effects, effects <-chan msg.Effects) []msg.Effects {
 	group := []msg.Effects{first}
 	urgent := isUrgent(first)
-	lingerUntil := time.Now().Add(linger)
-	for n := 1 + len(first.Batches); n < maxGroup; {
+	lingerUntil := time.Now().Add(lingerTime)
+	for size := 1 + len(first.Batches); size < maxGroupSize; {
 		until := lingerUntil
 		switch {
 		case !slices.ContainsFunc(group, needsCommit):
 			until = time.Time{}
 		case urgent:
-			until = w.next
+			until = w.nextCommit
 		}
 		next, more := w.await(effects, until)
 		if !more {
@@ -104,7 +104,7 @@ func (w *writer) gather(first msg.Effects, effects <-chan msg.Effects) []msg.Eff
 		}
 		group = append(group, next)
 		urgent = urgent || isUrgent(next)
-		n += 1 + len(next.Batches)
+		size += 1 + len(next.Batches)
 	}
 	return group
 }
@@ -152,14 +152,14 @@ func (w *writer) write(group []msg.Effects) error {
 	}
 	if slices.ContainsFunc(group, needsCommit) {
 		w.term.timelines.endAnswered("batch", group...)
-		began := time.Now()
-		w.next = began.Add(commitEvery)
-		committed, err := w.held.Commit(w.term.ctx, batches)
+		started := time.Now()
+		w.nextCommit = started.Add(commitEvery)
+		committed, err := w.leadership.Commit(w.term.ctx, batches)
 		if err != nil {
 			w.replyAfterFailure(group, committed)
 			return fmt.Errorf("write %d batches to Consul: %w", len(batches), err)
 		}
-		w.loop.cfg.Metrics.committed(len(batches), time.Since(began))
+		w.loop.cfg.Metrics.recordCommit(len(batches), time.Since(started))
 		w.term.timelines.endAnswered("commit", group...)
 	}
 	for _, e := range group {
@@ -182,7 +182,7 @@ func needsLock(e msg.Effects) bool {
 		switch a.(type) {
 		case msg.PurgeLane, msg.Publish, msg.DropSaved:
 			return true
-		case msg.RefuseLane: // a new keeper has seen no term, so it cannot tell that this one is stale
+		case msg.RefuseLane: // a new keeper has seen no term yet, so it would obey the refusal of a deposed leader
 			return true
 		}
 		return authorizesDeletion(a)
@@ -191,8 +191,8 @@ func needsLock(e msg.Effects) bool {
 
 // authorizesDeletion reports whether the action is a query result on which a caller may base a deletion.
 func authorizesDeletion(a msg.Action) bool {
-	d, _ := a.(msg.QueryResult)
-	switch value := d.Value.(type) {
+	result, _ := a.(msg.QueryResult)
+	switch value := result.Value.(type) {
 	case coordinator.Census, ganginfo.References, ganginfo.EndedGangs, inheritedAnswer:
 		return true
 	case poolsAnswer:
@@ -201,8 +201,9 @@ func authorizesDeletion(a msg.Action) bool {
 	return false
 }
 
-// replyAfterFailure replies to the requests of a group whose commit failed. The first committed batches are durable,
-// so their requests get normal replies. A later request that had writes gets errOutcomeUnknown.
+// replyAfterFailure replies to the requests of a group whose commit failed. committed is the number of leading
+// batches that are durable, and their requests get normal replies. A later request that had writes gets
+// errOutcomeUnknown.
 func (w *writer) replyAfterFailure(group []msg.Effects, committed int) {
 	for _, e := range group {
 		committed -= len(e.Batches)
@@ -238,7 +239,7 @@ func (w *writer) perform(a msg.Action) {
 		w.loop.cfg.Nodes.Order(a) // if the request is lost, the check times out
 	case msg.Answer:
 		if errors.Is(a.Err, gang.ErrOverloaded) {
-			w.term.full("gangs")
+			w.term.countFull("gangs")
 		}
 		w.term.replies.Deliver(a.Reply, a)
 	case msg.QueryResult:

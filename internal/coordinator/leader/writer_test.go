@@ -19,12 +19,12 @@ func withWriter(t *testing.T, f func(b *harness, w *writer, inputs <-chan msg.In
 		b := newHarness()
 		ctx, end := context.WithCancelCause(t.Context())
 		inputs := make(chan msg.Input, maxInputs)
-		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, inputs: inputs}, &fakeTerm{harness: b})
+		w := newWriter(b.loop, &term{ctx: ctx, end: end, countFull: b.loop.cfg.Metrics.countFull, inputs: inputs}, &fakeTerm{harness: b})
 		f(b, w, inputs)
 		end(nil)
 		w.calls.Wait()
-		if len(w.last) > 0 {
-			t.Errorf("%d calls are remembered", len(w.last))
+		if len(w.lastCalls) > 0 {
+			t.Errorf("%d calls are remembered", len(w.lastCalls))
 		}
 	})
 }
@@ -119,8 +119,8 @@ func TestEffectsLinger(t *testing.T) {
 		after time.Duration
 	}{
 		"an order goes at once":    {first: order, group: 1},
-		"a record waits":           {first: record, group: 1, after: linger},
-		"not longer for another":   {first: record, then: []msg.Effects{record, record}, group: 2, after: linger},
+		"a record waits":           {first: record, group: 1, after: lingerTime},
+		"not longer for another":   {first: record, then: []msg.Effects{record, record}, group: 2, after: lingerTime},
 		"an order takes it along":  {first: record, then: []msg.Effects{order}, group: 2, after: 15 * time.Millisecond},
 		"an order after a commit":  {next: 16 * time.Millisecond, first: order, then: []msg.Effects{record, record}, group: 2, after: 16 * time.Millisecond},
 		"what writes nothing goes": {first: msg.Effects{Actions: []msg.Action{msg.SaveRun{}}}, group: 1},
@@ -130,7 +130,7 @@ func TestEffectsLinger(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, end := context.WithCancel(t.Context())
 				defer end()
-				w := &writer{term: &term{ctx: ctx}, next: time.Now().Add(c.next)}
+				w := &writer{term: &term{ctx: ctx}, nextCommit: time.Now().Add(c.next)}
 				effects := make(chan msg.Effects, 10)
 				go func() {
 					for _, e := range c.then {
@@ -138,9 +138,9 @@ func TestEffectsLinger(t *testing.T) {
 						effects <- e
 					}
 				}()
-				began := time.Now()
-				if group := w.gather(c.first, effects); len(group) != c.group || time.Since(began) != c.after {
-					t.Errorf("%d are written together after %s, not %d after %s", len(group), time.Since(began), c.group, c.after)
+				started := time.Now()
+				if group := w.gather(c.first, effects); len(group) != c.group || time.Since(started) != c.after {
+					t.Errorf("%d are written together after %s, not %d after %s", len(group), time.Since(started), c.group, c.after)
 				}
 				time.Sleep(time.Second) // until all effects were sent
 			})
