@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// An attempt's logs are found through its allocations, even after Nomad has dropped the lanes. The record lists them,
-// starting with the member that is to blame.
+// An attempt's logs are found through its allocations, even after Nomad has dropped the lanes. The gang's record
+// therefore lists each attempt's allocations, starting with the member that caused the failure.
 func TestAttempts_RecordTheirAllocations(t *testing.T) {
 	w := readyWorld(t, 31, 4, 2)
 	id := w.submit(simSpec(16, 8))
@@ -25,7 +25,7 @@ func TestAttempts_RecordTheirAllocations(t *testing.T) {
 	}
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	first := allocations()
-	began := w.core.gangs.Get(id).Times().Decided
+	startTime := w.core.gangs.Get(id).Times().Decided
 	started := w.core.gangs.Get(id).Times().Started
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
@@ -33,23 +33,23 @@ func TestAttempts_RecordTheirAllocations(t *testing.T) {
 	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
 	second := allocations()
 	if at := w.core.gangs.Get(id).Times(); at.Queued < ended || at.Queued > at.Decided {
-		t.Errorf("it ended at %d, was queued again at %d, and decided at %d", ended, at.Queued, at.Decided)
+		t.Errorf("attempt 1 ended at %d, and the gang was requeued at %d and placed at %d; want that order", ended, at.Queued, at.Decided)
 	}
 	w.until(2, "nothing left", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.Count() == 0 })
 	s := w.statusOf(w.core.gangs.Get(id), true)
 	if len(s.Attempts) != 2 {
-		t.Fatalf("it keeps %+v", s.Attempts)
+		t.Fatalf("attempts = %+v, want 2", s.Attempts)
 	}
 	a, b := s.Attempts[0], s.Attempts[1]
-	if a.N != 1 || a.Decided != began || a.Started != started || a.Ended != ended || !strings.Contains(a.Why, "rank 11 on client-") {
-		t.Errorf("the first is kept as %+v", a)
+	if a.N != 1 || a.Decided != startTime || a.Started != started || a.Ended != ended || !strings.Contains(a.Why, "rank 11 on client-") {
+		t.Errorf("attempt 1 is recorded as %+v", a)
 	}
 	if len(a.Members) != 2 || a.Members[0].Member != 1 || a.Members[0].NodeName != "client-"+k.node.id[5:] ||
 		a.Members[0].Allocation != first[1] || a.Members[1].Allocation != first[0] {
-		t.Errorf("its members are kept as %+v, its allocations were %v", a.Members, first)
+		t.Errorf("attempt 1 has the members %+v, want the allocations %v with member 1 first", a.Members, first)
 	}
 	if b.N != 2 || b.Why != "" || b.Ended < b.Started || len(b.Members) != 2 || b.Members[0].Allocation != second[0] || b.Members[1].Allocation != second[1] {
-		t.Errorf("the second is kept as %+v, its allocations were %v", b, second)
+		t.Errorf("attempt 2 is recorded as %+v, want the allocations %v", b, second)
 	}
 	for i, m := range s.Lanes {
 		if m.LaneState != string(gang.LaneClosed) || m.Allocation != second[i] {
@@ -57,7 +57,7 @@ func TestAttempts_RecordTheirAllocations(t *testing.T) {
 		}
 	}
 	if listed := w.statusOf(w.core.gangs.Get(id), false); listed.Attempts != nil {
-		t.Errorf("a list has attempts too: %+v", listed.Attempts)
+		t.Errorf("the short status has the attempts %+v, want none", listed.Attempts)
 	}
 }
 
@@ -71,10 +71,10 @@ func TestAttempts_AreRecordedWithoutAllocations(t *testing.T) {
 	w.send(msg.LaneOpened{Lane: lane, Err: errors.New("no quota")})
 	rec := w.core.gangs.Get(id).Record()
 	if len(rec.Attempts) != 1 || rec.Attempts[0].Started != 0 || len(rec.Attempts[0].Members) != 1 || rec.Attempts[0].Members[0].Allocation != "" {
-		t.Fatalf("kept %+v", rec.Attempts)
+		t.Fatalf("attempts = %+v, want one that never started and has no allocation", rec.Attempts)
 	}
 	if rec.State != gang.Queued || rec.Times.Queued != gang.Millis(w.now.Add(failure.NomadPause)) {
-		t.Errorf("it is %s, and queued again at %d; want a backoff of %s from %d", rec.State, rec.Times.Queued, failure.NomadPause, gang.Millis(w.now))
+		t.Errorf("the gang is %s, and was requeued at %d; want a backoff of %s from %d", rec.State, rec.Times.Queued, failure.NomadPause, gang.Millis(w.now))
 	}
 }
 
@@ -95,7 +95,7 @@ func TestNomadOutage_SpendsNoRetry(t *testing.T) {
 		w.send(msg.Tick{})
 	}
 	if rec := w.core.gangs.Get(id).Record(); rec.State.Terminal() || rec.Failures > 0 || len(rec.Avoid) > 0 || tries < 100 || tries > 400 {
-		t.Errorf("after an hour and %d tries it is %s with %d failures, and avoids %v: %s", tries, rec.State, rec.Failures, rec.Avoid, rec.Why)
+		t.Errorf("after an hour and %d attempts the gang is %s with %d failures, and avoids %v: %s", tries, rec.State, rec.Failures, rec.Avoid, rec.Why)
 	}
 }
 
@@ -103,13 +103,13 @@ func TestNomadOutage_SpendsNoRetry(t *testing.T) {
 func TestJobStop_SpendsNoRetryWhenAPeerReportsFirst(t *testing.T) {
 	for _, retries := range []int{0, 3} {
 		for name, stop := range map[string]func(*world, *simKeeper){
-			"its run ends": func(w *world, k *simKeeper) {
+			"the keeper reports the run's end": func(w *world, k *simKeeper) {
 				w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "Nomad stopped the task"})
 			},
-			"its keeper closes": func(w *world, k *simKeeper) {
+			"the keeper closes": func(w *world, k *simKeeper) {
 				w.send(msg.KeeperClosed{Keeper: k.id(), Reason: "Nomad stopped the task", ByNomad: true})
 			},
-			"its job is gone": func(w *world, k *simKeeper) { w.send(msg.LaneJobRemoved{Lane: k.lane}) },
+			"the Nomad job is removed": func(w *world, k *simKeeper) { w.send(msg.LaneJobRemoved{Lane: k.lane}) },
 		} {
 			t.Run(fmt.Sprintf("%s, infra_retries %d", name, retries), func(t *testing.T) {
 				w := readyWorld(t, 33, 4, 2)
@@ -128,7 +128,7 @@ func TestJobStop_SpendsNoRetryWhenAPeerReportsFirst(t *testing.T) {
 					t.Errorf("failures %d, avoids %v, why %q", rec.Failures, rec.Avoid, rec.Why)
 				}
 				if a := rec.Attempts[0]; a.Why != rec.Why || a.Members[0].Member != 1 {
-					t.Errorf("the attempt is kept as %+v", a)
+					t.Errorf("the attempt is recorded as %+v", a)
 				}
 				w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 			})

@@ -8,26 +8,26 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
+func TestPoolSilence_IsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
 	check := func(w *world, when string, want bool) {
 		t.Helper()
 		if got := w.core.View().SilenceExpected(); got != want {
 			t.Errorf("%s: got %t, want %t", when, got, want)
 		}
 	}
-	check(withPools(t), "without pools", false)
+	check(poolWorld(t), "without pools", false)
 
-	w := withPools(t, onDemandPool(), spotPool())
-	w.deliver("demand", 3)
+	w := poolWorld(t, onDemandPool(), spotPool())
+	w.addNodes("demand", 3)
 	w.awaitWanted("demand", 3)
 	check(w, "in service", false)
 	w.awaitWanted("demand", 0)
 	check(w, "scaled to zero", true)
-	w.deliver("spot", 1)
+	w.addNodes("spot", 1)
 	check(w, "with a spot node", false)
 	w.reportSpot(w.nodes[3], &msg.SpotNotice{Left: time.Minute})
 	check(w, "after its notice", true)
-	w.deliver("", 1)
+	w.addNodes("", 1)
 	check(w, "with a fixed node", false)
 	for _, n := range w.nodes {
 		w.send(msg.HostSilent{UUIDs: n.uuids})
@@ -35,37 +35,37 @@ func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
 	check(w, "with a fixed node that is silent", false)
 }
 
-func TestPoolSilenceIsUnexpectedWhileAnIneligibleNodeRunsAGang(t *testing.T) {
-	w := withPools(t, onDemandPool())
-	w.deliver("demand", 1)
+func TestPoolSilence_IsUnexpectedWhileAnIneligibleNodeRunsAGang(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
+	w.addNodes("demand", 1)
 	w.awaitWanted("demand", 1)
-	w.running(2, simSpec(8, 8))
-	view := w.view(0, 2)
+	w.startGang(2, simSpec(8, 8))
+	view := w.nodeView(0, 2)
 	view.Eligible = false
 	w.send(msg.NodeChanged{Node: view})
 	if w.core.View().SilenceExpected() {
-		t.Error("a partitioned leader would stay in office and stop the gang")
+		t.Error("SilenceExpected() = true, so a partitioned leader would keep leading and stop the gang")
 	}
 }
 
-func TestPoolCostOverTheLimitIsReported(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestPool_CostOverTheLimitIsReported(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	w.capacity.MaxHourlyCost = 200
 	w.restart(2)
 	w.awaitPlan()
-	w.deliver("demand", 2)
+	w.addNodes("demand", 2)
 	w.tickFor(2 * planInterval)
 	w.wantNoConditions()
-	w.deliver("demand", 1)
+	w.addNodes("demand", 1)
 	w.tickFor(2 * planInterval)
 	w.wantProblem("300.00", "max_hourly_cost = 200.00")
 }
 
-func TestPoolNodeThatPausesTheAutoscalerIsReported(t *testing.T) {
-	w := withPools(t, onDemandPool())
-	w.deliver("demand", 1)
+func TestPool_NodeThatPausesTheAutoscalerIsReported(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
+	w.addNodes("demand", 1)
 	w.awaitWanted("demand", 1)
-	view := w.view(0, 2)
+	view := w.nodeView(0, 2)
 	view.Draining = true
 	view.Eligible = false
 	w.send(msg.NodeChanged{Node: view})
@@ -76,24 +76,24 @@ func TestPoolNodeThatPausesTheAutoscalerIsReported(t *testing.T) {
 	w.wantProblem("client-0", "pauses the Autoscaler")
 }
 
-func TestPoolWithLateNodesPromisesNoStart(t *testing.T) {
+func TestPool_LateNodesGiveNoExpectedStart(t *testing.T) {
 	pool := onDemandPool()
 	pool.OrderTimeout = time.Hour
-	w := withPools(t, pool)
+	w := poolWorld(t, pool)
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
 	w.tickFor(2 * pool.Boot)
 	w.wantWaitReason(id, client.WaitProvisioning, "longer than expected")
 	if starts := w.core.View().Explain(id).Starts; starts != 0 {
-		t.Errorf("expected start: %d", starts)
+		t.Errorf("the gang has the wrong expected start %d", starts)
 	}
 }
 
-func TestPoolNodeKeepsItsNameAfterScaleIn(t *testing.T) {
-	w := withPools(t, onDemandPool())
-	w.deliver("demand", 1)
+func TestPool_NodeKeepsItsNameAfterScaleIn(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
+	w.addNodes("demand", 1)
 	id := w.submit(simSpec(8, 8))
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 	w.awaitWanted("demand", 0)
 	w.send(msg.NodeRemoved{ID: "node-0"})
 	if members, nodes := w.core.View().Gang(id).Lanes, w.core.View().Nodes(); len(nodes) != 0 || members[0].NodeName != "client-0" {
@@ -101,8 +101,8 @@ func TestPoolNodeKeepsItsNameAfterScaleIn(t *testing.T) {
 	}
 }
 
-func TestPlanOnAnEmptyPoolWaitsForMoreNodes(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestPlan_OnAnEmptyPoolWaitsForMoreNodes(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	plan, err := w.dryRun(func() bool { return false }, simSpec(16, 8))
 	w.must(err)
 	if reason := plan.Gangs[0].Reason; !mentions(reason, "16 GPUs", "more nodes") || mentions(reason, "recover") {

@@ -31,12 +31,12 @@ func spotPool() capacity.Pool {
 	return p
 }
 
-// withPools returns a world without nodes whose leader has a plan.
-func withPools(t *testing.T, pools ...capacity.Pool) *world {
+// poolWorld returns a world with the given autoscaling pools and no nodes, once its leader has a capacity plan.
+func poolWorld(t *testing.T, pools ...capacity.Pool) *world {
 	w := newWorld(t, 1, 0, 2)
 	w.capacity = capacity.Config{Pools: pools, MaxSpotShare: 1, ScaleDownAfter: 20 * time.Second}
 	w.laneIdle = time.Hour
-	w.boot(2)
+	w.startTerm(2)
 	w.awaitPlan()
 	return w
 }
@@ -58,7 +58,8 @@ func (w *world) awaitWanted(pool string, nodes int) {
 	w.until(2, fmt.Sprintf("%d nodes wanted in %s", nodes, pool), func() bool { return w.pool(pool).Wanted == nodes })
 }
 
-func (w *world) deliver(class string, count int) {
+// addNodes adds count nodes of a node class, as the cloud does when it fills an order. Each node has eight GPUs.
+func (w *world) addNodes(class string, count int) {
 	for range count {
 		i := len(w.nodes)
 		n := &simNode{id: fmt.Sprintf("node-%d", i), class: class}
@@ -66,24 +67,24 @@ func (w *world) deliver(class string, count int) {
 			n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", i, g))
 		}
 		w.nodes = append(w.nodes, n)
-		w.send(msg.NodeChanged{Node: w.view(i, 2)})
+		w.send(msg.NodeChanged{Node: w.nodeView(i, 2)})
 		w.send(msg.Inventory{GPUs: n.gpus()})
 		w.send(msg.DriverUp{UUIDs: n.uuids})
 	}
 }
 
-// powerOff ends a node without notice. Nomad has not noticed yet.
+// powerOff turns a node off without a spot notice. The leader sees its heartbeats stop, but Nomad has not noticed yet.
 func (w *world) powerOff(n *simNode) {
-	w.cut(n)
+	w.disconnectNode(n)
 	w.send(msg.HostSilent{UUIDs: n.uuids})
 }
 
 func (w *world) markDown(i int) {
 	w.nodes[i].dead = true
-	w.send(msg.NodeChanged{Node: w.view(i, 2)})
+	w.send(msg.NodeChanged{Node: w.nodeView(i, 2)})
 }
 
-func (w *world) refusalOf(spec gang.Spec) error {
+func (w *world) submitError(spec gang.Spec) error {
 	reply := len(w.answers) + 1
 	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Reply: reply})
 	return w.answers[reply].Err
@@ -96,13 +97,13 @@ func (w *world) wantNoConditions() {
 	}
 }
 
-func TestPoolsAdmitWhatFitsTheirMaximum(t *testing.T) {
+func TestPools_AdmitWhatFitsTheirMaximum(t *testing.T) {
 	demand := onDemandPool()
 	spot := spotPool()
 	demand.DomainSize = map[string]int{"leaf": 2}
 	demand.Room.MemoryMiB = 1000
 	spot.GPU = "A100-80GB"
-	w := withPools(t, demand, spot)
+	w := poolWorld(t, demand, spot)
 	for name, c := range map[string]struct {
 		edit    func(*gang.Spec)
 		refused string
@@ -114,8 +115,8 @@ func TestPoolsAdmitWhatFitsTheirMaximum(t *testing.T) {
 			s.GPU = spot.GPU
 			s.Checkpoint = new(gang.Checkpoint)
 		}, ""},
-		"spot without":     {func(s *gang.Spec) { s.GPU = spot.GPU }, "checkpoint"},
-		"over the maximum": {func(s *gang.Spec) { s.GPUs = 40 }, "gpus"},
+		"spot without checkpoint": {func(s *gang.Spec) { s.GPU = spot.GPU }, "checkpoint"},
+		"over the maximum":        {func(s *gang.Spec) { s.GPUs = 40 }, "gpus"},
 		"wider than a leaf": {func(s *gang.Spec) {
 			s.GPU = demand.GPU
 			s.GPUs = 24
@@ -134,7 +135,7 @@ func TestPoolsAdmitWhatFitsTheirMaximum(t *testing.T) {
 	} {
 		spec := simSpec(16, 0)
 		c.edit(&spec)
-		err := w.refusalOf(spec)
+		err := w.submitError(spec)
 		refused := new(gang.RefusedError)
 		if err != nil && !errors.As(err, &refused) || refused.Field != c.refused {
 			t.Errorf("%s: got %v, want refused field %q", name, err, c.refused)
@@ -142,31 +143,31 @@ func TestPoolsAdmitWhatFitsTheirMaximum(t *testing.T) {
 	}
 }
 
-func TestPoolsAdmitWithFixedNodesButCountMembersOnce(t *testing.T) {
-	w := withPools(t, onDemandPool())
-	w.deliver("demand", 1)
-	if w.refusalOf(simSpec(40, 8)) == nil {
+func TestPools_AdmissionAddsFixedNodesAndCountsPoolNodesOnce(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
+	w.addNodes("demand", 1)
+	if w.submitError(simSpec(40, 8)) == nil {
 		t.Fatal("five nodes were admitted in a pool of four")
 	}
-	w.deliver("", 1)
-	w.must(w.refusalOf(simSpec(40, 8)))
+	w.addNodes("", 1)
+	w.must(w.submitError(simSpec(40, 8)))
 	w.send(msg.NodeRemoved{ID: "node-1"})
-	if w.refusalOf(simSpec(40, 8)) == nil {
+	if w.submitError(simSpec(40, 8)) == nil {
 		t.Fatal("a removed fixed node still counts")
 	}
 }
 
-func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestPool_ScalesFromZeroAndBack(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	id := w.submit(simSpec(16, 0))
 	w.awaitWanted("demand", 2)
 	w.wantWaitReason(id, client.WaitProvisioning, "demand")
 	if starts := w.core.View().Explain(id).Starts; starts <= gang.Millis(w.now) {
-		t.Errorf("expected start: %d", starts)
+		t.Errorf("the gang has the wrong expected start %d", starts)
 	}
 	w.wantNoConditions()
-	w.deliver("demand", 2)
-	w.succeedsIn(id, 1)
+	w.addNodes("demand", 2)
+	w.wantSuccessInAttempt(id, 1)
 	w.until(2, "an empty pool", func() bool {
 		wanted := w.pool("demand").Wanted
 		if wanted < len(w.keepers) {
@@ -195,8 +196,8 @@ func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
 	}
 }
 
-func TestPoolCostLimitIsExplained(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestPool_CostLimitIsExplained(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	w.capacity.MaxHourlyCost = 150
 	w.reloadPools()
 	w.submit(simSpec(8, 8))
@@ -208,31 +209,31 @@ func TestPoolCostLimitIsExplained(t *testing.T) {
 	}
 }
 
-func TestPoolEvictionResumesFromACheckpoint(t *testing.T) {
-	w, id, _ := runningOn(t, "spot")
+func TestPool_EvictionResumesFromACheckpoint(t *testing.T) {
+	w, id, _ := runningOnClass(t, "spot")
 	retired := spotPool()
 	retired.Max = 0
 	w.capacity.Pools = []capacity.Pool{onDemandPool(), retired}
 	w.reloadPools()
 	w.awaitPlan()
 	w.awaitWanted("demand", 2)
-	w.deliver("demand", 2)
-	w.succeedsIn(id, 2)
+	w.addNodes("demand", 2)
+	w.wantSuccessInAttempt(id, 2)
 	if rec := w.core.gangs.Get(id).Record(); rec.Failures != 0 || rec.Attempts[0].SavedStep == 0 || rec.Attempts[0].Cause != "drained" {
 		t.Errorf("%d retries spent, attempts %+v", rec.Failures, rec.Attempts)
 	}
 }
 
-func TestPoolOrdersSurviveAFailover(t *testing.T) {
-	w := withPools(t, onDemandPool(), spotPool())
+func TestPool_OrdersSurviveAFailover(t *testing.T) {
+	w := poolWorld(t, onDemandPool(), spotPool())
 	w.submit(checkpointedSpec("production", 16, 8))
 	w.awaitWanted("spot", 2)
-	w.awaitWanted("demand", 2) // spot never delivers
+	w.awaitWanted("demand", 2) // the ordered spot nodes never arrive
 	w.wantProblem("2 of its ordered nodes")
 	spot := w.pool("spot")
 	w.restart(2)
 	if _, err := w.core.View().Pools(); !errors.Is(err, gang.ErrNotNow) {
-		t.Fatalf("counts of a new leader: %v", err)
+		t.Fatalf("Pools() of a new leader returned %v, want ErrNotNow", err)
 	}
 	w.awaitPlan()
 	if now := w.pool("spot"); now.Wanted != spot.Wanted || now.Overdue != 2 || w.pool("demand").Wanted != 2 {
@@ -240,30 +241,30 @@ func TestPoolOrdersSurviveAFailover(t *testing.T) {
 	}
 }
 
-func TestPoolCountsWaitForNomadAndTheNodes(t *testing.T) {
+func TestPool_HasNoPlanUntilNomadAndNodesReport(t *testing.T) {
 	for _, late := range []string{"nomad", "driver node-0"} {
-		w := withPools(t, onDemandPool())
-		w.deliver("demand", 1)
+		w := poolWorld(t, onDemandPool())
+		w.addNodes("demand", 1)
 		w.restart(2)
-		w.send(msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 2)}}) // the list that it cached as a follower
-		held := w.mail[late]
-		delete(w.mail, late)
-		w.until(2, "deciding", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
+		w.send(msg.NodesListed{Nodes: []msg.NodeView{w.nodeView(0, 2)}}) // the list that the new leader cached as a follower
+		held := w.inbox[late]
+		delete(w.inbox, late)
+		w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() && len(w.inbox) == 0 })
 		w.tickFor(2 * planInterval)
 		if _, err := w.core.View().Pools(); !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("without %s: %v", late, err)
 		}
-		w.mail[late] = held
+		w.inbox[late] = held
 		w.awaitPlan()
 	}
 }
 
 // The Autoscaler may remove any empty node, not only the one that gangd has drained.
-func TestPoolAcceptsTheRemovalOfAnotherNode(t *testing.T) {
+func TestPool_AcceptsTheRemovalOfAnotherNode(t *testing.T) {
 	pool := onDemandPool()
 	pool.Min = 1
-	w := withPools(t, pool)
-	w.deliver("demand", 2)
+	w := poolWorld(t, pool)
+	w.addNodes("demand", 2)
 	w.until(2, "a released node", func() bool { p := w.pool("demand"); return p.Draining == 1 && p.Wanted == 1 })
 	kept := 1 - w.nodeIndex(w.core.pools.Current().Drains[0].Node)
 	w.markDown(kept)
@@ -271,15 +272,15 @@ func TestPoolAcceptsTheRemovalOfAnotherNode(t *testing.T) {
 	if p := w.pool("demand"); p.Wanted != 1 || p.Ready != 1 || p.Pending+p.Draining != 0 {
 		t.Fatalf("pool: %+v", p)
 	}
-	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+	w.wantSuccessInAttempt(w.submit(simSpec(8, 8)), 1)
 }
 
-func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestPool_KeepsANodeWithAnotherJob(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	w.submit(simSpec(16, 8))
 	w.awaitWanted("demand", 2)
-	w.deliver("demand", 2)
-	view := w.view(0, 2)
+	w.addNodes("demand", 2)
+	view := w.nodeView(0, 2)
 	view.OtherJobs = true
 	w.send(msg.NodeChanged{Node: view})
 	w.awaitWanted("demand", 1)
@@ -292,7 +293,7 @@ func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
 func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
 	for name, c := range map[string]struct {
 		end      func(*world, *simKeeper)
-		reported time.Duration // when the driver plugin first reports the upload
+		reported time.Duration // the delay until the driver plugin first reports the upload
 	}{
 		"run failed": {func(w *world, k *simKeeper) {
 			w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, Uploading: true})
@@ -303,8 +304,8 @@ func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
 		}, 20 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _, keepers := runningOn(t, "demand")
-			w.deliver("demand", 1)
+			w, _, keepers := runningOnClass(t, "demand")
+			w.addNodes("demand", 1)
 			w.tickFor(time.Minute)
 			if p := w.pool("demand"); p.Wanted != 2 {
 				t.Fatalf("the spare node is not released: %+v", p)
@@ -327,8 +328,8 @@ func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
 
 func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		w := withPools(t, onDemandPool())
-		w.deliver("demand", 3)
+		w := poolWorld(t, onDemandPool())
+		w.addNodes("demand", 3)
 		node := w.nodes[0]
 		w.send(msg.DriverUp{UUIDs: node.uuids, UploadsFailing: true})
 		if silent {
@@ -338,7 +339,7 @@ func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 		if p := w.pool("demand"); p.Wanted != 3 || w.counts["hold node-0"] != 2 || w.counts["hold node-1"] != 0 {
 			t.Fatalf("before Nomad has placed the hold: %+v, %v", p, w.counts)
 		}
-		view := w.view(0, 2)
+		view := w.nodeView(0, 2)
 		view.OtherJobs = true
 		w.send(msg.NodeChanged{Node: view})
 		w.tickFor(6 * time.Minute)
@@ -346,7 +347,7 @@ func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 			t.Fatalf("with the hold: %+v, %v", p, w.counts)
 		}
 		w.wantProblem("failed to upload", "72 hours")
-		w.send(msg.NodeChanged{Node: w.view(0, 2)})
+		w.send(msg.NodeChanged{Node: w.nodeView(0, 2)})
 		if silent {
 			w.jump(gang.UploadRetryPeriod)
 		} else {
@@ -356,19 +357,19 @@ func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 	}
 }
 
-// runningOn starts a gang without retries on two new nodes.
-func runningOn(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
-	w := withPools(t, onDemandPool(), spotPool())
+// runningOnClass adds two nodes of a node class, and starts a gang on them that has no retries.
+func runningOnClass(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
+	w := poolWorld(t, onDemandPool(), spotPool())
 	w.runSteps = 60
-	w.deliver(class, 2)
+	w.addNodes(class, 2)
 	spec := checkpointedSpec("production", 16, 8)
 	spec.InfraRetries = 0
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.awaitStep(id, 1)
 	return w, id, keepers
 }
 
-func TestPoolReclaimSpendsNoRetry(t *testing.T) {
+func TestPoolReclaim_SpendsNoRetry(t *testing.T) {
 	crash := func(w *world, k *simKeeper) {
 		w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
 	}
@@ -389,38 +390,38 @@ func TestPoolReclaimSpendsNoRetry(t *testing.T) {
 		},
 		"failover": func(w *world, k []*simKeeper) {
 			crash(w, k[1])
-			w.cut(k[0].node)
+			w.disconnectNode(k[0].node)
 			w.restart(2)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, id, keepers := runningOn(t, "spot")
+			w, id, keepers := runningOnClass(t, "spot")
 			symptom(w, keepers)
 			w.powerOff(keepers[0].node)
 			w.await(id, gang.Queued)
-			w.deliver("demand", 2)
+			w.addNodes("demand", 2)
 			w.await(id, gang.Succeeded)
 			w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
 		})
 	}
 }
 
-func TestPoolReclaimFallsBackToOnDemand(t *testing.T) {
-	w, id, _ := runningOn(t, "spot")
+func TestPoolReclaim_FallsBackToOnDemand(t *testing.T) {
+	w, id, _ := runningOnClass(t, "spot")
 	w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
 	w.powerOff(w.nodes[0])
 	w.powerOff(w.nodes[1])
 	w.awaitWanted("demand", 2)
-	w.deliver("demand", 2)
-	w.succeedsIn(id, 2)
+	w.addNodes("demand", 2)
+	w.wantSuccessInAttempt(id, 2)
 }
 
-func TestPoolReclaimDuringAFailover(t *testing.T) {
+func TestPoolReclaim_DuringAFailover(t *testing.T) {
 	for _, purged := range []bool{false, true} {
-		w, id, _ := runningOn(t, "spot")
+		w, id, _ := runningOnClass(t, "spot")
 		w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
-		w.cut(w.nodes[0])
-		w.cut(w.nodes[1])
+		w.disconnectNode(w.nodes[0])
+		w.disconnectNode(w.nodes[1])
 		if purged {
 			w.nodes = nil
 		}
@@ -435,9 +436,9 @@ func TestPoolReclaimDuringAFailover(t *testing.T) {
 	}
 }
 
-func TestPoolScaleInSpendsNoRetry(t *testing.T) {
-	w, id, _ := runningOn(t, "demand")
-	view := w.view(0, 2)
+func TestPool_ScaleInSpendsNoRetry(t *testing.T) {
+	w, id, _ := runningOnClass(t, "demand")
+	view := w.nodeView(0, 2)
 	view.Eligible = false
 	w.send(msg.NodeChanged{Node: view})
 	w.powerOff(w.nodes[0])
@@ -445,44 +446,44 @@ func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 	w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
 }
 
-func TestPoolsDoNotExcuseOtherFailures(t *testing.T) {
-	w, id, k := runningOn(t, "spot")
+func TestPools_OtherFailuresStillSpendARetry(t *testing.T) {
+	w, id, k := runningOnClass(t, "spot")
 	w.send(msg.KeeperRankExit{Keeper: k[0].id(), Run: k[0].run, Message: "exit status 1"})
 	w.await(id, gang.Failed)
 	w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
 
-	w, id, _ = runningOn(t, "demand")
+	w, id, _ = runningOnClass(t, "demand")
 	w.powerOff(w.nodes[0])
 	w.await(id, gang.Failed)
 	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 }
 
-func TestPoolsKeepANearDeadlineOffSpot(t *testing.T) {
+func TestPools_KeepUrgentGangOffSpotNodes(t *testing.T) {
 	spot := spotPool()
 	spot.Min = 2
-	w := withPools(t, onDemandPool(), spot)
-	w.deliver("spot", 1)
+	w := poolWorld(t, onDemandPool(), spot)
+	w.addNodes("spot", 1)
 	spec := checkpointedSpec("production", 8, 8)
 	spec.Estimate = 10 * time.Minute
 	spec.DeadlineMillis = gang.Millis(w.now.Add(10*time.Minute + 50*time.Second))
 	urgent := w.submit(spec)
-	w.deliver("spot", 1)
+	w.addNodes("spot", 1)
 	w.awaitWanted("demand", 1)
 	spec.DeadlineMillis = gang.Millis(w.now.Add(24 * time.Hour))
-	w.succeedsIn(w.submit(spec), 1)
-	w.deliver("demand", 1)
-	w.succeedsIn(urgent, 1)
+	w.wantSuccessInAttempt(w.submit(spec), 1)
+	w.addNodes("demand", 1)
+	w.wantSuccessInAttempt(urgent, 1)
 	if m := w.core.gangs.Get(urgent).Members(); m[0].Node != "node-2" {
 		t.Errorf("the urgent gang ran on %+v", m)
 	}
 }
 
-func TestPoolsFollowTemplateConstraints(t *testing.T) {
+func TestPools_FollowTemplateConstraints(t *testing.T) {
 	small := onDemandPool()
 	small.Name = "small"
 	small.NodeClass = "small"
 	small.GPUs = 4
-	w := withPools(t, onDemandPool(), small)
+	w := poolWorld(t, onDemandPool(), small)
 	only := feasibility.Requirements{Constraints: []feasibility.Constraint{{Attribute: "${node.class}", Operator: "=", Value: "small"}}}
 	w.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 0)}, Templates: map[string]msg.Template{"ddim": {Version: 1, Requirements: &only}}, Reply: 1})
 	w.must(w.answers[1].Err)
@@ -492,14 +493,14 @@ func TestPoolsFollowTemplateConstraints(t *testing.T) {
 	}
 }
 
-func TestPoolsStopOrderingNodesThatATemplateRejects(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestPools_StopOrderingNodesThatATemplateRejects(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	w.send(msg.TemplatePlacement{Name: "ddim", Version: 1, Requirements: feasibility.Requirements{Datacenters: []string{"west"}}})
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
 	w.send(msg.HoldRequest{ID: id, Held: true, Reply: 100})
-	w.deliver("demand", 1)
-	view := w.view(0, 2)
+	w.addNodes("demand", 1)
+	view := w.nodeView(0, 2)
 	view.Properties = &feasibility.Node{Datacenter: "east"}
 	w.send(msg.NodeChanged{Node: view})
 	w.send(msg.HoldRequest{ID: id, Reply: 101})
@@ -512,14 +513,14 @@ func TestPoolsStopOrderingNodesThatATemplateRejects(t *testing.T) {
 	}
 }
 
-func TestPoolNodesPrefetchWeights(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestPool_NodesPrefetchWeights(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	spec := simSpec(16, 8)
 	digest := strings.Repeat("a", 64)
 	spec.Pins = gang.Pins{{Digest: digest, Bytes: 1 << 30}}
 	w.submit(spec)
 	w.awaitWanted("demand", 2)
-	w.deliver("demand", 1) // too few for the gang
+	w.addNodes("demand", 1) // one node is too few for the gang
 	w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	w.until(2, "a download", func() bool { return len(w.core.View().Weights(digest).Nodes) == 1 })
 	if p := w.pool("demand"); p.Wanted != 2 {
@@ -527,9 +528,9 @@ func TestPoolNodesPrefetchWeights(t *testing.T) {
 	}
 }
 
-func TestPoolsChangeAtRunTime(t *testing.T) {
-	w := withPools(t)
-	w.deliver("spot", 1)
+func TestPools_ChangeAtRunTime(t *testing.T) {
+	w := poolWorld(t)
+	w.addNodes("spot", 1)
 	w.capacity.Pools = []capacity.Pool{spotPool()}
 	w.reloadPools()
 	w.awaitPlan()
@@ -543,16 +544,16 @@ func TestPoolsChangeAtRunTime(t *testing.T) {
 	if all, err := w.core.View().Pools(); err != nil || len(all.Pools) > 0 || w.kv["pools/spot"] != nil {
 		t.Errorf("after the removal: %+v, %v, record %s", all, err, w.kv["pools/spot"])
 	}
-	if w.refusalOf(checkpointedSpec("production", 16, 8)) == nil {
+	if w.submitError(checkpointedSpec("production", 16, 8)) == nil {
 		t.Error("the removed pool still admits gangs")
 	}
-	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+	w.wantSuccessInAttempt(w.submit(simSpec(8, 8)), 1)
 }
 
-func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
-	w, _, _ := runningOn(t, "spot")
+func TestPool_ReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
+	w, _, _ := runningOnClass(t, "spot")
 	w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
-	successor := w.view(0, 2)
+	successor := w.nodeView(0, 2)
 	successor.ID = "successor"
 	w.send(msg.NodeChanged{Node: successor})
 	planned := w.now.Add(5 * time.Second)
@@ -563,7 +564,7 @@ func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
 }
 
 func TestPool_ASuccessorOnTheSameGPUsWithdrawsNoNotice(t *testing.T) {
-	w, _, _ := runningOn(t, "spot")
+	w, _, _ := runningOnClass(t, "spot")
 	n := w.nodes[0]
 	w.send(msg.DriverUp{UUIDs: n.uuids, Spot: true, Notice: &msg.SpotNotice{Left: time.Second, Reason: "reclaimed"}})
 	w.send(msg.HostSilent{UUIDs: n.uuids})
@@ -583,13 +584,13 @@ func TestPool_ASuccessorOnTheSameGPUsWithdrawsNoNotice(t *testing.T) {
 
 func TestPoolReclaim_AGangThatCrashesItsNodesEnds(t *testing.T) {
 	for _, saves := range []bool{false, true} {
-		w := withPools(t, spotPool())
+		w := poolWorld(t, spotPool())
 		w.runSteps = 10_000
 		spec := checkpointedSpec("production", 8, 8)
 		spec.InfraRetries = 1
 		g := w.core.gangs.Get(w.submit(spec))
 		for i := 0; i < 2*gang.MaxAttempts && !g.State().Terminal(); i++ {
-			w.deliver("spot", 1)
+			w.addNodes("spot", 1)
 			w.await(g.ID(), gang.Running)
 			w.until(2, "a checkpoint", func() bool { return !saves || g.Newest() != nil && g.Newest().Attempt == g.Attempt() })
 			w.powerOff(w.nodes[i])
@@ -603,15 +604,15 @@ func TestPoolReclaim_AGangThatCrashesItsNodesEnds(t *testing.T) {
 }
 
 func TestPoolReclaim_ANoticeRulesOutACrash(t *testing.T) {
-	// The notice of each reclaim comes early, late or never.
+	// Each letter is one reclaim, and says when its notice comes: e before the crash, l after it, and n never.
 	for _, notices := range []string{"eeeeen", "llllln", "nnnnnl"} {
-		w := withPools(t, spotPool())
+		w := poolWorld(t, spotPool())
 		spec := checkpointedSpec("production", 8, 8)
 		w.runSteps = 10_000
 		spec.InfraRetries = 1
 		g := w.core.gangs.Get(w.submit(spec))
 		for i, when := range notices {
-			w.deliver("spot", 1)
+			w.addNodes("spot", 1)
 			w.await(g.ID(), gang.Running)
 			if when == 'e' {
 				w.reportSpot(w.nodes[i], &msg.SpotNotice{Left: time.Minute})

@@ -26,7 +26,7 @@ func (w *world) nodesIn(state string) (ids []string) {
 	return ids
 }
 
-// breakStore makes the first nodes fail their blob store checks, and waits until the breaker opens.
+// breakStore makes the first few nodes fail their blob store checks, and waits until the circuit breaker opens.
 func (w *world) breakStore(nodes int) {
 	w.t.Helper()
 	for _, n := range w.nodes[:nodes] {
@@ -34,7 +34,7 @@ func (w *world) breakStore(nodes int) {
 	}
 	w.until(4, "the breaker opens", func() bool { return w.breaker().Open })
 	settled := w.now.Add(30 * time.Second)
-	w.until(4, "all have been checked again", func() bool { return w.now.After(settled) })
+	w.until(4, "all nodes have been checked again", func() bool { return w.now.After(settled) })
 }
 
 func TestBreaker_StopsAtATenthOfTheClusterOrOneNode(t *testing.T) {
@@ -50,7 +50,7 @@ func TestBreaker_StopsAtATenthOfTheClusterOrOneNode(t *testing.T) {
 func TestBreaker_OneFaultyNodeDoesNotOpenIt(t *testing.T) {
 	w := checkedWorld(t, 4)
 	w.readOnly = []string{"node-0"}
-	w.until(4, "it is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
+	w.until(4, "the node is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
 	if b := w.breaker(); b != (health.Breaker{Removed: 8, Limit: 8}) || w.reportsCondition(breakerCondition) {
 		t.Errorf("the breaker is %+v; conditions: %v", b, w.core.View().Conditions())
 	}
@@ -74,7 +74,7 @@ func TestBreaker_ClosesOnceAnOperatorHasRemovedTheNodes(t *testing.T) {
 	w := checkedWorld(t, 4)
 	w.breakStore(2)
 	for i := range 2 {
-		node := w.view(i, 4)
+		node := w.nodeView(i, 4)
 		node.Eligible = false
 		w.send(msg.NodeChanged{Node: node})
 	}
@@ -86,7 +86,7 @@ func TestBreaker_ClosesOnceAnOperatorHasRemovedTheNodes(t *testing.T) {
 func TestBreaker_IsSharedByAllKindsOfInference(t *testing.T) {
 	w := checkedWorld(t, 4)
 	w.readOnly = []string{"node-0"}
-	w.until(4, "it is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
+	w.until(4, "the node is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
 	w.divergeOnce("alice")
 	w.wantQuarantined("while a node is excluded")
 	if !w.breaker().Open {
@@ -105,7 +105,7 @@ func TestBreaker_BoundsManyTenantsAndABrokenHealthCheck(t *testing.T) {
 			w.failOver()
 		}
 	}
-	if got := w.inQuarantine(); len(got) != 8 || !w.reportsCondition(breakerCondition) {
+	if got := w.quarantinedGPUs(); len(got) != 8 || !w.reportsCondition(breakerCondition) {
 		t.Fatalf("%v are quarantined; conditions: %v", got, w.core.View().Conditions())
 	}
 	w.jump(health.ConfirmedTTL)
@@ -129,13 +129,13 @@ func TestBreaker_BoundsNodesBlamedForFailedLaunches(t *testing.T) {
 func TestBreaker_GangLeavesAnIsolatedNodeThatStaysInService(t *testing.T) {
 	w := checkedWorld(t, 5)
 	w.readOnly = []string{"node-0"}
-	w.until(4, "it is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
-	_, keepers := w.running(4, simSpec(16, 8))
+	w.until(4, "the node is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
+	_, keepers := w.startGang(4, simSpec(16, 8))
 	w.isolated = keepers[1].node.id
 	g := w.failAttempt(keepers[1], "crash")
-	w.until(4, "it succeeds", func() bool { return g.State() == gang.Succeeded })
+	w.until(4, "the gang succeeds", func() bool { return g.State() == gang.Succeeded })
 	if w.failedCheck(w.isolated) != "" || placedOn(g, w.isolated) || !w.reportsCondition("network probe failed") {
-		t.Errorf("it ran on %v; conditions: %v", g.Members(), w.core.View().Conditions())
+		t.Errorf("the gang ran on %v; conditions: %v", g.Members(), w.core.View().Conditions())
 	}
 }
 
@@ -160,7 +160,7 @@ func TestBreaker_HardEvidenceNeitherCountsNorWaits(t *testing.T) {
 func TestExclusion_ExpiresWithoutNewEvidence(t *testing.T) {
 	w := checkedWorld(t, 2)
 	w.readOnly = []string{"node-0"}
-	w.until(4, "it is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
+	w.until(4, "the node is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
 	w.tickFor(3 * time.Minute) // no check result is delivered
 	if check := w.failedCheck("node-0"); check != "" {
 		t.Errorf("the node still fails %s", check)
@@ -175,7 +175,7 @@ func TestExclusion_GangFailuresNeverRemoveTheOnlyNode(t *testing.T) {
 	for _, tenant := range []string{"a", "b", "a"} {
 		spec := tenantSpec(tenant, 8)
 		spec.InfraRetries = 1
-		id, _ := w.running(4, spec)
+		id, _ := w.startGang(4, spec)
 		for range spec.InfraRetries + 1 {
 			w.await(id, gang.Running)
 			w.failAttempt(w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()], "crash")

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestBulkCancellationWaitsForTheArchive(t *testing.T) {
+func TestBulkCancellation_WaitsForTheArchive(t *testing.T) {
 	const count = maxArchiving + 100
 	w := twoFinishedWorld(t, 10)
 	core := w.core

@@ -36,7 +36,7 @@ func TestBulkInput_NeedsFewSchedulingRounds(t *testing.T) {
 			var views []msg.NodeView
 			for i, n := range w.nodes {
 				n.dead = true
-				views = append(views, w.view(i, nodes))
+				views = append(views, w.nodeView(i, nodes))
 			}
 			return msg.NodesListed{Nodes: views}
 		},
@@ -64,7 +64,7 @@ func TestBulkInput_NeedsFewSchedulingRounds(t *testing.T) {
 		}
 		checkChargesAreAtomic(t, w.core.Step(w.now, input(w)).Batches)
 		if before != 8*nodes || events < 8 || decisions > maxRounds {
-			t.Errorf("%s: with %d lanes the engine decided %d times on %d events, at most %d times are needed", name, before, decisions, events, maxRounds)
+			t.Errorf("%s: with %d lanes the engine ran %d rounds for %d events, want at most %d rounds", name, before, decisions, events, maxRounds)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func widestGang(c *Core, name string, now time.Time) *gangs.Gang {
 }
 
 // A leader can die after any transaction, so each must leave the records consistent.
-func TestChargesOfWideGangsAreAtomic(t *testing.T) {
+func TestCharges_OfWideGangsAreAtomic(t *testing.T) {
 	c := NewCore(Config{Rules: worldRules})
 	now := time.Unix(1_800_000_000, 0)
 	gangs := []*gangs.Gang{widestGang(c, "a", now), widestGang(c, "b", now), widestGang(c, "c", now)}

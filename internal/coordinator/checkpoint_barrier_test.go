@@ -11,12 +11,13 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// barrierWorld runs a two-member gang with protocol "none". The test reports each member's status.
+// barrierWorld runs a two-member gang of a plain program (protocol "none"). The keepers do not answer save orders:
+// the test reports each member's save status itself.
 type barrierWorld struct {
 	*world
 	id      gang.ID
 	members [2]*simKeeper
-	order   msg.SaveRun // the latest save order
+	order   msg.SaveRun // the latest save order that a member received
 }
 
 func startPlainProgram(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
@@ -24,7 +25,7 @@ func startPlainProgram(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w.noProtocol = true
 	w.runSteps = 1_000_000
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
-		w.members[k.first/8], w.order = k, a
+		w.members[k.firstRank/8], w.order = k, a
 		if a.Collect {
 			w.storeShards(k, a.Step)
 		}
@@ -49,26 +50,27 @@ func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
 	return w
 }
 
-func (w *barrierWorld) entry() *gangs.Gang { return w.core.gangs.Get(w.id) }
+func (w *barrierWorld) currentGang() *gangs.Gang { return w.core.gangs.Get(w.id) }
 
 func (w *barrierWorld) runFor(d time.Duration) {
 	end := w.now.Add(d)
 	w.until(2, "time has passed", func() bool { return !w.now.Before(end) })
 }
 
-func (w *barrierWorld) status(member int, s msg.KeeperSaveStatus) {
+func (w *barrierWorld) reportStatus(member int, s msg.KeeperSaveStatus) {
 	k := w.members[member]
 	s.Keeper = k.id()
 	s.Run = k.run
 	s.Step = w.order.Step
-	if s.Evidence == nil { // conclusive evidence; TestWholeSaves covers that of real programs
+	if s.Evidence == nil { // default to conclusive evidence; TestWholeSaves covers the evidence of realistic programs
 		s.Evidence = &saves.Report{Settle: time.Millisecond}
 	}
 	w.post(string(k.lane), s)
 	w.runFor(time.Second)
 }
 
-// firstSave returns the evidence of one new file. More files may follow for the given time after it has settled.
+// firstSave returns the evidence of a save that wrote one new file. doubt is how long after that file has settled the
+// core must still expect more files.
 func firstSave(doubt time.Duration) *saves.Report {
 	file := saves.Series{Name: "state", Number: 1, Writes: []saves.Write{{Begin: 1, End: 1}}}
 	return &saves.Report{Series: []saves.Series{file}, Settle: doubt / (saves.LongPause - 1), Started: 1, Changed: 1}
@@ -77,34 +79,34 @@ func firstSave(doubt time.Duration) *saves.Report {
 var hasHandler = msg.KeeperSaveStatus{Idle: true, HasHandler: true}
 
 func (w *barrierWorld) installHandlers() {
-	w.status(0, hasHandler)
-	w.status(1, hasHandler)
+	w.reportStatus(0, hasHandler)
+	w.reportStatus(1, hasHandler)
 }
 
-func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
+func TestUpload_WaitsUntilAllMembersHaveSettled(t *testing.T) {
 	w := newBarrierWorld(t, 0, 0)
-	if ran := w.entry().RanFor(w.core.step.Now()); ran < plainInterval/2 {
+	if ran := w.currentGang().RanFor(w.core.step.Now()); ran < plainInterval/2 {
 		t.Errorf("first signal after %v", ran)
 	}
-	w.status(0, msg.KeeperSaveStatus{})
-	w.status(1, msg.KeeperSaveStatus{})
-	w.status(1, msg.KeeperSaveStatus{Waiting: "writing"})
-	w.status(0, msg.KeeperSaveStatus{Written: true})
-	w.status(1, msg.KeeperSaveStatus{Written: true, Evidence: firstSave(5 * time.Second)})
+	w.reportStatus(0, msg.KeeperSaveStatus{})
+	w.reportStatus(1, msg.KeeperSaveStatus{})
+	w.reportStatus(1, msg.KeeperSaveStatus{Waiting: "writing"})
+	w.reportStatus(0, msg.KeeperSaveStatus{Written: true})
+	w.reportStatus(1, msg.KeeperSaveStatus{Written: true, Evidence: firstSave(5 * time.Second)})
 	if w.order.Collect {
-		t.Fatal("upload began early")
+		t.Fatal("the upload began before all members had settled")
 	}
 	w.runFor(6 * time.Second)
-	if len(w.entry().Saved()) != 1 {
-		t.Errorf("checkpoints: %v", w.entry().Saved())
+	if len(w.currentGang().Saved()) != 1 {
+		t.Errorf("checkpoints: %v", w.currentGang().Saved())
 	}
 }
 
-func TestStalledSaveKeepsTheKeepersReason(t *testing.T) {
+func TestStalledSave_KeepsTheKeepersReason(t *testing.T) {
 	w := newBarrierWorld(t, time.Second, 0)
-	w.status(0, msg.KeeperSaveStatus{Waiting: "state.pt"})
-	w.runFor(w.entry().Spec().StallTimeout() + time.Second)
-	if rec := w.entry().Record(); !strings.Contains(rec.CheckpointError, "state.pt") || rec.State != gang.Running {
+	w.reportStatus(0, msg.KeeperSaveStatus{Waiting: "state.pt"})
+	w.runFor(w.currentGang().Spec().StallTimeout() + time.Second)
+	if rec := w.currentGang().Record(); !strings.Contains(rec.CheckpointError, "state.pt") || rec.State != gang.Running {
 		t.Errorf("%s: %q", rec.State, rec.CheckpointError)
 	}
 }
@@ -114,16 +116,16 @@ func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 		w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		first := w.order
-		w.status(0, msg.KeeperSaveStatus{HasHandler: true, Written: true}) // it wrote its configuration, which is not a checkpoint
+		w.reportStatus(0, msg.KeeperSaveStatus{HasHandler: true, Written: true}) // it wrote its configuration, which is not a checkpoint
 		w.runFor(2 * firstPollDelay)
-		w.status(1, noHandler)
-		w.runFor(2 * w.entry().Spec().StallTimeout())
-		if problem := w.entry().CheckpointError(); !first.Passive || w.order != first || !mentions(problem, "other ranks do") {
+		w.reportStatus(1, noHandler)
+		w.runFor(2 * w.currentGang().Spec().StallTimeout())
+		if problem := w.currentGang().CheckpointError(); !first.Passive || w.order != first || !mentions(problem, "other ranks do") {
 			t.Errorf("every %v: orders %+v and %+v: %q", every, first, w.order, problem)
 		}
-		w.status(1, hasHandler)
-		if w.order.Passive || w.entry().CheckpointError() != "" {
-			t.Errorf("every %v: with all handlers, the order is %+v: %q", every, w.order, w.entry().CheckpointError())
+		w.reportStatus(1, hasHandler)
+		if w.order.Passive || w.currentGang().CheckpointError() != "" {
+			t.Errorf("every %v: with all handlers, the order is %+v: %q", every, w.order, w.currentGang().CheckpointError())
 		}
 	}
 }
@@ -132,14 +134,14 @@ func TestPeriodicSignal_WaitsForASilentMemberAndKeepsItsInterval(t *testing.T) {
 	for every, due := range map[time.Duration]bool{2 * time.Second: true, time.Hour: false} {
 		w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first save order", func() bool { return w.members[0] != nil && w.members[1] != nil })
-		w.status(0, hasHandler)
-		w.runFor(w.entry().Spec().StallTimeout() + 2*saveBackoff)
+		w.reportStatus(0, hasHandler)
+		w.runFor(w.currentGang().Spec().StallTimeout() + 2*saveBackoff)
 		if !w.order.Passive {
-			t.Errorf("every %v: signalled without an answer", every)
+			t.Errorf("every %v: the program was signalled although a member has not reported", every)
 		}
 		w.installHandlers()
-		if w.order.Passive == due || w.entry().CheckpointError() != "" {
-			t.Errorf("every %v: the order is %+v: %q", every, w.order, w.entry().CheckpointError())
+		if w.order.Passive == due || w.currentGang().CheckpointError() != "" {
+			t.Errorf("every %v: the order is %+v: %q", every, w.order, w.currentGang().CheckpointError())
 		}
 	}
 }
@@ -149,11 +151,11 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 		for _, hadHandler := range []bool{false, true} {
 			w := newPassiveWorld(t, func(*gang.Spec) {})
 			w.laneIdle = laneIdle
-			w.status(0, hasHandler)
+			w.reportStatus(0, hasHandler)
 			if hadHandler {
-				w.status(1, hasHandler)
+				w.reportStatus(1, hasHandler)
 			}
-			g := w.entry()
+			g := w.currentGang()
 			last := w.order
 			w.succeed(w.members[1])
 			w.runFor(firstPollDelay)
@@ -175,14 +177,14 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 
 func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
 	w := newPassiveWorld(t, func(s *gang.Spec) { s.Checkpoint.Every = time.Hour })
-	w.status(0, msg.KeeperSaveStatus{HasHandler: true, Waiting: "config.json changed"})
+	w.reportStatus(0, msg.KeeperSaveStatus{HasHandler: true, Waiting: "config.json changed"})
 	w.runFor(plainInterval)
-	g := w.entry()
-	w.status(0, hasHandler)
+	g := w.currentGang()
+	w.reportStatus(0, hasHandler)
 	if !mentions(g.CheckpointError(), "other ranks do") {
 		t.Errorf("checkpoint error: %q", g.CheckpointError())
 	}
-	w.status(1, hasHandler)
+	w.reportStatus(1, hasHandler)
 	if g.CheckpointError() != "" || g.CheckpointWarning() != "" {
 		t.Errorf("error %q, warning %q", g.CheckpointError(), g.CheckpointWarning())
 	}
@@ -190,18 +192,18 @@ func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
 
 func TestMissingHandler_IsReportedWhenAPauseNeedsASave(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.must(w.requestStop(w.entry().ID(), plainPause))
-	w.status(0, noHandler)
-	w.status(1, noHandler)
-	if g := w.entry(); !mentions(g.CheckpointError(), noHandler.Unhandled) || g.CheckpointWarning() != "" {
+	w.must(w.requestStop(w.currentGang().ID(), plainPause))
+	w.reportStatus(0, noHandler)
+	w.reportStatus(1, noHandler)
+	if g := w.currentGang(); !mentions(g.CheckpointError(), noHandler.Unhandled) || g.CheckpointWarning() != "" {
 		t.Errorf("error %q, warning %q", g.CheckpointError(), g.CheckpointWarning())
 	}
 }
 
-func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
+func TestExitOnPeriodicSignal_RestartsAndBacksOff(t *testing.T) {
 	type exit struct {
 		saves bool
-		next  time.Duration // until the next attempt's signal
+		next  time.Duration // the time from the next attempt's start until its first checkpoint signal
 	}
 	for name, exits := range map[string][]exit{
 		"always saves":         {{true, 20 * time.Second}, {true, 40 * time.Second}},
@@ -211,12 +213,12 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newBarrierWorld(t, 10*time.Second, 0)
-			g := w.entry()
+			g := w.currentGang()
 			saved := false
 			for i, e := range exits {
 				for member, k := range w.members {
 					w.post(string(k.lane), msg.KeeperInterrupted{Keeper: k.id(), Run: k.run})
-					w.status(member, msg.KeeperSaveStatus{Written: e.saves, Exited: true})
+					w.reportStatus(member, msg.KeeperSaveStatus{Written: e.saves, Exited: true})
 				}
 				w.until(1, "the next attempt", func() bool { return g.Attempt() == i+2 && g.State() == gang.Running })
 				saved = saved || e.saves
@@ -248,15 +250,15 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 	}
 }
 
-func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
+func TestMaxRun_WaitsBrieflyForALastCheckpoint(t *testing.T) {
 	answer := firstSave(10 * time.Second)
 	answer.Answered = true
 	for _, written := range []bool{true, false} {
 		w := newBarrierWorld(t, time.Hour, 5*time.Second)
-		w.status(0, msg.KeeperSaveStatus{Written: written})
-		w.status(1, msg.KeeperSaveStatus{Evidence: answer, Signalled: true})
+		w.reportStatus(0, msg.KeeperSaveStatus{Written: written})
+		w.reportStatus(1, msg.KeeperSaveStatus{Evidence: answer, Signalled: true})
 		w.runFor(2 * maxRunGrace)
-		if rec := w.entry().Record(); rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
+		if rec := w.currentGang().Record(); rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
 			t.Errorf("written=%t: %s with %v after %+v", written, rec.State, rec.Saved, w.order)
 		}
 	}
@@ -266,7 +268,7 @@ func TestPreemption_DoesNotShortenTheWaitForAnOwnSave(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.saveUnprompted(0)
 	w.preemptAndReport(msg.KeeperSaveStatus{Written: true, Evidence: firstSave(10 * time.Second)}, noHandler)
-	g := w.entry()
+	g := w.currentGang()
 	w.until(2, "the stop", func() bool { return g.State() != gang.Running })
 	if len(g.Saved()) != 1 || !mentions(g.CheckpointError(), "more files") {
 		t.Errorf("checkpoints %v: %q", g.Saved(), g.CheckpointError())
@@ -291,8 +293,8 @@ func TestPreemption_WaitsOnlyForASaveThatIsRequestedOrInProgress(t *testing.T) {
 			Evidence: &saves.Report{Settle: time.Second, Changed: 1, Declined: c.declined},
 		}
 		w.preemptAndReport(status, status)
-		if waits := w.entry().State() == gang.Running; waits != c.waits {
-			t.Errorf("%s: the preemptor waits: %t", name, waits)
+		if waits := w.currentGang().State() == gang.Running; waits != c.waits {
+			t.Errorf("%s: preemptor waits = %t, want the opposite", name, waits)
 		}
 	}
 }
@@ -301,7 +303,7 @@ func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
 	const signal = 10
 	for _, order := range []string{"killed exited", "killed peer", "peer killed", "killed saved"} {
 		w := newBarrierWorld(t, 10*time.Second, 0)
-		g := w.entry()
+		g := w.currentGang()
 		first := w.members[0]
 		second := w.members[1]
 		for event := range strings.FieldsSeq(order) {
@@ -312,7 +314,7 @@ func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
 				w.send(msg.KeeperError{Keeper: second.id(), Run: second.run, Class: "exit", Retryable: true})
 			default:
 				for member := range w.members {
-					w.status(member, msg.KeeperSaveStatus{Signalled: true, Exited: true, Written: event == "saved"})
+					w.reportStatus(member, msg.KeeperSaveStatus{Signalled: true, Exited: true, Written: event == "saved"})
 				}
 			}
 		}

@@ -14,8 +14,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// restarted returns a gang whose second attempt is downloading the newer of its two checkpoints.
-func (w *world) restarted() (*gangs.Gang, []gang.Saved) {
+// restartWithCheckpoints runs a gang until it has two checkpoints, and restarts it. It returns the gang and its
+// checkpoints while the second attempt is downloading the newer one.
+func (w *world) restartWithCheckpoints() (*gangs.Gang, []gang.Saved) {
 	w.t.Helper()
 	w.runSteps = 1000
 	w.slowPrefetch = true
@@ -54,7 +55,7 @@ func TestRestore_DamageNeedsConfirmation(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 44, 2, 2)
-			g, saved := w.restarted()
+			g, saved := w.restartWithCheckpoints()
 			w.verifyErr = c.leader
 			for range c.reports {
 				w.failPrefetch(g, saved[0], true)
@@ -70,7 +71,7 @@ func TestRestore_DamageNeedsConfirmation(t *testing.T) {
 
 func TestRestore_RejectedOnce(t *testing.T) {
 	w := readyWorld(t, 44, 2, 2)
-	g, saved := w.restarted()
+	g, saved := w.restartWithCheckpoints()
 	for _, l := range g.Lanes() {
 		w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run()})
 	}
@@ -91,9 +92,9 @@ func TestRestore_RejectedOnce(t *testing.T) {
 
 func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
 	w := readyWorld(t, 44, 3, 3)
-	g, saved := w.restarted()
+	g, saved := w.restartWithCheckpoints()
 	w.runSteps = 100_000
-	other, _ := w.running(3, simSpec(8, 8)) // on the only other node
+	other, _ := w.startGang(3, simSpec(8, 8)) // occupies the only other node
 	faulty := g.Lanes()[0].Node()
 	for range 3 {
 		w.awaitPrefetch(g)
@@ -110,7 +111,7 @@ func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
 func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 	for _, nodes := range []int{2, 3} { // without and with a spare node
 		w := readyWorld(t, 44, nodes, nodes)
-		g, saved := w.restarted()
+		g, saved := w.restartWithCheckpoints()
 		for _, s := range saved {
 			w.failPrefetch(g, s, false)
 			w.failPrefetch(g, s, false)
@@ -133,7 +134,7 @@ func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 
 func TestRestore_KeepsItsPlaceWhileVerified(t *testing.T) {
 	w := readyWorld(t, 44, 2, 2)
-	g, saved := w.restarted()
+	g, saved := w.restartWithCheckpoints()
 	younger := w.submit(checkpointedSpec("production", 16, 8))
 	w.failPrefetch(g, saved[0], true)
 	w.awaitRotation(g)
@@ -142,12 +143,12 @@ func TestRestore_KeepsItsPlaceWhileVerified(t *testing.T) {
 	}
 }
 
-// The stored record of a running gang lacks its latest checkpoints.
+// The stored record of a running gang lacks its latest checkpoints, so a new leader must list them in the blob store.
 func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 	for _, retryable := range []bool{true, false} {
 		w := readyWorld(t, 44, 2, 2)
 		w.runSteps = 1000
-		id, keepers := w.running(2, checkpointedSpec("production", 16, 8))
+		id, keepers := w.startGang(2, checkpointedSpec("production", 16, 8))
 		w.until(2, "two checkpoints", func() bool { return len(w.saved[id]) == gang.MaxSaved })
 		w.storeDown = true
 		for failovers := range 2 {
@@ -164,8 +165,8 @@ func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 		if retryable && (g.Failures() != 1 || w.core.View().Gang(id).Code != client.WaitBlobStore) {
 			t.Errorf("record = %+v", g.Record())
 		}
-		heir := gangs.New(resuming(id), w.core.gangs.NextSeq(w.now), w.now)
-		if err := w.core.gangs.Inherit(heir, g); !retryable && !errors.Is(err, gang.ErrNotNow) {
+		resumer := gangs.New(resumeSpec(id), w.core.gangs.NextSeq(w.now), w.now)
+		if err := w.core.gangs.Inherit(resumer, g); !retryable && !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("resume_from before the listing: %v", err)
 		}
 		w.storeDown = false

@@ -12,18 +12,19 @@ import (
 
 var noHandler = msg.KeeperSaveStatus{Idle: true, Unhandled: "rank 0: none of its processes handles SIGUSR1"}
 
-// newPassiveWorld runs a program without a signal handler, until the first check has found no saves.
+// newPassiveWorld runs a program without a signal handler, until the first check has found no saves. gangd is passive
+// toward such a program: it sends no signal, and collects the saves that the program makes by itself.
 func newPassiveWorld(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w := startPlainProgram(t, edit)
 	w.until(2, "the first save order", func() bool { return w.members[0] != nil && w.members[1] != nil })
-	w.status(0, noHandler)
-	w.status(1, noHandler)
+	w.reportStatus(0, noHandler)
+	w.reportStatus(1, noHandler)
 	return w
 }
 
 func (w *barrierWorld) saveUnprompted(settledFor time.Duration) {
 	step := w.order.Step
-	w.status(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled, Evidence: firstSave(3 * time.Second), SettledFor: settledFor})
+	w.reportStatus(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled, Evidence: firstSave(3 * time.Second), SettledFor: settledFor})
 	w.until(2, "the next order", func() bool { return w.order.Step > step })
 }
 
@@ -31,13 +32,13 @@ func (w *barrierWorld) saveUnprompted(settledFor time.Duration) {
 func (w *barrierWorld) preemptAndReport(first, second msg.KeeperSaveStatus) {
 	w.submit(checkpointedSpec("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
-	w.status(0, first)
-	w.status(1, second)
+	w.reportStatus(0, first)
+	w.reportStatus(1, second)
 }
 
 func TestPassiveSave_WarnsOnlyAfterAnHourWithoutACheckpoint(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	g := w.entry()
+	g := w.currentGang()
 	if !w.order.Passive || g.RanFor(w.core.step.Now()) > 2*firstPollDelay {
 		t.Fatalf("after %v and %+v: %q", g.RanFor(w.core.step.Now()), w.order, g.CheckpointError())
 	}
@@ -52,10 +53,10 @@ func TestPassiveSave_WarnsOnlyAfterAnHourWithoutACheckpoint(t *testing.T) {
 	if w.order != first || !mentions(g.CheckpointError(), "no checkpoint yet") || !mentions(g.CheckpointError(), "SIGUSR1") {
 		t.Errorf("waiting for the program led to %+v: %q", w.order, g.CheckpointError())
 	}
-	began := w.now
+	startTime := w.now
 	w.saveUnprompted(time.Minute)
-	if g.CheckpointError() != "" || len(g.Saved()) != 1 || w.order.CommittedStep != first.Step || w.now.Sub(began) > 3*saveBackoff {
-		t.Fatalf("after %v: %v, %q, %+v", w.now.Sub(began), g.Saved(), g.CheckpointError(), w.order)
+	if g.CheckpointError() != "" || len(g.Saved()) != 1 || w.order.CommittedStep != first.Step || w.now.Sub(startTime) > 3*saveBackoff {
+		t.Fatalf("after %v: %v, %q, %+v", w.now.Sub(startTime), g.Saved(), g.CheckpointError(), w.order)
 	}
 	if age := w.now.Sub(time.UnixMilli(g.Saved()[0].At)); age < time.Minute {
 		t.Errorf("the checkpoint is dated by its upload, %v ago", age)
@@ -64,8 +65,8 @@ func TestPassiveSave_WarnsOnlyAfterAnHourWithoutACheckpoint(t *testing.T) {
 
 func TestPassiveSave_ReportsADirectoryThatNeverSettlesButNotASlowSave(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.status(0, msg.KeeperSaveStatus{Waiting: "loss.txt changed"})
-	g := w.entry()
+	w.reportStatus(0, msg.KeeperSaveStatus{Waiting: "loss.txt changed"})
+	g := w.currentGang()
 	w.runFor(g.Spec().StallTimeout() / 2)
 	if g.CheckpointWarning() != "" || g.CheckpointError() != "" {
 		t.Errorf("during the first save: warning %q, error %q", g.CheckpointWarning(), g.CheckpointError())
@@ -79,7 +80,7 @@ func TestPassiveSave_ReportsADirectoryThatNeverSettlesButNotASlowSave(t *testing
 func TestPassiveSave_EndsWhenAHandlerAppears(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.installHandlers()
-	g := w.entry()
+	g := w.currentGang()
 	w.until(2, "the signal", func() bool { return !w.order.Passive })
 	if g.CheckpointError() != "" || g.RanFor(w.core.step.Now()) < plainInterval-time.Second {
 		t.Errorf("signalled after %v: %q", g.RanFor(w.core.step.Now()), g.CheckpointError())
@@ -96,7 +97,7 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 		checkpoints   int
 		problem       string
 	}{
-		"nothing is under way":     {noHandler, noHandler, false, 1, ""},
+		"no save is in progress":   {noHandler, noHandler, false, 1, ""},
 		"an uncollected save":      {own, noHandler, false, 2, ""},
 		"a half-written save":      {halfWritten, own, true, 1, "c-2 is incomplete"},
 		"SIGTERM without a save":   {msg.KeeperSaveStatus{Signalled: true}, msg.KeeperSaveStatus{Signalled: true}, true, 1, ""},
@@ -107,11 +108,11 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newPassiveWorld(t, func(*gang.Spec) {})
 			w.saveUnprompted(0)
-			w.status(0, noHandler)
-			w.status(1, noHandler)
+			w.reportStatus(0, noHandler)
+			w.reportStatus(1, noHandler)
 			w.runFor(2 * time.Minute)
 			w.preemptAndReport(c.first, c.second)
-			g := w.entry()
+			g := w.currentGang()
 			w.runFor(time.Second)
 			waited := g.State() == gang.Running
 			w.until(2, "the stop", func() bool { return g.State() != gang.Running })
@@ -126,11 +127,11 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 func TestPassiveSave_AtStartupIsNoProgress(t *testing.T) {
 	for laterSaves, want := range []int{2, 1} {
 		w := newPassiveWorld(t, func(*gang.Spec) {})
-		g := w.entry()
+		g := w.currentGang()
 		w.core.queue.Fail(g, failure.RunnerFailed, "an earlier failure", nil, 0)
 		for range 1 + laterSaves {
 			w.saveUnprompted(0)
-			w.status(1, noHandler)
+			w.reportStatus(1, noHandler)
 		}
 		w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "crash", Retryable: true})
 		if g.Failures() != want || w.order.SelfSaving != (want == 1) {
@@ -141,7 +142,7 @@ func TestPassiveSave_AtStartupIsNoProgress(t *testing.T) {
 
 func TestStepTimeout_WithoutProtocol(t *testing.T) {
 	w := startPlainProgram(t, func(s *gang.Spec) { s.Timeouts = gang.HangTimeouts{Start: 2 * time.Minute, Step: 30 * time.Second} })
-	g := w.entry()
+	g := w.currentGang()
 	w.runFor(100 * time.Second)
 	for range 10 {
 		k := w.members[1]
@@ -165,7 +166,7 @@ func TestPassive_UploadOfTheFinalCheckpointIsNoError(t *testing.T) {
 			w.send(msg.KeeperActivity{Keeper: k.id(), Run: k.run, Storing: true})
 		}
 		w.runFor(10 * time.Second)
-		if problem := w.entry().CheckpointError(); problem != "" {
+		if problem := w.currentGang().CheckpointError(); problem != "" {
 			t.Fatal(problem)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// failedWithCheckpoints returns a gang of two members that saved twice and then failed.
-func (w *world) failedWithCheckpoints() *gangs.Gang {
+// failGangWithCheckpoints runs a gang of two members that saves twice and then fails, and returns it.
+func (w *world) failGangWithCheckpoints() *gangs.Gang {
 	w.t.Helper()
 	w.runSteps = 30
 	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 16, 8)))
@@ -20,17 +20,17 @@ func (w *world) failedWithCheckpoints() *gangs.Gang {
 	return g
 }
 
-func resuming(from gang.ID) gang.Spec {
+func resumeSpec(from gang.ID) gang.Spec {
 	spec := checkpointedSpec("production", 16, 8)
 	spec.Checkpoint.ResumeFrom = from
 	return spec
 }
 
-// downloading returns a gang whose members are all downloading an inherited checkpoint.
-func (w *world) downloading() *gangs.Gang {
+// startDownloadingGang returns a gang whose members are all downloading the checkpoint of an earlier gang.
+func (w *world) startDownloadingGang() *gangs.Gang {
 	w.t.Helper()
 	w.slowPrefetch = true
-	g := w.core.gangs.Get(w.submit(resuming(w.failedWithCheckpoints().ID())))
+	g := w.core.gangs.Get(w.submit(resumeSpec(w.failGangWithCheckpoints().ID())))
 	w.awaitPrefetch(g)
 	return g
 }
@@ -42,7 +42,7 @@ func (w *world) awaitPrefetch(g *gangs.Gang) {
 	})
 }
 
-// elapse advances the clock in ticks, and repeats the given inputs at each. No keeper acts meanwhile.
+// elapse advances the clock by d in ticks of 4 s, and sends the repeat inputs before each tick. No keeper acts meanwhile.
 func (w *world) elapse(d time.Duration, repeat ...msg.Input) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(4 * time.Second)
@@ -52,9 +52,9 @@ func (w *world) elapse(d time.Duration, repeat ...msg.Input) {
 	}
 }
 
-func TestRestoreDeadlineFollowsProgress(t *testing.T) {
+func TestRestore_ProgressExtendsTheDeadline(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	g := w.downloading()
+	g := w.startDownloadingGang()
 	w.send(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
 	w.elapse(20*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[1].Keeper(), Run: g.Run()})
 	if g.State() != gang.Launching || w.counts["resumed"] != 0 {
@@ -67,18 +67,18 @@ func TestRestoreDeadlineFollowsProgress(t *testing.T) {
 	}
 }
 
-func TestStalledRestoreKeepsCheckpoints(t *testing.T) {
+func TestStalledRestore_KeepsCheckpoints(t *testing.T) {
 	w := readyWorld(t, 2, 2, 2)
-	g := w.downloading()
+	g := w.startDownloadingGang()
 	w.elapse(gang.DefaultStallTimeout + time.Second)
 	if r := g.Record(); r.Failures != 1 || len(r.Avoid) != 0 || len(r.Saved) != gang.MaxSaved || !mentions(r.CheckpointError, "stall_timeout") {
 		t.Errorf("record = %+v", r)
 	}
 }
 
-func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
+func TestRestore_TriesEachDamagedCheckpointOnce(t *testing.T) {
 	w := readyWorld(t, 3, 2, 2)
-	g := w.downloading()
+	g := w.startDownloadingGang()
 	w.verifyErr = msg.ErrCheckpointDamaged
 	for _, want := range g.Saved() {
 		w.awaitPrefetch(g)
@@ -96,7 +96,7 @@ func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 	}
 }
 
-func TestSaveDeadlineFollowsProgress(t *testing.T) {
+func TestSave_ProgressExtendsTheDeadline(t *testing.T) {
 	w := readyWorld(t, 4, 1, 1)
 	w.runSteps = 30
 	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 8, 8)))
@@ -117,10 +117,10 @@ func TestSaveDeadlineFollowsProgress(t *testing.T) {
 	w.until(1, "a save that clears the error", func() bool { return g.CheckpointError() == "" })
 }
 
-func TestGangWithoutProtocolIsNeverHung(t *testing.T) {
+func TestHang_IsNotDetectedWithoutProtocol(t *testing.T) {
 	w := readyWorld(t, 5, 1, 1)
 	w.noProtocol = true
-	id, _ := w.running(1, checkpointedSpec("production", 8, 8))
+	id, _ := w.startGang(1, checkpointedSpec("production", 8, 8))
 	w.elapse(time.Hour)
 	if w.state(id) != gang.Running {
 		t.Errorf("gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())

@@ -14,6 +14,7 @@ func (w *world) refusesResume(spec gang.Spec) bool {
 	return isRefusal(err, "resume_from")
 }
 
+// jump advances the clock by d, and sends a single tick.
 func (w *world) jump(d time.Duration) {
 	w.now = w.now.Add(d)
 	w.send(msg.Tick{})
@@ -30,7 +31,7 @@ func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
 	for state, end := range endings {
 		w := twoFinishedWorld(t, 1)
 		w.runSteps = 300
-		g := w.core.gangs.Get(w.submit(resuming("")))
+		g := w.core.gangs.Get(w.submit(resumeSpec("")))
 		w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
 		end(w, g)
 		w.await(g.ID(), state)
@@ -38,7 +39,7 @@ func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
 		w.until(2, "archiving", func() bool { return w.core.gangs.Get(g.ID()) == nil })
 		w.jump(1000 * 24 * time.Hour)
 
-		accepted, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{resuming(g.ID())}, ResumeSources: w.archived})
+		accepted, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{resumeSpec(g.ID())}, ResumeSources: w.archived})
 		if err != nil || accepted[0].Newest().FromGang != g.ID() || len(w.saved[g.ID()]) == 0 {
 			t.Errorf("%s: the store has %v, and a resume gets %v", state, w.saved[g.ID()], err)
 		}
@@ -48,7 +49,7 @@ func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
 func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
 	w.runSteps = 300
-	spec := resuming("")
+	spec := resumeSpec("")
 	spec.Checkpoint.Retain = new(2 * time.Hour)
 	g := w.core.gangs.Get(w.submit(spec))
 	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
@@ -58,12 +59,12 @@ func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 	w.restart(2)
 	w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
 	w.jump(time.Hour)
-	stranger := resuming(id)
-	stranger.Tenant = "stranger"
-	if !w.refusesResume(stranger) {
+	otherTenant := resumeSpec(id)
+	otherTenant.Tenant = "stranger"
+	if !w.refusesResume(otherTenant) {
 		t.Error("another tenant can resume")
 	}
-	next := w.submit(resuming(id))
+	next := w.submit(resumeSpec(id))
 	if !w.core.View().Inherited(id) {
 		t.Error("the checkpoint can expire while the new gang needs it")
 	}
@@ -72,7 +73,7 @@ func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 		t.Errorf("%d members resumed", w.counts["resumed"])
 	}
 	w.jump(time.Hour)
-	if !w.refusesResume(resuming(id)) {
+	if !w.refusesResume(resumeSpec(id)) {
 		t.Error("an expired checkpoint can be resumed")
 	}
 }
@@ -80,39 +81,39 @@ func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 func TestRetain_ZeroDeletesCheckpointsAtOnce(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
 	w.runSteps = 300
-	spec := resuming("")
+	spec := resumeSpec("")
 	spec.Checkpoint.Retain = new(time.Duration)
 	g := w.core.gangs.Get(w.submit(spec))
 	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
 	w.send(msg.CancelRequest{ID: g.ID(), Reply: 900})
 	w.until(2, "deletion", func() bool { return !g.Saves() })
-	if len(w.saved) > 0 || !w.refusesResume(resuming(g.ID())) {
+	if len(w.saved) > 0 || !w.refusesResume(resumeSpec(g.ID())) {
 		t.Errorf("the store has %v", w.saved)
 	}
 }
 
 func TestRetain_DefaultOfAnEarlierReleaseIsLifted(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	g := w.failedWithCheckpoints()
+	g := w.failGangWithCheckpoints()
 	stored := g.Record()
 	stored.RetainedUntil = gang.Millis(w.now.Add(24 * time.Hour))
 	w.kv[gang.RecordKey(g.ID())] = gang.Encode(stored)
 	w.restart(2)
 	w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
 	w.jump(48 * time.Hour)
-	if w.refusesResume(resuming(g.ID())) {
+	if w.refusesResume(resumeSpec(g.ID())) {
 		t.Error("the checkpoint has expired")
 	}
 }
 
 func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	source := w.failedWithCheckpoints()
+	source := w.failGangWithCheckpoints()
 	w.core.gangs.LaunchedWith(source, 0) // its template is unknown, as in a record of release 0.3
-	spec := resuming(source.ID())
+	spec := resumeSpec(source.ID())
 	spec.Template = "other"
 	if !w.refusesResume(spec) {
-		t.Error("root loads a checkpoint of another template")
+		t.Error("a template that runs as root may resume from another template's checkpoint, want a refusal")
 	}
 	asService := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"other": {RunAsService: true}}}
 	if _, err := w.core.admission.accept(asService); !isRefusal(err, "resume_from") {
@@ -142,7 +143,7 @@ func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
 		w := readyWorld(t, 1, 2, 2)
 		w.runSteps = 300
 		w.version = 7
-		spec := resuming("")
+		spec := resumeSpec("")
 		if c.changed {
 			w.version++
 			w.submit(simSpec(16, 8))
@@ -155,7 +156,7 @@ func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
 			w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
 			w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
 			w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
-			spec = resuming(g.ID())
+			spec = resumeSpec(g.ID())
 		}
 		w.restart(2)
 		w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
@@ -183,7 +184,7 @@ func TestCheckpoints_KeepNoStateForArchivedGangs(t *testing.T) {
 		id := w.submit(checkpointedSpec("production", 8, 8))
 		w.await(id, gang.Succeeded)
 		w.until(2, "archiving", func() bool { return w.gangRecordCount() <= 2 })
-		entries = append(entries, w.size("checkpoints."))
+		entries = append(entries, w.sizeOf("checkpoints."))
 	}
 	if len(w.archived) != 3 || entries[4] > entries[1] {
 		t.Errorf("%d gangs are archived; entries after each gang: %v", len(w.archived), entries)

@@ -12,9 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func readyWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
-	w := newWorld(t, seed, nodes, perLeaf)
-	w.until(perLeaf, "deciding", func() bool { return w.core.step.Deciding() })
+// readyWorld is like newWorld, but returns once the leader has started to schedule.
+func readyWorld(t testing.TB, seed uint64, nodes, nodesPerLeaf int) *world {
+	w := newWorld(t, seed, nodes, nodesPerLeaf)
+	w.until(nodesPerLeaf, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	return w
 }
 
@@ -34,7 +35,7 @@ func TestGang_RunsAndPublishesResult(t *testing.T) {
 	}
 }
 
-func TestNoMemberStartsBeforeAllAreReady(t *testing.T) {
+func TestStartBarrier_WaitsForAllMembers(t *testing.T) {
 	w := readyWorld(t, 2, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool {
@@ -54,12 +55,12 @@ func TestNoMemberStartsBeforeAllAreReady(t *testing.T) {
 	})
 }
 
-func TestTwoWideGangsRunOneAfterTheOther(t *testing.T) {
+func TestTwoWideGangs_RunOneAfterTheOther(t *testing.T) {
 	w := readyWorld(t, 3, 2, 2)
 	first, second := w.submit(simSpec(16, 8)), w.submit(simSpec(16, 8))
 	w.until(2, "both done", func() bool {
 		if w.state(second).Placed() && w.state(first) != gang.Succeeded && w.state(first) != gang.Finishing {
-			t.Fatalf("the second is %s while the first is %s", w.state(second), w.state(first))
+			t.Fatalf("the second gang is %s while the first is %s", w.state(second), w.state(first))
 		}
 		return w.state(first) == gang.Succeeded && w.state(second) == gang.Succeeded
 	})
@@ -75,7 +76,7 @@ func TestLostRank_StopsGangAndRequeuesItOnce(t *testing.T) {
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
 	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
 	if why := w.core.gangs.Get(id).Why(); !mentions(why, "rank 11", w.core.nodes.Name(k.node.id), "signal: killed") {
-		t.Errorf("while it runs again, why = %q", why)
+		t.Errorf("during attempt 2, why = %q, want the lost rank and its node", why)
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	rec := w.core.gangs.Get(id).Record()
@@ -111,7 +112,7 @@ func TestLostRank_IsBlamedWhenAPeerReportsFirst(t *testing.T) {
 	w.send(msg.KeeperRankExit{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Message: "killed by signal 9"})
 	rec := w.core.gangs.Get(id).Record()
 	if rec.State != gang.Recovering || rec.Failures != 1 || !slices.Equal(rec.Avoid, []string{members[1].Node}) {
-		t.Errorf("it is %s, failures %d, avoids %v; the culprit is on %s", rec.State, rec.Failures, rec.Avoid, members[1].Node)
+		t.Errorf("the gang is %s, failures %d, avoids %v; the culprit is on %s", rec.State, rec.Failures, rec.Avoid, members[1].Node)
 	}
 	if !strings.Contains(rec.Why, "rank 9 on ") || !strings.Contains(rec.Why, "killed by signal 9") {
 		t.Errorf("why = %q", rec.Why)
@@ -130,13 +131,13 @@ func TestFatalRunnerError_FailsTheGangWhenAPeerReportsFirst(t *testing.T) {
 	w.send(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
 	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Failed || rec.Attempt != 1 || rec.Failures != 0 || rec.Why != "rank 9: bad_prompt: no such clip" {
-		t.Errorf("it is %s in attempt %d, with %d failures of the infrastructure: %s", rec.State, rec.Attempt, rec.Failures, rec.Why)
+		t.Errorf("the gang is %s in attempt %d, with %d infrastructure failures: %s", rec.State, rec.Attempt, rec.Failures, rec.Why)
 	} else if a := rec.Attempts[0]; a.Why != rec.Why || a.Members[0].Member != 1 {
-		t.Errorf("the attempt is kept as %+v", a)
+		t.Errorf("the attempt is recorded as %+v", a)
 	}
 }
 
-func TestCancel(t *testing.T) {
+func TestCancel_EndsPlacedAndQueuedGangs(t *testing.T) {
 	for _, at := range []gang.State{gang.Launching, gang.Running} {
 		t.Run(string(at), func(t *testing.T) {
 			w := readyWorld(t, 6, 2, 2)
@@ -145,27 +146,27 @@ func TestCancel(t *testing.T) {
 			w.send(msg.CancelRequest{ID: id, Reply: 900})
 			w.send(msg.CancelRequest{ID: next, Reply: 901})
 			if w.state(next) != gang.Cancelled {
-				t.Errorf("the one that waits is %s", w.state(next))
+				t.Errorf("the queued gang is %s, want cancelled", w.state(next))
 			}
 			w.until(2, "cancelled", func() bool { return w.state(id) == gang.Cancelled })
 			for _, k := range w.keepers {
 				if k.run.Gang == id {
-					t.Errorf("it is called cancelled while lane %s runs it", k.lane)
+					t.Errorf("the gang is reported as cancelled while lane %s still runs it", k.lane)
 				}
 			}
 			after := w.submit(simSpec(16, 8))
-			w.until(2, "the next one's success", func() bool { return w.state(after) == gang.Succeeded })
+			w.until(2, "the next gang's success", func() bool { return w.state(after) == gang.Succeeded })
 		})
 	}
 }
 
 func TestJobStop_RequeuesGangWithReason(t *testing.T) {
 	for name, stop := range map[string]func(*world, *simKeeper){
-		"of the child": func(w *world, k *simKeeper) {
+		"the dispatched job is stopped": func(w *world, k *simKeeper) {
 			delete(w.jobs, k.job)
 			w.stopTask(k, "job stopped by operator")
 		},
-		"of the pinned parent, while the keeper runs on": func(*world, *simKeeper) {},
+		"the parent job is stopped while the keeper keeps running": func(*world, *simKeeper) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 7, 4, 2)
@@ -192,7 +193,7 @@ func TestReadyTimeout_RetriesOnAnotherNode(t *testing.T) {
 	w.until(2, "success elsewhere", func() bool { return w.state(id) == gang.Succeeded })
 	rec := w.core.gangs.Get(id).Record()
 	if rec.Attempt != 2 || !slices.Contains(rec.Avoid, bad) {
-		t.Errorf("attempt %d, avoids %v, %s was late", rec.Attempt, rec.Avoid, bad)
+		t.Errorf("the gang is in attempt %d and avoids %v, want attempt 2 and to avoid %s", rec.Attempt, rec.Avoid, bad)
 	}
 }
 
@@ -202,17 +203,17 @@ func TestLostAllocation_KeepsRunningWhileKeeperIsConnected(t *testing.T) {
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
-	n := w.view(1, 2)
+	n := w.nodeView(1, 2)
 	n.Ready = false
 	n.Down = true
 	w.send(msg.NodeChanged{Node: n})
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Lost: true}})
 	if w.state(id) != gang.Running {
-		t.Fatalf("it is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
+		t.Fatalf("the gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if n := w.core.gangs.Get(id).Attempt(); n != 1 {
-		t.Errorf("attempt %d", n)
+		t.Errorf("the gang is in attempt %d, want 1", n)
 	}
 }
 
@@ -224,14 +225,14 @@ func TestGPUs_AreFreedOnlyOnceAllocationEnds(t *testing.T) {
 	k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
 	next := w.submit(simSpec(8, 8))
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
-	w.mail = map[string][]msg.Input{}
+	w.inbox = map[string][]msg.Input{}
 	w.send(msg.KeeperClosed{Keeper: k.id(), Reason: "cancelled"})
 	if w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
-		t.Errorf("the cancelled one is %s, the next one %s", w.state(id), w.state(next))
+		t.Errorf("the first gang is %s and the next is %s, want cancelled and queued", w.state(id), w.state(next))
 	}
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}})
 	if w.state(next) != gang.Launching {
-		t.Errorf("once Nomad knows, the next one is %s", w.state(next))
+		t.Errorf("after the allocation ended, the next gang is %s, want launching", w.state(next))
 	}
 }
 
@@ -245,7 +246,7 @@ func TestBlockedLane_ContinuesOncePlaced(t *testing.T) {
 	w.now = w.now.Add(2 * blockedLaneTimeout)
 	w.core.Step(w.now, msg.Tick{})
 	if w.state(id) != gang.Launching {
-		t.Errorf("it is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
+		t.Errorf("the gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 	}
 }
 
@@ -256,14 +257,14 @@ func TestFailover_WhileNomadClientIsDown(t *testing.T) {
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	w.restart(2)
-	n := w.view(slices.Index(w.nodes, k.node), 2)
+	n := w.nodeView(slices.Index(w.nodes, k.node), 2)
 	n.Ready = false
 	n.Down = true
 	w.core.Step(w.now, msg.NodeChanged{Node: n})
 	w.core.Step(w.now, msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 1 {
-		t.Errorf("attempt %d", rec.Attempt)
+		t.Errorf("the gang is in attempt %d, want 1", rec.Attempt)
 	}
 }
 
@@ -281,12 +282,12 @@ func TestFailover_KeepsFinishedMembers(t *testing.T) {
 	w.jobs[first.job].ended = true
 	w.send(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
 	w.restart(2)
-	w.until(2, "the second's return", func() bool { l := w.core.lanes.Get(second.lane); return l != nil && l.Connected() })
+	w.until(2, "the second member's keeper reconnects", func() bool { l := w.core.lanes.Get(second.lane); return l != nil && l.Connected() })
 	w.send(msg.KeeperEnded{Keeper: second.id(), Run: second.run, Outcome: msg.OutcomeSucceeded})
 	second.state = msg.KeeperIdle
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if a := w.manifest[id].Artifact; a == nil || a.SHA256 != "x" {
-		t.Errorf("published is %+v", a)
+		t.Errorf("the published result is %+v", a)
 	}
 }
 
@@ -319,7 +320,7 @@ func TestFailover_BetweenLaneTransactions(t *testing.T) {
 	}
 }
 
-func TestMaxRunEndsAGangWhoseFirstMemberIsDone(t *testing.T) {
+func TestMaxRun_EndsAGangWhoseFirstMemberIsDone(t *testing.T) {
 	w := readyWorld(t, 25, 2, 2)
 	spec := simSpec(16, 8)
 	spec.MaxRun = time.Minute
@@ -328,18 +329,18 @@ func TestMaxRunEndsAGangWhoseFirstMemberIsDone(t *testing.T) {
 	first := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
 	w.send(msg.KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: msg.OutcomeSucceeded})
 	w.endKeeper(first, msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
-	w.mail = map[string][]msg.Input{}
+	w.inbox = map[string][]msg.Input{}
 	w.send(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
 	w.send(msg.LaneJobChanged{Job: w.jobs[first.job].view(first.job)})
 	w.send(msg.LanePurged{Lane: first.lane})
 	w.now = w.now.Add(2 * time.Minute)
 	w.core.Step(w.now, msg.Tick{})
 	if w.state(id) != gang.Stopping {
-		t.Errorf("it is %s two minutes into a max_run of one", w.state(id))
+		t.Errorf("the gang is %s after two minutes with a max_run of one minute, want stopping", w.state(id))
 	}
 }
 
-func TestASecondAllocationOfALaneIsRefused(t *testing.T) {
+func TestAdmission_RefusesSecondAllocationOfALane(t *testing.T) {
 	w := readyWorld(t, 12, 2, 2)
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
@@ -353,7 +354,7 @@ func TestASecondAllocationOfALaneIsRefused(t *testing.T) {
 	}
 	w.send(msg.KeeperClosed{Keeper: msg.Keeper{Lane: lane, Allocation: "another"}, Reason: "refused"})
 	if w.state(id) != gang.Running {
-		t.Errorf("the refused keeper's end makes the gang %s", w.state(id))
+		t.Errorf("after the refused keeper closed, the gang is %s, want running", w.state(id))
 	}
 }
 
@@ -375,11 +376,11 @@ func TestFailover_BeforeNomadCallsKeepsTheAttempt(t *testing.T) {
 	w.restart(2) // the pending Nomad calls are lost
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if n := w.core.gangs.Get(id).Attempt(); n != 1 {
-		t.Errorf("attempt %d", n)
+		t.Errorf("the gang is in attempt %d, want 1", n)
 	}
 }
 
-func TestRetriesAreBounded(t *testing.T) {
+func TestRetries_AreBounded(t *testing.T) {
 	w := readyWorld(t, 9, 2, 2)
 	spec := simSpec(16, 8)
 	spec.InfraRetries = 1
@@ -396,7 +397,7 @@ func TestRetriesAreBounded(t *testing.T) {
 	}
 }
 
-func TestMaxRunEndsAGangAsFailed(t *testing.T) {
+func TestMaxRun_EndsAGangAsFailed(t *testing.T) {
 	w := readyWorld(t, 10, 2, 2)
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Minute
@@ -412,7 +413,7 @@ func TestSilentNode_GangMovesAndGPUsAreWithheld(t *testing.T) {
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	n := w.keepers[w.core.gangs.Get(id).Members()[1].Lane].node
-	w.cut(n)
+	w.disconnectNode(n)
 	w.send(msg.HostSilent{UUIDs: n.uuids})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 2 || slices.ContainsFunc(rec.Members, func(m gang.Member) bool { return m.Node == n.id }) {
@@ -421,35 +422,35 @@ func TestSilentNode_GangMovesAndGPUsAreWithheld(t *testing.T) {
 	if free := w.core.engine.Cluster().Node(n.id).Free(); free != 0 {
 		t.Errorf("GPUs %v of the silent node are free", free.Indexes())
 	}
-	w.rejoin(n)
+	w.reconnectNode(n)
 	w.until(2, "the lost lane's end", func() bool { return w.core.lanes.Count() == 0 })
 }
 
-// cut takes a node off the network. Its keepers keep running, but cannot report.
-func (w *world) cut(n *simNode) {
+// disconnectNode takes a node off the network. Its keepers keep running, but cannot report.
+func (w *world) disconnectNode(n *simNode) {
 	n.silent = true
 	for _, k := range w.keepersInOrder() {
 		if k.node == n {
-			k.cut = true
-			w.mail[string(k.lane)] = []msg.Input{msg.KeeperGone{Keeper: k.id()}} // its stream eventually breaks
+			k.disconnected = true
+			w.inbox[string(k.lane)] = []msg.Input{msg.KeeperGone{Keeper: k.id()}} // its stream eventually breaks
 		}
 	}
 }
 
-func (w *world) rejoin(n *simNode) {
+func (w *world) reconnectNode(n *simNode) {
 	n.silent = false
 	w.post("host "+n.id, msg.HostHeard{UUIDs: n.uuids})
-	w.hello(n)
+	w.reportHost(n)
 	for _, k := range w.keepersInOrder() {
-		if k.node == n && k.cut {
-			k.cut = false
+		if k.node == n && k.disconnected {
+			k.disconnected = false
 			w.reconnect(k)
 		}
 	}
 }
 
 // The lanes of a wide gang, or gangs with large params, do not fit in one transaction.
-func TestChangesArePackedIntoTransactions(t *testing.T) {
+func TestChanges_ArePackedIntoTransactions(t *testing.T) {
 	var changes []gang.Change
 	for i := range 3 * gang.MaxBatch {
 		changes = append(changes, gang.Change{Key: fmt.Sprint("lanes/", i), Value: make([]byte, 1+i%7*1000)})

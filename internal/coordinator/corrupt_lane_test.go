@@ -21,17 +21,17 @@ func TestFailover_RestartsGangWithCorruptLane(t *testing.T) {
 			member := w.core.gangs.Get(id).Members()[1]
 			key := gang.LaneKey(member.Node, member.Lane)
 			w.kv[key] = []byte(`{"v":1,"state":`)
-			w.boot(2)
+			w.startTerm(2)
 			if g, l := w.core.gangs.Get(id), w.core.lanes.Get(member.Lane); g.State() != gang.Preempting && g.State() != gang.Queued || l.State() != gang.LaneLost {
 				t.Errorf("the gang is %s, its lane %s", g.State(), l.State())
 			}
 			held := w.now.Add(simLease)
 			w.until(2, "second attempt", func() bool {
 				if _, refused := w.keepers[member.Lane]; refused && w.now.After(held) {
-					t.Fatal("the keeper runs on")
+					t.Fatal("the keeper of the corrupt lane still runs after its lease")
 				}
 				if _, lives := w.keepers[member.Lane]; lives && w.core.engine.Cluster().Node(member.Node).Free().Count() > 0 {
-					t.Fatal("GPUs are free that are in use")
+					t.Fatal("the engine counts GPUs as free while a keeper uses them")
 				}
 				return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running
 			})

@@ -18,7 +18,7 @@ func filledBy(k *simKeeper) msg.DiskPressure {
 	return msg.DiskPressure{Problem: fullDisk.Problem, Lane: k.id().Lane, Use: "900 GiB", Offender: true}
 }
 
-func noRetries(gpus, perNode int) gang.Spec {
+func noRetrySpec(gpus, perNode int) gang.Spec {
 	spec := simSpec(gpus, perNode)
 	spec.InfraRetries = 0
 	return spec
@@ -33,7 +33,7 @@ func (w *world) awaitAttemptEnd(run msg.Run) {
 
 func TestDiskPressure_NodeTakesNoGangsUntilItEnds(t *testing.T) {
 	w := modelWorld(t, 1)
-	w.succeedsIn(w.submit(simSpec(8, 8)), 1) // leaves a warm lane
+	w.wantSuccessInAttempt(w.submit(simSpec(8, 8)), 1) // leaves a warm lane
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "the idle lane is closed", func() bool { return w.core.lanes.Count() == 0 })
@@ -42,16 +42,16 @@ func TestDiskPressure_NodeTakesNoGangsUntilItEnds(t *testing.T) {
 	}
 	w.wantWaitReason(id, client.WaitCapacity, "disk pressure")
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 }
 
 func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	w.runSteps = 300
-	bystander, _ := w.running(2, noRetries(2, 2))
+	bystander, _ := w.startGang(2, noRetrySpec(2, 2))
 	spec := checkpointedSpec("production", 4, 4)
 	spec.InfraRetries = 0
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.until(2, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
 
 	large := filledBy(keepers[0])
@@ -66,22 +66,23 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 	if why := w.core.gangs.Get(id).Why(); !mentions(why, "900 GiB", "3 MiB", "ephemeral_disk") {
 		t.Errorf("why = %q", why)
 	}
-	w.succeedsIn(bystander, 1)
+	w.wantSuccessInAttempt(bystander, 1)
 
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	w.wantNoConditions()
 	next := checkpointedSpec("production", 4, 4)
 	next.Checkpoint.ResumeFrom = id
-	w.succeedsIn(w.submit(next), 1)
+	w.wantSuccessInAttempt(w.submit(next), 1)
 	if w.counts["resumed"] != 1 {
 		t.Errorf("%d members resumed", w.counts["resumed"])
 	}
 }
 
-// The largest user may be an ordinary training on a node that was nearly full.
+// The gang that uses the most disk may be an ordinary training job on a node that was already nearly full, so it gets
+// another attempt.
 func TestDiskPressure_OffenderRetriesElsewhere(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	full := keepers[0].node
 	w.send(msg.DriverUp{UUIDs: full.uuids, Disk: filledBy(keepers[0])})
 	w.send(msg.DriverUp{UUIDs: full.uuids})
@@ -94,7 +95,7 @@ func TestDiskPressure_OffenderRetriesElsewhere(t *testing.T) {
 func TestDiskPressure_IdleLanesCloseBeforeAGangIsStopped(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.runSteps = 1000
-	id, keepers := w.running(2, noRetries(4, 4))
+	id, keepers := w.startGang(2, noRetrySpec(4, 4))
 	idle := w.startLongRun(simSpec(2, 2))
 	w.send(w.cancelRequest(idle))
 	w.await(idle, gang.Cancelled)
@@ -106,11 +107,11 @@ func TestDiskPressure_IdleLanesCloseBeforeAGangIsStopped(t *testing.T) {
 	w.await(id, gang.Failed)
 }
 
-// The files of a reused lane may be an earlier gang's.
+// The files that fill a reused lane's disk may belong to an earlier gang.
 func TestDiskPressure_ReusedLaneGivesOneMoreAttempt(t *testing.T) {
 	w := modelWorld(t, 1)
-	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
-	id := w.startLongRun(noRetries(8, 8))
+	w.wantSuccessInAttempt(w.submit(simSpec(8, 8)), 1)
+	id := w.startLongRun(noRetrySpec(8, 8))
 	for range 2 {
 		w.await(id, gang.Running)
 		k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
@@ -157,7 +158,7 @@ func TestDiskPressure_AttributesFailures(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 1, 2, 2)
-			id, keepers := w.running(2, noRetries(16, 8))
+			id, keepers := w.startGang(2, noRetrySpec(16, 8))
 			run := keepers[1].run
 			for _, in := range c.reports(keepers[1], keepers[0]) {
 				w.send(in)
@@ -173,16 +174,16 @@ func TestDiskPressure_AttributesFailures(t *testing.T) {
 
 func TestDiskPressure_LaneThatCannotStartSpendsNoRetry(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
-	id := w.submit(noRetries(8, 8))
+	id := w.submit(noRetrySpec(8, 8))
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
 	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
 }
 
 func TestDiskPressure_OldEvidenceExplainsNothing(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
-	spec := noRetries(8, 8)
+	spec := noRetrySpec(8, 8)
 	w.runSteps = 1000
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.send(msg.KeeperDiskPressure{Keeper: keepers[0].id(), Pressure: fullDisk})
 	w.tickFor(2 * time.Minute)
 	w.failAttempt(keepers[0], "crash")
@@ -192,7 +193,7 @@ func TestDiskPressure_OldEvidenceExplainsNothing(t *testing.T) {
 // A program can fill a disk in a place whose usage is not measured.
 func TestDiskPressure_FreeAttemptsAreLimited(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
-	g := w.core.gangs.Get(w.startLongRun(noRetries(8, 8)))
+	g := w.core.gangs.Get(w.startLongRun(noRetrySpec(8, 8)))
 	var got []failure.Kind
 	for !g.State().Terminal() && len(got) < 10 {
 		w.await(g.ID(), gang.Running)

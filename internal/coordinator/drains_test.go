@@ -17,7 +17,7 @@ func TestDrainGuard_AllocationStaysUntilAJobHoldsTheNode(t *testing.T) {
 
 	for w.counts["hold "+k.node.id] == 0 {
 		if w.jobs[k.job] == nil {
-			t.Fatalf("the lane's job was purged before the node was held\n%s", w.tail())
+			t.Fatalf("the lane's job was purged before the node was held\n%s", w.traceTail())
 		}
 		w.runWithReports(time.Second)
 	}
@@ -29,16 +29,16 @@ func TestDrainGuard_AllocationStaysUntilAJobHoldsTheNode(t *testing.T) {
 
 func TestDrainGuard_AllocationIsPurgedForAQueuedGang(t *testing.T) {
 	w, _, keepers := programWorld(t, 1, 1)
-	w.submit(tiered("background", 8, 8))
+	w.submit(tierSpec("background", 8, 8))
 	w.failAndLinger(keepers[0])
 	if w.jobs[keepers[0].job] != nil {
-		t.Error("the lane's job was not purged at once")
+		t.Error("the lane's job was not purged immediately")
 	}
 }
 
 func TestDrainGuard_IdleLaneIsPurgedForAPlacedGang(t *testing.T) {
 	w := warmWorld(t, 35, 1, 1)
-	first, keepers := w.running(1, simSpec(8, 8))
+	first, keepers := w.startGang(1, simSpec(8, 8))
 	w.await(first, gang.Succeeded)
 	k := keepers[0]
 	k.hung = true
@@ -49,19 +49,20 @@ func TestDrainGuard_IdleLaneIsPurgedForAPlacedGang(t *testing.T) {
 	w.send(msg.KeeperClosed{Keeper: k.id()})
 	w.flush()
 	if w.jobs[k.job] != nil {
-		t.Error("the lane's job was not purged at once")
+		t.Error("the lane's job was not purged immediately")
 	}
 }
 
-// The victim of a preemption is queued, so no allocation stays when the preemptor ends.
+// The victim of a preemption is queued, so no lane's allocation is kept when the preemptor ends. Only a hold job can
+// then make a drain wait for the victim's upload.
 func TestDrainGuard_JobHoldsANodeWithALocalSaveBesideOpenLanes(t *testing.T) {
 	w := newLocalWorld(t)
 	draft := w.submit(checkpointedSpec("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
 	w.saveAfter(0)
-	w.until(2, "the draft", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
+	w.until(2, "the preemptor runs", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
 	for _, k := range w.members {
-		w.hello(k.node)
+		w.reportHost(k.node)
 	}
 	w.runWithReports(time.Second)
 	for _, k := range w.members {
@@ -78,6 +79,6 @@ func (w *world) failAndLinger(k *simKeeper) {
 	}
 	delete(w.keepers, k.lane)
 	w.send(msg.KeeperClosed{Keeper: k.id()})
-	w.hello(k.node)
+	w.reportHost(k.node)
 	w.flush()
 }

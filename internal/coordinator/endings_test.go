@@ -12,7 +12,7 @@ import (
 // subscribe sends the subscribers, as the loop does at the start of each term.
 func (w *world) subscribe() { w.send(msg.Subscribers{Tenants: []string{simSpec(1, 1).Tenant}}) }
 
-func (w *world) unannounced() (ids []gang.ID) {
+func (w *world) unannouncedIDs() (ids []gang.ID) {
 	for _, e := range w.core.View().Unannounced(100) {
 		ids = append(ids, e.ID)
 	}
@@ -24,18 +24,18 @@ func TestEndings_StayInConsulUntilTheyAreAnnounced(t *testing.T) {
 	w.subscribe()
 	first := w.runToSuccess(1)[0]
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	later := w.runToSuccess(3) // nobody subscribes in this term
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
+	later := w.runToSuccess(3) // no tenant subscribes in this term
 	w.until(2, "a later gang is archived", func() bool { return w.core.gangs.Get(later[0]) == nil })
-	if got := w.unannounced(); !slices.Equal(got, []gang.ID{first}) {
+	if got := w.unannouncedIDs(); !slices.Equal(got, []gang.ID{first}) {
 		t.Fatalf("unannounced: %q, want %q", got, first)
 	}
 	w.send(msg.EndingsAnnounced{IDs: []gang.ID{first}})
 	w.restart(2)
-	if got := w.unannounced(); len(got) > 0 {
+	if got := w.unannouncedIDs(); len(got) > 0 {
 		t.Errorf("the next leader announces %q again", got)
 	}
-	w.until(2, "it is archived", func() bool { return w.core.gangs.Get(first) == nil })
+	w.until(2, "the gang is archived", func() bool { return w.core.gangs.Get(first) == nil })
 }
 
 func TestEndings_SkipVideosAndOtherTenants(t *testing.T) {
@@ -46,12 +46,12 @@ func TestEndings_SkipVideosAndOtherTenants(t *testing.T) {
 	foreign.Tenant = "globex"
 	w.awaitSuccess(w.submit(ofVideo))
 	w.awaitSuccess(w.submit(foreign))
-	if got := w.unannounced(); len(got) > 0 {
+	if got := w.unannouncedIDs(); len(got) > 0 {
 		t.Errorf("unannounced: %q", got)
 	}
 }
 
-func TestEndings_AnArrayEndsOnceWhereverItsCancellationIsCutOff(t *testing.T) {
+func TestEndings_ArrayEndsOnceDespiteInterruptedCancellation(t *testing.T) {
 	for committed, total := 0, 1; committed <= total; committed++ {
 		w := warmWorld(t, 4, 2, 2)
 		w.subscribe()
@@ -59,7 +59,7 @@ func TestEndings_AnArrayEndsOnceWhereverItsCancellationIsCutOff(t *testing.T) {
 		array := w.core.gangs.Get(ids[0]).Array().ID
 		w.send(msg.ArrayRequest{ID: array, Action: gang.HoldArray})
 		w.awaitSuccess(ids[0])
-		if got := w.unannounced(); len(got) > 0 {
+		if got := w.unannouncedIDs(); len(got) > 0 {
 			t.Fatalf("unannounced after one element: %q", got)
 		}
 		batches := w.core.Step(w.now, msg.ArrayRequest{ID: array, Action: gang.CancelArray}).Batches
@@ -69,7 +69,7 @@ func TestEndings_AnArrayEndsOnceWhereverItsCancellationIsCutOff(t *testing.T) {
 		}
 		w.failOver()
 		w.subscribe()
-		if got := w.unannounced(); (len(got) > 0) != (committed == total) {
+		if got := w.unannouncedIDs(); (len(got) > 0) != (committed == total) {
 			t.Errorf("unannounced after %d of %d transactions: %q", committed, total, got)
 		}
 		w.send(msg.ArrayRequest{ID: array, Action: gang.CancelArray})

@@ -15,7 +15,7 @@ func TestErrorClasses_MatchRunnerProtocol(t *testing.T) {
 		msg.ClassAmbiguousResume: runner.ClassAmbiguousResume,
 	} {
 		if ours != theirs {
-			t.Errorf("the core calls %q what the protocol calls %q", ours, theirs)
+			t.Errorf("the core's error class is %q, want the runner protocol's %q", ours, theirs)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 var outages = map[string]func(*world, []*simKeeper){
 	"failover": func(w *world, keepers []*simKeeper) {
 		for _, k := range keepers {
-			k.cut = true
+			k.disconnected = true
 			k.node.silent = true
 		}
 		w.restart(2)
@@ -30,9 +30,9 @@ func TestExit_IsFinalAlthoughAPreemptionFollows(t *testing.T) {
 		preempted := func(t *testing.T) (*world, gang.ID, []*simKeeper) {
 			w, id, keepers := programWorld(t, 2, c.members)
 			for _, k := range keepers {
-				k.hung = true // it postpones the stop
+				k.hung = true // the keeper does not act on the stop order yet
 			}
-			w.stopForOther(id, scheduler.Hard)
+			w.forcePreemption(id, scheduler.Hard)
 			w.wantAttempt(id, gang.Preempting, 1)
 			return w, id, keepers
 		}
@@ -50,7 +50,7 @@ func TestExit_IsFinalAlthoughAPreemptionFollows(t *testing.T) {
 				w.send(w.exitUnreported(k, c.code))
 			}
 			for _, k := range keepers {
-				w.rejoin(k.node)
+				w.reconnectNode(k.node)
 			}
 			w.wantOwnExit(id, keepers, c.code)
 		})
@@ -61,7 +61,7 @@ func TestExit_OfOnlySomeMembersDoesNotSurviveAPreemption(t *testing.T) {
 	w, id, keepers := programWorld(t, 2, 2)
 	w.exitAndReport(keepers[0], 0)
 	w.flush()
-	w.stopForOther(id, scheduler.Hard)
+	w.forcePreemption(id, scheduler.Hard)
 	w.await(id, gang.Queued)
 	if r := w.core.gangs.Get(id).Record(); r.Exited != nil || len(r.PartialAttempts()) != 1 {
 		t.Errorf("the record is %+v", r)
@@ -72,14 +72,14 @@ func TestExit_OfOneMemberDoesNotPreventPreemption(t *testing.T) {
 	w := warmWorld(t, 35, 2, 2)
 	w.noProtocol = true
 	w.runSteps = 1_000_000
-	id, keepers := w.running(2, tiered("background", 16, 8))
+	id, keepers := w.startGang(2, tierSpec("background", 16, 8))
 	k := keepers[1]
 	w.send(msg.KeeperResult{Keeper: k.id(), Run: k.run, Exited: true})
 	w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}) // its lane stays open
 	k.run = msg.Run{}
 	w.flush()
 
-	urgent := w.submit(tiered("interactive", 16, 8))
+	urgent := w.submit(tierSpec("interactive", 16, 8))
 	w.await(urgent, gang.Running)
 	w.wantAttempt(id, gang.Queued, 1)
 }
@@ -121,7 +121,7 @@ func TestExit_AfterTheCheckpointSignalKilledAPeerIsNoFailure(t *testing.T) {
 	w.exitAndReport(keepers[2], 1)
 	w.wantAttempt(id, gang.Preempting, 1)
 	if failures := w.core.gangs.Get(id).Failures(); failures != 0 {
-		t.Errorf("it has used %d retries", failures)
+		t.Errorf("the gang has used %d retries", failures)
 	}
 }
 
@@ -131,9 +131,9 @@ func TestExit_OfMemberZeroSurvivesAPreemptionIfItEndsTheGang(t *testing.T) {
 	spec := simSpec(16, 8)
 	spec.Tier = "background"
 	spec.EndWithMemberZero = true
-	id, keepers := w.running(2, spec)
-	keepers[0].hung = true // it postpones the stop
-	w.stopForOther(id, scheduler.Hard)
+	id, keepers := w.startGang(2, spec)
+	keepers[0].hung = true // the keeper does not act on the stop order yet
+	w.forcePreemption(id, scheduler.Hard)
 	w.exitAndReport(keepers[0], 0)
 	w.wantOwnExit(id, keepers[:1], 0)
 }
@@ -141,10 +141,10 @@ func TestExit_OfMemberZeroSurvivesAPreemptionIfItEndsTheGang(t *testing.T) {
 // Member 1 exits first. Its peer fails as a consequence, or succeeds too.
 func TestRecordedExits_DecideInAnyOrder(t *testing.T) {
 	orders := map[string][]string{
-		"Nomad first":            {"nomad", "host 1", "host 0"},
-		"Nomad last":             {"host 1", "host 0", "nomad"},
-		"the peer first":         {"host 0", "nomad", "host 1"},
-		"Nomad is down for long": {"host 0", "host 1"},
+		"Nomad first":           {"nomad", "host 1", "host 0"},
+		"Nomad last":            {"host 1", "host 0", "nomad"},
+		"the peer's host first": {"host 0", "nomad", "host 1"},
+		"Nomad never reports":   {"host 0", "host 1"},
 	}
 	for outage, begin := range outages {
 		for name, order := range orders {
@@ -161,9 +161,9 @@ func TestRecordedExits_DecideInAnyOrder(t *testing.T) {
 							w.send(first)
 							w.send(second)
 						case "host 0":
-							w.rejoin(keepers[0].node)
+							w.reconnectNode(keepers[0].node)
 						case "host 1":
-							w.rejoin(keepers[1].node)
+							w.reconnectNode(keepers[1].node)
 						}
 					}
 					w.wantOwnExit(id, keepers, code)
@@ -177,9 +177,9 @@ func TestRecordedExit_StopsAPeerThatReconnects(t *testing.T) {
 	w, id, keepers := programWorld(t, 5, 2)
 	outages["failover"](w, keepers)
 	w.send(w.exitUnreported(keepers[1], 7))
-	w.rejoin(keepers[1].node)
+	w.reconnectNode(keepers[1].node)
 	w.runWithReports(30 * time.Second)
-	w.rejoin(keepers[0].node)
+	w.reconnectNode(keepers[0].node)
 	w.wantOwnExit(id, keepers, 7)
 }
 
@@ -187,21 +187,21 @@ func TestRecordedExit_DoesNotHideALostPeer(t *testing.T) {
 	w, id, keepers := programWorld(t, 5, 2)
 	outages["failover"](w, keepers)
 	w.send(w.exitUnreported(keepers[1], 1))
-	w.rejoin(keepers[1].node)
+	w.reconnectNode(keepers[1].node)
 	w.runWithReports(130 * time.Second)
 	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 	w.await(id, gang.Running)
 }
 
 func TestRecordedExit_IsNotAwaitedForever(t *testing.T) {
-	for name, hostReturns := range map[string]bool{"the host has none": true, "the host is gone": false} {
+	for name, hostReturns := range map[string]bool{"the host has no recorded exit": true, "the host is gone": false} {
 		t.Run(name, func(t *testing.T) {
 			w, id, keepers := programWorld(t, 5, 1)
 			outages["failover"](w, keepers)
 			w.send(w.exitUnreported(keepers[0], 137))
 			keepers[0].node.spool = simSpool{}
 			if hostReturns {
-				w.rejoin(keepers[0].node)
+				w.reconnectNode(keepers[0].node)
 				w.flush()
 			} else {
 				w.runWithReports(130 * time.Second)
@@ -233,7 +233,7 @@ func TestRecordedExit_OvertakesABrokenStream(t *testing.T) {
 		if nomadFirst {
 			w.send(ended)
 		}
-		w.rejoin(k.node)
+		w.reconnectNode(k.node)
 		w.flush()
 		w.send(ended)
 		w.wantOwnExit(id, keepers, 7)

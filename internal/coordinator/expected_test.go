@@ -6,7 +6,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The intervals and limits that the tests expect of each package.
+// These are the intervals and limits that the tests expect. They mirror unexported constants of the packages that the
+// comments name.
 const (
 	planInterval  = 2 * time.Second  // autoscale
 	yieldInterval = 10 * time.Second // blockedjobs

@@ -22,7 +22,7 @@ func (w *world) wantWaitReason(id gang.ID, code client.WaitCode, facts ...string
 	if s := w.core.View().Gang(id); s.Code != code || !mentions(s.Reason, facts...) {
 		w.t.Fatalf("gang is %s with code %q: %s; want %q with %q (%s)", s.State, s.Code, s.Reason, code, facts, s.Why)
 	}
-	// The metrics split the reason "held" by its cause.
+	// The metrics count a held gang under the cause of its hold, so skip that code.
 	if counted := w.waitingByReason(); code != "" && code != client.WaitHeld && counted[code] == 0 {
 		w.t.Fatalf("the metrics count no gang with reason %q: %v", code, counted)
 	}
@@ -39,11 +39,11 @@ func (w *world) wantVerdict(id gang.ID, kind failure.Kind, party gang.Party, ret
 	w.t.Helper()
 	rec := w.core.gangs.Get(id).Record()
 	if len(rec.Attempts) == 0 || rec.Attempts[0].Failure != string(kind) || rec.Attempts[0].Party != party || rec.Failures != retries {
-		w.t.Fatalf("%d retries spent, attempts %+v; want %d and %s of the %s", rec.Failures, rec.Attempts, retries, kind, party)
+		w.t.Fatalf("%d retries spent, attempts %+v; want %d retries and failure %s, blamed on the %s", rec.Failures, rec.Attempts, retries, kind, party)
 	}
 }
 
-func TestGangsWaitForAStoppedTemplate(t *testing.T) {
+func TestStoppedTemplate_HoldsItsGangs(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
 	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
@@ -55,11 +55,11 @@ func TestGangsWaitForAStoppedTemplate(t *testing.T) {
 	w.wantWaitReason(first, client.WaitTemplateUnavailable, "ddim", "stopped")
 	w.wantWaitReason(second, client.WaitTemplateUnavailable, "ddim", "stopped")
 	w.templateErr = nil
-	w.succeedsIn(first, 2)
-	w.succeedsIn(second, 1)
+	w.wantSuccessInAttempt(first, 2)
+	w.wantSuccessInAttempt(second, 1)
 }
 
-func TestStoppedTemplateIsNoticedWithoutALaunch(t *testing.T) {
+func TestStoppedTemplate_IsNoticedWithoutALaunch(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	w.startLongRun(simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
@@ -71,35 +71,35 @@ func TestStoppedTemplateIsNoticedWithoutALaunch(t *testing.T) {
 	w.until(2, "the next leader's hold", held)
 }
 
-// uploading runs a gang whose result waits for the blob store.
-func (w *world) uploading(cause string) (gang.ID, *simKeeper) {
+// startStuckUpload runs a gang until the upload of its result fails with the given cause, and waits for the blob store.
+func (w *world) startStuckUpload(cause string) (gang.ID, *simKeeper) {
 	spec := simSpec(8, 8)
 	spec.Tier = "background"
 	spec.MaxRun = time.Minute
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	k := keepers[0]
 	w.send(msg.KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
 	w.send(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: cause})
 	return id, k
 }
 
-func TestResultWaitsForTheBlobStore(t *testing.T) {
+func TestResult_WaitsForTheBlobStore(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	cause := strings.Repeat("wrapped: ", 100) + "connection refused"
-	id, k := w.uploading(cause)
+	id, k := w.startStuckUpload(cause)
 	preemptor := w.submit(simSpec(8, 8))
 	w.elapse(50 * time.Minute) // beyond max_run and finish_timeout
 	w.wantWaitReason(id, client.WaitBlobStore, cause)
 	w.wantProblem(string(id), cause)
 	w.send(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: ""})
 	w.wantWaitReason(id, "")
-	w.succeedsIn(id, 1)
-	w.succeedsIn(preemptor, 1)
+	w.wantSuccessInAttempt(id, 1)
+	w.wantSuccessInAttempt(preemptor, 1)
 }
 
-func TestResultWaitIsLimited(t *testing.T) {
+func TestResultWait_IsLimited(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
-	id, _ := w.uploading(strings.Repeat("wrapped: ", 100) + "connection refused")
+	id, _ := w.startStuckUpload(strings.Repeat("wrapped: ", 100) + "connection refused")
 	w.elapse(defaultOutageTimeout)
 	w.wantVerdict(id, failure.ResultLost, gang.PartyService, 1)
 	if why := w.core.gangs.Get(id).Why(); !mentions(why, "outage_timeout", "connection refused") {
@@ -107,14 +107,14 @@ func TestResultWaitIsLimited(t *testing.T) {
 	}
 }
 
-func TestDownloadOutageSpendsNoRetry(t *testing.T) {
+func TestDownloadOutage_SpendsNoRetry(t *testing.T) {
 	for name, end := range map[string]func(*world, *gangs.Gang){
-		"it lasts":        func(w *world, _ *gangs.Gang) { w.elapse(2 * time.Minute) },
-		"a peer gives up": func(w *world, g *gangs.Gang) { w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()}) },
+		"the outage continues": func(w *world, _ *gangs.Gang) { w.elapse(2 * time.Minute) },
+		"a peer gives up":      func(w *world, g *gangs.Gang) { w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 1, 2, 2)
-			g := w.downloading()
+			g := w.startDownloadingGang()
 			w.send(msg.KeeperStoreWait{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Result: false, Err: "connection refused"})
 			w.elapse(downloadOutageTimeout - 2*time.Minute)
 			w.wantWaitReason(g.ID(), client.WaitBlobStore, "member 1")
@@ -124,17 +124,17 @@ func TestDownloadOutageSpendsNoRetry(t *testing.T) {
 	}
 }
 
-func TestDelayedPublicationIsExplained(t *testing.T) {
+func TestDelayedPublication_IsExplained(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	id := w.submit(simSpec(8, 8))
 	w.await(id, gang.Finishing)
 	w.send(msg.Published{Run: msg.Run{Gang: id, Attempt: 1}, Err: errors.New("connection refused")})
 	w.wantWaitReason(id, client.WaitBlobStore, "connection refused")
 	w.wantProblem("publish")
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 }
 
-func TestFailedSelfCheckExcludesANodeUntilItRecovers(t *testing.T) {
+func TestFailedSelfCheck_ExcludesANodeUntilItRecovers(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	id := w.submit(simSpec(8, 8))
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, Problem: "no space left"})
@@ -144,15 +144,15 @@ func TestFailedSelfCheckExcludesANodeUntilItRecovers(t *testing.T) {
 		t.Fatalf("node is %s (%s), gang is %s", n.State, n.Why, w.state(id))
 	}
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids})
-	w.succeedsIn(id, 2)
+	w.wantSuccessInAttempt(id, 2)
 }
 
-func TestFailingGangsExcludeNoNode(t *testing.T) {
+func TestFailingGangs_ExcludeNoNode(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
 	for range 20 {
-		id, keepers := w.running(2, spec)
+		id, keepers := w.startGang(2, spec)
 		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "io", Retryable: true, Message: "no space left on device"})
 		w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
 		if n := w.core.View().Nodes()[0]; n.State != client.NodeReady {
@@ -161,7 +161,7 @@ func TestFailingGangsExcludeNoNode(t *testing.T) {
 	}
 }
 
-func TestChangedRulesAreReported(t *testing.T) {
+func TestChangedRules_AreReported(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	w.startLongRun(simSpec(8, 8))
 	spec := simSpec(8, 8)
@@ -182,16 +182,16 @@ func TestChangedRulesAreReported(t *testing.T) {
 	w.wantProblem("guaranteed 9", "8")
 }
 
-func TestHealthCheckEndsOnlyItsOwnQuarantine(t *testing.T) {
+func TestHealthCheck_EndsOnlyItsOwnQuarantine(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	w.divergeOnce("alice")
 	q := w.core.View().Quarantines()[0]
 	w.send(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since - 1})
-	if len(w.inQuarantine()) != 1 || q.NodeID != w.nodes[0].id {
-		t.Fatalf("quarantine %+v; left: %v", q, w.inQuarantine())
+	if len(w.quarantinedGPUs()) != 1 || q.NodeID != w.nodes[0].id {
+		t.Fatalf("quarantine %+v; left: %v", q, w.quarantinedGPUs())
 	}
 	w.send(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since})
-	if len(w.inQuarantine()) != 0 {
+	if len(w.quarantinedGPUs()) != 0 {
 		t.Error("the quarantine did not end")
 	}
 }

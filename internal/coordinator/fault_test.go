@@ -13,10 +13,10 @@ import (
 // A failover can drop finished gangs while it iterates over all gangs. It must not skip any.
 func TestFailover_SkipsNoGangWhileDroppingOthers(t *testing.T) {
 	w := readyWorld(t, 101, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	k.hung = true
-	other, _ := w.running(2, simSpec(8, 8))
+	other, _ := w.startGang(2, simSpec(8, 8))
 	w.send(msg.CancelRequest{ID: id, Reply: 900}) // it stays in Stopping, because its keeper hangs
 	// Corrupt the lane's record.
 	key := gang.LaneKey(k.node.id, k.lane)
@@ -45,9 +45,9 @@ func TestNodeWithNewID_KeepsItsLanes(t *testing.T) {
 	for _, oldIs := range []string{"ready", "down", "removed"} {
 		t.Run(oldIs, func(t *testing.T) {
 			w := readyWorld(t, 102, 1, 1)
-			id, keepers := w.running(1, simSpec(8, 8))
+			id, keepers := w.startGang(1, simSpec(8, 8))
 			k := keepers[0]
-			old := w.view(0, 1)
+			old := w.nodeView(0, 1)
 			fresh := old
 			fresh.ID = "node-again"
 			switch oldIs {
@@ -60,11 +60,11 @@ func TestNodeWithNewID_KeepsItsLanes(t *testing.T) {
 			}
 			w.send(msg.NodeChanged{Node: fresh})
 			if w.state(id) != gang.Running {
-				t.Fatalf("it is %s", w.state(id))
+				t.Fatalf("the gang is %s", w.state(id))
 			}
 			next := w.submit(simSpec(8, 8))
 			if w.state(next) != gang.Queued {
-				t.Errorf("on the GPUs %v on which %s runs in lane %s, %s is %s in %+v", k.uuids, id, k.lane, next, w.state(next), w.core.gangs.Get(next).Members())
+				t.Errorf("GPUs %v are in use by gang %s in lane %s, but gang %s is %s on %+v; want it queued", k.uuids, id, k.lane, next, w.state(next), w.core.gangs.Get(next).Members())
 			}
 		})
 	}
@@ -73,7 +73,7 @@ func TestNodeWithNewID_KeepsItsLanes(t *testing.T) {
 // A keeper can report that Nomad stopped it before Nomad reports the preemption.
 func TestNomadPreemption_ReportedByKeeperFirst(t *testing.T) {
 	w := readyWorld(t, 103, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	w.send(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "killing"})
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
@@ -81,7 +81,7 @@ func TestNomadPreemption_ReportedByKeeperFirst(t *testing.T) {
 	delete(w.keepers, k.lane)
 	rec := w.core.gangs.Get(id).Record()
 	if !slices.Contains(rec.Avoid, k.node.id) || rec.BackoffUntil == 0 || !strings.Contains(rec.Why, "1234") {
-		t.Errorf("it avoids %v, backs off until %d, why %q", rec.Avoid, rec.BackoffUntil, rec.Why)
+		t.Errorf("the gang avoids %v, backs off until %d, why %q", rec.Avoid, rec.BackoffUntil, rec.Why)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestNomadPreemption_BeforeAdmissionSpendsNoRetry(t *testing.T) {
 
 func TestNomadPreemption_BackoffReasonNamesNoFailure(t *testing.T) {
 	w := readyWorld(t, 105, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.until(2, "queued", func() bool { return w.state(id) == gang.Queued })
@@ -127,19 +127,19 @@ func TestRunnerError_IsKeptWhenAPeerReportsFirstWithoutRetries(t *testing.T) {
 	w.send(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
 	if rec := w.core.gangs.Get(id).Record(); !strings.Contains(rec.Why, "bad_prompt") {
-		t.Errorf("it is %s: %s", rec.State, rec.Why)
+		t.Errorf("the gang is %s: %s", rec.State, rec.Why)
 	}
 }
 
 // Nomad reports an allocation as ended while its keeper is still running, as when a restarted plugin cannot recover the task.
 func TestEndedAllocation_StopsItsLiveKeeper(t *testing.T) {
 	w := readyWorld(t, 107, 1, 1)
-	_, keepers := w.running(1, simSpec(8, 8))
+	_, keepers := w.startGang(1, simSpec(8, 8))
 	k := keepers[0]
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Message: "failed to recover"}})
 	node := w.core.engine.Cluster().Node(k.node.id)
 	if w.keepers[k.lane] == k {
-		t.Errorf("the keeper was told nothing; of its node %v are free", node.Free().Indexes())
+		t.Errorf("the keeper was not stopped, and GPUs %v of its node are free", node.Free().Indexes())
 	}
 }
 
@@ -149,8 +149,8 @@ func TestRetention_KeepsALongGangAfterItEnds(t *testing.T) {
 	w := newWorld(t, 108, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	long, keepers := w.running(2, simSpec(8, 8))
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
+	long, keepers := w.startGang(2, simSpec(8, 8))
 	hung := keepers[0]
 	hung.hung = true // keeps it running
 	for range 2 {
@@ -158,8 +158,8 @@ func TestRetention_KeepsALongGangAfterItEnds(t *testing.T) {
 		w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	}
 	hung.hung = false
-	w.until(2, "the end of the long one", func() bool { return w.ended[long] != "" || w.core.gangs.Get(long) == nil })
+	w.until(2, "the end of the long gang", func() bool { return w.ended[long] != "" || w.core.gangs.Get(long) == nil })
 	if w.ended[long] != gang.Succeeded || w.core.gangs.Get(long) == nil {
-		t.Errorf("its record never said how it ended (%q), and it is gone: %t; published: %v", w.ended[long], w.core.gangs.Get(long) == nil, w.manifest[long].Artifact != nil)
+		t.Errorf("the long gang's stored outcome = %q, deleted = %t, published = %v; want it succeeded and retained", w.ended[long], w.core.gangs.Get(long) == nil, w.manifest[long].Artifact != nil)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-func TestFaultsCountForADay(t *testing.T) {
+func TestGPUFaults_ExpireAfterADay(t *testing.T) {
 	w := readyWorld(t, 60, 1, 1)
 	n := w.nodes[0]
 	faults := func() (all []int) {
@@ -28,12 +28,12 @@ func TestFaultsCountForADay(t *testing.T) {
 	w.send(msg.Inventory{GPUs: gpus}) // still unhealthy, which is not a new fault
 	w.send(msg.Inventory{GPUs: n.gpus()})
 	if got, want := faults(), []int{0, 0, 1, 0, 0, 0, 0, 0}; !slices.Equal(got, want) {
-		t.Fatalf("after one failed: faults %v, want %v", got, want)
+		t.Fatalf("after one GPU failed: faults %v, want %v", got, want)
 	}
 	id := w.submit(simSpec(2, 2))
 	w.until(1, "the start", func() bool { return w.state(id) == gang.Running })
 	if got := w.core.gangs.Get(id).Members()[0].GPUs; !slices.Equal(got, []int{4, 5}) && !slices.Equal(got, []int{0, 1}) {
-		t.Errorf("it runs on GPUs %v, though others had no fault", got)
+		t.Errorf("the gang runs on GPUs %v, though others had no fault", got)
 	}
 	w.core.stopper.loseLane(w.core.lanes.All()[0], "its keeper is gone")
 	if got, want := faults(), []int{1, 1, 1, 0, 0, 0, 0, 0}; !slices.Equal(got, want) {
@@ -49,14 +49,14 @@ func TestFaultsCountForADay(t *testing.T) {
 func TestOtherJobs_ResourcesAreUnavailableToGangs(t *testing.T) {
 	w := readyWorld(t, 61, 1, 1)
 	uuid := w.nodes[0].uuids[3]
-	v := w.view(0, 1)
+	v := w.nodeView(0, 1)
 	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 96 << 10}
 	v.Foreign = cluster.Room{CPUMHz: 500, MemoryMiB: 84 << 10}
 	v.HeldBy = map[string]string{uuid: "notebook"}
 	w.send(msg.NodeChanged{Node: v})
 	n := w.core.View().Nodes()[0]
 	if g := n.GPUs[3]; g.Healthy || g.Job != "notebook" || g.Reason != "held by Nomad job notebook" || n.Free != 7 {
-		t.Errorf("%d GPUs are free; the one that is held: %+v", n.Free, g)
+		t.Errorf("%d GPUs are free, want 7; the GPU of the other job is %+v", n.Free, g)
 	}
 	// An unhealthy GPU is not shown as held by a job, whatever reason the device plugin gives.
 	unhealthy := w.nodes[0].gpus()
@@ -73,12 +73,12 @@ func TestOtherJobs_ResourcesAreUnavailableToGangs(t *testing.T) {
 	id := w.submit(spec)
 	code, reason, _, waits := w.core.engine.Explainer(w.core.step.Now()).Explain(id)
 	if want := "12 GiB"; !waits || code != client.WaitCapacity || !strings.Contains(reason, want) {
-		t.Errorf("it waits (%t) for %s: %q, want %q", waits, code, reason, want)
+		t.Errorf("the gang waits = %t with code %s and reason %q, want a wait for capacity that mentions %q", waits, code, reason, want)
 	}
 	v.Foreign = cluster.Room{}
 	v.HeldBy = nil
 	w.send(msg.NodeChanged{Node: v})
-	w.until(1, "its end", func() bool { return w.state(id) == gang.Succeeded })
+	w.until(1, "the gang's end", func() bool { return w.state(id) == gang.Succeeded })
 }
 
 // faultsOf returns the fault count that operators see for a GPU.

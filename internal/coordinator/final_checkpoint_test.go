@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// succeededWithFinalCheckpoint runs a gang whose member 1 stores a part, and fails over before member 0 ends.
-func (w *world) succeededWithFinalCheckpoint(spec gang.Spec) *gangs.Gang {
-	id, keepers := w.running(2, spec)
+// runToFinalCheckpoint runs a gang whose member 1 stores a part, and fails over before member 0 ends.
+func (w *world) runToFinalCheckpoint(spec gang.Spec) *gangs.Gang {
+	id, keepers := w.startGang(2, spec)
 	w.send(msg.KeeperResult{Keeper: keepers[1].id(), Run: keepers[1].run, FinalPart: true})
 	w.restart(2)
 	w.until(2, "success, and the deletion of other checkpoints", func() bool {
@@ -24,7 +24,7 @@ func (w *world) succeededWithFinalCheckpoint(spec gang.Spec) *gangs.Gang {
 
 func TestFinalCheckpoint_IsKeptWithoutAQueueSlot(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	g := w.succeededWithFinalCheckpoint(simSpec(16, 8)) // it has no checkpoint block
+	g := w.runToFinalCheckpoint(simSpec(16, 8)) // it has no checkpoint block
 	if f := g.FinalCheckpoint(); f == nil || f.Until != 0 {
 		t.Fatalf("got the final checkpoint %+v, want one without a limit", f)
 	}
@@ -37,13 +37,13 @@ func TestFinalCheckpoint_CanBeResumedFromTheArchiveUntilItExpires(t *testing.T) 
 	w := readyWorld(t, 1, 2, 2)
 	spec := simSpec(16, 8)
 	spec.Checkpoint = &gang.Checkpoint{Retain: new(time.Hour)}
-	g := w.succeededWithFinalCheckpoint(spec)
+	g := w.runToFinalCheckpoint(spec)
 	archived := map[gang.ID]ganginfo.Status{g.ID(): *w.core.View().Gang(g.ID())}
 	w.core.gangs.Remove(g)
 	resume := func(tenant string) ([]*gangs.Gang, error) {
-		heir := resuming(g.ID())
-		heir.Tenant = tenant
-		return w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{heir}, ResumeSources: archived})
+		resumer := resumeSpec(g.ID())
+		resumer.Tenant = tenant
+		return w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{resumer}, ResumeSources: archived})
 	}
 
 	if _, err := resume("stranger"); !isRefusal(err, "resume_from") {

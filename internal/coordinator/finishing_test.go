@@ -25,9 +25,9 @@ func finishingWorld(t *testing.T, nodes, members int) (*world, gang.ID, []*simKe
 func TestFinishing_HoldsNoGPUsAndIsNoVictim(t *testing.T) {
 	w, id, keepers := finishingWorld(t, 2, 2)
 	if reason := w.core.View().Gang(id).Reason; reason != "" {
-		t.Errorf("a short upload is explained: %s", reason)
+		t.Errorf("a short upload should have no wait reason, but has: %s", reason)
 	}
-	w.running(2, tiered("interactive", 16, 8))
+	w.startGang(2, tierSpec("interactive", 16, 8))
 	w.wantOwnExit(id, keepers, 0)
 }
 
@@ -100,13 +100,13 @@ func TestFinishing_OutlastsOtherFaults(t *testing.T) {
 		"a restart of the driver plugin": func(w *world, k *simKeeper) {
 			w.disconnect(k)
 			w.runWithReports(90 * time.Second)
-			w.rejoin(k.node)
+			w.reconnectNode(k.node)
 		},
 		"an upgrade of Nomad that the keeper outlives": func(w *world, k *simKeeper) {
 			k.node.silent = true
 			w.send(msg.DriverDown{UUIDs: k.node.uuids})
 			w.runWithReports(4 * time.Minute)
-			w.rejoin(k.node)
+			w.reconnectNode(k.node)
 		},
 		"the loss of a node that has uploaded": func(w *world, k *simKeeper) {
 			w.upload(k, k.run)
@@ -141,7 +141,7 @@ func TestStatus_ShowsTheUploadOfAFailedGang(t *testing.T) {
 	w.upload(keepers[0], keepers[0].run)
 	w.flush()
 	if w.core.View().Gang(id).AwaitsUpload {
-		t.Error("it awaits a finished upload")
+		t.Error("the gang awaits a finished upload")
 	}
 }
 
@@ -159,7 +159,7 @@ func TestFinishing_CanBeCancelledOnlyWhileItsUploadIsStuck(t *testing.T) {
 	}
 }
 
-func TestDependant_AvoidsAKeeperThatCannotReadItsInput(t *testing.T) {
+func TestDependent_AvoidsAKeeperThatCannotReadItsInput(t *testing.T) {
 	w, id, keepers := finishingWorld(t, 2, 1)
 	w.upload(keepers[0], keepers[0].run)
 	w.await(id, gang.Succeeded)
@@ -167,9 +167,9 @@ func TestDependant_AvoidsAKeeperThatCannotReadItsInput(t *testing.T) {
 		g := w.core.gangs.Get(w.submit(stageSpec("next", "", gang.Dependency{Gang: string(id), Input: input})))
 		w.until(2, "a keeper", func() bool { return len(g.Members()) > 0 && w.keepers[g.Members()[0].Lane] != nil })
 		old := w.keepers[g.Members()[0].Lane]
-		hello := w.mail[string(old.lane)][0].(msg.KeeperAdmit)
+		hello := w.inbox[string(old.lane)][0].(msg.KeeperAdmit)
 		hello.Protocol = gang.DeliveryProtocol - 1
-		w.mail[string(old.lane)][0] = hello
+		w.inbox[string(old.lane)][0] = hello
 
 		w.await(g.ID(), gang.Running)
 		moved := g.Members()[0].Node != old.node.id

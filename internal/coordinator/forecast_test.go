@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// forecast runs a forecast as the leader does, and checks that it does not change the scheduler.
-func (w *world) forecast() {
+// runForecast runs a forecast as the leader does, and checks that it does not change the scheduler.
+func (w *world) runForecast() {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
 	result, err := w.core.View().ForecastJob().Run(noTimeLimit)
@@ -26,7 +26,8 @@ func (w *world) forecast() {
 	}
 }
 
-// wantStart checks the expected start in every view, to within 5 s. A wait of 0 means none.
+// wantStart checks a gang's expected start in every view, to within 5 s. want is the time from now, or 0 if no start
+// is expected.
 func (w *world) wantStart(id gang.ID, want time.Duration) {
 	w.t.Helper()
 	v := w.core.View()
@@ -38,16 +39,16 @@ func (w *world) wantStart(id gang.ID, want time.Duration) {
 	rows := v.Overview().Gangs
 	row := rows[slices.IndexFunc(rows, func(s ganginfo.Summary) bool { return s.ID == id })]
 	if row.Starts != o.Starts || got > 0 && o.Starts != gang.Millis(w.now.Add(got)) || v.Statuses([]gang.ID{id})[0].Reason != o.Reason {
-		w.t.Errorf("views disagree: %+v and %+v", row, o)
+		w.t.Errorf("the overview has %+v, which disagrees with the explanation %+v", row, o)
 	}
 }
 
 // reportSteps makes a single-member gang report its next steps, one per interval.
-func (w *world) reportSteps(k *simKeeper, steps, of int, each time.Duration) {
+func (w *world) reportSteps(k *simKeeper, steps, totalSteps int, interval time.Duration) {
 	for range steps {
-		w.tickFor(each)
+		w.tickFor(interval)
 		k.steps++
-		w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: of, RankStep: msg.RankStep{Rank: k.first, I: k.steps}})
+		w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: totalSteps, RankStep: msg.RankStep{Rank: k.firstRank, I: k.steps}})
 	}
 	w.send(msg.Tick{})
 }
@@ -69,18 +70,18 @@ func (w *world) setRules(change func(*scheduler.Config)) {
 	w.send(msg.Tick{})
 }
 
-// The reservation alone says 580 s: the rest of the default estimate of the running gang.
+// The scheduler's reservation alone would predict 580 s, which is the rest of the running gang's default estimate.
 func TestForecast_PreemptsWhenProtectionEnds(t *testing.T) {
 	w := readyWorld(t, 50, 1, 1)
 	w.setTiers(func(tier *scheduler.Tier) {
 		tier.Protected = 65 * time.Second
 		tier.MinShare = 0
 	})
-	w.running(1, tiered("background", 8, 8))
+	w.startGang(1, tierSpec("background", 8, 8))
 	w.tickFor(20 * time.Second)
-	video := w.submit(tiered("interactive", 8, 8))
+	video := w.submit(tierSpec("interactive", 8, 8))
 	w.wantStart(video, 45*time.Second)
-	w.forecast()
+	w.runForecast()
 	w.wantStart(video, 45*time.Second)
 }
 
@@ -89,7 +90,7 @@ func TestForecast_UsesReportedProgress(t *testing.T) {
 		estimate, want time.Duration
 		steps          int
 	}{
-		"no estimate":    {0, 47 * time.Second, 65}, // the default estimate says 580 s
+		"no estimate":    {0, 47 * time.Second, 65}, // the default estimate would predict 580 s
 		"short estimate": {30 * time.Second, 190 * time.Second, 200},
 		"close estimate": {110 * time.Second, 90 * time.Second, 100},
 	} {
@@ -103,10 +104,10 @@ func TestForecast_UsesReportedProgress(t *testing.T) {
 			}
 			spec := simSpec(8, 8)
 			spec.Estimate = c.estimate
-			_, keepers := w.running(1, spec)
+			_, keepers := w.startGang(1, spec)
 			w.reportSteps(keepers[0], 20, c.steps, time.Second)
 			next := w.submit(simSpec(8, 8))
-			w.forecast()
+			w.runForecast()
 			w.wantStart(next, c.want)
 			if corrections > 1 {
 				t.Errorf("%d corrections at a constant pace", corrections)
@@ -117,14 +118,14 @@ func TestForecast_UsesReportedProgress(t *testing.T) {
 
 func TestForecast_CoversTheWholeQueue(t *testing.T) {
 	w := readyWorld(t, 52, 1, 1)
-	w.running(1, hourLong("running", 8))
+	w.startGang(1, hourLongSpec("running", 8))
 	var queued []gang.ID
 	for range 40 {
-		queued = append(queued, w.submit(hourLong("queued", 8)))
+		queued = append(queued, w.submit(hourLongSpec("queued", 8)))
 	}
-	held := w.submit(hourLong("held", 8))
-	blocked := w.submit(hourLong("blocked", 8, string(queued[0])))
-	w.forecast()
+	held := w.submit(hourLongSpec("held", 8))
+	blocked := w.submit(hourLongSpec("blocked", 8, string(queued[0])))
+	w.runForecast()
 	w.send(msg.HoldRequest{ID: held, Held: true, Reply: 900})
 	w.wantStart(held, 0)
 	w.wantStart(blocked, 0)
@@ -132,18 +133,18 @@ func TestForecast_CoversTheWholeQueue(t *testing.T) {
 	if o := w.core.View().Explain(queued[39]); (o.Starts-gang.Millis(w.now))/time.Minute.Milliseconds() != 40*60 || (o.Ends-o.Starts)/time.Minute.Milliseconds() != 60 {
 		t.Errorf("the last gang: %+v", o)
 	}
-	if late := w.core.View().Explain(w.submit(hourLong("late", 8))); late.Starts < gang.Millis(w.now.Add(40*time.Hour)) {
+	if late := w.core.View().Explain(w.submit(hourLongSpec("late", 8))); late.Starts < gang.Millis(w.now.Add(40*time.Hour)) {
 		t.Errorf("before the next forecast, a new gang has %+v", late.Wait)
 	}
 }
 
 func TestForecast_CoversBackoff(t *testing.T) {
 	w := readyWorld(t, 53, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
-	w.forecast()
+	w.runForecast()
 	if o, g := w.core.View().Explain(id), w.core.gangs.Get(id); o.Code != client.WaitBackoff || o.Starts < gang.Millis(g.NotBefore()) {
 		t.Errorf("backing off until %s: %+v", g.NotBefore(), o.Wait)
 	}
@@ -157,12 +158,12 @@ func TestForecastNeed_FollowsTheQueue(t *testing.T) {
 			t.Errorf("%s: need %d, want %d", when, got, need)
 		}
 	}
-	w.running(1, hourLong("running", 8))
+	w.startGang(1, hourLongSpec("running", 8))
 	want(view.ForecastCurrent, "empty queue")
-	first := w.submit(hourLong("first", 8))
-	second := w.submit(hourLong("second", 8))
+	first := w.submit(hourLongSpec("first", 8))
+	second := w.submit(hourLongSpec("second", 8))
 	want(view.ForecastMissing, "new gangs")
-	w.forecast()
+	w.runForecast()
 	w.tickFor(2 * time.Second)
 	want(view.ForecastCurrent, "no change")
 	w.send(msg.CancelRequest{ID: first, Reply: 900})

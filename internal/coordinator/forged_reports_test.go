@@ -12,18 +12,18 @@ import (
 // A keeper, or an impostor on its node, can only report on the gang that its lane runs. Reports about other gangs are ignored.
 func TestReports_IgnoredForOtherGangs(t *testing.T) {
 	w := readyWorld(t, 306, 2, 2)
-	_, forgers := w.running(2, simSpec(8, 8))
-	victim, keepers := w.running(2, simSpec(8, 8))
+	_, forgers := w.startGang(2, simSpec(8, 8))
+	victim, keepers := w.startGang(2, simSpec(8, 8))
 	w.wantIgnored(victim, forgedReports(forgers[0].id(), keepers[0].run))
 	if l := w.core.lanes.Get(keepers[0].lane); l.State() != gang.LaneBusy {
-		t.Errorf("its lane is %s", l.State())
+		t.Errorf("the gang's lane is %s", l.State())
 	}
 }
 
 // Reports about an earlier or later attempt do not affect the current one.
 func TestReports_IgnoredForOtherAttempts(t *testing.T) {
 	w := readyWorld(t, 308, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	for _, attempt := range []int{0, 2} {
 		w.wantIgnored(id, forgedReports(keepers[0].id(), msg.Run{Gang: id, Attempt: attempt}))
 	}
@@ -36,20 +36,20 @@ func TestForgedTerm_DoesNotDeposeTheLeader(t *testing.T) {
 	now := w.core.cfg.Fence
 	seal := w.core.cfg.SealKey.Seal(now).Seal // every node knows this seal
 	for name, term := range map[string]gang.Sealed{
-		"without a seal":                 {Fence: gang.Fence{Epoch: now.Epoch, Index: now.Index + 1}},
-		"with the seal of the present":   {Fence: gang.Fence{Epoch: now.Epoch + 1, Index: now.Index}, Seal: seal},
-		"with a seal of its own":         gang.SealKey("guessed").Seal(gang.Fence{Epoch: now.Epoch + 1}),
-		"so late that no epoch is later": {Fence: gang.Fence{Epoch: math.MaxUint64}, Seal: seal},
+		"without a seal":                  {Fence: gang.Fence{Epoch: now.Epoch, Index: now.Index + 1}},
+		"with the current term's seal":    {Fence: gang.Fence{Epoch: now.Epoch + 1, Index: now.Index}, Seal: seal},
+		"with a seal from a guessed key":  gang.SealKey("guessed").Seal(gang.Fence{Epoch: now.Epoch + 1}),
+		"with the highest possible epoch": {Fence: gang.Fence{Epoch: math.MaxUint64}, Seal: seal},
 	} {
 		t.Run(name, func(t *testing.T) {
-			id, keepers := w.running(2, simSpec(8, 8))
+			id, keepers := w.startGang(2, simSpec(8, 8))
 			for range 3 {
 				w.send(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: term})
 			}
 			if raised, is := w.kv[gang.EpochKey]; is || w.core.cfg.Fence != now {
 				t.Errorf("the epoch is %q, the term %v", raised, w.core.cfg.Fence)
 			}
-			w.succeedsIn(id, 2)
+			w.wantSuccessInAttempt(id, 2)
 		})
 	}
 }
@@ -60,8 +60,8 @@ func TestConsulRestore_EndsOnlyOneTerm(t *testing.T) {
 	w := readyWorld(t, 310, 2, 2)
 	w.fence = 100
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	id, keepers := w.running(2, simSpec(8, 8))
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	old := keepers[0].term
 	w.fence = 0 // Consul's index starts over in new servers
 	w.restart(2)
@@ -70,9 +70,9 @@ func TestConsulRestore_EndsOnlyOneTerm(t *testing.T) {
 	for range 3 {
 		w.send(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: old})
 	}
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 	if w.core.cfg.Fence != now {
-		t.Errorf("term %v came after %v", w.core.cfg.Fence, now)
+		t.Errorf("the replayed seal started term %v, want term %v to continue", w.core.cfg.Fence, now)
 	}
 }
 
@@ -108,7 +108,7 @@ func (w *world) wantIgnored(id gang.ID, reports []msg.Input) {
 // A node that authenticates with a token may only report on its own lanes and GPUs.
 func TestNotOwned_ChecksLanesAndGPUs(t *testing.T) {
 	w := readyWorld(t, 307, 2, 2)
-	_, keepers := w.running(2, simSpec(8, 8))
+	_, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	uuids := w.core.lanes.Get(k.lane).UUIDs()
 	other := "client-0"

@@ -52,7 +52,7 @@ func seedStores(f *testing.F) (texts []string) {
 	low, _ := w.startPreemption()
 	capture() // one gang is being preempted for another
 	w.until(2, "success", func() bool { return w.state(low) == gang.Succeeded })
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: msg.Run{Gang: id, Attempt: 1}, Class: msg.ClassCorrupt, Retryable: true, Message: "step 2"})
 	capture() // a GPU is quarantined
 	return texts
@@ -93,12 +93,12 @@ func FuzzTakeOver(f *testing.F) {
 			}
 			return
 		}
-		h := &successor{t: t, kv: kv, now: time.Unix(1_800_000_100, 0), damaged: make(map[string]bool)}
+		s := &successor{t: t, kv: kv, now: time.Unix(1_800_000_100, 0), damaged: make(map[string]bool)}
 		for _, d := range found.Damages {
-			h.damaged[d.Key] = true
+			s.damaged[d.Key] = true
 		}
-		h.write(found.Repairs)
-		h.takeOver(found.Restored)
+		s.write(found.Repairs)
+		s.takeOver(found.Restored)
 	})
 }
 
@@ -120,35 +120,35 @@ type successor struct {
 	answer  msg.Answer
 }
 
-func (h *successor) write(b gang.Batch) {
+func (s *successor) write(b gang.Batch) {
 	for _, c := range b {
-		h.kv[c.Key] = c.Value
+		s.kv[c.Key] = c.Value
 		if c.Value == nil {
-			delete(h.kv, c.Key)
+			delete(s.kv, c.Key)
 		}
-		delete(h.damaged, c.Key)
+		delete(s.damaged, c.Key)
 	}
 }
 
-func (h *successor) send(in msg.Input) {
-	h.now = h.now.Add(time.Millisecond)
-	out := h.core.Step(h.now, in)
+func (s *successor) send(in msg.Input) {
+	s.now = s.now.Add(time.Millisecond)
+	out := s.core.Step(s.now, in)
 	for _, b := range out.Batches {
-		h.write(b)
+		s.write(b)
 	}
 	for _, a := range out.Actions {
 		if a, is := a.(msg.Answer); is {
-			h.answer = a
+			s.answer = a
 		}
 	}
 }
 
-func (h *successor) takeOver(found msg.Restored) {
-	h.core = NewCore(Config{
+func (s *successor) takeOver(found msg.Restored) {
+	s.core = NewCore(Config{
 		Rules: worldRules, Fence: gang.Fence{Epoch: 1, Index: 1 << 40}, ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: 1000, LaneIdle: 10 * time.Second,
 	})
-	h.send(found)
-	h.send(msg.TemplateSeen{Name: "ddim", Version: 1})
+	s.send(found)
+	s.send(msg.TemplateSeen{Name: "ddim", Version: 1})
 	var views []msg.NodeView
 	for _, id := range []string{"node-0", "node-9"} {
 		v := msg.NodeView{ID: id, Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]msg.GPUView)}
@@ -158,34 +158,34 @@ func (h *successor) takeOver(found msg.Restored) {
 		}
 		views = append(views, v)
 	}
-	h.send(msg.NodesListed{Nodes: views})
-	h.send(msg.LaneJobsListed{})
+	s.send(msg.NodesListed{Nodes: views})
+	s.send(msg.LaneJobsListed{})
 	for _, v := range views {
 		var gpus []msg.GPUView
 		for _, u := range step.SortedKeys(v.Devices) {
 			gpus = append(gpus, v.Devices[u])
 		}
-		h.send(msg.Inventory{GPUs: gpus})
-		h.send(msg.DriverUp{UUIDs: step.SortedKeys(v.Devices)})
+		s.send(msg.Inventory{GPUs: gpus})
+		s.send(msg.DriverUp{UUIDs: step.SortedKeys(v.Devices)})
 	}
 	for range 3 {
-		h.now = h.now.Add(nodeReportTimeout)
-		h.send(msg.Tick{})
+		s.now = s.now.Add(nodeReportTimeout)
+		s.send(msg.Tick{})
 	}
-	h.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: 1}}})
-	if h.answer.Err != nil {
-		h.t.Fatalf("no gang is accepted: %v", h.answer.Err)
+	s.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: 1}}})
+	if s.answer.Err != nil {
+		s.t.Fatalf("no gang is accepted: %v", s.answer.Err)
 	}
-	if err := h.core.Cluster().Check(); err != nil {
-		h.t.Fatal(err)
+	if err := s.core.Cluster().Check(); err != nil {
+		s.t.Fatal(err)
 	}
-	damages, err := recovery.Damages(recordsOf(h.kv))
+	damages, err := recovery.Damages(recordsOf(s.kv))
 	for _, d := range damages {
-		if !h.damaged[d.Key] {
-			h.t.Errorf("this leader left the record %s damaged: %v", d.Key, d.Err)
+		if !s.damaged[d.Key] {
+			s.t.Errorf("this leader left the record %s damaged: %v", d.Key, d.Err)
 		}
 	}
 	if err != nil {
-		h.t.Error(err)
+		s.t.Error(err)
 	}
 }

@@ -18,12 +18,12 @@ func specIn(datacenter string) gang.Spec {
 
 func TestGangConstraints_RestrictOnlyTheirGang(t *testing.T) {
 	w := readyWorld(t, 1, 3, 2)
-	w.inDatacenters("a", "b", "c")
+	w.setDatacenters("a", "b", "c")
 	stuck, other := w.submit(specIn("z")), w.submit(specIn("b"))
 	if code, why, _, _ := w.core.engine.Explainer(w.now).Explain(stuck); code != client.WaitConstraint || !strings.Contains(why, "the gang's constraint ${node.datacenter} = z") {
-		t.Fatalf("it waits with %q: %s", code, why)
+		t.Fatalf("the gang waits with code %q: %s", code, why)
 	}
-	w.inDatacenters("a", "b", "z")
+	w.setDatacenters("a", "b", "z")
 	for id, node := range map[gang.ID]string{stuck: "node-2", other: "node-1"} {
 		if m := w.core.gangs.Get(id).Members(); len(m) != 1 || m[0].Node != node {
 			t.Errorf("%s is on %v, want %s", id, m, node)
@@ -33,7 +33,7 @@ func TestGangConstraints_RestrictOnlyTheirGang(t *testing.T) {
 
 func TestGangConstraints_TenantLimits(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
-	w.inDatacenters("a")
+	w.setDatacenters("a")
 	w.core.cfg.Policy.Defaults.MaxConstraintSets = 1
 	w.core.cfg.Policy.Defaults.MaxMemoryPerGPU = 100
 	w.submit(specIn("y"))

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestGaugesCountTheQueueAndGPUs(t *testing.T) {
+func TestGauges_CountTheQueueAndGPUs(t *testing.T) {
 	w := modelWorld(t, 2)
 	w.runSteps = 1000
 	w.await(w.submit(simSpec(8, 8)), gang.Running)
@@ -21,7 +21,7 @@ func TestGaugesCountTheQueueAndGPUs(t *testing.T) {
 
 	got := w.core.View().Gauges()
 	load := got.Workloads[msg.Workload{Tier: wide.Tier, Tenant: wide.Tenant}]
-	if *load != (view.WorkloadGauges{QueuedGangs: 1, QueuedGPUs: 16, RunningGPUs: 8, Oldest: load.Oldest}) || !about(load.Oldest, 5*time.Second) {
+	if *load != (view.WorkloadGauges{QueuedGangs: 1, QueuedGPUs: 16, RunningGPUs: 8, Oldest: load.Oldest}) || !isAbout(load.Oldest, 5*time.Second) {
 		t.Errorf("workload %+v", load)
 	}
 	if gpus := got.GPUs[w.core.Cluster().Models()[0]]; *gpus != (view.GPUStates{Free: 8, Allocated: 8}) || got.Nodes[client.NodeReady] != 2 {

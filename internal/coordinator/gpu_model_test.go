@@ -13,7 +13,7 @@ func h100World(t *testing.T) *world {
 	w := readyWorld(t, 1, 3, 3)
 	for i := 1; i < 3; i++ {
 		w.nodes[i].variant = gpumodel.Variant("NVIDIA H100 PCIe")
-		w.send(msg.NodeChanged{Node: w.view(i, 3)})
+		w.send(msg.NodeChanged{Node: w.nodeView(i, 3)})
 	}
 	return w
 }
@@ -61,9 +61,9 @@ func TestFailover_KeepsAGangOnMixedVariants(t *testing.T) {
 	id := w.submit(simSpec(16, 8))
 	w.await(id, gang.Running)
 	w.nodes[1].variant = "-PCIe"
-	w.boot(2)
+	w.startTerm(2)
 	w.await(id, gang.Succeeded)
 	if w.core.gangs.Get(id).Attempt() != 1 {
-		t.Errorf("it was restarted: %+v", w.core.gangs.Get(id).Attempts())
+		t.Errorf("the gang was restarted: %+v", w.core.gangs.Get(id).Attempts())
 	}
 }

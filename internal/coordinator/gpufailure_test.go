@@ -17,9 +17,9 @@ import (
 func TestFailedGPU_StopsItsGang(t *testing.T) {
 	w := newWorld(t, 70, 4, 4)
 	w.laneIdle = simLease
-	w.boot(4)
+	w.startTerm(4)
 	w.runSteps = 40
-	w.until(4, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(4, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	id := w.submit(checkpointedSpec("production", 16, 8))
 	g := w.core.gangs.Get(id)
 	w.until(4, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
@@ -30,7 +30,7 @@ func TestFailedGPU_StopsItsGang(t *testing.T) {
 	gpus[5].Reason = "a row of its memory is faulty"
 	w.send(msg.Inventory{GPUs: gpus})
 	if w.core.checkpoints.InGrace(g) || w.state(id) != gang.Running {
-		t.Fatalf("it is %s: %s", w.state(id), g.Why())
+		t.Fatalf("the gang is %s: %s", w.state(id), g.Why())
 	}
 	gpus = n.gpus()
 	gpus[5].Healthy = false
@@ -42,20 +42,20 @@ func TestFailedGPU_StopsItsGang(t *testing.T) {
 		t.Errorf("why = %q", why)
 	}
 	if g.Resumed() == nil || g.Failures() != 1 {
-		t.Errorf("it resumes from %+v, failures %d", g.Resumed(), g.Failures())
+		t.Errorf("the gang resumes from %+v, failures %d", g.Resumed(), g.Failures())
 	}
 	found := false
 	for _, m := range g.Members() {
 		found = found || m.Lane == kept.Lane
 		if m.Node == lost.Node {
-			t.Errorf("it runs again on %s", m.Node)
+			t.Errorf("the gang runs again on %s", m.Node)
 		}
 	}
 	if !found {
-		t.Errorf("member 0 had lane %s and gave it up: it runs on %+v", kept.Lane, g.Members())
+		t.Errorf("member 0 did not keep its lane %s: the members are %+v", kept.Lane, g.Members())
 	}
 	next := w.submit(simSpec(4, 4))
-	w.until(4, "success of both", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
+	w.until(4, "both gangs succeed", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
 }
 
 // The previous leader may not have acted on a GPU failure. The next one learns of it when the device plugin resends
@@ -67,8 +67,8 @@ func TestFailedGPU_IsHandledAfterFailover(t *testing.T) {
 	w.until(2, "the start", func() bool { return w.state(id) == gang.Running })
 	node := w.core.gangs.Get(id).Members()[0].Node
 	w.restart(2)
-	delete(w.mail, "device "+node)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() && w.state(id) == gang.Running })
+	delete(w.inbox, "device "+node)
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() && w.state(id) == gang.Running })
 	gpus := w.nodes[w.nodeIndex(node)].gpus()
 	gpus[5].Healthy = false
 	gpus[5].Failed = true
@@ -77,25 +77,26 @@ func TestFailedGPU_IsHandledAfterFailover(t *testing.T) {
 	w.until(2, "the second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 }
 
-// Nomad's view of a node's GPUs is only trusted for a while, because it is slow and reports no failures.
+// Nomad's view of a node's GPUs is trusted only for a while, because Nomad updates it slowly and reports no GPU
+// failures. After that, the node needs an inventory from its device plugin.
 func TestNode_IsUnknownWithoutInventory(t *testing.T) {
 	w := readyWorld(t, 73, 1, 1)
 	n := w.nodes[0]
 	c := NewCore(Config{Rules: worldRules, MaxQueue: 1, MaxFinished: 1})
 	state := func() cluster.NodeState { return c.Cluster().Node(n.id).State }
-	for _, in := range []msg.Input{msg.Restored{}, msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 1)}}, msg.DriverUp{UUIDs: n.uuids}} {
+	for _, in := range []msg.Input{msg.Restored{}, msg.NodesListed{Nodes: []msg.NodeView{w.nodeView(0, 1)}}, msg.DriverUp{UUIDs: n.uuids}} {
 		c.Step(w.now, in)
 	}
 	if state() != client.NodeReady {
-		t.Errorf("at first it is %s", state())
+		t.Errorf("the node is %s at first, want ready", state())
 	}
 	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostTTL), msg.Tick{})
 	if state() != client.NodeUnknown {
-		t.Errorf("without an inventory it is %s", state())
+		t.Errorf("without an inventory the node is %s, want unknown", state())
 	}
 	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostTTL), msg.Inventory{GPUs: n.gpus()})
 	if state() != client.NodeReady {
-		t.Errorf("after an inventory it is %s", state())
+		t.Errorf("after an inventory the node is %s, want ready", state())
 	}
 }
 
@@ -103,8 +104,8 @@ func TestNode_IsUnknownWithoutInventory(t *testing.T) {
 // must end as a GPU failure either way.
 func TestFailedGPU_OverridesEngineDecisions(t *testing.T) {
 	for name, input := range map[string]scheduler.Decision{
-		"called off": scheduler.CallOff{ID: "", Attempt: 1},
-		"stopped":    scheduler.Stop{Attempt: 1, Mode: scheduler.Graceful, Cause: scheduler.Drained},
+		"stop called off": scheduler.CallOff{ID: "", Attempt: 1},
+		"stopped":         scheduler.Stop{Attempt: 1, Mode: scheduler.Graceful, Cause: scheduler.Drained},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 71, 4, 4)
@@ -119,7 +120,7 @@ func TestFailedGPU_OverridesEngineDecisions(t *testing.T) {
 			gpus[5].Reason = "XID 79"
 			w.send(msg.Inventory{GPUs: gpus})
 			if !w.core.checkpoints.InGrace(g) {
-				t.Fatalf("it is %s, and should wait for its checkpoint", w.state(id))
+				t.Fatalf("the gang is %s, want it waiting for its checkpoint", w.state(id))
 			}
 			switch d := input.(type) {
 			case scheduler.CallOff:
@@ -131,7 +132,7 @@ func TestFailedGPU_OverridesEngineDecisions(t *testing.T) {
 			}
 			w.until(4, "the second attempt", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
 			if g.Failures() != 1 || !strings.Contains(g.Attempts()[0].Why, "XID 79") {
-				t.Errorf("after %d failures, since %s", g.Failures(), g.Attempts()[0].Why)
+				t.Errorf("the gang has %d failures and its attempt ended with: %s; want 1 failure for XID 79", g.Failures(), g.Attempts()[0].Why)
 			}
 		})
 	}

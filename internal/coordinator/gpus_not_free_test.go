@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// reportForeignUse sends the first node's inventory with a use of GPU 5.
+// reportForeignUse sends the first node's inventory, in which a process outside gangd uses GPU 5. An empty use ends that.
 func (w *world) reportForeignUse(use string, certain bool) {
 	gpus := w.nodes[0].gpus()
 	gpus[5].ForeignUse = use
@@ -27,7 +27,7 @@ func TestForeignUse_BlocksNewGangsUntilItEnds(t *testing.T) {
 	w.reportForeignUse("PID 42", false)
 	id := w.submit(simSpec(8, 8))
 	if n := w.firstNode(); n.Free != 7 || n.GPUs[5].Reason != "PID 42" || n.GPUs[5].Faults > 0 || w.state(id) != gang.Queued {
-		t.Fatalf("the gang is %s beside %+v", w.state(id), n)
+		t.Fatalf("the gang is %s and the node is %+v, want a queued gang and 7 free GPUs", w.state(id), n)
 	}
 	w.reportForeignUse("", false)
 	w.await(id, gang.Succeeded)
@@ -52,7 +52,7 @@ func TestForeignUse_OnALanesGPUMustBeCertain(t *testing.T) {
 
 func TestForeignUse_NomadJobTakesPrecedence(t *testing.T) {
 	w := readyWorld(t, 1, 1, 1)
-	view := w.view(0, 1)
+	view := w.nodeView(0, 1)
 	view.HeldBy = map[string]string{w.nodes[0].uuids[5]: "web"}
 	w.send(msg.NodeChanged{Node: view})
 	w.reportForeignUse("PID 42", true)
@@ -84,7 +84,7 @@ func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 			release(w)
 			w.await(g.ID(), gang.Succeeded)
 			if g.Failures() != 0 {
-				t.Errorf("it spent %d retries", g.Failures())
+				t.Errorf("the gang spent %d retries", g.Failures())
 			}
 		})
 	}

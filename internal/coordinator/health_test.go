@@ -32,6 +32,7 @@ func (w *world) answerCheck(c msg.CheckNode) {
 	w.post("driver "+n.id, answer)
 }
 
+// checkedWorld returns a world whose nodes have reported addresses, so that the leader can run network probes between them.
 func checkedWorld(t *testing.T, nodes int) *world {
 	w := readyWorld(t, 7, nodes, 4)
 	for _, n := range w.nodes {
@@ -58,15 +59,15 @@ func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
 	w := checkedWorld(t, 3)
 	spec := simSpec(16, 8)
 	spec.InfraRetries = 0
-	id, keepers := w.running(4, spec)
+	id, keepers := w.startGang(4, spec)
 	w.isolated = keepers[1].node.id
 	g := w.failAttempt(keepers[0], "crash")
 	if g.Failures() != 0 || len(g.Avoid()) != 0 || g.Attempts()[0].Failure != string(failure.NodeUnreachable) {
 		t.Fatalf("the gang is %+v", g.Record())
 	}
-	w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+	w.until(4, "the gang succeeds", func() bool { return w.state(id) == gang.Succeeded })
 	if placedOn(g, w.isolated) || w.failedCheck(w.isolated) != cluster.CheckNetwork {
-		t.Errorf("it ran on %v; nodes are %+v", g.Members(), w.core.View().Nodes())
+		t.Errorf("the gang ran on %v; nodes are %+v", g.Members(), w.core.View().Nodes())
 	}
 	repaired := w.isolated
 	w.isolated = ""
@@ -75,10 +76,10 @@ func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
 
 func TestHealth_LostPeerChangesPlacement(t *testing.T) {
 	for name, w := range map[string]*world{"probes pass": checkedWorld(t, 3), "no probes": readyWorld(t, 7, 3, 4)} {
-		_, keepers := w.running(4, simSpec(16, 8))
+		_, keepers := w.startGang(4, simSpec(16, 8))
 		before := []string{keepers[0].node.id, keepers[1].node.id}
 		g := w.failAttempt(keepers[0], msg.ClassPeerLost)
-		w.until(4, "it is placed again", func() bool { return g.Attempt() == 2 })
+		w.until(4, "the gang is placed again", func() bool { return g.Attempt() == 2 })
 		moved := slices.ContainsFunc(g.Members(), func(m gang.Member) bool { return !slices.Contains(before, m.Node) })
 		if !moved || g.Failures() != 1 || w.core.View().Gauges().Nodes[client.NodeReady] != 3 {
 			t.Errorf("%s: after %v the gang is %+v", name, before, g)
@@ -86,21 +87,21 @@ func TestHealth_LostPeerChangesPlacement(t *testing.T) {
 	}
 }
 
-func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
+func TestHealth_UnrelatedFailuresExcludeNode(t *testing.T) {
 	w := checkedWorld(t, 3)
 	var bad string
 	for _, tenant := range []string{"a", "b", "a"} {
 		spec := simSpec(8, 8)
 		spec.Tenant = tenant
-		id, keepers := w.running(4, spec)
+		id, keepers := w.startGang(4, spec)
 		if bad != "" && keepers[0].node.id != bad {
 			t.Fatalf("the gang is on %s, not on %s", keepers[0].node.id, bad)
 		}
 		bad = keepers[0].node.id
 		w.failAttempt(keepers[0], "crash")
-		w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes.All()) == 0 })
+		w.until(4, "the gang succeeds", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes.All()) == 0 })
 	}
-	w.until(4, "the node is set aside", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
+	w.until(4, "the node is excluded for gang failures", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
 	w.now = w.now.Add(checks.SetAsidePeriod)
 	w.send(msg.Tick{})
 	if w.failedCheck(bad) != "" {
@@ -111,7 +112,7 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 func TestHealth_BlobStore(t *testing.T) {
 	w := checkedWorld(t, 2)
 	w.readOnly = []string{"node-0", "node-1"}
-	w.until(4, "both report it", func() bool { return w.core.probes.StoreFailures() == 2 })
+	w.until(4, "both nodes report the failure", func() bool { return w.core.probes.StoreFailures() == 2 })
 	if w.failedCheck("node-0")+w.failedCheck("node-1") != "" || len(w.core.View().Conditions()) != 1 {
 		t.Fatalf("in an outage: nodes %+v, conditions %+v", w.core.View().Nodes(), w.core.View().Conditions())
 	}
@@ -121,56 +122,56 @@ func TestHealth_BlobStore(t *testing.T) {
 		}
 	}
 	w.readOnly = w.readOnly[:1]
-	w.until(4, "one is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
-	if _, keepers := w.running(4, simSpec(8, 8)); keepers[0].node.id != "node-1" {
+	w.until(4, "one node is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
+	if _, keepers := w.startGang(4, simSpec(8, 8)); keepers[0].node.id != "node-1" {
 		t.Errorf("a gang runs on %s", keepers[0].node.id)
 	}
 	w.readOnly = nil
-	w.until(4, "it returns", func() bool { return w.failedCheck("node-0") == "" })
+	w.until(4, "the node returns to service", func() bool { return w.failedCheck("node-0") == "" })
 }
 
 func TestAvoidance_LostResultChangesPlacement(t *testing.T) {
 	w := readyWorld(t, 8, 2, 4)
 	w.runSteps = 1 << 30
-	id, keepers := w.running(4, simSpec(8, 8))
+	id, keepers := w.startGang(4, simSpec(8, 8))
 	g := w.core.gangs.Get(id)
 	first := g.Members()[0].Node
 	k := keepers[0]
 	w.post(string(k.lane), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, Message: "the file server is unreachable"})
-	w.until(4, "it runs again", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
+	w.until(4, "the gang runs again", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
 	if g.Members()[0].Node == first {
-		t.Errorf("it returned to %s, although another node is free", first)
+		t.Errorf("the gang returned to %s, although another node is free", first)
 	}
 }
 
 func TestAvoidance_OnlyFreeNode(t *testing.T) {
 	w := readyWorld(t, 7, 2, 4)
 	w.runSteps = 1 << 30
-	neighbour := simSpec(8, 8)
-	neighbour.Tier = "background"
-	other, _ := w.running(4, neighbour)
-	id, keepers := w.running(4, simSpec(8, 8))
+	neighbor := simSpec(8, 8)
+	neighbor.Tier = "background"
+	other, _ := w.startGang(4, neighbor)
+	id, keepers := w.startGang(4, simSpec(8, 8))
 	g := w.failAttempt(keepers[0], "crash")
 	if g.Attempt() != 2 {
 		t.Fatalf("after one failure the gang is %s", g.State())
 	}
-	w.until(4, "it runs", func() bool { return g.State() == gang.Running })
+	w.until(4, "the gang runs", func() bool { return g.State() == gang.Running })
 	w.failAttempt(w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()], "crash")
 	waited := w.now.Add(20 * time.Second)
-	w.until(4, "its backoff is over", func() bool { return w.now.After(waited) })
+	w.until(4, "the gang's backoff is over", func() bool { return w.now.After(waited) })
 	if g.State() != gang.Queued {
 		t.Fatalf("after two failures the gang is %s", g.State())
 	}
-	w.until(4, "it tries the node again", func() bool { return g.State() == gang.Running })
+	w.until(4, "the gang tries the node again", func() bool { return g.State() == gang.Running })
 	if got := w.core.gangs.Get(other).Attempt(); got != 1 {
-		t.Errorf("the neighbour is in attempt %d", got)
+		t.Errorf("the other gang is in attempt %d, want 1", got)
 	}
 	w.now = w.now.Add(gang.AvoidFor)
 	if len(g.Avoid()) == 0 {
-		t.Fatal("the entry expired early")
+		t.Fatal("the gang stopped avoiding the node before ExpireAvoidance ran")
 	}
 	w.transition(w.core.queue.ExpireAvoidance)
 	if len(g.Avoid()) != 0 {
-		t.Errorf("it still avoids %v", g.Avoid())
+		t.Errorf("the gang still avoids %v", g.Avoid())
 	}
 }

@@ -19,14 +19,15 @@ func imageSpec(layered bool, user gang.UnixUser) gang.Spec {
 	return spec
 }
 
-// imageWorld has a node with an empty cache for each value of the attributes, given as IMAGES/SIF.
+// imageWorld returns a world with one node for each of the attributes, all with empty caches. Each has the form
+// IMAGES/SIF: the values of the node's gang.ImagesAttribute and gang.SIFAttribute.
 func imageWorld(t *testing.T, attributes ...string) *world {
 	w := modelWorld(t, len(attributes))
 	allowed := policy.Tenant{Images: policy.Images{Registries: []string{"*"}}}
 	w.core.cfg.Policy.Tenants = map[string]policy.Tenant{"default": allowed, "acme": allowed, "globex": allowed}
 	for i, value := range attributes {
 		images, sif, _ := strings.Cut(value, "/")
-		v := w.view(i, 2)
+		v := w.nodeView(i, 2)
 		v.Properties = &feasibility.Node{ID: v.ID, Attributes: map[string]string{gang.ImagesAttribute: images, gang.SIFAttribute: sif}}
 		w.send(msg.NodeChanged{Node: v})
 		w.send(msg.CacheReported{UUIDs: w.nodes[i].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
@@ -70,7 +71,7 @@ func TestImages_PrefetchSkipsOtherNodes(t *testing.T) {
 }
 
 func TestImages_ScaleAnEmptyPool(t *testing.T) {
-	w := withPools(t, onDemandPool())
+	w := poolWorld(t, onDemandPool())
 	spec := imageSpec(true, "")
 	spec.Overrides = nil // the template's image
 	w.submit(spec)
@@ -87,7 +88,7 @@ func TestImages_TenantsKeepTheirSubordinateIDs(t *testing.T) {
 	}
 	acme, globex := first("acme"), first("globex")
 	w.restart(1)
-	w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(1, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	if again, created := w.core.userIDs.AssignRange("acme"); again != acme || created || acme == globex || acme <= 1<<31 {
 		t.Errorf("acme has %d, then %d (new: %t); globex has %d", acme, again, created, globex)
 	}

@@ -12,28 +12,29 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// simKeeper is the world's model of a keeper and its ranks.
 type simKeeper struct {
 	submission string
 	resumed    bool
 	maxRun     time.Duration // as of its last admission
 	openedFor  *msg.StartRun
 
-	lane    gang.LaneID
-	job     string
-	alloc   string
-	node    *simNode
-	uuids   []string
-	state   msg.KeeperState
-	run     msg.Run // its latest run
-	world   int     // the run's world size
-	first   int
-	steps   int
-	saving  simSaving
-	replay  []msg.Input
-	address string
-	term    gang.Sealed // the newest term whose orders it accepted
-	// cut is true while its node is unreachable. The keeper keeps running.
-	cut bool
+	lane      gang.LaneID
+	job       string
+	alloc     string
+	node      *simNode
+	uuids     []string
+	state     msg.KeeperState
+	run       msg.Run // its latest run
+	worldSize int     // the run's world size
+	firstRank int
+	steps     int
+	saving    simSaving
+	replay    []msg.Input
+	address   string
+	term      gang.Sealed // the newest term whose orders it accepted
+	// disconnected is true while the keeper's node is unreachable. The keeper keeps running.
+	disconnected bool
 	// hung is true while its processes do nothing and survive any kill.
 	hung bool
 }
@@ -68,12 +69,12 @@ func recipient(a msg.Action) msg.Keeper {
 	panic(fmt.Sprintf("the keeper model does not handle %T", a))
 }
 
-// order delivers an order to a keeper at once. A keeper that is cut off or gone misses it.
-func (w *world) order(a msg.Action) {
+// deliverOrder delivers an order to a keeper immediately. A keeper that is disconnected or gone misses it.
+func (w *world) deliverOrder(a msg.Action) {
 	to := recipient(a)
 	lane := to.Lane
 	k := w.keepers[lane]
-	if k == nil || k.cut || k.id() != to || w.core.cfg.Fence.Before(k.term.Fence) {
+	if k == nil || k.disconnected || k.id() != to || w.core.cfg.Fence.Before(k.term.Fence) {
 		return
 	}
 	k.term = w.core.cfg.SealKey.Seal(w.core.cfg.Fence)
@@ -119,13 +120,13 @@ func (w *world) order(a msg.Action) {
 		}
 		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: a.Reason})
 	case msg.RefuseLane:
-		w.close(k, a.Reason)
+		w.closeKeeper(k, a.Reason)
 	case msg.CloseLane:
-		w.close(k, a.Reason)
+		w.closeKeeper(k, a.Reason)
 	}
 }
 
-func (w *world) close(k *simKeeper, why string) {
+func (w *world) closeKeeper(k *simKeeper, why string) {
 	if !k.hung {
 		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: why})
 	}
@@ -140,17 +141,17 @@ func (w *world) checkAdmission(k *simKeeper) {
 		return // an orphan may finish its run
 	}
 	if err != nil || l.Allocation != k.alloc || l.State == gang.LaneClosing || l.State == gang.LaneClosed {
-		w.t.Fatalf("lane %s admits the allocation %s, and its record is %s\n%s", k.lane, k.alloc, value, w.tail())
+		w.t.Fatalf("lane %s admits the allocation %s, and its record is %s\n%s", k.lane, k.alloc, value, w.traceTail())
 	}
 }
 
 func (w *world) startRun(k *simKeeper, a msg.StartRun) {
 	if (a.Member > 0) != (a.MasterPort > 0) {
-		w.t.Fatalf("member %d is told to run with the master port %d\n%s", a.Member, a.MasterPort, w.tail())
+		w.t.Fatalf("member %d was ordered to run with the master port %d\n%s", a.Member, a.MasterPort, w.traceTail())
 	}
 	if k.state == msg.KeeperBusy {
 		if k.run != a.Run {
-			w.t.Fatalf("lane %s is told to run %v and runs %v\n%s", k.lane, a.Run, k.run, w.tail())
+			w.t.Fatalf("lane %s was ordered to run %v while it runs %v\n%s", k.lane, a.Run, k.run, w.traceTail())
 		}
 		return
 	}
@@ -161,17 +162,17 @@ func (w *world) startRun(k *simKeeper, a msg.StartRun) {
 		return
 	}
 	if k.state != msg.KeeperIdle {
-		w.t.Fatalf("lane %s is told to run and is not ready (%d)\n%s", k.lane, k.state, w.tail())
+		w.t.Fatalf("lane %s was ordered to run before it was ready (state %d)\n%s", k.lane, k.state, w.traceTail())
 	}
 	k.replay = nil
 	k.state = msg.KeeperBusy
 	k.run = a.Run
-	k.world = a.World
-	k.first = a.FirstRank
+	k.worldSize = a.World
+	k.firstRank = a.FirstRank
 	w.resumeRun(k, a)
 	if w.fixedSizeResume && a.Resume != nil && a.Resume.GPUs != a.World {
 		w.counts["refused its size"] += btoi(a.Member == 0)
-		w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: msg.ClassBadCheckpoint, Retryable: true, Message: "other ranks saved it"})
+		w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: k.firstRank, Class: msg.ClassBadCheckpoint, Retryable: true, Message: "other ranks saved it"})
 		k.state = msg.KeeperClosing
 		return
 	}
@@ -183,7 +184,7 @@ func (w *world) startRun(k *simKeeper, a msg.StartRun) {
 // endKeeper ends a keeper's processes, and queues its last report and Nomad's event.
 func (w *world) endKeeper(k *simKeeper, last msg.Input) {
 	delete(w.keepers, k.lane)
-	if last != nil && !k.cut {
+	if last != nil && !k.disconnected {
 		w.post(string(k.lane), last)
 		w.post(string(k.lane), msg.KeeperGone{Keeper: k.id()})
 	}
@@ -209,7 +210,7 @@ func (w *world) yieldRun(k *simKeeper, a msg.YieldRun) {
 func (k *simKeeper) id() msg.Keeper { return msg.Keeper{Lane: k.lane, Allocation: k.alloc} }
 
 func (w *world) reconnect(k *simKeeper) {
-	k.saving.hold = false // the hold was ordered in another term
+	k.saving.hold = false // the order to wait at a checkpoint came from an earlier term
 	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Protocol: gang.LinkProtocol, Resets: !w.neverResets, WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
 	in.RendezvousPort = k.rendezvousPort()
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
@@ -238,23 +239,23 @@ func (w *world) work(k *simKeeper) {
 	switch k.state {
 	case msg.KeeperLoading:
 		k.state = msg.KeeperIdle
-		if !k.cut {
+		if !k.disconnected {
 			w.post(string(k.lane), msg.KeeperReady{Keeper: k.id()})
 		}
 	case msg.KeeperBusy:
-		ranks := w.finished[k.run] // ranks that have finished block no one
+		ranks := w.finished[k.run] // ranks that have finished do not block the all-reduce
 		for _, o := range w.keepers {
 			if o.run == k.run && o.state == msg.KeeperBusy && o.steps >= k.steps {
 				ranks += len(o.uuids)
 			}
 		}
-		if ranks < k.world || k.steps > w.runSteps || k.held() {
+		if ranks < k.worldSize || k.steps > w.runSteps || k.isHeld() {
 			return // the all-reduce waits for the others
 		}
 		k.steps++
 		if k.steps <= w.runSteps {
-			if !k.cut && !w.noProtocol {
-				w.post(string(k.lane), msg.KeeperStep{Keeper: k.id(), Run: k.run, N: w.runSteps, RankStep: msg.RankStep{Rank: k.first, I: k.steps}})
+			if !k.disconnected && !w.noProtocol {
+				w.post(string(k.lane), msg.KeeperStep{Keeper: k.id(), Run: k.run, N: w.runSteps, RankStep: msg.RankStep{Rank: k.firstRank, I: k.steps}})
 			}
 			w.saveIfDue(k)
 			return
@@ -265,14 +266,14 @@ func (w *world) work(k *simKeeper) {
 
 func (w *world) succeed(k *simKeeper) {
 	result := msg.KeeperResult{Keeper: k.id(), Run: k.run}
-	if k.first == 0 {
+	if k.firstRank == 0 {
 		result.Artifact = &gang.Artifact{Key: "artifacts/" + string(k.run.Gang), SHA256: string(k.run.Gang)}
 	}
 	ended := msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}
 	k.replay = append(k.replay, result, ended)
 	k.state = msg.KeeperIdle
 	w.finished[k.run] += len(k.uuids)
-	if !k.cut {
+	if !k.disconnected {
 		w.post(string(k.lane), result)
 		w.post(string(k.lane), ended)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // A new leader opens lanes while it lists Nomad's jobs, which takes long on a large cluster.
-func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
+func TestJobList_ClosesOnlyLanesOpenedBeforeTheList(t *testing.T) {
 	for name, c := range map[string]struct {
 		age          time.Duration
 		keepsRunning bool
@@ -20,7 +20,7 @@ func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 34, 1, 1)
-			id, _ := w.running(1, simSpec(8, 8))
+			id, _ := w.startGang(1, simSpec(8, 8))
 			w.now = w.now.Add(2 * blockedLaneTimeout)
 			w.send(msg.LaneJobsListed{Age: c.age})
 			if state := w.state(id); (state == gang.Running) != c.keepsRunning {
@@ -30,10 +30,10 @@ func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
 	}
 }
 
-func TestLaneThatEndsUnadmittedSpendsARetryUnlessTheLeaderChanged(t *testing.T) {
+func TestUnadmittedLaneEnd_SpendsARetryUnlessLeaderChanged(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		w := readyWorld(t, 34, 1, 1)
-		w.withoutKeepers()
+		w.blockKeepers()
 		id := w.submit(simSpec(8, 8))
 		if failover {
 			w.restart(1)

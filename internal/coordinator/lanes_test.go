@@ -11,11 +11,11 @@ import (
 )
 
 // warmWorld returns a world that keeps idle lanes for ten seconds.
-func warmWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
-	w := newWorld(t, seed, nodes, perLeaf)
+func warmWorld(t testing.TB, seed uint64, nodes, nodesPerLeaf int) *world {
+	w := newWorld(t, seed, nodes, nodesPerLeaf)
 	w.laneIdle = 10 * time.Second
-	w.boot(perLeaf)
-	w.until(perLeaf, "deciding", func() bool { return w.core.step.Deciding() })
+	w.startTerm(nodesPerLeaf)
+	w.until(nodesPerLeaf, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	return w
 }
 
@@ -35,21 +35,21 @@ func TestLaneReuse_Eligibility(t *testing.T) {
 		change      bool // the template changes between the two gangs
 		same        bool
 	}{
-		"anybody":                             {same: true},
-		"another model":                       {next: func(s *gang.Spec) { s.Model = "wan" }},
-		"nobody after it":                     {first: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
-		"it wants a new one":                  {next: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
-		"its own tenant":                      {first: tenant, same: true},
-		"another tenant after a private lane": {first: tenant, next: func(s *gang.Spec) { s.Tenant = "default" }},
+		"default reuse":                        {same: true},
+		"another model":                        {next: func(s *gang.Spec) { s.Model = "wan" }},
+		"the first gang forbids reuse":         {first: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
+		"the second gang forbids reuse":        {next: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
+		"the same tenant after a private lane": {first: tenant, same: true},
+		"another tenant after a private lane":  {first: tenant, next: func(s *gang.Spec) { s.Tenant = "default" }},
 		"a private gang after another tenant": {next: func(s *gang.Spec) {
 			s.Tenant = "default"
 			s.Reuse = gang.ReuseTenant
 		}},
-		"a smaller one": {next: func(s *gang.Spec) {
+		"a smaller gang": {next: func(s *gang.Spec) {
 			s.GPUs = 4
 			s.GPUsPerNode = 4
 		}},
-		"nobody once the template changed": {change: true},
+		"the template has changed": {change: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := warmWorld(t, 80, 1, 1)
@@ -60,7 +60,7 @@ func TestLaneReuse_Eligibility(t *testing.T) {
 				w.changeTemplate(w.version)
 			}
 			next := w.submit(spec(c.next))
-			w.until(1, "success of the next", func() bool { return w.state(next) == gang.Succeeded })
+			w.until(1, "the next gang's success", func() bool { return w.state(next) == gang.Succeeded })
 			if r := w.core.gangs.Get(next).Record(); (r.Members[0].Lane == lane) != c.same || r.Attempt != 1 {
 				t.Errorf("the lanes are %s and %s, attempt %d", lane, r.Members[0].Lane, r.Attempt)
 			}
@@ -72,7 +72,7 @@ func TestLaneReuse_Eligibility(t *testing.T) {
 // A member that has finished releases its lane to other gangs, while member 0 is still decoding the video.
 func TestFinishedMember_ReleasesItsLane(t *testing.T) {
 	w := warmWorld(t, 81, 2, 2)
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	last := keepers[1]
 	w.send(msg.KeeperEnded{Keeper: last.id(), Run: last.run, Outcome: msg.OutcomeSucceeded})
 	last.state = msg.KeeperIdle
@@ -80,12 +80,12 @@ func TestFinishedMember_ReleasesItsLane(t *testing.T) {
 	w.finished[last.run] += len(last.uuids)
 	next := w.submit(simSpec(8, 8))
 	if r := w.core.gangs.Get(next).Record(); w.state(id) != gang.Running || r.State != gang.Launching || r.Members[0].Lane != last.lane {
-		t.Fatalf("one is %s; the next is %s on %+v", w.state(id), r.State, r.Members)
+		t.Fatalf("the first gang is %s, and the next is %s on %+v; want it launching in the released lane", w.state(id), r.State, r.Members)
 	}
-	w.until(2, "success of both", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
+	w.until(2, "both gangs succeed", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
 	for i, m := range w.core.gangs.Get(id).Attempts()[0].Members {
 		if m.Member != i || m.Allocation != keepers[i].alloc {
-			t.Errorf("member %d is kept as %+v", i, m)
+			t.Errorf("member %d is recorded as %+v", i, m)
 		}
 	}
 	w.until(2, "no lane is left", func() bool { return w.core.lanes.Count() == 0 })
@@ -104,7 +104,7 @@ func TestStatus_ShowsReleasedLane(t *testing.T) {
 		t.Errorf("the lane waits for another gang, and is shown as %q", s)
 	}
 	next := w.submit(simSpec(8, 8))
-	w.until(1, "the next runs", func() bool { return w.state(next) == gang.Running })
+	w.until(1, "the next gang runs", func() bool { return w.state(next) == gang.Running })
 	if s := shown(); s != "" {
 		t.Errorf("another gang has the lane, and it is shown as %q", s)
 	}
@@ -118,7 +118,7 @@ func TestStatus_ShowsReleasedLane(t *testing.T) {
 // no longer has a record.
 func TestLateOpen_IsPurged(t *testing.T) {
 	w := readyWorld(t, 34, 1, 1)
-	id, keepers := w.running(1, simSpec(8, 8))
+	id, keepers := w.startGang(1, simSpec(8, 8))
 	order := w.jobs[keepers[0].job].order
 	gone := func() bool { return len(w.jobs) == 0 && w.core.lanes.Count() == 0 && len(w.keepers) == 0 }
 	w.until(1, "success, and nothing left", func() bool { return w.state(id) == gang.Succeeded && gone() })
@@ -126,19 +126,19 @@ func TestLateOpen_IsPurged(t *testing.T) {
 	w.until(1, "nothing left again", gone)
 }
 
-// The same holds for a lost lane, which still holds its GPUs because its keeper is unreachable.
+// A lost lane that is opened late is purged again too. It still holds its GPUs, because its keeper is unreachable.
 func TestLateOpen_OfLostLaneIsPurged(t *testing.T) {
 	for name, report := range map[string]func(msg.LaneJob) msg.Input{
 		"a change": func(j msg.LaneJob) msg.Input { return msg.LaneJobChanged{Job: j} },
 		"a list":   func(j msg.LaneJob) msg.Input { return msg.LaneJobsListed{Jobs: []msg.LaneJob{j}} },
 	} {
 		w := readyWorld(t, 34, 1, 1)
-		_, keepers := w.running(1, simSpec(8, 8))
+		_, keepers := w.startGang(1, simSpec(8, 8))
 		l := w.core.lanes.Get(keepers[0].lane)
 		w.core.stopper.loseLane(l, "its node is down")
 		w.send(msg.LanePurged{Lane: l.ID()})
 		if l.State() != gang.LaneLost || l.Purge() != lanes.PurgeDone {
-			t.Fatalf("the lane is %s, and its purge at %d", l.State(), l.Purge())
+			t.Fatalf("the lane is %s with purge state %d, want lost and purged", l.State(), l.Purge())
 		}
 		w.send(report(msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "late"}))
 		if l.Purge() != lanes.PurgeInFlight {
@@ -181,7 +181,7 @@ func TestStrays_FailedPurgeIsRetried(t *testing.T) {
 		return n
 	}
 	if purges(msg.Restored{}) != 0 || purges(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: "gangd.ddim.n.stray", Lane: strayLane}}}) != 1 {
-		t.Fatal("it is not purged")
+		t.Fatal("the stray job was not purged exactly once")
 	}
 	for i, c := range []struct {
 		in   msg.Input
@@ -191,7 +191,7 @@ func TestStrays_FailedPurgeIsRetried(t *testing.T) {
 		{msg.Tick{}, lanes.PurgeBackoff / 2, 1}, {msg.LanePurged{Lane: strayLane}, 0, 0}, {msg.Tick{}, 2 * lanes.PurgeBackoff, 0}} {
 		now = now.Add(c.wait)
 		if n := purges(c.in); n != c.want {
-			t.Errorf("step %d purges it %d times, want %d", i, n, c.want)
+			t.Errorf("input %d purges the job %d times, want %d", i, n, c.want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-func TestRunnerSavesAtMaxRun(t *testing.T) {
+func TestRunner_SavesAtMaxRun(t *testing.T) {
 	w := readyWorld(t, 46, 1, 1)
 	w.runSteps = 1_000_000
 	spec := checkpointedSpec("background", 8, 8)
@@ -24,21 +24,21 @@ func TestRunnerSavesAtMaxRun(t *testing.T) {
 	}
 }
 
-func TestMaxRunLetsAPreemptedGangFinishItsSave(t *testing.T) {
+func TestMaxRun_LetsAPreemptedGangFinishItsSave(t *testing.T) {
 	w := newBarrierWorld(t, time.Second, 0)
-	g := w.entry()
-	w.submit(tiered("interactive", 8, 8))
+	g := w.currentGang()
+	w.submit(tierSpec("interactive", 8, 8))
 	g.Spec().MaxRun = g.RanFor(w.core.step.Now())
 	w.runFor(time.Second)
-	w.status(0, msg.KeeperSaveStatus{Written: true})
-	w.status(1, msg.KeeperSaveStatus{})
+	w.reportStatus(0, msg.KeeperSaveStatus{Written: true})
+	w.reportStatus(1, msg.KeeperSaveStatus{})
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
 	if len(g.Saved()) != 1 {
 		t.Errorf("checkpoints: %v", g.Saved())
 	}
 }
 
-func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
+func TestSaveAtMaxRun_DoesNotDelayAPreemptor(t *testing.T) {
 	w := readyWorld(t, 47, 1, 1)
 	w.runSteps = 1_000_000
 	w.onSave = func(*simKeeper, msg.SaveRun) {}
@@ -54,7 +54,7 @@ func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
 	w.wantRunning(g.ID())
 	w.tickFor(time.Second)
 	if g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
-		t.Errorf("at the preemptor's deadline it is %s: %s", g.State(), g.Why())
+		t.Errorf("at the preemptor's deadline the gang is %s: %s", g.State(), g.Why())
 	}
 }
 
@@ -64,7 +64,7 @@ func TestMaxRun_AllowsForAMeasuredSave(t *testing.T) {
 		w.saveAfter(20 * time.Second)
 		w.until(2, "max_run", func() bool { return w.order.Urgent })
 		w.saveAfter(takes)
-		if g := w.entry(); (g.Newest().Step == w.order.Step) != saved || mentions(g.CheckpointError(), "checkpoint.cost") == saved {
+		if g := w.currentGang(); (g.Newest().Step == w.order.Step) != saved || mentions(g.CheckpointError(), "checkpoint.cost") == saved {
 			t.Errorf("after a save of %v it has %v: %s", takes, g.Saved(), g.CheckpointError())
 		}
 	}

@@ -27,9 +27,9 @@ func failOverWithLateNode(t *testing.T) (w *world, background gang.ID, late *sim
 	if w.core.gangs.Get(background).Members()[0].Node == late.id {
 		late = w.nodes[1]
 	}
-	w.boot(2)
-	delete(w.mail, "device "+late.id)
-	delete(w.mail, "driver "+late.id)
+	w.startTerm(2)
+	delete(w.inbox, "device "+late.id)
+	delete(w.inbox, "driver "+late.id)
 	w.until(2, "Nomad has listed the nodes", w.core.nodes.Listed)
 	return w, background, late
 }
@@ -44,18 +44,18 @@ func TestFailover_AcceptsGangsBeforeTheNodesReport(t *testing.T) {
 	if err := w.answers[99].Err; !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("a gang that fits no known nodes was answered with %v, want a retry", err)
 	}
-	w.hello(late)
-	w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+	w.reportHost(late)
+	w.until(2, "the gang runs", func() bool { return w.state(id) == gang.Running })
 }
 
 func TestFailover_PreemptsNothingWhileIdleNodesAreLate(t *testing.T) {
 	w, background, late := failOverWithLateNode(t)
 	arrival := w.now.Add(lanes.FailoverGrace - 2*time.Second)
-	w.until(2, "deciding", w.core.step.Deciding)
+	w.until(2, "the leader schedules", w.core.step.Deciding)
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "the node arrives", func() bool { return w.now.After(arrival) })
-	w.hello(late)
-	w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+	w.reportHost(late)
+	w.until(2, "the gang runs", func() bool { return w.state(id) == gang.Running })
 	if g := w.core.gangs.Get(background); g.State() != gang.Running || g.Attempt() != 1 {
 		t.Errorf("the background gang is %s in attempt %d", g.State(), g.Attempt())
 	}
@@ -71,19 +71,19 @@ func TestFailover_PreemptsIfALateNodeNeverArrives(t *testing.T) {
 	}
 }
 
-// failOverToSilence starts a term that no node has reached yet.
-func (w *world) failOverToSilence() {
-	w.boot(2)
+// failOverWithoutNodes starts a term to which no node has reported yet.
+func (w *world) failOverWithoutNodes() {
+	w.startTerm(2)
 	for _, n := range w.nodes {
-		delete(w.mail, "driver "+n.id)
-		delete(w.mail, "device "+n.id)
+		delete(w.inbox, "driver "+n.id)
+		delete(w.inbox, "device "+n.id)
 	}
 	w.until(2, "Nomad has listed the nodes", w.core.nodes.Listed)
 }
 
 func TestFailover_PlansNothingBeforeTheNodesReport(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	w.failOverToSilence()
+	w.failOverWithoutNodes()
 	_, err := w.core.View().DryRun(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: w.version}}})
 	if !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("got %v, want a retry", err)
@@ -92,9 +92,9 @@ func TestFailover_PlansNothingBeforeTheNodesReport(t *testing.T) {
 
 func TestFailover_AcceptsNothingOverBudget(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{Budget: policy.Budget{Period: policy.Day, Limit: policy.Amount{GPUHours: 0.02}}}})
-	w.running(2, simSpec(24, 8))
+	w.startGang(2, simSpec(24, 8))
 	w.until(2, "the budget is used up", func() bool { return w.core.View().OverBudget("default") != "" && w.core.lanes.Count() == 0 })
-	w.failOverToSilence()
+	w.failOverWithoutNodes()
 	if answer := w.trySubmit(simSpec(8, 8)); answer.Err == nil {
 		t.Error("the gang was accepted")
 	}
@@ -102,9 +102,9 @@ func TestFailover_AcceptsNothingOverBudget(t *testing.T) {
 
 func TestFailover_LateNodesDoNotChangeAJobsShape(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	w.failOverToSilence()
+	w.failOverWithoutNodes()
 	for i := range w.nodes {
-		v := w.view(i, 2)
+		v := w.nodeView(i, 2)
 		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: "a", Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
 		w.send(msg.NodeChanged{Node: v})
 	}
@@ -126,7 +126,7 @@ func TestFailover_LateNodesDoNotChangeAJobsShape(t *testing.T) {
 		t.Errorf("with both nodes, %d members share one", shared)
 	}
 
-	withoutGPUs := w.view(0, 2)
+	withoutGPUs := w.nodeView(0, 2)
 	withoutGPUs.ID = "cpu"
 	withoutGPUs.Name = "cpu"
 	withoutGPUs.Devices = nil

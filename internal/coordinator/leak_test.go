@@ -14,9 +14,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// countsOfAll returns the size of everything that a world retains: each map and slice of the core and its engine, the
-// Consul records by kind, Nomad's jobs and the keepers.
-func (w *world) countsOfAll() map[string]int {
+// retainedSizes returns the size of everything that a world retains: each map and slice of the core and its engine,
+// the Consul records by kind, Nomad's jobs and the keepers.
+func (w *world) retainedSizes() map[string]int {
 	out := map[string]int{
 		"jobs in Nomad": len(w.jobs), "keepers": len(w.keepers),
 	}
@@ -55,8 +55,8 @@ func sizes(root any) map[string]int {
 	return out
 }
 
-// size sums the core's sizes whose keys have a prefix. It fails if there is no such key.
-func (w *world) size(prefix string) (total int) {
+// sizeOf sums the entries of sizes(w.core) whose keys start with prefix. It fails the test if there is no such key.
+func (w *world) sizeOf(prefix string) (total int) {
 	w.t.Helper()
 	found := false
 	for key, n := range sizes(w.core) {
@@ -83,10 +83,10 @@ var dailyFaults = []func(w *world, id gang.ID, k *simKeeper){
 		w.stopTask(k, "job stop")
 	},
 	func(w *world, _ gang.ID, k *simKeeper) { // its node is cut off for a while
-		w.cut(k.node)
+		w.disconnectNode(k.node)
 		w.send(msg.HostSilent{UUIDs: k.node.uuids})
 		w.tickFor(5 * time.Second)
-		w.rejoin(k.node)
+		w.reconnectNode(k.node)
 	},
 	func(w *world, _ gang.ID, _ *simKeeper) { w.restart(2) },
 }
@@ -95,17 +95,17 @@ var dailyFaults = []func(w *world, id gang.ID, k *simKeeper){
 // and then idles for 24 hours.
 func (w *world) simulateDay(day int) {
 	for i, inject := range dailyFaults {
-		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-		spec := tiered([]string{"interactive", "production", "background"}[i%3], 16, 8)
+		w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
+		spec := tierSpec([]string{"interactive", "production", "background"}[i%3], 16, 8)
 		spec.Tenant = fmt.Sprintf("user-%d-%d", day, i)
 		spec.Checkpoint = &gang.Checkpoint{}
-		id, keepers := w.running(2, spec)
+		id, keepers := w.startGang(2, spec)
 		w.awaitStep(id, 2)
 		inject(w, id, keepers[0])
-		w.until(2, "its end", func() bool { return w.ended[id] != "" })
+		w.until(2, "the gang's end", func() bool { return w.ended[id] != "" })
 	}
 	w.replaceNode(w.nodes[day%len(w.nodes)], day)
-	w.until(2, "the lanes are closed", func() bool { return w.core.lanes.Count() == 0 && len(w.keepers) == 0 && len(w.mail) == 0 })
+	w.until(2, "the lanes are closed", func() bool { return w.core.lanes.Count() == 0 && len(w.keepers) == 0 && len(w.inbox) == 0 })
 	for range 24 * 6 {
 		w.now = w.now.Add(10 * time.Minute)
 		w.send(msg.Tick{})
@@ -124,8 +124,8 @@ func (w *world) replaceNode(n *simNode, day int) {
 	for i := range n.uuids {
 		n.uuids[i] = fmt.Sprintf("GPU-%s-%d", n.id, i)
 	}
-	w.send(msg.NodeChanged{Node: w.view(slices.Index(w.nodes, n), 2)})
-	w.hello(n)
+	w.send(msg.NodeChanged{Node: w.nodeView(slices.Index(w.nodes, n), 2)})
+	w.reportHost(n)
 }
 
 // growthTolerance is the allowed difference between days, such as a tier that has a waiting gang on only one of them.
@@ -138,19 +138,19 @@ func TestState_DoesNotGrowOverAWeek(t *testing.T) {
 	w.maxFinished = 4
 	w.laneIdle = 5 * time.Second
 	w.retention = 12 * time.Hour
-	w.boot(2)
+	w.startTerm(2)
 	var second map[string]int
 	for day := range 7 {
 		w.simulateDay(day)
-		now := w.countsOfAll()
+		now := w.retainedSizes()
 		if day == 1 {
 			second = now
 		}
 		for _, what := range slices.Sorted(maps.Keys(now)) {
 			if day > 1 && now[what] > second[what]+growthTolerance {
-				t.Errorf("on day %d there are %d %s, on the second there were %d", day+1, now[what], what, second[what])
+				t.Errorf("day %d retains %d %s, but day 2 retained only %d", day+1, now[what], what, second[what])
 			}
 		}
 	}
-	t.Logf("at the end: %v", w.countsOfAll())
+	t.Logf("at the end: %v", w.retainedSizes())
 }

@@ -18,12 +18,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// running submits a gang, waits until it runs, and returns it with its members'
-// keepers.
-func (w *world) running(perLeaf int, spec gang.Spec) (gang.ID, []*simKeeper) {
+// startGang submits a gang, waits until it runs, and returns it with its members' keepers. nodesPerLeaf is the
+// cluster's topology, as in newWorld.
+func (w *world) startGang(nodesPerLeaf int, spec gang.Spec) (gang.ID, []*simKeeper) {
 	w.t.Helper()
 	id := w.submit(spec)
-	w.until(perLeaf, "running", func() bool { return w.state(id) == gang.Running })
+	w.until(nodesPerLeaf, "running", func() bool { return w.state(id) == gang.Running })
 	var keepers []*simKeeper
 	for _, m := range w.core.gangs.Get(id).Members() {
 		keepers = append(keepers, w.keepers[m.Lane])
@@ -42,36 +42,36 @@ func (w *world) tickFor(d time.Duration) {
 // A process in an uninterruptible system call survives any kill. Its gang does not wait for it, and its GPUs stay withheld.
 func TestStuckLane_IsAbandonedAndHoldsItsGPUs(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	delete(w.keepers, k.lane) // it receives the order, but never responds
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.tickFor(closeWithin - time.Second)
 	if w.state(id) != gang.Stopping {
-		t.Fatalf("before its time is over it is %s", w.state(id))
+		t.Fatalf("before the close timeout the gang is %s, want stopping", w.state(id))
 	}
 	w.tickFor(2 * time.Second)
 	if w.state(id) != gang.Cancelled {
-		t.Fatalf("after %s it is %s", closeWithin, w.state(id))
+		t.Fatalf("after %s the gang is %s, want cancelled", closeWithin, w.state(id))
 	}
 	l := w.core.lanes.Get(k.lane)
 	if l == nil || l.State() != gang.LaneClosing || !l.Abandoned() {
-		t.Fatalf("its lane is %+v", l)
+		t.Fatalf("the gang's lane is %+v", l)
 	}
-	w.boot(2) // a failover does not free the GPUs either
+	w.startTerm(2) // a failover does not free the GPUs either
 	w.keepers[k.lane] = k
-	k.cut = true
+	k.disconnected = true
 	w.reconnect(k)
-	w.until(2, "all reports have arrived", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
+	w.until(2, "all reports have arrived", func() bool { return w.core.step.Deciding() && len(w.inbox) == 0 })
 	w.tickFor(2 * closeWithin)
 	node := w.core.engine.Cluster().Node(k.node.id)
 	if node.Free() != 0 {
-		t.Errorf("GPUs %v of it are free", node.Free().Indexes())
+		t.Errorf("GPUs %v of the abandoned lane are free, want none", node.Free().Indexes())
 	}
 	w.send(msg.KeeperClosed{Keeper: k.id(), Reason: "cancelled"})
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}})
 	if node.Free().Count() != 8 {
-		t.Errorf("once it has ended, GPUs %v are free", node.Free().Indexes())
+		t.Errorf("after the lane ended, GPUs %v are free, want all 8", node.Free().Indexes())
 	}
 }
 
@@ -82,9 +82,9 @@ func TestPublish_IsRetriedAfterStoreOutage(t *testing.T) {
 		outage time.Duration
 		want   gang.State
 	}{
-		"it is back":                     {msg.Published{Manifest: msg.Manifest{Attempt: 1, Fence: gang.Fence{Epoch: 1, Index: 1}, Artifact: &gang.Artifact{}}}, 0, gang.Succeeded},
-		"it stays down":                  {msg.Published{Err: down}, publishTimeout, gang.Failed},
-		"another result is there by now": {msg.Published{Err: fmt.Errorf("write it: %w", msg.ErrPublished)}, 0, gang.Failed},
+		"the store recovers":                     {msg.Published{Manifest: msg.Manifest{Attempt: 1, Fence: gang.Fence{Epoch: 1, Index: 1}, Artifact: &gang.Artifact{}}}, 0, gang.Succeeded},
+		"the store stays down":                   {msg.Published{Err: down}, publishTimeout, gang.Failed},
+		"another result was published meanwhile": {msg.Published{Err: fmt.Errorf("write it: %w", msg.ErrPublished)}, 0, gang.Failed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 31, 1, 1)
@@ -98,7 +98,7 @@ func TestPublish_IsRetriedAfterStoreOutage(t *testing.T) {
 			w.send(msg.Published{Run: run, Err: down})
 			w.tickFor(time.Second)
 			if len(w.calls) != 1 {
-				t.Fatalf("a second later there are the calls %v", w.calls)
+				t.Fatalf("a second after the failure, the pending calls are %v, want one retry", w.calls)
 			}
 			c.answer.Run = run
 			if c.outage > 0 {
@@ -107,33 +107,33 @@ func TestPublish_IsRetriedAfterStoreOutage(t *testing.T) {
 			}
 			w.send(c.answer)
 			if w.state(id) != c.want {
-				t.Errorf("it is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
+				t.Errorf("the gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 			}
 			if got := w.core.gangs.Get(id).Artifact() != nil; got != (c.want == gang.Succeeded) {
-				t.Errorf("it is %s, and its record has an artifact: %t", w.state(id), got)
+				t.Errorf("the gang is %s, and its record has an artifact: %t", w.state(id), got)
 			}
 		})
 	}
 }
 
 // The next attempt must not inherit a stopped attempt's artifact.
-func TestAStoppedAttemptLeavesNoArtifact(t *testing.T) {
+func TestStoppedAttempt_LeavesNoArtifact(t *testing.T) {
 	w := readyWorld(t, 32, 2, 2)
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	w.send(msg.KeeperResult{Keeper: keepers[0].id(), Run: keepers[0].run, Artifact: &gang.Artifact{Key: "artifacts/first", SHA256: "first"}})
 	w.send(msg.LaneJobRemoved{Lane: keepers[1].lane})
 	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Preempting || rec.Artifact != nil {
-		t.Errorf("it is %s, and has the artifact %v", rec.State, rec.Artifact)
+		t.Errorf("the gang is %s, and has the artifact %v", rec.State, rec.Artifact)
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if got := w.manifest[id]; got.Artifact.SHA256 != string(id) || got.Attempt != 2 {
-		t.Errorf("published is %+v", got)
+		t.Errorf("the published result is %+v", got)
 	}
 }
 
 func TestClosedLane_RefusesItsKeeper(t *testing.T) {
 	w := readyWorld(t, 33, 1, 1)
-	id, keepers := w.running(1, simSpec(8, 8))
+	id, keepers := w.startGang(1, simSpec(8, 8))
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.send(msg.KeeperClosed{Keeper: keepers[0].id(), Reason: "cancelled"})
 	if l := w.core.lanes.Get(keepers[0].lane); l == nil || l.State() != gang.LaneClosed {
@@ -141,7 +141,7 @@ func TestClosedLane_RefusesItsKeeper(t *testing.T) {
 	}
 	out := w.core.Step(w.now, msg.KeeperAdmit{Keeper: keepers[0].id(), Address: "10.0.0.1", State: msg.KeeperIdle})
 	if !slices.ContainsFunc(out.Actions, func(a msg.Action) bool { r, ok := a.(msg.RefuseLane); return ok && r.To == keepers[0].id() }) {
-		t.Errorf("it is answered %v", out.Actions)
+		t.Errorf("the keeper gets %v, want a RefuseLane", out.Actions)
 	}
 }
 
@@ -154,24 +154,24 @@ func TestFullNode_IsExcludedDuringBackoff(t *testing.T) {
 	w.tickFor(blockedLaneTimeout + time.Second)
 	next := w.submit(simSpec(16, 8))
 	if got := w.core.gangs.Get(first).Record(); got.Members[0].Node == m.Node {
-		t.Errorf("it is placed on %s again", m.Node)
+		t.Errorf("the gang is placed on %s again", m.Node)
 	}
 	if w.state(next) != gang.Queued {
-		t.Errorf("the next one is %s", w.state(next))
+		t.Errorf("the next gang is %s, want queued", w.state(next))
 	}
 	status := w.core.View().Nodes()[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id == m.Node })]
 	if status.State != client.NodeFull || !strings.Contains(status.Why, "memory exhausted") {
 		t.Errorf("the node is %q: %s", status.State, status.Why)
 	}
-	w.until(2, "the first one's success", func() bool { return w.state(first) == gang.Succeeded })
+	w.until(2, "the first gang's success", func() bool { return w.state(first) == gang.Succeeded })
 	w.now = w.now.Add(placementBackoff)
-	w.until(2, "the next one's success", func() bool { return w.state(next) == gang.Succeeded })
+	w.until(2, "the next gang's success", func() bool { return w.state(next) == gang.Succeeded })
 }
 
 // Excluding a node can make the engine stop the same gang whose lane has just failed to open there.
 func TestOpenFailure_StopsTheGangOnce(t *testing.T) {
 	w := readyWorld(t, 49, 2, 2)
-	w.withoutKeepers()
+	w.blockKeepers()
 	spec := simSpec(16, 8)
 	spec.Tier = "background"
 	id := w.submit(spec)
@@ -180,25 +180,25 @@ func TestOpenFailure_StopsTheGangOnce(t *testing.T) {
 	w.now = w.now.Add(time.Second)
 	w.send(msg.LaneOpened{Lane: m.Lane, Err: errors.New("500: No cluster leader")})
 	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Queued || !strings.Contains(rec.Why, "No cluster leader") {
-		t.Errorf("it is %s: %s", rec.State, rec.Why)
+		t.Errorf("the gang is %s: %s", rec.State, rec.Why)
 	}
-	w.until(2, "the other one's launch", func() bool { return w.state(next) == gang.Launching })
+	w.until(2, "the other gang's launch", func() bool { return w.state(next) == gang.Launching })
 }
 
 // Under load, Nomad is slow to count a closed lane's GPUs as free. Once it does, the node's exclusion ends.
 func TestFullNode_ReturnsOnceNomadPlacesTheLane(t *testing.T) {
 	for _, j := range []msg.LaneJob{{Allocation: "late"}, {Allocation: "late", Ended: true}} {
 		w := readyWorld(t, 48, 1, 1)
-		w.withoutKeepers()
+		w.blockKeepers()
 		id := w.submit(simSpec(8, 8))
 		j.Lane = w.core.gangs.Get(id).Members()[0].Lane
 		w.send(msg.LaneBlocked{Lane: j.Lane, Reason: "devices exhausted"})
 		w.tickFor(blockedLaneTimeout + time.Second)
-		if w.size("health.Judge.exclusions") != 1 {
-			t.Fatalf("%d nodes are excluded", w.size("health.Judge.exclusions"))
+		if w.sizeOf("health.Judge.exclusions") != 1 {
+			t.Fatalf("%d nodes are excluded", w.sizeOf("health.Judge.exclusions"))
 		}
 		w.send(msg.LaneJobChanged{Job: j})
-		if w.size("health.Judge.exclusions") != 0 {
+		if w.sizeOf("health.Judge.exclusions") != 0 {
 			t.Errorf("after %+v the node is still excluded", j)
 		}
 	}
@@ -206,21 +206,21 @@ func TestFullNode_ReturnsOnceNomadPlacesTheLane(t *testing.T) {
 
 func TestRemovedNode_IsDroppedAfterItsLanesClose(t *testing.T) {
 	w := readyWorld(t, 35, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	w.send(msg.NodeRemoved{ID: k.node.id})
 	if w.core.engine.Cluster().Node(k.node.id) == nil {
-		t.Fatal("a node is forgotten while a lane is on it")
+		t.Fatal("the node was dropped while it still has a lane")
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.Count() == 0 })
 	if n := w.core.engine.Cluster().Node(k.node.id); n != nil || w.core.nodes.Removed(k.node.id) {
-		t.Error("it is kept after the lane has closed")
+		t.Error("the node was not dropped after its lane closed")
 	}
 	w.send(msg.SubmitRequest{Specs: []gang.Spec{simSpec(16, 8)}, Reply: 900})
 	if err := w.answers[900].Err; err == nil {
 		t.Error("a gang for two nodes is accepted by a cluster of one")
 	}
-	w.send(msg.NodeChanged{Node: w.view(slices.Index(w.nodes, k.node), 2)})
+	w.send(msg.NodeChanged{Node: w.nodeView(slices.Index(w.nodes, k.node), 2)})
 	again := w.submit(simSpec(16, 8))
 	w.until(2, "success on both", func() bool { return w.state(again) == gang.Succeeded })
 }
@@ -254,15 +254,15 @@ func TestGangIDs_AreNeverReused(t *testing.T) {
 			in := msg.SubmitRequest{Reply: 900, Templates: map[string]msg.Template{"ddim": {Version: w.version}}, Specs: []gang.Spec{simSpec(8, 8), simSpec(8, 8)}}
 			for _, g := range w.requestAnswer(in).Statuses {
 				if seen[g.ID] {
-					t.Fatalf("%s is given again", g.ID)
+					t.Fatalf("gang ID %s was assigned twice", g.ID)
 				}
 				seen[g.ID] = true
 				w.send(msg.CancelRequest{ID: g.ID})
 			}
 		}
-		w.until(2, "most have left Consul", func() bool { return len(w.core.gangs.All()) <= 2 })
+		w.until(2, "most gangs are archived", func() bool { return len(w.core.gangs.All()) <= 2 })
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
+		w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
 		w.now = w.now.Add(-time.Second)
 	}
 	if len(seen) != 120 {
@@ -308,7 +308,7 @@ func TestSubmit_SizeLimit(t *testing.T) {
 		}
 	}
 	if accepted == 0 || refused == 0 {
-		t.Errorf("%d are accepted, %d refused", accepted, refused)
+		t.Errorf("%d submissions were accepted and %d refused, want some of each", accepted, refused)
 	}
 	large := simSpec(8, 8)
 	large.Params = fmt.Appendf(nil, `{"x":"%s"}`, strings.Repeat("<", 60<<10))
@@ -341,7 +341,7 @@ func TestClip_KeepsValidUTF8(t *testing.T) {
 // A lost lane reconnects, but its processes hang. Its GPUs are only freed once its node confirms that they are gone.
 func TestLostLane_HoldsItsGPUsAfterReconnecting(t *testing.T) {
 	w := readyWorld(t, 38, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	k.hung = true
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
@@ -356,7 +356,7 @@ func TestLostLane_HoldsItsGPUsAfterReconnecting(t *testing.T) {
 	}
 	l := w.core.lanes.Get(k.lane)
 	if l.Abandoned() {
-		t.Errorf("it is given up within its time: %s", l.Why())
+		t.Errorf("the lane was abandoned before its close timeout: %s", l.Why())
 	}
 	notes := 0
 	for range 2 * closeWithin / time.Second {
@@ -368,7 +368,7 @@ func TestLostLane_HoldsItsGPUsAfterReconnecting(t *testing.T) {
 		}
 	}
 	if notes != 1 || l.State() != gang.LaneLost || !l.Abandoned() {
-		t.Errorf("it is logged %d times; the lane is %s: %s", notes, l.State(), l.Why())
+		t.Errorf("the lane was logged %d times and is %s: %s; want it logged once, lost and abandoned", notes, l.State(), l.Why())
 	}
 	w.send(msg.KeeperGone{Keeper: k.id()})
 	w.tickFor(simLease + lanes.LeaseMargin)
@@ -376,26 +376,26 @@ func TestLostLane_HoldsItsGPUsAfterReconnecting(t *testing.T) {
 		t.Errorf("after its stream broke, GPUs %v are free", node.Free().Indexes())
 	}
 	w.endKeeper(k, nil)
-	w.hello(k.node)
-	w.until(2, "its GPUs are free", func() bool { return node.Free().Count() == 8 })
+	w.reportHost(k.node)
+	w.until(2, "the node's GPUs are free", func() bool { return node.Free().Count() == 8 })
 }
 
 // A running gang can lose some of its records. It is not restarted without its spec, and does not stay running without lanes.
 func TestFailover_RunningGangWithMissingRecords(t *testing.T) {
 	w := readyWorld(t, 39, 2, 2)
 	w.runSteps = 100 // it must outlast the failover
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	delete(w.kv, gang.SpecKey(id))
 	w.expectFaults = true
 	w.restart(2)
-	w.until(2, "all reports have arrived", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
+	w.until(2, "all reports have arrived", func() bool { return w.core.step.Deciding() && len(w.inbox) == 0 })
 	w.send(msg.LaneJobRemoved{Lane: keepers[0].lane})
 	w.until(2, "failed", func() bool { return w.state(id) == gang.Failed })
 	if why := w.core.gangs.Get(id).Why(); !mentions(why, "specification") {
 		t.Errorf("why = %q", why)
 	}
 
-	id, keepers = w.running(2, simSpec(16, 8))
+	id, keepers = w.startGang(2, simSpec(16, 8))
 	for _, k := range keepers {
 		delete(w.kv, gang.LaneKey(k.node.id, k.lane))
 	}
@@ -406,13 +406,13 @@ func TestFailover_RunningGangWithMissingRecords(t *testing.T) {
 // Nomad preempts according to its own priorities. The gang backs off and moves to another node, without spending a retry.
 func TestNomadPreemption_MovesTheGang(t *testing.T) {
 	w := readyWorld(t, 40, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.until(2, "queued", func() bool { return w.state(id) == gang.Queued })
 	s := w.statusOf(w.core.gangs.Get(id), false)
 	if s.Code != client.WaitBackoff || !strings.Contains(s.Why, "preempted by allocation 1234") {
-		t.Errorf("it waits for %q, why = %q", s.Code, s.Why)
+		t.Errorf("the gang waits for %q, why = %q", s.Code, s.Why)
 	}
 	w.until(2, "running again", func() bool { return w.state(id) == gang.Running })
 	if rec := w.core.gangs.Get(id).Record(); rec.Failures != 0 || rec.Members[0].Node == k.node.id {
@@ -436,7 +436,7 @@ func TestAdmittedLane_HoldsGPUsUntilAllocationEnds(t *testing.T) {
 	}
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Job: "gangd.ddim.x", Lane: m.Lane, Allocation: k.Allocation, Ended: true, Stopped: true}})
 	if free := w.core.engine.Cluster().Node(m.Node).Free().Count(); free != 8 {
-		t.Errorf("%d GPUs are free after that", free)
+		t.Errorf("%d GPUs are free after the allocation ended, want 8", free)
 	}
 }
 
@@ -459,6 +459,6 @@ func TestQueueSlots_OneTenantCannotTakeAll(t *testing.T) {
 		}
 	}
 	if first, second, third := fill("a"), fill("b"), fill("c"); first != 90 || second < 5 || third < 1 {
-		t.Errorf("three tenants that submit without end have %d, %d and %d places of 100", first, second, third)
+		t.Errorf("three tenants that fill the queue got %d, %d and %d of 100 slots, want 90, at least 5 and at least 1", first, second, third)
 	}
 }

@@ -54,7 +54,7 @@ func (w *world) checkTogether(id gang.ID) {
 		got := fmt.Sprint(k.openedFor.Run, k.openedFor.Member, k.openedFor.World, k.openedFor.MasterAddress, k.openedFor.MasterPort)
 		want := fmt.Sprint(first.openedFor.Run, member, 8*len(ids), first.address, first.rendezvousPort())
 		if got != want {
-			w.t.Fatalf("member %d of %s has loaded as %s, want %s\n%s", member, id, got, want, w.tail())
+			w.t.Fatalf("member %d of %s has loaded as %s, want %s\n%s", member, id, got, want, w.traceTail())
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestLoadTogether_LanesCloseTogether(t *testing.T) {
 		w := togetherWorld(t, 1, 6, 0)
 		other := w.runTogether(16)
 		lanes := w.runTogether(32)
-		w.close(w.keepers[lanes[member]], "the runner exited")
+		w.closeKeeper(w.keepers[lanes[member]], "the runner exited")
 		w.runFor(5 * time.Second)
 		if len(w.keepers) != 2 || w.keepers[other[0]] == nil || w.keepers[other[1]] == nil {
 			t.Errorf("after the loss of member %d, %d lanes are open, want only %v", member, len(w.keepers), other)
@@ -135,7 +135,7 @@ func TestLoadTogether_RunnersAlwaysFitTogether(t *testing.T) {
 			case fault == 0:
 				w.failOver()
 			case fault == 1 && len(keepers) > 0:
-				w.close(keepers[random.IntN(len(keepers))], "the runner exited")
+				w.closeKeeper(keepers[random.IntN(len(keepers))], "the runner exited")
 			}
 		}
 		w.until(2, "all succeed", check)
@@ -146,11 +146,11 @@ func TestLoadTogether_MinWarmCountsCopiesOfTheModel(t *testing.T) {
 	w := togetherWorld(t, 1, 6, 2)
 	w.laneIdle = time.Minute
 	w.failOver()
-	w.declare("")
+	w.declareModels("")
 	w.runTogether(16)
 	w.runTogether(16)
 	for range 2 {
-		w.settlesAt(map[laneKind]int{{"wide", 8}: 4})
+		w.wantWarmLanes(map[laneKind]int{{"wide", 8}: 4})
 	}
 	if got := len(w.warmupsIn(gang.Succeeded)); got != 1 {
 		t.Errorf("%d warm-up gangs ran, want 1", got)
@@ -186,8 +186,8 @@ func TestLoadTogether_MinWarmKeepsWholeCopiesAfterAFailover(t *testing.T) {
 			w.await(id, gang.Succeeded)
 		}
 		w.failOver()
-		w.declare("")
-		w.settlesAt(map[laneKind]int{{"wide", 8}: 2})
+		w.declareModels("")
+		w.wantWarmLanes(map[laneKind]int{{"wide", 8}: 2})
 		if got := len(w.warmupsIn(gang.Succeeded)); got != 0 {
 			t.Errorf("seed %d: the model was loaded again %d times", seed, got)
 		}
@@ -231,7 +231,7 @@ func TestLoadTogether_RolloutWarmsWholeCopies(t *testing.T) {
 			for _, gpus := range c.earlierGangs {
 				w.runTogether(gpus)
 			}
-			w.declare("", c.rollout)
+			w.declareModels("", c.rollout)
 			w.until(2, "two copies", func() bool { return w.core.View().Warmth("wide@bbbb") == catalog.Warmth{Ready: 2} })
 			w.runFor(5 * time.Second)
 			lanes := w.core.lanes.Count()
@@ -247,6 +247,6 @@ func TestLoadTogether_RolloutWarmsWholeCopies(t *testing.T) {
 
 func TestLoadTogether_EarlierGangOfOneMemberGetsARendezvous(t *testing.T) {
 	w := togetherWorld(t, 1, 1, 0)
-	id, _ := w.running(2, simSpec(8, 8))
+	id, _ := w.startGang(2, simSpec(8, 8))
 	w.checkTogether(id)
 }

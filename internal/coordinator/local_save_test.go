@@ -18,9 +18,9 @@ type simPart struct {
 	member int
 }
 
-// keepLocalSave makes a keeper leave its save on its node, which uploads it only when the test says so.
+// keepLocalSave makes a keeper leave its save on its node. The node's upload of it ends only when the test calls endUpload.
 func (w *world) keepLocalSave(k *simKeeper, step int) {
-	upload := msg.PendingUpload{Gang: k.run.Gang, Attempt: k.run.Attempt, SaveStep: step, Member: k.first / len(k.uuids)}
+	upload := msg.PendingUpload{Gang: k.run.Gang, Attempt: k.run.Attempt, SaveStep: step, Member: k.firstRank / len(k.uuids)}
 	k.node.spool.uploads = append(k.node.spool.uploads, upload)
 	w.post(string(k.lane), msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: step, Local: true})
 }
@@ -45,21 +45,22 @@ func (w *world) commitLocal(a msg.CommitLocal) {
 	w.post("call "+string(a.Gang), answer)
 }
 
-// localWorld has a gang of two members with one checkpoint, which a second save is about to replace.
+// localWorld is a world for tests of local saves, which stay on the nodes' disks until they are uploaded. Its gang
+// has two members and one checkpoint, which a second save is about to replace.
 type localWorld struct {
 	*barrierWorld
-	g       *gangs.Gang
-	durable gang.Saved
+	victim          *gangs.Gang
+	firstCheckpoint gang.Saved
 }
 
 func newLocalWorld(t *testing.T) *localWorld {
 	w := &localWorld{barrierWorld: newBarrierWorld(t, time.Minute, 0)}
 	w.parts = make(map[simPart]error)
-	w.g = w.entry()
+	w.victim = w.currentGang()
 	w.saveAfter(time.Second)
-	w.durable = *w.g.Newest()
+	w.firstCheckpoint = *w.victim.Newest()
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
-		w.members[k.first/8] = k
+		w.members[k.firstRank/8] = k
 		w.order = a
 		if a.Local {
 			w.keepLocalSave(k, a.Step)
@@ -68,13 +69,13 @@ func newLocalWorld(t *testing.T) *localWorld {
 	return w
 }
 
-// preempt runs a short gang in place of the first, whose program saves.
+// preempt preempts the gang with a short interactive one. The gang's program saves, and the preemptor is then cancelled.
 func (w *localWorld) preempt() {
 	w.t.Helper()
 	draft := w.submit(checkpointedSpec("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
 	w.saveAfter(0)
-	w.until(2, "the draft", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
+	w.until(2, "the preemptor runs", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
 	w.must(w.requestErr(msg.CancelRequest{ID: draft, Reply: 901}))
 	w.runWithReports(time.Minute)
 }
@@ -88,16 +89,17 @@ func (w *localWorld) endUpload(member int, err error) {
 
 func (w *localWorld) reportResumable() {
 	w.members[0].node.spool.uploads[0].Resumable = true
-	w.hello(w.members[0].node)
+	w.reportHost(w.members[0].node)
 }
 
-// wantResume waits for the next attempt, and checks whether that has the last save.
+// wantResume waits for the next attempt. It checks that the attempt resumes from the local save if lastSave is true,
+// and otherwise from the earlier checkpoint.
 func (w *localWorld) wantResume(lastSave bool) {
 	w.t.Helper()
-	g := w.entry()
+	g := w.currentGang()
 	w.until(2, "the next attempt", func() bool { return g.State() == gang.Running && g.Attempt() > 1 })
-	if got := *g.Resumed(); (got.Step > w.durable.Step) != lastSave || g.Failures() != 0 {
-		w.t.Errorf("it resumed from %+v after %d failures; its first checkpoint is %+v", got, g.Failures(), w.durable)
+	if got := *g.Resumed(); (got.Step > w.firstCheckpoint.Step) != lastSave || g.Failures() != 0 {
+		w.t.Errorf("the gang resumed from %+v after %d failures; its first checkpoint is %+v", got, g.Failures(), w.firstCheckpoint)
 	}
 }
 
@@ -111,7 +113,7 @@ func TestLocalSave_FreesTheGPUsAndIsCommittedOnceAllPartsAreStored(t *testing.T)
 
 	w.endUpload(0, nil)
 	w.wantResume(true)
-	if r := w.entry().Record(); r.Local != nil || len(r.Saved) != 2 || r.CheckpointError != "" || r.Attempts[0].Mode != string(scheduler.Graceful) {
+	if r := w.currentGang().Record(); r.Local != nil || len(r.Saved) != 2 || r.CheckpointError != "" || r.Attempts[0].Mode != string(scheduler.Graceful) {
 		t.Errorf("the record is %+v", r)
 	}
 }
@@ -123,8 +125,8 @@ func TestLocalSave_ReplacesAPeriodicUpload(t *testing.T) {
 	w.saveAfter(time.Second)
 	uploading := w.order
 	w.preempt()
-	if saves := w.g.LocalSaves(); !uploading.Collect || len(saves) != 1 || saves[0].Step <= uploading.Step {
-		t.Errorf("during the upload of %+v, it left %+v", uploading, saves)
+	if saves := w.victim.LocalSaves(); !uploading.Collect || len(saves) != 1 || saves[0].Step <= uploading.Step {
+		t.Errorf("preempted during the upload of %+v, the gang has the local saves %+v; want one later save", uploading, saves)
 	}
 }
 
@@ -132,15 +134,15 @@ func TestLocalSave_ReplacesAPeriodicUpload(t *testing.T) {
 func (w *localWorld) startSlowSaveUpload() {
 	first := w.order
 	w.until(2, "the next signal", func() bool { return w.order.Step > first.Step })
-	w.status(1, msg.KeeperSaveStatus{Signalled: true})
+	w.reportStatus(1, msg.KeeperSaveStatus{Signalled: true})
 	w.runFor(20 * time.Second)
-	w.status(0, msg.KeeperSaveStatus{Signalled: true, Written: true, Evidence: firstSave(time.Millisecond)})
+	w.reportStatus(0, msg.KeeperSaveStatus{Signalled: true, Written: true, Evidence: firstSave(time.Millisecond)})
 }
 
 func (w *localWorld) stopWithin(grace time.Duration) {
 	last := w.order
 	stop := scheduler.Stop{Cause: scheduler.Preempted, By: w.now.Add(grace)}
-	w.transition(func() { w.core.checkpoints.SaveAndStop(w.g, stop) })
+	w.transition(func() { w.core.checkpoints.SaveAndStop(w.victim, stop) })
 	w.until(2, "the order to stop", func() bool { return w.order != last })
 }
 
@@ -148,10 +150,10 @@ func (w *localWorld) stopWithin(grace time.Duration) {
 func (w *localWorld) wantEarlierSaveKept() {
 	w.t.Helper()
 	order := w.order
-	w.status(0, msg.KeeperSaveStatus{HasHandler: true, Written: true})
-	w.status(1, msg.KeeperSaveStatus{HasHandler: true, Idle: true})
-	if saves := w.g.LocalSaves(); !order.Passive || len(saves) != 1 || saves[0].Unrequested || w.g.CheckpointError() != "" {
-		w.t.Errorf("after %+v, it left %+v: %q", order, saves, w.g.CheckpointError())
+	w.reportStatus(0, msg.KeeperSaveStatus{HasHandler: true, Written: true})
+	w.reportStatus(1, msg.KeeperSaveStatus{HasHandler: true, Idle: true})
+	if saves := w.victim.LocalSaves(); !order.Passive || len(saves) != 1 || saves[0].Unrequested || w.victim.CheckpointError() != "" {
+		w.t.Errorf("after the order %+v, the gang has the local saves %+v and the checkpoint error %q", order, saves, w.victim.CheckpointError())
 	}
 }
 
@@ -176,7 +178,7 @@ func TestLocalSave_IsTheEarlierSaveIfTheProgramDoesNotAnswer(t *testing.T) {
 	w.stopWithin(40 * time.Second)
 	signal := w.order
 	for member := range w.members {
-		w.status(member, msg.KeeperSaveStatus{Signalled: true, Unanswered: true})
+		w.reportStatus(member, msg.KeeperSaveStatus{Signalled: true, Unanswered: true})
 	}
 	w.until(2, "the deadline", func() bool { return w.order != signal })
 	w.wantEarlierSaveKept()
@@ -188,17 +190,17 @@ func TestLocalSave_IsNotASaveThatPredatesAPause(t *testing.T) {
 	w.must(w.requestStop(w.id, plainPause))
 	w.until(2, "the order to stop", func() bool { return w.order.Hold })
 	for member := range w.members {
-		w.status(member, msg.KeeperSaveStatus{Written: true, Unanswered: true, SettledFor: 15 * time.Second})
+		w.reportStatus(member, msg.KeeperSaveStatus{Written: true, Unanswered: true, SettledFor: 15 * time.Second})
 	}
-	if !w.order.Collect || w.order.Local || w.g.State() != gang.Running {
-		t.Errorf("the gang is %s after the order %+v", w.g.State(), w.order)
+	if !w.order.Collect || w.order.Local || w.victim.State() != gang.Running {
+		t.Errorf("the gang is %s after the order %+v", w.victim.State(), w.order)
 	}
 }
 
 func TestLocalSave_OfAMovingGangIsAwaited(t *testing.T) {
 	w := newLocalWorld(t)
 	w.transition(func() {
-		w.core.checkpoints.SaveAndStop(w.g, scheduler.Stop{Cause: scheduler.Moved, By: w.now.Add(time.Minute)})
+		w.core.checkpoints.SaveAndStop(w.victim, scheduler.Stop{Cause: scheduler.Moved, By: w.now.Add(time.Minute)})
 	})
 	w.until(2, "the order to stop", func() bool { return w.order.Hold })
 	w.saveAfter(0)
@@ -207,13 +209,13 @@ func TestLocalSave_OfAMovingGangIsAwaited(t *testing.T) {
 	w.wantAttempt(w.id, gang.Queued, 1)
 }
 
-func TestLocalSave_ResumesAtHomeBeforeItsUpload(t *testing.T) {
+func TestLocalSave_ResumesOnTheSameNodesBeforeItsUpload(t *testing.T) {
 	w := newLocalWorld(t)
-	home := w.g.Members()
+	home := w.victim.Members()
 	w.preempt()
 	w.reportResumable()
 	w.wantResume(true)
-	for i, m := range w.g.Members() {
+	for i, m := range w.victim.Members() {
 		if m.Node != home[i].Node {
 			t.Errorf("member %d moved from %s to %s", i, home[i].Node, m.Node)
 		}
@@ -234,7 +236,7 @@ func TestLocalSave_IsAwaitedIfItsNodesCannotRestoreIt(t *testing.T) {
 	w.preempt()
 	w.slowPrefetch = true
 	w.reportResumable()
-	w.failPrefetch(w.g, *w.g.Newest(), true)
+	w.failPrefetch(w.victim, *w.victim.Newest(), true)
 	w.slowPrefetch = false
 	w.runWithReports(time.Minute)
 	w.wantAttempt(w.id, gang.Queued, 2)
@@ -245,8 +247,8 @@ func TestLocalSave_IsAwaitedIfItsNodesCannotRestoreIt(t *testing.T) {
 
 func TestLocalSave_IsGivenUpAsAWhole(t *testing.T) {
 	for name, lose := range map[string]func(*localWorld){
-		"its node says so": func(w *localWorld) { w.endUpload(0, msg.ErrSaveLost) },
-		"its node forgets it": func(w *localWorld) {
+		"the node reports the part lost": func(w *localWorld) { w.endUpload(0, msg.ErrSaveLost) },
+		"the node stops reporting the part": func(w *localWorld) {
 			w.members[0].node.spool.uploads = nil
 			w.runWithReports(gang.DefaultLostAfter("background") - time.Minute)
 			w.wantAttempt(w.id, gang.Queued, 1)
@@ -257,7 +259,7 @@ func TestLocalSave_IsGivenUpAsAWhole(t *testing.T) {
 			w := newLocalWorld(t)
 			w.preempt()
 			lose(w)
-			if why := w.g.CheckpointError(); !mentions(why, "resuming from step") {
+			if why := w.victim.CheckpointError(); !mentions(why, "resuming from step") {
 				t.Errorf("checkpoint error: %q", why)
 			}
 			w.wantResume(false)
@@ -282,12 +284,12 @@ func TestLocalSave_BecomesTheCheckpointOfACancelledGang(t *testing.T) {
 	w := newLocalWorld(t)
 	w.preempt()
 	w.must(w.requestErr(msg.CancelRequest{ID: w.id, Reply: 901}))
-	if r := w.g.Record(); r.State != gang.Cancelled || !errors.Is(r.CheckNewestKnown(), gang.ErrNotNow) || w.g.CheckpointsSettled() {
+	if r := w.victim.Record(); r.State != gang.Cancelled || !errors.Is(r.CheckNewestKnown(), gang.ErrNotNow) || w.victim.CheckpointsSettled() {
 		t.Errorf("during the upload, the record is %+v", r)
 	}
 	w.endUpload(0, nil)
 	w.endUpload(1, nil)
-	if r := w.g.Record(); r.CheckNewestKnown() != nil || r.Checkpoints()[0].Step <= w.durable.Step {
+	if r := w.victim.Record(); r.CheckNewestKnown() != nil || r.Checkpoints()[0].Step <= w.firstCheckpoint.Step {
 		t.Errorf("after the upload, the record is %+v", r)
 	}
 }
@@ -295,7 +297,9 @@ func TestLocalSave_BecomesTheCheckpointOfACancelledGang(t *testing.T) {
 func TestLocalSave_OnlyIfTheNodesAndTheGangRemain(t *testing.T) {
 	stop := func(cause scheduler.Cause) func(*localWorld) {
 		return func(w *localWorld) {
-			w.transition(func() { w.core.checkpoints.SaveAndStop(w.g, scheduler.Stop{Cause: cause, By: w.now.Add(time.Minute)}) })
+			w.transition(func() {
+				w.core.checkpoints.SaveAndStop(w.victim, scheduler.Stop{Cause: cause, By: w.now.Add(time.Minute)})
+			})
 		}
 	}
 	for name, c := range map[string]struct {
@@ -314,8 +318,8 @@ func TestLocalSave_OnlyIfTheNodesAndTheGangRemain(t *testing.T) {
 		c.stop(w)
 		w.until(2, "the order to stop", func() bool { return w.order.Hold })
 		w.saveAfter(0)
-		if !w.order.Collect || w.order.Local != c.local || (len(w.g.LocalSaves()) == 1) != c.local {
-			t.Errorf("%s: the order is %+v, and it left %v", name, w.order, w.g.LocalSaves())
+		if !w.order.Collect || w.order.Local != c.local || (len(w.victim.LocalSaves()) == 1) != c.local {
+			t.Errorf("%s: the order is %+v, and the local saves are %v", name, w.order, w.victim.LocalSaves())
 		}
 	}
 }
@@ -336,8 +340,8 @@ func TestPeriodicSignal_CostsAtMostTwoPercent(t *testing.T) {
 			w.runFor(time.Second)
 		}
 		answer := msg.KeeperSaveStatus{Signalled: true, Written: true, Evidence: firstSave(time.Millisecond)}
-		w.status(0, answer)
-		w.status(1, msg.KeeperSaveStatus{Signalled: true})
+		w.reportStatus(0, answer)
+		w.reportStatus(1, msg.KeeperSaveStatus{Signalled: true})
 		for w.order.Step == first.Step {
 			w.jump(5 * time.Second)
 		}

@@ -30,10 +30,11 @@ func (w *world) setLostWriterWait(wait time.Duration) {
 	w.setRules(w.editRules)
 }
 
-// loseWriter starts a gang on some nodes and cuts them off, until the gang waits for them.
+// loseWriter starts a gang on the given number of nodes, and disconnects them. It returns once the gang is queued and
+// waits for those nodes.
 func (w *world) loseWriter(nodes int) (gang.ID, []*simKeeper) {
 	w.t.Helper()
-	id, keepers := w.running(2, simSpec(8*nodes, 8))
+	id, keepers := w.startGang(2, simSpec(8*nodes, 8))
 	w.disconnect(keepers...)
 	w.await(id, gang.Queued)
 	w.wantWriterWait(id, "the loss")
@@ -45,7 +46,7 @@ func (w *world) wantWriterWait(id gang.ID, after string) {
 	w.runFor(time.Minute)
 	s := w.core.View().Gang(id)
 	if s.Attempt != 1 || s.Code != client.WaitHeld || !w.reportsCondition("lost_writer_wait") {
-		w.t.Fatalf("after %s, it is %s in attempt %d: %s", after, s.State, s.Attempt, s.Reason)
+		w.t.Fatalf("after %s, the gang is %s in attempt %d: %s", after, s.State, s.Attempt, s.Reason)
 	}
 }
 
@@ -53,7 +54,7 @@ func (w *world) wantRestart(id gang.ID) {
 	w.t.Helper()
 	w.until(2, "the next attempt", func() bool { return w.state(id) == gang.Running && w.core.gangs.Get(id).Attempt() == 2 })
 	if warning := w.core.View().Gang(id).OutputWarning; warning != "" {
-		w.t.Errorf("it has the warning %q", warning)
+		w.t.Errorf("the gang has the warning %q", warning)
 	}
 	if w.reportsCondition("lost_writer_wait") {
 		w.t.Error("doctor still reports the wait")
@@ -68,12 +69,13 @@ func (w *world) wantOthersToStart() {
 		spec.Tenant = tenant
 		id := w.submitAll(spec)[0]
 		if s := w.core.View().Gang(id); !s.State.Placed() {
-			w.t.Fatalf("a gang of tenant %s is %s beside free nodes: %s", tenant, s.State, s.Reason)
+			w.t.Fatalf("a gang of tenant %s is %s although nodes are free: %s", tenant, s.State, s.Reason)
 		}
 	}
 }
 
-func rebooted(k *simKeeper) msg.DriverUp {
+// rebootReport returns the report of a keeper's node after a reboot, which lists no live lanes.
+func rebootReport(k *simKeeper) msg.DriverUp {
 	return msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}}
 }
 
@@ -81,7 +83,7 @@ func TestLostNode_ItsGangRestartsWhateverItMounts(t *testing.T) {
 	for _, writesVolume := range []bool{false, true} {
 		w := nfsWorld(t, 2, 0)
 		w.writesVolume = writesVolume
-		id, keepers := w.running(2, simSpec(8, 8))
+		id, keepers := w.startGang(2, simSpec(8, 8))
 		w.disconnect(keepers...)
 		w.wantRestart(id)
 	}
@@ -98,14 +100,14 @@ func TestCancel_HoldsNoOtherGang(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				w := nfsWorld(t, 5, wait)
 				w.writesVolume = true
-				id, keepers := w.running(2, simSpec(8, 8))
+				id, keepers := w.startGang(2, simSpec(8, 8))
 				inject(w, keepers[0])
 				w.send(w.cancelRequest(id))
 				w.wantOthersToStart()
 				w.await(id, gang.Cancelled)
 				w.wantOthersToStart()
 				if warning := w.core.View().Gang(id).OutputWarning; warning != "" {
-					t.Errorf("it has the warning %q", warning)
+					t.Errorf("the gang has the warning %q", warning)
 				}
 			})
 		}
@@ -119,10 +121,10 @@ func TestCancel_LeavesAWarmLaneOnHostsWithNetworkMounts(t *testing.T) {
 		w.restart(2)
 		w.until(2, "the new leader", w.core.View().Deciding)
 		w.writesVolume = true
-		id, keepers := w.running(2, simSpec(8, 8))
+		id, keepers := w.startGang(2, simSpec(8, 8))
 		w.send(w.cancelRequest(id))
 		w.await(id, gang.Cancelled)
-		if _, next := w.running(2, simSpec(8, 8)); next[0].lane != keepers[0].lane {
+		if _, next := w.startGang(2, simSpec(8, 8)); next[0].lane != keepers[0].lane {
 			t.Errorf("lost_writer_wait %s: the next gang opened lane %s instead of reusing %s", wait, next[0].lane, keepers[0].lane)
 		}
 	}
@@ -136,7 +138,7 @@ func TestLostWriter_HoldsOnlyItsOwnGang(t *testing.T) {
 
 	w.send(w.cancelRequest(id))
 	if state := w.state(id); state != gang.Cancelled || w.reportsCondition("lost_writer_wait") {
-		t.Errorf("after its cancel, it is %s, or doctor still reports the wait", state)
+		t.Errorf("after its cancellation, the gang is %s, or doctor still reports the wait", state)
 	}
 }
 
@@ -146,11 +148,11 @@ func TestLostWriter_WaitsUntilEveryNodeHasFlushed(t *testing.T) {
 	w.restart(2)
 	for _, k := range keepers {
 		w.wantWriterWait(id, "a failover, or another node's confirmation")
-		w.heal(k)
+		w.endPartition(k)
 		w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
 		w.send(msg.DriverUp{UUIDs: k.node.uuids})
 		w.wantWriterWait(id, "the end of the lane, without a flush")
-		w.send(rebooted(k))
+		w.send(rebootReport(k))
 	}
 	w.wantRestart(id)
 }
@@ -159,7 +161,7 @@ func TestLostWriter_ARebootWithNewGPUsEndsTheWait(t *testing.T) {
 	w := nfsWorld(t, 2, gang.UnlimitedWait)
 	id, keepers := w.loseWriter(1)
 	w.core.queue.AwaitingWriters()[0].LostWriters()[0].UUIDs = []string{"GPU-of-the-old-board"}
-	w.send(rebooted(keepers[0]))
+	w.send(rebootReport(keepers[0]))
 	w.wantRestart(id)
 }
 
@@ -171,7 +173,7 @@ func TestLostWriter_TheTimeLimitSurvivesAFailover(t *testing.T) {
 	w.wantWriterWait(id, "eight minutes")
 	w.runFor(2*time.Minute + 10*time.Second)
 	if attempt := w.core.gangs.Get(id).Attempt(); attempt != 2 {
-		t.Errorf("after the limit, it is in attempt %d", attempt)
+		t.Errorf("after the limit, the gang is in attempt %d, want 2", attempt)
 	}
 }
 
@@ -197,7 +199,7 @@ func TestLostWriter_AFailureDoesNotWait(t *testing.T) {
 	w := nfsWorld(t, 2, gang.UnlimitedWait)
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.disconnect(keepers...)
 	w.await(id, gang.Failed)
 	if w.reportsCondition("lost_writer_wait") {
@@ -208,14 +210,14 @@ func TestLostWriter_AFailureDoesNotWait(t *testing.T) {
 func TestLostWriter_AHostWithoutNetworkMountsIsNotAwaited(t *testing.T) {
 	w := nfsWorld(t, 2, gang.UnlimitedWait)
 	w.onNFS = false
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	w.disconnect(keepers...)
 	w.wantRestart(id)
 }
 
 func TestHungMount_IsReportedButKeepsItsNodeInService(t *testing.T) {
 	w := nfsWorld(t, 3, 0)
-	_, keepers := w.running(2, simSpec(8, 8))
+	_, keepers := w.startGang(2, simSpec(8, 8))
 	for _, n := range w.nodes {
 		w.send(msg.DriverUp{UUIDs: n.uuids, HungMounts: []string{"/home"}})
 	}
@@ -232,14 +234,14 @@ func TestHungMount_IsReportedButKeepsItsNodeInService(t *testing.T) {
 		w.send(msg.DriverUp{UUIDs: n.uuids})
 	}
 	if conditions := w.core.View().Conditions(); len(conditions) != 0 {
-		t.Errorf("after the server's return: %+v", conditions)
+		t.Errorf("after the file server returned, conditions = %+v, want none", conditions)
 	}
 }
 
 func TestHungMount_AStartThatItBlocksSpendsNoRetry(t *testing.T) {
 	for _, nodeReportsIt := range []bool{true, false} {
 		w := nfsWorld(t, 1, 0)
-		id, keepers := w.running(2, simSpec(8, 8))
+		id, keepers := w.startGang(2, simSpec(8, 8))
 		k := keepers[0]
 		wantFailures := 1
 		if nodeReportsIt {
@@ -248,7 +250,7 @@ func TestHungMount_AStartThatItBlocksSpendsNoRetry(t *testing.T) {
 		}
 		w.send(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: gang.ClassMountHung, Retryable: true})
 		w.runSteps = 5
-		w.succeedsIn(id, 2)
+		w.wantSuccessInAttempt(id, 2)
 		w.wantFailures(id, wantFailures)
 	}
 }

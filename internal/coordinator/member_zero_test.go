@@ -15,13 +15,13 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 			w.succeed(head)
 		},
 		"after a lost order and a failover": func(w *world, head, worker *simKeeper) {
-			worker.cut = true
+			worker.disconnected = true
 			w.send(msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
 			w.succeed(head)
 			head.replay = append(head.replay, msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
 			g := w.core.gangs.OfRun(head.run)
 			w.until(2, "the head is done", func() bool { return !g.Unfinished(g.Lanes()[0]) })
-			worker.cut = false
+			worker.disconnected = false
 			w.restart(2)
 		},
 	} {
@@ -32,7 +32,7 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 			w.runSteps = 1 << 30
 			spec.EndWithMemberZero = true
 			id := w.submit(spec)
-			w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+			w.until(2, "the gang runs", func() bool { return w.state(id) == gang.Running })
 			g := w.core.gangs.Get(id)
 			head := w.keepers[g.Members()[0].Lane]
 			worker := w.keepers[g.Members()[1].Lane]
@@ -41,7 +41,7 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 				t.Fatal("a worker ended the gang")
 			}
 			scenario(w, head, worker)
-			w.until(2, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+			w.until(2, "the gang succeeds", func() bool { return w.state(id) == gang.Succeeded })
 		})
 	}
 }
@@ -51,7 +51,7 @@ func TestStatus_HeadDoneAndWorkerExit(t *testing.T) {
 	w.noProtocol = true
 	w.runSteps = 1 << 30
 	id := w.submit(simSpec(16, 8))
-	w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+	w.until(2, "the gang runs", func() bool { return w.state(id) == gang.Running })
 	g := w.core.gangs.Get(id)
 	w.succeed(w.keepers[g.Members()[0].Lane])
 	w.until(2, "only the head is done", func() bool {

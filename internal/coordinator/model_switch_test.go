@@ -18,7 +18,7 @@ import (
 // parkWorld is a world whose tests simulate the parking reports of its keepers.
 type parkWorld struct {
 	*world
-	l *lanes.Lane // the first lane
+	lane *lanes.Lane // the world's first lane
 }
 
 func modelSpec(model string) gang.Spec {
@@ -34,20 +34,21 @@ func fullDigest(model string) string { return strings.Repeat(model[len(model)-1:
 
 const version1, version2, version3 = "v@111111111111", "v@222222222222", "v@333333333333"
 
-// newParkWorld returns a world in which each node has an idle lane that has run the gang and parked the given models.
+// newParkWorld returns a world in which each node has an idle lane. The lanes have run the gang first, and have
+// parked the given models.
 func newParkWorld(t *testing.T, first gang.Spec, parked ...string) parkWorld {
 	w := parkWorld{world: modelWorld(t, first.GPUs/8)}
-	w.cache(version1, version2)
+	w.reportCached(version1, version2)
 	w.await(w.submit(first), gang.Succeeded)
 	for _, l := range w.core.lanes.All() {
 		w.finishSwitch(l, first.Model, parked...)
 	}
-	w.l = w.core.lanes.All()[0]
+	w.lane = w.core.lanes.All()[0]
 	w.actions = nil
 	return w
 }
 
-func (w parkWorld) cache(models ...string) {
+func (w parkWorld) reportCached(models ...string) {
 	report := weights.Report{CapacityBytes: 1 << 40}
 	for _, m := range models {
 		report.Copies = append(report.Copies, weights.Copy{Digest: fullDigest(m), State: weights.Ready})
@@ -57,7 +58,7 @@ func (w parkWorld) cache(models ...string) {
 	}
 }
 
-func (w parkWorld) report(l *lanes.Lane, model string, parked ...string) {
+func (w parkWorld) reportParking(l *lanes.Lane, model string, parked ...string) {
 	in := msg.KeeperParking{Keeper: l.Keeper(), Model: model, Parking: gang.Parking{Slots: len(parked)}}
 	for _, m := range parked {
 		in.Parking.Models = append(in.Parking.Models, gang.ParkedModel{Model: m})
@@ -66,7 +67,7 @@ func (w parkWorld) report(l *lanes.Lane, model string, parked ...string) {
 }
 
 func (w parkWorld) finishSwitch(l *lanes.Lane, model string, parked ...string) {
-	w.report(l, model, parked...)
+	w.reportParking(l, model, parked...)
 	w.send(msg.KeeperModelReady{Keeper: l.Keeper(), Model: model})
 }
 
@@ -78,8 +79,8 @@ func (w parkWorld) launch(spec gang.Spec) *gangs.Gang {
 
 func (w *parkWorld) newLeader() {
 	w.failOver()
-	w.l = w.core.lanes.Get(w.l.ID())
-	w.until(2, "the keeper reconnects", w.l.Connected)
+	w.lane = w.core.lanes.Get(w.lane.ID())
+	w.until(2, "the keeper reconnects", w.lane.Connected)
 }
 
 func (w parkWorld) cancel(g *gangs.Gang) {
@@ -114,26 +115,26 @@ func (w parkWorld) lastParked() (last scheduler.Parked) {
 	return last
 }
 
-func (w parkWorld) expectSwitch(g *gangs.Gang) {
+func (w parkWorld) wantSwitch(g *gangs.Gang) {
 	w.t.Helper()
 	orders := takeActions[msg.SwitchModel](w)
 	if len(orders) != len(g.Lanes()) || orders[0].Run.Run != g.Run() || orders[0].Run.Model != g.Spec().Model || len(takeActions[msg.OpenLane](w)) > 0 {
-		w.t.Fatalf("switch orders: %+v\n%s", orders, w.tail())
+		w.t.Fatalf("switch orders: %+v\n%s", orders, w.traceTail())
 	}
 }
 
-func (w parkWorld) expectStarted(want bool) {
+func (w parkWorld) wantStarted(want bool) {
 	w.t.Helper()
 	if runs := takeActions[msg.StartRun](w); (len(runs) > 0) != want {
-		w.t.Fatalf("run orders: %+v\n%s", runs, w.tail())
+		w.t.Fatalf("run orders: %+v\n%s", runs, w.traceTail())
 	}
 }
 
-// expectFreshLane checks that an attempt failed without spending a retry, and that the gang then succeeds in a new lane.
-func (w parkWorld) expectFreshLane(g *gangs.Gang, kind failure.Kind) {
+// wantFreshLane checks that an attempt failed without spending a retry, and that the gang then succeeds in a new lane.
+func (w parkWorld) wantFreshLane(g *gangs.Gang, kind failure.Kind) {
 	w.t.Helper()
 	w.await(g.ID(), gang.Succeeded)
-	if a := g.Attempts(); len(a) != 2 || a[0].Failure != string(kind) || g.Failures() != 0 || len(g.Record().Avoidance) > 0 || g.Members()[0].Lane == w.l.ID() {
+	if a := g.Attempts(); len(a) != 2 || a[0].Failure != string(kind) || g.Failures() != 0 || len(g.Record().Avoidance) > 0 || g.Members()[0].Lane == w.lane.ID() {
 		w.t.Errorf("record: %+v", g.Record())
 	}
 }
@@ -141,18 +142,18 @@ func (w parkWorld) expectFreshLane(g *gangs.Gang, kind failure.Kind) {
 func TestSwitch_WaitsForItsOwnModel(t *testing.T) {
 	w := newParkWorld(t, modelSpec(version1), version2)
 	g := w.launch(modelSpec(version2))
-	w.expectSwitch(g)
-	key := gang.LaneKey(w.l.Node(), w.l.ID())
+	w.wantSwitch(g)
+	key := gang.LaneKey(w.lane.Node(), w.lane.ID())
 	if rec, _ := gang.DecodeLane(key, w.kv[key]); rec.Model != version2 || rec.Pins != fullDigest(version2) || !rec.Switched {
 		t.Errorf("stored lane: %+v", rec)
 	}
-	w.send(msg.KeeperReady{Keeper: w.l.Keeper()})
-	w.finishSwitch(w.l, version1, version2) // these reports were sent before the order arrived
-	w.expectStarted(false)
-	w.finishSwitch(w.l, version2, version1)
-	w.expectStarted(true)
+	w.send(msg.KeeperReady{Keeper: w.lane.Keeper()})
+	w.finishSwitch(w.lane, version1, version2) // these reports were sent before the order arrived
+	w.wantStarted(false)
+	w.finishSwitch(w.lane, version2, version1)
+	w.wantStarted(true)
 	w.await(g.ID(), gang.Succeeded)
-	if got := w.lastParked().Models; !slices.Equal(got, []string{w.l.LaneKeyOf(version1)}) {
+	if got := w.lastParked().Models; !slices.Equal(got, []string{w.lane.LaneKeyOf(version1)}) {
 		t.Errorf("the engine has %q parked", got)
 	}
 	if starts := takeActions[msg.StartMeasured](w); starts[0].Warm {
@@ -173,11 +174,11 @@ func TestSwitch_OnlyIfNothingElseDiffers(t *testing.T) {
 		},
 		"template version": func(w parkWorld, _ *gang.Spec) { w.version++ },
 		"user": func(w parkWorld, _ *gang.Spec) {
-			rec := w.l.Record()
+			rec := w.lane.Record()
 			rec.RunAs = "1:1"
 			w.kv[gang.LaneKey(rec.Node, rec.ID)] = gang.Encode(&rec)
 			w.newLeader()
-			w.finishSwitch(w.l, "a", "b")
+			w.finishSwitch(w.lane, "a", "b")
 		},
 		"no report": func(w parkWorld, _ *gang.Spec) {
 			parked := w.lastParked()
@@ -188,7 +189,7 @@ func TestSwitch_OnlyIfNothingElseDiffers(t *testing.T) {
 		w := newParkWorld(t, modelSpec("a"), "b")
 		spec := modelSpec("b")
 		edit(w, &spec)
-		if g := w.launch(spec); g.Lanes()[0].ID() == w.l.ID() {
+		if g := w.launch(spec); g.Lanes()[0].ID() == w.lane.ID() {
 			t.Errorf("%s: the lane was switched", name)
 		}
 	}
@@ -203,18 +204,18 @@ func TestSwitch_PrivateLane(t *testing.T) {
 		t.Errorf("the engine has %q parked", got)
 	}
 	g := w.launch(next)
-	w.expectSwitch(g)
+	w.wantSwitch(g)
 	w.cancel(g)
 	first.Tenant = "a"
-	if w.launch(first).Lanes()[0] == w.l {
+	if w.launch(first).Lanes()[0] == w.lane {
 		t.Error("another tenant got the lane")
 	}
 }
 
 func TestSwitch_SendsTheRanking(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
-	d := scheduler.Start{Rankings: [][]string{nil, {w.l.LaneKeyOf("c"), gang.LoadKey("x", "other"), w.l.LaneKeyOf("a")}}}
-	if got := w.l.Ranking(d, 1); !slices.Equal(got, []string{"c", "a"}) {
+	d := scheduler.Start{Rankings: [][]string{nil, {w.lane.LaneKeyOf("c"), gang.LoadKey("x", "other"), w.lane.LaneKeyOf("a")}}}
+	if got := w.lane.Ranking(d, 1); !slices.Equal(got, []string{"c", "a"}) {
 		t.Errorf("ranking %q", got)
 	}
 }
@@ -223,24 +224,24 @@ func TestSwitch_Warmup(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	spec := modelSpec("b")
 	g := w.launch(spec.WarmupSpec())
-	w.expectSwitch(g)
-	w.finishSwitch(w.l, "b", "a")
+	w.wantSwitch(g)
+	w.finishSwitch(w.lane, "b", "a")
 	w.await(g.ID(), gang.Succeeded)
-	w.expectStarted(false)
+	w.wantStarted(false)
 }
 
 func TestSwitch_OutlivesItsGang(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	g := w.launch(modelSpec("b"))
-	w.expectSwitch(g)
+	w.wantSwitch(g)
 	w.cancel(g)
-	if g.State() != gang.Cancelled || w.l.State() != gang.LaneIdle {
-		t.Fatalf("the gang is %s, and its lane %s", g.State(), w.l.State())
+	if g.State() != gang.Cancelled || w.lane.State() != gang.LaneIdle {
+		t.Fatalf("the gang is %s, and its lane %s", g.State(), w.lane.State())
 	}
 	next := w.launch(modelSpec("b"))
-	w.expectSwitch(next)
-	w.expectStarted(false)
-	w.finishSwitch(w.l, "b", "a")
+	w.wantSwitch(next)
+	w.wantStarted(false)
+	w.finishSwitch(w.lane, "b", "a")
 	w.await(next.ID(), gang.Succeeded)
 }
 
@@ -249,18 +250,18 @@ func TestSwitch_IgnoresReadyOfAnEarlierSwitchToTheSameModel(t *testing.T) {
 	w.cancel(w.launch(modelSpec("b")))
 	w.cancel(w.launch(modelSpec("c")))
 	w.launch(modelSpec("b"))
-	w.finishSwitch(w.l, "b", "a")
-	w.report(w.l, "c", "a", "b")
-	w.expectStarted(false)
-	w.finishSwitch(w.l, "b", "a")
-	w.expectStarted(true)
+	w.finishSwitch(w.lane, "b", "a")
+	w.reportParking(w.lane, "c", "a", "b")
+	w.wantStarted(false)
+	w.finishSwitch(w.lane, "b", "a")
+	w.wantStarted(true)
 }
 
 func TestSwitch_HungLaneWithoutGangCloses(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	w.cancel(w.launch(modelSpec("b")))
 	w.tickFor(w.core.cfg.ReadyTimeout + time.Second)
-	if w.l.State() == gang.LaneIdle {
+	if w.lane.State() == gang.LaneIdle {
 		t.Error("the lane is still open")
 	}
 }
@@ -273,7 +274,7 @@ func TestSwitch_PreemptionKeepsTheLanes(t *testing.T) {
 	draft.Tier = "interactive"
 	w := newParkWorld(t, long, "b")
 	w.runSteps = 1000
-	victim, _ := w.running(2, long)
+	victim, _ := w.startGang(2, long)
 	for _, next := range [][2]string{{"b", "a"}, {"a", "b"}} {
 		id := victim
 		if next[0] == "b" {
@@ -281,7 +282,7 @@ func TestSwitch_PreemptionKeepsTheLanes(t *testing.T) {
 		}
 		w.await(id, gang.Launching)
 		g := w.core.gangs.Get(id)
-		w.expectSwitch(g)
+		w.wantSwitch(g)
 		w.runSteps = simSteps
 		for _, l := range g.Lanes() {
 			w.finishSwitch(l, next[0], next[1])
@@ -295,13 +296,13 @@ func TestSwitch_IsRepeatedAfterFailover(t *testing.T) {
 		w := newParkWorld(t, modelSpec("a"), "b")
 		id := w.launch(modelSpec("b")).ID()
 		w.actions = nil
-		w.keepers[w.l.ID()].state = state
+		w.keepers[w.lane.ID()].state = state
 		w.newLeader()
-		w.finishSwitch(w.l, "a", "b")
-		w.expectSwitch(w.core.gangs.Get(id))
-		w.expectStarted(false)
-		w.keepers[w.l.ID()].state = msg.KeeperIdle
-		w.finishSwitch(w.l, "b", "a")
+		w.finishSwitch(w.lane, "a", "b")
+		w.wantSwitch(w.core.gangs.Get(id))
+		w.wantStarted(false)
+		w.keepers[w.lane.ID()].state = msg.KeeperIdle
+		w.finishSwitch(w.lane, "b", "a")
 		w.await(id, gang.Succeeded)
 	}
 }
@@ -310,9 +311,9 @@ func TestSwitch_RecordFollowsKeeperAfterFailover(t *testing.T) {
 	w := newParkWorld(t, modelSpec(version1))
 	w.cancel(w.launch(modelSpec(version2)))
 	w.newLeader()
-	w.finishSwitch(w.l, version1, "b") // the order was lost
-	if w.l.Model() != version1 || w.l.Pins() != fullDigest(version1) || w.l.Switching() || len(w.lastParked().Models) != 1 {
-		t.Errorf("lane %+v, engine %+v", w.l.Record(), w.lastParked())
+	w.finishSwitch(w.lane, version1, "b") // the order was lost
+	if w.lane.Model() != version1 || w.lane.Pins() != fullDigest(version1) || w.lane.Switching() || len(w.lastParked().Models) != 1 {
+		t.Errorf("lane %+v, engine %+v", w.lane.Record(), w.lastParked())
 	}
 }
 
@@ -324,14 +325,14 @@ func TestSwitchFailed_RestoresTheLane(t *testing.T) {
 		w := newParkWorld(t, modelSpec(version1))
 		g := w.launch(modelSpec(version2))
 		w.core.queue.SetHeld(g, true, gang.ByTenant) // so that its next attempt does not take the lane
-		w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: class})
+		w.send(msg.KeeperSwitchFailed{Keeper: w.lane.Keeper(), Run: g.Run(), Class: class})
 		if got := g.Attempts()[0].Failure; got != string(want.kind) || g.Failures() != want.retries {
 			t.Errorf("%s: failure %q, %d retries", class, got, g.Failures())
 		}
-		if r := w.l.Record(); r.State != gang.LaneIdle || r.Model != version1 || r.Pins != fullDigest(version1) {
+		if r := w.lane.Record(); r.State != gang.LaneIdle || r.Model != version1 || r.Pins != fullDigest(version1) {
 			t.Errorf("%s: lane %+v", class, r)
 		}
-		if state, _ := w.core.caches.Tree().State(w.now, w.l.Node(), fullDigest(version2)); (state == weights.Ready) == (class == weights.ErrorClass) {
+		if state, _ := w.core.caches.Tree().State(w.now, w.lane.Node(), fullDigest(version2)); (state == weights.Ready) == (class == weights.ErrorClass) {
 			t.Errorf("%s: the copy is %s", class, state)
 		}
 	}
@@ -342,29 +343,29 @@ func TestSwitchFailed_RepeatedBadModelFailsTheGang(t *testing.T) {
 	g := w.launch(modelSpec("typo"))
 	for range 2 {
 		w.await(g.ID(), gang.Launching)
-		w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
-		w.finishSwitch(w.l, "a")
+		w.send(msg.KeeperSwitchFailed{Keeper: w.lane.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
+		w.finishSwitch(w.lane, "a")
 	}
-	if g.State() != gang.Failed || g.Failure() != failure.TemplateBroken || w.l.State() != gang.LaneIdle {
-		t.Errorf("the gang is %s (%s), and the lane %s", g.State(), g.Failure(), w.l.State())
+	if g.State() != gang.Failed || g.Failure() != failure.TemplateBroken || w.lane.State() != gang.LaneIdle {
+		t.Errorf("the gang is %s (%s), and the lane %s", g.State(), g.Failure(), w.lane.State())
 	}
 }
 
 func TestSwitchFailed_FallsBackToANewLane(t *testing.T) {
 	for name, fault := range map[string]func(parkWorld, *gangs.Gang){
 		"load": func(w parkWorld, g *gangs.Gang) {
-			w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "load", Closing: true})
+			w.send(msg.KeeperSwitchFailed{Keeper: w.lane.Keeper(), Run: g.Run(), Class: "load", Closing: true})
 		},
 		"wake": func(w parkWorld, g *gangs.Gang) {
-			w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "wake", Closing: true})
+			w.send(msg.KeeperSwitchFailed{Keeper: w.lane.Keeper(), Run: g.Run(), Class: "wake", Closing: true})
 		},
 		"crash": func(w parkWorld, _ *gangs.Gang) {
-			w.endKeeper(w.keepers[w.l.ID()], msg.KeeperClosed{Keeper: w.l.Keeper()})
+			w.endKeeper(w.keepers[w.lane.ID()], msg.KeeperClosed{Keeper: w.lane.Keeper()})
 		},
 		"crash that the driver reports before Nomad": func(w parkWorld, _ *gangs.Gang) {
-			delete(w.keepers, w.l.ID())
-			w.send(msg.KeeperGone{Keeper: w.l.Keeper()})
-			w.send(msg.DriverUp{UUIDs: w.l.UUIDs(), LiveLanes: []gang.LaneID{}})
+			delete(w.keepers, w.lane.ID())
+			w.send(msg.KeeperGone{Keeper: w.lane.Keeper()})
+			w.send(msg.DriverUp{UUIDs: w.lane.UUIDs(), LiveLanes: []gang.LaneID{}})
 		},
 		"hang": func(w parkWorld, _ *gangs.Gang) { w.tickFor(w.core.cfg.ReadyTimeout + time.Second) },
 	} {
@@ -372,7 +373,7 @@ func TestSwitchFailed_FallsBackToANewLane(t *testing.T) {
 			w := newParkWorld(t, modelSpec("a"), "b")
 			g := w.launch(modelSpec("b"))
 			fault(w, g)
-			w.expectFreshLane(g, failure.SwitchFailed)
+			w.wantFreshLane(g, failure.SwitchFailed)
 			if m := takeActions[msg.SwitchMeasured](w); len(m) != 1 || !m[0].Failed || m[0].Source != msg.SourceParked {
 				t.Errorf("measured %+v", m)
 			}
@@ -385,26 +386,26 @@ func TestSwitchFailed_OfAnEarlierGangIsIgnored(t *testing.T) {
 	first := w.launch(modelSpec("typo"))
 	w.cancel(first)
 	g := w.launch(modelSpec("b"))
-	w.report(w.l, "typo", "a")
-	w.send(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel})
-	w.finishSwitch(w.l, "a")
-	w.finishSwitch(w.l, "b", "a")
+	w.reportParking(w.lane, "typo", "a")
+	w.send(msg.KeeperSwitchFailed{Keeper: w.lane.Keeper(), Run: first.Run(), Class: msg.ClassBadModel})
+	w.finishSwitch(w.lane, "a")
+	w.finishSwitch(w.lane, "b", "a")
 	w.await(g.ID(), gang.Succeeded)
 	if g.Attempt() != 1 {
 		t.Errorf("%d attempts", g.Attempt())
 	}
 }
 
-func TestParkingOOM_IsFreeOnce(t *testing.T) {
+func TestParkingOOM_FirstSpendsNoRetry(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"), "b")
 	w.runSteps = 1000
-	id, _ := w.running(2, modelSpec("a"))
+	id, _ := w.startGang(2, modelSpec("a"))
 	g := w.core.gangs.Get(id)
 	for retries, want := range []failure.Kind{failure.ParkingOOM, failure.RunnerFailed} {
 		w.await(id, gang.Running)
 		l := g.Lanes()[0]
-		w.report(l, "a", "b")
-		if (l == w.l) != (retries == 0) || w.lastParked().NoPreload != (retries == 1) {
+		w.reportParking(l, "a", "b")
+		if (l == w.lane) != (retries == 0) || w.lastParked().NoPreload != (retries == 1) {
 			t.Errorf("attempt %d: lane %s, engine %+v", g.Attempt(), l.ID(), w.lastParked())
 		}
 		w.send(msg.KeeperRankExit{Keeper: l.Keeper(), Run: g.Run(), OOMKilled: true})
@@ -449,8 +450,8 @@ func TestEstimator_LearnsFromSwitches(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"), "b")
 	for _, ready := range []msg.KeeperModelReady{{Model: "b", Wake: 3 * time.Second}, {Model: "c", Load: 40 * time.Second}} {
 		g := w.launch(modelSpec(ready.Model))
-		ready.Keeper = w.l.Keeper()
-		w.report(w.l, ready.Model)
+		ready.Keeper = w.lane.Keeper()
+		w.reportParking(w.lane, ready.Model)
 		w.send(ready)
 		w.await(g.ID(), gang.Succeeded)
 	}
@@ -476,7 +477,7 @@ func TestSwitchFailed_DuringAFailoverSpendsNoRetry(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"), "b")
 	id := w.launch(modelSpec("b")).ID()
 	w.restart(2)
-	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Lane: w.l.ID(), Allocation: w.l.Allocation(), Ended: true, Failed: true}})
-	w.send(msg.DriverUp{UUIDs: w.l.UUIDs()}) // it has recorded no exit
+	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Lane: w.lane.ID(), Allocation: w.lane.Allocation(), Ended: true, Failed: true}})
+	w.send(msg.DriverUp{UUIDs: w.lane.UUIDs()}) // it has recorded no exit
 	w.wantVerdict(id, failure.SwitchFailed, gang.PartyService, 0)
 }

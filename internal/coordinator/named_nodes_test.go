@@ -11,7 +11,7 @@ import (
 )
 
 func (w *world) nameNode(i int, name string) {
-	v := w.view(i, 2)
+	v := w.nodeView(i, 2)
 	v.Name = name
 	w.send(msg.NodeChanged{Node: v})
 }
@@ -39,8 +39,8 @@ func TestNamedNodes_ConfineAGang(t *testing.T) {
 	}
 	w.until(2, "both succeed", func() bool { return first.State() == gang.Succeeded && second.State() == gang.Succeeded })
 	w.tickFor(time.Second)
-	if w.size("nodesets.Named.") != 0 {
-		t.Errorf("%d sets outlive their gangs", w.size("nodesets.Named."))
+	if w.sizeOf("nodesets.Named.") != 0 {
+		t.Errorf("%d sets outlive their gangs", w.sizeOf("nodesets.Named."))
 	}
 }
 

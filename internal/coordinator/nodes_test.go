@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-func TestNodeState(t *testing.T) {
+func TestNodeState_FollowsNomadAndHostReports(t *testing.T) {
 	uuids := func(w *world) []string { return w.nodes[0].uuids }
 	nomad := func(change func(*msg.NodeView)) func(*world) {
 		return func(w *world) {
-			v := w.view(0, 1)
+			v := w.nodeView(0, 1)
 			change(&v)
 			w.send(msg.NodeChanged{Node: v})
 		}
@@ -47,7 +47,7 @@ func TestNodeState(t *testing.T) {
 		c.change(w)
 		n := w.core.View().Nodes()[0]
 		if n.State != c.want || (n.Why == "") != (c.want == client.NodeReady) || (n.Free == 8) != (c.want == client.NodeReady) {
-			t.Errorf("it is %s with %d GPUs free (%s), want %s", n.State, n.Free, n.Why, c.want)
+			t.Errorf("the node is %s with %d GPUs free (%s), want %s", n.State, n.Free, n.Why, c.want)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestNode_KnownOnlyFromALaneIsUnknown(t *testing.T) {
 	lane := &gang.Lane{Version: 1, ID: "l", State: gang.LaneLost, Node: "n", GPUs: []int{0}, Gang: "sim-00000000", Job: "gangd.x"}
 	c.Step(simStart, msg.Restored{Lanes: []*gang.Lane{lane}})
 	if n := c.View().Nodes(); len(n) != 1 || n[0].State != client.NodeUnknown || n[0].Why == "" {
-		t.Errorf("it is shown as %+v", n)
+		t.Errorf("nodes = %+v, want one in state unknown, with a reason", n)
 	}
 }
 
@@ -66,30 +66,30 @@ func TestRemovedNodesAndTemplates_LeaveNoState(t *testing.T) {
 	w := readyWorld(t, 51, 2, 2)
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
 	w.send(msg.TemplateSeen{Name: "foreign", Version: 3})
-	w.until(2, "the first one's success", func() bool { return w.state(first) == gang.Succeeded })
+	w.until(2, "the first gang's success", func() bool { return w.state(first) == gang.Succeeded })
 	w.send(msg.CancelRequest{ID: second, Reply: 900})
-	w.until(2, "the second one's end", func() bool { return w.state(second).Terminal() && w.core.lanes.Count() == 0 && len(w.mail) == 0 })
+	w.until(2, "the second gang's end", func() bool { return w.state(second).Terminal() && w.core.lanes.Count() == 0 && len(w.inbox) == 0 })
 	if len(w.core.templates.Names()) != 0 {
 		t.Errorf("templates %v are kept, though no gang is left that needs them", w.core.templates.Names())
 	}
 	n := w.nodes[0]
 	w.send(msg.NodeRemoved{ID: n.id})
 	w.send(msg.Tick{})
-	if w.size("nodes.Registry.hosts") != 16 {
-		t.Errorf("%d GPUs of living hosts are known, want 16: the node may come back", w.size("nodes.Registry.hosts"))
+	if w.sizeOf("nodes.Registry.hosts") != 16 {
+		t.Errorf("%d GPUs of connected hosts are known, want 16: the node may come back", w.sizeOf("nodes.Registry.hosts"))
 	}
 	w.send(msg.HostSilent{UUIDs: n.uuids})
 	w.send(msg.DriverDown{UUIDs: n.uuids})
 	w.now = w.now.Add(nodes.HostTTL)
 	w.send(msg.Tick{})
-	if w.size("nodes.Registry.hosts") != 8 {
-		t.Errorf("%d GPUs of hosts are known, want 8", w.size("nodes.Registry.hosts"))
+	if w.sizeOf("nodes.Registry.hosts") != 8 {
+		t.Errorf("%d GPUs of hosts are known, want 8", w.sizeOf("nodes.Registry.hosts"))
 	}
 	w.send(msg.HostSilent{UUIDs: w.nodes[1].uuids})
 	w.now = w.now.Add(nodes.HostTTL)
 	w.send(msg.Tick{})
-	if w.size("nodes.Registry.hosts") != 8 {
-		t.Errorf("a host that is silent for a while is forgotten")
+	if w.sizeOf("nodes.Registry.hosts") != 8 {
+		t.Errorf("the silent host of a registered node was dropped")
 	}
 }
 
@@ -102,7 +102,7 @@ func TestHost_SilentBeforeItsNodeIsListed(t *testing.T) {
 	driver := msg.DriverUp{UUIDs: n.uuids}
 	silent := msg.HostSilent{UUIDs: n.uuids}
 	heard := msg.HostHeard{UUIDs: n.uuids}
-	node := msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 1)}}
+	node := msg.NodesListed{Nodes: []msg.NodeView{w.nodeView(0, 1)}}
 	for _, order := range [][]msg.Input{
 		{device, driver, silent, heard, node},
 		{device, silent, heard, driver, node},
@@ -123,7 +123,7 @@ func TestHost_SilentBeforeItsNodeIsListed(t *testing.T) {
 		}
 		c.Step(w.now.Add(nodes.HostTTL), msg.Tick{})
 		if n, known := sizes(c)["nodes.Registry.hosts"]; n != 0 || !known {
-			t.Errorf("%d GPUs of a machine that was taken away are remembered (field found: %t)", n, known)
+			t.Errorf("the registry still has %d GPUs of a removed machine (field found: %t)", n, known)
 		}
 	}
 }

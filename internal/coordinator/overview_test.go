@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-func TestOverviewAgreesWithStatuses(t *testing.T) {
+func TestOverview_AgreesWithStatuses(t *testing.T) {
 	w := readyWorld(t, 412, 2, 2)
 	w.startLongRun(simSpec(16, 8))
 	w.submit(simSpec(16, 8))

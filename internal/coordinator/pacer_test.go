@@ -10,10 +10,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// pacedWorld returns a world that opens one lane at a time, and submits a one-node gang in each of the tiers.
 func pacedWorld(t *testing.T, tiers ...string) (*world, []gang.ID) {
 	w := readyWorld(t, 1, len(tiers), 2)
 	w.core.cfg.MaxOpening = 1
-	w.core.cfg.AuditTimers = false // the audit scan would extend the barrier
+	w.core.cfg.AuditTimers = false // the audit's scan would extend the start barrier's deadline
 	var ids []gang.ID
 	for _, tier := range tiers {
 		spec := simSpec(8, 8)
@@ -23,7 +24,7 @@ func pacedWorld(t *testing.T, tiers ...string) (*world, []gang.ID) {
 	return w, ids
 }
 
-func TestLanesOpenInTierOrderWithinTheLimit(t *testing.T) {
+func TestLaneOpening_FollowsTierOrderWithinTheLimit(t *testing.T) {
 	w, ids := pacedWorld(t, "background", "background", "production", "interactive", "production")
 	var order []gang.ID
 	w.until(2, "all lanes are submitted", func() bool {
@@ -47,7 +48,7 @@ func TestLanesOpenInTierOrderWithinTheLimit(t *testing.T) {
 	}
 }
 
-func TestReadyTimeoutExcludesTheWaitForNomad(t *testing.T) {
+func TestReadyTimeout_ExcludesTheWaitForNomad(t *testing.T) {
 	w, ids := pacedWorld(t, "production", "production")
 	g := w.core.gangs.Get(ids[1])
 	if reason := w.statusOf(g, false).Reason; !strings.Contains(reason, "lanes_opening") {
@@ -61,7 +62,7 @@ func TestReadyTimeoutExcludesTheWaitForNomad(t *testing.T) {
 	}
 }
 
-func TestAQueuedLaneOfACancelledGangIsNeverOpened(t *testing.T) {
+func TestLaneOpening_SkipsLaneOfACancelledGang(t *testing.T) {
 	w, ids := pacedWorld(t, "production", "production")
 	w.send(msg.CancelRequest{ID: ids[1]})
 	w.until(2, "all lanes are gone", func() bool { return w.core.lanes.Count() == 0 })
@@ -70,7 +71,7 @@ func TestAQueuedLaneOfACancelledGangIsNeverOpened(t *testing.T) {
 	}
 }
 
-// A busy leader can begin to decide before its first tick.
+// A busy leader can start to schedule before its first tick.
 func TestReadyTimeout_ExcludesTheWaitAfterAFailover(t *testing.T) {
 	w, ids := pacedWorld(t, "production", "production", "production", "production", "production")
 	w.maxOpening = 1

@@ -64,7 +64,7 @@ func TestLocateModel_CountsOnlyLanesThatTheGangCouldUse(t *testing.T) {
 		c.change(&spec)
 		rec := gangs.New(spec, w.core.gangs.NextSeq(w.now), w.now).Record()
 		rec.PerNode = spec.GPUsPerNode
-		w.core.gangs.Restore(&rec, &spec) // a submitted gang would take the lane
+		w.core.gangs.Restore(&rec, &spec) // do not submit the gang, because it would take the lane
 		if got := w.core.View().Explain(rec.ID).ModelLocation; got.ActiveLanes != c.active || got.ParkedLanes != c.parked || *got.DiskNodes != 0 {
 			t.Errorf("%s: got %+v", name, got)
 		}

@@ -29,8 +29,8 @@ func (w *world) releaseGang(id gang.ID) error {
 
 func ignoreSave(*simKeeper, msg.SaveRun) {}
 
-// unsavedRunner fills the cluster with a runner at step 30 of 200, whose next periodic save is far off.
-func unsavedRunner(t *testing.T) (*world, gang.ID) {
+// unsavedRunnerWorld returns a world that is filled by one gang at step 30 of 200, whose next periodic save is a day away.
+func unsavedRunnerWorld(t *testing.T) (*world, gang.ID) {
 	w := readyWorld(t, 48, 2, 2)
 	w.runSteps = 200
 	spec := checkpointedSpec("background", 16, 8)
@@ -48,7 +48,7 @@ func (w *world) awaitPaused(id gang.ID, saved bool) *gangs.Gang {
 	w.runFor(5 * time.Second)
 	g := w.core.gangs.Get(id)
 	if r := g.Record(); !r.Held || r.Attempt != 1 || r.Failures != 0 || r.PendingStop.Action != "" || (r.StopError == "") != saved {
-		w.t.Fatalf("want it paused with saved=%t, got %+v", saved, r)
+		w.t.Fatalf("want the gang paused with saved=%t, got %+v", saved, r)
 	}
 	return g
 }
@@ -59,9 +59,9 @@ func TestPause_SavesAndResumes(t *testing.T) {
 		"repeated":    func(w *world, id gang.ID) { w.must(w.requestStop(id, plainPause)) },
 		"forced":      func(w *world, id gang.ID) { w.must(w.requestStop(id, forcedPause)) },
 		"failover":    func(w *world, _ gang.ID) { w.failOver() },
-		"preemption":  func(w *world, _ gang.ID) { w.submit(tiered("interactive", 8, 8)) },
+		"preemption":  func(w *world, _ gang.ID) { w.submit(tierSpec("interactive", 8, 8)) },
 		"preemption called off": func(w *world, _ gang.ID) {
-			w.send(msg.CancelRequest{ID: w.submit(tiered("interactive", 8, 8))})
+			w.send(msg.CancelRequest{ID: w.submit(tierSpec("interactive", 8, 8))})
 		},
 		"failed save": func(w *world, id gang.ID) {
 			w.storeDown = true
@@ -70,7 +70,7 @@ func TestPause_SavesAndResumes(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, id := unsavedRunner(t)
+			w, id := unsavedRunnerWorld(t)
 			w.must(w.requestStop(id, plainPause))
 			w.wantWaitReason(id, client.WaitLastSave, "pause")
 			disturb(w, id)
@@ -86,18 +86,18 @@ func TestPause_SavesAndResumes(t *testing.T) {
 
 func TestPause_ReleaseDuringTheSave(t *testing.T) {
 	for options, attempts := range map[gang.StopOptions]int{plainPause: 1, forcedPause: 2} {
-		w, id := unsavedRunner(t)
+		w, id := unsavedRunnerWorld(t)
 		w.must(w.requestStop(id, options))
 		w.must(w.releaseGang(id))
-		w.succeedsIn(id, attempts)
+		w.wantSuccessInAttempt(id, attempts)
 	}
 }
 
 func TestPause_SuccessComesFirst(t *testing.T) {
-	w, id := unsavedRunner(t)
+	w, id := unsavedRunnerWorld(t)
 	w.onSave = ignoreSave
 	w.must(w.requestStop(id, plainPause))
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 	if r := w.core.gangs.Get(id).Record(); r.Held || r.PendingStop.Action != "" || r.StopError != "" {
 		t.Errorf("%+v", r)
 	}
@@ -112,12 +112,12 @@ func TestPause_LaunchingGangStopsAtOnce(t *testing.T) {
 	w.must(w.requestStop(id, plainPause))
 	w.awaitPaused(id, true)
 	w.must(w.releaseGang(id))
-	w.succeedsIn(id, 2)
+	w.wantSuccessInAttempt(id, 2)
 }
 
 func TestPause_WithoutCheckpointsNeedsForce(t *testing.T) {
 	w := readyWorld(t, 48, 2, 2)
-	id, _ := w.running(2, simSpec(16, 8))
+	id, _ := w.startGang(2, simSpec(16, 8))
 	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, plainPause)); !refused || w.core.gangs.Get(id).Held() {
 		t.Fatal("the pause was not refused")
 	}
@@ -126,7 +126,7 @@ func TestPause_WithoutCheckpointsNeedsForce(t *testing.T) {
 }
 
 func TestPause_RefusesAVideo(t *testing.T) {
-	w, id := unsavedRunner(t)
+	w, id := unsavedRunnerWorld(t)
 	w.core.gangs.Get(id).Spec().Video = "video_1"
 	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, forcedPause)); !refused {
 		t.Error("the pause was not refused")
@@ -143,7 +143,7 @@ func TestPause_ProgramThatNeverSaves(t *testing.T) {
 	}
 	w.failOver()
 	w.runFor(61 * time.Second)
-	if r := w.entry().Record(); r.State != gang.Running || r.Attempt != 1 || r.Held || !mentions(r.StopError, "abandoned") {
+	if r := w.currentGang().Record(); r.State != gang.Running || r.Attempt != 1 || r.Held || !mentions(r.StopError, "abandoned") {
 		t.Fatalf("after the timeout: %+v", r)
 	}
 	w.must(w.requestStop(w.id, forcedPause))
@@ -157,13 +157,13 @@ func TestPause_WaitsForAnOwnSaveAfterTheRequest(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.runFor(2 * time.Minute)
 	w.must(w.requestStop(w.id, plainPause))
-	w.status(1, noHandler)
+	w.reportStatus(1, noHandler)
 	w.saveUnprompted(time.Minute)
-	w.status(0, noHandler)
-	w.status(1, noHandler)
+	w.reportStatus(0, noHandler)
+	w.reportStatus(1, noHandler)
 	w.runFor(5 * time.Minute)
 	w.wantRunning(w.id)
-	w.status(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled})
+	w.reportStatus(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled})
 	if g := w.awaitPaused(w.id, true); len(g.Saved()) != 2 {
 		t.Errorf("checkpoints: %+v", g.Saved())
 	}
@@ -171,7 +171,7 @@ func TestPause_WaitsForAnOwnSaveAfterTheRequest(t *testing.T) {
 
 func TestPause_WaitsForALongUpload(t *testing.T) {
 	for _, options := range []gang.StopOptions{plainPause, forcedPause} {
-		w, id := unsavedRunner(t)
+		w, id := unsavedRunnerWorld(t)
 		g := w.core.gangs.Get(id)
 		w.must(w.requestStop(id, options))
 		ordered := w.saving[g.Run()].step
@@ -186,13 +186,13 @@ func TestPause_WaitsForALongUpload(t *testing.T) {
 func TestPause_ExtendsNoLimit(t *testing.T) {
 	for name, impose := range map[string]func(*world, *gangs.Gang){
 		"max_run":    func(w *world, g *gangs.Gang) { g.Spec().MaxRun = g.RanFor(w.now) },
-		"preemption": func(w *world, _ *gangs.Gang) { w.submit(tiered("interactive", 8, 8)) },
+		"preemption": func(w *world, _ *gangs.Gang) { w.submit(tierSpec("interactive", 8, 8)) },
 		"budget": func(w *world, _ *gangs.Gang) {
 			w.setPolicy(policy.Rules{Defaults: policy.Tenant{Budget: policy.Budget{Period: policy.Month, Limit: policy.Amount{GPUHours: 0.001}}}})
 		},
 	} {
 		for _, options := range []gang.StopOptions{plainPause, forcedPause} {
-			w, id := unsavedRunner(t)
+			w, id := unsavedRunnerWorld(t)
 			g := w.core.gangs.Get(id)
 			w.must(w.requestStop(id, options))
 			impose(w, g)
@@ -204,8 +204,8 @@ func TestPause_ExtendsNoLimit(t *testing.T) {
 	}
 }
 
-func TestPause_TenantCannotUndoAnOperators(t *testing.T) {
-	w, id := unsavedRunner(t)
+func TestPause_TenantCannotUndoAnOperatorsPause(t *testing.T) {
+	w, id := unsavedRunnerWorld(t)
 	w.must(w.requestErr(msg.StopRequest{ID: id, StopOptions: plainPause, By: gang.ByOperator, Reply: 901}))
 	for _, err := range []error{w.releaseGang(id), w.requestStop(id, gang.StopOptions{Action: gang.StopPause, Timeout: 1})} {
 		if !errors.Is(err, gang.ErrOperatorHold) {
@@ -232,18 +232,18 @@ func TestPause_ArrayElement(t *testing.T) {
 	}
 	change(gang.ReleaseArray)
 	w.must(w.requestStop(first, plainPause))
-	w.awaitStep(second, 1) // in the slot of the first
+	w.awaitStep(second, 1) // the second element runs in the slot that the first has freed
 	w.must(w.requestStop(second, plainPause))
 	change(gang.ReleaseArray)
-	w.succeedsIn(second, 1)
-	w.succeedsIn(first, 2)
+	w.wantSuccessInAttempt(second, 1)
+	w.wantSuccessInAttempt(first, 2)
 }
 
 func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 	for name, disturb := range map[string]func(*world, gang.ID){
 		"undisturbed": func(*world, gang.ID) {},
 		"failover":    func(w *world, _ gang.ID) { w.failOver() },
-		"preemption":  func(w *world, _ gang.ID) { w.submit(tiered("interactive", 8, 8)) },
+		"preemption":  func(w *world, _ gang.ID) { w.submit(tierSpec("interactive", 8, 8)) },
 		"pause": func(w *world, id gang.ID) {
 			if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, plainPause)); !refused {
 				w.t.Error("a pause replaced the cancel")
@@ -251,12 +251,12 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, id := unsavedRunner(t)
+			w, id := unsavedRunnerWorld(t)
 			w.must(w.requestStop(id, savingCancel))
 			disturb(w, id)
 			w.await(id, gang.Cancelled)
 			w.must(w.requestStop(id, savingCancel))
-			next := w.core.gangs.Get(w.submit(resuming(id)))
+			next := w.core.gangs.Get(w.submit(resumeSpec(id)))
 			w.await(next.ID(), gang.Succeeded)
 			if next.Resumed().Step <= 30 {
 				t.Errorf("resumed from %+v", next.Resumed())
@@ -266,18 +266,18 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 }
 
 func TestSaveAndCancel_PausedGang(t *testing.T) {
-	w, id := unsavedRunner(t)
+	w, id := unsavedRunnerWorld(t)
 	w.must(w.requestStop(id, plainPause))
 	g := w.awaitPaused(id, true)
 	w.must(w.requestStop(id, savingCancel))
 	w.await(id, gang.Cancelled)
 	if g.Newest().Step <= 30 {
-		t.Errorf("it has %+v", g.Newest())
+		t.Errorf("the newest checkpoint is %+v, want one after step 30", g.Newest())
 	}
 }
 
 func TestSaveAndCancel_NeedsRetention(t *testing.T) {
-	w, id := unsavedRunner(t)
+	w, id := unsavedRunnerWorld(t)
 	w.core.gangs.Get(id).Spec().Checkpoint.Retain = new(time.Duration)
 	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, savingCancel)); !refused {
 		t.Error("the cancel was not refused")
@@ -286,11 +286,11 @@ func TestSaveAndCancel_NeedsRetention(t *testing.T) {
 
 func TestCancel_OverridesAPendingStop(t *testing.T) {
 	for _, options := range []gang.StopOptions{plainPause, savingCancel} {
-		w, id := unsavedRunner(t)
+		w, id := unsavedRunnerWorld(t)
 		w.must(w.requestStop(id, options))
 		w.send(msg.CancelRequest{ID: id})
 		if w.state(id) != gang.Stopping {
-			t.Fatalf("%+v: it is %s", options, w.state(id))
+			t.Fatalf("%+v: the gang is %s, want stopping", options, w.state(id))
 		}
 		w.await(id, gang.Cancelled)
 		if r := w.core.gangs.Get(id).Record(); r.StopError == "" {
@@ -300,7 +300,7 @@ func TestCancel_OverridesAPendingStop(t *testing.T) {
 }
 
 func TestPause_FailedSaveOfTheLastStepReleasesTheRanks(t *testing.T) {
-	w, id := unsavedRunner(t)
+	w, id := unsavedRunnerWorld(t)
 	g := w.core.gangs.Get(id)
 	w.awaitStep(id, 100)
 	w.runSteps = 0
@@ -315,5 +315,5 @@ func TestPause_FailedSaveOfTheLastStepReleasesTheRanks(t *testing.T) {
 	}
 	w.until(2, "the failure", func() bool { return g.CheckpointError() != "" })
 	w.storeDown = false
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 }

@@ -46,7 +46,7 @@ func (w *world) awaitSuccess(id gang.ID) {
 	w.until(2, "success of "+string(id), func() bool { return w.ended[id] == gang.Succeeded })
 }
 
-func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
+func TestBlockedGangs_AreUnknownToTheScheduler(t *testing.T) {
 	w := twoFinishedWorld(t, 1)
 	ids := w.submitAll(stageSpec("draft", "0-1%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
 	for range 2 {
@@ -68,8 +68,8 @@ func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
 	}
 }
 
-func TestBlockedGangsAreNoAutoscalingDemand(t *testing.T) {
-	w := withPools(t, onDemandPool())
+func TestBlockedGangs_AreNoAutoscalingDemand(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
 	first := stageSpec("first", "0-3%1")
 	last := stageSpec("last", "", gang.Dependency{Gang: "first"})
 	first.GPUs = 8
@@ -78,7 +78,7 @@ func TestBlockedGangsAreNoAutoscalingDemand(t *testing.T) {
 	last.GPUsPerNode = 8
 	ids := w.submitAll(first, last)
 	w.awaitWanted("demand", 1)
-	w.deliver("demand", 1)
+	w.addNodes("demand", 1)
 	w.until(2, "the end of the array", func() bool {
 		done := w.ended[ids[3]] != ""
 		if wanted := w.pool("demand").Wanted; wanted > 1 && !done {
@@ -89,7 +89,7 @@ func TestBlockedGangsAreNoAutoscalingDemand(t *testing.T) {
 	w.awaitWanted("demand", 4)
 }
 
-func TestAnUnsuccessfulDependencyEndsItsDependants(t *testing.T) {
+func TestDependency_WithoutSuccessEndsItsDependents(t *testing.T) {
 	for _, outcome := range []gang.State{gang.Failed, gang.Cancelled} {
 		w := warmWorld(t, 2, 2, 2)
 		first := stageSpec("a", "0-1")
@@ -112,22 +112,22 @@ func TestAnUnsuccessfulDependencyEndsItsDependants(t *testing.T) {
 	}
 }
 
-func TestADependantFailsWithoutItsInput(t *testing.T) {
-	for _, says := range []string{"left no thumbnail", "missing or corrupt"} {
+func TestDependent_FailsWithoutItsInput(t *testing.T) {
+	for _, wantReason := range []string{"left no thumbnail", "missing or corrupt"} {
 		w := warmWorld(t, 3, 2, 2)
 		ids := w.submitAll(stageSpec("a", "0-1%1"), stageSpec("b", "", gang.Dependency{Gang: "a", Input: "image", Thumbnail: true}))
-		if says == "missing or corrupt" {
+		if wantReason == "missing or corrupt" {
 			w.kv[gang.RecordKey(ids[1])] = []byte("{")
 			w.failOver()
 		}
 		w.until(2, "failure", func() bool { return w.ended[ids[2]] == gang.Failed })
-		if s := w.core.View().Gang(ids[2]); s.Attempt != 0 || !strings.Contains(s.Why, says) {
+		if s := w.core.View().Gang(ids[2]); s.Attempt != 0 || !strings.Contains(s.Why, wantReason) {
 			t.Errorf("attempt %d: %s", s.Attempt, s.Why)
 		}
 	}
 }
 
-func TestHoldingAndCancellingAnArray(t *testing.T) {
+func TestArray_HoldReleaseAndCancel(t *testing.T) {
 	w := warmWorld(t, 4, 2, 2)
 	w.submit(simSpec(16, 8))
 	ids := w.submitAll(stageSpec("a", "0-3%1"))
@@ -145,7 +145,7 @@ func TestHoldingAndCancellingAnArray(t *testing.T) {
 	}
 }
 
-func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
+func TestSubmit_IsAtomicAcrossAFailover(t *testing.T) {
 	specs := []gang.Spec{stageSpec("last", "", gang.Dependency{Gang: "draft"}), stageSpec("draft", "1-120%1")}
 	specs[1].Params = []byte(`{"prompt":"` + strings.Repeat("x", 5000) + `"}`)
 	outcomes := make(map[int]int)
@@ -168,18 +168,18 @@ func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
 		}
 	}
 	if len(outcomes) != 2 || outcomes[0] < 5 || outcomes[121] == 0 {
-		t.Errorf("failovers by surviving gangs: %v", outcomes)
+		t.Errorf("failovers counted by the number of surviving gangs = %v, want only 0 or all 121 gangs", outcomes)
 	}
 }
 
-// heldDependant returns a dependant that will not start until it is released.
-func (w *world) heldDependant(of gang.ID) gang.ID {
-	id := w.submitAll(stageSpec("last", "", gang.Dependency{Gang: string(of), Input: "x"}, gang.Dependency{Gang: "gate"}), stageSpec("gate", ""))[0]
+// submitHeldDependent submits a gang that takes the outputs of dependency as an input, and holds it.
+func (w *world) submitHeldDependent(dependency gang.ID) gang.ID {
+	id := w.submitAll(stageSpec("last", "", gang.Dependency{Gang: string(dependency), Input: "x"}, gang.Dependency{Gang: "gate"}), stageSpec("gate", ""))[0]
 	w.send(msg.HoldRequest{ID: id, Held: true})
 	return id
 }
 
-func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
+func TestOutputs_AreKeptWhileADependentNeedsThem(t *testing.T) {
 	for name, reached := range map[string]func(*world, gang.ID) bool{
 		"in Consul":      func(*world, gang.ID) bool { return true },
 		"being archived": func(w *world, id gang.ID) bool { return w.archived[id].ID == id },
@@ -190,7 +190,7 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 			ids := w.submitAll(stageSpec("a", "0-3%1"))
 			array := w.core.gangs.Get(ids[0]).Array().ID
 			w.until(2, name, func() bool { return reached(w, ids[0]) })
-			last := w.heldDependant(array)
+			last := w.submitHeldDependent(array)
 			w.awaitSuccess(ids[3])
 			w.runToSuccess(3)
 			w.failOver()
@@ -204,14 +204,14 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 			w.send(msg.HoldRequest{ID: last})
 			w.awaitSuccess(last)
 			w.until(2, "archiving", func() bool { return w.gangRecordCount() == 2 })
-			if w.size("gangs.pipelineIndex.")+w.size("gangs.keptGangs.") > 0 {
+			if w.sizeOf("gangs.pipelineIndex.")+w.sizeOf("gangs.keptGangs.") > 0 {
 				t.Errorf("left over: %v", sizes(w.core))
 			}
 		})
 	}
 }
 
-func TestForeignAndUnknownDependenciesLookAlike(t *testing.T) {
+func TestDependency_OfAnotherTenantLooksUnknown(t *testing.T) {
 	w := twoFinishedWorld(t, 7)
 	ids := w.runToSuccess(3)
 	w.until(2, "archiving", func() bool { return w.state(ids[0]) == "" })
@@ -233,7 +233,7 @@ func TestForeignAndUnknownDependenciesLookAlike(t *testing.T) {
 	}
 }
 
-func TestElementsCountAgainstTheLimits(t *testing.T) {
+func TestArray_ElementsCountAgainstTheLimits(t *testing.T) {
 	spec := stageSpec("a", "0-1023%1")
 	if err := twoFinishedWorld(t, 8).trySubmit(spec).Err; !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("limits.queue: %v", err)
@@ -247,7 +247,7 @@ func TestElementsCountAgainstTheLimits(t *testing.T) {
 	}
 }
 
-func TestABurstOfEndedElementsWaitsForTheArchive(t *testing.T) {
+func TestArray_BurstOfEndedElementsWaitsForTheArchive(t *testing.T) {
 	w := twoFinishedWorld(t, 9)
 	w.core.cfg.MaxQueue = 100_000
 	cancelled := w.submit(simSpec(1, 1))

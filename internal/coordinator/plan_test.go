@@ -28,7 +28,7 @@ func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p client.Plan, 
 	return p, err
 }
 
-func hourLong(name string, gpus int, after ...string) gang.Spec {
+func hourLongSpec(name string, gpus int, after ...string) gang.Spec {
 	s := simSpec(gpus, min(gpus, 8))
 	s.Name = name
 	s.Estimate = time.Hour
@@ -38,13 +38,13 @@ func hourLong(name string, gpus int, after ...string) gang.Spec {
 	return s
 }
 
-func TestPlanPredictsPlacementAndVictims(t *testing.T) {
+func TestPlan_PredictsPlacementAndVictims(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
-	w.submit(hourLong("keep", 8))
-	low := w.submit(tiered("background", 8, 8))
+	w.submit(hourLongSpec("keep", 8))
+	low := w.submit(tierSpec("background", 8, 8))
 	w.now = w.now.Add(time.Second) // no longer protected
 	w.send(msg.Tick{})
-	urgent := tiered("interactive", 4, 4)
+	urgent := tierSpec("interactive", 4, 4)
 	p, err := w.dryRun(noTimeLimit, urgent)
 	w.must(err)
 	got := p.Gangs[0]
@@ -58,18 +58,18 @@ func TestPlanPredictsPlacementAndVictims(t *testing.T) {
 	}
 }
 
-func TestPlanFollowsTheQueueArraysAndDependencies(t *testing.T) {
+func TestPlan_FollowsTheQueueArraysAndDependencies(t *testing.T) {
 	w := readyWorld(t, 31, 2, 2)
-	w.submit(hourLong("running", 16))
-	queued := w.submit(hourLong("queued", 8))
-	cancelled := w.submit(hourLong("cancelled", 8))
+	w.submit(hourLongSpec("running", 16))
+	queued := w.submit(hourLongSpec("queued", 8))
+	cancelled := w.submit(hourLongSpec("cancelled", 8))
 	w.send(msg.CancelRequest{ID: cancelled})
-	draft := hourLong("draft", 1, string(queued))
-	upscale := hourLong("upscale", 1, "draft[i]")
+	draft := hourLongSpec("draft", 1, string(queued))
+	upscale := hourLongSpec("upscale", 1, "draft[i]")
 	draft.Array = "0-2%2"
 	upscale.Array = "0-2"
-	p, err := w.dryRun(noTimeLimit, hourLong("next", 1), draft, upscale, hourLong("cut", 16, "upscale"),
-		hourLong("never", 1, string(cancelled)), hourLong("neither", 1, "never"))
+	p, err := w.dryRun(noTimeLimit, hourLongSpec("next", 1), draft, upscale, hourLongSpec("cut", 16, "upscale"),
+		hourLongSpec("never", 1, string(cancelled)), hourLongSpec("neither", 1, "never"))
 	w.must(err)
 	var hours []int64
 	for _, g := range p.Gangs {
@@ -80,21 +80,21 @@ func TestPlanFollowsTheQueueArraysAndDependencies(t *testing.T) {
 	}
 }
 
-func TestPlanFallsBackOnReservations(t *testing.T) {
+func TestPlan_FallsBackOnReservations(t *testing.T) {
 	w := readyWorld(t, 32, 2, 2)
-	w.submit(hourLong("running", 16))
-	p, err := w.dryRun(func() bool { return true }, hourLong("next", 16))
+	w.submit(hourLongSpec("running", 16))
+	p, err := w.dryRun(func() bool { return true }, hourLongSpec("next", 16))
 	w.must(err)
 	if p.CutOff != p.At || (p.Gangs[0].Starts-p.At)/time.Minute.Milliseconds() != 60 {
 		t.Errorf("%+v", p)
 	}
 }
 
-func TestPlanRefusesWhatSubmitRefuses(t *testing.T) {
+func TestPlan_RefusesWhatSubmitRefuses(t *testing.T) {
 	w := readyWorld(t, 33, 2, 2)
-	foreign := hourLong("foreign", 1, string(w.submit(hourLong("running", 8))))
+	foreign := hourLongSpec("foreign", 1, string(w.submit(hourLongSpec("running", 8))))
 	foreign.Tenant = "a"
-	for field, spec := range map[string]gang.Spec{"tier": tiered("gold", 8, 8), "gpus": hourLong("wide", 64), "after": foreign} {
+	for field, spec := range map[string]gang.Spec{"tier": tierSpec("gold", 8, 8), "gpus": hourLongSpec("wide", 64), "after": foreign} {
 		_, err := w.dryRun(noTimeLimit, spec)
 		if refused, ok := errors.AsType[*gang.RefusedError](err); !ok || refused.Field != field {
 			t.Errorf("%s: %v", field, err)
@@ -102,8 +102,8 @@ func TestPlanRefusesWhatSubmitRefuses(t *testing.T) {
 	}
 }
 
-func TestPlanAcceptsWhatOnlyNewNodesCouldRun(t *testing.T) {
-	p, err := withPools(t, onDemandPool()).dryRun(noTimeLimit, hourLong("first", 16))
+func TestPlan_AcceptsWhatOnlyNewNodesCouldRun(t *testing.T) {
+	p, err := poolWorld(t, onDemandPool()).dryRun(noTimeLimit, hourLongSpec("first", 16))
 	if err != nil || p.Gangs[0].Starts != 0 || p.Gangs[0].Code == "" {
 		t.Errorf("%+v, %v", p, err)
 	}

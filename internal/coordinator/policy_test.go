@@ -33,7 +33,7 @@ func (w *world) setPolicy(rules policy.Rules) {
 	w.reloadPools()
 }
 
-func ofTenant(tenant string, s gang.Spec) gang.Spec {
+func withTenant(tenant string, s gang.Spec) gang.Spec {
 	s.Tenant = tenant
 	return s
 }
@@ -64,7 +64,7 @@ func TestPolicy_NonPreemptibleGPUsAddUp(t *testing.T) {
 	last := w.submit(pinned)
 	w.failOver()
 	w.wantRefusal(policy.OverLimit, pinned)
-	w.submit(ofTenant("other", pinned))
+	w.submit(withTenant("other", pinned))
 	w.must(w.requestErr(msg.CancelRequest{ID: last, Reply: 901}))
 	w.await(last, gang.Cancelled)
 	w.submit(pinned)
@@ -74,14 +74,14 @@ func TestPolicy_SubmissionRate(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{SubmissionsPerMinute: 2, Tiers: policy.Allowlist{"production"}}})
 	keyed := simSpec(1, 1)
 	keyed.Submission = &gang.Submission{Key: "k", Digest: "d"}
-	w.wantRefusal(policy.NotAllowed, tiered("background", 1, 1)) // does not count toward the rate
+	w.wantRefusal(policy.NotAllowed, tierSpec("background", 1, 1)) // does not count toward the rate
 	w.must(w.trySubmit(simSpec(1, 1), simSpec(1, 1), simSpec(1, 1)).Err)
 	first := w.submit(keyed)
 	limited, is := errors.AsType[*gang.RateLimitError](w.trySubmit(simSpec(1, 1)).Err)
 	if !is || limited.RetryAfter != 30*time.Second {
 		t.Fatalf("the third submission: %+v", limited)
 	}
-	w.submit(ofTenant("other", simSpec(1, 1)))
+	w.submit(withTenant("other", simSpec(1, 1)))
 	if w.submit(keyed) != first {
 		t.Error("a repeated submission was not replayed")
 	}
@@ -94,12 +94,12 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 		return policy.Rules{Organizations: map[string]policy.Budget{"acme": {Period: policy.Month, Limit: policy.Amount{GPUHours: gpuSeconds / 3600}}}}
 	}
 	w := policyWorld(t, budget(400))
-	saves, _ := w.running(2, ofTenant("a", checkpointedSpec("production", 8, 8)))
-	pinned := ofTenant("b", simSpec(8, 8))
+	saves, _ := w.startGang(2, withTenant("a", checkpointedSpec("production", 8, 8)))
+	pinned := withTenant("b", simSpec(8, 8))
 	pinned.Pinned = true
-	restarts, _ := w.running(2, pinned)
-	outsider, _ := w.running(2, simSpec(8, 8))
-	queued := w.submit(ofTenant("b", simSpec(8, 8)))
+	restarts, _ := w.startGang(2, pinned)
+	outsider, _ := w.startGang(2, simSpec(8, 8))
+	queued := w.submit(withTenant("b", simSpec(8, 8)))
 	w.until(2, "the stop", func() bool { return w.core.lanes.Count() == 1 })
 	if used := w.core.ledger.Totals()["a"] + w.core.ledger.Totals()["b"]; used < 400_000 || used > 400_000+16*10_000 {
 		t.Errorf("the organization used %d GPU-milliseconds", used)
@@ -108,7 +108,7 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 		for _, id := range []gang.ID{saves, restarts, queued} {
 			w.wantWaitReason(id, client.WaitBudget, `organization "acme"`, "an operator can change budget")
 		}
-		w.wantRefusal(policy.OverBudget, ofTenant("a", simSpec(1, 1)))
+		w.wantRefusal(policy.OverBudget, withTenant("a", simSpec(1, 1)))
 		w.failOver()
 	}
 	if r := w.core.gangs.Get(saves).Record(); r.Newest() == nil || r.Failures > 0 || r.Attempt != 1 || w.core.gangs.Get(outsider).Attempt() != 1 {
@@ -120,7 +120,7 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 
 func TestBudget_RenewsWithItsPeriod(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{Budget: policy.Budget{Period: policy.Day, Limit: policy.Amount{GPUHours: 0.02}, KeepRunning: true}}})
-	running, _ := w.running(2, simSpec(24, 8))
+	running, _ := w.startGang(2, simSpec(24, 8))
 	next := w.submit(simSpec(8, 8))
 	w.until(2, "exhaustion", func() bool { return w.core.View().OverBudget("default") != "" })
 	w.wantRunning(running)
@@ -137,18 +137,18 @@ func TestMaxRun_DeclaredCheckpointCostCannotExtendIt(t *testing.T) {
 	spec := checkpointedSpec("production", 8, 8)
 	spec.MaxRun = 5 * time.Second
 	spec.Checkpoint.Cost = 1000 * time.Hour
-	id, _ := w.running(2, spec)
+	id, _ := w.startGang(2, spec)
 	g := w.core.gangs.Get(id)
 	w.until(2, "max_run", func() bool { return w.core.checkpoints.SavingAtMaxRun(g) })
 	w.jump(checkpoints.MaxLastSave + maxRunStep)
 	if g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
-		t.Errorf("after the longest last save it is %s: %s", g.State(), g.Why())
+		t.Errorf("after the longest last save the gang is %s: %s", g.State(), g.Why())
 	}
 }
 
 func TestHold_OnlyAnOperatorReleasesAnOperatorsHold(t *testing.T) {
 	w := policyWorld(t, policy.Rules{})
-	w.running(2, simSpec(24, 8))
+	w.startGang(2, simSpec(24, 8))
 	array := simSpec(8, 8)
 	array.Array = "0-1"
 	element := w.trySubmit(array).Statuses[0]
@@ -173,9 +173,9 @@ func TestLane_KeepsItsStrictestReuse(t *testing.T) {
 	w := modelWorld(t, 1)
 	served := make(map[gang.LaneID][]gang.Spec)
 	for _, use := range [][2]string{{"a", "tenant"}, {"a", "tenant"}, {"a", "any"}, {"b", "any"}, {"b", "tenant"}, {"a", "tenant"}} {
-		spec := ofTenant(use[0], simSpec(8, 8))
+		spec := withTenant(use[0], simSpec(8, 8))
 		spec.Reuse = gang.Reuse(use[1])
-		id, keepers := w.running(2, spec)
+		id, keepers := w.startGang(2, spec)
 		w.await(id, gang.Succeeded)
 		lane := keepers[0].id().Lane
 		for _, earlier := range served[lane] {
@@ -195,14 +195,14 @@ func TestLoadTime_IsLearnedPerTemplate(t *testing.T) {
 	slow := simSpec(8, 8)
 	slow.Model = "large"
 	w.await(w.startCold(slow), gang.Succeeded)
-	quick := ofTenant("other", slow)
+	quick := withTenant("other", slow)
 	quick.Template = "quick"
 	quick.Reuse = gang.ReuseNever
 	for range 3 {
 		w.await(w.submit(quick), gang.Succeeded)
 	}
 	for range 2 {
-		if got, other := w.core.engine.Load(slow.LoadKey()), w.core.engine.Load(quick.LoadKey()); !about(got, testLoad) || other > 2*time.Second {
+		if got, other := w.core.engine.Load(slow.LoadKey()), w.core.engine.Load(quick.LoadKey()); !isAbout(got, testLoad) || other > 2*time.Second {
 			t.Errorf("load times are %s and %s", got, other)
 		}
 		w.failOver()

@@ -13,7 +13,7 @@ func TestFixedPort_FailsAfterRepeatedCollisions(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	w.laneIdle = time.Hour
 	w.restart(2)
-	w.until(2, "the first decision", w.core.step.Deciding)
+	w.until(2, "the leader schedules", w.core.step.Deciding)
 	idleLanes := func() (n int) {
 		for _, l := range w.core.lanes.All() {
 			if l.State() == gang.LaneIdle && l.Gang() == "" {

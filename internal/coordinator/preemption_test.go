@@ -37,15 +37,15 @@ func (w *world) checkLedger() {
 	}
 	for _, tenant := range []string{"a", "b", "default"} {
 		if charged[tenant] != itemized[tenant] {
-			w.t.Fatalf("the accounts hold %v, and their months %v", charged, itemized)
+			w.t.Fatalf("the accounts total %v, but their monthly records total %v", charged, itemized)
 		}
 		if charged[tenant] != used[tenant] {
-			w.t.Fatalf("tenant %s was charged %d GPU-milliseconds, and its gangs used %d\n%s", tenant, charged[tenant], used[tenant], w.tail())
+			w.t.Fatalf("tenant %s was charged %d GPU-milliseconds, and its gangs used %d\n%s", tenant, charged[tenant], used[tenant], w.traceTail())
 		}
 	}
 }
 
-func tiered(tier string, gpus, perNode int) gang.Spec {
+func tierSpec(tier string, gpus, perNode int) gang.Spec {
 	s := simSpec(gpus, perNode)
 	s.Tier = tier
 	return s
@@ -55,25 +55,25 @@ func tiered(tier string, gpus, perNode int) gang.Spec {
 // names the preemptor and the lost GPU time.
 func TestPreemption_RequeuesTheVictim(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
-	low := w.submit(tiered("background", 16, 8))
+	low := w.submit(tierSpec("background", 16, 8))
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	for _, k := range w.keepers {
 		k.hung = k.node == w.nodes[1] // it will not exit on its own
 	}
 	w.now = w.now.Add(time.Second) // it is no longer protected
-	high := w.submit(tiered("interactive", 8, 8))
+	high := w.submit(tierSpec("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
-		t.Fatalf("once the other is accepted, it is %s", w.state(low))
+		t.Fatalf("after the preemptor was accepted, the victim is %s, want preempting", w.state(low))
 	}
 	for _, k := range w.keepers {
 		w.unhang(k)
 	}
-	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
-	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
+	w.until(2, "the preemptor's start", func() bool { return w.state(high) == gang.Running })
+	w.until(2, "both gangs succeed", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
 	rec := w.core.gangs.Get(low).Record()
 	first := rec.Attempts[0]
 	if rec.Failures != 0 || rec.Attempt != 2 || first.Cause != "preempted" || first.For != high || first.LostGPUMillis < 16_000 {
-		t.Errorf("failures %d, attempt %d, the first one is kept as %+v", rec.Failures, rec.Attempt, first)
+		t.Errorf("failures %d, attempt %d; attempt 1 is recorded as %+v", rec.Failures, rec.Attempt, first)
 	}
 	if !mentions(first.Why, "interactive", "8 GPUs") || mentions(first.Why, string(high)) {
 		t.Errorf("why = %q", first.Why)
@@ -85,32 +85,32 @@ func TestPreemption_RequeuesTheVictim(t *testing.T) {
 // An elastic gang gives up some of its GPUs and continues on the rest. All its ranks get the smaller world size.
 func TestElasticGang_ShrinksForAPreemptor(t *testing.T) {
 	w := readyWorld(t, 31, 2, 2)
-	spec := tiered("background", 16, 8)
+	spec := tierSpec("background", 16, 8)
 	spec.Elastic = []gang.Size{{GPUs: 8, Run: 20 * time.Minute}, {GPUs: 16, Run: 10 * time.Minute}}
 	spec.Estimate = 10 * time.Minute
 	low := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.now = w.now.Add(time.Second)
-	high := w.submit(tiered("interactive", 8, 8))
+	high := w.submit(tierSpec("interactive", 8, 8))
 	w.until(2, "both run", func() bool {
 		return w.state(high) == gang.Running && w.state(low) == gang.Running || w.state(high).Terminal()
 	})
 	rec := w.core.gangs.Get(low).Record()
 	if a := rec.Attempts[0]; a.Cause != "resized" || a.For != high || rec.Members.GPUs() != 8 || rec.GPUs != 16 {
-		t.Errorf("it runs on %v, the first attempt is kept as %+v", rec.Members, a)
+		t.Errorf("the gang runs on %v; attempt 1 is recorded as %+v", rec.Members, a)
 	}
 	for _, k := range w.keepers {
-		if k.run.Gang == low && k.world != 8 {
-			t.Errorf("its ranks are told a world of %d", k.world)
+		if k.run.Gang == low && k.worldSize != 8 {
+			t.Errorf("the ranks have world size %d, want 8", k.worldSize)
 		}
 	}
-	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
+	w.until(2, "both gangs succeed", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
 }
 
 // An elastic gang that gets more GPUs than it requested has more ranks, and all their reports count.
 func TestElasticGang_ReportsProgressAfterGrowing(t *testing.T) {
 	w := readyWorld(t, 37, 2, 2)
-	spec := tiered("background", 8, 8)
+	spec := tierSpec("background", 8, 8)
 	spec.Elastic = []gang.Size{{GPUs: 8, Run: 20 * time.Minute}, {GPUs: 16, Run: 10 * time.Minute}}
 	spec.Estimate = 20 * time.Minute
 	id := w.submit(spec)
@@ -135,28 +135,28 @@ func (w *world) usageByTenant() map[string]float64 {
 // can be preempted as before.
 func TestFailover_RestoresUsageAndRunningGangs(t *testing.T) {
 	w := readyWorld(t, 32, 2, 2)
-	done := w.submit(tiered("production", 16, 8))
+	done := w.submit(tierSpec("production", 16, 8))
 	w.until(2, "success", func() bool { return w.state(done) == gang.Succeeded && w.core.lanes.Count() == 0 })
-	spec := tiered("background", 16, 8)
+	spec := tierSpec("background", 16, 8)
 	spec.Tenant = "a"
 	low := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.now = w.now.Add(10 * time.Second)
 	w.send(msg.Tick{})
-	w.submit(tiered("background", 16, 8)) // makes the engine account for the elapsed time
+	w.submit(tierSpec("background", 16, 8)) // makes the engine account for the elapsed time
 	before := w.usageByTenant()
-	w.boot(2)
+	w.startTerm(2)
 	for tenant, want := range before {
 		if got := w.usageByTenant()[tenant]; math.Abs(got-want) > 1e-4 || got <= 0 {
 			t.Errorf("tenant %s uses %f, and %f after a failover", tenant, want, got)
 		}
 	}
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	high := w.submit(tiered("interactive", 8, 8))
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
+	high := w.submit(tierSpec("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
 		t.Errorf("the failover left gang %s %s when another needs its GPUs", low, w.state(low))
 	}
-	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
+	w.until(2, "the preemptor's start", func() bool { return w.state(high) == gang.Running })
 	w.until(2, "all ended", func() bool { return len(w.ended) == 4 && w.core.lanes.Count() == 0 })
 	w.checkLedger()
 }
@@ -164,16 +164,16 @@ func TestFailover_RestoresUsageAndRunningGangs(t *testing.T) {
 // A gang that is already stopping, for any reason, is not also preempted.
 func TestPreemption_SkipsAStoppingGang(t *testing.T) {
 	w := readyWorld(t, 33, 2, 2)
-	low := w.submit(tiered("background", 16, 8))
+	low := w.submit(tierSpec("background", 16, 8))
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.now = w.now.Add(time.Second)
 	for _, k := range w.keepers {
 		k.hung = true
 	}
 	w.send(msg.CancelRequest{ID: low, Reply: 900})
-	high := w.submit(tiered("interactive", 8, 8))
+	high := w.submit(tierSpec("interactive", 8, 8))
 	if w.state(low) != gang.Stopping || w.core.gangs.Get(low).Why() != "cancelled" {
-		t.Errorf("it is %s: %s", w.state(low), w.core.gangs.Get(low).Why())
+		t.Errorf("the gang is %s: %s", w.state(low), w.core.gangs.Get(low).Why())
 	}
 	w.unhangAll()
 	w.until(2, "success", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Cancelled })

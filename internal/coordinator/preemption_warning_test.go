@@ -16,20 +16,20 @@ func (w *world) preemptAfter(id gang.ID, ran time.Duration) (preemptor gang.ID) 
 	return w.preempt(id, "other")
 }
 
-// preempt returns once an interactive gang of the tenant has stopped the given one.
+// preempt submits an interactive gang of the tenant, and returns once that gang has preempted the given one.
 func (w *world) preempt(id gang.ID, tenant string) (preemptor gang.ID) {
 	w.t.Helper()
-	urgent := tiered("interactive", 16, 8)
+	urgent := tierSpec("interactive", 16, 8)
 	urgent.Tenant = tenant
 	preemptor = w.submit(urgent)
 	w.await(id, gang.Queued)
 	return preemptor
 }
 
-// stopForOther stops a gang at once for another tenant's interactive gang, whatever the engine would decide.
-func (w *world) stopForOther(id gang.ID, mode scheduler.Mode) {
+// forcePreemption stops a gang immediately for another tenant's interactive gang, whatever the engine would decide.
+func (w *world) forcePreemption(id gang.ID, mode scheduler.Mode) {
 	w.t.Helper()
-	urgent := tiered("interactive", 16, 8)
+	urgent := tierSpec("interactive", 16, 8)
 	urgent.Tenant = "other"
 	stop := scheduler.Stop{ID: id, Cause: scheduler.Preempted, For: w.submit(urgent)}
 	w.transition(func() { w.core.stopper.Preempt(w.core.gangs.Get(id), stop, mode) })
@@ -42,7 +42,7 @@ func (w *world) preemptionWarning(id gang.ID) string {
 func TestPreemptionWarning_FollowsOnlyTheFirstLargeLoss(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
 	w.runSteps = 30
-	id := w.submit(tiered("background", 16, 8))
+	id := w.submit(tierSpec("background", 16, 8))
 	w.preemptAfter(id, 14*time.Minute)
 	if got := w.preemptionWarning(id); got != "" {
 		t.Fatalf("after a loss of 14 minutes: %q", got)
@@ -65,10 +65,10 @@ func TestPreemptionWarning_FollowsOnlyTheFirstLargeLoss(t *testing.T) {
 	}
 }
 
-func TestPreemptionWarning_SparesAGangThatSaves(t *testing.T) {
+func TestPreemptionWarning_IsOmittedForAGangThatSaves(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
 	w.runSteps = 30
-	id, _ := w.running(2, checkpointedSpec("background", 16, 8))
+	id, _ := w.startGang(2, checkpointedSpec("background", 16, 8))
 	w.awaitStep(id, 1)
 	w.preemptAfter(id, time.Hour)
 	if got := w.preemptionWarning(id); got != "" {
@@ -80,12 +80,12 @@ func TestPreemptionWarning_CountsFromTheLastCheckpoint(t *testing.T) {
 	for unsaved, want := range map[time.Duration]string{time.Minute: "", 20 * time.Minute: "lost 20m "} {
 		w := readyWorld(t, 30, 2, 2)
 		w.runSteps = 30
-		id, _ := w.running(2, checkpointedSpec("background", 16, 8))
+		id, _ := w.startGang(2, checkpointedSpec("background", 16, 8))
 		g := w.core.gangs.Get(id)
 		w.now = w.now.Add(time.Hour)
 		w.until(2, "a checkpoint", func() bool { return g.OwnCheckpoint() != nil })
 		w.now = w.now.Add(unsaved)
-		w.stopForOther(id, scheduler.Hard)
+		w.forcePreemption(id, scheduler.Hard)
 
 		got := w.preemptionWarning(id)
 		if want == "" && got != "" {
@@ -101,14 +101,14 @@ func TestPreemptionWarning_FollowsAGracefulStopOnlyOfAPlainProgram(t *testing.T)
 	for _, plain := range []bool{false, true} {
 		w := readyWorld(t, 30, 2, 2)
 		w.runSteps = 30
-		id, _ := w.running(2, checkpointedSpec("background", 16, 8))
+		id, _ := w.startGang(2, checkpointedSpec("background", 16, 8))
 		g := w.core.gangs.Get(id)
 		w.until(2, "a checkpoint", func() bool { return g.OwnCheckpoint() != nil })
 		if plain {
 			w.transition(func() { w.core.gangs.RunsPlainProgram(g) })
 		}
 		w.now = w.now.Add(time.Hour)
-		w.stopForOther(id, scheduler.Graceful)
+		w.forcePreemption(id, scheduler.Graceful)
 		if got := w.preemptionWarning(id); (got != "") != plain {
 			t.Errorf("plain program %t: got %q", plain, got)
 		}
@@ -117,7 +117,7 @@ func TestPreemptionWarning_FollowsAGracefulStopOnlyOfAPlainProgram(t *testing.T)
 
 func TestPreemptionWarning_OmitsAGuaranteeAgainstTheSameTenant(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
-	id, _ := w.running(2, tiered("background", 16, 8))
+	id, _ := w.startGang(2, tierSpec("background", 16, 8))
 	w.now = w.now.Add(time.Hour)
 	w.preempt(id, w.core.gangs.Get(id).Tenant())
 	if got := w.preemptionWarning(id); !mentions(got, "higher tier") || mentions(got, "guarantee") {
@@ -128,11 +128,11 @@ func TestPreemptionWarning_OmitsAGuaranteeAgainstTheSameTenant(t *testing.T) {
 func TestPreemptionWarning_AsksForAnEstimateWithinATier(t *testing.T) {
 	for estimate, want := range map[time.Duration]bool{0: true, 20 * time.Minute: true, 2 * time.Hour: false} {
 		w := readyWorld(t, 30, 2, 2)
-		spec := tiered("interactive", 16, 8)
+		spec := tierSpec("interactive", 16, 8)
 		spec.Estimate = estimate
-		id, _ := w.running(2, spec)
+		id, _ := w.startGang(2, spec)
 		w.now = w.now.Add(time.Hour)
-		w.stopForOther(id, scheduler.Hard)
+		w.forcePreemption(id, scheduler.Hard)
 
 		got := w.preemptionWarning(id)
 		t.Log(got)
@@ -140,7 +140,7 @@ func TestPreemptionWarning_AsksForAnEstimateWithinATier(t *testing.T) {
 			t.Errorf("estimate %s: got %q, want advice on the estimate: %t", estimate, got, want)
 		}
 		if mentions(got, "higher tier") {
-			t.Errorf("the highest tier is told to use a higher one: %q", got)
+			t.Errorf("the warning advises a gang in the highest tier to use a higher tier: %q", got)
 		}
 	}
 }

@@ -14,16 +14,16 @@ import (
 
 // decidePreload executes a preload decision as if the engine had made it.
 func (w parkWorld) decidePreload(model, evict string) []msg.PreloadModel {
-	place := gang.Member{Node: w.l.Node(), GPUs: w.l.GPUs()}
+	place := gang.Member{Node: w.lane.Node(), GPUs: w.lane.GPUs()}
 	w.transition(func() {
-		w.core.execute(scheduler.Preload{Place: place, Model: w.l.LaneKeyOf(model), Evict: w.l.LaneKeyOf(evict)})
+		w.core.execute(scheduler.Preload{Place: place, Model: w.lane.LaneKeyOf(model), Evict: w.lane.LaneKeyOf(evict)})
 	})
 	w.send(msg.Tick{})
 	return takeActions[msg.PreloadModel](w)
 }
 
-// request submits a gang that names a model but does not run yet.
-func (w parkWorld) request(model string) *gangs.Gang {
+// requestModel submits a gang that names a model but does not run yet.
+func (w parkWorld) requestModel(model string) *gangs.Gang {
 	spec := modelSpec(model)
 	spec.GPUs = 4
 	spec.GPUsPerNode = 4
@@ -34,23 +34,23 @@ func (w parkWorld) request(model string) *gangs.Gang {
 func newBusyWorld(t *testing.T, parked ...string) parkWorld {
 	w := newParkWorld(t, modelSpec("a"), parked...)
 	w.runSteps = 100_000
-	w.running(2, modelSpec("a"))
+	w.startGang(2, modelSpec("a"))
 	return w
 }
 
 func TestPreload_SendsPinsAndHoldsUntilConfirmed(t *testing.T) {
 	w := newBusyWorld(t)
-	w.request(version1)
+	w.requestModel(version1)
 	orders := w.decidePreload(version1, "b")
 	if len(orders) != 1 || orders[0].Pins.Key() != fullDigest(version1) || !slices.Equal(orders[0].Evict, []string{"b"}) || len(takeActions[msg.PreloadMeasured](w)) != 1 {
 		t.Fatalf("orders: %+v", orders)
 	}
-	w.report(w.l, "a")
+	w.reportParking(w.lane, "a")
 	if !w.lastParked().NoPreload {
 		t.Error("a report that crossed the order lets the engine repeat it")
 	}
-	w.send(msg.KeeperParking{Keeper: w.l.Keeper(), Model: "a", Parking: gang.Parking{Slots: 1, Models: []gang.ParkedModel{{Model: version1, Loading: true}}}})
-	if p := w.lastParked(); p.NoPreload || p.Loading != w.l.LaneKeyOf(version1) {
+	w.send(msg.KeeperParking{Keeper: w.lane.Keeper(), Model: "a", Parking: gang.Parking{Slots: 1, Models: []gang.ParkedModel{{Model: version1, Loading: true}}}})
+	if p := w.lastParked(); p.NoPreload || p.Loading != w.lane.LaneKeyOf(version1) {
 		t.Errorf("the engine has %+v", p)
 	}
 }
@@ -58,8 +58,12 @@ func TestPreload_SendsPinsAndHoldsUntilConfirmed(t *testing.T) {
 func TestPreload_RefusalCorrectsTheEngine(t *testing.T) {
 	for name, prepare := range map[string]func(parkWorld) string{
 		"never requested": func(parkWorld) string { return version1 },
-		"not on disk":     func(w parkWorld) string { w.request(version3); return version3 },
-		"rolled back":     func(w parkWorld) string { w.cancel(w.request(version2)); w.request(version1); return version2 },
+		"not on disk":     func(w parkWorld) string { w.requestModel(version3); return version3 },
+		"rolled back": func(w parkWorld) string {
+			w.cancel(w.requestModel(version2))
+			w.requestModel(version1)
+			return version2
+		},
 	} {
 		w := newBusyWorld(t)
 		if orders := w.decidePreload(prepare(w), ""); len(orders) > 0 || !w.lastParked().NoPreload {
@@ -74,7 +78,7 @@ func TestPreload_RefusalCorrectsTheEngine(t *testing.T) {
 
 func TestFreeCache_EvictsBeforeClosing(t *testing.T) {
 	w := newParkWorld(t, modelSpec(version1), version2, "b")
-	w.request(version3)
+	w.requestModel(version3)
 	w.until(2, "the download is urgent", func() bool { return w.core.caches.Tree().Prioritized(fullDigest(version3)) })
 	full := func(assignment uint64) {
 		w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40, Copies: []weights.Copy{
@@ -82,12 +86,12 @@ func TestFreeCache_EvictsBeforeClosing(t *testing.T) {
 		}}})
 	}
 	full(1)
-	if orders := takeActions[msg.PreloadModel](w); len(orders) != 1 || !slices.Equal(orders[0].Evict, []string{version2}) || w.l.State() != gang.LaneIdle {
-		t.Fatalf("orders %+v, lane %s", orders, w.l.State())
+	if orders := takeActions[msg.PreloadModel](w); len(orders) != 1 || !slices.Equal(orders[0].Evict, []string{version2}) || w.lane.State() != gang.LaneIdle {
+		t.Fatalf("orders %+v, lane %s", orders, w.lane.State())
 	}
-	w.report(w.l, version1, "b")
+	w.reportParking(w.lane, version1, "b")
 	full(2)
-	if w.l.State() == gang.LaneIdle {
+	if w.lane.State() == gang.LaneIdle {
 		t.Error("the lane still holds its active version")
 	}
 }

@@ -17,7 +17,7 @@ func runWithoutProgramRetry(t *testing.T) (*world, gang.ID, []*simKeeper) {
 	spec := simSpec(16, 8)
 	spec.InfraRetries = 3
 	spec.NoProgramRetry = true
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	return w, id, keepers
 }
 
@@ -54,12 +54,12 @@ func TestNoProgramRetry_RetriesALostNode(t *testing.T) {
 			w.send(exitOf(peer, 1))
 		},
 		"the peer exits, then silent": func(w *world, lost, peer *simKeeper) {
-			lost.cut = true
+			lost.disconnected = true
 			w.send(exitOf(peer, 1))
 			w.disconnect(lost)
 		},
 		"the peer exits, then the keeper's death is reported": func(w *world, lost, peer *simKeeper) {
-			lost.cut = true
+			lost.disconnected = true
 			w.send(exitOf(peer, 1))
 			w.send(msg.KeeperGone{Keeper: lost.id()})
 			w.endKeeper(lost, nil)
@@ -71,7 +71,7 @@ func TestNoProgramRetry_RetriesALostNode(t *testing.T) {
 			g := w.core.gangs.Get(id)
 			w.until(2, "the peer has closed", func() bool { return w.keepers[keepers[0].lane] == nil })
 			w.wait(time.Minute)
-			w.until(2, "a verdict", func() bool { return g.Attempt() == 2 || g.State().Terminal() })
+			w.until(2, "a retry or the gang's end", func() bool { return g.Attempt() == 2 || g.State().Terminal() })
 			w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 			if g.State().Terminal() || g.Attempts()[0].ExitCode != 0 {
 				t.Errorf("the gang is %s after %+v", g.State(), g.Attempts())

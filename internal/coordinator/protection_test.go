@@ -8,11 +8,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// The engine recognizes the victim only if the coordinator requeues it in the step that ends its attempt.
+// The engine recognizes a requeued gang as a victim of preemption only if the coordinator requeues it in the step
+// that ends its attempt.
 func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
 	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledProtection = true })
-	low := w.submit(tiered("background", 16, 8))
+	low := w.submit(tierSpec("background", 16, 8))
 	protectedFor := func() time.Duration {
 		w.await(low, gang.Running)
 		g := w.core.gangs.Get(low)
@@ -21,7 +22,7 @@ func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 	}
 	first := protectedFor()
 	w.now = w.now.Add(max(first, time.Second))
-	w.awaitSuccess(w.submit(tiered("interactive", 16, 8)))
+	w.awaitSuccess(w.submit(tierSpec("interactive", 16, 8)))
 	if second := protectedFor(); first >= 30*time.Second || second < 30*time.Second {
 		t.Errorf("protected for %s and then for %s, want less than 30s and then at least 30s", first, second)
 	}
@@ -29,9 +30,9 @@ func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 
 func TestProtection_CoversASlowLaunch(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
-	low := w.submit(tiered("background", 16, 8))
+	low := w.submit(tierSpec("background", 16, 8))
 	w.now = w.now.Add(5 * time.Second) // past the expected first step and its protection
-	high := w.submit(tiered("interactive", 16, 8))
+	high := w.submit(tierSpec("interactive", 16, 8))
 	if got := w.state(low); got != gang.Launching {
 		t.Fatalf("the gang is %s, want launching", got)
 	}
@@ -45,9 +46,9 @@ func TestProtection_CoversASlowLaunch(t *testing.T) {
 
 func TestProtection_OfLostWorkSurvivesAFailover(t *testing.T) {
 	w := readyWorld(t, 30, 2, 2)
-	low, _ := w.running(2, tiered("background", 16, 8))
+	low, _ := w.startGang(2, tierSpec("background", 16, 8))
 	w.now = w.now.Add(3 * time.Second)
-	w.awaitSuccess(w.submit(tiered("interactive", 16, 8)))
+	w.awaitSuccess(w.submit(tierSpec("interactive", 16, 8)))
 	w.await(low, gang.Running)
 	w.restart(2)
 	if lost := lastEvent[scheduler.Adopt](w).Gang.Lost; lost < 3*time.Second {

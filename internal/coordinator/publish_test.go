@@ -34,7 +34,7 @@ func TestPublish_FailoverDoesNotExtendTheWaitForAMissingResult(t *testing.T) {
 		w.transition(func() { w.core.results.Publish(g) }) // as a new leader does
 		w.send(msg.Published{Run: g.Run(), Err: cause})
 		if (g.State() != gang.Finishing) != fails {
-			t.Errorf("%v: it is %s", cause, g.State())
+			t.Errorf("%v: the gang is %s", cause, g.State())
 		}
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestManualQuarantineSparesTheRunningGangAndSurvivesFailover(t *testing.T) {
+func TestManualQuarantine_KeepsTheGangRunningAndSurvivesFailover(t *testing.T) {
 	w := readyWorld(t, 410, 2, 2)
 	id := w.startLongRun(simSpec(8, 8))
 	uuid := w.core.gangs.Get(id).Lanes()[0].UUIDs()[3]
 	w.must(w.requestErr(msg.QuarantineRequest{UUID: uuid, Why: "fan noise", Reply: 901}))
 	w.tickFor(2 * time.Second)
 	w.restart(2)
-	w.until(2, "deciding", w.core.step.Deciding)
+	w.until(2, "the leader schedules", w.core.step.Deciding)
 	if r := w.core.gangs.Get(id).Record(); r.State != gang.Running || r.Attempt != 1 {
 		t.Errorf("the gang is %s in attempt %d: %s", r.State, r.Attempt, r.Why)
 	}
@@ -32,9 +32,9 @@ func TestManualQuarantineSparesTheRunningGangAndSurvivesFailover(t *testing.T) {
 	}
 }
 
-func TestManualQuarantineRefusesAnUnknownGPU(t *testing.T) {
+func TestManualQuarantine_RefusesAnUnknownGPU(t *testing.T) {
 	w := readyWorld(t, 411, 1, 1)
-	if err := w.requestErr(msg.QuarantineRequest{UUID: "GPU-none", Reply: 901}); !errors.As(err, new(*gang.RefusedError)) || len(w.inQuarantine()) > 0 {
-		t.Errorf("got %v, with %v quarantined", err, w.inQuarantine())
+	if err := w.requestErr(msg.QuarantineRequest{UUID: "GPU-none", Reply: 901}); !errors.As(err, new(*gang.RefusedError)) || len(w.quarantinedGPUs()) > 0 {
+		t.Errorf("got %v, with %v quarantined", err, w.quarantinedGPUs())
 	}
 }

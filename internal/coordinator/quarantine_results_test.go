@@ -30,7 +30,7 @@ func (w *world) diverge(id gang.ID, rank int) string {
 func (w *world) cancelAndDrain(id gang.ID) {
 	w.t.Helper()
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
-	w.until(2, "its lanes are gone", func() bool { return w.state(id).Terminal() && w.core.lanes.Count() == 0 })
+	w.until(2, "the gang's lanes are gone", func() bool { return w.state(id).Terminal() && w.core.lanes.Count() == 0 })
 }
 
 // divergeOnce runs a two-GPU gang until it diverges, cancels it, and returns the suspected GPU.
@@ -45,7 +45,7 @@ func (w *world) divergeOnce(tenant string) string {
 func (w *world) wantQuarantined(when string, want ...string) {
 	w.t.Helper()
 	slices.Sort(want)
-	if got := w.inQuarantine(); !slices.Equal(got, want) {
+	if got := w.quarantinedGPUs(); !slices.Equal(got, want) {
 		w.t.Fatalf("%s, %v are quarantined; want %v", when, got, want)
 	}
 }
@@ -76,7 +76,7 @@ func TestQuarantine_SweepKeepsTwoGPUsAndOtherTenantsRun(t *testing.T) {
 	w := readyWorld(t, 2, 1, 2)
 	for trial := range 8 {
 		w.divergeOnce("alice")
-		if got, want := len(w.inQuarantine()), min(trial+1, 2); got != want {
+		if got, want := len(w.quarantinedGPUs()), min(trial+1, 2); got != want {
 			t.Fatalf("after trial %d, %d GPUs are quarantined; want %d", trial, got, want)
 		}
 		if trial == 4 {
@@ -85,7 +85,7 @@ func TestQuarantine_SweepKeepsTwoGPUsAndOtherTenantsRun(t *testing.T) {
 	}
 	bob := w.startLongRun(tenantSpec("bob", 5))
 	w.diverge(bob, 0)
-	if got := w.inQuarantine(); len(got) != 3 {
+	if got := w.quarantinedGPUs(); len(got) != 3 {
 		t.Errorf("%v are quarantined; want one more for bob's results", got)
 	}
 }
@@ -95,7 +95,7 @@ func TestQuarantine_TenantLimitIsOnePercentOfALargeCluster(t *testing.T) {
 	for range 6 {
 		w.divergeOnce("alice")
 	}
-	if got := w.inQuarantine(); len(got) != 4 {
+	if got := w.quarantinedGPUs(); len(got) != 4 {
 		t.Errorf("%v are quarantined; want 4 of 400", got)
 	}
 }
@@ -107,13 +107,13 @@ func TestQuarantine_GangAvoidsASuspectThatStaysInService(t *testing.T) {
 	id := w.startLongRun(tenantSpec("alice", 2))
 	suspect := w.diverge(id, 1)
 	g := w.core.gangs.Get(id)
-	w.until(2, "it runs again", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
-	if slices.Contains(w.inQuarantine(), suspect) || slices.Contains(g.Lanes()[0].UUIDs(), suspect) || g.Failures() != 0 {
-		t.Errorf("it suspects %s, runs on %v and has spent %d retries; %v are quarantined", suspect, g.Lanes()[0].UUIDs(), g.Failures(), w.inQuarantine())
+	w.until(2, "the gang runs again", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
+	if slices.Contains(w.quarantinedGPUs(), suspect) || slices.Contains(g.Lanes()[0].UUIDs(), suspect) || g.Failures() != 0 {
+		t.Errorf("GPU %s is suspect, and the gang runs on %v and has spent %d retries; %v are quarantined", suspect, g.Lanes()[0].UUIDs(), g.Failures(), w.quarantinedGPUs())
 	}
 }
 
-func TestQuarantine_SparesTheOnlyNodeThatTheGangMayUse(t *testing.T) {
+func TestQuarantine_SkipsTheOnlyNodeThatTheGangMayUse(t *testing.T) {
 	w := readyWorld(t, 5, 2, 2)
 	spec := tenantSpec("alice", 8)
 	spec.Nodes = []string{"client-1"}
@@ -135,12 +135,12 @@ func TestQuarantine_EndsWhenItsGangNoLongerFits(t *testing.T) {
 	w.tickFor(5 * time.Second)
 	w.wantQuarantined("while the gang can wait for the other node", suspect)
 
-	ineligible := w.view(other, 2)
+	ineligible := w.nodeView(other, 2)
 	ineligible.Eligible = false
 	w.send(msg.NodeChanged{Node: ineligible})
 	w.tickFor(2 * time.Second)
 	w.wantQuarantined("without the other node")
-	if got := w.awaitingCheck(); len(got) > 0 {
+	if got := w.gpusAwaitingCheck(); len(got) > 0 {
 		t.Errorf("%v await a check", got)
 	}
 	w.await(id, gang.Running)
@@ -199,7 +199,7 @@ func (w *world) suspectAgain(tenant, uuid string) *gangs.Gang {
 func TestQuarantine_OnlyAnotherTenantConfirmsIt(t *testing.T) {
 	for _, c := range []struct {
 		tenant string
-		after  time.Duration // since the first quarantine has expired
+		after  time.Duration // the time since the first quarantine expired
 		lasts  time.Duration
 	}{
 		{"bob", 0, 24 * time.Hour},
@@ -250,12 +250,12 @@ func TestQuarantine_RequiredCheckThatCannotRunDoesNotProlongItForever(t *testing
 	w.jump(health.UnconfirmedTTL)
 	w.must(w.requestErr(msg.CheckRefused{UUIDs: []string{suspect}, Why: "template gangd-check is not registered", Reply: 901}))
 	w.failOver()
-	if got, b := w.awaitingCheck(), w.breaker(); !slices.Equal(got, []string{suspect}) || b.Removed != 1 {
+	if got, b := w.gpusAwaitingCheck(), w.breaker(); !slices.Equal(got, []string{suspect}) || b.Removed != 1 {
 		t.Fatalf("%v await a check, and the breaker is %+v", got, b)
 	}
 	w.jump(health.UnconfirmedTTL)
 	if free := w.firstNode().Free; free != 8 {
-		t.Errorf("%d GPUs are free, and %v await a check", free, w.awaitingCheck())
+		t.Errorf("%d GPUs are free, and %v await a check", free, w.gpusAwaitingCheck())
 	}
 }
 
@@ -267,13 +267,13 @@ func TestQuarantine_BlamedProgramLeavesNoGPUAwaitingACheck(t *testing.T) {
 		w.diverge(id, 1)
 		w.await(id, gang.Running)
 	}
-	if got := w.inQuarantine(); len(got) != maxWrongAttempts {
+	if got := w.quarantinedGPUs(); len(got) != maxWrongAttempts {
 		t.Fatalf("%v are quarantined; want one GPU for each wrong result", got)
 	}
 	w.diverge(id, 1)
 	w.await(id, gang.Failed)
 	w.wantQuarantined("after the gang has failed")
-	if got := w.awaitingCheck(); len(got) > 0 {
+	if got := w.gpusAwaitingCheck(); len(got) > 0 {
 		t.Errorf("%v await a check", got)
 	}
 }
@@ -287,9 +287,9 @@ func TestQuarantine_FailedRequiredCheckKeepsTheGPUOut(t *testing.T) {
 	w.await(g.ID(), gang.Running)
 	k := w.keepers[g.Members()[0].Lane]
 	w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "check", Message: "it computes wrong results"})
-	w.until(2, "doctor reports it", func() bool { return w.reportsCondition("it computes wrong results") })
+	w.until(2, "doctor reports the failed check", func() bool { return w.reportsCondition("it computes wrong results") })
 	w.jump(2 * health.UnconfirmedTTL)
-	if got := w.awaitingCheck(); !slices.Equal(got, []string{suspect}) {
+	if got := w.gpusAwaitingCheck(); !slices.Equal(got, []string{suspect}) {
 		t.Errorf("%v await a check; want %s", got, suspect)
 	}
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// requestAnswer sends a request with reply 900, and returns the response.
+// requestAnswer sends a request whose Reply is 900, and returns the core's reply.
 func (w *world) requestAnswer(in msg.Input) msg.Answer {
 	w.t.Helper()
 	delete(w.answers, 900)
 	w.send(in)
 	a, answered := w.answers[900]
 	if !answered {
-		w.t.Fatalf("%+v is not answered\n%s", in, w.tail())
+		w.t.Fatalf("the request %+v got no reply\n%s", in, w.traceTail())
 	}
 	return a
 }
@@ -38,36 +38,36 @@ func TestHold_KeepsGangQueuedUntilReleased(t *testing.T) {
 		}
 	}
 	w.restart(2)
-	w.until(2, "the others' success", func() bool { return w.state(busy) == gang.Succeeded && w.state(next) == gang.Succeeded })
+	w.until(2, "the other gangs' success", func() bool { return w.state(busy) == gang.Succeeded && w.state(next) == gang.Succeeded })
 	if w.state(held) != gang.Queued {
-		t.Fatalf("it is held, and %s", w.state(held))
+		t.Fatalf("the held gang is %s, want queued", w.state(held))
 	}
 	if a := w.requestAnswer(msg.HoldRequest{ID: busy, Held: true, Reply: 900}); !errors.Is(a.Err, gang.ErrNotWaiting) || !mentions(a.Err.Error(), string(gang.Succeeded)) {
-		t.Errorf("one that has ended: %v", a.Err)
+		t.Errorf("holding an ended gang returned %v, want ErrNotWaiting", a.Err)
 	}
 	if a := w.requestAnswer(msg.HoldRequest{ID: "none-00000000", Reply: 900}); !errors.Is(a.Err, gang.ErrNotFound) {
-		t.Errorf("one that is not there: %v", a.Err)
+		t.Errorf("releasing an unknown gang returned %v, want ErrNotFound", a.Err)
 	}
 	if a := w.requestAnswer(msg.HoldRequest{ID: held, Reply: 900}); a.Err != nil || a.Statuses[0].State != gang.Launching {
-		t.Errorf("released, it is %+v, %v", a.Statuses, a.Err)
+		t.Errorf("the release returned %+v, %v; want a launching gang", a.Statuses, a.Err)
 	}
 	w.until(2, "success", func() bool { return w.state(held) == gang.Succeeded })
 }
 
 // Reordering swaps queue positions among one tenant's gangs and moves no others. It survives a failover.
-func TestGangsAreReordered(t *testing.T) {
+func TestReorder_MovesOnlyTheTenantsGangs(t *testing.T) {
 	w := readyWorld(t, 41, 2, 2)
-	of := func(tenant string) gang.ID {
+	submitAs := func(tenant string) gang.ID {
 		s := simSpec(16, 8)
 		s.Tenant = tenant
 		return w.submit(s)
 	}
-	of("default")
-	one := of("default")
-	other := of("a")
-	two := of("default")
-	three := of("default")
-	places := func() string {
+	submitAs("default")
+	one := submitAs("default")
+	other := submitAs("a")
+	two := submitAs("default")
+	three := submitAs("default")
+	queueOrder := func() string {
 		names := map[gang.ID]string{one: "1", two: "2", three: "3"}
 		out := ""
 		line := w.core.View().Statuses([]gang.ID{one, two, three})
@@ -81,7 +81,7 @@ func TestGangsAreReordered(t *testing.T) {
 	for _, id := range []gang.ID{one, two, three} {
 		seqs[w.core.gangs.Get(id).ForEngine().Seq] = true
 	}
-	was := w.core.gangs.Get(other).ForEngine().Seq
+	otherSeq := w.core.gangs.Get(other).ForEngine().Seq
 	for _, c := range []struct {
 		in   msg.ReorderRequest
 		want string
@@ -93,29 +93,29 @@ func TestGangsAreReordered(t *testing.T) {
 		{msg.ReorderRequest{ID: three}, "321"},
 	} {
 		c.in.Reply = 900
-		if a := w.requestAnswer(c.in); a.Err != nil || places() != c.want {
-			t.Fatalf("%+v: the places are %s, want %s; %v", c.in, places(), c.want, a.Err)
+		if a := w.requestAnswer(c.in); a.Err != nil || queueOrder() != c.want {
+			t.Fatalf("%+v: the queue order is %s, want %s; error: %v", c.in, queueOrder(), c.want, a.Err)
 		}
 	}
 	for _, id := range []gang.ID{one, two, three} {
 		if !seqs[w.core.gangs.Get(id).ForEngine().Seq] {
-			t.Errorf("gang %s has the place %d, which none of them had", id, w.core.gangs.Get(id).ForEngine().Seq)
+			t.Errorf("gang %s has sequence number %d, which none of the reordered gangs had", id, w.core.gangs.Get(id).ForEngine().Seq)
 		}
 	}
-	if w.core.gangs.Get(other).ForEngine().Seq != was {
+	if w.core.gangs.Get(other).ForEngine().Seq != otherSeq {
 		t.Error("another tenant's gang was moved")
 	}
 	if a := w.requestAnswer(msg.ReorderRequest{ID: one, Before: other, Reply: 900}); !isRefusal(a.Err, "") {
-		t.Errorf("before another tenant's: %v", a.Err)
+		t.Errorf("moving a gang before another tenant's returned %v, want a refusal", a.Err)
 	}
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	if got := places(); got != "321" {
-		t.Errorf("after a failover the places are %s", got)
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
+	if got := queueOrder(); got != "321" {
+		t.Errorf("after a failover the queue order is %s, want 321", got)
 	}
 	w.until(2, "all ended", func() bool { return len(w.ended) == 5 })
 	if a, b := w.core.gangs.Get(three).Times().Decided, w.core.gangs.Get(one).Times().Decided; a >= b {
-		t.Errorf("the last one of them was moved to the front, and started at %d, the first at %d", a, b)
+		t.Errorf("the gang that was moved to the front started at %d, want before the first submitted gang at %d", a, b)
 	}
 }
 
@@ -151,18 +151,18 @@ func TestReorder_NeverSpansTransactions(t *testing.T) {
 	for i := len(ids) - 1; i > 0; i-- {
 		out := w.core.Step(w.now, msg.ReorderRequest{ID: ids[i], Before: ids[0], Reply: 900})
 		if len(out.Batches) > 1 {
-			t.Fatalf("%d gangs exchange their places in %d transactions", i+1, len(out.Batches))
+			t.Fatalf("a reorder of %d gangs takes %d transactions, want 1", i+1, len(out.Batches))
 		}
 		moved = moved + len(out.Batches)
 		refused = refused + 1 - len(out.Batches)
 	}
 	if moved == 0 || refused == 0 {
-		t.Errorf("%d moves are made, and %d refused", moved, refused)
+		t.Errorf("%d moves were made and %d refused, want some of each", moved, refused)
 	}
 }
 
-// Shares match the running gangs, and report the waits.
-func TestShares(t *testing.T) {
+// The shares count the running and queued GPUs of each tenant, and the waits of each tier.
+func TestShares_CountRunningAndQueuedGangs(t *testing.T) {
 	w := readyWorld(t, 43, 2, 2)
 	first := w.submit(simSpec(8, 8))
 	w.until(2, "success", func() bool { return w.state(first) == gang.Succeeded && w.core.lanes.Count() == 0 })
@@ -176,7 +176,7 @@ func TestShares(t *testing.T) {
 	}
 	for _, r := range s.Tenants {
 		if want := w.core.gangs.Get(first).Record().GPUMillis; r.Name == "default" && (r.GPUMillis != want || r.Running != 8 || r.Wanted != 16) {
-			t.Errorf("%+v, of which %d are charged", r, want)
+			t.Errorf("the tenant's share is %+v, want %d GPU-ms charged, 8 GPUs running and 16 wanted", r, want)
 		}
 	}
 	for _, r := range s.Tiers {
@@ -187,7 +187,7 @@ func TestShares(t *testing.T) {
 }
 
 // A tenant's charges are still reported after the engine has dropped the tenant.
-func TestChargesOutliveTheirTenant(t *testing.T) {
+func TestCharges_OutliveTheirTenant(t *testing.T) {
 	w := readyWorld(t, 44, 2, 2)
 	spec := simSpec(8, 8)
 	spec.Tenant = "once"
@@ -199,7 +199,7 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 	w.submit(simSpec(8, 8)) // makes the engine account for the elapsed time
 	for _, r := range w.core.engine.Shares(w.now).Tenants {
 		if r.Name == "once" {
-			t.Errorf("the engine has it still: %+v", r)
+			t.Errorf("the engine still has the tenant: %+v", r)
 		}
 	}
 	names := ""
@@ -210,7 +210,7 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 		}
 	}
 	if names != "a b default once " {
-		t.Errorf("there are %s", names)
+		t.Errorf("the shares list the tenants %s", names)
 	}
 }
 

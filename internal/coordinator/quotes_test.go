@@ -15,7 +15,7 @@ func TestRunnerError_MessageIsQuotedWhateverItsClass(t *testing.T) {
 		w.await(id, gang.Failed)
 		why := w.core.gangs.Get(id).Why()
 		if !strings.Contains(why, "private") || strings.Contains(gang.WithoutQuotes(why), "private") {
-			t.Errorf("of %q, a viewer reads %q", why, gang.WithoutQuotes(why))
+			t.Errorf("the reason is %q, and a viewer reads %q; want the message only in the first", why, gang.WithoutQuotes(why))
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 func TestRebuiltLane_ClosesAfterItsKeeperVanishes(t *testing.T) {
 	w := readyWorld(t, 1, 1, 1)
-	_, keepers := w.running(1, simSpec(8, 8))
+	_, keepers := w.startGang(1, simSpec(8, 8))
 	k := keepers[0]
 	delete(w.keepers, k.lane)
 	w.kv[gang.LaneKey(k.node.id, k.lane)] = []byte("{")

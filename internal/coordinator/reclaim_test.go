@@ -10,8 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// reclaimFor runs a checkpointed gang until it is ordered to stop for another tenant of its tier.
-func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
+// startReclaim runs a checkpointed gang until it is ordered to stop for a gang of the given tenant in the same tier.
+// It returns the new gang's ID.
+func startReclaim(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 	w := startPlainProgram(t, func(s *gang.Spec) {
 		s.Tier = "production"
 		s.Estimate = 24 * time.Hour
@@ -27,7 +28,7 @@ func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 	w.tickFor(30 * time.Minute)
 	w.saveAfter(0)
 	w.tickFor(time.Minute)
-	spec := tiered("production", 8, 8)
+	spec := tierSpec("production", 8, 8)
 	spec.Tenant = tenant
 	id := w.submit(spec)
 	w.until(2, "the order to stop", func() bool { w.tickFor(time.Second); return w.order.Hold })
@@ -35,25 +36,25 @@ func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 }
 
 func TestReclaim_WaitsForASlowSave(t *testing.T) {
-	w, newcomer := reclaimFor(t, "b")
+	w, newcomer := startReclaim(t, "b")
 	for range 12 {
-		w.send(msg.KeeperCheckpointProgress{Keeper: w.members[0].id(), Run: w.entry().Run()})
+		w.send(msg.KeeperCheckpointProgress{Keeper: w.members[0].id(), Run: w.currentGang().Run()})
 		w.runFor(10 * time.Second)
 	}
 	w.saveAfter(0)
 	w.await(newcomer, gang.Running)
-	if a := w.entry().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
+	if a := w.currentGang().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
 		t.Errorf("the attempt ended as %+v", a)
 	}
 }
 
 func TestReclaim_OnlyAGuaranteeStopsAGangWhoseSaveFails(t *testing.T) {
 	for tenant, want := range map[string]gang.State{"a": gang.Queued, "b": gang.Running} {
-		w, newcomer := reclaimFor(t, tenant)
-		w.send(msg.KeeperCommitted{Keeper: w.members[0].id(), Run: w.entry().Run(), Step: w.order.Step, Err: "disk full"})
+		w, newcomer := startReclaim(t, tenant)
+		w.send(msg.KeeperCommitted{Keeper: w.members[0].id(), Run: w.currentGang().Run(), Step: w.order.Step, Err: "disk full"})
 		w.runFor(2 * time.Minute)
 		s := w.statusOf(w.core.gangs.Get(newcomer), false)
-		if w.state(w.id) != want || w.core.checkpoints.InGrace(w.entry()) || want == gang.Running && s.Wait.Blocker.Protection != ganginfo.ProtectedMinRun {
+		if w.state(w.id) != want || w.core.checkpoints.InGrace(w.currentGang()) || want == gang.Running && s.Wait.Blocker.Protection != ganginfo.ProtectedMinRun {
 			t.Errorf("the victim is %s, and the gang of tenant %s is %s: %s", w.state(w.id), tenant, s.State, s.Reason)
 		}
 	}
@@ -64,11 +65,11 @@ func TestPreemption_StretchesTheGraceToAMeasuredSave(t *testing.T) {
 	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledGrace = true })
 	w.saveAfter(20 * time.Second)
 	w.runFor(2 * time.Minute)
-	urgent := w.submit(tiered("interactive", 16, 8))
+	urgent := w.submit(tierSpec("interactive", 16, 8))
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
 	w.saveAfter(30 * time.Second)
 	w.await(urgent, gang.Running)
-	if a := w.entry().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
+	if a := w.currentGang().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
 		t.Errorf("the attempt ended as %+v", a)
 	}
 }
@@ -76,10 +77,10 @@ func TestPreemption_StretchesTheGraceToAMeasuredSave(t *testing.T) {
 // A save in an attempt's first minute does not show that the program saves by itself, but its cost is measured.
 func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	g := w.entry()
+	g := w.currentGang()
 	w.runFor(35 * time.Second)
 	w.saveUnprompted(0)
-	first := w.submit(tiered("interactive", 16, 8))
+	first := w.submit(tierSpec("interactive", 16, 8))
 	w.await(first, gang.Running)
 	w.send(w.cancelRequest(first))
 	w.await(w.id, gang.Running)
@@ -89,10 +90,10 @@ func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) 
 		t.Fatalf("attempt %d resumed from %+v, whose cost is %s", g.Attempt(), before, cost)
 	}
 
-	w.submit(tiered("interactive", 16, 8))
+	w.submit(tierSpec("interactive", 16, 8))
 	w.until(2, "the stop", func() bool { return w.order.Urgent || g.State() != gang.Running })
-	w.status(0, msg.KeeperSaveStatus{Written: true, SettledFor: 5 * time.Second})
-	w.status(1, noHandler)
+	w.reportStatus(0, msg.KeeperSaveStatus{Written: true, SettledFor: 5 * time.Second})
+	w.reportStatus(1, noHandler)
 	w.await(w.id, gang.Queued)
 	if a := g.Attempts()[1]; a.Mode != string(scheduler.Graceful) || a.SavedStep <= before.Step {
 		t.Errorf("the second stop was %s, and left checkpoint %d; the first left %d", a.Mode, a.SavedStep, before.Step)
@@ -103,7 +104,7 @@ func TestLostRunTime_SurvivesAFailover(t *testing.T) {
 	w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint = nil })
 	const ran = 20 * time.Second
 	w.runFor(ran)
-	urgent := w.submit(tiered("interactive", 16, 8))
+	urgent := w.submit(tierSpec("interactive", 16, 8))
 	w.await(urgent, gang.Running)
 	w.send(w.cancelRequest(urgent))
 	w.await(w.id, gang.Running)
@@ -119,13 +120,13 @@ func TestPreemption_WritesAtStartupAreNoProgress(t *testing.T) {
 	w.runFor(10 * time.Second)
 	w.saveUnprompted(0)
 	w.runFor(5 * time.Minute)
-	first := w.submit(tiered("interactive", 16, 8))
+	first := w.submit(tierSpec("interactive", 16, 8))
 	w.await(first, gang.Running)
 	w.send(w.cancelRequest(first))
 	w.await(w.id, gang.Running)
-	w.submit(tiered("interactive", 16, 8))
+	w.submit(tierSpec("interactive", 16, 8))
 	w.runFor(9 * time.Minute)
 	if w.state(w.id) != gang.Running {
-		t.Errorf("after losing 5 minutes, it is %s within 10", w.state(w.id))
+		t.Errorf("after losing 5 minutes of work, the gang is %s within 10 minutes, want running", w.state(w.id))
 	}
 }

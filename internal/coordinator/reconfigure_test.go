@@ -13,7 +13,7 @@ func (w *world) reloadPools() {
 	w.send(msg.Reconfigure{Rules: c.Rules, Policy: w.policy, Capacity: w.capacity, MaxQueue: c.MaxQueue, MaxOpening: c.MaxOpening, ReadyTimeout: c.ReadyTimeout, BlobOutageTimeout: c.BlobOutageTimeout})
 }
 
-func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
+func TestReconfigure_LoadTimeOverridesTheLearnedOneWhileSet(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.startCold(simSpec(8, 8))
 	load := func(models ...scheduler.Model) time.Duration {
@@ -25,7 +25,7 @@ func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
 	if got := load(scheduler.Model{Name: "ddim", Load: time.Hour}); got != time.Hour {
 		t.Errorf("configured load is %s", got)
 	}
-	if got := load(); !about(got, testLoad) {
+	if got := load(); !isAbout(got, testLoad) {
 		t.Errorf("learned load is %s", got)
 	}
 }

@@ -15,7 +15,7 @@ func (w *world) redact(id gang.ID) error {
 	return w.answers[reply].Err
 }
 
-func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
+func TestRedact_RemovesParamsFromConsulAndTheArchive(t *testing.T) {
 	w := twoFinishedWorld(t, 810)
 	spec := simSpec(8, 8)
 	spec.Params = []byte(`{"prompt":"private"}`)
@@ -31,7 +31,7 @@ func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
 		}
 	}
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	w.runToSuccess(2)
 	w.until(2, "archived", func() bool { return w.core.gangs.Get(id) == nil })
 	if got := w.archived[id].Spec; got.Params != nil || got.Name != spec.Name {
@@ -39,7 +39,7 @@ func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
 	}
 }
 
-func TestRedactWaitsForAWriteToTheArchive(t *testing.T) {
+func TestRedact_WaitsForAWriteToTheArchive(t *testing.T) {
 	w := twoFinishedWorld(t, 801)
 	id := w.runToSuccess(3)[0]
 	w.until(2, "the write has begun", func() bool { return len(w.archived) == 1 })
@@ -51,7 +51,7 @@ func TestRedactWaitsForAWriteToTheArchive(t *testing.T) {
 }
 
 // gangd doctor expects every result in the census to be in the blob store.
-func TestRedactedGangHasNoResultInTheCensus(t *testing.T) {
+func TestRedact_RemovesTheResultFromTheCensus(t *testing.T) {
 	w := twoFinishedWorld(t, 810)
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "success", func() bool { return w.ended[id] == gang.Succeeded })
@@ -65,6 +65,6 @@ func TestRedactedGangHasNoResultInTheCensus(t *testing.T) {
 	w.must(w.redact(id))
 	expect("after deletion", 0)
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	expect("after a failover", 0)
 }

@@ -13,7 +13,7 @@ func specWithUpload() gang.Spec {
 	return spec
 }
 
-func TestReferencesLastWhileConsulHasTheGang(t *testing.T) {
+func TestReferences_LastWhileConsulHasTheGang(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
 	id := w.submit(specWithUpload())
 	w.restart(1)

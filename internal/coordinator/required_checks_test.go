@@ -19,7 +19,7 @@ const checkInterval = 30 * time.Second
 func (w *world) requireCheck(on ...check.Trigger) {
 	w.requiredCheck = check.Requirement{On: on, Interval: checkInterval}
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
 }
 
 // submitCheck submits the only due check, as the leader's loop would.
@@ -36,7 +36,7 @@ func (w *world) submitCheck() *gangs.Gang {
 	return w.core.gangs.Get(w.submit(spec))
 }
 
-func (w *world) awaitingCheck() (uuids []string) {
+func (w *world) gpusAwaitingCheck() (uuids []string) {
 	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {
 			if gpu.AwaitsCheck {
@@ -47,8 +47,8 @@ func (w *world) awaitingCheck() (uuids []string) {
 	return uuids
 }
 
-func (w *world) untilChecked() {
-	w.until(2, "all GPUs are checked", func() bool { return len(w.awaitingCheck()) == 0 })
+func (w *world) awaitAllChecked() {
+	w.until(2, "all GPUs are checked", func() bool { return len(w.gpusAwaitingCheck()) == 0 })
 }
 
 func TestRequiredCheck_NewNodeTakesNoGangUntilItPasses(t *testing.T) {
@@ -57,11 +57,11 @@ func TestRequiredCheck_NewNodeTakesNoGangUntilItPasses(t *testing.T) {
 	w.requireCheck(check.OnJoin)
 	waiting := w.submit(simSpec(8, 8))
 	w.nodes = append(w.nodes, &simNode{id: "node-1", uuids: strings.Fields("n0 n1 n2 n3 n4 n5 n6 n7")})
-	w.hello(w.nodes[1])
-	w.send(msg.NodeChanged{Node: w.view(1, 2)})
+	w.reportHost(w.nodes[1])
+	w.send(msg.NodeChanged{Node: w.nodeView(1, 2)})
 	w.until(2, "a check is due", func() bool { return len(w.core.View().DueChecks()) > 0 })
-	if w.state(waiting) != gang.Queued || w.state(running) != gang.Running || !slices.Equal(w.awaitingCheck(), w.nodes[1].uuids) {
-		t.Fatalf("the gangs are %s and %s, and %v await a check", w.state(running), w.state(waiting), w.awaitingCheck())
+	if w.state(waiting) != gang.Queued || w.state(running) != gang.Running || !slices.Equal(w.gpusAwaitingCheck(), w.nodes[1].uuids) {
+		t.Fatalf("the gangs are %s and %s, and %v await a check", w.state(running), w.state(waiting), w.gpusAwaitingCheck())
 	}
 	id := w.submitCheck().ID()
 	w.until(2, "the check runs", func() bool { return w.state(id) == gang.Running })
@@ -70,14 +70,14 @@ func TestRequiredCheck_NewNodeTakesNoGangUntilItPasses(t *testing.T) {
 		t.Errorf("after a failover, %v are due and the waiting gang is %s", w.core.View().DueChecks(), w.state(waiting))
 	}
 	w.runSteps = simSteps
-	w.untilChecked()
+	w.awaitAllChecked()
 	if w.state(id) != gang.Succeeded {
 		t.Errorf("the GPUs were released although the check is %s", w.state(id))
 	}
 	w.until(2, "idle", func() bool { return w.state(running).Terminal() && w.state(waiting).Terminal() })
 	w.requireCheck(check.OnJoin)
-	if len(w.awaitingCheck()) > 0 {
-		t.Errorf("%v are checked again after a failover", w.awaitingCheck())
+	if len(w.gpusAwaitingCheck()) > 0 {
+		t.Errorf("%v are checked again after a failover", w.gpusAwaitingCheck())
 	}
 }
 
@@ -88,18 +88,18 @@ func TestRequiredCheck_FailureKeepsGPUsOutUntilTheFaultyOneIsQuarantined(t *test
 	w.until(2, "running", func() bool { return g.State() == gang.Running })
 	k := w.keepers[g.Members()[0].Lane]
 	w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "check", Message: "GPU 3 computes wrong results"})
-	w.until(2, "doctor reports it", func() bool { return w.reportsCondition("GPU 3 computes wrong results") })
+	w.until(2, "doctor reports the failed check", func() bool { return w.reportsCondition("GPU 3 computes wrong results") })
 	w.requireCheck(check.OnJoin)
-	if len(w.awaitingCheck()) != 8 || len(w.core.View().DueChecks()) > 0 {
-		t.Fatalf("%v await a check, and %v are due before the interval", w.awaitingCheck(), w.core.View().DueChecks())
+	if len(w.gpusAwaitingCheck()) != 8 || len(w.core.View().DueChecks()) > 0 {
+		t.Fatalf("%v await a check, and %v are due before the interval", w.gpusAwaitingCheck(), w.core.View().DueChecks())
 	}
 	w.must(w.requestErr(msg.QuarantineRequest{UUID: "GPU-0-3", Reply: 901}))
 	w.tickFor(firstCheckRetry + time.Second)
 	g = w.submitCheck()
 	if len(g.Spec().Checks) != 7 || slices.Contains(g.Spec().Checks, "GPU-0-3") {
-		t.Errorf("the second check is of %v", g.Spec().Checks)
+		t.Errorf("the second check covers %v, want the 7 GPUs that are not quarantined", g.Spec().Checks)
 	}
-	w.untilChecked()
+	w.awaitAllChecked()
 	if w.core.View().Nodes()[0].Free != 7 || w.reportsCondition("required check") {
 		t.Errorf("%d GPUs are free; conditions: %v", w.core.View().Nodes()[0].Free, w.core.View().Conditions())
 	}
@@ -125,7 +125,7 @@ func TestRequiredCheck_RunsOnARecoveredGPUBesideAnotherGang(t *testing.T) {
 		t.Errorf("the check runs on %v, want GPU %d; its neighbor is %+v", g.Members(), index, neighbor.Record())
 	}
 	w.runSteps = simSteps
-	w.untilChecked()
+	w.awaitAllChecked()
 }
 
 func TestRequiredCheck_FollowsAQuarantineUnlessDisabled(t *testing.T) {
@@ -136,8 +136,8 @@ func TestRequiredCheck_FollowsAQuarantineUnlessDisabled(t *testing.T) {
 		w.must(w.requestErr(msg.EndQuarantineRequest{GPU: uuid, Reply: 901}))
 	}
 	g := w.submitCheck()
-	if err := w.requestErr(msg.EndQuarantineRequest{GPU: "GPU-0-0", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) || len(w.awaitingCheck()) != 2 {
-		t.Fatalf("a repeated release: %v; %v await a check", err, w.awaitingCheck())
+	if err := w.requestErr(msg.EndQuarantineRequest{GPU: "GPU-0-0", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) || len(w.gpusAwaitingCheck()) != 2 {
+		t.Fatalf("a repeated release: %v; %v await a check", err, w.gpusAwaitingCheck())
 	}
 	w.must(w.requestErr(msg.QuarantineRequest{UUID: "GPU-0-0", Reply: 901}))
 	w.until(2, "the outdated check ends", func() bool { return g.State() == gang.Cancelled })
@@ -146,7 +146,7 @@ func TestRequiredCheck_FollowsAQuarantineUnlessDisabled(t *testing.T) {
 	}
 	w.requireCheck()
 	if w.core.View().Nodes()[0].Free != 7 {
-		t.Errorf("without the setting, %v still await a check", w.awaitingCheck())
+		t.Errorf("without the setting, %v still await a check", w.gpusAwaitingCheck())
 	}
 }
 
@@ -158,16 +158,16 @@ func TestRequiredCheck_RefusalIsReportedAndRetriedAtOnce(t *testing.T) {
 		t.Errorf("conditions: %v", w.core.View().Conditions())
 	}
 	w.submitCheck()
-	w.untilChecked()
+	w.awaitAllChecked()
 }
 
 func TestRequiredCheck_CountsAsPartOfAPoolNodesBoot(t *testing.T) {
-	w := withPools(t, onDemandPool())
+	w := poolWorld(t, onDemandPool())
 	w.requireCheck(check.OnJoin)
 	w.awaitPlan()
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
-	w.deliver("demand", 1)
+	w.addNodes("demand", 1)
 	w.tickFor(5 * time.Minute)
 	if w.pool("demand").Wanted != 1 || w.pool("demand").Ready != 0 || w.pool("demand").Draining != 0 {
 		t.Fatalf("while its node awaits the check, the pool is %+v", w.pool("demand"))
@@ -179,13 +179,13 @@ func TestRequiredCheck_CountsAsPartOfAPoolNodesBoot(t *testing.T) {
 func TestRequiredCheck_OutlastsADriverReload(t *testing.T) {
 	w := readyWorld(t, 6, 1, 2)
 	w.requireCheck(check.OnJoin)
-	without := w.view(0, 2)
+	without := w.nodeView(0, 2)
 	without.Devices = nil
 	w.send(msg.NodeChanged{Node: without})
 	w.tickFor(checkSweepEvery + time.Second)
-	w.send(msg.NodeChanged{Node: w.view(0, 2)})
-	if len(w.awaitingCheck()) != 8 {
-		t.Errorf("only %v still await a check", w.awaitingCheck())
+	w.send(msg.NodeChanged{Node: w.nodeView(0, 2)})
+	if len(w.gpusAwaitingCheck()) != 8 {
+		t.Errorf("only %v still await a check", w.gpusAwaitingCheck())
 	}
 }
 
@@ -195,7 +195,7 @@ func TestRequiredCheck_IsAcceptedWhenTheQueueIsFull(t *testing.T) {
 	w.submit(simSpec(8, 8))
 	w.core.cfg.MaxQueue = 1
 	w.submitCheck()
-	w.untilChecked()
+	w.awaitAllChecked()
 }
 
 func TestRequiredCheck_ABrokenOneWithholdsOnlyWhatTheBreakerPermits(t *testing.T) {
@@ -205,26 +205,26 @@ func TestRequiredCheck_ABrokenOneWithholdsOnlyWhatTheBreakerPermits(t *testing.T
 	for _, due := range w.core.View().DueChecks() {
 		w.must(w.requestErr(msg.CheckRefused{UUIDs: due.UUIDs, Why: why, Reply: 901}))
 	}
-	w.requireCheck(check.OnJoin) // a failover
+	w.requireCheck(check.OnJoin) // causes a failover
 	w.tickFor(5 * time.Second)
-	if withheld := w.awaitingCheck(); len(withheld) != 8 {
+	if withheld := w.gpusAwaitingCheck(); len(withheld) != 8 {
 		t.Fatalf("%d GPUs are withheld, want those of one node", len(withheld))
 	}
 	if !w.breaker().Open || !w.reportsCondition("still in service: client-1 (required check did not pass: "+why) {
 		t.Errorf("the breaker is %+v, with the conditions %v", w.breaker(), w.core.View().Conditions())
 	}
-	w.succeedsIn(w.submit(simSpec(24, 8)), 1)
+	w.wantSuccessInAttempt(w.submit(simSpec(24, 8)), 1)
 
 	checked := make(map[string]bool)
-	for range w.nodes { // the check is repaired
+	for range w.nodes { // the check's template works from here on
 		w.until(2, "a check is due", func() bool { return len(w.core.View().DueChecks()) > 0 })
 		g := w.submitCheck()
 		w.await(g.ID(), gang.Succeeded)
 		checked[g.Spec().Nodes[0]] = true
 		w.tickFor(2 * time.Second)
 	}
-	if len(checked) != len(w.nodes) || len(w.awaitingCheck()) > 0 || w.breaker().Open {
-		t.Errorf("%v were checked, %v are still withheld, and the breaker is %+v", checked, w.awaitingCheck(), w.breaker())
+	if len(checked) != len(w.nodes) || len(w.gpusAwaitingCheck()) > 0 || w.breaker().Open {
+		t.Errorf("%v were checked, %v are still withheld, and the breaker is %+v", checked, w.gpusAwaitingCheck(), w.breaker())
 	}
 }
 

@@ -16,7 +16,7 @@ func twoFinishedWorld(t *testing.T, seed uint64) *world {
 	w := newWorld(t, seed, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	return w
 }
 
@@ -44,7 +44,7 @@ func TestRetention_ArchivesOldGangs(t *testing.T) {
 	first := w.runToSuccess(1)[0]
 	want := w.statusOf(w.core.gangs.Get(first), true)
 	w.runToSuccess(2)
-	w.until(2, "it has left Consul", func() bool { return w.core.gangs.Get(first) == nil })
+	w.until(2, "the gang is deleted from Consul", func() bool { return w.core.gangs.Get(first) == nil })
 	got := w.archived[first]
 	// Ignore the fields that changed when its lane closed.
 	want.Lanes = nil
@@ -52,7 +52,7 @@ func TestRetention_ArchivesOldGangs(t *testing.T) {
 	got.Lanes = nil
 	got.GPUMillis = 0
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("archived is\n%+v, it was\n%+v", got, want)
+		t.Errorf("the archived status is\n%+v, want\n%+v", got, want)
 	}
 	if n := w.gangRecordCount(); n != 2 || w.kv[gang.SpecKey(first)] != nil {
 		t.Errorf("Consul has %d gangs", n)
@@ -63,14 +63,14 @@ func TestRetention_ArchivesOldGangs(t *testing.T) {
 func TestRetention_CrashBetweenArchiveAndDelete(t *testing.T) {
 	w := twoFinishedWorld(t, 801)
 	first := w.runToSuccess(3)[0]
-	w.until(2, "it is archived", func() bool { return len(w.archived) == 1 })
+	w.until(2, "the gang is archived", func() bool { return len(w.archived) == 1 })
 	if w.kv[gang.RecordKey(first)] == nil {
-		t.Fatal("it has left Consul before the answer")
+		t.Fatal("the gang was deleted from Consul before the archive confirmed it")
 	}
 	w.restart(2)
-	w.until(2, "it has left Consul", func() bool { return w.kv[gang.RecordKey(first)] == nil })
+	w.until(2, "the gang is deleted from Consul", func() bool { return w.kv[gang.RecordKey(first)] == nil })
 	if len(w.archived) != 1 || w.gangRecordCount() != 2 {
-		t.Errorf("archived are %d, in Consul %d", len(w.archived), w.gangRecordCount())
+		t.Errorf("%d gangs are archived and %d are in Consul, want 1 and 2", len(w.archived), w.gangRecordCount())
 	}
 }
 
@@ -84,7 +84,7 @@ func TestRetention_WrongClockDeletesNothing(t *testing.T) {
 		}
 		removes := !c.View().EndedGangs().ClockWrong
 		if removes != want {
-			t.Errorf("with the nodes' clocks ahead by %s, what is old is removed: %t", ahead, removes)
+			t.Errorf("with the nodes' clocks ahead by %s, expired data may be deleted = %t, want the opposite", ahead, removes)
 		}
 	}
 }
@@ -93,15 +93,16 @@ func TestArchiveOutage_KeepsGangsInConsul(t *testing.T) {
 	w := twoFinishedWorld(t, 802)
 	w.storeDown = true
 	w.runToSuccess(4)
-	w.until(2, "both failed", func() bool { return w.counts["msg.GangArchived"] == 2 })
+	w.until(2, "both archive writes have failed", func() bool { return w.counts["msg.GangArchived"] == 2 })
 	if n := w.gangRecordCount(); n != 4 || len(w.archived) != 0 {
-		t.Errorf("Consul has %d, the archive %d", n, len(w.archived))
+		t.Errorf("Consul has %d gangs and the archive %d, want 4 and 0", n, len(w.archived))
 	}
 	w.storeDown = false
-	w.until(2, "they are archived", func() bool { return w.gangRecordCount() == 2 && len(w.archived) == 2 })
+	w.until(2, "the gangs are archived", func() bool { return w.gangRecordCount() == 2 && len(w.archived) == 2 })
 }
 
-// coreWithEndedGangs returns a new leader of failed gangs with checkpoints, and its first actions.
+// coreWithEndedGangs returns a new leader's core that has restored count failed gangs with checkpoints, and the
+// core's first actions.
 func coreWithEndedGangs(count int) (*Core, []msg.Action) {
 	now := time.Unix(1_800_000_000, 0)
 	core := NewCore(Config{Rules: worldRules, MaxQueue: 1, MaxFinished: 10})
@@ -138,13 +139,13 @@ func TestArchiveOutage_RefusesNewGangsInsteadOfDroppingRecords(t *testing.T) {
 func TestArchiveNow_RefusesAGangThatIsInUse(t *testing.T) {
 	w := readyWorld(t, 804, 2, 2)
 	first := w.runToSuccess(1)[0]
-	dependant := w.submitAll(stageSpec("b", "", gang.Dependency{Gang: string(first)}))[0]
-	for _, id := range []gang.ID{first, dependant} {
+	dependent := w.submitAll(stageSpec("b", "", gang.Dependency{Gang: string(first)}))[0]
+	for _, id := range []gang.ID{first, dependent} {
 		if err := w.core.retention.ArchiveNow(id); !errors.Is(err, gang.ErrInUse) {
 			t.Errorf("%s: %v", id, err)
 		}
 	}
-	w.await(dependant, gang.Succeeded)
+	w.await(dependent, gang.Succeeded)
 	w.send(msg.ArchiveRequest{ID: first, Reply: 900})
 	w.until(2, "archiving", func() bool { return w.core.gangs.Get(first) == nil })
 	if err := w.core.retention.ArchiveNow(first); err != nil || len(w.archived) != 1 {

@@ -35,7 +35,7 @@ func TestRetries_BoundConsecutiveFailuresWithoutProgress(t *testing.T) {
 				w.jump(c.ran)
 				w.transition(func() { w.core.stopper.Fail(g, c.kind, "planted", nil) })
 			}
-			w.until(2, "a verdict", func() bool { return g.State() == gang.Failed || g.State() == gang.Running })
+			w.until(2, "a retry or the gang's end", func() bool { return g.State() == gang.Failed || g.State() == gang.Running })
 			if survived := g.State() == gang.Running; survived != c.survives {
 				t.Errorf("the gang is %s after %d counted failures", g.State(), g.Failures())
 			}

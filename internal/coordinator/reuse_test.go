@@ -16,8 +16,8 @@ func reuseWorld(t *testing.T) *world {
 	w := readyWorld(t, 1, 1, 1)
 	w.laneIdle = time.Hour
 	w.restart(1)
-	w.until(1, "the leader decides", w.core.View().Deciding)
-	v := w.view(0, 1)
+	w.until(1, "the leader schedules", w.core.View().Deciding)
+	v := w.nodeView(0, 1)
 	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 1000}
 	w.send(msg.NodeChanged{Node: v})
 	return w
@@ -35,15 +35,15 @@ func (w *world) submitCommandAs(spec gang.Spec, memoryMiB int) gang.ID {
 	return w.submit(spec)
 }
 
-// sweep runs a number of gangs, and returns how many lanes they used.
-func (w *world) sweep(gangs, memoryMiB int) int {
+// runSweep runs a number of one-GPU gangs, and returns how many lanes they used.
+func (w *world) runSweep(gangs, memoryMiB int) int {
 	var ids []gang.ID
 	for range gangs {
 		ids = append(ids, w.submitCommand(memoryMiB))
 	}
 	used := make(map[gang.LaneID]bool)
 	for _, id := range ids {
-		w.until(1, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+		w.until(1, "the gang succeeds", func() bool { return w.state(id) == gang.Succeeded })
 		used[w.core.gangs.Get(id).Members()[0].Lane] = true
 	}
 	return len(used)
@@ -51,7 +51,7 @@ func (w *world) sweep(gangs, memoryMiB int) int {
 
 func TestReuse_SweepOpensOneLaneForEachSlot(t *testing.T) {
 	for memoryMiB, want := range map[int]int{100: 8, 300: 3} {
-		if got := reuseWorld(t).sweep(30, memoryMiB); got != want {
+		if got := reuseWorld(t).runSweep(30, memoryMiB); got != want {
 			t.Errorf("gangs of %d MiB used %d lanes, want %d", memoryMiB, got, want)
 		}
 	}
@@ -60,16 +60,16 @@ func TestReuse_SweepOpensOneLaneForEachSlot(t *testing.T) {
 func TestReuse_OnlyIfTheKeeperResets(t *testing.T) {
 	w := reuseWorld(t)
 	w.neverResets = true
-	if got := w.sweep(12, 100); got != 12 {
+	if got := w.runSweep(12, 100); got != 12 {
 		t.Errorf("12 gangs used %d lanes", got)
 	}
 }
 
 func TestReuse_VacantLanesGiveUpTheirMemory(t *testing.T) {
 	w := reuseWorld(t)
-	w.sweep(8, 100)
+	w.runSweep(8, 100)
 	l := w.core.gangs.Get(w.submitCommand(650)).Lanes()[0]
-	w.until(1, "its lane is dispatched", func() bool { return l.Stage() >= lanes.Dispatched })
+	w.until(1, "the gang's lane is dispatched", func() bool { return l.Stage() >= lanes.Dispatched })
 	held := 0
 	for _, l := range w.core.lanes.All() {
 		if !l.Freed() {
@@ -83,7 +83,7 @@ func TestReuse_VacantLanesGiveUpTheirMemory(t *testing.T) {
 
 func TestReuse_MinWarmKeepsNoVacantLane(t *testing.T) {
 	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", MinWarm: 1})
-	w.sweep(2, 0)
+	w.runSweep(2, 0)
 	w.tickFor(w.laneIdle + time.Second)
 	w.until(1, "the lanes close", func() bool { return len(w.core.lanes.All()) == 0 })
 }
@@ -93,7 +93,7 @@ func TestReuse_AlternatingGangsKeepTheirLanes(t *testing.T) {
 	used := make(map[gang.LaneID]bool)
 	for i := range 9 {
 		id := w.submitCommand(100 + i%3)
-		w.until(1, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+		w.until(1, "the gang succeeds", func() bool { return w.state(id) == gang.Succeeded })
 		used[w.core.gangs.Get(id).Members()[0].Lane] = true
 	}
 	if len(used) != 3 {
@@ -106,11 +106,11 @@ func TestReuse_AVictimResetsOnlyLanesThatItsPreemptorCanUse(t *testing.T) {
 		w := reuseWorld(t)
 		w.noProtocol = true
 		w.runSteps = 1_000_000
-		victim := w.submitCommandAs(tiered("background", 8, 8), 100)
+		victim := w.submitCommandAs(tierSpec("background", 8, 8), 100)
 		w.await(victim, gang.Running)
 		lane := w.core.gangs.Get(victim).Members()[0].Lane
 
-		spec := tiered("interactive", 8, 8)
+		spec := tierSpec("interactive", 8, 8)
 		spec.Tenant = tenant
 		preemptor := w.submitCommandAs(spec, 100)
 		w.await(preemptor, gang.Running)

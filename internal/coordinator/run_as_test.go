@@ -42,7 +42,7 @@ func TestRunAs_EachTenantKeepsItsOwnUserAndLanes(t *testing.T) {
 		t.Errorf("with a configured user, globex ran as %s in %s; its earlier lane is %s", user, lane, globexLane)
 	}
 	w.restart(1)
-	w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(1, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	if user, created := w.core.userIDs.Assign("acme"); user != acme || created {
 		t.Errorf("after a failover, acme has %s; newly assigned: %t", user, created)
 	}

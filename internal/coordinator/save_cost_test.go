@@ -26,10 +26,10 @@ func lastEvent[E scheduler.Event](w *world) (last E) {
 
 // saveAfter completes the current save order after d.
 func (w *barrierWorld) saveAfter(d time.Duration) {
-	w.status(0, msg.KeeperSaveStatus{Signalled: true, Waiting: "writing"})
-	w.status(1, msg.KeeperSaveStatus{Signalled: true})
+	w.reportStatus(0, msg.KeeperSaveStatus{Signalled: true, Waiting: "writing"})
+	w.reportStatus(1, msg.KeeperSaveStatus{Signalled: true})
 	w.runFor(d)
-	w.status(0, msg.KeeperSaveStatus{Signalled: true, Written: true})
+	w.reportStatus(0, msg.KeeperSaveStatus{Signalled: true, Written: true})
 }
 
 func TestSaveCost_SurvivesAFailover(t *testing.T) {
@@ -51,8 +51,8 @@ func TestSaveCost_OfAProgramWithoutAHandler(t *testing.T) {
 	if got := lastEvent[scheduler.Saved](w.world); got.ID != "" {
 		t.Errorf("the files written at startup were reported as %+v", got)
 	}
-	w.status(0, noHandler)
-	w.status(1, noHandler)
+	w.reportStatus(0, noHandler)
+	w.reportStatus(1, noHandler)
 	w.runFor(2 * time.Minute)
 	w.saveUnprompted(0)
 	if got := lastEvent[scheduler.Saved](w.world); got.Cost.Round(time.Minute) != time.Minute {

@@ -11,7 +11,7 @@ import (
 
 // checkpointedSpec returns the spec of a gang that can save checkpoints.
 func checkpointedSpec(tier string, gpus, perNode int) gang.Spec {
-	s := tiered(tier, gpus, perNode)
+	s := tierSpec(tier, gpus, perNode)
 	s.Checkpoint = &gang.Checkpoint{}
 	return s
 }
@@ -19,7 +19,7 @@ func checkpointedSpec(tier string, gpus, perNode int) gang.Spec {
 // awaitStep runs a gang until its slowest member has completed n steps.
 func (w *world) awaitStep(id gang.ID, n int) {
 	w.t.Helper()
-	w.until(2, "the step", func() bool { return w.core.gangs.Get(id).Progress().Step >= n })
+	w.until(2, "the gang reaches the step", func() bool { return w.core.gangs.Get(id).Progress().Step >= n })
 }
 
 // startPreemption runs a checkpointed gang for one step, and then submits a more urgent gang that needs half of its GPUs.
@@ -29,7 +29,7 @@ func (w *world) startPreemption() (low, high gang.ID) {
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.awaitStep(low, 1)
 	w.now = w.now.Add(time.Second)
-	high = w.submit(tiered("interactive", 8, 8))
+	high = w.submit(tierSpec("interactive", 8, 8))
 	return low, high
 }
 
@@ -39,12 +39,12 @@ func TestPreemption_VictimSavesFirst(t *testing.T) {
 	w.runSteps = 30
 	low, high := w.startPreemption()
 	if w.state(low) != gang.Running || !w.core.checkpoints.InGrace(w.core.gangs.Get(low)) {
-		t.Fatalf("it is %s, and should save what it did", w.state(low))
+		t.Fatalf("the gang is %s, want it running and saving a last checkpoint", w.state(low))
 	}
-	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
+	w.until(2, "both gangs succeed", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
 	rec := w.core.gangs.Get(low).Record()
 	if a := rec.Attempts[0]; a.Cause != "preempted" || a.Mode != string(scheduler.Graceful) || a.SavedStep < 2 || a.LostGPUMillis > 16*1000 {
-		t.Errorf("the first attempt is kept as %+v", a)
+		t.Errorf("attempt 1 is recorded as %+v", a)
 	}
 	if w.counts["resumed"] != 2 {
 		t.Errorf("%d members resumed from the checkpoint", w.counts["resumed"])
@@ -59,7 +59,7 @@ func TestPreemption_VictimContinuesIfCalledOff(t *testing.T) {
 	w.send(msg.CancelRequest{ID: high, Reply: 900})
 	w.until(2, "success", func() bool { return w.state(low) == gang.Succeeded })
 	if rec := w.core.gangs.Get(low).Record(); rec.Attempt != 1 {
-		t.Errorf("it took %d attempts", rec.Attempt)
+		t.Errorf("the gang took %d attempts", rec.Attempt)
 	}
 }
 
@@ -67,23 +67,23 @@ func TestPreemption_VictimContinuesIfCalledOff(t *testing.T) {
 func TestPreemption_VictimWithLongStepsStopsAtOnce(t *testing.T) {
 	w := readyWorld(t, 42, 1, 1)
 	w.runSteps = 30
-	low, keepers := w.running(1, checkpointedSpec("background", 8, 8))
+	low, keepers := w.startGang(1, checkpointedSpec("background", 8, 8))
 	k := keepers[0]
 	w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 40, RankStep: msg.RankStep{I: 1, Millis: 26_000}})
 	w.now = w.now.Add(time.Second)
-	w.submit(tiered("interactive", 8, 8))
+	w.submit(tierSpec("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
-		t.Fatalf("it is %s", w.state(low))
+		t.Fatalf("the gang is %s", w.state(low))
 	}
 	if a := w.core.gangs.Get(low).Attempts()[0]; a.Mode != string(scheduler.Hard) {
-		t.Errorf("the attempt is kept as %+v", a)
+		t.Errorf("the attempt is recorded as %+v", a)
 	}
 }
 
 // After a rank is lost, the gang resumes from the newest checkpoint, even if the leader that committed it died before
 // adding it to the record.
 func TestLostRank_ResumesFromNewestCheckpoint(t *testing.T) {
-	for name, crash := range map[string]bool{"the leader lives": false, "the leader dies too": true} {
+	for name, crash := range map[string]bool{"the leader survives": false, "the leader dies too": true} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 43, 2, 2)
 			w.runSteps = 30
@@ -100,7 +100,7 @@ func TestLostRank_ResumesFromNewestCheckpoint(t *testing.T) {
 				return w.core.gangs.Get(id) != nil && w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running
 			})
 			if r := w.core.gangs.Get(id).Resumed(); r == nil || r.Step < newest.Step {
-				t.Errorf("it resumes from %+v; committed was %+v", r, newest)
+				t.Errorf("the gang resumes from %+v, want the committed checkpoint %+v", r, newest)
 			}
 			w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 		})
@@ -115,16 +115,16 @@ func TestCancel_KeepsCheckpointsOfAQueuedGang(t *testing.T) {
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.awaitStep(low, 1)
 	w.now = w.now.Add(time.Second)
-	w.submit(tiered("interactive", 16, 8))
-	w.until(2, "it waits", func() bool { return w.state(low) == gang.Queued })
+	w.submit(tierSpec("interactive", 16, 8))
+	w.until(2, "the gang waits", func() bool { return w.state(low) == gang.Queued })
 	if len(w.saved[low]) == 0 {
-		t.Fatal("nothing of it was saved")
+		t.Fatal("the preempted gang saved no checkpoint")
 	}
 	w.send(msg.CancelRequest{ID: low, Reply: 900})
 	w.await(low, gang.Cancelled)
 	w.tickFor(time.Second)
 	if len(w.saved[low]) == 0 || w.core.gangs.Get(low).Newest() == nil {
-		t.Error("its checkpoints are gone")
+		t.Error("the gang's checkpoints are gone")
 	}
 }
 
@@ -133,22 +133,22 @@ func TestDrain_LetsANearlyDoneGangFinish(t *testing.T) {
 	for _, done := range []int{29, 30} {
 		w := readyWorld(t, 46, 2, 2)
 		w.runSteps = 30
-		id, keepers := w.running(1, checkpointedSpec("production", 8, 8))
+		id, keepers := w.startGang(1, checkpointedSpec("production", 8, 8))
 		k := keepers[0]
 		w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 30, RankStep: msg.RankStep{I: done, Millis: 100}})
-		view := w.view(0, 2)
+		view := w.nodeView(0, 2)
 		if view.ID != k.node.id {
-			view = w.view(1, 2)
+			view = w.nodeView(1, 2)
 		}
 		view.Draining = true
 		view.Eligible = false
 		w.send(msg.NodeChanged{Node: view})
 		g := w.core.gangs.Get(id)
 		if g.State() != gang.Running || !w.core.checkpoints.InGrace(g) {
-			t.Fatalf("after step %d of 30 it is %s: %s", done, g.State(), g.Why())
+			t.Fatalf("after step %d of 30 the gang is %s: %s", done, g.State(), g.Why())
 		}
 		if done < 30 && w.saving[g.Run()].step != 30 {
-			t.Errorf("after step 29 of 30 it saves %+v", w.saving[g.Run()])
+			t.Errorf("after step 29 of 30 the ordered save is %+v, want step 30", w.saving[g.Run()])
 		}
 	}
 }
@@ -164,20 +164,20 @@ func TestPlainProgram_SavesCheckpoints(t *testing.T) {
 	low := w.submit(spec)
 	w.until(1, "two checkpoints", func() bool { return len(w.core.gangs.Get(low).Saved()) == gang.MaxSaved })
 	w.restart(1)
-	w.until(1, "a third", func() bool {
+	w.until(1, "a third checkpoint", func() bool {
 		g := w.core.gangs.Get(low)
 		return g != nil && len(g.Saved()) > 0 && g.Saved()[0].Step > gang.MaxSaved
 	})
-	w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
-	high := w.submit(tiered("interactive", 8, 8))
-	w.until(1, "it has left", func() bool { return w.core.gangs.Get(low).EndedAttempt() != nil })
+	w.until(1, "the leader schedules", func() bool { return w.core.step.Deciding() })
+	high := w.submit(tierSpec("interactive", 8, 8))
+	w.until(1, "the victim's attempt has ended", func() bool { return w.core.gangs.Get(low).EndedAttempt() != nil })
 	rec := w.core.gangs.Get(low).Record()
 	if a := rec.Attempts[0]; a.Cause != "preempted" || a.SavedStep <= gang.MaxSaved || rec.Failures != 0 {
-		t.Errorf("after %d failures the first attempt is kept as %+v", rec.Failures, a)
+		t.Errorf("after %d failures, attempt 1 is recorded as %+v", rec.Failures, a)
 	}
 	w.runSteps = 1
-	w.until(1, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
+	w.until(1, "both gangs succeed", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
 	if w.counts["resumed"] == 0 {
-		t.Error("it restarted from the beginning")
+		t.Error("the gang restarted from the beginning")
 	}
 }

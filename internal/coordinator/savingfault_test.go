@@ -22,24 +22,24 @@ func elasticSpec(tier string) gang.Spec {
 func TestCheckpoint_CountsAfterALaterOneIsOrdered(t *testing.T) {
 	w := readyWorld(t, 90, 2, 2)
 	w.runSteps = 40
-	id, keepers := w.running(2, checkpointedSpec("background", 16, 8))
+	id, keepers := w.startGang(2, checkpointedSpec("background", 16, 8))
 	g := w.core.gangs.Get(id)
 	w.now = w.now.Add(time.Second)
-	w.until(2, "a manifest is written, and nobody knows", func() bool {
+	w.until(2, "a manifest is written but not yet reported", func() bool {
 		commit := w.saving[g.Run()].commit
 		return commit != nil && len(w.saved[id]) > 0 && w.saved[id][0] == *commit
 	})
 	written := w.saved[id][0]
-	w.submit(tiered("interactive", 8, 8))
+	w.submit(tierSpec("interactive", 8, 8))
 	if !w.core.checkpoints.InGrace(g) || w.saving[g.Run()].step <= written.Step {
-		t.Fatalf("it is %s, and saves step %d after %d", w.state(id), w.saving[g.Run()].step, written.Step)
+		t.Fatalf("the gang is %s, and saves step %d after %d", w.state(id), w.saving[g.Run()].step, written.Step)
 	}
 	k := keepers[0]
 	w.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
 	w.until(2, "the second attempt", func() bool { return g.Attempt() == 2 })
 	if g.Resumed() == nil || *g.Resumed() != written {
-		t.Errorf("it resumes from %+v; committed was %+v", g.Resumed(), written)
+		t.Errorf("the gang resumes from %+v, want the committed checkpoint %+v", g.Resumed(), written)
 	}
 }
 
@@ -47,12 +47,12 @@ func TestCheckpoint_CountsAfterALaterOneIsOrdered(t *testing.T) {
 func TestFailedGPU_StopsGangAfterPreemptionIsCalledOff(t *testing.T) {
 	w := readyWorld(t, 91, 2, 2)
 	w.runSteps = 40
-	id, keepers := w.running(2, checkpointedSpec("background", 16, 8))
+	id, keepers := w.startGang(2, checkpointedSpec("background", 16, 8))
 	g := w.core.gangs.Get(id)
 	w.awaitStep(id, 1)
 	w.now = w.now.Add(time.Second)
-	high := w.submit(tiered("interactive", 8, 8))
-	w.until(2, "its ranks wait at the step", func() bool { return w.saving[g.Run()].hold && w.core.checkpoints.Uploading(g) })
+	high := w.submit(tierSpec("interactive", 8, 8))
+	w.until(2, "the gang's ranks wait at the step", func() bool { return w.saving[g.Run()].hold && w.core.checkpoints.Uploading(g) })
 	gpus := keepers[1].node.gpus()
 	gpus[3].Healthy = false
 	gpus[3].Failed = true
@@ -61,7 +61,7 @@ func TestFailedGPU_StopsGangAfterPreemptionIsCalledOff(t *testing.T) {
 	w.send(msg.CancelRequest{ID: high, Reply: 900})
 	w.tickFor(2 * time.Second)
 	if g.Failures() != 1 || w.state(id) == gang.Running {
-		t.Errorf("it is %s after %d failures: %s", w.state(id), g.Failures(), g.Why())
+		t.Errorf("the gang is %s after %d failures: %s", w.state(id), g.Failures(), g.Why())
 	}
 }
 
@@ -70,14 +70,14 @@ func TestCheckpointDeletion_IsRetried(t *testing.T) {
 	w := readyWorld(t, 92, 1, 1)
 	spec := checkpointedSpec("production", 8, 8)
 	spec.Checkpoint.Retain = new(time.Duration)
-	id, _ := w.running(1, spec)
+	id, _ := w.startGang(1, spec)
 	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
 	w.storeDown = true
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(1, "a call that fails", func() bool { return w.state(id) == gang.Cancelled && w.counts["msg.SavedDropped"] > 0 })
 	w.storeDown = false
 	w.tickFor(2 * deleteBackoff)
-	w.until(1, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
+	w.until(1, "the gang's checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
 }
 
 // A runner that cannot resume at another size keeps its progress. Its gang waits for the old size, and is not resized again.
@@ -85,18 +85,18 @@ func TestElasticGang_KeepsProgressIfRunnerCannotResize(t *testing.T) {
 	w := readyWorld(t, 93, 2, 2)
 	w.runSteps = 40
 	w.fixedSizeResume = true
-	id, _ := w.running(2, elasticSpec("background"))
+	id, _ := w.startGang(2, elasticSpec("background"))
 	g := w.core.gangs.Get(id)
 	w.awaitStep(id, 5)
 	w.now = w.now.Add(time.Second)
-	high := w.submit(tiered("interactive", 8, 8))
+	high := w.submit(tierSpec("interactive", 8, 8))
 	for range 6 {
-		w.until(2, "success of the other", func() bool { return w.state(high) == gang.Succeeded })
-		high = w.submit(tiered("interactive", 8, 8))
+		w.until(2, "the preemptor's success", func() bool { return w.state(high) == gang.Succeeded })
+		high = w.submit(tierSpec("interactive", 8, 8))
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if w.counts["refused its size"] != 1 {
-		t.Errorf("its runner refused another size %d times, in %d attempts", w.counts["refused its size"], g.Attempt())
+		t.Errorf("the gang's runner refused another size %d times, in %d attempts", w.counts["refused its size"], g.Attempt())
 	}
 	for _, a := range g.Attempts()[1:] {
 		if a.SavedStep < 5 {
@@ -109,13 +109,13 @@ func TestElasticGang_KeepsProgressIfRunnerCannotResize(t *testing.T) {
 func TestElasticGang_GrowsOnlyAfterSaving(t *testing.T) {
 	w := readyWorld(t, 94, 2, 2)
 	w.runSteps = 100_000
-	other, _ := w.running(2, tiered("production", 8, 8))
-	id, _ := w.running(2, elasticSpec("production"))
+	other, _ := w.startGang(2, tierSpec("production", 8, 8))
+	id, _ := w.startGang(2, elasticSpec("production"))
 	g := w.core.gangs.Get(id)
 	w.awaitStep(id, 3)
 	w.storeDown = true
 	w.send(msg.CancelRequest{ID: other, Reply: 900})
-	w.until(2, "it is to grow", func() bool { return w.core.checkpoints.InGrace(g) })
+	w.until(2, "the gang saves in order to grow", func() bool { return w.core.checkpoints.InGrace(g) })
 	for range 2 * gang.DefaultStallTimeout / time.Second {
 		w.now = w.now.Add(time.Second)
 		w.send(msg.Tick{})
@@ -124,13 +124,13 @@ func TestElasticGang_GrowsOnlyAfterSaving(t *testing.T) {
 		}
 	}
 	if g.Attempt() != 1 || w.state(id) != gang.Running {
-		t.Fatalf("it is %s in attempt %d: %s", w.state(id), g.Attempt(), g.Why())
+		t.Fatalf("the gang is %s in attempt %d: %s", w.state(id), g.Attempt(), g.Why())
 	}
 	done := g.Progress().Step
 	w.storeDown = false
-	w.until(2, "it has grown", func() bool { return g.Members().GPUs() == 16 && w.state(id) == gang.Running })
+	w.until(2, "the gang has grown", func() bool { return g.Members().GPUs() == 16 && w.state(id) == gang.Running })
 	if g.Resumed() == nil || g.Resumed().Step < done {
-		t.Errorf("it had done %d steps, and resumes from %+v", done, g.Resumed())
+		t.Errorf("the gang had done %d steps, and resumes from %+v", done, g.Resumed())
 	}
 }
 
@@ -138,20 +138,20 @@ func TestElasticGang_GrowsOnlyAfterSaving(t *testing.T) {
 func TestSaveOrder_IsResentAfterReconnect(t *testing.T) {
 	w := readyWorld(t, 95, 2, 2)
 	w.runSteps = 100_000
-	id, keepers := w.running(2, checkpointedSpec("production", 16, 8))
+	id, keepers := w.startGang(2, checkpointedSpec("production", 16, 8))
 	g := w.core.gangs.Get(id)
 	k := keepers[1]
 	w.awaitStep(id, 2)
-	w.until(2, "none is being saved", func() bool { return w.saving[g.Run()].step == 0 })
-	k.cut = true
+	w.until(2, "no save is in progress", func() bool { return w.saving[g.Run()].step == 0 })
+	k.disconnected = true
 	w.send(msg.KeeperGone{Keeper: k.id()})
-	w.until(2, "one is to be saved", func() bool { return w.saving[g.Run()].step != 0 })
-	began := w.now
-	k.cut = false
+	w.until(2, "a save is ordered", func() bool { return w.saving[g.Run()].step != 0 })
+	startTime := w.now
+	k.disconnected = false
 	w.reconnect(k)
-	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 && g.Saved()[0].At > began.UnixMilli() })
-	if took := w.now.Sub(began); took > gang.DefaultStallTimeout/2 {
-		t.Errorf("it was saved after %s", took)
+	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 && g.Saved()[0].At > startTime.UnixMilli() })
+	if took := w.now.Sub(startTime); took > gang.DefaultStallTimeout/2 {
+		t.Errorf("the checkpoint took %s after the reconnect", took)
 	}
 }
 
@@ -167,16 +167,16 @@ func TestFailover_KeepsIdleLanes(t *testing.T) {
 	w.send(msg.Tick{}) // before any reports have arrived
 
 	for _, source := range []string{"nomad", "device node-0", "driver node-0"} { // these arrive before the keeper's
-		for _, in := range w.mail[source] {
+		for _, in := range w.inbox[source] {
 			w.send(in)
 		}
-		delete(w.mail, source)
+		delete(w.inbox, source)
 	}
-	w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(1, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	last := w.submit(simSpec(4, 4))
-	w.until(1, "success of the last", func() bool { return w.state(last) == gang.Succeeded })
+	w.until(1, "the last gang's success", func() bool { return w.state(last) == gang.Succeeded })
 	if m := w.core.gangs.Get(last).Members()[0]; m.Lane != lane {
-		t.Errorf("lane %s was idle, and it ran in %s", lane, m.Lane)
+		t.Errorf("lane %s was idle, but the gang ran in %s", lane, m.Lane)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // simSaving is a simulated keeper's checkpoint state.
 type simSaving struct {
-	at     int  // the step that the ranks must save, or 0
+	step   int  // the step that the ranks must save, or 0
 	hold   bool // the ranks must wait at that step
 	resume *gang.Saved
 }
@@ -53,21 +53,21 @@ func (w *world) handleSaveOrder(k *simKeeper, a msg.SaveRun) {
 		w.saveOnSignal(k, a)
 		return
 	}
-	if a.Step <= k.steps && a.Step != k.saving.at {
-		k.saving.at = 0
+	if a.Step <= k.steps && a.Step != k.saving.step {
+		k.saving.step = 0
 		k.saving.hold = false
 		w.post(string(k.lane), msg.KeeperMissed{Keeper: k.id(), Run: k.run, Done: k.steps})
 		return
 	}
-	k.saving.at = a.Step
+	k.saving.step = a.Step
 	k.saving.hold = a.Hold
 }
 
-func (k *simKeeper) held() bool { return k.saving.hold && k.steps == k.saving.at }
+func (k *simKeeper) isHeld() bool { return k.saving.hold && k.steps == k.saving.step }
 
 // saveIfDue makes a keeper store its shards if it has just completed the ordered step.
 func (w *world) saveIfDue(k *simKeeper) {
-	if k.saving.at != k.steps || k.cut {
+	if k.saving.step != k.steps || k.disconnected {
 		return
 	}
 	w.storeShards(k, k.steps)
@@ -96,7 +96,7 @@ func (w *world) saveOnSignal(k *simKeeper, a msg.SaveRun) {
 func (w *world) storeShards(k *simKeeper, step int) {
 	report := msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: step, Model: "m"}
 	for i := range k.uuids {
-		report.Shards = append(report.Shards, msg.Shard{Rank: k.first + i, Key: "shard"})
+		report.Shards = append(report.Shards, msg.Shard{Rank: k.firstRank + i, Key: "shard"})
 	}
 	w.post(string(k.lane), report)
 }
@@ -107,8 +107,8 @@ func (w *world) handleCommitOrder(k *simKeeper, a msg.CommitRun) {
 		return
 	}
 	for i, s := range a.Shards {
-		if s.Rank != i || len(a.Shards) != k.world {
-			w.t.Fatalf("a checkpoint of %v, which has %d ranks, is made of %+v\n%s", a.Run, k.world, a.Shards, w.tail())
+		if s.Rank != i || len(a.Shards) != k.worldSize {
+			w.t.Fatalf("a checkpoint of %v, which has %d ranks, has the shards %+v\n%s", a.Run, k.worldSize, a.Shards, w.traceTail())
 		}
 	}
 	report := msg.KeeperCommitted{Keeper: k.id(), Run: a.Run, Step: a.Saved.Step}
@@ -137,17 +137,17 @@ func (w *world) resumeRun(k *simKeeper, a msg.StartRun) {
 	w.must(err)
 	for _, ended := range rec.Attempts {
 		if ended.N == a.Resume.Attempt && ended.WrongFrom > 0 && a.Resume.Step >= ended.WrongFrom {
-			w.t.Fatalf("%v resumes from step %d, and that attempt is wrong from step %d on\n%s", a.Run, a.Resume.Step, ended.WrongFrom, w.tail())
+			w.t.Fatalf("%v resumes from step %d, and that attempt is wrong from step %d on\n%s", a.Run, a.Resume.Step, ended.WrongFrom, w.traceTail())
 		}
 	}
 	isResumed := func(l gang.LocalSave) bool { return l.Is(*a.Resume) && l.Nodes[a.Member] == k.node.id }
 	inherited := func(s gang.Saved) bool { return s.Attempt == a.Resume.FromAttempt && s.Step == a.Resume.Step }
 	if !slices.Contains(w.saved[a.Run.Gang], *a.Resume) && !slices.ContainsFunc(rec.Local, isResumed) && !slices.ContainsFunc(w.saved[a.Resume.FromGang], inherited) {
-		w.t.Fatalf("%v resumes from %+v; committed are %+v\n%s", a.Run, a.Resume, w.saved[a.Run.Gang], w.tail())
+		w.t.Fatalf("%v resumes from %+v, which is not among the committed checkpoints %+v\n%s", a.Run, a.Resume, w.saved[a.Run.Gang], w.traceTail())
 	}
 	for _, o := range w.keepers {
 		if o != k && o.run == a.Run && o.state == msg.KeeperBusy && (o.saving.resume == nil || *o.saving.resume != *a.Resume) {
-			w.t.Fatalf("members of %v resume from %+v and %+v\n%s", a.Run, o.saving.resume, a.Resume, w.tail())
+			w.t.Fatalf("members of %v resume from %+v and %+v\n%s", a.Run, o.saving.resume, a.Resume, w.traceTail())
 		}
 	}
 }

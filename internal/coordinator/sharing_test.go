@@ -15,7 +15,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 		count, gpus, asks      int
 		overrides              gang.Overrides
 		distinct, templatePort bool
-		want                   []int // members by node, ascending; nil for a refusal
+		want                   []int // the number of members on each node, in ascending order; nil if the gang is refused
 	}{
 		"enough nodes":      {count: 2, gpus: 1, want: []int{1, 1}},
 		"on request":        {count: 2, gpus: 1, asks: 8, want: []int{2}},
@@ -34,7 +34,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 1, 2, 2)
 			spec := simSpec(c.count*c.gpus, c.gpus)
-			w.inDatacenters("a", "b")
+			w.setDatacenters("a", "b")
 			c.overrides.Jobspec = &gang.Jobspec{ShareNodes: !c.distinct}
 			spec.Overrides = &c.overrides
 			spec.MembersPerNode = c.asks
@@ -51,7 +51,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 			}
 			id := w.answers[1].Statuses[0].ID
 			on := make(map[string]int)
-			w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+			w.until(2, "the gang runs", func() bool { return w.state(id) == gang.Running })
 			for _, m := range w.core.gangs.Get(id).Members() {
 				on[m.Node]++
 			}
@@ -59,7 +59,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 				t.Errorf("got %v members on the nodes, want %v", got, c.want)
 			}
 			w.restart(2)
-			w.until(2, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+			w.until(2, "the gang succeeds", func() bool { return w.state(id) == gang.Succeeded })
 		})
 	}
 }
@@ -69,7 +69,7 @@ func TestShareNodes_AJobThatNomadWouldRunStartsOrIsRefused(t *testing.T) {
 		w := readyWorld(t, 1, 2, 2)
 		spec := simSpec(count, 1)
 		w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b", "GPU-c", "GPU-d"}})
-		w.inDatacenters("other", "b", "b") // it may use nodes of 8 and 4 GPUs
+		w.setDatacenters("other", "b", "b") // the gang may use one node with 8 GPUs and one with 4
 		w.send(msg.Inventory{GPUs: w.nodes[2].gpus()})
 		w.send(msg.DriverUp{UUIDs: w.nodes[2].uuids})
 		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
@@ -98,8 +98,8 @@ func TestShareNodes_AJobThatLacksSuitableNodesWaits(t *testing.T) {
 	} {
 		w := readyWorld(t, 1, 3, 3)
 		spec := simSpec(12, 1)
-		w.inDatacenters("other", "b")
-		v := w.view(2, 3)
+		w.setDatacenters("other", "b")
+		v := w.nodeView(2, 3)
 		v.Capacity.MemoryMiB = 1000
 		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: "b", Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
 		mutate(&v)

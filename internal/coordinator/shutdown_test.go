@@ -14,7 +14,7 @@ func (w *world) reportShutdown(n *simNode) {
 	w.send(msg.DriverUp{UUIDs: n.uuids, ShuttingDown: true, ShutdownIn: 5 * time.Minute})
 }
 
-func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
+func TestShutdown_GangsLeaveImmediatelyWithoutSpendingARetry(t *testing.T) {
 	for name, spec := range map[string]gang.Spec{
 		"with checkpoints":    checkpointedSpec("production", 16, 8),
 		"without checkpoints": simSpec(16, 8),
@@ -22,11 +22,11 @@ func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := endlessWorld(t, 4)
 			spec.InfraRetries = 0
-			id, keepers := w.running(2, spec)
+			id, keepers := w.startGang(2, spec)
 			w.awaitStep(id, 1)
 			g := w.core.gangs.Get(id)
 			node := keepers[1].node
-			began := w.now
+			startTime := w.now
 			reached := g.Progress().Step
 			w.reportShutdown(node)
 			w.until(2, "the second attempt runs", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
@@ -36,7 +36,7 @@ func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
 			if first := g.Attempts()[0]; first.Cause != "shutdown" || first.SavedStep > reached != (spec.Checkpoint != nil) {
 				t.Errorf("the shutdown began at step %d, and the first attempt is %+v", reached, first)
 			}
-			if took := w.now.Sub(began); took > time.Minute {
+			if took := w.now.Sub(startTime); took > time.Minute {
 				t.Errorf("the gang held up the shutdown for %v", took)
 			}
 			for _, m := range g.Members() {
@@ -48,7 +48,7 @@ func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
 	}
 }
 
-func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
+func TestShutdown_AnyEndOfTheAttemptSpendsNoRetry(t *testing.T) {
 	for name, end := range map[string]func(w *world, here, peer *simKeeper){
 		"the host stops the lane": func(w *world, here, _ *simKeeper) { w.stopTask(here, "Nomad stopped the task") },
 		"a peer crashes":          func(w *world, _, peer *simKeeper) { w.failAttempt(peer, "crash") },
@@ -60,7 +60,7 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := endlessWorld(t, 4)
-			id, keepers := w.running(2, checkpointedSpec("production", 16, 8))
+			id, keepers := w.startGang(2, checkpointedSpec("production", 16, 8))
 			w.awaitStep(id, 1)
 			// The save never completes.
 			keepers[0].hung = true
@@ -79,10 +79,10 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 	}
 }
 
-func TestShutdown_DuringAnOutageOfTheAgentsIsFree(t *testing.T) {
+func TestShutdown_DuringAnOutageOfTheAgentsSpendsNoRetry(t *testing.T) {
 	for failed, retries := range map[bool]int{false: 0, true: 1} {
 		w := endlessWorld(t, 2)
-		id, keepers := w.running(2, simSpec(8, 8))
+		id, keepers := w.startGang(2, simSpec(8, 8))
 		k := keepers[0]
 		delete(w.keepers, k.lane)
 		w.restart(2)
@@ -95,7 +95,7 @@ func TestShutdown_DuringAnOutageOfTheAgentsIsFree(t *testing.T) {
 // A silent host may still be waiting for its gangs, so they are not replaced any sooner.
 func TestShutdown_SilenceReplacesNothingEarly(t *testing.T) {
 	w := endlessWorld(t, 2)
-	id, keepers := w.running(2, checkpointedSpec("production", 8, 8))
+	id, keepers := w.startGang(2, checkpointedSpec("production", 8, 8))
 	w.awaitStep(id, 1)
 	w.reportShutdown(keepers[0].node)
 	w.disconnect(keepers...)
@@ -112,7 +112,7 @@ func TestShutdown_TheNodeReturnsByItself(t *testing.T) {
 		t.Fatalf("the node is %s, and the gang %s", n.State, w.state(id))
 	}
 	w.powerOff(w.nodes[0])
-	w.rejoin(w.nodes[0])
+	w.reconnectNode(w.nodes[0])
 	w.await(id, gang.Running)
 	w.wait(5 * time.Second)
 	w.wantRunning(id)

@@ -19,17 +19,19 @@ func endlessWorld(t *testing.T, nodes int) *world {
 	return w
 }
 
+// disconnect takes the keepers and their nodes off the network, and lets the leader notice.
 func (w *world) disconnect(keepers ...*simKeeper) {
 	for _, k := range keepers {
-		k.cut = true
+		k.disconnected = true
 		k.node.silent = true
 		w.send(msg.HostSilent{UUIDs: k.node.uuids})
 		w.send(msg.KeeperGone{Keeper: k.id()})
 	}
 }
 
-func (w *world) heal(k *simKeeper) {
-	k.cut = false
+// endPartition reconnects a keeper and its node after disconnect.
+func (w *world) endPartition(k *simKeeper) {
+	k.disconnected = false
 	k.node.silent = false
 	w.send(msg.HostHeard{UUIDs: k.node.uuids})
 	w.send(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, WritesVolume: w.writesVolume, LocalHost: !w.onNFS})
@@ -56,11 +58,11 @@ func TestSilence_LostAfter(t *testing.T) {
 		ofTier, own time.Duration
 		want        time.Duration
 	}{
-		"interactive": {tier: "interactive", want: 15 * time.Second},
-		"production":  {tier: "production", want: 2 * time.Minute},
-		"background":  {tier: "background", want: 10 * time.Minute},
-		"the tier":    {tier: "production", ofTier: time.Minute, want: time.Minute},
-		"the gang":    {tier: "production", ofTier: time.Minute, own: time.Hour, want: time.Hour},
+		"interactive":     {tier: "interactive", want: 15 * time.Second},
+		"production":      {tier: "production", want: 2 * time.Minute},
+		"background":      {tier: "background", want: 10 * time.Minute},
+		"set by the tier": {tier: "production", ofTier: time.Minute, want: time.Minute},
+		"set by the gang": {tier: "production", ofTier: time.Minute, own: time.Hour, want: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := endlessWorld(t, 2)
@@ -72,7 +74,7 @@ func TestSilence_LostAfter(t *testing.T) {
 			spec := simSpec(8, 8)
 			spec.Tier = c.tier
 			spec.LostAfter = c.own
-			id, keepers := w.running(2, spec)
+			id, keepers := w.startGang(2, spec)
 			w.disconnect(keepers[0])
 			w.wait(c.want - time.Second)
 			w.wantRunning(id)
@@ -85,35 +87,35 @@ func TestSilence_LostAfter(t *testing.T) {
 
 func TestSilence_BlipsCostNothing(t *testing.T) {
 	w := endlessWorld(t, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	for range 10 {
 		w.disconnect(keepers[0])
 		w.wait(time.Minute)
-		w.heal(keepers[0])
+		w.endPartition(keepers[0])
 	}
 	w.wantRunning(id)
 }
 
-func TestSilence_ProgressOutweighsIt(t *testing.T) {
+func TestSilence_IsToleratedWhileTheGangProgresses(t *testing.T) {
 	w := endlessWorld(t, 4)
 	spec := simSpec(16, 8)
 	spec.Timeouts.Step = 30 * time.Second
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.disconnect(keepers[1])
 	for step := range 600 {
-		w.send(msg.KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: msg.RankStep{Rank: keepers[0].first, I: step + 100}})
+		w.send(msg.KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: msg.RankStep{Rank: keepers[0].firstRank, I: step + 100}})
 		w.wait(time.Second)
 	}
 	w.wantRunning(id)
-	w.wait(time.Minute) // a stall is evidence, before lost_after
+	w.wait(time.Minute) // a stalled gang is evidence of the loss, so it restarts before lost_after
 	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 }
 
 func TestSilence_APeerFails(t *testing.T) {
 	for _, silentFirst := range []bool{true, false} {
 		w := endlessWorld(t, 4)
-		id, keepers := w.running(2, simSpec(16, 8))
-		keepers[1].cut = true
+		id, keepers := w.startGang(2, simSpec(16, 8))
+		keepers[1].disconnected = true
 		if silentFirst {
 			w.disconnect(keepers[1])
 		}
@@ -122,7 +124,7 @@ func TestSilence_APeerFails(t *testing.T) {
 		w.wait(reconnectGrace)
 		w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 		if blamed := w.core.gangs.Get(id).Attempts()[0].Members[0].Node; blamed != keepers[1].node.id {
-			t.Errorf("%s is blamed", blamed)
+			t.Errorf("node %s is blamed, want the silent node", blamed)
 		}
 		if why := w.core.gangs.Get(id).Attempts()[0].Why; !strings.Contains(why, msg.ClassPeerLost) {
 			t.Errorf("the reason omits the evidence for a restart before lost_after: %s", why)
@@ -135,7 +137,7 @@ func TestSilence_WidespreadDelaysTheLoss(t *testing.T) {
 		w := endlessWorld(t, 10)
 		var ids []gang.ID
 		for range 4 {
-			id, _ := w.running(2, simSpec(8, 8))
+			id, _ := w.startGang(2, simSpec(8, 8))
 			ids = append(ids, id)
 		}
 		keepers := w.keepersInOrder()
@@ -145,7 +147,7 @@ func TestSilence_WidespreadDelaysTheLoss(t *testing.T) {
 	}
 	w, ids, keepers := start()
 	for _, k := range keepers {
-		w.heal(k)
+		w.endPartition(k)
 		w.wait(20 * time.Second)
 	}
 	for _, id := range ids {
@@ -160,10 +162,10 @@ func TestSilence_ManyDisconnectedKeepersAreWidespread(t *testing.T) {
 	w := endlessWorld(t, 10)
 	var id gang.ID
 	for range 4 {
-		id, _ = w.running(2, simSpec(8, 8))
+		id, _ = w.startGang(2, simSpec(8, 8))
 	}
 	for _, k := range w.keepersInOrder() { // their hosts stay connected
-		k.cut = true
+		k.disconnected = true
 		w.send(msg.KeeperGone{Keeper: k.id()})
 	}
 	w.wait(maxOutageDelay - time.Second)
@@ -176,7 +178,7 @@ func TestSilence_ThreeNodesAreNotWidespread(t *testing.T) {
 	w := endlessWorld(t, 4)
 	var id gang.ID
 	for range 3 {
-		id, _ = w.running(2, simSpec(8, 8))
+		id, _ = w.startGang(2, simSpec(8, 8))
 	}
 	w.disconnect(w.keepersInOrder()...)
 	w.wait(2*time.Minute + time.Second)
@@ -185,7 +187,7 @@ func TestSilence_ThreeNodesAreNotWidespread(t *testing.T) {
 
 func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 	for name, evidence := range map[string]func(*world, *simKeeper){
-		"the keeper returns": (*world).heal,
+		"the keeper returns": (*world).endPartition,
 		"the node reboots": func(w *world, k *simKeeper) {
 			delete(w.keepers, k.lane)
 			w.send(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
@@ -194,7 +196,7 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := endlessWorld(t, 1)
-			id, keepers := w.running(2, simSpec(8, 8))
+			id, keepers := w.startGang(2, simSpec(8, 8))
 			k := keepers[0]
 			w.disconnect(k)
 			w.wait(2 * time.Minute)
@@ -215,7 +217,7 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 
 func TestSilence_ARebootNeedsNoTimeout(t *testing.T) {
 	w := endlessWorld(t, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	w.disconnect(keepers[0])
 	delete(w.keepers, keepers[0].lane)
 	w.send(msg.DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
@@ -225,27 +227,27 @@ func TestSilence_ARebootNeedsNoTimeout(t *testing.T) {
 func TestSilence_AWritableVolumeIsNeverShared(t *testing.T) {
 	w := endlessWorld(t, 4)
 	w.writesVolume = true
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	w.disconnect(keepers[1])
 	w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 	stopped := w.now.Add(2 * time.Minute)
 	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 	if !w.now.After(stopped) {
-		t.Errorf("it began %s before the cut-off member stopped", stopped.Sub(w.now))
+		t.Errorf("the next attempt began %s before the disconnected member's lease expired", stopped.Sub(w.now))
 	}
 }
 
-func TestSilence_MaxRunSparesWorkThatFinishedDuringAnOutage(t *testing.T) {
+func TestSilence_MaxRunKeepsWorkThatFinishedDuringAnOutage(t *testing.T) {
 	w := endlessWorld(t, 2)
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Minute
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.runSteps = 0
 	keepers[0].steps = 0
 	w.work(keepers[0])
 	w.now = w.now.Add(time.Hour)
 	w.restart(2)
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 }
 
 func TestSilence_BeforeAdmissionRequeuesWithoutARetry(t *testing.T) {
@@ -261,8 +263,8 @@ func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
 	w.laneIdle = time.Hour
 	w.runSteps = 1
 	w.restart(2)
-	w.until(2, "deciding", w.core.step.Deciding)
-	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+	w.until(2, "the leader schedules", w.core.step.Deciding)
+	w.wantSuccessInAttempt(w.submit(simSpec(8, 8)), 1)
 	k := w.keepersInOrder()[0]
 	w.send(msg.DriverDown{UUIDs: k.node.uuids})
 	w.wait(time.Minute)
@@ -276,7 +278,7 @@ func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
 func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
 	w := endlessWorld(t, 10)
 	for range 4 {
-		w.running(2, simSpec(8, 8))
+		w.startGang(2, simSpec(8, 8))
 	}
 	for _, k := range w.keepersInOrder() {
 		w.disconnect(k)
@@ -284,16 +286,16 @@ func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
 	}
 	w.wait(time.Hour)
 	w.restart(2)
-	w.until(2, "deciding", w.core.step.Deciding)
+	w.until(2, "the leader schedules", w.core.step.Deciding)
 	w.wait(outageCheckInterval)
 	if w.core.liveness.InOutage() {
-		t.Error("nodes that died before the failover delay lost_after")
+		t.Error("nodes that died before the failover count as an outage, which delays lost_after")
 	}
 }
 
 func TestSilence_LeavingTheNodePoolIsNoEvidence(t *testing.T) {
 	w := endlessWorld(t, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	w.send(msg.NodeRemoved{ID: keepers[0].node.id})
 	w.disconnect(keepers[0])
 	w.wait(time.Minute)
@@ -302,7 +304,7 @@ func TestSilence_LeavingTheNodePoolIsNoEvidence(t *testing.T) {
 
 func TestFailover_AWrongNamespaceStopsNothing(t *testing.T) {
 	w := endlessWorld(t, 2)
-	id, _ := w.running(2, simSpec(16, 8))
+	id, _ := w.startGang(2, simSpec(16, 8))
 	clear(w.jobs)
 	w.restart(2)
 	w.tickFor(time.Minute)
@@ -311,7 +313,7 @@ func TestFailover_AWrongNamespaceStopsNothing(t *testing.T) {
 
 func TestFailover_ADrainDuringTheOutageSpendsNoRetry(t *testing.T) {
 	w := endlessWorld(t, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	delete(w.keepers, k.lane)
 	w.restart(2)

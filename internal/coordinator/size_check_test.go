@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// The expected result is that of submitting the same gang.
+// RefusedSizes must refuse a size exactly if a submission of the same gang is refused.
 func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 	for name, c := range map[string]struct {
 		privateNetwork bool
@@ -17,11 +17,11 @@ func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 		tierLimit      int
 		perNode        int
 	}{
-		"only the cluster limits": {},
+		"limited only by the cluster": {},
 		"one member":              {privateNetwork: true},
 		"one small member":        {privateNetwork: true, perNode: 4},
-		"the template limits":     {templateLimit: 8},
-		"the tier limits":         {tierLimit: 4},
+		"limited by the template":     {templateLimit: 8},
+		"limited by the tier":         {tierLimit: 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 1, 2, 2)
@@ -37,7 +37,7 @@ func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 				w.send(msg.SubmitRequest{Specs: specs, Templates: map[string]msg.Template{specs[0].Template: template}, Reply: 900 + reply})
 				submitted := w.answers[900+reply].Err
 				if (submitted != nil) != (len(refusals) == 1) {
-					t.Fatalf("%d GPUs: the check gives %v, but a submission %v", gpus, refusals, submitted)
+					t.Fatalf("%d GPUs: RefusedSizes returns %v, but a submission returns %v", gpus, refusals, submitted)
 				}
 				if submitted == nil {
 					continue

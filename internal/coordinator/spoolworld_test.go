@@ -23,7 +23,8 @@ type simDelivery struct {
 	member int
 }
 
-// programWorld runs an ordinary program with a member on each of its first nodes. It ends only when the test says so.
+// programWorld returns a world that runs an ordinary program with the given number of members, one on each node. The
+// program ends only when the test makes it exit.
 func programWorld(t *testing.T, nodes, members int) (*world, gang.ID, []*simKeeper) {
 	w := endlessWorld(t, nodes)
 	w.noProtocol = true
@@ -32,7 +33,7 @@ func programWorld(t *testing.T, nodes, members int) (*world, gang.ID, []*simKeep
 	spec.LostAfter = 2 * time.Minute
 	spec.InfraRetries = 3
 	spec.NoProgramRetry = true
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	return w, id, keepers
 }
 
@@ -68,7 +69,7 @@ func (w *world) exitAndReport(k *simKeeper, code int) {
 		w.send(report)
 	}
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id()})
-	w.hello(k.node)
+	w.reportHost(k.node)
 }
 
 // exitUnreported ends a program whose keeper can only record its last reports on the node. It returns Nomad's report,
@@ -92,20 +93,20 @@ func (w *world) exitUnreported(k *simKeeper, code int) msg.Input {
 
 // upload ends the upload of a member's files.
 func (w *world) upload(k *simKeeper, run msg.Run) {
-	w.delivered = append(w.delivered, simDelivery{run, k.first / len(k.uuids)})
+	w.delivered = append(w.delivered, simDelivery{run, k.firstRank / len(k.uuids)})
 	ofRun := func(u msg.PendingUpload) bool { return u.Gang == run.Gang && u.Attempt == run.Attempt }
 	k.node.spool.uploads = slices.DeleteFunc(slices.Clone(k.node.spool.uploads), ofRun)
-	w.hello(k.node)
+	w.reportHost(k.node)
 }
 
 // flush delivers all messages and performs all calls, while no keeper works and no time passes.
 func (w *world) flush() {
-	for len(w.mail)+len(w.calls) > 0 {
+	for len(w.inbox)+len(w.calls) > 0 {
 		for _, key := range slices.Sorted(maps.Keys(w.calls)) {
 			w.call(key)
 		}
-		mail := w.mail
-		w.mail = make(map[string][]msg.Input)
+		mail := w.inbox
+		w.inbox = make(map[string][]msg.Input)
 		for _, source := range slices.Sorted(maps.Keys(mail)) {
 			for _, in := range mail[source] {
 				w.send(in)
@@ -119,7 +120,7 @@ func (w *world) runWithReports(d time.Duration) {
 	for second := range d / time.Second {
 		for _, n := range w.nodes {
 			if second%20 == 0 && !n.silent {
-				w.hello(n)
+				w.reportHost(n)
 			}
 		}
 		w.flush()
@@ -131,11 +132,11 @@ func (w *world) runWithReports(d time.Duration) {
 func (w *world) wantAttempt(id gang.ID, state gang.State, attempt int) {
 	w.t.Helper()
 	if g := w.core.gangs.Get(id); g.State() != state || g.Attempt() != attempt {
-		w.t.Fatalf("the gang is %s in attempt %d (%s), want %s in %d\n%s", g.State(), g.Attempt(), g.Why(), state, attempt, w.tail())
+		w.t.Fatalf("the gang is %s in attempt %d (%s), want %s in %d\n%s", g.State(), g.Attempt(), g.Why(), state, attempt, w.traceTail())
 	}
 }
 
-// wantOwnExit waits for a gang's end, which must be that of an undisturbed program with this exit code.
+// wantOwnExit waits for a gang to end, and checks that it ended as an undisturbed program with this exit code would.
 func (w *world) wantOwnExit(id gang.ID, keepers []*simKeeper, code int) {
 	w.t.Helper()
 	w.runWithReports(10 * time.Second)
@@ -154,6 +155,6 @@ func (w *world) wantOwnExit(id gang.ID, keepers []*simKeeper, code int) {
 	r := w.core.gangs.Get(id).Record()
 	a := r.Attempts[0]
 	if a.ExitCode != code || a.Party != party || a.Cause != "" || len(r.Avoid) > 0 || code == 0 && (a.Why != "" || r.Failures > 0) {
-		w.t.Errorf("want only exit code %d, but it avoids %v after %d failures: %+v", code, r.Avoid, r.Failures, a)
+		w.t.Errorf("want only exit code %d, but the gang avoids %v after %d failures: %+v", code, r.Avoid, r.Failures, a)
 	}
 }

@@ -19,8 +19,8 @@ func TestSpotNotice_GangLeavesInTime(t *testing.T) {
 	w := readyWorld(t, 60, 3, 3)
 	w.runSteps = 60
 	w.laneIdle = time.Hour
-	w.boot(3)
-	w.until(3, "deciding", func() bool { return w.core.step.Deciding() })
+	w.startTerm(3)
+	w.until(3, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	for _, n := range w.nodes {
 		w.reportSpot(n, nil)
 	}
@@ -31,17 +31,17 @@ func TestSpotNotice_GangLeavesInTime(t *testing.T) {
 	goneAt := w.now.Add(30 * time.Second)
 	w.reportSpot(left, &msg.SpotNotice{Left: 30 * time.Second, Reason: "the price rose"})
 	if w.state(id) != gang.Running || !w.core.checkpoints.InGrace(w.core.gangs.Get(id)) {
-		t.Fatalf("it is %s, and should save what it did", w.state(id))
+		t.Fatalf("the gang is %s, want it running and saving a last checkpoint", w.state(id))
 	}
 	w.until(3, "the second attempt runs", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
 	if !w.now.Before(goneAt) {
-		t.Errorf("it left %s too late", w.now.Sub(goneAt))
+		t.Errorf("the gang left the spot node %s too late", w.now.Sub(goneAt))
 	}
 	rec := w.core.gangs.Get(id).Record()
 	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || a.Mode != string(scheduler.Graceful) || a.SavedStep == 0 || rec.Failures != 0 {
-		t.Errorf("after %d failures the first attempt is kept as %+v", rec.Failures, a)
+		t.Errorf("after %d failures, attempt 1 is recorded as %+v", rec.Failures, a)
 	}
-	w.until(3, "its lane there is closed", func() bool {
+	w.until(3, "the lane on the spot node is closed", func() bool {
 		for _, k := range w.keepers {
 			if k.node == left {
 				return false
@@ -51,7 +51,7 @@ func TestSpotNotice_GangLeavesInTime(t *testing.T) {
 	})
 	for _, m := range rec.Members {
 		if m.Node == left.id {
-			t.Errorf("its members are %+v, and %s is taken away", rec.Members, left.id)
+			t.Errorf("the members are %+v, want none on the reclaimed node %s", rec.Members, left.id)
 		}
 	}
 	w.until(3, "success", func() bool { return w.state(id) == gang.Succeeded })
@@ -66,14 +66,14 @@ func TestSpotReclaim_SpendsNoRetry(t *testing.T) {
 	k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
 	w.reportSpot(k.node, &msg.SpotNotice{Left: time.Second, Reason: "the price rose"})
 	if w.state(id) != gang.Running {
-		t.Fatalf("it is %s, and can run until the node is gone", w.state(id))
+		t.Fatalf("the gang is %s, want it running until the node is gone", w.state(id))
 	}
-	w.cut(k.node)
+	w.disconnectNode(k.node)
 	w.send(msg.HostSilent{UUIDs: k.node.uuids})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	rec := w.core.gangs.Get(id).Record()
 	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || rec.Failures != 0 || len(rec.Avoid) != 0 {
-		t.Errorf("after %d failures, avoiding %v, the first attempt is kept as %+v", rec.Failures, rec.Avoid, a)
+		t.Errorf("after %d failures, avoiding %v, attempt 1 is recorded as %+v", rec.Failures, rec.Avoid, a)
 	}
 }
 

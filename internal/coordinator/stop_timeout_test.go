@@ -10,8 +10,9 @@ import (
 
 const longStop = 5 * time.Minute
 
-// stoppingSlowly returns a gang that has used nearly all of its stop_timeout, and one that needs its GPUs.
-func stoppingSlowly(t *testing.T, cause string) (w *world, k *simKeeper, id, next gang.ID) {
+// slowStopWorld returns a world in which gang id has used nearly all of its stop_timeout, and gang next needs its
+// GPUs. k is the keeper of the stopping gang.
+func slowStopWorld(t *testing.T, cause string) (w *world, k *simKeeper, id, next gang.ID) {
 	w = modelWorld(t, 1)
 	w.runSteps = 1000
 	first, second := simSpec(8, 8), simSpec(8, 8)
@@ -22,7 +23,7 @@ func stoppingSlowly(t *testing.T, cause string) (w *world, k *simKeeper, id, nex
 		first.Tier = "background"
 		second.Tier = "interactive"
 	}
-	id, keepers := w.running(2, first)
+	id, keepers := w.startGang(2, first)
 	k = keepers[0]
 	k.hung = true
 	w.send(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, StopTimeout: longStop})
@@ -30,7 +31,7 @@ func stoppingSlowly(t *testing.T, cause string) (w *world, k *simKeeper, id, nex
 	if cause == "cancel" {
 		w.send(w.cancelRequest(id))
 	}
-	w.until(2, "the yield", w.core.lanes.Get(k.lane).Yielding)
+	w.until(2, "the lane is ordered to yield", w.core.lanes.Get(k.lane).Yielding)
 	w.tickFor(longStop - time.Second)
 	if !w.state(id).Placed() || w.state(next) != gang.Queued {
 		t.Fatalf("during the stop, the gangs are %s and %s", w.state(id), w.state(next))
@@ -49,7 +50,7 @@ func TestStopTimeout_TheNextGangWaitsAndStarts(t *testing.T) {
 			"failover": func(w *world, _ *simKeeper) { w.failOver() },
 		} {
 			t.Run(cause+"/"+name, func(t *testing.T) {
-				w, k, id, next := stoppingSlowly(t, cause)
+				w, k, id, next := slowStopWorld(t, cause)
 				if end == nil {
 					k.hung = false
 					w.yieldRun(k, msg.YieldRun{Run: k.run})
@@ -74,7 +75,7 @@ func TestStopTimeout_TheNextGangWaitsAndStarts(t *testing.T) {
 }
 
 func TestStopTimeout_ALaneThatOutlivesItIsAbandoned(t *testing.T) {
-	w, _, id, next := stoppingSlowly(t, "cancel")
+	w, _, id, next := slowStopWorld(t, "cancel")
 	w.tickFor(closeWithin + 2*time.Second)
 	if w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
 		t.Errorf("the gangs are %s and %s", w.state(id), w.state(next))

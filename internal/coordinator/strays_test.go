@@ -16,10 +16,10 @@ func (w *world) wantStillRunning(keepers []*simKeeper) {
 	w.t.Helper()
 	w.runSteps = 1 << 30
 	w.tickFor(time.Minute)
-	w.until(2, "Nomad's events", func() bool { return len(w.mail["nomad"]) == 0 })
+	w.until(2, "Nomad's events", func() bool { return len(w.inbox["nomad"]) == 0 })
 	for _, k := range keepers {
 		if w.keepers[k.lane] != k || k.state != msg.KeeperBusy || w.jobs[k.job] == nil {
-			w.t.Fatalf("lane %s was stopped\n%s", k.lane, w.tail())
+			w.t.Fatalf("lane %s was stopped\n%s", k.lane, w.traceTail())
 		}
 		if w.core.engine.Cluster().Node(k.node.id).Schedulable {
 			w.t.Errorf("the node of lane %s takes gangs", k.lane)
@@ -31,7 +31,7 @@ func (w *world) wantStillRunning(keepers []*simKeeper) {
 func checkRestoreWithoutGang(t *testing.T, w *world) {
 	snapshot := maps.Clone(w.kv)
 	w.runSteps = 1 << 30
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	w.restoreSnapshot(snapshot)
 	w.until(2, "Nomad's list", func() bool { return w.core.strays.Listed() })
 	next := w.submit(simSpec(16, 8))
@@ -39,15 +39,15 @@ func checkRestoreWithoutGang(t *testing.T, w *world) {
 	if census := w.core.View().Census(); census.Orphans[keepers[0].lane].Gang != id || w.state(next) != gang.Queued {
 		t.Errorf("orphans %v, and the next gang is %s", census.Orphans, w.state(next))
 	}
-	w.succeedsIn(next, 1)
+	w.wantSuccessInAttempt(next, 1)
 }
 
 // restoreBeforeAttempt restores a snapshot in which a running gang of one node is still queued.
 func (w *world) restoreBeforeAttempt() (gang.ID, []*simKeeper) {
-	first, _ := w.running(2, simSpec(16, 8))
+	first, _ := w.startGang(2, simSpec(16, 8))
 	id := w.submit(simSpec(8, 8))
 	queued := w.kv[gang.RecordKey(id)]
-	w.succeedsIn(first, 1)
+	w.wantSuccessInAttempt(first, 1)
 	w.runSteps = 1 << 30
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running && len(w.keepers) == 1 })
 	snapshot := maps.Clone(w.kv)
@@ -62,9 +62,9 @@ func checkRestoreWithoutAttempt(t *testing.T, w *world) {
 	id, keepers := w.restoreBeforeAttempt()
 	w.wantStillRunning(keepers)
 	if s := w.core.View().Gang(id); s.Attempt != 0 || !mentions(s.Reason, "doctor -fix") {
-		t.Errorf("beside a free node it is %s in attempt %d: %s", s.State, s.Attempt, s.Reason)
+		t.Errorf("although a node is free, the gang is %s in attempt %d: %s", s.State, s.Attempt, s.Reason)
 	}
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 }
 
 func TestStrays_CancelStopsOrphan(t *testing.T) {
@@ -80,23 +80,23 @@ func TestStrays_StoppedJobFreesNode(t *testing.T) {
 	w.purgeExternally(keepers[0].job, keepers[0].lane)
 	w.until(2, "the orphan's end", func() bool { return w.keepers[keepers[0].lane] == nil })
 	if !w.core.engine.Cluster().Node(keepers[0].node.id).Schedulable {
-		t.Error("its node takes no gangs")
+		t.Error("the orphan's node is still unschedulable")
 	}
 }
 
 func checkLaneRunsAnotherGang(_ *testing.T, w *world) {
 	w.laneIdle = time.Hour
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	id, _ := w.running(2, simSpec(16, 8))
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
+	id, _ := w.startGang(2, simSpec(16, 8))
 	snapshot := maps.Clone(w.kv)
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 	w.runSteps = 1 << 30
-	_, keepers := w.running(2, simSpec(16, 8)) // in the same lanes
+	_, keepers := w.startGang(2, simSpec(16, 8)) // this gang reuses the same lanes
 	w.laneIdle = 0
 	w.restoreSnapshot(snapshot)
 	w.wantStillRunning(keepers)
-	w.succeedsIn(id, 2)
+	w.wantSuccessInAttempt(id, 2)
 	w.wantFailures(id, 0)
 }
 
@@ -116,17 +116,17 @@ func checkForeignLane(t *testing.T, w *world) {
 	if harms(msg.LaneJobsListed{Jobs: jobs}) || w.core.engine.Cluster().Node(node).Schedulable || w.core.View().Displaced() == nil {
 		t.Error("foreign lanes were purged, or their node takes gangs, or an agent without records may lead")
 	}
-	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+	w.wantSuccessInAttempt(w.submit(simSpec(8, 8)), 1)
 	if v := w.core.View(); v.Displaced() != nil || len(v.core.strays.Conditions()) != 1 {
 		t.Errorf("with records: displaced by %v, conditions %v", v.Displaced(), v.core.strays.Conditions())
 	}
 	for _, j := range jobs {
 		j.Ended = true
 		if !w.core.View().ForeignLane(j.Lane) || harms(msg.KeeperAdmit{Keeper: msg.Keeper{Lane: j.Lane, Allocation: "a"}, State: msg.KeeperIdle}) || harms(msg.LaneJobChanged{Job: j}) {
-			t.Errorf("lane %s was taken for ours", j.Lane)
+			t.Errorf("foreign lane %s was treated as this installation's", j.Lane)
 		}
 	}
-	w.succeedsIn(w.submit(simSpec(16, 8)), 1)
+	w.wantSuccessInAttempt(w.submit(simSpec(16, 8)), 1)
 }
 
 func TestDisplaced_OtherNodePool(t *testing.T) {

@@ -10,8 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// versions returns the template versions in the open orders of a gang's lanes, and those in the lanes' records.
-func (w *world) versions(id gang.ID) (ordered, written []uint64) {
+// laneTemplateVersions returns the template versions in the pending OpenLane calls of a gang's lanes, and those in
+// the lanes' records.
+func (w *world) laneTemplateVersions(id gang.ID) (ordered, written []uint64) {
 	for _, m := range w.core.gangs.Get(id).Members() {
 		for _, a := range w.calls[string(m.Lane)] {
 			if open, is := a.(msg.OpenLane); is {
@@ -37,25 +38,25 @@ func TestTemplateVersion_IsTheSameForAllLanesOfAnAttempt(t *testing.T) {
 	w.version = 7 // Nomad's event for it has not arrived yet
 	id := w.submit(simSpec(16, 8))
 	want := []uint64{7, 7}
-	if ordered, written := w.versions(id); !slices.Equal(ordered, want) || !slices.Equal(written, want) {
-		t.Errorf("lanes are ordered from versions %d, and written %d", ordered, written)
+	if ordered, written := w.laneTemplateVersions(id); !slices.Equal(ordered, want) || !slices.Equal(written, want) {
+		t.Errorf("the lanes are opened from template versions %d and record %d, want 7 for both", ordered, written)
 	}
 	lanes := w.core.gangs.Get(id).Members()
 	w.call(string(lanes[0].Lane))
 	w.changeTemplate(1)
 	w.until(2, "the template event", func() bool { return w.core.templates.Version("ddim") == 8 })
 	w.restart(2)
-	if ordered, _ := w.versions(id); !slices.Equal(ordered, want) {
-		t.Errorf("after gangd's restart lanes are ordered from versions %d", ordered)
+	if ordered, _ := w.laneTemplateVersions(id); !slices.Equal(ordered, want) {
+		t.Errorf("after a failover the lanes are opened from template versions %d, want 7", ordered)
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 1 {
-		t.Errorf("attempt %d", rec.Attempt)
+		t.Errorf("the gang is in attempt %d, want 1", rec.Attempt)
 	}
 	next := w.submit(simSpec(16, 8))
 	w.until(2, "the next launch", func() bool { return w.state(next) == gang.Launching })
-	if ordered, _ := w.versions(next); !slices.Equal(ordered, []uint64{8, 8}) {
-		t.Errorf("the next gang's lanes are ordered from versions %d", ordered)
+	if ordered, _ := w.laneTemplateVersions(next); !slices.Equal(ordered, []uint64{8, 8}) {
+		t.Errorf("the next gang's lanes are opened from template versions %d, want 8", ordered)
 	}
 }
 
@@ -74,7 +75,7 @@ func TestTemplateVersion_NeverDecreases(t *testing.T) {
 // If Nomad no longer has the template version, the gang restarts with the current one, on the same nodes if
 // necessary, and spends no retry.
 func TestTemplateVersion_MissingRestartsTheAttempt(t *testing.T) {
-	for name, notified := range map[string]bool{"and the next one is known": true, "and nothing is known of the next one": false} {
+	for name, notified := range map[string]bool{"the next version is known": true, "the next version is unknown": false} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 32, 2, 2)
 			w.version = 7
@@ -89,8 +90,8 @@ func TestTemplateVersion_MissingRestartsTheAttempt(t *testing.T) {
 			if !notified {
 				want = []uint64{0, 0}
 			}
-			if ordered, _ := w.versions(id); !slices.Equal(ordered, want) {
-				t.Errorf("lanes are ordered from versions %d, want %d", ordered, want)
+			if ordered, _ := w.laneTemplateVersions(id); !slices.Equal(ordered, want) {
+				t.Errorf("the lanes are opened from template versions %d, want %d", ordered, want)
 			}
 			rec := w.core.gangs.Get(id).Record()
 			if rec.Failures != 0 || len(rec.Avoid) != 0 || !mentions(rec.Why, "ddim", msg.ErrTemplateVersion.Error()) {
@@ -98,7 +99,7 @@ func TestTemplateVersion_MissingRestartsTheAttempt(t *testing.T) {
 			}
 			w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 			if n := w.core.gangs.Get(id).Attempt(); n != 2 {
-				t.Errorf("attempt %d", n)
+				t.Errorf("the gang is in attempt %d, want 1", n)
 			}
 		})
 	}
@@ -125,8 +126,8 @@ func (w *world) refuseConfig(id gang.ID, member int) (node string) {
 	return m.Node
 }
 
-// withoutKeepers keeps Nomad from starting any keepers.
-func (w *world) withoutKeepers() {
+// blockKeepers keeps Nomad from starting any keepers.
+func (w *world) blockKeepers() {
 	for _, n := range w.nodes {
 		n.silent = true
 	}
@@ -134,7 +135,7 @@ func (w *world) withoutKeepers() {
 
 func TestInvalidTemplate_IsRetriedOnAnotherNode(t *testing.T) {
 	w := readyWorld(t, 34, 4, 2)
-	w.withoutKeepers()
+	w.blockKeepers()
 	id := w.submit(simSpec(8, 8))
 	first := w.refuseConfig(id, 0)
 	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
@@ -149,10 +150,10 @@ func TestInvalidTemplate_IsRetriedOnAnotherNode(t *testing.T) {
 }
 
 func TestInvalidTemplate_FailsGangAfterTwoNodes(t *testing.T) {
-	for name, gpus := range map[string]int{"one after the other": 8, "at one time": 16} {
+	for name, gpus := range map[string]int{"one after the other": 8, "both in one attempt": 16} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 35, 4, 2)
-			w.withoutKeepers()
+			w.blockKeepers()
 			id := w.submit(simSpec(gpus, 8))
 			lanes := w.core.gangs.Get(id).Members()
 			w.refuseConfig(id, 0)
@@ -164,33 +165,33 @@ func TestInvalidTemplate_FailsGangAfterTwoNodes(t *testing.T) {
 			w.until(2, "end", func() bool { return w.state(id).Terminal() })
 			rec := w.core.gangs.Get(id).Record()
 			if rec.State != gang.Failed || rec.Attempt != 2 || rec.Failures != 1 || !mentions(rec.Why, "ddim", "config", "client-") {
-				t.Errorf("it is %s in attempt %d, failures %d, why %q", rec.State, rec.Attempt, rec.Failures, rec.Why)
+				t.Errorf("the gang is %s in attempt %d, failures %d, why %q", rec.State, rec.Attempt, rec.Failures, rec.Why)
 			}
 		})
 	}
 }
 
 // If no node has the program, the gang fails early, because each retry could preempt other gangs.
-func TestMissingProgram_FailsGangAfterTwoNodes(t *testing.T) { missingProgram(t, 4) }
+func TestMissingProgram_FailsGangAfterTwoNodes(t *testing.T) { testMissingProgram(t, 4) }
 
-func TestMissingProgram_FailsGangOnTheOnlyNode(t *testing.T) { missingProgram(t, 1) }
+func TestMissingProgram_FailsGangOnTheOnlyNode(t *testing.T) { testMissingProgram(t, 1) }
 
-func missingProgram(t *testing.T, nodes int) {
+func testMissingProgram(t *testing.T, nodes int) {
 	w := readyWorld(t, 36, nodes, 2)
-	w.withoutKeepers()
+	w.blockKeepers()
 	id := w.submit(simSpec(8, 8))
-	lack := func() {
+	reportMissingProgram := func() {
 		l := w.core.lanes.Get(w.core.gangs.Get(id).Members()[0].Lane)
 		k := msg.Keeper{Lane: l.ID(), Allocation: "alloc"}
 		w.send(msg.KeeperAdmit{Keeper: k})
 		w.send(msg.KeeperClosed{Keeper: k, Reason: "start rank 0: no such file", NoProgram: true})
 	}
-	lack()
+	reportMissingProgram()
 	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
-	lack()
+	reportMissingProgram()
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
 	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Failed || rec.Attempt != 2 || !mentions(rec.Why, "ddim", "start rank 0: no such file") {
-		t.Errorf("it is %s in attempt %d, why %q", rec.State, rec.Attempt, rec.Why)
+		t.Errorf("the gang is %s in attempt %d, why %q", rec.State, rec.Attempt, rec.Why)
 	}
 }
 
@@ -206,21 +207,21 @@ func TestReadyTimeout_TemplateOverridesAgent(t *testing.T) {
 	} {
 		t.Run(c.want.String(), func(t *testing.T) {
 			w := readyWorld(t, 36, 2, 2)
-			w.withoutKeepers()
+			w.blockKeepers()
 			spec := simSpec(8, 8)
 			spec.ReadyTimeout = c.own
 			id := w.submit(spec)
 			for _, when := range []string{"at first", "after a restart"} {
-				began := w.now
+				startTime := w.now
 				if when == "after a restart" {
 					w.restart(2)
 				}
 				l := w.core.gangs.Get(id).Lanes()[0]
 				w.core.Step(w.now, msg.LaneJobChanged{Job: msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "a", Message: "Task started"}})
-				w.now = began.Add(c.want - time.Second)
+				w.now = startTime.Add(c.want - time.Second)
 				w.core.Step(w.now, msg.Tick{})
 				if w.state(id) != gang.Launching {
-					t.Fatalf("%s it is %s a second before its time", when, w.state(id))
+					t.Fatalf("%s, the gang is %s a second before its ready timeout, want launching", when, w.state(id))
 				}
 			}
 			w.now = w.now.Add(2 * time.Second)

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestTimers_HealthyWorkSleeps(t *testing.T) {
+func TestTimers_HealthyGangIsNotCheckedOnEveryTick(t *testing.T) {
 	w, ids := pacedWorld(t, "production", "production")
 	w.runSteps = 1_000_000
 	expectAsleep := func(what string) {
@@ -19,7 +19,7 @@ func TestTimers_HealthyWorkSleeps(t *testing.T) {
 		}
 	}
 	expectAsleep("waits for its turn in Nomad")
-	w.until(2, "it runs", func() bool { return w.state(ids[1]) == gang.Running })
+	w.until(2, "the gang runs", func() bool { return w.state(ids[1]) == gang.Running })
 	expectAsleep("runs")
 }
 

@@ -29,20 +29,20 @@ func TestTokens_SurviveFailover(t *testing.T) {
 		}
 	}
 	w.restart(1)
-	w.until(1, "the new leader decides", func() bool { return w.core.step.Deciding() })
+	w.until(1, "the new leader schedules", func() bool { return w.core.step.Deciding() })
 	if all := w.core.tokens.List(); len(all) != 2 || all[0] != long.Token || all[1] != short.Token {
-		t.Fatalf("the next leader knows %+v", all)
+		t.Fatalf("after a failover the tokens are %+v, want both", all)
 	}
-	began := w.now
-	w.until(1, "one expires", func() bool { return len(w.core.tokens.List()) == 1 })
-	if left := w.now.Sub(began); left > time.Minute+time.Second || w.kv[auth.Key(short.ID)] != nil || w.kv[auth.Key(long.ID)] == nil {
+	startTime := w.now
+	w.until(1, "one token expires", func() bool { return len(w.core.tokens.List()) == 1 })
+	if left := w.now.Sub(startTime); left > time.Minute+time.Second || w.kv[auth.Key(short.ID)] != nil || w.kv[auth.Key(long.ID)] == nil {
 		t.Errorf("after %s Consul has %s and %s", left, w.kv[auth.Key(short.ID)], w.kv[auth.Key(long.ID)])
 	}
 	if err := w.requestErr(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); err != nil || w.kv[auth.Key(long.ID)] != nil {
-		t.Errorf("revoked: %v; Consul has %s", err, w.kv[auth.Key(long.ID)])
+		t.Errorf("revoking returned %v, and Consul has %s; want neither", err, w.kv[auth.Key(long.ID)])
 	}
 	if err := w.requestErr(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); !errors.Is(err, auth.ErrNoToken) {
-		t.Errorf("revoked again: %v", err)
+		t.Errorf("revoking again returned %v, want ErrNoToken", err)
 	}
 }
 
@@ -51,8 +51,8 @@ func TestTokens_InvalidAreRefused(t *testing.T) {
 	now := gang.Millis(w.now)
 	refused := new(gang.RefusedError)
 	for what, token := range map[string]auth.Token{
-		"a role there is not": {Role: "root"},
-		"one that is over":    {Role: auth.Operator, Created: 1, Expires: now},
+		"an unknown role":  {Role: "root"},
+		"an expired token": {Role: auth.Operator, Created: 1, Expires: now},
 	} {
 		if err := w.requestErr(msg.TokenRequest{Record: tokenOf(3, token), Reply: 901}); !errors.As(err, &refused) {
 			t.Errorf("%s: %v", what, err)
@@ -62,6 +62,6 @@ func TestTokens_InvalidAreRefused(t *testing.T) {
 		w.core.tokens.Restore([]*auth.Record{{Token: auth.Token{ID: strconv.Itoa(i)}}})
 	}
 	if err := w.requestErr(msg.TokenRequest{Record: tokenOf(4, auth.Token{Role: auth.Operator}), Reply: 901}); !errors.As(err, &refused) {
-		t.Errorf("one more than may be: %v", err)
+		t.Errorf("a token beyond the limit got %v, want a refusal", err)
 	}
 }

@@ -24,9 +24,9 @@ func TestTooOld_NewLaneLosesItsGangWithoutARetry(t *testing.T) {
 	g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 	w.until(2, "a keeper", func() bool { return len(w.keepers) == 1 })
 	k := w.keepersInOrder()[0]
-	hello := w.mail[string(k.lane)][0].(msg.KeeperAdmit)
+	hello := w.inbox[string(k.lane)][0].(msg.KeeperAdmit)
 	hello.Protocol = tooOldProtocol
-	w.mail[string(k.lane)][0] = hello
+	w.inbox[string(k.lane)][0] = hello
 
 	w.until(2, "success", func() bool { return g.State() == gang.Succeeded })
 	if r := g.Record(); r.Attempt != 2 || r.Failures != 0 || r.Members[0].Node == k.node.id {
@@ -36,7 +36,7 @@ func TestTooOld_NewLaneLosesItsGangWithoutARetry(t *testing.T) {
 
 func TestTooOld_BusyLaneFinishesItsGangAndGetsNoOther(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
-	first, keepers := w.running(1, simSpec(8, 8))
+	first, keepers := w.startGang(1, simSpec(8, 8))
 	old := keepers[0]
 	w.reconnectTooOld(old)
 	if !w.reportsCondition(string(old.lane)) || !w.reportsCondition(tooOldCondition) {
@@ -55,19 +55,19 @@ func TestTooOld_BusyLaneFinishesItsGangAndGetsNoOther(t *testing.T) {
 
 func TestTooOld_WarmLaneCloses(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
-	id, keepers := w.running(1, simSpec(8, 8))
+	id, keepers := w.startGang(1, simSpec(8, 8))
 	w.until(1, "success", func() bool { return w.state(id) == gang.Succeeded })
-	began := w.now
+	startTime := w.now
 	w.reconnectTooOld(keepers[0])
 	w.until(1, "the lane's end", func() bool { return len(w.keepers) == 0 })
-	if took := w.now.Sub(began); took >= w.laneIdle/2 {
+	if took := w.now.Sub(startTime); took >= w.laneIdle/2 {
 		t.Errorf("the lane stayed open for %v", took)
 	}
 }
 
 func TestTooOld_NodeKeepsItsGangAndGetsNoOtherUntilItIsUpgraded(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
-	running, _ := w.running(1, simSpec(4, 4))
+	running, _ := w.startGang(1, simSpec(4, 4))
 	w.send(msg.DriverUp{UUIDs: w.nodes[0].uuids, TooOld: true})
 	if n := w.firstNode(); n.State != client.NodeUnhealthy || n.FailedCheck != string(cluster.CheckVersion) {
 		t.Errorf("the node is %s, with the failed check %q", n.State, n.FailedCheck)

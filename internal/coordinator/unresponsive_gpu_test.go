@@ -11,15 +11,15 @@ import (
 )
 
 // reportUnresponsive sends the inventory of the last member's node, with or without a timeout of GPU 5.
-func (w *world) reportUnresponsive(g *gangs.Gang, is bool) {
+func (w *world) reportUnresponsive(g *gangs.Gang, unresponsive bool) {
 	gpus := w.nodes[w.nodeIndex(g.Members()[len(g.Members())-1].Node)].gpus()
-	gpus[5].Healthy = !is
-	gpus[5].Unresponsive = is
+	gpus[5].Healthy = !unresponsive
+	gpus[5].Unresponsive = unresponsive
 	w.send(msg.Inventory{GPUs: gpus})
 }
 
-// onUnresponsiveGPU runs a gang of two members beside a free node.
-func onUnresponsiveGPU(t *testing.T, noProtocol bool) (*world, *gangs.Gang) {
+// unresponsiveGPUWorld runs a gang of two members on a cluster of three nodes, and reports one of its GPUs as unresponsive.
+func unresponsiveGPUWorld(t *testing.T, noProtocol bool) (*world, *gangs.Gang) {
 	w := readyWorld(t, 1, 3, 3)
 	w.noProtocol = noProtocol
 	g := w.core.gangs.Get(w.startLongRun(simSpec(16, 8)))
@@ -38,26 +38,26 @@ func (w *world) wantGPUBlamed(g *gangs.Gang) {
 	}
 	w.until(3, "the second attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
 	if g.Failures() != 0 {
-		w.t.Errorf("it spent %d retries", g.Failures())
+		w.t.Errorf("the gang spent %d retries", g.Failures())
 	}
 }
 
 func TestUnresponsiveGPU_RequeuesAGangWithoutProgressReports(t *testing.T) {
-	w, g := onUnresponsiveGPU(t, true)
+	w, g := unresponsiveGPUWorld(t, true)
 	w.elapse(unresponsiveLimit - time.Minute)
 	w.reportUnresponsive(g, false)
 	w.reportUnresponsive(g, true)
 	w.elapse(unresponsiveLimit - time.Minute)
 	if g.State() != gang.Running {
-		t.Fatalf("an answer did not restart the limit: %s", g.Why())
+		t.Fatalf("a response from the GPU did not reset the time limit: %s", g.Why())
 	}
 	w.reportUnresponsive(g, true)
 	w.elapse(time.Minute)
 	w.wantGPUBlamed(g)
 }
 
-func TestUnresponsiveGPU_SparesAGangUntilItStalls(t *testing.T) {
-	w, g := onUnresponsiveGPU(t, false)
+func TestUnresponsiveGPU_StopsAGangOnlyOnceItStalls(t *testing.T) {
+	w, g := unresponsiveGPUWorld(t, false)
 	for step := 101; step <= 103; step++ {
 		w.reportRankSteps(g.ID(), step, 1000, unchanged)
 		w.elapse(unresponsiveLimit + time.Minute)
@@ -72,7 +72,7 @@ func TestUnresponsiveGPU_SparesAGangUntilItStalls(t *testing.T) {
 }
 
 func TestUnresponsiveGPU_ExplainsAPeersCrash(t *testing.T) {
-	w, g := onUnresponsiveGPU(t, false)
+	w, g := unresponsiveGPUWorld(t, false)
 	w.send(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "SIGABRT"})
 	w.wantGPUBlamed(g)
 }

@@ -18,8 +18,8 @@ func (w *world) update(id gang.ID, u gang.Update) error {
 
 func TestUpdate_TierOfQueuedGangs(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: time.Hour}}})
-	running, _ := w.running(2, tiered("background", 24, 8))
-	spec := tiered("background", 24, 8)
+	running, _ := w.startGang(2, tierSpec("background", 24, 8))
+	spec := tierSpec("background", 24, 8)
 	spec.Array = "0-1"
 	spec.MaxRun = 2 * time.Hour
 	elements := w.trySubmit(spec).Statuses
@@ -30,7 +30,7 @@ func TestUpdate_TierOfQueuedGangs(t *testing.T) {
 		}
 	}
 	if err := w.update(running, gang.Update{Tier: "production"}); !errors.Is(err, gang.ErrNotWaiting) {
-		t.Errorf("the tier of a running gang: %v", err)
+		t.Errorf("changing the tier of a running gang returned %v, want ErrNotWaiting", err)
 	}
 	w.must(w.update(array, gang.Update{Tier: "production", MaxRun: new(time.Duration(0))}))
 	w.await(elements[0].ID, gang.Running) // by preemption
@@ -45,14 +45,14 @@ func TestUpdate_TakesTheNewTiersDefaultAndCountsAsASubmission(t *testing.T) {
 		Tiers:    map[string]policy.Tier{"production": {MaxRun: time.Hour}, "background": {MaxRun: 9 * time.Hour}},
 		Defaults: policy.Tenant{SubmissionsPerMinute: 3},
 	})
-	w.running(2, simSpec(24, 8))
-	id := w.submit(tiered("background", 24, 8))
+	w.startGang(2, simSpec(24, 8))
+	id := w.submit(tierSpec("background", 24, 8))
 	w.must(w.update(id, gang.Update{Tier: "production"}))
 	if w.core.View().Gang(id).Spec.MaxRun != time.Hour {
 		t.Errorf("max_run is %s", w.core.View().Gang(id).Spec.MaxRun)
 	}
 	if err := w.update(id, gang.Update{Tier: "background"}); !errors.As(err, new(*gang.RateLimitError)) {
-		t.Errorf("the fourth request: %v", err)
+		t.Errorf("the fourth request returned %v, want a RateLimitError", err)
 	}
 }
 
@@ -60,10 +60,10 @@ func TestUpdate_MaxRunOfARunningGang(t *testing.T) {
 	w := policyWorld(t, policy.Rules{})
 	spec := simSpec(8, 8)
 	spec.MaxRun = 10 * time.Second
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.tickFor(5 * time.Second)
 	if err := w.update(id, gang.Update{MaxRun: new(time.Second)}); !errors.As(err, new(*gang.RefusedError)) {
-		t.Errorf("a max_run that has passed: %v", err)
+		t.Errorf("setting a max_run that has passed returned %v, want a refusal", err)
 	}
 	w.must(w.update(id, gang.Update{MaxRun: new(30 * time.Second)}))
 	if keepers[0].maxRun != 30*time.Second {
@@ -76,18 +76,18 @@ func TestUpdate_MaxRunOfARunningGang(t *testing.T) {
 		t.Errorf("keeper %s, gang %s", keepers[0].maxRun, fmt.Sprint(r))
 	}
 	if err := w.update(id, gang.Update{MaxRun: new(time.Hour)}); !errors.Is(err, gang.ErrTerminal) {
-		t.Errorf("a finished gang: %v", err)
+		t.Errorf("updating a finished gang returned %v, want ErrTerminal", err)
 	}
 }
 
-func TestUpdate_EstimateKeepsEarlierRights(t *testing.T) {
+func TestUpdate_EstimateDoesNotApplyNewerLimits(t *testing.T) {
 	w := policyWorld(t, policy.Rules{})
-	id, _ := w.running(2, simSpec(8, 8))
+	id, _ := w.startGang(2, simSpec(8, 8))
 	w.setPolicy(policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: time.Minute}}})
 	w.must(w.update(id, gang.Update{Estimate: new(5 * time.Hour)}))
 	w.send(msg.Tick{})
 	o := w.core.View().Explain(id)
-	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, 5*time.Hour) || o.Spec.MaxRun != 0 {
+	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !isAbout(run, 5*time.Hour) || o.Spec.MaxRun != 0 {
 		t.Errorf("expected run time %s, max_run %s", run, o.Spec.MaxRun)
 	}
 }

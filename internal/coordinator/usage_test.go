@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func TestCostKeepsThePriceAtPlacement(t *testing.T) {
-	w := withPools(t, onDemandPool())
-	w.deliver("demand", 1)
+func TestCost_KeepsThePriceAtPlacement(t *testing.T) {
+	w := poolWorld(t, onDemandPool())
+	w.addNodes("demand", 1)
 	id := w.submit(simSpec(4, 4))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	w.now = w.now.Add(time.Second)
@@ -30,8 +30,8 @@ func TestCostKeepsThePriceAtPlacement(t *testing.T) {
 	}
 }
 
-func TestUsageCountsAMemberThatFinishesEarlyOnce(t *testing.T) {
-	w, id, _ := runningOn(t, "demand")
+func TestUsage_CountsAMemberThatFinishesEarlyOnce(t *testing.T) {
+	w, id, _ := runningOnClass(t, "demand")
 	w.now = w.now.Add(time.Second)
 	w.send(msg.Tick{})
 	before, err := w.core.View().Usage().Report(ganginfo.UsageQuery{})

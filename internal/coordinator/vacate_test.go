@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// stopOrders steps the core, and returns the time limits of its yields and the number of its cancels.
-// The keepers get none of them.
+// stopOrders steps the core with an input, and returns the time limits of the resulting yield orders and the number
+// of cancel orders. It does not deliver the orders to the keepers.
 func (w *world) stopOrders(in msg.Input) (yields []time.Duration, cancels int) {
 	out := w.core.Step(w.now, in)
 	for _, b := range out.Batches {
@@ -33,19 +33,19 @@ func (w *world) cancelRequest(id gang.ID) msg.Input {
 }
 
 func refusalBy(k *simKeeper) msg.Input {
-	return msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: "bad_params", Message: "too long", Refusal: true}
+	return msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: k.firstRank, Class: "bad_params", Message: "too long", Refusal: true}
 }
 
 // nextIsWarm reports whether another gang of two members runs in the given lanes.
 func (w *world) nextIsWarm(keepers []*simKeeper) bool {
-	_, next := w.running(2, simSpec(16, 8))
+	_, next := w.startGang(2, simSpec(16, 8))
 	return slices.Contains(keepers, next[0]) && slices.Contains(keepers, next[1])
 }
 
 func runningPair(t *testing.T) (*world, gang.ID, []*simKeeper) {
 	w := modelWorld(t, 2)
 	w.runSteps = 1000
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	return w, id, keepers
 }
 
@@ -73,12 +73,12 @@ func TestVacate_ExitAfterRefusalSpendsNoRetry(t *testing.T) {
 		k := keepers[0]
 		w.send(refusalBy(k))
 		w.await(id, gang.Failed)
-		next, _ := w.running(2, simSpec(16, 8))
+		next, _ := w.startGang(2, simSpec(16, 8))
 		g := w.core.gangs.Get(next)
 		if want == failure.RunnerFailed {
-			w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: msg.RankStep{Rank: k.first, I: 1}})
+			w.send(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: msg.RankStep{Rank: k.firstRank, I: 1}})
 		}
-		w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first})
+		w.send(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.firstRank})
 		if g.Failure() != want || g.Failures() != retries {
 			t.Errorf("failure %q, %d retries; want %q", g.Failure(), g.Failures(), want)
 		}
@@ -138,7 +138,7 @@ func TestVacate_CancelKillsWhereItCannotYield(t *testing.T) {
 		spec := simSpec(8, 8)
 		w.runSteps = 1000
 		prepare(w, &spec)
-		id, _ := w.running(2, spec)
+		id, _ := w.startGang(2, spec)
 		if yields, cancels := w.stopOrders(w.cancelRequest(id)); len(yields) > 0 || cancels != 1 {
 			t.Errorf("%s: yields %v, %d cancels", name, yields, cancels)
 		}
@@ -153,7 +153,7 @@ func TestVacate_CancelAtTheBarrierKeepsReadyLanes(t *testing.T) {
 	w.await(id, gang.Launching)
 	w.send(w.cancelRequest(id))
 	w.await(id, gang.Cancelled)
-	if _, next := w.running(2, simSpec(8, 8)); next[0] != warm {
+	if _, next := w.startGang(2, simSpec(8, 8)); next[0] != warm {
 		t.Errorf("the next gang runs in %s, want %s", next[0].lane, warm.lane)
 	}
 }
@@ -164,7 +164,7 @@ func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
 	w.slowPrefetch = true
 	spec := checkpointedSpec("production", 8, 8)
 	spec.Checkpoint.Every = time.Second
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	g := w.core.gangs.Get(id)
 	k := keepers[0]
 	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
@@ -172,7 +172,7 @@ func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
 	w.until(2, "the download", func() bool { return g.Attempt() == 2 && g.Lanes()[0].Prefetching() })
 	w.send(w.cancelRequest(id))
 	w.await(id, gang.Cancelled)
-	if _, next := w.running(2, simSpec(8, 8)); next[0] != k {
+	if _, next := w.startGang(2, simSpec(8, 8)); next[0] != k {
 		t.Errorf("the next gang runs in %s, want %s", next[0].lane, k.lane)
 	}
 }
@@ -182,7 +182,7 @@ func TestVacate_MaxRunKeepsLanesWarm(t *testing.T) {
 	spec := simSpec(16, 8)
 	w.runSteps = 1000
 	spec.MaxRun = 2 * time.Second
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.await(id, gang.Failed)
 	if !w.nextIsWarm(keepers) {
 		t.Error("the next gang opened new lanes")
@@ -196,7 +196,7 @@ func TestVacate_ALaneThatDiedIdleSpendsNoRetry(t *testing.T) {
 		spec.InfraRetries = 0
 		w.await(w.submit(spec), gang.Succeeded)
 		k := w.keepersInOrder()[0]
-		delete(w.keepers, k.lane) // it is killing its engine, which the leader does not know yet
+		delete(w.keepers, k.lane) // the keeper is killing its inference engine, which the leader does not know yet
 		g := w.core.gangs.Get(w.submit(spec))
 		w.await(g.ID(), gang.Launching)
 		if dispatched {

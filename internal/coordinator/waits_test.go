@@ -48,7 +48,7 @@ func (w *world) queuedGangs() (sum int) {
 	return sum
 }
 
-func TestWaits_OwnersAndDependenciesAreExcused(t *testing.T) {
+func TestWaits_HeldAndDependentGangsAreNotStartable(t *testing.T) {
 	w := endlessWorld(t, 1)
 	ids := w.submitAll(stageSpec("draft", "0-2%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
 	w.send(msg.HoldRequest{ID: ids[2], Held: true})
@@ -66,33 +66,33 @@ func TestWaits_OwnersAndDependenciesAreExcused(t *testing.T) {
 	}
 }
 
-func TestWaits_QuotasAndBudgetsAreExcused(t *testing.T) {
+func TestWaits_GangsOverQuotaOrBudgetAreNotStartable(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Tenants: map[string]policy.Tenant{
 		"poor": {Budget: policy.Budget{Period: policy.Day, Limit: policy.Amount{GPUHours: 0.02}}},
 	}})
 	w.editRules = func(c *scheduler.Config) { c.Tenants = []scheduler.Tenant{{Name: "capped", MaxGPUs: 8}} }
 	w.failOver()
-	w.running(2, ofTenant("capped", simSpec(8, 8)))
-	w.submit(ofTenant("capped", simSpec(8, 8)))
-	poor, _ := w.running(2, ofTenant("poor", simSpec(8, 8)))
+	w.startGang(2, withTenant("capped", simSpec(8, 8)))
+	w.submit(withTenant("capped", simSpec(8, 8)))
+	poor, _ := w.startGang(2, withTenant("poor", simSpec(8, 8)))
 	w.await(poor, gang.Queued)
 	w.wantWaits(reasons{client.WaitQuota: 1, client.WaitBudget: 1}, nil)
 }
 
-func TestWaits_ReservationsAreExcused(t *testing.T) {
+func TestWaits_GangBehindAReservationIsNotStartable(t *testing.T) {
 	w := endlessWorld(t, 2)
-	w.running(2, hourLong("running", 8))
-	w.submit(hourLong("wide", 16))
+	w.startGang(2, hourLongSpec("running", 8))
+	w.submit(hourLongSpec("wide", 16))
 	long := simSpec(8, 8)
 	long.Estimate = 10 * time.Hour
 	w.submit(long)
 	w.wantWaits(reasons{client.WaitCapacity: 1, client.WaitReserved: 1}, nil)
 }
 
-func TestWaits_AMaintenanceWindowIsExcused(t *testing.T) {
+func TestWaits_GangBlockedByMaintenanceIsNotStartable(t *testing.T) {
 	w := readyWorld(t, 301, 1, 1)
 	w.must(w.planWindow("night", "client-0", 30*time.Second, 90*time.Second))
-	w.submit(hourLong("long", 8))
+	w.submit(hourLongSpec("long", 8))
 	w.wantWaits(reasons{client.WaitMaintenance: 1}, nil)
 }
 
@@ -109,10 +109,10 @@ func TestWaits_AGangWithoutATemplateIsStartableWhileItFits(t *testing.T) {
 
 	other := simSpec(8, 8)
 	other.Template = "other"
-	w.running(2, other)
+	w.startGang(2, other)
 	w.wantWaits(both, reasons{client.WaitTemplateUnavailable: 1})
 
-	w.running(2, other)
+	w.startGang(2, other)
 	w.wantWaits(both, nil)
 }
 
@@ -137,10 +137,11 @@ func TestWaits_AGangThatWaitsForALostWriterIsStartable(t *testing.T) {
 	w.wantWaits(reasons{client.WaitHeld: 1}, nil)
 }
 
-// Release 0.4 told the engine to hold every gang after a cancel. No rule does that now, so the test does.
+// Release 0.4 told the engine to hold every gang after a cancel. No rule causes such an unexplained hold, so the test
+// sends one itself.
 func TestWaits_AHoldWithoutAKnownCauseIsStartable(t *testing.T) {
 	w := endlessWorld(t, 1)
-	first, _ := w.running(2, simSpec(8, 8))
+	first, _ := w.startGang(2, simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
 	w.must(w.core.engine.Send(scheduler.Hold{ID: id, Held: true}))
 	w.send(msg.Tick{})
@@ -162,7 +163,7 @@ func TestWaits_FollowAGangThroughARestart(t *testing.T) {
 	launching := reasons{client.WaitCode(gang.Launching): 1}
 	w.wantWaits(launching, launching)
 
-	w.until(2, "its keeper", func() bool { return g.Times().Admitted != 0 })
+	w.until(2, "the gang's keeper", func() bool { return g.Times().Admitted != 0 })
 	w.wantWaits(launching, nil) // it is loading
 	w.await(id, gang.Running)
 	w.wantWaits(nil, nil)
@@ -174,7 +175,7 @@ func TestWaits_FollowAGangThroughARestart(t *testing.T) {
 
 func TestWaits_AreCountedWhileALeaderReconciles(t *testing.T) {
 	w := endlessWorld(t, 1)
-	w.running(2, simSpec(8, 8))
+	w.startGang(2, simSpec(8, 8))
 	w.submit(simSpec(8, 8))
 	w.send(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true})
 	w.restart(2)

@@ -22,9 +22,10 @@ func modelWorld(t *testing.T, nodes int, models ...scheduler.Model) *world {
 	return w
 }
 
+// failOver starts a new term, and waits until the new leader schedules.
 func (w *world) failOver() {
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(2, "the leader schedules", func() bool { return w.core.step.Deciding() })
 }
 
 // startCold runs a gang of one member whose lane loads for testLoad.
@@ -41,28 +42,28 @@ func (w *world) await(id gang.ID, state gang.State) {
 	w.until(2, string(state), func() bool { return w.state(id) == state })
 }
 
-// about reports whether got matches want, allowing for the world's random message delays.
-func about(got, want time.Duration) bool { return got >= want && got <= want+2*time.Second }
+// isAbout reports whether got matches want, allowing for the world's random message delays.
+func isAbout(got, want time.Duration) bool { return got >= want && got <= want+2*time.Second }
 
-func TestLearnedTimesSurviveFailover(t *testing.T) {
+func TestLearnedTimes_SurviveFailover(t *testing.T) {
 	w := modelWorld(t, 2)
 	w.await(w.startCold(simSpec(8, 8)), gang.Succeeded)
 	for range 2 {
-		id, _ := w.running(2, simSpec(8, 8))
+		id, _ := w.startGang(2, simSpec(8, 8))
 		w.tickFor(5 * time.Second)
 		w.await(id, gang.Succeeded)
 	}
 	w.runSteps = 1000
-	busy, _ := w.running(2, simSpec(8, 8))
+	busy, _ := w.startGang(2, simSpec(8, 8))
 	for _, leader := range []string{"first", "second"} {
 		o := w.core.View().Explain(busy)
-		if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, 5*time.Second) || o.Spec.Estimate != 0 {
+		if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !isAbout(run, 5*time.Second) || o.Spec.Estimate != 0 {
 			t.Errorf("%s leader: expected run time %s, declared estimate %s", leader, run, o.Spec.Estimate)
 		}
 		// A node is free, but the busy lane will be ready sooner.
 		next := w.submit(simSpec(8, 8))
 		reason, _, _ := w.core.engine.Explainer(w.now).Reason(next)
-		if w.core.View().Gang(next).Code != client.WaitWarmLane || !about(time.Duration(reason.SavesMillis)*time.Millisecond, testLoad) {
+		if w.core.View().Gang(next).Code != client.WaitWarmLane || !isAbout(time.Duration(reason.SavesMillis)*time.Millisecond, testLoad) {
 			t.Errorf("%s leader: the next gang is %s: %+v", leader, w.state(next), reason)
 		}
 		w.send(msg.CancelRequest{ID: next, Reply: len(w.answers) + 1})
@@ -70,7 +71,7 @@ func TestLearnedTimesSurviveFailover(t *testing.T) {
 	}
 }
 
-func TestABurstLearnsFromItsFirstRuns(t *testing.T) {
+func TestLearnedTimes_ApplyToGangsAlreadyQueued(t *testing.T) {
 	w := modelWorld(t, 1)
 	var last gang.ID
 	for range 10 {
@@ -78,12 +79,12 @@ func TestABurstLearnsFromItsFirstRuns(t *testing.T) {
 	}
 	w.await(last, gang.Running)
 	o := w.core.View().Explain(last)
-	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, time.Second) || len(w.manifest) < 8 {
+	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !isAbout(run, time.Second) || len(w.manifest) < 8 {
 		t.Errorf("expected run time %s, after %d other gangs", run, len(w.manifest))
 	}
 }
 
-func TestConfiguredLoadTakesPrecedence(t *testing.T) {
+func TestConfiguredLoad_TakesPrecedence(t *testing.T) {
 	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", Load: time.Minute})
 	w.startCold(simSpec(8, 8))
 	if w.core.engine.Load("ddim") != time.Minute {
@@ -91,7 +92,7 @@ func TestConfiguredLoadTakesPrecedence(t *testing.T) {
 	}
 }
 
-func TestPlainProgramsHaveNoLoadTime(t *testing.T) {
+func TestPlainPrograms_HaveNoLoadTime(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.noProtocol = true
 	w.startCold(simSpec(8, 8))
@@ -100,10 +101,10 @@ func TestPlainProgramsHaveNoLoadTime(t *testing.T) {
 	}
 }
 
-func TestCheckpointTimesAreLearned(t *testing.T) {
+func TestCheckpointTimes_AreLearned(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.runSteps = 1000
-	id, _ := w.running(2, checkpointedSpec("background", 8, 8))
+	id, _ := w.startGang(2, checkpointedSpec("background", 8, 8))
 	g := w.core.gangs.Get(id)
 	learned := func() *gang.Checkpoint {
 		spec := *g.Spec()
@@ -113,7 +114,7 @@ func TestCheckpointTimesAreLearned(t *testing.T) {
 	w.until(2, "a commit", func() bool { return w.saving[g.Run()].commit != nil })
 	w.tickFor(3 * time.Second)
 	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
-	if cost := learned().Cost; !about(cost, 3*time.Second) {
+	if cost := learned().Cost; !isAbout(cost, 3*time.Second) {
 		t.Errorf("cost is %s", cost)
 	}
 	w.submit(simSpec(8, 8))
@@ -121,12 +122,12 @@ func TestCheckpointTimesAreLearned(t *testing.T) {
 	w.tickFor(7 * time.Second)
 	w.until(2, "a step", func() bool { return g.FastestStep() > 0 })
 	w.failOver()
-	if !about(learned().Restore, 7*time.Second) {
+	if !isAbout(learned().Restore, 7*time.Second) {
 		t.Errorf("restore time is %s", learned().Restore)
 	}
 }
 
-func TestMinWarmLanesOutliveLaneIdle(t *testing.T) {
+func TestMinWarm_LanesOutliveLaneIdle(t *testing.T) {
 	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 2})
 	w.await(w.submit(simSpec(24, 8)), gang.Succeeded)
 	for range 2 {
@@ -146,14 +147,14 @@ func TestMinWarmLanesOutliveLaneIdle(t *testing.T) {
 	w.until(2, "no lane is left", func() bool { return len(w.keepers) == 0 })
 }
 
-func TestHardPreemptionKeepsTheLaneWarm(t *testing.T) {
+func TestHardPreemption_KeepsTheLaneWarm(t *testing.T) {
 	w := modelWorld(t, 1)
 	spec := simSpec(8, 8)
 	spec.Tier = "background"
 	victim := w.startCold(spec)
 	w.until(2, "a step", func() bool { return w.core.gangs.Get(victim).FastestStep() > 0 })
 	w.tickFor(10 * time.Second)
-	urgent, _ := w.running(2, simSpec(8, 8))
+	urgent, _ := w.startGang(2, simSpec(8, 8))
 	w.tickFor(22 * time.Second)
 	w.await(victim, gang.Succeeded)
 	stopped := w.core.gangs.Get(victim).Attempts()[0]
@@ -167,7 +168,7 @@ func TestHardPreemptionKeepsTheLaneWarm(t *testing.T) {
 	if math.Abs(s.Goodput-0.5) > 0.05 {
 		t.Errorf("goodput is %.2f, want 0.5", s.Goodput)
 	}
-	if b := s.Tiers[2]; b.Attempts != 2 || b.WarmAttempts != 1 || !about(time.Duration(b.FirstStepMillis)*time.Millisecond, testLoad) {
+	if b := s.Tiers[2]; b.Attempts != 2 || b.WarmAttempts != 1 || !isAbout(time.Duration(b.FirstStepMillis)*time.Millisecond, testLoad) {
 		t.Errorf("background tier: %+v", b)
 	}
 }

@@ -26,8 +26,9 @@ func (w *world) submitWarmups(a msg.SubmitWarmups) {
 	w.post("warm-ups", msg.WarmupsSubmitted{Model: a.Spec.Model})
 }
 
-// declare simulates the registry. It has both versions of ddim, unless current is empty.
-func (w *world) declare(current string, warming ...catalog.WarmTarget) {
+// declareModels simulates the registry's declaration to the core. The registry has both versions of the model ddim,
+// unless current is empty.
+func (w *world) declareModels(current string, warming ...catalog.WarmTarget) {
 	d := catalog.Declaration{Warming: warming}
 	if current != "" {
 		d.Models = []catalog.Model{{Name: "ddim", Current: current, Versions: []catalog.Version{{Digest: digestA}, {Digest: digestB}}}}
@@ -37,7 +38,7 @@ func (w *world) declare(current string, warming ...catalog.WarmTarget) {
 
 func minWarmWorld(t *testing.T, nodes, minWarm int) *world {
 	w := modelWorld(t, nodes, scheduler.Model{Name: "ddim", MinWarm: minWarm})
-	w.declare("")
+	w.declareModels("")
 	return w
 }
 
@@ -58,8 +59,8 @@ type laneKind struct {
 	gpus  int
 }
 
-// settlesAt checks the lanes that outlast lane_idle.
-func (w *world) settlesAt(want map[laneKind]int) {
+// wantWarmLanes checks which lanes are still loaded after lane_idle has passed.
+func (w *world) wantWarmLanes(want map[laneKind]int) {
 	w.t.Helper()
 	w.runFor(w.laneIdle + 2*warmups.MinWarmInterval)
 	got := make(map[laneKind]int)
@@ -92,8 +93,8 @@ func TestMinWarm_OpensLanesThatOtherGangsReuse(t *testing.T) {
 	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 3})
 	w.runAll("ddim", simSpec(8, 8))
 	w.failOver()
-	w.declare("")
-	w.settlesAt(map[laneKind]int{{"ddim", 8}: 3})
+	w.declareModels("")
+	w.wantWarmLanes(map[laneKind]int{{"ddim", 8}: 3})
 	id := w.submit(simSpec(24, 8))
 	if opened := len(w.warmupsIn(gang.Succeeded)); opened != 2 || !w.state(id).Placed() || w.core.lanes.Count() != 3 {
 		t.Errorf("after %d warm-ups the gang is %s, with %d lanes", opened, w.state(id), w.core.lanes.Count())
@@ -107,23 +108,23 @@ func TestMinWarm_FollowsAReload(t *testing.T) {
 		rules := w.core.cfg.Rules
 		rules.Models = []scheduler.Model{{Name: "ddim", MinWarm: lanes}}
 		w.send(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
-		w.settlesAt(map[laneKind]int{{"ddim", 8}: lanes})
+		w.wantWarmLanes(map[laneKind]int{{"ddim", 8}: lanes})
 	}
 }
 
-func TestMinWarm_IgnoresAnOddGang(t *testing.T) {
+func TestMinWarm_IgnoresAGangOfUnusualSize(t *testing.T) {
 	w := minWarmWorld(t, 3, 2)
 	w.runAll("ddim", simSpec(8, 8), simSpec(8, 8), simSpec(1, 1))
-	w.settlesAt(map[laneKind]int{{"ddim", 8}: 2})
+	w.wantWarmLanes(map[laneKind]int{{"ddim", 8}: 2})
 }
 
-func TestMinWarm_KeepsItsLanesIfOnlyAnOddGangIsKnown(t *testing.T) {
+func TestMinWarm_KeepsItsLanesIfOnlyAnUnusualSizeIsKnown(t *testing.T) {
 	w := minWarmWorld(t, 3, 2)
 	w.maxFinished = 1
 	w.runAll("ddim", simSpec(16, 8), simSpec(1, 1))
 	w.failOver()
 	w.until(2, "the archiving", func() bool { return len(w.core.gangs.All()) == 1 })
-	w.declare("")
+	w.declareModels("")
 	w.runFor(2 * warmups.MinWarmInterval)
 	if len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.Count() != 3 {
 		t.Errorf("%d lanes are open, want the 3 of the gangs", w.core.lanes.Count())
@@ -132,16 +133,16 @@ func TestMinWarm_KeepsItsLanesIfOnlyAnOddGangIsKnown(t *testing.T) {
 
 func TestMinWarm_FollowsAPromotionAndExplicitVersions(t *testing.T) {
 	w := minWarmWorld(t, 2, 1)
-	w.declare(digestA)
+	w.declareModels(digestA)
 	w.runAll(versionA, simSpec(8, 8), simSpec(8, 8))
 	w.runAll(versionB, simSpec(8, 8))
-	w.settlesAt(map[laneKind]int{{versionA, 8}: 1})
-	w.declare(digestB)
-	w.settlesAt(map[laneKind]int{{versionB, 8}: 1})
+	w.wantWarmLanes(map[laneKind]int{{versionA, 8}: 1})
+	w.declareModels(digestB)
+	w.wantWarmLanes(map[laneKind]int{{versionB, 8}: 1})
 	for range warmups.VersionStreak {
 		w.runAll(versionA, simSpec(8, 8))
 	}
-	w.settlesAt(map[laneKind]int{{versionA, 8}: 1})
+	w.wantWarmLanes(map[laneKind]int{{versionA, 8}: 1})
 }
 
 func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
@@ -163,7 +164,7 @@ func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
 			spec.Checkpoint = c.checkpoint
 			w.runAll("ddim", spec)
 			if c.rollout {
-				w.declare(digestA, rolloutOf(versionB, 3))
+				w.declareModels(digestA, rolloutOf(versionB, 3))
 			}
 			w.runFor(3 * warmups.MinWarmInterval)
 			if w.core.lanes.Count() != c.lanes {
@@ -175,7 +176,7 @@ func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
 
 func TestWarmups_EndWithTheirRolloutAcrossAFailover(t *testing.T) {
 	w := minWarmWorld(t, 1, 0)
-	w.declare(digestA, rolloutOf(versionB, 3))
+	w.declareModels(digestA, rolloutOf(versionB, 3))
 	want := catalog.Warmth{Ready: 1, Pending: 2}
 	w.until(2, "one lane", func() bool { return w.core.View().Warmth(versionB) == want })
 	w.failOver()
@@ -183,9 +184,9 @@ func TestWarmups_EndWithTheirRolloutAcrossAFailover(t *testing.T) {
 	if len(w.warmupsIn(gang.Queued)) != 2 {
 		t.Fatal("the warm-ups did not wait for the registry")
 	}
-	w.declare(digestA)
+	w.declareModels(digestA)
 	w.until(2, "the cancellation", func() bool { return len(w.warmupsIn(gang.Cancelled)) == 2 })
-	w.declare(digestA, rolloutOf(versionB, 3))
+	w.declareModels(digestA, rolloutOf(versionB, 3))
 	w.runFor(2 * warmups.Interval)
 	if w.core.View().Warmth(versionB) != want {
 		t.Errorf("a new rollout has %+v, want %+v", w.core.View().Warmth(versionB), want)
@@ -194,11 +195,11 @@ func TestWarmups_EndWithTheirRolloutAcrossAFailover(t *testing.T) {
 
 func TestWarmups_BackOffAfterAUsersCancel(t *testing.T) {
 	w := minWarmWorld(t, 1, 0)
-	w.declare(digestA, rolloutOf(versionB, 2))
+	w.declareModels(digestA, rolloutOf(versionB, 2))
 	w.until(2, "a queued warm-up", func() bool { return len(w.warmupsIn(gang.Queued)) == 1 })
 	w.send(msg.CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
 	w.failOver()
-	w.declare(digestA, rolloutOf(versionB, 2))
+	w.declareModels(digestA, rolloutOf(versionB, 2))
 	w.runFor(warmups.Backoff / 2)
 	if len(w.warmupsIn(gang.Queued)) != 0 || w.core.View().Warmth(versionB).Failure == "" {
 		t.Errorf("during the back-off: %+v", w.core.View().Warmth(versionB))

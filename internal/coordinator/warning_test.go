@@ -25,7 +25,7 @@ func TestRunnerWarning_NamesTheGPUAndStopsNothing(t *testing.T) {
 	got := reported(g.Run(), 11)
 	for _, want := range []string{g.Lanes()[1].UUIDs()[3], "block 7", "WarningMeasured"} {
 		if !strings.Contains(got, want) {
-			t.Errorf("no %q in:\n%s", want, got)
+			t.Errorf("the actions do not mention %q:\n%s", want, got)
 		}
 	}
 	if got := reported(g.Run(), 99); !strings.Contains(got, "block 7") || strings.Contains(got, "gpus") {
@@ -41,7 +41,7 @@ func TestRunnerWarning_NamesTheGPUAndStopsNothing(t *testing.T) {
 
 func TestAmbiguousResume_StaysInTheStatus(t *testing.T) {
 	w := readyWorld(t, 405, 2, 2)
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	for _, k := range keepers {
 		w.send(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: msg.ClassAmbiguousResume, Message: "set per_rank"})
 	}
@@ -55,23 +55,23 @@ func TestAmbiguousResume_StaysInTheStatus(t *testing.T) {
 func TestRunnerWarning_DoubtsAboutTheResultStayInTheStatus(t *testing.T) {
 	for class, want := range map[string]string{"assumed_weights": "push it", "model_changed": "model_changed", "corrupt": "corrupt", "custom": ""} {
 		w := readyWorld(t, 405, 2, 2)
-		id, keepers := w.running(2, simSpec(8, 8))
+		id, keepers := w.startGang(2, simSpec(8, 8))
 		w.send(msg.KeeperWarning{Keeper: keepers[0].id(), Run: keepers[0].run, Class: class, Message: "push it"})
-		w.succeedsIn(id, 1)
+		w.wantSuccessInAttempt(id, 1)
 		if got := w.core.View().Gang(id).OutputWarning; !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: the warning is %q", class, got)
 		}
 	}
 }
 
-func TestRunnerWarning_NoticesAreKeptOnceAndCastNoDoubt(t *testing.T) {
+func TestRunnerWarning_NoticesAreStoredOnceWithoutOutputWarning(t *testing.T) {
 	w := readyWorld(t, 405, 2, 2)
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	for _, k := range keepers {
 		w.send(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "prompt_truncated", Message: "128 tokens"})
 		w.send(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "input_ignored", Message: "negative_prompt"})
 	}
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 	w.failOver()
 
 	got := w.core.View().Gang(id)

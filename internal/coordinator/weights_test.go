@@ -33,8 +33,8 @@ func unusableWeights(l *lanes.Lane, run msg.Run) msg.KeeperError {
 	return msg.KeeperError{Keeper: l.Keeper(), Run: run, Class: weights.ErrorClass, Retryable: true, Message: "modified"}
 }
 
-// expectRepair checks that the attempt spent no retry, and that every node verifies its copy.
-func (w *world) expectRepair(g *gangs.Gang) {
+// wantRepair checks that the attempt spent no retry, and that every node verifies its copy.
+func (w *world) wantRepair(g *gangs.Gang) {
 	w.t.Helper()
 	if g.Failure() != failure.WeightsUnusable || g.Failures() != 0 {
 		w.t.Errorf("the attempt ended with %q, and spent %d retries", g.Failure(), g.Failures())
@@ -46,15 +46,15 @@ func (w *world) expectRepair(g *gangs.Gang) {
 	}
 }
 
-func TestModifiedWeightsInAReusedLaneSpendNoRetry(t *testing.T) {
+func TestModifiedWeights_InAReusedLaneSpendNoRetry(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
 	w.await(w.submit(spec), gang.Succeeded)
 	g := w.core.gangs.Get(w.submit(spec))
 	w.send(unusableWeights(g.Lanes()[0], g.Run()))
-	w.expectRepair(g)
+	w.wantRepair(g)
 }
 
-func TestEveryMemberWithModifiedWeightsIsRepaired(t *testing.T) {
+func TestModifiedWeights_AreRepairedOnEveryMember(t *testing.T) {
 	w, spec := pinnedWorld(t, 2)
 	g := w.core.gangs.Get(w.submit(spec))
 	for _, l := range g.Lanes() {
@@ -63,13 +63,13 @@ func TestEveryMemberWithModifiedWeightsIsRepaired(t *testing.T) {
 	for _, l := range g.Lanes() {
 		w.send(unusableWeights(l, g.Run()))
 	}
-	w.expectRepair(g)
+	w.wantRepair(g)
 }
 
-func TestWeightsDiscardedDuringARunSpendNoRetry(t *testing.T) {
+func TestDiscardedWeights_DuringARunSpendNoRetry(t *testing.T) {
 	for _, peerFirst := range []bool{false, true} {
 		w, spec := pinnedWorld(t, 2)
-		id, _ := w.running(2, spec)
+		id, _ := w.startGang(2, spec)
 		g := w.core.gangs.Get(id)
 		if peerFirst {
 			w.send(msg.KeeperError{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Class: msg.ClassPeerLost, Retryable: true})
@@ -77,11 +77,11 @@ func TestWeightsDiscardedDuringARunSpendNoRetry(t *testing.T) {
 		for _, l := range g.Lanes() {
 			w.send(unusableWeights(l, g.Run()))
 		}
-		w.expectRepair(g)
+		w.wantRepair(g)
 	}
 }
 
-func TestAnIdleLaneWithDiscardedWeightsIsClosed(t *testing.T) {
+func TestDiscardedWeights_CloseAnIdleLane(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
 	id := w.submit(spec)
 	w.await(id, gang.Succeeded)
@@ -117,12 +117,12 @@ func TestWeights_AreDownloadedElsewhereForAGangThatRefusesItsNode(t *testing.T) 
 func TestUnmatchedGang_ReportsConstraintBeforeDownload(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
 	w.send(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
-	w.inDatacenters("here")
+	w.setDatacenters("here")
 	template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("not-here"))}
 	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
 	w.must(w.answers[1].Err)
 	s := w.answers[1].Statuses[0]
 	if s.Code != client.WaitConstraint || !mentions(s.Reason, "not-here") || mentions(s.Reason, "on disk") {
-		t.Errorf("it is accepted with the code %q: %s", s.Code, s.Reason)
+		t.Errorf("the gang is accepted with the code %q: %s", s.Code, s.Reason)
 	}
 }

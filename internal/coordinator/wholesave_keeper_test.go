@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// saveKeeper connects a real savedir.Node to the core, as a keeper's collection does.
+// saveKeeper connects a real savedir.Node to the core, as the code that collects checkpoints in a real keeper does.
 type saveKeeper struct {
 	*simKeeper
 	disk *memDisk
@@ -25,7 +25,8 @@ type saveKeeper struct {
 	reported   savedir.Status
 	answer     msg.Input
 	progressAt time.Time
-	// uploadedAt and returnsAt are when the current upload and loss of contact end, if any.
+	// uploadedAt is when the current upload ends, and returnsAt is when the current loss of contact ends. Each is
+	// zero if there is none.
 	uploadedAt, returnsAt time.Time
 }
 
@@ -42,16 +43,16 @@ func (c *saveCase) restore(member int, trees []checkpoint.Tree) (*memDisk, saved
 	return disk, m, plan
 }
 
-func (c *saveCase) newKeeper(member int, of *simKeeper, trees []checkpoint.Tree) *saveKeeper {
+func (c *saveCase) newKeeper(member int, base *simKeeper, trees []checkpoint.Tree) *saveKeeper {
 	disk, m, plan := c.restore(member, trees)
 	dir, err := m.Track(member, disk, plan, false)
 	c.must(err)
-	return &saveKeeper{simKeeper: of, disk: disk, node: savedir.Node{Member: m, Dirs: []*savedir.Dir{dir}, Started: c.now}}
+	return &saveKeeper{simKeeper: base, disk: disk, node: savedir.Node{Member: m, Dirs: []*savedir.Dir{dir}, Started: c.now}}
 }
 
-func (c *saveCase) handleOrder(of *simKeeper, a msg.SaveRun) {
+func (c *saveCase) handleOrder(base *simKeeper, a msg.SaveRun) {
 	c.followAttempt()
-	k := c.members[of.first/8]
+	k := c.members[base.firstRank/8]
 	switch repeated := a.Step == k.order.Step && k.term == c.fence; {
 	case repeated && a.Collect && !k.order.Collect:
 		k.order = a
@@ -71,7 +72,7 @@ func (c *saveCase) handleOrder(of *simKeeper, a msg.SaveRun) {
 
 func (c *saveCase) answer(k *saveKeeper, in msg.Input) {
 	k.answer = in
-	if in != nil && !k.cut {
+	if in != nil && !k.disconnected {
 		c.post(string(k.lane), in)
 	}
 }
@@ -83,7 +84,7 @@ func (c *saveCase) scan(k *saveKeeper) {
 	if changed || k.stale {
 		found, err := k.node.Scan(c.now, k.disk.isOpen)
 		c.must(err)
-		if found.Files && !k.cut && c.now.Sub(k.progressAt) > 10*time.Second {
+		if found.Files && !k.disconnected && c.now.Sub(k.progressAt) > 10*time.Second {
 			k.progressAt = c.now
 			c.post(string(k.lane), msg.KeeperCheckpointProgress{Keeper: k.id(), Run: k.run})
 		}
@@ -92,7 +93,7 @@ func (c *saveCase) scan(k *saveKeeper) {
 	case !k.uploadedAt.IsZero() && !c.now.Before(k.uploadedAt):
 		saved := msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: k.order.Step}
 		for i := range k.uuids {
-			saved.Shards = append(saved.Shards, msg.Shard{Rank: k.first + i})
+			saved.Shards = append(saved.Shards, msg.Shard{Rank: k.firstRank + i})
 		}
 		k.uploadedAt = time.Time{}
 		c.answer(k, saved)

@@ -22,7 +22,8 @@ type saveProgram struct {
 	// Jitter shortens pauses and lags at random. Stalls makes some of them last up to a minute.
 	Jitter, Stalls bool
 	OnSignal       bool
-	// Markers is how many nodes write markerFile. If only the first does, it waits for the others.
+	// Markers is how many nodes write markerFile. If only the first node writes it, that node waits until the others
+	// have saved.
 	Markers int
 }
 
@@ -48,7 +49,7 @@ func upTo(rng *rand.Rand, d time.Duration) time.Duration {
 }
 
 func generateProgram(rng *rand.Rand) saveProgram {
-	const longest = 8500 * time.Millisecond // with the time to write and to scan, below ten settle times
+	const longest = 8500 * time.Millisecond // plus the time to write and scan, this stays below ten times the settle time
 	p := saveProgram{
 		Files: make([][]string, 1+rng.IntN(4)), Style: anyOf(rng, byRename, byOverwrite, inNewFolder, inNewFiles), Keep: rng.IntN(3),
 		Pause: upTo(rng, anyOf(rng, 0, longest, longest)), Lag: upTo(rng, anyOf(rng, 0, longest, longest)), Gap: 8*time.Second + upTo(rng, 30*time.Second),
@@ -66,7 +67,7 @@ func generateProgram(rng *rand.Rand) saveProgram {
 	}
 	p.Markers = anyOf(rng, 0, 0, 0, 0, 1, len(p.Files))
 	if p.Markers > 0 {
-		p.Pause *= 3 // with markers, no timing is assumed
+		p.Pause *= 3 // with markers, gangd makes no assumption about timing
 	}
 	span := time.Duration(len(names))*(p.Pause+writeTime) + time.Duration(len(p.Files)-1)*p.Lag
 	if rng.IntN(3) == 0 {
@@ -169,7 +170,8 @@ func (p saveProgram) prune(d *memDisk, now time.Time, node, save int) {
 	}
 }
 
-// wholeSave returns the save that a restored directory holds. bests says which saves wrote bestFile.
+// wholeSave returns the number of the save that a restored directory holds, or an error if its files are not one
+// complete save. bests records which saves wrote bestFile.
 func (p saveProgram) wholeSave(d *memDisk, bests []bool) (save int, err error) {
 	for name, f := range d.files {
 		save = max(save, f.save)

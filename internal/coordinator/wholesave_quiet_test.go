@@ -12,14 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// idle runs the keepers and the core, but not the generated program.
-func (c *saveCase) idle(d time.Duration) {
+// runIdle runs the keepers and the core, but not the generated program.
+func (c *saveCase) runIdle(d time.Duration) {
 	for range d / saveTick {
 		c.now = c.now.Add(saveTick)
 		c.deliver(msg.Tick{})
 		c.followAttempt()
 		for _, k := range c.members {
-			if c.alive(k) {
+			if c.isAlive(k) {
 				c.scan(k)
 			}
 		}
@@ -27,8 +27,8 @@ func (c *saveCase) idle(d time.Duration) {
 	}
 }
 
-// runSaves runs a program without a handler, and returns the number of the save that wrote each file on its disk. A
-// save lists its files. "." is a pause of 2 s, and "-NAME" deletes a file.
+// runSaves runs a program without a signal handler, and returns the number of the save that wrote each file on its
+// disk. Each of the saves is a list of file names, in which "." is a pause of 2 s, and "-NAME" deletes a file.
 func runSaves(t *testing.T, gap time.Duration, saves []string) (*saveCase, map[string]int) {
 	c := newSaveCase(t, 1, func(c *saveCase) {
 		c.saveProgram = saveProgram{Files: [][]string{nil}}
@@ -37,11 +37,11 @@ func runSaves(t *testing.T, gap time.Duration, saves []string) (*saveCase, map[s
 	c.until(2, "the start", func() bool { return c.state(c.id) == gang.Running })
 	onDisk := make(map[string]int)
 	for i, files := range saves {
-		c.idle(gap)
+		c.runIdle(gap)
 		for file := range strings.FieldsSeq(files) {
 			switch {
 			case file == ".":
-				c.idle(2 * time.Second)
+				c.runIdle(2 * time.Second)
 			case strings.HasPrefix(file, "-"):
 				c.members[0].disk.remove(c.now, file[1:])
 				delete(onDisk, file[1:])
@@ -73,8 +73,8 @@ func TestStalledSave_IsNotMistakenForAShorterOne(t *testing.T) {
 		stalled string
 		stops   bool
 	}{
-		"it has a new file too":    {"best model", false},
-		"it began with a deletion": {"-model -optimizer model", true},
+		"the stalled save has a new file too":    {"best model", false},
+		"the stalled save began with a deletion": {"-model -optimizer model", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, _ := runSaves(t, 30*time.Second, []string{"model . optimizer", "model . optimizer", c.stalled})
@@ -82,7 +82,7 @@ func TestStalledSave_IsNotMistakenForAShorterOne(t *testing.T) {
 				stop := scheduler.Stop{ID: w.id, Attempt: 1, Cause: scheduler.Spot, By: w.now.Add(time.Minute)}
 				w.transition(func() { w.core.checkpoints.SaveAndStop(w.core.gangs.Get(w.id), stop) })
 			}
-			w.idle(70 * time.Second)
+			w.runIdle(70 * time.Second)
 			if saved := w.newestFiles(t); !maps.Equal(saved, map[string]int{"model": 2, "optimizer": 2}) {
 				t.Errorf("the checkpoint has %v", saved)
 			}
@@ -104,7 +104,7 @@ func TestPreemption_KeepsAQuietDirectory(t *testing.T) {
 			t.Run(fmt.Sprint(name, " after ", gap), func(t *testing.T) {
 				c, onDisk := runSaves(t, gap, saves)
 				g := c.core.gangs.Get(c.id)
-				c.idle(12 * time.Second)
+				c.runIdle(12 * time.Second)
 
 				stop := scheduler.Stop{ID: c.id, Attempt: 1, Cause: scheduler.Spot, By: c.now.Add(time.Minute)}
 				c.transition(func() { c.core.checkpoints.SaveAndStop(g, stop) })
@@ -112,7 +112,7 @@ func TestPreemption_KeepsAQuietDirectory(t *testing.T) {
 					if waited > 3*time.Second {
 						t.Fatal("the preemptor still waits")
 					}
-					c.idle(saveTick)
+					c.runIdle(saveTick)
 				}
 				if saved := c.newestFiles(t); !maps.Equal(saved, onDisk) {
 					t.Errorf("the checkpoint has %v, and the disk %v", saved, onDisk)

@@ -19,7 +19,7 @@ import (
 
 var (
 	saveCases = flag.Uint64("saves.cases", 300, "number of programs that TestWholeSaves generates")
-	saveSeed  = flag.Uint64("saves.seed", 1, "seed of the first")
+	saveSeed  = flag.Uint64("saves.seed", 1, "seed of the first generated program")
 )
 
 const (
@@ -64,6 +64,7 @@ func TestWholeSaves_RestoreWithoutAMarkerShowsItsEvidence(t *testing.T) {
 
 type saveUpload struct{ attempt, step, member int }
 
+// saveCase is one generated program, running as a gang in its own world.
 type saveCase struct {
 	*world
 	saveProgram
@@ -79,13 +80,13 @@ type saveCase struct {
 	// newest is the save in the newest checkpoint.
 	newest int
 
-	// save is the latest save that has started, pending holds its remaining operations, and nextAt is the earliest
-	// time for another.
+	// save is the number of the latest save that has started, and begun counts the saves of all attempts. pending
+	// holds the latest save's remaining operations, and nextAt is the earliest time for another save.
 	save, begun int
 	pending     []diskStep
 	nextAt      time.Time
 	requested   bool
-	bests       []bool // by save
+	bests       []bool // whether each save writes bestFile, indexed by save number
 }
 
 func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
@@ -136,10 +137,10 @@ func (c *saveCase) run() error {
 			return err
 		}
 		for _, k := range c.members {
-			if k.cut && !c.now.Before(k.returnsAt) {
-				c.rejoin(k.simKeeper.node)
+			if k.disconnected && !c.now.Before(k.returnsAt) {
+				c.reconnectNode(k.simKeeper.node)
 			}
-			if c.alive(k) {
+			if c.isAlive(k) {
 				c.scan(k)
 			}
 		}
@@ -166,21 +167,21 @@ func (c *saveCase) deliver(in msg.Input) {
 		admit, admits := a.(msg.AdmitLane)
 		cancels := func(later msg.Action) bool { cancel, is := later.(msg.CancelRun); return is && cancel.To == admit.To }
 		if !admits || !slices.ContainsFunc(out.Actions[i:], cancels) {
-			c.act(a)
+			c.perform(a)
 		}
 	}
 }
 
 // deliverAll takes one message from each source, and lets new lanes become ready.
 func (c *saveCase) deliverAll() {
-	if len(c.mail)+len(c.calls) == 0 && c.state(c.id) != gang.Launching {
+	if len(c.inbox)+len(c.calls) == 0 && c.state(c.id) != gang.Launching {
 		return
 	}
-	for _, source := range step.SortedKeys(c.mail) {
-		in := c.mail[source][0]
-		c.mail[source] = c.mail[source][1:]
-		if len(c.mail[source]) == 0 {
-			delete(c.mail, source)
+	for _, source := range step.SortedKeys(c.inbox) {
+		in := c.inbox[source][0]
+		c.inbox[source] = c.inbox[source][1:]
+		if len(c.inbox[source]) == 0 {
+			delete(c.inbox, source)
 		}
 		c.deliver(in)
 	}
@@ -202,7 +203,7 @@ func (c *saveCase) deliverAll() {
 	}
 }
 
-func (c *saveCase) alive(k *saveKeeper) bool {
+func (c *saveCase) isAlive(k *saveKeeper) bool {
 	return k.state == msg.KeeperBusy && k.run.Attempt == c.attempt && c.keepers[k.lane] != nil
 }
 
@@ -233,7 +234,7 @@ func (c *saveCase) followAttempt() {
 
 func (c *saveCase) runProgram() error {
 	if len(c.pending) == 0 && len(c.members) > 0 && !c.now.Before(c.nextAt) && (c.requested || !c.OnSignal) &&
-		!slices.ContainsFunc(c.members, func(k *saveKeeper) bool { return !c.alive(k) }) {
+		!slices.ContainsFunc(c.members, func(k *saveKeeper) bool { return !c.isAlive(k) }) {
 		c.save = c.save + 1
 		c.begun = c.begun + 1
 		c.requested = false
@@ -241,7 +242,7 @@ func (c *saveCase) runProgram() error {
 		c.logf("save %d begins; best: %t", c.save, c.bests[c.save])
 	}
 	for len(c.pending) > 0 && !c.now.Before(c.pending[0].at) {
-		if k := c.members[c.pending[0].node]; c.alive(k) {
+		if k := c.members[c.pending[0].node]; c.isAlive(k) {
 			c.pending[0].do(k.disk, c.now)
 		}
 		c.pending = c.pending[1:]
@@ -271,12 +272,12 @@ func (c *saveCase) disturb() {
 	case kind == "preemption":
 		stop := scheduler.Stop{ID: c.id, Attempt: g.Attempt(), Cause: scheduler.Spot, By: c.now.Add(upTo(c.rng, 20*time.Second))}
 		c.transition(func() { c.core.checkpoints.SaveAndStop(g, stop) })
-	case k.cut || !c.alive(k):
+	case k.disconnected || !c.isAlive(k):
 	case kind == "crash":
-		c.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first, Message: "killed"})
+		c.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.firstRank, Message: "killed"})
 		c.endKeeper(k.simKeeper, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
 	default:
-		c.cut(k.simKeeper.node)
+		c.disconnectNode(k.simKeeper.node)
 		k.returnsAt = c.now.Add(upTo(c.rng, 40*time.Second))
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
+func TestWindow_CoversAReinstalledNode(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		w := readyWorld(t, 304, 2, 2)
 		if err := w.planWindow("night", "client-0", 0, time.Hour); err != nil {
@@ -16,9 +16,9 @@ func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
 		}
 		if failover {
 			w.restart(2)
-			w.until(2, "the new leader decides", func() bool { return w.core.step.Deciding() })
+			w.until(2, "the new leader schedules", func() bool { return w.core.step.Deciding() })
 		}
-		view := w.view(0, 2)
+		view := w.nodeView(0, 2)
 		w.send(msg.NodeRemoved{ID: view.ID})
 		view.ID = "reinstalled"
 		w.send(msg.NodeChanged{Node: view})

@@ -15,13 +15,14 @@ func (w *world) planWindow(name, node string, from, until time.Duration) error {
 	return w.requestErr(msg.WindowRequest{Window: gang.Window{Name: name, From: gang.Millis(w.now.Add(from)), Until: gang.Millis(w.now.Add(until)), Nodes: []string{node}}, Reply: 901})
 }
 
+// requestErr sends a request whose Reply is 901, and returns the error in the core's reply.
 func (w *world) requestErr(in msg.Input) error {
 	w.t.Helper()
 	delete(w.answers, 901)
 	w.send(in)
 	a, answered := w.answers[901]
 	if !answered {
-		w.t.Fatalf("%+v is not answered", in)
+		w.t.Fatalf("the request %+v got no reply", in)
 	}
 	return a.Err
 }
@@ -33,7 +34,7 @@ func TestWindow_SurvivesFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	if rec := w.kv["maintenance/night"]; rec == nil {
-		t.Fatal("nothing is written")
+		t.Fatal("the window was not written to Consul")
 	}
 	spec := simSpec(8, 8)
 	spec.Estimate = 2 * time.Minute
@@ -41,20 +42,20 @@ func TestWindow_SurvivesFailover(t *testing.T) {
 	check := func() {
 		t.Helper()
 		if s := w.statusOf(w.core.gangs.Get(id), true); s.State != gang.Queued || s.Code != client.WaitMaintenance {
-			t.Fatalf("it is %s, for %s: %s", s.State, s.Code, s.Reason)
+			t.Fatalf("the gang is %s with code %s: %s; want it queued for maintenance", s.State, s.Code, s.Reason)
 		}
 	}
 	check()
 	w.restart(1)
-	w.until(1, "the new leader decides", func() bool { return w.core.step.Deciding() })
+	w.until(1, "the new leader schedules", func() bool { return w.core.step.Deciding() })
 	check()
 	if all := w.core.maintenance.Statuses(); len(all) != 1 || all[0].NodeNames[0] != "client-0" || all[0].Nodes[0] != "node-0" {
 		t.Errorf("the windows are %+v", all)
 	}
-	began := w.now
-	w.until(1, "it runs", func() bool { return w.state(id).Placed() })
-	if waited := w.now.Sub(began); waited < time.Minute || len(w.core.maintenance.Statuses()) > 0 || w.kv["maintenance/night"] != nil {
-		t.Errorf("it starts %s after the crash; left are %v", waited, w.core.maintenance.Statuses())
+	startTime := w.now
+	w.until(1, "the gang runs", func() bool { return w.state(id).Placed() })
+	if waited := w.now.Sub(startTime); waited < time.Minute || len(w.core.maintenance.Statuses()) > 0 || w.kv["maintenance/night"] != nil {
+		t.Errorf("the gang started %s after the failover, and the windows are %v; want at least a minute and no window", waited, w.core.maintenance.Statuses())
 	}
 }
 
@@ -77,21 +78,21 @@ func TestWindow_InvalidIsRefused(t *testing.T) {
 	w := readyWorld(t, 302, 2, 2)
 	refused := new(gang.RefusedError)
 	for what, err := range map[string]error{
-		"an unknown node":  w.planWindow("w", "client-9", time.Minute, time.Hour),
-		"what is over":     w.planWindow("w", "client-0", -time.Hour, -time.Minute),
-		"what has no name": w.planWindow("", "client-0", time.Minute, time.Hour),
+		"an unknown node":         w.planWindow("w", "client-9", time.Minute, time.Hour),
+		"a window in the past":    w.planWindow("w", "client-0", -time.Hour, -time.Minute),
+		"a window without a name": w.planWindow("", "client-0", time.Minute, time.Hour),
 	} {
 		if !errors.As(err, &refused) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	if err := w.requestErr(msg.WindowGoneRequest{Name: "w", Reply: 901}); !errors.Is(err, gang.ErrNoWindow) {
-		t.Errorf("a window that there is not is called off: %v", err)
+		t.Errorf("cancelling an unknown window returned %v, want ErrNoWindow", err)
 	}
 	if err := errors.Join(w.planWindow("w", "node-1", time.Minute, time.Hour), w.requestErr(msg.WindowGoneRequest{Name: "w", Reply: 901})); err != nil || len(w.kv["maintenance/w"]) > 0 {
-		t.Errorf("planned and called off: %v; %q is left", err, w.kv["maintenance/w"])
+		t.Errorf("after planning and cancelling a window: error %v, record %q; want neither", err, w.kv["maintenance/w"])
 	}
 	if n := w.core.engine.Cluster().Node("node-1"); !n.Schedulable {
-		t.Error("the node takes nothing")
+		t.Error("the node is unschedulable after its window was cancelled")
 	}
 }

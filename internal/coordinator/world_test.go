@@ -43,12 +43,13 @@ type world struct {
 	nodes   []*simNode
 	jobs    map[string]*simJob
 	keepers map[gang.LaneID]*simKeeper
-	// mail holds the inputs in transit to the core, by source.
-	mail map[string][]msg.Input
-	// calls holds the core's pending Nomad and blob store calls, by lane or by call.
+	// inbox holds the inputs in transit to the core, keyed by source.
+	inbox map[string][]msg.Input
+	// calls holds the core's pending Nomad and blob store calls. A lane's calls share the lane's ID as their key, so
+	// that they run in order.
 	calls map[string][]msg.Action
 
-	opened   map[gang.LaneID]bool // in this term
+	opened   map[gang.LaneID]bool // the lanes that this term has asked Nomad to open
 	ended    map[gang.ID]gang.State
 	answers  map[int]msg.Answer
 	manifest map[gang.ID]msg.Manifest
@@ -81,7 +82,8 @@ type world struct {
 	editRules func(*scheduler.Config)
 	// templateErr is the result of template probes.
 	templateErr error
-	// writesVolume and onNFS are true for all keepers or none.
+	// writesVolume and onNFS apply to all keepers: whether they can write to a volume, and whether that volume is on
+	// a file server.
 	writesVolume, onNFS bool
 	// noProtocol is true if gangs run plain programs, which report no steps.
 	noProtocol bool
@@ -89,7 +91,8 @@ type world struct {
 	neverResets bool
 	// onSave, if set, answers SaveRun in place of the keeper model.
 	onSave func(*simKeeper, msg.SaveRun)
-	// parts holds the finished uploads of local saves: nil for success, or why the part is lost.
+	// parts holds the finished uploads of the members' parts of local saves. A value is nil for success, or the
+	// reason why the part is lost.
 	parts map[simPart]error
 	// runSteps is how many steps a run has.
 	runSteps int
@@ -133,11 +136,13 @@ const (
 	tailLines = 60
 )
 
-func newWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
+// newWorld returns a simulated cluster in its first term. seed seeds the order of events, nodes is the number of
+// eight-GPU nodes, and nodesPerLeaf is how many of them share a leaf switch.
+func newWorld(t testing.TB, seed uint64, nodes, nodesPerLeaf int) *world {
 	w := &world{
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1_800_000_000, 0),
 		kv: make(map[string][]byte), jobs: make(map[string]*simJob), keepers: make(map[gang.LaneID]*simKeeper),
-		mail: make(map[string][]msg.Input), calls: make(map[string][]msg.Action),
+		inbox: make(map[string][]msg.Input), calls: make(map[string][]msg.Action),
 		ended: make(map[gang.ID]gang.State), answers: make(map[int]msg.Answer), manifest: make(map[gang.ID]msg.Manifest), saved: make(map[gang.ID][]gang.Saved), archived: make(map[gang.ID]ganginfo.Status), counts: make(map[string]int),
 		finished: make(map[msg.Run]int), version: 1, runSteps: simSteps,
 	}
@@ -148,18 +153,19 @@ func newWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 		}
 		w.nodes = append(w.nodes, n)
 	}
-	w.boot(perLeaf)
+	w.startTerm(nodesPerLeaf)
 	return w
 }
 
-func (w *world) view(i, perLeaf int) msg.NodeView {
+// nodeView returns Nomad's view of node i, in a cluster with nodesPerLeaf nodes on each leaf switch.
+func (w *world) nodeView(i, nodesPerLeaf int) msg.NodeView {
 	n := w.nodes[i]
 	devices := make(map[string]msg.GPUView)
 	for _, g := range n.gpus() {
 		g.Variant = n.variant
 		devices[g.UUID] = g
 	}
-	return msg.NodeView{ID: n.id, Class: n.class, Name: "client-" + n.id[5:], Ready: !n.dead, Down: n.dead, Eligible: true, Domains: []string{fmt.Sprintf("l%d", i/perLeaf)}, Devices: devices}
+	return msg.NodeView{ID: n.id, Class: n.class, Name: "client-" + n.id[5:], Ready: !n.dead, Down: n.dead, Eligible: true, Domains: []string{fmt.Sprintf("l%d", i/nodesPerLeaf)}, Devices: devices}
 }
 
 // worldRules is the default scheduler configuration. The other tiers preempt background work.
@@ -174,10 +180,10 @@ var worldRules = scheduler.Config{
 	HalfLife: time.Hour,
 }
 
-// boot starts a new term: a new core reads the store, and Nomad, the nodes and the keepers resend their state.
-func (w *world) boot(perLeaf int) {
+// startTerm starts a new term: a new core reads the store, and Nomad, the nodes and the keepers resend their state.
+func (w *world) startTerm(nodesPerLeaf int) {
 	w.fence++
-	w.mail = make(map[string][]msg.Input)
+	w.inbox = make(map[string][]msg.Input)
 	w.calls = make(map[string][]msg.Action)
 	w.saving = make(map[msg.Run]orderedSave)
 	w.opened = make(map[gang.LaneID]bool)
@@ -209,7 +215,7 @@ func (w *world) boot(perLeaf int) {
 	w.send(found.Restored)
 	var views []msg.NodeView
 	for i := range w.nodes {
-		views = append(views, w.view(i, perLeaf))
+		views = append(views, w.nodeView(i, nodesPerLeaf))
 	}
 	w.post("nomad", msg.TemplateSeen{Name: "ddim", Version: w.version})
 	w.post("nomad", msg.NodesListed{Nodes: views})
@@ -220,11 +226,11 @@ func (w *world) boot(perLeaf int) {
 	w.post("nomad", msg.LaneJobsListed{Jobs: jobs})
 	for _, n := range w.nodes {
 		if !n.dead && !n.silent {
-			w.hello(n)
+			w.reportHost(n)
 		}
 	}
 	for _, k := range w.keepersInOrder() {
-		if !k.cut {
+		if !k.disconnected {
 			w.reconnect(k)
 		}
 	}
@@ -255,7 +261,8 @@ func (n *simNode) gpus() []msg.GPUView {
 	return gpus
 }
 
-func (w *world) hello(n *simNode) {
+// reportHost queues the reports that a node's device plugin and driver plugin send when they connect.
+func (w *world) reportHost(n *simNode) {
 	w.post("device "+n.id, msg.Inventory{GPUs: n.gpus()})
 	w.post("driver "+n.id, msg.DriverUp{UUIDs: n.uuids, Notice: n.notice, LiveLanes: w.liveLanes(n), Uploads: n.spool.uploads, Exits: n.spool.exits})
 }
@@ -273,11 +280,12 @@ func (w *world) liveLanes(n *simNode) []gang.LaneID {
 func (w *world) must(err error) {
 	w.t.Helper()
 	if err != nil {
-		w.t.Fatalf("%v\n%s", err, w.tail())
+		w.t.Fatalf("%v\n%s", err, w.traceTail())
 	}
 }
 
-func (w *world) post(source string, in msg.Input) { w.mail[source] = append(w.mail[source], in) }
+// post queues an input for the core. Inputs from the same source are delivered in order.
+func (w *world) post(source string, in msg.Input) { w.inbox[source] = append(w.inbox[source], in) }
 
 // send steps the core with an input and applies the effects. It reports whether they ended the term.
 func (w *world) send(in msg.Input) (termEnded bool) {
@@ -301,16 +309,16 @@ func (w *world) apply(out msg.Effects) (termEnded bool) {
 		}
 	}
 	for _, a := range out.Actions {
-		w.act(a)
+		w.perform(a)
 	}
-	w.check()
+	w.checkInvariants()
 	return false
 }
 
 func (w *world) commit(b gang.Batch) {
 	for _, c := range b {
 		if _, exists := w.kv[c.Key]; exists && c.Create {
-			w.t.Fatalf("%s is created twice\n%s", c.Key, w.tail())
+			w.t.Fatalf("%s is created twice\n%s", c.Key, w.traceTail())
 		}
 		if c.Value == nil {
 			delete(w.kv, c.Key)
@@ -328,18 +336,18 @@ func (w *world) commit(b gang.Batch) {
 // checkRecord checks that a terminal state never changes, and that the attempts have no gaps.
 func (w *world) checkRecord(r *gang.Record) {
 	if was, has := w.ended[r.ID]; has && was != r.State {
-		w.t.Fatalf("gang %s went from %s to %s\n%s", r.ID, was, r.State, w.tail())
+		w.t.Fatalf("gang %s went from %s to %s\n%s", r.ID, was, r.State, w.traceTail())
 	}
 	if r.State.Terminal() {
 		w.ended[r.ID] = r.State
 	}
 	for i, a := range r.Attempts {
 		if want := max(r.Attempts[len(r.Attempts)-1].N-len(r.Attempts)+1, 1) + i; a.N != want || a.Decided == 0 || a.Ended < a.Decided || len(a.Members) == 0 {
-			w.t.Fatalf("gang %s keeps the attempts %+v\n%s", r.ID, r.Attempts, w.tail())
+			w.t.Fatalf("gang %s has the inconsistent attempts %+v\n%s", r.ID, r.Attempts, w.traceTail())
 		}
 	}
 	if r.State == gang.Succeeded && r.EndedAttempt() == nil {
-		w.t.Fatalf("gang %s succeeded in attempt %d, and keeps %+v\n%s", r.ID, r.Attempt, r.Attempts, w.tail())
+		w.t.Fatalf("gang %s succeeded in attempt %d, which is missing from its attempts %+v\n%s", r.ID, r.Attempt, r.Attempts, w.traceTail())
 	}
 }
 
@@ -348,7 +356,7 @@ func appendRecent[T any](recent []T, value T) []T {
 	return append(recent[max(0, len(recent)+1-limit):], value)
 }
 
-func (w *world) act(a msg.Action) {
+func (w *world) perform(a msg.Action) {
 	w.counts[fmt.Sprintf("%T", a)]++
 	w.trackSave(a)
 	if _, frequent := a.(msg.Changed); !frequent {
@@ -380,10 +388,10 @@ func (w *world) act(a msg.Action) {
 		if w.expectFaults {
 			return
 		}
-		w.t.Fatalf("fault: %v\n%s", a.Err, w.tail())
+		w.t.Fatalf("fault: %v\n%s", a.Err, w.traceTail())
 	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.CompleteRun, msg.YieldRun, msg.CancelRun, msg.CloseLane:
 		w.trace = append(w.trace, fmt.Sprintf("%s -> %T%+v", w.now.Format("05.000"), a, a))
-		w.order(a)
+		w.deliverOrder(a)
 	}
 }
 
@@ -407,7 +415,7 @@ func (w *world) call(key string) {
 	case msg.PurgeLane:
 		if j := w.jobs[a.Job]; j != nil {
 			delete(w.jobs, a.Job)
-			if k := w.keepers[a.Lane]; k != nil && k.job == a.Job && !k.node.dead && !k.cut && !k.hung {
+			if k := w.keepers[a.Lane]; k != nil && k.job == a.Job && !k.node.dead && !k.disconnected && !k.hung {
 				w.stopTask(k, "purged")
 			}
 		}
@@ -429,7 +437,7 @@ func (w *world) call(key string) {
 		}
 		if was, has := w.manifest[a.Run.Gang]; has {
 			if was.Attempt != a.Manifest.Attempt && !w.restored {
-				w.t.Fatalf("gang %s is published by attempts %d and %d\n%s", a.Run.Gang, was.Attempt, a.Manifest.Attempt, w.tail())
+				w.t.Fatalf("gang %s is published by attempts %d and %d\n%s", a.Run.Gang, was.Attempt, a.Manifest.Attempt, w.traceTail())
 			}
 			a.Manifest = was
 		}
@@ -470,9 +478,9 @@ func (w *world) startJob(id string) {
 	w.reconnect(k)
 }
 
-// check checks the invariants: no GPU is used by two lanes, all lanes of a run have the same template version, and
-// the engine's indexes are consistent.
-func (w *world) check() {
+// checkInvariants checks that no GPU is used by two lanes, that all lanes of a run have the same template version,
+// and that the engine's indexes are consistent.
+func (w *world) checkInvariants() {
 	holders := make(map[string]gang.LaneID)
 	for _, k := range w.keepersInOrder() {
 		if k.state == msg.KeeperNew {
@@ -480,7 +488,7 @@ func (w *world) check() {
 		}
 		for _, u := range k.uuids {
 			if other, has := holders[u]; has {
-				w.t.Fatalf("GPU %s is used by lanes %s and %s\n%s", u, other, k.lane, w.tail())
+				w.t.Fatalf("GPU %s is used by lanes %s and %s\n%s", u, other, k.lane, w.traceTail())
 			}
 			holders[u] = k.lane
 		}
@@ -494,45 +502,45 @@ func (w *world) check() {
 			if w.expectFaults && w.core.lanes.Get(user) == nil {
 				continue // its record was corrupt and no gang names it, so it will be refused and end
 			}
-			// A keeper that hangs beyond its lease without contact is known only to its node, which starts nothing
-			// else on its GPUs.
+			// A keeper may hang beyond its lease while it is disconnected. Only its node knows of it then, and starts
+			// nothing else on its GPUs.
 			if has && user != l.ID() {
-				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.Record(), w.core.lanes.Get(user), w.tail())
+				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.Record(), w.core.lanes.Get(user), w.traceTail())
 			}
 		}
 	}
 	versions := make(map[msg.Run]uint64)
 	for _, l := range w.core.lanes.All() {
 		if j := w.jobs[l.Job()]; j != nil {
-			from := cmp.Or(j.order.TemplateVersion, l.TemplateVersion()) // an order for the newest version has none
+			from := cmp.Or(j.order.TemplateVersion, l.TemplateVersion()) // an order for the newest template version has no version number
 			if from == 0 || l.Gang() == "" {
 				continue // it is not opened yet, or idle
 			}
 			if v, other := versions[l.Run()]; other && v != from {
-				w.t.Fatalf("lanes of %v are opened from versions %d and %d of the template\n%s", l.Run(), v, from, w.tail())
+				w.t.Fatalf("lanes of %v are opened from versions %d and %d of the template\n%s", l.Run(), v, from, w.traceTail())
 			}
 			versions[l.Run()] = from
 		}
 	}
 	if err := w.core.engine.Cluster().Check(); err != nil {
-		w.t.Fatalf("%v\n%s", err, w.tail())
+		w.t.Fatalf("%v\n%s", err, w.traceTail())
 	}
 }
 
-// awaitsGPUs reports whether the core holds a lane back until others have released its GPUs.
+// awaitsGPUs reports whether the core delays opening a lane until other lanes have released its GPUs.
 func (w *world) awaitsGPUs(l *lanes.Lane) bool {
 	return l.State() == gang.LaneOpening && !l.Paced() && !w.opened[l.ID()] &&
 		slices.ContainsFunc(w.core.lanes.Holding(l.UUIDs()), func(o *lanes.Lane) bool { return o != l })
 }
 
 // advance performs one random pending event.
-func (w *world) advance(perLeaf int) {
+func (w *world) advance(nodesPerLeaf int) {
 	w.now = w.now.Add(time.Duration(w.rng.IntN(20)) * time.Millisecond)
 	type event struct {
 		kind, key string
 	}
 	candidates := []event{{"tick", ""}}
-	for _, s := range slices.Sorted(maps.Keys(w.mail)) {
+	for _, s := range slices.Sorted(maps.Keys(w.inbox)) {
 		candidates = append(candidates, event{"mail", s}, event{"mail", s})
 	}
 	for _, s := range slices.Sorted(maps.Keys(w.calls)) {
@@ -550,16 +558,16 @@ func (w *world) advance(perLeaf int) {
 	case "tick":
 		w.now = w.now.Add(50 * time.Millisecond)
 		if w.send(msg.Tick{}) {
-			w.restart(perLeaf)
+			w.restart(nodesPerLeaf)
 		}
 	case "mail":
-		in := w.mail[x.key][0]
-		w.mail[x.key] = w.mail[x.key][1:]
-		if len(w.mail[x.key]) == 0 {
-			delete(w.mail, x.key)
+		in := w.inbox[x.key][0]
+		w.inbox[x.key] = w.inbox[x.key][1:]
+		if len(w.inbox[x.key]) == 0 {
+			delete(w.inbox, x.key)
 		}
 		if w.send(in) {
-			w.restart(perLeaf)
+			w.restart(nodesPerLeaf)
 		}
 	case "call":
 		w.call(x.key)
@@ -570,12 +578,13 @@ func (w *world) advance(perLeaf int) {
 	}
 }
 
-func (w *world) restart(perLeaf int) {
+// restart crashes the leader and starts a new term. nodesPerLeaf is the topology that Nomad reports to the new leader.
+func (w *world) restart(nodesPerLeaf int) {
 	w.trace = append(w.trace, "---- gangd crashes")
-	w.boot(perLeaf)
+	w.startTerm(nodesPerLeaf)
 }
 
-func (w *world) tail() string {
+func (w *world) traceTail() string {
 	from := max(0, len(w.trace)-tailLines)
 	return strings.Join(w.trace[from:], "\n")
 }
@@ -590,25 +599,27 @@ func (w *world) submit(spec gang.Spec) gang.ID {
 	return a.Statuses[0].ID
 }
 
+// simSpec returns a production gang with gpus GPUs in total, and perNode in each member. If perNode is 0, gangd derives it.
 func simSpec(gpus, perNode int) gang.Spec {
 	return gang.Spec{Name: "sim", Template: "ddim", Tenant: "default", Tier: "production", GPUs: gpus, GPUsPerNode: perNode, InfraRetries: 50}
 }
 
-// until advances the world until done returns true, and fails the test if that takes too long.
-func (w *world) until(perLeaf int, what string, done func() bool) {
+// until advances the world until done returns true, and fails the test if that takes too long. what names the awaited
+// condition in the failure. nodesPerLeaf is the cluster's topology, as in newWorld.
+func (w *world) until(nodesPerLeaf int, what string, done func() bool) {
 	w.t.Helper()
 	for range 60_000 {
 		if done() {
 			return
 		}
-		w.advance(perLeaf)
+		w.advance(nodesPerLeaf)
 	}
 	for _, g := range w.core.gangs.All() {
 		if !g.State().Terminal() {
 			w.trace = append(w.trace, fmt.Sprintf("gang %s is %s: %s; lanes %v", g.ID(), g.State(), g.Why(), g.Lanes()))
 		}
 	}
-	w.t.Fatalf("not reached: %s\n%s", what, w.tail())
+	w.t.Fatalf("timed out waiting for: %s\n%s", what, w.traceTail())
 }
 
 func (w *world) state(id gang.ID) gang.State {

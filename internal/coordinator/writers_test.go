@@ -17,7 +17,8 @@ func (w *world) reportPause(since time.Time, keepers ...*simKeeper) {
 	}
 }
 
-// pauseFor has the agents away for so long that the keepers pause, and waits until they resume.
+// pauseFor simulates an outage of all agents that lasts for d, in which the keepers pause their ranks. It then waits
+// until the keepers resume.
 func (w *world) pauseFor(d time.Duration, keepers []*simKeeper) {
 	w.reportPause(w.now, keepers...)
 	w.now = w.now.Add(d)
@@ -34,17 +35,17 @@ func TestPausedWriter_DoesNotCountAsRunTime(t *testing.T) {
 	w.writesVolume = true
 	spec := simSpec(16, 8)
 	spec.MaxRun = 10 * time.Minute
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.pauseFor(time.Hour, keepers)
 	w.pauseFor(time.Hour, keepers)
 	w.restart(2)
 	w.tickFor(5 * time.Second)
 	w.wantRunning(id)
 	if ran := w.core.gangs.Get(id).RanFor(w.now); ran < 0 || ran > time.Minute {
-		t.Errorf("it has run for %s", ran)
+		t.Errorf("the gang has run for %s", ran)
 	}
 	if got, want := keepers[0].maxRun, 2*time.Hour+spec.MaxRun; got < want || got > want+time.Minute {
-		t.Errorf("the keeper stops it %s after its start, want %s", got, want)
+		t.Errorf("the keeper's max_run is %s, want %s", got, want)
 	}
 }
 
@@ -52,12 +53,12 @@ func TestPausedWriter_AProgramsOwnTimeoutSpendsNoRetry(t *testing.T) {
 	for later, want := range map[time.Duration]int{0: 0, 6 * time.Minute: 1} {
 		w := endlessWorld(t, 2)
 		w.writesVolume = true
-		id, keepers := w.running(2, simSpec(8, 8))
+		id, keepers := w.startGang(2, simSpec(8, 8))
 		w.pauseFor(time.Hour, keepers)
 		w.tickFor(later)
 		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: gang.ClassExit, Retryable: true})
 		w.runSteps = 5
-		w.succeedsIn(id, 2)
+		w.wantSuccessInAttempt(id, 2)
 		w.wantFailures(id, want)
 		if kind := w.core.View().Gang(id).Attempts[0].Failure; (string(kind) == string(failure.LeaderUnavailable)) != (want == 0) {
 			t.Errorf("a crash %s after the pause is %s", later, kind)
@@ -68,23 +69,23 @@ func TestPausedWriter_AProgramsOwnTimeoutSpendsNoRetry(t *testing.T) {
 func TestPausedWriter_ALostLaneNeverResumes(t *testing.T) {
 	w := endlessWorld(t, 2)
 	w.writesVolume = true
-	id, keepers := w.running(2, simSpec(8, 8))
+	id, keepers := w.startGang(2, simSpec(8, 8))
 	k := keepers[0]
 	w.disconnect(k)
 	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
-	w.heal(k)
+	w.endPartition(k)
 	w.send(msg.KeeperPaused{Keeper: k.id(), Run: k.run, Since: w.now})
-	w.until(2, "its end", func() bool { return w.keepers[k.lane] == nil })
+	w.until(2, "the keeper exits", func() bool { return w.keepers[k.lane] == nil })
 	if k.resumed {
-		t.Error("it was resumed beside its successor")
+		t.Error("the lost lane was resumed while the next attempt runs")
 	}
 }
 
 func TestOutputWarning_PassesToTheGangThatResumes(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
-	source := w.failedWithCheckpoints()
+	source := w.failGangWithCheckpoints()
 	w.core.gangs.WarnOfOutput(source, "unflushed writes")
-	if warning := w.core.View().Gang(w.submit(resuming(source.ID()))).OutputWarning; !mentions(warning, "unflushed writes") {
+	if warning := w.core.View().Gang(w.submit(resumeSpec(source.ID()))).OutputWarning; !mentions(warning, "unflushed writes") {
 		t.Errorf("the warning is %q", warning)
 	}
 }
@@ -94,10 +95,10 @@ func TestPausedWriter_AnUnrecordedAttemptYieldsToItsGang(t *testing.T) {
 	id, keepers := w.restoreBeforeAttempt()
 	w.wantStillRunning(keepers)
 	w.send(msg.KeeperPaused{Keeper: keepers[0].id(), Run: keepers[0].run, Since: w.now})
-	w.until(2, "its end", func() bool { return w.keepers[keepers[0].lane] != keepers[0] })
-	w.succeedsIn(id, 1)
+	w.until(2, "the keeper exits", func() bool { return w.keepers[keepers[0].lane] != keepers[0] })
+	w.wantSuccessInAttempt(id, 1)
 	if keepers[0].resumed {
-		t.Error("it was resumed, although a later attempt may have run")
+		t.Error("the unrecorded attempt was resumed, although a later attempt may have run")
 	}
 }
 
@@ -110,7 +111,7 @@ func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
 		w := endlessWorld(t, 4)
 		spec := simSpec(16, 8)
 		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{Binds: []gang.Volume{bind}}}
-		id, keepers := w.running(2, spec)
+		id, keepers := w.startGang(2, spec)
 		w.disconnect(keepers[1])
 		w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 		paused := w.now.Add(2 * time.Minute)
@@ -121,13 +122,14 @@ func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
 	}
 }
 
-// resubmitAfterRestore restores a snapshot from before a running gang, and repeats its request, as a handle does.
+// resubmitAfterRestore starts a gang, and restores a Consul snapshot from before its submission. It then submits the
+// gang again with the same idempotency key, as a handle does.
 func (w *world) resubmitAfterRestore() (gang.ID, []*simKeeper) {
 	snapshot := maps.Clone(w.kv)
 	spec := simSpec(8, 8)
 	spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
 	w.runSteps = 1 << 30
-	_, keepers := w.running(2, spec)
+	_, keepers := w.startGang(2, spec)
 	w.now = w.now.Add(time.Second)
 	w.restoreSnapshot(snapshot)
 	return w.submit(spec), keepers
@@ -138,9 +140,9 @@ func TestStrays_AResubmittedGangWaitsForItsUnrecordedAttempt(t *testing.T) {
 	id, keepers := w.resubmitAfterRestore()
 	w.wantStillRunning(keepers)
 	if s := w.core.View().Gang(id); id == keepers[0].run.Gang || s.Attempt != 0 || !mentions(s.Reason, "doctor -fix") {
-		t.Errorf("beside a free node, %s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Reason)
+		t.Errorf("although a node is free, gang %s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Reason)
 	}
-	w.succeedsIn(id, 1)
+	w.wantSuccessInAttempt(id, 1)
 }
 
 func TestStrays_CancellingAResubmittedGangStopsItsUnrecordedAttempt(t *testing.T) {
@@ -154,25 +156,25 @@ func TestPausedWriter_YieldsToASuccessorThatARestoreErased(t *testing.T) {
 	for name, late := range map[string]bool{"the successor is paused too": false, "the successor reports late": true} {
 		w := endlessWorld(t, 2)
 		w.writesVolume = true
-		id, keepers := w.running(2, simSpec(8, 8))
+		id, keepers := w.startGang(2, simSpec(8, 8))
 		old := keepers[0]
 		snapshot := maps.Clone(w.kv)
 		w.disconnect(old)
 		w.reportPause(w.now, old)
 		w.until(2, "attempt 2", func() bool { g := w.core.gangs.Get(id); return g.Attempt() == 2 && g.State() == gang.Running })
 		next := w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()]
-		next.cut = late
+		next.disconnected = late
 		if !late {
 			w.reportPause(w.now, next)
 		}
 		w.kv = snapshot
 		w.restored = true
-		old.cut = false
+		old.disconnected = false
 		old.node.silent = false
 		w.restart(2)
 		w.runFor(5 * time.Second)
 		if late {
-			w.heal(next)
+			w.endPartition(next)
 		}
 		w.runFor(time.Minute)
 		if old.resumed || w.keepers[old.lane] == old && old.run.Attempt == 1 && old.state == msg.KeeperBusy {
@@ -193,7 +195,7 @@ func TestPausedWriter_ThatNeverResumesKeepsItsMaxRun(t *testing.T) {
 		},
 		"no member returns": func(w *world, _ *simKeeper) {
 			for _, k := range w.keepers {
-				k.cut = true
+				k.disconnected = true
 			}
 		},
 	} {
@@ -202,14 +204,14 @@ func TestPausedWriter_ThatNeverResumesKeepsItsMaxRun(t *testing.T) {
 			w.writesVolume = true
 			spec := simSpec(16, 8)
 			spec.MaxRun = maxRun
-			id, keepers := w.running(2, spec)
+			id, keepers := w.startGang(2, spec)
 			w.reportPause(w.now, keepers...)
 			lose(w, keepers[1])
 			w.now = w.now.Add(time.Hour)
 			w.restart(2)
 			w.until(2, "the end of the attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 || w.state(id).Terminal() })
 			if g := w.core.gangs.Get(id); g.State().Terminal() || g.RunTimeLeft() < maxRun-3*time.Minute {
-				t.Errorf("%s: it is %s with %s of %s left: %s", name, g.State(), g.RunTimeLeft(), maxRun, g.Why())
+				t.Errorf("%s: the gang is %s with %s of %s left: %s", name, g.State(), g.RunTimeLeft(), maxRun, g.Why())
 			}
 		}
 	}
@@ -218,12 +220,12 @@ func TestPausedWriter_ThatNeverResumesKeepsItsMaxRun(t *testing.T) {
 func TestPausedWriter_AnUncaughtTimeoutIsNotFatal(t *testing.T) {
 	w := endlessWorld(t, 2)
 	w.writesVolume = true
-	id, keepers := w.running(2, simSpec(16, 8))
+	id, keepers := w.startGang(2, simSpec(16, 8))
 	w.pauseFor(time.Hour, keepers)
 	w.send(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 	w.send(msg.KeeperError{Keeper: keepers[1].id(), Run: keepers[1].run, Rank: 8, Class: "internal", Message: "TimeoutError"})
 	w.runSteps = 5
-	w.succeedsIn(id, 2)
+	w.wantSuccessInAttempt(id, 2)
 	w.wantFailures(id, 0)
 }
 
@@ -233,9 +235,9 @@ func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *tes
 		snapshot := maps.Clone(w.kv)
 		spec := simSpec(8, 8)
 		spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
-		_, keepers := w.running(2, spec)
+		_, keepers := w.startGang(2, spec)
 		k := keepers[0]
-		k.cut = true
+		k.disconnected = true
 		w.now = w.now.Add(time.Second)
 		w.kv = snapshot
 		w.restored = true
@@ -244,7 +246,7 @@ func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *tes
 		var id gang.ID
 		for second := range 40 {
 			if time.Duration(second)*time.Second == late {
-				k.cut = false
+				k.disconnected = false
 				w.reconnect(k)
 			}
 			if id == "" && w.core.step.Deciding() {
@@ -253,7 +255,7 @@ func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *tes
 			w.runFor(time.Second)
 		}
 		if runs := w.keepers[k.lane] == k; runs != survives || (w.state(id) == gang.Queued) != survives {
-			t.Errorf("%s late: it runs: %t, and its gang is %s", late, runs, w.state(id))
+			t.Errorf("reported %s late: the unrecorded attempt runs = %t, and its gang is %s", late, runs, w.state(id))
 		}
 	}
 }
@@ -261,13 +263,13 @@ func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *tes
 func TestWriter_AnOrdinaryFailoverIsNoPause(t *testing.T) {
 	w := endlessWorld(t, 2)
 	w.writesVolume = true
-	id, _ := w.running(2, simSpec(8, 8))
+	id, _ := w.startGang(2, simSpec(8, 8))
 	w.runFor(5 * time.Minute)
 	w.restart(2)
 	w.send(msg.CancelRequest{ID: id})
 	w.await(id, gang.Cancelled)
 	if g := w.core.gangs.Get(id); g.RunMillis() < (5*time.Minute).Milliseconds() || g.Times().PausedMillis != 0 {
-		t.Errorf("it ran for %d ms, and was paused for %d ms", g.RunMillis(), g.Times().PausedMillis)
+		t.Errorf("the gang ran for %d ms, and was paused for %d ms", g.RunMillis(), g.Times().PausedMillis)
 	}
 }
 
@@ -276,13 +278,13 @@ func TestWriter_LostWithItsLeaderIsChargedForItsRunTime(t *testing.T) {
 	w.writesVolume = true
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Hour
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.tickFor(29 * time.Minute)
 	w.disconnect(keepers[0])
 	w.restart(2)
 	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 	if left := w.core.gangs.Get(id).RunTimeLeft(); left < 28*time.Minute || left > 34*time.Minute {
-		t.Errorf("after 29 minutes and a lease, it has %s of an hour left", left)
+		t.Errorf("after 29 minutes and a lease, the gang has %s of an hour left", left)
 	}
 }
 
@@ -291,10 +293,10 @@ func TestLostWriter_HasNoSuccessorWithoutRetries(t *testing.T) {
 	w.writesVolume = true
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
-	id, keepers := w.running(2, spec)
+	id, keepers := w.startGang(2, spec)
 	w.disconnect(keepers[0])
 	w.await(id, gang.Failed)
 	if w.core.gangs.Get(id).Attempt() != 1 {
-		t.Error("it was restarted")
+		t.Error("the gang was restarted")
 	}
 }

@@ -37,14 +37,14 @@ func (w *world) reportRankSteps(id gang.ID, step, steps int, mutate func(rank in
 func (w *world) startLongRun(spec gang.Spec) gang.ID {
 	w.t.Helper()
 	w.runSteps = 1000
-	id, _ := w.running(2, spec)
+	id, _ := w.startGang(2, spec)
 	return id
 }
 
 func unchanged(int, *msg.RankStep) {}
 
-// inQuarantine returns the sorted UUIDs of the quarantined GPUs.
-func (w *world) inQuarantine() []string {
+// quarantinedGPUs returns the sorted UUIDs of the quarantined GPUs.
+func (w *world) quarantinedGPUs() []string {
 	var out []string
 	for _, q := range w.core.View().Quarantines() {
 		out = append(out, q.UUID)
@@ -64,30 +64,30 @@ func TestWrongResult_QuarantinesTheGPU(t *testing.T) {
 	w.saved[id] = slices.Clone(g.Saved())
 	w.reportRankSteps(id, 101, 200, unchanged)
 	w.reportRankSteps(id, 102, 200, func(r int, s *msg.RankStep) { s.CRC = uint32(btoi(r == 2)) })
-	if got := w.inQuarantine(); !slices.Equal(got, []string{unhealthy}) {
-		t.Fatalf("in quarantine are %v, wrong was %s", got, unhealthy)
+	if got := w.quarantinedGPUs(); !slices.Equal(got, []string{unhealthy}) {
+		t.Fatalf("quarantined GPUs = %v, want %s", got, unhealthy)
 	}
 	if a := g.Attempts()[0]; a.WrongFrom != 102 || a.SavedStep != 100 || g.Failures() != 0 || !mentions(a.Why, "rank 2", "step 102") {
-		t.Errorf("the attempt is kept as %+v, with %d failures", a, g.Failures())
+		t.Errorf("the attempt is recorded as %+v, with %d failures", a, g.Failures())
 	}
 	w.restart(2)
-	w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
+	w.until(2, "the gang runs again", func() bool { return w.state(id) == gang.Running })
 	g = w.core.gangs.Get(id)
 	if g.Resumed() == nil || g.Resumed().Step != 100 || slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) {
-		t.Errorf("it resumes from %+v on %v", g.Resumed(), g.Lanes()[0].UUIDs())
+		t.Errorf("the gang resumes from %+v on %v", g.Resumed(), g.Lanes()[0].UUIDs())
 	}
 	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {
 			if want := gpu.UUID != unhealthy; gpu.Healthy != want || !want && !mentions(gpu.Reason, "quarantine", "rank 2") {
-				t.Errorf("shown is %+v", gpu)
+				t.Errorf("GPU status = %+v, want only the faulty GPU unhealthy and quarantined", gpu)
 			}
 		}
 	}
 	if err := w.requestErr(msg.EndQuarantineRequest{GPU: "GPU-9", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) {
-		t.Errorf("of another GPU: %v", err)
+		t.Errorf("releasing an unknown GPU returned %v, want ErrNoQuarantine", err)
 	}
-	if err := w.requestErr(msg.EndQuarantineRequest{GPU: unhealthy[:len(unhealthy)-1], Reply: 901}); err != nil || len(w.inQuarantine()) > 0 || w.kv["quarantine/"+unhealthy] != nil {
-		t.Errorf("after its end: %v; %v; %q", err, w.inQuarantine(), w.kv["quarantine/"+unhealthy])
+	if err := w.requestErr(msg.EndQuarantineRequest{GPU: unhealthy[:len(unhealthy)-1], Reply: 901}); err != nil || len(w.quarantinedGPUs()) > 0 || w.kv["quarantine/"+unhealthy] != nil {
+		t.Errorf("after the release: error %v, quarantined GPUs %v, record %q; want none", err, w.quarantinedGPUs(), w.kv["quarantine/"+unhealthy])
 	}
 }
 
@@ -104,15 +104,15 @@ func TestWrongResult_FaultyProgramLeavesNoQuarantine(t *testing.T) {
 	id := w.startLongRun(simSpec(2, 2))
 	for attempt := 1; attempt <= maxWrongAttempts; attempt++ {
 		w.reportRankSteps(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
-		if got := len(w.inQuarantine()); got != 2 {
+		if got := len(w.quarantinedGPUs()); got != 2 {
 			t.Fatalf("after attempt %d, %d GPUs are in quarantine", attempt, got)
 		}
-		w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
+		w.until(2, "the gang runs again", func() bool { return w.state(id) == gang.Running })
 	}
 	w.reportRankSteps(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
-	w.until(2, "its end", func() bool { return w.state(id) == gang.Failed })
-	if why := w.core.gangs.Get(id).Why(); len(w.inQuarantine()) > 0 || !mentions(why, "params") {
-		t.Errorf("in quarantine are %v; it failed as %s", w.inQuarantine(), why)
+	w.until(2, "the gang's end", func() bool { return w.state(id) == gang.Failed })
+	if why := w.core.gangs.Get(id).Why(); len(w.quarantinedGPUs()) > 0 || !mentions(why, "params") {
+		t.Errorf("quarantined GPUs = %v, want none; the gang failed with: %s", w.quarantinedGPUs(), why)
 	}
 }
 
@@ -137,8 +137,8 @@ func TestWrongResult_RunnerNamesTheRank(t *testing.T) {
 			want = append(want, g.Lanes()[r/8].UUIDs()[r%8])
 		}
 		w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Rank: 1, Class: c.class, Culprit: c.culprit, GoodStep: 899, Message: "x"})
-		if got := w.inQuarantine(); !slices.Equal(got, want) || g.State() == gang.Running || g.State() == gang.Failed {
-			t.Errorf("%s: the gang is %s; in quarantine are %v, want %v", c.class, g.State(), got, want)
+		if got := w.quarantinedGPUs(); !slices.Equal(got, want) || g.State() == gang.Running || g.State() == gang.Failed {
+			t.Errorf("%s: the gang is %s; quarantined GPUs = %v, want %v", c.class, g.State(), got, want)
 		}
 	}
 }
@@ -152,8 +152,8 @@ func TestWrongResult_AfterThePeersHaveFinished(t *testing.T) {
 	want := []string{first.UUIDs()[0]}
 	w.core.freeFinishedMember(g, g.Lanes()[1])
 	w.send(msg.KeeperError{Keeper: first.Keeper(), Run: g.Run(), Class: msg.ClassCorrupt, Culprit: ptr(0), Message: "decoder"})
-	if got := w.inQuarantine(); !slices.Equal(got, want) || g.State() == gang.Running || g.State().Terminal() {
-		t.Errorf("the gang is %s; in quarantine are %v, want %v", g.State(), got, want)
+	if got := w.quarantinedGPUs(); !slices.Equal(got, want) || g.State() == gang.Running || g.State().Terminal() {
+		t.Errorf("the gang is %s; quarantined GPUs = %v, want %v", g.State(), got, want)
 	}
 }
 
@@ -169,9 +169,9 @@ func TestQuarantine_MovesTheRunningGang(t *testing.T) {
 	unhealthy := g.Lanes()[0].UUIDs()[1]
 	w.core.stopper.isolate([]string{unhealthy}, gang.Quarantine{Why: "it is wrong", Gang: "sea-00000000", Attempt: 1})
 	w.send(msg.Tick{})
-	w.until(1, "it runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
+	w.until(1, "the gang runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
 	if a := g.Attempts()[0]; slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) || g.Resumed() != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
-		t.Errorf("it runs on %v, from %+v; kept is %+v", g.Lanes()[0].UUIDs(), g.Resumed(), a)
+		t.Errorf("the gang runs on %v and resumed from %+v; attempt 1 is recorded as %+v", g.Lanes()[0].UUIDs(), g.Resumed(), a)
 	}
 }
 
@@ -190,16 +190,16 @@ func TestHang_BlamesTheLaggingRank(t *testing.T) {
 	g := w.core.gangs.Get(id)
 	w.send(msg.KeeperMissed{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Done: 904})
 	if s := w.saving[g.Run()]; s.step != 905 {
-		t.Fatalf("it saves %+v, want step 905", s)
+		t.Fatalf("the ordered save is %+v, want step 905", s)
 	}
 	node := g.Members()[1].Node
 	w.tickFor(10*time.Minute - time.Second)
 	if g.State() != gang.Running {
-		t.Fatalf("before its time it is %s: %s", g.State(), g.Why())
+		t.Fatalf("before the hang timeout the gang is %s: %s", g.State(), g.Why())
 	}
 	w.tickFor(3 * time.Second)
 	if a := g.Attempts(); len(a) != 1 || !slices.Contains(g.Avoid(), node) || !mentions(a[0].Why, "rank 12") || g.Failures() != 1 {
-		t.Errorf("it is %s, avoids %v, failed %d times: %+v", g.State(), g.Avoid(), g.Failures(), a)
+		t.Errorf("the gang is %s, avoids %v, failed %d times: %+v", g.State(), g.Avoid(), g.Failures(), a)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestHang_BlamesTheMemberThatDoesNotStop(t *testing.T) {
 	w := newWorld(t, 404, 3, 3)
 	w.laneIdle = time.Minute
 	w.restart(3)
-	w.until(3, "deciding", func() bool { return w.core.step.Deciding() })
+	w.until(3, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	id := w.startLongRun(simSpec(16, 8))
 	for i := range 5 {
 		w.tickFor(time.Second)
@@ -218,14 +218,14 @@ func TestHang_BlamesTheMemberThatDoesNotStop(t *testing.T) {
 	w.core.watchdog.handleFinding(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
 	w.send(msg.Tick{})
 	if g.State() != gang.Recovering || len(g.Avoid()) > 0 {
-		t.Fatalf("it is %s, and avoids %v", g.State(), g.Avoid())
+		t.Fatalf("the gang is %s, and avoids %v", g.State(), g.Avoid())
 	}
 	run := g.Run()
 	w.send(msg.KeeperEnded{Keeper: lanes[0].Keeper(), Run: run, Outcome: msg.OutcomeYielded})
 	w.send(msg.KeeperEnded{Keeper: lanes[1].Keeper(), Run: run, Outcome: msg.OutcomeCancelled})
 	w.send(msg.KeeperClosed{Keeper: lanes[1].Keeper(), Reason: "its ranks did not stop"})
 	if want := []string{lanes[1].Node()}; !slices.Equal(g.Avoid(), want) || !mentions(g.Attempts()[0].Why, "member 1") {
-		t.Errorf("it avoids %v, want %v: %+v", g.Avoid(), want, g.Attempts())
+		t.Errorf("the gang avoids %v, want %v: %+v", g.Avoid(), want, g.Attempts())
 	}
 }
 
@@ -238,10 +238,10 @@ func TestSlowGPU_MovesTheGangIfWorthwhile(t *testing.T) {
 		nodes int
 		want  bool
 	}{
-		{"much is left", 1000, checkpointedSpec("production", 8, 8), 2, true},
-		{"little is left", 912, checkpointedSpec("production", 8, 8), 2, false},
-		{"it cannot save", 1000, simSpec(8, 8), 2, false},
-		{"there is no other", 1000, checkpointedSpec("production", 8, 8), 1, false},
+		{"many steps are left", 1000, checkpointedSpec("production", 8, 8), 2, true},
+		{"few steps are left", 912, checkpointedSpec("production", 8, 8), 2, false},
+		{"the gang cannot save", 1000, simSpec(8, 8), 2, false},
+		{"no other GPU is free", 1000, checkpointedSpec("production", 8, 8), 1, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := readyWorld(t, 405, c.nodes, 2)
@@ -261,7 +261,7 @@ func TestSlowGPU_MovesTheGangIfWorthwhile(t *testing.T) {
 				})
 			}
 			if w.core.checkpoints.InGrace(g) != c.want || (w.faultsOf(slow) > 0) != c.want {
-				t.Fatalf("it leaves: %t; the GPU has %d faults", w.core.checkpoints.InGrace(g), w.faultsOf(slow))
+				t.Fatalf("the gang migrates = %t, and the GPU has %d faults", w.core.checkpoints.InGrace(g), w.faultsOf(slow))
 			}
 			if !c.want {
 				return
@@ -276,10 +276,10 @@ func TestSlowGPU_MovesTheGangIfWorthwhile(t *testing.T) {
 			w.send(msg.KeeperSaved{Keeper: l.Keeper(), Run: g.Run(), Step: step, Shards: shards})
 			w.saved[id] = []gang.Saved{*w.saving[g.Run()].commit}
 			w.send(msg.KeeperCommitted{Keeper: l.Keeper(), Run: g.Run(), Step: step})
-			w.until(2, "it runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
+			w.until(2, "the gang runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
 			a := g.Attempts()[0]
 			if a.Cause != "slow" || a.Mode != "graceful" || a.SavedStep != step || slices.Contains(g.Lanes()[0].UUIDs(), slow) || !mentions(a.Why, "rank 3", "1s") || !mentions(a.Why, "hardware thermal slowdown") {
-				t.Errorf("it runs on %v; the first attempt is kept as %+v", g.Lanes()[0].UUIDs(), a)
+				t.Errorf("the gang runs on %v; attempt 1 is recorded as %+v", g.Lanes()[0].UUIDs(), a)
 			}
 		})
 	}
@@ -290,18 +290,18 @@ func TestSlowGPU_MovesTheGangIfWorthwhile(t *testing.T) {
 func TestUnkillableProcesses_QuarantineTheirGPUs(t *testing.T) {
 	for _, byOperator := range []bool{false, true} {
 		w := readyWorld(t, 406, 1, 1)
-		id, keepers := w.running(1, simSpec(2, 2))
+		id, keepers := w.startGang(1, simSpec(2, 2))
 		k := keepers[0]
 		k.hung = true
 		w.send(msg.CancelRequest{ID: id, Reply: 900})
 		w.tickFor(closeWithin + time.Second)
 		if got := w.core.View().Quarantines(); len(got) != 2 || got[0].Lane != k.lane || !mentions(got[0].Why, "client-0") || got[0].Node != "client-0" {
-			t.Fatalf("in quarantine are %+v", got)
+			t.Fatalf("quarantines = %+v, want both GPUs of the lane", got)
 		}
-		w.boot(1)
-		w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
-		if len(w.inQuarantine()) != 2 {
-			t.Fatalf("to the next leader, %v are in quarantine", w.inQuarantine())
+		w.startTerm(1)
+		w.until(1, "the leader schedules", func() bool { return w.core.step.Deciding() })
+		if len(w.quarantinedGPUs()) != 2 {
+			t.Fatalf("after a failover, quarantined GPUs = %v, want 2", w.quarantinedGPUs())
 		}
 		if byOperator {
 			delete(w.keepers, k.lane) // the processes are gone, but nothing reports that
@@ -309,9 +309,9 @@ func TestUnkillableProcesses_QuarantineTheirGPUs(t *testing.T) {
 		} else {
 			w.unhang(k)
 		}
-		w.until(1, "all are free", func() bool { return w.core.engine.Cluster().Nodes()[0].Free().Count() == 8 })
-		if len(w.inQuarantine()) > 0 {
-			t.Errorf("%v are still in quarantine", w.inQuarantine())
+		w.until(1, "all GPUs are free", func() bool { return w.core.engine.Cluster().Nodes()[0].Free().Count() == 8 })
+		if len(w.quarantinedGPUs()) > 0 {
+			t.Errorf("%v are still in quarantine", w.quarantinedGPUs())
 		}
 	}
 }
@@ -320,7 +320,7 @@ func TestUnkillableProcesses_QuarantineTheirGPUs(t *testing.T) {
 func (w *world) checkNotQuarantined(a msg.OpenLane) {
 	for _, u := range a.UUIDs {
 		if q, err := w.core.health.Find(u); err == nil {
-			w.t.Fatalf("lane %s is opened on GPU %s, which is in quarantine: %s\n%s", a.Lane, u, q.Why, w.tail())
+			w.t.Fatalf("lane %s is opened on GPU %s, which is in quarantine: %s\n%s", a.Lane, u, q.Why, w.traceTail())
 		}
 	}
 }

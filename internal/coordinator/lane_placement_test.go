@@ -13,10 +13,11 @@ import (
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
-// inDatacenters gives each node a datacenter, a shared device group and 1000 MiB of memory.
-func (w *world) inDatacenters(names ...string) {
+// setDatacenters puts the first nodes into the named datacenters, one name for each. It also gives each of them 1000
+// MiB of memory, and eight H100s in Nomad's device list.
+func (w *world) setDatacenters(names ...string) {
 	for i, name := range names {
-		v := w.view(i, 2)
+		v := w.nodeView(i, 2)
 		v.Capacity.MemoryMiB = 1000
 		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: name, Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
 		w.send(msg.NodeChanged{Node: v})
@@ -31,35 +32,35 @@ func (w *world) reportsCondition(text string) bool {
 	return strings.Contains(fmt.Sprint(w.core.View().Conditions()), text)
 }
 
-func TestGangsFollowTheNodesOfTheirTemplate(t *testing.T) {
+func TestTemplateConstraints_GangWaitsUntilANodeMatches(t *testing.T) {
 	for name, repair := range map[string]func(*world){
-		"the node changes": func(w *world) { w.inDatacenters("a", "b", "z") },
+		"the node changes": func(w *world) { w.setDatacenters("a", "b", "z") },
 		"the template changes": func(w *world) {
 			w.send(msg.TemplatePlacement{Name: "ddim", Version: 3, Requirements: onlyDatacenter("c")})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := readyWorld(t, 1, 3, 2)
-			w.inDatacenters("a", "b", "c")
+			w.setDatacenters("a", "b", "c")
 			w.send(msg.TemplatePlacement{Name: "ddim", Version: 2, Requirements: onlyDatacenter("z")})
-			w.send(msg.TemplatePlacement{Name: "ddim", Version: 1}) // stale
+			w.send(msg.TemplatePlacement{Name: "ddim", Version: 1}) // an older version, which must be ignored
 			id := w.submit(simSpec(8, 8))
 			code, why, _, _ := w.core.engine.Explainer(w.now).Explain(id)
 			if code != client.WaitConstraint || !strings.Contains(why, `datacenters = ["z"]`) || !w.reportsCondition("0 of 3 nodes") {
-				t.Fatalf("it waits with %q: %s; conditions: %v", code, why, w.core.View().Conditions())
+				t.Fatalf("the gang waits with code %q: %s; conditions: %v; want a wait for the datacenter, which 0 of 3 nodes meet", code, why, w.core.View().Conditions())
 			}
 			repair(w)
 			if m := w.core.gangs.Get(id).Members(); len(m) != 1 || m[0].Node != "node-2" || w.reportsCondition("ddim") {
-				t.Fatalf("it is on %v; conditions: %v", m, w.core.View().Conditions())
+				t.Fatalf("the gang was placed on %v; conditions: %v; want node-2 and no condition", m, w.core.View().Conditions())
 			}
 		})
 	}
 }
 
-func TestMemberSizeFollowsTheNodesOfTheTemplate(t *testing.T) {
+func TestTemplateConstraints_DetermineMemberSize(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
 	w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b"}})
-	w.inDatacenters("a", "a", "small")
+	w.setDatacenters("a", "a", "small")
 	spec := simSpec(8, 0)
 	w.must(w.core.admission.applyTemplate(&spec, msg.Template{Version: 1, Requirements: new(onlyDatacenter("small"))}))
 	if spec.GPUsPerNode != 2 {
@@ -67,9 +68,9 @@ func TestMemberSizeFollowsTheNodesOfTheTemplate(t *testing.T) {
 	}
 }
 
-func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
+func TestLanePlacementFailure_ExcludesNoNodeAndSpendsNoRetry(t *testing.T) {
 	for name, input := range map[string]func(gang.LaneID) msg.Input{
-		"mismatch": func(l gang.LaneID) msg.Input { return msg.LaneBlocked{Lane: l, Reason: "disk", Mismatch: true} },
+		"the node does not match the template": func(l gang.LaneID) msg.Input { return msg.LaneBlocked{Lane: l, Reason: "disk", Mismatch: true} },
 		"wrong GPUs": func(l gang.LaneID) msg.Input {
 			return msg.LaneJobChanged{Job: msg.LaneJob{Lane: l, Allocation: "a", Ended: true, Failed: true, WrongGPUs: true}}
 		},
@@ -79,12 +80,12 @@ func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
 		w.send(input(g.Members()[0].Lane))
 		w.tickFor(blockedLaneTimeout + time.Second)
 		if state := w.core.View().Nodes()[0].State; state != client.NodeReady || g.Failures() != 0 || len(g.Avoid()) != 1 {
-			t.Errorf("%s: the node is %s, and the gang %+v", name, state, g.Record())
+			t.Errorf("%s: the node is %s, and the gang is %+v; want a ready node, no failures and one avoided node", name, state, g.Record())
 		}
 	}
 }
 
-func TestAnUnreadableVariableFailsTheGangEarly(t *testing.T) {
+func TestUnreadableVariable_FailsTheGangEarly(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 	w.send(msg.LaneJobChanged{Job: msg.LaneJob{Lane: g.Members()[0].Lane, Allocation: "a", MissingVariable: "nomad/jobs/ddim"}})
@@ -99,15 +100,15 @@ func TestAnUnreadableVariableFailsTheGangEarly(t *testing.T) {
 	next := w.submit(simSpec(8, 8))
 	w.until(2, "the next gang's success", func() bool { return w.state(next) == gang.Succeeded })
 	if g.State() != gang.Failed || w.reportsCondition("nomad/jobs/ddim") {
-		t.Errorf("the gang is %s; conditions: %v", g.State(), w.core.View().Conditions())
+		t.Errorf("the first gang is %s; conditions: %v; want it failed, and no condition about the variable", g.State(), w.core.View().Conditions())
 	}
 }
 
-func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
+func TestIdleLanes_CloseOnlyAsNeededForABlockedNomadJob(t *testing.T) {
 	gpus := func(n int) []feasibility.Device { return []feasibility.Device{{Name: "nvidia/gpu", Count: n}} }
 	for name, tc := range map[string]struct {
-		group msg.BlockedGroup
-		idle  int // of two lanes on each of two nodes
+		group     msg.BlockedGroup
+		idleLanes int // how many of the four idle lanes stay open; each of the two nodes starts with two
 	}{
 		"two GPUs":         {msg.BlockedGroup{Count: 1, Devices: gpus(2)}, 3},
 		"six GPUs":         {msg.BlockedGroup{Count: 1, Devices: gpus(6)}, 2},
@@ -120,8 +121,8 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		w := readyWorld(t, 1, 2, 2)
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "the first decision", w.core.step.Deciding)
-		idle := func() (n int) {
+		w.until(2, "the leader schedules", w.core.step.Deciding)
+		idleLanes := func() (n int) {
 			for _, l := range w.core.lanes.All() {
 				if l.State() == gang.LaneIdle && l.Gang() == "" {
 					n++
@@ -132,11 +133,11 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		for range 4 {
 			w.submit(simSpec(4, 4))
 		}
-		w.until(2, "four idle lanes", func() bool { return idle() == 4 })
-		w.inDatacenters("a", "b")
+		w.until(2, "four idle lanes", func() bool { return idleLanes() == 4 })
+		w.setDatacenters("a", "b")
 		w.send(msg.TemplatePlacement{Name: "ddim", Version: 1, Need: gang.Need{MemoryMiB: 400}})
 		w.send(msg.JobsBlocked{Groups: []msg.BlockedGroup{tc.group}})
-		if reported := w.reportsCondition("blocked by idle lanes"); reported != (tc.idle < 4) {
+		if reported := w.reportsCondition("blocked by idle lanes"); reported != (tc.idleLanes < 4) {
 			t.Errorf("%s: reported as blocked by idle lanes: %t", name, reported)
 		}
 		for range 6 { // the job stays blocked
@@ -145,8 +146,8 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		if w.reportsCondition("blocked by idle lanes") {
 			t.Errorf("%s: still reported after the lanes have closed", name)
 		}
-		if idle() != tc.idle {
-			t.Errorf("%s: %d lanes are left, want %d", name, idle(), tc.idle)
+		if idleLanes() != tc.idleLanes {
+			t.Errorf("%s: %d lanes are left, want %d", name, idleLanes(), tc.idleLanes)
 		}
 	}
 }
@@ -157,13 +158,13 @@ func TestLaneOpened_DeniedVolume(t *testing.T) {
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 		w.send(msg.LaneOpened{Lane: g.Members()[0].Lane, Err: err})
 		if g.Failure() != want || (len(w.core.templates.Conditions()) > 0) != (want != failure.Fatal) {
-			t.Errorf("%v: the failure is %q; template faults: %v", err, g.Failure(), w.core.templates.Conditions())
+			t.Errorf("%v: the failure is %q, with the template conditions %v; want a condition only if the template was denied", err, g.Failure(), w.core.templates.Conditions())
 		}
 	}
 }
 
 // After a reboot, Nomad can count a GPU as used by an allocation that no longer runs.
-func TestNotPlaced_TriesOtherGPUsOfTheNode(t *testing.T) {
+func TestBlockedLane_RetriesOnOtherGPUsOfTheNode(t *testing.T) {
 	w := readyWorld(t, 1, 1, 2)
 	g := w.core.gangs.Get(w.submit(simSpec(1, 1)))
 	first := g.Members()[0]
@@ -171,6 +172,6 @@ func TestNotPlaced_TriesOtherGPUsOfTheNode(t *testing.T) {
 	w.tickFor(blockedLaneTimeout + time.Second)
 	w.until(2, "the next attempt", func() bool { return g.Attempt() == 2 })
 	if next := g.Members()[0]; next.GPUs[0] == first.GPUs[0] {
-		t.Errorf("it is on GPU %v again", next.GPUs)
+		t.Errorf("the gang is on GPU %v again", next.GPUs)
 	}
 }
