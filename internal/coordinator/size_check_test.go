@@ -18,8 +18,8 @@ func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 		perNode        int
 	}{
 		"limited only by the cluster": {},
-		"one member":              {privateNetwork: true},
-		"one small member":        {privateNetwork: true, perNode: 4},
+		"one member":                  {privateNetwork: true},
+		"one small member":            {privateNetwork: true, perNode: 4},
 		"limited by the template":     {templateLimit: 8},
 		"limited by the tier":         {tierLimit: 4},
 	} {

@@ -132,7 +132,7 @@ func (v View) Credentials() []auth.Credential {
 	return slices.DeleteFunc(all, func(c auth.Credential) bool { return c.Until == 0 })
 }
 
-// EndedGangs lists the ended gangs in Consul for which no work on checkpoints is pending.
+// EndedGangs lists the ended gangs in Consul whose records list exactly the checkpoints that they keep.
 func (v View) EndedGangs() ganginfo.EndedGangs {
 	ended := ganginfo.EndedGangs{At: make(map[gang.ID]int64), ClockWrong: v.core.nodes.ClockError().Abs() > retention.MaxClockError}
 	for _, g := range v.core.gangs.All() {

@@ -21,24 +21,24 @@ func (stalledArchive) Keep(ctx context.Context, _ ganginfo.Status) error {
 	return ctx.Err()
 }
 
-func TestResultsDoNotWaitForTheArchive(t *testing.T) {
-	withWriter(t, func(b *harness, w *writer, _ <-chan msg.Input) {
-		b.loop.cfg.Archive = stalledArchive{}
+func TestResults_DoNotWaitForTheArchive(t *testing.T) {
+	withWriter(t, func(h *harness, w *writer, _ <-chan msg.Input) {
+		h.loop.cfg.Archive = stalledArchive{}
 		for i := range 2 * maxCalls {
 			w.perform(msg.ArchiveGang{Gang: ganginfo.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
 		}
 		synctest.Wait()
 		w.perform(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
-		b.set(func() {
-			if !slices.Contains(b.calls, "publish gangs/sea-00000000.json") {
-				t.Errorf("calls: %v", b.calls)
+		h.withLock(func() {
+			if !slices.Contains(h.calls, "publish gangs/sea-00000000.json") {
+				t.Errorf("calls: %v", h.calls)
 			}
 		})
 	})
 }
 
-func TestManyGangsAreSampledLessOften(t *testing.T) {
+func TestGauges_AreSampledLessOftenWithManyGangs(t *testing.T) {
 	var found msg.Restored
 	for i := range 20_000 {
 		found.Gangs = append(found.Gangs, &gang.Record{ID: gang.ID(fmt.Sprint(i)), Seq: uint64(i), State: gang.Failed})

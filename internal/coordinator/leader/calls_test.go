@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-func TestCallsAreRetriedWithBackoff(t *testing.T) {
+func TestCalls_AreRetriedWithBackoff(t *testing.T) {
 	transient := errors.New("connection refused")
 	for name, c := range map[string]struct {
 		err     error

@@ -17,25 +17,25 @@ func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
 		want                       string
 	}{
 		{"the driver plugin reconnects late", 0, 4 * time.Second, 4 * time.Second, client.NodeReady},
-		{"it never reconnects", 0, never, 10 * time.Second, client.NodeUnknown},
-		{"it disconnects from an established leader", time.Minute, never, 0, client.NodeUnknown},
+		{"the driver plugin never reconnects", 0, never, 10 * time.Second, client.NodeUnknown},
+		{"the driver plugin disconnects from an established leader", time.Minute, never, 0, client.NodeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+			withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 				time.Sleep(c.leading) // virtual time
 				uuids := []string{"GPU-0"}
-				b.loop.Observe(msg.DriverDown{UUIDs: uuids})
-				defer time.AfterFunc(c.reconnects, func() { b.loop.Observe(msg.DriverUp{UUIDs: uuids}) }).Stop()
+				h.loop.Observe(msg.DriverDown{UUIDs: uuids})
+				defer time.AfterFunc(c.reconnects, func() { h.loop.Observe(msg.DriverUp{UUIDs: uuids}) }).Stop()
 				time.Sleep(tickEvery) // the loop batches inputs, so a query could overtake the event
 
 				started := time.Now()
-				if _, err := b.loop.Census(ctx); err != nil {
+				if _, err := h.loop.Census(ctx); err != nil {
 					t.Fatal(err)
 				}
 				if waited := time.Since(started); (waited - c.waits).Abs() > time.Second {
 					t.Errorf("Census waited %s, want about %s", waited, c.waits)
 				}
-				if nodes, err := b.loop.Nodes(ctx); err != nil || nodes[0].State != c.want {
+				if nodes, err := h.loop.Nodes(ctx); err != nil || nodes[0].State != c.want {
 					t.Errorf("Nodes = %+v, %v; want the state %s", nodes, err, c.want)
 				}
 			})

@@ -9,7 +9,7 @@ import (
 )
 
 func TestWithdraw_BlocksSubmissionsThatReferenceTheGang(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		const array gang.ID = "draft-00000000"
 		g := &gang.Record{ID: array.Element(0), Array: &gang.ArrayElement{ID: array}}
 		specs := []gang.Spec{
@@ -18,13 +18,13 @@ func TestWithdraw_BlocksSubmissionsThatReferenceTheGang(t *testing.T) {
 		}
 		expect := func(delayed bool) {
 			for _, spec := range specs {
-				if _, err := b.loop.Submit(ctx, []gang.Spec{spec}); errors.Is(err, gang.ErrNotNow) != delayed {
+				if _, err := h.loop.Submit(ctx, []gang.Spec{spec}); errors.Is(err, gang.ErrNotNow) != delayed {
 					t.Errorf("during the deletion: %t; a submission gets %v", delayed, err)
 				}
 			}
 		}
 		removed := errors.New("removed")
-		err := b.loop.Withdraw(ctx, g, func() error {
+		err := h.loop.Withdraw(ctx, g, func() error {
 			expect(true)
 			return removed
 		})
@@ -36,9 +36,9 @@ func TestWithdraw_BlocksSubmissionsThatReferenceTheGang(t *testing.T) {
 }
 
 func TestInherited_FailsOnDeposedLeader(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		b.set(func() { b.commitErr = errors.New("another agent leads") })
-		if _, err := b.loop.Inherited(ctx, "sea-00000000"); !errors.Is(err, gang.ErrNotLeading) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		h.withLock(func() { h.commitErr = errors.New("another agent leads") })
+		if _, err := h.loop.Inherited(ctx, "sea-00000000"); !errors.Is(err, gang.ErrNotLeading) {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -64,7 +64,7 @@ func measureFailover(b *testing.B, records []recovery.KV) {
 	lap("restore-ms")
 	observeNode(func(in msg.Input) { core.Step(now, in) })
 	if !core.View().Deciding() {
-		b.Fatal("it does not decide")
+		b.Fatal("the core has not started to schedule")
 	}
 	lap("decide-ms")
 	if _, s := core.Engine(); len(s.Waiting)+len(s.Runs) == 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// simSpec returns a production gang with gpus GPUs in total, and perNode in each member.
 func simSpec(gpus, perNode int) gang.Spec {
 	return gang.Spec{Name: "sim", Template: "ddim", Tenant: "default", Tier: "production", GPUs: gpus, GPUsPerNode: perNode, InfraRetries: 50}
 }
@@ -34,8 +35,8 @@ func gangRecords(name string, state gang.State, lane gang.LaneState) map[string]
 	return out
 }
 
-// records merges the maps into the list that a leader reads from Consul. An empty value deletes its key.
-func records(from ...map[string][]byte) []recovery.KV {
+// mergeRecords merges the maps into the list that a leader reads from Consul. An empty value deletes its key.
+func mergeRecords(from ...map[string][]byte) []recovery.KV {
 	all := make(map[string][]byte)
 	for _, m := range from {
 		maps.Copy(all, m)

@@ -11,13 +11,13 @@ import (
 )
 
 func TestForecaster_ReachesTheEndOfTheQueue(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		accepted, err := b.loop.Submit(ctx, slices.Repeat([]gang.Spec{simSpec(8, 8)}, 40))
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		accepted, err := h.loop.Submit(ctx, slices.Repeat([]gang.Spec{simSpec(8, 8)}, 40))
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * tickEvery) // virtual time
-		if o, err := b.loop.Explain(ctx, accepted[39].ID); err != nil || o.Starts == 0 || o.Ends <= o.Starts {
+		if o, err := h.loop.Explain(ctx, accepted[39].ID); err != nil || o.Starts == 0 || o.Ends <= o.Starts {
 			t.Errorf("%+v, %v", o, err)
 		}
 	})

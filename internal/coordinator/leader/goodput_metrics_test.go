@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/view"
 )
 
-func TestModelGaugesDropStaleSeries(t *testing.T) {
+func TestModelGauges_DropStaleSeries(t *testing.T) {
 	m := newGoodputMetrics()
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(m.lanes, m.loads)

@@ -52,77 +52,78 @@ func (leadingLoop) Leader() (string, bool) { return "", true }
 
 var errStoreDown = errors.New("connection refused")
 
-func (s *apiFixture) Submitted(ctx context.Context, key string) ([]gang.ID, error) {
-	if s.down.Load() {
+func (fixture *apiFixture) Submitted(ctx context.Context, key string) ([]gang.ID, error) {
+	if fixture.down.Load() {
 		return nil, errStoreDown
 	}
-	return s.Archive.Submitted(ctx, key)
+	return fixture.Archive.Submitted(ctx, key)
 }
 
-func (s *apiFixture) List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error) {
-	if s.down.Load() {
+func (fixture *apiFixture) List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error) {
+	if fixture.down.Load() {
 		return ganginfo.ArchivePage{}, errStoreDown
 	}
-	return s.Archive.List(ctx, want, until)
+	return fixture.Archive.List(ctx, want, until)
 }
 
-func (s *apiFixture) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
-	return s.loop.Replay(ctx, specs)
+func (fixture *apiFixture) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
+	return fixture.loop.Replay(ctx, specs)
 }
 
-func withAPI(t *testing.T, f func(s *apiFixture)) {
+func withAPI(t *testing.T, f func(fixture *apiFixture)) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	s := &apiFixture{Archive: &archive.Archive{Store: store}}
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		s.t = t
-		s.loop = b.loop
-		server, err := api.New(api.Options{Scheduler: leadingLoop{b.loop, s}, Arrays: b.loop, History: s, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
-		err = errors.Join(err, s.Indexer().Step(ctx))
+	fixture := &apiFixture{Archive: &archive.Archive{Store: store}}
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		fixture.t = t
+		fixture.loop = h.loop
+		server, err := api.New(api.Options{Scheduler: leadingLoop{h.loop, fixture}, Arrays: h.loop, History: fixture, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+		err = errors.Join(err, fixture.Indexer().Step(ctx))
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.handler = server.Handler()
-		s.submit("running", "") // takes all GPUs, so that the others can be cancelled at once
-		f(s)
+		fixture.handler = server.Handler()
+		fixture.submit("running", "") // this gang takes all GPUs, so that later gangs stay queued and can be cancelled immediately
+		f(fixture)
 	}, func(cfg *LoopConfig) {
-		cfg.Archive = s
+		cfg.Archive = fixture
 		cfg.Core.MaxFinished = 2
 	})
 }
 
-func (s *apiFixture) call(method, path, body string, headers ...string) (w *httptest.ResponseRecorder, list client.Gangs) {
+func (fixture *apiFixture) call(method, path, body string, headers ...string) (w *httptest.ResponseRecorder, list client.Gangs) {
 	w = httptest.NewRecorder()
 	r := httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
-	s.handler.ServeHTTP(w, r)
+	fixture.handler.ServeHTTP(w, r)
 	_ = json.Unmarshal(w.Body.Bytes(), &list) // errors have no gangs
 	return w, list
 }
 
-func gangJSON(name, more string) string {
-	return fmt.Sprintf(`{"name": %q, "template": "ddim", "tier": "production", "gpus": 8%s}`, name, more)
+// gangJSON returns the JSON of a gang. extraFields is appended to the object's fields, and must start with a comma.
+func gangJSON(name, extraFields string) string {
+	return fmt.Sprintf(`{"name": %q, "template": "ddim", "tier": "production", "gpus": 8%s}`, name, extraFields)
 }
 
-func (s *apiFixture) submit(name, more string) []client.Gang {
-	w, list := s.call("POST", "/v1/gangs", gangJSON(name, more))
+func (fixture *apiFixture) submit(name, extraFields string) []client.Gang {
+	w, list := fixture.call("POST", "/v1/gangs", gangJSON(name, extraFields))
 	if w.Code != http.StatusCreated {
-		s.t.Fatalf("submit %s: %s", name, w.Body)
+		fixture.t.Fatalf("submit %s: %s", name, w.Body)
 	}
 	return list.Gangs
 }
 
 // cancel cancels gangs, and returns once those that exceed Consul's limit are archived.
-func (s *apiFixture) cancel(gangs ...client.Gang) {
+func (fixture *apiFixture) cancel(gangs ...client.Gang) {
 	for _, g := range gangs {
-		if _, err := s.loop.Cancel(s.t.Context(), gang.ID(g.ID)); err != nil {
-			s.t.Fatal(err)
+		if _, err := fixture.loop.Cancel(fixture.t.Context(), gang.ID(g.ID)); err != nil {
+			fixture.t.Fatal(err)
 		}
 	}
 	time.Sleep(10 * time.Second) // virtual time
@@ -130,12 +131,12 @@ func (s *apiFixture) cancel(gangs ...client.Gang) {
 }
 
 // names returns the gang names from all pages of a list.
-func (s *apiFixture) names(query string) string {
+func (fixture *apiFixture) names(query string) string {
 	var names []string
 	for cursor := ""; ; {
-		w, page := s.call("GET", "/v1/gangs?"+query+"&cursor="+cursor, "")
+		w, page := fixture.call("GET", "/v1/gangs?"+query+"&cursor="+cursor, "")
 		if w.Code != http.StatusOK || page.Incomplete != "" {
-			s.t.Fatalf("%s: %s", query, w.Body)
+			fixture.t.Fatalf("%s: %s", query, w.Body)
 		}
 		for _, g := range page.Gangs {
 			if g.ArrayCounts != nil {
@@ -152,14 +153,14 @@ func (s *apiFixture) names(query string) string {
 }
 
 func TestList_MergesConsulAndTheArchive(t *testing.T) {
-	withAPI(t, func(s *apiFixture) {
-		late := s.submit("late", `, "labels": {"run": "7"}`)
-		s.cancel(s.submit("mine", `, "tenant": "alice", "labels": {"run": "7"}`)...)
-		done := s.submit("done", `, "array": "0-2"`)
-		busy := s.submit("busy", `, "array": "0-2"`)
-		s.cancel(done[2], done[0], done[1])
-		s.cancel(busy[0])
-		s.cancel(late...)
+	withAPI(t, func(fixture *apiFixture) {
+		late := fixture.submit("late", `, "labels": {"run": "7"}`)
+		fixture.cancel(fixture.submit("mine", `, "tenant": "alice", "labels": {"run": "7"}`)...)
+		done := fixture.submit("done", `, "array": "0-2"`)
+		busy := fixture.submit("busy", `, "array": "0-2"`)
+		fixture.cancel(done[2], done[0], done[1])
+		fixture.cancel(busy[0])
+		fixture.cancel(late...)
 		for _, limit := range []int{1, 2, 100} {
 			for query, want := range map[string]string{
 				"":                             "running busy-1 busy-2 busy-0 done-2 done-1 done-0 mine late",
@@ -173,88 +174,88 @@ func TestList_MergesConsulAndTheArchive(t *testing.T) {
 				"tenant=alice&archived=false":  "",
 				"label=run=7":                  "mine late",
 			} {
-				if got := s.names(fmt.Sprint(query, "&limit=", limit)); got != want {
-					s.t.Errorf("%s with limit %d: got %q, want %q", query, limit, got, want)
+				if got := fixture.names(fmt.Sprint(query, "&limit=", limit)); got != want {
+					fixture.t.Errorf("%s with limit %d: got %q, want %q", query, limit, got, want)
 				}
 			}
 		}
-		if _, all := s.call("GET", "/v1/gangs", ""); all.Total != 9 || all.TotalIsMinimum {
-			s.t.Errorf("a whole list counts %d, as a minimum: %t", all.Total, all.TotalIsMinimum)
+		if _, all := fixture.call("GET", "/v1/gangs", ""); all.Total != 9 || all.TotalIsMinimum {
+			fixture.t.Errorf("a whole list counts %d, as a minimum: %t", all.Total, all.TotalIsMinimum)
 		}
 	})
 }
 
 func TestList_GroupsAnArrayThatIsPartlyArchived(t *testing.T) {
-	withAPI(t, func(s *apiFixture) {
-		s.cancel(s.submit("first", "")...)
-		e := s.submit("sweep", `, "array": "0-4"`)
-		s.cancel(e[0], e[2], e[4], e[1], e[3])
+	withAPI(t, func(fixture *apiFixture) {
+		fixture.cancel(fixture.submit("first", "")...)
+		e := fixture.submit("sweep", `, "array": "0-4"`)
+		fixture.cancel(e[0], e[2], e[4], e[1], e[3])
 		for sort, want := range map[string]string{"active": "running sweep[cancelled:5] first", "oldest": "running first sweep[cancelled:5]"} {
-			if got := s.names("group=arrays&limit=1&sort=" + sort); got != want {
-				s.t.Errorf("%s: got %q", sort, got)
+			if got := fixture.names("group=arrays&limit=1&sort=" + sort); got != want {
+				fixture.t.Errorf("%s: got %q", sort, got)
 			}
 		}
 	})
 }
 
 func TestList_GangsThatMoveAreListedOnce(t *testing.T) {
-	withAPI(t, func(s *apiFixture) {
-		a := s.submit("a", "")
-		s.cancel(a...)
+	withAPI(t, func(fixture *apiFixture) {
+		a := fixture.submit("a", "")
+		fixture.cancel(a...)
 		for _, name := range []string{"b", "c", "d"} {
-			s.cancel(s.submit(name, "")...)
+			fixture.cancel(fixture.submit(name, "")...)
 		}
-		s.beforeList = func() {
-			s.cancel(s.submit("other", `, "tenant": "bob"`)...)
-			s.submit("next", fmt.Sprintf(`, "after_any": [%q]`, a[0].ID)) // moves gang a back to Consul
+		fixture.beforeList = func() {
+			fixture.cancel(fixture.submit("other", `, "tenant": "bob"`)...)
+			fixture.submit("next", fmt.Sprintf(`, "after_any": [%q]`, a[0].ID)) // moves gang a back to Consul
 		}
-		if got := s.names("tenant=default&sort=newest&limit=2&state=finished"); got != "d c b a" {
-			s.t.Errorf("got %q", got)
+		if got := fixture.names("tenant=default&sort=newest&limit=2&state=finished"); got != "d c b a" {
+			fixture.t.Errorf("got %q", got)
 		}
 	})
 }
 
 func TestList_DuringAnOutage(t *testing.T) {
-	withAPI(t, func(s *apiFixture) {
-		s.down.Store(true)
+	withAPI(t, func(fixture *apiFixture) {
+		fixture.down.Store(true)
 		for query, want := range map[string]client.Incomplete{"state=active": "", "archived=false": "", "": client.ArchiveUnavailable} {
-			if w, list := s.call("GET", "/v1/gangs?"+query, ""); len(list.Gangs) != 1 || list.Incomplete != want {
-				s.t.Errorf("%q: %s", query, w.Body)
+			if w, list := fixture.call("GET", "/v1/gangs?"+query, ""); len(list.Gangs) != 1 || list.Incomplete != want {
+				fixture.t.Errorf("%q: %s", query, w.Body)
 			}
 		}
 	})
 }
 
 func TestReplay_OutlastsArchiving(t *testing.T) {
-	withAPI(t, func(s *apiFixture) {
+	withAPI(t, func(fixture *apiFixture) {
 		body := "[" + gangJSON("one", "") + "," + gangJSON("sweep", `, "array": "3,5"`) + "]"
-		_, first := s.call("POST", "/v1/gangs", body, "Idempotency-Key", "nightly")
+		_, first := fixture.call("POST", "/v1/gangs", body, "Idempotency-Key", "nightly")
 		replay := func(when string) {
-			w, again := s.call("POST", "/v1/gangs", body, "Idempotency-Key", "nightly")
+			w, again := fixture.call("POST", "/v1/gangs", body, "Idempotency-Key", "nightly")
 			if w.Header().Get("Idempotent-Replayed") != "true" || len(again.Gangs) != 3 {
-				s.t.Fatalf("%s: %s", when, w.Body)
+				fixture.t.Fatalf("%s: %s", when, w.Body)
 			}
 			for i, g := range again.Gangs {
 				if g.ID != first.Gangs[i].ID {
-					s.t.Errorf("%s: got %s, want %s", when, g.ID, first.Gangs[i].ID)
+					fixture.t.Errorf("%s: got %s, want %s", when, g.ID, first.Gangs[i].ID)
 				}
 			}
-			if w, _ := s.call("POST", "/v1/gangs", gangJSON("other", ""), "Idempotency-Key", "nightly"); w.Code != http.StatusUnprocessableEntity {
-				s.t.Errorf("%s, other gangs: %s", when, w.Body)
+			if w, _ := fixture.call("POST", "/v1/gangs", gangJSON("other", ""), "Idempotency-Key", "nightly"); w.Code != http.StatusUnprocessableEntity {
+				fixture.t.Errorf("%s, other gangs: %s", when, w.Body)
 			}
 		}
 		replay("in Consul")
-		s.cancel(first.Gangs[2], first.Gangs[0], first.Gangs[1])
+		fixture.cancel(first.Gangs[2], first.Gangs[0], first.Gangs[1])
 		for i := range 3 {
 			replay(fmt.Sprint(i+1, " archived"))
-			s.cancel(s.submit("filler", "")...)
+			fixture.cancel(fixture.submit("filler", "")...)
 		}
 	})
 }
 
 func TestReplay_DuringAnOutage(t *testing.T) {
-	withAPI(t, func(s *apiFixture) {
-		s.down.Store(true)
+	withAPI(t, func(fixture *apiFixture) {
+		fixture.down.Store(true)
 		for _, c := range []struct {
 			key, isNew string
 			want       int
@@ -263,10 +264,10 @@ func TestReplay_DuringAnOutage(t *testing.T) {
 			{"nightly", "", http.StatusServiceUnavailable},
 			{"nightly", "true", http.StatusCreated},
 			{"nightly", "", http.StatusCreated},                               // Consul has it now
-			{"ABCDEFGHIJKLMNOPQRSTUVWX27", "", http.StatusServiceUnavailable}, // a key of the Go client is no exception
+			{"ABCDEFGHIJKLMNOPQRSTUVWX27", "", http.StatusServiceUnavailable}, // a key that the Go client generated is checked like any other
 		} {
-			if w, _ := s.call("POST", "/v1/gangs", gangJSON("sea", ""), "Idempotency-Key", c.key, client.NewKeyHeader, c.isNew); w.Code != c.want {
-				s.t.Errorf("%+v: %s", c, w.Body)
+			if w, _ := fixture.call("POST", "/v1/gangs", gangJSON("sea", ""), "Idempotency-Key", c.key, client.NewKeyHeader, c.isNew); w.Code != c.want {
+				fixture.t.Errorf("%+v: %s", c, w.Body)
 			}
 		}
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// nextPage returns the last digit of each ID, and advances the cursor.
+// nextPage lists the next page of gangs, and returns the last digit of each ID. It advances the cursor in want.
 func nextPage(c *coordinator.Core, want *ganginfo.Selection) (digits string) {
 	for _, g := range c.View().List(*want).Gangs {
 		digits += strings.TrimPrefix(string(g.ID), "sim-0000000")
@@ -19,7 +19,7 @@ func nextPage(c *coordinator.Core, want *ganginfo.Selection) (digits string) {
 	return digits
 }
 
-func TestListPages(t *testing.T) {
+func TestList_PagesCoverTheSelection(t *testing.T) {
 	c := queuedCore(t, 9)
 	c.Step(simStart, msg.CancelRequest{ID: "sim-00000001"}, msg.CancelRequest{ID: "sim-00000003"},
 		msg.ReorderRequest{ID: "sim-00000007"}, msg.HoldRequest{ID: "sim-00000008", Held: true})
@@ -50,7 +50,7 @@ func TestListPages(t *testing.T) {
 	}
 }
 
-func TestPagingSkipsNothingWhenTheQueueAdvances(t *testing.T) {
+func TestList_PagingSkipsNothingWhenTheQueueAdvances(t *testing.T) {
 	c := queuedCore(t, 9)
 	want := ganginfo.Selection{Order: ganginfo.QueueOrder, Limit: 4}
 	got := nextPage(c, &want)

@@ -26,52 +26,52 @@ import (
 type harness struct {
 	loop *Loop
 
-	mu           sync.Mutex
-	kv           map[string][]byte
-	terms        uint64
-	commitGate   chan struct{} // if set, commits block until it is closed
-	ignoreCancel bool          // blocked commits ignore the end of their term
-	commitErr    error         // the next commit's error, after it has written `durable` batches
-	durable      int
-	lost         chan struct{} // closing it ends the current term
-	calls        []string      // Nomad and blob store calls, in order of completion
-	openGate     chan struct{} // if set, OpenLane blocks until it is closed
-	purgeGate    chan struct{} // the same for PurgeLane
-	inFlight     int           // Nomad calls in flight
-	opened       []msg.OpenLane
-	openErr      error // returned by OpenLane if the order names a template version
-	templateErr  error // returned by CheckTemplate
-	orders       []msg.Action
-	resigns      int
-	watchErr     error        // if set, Watch returns it at once
-	log          bytes.Buffer // error-level log output
+	mu             sync.Mutex
+	kv             map[string][]byte
+	terms          uint64
+	commitGate     chan struct{} // if set, commits block until it is closed
+	ignoreCancel   bool          // blocked commits ignore the end of their term
+	commitErr      error         // the error of the next commit, which first writes durableBatches batches
+	durableBatches int
+	lost           chan struct{} // closing it ends the current term
+	calls          []string      // Nomad and blob store calls, in order of completion
+	openGate       chan struct{} // if set, OpenLane blocks until it is closed
+	purgeGate      chan struct{} // if set, PurgeLane blocks until it is closed
+	inFlight       int           // Nomad calls in flight
+	opened         []msg.OpenLane
+	openErr        error // returned by OpenLane if the order names a template version
+	templateErr    error // returned by CheckTemplate
+	orders         []msg.Action
+	resigns        int
+	watchErr       error        // if set, Watch returns this error immediately
+	log            bytes.Buffer // error-level log output
 }
 
 func newHarness() *harness {
-	b := &harness{kv: make(map[string][]byte)}
-	b.loop = NewLoop(LoopConfig{
+	h := &harness{kv: make(map[string][]byte)}
+	h.loop = NewLoop(LoopConfig{
 		Core: coordinator.Config{
 			Rules:        scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}},
 			ReadyTimeout: time.Minute, Lease: 15 * time.Second, MaxQueue: 100, MaxFinished: 100,
 		},
-		Store: b, Nomad: b, Nodes: b, Blobs: b, Log: hclog.New(&hclog.LoggerOptions{Level: hclog.Error, Output: &b.log}),
+		Store: h, Nomad: h, Nodes: h, Blobs: h, Log: hclog.New(&hclog.LoggerOptions{Level: hclog.Error, Output: &h.log}),
 	})
-	return b
+	return h
 }
 
-func (b *harness) Campaign(ctx context.Context) (Term, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.terms++
-	b.lost = make(chan struct{})
-	return &fakeTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, b.lost}, ctx.Err()
+func (h *harness) Campaign(ctx context.Context) (Term, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.terms++
+	h.lost = make(chan struct{})
+	return &fakeTerm{h, gang.Fence{Epoch: 1, Index: h.terms}, h.lost}, ctx.Err()
 }
 
-func (b *harness) Load(_ context.Context, prefix string) ([]recovery.KV, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (h *harness) Load(_ context.Context, prefix string) ([]recovery.KV, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	var out []recovery.KV
-	for key, value := range b.kv {
+	for key, value := range h.kv {
 		if len(key) > len(prefix) && key[:len(prefix)] == prefix {
 			out = append(out, recovery.KV{Key: key, Value: value})
 		}
@@ -100,7 +100,7 @@ func (t *fakeTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error
 	t.mu.Lock()
 	hold := t.commitGate
 	fail := t.commitErr
-	durable := t.durable
+	durable := t.durableBatches
 	if t.ignoreCancel {
 		ctx = context.WithoutCancel(ctx)
 	}
@@ -133,11 +133,11 @@ func (t *fakeTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error
 	return len(batches), fail
 }
 
-func (b *harness) CheckTemplate(_ context.Context, name string) (msg.Template, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.templateErr != nil {
-		return msg.Template{}, b.templateErr
+func (h *harness) CheckTemplate(_ context.Context, name string) (msg.Template, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.templateErr != nil {
+		return msg.Template{}, h.templateErr
 	}
 	if name != "ddim" {
 		return msg.Template{}, fmt.Errorf("no job %q: %w", name, msg.ErrTemplate)
@@ -145,43 +145,43 @@ func (b *harness) CheckTemplate(_ context.Context, name string) (msg.Template, e
 	return msg.Template{Version: 7, Estimate: 90 * time.Second, ReadyTimeout: 10 * time.Minute}, nil
 }
 
-func (b *harness) OpenLane(_ context.Context, o msg.OpenLane) (uint64, error) {
-	b.recordCall("open "+o.Job, &b.openGate)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.opened = append(b.opened, o)
+func (h *harness) OpenLane(_ context.Context, o msg.OpenLane) (uint64, error) {
+	h.recordCall("open "+o.Job, &h.openGate)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.opened = append(h.opened, o)
 	if o.TemplateVersion != 0 {
-		return o.TemplateVersion, b.openErr
+		return o.TemplateVersion, h.openErr
 	}
 	return 1, nil
 }
 
-func (b *harness) HoldNode(context.Context, string) error { return nil }
+func (h *harness) HoldNode(context.Context, string) error { return nil }
 
-func (b *harness) PurgeLane(_ context.Context, job string) error {
-	b.recordCall("purge "+job, &b.purgeGate)
+func (h *harness) PurgeLane(_ context.Context, job string) error {
+	h.recordCall("purge "+job, &h.purgeGate)
 	return nil
 }
 
-func (b *harness) recordCall(what string, gate *chan struct{}) {
-	b.mu.Lock()
-	b.inFlight++
+func (h *harness) recordCall(what string, gate *chan struct{}) {
+	h.mu.Lock()
+	h.inFlight++
 	wait := *gate
-	b.mu.Unlock()
+	h.mu.Unlock()
 	if wait != nil {
 		<-wait
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.inFlight--
-	b.calls = append(b.calls, what)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.inFlight--
+	h.calls = append(h.calls, what)
 }
 
 // Watch reports one node with 8 GPUs.
-func (b *harness) Watch(ctx context.Context, observe func(msg.Input)) error {
-	b.mu.Lock()
-	watchErr := b.watchErr
-	b.mu.Unlock()
+func (h *harness) Watch(ctx context.Context, observe func(msg.Input)) error {
+	h.mu.Lock()
+	watchErr := h.watchErr
+	h.mu.Unlock()
 	if watchErr != nil {
 		return watchErr
 	}
@@ -206,40 +206,41 @@ func observeNode(observe func(msg.Input)) {
 	observe(msg.DriverUp{UUIDs: uuids})
 }
 
-func (b *harness) Order(a msg.Action) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.orders = append(b.orders, a)
+func (h *harness) Order(a msg.Action) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.orders = append(h.orders, a)
 	return true
 }
 
-func (b *harness) Lead(bool, gang.Sealed)             {}
-func (b *harness) Heard(string) (time.Duration, bool) { return time.Second, true }
+func (h *harness) Lead(bool, gang.Sealed)             {}
+func (h *harness) Heard(string) (time.Duration, bool) { return time.Second, true }
 
-func (b *harness) Publish(_ context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
-	b.set(func() { b.calls = append(b.calls, "publish "+key) })
+func (h *harness) Publish(_ context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
+	h.withLock(func() { h.calls = append(h.calls, "publish "+key) })
 	return m, nil
 }
 
-func (b *harness) set(f func()) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// withLock calls f while it holds the harness's mutex.
+func (h *harness) withLock(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	f()
 }
 
 // withLoop runs a loop in virtual time until f returns.
-func withLoop(t *testing.T, f func(t *testing.T, ctx context.Context, b *harness), options ...func(*LoopConfig)) {
+func withLoop(t *testing.T, f func(t *testing.T, ctx context.Context, h *harness), options ...func(*LoopConfig)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		b := newHarness()
+		h := newHarness()
 		for _, set := range options {
-			set(&b.loop.cfg)
+			set(&h.loop.cfg)
 		}
 		done := make(chan error, 1)
-		go func() { done <- b.loop.Run(ctx) }()
-		b.waitUntilReady(t, ctx)
+		go func() { done <- h.loop.Run(ctx) }()
+		h.waitUntilReady(t, ctx)
 		synctest.Wait() // the term's goroutines have read their configuration
-		f(t, ctx, b)
+		f(t, ctx, h)
 		cancel()
 		if err := <-done; err != nil && !errors.Is(err, context.Canceled) {
 			t.Errorf("Run: %v", err)
@@ -248,24 +249,24 @@ func withLoop(t *testing.T, f func(t *testing.T, ctx context.Context, b *harness
 }
 
 // waitUntilReady waits until the loop is the leader and accepts submissions.
-func (b *harness) waitUntilReady(t *testing.T, ctx context.Context) {
+func (h *harness) waitUntilReady(t *testing.T, ctx context.Context) {
 	t.Helper()
 	for range 100 {
-		if n, err := b.loop.Nodes(ctx); err == nil && len(n) == 1 && n[0].Free == 8 {
+		if n, err := h.loop.Nodes(ctx); err == nil && len(n) == 1 && n[0].Free == 8 {
 			return
 		}
 		time.Sleep(100 * time.Millisecond) // virtual time
 	}
-	t.Fatal("the loop does not begin to decide")
+	t.Fatal("the loop did not start to schedule")
 }
 
 func TestSubmit_RespondsOnlyOnceDurable(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		hold := make(chan struct{})
-		b.set(func() { b.commitGate = hold })
+		h.withLock(func() { h.commitGate = hold })
 		answered := make(chan []ganginfo.Status, 1)
 		go func() {
-			statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
+			statuses, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
 			if err != nil {
 				t.Error(err)
 			}
@@ -274,136 +275,136 @@ func TestSubmit_RespondsOnlyOnceDurable(t *testing.T) {
 		synctest.Wait()
 		select {
 		case <-answered:
-			t.Fatal("it is answered while the commit waits")
+			t.Fatal("Submit returned before its commit finished")
 		default:
 		}
-		if len(b.calls) > 0 {
-			t.Fatalf("Nomad is called before the intent is written: %v", b.calls)
+		if len(h.calls) > 0 {
+			t.Fatalf("Nomad is called before the intent is written: %v", h.calls)
 		}
-		b.set(func() { b.commitGate = nil })
+		h.withLock(func() { h.commitGate = nil })
 		close(hold)
 		id := (<-answered)[0].ID
-		if b.kv[gang.RecordKey(id)] == nil || b.kv[gang.SpecKey(id)] == nil {
+		if h.kv[gang.RecordKey(id)] == nil || h.kv[gang.SpecKey(id)] == nil {
 			t.Errorf("the store has no record of %s", id)
 		}
 	})
 }
 
 func TestLoop_ReadsReturnOnlyDurableState(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8), simSpec(8, 8)})
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		statuses, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8), simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		hold := make(chan struct{})
-		b.set(func() { b.commitGate = hold })
-		go b.loop.Cancel(ctx, statuses[1].ID)
+		h.withLock(func() { h.commitGate = hold })
+		go h.loop.Cancel(ctx, statuses[1].ID)
 		synctest.Wait()
 		seen := make(chan ganginfo.Status, 1)
 		go func() {
-			s, _ := b.loop.Gang(ctx, statuses[1].ID)
+			s, _ := h.loop.Gang(ctx, statuses[1].ID)
 			seen <- s
 		}()
 		synctest.Wait()
 		select {
 		case s := <-seen:
-			t.Fatalf("%s is shown before that is durable", s.State)
+			t.Fatalf("the state %s was returned before it was durable", s.State)
 		default:
 		}
-		b.set(func() { b.commitGate = nil })
+		h.withLock(func() { h.commitGate = nil })
 		close(hold)
 		if s := <-seen; s.State != gang.Cancelled {
-			t.Errorf("it is %s", s.State)
+			t.Errorf("the gang is %s, want cancelled", s.State)
 		}
 	})
 }
 
 func TestLoop_FailedCommitStartsNewTerm(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		first, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		first, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.set(func() { b.commitErr = errors.New("deposed") })
-		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, gang.ErrNotLeading) {
-			t.Errorf("the submission that was not written is answered with %v", err)
+		h.withLock(func() { h.commitErr = errors.New("deposed") })
+		if _, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, gang.ErrNotLeading) {
+			t.Errorf("the submission that was not written returned %v, want ErrNotLeading", err)
 		}
-		b.waitForNextTerm(t, ctx)
-		all, _, err := b.loop.Gangs(ctx, ganginfo.Selection{Limit: 10})
+		h.waitForNextTerm(t, ctx)
+		all, _, err := h.loop.Gangs(ctx, ganginfo.Selection{Limit: 10})
 		if err != nil || len(all) != 1 || all[0].ID != first[0].ID || all[0].State != gang.Launching {
-			t.Errorf("the next term knows %+v, %v", all, err)
+			t.Errorf("the next term lists %+v, %v; want only the first gang, launching", all, err)
 		}
-		if b.terms != 2 {
-			t.Errorf("%d terms", b.terms)
+		if h.terms != 2 {
+			t.Errorf("there were %d terms, want 2", h.terms)
 		}
 	})
 }
 
 // waitForNextTerm waits until a new term has listed the nodes.
-func (b *harness) waitForNextTerm(t *testing.T, ctx context.Context) {
+func (h *harness) waitForNextTerm(t *testing.T, ctx context.Context) {
 	t.Helper()
 	for range 100 {
-		if n, err := b.loop.Nodes(ctx); err == nil && len(n) == 1 {
+		if n, err := h.loop.Nodes(ctx); err == nil && len(n) == 1 {
 			return
 		}
 		time.Sleep(100 * time.Millisecond) // virtual time
 	}
-	t.Fatal("no next term")
+	t.Fatal("the next term did not start")
 }
 
 func TestLoop_LostLockEndsTerm(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		b.set(func() { close(b.lost) })
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		h.withLock(func() { close(h.lost) })
 		synctest.Wait()
-		b.waitForNextTerm(t, ctx)
-		if b.terms != 2 {
-			t.Errorf("%d terms", b.terms)
+		h.waitForNextTerm(t, ctx)
+		if h.terms != 2 {
+			t.Errorf("there were %d terms, want 2", h.terms)
 		}
 	})
 }
 
-func (b *harness) campaigns() uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.terms
+func (h *harness) campaignCount() uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.terms
 }
 
 func TestLoop_CampaignsAgainAfterHandover(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		before := b.campaigns()
-		b.loop.HandOver("it is cut off")
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		before := h.campaignCount()
+		h.loop.HandOver("it is cut off")
 		synctest.Wait()
-		b.waitForNextTerm(t, ctx)
-		if after := b.campaigns(); after != before+1 {
-			t.Errorf("term %d followed on term %d", after, before)
+		h.waitForNextTerm(t, ctx)
+		if after := h.campaignCount(); after != before+1 {
+			t.Errorf("term %d followed term %d, want exactly one new term", after, before)
 		}
 	})
 }
 
 // A failure that ends every term at once, such as a Nomad outage, must not make the agent spin.
 func TestLoop_BacksOffAfterShortTerms(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		within := func(d time.Duration) uint64 { // counts the terms in d of virtual time
-			before := b.campaigns()
+			before := h.campaignCount()
 			time.Sleep(d)
 			synctest.Wait()
-			return b.campaigns() - before
+			return h.campaignCount() - before
 		}
-		b.set(func() { b.watchErr = errors.New("no servers") })
-		b.loseLock()
+		h.withLock(func() { h.watchErr = errors.New("no servers") })
+		h.loseLock()
 		if n := within(time.Minute); n < 10 || n > 20 {
-			t.Errorf("%d terms in a minute, want 6, and then one in 5 s", n)
+			t.Errorf("%d terms in a minute, want 10 to 20: 6 during the backoff's growth, and then one every 5 s", n)
 		}
-		b.set(func() { b.watchErr = nil })
+		h.withLock(func() { h.watchErr = nil })
 		within(2 * longTerm)
 		for range 5 { // losing the lock repeatedly causes no backoff
-			b.loseLock()
+			h.loseLock()
 			if n := within(2 * minTermBackoff); n != 1 {
 				t.Fatalf("%d terms soon after the lock was lost", n)
 			}
 		}
-		b.set(func() { b.watchErr = errors.New("no servers") })
-		b.loseLock()
+		h.withLock(func() { h.watchErr = errors.New("no servers") })
+		h.loseLock()
 		within(time.Minute)
 	})
 }
@@ -411,10 +412,10 @@ func TestLoop_BacksOffAfterShortTerms(t *testing.T) {
 func TestLoop_ShutdownInterruptsBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		b := newHarness()
-		b.watchErr = errors.New("no servers")
+		h := newHarness()
+		h.watchErr = errors.New("no servers")
 		done := make(chan error, 1)
-		go func() { done <- b.loop.Run(ctx) }()
+		go func() { done <- h.loop.Run(ctx) }()
 		time.Sleep(time.Minute) // virtual time; the backoff is now at its maximum
 		synctest.Wait()
 		at := time.Now()
@@ -426,68 +427,68 @@ func TestLoop_ShutdownInterruptsBackoff(t *testing.T) {
 }
 
 // A lane that is canceled while it is being opened is purged afterwards. In the reverse order, its jobs would remain.
-func TestCallsForOneLaneKeepTheirOrder(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+func TestCalls_ForOneLaneKeepTheirOrder(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		opening := make(chan struct{})
-		b.set(func() { b.openGate = opening })
-		statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
+		h.withLock(func() { h.openGate = opening })
+		statuses, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if _, err := b.loop.Cancel(ctx, statuses[0].ID); err != nil {
+		if _, err := h.loop.Cancel(ctx, statuses[0].ID); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		b.set(func() { b.openGate = nil })
+		h.withLock(func() { h.openGate = nil })
 		close(opening)
 		synctest.Wait()
 		job := gang.LaneJobID("ddim", "node-0", gang.SealKey("").Installation().LaneID(statuses[0].ID, gang.Fence{Epoch: 1, Index: 1}, 1, 0))
-		if want := []string{"open " + job, "purge " + job}; !slices.Equal(b.calls, want) {
-			t.Errorf("calls %v, want %v", b.calls, want)
+		if want := []string{"open " + job, "purge " + job}; !slices.Equal(h.calls, want) {
+			t.Errorf("calls %v, want %v", h.calls, want)
 		}
 	})
 }
 
 // wantResigns lets virtual time pass, and then checks how often the lock was released.
-func (b *harness) wantResigns(t *testing.T, after time.Duration, want int) {
+func (h *harness) wantResigns(t *testing.T, after time.Duration, want int) {
 	t.Helper()
 	time.Sleep(after)
 	synctest.Wait()
-	b.set(func() {
-		if b.resigns != want {
-			t.Errorf("after another %s the lock was released %d times, want %d", after, b.resigns, want)
+	h.withLock(func() {
+		if h.resigns != want {
+			t.Errorf("after another %s the lock was released %d times, want %d", after, h.resigns, want)
 		}
 	})
 }
 
 func TestLoop_StepsDownOnlyWhenStuck(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		b.wantResigns(t, 2*stuckAfter, 0)
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		h.wantResigns(t, 2*stuckAfter, 0)
 		free := make(chan struct{})
-		go readCore(ctx, b.loop, func(coordinator.View) int { <-free; return 0 })
-		b.wantResigns(t, stuckAfter-time.Second, 0)
-		b.wantResigns(t, 2*time.Second, 1)
-		if b.loop.Leading() {
+		go readCore(ctx, h.loop, func(coordinator.View) int { <-free; return 0 })
+		h.wantResigns(t, stuckAfter-time.Second, 0)
+		h.wantResigns(t, 2*time.Second, 1)
+		if h.loop.Leading() {
 			t.Error("the stuck agent still claims to lead")
 		}
 		close(free)
-		b.waitForNextTerm(t, ctx)
+		h.waitForNextTerm(t, ctx)
 	})
 }
 
 // During a Consul election, commits block for seconds and effects pile up for the writer. The loop must keep the lock.
 func TestLoop_KeepsTheLockWhileTheWriterWaits(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		hold := make(chan struct{})
-		b.set(func() { b.commitGate = hold })
-		submitted := b.startSubmit(ctx)
+		h.withLock(func() { h.commitGate = hold })
+		submitted := h.startSubmit(ctx)
 		for range maxEffects + 100 {
-			b.loop.Observe(msg.CancelRequest{ID: "nobody-00000000"}) // each produces a response
+			h.loop.Observe(msg.CancelRequest{ID: "nobody-00000000"}) // each produces a response
 		}
 		synctest.Wait()
-		b.wantResigns(t, 5*time.Second, 0)
-		b.set(func() { b.commitGate = nil })
+		h.wantResigns(t, 5*time.Second, 0)
+		h.withLock(func() { h.commitGate = nil })
 		close(hold)
 		if a := mustRespond(t, submitted); a.err != nil {
 			t.Errorf("the submission: %v", a.err)
@@ -496,20 +497,20 @@ func TestLoop_KeepsTheLockWhileTheWriterWaits(t *testing.T) {
 }
 
 func TestWatch_DeliversTerminalState(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		statuses, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8), simSpec(8, 8)})
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		statuses, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8), simSpec(8, 8)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		id := statuses[1].ID
-		watch, err := b.loop.Watch(ctx, id)
+		watch, err := h.loop.Watch(ctx, id)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if s := <-watch; s.State != gang.Queued || s.Code == "" || s.Position != 1 {
-			t.Errorf("first it is %s, %q, %d", s.State, s.Code, s.Position)
+			t.Errorf("the first status has state %s, code %q and position %d; want queued at position 1", s.State, s.Code, s.Position)
 		}
-		if _, err := b.loop.Cancel(ctx, id); err != nil {
+		if _, err := h.loop.Cancel(ctx, id); err != nil {
 			t.Fatal(err)
 		}
 		last := ganginfo.Status{}
@@ -517,16 +518,16 @@ func TestWatch_DeliversTerminalState(t *testing.T) {
 			last = s
 		}
 		if last.State != gang.Cancelled {
-			t.Errorf("last it is %s", last.State)
+			t.Errorf("the last status is %s, want cancelled", last.State)
 		}
-		if _, err := b.loop.Watch(ctx, "nobody-1"); !errors.Is(err, gang.ErrNotFound) {
-			t.Errorf("a gang that is not there is watched: %v", err)
+		if _, err := h.loop.Watch(ctx, "nobody-1"); !errors.Is(err, gang.ErrNotFound) {
+			t.Errorf("watching an unknown gang returned %v, want ErrNotFound", err)
 		}
 	})
 }
 
 func TestSubmit_RejectsInvalidSpecs(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		many := make([]gang.Spec, gangs.MaxSpecs+1)
 		for i := range many {
 			many[i] = simSpec(1, 1)
@@ -544,16 +545,16 @@ func TestSubmit_RejectsInvalidSpecs(t *testing.T) {
 			gang, field string
 		}{
 			"none": {nil, "", ""}, "too many": {many, "", ""}, "too large": {[]gang.Spec{large, large, large, large}, "", ""},
-			"a template": {[]gang.Spec{template}, "sim", "template"}, "a tier": {[]gang.Spec{tier}, "sim", "tier"},
-			"too wide": {[]gang.Spec{simSpec(16, 8)}, "sim", "gpus"}, "one of two": {[]gang.Spec{simSpec(8, 8), second}, "second", "gpus"},
+			"unknown template": {[]gang.Spec{template}, "sim", "template"}, "unknown tier": {[]gang.Spec{tier}, "sim", "tier"},
+			"too wide": {[]gang.Spec{simSpec(16, 8)}, "sim", "gpus"}, "one of two gangs is too wide": {[]gang.Spec{simSpec(8, 8), second}, "second", "gpus"},
 		} {
 			var refused *gang.RefusedError
-			if _, err := b.loop.Submit(ctx, c.specs); !errors.As(err, &refused) || refused.Gang != c.gang || refused.Field != c.field {
-				t.Errorf("%s: %#v, want %q of %q", name, err, c.field, c.gang)
+			if _, err := h.loop.Submit(ctx, c.specs); !errors.As(err, &refused) || refused.Gang != c.gang || refused.Field != c.field {
+				t.Errorf("%s: got %#v, want a refusal of field %q of gang %q", name, err, c.field, c.gang)
 			}
 		}
-		if all, _, err := b.loop.Gangs(ctx, ganginfo.Selection{Limit: 10}); err != nil || len(all) != 0 {
-			t.Errorf("%d gangs are there, %v", len(all), err)
+		if all, _, err := h.loop.Gangs(ctx, ganginfo.Selection{Limit: 10}); err != nil || len(all) != 0 {
+			t.Errorf("%d gangs were accepted (error %v), want none", len(all), err)
 		}
 	})
 }

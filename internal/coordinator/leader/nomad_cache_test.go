@@ -17,11 +17,11 @@ import (
 )
 
 func TestNomadCache_ReplaysEventsAsList(t *testing.T) {
-	s := newNomadCache()
+	cache := newNomadCache()
 	var got []msg.Input
-	s.replay(func(in msg.Input) { got = append(got, in) })
+	cache.replay(func(in msg.Input) { got = append(got, in) })
 	if len(got) > 0 {
-		t.Errorf("before Nomad's first list it replays %v", got)
+		t.Errorf("before Nomad's first list, the cache replays %v, want nothing", got)
 	}
 	for _, in := range []msg.Input{
 		msg.NodeChanged{Node: msg.NodeView{ID: "old"}}, msg.TemplateSeen{Name: "wan", Version: 3}, msg.TemplateSeen{Name: "ddim", Version: 7},
@@ -29,12 +29,12 @@ func TestNomadCache_ReplaysEventsAsList(t *testing.T) {
 		msg.LaneJobsListed{}, // not cached: it may predate the leader's writes
 		msg.NodeChanged{Node: msg.NodeView{ID: "a", Ready: true}}, msg.NodeRemoved{ID: "c"}, msg.TemplateSeen{Name: "wan", Version: 9},
 	} {
-		s.observe(in)
+		cache.observe(in)
 	}
-	s.replay(func(in msg.Input) { got = append(got, in) })
+	cache.replay(func(in msg.Input) { got = append(got, in) })
 	want := []msg.Input{msg.TemplateSeen{Name: "ddim", Version: 7}, msg.TemplateSeen{Name: "wan", Version: 9}, msg.NodesListed{Nodes: []msg.NodeView{{ID: "a", Ready: true}, {ID: "b", Ready: true}}}}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("it replays %+v, want %+v", got, want)
+		t.Errorf("the cache replays %+v, want %+v", got, want)
 	}
 }
 
@@ -55,13 +55,13 @@ func (c *fakeFollower) Take(context.Context) ([]recovery.KV, error) {
 // A new leader uses the follower's copy of the records. If one is corrupt it rereads them all from Consul, because a
 // follower does not see manual repairs.
 func TestFailover_UsesFollowerRecords(t *testing.T) {
-	for name, damage := range map[string]bool{"sound": false, "read ahead": false, "damaged": true} {
+	for name, damage := range map[string]bool{"intact": false, "read ahead": false, "damaged": true} {
 		t.Run(name, func(t *testing.T) {
-			b := newHarness()
+			h := newHarness()
 			followed := &fakeFollower{}
 			inStore := gangRecords("store", gang.Queued, "")
-			b.kv = inStore
-			followed.records = records(gangRecords("copy", gang.Queued, ""))
+			h.kv = inStore
+			followed.records = mergeRecords(gangRecords("copy", gang.Queued, ""))
 			want := gang.NewID("copy", [5]byte{})
 			for i, kv := range followed.records {
 				if name == "read ahead" {
@@ -72,10 +72,10 @@ func TestFailover_UsesFollowerRecords(t *testing.T) {
 				followed.records[0].Value = []byte("{")
 				want = gang.NewID("store", [5]byte{})
 			}
-			b.loop.cfg.Follower = followed
-			found, err := b.loop.read(t.Context())
+			h.loop.cfg.Follower = followed
+			found, err := h.loop.read(t.Context())
 			if err != nil || len(found.Gangs) != 1 || found.Gangs[0].ID != want || followed.taken.Load() != 1 {
-				t.Errorf("it loads %+v, want %s: %v", found.Gangs, want, err)
+				t.Errorf("the leader loads %+v, want %s; error: %v", found.Gangs, want, err)
 			}
 		})
 	}
@@ -84,40 +84,40 @@ func TestFailover_UsesFollowerRecords(t *testing.T) {
 // An agent that was paused mistakes the next leader's lanes for strays. A purge writes no record, so it needs its own
 // leadership check.
 func TestStrayLane_PurgedOnlyByLeader(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		purged := func() bool {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			return slices.ContainsFunc(b.calls, func(c string) bool { return strings.HasPrefix(c, "purge ") })
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return slices.ContainsFunc(h.calls, func(c string) bool { return strings.HasPrefix(c, "purge ") })
 		}
 		stray := msg.LaneJobChanged{Job: msg.LaneJob{Job: "gangd.ddim.n.stray", Lane: gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1, 0)}}
-		b.set(func() { b.commitErr = errors.New("deposed") })
-		b.loop.Observe(stray)
-		time.Sleep(lingerTime) // effects without a waiter linger
+		h.withLock(func() { h.commitErr = errors.New("deposed") })
+		h.loop.Observe(stray)
+		time.Sleep(lingerTime) // the writer delays effects that are not urgent
 		synctest.Wait()
 		if purged() {
 			t.Error("a deposed leader purges a lane")
 		}
 		time.Sleep(10 * time.Second) // virtual time
-		b.waitForNextTerm(t, ctx)
-		b.loop.Observe(stray)
-		time.Sleep(lingerTime) // effects without a waiter linger
+		h.waitForNextTerm(t, ctx)
+		h.loop.Observe(stray)
+		time.Sleep(lingerTime) // the writer delays effects that are not urgent
 		synctest.Wait()
 		if !purged() {
-			t.Error("the leader does not purge it")
+			t.Error("the leader did not purge the stray lane")
 		}
 	})
 }
 
-// A census from a deposed agent that has not noticed yet could lead someone to purge the next leader's lanes.
+// An agent may not have noticed yet that it was deposed. Its census could lead an operator to purge the next leader's lanes.
 func TestCensus_FailsOnDeposedLeader(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		if _, err := b.loop.Census(ctx); err != nil {
-			t.Errorf("the leader's: %v", err)
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		if _, err := h.loop.Census(ctx); err != nil {
+			t.Errorf("Census on the leader: %v", err)
 		}
-		b.set(func() { b.commitErr = errors.New("deposed") })
-		if found, err := b.loop.Census(ctx); !errors.Is(err, gang.ErrNotLeading) {
-			t.Errorf("that of a deposed leader: %+v, %v", found, err)
+		h.withLock(func() { h.commitErr = errors.New("deposed") })
+		if found, err := h.loop.Census(ctx); !errors.Is(err, gang.ErrNotLeading) {
+			t.Errorf("Census on a deposed leader = %+v, %v; want ErrNotLeading", found, err)
 		}
 	})
 }

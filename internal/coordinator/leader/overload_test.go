@@ -65,7 +65,7 @@ func TestTemplateReader_StaysWithinNomadConnectionLimit(t *testing.T) {
 		}
 		clients.Wait()
 		if nomad.reads > 2*maxTemplateReads {
-			t.Errorf("it was read %d times", nomad.reads)
+			t.Errorf("the template was read %d times, want callers to share reads", nomad.reads)
 		}
 	})
 }
@@ -83,10 +83,10 @@ func TestTemplateReader_BoundsPendingReads(t *testing.T) {
 			synctest.Wait() // the first reads have started
 		}
 		if _, err := c.get(t.Context(), "one more"); !errors.Is(err, gang.ErrOverloaded) {
-			t.Errorf("one more: %v", err)
+			t.Errorf("a read beyond the limit returned %v, want ErrOverloaded", err)
 		}
 		if _, err := c.get(t.Context(), "template-1000"); err != nil {
-			t.Errorf("one that is to be read already: %v", err)
+			t.Errorf("joining a pending read at the limit: %v", err)
 		}
 		time.Sleep(time.Minute) // virtual time; lets all reads finish
 	})
@@ -96,29 +96,29 @@ func TestTemplateReader_BoundsPendingReads(t *testing.T) {
 func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
-		b := newHarness()
+		h := newHarness()
 		stalled := &term{
-			ctx: ctx, end: end, countFull: b.loop.cfg.Metrics.countFull, replies: mailbox.NewReplies(1),
+			ctx: ctx, end: end, countFull: h.loop.cfg.Metrics.countFull, replies: mailbox.NewReplies(1),
 			inputs: make(chan msg.Input), requests: make(chan msg.Input), queries: make(chan query, 1), deciding: make(chan struct{}),
 		}
-		b.loop.term = stalled
+		h.loop.term = stalled
 		started := time.Now()
 		refused := func(want error) {
 			t.Helper()
-			if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(started) > enqueueTimeout {
+			if _, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); !errors.Is(err, want) || time.Since(started) > enqueueTimeout {
 				t.Errorf("after %s a submission gets %v", time.Since(started), err)
 			}
 			started = time.Now()
 		}
-		refused(gang.ErrNotNow) // it has just become the leader
+		refused(gang.ErrNotNow) // the agent has just become the leader, and does not schedule yet
 		close(stalled.deciding)
 		refused(gang.ErrOverloaded)
 
-		go b.loop.Gang(ctx, "sea-00000000") // fills the query queue
+		go h.loop.Gang(ctx, "sea-00000000") // fills the query queue
 		synctest.Wait()
 		refused(gang.ErrOverloaded)
 		owns := make(chan error, 1)
-		go func() { owns <- b.loop.Owns(ctx, "node-0", "lane", nil) }()
+		go func() { owns <- h.loop.Owns(ctx, "node-0", "lane", nil) }()
 		synctest.Wait()
 		for range 2 {
 			q := <-stalled.queries

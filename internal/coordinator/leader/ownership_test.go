@@ -14,17 +14,17 @@ import (
 
 var foreignJob = msg.LaneJob{Job: "gangd.ddim.node-0.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "node-0"}
 
-// foreignLaneHarness is a harness whose node runs another installation's lane while runs is set.
+// foreignLaneHarness is a harness whose node runs another installation's lane while laneRuns is true.
 type foreignLaneHarness struct {
 	*harness
-	runs, announced atomic.Bool
+	laneRuns, announced atomic.Bool
 }
 
-func (o *foreignLaneHarness) Lead(leads bool, _ gang.Sealed) {
-	o.announced.CompareAndSwap(false, leads)
+func (h *foreignLaneHarness) Lead(leads bool, _ gang.Sealed) {
+	h.announced.CompareAndSwap(false, leads)
 }
 
-func (o *foreignLaneHarness) Watch(ctx context.Context, observe func(msg.Input)) error {
+func (h *foreignLaneHarness) Watch(ctx context.Context, observe func(msg.Input)) error {
 	observeNode(func(in msg.Input) {
 		if _, is := in.(msg.LaneJobsListed); !is {
 			observe(in)
@@ -32,7 +32,7 @@ func (o *foreignLaneHarness) Watch(ctx context.Context, observe func(msg.Input))
 	})
 	for ; ctx.Err() == nil; time.Sleep(time.Second) { // virtual time
 		var list msg.LaneJobsListed
-		if o.runs.Load() {
+		if h.laneRuns.Load() {
 			list.Jobs = append(list.Jobs, foreignJob)
 		}
 		observe(list)
@@ -42,14 +42,14 @@ func (o *foreignLaneHarness) Watch(ctx context.Context, observe func(msg.Input))
 
 func withForeignLane(t *testing.T, runs bool, f func(*testing.T, *foreignLaneHarness)) {
 	synctest.Test(t, func(t *testing.T) {
-		o := &foreignLaneHarness{harness: newHarness()}
-		o.runs.Store(runs)
-		o.loop.cfg.Nomad = o
-		o.loop.cfg.Nodes = o
+		h := &foreignLaneHarness{harness: newHarness()}
+		h.laneRuns.Store(runs)
+		h.loop.cfg.Nomad = h
+		h.loop.cfg.Nodes = h
 		ctx, cancel := context.WithCancel(t.Context())
-		go o.loop.Run(ctx)
+		go h.loop.Run(ctx)
 		time.Sleep(time.Minute)
-		f(t, o)
+		f(t, h)
 		cancel()
 		time.Sleep(time.Minute)
 	})
@@ -57,25 +57,25 @@ func withForeignLane(t *testing.T, runs bool, f func(*testing.T, *foreignLaneHar
 
 func TestLoop_WaitsWithoutRecords(t *testing.T) {
 	for name, remedy := range map[string]func(*foreignLaneHarness){
-		"lanes stopped": func(o *foreignLaneHarness) { o.runs.Store(false) },
-		"records restored": func(o *foreignLaneHarness) {
+		"lanes stopped": func(h *foreignLaneHarness) { h.laneRuns.Store(false) },
+		"records restored": func(h *foreignLaneHarness) {
 			record := gang.Record{Version: gang.SchemaVersion, ID: "a-00000000", State: gang.Cancelled}
-			o.set(func() { o.kv[gang.RecordKey(record.ID)] = gang.Encode(&record) })
+			h.withLock(func() { h.kv[gang.RecordKey(record.ID)] = gang.Encode(&record) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withForeignLane(t, true, func(t *testing.T, o *foreignLaneHarness) {
-				if why := o.loop.Waiting(); why == nil || !strings.Contains(why.Error(), "consul snapshot restore") || o.announced.Load() {
-					t.Errorf("waiting: %v; told the nodes that it leads: %v", why, o.announced.Load())
+			withForeignLane(t, true, func(t *testing.T, h *foreignLaneHarness) {
+				if why := h.loop.Waiting(); why == nil || !strings.Contains(why.Error(), "consul snapshot restore") || h.announced.Load() {
+					t.Errorf("Waiting() = %v; leadership announced to the nodes: %v", why, h.announced.Load())
 				}
-				remedy(o)
+				remedy(h)
 				time.Sleep(time.Minute)
-				if !o.loop.Leading() || o.loop.Waiting() != nil || !o.loop.ForeignLane(t.Context(), foreignJob.Lane) {
-					t.Errorf("leading: %v; waiting: %v", o.loop.Leading(), o.loop.Waiting())
+				if !h.loop.Leading() || h.loop.Waiting() != nil || !h.loop.ForeignLane(t.Context(), foreignJob.Lane) {
+					t.Errorf("leading: %v; waiting: %v", h.loop.Leading(), h.loop.Waiting())
 				}
-				o.set(func() {
-					if len(o.calls) > 0 {
-						t.Errorf("calls to Nomad: %v", o.calls)
+				h.withLock(func() {
+					if len(h.calls) > 0 {
+						t.Errorf("calls to Nomad: %v", h.calls)
 					}
 				})
 			})
@@ -84,14 +84,14 @@ func TestLoop_WaitsWithoutRecords(t *testing.T) {
 }
 
 func TestLoop_StepsDownForForeignLanes(t *testing.T) {
-	withForeignLane(t, false, func(t *testing.T, o *foreignLaneHarness) {
-		if !o.loop.Leading() {
+	withForeignLane(t, false, func(t *testing.T, h *foreignLaneHarness) {
+		if !h.loop.Leading() {
 			t.Error("a fresh installation does not lead")
 		}
-		o.runs.Store(true)
+		h.laneRuns.Store(true)
 		time.Sleep(time.Minute)
-		if o.loop.Leading() || o.loop.Waiting() == nil {
-			t.Errorf("leading: %v; waiting: %v", o.loop.Leading(), o.loop.Waiting())
+		if h.loop.Leading() || h.loop.Waiting() == nil {
+			t.Errorf("leading: %v; waiting: %v", h.loop.Leading(), h.loop.Waiting())
 		}
 	})
 }

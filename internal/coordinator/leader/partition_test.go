@@ -14,15 +14,15 @@ func TestHeartbeatsStopped_EndsTermUnlessPoolsAreEmpty(t *testing.T) {
 		c.Core.Capacity.Pools = []capacity.Pool{{Name: "a", NodeClass: "a", GPUs: 8, Max: 4, Price: 1, Boot: time.Hour}}
 	}
 	for empty, want := range map[bool]uint64{false: 1, true: 0} {
-		withLoop(t, func(t *testing.T, _ context.Context, b *harness) {
-			before := b.campaigns()
+		withLoop(t, func(t *testing.T, _ context.Context, h *harness) {
+			before := h.campaignCount()
 			if empty {
-				b.loop.Observe(msg.NodesListed{})
+				h.loop.Observe(msg.NodesListed{})
 			}
 			time.Sleep(time.Second)
-			b.loop.HeartbeatsStopped()
+			h.loop.HeartbeatsStopped()
 			time.Sleep(time.Minute)
-			if got := b.campaigns() - before; got != want {
+			if got := h.campaignCount() - before; got != want {
 				t.Errorf("empty %t: %d elections, want %d", empty, got, want)
 			}
 		}, withPool)

@@ -24,23 +24,23 @@ func (v fixedVersion) Peek(_ context.Context, spec *gang.Spec, _ string) error {
 }
 
 func TestPlan_RunsConcurrentlyWithSubmissions(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		var callers sync.WaitGroup
 		for range 4 {
 			callers.Go(func() {
-				if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
+				if _, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
 					t.Error(err)
 				}
-				if _, err := b.loop.Plan(ctx, []gang.Spec{simSpec(64, 8)}); err == nil {
+				if _, err := h.loop.Plan(ctx, []gang.Spec{simSpec(64, 8)}); err == nil {
 					t.Error("an oversized gang was planned")
 				}
-				if p, err := b.loop.Plan(ctx, []gang.Spec{simSpec(8, 8)}); err != nil || p.Gangs[0].Starts <= p.At || !p.Gangs[0].Downloads {
+				if p, err := h.loop.Plan(ctx, []gang.Spec{simSpec(8, 8)}); err != nil || p.Gangs[0].Starts <= p.At || !p.Gangs[0].Downloads {
 					t.Errorf("%+v, %v", p, err)
 				}
 			})
 		}
 		callers.Wait()
-		if _, total, err := b.loop.Gangs(ctx, ganginfo.Selection{}); total != 4 || err != nil {
+		if _, total, err := h.loop.Gangs(ctx, ganginfo.Selection{}); total != 4 || err != nil {
 			t.Errorf("%d gangs exist: %v", total, err)
 		}
 	}, func(cfg *LoopConfig) { cfg.Pinner = fixedVersion("ddim@aaaa") })

@@ -11,20 +11,20 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-func TestReconfigureAppliesToThisTermAndTheNext(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		rules := b.loop.coreConfig().Rules
+func TestReconfigure_AppliesToThisTermAndTheNext(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		rules := h.loop.coreConfig().Rules
 		rules.Tenants = []scheduler.Tenant{{Name: simSpec(8, 8).Tenant, MaxGPUs: 4}}
-		b.loop.Reconfigure(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		h.loop.Reconfigure(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
 		for term := range 2 {
 			var refused *gang.RefusedError
-			if a := mustRespond(t, b.startSubmit(ctx)); !errors.As(a.err, &refused) || refused.Field != "gpus" {
+			if a := mustRespond(t, h.startSubmit(ctx)); !errors.As(a.err, &refused) || refused.Field != "gpus" {
 				t.Errorf("term %d: a gang above the quota gets %v", term, a.err)
 			}
 			if term == 0 {
-				b.loseLock()
-				b.waitForNextTerm(t, ctx)
-				b.waitUntilReady(t, ctx)
+				h.loseLock()
+				h.waitForNextTerm(t, ctx)
+				h.waitUntilReady(t, ctx)
 			}
 		}
 	})

@@ -136,9 +136,9 @@ func (l *Loop) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, 
 }
 
 // Hold keeps a queued gang from starting or, if held is false, releases it.
-func (l *Loop) Hold(ctx context.Context, id gang.ID, leadership bool, by gang.Actor) (ganginfo.Status, error) {
+func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (ganginfo.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
-		return msg.HoldRequest{ID: id, Held: leadership, By: by, Reply: reply}
+		return msg.HoldRequest{ID: id, Held: held, By: by, Reply: reply}
 	})
 }
 

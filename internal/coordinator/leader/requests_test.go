@@ -47,43 +47,43 @@ func mustRespond(t *testing.T, pending <-chan response) response {
 	}
 }
 
-func (b *harness) startSubmit(ctx context.Context) <-chan response {
-	return startRequest(func() ([]ganginfo.Status, error) { return b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}) })
+func (h *harness) startSubmit(ctx context.Context) <-chan response {
+	return startRequest(func() ([]ganginfo.Status, error) { return h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}) })
 }
 
-func (b *harness) startCancel(ctx context.Context, id gang.ID) <-chan response {
+func (h *harness) startCancel(ctx context.Context, id gang.ID) <-chan response {
 	return startRequest(func() ([]ganginfo.Status, error) {
-		g, err := b.loop.Cancel(ctx, id)
+		g, err := h.loop.Cancel(ctx, id)
 		return []ganginfo.Status{g}, err
 	})
 }
 
-func (b *harness) startGet(ctx context.Context, id gang.ID) <-chan response {
+func (h *harness) startGet(ctx context.Context, id gang.ID) <-chan response {
 	return startRequest(func() ([]ganginfo.Status, error) {
-		g, err := b.loop.Gang(ctx, id)
+		g, err := h.loop.Gang(ctx, id)
 		return []ganginfo.Status{g}, err
 	})
 }
 
 // loseLock ends the term as if Consul had revoked the lock.
-func (b *harness) loseLock() {
-	b.set(func() { close(b.lost) })
+func (h *harness) loseLock() {
+	h.withLock(func() { close(h.lost) })
 	synctest.Wait()
 }
 
 func TestWatch_EndsWithTerm(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
-		slow, err := b.loop.Watch(ctx, id)
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		id := mustRespond(t, h.startSubmit(ctx)).gangs[0].ID
+		slow, err := h.loop.Watch(ctx, id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		quick, err := b.loop.Watch(ctx, id)
+		quick, err := h.loop.Watch(ctx, id)
 		if err != nil {
 			t.Fatal(err)
 		}
 		<-quick
-		b.loseLock()
+		h.loseLock()
 		if _, open := <-quick; open {
 			t.Error("a waiting watcher got a status after the term ended")
 		}
@@ -91,19 +91,19 @@ func TestWatch_EndsWithTerm(t *testing.T) {
 		if _, open := <-slow; open {
 			t.Error("a slow watcher got another status after the term ended")
 		}
-		if b.loop.watchers.Len() != 0 {
-			t.Errorf("%d watchers are left", b.loop.watchers.Len())
+		if h.loop.watchers.Len() != 0 {
+			t.Errorf("%d watchers are left", h.loop.watchers.Len())
 		}
 	})
 }
 
 // When many gangs change at once, all watchers query at once and exceed the request limit. They must retry.
 func TestWatch_RetriesWhenOverloaded(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		id := mustRespond(t, h.startSubmit(ctx)).gangs[0].ID
 		var watches []<-chan ganginfo.Status
 		for range 4 {
-			w, err := b.loop.Watch(ctx, id)
+			w, err := h.loop.Watch(ctx, id)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -111,14 +111,14 @@ func TestWatch_RetriesWhenOverloaded(t *testing.T) {
 			watches = append(watches, w)
 		}
 		hold := make(chan struct{})
-		b.set(func() { b.commitGate = hold })
-		cancel := b.startCancel(ctx, id)
-		b.loop.watchers.Notify(id) // one watcher gets the last request slot and holds it
+		h.withLock(func() { h.commitGate = hold })
+		cancel := h.startCancel(ctx, id)
+		h.loop.watchers.Notify(id) // one watcher gets the last request slot and holds it
 		synctest.Wait()
-		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) {
+		if a := mustRespond(t, h.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) {
 			t.Errorf("at the request limit: %v", a.err)
 		}
-		b.set(func() { b.commitGate = nil })
+		h.withLock(func() { h.commitGate = nil })
 		close(hold)
 		if a := mustRespond(t, cancel); a.err != nil {
 			t.Error(a.err)
@@ -129,7 +129,7 @@ func TestWatch_RetriesWhenOverloaded(t *testing.T) {
 				last = s
 			}
 			if last.State != gang.Cancelled {
-				t.Errorf("follower %d saw %s last", i, last.State)
+				t.Errorf("the last status of watcher %d is %s, want cancelled", i, last.State)
 			}
 		}
 	}, func(cfg *LoopConfig) { cfg.MaxRequests = 2 })
@@ -137,48 +137,48 @@ func TestWatch_RetriesWhenOverloaded(t *testing.T) {
 
 // A write gets no response until its commit has finished, because the outcome is unknown before then. Reads fail at once.
 func TestTermEnd_InFlightWriteReportsItsRealOutcome(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		id := mustRespond(t, h.startSubmit(ctx)).gangs[0].ID
 		hold := make(chan struct{})
-		b.set(func() {
-			b.commitGate = hold
-			b.ignoreCancel = true
+		h.withLock(func() {
+			h.commitGate = hold
+			h.ignoreCancel = true
 		})
-		cancel, read := b.startCancel(ctx, id), b.startGet(ctx, id)
-		b.loseLock()
+		cancel, read := h.startCancel(ctx, id), h.startGet(ctx, id)
+		h.loseLock()
 		if a := mustRespond(t, read); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("a read gets %v", a.err)
 		}
 		select {
 		case a := <-cancel:
-			t.Fatalf("the cancel is answered while it is written: %v", a.err)
+			t.Fatalf("Cancel returned during its commit: %v", a.err)
 		default:
 		}
 		close(hold)
 		if a := mustRespond(t, cancel); a.err != nil || a.gangs[0].State != gang.Cancelled {
-			t.Errorf("the cancel is durable, and answered with %+v", a)
+			t.Errorf("the durable cancellation returned %+v, want a cancelled gang", a)
 		}
 	})
 }
 
 func TestTermEnd_NomadCallDoesNotDelayResponses(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		opening := make(chan struct{})
-		b.set(func() { b.openGate = opening })
-		id := mustRespond(t, b.startSubmit(ctx)).gangs[0].ID
-		b.set(func() { b.commitGate = make(chan struct{}) })
-		cancel := b.startCancel(ctx, id)
-		behind := b.startSubmit(ctx)
-		b.loseLock()
+		h.withLock(func() { h.openGate = opening })
+		id := mustRespond(t, h.startSubmit(ctx)).gangs[0].ID
+		h.withLock(func() { h.commitGate = make(chan struct{}) })
+		cancel := h.startCancel(ctx, id)
+		behind := h.startSubmit(ctx)
+		h.loseLock()
 		if a := mustRespond(t, behind); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("the submission whose commit never started gets %v", a.err)
 		}
 		if a := mustRespond(t, cancel); !errors.Is(a.err, gang.ErrNotLeading) || !errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("the cancel whose commit was interrupted gets %v", a.err)
 		}
-		b.set(func() {
-			b.commitGate = nil
-			b.openGate = nil
+		h.withLock(func() {
+			h.commitGate = nil
+			h.openGate = nil
 		})
 		close(opening)
 	})
@@ -186,22 +186,22 @@ func TestTermEnd_NomadCallDoesNotDelayResponses(t *testing.T) {
 
 // If a commit of several requests fails, the first ones may still be durable.
 func TestFailedCommit_FailsOnlyUnwrittenRequests(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		hold := make(chan struct{})
-		b.set(func() { b.commitGate = hold })
-		first := b.startSubmit(ctx)
-		second, third := b.startSubmit(ctx), b.startSubmit(ctx) // queued behind the first
-		fourth := b.startGet(ctx, "nobody-00000000")
-		b.set(func() {
-			b.commitGate = nil
-			b.commitErr = errors.New("refused")
-			b.durable = 1
+		h.withLock(func() { h.commitGate = hold })
+		first := h.startSubmit(ctx)
+		second, third := h.startSubmit(ctx), h.startSubmit(ctx) // queued behind the first
+		fourth := h.startGet(ctx, "nobody-00000000")
+		h.withLock(func() {
+			h.commitGate = nil
+			h.commitErr = errors.New("refused")
+			h.durableBatches = 1
 		})
 		close(hold)
 		for _, durable := range []<-chan response{first, second} {
 			a := mustRespond(t, durable)
-			if a.err != nil || b.kv[gang.RecordKey(a.gangs[0].ID)] == nil {
-				t.Errorf("a durable submission is told %+v", a)
+			if a.err != nil || h.kv[gang.RecordKey(a.gangs[0].ID)] == nil {
+				t.Errorf("a durable submission returned %+v, want success", a)
 			}
 		}
 		if a := mustRespond(t, third); !errors.Is(a.err, gang.ErrOutcomeUnknown) {
@@ -216,33 +216,33 @@ func TestFailedCommit_FailsOnlyUnwrittenRequests(t *testing.T) {
 // A term that has ended may have dropped effects, so later effects must not be written.
 func TestWriter_WritesNothingAfterTermEnds(t *testing.T) {
 	for range 50 { // select picks a ready case at random
-		b := newHarness()
+		h := newHarness()
 		ctx, end := context.WithCancelCause(t.Context())
-		w := newWriter(b.loop, &term{ctx: ctx, end: end, countFull: b.loop.cfg.Metrics.countFull, replies: mailbox.NewReplies(1)}, &fakeTerm{harness: b})
+		w := newWriter(h.loop, &term{ctx: ctx, end: end, countFull: h.loop.cfg.Metrics.countFull, replies: mailbox.NewReplies(1)}, &fakeTerm{harness: h})
 		effects := make(chan msg.Effects, 1)
 		effects <- msg.Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
 		end(errors.New("over"))
 		w.run(effects)
-		if len(b.kv) > 0 {
-			t.Fatalf("%v is written", b.kv)
+		if len(h.kv) > 0 {
+			t.Fatalf("the writer stored %v after its term ended", h.kv)
 		}
 	}
 }
 
 func TestSubmit_DistinguishesOverloadFromOutage(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		b.set(func() { b.templateErr = errors.New("Nomad does not answer") })
-		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrNotNow) || errors.Is(a.err, gang.ErrOverloaded) || !errors.Is(a.err, b.templateErr) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		h.withLock(func() { h.templateErr = errors.New("Nomad does not answer") })
+		if a := mustRespond(t, h.startSubmit(ctx)); !errors.Is(a.err, gang.ErrNotNow) || errors.Is(a.err, gang.ErrOverloaded) || !errors.Is(a.err, h.templateErr) {
 			t.Errorf("during a Nomad outage: %v", a.err)
 		}
-		b.set(func() { b.templateErr = nil })
-		if a := mustRespond(t, b.startSubmit(ctx)); a.err != nil {
-			t.Errorf("the first of a queue of one: %v", a.err)
+		h.withLock(func() { h.templateErr = nil })
+		if a := mustRespond(t, h.startSubmit(ctx)); a.err != nil {
+			t.Errorf("the first submission to a queue of size 1: %v", a.err)
 		}
-		if a := mustRespond(t, b.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) || errors.Is(a.err, gang.ErrNotNow) {
-			t.Errorf("the second: %v", a.err)
+		if a := mustRespond(t, h.startSubmit(ctx)); !errors.Is(a.err, gang.ErrOverloaded) || errors.Is(a.err, gang.ErrNotNow) {
+			t.Errorf("the second submission returned %v, want ErrOverloaded", a.err)
 		}
-		if n := b.counterValue(t, "gangd_queue_full_total"); n != 1 {
+		if n := h.counterValue(t, "gangd_queue_full_total"); n != 1 {
 			t.Errorf("%v times a queue was full, want once", n)
 		}
 	}, func(cfg *LoopConfig) { cfg.Core.MaxQueue = 1 })
@@ -253,6 +253,6 @@ func TestSubmit_ReturnsErrNotNowDuringRecovery(t *testing.T) {
 	c.Step(simStart, msg.Restored{})
 	out := c.Step(simStart, msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}})
 	if err := out.Actions[0].(msg.Answer).Err; !errors.Is(err, gang.ErrNotNow) || errors.Is(err, gang.ErrOverloaded) {
-		t.Errorf("it says %v", err)
+		t.Errorf("the submission returned %v, want ErrNotNow", err)
 	}
 }

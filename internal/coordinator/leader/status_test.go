@@ -33,7 +33,7 @@ func queuedCore(tb testing.TB, n int) *coordinator.Core {
 	c.Step(simStart, in)
 	observeNode(func(in msg.Input) { c.Step(simStart, in) })
 	if !c.View().Deciding() {
-		tb.Fatal("it does not decide")
+		tb.Fatal("the core has not started to schedule")
 	}
 	return c
 }
@@ -80,8 +80,8 @@ func TestList_AllocationsDoNotGrowWithQueue(t *testing.T) {
 		name string
 		show func(*coordinator.Core)
 	}{
-		{"ten", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10}) }},
-		{"one by its ID", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10, Prefix: "sim-00000019"}) }},
+		{"list of ten", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10}) }},
+		{"one gang by ID", func(c *coordinator.Core) { c.View().List(ganginfo.Selection{Limit: 10, Prefix: "sim-00000019"}) }},
 		{"gauges", func(c *coordinator.Core) {
 			m.observedAt = time.Time{}
 			m.observe(c.View())
@@ -90,17 +90,17 @@ func TestList_AllocationsDoNotGrowWithQueue(t *testing.T) {
 		few := testing.AllocsPerRun(3, func() { c.show(short) })
 		many := testing.AllocsPerRun(3, func() { c.show(long) })
 		if many > few+100 { // allows for the runtime's own allocations
-			t.Errorf("%s: %v allocations where 10,000 wait, %v where 20 do", c.name, many, few)
+			t.Errorf("%s: %v allocations with 10,000 queued gangs, and %v with 20", c.name, many, few)
 		}
 	}
 	const n = 9_999
 	perGang := testing.AllocsPerRun(1, func() { long.View().List(ganginfo.Selection{Limit: n, States: []gang.State{gang.Queued}}) }) / n
 	if perGang > 0.1 {
-		t.Errorf("a list of all that wait makes %v allocations for each", perGang)
+		t.Errorf("listing all queued gangs makes %v allocations per gang, want at most 0.1", perGang)
 	}
 }
 
-func TestGauges(t *testing.T) {
+func TestGauges_CountGangsByState(t *testing.T) {
 	m := NewMetrics()
 	r := prometheus.NewRegistry()
 	if err := m.Register(r); err != nil {
@@ -138,7 +138,7 @@ func TestGauges(t *testing.T) {
 	expect("a second later", "queued", 3, true)
 	expect("a second later", "cancelled", 1, true)
 	m.clearGauges()
-	expect("in the end", "queued", 0, false)
+	expect("after the term", "queued", 0, false)
 }
 
 // BenchmarkGangs lists a queue of 10,000 gangs, both in full and with the default limit.

@@ -12,21 +12,21 @@ import (
 )
 
 func TestSubmit_AppliesTemplateDefaults(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		own := simSpec(1, 1)
 		own.Estimate = time.Minute
 		specs := []gang.Spec{simSpec(1, 1), own}
-		statuses, err := b.loop.Submit(ctx, specs)
+		statuses, err := h.loop.Submit(ctx, specs)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, want := range []time.Duration{90 * time.Second, time.Minute} {
-			spec, err := gang.DecodeSpec("", b.kv[gang.SpecKey(statuses[i].ID)])
+			spec, err := gang.DecodeSpec("", h.kv[gang.SpecKey(statuses[i].ID)])
 			if err != nil || spec.Estimate != want || statuses[i].Spec.Estimate != want {
 				t.Errorf("gang %d has the estimate %s, and %s in the store, want %s (%v)", i, statuses[i].Spec.Estimate, spec.Estimate, want, err)
 			}
 			if spec.ReadyTimeout != 10*time.Minute {
-				t.Errorf("gang %d may load for %s by the store", i, spec.ReadyTimeout)
+				t.Errorf("gang %d has the stored ready timeout %s, want 10m", i, spec.ReadyTimeout)
 			}
 		}
 		if specs[0].Estimate != 0 {
@@ -35,18 +35,18 @@ func TestSubmit_AppliesTemplateDefaults(t *testing.T) {
 	})
 }
 
-func TestLanesAreOpenedFromTheTemplateThatWasChecked(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
-		b.set(func() { b.openErr = fmt.Errorf("open lane: %w", msg.ErrTemplateVersion) })
-		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
+func TestLanes_AreOpenedFromTheTemplateThatWasChecked(t *testing.T) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
+		h.withLock(func() { h.openErr = fmt.Errorf("open lane: %w", msg.ErrTemplateVersion) })
+		if _, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(lingerTime + 2*commitEvery) // until everything is written
 		synctest.Wait()
-		b.set(func() {
+		h.withLock(func() {
 			// The retry does not ask for the version that is gone.
-			if len(b.opened) != 2 || b.opened[0].TemplateVersion != 7 || b.opened[1].TemplateVersion != 0 {
-				t.Errorf("opened %+v", b.opened)
+			if len(h.opened) != 2 || h.opened[0].TemplateVersion != 7 || h.opened[1].TemplateVersion != 0 {
+				t.Errorf("opened %+v", h.opened)
 			}
 		})
 	})

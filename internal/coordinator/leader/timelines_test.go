@@ -13,21 +13,21 @@ import (
 )
 
 func TestSubmit_RecordsWhereItWaited(t *testing.T) {
-	withLoop(t, func(t *testing.T, ctx context.Context, b *harness) {
+	withLoop(t, func(t *testing.T, ctx context.Context, h *harness) {
 		time.Sleep(time.Second)
 		slowConsul := make(chan struct{})
-		b.set(func() { b.commitGate = slowConsul })
+		h.withLock(func() { h.commitGate = slowConsul })
 		started := time.Now()
 		ctx = timeline.Begin(ctx)
-		submission := b.startSubmit(ctx)
+		submission := h.startSubmit(ctx)
 		time.Sleep(70 * time.Millisecond)
-		leadership := time.Since(started).Milliseconds()
+		commitMillis := time.Since(started).Milliseconds()
 		close(slowConsul)
 		synctest.Wait()
 		if a := mustRespond(t, submission); a.err != nil {
 			t.Fatal(a.err)
 		}
-		want := []string{"check;dur=0.0", "queue;dur=0.0", "decide;dur=0.0", "batch;dur=0.0", fmt.Sprintf("commit;dur=%d.0", leadership)}
+		want := []string{"check;dur=0.0", "queue;dur=0.0", "decide;dur=0.0", "batch;dur=0.0", fmt.Sprintf("commit;dur=%d.0", commitMillis)}
 		if got := timeline.From(ctx).String(); got != strings.Join(want, ", ") {
 			t.Errorf("got %q, want %q", got, want)
 		}

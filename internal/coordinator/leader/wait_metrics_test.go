@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// startable returns the waits of some gangs of the tenant acme, which all fit on free GPUs.
-func startable(reason client.WaitCode, ids ...gang.ID) view.Waits {
+// startableWaits returns the waits of some gangs of the tenant acme, which all fit on free GPUs.
+func startableWaits(reason client.WaitCode, ids ...gang.ID) view.Waits {
 	group := view.WaitGroup{Workload: msg.Workload{Tier: "production", Tenant: "acme"}, Reason: reason}
 	waits := view.Waits{Groups: map[view.WaitGroup]int{group: len(ids)}}
 	for _, id := range ids {
@@ -28,19 +28,19 @@ func TestStartableWait_IsTimedForEachGang(t *testing.T) {
 		wantGangs   float64
 		wantSeconds float64
 	}{
-		{"a begins to wait", startable(client.WaitBackoff, "a"), 1, 0},
-		{"b joins it", startable(client.WaitBackoff, "a", "b"), 2, 60},
-		{"their reason changes", startable(client.WaitWeights, "a", "b"), 2, 120},
-		{"a starts", startable(client.WaitWeights, "b"), 1, 120},
-		{"c replaces b", startable(client.WaitWeights, "c"), 1, 0},
-		{"b returns", startable(client.WaitWeights, "b"), 1, 0},
+		{"a begins to wait", startableWaits(client.WaitBackoff, "a"), 1, 0},
+		{"b begins to wait too", startableWaits(client.WaitBackoff, "a", "b"), 2, 60},
+		{"their reason changes", startableWaits(client.WaitWeights, "a", "b"), 2, 120},
+		{"a starts", startableWaits(client.WaitWeights, "b"), 1, 120},
+		{"c replaces b", startableWaits(client.WaitWeights, "c"), 1, 0},
+		{"b returns", startableWaits(client.WaitWeights, "b"), 1, 0},
 		{"nothing waits", view.Waits{}, 0, 0},
 	} {
 		m.waits.sample(sample.waits, simStart.Add(time.Duration(minute)*time.Minute))
 		for name, want := range map[string]float64{
 			"gangd_waiting_gangs": sample.wantGangs, "gangd_startable_gangs": sample.wantGangs, "gangd_startable_wait_seconds": sample.wantSeconds,
 		} {
-			if got, present := byTenant(t, m, name)["acme"]; got != want || !present {
+			if got, present := sumByTenant(t, m, name)["acme"]; got != want || !present {
 				t.Errorf("%s: %s is %v (present: %t), want %v", sample.what, name, got, present, want)
 			}
 		}
@@ -53,11 +53,11 @@ func TestWaitingGangs_AreReportedOnlyByTheLeader(t *testing.T) {
 	for range 2 { // the waits are sampled one pass after the other gauges
 		m.observe(core.View())
 	}
-	if got := byTenant(t, m, "gangd_waiting_gangs")["default"]; got != 5 {
+	if got := sumByTenant(t, m, "gangd_waiting_gangs")["default"]; got != 5 {
 		t.Errorf("%v gangs wait, want one that is launching and four that are queued", got)
 	}
 	m.clearGauges()
-	if got := byTenant(t, m, "gangd_waiting_gangs"); len(got) > 0 {
+	if got := sumByTenant(t, m, "gangd_waiting_gangs"); len(got) > 0 {
 		t.Errorf("a follower reports %v", got)
 	}
 }

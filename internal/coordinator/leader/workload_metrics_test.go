@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// byTenant sums a counter or gauge by its tenant label.
-func byTenant(t *testing.T, m *Metrics, name string) map[string]float64 {
+// sumByTenant sums a counter or gauge by its tenant label.
+func sumByTenant(t *testing.T, m *Metrics, name string) map[string]float64 {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
 	if err := m.Register(registry); err != nil {
@@ -36,7 +36,7 @@ func byTenant(t *testing.T, m *Metrics, name string) map[string]float64 {
 	return sums
 }
 
-func TestTenantLabelsAreBoundedAndLoseNothing(t *testing.T) {
+func TestTenantLabels_AreBoundedAndLoseNothing(t *testing.T) {
 	const tenants = 1000
 	m := NewMetrics()
 	all := make(map[msg.Workload]*view.WorkloadGauges)
@@ -50,18 +50,18 @@ func TestTenantLabelsAreBoundedAndLoseNothing(t *testing.T) {
 	}
 	m.sample(view.Gauges{Workloads: all}, time.Second/2)
 	for _, name := range []string{"gangd_preemptions_total", "gangd_queued_gangs", "gangd_tenant_gpu_seconds_total"} {
-		got := byTenant(t, m, name)
+		got := sumByTenant(t, m, name)
 		if len(got) != maxUnconfiguredLabels+2 || got["t0"] != 1 || got["t999"] != 1 || got[otherTenants] != tenants-maxUnconfiguredLabels-1 {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 
 	m.sample(view.Gauges{}, time.Second)
-	if depth, present := byTenant(t, m, "gangd_queued_gangs")["t0"]; depth != 0 || !present {
+	if depth, present := sumByTenant(t, m, "gangd_queued_gangs")["t0"]; depth != 0 || !present {
 		t.Errorf("an emptied queue has depth %v (present: %t)", depth, present)
 	}
 	m.clearGauges()
-	if len(byTenant(t, m, "gangd_queued_gangs")) > 0 {
+	if len(sumByTenant(t, m, "gangd_queued_gangs")) > 0 {
 		t.Error("a follower reports the queue")
 	}
 }

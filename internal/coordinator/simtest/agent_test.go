@@ -118,14 +118,14 @@ func (a *agent) pause(d time.Duration) {
 	}
 	a.w.events++
 	a.w.counts["gangd pauses"]++
-	a.w.logf("%s is stopped for %v", a, d)
+	a.w.logf("%s is paused for %v", a, d)
 	a.paused = true
 	incarnation := a.incarnation
 	a.w.after(d, func() {
 		if a.incarnation != incarnation {
 			return
 		}
-		a.w.logf("%s wakes", a)
+		a.w.logf("%s resumes", a)
 		a.paused = false
 		deferred := a.deferred
 		a.deferred = nil
@@ -290,12 +290,12 @@ type term struct {
 	// resend their state afterwards.
 	loaded       bool
 	core         *coordinator.Core // nil until the records are loaded
-	tape         *tape             // nil in most simulations
+	recording    *recording        // nil unless the world records its engine's decisions
 	began        time.Time
 	epochChecked time.Time // when the epoch was last checked
 	over         bool
 	writer       writer
-	stored       *stored
+	stored       *storedRecords
 	// early holds the inputs that arrived before the core was created.
 	early []msg.Input
 	// waiting holds the inputs for the next step.
@@ -304,7 +304,7 @@ type term struct {
 
 func newTerm(a *agent, chain *consul.Chain) *term {
 	t := &term{agent: a, chain: chain, session: a.session, began: a.w.now}
-	t.writer = writer{term: t, calls: make(map[string][]*job)}
+	t.writer = writer{term: t, calls: make(map[string][]*serviceCall)}
 	return t
 }
 
@@ -317,20 +317,20 @@ func (t *term) begin(records []recovery.KV) {
 	}
 	cfg.Fence = t.chain.Fence()
 	cfg.SealKey = t.chain.SealKey()
-	cfg.AuditTimers = t.w.seed%2 == 0 // the scan also refreshes state, which could hide a late check
+	cfg.AuditTimers = t.w.seed%2 == 0 // only in half of the worlds, because the audit also refreshes state, which could hide a late timer
 	t.loaded = true
 	t.w.terms++
 	t.link.lead(true, cfg.SealKey.Seal(cfg.Fence))
-	if t.w.taped {
-		t.tape = new(tape)
-		cfg.Applied = t.tape.record
+	if t.w.recordsEngine {
+		t.recording = new(recording)
+		cfg.Applied = t.recording.record
 	}
 	t.core = coordinator.NewCore(cfg)
-	t.stored = newStored(found)
-	t.w.must(t.tape.begin(t.core))
+	t.stored = newStoredRecords(found)
+	t.w.must(t.recording.begin(t.core))
 	t.writer.enqueue(msg.Effects{Batches: repairs})
 	t.observe(found)
-	t.step() // as in the real loop, no tick precedes the records
+	t.step() // as in the real loop, the core gets the records before its first tick
 	t.w.nomad.watch(t)
 	for _, in := range t.early {
 		t.observe(in)
@@ -398,7 +398,7 @@ func (t *term) tick() {
 	out := t.core.Step(t.w.now, msg.Tick{})
 	if len(out.Batches)+len(out.Actions) > 0 {
 		t.w.events++ // a timer fired
-		t.w.logf("%s: time has passed", t)
+		t.w.logf("%s: a tick had effects", t)
 	}
 	t.writer.enqueue(t.w.afterStep(t, out))
 }

@@ -19,20 +19,21 @@ import (
 // blobs simulates the blob store. Objects are written atomically, and manifests cannot be overwritten.
 type blobs struct {
 	w *world
-	// results holds the manifests of finished gangs. checkpoints and shards hold checkpoint manifests and their shards, by key.
+	// results holds the manifests of finished gangs. checkpoints and shards hold the checkpoints' manifests and
+	// shards, keyed by their blob store keys.
 	results     map[gang.ID]msg.Manifest
 	checkpoints map[string]checkpoint.Manifest
 	shards      map[string]shardData
-	// ended holds the first archived status of each gang, and latest holds the most recent one.
-	ended, latest map[gang.ID]ganginfo.Status
-	delivered     []delivery.Ref
-	down          bool
+	// firstArchived holds the first archived status of each gang, and latest holds the most recent one.
+	firstArchived, latest map[gang.ID]ganginfo.Status
+	delivered             []delivery.Ref
+	down                  bool
 }
 
 var errStoreDown = errors.New("the store is unavailable")
 
 func newBlobs(w *world) *blobs {
-	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]shardData), ended: make(map[gang.ID]ganginfo.Status), latest: make(map[gang.ID]ganginfo.Status)}
+	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]shardData), firstArchived: make(map[gang.ID]ganginfo.Status), latest: make(map[gang.ID]ganginfo.Status)}
 }
 
 // publish writes a result's manifest unless one exists, and returns the stored manifest.
@@ -62,20 +63,20 @@ func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 	return m, nil
 }
 
-// archive stores a finished gang. It does not overwrite an earlier entry in ended.
+// archive stores a finished gang. It does not overwrite an earlier entry in firstArchived.
 func (b *blobs) archive(g ganginfo.Status) error {
 	if b.down {
 		return errStoreDown
 	}
 	b.latest[g.ID] = g
-	if _, has := b.ended[g.ID]; !has {
-		b.ended[g.ID] = g
+	if _, has := b.firstArchived[g.ID]; !has {
+		b.firstArchived[g.ID] = g
 	}
 	return nil
 }
 
-// latestOf returns a gang's record from Consul, or else its latest archived version.
-func (b *blobs) latestOf(id gang.ID) gang.Record {
+// latestRecord returns a gang's record from Consul, or else its latest archived version.
+func (b *blobs) latestRecord(id gang.ID) gang.Record {
 	key := gang.RecordKey(id)
 	if value := b.w.store.value(prefix + key); value != nil {
 		r, err := gang.DecodeRecord(key, value)
@@ -87,11 +88,11 @@ func (b *blobs) latestOf(id gang.ID) gang.Record {
 
 // shardData is one rank's part of a checkpoint.
 type shardData struct {
-	state state
+	state gangState
 	rank  int
 }
 
-func (p shardData) sum() string { return (p.state ^ state(p.rank)<<48).sum() }
+func (p shardData) sum() string { return (p.state ^ gangState(p.rank)<<48).sum() }
 
 // put stores a rank's shard.
 func (b *blobs) put(p checkpoint.Point, s shardData) (checkpoint.Shard, error) {
@@ -137,9 +138,9 @@ func pointOf(id gang.ID, key string) checkpoint.Point {
 }
 
 func (b *blobs) remove(id gang.ID, which func(checkpoint.Point) bool) {
-	out := func(key string) bool { return strings.HasPrefix(key, checkpointPrefix(id)) && which(pointOf(id, key)) }
-	maps.DeleteFunc(b.checkpoints, func(key string, _ checkpoint.Manifest) bool { return out(key) })
-	maps.DeleteFunc(b.shards, func(key string, _ shardData) bool { return out(key) })
+	matches := func(key string) bool { return strings.HasPrefix(key, checkpointPrefix(id)) && which(pointOf(id, key)) }
+	maps.DeleteFunc(b.checkpoints, func(key string, _ checkpoint.Manifest) bool { return matches(key) })
+	maps.DeleteFunc(b.shards, func(key string, _ shardData) bool { return matches(key) })
 }
 
 func (b *blobs) drop(id gang.ID) error {
@@ -184,7 +185,7 @@ func (b *blobs) stepsWithShards(run msg.Run) (found []gang.Saved) {
 }
 
 // fetch reads a checkpoint and verifies it against its manifest.
-func (b *blobs) fetch(key string, ranks int) (checkpoint.Manifest, state, error) {
+func (b *blobs) fetch(key string, ranks int) (checkpoint.Manifest, gangState, error) {
 	if b.down {
 		return checkpoint.Manifest{}, 0, errStoreDown
 	}
@@ -195,7 +196,7 @@ func (b *blobs) fetch(key string, ranks int) (checkpoint.Manifest, state, error)
 	if !has {
 		return m, 0, fmt.Errorf("fetch %s: %w: %w", key, checkpoint.ErrUnusable, blob.ErrNotFound)
 	}
-	var all state
+	var all gangState
 	for i, s := range m.Shards {
 		part, has := b.shards[s.Key]
 		if !has || part.sum() != s.SHA256 {
@@ -221,7 +222,7 @@ func (b *blobs) verify(a msg.VerifySaved) error {
 }
 
 // fetchWithoutManifest reads whatever shards exist. The state is zero if any are missing.
-func (b *blobs) fetchWithoutManifest(key string, ranks int) (m checkpoint.Manifest, all state, err error) {
+func (b *blobs) fetchWithoutManifest(key string, ranks int) (m checkpoint.Manifest, all gangState, err error) {
 	id, _, _ := strings.Cut(strings.TrimPrefix(key, "checkpoints/"), "/")
 	p := pointOf(gang.ID(id), key)
 	m.Gang = p.Gang

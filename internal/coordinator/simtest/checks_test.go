@@ -51,7 +51,7 @@ func (w *world) nodeWithGPU(uuid string) *node {
 	return nil
 }
 
-// requireChecks configures required_check, with a program that has this bug.
+// requireChecks configures required_check, with a check program that has the bug b.
 func (w *world) requireChecks(b bug) {
 	w.rules.RequiredCheck = gpucheck.Requirement{
 		On: []gpucheck.Trigger{gpucheck.OnFault, gpucheck.OnQuarantine}, Template: "script", Interval: 10 * time.Minute,

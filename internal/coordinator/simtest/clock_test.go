@@ -48,11 +48,11 @@ func (c *clock) after(d time.Duration, do func()) {
 	}
 }
 
-func (h *scheduledCall) before(o *scheduledCall) bool {
-	if h.at.Equal(o.at) {
-		return h.seq < o.seq
+func (c *scheduledCall) before(o *scheduledCall) bool {
+	if c.at.Equal(o.at) {
+		return c.seq < o.seq
 	}
-	return h.at.Before(o.at)
+	return c.at.Before(o.at)
 }
 
 // step advances the clock to the next callback and runs it.
@@ -149,9 +149,9 @@ func (t summary) String() string {
 	case msg.SubmitRequest:
 		return fmt.Sprintf("%s for %d GPUs", name, x.Specs[0].GPUs)
 	case msg.KeeperResult:
-		return fmt.Sprintf("%s%+v made=%v", name, x.Run, x.Artifact != nil)
+		return fmt.Sprintf("%s%+v artifact=%v", name, x.Run, x.Artifact != nil)
 	case msg.Published:
-		return fmt.Sprintf("%s%+v stands=%v: %v", name, x.Run, x.Manifest.Fence, x.Err)
+		return fmt.Sprintf("%s%+v stored by term %v: %v", name, x.Run, x.Manifest.Fence, x.Err)
 	case msg.KeeperError:
 		return fmt.Sprintf("%s%+v rank %d of %+v: %s: %s", name, x.Run, x.Rank, x.Keeper, x.Class, x.Message)
 	case msg.StartRun:

@@ -172,7 +172,7 @@ func (s *store) transact(ops api.TxnOps) (*api.TxnResponse, error) {
 			response.Results = append(response.Results, &api.TxnResult{KV: &copied})
 		}
 	}
-	s.w.committed(ops)
+	s.w.checkCommit(ops)
 	return response, nil
 }
 

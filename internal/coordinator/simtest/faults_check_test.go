@@ -1,6 +1,7 @@
 package simtest
 
-// breakerNodes is how many nodes of a small cluster the circuit breaker lets gangd remove on inference.
+// breakerNodes is how many nodes of a small cluster the circuit breaker lets gangd take out of service for faults
+// that it has only inferred.
 const breakerNodes = 1
 
 // checkFaults involve the checks by which gangd judges nodes and GPUs.
@@ -8,9 +9,9 @@ var checkFaults = []fault{
 	{name: "the checks of most nodes are broken", repairable: true, inject: func(s *scenario) {
 		k := s.runningKeeper()
 		s.oracle.allowSuspects(breakerNodes, forever)
-		setBroken := func(violated bool) {
+		setBroken := func(broken bool) {
 			for _, n := range s.nodes[2:] {
-				n.defects.checksFail = violated
+				n.defects.checksFail = broken
 			}
 		}
 		setBroken(true)

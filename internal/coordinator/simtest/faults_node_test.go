@@ -12,9 +12,9 @@ import (
 // forever is longer than any simulation.
 const forever = 1000 * time.Hour
 
-// setAsidePeriod is how long a node may take no gangs after unrelated gangs have failed on it. The exclusion lasts
-// ten minutes, and begins once those gangs have succeeded elsewhere.
-const setAsidePeriod = 15 * time.Minute
+// exclusionPeriod is how long a node may take no gangs after unrelated gangs have failed on it. The exclusion itself
+// lasts ten minutes, but begins only once those gangs have succeeded elsewhere.
+const exclusionPeriod = 15 * time.Minute
 
 // nodeFaults affect one node, or one of its GPUs.
 var nodeFaults = []fault{
@@ -37,7 +37,7 @@ var nodeFaults = []fault{
 	{name: "a node dies and Nomad forgets it", inject: func(s *scenario) {
 		n := s.victimNode()
 		s.killNode(n)
-		s.after(s.between(heartbeatTTL, 3*time.Minute), func() { n.setOutside(true) })
+		s.after(s.between(heartbeatTTL, 3*time.Minute), func() { n.setOutsidePool(true) })
 	}},
 	{name: "a node reboots with new GPUs", inject: func(s *scenario) {
 		n := s.failingNode()
@@ -63,7 +63,7 @@ var nodeFaults = []fault{
 		s.cut(s.failingNode().place, false, atBlobs)
 	}},
 	{name: "a node is cut off from other nodes", repairable: true, inject: func(s *scenario) {
-		s.set(&s.failingNode().defects.fabricDown)
+		s.setUntilRepair(&s.failingNode().defects.fabricDown)
 	}},
 	{name: "a flush never returns", repairable: true, inject: func(s *scenario) {
 		n := s.failingNode()
@@ -96,8 +96,8 @@ var nodeFaults = []fault{
 		s.onRepair(func() { n.setDiskFull(false) })
 	}},
 	{name: "every program crashes on one node", repairable: true, inject: func(s *scenario) {
-		s.set(&s.failingNode().defects.crashesPrograms)
-		s.oracle.returnsAfter = setAsidePeriod
+		s.setUntilRepair(&s.failingNode().defects.crashesPrograms)
+		s.oracle.returnsAfter = exclusionPeriod
 	}},
 	{name: "a spot node is reclaimed", inject: func(s *scenario) {
 		n := s.failingNode()
@@ -113,16 +113,16 @@ var nodeFaults = []fault{
 	{name: "a node becomes ineligible", repairable: true, inject: func(s *scenario) {
 		n := s.failingNode()
 		n.ineligible = true
-		n.changed()
+		n.emitChange()
 		s.onRepair(func() {
 			n.ineligible = false
-			n.changed()
+			n.emitChange()
 		})
 	}},
 	{name: "a node leaves the pool", repairable: true, inject: func(s *scenario) {
 		n := s.failingNode()
-		n.setOutside(true)
-		s.onRepair(func() { n.setOutside(false) })
+		n.setOutsidePool(true)
+		s.onRepair(func() { n.setOutsidePool(false) })
 	}},
 	{name: "a maintenance window begins", inject: func(s *scenario) {
 		n := s.failingNode()
@@ -171,15 +171,15 @@ func (s *scenario) failVictimGPU() {
 	s.onRepair(func() { n.setGPUFailed(gpu, false) })
 }
 
-// set makes a condition true until the repair.
-func (s *scenario) set(condition *bool) {
+// setUntilRepair makes a condition true until the fault is repaired.
+func (s *scenario) setUntilRepair(condition *bool) {
 	*condition = true
 	s.onRepair(func() { *condition = false })
 }
 
-func (n *node) setOutside(outside bool) {
-	n.outside = outside
-	n.changed()
+func (n *node) setOutsidePool(outside bool) {
+	n.outsidePool = outside
+	n.emitChange()
 }
 
 func (n *node) setNotice(notice *linkpb.SpotNotice) {

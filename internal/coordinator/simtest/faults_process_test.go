@@ -29,14 +29,14 @@ var processFaults = []fault{
 		s.onRepair(k.resume)
 	}},
 	{name: "a lane's job is stopped", inject: func(s *scenario) {
-		s.nomad.stopJob(s.runningKeeper().al.job.id)
+		s.nomad.stopJob(s.runningKeeper().alloc.job.id)
 	}},
 	{name: "Nomad preempts a lane", inject: func(s *scenario) {
-		s.nomad.preempt(s.runningKeeper().al)
+		s.nomad.preempt(s.runningKeeper().alloc)
 	}},
 }
 
-// blockRank makes a rank of the victim hang in a system call. It withholds the GPUs of its lane.
+// blockRank makes a rank of the victim hang in a system call. The GPUs of its lane count as unhealthy until the repair.
 func (s *scenario) blockRank() {
 	k := s.runningKeeper()
 	r := pick(s.world, k.ranks...)

@@ -69,7 +69,7 @@ var serviceFaults = []fault{
 		s.after(time.Minute, s.oracle.repair)
 	}},
 	{name: "checkpoints often fail", victim: usesRunner, inject: func(s *scenario) {
-		s.faultRates.unsaved = 10
+		s.faultRates.checkpointErrors = 10
 		s.runningKeeper().kill()
 	}},
 	{name: "most nodes are cut off", repairable: true, inject: func(s *scenario) {
@@ -85,15 +85,15 @@ var serviceFaults = []fault{
 	}},
 	{name: "Consul is down", repairable: true, inject: func(s *scenario) {
 		s.beginOutage()
-		s.set(&s.store.electing)
+		s.setUntilRepair(&s.store.electing)
 	}},
 	{name: "Nomad's servers are down", repairable: true, inject: func(s *scenario) {
 		s.beginOutage()
-		s.set(&s.nomad.down)
+		s.setUntilRepair(&s.nomad.down)
 	}},
 	{name: "the blob store is down", repairable: true, victim: runsInProduction, inject: func(s *scenario) {
 		s.beginOutage()
-		s.set(&s.blobs.down)
+		s.setUntilRepair(&s.blobs.down)
 	}},
 	{name: "all agents are down", repairable: true, inject: func(s *scenario) {
 		s.beginOutage()
@@ -122,8 +122,8 @@ func (s *scenario) killAgent(a *agent) {
 	s.onRepair(a.start)
 }
 
-// beginOutage suspends the bounds until the repair. Without one, the oracle still requires that no gang
-// fails, and the victim must compute its last step without a restart.
+// beginOutage suspends the liveness bounds until the outage is repaired. If the scenario has no repair, the oracle
+// still requires that no gang fails, and the victim must compute its last step without a restart.
 func (s *scenario) beginOutage() {
 	s.runningVictim()
 	s.oracle.beginOutage()
@@ -141,6 +141,6 @@ func (s *scenario) beginOutage() {
 }
 
 // needsLeader reports whether the ranks stop without a leader, because they write to a volume.
-func (s *laneRun) needsLeader() bool {
-	return s.w.leader() == nil && s.keeper.frozen
+func (lr *laneRun) needsLeader() bool {
+	return lr.w.leader() == nil && lr.keeper.frozen
 }

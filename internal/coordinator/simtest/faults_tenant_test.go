@@ -8,12 +8,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// One tenant's results can keep this many GPUs of a small cluster in quarantine, for this long.
+// One tenant's wrong results can keep maxSuspects GPUs of a small cluster in quarantine, for suspectedFor.
 const (
 	maxSuspects   = 2
 	suspectedFor  = time.Hour
 	sweepTrials   = 16
-	preemptWithin = 5*time.Second + startBound // the preemptor's grace comes first
+	preemptWithin = 5*time.Second + startBound // the preemptor first waits for its tier's grace period of 5 s
 )
 
 // tenantFaults come from one tenant's requests, programs or template.
@@ -74,7 +74,7 @@ var tenantFaults = []fault{
 	{name: "every trial of a sweep crashes", inject: func(s *scenario) { s.submitSweep(alwaysCrashes) }},
 	{name: "a template is stopped", repairable: true, victim: usesRunner, inject: func(s *scenario) {
 		for _, sub := range append(s.breakTemplate(templateStopped), s.victim) {
-			sub.doomed = false
+			sub.faulty = false
 			sub.waitsForRepair = !s.repaired
 		}
 	}},
@@ -104,7 +104,7 @@ func hasBug(b bug) func(*submission) {
 			usesRunner(sub)
 		}
 		sub.bug = b
-		sub.doomed = b != divergesOnce
+		sub.faulty = b != divergesOnce
 	}
 }
 
@@ -141,11 +141,11 @@ func (s *scenario) preemptVictim() {
 	bound := preemptWithin
 	if s.victim.bug == trapsSIGTERM {
 		bound += s.site.killGrace
-		s.oracle.delay += s.site.killGrace // a later preemptor also waits for it, even if other GPUs become free
+		s.oracle.delay += s.site.killGrace // a later preemptor also waits for the victim's kill_grace, even if other GPUs become free
 	}
 	watched := s.oracle.gangs[1]
 	s.after(bound, func() {
-		if !s.computes(preemptor) {
+		if !s.isComputing(preemptor) {
 			s.oracle.fail(watched, "has not started within %s, although it may preempt", bound)
 		}
 	})
@@ -157,20 +157,20 @@ func (s *scenario) breakTemplate(f templateFault) (gangs []*submission) {
 	s.await(func() bool { return !slices.ContainsFunc(s.oracle.gangs, s.notStarted) })
 	name := s.victim.spec.Template
 	s.templates = []string{"script"}
-	s.victim.doomed = true // if it is preempted, it needs new lanes
+	s.victim.faulty = true // if the victim is preempted, it needs new lanes from the broken template
 	s.setTemplateFault(name, f)
 	s.onRepair(func() { s.setTemplateFault(name, templateWorks) })
 	for range 3 {
 		sub := s.newGang(victimTenant, pick(s.world, 4, 8), 4, 3)
 		sub.spec.Template = name
-		sub.doomed = true
+		sub.faulty = true
 		s.submit(sub)
 		gangs = append(gangs, sub)
 	}
 	return gangs
 }
 
-func (s *scenario) notStarted(g *watchedGang) bool { return !s.computes(g.submission) }
+func (s *scenario) notStarted(g *watchedGang) bool { return !s.isComputing(g.submission) }
 
 func (s *scenario) setTemplateFault(name string, f templateFault) {
 	s.site.templateFaults[name] = f

@@ -7,7 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/agent/handover"
 )
 
-// An agent notices within these times that Nomad's event stream, or the blob store, is silent.
+// nomadSilence and storeSilence are how long an agent takes to notice that it cannot reach Nomad's event stream or
+// the blob store.
 const (
 	nomadSilence = 75 * time.Second
 	storeSilence = 8 * time.Second

@@ -41,16 +41,16 @@ type history struct {
 	// holders maps each GPU to the lane that holds it for a gang, according to the records.
 	holders map[string]gang.LaneID
 	// coverage counts how often a lane was in each combination of record, Nomad and keeper states.
-	coverage map[states]int
+	coverage map[laneStates]int
 }
 
-type states struct {
+type laneStates struct {
 	record string
 	job    int
 	keeper linkpb.LaneState // the state of its newest keeper, or 0 if there is none
 }
 
-func (s states) String() string {
+func (s laneStates) String() string {
 	node := strings.ToLower(strings.TrimPrefix(s.keeper.String(), "LANE_STATE_"))
 	if s.keeper == 0 {
 		node = "none"
@@ -60,7 +60,7 @@ func (s states) String() string {
 
 // laneHistory holds the observations of one lane.
 type laneHistory struct {
-	states
+	laneStates
 	admitted string   // the allocation that its record names
 	held     []string // the GPUs that it holds for a gang, by UUID
 	ready    bool     // its ranks were up at some time
@@ -68,13 +68,13 @@ type laneHistory struct {
 }
 
 func newHistory() history {
-	return history{ended: make(map[gang.ID]gang.State), lanes: make(map[gang.LaneID]*laneHistory), holders: make(map[string]gang.LaneID), coverage: make(map[states]int)}
+	return history{ended: make(map[gang.ID]gang.State), lanes: make(map[gang.LaneID]*laneHistory), holders: make(map[string]gang.LaneID), coverage: make(map[laneStates]int)}
 }
 
 func (s *history) lane(id gang.LaneID) *laneHistory {
 	l := s.lanes[id]
 	if l == nil {
-		l = &laneHistory{states: states{record: noRecord}}
+		l = &laneHistory{laneStates: laneStates{record: noRecord}}
 		s.lanes[id] = l
 	}
 	return l
@@ -83,7 +83,7 @@ func (s *history) lane(id gang.LaneID) *laneHistory {
 func (s *history) recordJobState(id gang.LaneID, job int) {
 	l := s.lane(id)
 	l.job = job
-	s.coverage[l.states]++
+	s.coverage[l.laneStates]++
 }
 
 func (s *history) recordKeeperState(k *keeper) {
@@ -97,11 +97,11 @@ func (s *history) recordKeeperState(k *keeper) {
 	}
 	l.keeper = now
 	l.ready = l.ready || now == linkpb.LaneState_LANE_STATE_IDLE
-	s.coverage[l.states]++
+	s.coverage[l.laneStates]++
 }
 
-// field extracts a string field from an encoded record.
-func field(value []byte, name string) string {
+// jsonField extracts a string field from an encoded record.
+func jsonField(value []byte, name string) string {
 	_, rest, found := bytes.Cut(value, []byte(`"`+name+`":"`))
 	if !found {
 		return ""
@@ -110,13 +110,13 @@ func field(value []byte, name string) string {
 	return string(text)
 }
 
-// committed checks the invariants for the keys that a transaction has changed.
-func (w *world) committed(ops api.TxnOps) {
+// checkCommit checks the invariants for the keys that a transaction has changed.
+func (w *world) checkCommit(ops api.TxnOps) {
 	if w.writing == nil {
 		return
 	}
 	if w.store.holder() != w.writing.session {
-		w.failf("%s was deposed, and has written %s", w.writing, ops[len(ops)-1].KV.Key)
+		w.failf("%s wrote %s after it was deposed", w.writing, ops[len(ops)-1].KV.Key)
 	}
 	w.logf("Consul: %s has written %d keys", w.writing, len(ops))
 	w.changed = w.changed[:0]
@@ -133,7 +133,7 @@ func (w *world) committed(ops api.TxnOps) {
 	}
 	for _, key := range w.changed {
 		if name, is := strings.CutPrefix(key, prefix+"lanes/"); is {
-			w.hold(laneOf(name), w.store.value(key))
+			w.claimGPUs(laneOf(name), w.store.value(key))
 		} else if name, is := strings.CutPrefix(key, prefix+"gangs/"); is {
 			w.gangWritten(gang.ID(name), w.store.value(key))
 		}
@@ -143,12 +143,12 @@ func (w *world) committed(ops api.TxnOps) {
 // gangWritten checks that a terminal state never changes, and that a gang that has succeeded has a published result.
 func (w *world) gangWritten(id gang.ID, value []byte) {
 	if value == nil {
-		return // it ended long ago
+		return // the gang has ended, and its record was deleted
 	}
-	now := gang.State(field(value, "state"))
+	now := gang.State(jsonField(value, "state"))
 	w.checkPlacement(id, now)
 	if was, has := w.ended[id]; has && was != now {
-		w.failf("gang %s was %s, and is %s", id, was, now)
+		w.failf("gang %s changed from the terminal state %s to %s", id, was, now)
 	}
 	if !now.Terminal() {
 		return
@@ -158,7 +158,7 @@ func (w *world) gangWritten(id gang.ID, value []byte) {
 	}
 	w.ended[id] = now
 	if _, published := w.blobs.results[id]; now == gang.Succeeded && !published {
-		w.failf("gang %s has succeeded, and has no result", id)
+		w.failf("gang %s succeeded without a published result", id)
 	}
 }
 
@@ -169,34 +169,35 @@ func (w *world) checkAttempts(id gang.ID, value []byte) {
 	for i, a := range r.Attempts {
 		first := max(r.Attempts[len(r.Attempts)-1].N-len(r.Attempts)+1, 1)
 		if a.N != first+i || a.Decided == 0 || a.Ended < a.Decided || len(a.Members) == 0 {
-			w.failf("gang %s keeps the attempts %+v", id, r.Attempts)
+			w.failf("gang %s has the inconsistent attempts %+v", id, r.Attempts)
 		}
 	}
 	if r.State == gang.Succeeded && r.EndedAttempt() == nil {
-		w.failf("gang %s has succeeded in attempt %d, and keeps %+v", id, r.Attempt, r.Attempts)
+		w.failf("gang %s succeeded in attempt %d, which is missing from its attempts %+v", id, r.Attempt, r.Attempts)
 	}
 }
 
-// laneWritten checks that a lane admits only one allocation. It releases the lane's GPUs, which hold claims again.
+// laneWritten checks that a lane admits only one allocation. It releases the lane's GPUs, and claimGPUs then claims
+// those that the new record has.
 func (w *world) laneWritten(id gang.LaneID, value []byte) {
 	l := w.lane(id)
-	w.release(id)
+	w.releaseGPUs(id)
 	if value == nil {
 		l.record = noRecord
-		w.coverage[l.states]++
+		w.coverage[l.laneStates]++
 		return
 	}
-	l.record = field(value, "state")
-	w.coverage[l.states]++
-	admitted := field(value, "alloc")
+	l.record = jsonField(value, "state")
+	w.coverage[l.laneStates]++
+	admitted := jsonField(value, "alloc")
 	if l.admitted != "" && admitted != l.admitted && !l.damaged {
 		w.failf("lane %s has admitted the allocations %s and %s", id, l.admitted, admitted)
 	}
 	l.admitted = admitted
 }
 
-// release removes a lane's GPUs from holders.
-func (w *world) release(id gang.LaneID) {
+// releaseGPUs removes a lane's GPUs from holders.
+func (w *world) releaseGPUs(id gang.LaneID) {
 	l := w.lane(id)
 	for _, u := range l.held {
 		delete(w.holders, u)
@@ -204,9 +205,9 @@ func (w *world) release(id gang.LaneID) {
 	l.held = nil
 }
 
-// hold records a lane's GPUs, and checks that no GPU is in two open lanes that both have gangs.
-func (w *world) hold(id gang.LaneID, value []byte) {
-	if field(value, "gang") == "" || field(value, "state") == string(gang.LaneClosed) {
+// claimGPUs records a lane's GPUs, and checks that no GPU is in two open lanes that both have gangs.
+func (w *world) claimGPUs(id gang.LaneID, value []byte) {
+	if jsonField(value, "gang") == "" || jsonField(value, "state") == string(gang.LaneClosed) {
 		return
 	}
 	l := w.lane(id)
@@ -218,7 +219,7 @@ func (w *world) hold(id gang.LaneID, value []byte) {
 	l.held = strings.Split(list, `","`)
 	for _, u := range l.held {
 		if other := w.holders[u]; other != "" {
-			w.failf("%s is in the lanes %s and %s, and gangs have both", u, other, id)
+			w.failf("%s is in the lanes %s and %s, which both have a gang", u, other, id)
 		}
 		w.holders[u] = id
 	}
@@ -226,8 +227,8 @@ func (w *world) hold(id gang.LaneID, value []byte) {
 
 // checkAdmitted checks that ranks only start once their keeper's admission is durable.
 func (w *world) checkAdmitted(k *keeper) {
-	if l := w.lane(k.lane); l.admitted != k.al.id && !w.rolledBack.admitted[k.al.id] {
-		w.failf("%s starts its ranks, and the lane's record has admitted %q", k, l.admitted)
+	if l := w.lane(k.lane); l.admitted != k.alloc.id && !w.rolledBack.admitted[k.alloc.id] {
+		w.failf("%s starts its ranks, but the lane's record has admitted allocation %q", k, l.admitted)
 	}
 	for _, g := range k.gpus {
 		if k.node.users[g] == k {
@@ -249,7 +250,7 @@ func (w *world) checkStart(k *keeper, run runner.Attempt) {
 	rec, err := gang.DecodeRecord(key, pair.Value)
 	w.must(err)
 	if rec.Attempt < run.Number && !w.rolledBack.gangs[rec.ID] {
-		w.failf("%s runs %v, and the newest attempt on record is %d", k, run, rec.Attempt)
+		w.failf("%s runs %v, but the newest attempt on record is %d", k, run, rec.Attempt)
 	}
 	if rec.Attempt != run.Number {
 		w.counts["stale attempts begun"]++
@@ -257,21 +258,21 @@ func (w *world) checkStart(k *keeper, run runner.Attempt) {
 	}
 	for i, m := range rec.Members {
 		if !w.lane(m.Lane).ready {
-			w.failf("%s runs %v, and the ranks of member %d were never up", k, run, i)
+			w.failf("%s runs %v, but the ranks of member %d were never up", k, run, i)
 		}
 	}
 }
 
 // checkResume checks that a run resumes from the correct, committed state.
-func (w *world) checkResume(run runner.Attempt, from int, at state) {
-	if from > 0 && at != resultOf(run.Gang, from) && !w.excused(run) {
-		w.failf("%v resumes from step %d, and not from what an undisturbed run has there", run, from)
+func (w *world) checkResume(run runner.Attempt, from int, at gangState) {
+	if from > 0 && at != resultOf(run.Gang, from) && !w.mayBeWrong(run) {
+		w.failf("%v resumes from step %d with a state that differs from an undisturbed run's", run, from)
 	}
 }
 
-// excused reports whether a run's state is allowed to be wrong. That is so if a rank miscomputed and its report was
-// lost or went to a deposed leader. All later states of the gang are then wrong too.
-func (w *world) excused(run runner.Attempt) bool {
+// mayBeWrong reports whether a run's state is allowed to be wrong. It is allowed if a rank miscomputed, and its
+// report was lost or went to a deposed leader. All later states of the gang are then wrong too.
+func (w *world) mayBeWrong(run runner.Attempt) bool {
 	c := w.running[run]
 	if !w.undetected[run.Gang] && c != nil && c.corruption.step > 0 && c.corruption.reportGaps != c.reportGaps() {
 		w.undetected[run.Gang] = true
@@ -287,8 +288,8 @@ func (w *world) checkResult(m msg.Manifest) {
 		return
 	}
 	want := resultOf(string(m.Gang), c.steps).sum()
-	if (m.Artifact == nil || m.Artifact.SHA256 != want) && !w.excused(c.run) {
-		w.failf("gang %s has the result %+v, and should have %s", m.Gang, m.Artifact, want)
+	if (m.Artifact == nil || m.Artifact.SHA256 != want) && !w.mayBeWrong(c.run) {
+		w.failf("gang %s has the result %+v, want %s", m.Gang, m.Artifact, want)
 	}
 }
 
@@ -299,7 +300,7 @@ func (w *world) checkCheckpoint(m checkpoint.Manifest) {
 	}
 	want := resultOf(string(m.Gang), m.Step)
 	for i, s := range m.Shards {
-		if has := w.blobs.shards[s.Key]; (s.Rank != i || has != (shardData{want, i})) && !w.excused(runner.Attempt{Gang: string(m.Gang), Number: m.Attempt}) {
+		if has := w.blobs.shards[s.Key]; (s.Rank != i || has != (shardData{want, i})) && !w.mayBeWrong(runner.Attempt{Gang: string(m.Gang), Number: m.Attempt}) {
 			w.failf("shard %d of the checkpoint %v is not what rank %d has after an undisturbed run", i, m.Point(), i)
 		}
 	}
@@ -314,7 +315,7 @@ const (
 // afterStep checks the invariants of a core after each of its steps.
 func (w *world) afterStep(t *term, out msg.Effects, inputs ...msg.Input) msg.Effects {
 	w.mutation.afterStep(t, inputs)
-	w.must(t.tape.replayIfFull(t.core))
+	w.must(t.recording.replayIfFull(t.core))
 	w.checkStored(t, out)
 	w.steps++
 	if w.steps%indexEvery == 0 {
@@ -342,7 +343,7 @@ func (w *world) checkEngine(c *coordinator.Core) {
 	w.must(err)
 	for _, n := range c.Cluster().Nodes() {
 		if want := rebuilt.Cluster().Node(n.ID).Used(); n.Used() != want {
-			w.failf("the engine holds the GPUs %v of %s, rebuilt %v", n.Used().Indexes(), n.ID, want.Indexes())
+			w.failf("the engine holds the GPUs %v of %s, but one rebuilt from its snapshot holds %v", n.Used().Indexes(), n.ID, want.Indexes())
 		}
 	}
 }
@@ -353,18 +354,18 @@ func (w *world) pendingWork() string {
 		kind, name, _ := strings.Cut(strings.TrimPrefix(key, prefix), "/")
 		switch value := w.store.pairs[key].Value; kind {
 		case "gangs":
-			if state := gang.State(field(value, "state")); !state.Terminal() {
+			if state := gang.State(jsonField(value, "state")); !state.Terminal() {
 				return fmt.Sprintf("gang %s is %s: %s", name, state, value)
 			}
 		case "lanes":
-			return fmt.Sprintf("lane %s is %s", name, field(value, "state"))
+			return fmt.Sprintf("lane %s is %s", name, jsonField(value, "state"))
 		case "quarantine", "maintenance", "submitting":
 			return fmt.Sprintf("there is still %s", key)
 		}
 	}
 	for _, n := range w.nodes {
 		for _, k := range n.keepers {
-			return fmt.Sprintf("%s lives", k)
+			return fmt.Sprintf("%s is still running", k)
 		}
 	}
 	if left := w.nomad.lanes(); len(left) > 0 {
@@ -375,7 +376,7 @@ func (w *world) pendingWork() string {
 		if w.rolledBack.gangs[gang.ID(id)] {
 			continue // the restore lost its gang's record; `gangd delete` removes it
 		}
-		if g := w.blobs.latestOf(gang.ID(id)); g.HasCheckpointData && g.RetainedUntil > g.Times.Ended {
+		if g := w.blobs.latestRecord(gang.ID(id)); g.HasCheckpointData && g.RetainedUntil > g.Times.Ended {
 			continue // package lifetime, which is not simulated, removes it after its retention period
 		}
 		return fmt.Sprintf("there is still %s of gang %s", key, id)
@@ -422,7 +423,7 @@ func (w *world) checkEnds() {
 	}
 	for tenant := range used {
 		if charged[tenant] != itemized[tenant] {
-			w.failf("the accounts hold %v, and their months %v", charged, itemized)
+			w.failf("the accounts total %v, but their monthly records total %v", charged, itemized)
 		}
 		if charged[tenant] != used[tenant] {
 			w.failf("tenants were charged the GPU-milliseconds %v, and their gangs used %v", charged, used)

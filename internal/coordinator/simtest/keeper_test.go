@@ -34,9 +34,9 @@ var protocols = map[string]string{"ddim": taskconfig.ProtocolGangd, "script": ta
 // handling of processes, streams and the blob store.
 type keeper struct {
 	client
-	al      *allocation
+	alloc   *allocation
 	lane    gang.LaneID
-	gpus    []int // by local rank
+	gpus    []int // the node's GPU index of each local rank
 	cfg     lane.Config
 	machine *real.Machine
 	unsent  []*linkpb.KeeperReport // reports buffered while there is no stream
@@ -48,16 +48,18 @@ type keeper struct {
 	run       *laneRun
 	transfers []*transfer
 	gated     []func() // writes that wait for contact with the leader
-	// transferring is the run of the latest download or result; waited is set while that waits for the store.
-	transferring *linkpb.Run
-	waited       bool
-	// ending is true once the lane's processes were told to exit. over is true once they have and the state machine knows it.
-	ending, over bool
-	frozen       bool
+	// transferring is the run of the latest download or result upload. waitsForStore is true while that transfer
+	// waits for the blob store.
+	transferring  *linkpb.Run
+	waitsForStore bool
+	// ending is true once the lane's processes were ordered to exit. processesGone is true once they have exited, and
+	// the state machine was notified.
+	ending, processesGone bool
+	frozen                bool
 	// suspended is true while the keeper's own process is stopped. It handles the backlog when it continues.
 	suspended bool
 	backlog   []real.Event
-	// preparedFor is the latest admission, and dirty is true until the reset that follows it.
+	// preparedFor is the run that the lane was last prepared for. dirty is true from then until the lane is reset.
 	preparedFor *linkpb.Run
 	dirty       bool
 	// failedMillis is when a rank of the current run first failed.
@@ -66,7 +68,7 @@ type keeper struct {
 
 func startKeeper(n *node, al *allocation) {
 	order := al.job.order
-	k := &keeper{al: al, lane: order.Lane, client: client{node: n, wait: backoffMin}}
+	k := &keeper{alloc: al, lane: order.Lane, client: client{node: n, backoff: backoffMin}}
 	for _, u := range order.UUIDs {
 		g := slices.Index(n.uuids, u)
 		k.gpus = append(k.gpus, g)
@@ -98,8 +100,10 @@ func startKeeper(n *node, al *allocation) {
 	k.connect()
 }
 
-func (k *keeper) String() string { return fmt.Sprintf("keeper %s/%s on %s", k.lane, k.al.id, k.node) }
-func (k *keeper) at() place      { return k.place }
+func (k *keeper) String() string {
+	return fmt.Sprintf("keeper %s/%s on %s", k.lane, k.alloc.id, k.node)
+}
+func (k *keeper) at() place { return k.place }
 func (k *keeper) whileAlive(do func()) func() {
 	return func() {
 		if !k.dead {
@@ -118,7 +122,7 @@ func (k *keeper) sendHello(st *stream) {
 	hello.Lane = k.cfg.Lane
 	hello.Allocation = k.cfg.AllocID
 	hello.Address = k.node.id
-	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
+	name := link.Keeper{Lane: k.lane, Allocation: k.alloc.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
 	k.sendToAgent(st, func() {
 		st.keeper = name
@@ -222,10 +226,10 @@ func (k *keeper) perform(a real.Action) {
 	case real.Prefetch:
 		awaitStore(k, a.Run, false, func() (checkpoint.Manifest, error) {
 			if a.Run.GetResume() == "" && !k.w.blobs.down {
-				return checkpoint.Manifest{}, nil // only inputs
+				return checkpoint.Manifest{}, nil // the run downloads inputs, but no checkpoint
 			}
 			m, _, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
-			if err == nil && k.w.oneIn(k.w.faultRates.unsaved) {
+			if err == nil && k.w.oneIn(k.w.faultRates.checkpointErrors) {
 				err = k.w.blobs.misread()
 			}
 			return m, err
@@ -252,7 +256,7 @@ func (k *keeper) perform(a real.Action) {
 			k.run.cancel()
 		}
 	case real.KillRun:
-		k.afterSIGTERM(a.Grace, func() { k.sweep(real.RunKilled{Attempt: real.AttemptOf(a.Run)}) })
+		k.afterSIGTERM(a.Grace, func() { k.killRun(real.RunKilled{Attempt: real.AttemptOf(a.Run)}) })
 	case real.Pause:
 		k.frozen = true
 		k.w.counts["writers paused"]++
@@ -300,13 +304,14 @@ func (k *keeper) spawn(attempt runner.Attempt) {
 	}
 }
 
-// prepared makes a long-lived runner load its weights.
+// prepared reports the end of the lane's preparation to the state machine. It also starts a long-lived runner, which
+// then loads its weights.
 func (k *keeper) prepared(err error, parking bool) {
 	if err == nil && !k.noProtocol() {
 		k.spawn(runner.Attempt{})
 	}
 	k.handle(real.Prepared{Err: err})
-	if k.w.site.templateFaults[k.al.job.order.Template] == templateNeverReady {
+	if k.w.site.templateFaults[k.alloc.job.order.Template] == templateNeverReady {
 		return
 	}
 	if parking {
@@ -322,15 +327,15 @@ func (k *keeper) prepared(err error, parking bool) {
 // noProtocol reports whether the lane runs an ordinary program, which is started for each run.
 func (k *keeper) noProtocol() bool { return k.cfg.Protocol == taskconfig.ProtocolNone }
 
-// sweep kills the processes of a run, and notifies the state machine once none is left.
-func (k *keeper) sweep(done real.RunKilled) {
+// killRun kills the processes of a run, and notifies the state machine once none is left.
+func (k *keeper) killRun(done real.RunKilled) {
 	for _, r := range slices.Clone(k.ranks) {
 		if !r.hung {
 			r.remove()
 		}
 	}
 	if len(k.ranks) > 0 {
-		k.after(freeRecheck, func() { k.sweep(done) })
+		k.after(freeRecheck, func() { k.killRun(done) })
 		return
 	}
 	k.after(k.w.delay(), func() { k.handle(done) })
@@ -339,13 +344,13 @@ func (k *keeper) sweep(done real.RunKilled) {
 // dispatch passes a run to the ranks, with the checkpoint to resume from.
 func (k *keeper) dispatch(a real.Dispatch) {
 	run := runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}
-	start := func(from checkpoint.Manifest, at state, err error) {
+	start := func(from checkpoint.Manifest, at gangState, err error) {
 		port := a.Run.GetMasterPort()
 		reserved := uint32(0)
 		if a.Run.GetMember() == 0 {
-			k.w.reserved++
-			port = k.w.reserved
-			reserved = k.w.reserved
+			k.w.lastPort++
+			port = k.w.lastPort
+			reserved = k.w.lastPort
 		}
 		if err == nil && !k.ending {
 			k.w.checkStart(k, run)
@@ -374,7 +379,7 @@ func (k *keeper) dispatch(a real.Dispatch) {
 	k.w.counts["resumed"]++
 	type fetched struct {
 		m checkpoint.Manifest
-		s state
+		s gangState
 	}
 	awaitStore(k, a.Run, false, func() (fetched, error) {
 		m, s, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
@@ -424,7 +429,7 @@ func (k *keeper) beginTransfer(commit bool, do func() (any, error), answer func(
 		t.finished = true
 		k.transfers = slices.DeleteFunc(k.transfers, func(o *transfer) bool { return o == t })
 		answer(out, err)
-		k.ended()
+		k.reportIfEnded()
 	}
 	t.finish = func(err error) { finish(nil, err) }
 	k.transfers = append(k.transfers, t)
@@ -484,19 +489,19 @@ func (k *keeper) end(a real.Terminate) {
 		}
 		k.after(wait, func() { r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, !first) })
 	}
-	k.after(2*time.Millisecond, k.ended)
+	k.after(2*time.Millisecond, k.reportIfEnded)
 }
 
-// ended notifies the state machine, once, that the lane has no processes or transfers left.
-func (k *keeper) ended() {
-	if !k.ending || len(k.ranks) > 0 || k.over {
+// reportIfEnded notifies the state machine, once, that the lane has no processes or transfers left.
+func (k *keeper) reportIfEnded() {
+	if !k.ending || len(k.ranks) > 0 || k.processesGone {
 		return
 	}
 	if len(k.transfers) > 0 {
 		k.cancelTransfers(true)
 		return
 	}
-	k.over = true
+	k.processesGone = true
 	k.handle(real.ProcessesGone{})
 }
 
@@ -508,14 +513,14 @@ func (k *keeper) finish(exit lane.Exit) {
 	}
 	k.after(wait, func() {
 		k.die()
-		k.node.report(func() { k.w.nomad.taskEnded(k.al, exit.Code != 0, exit.Message) })
+		k.node.report(func() { k.w.nomad.taskEnded(k.alloc, exit.Code != 0, exit.Message) })
 	})
 }
 
 // kill ends the keeper as SIGKILL does.
 func (k *keeper) kill() {
 	k.die()
-	k.node.report(func() { k.w.nomad.taskEnded(k.al, true, "its keeper is gone") })
+	k.node.report(func() { k.w.nomad.taskEnded(k.alloc, true, "its keeper is gone") })
 }
 
 // die ends the keeper's process and its ranks.

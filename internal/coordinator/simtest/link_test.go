@@ -34,9 +34,10 @@ type server struct {
 	streams []*stream
 	keepers map[link.Keeper]*stream
 	hosts   []host
-	// No host is reported silent before grace. watched and renewed are when hosts were last checked and leases last renewed.
-	grace, watched, renewed time.Time
-	lastNodeContact         time.Time // the last contact with any node in this term; zero after stepping down for lack of one
+	// No host is reported silent before graceEnd. watched is when the hosts were last checked, and renewed is when
+	// the leases were last renewed.
+	graceEnd, watched, renewed time.Time
+	lastNodeContact            time.Time // the last contact with any node in this term; zero once the agent has stepped down because there was no contact
 }
 
 // host is a server's state for one node.
@@ -55,22 +56,22 @@ type stream struct {
 	client   *client
 	server   *server
 	up, down pipe
-	// Each side considers the stream open until it learns otherwise.
-	atNode, atAgent     bool
-	lastReceived, since time.Time // when the node last received a message, and when it connected
-	missedRenewals      int       // consecutive renewals at which the stream was dead
-	keeper              link.Keeper
-	admitted            bool
+	// openAtNode and openAtAgent are each side's view of the stream. A side considers it open until it learns otherwise.
+	openAtNode, openAtAgent bool
+	lastReceived, since     time.Time // when the node last received a message, and when it connected
+	missedRenewals          int       // the number of consecutive lease renewals at which the stream was dead
+	keeper                  link.Keeper
+	admitted                bool
 	// inventorySent is true once a device plugin has reported its GPUs to the leader, which then closes the stream.
 	inventorySent bool
-	// leaving is true while the node waits for the agent to learn of a leader.
-	leaving bool
+	// awaitsLeader is true while the node waits for the agent to learn of a leader. The node then tries another agent.
+	awaitsLeader bool
 }
 
 // sendToNode sends a message to the node.
 func (s *server) sendToNode(st *stream, order *linkpb.KeeperOrder) {
 	s.w.send(&st.down, func() {
-		if !st.atNode {
+		if !st.openAtNode {
 			return
 		}
 		st.lastReceived = s.w.now
@@ -96,7 +97,7 @@ func (s *server) order(to link.Keeper, order *linkpb.KeeperOrder) {
 		st.admitted = false
 	}
 	s.w.send(&st.down, func() {
-		if st.atNode {
+		if st.openAtNode {
 			s.w.events++
 			st.lastReceived = s.w.now
 			st.client.receive(order)
@@ -111,10 +112,10 @@ func (s *server) lead(self bool, term gang.Sealed) {
 		s.follow()
 		return
 	}
-	s.grace = s.w.now.Add(link.SilentAfter + backoffMax)
+	s.graceEnd = s.w.now.Add(link.SilentAfter + backoffMax)
 	s.lastNodeContact = time.Time{}
 	for _, st := range s.streams {
-		st.client.wait = backoffMin
+		st.client.backoff = backoffMin
 		s.drop(st)
 	}
 }
@@ -155,7 +156,7 @@ func (s *server) renew() {
 
 // dead reports whether the agent can no longer receive anything on the stream.
 func (st *stream) dead() bool {
-	return !st.atNode || !st.client.node.up || st.client.w.net.cut[st.up.from][st.up.to]
+	return !st.openAtNode || !st.client.node.up || st.client.w.net.cut[st.up.from][st.up.to]
 }
 
 // drop ends a stream from the agent's side.
@@ -166,10 +167,10 @@ func (s *server) drop(st *stream) {
 
 // closed handles the end of a stream. It notifies the core if this was the newest stream of a keeper or driver plugin.
 func (s *server) closed(st *stream) {
-	if !st.atAgent {
+	if !st.openAtAgent {
 		return
 	}
-	st.atAgent = false
+	st.openAtAgent = false
 	st.up.closed = true
 	for i, o := range s.streams {
 		if o == st {
@@ -202,7 +203,7 @@ func (s *server) forward(e link.Event) {
 // die closes the streams of an agent that has died.
 func (s *server) die() {
 	for _, st := range s.streams {
-		st.atAgent = false
+		st.openAtAgent = false
 		st.up.closed = true
 		st.down.closed = true
 		if !s.w.net.cut[st.down.from][st.down.to] { // the kernel resets the connection; otherwise the node times out
@@ -213,7 +214,7 @@ func (s *server) die() {
 }
 
 // resumed gives all nodes a grace period after the agent's process was paused.
-func (s *server) resumed() { s.grace = s.w.now.Add(link.SilentAfter) }
+func (s *server) resumed() { s.graceEnd = s.w.now.Add(link.SilentAfter) }
 
 // recordContact records a sign of life from a node.
 func (s *server) recordContact(n *node) {
@@ -234,7 +235,7 @@ func (s *server) watchHosts() {
 			s.recordContact(st.client.node)
 		}
 	}
-	if s.leader.Self && s.w.now.After(s.grace) && !s.lastNodeContact.IsZero() && s.w.now.Sub(s.lastNodeContact) > isolatedAfter {
+	if s.leader.Self && s.w.now.After(s.graceEnd) && !s.lastNodeContact.IsZero() && s.w.now.Sub(s.lastNodeContact) > isolatedAfter {
 		s.lastNodeContact = time.Time{}
 		s.w.counts["leaders cut off from all nodes"]++
 		s.term.end(errors.New("no heartbeats from any node"))
@@ -242,7 +243,7 @@ func (s *server) watchHosts() {
 	}
 	for i := range s.hosts {
 		h := &s.hosts[i]
-		if s.w.now.Before(s.grace) || !h.known || h.silent || s.w.now.Sub(h.lastContact) <= link.SilentAfter {
+		if s.w.now.Before(s.graceEnd) || !h.known || h.silent || s.w.now.Sub(h.lastContact) <= link.SilentAfter {
 			continue
 		}
 		h.silent = true
@@ -260,9 +261,9 @@ type client struct {
 	receive     func(*linkpb.KeeperOrder)
 	stream      *stream
 	leader      string
-	wait        time.Duration
+	backoff     time.Duration
 	connecting  bool
-	exited      bool // only for plugins
+	exited      bool // the plugin's process has exited; unused for keepers
 	disconnects int  // number of this keeper's streams that agents saw close
 }
 
@@ -272,8 +273,8 @@ func (c *client) connect() {
 		return
 	}
 	c.connecting = true
-	pause := c.w.between(c.wait/2, c.wait)
-	c.wait = min(max(2*c.wait, backoffMin), backoffMax)
+	pause := c.w.between(c.backoff/2, c.backoff)
+	c.backoff = min(max(2*c.backoff, backoffMin), backoffMax)
 	c.w.after(pause, func() {
 		c.connecting = false
 		if !c.alive() {
@@ -290,12 +291,12 @@ func (c *client) connect() {
 			c.connect()
 			return
 		}
-		st := &stream{client: c, server: &to.link, atNode: true, atAgent: true, lastReceived: c.w.now, since: c.w.now,
+		st := &stream{client: c, server: &to.link, openAtNode: true, openAtAgent: true, lastReceived: c.w.now, since: c.w.now,
 			up: pipe{from: c.place, to: to.place}, down: pipe{from: to.place, to: c.place}}
 		c.stream = st
 		c.watch(st)
 		c.sendToAgent(st, func() {
-			if !st.atAgent {
+			if !st.openAtAgent {
 				return
 			}
 			if c == c.driver {
@@ -312,7 +313,7 @@ func (c *client) connect() {
 func (c *client) sendToAgent(st *stream, arrive func()) {
 	s := st.server
 	c.w.send(&st.up, s.whileAlive(func() {
-		if st.atAgent {
+		if st.openAtAgent {
 			s.recordContact(c.node)
 			arrive()
 		}
@@ -339,10 +340,10 @@ func (c *client) close(st *stream) {
 		c.stream = nil
 		c.resetBackoff(st)
 	}
-	if !st.atNode {
+	if !st.openAtNode {
 		return
 	}
-	st.atNode = false
+	st.openAtNode = false
 	st.down.closed = true
 	c.w.send(&st.up, st.server.whileAlive(func() { st.server.closed(st) }))
 }
@@ -350,7 +351,7 @@ func (c *client) close(st *stream) {
 // vanish drops the stream without notifying the agent, as a machine crash does.
 func (c *client) vanish() {
 	if st := c.stream; st != nil {
-		st.atNode = false
+		st.openAtNode = false
 		st.down.closed = true
 		c.stream = nil
 	}
@@ -359,13 +360,13 @@ func (c *client) vanish() {
 // resetBackoff resets the reconnect delay if the closed stream had lasted long enough.
 func (c *client) resetBackoff(st *stream) {
 	if c.w.now.Sub(st.since) > backoffMax {
-		c.wait = backoffMin
+		c.backoff = backoffMin
 	}
 }
 
 // lost handles a stream that the agent has closed.
 func (c *client) lost(st *stream) {
-	st.atNode = false
+	st.openAtNode = false
 	st.down.closed = true
 	if c.stream == st {
 		c.stream = nil
@@ -382,12 +383,12 @@ func (c *client) lost(st *stream) {
 
 // leaveIfLeaderless tries another agent unless this one soon learns of a leader.
 func (c *client) leaveIfLeaderless(st *stream) {
-	if st.leaving {
+	if st.awaitsLeader {
 		return
 	}
-	st.leaving = true
+	st.awaitsLeader = true
 	c.w.after(c.w.between(leaderlessMin, leaderlessMax), func() {
-		st.leaving = false
+		st.awaitsLeader = false
 		if c.stream == st && !st.server.leader.Self {
 			c.close(st)
 			c.connect()
@@ -405,7 +406,7 @@ func (c *client) redirected(l *linkpb.Leader) bool {
 		return false
 	}
 	c.leader = l.Address
-	c.wait = backoffMin
+	c.backoff = backoffMin
 	c.close(c.stream)
 	c.connect()
 	return true

@@ -41,7 +41,7 @@ func TestLiveness(t *testing.T) {
 
 func checkLiveness(t *testing.T, seed uint64, f fault, repaired bool) {
 	t.Parallel()
-	// Each fault gets another world, so that one seed covers every kind of cluster.
+	// Derive a different world for each fault, so that one seed covers every kind of cluster.
 	hash := fnv.New32a()
 	fmt.Fprint(hash, seed, f.name, repaired)
 	w := newWorld(uint64(hash.Sum32()), mutation{})

@@ -36,8 +36,8 @@ type mutation struct {
 }
 
 // ops returns a transaction's operations, without the leadership check if noFence is set.
-func (p mutation) ops(ops api.TxnOps) api.TxnOps {
-	if !p.noFence {
+func (m mutation) ops(ops api.TxnOps) api.TxnOps {
+	if !m.noFence {
 		return ops
 	}
 	ops[2].KV.Verb = api.KVSet // the log head's check-and-set is a fence too
@@ -45,15 +45,15 @@ func (p mutation) ops(ops api.TxnOps) api.TxnOps {
 }
 
 // beforeInput is called before a core receives an input from a node.
-func (p mutation) beforeInput(s *server, in msg.Input) {
+func (m mutation) beforeInput(s *server, in msg.Input) {
 	switch in := in.(type) {
 	case msg.KeeperAdmit:
-		if p.noAdmission && in.State == msg.KeeperNew {
+		if m.noAdmission && in.State == msg.KeeperNew {
 			to, order := linkadapter.Order(msg.AdmitLane{To: in.Keeper, OpenedFor: new(msg.StartRun)}, "")
 			s.order(to, order)
 		}
 	case msg.KeeperReady:
-		if !p.noBarrier {
+		if !m.noBarrier {
 			return
 		}
 		for _, st := range s.streams {
@@ -65,14 +65,14 @@ func (p mutation) beforeInput(s *server, in msg.Input) {
 }
 
 // skipsPurge reports whether the mutation drops this purge.
-func (p mutation) skipsPurge(w *world, a msg.PurgeLane) bool {
-	return p.noOrphanPurge && w.lane(a.Lane).record == noRecord
+func (m mutation) skipsPurge(w *world, a msg.PurgeLane) bool {
+	return m.noOrphanPurge && w.lane(a.Lane).record == noRecord
 }
 
 // afterStep is called after each step of a core.
-func (p mutation) afterStep(t *term, inputs []msg.Input) {
+func (m mutation) afterStep(t *term, inputs []msg.Input) {
 	submits := func(in msg.Input) bool { _, is := in.(msg.SubmitRequest); return is }
-	if !p.noUndo || !slices.ContainsFunc(inputs, submits) {
+	if !m.noUndo || !slices.ContainsFunc(inputs, submits) {
 		return
 	}
 	c := t.core.Cluster()
@@ -88,29 +88,29 @@ func (p mutation) afterStep(t *term, inputs []msg.Input) {
 
 // Each of gangd's safeguards is necessary, and the simulation detects its removal.
 func TestSimulation_DetectsMutations(t *testing.T) {
-	const enough = 2_000_000 // events
-	for name, p := range map[string]mutation{
-		"no fence in transactions":       {noFence: true},
-		"no write gate":                  {noGate: true},
-		"no write of a changed record":   {noWrite: true},
-		"no admission":                   {noAdmission: true},
-		"no start barrier":               {noBarrier: true},
-		"no manifests of checkpoints":    {noManifest: true},
-		"no undo of a trial that failed": {noUndo: true},
-		"no check for a Consul restore":  {noEpochCheck: true},
-		"no purge of orphaned lanes":     {noOrphanPurge: true},
+	const enough = 2_000_000 // the number of events within which each mutation must be detected
+	for name, m := range map[string]mutation{
+		"no fence in transactions":      {noFence: true},
+		"no write gate":                 {noGate: true},
+		"no write of a changed record":  {noWrite: true},
+		"no admission":                  {noAdmission: true},
+		"no start barrier":              {noBarrier: true},
+		"no manifests of checkpoints":   {noManifest: true},
+		"no undo of a failed placement": {noUndo: true},
+		"no check for a Consul restore": {noEpochCheck: true},
+		"no purge of orphaned lanes":    {noOrphanPurge: true},
 	} {
 		simulate := (*world).simulate
-		if p.noEpochCheck || p.noOrphanPurge {
+		if m.noEpochCheck || m.noOrphanPurge {
 			simulate = (*world).simulateRestore
 		}
-		if p.noGate {
+		if m.noGate {
 			simulate = (*world).simulateIsolation
 		}
 		t.Run(name, func(t *testing.T) {
 			events := 0
 			for seed := uint64(1); events < enough; seed++ {
-				w := newWorld(seed, p)
+				w := newWorld(seed, m)
 				violated := simulate(w)
 				events += w.events
 				if violated != "" {
@@ -118,7 +118,7 @@ func TestSimulation_DetectsMutations(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("%d events have not shown it", events)
+			t.Errorf("the mutation was not detected in %d events", events)
 		})
 	}
 }

@@ -12,7 +12,7 @@ const (
 	atConsul place = iota
 	atNomad
 	atBlobs
-	services
+	serviceCount
 )
 
 // network has a one-way route between every two places, which can be cut.
@@ -106,8 +106,8 @@ type pipe struct {
 	closed   bool
 }
 
-// resend is the retransmission delay for a message that did not arrive.
-const resend = 200 * time.Millisecond
+// resendDelay is the retransmission delay for a message that did not arrive.
+const resendDelay = 200 * time.Millisecond
 
 func (w *world) send(p *pipe, arrive func()) {
 	if p.closed {
@@ -126,7 +126,7 @@ func (w *world) move(p *pipe) {
 		p.moving = false
 		p.waiting = nil
 	case w.net.cut[p.from][p.to]:
-		w.after(resend, func() { w.move(p) })
+		w.after(resendDelay, func() { w.move(p) })
 	default:
 		arrive := p.waiting[0]
 		p.waiting = p.waiting[1:]

@@ -38,7 +38,7 @@ type node struct {
 	users   [gpusPerNode]*keeper
 	keepers []*keeper
 	// driver and device are the plugins' link clients. The device plugin reports its GPUs and disconnects. It reports
-	// again after a delay, unless it has reported in the meantime.
+	// again after inventoryDelay, unless a later report has advanced inventorySeq.
 	driver, device *client
 	inventoryDelay time.Duration
 	inventorySeq   int
@@ -47,8 +47,8 @@ type node struct {
 	failed, failedInNomad [gpusPerNode]bool
 	// ineligible is true while an operator has made the node ineligible for scheduling.
 	ineligible bool
-	// outside is true while the node is not in gangd's pool.
-	outside bool
+	// outsidePool is true while the node is not in gangd's Nomad node pool.
+	outsidePool bool
 	// diskFull is true while state_dir has no space. problem is the result of the latest self-check.
 	diskFull bool
 	problem  string
@@ -83,9 +83,9 @@ func (n *node) view() msg.NodeView {
 	return v
 }
 
-// changed emits a Nomad event with the node's new state, or its removal from the pool.
-func (n *node) changed() {
-	if n.outside {
+// emitChange emits a Nomad event with the node's new state, or its removal from the pool.
+func (n *node) emitChange() {
+	if n.outsidePool {
 		n.w.nomad.emit(msg.NodeRemoved{ID: n.id})
 		return
 	}
@@ -108,7 +108,7 @@ func (n *node) start() {
 // startPlugins starts the plugins that are not running.
 func (n *node) startPlugins() {
 	newPlugin := func() *client {
-		c := &client{node: n, wait: backoffMin}
+		c := &client{node: n, backoff: backoffMin}
 		c.alive = func() bool { return !c.exited }
 		c.receive = func(o *linkpb.KeeperOrder) { c.redirected(o.GetLeader()) }
 		c.connect()
@@ -117,16 +117,16 @@ func (n *node) startPlugins() {
 	if n.device == nil || n.device.exited {
 		n.device = newPlugin()
 		n.inventoryDelay = reinventoryMin
-		n.device.opened = n.inventory
+		n.device.opened = n.sendInventory
 	}
 	if n.driver == nil || n.driver.exited {
 		n.driver = newPlugin()
-		n.driver.opened = n.hello
+		n.driver.opened = n.sendHello
 	}
 }
 
-// hello sends the driver plugin's report about its node.
-func (n *node) hello(st *stream) {
+// sendHello sends the driver plugin's report about its node.
+func (n *node) sendHello(st *stream) {
 	hello := &linkpb.NodeHello{Protocol: link.Protocol, GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
 	hello.Address = n.id
 	hello.Uploads = slices.Clone(n.spool.uploads)
@@ -135,8 +135,8 @@ func (n *node) hello(st *stream) {
 	n.reportCache(st)
 }
 
-// inventory sends the device plugin's report about the GPUs.
-func (n *node) inventory(st *stream) {
+// sendInventory sends the device plugin's report about the GPUs.
+func (n *node) sendInventory(st *stream) {
 	gpus := n.gpus()
 	n.device.sendToAgent(st, func() {
 		st.server.forward(link.Inventory{GPUs: gpus})
@@ -149,12 +149,12 @@ func (n *node) inventory(st *stream) {
 
 func (n *node) scheduleInventory() {
 	n.inventorySeq++
-	this := n.inventorySeq
+	seq := n.inventorySeq
 	alive := n.device.alive
 	pause := n.w.between(n.inventoryDelay/2, n.inventoryDelay)
 	n.inventoryDelay = min(4*n.inventoryDelay, reinventoryMax)
 	n.w.after(pause, func() {
-		if alive() && n.inventorySeq == this {
+		if alive() && n.inventorySeq == seq {
 			n.device.connect()
 		}
 	})
@@ -165,13 +165,13 @@ func (n *node) setGPUFailed(gpu int, failed bool) {
 	n.failed[gpu] = failed
 	n.inventoryDelay = reinventoryMin
 	if st := n.device.stream; n.up && st != nil {
-		n.inventory(st)
+		n.sendInventory(st)
 	} else if n.up {
 		n.device.connect()
 	}
 	n.w.after(n.w.between(5*time.Second, 10*time.Second), func() {
 		n.failedInNomad = n.failed
-		n.changed()
+		n.emitChange()
 	})
 }
 
@@ -214,19 +214,19 @@ func (n *node) crash(d time.Duration) {
 // heartbeatLoop sends the client's heartbeats to Nomad's servers, which mark the node down if they stop.
 func (n *node) heartbeatLoop() {
 	n.w.after(time.Second, n.heartbeatLoop)
-	o := n.w.nomad
+	nomad := n.w.nomad
 	switch {
 	case n.reaches(atNomad) && !n.defects.clientDown:
 		n.lastHeartbeat = n.w.now
 		if n.nomadStatus == down {
 			n.nomadStatus = ready
 			n.w.events++
-			n.changed()
+			n.emitChange()
 		}
 	case n.nomadStatus == ready && n.w.now.Sub(n.lastHeartbeat) > heartbeatTTL:
 		n.w.events++
 		n.w.counts["nodes marked down by Nomad"]++
-		o.nodeLost(n)
+		nomad.nodeLost(n)
 	}
 }
 

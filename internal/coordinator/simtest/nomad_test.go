@@ -73,59 +73,59 @@ type allocation struct {
 }
 
 // open registers a lane's job and dispatches it. It is idempotent.
-func (o *fakeNomad) open(a msg.OpenLane) (uint64, error) {
-	if o.down {
+func (nomad *fakeNomad) open(a msg.OpenLane) (uint64, error) {
+	if nomad.down {
 		return 0, errNomadDown
 	}
-	if j := o.jobs[a.Job]; j != nil {
+	if j := nomad.jobs[a.Job]; j != nil {
 		return j.version, nil
 	}
-	if o.stoppedJobs[a.Job] {
+	if nomad.stoppedJobs[a.Job] {
 		return 0, errLaneOver
 	}
-	if _, err := o.template(a.Template); err != nil {
+	if _, err := nomad.template(a.Template); err != nil {
 		return 0, err
 	}
-	if a.TemplateVersion != 0 && a.TemplateVersion < o.oldestVersion {
+	if a.TemplateVersion != 0 && a.TemplateVersion < nomad.oldestVersion {
 		return 0, fmt.Errorf("open lane: %w", msg.ErrTemplateVersion)
 	}
-	j := &laneJob{id: a.Job, order: a, version: cmp.Or(a.TemplateVersion, o.version)}
-	o.jobs[a.Job] = j
-	o.w.recordJobState(a.Lane, jobPending)
-	o.place(j)
+	j := &laneJob{id: a.Job, order: a, version: cmp.Or(a.TemplateVersion, nomad.version)}
+	nomad.jobs[a.Job] = j
+	nomad.w.recordJobState(a.Lane, jobPending)
+	nomad.place(j)
 	return j.version, nil
 }
 
 // place creates an allocation for a job. It starts once Nomad considers its GPUs free.
-func (o *fakeNomad) place(j *laneJob) {
-	o.allocCount++
-	al := &allocation{id: fmt.Sprintf("alloc-%d", o.allocCount), job: j, node: o.w.nodeOf(j.order.Node)}
+func (nomad *fakeNomad) place(j *laneJob) {
+	nomad.allocCount++
+	al := &allocation{id: fmt.Sprintf("alloc-%d", nomad.allocCount), job: j, node: nomad.w.nodeOf(j.order.Node)}
 	j.allocations = append(j.allocations, al)
-	o.w.after(o.w.between(time.Millisecond, 30*time.Millisecond), func() { o.schedule(al, true) })
+	nomad.w.after(nomad.w.between(time.Millisecond, 30*time.Millisecond), func() { nomad.schedule(al, true) })
 }
 
-func (o *fakeNomad) schedule(al *allocation, first bool) {
+func (nomad *fakeNomad) schedule(al *allocation, first bool) {
 	j := al.job
 	switch {
 	case j.purged || al.phase != pending || al.stop:
 		return
-	case al.node.nomadStatus != ready || o.inUse(al):
+	case al.node.nomadStatus != ready || nomad.inUse(al):
 		if first {
-			o.w.events++
-			o.emit(msg.LaneBlocked{Lane: j.order.Lane, Reason: "no node has its GPUs free"})
+			nomad.w.events++
+			nomad.emit(msg.LaneBlocked{Lane: j.order.Lane, Reason: "no node has its GPUs free"})
 		}
-		o.w.after(250*time.Millisecond, func() { o.schedule(al, false) })
+		nomad.w.after(250*time.Millisecond, func() { nomad.schedule(al, false) })
 		return
 	}
-	o.w.events++
+	nomad.w.events++
 	al.phase = running
-	o.w.recordJobState(j.order.Lane, jobRunning)
-	o.changed(al)
+	nomad.w.recordJobState(j.order.Lane, jobRunning)
+	nomad.emitChange(al)
 	al.node.viaNomad(func() { al.node.startTask(al) })
 }
 
 // inUse reports whether Nomad has assigned one of the allocation's GPUs to another.
-func (o *fakeNomad) inUse(al *allocation) bool {
+func (nomad *fakeNomad) inUse(al *allocation) bool {
 	for _, other := range al.node.allocations {
 		if other != al && other.phase == running && slices.ContainsFunc(other.job.order.UUIDs, func(u string) bool { return slices.Contains(al.job.order.UUIDs, u) }) {
 			return true
@@ -136,34 +136,34 @@ func (o *fakeNomad) inUse(al *allocation) bool {
 }
 
 // purge removes a lane's job and stops its allocations.
-func (o *fakeNomad) purge(id string) error {
-	if o.down {
+func (nomad *fakeNomad) purge(id string) error {
+	if nomad.down {
 		return errNomadDown
 	}
-	if j := o.jobs[id]; j != nil {
-		o.end(j)
-		o.w.recordJobState(j.order.Lane, jobNone)
-		o.stopAll(j)
+	if j := nomad.jobs[id]; j != nil {
+		nomad.end(j)
+		nomad.w.recordJobState(j.order.Lane, jobNone)
+		nomad.stopAll(j)
 	}
 	return nil
 }
 
-func (o *fakeNomad) end(j *laneJob) {
+func (nomad *fakeNomad) end(j *laneJob) {
 	j.purged = true
-	delete(o.jobs, j.id)
-	if o.stoppedJobs != nil {
-		o.stoppedJobs[j.id] = true
+	delete(nomad.jobs, j.id)
+	if nomad.stoppedJobs != nil {
+		nomad.stoppedJobs[j.id] = true
 	}
 }
 
-func (o *fakeNomad) stopAll(j *laneJob) {
+func (nomad *fakeNomad) stopAll(j *laneJob) {
 	for _, al := range j.allocations {
-		o.stop(al)
+		nomad.stop(al)
 	}
 }
 
 // stop asks an allocation to end.
-func (o *fakeNomad) stop(al *allocation) {
+func (nomad *fakeNomad) stop(al *allocation) {
 	if al.stop {
 		return
 	}
@@ -176,7 +176,7 @@ func (o *fakeNomad) stop(al *allocation) {
 }
 
 // taskEnded handles a client's report that a task has ended.
-func (o *fakeNomad) taskEnded(al *allocation, failed bool, message string) {
+func (nomad *fakeNomad) taskEnded(al *allocation, failed bool, message string) {
 	if al.phase != running && al.phase != lost {
 		return
 	}
@@ -184,26 +184,26 @@ func (o *fakeNomad) taskEnded(al *allocation, failed bool, message string) {
 	al.failed = failed && !al.stop
 	al.message = cmp.Or(al.message, message)
 	al.stopped = al.stop
-	o.w.events++
-	o.w.recordJobState(al.job.order.Lane, jobEnded)
-	o.changed(al)
+	nomad.w.events++
+	nomad.w.recordJobState(al.job.order.Lane, jobEnded)
+	nomad.emitChange(al)
 	if !al.stop {
-		o.replace(al)
+		nomad.replace(al)
 	}
 }
 
 // replace sometimes places a replacement for an allocation that has ended.
-func (o *fakeNomad) replace(al *allocation) {
-	if !al.job.purged && o.w.oneIn(o.w.faultRates.replaced) {
-		o.w.counts["allocations replaced"]++
-		o.place(al.job)
+func (nomad *fakeNomad) replace(al *allocation) {
+	if !al.job.purged && nomad.w.oneIn(nomad.w.faultRates.allocationsReplaced) {
+		nomad.w.counts["allocations replaced"]++
+		nomad.place(al.job)
 	}
 }
 
 // nodeLost marks a node down after missed heartbeats.
-func (o *fakeNomad) nodeLost(n *node) {
+func (nomad *fakeNomad) nodeLost(n *node) {
 	n.nomadStatus = down
-	n.changed()
+	n.emitChange()
 }
 
 func (al *allocation) view() msg.LaneJob {
@@ -213,7 +213,7 @@ func (al *allocation) view() msg.LaneJob {
 	}
 }
 
-func (o *fakeNomad) changed(al *allocation) { o.emit(msg.LaneJobChanged{Job: al.view()}) }
+func (nomad *fakeNomad) emitChange(al *allocation) { nomad.emit(msg.LaneJobChanged{Job: al.view()}) }
 
 // watcher is a term's subscription to the event stream.
 type watcher struct {
@@ -222,24 +222,24 @@ type watcher struct {
 }
 
 // watch sends a term the full state, and then every change.
-func (o *fakeNomad) watch(t *term) {
+func (nomad *fakeNomad) watch(t *term) {
 	v := &watcher{term: t, pipe: pipe{from: atNomad, to: t.place}}
-	o.watchers = slices.DeleteFunc(o.watchers, func(v *watcher) bool { return v.over || !v.up || v.agent.term != v.term })
-	o.watchers = append(o.watchers, v)
-	o.resync(v)
+	nomad.watchers = slices.DeleteFunc(nomad.watchers, func(v *watcher) bool { return v.over || !v.up || v.agent.term != v.term })
+	nomad.watchers = append(nomad.watchers, v)
+	nomad.resync(v)
 }
 
 // resync sends the full state, as happens at startup and after missed events.
-func (o *fakeNomad) resync(v *watcher) {
+func (nomad *fakeNomad) resync(v *watcher) {
 	var views []msg.NodeView
-	for _, n := range o.w.nodes {
-		if !n.outside {
+	for _, n := range nomad.w.nodes {
+		if !n.outsidePool {
 			views = append(views, n.view())
 		}
 	}
 	var jobs []msg.LaneJob
-	for _, id := range slices.Sorted(maps.Keys(o.jobs)) {
-		j := o.jobs[id]
+	for _, id := range slices.Sorted(maps.Keys(nomad.jobs)) {
+		j := nomad.jobs[id]
 		view := msg.LaneJob{Job: id, Lane: j.order.Lane}
 		for _, al := range j.allocations {
 			if al.phase != pending {
@@ -249,72 +249,72 @@ func (o *fakeNomad) resync(v *watcher) {
 		jobs = append(jobs, view)
 	}
 	for _, name := range templates {
-		o.deliver(v, msg.TemplateSeen{Name: name, Version: o.version})
+		nomad.deliver(v, msg.TemplateSeen{Name: name, Version: nomad.version})
 	}
-	o.deliver(v, msg.NodesListed{Nodes: views})
-	o.deliver(v, msg.LaneJobsListed{Jobs: jobs})
+	nomad.deliver(v, msg.NodesListed{Nodes: views})
+	nomad.deliver(v, msg.LaneJobsListed{Jobs: jobs})
 }
 
-func (o *fakeNomad) deliver(v *watcher, in msg.Input) {
+func (nomad *fakeNomad) deliver(v *watcher, in msg.Input) {
 	arrive := v.whileAlive(func() {
-		o.w.events++
+		nomad.w.events++
 		v.observe(in)
 	})
-	o.w.send(&v.pipe, arrive)
+	nomad.w.send(&v.pipe, arrive)
 }
 
 // emit sends a change to all watchers. A stream may break and resync, and an event may be delivered twice.
-func (o *fakeNomad) emit(in msg.Input) {
-	for _, v := range o.watchers {
+func (nomad *fakeNomad) emit(in msg.Input) {
+	for _, v := range nomad.watchers {
 		if v.over {
 			continue
 		}
-		if o.w.oneIn(o.w.faultRates.eventsLost) {
-			o.w.counts["event streams broken"]++
+		if nomad.w.oneIn(nomad.w.faultRates.eventsLost) {
+			nomad.w.counts["event streams broken"]++
 			v.pipe.closed = true
 			v.pipe = pipe{from: atNomad, to: v.place}
-			o.w.after(o.w.between(100*time.Millisecond, time.Second), func() { o.resync(v) })
+			nomad.w.after(nomad.w.between(100*time.Millisecond, time.Second), func() { nomad.resync(v) })
 			continue
 		}
-		o.deliver(v, in)
-		if o.w.oneIn(o.w.faultRates.eventsTwice) {
-			o.deliver(v, in)
+		nomad.deliver(v, in)
+		if nomad.w.oneIn(nomad.w.faultRates.eventsTwice) {
+			nomad.deliver(v, in)
 		}
 	}
 }
 
 // changeTemplates simulates an operator's `nomad job run`. Nomad may keep the previous version.
-func (o *fakeNomad) changeTemplates() {
-	o.version++
-	o.oldestVersion = o.version - uint64(o.w.rng.IntN(2))
+func (nomad *fakeNomad) changeTemplates() {
+	nomad.version++
+	nomad.oldestVersion = nomad.version - uint64(nomad.w.rng.IntN(2))
 	for _, name := range templates {
-		o.emit(msg.TemplateSeen{Name: name, Version: o.version})
+		nomad.emit(msg.TemplateSeen{Name: name, Version: nomad.version})
 	}
 }
 
 // preempt makes Nomad evict an allocation. The event may arrive before or after the task ends.
-func (o *fakeNomad) preempt(al *allocation) {
+func (nomad *fakeNomad) preempt(al *allocation) {
 	al.preempted = true
 	al.message = "preempted"
-	if o.w.rng.IntN(2) == 0 {
-		o.changed(al)
+	if nomad.w.rng.IntN(2) == 0 {
+		nomad.emitChange(al)
 	}
-	o.stop(al)
+	nomad.stop(al)
 }
 
 // stopJob simulates an operator's `nomad job stop`.
-func (o *fakeNomad) stopJob(id string) {
-	j := o.jobs[id]
-	o.end(j)
-	o.emit(msg.LaneJobRemoved{Lane: j.order.Lane})
-	o.stopAll(j)
+func (nomad *fakeNomad) stopJob(id string) {
+	j := nomad.jobs[id]
+	nomad.end(j)
+	nomad.emit(msg.LaneJobRemoved{Lane: j.order.Lane})
+	nomad.stopAll(j)
 }
 
 // lanes returns the lanes that have jobs, sorted by job ID.
-func (o *fakeNomad) lanes() []gang.LaneID {
+func (nomad *fakeNomad) lanes() []gang.LaneID {
 	var out []gang.LaneID
-	for _, id := range slices.Sorted(maps.Keys(o.jobs)) {
-		out = append(out, o.jobs[id].order.Lane)
+	for _, id := range slices.Sorted(maps.Keys(nomad.jobs)) {
+		out = append(out, nomad.jobs[id].order.Lane)
 	}
 	return out
 }

@@ -12,11 +12,11 @@ import (
 
 // The liveness bounds, as stated in docs/internals/development.md.
 const (
-	// startBound limits how long a gang waits beside free, healthy GPUs, if the fault has not hit it.
+	// startBound limits how long a gang that the fault has not hit may wait while it fits on free, healthy GPUs.
 	startBound = 15 * time.Second
-	// failoverBound is added to it if the leader has failed.
+	// failoverBound is added to startBound if the leader has failed.
 	failoverBound = 15 * time.Second
-	// handoverBound is added instead if the leader has lost Nomad or the blob store, or Consul was restored.
+	// handoverBound is added instead of failoverBound if the leader has lost Nomad or the blob store, or Consul was restored.
 	handoverBound = 2 * time.Minute
 	// restartBound is added to lost_after for a gang that the fault has hit.
 	restartBound = 2 * time.Minute
@@ -26,7 +26,7 @@ const (
 	endBound = 30 * time.Minute
 )
 
-// The scenarios' step_timeout and blob.outage_timeout are shorter than the defaults, which only saves time.
+// The scenarios' step_timeout and blob.outage_timeout are shorter than the defaults, only so that the tests run faster.
 const (
 	stepTimeout   = 30 * time.Second
 	resultTimeout = 2 * time.Minute
@@ -34,12 +34,13 @@ const (
 
 const oracleInterval = time.Second
 
-// oracle checks the bounds. It knows which GPUs are healthy from the injected fault, and which gangs
-// compute from the simulated ranks. From gangd it takes only the stored state and placement of each gang.
+// oracle checks the liveness bounds without relying on gangd's own view. It knows which GPUs are healthy from the
+// injected fault, and which gangs compute from the simulated ranks. From gangd it takes only the stored state and
+// placement of each gang.
 type oracle struct {
 	w     *world
 	gangs []*watchedGang
-	// damaged holds the GPUs that the fault affects, by node number.
+	// damaged holds the GPUs that the fault affects, indexed by node number.
 	damaged []cluster.Mask
 	// outage is true while a shared service is down. No gang has to start then.
 	outage bool
@@ -47,7 +48,8 @@ type oracle struct {
 	hadOutage bool
 	// returnsAt is when repaired GPUs and services must be in use again, or zero if none is pending.
 	returnsAt time.Time
-	// returnsAfter is returnBound, or the documented time for which gangd sets such GPUs aside.
+	// returnsAfter is the time from a repair until returnsAt. It is returnBound, or the documented time for which
+	// gangd excludes such GPUs.
 	returnsAfter time.Duration
 	// delay is added to the bounds, for a failover or a handover.
 	delay time.Duration
@@ -67,7 +69,8 @@ type watchedGang struct {
 	recordIndex uint64
 	// hit is true if the gang was the fault's target, or was ever placed on a damaged GPU.
 	hit bool
-	// attempt and step are the gang's latest progress. waited is how long it has since fit on free GPUs.
+	// attempt and step are the gang's latest progress. waited is how long the gang has fit on free GPUs since it last
+	// made progress.
 	attempt *computation
 	step    int
 	waited  time.Duration
@@ -157,7 +160,7 @@ func (o *oracle) check() {
 func (o *oracle) readRecord(g *watchedGang) {
 	pair := o.w.store.pairs[prefix+gang.RecordKey(g.id)]
 	if pair != nil && pair.ModifyIndex != g.recordIndex {
-		g.record = o.w.blobs.latestOf(g.id)
+		g.record = o.w.blobs.latestRecord(g.id)
 		g.recordIndex = pair.ModifyIndex
 	}
 	for _, m := range g.record.Members {
@@ -170,14 +173,15 @@ func (o *oracle) readRecord(g *watchedGang) {
 	}
 }
 
-// checkEnd reports whether a gang has ended. It must succeed, unless its owner is the cause.
+// checkEnd reports whether a gang has ended. It fails the simulation if the gang took too long, or did not succeed,
+// unless the gang's owner caused that.
 func (o *oracle) checkEnd(g *watchedGang) bool {
 	switch state := g.record.State; {
 	case g.waitsForRepair:
 		g.submitted = o.w.now
 	case !state.Terminal() && o.w.now.Sub(g.submitted) > endBound+o.restartDelay:
 		o.fail(g, "has not ended after %s", endBound+o.restartDelay)
-	case state == gang.Failed && !g.doomed, state == gang.Cancelled && !g.cancelled:
+	case state == gang.Failed && !g.faulty, state == gang.Cancelled && !g.cancelled:
 		o.fail(g, "did not succeed")
 	}
 	return g.record.State.Terminal()
@@ -205,7 +209,7 @@ func (o *oracle) checkWait(g *watchedGang) {
 		g.reason = o.explain(g)
 	}
 	if g.waited > bound {
-		o.fail(g, "has waited for over %s beside free, healthy GPUs", bound)
+		o.fail(g, "has waited for over %s although it fits on free, healthy GPUs", bound)
 	}
 }
 
@@ -213,10 +217,11 @@ func (o *oracle) checkWait(g *watchedGang) {
 func (g *watchedGang) wantsGPUs() bool {
 	computed := g.attempt != nil && g.attempt.from+g.step > g.steps && g.attempt.run.Number == g.record.Attempt
 	delivering := computed && g.record.State != gang.Queued
-	return !delivering && !g.doomed && !g.cancelled && !g.waitsForRepair
+	return !delivering && !g.faulty && !g.cancelled && !g.waitsForRepair
 }
 
-// mayReserve reports whether a gang waits for busy GPUs. The scheduler may keep free ones for it.
+// mayReserve reports whether a gang waits for busy GPUs. The scheduler may then reserve free GPUs for it, so other
+// gangs may have to wait.
 func (o *oracle) mayReserve(g *watchedGang) bool {
 	members := g.spec.GPUs / g.spec.GPUsPerNode
 	couldRun := o.recovering() || countNodes(g.spec.GPUsPerNode, o.damaged) >= members

@@ -14,25 +14,25 @@ import (
 )
 
 // template returns the version of a template.
-func (o *fakeNomad) template(name string) (uint64, error) {
+func (nomad *fakeNomad) template(name string) (uint64, error) {
 	switch {
-	case o.down:
+	case nomad.down:
 		return 0, errNomadDown
-	case o.stopped || o.w.site.templateFaults[name] == templateStopped:
+	case nomad.stopped || nomad.w.site.templateFaults[name] == templateStopped:
 		return 0, fmt.Errorf("the job was stopped: %w", msg.ErrTemplate)
 	}
-	return o.version, nil
+	return nomad.version, nil
 }
 
 func (wr *writer) probeTemplate(a msg.ProbeTemplate) {
-	wr.call("template/"+a.Name, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template(a.Name) }, done: func(out any, err error) msg.Input {
+	wr.call("template/"+a.Name, &serviceCall{to: atNomad, do: func() (any, error) { return wr.w.nomad.template(a.Name) }, done: func(out any, err error) msg.Input {
 		version, _ := out.(uint64)
 		return msg.TemplateProbed{Name: a.Name, Version: version, ParkBytes: wr.w.template(a.Name, version).ParkBytes, Err: err}
 	}})
 }
 
-// outage starts an infrastructure fault that should only delay gangs.
-func (w *world) outage(n *node) {
+// startOutage starts an infrastructure fault that should only delay gangs.
+func (w *world) startOutage(n *node) {
 	span := w.between(time.Second, 3*time.Minute)
 	switch w.rng.IntN(3) {
 	case 0:
@@ -78,8 +78,8 @@ func (n *node) failStart(al *allocation) {
 	})
 }
 
-// awaitStore models blob.WithOutageWait. The transfer is dropped once the keeper begins one
-// for another run.
+// awaitStore models blob.WithOutageWait: it repeats a transfer until the blob store is available. The transfer is
+// dropped once the keeper begins one for another run.
 func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() (T, error), done func(T, error)) {
 	k.transferring = run
 	var try func()
@@ -89,14 +89,14 @@ func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() 
 				return
 			}
 			if errors.Is(err, errStoreDown) || errors.Is(err, errNoAnswer) {
-				k.waited = true
+				k.waitsForStore = true
 				k.w.counts["transfers that wait"]++
 				k.handle(real.StoreWaiting{Run: run, Result: result, Err: err})
 				k.after(k.w.between(200*time.Millisecond, 10*time.Second), try)
 				return
 			}
-			if k.waited {
-				k.waited = false
+			if k.waitsForStore {
+				k.waitsForStore = false
 				k.handle(real.StoreWaiting{Run: run, Result: result})
 			}
 			done(out, err)
@@ -109,7 +109,7 @@ func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() 
 	try()
 }
 
-func TestOutagesSpendNoRetries(t *testing.T) {
+func TestOutages_SpendNoRetries(t *testing.T) {
 	counts := make(map[string]int)
 	for seed := range uint64(20) {
 		w := newWorld(seed+1, mutation{})
@@ -133,7 +133,7 @@ func (w *world) runWithOutages() {
 	w.runFor(10 * time.Second)
 	for range 8 {
 		if w.oneIn(3) {
-			w.outage(w.nodes[w.rng.IntN(len(w.nodes))])
+			w.startOutage(w.nodes[w.rng.IntN(len(w.nodes))])
 		}
 		w.users.submit()
 		w.runFor(w.between(0, 3*time.Second))
@@ -141,7 +141,7 @@ func (w *world) runWithOutages() {
 	w.runUntilIdle(time.Hour)
 	w.checkEnds()
 	for id := range w.users.gangs {
-		rec := w.blobs.latestOf(id)
+		rec := w.blobs.latestRecord(id)
 		for _, a := range rec.Attempts {
 			w.counts[a.Failure]++
 			if rec.Failures > 0 || a.Party == gang.PartyGang {

@@ -23,7 +23,7 @@ var parkedModels = []runner.Model{
 	{Name: "small"}, {Name: "large"}, {Name: "wan", Version: strings.Repeat("1", 64)}, {Name: "wan", Version: strings.Repeat("2", 64)},
 }
 
-// parks reports whether the world's template ddim has park_memory. Other worlds draw no random numbers for parking.
+// parks reports whether the world's template ddim has park_memory. The other worlds draw no random numbers for parking.
 func (w *world) parks() bool { return w.seed%5 >= 3 }
 
 func (w *world) template(name string, version uint64) msg.Template {
@@ -34,7 +34,8 @@ func (w *world) template(name string, version uint64) msg.Template {
 	return t
 }
 
-// chooseModel also writes the model into the params, which reach the ranks whatever the leader does.
+// chooseModel gives a gang a random model, if the world parks models. It also writes the model into the params, which
+// reach the ranks whatever the leader does, so that checkModel can compare the two.
 func (w *world) chooseModel(spec *gang.Spec) {
 	if !w.parks() || spec.Template != "ddim" {
 		return
@@ -64,12 +65,13 @@ func (n *node) reportCache(st *stream) {
 	n.driver.sendToAgent(st, func() { st.server.forward(link.CacheReported{UUIDs: n.uuids, Report: report}) })
 }
 
-// rankModels are the models of a runner that parks.
+// rankModels holds the models of one rank of a runner that can park them.
 type rankModels struct {
 	// held is nil unless the runner parks. It includes the models that are loading.
 	held   map[int]runner.Model
 	active int
-	// freeAt is when the last foreground order completes. It keeps the responses in order.
+	// freeAt is when the rank completes its last foreground order. Later orders wait for it, which keeps the
+	// responses in order.
 	freeAt time.Time
 }
 

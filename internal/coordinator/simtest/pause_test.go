@@ -22,7 +22,7 @@ func (w *world) simulatePauses() string {
 	})
 }
 
-func TestPausedGangsFinish(t *testing.T) {
+func TestPausedGangs_Finish(t *testing.T) {
 	if *seedFlag != 0 {
 		replaySeed(t, (*world).simulatePauses)
 		return

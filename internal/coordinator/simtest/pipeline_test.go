@@ -23,7 +23,8 @@ type pipeline struct {
 	accepted bool
 }
 
-// pipelineGraph is what each stage must wait for, independently of how gangd resolves references.
+// pipelineGraph lists the stages that each stage must wait for. It is written out by hand, so that it does not depend
+// on how gangd resolves references.
 var pipelineGraph = map[string][]string{
 	"refine-0": {"draft-0"}, "refine-2": {"draft-2"},
 	"join":    {"refine-0", "refine-2"},
@@ -112,7 +113,7 @@ func (w *world) stagesOf(id gang.ID) (string, map[string]gang.Record) {
 			if _, twice := stages[stage]; twice {
 				w.failf("pipeline %s was accepted twice", tag)
 			}
-			stages[stage] = w.blobs.latestOf(other)
+			stages[stage] = w.blobs.latestRecord(other)
 		}
 	}
 	return own, stages
@@ -193,7 +194,7 @@ func (w *world) simulatePipelines() string {
 
 var pipelineSeeds = flag.Uint64("drill.pipelines", 20, "drill: number of seeds for pipelines")
 
-func TestPipelinesRunInOrder(t *testing.T) {
+func TestPipelines_RunInOrder(t *testing.T) {
 	if *seedFlag != 0 {
 		replaySeed(t, (*world).simulatePipelines)
 		return
@@ -210,6 +211,6 @@ func TestPipelinesRunInOrder(t *testing.T) {
 	}
 	t.Log(counts)
 	if slices.Contains(slices.Collect(maps.Values(counts)), 0) {
-		t.Error("a case never occurred")
+		t.Error("a counted case never occurred; see the counts above")
 	}
 }

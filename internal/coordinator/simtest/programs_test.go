@@ -24,38 +24,38 @@ const (
 const failingStep = 2
 
 // finite reports whether a rank's values are finite after a step.
-func (s *laneRun) finite(step int, r *rank) bool {
-	diverges := s.bug == alwaysDiverges || s.bug == divergesOnce && s.run.Number == 1
+func (lr *laneRun) finite(step int, r *rank) bool {
+	diverges := lr.bug == alwaysDiverges || lr.bug == divergesOnce && lr.run.Number == 1
 	switch {
 	case step < failingStep:
 		return true
 	case diverges:
-		return step == failingStep && s.first+r.local > 0
+		return step == failingStep && lr.firstRank+r.local > 0
 	}
 	return !r.node.defects.producesNaNs[r.gpu]
 }
 
 // failsAt makes the ranks crash or hang instead of completing a step, and reports whether they do.
-func (s *laneRun) failsAt(step int) bool {
-	defects := s.keeper.node.defects
+func (lr *laneRun) failsAt(step int) bool {
+	defects := lr.keeper.node.defects
 	switch {
 	case step < failingStep:
 		return false
-	case s.bug == alwaysHangs:
+	case lr.bug == alwaysHangs:
 		return true
-	case s.bug == alwaysCrashes, defects.crashesPrograms:
-		s.ranks[0].exit(process.Exit{Code: 1}, true)
+	case lr.bug == alwaysCrashes, defects.crashesPrograms:
+		lr.ranks[0].exit(process.Exit{Code: 1}, true)
 		return true
-	case defects.fabricDown && s.spansNodes():
-		s.rankLost()
+	case defects.fabricDown && lr.spansNodes():
+		lr.rankLost()
 		return true
 	}
 	return false
 }
 
 func (c *computation) spansNodes() bool {
-	for _, s := range c.laneRuns {
-		if s.keeper.node != c.laneRuns[0].keeper.node {
+	for _, lr := range c.laneRuns {
+		if lr.keeper.node != c.laneRuns[0].keeper.node {
 			return true
 		}
 	}

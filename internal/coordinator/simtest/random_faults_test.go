@@ -14,12 +14,12 @@ import (
 
 // faultRates holds the probabilities of random faults, each as one in N. Zero disables a fault.
 type faultRates struct {
-	crash       int // an agent crashes, at each write and each action
-	lost        int // a message outside a stream is lost
-	eventsLost  int // Nomad's stream breaks at an event
-	eventsTwice int
-	replaced    int // Nomad replaces a lane's allocation that has ended
-	unsaved     int // a rank cannot write its shard, or a node misreads a checkpoint
+	crash               int // an agent crashes, at each write and each action
+	messagesLost        int // a message outside a stream is lost
+	eventsLost          int // Nomad's stream breaks at an event
+	eventsTwice         int
+	allocationsReplaced int // Nomad replaces a lane's allocation that has ended
+	checkpointErrors    int // a rank cannot write its shard, or a node misreads a checkpoint
 	// restores allows Consul to be restored from a snapshot.
 	restores bool
 }
@@ -27,7 +27,7 @@ type faultRates struct {
 // drawFaultRates picks different rates for each simulation, because frequent faults can hide the effects of others.
 func (w *world) drawFaultRates() faultRates {
 	some := func(n int) int { return []int{0, n, 10 * n}[w.rng.IntN(3)] }
-	return faultRates{crash: some(300), lost: some(100), eventsLost: some(30), eventsTwice: some(10), replaced: some(3), unsaved: some(10), restores: w.rng.IntN(4) == 0}
+	return faultRates{crash: some(300), messagesLost: some(100), eventsLost: some(30), eventsTwice: some(10), allocationsReplaced: some(3), checkpointErrors: some(10), restores: w.rng.IntN(4) == 0}
 }
 
 // maybeCrash crashes the agent at random, and reports whether it did.
@@ -69,14 +69,14 @@ func (w *world) injectFault() {
 	case 10:
 		w.hangRank()
 	case 11: // an operator stops a lane's job
-		if k := w.anyKeeper(); k != nil && !k.al.job.purged {
+		if k := w.anyKeeper(); k != nil && !k.alloc.job.purged {
 			w.counts["jobs stopped"]++
-			w.nomad.stopJob(k.al.job.id)
+			w.nomad.stopJob(k.alloc.job.id)
 		}
 	case 12:
-		w.storeOutage()
+		w.startStoreOutage()
 	case 13:
-		w.falseSpotNotice(n)
+		w.sendFalseSpotNotice(n)
 	case 14:
 		w.corruptStep()
 	case 15:
@@ -85,23 +85,23 @@ func (w *world) injectFault() {
 	case 16:
 		w.failGPU(n)
 	case 17:
-		w.closeNode(n)
+		w.makeNodeUnavailable(n)
 	case 18:
 		w.nomad.down = true
 		w.after(w.between(100*time.Millisecond, 20*time.Second), func() { w.nomad.down = false })
 	case 19:
 		w.users.hold()
 	case 20: // Nomad preempts a lane
-		if k := w.anyKeeper(); k != nil && !k.al.stop {
+		if k := w.anyKeeper(); k != nil && !k.alloc.stop {
 			w.counts["lanes preempted by Nomad"]++
-			w.nomad.preempt(k.al)
+			w.nomad.preempt(k.alloc)
 		}
 	case 21: // a node leaves the pool, and comes back
-		n.outside = true
-		n.changed()
+		n.outsidePool = true
+		n.emitChange()
 		w.after(w.between(100*time.Millisecond, 40*time.Second), func() {
-			n.outside = false
-			n.changed()
+			n.outsidePool = false
+			n.emitChange()
 		})
 	case 22:
 		w.corruptRecord()
@@ -118,7 +118,7 @@ func (w *world) injectFault() {
 	case 27, 28:
 		w.reload()
 	default:
-		w.outage(n)
+		w.startOutage(n)
 	}
 }
 
@@ -130,13 +130,13 @@ func (w *world) partitionMostNodes(a *agent) {
 	if w.rng.IntN(2) == 0 {
 		from = w.agents
 	}
-	left := w.nodes[w.rng.IntN(len(w.nodes))]
-	last := w.nodes[w.rng.IntN(len(w.nodes))]
+	connectedA := w.nodes[w.rng.IntN(len(w.nodes))]
+	connectedB := w.nodes[w.rng.IntN(len(w.nodes))]
 	span := w.between(time.Second, 30*time.Second)
 	oneWay := w.rng.IntN(4) == 0
 	for _, a := range from {
 		for _, n := range w.nodes {
-			if n != left && n != last {
+			if n != connectedA && n != connectedB {
 				w.partitionFor(a.place, n.place, oneWay, span)
 			}
 		}
@@ -170,8 +170,8 @@ func (w *world) hangRank() {
 	}
 }
 
-// storeOutage starts a Consul election or a blob store outage.
-func (w *world) storeOutage() {
+// startStoreOutage starts a Consul election or a blob store outage.
+func (w *world) startStoreOutage() {
 	if w.rng.IntN(2) == 0 {
 		w.store.electing = true
 		w.after(w.between(100*time.Millisecond, 8*time.Second), func() { w.store.electing = false })
@@ -181,8 +181,8 @@ func (w *world) storeOutage() {
 	}
 }
 
-// falseSpotNotice sends a spot notice for a node that is never reclaimed.
-func (w *world) falseSpotNotice(n *node) {
+// sendFalseSpotNotice sends a spot notice for a node that is never reclaimed.
+func (w *world) sendFalseSpotNotice(n *node) {
 	n.notice = &linkpb.SpotNotice{LeftMillis: uint64(w.rng.IntN(30_000)), Reason: "spot"}
 	n.resendHello()
 	w.after(w.between(10*time.Second, 60*time.Second), func() {
@@ -197,7 +197,7 @@ func (w *world) corruptStep() {
 	if k := w.anyKeeper(); k != nil && k.run != nil && !k.run.over && !k.noProtocol() && k.run.world > 2 && k.run.corruption.step == 0 && w.corruptions[k.run.run.Gang] < 2 {
 		w.counts["ranks compute wrongly"]++
 		w.corruptions[k.run.run.Gang]++
-		k.run.corruption = corruption{step: k.run.from + len(k.run.states), rank: k.run.first + w.rng.IntN(len(k.run.ranks)), reportGaps: k.run.reportGaps()}
+		k.run.corruption = corruption{step: k.run.from + len(k.run.states), rank: k.run.firstRank + w.rng.IntN(len(k.run.ranks)), reportGaps: k.run.reportGaps()}
 		if !k.run.leaderReceivesAll() {
 			k.run.corruption.reportGaps = -1
 		}
@@ -213,14 +213,14 @@ func (w *world) failGPU(n *node) {
 	w.after(w.between(time.Second, 90*time.Second), func() { n.setGPUFailed(gpu, false) })
 }
 
-// closeNode makes a node ineligible, or schedules a maintenance window for it.
-func (w *world) closeNode(n *node) {
+// makeNodeUnavailable makes a node ineligible, or schedules a maintenance window for it.
+func (w *world) makeNodeUnavailable(n *node) {
 	if w.rng.IntN(2) == 0 {
 		n.ineligible = true
-		n.changed()
+		n.emitChange()
 		w.after(w.between(time.Second, 60*time.Second), func() {
 			n.ineligible = false
-			n.changed()
+			n.emitChange()
 		})
 	} else if t := w.leader(); t != nil {
 		from := w.now.Add(w.between(0, 20*time.Second))
@@ -244,9 +244,9 @@ func (w *world) corruptRecord() {
 	w.counts["records damaged"]++
 	w.logf("%s is damaged", key)
 	w.store.advanceIndex()
-	w.store.put(key, []byte(damaged))
+	w.store.put(key, []byte(corruptValue))
 	w.lane(laneOf(key)).damaged = true
-	w.release(laneOf(key))
+	w.releaseGPUs(laneOf(key))
 	for _, a := range w.agents {
 		if a.term != nil {
 			a.crash()
@@ -254,8 +254,8 @@ func (w *world) corruptRecord() {
 	}
 }
 
-// damaged is the content of a corrupted record.
-const damaged = "{"
+// corruptValue is the content of a corrupted record.
+const corruptValue = "{"
 
 // partition cuts the route between two places for a random time, sometimes in one direction only.
 func (w *world) partition(a, b place) {
@@ -265,7 +265,7 @@ func (w *world) partition(a, b place) {
 }
 
 func (w *world) partitionFor(a, b place, oneWay bool, span time.Duration) {
-	w.logf("nothing gets from place %d to %d (one way: %v)", a, b, oneWay)
+	w.logf("the route from place %d to %d is cut (one way: %v)", a, b, oneWay)
 	w.net.setCut(a, b, true, oneWay)
 	w.after(span, func() { w.net.setCut(a, b, false, false) })
 }
@@ -292,7 +292,7 @@ func (w *world) anyKeeper() *keeper {
 
 func (n *node) resendHello() {
 	if st := n.driver.stream; n.up && st != nil {
-		n.hello(st)
+		n.sendHello(st)
 	}
 }
 

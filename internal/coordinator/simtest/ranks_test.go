@@ -13,22 +13,22 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// state is the joint result of a gang's ranks so far. It depends only on the gang and the number of completed steps,
-// not on any faults.
-type state uint64
+// gangState is the joint result of a gang's ranks so far. It depends only on the gang and the number of completed
+// steps, not on any faults.
+type gangState uint64
 
-func (s state) after(step int) state {
+func (s gangState) after(step int) gangState {
 	x := uint64(s) + 0x9e3779b97f4a7c15*uint64(step+1)
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return state(x ^ x>>31)
+	return gangState(x ^ x>>31)
 }
 
-func (s state) sum() string { return fmt.Sprintf("%064x", uint64(s)) }
+func (s gangState) sum() string { return fmt.Sprintf("%064x", uint64(s)) }
 
 // startOf returns a gang's initial state.
-func startOf(id string) state {
-	s := state(len(id))
+func startOf(id string) gangState {
+	s := gangState(len(id))
 	for i := range len(id) {
 		s = s.after(int(id[i]))
 	}
@@ -36,7 +36,7 @@ func startOf(id string) state {
 }
 
 // resultOf returns a gang's correct state after the given number of steps.
-func resultOf(id string, steps int) state {
+func resultOf(id string, steps int) gangState {
 	s := startOf(id)
 	for i := range steps {
 		s = s.after(i)
@@ -65,13 +65,13 @@ func (r *rank) sendToKeeper(m runner.Message) {
 }
 
 // exit ends the process.
-func (r *rank) exit(how process.Exit, unasked bool) {
+func (r *rank) exit(how process.Exit, beforeStop bool) {
 	if !r.isAlive() || r.hung {
 		return
 	}
 	r.remove()
-	r.handle(real.Exited{Local: r.local, Exit: how, BeforeStop: unasked, Attempt: r.attempt})
-	r.ended()
+	r.handle(real.Exited{Local: r.local, Exit: how, BeforeStop: beforeStop, Attempt: r.attempt})
+	r.reportIfEnded()
 }
 
 // remove removes the process from its lane. A hung process keeps its GPU.
@@ -110,7 +110,7 @@ type computation struct {
 	stepTime   time.Duration
 	laneRuns   []*laneRun
 	from       int // the step at which it started
-	states     []state
+	states     []gangState
 	busy       bool
 	lost       bool // a rank is gone, which the others may have noticed
 	corruption corruption
@@ -128,10 +128,10 @@ type corruption struct {
 // laneRun is one lane's part of a computation.
 type laneRun struct {
 	*computation
-	keeper *keeper
-	first  int
-	ranks  []*rank
-	done   int
+	keeper    *keeper
+	firstRank int
+	ranks     []*rank
+	done      int
 	// saveAt is the step at which the ranks must save, and hold makes them wait there. lastSaved is the step that
 	// they saved last.
 	saveAt, lastSaved int
@@ -140,16 +140,16 @@ type laneRun struct {
 }
 
 // join adds a lane's ranks to the computation whose member 0 listens on port.
-func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state) *laneRun {
+func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at gangState) *laneRun {
 	name := runner.Attempt{Gang: run.GetGang(), Number: int(run.GetAttempt())}
 	c := w.ports[port]
 	if c == nil {
-		c = &computation{w: w, run: name, world: int(run.GetWorld()), from: from, noProtocol: k.noProtocol(), states: []state{at}, stepTime: w.between(20*time.Millisecond, 200*time.Millisecond)}
+		c = &computation{w: w, run: name, world: int(run.GetWorld()), from: from, noProtocol: k.noProtocol(), states: []gangState{at}, stepTime: w.between(20*time.Millisecond, 200*time.Millisecond)}
 		if _, err := fmt.Sscanf(string(run.GetParams()), `{"steps":%d`, &c.steps); err != nil {
 			w.failf("%v has the parameters %s: %v", name, run.GetParams(), err)
 		}
 		c.stepTime = cmp.Or(w.site.stepTime, c.stepTime)
-		c.bug = bug(field(run.GetParams(), "bug"))
+		c.bug = bug(jsonField(run.GetParams(), "bug"))
 		if from == 0 {
 			c.states[0] = startOf(name.Gang)
 		}
@@ -160,18 +160,18 @@ func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state
 	if c.from != from || c.world != int(run.GetWorld()) {
 		w.failf("members of %v resume from the steps %d and %d, of %d and %d ranks", name, c.from, from, c.world, run.GetWorld())
 	}
-	s := &laneRun{computation: c, keeper: k, first: int(run.GetFirstRank()), ranks: slices.Clone(k.ranks), done: from}
-	c.laneRuns = append(c.laneRuns, s)
+	lr := &laneRun{computation: c, keeper: k, firstRank: int(run.GetFirstRank()), ranks: slices.Clone(k.ranks), done: from}
+	c.laneRuns = append(c.laneRuns, lr)
 	w.after(w.delay(), c.advance)
-	return s
+	return lr
 }
 
-func (c *computation) stateAt(step int) state { return c.states[step-c.from] }
+func (c *computation) stateAt(step int) gangState { return c.states[step-c.from] }
 
 // shard returns what a rank saves after a step.
-func (s *laneRun) shard(step, local int) shardData {
-	p := shardData{s.stateAt(step), s.first + local}
-	if s.corrupts(step, p.rank) {
+func (lr *laneRun) shard(step, local int) shardData {
+	p := shardData{lr.stateAt(step), lr.firstRank + local}
+	if lr.corrupts(step, p.rank) {
 		p.state++
 	}
 	return p
@@ -184,8 +184,8 @@ func (c *computation) corrupts(step, rank int) bool {
 // reportGaps counts the events that may have kept a leader from receiving a step report: failovers and broken keeper streams.
 func (c *computation) reportGaps() int {
 	n := c.w.terms
-	for _, s := range c.laneRuns {
-		n += s.keeper.disconnects
+	for _, lr := range c.laneRuns {
+		n += lr.keeper.disconnects
 	}
 	return n
 }
@@ -193,8 +193,8 @@ func (c *computation) reportGaps() int {
 // leaderReceivesAll reports whether all ranks are connected to the real leader, and not to a deposed one that has yet
 // to notice.
 func (c *computation) leaderReceivesAll() bool {
-	return !slices.ContainsFunc(c.laneRuns, func(s *laneRun) bool {
-		st := s.keeper.stream
+	return !slices.ContainsFunc(c.laneRuns, func(lr *laneRun) bool {
+		st := lr.keeper.stream
 		return st == nil || st.server.session == "" || st.server.session != c.w.store.holder()
 	})
 }
@@ -202,16 +202,16 @@ func (c *computation) leaderReceivesAll() bool {
 // canStep reports whether all ranks are present and can run the next step.
 func (c *computation) canStep() bool {
 	ranks := 0
-	for _, s := range c.laneRuns {
-		if s.over || s.keeper.frozen || len(s.keeper.ranks) < len(s.ranks) || s.done != c.from+len(c.states)-1 || s.hold && s.saveAt == s.done {
+	for _, lr := range c.laneRuns {
+		if lr.over || lr.keeper.frozen || len(lr.keeper.ranks) < len(lr.ranks) || lr.done != c.from+len(c.states)-1 || lr.hold && lr.saveAt == lr.done {
 			return false
 		}
-		for _, r := range s.ranks {
+		for _, r := range lr.ranks {
 			if r.hung {
 				return false
 			}
 		}
-		ranks += len(s.ranks)
+		ranks += len(lr.ranks)
 	}
 	return ranks == c.world
 }
@@ -237,70 +237,70 @@ func (c *computation) advance() {
 			next++
 		}
 		c.states = append(c.states, next)
-		for _, s := range c.laneRuns {
-			c.w.after(c.w.delay(), func() { s.complete(last + 1) })
+		for _, lr := range c.laneRuns {
+			c.w.after(c.w.delay(), func() { lr.complete(last + 1) })
 		}
 	})
 }
 
 // complete reports a step, and saves it if a checkpoint was requested.
-func (s *laneRun) complete(step int) {
-	if s.over || s.keeper.dead {
+func (lr *laneRun) complete(step int) {
+	if lr.over || lr.keeper.dead {
 		return
 	}
-	if s.failsAt(step) {
+	if lr.failsAt(step) {
 		return
 	}
-	s.done = step
-	for i, r := range s.ranks {
+	lr.done = step
+	for i, r := range lr.ranks {
 		if r.attempt == (runner.Attempt{}) { // otherwise it is an ordinary program
-			r.sendToKeeper(runner.Step{Attempt: s.run, I: step, N: s.steps, Millis: float64(s.stepTime.Milliseconds()), CRC: uint32(s.shard(step, i).state), Finite: s.finite(step, r)})
+			r.sendToKeeper(runner.Step{Attempt: lr.run, I: step, N: lr.steps, Millis: float64(lr.stepTime.Milliseconds()), CRC: uint32(lr.shard(step, i).state), Finite: lr.finite(step, r)})
 		}
 	}
-	if s.noProtocol && step%10 == 0 { // the program prints its progress
-		s.keeper.handle(real.Active{Attempt: s.run, LastLine: fmt.Sprint("step ", step)})
+	if lr.noProtocol && step%10 == 0 { // the program prints its progress
+		lr.keeper.handle(real.Active{Attempt: lr.run, LastLine: fmt.Sprint("step ", step)})
 	}
-	if s.saveAt == step {
-		s.lastSaved = step
-		for _, r := range s.ranks {
-			saved := runner.Checkpoint{Attempt: s.run, I: step, Path: "shard", SHA256: "-", Bytes: 8}
-			if s.w.oneIn(s.w.faultRates.unsaved) { // its disk is full
-				s.w.counts["shards not written"]++
-				saved = runner.Checkpoint{Attempt: s.run, I: step}
+	if lr.saveAt == step {
+		lr.lastSaved = step
+		for _, r := range lr.ranks {
+			saved := runner.Checkpoint{Attempt: lr.run, I: step, Path: "shard", SHA256: "-", Bytes: 8}
+			if lr.w.oneIn(lr.w.faultRates.checkpointErrors) { // its disk is full
+				lr.w.counts["shards not written"]++
+				saved = runner.Checkpoint{Attempt: lr.run, I: step}
 			}
-			s.keeper.after(s.w.delay(), func() { r.sendToKeeper(saved) })
+			lr.keeper.after(lr.w.delay(), func() { r.sendToKeeper(saved) })
 		}
 	}
-	s.advance()
+	lr.advance()
 }
 
 // requestSave handles an order to save a checkpoint.
-func (s *laneRun) requestSave(o runner.CheckpointOrder) {
-	if s.over || o.Attempt != s.run {
+func (lr *laneRun) requestSave(o runner.CheckpointOrder) {
+	if lr.over || o.Attempt != lr.run {
 		return
 	}
-	if o.AtStep <= s.done && o.AtStep != s.lastSaved {
-		for _, r := range s.ranks {
-			s.keeper.after(s.w.delay(), func() { r.sendToKeeper(runner.Checkpoint{Attempt: s.run, I: s.done}) })
+	if o.AtStep <= lr.done && o.AtStep != lr.lastSaved {
+		for _, r := range lr.ranks {
+			lr.keeper.after(lr.w.delay(), func() { r.sendToKeeper(runner.Checkpoint{Attempt: lr.run, I: lr.done}) })
 		}
 	}
-	s.saveAt = o.AtStep
-	s.hold = o.Hold
-	s.w.after(s.w.delay(), s.advance)
+	lr.saveAt = o.AtStep
+	lr.hold = o.Hold
+	lr.w.after(lr.w.delay(), lr.advance)
 }
 
 // finish makes all ranks report their results.
 func (c *computation) finish() {
-	for _, s := range c.laneRuns {
-		s.over = true
-		for i, r := range s.ranks {
+	for _, lr := range c.laneRuns {
+		lr.over = true
+		for i, r := range lr.ranks {
 			result := runner.Result{Attempt: c.run}
 			wait := c.w.delay()
-			if s.first+i == 0 {
+			if lr.firstRank+i == 0 {
 				result.Path = c.states[c.steps-c.from].sum()
 				wait += c.w.between(0, 300*time.Millisecond) // rank 0 decodes the output
 			}
-			s.keeper.after(wait, func() {
+			lr.keeper.after(wait, func() {
 				if r.attempt != (runner.Attempt{}) {
 					r.exit(process.Exit{}, true)
 					return
@@ -312,21 +312,21 @@ func (c *computation) finish() {
 }
 
 // cancel makes the ranks end the run.
-func (s *laneRun) cancel() {
-	if s.over {
+func (lr *laneRun) cancel() {
+	if lr.over {
 		return
 	}
-	s.abort()
-	for _, r := range s.ranks {
-		s.keeper.after(s.w.delay(), func() {
-			r.sendToKeeper(runner.Failure{Attempt: s.run, Error: runner.Error{Class: runner.ClassCancelled}})
+	lr.abort()
+	for _, r := range lr.ranks {
+		lr.keeper.after(lr.w.delay(), func() {
+			r.sendToKeeper(runner.Failure{Attempt: lr.run, Error: runner.Error{Class: runner.ClassCancelled}})
 		})
 	}
 }
 
-func (s *laneRun) abort() {
-	s.over = true
-	s.rankLost()
+func (lr *laneRun) abort() {
+	lr.over = true
+	lr.rankLost()
 }
 
 // rankLost handles the loss of a rank. The other lanes' ranks notice after a delay.
@@ -335,15 +335,15 @@ func (c *computation) rankLost() {
 		return
 	}
 	c.lost = true
-	for _, s := range c.laneRuns {
-		if s.over || len(s.keeper.ranks) < len(s.ranks) {
+	for _, lr := range c.laneRuns {
+		if lr.over || len(lr.keeper.ranks) < len(lr.ranks) {
 			continue
 		}
-		r := s.ranks[c.w.rng.IntN(len(s.ranks))]
-		s.keeper.after(c.w.between(time.Millisecond, 200*time.Millisecond), func() {
-			if !s.over && r.attempt != (runner.Attempt{}) {
+		r := lr.ranks[c.w.rng.IntN(len(lr.ranks))]
+		lr.keeper.after(c.w.between(time.Millisecond, 200*time.Millisecond), func() {
+			if !lr.over && r.attempt != (runner.Attempt{}) {
 				r.exit(process.Exit{Code: 1}, true)
-			} else if !s.over {
+			} else if !lr.over {
 				r.sendToKeeper(runner.Failure{Attempt: c.run, Error: runner.Error{Class: runner.ClassPeerLost, Retryable: true, Message: "a rank is gone"}})
 			}
 		})

@@ -40,7 +40,7 @@ func (w *world) simulateReclaims() string {
 	return w.simulate()
 }
 
-func TestReclaimedAndMovedGangsFinish(t *testing.T) {
+func TestReclaimedAndMovedGangs_Finish(t *testing.T) {
 	if *seedFlag != 0 {
 		replaySeed(t, (*world).simulateReclaims)
 		return
@@ -57,6 +57,6 @@ func TestReclaimedAndMovedGangsFinish(t *testing.T) {
 	}
 	t.Logf("%d reclaims, %d moves", reclaims, moves)
 	if min(reclaims, moves) == 0 {
-		t.Error("want some of each")
+		t.Error("want at least one reclaim and one move")
 	}
 }

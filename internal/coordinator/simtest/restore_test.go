@@ -37,8 +37,9 @@ func copyOf(pairs map[string]*api.KVPair) map[string]*api.KVPair {
 	return out
 }
 
-// lateSession is how long a restore can revive an expired session: until Consul's agents have synced their checks.
-const lateSession = 10 * time.Second
+// revivedSessionTTL is the longest time for which a restore can revive an expired session. The session ends again
+// once Consul's agents have synced their checks.
+const revivedSessionTTL = 10 * time.Second
 
 // restore restores a snapshot, either into the same servers, whose index keeps growing, or into fresh ones.
 func (s *store) restore(from snapshot, fresh bool) {
@@ -53,7 +54,7 @@ func (s *store) restore(from snapshot, fresh bool) {
 		renewed, alive := previous[id]
 		s.renewed[id] = renewed
 		if !alive {
-			s.renewed[id] = s.w.now.Add(s.w.between(0, lateSession))
+			s.renewed[id] = s.w.now.Add(s.w.between(0, revivedSessionTTL))
 			s.expire(id)
 		}
 	}
@@ -153,7 +154,7 @@ func (w *world) rollBackLanes() {
 		w.laneWritten(laneOf(key), w.store.value(key))
 	}
 	for _, key := range lanes {
-		w.hold(laneOf(key), w.store.value(key))
+		w.claimGPUs(laneOf(key), w.store.value(key))
 	}
 }
 
@@ -168,21 +169,21 @@ func (w *world) simulateRestore() (violated string) {
 		w.users.extraSteps = []int{0, 100, 400}[w.rng.IntN(3)]
 		w.runWorkload(2+w.rng.IntN(6), 0)
 		saved := w.store.save()
-		before := w.runs()
+		before := w.runningAttempts()
 		if t := w.leader(); t != nil && w.rng.IntN(2) == 0 {
 			t.crash()
 		}
 		w.runFor(w.between(0, 5*time.Second))
 		w.users.submit()
 		w.runFor(w.between(0, 5*time.Second))
-		still := w.runs()
+		still := w.runningAttempts()
 		maps.DeleteFunc(still, func(id gang.ID, attempt int) bool { return before[id] != attempt })
 		w.restore(saved, w.rng.IntN(2) == 0)
 		w.runUntilIdle(10 * time.Minute)
 		for _, id := range slices.Sorted(maps.Keys(still)) {
 			w.counts["runs that survived a restore"]++
-			decided := func(a gang.Attempt) bool { return a.N == still[id] && a.Cause != "" } // stopped for another gang
-			if r := w.blobs.latestOf(id); r.Attempt != still[id] && !slices.ContainsFunc(r.Attempts, decided) {
+			decided := func(a gang.Attempt) bool { return a.N == still[id] && a.Cause != "" } // the scheduler stopped the attempt for another gang
+			if r := w.blobs.latestRecord(id); r.Attempt != still[id] && !slices.ContainsFunc(r.Attempts, decided) {
 				w.failf("gang %s ran its attempt %d when Consul was restored, and ended in attempt %d", id, still[id], r.Attempt)
 			}
 		}
@@ -190,8 +191,8 @@ func (w *world) simulateRestore() (violated string) {
 	})
 }
 
-// runs returns the attempts of the gangs that Consul records as running, except those that can be preempted or resized.
-func (w *world) runs() map[gang.ID]int {
+// runningAttempts returns the attempts of the gangs that Consul records as running, except those that can be preempted or resized.
+func (w *world) runningAttempts() map[gang.ID]int {
 	out := make(map[gang.ID]int)
 	for id, submitted := range w.users.gangs {
 		key := gang.RecordKey(id)
@@ -219,8 +220,8 @@ func TestConsulRestore_RunningGangsContinue(t *testing.T) {
 			counts[what] += n
 		}
 	}
-	t.Logf("what happened: %v", counts)
+	t.Logf("event counts: %v", counts)
 	if counts["runs that survived a restore"] < 50 {
-		t.Error("too few gangs ran meanwhile")
+		t.Error("fewer than 50 gangs were running during a restore")
 	}
 }

@@ -13,7 +13,8 @@ import (
 	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// addOverrides turns a third of the worlds into sweeps: most gangs bring a command, and some need other lanes.
+// addOverrides turns a third of the worlds into parameter sweeps. In those, most gangs override the template's
+// command, and some have further overrides that prevent the reuse of a lane.
 func (w *world) addOverrides(spec *gang.Spec, steps int) {
 	if w.seed%3 != 2 || w.users.extraSteps > 0 || spec.Checkpoint != nil || steps%8 == 0 {
 		return
@@ -103,16 +104,16 @@ func TestReuse_FailoverSpendsNoRetry(t *testing.T) {
 		for range 10 {
 			w.runToSuccess(spec)
 			leader := w.decidingLeader()
-			before := w.stored("gangs/")
+			before := w.countStored("gangs/")
 			leader.observe(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"script": {Version: w.nomad.version}}})
-			for w.stored("gangs/") == before {
+			for w.countStored("gangs/") == before {
 				w.step()
 			}
 			for range w.rng.IntN(40) {
 				w.step()
 			}
 			leader.crash()
-			w.eventually("all gangs succeed", func() bool { return w.stored("gangs/", "state", string(gang.Succeeded)) == before+1 })
+			w.eventually("all gangs succeed", func() bool { return w.countStored("gangs/", "state", string(gang.Succeeded)) == before+1 })
 		}
 	})
 	if reused < 50 {

@@ -36,8 +36,8 @@ type scenario struct {
 type submission struct {
 	userGang
 	bug bug
-	// doomed is true if the gang's own program or template is faulty. It has to end, but need not start or succeed.
-	doomed bool
+	// faulty is true if the gang's own program or template is broken. The gang has to end, but need not start or succeed.
+	faulty bool
 	// waitsForRepair is true while the gang needs something that is broken, and so need not even end.
 	waitsForRepair bool
 }
@@ -175,7 +175,7 @@ func (s *scenario) useAllHealthyGPUs() {
 	steps := int(startBound/s.site.stepTime) + 10
 	wide := s.newGang("c", s.oracle.freeNodes(gpusPerNode)*gpusPerNode, gpusPerNode, steps)
 	s.submit(wide)
-	s.await(func() bool { return s.computes(wide) })
+	s.await(func() bool { return s.isComputing(wide) })
 	if rest := s.oracle.healthyGPUs() - wide.spec.GPUs; rest > 0 && s.oracle.suspects == 0 { // at most one node is partly damaged
 		s.submit(s.newGang("c", rest, rest, 1))
 	}
@@ -205,7 +205,8 @@ func (s *scenario) onRepair(repair func()) {
 	if !s.repaired {
 		return
 	}
-	// The ranges end before a node counts as silent, before Nomad marks it down, and after most timeouts.
+	// The four upper limits end the fault before a node counts as silent, before Nomad marks it down, after a minute,
+	// and after most timeouts.
 	lasts := s.between(100*time.Millisecond, pick(s.world, time.Second, 12*time.Second, time.Minute, 4*time.Minute))
 	s.observeFor(lasts + returnBound)
 	s.after(lasts, func() {
@@ -217,12 +218,12 @@ func (s *scenario) onRepair(repair func()) {
 
 // runningKeeper returns a keeper of the victim, some time after its ranks have begun to compute.
 func (s *scenario) runningKeeper() *keeper {
-	s.await(func() bool { return s.computes(s.victim) })
+	s.await(func() bool { return s.isComputing(s.victim) })
 	s.sleep(s.between(0, 5*time.Second))
 	return pick(s.world, s.latestAttempt[string(s.victim.id)].laneRuns...).keeper
 }
 
-func (s *scenario) computes(sub *submission) bool {
+func (s *scenario) isComputing(sub *submission) bool {
 	c := s.latestAttempt[string(sub.id)]
 	return c != nil && len(c.states) > 1
 }
@@ -232,10 +233,10 @@ func (s *scenario) victimNode() *node {
 	if !s.oneIn(3) {
 		return s.runningKeeper().node
 	}
-	for s.victim.id == "" || len(s.blobs.latestOf(s.victim.id).Members) == 0 {
+	for s.victim.id == "" || len(s.blobs.latestRecord(s.victim.id).Members) == 0 {
 		s.sleep(5 * time.Millisecond)
 	}
-	member := pick(s.world, s.blobs.latestOf(s.victim.id).Members...)
+	member := pick(s.world, s.blobs.latestRecord(s.victim.id).Members...)
 	s.sleep(s.between(0, pick(s.world, 30*time.Millisecond, time.Second)))
 	return s.nodeOf(member.Node)
 }

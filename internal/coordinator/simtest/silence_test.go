@@ -59,7 +59,8 @@ func (k *keeper) writable() bool {
 	return k.w.mutation.noGate || k.w.now.Before(k.machine.WritableUntil())
 }
 
-// whenWritable models the keeper's write gate.
+// whenWritable models the keeper's write gate: it delays a write to the blob store until the keeper has recent
+// contact with the leader.
 func (k *keeper) whenWritable(write func()) {
 	if k.writable() {
 		write()
@@ -72,7 +73,7 @@ func (k *keeper) whenWritable(write func()) {
 // checkWrite checks that a keeper changes nothing in the blob store once its lane is lost.
 func (w *world) checkWrite(k *keeper) {
 	l := w.lane(k.lane)
-	if l.record == string(gang.LaneLost) && !l.damaged && !k.dead && !w.faultRates.restores && !w.rolledBack.admitted[k.al.id] && k.stream == nil {
+	if l.record == string(gang.LaneLost) && !l.damaged && !k.dead && !w.faultRates.restores && !w.rolledBack.admitted[k.alloc.id] && k.stream == nil {
 		w.failf("%s writes to the blob store, although its lane is lost", k)
 	}
 }
@@ -107,7 +108,7 @@ func (k *keeper) thaw() {
 
 // Neither silence shorter than lost_after nor an outage of the agents restarts a running gang.
 func TestSilence_RestartsNothing(t *testing.T) {
-	const minSeeds, maxSeeds = 10, 200 // about one seed in 16 resumes a writer
+	const minSeeds, maxSeeds = 10, 200 // only about one seed in 16 pauses and resumes a gang that writes to a volume
 	unseen := []string{"nodes isolated", "all agents stopped", "writes that wait for the leader", "writers resumed"}
 	for seed := uint64(1); seed <= minSeeds || len(unseen) > 0; seed++ {
 		if seed > maxSeeds {
@@ -124,7 +125,7 @@ func TestSilence_RestartsNothing(t *testing.T) {
 
 func (w *world) runWithSilence() {
 	w.users.extraSteps = 100
-	if w.seed%4 == 1 { // writers must outlast lost_after
+	if w.seed%4 == 1 { // in these worlds gangs write to a volume, and must run for longer than lost_after
 		w.users.extraSteps = 1500
 	}
 	w.runFor(10 * time.Second)
@@ -143,7 +144,7 @@ func (w *world) runWithSilence() {
 	w.runUntilIdle(time.Hour)
 	w.checkEnds()
 	for id := range w.users.gangs {
-		rec := w.blobs.latestOf(id)
+		rec := w.blobs.latestRecord(id)
 		for _, a := range rec.Attempts {
 			if rec.Failures > 0 || a.Started != 0 && a.Failure != "" {
 				w.failf("gang %s was restarted: %+v", id, rec.Attempts)

@@ -45,8 +45,8 @@ func (w *world) runUntilIdle(within time.Duration) {
 	for limit := w.now.Add(within); w.pendingWork() != ""; {
 		if w.now.After(limit) {
 			for _, id := range slices.Sorted(maps.Keys(w.lanes)) {
-				if l := w.lanes[id]; l.states != (states{record: noRecord}) && l.job != jobEnded {
-					w.logf("lane %s is %s", id, l.states)
+				if l := w.lanes[id]; l.laneStates != (laneStates{record: noRecord}) && l.job != jobEnded {
+					w.logf("lane %s is %s", id, l.laneStates)
 				}
 			}
 			w.logNodes()
@@ -62,11 +62,11 @@ func (w *world) runUntilIdle(within time.Duration) {
 func (w *world) logNodes() {
 	t := w.leader()
 	if t == nil {
-		w.logf("nobody leads")
+		w.logf("there is no leader")
 		return
 	}
 	for _, n := range t.core.Cluster().Nodes() {
-		w.logf("%s holds %s for %v (%s), with %d free GPUs", t, n.ID, n.State, n.Why, n.Free().Count())
+		w.logf("%s sees %s as %v (%s), with %d free GPUs", t, n.ID, n.State, n.Why, n.Free().Count())
 		for _, g := range n.GPUs {
 			if !g.Healthy {
 				w.logf("%s: %s", g.UUID, g.Reason)
@@ -117,7 +117,7 @@ func TestNothingIsLost(t *testing.T) {
 		replaySeed(t, (*world).simulate)
 		return
 	}
-	coverage := make(map[states]int)
+	coverage := make(map[laneStates]int)
 	counts := make(map[string]int)
 	soak.Check(t, minEvents, func(rt *rapid.T) int {
 		w := newWorld(rapid.Uint64Min(1).Draw(rt, "seed"), mutation{})
@@ -132,7 +132,7 @@ func TestNothingIsLost(t *testing.T) {
 		}
 		return w.events
 	})
-	t.Logf("what happened: %v", counts)
+	t.Logf("event counts: %v", counts)
 	t.Logf("lanes were in %d states (record/Nomad/node): %v", len(coverage), slices.Sorted(func(yield func(string) bool) {
 		for s, n := range coverage {
 			if !yield(fmt.Sprintf("%s %d", s, n)) {

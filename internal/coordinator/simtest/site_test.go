@@ -8,7 +8,7 @@ type site struct {
 	reliableSwitches bool
 	// killGrace is the kill_grace of the template "script", and stepTime the duration of every step. Zero selects the defaults.
 	killGrace, stepTime time.Duration
-	// templateFaults holds the templates that do not work, by name.
+	// templateFaults holds the templates that do not work, keyed by name.
 	templateFaults map[string]templateFault
 }
 

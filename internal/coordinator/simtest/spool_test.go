@@ -14,7 +14,7 @@ import (
 // spool holds the uploads and exit records of ordinary programs on a node's disk. It survives a crash.
 type spool struct {
 	uploads []*linkpb.PendingUpload
-	exits   [gpusPerNode]*linkpb.RecordedExit // by a lane's first GPU
+	exits   [gpusPerNode]*linkpb.RecordedExit // indexed by the lane's first GPU
 }
 
 // handOver takes the files of a program that has succeeded, and uploads them once it can.

@@ -9,19 +9,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// stored is what Consul holds once all batches of one term are committed.
-type stored struct {
+// storedRecords holds the records that Consul has once all batches of one term are committed.
+type storedRecords struct {
 	gangs map[gang.ID]*row[gang.Record]
 	specs map[gang.ID]*row[gang.Spec]
 	lanes map[gang.LaneID]*row[gang.Lane]
 }
 
-// row is a stored record, and a shallow copy of the memory that last matched it.
+// row holds a stored record in value. matched is a shallow copy of the in-memory record when it last equaled value.
 type row[T any] struct{ value, matched T }
 
-// newStored copies the records, because the core takes ownership of them.
-func newStored(found msg.Restored) *stored {
-	s := &stored{make(map[gang.ID]*row[gang.Record]), make(map[gang.ID]*row[gang.Spec]), make(map[gang.LaneID]*row[gang.Lane])}
+// newStoredRecords copies the records, because the core takes ownership of them.
+func newStoredRecords(found msg.Restored) *storedRecords {
+	s := &storedRecords{make(map[gang.ID]*row[gang.Record]), make(map[gang.ID]*row[gang.Spec]), make(map[gang.LaneID]*row[gang.Lane])}
 	for _, r := range found.Gangs {
 		s.apply(gang.Change{Key: gang.RecordKey(r.ID), Value: gang.Encode(r)})
 		if spec := found.Specs[r.ID]; spec != nil {
@@ -34,7 +34,7 @@ func newStored(found msg.Restored) *stored {
 	return s
 }
 
-func (s *stored) apply(c gang.Change) {
+func (s *storedRecords) apply(c gang.Change) {
 	switch kind, _, _ := strings.Cut(c.Key, "/"); kind {
 	case "gangs":
 		put(s.gangs, c, gang.DecodeRecord)
@@ -58,7 +58,7 @@ func put[K ~string, T any](records map[K]*row[T], c gang.Change, decode func(str
 	records[id] = &row[T]{value: *record}
 }
 
-// deepEvery is how many steps may pass before a change behind a pointer or slice is noticed.
+// deepEvery is the number of steps between two full comparisons. Only those detect a change behind a pointer or slice.
 const deepEvery = 512
 
 // checkStored checks that a step has written every change that it made to a gang or lane.
@@ -92,7 +92,8 @@ func (w *world) checkStored(t *term, out msg.Effects) {
 	}
 }
 
-// compare encodes only what has changed, because encoding all records costs far more than a step.
+// compare fails the simulation if an in-memory record differs from the stored one. It usually encodes only the
+// records that have changed, because encoding all of them costs far more than a step.
 func (r *row[T]) compare(w *world, memory *T, ignoreDeferred func(memory, stored *T)) {
 	if r == nil {
 		w.failf("not stored: %s", gang.Encode(*memory))
@@ -109,8 +110,9 @@ func (r *row[T]) compare(w *world, memory *T, ignoreDeferred func(memory, stored
 	}
 }
 
-// ignoreDeferredOfGang lists the fields that may wait for the record's next write. A new leader finds
-// checkpoints in the blob store, and the rest is only displayed.
+// ignoreDeferredOfGang copies from stored to memory the fields that may wait for the record's next write, so that the
+// comparison ignores them. A new leader finds the checkpoints in the blob store, and the other fields are only
+// displayed.
 func ignoreDeferredOfGang(memory, stored *gang.Record) {
 	if !memory.State.Placed() {
 		return
@@ -130,7 +132,8 @@ func ignoreDeferredOfGang(memory, stored *gang.Record) {
 	m.Stepped = s.Stepped
 }
 
-// ignoreDeferredOfLane does the same for a lane. A keeper reports its readiness to a new leader again.
+// ignoreDeferredOfLane is like ignoreDeferredOfGang, for a lane. The lane's readiness may wait, because its keeper
+// repeats that report to a new leader.
 func ignoreDeferredOfLane(memory, stored *gang.Lane) {
 	if memory.State == gang.LaneIdle && memory.Gang != "" && (stored.State == gang.LaneOpening || stored.State == gang.LaneBusy) {
 		memory.State = stored.State
@@ -138,7 +141,7 @@ func ignoreDeferredOfLane(memory, stored *gang.Lane) {
 	if stored.LostAfterMillis == 0 && stored.State == gang.LaneLost { // rebuilt after corruption
 		memory.LostAfterMillis = 0
 	}
-	if stored.TemplateVersion == 0 { // unknown, so a new leader does not reuse the lane
+	if stored.TemplateVersion == 0 { // the stored version is unknown, so a new leader does not reuse the lane
 		memory.TemplateVersion = 0
 	}
 	memory.Utilization = stored.Utilization

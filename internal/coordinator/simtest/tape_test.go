@@ -9,47 +9,49 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/replay"
 )
 
-// tapeEvents is the number of events after which a recording is replayed.
-const tapeEvents = 200
+// recordingEvents is the number of events after which a recording is replayed.
+const recordingEvents = 200
 
-// tape records a core's engine and checks that a replay produces the same decisions. A nil tape does nothing.
-type tape struct {
-	text bytes.Buffer
-	into *replay.SyncWriter
-	n    int
-	err  error
+// recording records the events and decisions of a core's engine, and checks that a replay produces the same
+// decisions. A nil recording does nothing.
+type recording struct {
+	text   bytes.Buffer
+	writer *replay.SyncWriter
+	events int
+	err    error
 }
 
-func (p *tape) record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
-	p.n++
-	if p.err == nil {
-		p.err = p.into.Record(ev, at, decisions, refused)
+func (rec *recording) record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
+	rec.events++
+	if rec.err == nil {
+		rec.err = rec.writer.Record(ev, at, decisions, refused)
 	}
 }
 
 // begin starts a new recording from the engine's current state.
-func (p *tape) begin(core *coordinator.Core) (err error) {
-	if p == nil {
+func (rec *recording) begin(core *coordinator.Core) (err error) {
+	if rec == nil {
 		return nil
 	}
-	p.n = 0
-	p.text.Reset()
+	rec.events = 0
+	rec.text.Reset()
 	rules, state := core.Engine()
-	p.into, err = replay.NewSyncWriter(&p.text, "drill", rules, state)
+	rec.writer, err = replay.NewSyncWriter(&rec.text, "drill", rules, state)
 	return err
 }
 
 // replayIfFull replays the recording once it is long enough, and starts a new one.
-func (p *tape) replayIfFull(core *coordinator.Core) error {
-	if p == nil || p.n < tapeEvents && p.err == nil {
+func (rec *recording) replayIfFull(core *coordinator.Core) error {
+	if rec == nil || rec.events < recordingEvents && rec.err == nil {
 		return nil
 	}
-	if p.err != nil {
-		return p.err
+	if rec.err != nil {
+		return rec.err
 	}
-	// The next release will follow this recording instead of deciding again.
+	// Also replay it as the recording of an earlier revision. The next release will follow this recording's decisions
+	// instead of making its own.
 	for _, revision := range []int{replay.Revision, replay.Revision - 1} {
-		r, err := replay.NewReader(bytes.NewReader(p.text.Bytes()))
+		r, err := replay.NewReader(bytes.NewReader(rec.text.Bytes()))
 		if err != nil {
 			return err
 		}
@@ -58,5 +60,5 @@ func (p *tape) replayIfFull(core *coordinator.Core) error {
 			return err
 		}
 	}
-	return p.begin(core)
+	return rec.begin(core)
 }

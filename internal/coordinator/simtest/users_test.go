@@ -15,7 +15,7 @@ import (
 // users submits gangs and cancels some of them.
 type users struct {
 	w *world
-	// gangs holds the accepted gangs, and pending holds the unanswered requests by reply number.
+	// gangs holds the accepted gangs. pending holds the requests that have no reply yet, keyed by reply number.
 	gangs    map[gang.ID]*userGang
 	pending  map[int]*userGang
 	requests int
@@ -40,30 +40,30 @@ type userGang struct {
 func (u *users) anyGang() *userGang {
 	w := u.w
 	shape := [][2]int{{16, 8}, {8, 4}, {8, 8}, {32, 8}, {4, 4}, {1, 1}}[w.rng.IntN(6)]
-	x := &userGang{steps: 3 + w.rng.IntN(30) + u.extraSteps}
-	x.spec = gang.Spec{
+	g := &userGang{steps: 3 + w.rng.IntN(30) + u.extraSteps}
+	g.spec = gang.Spec{
 		Name: "g", Template: templates[min(w.rng.IntN(5), 1)^1], GPUs: shape[0], GPUsPerNode: shape[1], InfraRetries: 100,
 		Tier: []string{"interactive", "production", "background"}[w.rng.IntN(3)], Tenant: []string{"a", "b", "default"}[w.rng.IntN(3)],
-		Estimate: time.Duration(1+w.rng.IntN(100)) * time.Second, Params: fmt.Appendf(nil, `{"steps":%d}`, x.steps),
+		Estimate: time.Duration(1+w.rng.IntN(100)) * time.Second, Params: fmt.Appendf(nil, `{"steps":%d}`, g.steps),
 		Timeouts: gang.HangTimeouts{Step: 30 * time.Second},
 	}
-	if x.spec.Tenant == "b" && x.spec.GPUs > 16 {
-		x.spec.Tenant = "a"
+	if g.spec.Tenant == "b" && g.spec.GPUs > 16 {
+		g.spec.Tenant = "a"
 	}
-	if x.spec.GPUs > x.spec.GPUsPerNode && w.rng.IntN(2) == 0 {
-		x.spec.Elastic = []gang.Size{{GPUs: x.spec.GPUs / 2, Run: 20 * time.Second}, {GPUs: x.spec.GPUs, Run: 10 * time.Second}}
-	} else if x.spec.GPUs == 8 && x.spec.GPUsPerNode == 4 && x.steps%2 == 0 {
-		x.spec.GPUsPerNode = 2
-		x.spec.MembersPerNode = 3
+	if g.spec.GPUs > g.spec.GPUsPerNode && w.rng.IntN(2) == 0 {
+		g.spec.Elastic = []gang.Size{{GPUs: g.spec.GPUs / 2, Run: 20 * time.Second}, {GPUs: g.spec.GPUs, Run: 10 * time.Second}}
+	} else if g.spec.GPUs == 8 && g.spec.GPUsPerNode == 4 && g.steps%2 == 0 {
+		g.spec.GPUsPerNode = 2
+		g.spec.MembersPerNode = 3
 	}
-	if x.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
-		x.spec.Checkpoint = &gang.Checkpoint{Retain: new(10 * time.Second)}
+	if g.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
+		g.spec.Checkpoint = &gang.Checkpoint{Retain: new(10 * time.Second)}
 	}
-	w.addOverrides(&x.spec, x.steps)
+	w.addOverrides(&g.spec, g.steps)
 	if u.edit != nil {
-		u.edit(&x.spec)
+		u.edit(&g.spec)
 	}
-	return x
+	return g
 }
 
 // submit sends a gang to an agent that believes that it is the leader. It returns false if there is none.
@@ -72,12 +72,12 @@ func (u *users) submit() bool {
 	if t == nil {
 		return false
 	}
-	x := u.anyGang()
-	u.w.chooseModel(&x.spec)
+	g := u.anyGang()
+	u.w.chooseModel(&g.spec)
 	u.requests++
-	u.pending[u.requests] = x
+	u.pending[u.requests] = g
 	t.observe(msg.SubmitRequest{
-		Specs: []gang.Spec{x.spec}, Templates: map[string]msg.Template{x.spec.Template: u.w.template(x.spec.Template, u.w.nomad.version)}, Reply: u.requests,
+		Specs: []gang.Spec{g.spec}, Templates: map[string]msg.Template{g.spec.Template: u.w.template(g.spec.Template, u.w.nomad.version)}, Reply: u.requests,
 	})
 	return true
 }
@@ -110,11 +110,11 @@ func (u *users) hold() {
 	t.observe(msg.HoldRequest{ID: id, Held: true})
 }
 
-// saveAndStop pauses a running gang, or cancels it with a last save. operate releases it.
+// saveAndStop pauses a running gang, or cancels it with a last save. The method operate later releases a paused gang.
 func (u *users) saveAndStop() {
 	w := u.w
 	running := slices.DeleteFunc(slices.Sorted(maps.Keys(u.gangs)), func(id gang.ID) bool {
-		return w.stored(gang.RecordKey(id), "state", string(gang.Running)) == 0
+		return w.countStored(gang.RecordKey(id), "state", string(gang.Running)) == 0
 	})
 	t := w.leader()
 	if t == nil || len(running) == 0 {
@@ -141,7 +141,7 @@ func (u *users) operate() {
 		return
 	}
 	for _, key := range slices.Sorted(maps.Keys(u.w.store.pairs)) {
-		if string(u.w.store.pairs[key].Value) == damaged { // as the log message instructs
+		if string(u.w.store.pairs[key].Value) == corruptValue { // delete it, as the leader's log message instructs
 			delete(u.w.store.pairs, key)
 			continue
 		}
@@ -157,13 +157,13 @@ func (u *users) operate() {
 // answered handles a response, and checks that an accepted gang is already durable.
 func (u *users) answered(_ *term, a msg.Answer) {
 	u.pipelineAnswered(a)
-	x := u.pending[a.Reply]
-	if x == nil {
+	g := u.pending[a.Reply]
+	if g == nil {
 		return
 	}
 	delete(u.pending, a.Reply)
 	if a.Err != nil {
-		u.w.logf("a user is refused: %v", a.Err)
+		u.w.logf("a submission is refused: %v", a.Err)
 		return
 	}
 	id := a.Statuses[0].ID
@@ -171,8 +171,8 @@ func (u *users) answered(_ *term, a msg.Answer) {
 		if u.w.rolledBack.gangs[id] {
 			return // a restore lost it between the commit and the response
 		}
-		u.w.failf("gang %s was accepted, and has no record", id)
+		u.w.failf("gang %s was accepted without a record in Consul", id)
 	}
-	x.id = id
-	u.gangs[id] = x
+	g.id = id
+	u.gangs[id] = g
 }

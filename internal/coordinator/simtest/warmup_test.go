@@ -14,7 +14,7 @@ import (
 )
 
 func (wr *writer) submitWarmups(a msg.SubmitWarmups) {
-	wr.call("warmup/"+a.Spec.Model, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template(a.Spec.Template) }, done: func(out any, err error) msg.Input {
+	wr.call("warmup/"+a.Spec.Model, &serviceCall{to: atNomad, do: func() (any, error) { return wr.w.nomad.template(a.Spec.Template) }, done: func(out any, err error) msg.Input {
 		if version, _ := out.(uint64); err == nil {
 			wr.observe(msg.SubmitRequest{
 				Specs: slices.Repeat([]gang.Spec{a.Spec}, a.Count), Templates: map[string]msg.Template{a.Spec.Template: {Version: version}},
@@ -32,12 +32,12 @@ func (w *world) simulateRegistry(d *catalog.Declaration) {
 	}
 }
 
-// stored counts the records under a prefix that have all the given pairs of field and value.
-func (w *world) stored(keyPrefix string, pairs ...string) (n int) {
+// countStored counts the records under a key prefix that have all the given fields. pairs alternates field names and values.
+func (w *world) countStored(keyPrefix string, pairs ...string) (n int) {
 	for key, pair := range w.store.pairs {
 		matches := strings.HasPrefix(key, prefix+keyPrefix)
 		for i := 0; matches && i < len(pairs); i += 2 {
-			matches = field(pair.Value, pairs[i]) == pairs[i+1]
+			matches = jsonField(pair.Value, pairs[i]) == pairs[i+1]
 		}
 		if matches {
 			n++
@@ -49,12 +49,12 @@ func (w *world) stored(keyPrefix string, pairs ...string) (n int) {
 func (w *world) eventually(what string, done func() bool) {
 	for limit := w.now.Add(30 * time.Minute); !done(); w.runFor(time.Second) {
 		if w.now.After(limit) {
-			w.failf("never reached: %s", what)
+			w.failf("timed out waiting for: %s", what)
 		}
 	}
 }
 
-// warmupWorlds simulates a few seeds with a model "wan", and a gang of it.
+// warmupWorlds calls simulate for a few seeds, each with a world that has the model "wan", and the spec of a gang that uses it.
 func warmupWorlds(t *testing.T, minWarm int, simulate func(*world, gang.Spec)) {
 	for seed := range uint64(6) {
 		w := newWorld(seed+1, mutation{})
@@ -72,12 +72,12 @@ func warmupWorlds(t *testing.T, minWarm int, simulate func(*world, gang.Spec)) {
 }
 
 func (w *world) decidingLeader() (t *term) {
-	w.eventually("a leader decides", func() bool { t = w.leader(); return t != nil && t.core.View().Deciding() })
+	w.eventually("a leader schedules", func() bool { t = w.leader(); return t != nil && t.core.View().Deciding() })
 	return t
 }
 
 func (w *world) runToSuccess(spec gang.Spec) {
-	succeeded := func() int { return w.stored("gangs/", "tenant", spec.Tenant, "state", string(gang.Succeeded)) }
+	succeeded := func() int { return w.countStored("gangs/", "tenant", spec.Tenant, "state", string(gang.Succeeded)) }
 	before := succeeded()
 	w.decidingLeader().observe(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: {Version: w.nomad.version}}})
 	w.eventually("a gang of "+spec.Model+" succeeds", func() bool { return succeeded() > before })
@@ -88,8 +88,8 @@ func TestMinWarm_IsReachedAndRestored(t *testing.T) {
 	warmupWorlds(t, lanes, func(w *world, spec gang.Spec) {
 		settles := func(when string) {
 			w.eventually(fmt.Sprint(lanes, " warm lanes ", when), func() bool {
-				return w.stored("lanes/", "model", "wan", "state", string(gang.LaneIdle), "gang", "") == lanes && w.stored("lanes/") == lanes &&
-					w.stored("gangs/", "state", string(gang.Queued)) == 0
+				return w.countStored("lanes/", "model", "wan", "state", string(gang.LaneIdle), "gang", "") == lanes && w.countStored("lanes/") == lanes &&
+					w.countStored("gangs/", "state", string(gang.Queued)) == 0
 			})
 		}
 		w.simulateRegistry(new(catalog.Declaration))
@@ -123,10 +123,10 @@ func TestRollout_WarmupsEndWithIt(t *testing.T) {
 			})
 			w.decidingLeader().crash()
 		}
-		declared.Warming = nil // rolled back, while no agent leads
+		declared.Warming = nil // the rollout is rolled back while no agent leads
 		w.runUntilIdle(10 * time.Minute)
 		w.checkEnds()
-		if w.stored("gangs/", "tenant", gang.WarmupTenant, "state", string(gang.Cancelled)) == 0 {
+		if w.countStored("gangs/", "tenant", gang.WarmupTenant, "state", string(gang.Cancelled)) == 0 {
 			w.failf("no warm-up was cancelled")
 		}
 	})

@@ -29,16 +29,16 @@ type world struct {
 	users  users
 
 	running map[runner.Attempt]*computation
-	// ports maps the port of each member 0 to its computation. reserved is the last port assigned.
+	// ports maps the port of each member 0 to its computation. lastPort is the last port assigned.
 	ports         map[uint32]*computation
-	reserved      uint32
+	lastPort      uint32
 	latestAttempt map[string]*computation // each gang's newest attempt
 	history
-	rolledBack rolledBack
-	counts     map[string]int
-	steps      int  // total steps of all cores
-	taped      bool // the engines' decisions are recorded and replayed
-	terms      int  // number of leadership terms so far
+	rolledBack    rolledBack
+	counts        map[string]int
+	steps         int  // total steps of all cores
+	recordsEngine bool // the engines' decisions are recorded and replayed
+	terms         int  // number of leadership terms so far
 	// undetected holds the gangs with a corruption that no leader could have detected.
 	undetected map[string]bool
 	// corruptions counts each gang's attempts with an injected corruption.
@@ -61,23 +61,23 @@ var rules = scheduler.Config{
 	HalfLife: time.Hour,
 }
 
-func newWorld(seed uint64, p mutation) *world {
+func newWorld(seed uint64, m mutation) *world {
 	const agents = 3
 	nodes := 4
 	if seed%3 == 0 { // enough for many nodes to be silent while others are not
 		nodes = 6
 	}
 	w := &world{
-		clock: newClock(seed), seed: seed, mutation: p, net: newNetwork(int(services) + agents + nodes),
+		clock: newClock(seed), seed: seed, mutation: m, net: newNetwork(int(serviceCount) + agents + nodes),
 		running: make(map[runner.Attempt]*computation), ports: make(map[uint32]*computation), latestAttempt: make(map[string]*computation), rolledBack: newRolledBack(), counts: make(map[string]int), undetected: make(map[string]bool), corruptions: make(map[string]int), history: newHistory(),
 	}
 	w.rules = coordinator.Config{
 		Rules: rules, ReadyTimeout: 30 * time.Second, Lease: link.Lease, MaxQueue: 1000, MaxOpening: 4, MaxFinished: []int{2, 1000, 1000}[w.rng.IntN(3)],
 		LaneIdle: time.Duration(w.rng.IntN(3)) * 5 * time.Second,
 	}
-	w.taped = w.rng.IntN(8) == 0
+	w.recordsEngine = w.rng.IntN(8) == 0
 	w.faultRates = w.drawFaultRates()
-	w.net.lossOneIn = w.faultRates.lost
+	w.net.lossOneIn = w.faultRates.messagesLost
 	w.store = newStore(w)
 	w.blobs = newBlobs(w)
 	w.nomad = &fakeNomad{w: w, jobs: make(map[string]*laneJob), version: 1}
@@ -86,10 +86,10 @@ func newWorld(seed uint64, p mutation) *world {
 	}
 	w.users = users{w: w, gangs: make(map[gang.ID]*userGang), pending: make(map[int]*userGang)}
 	for i := range nodes {
-		w.nodes = append(w.nodes, newNode(w, i, services+place(agents+i)))
+		w.nodes = append(w.nodes, newNode(w, i, serviceCount+place(agents+i)))
 	}
 	for i := range agents {
-		w.agents = append(w.agents, &agent{w: w, number: i, place: services + place(i)})
+		w.agents = append(w.agents, &agent{w: w, number: i, place: serviceCount + place(i)})
 	}
 	for _, a := range w.agents {
 		a.link = newServer(a)
@@ -135,6 +135,6 @@ func (w *world) failf(format string, args ...any) { panic(violation{fmt.Sprintf(
 
 func (w *world) must(err error) {
 	if err != nil {
-		w.failf("this should not have happened: %v", err)
+		w.failf("unexpected error: %v", err)
 	}
 }

@@ -22,13 +22,14 @@ const (
 	callPause   = 250 * time.Millisecond
 )
 
-// writer commits effects and then performs their actions, in order. It mirrors the coordinator's writer, but does not linger.
+// writer commits effects and then performs their actions, in order. It mirrors the writer of package leader, but does
+// not delay effects to group them.
 type writer struct {
 	*term
 	waiting []msg.Effects
 	busy    bool
-	// calls holds the queued Nomad and blob store calls by lane or gang. Calls with the same key run sequentially.
-	calls map[string][]*job
+	// calls holds the queued Nomad and blob store calls, keyed by lane or gang. Calls with the same key run sequentially.
+	calls map[string][]*serviceCall
 }
 
 func (wr *writer) enqueue(out msg.Effects) {
@@ -38,12 +39,12 @@ func (wr *writer) enqueue(out msg.Effects) {
 	wr.waiting = append(wr.waiting, out)
 	if !wr.busy {
 		wr.busy = true
-		wr.after(20*time.Microsecond, wr.next)
+		wr.after(20*time.Microsecond, wr.commitNext)
 	}
 }
 
-// next commits the waiting effects as one group.
-func (wr *writer) next() {
+// commitNext commits the waiting effects as one group, and then performs their actions.
+func (wr *writer) commitNext() {
 	if wr.over || len(wr.waiting) == 0 {
 		wr.busy = false
 		return
@@ -61,10 +62,10 @@ func (wr *writer) next() {
 				if wr.w.maybeCrash(wr.agent) {
 					return
 				}
-				wr.do(a)
+				wr.perform(a)
 			}
 		}
-		wr.next()
+		wr.commitNext()
 	}
 	if len(batches) == 0 && slices.ContainsFunc(group, needsLock) {
 		wr.confirm(wr.w.now.Add(commitLimit), retryMin, act)
@@ -119,7 +120,7 @@ func (wr *writer) commit(batches []gang.Batch, first int, then func()) {
 }
 
 // transact retries a transaction until its outcome is known.
-func (wr *writer) transact(ops api.TxnOps, n int, deadline time.Time, wait time.Duration, then func()) {
+func (wr *writer) transact(ops api.TxnOps, try int, deadline time.Time, wait time.Duration, then func()) {
 	if wr.w.maybeCrash(wr.agent) {
 		return
 	}
@@ -130,7 +131,7 @@ func (wr *writer) transact(ops api.TxnOps, n int, deadline time.Time, wait time.
 	}, func(response *api.TxnResponse, err error) {
 		switch {
 		case wr.w.maybeCrash(wr.agent):
-		case err == nil && n > 1 && consul.HeadMoved(response.Errors):
+		case err == nil && try > 1 && consul.HeadMoved(response.Errors):
 			wr.resolveOutcome(response, then)
 		case err == nil && len(response.Errors) == 0:
 			wr.w.must(wr.chain.Advance(response))
@@ -141,7 +142,7 @@ func (wr *writer) transact(ops api.TxnOps, n int, deadline time.Time, wait time.
 			wr.end(fmt.Errorf("it is unknown whether a commit took effect: %w", err))
 		default:
 			wr.w.counts["commits sent again"]++
-			wr.after(wait, func() { wr.transact(ops, n+1, deadline, min(2*wait, retryMax), then) })
+			wr.after(wait, func() { wr.transact(ops, try+1, deadline, min(2*wait, retryMax), then) })
 		}
 	})
 }
@@ -153,9 +154,9 @@ func (wr *writer) resolveOutcome(response *api.TxnResponse, then func()) {
 			wr.end(fmt.Errorf("it is unknown whether a commit took effect: %w", err))
 			return
 		}
-		took, err := wr.chain.Applied(head)
+		applied, err := wr.chain.Applied(head)
 		wr.w.must(err)
-		if !took {
+		if !applied {
 			wr.refused(response)
 			return
 		}
@@ -166,17 +167,17 @@ func (wr *writer) resolveOutcome(response *api.TxnResponse, then func()) {
 
 func (wr *writer) refused(response *api.TxnResponse) {
 	if !consul.Deposed(response.Errors) {
-		wr.w.failf("Consul refuses what %s writes: %s", wr.agent, response.Errors[0].What)
+		wr.w.failf("Consul rejects a transaction of %s: %s", wr.agent, response.Errors[0].What)
 	}
 	wr.w.counts["deposed writes rejected"]++
 	wr.end(errors.New("it was deposed"))
 }
 
-func (wr *writer) do(a msg.Action) {
+func (wr *writer) perform(a msg.Action) {
 	w := wr.w
 	switch a := a.(type) {
 	case msg.OpenLane:
-		wr.call("lane/"+string(a.Lane), &job{to: atNomad, do: func() (any, error) { return w.nomad.open(a) }, done: func(out any, err error) msg.Input {
+		wr.call("lane/"+string(a.Lane), &serviceCall{to: atNomad, do: func() (any, error) { return w.nomad.open(a) }, done: func(out any, err error) msg.Input {
 			version, _ := out.(uint64)
 			return msg.LaneOpened{Lane: a.Lane, Version: version, Err: err}
 		}})
@@ -184,7 +185,7 @@ func (wr *writer) do(a msg.Action) {
 		if w.mutation.skipsPurge(w, a) {
 			return
 		}
-		wr.call("lane/"+string(a.Lane), &job{purges: a.Job, to: atNomad, do: func() (any, error) { return nil, w.nomad.purge(a.Job) }, done: func(_ any, err error) msg.Input {
+		wr.call("lane/"+string(a.Lane), &serviceCall{purgedJob: a.Job, to: atNomad, do: func() (any, error) { return nil, w.nomad.purge(a.Job) }, done: func(_ any, err error) msg.Input {
 			return msg.LanePurged{Lane: a.Lane, Err: err}
 		}})
 	case msg.SubmitWarmups:
@@ -194,25 +195,25 @@ func (wr *writer) do(a msg.Action) {
 	case msg.CheckNode:
 		wr.link.checkNode(a)
 	case msg.Publish:
-		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.publish(a.Manifest) }, done: func(out any, err error) msg.Input {
+		wr.call("gang/"+string(a.Run.Gang), &serviceCall{to: atBlobs, do: func() (any, error) { return w.blobs.publish(a.Manifest) }, done: func(out any, err error) msg.Input {
 			stored, _ := out.(msg.Manifest)
 			return msg.Published{Run: a.Run, Manifest: stored, Err: err}
 		}})
 	case msg.FindSaved:
-		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.committed(a.Run) }, done: func(out any, err error) msg.Input {
+		wr.call("gang/"+string(a.Run.Gang), &serviceCall{to: atBlobs, do: func() (any, error) { return w.blobs.committed(a.Run) }, done: func(out any, err error) msg.Input {
 			saved, _ := out.([]gang.Saved)
 			return msg.SavedFound{Run: a.Run, Saved: saved, Err: err}
 		}})
 	case msg.VerifySaved:
-		wr.call("verify/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.verify(a) }, done: func(_ any, err error) msg.Input {
+		wr.call("verify/"+string(a.Run.Gang), &serviceCall{to: atBlobs, do: func() (any, error) { return nil, w.blobs.verify(a) }, done: func(_ any, err error) msg.Input {
 			return msg.SavedVerified{Run: a.Run, Err: err}
 		}})
 	case msg.DropSaved:
-		wr.call("gang/"+string(a.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.drop(a.Gang) }, done: func(_ any, err error) msg.Input {
+		wr.call("gang/"+string(a.Gang), &serviceCall{to: atBlobs, do: func() (any, error) { return nil, w.blobs.drop(a.Gang) }, done: func(_ any, err error) msg.Input {
 			return msg.SavedDropped{Gang: a.Gang, Err: err}
 		}})
 	case msg.ArchiveGang:
-		wr.call("gang/"+string(a.Gang.ID), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.archive(a.Gang) }, done: func(_ any, err error) msg.Input {
+		wr.call("gang/"+string(a.Gang.ID), &serviceCall{to: atBlobs, do: func() (any, error) { return nil, w.blobs.archive(a.Gang) }, done: func(_ any, err error) msg.Input {
 			return msg.GangArchived{Gang: a.Gang.ID, Err: err}
 		}})
 	case msg.Answer:
@@ -220,7 +221,7 @@ func (wr *writer) do(a msg.Action) {
 	case msg.Fault:
 		w.failf("%s: %v", wr.agent, a.Err)
 	case msg.Log:
-		w.logf("%s notes: %s %v", wr.agent, a.Text, a.Args)
+		w.logf("%s logs: %s %v", wr.agent, a.Text, a.Args)
 	case msg.HoldNode: // the simulated Nomad does not wait for allocations in a drain
 	case msg.Changed, msg.Measurement:
 	default:
@@ -233,19 +234,19 @@ func (wr *writer) do(a msg.Action) {
 	}
 }
 
-// job is an asynchronous call, with the function that converts its result into an input.
-type job struct {
-	purges string
-	begun  bool
-	to     place
-	do     func() (any, error)
-	done   func(any, error) msg.Input
+// serviceCall is an asynchronous call to Nomad or the blob store, with the function that converts its result into an input.
+type serviceCall struct {
+	purgedJob string
+	started   bool
+	to        place
+	do        func() (any, error)
+	done      func(any, error) msg.Input
 }
 
 // call queues a call behind the others with the same key. It drops a purge that is already queued.
-func (wr *writer) call(key string, j *job) {
+func (wr *writer) call(key string, j *serviceCall) {
 	before := wr.calls[key]
-	if n := len(before); n > 0 && j.purges != "" && !before[n-1].begun && before[n-1].purges == j.purges {
+	if n := len(before); n > 0 && j.purgedJob != "" && !before[n-1].started && before[n-1].purgedJob == j.purgedJob {
 		return
 	}
 	wr.calls[key] = append(before, j)
@@ -260,12 +261,12 @@ func (wr *writer) beginCall(key string) {
 		delete(wr.calls, key)
 		return
 	}
-	all[0].begun = true
+	all[0].started = true
 	wr.try(key, all[0], 1, callPause)
 }
 
 // try retries a call a few times before it reports a failure to the core.
-func (wr *writer) try(key string, j *job, n int, wait time.Duration) {
+func (wr *writer) try(key string, j *serviceCall, n int, wait time.Duration) {
 	call(wr.w, wr.agent, j.to, j.do, func(out any, err error) {
 		final := errors.Is(err, msg.ErrTemplate) || errors.Is(err, msg.ErrTemplateVersion) || errors.Is(err, msg.ErrPublished)
 		if err != nil && n < callTries && !final && !wr.over {
