@@ -12,10 +12,11 @@ import (
 type Account struct {
 	Version int    `json:"v"`
 	Tenant  string `json:"tenant"`
-	// Past is the charged usage in GPUs, decayed up to At. With the half-life h, a GPU that was held from a to b
-	// counts 2^(-(At-b)/h) - 2^(-(At-a)/h). So Past approaches r for a tenant that holds r GPUs for a long time.
+	// Past is the charged usage in GPUs, decayed up to At. With the half-life h, a GPU that was held from time a to
+	// time b counts 2^(-(At-b)/h) - 2^(-(At-a)/h). For a tenant that holds r GPUs for a long time, Past therefore
+	// approaches r.
 	Past float64 `json:"past_gpus"`
-	// At is in Unix milliseconds.
+	// At is the time of the latest charge, in Unix milliseconds.
 	At int64 `json:"at"`
 	// GPUMillis is the total charged GPU time, without decay.
 	GPUMillis int64 `json:"gpu_ms"`

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// MaxArraySize lets the elements of an array take consecutive Seqs within one SeqStep.
+	// MaxArraySize limits the elements of an array. It equals SeqStep, so that the elements can take consecutive Seqs
+	// without reaching the Seq of the next submitted gang.
 	MaxArraySize  = SeqStep
 	maxArrayBytes = 1024
 
@@ -25,7 +26,7 @@ type ArrayElement struct {
 	ID    ID  `json:"id"`
 	Index int `json:"index"`
 	Size  int `json:"size"`
-	// MaxParallel limits the elements that are scheduled at once; 0 is unlimited.
+	// MaxParallel limits how many elements are scheduled concurrently. 0 means no limit.
 	MaxParallel int `json:"max_parallel,omitempty"`
 }
 
@@ -35,7 +36,7 @@ func (id ID) Element(index int) ID {
 	return ID(name + strconv.Itoa(index) + "-" + id.Suffix())
 }
 
-// Suffix returns the end of an ID, which only an array and its elements share.
+// Suffix returns the unique suffix of an ID. An array and its elements have the same suffix, and no other gangs share one.
 func (id ID) Suffix() string { return string(id[max(0, len(id)-UniqueLen):]) }
 
 var (
@@ -50,18 +51,18 @@ func ParseArray(text string) (indexes []int, maxParallel int, err error) {
 	if len(text) > maxArrayBytes {
 		return nil, 0, fmt.Errorf("is longer than %d bytes", maxArrayBytes)
 	}
-	whole := arrayRule.FindStringSubmatch(text)
-	if whole == nil {
+	match := arrayRule.FindStringSubmatch(text)
+	if match == nil {
 		return nil, 0, errArraySyntax
 	}
-	for part := range strings.SplitSeq(whole[1], ",") {
+	for part := range strings.SplitSeq(match[1], ",") {
 		m := rangeRule.FindStringSubmatch(strings.TrimSpace(part))
 		if m == nil {
 			return nil, 0, errArraySyntax
 		}
-		first := digits(m[1])
-		last := digits(cmp.Or(m[2], m[1]))
-		step := max(1, digits(m[3]))
+		first := parseDigits(m[1])
+		last := parseDigits(cmp.Or(m[2], m[1]))
+		step := max(1, parseDigits(m[3]))
 		if last < first {
 			return nil, 0, errArraySyntax
 		}
@@ -73,11 +74,11 @@ func ParseArray(text string) (indexes []int, maxParallel int, err error) {
 		}
 	}
 	slices.Sort(indexes)
-	return slices.Compact(indexes), digits(whole[2]), nil
+	return slices.Compact(indexes), parseDigits(match[2]), nil
 }
 
-// digits converts a match of up to nine digits. An empty one is 0.
-func digits(match string) int {
+// parseDigits converts a regular expression's match of up to nine digits to a number. It returns 0 for an empty match.
+func parseDigits(match string) int {
 	n, _ := strconv.Atoi(match)
 	return n
 }
@@ -106,16 +107,16 @@ func (s *Spec) validateArray(f *fieldErrors) {
 	}
 	indexes, _, err := ParseArray(s.Array)
 	if err != nil {
-		f.invalid("array", "%v", err)
+		f.addInvalid("array", "%v", err)
 	} else if maxLen := MaxNameLen - 1 - len(strconv.Itoa(slices.Max(indexes))); len(s.Name) > maxLen {
-		f.invalid("name", "must have at most %d characters, to leave room for the array index", maxLen)
+		f.addInvalid("name", "must have at most %d characters, to leave room for the array index", maxLen)
 	}
 }
 
 var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"(?:\s*:)?`)
 
-// ParamsAt returns the params with ${GANGD_ARRAY_INDEX} replaced in all string values.
-// A string that holds nothing else becomes a number.
+// ParamsAt returns the params with ${GANGD_ARRAY_INDEX} replaced by index in all string values. A string that
+// consists only of that variable becomes a JSON number.
 func (s *Spec) ParamsAt(index int) []byte {
 	variable := []byte(indexVariable)
 	number := []byte(strconv.Itoa(index))

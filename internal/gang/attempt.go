@@ -25,14 +25,14 @@ type Attempt struct {
 	Ended int64 `json:"ended"`
 	// Why is the reason for which the attempt ended. It is empty if all members succeeded.
 	Why string `json:"why,omitempty"`
-	// Failure is the kind of failure that ended it, and Party what that is attributed to.
+	// Failure is the kind of failure that ended the attempt. Party is what the failure is attributed to.
 	Failure string `json:"failure,omitempty"`
 	Party   Party  `json:"party,omitempty"`
 	// ExitCode is the status of the first rank that failed, as a shell reports it. It is 0 if no exit ended the attempt.
 	ExitCode int `json:"exit_code,omitempty"`
-	// Noticed is set if a spot notice explains the failure.
+	// Noticed is true if the cloud had announced that it would reclaim a spot node, and that explains the failure.
 	Noticed bool `json:"noticed,omitempty"`
-	// WrongFrom is the first step that computed wrong results, or 0 if no step is known to have.
+	// WrongFrom is the first step that computed wrong results. It is 0 if no wrong results are known.
 	WrongFrom int `json:"wrong_from,omitempty"`
 	// Cause is set if gangd itself stopped the attempt: preempted, moved, resized, drained, spot or slow. For is the
 	// gang that preempted it.
@@ -42,7 +42,8 @@ type Attempt struct {
 	Mode string `json:"mode,omitempty"`
 	// SavedStep is the step from which the next attempt resumes, or 0 if it starts over.
 	SavedStep int `json:"saved_step,omitempty"`
-	// SavedOf is the total number of steps. It is 0 if the program reports none, and SavedStep then counts its saves.
+	// SavedOf is the total number of steps. It is 0 if the program reports no steps. In that case, SavedStep counts
+	// the program's saves.
 	SavedOf int `json:"saved_of,omitempty"`
 	// LostGPUMillis is the GPU time whose work was lost. It runs from the last saved step, or else from the
 	// placement, to the end of the attempt.
@@ -96,16 +97,19 @@ func (a *Attempt) Allocation(member int) string {
 	return ""
 }
 
-// Lost returns the longest run time that one preemption has discarded, among the attempts after that of the newest checkpoint.
+// LongestLostRun returns the longest run time that a single preemption has discarded. It considers only the attempts that came
+// after the one that saved the newest checkpoint.
 func (r *Record) Lost() (longest time.Duration) {
 	for _, a := range r.Attempts {
-		if a.displaced() && !r.savedSince(a) {
+		if a.preemptedWhileRunning() && !r.savedSince(a) {
 			longest = max(longest, time.Duration(a.Ended-a.Started)*time.Millisecond)
 		}
 	}
 	return longest
 }
 
-func (a *Attempt) displaced() bool { return a.For != "" && a.Started != 0 }
+// preemptedWhileRunning reports whether another gang preempted the attempt after it had started.
+func (a *Attempt) preemptedWhileRunning() bool { return a.For != "" && a.Started != 0 }
 
+// savedSince reports whether the newest checkpoint comes from attempt a or a later one.
 func (r *Record) savedSince(a Attempt) bool { return r.Newest() != nil && r.Newest().Attempt >= a.N }

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// AvoidFor is how long after its last failure on a node a gang prefers other nodes.
+	// AvoidFor is how long a gang prefers other nodes after its last failure on a node.
 	AvoidFor = 30 * time.Minute
 	// After repeated failures on one node, a gang refuses that node and waits for another. The refusal lasts for
 	// firstRefusal, and doubles with each failure up to maxRefusal.
@@ -19,13 +19,14 @@ const (
 type Suspicion int
 
 const (
-	// Involved means that the node only took part, or that its own health checks will reveal a lasting fault.
+	// Involved means that the node only took part in the attempt, or that the node's health checks will reveal any
+	// lasting fault.
 	Involved Suspicion = iota
 	// Blamed means that the gang's member on that node failed.
 	Blamed
 	// Unfit means that the node could not start the gang at all.
 	Unfit
-	// Disputed means that another node should check what this one reported.
+	// Disputed means that the node reported an error, which an attempt on another node should confirm.
 	Disputed
 )
 
@@ -37,13 +38,13 @@ type Avoidance struct {
 	Blames   int `json:"blames,omitempty"`
 	// Last is the time of the latest failure, in Unix milliseconds.
 	Last int64 `json:"last_ms"`
-	// Refused means that the gang waits for another node, if there is any that could run it.
+	// Refused means that the gang does not run on this node, as long as another node could run it.
 	Refused bool `json:"refused,omitempty"`
 	// Unfit means that the gang cannot start on this node, so it may preempt others to get another node.
 	Unfit bool `json:"unfit,omitempty"`
 }
 
-// FailedOn records a failed attempt on a node.
+// AddNodeFailure records a failed attempt on a node.
 func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
 	a := r.avoidanceOf(node)
 	a.Failures++
@@ -58,31 +59,32 @@ func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
 	r.setAvoidances(all[max(0, len(all)-MaxAvoided):])
 }
 
-// DropProvisionalAvoidance removes the nodes that were added to Avoid without a call of FailedOn.
+// DropProvisionalAvoidance removes the nodes that were added to Avoid without a call of AddNodeFailure.
 func (r *Record) DropProvisionalAvoidance() { r.setAvoidances(r.Avoidance) }
 
-// ExpireAvoidance reports whether any entry expired, and whether a refusal ended.
-func (r *Record) ExpireAvoidance(now time.Time) (changed, relaxed bool) {
+// ExpireAvoidance removes the entries that are older than AvoidFor, and ends the refusals whose time is up. It
+// reports whether the record changed, and whether a refusal ended.
+func (r *Record) ExpireAvoidance(now time.Time) (changed, refusalEnded bool) {
 	var kept []Avoidance
 	for _, a := range r.avoidances() {
 		age := now.Sub(time.UnixMilli(a.Last)).Abs() // the clock may have been set back
 		if a.Refused && age >= min(firstRefusal<<min(max(a.Blames-2, 0), 8), maxRefusal) {
 			a.Refused = false
-			relaxed = true
+			refusalEnded = true
 		}
 		if age < AvoidFor {
 			kept = append(kept, a)
 		}
 	}
-	changed = relaxed || len(kept) != len(r.Avoid)
+	changed = refusalEnded || len(kept) != len(r.Avoid)
 	if changed {
 		r.setAvoidances(kept)
 	}
-	return changed, relaxed
+	return changed, refusalEnded
 }
 
-// NodePreferences returns the nodes that the gang refuses, and those that it disfavors, worst
-// first. See scheduler.Gang.
+// NodePreferences returns the nodes that the gang refuses to run on, and the nodes that it prefers to avoid. Both
+// lists start with the node on which the gang failed most. See scheduler.Gang for their effect.
 func (r *Record) NodePreferences() (refused, disfavored []string) {
 	all := r.avoidances()
 	slices.Reverse(all)
@@ -109,8 +111,9 @@ func (r *Record) avoidances() []Avoidance {
 	return all
 }
 
-// avoidanceOf returns the entry of a node in Avoid. The entry is added only when the gang is requeued, so a failover
-// can come first. A missing entry is dated to the end of the last attempt.
+// avoidanceOf returns the Avoidance entry of a node in Avoid. The entry can be missing, because it is added only when
+// the gang is requeued, and a failover can come first. In that case, it returns an entry that is dated to the end of
+// the last attempt.
 func (r *Record) avoidanceOf(node string) Avoidance {
 	if i := slices.IndexFunc(r.Avoidance, func(a Avoidance) bool { return a.Node == node }); i >= 0 {
 		return r.Avoidance[i]

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-func preferences(r *Record) string { return fmt.Sprint(r.NodePreferences()) }
+func formatPreferences(r *Record) string { return fmt.Sprint(r.NodePreferences()) }
 
 func TestFailedOn_Preferences(t *testing.T) {
 	for name, c := range map[string]struct {
 		failures []Suspicion
 		want     string
 	}{
-		"once":           {[]Suspicion{Unfit}, "[] [n]"},
+		"unfit once":     {[]Suspicion{Unfit}, "[] [n]"},
 		"involved twice": {[]Suspicion{Involved, Involved}, "[] [n]"},
 		"blamed once":    {[]Suspicion{Involved, Blamed}, "[] [n]"},
 		"blamed twice":   {[]Suspicion{Blamed, Blamed}, "[n] [n]"},
@@ -23,7 +23,7 @@ func TestFailedOn_Preferences(t *testing.T) {
 		for _, s := range c.failures {
 			r.FailedOn("n", s, time.Unix(1000, 0))
 		}
-		if got := preferences(r); got != c.want {
+		if got := formatPreferences(r); got != c.want {
 			t.Errorf("%s: refused and disfavored are %s, want %s", name, got, c.want)
 		}
 	}
@@ -34,12 +34,12 @@ func TestNodePreferences_WorstFirst(t *testing.T) {
 	for _, node := range []string{"a", "b", "a", "c"} {
 		r.FailedOn(node, Involved, time.Unix(1000, 0))
 	}
-	if got := preferences(r); got != "[] [a c b]" {
-		t.Errorf("got %s", got)
+	if got := formatPreferences(r); got != "[] [a c b]" {
+		t.Errorf("refused and disfavored nodes = %s, want [] [a c b]", got)
 	}
 }
 
-func TestExpireAvoidance_RefusalThenPreference(t *testing.T) {
+func TestExpireAvoidance_EndsRefusalBeforePreference(t *testing.T) {
 	r := new(Record)
 	now := time.Unix(1000, 0)
 	for range 3 {
@@ -55,8 +55,8 @@ func TestExpireAvoidance_RefusalThenPreference(t *testing.T) {
 		{AvoidFor, true, false, "[] []"},
 	} {
 		changed, relaxed := r.ExpireAvoidance(now.Add(step.after))
-		if changed != step.changed || relaxed != step.relaxed || preferences(r) != step.want {
-			t.Errorf("after %s: changed %t, relaxed %t, %s", step.after, changed, relaxed, preferences(r))
+		if changed != step.changed || relaxed != step.relaxed || formatPreferences(r) != step.want {
+			t.Errorf("after %s: unexpected result: changed %t, refusal ended %t, refused and disfavored nodes %s", step.after, changed, relaxed, formatPreferences(r))
 		}
 	}
 }
@@ -65,11 +65,11 @@ func TestExpireAvoidance_NodeWithoutAnEntry(t *testing.T) {
 	ended := time.Unix(100_000, 0)
 	r := &Record{Avoid: []string{"n"}, Attempts: []Attempt{{Ended: Millis(ended)}}}
 	r.ExpireAvoidance(ended.Add(time.Minute))
-	if preferences(r) != "[] [n]" {
-		t.Errorf("after a minute: %s", preferences(r))
+	if formatPreferences(r) != "[] [n]" {
+		t.Errorf("refused and disfavored nodes after a minute = %s, want [] [n]", formatPreferences(r))
 	}
 	r.ExpireAvoidance(ended.Add(AvoidFor))
 	if len(r.Avoid) != 0 {
-		t.Errorf("still avoids %v", r.Avoid)
+		t.Errorf("avoided nodes after AvoidFor = %v, want none", r.Avoid)
 	}
 }

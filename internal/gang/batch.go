@@ -2,7 +2,7 @@ package gang
 
 // Change is one write to the durable state.
 type Change struct {
-	// Key is below gangd's prefix.
+	// Key is relative to gangd's prefix in Consul.
 	Key string
 	// Value is nil to delete the key.
 	Value []byte

@@ -13,7 +13,7 @@ var byteSizeUnits = map[string]float64{
 	"MB": 1e6, "GB": 1e9, "TB": 1e12,
 }
 
-// ParseMiB reads a size such as "60GiB" or "1.5TB". The caller bounds and rounds it.
+// ParseMiB converts a size such as "60GiB" or "1.5TB" to MiB. The caller must check the range of the result, and round it.
 func ParseMiB(text string) (mib float64, ok bool) {
 	m := byteSizeRule.FindStringSubmatch(text)
 	if m == nil {

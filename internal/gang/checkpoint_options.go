@@ -10,13 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// CheckpointLayout says which ranks share a checkpoint directory, and which files each gets back.
+// CheckpointLayout determines which ranks share a checkpoint directory, and which files a restore gives each rank.
 type CheckpointLayout string
 
 const (
-	// LayoutAuto gives each rank its own directory, and infers from the file names which files are private.
+	// LayoutAuto gives each rank its own directory, and infers from the file names which files belong to a single rank.
 	LayoutAuto CheckpointLayout = "auto"
-	// LayoutPerRank requires files from every rank, and restores only its own.
+	// LayoutPerRank requires files from every rank, and restores to each rank only the files that it saved.
 	LayoutPerRank CheckpointLayout = "per_rank"
 	// LayoutShared gives each rank its own directory, and restores all files to every rank.
 	LayoutShared CheckpointLayout = "shared"
@@ -30,7 +30,7 @@ const (
 	KeepNewest = "newest"
 )
 
-// Bounds of the settle time.
+// Limits of the settle time, which is how long a checkpoint directory must be unchanged before its files are examined.
 const (
 	MinSettle = 10 * time.Millisecond
 	MaxSettle = time.Minute
@@ -54,7 +54,7 @@ type CheckpointOptions struct {
 	Marker     string        `json:"marker,omitempty"`
 }
 
-// MarkerRule describes a valid marker.
+// MarkerRule describes a valid marker. A marker is the file that a program writes last in each save.
 const MarkerRule = "must be a relative file name such as done or step-*/done-{rank}, with no other placeholder and without the suffix .tmp, .partial, .lock or .log"
 
 // ParseMarker returns the marker unchanged, or an error if it violates MarkerRule.

@@ -15,7 +15,7 @@ import (
 // Limits of a gang's constraints, which the leader evaluates for every node.
 const (
 	maxConstraints     = 16
-	maxConstraintBytes = 4 << 10 // total for all constraints
+	maxConstraintBytes = 4 << 10 // total for all of a gang's constraints
 )
 
 // Constraint restricts a gang's nodes, like a constraint block of a Nomad job.
@@ -54,7 +54,7 @@ func (o *Overrides) Requirements() (r feasibility.Requirements) {
 	return r
 }
 
-// RequirementsKey is equal for gangs with equal Requirements, and empty if there are none.
+// RequirementsKey returns a digest of Requirements, or "" if the gang has no requirements.
 func (o *Overrides) RequirementsKey() string {
 	if o.Placement() == nil {
 		return ""
@@ -70,12 +70,12 @@ func (o *Overrides) validateConstraints(f *fieldErrors) {
 	}
 	switch {
 	case len(o.Constraints) > maxConstraints || text.Len() > maxConstraintBytes:
-		f.invalid(OverrideConstraints, "a gang can have %d constraints, of %d bytes in total", maxConstraints, maxConstraintBytes)
+		f.addInvalid(OverrideConstraints, "a gang can have %d constraints, of %d bytes in total", maxConstraints, maxConstraintBytes)
 	case strings.ContainsFunc(text.String(), func(r rune) bool { return !unicode.IsPrint(r) }):
-		f.invalid(OverrideConstraints, "must contain only printable characters")
+		f.addInvalid(OverrideConstraints, "must contain only printable characters")
 	default:
 		if err := feasibility.Validate(o.Requirements().Constraints); err != nil {
-			f.invalid(OverrideConstraints, "%v", err)
+			f.addInvalid(OverrideConstraints, "%v", err)
 		}
 	}
 }

@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// MaxDependencies limits after, after_any and inputs together. An array counts once.
+	// MaxDependencies limits the total entries of the attributes after, after_any and inputs. An array counts as one entry.
 	MaxDependencies = 50
-	// MaxSubmissionGangs limits a submission, with its arrays expanded.
+	// MaxSubmissionGangs limits the gangs of one submission. Each array element counts as a gang.
 	MaxSubmissionGangs = 4 * MaxArraySize
 )
 
 // Dependency is a gang or array that must end before another gang starts.
 type Dependency struct {
-	// Gang is submitted as a name or ID, with an optional subscript [N] or [i].
-	// Acceptance replaces it with the ID of a gang or a whole array.
+	// Gang identifies the gang or array to wait for. A user submits a name or an ID, with an optional subscript [N]
+	// or [i]. When the leader accepts the dependent gang, it replaces that with the ID of a gang or a whole array.
 	Gang string `json:"gang"`
-	// AnyOutcome also accepts failure and cancellation.
+	// AnyOutcome means that a failure or a cancellation satisfies the dependency too.
 	AnyOutcome bool `json:"any_outcome,omitempty"`
-	// Input names the input that receives its output; empty for none.
+	// Input names the input in which the dependent gang receives the output of Gang. It is empty if no output is passed.
 	Input string `json:"input,omitempty"`
 	// Thumbnail makes the input receive the gang's thumbnail instead of its output.
 	Thumbnail bool `json:"thumbnail,omitempty"`
@@ -34,24 +34,25 @@ func (d Dependency) Target() string {
 	return target
 }
 
-func (d Dependency) sameIndex() bool { return strings.HasSuffix(d.Gang, "[i]") }
+func (d Dependency) selectsSameIndex() bool { return strings.HasSuffix(d.Gang, "[i]") }
 
-// Resolve applies the subscript to the ID of the target. own is the dependant's array index.
-func (d Dependency) Resolve(target ID, own int) ID {
-	if indexes := d.selected([]int{own}); indexes != nil {
+// Resolve returns the ID of the element of target that the subscript selects, or target itself if there is no
+// subscript. ownIndex is the array index of the dependent gang, which [i] stands for.
+func (d Dependency) Resolve(target ID, ownIndex int) ID {
+	if indexes := d.selectedIndexes([]int{ownIndex}); indexes != nil {
 		return target.Element(indexes[0])
 	}
 	return target
 }
 
-// selected returns the array indexes that the subscript selects, or nil without a subscript. own has the indexes of
-// the dependent gang, which [i] stands for.
-func (d Dependency) selected(own []int) []int {
-	if d.sameIndex() {
-		return own
+// selectedIndexes returns the array indexes that the subscript selects, or nil without a subscript. ownIndexes are
+// the indexes of the dependent gang, which [i] stands for.
+func (d Dependency) selectedIndexes(ownIndexes []int) []int {
+	if d.selectsSameIndex() {
+		return ownIndexes
 	}
 	if _, subscript, has := strings.Cut(d.Gang, "["); has {
-		return []int{digits(strings.TrimSuffix(subscript, "]"))}
+		return []int{parseDigits(strings.TrimSuffix(subscript, "]"))}
 	}
 	return nil
 }
@@ -77,17 +78,17 @@ func (s *Spec) TakesOutputs() bool {
 
 func (s *Spec) validateDependencies(f *fieldErrors) {
 	if len(s.After) > MaxDependencies {
-		f.invalid(s.After[MaxDependencies].Attribute(), "%d dependencies exceed the limit of %d; an array counts as one", len(s.After), MaxDependencies)
+		f.addInvalid(s.After[MaxDependencies].Attribute(), "%d dependencies exceed the limit of %d; an array counts as one", len(s.After), MaxDependencies)
 		return
 	}
 	for _, d := range s.After {
 		switch {
 		case !referenceRule.MatchString(d.Gang):
-			f.invalid(d.Attribute(), `%q must be the name or ID of a gang or array, such as "draft", "draft[3]" or "draft[i]"`, d.Gang)
-		case d.sameIndex() && s.Array == "":
-			f.invalid(d.Attribute(), "%q can only be used in an array", d.Gang)
+			f.addInvalid(d.Attribute(), `%q must be the name or ID of a gang or array, such as "draft", "draft[3]" or "draft[i]"`, d.Gang)
+		case d.selectsSameIndex() && s.Array == "":
+			f.addInvalid(d.Attribute(), "%q can only be used in an array", d.Gang)
 		case d.Input != "" && !inputRule.MatchString(d.Input):
-			f.invalid(d.Attribute(), "%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", d.Input)
+			f.addInvalid(d.Attribute(), "%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", d.Input)
 		}
 	}
 }

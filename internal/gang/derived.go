@@ -9,11 +9,12 @@ import (
 type Derived struct {
 	// Submitter names the token that submitted the gang. It is empty without authentication.
 	Submitter string `json:"submitter,omitempty"`
-	// User is the person that the client named, by default as LOGIN@HOST. It is not verified, and may be empty.
+	// User is the person who submitted the gang according to the client, by default as LOGIN@HOST. It is not
+	// verified, and may be empty.
 	User string `json:"user,omitempty"`
 	// ReadyTimeout is the template's limit on the time from placement until all members are ready, or 0.
 	ReadyTimeout time.Duration `json:"ready_timeout_ns,omitempty"`
-	// MemberNeed is each member's CPU and memory: the template's, with the gang's overrides.
+	// MemberNeed is the CPU and memory of each member. It is the template's resources, with the gang's overrides applied.
 	MemberNeed Need `json:"member_need,omitzero"`
 	// LoadTogether is true if the template has load_together.
 	LoadTogether bool `json:"load_together,omitempty"`
@@ -21,9 +22,10 @@ type Derived struct {
 	DefaultMaxRun bool `json:"default_max_run,omitempty"`
 	// RunAs is the tenant's Unix user, if the template has run_as = "tenant".
 	RunAs UnixUser `json:"run_as,omitempty"`
-	// SubordinateIDs is the first of the tenant's subordinate IDs, if the gang has its own image.
+	// SubordinateIDs is the start of the tenant's range of subordinate user and group IDs. It is set only if the gang
+	// names an image.
 	SubordinateIDs uint32 `json:"subordinate_ids,omitempty"`
-	// Profile is set if the gang has overrides, and its lanes can be reused.
+	// Profile is set if the gang has overrides and its lanes can nevertheless be reused.
 	Profile Profile `json:"profile,omitempty"`
 	// Pins are the versions of the gang's weights and image.
 	Pins Pins `json:"pins,omitempty"`
@@ -33,9 +35,9 @@ type Derived struct {
 	Submission *Submission `json:"submission,omitempty"`
 }
 
-// Request returns a shallow copy of an accepted specification that can be submitted again under
-// current policy. Resolved attributes stay resolved, so that it does the same work: the model's version,
-// the image's digest, dependency IDs, the member size, the estimate and reuse.
+// Request returns a shallow copy of an accepted specification that can be submitted again under the current policy.
+// The copy keeps the values that were resolved at acceptance, so that the new gang does the same work. Those are the
+// model's version, the image's digest, the IDs of dependencies, the member size, the estimate and reuse.
 func (s Spec) Request() Spec {
 	if s.DefaultMaxRun {
 		s.MaxRun = 0

@@ -13,15 +13,16 @@ import (
 // not misread what a newer one wrote.
 const SchemaVersion = 1
 
-// maxGangVersion is the highest version of a gang's record that can be read. Releases 0.2 to 0.5
-// gave some gangs version 2 or 3, in the same format, so a change of that format needs version 4.
+// maxGangVersion is the highest schema version of a gang's record that can be read. Releases 0.2 to 0.5 stored some
+// gangs with version 2 or 3, although the format was the same. The next change of the format must therefore use
+// version 4.
 const maxGangVersion = 3
 
 // Millis returns t in Unix milliseconds, the unit of times in records.
 func Millis(t time.Time) int64 { return t.UnixMilli() }
 
-// Encode returns a record as it is stored in Consul. It panics if the value cannot be encoded as JSON, which is true
-// of no record.
+// Encode returns a record as it is stored in Consul. It panics if the value cannot be encoded as JSON. That cannot
+// happen with the record types.
 func Encode(record any) []byte {
 	b, err := json.Marshal(record)
 	if err != nil {
@@ -53,8 +54,8 @@ func Decode(key string, value []byte, into any, validate func(key string) error)
 	return nil
 }
 
-// currentSchemaPrefix starts every record that this release encodes. Testing for it saves parsing each record twice,
-// which matters during a failover.
+// currentSchemaPrefix starts every record that this release encodes. A record with this prefix needs no separate
+// parse to read its version. That speeds up a failover, which decodes all records.
 var currentSchemaPrefix = fmt.Appendf(nil, `{"v":%d,`, SchemaVersion)
 
 func checkVersion(key string, value []byte) error {

@@ -21,7 +21,7 @@ var ErrOutcomeUnknown = errors.New("the request may have taken effect; check bef
 // ErrOverloaded is wrapped if a request would exceed a limit on queued work or stored objects.
 var ErrOverloaded = errors.New("overloaded, retry later")
 
-// ErrNotNow is wrapped if a temporary condition kept a request from being processed. The caller should retry shortly.
+// ErrNotNow is wrapped if a temporary condition prevented a request from being processed. The caller should retry shortly.
 var ErrNotNow = errors.New("temporarily unavailable")
 
 // ErrStoreUnavailable is wrapped if the blob store is known to be unresponsive or down.

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// ExecLane holds what decides whether a tenant may start further processes in a lane, with
+// ExecLane holds the facts about a lane that decide whether a tenant may start additional processes in it, with
 // `gangd exec` or mpirun.
 type ExecLane struct {
 	Tenant string
@@ -14,7 +14,7 @@ type ExecLane struct {
 	SingleUse bool
 	// Policy is the override policy of the template version that the lane was opened from.
 	Policy *OverridePolicy
-	// Privileged means that the ranks' user is root or in the root group, which only the node knows.
+	// Privileged means that the ranks' user is root or in the root group. Only the node can determine that.
 	Privileged bool
 }
 

@@ -2,8 +2,9 @@ package gang
 
 import "fmt"
 
-// Fence identifies a leader's term. It is the cluster's epoch, and Consul's ModifyIndex of the write that acquired
-// the lock. Every write and order carries it, so that those of a deposed leader can be rejected.
+// Fence identifies a leader's term. It consists of the cluster's epoch and the ModifyIndex of the Consul write that
+// acquired the leader's lock. Every write and order carries a fence, so that the writes and orders of a deposed
+// leader can be rejected.
 type Fence struct {
 	Epoch uint64 `json:"epoch"`
 	Index uint64 `json:"index"`

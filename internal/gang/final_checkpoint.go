@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// FinalCheckpoint is what a program with protocol "none" left in its checkpoint directories when it succeeded.
+// FinalCheckpoint describes the files that a program with protocol "none" left in its checkpoint directories when it succeeded.
 type FinalCheckpoint struct {
 	Attempt int `json:"n"`
 	GPUs    int `json:"gpus"`
@@ -26,7 +26,7 @@ func (f *FinalCheckpoint) Saved() Saved {
 
 var finalContentRule = regexp.MustCompile(`^(files/[0-9]+|[0-9]+-999999999)/[0-9a-f]{64}\.state$`)
 
-// IsFinalContentOf reports whether the artifact's key is one at which the gang's final checkpoint can store a file's content.
+// IsFinalContentOf reports whether the artifact's key is a valid location for a file of the gang's final checkpoint.
 func (a *Artifact) IsFinalContentOf(id ID) bool {
 	name, found := strings.CutPrefix(a.Key, "checkpoints/"+string(id)+"/")
 	return found && finalContentRule.MatchString(name)

@@ -24,7 +24,8 @@ const SeqStep = 1 << 10
 // Unique maps a gang's Seq to five bytes that no other gang gets within 35 years.
 //
 // Random bytes would collide. After three months at 50,000 gangs an hour, the archive has a hundred million gangs.
-// One new gang in ten thousand would then repeat the 40 bits of an archived gang, and be given its result.
+// One new gang in ten thousand would then get the same 40 bits as an archived gang, and its user would see that
+// gang's result.
 func Unique(seq uint64) (out [5]byte) {
 	// Multiplying by an odd factor permutes the numbers below 2^40, and spreads consecutive ones apart.
 	const scatter = 0x9e3779b97f4a7c15

@@ -7,14 +7,15 @@ import (
 	"strings"
 )
 
-// Attributes that the overrides "image" and "command" govern.
+// FieldImageAuth and FieldWorkDir name attributes of a gang. A template must allow the override "image" for the
+// first, and "command" for the second.
 const (
 	FieldImageAuth = "image_auth"
 	FieldWorkDir   = "work_dir"
 )
 
 const (
-	// DockerHub is the registry of a reference that names none.
+	// DockerHub is the default registry of an image reference.
 	DockerHub = "docker.io"
 
 	// maxImageNameBytes limits a reference without its digest.
@@ -23,10 +24,10 @@ const (
 	maxWorkDirBytes   = 1024
 )
 
-// The grammar of references is that of github.com/distribution/reference, with SHA-256 only.
+// These patterns follow the grammar of github.com/distribution/reference, but accept only SHA-256 digests.
 var (
-	imageRegistry = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*|\[[0-9a-f:]+\])(:[0-9]{1,5})?$`)
-	imageRest     = regexp.MustCompile(`^([a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*)(?::(\w[\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$`)
+	imageRegistry      = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*|\[[0-9a-f:]+\])(:[0-9]{1,5})?$`)
+	imagePathTagDigest = regexp.MustCompile(`^([a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*)(?::(\w[\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$`)
 )
 
 // RegistryAuth holds the credentials for a gang's image.
@@ -50,7 +51,7 @@ func ParseImage(reference string) (ref ImageRef, ok bool) {
 		rest = after
 	}
 	name, _, _ := strings.Cut(reference, "@")
-	parts := imageRest.FindStringSubmatch(rest)
+	parts := imagePathTagDigest.FindStringSubmatch(rest)
 	if parts == nil || len(name) > maxImageNameBytes || !imageRegistry.MatchString(ref.Registry) || !isASCII(name) {
 		return ImageRef{}, false
 	}
@@ -69,7 +70,7 @@ func ParseImage(reference string) (ref ImageRef, ok bool) {
 	return ref, true
 }
 
-// isASCII excludes the letters that ToLower would turn into ASCII.
+// isASCII reports whether s has only ASCII characters. ParseImage needs it because ToLower turns some other letters into ASCII.
 func isASCII(s string) bool { return !strings.ContainsFunc(s, func(r rune) bool { return r >= 0x80 }) }
 
 // Repository returns REGISTRY/PATH.
@@ -83,7 +84,7 @@ func (r ImageRef) String() string {
 	return r.Repository() + ":" + r.Tag
 }
 
-// OwnImage returns the image that the gang itself names, if it names a valid one.
+// OwnImage returns the image in the gang's overrides. It returns false if there is none, or if the reference is invalid.
 func (s *Spec) OwnImage() (ImageRef, bool) {
 	if s.Overrides == nil || s.Overrides.Image == "" {
 		return ImageRef{}, false
@@ -91,8 +92,8 @@ func (s *Spec) OwnImage() (ImageRef, bool) {
 	return ParseImage(s.Overrides.Image)
 }
 
-// PinOwnImage adds the stored version to the gang, and the OCI digest to its reference, so that a
-// rerun finds the same version. It drops the credentials, and changes nothing that s shares.
+// PinOwnImage adds pin to the gang's pins, and appends the OCI digest to its image reference, so that a rerun uses
+// the same version. It drops the registry credentials. Shallow copies of s are not affected.
 func (s *Spec) PinOwnImage(pin Pin, digest string) {
 	o := *s.Overrides
 	name, _, _ := strings.Cut(o.Image, "@")
@@ -102,9 +103,9 @@ func (s *Spec) PinOwnImage(pin Pin, digest string) {
 	s.Pins = append(s.Pins[:len(s.Pins):len(s.Pins)], pin)
 }
 
-// Node attributes that are "true", or else say why the node lacks a runtime.
+// These node attributes are "true" if the node can run images. Otherwise their value says why it cannot.
 const (
-	ImagesAttribute = "driver.gang.images" // for both runtimes
+	ImagesAttribute = "driver.gang.images" // covers both runtimes
 	SIFAttribute    = "driver.gang.sif_images"
 )
 
@@ -118,7 +119,7 @@ const (
 	BuiltinRuntime ImageRuntime = 2 // for layered images
 )
 
-// Runtime returns what a node needs to use the version.
+// Runtime returns the runtime that a node needs to use the pinned version.
 func (p Pin) Runtime() ImageRuntime {
 	switch {
 	case p.Layered:
@@ -129,7 +130,7 @@ func (p Pin) Runtime() ImageRuntime {
 	return NoRuntime
 }
 
-// Runtime returns what a node needs to run the gang's image.
+// Runtime returns the runtimes that a node needs to run the gang's image.
 func (s *Spec) Runtime() (r ImageRuntime) {
 	for _, pin := range s.Pins {
 		r |= pin.Runtime()
@@ -137,22 +138,22 @@ func (s *Spec) Runtime() (r ImageRuntime) {
 	return r
 }
 
-// IsReservedEnv reports whether a variable comes from gangd or Nomad, and never from an image, a node or a secret.
+// IsReservedEnv reports whether only gangd or Nomad may set a variable. An image, a node or a secret may not.
 func IsReservedEnv(name string) bool { return reservedEnv.MatchString(name) }
 
 func (o *Overrides) validateImage(f *fieldErrors) {
-	// The value is not quoted, because a URL may contain a password.
+	// The error does not repeat the value, because a URL may contain a password.
 	if _, ok := ParseImage(o.Image); !ok && o.Image != "" {
-		f.invalid(OverrideImage, `must be a reference such as "python:3.13" or "registry.example/team/app@sha256:DIGEST", of at most %d bytes, with a lowercase repository and no scheme or credentials`, maxImageNameBytes)
+		f.addInvalid(OverrideImage, `must be a reference such as "python:3.13" or "registry.example/team/app@sha256:DIGEST", of at most %d bytes, with a lowercase repository and no scheme or credentials`, maxImageNameBytes)
 	}
 	switch a := o.ImageAuth; {
 	case a == nil:
 	case o.Image == "":
-		f.invalid(FieldImageAuth, "requires image")
+		f.addInvalid(FieldImageAuth, "requires image")
 	case a.Username == "" || a.Password == "" || len(a.Username)+len(a.Password) > maxPasswordBytes:
-		f.invalid(FieldImageAuth, "needs a username and a password, of at most %d bytes together", maxPasswordBytes)
+		f.addInvalid(FieldImageAuth, "needs a username and a password, of at most %d bytes together", maxPasswordBytes)
 	}
 	if len(o.WorkDir) > maxWorkDirBytes || strings.ContainsRune(o.WorkDir, 0) {
-		f.invalid(FieldWorkDir, "must be a path of at most %d bytes", maxWorkDirBytes)
+		f.addInvalid(FieldWorkDir, "must be a path of at most %d bytes", maxWorkDirBytes)
 	}
 }

@@ -7,11 +7,12 @@ import (
 	"strings"
 )
 
-// Installation identifies the agents that share a Consul prefix. It is the prefix of their lanes' IDs, so Nomad's
-// jobs and the keepers carry it too.
+// Installation identifies the agents that share a Consul prefix. The IDs of their lanes start with it, so it also
+// identifies their Nomad jobs and keepers.
 type Installation string
 
-// Installation derives the identity from the key, so a snapshot restores it.
+// Installation derives the installation's identity from the key. Restoring a Consul snapshot therefore restores the
+// identity too.
 func (k SealKey) Installation() Installation {
 	sum := hmac.New(sha256.New, []byte(k))
 	sum.Write([]byte("installation"))
@@ -26,10 +27,10 @@ func (i Installation) LaneID(id ID, fence Fence, attempt, member int) LaneID {
 	return LaneID(string(i) + "-" + encodeID(sum[:8])[:12])
 }
 
-// Installation returns the prefix of the lane's ID, or "" if the release that opened the lane added none.
+// Installation returns the prefix of the lane's ID. It returns "" for a lane of an earlier release, whose ID has no prefix.
 func (l LaneID) Installation() Installation {
-	if stamp, _, ok := strings.Cut(string(l), "-"); ok {
-		return Installation(stamp)
+	if prefix, _, ok := strings.Cut(string(l), "-"); ok {
+		return Installation(prefix)
 	}
 	return ""
 }

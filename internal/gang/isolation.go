@@ -2,11 +2,11 @@ package gang
 
 // Node attributes that say why a node cannot isolate some kind of template. Such templates avoid the node.
 const (
-	// IsolationErrorAttribute concerns all templates with run_as = "tenant" or overrides.
+	// IsolationErrorAttribute applies to all templates that have run_as = "tenant" or allow overrides.
 	IsolationErrorAttribute = "driver.gang.isolation_error"
-	// RunAsErrorAttribute concerns those with run_as.
+	// RunAsErrorAttribute applies to the templates with run_as.
 	RunAsErrorAttribute = "driver.gang.run_as_error"
-	// EngineErrorAttribute concerns those that also start Docker or Podman.
+	// EngineErrorAttribute applies to the templates that also start Docker or Podman.
 	EngineErrorAttribute = "driver.gang.container_engine_error"
 )
 
@@ -17,16 +17,17 @@ const (
 	EngineRiskAttribute = "driver.gang.container_engine_risk"
 )
 
-// Isolation is what a template needs of a node, to keep tenants' code apart from each other and from the host.
+// Isolation describes the protection that a template needs from a node, to keep each tenant's code apart from other
+// tenants and from the host.
 type Isolation struct {
-	// TenantCode is true with run_as = "tenant" or overrides. The other fields imply it.
+	// TenantCode is true if the template has run_as = "tenant" or allows overrides. It is always true if another field is.
 	TenantCode bool
 	RunAs      bool
 	// Engine is true if Docker or Podman runs the code.
 	Engine bool
 }
 
-// ErrorAttributes lists the attributes that exclude a node.
+// ErrorAttributes returns the names of the node attributes that exclude a node from running the template.
 func (i Isolation) ErrorAttributes() (names []string) {
 	if i.TenantCode {
 		names = append(names, IsolationErrorAttribute)
@@ -40,7 +41,7 @@ func (i Isolation) ErrorAttributes() (names []string) {
 	return names
 }
 
-// RiskAttributes lists the attributes of a node that runs the template with weak isolation.
+// RiskAttributes returns the names of the node attributes that mean that a node runs the template with weak isolation.
 func (i Isolation) RiskAttributes() (names []string) {
 	if i.RunAs {
 		names = append(names, RunAsRiskAttribute)

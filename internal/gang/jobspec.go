@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// FieldJobspec is the attribute that carries a Jobspec. The override "env" governs it, and "files" its files.
+// FieldJobspec is the attribute that carries a Jobspec. The template must allow the override "env", and also "files"
+// if the Jobspec has files.
 const FieldJobspec = "jobspec"
 
 // Limits of a Jobspec, which is stored in Consul.
 const (
-	MaxJobspecBytes   = 64 << 10 // of all files together
-	maxJobspecEntries = 32       // files, and separately binds
+	MaxJobspecBytes   = 64 << 10 // total size of all files
+	maxJobspecEntries = 32       // applies to files and to binds separately
 )
 
 // MaxKillTimeout is the default max_kill_timeout of a Nomad client. It limits how long a job can delay a preemption.
@@ -25,16 +26,17 @@ const MaxKillTimeout = 30 * time.Second
 // KillSignals are the values of a task's kill_signal.
 var KillSignals = []string{"SIGABRT", "SIGALRM", "SIGHUP", "SIGINT", "SIGKILL", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGWINCH"}
 
-// Jobspec makes a member look like the task of the Nomad job that the gang was translated from.
+// Jobspec holds the settings of a gang that was translated from a Nomad job. With them, each member's environment
+// resembles that of the job's task.
 type Jobspec struct {
-	// Env holds the job's names and meta, as Nomad's variables.
+	// Env holds Nomad's variables for the job's names and meta, such as NOMAD_JOB_NAME.
 	Env map[string]string `json:"env,omitempty"`
 	// OmitWorkerEnv removes the variables of a torchrun worker from a process with several GPUs. It is false in jobs
-	// that a release before 0.5 translated, so those resume with the environment that they started with.
+	// that a release before 0.5 translated, so that those jobs resume with their original environment.
 	OmitWorkerEnv bool `json:"omit_worker_env,omitempty"`
 	// KeepEnv names the variables that OmitWorkerEnv does not remove.
 	KeepEnv []string `json:"keep_env,omitempty"`
-	// ShareNodes lets members share nodes if there are too few.
+	// ShareNodes lets members share nodes if the cluster has fewer nodes than the gang needs.
 	ShareNodes bool `json:"share_nodes,omitempty"`
 	// IndexFromArray makes NOMAD_ALLOC_INDEX the gang's index in its array, instead of the member's number.
 	IndexFromArray bool `json:"index_from_array,omitempty"`
@@ -44,18 +46,18 @@ type Jobspec struct {
 	Binds []Volume `json:"binds,omitempty"`
 	// User is the task's user. It must be the tenant's user, or else a user of the gang's own image.
 	User UnixUser `json:"user,omitempty"`
-	// Interpolated means that ${NAME} in args and env is literal text, and that they and the files may refer
-	// to the node's environment.
+	// Interpolated means that ${NAME} in args and env is literal text. It also means that args, env and the files may
+	// refer to the node's environment.
 	Interpolated bool `json:"interpolated,omitempty"`
 	// KillSignal stops the task's main process. If it is empty, the process group gets SIGTERM.
 	KillSignal string `json:"kill_signal,omitempty"`
-	// KillTimeoutMillis replaces the template's kill_grace, up to that or MaxKillTimeout.
+	// KillTimeoutMillis replaces the template's kill_grace. It is limited to the larger of kill_grace and MaxKillTimeout.
 	KillTimeoutMillis uint32 `json:"kill_timeout_ms,omitempty"`
-	// Chroot shows the task's directories at /local, /alloc and /secrets, as Nomad's exec driver does.
+	// Chroot mounts the task's directories at /local, /alloc and /secrets, as Nomad's exec driver does.
 	Chroot bool `json:"chroot,omitempty"`
 }
 
-// HasChroot is false for nil.
+// HasChroot reports whether Chroot is set. j may be nil.
 func (j *Jobspec) HasChroot() bool { return j != nil && j.Chroot }
 
 var chrootPath = regexp.MustCompile(`(?:^|[\s=:,"'<>(;&|])/(local|alloc|secrets)(?:[^\w.-]|$)`)
@@ -93,7 +95,8 @@ func (o *Overrides) SharedPaths() (paths []string) {
 	return paths
 }
 
-// BindsHostPaths reports whether a bind's source is outside the task directory. The override "volumes" governs that.
+// BindsHostPaths reports whether a bind's source is outside the task directory. The template must then allow the
+// override "volumes".
 func (j *Jobspec) BindsHostPaths() bool {
 	return j != nil && slices.ContainsFunc(j.Binds, func(bind Volume) bool { return path.IsAbs(bind.Source) })
 }
@@ -117,43 +120,43 @@ func (j *Jobspec) validate(f *fieldErrors, volumes []Volume) {
 		return
 	}
 	if j.KillSignal != "" && !slices.Contains(KillSignals, j.KillSignal) {
-		f.invalid(FieldJobspec, "kill_signal must be one of %s", strings.Join(KillSignals, ", "))
+		f.addInvalid(FieldJobspec, "kill_signal must be one of %s", strings.Join(KillSignals, ", "))
 	}
 	if j.User != "" && !j.User.validInImage() {
-		f.invalid("user", "%.80q must be NAME, UID, NAME:GROUP or UID:GID", j.User)
+		f.addInvalid("user", "%.80q must be NAME, UID, NAME:GROUP or UID:GID", j.User)
 	}
 	var variables []string
 	for _, name := range slices.Sorted(maps.Keys(j.Env)) {
 		variables = append(variables, name+"="+j.Env[name])
 		if !jobspecVariable.MatchString(name) {
-			f.invalid(FieldJobspec, "%.80q is not one of the variables with a job's names and meta", name)
+			f.addInvalid(FieldJobspec, "%.80q is not one of the variables with a job's names and meta", name)
 		}
 	}
 	f.checkProcessStrings(FieldJobspec, variables)
 	f.checkProcessStrings(FieldJobspec, j.KeepEnv)
 	if len(j.Files) > maxJobspecEntries || len(j.Binds) > maxJobspecEntries {
-		f.invalid(FieldJobspec, "a task can have at most %d templates and %[1]d mounts", maxJobspecEntries)
+		f.addInvalid(FieldJobspec, "a task can have at most %d templates and %[1]d mounts", maxJobspecEntries)
 		return
 	}
 	size := 0
 	for _, file := range j.Files {
 		size += len(file.Data)
 		if !InTaskDirectory(file.Destination) || file.Destination == "." || file.Mode > 0o777 {
-			f.invalid(FieldJobspec, "%.300q must be a file in the task directory, such as local/run.sh, with ordinary permissions", file.Destination)
+			f.addInvalid(FieldJobspec, "%.300q must be a file in the task directory, such as local/run.sh, with ordinary permissions", file.Destination)
 		}
 	}
 	if size > MaxJobspecBytes {
-		f.invalid(FieldJobspec, "%d bytes of templates exceed the limit of %d; upload large files with the meta key gangd_files", size, MaxJobspecBytes)
+		f.addInvalid(FieldJobspec, "%d bytes of templates exceed the limit of %d; upload large files with the meta key gangd_files", size, MaxJobspecBytes)
 	}
 	for _, bind := range j.Binds {
 		inside, absolute := strings.CutPrefix(path.Clean(bind.Destination), "/")
 		switch {
 		case absolute && reservedForBinds.MatchString(inside):
-			f.invalid(FieldJobspec, "cannot mount at %.300q, which is reserved for the image, the kernel or gangd; choose another destination", bind.Destination)
+			f.addInvalid(FieldJobspec, "cannot mount at %.300q, which is reserved for the image, the kernel or gangd; choose another destination", bind.Destination)
 		case !InTaskDirectory(strings.TrimPrefix(bind.Source, "/")) || !absolute || !InTaskDirectory(inside):
-			f.invalid(FieldJobspec, "cannot mount %.300q at %.300q: the source must be absolute or in the task directory, and the destination absolute", bind.Source, bind.Destination)
+			f.addInvalid(FieldJobspec, "cannot mount %.300q at %.300q: the source must be absolute or in the task directory, and the destination absolute", bind.Source, bind.Destination)
 		case slices.ContainsFunc(volumes, func(v Volume) bool { return path.Join("/", v.Destination) == "/"+inside }):
-			f.invalid(FieldJobspec, "two mounts have the destination %q; remove one", "/"+inside)
+			f.addInvalid(FieldJobspec, "two mounts have the destination %q; remove one", "/"+inside)
 		}
 		volumes = append(volumes, bind)
 	}

@@ -22,7 +22,7 @@ func TestJobspec_RefusesUnsafeValues(t *testing.T) {
 		"bind destination": {Binds: []Volume{{Source: "local", Destination: "a"}}},
 	} {
 		if (&Overrides{Jobspec: &j}).Validate() == nil {
-			t.Errorf("%s: accepted", name)
+			t.Errorf("%s: Validate succeeded, want an error", name)
 		}
 	}
 }
@@ -31,7 +31,7 @@ func TestJobspec_AcceptsDockerUsersAndBinds(t *testing.T) {
 	binds := []Volume{{Source: "/dev/shm", Destination: "/dev/shm"}, {Source: "/tmp", Destination: "/processed"}}
 	for _, user := range []UnixUser{"root", "0", "app:video", "1000:100", "app:0"} {
 		if err := (&Overrides{Image: "debian", Jobspec: &Jobspec{User: user, Binds: binds}}).Validate(); err != nil {
-			t.Errorf("%s: %v", user, err)
+			t.Errorf("user %s: Validate() = %v, want nil", user, err)
 		}
 	}
 }

@@ -15,21 +15,21 @@ const (
 	MaxLabelValueBytes = 128
 )
 
-// CheckLabels returns a FieldError for each invalid label, joined.
+// CheckLabels validates a gang's labels. The error joins one FieldError for each invalid label.
 func CheckLabels(labels map[string]string) error {
 	var f fieldErrors
 	if len(labels) > MaxLabels {
-		f.invalid("labels", "%d labels exceed the limit of %d", len(labels), MaxLabels)
+		f.addInvalid("labels", "%d labels exceed the limit of %d", len(labels), MaxLabels)
 		return errors.Join(f...)
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		switch value := labels[key]; {
 		case !IsLabel(key):
-			f.invalid("labels", "%.80q is not a valid key: use up to %d letters, digits, '.', '_', '-' and '/'", key, MaxLabelLen)
+			f.addInvalid("labels", "%.80q is not a valid key: use up to %d letters, digits, '.', '_', '-' and '/'", key, MaxLabelLen)
 		case len(value) > MaxLabelValueBytes:
-			f.invalid("labels", "the value of %s has %d bytes; the limit is %d", key, len(value), MaxLabelValueBytes)
+			f.addInvalid("labels", "the value of %s has %d bytes; the limit is %d", key, len(value), MaxLabelValueBytes)
 		case !utf8.ValidString(value) || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
-			f.invalid("labels", "the value of %s must be printable text on one line", key)
+			f.addInvalid("labels", "the value of %s must be printable text on one line", key)
 		}
 	}
 	return errors.Join(f...)

@@ -22,7 +22,8 @@ type Lane struct {
 	// TemplateVersion is Nomad's JobModifyIndex of the template that the lane
 	// was opened from.
 	TemplateVersion uint64 `json:"tmpl_version,omitempty"`
-	// Gang and Attempt are what the lane runs, or was opened for. They are empty while it is idle and unassigned.
+	// Gang and Attempt identify the attempt that the lane runs, or was opened for. They are empty while the lane is
+	// idle and unassigned.
 	Gang    ID    `json:"gang,omitempty"`
 	Attempt int   `json:"attempt,omitempty"`
 	Member  int   `json:"member"`
@@ -31,33 +32,37 @@ type Lane struct {
 	Job string `json:"job"`
 	// Allocation is the ID of the admitted allocation. It is empty until one is admitted.
 	Allocation string `json:"alloc,omitempty"`
-	// Admitted is true once its keeper has connected. It is false in a record that replaces a damaged one.
+	// Admitted is true once the lane's keeper has connected. It is false in a record that was rebuilt because the
+	// stored one was corrupt.
 	Admitted bool `json:"autonomous,omitempty"`
-	// WritesVolume is true if its keeper pauses or kills its ranks after LostAfterMillis without the leader.
+	// WritesVolume is true if the lane may write to shared storage. Its keeper then pauses or kills the ranks after
+	// LostAfterMillis without contact to the leader.
 	WritesVolume bool `json:"writes_volume,omitempty"`
 	// LocalHost is true if the keeper found no writable network file system on its host.
 	LocalHost bool `json:"local_host,omitempty"`
-	// DelaysDrain is true if it has closed, and its allocation keeps a drain waiting for the node's uploads.
+	// DelaysDrain is true if the lane has closed, but its allocation keeps running so that a drain waits for the
+	// node's uploads.
 	DelaysDrain bool `json:"delays_drain,omitempty"`
-	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
+	// LostAfterMillis is the lost_after of the lane's gang. It does not change during an attempt, because the keeper
+	// has a copy.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
-	// Tenant is charged for the lane's GPUs from Held, in Unix milliseconds, until they are free. Charged is set once
-	// that usage is in the ledger.
+	// Tenant is charged for the lane's GPUs from the time Held, in Unix milliseconds, until the GPUs are free.
+	// Charged is set once that usage is in the ledger.
 	Tenant  string `json:"tenant,omitempty"`
 	Held    int64  `json:"held,omitempty"`
 	Charged bool   `json:"charged,omitempty"`
-	// Utilization is what was measured since Held. It is charged with the time.
+	// Utilization is the GPU utilization that was measured since Held. It enters the ledger together with the GPU time.
 	Utilization Utilization `json:"utilization,omitzero"`
-	// GPUHourPrice is the price of one of its GPUs as of Held.
+	// GPUHourPrice is the hourly price of one of the lane's GPUs at the time Held.
 	GPUHourPrice float64 `json:"gpu_hour_price,omitempty"`
-	// Pins is the Pins.Key of the versions that it holds.
+	// Pins is the Pins.Key of the model and image versions that the lane uses.
 	Pins string `json:"pins,omitempty"`
 	// Together is set if its template has load_together.
 	Together LoadedTogether `json:"together,omitzero"`
-	// ParkBytes is the host RAM in which it may keep models.
+	// ParkBytes is the amount of host RAM in which the lane may park models.
 	ParkBytes int64 `json:"park_bytes,omitempty"`
-	// Switched is true once it has been ordered to switch models. From then on, Model and Pins are
-	// what it was last ordered to activate, and only its keeper knows whether that has happened.
+	// Switched is true once the lane has been ordered to switch models. From then on, Model and Pins describe the
+	// model of the latest such order. Only the keeper knows whether the switch has happened.
 	Switched bool `json:"switched,omitempty"`
 	// Model is the model that its runner has loaded, and Reuse says which gangs may reuse it. Both come from its last gang.
 	Model string `json:"model,omitempty"`

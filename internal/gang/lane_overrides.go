@@ -8,7 +8,7 @@ import (
 // Overrides that change the lane's Nomad job or its container, rather than the command.
 const (
 	OverrideImage       = "image"
-	OverrideCPU         = "cpu" // also governs cores
+	OverrideCPU         = "cpu" // also allows the attribute cores
 	OverrideMemory      = "memory"
 	OverrideProcesses   = "processes"
 	OverrideConstraints = "constraints"
@@ -38,7 +38,8 @@ func (o *Overrides) Need(template Need) Need {
 	return template
 }
 
-// ScaleNeed raises a template's resources to its amounts per GPU. Memory grows only up to the gang's memory_max.
+// ScaleNeed raises a template's resources to at least perGPU for each of a member's GPUs. It does not raise the
+// memory above the gang's memory_max.
 func (o *Overrides) ScaleNeed(template, perGPU Need, gpus int) Need {
 	memory := gpus * perGPU.MemoryMiB
 	if o != nil && o.MemoryMaxMiB > 0 {
@@ -52,25 +53,26 @@ func (o *Overrides) ScaleNeed(template, perGPU Need, gpus int) Need {
 func (o *Overrides) validateLane(f *fieldErrors) {
 	switch r := o.Resources; {
 	case r.CPUMHz < 0 || r.Cores < 0:
-		f.invalid(OverrideCPU, "must not be negative")
+		f.addInvalid(OverrideCPU, "must not be negative")
 	case r.CPUMHz > 0 && r.Cores > 0:
-		f.invalid("cores", "cannot be combined with cpu: remove one of them")
+		f.addInvalid("cores", "cannot be combined with cpu: remove one of them")
 	}
 	if mib := o.Resources.MemoryMiB; mib != 0 && mib < minMemberMiB {
-		f.invalid(OverrideMemory, "must be at least %dMiB", minMemberMiB)
+		f.addInvalid(OverrideMemory, "must be at least %dMiB", minMemberMiB)
 	}
-	if least := max(minMemberMiB, o.Resources.MemoryMiB); o.MemoryMaxMiB != 0 && o.MemoryMaxMiB < least {
-		f.invalid("memory_max", "must be at least %dMiB, because it includes memory", least)
+	if minMiB := max(minMemberMiB, o.Resources.MemoryMiB); o.MemoryMaxMiB != 0 && o.MemoryMaxMiB < minMiB {
+		f.addInvalid("memory_max", "must be at least %dMiB, because it includes memory", minMiB)
 	}
 	if !slices.Contains([]string{"", "gpu", "node"}, o.Processes) {
-		f.invalid(OverrideProcesses, `must be "gpu" or "node"`)
+		f.addInvalid(OverrideProcesses, `must be "gpu" or "node"`)
 	}
 	o.validateConstraints(f)
 	o.validateVolumes(f)
 	o.validatePorts(f)
 }
 
-// ChangesAllocation reports whether Nomad could reject the gang's lane on a node that has room for its template's.
+// ChangesAllocation reports whether the overrides change resources, volumes or ports. Nomad could then reject the
+// lane on a node on which the unchanged template would fit.
 func (o *Overrides) ChangesAllocation() bool {
 	return o != nil && (o.Resources != Need{} || len(o.Volumes)+len(o.Ports) > 0)
 }

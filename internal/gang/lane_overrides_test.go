@@ -26,8 +26,8 @@ func TestOverrides_ValidateLane(t *testing.T) {
 	} {
 		for _, o := range cases {
 			err := o.Validate()
-			if fault, _ := errors.AsType[*FieldError](err); (fault == nil) != (field == "") || fault != nil && fault.Field != field {
-				t.Errorf("%+v: got %v, want a fault of %q", o, err, field)
+			if fieldErr, _ := errors.AsType[*FieldError](err); (fieldErr == nil) != (field == "") || fieldErr != nil && fieldErr.Field != field {
+				t.Errorf("%+v: got %v, want an error in field %q", o, err, field)
 			}
 		}
 	}
@@ -41,7 +41,7 @@ func TestOverridePolicy_Volumes(t *testing.T) {
 		{Source: "data", ReadOnly: true, AccessMode: AccessSingleWriter}: false,
 	} {
 		if err := p.Check("acme", &Overrides{Volumes: []Volume{v}}); (err == nil) != allowed {
-			t.Errorf("%+v: %v", v, err)
+			t.Errorf("volume %+v: Check() = %v, want the opposite outcome", v, err)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestOverrides_NeedsMounts(t *testing.T) {
 		"raw_exec":         {Overrides{Jobspec: &Jobspec{}, Args: []string{"/local/a"}}, false},
 	} {
 		if got := c.overrides.NeedsMounts(); got != c.want {
-			t.Errorf("%s: got %t", name, got)
+			t.Errorf("%s: NeedsMounts() = %t, want the opposite", name, got)
 		}
 	}
 }

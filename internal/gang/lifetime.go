@@ -21,7 +21,7 @@ func (s *Spec) CheckpointRetention() (retain time.Duration, limited bool) {
 	return *s.Checkpoint.Retain, true
 }
 
-// KeepsCheckpoints reports whether checkpoints are kept at all once the gang has ended. That needs no
+// KeepsCheckpoints reports whether checkpoints are kept at all once the gang has ended. They are kept even without a
 // checkpoint block, because the checkpoint directory may hold a program's only result.
 func (s *Spec) KeepsCheckpoints() bool {
 	retain, limited := s.CheckpointRetention()
@@ -36,7 +36,7 @@ func (r *Record) CheckpointsUntil() int64 {
 	return r.RetainedUntil
 }
 
-// CheckpointsExpired reports whether the gang's retain has passed.
+// CheckpointsExpired reports whether the retention period of the gang's checkpoints has passed.
 func (r *Record) CheckpointsExpired(now time.Time) bool {
 	until := r.CheckpointsUntil()
 	return until != 0 && until <= Millis(now)

@@ -2,15 +2,17 @@ package gang
 
 import "slices"
 
-// maxLocalSaves bounds Record.Local. A node uploads one save of a gang, and keeps one more waiting.
+// maxLocalSaves limits the length of Record.Local. A node uploads one save of a gang at a time, and queues one more.
 const maxLocalSaves = 3
 
-// LocalSave is the last save of an attempt, while it is whole on the nodes' disks but not yet in the blob store.
+// LocalSave is the last save of an attempt, during the time in which it is complete on the nodes' disks but not yet
+// in the blob store.
 type LocalSave struct {
 	Saved
-	// Nodes are the IDs of the nodes that upload the save, by member.
+	// Nodes are the IDs of the nodes that upload the save, indexed by member.
 	Nodes []string `json:"nodes"`
-	// MustUpload is true if the gang is leaving those nodes, or has failed to restore it from their disks.
+	// MustUpload is true if the gang can resume from the save only once it is uploaded. That is so if the gang is
+	// leaving those nodes, or has failed to restore the save from their disks.
 	MustUpload bool `json:"must_upload,omitempty"`
 }
 

@@ -10,11 +10,11 @@ const (
 	LogStderr LogKind = "stderr"
 	// LogFailed records that a rank reported an error or exited with a nonzero status.
 	LogFailed LogKind = "failed"
-	// LogKilled records that a rank died of a signal that neither it nor gangd sent.
+	// LogKilled records that a rank was killed by a signal that came neither from the rank itself nor from gangd.
 	LogKilled LogKind = "killed"
 	// LogPeerLost records that a rank gave up because another one failed.
 	LogPeerLost LogKind = "peer_lost"
-	// LogDropped stands in for lines that were dropped at the size limit, or not uploaded. It is not stored.
+	// LogDropped is a placeholder for lines that were dropped at the size limit, or were not uploaded. It is not stored.
 	LogDropped LogKind = "dropped"
 )
 

@@ -2,7 +2,7 @@ package gang
 
 import "strings"
 
-// minDigestPrefix is the least number of digits that can name a version.
+// minDigestPrefix is the minimum number of hexadecimal digits with which a model reference can name a version.
 const minDigestPrefix = 4
 
 // SplitModel splits NAME@VERSION, where VERSION is a prefix of a manifest's digest.

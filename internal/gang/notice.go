@@ -7,7 +7,7 @@ type Notice struct {
 	Message string `json:"message"`
 }
 
-// NoticeCode is the class of the runner's warning that gave a notice.
+// NoticeCode is the kind of a notice. It equals the class of the runner's warning that caused the notice.
 type NoticeCode string
 
 const (

@@ -14,9 +14,9 @@ const (
 	PiecesExtension = ".pieces"
 	// CheckpointFolder is where a download puts the checkpoint directory, beside the output.
 	CheckpointFolder = "checkpoint"
-	// MaxOutputs limits the members whose output the record lists.
+	// MaxOutputs limits the number of members whose output the record lists.
 	MaxOutputs = 256
-	// MaxOutputWarnings is how many members have their whole warning in the record.
+	// MaxOutputWarnings is the number of members whose warnings are stored in full. Further warnings are shortened.
 	MaxOutputWarnings = 4
 )
 
@@ -27,36 +27,38 @@ type Output struct {
 	Bytes  int64  `json:"bytes"`
 	// Pieces is true if the archive is stored in pieces.
 	Pieces bool `json:"pieces,omitempty"`
-	// Warning says what was not stored. Incomplete is true if that includes a regular file.
+	// Warning says which entries were not stored. Incomplete is true if one of them is a regular file.
 	Warning    string `json:"warning,omitempty"`
 	Incomplete bool   `json:"incomplete,omitempty"`
 }
 
-// OutputOf describes a member's archive.
+// OutputOf returns the Output for a member's stored archive.
 func OutputOf(member int, a Artifact) Output {
 	return Output{Member: member, SHA256: a.SHA256, Bytes: a.Bytes, Pieces: path.Ext(a.Key) == PiecesExtension}
 }
 
 // Artifact returns the object that holds the output.
-func (o Output) Artifact(found ID) *Artifact {
+func (o Output) Artifact(id ID) *Artifact {
 	extension := ".tar"
 	if o.Pieces {
 		extension = PiecesExtension
 	}
-	return &Artifact{Key: ResultPrefix(found) + o.SHA256 + extension, SHA256: o.SHA256, Bytes: o.Bytes, ContentType: DirectoryType}
+	return &Artifact{Key: ResultPrefix(id) + o.SHA256 + extension, SHA256: o.SHA256, Bytes: o.Bytes, ContentType: DirectoryType}
 }
 
 // Part returns the output as a part of an OutputListing.
-func (o Output) Part(found ID) OutputPart {
-	return OutputPart{Member: o.Member, Key: o.Artifact(found).Key, SHA256: o.SHA256, Bytes: o.Bytes}
+func (o Output) Part(id ID) OutputPart {
+	return OutputPart{Member: o.Member, Key: o.Artifact(id).Key, SHA256: o.SHA256, Bytes: o.Bytes}
 }
 
-// SucceededIn reports whether the gang has succeeded with an attempt.
+// SucceededIn reports whether the gang has succeeded, and this attempt was the successful one.
 func (r *Record) SucceededIn(attempt int) bool { return r.State == Succeeded && r.Attempt == attempt }
 
-// InOutput reports whether the files of an attempt are part of the gang's output. The current attempt's always are.
-// An earlier attempt's are not if it computed wrong results, or if the gang has succeeded without MoreOutput, as a
-// runner does, which names its own results.
+// InOutput reports whether the files of an attempt are part of the gang's output. The files of the current attempt
+// always are. The files of an earlier attempt are too, with two exceptions:
+//
+//   - The attempt computed wrong results.
+//   - The gang has succeeded and MoreOutput is not set. That is the case with a runner, which names its results itself.
 func (r *Record) InOutput(attempt int) bool {
 	wrong := func(a Attempt) bool { return a.N == attempt && a.WrongFrom > 0 }
 	if attempt == r.Attempt {
@@ -65,11 +67,12 @@ func (r *Record) InOutput(attempt int) bool {
 	return (r.State != Succeeded || r.MoreOutput) && !slices.ContainsFunc(r.Attempts, wrong)
 }
 
-// AddOutput records a member's output directory. The lowest member's is also the gang's artifact. It reports whether
-// the highest member was dropped to stay within MaxOutputs. Copies of the record keep their old slice.
-func (r *Record) AddOutput(o Output) (displaced bool) {
-	i, known := slices.BinarySearchFunc(r.Outputs, o, func(a, b Output) int { return cmp.Compare(a.Member, b.Member) })
-	if known {
+// AddOutput records a member's output directory. The output of the lowest member also becomes the gang's Artifact. It
+// reports whether it dropped the output of the highest member to stay within MaxOutputs. Copies of the record are not
+// affected.
+func (r *Record) AddOutput(o Output) (dropped bool) {
+	i, found := slices.BinarySearchFunc(r.Outputs, o, func(a, b Output) int { return cmp.Compare(a.Member, b.Member) })
+	if found {
 		return false
 	}
 	r.Outputs = slices.Concat(r.Outputs[:i], []Output{o}, r.Outputs[i:])
@@ -77,15 +80,16 @@ func (r *Record) AddOutput(o Output) (displaced bool) {
 	for i := range r.Outputs {
 		limitWarning(&r.Outputs[i].Warning, &warnings)
 	}
-	displaced = len(r.Outputs) > MaxOutputs
-	if displaced {
+	dropped = len(r.Outputs) > MaxOutputs
+	if dropped {
 		r.Outputs = r.Outputs[:MaxOutputs]
 	}
 	r.Artifact = r.Outputs[0].Artifact(r.ID)
-	return displaced
+	return dropped
 }
 
-// AddKeeperOutput is AddOutput for an archive that a keeper has stored, which only the record lists.
+// AddKeeperOutput records an archive that a keeper has stored. Only the record lists such an archive, so unlike
+// AddOutput it marks the output as incomplete if a member is dropped.
 func (r *Record) AddKeeperOutput(o Output) {
 	if r.AddOutput(o) {
 		last := &r.Outputs[MaxOutputs-1]
@@ -94,7 +98,7 @@ func (r *Record) AddKeeperOutput(o Output) {
 	}
 }
 
-// limitWarning counts a warning, and shortens those after the first few.
+// limitWarning increments count if there is a warning. Beyond MaxOutputWarnings, it replaces the warning with a short text.
 func limitWarning(warning *string, count *int) {
 	if *warning != "" {
 		*count++

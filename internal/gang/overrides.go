@@ -11,7 +11,7 @@ import (
 
 // Limits of a gang's overrides, which are stored in Consul and sent to every member.
 const (
-	// MaxOverrideBytes limits the arguments, and separately the environment.
+	// MaxOverrideBytes limits the size of the arguments. The same limit applies separately to the environment.
 	MaxOverrideBytes = 16 << 10
 	MaxFiles         = 128
 	MaxFileBytes     = 64 << 20
@@ -37,14 +37,14 @@ type Overrides struct {
 	Args []string `json:"args,omitzero"`
 	// Env is merged into the template's environment. An empty value removes one of torchrun's variables.
 	Env map[string]string `json:"env,omitempty"`
-	// SecretEnv is like Env, but only its names are ever returned or archived. It is a field of its own so
-	// that agents that predate it ignore it.
+	// SecretEnv is like Env, but its values are never returned or archived. It is a separate field, so that the
+	// agents of earlier releases ignore it instead of showing the values.
 	SecretEnv Secrets `json:"secret_env,omitempty"`
-	// Files are uploads, by relative path. A user gives the SHA-256; the API fills in the rest.
+	// Files are uploaded files, keyed by relative path. A user gives the SHA-256, and the API fills in the other fields.
 	Files map[string]Artifact `json:"files,omitempty"`
-	// Project holds the uploads that, concatenated, are a gzip-compressed tar archive. The ranks start in its content.
+	// Project lists the uploaded pieces of a gzip-compressed tar archive, in order. The ranks start in the unpacked archive.
 	Project []Artifact `json:"project,omitempty"`
-	// WorkDir is the ranks' working directory. The override "command" governs it.
+	// WorkDir is the ranks' working directory. The template must allow the override "command".
 	WorkDir string `json:"work_dir,omitempty"`
 
 	// Image is an OCI reference. Command then replaces its ENTRYPOINT, and Args its CMD.
@@ -52,7 +52,7 @@ type Overrides struct {
 	// ImageAuth is used only during the submission, and is never stored.
 	ImageAuth *RegistryAuth `json:"-"`
 
-	// Resources replace the template's for each member, where they are not 0.
+	// Resources replace the template's resources for each member. A field that is 0 keeps the template's value.
 	Resources Need `json:"resources,omitzero"`
 	// MemoryMaxMiB is the limit above the reserved memory, as Nomad's memory_max.
 	MemoryMaxMiB int `json:"memory_max_mib,omitempty"`
@@ -66,7 +66,8 @@ type Overrides struct {
 	// Ports maps labels to port numbers. For 0, a free port is chosen.
 	Ports map[string]int `json:"ports,omitempty"`
 
-	// SpawnsWorkers means that a member's only rank starts the workers for its GPUs. The override "processes" governs it.
+	// SpawnsWorkers means that a member's only rank starts the workers for its GPUs. The template must allow the
+	// override "processes".
 	SpawnsWorkers bool `json:"spawns_workers,omitempty"`
 
 	// Literal means that ${NAME} in Args, Env and SecretEnv is ordinary text.
@@ -76,13 +77,14 @@ type Overrides struct {
 	Jobspec *Jobspec `json:"jobspec,omitempty"`
 }
 
-// overrideUse relates an attribute of a gang to an override that it needs.
+// overrideUse pairs an attribute of a gang with an override that the template must allow if the attribute is set.
 type overrideUse struct {
 	attribute, override string
 	set                 bool
 }
 
-// uses lists every attribute that needs an override. An override's own attribute comes before the others.
+// uses lists every attribute that needs an override. The attribute that is named after an override comes before the
+// other attributes that need it.
 func (o *Overrides) uses() []overrideUse {
 	return []overrideUse{
 		{OverrideCommand, OverrideCommand, o.Command != ""},
@@ -128,15 +130,15 @@ func (o *Overrides) Names() []string {
 	return slices.DeleteFunc(slices.Clone(OverrideNames), func(name string) bool { return o.attributeFor(name) == "" })
 }
 
-// Validate returns a FieldError for each invalid override, joined.
+// Validate checks the overrides. The error joins one FieldError for each invalid override.
 func (o *Overrides) Validate() error {
 	if o == nil {
 		return nil
 	}
 	var f fieldErrors
-	// A launcher would take such a command for an option or an assignment.
+	// A launcher would mistake such a command for an option or an assignment.
 	if strings.HasPrefix(o.Command, "-") || strings.ContainsAny(o.Command, "=$\x00") || len(o.Command) > maxPathBytes {
-		f.invalid(OverrideCommand, "must be a program name or path of at most %d bytes, without '=', '$' or a leading '-'; arguments go in args", maxPathBytes)
+		f.addInvalid(OverrideCommand, "must be a program name or path of at most %d bytes, without '=', '$' or a leading '-'; arguments go in args", maxPathBytes)
 	}
 	f.checkProcessStrings(OverrideArgs, o.Args)
 	f.checkProcessStrings(OverrideEnv, o.Environ())
@@ -152,9 +154,9 @@ func (o *Overrides) Validate() error {
 func (f *fieldErrors) checkProcessStrings(field string, values []string) {
 	switch all := strings.Join(values, " "); {
 	case len(all) > MaxOverrideBytes:
-		f.invalid(field, "%d bytes exceed the limit of %d; put large input in files", len(all), MaxOverrideBytes)
+		f.addInvalid(field, "%d bytes exceed the limit of %d; put large input in files", len(all), MaxOverrideBytes)
 	case strings.ContainsRune(all, 0):
-		f.invalid(field, "must not contain NUL bytes")
+		f.addInvalid(field, "must not contain NUL bytes")
 	}
 }
 
@@ -177,11 +179,11 @@ func (o *Overrides) Environ() []string {
 func (f *fieldErrors) checkVariableNames(field string, names []string) {
 	for _, name := range names {
 		if !envName.MatchString(name) {
-			f.invalid(field, "%q is not a valid variable name", name)
+			f.addInvalid(field, "%q is not a valid variable name", name)
 			return
 		}
 		if reservedEnv.MatchString(name) {
-			f.refuse(field, "%s is reserved for gangd", name)
+			f.addRefusal(field, "%s is reserved for gangd", name)
 			return
 		}
 	}
@@ -189,21 +191,21 @@ func (f *fieldErrors) checkVariableNames(field string, names []string) {
 
 func (o *Overrides) validateFiles(f *fieldErrors) {
 	if len(o.Project) > MaxProjectParts {
-		f.invalid(FieldProject, "%d uploads exceed the limit of %d", len(o.Project), MaxProjectParts)
+		f.addInvalid(FieldProject, "%d uploads exceed the limit of %d", len(o.Project), MaxProjectParts)
 	}
 	if len(o.Files) > MaxFiles {
-		f.invalid(OverrideFiles, "%d files exceed the limit of %d; upload a source tree with project", len(o.Files), MaxFiles)
+		f.addInvalid(OverrideFiles, "%d files exceed the limit of %d; upload a source tree with project", len(o.Files), MaxFiles)
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Files)) {
 		parts := strings.Split(name, "/")
 		if len(name) > maxPathBytes || !filePath.MatchString(name) || slices.Contains(parts, ".") || slices.Contains(parts, "..") {
-			f.invalid(OverrideFiles, `%q must be a relative path without "." or "..", of at most %d letters, digits, spaces and ._+=,@-`, name, maxPathBytes)
+			f.addInvalid(OverrideFiles, `%q must be a relative path without "." or "..", of at most %d letters, digits, spaces and ._+=,@-`, name, maxPathBytes)
 			continue
 		}
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			if _, isFile := o.Files[dir]; isFile {
-				f.invalid(OverrideFiles, "%q is both a file and a directory", dir)
+				f.addInvalid(OverrideFiles, "%q is both a file and a directory", dir)
 			}
 		}
 	}
@@ -231,8 +233,9 @@ func (p *OverridePolicy) Check(tenant string, o *Overrides) error {
 	return p.CheckVolumes(o)
 }
 
-// Admit checks a submitted gang. A gang with overrides shares no process or file with others. It can reuse
-// its tenant's lanes only if they are reset between gangs.
+// Admit checks a submitted gang's overrides against the policy, and sets its Reuse and Profile. A gang with overrides
+// must share no process or file with other gangs. It can therefore reuse its tenant's lanes only if resettable is
+// true, which means that the keeper resets a lane between gangs.
 func (p *OverridePolicy) Admit(s *Spec, resettable bool) error {
 	if s.Overrides == nil {
 		return nil

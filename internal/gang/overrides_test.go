@@ -8,20 +8,20 @@ import (
 
 func TestOverridePolicy(t *testing.T) {
 	args := &Overrides{Args: []string{}}
-	open := &OverridePolicy{Allow: []string{OverrideArgs}}
+	allowsArgs := &OverridePolicy{Allow: []string{OverrideArgs}}
 	for name, c := range map[string]struct {
 		policy  *OverridePolicy
 		spec    Spec
 		refused string
 		reuse   Reuse
 	}{
-		"no overrides":     {policy: open, spec: Spec{Reuse: ReuseAny}, reuse: ReuseAny},
-		"allowed":          {policy: open, spec: Spec{Overrides: args, Reuse: ReuseTenant}, reuse: ReuseNever},
-		"listed tenant":    {policy: &OverridePolicy{Allow: open.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
-		"unlisted tenant":  {policy: &OverridePolicy{Allow: open.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
+		"no overrides":     {policy: allowsArgs, spec: Spec{Reuse: ReuseAny}, reuse: ReuseAny},
+		"allowed":          {policy: allowsArgs, spec: Spec{Overrides: args, Reuse: ReuseTenant}, reuse: ReuseNever},
+		"listed tenant":    {policy: &OverridePolicy{Allow: allowsArgs.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
+		"unlisted tenant":  {policy: &OverridePolicy{Allow: allowsArgs.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
 		"no opt-in":        {spec: Spec{Overrides: args}, refused: "args"},
-		"another override": {policy: open, spec: Spec{Overrides: &Overrides{Command: "x"}}, refused: "command"},
-		"shared lane":      {policy: open, spec: Spec{Overrides: args, Reuse: ReuseAny}, refused: "reuse", reuse: ReuseAny},
+		"another override": {policy: allowsArgs, spec: Spec{Overrides: &Overrides{Command: "x"}}, refused: "command"},
+		"shared lane":      {policy: allowsArgs, spec: Spec{Overrides: args, Reuse: ReuseAny}, refused: "reuse", reuse: ReuseAny},
 	} {
 		refused := new(RefusedError)
 		err := c.policy.Admit(&c.spec, true)
@@ -50,7 +50,7 @@ func TestOverridePolicy_RefusalNamesTheAttributeThatWasWritten(t *testing.T) {
 	}
 }
 
-func TestOverridesStayOutOfRecordings(t *testing.T) {
+func TestWithoutParams_DropsOverrides(t *testing.T) {
 	spec := &Spec{Overrides: &Overrides{Env: map[string]string{"TOKEN": "secret"}}}
 	if spec.WithoutParams().Overrides != nil || spec.Overrides == nil {
 		t.Error("WithoutParams must drop the overrides from its copy only")

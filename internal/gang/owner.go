@@ -1,6 +1,7 @@
 package gang
 
-// Owner is who submitted a gang. It decides which gangs a name selects, and grants no access.
+// Owner identifies who submitted a gang. When a user refers to gangs by name, the owner decides which gangs are
+// meant. It grants no access.
 type Owner struct {
 	// Token and User are Derived.Submitter and Derived.User.
 	Token, User string

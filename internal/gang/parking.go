@@ -2,18 +2,18 @@ package gang
 
 import "strings"
 
-// MaxParkedModels bounds the models that a lane keeps in host RAM beside its active one.
+// MaxParkedModels limits the models that a lane keeps in host RAM in addition to its active model.
 const MaxParkedModels = 16
 
 // Parking describes the host RAM of a lane whose runner can switch models.
 type Parking struct {
 	// BudgetBytes is the template's park_memory.
 	BudgetBytes int64
-	// ActiveBytes is the size of the active model's copy, which counts towards the budget.
+	// ActiveBytes is the size of the active model's copy in host RAM. It counts toward the budget.
 	ActiveBytes int64
 	// Models are the other models in RAM.
 	Models []ParkedModel
-	// Slots estimates how many models fit beside the active one, including Models.
+	// Slots is the estimated number of models that fit in addition to the active one. It includes the entries of Models.
 	Slots int
 }
 
@@ -21,12 +21,12 @@ type Parking struct {
 type ParkedModel struct {
 	// Model is a Spec.Model.
 	Model string `json:"model"`
-	// Bytes is the space that is reserved for it while it is Loading.
+	// Bytes is the model's size in RAM. While Loading is true, it is the space that is reserved for the model.
 	Bytes   int64 `json:"bytes"`
 	Loading bool  `json:"loading,omitempty"`
 }
 
-// UsedBytes is the part of the budget that is in use.
+// UsedBytes returns the part of the budget that is in use.
 func (p *Parking) UsedBytes() int64 {
 	used := p.ActiveBytes
 	for _, m := range p.Models {
@@ -45,7 +45,7 @@ func FamilyOfLaneKey(key string) string {
 	return rest
 }
 
-// LaneKeyOf is the key that the lane would have after switching to a model.
+// LaneKeyOf returns the key that the lane would have after switching to a model.
 func (l *Lane) LaneKeyOf(model string) string {
 	template := l.Template
 	if l.Together.Members > 0 {

@@ -18,8 +18,8 @@ func (a *Artifact) IsPartOf(id ID) bool {
 	return found && partRule.MatchString(name)
 }
 
-// PartialMember is what the leader knows of a member's output in an attempt that did not succeed.
-// Key is empty if its node uploads the files, and otherwise names a result that its keeper has stored.
+// PartialMember describes a member's output in an attempt that did not succeed. Key is empty if the member's node
+// uploads the files. Otherwise it names a result that the member's keeper has stored.
 type PartialMember struct {
 	OutputPart
 	Warning string `json:"warning,omitempty"`
@@ -27,12 +27,12 @@ type PartialMember struct {
 	Ended int64 `json:"ended,omitempty"`
 }
 
-// AddPartial records a member's partial output, once. Copies of the record keep their old slice.
+// AddPartial records a member's partial output, unless it is already recorded. Copies of the record are not affected.
 func (r *Record) AddPartial(p PartialMember) {
-	i, known := slices.BinarySearchFunc(r.Partial, p, func(a, b PartialMember) int {
+	i, found := slices.BinarySearchFunc(r.Partial, p, func(a, b PartialMember) int {
 		return cmp.Or(cmp.Compare(b.Attempt, a.Attempt), cmp.Compare(a.Member, b.Member), cmp.Compare(a.Key, b.Key))
 	})
-	if known {
+	if found {
 		return
 	}
 	r.Partial = slices.Concat(r.Partial[:i], []PartialMember{p}, r.Partial[i:])
@@ -44,7 +44,7 @@ func (r *Record) AddPartial(p PartialMember) {
 		return
 	}
 	for i, p := range slices.Backward(r.Partial) {
-		if p.Key == "" { // its manifest is found without the record
+		if p.Key == "" { // this entry can be dropped, because its manifest can be found in the blob store
 			r.Partial = slices.Delete(r.Partial, i, i+1)
 			return
 		}
@@ -61,5 +61,6 @@ func (r *Record) PartialAttempts() (attempts []int) {
 	return slices.Compact(attempts)
 }
 
-// UploadRetryPeriod is how long a gang, and scale-in, wait for a node that cannot upload. It covers an outage over a weekend.
+// UploadRetryPeriod is how long a gang waits for a node that cannot upload. Scale-in waits equally long. The period
+// covers an outage over a weekend.
 const UploadRetryPeriod = 72 * time.Hour

@@ -25,25 +25,25 @@ type Pin struct {
 	Bytes int64 `json:"bytes"`
 	// Layered marks an image that is stored as OCI layers. Releases up to 0.3 stored SIF files.
 	Layered bool `json:"layered,omitempty"`
-	// Unpacked is the further disk space that its layers take on a node.
+	// Unpacked is the additional disk space that the unpacked layers take on a node, in bytes.
 	Unpacked int64 `json:"unpacked,omitempty"`
 }
 
-// DiskBytes is the space that the version takes in an otherwise empty cache.
+// DiskBytes returns the space that the version takes in an otherwise empty cache.
 func (p Pin) DiskBytes() int64 { return p.Bytes + p.Unpacked }
 
 // shortDigestLen is how much of a digest is displayed.
 const shortDigestLen = 12
 
-// TenantImagePrefix starts the name of a tenant's own image, and TENANT:REPOSITORY follows.
-// A gang's model cannot contain a colon, so no gang can name it.
+// TenantImagePrefix starts the pin name of an image that a tenant supplied. TENANT:REPOSITORY follows. A gang's model
+// cannot contain a colon, so no gang can request such an image as its model.
 const TenantImagePrefix = "tenant-image:"
 
 // Private reports whether the version is a tenant's own image.
 func (p Pin) Private() bool { return strings.HasPrefix(p.Name, TenantImagePrefix) }
 
-// String returns the name and the start of the digest. It identifies no private version,
-// because viewers can read the reasons that contain it.
+// String returns the name and the start of the digest. For a private version it returns neither, because the text
+// appears in wait reasons, which viewer tokens can read.
 func (p Pin) String() string {
 	if p.Private() {
 		return "the tenant's image"
@@ -54,7 +54,7 @@ func (p Pin) String() string {
 // Pins are the versions that a gang was accepted with.
 type Pins []Pin
 
-// Key is equal for equal lists of versions, and empty for none.
+// Key returns a string that identifies the list of versions. It is "" for an empty list.
 func (ps Pins) Key() string {
 	digests := make([]string, len(ps))
 	for i, p := range ps {
@@ -63,7 +63,7 @@ func (ps Pins) Key() string {
 	return strings.Join(digests, "+")
 }
 
-// Bytes is the sum of DiskBytes.
+// Bytes returns the total DiskBytes of the pins.
 func (ps Pins) Bytes() (n int64) {
 	for _, p := range ps {
 		n += p.DiskBytes()

@@ -2,10 +2,10 @@ package gang
 
 import "slices"
 
-// MaxInputParts keeps a run order within the message size of the link.
+// MaxInputParts limits the parts of a gang's inputs, so that a run order stays within the link's message size.
 const MaxInputParts = 2 * MaxArraySize
 
-// PipelineRun is what a keeper needs to run an array element or a dependant.
+// PipelineRun holds what a keeper needs to run an array element, or a gang that receives the output of other gangs.
 type PipelineRun struct {
 	Array  *ArrayElement          `json:"array,omitempty"`
 	Inputs map[string][]InputPart `json:"inputs,omitempty"`
@@ -14,16 +14,17 @@ type PipelineRun struct {
 // InputPart is one stored object of an input.
 type InputPart struct {
 	Artifact
-	// Element is the array index under which it appears in the input; empty for a single gang.
+	// Element is the array index under which the part appears in the input. It is empty if the input comes from a single gang.
 	Element string `json:"element,omitempty"`
-	// Directory means that it is the archive of one Member's output directory.
+	// Directory means that the part is the archive of the output directory of Member.
 	Directory bool `json:"directory,omitempty"`
 	Member    int  `json:"member,omitempty"`
-	// Source replaces the artifact if the keeper must list the output in the blob store. It has the fields that this needs.
+	// Source is set instead of the artifact if the keeper must list the output in the blob store. It is an excerpt of
+	// the producing gang's record, with only the fields that the listing needs.
 	Source *Record `json:"source,omitempty"`
 }
 
-// InputParts returns the output or thumbnail of a gang as a dependant receives it.
+// InputParts returns the gang's output or thumbnail as parts of a dependent gang's input.
 func (r *Record) InputParts(thumbnail bool, element string) []InputPart {
 	part := func(a *Artifact) InputPart {
 		return InputPart{Artifact: Artifact{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}, Element: element}
@@ -66,7 +67,7 @@ func (r *Record) outputSource() *Record {
 	return source
 }
 
-// InputProtocol is the link protocol that a keeper needs to read the gang's output as an input.
+// InputProtocol returns the version of the link protocol that a keeper needs to read the gang's output as an input.
 func (r *Record) InputProtocol() int {
 	if r.MoreOutput || slices.ContainsFunc(r.Outputs, func(o Output) bool { return o.Pieces }) {
 		return DeliveryProtocol

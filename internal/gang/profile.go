@@ -5,15 +5,17 @@ import (
 	"encoding/hex"
 )
 
-// Profile is a digest of the overrides that outlast a run, most of them in the lane's Nomad job. A tenant's
-// gangs with equal profiles can use the same lanes in turn, because the keeper resets all else between them.
+// Profile is a digest of the overrides that remain in a lane after a run. Most of them are part of the lane's Nomad
+// job. A tenant's gangs with equal profiles can use the same lanes in turn, because the keeper resets everything else
+// between gangs.
 //
-// Gangs and lanes with a profile are stored with ReuseNever, which is the stored format since release 0.4.
+// Gangs and lanes with a profile are stored with ReuseNever, as they have been since release 0.4. ReuseScope returns
+// their effective Reuse.
 type Profile string
 
-// Profile returns the digest of the overrides. It returns "" if the lane must close with its gang because it has
-// ports or exclusive volumes. An idle lane would block those for other gangs, and a port that was just used may
-// refuse the next bind.
+// Profile returns the digest of the overrides. It returns "" if the gang has ports or exclusive volumes, because its
+// lanes must then close with it. An idle lane would keep the ports and volumes from other gangs, and binding a port
+// that was just used may fail.
 func (o *Overrides) Profile() Profile {
 	if o == nil || len(o.Ports) > 0 || o.HasExclusiveVolume() {
 		return ""
@@ -26,7 +28,7 @@ func (o *Overrides) Profile() Profile {
 	if o.Jobspec != nil {
 		persistent.Jobspec = &Jobspec{KillTimeoutMillis: o.Jobspec.KillTimeoutMillis}
 	}
-	sum := sha256.Sum256(Encode([]any{persistent, len(o.SharedPaths()) > 0})) // a lane that has written to shared storage keeps its lease
+	sum := sha256.Sum256(Encode([]any{persistent, len(o.SharedPaths()) > 0})) // a lane that has written to shared storage remains subject to its lease
 	return Profile(hex.EncodeToString(sum[:12]))
 }
 

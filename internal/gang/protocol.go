@@ -1,16 +1,17 @@
 package gang
 
-// Versions of the link protocol between nodes and agents. Agents are upgraded first, and a keeper runs its
-// old code until its lane closes, so an agent serves the nodes of the previous release too.
+// Versions of the link protocol between nodes and agents. An agent also serves the nodes of the previous release,
+// because agents are upgraded first, and a keeper runs its old code until its lane closes.
 const (
 	// LinkProtocol is the version of this build. Raise it when a gang needs something that an earlier keeper would ignore.
 	LinkProtocol = 6
-	// DeliveryProtocol is the first version whose keepers leave a program's files to their node, and
-	// whose leaders wait for that upload. Earlier keepers cannot read such files as inputs.
+	// DeliveryProtocol is the first version in which the node, and not the keeper, uploads a program's files, and in
+	// which the leader waits for that upload. Earlier keepers cannot read such files as inputs.
 	DeliveryProtocol = 6
-	// MinLinkProtocol is the protocol of MinNodeRelease. A driver or keeper below it finishes its gangs, and gets no new ones.
+	// MinLinkProtocol is the protocol of MinNodeRelease. A driver or keeper with an older protocol finishes its
+	// gangs, and gets no new ones.
 	MinLinkProtocol = 5
-	// MinNodeRelease is the previous release.
+	// MinNodeRelease is the oldest release whose nodes get gangs. It is the previous release.
 	MinNodeRelease = "0.5"
 )
 

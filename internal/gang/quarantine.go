@@ -9,18 +9,19 @@ import (
 type Quarantine struct {
 	Version int    `json:"v,omitempty"`
 	UUID    string `json:"uuid"`
-	// Since is in Unix milliseconds.
+	// Since is when the quarantine started, in Unix milliseconds.
 	Since int64 `json:"since_ms"`
 	// Why is the human-readable reason. Gang and Attempt were running on the GPU when the quarantine started.
 	Why     string `json:"why"`
 	Gang    ID     `json:"gang,omitempty"`
 	Attempt int    `json:"attempt,omitempty"`
-	// Lane is set if the cause is that this lane's processes are still on the GPU. The quarantine ends when they are gone.
+	// Lane is set if the GPU is quarantined because this lane's processes are still on it. The quarantine ends when
+	// they are gone.
 	Lane LaneID `json:"lane,omitempty"`
-	// Manual is set if an operator started it. No health check ends it then.
+	// Manual is set if an operator started the quarantine. A passed health check does not end such a quarantine.
 	Manual bool `json:"manual,omitempty"`
-	// Until is when the quarantine expires, in Unix milliseconds, and Tenant is the tenant of Gang. Only a quarantine
-	// for wrong results has them.
+	// Until is when the quarantine expires, in Unix milliseconds, and Tenant is the tenant of Gang. Both are set only
+	// if the GPU is quarantined for computing wrong results.
 	Until  int64  `json:"until_ms,omitempty"`
 	Tenant string `json:"tenant,omitempty"`
 	// ConfirmedBy is empty while one tenant's results are the only evidence.
@@ -36,10 +37,10 @@ const (
 	ConfirmedByTenant Confirmation = "other_tenant"
 )
 
-// Inferred reports whether a program's results started the quarantine.
+// Inferred reports whether the quarantine was started because a program computed wrong results.
 func (q Quarantine) Inferred() bool { return q.Until != 0 }
 
-// Unconfirmed reports whether one tenant's results are its only evidence.
+// Unconfirmed reports whether one tenant's wrong results are the only evidence against the GPU.
 func (q Quarantine) Unconfirmed() bool { return q.Inferred() && q.ConfirmedBy == "" }
 
 // QuarantineKey returns the Consul key of a GPU's quarantine.

@@ -50,7 +50,7 @@ func TestWithoutQuotes_KeepsOtherReasons(t *testing.T) {
 		"member 1 on n2 was lost: no heartbeat for 30s",
 	} {
 		if got := WithoutQuotes(reason); got != reason {
-			t.Errorf("%q became %q", reason, got)
+			t.Errorf("WithoutQuotes(%q) = %q, want it unchanged", reason, got)
 		}
 	}
 }

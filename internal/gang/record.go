@@ -14,7 +14,7 @@ type Member struct {
 	Lane LaneID `json:"lane,omitempty"`
 }
 
-// Placement lists the members in rank order; member 0 leads.
+// Placement lists the members in rank order. Member 0 has rank 0.
 type Placement []Member
 
 // GPUs returns the number of GPUs of all members.
@@ -41,7 +41,7 @@ type Times struct {
 	// Stepped is when a rank reported its first step.
 	Stepped int64 `json:"stepped,omitempty"`
 	Ended   int64 `json:"ended,omitempty"`
-	// Resumed is when the attempt's last pause ended, and PausedMillis the duration of all its pauses.
+	// Resumed is when the attempt's last pause ended. PausedMillis is the total duration of its pauses.
 	Resumed      int64 `json:"resumed,omitempty"`
 	PausedMillis int64 `json:"paused_ms,omitempty"`
 }
@@ -68,7 +68,7 @@ type Record struct {
 	Template     string `json:"tmpl"`
 	GPUs         int    `json:"gpus"`
 	PerNode      int    `json:"per_node"`
-	// Accepted is in Unix milliseconds.
+	// Accepted is when the gang was accepted, in Unix milliseconds.
 	Accepted int64 `json:"accepted"`
 	// Attempt is the number of the current attempt. It is 0 until the gang is first placed.
 	Attempt int `json:"attempt,omitempty"`
@@ -80,15 +80,15 @@ type Record struct {
 	Avoidance []Avoidance `json:"avoidance,omitempty"`
 	// BackoffUntil is when a queued gang may be scheduled again, in Unix milliseconds. It is 0 without a backoff.
 	BackoffUntil int64 `json:"rest_until_ms,omitempty"`
-	// Failures counts the consecutive failures without progress, against the specification's InfraRetries.
+	// Failures counts the consecutive failures without progress. The specification's InfraRetries limits it.
 	Failures int `json:"failures,omitempty"`
 	// FailedAtStep is the step of the checkpoint that was newest at the latest failure.
 	FailedAtStep int `json:"failed_at_step,omitempty"`
 	// RunMillis is the run time of all ended attempts.
 	RunMillis int64 `json:"run_ms,omitempty"`
-	// GPUMillis is the GPU time of all its lanes that was charged to its tenant.
+	// GPUMillis is the GPU time that has been charged to the tenant for all of the gang's lanes.
 	GPUMillis int64 `json:"gpu_ms,omitempty"`
-	// Utilization is the part of that time that has samples.
+	// Utilization is the GPU utilization during the part of GPUMillis for which there are samples.
 	Utilization Utilization `json:"utilization,omitzero"`
 	// FixedSize is set if the runner can resume only at the size at which it saved.
 	FixedSize bool `json:"rigid,omitempty"`
@@ -98,29 +98,32 @@ type Record struct {
 	// an attempt ended stays until the gang ends.
 	Why   string `json:"why,omitempty"`
 	Times Times  `json:"times,omitzero"`
-	// Saved are the committed checkpoints, newest first. A new checkpoint causes no write of its own: it is written
-	// with the record's next change, at the latest when the attempt stops.
+	// Saved are the committed checkpoints, newest first. Adding a checkpoint does not by itself write the record to
+	// Consul. The checkpoint is written with the record's next change, at the latest when the attempt stops.
 	Saved []Saved `json:"saved,omitempty"`
 	// Local are the saves that nodes have yet to upload, the newest first. All are newer than Saved.
 	Local []LocalSave `json:"local,omitempty"`
-	// Home are the IDs of the nodes on which the gang last had its checkpoint directories, by member.
+	// Home holds the IDs of the nodes on which the gang last had its checkpoint directories, indexed by member.
 	Home []string `json:"home,omitempty"`
 	// SaveSeconds is the measured time from an order to stop until the attempt can end.
 	SaveSeconds int `json:"save_s,omitempty"`
-	// WriteMillis is how long a plain program took to answer a request to save, and UploadSeconds how long its last upload took.
+	// WriteMillis is how long a program with protocol "none" took to save after a request. UploadSeconds is how long
+	// its last upload took.
 	WriteMillis   int64 `json:"write_ms,omitempty"`
 	UploadSeconds int   `json:"upload_s,omitempty"`
-	// Rejected are intact checkpoints that an attempt refused. They stay in the blob store.
+	// Rejected are checkpoints whose files are intact, but from which an attempt refused to resume. They stay in the
+	// blob store.
 	Rejected []Rejection `json:"rejected,omitempty"`
-	// Unlisted is an attempt that may have committed checkpoints which Saved lacks, or 0. The leader finds them by
-	// listing the blob store.
+	// Unlisted is the number of an attempt that may have committed checkpoints which are missing from Saved, or 0.
+	// The leader finds such checkpoints by listing the blob store.
 	Unlisted int `json:"unlisted,omitempty"`
 	// HasCheckpointData is set if the blob store may hold checkpoint data of the gang, other than Final.
 	HasCheckpointData bool `json:"saves,omitempty"`
 	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds, or 0 if they are
 	// kept as long as the gang.
 	RetainedUntil int64 `json:"retained_until_ms,omitempty"`
-	// FinalMembers have stored a part of the attempt's final checkpoint. Final replaces them when the result is published.
+	// FinalMembers lists the members that have stored their part of the attempt's final checkpoint. Final replaces
+	// the list when the result is published.
 	FinalMembers []int            `json:"final_members,omitempty"`
 	Final        *FinalCheckpoint `json:"final_checkpoint,omitempty"`
 	// CheckpointError says why the latest save or restore failed. A successful save clears it.
@@ -129,22 +132,25 @@ type Record struct {
 	CheckpointWarning string `json:"checkpoint_warning,omitempty"`
 	// PreemptionWarning reports the first preemption that destroyed much work, with the remedies. It never changes.
 	PreemptionWarning string `json:"preemption_warning,omitempty"`
-	// RootVersion is nonzero if the gang's checkpoints can have been written only by templates without a user, which
-	// run no tenant's code. It is the version of the gang's template for which this has been verified.
+	// RootVersion is nonzero if no tenant's code can have written the gang's checkpoints, because only templates
+	// without a user wrote them. Such templates run no tenant's code. The value is the version of the gang's template
+	// for which the leader has verified this.
 	RootVersion uint64 `json:"root_version,omitempty"`
-	// FatalSignals has bit N set if the checkpoint signal N has killed a rank. It is not sent again.
+	// FatalSignals has bit N set if the checkpoint signal with the number N has killed a rank. Such a signal is not sent again.
 	FatalSignals uint64 `json:"fatal_signals,omitempty"`
 	// Attempts are the most recent attempts that have ended, oldest first.
 	Attempts []Attempt `json:"attempts,omitempty"`
 	// Artifact and Thumbnail are the result, once it is durable.
 	Artifact  *Artifact `json:"artifact,omitempty"`
 	Thumbnail *Artifact `json:"thumbnail,omitempty"`
-	// Outputs are the output directories, by member.
+	// Outputs are the members' output directories, sorted by member.
 	Outputs []Output `json:"outputs,omitempty"`
-	// MoreOutput is set if the output also has the files of earlier attempts or further members, which only the blob store lists.
+	// MoreOutput is set if the output has files that Outputs does not list. They come from earlier attempts or
+	// further members, and are found by listing the blob store.
 	MoreOutput bool `json:"more_output,omitempty"`
-	// Exited lists the members of the attempt whose program has succeeded, with protocol "none". Uploading lists the
-	// exited members whose nodes are uploading files. Both are cleared when the attempt's outcome is final.
+	// Exited lists the members of the attempt whose program has succeeded. Only gangs with protocol "none" use it.
+	// Uploading lists the exited members whose nodes are uploading files. Both are cleared when the attempt's outcome
+	// is final.
 	Exited    []int `json:"exited,omitempty"`
 	Uploading []int `json:"uploading,omitempty"`
 	// SeenRunning is a recent time at which the gang was running and not paused, in Unix milliseconds. It is set only
@@ -156,22 +162,24 @@ type Record struct {
 	Notices []Notice `json:"notices,omitempty"`
 	// Partial is the output of attempts that did not succeed, the newest first.
 	Partial []PartialMember `json:"partial,omitempty"`
-	// Array is nil unless the gang is an element of one.
+	// Array is nil unless the gang is an element of an array.
 	Array *ArrayElement `json:"array,omitempty"`
-	// Blocked means that it is queued, but kept from the scheduler by a dependency or its array's limit.
+	// Blocked means that the gang is queued, but a dependency or its array's limit keeps it from being scheduled.
 	Blocked bool `json:"blocked,omitempty"`
-	// Unblocked is when it stopped being blocked before its first attempt, in Unix milliseconds.
+	// Unblocked is when the gang stopped being blocked before its first attempt, in Unix milliseconds.
 	Unblocked int64 `json:"unblocked_ms,omitempty"`
-	// PendingStop is kept until the gang is requeued or ends, or the request is withdrawn.
+	// PendingStop is a user's request to stop after a last save. It is kept until the gang is requeued or ends, or
+	// the request is withdrawn.
 	PendingStop PendingStop `json:"pending_stop,omitzero"`
-	// StopError says why the latest such request got no last save. The next attempt clears it.
+	// StopError says why the latest PendingStop did not get its last save. The next attempt clears it.
 	StopError string `json:"stop_error,omitempty"`
 	// Target is the terminal state that follows Stopping, once the gang's processes are gone.
 	Target State `json:"target,omitempty"`
-	// Unannounced is set with the terminal state if the tenant subscribes to endings, and cleared once the webhook
-	// events are durable. In an array, only the element that ends last has it.
+	// Unannounced means that the webhook events for the gang's end are not yet durable. It is set together with the
+	// terminal state, if the tenant subscribes to those events. In an array, it is set only on the element that ends
+	// last.
 	Unannounced bool `json:"unannounced,omitempty"`
-	// Redacted is set once the gang's video has been deleted, and its logs with it.
+	// Redacted is set once the gang's video and logs have been deleted.
 	Redacted bool `json:"redacted,omitempty"`
 }
 
@@ -223,7 +231,7 @@ func (r *Record) checkIntegrity(key string) error {
 	return nil
 }
 
-// maxGPUIndex is what cluster.Mask can hold.
+// maxGPUIndex is the highest GPU index that a cluster.Mask can hold.
 const maxGPUIndex = 63
 
 func checkGPUIndexes(gpus []int) error {

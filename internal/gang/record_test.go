@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// queued returns the record of a queued gang, with long but realistic names.
-func queued() Record {
+// queuedRecord returns the record of a queued gang, with long but realistic names.
+func queuedRecord() Record {
 	return Record{
 		Version: SchemaVersion, ID: NewID("product-launch-teaser", [5]byte{1, 2, 3, 4, 5}), State: Queued,
 		Seq: 123456789, Tenant: "studio-berlin", Tier: "production", Template: "wan-2-2-t2v-a14b",
@@ -18,17 +18,17 @@ func queued() Record {
 	}
 }
 
-func TestQueuedRecordIsSmall(t *testing.T) {
+func TestEncode_QueuedRecordIsSmall(t *testing.T) {
 	const budget = 300
-	if b := Encode(queued()); len(b) > budget {
+	if b := Encode(queuedRecord()); len(b) > budget {
 		t.Errorf("a queued record has %d bytes, the budget is %d: %s", len(b), budget, b)
 	}
 }
 
 // Each 8-GPU member adds about 64 bytes to a record, in addition to the IDs of its node and lane.
-func TestPlacedRecordGrowsByTheMember(t *testing.T) {
+func TestEncode_SizePerMemberIsBounded(t *testing.T) {
 	const budget, nodeID, laneID = 64, 36, 19
-	r := queued()
+	r := queuedRecord()
 	r.Attempt = 1
 	r.State = Launching
 	r.Fence = Fence{1, 123456}
@@ -46,12 +46,12 @@ func TestPlacedRecordGrowsByTheMember(t *testing.T) {
 	}
 	const consulLimit = 512 << 10
 	if got := size(MaxGPUs); got > consulLimit {
-		t.Errorf("the widest gang's record has %d bytes, Consul takes %d", got, consulLimit)
+		t.Errorf("the largest gang's record has %d bytes, want at most Consul's limit of %d", got, consulLimit)
 	}
 }
 
 func TestRecords_RoundTrip(t *testing.T) {
-	full := queued()
+	full := queuedRecord()
 	full.State = Stopping
 	full.Attempt = 3
 	full.Fence = Fence{2, 99}
@@ -61,11 +61,11 @@ func TestRecords_RoundTrip(t *testing.T) {
 	full.RunMillis = 61000
 	full.Why = "an operator's wish"
 	full.Target = Cancelled
-	full.Attempts = []Attempt{attempt(1, 2), {N: 2, Decided: 4, Ended: 5}}
+	full.Attempts = []Attempt{testAttempt(1, 2), {N: 2, Decided: 4, Ended: 5}}
 	full.Times = Times{Queued: 1, Decided: 1, Dispatched: 2, Allocated: 3, Admitted: 4, Ready: 5, Started: 6, Ended: 7}
 	full.Artifact = &Artifact{Key: "a/b.mp4", SHA256: "ff", Bytes: 12, ContentType: "video/mp4"}
 	full.Thumbnail = &Artifact{Key: "a/b.png", SHA256: "ee", Bytes: 3}
-	for _, r := range []Record{queued(), full} {
+	for _, r := range []Record{queuedRecord(), full} {
 		got, err := DecodeRecord(RecordKey(r.ID), Encode(r))
 		if err != nil || !reflect.DeepEqual(*got, r) {
 			t.Errorf("read %+v, %v\nwrote %+v", got, err, r)
@@ -88,7 +88,7 @@ func TestRecords_RoundTrip(t *testing.T) {
 	}
 }
 
-func TestUnreadableRecordsAreRefused(t *testing.T) {
+func TestDecode_RefusesUnreadableRecords(t *testing.T) {
 	readers := map[string]func(key string, value []byte) error{
 		"record": func(k string, v []byte) error { _, err := DecodeRecord(k, v); return err },
 		"lane":   func(k string, v []byte) error { _, err := DecodeLane(k, v); return err },
@@ -106,7 +106,7 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 		} {
 			err := read("some/key", []byte(c.value))
 			if later := strings.Contains(c.name, "later"); errors.Is(err, ErrNewerSchema) != later {
-				t.Errorf("%s %s: of a later schema: %t, want %t", kind, c.name, !later, later)
+				t.Errorf("%s %s: error wraps ErrNewerSchema = %t, want %t", kind, c.name, !later, later)
 			}
 			if err == nil || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), "some/key") {
 				t.Errorf("%s %s: %v, want an error with the key and %q", kind, c.name, err, c.words)
@@ -150,18 +150,18 @@ func TestDecode_RefusesCorruptRecords(t *testing.T) {
 }
 
 // Two attempts never share a lane ID, even if Consul has lost the first and the second repeats its number.
-func TestLaneIDsDiffer(t *testing.T) {
+func TestLaneID_IsUnique(t *testing.T) {
 	seen := make(map[LaneID]string)
 	for _, id := range []ID{"a-1", "a-11", "b-1"} {
 		for _, fence := range []Fence{{1, 1}, {1, 11}, {11, 1}} {
 			for attempt := range 20 {
 				for member := range 20 {
-					who := fmt.Sprint(id, fence, attempt, member)
+					inputs := fmt.Sprint(id, fence, attempt, member)
 					lane := SealKey("").Installation().LaneID(id, fence, attempt, member)
 					if other, taken := seen[lane]; taken {
-						t.Fatalf("%s and %s have the lane %s", who, other, lane)
+						t.Fatalf("%s and %s have the same lane ID %s", inputs, other, lane)
 					}
-					seen[lane] = who
+					seen[lane] = inputs
 				}
 			}
 		}
@@ -173,7 +173,7 @@ func TestParseID(t *testing.T) {
 	for _, name := range []string{"a", "sea", "a-b-0", long} {
 		id := NewID(name, [5]byte{0xff, 1, 2, 3, 4})
 		if got, err := ParseID(string(id)); got != id || err != nil {
-			t.Errorf("%s is read as %q, %v", id, got, err)
+			t.Errorf("ParseID(%s) = %q, %v; want the same ID", id, got, err)
 		}
 	}
 	for _, text := range []string{
@@ -181,7 +181,7 @@ func TestParseID(t *testing.T) {
 		"-a-0123457v", "a/b-0123457v", "sea-0123457v\n", long + "n-0123457v",
 	} {
 		if got, err := ParseID(text); err == nil {
-			t.Errorf("%q is taken as %q", text, got)
+			t.Errorf("ParseID(%q) = %q, want an error", text, got)
 		}
 	}
 }
@@ -190,45 +190,45 @@ func TestParseID(t *testing.T) {
 func TestUnique_HasNoCollisions(t *testing.T) {
 	const day, began = 24 * 3600 * 1_000_000, 1_796_085_397_479_608
 	seen := make(map[[5]byte]uint64)
-	take := func(seq uint64) {
+	checkUnique := func(seq uint64) {
 		id := Unique(seq)
 		if last, taken := seen[id]; taken {
-			t.Fatalf("the gangs %d and %d have the ID %s", last, seq, NewID("sea", id))
+			t.Fatalf("the Seqs %d and %d map to the same ID %s", last, seq, NewID("sea", id))
 		}
 		seen[id] = seq
 	}
 	for n := range uint64(1000) {
-		take(began + n*SeqStep)             // at the highest possible rate
-		take(began + day + n*1_000_000)     // one a second
-		take(began + 30*365*day + n*70_000) // 30 years later, 14 a second
+		checkUnique(began + n*SeqStep)             // at the highest possible rate
+		checkUnique(began + day + n*1_000_000)     // one a second
+		checkUnique(began + 30*365*day + n*70_000) // 30 years later, 14 a second
 	}
 	last := make(map[byte]int)
 	for id := range seen {
 		last[id[4]]++
 	}
 	if len(last) < 250 {
-		t.Errorf("their last bytes have %d values: folders are named after them", len(last))
+		t.Errorf("the last byte of the IDs has %d distinct values, want at least 250 because it names directories", len(last))
 	}
 }
 
 func TestNewID(t *testing.T) {
 	if got := NewID("sea", [5]byte{0, 0x44, 0x32, 0x14, 0xff}); got != "sea-0123457v" {
-		t.Errorf("NewID = %s", got)
+		t.Errorf("NewID = %s, want sea-0123457v", got)
 	}
 	lowest := NewID("a", [5]byte{})
 	highest := NewID("a", [5]byte{0xff, 0xff, 0xff, 0xff, 0xff})
 	if lowest != "a-00000000" || highest != "a-vvvvvvvv" {
-		t.Errorf("the IDs reach from %s to %s", lowest, highest)
+		t.Errorf("IDs range from %s to %s, want a-00000000 to a-vvvvvvvv", lowest, highest)
 	}
 	// An ID is part of a Consul key, a Nomad job's name and a file name, so it may have only the characters of a gang name.
 	for _, id := range []ID{lowest, highest} {
 		if !nameRule.MatchString(string(id)) {
-			t.Errorf("%s has other characters than a name", id)
+			t.Errorf("ID %s has characters that are invalid in a gang name", id)
 		}
 	}
 }
 
-func TestFenceOrder(t *testing.T) {
+func TestFence_Before(t *testing.T) {
 	ordered := []Fence{{}, {0, 7}, {1, 1}, {1, 2}, {2, 0}, {2, 5}}
 	for i, f := range ordered {
 		for j, g := range ordered {
@@ -239,7 +239,7 @@ func TestFenceOrder(t *testing.T) {
 	}
 }
 
-func TestPlacementCountsGPUs(t *testing.T) {
+func TestPlacement_GPUs(t *testing.T) {
 	p := Placement{{Node: "a", GPUs: []int{0, 1}}, {Node: "b", GPUs: []int{6, 7}}}
 	if got := p.GPUs(); got != 4 {
 		t.Errorf("GPUs() = %d, want 4", got)

@@ -62,9 +62,9 @@ func (c RefusalCode) Refuse(field, format string, args ...any) error {
 const (
 	UnknownTier  RefusalCode = "unknown_tier"
 	UnknownLevel RefusalCode = "unknown_level"
-	// Unschedulable gangs would not fit even a healthy, idle cluster.
+	// Unschedulable means that the gang would not fit even a healthy, idle cluster.
 	Unschedulable RefusalCode = "unschedulable"
-	// OverQuota gangs exceed their tenant's max_gpus at every size.
+	// OverQuota means that the gang exceeds its tenant's max_gpus at every size.
 	OverQuota      RefusalCode = "over_quota"
 	TooManyTenants RefusalCode = "too_many_tenants"
 )

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// maxRejected bounds Record.Rejected, for a program that refuses every checkpoint.
+// maxRejected limits the length of Record.Rejected, in case a program refuses every checkpoint.
 const maxRejected = MaxSaved + 1
 
-// Rejection is an intact checkpoint, and the first node on which it was refused.
+// Rejection records that a program refused to resume from an intact checkpoint. Node is the first node on which that happened.
 type Rejection struct {
 	Saved
 	Node string `json:"node"`
@@ -20,7 +20,7 @@ type Rejection struct {
 func (r *Record) Reject(s Saved, node string, noOtherNode bool) (confirmed bool) {
 	i := slices.IndexFunc(r.Rejected, func(o Rejection) bool { return o.same(s) })
 	if i < 0 {
-		others := slices.SortedStableFunc(slices.Values(r.Rejected), func(a, b Rejection) int { return mostWorkFirst(a.Saved, b.Saved) })
+		others := slices.SortedStableFunc(slices.Values(r.Rejected), func(a, b Rejection) int { return compareMostWorkFirst(a.Saved, b.Saved) })
 		r.Rejected = append(others[:min(len(others), maxRejected-1)], Rejection{s, node})
 		return false
 	}
@@ -35,7 +35,7 @@ func (r *Record) dropRejection(s Saved) {
 	r.Rejected = slices.DeleteFunc(slices.Clone(r.Rejected), func(o Rejection) bool { return o.same(s) })
 }
 
-// Kept returns the checkpoints that the next commit must not delete.
+// CheckpointsToKeep returns the checkpoints that the next commit must not delete.
 func (r *Record) Kept() []Saved {
 	kept := slices.Clone(r.Saved[:min(len(r.Saved), MaxSaved-1)])
 	for _, o := range r.Rejected {
@@ -44,16 +44,16 @@ func (r *Record) Kept() []Saved {
 	return kept
 }
 
-// ReinstateRejected makes a rejected checkpoint of an ended gang available to resume_from again. It takes the one
-// with the most work, if that is more than the newest checkpoint has, and keeps the newest as the fallback. It does
-// nothing until the gang has ended and all its checkpoints are known.
+// ReinstateRejected makes a rejected checkpoint of an ended gang available to resume_from again. It selects the
+// rejected checkpoint with the most work, provided that it has more work than the newest checkpoint. The newest
+// checkpoint remains as the fallback. It does nothing until the gang has ended and all its checkpoints are known.
 func (r *Record) ReinstateRejected() {
 	if !r.State.Terminal() || r.Unlisted != 0 || len(r.Local) > 0 {
 		return
 	}
 	best := r.Newest()
 	for _, o := range r.Rejected {
-		if o.FromGang == "" && (best == nil || mostWorkFirst(o.Saved, *best) < 0) {
+		if o.FromGang == "" && (best == nil || compareMostWorkFirst(o.Saved, *best) < 0) {
 			best = &o.Saved
 		}
 	}
@@ -63,4 +63,4 @@ func (r *Record) ReinstateRejected() {
 	}
 }
 
-func mostWorkFirst(a, b Saved) int { return cmp.Compare(b.RunMillis, a.RunMillis) }
+func compareMostWorkFirst(a, b Saved) int { return cmp.Compare(b.RunMillis, a.RunMillis) }

@@ -26,8 +26,8 @@ func Backoff(failures int) time.Duration {
 	return min(d, maxBackoff)
 }
 
-// AddAvoided returns avoid with a node on which the gang has failed. Beyond MaxAvoided, it drops the oldest node. It
-// does not modify avoid.
+// AddAvoided returns the list avoid with node appended, unless it is already listed. Beyond MaxAvoided nodes, it
+// drops the oldest. It does not modify avoid.
 func AddAvoided(avoid []string, node string) []string {
 	if slices.Contains(avoid, node) {
 		return avoid

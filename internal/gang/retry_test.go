@@ -16,20 +16,20 @@ func TestBackoff(t *testing.T) {
 	}
 }
 
-func TestAvoidedNodesAreBounded(t *testing.T) {
+func TestAddAvoided_DropsTheOldestNodes(t *testing.T) {
 	var avoid []string
 	for i := range MaxAvoided + 2 {
 		before := slices.Clone(avoid)
 		kept := avoid
 		avoid = AddAvoided(avoid, fmt.Sprint("n-", i))
 		if !slices.Equal(kept, before) {
-			t.Fatal("the list that was given has changed")
+			t.Fatal("AddAvoided modified its argument")
 		}
 	}
 	if len(avoid) != MaxAvoided || avoid[0] != "n-2" {
-		t.Errorf("%v, want the last %d", avoid, MaxAvoided)
+		t.Errorf("avoided nodes = %v, want the last %d", avoid, MaxAvoided)
 	}
 	if again := AddAvoided(avoid, "n-9"); !slices.Equal(again, avoid) {
-		t.Errorf("n-9 twice: %v", again)
+		t.Errorf("adding n-9 again changed the list to %v", again)
 	}
 }

@@ -14,7 +14,8 @@ type Saved struct {
 	Attempt int `json:"n"`
 	Step    int `json:"step"`
 	Steps   int `json:"steps"`
-	// RunMillis is the work that the checkpoint holds, as run time at the preferred size and at speed 1.
+	// RunMillis is the amount of work in the checkpoint. It is the run time that this work takes at the gang's
+	// preferred size, on GPUs with speed 1.
 	RunMillis int64 `json:"run_ms"`
 	// At is when the step was complete, in Unix milliseconds.
 	At int64 `json:"at"`
@@ -22,7 +23,7 @@ type Saved struct {
 	GPUs int `json:"gpus,omitempty"`
 	// Unrequested means that the program saved it on its own schedule.
 	Unrequested bool `json:"unrequested,omitempty"`
-	// Evidence is empty for a runner's checkpoint, and for those of releases before 0.4.
+	// Evidence is empty for a runner's checkpoint, and for the checkpoints of releases before 0.4.
 	Evidence Evidence `json:"evidence,omitempty"`
 	// Final means that it is the FinalCheckpoint of a gang that succeeded.
 	Final bool `json:"final,omitempty"`
@@ -31,15 +32,16 @@ type Saved struct {
 	FromAttempt int `json:"from_attempt,omitempty"`
 }
 
-// Evidence says how a directory checkpoint is known to be one whole save.
+// Evidence says how gangd knows that the files of a checkpoint directory are one complete save.
 type Evidence string
 
 const (
 	// Declared means that the program wrote its marker file.
 	Declared Evidence = "declared"
-	// Inferred means that gangd concluded it from the program's writes.
+	// Inferred means that gangd concluded from the program's writes that the save was complete.
 	Inferred Evidence = "inferred"
-	// Assumed means that only a quiet period ended the save. A rank that never writes is indistinguishable from a slow one.
+	// Assumed means that gangd took the save as complete only because no file changed for a while. That can be wrong,
+	// because a slow rank is indistinguishable from one that never writes.
 	Assumed Evidence = "assumed"
 )
 
@@ -56,7 +58,7 @@ func (r *Record) AwaitsListing() bool {
 	return r.Unlisted != 0 && r.HasCheckpointData && r.Final == nil
 }
 
-// CheckNewestKnown fails with ErrNotNow if Checkpoints is about to return a newer checkpoint.
+// CheckNewestKnown returns an error that wraps ErrNotNow if a newer checkpoint may still be uploaded or found by a listing.
 func (r *Record) CheckNewestKnown() error {
 	switch {
 	case len(r.Local) > 0:
@@ -110,7 +112,7 @@ func (r *Record) DropCheckpointsFrom(attempt, step int) {
 	r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), func(s Saved) bool { return s.Attempt == attempt && s.Step >= step })
 }
 
-// Newest returns the checkpoint or local save from which the gang resumes, or nil if it starts over.
+// NewestCheckpoint returns the checkpoint or local save from which the gang resumes, or nil if it starts over.
 func (r *Record) Newest() *Saved {
 	if len(r.Local) > 0 {
 		return &r.Local[0].Saved

@@ -6,15 +6,15 @@ import (
 	"encoding/hex"
 )
 
-// SealKey is the secret with which leaders sign their fences. It is stored in Consul, where no node can read it, and
-// so is part of every Consul snapshot.
+// SealKey is the secret with which leaders sign their fences. It is stored in Consul, where no node can read it.
+// Every Consul snapshot includes it.
 type SealKey string
 
 // SealKeyName is the Consul key of the SealKey.
 const SealKeyName = "seal"
 
-// Sealed is a fence with its HMAC. A node that presents a valid one must have received that fence from a leader. The
-// zero value is not valid.
+// Sealed is a fence with its HMAC. If a node presents a valid Sealed, it must have received that fence from a leader.
+// The zero value is not valid.
 type Sealed struct {
 	Fence
 	Seal string

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// FieldSecretEnv is the attribute for secret variables. The override "env" governs it.
+// FieldSecretEnv is the attribute for secret variables. The template must allow the override "env".
 const FieldSecretEnv = "secret_env"
 
 // Secrets are environment variables whose values only the ranks may see. A submitted value is never
@@ -16,10 +16,10 @@ type Secrets map[string]string
 // Format prints only the names, so that no log or error can contain a value.
 func (s Secrets) Format(f fmt.State, _ rune) { fmt.Fprint(f, s.Names()) }
 
-// Names lists the variables in order.
+// Names returns the sorted names of the variables.
 func (s Secrets) Names() []string { return slices.Sorted(maps.Keys(s)) }
 
-// SecretNames lists the gang's secret variables in order, even after their values were erased.
+// SecretNames returns the sorted names of the gang's secret variables, even after their values were erased.
 func (s *Spec) SecretNames() []string {
 	if s == nil || s.Overrides == nil {
 		return nil
@@ -45,7 +45,7 @@ func (s *Spec) WithoutSecrets() *Spec {
 	return &out
 }
 
-// ForKeeper merges the secrets into Env, which every keeper that supports overrides understands.
+// ForKeeper returns a copy in which the secrets are merged into Env. Every keeper that supports overrides understands Env.
 func (o *Overrides) ForKeeper() *Overrides {
 	out := *o
 	out.Env = make(map[string]string)
@@ -62,11 +62,11 @@ func (o *Overrides) validateSecrets(f *fieldErrors) {
 	names := o.SecretEnv.Names()
 	for _, name := range names {
 		if _, plain := o.Env[name]; plain {
-			f.invalid(FieldSecretEnv, "%s is also in env", name)
+			f.addInvalid(FieldSecretEnv, "%s is also in env", name)
 		} else if o.SecretEnv[name] == "" {
-			f.invalid(FieldSecretEnv, "%s has no value", name)
+			f.addInvalid(FieldSecretEnv, "%s has no value", name)
 		}
 	}
 	f.checkVariableNames(FieldSecretEnv, names)
-	f.checkProcessStrings(FieldSecretEnv, o.ForKeeper().Environ()) // one limit covers both
+	f.checkProcessStrings(FieldSecretEnv, o.ForKeeper().Environ()) // env and secret_env share one size limit
 }

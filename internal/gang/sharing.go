@@ -17,8 +17,8 @@ func (s *Spec) NodeCount() int { return (s.Members() + s.Sharing() - 1) / s.Shar
 // NodeNeed returns the CPU and memory of the members on one node.
 func (s *Spec) NodeNeed() Need {
 	n := s.MemberNeed
-	k := s.Sharing()
-	return Need{CPUMHz: k * n.CPUMHz, Cores: k * n.Cores, MemoryMiB: k * n.MemoryMiB}
+	members := s.Sharing()
+	return Need{CPUMHz: members * n.CPUMHz, Cores: members * n.Cores, MemoryMiB: members * n.MemoryMiB}
 }
 
 // SplitNodes divides the GPUs that were chosen on each node among the members, and drops any that remain.
@@ -34,7 +34,7 @@ func (s *Spec) SplitNodes(nodes Placement) (members Placement) {
 	return members[:min(len(members), s.Members())]
 }
 
-// MayShareNodes reports whether acceptance may choose MembersPerNode.
+// MayShareNodes reports whether the leader may choose MembersPerNode when it accepts the gang.
 func (s *Spec) MayShareNodes() bool {
 	o := s.Overrides
 	return s.MembersPerNode == 0 && o != nil && o.Jobspec != nil && o.Jobspec.ShareNodes && s.sharingConflict() == ""
@@ -61,8 +61,8 @@ func (s *Spec) validateSharing(f *fieldErrors) {
 	switch {
 	case s.MembersPerNode <= 1:
 	case s.GPUsPerNode == 0:
-		f.invalid(FieldMembersPerNode, "requires gpus_per_node, the number of GPUs of each member")
+		f.addInvalid(FieldMembersPerNode, "requires gpus_per_node, the number of GPUs of each member")
 	case s.sharingConflict() != "":
-		f.invalid(FieldMembersPerNode, "cannot be combined with %s: remove one of them", s.sharingConflict())
+		f.addInvalid(FieldMembersPerNode, "cannot be combined with %s: remove one of them", s.sharingConflict())
 	}
 }

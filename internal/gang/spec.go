@@ -9,15 +9,16 @@ import (
 const (
 	MaxGPUs       = 1024
 	MaxNameLen    = 40
-	MaxLabelLen   = 63 // of a template, tenant, tier or model
+	MaxLabelLen   = 63 // length of the name of a template, tenant, tier or model
 	MaxParamsSize = 64 << 10
-	// MaxDuration limits every duration in a specification. It leaves room below the overflow of time.Duration for
-	// what the scheduler adds: load and save times, slow GPUs and exceeded estimates.
+	// MaxDuration limits every duration in a specification. It is far below the maximum of time.Duration, so that the
+	// scheduler's sums cannot overflow. The scheduler adds load and save times, and allows for slow GPUs and exceeded
+	// estimates.
 	MaxDuration = 10 * 365 * 24 * time.Hour
 	MaxRetries  = 100
-	MaxSizes    = 64 // of an elastic gang
+	MaxSizes    = 64 // number of sizes of an elastic gang
 	MaxInputs   = 8
-	// MaxInputBytes bounds each input: every member fetches all of them.
+	// MaxInputBytes limits the size of each input, because every member downloads all inputs.
 	MaxInputBytes = 64 << 20
 )
 
@@ -71,7 +72,7 @@ type Checkpoint struct {
 }
 
 // Need is the CPU and memory that a member requires. A zero field requires nothing. Cores are reserved exclusively,
-// and use as many MHz as that many of the node's cores have.
+// and their clock rate counts against the node's MHz.
 type Need struct {
 	CPUMHz    int `json:"cpu_mhz,omitempty"`
 	Cores     int `json:"cores,omitempty"`
@@ -88,8 +89,9 @@ func (n Need) Minus(o Need) Need {
 	return Need{CPUMHz: n.CPUMHz - o.CPUMHz, Cores: n.Cores - o.Cores, MemoryMiB: n.MemoryMiB - o.MemoryMiB}
 }
 
-// Spec is what a user requests and, in Derived, what acceptance adds. Once it is accepted, changes are
-// made to a copy. Do not reorder its fields: stored idempotency digests depend on their order.
+// Spec is a gang's specification. It holds the user's request and, in Derived, the values that gangd adds when it
+// accepts the gang. An accepted Spec is never modified: a change replaces it with a copy. Do not reorder its fields,
+// because stored idempotency digests depend on their order.
 type Spec struct {
 	// Version is the schema version. It is set when the gang is accepted.
 	Version  int    `json:"v,omitempty"`
@@ -99,50 +101,52 @@ type Spec struct {
 	Tier     string `json:"tier"`
 	// Labels are the user's own metadata, for filtering. They do not affect scheduling.
 	Labels map[string]string `json:"labels,omitempty"`
-	// GPUs is the total number of GPUs, and GPUsPerNode the number of each member. GPUs is a multiple of GPUsPerNode.
-	// A GPUsPerNode of 0 selects the largest divisor of GPUs that fits the largest node.
+	// GPUs is the total number of GPUs, and GPUsPerNode is the number of GPUs of each member. GPUs is a multiple of
+	// GPUsPerNode. A GPUsPerNode of 0 selects the largest divisor of GPUs that fits the largest node.
 	GPUs        int `json:"gpus"`
 	GPUsPerNode int `json:"gpus_per_node,omitempty"`
 	// MembersPerNode is how many members share a node; 0 means 1.
 	MembersPerNode int `json:"members_per_node,omitempty"`
-	// EndWithMemberZero makes the success of member 0 that of the gang, and stops the other members.
+	// EndWithMemberZero makes the gang succeed when member 0 succeeds. The other members are then stopped.
 	EndWithMemberZero bool `json:"end_with_member_0,omitempty"`
 	// GPU is the required GPU model, such as "H100-80GB". If it is empty, the gang takes any model, but never a mixture.
 	GPU          string        `json:"gpu,omitempty"`
 	GPUMemoryMiB int           `json:"gpu_memory_mib,omitempty"`
 	Topology     Topology      `json:"topology,omitzero"`
 	Estimate     time.Duration `json:"estimate_ns,omitempty"`
-	// Nodes are the names of the only nodes that it may run on. Only operators set them.
+	// Nodes restricts the gang to the nodes with these names. Only an operator can set it.
 	Nodes []string `json:"nodes,omitempty"`
 	// MaxRun fails the gang when its run time over all attempts reaches this limit. 0 means no limit.
 	MaxRun time.Duration `json:"max_run_ns,omitempty"`
 	// LostAfter overrides the tier's lost_after unless it is 0.
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
-	// IdleTimeout ends a gang as failed when its GPUs have been idle that long; 0 leaves it to policy.
+	// IdleTimeout fails the gang when its GPUs have been idle that long. If it is 0, only the limit of the tier or
+	// tenant applies.
 	IdleTimeout time.Duration `json:"idle_timeout_ns,omitempty"`
 	// Timeouts configure hang detection.
 	Timeouts HangTimeouts `json:"timeouts,omitzero"`
 	Derived
-	// InfraRetries bounds the consecutive restarts without progress.
+	// InfraRetries limits the consecutive restarts without progress.
 	InfraRetries int `json:"infra_retries"`
 	// Elastic lists the sizes at which the gang can run, in ascending order, and includes GPUs. It is empty for a
 	// gang of fixed size.
 	Elastic []Size `json:"elastic,omitempty"`
-	// Model names what its runner loads.
+	// Model names the model that the gang's runner loads.
 	Model string `json:"model,omitempty"`
 	// Checkpoint is nil for a gang that cannot save its state.
 	Checkpoint *Checkpoint `json:"checkpoint,omitempty"`
-	// Warmup gangs open their lanes and succeed without running. Only gangd submits them.
+	// Warmup marks a gang that only opens its lanes, and then succeeds without running. Only gangd submits such gangs.
 	Warmup bool `json:"warmup,omitempty"`
-	// Checks are the UUIDs of the GPUs that a required check runs on. Only gangd submits those.
+	// Checks is set if the gang is a required health check, and holds the UUIDs of the GPUs to check. Only gangd
+	// submits such gangs.
 	Checks []string `json:"checks,omitempty"`
-	// Pinned gangs are never preempted. It is the attribute preemptible = false.
+	// Pinned means that the gang is never preempted. The attribute preemptible = false sets it. It is unrelated to Pins.
 	Pinned bool            `json:"pinned,omitempty"`
 	Reuse  Reuse           `json:"reuse,omitempty"`
 	Params json.RawMessage `json:"params,omitempty"`
-	// Inputs are objects in the blob store, by name, that the runner receives as files.
+	// Inputs are objects in the blob store that the runner receives as files, keyed by input name.
 	Inputs map[string]Artifact `json:"inputs,omitempty"`
-	// Array is in the syntax of ParseArray; empty for a single gang.
+	// Array lists the indexes of an array, in the syntax of ParseArray. It is empty for a single gang.
 	Array string `json:"array,omitempty"`
 	// After lists the gang's dependencies.
 	After []Dependency `json:"after,omitempty"`
@@ -153,7 +157,7 @@ type Spec struct {
 	Video string `json:"video,omitempty"`
 	// DeadlineMillis is when its video expires, in Unix milliseconds, or 0.
 	DeadlineMillis int64 `json:"deadline_ms,omitempty"`
-	// NoProgramRetry fails the gang at the first failure of its own program, whatever InfraRetries is.
+	// NoProgramRetry fails the gang the first time that its program fails, regardless of InfraRetries.
 	NoProgramRetry bool `json:"no_program_retry,omitempty"`
 }
 
@@ -187,13 +191,13 @@ func (s *Spec) Members() int {
 
 // PerNode returns the number of GPUs of each member, given the GPU count of the largest node. That is GPUsPerNode if
 // it is set, and otherwise the largest divisor of GPUs that fits. It is 0 if there is no node.
-func (s *Spec) PerNode(largest int) int {
+func (s *Spec) PerNode(largestNodeGPUs int) int {
 	if s.GPUsPerNode > 0 {
 		return s.GPUsPerNode
 	}
-	for k := min(largest, s.GPUs); k > 0; k-- {
-		if s.GPUs%k == 0 {
-			return k
+	for size := min(largestNodeGPUs, s.GPUs); size > 0; size-- {
+		if s.GPUs%size == 0 {
+			return size
 		}
 	}
 	return 0
@@ -201,19 +205,19 @@ func (s *Spec) PerNode(largest int) int {
 
 // SpeedAt returns the gang's speed at a size, relative to its preferred size. It is 1 for a gang that is not elastic.
 func (s *Spec) SpeedAt(gpus int) float64 {
-	var preferred, at time.Duration
+	var preferredRun, runAtSize time.Duration
 	for _, size := range s.Elastic {
 		if size.GPUs == s.GPUs {
-			preferred = size.Run
+			preferredRun = size.Run
 		}
 		if size.GPUs == gpus {
-			at = size.Run
+			runAtSize = size.Run
 		}
 	}
-	if preferred <= 0 || at <= 0 {
+	if preferredRun <= 0 || runAtSize <= 0 {
 		return 1
 	}
-	return float64(preferred) / float64(at)
+	return float64(preferredRun) / float64(runAtSize)
 }
 
 // SpecKey returns the Consul key of a gang's specification.

@@ -123,7 +123,7 @@ func (s State) Next(to State) (State, error) { return transitions.Next(s, to) }
 // Terminal reports whether the state is final.
 func (s State) Terminal() bool { return s == Succeeded || s == Failed || s == Cancelled }
 
-// Placed reports whether a gang in this state has an attempt. All but a finishing one hold GPUs.
+// Placed reports whether a gang in this state has a current attempt. Such a gang holds GPUs, unless it is Finishing.
 func (s State) Placed() bool {
 	switch s {
 	case Launching, Running, Finishing, Preempting, Recovering, Stopping:

@@ -63,7 +63,7 @@ func checkTransitions[S ~string](t *testing.T, table Table[S], legal map[S]strin
 	}
 }
 
-func TestTerminalStatesHaveNoExits(t *testing.T) {
+func TestTransitions_TerminalStatesHaveNone(t *testing.T) {
 	for _, row := range Transitions() {
 		if got := len(row.To) == 0; got != row.From.Terminal() {
 			t.Errorf("%s: no exits is %t, Terminal() is %t", row.From, got, row.From.Terminal())
@@ -71,30 +71,30 @@ func TestTerminalStatesHaveNoExits(t *testing.T) {
 	}
 }
 
-func TestEveryGangCanEnd(t *testing.T) {
+func TestTransitions_EveryStateCanReachAnEnd(t *testing.T) {
 	for _, row := range Transitions() {
 		if row.From.Terminal() {
 			continue
 		}
 		for _, end := range []State{Succeeded, Failed, Cancelled} {
-			if reach(Transitions(), row.From, end) {
+			if canReach(Transitions(), row.From, end) {
 				continue
 			}
 			if row.From == Stopping && end == Succeeded {
 				continue // a stopping gang can only be cancelled or fail
 			}
-			t.Errorf("%s never comes to %s", row.From, end)
+			t.Errorf("state %s cannot reach %s", row.From, end)
 		}
 	}
 	for _, row := range LaneTransitions() {
-		if row.From != LaneClosed && !reach(LaneTransitions(), row.From, LaneClosed) {
-			t.Errorf("lane %s never comes to closed", row.From)
+		if row.From != LaneClosed && !canReach(LaneTransitions(), row.From, LaneClosed) {
+			t.Errorf("lane state %s cannot reach closed", row.From)
 		}
 	}
 }
 
 // A gang can be stopped permanently at any time, with one transition.
-func TestStoppingIsReachableFromEveryActiveState(t *testing.T) {
+func TestTransitions_EveryActiveStateAllowsStopping(t *testing.T) {
 	for _, row := range Transitions() {
 		_, err := row.From.Next(Stopping)
 		if want := !row.From.Terminal() && row.From != Stopping; (err == nil) != want {
@@ -106,20 +106,20 @@ func TestStoppingIsReachableFromEveryActiveState(t *testing.T) {
 func TestState_Placed(t *testing.T) {
 	for _, s := range []State{Queued, Reserved, Succeeded, Failed, Cancelled} {
 		if s.Placed() {
-			t.Errorf("a gang that is %s holds GPUs", s)
+			t.Errorf("Placed() = true for state %s, want false", s)
 		}
 	}
 	// A gang that leaves the placed states is queued or has ended.
 	for _, row := range Transitions() {
 		for _, to := range row.To {
 			if row.From.Placed() && !to.Placed() && to != Queued && !to.Terminal() {
-				t.Errorf("%s to %s drops the GPUs on the way", row.From, to)
+				t.Errorf("the transition from %s to %s leaves the placed states without queuing or ending the gang", row.From, to)
 			}
 		}
 	}
 }
 
-func reach[S ~string](table Table[S], from, to S) bool {
+func canReach[S ~string](table Table[S], from, to S) bool {
 	seen := []S{from}
 	for i := 0; i < len(seen); i++ {
 		for _, row := range table {

@@ -12,16 +12,16 @@ type StopAction string
 
 // The actions.
 const (
-	StopPause  StopAction = "pause"  // it is requeued and held
-	StopCancel StopAction = "cancel" // it is cancelled
+	StopPause  StopAction = "pause"  // the gang is requeued and held
+	StopCancel StopAction = "cancel" // the gang is cancelled
 )
 
 // StopOptions are the parameters of a pause, or of a cancel with a last save.
 type StopOptions struct {
 	Action StopAction
-	// Force stops the gang even if it does not save. Otherwise it keeps running after Timeout.
+	// Force stops the gang even if it does not save. Without Force, a gang that has not saved within Timeout keeps running.
 	Force bool
-	// Timeout is zero for DefaultStopTimeout.
+	// Timeout limits the wait for the last save. Zero selects DefaultStopTimeout.
 	Timeout time.Duration
 }
 

@@ -16,8 +16,8 @@ type Submission struct {
 	Nonce string `json:"nonce"`
 }
 
-// Canonical encodes a request for its digest. It omits the owner, because a retry may come from another
-// host or token of the same tenant, and secret values, which could be guessed from a stored digest.
+// Canonical encodes a request for computing its digest. It omits the owner, because a retry may come from another
+// host or token of the same tenant. It also omits secret values, because they could be guessed from a stored digest.
 func Canonical(specs []Spec) []byte {
 	specs = slices.Clone(specs)
 	for i := range specs {

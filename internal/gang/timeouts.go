@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// HangTimeouts bound how long a runner may report no progress. Zero selects the default.
+// HangTimeouts limit how long a runner may report no progress. Zero selects the default.
 type HangTimeouts struct {
 	// Start applies until the first few steps are complete.
 	Start time.Duration `json:"start_ns,omitempty"`
@@ -19,11 +19,12 @@ type HangTimeouts struct {
 // of a program with protocol "none".
 const ActivityInterval = 2 * time.Second
 
-// SteadyAfter is how long a run reports its steps promptly, before it slows down to StepReportInterval.
+// SteadyAfter is how long a keeper reports each step of a run promptly. After that, it reports only once per
+// StepReportInterval.
 const SteadyAfter = 30 * time.Second
 
-// StepReportInterval is the least time between a steady lane's reports of steps. A report
-// can be twice that late, so it is well below step_timeout.
+// StepReportInterval returns the minimum time between two step reports of a lane that has run for SteadyAfter. A
+// report can be delayed by twice that time, so the interval is well below step_timeout.
 func (s *Spec) StepReportInterval() time.Duration {
 	const usual = time.Second
 	if s.Timeouts.Step > 0 {
@@ -40,7 +41,7 @@ const (
 	MaxRetain       = 30 * 24 * time.Hour
 )
 
-// StallTimeout is how long a save or restore may go without progress.
+// StallTimeout returns how long a save or restore may make no progress.
 func (s *Spec) StallTimeout() time.Duration {
 	if s.Checkpoint == nil {
 		return DefaultStallTimeout
@@ -51,7 +52,7 @@ func (s *Spec) StallTimeout() time.Duration {
 // defaultMemberZeroWait is long enough for a head process that shuts down its workers before it exits.
 const defaultMemberZeroWait = 30 * time.Second
 
-// MemberZeroWait is how long member 0 has to succeed after another member has failed. It is 0 unless the gang ends with member 0.
+// MemberZeroWait returns how long member 0 has to succeed after another member has failed. It is 0 without EndWithMemberZero.
 func (s *Spec) MemberZeroWait() time.Duration {
 	if !s.EndWithMemberZero {
 		return 0

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// torchrunVariables are the variables with which a keeper describes a rank as torchrun would. NODE_RANK is Lightning's.
+// torchrunVariables are the variables with which a keeper describes a rank as torchrun would. NODE_RANK is included
+// for PyTorch Lightning.
 var torchrunVariables = []string{
 	"RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "GROUP_RANK", "GROUP_WORLD_SIZE", "NODE_RANK",
 	"ROLE_NAME", "ROLE_RANK", "ROLE_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT",
@@ -27,7 +28,7 @@ func (o *Overrides) TorchrunEnviron() []string {
 	return list
 }
 
-// ValidateForRunner refuses the variables from which a program with the runner protocol learns its rank.
+// ValidateForRunner returns an error if Env sets a variable from which a program with the runner protocol learns its rank.
 func (o *Overrides) ValidateForRunner() error {
 	if o == nil {
 		return nil

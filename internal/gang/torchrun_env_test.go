@@ -7,7 +7,7 @@ func TestOverridesValidate_ProtectsGangdsOwnVariables(t *testing.T) {
 		for _, value := range []string{"", "1"} {
 			o := Overrides{Env: map[string]string{name: value}}
 			if o.Validate() == nil {
-				t.Errorf("%s=%s is accepted", name, value)
+				t.Errorf("Validate accepted the reserved variable %s=%s", name, value)
 			}
 		}
 	}

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// gangd assigns tenants' user and group IDs from this range. It lies above the defaults of SSSD and
-// subordinate IDs, and below 2^31 and the range that systemd reserves under it.
+// gangd assigns tenants' user and group IDs from this range. It lies above the default ranges of SSSD and of
+// subordinate IDs. It lies below 2^31, and below the range that systemd reserves just under 2^31.
 const (
 	FirstAssignedID = 2_100_000_000
 	AssignedIDs     = 10_000_000
 )
 
-// A container's users and groups, other than its own, map to a range of SubordinateIDs host IDs. The range
-// at FirstSubordinateID belongs to no tenant.
+// All users and groups in a container, except the one that it runs as, map to a range of host IDs. SubordinateIDs is
+// the size of such a range. The range that starts at FirstSubordinateID belongs to no tenant.
 const (
 	SubordinateIDs     = 65536
 	FirstSubordinateID = 1 << 31

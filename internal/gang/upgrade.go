@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Upgrade converts a stored record of any release to today's form. DecodeRecord and the archive call
-// it, so that no other code meets an old form. It leaves a current record unchanged.
+// Upgrade converts a stored record of any release to the current form. DecodeRecord and the archive call it, so that
+// no other code has to handle an old form. It leaves a current record unchanged.
 func (r *Record) Upgrade() {
 	r.Why = withoutGangIDs(r.Why)
 	for i := range r.Attempts {
@@ -19,15 +19,16 @@ func (r *Record) Upgrade() {
 	}
 }
 
-// UpgradeRetention removes the limit of a day that releases up to 0.5 put on the checkpoints of a gang
-// without a retain. Such a gang is never in the archive.
+// UpgradeRetention removes the one-day limit that releases up to 0.5 put on the checkpoints of a gang that did not
+// set retain. Archived gangs do not need this, because a gang with that limit was never archived.
 func (r *Record) UpgradeRetention(spec *Spec) {
 	if _, limited := spec.CheckpointRetention(); !limited {
 		r.RetainedUntil = 0
 	}
 }
 
-// upgrade converts a stored lane, whose reason can become part of its gang's.
+// upgrade converts a stored lane to the current form. Its reason needs the same treatment as a gang's, because it can
+// become part of one.
 func (l *Lane) upgrade() {
 	l.Why = withoutGangIDs(l.Why)
 }
@@ -36,10 +37,10 @@ func (l *Lane) upgrade() {
 // been cut short by the size limit of a reason.
 var gangInReason = regexp.MustCompile(`(to make room for|are wanted for|runs attempt \d+ of) gang [a-z0-9-]+`)
 
-// withoutGangIDs removes other gangs from a stop reason, because they may be another tenant's.
-// A preemptor is also in Attempt.For, which the API shows only to those who may see it.
+// withoutGangIDs removes the IDs of other gangs from a stop reason, because those gangs may belong to another tenant.
+// The preempting gang remains in Attempt.For, which the API shows only to callers who may see that gang.
 func withoutGangIDs(why string) string {
-	if !strings.Contains(why, " gang ") { // a failover decodes many records
+	if !strings.Contains(why, " gang ") { // fast path, because a failover decodes many records
 		return why
 	}
 	return gangInReason.ReplaceAllString(why, "$1 another gang")

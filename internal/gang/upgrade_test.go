@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func decodeAgain(t *testing.T, r Record) *Record {
+func roundTrip(t *testing.T, r Record) *Record {
 	t.Helper()
 	r.Version = SchemaVersion
 	r.ID = "sea-00000000"
@@ -28,7 +28,7 @@ func TestDecode_RemovesOtherGangsFromReasons(t *testing.T) {
 		{"member 0 on n was lost: its GPUs are wanted for gang theirs-000", "member 0 on n was lost: its GPUs are wanted for another gang"},
 		{"rank 3: cannot read the output of gang draft-00000000", "rank 3: cannot read the output of gang draft-00000000"},
 	} {
-		r := decodeAgain(t, Record{Why: c.stored, Attempts: []Attempt{{N: 1, Why: c.stored, For: "theirs-00000000"}}})
+		r := roundTrip(t, Record{Why: c.stored, Attempts: []Attempt{{N: 1, Why: c.stored, For: "theirs-00000000"}}})
 		if a := r.Attempts[0]; r.Why != c.want || a.Why != c.want || a.For != "theirs-00000000" {
 			t.Errorf("got %q and %+v, want %q", r.Why, a, c.want)
 		}
@@ -42,7 +42,7 @@ func TestDecode_RemovesOtherGangsFromReasons(t *testing.T) {
 
 func TestDecode_CountsTheOmittedMembersOfTheLastAttempt(t *testing.T) {
 	kept := make([]AttemptMember, MaxAttemptMembers)
-	r := decodeAgain(t, Record{
+	r := roundTrip(t, Record{
 		Attempt:  2,
 		Members:  slices.Repeat(Placement{{Node: "n", GPUs: []int{0}}}, MaxAttemptMembers+4),
 		Attempts: []Attempt{{N: 1, Members: kept}, {N: 2, Members: kept}},
@@ -57,7 +57,7 @@ func TestDecode_ReadsGangsOfVersions1To3(t *testing.T) {
 		r := Record{Version: version, ID: "sea-00000000", State: Queued, GPUs: 1}
 		_, err := DecodeRecord(RecordKey(r.ID), Encode(r))
 		if version <= 3 && err != nil || version > 3 && !errors.Is(err, ErrNewerSchema) {
-			t.Errorf("version %d: %v", version, err)
+			t.Errorf("version %d: error = %v, want nil up to version 3 and ErrNewerSchema above", version, err)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 package gang
 
-// UsageKey is what GPU time is attributed to. Model has no version.
+// UsageKey identifies the tenant, tier and model to which GPU time is attributed. Model is a name without a version.
 type UsageKey struct {
 	Tenant string `json:"tenant"`
 	Tier   string `json:"tier"`

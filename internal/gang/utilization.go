@@ -9,11 +9,11 @@ const (
 	MinIdleTimeout = 3 * SampleInterval
 )
 
-// Utilization is GPU time, in milliseconds. Time without samples is in neither field, so the
-// zero value is unknown, not idle.
+// Utilization holds how much GPU time was measured, and how much of it was busy, in milliseconds. Time without
+// samples counts in neither field. The zero value therefore means unknown, not idle.
 type Utilization struct {
 	MeasuredMillis int64 `json:"measured_gpu_ms"`
-	// BusyMillis is the part of it in which a kernel ran.
+	// BusyMillis is the part of MeasuredMillis in which a kernel ran.
 	BusyMillis int64 `json:"busy_gpu_ms"`
 }
 

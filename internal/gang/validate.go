@@ -22,11 +22,13 @@ func (e *FieldError) Error() string { return e.Field + ": " + e.Problem }
 // fieldErrors collects the validation errors of a specification.
 type fieldErrors []error
 
-func (f *fieldErrors) invalid(field, format string, args ...any) {
+// addInvalid records a malformed value.
+func (f *fieldErrors) addInvalid(field, format string, args ...any) {
 	*f = append(*f, &FieldError{Field: field, Problem: fmt.Sprintf(format, args...)})
 }
 
-func (f *fieldErrors) refuse(field, format string, args ...any) {
+// addRefusal records a value that is well-formed, but can never be satisfied.
+func (f *fieldErrors) addRefusal(field, format string, args ...any) {
 	*f = append(*f, &FieldError{Field: field, Problem: fmt.Sprintf(format, args...), Refusal: true})
 }
 
@@ -34,31 +36,31 @@ func (f *fieldErrors) refuse(field, format string, args ...any) {
 func (s *Spec) Validate() error {
 	var f fieldErrors
 	if !validName(s.Name) {
-		f.invalid("name", "%q is not a valid name: use up to %d of a-z, 0-9 and '-', with no leading or trailing '-'", s.Name, MaxNameLen)
+		f.addInvalid("name", "%q is not a valid name: use up to %d of a-z, 0-9 and '-', with no leading or trailing '-'", s.Name, MaxNameLen)
 	}
 	if s.Template == "" {
-		f.invalid("template", "is required: set it to the parameterized Nomad job that runs each member")
+		f.addInvalid("template", "is required: set it to the parameterized Nomad job that runs each member")
 	}
 	f.checkLabel("template", s.Template)
 	switch {
 	case s.GPUs < 1:
-		f.invalid("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
+		f.addInvalid("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
 	case s.GPUs > MaxGPUs:
-		f.refuse("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
+		f.addRefusal("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
 	}
 	if s.InfraRetries < 0 || s.InfraRetries > MaxRetries {
-		f.invalid("infra_retries", "%d is not between 0 and %d", s.InfraRetries, MaxRetries)
+		f.addInvalid("infra_retries", "%d is not between 0 and %d", s.InfraRetries, MaxRetries)
 	}
 	s.validateDemand(&f)
 	switch s.Reuse {
 	case "", ReuseAny, ReuseTenant, ReuseNever:
 	default:
-		f.invalid("reuse", "%q must be one of \"any\", \"tenant\", \"never\"", s.Reuse)
+		f.addInvalid("reuse", "%q must be one of \"any\", \"tenant\", \"never\"", s.Reuse)
 	}
 	if len(s.Params) > MaxParamsSize {
-		f.invalid("params", "%d bytes of JSON exceed the limit of %d: put large input in the blob store", len(s.Params), MaxParamsSize)
+		f.addInvalid("params", "%d bytes of JSON exceed the limit of %d: put large input in the blob store", len(s.Params), MaxParamsSize)
 	} else if len(s.Params) > 0 && !isObject(s.Params) {
-		f.invalid("params", "must be a JSON object")
+		f.addInvalid("params", "must be a JSON object")
 	}
 	s.validateArray(&f)
 	s.validateNodes(&f)
@@ -75,10 +77,10 @@ func (s *Spec) Validate() error {
 func (s *Spec) ValidateDemand() error {
 	var f fieldErrors
 	if s.GPUs < 1 {
-		f.invalid("gpus", "%d is less than 1", s.GPUs)
+		f.addInvalid("gpus", "%d is less than 1", s.GPUs)
 	}
 	if s.InfraRetries < 0 {
-		f.invalid("infra_retries", "%d is negative", s.InfraRetries)
+		f.addInvalid("infra_retries", "%d is negative", s.InfraRetries)
 	}
 	s.validateDemand(&f)
 	return errors.Join(f...)
@@ -88,18 +90,18 @@ func (s *Spec) validateDemand(f *fieldErrors) {
 	f.checkLabel("tenant", s.Tenant)
 	f.checkLabel("tier", s.Tier)
 	f.checkLabel("model", ModelName(s.Model))
-	if s.GPUsPerNode > 0 && s.Topology.Segment > 0 && s.divides(s.GPUs) && s.Members()%s.Topology.Segment != 0 {
-		f.refuse("segment", "%d nodes do not divide the %d members", s.Topology.Segment, s.Members())
+	if s.GPUsPerNode > 0 && s.Topology.Segment > 0 && s.dividesIntoMembers(s.GPUs) && s.Members()%s.Topology.Segment != 0 {
+		f.addRefusal("segment", "%d nodes do not divide the %d members", s.Topology.Segment, s.Members())
 	}
 	s.validateNumbers(f)
 	for _, d := range s.durations() {
 		if d.value > MaxDuration {
-			f.refuse(d.field, "%s exceeds %d days", d.value, MaxDuration/(24*time.Hour))
+			f.addRefusal(d.field, "%s exceeds %d days", d.value, MaxDuration/(24*time.Hour))
 		}
 	}
 	for _, size := range s.Elastic {
 		if size.Run > MaxDuration {
-			f.refuse("elastic", "the run time on %d GPUs is %s, which exceeds %d days", size.GPUs, size.Run, MaxDuration/(24*time.Hour))
+			f.addRefusal("elastic", "the run time on %d GPUs is %s, which exceeds %d days", size.GPUs, size.Run, MaxDuration/(24*time.Hour))
 		}
 	}
 }
@@ -119,12 +121,12 @@ func (s *Spec) validateNumbers(f *fieldErrors) {
 		value int
 	}{{"gpu_memory", s.GPUMemoryMiB}, {"segment", s.Topology.Segment}, {"cpu", s.MemberNeed.CPUMHz}, {"cores", s.MemberNeed.Cores}, {"memory", s.MemberNeed.MemoryMiB}} {
 		if number.value < 0 {
-			f.invalid(number.field, "is negative")
+			f.addInvalid(number.field, "is negative")
 		}
 	}
 	for _, d := range s.durations() {
 		if d.value < 0 {
-			f.invalid(d.field, "%s is negative", d.value)
+			f.addInvalid(d.field, "%s is negative", d.value)
 		}
 	}
 }
@@ -133,33 +135,35 @@ func (s *Spec) validateNumbers(f *fieldErrors) {
 func (s *Spec) validateShape(f *fieldErrors) {
 	switch {
 	case s.GPUsPerNode < 0:
-		f.invalid("gpus_per_node", "%d is negative", s.GPUsPerNode)
+		f.addInvalid("gpus_per_node", "%d is negative", s.GPUsPerNode)
 		return
-	case !s.divides(s.GPUs):
-		f.refuse("gpus", "%d is not a multiple of gpus_per_node = %d", s.GPUs, s.GPUsPerNode)
+	case !s.dividesIntoMembers(s.GPUs):
+		f.addRefusal("gpus", "%d is not a multiple of gpus_per_node = %d", s.GPUs, s.GPUsPerNode)
 	}
 	if len(s.Elastic) > MaxSizes {
-		f.invalid("elastic", "has %d sizes; the limit is %d", len(s.Elastic), MaxSizes)
+		f.addInvalid("elastic", "has %d sizes; the limit is %d", len(s.Elastic), MaxSizes)
 		return
 	}
-	preferred := len(s.Elastic) == 0
+	hasPreferred := len(s.Elastic) == 0
 	for i, size := range s.Elastic {
-		preferred = preferred || size.GPUs == s.GPUs
+		hasPreferred = hasPreferred || size.GPUs == s.GPUs
 		switch {
 		case size.GPUs < 1 || i > 0 && size.GPUs <= s.Elastic[i-1].GPUs:
-			f.invalid("elastic", "sizes must be positive and in ascending order")
+			f.addInvalid("elastic", "sizes must be positive and in ascending order")
 		case size.Run <= 0:
-			f.invalid("elastic", "the run time on %d GPUs is %s, but must be more than 0s", size.GPUs, size.Run)
-		case size.GPUs > s.GPUsPerNode && !s.divides(size.GPUs):
-			f.refuse("elastic", "%d is not a multiple of gpus_per_node = %d", size.GPUs, s.GPUsPerNode)
+			f.addInvalid("elastic", "the run time on %d GPUs is %s, but must be more than 0s", size.GPUs, size.Run)
+		case size.GPUs > s.GPUsPerNode && !s.dividesIntoMembers(size.GPUs):
+			f.addRefusal("elastic", "%d is not a multiple of gpus_per_node = %d", size.GPUs, s.GPUsPerNode)
 		}
 	}
-	if !preferred {
-		f.invalid("elastic", "must include the preferred size, gpus = %d", s.GPUs)
+	if !hasPreferred {
+		f.addInvalid("elastic", "must include the preferred size, gpus = %d", s.GPUs)
 	}
 }
 
-func (s *Spec) divides(gpus int) bool { return s.GPUsPerNode == 0 || gpus%s.GPUsPerNode == 0 }
+func (s *Spec) dividesIntoMembers(gpus int) bool {
+	return s.GPUsPerNode == 0 || gpus%s.GPUsPerNode == 0
+}
 
 type namedDuration struct {
 	field string
@@ -182,22 +186,22 @@ var (
 
 // CheckInputs returns a FieldError for the first input that cannot be passed to a runner as a file.
 func CheckInputs(inputs map[string]Artifact) error {
-	bad := func(format string, args ...any) error {
+	inputError := func(format string, args ...any) error {
 		return &FieldError{Field: "inputs", Problem: fmt.Sprintf(format, args...)}
 	}
 	if len(inputs) > MaxInputs {
-		return bad("%d entries exceed the limit of %d", len(inputs), MaxInputs)
+		return inputError("%d entries exceed the limit of %d", len(inputs), MaxInputs)
 	}
 	for _, name := range slices.Sorted(maps.Keys(inputs)) {
 		a := inputs[name]
 		key := inputKeyRule.FindStringSubmatch(a.Key)
 		switch {
 		case !inputRule.MatchString(name):
-			return bad("%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", name)
+			return inputError("%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", name)
 		case key == nil || key[2] != a.SHA256:
-			return bad("%s: %q is not a valid key for an object with SHA-256 %q", name, a.Key, a.SHA256)
+			return inputError("%s: %q is not a valid key for an object with SHA-256 %q", name, a.Key, a.SHA256)
 		case a.Bytes < 0 || a.Bytes > MaxInputBytes:
-			return bad("%s: has %d bytes; the limit is %d", name, a.Bytes, MaxInputBytes)
+			return inputError("%s: has %d bytes; the limit is %d", name, a.Bytes, MaxInputBytes)
 		}
 	}
 	return nil
@@ -207,13 +211,13 @@ var nameRule = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
 
 func validName(name string) bool { return len(name) <= MaxNameLen && nameRule.MatchString(name) }
 
-// labelRule has no length limit, because a compiled counted repetition takes a kilobyte per character, at the start
-// of every command and keeper. IsLabel checks the length.
+// labelRule matches the characters of a label, and IsLabel checks the length. A length limit in the pattern would
+// cost a kilobyte of memory per character, at the start of every command and keeper.
 var labelRule = regexp.MustCompile(`^[A-Za-z0-9._/-]+$`)
 
 func (f *fieldErrors) checkLabel(field, value string) {
 	if value != "" && !IsLabel(value) {
-		f.invalid(field, "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
+		f.addInvalid(field, "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
 	}
 }
 
@@ -231,7 +235,7 @@ func isObject(raw json.RawMessage) bool {
 func (s *Spec) ValidateStored() error {
 	var f fieldErrors
 	if s.GPUs < 1 {
-		f.invalid("gpus", "%d is less than 1", s.GPUs)
+		f.addInvalid("gpus", "%d is less than 1", s.GPUs)
 	}
 	s.validateNumbers(&f)
 	return errors.Join(f...)

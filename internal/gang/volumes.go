@@ -10,8 +10,8 @@ import (
 
 const (
 	maxVolumes = 16
-	// volumesDir is where a lane has the gang's volumes. The driver mounts them as root, and creates the mount points
-	// on the host, so the tenant must not control these paths.
+	// volumesDir is the directory under which a lane mounts the gang's volumes. The tenant must not control these
+	// paths, because the driver mounts the volumes as root, and creates the mount points on the host.
 	volumesDir = "/run/gangd-volumes/"
 	// writableSuffix marks an entry of allow_volumes that gangs may write to.
 	writableSuffix = ":rw"
@@ -66,7 +66,7 @@ func IsVolumeGrant(text string) bool {
 
 func (o *Overrides) validateVolumes(f *fieldErrors) {
 	if len(o.Volumes) > maxVolumes {
-		f.invalid(OverrideVolumes, "%d volumes exceed the limit of %d", len(o.Volumes), maxVolumes)
+		f.addInvalid(OverrideVolumes, "%d volumes exceed the limit of %d", len(o.Volumes), maxVolumes)
 		return
 	}
 	used := make(map[string]bool)
@@ -76,22 +76,22 @@ func (o *Overrides) validateVolumes(f *fieldErrors) {
 		escapes := strings.HasPrefix(clean, "../") && !strings.HasPrefix(clean, "../alloc/")
 		switch access, attachment := o.VolumeModes(v.Source); {
 		case !isVolumeName(v.Source):
-			f.invalid(OverrideVolumes, "source %q must be the name of a Nomad host volume, not a path", v.Source)
+			f.addInvalid(OverrideVolumes, "source %q must be the name of a Nomad host volume, not a path", v.Source)
 		case v.AccessMode != access || v.AttachmentMode != attachment:
-			f.invalid(OverrideVolumes, "all mounts of %s must have the same access_mode and attachment_mode", v.Source)
+			f.addInvalid(OverrideVolumes, "all mounts of %s must have the same access_mode and attachment_mode", v.Source)
 		case access != "" && !slices.Contains(accessModes, access):
-			f.invalid(OverrideVolumes, "access_mode %.80q must be one of %q", access, accessModes)
+			f.addInvalid(OverrideVolumes, "access_mode %.80q must be one of %q", access, accessModes)
 		case attachment != "" && !slices.Contains(attachmentModes, attachment):
-			f.invalid(OverrideVolumes, "attachment_mode %.80q must be one of %q", attachment, attachmentModes)
+			f.addInvalid(OverrideVolumes, "attachment_mode %.80q must be one of %q", attachment, attachmentModes)
 		case access == AccessReader && !v.ReadOnly:
-			f.invalid(OverrideVolumes, "access_mode %q requires read_only = true", access)
+			f.addInvalid(OverrideVolumes, "access_mode %q requires read_only = true", access)
 		case !v.hasDestination():
 		case escapes || len(v.Destination) > maxPathBytes || !filePath.MatchString(destination[1:]):
-			f.invalid(OverrideVolumes, "destination %q must be a path below / or the task directory, of at most %d letters, digits, spaces and ._+=,@-", v.Destination, maxPathBytes)
+			f.addInvalid(OverrideVolumes, "destination %q must be a path below / or the task directory, of at most %d letters, digits, spaces and ._+=,@-", v.Destination, maxPathBytes)
 		case kernelDirs.MatchString(destination):
-			f.invalid(OverrideVolumes, "destination %q is reserved for the kernel and gangd; choose another", v.Destination)
+			f.addInvalid(OverrideVolumes, "destination %q is reserved for the kernel and gangd; choose another", v.Destination)
 		case used[destination]:
-			f.invalid(OverrideVolumes, "two volumes have the destination %q", destination)
+			f.addInvalid(OverrideVolumes, "two volumes have the destination %q", destination)
 		}
 		used[destination] = true
 	}
@@ -116,7 +116,7 @@ func (o *Overrides) HasExclusiveVolume() bool {
 func (p *OverridePolicy) CheckVolumes(o *Overrides) error {
 	for _, v := range o.Requirements().Volumes {
 		grant := v.Name
-		if access, _ := o.VolumeModes(v.Name); !v.ReadOnly || access == AccessSingleWriter { // that mode locks others out
+		if access, _ := o.VolumeModes(v.Name); !v.ReadOnly || access == AccessSingleWriter { // this mode locks other gangs out, so it needs write permission
 			grant += writableSuffix
 		}
 		switch {
@@ -130,7 +130,8 @@ func (p *OverridePolicy) CheckVolumes(o *Overrides) error {
 	return nil
 }
 
-// Destinations returns the volumes that have a destination of their own, with clean paths and parents first.
+// Destinations returns the volumes that have a destination other than VolumePath. Their paths are cleaned, and parent
+// directories come first.
 func (o *Overrides) Destinations() (volumes []Volume) {
 	for _, v := range o.Volumes {
 		if v.hasDestination() {

@@ -13,10 +13,11 @@ func (s *Spec) SharesLanes() bool {
 	return s.Overrides == nil && (s.Reuse == "" || s.Reuse == ReuseAny)
 }
 
-// LaneGPUs is the width of the gang's lanes, or all its GPUs if that is not resolved yet.
+// LaneGPUs returns the number of GPUs in each of the gang's lanes. If the member size is not resolved yet, it returns
+// the gang's total.
 func (s *Spec) LaneGPUs() int { return cmp.Or(s.GPUsPerNode, s.GPUs) }
 
-// LanesPerLoad is the number of lanes that hold one copy of the gang's model.
+// LanesPerLoad returns the number of lanes that together hold one copy of the gang's model.
 func (s *Spec) LanesPerLoad() int {
 	if s.LoadTogether {
 		return s.GPUs / s.LaneGPUs()
@@ -36,7 +37,7 @@ func (s *Spec) WarmupSpec() Spec {
 		warmup.LoadTogether = true
 		warmup.Topology = s.Topology
 	}
-	if s.Checkpoint != nil { // it never saves, but spot nodes require one
+	if s.Checkpoint != nil { // a warm-up never saves, but only gangs with a checkpoint block may use spot nodes
 		warmup.Checkpoint = &Checkpoint{Retain: new(time.Duration)}
 	}
 	return warmup

@@ -23,7 +23,7 @@ type Window struct {
 	Names []string `json:"names,omitempty"`
 }
 
-// MaxWindowNodes limits Window.Nodes. A larger window must name a domain.
+// MaxWindowNodes limits the length of Window.Nodes. A larger window must name a domain.
 const MaxWindowNodes = 1000
 
 // Validate returns a *RefusedError if the window is invalid.
@@ -34,7 +34,7 @@ func (w *Window) Validate() error {
 	case w.From <= 0:
 		return RefuseField("from_ms", "the start is required, in Unix milliseconds")
 	case w.Until <= w.From:
-		return RefuseField("until_ms", "the end, %s, must be after the start, %s", windowTime(w.Until), windowTime(w.From))
+		return RefuseField("until_ms", "the end, %s, must be after the start, %s", formatWindowTime(w.Until), formatWindowTime(w.From))
 	case (w.Level == "") != (w.Domain == ""):
 		return RefuseField("domain", "a domain requires both a level and a name")
 	case w.Level != "" && len(w.Nodes) > 0:
@@ -45,7 +45,9 @@ func (w *Window) Validate() error {
 	return nil
 }
 
-func windowTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }
+func formatWindowTime(ms int64) string {
+	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC")
+}
 
 // WindowKey returns the Consul key of a window.
 func WindowKey(name string) string { return "maintenance/" + name }

@@ -9,20 +9,22 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Attribute is one row of the table.
+// Attribute describes one attribute of a gang: its name, type, decoder and documentation.
 type Attribute struct {
 	Name     string
 	Form     Form
 	Required bool
-	// Scenario is true if the gangs of scenarios have the attribute too.
+	// Scenario is true if the gangs in the simulator's scenario files have the attribute too.
 	Scenario bool
-	// Set is nil for a block.
+	// Set decodes a value and stores it in the draft. It is nil for a block.
 	Set decode.Setter
 	// Block enables a nested block in the draft, and returns its attributes.
 	Block func() []Attribute
-	// NoMeta and NoHandle say why a meta key or a handle cannot set the attribute, and what to do instead.
+	// NoMeta is set if a job's gangd_* meta key cannot set the attribute, and NoHandle if a handle cannot. Each text
+	// gives the reason, and says what to do instead.
 	NoMeta, NoHandle string
-	// Default and Doc are Markdown for the reference. A Default that is an HCL literal is tested against the reader.
+	// Default and Doc are Markdown for the reference manual. If Default is an HCL literal, a test checks that the
+	// decoder has that default.
 	Default, Doc string
 }
 
@@ -39,7 +41,8 @@ const (
 	Object // any other object, or a block
 )
 
-// ByName returns the table for readers that only translate attributes. Its setters write to a discarded draft.
+// ByName returns all attributes, keyed by name. It is for callers that only translate attributes from another format,
+// because the setters write to a draft that is discarded.
 func ByName() map[string]Attribute {
 	d := Draft{Spec: new(gang.Spec)}
 	table := make(map[string]Attribute)
@@ -49,7 +52,7 @@ func ByName() map[string]Attribute {
 	return table
 }
 
-// Parse converts a string to the value that a JSON gang file would have. Nil leaves the attribute unset.
+// Parse converts a string to the value that a JSON gang file would have. A nil value means that the attribute stays unset.
 func (f Form) Parse(text string) (value any, err error) {
 	switch f {
 	case Integer:

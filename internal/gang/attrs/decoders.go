@@ -22,30 +22,30 @@ var (
 	arrayRange  = decode.Expect(decode.NonEmpty, `must be a range of indexes in quotes, such as "0-99", or "0-99%10" to run 10 at a time`)
 	hangTimeout = boundedDuration(time.Second, gang.MaxDuration)
 	negated     = decode.Then(decode.Bool, func(b bool) (bool, error) { return !b, nil })
-	// memberMemory never returns 0, which would mean that the attribute is not set.
+	// memberMemory decodes a size in MiB. It never returns 0, which would mean that the attribute is not set.
 	memberMemory = decode.Then(decode.MiB(MaxMemberMiB), func(mib int) (int, error) { return max(mib, 1), nil })
 	gpuCount     = regexp.MustCompile(`^[1-9][0-9]{0,6}$`)
 )
 
-// arguments never returns nil, which would keep the template's arguments.
+// arguments decodes the attribute args. It never returns nil, because nil would keep the template's arguments.
 func arguments(v any) ([]string, error) {
 	args, err := decode.Expect(decode.List(decode.Scalar, ""), `must be a list of strings, such as ["train.py", "--epochs", "3"]`)(v)
 	return append([]string{}, args...), err
 }
 
-func boundedDuration(least, most time.Duration) decode.Func[time.Duration] {
+func boundedDuration(minimum, maximum time.Duration) decode.Func[time.Duration] {
 	return decode.Check(decode.Duration, func(d time.Duration) error {
 		switch {
-		case d < least:
-			return fmt.Errorf("must be at least %s", least)
-		case d > most:
-			return fmt.Errorf("must be at most %s", most)
+		case d < minimum:
+			return fmt.Errorf("must be at least %s", minimum)
+		case d > maximum:
+			return fmt.Errorf("must be at most %s", maximum)
 		}
 		return nil
 	})
 }
 
-// IdleTimeout also accepts 0s, with which a tenant block lifts the limit of tenant_defaults.
+// IdleTimeout decodes idle_timeout. It also accepts 0s, with which a tenant block lifts the limit of tenant_defaults.
 var IdleTimeout = decode.Check(decode.Duration, func(d time.Duration) error {
 	if d != 0 && d < gang.MinIdleTimeout {
 		return fmt.Errorf("must be at least %s", gang.MinIdleTimeout)

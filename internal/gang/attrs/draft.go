@@ -82,7 +82,8 @@ func (d *Draft) setInclude(v any) error {
 	return nil
 }
 
-func (d *Draft) addDependencies(anyOutcome bool) decode.Setter {
+// dependencySetter returns the setter of the attribute after or, with anyOutcome, of after_any.
+func (d *Draft) dependencySetter(anyOutcome bool) decode.Setter {
 	return func(v any) error {
 		references, err := decode.Expect(decode.Texts, `must be a list of gang names or IDs, such as ["draft"]`)(v)
 		for _, reference := range references {

@@ -18,8 +18,9 @@ import (
 
 var upload = "sha256:" + strings.Repeat("0", 64)
 
-// samples has a value for each attribute, as JSON and as a meta key, and the part of the stored
-// specification that it must produce. Without a meta value, the key must be refused.
+// samples has an entry for each attribute. value is its JSON value, and meta is the same value as a meta key has it.
+// stored is the part of the stored specification that both must produce. If meta is empty, the meta key must be
+// refused.
 var samples = map[string]struct{ value, meta, stored string }{
 	"retry_program":     {`false`, "false", `"no_program_retry":true`},
 	"expand_variables":  {`false`, "", `"literal":true`},
@@ -103,7 +104,7 @@ func TestTable_EveryReaderAgrees(t *testing.T) {
 		}
 	}
 	if len(table) != len(samples) {
-		t.Errorf("%d attributes have %d samples", len(table), len(samples))
+		t.Errorf("there are %d attributes and %d samples, want one sample for each", len(table), len(samples))
 	}
 	for path, a := range table {
 		t.Run(path, func(t *testing.T) { checkReaders(t, path, a) })
@@ -181,8 +182,9 @@ func TestPairs_InvalidOrEmptyInJobs(t *testing.T) {
 	}
 }
 
-// outcome returns the stored specification and the image's credentials, or the error without the source that it quotes.
-func outcome(specs []gang.Spec, err error) string {
+// describeResult returns the stored specification and the image's credentials as JSON. After an error, it returns the
+// error's text without the quoted source.
+func describeResult(specs []gang.Spec, err error) string {
 	if err != nil {
 		return fmt.Sprint(config.FieldErrors(err))
 	}
@@ -194,14 +196,14 @@ func minimalGang(name string, value any) map[string]any {
 }
 
 func fromJSON(name string, value any) string {
-	return outcome(config.ParseGangsJSON("test", gang.Encode(minimalGang(name, value))))
+	return describeResult(config.ParseGangsJSON("test", gang.Encode(minimalGang(name, value))))
 }
 
 func fromHCL(name string, value any) string {
 	body := minimalGang(name, value)
 	header := fmt.Sprintf("gang %q", body["name"])
 	delete(body, "name")
-	return outcome(config.ParseGangs("test", []byte(hclBlock(header, body))))
+	return describeResult(config.ParseGangs("test", []byte(hclBlock(header, body))))
 }
 
 func hclBlock(header string, body map[string]any) string {
@@ -210,14 +212,14 @@ func hclBlock(header string, body map[string]any) string {
 		if attrs.ByName()[name].Block != nil {
 			text += hclBlock(name, value.(map[string]any))
 		} else {
-			text += name + " = " + escaped(value) + "\n"
+			text += name + " = " + escapedJSON(value) + "\n"
 		}
 	}
 	return text + "}\n"
 }
 
-// escaped returns JSON in which neither HCL nor a handle interpolates a constraint's attribute.
-func escaped(value any) string {
+// escapedJSON returns JSON in which neither HCL nor a handle interpolates a constraint's attribute.
+func escapedJSON(value any) string {
 	return strings.ReplaceAll(string(gang.Encode(value)), "${meta.", "$${meta.")
 }
 
@@ -231,12 +233,12 @@ func fromMeta(name, text string) string {
 	if err != nil {
 		return err.Error()
 	}
-	return outcome(config.ParseGangsJSON("test", g.File))
+	return describeResult(config.ParseGangsJSON("test", g.File))
 }
 
 func fromHandle(name string, value any, meta string) string {
 	task := handle.Definition{Driver: "gang", Meta: map[string]string{"v": meta}}
-	if err := json.Unmarshal([]byte(escaped(minimalGang(name, value))), &task.Config); err != nil {
+	if err := json.Unmarshal([]byte(escapedJSON(minimalGang(name, value))), &task.Config); err != nil {
 		return err.Error()
 	}
 	if name != "name" {
@@ -246,5 +248,5 @@ func fromHandle(name string, value any, meta string) string {
 	if err != nil {
 		return err.Error()
 	}
-	return outcome(config.ParseGangsJSON("test", request))
+	return describeResult(config.ParseGangsJSON("test", request))
 }

@@ -11,26 +11,27 @@ import (
 const InfraRetries = "infra_retries"
 
 const (
-	inConfig    = "the job sets it: use the task's config"
-	inResources = "the job sets it: use the task's resources"
-	inCounts    = "the job sets it: use the counts of the group and its device"
+	useTaskConfig           = "the job sets it: use the task's config"
+	useTaskResources        = "the job sets it: use the task's resources"
+	useGroupAndDeviceCounts = "the job sets it: use the counts of the group and its device"
 )
 
-// Name is an attribute in JSON, but the block's label in HCL, so Attributes omits it.
+// Name returns the attribute for the gang's name. Attributes omits it, because it is an attribute only in JSON. In
+// HCL, it is the block's label.
 func (d *Draft) Name() Attribute {
 	return Attribute{Name: "name", Required: true, Set: decode.Into(&d.Spec.Name, decode.Text),
 		NoMeta: "the gang is named after the job: rename that", NoHandle: "the gang is named after the job"}
 }
 
-// Attributes returns the table, bound to d. Attributes are decoded, and listed in errors, in this order.
+// Attributes returns all attributes, with setters that write to d. Attributes are decoded, and listed in errors, in this order.
 func (d *Draft) Attributes() []Attribute {
 	s := d.Spec
 	o := &d.overrides
 	return []Attribute{
-		{Name: gang.OverrideCommand, Set: decode.Into(&o.Command, decode.NonEmpty), Default: "the template's", NoMeta: inConfig,
+		{Name: gang.OverrideCommand, Set: decode.Into(&o.Command, decode.NonEmpty), Default: "the template's", NoMeta: useTaskConfig,
 			Doc: "Replaces the template's command and arguments. It is a name in `PATH`, an absolute path, or an uploaded file such as " +
 				"`./run.sh`, of up to 255 bytes; no shell is involved. Override: `command`."},
-		{Name: gang.OverrideArgs, Form: List, Set: decode.Into(&o.Args, arguments), Default: "the template's", NoMeta: inConfig,
+		{Name: gang.OverrideArgs, Form: List, Set: decode.Into(&o.Args, arguments), Default: "the template's", NoMeta: useTaskConfig,
 			Doc: "Replaces the template's arguments, with up to 16 KiB. With `protocol = \"none\"`, they can refer to [run " +
 				"variables](template.md#environment-variables), as in `$${MASTER_PORT}`. Override: `args`."},
 		{Name: gang.OverrideEnv, Form: Object, Set: decode.Into(&o.Env, decode.Map(decode.Scalar, `{ NCCL_DEBUG = "INFO" }`)),
@@ -64,14 +65,14 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "Files and directories of the `project`, relative to it, to upload even if git ignores them. An untracked " +
 				"[credential](jobs.md#credentials) is uploaded only if it is listed here. Only the CLI reads this attribute."},
 		{Name: gang.FieldWorkDir, Set: decode.Into(&o.WorkDir, decode.NonEmpty),
-			Default: "the `project`, the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`", NoMeta: inConfig,
+			Default: "the `project`, the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`", NoMeta: useTaskConfig,
 			Doc: "The ranks' working directory, absolute or relative to the `project` or else the task's directory, of up to 1 KiB. It cannot be set if the " +
 				"template has a `launcher`. Override: `command`."},
 		{Name: gang.FieldJobspec, Form: Object,
 			Set:    decode.Into(&o.Jobspec, decode.Struct[*gang.Jobspec]("that `gangd submit` derives from a Nomad job")),
 			NoMeta: "gangd derives it from the job: remove it",
 			Doc:    "`gangd submit` derives this from a [Nomad job](#nomad-jobs). Do not write it yourself."},
-		{Name: gang.OverrideImage, Set: decode.Into(&o.Image, decode.NonEmpty), Default: "the template's", NoMeta: inConfig,
+		{Name: gang.OverrideImage, Set: decode.Into(&o.Image, decode.NonEmpty), Default: "the template's", NoMeta: useTaskConfig,
 			Doc: "A [container image](../guides/models.md#container-images) for the ranks, from a registry in the tenant's " +
 				"`image_registries`. `command` then replaces its `ENTRYPOINT` and `CMD`, and `args` replaces its `CMD`. Override: " +
 				"`image`."},
@@ -82,14 +83,14 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "The [credentials](../guides/models.md#private-registries) for the image's registry, as `{ username = \"ci\", password = var.password }`. They are used for the " +
 				"submission, and never stored. Override: `image`."},
 		{Name: gang.OverrideCPU, Form: Integer, Set: decode.Into(&o.Resources.CPUMHz, decode.Between(decode.Int, 1, decode.MaxCount)),
-			Default: "the template's", NoMeta: inResources,
+			Default: "the template's", NoMeta: useTaskResources,
 			Doc: "The CPU of each member, in MHz. It replaces both `cpu` and `cores` of the template. Override: `cpu`."},
 		{Name: "cores", Form: Integer, Set: decode.Into(&o.Resources.Cores, decode.Between(decode.Int, 1, decode.MaxCount)),
-			Default: "the template's", NoMeta: inResources,
+			Default: "the template's", NoMeta: useTaskResources,
 			Doc: "The number of CPU cores reserved for each member. It replaces both `cpu` and `cores` of the template. Override: `cpu`."},
-		{Name: gang.OverrideMemory, Set: decode.Into(&o.Resources.MemoryMiB, memberMemory), Default: "the template's", NoMeta: inResources,
+		{Name: gang.OverrideMemory, Set: decode.Into(&o.Resources.MemoryMiB, memberMemory), Default: "the template's", NoMeta: useTaskResources,
 			Doc: "The memory of each member. It replaces both `memory` and `memory_max` of the template. Override: `memory`."},
-		{Name: "memory_max", Set: decode.Into(&o.MemoryMaxMiB, memberMemory), NoMeta: inResources,
+		{Name: "memory_max", Set: decode.Into(&o.MemoryMaxMiB, memberMemory), NoMeta: useTaskResources,
 			Doc: "The hard memory limit of each member, if Nomad's memory oversubscription is enabled. Override: `memory`."},
 		{Name: gang.OverrideProcesses, Set: decode.Into(&o.Processes, decode.OneOf("gpu", "node")), Default: "the template's",
 			Doc: "Runs the command once per GPU, or once per member. The template needs `protocol = \"none\"`. Override: `processes`."},
@@ -120,10 +121,10 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "Runs one gang for each of up to 1,024 indexes, in the syntax of Slurm's `--array`: `0-99`, `1,3,5`, or `0-30:5` for " +
 				"every fifth. A suffix such as `%10` runs at most 10 elements at once, lowest index first. In `params`, " +
 				"`$${GANGD_ARRAY_INDEX}` is replaced in every string, and becomes a number if it stands alone."},
-		{Name: "after", Form: List, Set: d.addDependencies(false),
+		{Name: "after", Form: List, Set: d.dependencySetter(false),
 			Doc: "The [gangs](#dependencies) that must succeed before this one starts. If one fails or is cancelled, this gang ends in " +
 				"the same way."},
-		{Name: "after_any", Form: List, Set: d.addDependencies(true),
+		{Name: "after_any", Form: List, Set: d.dependencySetter(true),
 			Doc: "The [gangs](#dependencies) that must end, in any state, before this one starts."},
 		{Name: "inputs", Form: Pairs, Set: d.addInputs,
 			Doc: "Like `after`, but by name, such as `{ video = \"draft\" }`. Each gang's output is downloaded to `$GANGD_INPUT_DIR/NAME` " +
@@ -156,10 +157,10 @@ func (d *Draft) Attributes() []Attribute {
 				"`30s`, and cannot exceed the limit of the tier or tenant. Keep it longer than `step_timeout`, or a hung gang fails " +
 				"instead of being retried."},
 
-		{Name: "gpus", Form: Integer, Required: true, Scenario: true, Set: decode.Into(&s.GPUs, decode.Int), NoMeta: inCounts,
+		{Name: "gpus", Form: Integer, Required: true, Scenario: true, Set: decode.Into(&s.GPUs, decode.Int), NoMeta: useGroupAndDeviceCounts,
 			Doc: "The total number of GPUs. A submitted gang has 1 to 1,024."},
 		{Name: "gpus_per_node", Form: Integer, Scenario: true, Set: decode.Into(&s.GPUsPerNode, decode.Int),
-			Default: "the largest divisor of `gpus` that fits a node", NoMeta: inCounts,
+			Default: "the largest divisor of `gpus` that fits a node", NoMeta: useGroupAndDeviceCounts,
 			Doc: "The number of GPUs of each member. It must divide `gpus`."},
 		{Name: gang.FieldMembersPerNode, Form: Integer, Set: decode.Into(&s.MembersPerNode, decode.Between(decode.Int, 1, gang.MaxGPUs)),
 			Default: "1, or more for a Nomad job with too few nodes",
@@ -248,7 +249,7 @@ func (d *Draft) checkpoint() []Attribute {
 	}...)
 }
 
-// CheckpointTiming is the part of the checkpoint block that is shared with video models.
+// CheckpointTiming returns the attributes of the checkpoint block that a video model has too.
 func CheckpointTiming(c *gang.Checkpoint) []Attribute {
 	return []Attribute{
 		{Name: "every", Set: decode.Into(&c.Every, decode.Duration), Default: "as often as is cheap, or so that signals cost 2% of the time",
@@ -264,14 +265,14 @@ func CheckpointTiming(c *gang.Checkpoint) []Attribute {
 	}
 }
 
-// StartTimeout is shared with video models.
+// StartTimeout returns the attribute start_timeout, which both gangs and video models have.
 func StartTimeout(into *time.Duration) Attribute {
 	return Attribute{Name: "start_timeout", Set: decode.Into(into, hangTimeout), Default: "15 minutes, or `step_timeout` if that is longer",
 		Doc: "How long a runner may report no progress until it has completed four steps. With `protocol = \"none\"` it has no " +
 			"default, and exempts the beginning of each attempt from `step_timeout`."}
 }
 
-// StepTimeout is shared with video models.
+// StepTimeout returns the attribute step_timeout, which both gangs and video models have.
 func StepTimeout(into *time.Duration) Attribute {
 	return Attribute{Name: "step_timeout", Set: decode.Into(into, hangTimeout),
 		Default: "the longest of 10 minutes, 10 times the median step, and 3 times the second-longest of the last 32 steps",
@@ -279,7 +280,7 @@ func StepTimeout(into *time.Duration) Attribute {
 			"no default, and limits the time in which no rank prints or changes its checkpoint directory."}
 }
 
-// FinishTimeout is shared with video models.
+// FinishTimeout returns the attribute finish_timeout, which both gangs and video models have.
 func FinishTimeout(into *time.Duration) Attribute {
 	return Attribute{Name: "finish_timeout", Set: decode.Into(into, hangTimeout), Default: "15 minutes, or `step_timeout` if that is longer",
 		Doc: "How long a runner may report no progress after its last step, and in the stages `decode` and `write`. In a gang with " +

@@ -12,8 +12,8 @@ type Explanation struct {
 	// running one. Both are Unix milliseconds, or 0 if unknown.
 	Starts int64 `json:"starts,omitempty"`
 	Ends   int64 `json:"ends,omitempty"`
-	// Protected is the end of a placed gang's protection from gangs of other models, in Unix
-	// milliseconds. It is 0 once that has passed, or while the first step is overdue.
+	// Protected is the time until which gangs of other models cannot preempt this placed gang, in Unix milliseconds.
+	// It is 0 once that time has passed, and while the gang's first step is overdue.
 	Protected int64 `json:"protected,omitempty"`
 	// ModelLocation is set only for a queued gang.
 	ModelLocation *client.ModelLocation `json:"model_location,omitempty"`

@@ -8,7 +8,7 @@ import (
 // ForecastQuery asks the leader when several gangs will run.
 type ForecastQuery struct {
 	Gangs []gang.ID
-	// Specs have not been submitted. Each is considered alone.
+	// Specs describe gangs that have not been submitted. The forecast for each one ignores the others.
 	Specs []gang.Spec
 }
 
@@ -23,14 +23,15 @@ type ForecastResult struct {
 // Forecast predicts when an accepted gang runs.
 type Forecast struct {
 	State gang.State
-	// Code says why it waits. It is CodeConstraint whenever the usable nodes could not hold it even if idle.
+	// Code says why the gang waits. It is client.WaitConstraint whenever the gang would not fit the usable nodes even
+	// if they were idle.
 	Code client.WaitCode
 	// Position is the gang's place in the queue, from 1, or 0 if it does not wait for GPUs. A gang that is
 	// temporarily outside the scheduler's queue, as after a failure, has the position at which it would return.
 	Position int
 	GPUs     int
-	// Ready is its expected first step, after any load, and 0 once it runs. Ends is its expected end.
-	// Both are Unix milliseconds, or 0 if unknown.
+	// Ready is the expected time of the gang's first step, after its model has loaded. It is 0 once the gang runs.
+	// Ends is the gang's expected end. Both are Unix milliseconds, or 0 if unknown.
 	Ready, Ends int64
 }
 
@@ -42,11 +43,11 @@ type SpecForecast struct {
 	// Code says why the first gang would wait. It is empty if that gang would start immediately.
 	Code     client.WaitCode
 	Position int
-	// Parallel is how many of them the cluster and their quota can run at once.
+	// Parallel is how many such gangs can run concurrently, given the cluster's capacity and the tenant's quota.
 	Parallel int
 	// Ready has the expected time of the first step of each of the Parallel gangs, ascending, in Unix milliseconds.
 	// It is empty if they cannot start.
 	Ready []int64
-	// Slowdown is the factor on their run time at the largest size that the cluster can hold.
+	// Slowdown is the factor by which the run time grows at the largest size that fits the cluster.
 	Slowdown float64
 }

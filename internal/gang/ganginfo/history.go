@@ -16,9 +16,9 @@ type ElementState struct {
 // ArchivePage is a page of archived gangs.
 type ArchivePage struct {
 	Gangs []Status
-	// Next is where the search stopped. It is nil if no match follows the page.
+	// Next is the cursor at which the search stopped. It is nil if there are no further matches.
 	Next *Cursor
-	// Indexing means that gangs which an earlier release archived may be missing.
+	// Indexing means that the archive's index is still being built, so gangs that an earlier release archived may be missing.
 	Indexing bool
 }
 
@@ -27,7 +27,7 @@ func (s *Selection) MatchesFinished() bool {
 	return s.Code == "" && (len(s.States) == 0 || slices.ContainsFunc(s.States, gang.State.Terminal))
 }
 
-// FinishedSeq returns the Seq of a cursor. It is 0 if c is nil or precedes all finished gangs.
+// FinishedSeq returns the Seq of the finished gang at a cursor. It returns 0 if c is nil or precedes all finished gangs.
 func (o ListOrder) FinishedSeq(c *Cursor) uint64 {
 	if c == nil || c.Section != o.Cursor(&gang.Record{State: gang.Succeeded}, 0).Section {
 		return 0
@@ -49,19 +49,19 @@ func (o ListOrder) End(g *Status) Cursor {
 	return end
 }
 
-// Merge combines a page from Consul with a page from the archive that was read after it. A gang
-// enters the archive before it leaves Consul, so it is in at least one of them. added counts the
-// archived rows that the page from Consul lacks.
+// Merge combines a page from Consul with a page from the archive. The archive must have been read last: a gang enters
+// the archive before it leaves Consul, so it is then in at least one of the pages. added counts the archived rows
+// that the page from Consul lacks.
 func (o ListOrder) Merge(live []Status, archived ArchivePage) (rows []Status, added int) {
-	fresh := make(map[gang.ID]*Status, len(archived.Gangs))
+	archivedOnly := make(map[gang.ID]*Status, len(archived.Gangs))
 	for i := range archived.Gangs {
-		fresh[archived.Gangs[i].rowID()] = &archived.Gangs[i]
+		archivedOnly[archived.Gangs[i].rowID()] = &archived.Gangs[i]
 	}
-	rows = make([]Status, 0, len(live)+len(fresh))
+	rows = make([]Status, 0, len(live)+len(archivedOnly))
 	for _, g := range live {
-		if twin := fresh[g.rowID()]; twin != nil {
-			delete(fresh, g.rowID())
-			g.Elements = slices.Concat(g.Elements, twin.Elements)
+		if archivedRow := archivedOnly[g.rowID()]; archivedRow != nil {
+			delete(archivedOnly, g.rowID())
+			g.Elements = slices.Concat(g.Elements, archivedRow.Elements)
 			slices.SortStableFunc(g.Elements, func(a, b ElementState) int { return cmp.Compare(a.Seq, b.Seq) })
 			g.Elements = slices.CompactFunc(g.Elements, func(a, b ElementState) bool { return a.Seq == b.Seq })
 		} else if archived.Next != nil && o.Key(&g).Compare(*archived.Next) > 0 {
@@ -70,14 +70,14 @@ func (o ListOrder) Merge(live []Status, archived ArchivePage) (rows []Status, ad
 		rows = append(rows, g)
 	}
 	for i := range archived.Gangs {
-		if g := &archived.Gangs[i]; fresh[g.rowID()] == g {
+		if g := &archived.Gangs[i]; archivedOnly[g.rowID()] == g {
 			rows = append(rows, *g)
 		}
 	}
-	if len(fresh) > 0 && len(live) > 0 {
+	if len(archivedOnly) > 0 && len(live) > 0 {
 		slices.SortStableFunc(rows, func(a, b Status) int { return o.Cursor(&a.Record, a.Position).Compare(o.Cursor(&b.Record, b.Position)) })
 	}
-	return rows, len(fresh)
+	return rows, len(archivedOnly)
 }
 
 func (s *Status) rowID() gang.ID {

@@ -13,7 +13,7 @@ const MaxLogTail = 100_000
 // ErrLogCursor is returned for a cursor that did not come from the same query.
 var ErrLogCursor = errors.New("invalid log cursor")
 
-// LogPage is a bounded run of lines from one attempt, ordered by time.
+// LogPage is a limited number of consecutive lines from one attempt, sorted by time.
 type LogPage struct {
 	Attempt int
 	Lines   []gang.LogLine
@@ -21,7 +21,7 @@ type LogPage struct {
 	// its rank writes another line of the same kind.
 	Unfinished []gang.LogLine
 	Cursor     string
-	// More means that the next page should be requested at once.
+	// More means that further lines are available, so the caller should request the next page immediately.
 	More bool
 	// Complete means that no line will ever follow.
 	Complete bool

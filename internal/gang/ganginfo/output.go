@@ -2,13 +2,13 @@ package ganginfo
 
 import "github.com/gangd/gangd/internal/gang"
 
-// OutputListing is the stored files of one attempt of a gang, or of several.
+// OutputListing lists the stored files of one or more attempts of a gang.
 type OutputListing struct {
 	// Attempt is the newest attempt in the listing, or 0 if the listing is empty.
 	Attempt int
 	// Attempts lists every attempt that has files, newest first, even those outside this listing.
 	Attempts []int
-	// Parts are merged in their order.
+	// Parts make up the output when they are unpacked in this order.
 	Parts    []gang.OutputPart
 	Warnings []string
 	// Incomplete is true if regular files are missing.

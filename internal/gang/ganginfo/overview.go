@@ -8,7 +8,7 @@ import (
 // Overview describes every gang that is not archived, at a fraction of the cost of their statuses.
 type Overview struct {
 	Gangs []Summary // in order of acceptance
-	// WarmModels has the model loaded in each idle lane.
+	// WarmModels maps each idle lane to the model that it has loaded.
 	WarmModels map[gang.LaneID]string
 }
 
@@ -19,7 +19,7 @@ type Summary struct {
 	Tenant, Tier, Template, Model string
 	GPUs                          int
 	Held, Blocked                 bool
-	// Since is when the gang was last queued, was placed, or ended.
+	// Since is the time of the gang's latest change of phase: when it was queued, was placed or ended.
 	Since int64
 
 	// Position, Code, Detail and Starts describe a pending gang. Starts is 0 without a reservation.
@@ -29,7 +29,7 @@ type Summary struct {
 	Starts   int64
 
 	Step, Steps int
-	// Telemetry and IdleMillis are those of Status. Utilization is set once the gang has ended.
+	// Telemetry and IdleMillis are the same as in Status. Utilization is set once the gang has ended.
 	Telemetry   *client.Telemetry
 	IdleMillis  int64
 	Utilization gang.Utilization

@@ -15,25 +15,25 @@ import (
 type Selection struct {
 	States                 []gang.State
 	Tenant, Tier, Template string
-	// Prefix begins the ID. Name is the ID without its unique suffix and array index.
+	// Prefix must match the start of the ID. Name must equal the ID without its unique suffix and array index.
 	Prefix, Name string
 	Array        gang.ID
-	// Model is NAME, or NAME@ and the start of a version.
+	// Model is a model's name, optionally followed by "@" and the start of a version.
 	Model     string
 	Code      client.WaitCode
 	Submitter string
 	User      string
-	// Owner must match exactly, also where its fields are empty.
+	// Owner must match exactly, including its empty fields.
 	Owner *gang.Owner
 	// Labels must all be present, with these values.
 	Labels map[string]string
-	// Since (inclusive) and Until (exclusive) bound the acceptance, in Unix milliseconds.
+	// Since (inclusive) and Until (exclusive) limit the time of acceptance, in Unix milliseconds.
 	Since, Until int64
 
 	Order ListOrder
 	// After is the last gang of the previous page.
 	After *Cursor
-	// Limit is the page size. All matches are counted.
+	// Limit is the page size. The total count includes the matches beyond the page.
 	Limit int
 	// GroupArrays lists an array as one row: its first matching element, with Status.Elements.
 	GroupArrays bool
@@ -85,12 +85,12 @@ type Cursor struct {
 
 const (
 	sectionFirst      = iota
-	sectionQueue      // pending, with a position
-	sectionIneligible // pending, without one
+	sectionQueue      // pending gangs with a queue position
+	sectionIneligible // pending gangs without a queue position
 	sectionFinished
 )
 
-// Cursor returns the sort key of a gang with a queue position, which is 0 if it has none.
+// Cursor returns the sort key of a gang. position is the gang's place in the queue, or 0 if it has none.
 func (o ListOrder) Cursor(r *gang.Record, position int) Cursor {
 	seq := int64(r.Seq)
 	switch {

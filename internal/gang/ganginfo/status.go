@@ -21,8 +21,8 @@ type Status struct {
 	Position int                   `json:"position,omitempty"`
 	Progress *client.Progress      `json:"progress,omitempty"`
 	Lanes    []client.MemberStatus `json:"lanes,omitempty"`
-	// Telemetry is nil without a current sample. IdleMillis is 0 below MinIdleTimeout, and IdleWarning
-	// is set from half of an idle timeout.
+	// Telemetry is nil without a current sample. IdleMillis is how long the gang's GPUs have been idle, or 0 if that
+	// is less than gang.MinIdleTimeout. IdleWarning is set once half of the gang's idle timeout has passed.
 	Telemetry   *client.Telemetry `json:"telemetry,omitempty"`
 	IdleMillis  int64             `json:"idle_ms,omitempty"`
 	IdleWarning string            `json:"idle_warning,omitempty"`
@@ -30,7 +30,7 @@ type Status struct {
 	Dependencies []client.DependencyStatus `json:"dependencies,omitempty"`
 	// AvoidNames are the names of the nodes of Avoid, in the same order.
 	AvoidNames []string `json:"avoid_names,omitempty"`
-	// Elements are the matching elements of its array, in a list with Selection.GroupArrays.
+	// Elements are the matching elements of the gang's array. They are set only in a list with Selection.GroupArrays.
 	Elements []ElementState `json:"-"`
 	// Owner is set in the rows of a list, which have no Spec.
 	Owner gang.Owner `json:"-"`

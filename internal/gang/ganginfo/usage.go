@@ -8,10 +8,10 @@ import (
 
 // UsageQuery selects and groups charged GPU time.
 type UsageQuery struct {
-	// Filter's empty fields match everything.
+	// Filter selects a tenant, tier and model. An empty field matches everything.
 	Filter gang.UsageKey
-	// Organization selects the tenants that are now in it. OrganizationOf selects a tenant and
-	// the others in its organization.
+	// Organization selects the tenants that currently belong to this organization. OrganizationOf names a tenant, and
+	// selects that tenant and the other tenants of its organization.
 	Organization, OrganizationOf string
 	// From (inclusive) and Until (exclusive) are UTC midnights; zero leaves that end open.
 	From, Until time.Time
@@ -34,10 +34,10 @@ func (q *UsageQuery) Covers(t time.Time) bool {
 // UndatedPeriod labels charges for which only the tenant is known.
 const UndatedPeriod = "undated"
 
-// UsageRow is one group of a report. Keys that it is not grouped by are empty.
+// UsageRow is one group of a report. A key is empty if the report is not grouped by it.
 type UsageRow struct {
 	Period string
-	// Organization is set in the rows of its tenants too.
+	// Organization is also set in a tenant's row, if the tenant belongs to one.
 	Organization string
 	gang.UsageKey
 	GPUMillis int64

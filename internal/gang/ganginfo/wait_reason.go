@@ -17,29 +17,31 @@ type WaitReason struct {
 	Code client.WaitCode `json:"code"`
 	// Detail describes the cause in terms of the gang itself and the cluster.
 	Detail string `json:"detail"`
-	// BlockedBy is the gang ahead in the queue that an immediate start would delay.
+	// BlockedBy is a gang ahead in the queue that would be delayed if this gang started immediately.
 	BlockedBy gang.ID `json:"blocked_by,omitempty"`
 	// Victims are being preempted for this gang.
 	Victims []gang.ID `json:"victims,omitempty"`
 	// Moves is set if all the victims continue on other GPUs.
 	Moves bool `json:"moves,omitempty"`
-	// Model and SavesMillis accompany CodeWarmLane: the load time that waiting avoids.
+	// Model and SavesMillis are set with client.WaitWarmLane. SavesMillis is the time to load Model, which the gang
+	// saves by waiting.
 	Model       string `json:"model,omitempty"`
 	SavesMillis int64  `json:"saves_ms,omitempty"`
 	// StartsInMillis is the time to the expected start; 0 if unknown. The scheduler sets the
 	// reserved start, which the coordinator replaces with its forecast.
 	StartsInMillis int64 `json:"starts_in_ms,omitempty"`
-	// PreemptsInMillis is the time until a protected gang becomes preemptible, if
-	// that is not after the start.
+	// PreemptsInMillis is the time until a protected gang becomes preemptible. It is set only if that is no later
+	// than the expected start.
 	PreemptsInMillis int64 `json:"preempts_in_ms,omitempty"`
-	// Blocker is the running gang that it waits for longest, if that is known.
+	// Blocker is the running gang for which the pending gang has to wait longest, if that is known.
 	Blocker Blocker `json:"blocker,omitzero"`
 }
 
 // longWait is the shortest wait for which the one-line reason describes the blocker.
 const longWait = 5 * time.Minute
 
-// roughWait is the wait beyond which turns between tenants can move a start by days.
+// roughWait is the wait beyond which a forecast is labeled as rough. Tenants take turns, which can move such a
+// distant start by days.
 const roughWait = 6 * time.Hour
 
 // String renders the reason as one line.

@@ -10,11 +10,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestRedactedReasonNamesNoHiddenGang(t *testing.T) {
+func TestRedacted_NamesNoHiddenGang(t *testing.T) {
 	full := WaitReason{Code: client.WaitVictims, BlockedBy: "theirs-1", Victims: []gang.ID{"theirs-2", "ours"}}
 	got := full.Redacted(func(id gang.ID) bool { return id != "ours" })
 	if text := got.String(); !slices.Equal(got.Gangs(), []gang.ID{"ours"}) || strings.Contains(text, "theirs") || !strings.Contains(text, "ours") {
-		t.Errorf("redacted to %v: %s", got.Gangs(), text)
+		t.Errorf("the redacted reason names %v and reads %q, want only the gang ours", got.Gangs(), text)
 	}
 	if !slices.Equal(full.Gangs(), []gang.ID{"theirs-2", "ours", "theirs-1"}) {
 		t.Errorf("the original changed to %v", full.Gangs())
@@ -25,7 +25,7 @@ func TestWaitReason_NamesTheBlockerOfALongWait(t *testing.T) {
 	for startsIn, want := range map[time.Duration]bool{time.Minute: false, time.Hour: true} {
 		r := WaitReason{StartsInMillis: startsIn.Milliseconds(), Blocker: Blocker{ID: "train", Protection: ProtectedPinned, Explanation: "is not preemptible", EndsInMillis: 3_600_000}}
 		if strings.Contains(r.String(), "train, which is not preemptible") != want {
-			t.Errorf("with a start in %v: %s", startsIn, r)
+			t.Errorf("with a start in %v, the reason is %q; want the blocker named only for a long wait", startsIn, r)
 		}
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"unicode"
 )
 
-// cardSuffixes are the variants other than an SXM module.
+// cardSuffixes are the model suffixes of plug-in cards. An SXM module has no suffix.
 var cardSuffixes = []string{"-NVL", "-PCIe"}
 
-// sxmSuffix, in a request, excludes the cards.
+// sxmSuffix appears only in requests, where it excludes the plug-in cards.
 const sxmSuffix = "-SXM"
 
 // Variant returns the suffix that a GPU's model gets for NVML's product name, such as
@@ -32,8 +32,8 @@ func Base(model string) string {
 	return strings.TrimSuffix(model, sxmSuffix)
 }
 
-// Matches reports whether a model meets a request. An empty request matches every model, one
-// without a variant matches all variants, and one without a size, such as "H100", all sizes.
+// Matches reports whether a model satisfies a request. An empty request matches every model. A request without a
+// variant matches all variants, and a request without a memory size, such as "H100", matches all sizes.
 func Matches(request, model string) bool {
 	if request == "" || request == model {
 		return true
@@ -51,8 +51,8 @@ func withoutSize(model string) string {
 	return model
 }
 
-// Speed looks a model up in speeds by GPU model. The entry for its variant takes precedence,
-// and the default is 1.
+// Speed returns a GPU model's entry in speeds, or 1 if it has none. An entry for the model's variant takes precedence
+// over one for its base model.
 func Speed(speeds map[string]float64, model string) float64 {
 	if len(speeds) == 0 {
 		return 1
@@ -65,8 +65,8 @@ func Speed(speeds map[string]float64, model string) float64 {
 	return 1
 }
 
-// NominalMemory is the size in MiB with which gpu_memory is compared: what the GPU reports,
-// rounded up to a whole GiB. A board keeps some memory for itself, so an 80 GiB H100 reports 81,559 MiB.
+// NominalMemory returns the size in MiB with which gpu_memory is compared. That is the reported size, rounded up to a
+// whole GiB. A board keeps some memory for itself, so an 80 GiB H100 reports 81,559 MiB.
 func NominalMemory(reportedMiB int) int {
 	const gib = 1024
 	return (reportedMiB + gib - 1) / gib * gib

@@ -55,8 +55,8 @@ var families = []family{
 func Name(name string, memoryMiB uint64) string {
 	words := splitName(name)
 	for _, f := range families {
-		if contains(words, splitName(f.words)) {
-			return fmt.Sprintf("%s-%dGB", f.model, nearest(f.sizesGB, memoryMiB))
+		if containsPhrase(words, splitName(f.words)) {
+			return fmt.Sprintf("%s-%dGB", f.model, nearestSizeGB(f.sizesGB, memoryMiB))
 		}
 	}
 	const mibPerGiB = 1024
@@ -97,18 +97,18 @@ func splitName(name string) []string {
 	})
 }
 
-// contains reports whether sought is a contiguous part of words.
-func contains(words, sought []string) bool {
-	for i := 0; i+len(sought) <= len(words); i++ {
-		if strings.Join(words[i:i+len(sought)], " ") == strings.Join(sought, " ") {
+// containsPhrase reports whether the words of phrase appear consecutively in words.
+func containsPhrase(words, phrase []string) bool {
+	for i := 0; i+len(phrase) <= len(words); i++ {
+		if strings.Join(words[i:i+len(phrase)], " ") == strings.Join(phrase, " ") {
 			return true
 		}
 	}
 	return false
 }
 
-// nearest finds the size closest to the memory that the driver reports.
-func nearest(sizesGB []uint64, memoryMiB uint64) uint64 {
+// nearestSizeGB returns the size that is closest to the memory that the driver reports.
+func nearestSizeGB(sizesGB []uint64, memoryMiB uint64) uint64 {
 	distance := func(gb uint64) uint64 {
 		mib := gb * 1024
 		return max(mib, memoryMiB) - min(mib, memoryMiB)

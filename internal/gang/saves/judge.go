@@ -8,17 +8,19 @@ import (
 // The quiet periods that end a save when the write counts cannot show that it is complete. They are multiples of the
 // settle time.
 const (
-	// ShortPause applies to a save in response to a stop signal, and to new files that join a complete save.
+	// ShortPause applies to a save that responds to a stop signal. It also applies when new files are added to a complete save.
 	ShortPause = 4
-	// LongPause applies otherwise. Unless the stop is Urgent, it grows up to longestPause for a program that rarely saves.
+	// LongPause applies to all other saves. For a program that rarely saves, it grows up to longestPause, unless the
+	// occasion is Urgent.
 	LongPause    = 10
 	longestPause = 60
 	// stalledPause applies to a save that lacks its last files, and so looks like one that has stalled.
 	stalledPause = 120
 )
 
-// intervalShare defines which writes belong to one save: those within 1/intervalShare of the time between saves.
-const intervalShare = 8
+// intervalDivisor defines which writes belong to one save. Two writes do if the time between them is at most the time
+// between saves, divided by intervalDivisor.
+const intervalDivisor = 8
 
 // Occasion says why a checkpoint is taken.
 type Occasion int
@@ -34,10 +36,11 @@ const (
 
 // Verdict is the result of Judge.
 type Verdict struct {
-	// Incomplete says why the directories do not hold a whole save. No amount of time changes that.
+	// Incomplete, if not empty, says why the directories do not hold a complete save. Waiting does not change this
+	// verdict: only further writes can.
 	Incomplete string
-	// Quiet is how long no file must have changed on any member before the save counts as whole. Doubt says why that
-	// wait is needed.
+	// Quiet is how long all files of all members must be unchanged before the save counts as complete. Doubt says why
+	// that wait is needed.
 	Quiet time.Duration
 	Doubt string
 	// Due is how long after the latest write a missing file is still expected, or 0.
@@ -49,29 +52,30 @@ type Verdict struct {
 // doubt is a reason to wait for more files. The zero value is no doubt.
 type doubt struct {
 	why string
-	// pause is how long no file must have changed, in milliseconds.
+	// pause is how long all files must be unchanged, in milliseconds.
 	pause int64
 }
 
-// evidence combines the reports of all members. Each time is the latest of any member, except that Ended is the
-// earliest. Finished is true only if all members have finished, and one has written since the signal.
+// evidence combines the reports of all members. Each time is the latest that any member reported, except that Ended
+// is the earliest. Finished is true only if all members have finished, and at least one has written since the signal.
 type evidence struct {
 	Report
-	// settle is in milliseconds.
+	// settle is the longest settle time of any member, in milliseconds.
 	settle        int64
 	occasion      Occasion
 	hasCheckpoint bool
 }
 
-// Judge examines the valid reports of all members, none of which is writing. hasCheckpoint
-// says that the gang has an earlier checkpoint to resume from.
+// Judge decides whether the members' directories hold a complete save. It needs a valid report from every member, and
+// no member may be in the middle of a write. hasCheckpoint says that the gang has an earlier checkpoint to resume
+// from.
 func Judge(reports []Report, occasion Occasion, hasCheckpoint bool) Verdict {
 	e := combine(reports)
 	e.occasion = occasion
 	e.hasCheckpoint = hasCheckpoint
 	v := Verdict{Declared: e.Marker != ""}
-	omitted, torn := e.missingFiles()
-	v.Incomplete = cmp.Or(e.missingMarker(), torn)
+	omitted, incomplete := e.missingFiles()
+	v.Incomplete = cmp.Or(e.missingMarker(), incomplete)
 	if v.Incomplete != "" || e.Finished {
 		return v
 	}
@@ -83,7 +87,8 @@ func Judge(reports []Report, occasion Occasion, hasCheckpoint bool) Verdict {
 	v.Quiet = time.Duration(d.pause) * time.Millisecond
 	v.Due = time.Duration(e.lastDue()) * time.Millisecond
 
-	// The silence of a program that has exited proves nothing.
+	// If the program exited before the quiet period was over, the lack of further writes does not show that the save
+	// is complete.
 	endedEarly := d.why != "" && e.Ended != 0 && e.Ended-e.Changed < d.pause
 	if endedEarly && (!e.Answered || omitted.why != "") {
 		v.Incomplete = "the program may have ended in mid-save: " + d.why
@@ -116,14 +121,14 @@ func combine(reports []Report) evidence {
 	return e
 }
 
-// pause returns the longest pause to expect within a save, given the interval since the previous save. least is the
-// minimum, as a multiple of the settle time.
-func (e *evidence) pause(interval, least int64) int64 {
-	return min(max(interval/intervalShare, least*e.settle), longestPause*e.settle)
+// expectedPause returns the longest pause to expect within a save, given the interval since the previous save. Both
+// are in milliseconds. minSettles is the minimum result, as a multiple of the settle time.
+func (e *evidence) expectedPause(interval, minSettles int64) int64 {
+	return min(max(interval/intervalDivisor, minSettles*e.settle), longestPause*e.settle)
 }
 
-// limit shortens a pause if a preempting gang is waiting for it to end.
-func (e *evidence) limit(pause int64) int64 {
+// limitIfUrgent shortens a pause if the occasion is Urgent, because a preempting gang is then waiting for it to end.
+func (e *evidence) limitIfUrgent(pause int64) int64 {
 	switch {
 	case e.occasion != Urgent:
 		return pause

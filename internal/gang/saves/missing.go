@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// missingMarker names a file that no marker has followed.
+// missingMarker returns why the save is incomplete if the marker is missing, or if a file changed after it. Otherwise
+// it returns "".
 func (e *evidence) missingMarker() string {
 	if e.Marker == "" {
 		return ""
@@ -15,7 +16,7 @@ func (e *evidence) missingMarker() string {
 	for _, s := range e.Series {
 		if s.Role == Marker {
 			previous, _ := s.previous()
-			marked = max(marked, s.back(0).End)
+			marked = max(marked, s.fromLatest(0).End)
 			markedBefore = max(markedBefore, previous.End)
 		}
 	}
@@ -23,7 +24,7 @@ func (e *evidence) missingMarker() string {
 		return fmt.Sprintf("the marker %s has not been written", e.Marker)
 	}
 	for _, s := range e.Series {
-		if s.Role != Deleted && s.back(0).End > marked+e.settle { // allows for clock skew
+		if s.Role != Deleted && s.fromLatest(0).End > marked+e.settle { // allows for clock skew
 			return fmt.Sprintf("rank %d wrote %s after the marker %s", s.Rank, s.Name, e.Marker)
 		}
 		if s.Lived.End > marked+e.settle && s.Lived.Begin > markedBefore+e.settle {
@@ -43,33 +44,34 @@ type missingFile struct {
 	due int64
 }
 
-// missingFiles examines the files that the newest save lacks. If the checkpoint needs one of them, torn names it.
-// Otherwise, omitted says how long to wait before assuming that the program has left them all out.
-func (e *evidence) missingFiles() (omitted doubt, torn string) {
-	for _, l := range e.findMissing() {
-		pause, mayOmit := e.omissionPause(l)
+// missingFiles examines the files that the newest save lacks. If the checkpoint needs one of them, incomplete says
+// which. Otherwise, omitted says how long to wait before assuming that the program has omitted them all.
+func (e *evidence) missingFiles() (omitted doubt, incomplete string) {
+	for _, missing := range e.findMissing() {
+		pause, mayOmit := e.omissionPause(missing)
 		if !mayOmit {
-			return doubt{}, l.why
+			return doubt{}, missing.why
 		}
-		pause += max(0, l.due-e.Changed)
+		pause += max(0, missing.due-e.Changed)
 		if pause > omitted.pause {
-			omitted = doubt{l.why, pause}
+			omitted = doubt{missing.why, pause}
 		}
 	}
 	return omitted, ""
 }
 
-// omissionPause returns the quiet period after which a file counts as left out, if it ever does.
-func (e *evidence) omissionPause(l missingFile) (pause int64, mayOmit bool) {
-	usual := e.limit(LongPause * e.settle)
+// omissionPause returns the quiet period after which a missing file counts as omitted on purpose. mayOmit is false if
+// the save cannot be complete without the file.
+func (e *evidence) omissionPause(missing missingFile) (pause int64, mayOmit bool) {
+	usual := e.limitIfUrgent(LongPause * e.settle)
 	switch {
-	case l.disputed:
+	case missing.disputed:
 		return 0, false
-	case e.isReplaced(l):
+	case e.isReplaced(missing):
 		return usual, true
 	case e.occasion == Periodic:
 		return 0, false
-	case l.file.Passed || !e.hasCheckpoint:
+	case missing.file.Passed || !e.hasCheckpoint:
 		return usual, true
 	}
 	return stalledPause * e.settle, true
@@ -93,7 +95,7 @@ func (e *evidence) findMissing() []missingFile {
 			all = append(all, e.missingAfter(a)...)
 		}
 		if len(all) > 0 && all[len(all)-1].disputed {
-			break // it decides the verdict
+			break // one disputed file decides the verdict
 		}
 	}
 	return all
@@ -105,19 +107,19 @@ func (e *evidence) missingAfter(a *Series) []missingFile {
 	var all []missingFile
 	for i := range e.Series {
 		b := &e.Series[i]
-		if b == a || b.Role == Folder || !e.behind(b, a) || e.overtaken(a, distance(a.back(1), b.back(0))) {
+		if b == a || b.Role == Folder || !e.isBehind(b, a) || e.overtaken(a, distance(a.fromLatest(1), b.fromLatest(0))) {
 			continue
 		}
-		l := missingFile{
-			why:      unequal(a, b),
+		missing := missingFile{
+			why:      describeUnequalSaves(a, b),
 			file:     b,
 			disputed: b.Role == Marker || areShards(a, b) || !e.tookPart(b.member, a),
 		}
-		if pairOf(a, b, 1, 0).nearest() {
-			l.due = a.back(0).End + b.back(0).Begin - a.back(1).End
+		if pairOf(a, b, 1, 0).areClosest() {
+			missing.due = a.fromLatest(0).End + b.fromLatest(0).Begin - a.fromLatest(1).End
 		}
-		all = append(all, l)
-		if l.disputed {
+		all = append(all, missing)
+		if missing.disputed {
 			break
 		}
 	}
@@ -127,43 +129,44 @@ func (e *evidence) missingAfter(a *Series) []missingFile {
 // tookPart reports whether a member has written a file in the same save as the latest write of a.
 func (e *evidence) tookPart(member int, a *Series) bool {
 	return member == a.member || slices.ContainsFunc(e.Series, func(c Series) bool {
-		isRecent := c.back(0).Begin > a.back(1).End
-		return c.member == member && c.exists() && isRecent && !e.behind(&c, a)
+		isRecent := c.fromLatest(0).Begin > a.fromLatest(1).End
+		return c.member == member && c.exists() && isRecent && !e.isBehind(&c, a)
 	})
 }
 
-// isReplaced reports whether the rank of a missing file has written one with a new name in the newest save instead.
-// That is likely if the missing name was used only once. Otherwise it counts only for a gang that is stopping, and
-// only if the new file came no earlier than the other was due.
-func (e *evidence) isReplaced(l missingFile) bool {
-	regular, _ := e.regular()
+// isReplaced reports whether the rank of a missing file has instead written a file with a new name in the newest
+// save. A new file counts as a replacement if the missing name was used only once. Otherwise it counts only if the
+// gang is stopping, and the new file was written no earlier than the missing one was due.
+func (e *evidence) isReplaced(missing missingFile) bool {
+	regular, _ := e.regularSeries()
 	return regular != nil && slices.ContainsFunc(e.Series, func(s Series) bool {
-		isNewest := e.together(regular, &s) || s.back(0).Begin >= regular.back(0).Begin
-		if s.Role != File || s.Number != 1 || !isNewest || s.member != l.file.member || s.Rank != l.file.Rank {
+		isNewest := e.inSameSave(regular, &s) || s.fromLatest(0).Begin >= regular.fromLatest(0).Begin
+		if s.Role != File || s.Number != 1 || !isNewest || s.member != missing.file.member || s.Rank != missing.file.Rank {
 			return false
 		}
-		return l.file.Number == 1 || e.occasion != Periodic && s.back(0).End+e.settle >= l.due
+		return missing.file.Number == 1 || e.occasion != Periodic && s.fromLatest(0).End+e.settle >= missing.due
 	})
 }
 
 // lastDue returns how long after the latest write a missing file is still expected, in milliseconds, or 0.
 func (e *evidence) lastDue() (due int64) {
-	for _, l := range e.findMissing() {
-		if l.due > e.Changed {
-			due = max(due, l.due-e.Changed+dueMargin*e.settle)
+	for _, missing := range e.findMissing() {
+		if missing.due > e.Changed {
+			due = max(due, missing.due-e.Changed+dueMargin*e.settle)
 		}
 	}
 	return due
 }
 
-// dueMargin is how much later than in the previous save a file may be, in settle times.
+// dueMargin is how much later than in the previous save a file may be written, as a multiple of the settle time.
 const dueMargin = 3
 
-func unequal(a, b *Series) string {
+func describeUnequalSaves(a, b *Series) string {
 	return fmt.Sprintf("%s of rank %d is from save %d, but %s of rank %d is from save %d", a.Name, a.Rank, a.Number, b.Name, b.Rank, b.Number)
 }
 
-// unequalMarker names a marker that belongs to a different save than a. It applies only if every rank writes a marker.
+// unequalMarker describes a marker that belongs to a different save than the marker a, or returns "". It applies only
+// if every rank writes a marker.
 func (e *evidence) unequalMarker(a *Series) string {
 	for _, b := range e.Series {
 		switch {
@@ -171,17 +174,17 @@ func (e *evidence) unequalMarker(a *Series) string {
 		case a.Step != b.Step:
 			return fmt.Sprintf("%s and %s are markers of different steps", a.Name, b.Name)
 		case a.Number > b.Number && !(a.NewStep && b.NewStep):
-			return unequal(a, &b)
+			return describeUnequalSaves(a, &b)
 		}
 	}
 	return ""
 }
 
-// overtaken reports whether the program has since made another save without a. The files that usually follow a within
-// the given pause are then no longer expected.
+// overtaken reports whether the program has made another save without a since the latest write of a. If so, the files
+// that usually follow a within the given pause are no longer expected.
 func (e *evidence) overtaken(a *Series, pause int64) bool {
-	after := a.back(0).End + e.pause(a.interval(e.Started), LongPause) + 2*pause
+	after := a.fromLatest(0).End + e.expectedPause(a.interval(e.Started), LongPause) + 2*pause
 	return a.Role != Marker && slices.ContainsFunc(e.Series, func(c Series) bool {
-		return c.Number > a.Number && c.back(0).Begin > after
+		return c.Number > a.Number && c.fromLatest(0).Begin > after
 	})
 }

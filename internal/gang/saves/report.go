@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// MaxWrites bounds the history of a Series.
+	// MaxWrites limits the length of Series.Writes.
 	MaxWrites = 16
-	// MaxSeries bounds a Report, which then has the most recently written.
+	// MaxSeries limits the series in a Report. A member with more reports those that were written most recently.
 	MaxSeries = 128
-	// MaxKinds bounds the Kinds of a Series.
+	// MaxKinds limits the length of Series.Kinds.
 	MaxKinds = 16
 
-	// EachRank in a marker stands for a number, and means that every rank writes one.
+	// EachRank is the placeholder for a rank's number in a marker's name. It means that every rank writes a marker.
 	EachRank = "{rank}"
 )
 
@@ -22,8 +22,8 @@ const (
 type Report struct {
 	Series []Series      `json:"series,omitempty"`
 	Settle time.Duration `json:"settle"`
-	// Marker is the gang's marker setting. Unmarked is true if one of the member's directories has no marker, or fewer
-	// than it may have workers.
+	// Marker is the gang's marker setting. Unmarked is true if one of the member's directories has no marker, or may
+	// have more workers than markers.
 	Marker   string `json:"marker,omitempty"`
 	Unmarked bool   `json:"unmarked,omitempty"`
 	// Temporary names a temporary file that was written since the last checkpoint.
@@ -31,7 +31,7 @@ type Report struct {
 	// Started is when the attempt began, and Changed when a file last changed.
 	Started int64 `json:"started"`
 	Changed int64 `json:"changed,omitempty"`
-	// Signalled is when the program was asked for this save, and Ended when a rank exited after that.
+	// Signalled is when the program was sent the signal to make this save. Ended is when a rank exited after that signal.
 	Signalled int64 `json:"signalled,omitempty"`
 	Ended     int64 `json:"ended,omitempty"`
 	// Answered is true if the program has written since the signal.
@@ -48,7 +48,7 @@ type Series struct {
 	// Rank and Name identify its newest file.
 	Rank int    `json:"rank"`
 	Name string `json:"name"`
-	// Kinds are hashes of the names without their numbers. The shards of different ranks have one in common.
+	// Kinds are hashes of the file names with their numbers removed. The shards of different ranks therefore share a kind.
 	Kinds []uint32 `json:"kinds,omitempty"`
 	// Number counts the saves that have written the series. Writes has the most recent ones, oldest first.
 	Number int     `json:"number"`
@@ -57,20 +57,21 @@ type Series struct {
 	// Step is the part of a marker's path that counts saves, if it has one. NewStep is true if no earlier save had it.
 	Step    string `json:"step,omitempty"`
 	NewStep bool   `json:"new_step,omitempty"`
-	// Lacks says what the latest write lacks compared with the one before.
+	// Lacks describes the files that the previous write had and the latest write does not.
 	Lacks string `json:"lacks,omitempty"`
 	// Resized is true if the latest write has more files than the previous one.
 	Resized bool `json:"resized,omitempty"`
 	// Stalled is true if the latest write had an unusually long pause, which may have been between two saves.
 	Stalled bool `json:"stalled,omitempty"`
-	// Passed is true if the next save has gone past the point at which this file was written, so that it has not merely paused before it.
+	// Passed is true if the next save has written files that used to follow this file. The program has then skipped
+	// this file, and has not merely paused before it.
 	Passed bool `json:"passed,omitempty"`
 	// Constant is true if the latest write left the content unchanged.
 	Constant bool `json:"constant,omitempty"`
-	// Lived is the period from the writing of the content to its deletion, for the role Deleted.
+	// Lived is the period from the write of the file to its deletion. It is set only for the role Deleted.
 	Lived Write `json:"lived,omitzero"`
 
-	// member is the index of the report that has it. Judge sets it.
+	// member is the index of the member that reported the series. Judge sets it.
 	member int
 }
 
@@ -80,7 +81,7 @@ type Role string
 const (
 	// File is part of the saved state.
 	File Role = ""
-	// Folder shows only that a save has begun.
+	// Folder is a directory. It shows only that a save has begun.
 	Folder Role = "folder"
 	// Deleted is a file that no longer exists, but may be written again.
 	Deleted Role = "deleted"
@@ -96,7 +97,7 @@ type Write struct {
 	Asked bool `json:"a,omitempty"`
 }
 
-// Decode returns nil unless the text is a report that can be judged.
+// Decode parses a report. It returns nil if the text is not a valid input for Judge.
 func Decode(text string) *Report {
 	var r Report
 	if json.Unmarshal([]byte(text), &r) != nil {
@@ -109,23 +110,24 @@ func Decode(text string) *Report {
 	return &r
 }
 
-// back returns the write that is n writes before the latest.
-func (s *Series) back(n int) Write { return s.Writes[len(s.Writes)-1-n] }
+// fromLatest returns the write that is n writes before the latest. fromLatest(0) is the latest.
+func (s *Series) fromLatest(n int) Write { return s.Writes[len(s.Writes)-1-n] }
 
 // previous returns the last write that ended before the latest began.
 func (s *Series) previous() (Write, bool) {
 	for _, w := range slices.Backward(s.Writes) {
-		if w.End < s.back(0).Begin {
+		if w.End < s.fromLatest(0).Begin {
 			return w, true
 		}
 	}
 	return Write{}, false
 }
 
-// interval returns how long the program ran between the previous write and the latest, or 0. The attempt began at started.
+// interval returns how long the program ran between the previous write and the latest, or 0 if there is no previous
+// write. started is when the attempt began.
 func (s *Series) interval(started int64) int64 {
 	w, repeated := s.previous()
-	latest := s.back(0).Begin
+	latest := s.fromLatest(0).Begin
 	switch {
 	case !repeated:
 		return 0
