@@ -13,24 +13,27 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// A program with protocol "none" does not report when its save is complete, or which ranks take part. Keepers
-// therefore report the state of their directories, and upload only a state that package saves has recognized as one
-// complete save.
+// A program with protocol "none", also called a plain program, reports neither when its save is complete nor which
+// ranks take part. Keepers therefore report the state of their checkpoint directories, and wait at a barrier. The
+// leader releases the barrier once package saves recognizes one complete save in those reports. Only then do the
+// keepers upload the files.
+//
+// A member has "settled" when none of its files has changed for the settle time.
 
 // saveBarrier collects the members' status for one checkpoint.
 type saveBarrier struct {
-	members []*memberStatus // nil until the member reports
-	// passive is true if no signal is due yet.
+	members []*memberStatus // indexed by member; an entry is nil until that member reports
+	// passive is true if the checkpoint sends no signal, and only collects a save that the program makes on its own.
 	passive bool
-	// probing is true if the members only report whether they handle the signal, even if a signal is due.
+	// probing is true if no signal is sent, even if one is due, because the members must first report whether they handle it.
 	probing bool
 	// verdict is the evaluation of the members' latest reports. It is nil until all members have settled.
 	verdict *saves.Verdict
 	// occasion is the occasion for which the verdict was computed.
 	occasion saves.Occasion
-	// quietFrom is when the verdict's quiet period began.
+	// quietFrom is when the verdict's quiet period began, which is the time of the latest write.
 	quietFrom time.Time
-	// urgentQuiet is the quiet period that a preemption would need.
+	// urgentQuiet is the quiet period that the save would need if the gang were being preempted.
 	urgentQuiet time.Duration
 	released    bool
 	// local is true if the barrier was released for a save that stays on the nodes' disks.
@@ -60,7 +63,7 @@ func (b *saveBarrier) all(match func(*memberStatus) bool) bool {
 // saveOrder returns the order for the current checkpoint.
 func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	s := g.saving
-	order := msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step, Hold: s.hold}
+	order := msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step, Hold: s.isLast}
 	if b := s.barrier; b != nil {
 		order.Barrier = true
 		order.Collect = b.released
@@ -69,8 +72,8 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 		order.SelfSaving = g.selfSaving()
 		order.WithheldSignals = g.FatalSignals()
 		order.Local = b.local
-		if own := g.OwnCheckpoint(); own != nil {
-			order.CommittedStep = own.Step
+		if ownCheckpoint := g.OwnCheckpoint(); ownCheckpoint != nil {
+			order.CommittedStep = ownCheckpoint.Step
 		}
 		if status := b.members[l.Member()]; b.released && status != nil {
 			order.Version = status.Version
@@ -79,11 +82,12 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	return order
 }
 
-// mustStop reports whether the attempt ends at g.grace.by, whether or not it has saved.
+// mustStop reports whether the attempt ends at the deadline of its grace period, whether or not it has saved.
 func (g *tracked) mustStop() bool { return g.grace.is(graceDeadline) || g.grace.is(graceMaxRun) }
 
-// adoptSave makes the checkpoint in progress the attempt's last, if a new one would take longer or is impossible. It
-// reports whether it did. An upload in progress is not adopted for a local save, which is faster.
+// adoptSave makes the checkpoint in progress the attempt's last checkpoint, and reports whether it did. It does so if
+// a new checkpoint would take longer, or is impossible. It does not adopt an upload in progress if the attempt may
+// save locally, because a local save is faster.
 func (g *tracked) adoptSave() bool {
 	s := g.saving
 	if s == nil || s.barrier == nil || !s.barrier.released && g.interruption == "" {
@@ -92,11 +96,11 @@ func (g *tracked) adoptSave() bool {
 	if s.barrier.released && s.barrier.local != g.savesLocally() {
 		return false
 	}
-	s.hold = true
+	s.isLast = true
 	return true
 }
 
-// SaveStatus applies a member's report to the barrier.
+// SaveStatus applies a member's report of its checkpoint directories to the barrier.
 func (k *Manager) SaveStatus(l *lanes.Lane, in msg.KeeperSaveStatus) {
 	g, s := k.savingOf(in.Run, in.Step)
 	if g == nil || s.barrier == nil || s.barrier.released || l.Run() != in.Run || l.Member() >= len(s.shards) {
@@ -108,7 +112,8 @@ func (k *Manager) SaveStatus(l *lanes.Lane, in msg.KeeperSaveStatus) {
 	k.advanceBarrier(g)
 }
 
-// waitingFor returns what keeps the barrier closed, other than the quiet period, or "".
+// waitingFor returns why the barrier cannot be released. It returns "" if there is no closed barrier, or if only the
+// quiet period remains.
 func (s *saving) waitingFor() string {
 	switch {
 	case s == nil || s.barrier == nil || s.barrier.released:
@@ -116,20 +121,21 @@ func (s *saving) waitingFor() string {
 	case s.barrier.verdict != nil:
 		return s.barrier.verdict.Incomplete
 	}
-	return s.unsettled()
+	return s.unsettledReason()
 }
 
 const nothingWritten = "no rank has written a new file to GANGD_CHECKPOINT_DIR"
 
-// ignoredSIGTERM reports whether a program that saves on its own schedule started no last save, and was sent SIGTERM
-// only in case it would. That is not an error: Lightning handles the signal without saving.
+// ignoredSIGTERM reports whether a program that saves on its own schedule has started no last save, after a SIGTERM
+// that gangd sent only in case the program would save. That is not an error, because PyTorch Lightning handles
+// SIGTERM without saving.
 func (g *tracked) ignoredSIGTERM() bool {
 	requested := g.handlersReady || g.Spec().CheckpointOptions().StopSignal != ""
 	return g.Newest() != nil && !requested && g.saving.waitingFor() == nothingWritten
 }
 
-// unsettled returns why the members' reports cannot be evaluated yet, or "".
-func (s *saving) unsettled() string {
+// unsettledReason returns why the members' reports cannot be evaluated yet, or "".
+func (s *saving) unsettledReason() string {
 	written := false
 	for member, status := range s.barrier.members {
 		switch {
@@ -149,12 +155,12 @@ func (s *saving) unsettled() string {
 
 // inconsistency returns why the members' files may belong to different saves, or "".
 func (b *saveBarrier) inconsistency() string {
-	crashed := b.find(func(m *memberStatus) bool { return m.Crash != "" })
-	if crashed != nil && b.find(func(m *memberStatus) bool { return m.Written && !m.Unanswered }) != nil {
+	crashed := b.find(func(status *memberStatus) bool { return status.Crash != "" })
+	if crashed != nil && b.find(func(status *memberStatus) bool { return status.Written && !status.Unanswered }) != nil {
 		return crashed.Crash + " during the save, so its files may be incomplete"
 	}
 	skipped := b.find((*memberStatus).lacksHandler)
-	if skipped != nil && b.find(func(m *memberStatus) bool { return m.Signalled && !m.Exited }) != nil {
+	if skipped != nil && b.find(func(status *memberStatus) bool { return status.Signalled && !status.Exited }) != nil {
 		return skipped.Unhandled + mixedHandlerHint
 	}
 	return ""
@@ -172,22 +178,22 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	b := s.barrier
 	why := s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
-	case g.killedBy != 0 && why != "" && b.all(func(m *memberStatus) bool { return m.Exited }):
+	case g.killedBy != 0 && why != "" && b.all(func(status *memberStatus) bool { return status.Exited }):
 		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved: %s", g.Attempt(), g.interruption)
 		k.retrySave(g)
 	case inconsistency != "":
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", inconsistency)
 		k.retrySave(g)
 	case g.cannotSaveInTime(k.step.Now()):
-		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.detail())
+		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.waitDetail())
 		k.retrySave(g)
 	case why == "":
 		k.releaseWhenQuiet(g)
-	case b.all(func(m *memberStatus) bool { return m.Exited }):
+	case b.all(func(status *memberStatus) bool { return status.Exited }):
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: the program exited, and %s", why)
 		k.retrySave(g)
 	case (g.CheckpointError() == "" || g.warnedOfNoCheckpoint()) && k.step.Now().Sub(s.began) > g.Spec().StallTimeout():
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // endless writes count as progress, so the save would never time out
+		k.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // every write counts as progress, so a program that never stops writing would never time out
 	}
 }
 
@@ -205,12 +211,12 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 	b.released = true
 	s.doneAt = k.step.Now()
 	s.saved.Evidence = evidenceOf(b.verdict)
-	b.local = s.hold && g.savesLocally() && !g.needsNewerThan(&s.saved)
-	if g.wholeStep == 0 && g.Newest() == nil {
-		b.urgentQuiet = 0 // only a first save needs it
+	b.local = s.isLast && g.savesLocally() && !g.needsNewerThan(&s.saved)
+	if g.completeStep == 0 && g.Newest() == nil {
+		b.urgentQuiet = 0 // only the gang's first save needs this wait, so it is no part of the cost of later saves
 	}
-	g.wholeStep = s.step
-	if s.hold && b.passive { // the save may be a response to an earlier signal
+	g.completeStep = s.step
+	if s.isLast && b.passive { // the save may be a response to an earlier signal
 		s.saved.Unrequested = g.selfSaving()
 	} else {
 		k.measureSave(g, s)
@@ -245,19 +251,19 @@ func (g *tracked) updateVerdict() {
 	b := g.saving.barrier
 	b.verdict = nil
 	b.occasion = g.occasion()
-	if g.saving.unsettled() != "" {
+	if g.saving.unsettledReason() != "" {
 		return
 	}
 	var reports []saves.Report
 	b.quietFrom = time.Time{}
-	for _, m := range b.members {
-		if m.Evidence == nil {
+	for _, status := range b.members {
+		if status.Evidence == nil {
 			b.verdict = &saves.Verdict{Incomplete: "a member has not reported its files"}
 			return
 		}
-		reports = append(reports, *m.Evidence)
-		if m.Evidence.Changed != 0 {
-			step.Postpone(&b.quietFrom, m.settledAt.Add(-m.Evidence.Settle))
+		reports = append(reports, *status.Evidence)
+		if status.Evidence.Changed != 0 {
+			step.Postpone(&b.quietFrom, status.settledAt.Add(-status.Evidence.Settle))
 		}
 	}
 	b.verdict = new(saves.Judge(reports, g.occasion(), g.Newest() != nil))
@@ -272,14 +278,14 @@ func (g *tracked) occasion() saves.Occasion {
 	switch {
 	case g.mustStop():
 		return saves.Urgent
-	case g.saving.hold:
+	case g.saving.isLast:
 		return saves.Last
 	}
 	return saves.Periodic
 }
 
-// detail returns a suffix for an error about the save, which explains what the save is waiting for.
-func (s *saving) detail() string {
+// waitDetail returns a suffix for an error about the save. The suffix explains what the save is waiting for.
+func (s *saving) waitDetail() string {
 	if why := s.waitingFor(); why != "" {
 		return ": " + why
 	}

@@ -15,35 +15,35 @@ import (
 
 // grace is the grace period of an attempt that ends once its state is saved, or at a deadline.
 type grace struct {
-	kind graceKind
-	stop scheduler.Stop
-	by   time.Time
-	lost *lanes.Lane
-	why  string
-	// unsignalled is true if no signal is sent, so that the attempt ends with the save that it already has.
+	kind       graceKind
+	stop       scheduler.Stop
+	deadline   time.Time
+	failedLane *lanes.Lane
+	why        string
+	// unsignalled is true if no signal is sent. The attempt then ends with the save that is already in its directories.
 	unsignalled bool
 
-	// Only for CauseRequested:
+	// These fields are set only for CauseRequested.
 	began   time.Time
 	adopted bool // the save was already in progress when the stop was requested
 }
 
-// graceKind decides what happens if the state is not saved in time.
+// graceKind determines what happens if the attempt does not save before the deadline of its grace period.
 type graceKind int
 
 const (
 	graceDeadline  graceKind = iota // the GPUs are needed: the attempt is killed
-	gracePatient                    // nothing urgent waits for the GPUs: the attempt ends at a later checkpoint
+	gracePatient                    // nothing urgent needs the GPUs: the attempt continues, and ends at a later checkpoint
 	graceStraggler                  // the gang is migrating off a slow GPU: the migration is abandoned
-	graceGPUFailed                  // a GPU of the lane grace.lost failed: the attempt fails
-	graceMaxRun                     // max_run is over: the gang fails
+	graceGPUFailed                  // a GPU of grace.failedLane has failed: the attempt fails
+	graceMaxRun                     // the gang has reached max_run: the gang fails
 )
 
 // is reports whether there is a grace period of the given kind.
 func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 
-// hint returns an error suffix that names the setting that lengthens the grace period, or "".
-func (g *grace) hint() string {
+// settingHint returns an error suffix that names the setting that lengthens the grace period, or "".
+func (g *grace) settingHint() string {
 	switch {
 	case g.kind == graceMaxRun:
 		return " (raise checkpoint.cost)"
@@ -56,42 +56,42 @@ func (g *grace) hint() string {
 }
 
 // SaveAndStop executes the engine's stop decision after a last checkpoint, if there is time for one.
-func (k *Manager) SaveAndStop(target *gangs.Gang, d scheduler.Stop) {
+func (k *Manager) SaveAndStop(target *gangs.Gang, stop scheduler.Stop) {
 	g := k.track(target)
-	optional := d.Optional && d.Mode == scheduler.Graceful
-	patient := optional || d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
-	if g.grace.is(graceMaxRun) && !patient && d.By.Before(g.grace.by) {
-		g.grace.by = d.By
+	optional := stop.Optional && stop.Mode == scheduler.Graceful
+	patient := optional || stop.Cause == scheduler.Drained || stop.Cause == scheduler.Maintained || stop.Cause == scheduler.Resized && stop.For == ""
+	if g.grace.is(graceMaxRun) && !patient && stop.By.Before(g.grace.deadline) {
+		g.grace.deadline = stop.By
 	}
 	if g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
-		return // it is about to end anyway
+		return // the attempt is about to end anyway
 	}
-	g.grace = &grace{kind: graceDeadline, stop: d, by: d.By}
+	g.grace = &grace{kind: graceDeadline, stop: stop, deadline: stop.By}
 	if patient {
 		g.grace.kind = gracePatient
 	}
 	if patient && g.CanSave() && g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps {
-		g.grace.by = k.step.Now().Add(g.Spec().StallTimeout())
-		return // all its steps are done, so it finishes sooner here than it would elsewhere
+		g.grace.deadline = k.step.Now().Add(g.Spec().StallTimeout())
+		return // all steps are done, so the gang finishes sooner here than it would elsewhere
 	}
-	if !patient && g.CanSave() && !g.hasTimeToSave(d.By.Sub(k.step.Now())) && k.keepEarlierSave(g) {
+	if !patient && g.CanSave() && !g.hasTimeToSave(stop.By.Sub(k.step.Now())) && k.keepEarlierSave(g) {
 		return
 	}
-	if !g.CanSave() || !k.saveLast(g) || !patient && g.savedBy(k.step.Now()).After(d.By) {
-		if !optional { // otherwise a later checkpoint ends it
-			k.stopper.Preempt(target, d, scheduler.Hard)
+	if !g.CanSave() || !k.saveLast(g) || !patient && g.expectedCommitTime(k.step.Now()).After(stop.By) {
+		if !optional { // an optional stop waits for a later checkpoint instead
+			k.stopper.Preempt(target, stop, scheduler.Hard)
 		}
 		return
 	}
 	if patient {
-		g.grace.by = g.saving.deadline
+		g.grace.deadline = g.saving.deadline
 	}
 }
 
 // saveLast orders the attempt's last checkpoint, and reports whether one is ordered. It does not repeat the order to
 // a runner, because a second order would discard the upload in progress.
 func (k *Manager) saveLast(g *tracked) bool {
-	return !g.Plain() && g.saving != nil && g.saving.hold || k.save(g, true)
+	return !g.Plain() && g.saving != nil && g.saving.isLast || k.save(g, true)
 }
 
 // endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
@@ -102,7 +102,7 @@ func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
 	}
 	switch g.grace.kind {
 	case graceGPUFailed:
-		k.stopper.Fail(g.Gang, failure.GPUFailed, g.grace.why, g.grace.lost)
+		k.stopper.Fail(g.Gang, failure.GPUFailed, g.grace.why, g.grace.failedLane)
 	case graceMaxRun:
 		k.FailAtMaxRun(g.Gang)
 	default:
@@ -110,19 +110,19 @@ func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
 	}
 }
 
-// savedBy estimates when the ordered checkpoint will be committed.
-func (g *tracked) savedBy(now time.Time) time.Time {
+// expectedCommitTime estimates when the ordered checkpoint will be committed.
+func (g *tracked) expectedCommitTime(now time.Time) time.Time {
 	steps := time.Duration(g.saving.step-g.FastestStep()) * g.StepTime()
 	return now.Add(stillToRun(steps, now.Sub(g.SteppedAt()), g.reportLag(now)) + g.Spec().Checkpoint.Cost)
 }
 
-// stillToRun returns how much of steps, the duration of the steps after the last reported one, remains. Some of them
-// may already have run without being reported.
-func stillToRun(steps, sinceReport, reportLag time.Duration) time.Duration {
-	return steps - min(sinceReport, reportLag, max(steps, 0))
+// stillToRun returns the run time that remains until the step to save. stepsTime is the duration of all steps from
+// the last reported step to that one. Some of those steps may already have run without being reported.
+func stillToRun(stepsTime, sinceReport, reportLag time.Duration) time.Duration {
+	return stepsTime - min(sinceReport, reportLag, max(stepsTime, 0))
 }
 
-// CancelStop lets an attempt in its grace period continue, unless a GPU has failed or max_run is over.
+// CancelStop lets an attempt in its grace period continue, unless a GPU has failed or the gang has reached max_run.
 func (k *Manager) CancelStop(target *gangs.Gang) {
 	g := k.track(target)
 	if g.grace == nil || g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
@@ -134,8 +134,8 @@ func (k *Manager) CancelStop(target *gangs.Gang) {
 
 // releaseRanks lets a gang's ranks continue if they are waiting at the step that is being saved.
 func (k *Manager) releaseRanks(g *tracked) {
-	if s := g.saving; s != nil && s.hold {
-		s.hold = false
+	if s := g.saving; s != nil && s.isLast {
+		s.isLast = false
 		if g.Plain() { // a plain program's ranks never wait
 			return
 		}
@@ -154,7 +154,7 @@ func (k *Manager) MustStop(g *gangs.Gang) bool { return k.peek(g).mustStop() }
 // SavingAtMaxRun reports whether the attempt is in the grace period after max_run.
 func (k *Manager) SavingAtMaxRun(g *gangs.Gang) bool { return k.peek(g).grace.is(graceMaxRun) }
 
-// Preemptors returns the gangs whose victims are still saving.
+// Preemptors returns the IDs of the gangs that have preempted a gang which is still saving.
 func (k *Manager) Preemptors() map[gang.ID]bool {
 	out := make(map[gang.ID]bool)
 	for _, victim := range k.byGang {
@@ -165,7 +165,7 @@ func (k *Manager) Preemptors() map[gang.ID]bool {
 	return out
 }
 
-// StopReason explains a stop with CauseStraggler or CauseSignalExit.
+// StopReason returns the explanation of a stop with CauseStraggler or CauseSignalExit.
 func (k *Manager) StopReason(g *gangs.Gang) string { return cmp.Or(k.peek(g).grace, new(grace)).why }
 
 // MigrateOffStraggler stops an attempt after a checkpoint, and reports whether the checkpoint could be ordered.
@@ -175,18 +175,18 @@ func (k *Manager) MigrateOffStraggler(target *gangs.Gang, why string) bool {
 		return false
 	}
 	g.grace = &grace{kind: graceStraggler, stop: scheduler.Stop{ID: g.ID(), Attempt: g.Attempt(), Cause: CauseStraggler},
-		by: k.step.Now().Add(g.Spec().StallTimeout()), why: "stopped to migrate off a straggler GPU: " + why}
+		deadline: k.step.Now().Add(g.Spec().StallTimeout()), why: "stopped to migrate off a straggler GPU: " + why}
 	return true
 }
 
-// GPUFailed fails an attempt. If a checkpoint is being uploaded, it first waits up to LastSave for the checkpoint to
-// become durable.
+// GPUFailed fails an attempt because a GPU of lane l has failed. If a checkpoint is being uploaded, it first waits up
+// to GPUFailureGrace for the checkpoint to become durable.
 func (k *Manager) GPUFailed(target *gangs.Gang, l *lanes.Lane, why string) {
 	g := k.track(target)
 	switch {
 	case g.grace.is(graceGPUFailed): // another GPU failed first
 	case k.Uploading(target) && g.State() == gang.Running:
-		g.grace = &grace{kind: graceGPUFailed, by: k.step.Now().Add(LastSave), lost: l, why: why}
+		g.grace = &grace{kind: graceGPUFailed, deadline: k.step.Now().Add(LastSave), failedLane: l, why: why}
 	default:
 		k.stopper.Fail(target, failure.GPUFailed, why, l)
 	}
@@ -199,10 +199,11 @@ const (
 	CauseShutdown scheduler.Cause = "shutdown"
 	// maxRunGrace is the minimum time allowed for the last checkpoint after max_run.
 	maxRunGrace = 10 * time.Second
-	// MaxLastSave limits the duration of a last checkpoint, so that a declared cost cannot extend max_run or a budget.
+	// MaxLastSave limits the duration of a last checkpoint. Otherwise a user could declare a high checkpoint cost in
+	// order to run beyond max_run or a budget.
 	MaxLastSave = 15 * time.Minute
-	// maxRunStep limits the additional time that a runner gets after max_run to complete its current step.
-	maxRunStep = time.Minute
+	// maxRunStepWait limits the additional time that a runner gets after max_run to complete its current step.
+	maxRunStepWait = time.Minute
 )
 
 // SaveAtMaxRun orders a last checkpoint, since periodic ones may be hours apart. It
@@ -212,15 +213,16 @@ func (k *Manager) SaveAtMaxRun(target *gangs.Gang) bool {
 	switch {
 	case !g.CanSave() || !g.Plain() && !g.Spec().KeepsCheckpoints():
 		return false
-	case g.mustStop() && !g.grace.requested() || g.grace.is(graceGPUFailed): // its last save has begun, and keeps its deadline
+	case g.mustStop() && !g.grace.requested() || g.grace.is(graceGPUFailed): // the last save has already begun, and keeps its deadline
 		g.grace.kind = graceMaxRun
 		return true
 	}
-	toSave := min(max(maxRunGrace, g.Spec().Checkpoint.Cost, 2*(g.SaveCost()+g.UploadTime())), MaxLastSave)
-	g.grace = &grace{kind: graceMaxRun, by: k.step.Now().Add(min(g.StepTime(), maxRunStep) + toSave)}
+	saveTime := min(max(maxRunGrace, g.Spec().Checkpoint.Cost, 2*(g.SaveCost()+g.UploadTime())), MaxLastSave)
+	g.grace = &grace{kind: graceMaxRun, deadline: k.step.Now().Add(min(g.StepTime(), maxRunStepWait) + saveTime)}
 	return k.saveLast(g)
 }
 
+// FailAtMaxRun fails a gang for exceeding max_run.
 func (k *Manager) FailAtMaxRun(g *gangs.Gang) {
 	k.stopper.Fail(g, failure.Fatal, fmt.Sprintf("exceeded max_run of %s", g.Spec().MaxRun), nil)
 }

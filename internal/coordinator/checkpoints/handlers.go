@@ -10,27 +10,28 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 )
 
-// Members may start minutes apart, and a signal to only some of them saves nothing. So an attempt's
-// periodic checkpoints only probe for signal handlers until all members have one.
+// Members may start minutes apart, and a signal that reaches only some of them produces no complete save. An
+// attempt's periodic checkpoints therefore send no signal at first. They only ask each member whether its program
+// handles the signal, until all members do.
 
 const (
 	unsentPrefix     = "the checkpoint signal is not sent: "
 	mixedHandlerHint = `, but other ranks do; unless it is still starting, handle the signal on all ranks, or set signal = "none"`
 )
 
-func (m *memberStatus) lacksHandler() bool { return m.Unhandled != "" && !m.Exited }
+func (status *memberStatus) lacksHandler() bool { return status.Unhandled != "" && !status.Exited }
 
 // runsWithHandler reports whether the member is known to be running with a signal handler. It returns false while the
 // member's directories are busy, because the member does not report exits then.
-func (m *memberStatus) runsWithHandler() bool {
-	return m.HasHandler && !m.Exited && (m.Idle || m.Written)
+func (status *memberStatus) runsWithHandler() bool {
+	return status.HasHandler && !status.Exited && (status.Idle || status.Written)
 }
 
 func (b *saveBarrier) allAnswered() bool { return !slices.Contains(b.members, nil) }
 
-// canSignal reports whether every member handles a signal that has not been sent.
+// canSignal reports whether all members have responded, none lacks a handler for the signal, and at least one has a handler.
 func (b *saveBarrier) canSignal() bool {
-	return b.allAnswered() && b.find((*memberStatus).lacksHandler) == nil && b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil
+	return b.allAnswered() && b.find((*memberStatus).lacksHandler) == nil && b.find(func(status *memberStatus) bool { return status.HasHandler }) != nil
 }
 
 // suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no save is
@@ -41,12 +42,12 @@ func (k *Manager) suspendForFinishedMember(g *tracked) bool {
 		return false
 	}
 	if !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.ProgramEnded(l) }) {
-		if g.saving != nil && !g.saving.hold {
-			g.saving = nil // the final checkpoint replaces it
+		if g.saving != nil && !g.saving.isLast {
+			g.saving = nil // all members have finished, so the final checkpoint replaces this one
 		}
 		return true
 	}
-	if s := g.saving; s != nil && s.barrier != nil && !s.hold && !s.barrier.released {
+	if s := g.saving; s != nil && s.barrier != nil && !s.isLast && !s.barrier.released {
 		g.saving = nil
 	}
 	// The other members usually finish soon after, so wait before reporting an error.
@@ -64,7 +65,7 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 	s := g.saving
 	b := g.saving.barrier
 	now := k.step.Now()
-	if s.hold {
+	if s.isLast {
 		return false
 	}
 	if b.canSignal() {
@@ -75,12 +76,12 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 		}
 		return true
 	}
-	late := b.find((*memberStatus).lacksHandler)
-	if late == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
+	withoutHandler := b.find((*memberStatus).lacksHandler)
+	if withoutHandler == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
 		return false
 	}
 	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= plainInterval && !g.signalsSuspended()
-	if why := step.Clip(unsentPrefix + late.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
+	if why := step.Clip(unsentPrefix + withoutHandler.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
 		k.gangs.CheckpointFailed(g.Gang, "%s", why)
 	}
 	s.began = now

@@ -14,16 +14,16 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// The last save of a program that will resume counts as soon as it is complete on the nodes' disks. The attempt then
-// ends, and the nodes upload the save. The leader commits the save when all parts are in the blob store, or abandons
-// all of it if one part is lost. Until then, the gang can start only on the same nodes, and only if no member needs a
-// new file from another member.
+// A local save is the last save of a program that will resume. It takes effect as soon as it is complete on the
+// nodes' disks. The attempt then ends, and the nodes upload the save. The leader commits the save when all parts are
+// in the blob store, or abandons the whole save if one part is lost. Until then, the gang can start only on the same
+// nodes, and only if no member needs a new file from another member.
 
-// While a part is neither reported nor stored, the interval between two blob store lookups doubles from
-// minLookupInterval to maxLookupInterval.
+// The leader looks in the blob store for a part that no node reports and that is not known to be stored. The interval
+// between these lookups doubles from minLookupInterval to maxLookupInterval.
 const minLookupInterval, maxLookupInterval = 100 * time.Millisecond, 5 * time.Second
 
-// collectionTime is enough time to find and keep a save that is already complete.
+// collectionTime is the time that the keepers get to find and keep a save that is already complete.
 const collectionTime = 3 * time.Second
 
 // Queue reports changes in the checkpoints of queued gangs to the engine.
@@ -31,8 +31,8 @@ type Queue interface {
 	CheckpointChanged(*gangs.Gang)
 }
 
-// savesLocally reports whether the attempt's last save may stay on its nodes. That is not allowed if a node is about
-// to go away, or the gang is about to end.
+// savesLocally reports whether the attempt's last save may be a local save. It may not if a node is about to go away,
+// or the gang is about to end.
 func (g *tracked) savesLocally() bool {
 	if !g.Plain() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
 		return false
@@ -52,29 +52,30 @@ func (k *Manager) keepEarlierSave(g *tracked) bool {
 		return false
 	}
 	g.grace.unsignalled = true
-	step.Postpone(&g.grace.by, k.step.Now().Add(collectionTime))
+	step.Postpone(&g.grace.deadline, k.step.Now().Add(collectionTime))
 	return k.save(g, true)
 }
 
-// hasTimeToSave reports whether to signal a plain program that must stop within left. An interrupted save also
-// destroys an earlier save that is not stored yet, so that case needs a margin.
-func (g *tracked) hasTimeToSave(left time.Duration) bool {
+// hasTimeToSave reports whether to signal a plain program that must stop within timeLeft. If the directories hold an
+// earlier save that is not stored yet, an interrupted save would destroy that one too. That case therefore needs a
+// safety margin.
+func (g *tracked) hasTimeToSave(timeLeft time.Duration) bool {
 	if g.hasUnstoredSave() {
-		return left >= max(g.WriteTime()*3/2, g.WriteTime()+collectionTime)
+		return timeLeft >= max(g.WriteTime()*3/2, g.WriteTime()+collectionTime)
 	}
-	return left >= g.WriteTime()
+	return timeLeft >= g.WriteTime()
 }
 
 // hasUnstoredSave reports whether the upload of the attempt's last complete save was abandoned, or has failed.
 func (g *tracked) hasUnstoredSave() bool {
-	own := g.OwnCheckpoint()
-	return g.wholeStep != 0 && (own == nil || own.Step < g.wholeStep)
+	ownCheckpoint := g.OwnCheckpoint()
+	return g.completeStep != 0 && (ownCheckpoint == nil || ownCheckpoint.Step < g.completeStep)
 }
 
 // unanswered reports whether all members were signaled to save, and none has started.
 func (s *saving) unanswered() bool {
 	return s != nil && s.barrier != nil && !s.barrier.released &&
-		s.barrier.all(func(m *memberStatus) bool { return m.Signalled && m.Unanswered })
+		s.barrier.all(func(status *memberStatus) bool { return status.Signalled && status.Unanswered })
 }
 
 // savedLocally ends an attempt once all its members have completed a local save.
@@ -84,7 +85,7 @@ func (k *Manager) savedLocally(g *tracked) {
 	if g.needsNewerThan(&s.saved) {
 		g.grace = nil // AdvanceRequestedStop orders a newer save
 	}
-	if !s.hold || g.grace == nil { // the stop was cancelled, and the next collection uploads the save
+	if !s.isLast || g.grace == nil { // the stop was cancelled, so the next passive checkpoint uploads the save
 		g.passiveAt = k.step.Now()
 		return
 	}
@@ -97,7 +98,7 @@ func (k *Manager) savedLocally(g *tracked) {
 
 // upload tracks the upload of one local save. It is not stored: a new leader rebuilds it from reports and lookups.
 type upload struct {
-	parts []uploadedPart // by member
+	parts []uploadedPart // indexed by member
 	// lookingUp is true while a CommitLocal is in flight.
 	lookingUp  bool
 	nextLookup time.Time
@@ -108,7 +109,8 @@ type uploadedPart struct {
 	// reported is true if the node's latest report lists the upload, and it has not failed.
 	reported bool
 	stored   bool
-	// seenAt is when the part was last known to exist, or could not be looked up.
+	// seenAt is when the part was last known to exist. A failed lookup also updates it, so that an outage of the blob
+	// store does not make the part count as lost.
 	seenAt time.Time
 }
 
@@ -144,8 +146,8 @@ func (k *Manager) UploadsReported(node string, uploads []msg.PendingUpload) {
 // applyReport applies a node's list of uploads to one local save. It reports whether the node has found that the gang
 // can resume from the save before the upload has finished.
 func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uploads []msg.PendingUpload) (resumable bool) {
-	for member, home := range save.Nodes {
-		if home != node {
+	for member, memberNode := range save.Nodes {
+		if memberNode != node {
 			continue
 		}
 		i := slices.IndexFunc(uploads, func(u msg.PendingUpload) bool {
@@ -215,7 +217,7 @@ func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Ga
 			u.parts[member].seenAt = k.step.Now()
 		}
 	case len(in.Missing) == 0:
-		k.uploaded(g, save)
+		k.localSaveUploaded(g, save)
 	default:
 		limit := max(lostAfter(g.Gang), gangs.MinUploadSilence)
 		if member := u.recordMissing(in.Missing, k.step.Now().Add(-limit)); member >= 0 {
@@ -224,16 +226,16 @@ func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Ga
 	}
 }
 
-// recordMissing records which parts are stored. It returns a member whose part is missing and was last seen before
-// the given time, or -1.
-func (u *upload) recordMissing(missing []int, before time.Time) int {
+// recordMissing records which parts are stored. It returns a member whose part is missing and was last seen no later
+// than seenBefore, or -1.
+func (u *upload) recordMissing(missing []int, seenBefore time.Time) int {
 	for member := range u.parts {
 		u.parts[member].stored = !slices.Contains(missing, member)
 	}
-	return slices.IndexFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.seenAt.After(before) })
+	return slices.IndexFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.seenAt.After(seenBefore) })
 }
 
-func (k *Manager) uploaded(g *tracked, save gang.LocalSave) {
+func (k *Manager) localSaveUploaded(g *tracked, save gang.LocalSave) {
 	k.gangs.LocalSaveCommitted(g.Gang, save.Saved)
 	k.gangs.SetUploadTime(g.Gang, g.sinceEndOf(save.Attempt, k.step.Now()))
 	k.uploadEnded(g)
@@ -261,7 +263,7 @@ func (k *Manager) abandonLocalSave(g *tracked, save gang.LocalSave, why string) 
 }
 
 func (k *Manager) uploadEnded(g *tracked) {
-	k.step.Gangs.Wake(g.ID()) // its periodic checkpoints were waiting for the upload
+	k.step.Gangs.Wake(g.ID()) // the gang's periodic checkpoints were waiting for the upload
 	k.step.Notify(g.ID())
 	k.queue.CheckpointChanged(g.Gang)
 	k.Report(g.Gang)

@@ -1,5 +1,8 @@
-// Package checkpoints runs the leader's side of the checkpoint protocol: it orders saves, commits them, chooses the
-// one to resume from, and deletes them.
+// Package checkpoints runs the leader's side of the checkpoint protocol. It orders saves, commits them, chooses the
+// checkpoint to resume from, and deletes checkpoints.
+//
+// A runner saves at a step that the leader names. A plain program, which has protocol "none", saves on a signal or on
+// its own schedule: see barrier.go.
 package checkpoints
 
 import (
@@ -21,7 +24,7 @@ import (
 // Stopper ends an attempt that has waited for its last checkpoint.
 type Stopper interface {
 	Fail(g *gangs.Gang, kind failure.Kind, why string, culprit *lanes.Lane)
-	Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
+	Preempt(g *gangs.Gang, stop scheduler.Stop, mode scheduler.Mode)
 }
 
 // Manager orders and commits saves, and finds and deletes checkpoints in the blob store. It holds the in-memory
@@ -46,35 +49,37 @@ type Manager struct {
 }
 
 // New returns the manager of the term with the given fence.
-func New(s *step.Step, engine *feed.Engine, table *gangs.Table, queue Queue, times *estimates.Estimator, stopper Stopper, fence gang.Fence) *Manager {
+func New(s *step.Step, engine *feed.Engine, table *gangs.Table, queue Queue, estimator *estimates.Estimator, stopper Stopper, fence gang.Fence) *Manager {
 	return &Manager{
-		step: s, engine: engine, gangs: table, queue: queue, estimator: times, stopper: stopper, fence: fence, byGang: make(map[*gangs.Gang]*tracked),
+		step: s, engine: engine, gangs: table, queue: queue, estimator: estimator, stopper: stopper, fence: fence, byGang: make(map[*gangs.Gang]*tracked),
 		deleteRetryAt: make(map[gang.ID]time.Time), listRetryAt: make(map[gang.ID]time.Time), uploading: make(map[gang.ID]*tracked),
 	}
 }
 
 // checkpointState is the checkpoint activity of one attempt.
 type checkpointState struct {
-	grace  *grace  // nil unless the attempt ends after its last checkpoint
+	grace  *grace  // nil unless the attempt is to end after its next checkpoint
 	saving *saving // nil if no checkpoint is in progress
-	// writing holds the checkpoints whose manifests are being written.
-	writing []gang.Saved
+	// committing holds the checkpoints whose manifests are being written.
+	committing []gang.Saved
 	// saveAt is when the next checkpoint may begin.
 	saveAt time.Time
-	// passiveAt is when the next checkpoint that sends no signal may start. It is zero if none is scheduled.
+	// passiveAt is when the next passive checkpoint may start, or zero if none is scheduled. A passive checkpoint
+	// sends no signal.
 	passiveAt time.Time
-	// startupStep is the step of a checkpoint that may hold only files that the program writes at every start, or 0.
+	// startupStep is the step of a checkpoint that may not be a real save, because it may hold only files that the
+	// program writes at every start. It is 0 if there is none.
 	startupStep int
-	// interruption is the stop reason, set once a rank has exited in response to a checkpoint signal.
+	// interruption is the attempt's stop reason. It is set once a rank has exited in response to a checkpoint signal.
 	interruption string
-	// killedBy has bit N set if checkpoint signal N killed that rank.
+	// killedBy has bit N set if that rank was killed by the checkpoint signal with the number N.
 	killedBy uint64
-	// handlersReady is true once all members have had a handler.
+	// handlersReady is true once all members have reported a handler for the checkpoint signal.
 	handlersReady bool
 	// memberFinishedAt is when a member of a plain program was first found to have finished.
 	memberFinishedAt time.Time
-	// wholeStep is the last step whose save was found complete on the nodes' disks, or 0.
-	wholeStep int
+	// completeStep is the last step whose save was found complete on the nodes' disks, or 0.
+	completeStep int
 	// signalSucceeded is true once a signal has led to a checkpoint.
 	signalSucceeded bool
 }
@@ -85,7 +90,7 @@ type tracked struct {
 	checkpointState
 	listing      checkpointListing
 	verification checkpointVerification
-	// uploads holds the uploads of the gang's local saves, by attempt.
+	// uploads holds the uploads of the gang's local saves, keyed by attempt.
 	uploads map[int]*upload
 }
 
@@ -126,8 +131,8 @@ func (k *Manager) Stopped(g *gangs.Gang) { k.track(g).grace = nil }
 
 // Requeued lists a requeued gang's checkpoints in the blob store if any commit was not acknowledged.
 func (k *Manager) Requeued(target *gangs.Gang) {
-	if g := k.track(target); len(g.writing) > 0 {
-		k.list(g)
+	if g := k.track(target); len(g.committing) > 0 {
+		k.listCheckpoints(g)
 	}
 }
 
@@ -137,9 +142,9 @@ func (k *Manager) Restored(g *gangs.Gang) {
 		k.uploading[g.ID()] = k.track(g)
 	}
 	if g.Saves() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
-		k.list(k.track(g))
+		k.listCheckpoints(k.track(g))
 	}
-	k.dropUnneeded(g)
+	k.deleteUnneeded(g)
 }
 
 // RunsPlainProgram schedules the checkpoints of an attempt whose ranks report no steps.
@@ -161,10 +166,10 @@ func (k *Manager) Uploading(g *gangs.Gang) bool {
 	return s != nil && s.phase != saveOrdered
 }
 
-// Busy returns whether and how a checkpoint keeps the ranks from making progress.
+// Busy returns whether a checkpoint currently keeps the ranks from making progress, and how. Hang detection allows for that.
 func (k *Manager) Busy(target *gangs.Gang) rankhealth.Busy {
 	switch g := k.peek(target); {
-	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold:
+	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.isLast:
 		return rankhealth.Held
 	case g.saving != nil && g.FastestStep() >= g.saving.step:
 		return rankhealth.Saving

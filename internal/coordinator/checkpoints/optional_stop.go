@@ -4,18 +4,18 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// cancelOverdueStop cancels an optional stop whose save is overdue. A save that is making progress gets up to
-// MaxLastSave longer.
+// cancelOverdueStop cancels an optional stop whose save is overdue. If the last save is in progress, it first waits
+// up to MaxLastSave beyond the deadline.
 func (k *Manager) cancelOverdueStop(g *tracked) {
 	if !g.grace.is(gracePatient) || !g.grace.stop.Optional {
 		return
 	}
-	d := g.grace.stop
+	stop := g.grace.stop
 	now := k.step.Now()
-	if now.Before(d.By) || g.saving != nil && g.saving.hold && now.Before(d.By.Add(MaxLastSave)) {
+	if now.Before(stop.By) || g.saving != nil && g.saving.isLast && now.Before(stop.By.Add(MaxLastSave)) {
 		return
 	}
-	k.step.Log("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", d.Cause, "for", d.For)
+	k.step.Log("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", stop.Cause, "for", stop.For)
 	k.CancelStop(g.Gang)
-	k.engine.SendLater(scheduler.Unsaved{ID: d.ID, Attempt: d.Attempt})
+	k.engine.SendLater(scheduler.Unsaved{ID: stop.ID, Attempt: stop.Attempt})
 }

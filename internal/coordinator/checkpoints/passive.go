@@ -9,11 +9,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Most training frameworks handle no signal, and save on their own schedule. For them, the leader keeps a passive
-// checkpoint open until the program has saved, and then opens the next one.
+// Most training frameworks handle no signal, and save on their own schedule. For them, the leader orders a passive
+// checkpoint, which sends no signal. It stays open until the program has saved, and the leader then opens the next
+// one.
 
 const (
-	// firstPollDelay is how long after its start an attempt is first checked for a signal handler and for unrequested saves.
+	// firstPollDelay is the time from an attempt's start until the first check for a signal handler and for unrequested saves.
 	firstPollDelay = 10 * time.Second
 
 	// firstSaveWithin is how long an attempt may run without any checkpoint before the gang's status warns of that.
@@ -28,13 +29,13 @@ func (g *tracked) passiveDue(now time.Time) bool {
 	return !g.passiveAt.IsZero() && !now.Before(g.passiveAt) && g.AllKeepersKnown()
 }
 
-// unrequested reports whether the members' new files are the program's own save.
+// unrequested reports whether the program wrote the members' new files on its own schedule, and not in response to a signal.
 func (b *saveBarrier) unrequested() bool {
-	return b != nil && b.all(func(m *memberStatus) bool { return !m.Signalled || m.Unanswered })
+	return b != nil && b.all(func(status *memberStatus) bool { return !status.Signalled || status.Unanswered })
 }
 
-// cannotSaveInTime reports whether waiting for a stop's deadline is pointless: the save could complete in time only
-// through writes that the program was not asked for and has not started.
+// cannotSaveInTime reports whether waiting for a stop's deadline is pointless. That is so if the save needs further
+// writes to complete in time, and the program has neither started them nor been asked for them.
 func (g *tracked) cannotSaveInTime(now time.Time) bool {
 	b := g.saving.barrier
 	if !g.mustStop() || !b.dormant(now) {
@@ -43,21 +44,22 @@ func (g *tracked) cannotSaveInTime(now time.Time) bool {
 	if g.saving.waitingFor() != "" {
 		return true
 	}
-	if dueAt := b.quietFrom.Add(b.verdict.Due); b.verdict.Due > 0 && dueAt.After(now) && dueAt.Before(g.grace.by) {
+	if dueAt := b.quietFrom.Add(b.verdict.Due); b.verdict.Due > 0 && dueAt.After(now) && dueAt.Before(g.grace.deadline) {
 		return false // the program is in the middle of its save
 	}
-	wholeAt := b.quietFrom.Add(b.verdict.Quiet)
-	return wholeAt.After(now) && wholeAt.After(g.grace.by)
+	completeAt := b.quietFrom.Add(b.verdict.Quiet)
+	return completeAt.After(now) && completeAt.After(g.grace.deadline)
 }
 
-// dormant reports whether no member has a pending signal to respond to, and no member has written for a quiet period.
+// dormant reports whether every member is inactive: it has no signal to respond to, and has not written for
+// saves.LongPause settle times.
 func (b *saveBarrier) dormant(now time.Time) bool {
-	return b.all(func(m *memberStatus) bool {
-		r := m.Evidence // nil while the member writes
-		if r == nil || m.Signalled && !r.Declined {
+	return b.all(func(status *memberStatus) bool {
+		r := status.Evidence // nil while the member writes
+		if r == nil || status.Signalled && !r.Declined {
 			return false
 		}
-		changedAt := m.settledAt.Add(-r.Settle)
+		changedAt := status.settledAt.Add(-r.Settle)
 		return r.Changed == 0 || now.Sub(changedAt) >= saves.LongPause*r.Settle
 	})
 }
@@ -65,7 +67,8 @@ func (b *saveBarrier) dormant(now time.Time) bool {
 // selfSaving reports whether the program is known to save on its own schedule.
 func (g *tracked) selfSaving() bool { return g.Newest() != nil && g.Newest().Unrequested }
 
-// recordOwnSave dates a checkpoint to the time of the program's own save, because it does not include later work.
+// recordOwnSave records a save that the program made on its own schedule. The checkpoint gets the time of that save
+// instead of the current time, because it does not include later work.
 func (k *Manager) recordOwnSave(g *tracked, at time.Time) {
 	k.markSaved(g, at)
 	s := g.saving
@@ -76,8 +79,8 @@ func (k *Manager) recordOwnSave(g *tracked, at time.Time) {
 	}
 }
 
-// schedulePassive schedules the collection of the program's next unrequested save as early as possible, unless the
-// gang sets an interval.
+// schedulePassive schedules the next passive checkpoint at the time earliest, if the checkpoint that has ended was
+// unrequested. It does nothing if the gang sets an interval and already has a checkpoint.
 func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
 	if ended.barrier.unrequested() && (g.Spec().Checkpoint.Every == 0 || g.Newest() == nil) {
 		g.passiveAt = earliest
@@ -89,12 +92,12 @@ func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
 func (k *Manager) awaitOwnSave(g *tracked) bool {
 	s := g.saving
 	b := g.saving.barrier
-	if !b.all(func(m *memberStatus) bool { return m.Idle }) {
+	if !b.all(func(status *memberStatus) bool { return status.Idle }) {
 		return false
 	}
 	overdue := g.StopRequested() || g.RanFor(k.step.Now()) >= firstSaveWithin
 	if overdue && g.Newest() == nil && g.CheckpointError() == "" {
-		k.gangs.CheckpointFailed(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandler())
+		k.gangs.CheckpointFailed(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandlerHint())
 	}
 	switch {
 	case g.grace != nil && !g.grace.is(gracePatient):
@@ -109,9 +112,9 @@ func (k *Manager) awaitOwnSave(g *tracked) bool {
 	return true
 }
 
-func (b *saveBarrier) missingHandler() string {
-	if m := b.find(func(m *memberStatus) bool { return m.Unhandled != "" }); m != nil {
-		return " (checkpoint_signal is not sent: " + m.Unhandled + "; if it saves on SIGTERM, set stop_signal, or pause it with -force)"
+func (b *saveBarrier) missingHandlerHint() string {
+	if status := b.find(func(status *memberStatus) bool { return status.Unhandled != "" }); status != nil {
+		return " (checkpoint_signal is not sent: " + status.Unhandled + "; if it saves on SIGTERM, set stop_signal, or pause it with -force)"
 	}
 	return ""
 }
@@ -128,14 +131,14 @@ func (g *tracked) stopMode() scheduler.Mode {
 	return scheduler.Hard
 }
 
-// updateWarning copies the first member's warning to the gang's status. A busy member reports no warning, so the
-// warning is cleared only when all members have settled.
+// updateWarning copies the first warning of any member to the gang's status. A member reports no warning while it
+// writes, so the warning is cleared only when all members have settled.
 func (k *Manager) updateWarning(g *tracked) {
 	b := g.saving.barrier
 	warning := ""
-	if m := b.find(func(m *memberStatus) bool { return m.Warning != "" }); m != nil {
-		warning = step.Clip(m.Warning)
-	} else if !b.all(func(m *memberStatus) bool { return m.Waiting == "" }) {
+	if status := b.find(func(status *memberStatus) bool { return status.Warning != "" }); status != nil {
+		warning = step.Clip(status.Warning)
+	} else if !b.all(func(status *memberStatus) bool { return status.Waiting == "" }) {
 		return
 	}
 	if warning != g.CheckpointWarning() {

@@ -8,9 +8,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// A pause, or a cancel with a last save, is stored in the gang's record. The grace period is derived from the record
-// on every tick, so it is restored after a failover, or when a preemption is cancelled. Like a drain, the request
-// normally waits for the save (gracePatient). A forced request has a deadline, like a preemption.
+// A request to pause a gang, or to cancel it after a last save, is stored in the gang's record. Every tick derives
+// the grace period from that record. The grace period therefore returns after a failover, and after a preemption that
+// replaced it is cancelled.
+//
+// Like a drain, the request normally waits for the save (gracePatient). A forced request has a deadline, like a preemption.
 
 const (
 	// CauseRequested ends an attempt that is paused, or cancelled with a last save.
@@ -23,7 +25,7 @@ var requestedStop = scheduler.Stop{Cause: CauseRequested}
 
 func (g *grace) requested() bool { return g != nil && g.stop.Cause == CauseRequested }
 
-// SavingOnRequest reports whether the attempt is in a grace period whose length its user has chosen.
+// SavingOnRequest reports whether the attempt is in the grace period of a stop that a user requested.
 func (k *Manager) SavingOnRequest(g *gangs.Gang) bool { return k.peek(g).grace.requested() }
 
 // AdvanceRequestedStop orders the last save of a gang with a pending stop, and applies the request's deadline.
@@ -36,7 +38,7 @@ func (k *Manager) AdvanceRequestedStop(target *gangs.Gang) {
 	request := target.PendingStop()
 	deadline := time.UnixMilli(request.Deadline)
 	switch {
-	case g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun): // it is about to end anyway
+	case g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun): // the attempt is about to end anyway
 	case g.HasLastSave():
 		k.stopper.Preempt(target, requestedStop, scheduler.Graceful)
 	case !request.Force && !now.Before(deadline):
@@ -46,13 +48,13 @@ func (k *Manager) AdvanceRequestedStop(target *gangs.Gang) {
 		if g.grace == nil || g.grace.requested() && g.saving == nil && now.Sub(g.grace.began) >= lastSaveRetryInterval {
 			k.saveOnRequest(g, gracePatient, deadline)
 		}
-	case g.mustStop() && g.grace.unsignalled && g.saving != nil: // Deadlines ends the attempt
+	case g.mustStop() && g.grace.unsignalled && g.saving != nil: // EnforceDeadlines ends the attempt
 	case !g.CanSave() || !now.Before(deadline) || g.mustStop() && g.saving == nil:
 		k.stopper.Preempt(target, requestedStop, scheduler.Hard)
 	case !g.mustStop():
 		k.saveOnRequest(g, graceDeadline, deadline)
 	case g.grace.requested():
-		g.grace.by = deadline // the request may have been amended
+		g.grace.deadline = deadline // the request may have been amended
 	}
 }
 
@@ -60,7 +62,7 @@ func (k *Manager) AdvanceRequestedStop(target *gangs.Gang) {
 func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) {
 	previous := g.grace
 	inProgress := g.saving
-	g.grace = &grace{kind: kind, stop: requestedStop, by: deadline, began: k.step.Now()}
+	g.grace = &grace{kind: kind, stop: requestedStop, deadline: deadline, began: k.step.Now()}
 	if kind == graceDeadline && !g.hasTimeToSave(deadline.Sub(k.step.Now())) && k.keepEarlierSave(g) {
 		return
 	}
@@ -70,11 +72,12 @@ func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) 
 	}
 	g.grace.adopted = g.saving == inProgress
 	if kind == gracePatient {
-		g.grace.by = g.saving.deadline
+		g.grace.deadline = g.saving.deadline
 	}
 }
 
-// needsNewerThan reports whether a save, which may be nil, predates the stop request, and the program can save again.
+// needsNewerThan reports whether a requested stop must wait for another save. That is so if s is nil or predates the
+// request, and the program can save again.
 func (g *tracked) needsNewerThan(s *gang.Saved) bool {
 	isLast := s != nil && s.At >= g.PendingStop().Since
 	return g.grace.requested() && g.Plain() && !isLast && g.interruption == "" && (g.grace.adopted || g.grace.is(gracePatient))

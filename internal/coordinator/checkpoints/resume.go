@@ -17,15 +17,16 @@ import (
 // listBackoff is the delay before retrying a failed listing of a gang's checkpoints.
 const listBackoff = 5 * time.Second
 
-// checkpointListing tracks the search for the checkpoints of the attempt Record.Unlisted. Commits are written to
-// Consul lazily, so the record can lack some after a failover or an unacknowledged commit.
+// checkpointListing tracks the search of the blob store for the checkpoints of the attempt Record.Unlisted. A commit
+// causes no immediate write to Consul, so the record can lack checkpoints after a failover or an unacknowledged
+// commit.
 type checkpointListing struct {
-	calls int    // the number of calls in flight
+	calls int    // the number of listings in flight
 	cause string // the error of the latest failure
 }
 
-// list requests the list of the current attempt's checkpoints, or of an earlier attempt's if that list is still missing.
-func (k *Manager) list(g *tracked) {
+// listCheckpoints requests the list of the current attempt's checkpoints, or of an earlier attempt's if that list is still missing.
+func (k *Manager) listCheckpoints(g *tracked) {
 	delete(k.listRetryAt, g.ID())
 	g.listing.calls++
 	k.step.Act(msg.FindSaved{Run: k.gangs.BeginListing(g.Gang)})
@@ -39,7 +40,7 @@ func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 	}
 	g.listing.calls--
 	if g.listing.calls > 0 {
-		return nil // a later call may find more
+		return nil // wait for the later listing, which may find more
 	}
 	if in.Err != nil {
 		k.step.Log("failed to list checkpoints; will retry", "gang", in.Run.Gang, "error", in.Err)
@@ -67,13 +68,13 @@ func (k *Manager) RetryListings() {
 		case g == nil || !g.NeedsCheckpoints():
 			delete(k.listRetryAt, id)
 		case g.State() != gang.Running && !k.step.Now().Before(k.listRetryAt[id]):
-			k.list(g)
+			k.listCheckpoints(g)
 		}
 	}
 }
 
-// Awaited returns why a launching attempt does not know its checkpoint yet, or "". failing is true if the latest
-// listing has failed.
+// ResumeWaitReason returns why a launching attempt does not know its checkpoint yet, or "". failing is true if the
+// latest listing has failed.
 func (k *Manager) Awaited(target *gangs.Gang) (why string, failing bool) {
 	switch g := k.byGang[target]; {
 	case g == nil || !g.awaitsCheckpoint():
@@ -85,19 +86,20 @@ func (k *Manager) Awaited(target *gangs.Gang) (why string, failing bool) {
 	}
 }
 
-// awaitsCheckpoint reports whether a launching attempt does not know yet which checkpoint to resume from. If it
-// resumed from an older one, its first commit would delete the newer ones.
+// awaitsCheckpoint reports whether a launching attempt does not know yet which checkpoint to resume from. The attempt
+// must wait: if it resumed from an older checkpoint, its first commit would delete the newer ones.
 func (g *tracked) awaitsCheckpoint() bool {
 	return g.State() == gang.Launching && (g.verification.report != "" || g.Unlisted() != 0 && g.Unlisted() < g.Attempt())
 }
 
-// A node may fail to restore a good checkpoint, so a gang falls back to an older one only after confirmation. The
-// leader must confirm damage, and a second node must confirm a rejection.
+// A node may fail to restore a good checkpoint. A gang therefore falls back to an older checkpoint only once the
+// failure is confirmed. If a node reports damage, the leader verifies the checkpoint. If a runner rejects the
+// checkpoint, a second node must reject it too.
 
 const (
 	// verificationTTL is how long the leader trusts a checkpoint that it has found intact.
 	verificationTTL = 30 * time.Minute
-	// NoFreshStart explains why a gang fails once it has no usable checkpoint.
+	// NoFreshStart explains why a gang with resume_from fails once it has no usable checkpoint.
 	NoFreshStart = "a gang with resume_from does not start over"
 )
 

@@ -22,22 +22,22 @@ func (k *Manager) GangEnded(target *gangs.Gang) {
 	if g.State() == gang.Succeeded || !g.NeedsCheckpoints() {
 		k.gangs.DropLocalSaves(target, func(gang.LocalSave) bool { return true })
 	}
-	if g.NeedsCheckpoints() && len(g.writing) > 0 {
-		k.list(g)
+	if g.NeedsCheckpoints() && len(g.committing) > 0 {
+		k.listCheckpoints(g)
 	}
 	k.gangs.RetainCheckpoints(target)
-	k.dropUnneeded(target)
+	k.deleteUnneeded(target)
 }
 
-// dropUnneeded deletes the checkpoints that a gang does not keep after its end.
-func (k *Manager) dropUnneeded(g *gangs.Gang) {
+// deleteUnneeded deletes the checkpoints that a gang does not keep after its end.
+func (k *Manager) deleteUnneeded(g *gangs.Gang) {
 	if g.Saves() && !g.NeedsCheckpoints() {
-		k.drop(g.ID())
+		k.deleteCheckpoints(g.ID())
 	}
 }
 
-// drop deletes a gang's checkpoints, other than the final one.
-func (k *Manager) drop(id gang.ID) {
+// deleteCheckpoints deletes a gang's checkpoints, other than the final one.
+func (k *Manager) deleteCheckpoints(id gang.ID) {
 	action := msg.DropSaved{Gang: id}
 	if g := k.gangs.Get(id); g != nil {
 		action.Keep = g.FinalCheckpoint()
@@ -50,11 +50,12 @@ func (k *Manager) RetryDeletions() {
 	for _, id := range step.SortedKeys(k.deleteRetryAt) {
 		if !k.step.Now().Before(k.deleteRetryAt[id]) {
 			delete(k.deleteRetryAt, id)
-			k.drop(id)
+			k.deleteCheckpoints(id)
 		}
 	}
 }
 
+// SavedDropped applies the result of a deletion, and schedules a retry if it failed.
 func (k *Manager) SavedDropped(in msg.SavedDropped) {
 	if in.Err != nil {
 		k.step.Log("failed to delete checkpoints of an ended gang; will retry", "gang", in.Gang, "error", in.Err)

@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// orderLead allows for the latency of step reports and of the save order. The step to save must end at least this
-	// far in the future.
+	// orderLead is how far in the future the step to save must end, at least. It allows for the latency of step
+	// reports and of the save order.
 	orderLead = 300 * time.Millisecond
-	// savePauseFactor is the pause after a checkpoint that no signal has requested, as a multiple of its upload's duration.
+	// savePauseFactor sets the pause after a checkpoint, as a multiple of the duration of its upload. It does not
+	// apply to a save that a signal requested.
 	savePauseFactor = 4
-	// LastSave limits the wait for a checkpoint that was being uploaded when a GPU failed.
+	// GPUFailureGrace limits the wait for a checkpoint that was being uploaded when a GPU failed.
 	LastSave = time.Second
 	// saveBackoff is the delay before retrying a failed save.
 	saveBackoff = 5 * time.Second
@@ -39,13 +40,13 @@ const (
 type saving struct {
 	phase    savePhase
 	step     int
-	hold     bool // the ranks wait at the step, because the attempt ends there
+	isLast   bool // this is the attempt's last checkpoint, so a runner's ranks wait at the step
 	began    time.Time
 	deadline time.Time
 	saved    gang.Saved    // set once all ranks have completed the step
 	doneAt   time.Time     // when all ranks had completed the step
-	shards   [][]msg.Shard // by member
-	barrier  *saveBarrier  // for protocol "none"
+	shards   [][]msg.Shard // indexed by member
+	barrier  *saveBarrier  // nil unless the program has protocol "none"
 }
 
 // saveIfDue starts a periodic checkpoint, as often as savePauseFactor and the gang's interval allow.
@@ -61,9 +62,10 @@ func (k *Manager) saveIfDue(g *tracked) {
 	}
 }
 
-// save orders a checkpoint at stepAhead. It reports false if there is no such step.
-func (k *Manager) save(g *tracked, hold bool) bool {
-	if hold && g.adoptSave() {
+// save orders a checkpoint at the step that stepAhead returns, and reports whether there is such a step. With hold,
+// it is the attempt's last checkpoint.
+func (k *Manager) save(g *tracked, isLast bool) bool {
+	if isLast && g.adoptSave() {
 		return true
 	}
 	step := g.stepAhead(k.step.Now())
@@ -71,7 +73,7 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 		return false
 	}
 	g.saving = &saving{
-		step: step, hold: hold, began: k.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
+		step: step, isLast: isLast, began: k.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
 		deadline: k.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
 	}
 	if g.Plain() {
@@ -79,8 +81,8 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 		g.passiveAt = time.Time{}
 		g.saving.barrier = &saveBarrier{
 			members: make([]*memberStatus, len(g.Lanes())),
-			passive: !hold && k.step.Now().Before(g.saveAt) || hold && g.grace != nil && g.grace.unsignalled,
-			probing: !hold && !g.handlersReady && g.AllKeepersKnown(),
+			passive: !isLast && k.step.Now().Before(g.saveAt) || isLast && g.grace != nil && g.grace.unsignalled,
+			probing: !isLast && !g.handlersReady && g.AllKeepersKnown(),
 		}
 		k.markSaved(g, k.step.Now())
 	}
@@ -100,13 +102,13 @@ func (g *tracked) saveEvery() time.Duration {
 	}
 	every := cmp.Or(g.Spec().Checkpoint.Every, gang.SaveInterval(g.WriteTime()))
 	if g.Resumed() != nil && g.OwnCheckpoint() == nil && g.CheckpointError() != "" {
-		every = min(every, plainInterval) // only two saves in one attempt show that a file is not part of every save
+		every = min(every, plainInterval) // save again soon: it takes two saves in one attempt to show that a file is not part of every save
 	}
 	return g.signalInterval(every)
 }
 
-// stepAhead returns the first step that no rank will have completed when an order arrives, at most the
-// last step. It returns 0 before the first report and after the last step.
+// stepAhead returns the first step that no rank will have completed when a save order arrives, but at most the last
+// step. It returns 0 before the first step report, and after the last step.
 func (g *tracked) stepAhead(now time.Time) int {
 	if g.Plain() {
 		if s := g.Newest(); s != nil { // a new leader may have found a newer checkpoint since the attempt was restored
@@ -121,7 +123,8 @@ func (g *tracked) stepAhead(now time.Time) int {
 	return min(g.FastestStep()+ahead, g.Progress().Steps)
 }
 
-// stepsAhead counts the steps from the last reported one to the first that ends after an order has arrived.
+// stepsAhead returns the number of steps from the last reported step to the first step that ends after a save order
+// has arrived.
 func stepsAhead(stepTime, sinceReport, reportLag time.Duration) int {
 	if stepTime <= 0 {
 		return 1
@@ -159,7 +162,7 @@ func (k *Manager) markSaved(g *tracked, at time.Time) {
 	}
 }
 
-// savingOf returns a run's gang and its checkpoint in progress at the given step, or nil.
+// savingOf returns a run's gang and its checkpoint in progress at the given step. Both are nil if there is no such checkpoint.
 func (k *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
 	g := k.track(k.gangs.Active(r))
 	if g == nil || g.saving == nil || g.saving.step != step {
@@ -168,7 +171,8 @@ func (k *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
 	return g, g.saving
 }
 
-// SaveMissed handles a rank that had already passed the ordered step. It orders a later one, until the deadline.
+// SaveMissed handles a rank that had already passed the step of a save order. It orders a save at a later step,
+// unless the save's deadline has passed.
 func (k *Manager) SaveMissed(in msg.KeeperMissed) {
 	g := k.track(k.gangs.Active(in.Run))
 	if g == nil || g.saving == nil || in.Done < g.saving.step {
@@ -197,14 +201,14 @@ func (k *Manager) retrySave(g *tracked) {
 	if g.Plain() { // an immediate retry would fail too
 		g.saveAt = k.step.Now().Add(g.saveEvery())
 		g.saving = nil
-		k.Report(g.Gang) // this save may already have been reported to the engine
+		k.Report(g.Gang) // correct the engine, which may already have been notified of this save
 		g.schedulePassive(old, k.step.Now().Add(saveBackoff))
 		if g.grace != nil && !patient {
 			k.endGrace(g, scheduler.Hard)
 		}
 		return
 	}
-	if k.step.Now().Before(old.deadline) && k.save(g, old.hold && !patient) {
+	if k.step.Now().Before(old.deadline) && k.save(g, old.isLast && !patient) {
 		g.saving.began = old.began
 		g.saving.deadline = old.deadline
 		return
@@ -235,7 +239,7 @@ func (k *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 		k.markSaved(g, k.step.Now())
 	}
 	s.phase = saveCommitting
-	g.writing = append(g.writing[max(0, len(g.writing)-gang.MaxSaved+1):], s.saved)
+	g.committing = append(g.committing[max(0, len(g.committing)-gang.MaxSaved+1):], s.saved)
 	k.step.Act(msg.CommitRun{
 		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: k.fence, Saved: s.saved, Model: in.Model,
 		Shards: slices.Concat(s.shards...), AddOwn: len(s.shards[0]) == 0, Keep: g.Kept(),
@@ -246,11 +250,11 @@ func (k *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 // attempt has stopped.
 func (k *Manager) Committed(in msg.KeeperCommitted) {
 	if g := k.track(k.gangs.OfRun(in.Run)); g != nil && !g.State().Terminal() {
-		if i := slices.IndexFunc(g.writing, func(s gang.Saved) bool { return s.Step == in.Step }); i >= 0 {
+		if i := slices.IndexFunc(g.committing, func(s gang.Saved) bool { return s.Step == in.Step }); i >= 0 {
 			if in.Err == "" {
-				k.gangs.Committed(g.Gang, g.writing[i])
+				k.gangs.Committed(g.Gang, g.committing[i])
 			}
-			g.writing = slices.Delete(g.writing, i, i+1)
+			g.committing = slices.Delete(g.committing, i, i+1)
 		}
 	}
 	g, s := k.savingOf(in.Run, in.Step)
@@ -266,7 +270,7 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 	g.saving = nil
 	k.measureUpload(g, s)
 	k.saveSucceeded(g, s)
-	if g.grace != nil && (s.hold || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
+	if g.grace != nil && (s.isLast || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
 		k.endGrace(g, scheduler.Graceful)
 	}
 }
@@ -286,23 +290,23 @@ func (k *Manager) saveSucceeded(g *tracked, s *saving) {
 	k.step.Notify(g.ID())
 }
 
-// Deadlines enforces the grace period and the stall timeout, and begins a checkpoint that is due.
+// EnforceDeadlines applies the deadline of the grace period and the stall timeout, and begins a checkpoint that is due.
 func (k *Manager) Deadlines(target *gangs.Gang) {
-	g := k.byGang[target] // not track, which would wake the gang's timer
+	g := k.byGang[target] // do not call track, which would wake the gang's timer
 	if g == nil {
 		g = k.track(target)
 	}
 	k.advanceBarrier(g)
 	k.cancelOverdueStop(g)
 	switch period := g.grace; {
-	case period == nil || k.step.Now().Before(period.by):
+	case period == nil || k.step.Now().Before(period.deadline):
 	case period.kind == graceStraggler:
 		k.CancelStop(target) // a faster GPU is not worth losing the unsaved work
 	case period.kind == gracePatient:
 		k.releaseRanks(g)
 	default:
 		if g.saving != nil && g.mustStop() && !g.ignoredSIGTERM() {
-			k.gangs.CheckpointFailed(target, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), period.hint(), g.saving.detail())
+			k.gangs.CheckpointFailed(target, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), period.settingHint(), g.saving.waitDetail())
 		}
 		if !g.saving.unanswered() || !g.hasUnstoredSave() || !k.keepEarlierSave(g) {
 			k.endGrace(g, scheduler.Hard)
@@ -311,11 +315,11 @@ func (k *Manager) Deadlines(target *gangs.Gang) {
 	}
 	if g.saving != nil && !k.step.Now().Before(g.saving.deadline) {
 		k.step.Log("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
-		what := "checkpoint save made no progress"
+		problem := "checkpoint save made no progress"
 		if b := g.saving.barrier; b != nil && b.probing && !b.allAnswered() {
-			what = unsentPrefix + "no status from some members" // cleared when they report a handler
+			problem = unsentPrefix + "no status from some members" // awaitHandlers clears this error when they report a handler
 		}
-		k.gangs.CheckpointFailed(target, "%s for %s (stall_timeout)%s", what, g.Spec().StallTimeout(), g.saving.detail())
+		k.gangs.CheckpointFailed(target, "%s for %s (stall_timeout)%s", problem, g.Spec().StallTimeout(), g.saving.waitDetail())
 		k.reportSuspension(g)
 		g.abandonStalledSave(k.step.Now().Add(saveBackoff))
 	}
@@ -352,16 +356,16 @@ func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
 	}
 	step.Postpone(&s.deadline, deadline)
 	if g.grace.is(gracePatient) || g.grace.is(graceStraggler) { // nothing urgent waits for the GPUs
-		step.Postpone(&g.grace.by, deadline)
+		step.Postpone(&g.grace.deadline, deadline)
 	}
 	k.gangs.SaveProgressed(g.Gang)
 }
 
-// NextDeadline returns a time, at most limit, before which Deadlines and AdvanceRequestedStop do
-// nothing for a gang whose members all run.
+// NextDeadline returns when EnforceDeadlines or AdvanceRequestedStop must next be called for a gang whose members all
+// run. It returns limit if that is earlier, and the zero time if they must be called on every tick.
 func (k *Manager) NextDeadline(target *gangs.Gang, limit time.Time) time.Time {
 	switch g := k.peek(target); {
-	case g.grace != nil || g.interruption != "" || target.StopRequested() || g.saving != nil && (g.saving.hold || g.saving.barrier != nil):
+	case g.grace != nil || g.interruption != "" || target.StopRequested() || g.saving != nil && (g.saving.isLast || g.saving.barrier != nil):
 		return time.Time{}
 	case g.saving != nil:
 		return step.Earliest(limit, g.saving.deadline)

@@ -15,9 +15,10 @@ import (
 const (
 	// CauseSignalExit ends an attempt whose program exited on a periodic checkpoint signal.
 	CauseSignalExit scheduler.Cause = "checkpoint_exit"
-	// longestInterval is the interval that effectively disables periodic checkpoints.
+	// longestInterval is a checkpoint interval that is long enough to disable periodic checkpoints in effect.
 	longestInterval = 365 * 24 * time.Hour
-	// maxUnsavedExits is how many attempts are spent to find out whether a program's handler saves.
+	// maxUnsavedExits is how many attempts may exit on the checkpoint signal without saving before periodic signals
+	// are suspended.
 	maxUnsavedExits = 2
 
 	suspendedPrefix = "this attempt gets no periodic checkpoint signal, because the program has only exited on it without a checkpoint: "
@@ -42,7 +43,7 @@ func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 		g.killedBy = 1 << in.Signal
 		g.interruption = step.Clip(killedPrefix + in.Message)
 		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy)
-		if !active { // a peer's error came first
+		if !active { // a peer's error has already stopped the attempt
 			k.gangs.CorrectAndRefund(g.Gang, l, "", g.interruption)
 		}
 	case active && g.interruption == "":
@@ -61,8 +62,8 @@ func (k *Manager) markSignalSucceeded(g *tracked) {
 	}
 }
 
-// RestartKilled ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did.
-// The failures of the other ranks are a consequence, and spend no retry.
+// RestartKilled ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did. The other
+// ranks fail only as a consequence, so their failures spend no retry.
 func (k *Manager) RestartKilled(target *gangs.Gang) bool {
 	if k.peek(target).killedBy == 0 || k.InGrace(target) && !k.SavingOnRequest(target) {
 		return false
@@ -72,8 +73,8 @@ func (k *Manager) RestartKilled(target *gangs.Gang) bool {
 	return k.restartInterrupted(g)
 }
 
-// restartInterrupted requeues an interrupted gang once its checkpoint has succeeded or
-// failed, and reports whether it did. That is not a failure of the gang.
+// restartInterrupted requeues a gang whose rank has exited on a checkpoint signal, once the checkpoint has succeeded
+// or failed. It reports whether it did. Such a restart does not count as a failure of the gang.
 func (k *Manager) restartInterrupted(g *tracked) bool {
 	if g.interruption == "" || g.saving != nil {
 		return false
@@ -85,30 +86,33 @@ func (k *Manager) restartInterrupted(g *tracked) bool {
 	return true
 }
 
-// signalExits counts the attempts that exited on a periodic signal, with and without a checkpoint, and returns the number of the last.
-func (g *tracked) signalExits() (saved, unsaved, last int) {
+// signalExits counts the attempts that exited on a periodic signal with a checkpoint (saved) and without one
+// (unsaved). lastAttempt is the number of the latest such attempt.
+func (g *tracked) signalExits() (saved, unsaved, lastAttempt int) {
 	for _, a := range g.Attempts() {
 		switch {
 		case a.Cause != string(CauseSignalExit):
 		case a.Mode != string(scheduler.Hard):
-			saved = saved + 1
-			last = a.N
-		case g.FatalSignals() == 0: // otherwise that signal is withheld instead
-			unsaved = unsaved + 1
-			last = a.N
+			saved++
+			lastAttempt = a.N
+		case g.FatalSignals() == 0: // a signal that killed a rank is withheld instead, so such an attempt does not count
+			unsaved++
+			lastAttempt = a.N
 		}
 	}
-	return saved, unsaved, last
+	return saved, unsaved, lastAttempt
 }
 
-// signalsSuspended reports whether the attempt gets no periodic signal, so that a program whose handler
-// only exits can finish. One failed save is no evidence of that, and must not leave a long run unprotected.
+// signalsSuspended reports whether the attempt gets no periodic signal. That lets a program finish if its handler
+// exits without saving. It takes maxUnsavedExits such exits, because a single failed save must not leave a long run
+// without checkpoints.
 func (g *tracked) signalsSuspended() bool {
-	saved, unsaved, last := g.signalExits()
-	return saved == 0 && unsaved >= maxUnsavedExits && last == g.Attempt()-1
+	saved, unsaved, lastAttempt := g.signalExits()
+	return saved == 0 && unsaved >= maxUnsavedExits && lastAttempt == g.Attempt()-1
 }
 
-// reportSuspension adds the notice of suspended signals to the checkpoint error, or removes it. It keeps the last save's error.
+// reportSuspension adds the notice of suspended signals to the checkpoint error, or removes the notice. It keeps the
+// last save's error in both cases.
 func (k *Manager) reportSuspension(g *tracked) {
 	switch cause, reported := strings.CutPrefix(g.CheckpointError(), suspendedPrefix); {
 	case reported == g.signalsSuspended():
@@ -119,14 +123,14 @@ func (k *Manager) reportSuspension(g *tracked) {
 	}
 }
 
-// signalInterval doubles the interval with each attempt that exited on the signal.
-func (g *tracked) signalInterval(every time.Duration) time.Duration {
+// signalInterval returns the interval between periodic signals. It is base, doubled for each attempt that exited on the signal.
+func (g *tracked) signalInterval(base time.Duration) time.Duration {
 	if g.signalsSuspended() {
 		return longestInterval
 	}
 	saved, unsaved, _ := g.signalExits()
 	for range saved + unsaved {
-		every = 2 * min(every, longestInterval)
+		base = 2 * min(base, longestInterval)
 	}
-	return every
+	return base
 }

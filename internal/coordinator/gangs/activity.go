@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// A hang's message quotes the last output of up to maxLastLines members, each with up to maxLastLine bytes.
-	maxLastLines = 3
-	maxLastLine  = 110
+	// The error message for a hang quotes the last output line of up to maxLastLines members, each cut to maxLastLineBytes.
+	maxLastLines     = 3
+	maxLastLineBytes = 110
 )
 
 // ObserveActivity records output or file activity of a plain program, for hang detection.
@@ -40,7 +40,7 @@ func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
 		if g.lastLines == nil {
 			g.lastLines = make(map[int]string)
 		}
-		g.lastLines[l.Member()] = fmt.Sprintf("rank %d: %q", in.Rank, step.Elide(in.LastLine, maxLastLine))
+		g.lastLines[l.Member()] = fmt.Sprintf("rank %d: %q", in.Rank, step.Elide(in.LastLine, maxLastLineBytes))
 	}
 }
 
@@ -69,10 +69,10 @@ func (g *Gang) LastOutput() string {
 
 // GPUWatch returns the attempt's GPU telemetry, and creates it on first use.
 func (t *Table) GPUWatch(g *Gang) *telemetry.Watch {
-	if g.gpus == nil {
-		g.gpus = telemetry.NewWatch(len(g.lanes))
+	if g.gpuWatch == nil {
+		g.gpuWatch = telemetry.NewWatch(len(g.lanes))
 	}
-	return g.gpus
+	return g.gpuWatch
 }
 
 // Transferring suspends idle detection while a member writes or transfers a checkpoint or result.
@@ -84,15 +84,16 @@ func (t *Table) Transferring(l *lanes.Lane, run msg.Run) {
 
 // DisplayedIdle returns how long the GPUs have been idle, or 0 for the short pauses that every gang has.
 func (g *Gang) DisplayedIdle(now time.Time) time.Duration {
-	if idle := g.gpus.Idle(now); idle >= gang.MinIdleTimeout {
+	if idle := g.gpuWatch.Idle(now); idle >= gang.MinIdleTimeout {
 		return idle
 	}
 	return 0
 }
 
+// GPUActivity sums the current GPU activity of all members. If the gang is displayed as idle, all measured GPUs count as idle.
 func (g *Gang) GPUActivity(now time.Time) (a client.GPUActivity) {
 	for i := range g.lanes {
-		a = telemetry.AddActivity(a, g.gpus.Member(now, i).Activity())
+		a = telemetry.AddActivity(a, g.gpuWatch.Member(now, i).Activity())
 	}
 	if g.DisplayedIdle(now) > 0 {
 		a.Idle = a.Measured
@@ -101,15 +102,17 @@ func (g *Gang) GPUActivity(now time.Time) (a client.GPUActivity) {
 }
 
 // Sampled reports whether the attempt's GPUs are being watched.
-func (g *Gang) Sampled() bool { return g.gpus != nil }
+func (g *Gang) Sampled() bool { return g.gpuWatch != nil }
 
-// Telemetry returns the current total of all members, or nil.
-func (g *Gang) Telemetry(now time.Time) *client.Telemetry { return g.gpus.Total(now) }
+// Telemetry returns the current GPU telemetry of all members together, or nil.
+func (g *Gang) Telemetry(now time.Time) *client.Telemetry { return g.gpuWatch.Total(now) }
 
 // MemberTelemetry returns the current telemetry of member i, or nil.
 func (g *Gang) MemberTelemetry(now time.Time, i int) *client.Telemetry {
-	return g.gpus.Member(now, i).Total
+	return g.gpuWatch.Member(now, i).Total
 }
 
 // IdleWarned reports whether the gang has been warned of its idle timeout, and is still idle.
-func (g *Gang) IdleWarned(now time.Time) bool { return g.gpus.Warned() && g.gpus.Idle(now) != 0 }
+func (g *Gang) IdleWarned(now time.Time) bool {
+	return g.gpuWatch.Warned() && g.gpuWatch.Idle(now) != 0
+}

@@ -18,31 +18,31 @@ import (
 
 // attempt is the in-memory state of a gang's current attempt. Launch resets it.
 type attempt struct {
-	lanes    []*lanes.Lane // by member
-	readyBy  time.Time     // the deadline of the start barrier
+	lanes    []*lanes.Lane // indexed by member
+	readyBy  time.Time     // the deadline by which all members must be ready
 	runBegan time.Time
-	resumed  *gang.Saved // the checkpoint that it starts from, or nil
+	resumed  *gang.Saved // the checkpoint that the attempt starts from, or nil
 	progress client.Progress
 
-	ranks       map[int]int   // completed steps, by rank
-	rankPerGPU  bool          // reports show one rank per GPU, rather than one per member
+	stepsByRank map[int]int   // the number of completed steps, keyed by rank
+	rankPerGPU  bool          // reports have shown that there is one rank per GPU, rather than one per member
 	fastestStep int           // the highest step that any rank has reported
 	steppedAt   time.Time     // when fastestStep was reported
-	stepTime    time.Duration // a moving average
-	meter       paceMeter     // the mean step time, for the expected end
-	plain       bool          // its ranks report no steps, so each ordered save counts as one
+	stepTime    time.Duration // a moving average of the duration of a step
+	meter       paceMeter     // measures the mean step time, to predict the attempt's end
+	plain       bool          // the program has protocol "none" and reports no steps, so each ordered save counts as a step
 
-	watch     *rankhealth.Watch // nil until it is needed
-	gpus      *telemetry.Watch  // nil until it is needed
+	watch     *rankhealth.Watch // the hang and straggler detector; nil until it is needed
+	gpuWatch  *telemetry.Watch  // the GPU telemetry; nil until it is needed
 	lastLines map[int]string    // each member's latest output, for a plain program with a step_timeout
 
 	cause            causeState
 	failure          failure.Kind // empty unless the attempt has failed
-	failedMembers    []int        // the members whose ordinary program has failed by itself
+	failedMembers    []int        // the members whose ordinary program has failed without being stopped
 	signalledMembers []int        // the members whose program has exited in response to a checkpoint signal
-	badModel         bool         // a switch failed because of the model, not the lane
-	refusedNodes     []string     // the gang was placed on these only if no other node could run it
-	blamed           []string     // the nodes on which it failed
+	badModel         bool         // a model switch failed because of the model, not the lane
+	refusedNodes     []string     // the nodes that the gang refused at launch; it runs on one only if no other node could run it
+	blamedNodes      []string     // the nodes on which the attempt failed
 	wrongFrom        int          // the first step with wrong results
 	teardown         teardown
 
@@ -53,8 +53,8 @@ type attempt struct {
 	publication Publication
 }
 
-// resume sets the next attempt to start from the newest checkpoint, and resets the reported progress to match.
-func (g *Gang) resume() {
+// resumeFromNewest sets the next attempt to start from the newest checkpoint, and resets the reported progress to match.
+func (g *Gang) resumeFromNewest() {
 	g.progress = client.Progress{}
 	g.resumed = g.rec.Newest()
 	if g.resumed != nil {
@@ -63,7 +63,8 @@ func (g *Gang) resume() {
 	}
 }
 
-// endedAt returns now in Unix milliseconds, but never a time before the attempt started: a new leader's clock may be behind.
+// endedAt returns now in Unix milliseconds. It never returns a time before the attempt started, which could otherwise
+// happen if a new leader's clock is behind.
 func (g *Gang) endedAt(now time.Time) int64 {
 	return max(gang.Millis(now), g.rec.Accepted, g.rec.Times.Decided, g.rec.Times.Started)
 }
@@ -73,40 +74,40 @@ func (g *Gang) Restoring() bool { return g.resumed != nil && !g.plain && g.faste
 
 // Launch begins the attempt that the engine decided on, and reports whether the transition is valid.
 // laneFor supplies the lane of each member.
-func (q *Queue) Launch(g *Gang, d scheduler.Start, fence gang.Fence, laneFor func(member int, m gang.Member) *lanes.Lane) bool {
+func (q *Queue) Launch(g *Gang, start scheduler.Start, fence gang.Fence, laneFor func(member int, m gang.Member) *lanes.Lane) bool {
 	q.setInEngine(g, false)
 	if !q.gangs.move(g, gang.Launching) {
 		return false
 	}
 	r := q.gangs.edit(g)
-	r.Attempt = d.Attempt
+	r.Attempt = start.Attempt
 	r.Fence = fence
-	r.Members = slices.Clone(d.Placement)
-	r.Guaranteed = d.Owed
+	r.Members = slices.Clone(start.Placement)
+	r.Guaranteed = start.Owed
 	r.Times = gang.Times{Queued: r.Times.Queued, Decided: gang.Millis(q.step.Now())}
 	r.StopError = ""
 	r.HasCheckpointData = r.HasCheckpointData || g.spec.Checkpoint != nil
 	q.gangs.BackOff(g, time.Time{})
-	g.attempt = attempt{ranks: make(map[int]int), lanes: make([]*lanes.Lane, len(d.Placement))}
+	g.attempt = attempt{stepsByRank: make(map[int]int), lanes: make([]*lanes.Lane, len(start.Placement))}
 	g.refusedNodes, _ = r.NodePreferences()
-	g.resume()
-	for i, m := range d.Placement {
+	g.resumeFromNewest()
+	for i, m := range start.Placement {
 		g.lanes[i] = laneFor(i, m)
 		q.gangs.edit(g).Members[i].Lane = g.lanes[i].ID()
 	}
 	return true
 }
 
-// Rejoin links a restored gang to its lanes, and reports whether all of them were stored.
+// Rejoin links a restored gang to its lanes. It reports whether all of those lanes still had their records.
 func (t *Table) Rejoin(g *Gang, laneFor func(run msg.Run, member int, m gang.Member, running bool) (*lanes.Lane, bool)) bool {
 	t.step.Gangs.Wake(g.rec.ID)
-	all := true
+	allStored := true
 	for i, m := range g.rec.Members {
 		l, stored := laneFor(g.Run(), i, m, g.rec.State == gang.Running)
 		g.lanes = append(g.lanes, l)
-		all = all && stored
+		allStored = allStored && stored
 	}
-	return all
+	return allStored
 }
 
 // LaneReached implements lanes.Gangs. A gang reaches a stage when its last lane does.
@@ -122,7 +123,7 @@ func (t *Table) LaneReached(run msg.Run, stage lanes.Stage) {
 	}
 }
 
-// AwaitMembers restarts the timeout of the start barrier.
+// AwaitMembers restarts the timeout of the start barrier, at which the members wait until all of them are ready.
 func (t *Table) AwaitMembers(g *Gang, timeout time.Duration) {
 	g.readyBy = t.step.Now().Add(timeout)
 }
@@ -160,13 +161,13 @@ func (t *Table) Finish(g *Gang) bool {
 	return true
 }
 
-// eraseStop erases the reasons for a stop that came after the program's own exit.
+// eraseStop erases the recorded reasons for a stop, because the program had already exited when the stop was ordered.
 func (t *Table) eraseStop(g *Gang) {
 	if g.rec.EndedAttempt() == nil {
 		return
 	}
 	r := t.edit(g)
-	r.Attempts = slices.Clone(r.Attempts) // statuses share the slice
+	r.Attempts = slices.Clone(r.Attempts) // copy first, because statuses share the slice
 	a := r.EndedAttempt()
 	a.Cause = ""
 	a.For = ""
@@ -194,24 +195,24 @@ func (t *Table) RecordAttempt(g *Gang, why string, culprit *lanes.Lane) {
 	a.WrongFrom = g.wrongFrom
 	a.Failure = string(g.failure)
 	a.Party = g.failure.Verdict().Party
-	if kept := g.rec.EndedAttempt(); kept != nil {
-		a.WrongFrom = max(a.WrongFrom, kept.WrongFrom)
-		a.Ended = kept.Ended
-		a.Cause = kept.Cause
-		a.For = kept.For
-		a.Mode = kept.Mode
-		a.Noticed = kept.Noticed
+	if savedUntil := g.rec.EndedAttempt(); savedUntil != nil {
+		a.WrongFrom = max(a.WrongFrom, savedUntil.WrongFrom)
+		a.Ended = savedUntil.Ended
+		a.Cause = savedUntil.Cause
+		a.For = savedUntil.For
+		a.Mode = savedUntil.Mode
+		a.Noticed = savedUntil.Noticed
 	}
-	kept := a.Decided
+	savedUntil := a.Decided
 	if s := g.rec.Newest(); s != nil {
 		a.SavedStep = s.Step
 		a.SavedOf = s.Steps
 		if s.Attempt == g.rec.Attempt {
-			kept = s.At
+			savedUntil = s.At
 		}
 	}
 	if why != "" {
-		a.LostGPUMillis = int64(g.rec.Members.GPUs()) * max(0, a.Ended-kept)
+		a.LostGPUMillis = int64(g.rec.Members.GPUs()) * max(0, a.Ended-savedUntil)
 	}
 	if culprit != nil {
 		a.Members = append(a.Members, t.attemptMember(culprit.Member(), culprit))

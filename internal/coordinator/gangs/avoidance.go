@@ -11,24 +11,24 @@ import (
 
 const avoidanceSweepEvery = 5 * time.Second
 
-// Avoid records a node on which the current attempt failed. learnFromAttempt decides the effect on the next attempt,
+// Avoid records a node on which the current attempt failed. updateNodePreferences decides the effect on the next attempt,
 // once the cause is final.
 func (t *Table) Avoid(g *Gang, node string) {
 	t.edit(g).Avoid = gang.AddAvoided(g.rec.Avoid, node)
-	if !slices.Contains(g.blamed, node) {
-		g.blamed = append(g.blamed, node)
+	if !slices.Contains(g.blamedNodes, node) {
+		g.blamedNodes = append(g.blamedNodes, node)
 	}
 }
 
-// learnFromAttempt updates the node preferences of a gang that is being requeued.
-func (q *Queue) learnFromAttempt(g *Gang) {
+// updateNodePreferences updates the node preferences of a gang that is being requeued.
+func (q *Queue) updateNodePreferences(g *Gang) {
 	suspicion := g.failure.Verdict().Suspicion
-	nodes := g.blamed
+	nodes := g.blamedNodes
 	switch {
 	case g.failure == failure.NodeUnreachable:
 		q.gangs.edit(g).DropProvisionalAvoidance()
 		nodes = nil
-	case g.failure == "": // Nomad preempted it
+	case g.failure == "": // Nomad preempted the gang
 		suspicion = gang.Unfit
 	case g.failure == failure.RanksStalled && len(nodes) == 0:
 		nodes = nodesToAvoid(g.rec.Members, g.rec.Attempt)
@@ -36,12 +36,12 @@ func (q *Queue) learnFromAttempt(g *Gang) {
 	for _, node := range nodes {
 		q.gangs.edit(g).FailedOn(node, suspicion, q.step.Now())
 	}
-	g.blamed = nil
+	g.blamedNodes = nil
 	q.trackAvoidance(g)
 }
 
-// nodesToAvoid picks the nodes to avoid after a failure without a culprit. A wide gang avoids a different subset
-// after each attempt.
+// nodesToAvoid picks the nodes to avoid after a failure that cannot be blamed on one node. A gang with many nodes
+// avoids a different subset after each attempt.
 func nodesToAvoid(p gang.Placement, attempt int) (nodes []string) {
 	p = slices.CompactFunc(slices.Clone(p), func(a, b gang.Member) bool { return a.Node == b.Node })
 	n := min(len(p), gang.MaxAvoided/2)
@@ -57,7 +57,7 @@ func (q *Queue) trackAvoidance(g *Gang) {
 	}
 }
 
-// ExpireAvoidance drops expired node preferences, and resubmits the queued gangs that gain nodes.
+// ExpireAvoidance drops expired node preferences. It resubmits each queued gang that no longer refuses a node.
 func (q *Queue) ExpireAvoidance() {
 	if q.step.Now().Sub(q.avoidanceSwept).Abs() < avoidanceSweepEvery {
 		return
@@ -70,12 +70,12 @@ func (q *Queue) ExpireAvoidance() {
 			continue
 		}
 		r := g.rec
-		changed, relaxed := r.ExpireAvoidance(q.step.Now())
+		changed, refusalEnded := r.ExpireAvoidance(q.step.Now())
 		if changed {
 			q.step.Reserve()
 			*q.gangs.edit(g) = r
 		}
-		if relaxed && g.inEngine {
+		if refusalEnded && g.inEngine {
 			q.Dequeue(g)
 			q.enqueue(g)
 		}

@@ -12,11 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// New returns a candidate for acceptance. Shape, AssignUser, Inherit and Expand complete it in memory,
-// and Queue.Add stores it.
+// New returns a candidate, which is a gang that is not accepted yet. SetMemberShape, AssignUser, Inherit and Expand
+// complete it in memory, and Queue.Add stores it.
 func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	spec.Version = gang.SchemaVersion
-	spec.Model = cmp.Or(spec.Model, spec.Template) // the model always has a name
+	spec.Model = cmp.Or(spec.Model, spec.Template) // without a model, the template's name stands for it
 	id := gang.NewID(spec.Name, gang.Unique(seq))
 	if spec.Video != "" {
 		id = spec.GangOfVideo()
@@ -59,16 +59,16 @@ func (t *Table) Inherit(g, source *Gang) error {
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
 	}
 	g.rec.Inherit(&source.rec)
-	if warning := source.rec.OutputWarning; warning != "" { // it may concern the checkpoint
+	if warning := source.rec.OutputWarning; warning != "" { // the warning may also apply to the checkpoint
 		g.rec.OutputWarning = step.Elide(fmt.Sprintf("resumed from gang %s, where: %s", id, warning), maxOutputWarning)
 	}
-	g.resume()
+	g.resumeFromNewest()
 	return nil
 }
 
-// Shape sets the GPUs, CPU and memory of each member of a gang that is being accepted.
+// SetMemberShape sets the GPUs, CPU and memory of each member of a gang that is being accepted.
 func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
-	if t.isCandidate(g) {
+	if t.requireCandidate(g) {
 		g.rec.PerNode = perNode
 		g.spec.GPUsPerNode = perNode
 		g.spec.MemberNeed = need
@@ -77,15 +77,15 @@ func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
 
 // AssignUser sets the Unix user and subordinate IDs of a gang that is being accepted.
 func (t *Table) AssignUser(g *Gang, user gang.UnixUser, subordinateIDs uint32) {
-	if t.isCandidate(g) {
+	if t.requireCandidate(g) {
 		g.spec.RunAs = user
 		g.spec.SubordinateIDs = subordinateIDs
 	}
 }
 
-// isCandidate reports whether a gang is not stored yet, and reports a fault if it is. It guards changes that only a
-// gang's first write stores.
-func (t *Table) isCandidate(g *Gang) bool {
+// requireCandidate reports whether a gang is not stored yet. If it is stored, it also logs an internal error. It
+// guards the changes that only a gang's first write stores.
+func (t *Table) requireCandidate(g *Gang) bool {
 	if g.storage != storageNew {
 		t.step.Fault("change gang %s: it is already accepted", g.rec.ID)
 	}
@@ -106,32 +106,32 @@ func CheckCount(specs []gang.Spec) error {
 // CheckSize refuses gangs whose records do not fit one transaction, and invalid or oversized pipelines.
 // Stored JSON can be larger than the request, because '<', '>' and '&' are escaped.
 func CheckSize(specs []gang.Spec) error {
-	size := 0
+	totalBytes := 0
 	for _, s := range specs {
 		g := New(s, math.MaxUint64, time.UnixMilli(0))
 		g.rec.Accepted = math.MaxInt64
 		// Assume the largest possible number of GPUs per node.
 		g.rec.PerNode = s.GPUs
 		g.spec.GPUsPerNode = s.GPUs
-		alone := 0
+		gangBytes := 0
 		if s.InPipeline() {
-			alone = elementBytes + referenceBytes*len(s.After)
+			gangBytes = elementBytes + referenceBytes*len(s.After)
 		}
-		for _, change := range (*storedGang)(g).creation() {
-			alone += len(change.Key) + len(change.Value)
+		for _, change := range (*storedGang)(g).creationChanges() {
+			gangBytes += len(change.Key) + len(change.Value)
 		}
-		if alone > gang.MaxBatchBytes {
+		if gangBytes > gang.MaxBatchBytes {
 			return gang.NameRefused(s.Name, gang.RefuseField("params", "the stored gang is %d bytes, over the transaction limit of %d; put large inputs in the blob store",
-				alone, gang.MaxBatchBytes))
+				gangBytes, gang.MaxBatchBytes))
 		}
-		size += alone * s.Count()
+		totalBytes += gangBytes * s.Count()
 	}
 	if slices.ContainsFunc(specs, gang.Spec.InPipeline) {
-		return checkPipeline(specs, size)
+		return checkPipeline(specs, totalBytes)
 	}
-	if size > gang.MaxBatchBytes {
+	if totalBytes > gang.MaxBatchBytes {
 		return gang.Refuse("the stored gangs total %d bytes, over the transaction limit of %d; submit fewer at a time, or put large inputs in the blob store",
-			size, gang.MaxBatchBytes)
+			totalBytes, gang.MaxBatchBytes)
 	}
 	return nil
 }
@@ -139,7 +139,8 @@ func CheckSize(specs []gang.Spec) error {
 const (
 	// maxPipelineBytes limits the stored size of a pipeline, and thus how long one submission occupies the writer.
 	maxPipelineBytes = 8 << 20
-	// elementBytes and referenceBytes are the maximum bytes that Expand adds to a gang and to a dependency, respectively.
+	// elementBytes is the most bytes that Expand adds to a stored gang, and referenceBytes the most that it adds to a
+	// dependency.
 	elementBytes, referenceBytes = 256, 24
 )
 

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// ResumeFrom returns the gang that the attribute resume_from names, or "".
 func (g *Gang) ResumeFrom() gang.ID {
 	if g.spec.Checkpoint == nil {
 		return ""
@@ -19,8 +20,8 @@ func (g *Gang) ResumeFrom() gang.ID {
 	return g.spec.Checkpoint.ResumeFrom
 }
 
-// NeedsCheckpoints reports whether the gang is unfinished, or keeps the checkpoints that it saved while
-// it ran. A final checkpoint replaces those.
+// NeedsCheckpoints reports whether the checkpoints that the gang saved while it ran must be kept. They must while the
+// gang is unfinished. After its end, they must if the gang retains checkpoints and no final checkpoint replaces them.
 func (g *Gang) NeedsCheckpoints() bool {
 	return !g.rec.State.Terminal() || g.rec.Final == nil && g.spec.KeepsCheckpoints()
 }
@@ -56,7 +57,7 @@ func (g *Gang) UnsavedWork(now time.Time) time.Duration {
 	}
 	millis := gang.Millis(now) - since
 	if g.rec.Times.Resumed > since {
-		millis -= g.rec.Times.PausedMillis // only the total of the attempt's pauses is known
+		millis -= g.rec.Times.PausedMillis // deduct all pauses, because their individual times are not known
 	}
 	return time.Duration(max(0, millis)) * time.Millisecond
 }
@@ -82,7 +83,7 @@ func (t *Table) Committed(g *Gang, saved ...gang.Saved) {
 	edit := t.editLazily
 	if len(saved) > 0 && g.canChooseCheckpoint() {
 		edit = t.edit
-		defer g.resume()
+		defer g.resumeFromNewest()
 	}
 	for _, s := range slices.Backward(saved) {
 		edit(g).AddCheckpoint(s)
@@ -103,7 +104,7 @@ func (t *Table) BeginListing(g *Gang) msg.Run {
 
 // Listed records that the record has all checkpoints.
 func (t *Table) Listed(g *Gang) {
-	r := t.editLazily(g) // a failover must not rewrite every running gang
+	r := t.editLazily(g) // avoid a write, so that a failover does not rewrite every running gang
 	if r.State != gang.Running {
 		r = t.edit(g)
 	}
@@ -116,14 +117,14 @@ func (t *Table) CheckpointDamaged(g *Gang, s gang.Saved) {
 	r := t.edit(g)
 	r.DropCheckpoint(s.Attempt, s.Step)
 	r.FixedSize = false
-	g.resume()
+	g.resumeFromNewest()
 }
 
 // CheckpointVerified replaces an attempt's stop reason with the current checkpoint error.
 func (t *Table) CheckpointVerified(g *Gang, attempt int) {
 	r := t.edit(g)
 	if i := slices.IndexFunc(r.Attempts, func(a gang.Attempt) bool { return a.N == attempt }); i >= 0 {
-		r.Attempts = slices.Clone(r.Attempts) // copies of the record share it
+		r.Attempts = slices.Clone(r.Attempts) // copy first, because copies of the record share the slice
 		r.Attempts[i].Why = r.CheckpointError
 	}
 }
@@ -163,7 +164,7 @@ func (t *Table) CheckpointsDeleted(g *Gang) {
 	r.RetainedUntil = 0
 }
 
-// Inherited reports whether another gang may still resume from the checkpoints of source.
+// Inherited reports whether another gang may still resume from the checkpoints of the gang source.
 func (x *Index) Inherited(source gang.ID, now time.Time) bool {
 	fromSource := func(s gang.Saved) bool { return s.FromGang == source }
 	return slices.ContainsFunc(x.All(), func(g *Gang) bool {
@@ -203,7 +204,7 @@ func (t *Table) SetUploadTime(g *Gang, d time.Duration) {
 // the upload.
 func (g *Gang) SaveCost() time.Duration { return time.Duration(g.rec.SaveSeconds) * time.Second }
 
-// slowSave is the SaveCost above which a default grace period may be too short.
+// slowSave is the SaveCost above which a default grace period may be too short. Only such a cost is worth a write to Consul.
 const slowSave = 5 * time.Second
 
 // SetSaveCost replaces SaveCost. It writes the record only if the cost exceeds slowSave and has doubled since the last write.

@@ -15,8 +15,8 @@ import (
 // SetSubscribers sets the tenants that get a webhook event when one of their gangs ends.
 func (t *Table) SetSubscribers(tenants []string) { t.subscribers = tenants }
 
-// recordEnding marks a gang that has just ended as unannounced, if it needs a webhook event. The mark is in the same
-// record as the terminal state, so no failover can separate them.
+// recordEnding marks a gang that has just ended as unannounced, if it needs a webhook event. The mark is stored in
+// the same record as the terminal state, so a failover cannot lose one without the other.
 func (t *Table) recordEnding(g *Gang) {
 	internal := g.spec.Video != "" || g.spec.Warmup || g.IsCheck()
 	if internal || !slices.Contains(t.subscribers, g.rec.Tenant) || !t.allEnded(g.groupID()) {
@@ -51,7 +51,7 @@ func (x *Index) Unannounced(limit int) []ganginfo.Ending {
 		if len(endings) == limit {
 			break
 		}
-		// An array's elements can end in several transactions, of which a failover may have lost some.
+		// An array's elements can end in several transactions, and a failover may have lost some of those.
 		if x.allEnded(id) {
 			endings = append(endings, endingOf(x.Elements(id)))
 		}

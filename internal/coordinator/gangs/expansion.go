@@ -14,14 +14,14 @@ import (
 type Expansion struct {
 	gangs *Index
 	in    msg.SubmitRequest
-	// blocks has one entry for each specification. An array's entry has the array's ID.
+	// blocks has one candidate gang for each specification, before arrays are expanded. An array's entry has the array's ID.
 	blocks []*Gang
 
-	// archived holds the request's archived gangs under their own IDs and their arrays'.
+	// archived holds the request's archived gangs. Each is listed under its own ID, and under its array's ID.
 	archived map[gang.ID][]*ganginfo.Status
-	// owners holds the tenants of the existing dependencies that have been checked.
-	owners map[gang.ID]string
-	// recalled holds the archived dependencies, which must return to Consul.
+	// tenants maps each existing dependency that has been checked to its tenant.
+	tenants map[gang.ID]string
+	// recalled holds the archived dependencies, which must be copied back to Consul.
 	recalled map[gang.ID]*ganginfo.Status
 }
 
@@ -29,7 +29,7 @@ type Expansion struct {
 func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang) *Expansion {
 	x := &Expansion{
 		gangs: &t.Index, in: in, blocks: blocks,
-		archived: make(map[gang.ID][]*ganginfo.Status), owners: make(map[gang.ID]string), recalled: make(map[gang.ID]*ganginfo.Status),
+		archived: make(map[gang.ID][]*ganginfo.Status), tenants: make(map[gang.ID]string), recalled: make(map[gang.ID]*ganginfo.Status),
 	}
 	for _, id := range step.SortedKeys(in.Archived) {
 		s := in.Archived[id]
@@ -63,10 +63,10 @@ func (t *Table) Expand(in msg.SubmitRequest, blocks []*Gang) ([]*Gang, error) {
 // recall copies an archived gang back to Consul, because a new gang depends on it.
 func (t *Table) recall(s *ganginfo.Status) {
 	g := &Gang{rec: s.Record, spec: new(*s.Spec), storage: storageNew}
-	g.spec.Submission = nil // its idempotency key may be in use again
+	g.spec.Submission = nil // another submission may have reused its idempotency key
 	t.insert(g)
 	t.Keep(g)
-	t.step.Cut() // the specification and the record share a transaction
+	t.step.Cut() // start a new transaction, so that it holds both the specification and the record
 	t.edit(g)
 }
 
@@ -77,7 +77,7 @@ func (x *Expansion) All() ([]*Gang, error) {
 		all = append(all, block.elements()...)
 	}
 	for _, g := range all {
-		if err := x.bind(g); err != nil {
+		if err := x.resolveDependencies(g); err != nil {
 			return nil, gang.NameRefused(g.spec.Name, err)
 		}
 	}
@@ -100,13 +100,14 @@ func (g *Gang) elements() []*Gang {
 		e.rec.Array = &gang.ArrayElement{ID: g.rec.ID, Index: index, Size: len(indexes), MaxParallel: limit}
 		e.rec.Blocked = limit > 0 && i >= limit
 		e.rec.Saved = slices.Clone(g.rec.Saved)
-		e.resume()
+		e.resumeFromNewest()
 		out[i] = &e
 	}
 	return out
 }
 
-func (x *Expansion) bind(g *Gang) error {
+// resolveDependencies replaces the references in a gang's dependencies with IDs, and blocks the gang if it has any.
+func (x *Expansion) resolveDependencies(g *Gang) error {
 	g.spec.After = slices.Clone(g.spec.After)
 	for i, d := range g.spec.After {
 		id, err := x.resolve(g, d)
@@ -120,21 +121,21 @@ func (x *Expansion) bind(g *Gang) error {
 }
 
 func (x *Expansion) resolve(g *Gang, d gang.Dependency) (gang.ID, error) {
-	own := 0
+	ownIndex := 0
 	if g.rec.Array != nil {
-		own = g.rec.Array.Index
+		ownIndex = g.rec.Array.Index
 	}
 	if at := gang.Pipeline(x.in.Specs).Find(d.Target()); at >= 0 {
 		if x.blocks[at].rec.Tenant != g.rec.Tenant {
 			return "", gang.RefuseField(d.Attribute(), "%q belongs to another tenant", d.Target())
 		}
-		return d.Resolve(x.blocks[at].rec.ID, own), nil
+		return d.Resolve(x.blocks[at].rec.ID, ownIndex), nil
 	}
-	id := d.Resolve(gang.ID(d.Target()), own)
-	if _, checked := x.owners[id]; !checked {
-		x.owners[id] = x.claim(id)
+	id := d.Resolve(gang.ID(d.Target()), ownIndex)
+	if _, checked := x.tenants[id]; !checked {
+		x.tenants[id] = x.markForRecall(id)
 	}
-	if x.owners[id] == g.rec.Tenant {
+	if x.tenants[id] == g.rec.Tenant {
 		return id, nil
 	}
 	if slices.ContainsFunc(x.in.Unarchived, func(id gang.ID) bool { return x.gangs.Get(id) == nil }) {
@@ -144,9 +145,9 @@ func (x *Expansion) resolve(g *Gang, d gang.Dependency) (gang.ID, error) {
 	return "", gang.RefuseField(d.Attribute(), "tenant %q has no gang or array %s, or it has expired", g.rec.Tenant, id)
 }
 
-// claim marks the archived gangs of a dependency for recall. It returns the tenant of the dependency, or "" if any of
-// its gangs is missing.
-func (x *Expansion) claim(id gang.ID) (tenant string) {
+// markForRecall marks the archived gangs of a dependency to be copied back to Consul. It returns the tenant of the
+// dependency, or "" if any of its gangs is missing.
+func (x *Expansion) markForRecall(id gang.ID) (tenant string) {
 	group := x.gangs.group(id)
 	if len(group.gangs) > 0 {
 		tenant = group.gangs[0].rec.Tenant
@@ -164,5 +165,5 @@ func (x *Expansion) claim(id gang.ID) (tenant string) {
 	return tenant
 }
 
-// Archived returns the usable archived dependencies, by gang and array ID. The map must not be modified.
+// Archived returns the usable archived dependencies, keyed by gang ID and by array ID. The map must not be modified.
 func (x *Expansion) Archived() map[gang.ID][]*ganginfo.Status { return x.archived }

@@ -18,14 +18,16 @@ type causeState int
 const (
 	causeKnown   causeState = iota
 	causeGuessed            // only a peer reported the lost rank
-	causeHang               // all ranks stalled; the culprit may show when they are stopped
+	causeHang               // all ranks stalled; stopping them may reveal which one caused it
 )
 
-// presumedProgress is the run time that counts as progress for a program that manages its own checkpoints.
+// presumedProgress is how long a program that manages its own checkpoints must run before gangd presumes that it has
+// made progress.
 const presumedProgress = time.Hour
 
-// Fail applies a failure's verdict to the gang's retries, backoff and node preferences, and returns the states to
-// pass to Stop. culprit may be nil. The checkpoint at startupStep does not count as progress.
+// Fail applies a failure's verdict to the gang's retries, backoff and node preferences. It returns the states to pass
+// to Stop. culprit is the lane that caused the failure, or nil. A checkpoint at startupStep does not count as
+// progress, because it may not be a real save.
 func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, culprit *lanes.Lane, startupStep int) (next, target gang.State) {
 	verdict := kind.Verdict()
 	g.failure = kind
@@ -56,8 +58,8 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, culprit *lanes.Lane
 	return next, target
 }
 
-// ProgramExited records that a member's ordinary program has failed by itself. Call it before Fail, so that the gang
-// does not avoid the node.
+// ProgramExited records that a member's ordinary program has failed without being stopped. Call it before Fail, so
+// that the gang does not blame and avoid the node.
 func (t *Table) ProgramExited(g *Gang, member int) {
 	if !slices.Contains(g.failedMembers, member) {
 		g.failedMembers = append(g.failedMembers, member)
@@ -88,7 +90,7 @@ func (q *Queue) FailInstead(g *Gang, why string, culprit *lanes.Lane, startupSte
 	q.gangs.CorrectCause(g, culprit, failure.RunnerFailed, why)
 }
 
-// SuspectHang records that all ranks have stalled, so that their stop may reveal the culprit.
+// SuspectHang records that all ranks have stalled. Stopping them may then reveal which one caused the hang: see BlameHang.
 func (t *Table) SuspectHang(g *Gang) { g.cause = causeHang }
 
 // PeerLost records that only a peer has reported the failure, so that a later report may correct the cause.
@@ -124,21 +126,21 @@ func (t *Table) RecordExit(g *Gang, code int) {
 		return
 	}
 	rec := t.edit(g)
-	rec.Attempts = slices.Clone(rec.Attempts) // statuses share the slice
+	rec.Attempts = slices.Clone(rec.Attempts) // copy first, because statuses share the slice
 	rec.EndedAttempt().ExitCode = code
 }
 
 // BlameModel records that a switch failed because of the gang's model, rather than its lane.
 func (t *Table) BlameModel(g *Gang) { g.badModel = true }
 
-// invalidStart is where and when a node could not start a gang's template.
+// invalidStart identifies the node and attempt in which a gang's template could not be started.
 type invalidStart struct {
 	node    string
 	attempt int
 }
 
-// TemplateRejected records that a node could not start the template. If another node or an earlier
-// attempt has failed in the same way, it returns that node.
+// TemplateRejected records that a node could not start the template. It returns the first node that failed in this
+// way. repeated is true if that was on another node, or in an earlier attempt.
 func (t *Table) TemplateRejected(g *Gang, node string) (first string, repeated bool) {
 	this := invalidStart{node, g.rec.Attempt}
 	g.firstInvalid = cmp.Or(g.firstInvalid, this)
@@ -162,16 +164,17 @@ func (g *Gang) PreviousFailure() failure.Kind {
 	return ""
 }
 
-// spendRetry counts a failure against infra_retries. Progress since the previous failure resets the count. Run time
-// counts as progress only if a node failed, because a program that always crashes after a day must still end.
+// spendRetry counts a failure against infra_retries. Progress since the previous failure resets the count. A new
+// checkpoint is progress. A long run time is progress only if a node failed, because a program that always crashes
+// after a day must still run out of retries.
 func (t *Table) spendRetry(g *Gang, party gang.Party, startupStep int) {
 	r := t.edit(g)
 	step := 0
 	if s := r.Newest(); s != nil {
 		step = s.Step
 	}
-	unmanaged := g.plain && g.spec.Checkpoint == nil && r.State == gang.Running
-	if step > r.FailedAtStep && step != startupStep || unmanaged && party == gang.PartyNode && t.step.Now().Sub(g.runBegan) >= presumedProgress {
+	managesOwnCheckpoints := g.plain && g.spec.Checkpoint == nil && r.State == gang.Running
+	if step > r.FailedAtStep && step != startupStep || managesOwnCheckpoints && party == gang.PartyNode && t.step.Now().Sub(g.runBegan) >= presumedProgress {
 		r.Failures = 0
 	}
 	r.Failures++
@@ -199,7 +202,8 @@ func (t *Table) CorrectAndRefund(g *Gang, l *lanes.Lane, kind failure.Kind, why 
 	t.BackOff(g, time.Time{})
 }
 
-// BlameHang blames a hang on the only lane that ignored the stop request: the others were waiting for it.
+// BlameHang blames a hang on a lane, if it is the only one that ignored the stop request. The other lanes were only
+// waiting for it.
 func (t *Table) BlameHang(g *Gang) {
 	if g.cause != causeHang {
 		return
@@ -221,7 +225,7 @@ func (t *Table) Refund(g *Gang, attempt int, node string) {
 		return // another correction has already refunded the retry
 	}
 	rec := t.edit(g)
-	rec.Attempts = slices.Clone(g.rec.Attempts) // statuses share the slice
+	rec.Attempts = slices.Clone(g.rec.Attempts) // copy first, because statuses share the slice
 	a := &rec.Attempts[i]
 	a.Failure = string(failure.NodeReclaimed)
 	a.Party = gang.PartyNode
@@ -239,7 +243,7 @@ func (t *Table) Refund(g *Gang, attempt int, node string) {
 func (t *Table) RecordNotice(g *Gang, attempt int) {
 	if i := slices.IndexFunc(g.rec.Attempts, func(a gang.Attempt) bool { return a.N == attempt }); i >= 0 {
 		rec := t.edit(g)
-		rec.Attempts = slices.Clone(rec.Attempts) // statuses share the slice
+		rec.Attempts = slices.Clone(rec.Attempts) // copy first, because statuses share the slice
 		rec.Attempts[i].Noticed = true
 	}
 }

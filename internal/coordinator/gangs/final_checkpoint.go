@@ -14,7 +14,7 @@ func (g *Gang) FinalCheckpoint() *gang.FinalCheckpoint { return g.rec.Final }
 func (t *Table) addFinalPart(g *Gang, member int, in msg.KeeperResult) {
 	if in.FinalPart && !slices.Contains(g.rec.FinalMembers, member) {
 		r := t.edit(g)
-		r.FinalMembers = append(slices.Clone(r.FinalMembers), member) // copies of the record share it
+		r.FinalMembers = append(slices.Clone(r.FinalMembers), member) // copy first, because copies of the record share the slice
 		r.HasCheckpointData = true
 	}
 }

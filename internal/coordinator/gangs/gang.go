@@ -22,11 +22,11 @@ type Gang struct {
 	rec      gang.Record
 	spec     *gang.Spec
 	storage  storageState
-	specLost bool // its specification is lost: it cannot run again
+	specLost bool // the specification is missing from Consul, so the gang cannot run again
 
 	notBefore time.Time // the end of the backoff after a failure
-	inEngine  bool      // it is in the engine's queue
-	// firstInvalid is zero until a node rejects the config, program or model of its template.
+	inEngine  bool      // the gang is in the engine's queue
+	// firstInvalid is zero until a node rejects the config, program or model of the gang's template.
 	firstInvalid invalidStart
 	// firstStepCounted is set once the time to first step has been measured, in this term or an earlier one.
 	firstStepCounted bool
@@ -50,6 +50,7 @@ func (g *Gang) QueuedFor(now time.Time) time.Duration {
 	return max(0, now.Sub(time.UnixMilli(cmp.Or(g.rec.Times.Queued, g.rec.Accepted))))
 }
 
+// IsCheck reports whether the gang is a required health check of GPUs.
 func (g *Gang) IsCheck() bool { return len(g.spec.Checks) > 0 }
 
 // queueOrder returns the sort key that orders the queued gangs of one tenant and tier.
@@ -62,7 +63,7 @@ func (g *Gang) ForEngine() scheduler.Gang {
 		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.Lost(),
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
-	out.Home, out.Upload = g.home()
+	out.Home, out.Upload = g.checkpointLocation()
 	out.UploadTime = g.UploadTime()
 	if g.resumed != nil {
 		out.Done = time.Duration(g.resumed.RunMillis) * time.Millisecond
@@ -78,11 +79,11 @@ func (g *Gang) SmallestSize() int {
 	if only := g.ForEngine().Only; only > 0 {
 		return only
 	}
-	least := g.spec.GPUs
+	smallest := g.spec.GPUs
 	for _, size := range g.spec.Elastic {
-		least = min(least, size.GPUs)
+		smallest = min(smallest, size.GPUs)
 	}
-	return least
+	return smallest
 }
 
 // ReadyTimeoutSetting names the setting that limits the start barrier, for error messages.
@@ -106,6 +107,7 @@ func (g *Gang) RanFor(now time.Time) time.Duration {
 	return time.Duration(g.rec.RunMillis)*time.Millisecond + now.Sub(g.runBegan)
 }
 
+// PastMaxRun reports whether the gang is running and has reached max_run.
 func (g *Gang) PastMaxRun(now time.Time) bool {
 	return g.rec.State == gang.Running && g.spec.MaxRun > 0 && g.RanFor(now) >= g.spec.MaxRun
 }
@@ -118,8 +120,9 @@ func (g *Gang) Cursor(o ganginfo.ListOrder, position int) ganginfo.Cursor {
 	return o.Cursor(&g.rec, position)
 }
 
-// The accessors below return the field of the same name in Gang or gang.Record, or call the record's
-// method. The specification, all slices and the pointers in Record's result are shared, and must not be modified.
+// The accessors below return the field of the same name in Gang, attempt or gang.Record, or call the record's method.
+// Their results share memory with the gang, and must not be modified. That applies to the specification, to all
+// slices, and to the pointers in the result of Record.
 
 func (g *Gang) Accepted() int64               { return g.rec.Accepted }
 func (g *Gang) Array() *gang.ArrayElement     { return copyOf(g.rec.Array) }

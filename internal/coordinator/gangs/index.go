@@ -15,12 +15,12 @@ import (
 // Index is the read-only part of a Table: the gangs that are in Consul.
 type Index struct {
 	byID  map[gang.ID]*Gang
-	bySeq []*Gang // in order of acceptance
-	// live counts the gangs that have not ended, by tenant; liveTotal is the sum.
+	bySeq []*Gang // sorted by Seq, which is the order of acceptance
+	// live counts the gangs that have not ended, keyed by tenant. liveTotal is the sum.
 	live      map[string]int
 	liveTotal int
 	ownSets   nodesets.Own
-	damaged   []gang.ID // sorted
+	damaged   []gang.ID // the sorted IDs of the gangs whose records are corrupt
 	byKey     submissions
 	pipelines pipelineIndex
 	kept      keptGangs
@@ -51,18 +51,20 @@ func (x *Index) Active(r msg.Run) *Gang {
 	return nil
 }
 
+// IsDamaged reports whether the gang with this ID has a record in Consul that could not be restored.
 func (x *Index) IsDamaged(id gang.ID) bool {
 	_, found := slices.BinarySearch(x.damaged, id)
 	return found
 }
 
-// Foreign reports whether r is a gang's current attempt, and the lane is not one of its members.
+// IsForeignLane reports whether r is a gang's current attempt, and the lane is not one of its members.
 func (x *Index) Foreign(l *lanes.Lane, r msg.Run) bool {
 	g := x.OfRun(r)
 	return g != nil && len(g.rec.Members) > 0 && !slices.ContainsFunc(g.rec.Members, func(m gang.Member) bool { return m.Lane == l.ID() })
 }
 
-// NextSeq returns the time in microseconds, but at least gang.SeqStep above the last Seq, in case the clock was set back.
+// NextSeq returns the Seq for a new gang, which is now in microseconds. It is always at least gang.SeqStep above the
+// previous Seq, even if the clock was set back.
 func (x *Index) NextSeq(now time.Time) uint64 {
 	seq := uint64(now.UnixMicro())
 	if n := len(x.bySeq); n > 0 {
@@ -73,7 +75,7 @@ func (x *Index) NextSeq(now time.Time) uint64 {
 
 // NonPreemptibleGPUs returns the most GPUs that a tenant's unfinished non-preemptible gangs can hold at the same time.
 func (x *Index) NonPreemptibleGPUs(tenant string) (gpus int) {
-	elements := make(map[gang.ID]int) // seen so far, by array
+	elements := make(map[gang.ID]int) // the number of elements counted so far, keyed by array
 	for _, g := range x.All() {
 		if !g.spec.Pinned || g.rec.Tenant != tenant || g.rec.State.Terminal() {
 			continue
@@ -85,7 +87,7 @@ func (x *Index) NonPreemptibleGPUs(tenant string) (gpus int) {
 	return gpus
 }
 
-// StateOf returns the state of a gang. An unknown one counts as cancelled.
+// StateOf returns the state of a gang, or gang.Cancelled if the gang is unknown.
 func (x *Index) StateOf(id gang.ID) gang.State {
 	if g := x.Get(id); g != nil {
 		return g.rec.State
@@ -124,7 +126,7 @@ func (s submissions) remove(g *Gang) {
 	}
 }
 
-// Replay returns the gangs that an earlier request with the same key created, if any.
+// Replay returns the gangs that an earlier request with the same idempotency key created, if any.
 func (x *Index) Replay(specs []gang.Spec) ([]*Gang, error) {
 	if len(specs) == 0 || specs[0].Submission == nil {
 		return nil, nil

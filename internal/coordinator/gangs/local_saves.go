@@ -33,7 +33,7 @@ func (t *Table) DropLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
 	r.DropLocalSaves(match)
 	r.ReinstateRejected()
 	if g.canChooseCheckpoint() {
-		g.resume()
+		g.resumeFromNewest()
 	}
 }
 
@@ -41,7 +41,7 @@ func (t *Table) DropLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
 func (t *Table) LocalSaveCommitted(g *Gang, s gang.Saved) {
 	t.Committed(g, s)
 	r := t.edit(g)
-	r.DropLocalSaves(func(l gang.LocalSave) bool { return l.Is(s) }) // Committed does not remove an obsolete save
+	r.DropLocalSaves(func(l gang.LocalSave) bool { return l.Is(s) }) // Committed leaves the local save in place if it is obsolete
 	r.ReinstateRejected()
 }
 
@@ -56,13 +56,13 @@ func (t *Table) ResumableAtHome(g *Gang) bool {
 // AwaitUpload makes the gang wait until its newest local save is in the blob store.
 func (t *Table) AwaitUpload(g *Gang) {
 	r := t.edit(g)
-	r.Local = slices.Clone(r.Local) // copies of the record share it
+	r.Local = slices.Clone(r.Local) // copy first, because copies of the record share the slice
 	r.Local[0].MustUpload = true
 }
 
-// home returns the nodes that hold the files of the gang's checkpoint, by member, and the upload state, which
-// determines whether the gang can start elsewhere.
-func (g *Gang) home() ([]string, scheduler.Upload) {
+// checkpointLocation returns the nodes that hold the files of the gang's checkpoint, indexed by member. It also
+// returns the state of the upload, which determines whether the gang can start on other nodes.
+func (g *Gang) checkpointLocation() ([]string, scheduler.Upload) {
 	if len(g.rec.Local) == 0 {
 		return g.rec.Home, scheduler.UploadDone
 	}

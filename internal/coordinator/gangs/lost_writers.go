@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// LostWriters lists the earlier lanes for which the gang's restart waits.
+// LostWriters returns the lost lanes of earlier attempts that may still write to a file server. The gang's restart
+// waits for them.
 func (g *Gang) LostWriters() []gang.LostWriter { return g.rec.LostWriters }
 
 // LostWriterWait returns how long a gang's restart waits for a lost writer. The default is 0.
@@ -23,14 +24,15 @@ func (q *Queue) LostWriterWait(g *Gang) time.Duration {
 	return q.engine.Tier(g.Tier()).LostWriterWait
 }
 
-// AwaitWriter holds a gang's restart until the writer is confirmed, expires or is waived.
+// AwaitWriter delays a gang's restart until the lost writer is confirmed to have stopped, the wait expires, or a user
+// waives it.
 func (q *Queue) AwaitWriter(g *Gang, writer gang.LostWriter) {
 	q.setLostWriters(g, append(slices.Clip(g.rec.LostWriters), writer))
 }
 
-// ConfirmWriters applies a host's list of the lanes that still have processes or unflushed writes, and ends the waits
-// for its other lanes. After a reboot, the list is empty. A node's removal from Nomad confirms nothing, because Nomad
-// also removes nodes that are merely unreachable.
+// ConfirmWriters ends the waits for those lost writers on a host that are not in live. live is the host's list of the
+// lanes that still have processes or unflushed writes, and is empty after a reboot. A node's removal from Nomad
+// confirms nothing, because Nomad also removes nodes that are merely unreachable.
 func (q *Queue) ConfirmWriters(node string, uuids []string, live []gang.LaneID) {
 	isOnHost := func(uuid string) bool { return slices.Contains(uuids, uuid) }
 	for _, g := range q.AwaitingWriters() {
@@ -61,7 +63,7 @@ func (q *Queue) WaiveWriters(g *Gang) {
 	q.dropWriters(g, func(gang.LostWriter) bool { return true })
 }
 
-// AwaitingWriters lists the gangs that have lost writers, by ID.
+// AwaitingWriters returns the gangs that have lost writers, sorted by ID.
 func (q *Queue) AwaitingWriters() []*Gang {
 	var waiting []*Gang
 	for _, id := range step.SortedKeys(q.awaitingWriters) {
@@ -81,7 +83,7 @@ func (q *Queue) TrackWriters(g *Gang) {
 
 // DescribeWriterWait describes what a gang with lost writers is waiting for, and how to end the wait.
 func (q *Queue) DescribeWriterWait(g *Gang) ganginfo.Condition {
-	writer := g.rec.LostWriters[len(g.rec.LostWriters)-1] // it expires last
+	writer := g.rec.LostWriters[len(g.rec.LostWriters)-1] // the newest writer expires last
 	limit := "without a time limit"
 	if wait := q.LostWriterWait(g); wait != gang.UnlimitedWait {
 		limit = "until " + time.UnixMilli(writer.Since).Add(wait).UTC().Format(time.DateTime) + " UTC at the latest"

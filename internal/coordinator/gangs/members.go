@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// LocateRank returns the lane and GPU of a rank, or all GPUs of the lane if it runs a single process.
+// LocateRank returns a rank's lane, and the UUIDs of its GPUs. Those are all GPUs of the lane if it runs a single
+// process, and otherwise one.
 func (g *Gang) LocateRank(rank int) (*lanes.Lane, []string) {
 	if rank < 0 || len(g.lanes) == 0 {
 		return nil, nil
@@ -16,8 +17,8 @@ func (g *Gang) LocateRank(rank int) (*lanes.Lane, []string) {
 	if !g.rankPerGPU && rank < len(g.lanes) {
 		return g.lanes[rank], g.lanes[rank].UUIDs()
 	}
-	each := len(g.lanes[0].GPUs()) // the same for all members
-	member, local := rank/each, rank%each
+	gpusPerMember := len(g.lanes[0].GPUs()) // the same for all members
+	member, local := rank/gpusPerMember, rank%gpusPerMember
 	if member >= len(g.lanes) || local >= len(g.lanes[member].UUIDs()) {
 		return nil, nil
 	}
@@ -34,10 +35,10 @@ func (g *Gang) MemberRun(l *lanes.Lane, member int) msg.StartRun {
 	}
 }
 
-// Unfinished reports whether the gang still needs the lane.
+// Unfinished reports whether the lane runs a member of the gang's current attempt that has not succeeded yet.
 func (g *Gang) Unfinished(l *lanes.Lane) bool { return l.Run() == g.Run() && l.Stage() < lanes.Done }
 
-// MemberZeroSucceeded records that member 0 has only its output left to store.
+// MemberZeroSucceeded records that member 0's ranks have succeeded. Its output may not be stored yet.
 func (t *Table) MemberZeroSucceeded(g *Gang) { g.memberZeroDone = true }
 
 // EndedByMemberZero reports whether an active gang has end_with_member_0, and member 0 has succeeded.
@@ -50,8 +51,8 @@ func (g *Gang) AllKeepersKnown() bool {
 	return !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return !l.KeeperKnown() })
 }
 
-// Paced reports whether the gang has a lane that is still waiting to be submitted to Nomad. After a failover, a
-// queued lane may turn out to have been opened by the previous leader.
+// AwaitsDispatch reports whether the gang has a lane that is still waiting to be submitted to Nomad. It ignores a
+// queued lane that has an allocation, because the previous leader has already opened that lane.
 func (g *Gang) Paced() bool {
 	return g.rec.State == gang.Launching && slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.Paced() && l.Stage() < lanes.Allocated })
 }
@@ -79,7 +80,7 @@ func (g *Gang) WaitingForStore() *lanes.Lane {
 	return nil
 }
 
-// OnlyUploadsLeft reports whether all ranks have finished and an outage has delayed a result.
+// OnlyUploadsLeft reports whether all ranks have finished, and an outage of the blob store has delayed the upload of a result.
 func (g *Gang) OnlyUploadsLeft() bool {
 	return g.storeOutage && !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool {
 		return l.Run() == g.Run() && l.Stage() < lanes.Done && !l.StoreWait().Result

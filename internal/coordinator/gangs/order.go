@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// maxReordered keeps a reorder within one transaction. A partial reorder could leave two gangs with the same
-// position, which no leader could restore.
+// maxReordered limits the gangs that one reorder moves, so that it fits in one transaction. A partial reorder could
+// leave two gangs with the same position, and a new leader could not restore that queue.
 const maxReordered = gang.MaxBatch - 10
 
 // orderBytes is the maximum size that a new position adds to a record.
@@ -49,10 +49,11 @@ func (q *Queue) SetHeld(g *Gang, held bool, by gang.Actor) {
 
 // ReportHeld reports to the engine whether a gang in its queue is held.
 func (q *Queue) ReportHeld(g *Gang) {
-	q.engine.Report(scheduler.Hold{ID: g.rec.ID, Held: q.demand.Held(g)}, "hold or release")
+	q.engine.Report(scheduler.Hold{ID: g.rec.ID, Held: q.describer.Held(g)}, "hold or release")
 }
 
-// MoveTo reorders a gang. It and the gangs that it passes exchange positions, so other tenants are unaffected.
+// MoveTo moves a gang within the queue of its tenant and tier. The gang exchanges positions with the gangs that it
+// passes, so other tenants are unaffected.
 func (q *Queue) MoveTo(g *Gang, in msg.ReorderRequest) error {
 	if why := q.templates.Problem(g.rec.Template); why != "" {
 		return fmt.Errorf("no queue position while %s: %w", why, gang.ErrNotWaiting)
@@ -63,15 +64,15 @@ func (q *Queue) MoveTo(g *Gang, in msg.ReorderRequest) error {
 	if !g.inEngine {
 		return fmt.Errorf("no queue position while backing off until %s: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)
 	}
-	line := slices.DeleteFunc(slices.Clone(q.gangs.All()), func(o *Gang) bool { return !o.inEngine || o.Workload() != g.Workload() })
-	slices.SortFunc(line, func(a, b *Gang) int { return cmp.Compare(a.queueOrder(), b.queueOrder()) })
-	from := slices.Index(line, g)
+	queued := slices.DeleteFunc(slices.Clone(q.gangs.All()), func(o *Gang) bool { return !o.inEngine || o.Workload() != g.Workload() })
+	slices.SortFunc(queued, func(a, b *Gang) int { return cmp.Compare(a.queueOrder(), b.queueOrder()) })
+	from := slices.Index(queued, g)
 	to := 0
 	switch {
 	case in.Before == in.ID:
 		to = from
 	case in.Before != "":
-		to = slices.IndexFunc(line, func(o *Gang) bool { return o.rec.ID == in.Before })
+		to = slices.IndexFunc(queued, func(o *Gang) bool { return o.rec.ID == in.Before })
 		if to < 0 {
 			return gang.Refuse("%s is not a queued gang of tenant %s in tier %s; gangs can only be reordered within one tenant and tier", in.Before, g.rec.Tenant, g.rec.Tier)
 		}
@@ -79,44 +80,45 @@ func (q *Queue) MoveTo(g *Gang, in msg.ReorderRequest) error {
 			to--
 		}
 	case in.Last:
-		to = len(line) - 1
+		to = len(queued) - 1
 	}
 	low, high := min(from, to), max(from, to)
 	if high-low >= maxReordered {
 		return gang.Refuse("the move would reorder %d gangs, over the limit of %d; use several smaller moves", high-low+1, maxReordered)
 	}
 	bytes := 0
-	for _, o := range line[low : high+1] {
+	for _, o := range queued[low : high+1] {
 		bytes += len(gang.RecordKey(o.rec.ID)) + len(gang.Encode(&o.rec)) + orderBytes
 	}
 	if bytes > gang.MaxBatchBytes {
 		return gang.Refuse("the move would rewrite %d gangs totaling %d bytes, over the transaction limit of %d; use several smaller moves",
 			high-low+1, bytes, gang.MaxBatchBytes)
 	}
-	q.exchange(line[low:high+1], from-low, to-low)
+	q.permutePositions(queued[low:high+1], from-low, to-low)
 	return nil
 }
 
-// exchange moves line[from] to index to, and reassigns the same queue positions in the new order.
-func (q *Queue) exchange(line []*Gang, from, to int) {
+// permutePositions moves queued[from] to the index to. The gangs keep the same set of queue positions, which they get
+// in their new order.
+func (q *Queue) permutePositions(queued []*Gang, from, to int) {
 	if from == to {
 		return
 	}
-	places := make([]uint64, len(line))
-	for i, o := range line {
-		places[i] = o.queueOrder()
+	positions := make([]uint64, len(queued))
+	for i, o := range queued {
+		positions[i] = o.queueOrder()
 	}
-	after := slices.Insert(slices.Delete(slices.Clone(line), from, from+1), to, line[from])
-	ev := make(scheduler.Reorder, len(after))
+	reordered := slices.Insert(slices.Delete(slices.Clone(queued), from, from+1), to, queued[from])
+	ev := make(scheduler.Reorder, len(reordered))
 	q.step.Cut()
-	for i, o := range after {
-		ev[i] = scheduler.Place{ID: o.rec.ID, Seq: places[i]}
+	for i, o := range reordered {
+		ev[i] = scheduler.Place{ID: o.rec.ID, Seq: positions[i]}
 		r := q.gangs.edit(o)
-		r.Order = places[i]
+		r.Order = positions[i]
 		if r.Order == r.Seq {
 			r.Order = 0
 		}
 	}
-	q.step.Cut() // all or none
+	q.step.Cut() // store the new positions atomically
 	q.engine.Report(ev, "reorder")
 }

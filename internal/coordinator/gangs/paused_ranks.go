@@ -13,7 +13,7 @@ import (
 // writes debug data for minutes before it aborts.
 const resumeGrace = 5 * time.Minute
 
-// seenInterval is how often RecordRunning writes. It limits the run time that DeductPause can mistake for a pause.
+// seenInterval is how often RecordRunning writes the record. It limits the run time that DeductPause can mistake for a pause.
 const seenInterval = 5 * time.Minute
 
 // Resumed ends a member's pause, and deducts it from the run time. Overlapping pauses of several members are deducted once.
@@ -32,17 +32,17 @@ func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 
 // DeductPause deducts a possible pause from the run time. Call it before the attempt ends.
 //
-// If no member has reached this leader, and either a lane is gone or max_run has passed without being enforced, an
-// outage began at an unknown time. Only the time until the gang was last seen running, plus one lease, then counts as
-// run time.
+// A pause may also be unreported. That is assumed if no member has reached this leader, and either a lane is gone or
+// max_run has passed without being enforced. The outage then began at an unknown time. Only the time until the gang
+// was last seen running, plus one lease, counts as run time.
 func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	if g.rec.State != gang.Running {
 		return
 	}
 	unreported := laneGone && g.spec.MaxRun > 0 || g.PastMaxRun(t.step.Now())
-	known := max(g.rec.Times.Started, g.rec.Times.Resumed, g.rec.SeenRunning)
+	lastSeenRunning := max(g.rec.Times.Started, g.rec.Times.Resumed, g.rec.SeenRunning)
 	if saved := g.rec.Newest(); saved != nil {
-		known = max(known, saved.At)
+		lastSeenRunning = max(lastSeenRunning, saved.At)
 	}
 	for _, l := range g.lanes {
 		if !l.PausedAt().IsZero() {
@@ -51,13 +51,13 @@ func (t *Table) DeductPause(g *Gang, laneGone bool) {
 		}
 		unreported = unreported && (l.Awaited() && l.WritesVolume() || !g.Unfinished(l))
 	}
-	if since := time.UnixMilli(known).Add(g.lanes[0].LostAfter()); unreported && slices.ContainsFunc(g.lanes, g.Unfinished) && since.Before(t.step.Now()) {
+	if since := time.UnixMilli(lastSeenRunning).Add(g.lanes[0].LostAfter()); unreported && slices.ContainsFunc(g.lanes, g.Unfinished) && since.Before(t.step.Now()) {
 		t.Resumed(g, since)
 	}
 }
 
-// RecordRunning periodically stores that a gang with max_run and a writable volume is not paused. A later leader's
-// DeductPause uses that time.
+// RecordRunning periodically stores the time at which a gang was seen running and not paused. It does so only for a
+// gang with max_run and a writable volume. A later leader's DeductPause uses that time.
 func (t *Table) RecordRunning(g *Gang) {
 	now := t.step.Now()
 	if g.rec.State != gang.Running || g.spec.MaxRun == 0 || now.Sub(time.UnixMilli(max(g.rec.Times.Started, g.rec.SeenRunning))) < seenInterval {

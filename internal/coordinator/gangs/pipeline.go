@@ -12,8 +12,9 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// A blocked gang is queued but unknown to the engine, so it has no position, reservation or victims. All pipeline
-// state is derived from the stored records, so a new leader needs no extra recovery.
+// A blocked gang waits for a dependency, or for a slot in its array. It is queued but unknown to the engine, so it
+// has no position or reservation, and preempts no gang. All pipeline state is derived from the stored records, so a
+// new leader needs no extra recovery.
 
 // AdvancePipelines unblocks or ends the gangs whose dependencies have changed.
 func (q *Queue) AdvancePipelines(end func(g *Gang, outcome gang.State, why string)) {
@@ -22,7 +23,7 @@ func (q *Queue) AdvancePipelines(end func(g *Gang, outcome gang.State, why strin
 	}
 	for due := q.gangs.pipelines.due; len(due) > 0; {
 		ids := step.SortedKeys(due)
-		clear(due) // ending a gang can add more
+		clear(due) // ending a gang can make further groups due
 		for _, id := range ids {
 			q.step.Cut() // store a dependency's end before its consequences
 			q.advanceGroup(q.gangs.Elements(id), end)
@@ -41,7 +42,7 @@ func (q *Queue) advanceGroup(gangs []*Gang, end func(*Gang, gang.State, string))
 			continue
 		}
 		limit := g.MaxParallel()
-		if limit > 0 && (active >= limit || g.rec.Held) || slices.ContainsFunc(g.spec.After, q.gangs.unmet) {
+		if limit > 0 && (active >= limit || g.rec.Held) || slices.ContainsFunc(g.spec.After, q.gangs.isUnmet) {
 			continue
 		}
 		if err := q.gangs.CheckInputs(g); err != nil {
@@ -53,7 +54,8 @@ func (q *Queue) advanceGroup(gangs []*Gang, end func(*Gang, gang.State, string))
 	}
 }
 
-// blockHeld frees the slots of held elements, and returns how many gangs remain active.
+// blockHeld blocks the held elements of an array with a parallelism limit, so that other elements can use their
+// slots. It returns the number of gangs that are neither blocked nor ended.
 func (q *Queue) blockHeld(gangs []*Gang) (active int) {
 	for _, g := range gangs {
 		switch {
@@ -74,14 +76,15 @@ func (q *Queue) unblock(g *Gang) {
 	r.Times.Queued = max(r.Times.Queued, gang.Millis(q.step.Now()))
 	if r.Attempt == 0 {
 		r.Unblocked = gang.Millis(q.step.Now())
-		q.demand.Arrived(g)
+		q.describer.Arrived(g)
 	}
 	if !q.step.Now().Before(g.notBefore) {
 		q.enqueue(g)
 	}
 }
 
-// brokenDependency returns how and why g must end, or "" if it can still run.
+// brokenDependency returns the state in which g must end because a dependency can no longer be met, and the reason.
+// Both are empty if g can still run.
 func (x *Index) brokenDependency(g *Gang) (gang.State, string) {
 	for _, d := range g.spec.After {
 		group := x.group(gang.ID(d.Gang))
@@ -107,7 +110,7 @@ func lostDependency(d gang.Dependency) error {
 	return fmt.Errorf("the records of dependency %s are missing or corrupt", d.Gang)
 }
 
-func (x *Index) progress(d gang.Dependency) client.DependencyStatus {
+func (x *Index) dependencyStatus(d gang.Dependency) client.DependencyStatus {
 	group := x.group(gang.ID(d.Gang))
 	s := client.DependencyStatus{Gang: d.Gang, Met: group.succeeded, Size: group.size}
 	if d.AnyOutcome {
@@ -116,19 +119,19 @@ func (x *Index) progress(d gang.Dependency) client.DependencyStatus {
 	return s
 }
 
-func (x *Index) unmet(d gang.Dependency) bool {
-	s := x.progress(d)
+func (x *Index) isUnmet(d gang.Dependency) bool {
+	s := x.dependencyStatus(d)
 	return s.Met < s.Size
 }
 
-// maxNamedDependencies keeps a wait reason on one line.
+// maxNamedDependencies limits the dependencies that a wait reason names, so that it fits on one line.
 const maxNamedDependencies = 3
 
 // DescribeBlocked adds the wait reason of a blocked gang to its status.
 func (x *Index) DescribeBlocked(g *Gang, s *ganginfo.Status) {
 	var pending []string
 	for _, d := range g.spec.After {
-		p := x.progress(d)
+		p := x.dependencyStatus(d)
 		name := d.Gang
 		if s.Spec != nil {
 			s.Dependencies = append(s.Dependencies, p)
@@ -160,7 +163,7 @@ func (x *Index) BlockedCode(g *Gang) client.WaitCode {
 	switch {
 	case g.rec.Held:
 		return client.WaitHeld
-	case slices.ContainsFunc(g.spec.After, x.unmet):
+	case slices.ContainsFunc(g.spec.After, x.isUnmet):
 		return client.WaitDependency
 	}
 	return client.WaitArrayLimit
@@ -225,18 +228,18 @@ func (x *Index) PipelineRun(g *Gang) *gang.PipelineRun {
 
 // KeeperProtocol returns the minimum link protocol version of a keeper that can run the gang.
 func (x *Index) KeeperProtocol(id gang.ID) int {
-	least := gang.MinLinkProtocol
+	minProtocol := gang.MinLinkProtocol
 	g := x.Get(id)
 	if g == nil {
-		return least
+		return minProtocol
 	}
 	for _, d := range g.spec.After {
 		if d.Input == "" || d.Thumbnail {
 			continue
 		}
 		for _, source := range x.Elements(gang.ID(d.Gang)) {
-			least = max(least, source.rec.InputProtocol())
+			minProtocol = max(minProtocol, source.rec.InputProtocol())
 		}
 	}
-	return least
+	return minProtocol
 }

@@ -8,7 +8,7 @@ import (
 
 // gangGroup is the target of a dependency: one gang, or the elements of an array.
 type gangGroup struct {
-	gangs                  []*Gang // the ones that are in Consul, by array index
+	gangs                  []*Gang // the gangs that are in Consul, sorted by array index
 	size, ended, succeeded int
 }
 
@@ -39,7 +39,7 @@ func (g *Gang) MaxParallel() int {
 	return g.rec.Array.MaxParallel
 }
 
-// group returns the gang or array with an ID. An unknown one is incomplete.
+// group returns the gang or array with an ID. For an unknown ID, it returns an incomplete group.
 func (x *Index) group(id gang.ID) gangGroup {
 	if array := x.pipelines.arrays[id]; array != nil {
 		return *array
@@ -55,18 +55,19 @@ func (x *Index) group(id gang.ID) gangGroup {
 // pipelineIndex tracks arrays and dependencies. It is derived from the gangs' records.
 type pipelineIndex struct {
 	arrays map[gang.ID]*gangGroup
-	// dependents counts live gangs by the ID that they depend on, then by their groupID.
+	// dependents counts the gangs that have not ended and depend on another. The first key is the ID of the
+	// dependency, and the second is the dependent gang's groupID.
 	dependents map[gang.ID]map[gang.ID]int
 	// due holds the groups whose blocked gangs must be reevaluated.
 	due map[gang.ID]bool
 }
 
 func (x *pipelineIndex) add(g *Gang) {
-	if of := g.rec.Array; of != nil {
-		if x.arrays[of.ID] == nil {
-			x.arrays[of.ID] = &gangGroup{size: of.Size}
+	if element := g.rec.Array; element != nil {
+		if x.arrays[element.ID] == nil {
+			x.arrays[element.ID] = &gangGroup{size: element.Size}
 		}
-		array := x.arrays[of.ID]
+		array := x.arrays[element.ID]
 		array.gangs = insertBySeq(array.gangs, g)
 		array.count(g, 1)
 	}
@@ -115,8 +116,8 @@ func (x *pipelineIndex) ended(g *Gang) {
 	}
 }
 
-func (x *pipelineIndex) revisitDependents(of gang.ID) {
-	for id := range x.dependents[of] {
+func (x *pipelineIndex) revisitDependents(dependency gang.ID) {
+	for id := range x.dependents[dependency] {
 		x.due[id] = true
 	}
 }
@@ -133,10 +134,11 @@ func (x *pipelineIndex) remove(g *Gang) {
 	}
 }
 
-// Needed reports whether an ended gang must stay in Consul, for a pipeline or an unannounced ending.
+// Needed reports whether an ended gang must stay in Consul. It must while it is part of an unfinished pipeline, or
+// its webhook event is not stored yet.
 func (x *Index) Needed(g *Gang) bool { return x.unannounced[g.groupID()] || x.InLivePipeline(g) }
 
-// InLivePipeline reports whether a gang has a live dependent, or a live sibling in its array.
+// InLivePipeline reports whether a gang that has not ended depends on g, or is in the same array.
 func (x *Index) InLivePipeline(g *Gang) bool {
 	array := x.pipelines.arrays[g.groupID()]
 	return x.pipelines.dependents[g.rec.ID] != nil ||

@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// ObserveRank reports whether a rank number is in range. A rank that differs from its member's index shows that the
-// gang has one rank per GPU, which is recorded.
+// ObserveRank reports whether a rank number is in range. If the rank differs from its member's index, it also records
+// that the gang has one rank per GPU.
 func (t *Table) ObserveRank(g *Gang, rank int, l *lanes.Lane) bool {
 	if rank < 0 || rank >= g.rec.Members.GPUs() {
 		return false
@@ -33,7 +33,8 @@ func (t *Table) Watch(g *Gang) *rankhealth.Watch {
 	return g.watch
 }
 
-// NextDeadline returns a time, at most limit, before which a running gang cannot hang, reach max_run or need RecordRunning.
+// NextDeadline returns the earliest time at which a running gang can count as hung, reach max_run or need
+// RecordRunning. It returns limit if that is earlier.
 func (t *Table) NextDeadline(g *Gang, limit time.Time) time.Time {
 	if g.spec.MaxRun > 0 {
 		limit = step.Earliest(limit, t.step.Now().Add(g.spec.MaxRun-g.RanFor(t.step.Now())))
@@ -44,6 +45,7 @@ func (t *Table) NextDeadline(g *Gang, limit time.Time) time.Time {
 	return step.Earliest(limit, cmp.Or(t.Watch(g).EarliestHang(), limit))
 }
 
+// ObserveStage records the stage that a rank has entered, such as "decode". The gang's progress shows the stage of rank 0.
 func (t *Table) ObserveStage(l *lanes.Lane, in msg.KeeperStage) {
 	g := t.Active(in.Run)
 	if g == nil || !t.ObserveRank(g, in.Rank, l) {
@@ -56,47 +58,48 @@ func (t *Table) ObserveStage(l *lanes.Lane, in msg.KeeperStage) {
 	}
 }
 
-// Advance records that a rank has completed a step out of n, and reports whether the slowest rank has advanced.
-func (t *Table) Advance(g *Gang, n int, in msg.RankStep) bool {
-	g.ranks[in.Rank] = in.I
+// Advance records that a rank has completed a step out of totalSteps, and reports whether the slowest rank has advanced.
+func (t *Table) Advance(g *Gang, totalSteps int, in msg.RankStep) bool {
+	g.stepsByRank[in.Rank] = in.I
 	t.Stepped(g, in.I, in.Took())
 	slowest := in.I
-	if len(g.ranks) < len(g.rec.Members) { // a runner may have only one process per member
+	if len(g.stepsByRank) < len(g.rec.Members) { // some ranks have not reported; every member has at least one
 		slowest = 0
 	}
-	for _, i := range g.ranks {
+	for _, i := range g.stepsByRank {
 		slowest = min(slowest, i)
 	}
 	if slowest <= g.progress.Step {
 		return false
 	}
 	g.progress.Step = slowest
-	g.progress.Steps = n
+	g.progress.Steps = totalSteps
 	g.progress.StepMillis = in.Millis
 	t.step.Notify(g.rec.ID)
 	t.correctEnd(g)
 	return true
 }
 
-// Stepped records the fastest rank's step and updates the step time. work excludes waiting for other ranks.
+// Stepped records the fastest rank's step, and updates the step time. work is the time that the rank spent on the
+// step, excluding its waits for other ranks.
 func (t *Table) Stepped(g *Gang, done int, work time.Duration) {
 	if done <= g.fastestStep {
 		return
 	}
-	each := work
+	stepTime := work
 	if !g.steppedAt.IsZero() {
-		each = max(work, t.step.Now().Sub(g.steppedAt)/time.Duration(done-g.fastestStep))
+		stepTime = max(work, t.step.Now().Sub(g.steppedAt)/time.Duration(done-g.fastestStep))
 	}
-	g.stepTime = (cmp.Or(g.stepTime, each) + each) / 2
+	g.stepTime = (cmp.Or(g.stepTime, stepTime) + stepTime) / 2
 	g.fastestStep = done
 	g.steppedAt = t.step.Now()
 }
 
 // StepsOf returns how many steps a rank is known to have completed.
-func (g *Gang) StepsOf(rank int) int { return g.ranks[rank] }
+func (g *Gang) StepsOf(rank int) int { return g.stepsByRank[rank] }
 
 // FirstStep records the time of the attempt's first step if the report includes that step, and reports whether it
-// did. A new leader may see a later step first; the time then stays unknown.
+// did. If a new leader sees only later steps, the time stays unknown.
 func (t *Table) FirstStep(g *Gang, in msg.RankStep) bool {
 	first := in.I
 	from := 0
@@ -130,7 +133,7 @@ func (t *Table) RunsPlainProgram(g *Gang) {
 }
 
 // CountSave advances a plain program to the step of a save that was ordered.
-func (t *Table) CountSave(g *Gang, n int) { g.fastestStep = n }
+func (t *Table) CountSave(g *Gang, saveStep int) { g.fastestStep = saveStep }
 
 // SaveProgressed postpones hang detection while a checkpoint is being written.
 func (t *Table) SaveProgressed(g *Gang) {
@@ -140,8 +143,8 @@ func (t *Table) SaveProgressed(g *Gang) {
 }
 
 const (
-	// The step rate is measured over at least paceSteps and paceTime. paceTime is also the minimum time between two
-	// corrections of an attempt's expected end.
+	// The step rate is measured over at least paceSteps steps and at least paceTime. paceTime is also the minimum
+	// time between two corrections of an attempt's expected end.
 	paceSteps = 3
 	paceTime  = 5 * time.Second
 	// minCorrection is the smallest change of an expected end that is reported to the engine.
@@ -150,13 +153,13 @@ const (
 	maxTail = time.Minute
 )
 
-// paceMeter measures an attempt's mean step time from the first step that this leader has seen,
-// which excludes loading, restoring and compiling.
+// paceMeter measures an attempt's mean step time. It starts at the first step that this leader has seen, so the mean
+// excludes loading, restoring and compiling.
 type paceMeter struct {
 	firstStep int
 	firstAt   time.Time
-	// quietUntil is the earliest time of the next correction.
-	quietUntil time.Time
+	// nextCorrection is the earliest time of the next correction.
+	nextCorrection time.Time
 }
 
 // remaining records a step, and estimates the time for the remaining steps. It returns false until enough steps were measured.
@@ -165,15 +168,15 @@ func (m *paceMeter) remaining(p client.Progress, now time.Time) (time.Duration, 
 		*m = paceMeter{p.Step, now, now.Add(paceTime)}
 	}
 	done := p.Step - m.firstStep
-	if done < paceSteps || now.Before(m.quietUntil) || p.Step > p.Steps {
+	if done < paceSteps || now.Before(m.nextCorrection) || p.Step > p.Steps {
 		return 0, false
 	}
 	left := float64(now.Sub(m.firstAt)) / float64(done) * float64(p.Steps-p.Step)
 	return time.Duration(min(left, float64(gang.MaxDuration))), true
 }
 
-// correctEnd updates a gang's expected end in the engine when its step rate contradicts it. Steps do not show the
-// work that follows them, so moving the end earlier takes more evidence than moving it later.
+// correctEnd updates a gang's expected end in the engine if its step rate contradicts it. It moves the end earlier
+// only for a large difference, because the step rate says nothing about the work that follows the last step.
 func (t *Table) correctEnd(g *Gang) {
 	now := t.step.Now()
 	left, known := g.meter.remaining(g.progress, now)
@@ -182,10 +185,10 @@ func (t *Table) correctEnd(g *Gang) {
 	}
 	_, end, _ := t.engine.ExpectedTimes(g.rec.ID, now)
 	expected := end.Sub(now)
-	whole := now.Sub(g.meter.firstAt) + left
-	if end.IsZero() || left-expected < max(minCorrection, left/20) && expected-left < max(minCorrection, whole/4) {
+	total := now.Sub(g.meter.firstAt) + left
+	if end.IsZero() || left-expected < max(minCorrection, left/20) && expected-left < max(minCorrection, total/4) {
 		return
 	}
-	g.meter.quietUntil = now.Add(paceTime)
-	t.engine.SendLater(scheduler.Progress{ID: g.rec.ID, Attempt: g.rec.Attempt, Remaining: left + min(whole/20, maxTail)})
+	g.meter.nextCorrection = now.Add(paceTime)
+	t.engine.SendLater(scheduler.Progress{ID: g.rec.ID, Attempt: g.rec.Attempt, Remaining: left + min(total/20, maxTail)})
 }

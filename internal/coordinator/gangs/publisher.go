@@ -13,8 +13,8 @@ const (
 	// The backoff after a failed publication doubles from minPublishBackoff to maxPublishBackoff. Retries continue
 	// for at least publishTimeout.
 	minPublishBackoff, maxPublishBackoff, publishTimeout = time.Second, time.Minute, 24 * time.Hour
-	// This shorter backoff applies to files that are missing from the blob store, and that no node reports. At first,
-	// the node's report is usually in flight.
+	// This shorter backoff applies to files that are missing from the blob store, and that no node reports. It starts
+	// short because the node's report is usually already in flight.
 	minUnreportedBackoff, maxUnreportedBackoff = 20 * time.Millisecond, 5 * time.Second
 	// MinUploadSilence is the minimum time after which missing, unreported files count as lost. It is longer than a
 	// restart of a Nomad client.
@@ -27,7 +27,7 @@ type Publisher struct {
 	step        *step.Step
 	gangs       *Table
 	uploads     uploadIndex
-	unpublished map[gang.ID]*Gang // waiting for a retry
+	unpublished map[gang.ID]*Gang // the gangs that wait for a retry
 }
 
 // NewPublisher returns a publisher with no pending retries.
@@ -39,12 +39,12 @@ func NewPublisher(s *step.Step, table *Table) *Publisher {
 // Publication is the publisher's state for one attempt.
 type Publication struct {
 	Done bool
-	// Missing is true if the gang's files are not where they should be, and may never be.
+	// Missing is true if the gang's files are not in the blob store, and may never arrive.
 	Missing bool
 	Cause   string // the reason for the latest failure or wait
 
 	retryAt, began time.Time
-	pause          time.Duration // the backoff before the latest retry
+	backoff        time.Duration // the backoff before the latest retry
 	// reportedAt is when a node last reported an upload of the gang. It is initially the same as began.
 	reportedAt time.Time
 }
@@ -52,25 +52,25 @@ type Publication struct {
 // Publish begins the publication of a finished gang.
 func (p *Publisher) Publish(g *Gang) {
 	g.publication = Publication{began: p.step.Now(), reportedAt: p.step.Now()}
-	p.try(g)
+	p.tryPublish(g)
 }
 
-// try requests the write of the manifest, unless the gang must wait for a node.
-func (p *Publisher) try(g *Gang) {
+// tryPublish requests the write of the manifest, unless the gang must wait for a node.
+func (p *Publisher) tryPublish(g *Gang) {
 	delete(p.unpublished, g.rec.ID)
 	if g.rec.State != gang.Finishing || g.publication.Done {
 		return
 	}
-	s := &g.publication
+	publication := &g.publication
 	u, uploading := p.uploads.awaited(g.Run(), p.step.Now())
 	switch {
 	case len(g.rec.Exited) > 0 && !p.step.Deciding(): // the nodes have yet to report
-		s.retryAt = p.step.Now()
+		publication.retryAt = p.step.Now()
 	case uploading && p.sinceEnd(g) < gang.UploadRetryPeriod:
-		s.retryAt = p.step.Now().Add(minPublishBackoff)
-		s.reportedAt = u.reportedAt
-		s.Missing = u.Problem != ""
-		g.storeOutage = g.storeOutage || s.Missing
+		publication.retryAt = p.step.Now().Add(minPublishBackoff)
+		publication.reportedAt = u.reportedAt
+		publication.Missing = u.Problem != ""
+		g.storeOutage = g.storeOutage || publication.Missing
 		p.setCause(g, u.describe(p.sinceEnd(g)))
 	default:
 		p.step.Act(g.manifest(p.step.Now()))
@@ -87,7 +87,7 @@ func (p *Publisher) setCause(g *Gang, cause string) {
 	}
 }
 
-// sinceEnd returns the time since the gang's programs ended, across failovers.
+// sinceEnd returns the time since the gang's programs ended. It uses the stored end time, so a failover does not reset it.
 func (p *Publisher) sinceEnd(g *Gang) time.Duration {
 	if a := g.rec.EndedAttempt(); a != nil {
 		return p.step.Now().Sub(time.UnixMilli(a.Ended))
@@ -95,12 +95,13 @@ func (p *Publisher) sinceEnd(g *Gang) time.Duration {
 	return p.step.Now().Sub(g.publication.began)
 }
 
-// SetUploads applies a node's list of pending uploads, and continues the gangs that have waited for it.
+// SetUploads applies a node's list of pending uploads, and retries the gangs that were waiting for that node.
+// firstGPU identifies the host.
 func (p *Publisher) SetUploads(firstGPU, nodeName string, uploads []msg.PendingUpload) {
 	for _, id := range p.uploads.replace(firstGPU, nodeName, uploads, p.step.Now()) {
 		if g := p.unpublished[id]; g != nil {
 			g.publication.reportedAt = p.step.Now()
-			p.try(g)
+			p.tryPublish(g)
 		}
 	}
 }
@@ -114,10 +115,10 @@ func (p *Publisher) Uploading(id gang.ID) bool {
 func (g *Gang) manifest(now time.Time) msg.Publish {
 	r := &g.rec
 	// Outputs lacks the files of earlier attempts, and of workers that were stopped after member 0 had succeeded.
-	more := len(r.Exited) > 0 && (r.Attempt > 1 || len(r.Partial) > 0)
+	hasUnlistedOutput := len(r.Exited) > 0 && (r.Attempt > 1 || len(r.Partial) > 0)
 	return msg.Publish{Run: g.Run(), Manifest: msg.Manifest{
 		Gang: r.ID, Attempt: r.Attempt, Fence: r.Fence, Artifact: r.Artifact, Thumbnail: r.Thumbnail, Outputs: r.Outputs,
-		MoreOutput: r.MoreOutput || more, Uploading: r.Uploading,
+		MoreOutput: r.MoreOutput || hasUnlistedOutput, Uploading: r.Uploading,
 		Final: g.proposedFinal(gang.Millis(now)), FinalMembers: r.FinalMembers,
 	}}
 }
@@ -138,8 +139,9 @@ func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
 	delete(p.unpublished, g.rec.ID)
 }
 
-// Overdue reports whether to give up on a failed publication. A failover restarts the timeout for an unavailable
-// store, which may hold the result. It does not restart the timeout for a result that is missing from the store.
+// Overdue reports whether to give up on a failed publication. A failover restarts the timeout if the blob store is
+// unavailable, because the store may hold the result. It does not restart the timeout if the result is known to be
+// missing from the store.
 func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) bool {
 	limit := max(publishTimeout, outageTimeout)
 	switch {
@@ -162,36 +164,37 @@ func (p *Publisher) UploadLost(g *Gang, lostAfter time.Duration) bool {
 // Abandon cancels a pending retry.
 func (p *Publisher) Abandon(g *Gang) { delete(p.unpublished, g.rec.ID) }
 
-// AwaitsResult reports whether the gang's files are missing, and no call in flight can still publish them.
+// AwaitsResult reports whether the gang's files are missing, and the gang is waiting for a retry. No call is then in
+// flight that could still publish them.
 func (p *Publisher) AwaitsResult(g *Gang) bool {
 	return g.publication.Missing && p.unpublished[g.rec.ID] != nil
 }
 
 // RetryLater schedules a retry after a failed publication.
 func (p *Publisher) RetryLater(g *Gang, err error) {
-	s := &g.publication
+	publication := &g.publication
 	p.unpublished[g.rec.ID] = g
 	if errors.Is(err, msg.ErrNotUploaded) {
-		s.pause = min(max(2*s.pause, minUnreportedBackoff), maxUnreportedBackoff)
-		s.retryAt = p.step.Now().Add(s.pause)
-		s.Missing = p.step.Now().Sub(s.reportedAt) >= maxUnreportedBackoff
-		if s.Missing {
+		publication.backoff = min(max(2*publication.backoff, minUnreportedBackoff), maxUnreportedBackoff)
+		publication.retryAt = p.step.Now().Add(publication.backoff)
+		publication.Missing = p.step.Now().Sub(publication.reportedAt) >= maxUnreportedBackoff
+		if publication.Missing {
 			p.setCause(g, err.Error()+", and its node does not report them")
 		}
 		return
 	}
-	s.pause = min(max(2*s.pause, minPublishBackoff), maxPublishBackoff)
-	s.retryAt = p.step.Now().Add(s.pause)
-	s.Missing = errors.Is(err, msg.ErrResultMissing)
+	publication.backoff = min(max(2*publication.backoff, minPublishBackoff), maxPublishBackoff)
+	publication.retryAt = p.step.Now().Add(publication.backoff)
+	publication.Missing = errors.Is(err, msg.ErrResultMissing)
 	p.setCause(g, err.Error())
-	p.step.Log("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
+	p.step.Log("failed to publish gang result; will retry", "gang", g.rec.ID, "at", publication.retryAt, "error", err)
 }
 
 // RetryDue retries the publications whose backoff has expired.
 func (p *Publisher) RetryDue() {
 	for _, id := range step.SortedKeys(p.unpublished) {
 		if g := p.unpublished[id]; !p.step.Now().Before(g.publication.retryAt) {
-			p.try(g)
+			p.tryPublish(g)
 		}
 	}
 }

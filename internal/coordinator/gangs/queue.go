@@ -28,9 +28,9 @@ type Queue struct {
 	engine    *feed.Engine
 	gangs     *Table
 	templates *templates.Registry
-	demand    Describer
+	describer Describer
 
-	inEngine        int               // the length of the engine's queue
+	inEngine        int               // the number of gangs in the engine's queue
 	delayed         map[gang.ID]*Gang // the gangs that are backing off
 	avoiding        map[gang.ID]*Gang // the gangs with entries in Avoid that have not expired
 	awaitingWriters map[gang.ID]*Gang // the gangs with lost writers
@@ -38,9 +38,9 @@ type Queue struct {
 }
 
 // NewQueue returns an empty queue.
-func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer) *Queue {
+func NewQueue(s *step.Step, engine *feed.Engine, table *Table, registry *templates.Registry, describer Describer) *Queue {
 	return &Queue{
-		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, delayed: make(map[gang.ID]*Gang),
+		step: s, engine: engine, gangs: table, templates: registry, describer: describer, delayed: make(map[gang.ID]*Gang),
 		avoiding: make(map[gang.ID]*Gang), awaitingWriters: make(map[gang.ID]*Gang),
 	}
 }
@@ -48,7 +48,7 @@ func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.
 // AwaitBackoff keeps a queued gang out of the engine until its notBefore.
 func (q *Queue) AwaitBackoff(g *Gang) { q.delayed[g.rec.ID] = g }
 
-// BackingOff lists, by ID, the gangs that are out of the engine only because of a backoff.
+// BackingOff returns the gangs that are out of the engine only because of a backoff, sorted by ID.
 func (q *Queue) BackingOff() (out []*Gang) {
 	for _, id := range step.SortedKeys(q.delayed) {
 		if g := q.delayed[id]; g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && len(g.rec.LostWriters) == 0 && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
@@ -77,18 +77,19 @@ func (q *Queue) EnqueueAll() {
 	for _, g := range q.gangs.All() {
 		q.trackAvoidance(g)
 		if !g.rec.Blocked && !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.step.Now().Before(g.notBefore) && q.templates.Problem(g.rec.Template) == "" {
-			together = append(together, scheduler.Submit{Gang: q.demand.ForEngine(g)})
+			together = append(together, scheduler.Submit{Gang: q.describer.ForEngine(g)})
 			q.setInEngine(g, true)
 		}
 	}
 	q.engine.Report(together, "restore the queue")
 }
 
-// enqueue submits an eligible gang to the engine. Before the leader is deciding, that is left to EnqueueAll.
+// enqueue submits an eligible gang to the engine. It does nothing while a new leader is still reconciling, because
+// EnqueueAll then submits the gang later.
 func (q *Queue) enqueue(g *Gang) {
 	if q.step.Deciding() && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
 		q.setInEngine(g, true)
-		q.engine.Report(scheduler.Submit{Gang: q.demand.ForEngine(g)}, "requeue gang %s", g.rec.ID)
+		q.engine.Report(scheduler.Submit{Gang: q.describer.ForEngine(g)}, "requeue gang %s", g.rec.ID)
 	}
 }
 
@@ -109,8 +110,8 @@ func (q *Queue) Resubmit(g *Gang) {
 // CheckpointChanged reports a queued gang's new checkpoint, and the nodes that hold it, to the engine.
 func (q *Queue) CheckpointChanged(g *Gang) {
 	if g.inEngine {
-		now := g.ForEngine()
-		q.engine.Report(scheduler.CheckpointSet{ID: now.ID, Home: now.Home, Upload: now.Upload, Done: now.Done}, "update the checkpoint of gang %s", now.ID)
+		current := g.ForEngine()
+		q.engine.Report(scheduler.CheckpointSet{ID: current.ID, Home: current.Home, Upload: current.Upload, Done: current.Done}, "update the checkpoint of gang %s", current.ID)
 	}
 }
 
@@ -129,18 +130,18 @@ func (q *Queue) EndBackoffs() {
 }
 
 // Add stores accepted gangs, and submits the ones that are not blocked to the engine.
-func (q *Queue) Add(accepted []*Gang, read map[string]msg.Template) {
+func (q *Queue) Add(accepted []*Gang, validated map[string]msg.Template) {
 	var together scheduler.Together
 	for _, g := range accepted {
 		if !g.rec.Blocked {
-			if q.step.Deciding() { // otherwise EnqueueAll follows
+			if q.step.Deciding() { // otherwise EnqueueAll submits the gang later
 				q.setInEngine(g, true)
-				together = append(together, scheduler.Submit{Gang: q.demand.ForEngine(g)})
+				together = append(together, scheduler.Submit{Gang: q.describer.ForEngine(g)})
 			}
-			q.demand.Arrived(g)
+			q.describer.Arrived(g)
 		}
 		q.gangs.insert(g)
-		q.templates.Read(g.rec.Template, read[g.rec.Template])
+		q.templates.Read(g.rec.Template, validated[g.rec.Template])
 	}
 	q.gangs.create(accepted) // store them before any decision about them
 	q.engine.Report(together, "queue accepted gangs")
@@ -149,21 +150,21 @@ func (q *Queue) Add(accepted []*Gang, read map[string]msg.Template) {
 // maxReestimated limits the gangs that one call to Reestimate resubmits.
 const maxReestimated = 1000
 
-// Reestimate resubmits the oldest queued gangs of the same timing class as like, so that a burst benefits from the
-// timings of its first runs. It skips gangs that would lose a reservation, and gangs that have preempted others.
-// preempts holds the latter, and Reestimate adds to it.
-func (q *Queue) Reestimate(like *gang.Spec, preempts map[gang.ID]bool) {
+// Reestimate resubmits the oldest queued gangs that have the same timing class as like. That gives a burst of similar
+// gangs an estimate from the timings of its first runs. It skips gangs that would lose a reservation, and gangs that
+// have preempted others. preemptors holds the latter, and Reestimate adds to it.
+func (q *Queue) Reestimate(like *gang.Spec, preemptors map[gang.ID]bool) {
 	var stale []*Gang
 	for _, g := range q.gangs.All() {
 		switch {
 		case g.rec.EndedAttempt() != nil:
-			preempts[g.rec.EndedAttempt().For] = true
+			preemptors[g.rec.EndedAttempt().For] = true
 		case g.inEngine && g.spec.Estimate == 0 && len(stale) < maxReestimated && timings.ClassOf(g.spec) == timings.ClassOf(like):
 			stale = append(stale, g)
 		}
 	}
 	for _, g := range stale {
-		if starts, _, _ := q.engine.ExpectedTimes(g.rec.ID, q.step.Now()); starts.IsZero() && !preempts[g.rec.ID] {
+		if starts, _, _ := q.engine.ExpectedTimes(g.rec.ID, q.step.Now()); starts.IsZero() && !preemptors[g.rec.ID] {
 			q.Resubmit(g)
 		}
 	}
@@ -175,10 +176,10 @@ func (q *Queue) Requeue(g *Gang) {
 		return
 	}
 	q.gangs.DiscardExits(g)
-	if g.rec.EndedAttempt() == nil { // a failover stopped it because of a damaged record
+	if g.rec.EndedAttempt() == nil { // a new leader stopped the gang because of a damaged record
 		q.gangs.RecordAttempt(g, g.rec.Why, nil)
 	}
-	q.learnFromAttempt(g)
+	q.updateNodePreferences(g)
 	q.gangs.recordHome(g)
 	r := q.gangs.edit(g)
 	r.Members = nil
@@ -188,9 +189,9 @@ func (q *Queue) Requeue(g *Gang) {
 		q.gangs.pipelines.revisit(g) // a held gang gives up its slot in an array
 	}
 	g.lanes = nil
-	g.ranks = nil
+	g.stepsByRank = nil
 	g.cause = causeKnown
-	g.resume()
+	g.resumeFromNewest()
 	if q.step.Now().Before(g.notBefore) {
 		q.AwaitBackoff(g)
 	} else {
@@ -215,7 +216,8 @@ func (q *Queue) Respecify(g *Gang, spec *gang.Spec) {
 	}
 }
 
-// FollowTemplate withdraws or resubmits the queued gangs of a template whose hold has begun or ended.
+// ApplyTemplateHold withdraws a template's queued gangs from the engine if the template is on hold, and otherwise
+// resubmits them.
 func (q *Queue) FollowTemplate(name string) {
 	for _, g := range q.gangs.All() {
 		if g.rec.State != gang.Queued || g.rec.Template != name {

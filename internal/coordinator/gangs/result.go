@@ -38,7 +38,7 @@ func (t *Table) MemberExited(g *Gang, member int, in msg.KeeperResult) {
 	}
 	t.addFinalPart(g, member, in)
 	r := t.edit(g)
-	r.Exited = append(slices.Clone(r.Exited), member) // copies of the record share it
+	r.Exited = append(slices.Clone(r.Exited), member) // copy first, because copies of the record share the slice
 	if in.Uploading {
 		r.Uploading = append(slices.Clone(r.Uploading), member)
 	}

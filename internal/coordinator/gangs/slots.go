@@ -11,8 +11,10 @@ import (
 )
 
 // slotsPerFreeSlot limits a tenant's queue slots to this multiple of the free slots. One tenant can thus fill nine
-// tenths of the queue, and slots always remain for another. An organization is limited like one tenant. Its tenants
-// are limited in the same way, within the slots that the organization could still take.
+// tenths of the queue, and slots always remain for another tenant.
+//
+// An organization is limited like one tenant. The same rule then limits each of its tenants, with the slots that the
+// organization could still take as the free slots.
 const slotsPerFreeSlot = 9
 
 // CheckSlots returns gang.ErrOverloaded if the gangs exceed the queue's limit, or their tenant's share of it.
@@ -29,12 +31,12 @@ func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config)
 	for _, tenant := range step.SortedKeys(requested) {
 		available := free
 		if org, used, added := x.organizationSlots(rules, tenant, requested); org != "" {
-			spare := slotsPerFreeSlot*(free+1) - used - added
-			if spare < 0 {
+			orgFree := slotsPerFreeSlot*(free+1) - used - added
+			if orgFree < 0 {
 				return fmt.Errorf("organization %q uses %d of %d queue slots; the rest are reserved for other organizations, and an operator can raise limits.queue: %w",
 					org, used, limit, gang.ErrOverloaded)
 			}
-			available = min(free, spare/(slotsPerFreeSlot+1))
+			available = min(free, orgFree/(slotsPerFreeSlot+1))
 		}
 		if used := x.slots(tenant); used+requested[tenant] > slotsPerFreeSlot*(available+1) {
 			return fmt.Errorf("tenant %q uses %d of %d queue slots, %d of them for ended gangs that await the archive; "+
@@ -51,15 +53,15 @@ func (x *Index) organizationSlots(rules scheduler.Config, tenant string, request
 	if len(rules.Organizations) == 0 {
 		return "", 0, 0
 	}
-	for _, member := range rules.Tenants {
-		if member.Name == tenant {
-			org = member.Organization
+	for _, other := range rules.Tenants {
+		if other.Name == tenant {
+			org = other.Organization
 		}
 	}
-	for _, member := range rules.Tenants {
-		if member.Organization == org {
-			used = used + x.slots(member.Name)
-			added = added + requested[member.Name]
+	for _, other := range rules.Tenants {
+		if other.Organization == org {
+			used = used + x.slots(other.Name)
+			added = added + requested[other.Name]
 		}
 	}
 	return org, used, added

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// promptYield is how long the ranks of a cancelled gang have to stop before they are killed. It leaves enough time to
-// store the cancel and kill them within one second in total. A template's stop_timeout replaces it.
+// promptYield is how long the ranks of a cancelled gang have to stop before they are killed. With it, storing the
+// cancellation and killing the ranks takes less than a second in total. A template's stop_timeout replaces it.
 const promptYield = 700 * time.Millisecond
 
 // teardown is how the ranks of a stopped attempt end.
@@ -19,13 +19,14 @@ type teardown int
 
 const (
 	teardownYield   teardown = iota // the gang is requeued: the ranks may finish their step
-	teardownRefused                 // a rank refused the request: the others may finish their step
+	teardownRefused                 // a rank refused the gang's request as invalid: the other ranks may finish their step
 	teardownPrompt                  // the gang ends: the ranks have promptYield to stop
 	teardownKill                    // the ranks are killed, and their lanes close
 )
 
-// Stop ends the current attempt, and reports whether the state has changed. From gang.Stopping the gang goes to
-// target, and otherwise back to the queue. culprit is the lane that caused the stop, or nil.
+// Stop ends the current attempt by moving the gang to the state to, and reports whether the state has changed. Once
+// its processes are gone, a gang in gang.Stopping moves on to target. From the other states it returns to the queue.
+// culprit is the lane that caused the stop, or nil.
 func (t *Table) Stop(g *Gang, to, target gang.State, why string, culprit *lanes.Lane) bool {
 	t.recordUnsavedStop(g)
 	if g.rec.State == to || !t.move(g, to) {
@@ -48,11 +49,11 @@ func (t *Table) Stop(g *Gang, to, target gang.State, why string, culprit *lanes.
 }
 
 // Preempted records the cause of a preemption in the attempt that has just ended, and reports whether there is such an attempt.
-func (t *Table) Preempted(g *Gang, d scheduler.Stop, mode scheduler.Mode) bool {
+func (t *Table) Preempted(g *Gang, stop scheduler.Stop, mode scheduler.Mode) bool {
 	a := t.edit(g).EndedAttempt()
 	if a != nil {
-		a.Cause = string(d.Cause)
-		a.For = d.For
+		a.Cause = string(stop.Cause)
+		a.For = stop.For
 		a.Mode = string(mode)
 	}
 	return a != nil
@@ -69,8 +70,8 @@ func (t *Table) WarnOfPreemption(g *Gang, warning string) {
 // KillOnStop makes the attempt's stop kill its ranks and close its lanes.
 func (t *Table) KillOnStop(g *Gang) { g.teardown = teardownKill }
 
-// ShortenTeardown applies a cancel's time limit to a gang that is waiting for its ranks to stop after a runner
-// refused the request. It reports whether it did.
+// ShortenTeardown limits the wait for the ranks to promptYield, if they are stopping because a runner refused the
+// gang's request. It reports whether it did.
 func (t *Table) ShortenTeardown(g *Gang) bool {
 	if g.teardown != teardownRefused {
 		return false
@@ -80,7 +81,8 @@ func (t *Table) ShortenTeardown(g *Gang) bool {
 }
 
 // TearDownAfter chooses the teardown after a runner's fatal error. Unless the error is a refusal, the ranks are
-// killed: other ranks may be about to fail in the same way, and their response to a cancel would hide that.
+// killed. Other ranks may be about to fail in the same way, and an orderly response to a cancel would hide that
+// failure.
 func (t *Table) TearDownAfter(g *Gang, e msg.KeeperError) {
 	if !e.Refusal {
 		g.teardown = teardownKill
@@ -89,12 +91,12 @@ func (t *Table) TearDownAfter(g *Gang, e msg.KeeperError) {
 	}
 }
 
-// Kills reports whether a stopped gang's lanes must close, whatever their ranks do.
+// MustKillRanks reports whether a stopped gang's ranks are killed and its lanes closed, without waiting for the ranks to stop.
 func (g *Gang) Kills() bool {
 	return g.teardown == teardownKill || g.teardown != teardownYield && g.plain
 }
 
-// YieldOrder returns the order for a lane that is yielding.
+// YieldOrder returns the order that makes a lane end its run and stay open.
 func (x *Index) YieldOrder(l *lanes.Lane) msg.YieldRun {
 	order := msg.YieldRun{To: l.Keeper(), Run: l.Run(), Reason: l.YieldReason()}
 	if g := x.OfRun(l.Run()); g != nil && g.teardown == teardownPrompt {

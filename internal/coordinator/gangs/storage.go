@@ -19,8 +19,8 @@ func (t *Table) editLazily(g *Gang) *gang.Record {
 	return &g.rec
 }
 
-// replaceSpec is like edit, and also replaces the specification. The engine and views share the old one, so it is
-// never modified.
+// replaceSpec is like edit, and also replaces the specification. A specification is never modified in place, because
+// the engine and views share it.
 func (t *Table) replaceSpec(g *Gang, spec *gang.Spec) *gang.Record {
 	g.spec = spec
 	if g.storage == storageWritten {
@@ -29,7 +29,7 @@ func (t *Table) replaceSpec(g *Gang, spec *gang.Spec) *gang.Record {
 	return t.edit(g)
 }
 
-// storedGang is a gang as a writeset.Record. It is private, so that only transitions write gangs.
+// storedGang adapts a gang to writeset.Record. It is unexported, so that only this package's transitions can write gangs.
 type storedGang Gang
 
 func (*storedGang) Kind() writeset.Kind { return writeset.Gang }
@@ -46,13 +46,13 @@ func (g *storedGang) Changes() []gang.Change {
 		return []gang.Change{{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}, {Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec)}}
 	case storageNew:
 		g.storage = storageWritten
-		return g.creation()
+		return g.creationChanges()
 	}
 	return []gang.Change{{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}}
 }
 
-// creation returns the writes that store a new gang.
-func (g *storedGang) creation() []gang.Change {
+// creationChanges returns the writes that store a new gang.
+func (g *storedGang) creationChanges() []gang.Change {
 	return []gang.Change{
 		{Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec), Create: true},
 		{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec), Create: true},
@@ -69,15 +69,15 @@ const (
 	storageDeleted                      // delete both
 )
 
-// maxRecordBytes returns an upper estimate of the record's size. Encoding the record for every charged lane would be
-// quadratic in the number of members.
+// maxRecordBytes returns an upper estimate of the record's size. It avoids encoding the record for every charged
+// lane, which would be quadratic in the number of members.
 func (g *Gang) maxRecordBytes() int {
 	const fixed, perMember, perGPU, perOutput, perPartial, perAttempt, perAttemptMember, perWriter = 3 << 10, 90, 3, 190, 350, 900, 200, 250
 	members := max(g.rec.GPUs/max(1, g.rec.PerNode), len(g.rec.Members))
 	attempts := (len(g.rec.Attempts) + 1) * (perAttempt + perAttemptMember*min(members, gang.MaxAttemptMembers))
 	writers := 0
-	for _, u := range g.rec.LostWriters {
-		writers += perWriter + len(u.NodeName)
+	for _, w := range g.rec.LostWriters {
+		writers += perWriter + len(w.NodeName)
 	}
 	warnings := 2*len(g.rec.OutputWarning) + len(g.rec.PreemptionWarning)
 	warnings += len(g.rec.Notices) * 2 * gang.MaxNoticeBytes
@@ -85,8 +85,8 @@ func (g *Gang) maxRecordBytes() int {
 	return fixed + writers + warnings + memberLists + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }
 
-// outputBytes estimates the size of a list of n outputs, of which a few have long warnings.
-func outputBytes(n, each int) int { return n*each + min(n, gang.MaxOutputWarnings)*600 }
+// outputBytes estimates the size of a list of n outputs of bytesEach bytes, of which a few also have long warnings.
+func outputBytes(n, bytesEach int) int { return n*bytesEach + min(n, gang.MaxOutputWarnings)*600 }
 
 // create stores new gangs, all or none.
 func (t *Table) create(gangs []*Gang) {

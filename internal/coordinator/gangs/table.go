@@ -33,7 +33,8 @@ func NewTable(s *step.Step, engine *feed.Engine, registry *templates.Registry, n
 	}}
 }
 
-// move changes the state, if the transition is valid.
+// move changes a gang's state, and reports whether the transition is valid. An invalid transition is logged as an
+// internal error.
 func (t *Table) move(g *Gang, to gang.State) bool {
 	next, err := g.rec.State.Next(to)
 	if err != nil {
@@ -124,12 +125,12 @@ func (t *Table) Remove(g *Gang) {
 	t.bySeq = slices.Delete(t.bySeq, at, at+1)
 }
 
-// SetDamaged reserves the sorted IDs of gangs whose records could not be restored.
+// SetDamaged records the sorted IDs of the gangs whose records could not be restored, so that no new gang gets one of them.
 func (t *Table) SetDamaged(ids []gang.ID) { t.damaged = ids }
 
 // Restore adds a stored gang. spec is nil if its specification is lost.
 func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
-	g := &Gang{rec: *rec, spec: spec, specLost: spec == nil, attempt: attempt{ranks: make(map[int]int)}}
+	g := &Gang{rec: *rec, spec: spec, specLost: spec == nil, attempt: attempt{stepsByRank: make(map[int]int)}}
 	if g.specLost {
 		g.spec = &gang.Spec{Name: string(rec.ID), Template: rec.Template, Tenant: rec.Tenant, Tier: rec.Tier, GPUs: rec.GPUs}
 		if !rec.State.Terminal() {
@@ -141,7 +142,8 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 	g.spec.Tier = cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions, so the record's tier wins
 	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
 	if g.rec.State == gang.Running {
-		// Derived from the monotonic clock, so that a later clock change does not count as run time.
+		// Compute the start relative to the current monotonic time, so that a later change of the clock does not
+		// count as run time.
 		g.runBegan = t.step.Now().Add(-max(0, t.step.Now().Sub(time.UnixMilli(g.rec.Times.Started+g.rec.Times.PausedMillis))))
 	}
 	g.resumed = g.rec.NewestBefore(g.rec.Attempt)

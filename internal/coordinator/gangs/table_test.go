@@ -30,11 +30,11 @@ func TestIdempotencyKey_KeptUntilAllGangsAreArchived(t *testing.T) {
 	a, b := addQueued(table, spec), addQueued(table, spec)
 	table.Remove(a)
 	if _, err := table.Replay([]gang.Spec{spec, spec}); !errors.Is(err, gang.ErrTerminal) {
-		t.Errorf("partly archived: %v", err)
+		t.Errorf("Replay of a partly archived submission = %v, want ErrTerminal", err)
 	}
 	table.Remove(b)
 	if table.WithKey("k") != nil {
-		t.Errorf("the key is left, with the gangs %v", table.WithKey("k"))
+		t.Errorf("WithKey() = %v after all gangs were archived, want nil", table.WithKey("k"))
 	}
 }
 
@@ -60,17 +60,17 @@ func TestQueueSlots_OrganizationCountsAsOneTenant(t *testing.T) {
 		err = fill(tenant.Name)
 	}
 	if !errors.Is(err, gang.ErrOverloaded) || !strings.Contains(err.Error(), `organization "o"`) || table.LiveTotal() != 900 || live["t1"] < 50 {
-		t.Errorf("slots %v, %d in all; refused with %v", live, table.LiveTotal(), err)
+		t.Errorf("slots per tenant = %v, total = %d, error = %v; want the organization refused at 900 slots, with at least 50 for t1", live, table.LiveTotal(), err)
 	}
 	if err := fill("other"); live["other"] < 90 {
-		t.Errorf("another tenant gets %d slots: %v", live["other"], err)
+		t.Errorf("a tenant outside the organization got %d slots, want at least 90; error: %v", live["other"], err)
 	}
 }
 
 func TestRequestedVersions_Bounded(t *testing.T) {
 	const models, versions = 1024, 8
 	table := emptyTable()
-	// request requests n versions, and checks that only the last ones are kept.
+	// request submits gangs for n versions, and checks that only the newest kept of them remain known.
 	request := func(format string, n, kept int) {
 		for i := range n {
 			model := fmt.Sprintf(format, i)
@@ -80,7 +80,7 @@ func TestRequestedVersions_Bounded(t *testing.T) {
 		for i := range n {
 			model := fmt.Sprintf(format, i)
 			if known := table.VersionDigest(model) != ""; known != (i >= n-kept) {
-				t.Errorf("%s is known: %t", model, known)
+				t.Errorf("version %s is known = %t, want the opposite", model, known)
 			}
 		}
 	}

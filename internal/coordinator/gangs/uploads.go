@@ -69,17 +69,17 @@ func (u awaitedUpload) describe(waited time.Duration) string {
 	return ""
 }
 
-// awaited returns an upload that a finishing gang must wait for, preferably one that has a problem.
-// An earlier attempt's upload counts only until it has failed: its node may have been cut off forever.
+// awaited returns an upload that a finishing gang must wait for, preferably one that has a problem. It ignores a
+// failed upload of an earlier attempt, because that node may be cut off forever.
 func (x *uploadIndex) awaited(run msg.Run, now time.Time) (found awaitedUpload, ok bool) {
 	for _, host := range step.SortedKeys(x.byGang[run.Gang]) {
-		of := x.byGang[run.Gang][host]
-		if now.Sub(of.reportedAt) > UploadReportLifetime {
+		hostUploads := x.byGang[run.Gang][host]
+		if now.Sub(hostUploads.reportedAt) > UploadReportLifetime {
 			continue
 		}
-		for _, u := range of.uploads {
+		for _, u := range hostUploads.uploads {
 			if (u.Attempt == run.Attempt || !u.Failing) && found.Problem == "" {
-				found = awaitedUpload{u, of.nodeName, of.reportedAt}
+				found = awaitedUpload{u, hostUploads.nodeName, hostUploads.reportedAt}
 				ok = true
 			}
 		}

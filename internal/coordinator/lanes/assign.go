@@ -48,12 +48,12 @@ func (p *Pool) idleFor(g Gang, m gang.Member) *Lane {
 	return nil
 }
 
-// Reuse assigns an idle lane to a member. If the model differs, the caller must then call OrderSwitch. If the lane
-// Resets, its keeper must be admitted again instead.
+// Reuse assigns an idle lane to a member. If the lane has another model, the caller must then call OrderSwitch. If
+// Lane.Resets is true, the caller must instead admit its keeper again.
 func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	if model := g.Spec().Model; model != l.rec.Model {
-		l.load = loadTimer{} // the measurement was for another model
-		l.parking.change = &modelSwitch{began: p.step.Now(), fromParked: l.HasParked(model)}
+		l.load = loadTimer{} // the measured load time was that of another model
+		l.parking.pendingSwitch = &modelSwitch{began: p.step.Now(), fromParked: l.HasParked(model)}
 	}
 	p.assign(l, g, member)
 	l.reused = true
@@ -65,11 +65,11 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 		l.stage = Admitted
 	}
 	if !l.Switching() && g.PreviousFailure() == failure.ParkingOOM {
-		p.reportParked(l) // disables preloads
+		p.reportParked(l) // this report disables preloads
 	}
 }
 
-// Resets reports whether the lane is emptied after each gang, and prepared again for the next.
+// Resets reports whether the keeper removes all processes and files after each gang, and prepares the lane again for the next.
 func (l *Lane) Resets() bool { return l.rec.Profile != "" }
 
 // RunCleared records that the keeper has ended the run, and removed its files.
@@ -91,7 +91,7 @@ func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane 
 	p.assign(l, g, member)
 	p.applyParkBudget(l, g.Spec())
 	p.add(l)
-	p.hold(l)
+	p.holdGPUs(l)
 	p.clearParked(l)
 	return l
 }
@@ -107,7 +107,7 @@ func (p *Pool) assign(l *Lane, g Gang, member int) {
 	r.Model = spec.Model
 	r.Fence = p.cfg.Fence
 	r.Why = ""
-	if r.Reuse != gang.ReuseTenant { // a private lane stays private
+	if r.Reuse != gang.ReuseTenant { // a lane that is reserved for one tenant stays reserved
 		r.Reuse = spec.Reuse
 	}
 	r.Pins = spec.Pins.Key()
@@ -115,9 +115,9 @@ func (p *Pool) assign(l *Lane, g Gang, member int) {
 	r.Held = gang.Millis(p.step.Now())
 	r.Charged = false
 	if n := p.engine.Cluster().Node(r.Node); n != nil && len(n.GPUs) > 0 {
-		r.GPUHourPrice = p.hourlyPrice(n.ID) / float64(len(n.GPUs)) // by the time of the charge, the node may be gone
+		r.GPUHourPrice = p.hourlyPrice(n.ID) / float64(len(n.GPUs)) // store the price now, because the node may be gone by the time of the charge
 	}
-	l.since = p.step.Now().Add(-time.Duration(p.step.Now().Nanosecond()) % time.Millisecond) // truncated to milliseconds, like the stored time
+	l.assignedAt = p.step.Now().Add(-time.Duration(p.step.Now().Nanosecond()) % time.Millisecond) // truncated to milliseconds, like the stored time
 	r.Utilization = gang.Utilization{}
 	l.unsavedMillis = 0
 	l.ignoredStop = false
@@ -128,12 +128,12 @@ func (p *Pool) assign(l *Lane, g Gang, member int) {
 
 // Vacate makes a lane idle once its ranks have stopped. It reports false if the lane must close instead.
 func (p *Pool) Vacate(l *Lane) bool {
-	if !p.Reusable(l) || l.Resets() && !l.cleared { // a gang that never ran has left its files
-		l.order = min(l.order, OrderRun) // no yield is pending anymore
+	if !p.Reusable(l) || l.Resets() && !l.cleared { // a gang that never ran has left its files in the lane
+		l.order = min(l.order, OrderRun) // clear any pending yield
 		return false
 	}
 	p.moveTo(l, gang.LaneIdle)
-	p.editLazily(l).Why = "" // Detach stores it, in the transaction of the charge
+	p.editLazily(l).Why = "" // Detach stores this change, in the same transaction as the charge
 	return true
 }
 
@@ -156,18 +156,19 @@ func (p *Pool) Detach(l *Lane, settle func(msg.Run)) {
 	settle(run)
 	p.engine.Report(scheduler.Release{Seat: seat}, "free the GPUs of lane %s", r.ID)
 	if g != nil && g.Spec().LaneKey() != r.LaneKey() {
-		p.reportWarm(l, r.LaneKey()) // the engine assumes the gang's key
+		p.reportWarm(l, r.LaneKey()) // correct the engine, which assumes that the lane has the gang's key
 	}
 }
 
-// couldRepeatFailure reports whether the lane could repeat the gang's previous failure, which spent no retry.
+// couldRepeatFailure reports whether the gang's previous attempt failed in a model switch or through parking, and
+// this lane could fail in the same way. Such a failure spends no retry, so it must not repeat.
 func (l *Lane) couldRepeatFailure(g Gang) bool {
 	switches := l.Switching() || l.rec.Model != g.Spec().Model
 	switch g.PreviousFailure() {
 	case failure.SwitchFailed:
 		return switches
 	case failure.ParkingOOM:
-		return switches || l.HoldsOtherModels() || l.parking.hold.unless != ""
+		return switches || l.HoldsOtherModels() || l.parking.hold.awaitedModel != ""
 	}
 	return false
 }
@@ -201,10 +202,10 @@ func (p *Pool) Outdated(l *Lane) string {
 func (p *Pool) ReportCold(l *Lane) { p.reportWarm(l, "") }
 
 func (p *Pool) reportWarm(l *Lane, model string) {
-	if !p.newestHolder(l) {
+	if !p.isNewestHolder(l) {
 		return
 	}
-	warm := scheduler.Warm{Place: l.site(), Model: model}
+	warm := scheduler.Warm{Place: l.placement(), Model: model}
 	p.engine.ReportIfKnown(warm, "report warm state of lane %s to scheduler", l.rec.ID)
 	if model != "" {
 		p.reportParked(l)

@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// closeWithin is how long a gang waits for a connected lane to close: a process that hangs in a system call can
-	// outlive any kill. closeSoon applies instead if one of the lane's GPUs has failed.
-	closeWithin, closeSoon = time.Minute, 3 * time.Second
+	// closeTimeout is how long a gang waits for a connected lane to close. The limit is needed because a process that
+	// hangs in a system call can survive any kill. failedGPUCloseTimeout applies instead if one of the lane's GPUs
+	// has failed.
+	closeTimeout, failedGPUCloseTimeout = time.Minute, 3 * time.Second
 	// releaseTimeout limits the wait for Nomad to count a closed lane's GPUs as free.
 	releaseTimeout = 10 * time.Second
 	// lateEventWindow is how long Nomad may send events about a deleted lane.
@@ -24,10 +25,11 @@ const (
 // Retire prevents any reuse of a lane.
 func (p *Pool) Retire(l *Lane) { l.health = max(l.health, laneRetired) }
 
-// GPUFailed retires a lane, and shortens its close deadline: its runner may hang with the GPU.
-func (p *Pool) GPUFailed(l *Lane, saving time.Duration) {
+// GPUFailed retires a lane, and shortens its close deadline, because its runner may hang with the GPU. saveTime is
+// added to the deadline, for a checkpoint in progress.
+func (p *Pool) GPUFailed(l *Lane, saveTime time.Duration) {
 	p.Retire(l)
-	l.closeBy = p.step.Now().Add(saving + closeSoon)
+	l.closeBy = p.step.Now().Add(saveTime + failedGPUCloseTimeout)
 }
 
 // BeginClose orders a lane to close, and kills its ranks unless they have finished. It reports
@@ -63,15 +65,15 @@ type RunDisposition int
 
 // The values of RunDisposition.
 const (
-	RunAborted  RunDisposition = iota // it fails or is cancelled
-	RunFinished                       // it has succeeded
-	RunRestarts                       // it will have another attempt
+	RunAborted  RunDisposition = iota // the gang fails or is cancelled
+	RunFinished                       // the gang has succeeded
+	RunRestarts                       // the gang will have another attempt
 )
 
 // AwaitClose sets the close deadline, unless it is already set.
 func (p *Pool) AwaitClose(l *Lane) {
 	if l.closeBy.IsZero() {
-		l.closeBy = p.step.Now().Add(closeWithin + l.killGrace)
+		l.closeBy = p.step.Now().Add(closeTimeout + l.killGrace)
 	}
 }
 
@@ -81,7 +83,7 @@ func (p *Pool) MarkLost(l *Lane, why string) bool {
 		return false
 	}
 	p.edit(l).Why = step.Clip(why)
-	l.closeBy = time.Time{} // earlier orders may not have reached it
+	l.closeBy = time.Time{} // earlier orders may not have reached the keeper, so their deadline no longer applies
 	p.Purge(l)
 	if l.Connected() {
 		p.startLease(l, 0)
@@ -117,7 +119,7 @@ func (p *Pool) Release(l *Lane) bool {
 		return false
 	}
 	p.ReportCold(l)
-	p.free(l)
+	p.freeGPUs(l)
 	if l.rec.Gang != "" {
 		p.engine.Report(scheduler.Release{Seat: l.seat()}, "free the GPUs of lane %s", l.rec.ID)
 	}
@@ -125,8 +127,8 @@ func (p *Pool) Release(l *Lane) bool {
 	return true
 }
 
-// SuppressOrders marks a keeper as disconnected, so that it gets no orders. It is for a keeper whose work is newer
-// than the lane's record.
+// SuppressOrders marks a keeper as disconnected, so that it gets no orders. It is used for a keeper that runs newer
+// work than the lane's record shows.
 func (p *Pool) SuppressOrders(l *Lane) { l.conn = keeperConn{} }
 
 // Disown calls closeLane to delete a lane's record, but leaves its job and its keeper running.
@@ -140,10 +142,10 @@ func (p *Pool) Disown(l *Lane, closeLane func(*Lane)) {
 // CloseOverdue reports whether it is time to abandon a lane that was ordered to stop.
 func (l *Lane) CloseOverdue(now time.Time) bool { return !l.Abandoned() && !now.Before(l.closeBy) }
 
-// Delete deletes a closed lane, once its GPUs are freed and its Nomad jobs are purged.
+// Delete deletes a closed lane if its GPUs are freed and its Nomad jobs are purged. Otherwise it does nothing.
 func (p *Pool) Delete(l *Lane) {
-	if l.purge == PurgeDone && l.tenure == tenureFreed {
-		l.tenure = tenureDeleted
+	if l.purge == PurgeDone && l.holdings == gpusFreed {
+		l.holdings = recordDeleted
 		delete(p.byID, p.edit(l).ID)
 		if at, known := p.position(l.rec.ID); known {
 			p.sorted = slices.Delete(p.sorted, at, at+1)

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 )
 
-func TestLaneIsAbandonedOnce(t *testing.T) {
+func TestAbandon_EndsTheCloseDeadline(t *testing.T) {
 	s := new(step.Step)
 	l := new(Lane)
 	p := &Pool{step: s}
@@ -16,11 +16,11 @@ func TestLaneIsAbandonedOnce(t *testing.T) {
 	s.Run(start, func() { p.AwaitClose(l) })
 	s.Run(deadline, func() { p.AwaitClose(l) })
 	if l.CloseOverdue(start) || !l.CloseOverdue(deadline) {
-		t.Fatalf("want the close deadline %v: %+v", deadline, l)
+		t.Fatalf("want the close deadline %v, got lane %+v", deadline, l)
 	}
 	p.Abandon(l, "hung")
 	p.Retire(l)
 	if !l.Abandoned() || !l.retired() || l.CloseOverdue(deadline) {
-		t.Errorf("the lane is not abandoned: %+v", l)
+		t.Errorf("want the lane abandoned, retired and no longer overdue, got %+v", l)
 	}
 }

@@ -14,8 +14,8 @@ type Index struct {
 	cfg    Config
 	engine *feed.Engine
 	byID   map[gang.LaneID]*Lane
-	sorted []*Lane // by ID
-	// holders are the lanes that hold each GPU in Nomad, by UUID, newest last.
+	sorted []*Lane // sorted by ID
+	// holders are the lanes that hold each GPU in Nomad. The map is keyed by UUID, and each list has the newest lane last.
 	holders map[string][]*Lane
 	// deleted holds the deleted lanes for which Nomad may still send events.
 	deleted map[gang.LaneID]deletedLane
@@ -42,7 +42,7 @@ func (x *Index) Holder(uuid string) *Lane {
 	return nil
 }
 
-// Holding lists the lanes that hold any of the GPUs, by ID.
+// Holding returns the lanes that hold any of the GPUs, sorted by ID.
 func (x *Index) Holding(uuids []string) []*Lane {
 	var out []*Lane
 	for _, u := range uuids {
@@ -52,8 +52,8 @@ func (x *Index) Holding(uuids []string) []*Lane {
 	return slices.Compact(out)
 }
 
-// newestHolder reports whether no later lane runs on any of a lane's GPUs, or is about to.
-func (x *Index) newestHolder(l *Lane) bool {
+// isNewestHolder reports whether no later lane runs on any of a lane's GPUs, or is about to.
+func (x *Index) isNewestHolder(l *Lane) bool {
 	return !slices.ContainsFunc(l.rec.UUIDs, func(u string) bool { return x.Holder(u) != l })
 }
 
@@ -70,6 +70,6 @@ func (x *Index) Uncharged(id gang.ID) bool {
 
 // RecentlyDeleted returns the node of a lane that was deleted within lateEventWindow.
 func (x *Index) RecentlyDeleted(id gang.LaneID) (node string, ok bool) {
-	past, ok := x.deleted[id]
-	return past.node, ok
+	deleted, ok := x.deleted[id]
+	return deleted.node, ok
 }

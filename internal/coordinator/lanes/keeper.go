@@ -17,7 +17,7 @@ const (
 	FailoverGrace = 10 * time.Second
 	// replayTime is how long a keeper that has reconnected may take to report what happened while it was disconnected.
 	replayTime = time.Second
-	// deposedWithin is how long a leader that has lost Consul may continue to renew leases.
+	// deposedWithin is how long a leader that has lost contact to Consul may continue to renew leases.
 	deposedWithin = 5 * time.Second
 	// LeaseMargin is added to the lease before a silent lane's run counts as stopped.
 	LeaseMargin = 3 * time.Second
@@ -27,8 +27,8 @@ const (
 type connState int
 
 const (
-	connNone    connState = iota // not opened yet, or the lane has closed
-	connAwaited                  // opened in an earlier term only
+	connNone    connState = iota // the stream was never opened, or the lane has closed
+	connAwaited                  // the keeper has connected only to earlier leaders
 	connUp
 	connDown
 )
@@ -57,7 +57,7 @@ func (p *Pool) Admit(in msg.KeeperAdmit) *Lane {
 		return nil
 	case l.rec.Allocation == "" && l.rec.State == gang.LaneOpening:
 		p.edit(l).Allocation = in.Allocation
-		p.reach(l, Admitted)
+		p.advanceTo(l, Admitted)
 	case l.rec.Allocation != in.Allocation:
 		p.step.Act(msg.RefuseLane{To: in.Keeper, Reason: fmt.Sprintf("lane %s is %s and belongs to allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
 		return nil
@@ -79,7 +79,7 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 	l.together.rendezvousPort = in.RendezvousPort
 	// Earlier switch orders have either arrived or been lost.
 	l.parking.target = ""
-	l.parking.unseen = nil
+	l.parking.unconfirmed = nil
 	if in.State == msg.KeeperIdle {
 		l.lastRun = in.Run
 	}
@@ -99,7 +99,7 @@ func (p *Pool) Disconnect(l *Lane) {
 		return
 	}
 	l.conn = keeperConn{state: connDown, since: p.step.Now()}
-	if l.rec.State != gang.LaneLost { // a refused keeper gets no renewal
+	if l.rec.State != gang.LaneLost { // the keeper of a lost lane is refused, so its lease was not renewed
 		p.startLease(l, 0)
 	}
 }
@@ -136,7 +136,7 @@ func (l *Lane) LostAfter() time.Duration {
 	return time.Duration(l.rec.LostAfterMillis) * time.Millisecond
 }
 
-// ReconnectGrace returns how long the lane may be silent if it has no work to protect.
+// ReconnectGrace returns how long the lane may be silent before it is lost, unless it has work that lost_after protects.
 func (l *Lane) ReconnectGrace() time.Duration {
 	if l.Awaited() {
 		return FailoverGrace
@@ -147,15 +147,16 @@ func (l *Lane) ReconnectGrace() time.Duration {
 // Lease returns how long a keeper runs its gang without contact with a leader; 0 is unlimited.
 func (x *Index) Lease(l *Lane) time.Duration {
 	switch {
-	case !l.rec.Admitted: // its record may be damaged, so a keeper gets time to report
+	case !l.rec.Admitted: // the lane's record may be damaged, so give a keeper time to report
 		return x.cfg.Lease
 	case l.rec.WritesVolume && l.rec.Gang != "" && l.stage < Done:
-		return max(l.LostAfter(), x.cfg.Lease) // as in the keeper
+		return max(l.LostAfter(), x.cfg.Lease) // the keeper computes the same value
 	}
 	return 0
 }
 
-// startLease records that the keeper gets its last renewal within the given time.
+// startLease computes when a keeper that receives no further renewals will have stopped its run. The keeper may still
+// get one last renewal within the given time.
 func (p *Pool) startLease(l *Lane, within time.Duration) {
 	l.leaseEnd = time.Time{}
 	if lease := p.Lease(l); lease > 0 {
@@ -174,7 +175,7 @@ func (l *Lane) Awaited() bool { return l.conn.state == connAwaited }
 // ConnChanged returns when the keeper last connected or disconnected.
 func (l *Lane) ConnChanged() time.Time { return l.conn.since }
 
-// Replaying reports whether a keeper may still be catching up after it was disconnected.
+// Replaying reports whether a keeper that has reconnected may still be reporting what happened while it was disconnected.
 func (l *Lane) Replaying(now time.Time) bool {
 	return !l.conn.pausedAt.IsZero() || l.conn.resumed && now.Sub(l.conn.since) < replayTime
 }

@@ -19,77 +19,77 @@ type Lane struct {
 	rec       gang.Lane
 	stage     Stage
 	health    laneHealth
-	tenure    tenure
-	inherited bool      // an earlier term opened it
-	reused    bool      // it was given to a gang while idle, in this term
-	idleUntil time.Time // when it closes unless a gang reuses it
+	holdings  holdings
+	inherited bool      // the lane was opened in an earlier term
+	reused    bool      // a gang got the lane while it was idle, in this term
+	idleUntil time.Time // when the lane closes unless a gang reuses it
 	closeBy   time.Time // the deadline of an order to close or yield
 
 	// State while the lane waits to be opened.
-	blocks []*Lane // the lanes that wait for this one to leave Nomad
-	behind int     // the number of lanes that this one waits for
-	paced  bool    // it is in Pool.queue
+	waiters      []*Lane // the new lanes that wait for this lane to leave Nomad
+	blockerCount int     // the number of lanes that this lane waits for
+	queued       bool    // the lane is in Pool.queue
 
-	// State of its jobs in Nomad.
-	openedAt         time.Time // when they were registered; an older job list may lack them
-	startedAt        time.Time // when its node began to start it; zero until then
+	// State of the lane's jobs in Nomad.
+	openedAt         time.Time // when the jobs were registered; an older job list may lack them
+	startedAt        time.Time // when the node began to start the lane; zero until then
 	placedAllocation string    // the allocation that Nomad has reported
 	terminal         bool      // Nomad reports that allocation as terminal
-	preempted        bool      // Nomad has preempted it
-	unlisted         bool      // Nomad has not listed its job in this term
-	blockedSince     time.Time // when Nomad first failed to place it
+	preempted        bool      // Nomad has preempted the lane
+	unlisted         bool      // Nomad has not listed the lane's job in this term
+	blockedSince     time.Time // when Nomad first failed to place the lane
 	blockedWhy       string
-	mismatch         bool   // as in msg.LaneBlocked
+	mismatch         bool   // the cause is specific to the template, as in msg.LaneBlocked
 	missingVariable  string // the path of a Nomad variable that a template block waits for
 	variableDeadline time.Time
 	purge            PurgeState
 	purgeAt          time.Time // when to retry a failed purge
-	closedAt         time.Time // zero if it closed under another leader
+	closedAt         time.Time // zero if the lane closed under another leader
 
-	// State of its keeper and GPUs.
-	conn         keeperConn
-	address      string
-	protocol     int               // 0 until the keeper has connected in this term
-	canReset     bool              // as msg.KeeperAdmit.Resets
-	ports        map[string]uint32 // its gang's ports, by label
-	leaseEnd     time.Time         // when the keeper will have stopped the run by itself; zero if it has no lease
-	lastRun      msg.Run           // the keeper's last run, if it was idle when it connected
-	refused      msg.Run           // the last refused run, until the runner proves to be alive
-	load         loadTimer
-	parking      laneParking
-	together     togetherState
-	unresponsive UnresponsiveGPU     // zero while NVML answers for all its GPUs
-	clocks       map[string][]string // throttle reasons, by GPU UUID
+	// State of the lane's keeper and GPUs.
+	conn            keeperConn
+	address         string
+	protocol        int               // 0 until the keeper has connected in this term
+	canReset        bool              // the keeper's msg.KeeperAdmit.Resets
+	ports           map[string]uint32 // the gang's ports, keyed by label
+	leaseEnd        time.Time         // when the keeper will have stopped the run by itself; zero if it has no lease
+	lastRun         msg.Run           // the keeper's last run, if it was idle when it connected
+	refusedRun      msg.Run           // the last run that the runner refused; see TrackRefusal
+	load            loadTimer
+	parking         laneParking
+	together        togetherState
+	unresponsive    UnresponsiveGPU     // zero while NVML responds for all of the lane's GPUs
+	throttleReasons map[string][]string // throttle reasons, keyed by GPU UUID
 
-	// State of its current run.
-	since         time.Time // the monotonic time of assignment; zero if that was in an earlier term
+	// State of the lane's current run.
+	assignedAt    time.Time // the monotonic time at which the lane got its gang; zero if that was in an earlier term
 	unsavedMillis int64     // GPU time measured since AddUtilization last caused a write
 	order         Order
 	port          int
-	rshTicket     string // like port, it comes from member 0's KeeperAccepted; never stored
+	rshTicket     string // comes from member 0's KeeperAccepted, as port does; never stored
 	prefetch      PrefetchState
 	storeWait     StoreWait
 	yieldReason   string        // the reason for OrderYield
-	ignoredStop   bool          // its ranks ignored an order to yield
-	cleared       bool          // its keeper has reported the end of the run
+	ignoredStop   bool          // the ranks ignored an order to yield
+	cleared       bool          // the keeper has reported the end of the run, and has removed its files
 	stopTimeout   time.Duration // the template's limit for a yield, or 0
 	killGrace     time.Duration // the time between SIGTERM and SIGKILL
 
-	held heldExit
+	deferredExit deferredExit
 	// postponedEnd is nil unless the allocation has ended, and its recorded exit has yet to be applied.
 	postponedEnd *msg.LaneJob
 }
 
-// Stage is a lane's progress with its member. Only a model switch or a reset sets it back.
+// Stage is how far a lane has come in running its member. It only advances, except in a model switch or a reset.
 type Stage int
 
 const (
-	Dispatched Stage = iota + 1 // Nomad has its jobs
-	Allocated                   // Nomad has placed its allocation
-	Admitted                    // its keeper was admitted
-	Ready                       // its ranks are up
-	Accepted                    // its keeper has accepted the order to run
-	Done                        // its run succeeded
+	Dispatched Stage = iota + 1 // Nomad has the lane's jobs
+	Allocated                   // Nomad has placed the lane's allocation
+	Admitted                    // the keeper was admitted
+	Ready                       // the ranks are ready to run
+	Accepted                    // the keeper has accepted the order to run
+	Done                        // the run succeeded
 )
 
 // PurgeState is the progress of the purge of a lane's jobs.
@@ -101,13 +101,13 @@ const (
 	PurgeDone
 )
 
-// tenure describes which resources a lane still holds. It only advances.
-type tenure int
+// holdings describes which resources a lane still holds. It only advances.
+type holdings int
 
 const (
-	tenureHolding tenure = iota // it holds its GPUs
-	tenureFreed                 // the engine has the GPUs back
-	tenureDeleted               // its jobs and its record are gone too
+	holdsGPUs     holdings = iota // the lane holds its GPUs
+	gpusFreed                     // the engine has the GPUs back
+	recordDeleted                 // the lane's jobs and record are gone too
 )
 
 // Order is the last order that a lane was given for its member.
@@ -124,11 +124,11 @@ type laneHealth int
 
 const (
 	laneHealthy   laneHealth = iota
-	laneRetired              // it will close, so no other gang may get it
-	laneAbandoned            // its processes outlived the close deadline
+	laneRetired              // the lane will close, so no other gang may get it
+	laneAbandoned            // the lane's processes outlived the close deadline
 )
 
-func (l *Lane) Freed() bool     { return l.tenure != tenureHolding }
+func (l *Lane) Freed() bool     { return l.holdings != holdsGPUs }
 func (l *Lane) Yielding() bool  { return l.order == OrderYield }
 func (l *Lane) retired() bool   { return l.health >= laneRetired }
 func (l *Lane) Abandoned() bool { return l.health == laneAbandoned }
@@ -143,7 +143,7 @@ func (l *Lane) seat() scheduler.Seat {
 	return scheduler.Seat{ID: l.rec.Gang, Attempt: l.rec.Attempt, Member: l.rec.Member}
 }
 
-func (l *Lane) site() gang.Member { return gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs} }
+func (l *Lane) placement() gang.Member { return gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs} }
 
 // WasAdmitted reports whether a keeper is known to have connected, in any term.
 func (l *Lane) WasAdmitted() bool { return l.rec.Admitted }
@@ -151,7 +151,7 @@ func (l *Lane) WasAdmitted() bool { return l.rec.Admitted }
 // AnyAllocation returns the admitted allocation or, before admission, the one that Nomad placed.
 func (l *Lane) AnyAllocation() string { return cmp.Or(l.rec.Allocation, l.placedAllocation) }
 
-// Indexes converts UUIDs of the lane's GPUs to their indexes on the node.
+// GPUIndexes converts UUIDs of the lane's GPUs to their indexes on the node.
 func (l *Lane) Indexes(uuids []string) []int {
 	var out []int
 	for i, u := range l.rec.UUIDs {
@@ -167,11 +167,11 @@ func (l *Lane) Loaded() bool {
 	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.stage >= Ready && !l.Switching()
 }
 
-// Settled reports whether the lane needs no check on every tick. That is so if it is queued to open, or if it is
-// running or vacant with a connected keeper and nothing pending.
+// Settled reports whether the lane needs no check on every tick. A lane that is queued to open is settled. So is a
+// running or vacant lane whose keeper is connected and has nothing pending.
 func (l *Lane) Settled(now time.Time) bool {
 	if l.rec.State == gang.LaneOpening {
-		return l.paced && l.stage < Dispatched
+		return l.queued && l.stage < Dispatched
 	}
 	return (l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.rec.Gang == "") && l.Connected() && !l.Replaying(now) &&
 		!l.Yielding() && !l.Switching() && !l.WaitsForStore() && l.purgeAt.IsZero() && l.unresponsive.Since.IsZero()
@@ -212,7 +212,7 @@ func (l *Lane) Attempt() int                  { return l.rec.Attempt }
 func (l *Lane) BlockedSince() time.Time       { return l.blockedSince }
 func (l *Lane) BlockedWhy() string            { return l.blockedWhy }
 func (l *Lane) Charged() bool                 { return l.rec.Charged }
-func (l *Lane) Clocks() map[string][]string   { return l.clocks }
+func (l *Lane) Clocks() map[string][]string   { return l.throttleReasons }
 func (l *Lane) GPUs() []int                   { return l.rec.GPUs }
 func (l *Lane) Gang() gang.ID                 { return l.rec.Gang }
 func (l *Lane) ID() gang.LaneID               { return l.rec.ID }
@@ -231,7 +231,7 @@ func (l *Lane) Node() string                  { return l.rec.Node }
 func (l *Lane) NodeName() string              { return l.rec.NodeName }
 func (l *Lane) OpenedAt() time.Time           { return l.openedAt }
 func (l *Lane) Order() Order                  { return l.order }
-func (l *Lane) Paced() bool                   { return l.paced }
+func (l *Lane) Paced() bool                   { return l.queued }
 func (l *Lane) ParkBytes() int64              { return l.rec.ParkBytes }
 func (l *Lane) Pins() string                  { return l.rec.Pins }
 func (l *Lane) PlacedAllocation() string      { return l.placedAllocation }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// placementTimeout is how long a lane that Nomad neither places nor rejects counts against the limit of Dispatch.
+	// placementTimeout limits how long a lane counts against the limit of Dispatch if Nomad neither places nor rejects it.
 	placementTimeout = 30 * time.Second
 	// PurgeBackoff is the delay before retrying a failed purge.
 	PurgeBackoff = 10 * time.Second
@@ -31,30 +31,32 @@ type submittedLane struct {
 	deadline time.Time
 }
 
-// OpenWhenFree opens a lane once the lanes that hold its GPUs, CPU or memory are gone from Nomad. It closes the idle ones.
+// OpenWhenFree opens a lane once the other lanes that hold its GPUs, CPU or memory are gone from Nomad. It calls
+// closeIdle for each of those lanes.
 func (p *Pool) OpenWhenFree(l *Lane, closeIdle func(l *Lane, why string)) {
-	await := func(o *Lane, why string) {
-		if o != l && !slices.Contains(o.blocks, l) {
-			o.blocks = append(o.blocks, l)
-			l.behind++
-			closeIdle(o, why)
+	await := func(other *Lane, why string) {
+		if other != l && !slices.Contains(other.waiters, l) {
+			other.waiters = append(other.waiters, l)
+			l.blockerCount++
+			closeIdle(other, why)
 		}
 	}
 	for _, u := range l.rec.UUIDs {
-		for _, o := range p.holders[u] {
-			await(o, "GPUs are needed for another gang")
+		for _, other := range p.holders[u] {
+			await(other, "GPUs are needed for another gang")
 		}
 	}
-	for _, o := range p.overcommitted(l.rec.Node) {
-		await(o, "CPU and memory are needed for another gang")
+	for _, other := range p.overcommitted(l.rec.Node) {
+		await(other, "CPU and memory are needed for another gang")
 	}
-	if l.behind == 0 {
+	if l.blockerCount == 0 {
 		p.requestOpen(l)
 	}
 }
 
-// overcommitted returns a node's vacant lanes whose CPU and memory the engine has given to gangs. Lanes with weights
-// are counted first and never returned. They close only if Nomad still cannot place the new lane.
+// overcommitted returns the vacant lanes of a node that must close, because the engine has given their CPU and memory
+// to gangs. It never returns a lane with loaded weights, and gives such lanes the remaining resources first. They
+// close only if Nomad still cannot place the new lane.
 func (p *Pool) overcommitted(node string) (excess []*Lane) {
 	n := p.engine.Cluster().Node(node)
 	if n == nil {
@@ -63,13 +65,13 @@ func (p *Pool) overcommitted(node string) (excess []*Lane) {
 	left := n.Remaining(cluster.Free)
 	for _, resets := range []bool{false, true} {
 		for _, gpu := range n.GPUs {
-			switch o := p.Holder(gpu.UUID); {
-			case o == nil || o.rec.UUIDs[0] != gpu.UUID || o.Resets() != resets || o.rec.Gang != "" || o.rec.State != gang.LaneIdle:
-			case !n.Free().Has(cluster.MaskOf(o.rec.GPUs)): // a gang of the same plan reuses or replaces it
-			case resets && o.Connected() && !n.Accommodates(left, o.rec.Need):
-				excess = append(excess, o)
+			switch other := p.Holder(gpu.UUID); {
+			case other == nil || other.rec.UUIDs[0] != gpu.UUID || other.Resets() != resets || other.rec.Gang != "" || other.rec.State != gang.LaneIdle:
+			case !n.Free().Has(cluster.MaskOf(other.rec.GPUs)): // a gang that was placed in the same scheduling pass reuses or replaces this lane
+			case resets && other.Connected() && !n.Accommodates(left, other.rec.Need):
+				excess = append(excess, other)
 			default:
-				left = left.Minus(n.Cost(o.rec.Need))
+				left = left.Minus(n.Cost(other.rec.Need))
 			}
 		}
 	}
@@ -77,17 +79,17 @@ func (p *Pool) overcommitted(node string) (excess []*Lane) {
 }
 
 // BlocksAnother reports whether a new lane waits for this one to leave Nomad.
-func (l *Lane) BlocksAnother() bool { return len(l.blocks) > 0 }
+func (l *Lane) BlocksAnother() bool { return len(l.waiters) > 0 }
 
 // unblock opens the lanes that were waiting only for l to leave Nomad.
 func (p *Pool) unblock(l *Lane) {
-	for _, next := range l.blocks {
-		next.behind--
-		if next.behind == 0 && next.rec.State == gang.LaneOpening {
+	for _, next := range l.waiters {
+		next.blockerCount--
+		if next.blockerCount == 0 && next.rec.State == gang.LaneOpening {
 			p.requestOpen(next)
 		}
 	}
-	l.blocks = nil
+	l.waiters = nil
 }
 
 // requestOpen queues a lane at the priority of its gang.
@@ -99,11 +101,12 @@ func (p *Pool) requestOpen(l *Lane) {
 	}
 	at := sort.Search(len(p.queue), func(i int) bool { return p.queue[i].priority < next.priority })
 	p.queue = slices.Insert(p.queue, at, next)
-	l.paced = true
+	l.queued = true
 }
 
-// Dispatch opens queued lanes, so that at most limit (0 for any number) wait in Nomad's evaluation queue, which knows
-// nothing of tiers. Each placement lets the next lane through, so the rate adapts to Nomad's servers.
+// Dispatch submits queued lanes to Nomad, so that at most limit lanes wait in Nomad's evaluation queue. A limit of 0
+// is unlimited. Lanes wait here instead because Nomad's queue ignores tiers. Each placement lets the next lane
+// through, so the rate adapts to Nomad's servers.
 func (p *Pool) Dispatch(limit int) {
 	p.inFlight = slices.DeleteFunc(p.inFlight, func(l submittedLane) bool {
 		evaluated := l.stage >= Allocated || !l.blockedSince.IsZero()
@@ -112,7 +115,7 @@ func (p *Pool) Dispatch(limit int) {
 	for len(p.queue) > 0 && (limit == 0 || len(p.inFlight) < limit) {
 		l := p.queue[0]
 		p.queue = p.queue[1:]
-		l.paced = false
+		l.queued = false
 		p.step.Lanes.Wake(l.rec.ID)
 		if l.rec.State == gang.LaneOpening {
 			p.inFlight = append(p.inFlight, submittedLane{l.Lane, p.step.Now().Add(placementTimeout)})
@@ -124,8 +127,8 @@ func (p *Pool) Dispatch(limit int) {
 
 // Opened records that Nomad has registered the lane's jobs from a version of the template.
 func (p *Pool) Opened(l *Lane, version uint64) {
-	p.editLazily(l).TemplateVersion = version // stored on admission
-	p.reach(l, Dispatched)
+	p.editLazily(l).TemplateVersion = version // this is stored when the keeper is admitted
+	p.advanceTo(l, Dispatched)
 	l.openedAt = p.step.Now()
 }
 
@@ -145,7 +148,7 @@ func (p *Pool) ObserveJob(l *Lane, j msg.LaneJob) {
 	if isNew := j.Allocation != l.placedAllocation && j.Allocation != l.rec.Allocation; isNew && !j.Ended && !j.Ending && l.purge != PurgeNone {
 		p.PurgeAgain(l)
 	}
-	p.reach(l, Dispatched)
+	p.advanceTo(l, Dispatched)
 	if j.Allocation == "" {
 		return
 	}
@@ -157,7 +160,7 @@ func (p *Pool) ObserveJob(l *Lane, j msg.LaneJob) {
 		l.missingVariable = j.MissingVariable
 		l.variableDeadline = p.step.Now().Add(variableGrace)
 	}
-	p.reach(l, Allocated)
+	p.advanceTo(l, Allocated)
 }
 
 // JobUnlisted records that Nomad does not list the job of a lane that may still run.
@@ -166,7 +169,7 @@ func (p *Pool) JobUnlisted(l *Lane) {
 	p.Retire(l)
 }
 
-// AllocationEnded records that Nomad counts the lane's GPUs as free, or need not be waited for.
+// AllocationEnded records that the lane's release need no longer wait for Nomad, usually because Nomad counts its GPUs as free.
 func (p *Pool) AllocationEnded(l *Lane) {
 	l.terminal = true
 	p.Retire(l)
@@ -179,7 +182,8 @@ func (p *Pool) Preempted(l *Lane) (first bool) {
 	return first
 }
 
-// TakeVariableTimeout reports, once per grace period, that a lane cannot start without its MissingVariable.
+// TakeVariableTimeout reports whether a lane has waited too long for its MissingVariable. It returns true at most
+// once per variableGrace.
 func (p *Pool) TakeVariableTimeout(l *Lane) bool {
 	if l.missingVariable == "" || l.rec.State != gang.LaneOpening || l.rec.Allocation != "" || !p.step.Now().After(l.variableDeadline) {
 		return false
@@ -223,8 +227,8 @@ func (p *Pool) delaysDrain(l *Lane) bool {
 // DelaysDrain reports whether the lane's purge was postponed for its node's uploads.
 func (l *Lane) DelaysDrain() bool { return l.rec.DelaysDrain }
 
-// PurgeAgain removes jobs that appear after a purge, which a deposed leader may have registered.
-// A redundant purge is harmless, so the event may be stale.
+// PurgeAgain removes jobs that appear after a purge. A deposed leader may have registered them. The event that shows
+// them may also be stale, but a redundant purge is harmless.
 func (p *Pool) PurgeAgain(l *Lane) {
 	l.purge = PurgeNone
 	p.Purge(l)

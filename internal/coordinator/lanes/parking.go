@@ -19,25 +19,25 @@ type laneParking struct {
 	noPreload bool
 	// target is the model in the latest report. active is the model that was last reported as ready.
 	target, active string
-	// unseen holds the models of the switch orders that no report has reflected yet, oldest first. While it is not
-	// empty, reports predate the latest order.
-	unseen []string
-	// change is nil unless the lane is waiting to become ready for the model in its record.
-	change *modelSwitch
-	hold   preloadHold
-	// evicting is true from an order to evict all versions until a report shows fewer models.
+	// unconfirmed holds the models of the switch orders that no report has reflected yet, oldest first. While it is
+	// not empty, reports predate the latest order.
+	unconfirmed []string
+	// pendingSwitch is nil unless the lane is waiting to become ready for the model in its record.
+	pendingSwitch *modelSwitch
+	hold          preloadHold
+	// evicting is true from an order to evict all parked versions until a report shows fewer models.
 	evicting bool
 }
 
-// expect records a switch order in unseen. It skips an order that does not change the model, because the keeper
-// reports only changes.
-func (p *laneParking) expect(model string) {
+// expectSwitch records a switch order in unconfirmed. It skips an order that does not change the model, because the
+// keeper reports only changes.
+func (p *laneParking) expectSwitch(model string) {
 	last := p.target
-	if n := len(p.unseen); n > 0 {
-		last = p.unseen[n-1]
+	if n := len(p.unconfirmed); n > 0 {
+		last = p.unconfirmed[n-1]
 	}
 	if last != model {
-		p.unseen = append(p.unseen, model)
+		p.unconfirmed = append(p.unconfirmed, model)
 	}
 }
 
@@ -46,8 +46,8 @@ func (l *Lane) HoldsOtherModels() bool {
 	return l.parking.report != nil && len(l.parking.report.Models) > 0
 }
 
-// parked lists the models beside the active one, including one that is loading.
-func (l *Lane) parked() (models []string) {
+// parkedModels lists the models that the lane holds in addition to the active one, including one that is loading.
+func (l *Lane) parkedModels() (models []string) {
 	if l.parking.report != nil {
 		for _, m := range l.parking.report.Models {
 			models = append(models, m.Model)
@@ -76,13 +76,13 @@ func (l *Lane) HasParkedVersion(digest string) bool {
 	return p != nil && slices.ContainsFunc(p.Models, func(m gang.ParkedModel) bool { return isVersion(m.Model, digest) && !m.Loading })
 }
 
-// reportParked reports a lane's parked models to the engine, which replaces the engine's assumptions.
+// reportParked reports a lane's parked models to the engine. The report replaces what the engine has assumed about them.
 func (p *Pool) reportParked(l *Lane) {
 	g := p.gangOf(l)
-	if l.parking.report == nil || !p.newestHolder(l) || g != nil && g.Spec().LaneKey() != l.rec.LaneKey() {
-		return // in the last case, the engine knows the lane by its gang's key until Detach
+	if l.parking.report == nil || !p.isNewestHolder(l) || g != nil && g.Spec().LaneKey() != l.rec.LaneKey() {
+		return // if the keys differ, the engine knows the lane by its gang's key until Detach
 	}
-	ev := scheduler.Parked{Place: l.site(), Slots: l.parking.report.Slots, NoPreload: !p.mayPreload(l)}
+	ev := scheduler.Parked{Place: l.placement(), Slots: l.parking.report.Slots, NoPreload: !p.mayPreload(l)}
 	for _, m := range l.parking.report.Models {
 		switch {
 		case m.Model == l.rec.Model:
@@ -99,7 +99,8 @@ func (p *Pool) sendParked(ev scheduler.Parked) {
 	p.engine.ReportIfKnown(ev, "report parked models on node %s to scheduler", ev.Place.Node)
 }
 
-// clearParked resets the engine's parked models when a new lane replaces a lane that the engine may have intended to switch.
+// clearParked makes the engine drop the parked models of the lanes that the new lane l replaces. The engine may have
+// planned a model switch in one of them.
 func (p *Pool) clearParked(l *Lane) {
 	if slices.ContainsFunc(p.Holding(l.rec.UUIDs), func(o *Lane) bool { return o.parking.report != nil }) {
 		p.ReportCold(l)
@@ -109,18 +110,18 @@ func (p *Pool) clearParked(l *Lane) {
 
 // ObserveParking stores a keeper's report, and reports whether the keeper's model differs from the record's.
 func (p *Pool) ObserveParking(l *Lane, in msg.KeeperParking) (differs bool) {
-	s := &l.parking
-	s.evicting = s.evicting && len(in.Parking.Models) >= len(l.parked())
-	s.report = &in.Parking
-	s.noPreload = in.NoPreload
-	s.target = in.Model
-	if slices.Contains(l.parked(), s.hold.unless) {
-		s.hold = preloadHold{}
+	parking := &l.parking
+	parking.evicting = parking.evicting && len(in.Parking.Models) >= len(l.parkedModels())
+	parking.report = &in.Parking
+	parking.noPreload = in.NoPreload
+	parking.target = in.Model
+	if slices.Contains(l.parkedModels(), parking.hold.awaitedModel) {
+		parking.hold = preloadHold{}
 	}
-	if len(s.unseen) > 0 && s.unseen[0] == in.Model {
-		s.unseen = s.unseen[1:]
+	if len(parking.unconfirmed) > 0 && parking.unconfirmed[0] == in.Model {
+		parking.unconfirmed = parking.unconfirmed[1:]
 	}
-	if len(s.unseen) > 0 {
+	if len(parking.unconfirmed) > 0 {
 		return false // the engine has already accounted for the later order
 	}
 	if in.Model == l.rec.Model {
@@ -140,12 +141,12 @@ func (p *Pool) applyParkBudget(l *Lane, spec *gang.Spec) {
 // preloadBackoff is how long a lane gets no preload after one that did not take effect.
 const preloadBackoff = 10 * time.Second
 
-// preloadHold keeps the engine from repeating a preload immediately. A report may lack the model because it was sent
-// before the order arrived, or because the model does not fit. Both cases are handled alike.
+// preloadHold keeps the engine from repeating a preload immediately if the keeper's next report lacks the model. That
+// report may predate the order, or the model may not fit. Both cases are handled alike.
 type preloadHold struct {
 	until time.Time
-	// unless is the model whose appearance in a report ends the hold early.
-	unless string
+	// awaitedModel ends the hold early when it appears in a report.
+	awaitedModel string
 }
 
 func (p *Pool) mayPreload(l *Lane) bool {
@@ -169,7 +170,7 @@ func (p *Pool) Preload(d scheduler.Preload) {
 		p.reportParked(l)
 		return
 	}
-	l.parking.hold.unless = order.Model
+	l.parking.hold.awaitedModel = order.Model
 	p.step.Act(order)
 	p.step.Act(msg.PreloadMeasured{})
 }
@@ -189,7 +190,7 @@ func (p *Pool) preloadOrder(l *Lane, d scheduler.Preload) (order msg.PreloadMode
 	}
 	digest := ModelDigest(order.Model, order.Pins.Key())
 	if digest == "" {
-		return order, true // its runner finds the weights by itself
+		return order, true // the model is not in the registry, so the runner finds the weights by itself
 	}
 	state, _ := p.caches.Tree().State(p.step.Now(), l.rec.Node, digest)
 	full := slices.ContainsFunc(p.caches.Copies(l.rec.Node), func(c weights.Copy) bool { return c.Fault.Code == weights.CacheFull })
@@ -200,7 +201,7 @@ func (p *Pool) preloadOrder(l *Lane, d scheduler.Preload) (order msg.PreloadMode
 // whether it sent any order. Each lane gets the order only once, so FreeCache closes a lane that ignores it.
 func (p *Pool) evictVersions(lanes []*Lane) (ordered bool) {
 	for _, l := range lanes {
-		evict := slices.DeleteFunc(l.parked(), func(model string) bool { return gang.ModelName(model) == model })
+		evict := slices.DeleteFunc(l.parkedModels(), func(model string) bool { return gang.ModelName(model) == model })
 		if len(evict) > 0 && l.Connected() && !l.parking.evicting {
 			l.parking.evicting = true
 			l.parking.hold = preloadHold{until: p.step.Now().Add(preloadBackoff)}
@@ -211,8 +212,8 @@ func (p *Pool) evictVersions(lanes []*Lane) (ordered bool) {
 	return ordered
 }
 
-// FreeCache releases the versions that lanes keep in a full cache. Idle lanes close only if the
-// download fails again after parked models were evicted.
+// FreeCache frees space in the full cache of the host with these GPUs. The first call evicts the versions that its
+// lanes have parked. If the download fails again, a later call closes the idle lanes.
 func (p *Pool) FreeCache(uuids []string, closeIdle func(l *Lane, why string)) {
 	lanes := p.Holding(uuids)
 	if p.evictVersions(lanes) {

@@ -42,7 +42,8 @@ type Gangs interface {
 	KeeperProtocol(gang.ID) int
 	// LaneReached is called for each stage that a lane of the run reaches.
 	LaneReached(msg.Run, Stage)
-	// Charge adds usage to a gang in the bound transaction, which grows by at most ChargeBytes.
+	// Charge adds usage to a gang, in the transaction that is being built for the lane's charge. That transaction
+	// grows by at most ChargeBytes.
 	Charge(id gang.ID, gpuMillis int64, u gang.Utilization)
 	ChargeBytes(gang.ID) int
 	// VersionDigest returns the digest of a model version that gangs have requested, or "".
@@ -62,7 +63,7 @@ type Pool struct {
 	// keepsAllocation is the predicate from PostponePurges, or nil.
 	keepsAllocation func(*Lane) bool
 	// queue and inFlight limit the rate at which lanes are submitted to Nomad.
-	queue    []queuedLane // by tier priority, then arrival
+	queue    []queuedLane // sorted by tier priority, then by arrival
 	inFlight []submittedLane
 }
 
@@ -73,14 +74,14 @@ func NewPool(cfg Config, s *step.Step, engine *feed.Engine, owner Gangs, registr
 	return &Pool{Index: index, step: s, gangs: owner, templates: registry, caches: cached, ledger: accounts, hourlyPrice: hourlyPrice}
 }
 
-// storedLane is a lane as a writeset.Record. It is private, so that only transitions write lanes.
+// storedLane adapts a lane to writeset.Record. It is unexported, so that only this package's transitions can write lanes.
 type storedLane Lane
 
 func (*storedLane) Kind() writeset.Kind { return writeset.Lane }
 
 func (l *storedLane) Changes() []gang.Change {
 	change := gang.Change{Key: gang.LaneKey(l.rec.Node, l.rec.ID)}
-	if l.tenure != tenureDeleted {
+	if l.holdings != recordDeleted {
 		change.Value = gang.Encode(&l.rec)
 	}
 	return []gang.Change{change}
@@ -99,8 +100,8 @@ func (p *Pool) editLazily(l *Lane) *gang.Lane {
 	return &l.rec
 }
 
-// moveTo changes the state, if the transition is valid. A change to idle causes no write, because a keeper reports
-// that state to each new leader.
+// moveTo changes a lane's state, and reports whether the transition is valid. A change to idle causes no write,
+// because a keeper reports that state to each new leader.
 func (p *Pool) moveTo(l *Lane, to gang.LaneState) bool {
 	if l.rec.State == to {
 		return true
@@ -116,7 +117,7 @@ func (p *Pool) moveTo(l *Lane, to gang.LaneState) bool {
 		p.edit(l).State = next
 	}
 	if next == gang.LaneClosing || next == gang.LaneLost || next == gang.LaneClosed {
-		p.breakUp(l)
+		p.markPeersBroken(l)
 	}
 	return true
 }
@@ -135,16 +136,16 @@ func (p *Pool) add(l *Lane) {
 	p.step.Lanes.Wake(l.rec.ID)
 }
 
-// hold registers a lane as a holder of its GPUs.
-func (p *Pool) hold(l *Lane) {
+// holdGPUs registers a lane as a holder of its GPUs.
+func (p *Pool) holdGPUs(l *Lane) {
 	for _, u := range l.rec.UUIDs {
 		p.holders[u] = append(p.holders[u], l)
 	}
 }
 
-// free undoes hold, and charges the lane.
-func (p *Pool) free(l *Lane) {
-	l.tenure = tenureFreed
+// freeGPUs undoes hold, and charges the lane.
+func (p *Pool) freeGPUs(l *Lane) {
+	l.holdings = gpusFreed
 	p.charge(l)
 	for _, u := range l.rec.UUIDs {
 		p.holders[u] = slices.DeleteFunc(p.holders[u], func(o *Lane) bool { return o == l })
@@ -154,9 +155,9 @@ func (p *Pool) free(l *Lane) {
 	}
 }
 
-// reach advances a lane through all stages up to the given one, because Nomad's events and the
-// keeper's reports arrive in any order.
-func (p *Pool) reach(l *Lane, to Stage) {
+// advanceTo advances a lane through all stages up to the given one. It includes the earlier stages because Nomad's
+// events and the keeper's reports arrive in any order.
+func (p *Pool) advanceTo(l *Lane, to Stage) {
 	for l.stage < to {
 		l.stage++
 		p.gangs.LaneReached(l.Run(), l.stage)

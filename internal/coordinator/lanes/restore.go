@@ -15,7 +15,7 @@ const UnknownAllocation = "unknown"
 // Restore adds a stored lane after a failover.
 func (p *Pool) Restore(rec gang.Lane) {
 	l := &Lane{rec: rec, inherited: true, conn: keeperConn{state: connAwaited, since: p.step.Now()}}
-	if g := p.gangs.Occupant(rec.Gang); g != nil && rec.LostAfterMillis == 0 { // as in a rebuilt record
+	if g := p.gangs.Occupant(rec.Gang); g != nil && rec.LostAfterMillis == 0 { // a rebuilt record has no value
 		p.editLazily(l).LostAfterMillis = p.LostAfter(g).Milliseconds()
 	}
 	if rec.WritesVolume {
@@ -24,16 +24,16 @@ func (p *Pool) Restore(rec gang.Lane) {
 		p.startLease(l, 0)
 	}
 	if rec.Gang != "" && rec.Allocation != "" {
-		l.order = OrderRun // orders are not stored, so assume that it was sent
+		l.order = OrderRun // orders are not stored, so assume that the order to run was sent
 	}
 	p.add(l)
 	if rec.Allocation != "" {
-		p.reach(l, Admitted)     // the original time is not stored
-		l.openedAt = time.Time{} // every job list of this term is newer
+		p.advanceTo(l, Admitted) // the original time is not stored
+		l.openedAt = time.Time{} // every job list of this term is newer than the lane
 	}
 	switch rec.State {
 	case gang.LaneClosed:
-		p.free(l)
+		p.freeGPUs(l)
 		p.Purge(l)
 		return
 	case gang.LaneLost:
@@ -42,34 +42,34 @@ func (p *Pool) Restore(rec gang.Lane) {
 	if p.engine.Cluster().Node(rec.Node) == nil {
 		p.engine.AddPlaceholder(rec.Node)
 	}
-	p.hold(l)
+	p.holdGPUs(l)
 }
 
 // RestoreLedger reports each tenant's past usage to the engine, including that of uncharged lanes.
 func (p *Pool) RestoreLedger() {
-	half := p.engine.Rules().HalfLife
-	past := p.ledger.Decayed(p.step.Now())
+	halfLife := p.engine.Rules().HalfLife
+	pastUsage := p.ledger.Decayed(p.step.Now())
 	for _, l := range p.All() {
 		if l.rec.Held > 0 && !l.rec.Charged {
-			past[l.rec.Tenant] += gang.Decayed(len(l.rec.GPUs), time.UnixMilli(l.rec.Held), p.step.Now(), half)
+			pastUsage[l.rec.Tenant] += gang.Decayed(len(l.rec.GPUs), time.UnixMilli(l.rec.Held), p.step.Now(), halfLife)
 		}
 	}
 	var all scheduler.Together
-	for _, tenant := range step.SortedKeys(past) {
-		all = append(all, scheduler.Past{Tenant: tenant, GPUs: past[tenant]})
+	for _, tenant := range step.SortedKeys(pastUsage) {
+		all = append(all, scheduler.Past{Tenant: tenant, GPUs: pastUsage[tenant]})
 	}
 	p.engine.Report(all, "restore the ledger")
 }
 
 // Occupy marks a restored lane's GPUs as used in the engine, whatever its state.
 func (p *Pool) Occupy(l *Lane) {
-	held := scheduler.Occupy{Seat: l.seat(), Place: l.site()}
+	occupy := scheduler.Occupy{Seat: l.seat(), Place: l.placement()}
 	if g := p.gangs.Occupant(l.rec.Gang); g != nil {
-		held.Need = g.Spec().MemberNeed
+		occupy.Need = g.Spec().MemberNeed
 	}
-	if err := p.engine.Send(held); err != nil {
+	if err := p.engine.Send(occupy); err != nil {
 		p.step.Fault("restore lane %s: %w", l.rec.ID, err)
-		p.free(l)
+		p.freeGPUs(l)
 	}
 }
 
@@ -79,16 +79,16 @@ func (p *Pool) Rejoin(run msg.Run, member int, m gang.Member, running bool) (l *
 	l = p.Get(m.Lane)
 	stored = l != nil && l.Run() == run
 	if !stored {
-		l = &Lane{tenure: tenureDeleted, purge: PurgeDone, rec: gang.Lane{
+		l = &Lane{holdings: recordDeleted, purge: PurgeDone, rec: gang.Lane{
 			Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneClosed, Node: m.Node, GPUs: m.GPUs,
 			Gang: run.Gang, Attempt: run.Attempt, Member: member,
 		}}
 	}
 	switch s := l.rec.State; {
 	case running && s == gang.LaneBusy:
-		p.reach(l, Accepted)
+		p.advanceTo(l, Accepted)
 	case running && (s == gang.LaneClosed || s == gang.LaneLost):
-		p.reach(l, Done) // otherwise its loss would have stopped the gang
+		p.advanceTo(l, Done) // the member must have succeeded, because otherwise its loss would have stopped the gang
 	}
 	return l, stored
 }

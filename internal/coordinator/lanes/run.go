@@ -25,7 +25,7 @@ const (
 
 func (l *Lane) Prefetching() bool { return l.prefetch == PrefetchOrdered && l.stage < Accepted }
 
-// BeginLoad starts the load timer when a new keeper is admitted, and starts its runner.
+// BeginLoad starts the load timer. Call it when a new keeper is admitted, which is when that keeper starts its runner.
 func (p *Pool) BeginLoad(l *Lane, spec *gang.Spec) {
 	l.load.began = p.step.Now()
 	p.applyParkBudget(l, spec)
@@ -49,11 +49,12 @@ func (p *Pool) Ready(l *Lane) bool {
 	if l.stage >= Accepted || l.Switching() || !p.moveTo(l, gang.LaneIdle) {
 		return false
 	}
-	p.reach(l, Ready)
+	p.advanceTo(l, Ready)
 	return true
 }
 
-// BeginPrefetch makes the next order a prefetch. It reports false if the lane needs none.
+// BeginPrefetch makes the lane's next order a prefetch, which only downloads the checkpoint and inputs. It reports
+// false if the lane needs no prefetch.
 func (p *Pool) BeginPrefetch(l *Lane, run msg.Run) bool {
 	if l.stage >= Accepted || l.lastRun == run || l.prefetch != PrefetchNone {
 		return false
@@ -65,8 +66,8 @@ func (p *Pool) BeginPrefetch(l *Lane, run msg.Run) bool {
 // EndPrefetch records that the checkpoint and the inputs are on the node.
 func (p *Pool) EndPrefetch(l *Lane) { l.prefetch = PrefetchDone }
 
-// Start completes and sends a member's order. first is the lane of member 0.
-func (p *Pool) Start(l, first *Lane, order msg.StartRun) {
+// Start completes and sends a member's order. memberZero is the lane of member 0.
+func (p *Pool) Start(l, memberZero *Lane, order msg.StartRun) {
 	order.Prefetch = l.Prefetching()
 	order.LostAfter = l.LostAfter()
 	l.order = OrderRun
@@ -74,9 +75,9 @@ func (p *Pool) Start(l, first *Lane, order msg.StartRun) {
 		p.edit(l).WritesVolume = true
 	}
 	if order.Member > 0 {
-		order.MasterAddress = first.address
-		order.MasterPort = first.port
-		order.RshTicket = first.rshTicket
+		order.MasterAddress = memberZero.address
+		order.MasterPort = memberZero.port
+		order.RshTicket = memberZero.rshTicket
 	}
 	p.step.Act(order)
 }
@@ -87,29 +88,29 @@ func (p *Pool) RunsPlainProgram(l *Lane, killGrace time.Duration) { l.killGrace 
 // Accepted makes a lane busy. It returns how long its model took to load, or 0 if that is unknown.
 func (p *Pool) Accepted(l *Lane, in msg.KeeperAccepted) (load time.Duration) {
 	// A keeper only accepts runs for its active model, so no switch is pending.
-	l.parking.change = nil
-	l.parking.unseen = nil
+	l.parking.pendingSwitch = nil
+	l.parking.unconfirmed = nil
 	load = l.load.took
 	l.load = loadTimer{}
 	l.port = in.MasterPort
 	l.rshTicket = in.RshTicket
-	p.reach(l, Accepted)
+	p.advanceTo(l, Accepted)
 	p.moveTo(l, gang.LaneIdle)
 	p.moveTo(l, gang.LaneBusy)
 	return load
 }
 
 // Succeeded records that the lane's member has finished its work.
-func (p *Pool) Succeeded(l *Lane) { p.reach(l, Done) }
+func (p *Pool) Succeeded(l *Lane) { p.advanceTo(l, Done) }
 
 // BeginYield records the order to end the run and stay open.
 func (p *Pool) BeginYield(l *Lane, why string) {
 	l.order = OrderYield
 	l.yieldReason = step.Clip(why)
-	l.closeBy = p.step.Now().Add(closeWithin + l.killGrace + l.stopTimeout)
+	l.closeBy = p.step.Now().Add(closeTimeout + l.killGrace + l.stopTimeout)
 }
 
 // RunEnded records whether the ranks ignored an order to yield, and had to be killed.
 func (p *Pool) RunEnded(l *Lane, outcome msg.Outcome) {
-	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled && !l.Resets() // a lane that resets is also cancelled to abort an upload
+	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled && !l.Resets() // for a lane that resets, this outcome may only mean that an upload was aborted
 }

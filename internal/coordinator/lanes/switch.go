@@ -15,8 +15,8 @@ import (
 // order is repeated whenever the keeper may have missed it. If the lane has no gang, the record is updated to the
 // keeper's model instead. The lane stays in the idle state throughout.
 
-// maxUnseenSwitches limits the switch orders that a lane's reports may lag behind.
-const maxUnseenSwitches = 16
+// maxUnconfirmedSwitches limits the switch orders that a lane's keeper has not yet reflected in a report.
+const maxUnconfirmedSwitches = 16
 
 // modelSwitch is a switch that has not finished.
 type modelSwitch struct {
@@ -30,17 +30,19 @@ type modelSwitch struct {
 	readyBy time.Time
 }
 
-func (l *Lane) Switching() bool { return l.parking.change != nil }
+func (l *Lane) Switching() bool { return l.parking.pendingSwitch != nil }
 
-// canSwitchFor reports whether an idle lane of a gang's template differs from it only in the model.
+// canSwitchFor reports whether an idle lane can serve a gang by switching models. The caller has checked that the
+// lane has the gang's template.
 func (l *Lane) canSwitchFor(g Gang) bool {
 	private := func(r gang.Reuse) bool { return r == gang.ReuseTenant }
-	return l.parking.report != nil && len(l.parking.unseen) < maxUnseenSwitches && g.Spec().Model != "" && g.Spec().Model != l.rec.Model &&
+	return l.parking.report != nil && len(l.parking.unconfirmed) < maxUnconfirmedSwitches && g.Spec().Model != "" && g.Spec().Model != l.rec.Model &&
 		private(l.rec.Reuse) == private(g.Spec().Reuse) &&
 		imageDigest(l.rec.Model, l.rec.Pins) == imageDigest(g.Spec().Model, g.Spec().Pins.Key())
 }
 
-// Ranking converts a member's entry of Start.Rankings to models.
+// Ranking converts a member's entry of Start.Rankings from lane keys to models. The result lists the models worth
+// keeping parked, most valuable first.
 func (l *Lane) Ranking(d scheduler.Start, member int) (models []string) {
 	if member >= len(d.Rankings) {
 		return nil
@@ -62,15 +64,15 @@ func (l *Lane) modelOfKey(key string) (string, bool) {
 // OrderSwitch sends or repeats a switch order. A nil ranking keeps the ranking of an unfinished switch.
 func (p *Pool) OrderSwitch(l *Lane, run msg.StartRun, ranking []string, timeout time.Duration) {
 	if !l.Switching() {
-		l.parking.change = new(modelSwitch)
+		l.parking.pendingSwitch = new(modelSwitch)
 	}
-	s := l.parking.change
+	s := l.parking.pendingSwitch
 	if ranking != nil {
 		s.ranking = ranking
 	}
 	s.run = run.Run
 	s.readyBy = p.step.Now().Add(timeout)
-	l.parking.expect(l.rec.Model)
+	l.parking.expectSwitch(l.rec.Model)
 	l.stage = Admitted
 	l.prefetch = PrefetchNone
 	if !l.rec.Switched {
@@ -79,10 +81,10 @@ func (p *Pool) OrderSwitch(l *Lane, run msg.StartRun, ranking []string, timeout 
 	p.step.Act(msg.SwitchModel{Run: run, Ranking: s.ranking})
 }
 
-// Switched ends and measures a switch.
+// Switched records that a model switch has finished, and reports its duration to the metrics.
 func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
-	s := l.parking.change
-	l.parking.change = nil
+	s := l.parking.pendingSwitch
+	l.parking.pendingSwitch = nil
 	m := msg.SwitchMeasured{Source: msg.SourceDisk, Took: p.step.Now().Sub(s.began)}
 	switch {
 	case in.Wake > 0:
@@ -99,9 +101,9 @@ func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
 	p.step.Act(m)
 }
 
-// measureFailedSwitch counts a switch at most once.
+// measureFailedSwitch reports a failed switch to the metrics, at most once.
 func (p *Pool) measureFailedSwitch(l *Lane) {
-	s := l.parking.change
+	s := l.parking.pendingSwitch
 	if s == nil || s.began.IsZero() {
 		return
 	}
@@ -113,7 +115,8 @@ func (p *Pool) measureFailedSwitch(l *Lane) {
 	p.step.Act(m)
 }
 
-// AdoptModel changes the record to the keeper's model. It reports false if that version is unknown.
+// AdoptModel changes the lane's record to the model that its keeper has. It reports false if the version of that
+// model is unknown.
 func (p *Pool) AdoptModel(l *Lane, model string, timeout time.Duration) bool {
 	pins, known := p.pinsOf(l, model)
 	if known {
@@ -130,16 +133,16 @@ func (p *Pool) AdoptModel(l *Lane, model string, timeout time.Duration) bool {
 
 // AwaitModel makes a lane without a gang wait until its keeper reports the model as ready.
 func (p *Pool) AwaitModel(l *Lane, timeout time.Duration) {
-	l.parking.change = &modelSwitch{readyBy: p.step.Now().Add(timeout)}
+	l.parking.pendingSwitch = &modelSwitch{readyBy: p.step.Now().Add(timeout)}
 }
 
 // OrderLost records that a reconnected keeper has no order to run.
 func (p *Pool) OrderLost(l *Lane) { l.order = OrderNone }
 
-// ModelActive records the keeper's active model. It reports false if an order in flight will change that.
+// ModelActive records the keeper's active model. It reports false if a switch order in flight will change the model again.
 func (p *Pool) ModelActive(l *Lane, model string) bool {
 	l.parking.active = model
-	return len(l.parking.unseen) == 0
+	return len(l.parking.unconfirmed) == 0
 }
 
 // SwitchFailed applies a keeper's report of a failed switch. It returns false if the report is stale, because a later
@@ -148,10 +151,10 @@ func (p *Pool) SwitchFailed(l *Lane, in msg.KeeperSwitchFailed) bool {
 	if in.Closing {
 		p.Retire(l)
 	}
-	if !l.Switching() || l.parking.change.run != in.Run {
+	if !l.Switching() || l.parking.pendingSwitch.run != in.Run {
 		return false
 	}
-	l.parking.unseen = nil
+	l.parking.unconfirmed = nil
 	if digest := ModelDigest(l.rec.Model, l.rec.Pins); digest != "" && in.Class == weights.ErrorClass {
 		p.caches.Tree().Suspect(p.step.Now(), l.rec.Node, digest)
 	}
@@ -166,15 +169,15 @@ func (p *Pool) AbortSwitch(l *Lane) {
 }
 
 // FallbackModel returns the model to which the keeper returns after a failed switch. It reports false if that model
-// was evicted; the next report then names the model that the keeper woke instead.
+// was evicted. The keeper then activates another parked model, and names it in its next report.
 func (l *Lane) FallbackModel() (string, bool) {
 	p := &l.parking
-	return p.active, p.active != "" && (p.target == p.active || slices.Contains(l.parked(), p.active))
+	return p.active, p.active != "" && (p.target == p.active || slices.Contains(l.parkedModels(), p.active))
 }
 
 // SwitchOverdue reports whether a switch has exceeded its timeout.
 func (l *Lane) SwitchOverdue(now time.Time) bool {
-	return l.Switching() && l.Connected() && !l.parking.change.readyBy.IsZero() && now.After(l.parking.change.readyBy)
+	return l.Switching() && l.Connected() && !l.parking.pendingSwitch.readyBy.IsZero() && now.After(l.parking.pendingSwitch.readyBy)
 }
 
 // isVersion reports whether a Spec.Model names the version with this digest.

@@ -10,31 +10,32 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 )
 
-// TrackRefusal remembers that a runner refused a run, until the lane has completed a step of another run, or has
-// ended one. A runner may exit just after it has refused a gang, when its lane already has the next gang.
+// TrackRefusal remembers that a runner refused a run. A runner may exit just after such a refusal, when its lane
+// already has the next gang, and that gang must not be blamed. The refusal is dropped once the lane completes a step
+// of another run, or ends another run.
 func (p *Pool) TrackRefusal(l *Lane, in msg.KeeperReport) {
 	switch in := in.(type) {
 	case msg.KeeperError:
 		if in.Refusal {
-			l.refused = in.Run
+			l.refusedRun = in.Run
 		}
 	case msg.KeeperStep:
-		if in.Run != l.refused {
-			l.refused = msg.Run{}
+		if in.Run != l.refusedRun {
+			l.refusedRun = msg.Run{}
 		}
 	case msg.KeeperEnded:
-		if in.Run != l.refused {
-			l.refused = msg.Run{}
+		if in.Run != l.refusedRun {
+			l.refusedRun = msg.Run{}
 		}
 	}
 }
 
 // TakeRefusal reports whether the lane has just refused a run other than the given one. If so, it clears the refusal.
 func (p *Pool) TakeRefusal(l *Lane, run msg.Run) bool {
-	if l.refused == (msg.Run{}) || l.refused == run {
+	if l.refusedRun == (msg.Run{}) || l.refusedRun == run {
 		return false
 	}
-	l.refused = msg.Run{}
+	l.refusedRun = msg.Run{}
 	return true
 }
 
@@ -43,10 +44,10 @@ func (p *Pool) ObserveClocks(l *Lane, in msg.KeeperClocks) {
 	if !slices.Contains(l.rec.UUIDs, in.GPU) {
 		return
 	}
-	if l.clocks == nil {
-		l.clocks = make(map[string][]string)
+	if l.throttleReasons == nil {
+		l.throttleReasons = make(map[string][]string)
 	}
-	l.clocks[in.GPU] = in.HeldBy
+	l.throttleReasons[in.GPU] = in.HeldBy
 }
 
 // UnresponsiveGPU is the first GPU of a lane for which NVML times out.
@@ -74,9 +75,9 @@ func (p *Pool) ObserveUnresponsive(gpus []msg.GPUView) {
 
 // StoreWait is a member's wait for the blob store. It is not stored, because the keeper reports it again to a new leader.
 type StoreWait struct {
-	cause  string // empty unless the member is waiting now
+	cause  string // empty unless the member is currently waiting
 	Since  time.Time
-	Result bool // its ranks have finished; stays set after the wait
+	Result bool // the ranks have finished, and the member waits to store its result; stays set after the wait
 	locked bool
 }
 
@@ -94,6 +95,7 @@ func (p *Pool) ObserveStoreWait(l *Lane, in msg.KeeperStoreWait) (began bool) {
 	return began
 }
 
+// DescribeStoreWait returns a sentence that says what the member is waiting for, and why.
 func (l *Lane) DescribeStoreWait(nodeName func(string) string) string {
 	goal := "download its inputs or checkpoint from the blob store"
 	if l.storeWait.Result && l.storeWait.locked {

@@ -13,9 +13,9 @@ import (
 // togetherState is the in-memory state of a lane whose template has load_together.
 type togetherState struct {
 	rendezvousPort int
-	// awaitsFirst is true while the keeper's admission waits for member 0's keeper to connect.
-	awaitsFirst bool
-	// broken is true once one of the lanes has begun to close.
+	// awaitsMemberZero is true while the keeper's admission waits for member 0's keeper to connect.
+	awaitsMemberZero bool
+	// broken is true once one of the lanes that share the model has begun to close.
 	broken bool
 }
 
@@ -29,7 +29,8 @@ func (p *Pool) LoadTogether(members []*Lane) {
 	}
 }
 
-// fitTogether reports whether a gang can use this combination of idle lanes. Some may be nil.
+// fitTogether reports whether a gang can use this combination of idle lanes. An entry of members is nil if that
+// member has no idle lane.
 func fitTogether(spec *gang.Spec, members []*Lane) bool {
 	if !spec.LoadTogether {
 		return !slices.ContainsFunc(members, func(l *Lane) bool { return l != nil && l.rec.Together.Members > 0 })
@@ -45,27 +46,27 @@ func fitTogether(spec *gang.Spec, members []*Lane) bool {
 // SetRendezvous sets the runners' rendezvous address in a new lane's order. It reports false if member 0's keeper has
 // not reported that address yet.
 func (p *Pool) SetRendezvous(l *Lane, openedFor *msg.StartRun) bool {
-	first := l // a gang of one member may have been submitted before its template had load_together
+	memberZero := l // a gang of one member may have been submitted before its template had load_together
 	switch {
 	case l.rec.Together.Members > 0:
-		first = p.Get(l.rec.Together.First)
+		memberZero = p.Get(l.rec.Together.First)
 	case l.together.rendezvousPort == 0 || openedFor.World > len(l.rec.GPUs):
 		return true
 	}
-	l.together.awaitsFirst = first == nil || !first.Connected()
-	if l.together.awaitsFirst {
+	l.together.awaitsMemberZero = memberZero == nil || !memberZero.Connected()
+	if l.together.awaitsMemberZero {
 		return false
 	}
-	openedFor.MasterAddress = first.address
-	openedFor.MasterPort = first.together.rendezvousPort
+	openedFor.MasterAddress = memberZero.address
+	openedFor.MasterPort = memberZero.together.rendezvousPort
 	return true
 }
 
-// AwaitsFirst reports whether the keeper is connected, and SetRendezvous has reported false for it.
-func (l *Lane) AwaitsFirst() bool { return l.together.awaitsFirst && l.Connected() }
+// AwaitsMemberZero reports whether the keeper is connected, and its admission waits for member 0's rendezvous address.
+func (l *Lane) AwaitsFirst() bool { return l.together.awaitsMemberZero && l.Connected() }
 
-// breakUp marks the lanes that share a closing lane's model as broken, so that they close as soon as they have no gang.
-func (p *Pool) breakUp(l *Lane) {
+// markPeersBroken marks the lanes that share a closing lane's model as broken, so that they close as soon as they have no gang.
+func (p *Pool) markPeersBroken(l *Lane) {
 	if l.rec.Together.Members < 2 || l.together.broken {
 		return
 	}

@@ -62,7 +62,7 @@ type DownloadMeasured struct {
 	measured
 	FromOrigin bool
 	Bytes      int64
-	// Fault is empty unless a new fault occurred.
+	// Fault is the code of a download error that occurred since the last report, if any.
 	Fault weights.FaultCode
 }
 

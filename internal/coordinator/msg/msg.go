@@ -22,7 +22,8 @@ type Input interface{ input() }
 // Action is a side effect, to be performed once all earlier writes are durable.
 type Action interface{ action() }
 
-// Effects is the output of a step. The batches are committed in order, and then the actions are performed in order.
+// Effects is the output of one step of the state machine. The batches are committed in order, and then the actions
+// are performed in order.
 type Effects struct {
 	Batches []gang.Batch
 	Actions []Action
@@ -58,7 +59,7 @@ type Tick struct{}
 // Changed notifies watchers that a gang's status has changed.
 type Changed struct{ ID gang.ID }
 
-// Fault is an internal error, to be logged and counted.
+// Fault is an internal error, which the leader logs and counts.
 type Fault struct{ Err error }
 
 // Log is a log message for operators.
@@ -78,12 +79,14 @@ type Forecasted struct {
 
 // EngineVersion identifies a state of the engine within a term.
 type EngineVersion struct {
-	// Joins counts the times that a gang became eligible and did not start immediately.
+	// Decisions counts the engine's decisions. Joins counts the times that a gang became eligible and did not start
+	// immediately.
 	Decisions, Joins uint64
 }
 
-// SubmitWarmups submits warm-up gangs through the same path as a user's submission, which reads their template and
-// holds their versions. The response is WarmupsSubmitted, which follows any SubmitRequest.
+// SubmitWarmups submits warm-up gangs in the same way as a user's submission, so that their template is read and
+// their model versions are pinned. That may produce a SubmitRequest. The response is WarmupsSubmitted, which comes
+// after it.
 type SubmitWarmups warmups.Request
 
 // WarmupsSubmitted is the response to SubmitWarmups. Model is the gangs' Spec.Model.

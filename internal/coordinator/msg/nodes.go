@@ -22,9 +22,9 @@ type (
 
 // Events from a host's plugins. GPU UUIDs identify the host.
 type (
-	Inventory  struct{ GPUs []GPUView } // lists all of the host's GPUs
-	DriverUp   nodes.Driver             // its driver plugin has connected, or its report has changed
-	DriverDown struct{ UUIDs []string } // its driver plugin is unreachable
+	Inventory  struct{ GPUs []GPUView } // the device plugin's list of all of the host's GPUs
+	DriverUp   nodes.Driver             // the host's driver plugin has connected, or its report has changed
+	DriverDown struct{ UUIDs []string } // the host's driver plugin is unreachable
 	HostSilent struct{ UUIDs []string } // the host has been silent long enough to be suspect
 	HostHeard  struct{ UUIDs []string } // a silent host is sending heartbeats again
 )
@@ -38,7 +38,8 @@ type CheckNode struct {
 	Peers []string
 }
 
-// NodeChecked is the response to CheckNode from the host with these GPUs. Reached is empty for a check of the blob store.
+// NodeChecked is the response to CheckNode from the host with these GPUs. Reached has an entry for each peer, and is
+// empty for a check of the blob store.
 type NodeChecked struct {
 	UUIDs     []string
 	ID        uint64

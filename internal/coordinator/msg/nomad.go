@@ -11,7 +11,7 @@ import (
 type OpenLane struct {
 	Lane     gang.LaneID
 	Template string
-	// TemplateVersion is the same for all lanes of an attempt. If it is unknown, 0 selects the newest.
+	// TemplateVersion is the same for all lanes of an attempt. It is 0 if the version is unknown, which selects the newest.
 	TemplateVersion uint64
 	Node            string
 	UUIDs           []string
@@ -26,8 +26,8 @@ type PurgeLane struct {
 	Job  string
 }
 
-// HoldNode runs a job on a node until the node's uploads end. It has no response: Nomad then reports the node with
-// OtherJobs set.
+// HoldNode runs a job on a node until the node's uploads end. It has no response. Instead, Nomad's next report of the
+// node has OtherJobs set.
 type HoldNode struct{ Node string }
 
 // LaneOpened is the response to OpenLane.
@@ -44,18 +44,18 @@ type LanePurged struct {
 	Err  error
 }
 
-// LaneJob is the state of a lane's pinned parent job in Nomad, with its newest allocation.
+// LaneJob is the state of a lane's parameterized job in Nomad, with its newest allocation.
 type LaneJob struct {
 	Job        string
 	Lane       gang.LaneID
 	Allocation string
 	Node       string // the allocation's node
 	Ended      bool   // the allocation is terminal
-	Failed     bool   // it ended unsuccessfully
-	Ending     bool   // Nomad intends to end it
+	Failed     bool   // the allocation ended unsuccessfully
+	Ending     bool   // Nomad intends to end the allocation
 	Stopped    bool   // a stop was requested
-	Lost       bool   // Nomad only presumes that it has ended, because the client is down
-	Preempted  bool   // a job of higher priority preempted it, as Message explains; may precede Ended
+	Lost       bool   // Nomad only presumes that the allocation has ended, because the client is down
+	Preempted  bool   // a job of higher priority preempted the allocation, as Message explains; may precede Ended
 	Invalid    bool   // the node rejected the template's config
 	WrongGPUs  bool   // the driver rejected the GPUs that Nomad assigned
 	// MissingVariable is the path of a Nomad variable that the task is waiting for.
@@ -66,7 +66,7 @@ type LaneJob struct {
 // Live reports whether the lane has an allocation that Nomad intends to keep running.
 func (j LaneJob) Live() bool { return j.Allocation != "" && !j.Ended && !j.Ending }
 
-// Lane events from Nomad. LaneJobsListed lists all pinned parent jobs.
+// Lane events from Nomad. LaneJobsListed lists the parameterized jobs of all lanes.
 type (
 	LaneJobsListed struct {
 		Jobs []LaneJob
@@ -92,7 +92,7 @@ type BlockedGroup struct {
 	Need         gang.Need
 	Devices      []feasibility.Device
 	Requirements feasibility.Requirements
-	// Exhausted is true if some node qualified, but lacked free resources.
+	// Exhausted is true if some node met the group's constraints, but lacked free resources.
 	Exhausted bool
 }
 

@@ -17,7 +17,7 @@ type (
 		// Resume resumes paused ranks.
 		Resume bool
 	}
-	// RefuseLane terminates a keeper that is not allowed to run.
+	// RefuseLane makes a keeper exit because it is not allowed to run.
 	RefuseLane struct {
 		To     Keeper
 		Reason string
@@ -47,14 +47,15 @@ type (
 		Checkpoint         gang.CheckpointOptions
 		// KeepFinalCheckpoint stores a program's checkpoint directories with its result.
 		KeepFinalCheckpoint bool
-		// CheckpointsArePartialOutput stores the complete checkpoint directories as partial output after a failure,
-		// because no retry is known to follow. Otherwise the files that are in the newest checkpoint are omitted.
+		// CheckpointsArePartialOutput is set if no retry is known to follow a failure. The keeper then stores the
+		// complete checkpoint directories as partial output. Otherwise it omits the files that are in the newest
+		// checkpoint.
 		CheckpointsArePartialOutput bool
 		// Resumes means that the gang has a checkpoint block.
 		Resumes bool
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
-		// Accepted is when the gang was accepted, which determines the location of its logs.
+		// Accepted is when the gang was accepted, in Unix milliseconds. It determines the location of the gang's logs.
 		Accepted int64
 		// Resume is the checkpoint to resume from, or nil.
 		Resume *gang.Saved
@@ -67,7 +68,7 @@ type (
 		Video bool
 		// WritesVolume is true if the gang's own mounts include writable paths of the host.
 		WritesVolume bool
-		// FlushAfterClose is true if the gang would wait for the lane as a lost writer.
+		// FlushAfterClose is true if the gang's restart would wait for this lane as a lost writer (see gang.LostWriter).
 		FlushAfterClose bool
 		// Submission is the gang's gang.Submission.Key, if it has one.
 		Submission string
@@ -82,8 +83,8 @@ type (
 		Run  Run
 		Step int
 		Hold bool
-		// These fields apply to protocol "none". If Barrier is set, keepers upload only when Collect is set too.
-		// Urgent means that the attempt ends even if the checkpoint fails.
+		// These fields apply to protocol "none". With Barrier, a keeper only reports its directories, and uploads
+		// them once Collect is set too. Urgent means that the attempt ends even if the checkpoint fails.
 		Barrier, Collect, Urgent bool
 		// Passive collects the program's own saves, and sends no signal.
 		Passive bool
@@ -95,7 +96,7 @@ type (
 		CommittedStep int
 		// Version is the member's KeeperSaveStatus.Version when the barrier was released.
 		Version int64
-		// Local, with Collect, leaves the save on the nodes' disks.
+		// Local makes Collect leave the save on the nodes' disks, from which the nodes upload it later.
 		Local bool
 	}
 	// CommitRun orders member 0 to commit the shards as a checkpoint, and to delete older ones except Keep.

@@ -35,7 +35,8 @@ type KeeperReport interface {
 	Sender() Keeper
 }
 
-// RunOf returns the run of a report whose sender must be a member of that run. It returns zero for other reports.
+// RunOf returns the run that a report is about, if only a member of that run may send such a report. For other
+// reports it returns the zero Run.
 func RunOf(in KeeperReport) Run {
 	switch in := in.(type) {
 	case KeeperStage:
@@ -58,7 +59,8 @@ func RunOf(in KeeperReport) Run {
 	return Run{}
 }
 
-// RankStep is the newest step that a rank has completed.
+// RankStep is the newest step that a rank has completed. I is the step's number, Millis is the rank's own work time,
+// and CRC is the checksum of its result.
 type RankStep struct {
 	Rank, I   int
 	Millis    float64
@@ -90,24 +92,25 @@ type (
 		Run  Run
 		Term gang.Sealed
 
-		// Protocol is its version of the link protocol.
+		// Protocol is the keeper's version of the link protocol.
 		Protocol int
-		// Resets is true if it can be admitted again after a gang with overrides.
+		// Resets is true if the keeper can reset its lane after a gang with overrides, and then be admitted again.
 		Resets       bool
 		WritesVolume bool
-		// LocalHost is as in gang.Lane.
+		// LocalHost is true if the keeper found no writable network file system on its host.
 		LocalHost bool
 		Ports     map[string]uint32
-		// RendezvousPort is 0 unless its template has load_together.
+		// RendezvousPort is 0 unless the lane's template has load_together.
 		RendezvousPort int
 		// Submission is the StartRun.Submission of Run.
 		Submission string
-		// StopTimeout is its template's stop_timeout, or 0.
+		// StopTimeout is the stop_timeout of the lane's template, or 0.
 		StopTimeout time.Duration
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }
-	// KeeperAccepted reports that the run has started. Mute is true if the ranks report no steps.
+	// KeeperAccepted reports that the run has started. Mute is true if the program has protocol "none", and so
+	// reports no steps.
 	KeeperAccepted struct {
 		Keeper
 		Run        Run
@@ -122,7 +125,7 @@ type (
 		Rank  int
 		Stage string
 	}
-	// KeeperStep reports completed steps, out of N.
+	// KeeperStep reports completed steps. N is the total number of steps. Others has the steps of the member's other ranks.
 	KeeperStep struct {
 		Keeper
 		Run Run
@@ -137,7 +140,7 @@ type (
 		Step   int
 		Model  string
 		Shards []Shard // empty if member 0 adds its own shards at the commit
-		// Local is true if the member's part is on its node's disk instead.
+		// Local is true if the member's part is only on its node's disk, and not in the blob store.
 		Local bool
 	}
 	// KeeperMissed reports that a rank had already completed Done steps when SaveRun arrived.
@@ -153,7 +156,7 @@ type (
 		Step int
 		Err  string
 	}
-	// KeeperClocks reports why a busy GPU is throttled. HeldBy is empty if it is not.
+	// KeeperClocks reports why a busy GPU is throttled. HeldBy lists the reasons, and is empty if the GPU is not throttled.
 	KeeperClocks struct {
 		Keeper
 		GPU    string
@@ -182,10 +185,10 @@ type (
 		Class     string
 		Retryable bool
 		Message   string
-		// Culprit is set if the reporting rank blames another. GoodStep is the last step with correct results.
+		// Culprit is the rank that the reporting rank blames, or nil. GoodStep is the last step with correct results.
 		Culprit  *int
 		GoodStep int
-		// Refusal means that the error blames the request, and that the keeper tries to keep its lane.
+		// Refusal means that the runner rejected the gang's request as invalid. The keeper then tries to keep its lane open.
 		Refusal bool
 		// ExitCode is set if the error is a program's exit.
 		ExitCode int
@@ -196,7 +199,7 @@ type (
 		Rank      int
 		Message   string
 		OOMKilled bool
-		ExitCode  int // 128 plus the signal's number if one killed the rank
+		ExitCode  int // 128 plus the signal's number if a signal killed the rank
 	}
 	KeeperEnded struct {
 		Keeper
@@ -227,7 +230,7 @@ const (
 	ClassBadCheckpoint = "bad_checkpoint" // the checkpoint cannot be restored
 	ClassCorrupt       = "corrupt"        // one rank's results are wrong
 	ClassDisputed      = "disputed"       // the results of one of two ranks are wrong
-	ClassNotFinite     = "not_finite"     // results are wrong, and the rank is unknown
+	ClassNotFinite     = "not_finite"     // results contain NaN or infinity, and the faulty rank is unknown
 	ClassBadModel      = "bad_model"      // the model is missing or invalid
 )
 
@@ -270,7 +273,8 @@ type KeeperSaveStatus struct {
 	Keeper
 	Run  Run
 	Step int
-	// Waiting is the reason why the save is incomplete. It is empty once the member has settled.
+	// Waiting is the reason why the save is incomplete. It is empty once the member has settled, which means that its
+	// files have stopped changing.
 	Waiting         string
 	Written, Exited bool
 
@@ -282,16 +286,16 @@ type KeeperSaveStatus struct {
 	Idle, Unanswered bool
 	// Crash describes a rank's crash. Warning explains why a resume may be incomplete.
 	Crash, Warning string
-	// SettledFor is how long ago its new files settled.
+	// SettledFor is how long ago the member's new files settled.
 	SettledFor time.Duration
 
-	// Version identifies the state of its directories.
+	// Version identifies the state of the member's directories.
 	Version int64
 	// Evidence is nil while a file is being written.
 	Evidence *saves.Report
 }
 
-// KeeperPaused reports that the ranks are frozen until AdmitLane.Resume. Since uses the node's clock.
+// KeeperPaused reports that the ranks are frozen until the keeper receives AdmitLane with Resume. Since is by the node's clock.
 type KeeperPaused struct {
 	Keeper
 	Run   Run
@@ -307,7 +311,7 @@ type KeeperRanksDone struct {
 // KeeperInterrupted reports that a rank has exited in response to a checkpoint signal.
 type KeeperInterrupted struct {
 	Keeper
-	// Signal is the checkpoint signal if it killed the rank, or 0.
+	// Signal is the number of the checkpoint signal if it killed the rank, or 0.
 	Signal  uint32
 	Run     Run
 	Message string
@@ -362,8 +366,8 @@ type (
 		Model     string
 		NoPreload bool
 	}
-	// KeeperModelReady replaces KeeperReady. Wake is 0 unless the model was in RAM, and Load
-	// is 0 unless a switch read all of it from disk.
+	// KeeperModelReady is sent instead of KeeperReady. Wake is the time to activate a model that was parked in RAM.
+	// Load is the time of a switch that read the whole model from disk. Each is 0 if it does not apply.
 	KeeperModelReady struct {
 		Keeper
 		Model      string

@@ -13,14 +13,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// SubmitRequest submits gangs, all or none. Templates holds their validated templates, by name.
+// SubmitRequest submits gangs atomically: either all are accepted or none is. Templates holds their validated
+// templates, keyed by name.
+//
+// In this and all other requests, Reply identifies the caller, and is copied to the Answer.
 type SubmitRequest struct {
 	Specs     []gang.Spec
 	Templates map[string]Template
 	Reply     int
 	// Rejected, if set, is returned as the error, unless the request repeats an accepted one.
 	Rejected error
-	// Archived and Unarchived are the existing gangs that Specs depend on, as they were looked up.
+	// Archived and Unarchived are the existing gangs that Specs depend on. They show where each gang was when it was looked up.
 	Archived   map[gang.ID]ganginfo.Status
 	Unarchived []gang.ID
 	// ResumeSources are the existing gangs that Specs resume from, archived or not.
@@ -58,7 +61,8 @@ type HoldRequest struct {
 	Reply int
 }
 
-// ReorderRequest moves a gang before another of its tenant and tier or, if Before is empty, to the front or back.
+// ReorderRequest moves a gang before another gang of its tenant and tier. If Before is empty, it moves the gang to
+// the front or, with Last, to the back.
 type ReorderRequest struct {
 	ID     gang.ID
 	Before gang.ID
@@ -90,7 +94,7 @@ type QuarantineRequest struct {
 type EndQuarantineRequest struct {
 	GPU   string
 	Reply int
-	// CheckedSince is set by a health check, to the Since of the quarantine that it tested.
+	// CheckedSince is set if a health check makes the request. It is the start time of the quarantine that the check tested.
 	CheckedSince int64
 }
 
@@ -161,8 +165,8 @@ type Answer struct {
 	Err      error
 }
 
-// QueryResult carries a value that was read from a View. The loop queues it
-// behind earlier effects, so that a caller only sees durable state.
+// QueryResult carries a value that was read from a View. The leader's loop queues it behind earlier effects, so that
+// a caller only sees durable state.
 type QueryResult struct {
 	Reply int
 	Value any

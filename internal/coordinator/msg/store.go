@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// Publish writes the manifest of a gang's result, at most once.
+// Publish writes the manifest of a gang's result, unless the gang already has one.
 type Publish struct {
 	Run      Run
 	Manifest Manifest

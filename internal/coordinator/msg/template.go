@@ -20,35 +20,35 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is each member's resources other than GPUs.
 	Need gang.Need
-	// NeedPerGPU raises Need in proportion to a member's GPUs.
+	// NeedPerGPU is the minimum resources for each of a member's GPUs. It raises Need for large members.
 	NeedPerGPU gang.Need
-	// Requirements restrict the nodes on which its lanes can run.
+	// Requirements restrict the nodes on which the template's lanes can run.
 	Requirements *feasibility.Requirements
-	// RunnerProtocol is true if its ranks speak the runner protocol.
+	// RunnerProtocol is true if the ranks speak the runner protocol.
 	RunnerProtocol bool
-	// Image is the OCI reference of the container that its ranks run in, or empty.
+	// Image is the OCI reference of the container that the ranks run in, or empty.
 	Image string
-	// Launcher is true if its command is started through a launcher program that the operator supplies.
+	// Launcher is true if the command is started through a launcher program that the operator supplies.
 	Launcher bool
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
-	// StaticPorts is true if it reserves a port number, so that a node can have only one of its lanes.
+	// StaticPorts is true if the template reserves a port number, so that a node can have only one of its lanes.
 	StaticPorts bool
-	// RunAsTenant is true if its ranks run as their tenant's Unix user.
+	// RunAsTenant is true if the ranks run as their tenant's Unix user.
 	RunAsTenant bool
-	// RunAsService is true if its ranks run as gangd's service user.
+	// RunAsService is true if the ranks run as gangd's service user.
 	RunAsService bool
-	// Isolation is the isolation that its nodes' kernels must support.
+	// Isolation is the isolation that a node's kernel must support to run the template.
 	Isolation gang.Isolation
 	// User is the Nomad task's user, or empty.
 	User string
-	// ParkBytes is its park_memory, or 0.
+	// ParkBytes is the template's park_memory, or 0.
 	ParkBytes int64
-	// PrivateNetwork is true if its members cannot reach each other.
+	// PrivateNetwork is true if members cannot reach each other.
 	PrivateNetwork bool
-	// LoadTogether is its load_together.
+	// LoadTogether is the template's load_together.
 	LoadTogether bool
-	// MaxGPUs is its gangd_max_gpus, or 0.
+	// MaxGPUs is the template's gangd_max_gpus, or 0.
 	MaxGPUs int
 }
 
@@ -91,7 +91,7 @@ func (t Template) Admit(s *gang.Spec) error {
 	if o := s.Overrides; o != nil && o.MemoryMaxMiB > 0 && o.MemoryMaxMiB < s.MemberNeed.MemoryMiB {
 		return gang.RefuseField("memory_max", "%dMiB is less than the template's memory of %dMiB; raise it, or set memory too", o.MemoryMaxMiB, s.MemberNeed.MemoryMiB)
 	}
-	if s.Overrides != nil && s.Overrides.Jobspec.BindsHostPaths() && t.Image != "" { // other templates show the host anyway
+	if s.Overrides != nil && s.Overrides.Jobspec.BindsHostPaths() && t.Image != "" { // without an image, the ranks see the host's paths anyway
 		return gang.RefuseField(gang.FieldJobspec, "template %s keeps gangs in a container, so they cannot mount the host's paths: use a host volume", s.Template)
 	}
 	if err := cmp.Or(t.Overrides.Admit(s, !t.RunnerProtocol), t.admitLauncher(s.Overrides), t.admitShape(s)); err != nil || !t.RunAsTenant {
@@ -143,7 +143,7 @@ func (t Template) admitShape(s *gang.Spec) error {
 	case t.StaticPorts && s.MayShareNodes():
 		s.MembersPerNode = 1
 	case s.Sharing() > 1:
-		s.Reuse = gang.ReuseNever // placement looks for one warm lane on each node
+		s.Reuse = gang.ReuseNever // the scheduler can reuse only one warm lane on each node
 	}
 	return nil
 }
@@ -192,7 +192,8 @@ var ErrTemplate = errors.New("invalid template")
 // ErrTemplateVersion means that Nomad no longer has the requested version of a template.
 var ErrTemplateVersion = errors.New("template version changed")
 
-// ErrTemplateDenied is an ErrTemplate that only an attempt to open a lane reveals.
+// ErrTemplateDenied means that Nomad denied permission for the template's job. It wraps ErrTemplate. Only an attempt
+// to open a lane reveals it.
 var ErrTemplateDenied = fmt.Errorf("%w: permission denied", ErrTemplate)
 
 // ErrGangDenied means that Nomad denied permission for a gang's overrides of its template.

@@ -1,13 +1,14 @@
 package nodes
 
-// Current returns the ID of the live node that Nomad most recently listed with one of the GPUs, or "".
+// Current returns the ID of the live node that has one of the GPUs, or "". If there are several, it returns the one
+// that Nomad updated last.
 func (r *Registry) Current(uuids []string) (id string) {
 	var newest uint64
 	for _, u := range uuids {
 		for _, n := range r.byGPU[u] {
-			if !n.gone && !n.view.Down && n.changed > newest {
+			if !n.removed && !n.view.Down && n.updateSeq > newest {
 				id = n.view.ID
-				newest = n.changed
+				newest = n.updateSeq
 			}
 		}
 	}

@@ -3,7 +3,7 @@ package nodes
 import "time"
 
 const (
-	// FaultTTL is how long a GPU's fault counts.
+	// FaultTTL is how long a fault makes placement prefer other GPUs.
 	FaultTTL = 24 * time.Hour
 	// maxFaults limits the faults that are kept. Beyond it, the oldest are dropped.
 	maxFaults = 1 << 16

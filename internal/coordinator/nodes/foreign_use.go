@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// WithholdPeriod is how long GPUs take no gangs after a keeper has found them in use, if the device plugin does not report why.
+// WithholdPeriod is how long GPUs take no gangs after a keeper has found them in use. The period ends early if the
+// device plugin reports the cause.
 const WithholdPeriod = time.Minute
 
 // withholding is a keeper's report that the GPUs of its lane were not free.
 type withholding struct {
-	lane  []string // the UUIDs of all of the lane's GPUs
-	why   string
-	until time.Time
+	laneGPUs []string // the UUIDs of all of the lane's GPUs
+	why      string
+	until    time.Time
 }
 
 // foreignUse returns why a healthy GPU that no Nomad job holds takes no gangs, or "".
@@ -27,7 +28,7 @@ func (r *Registry) foreignUse(g GPU) string {
 // Withhold keeps gangs off the GPUs of a lane whose keeper found them in use. That covers what the
 // device plugin cannot see, such as a process that has outlived its Nomad task.
 func (r *Registry) Withhold(uuids []string, why string) {
-	w := withholding{lane: uuids, until: r.hooks.Now().Add(WithholdPeriod)}
+	w := withholding{laneGPUs: uuids, until: r.hooks.Now().Add(WithholdPeriod)}
 	w.why = fmt.Sprintf("%s. Check nvidia-smi on the node; gangd tries the GPU again at %s.", why, w.until.UTC().Format("15:04:05 UTC"))
 	for _, u := range uuids {
 		r.withheld[u] = w
@@ -48,7 +49,7 @@ func (r *Registry) releaseExplained(uuids []string) {
 }
 
 func (w withholding) explainedBy(g GPU) bool {
-	return (g.ForeignUse != "" || !g.Healthy) && slices.Contains(w.lane, g.UUID)
+	return (g.ForeignUse != "" || !g.Healthy) && slices.Contains(w.laneGPUs, g.UUID)
 }
 
 // ExpireWithheld returns GPUs to service once they have been withheld for WithholdPeriod.

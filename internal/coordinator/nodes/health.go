@@ -27,7 +27,7 @@ func (r *Registry) FailedCheck(n *cluster.Node) cluster.HealthCheck {
 // ProbeAddress returns the rank address of the host with this GPU, or "" if it cannot take part
 // in a probe now.
 func (r *Registry) ProbeAddress(uuid string) string {
-	if h := r.hosts[uuid]; h != nil && h.driver && !h.silent {
+	if h := r.hosts[uuid]; h != nil && h.driverConnected && !h.silent {
 		return h.address
 	}
 	return ""

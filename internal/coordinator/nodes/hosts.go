@@ -12,18 +12,19 @@ import (
 
 // host holds what the plugins on one machine have reported. Hosts are identified by their GPUs.
 type host struct {
-	uuids  []string // all GPUs that it has ever had; some may belong to another host by now
-	gpus   []GPU
-	driver bool // its driver plugin is connected
-	silent bool
-	// uploading is Driver.Uploading. Before uploadExpectedBy, the plugin may not know of an upload yet.
+	uuids           []string // all GPUs that the host has ever had; some may belong to another host by now
+	gpus            []GPU
+	driverConnected bool // the host's driver plugin is connected
+	silent          bool
+	// uploading is Driver.Uploading. Until uploadExpectedBy, the host counts as uploading anyway, because the plugin
+	// may not know of a new upload yet.
 	uploading        bool
 	uploadExpectedBy time.Time
 	// uploadsFailingUntil is when Driver.UploadsFailing expires, in case the host falls silent.
 	uploadsFailingUntil time.Time
 	// tooOld is Driver.TooOld.
 	tooOld bool
-	// problem is why its self-check fails, or empty.
+	// problem is why the driver plugin's self-check fails, or empty.
 	problem string
 	// hungMounts is Driver.HungMounts.
 	hungMounts []string
@@ -32,7 +33,7 @@ type host struct {
 	// address is empty unless the host responds to probes.
 	address         string
 	certificate, ca auth.Validity
-	// inventoryDueSince is when inventory became inventoryAwaited.
+	// inventoryDueSince is when the field inventory became inventoryAwaited.
 	inventory         inventoryState
 	inventoryDueSince time.Time
 	// silentSince is when the host last became silent.
@@ -43,22 +44,22 @@ type host struct {
 	notice string
 	// shutdownBy is when a host that is shutting down stops its lanes, or zero.
 	shutdownBy time.Time
-	// plugin and clockAhead are Driver.Plugin and Driver.ClockAhead.
-	plugin     string
-	clockAhead time.Duration
+	// pluginVersion and clockAhead are Driver.Plugin and Driver.ClockAhead.
+	pluginVersion string
+	clockAhead    time.Duration
 }
 
 // inventoryState describes whether a report from a host's device plugin is outstanding.
 type inventoryState int
 
 const (
-	inventoryNotDue  inventoryState = iota // received, or no driver plugin has connected
+	inventoryNotDue  inventoryState = iota // the report was received, or no driver plugin has connected
 	inventoryAwaited                       // only the driver plugin has reported
-	inventoryOverdue                       // awaited for longer than InventoryTimeout
+	inventoryOverdue                       // the report has been awaited for longer than InventoryTimeout
 )
 
-// host returns the host that has any of the GPUs, and creates it if there is none.
-func (r *Registry) host(uuids []string) *host {
+// ensureHost returns the host that has any of the GPUs, and creates it if there is none.
+func (r *Registry) ensureHost(uuids []string) *host {
 	var h *host
 	for _, u := range uuids {
 		h = r.hosts[u]
@@ -74,7 +75,7 @@ func (r *Registry) host(uuids []string) *host {
 			continue
 		}
 		r.hosts[u] = h
-		if !slices.Contains(h.uuids, u) { // it is already listed if the GPU moved to another host and back
+		if !slices.Contains(h.uuids, u) { // the GPU is already listed if it moved to another host and back
 			h.uuids = append(h.uuids, u)
 		}
 	}
@@ -87,8 +88,8 @@ const noticeSlack = time.Second
 // DriverUp applies a report from a host's driver plugin. A repeated spot notice keeps its original termination time,
 // unless the reason has changed or the time differs by more than noticeSlack.
 func (r *Registry) DriverUp(in Driver) {
-	h := r.host(in.UUIDs)
-	h.driver = true
+	h := r.ensureHost(in.UUIDs)
+	h.driverConnected = true
 	h.spot = in.Spot
 	h.problem = in.Problem
 	h.uploading = in.Uploading
@@ -106,7 +107,7 @@ func (r *Registry) DriverUp(in Driver) {
 		h.inventory = inventoryAwaited
 		h.inventoryDueSince = r.hooks.Now()
 	}
-	h.plugin = in.Plugin
+	h.pluginVersion = in.Plugin
 	h.clockAhead = in.ClockAhead
 	h.shutdownBy = (time.Time{})
 	if in.ShuttingDown {
@@ -136,13 +137,13 @@ func (r *Registry) SetInventory(gpus []GPU) (failed []GPU) {
 	for i, g := range gpus {
 		uuids[i] = g.UUID
 	}
-	h := r.host(uuids)
+	h := r.ensureHost(uuids)
 	for _, g := range gpus {
-		was := r.lastKnown(h, g.UUID)
-		if was.Healthy && !g.Healthy {
+		previous := r.lastKnown(h, g.UUID)
+		if previous.Healthy && !g.Healthy {
 			r.faults.add(g.UUID, r.hooks.Now())
 		}
-		if g.Failed && !was.Failed {
+		if g.Failed && !previous.Failed {
 			failed = append(failed, g)
 		}
 	}
@@ -153,20 +154,21 @@ func (r *Registry) SetInventory(gpus []GPU) (failed []GPU) {
 	return failed
 }
 
-// lastKnown returns a GPU as its device plugin last reported it to this leader, or else as Nomad lists it. A failure
-// that was reported to an earlier leader may not have been acted on.
-func (r *Registry) lastKnown(h *host, uuid string) (was GPU) {
+// lastKnown returns a GPU as its device plugin last reported it to this leader, or else as Nomad lists it. Nomad's
+// list does not mark GPUs as failed. A failure that an earlier leader may not have acted on therefore counts as new.
+func (r *Registry) lastKnown(h *host, uuid string) (previous GPU) {
 	if i := slices.IndexFunc(h.gpus, func(g GPU) bool { return g.UUID == uuid }); i >= 0 {
 		return h.gpus[i]
 	}
 	for _, n := range r.byGPU[uuid] {
-		was = n.view.Devices[uuid]
+		previous = n.view.Devices[uuid]
 	}
-	return was
+	return previous
 }
 
-// HostTTL is how long a host must be silent before its reports may be deleted. A host that returns reports again: its
-// driver plugin on a new stream, because idle streams are closed soon, and its device plugin within minutes.
+// HostTTL is how long a host must be silent before its reports may be deleted. Deleting them is safe, because a host
+// that returns reports again. Its driver plugin does so on a new stream, since idle streams are closed soon, and its
+// device plugin does so within minutes.
 const HostTTL = time.Minute
 
 // InventoryTimeout is how long Nomad's list of a host's GPUs is trusted without a report from the host's device
@@ -175,7 +177,7 @@ const InventoryTimeout = 5 * time.Minute
 
 // markOverdueInventories marks the hosts whose device plugins have not reported to this leader within InventoryTimeout.
 func (r *Registry) markOverdueInventories() {
-	for _, u := range sortedIDs(r.hosts) {
+	for _, u := range sortedKeys(r.hosts) {
 		if h := r.hosts[u]; h.inventory == inventoryAwaited && r.hooks.Now().Sub(h.inventoryDueSince) >= InventoryTimeout {
 			h.inventory = inventoryOverdue
 			r.Refresh([]string{u})
@@ -192,7 +194,7 @@ func (r *Registry) SweepHosts() {
 	r.hostsSwept = r.hooks.Now()
 	r.markOverdueInventories()
 	maps.DeleteFunc(r.hosts, func(u string, h *host) bool {
-		return h.silent && !h.driver && r.hooks.Now().Sub(h.silentSince) >= HostTTL && len(r.byGPU[u]) == 0 && r.hooks.Holder(u) == nil
+		return h.silent && !h.driverConnected && r.hooks.Now().Sub(h.silentSince) >= HostTTL && len(r.byGPU[u]) == 0 && r.hooks.Holder(u) == nil
 	})
 	maps.DeleteFunc(r.silent, func(h *host, _ bool) bool {
 		return !slices.ContainsFunc(h.uuids, func(u string) bool { return r.hosts[u] == h })
@@ -200,7 +202,7 @@ func (r *Registry) SweepHosts() {
 }
 
 func (r *Registry) hostOf(n *node) *host {
-	for _, u := range sortedIDs(n.view.Devices) {
+	for _, u := range sortedKeys(n.view.Devices) {
 		if h := r.hosts[u]; h != nil {
 			return h
 		}
@@ -208,13 +210,13 @@ func (r *Registry) hostOf(n *node) *host {
 	return nil
 }
 
-// ClockError returns the median of how far the nodes' clocks are ahead of this agent's. Callers check it because a
-// leader whose clock is months ahead would delete data too early.
+// ClockError returns the median of how far the nodes' clocks are ahead of this agent's. Callers check it before they
+// delete expired data, because a leader whose clock is months ahead would delete data too early.
 func (r *Registry) ClockError() time.Duration {
 	var ahead []time.Duration
 	seen := make(map[*host]bool)
 	for _, h := range r.hosts {
-		if h.driver && !seen[h] {
+		if h.driverConnected && !seen[h] {
 			seen[h] = true
 			ahead = append(ahead, h.clockAhead)
 		}
@@ -228,16 +230,16 @@ func (r *Registry) ClockError() time.Duration {
 
 // DriverDown records that the driver plugin of the host with these GPUs disconnected.
 func (r *Registry) DriverDown(uuids []string) {
-	r.host(uuids).driver = false
+	r.ensureHost(uuids).driverConnected = false
 	r.Refresh(uuids)
 }
 
-// nomadNoticesWithin is the longest time that Nomad lists a terminated node as ready.
+// nomadNoticesWithin is the longest time for which Nomad still lists a terminated node as ready.
 const nomadNoticesWithin = 5 * time.Minute
 
 // MarkSilent records that the host with these GPUs has missed its heartbeats.
 func (r *Registry) MarkSilent(uuids []string) {
-	h := r.host(uuids)
+	h := r.ensureHost(uuids)
 	if !h.silent {
 		h.silent = true
 		h.silentSince = r.hooks.Now()
@@ -253,7 +255,7 @@ func (r *Registry) MarkSilent(uuids []string) {
 
 // MarkResponsive reverses MarkSilent.
 func (r *Registry) MarkResponsive(uuids []string) {
-	h := r.host(uuids)
+	h := r.ensureHost(uuids)
 	h.silent = false
 	delete(r.silent, h)
 	r.Refresh(uuids)
@@ -296,7 +298,7 @@ func (r *Registry) Versions(id string) client.NodeVersions {
 func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) {
 	if n := r.nodes[id]; n != nil {
 		if h := r.hostOf(n); h != nil {
-			return h.plugin, h.clockAhead
+			return h.pluginVersion, h.clockAhead
 		}
 	}
 	return "", 0
@@ -306,6 +308,6 @@ func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) 
 func (r *Registry) DriverReachable(uuids []string) bool {
 	return slices.ContainsFunc(uuids, func(u string) bool {
 		h := r.hosts[u]
-		return h != nil && h.driver && !h.silent
+		return h != nil && h.driverConnected && !h.silent
 	})
 }

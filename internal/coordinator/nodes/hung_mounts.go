@@ -34,7 +34,7 @@ func (r *Registry) HungMountNodes() int {
 
 func (r *Registry) hungMountsOf(n *node) []string {
 	h := r.hostOf(n)
-	if h == nil || n.gone {
+	if h == nil || n.removed {
 		return nil
 	}
 	return r.HungMounts(h.uuids)
@@ -44,13 +44,13 @@ func (r *Registry) hungMountsOf(n *node) []string {
 // because only the gangs that use such a mount are affected.
 func (r *Registry) MountConditions() []ganginfo.Condition {
 	nodesByMount := make(map[string][]string)
-	for _, id := range sortedIDs(r.nodes) {
+	for _, id := range sortedKeys(r.nodes) {
 		for _, mount := range r.hungMountsOf(r.nodes[id]) {
 			nodesByMount[mount] = append(nodesByMount[mount], r.Name(id))
 		}
 	}
 	var conditions []ganginfo.Condition
-	for _, mount := range sortedIDs(nodesByMount) {
+	for _, mount := range sortedKeys(nodesByMount) {
 		conditions = append(conditions, ganginfo.Condition{
 			Where:   "mount " + mount,
 			Problem: fmt.Sprintf("it does not respond on %s, so gangs that use it are blocked", listNodes(nodesByMount[mount])),

@@ -15,11 +15,11 @@ func TestFaultLog_IsBounded(t *testing.T) {
 		f.add(fmt.Sprint("GPU-", i/2), at)
 	}
 	if len(f.entries) != maxFaults || f.count("GPU-0") != 0 || f.count("GPU-1") != 1 || f.count("GPU-2") != 2 {
-		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.entries), f.count("GPU-0"), f.count("GPU-1"), f.count("GPU-2"))
+		t.Errorf("kept %d faults, and the first three GPUs have %d, %d and %d; want maxFaults, and 0, 1 and 2", len(f.entries), f.count("GPU-0"), f.count("GPU-1"), f.count("GPU-2"))
 	}
 	f.expire(at.Add(FaultTTL))
 	if len(f.entries) != 0 || len(f.counts) != 0 {
-		t.Errorf("a day later %d are kept, of %d GPUs", len(f.entries), len(f.counts))
+		t.Errorf("after FaultTTL, %d faults of %d GPUs remain, want none", len(f.entries), len(f.counts))
 	}
 }
 
@@ -30,18 +30,18 @@ func TestMayHaveCapacity_WhenForeignUsageDrops(t *testing.T) {
 		change func(*View)
 		want   bool
 	}{
-		{"nothing", func(*View) {}, false},
-		{"they hold more", func(v *View) { v.Foreign.MemoryMiB = 200 }, false},
-		{"they hold another GPU", func(v *View) { v.HeldBy = map[string]string{"GPU-0": "web", "GPU-1": "web"} }, false},
-		{"they hold less memory", func(v *View) { v.Foreign.MemoryMiB = 50 }, true},
-		{"they hold less CPU", func(v *View) { v.Foreign.CPUMHz = 50 }, true},
-		{"they hold no GPU", func(v *View) { v.HeldBy = nil }, true},
-		{"it has more memory", func(v *View) { v.Capacity.MemoryMiB = 1000 }, true},
+		{"no change", func(*View) {}, false},
+		{"other jobs hold more memory", func(v *View) { v.Foreign.MemoryMiB = 200 }, false},
+		{"other jobs hold one more GPU", func(v *View) { v.HeldBy = map[string]string{"GPU-0": "web", "GPU-1": "web"} }, false},
+		{"other jobs hold less memory", func(v *View) { v.Foreign.MemoryMiB = 50 }, true},
+		{"other jobs hold less CPU", func(v *View) { v.Foreign.CPUMHz = 50 }, true},
+		{"other jobs hold no GPU", func(v *View) { v.HeldBy = nil }, true},
+		{"the node has more memory", func(v *View) { v.Capacity.MemoryMiB = 1000 }, true},
 	} {
 		now := v
 		c.change(&now)
 		if mayHaveCapacity(v, now) != c.want {
-			t.Errorf("%s: it may have capacity now: %t", c.name, !c.want)
+			t.Errorf("%s: mayHaveCapacity() = %t, want the opposite", c.name, !c.want)
 		}
 	}
 }

@@ -37,7 +37,7 @@ type Hooks struct {
 	Excluded func(id string) (check cluster.HealthCheck, why string)
 	// BackedOff returns why a node takes no lanes after a failed launch, or "".
 	BackedOff func(id string) string
-	// Amend may modify the scheduler's description of a node of a Nomad node class.
+	// Amend may modify the scheduler's description of a node. class is the node's Nomad node class.
 	Amend func(class string, spec *cluster.Spec)
 	// Changed is called whenever the scheduler's description of a node changes.
 	Changed func(cluster.Spec)
@@ -49,19 +49,19 @@ type Registry struct {
 	hooks  Hooks
 	levels int // number of topology levels
 
-	nodes   map[string]*node   // by ID
-	byGPU   map[string][]*node // by the GPU UUIDs that Nomad lists for them
+	nodes   map[string]*node   // keyed by node ID
+	byGPU   map[string][]*node // keyed by the UUID of each GPU that Nomad lists for the node
 	changes uint64             // counts updates from Nomad
 	listed  bool
-	// graceOver is false while nodes may still be reconnecting to this leader.
-	graceOver bool
+	// failoverGraceOver is false while nodes may still be reconnecting to this leader.
+	failoverGraceOver bool
 
-	hosts map[string]*host // by the UUID of each of their GPUs
+	hosts map[string]*host // keyed by the UUID of each of the host's GPUs
 	// silent holds the silent hosts. It is checked for every lane on every tick, and is usually empty.
 	silent     map[*host]bool
 	hostsSwept time.Time
 	faults     faultLog
-	withheld   map[string]withholding // by GPU UUID
+	withheld   map[string]withholding // keyed by GPU UUID
 }
 
 // New returns an empty registry for a topology with the given number of levels.
@@ -76,13 +76,13 @@ func New(levels int, hooks Hooks) *Registry {
 
 // node holds Nomad's view of a node, and the description that was last reported to the engine.
 type node struct {
-	view View
-	gone bool
-	// changed orders nodes by their latest update from Nomad.
-	changed   uint64
+	view    View
+	removed bool
+	// updateSeq orders nodes by their latest update from Nomad.
+	updateSeq uint64
 	published cluster.Spec
-	// terminatedUntil is set when the node falls silent after a spot notice. A new machine on the same GPUs would
-	// otherwise make it look as if the notice had been withdrawn.
+	// terminatedUntil is set when the node falls silent after a spot notice. Until that time, the node still counts
+	// as having the notice. Otherwise a new machine that reports the same GPUs would appear to withdraw it.
 	terminatedUntil time.Time
 }
 
@@ -108,20 +108,21 @@ func (r *Registry) Set(v View) {
 	r.publish(n)
 }
 
-// MayHaveCapacity reports whether a node on which Nomad could not place a lane may have capacity after this update.
+// MayHaveCapacity reports whether an update may have freed resources on a node. If so, a lane that Nomad could not
+// place there may now fit.
 func (r *Registry) MayHaveCapacity(update View) bool {
 	n := r.nodes[update.ID]
 	return n != nil && mayHaveCapacity(n.view, update)
 }
 
 // mayHaveCapacity reports whether other jobs hold fewer resources than before, or anything other than their usage has changed.
-func mayHaveCapacity(before, now View) bool {
-	if now.Foreign.CPUMHz < before.Foreign.CPUMHz || now.Foreign.MemoryMiB < before.Foreign.MemoryMiB || len(now.HeldBy) < len(before.HeldBy) {
+func mayHaveCapacity(before, after View) bool {
+	if after.Foreign.CPUMHz < before.Foreign.CPUMHz || after.Foreign.MemoryMiB < before.Foreign.MemoryMiB || len(after.HeldBy) < len(before.HeldBy) {
 		return true
 	}
-	before.Foreign = now.Foreign
-	before.HeldBy = now.HeldBy
-	return !reflect.DeepEqual(before, now)
+	before.Foreign = after.Foreign
+	before.HeldBy = after.HeldBy
+	return !reflect.DeepEqual(before, after)
 }
 
 // setView records Nomad's view of a node. A reinstalled node has a new ID and the same GPUs, so the other nodes that
@@ -134,8 +135,8 @@ func (r *Registry) setView(n *node, v View) {
 		}
 	}
 	n.view = v
-	n.gone = false
-	n.changed = r.changes
+	n.removed = false
+	n.updateSeq = r.changes
 	shared := make(map[string]*node)
 	for u := range v.Devices {
 		if !slices.Contains(r.byGPU[u], n) {
@@ -147,7 +148,7 @@ func (r *Registry) setView(n *node, v View) {
 			}
 		}
 	}
-	for _, id := range sortedIDs(shared) {
+	for _, id := range sortedKeys(shared) {
 		r.publish(shared[id])
 	}
 }
@@ -175,16 +176,16 @@ func (r *Registry) Remove(id string) bool {
 		n = &node{view: View{ID: id, Domains: make([]string, r.levels)}}
 		r.nodes[id] = n
 	}
-	if n.gone {
+	if n.removed {
 		return false
 	}
-	n.gone = true
+	n.removed = true
 	r.publish(n)
 	return true
 }
 
 // Removed reports whether a node is removed from Nomad, and not yet deleted.
-func (r *Registry) Removed(id string) bool { return r.nodes[id] != nil && r.nodes[id].gone }
+func (r *Registry) Removed(id string) bool { return r.nodes[id] != nil && r.nodes[id].removed }
 
 // Delete drops a node for which Removed is true.
 func (r *Registry) Delete(id string) {
@@ -207,7 +208,7 @@ func (r *Registry) NodesWithGPU(uuid string) (ids []string) {
 // Locate returns the node ID, node name and index of a GPU, or "" if no node has it.
 func (r *Registry) Locate(uuid string) (id, name string, index int) {
 	for _, n := range r.byGPU[uuid] {
-		if !n.gone {
+		if !n.removed {
 			id = n.view.ID
 			name = cmp.Or(n.view.Name, n.view.ID)
 			index = n.view.Devices[uuid].Index
@@ -216,13 +217,14 @@ func (r *Registry) Locate(uuid string) (id, name string, index int) {
 	return id, name, index
 }
 
-// EndFailoverGrace stops expecting the nodes that have not connected to this leader.
+// EndFailoverGrace ends the period after a failover in which nodes that have not connected to this leader are still
+// expected to.
 func (r *Registry) EndFailoverGrace() {
-	if r.graceOver {
+	if r.failoverGraceOver {
 		return
 	}
-	r.graceOver = true
-	for _, id := range sortedIDs(r.nodes) {
+	r.failoverGraceOver = true
+	for _, id := range sortedKeys(r.nodes) {
 		if n := r.nodes[id]; n.published.Late {
 			r.publish(n)
 		}
@@ -235,7 +237,7 @@ func (r *Registry) Unreported() string {
 	if len(r.nodes) == 0 {
 		return "all nodes"
 	}
-	first := "" // the smallest ID, found without sorting because this runs on every step of the warm-up
+	first := "" // find the smallest ID without sorting, because this runs on every step while a new leader reconciles
 	for id, n := range r.nodes {
 		if (first == "" || id < first) && n.view.Ready && n.view.Eligible && !n.published.Schedulable && n.published.State != client.NodeUnhealthy && n.published.State != client.NodeDraining {
 			first = id
@@ -247,4 +249,4 @@ func (r *Registry) Unreported() string {
 	return "node " + r.Name(first)
 }
 
-func sortedIDs[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

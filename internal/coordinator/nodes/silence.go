@@ -32,12 +32,12 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 	silent := 0
 	all := 0
 	for _, n := range r.nodes {
-		if n.gone || !n.view.Eligible || len(n.view.Devices) == 0 {
+		if n.removed || !n.view.Eligible || len(n.view.Devices) == 0 {
 			continue
 		}
 		switch h := r.hostOf(n); {
 		case h == nil && !n.view.Ready && !r.hasLanes(n):
-			continue // it died before this term
+			continue // the node died before this term
 		case h == nil:
 			silent++
 		case !h.goneAt.IsZero() || !h.shutdownBy.IsZero() || h.silent && h.silentSince.Before(since):
@@ -50,8 +50,8 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 	return silent > widespreadNodes && 100*silent > widespreadPercent*all
 }
 
-// lostKeeper reports whether the keeper of an open lane has disconnected since the given time. An overloaded leader
-// drops streams at random, so it may still receive heartbeats from another process of the host.
+// lostKeeper reports whether the keeper of one of the node's open lanes has disconnected since the given time. That
+// counts as silence even if the host still sends heartbeats, because an overloaded leader drops streams at random.
 func (r *Registry) lostKeeper(n *node, since time.Time) bool {
 	for uuid := range n.view.Devices {
 		l := r.hooks.Holder(uuid)
@@ -73,7 +73,7 @@ func (r *Registry) hasLanes(n *node) bool {
 
 // Decommissioned reports whether a node has left Nomad or gangd's node pool, and no other node has taken over its GPUs.
 func (r *Registry) Decommissioned(id string, uuids []string) bool {
-	present := func(n *node) bool { return n != nil && !n.gone }
+	present := func(n *node) bool { return n != nil && !n.removed }
 	return r.listed && !present(r.nodes[id]) &&
 		!slices.ContainsFunc(uuids, func(u string) bool { return slices.ContainsFunc(r.byGPU[u], present) })
 }

@@ -19,7 +19,7 @@ func (r *Registry) Refresh(uuids []string) {
 			found[n.view.ID] = n
 		}
 	}
-	for _, id := range sortedIDs(found) {
+	for _, id := range sortedKeys(found) {
 		r.publish(found[id])
 	}
 }
@@ -41,11 +41,11 @@ func (r *Registry) compose(n *node) cluster.Spec {
 	h := r.hostOf(n)
 	if h != nil && len(h.gpus) > 0 {
 		for _, g := range h.gpus {
-			spec.GPUs = append(spec.GPUs, r.gpu(n, g))
+			spec.GPUs = append(spec.GPUs, r.describeGPU(n, g))
 		}
 	} else { // use Nomad's list until the device plugin reports again, which may take minutes
-		for _, u := range sortedIDs(n.view.Devices) {
-			spec.GPUs = append(spec.GPUs, r.gpu(n, n.view.Devices[u]))
+		for _, u := range sortedKeys(n.view.Devices) {
+			spec.GPUs = append(spec.GPUs, r.describeGPU(n, n.view.Devices[u]))
 		}
 		slices.SortStableFunc(spec.GPUs, func(a, b cluster.GPU) int { return cmp.Compare(a.Index, b.Index) }) // the order in which the plugin reports them
 	}
@@ -55,17 +55,17 @@ func (r *Registry) compose(n *node) cluster.Spec {
 	}
 	spec.State, spec.Why = r.state(n, h)
 	spec.Schedulable = spec.State == client.NodeReady
-	spec.Late = !r.graceOver && spec.State == client.NodeUnknown && (h == nil || !h.driver)
+	spec.Late = !r.failoverGraceOver && spec.State == client.NodeUnknown && (h == nil || !h.driverConnected)
 	if r.hooks.Amend != nil {
 		r.hooks.Amend(n.view.Class, &spec)
 	}
 	return spec
 }
 
-// gpu returns a GPU as the engine should see it. It is healthy only if both its host and Nomad report it as healthy.
-// A client reports its devices to Nomad's servers 5 to 10 s after a change (nodeUpdateRetryIntv in client/client.go
-// of Nomad 1.6, plus as much random jitter). Until then, Nomad would not place a lane there.
-func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
+// describeGPU returns a GPU as the engine should see it. The GPU is healthy only if both its host and Nomad report it
+// as healthy, because Nomad places no lane on a GPU that it considers unhealthy. Nomad's view lags by 5 to 10 s. That
+// is nodeUpdateRetryIntv in client/client.go of Nomad 1.6, plus up to the same amount of random jitter.
+func (r *Registry) describeGPU(n *node, g GPU) cluster.GPU {
 	out := cluster.GPU{UUID: g.UUID, Index: g.Index, Model: g.Model + n.view.Devices[g.UUID].Variant, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Faults: r.faults.count(g.UUID)}
 	if why, ok := r.hooks.Quarantined(g.UUID); ok {
 		out.Healthy = false
@@ -90,7 +90,7 @@ func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
 	} else if use := r.foreignUse(g); use != "" {
 		out.Healthy = false
 		out.Reason = use
-	} else if why, ok := r.hooks.Unchecked(g.UUID); ok { // last: a check starts only if this is the GPU's reason
+	} else if why, ok := r.hooks.Unchecked(g.UUID); ok { // this comes last, because a check starts only if nothing else is wrong with the GPU
 		out.Healthy = false
 		out.Reason = why
 	}
@@ -102,7 +102,7 @@ func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string)
 	failed, exclusion := r.hooks.Excluded(n.view.ID)
 	backoff := r.hooks.BackedOff(n.view.ID)
 	switch {
-	case n.gone:
+	case n.removed:
 		return client.NodeDown, "removed from Nomad"
 	case n.view.Down:
 		return client.NodeDown, "down in Nomad"
@@ -120,7 +120,7 @@ func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string)
 		return client.NodeLeaving, fmt.Sprintf("spot termination at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
 	case !h.shutdownBy.IsZero():
 		return client.NodeDraining, "the host is shutting down"
-	case !h.driver:
+	case !h.driverConnected:
 		return client.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
 	case h.tooOld:
 		return client.NodeUnhealthy, "its gangd-driver is older than release " + gang.MinNodeRelease
@@ -138,8 +138,8 @@ func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string)
 	return client.NodeReady, ""
 }
 
-// heldElsewhere returns why a GPU that a node lists is not the node's to use, or "". The GPU may be held by a lost
-// lane or by a lane that was opened under the node's previous ID, or a newer node may list it.
+// heldElsewhere returns why a node may not use a GPU that it lists, or "". The GPU may be held by a lost lane, or by
+// a lane that was opened under the node's previous ID. A newer node may also list it.
 func (r *Registry) heldElsewhere(n *node, uuid string) string {
 	if l := r.hooks.Holder(uuid); l != nil && l.State() == gang.LaneLost {
 		return fmt.Sprintf("held by lost lane %s until its processes are known to be gone", l.ID())
@@ -147,17 +147,17 @@ func (r *Registry) heldElsewhere(n *node, uuid string) string {
 		return fmt.Sprintf("held by lane %s under the previous node ID %s", l.ID(), l.Node())
 	}
 	for _, o := range r.byGPU[uuid] {
-		if o != n && !o.gone && o.newer(n) {
+		if o != n && !o.removed && o.supersedes(n) {
 			return fmt.Sprintf("more recently reported by node %s", o.view.ID)
 		}
 	}
 	return ""
 }
 
-// newer reports whether n, rather than o, owns a GPU that both nodes list.
-func (n *node) newer(o *node) bool {
-	if n.view.Ready != o.view.Ready {
+// supersedes reports whether n, rather than other, owns a GPU that both nodes list.
+func (n *node) supersedes(other *node) bool {
+	if n.view.Ready != other.view.Ready {
 		return n.view.Ready
 	}
-	return n.changed > o.changed
+	return n.updateSeq > other.updateSeq
 }

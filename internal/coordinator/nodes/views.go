@@ -14,18 +14,18 @@ import (
 type View struct {
 	ID   string
 	Name string
-	// Class is its Nomad node class.
+	// Class is the Nomad node class.
 	Class string
-	// OtherJobs is true if it runs allocations other than lanes and system jobs without devices.
+	// OtherJobs is true if the node runs other allocations than lanes. System jobs without devices do not count.
 	OtherJobs bool
 	// Ready and Down are true if the node's status in Nomad is ready or down, respectively.
 	Ready, Down, Eligible, Draining bool
 	// Domains has one name for each topology level, widest first.
 	Domains []string
-	// Devices are the GPUs that Nomad can assign, by UUID. Their health lags the device plugin's by several seconds.
+	// Devices are the GPUs that Nomad can assign, keyed by UUID. Their health lags the device plugin's by several seconds.
 	Devices map[string]GPU
 	// Capacity is the node's resources for tasks, other than GPUs. Foreign is the part that other jobs hold. CoreMHz
-	// is the speed of one core. Each is 0 if unknown. HeldBy names the job that holds a GPU, by the GPU's UUID.
+	// is the speed of one core. Each is 0 if unknown. HeldBy maps a GPU's UUID to the other job that holds it.
 	Capacity, Foreign cluster.Room
 	CoreMHz           int
 	HeldBy            map[string]string
@@ -40,7 +40,8 @@ type GPU struct {
 	UUID  string
 	Index int
 	Model string
-	// Variant is the suffix of its model. It is set only in Nomad's view, in which plugins of all versions name the product.
+	// Variant is the suffix of the GPU's model, such as "-PCIe". It is set only in Nomad's view, because plugins of
+	// all releases report the product name to Nomad.
 	Variant      string
 	MemoryMiB    int
 	Island, NUMA int
@@ -48,7 +49,7 @@ type GPU struct {
 	Reason       string
 	// Failed means that work on the GPU cannot continue. An unhealthy GPU that has not failed only takes no new work.
 	Failed bool
-	// Unresponsive means that NVML times out for it. It may still compute.
+	// Unresponsive means that NVML calls for the GPU time out. The GPU may still compute.
 	Unresponsive bool
 	// ForeignUse describes processes that are not known to be Nomad's, or is empty. Unless
 	// ForeignUseCertain is true, they may belong to the lane that has the GPU.
@@ -65,8 +66,8 @@ type SpotNotice struct {
 // DiskPressure describes a nearly full file system of allocation directories. It is zero without pressure.
 type DiskPressure struct {
 	Problem string
-	// Lane is the offender or the largest user, and Use describes its disk usage. A Use without a Lane describes
-	// partial output.
+	// Lane is the lane that filled the disk, or else the one that uses the most space. Use describes its disk usage.
+	// If Lane is empty, Use describes the space that partial output takes.
 	Lane gang.LaneID
 	Use  string
 	// Offender is true if Lane exceeds its reservation, and has filled the disk.
@@ -88,7 +89,7 @@ type Driver struct {
 	LiveLanes []gang.LaneID
 	// Uploading is true while the host has files or logs left to upload.
 	Uploading bool
-	// UploadsFailing is true while it retries a failed upload.
+	// UploadsFailing is true while the host retries a failed upload.
 	UploadsFailing bool
 	Uploads        []PendingUpload
 	Exits          []RecordedExit
@@ -108,7 +109,7 @@ type Driver struct {
 	ClockAhead time.Duration
 }
 
-// PendingUpload is an attempt whose files are on a host, and not yet in the blob store.
+// PendingUpload describes files of an attempt that are on a host, and not yet in the blob store.
 type PendingUpload struct {
 	Gang    gang.ID
 	Attempt int

@@ -1,5 +1,6 @@
-// Package step lets the coordinator's components share one step of the leader's state machine: it holds the step's
-// time, and collects its writes and actions.
+// Package step lets the coordinator's components share one step of the leader's state machine. A step is the handling
+// of one input, and is unrelated to a runner's steps. A Step holds the current time, and collects the writes and
+// actions that the input causes.
 package step
 
 import (
@@ -41,10 +42,10 @@ func (s *Step) Run(now time.Time, work func()) msg.Effects {
 // Now returns the time of the current or latest step.
 func (s *Step) Now() time.Time { return s.now }
 
-// Deciding reports whether the warm-up after a failover is over, so that the engine has the queue.
+// Deciding reports whether a new leader has finished reconciling. From then on, the engine has the queue and makes decisions.
 func (s *Step) Deciding() bool { return s.deciding }
 
-// BeginDeciding ends the warm-up.
+// BeginDeciding records that the leader has finished reconciling.
 func (s *Step) BeginDeciding() { s.deciding = true }
 
 // Notify wakes the watchers of a gang.
@@ -76,7 +77,7 @@ func (s *Step) EffectCount() int { return len(s.out.Actions) + s.writes.Len() }
 // usualRecords is an upper bound on the records that most inputs and decisions modify.
 const usualRecords = 25
 
-// Reserve keeps the writes of the next input or decision in one transaction.
+// Reserve ensures that the writes of the next input or decision share one transaction.
 func (s *Step) Reserve() { s.ReserveRecords(usualRecords) }
 
 // ReserveRecords ensures that the given number of further records share one transaction, by calling Cut if the
@@ -91,7 +92,7 @@ func (s *Step) ReserveRecords(records int) {
 func (s *Step) Cut() {
 	records, batches := s.writes.TakeBatches()
 	for _, r := range records {
-		if g, is := r.(interface{ Watched() gang.ID }); is {
+		if g, ok := r.(interface{ Watched() gang.ID }); ok {
 			s.Notify(g.Watched())
 		}
 	}

@@ -68,6 +68,6 @@ func (t *Timers[K]) Take(now time.Time) []K {
 		t.Wake(first.key)
 	}
 	keys := SortedKeys(t.due)
-	t.due = make(map[K]bool) // a cleared map would stay as slow to iterate as at its largest
+	t.due = make(map[K]bool) // allocate a new map, because iterating over a cleared map stays as slow as at its largest size
 	return keys
 }

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	maxWhy   = 500  // bytes of a stored message
-	MaxCause = 2000 // bytes of an error that is shown but not stored
+	maxStoredMessage = 500  // limits a stored message, in bytes
+	MaxCause         = 2000 // limits an error that is shown but not stored, in bytes
 )
 
 // Clip truncates a message that is stored in a record. It drops the middle, because a chain of wrapped errors ends
 // with its cause.
-func Clip(s string) string { return Elide(s, maxWhy) }
+func Clip(s string) string { return Elide(s, maxStoredMessage) }
 
-// Elide keeps at most limit bytes from the two ends of s.
+// Elide shortens s to about limit bytes by replacing its middle with an ellipsis.
 func Elide(s string, limit int) string {
 	if len(s) <= limit+len("...") {
 		return s
@@ -26,6 +26,8 @@ func Elide(s string, limit int) string {
 	return strings.ToValidUTF8(s[:limit/2]+gang.ElisionMark(s)+s[len(s)-limit/2:], "")
 }
 
+// SortedKeys returns the sorted keys of a map. The state machine iterates over them, so that its effects do not
+// depend on map order.
 func SortedKeys[K ~string, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // Postpone moves a deadline to the given time, unless it is already later.
@@ -35,6 +37,7 @@ func Postpone(deadline *time.Time, to time.Time) {
 	}
 }
 
+// Latest returns the latest of one or more times.
 func Latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
 // Earliest returns the earliest of one or more times.
