@@ -26,7 +26,8 @@ import (
 
 const planInterval = 2 * time.Second
 
-// Autoscaler feeds the capacity planner and executes its plans.
+// Autoscaler feeds the capacity planner and executes its plans. It only decides how many nodes each pool should have.
+// The Nomad Autoscaler, a separate program, adds and removes the machines.
 type Autoscaler struct {
 	*pools.Manager
 	step          *step.Step
@@ -39,20 +40,22 @@ type Autoscaler struct {
 	templateNodes *nodesets.Constrained
 
 	profiles pools.Profiles
-	// ceiling models every pool at its maximum. It is built on first use, from rules.
-	ceiling *capacity.Ceiling
-	rules   scheduler.Config
-	// spot mirrors the nodes that onDemandSet excludes. It is nil until the set is first used.
-	spot map[string]bool
+	// ceiling models the cluster with every pool at its maximum size. It is built on first use, and rebuilt when the
+	// engine's configuration differs from ceilingRules.
+	ceiling      *capacity.Ceiling
+	ceilingRules scheduler.Config
+	// spotNodes holds the nodes that the engine's set onDemandSet excludes. It is nil until that set is first used.
+	spotNodes map[string]bool
 	// restricted holds the pending gangs that the engine confines to onDemandSet, because their deadlines are near.
 	restricted map[gang.ID]bool
 	// nodeSets returns the names of all node sets of a gang.
 	nodeSets func(*gangs.Gang) []string
-	// listed is when Nomad first sent its full state in this term. A follower's copy may be stale.
-	listed   time.Time
+	// listedAt is when Nomad first sent its full state in this term. Planning waits for that, because the state that
+	// this agent had as a follower may be stale.
+	listedAt time.Time
 	nextPlan time.Time
-	// holds records when HoldNode was last sent for each node, for holdRetry.
-	holds map[string]time.Time
+	// holdSentAt records when HoldNode was last sent for each node. An entry is dropped after holdRetry.
+	holdSentAt map[string]time.Time
 	// hasStrays reports whether a node runs lanes that have no record.
 	hasStrays func(node string) bool
 	// unchecked reports whether all GPUs of a node await their required check.
@@ -60,13 +63,13 @@ type Autoscaler struct {
 }
 
 // New returns an Autoscaler that has no pools until Restore.
-func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index, inUse *templates.Registry, registry *nodes.Registry,
+func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index, templateRegistry *templates.Registry, registry *nodes.Registry,
 	cached *caches.Caches, sets *nodesets.Constrained, nodeSets func(*gangs.Gang) []string, hasStrays func(node string) bool,
 	unchecked func(*cluster.Node) bool) *Autoscaler {
 	return &Autoscaler{
-		step: s, engine: engine, gangs: allGangs, lanes: allLanes, templates: inUse, nodes: registry, caches: cached, templateNodes: sets,
+		step: s, engine: engine, gangs: allGangs, lanes: allLanes, templates: templateRegistry, nodes: registry, caches: cached, templateNodes: sets,
 		nodeSets: nodeSets, hasStrays: hasStrays, unchecked: unchecked, Manager: pools.New(s.Writes()), profiles: make(pools.Profiles),
-		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time),
+		restricted: make(map[gang.ID]bool), holdSentAt: make(map[string]time.Time),
 	}
 }
 
@@ -98,8 +101,8 @@ func (a *Autoscaler) Reload(config capacity.Config) {
 
 // NomadListed records that Nomad has sent its full state, which planning requires.
 func (a *Autoscaler) NomadListed() {
-	if a.listed.IsZero() {
-		a.listed = a.step.Now()
+	if a.listedAt.IsZero() {
+		a.listedAt = a.step.Now()
 	}
 }
 
@@ -112,10 +115,10 @@ func (a *Autoscaler) NodeChanged(id string) {
 // Due reports whether to plan now. A new leader first waits for the nodes to reconnect:
 // otherwise it would order replacements for them.
 func (a *Autoscaler) Due() bool {
-	if !a.Enabled() || !a.step.Deciding() || a.listed.IsZero() || a.step.Now().Before(a.nextPlan) {
+	if !a.Enabled() || !a.step.Deciding() || a.listedAt.IsZero() || a.step.Now().Before(a.nextPlan) {
 		return false
 	}
-	return len(a.Current().Pools) > 0 || a.step.Now().Sub(a.listed) >= lanes.FailoverGrace ||
+	return len(a.Current().Pools) > 0 || a.step.Now().Sub(a.listedAt) >= lanes.FailoverGrace ||
 		len(a.nodes.IDs()) == 0 || a.nodes.Unreported() == ""
 }
 
@@ -124,13 +127,13 @@ func (a *Autoscaler) PlanRound() {
 	now := a.step.Now()
 	previous := a.Current()
 	a.nextPlan = now.Add(planInterval)
-	members := a.members()
-	a.holdNodes(members)
+	poolNodes := a.poolNodes()
+	a.holdNodes(poolNodes)
 	plan, amended := a.Plan(capacity.Input{
-		Now: now, Demand: a.engine.Demand(now), Nodes: members, Deadline: a.deadline,
+		Now: now, Demand: a.engine.Demand(now), Nodes: poolNodes, Deadline: a.deadline,
 		Allows: a.poolFilter(), AllowsNode: a.nodeFilter(),
 	})
-	a.nodes.RefreshNodes(amended) // idle lanes close once their node is unschedulable
+	a.nodes.RefreshNodes(amended) // this makes drained nodes unschedulable, which closes their idle lanes
 	a.restrict(plan.AvoidSpot)
 	for _, node := range plan.Joined {
 		a.prefetch(node, plan.Prefetch)
@@ -145,8 +148,8 @@ func (a *Autoscaler) deadline(id gang.ID) time.Time {
 	return time.Time{}
 }
 
-// members lists the live nodes of all pools, and updates the pools' profiles from them.
-func (a *Autoscaler) members() (out []capacity.Node) {
+// poolNodes lists the live nodes of all pools, and updates the pools' profiles from them.
+func (a *Autoscaler) poolNodes() (out []capacity.Node) {
 	hasLane := make(map[string]bool)
 	for _, l := range a.lanes.All() {
 		hasLane[l.Node()] = hasLane[l.Node()] || !l.Freed()
@@ -181,13 +184,13 @@ func (a *Autoscaler) phase(o nodes.Observed, pool *capacity.Pool) capacity.Phase
 	switch {
 	case o.Draining:
 		return capacity.Leaving
-	case o.Noticed, pool.Spot && o.State == client.NodeSilent: // Nomad takes minutes to notice
+	case o.Noticed, pool.Spot && o.State == client.NodeSilent: // a silent spot node is probably gone, and Nomad takes minutes to notice
 		return capacity.Reclaimed
-	case pool.Spot && o.Eligible && !o.Reported && a.InService(pool.Name, o.ID): // it vanished during a failover
+	case pool.Spot && o.Eligible && !o.Reported && a.InService(pool.Name, o.ID): // the node vanished during a failover
 		return capacity.Reclaimed
 	case n == nil || n.State == client.NodeMaintenance || o.Superseded:
 		return capacity.NotReady
-	case !a.InService(pool.Name, o.ID) && a.unchecked(n): // the check is part of its boot
+	case !a.InService(pool.Name, o.ID) && a.unchecked(n): // the required check counts as part of the node's boot
 		return capacity.NotReady
 	case o.State == client.NodeReady || o.State == client.NodeFull:
 		return capacity.Ready
@@ -205,13 +208,13 @@ func (a *Autoscaler) cachedBytes(node string) (total int64) {
 // prefetch fills up to half of a new node's cache with the models in demand.
 func (a *Autoscaler) prefetch(node string, models []capacity.Model) {
 	size, _ := a.caches.Tree().Capacity(node)
-	room := size / 2
+	freeBytes := size / 2
 	for _, m := range models {
 		pins := m.Pins.Public() // a tenant's image goes only to the nodes that run its gangs
-		if pins.Bytes() > room {
+		if pins.Bytes() > freeBytes {
 			continue
 		}
-		room -= pins.Bytes()
+		freeBytes -= pins.Bytes()
 		for _, pin := range pins {
 			a.caches.Want(a.step.Now(), node, pin)
 		}
@@ -229,7 +232,7 @@ func (a *Autoscaler) AllowedPools(r feasibility.Requirements) (out []*capacity.P
 	return out
 }
 
-// poolFilter returns a capacity.Input.Allows that evaluates equal requirements once.
+// poolFilter returns a function for capacity.Input.Allows. It caches its result for gangs with equal requirements.
 func (a *Autoscaler) poolFilter() func(*gang.Spec, string) bool {
 	allowed := make(map[[3]any][]*capacity.Pool)
 	return func(spec *gang.Spec, pool string) bool {
@@ -241,7 +244,7 @@ func (a *Autoscaler) poolFilter() func(*gang.Spec, string) bool {
 	}
 }
 
-// nodeFilter returns a capacity.Input.AllowsNode that looks up each gang's sets once.
+// nodeFilter returns a function for capacity.Input.AllowsNode. It caches each gang's node sets.
 func (a *Autoscaler) nodeFilter() func(*gang.Spec, *cluster.Node) bool {
 	sets := make(map[*gang.Spec]nodesets.Sets)
 	return func(spec *gang.Spec, n *cluster.Node) bool {

@@ -21,7 +21,7 @@ func (a *Autoscaler) Check(spec gang.Spec) (perNode int, err error) {
 	if refusal == nil {
 		return perNode, nil
 	}
-	// The current nodes may be larger or more numerous than configured.
+	// The gang may still fit the current nodes, which can be larger or more numerous than the pools' configuration says.
 	perNode, err = a.engine.Check(spec)
 	if err != nil {
 		return 0, refusal
@@ -30,11 +30,11 @@ func (a *Autoscaler) Check(spec gang.Spec) (perNode int, err error) {
 }
 
 func (a *Autoscaler) buildCeiling() (err error) {
-	if a.ceiling != nil && reflect.DeepEqual(a.rules, a.engine.Rules()) {
+	if a.ceiling != nil && reflect.DeepEqual(a.ceilingRules, a.engine.Rules()) {
 		return nil
 	}
-	a.rules = a.engine.Rules()
-	a.ceiling, err = capacity.NewCeiling(a.rules, a.Config().Pools)
+	a.ceilingRules = a.engine.Rules()
+	a.ceiling, err = capacity.NewCeiling(a.ceilingRules, a.Config().Pools)
 	for _, n := range a.engine.Cluster().Nodes() {
 		a.updateCeiling(n.ID)
 	}

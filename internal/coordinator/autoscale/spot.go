@@ -11,11 +11,11 @@ import (
 
 const (
 	onDemandSet = "on-demand"
-	restrictOp  = "restrict gangs to on-demand nodes" // names the operation in faults
+	restrictOp  = "restrict gangs to on-demand nodes" // names the operation in error messages
 )
 
-// Enqueued keeps a new gang with a near deadline off spot nodes until the next plan, so that it does not start on a
-// free one first.
+// Enqueued keeps a new gang with a near deadline off spot nodes until the next plan. Otherwise the gang could start
+// on a free spot node before the planner has seen it.
 func (a *Autoscaler) Enqueued(g scheduler.Gang) {
 	if at := g.Spec.DeadlineMillis; at > 0 && a.AvoidsSpot(a.step.Now(), time.UnixMilli(at), max(0, g.Spec.ExpectedRun()-g.Done)) {
 		a.restricted[g.ID] = true
@@ -27,31 +27,31 @@ func (a *Autoscaler) SpotSets(id gang.ID) []string {
 	if !a.restricted[id] {
 		return nil
 	}
-	if a.spot == nil {
+	if a.spotNodes == nil {
 		a.defineOnDemand()
 	}
 	return []string{onDemandSet}
 }
 
 func (a *Autoscaler) defineOnDemand() {
-	a.spot = make(map[string]bool)
+	a.spotNodes = make(map[string]bool)
 	for _, n := range a.engine.Cluster().Nodes() {
 		if n.Spot {
-			a.spot[n.ID] = true
+			a.spotNodes[n.ID] = true
 		}
 	}
-	a.engine.Report(scheduler.DefineSet{Name: onDemandSet, Nodes: step.SortedKeys(a.spot), Invert: true, Reason: "on-demand nodes, because its deadline is near"}, restrictOp)
+	a.engine.Report(scheduler.DefineSet{Name: onDemandSet, Nodes: step.SortedKeys(a.spotNodes), Invert: true, Reason: "on-demand nodes, because its deadline is near"}, restrictOp)
 }
 
 func (a *Autoscaler) updateSpot(id string) {
 	n := a.engine.Cluster().Node(id)
 	switch spot := n != nil && n.Spot; {
-	case a.spot == nil || a.spot[id] == spot:
+	case a.spotNodes == nil || a.spotNodes[id] == spot:
 	case spot:
-		a.spot[id] = true
+		a.spotNodes[id] = true
 		a.engine.Report(scheduler.UpdateSet{Name: onDemandSet, Add: []string{id}}, restrictOp)
 	default:
-		delete(a.spot, id)
+		delete(a.spotNodes, id)
 		a.engine.Report(scheduler.UpdateSet{Name: onDemandSet, Remove: []string{id}}, restrictOp)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// announce logs changed counts, and wakes the watchers of gangs whose wait has changed.
+// announce logs each pool whose wanted size has changed, and wakes the watchers of gangs whose wait has changed.
 func (a *Autoscaler) announce(previous, plan capacity.Plan) {
 	for i, p := range plan.Pools {
 		if i >= len(previous.Pools) || previous.Pools[i].Wanted != p.Wanted {
@@ -20,7 +20,7 @@ func (a *Autoscaler) announce(previous, plan capacity.Plan) {
 		}
 	}
 	for _, id := range step.SortedKeys(plan.Waits) {
-		if old, now := previous.Waits[id], plan.Waits[id]; old.Pool != now.Pool || old.Ready.IsZero() != now.Ready.IsZero() {
+		if old, current := previous.Waits[id], plan.Waits[id]; old.Pool != current.Pool || old.Ready.IsZero() != current.Ready.IsZero() {
 			a.step.Notify(id)
 		}
 	}
@@ -31,8 +31,8 @@ func nodesWouldHelp(code client.WaitCode) bool {
 	return code != client.WaitHeld && code != client.WaitQuota && code != client.WaitVictims && code != client.WaitUploading
 }
 
-// Provisions reports whether a pending gang is waiting for nodes that have been ordered, and that should arrive
-// before its reserved GPUs, if any, are free. code is the engine's wait code.
+// Provisions reports whether a pending gang is waiting for nodes that have been ordered. If the gang has a
+// reservation, those nodes must be expected before the reserved GPUs are free. code is the engine's wait code.
 func (a *Autoscaler) Provisions(g *gangs.Gang, code client.WaitCode) bool {
 	ready := a.Current().Waits[g.ID()].Ready
 	if ready.IsZero() || !nodesWouldHelp(code) {
@@ -53,12 +53,12 @@ func (a *Autoscaler) Explain(g *gangs.Gang, reason *ganginfo.WaitReason) {
 	switch {
 	case a.Provisions(g, reason.Code):
 		*reason = ganginfo.WaitReason{Code: client.WaitProvisioning, Detail: wait.Reason}
-		if left <= time.Second { // the planner always expects a late node within a second
+		if left <= time.Second { // once a node is late, the planner keeps expecting it within the next second
 			reason.Detail += ", but are taking longer than expected"
 		} else {
 			reason.StartsInMillis = left.Milliseconds()
 		}
-	case !reserved && reason.Code == client.WaitCapacity: // the engine would blame unavailable nodes
+	case !reserved && reason.Code == client.WaitCapacity: // replace the engine's text, which would blame unavailable nodes
 		reason.Detail = fmt.Sprintf("needs %d GPUs, but %s", g.SmallestSize(), wait.Reason)
 	default:
 		reason.Detail += "; " + wait.Reason
@@ -72,7 +72,7 @@ func (a *Autoscaler) Problems() []ganginfo.Condition {
 		if plan.Overdue == 0 && len(plan.Stuck) == 0 {
 			continue
 		}
-		if node := a.pausedBy(&a.Config().Pools[i]); node != "" {
+		if node := a.pausingNode(&a.Config().Pools[i]); node != "" {
 			out = append(out, ganginfo.Condition{
 				Where:   "pool " + plan.Name,
 				Problem: fmt.Sprintf("node %s is initializing or draining in Nomad, which by default pauses the Autoscaler for the whole pool", node),
@@ -86,7 +86,7 @@ func (a *Autoscaler) Problems() []ganginfo.Condition {
 // templateConditions reports the templates in use whose requirements no node and no pool meets.
 func (a *Autoscaler) templateConditions() (out []ganginfo.Condition) {
 	if !a.Enabled() || a.templateNodes.NodeCount() > 0 {
-		return nil // coordinator.View.Conditions covers clusters with nodes
+		return nil // coordinator.View.Conditions reports this for clusters that have nodes
 	}
 	for _, template := range a.templates.Names() {
 		if len(a.AllowedPools(a.templateNodes.Placement(template).Requirements)) == 0 {
@@ -100,7 +100,9 @@ func (a *Autoscaler) templateConditions() (out []ganginfo.Condition) {
 	return out
 }
 
-func (a *Autoscaler) pausedBy(pool *capacity.Pool) (node string) {
+// pausingNode returns the name of a node that is initializing or draining, or "". By default, such a node pauses the
+// Nomad Autoscaler for its whole pool.
+func (a *Autoscaler) pausingNode(pool *capacity.Pool) (node string) {
 	for _, id := range a.nodes.IDs() {
 		if o := a.nodes.Observe(id); o.Class == pool.NodeClass && !o.Removed && !o.Down && (o.Draining || !o.Ready) {
 			return a.nodes.Name(id)
@@ -138,7 +140,8 @@ func (a *Autoscaler) AllLeaving() bool {
 		}
 		n := a.engine.Cluster().Node(id)
 		empty := n == nil || n.Used() == 0
-		// The Autoscaler drains a node, which makes it ineligible, before it deletes it.
+		// An empty, ineligible node counts as leaving: the Nomad Autoscaler drains a node, which makes it ineligible,
+		// and then deletes it.
 		if leaving := o.Noticed || empty && (draining[id] || !o.Eligible); !leaving || a.PoolOf(id) == nil {
 			return false
 		}

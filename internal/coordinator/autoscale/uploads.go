@@ -14,8 +14,9 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// How long a driver plugin may take to report an upload: spooledWait after a keeper has spooled the output, and
-// interruptedWait after a lane was interrupted, because its processes must exit first.
+// These limit how long a driver plugin may take to report an upload. spooledWait applies after a keeper has spooled
+// the output. interruptedWait applies after a lane was interrupted, and is longer because the lane's processes must
+// exit first.
 const spooledWait, interruptedWait = 3 * time.Second, gang.MaxKillTimeout + 10*time.Second
 
 // OutputSpooled suspends the scale-in of a lane's node, because the keeper has spooled files there.
@@ -40,16 +41,17 @@ func (a *Autoscaler) expectUpload(node string, within time.Duration) {
 // holdRetry is how long to wait before HoldNode is repeated. It is longer than a new allocation takes to appear in OtherJobs.
 const holdRetry = 5 * time.Minute
 
-// needsHold reports whether the Nomad Autoscaler could select a node whose uploads have failed. Its pool must then keep its size.
+// needsHold reports whether the Nomad Autoscaler could remove a node whose uploads have failed, because the node
+// looks empty. Until the node has a hold job, its pool must keep its size.
 func needsHold(o nodes.Observed) bool { return o.UploadsFailing && !o.OtherJobs }
 
 // holdNodes starts a hold job on each node for which needsHold is true, so that the rest of its pool can shrink
 // during days of upload retries.
-func (a *Autoscaler) holdNodes(members []capacity.Node) {
-	maps.DeleteFunc(a.holds, func(_ string, at time.Time) bool { return a.step.Now().Sub(at) > holdRetry })
-	for _, n := range members {
-		if n.Uploading && !n.Ineligible && a.holds[n.ID].IsZero() && needsHold(a.nodes.Observe(n.ID)) {
-			a.holds[n.ID] = a.step.Now()
+func (a *Autoscaler) holdNodes(poolNodes []capacity.Node) {
+	maps.DeleteFunc(a.holdSentAt, func(_ string, at time.Time) bool { return a.step.Now().Sub(at) > holdRetry })
+	for _, n := range poolNodes {
+		if n.Uploading && !n.Ineligible && a.holdSentAt[n.ID].IsZero() && needsHold(a.nodes.Observe(n.ID)) {
+			a.holdSentAt[n.ID] = a.step.Now()
 			a.step.Log("keeping a node until its failed uploads end", "node", a.nodes.Name(n.ID), "pool", n.Pool)
 			a.step.Act(msg.HoldNode{Node: n.ID})
 		}

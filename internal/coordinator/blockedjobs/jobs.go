@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// yieldInterval is how often idle lanes are checked for blocking a job.
-	yieldInterval = 10 * time.Second
+	// checkInterval is how often the tracker checks whether idle lanes block a job.
+	checkInterval = 10 * time.Second
 	// blockedJobsTTL is how long a list of blocked jobs stays valid. It is longer than the interval at which the
 	// Nomad adapter repeats the list.
 	blockedJobsTTL = 90 * time.Second
@@ -39,9 +39,10 @@ type Tracker struct {
 
 	groups  []msg.BlockedGroup
 	expires time.Time
-	// next is the index of the next group to examine. Only one is examined per tick, because that visits every node.
-	next   int
-	nextAt time.Time
+	// nextGroup is the index of the next group to examine. Only one is examined per tick, because examining a group
+	// visits every node.
+	nextGroup int
+	nextAt    time.Time
 }
 
 // New returns a Tracker without blocked jobs.
@@ -52,14 +53,14 @@ func New(s *step.Step, engine *feed.Engine, allLanes *lanes.Index, sets *nodeset
 // Set replaces the blocked task groups. They expire unless the list is repeated.
 func (b *Tracker) Set(groups []msg.BlockedGroup) {
 	if len(b.groups) == 0 {
-		b.next = 0
+		b.nextGroup = 0
 		b.nextAt = b.step.Now()
 	}
 	b.groups = groups
 	b.expires = b.step.Now().Add(blockedJobsTTL)
 }
 
-// Yield closes idle lanes if that lets Nomad place a blocked group.
+// Yield closes idle lanes if that lets Nomad place a blocked group. Each call examines at most one group.
 func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
 	if b.step.Now().After(b.expires) {
 		b.groups = nil
@@ -67,21 +68,21 @@ func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
 	if len(b.groups) == 0 || !b.step.Deciding() || b.step.Now().Before(b.nextAt) {
 		return
 	}
-	if b.next >= len(b.groups) {
-		b.next = 0
-		b.nextAt = b.step.Now().Add(yieldInterval)
+	if b.nextGroup >= len(b.groups) {
+		b.nextGroup = 0
+		b.nextAt = b.step.Now().Add(checkInterval)
 		return
 	}
-	group := &b.groups[b.next]
-	b.next++
+	group := &b.groups[b.nextGroup]
+	b.nextGroup++
 	for _, l := range b.victims(group) {
 		closeIdle(l, fmt.Sprintf("yielded to blocked Nomad job %s", group.Job))
 	}
 }
 
 // victims returns the lanes to close so that the group's allocations fit, one allocation per node. It picks the nodes
-// on which the fewest lanes must close. Nodes that already have capacity count first, so a job that is blocked for
-// another reason cannot empty one node after another.
+// on which the fewest lanes must close. Nodes that already have capacity therefore come first. That keeps a job that
+// is blocked for another reason from emptying one node after another.
 func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 	idle := make(map[string][]*lanes.Lane)
 	for _, l := range b.lanes.All() {
@@ -95,8 +96,8 @@ func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 	var options [][]*lanes.Lane
 	checker := group.Requirements.Compile()
 	for _, n := range b.engine.Cluster().Nodes() {
-		p := b.templateNodes.Node(n.ID)
-		if p == nil || !n.Schedulable || checker.Unmet(p) != "" || group.MissingDevice(p) != nil {
+		properties := b.templateNodes.Node(n.ID)
+		if properties == nil || !n.Schedulable || checker.Unmet(properties) != "" || group.MissingDevice(properties) != nil {
 			continue
 		}
 		if lanes, fits := b.victimsOn(n, group, idle[n.ID]); fits {
@@ -117,11 +118,11 @@ func (b *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*la
 	}
 	slices.SortStableFunc(idle, func(x, y *lanes.Lane) int { return y.IdleUntil().Compare(x.IdleUntil()) })
 	for _, l := range idle {
-		t := b.templateNodes.Placement(l.Template())
-		after := left.Minus(n.Cost(cmp.Or(l.Need(), new(gang.Overrides).ScaleNeed(t.Need, t.NeedPerGPU, len(l.GPUs())))))
+		placement := b.templateNodes.Placement(l.Template())
+		after := left.Minus(n.Cost(cmp.Or(l.Need(), new(gang.Overrides).ScaleNeed(placement.Need, placement.NeedPerGPU, len(l.GPUs())))))
 		if len(l.GPUs()) <= gpus && n.Accommodates(after, group.Need) {
 			left = after
-			gpus = gpus - len(l.GPUs())
+			gpus -= len(l.GPUs())
 		} else {
 			victims = append(victims, l)
 		}
@@ -142,7 +143,7 @@ func (b *Tracker) blockedByIdleLanes() (out []ganginfo.Condition) {
 				Where: "nomad",
 				Problem: fmt.Sprintf("job %s in namespace %s is blocked by idle lanes on nodes such as %s",
 					group.Job, group.Namespace, b.engine.Cluster().Node(lanes[0].Node()).Name),
-				Remedy: fmt.Sprintf("wait: gangd closes such lanes every %s", yieldInterval),
+				Remedy: fmt.Sprintf("wait: gangd closes such lanes every %s", checkInterval),
 			})
 		}
 	}
@@ -157,11 +158,11 @@ func (b *Tracker) blockedByGrouping() (out []ganginfo.Condition) {
 		}
 		checker := group.Requirements.Compile()
 		for _, n := range b.engine.Cluster().Nodes() {
-			p := b.templateNodes.Node(n.ID)
-			if p == nil || checker.Unmet(p) != "" {
+			properties := b.templateNodes.Node(n.ID)
+			if properties == nil || checker.Unmet(properties) != "" {
 				continue
 			}
-			d := group.MissingDevice(p)
+			d := group.MissingDevice(properties)
 			shared := feasibility.Device{Name: "nvidia/gpu/" + gpumodel.Base(n.Model), Count: len(n.GPUs)}
 			if d == nil || !shared.Satisfies(*d) && d.Name != "gangd/gpu" {
 				continue

@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Caches connects the Stager, which identifies nodes by ID, to hosts, which are identified by their GPUs and may
-// report before Nomad lists them.
+// Caches passes the hosts' cache reports to the Stager. The Stager identifies nodes by their Nomad ID. A host is
+// identified by its GPUs, and may report before Nomad lists it.
 type Caches struct {
 	*staging.Stager
 	step   *step.Step
@@ -72,7 +72,7 @@ func (n *Caches) store(in msg.CacheReported) (h *hostCache, previous weights.Rep
 	return h, previous
 }
 
-// bind passes a host's report to the Stager under a node ID, or withdraws it if that is empty.
+// bind passes a host's report to the Stager under a node ID. If node is empty, it withdraws the report instead.
 func (n *Caches) bind(h *hostCache, node string) {
 	if h.node != node && n.byNode[h.node] == h {
 		n.Tree().Remove(h.node)
@@ -135,10 +135,10 @@ func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 	}
 	n.bind(h, n.nodeOfCache(h))
 	for _, cached := range in.Report.Copies {
-		known := func(p weights.Copy) bool {
+		sameFault := func(p weights.Copy) bool {
 			return p.Assignment == cached.Assignment && p.Fault.Code == cached.Fault.Code
 		}
-		if cached.Fault.Code == "" || slices.ContainsFunc(previous.Copies, known) {
+		if cached.Fault.Code == "" || slices.ContainsFunc(previous.Copies, sameFault) {
 			continue
 		}
 		n.step.Log("download failed", "node", n.nodes.Name(h.node), "digest", cached.Digest, "source", n.nodes.Name(cached.Source), "error", cached.Fault.Message)
@@ -147,8 +147,8 @@ func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 	return full
 }
 
-// Stage orders downloads, and calls fail for gangs that cannot get their weights. It does nothing until the warm-up
-// is over, so that a new leader knows the transfers in progress.
+// Stage orders downloads, and calls fail for gangs that cannot get their weights. It does nothing while a new leader
+// is reconciling, because the transfers in progress are not known yet.
 func (n *Caches) Stage(fail func(id gang.ID, why string)) {
 	if !n.step.Deciding() {
 		return

@@ -23,7 +23,7 @@ const (
 	// diskEvidenceTTL is how long a report of disk pressure explains failures. Nodes repeat the report every 20 s.
 	diskEvidenceTTL = time.Minute
 	// maxDiskFull is how many consecutive attempts may fail on a full disk without spending a retry. The next one
-	// spends a retry, because a program can fill a disk undetected.
+	// spends a retry, because the program may be filling the disk in a way that gangd does not detect.
 	maxDiskFull = 3
 )
 
@@ -33,7 +33,7 @@ type Disks struct {
 	nodes *nodes.Registry
 
 	runs map[msg.Run]diskEvidence
-	// hosts holds the largest disk user of each host under pressure, by the UUID of the host's first GPU.
+	// hosts holds the largest disk user of each host under pressure. It is keyed by the UUID of the host's first GPU.
 	hosts map[string]diskUser
 }
 
@@ -54,7 +54,7 @@ func NewDisks(s *step.Step, registry *nodes.Registry) *Disks {
 	return &Disks{step: s, nodes: registry, runs: make(map[msg.Run]diskEvidence), hosts: make(map[string]diskUser)}
 }
 
-// Observe records pressure on the node of a lane. It reports whether that lane is the offender.
+// Observe records disk pressure on the node of a lane. It reports whether that lane has filled the disk.
 func (d *Disks) Observe(l *lanes.Lane, p nodes.DiskPressure) bool {
 	e := d.runs[l.Run()]
 	offender := p.Offender && p.Lane == l.ID()
@@ -105,7 +105,7 @@ func (d *Disks) SetHost(uuids []string, p nodes.DiskPressure, l *lanes.Lane) {
 		u.name = "partial output that waits for its upload"
 	case l != nil && l.Gang() != "":
 		u.name = fmt.Sprintf("gang %s in %s", l.Gang(), u.name)
-	case last.lane == p.Lane: // its gang has left
+	case last.lane == p.Lane: // the lane's gang has left, so keep the name that includes the gang
 		u.name = last.name
 	}
 	d.hosts[uuids[0]] = u
@@ -123,7 +123,7 @@ func (d *Disks) Expire() {
 func (d *Disks) ExplainWait(wait *ganginfo.WaitReason) {
 	lacksNodes := []client.WaitCode{client.WaitCapacity, client.WaitConstraint, client.WaitFragmented, client.WaitTopology, client.WaitGPUModel}
 	if len(d.hosts) > 0 && slices.Contains(lacksNodes, wait.Code) {
-		shortage := strings.TrimSuffix(wait.Detail, scheduler.AwaitsRecovery) // this suffix must stay last
+		shortage := strings.TrimSuffix(wait.Detail, scheduler.AwaitsRecovery) // insert before this suffix, which must stay last
 		wait.Detail = fmt.Sprintf("%s; disk pressure excludes %d of the cluster's nodes%s", shortage, len(d.hosts), wait.Detail[len(shortage):])
 	}
 }

@@ -12,31 +12,31 @@ import (
 )
 
 const (
-	// probePeers is the number of peers in a probe. It leaves two healthy peers even if two others are broken as well.
+	// probePeers is the number of peers in a probe. With four, two healthy peers remain even if two of them are broken as well.
 	probePeers = 4
 	// ProbeTimeout limits the duration of a probe. Nodes give up on a connection after 2 s.
 	ProbeTimeout = 4 * time.Second
 	// ReprobeEvery is the interval between the probes of an isolated node.
 	ReprobeEvery = 10 * time.Second
-	// maxInconclusive is how many consecutive inconclusive probes end a node's isolation, which can then no longer be
-	// confirmed.
+	// maxInconclusive is how many consecutive inconclusive probes end a node's isolation, because the isolation can
+	// no longer be confirmed.
 	maxInconclusive = 3
 )
 
 // Peer is a node whose driver plugin can take part in a probe.
 type Peer struct {
 	ID, Name string
-	// UUID is the UUID of any of its GPUs.
+	// UUID is the UUID of any of the node's GPUs. It identifies the host.
 	UUID    string
 	Address string
-	// Domains is its place in the topology, widest first.
+	// Domains is the node's place in the topology, widest level first.
 	Domains []string
 }
 
 // Network probes whether nodes can connect to each other. The zero value is ready to use.
 type Network struct {
-	probes   map[string]*probe // running, by suspect
-	awaited  map[uint64]*probe // by the ID of each unanswered check
+	probes   map[string]*probe // the running probes, keyed by the suspect's node ID
+	awaited  map[uint64]*probe // the same probes, keyed by the ID of each unanswered check
 	isolated map[string]*isolation
 	lastID   uint64
 }
@@ -51,9 +51,10 @@ type probe struct {
 	deadline time.Time
 }
 
+// isolation records that a probe found a node cut off from its peers.
 type isolation struct {
 	why          string
-	next         time.Time
+	nextProbe    time.Time
 	inconclusive int
 }
 
@@ -72,7 +73,7 @@ func (n *Network) Probe(now time.Time, suspects []string, nodes []Peer) (checks 
 		}
 		var group []Peer
 		if at >= 0 {
-			group = append([]Peer{nodes[at]}, n.nearest(nodes, at)...)
+			group = append([]Peer{nodes[at]}, n.nearestPeers(nodes, at)...)
 		}
 		if len(group) < 3 {
 			n.conclude(now, id, inconclusive, "")
@@ -100,13 +101,14 @@ func (n *Network) start(now time.Time, group []Peer) (checks []msg.CheckNode) {
 	return checks
 }
 
-// nearest picks peers that are close in the topology, because distant ones may be on a separate
-// network by design. Ties go to the nodes that follow the suspect, which spreads the load.
-func (n *Network) nearest(nodes []Peer, at int) (peers []Peer) {
-	own := nodes[at].Domains
-	for shared := len(own); shared >= 0; shared-- {
+// nearestPeers picks peers that are close to the suspect in the topology, because distant nodes may be on a separate
+// network by design. Among equally close nodes, it picks the ones that follow the suspect in the list, which spreads
+// the load.
+func (n *Network) nearestPeers(nodes []Peer, suspect int) (peers []Peer) {
+	suspectDomains := nodes[suspect].Domains
+	for shared := len(suspectDomains); shared >= 0; shared-- {
 		for i := 1; i < len(nodes) && len(peers) < probePeers; i++ {
-			if o := nodes[(at+i)%len(nodes)]; commonPrefix(own, o.Domains) == shared && n.isolated[o.ID] == nil {
+			if o := nodes[(suspect+i)%len(nodes)]; commonPrefix(suspectDomains, o.Domains) == shared && n.isolated[o.ID] == nil {
 				peers = append(peers, o)
 			}
 		}
@@ -142,8 +144,8 @@ const (
 	inconclusive
 )
 
-// linked reports whether nodes i and j reached each other in both directions, as ranks must.
-func (p *probe) linked(i, j int) bool {
+// mutuallyReachable reports whether nodes i and j reached each other in both directions, as ranks must.
+func (p *probe) mutuallyReachable(i, j int) bool {
 	return p.reached[i] != nil && p.reached[j] != nil && p.reached[i][j] && p.reached[j][i]
 }
 
@@ -151,11 +153,11 @@ func (p *probe) verdict(now time.Time) (v verdict, why string) {
 	var witnesses []string
 	outbound := false
 	for i := 1; i < len(p.nodes); i++ {
-		if p.linked(0, i) {
+		if p.mutuallyReachable(0, i) {
 			return connected, ""
 		}
 		for j := 1; j < len(p.nodes); j++ {
-			if j != i && p.linked(i, j) {
+			if j != i && p.mutuallyReachable(i, j) {
 				witnesses = append(witnesses, cmp.Or(p.nodes[i].Name, p.nodes[i].ID))
 				outbound = outbound || p.reached[0] != nil && p.reached[0][i]
 				break
@@ -192,12 +194,12 @@ func (n *Network) Conclude(now time.Time) (suspects []string) {
 }
 
 func (n *Network) conclude(now time.Time, id string, v verdict, why string) {
-	switch was := n.isolated[id]; {
+	switch previous := n.isolated[id]; {
 	case v == isolated:
-		n.isolated[id] = &isolation{why: why, next: now.Add(ReprobeEvery)}
-	case v == inconclusive && was != nil && was.inconclusive+1 < maxInconclusive:
-		was.inconclusive++
-		was.next = now.Add(ReprobeEvery)
+		n.isolated[id] = &isolation{why: why, nextProbe: now.Add(ReprobeEvery)}
+	case v == inconclusive && previous != nil && previous.inconclusive+1 < maxInconclusive:
+		previous.inconclusive++
+		previous.nextProbe = now.Add(ReprobeEvery)
 	default:
 		delete(n.isolated, id)
 	}
@@ -206,7 +208,7 @@ func (n *Network) conclude(now time.Time, id string, v verdict, why string) {
 // Due lists the isolated nodes that are due for another probe.
 func (n *Network) Due(now time.Time) (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(n.isolated)) {
-		if n.probes[id] == nil && !now.Before(n.isolated[id].next) {
+		if n.probes[id] == nil && !now.Before(n.isolated[id].nextProbe) {
 			ids = append(ids, id)
 		}
 	}

@@ -1,9 +1,10 @@
 // Package checks gathers the evidence about nodes and GPUs on which package health bases its decisions.
 //
-// Probes finds nodes that send heartbeats but cannot run gangs: they cannot reach other nodes or the blob store, or
-// unrelated gangs keep failing on them. Each finding compares a node with others, so that no node is blamed for a
-// fault of the whole cluster, or of one job. Required runs the required checks of GPUs, and Disks attributes failures
-// to disk pressure.
+// Probes finds nodes that send heartbeats but cannot run gangs. Such a node cannot reach other nodes or the blob
+// store, or unrelated gangs keep failing on it. Each finding compares a node with other nodes, so that no node is
+// blamed for a fault of the whole cluster, or of one job.
+//
+// Required runs the required checks of GPUs, and Disks attributes failures to disk pressure.
 package checks
 
 import (
@@ -39,10 +40,10 @@ type Probes struct {
 	nodes  *nodes.Registry
 	judge  *health.Judge
 
-	network  Network
-	store    Store
-	strikes  Strikes
-	reviewed time.Time
+	network           Network
+	store             Store
+	strikes           Strikes
+	strikesReviewedAt time.Time
 	// waiting holds the failed attempts whose nodes are being probed.
 	waiting map[gang.ID]*gangs.Gang
 }
@@ -154,7 +155,7 @@ func (p *Probes) AttemptOver(g *gangs.Gang) {
 	case g.State() == gang.Finishing:
 		p.strikes.Succeeded(p.step.Now(), g.ID(), workload, nodesOf(g.Members()))
 	case g.Failure().MayBeNetwork():
-		// All members count: the first to report an error is often a victim.
+		// The failure counts against all members, because the first to report an error is often only a victim.
 		p.strikes.Failed(p.step.Now(), g.ID(), workload, nodesOf(g.Members()))
 	}
 }
@@ -167,8 +168,8 @@ func nodesOf(p gang.Placement) []string {
 	return slices.Compact(ids) // members that share a node are adjacent
 }
 
-// gpuNodes counts the nodes that have GPUs and are not down.
-func (p *Probes) gpuNodes() int {
+// gpuNodeCount counts the nodes that have GPUs and are not down.
+func (p *Probes) gpuNodeCount() int {
 	count := 0
 	for _, n := range p.engine.Cluster().Nodes() {
 		if len(n.GPUs) > 0 && n.State != client.NodeDown {
@@ -179,12 +180,12 @@ func (p *Probes) gpuNodes() int {
 }
 
 func (p *Probes) reviewStrikes() {
-	if p.step.Now().Sub(p.reviewed).Abs() < strikeReviewEvery {
+	if p.step.Now().Sub(p.strikesReviewedAt).Abs() < strikeReviewEvery {
 		return
 	}
-	p.reviewed = p.step.Now()
+	p.strikesReviewedAt = p.step.Now()
 	before := p.strikes.Suspects()
-	suspects := p.strikes.Review(p.step.Now(), p.gpuNodes())
+	suspects := p.strikes.Review(p.step.Now(), p.gpuNodeCount())
 	var changed []string
 	for _, s := range suspects {
 		if !s.SetAside {
@@ -203,8 +204,8 @@ func (p *Probes) reviewStrikes() {
 	}
 }
 
-// CheckNodes sends the checks that are due. It calls release for each gang whose probes have finished, with the
-// reason if an isolated node caused the gang's failure.
+// CheckNodes sends the checks that are due. It calls release for each gang whose probes have finished. The argument
+// isolated is the reason if an isolated node caused the gang's failure, and otherwise empty.
 func (p *Probes) CheckNodes(release func(g *gangs.Gang, isolated string)) {
 	p.send(p.store.Due(p.step.Now()))
 	p.reviewStrikes()
@@ -220,7 +221,7 @@ func (p *Probes) CheckNodes(release func(g *gangs.Gang, isolated string)) {
 			continue
 		}
 		p.step.Reserve()
-		at := slices.IndexFunc(g.Members(), p.isolated)
+		at := slices.IndexFunc(g.Members(), p.isIsolated)
 		why := ""
 		if at >= 0 && g.Failure().MayBeNetwork() && g.Failures() > 0 {
 			node := g.Members()[at].Node
@@ -230,9 +231,10 @@ func (p *Probes) CheckNodes(release func(g *gangs.Gang, isolated string)) {
 	}
 }
 
-// isolated reports whether a member's node is out of service, and cut off from its peers. If the breaker
-// keeps it in service, the gang must spend a retry and avoid it, or it could fail there forever.
-func (p *Probes) isolated(m gang.Member) bool {
+// isIsolated reports whether a member's node is cut off from its peers, and is out of service. A node that the
+// circuit breaker keeps in service does not count. The gang must then spend a retry and avoid the node, or it could
+// fail there forever.
+func (p *Probes) isIsolated(m gang.Member) bool {
 	excluded, _ := p.judge.Excluded(m.Node)
 	return excluded != "" && p.network.Problem(m.Node) != ""
 }
@@ -241,7 +243,7 @@ func (p *Probes) isolated(m gang.Member) bool {
 func (p *Probes) NodeChecked(in msg.NodeChecked) {
 	switch {
 	case len(in.Reached) > 0:
-		p.network.Answer(in.ID, in.UUIDs, in.Reached) // evaluated on the next tick, because a wide gang causes thousands of responses
+		p.network.Answer(in.ID, in.UUIDs, in.Reached) // the probe is evaluated on the next tick, because a large gang causes thousands of responses
 	case len(in.UUIDs) > 0:
 		problem := p.store.Answer(p.step.Now(), in.UUIDs[0], in.ID, in.BlobError)
 		if problem != "" {

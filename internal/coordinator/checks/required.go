@@ -26,12 +26,14 @@ import (
 const (
 	checkSweepEvery = time.Minute
 	firstCheckRetry = 15 * time.Second
-	// replacedAfter is how long a GPU that no node lists keeps awaiting its check.
+	// replacedAfter is how long a GPU that no node lists keeps awaiting its check. After that, the GPU is assumed to
+	// have been replaced.
 	replacedAfter = 7 * 24 * time.Hour
 )
 
 // Required withholds GPUs from the engine until a check gang has succeeded on them. The engine considers those GPUs
-// unhealthy, so check gangs are held in the engine, and Required places them itself.
+// unhealthy, and would never place a gang on them. Check gangs are therefore held in the engine's queue, and Required
+// places them itself.
 type Required struct {
 	step          *step.Step
 	engine        *feed.Engine
@@ -45,8 +47,8 @@ type Required struct {
 	judge    *health.Judge
 
 	changed map[string]bool         // IDs of the nodes that have changed in this step
-	pending map[gang.ID]*gangs.Gang // the checks whose outcome has not been applied
-	swept   time.Time
+	pending map[gang.ID]*gangs.Gang // the check gangs whose outcome has not been applied
+	sweptAt time.Time
 }
 
 // NewRequired returns a Required that repeats a failed check at least once per interval.
@@ -133,7 +135,7 @@ func (r *Required) tryStart(g *gangs.Gang, start func(*gangs.Gang, gang.Placemen
 		return
 	}
 	if !g.InEngine() || g.Held() || r.obstacle(g, n, indexes) != "" {
-		for _, pin := range g.Spec().Pins { // no download is planned for a held gang
+		for _, pin := range g.Spec().Pins { // order the downloads here, because none is planned for a held gang
 			r.caches.Want(r.step.Now(), n.ID, pin)
 		}
 		return
@@ -198,7 +200,7 @@ func (r *Required) conclude(g *gangs.Gang) {
 }
 
 // retryDelay returns the delay before a failed check is repeated. It equals the time that the GPUs have waited so
-// far, so it doubles with each failure, up to the interval.
+// far, so it doubles with each failure, up to the configured interval.
 func (r *Required) retryDelay(g *gangs.Gang) time.Duration {
 	rec, _ := r.gate.Awaits(g.Spec().Checks[0])
 	return min(max(r.step.Now().Sub(time.UnixMilli(rec.Since)), firstCheckRetry), r.interval)
@@ -212,10 +214,10 @@ func (r *Required) Refused(in msg.CheckRefused) {
 
 // sweep deletes the records of removed nodes and replaced GPUs.
 func (r *Required) sweep() {
-	if r.step.Now().Sub(r.swept).Abs() < checkSweepEvery {
+	if r.step.Now().Sub(r.sweptAt).Abs() < checkSweepEvery {
 		return
 	}
-	r.swept = r.step.Now()
+	r.sweptAt = r.step.Now()
 	r.gate.DeleteFunc(func(rec check.Record) bool {
 		if rec.Node != "" {
 			return r.engine.Cluster().Node(rec.Node) == nil
@@ -229,7 +231,7 @@ func (r *Required) DueChecks() (due []msg.DueCheck) {
 	if r.gate.Empty() || !r.step.Deciding() {
 		return nil
 	}
-	checking := r.byNode()
+	checking := r.pendingByNode()
 	for _, n := range r.engine.Cluster().Nodes() {
 		check := msg.DueCheck{Node: n.Name}
 		for _, gpu := range n.GPUs {
@@ -244,8 +246,8 @@ func (r *Required) DueChecks() (due []msg.DueCheck) {
 	return due
 }
 
-// byNode returns the unfinished checks by node ID.
-func (r *Required) byNode() map[string]*gangs.Gang {
+// pendingByNode returns the unfinished checks, keyed by node ID.
+func (r *Required) pendingByNode() map[string]*gangs.Gang {
 	out := make(map[string]*gangs.Gang, len(r.pending))
 	for _, id := range step.SortedKeys(r.pending) {
 		out[r.nodes.Current(r.pending[id].Spec().Checks)] = r.pending[id]
@@ -268,7 +270,7 @@ func (r *Required) Conditions() (out []ganginfo.Condition) {
 		return nil
 	}
 	interval := r.interval
-	checking := r.byNode()
+	checking := r.pendingByNode()
 	for _, n := range r.engine.Cluster().Nodes() {
 		var indexes []int
 		var problems []string

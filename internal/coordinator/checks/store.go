@@ -24,8 +24,8 @@ const (
 // Store checks that hosts can write to the blob store. Hosts are identified by the UUID of their first GPU. The zero
 // value is ready to use.
 //
-// A host is excluded only if another host wrote successfully between two of its failures. When the store is down for
-// all hosts, none is excluded, and gangs start and wait for the store as usual.
+// A host is excluded only if it failed twice, and another host wrote successfully in between. When the store is down
+// for all hosts, none is excluded, and gangs start and wait for the store as usual.
 type Store struct {
 	hosts  []*storeHost // sorted by UUID
 	lastID uint64
@@ -40,9 +40,9 @@ type storeHost struct {
 	// check was sent.
 	pendingID, passedBefore uint64
 	err                     string
-	// failedAt is the value of lastID at the first of the host's consecutive failures.
-	failedAt uint64
-	excluded bool
+	// firstFailureID is the value of lastID at the first of the host's consecutive failures.
+	firstFailureID uint64
+	excluded       bool
 }
 
 // StoreFailure is a host whose last check failed.
@@ -76,6 +76,8 @@ func (s *Store) Suspect(uuid string) {
 	}
 }
 
+// expedite makes the host's next check due immediately, and reports whether it did. It skips a host that is failing
+// or has a check in flight.
 func (h *storeHost) expedite() bool {
 	idle := h.err == "" && h.pendingID == 0
 	if idle {
@@ -117,12 +119,12 @@ func (s *Store) Answer(now time.Time, uuid string, id uint64, err string) (probl
 		s.passed(id)
 	default:
 		if h.err == "" {
-			h.failedAt = s.lastID
+			h.firstFailureID = s.lastID
 		}
 		h.pendingID = 0
 		h.err = err
 		h.due = now.Add(StoreRecheckEvery)
-		h.excluded = h.excluded || h.passedBefore > h.failedAt
+		h.excluded = h.excluded || h.passedBefore > h.firstFailureID
 		if !h.excluded {
 			s.checkOtherHosts(at)
 		}
@@ -137,16 +139,16 @@ func (s *Store) Answer(now time.Time, uuid string, id uint64, err string) (probl
 func (s *Store) passed(id uint64) {
 	s.lastPassed = max(s.lastPassed, id)
 	for _, h := range s.hosts {
-		if h.err != "" && !h.excluded && h.pendingID == 0 && id > h.failedAt {
+		if h.err != "" && !h.excluded && h.pendingID == 0 && id > h.firstFailureID {
 			h.due = time.Time{}
 		}
 	}
 }
 
 func (s *Store) checkOtherHosts(at int) {
-	for i, called := 1, 0; i < len(s.hosts) && called < storeWitnesses; i++ {
+	for i, expedited := 1, 0; i < len(s.hosts) && expedited < storeWitnesses; i++ {
 		if s.hosts[(at+i)%len(s.hosts)].expedite() {
-			called++
+			expedited++
 		}
 	}
 }

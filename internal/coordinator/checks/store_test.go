@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// settle completes checks until none is due, and returns the excluded hosts.
-func (s *Store) settle(t *testing.T, now time.Time, failing ...string) (excluded []string) {
+// runDueChecks completes checks until none is due, and returns the excluded hosts.
+func (s *Store) runDueChecks(t *testing.T, now time.Time, failing ...string) (excluded []string) {
 	t.Helper()
 	for range 100 {
 		checks := s.Due(now)
@@ -29,7 +29,7 @@ func (s *Store) settle(t *testing.T, now time.Time, failing ...string) (excluded
 		}
 		return excluded
 	}
-	t.Fatal("the checks never pause")
+	t.Fatal("checks are still due after 100 rounds")
 	return nil
 }
 
@@ -43,26 +43,26 @@ func threeHosts() *Store {
 
 func TestStore_ExcludesOneHostUntilItPasses(t *testing.T) {
 	s := threeHosts()
-	if got := s.settle(t, start, "b"); !slices.Equal(got, []string{"b"}) {
-		t.Errorf("excluded %v", got)
+	if got := s.runDueChecks(t, start, "b"); !slices.Equal(got, []string{"b"}) {
+		t.Errorf("excluded hosts = %v, want [b]", got)
 	}
-	if got := s.settle(t, start.Add(StoreRecheckEvery)); got != nil {
-		t.Errorf("after the repair: excluded %v", got)
+	if got := s.runDueChecks(t, start.Add(StoreRecheckEvery)); got != nil {
+		t.Errorf("excluded hosts after the repair = %v, want none", got)
 	}
 }
 
 func TestStore_OutageExcludesNoHost(t *testing.T) {
 	s := threeHosts()
-	s.settle(t, start)
+	s.runDueChecks(t, start)
 	s.Suspect("a")
 	for i := range 3 {
-		if got := s.settle(t, start.Add(time.Duration(i)*StoreRecheckEvery), "a", "b", "c"); got != nil || len(s.Failures()) != 3 {
-			t.Fatalf("excluded %v of %v", got, s.Failures())
+		if got := s.runDueChecks(t, start.Add(time.Duration(i)*StoreRecheckEvery), "a", "b", "c"); got != nil || len(s.Failures()) != 3 {
+			t.Fatalf("excluded hosts = %v, failures = %v; want three failures and no exclusion", got, s.Failures())
 		}
 	}
-	s.settle(t, start.Add(3*StoreRecheckEvery))
+	s.runDueChecks(t, start.Add(3*StoreRecheckEvery))
 	if s.Failures() != nil {
-		t.Errorf("after the outage: %v", s.Failures())
+		t.Errorf("failures after the outage = %v, want none", s.Failures())
 	}
 }
 
@@ -72,11 +72,11 @@ func TestStore_PacesChecks(t *testing.T) {
 		s.Connected(fmt.Sprint(i))
 	}
 	if got := len(s.Due(start)); got != storeBatch {
-		t.Errorf("%d checks at once", got)
+		t.Errorf("Due() returned %d checks, want storeBatch", got)
 	}
-	s.settle(t, start.Add(storeAnswerTimeout)) // also repeats the unanswered ones
+	s.runDueChecks(t, start.Add(storeAnswerTimeout)) // this also repeats the unanswered checks
 	s.Connected("0")
 	if got := s.Due(start.Add(StoreCheckEvery)); got != nil {
-		t.Errorf("checked too early: %v", got)
+		t.Errorf("Due() = %v before the interval has passed, want none", got)
 	}
 }

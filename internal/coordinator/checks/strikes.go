@@ -15,7 +15,8 @@ const (
 	StrikeWindow = time.Hour
 	// SetAsidePeriod is how long a node takes no gangs after repeated gang failures.
 	SetAsidePeriod = 10 * time.Minute
-	// minStrikes is how many failed gangs make a node suspect. The node is set aside if the gangs are unrelated.
+	// minStrikes is how many failed gangs make a node suspect. If those gangs are unrelated, the node is set aside,
+	// which means that it takes no gangs for SetAsidePeriod.
 	minStrikes = 3
 	// maxTracked limits the number of gangs, and of workloads, that are remembered.
 	maxTracked = 4096
@@ -24,27 +25,29 @@ const (
 // Workload groups gangs that may share a bug.
 type Workload struct{ Tenant, Template string }
 
-// Strikes finds nodes on which gangs fail although they work elsewhere. The zero value is ready to use.
+// Strikes finds nodes on which gangs fail although they work elsewhere. A strike is one such gang. The zero value is
+// ready to use.
 //
 // A gang counts against the nodes that all its failed attempts have in common, so a gang that fails everywhere counts
 // against no node. A success on a node clears the node's strikes.
 type Strikes struct {
-	// tenant is the first tenant that was seen, and shared is set once another appears. A single tenant's gangs then
-	// cannot set a node aside.
-	tenant string
-	shared bool
+	// firstTenant is the first tenant that was seen, and multiTenant is set once another appears. From then on, a
+	// single tenant's gangs cannot set a node aside.
+	firstTenant string
+	multiTenant bool
 
-	gangs     map[gang.ID]*history
-	succeeded map[Workload]time.Time
-	aside     map[string]time.Time // when each node that is set aside returns to service
-	suspects  []Suspect
+	gangs         map[gang.ID]*history
+	succeeded     map[Workload]time.Time
+	setAsideUntil map[string]time.Time // when each node that is set aside returns to service
+	suspects      []Suspect
 }
 
+// history holds one gang's recent failures. nodes are the nodes that all its failed attempts have in common.
 type history struct {
-	workload Workload
-	nodes    []string
-	failures int
-	last     time.Time
+	workload    Workload
+	nodes       []string
+	failures    int
+	lastFailure time.Time
 	// recovered is set once the gang has succeeded on other nodes.
 	recovered bool
 }
@@ -65,8 +68,8 @@ func (s Suspect) String() string {
 
 // Started records that a tenant uses the cluster.
 func (s *Strikes) Started(tenant string) {
-	s.tenant = cmp.Or(s.tenant, tenant)
-	s.shared = s.shared || tenant != s.tenant
+	s.firstTenant = cmp.Or(s.firstTenant, tenant)
+	s.multiTenant = s.multiTenant || tenant != s.firstTenant
 }
 
 // Failed records a failed attempt, and the nodes that may have caused it.
@@ -74,7 +77,7 @@ func (s *Strikes) Failed(now time.Time, id gang.ID, w Workload, nodes []string) 
 	if s.gangs == nil {
 		s.gangs = make(map[gang.ID]*history)
 		s.succeeded = make(map[Workload]time.Time)
-		s.aside = make(map[string]time.Time)
+		s.setAsideUntil = make(map[string]time.Time)
 	}
 	h := s.gangs[id]
 	if h == nil {
@@ -86,7 +89,7 @@ func (s *Strikes) Failed(now time.Time, id gang.ID, w Workload, nodes []string) 
 	}
 	h.nodes = slices.DeleteFunc(h.nodes, func(n string) bool { return !slices.Contains(nodes, n) })
 	h.failures++
-	h.last = now
+	h.lastFailure = now
 }
 
 // Succeeded records a gang's success on these nodes.
@@ -112,21 +115,21 @@ func (s *Strikes) clear(nodes []string) {
 // Review evaluates the evidence, and returns all suspects, sorted by node. A cluster's only node is never set aside,
 // because nothing shows that gangs would succeed elsewhere.
 func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
-	maps.DeleteFunc(s.gangs, func(_ gang.ID, h *history) bool { return now.Sub(h.last) >= StrikeWindow })
+	maps.DeleteFunc(s.gangs, func(_ gang.ID, h *history) bool { return now.Sub(h.lastFailure) >= StrikeWindow })
 	maps.DeleteFunc(s.succeeded, func(_ Workload, at time.Time) bool { return now.Sub(at) >= StrikeWindow })
-	for node, until := range s.aside {
+	for node, until := range s.setAsideUntil {
 		if !now.Before(until) {
-			s.clear([]string{node}) // it returns with a clean record
+			s.clear([]string{node}) // the node returns without strikes
 		}
 	}
 	s.suspects = s.tally()
-	maps.DeleteFunc(s.aside, func(node string, _ time.Time) bool {
+	maps.DeleteFunc(s.setAsideUntil, func(node string, _ time.Time) bool {
 		return !slices.ContainsFunc(s.suspects, func(o Suspect) bool { return o.Node == node && o.unrelated })
 	})
 	for i, o := range s.suspects {
-		_, aside := s.aside[o.Node]
+		_, aside := s.setAsideUntil[o.Node]
 		if !aside && o.unrelated && clusterSize > 1 {
-			s.aside[o.Node] = now.Add(SetAsidePeriod)
+			s.setAsideUntil[o.Node] = now.Add(SetAsidePeriod)
 			aside = true
 		}
 		s.suspects[i].SetAside = aside
@@ -159,7 +162,7 @@ func (s *Strikes) tally() (suspects []Suspect) {
 			o.Gangs += gangs
 			tenants[w.Tenant] = true
 		}
-		o.unrelated = len(tenants) > 1 || o.Workloads > 1 && !s.shared
+		o.unrelated = len(tenants) > 1 || o.Workloads > 1 && !s.multiTenant
 		if o.Gangs >= minStrikes {
 			suspects = append(suspects, o)
 		}

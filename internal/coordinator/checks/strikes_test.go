@@ -17,7 +17,7 @@ func (s *Strikes) runGangs(node string, tenants int, each func(fail, succeed fun
 	}
 }
 
-func summary(suspects []Suspect) (out string) {
+func formatSuspects(suspects []Suspect) (out string) {
 	for _, s := range suspects {
 		out += fmt.Sprintf("%s:%t ", s.Node, s.SetAside)
 	}
@@ -31,27 +31,27 @@ func TestStrikes_Evidence(t *testing.T) {
 		each    func(fail, succeed outcome)
 		want    string
 	}{
-		"unrelated gangs recover elsewhere": {2, func(fail, succeed outcome) { fail("a"); succeed("b") }, "a:true "},
-		"one workload is only reported":     {1, func(fail, succeed outcome) { fail("a"); succeed("b") }, "a:false "},
-		"the peer is cleared":               {2, func(fail, succeed outcome) { fail("a", "b"); succeed("b", "c") }, "a:true "},
-		"they fail on several nodes":        {3, func(fail, succeed outcome) { fail("a"); fail("b"); succeed("c") }, ""},
-		"they never succeed":                {3, func(fail, _ outcome) { fail("a"); fail("a") }, ""},
-		"they recover on the same node":     {3, func(fail, succeed outcome) { fail("a"); succeed("a") }, ""},
+		"unrelated gangs recover elsewhere":                                   {2, func(fail, succeed outcome) { fail("a"); succeed("b") }, "a:true "},
+		"gangs of one workload make the node suspect but do not set it aside": {1, func(fail, succeed outcome) { fail("a"); succeed("b") }, "a:false "},
+		"a success on the peer node clears its strikes":                       {2, func(fail, succeed outcome) { fail("a", "b"); succeed("b", "c") }, "a:true "},
+		"gangs fail on several nodes":                                         {3, func(fail, succeed outcome) { fail("a"); fail("b"); succeed("c") }, ""},
+		"gangs never succeed":                                                 {3, func(fail, _ outcome) { fail("a"); fail("a") }, ""},
+		"gangs recover on the same node":                                      {3, func(fail, succeed outcome) { fail("a"); succeed("a") }, ""},
 	} {
 		var s Strikes
 		s.runGangs("a", c.tenants, c.each)
-		if got := summary(s.Review(start, 2)); got != c.want {
+		if got := formatSuspects(s.Review(start, 2)); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestStrikes_OnlyFreeNodeFailsEverything(t *testing.T) {
+func TestStrikes_CountsGangsThatOnlyEverRanOnTheNode(t *testing.T) {
 	var s Strikes
 	s.runGangs("a", 2, func(fail, _ func(...string)) { fail("a"); fail("a") })
 	s.runGangs("others", 2, func(_, succeed func(...string)) { succeed("b") })
-	if got := summary(s.Review(start, 2)); got != "a:true " {
-		t.Errorf("got %q", got)
+	if got := formatSuspects(s.Review(start, 2)); got != "a:true " {
+		t.Errorf("suspects = %q, want node a set aside", got)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestStrikes_Expiry(t *testing.T) {
 		s.runGangs(node, 2, func(fail, succeed func(...string)) { fail(node); succeed("c") })
 	}
 	for after, want := range []string{"a:true b:true ", ""} {
-		if got := summary(s.Review(start.Add(time.Duration(after)*SetAsidePeriod), 2)); got != want {
+		if got := formatSuspects(s.Review(start.Add(time.Duration(after)*SetAsidePeriod), 2)); got != want {
 			t.Errorf("after %d periods: got %q, want %q", after, got, want)
 		}
 	}
@@ -78,7 +78,7 @@ func TestStrikes_OneOfSeveralTenantsCannotSetANodeAside(t *testing.T) {
 			s.Failed(start, id, w, []string{"a"})
 			s.Succeeded(start, id, w, []string{"b"})
 		}
-		if got := summary(s.Review(start, 2)); got != want {
+		if got := formatSuspects(s.Review(start, 2)); got != want {
 			t.Errorf("%s: got %q, want %q", other, got, want)
 		}
 	}

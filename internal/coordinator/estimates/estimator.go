@@ -46,8 +46,9 @@ func (e *Estimator) ReportLoads() {
 // Expire deletes the history that is older than before.
 func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 
-// Complete returns the specification with learned values for the times that it omits. It drops a tier's default
-// max_run, which is no information about the gang, but which the engine would use as its estimate.
+// Complete returns the specification with learned values for the times that it omits. It also drops a max_run that is
+// only the tier's default. That value says nothing about the gang, but the engine would use it as the gang's
+// estimate.
 func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
 	spec = e.history.Complete(spec)
 	if spec.DefaultMaxRun && spec.Estimate == 0 {
@@ -57,8 +58,8 @@ func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
 	return spec
 }
 
-// Loaded records a lane's load time once the lane has accepted a run. Only then is it known whether its ranks speak
-// the runner protocol, without which no weights stay loaded.
+// Loaded records a lane's load time. Call it once the lane has accepted a run, because only then is it known whether
+// the ranks speak the runner protocol. Without that protocol no weights stay loaded, so the time is ignored.
 func (e *Estimator) Loaded(g *gangs.Gang, took time.Duration) {
 	if took > 0 && !g.Plain() {
 		e.observe(g, timings.Load, took)
@@ -73,10 +74,10 @@ func (e *Estimator) Woke(l *lanes.Lane, took time.Duration) {
 	e.reportWake(class)
 }
 
-// Restored records the restore time once the first step is done. step is that step's duration.
-func (e *Estimator) Restored(g *gangs.Gang, step time.Duration) {
+// Restored records the restore time once the first step is done. stepTime is that step's duration.
+func (e *Estimator) Restored(g *gangs.Gang, stepTime time.Duration) {
 	if g.Resumed() != nil && g.Times().Ready != 0 && g.Fence() == e.fence {
-		e.observe(g, timings.Restore, max(0, e.step.Now().Sub(time.UnixMilli(g.Times().Ready))-step))
+		e.observe(g, timings.Restore, max(0, e.step.Now().Sub(time.UnixMilli(g.Times().Ready))-stepTime))
 	}
 }
 
@@ -91,7 +92,7 @@ func (e *Estimator) Saved(g *gangs.Gang, took time.Duration) {
 	}
 }
 
-// Succeeded measures a run, and reports whether that gave its class a first estimate.
+// Succeeded records the run time of a successful gang. It reports whether that gave the gang's timing class its first estimate.
 func (e *Estimator) Succeeded(g *gangs.Gang) bool {
 	class := timings.ClassOf(g.Spec())
 	before := e.history.Estimate(class)
@@ -113,7 +114,8 @@ func (e *Estimator) observe(g *gangs.Gang, kind timings.Kind, took time.Duration
 }
 
 func (e *Estimator) record(class timings.Class, kind timings.Kind, took time.Duration) {
-	if evicted := e.history.Observe(class, kind, took, e.step.Now()); evicted.Model != "" && evicted.Tenant == "" {
+	evicted := e.history.Observe(class, kind, took, e.step.Now())
+	if evicted.Model != "" && evicted.Tenant == "" {
 		e.reportLoad(evicted)
 		e.reportWake(evicted)
 	}
@@ -124,7 +126,7 @@ func (e *Estimator) reportLoad(class timings.Class) {
 	key := gang.LoadKey(class.Model, class.Template)
 	load := e.history.Load(class)
 	if load <= gang.LaneOpenTime {
-		load = 0 // covered by the assumed cost of opening a lane
+		load = 0 // the assumed cost of opening a lane already covers this
 	}
 	if e.engine.Model(class.Model).Load > 0 || !timings.Differs(e.engine.Load(key), load) {
 		return
@@ -136,7 +138,8 @@ func (e *Estimator) reportLoad(class timings.Class) {
 	e.step.Log("updated model load time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "load", load.Round(time.Millisecond))
 }
 
-// reportWake is like reportLoad, for wake times. A first sample always counts, because the engine reads 0 as unknown.
+// reportWake is like reportLoad, for the time to activate a parked model. It always reports a first sample, because
+// the engine reads 0 as unknown.
 func (e *Estimator) reportWake(class timings.Class) {
 	key := gang.LoadKey(class.Model, class.Template)
 	wake := e.history.Wake(class)

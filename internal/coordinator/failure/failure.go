@@ -19,38 +19,38 @@ const (
 	RanksStalled Kind = "ranks_stalled" // a hang or a lost peer, with no member to blame
 	NotReady     Kind = "not_ready"     // a member ended or timed out before it ran
 	Fatal        Kind = "fatal"         // a retry would fail in the same way
-	GPUsIdle     Kind = "gpus_idle"     // it reached its idle timeout
-	DiskExceeded Kind = "disk_exceeded" // it exceeded its ephemeral_disk, and filled the node's disk
+	GPUsIdle     Kind = "gpus_idle"     // the gang reached its idle timeout
+	DiskExceeded Kind = "disk_exceeded" // the gang exceeded its ephemeral_disk, and filled the node's disk
 )
 
 // Failures of the template.
 const (
 	TemplateChanged     Kind = "template_changed"     // the requested version is gone
-	TemplateUnavailable Kind = "template_unavailable" // stopped, purged or invalid
-	TemplateMismatch    Kind = "template_mismatch"    // it rules out the chosen node
-	TemplateBroken      Kind = "template_broken"      // nodes cannot start it
+	TemplateUnavailable Kind = "template_unavailable" // the template is stopped, purged or invalid
+	TemplateMismatch    Kind = "template_mismatch"    // the template rules out the chosen node
+	TemplateBroken      Kind = "template_broken"      // nodes cannot start the template
 )
 
 // Failures of a node.
 const (
 	NodeLost     Kind = "node_lost"     // the node, keeper or allocation vanished under a member
-	GPUFailed    Kind = "gpu_failed"    // reported by the device plugin
+	GPUFailed    Kind = "gpu_failed"    // the device plugin reported that a GPU has failed
 	WrongResult  Kind = "wrong_result"  // a GPU computed wrong results
-	NodeExcluded Kind = "node_excluded" // it became unschedulable before the member started
-	NodeUnfit    Kind = "node_unfit"    // it lacks something that this gang needs
-	NodeFull     Kind = "node_full"     // Nomad found no free capacity on it
-	PortTaken    Kind = "port_taken"    // a fixed port of this gang is reserved on it
+	NodeExcluded Kind = "node_excluded" // the node became unschedulable before the member started
+	NodeUnfit    Kind = "node_unfit"    // the node lacks something that this gang needs
+	NodeFull     Kind = "node_full"     // Nomad found no free capacity on the node
+	PortTaken    Kind = "port_taken"    // a fixed port of this gang is already reserved on the node
 
-	WeightsUnusable Kind = "weights_unusable"    // its copy of a pinned version was evicted or damaged
-	GPUsNotFree     Kind = gang.ClassGPUsNotFree // something else uses its GPUs, or NVML cannot tell
+	WeightsUnusable Kind = "weights_unusable"    // the node's copy of a pinned version was evicted or damaged
+	GPUsNotFree     Kind = gang.ClassGPUsNotFree // something else uses the GPUs, or NVML does not respond
 	GPUUnresponsive Kind = "gpu_unresponsive"    // the gang crashed or stalled while NVML timed out for a GPU
-	NodeReclaimed   Kind = "node_reclaimed"      // the cloud or the autoscaler took it from its pool
-	NodeShutdown    Kind = "node_shutdown"       // the gang crashed or was lost while its host was shutting down
-	NodeUnreachable Kind = "node_unreachable"    // a probe found it cut off from other nodes
+	NodeReclaimed   Kind = "node_reclaimed"      // the cloud or the autoscaler removed the node from its pool
+	NodeShutdown    Kind = "node_shutdown"       // the gang crashed or was lost while the host was shutting down
+	NodeUnreachable Kind = "node_unreachable"    // a probe found the node cut off from other nodes
 	DiskFull        Kind = "disk_full"           // the gang failed while something else had filled the node's disk
 
-	CheckpointUnreadable Kind = "checkpoint_unreadable" // it found the checkpoint missing or corrupt
-	CheckpointRejected   Kind = "checkpoint_rejected"   // it was the first to reject an intact checkpoint
+	CheckpointUnreadable Kind = "checkpoint_unreadable" // the node found the checkpoint missing or corrupt
+	CheckpointRejected   Kind = "checkpoint_rejected"   // the node was the first to reject an intact checkpoint
 )
 
 // Failures of a shared service.
@@ -64,11 +64,12 @@ const (
 
 // Failures of a lane that parks models. The coordinator keeps the next attempt from repeating them.
 const (
-	SwitchFailed Kind = "switch_failed" // it failed, crashed or timed out while switching models
-	ParkingOOM   Kind = "parking_oom"   // a rank was OOM-killed while it held other models
+	SwitchFailed Kind = "switch_failed" // the lane failed, crashed or timed out while switching models
+	ParkingOOM   Kind = "parking_oom"   // a rank was OOM-killed while the lane held other models
 )
 
-// AfterRefusal is the failure of a lane whose runner refused a run, if it happens before the first step of the lane's next run.
+// AfterRefusal is a failure of a lane between its runner's refusal of one run and the first step of its next run. The
+// refusal is the likely cause, so the next gang is not blamed.
 const AfterRefusal Kind = "after_refusal"
 
 // LaneEnded is the failure of a warm lane whose runner ended before it received the run.
@@ -105,8 +106,9 @@ type Verdict struct {
 // NomadPause is the backoff that limits the calls to Nomad's servers while they are failing.
 const NomadPause = 10 * time.Second
 
-// verdicts classifies each kind of failure. NodeLost, GPUFailed and ResultLost spend a retry although another party
-// failed: a program can cause them, and must not do so on one node after another without limit.
+// verdicts classifies each kind of failure. NodeLost, GPUFailed and ResultLost spend a retry although the gang is not
+// the blamed party. A program can cause these failures, and must not be allowed to do so on one node after another
+// without limit.
 var verdicts = map[Kind]Verdict{
 	RunnerFailed: {Party: gang.PartyGang, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 	RanksStalled: {Party: gang.PartyGang, Response: Retry},

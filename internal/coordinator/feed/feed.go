@@ -20,10 +20,10 @@ import (
 type Engine struct {
 	*scheduler.Engine
 	step   *step.Step
-	record Recorder // may be nil
+	record Recorder // nil if nothing is recorded
 
-	taken    scheduler.Together // the events since the last decision
-	refusals []error            // the result of each Send since then, including nil
+	pending  scheduler.Together // the events since the last decision
+	refusals []error            // the result of each Send since the last decision, including nil results
 	deferred []scheduler.Event  // pending events of SendLater
 	version  msg.EngineVersion
 }
@@ -42,15 +42,16 @@ func (f *Engine) Send(ev scheduler.Event) error {
 	f.SendDeferred()
 	refused := f.Ingest(ev, f.step.Now())
 	if all, together := ev.(scheduler.Together); together {
-		f.taken = append(f.taken, all...)
+		f.pending = append(f.pending, all...)
 	} else {
-		f.taken = append(f.taken, ev)
+		f.pending = append(f.pending, ev)
 	}
 	f.refusals = append(f.refusals, refused)
 	return refused
 }
 
-// Report is like Send, for an event that must not be refused. It reports an error as a fault, which format describes.
+// Report is like Send, for an event that the engine is never expected to refuse. A refusal is logged as an internal
+// error, with format and args as its context.
 func (f *Engine) Report(ev scheduler.Event, format string, args ...any) {
 	if err := f.Send(ev); err != nil {
 		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
@@ -64,8 +65,8 @@ func (f *Engine) ReportIfKnown(ev scheduler.Event, format string, args ...any) {
 	}
 }
 
-// SendLater defers an event until the next Send or tick. It suits checkpoints and progress, which are frequent and
-// not urgent: they cause at most one decision per tick.
+// SendLater defers an event until the next Send or tick. Use it for frequent events that are not urgent, such as
+// checkpoints and progress. Together they then cause at most one decision per tick.
 func (f *Engine) SendLater(ev scheduler.Event) { f.deferred = append(f.deferred, ev) }
 
 // SendDeferred applies the pending events of SendLater.
@@ -73,7 +74,7 @@ func (f *Engine) SendDeferred() {
 	deferred := f.deferred
 	f.deferred = nil
 	for _, ev := range deferred {
-		f.ReportIfKnown(ev, "report to scheduler") // a gang is unknown if its records were too damaged to adopt it
+		f.ReportIfKnown(ev, "report to scheduler") // the engine does not know a gang whose records were too damaged to restore
 	}
 }
 
@@ -84,13 +85,13 @@ func (f *Engine) Undecided() bool { return len(f.refusals) > 0 }
 func (f *Engine) Conclude() []scheduler.Decision {
 	decisions := f.Decide()
 	if f.record != nil {
-		f.record(oneEvent(f.taken), f.step.Now(), decisions, errors.Join(f.refusals...))
+		f.record(oneEvent(f.pending), f.step.Now(), decisions, errors.Join(f.refusals...))
 	}
 	f.version.Decisions++
-	if slices.ContainsFunc(f.taken, f.joinedQueue) {
+	if slices.ContainsFunc(f.pending, f.joinedQueue) {
 		f.version.Joins++
 	}
-	f.taken = nil
+	f.pending = nil
 	f.refusals = nil
 	return decisions
 }
@@ -121,7 +122,7 @@ func (f *Engine) AdvanceClock() {
 
 // Ending reports that an attempt's GPUs will be free soon.
 func (f *Engine) Ending(r msg.Run) {
-	f.ReportIfKnown(scheduler.Ending{ID: r.Gang, Attempt: r.Attempt}, "report gang stop to scheduler") // an attempt is unknown once all its GPUs are free
+	f.ReportIfKnown(scheduler.Ending{ID: r.Gang, Attempt: r.Attempt}, "report gang stop to scheduler") // the engine no longer knows an attempt once all its GPUs are free
 }
 
 // UUIDs returns the GPUs of a placed member, in rank order.

@@ -4,7 +4,7 @@ package goodput
 import "time"
 
 const (
-	// window is the period that Recent covers, to within one markEvery.
+	// window is the period that Recent covers. The actual period can be shorter by up to markEvery.
 	window    = time.Hour
 	markEvery = time.Minute
 )
@@ -20,8 +20,8 @@ type Totals struct {
 }
 
 // Since returns the increase from earlier totals.
-func (t Totals) Since(o Totals) Totals {
-	return Totals{t.Idle - o.Idle, t.Overhead - o.Overhead, t.Running - o.Running, t.Lost - o.Lost}
+func (t Totals) Since(earlier Totals) Totals {
+	return Totals{t.Idle - earlier.Idle, t.Overhead - earlier.Overhead, t.Running - earlier.Running, t.Lost - earlier.Lost}
 }
 
 // Meter integrates GPU counts over time. The zero value is ready for use.
@@ -31,6 +31,7 @@ type Meter struct {
 	marks  []mark // oldest first
 }
 
+// mark is a copy of the totals at a past time. Recent subtracts the oldest mark from the current totals.
 type mark struct {
 	at     time.Time
 	totals Totals

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestRecentCoversTheLastHour(t *testing.T) {
+func TestRecent_CoversTheLastHour(t *testing.T) {
 	var m Meter
 	now := time.Unix(1_800_000_000, 0)
 	expect := func(minutes, idle, overhead, running int, want float64, wantPeriod time.Duration) {

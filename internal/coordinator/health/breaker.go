@@ -10,29 +10,30 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// breakerPercent is the percentage of the cluster's GPUs at which inferred removals stop.
+// breakerPercent is the percentage of the cluster's GPUs at which the circuit breaker stops inferred removals.
 const breakerPercent = 10
 
 // Breaker is the state of the circuit breaker.
 type Breaker struct {
 	// Removed counts the GPUs that are out of service for inferred faults. At Limit, no more are removed.
 	Removed, Limit int
-	// Open is true above the limit, and at the limit once a removal has been refused.
+	// Open is true if Removed exceeds Limit. It is also true if they are equal, and a removal has been refused.
 	Open bool
 }
 
 // Breaker returns the state of the circuit breaker.
 func (j *Judge) Breaker() Breaker {
-	b := Breaker{Removed: len(j.removed()), Limit: j.limit()}
+	b := Breaker{Removed: len(j.removedGPUs()), Limit: j.limit()}
 	refused := j.step.Now().Before(j.refusedUntil) || len(j.suspectsInService()) > 0
 	b.Open = b.Removed > b.Limit || b.Removed == b.Limit && refused
 	return b
 }
 
-// permits reports whether the breaker allows these GPUs to be removed for an inferred fault. The last removal can
-// exceed the limit, so that one quarantined GPU does not keep a broken node of a small cluster in service.
+// permits reports whether the breaker allows these GPUs to be removed for an inferred fault. It permits any removal
+// that starts below the limit, even if it ends above. Otherwise one quarantined GPU could keep a broken node of a
+// small cluster in service.
 func (j *Judge) permits(uuids []string) bool {
-	removed := j.removed()
+	removed := j.removedGPUs()
 	for _, uuid := range uuids {
 		if !removed[uuid] {
 			return len(removed) < j.limit()
@@ -50,8 +51,8 @@ func (j *Judge) limit() int {
 	return limit
 }
 
-// removed returns the UUIDs of the cluster's GPUs that are out of service for inferred faults.
-func (j *Judge) removed() map[string]bool {
+// removedGPUs returns the UUIDs of the cluster's GPUs that are out of service for inferred faults.
+func (j *Judge) removedGPUs() map[string]bool {
 	uuids := j.withheldByCheck()
 	for _, q := range j.quarantines.Unordered() {
 		if q.Inferred() {
@@ -60,12 +61,12 @@ func (j *Judge) removed() map[string]bool {
 	}
 	removed := make(map[string]bool)
 	for _, uuid := range uuids {
-		if node, _, _ := j.nodes.Locate(uuid); j.counts(node) {
+		if node, _, _ := j.nodes.Locate(uuid); j.countsTowardBreaker(node) {
 			removed[uuid] = true
 		}
 	}
 	for node := range j.exclusions {
-		if j.removes(node) {
+		if j.hasAppliedExclusion(node) {
 			for _, uuid := range j.gpusOf(node) {
 				removed[uuid] = true
 			}
@@ -74,16 +75,16 @@ func (j *Judge) removed() map[string]bool {
 	return removed
 }
 
-// counts reports whether a node's GPUs count toward the breaker. They do not if the node is gone, or if an operator
-// or Nomad has taken it out of service anyway.
-func (j *Judge) counts(node string) bool {
+// countsTowardBreaker reports whether a node's GPUs count toward the breaker. They do not if the node is gone, or if
+// an operator or Nomad has taken it out of service anyway.
+func (j *Judge) countsTowardBreaker(node string) bool {
 	n := j.engine.Cluster().Node(node)
 	return n != nil && n.State != client.NodeDown && n.State != client.NodeDraining && n.State != client.NodeIneligible
 }
 
 // gpusOf returns the GPUs that excluding a node would take out of service.
 func (j *Judge) gpusOf(node string) (uuids []string) {
-	if !j.counts(node) {
+	if !j.countsTowardBreaker(node) {
 		return nil
 	}
 	for _, gpu := range j.engine.Cluster().Node(node).GPUs {
@@ -121,7 +122,7 @@ func (j *Judge) Conditions() []ganginfo.Condition {
 	}}
 }
 
-// suspectsInService returns the evidence against each node whose removal the breaker has deferred, by node ID.
+// suspectsInService returns the evidence against each node whose removal the breaker has deferred, keyed by node ID.
 func (j *Judge) suspectsInService() map[string]string {
 	suspects := make(map[string]string)
 	for node, uuids := range j.deferredGPUs() {
@@ -152,7 +153,7 @@ func (j *Judge) describeSuspects(suspects map[string]string) string {
 // deferredNodes lists the nodes that are in service only because of the breaker.
 func (j *Judge) deferredNodes() (ids []string) {
 	for _, id := range step.SortedKeys(j.exclusions) {
-		if j.counts(id) && !j.removes(id) {
+		if j.countsTowardBreaker(id) && !j.hasAppliedExclusion(id) {
 			ids = append(ids, id)
 		}
 	}

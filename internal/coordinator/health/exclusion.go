@@ -11,8 +11,8 @@ import (
 const (
 	// exclusionTTL is how long a failed check excludes a node. The checks repeat several times within this period.
 	exclusionTTL = 2 * time.Minute
-	// backoff is the cause of an exclusion after a failed launch. It makes a node full, not unhealthy.
-	backoff cluster.HealthCheck = "launch"
+	// launchBackoff is the cause of an exclusion after a failed launch. Such a node is shown as full, not as unhealthy.
+	launchBackoff cluster.HealthCheck = "launch"
 )
 
 // exclusion is inferred evidence that a node cannot run gangs. It is not stored: a new leader gathers its own evidence.
@@ -36,18 +36,18 @@ func (j *Judge) NodePassed(node string, check cluster.HealthCheck) {
 
 // BackOff keeps new lanes off a node on which Nomad could not start one, as soon as the breaker permits.
 func (j *Judge) BackOff(node string, pause time.Duration, why string) {
-	j.exclude(node, backoff, why, pause)
+	j.exclude(node, launchBackoff, why, pause)
 }
 
 // EndBackoff ends a node's backoff, because the node may have capacity now.
 func (j *Judge) EndBackoff(node string) {
-	j.endExclusions(node, func(e exclusion) bool { return e.cause == backoff })
+	j.endExclusions(node, func(e exclusion) bool { return e.cause == launchBackoff })
 }
 
 // Excluded returns the first check for which a node is out of service, or "".
 func (j *Judge) Excluded(node string) (check cluster.HealthCheck, why string) {
 	for _, e := range j.exclusions[node] {
-		if e.applied && e.cause != backoff {
+		if e.applied && e.cause != launchBackoff {
 			return e.cause, e.why
 		}
 	}
@@ -57,15 +57,15 @@ func (j *Judge) Excluded(node string) (check cluster.HealthCheck, why string) {
 // BackedOff returns why a node takes no lanes after a failed launch, or "".
 func (j *Judge) BackedOff(node string) string {
 	for _, e := range j.exclusions[node] {
-		if e.applied && e.cause == backoff {
+		if e.applied && e.cause == launchBackoff {
 			return e.why
 		}
 	}
 	return ""
 }
 
-// removes reports whether any exclusion of a node is applied.
-func (j *Judge) removes(node string) bool {
+// hasAppliedExclusion reports whether any exclusion of a node is in effect.
+func (j *Judge) hasAppliedExclusion(node string) bool {
 	return slices.ContainsFunc(j.exclusions[node], func(e exclusion) bool { return e.applied })
 }
 
@@ -82,7 +82,7 @@ func (j *Judge) exclude(node string, cause cluster.HealthCheck, why string, peri
 	e := &j.exclusions[node][at]
 	e.why = step.Clip(why)
 	e.until = j.step.Now().Add(period)
-	if j.removes(node) || j.permits(j.gpusOf(node)) {
+	if j.hasAppliedExclusion(node) || j.permits(j.gpusOf(node)) {
 		j.apply(node)
 	}
 }
@@ -90,7 +90,7 @@ func (j *Judge) exclude(node string, cause cluster.HealthCheck, why string, peri
 // apply puts all exclusions of a node into effect.
 func (j *Judge) apply(node string) {
 	for i, e := range j.exclusions[node] {
-		if !e.applied && e.cause != backoff {
+		if !e.applied && e.cause != launchBackoff {
 			j.step.Log("node failed a health check and takes no new gangs", "node", j.nodes.Name(node), "check", e.cause, "why", e.why)
 		}
 		j.exclusions[node][i].applied = true
@@ -113,7 +113,7 @@ func (j *Judge) endExclusions(node string, match func(exclusion) bool) {
 		return
 	}
 	for _, e := range j.exclusions[node] {
-		if match(e) && e.applied && e.cause != backoff {
+		if match(e) && e.applied && e.cause != launchBackoff {
 			j.step.Log("node no longer fails its health check", "node", j.nodes.Name(node), "check", e.cause)
 		}
 	}

@@ -19,9 +19,9 @@ func (j *Judge) CheckFailed(uuids []string, why string, retryAt int64) {
 	j.nodes.Refresh(uuids)
 }
 
-// resumeChecks withholds deferred GPUs again, one node at a time, until the breaker refuses. All of them are
-// therefore checked eventually, once the check is repaired. A gang that is using the GPUs continues, but delays their
-// check, so idle nodes go first.
+// resumeChecks withholds the deferred GPUs again, one node at a time, until the breaker refuses. That way all of them
+// are checked eventually, once the check is repaired. Idle nodes go first, because a gang that is using the GPUs
+// continues, and delays their check.
 func (j *Judge) resumeChecks() {
 	deferred := j.deferredGPUs()
 	order := step.SortedKeys(deferred)
@@ -37,19 +37,20 @@ func (j *Judge) resumeChecks() {
 	}
 }
 
-// deferredGPUs lists, by node ID, the GPUs that have failed their required check and are in service only because of the breaker.
+// deferredGPUs returns the GPUs that have failed their required check, and are in service only because of the
+// breaker. The map is keyed by node ID.
 func (j *Judge) deferredGPUs() map[string][]string {
 	byNode := make(map[string][]string)
 	for _, uuid := range j.gate.deferred() {
-		if node, gpu := j.locate(uuid); j.counts(node) && gpu.Healthy {
+		if node, gpu := j.locate(uuid); j.countsTowardBreaker(node) && gpu.Healthy {
 			byNode[node] = append(byNode[node], uuid)
 		}
 	}
 	return byNode
 }
 
-// withheldByCheck lists the GPUs whose required check is their only reason to be out of service, and counts as an
-// inferred fault. It omits GPUs that also have a definite fault, or that an operator has quarantined.
+// withheldByCheck lists the GPUs that are out of service only because of their required check, and that count as
+// inferred removals. It omits GPUs that also have a definite fault, or that an operator has quarantined.
 func (j *Judge) withheldByCheck() []string {
 	return slices.DeleteFunc(j.gate.inferred(), func(uuid string) bool {
 		why, _ := j.gate.Reason(uuid)

@@ -9,25 +9,27 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Gate holds the GPUs that take no gangs until they pass a required check, by UUID, and the nodes that have joined,
-// by ID. The operator has configured these checks, so a wait counts as an inferred removal only after the check has
-// failed, or after an inferred quarantine.
+// Gate tracks the GPUs that take no gangs until they pass a required check. gpus holds them, keyed by UUID. nodes
+// holds the GPUs that each node is already known to have, keyed by node ID.
+//
+// The operator has configured these checks, so waiting for one is normally not an inferred removal. It becomes one
+// after the check has failed, or if the wait follows an inferred quarantine.
 type Gate struct {
-	on          []check.Trigger
+	triggers    []check.Trigger
 	gpus, nodes *writeset.Table[check.Record]
 }
 
 // NewGate returns a gate that holds nothing.
-func NewGate(writes *writeset.Set, on []check.Trigger) *Gate {
+func NewGate(writes *writeset.Set, triggers []check.Trigger) *Gate {
 	return &Gate{
-		on:    on,
-		gpus:  writeset.NewTable[check.Record](writes, writeset.Check, check.GPUKey),
-		nodes: writeset.NewTable[check.Record](writes, writeset.Check, check.NodeKey),
+		triggers: triggers,
+		gpus:     writeset.NewTable[check.Record](writes, writeset.Check, check.GPUKey),
+		nodes:    writeset.NewTable[check.Record](writes, writeset.Check, check.NodeKey),
 	}
 }
 
 // Requires reports whether a trigger is configured.
-func (g *Gate) Requires(t check.Trigger) bool { return slices.Contains(g.on, t) }
+func (g *Gate) Requires(t check.Trigger) bool { return slices.Contains(g.triggers, t) }
 
 // Restore loads stored records, and deletes those of triggers that are no longer configured.
 func (g *Gate) Restore(records []*check.Record) {
@@ -52,8 +54,9 @@ func (g *Gate) Require(t check.Trigger, uuids []string, now time.Time) {
 	}
 }
 
-// afterQuarantine requires a check of a GPU whose quarantine has ended, if that trigger is configured. The wait after
-// an inferred quarantine expires too, so that a broken check cannot prolong it forever.
+// afterQuarantine requires a check of a GPU whose quarantine has ended, if that trigger is configured. After an
+// inferred quarantine, the wait for the check has an expiry too. Otherwise a broken check would keep the GPU out of
+// service forever.
 func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
 	if !g.Requires(check.OnQuarantine) {
 		return
@@ -67,7 +70,7 @@ func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
 	g.gpus.Put(q.UUID, r)
 }
 
-// Confirm extends the waits that have an expiry, for GPUs on which a check has run and failed.
+// Confirm records that a check has run and failed on these GPUs. It extends each wait that has an expiry.
 func (g *Gate) Confirm(uuids []string, now time.Time) {
 	for _, uuid := range uuids {
 		if r, _ := g.gpus.Get(uuid); r.Until != 0 {
@@ -130,7 +133,7 @@ func (g *Gate) Observe(node string, uuids []string, inUse func(uuid string) bool
 		return nil
 	}
 	added = slices.DeleteFunc(added, inUse)
-	g.Require(check.OnJoin, added, now) // written first, in case only one of two transactions commits
+	g.Require(check.OnJoin, added, now) // write this first, so that the GPUs are still checked if only one of two transactions commits
 	g.nodes.Put(node, check.Record{Version: gang.SchemaVersion, Node: node, Known: uuids})
 	return added
 }
@@ -153,7 +156,8 @@ func (g *Gate) Reason(uuid string) (string, bool) {
 	}
 }
 
-// Pass releases the GPUs of a check that began at the given time, unless a later event requires another.
+// Pass releases the GPUs of a successful check that began at the given time. A GPU stays withheld if a later event
+// has required another check.
 func (g *Gate) Pass(uuids []string, began time.Time) {
 	for _, uuid := range uuids {
 		if r, _ := g.gpus.Get(uuid); r.Since <= gang.Millis(began) {

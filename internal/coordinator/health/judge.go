@@ -32,16 +32,16 @@ type Judge struct {
 	// fits reports whether a gang could run on the GPUs that are in service.
 	fits func(*gangs.Gang) bool
 
-	quarantines *writeset.Table[gang.Quarantine] // by UUID
-	// expired holds the quarantines that expired without confirmation, by UUID. It is not stored.
+	quarantines *writeset.Table[gang.Quarantine] // keyed by GPU UUID
+	// expired holds the quarantines that expired without confirmation, keyed by GPU UUID. It is not stored.
 	expired    map[string]gang.Quarantine
-	exclusions map[string][]exclusion // by node ID
+	exclusions map[string][]exclusion // keyed by node ID
 
 	// refusedUntil is when the last quarantine that the breaker refused would have expired.
 	refusedUntil time.Time
 	// loggedOpen is the state of the breaker that was last logged.
 	loggedOpen bool
-	reviewed   time.Time
+	reviewedAt time.Time
 }
 
 // NewJudge returns a Judge that keeps nothing out of service.
@@ -57,10 +57,10 @@ func NewJudge(s *step.Step, engine *feed.Engine, registry *nodes.Registry, index
 // Tick ends the removals that have expired, and applies the deferred ones that the breaker then permits.
 func (j *Judge) Tick() {
 	j.expireExclusions()
-	if j.step.Now().Sub(j.reviewed).Abs() < reviewEvery {
+	if j.step.Now().Sub(j.reviewedAt).Abs() < reviewEvery {
 		return
 	}
-	j.reviewed = j.step.Now()
+	j.reviewedAt = j.step.Now()
 	j.reviewQuarantines()
 	j.nodes.Refresh(j.gate.expire(j.step.Now()))
 	j.applyDeferred()

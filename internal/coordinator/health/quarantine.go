@@ -21,8 +21,8 @@ func (j *Judge) Restore(records []*gang.Quarantine) {
 	}
 }
 
-// after returns the end of a period that begins now, in Unix milliseconds.
-func (j *Judge) after(period time.Duration) int64 { return gang.Millis(j.step.Now().Add(period)) }
+// millisAfter returns the end of a period that begins now, in Unix milliseconds.
+func (j *Judge) millisAfter(period time.Duration) int64 { return gang.Millis(j.step.Now().Add(period)) }
 
 // Quarantine takes GPUs out of service for a definite cause: an operator's request, or processes that cannot be
 // killed. Such a quarantine has no expiry, and the breaker does not apply. A GPU that is already quarantined keeps
@@ -33,15 +33,15 @@ func (j *Judge) Quarantine(uuids []string, cause gang.Quarantine) {
 		if exists && !(old.Inferred() && cause.Manual) {
 			continue
 		}
-		q := j.record(uuid, cause)
+		q := j.newQuarantine(uuid, cause)
 		j.quarantines.Put(uuid, q)
 		j.step.Log("GPU quarantined", "gpu", uuid, "gang", q.Gang, "manual", q.Manual, "why", q.Why)
 	}
 	j.nodes.Refresh(uuids)
 }
 
-// record returns a quarantine record for a GPU, starting now.
-func (j *Judge) record(uuid string, cause gang.Quarantine) gang.Quarantine {
+// newQuarantine returns a quarantine record for a GPU, starting now.
+func (j *Judge) newQuarantine(uuid string, cause gang.Quarantine) gang.Quarantine {
 	cause.Version = gang.SchemaVersion
 	cause.UUID = uuid
 	cause.Since = gang.Millis(j.step.Now())
@@ -62,7 +62,7 @@ func (j *Judge) Release(match func(gang.Quarantine) bool) {
 	j.nodes.Refresh(released)
 }
 
-// DeleteReplaced deletes the quarantines that started before the given time, and whose GPUs no node has.
+// DeleteReplaced deletes the quarantines of GPUs that no node has any longer, if they started before the given time.
 func (j *Judge) DeleteReplaced(before time.Time) {
 	j.quarantines.DeleteFunc(func(q gang.Quarantine) bool {
 		return q.Since < gang.Millis(before) && len(j.nodes.NodesWithGPU(q.UUID)) == 0
@@ -77,7 +77,7 @@ func (j *Judge) Quarantined(uuid string) (string, bool) {
 
 // ExplainWait adds the quarantines to the wait reason of a gang that cannot start until GPUs recover.
 func (j *Judge) ExplainWait(wait *ganginfo.WaitReason) {
-	shortage, needsRecovery := strings.CutSuffix(wait.Detail, scheduler.AwaitsRecovery) // this suffix must stay last
+	shortage, needsRecovery := strings.CutSuffix(wait.Detail, scheduler.AwaitsRecovery) // insert before this suffix, which must stay last
 	if count := j.quarantines.Len(); count > 0 && (needsRecovery || wait.Code == client.WaitFragmented) {
 		wait.Detail = fmt.Sprintf("%s; `gangd quarantine` withholds %d of the cluster's GPUs%s", shortage, count, wait.Detail[len(shortage):])
 	}

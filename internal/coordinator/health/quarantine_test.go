@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestFindAcceptsAUniquePrefix(t *testing.T) {
+func TestFind_AcceptsUniquePrefix(t *testing.T) {
 	j := NewJudge(new(step.Step), nil, nil, nil, nil, nil)
 	j.Restore([]*gang.Quarantine{{UUID: "GPU-a", Manual: true}, {UUID: "GPU-abc", Manual: true}})
 	for prefix, want := range map[string]string{"GPU-a": "GPU-a", "GPU-ab": "GPU-abc"} {

@@ -16,7 +16,7 @@ const (
 	// ConfirmedTTL is how long a quarantine lasts after its latest confirmation. It is also how long another tenant's
 	// gang can confirm a quarantine that has expired.
 	ConfirmedTTL = 24 * time.Hour
-	// renewEvery limits the writes for a health check that keeps failing.
+	// renewEvery is how often a health check that keeps failing extends its quarantine. It limits the writes to Consul.
 	renewEvery = time.Hour
 
 	// One tenant's wrong results can keep at most tenantGPUs in quarantine, or tenantPercent of the cluster if that is more.
@@ -27,38 +27,38 @@ const (
 // WrongResults decides whether to quarantine the GPUs that computed a gang's wrong results, and reports whether they
 // are now quarantined. It quarantines all or none, because any of them may be the faulty one.
 func (j *Judge) WrongResults(g *gangs.Gang, uuids []string, why string) bool {
-	verdicts := j.verdicts(g, uuids, why)
-	if !j.withinTenantLimit(g.Tenant(), verdicts) {
+	proposed := j.proposedQuarantines(g, uuids, why)
+	if !j.withinTenantLimit(g.Tenant(), proposed) {
 		return j.refuse(g, uuids, "the tenant's gangs have quarantined their share of GPUs")
 	}
-	if len(verdicts) > 0 && !j.permits(uuids) {
+	if len(proposed) > 0 && !j.permits(uuids) {
 		j.refusedUntil = j.step.Now().Add(UnconfirmedTTL)
 		return j.refuse(g, uuids, "the health circuit breaker is open")
 	}
-	undo := j.try(verdicts)
-	if j.step.Deciding() && !j.fits(g) { // before that, the nodes are unknown, and reviewQuarantines decides later
+	undo := j.applyTentatively(proposed)
+	if j.step.Deciding() && !j.fits(g) { // while the leader reconciles, the nodes are unknown, so reviewQuarantines decides later
 		undo()
 		return j.refuse(g, uuids, "the gang would not fit on the remaining GPUs")
 	}
-	for _, q := range verdicts {
+	for _, q := range proposed {
 		j.step.Log("GPU quarantined", "gpu", q.UUID, "gang", q.Gang, "until", time.UnixMilli(q.Until).UTC(), "why", q.Why)
 	}
 	return true
 }
 
-// verdicts returns the quarantines that a gang's wrong results would start or confirm.
-func (j *Judge) verdicts(g *gangs.Gang, uuids []string, why string) (out []gang.Quarantine) {
+// proposedQuarantines returns the quarantines that a gang's wrong results would start or confirm.
+func (j *Judge) proposedQuarantines(g *gangs.Gang, uuids []string, why string) (out []gang.Quarantine) {
 	for _, uuid := range uuids {
-		q := j.record(uuid, gang.Quarantine{Why: why, Gang: g.ID(), Attempt: g.Attempt(), Tenant: g.Tenant(), Until: j.after(UnconfirmedTTL)})
+		q := j.newQuarantine(uuid, gang.Quarantine{Why: why, Gang: g.ID(), Attempt: g.Attempt(), Tenant: g.Tenant(), Until: j.millisAfter(UnconfirmedTTL)})
 		earlier, current := j.quarantines.Get(uuid)
 		if current {
-			q.Since = earlier.Since // Since identifies the quarantine to its health check
+			q.Since = earlier.Since // keep Since, by which a health check identifies the quarantine
 		} else {
 			earlier = j.expired[uuid]
 		}
 		if earlier.Unconfirmed() && earlier.Tenant != "" && earlier.Tenant != q.Tenant {
 			q.ConfirmedBy = gang.ConfirmedByTenant
-			q.Until = j.after(ConfirmedTTL)
+			q.Until = j.millisAfter(ConfirmedTTL)
 		} else if current {
 			continue
 		}
@@ -80,17 +80,17 @@ func (j *Judge) withinTenantLimit(tenant string, added []gang.Quarantine) bool {
 	return count <= max(tenantGPUs, j.engine.Cluster().GPUs(cluster.Total)*tenantPercent/100)
 }
 
-// chargedToTenant reports whether a quarantine counts against its tenant's limit. One that a
-// health check has confirmed still does, because a broken check confirms everything.
+// chargedToTenant reports whether a quarantine counts against its tenant's limit. It still counts after a health
+// check has confirmed it, because a broken check confirms everything.
 func chargedToTenant(q gang.Quarantine) bool {
 	return q.Inferred() && q.ConfirmedBy != gang.ConfirmedByTenant
 }
 
-// try applies quarantines, and returns a function that reverts them within the same step.
-func (j *Judge) try(verdicts []gang.Quarantine) (undo func()) {
+// applyTentatively applies quarantines, and returns a function that reverts them within the same step.
+func (j *Judge) applyTentatively(proposed []gang.Quarantine) (undo func()) {
 	var uuids []string
 	var replaced []gang.Quarantine
-	for _, q := range verdicts {
+	for _, q := range proposed {
 		if old, exists := j.quarantines.Get(q.UUID); exists {
 			replaced = append(replaced, old)
 		}
@@ -115,9 +115,9 @@ func (j *Judge) refuse(g *gangs.Gang, uuids []string, why string) bool {
 	return false
 }
 
-// ProgramBlamed ends the quarantines that are based only on the results of a gang whose program has proved to be
-// faulty. The GPUs need no required check: if that check were broken, each such gang would take more GPUs out of
-// service.
+// ProgramBlamed records that a gang's program has proved to be faulty, and ends the quarantines that are based only
+// on that gang's results. It releases the GPUs without a required check. If that check were broken, each faulty
+// program would otherwise take more GPUs out of service.
 func (j *Judge) ProgramBlamed(id gang.ID) {
 	for uuid, q := range j.quarantines.All() {
 		if q.Gang == id && basedOnResults(q) {
@@ -140,17 +140,17 @@ func (j *Judge) Confirm(uuid string, since int64) {
 	}
 	if q.ConfirmedBy != gang.ConfirmedByCheck {
 		j.step.Log("health check confirmed a quarantine", "gpu", uuid)
-	} else if q.Until > j.after(ConfirmedTTL-renewEvery) {
+	} else if q.Until > j.millisAfter(ConfirmedTTL-renewEvery) {
 		return
 	}
 	q.ConfirmedBy = gang.ConfirmedByCheck
-	q.Until = j.after(ConfirmedTTL)
+	q.Until = j.millisAfter(ConfirmedTTL)
 	j.quarantines.Put(uuid, q)
 }
 
 // reviewQuarantines ends the quarantines that have expired, and those that keep their own gang from running.
 func (j *Judge) reviewQuarantines() {
-	maps.DeleteFunc(j.expired, func(_ string, q gang.Quarantine) bool { return q.Until <= j.after(-ConfirmedTTL) })
+	maps.DeleteFunc(j.expired, func(_ string, q gang.Quarantine) bool { return q.Until <= j.millisAfter(-ConfirmedTTL) })
 	for uuid, q := range j.quarantines.All() {
 		switch {
 		case q.Inferred() && q.Until <= gang.Millis(j.step.Now()):
@@ -165,7 +165,7 @@ func (j *Judge) reviewQuarantines() {
 		case basedOnResults(q) && j.cannotRun(q.Gang):
 			j.step.Log("GPU released from quarantine because its gang does not fit without it", "gpu", uuid, "gang", q.Gang)
 			j.step.Reserve()
-			j.quarantines.Delete(uuid) // a required check would keep the gang waiting
+			j.quarantines.Delete(uuid) // require no check, which would keep the gang waiting
 			j.nodes.Refresh([]string{uuid})
 		}
 	}

@@ -11,9 +11,9 @@ import (
 const (
 	// historyMonths is how many months are kept before the current one.
 	historyMonths = 12
-	// Model names are free text, so the number of records is limited. Beyond maxTenantMonths records for a tenant in
-	// one month, or half of maxMonths in total, further models share OtherModels. Beyond maxMonths, charges are
-	// undated.
+	// These constants limit the number of Month records, because model names are free text. Further models share the
+	// record of OtherModels once a tenant has maxTenantMonths records in one month, or all tenants have half of
+	// maxMonths. Beyond maxMonths records, a charge is added only to the account, and is reported as undated.
 	maxTenantMonths = 200
 	maxMonths       = 50_000
 
@@ -48,25 +48,26 @@ func (h *history) restore(months []*Month) {
 func (h *history) add(u Use) {
 	microsPerMilli := u.GPUHourPrice * 1e6 / float64(time.Hour.Milliseconds())
 	for date, millis := range u.days() {
-		if m, ok := h.open(date.Format(monthLayout), u.UsageKey); ok {
+		if m, ok := h.recordFor(date.Format(monthLayout), u.UsageKey); ok {
 			m.GPUMillis[date.Day()-1] += millis
 			m.CostMicros[date.Day()-1] += int64(math.Round(float64(millis) * microsPerMilli))
-			m.MeasuredMillis[date.Day()-1] += u.share(u.Utilization.MeasuredMillis, millis)
-			m.BusyMillis[date.Day()-1] += u.share(u.Utilization.BusyMillis, millis)
+			m.MeasuredMillis[date.Day()-1] += u.prorate(u.Utilization.MeasuredMillis, millis)
+			m.BusyMillis[date.Day()-1] += u.prorate(u.Utilization.BusyMillis, millis)
 			h.months.Put(monthID(m.Month, m.UsageKey), &m)
 		}
 	}
 }
 
-// open returns a copy of the record to charge, unless the history is full.
-func (h *history) open(month string, key gang.UsageKey) (Month, bool) {
+// recordFor returns a copy of the Month to which a charge is added, which may be a new one. It returns false if the
+// history is full.
+func (h *history) recordFor(month string, key gang.UsageKey) (Month, bool) {
 	if m, ok := h.months.Get(monthID(month, key)); ok {
 		return *m, true
 	}
 	owner := tenantMonth{key.Tenant, month}
 	if key.Model != OtherModels && (h.counts[owner] >= maxTenantMonths || h.months.Len() >= maxMonths/2) {
 		key.Model = OtherModels
-		return h.open(month, key)
+		return h.recordFor(month, key)
 	}
 	if h.months.Len() >= maxMonths {
 		return Month{}, false

@@ -61,7 +61,8 @@ func (l *Ledger) Totals() map[string]int64 {
 }
 
 // Expire deletes old history. It also deletes the accounts that were last charged before the history starts, unless
-// keep returns true. History is deleted first, so that it never exceeds its account between two transactions.
+// keep returns true. It deletes the history first. If the deletions need two transactions, a tenant's history then
+// never exceeds its account in between.
 func (l *Ledger) Expire(now time.Time, keep func(tenant string) bool) {
 	start := gang.Millis(historyStart(now))
 	unused := func(a gang.Account) bool { return a.At < start && !keep(a.Tenant) }

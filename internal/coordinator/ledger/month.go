@@ -29,7 +29,7 @@ type Month struct {
 	gang.UsageKey
 	GPUMillis  [31]int64 `json:"gpu_ms_by_day"`
 	CostMicros [31]int64 `json:"cost_by_day,omitzero"`
-	// MeasuredMillis and BusyMillis are the fields of gang.Utilization, by day.
+	// MeasuredMillis and BusyMillis hold the fields of gang.Utilization for each day.
 	MeasuredMillis [31]int64 `json:"measured_by_day,omitzero"`
 	BusyMillis     [31]int64 `json:"busy_by_day,omitzero"`
 }
@@ -70,14 +70,15 @@ type Use struct {
 	Utilization gang.Utilization
 }
 
-// share scales an amount of the whole interval to a part of its GPU time.
-func (u Use) share(amount, gpuMillis int64) int64 {
-	whole := max(1, int64(u.GPUs)*u.Until.Sub(u.From).Milliseconds())
-	return int64(math.Round(float64(max(0, amount)) * float64(gpuMillis) / float64(whole)))
+// prorate returns the part of amount that falls on gpuMillis of the interval's GPU time.
+func (u Use) prorate(amount, gpuMillis int64) int64 {
+	totalMillis := max(1, int64(u.GPUs)*u.Until.Sub(u.From).Milliseconds())
+	return int64(math.Round(float64(max(0, amount)) * float64(gpuMillis) / float64(totalMillis)))
 }
 
-// days yields the GPU-milliseconds of each retained UTC day. The length comes from the monotonic
-// clock, as in the account, so that the two agree even if the wall clock was set meanwhile.
+// days yields the GPU-milliseconds of each UTC day that the history retains. It takes the interval's length from the
+// monotonic clock, as the account does. The history and the account then agree even if the wall clock was set during
+// the interval.
 func (u Use) days() iter.Seq2[time.Time, int64] {
 	return func(yield func(time.Time, int64) bool) {
 		end := u.Until.UnixMilli()

@@ -18,7 +18,7 @@ type Snapshot struct {
 	totals        map[string]int64
 	months        []*Month
 	uncharged     []Use
-	organizations map[string]string // by tenant
+	organizations map[string]string // keyed by tenant
 }
 
 // Snapshot returns a snapshot, which costs one pointer copy per record. uncharged is the use that is still in progress.

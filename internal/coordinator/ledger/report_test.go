@@ -27,7 +27,7 @@ func TestReport(t *testing.T) {
 	local := newYear.In(time.FixedZone("", -8*3600))
 	l.Charge(Use{UsageKey: acme, GPUs: 8, From: local.Add(-time.Hour), Until: local.Add(26 * time.Hour), GPUHourPrice: 2.5})
 	snapshot := l.Snapshot([]Use{{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(3 * time.Hour)}})
-	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Hour)}) // must not change the snapshot
+	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Hour)}) // this later charge must not change the snapshot
 	for want, q := range map[string]ganginfo.UsageQuery{
 		"2026-12-31 8 20, 2027-01-01 192 480, 2027-01-02 16 40, undated 100 0, +3 +0": {Period: "day"},
 		"2026-W53acme 216 540, undatedacme 100 0, +3 +0":                              {Period: "week", ByTenant: true},
@@ -48,7 +48,7 @@ func TestReport(t *testing.T) {
 	}
 }
 
-func TestReportsAddUpToTheAccounts(t *testing.T) {
+func TestReport_AddsUpToTheAccounts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		writes := new(writeset.Set)
 		now := newYear
@@ -61,7 +61,7 @@ func TestReportsAddUpToTheAccounts(t *testing.T) {
 			writes.Take()
 			l.Charge(u)
 			if writes.Len() > 1+u.Months() {
-				t.Fatalf("%d writes for %d months", writes.Len(), u.Months())
+				t.Fatalf("the charge wrote %d records, want at most the account and %d months", writes.Len(), u.Months())
 			}
 			l.Expire(now, func(tenant string) bool { return tenant == "kept" })
 			report, _ := l.Snapshot(nil).Report(ganginfo.UsageQuery{Period: "month", ByTenant: true})
@@ -69,18 +69,18 @@ func TestReportsAddUpToTheAccounts(t *testing.T) {
 			for _, r := range report.Rows {
 				left[r.Tenant] -= r.GPUMillis
 				if r.GPUMillis <= 0 || r.Period < historyStart(now).Format(monthLayout) {
-					t.Fatalf("row %+v at %s", r, now)
+					t.Fatalf("row %+v at %s is empty or should have expired", r, now)
 				}
 			}
 			maps.DeleteFunc(left, func(_ string, millis int64) bool { return millis == 0 })
 			if len(left) > 0 {
-				t.Fatalf("not reported: %v", left)
+				t.Fatalf("the report differs from the accounts by %v", left)
 			}
 		}
 	})
 }
 
-func TestModelNamesCannotFillTheHistory(t *testing.T) {
+func TestCharge_GroupsExcessModels(t *testing.T) {
 	l := New(new(writeset.Set), time.Hour)
 	u := Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Millisecond)}
 	for i := range maxTenantMonths + 50 {
@@ -89,11 +89,11 @@ func TestModelNamesCannotFillTheHistory(t *testing.T) {
 	}
 	report, _ := l.Snapshot(nil).Report(ganginfo.UsageQuery{ByModel: true})
 	if first := report.Rows[0]; len(report.Rows) != maxTenantMonths+1 || first.Model != OtherModels || first.GPUMillis != 50 {
-		t.Errorf("%d rows, starting with %+v", len(report.Rows), first)
+		t.Errorf("got %d rows, starting with %+v; want maxTenantMonths rows after one with the 50 other models", len(report.Rows), first)
 	}
 }
 
-func TestStoredMonth(t *testing.T) {
+func TestDecodeMonth_RoundTripsTheLargestRecord(t *testing.T) {
 	name := strings.Repeat("/", gang.MaxLabelLen)
 	m := Month{Version: gang.SchemaVersion, Month: "2027-01", UsageKey: gang.UsageKey{Tenant: name, Tier: name, Model: name}}
 	for i := range m.GPUMillis {
@@ -105,21 +105,21 @@ func TestStoredMonth(t *testing.T) {
 	key := monthKey(monthID(m.Month, m.UsageKey))
 	value := gang.Encode(m)
 	if got, err := DecodeMonth(key, value); err != nil || *got != m || len(key)+len(value) > MaxMonthBytes {
-		t.Errorf("%d bytes: %v", len(key)+len(value), err)
+		t.Errorf("the record has %d bytes and decodes with error %v; want a round trip within MaxMonthBytes", len(key)+len(value), err)
 	}
 	if _, err := DecodeMonth(key+"0", value); err == nil {
 		t.Error("a record was accepted under another key")
 	}
 }
 
-func TestHistoryOfAnUnconfiguredTenantLastsThirteenMonths(t *testing.T) {
+func TestExpire_KeepsUnconfiguredTenantsForThirteenMonths(t *testing.T) {
 	l := New(new(writeset.Set), time.Hour)
 	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Hour)})
 	for _, c := range []struct{ months, rows int }{{12, 1}, {13, 0}} {
 		l.Expire(newYear.AddDate(0, c.months, 20), func(string) bool { return false })
 		report, err := l.Snapshot(nil).Report(ganginfo.UsageQuery{Period: "month", ByTenant: true})
 		if err != nil || len(report.Rows) != c.rows || len(l.Totals()) != c.rows {
-			t.Errorf("after %d months: the rows %+v, the accounts %v, %v", c.months, report.Rows, l.Totals(), err)
+			t.Errorf("after %d months: rows = %+v, accounts = %v, error = %v; want both kept for 12 months and deleted after 13", c.months, report.Rows, l.Totals(), err)
 		}
 	}
 }

@@ -18,8 +18,8 @@ func (s Snapshot) Since(start time.Time) map[string]policy.Amount {
 		var millis, micros int64
 		for i := range m.GPUMillis {
 			if m.Month > firstMonth || i+1 >= start.Day() {
-				millis = millis + m.GPUMillis[i]
-				micros = micros + m.CostMicros[i]
+				millis += m.GPUMillis[i]
+				micros += m.CostMicros[i]
 			}
 		}
 		out[m.Tenant] = out[m.Tenant].Plus(policy.Amount{GPUHours: hours(millis), Cost: float64(micros) / 1e6})

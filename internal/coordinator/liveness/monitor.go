@@ -65,8 +65,8 @@ func (m *Monitor) silentSince(l *lanes.Lane) time.Time {
 	return since
 }
 
-// suspect reports whether a lane is silent, other than for an ordinary reconnection or a recorded exit.
-func (m *Monitor) suspect(l *lanes.Lane) bool {
+// isSuspect reports whether a lane is silent, other than for an ordinary reconnection or a recorded exit.
+func (m *Monitor) isSuspect(l *lanes.Lane) bool {
 	if l.HeldExit() != nil {
 		return false
 	}
@@ -77,15 +77,15 @@ func (m *Monitor) suspect(l *lanes.Lane) bool {
 // SuspectMember returns a suspect lane that the gang still needs, or nil.
 func (m *Monitor) SuspectMember(g *gangs.Gang) *lanes.Lane {
 	for _, l := range g.Lanes() {
-		if g.Unfinished(l) && m.suspect(l) {
+		if g.Unfinished(l) && m.isSuspect(l) {
 			return l
 		}
 	}
 	return nil
 }
 
-// Observed reports whether the leader has current reports from any unfinished member. If not,
-// the gang may be progressing or done, and no deadline can be applied to it.
+// Observed reports whether the leader has current reports from any unfinished member. If it has none, the gang may be
+// progressing or done, so no deadline can be applied to it.
 func (m *Monitor) Observed(g *gangs.Gang) bool {
 	return slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool {
 		return g.Unfinished(l) && !l.Replaying(m.step.Now()) && m.silentSince(l).IsZero()
@@ -99,14 +99,14 @@ func (m *Monitor) lostAt(l *lanes.Lane, since time.Time) time.Time {
 	case m.nodes.Leaving(l.UUIDs()):
 		return since.Add(l.ReconnectGrace())
 	case l.State() == gang.LaneIdle && l.Gang() == "":
-		return time.Time{} // it stays warm until lane_idle
+		return time.Time{} // an idle lane stays open until lane_idle
 	case g == nil || l.Allocation() == "" || l.Stage() >= lanes.Done:
 		return since.Add(l.ReconnectGrace())
 	}
 	limit := max(l.LostAfter(), l.ReconnectGrace())
-	// Nodes return one by one after an outage, so each gets the full time again.
+	// Nodes return one by one after an outage, so count lost_after from the end of the outage.
 	from := slices.MinFunc([]time.Time{step.Latest(since, m.outage.seenAt), since.Add(maxOutageDelay)}, time.Time.Compare)
-	if g.SteppedAt().After(since) { // its peers are progressing, so its ranks must be too
+	if g.SteppedAt().After(since) { // the lane's peers are progressing, so its ranks must be too
 		from = step.Latest(from, g.SteppedAt().Add(g.StepTime()))
 	}
 	return from.Add(limit)
@@ -114,11 +114,11 @@ func (m *Monitor) lostAt(l *lanes.Lane, since time.Time) time.Time {
 
 // DescribeSilence describes how and for how long a lane has been silent.
 func (m *Monitor) DescribeSilence(l *lanes.Lane) string {
-	what := "keeper disconnected"
+	symptom := "keeper disconnected"
 	if m.nodes.Silent(l.UUIDs()) {
-		what = "node missed its heartbeats"
+		symptom = "node missed its heartbeats"
 	}
-	return fmt.Sprintf("%s for %s", what, m.step.Now().Sub(m.silentSince(l)).Round(time.Second))
+	return fmt.Sprintf("%s for %s", symptom, m.step.Now().Sub(m.silentSince(l)).Round(time.Second))
 }
 
 // SuspectDetail describes a suspect member of a running gang, or returns "".

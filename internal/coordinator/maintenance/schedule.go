@@ -24,8 +24,8 @@ type Schedule struct {
 	nodes  *nodes.Registry
 
 	windows *writeset.Table[gang.Window]
-	// ticks are the times of the last two calls of WakeLanes, the earlier first.
-	ticks [2]time.Time
+	// lastTicks are the times of the last two calls of WakeLanes, the earlier first.
+	lastTicks [2]time.Time
 }
 
 // New returns an empty Schedule.
@@ -36,7 +36,7 @@ func New(s *step.Step, engine *feed.Engine, registry *nodes.Registry) *Schedule 
 func (m *Schedule) engineWindow(w *gang.Window) scheduler.Window {
 	return scheduler.Window{
 		Name: w.Name, From: time.UnixMilli(w.From).UTC(), Until: time.UnixMilli(w.Until).UTC(),
-		Nodes: m.covered(w), Level: w.Level, Domain: w.Domain,
+		Nodes: m.coveredNodes(w), Level: w.Level, Domain: w.Domain,
 	}
 }
 
@@ -54,7 +54,7 @@ func (m *Schedule) Plan(rec gang.Window) error {
 		err = m.recordNames(&rec)
 	}
 	if err == nil && rec.Level != "" {
-		err = m.findDomain(rec.Level, rec.Domain)
+		err = m.validateDomain(rec.Level, rec.Domain)
 	}
 	if err == nil {
 		if refused := m.engine.Send(scheduler.WindowSet{Window: m.engineWindow(&rec)}); refused != nil {
@@ -95,8 +95,8 @@ func (m *Schedule) nodesNamed(names []string) ([]string, error) {
 // maxDomainsNamed limits the domains that an error lists.
 const maxDomainsNamed = 20
 
-// findDomain returns an error if a domain has no nodes. The error lists the valid domains.
-func (m *Schedule) findDomain(level, name string) error {
+// validateDomain returns an error if a domain has no nodes. The error lists the valid domains.
+func (m *Schedule) validateDomain(level, name string) error {
 	levels := m.engine.Cluster().Levels()
 	at, known := m.engine.Cluster().Level(level)
 	if !known {
@@ -126,7 +126,7 @@ func (m *Schedule) Cancel(name string) error {
 	if !m.windows.Delete(name) {
 		return fmt.Errorf("cancel maintenance window %q: %w", name, gang.ErrNoWindow)
 	}
-	m.engine.ReportIfKnown(scheduler.WindowGone{Name: name}, "cancel maintenance window") // it may be over
+	m.engine.ReportIfKnown(scheduler.WindowGone{Name: name}, "cancel maintenance window") // the engine may already have expired the window
 	return nil
 }
 
@@ -149,7 +149,7 @@ func (m *Schedule) Restore(recs []*gang.Window) {
 func (m *Schedule) Statuses() []ganginfo.WindowStatus {
 	out := []ganginfo.WindowStatus{}
 	for _, w := range m.windows.All() {
-		w.Nodes = m.covered(&w)
+		w.Nodes = m.coveredNodes(&w)
 		s := ganginfo.WindowStatus{Window: w}
 		for _, id := range w.Nodes {
 			name := id
@@ -184,18 +184,19 @@ func (m *Schedule) recordNames(w *gang.Window) error {
 	return nil
 }
 
-// covered returns w.Nodes, and the IDs of other nodes that have one of w.Names.
-func (m *Schedule) covered(w *gang.Window) []string {
+// coveredNodes returns w.Nodes, and the IDs of other nodes that have one of w.Names.
+func (m *Schedule) coveredNodes(w *gang.Window) []string {
 	ids := slices.Clone(w.Nodes)
 	for _, n := range m.engine.Cluster().Nodes() {
-		if reinstalled(w, n.ID, n.Name) {
+		if isReinstalled(w, n.ID, n.Name) {
 			ids = append(ids, n.ID)
 		}
 	}
 	return ids
 }
 
-func reinstalled(w *gang.Window, id, name string) bool {
+// isReinstalled reports whether a node has the name of one of the window's nodes, but a new ID.
+func isReinstalled(w *gang.Window, id, name string) bool {
 	_, named := slices.BinarySearch(w.Names, name)
 	return named && !slices.Contains(w.Nodes, id)
 }
@@ -207,7 +208,7 @@ func (m *Schedule) CoverNewNode(id, name string) {
 		return
 	}
 	for _, w := range m.windows.All() {
-		if !reinstalled(&w, id, name) || w.Until <= gang.Millis(m.step.Now()) {
+		if !isReinstalled(&w, id, name) || w.Until <= gang.Millis(m.step.Now()) {
 			continue
 		}
 		window := m.engineWindow(&w)
@@ -216,13 +217,13 @@ func (m *Schedule) CoverNewNode(id, name string) {
 	}
 }
 
-// WakeLanes schedules a check of idle lanes when a window starts. It does so for two ticks, because the engine may
-// close the window's nodes only at the end of the first tick.
+// WakeLanes schedules a check of idle lanes when a window starts. It does so on two consecutive ticks, because the
+// engine may take the window's nodes out of service only at the end of the first tick.
 func (m *Schedule) WakeLanes() {
 	for _, w := range m.windows.Unordered() {
-		if from := time.UnixMilli(w.From); from.After(m.ticks[0]) && !from.After(m.step.Now()) {
+		if from := time.UnixMilli(w.From); from.After(m.lastTicks[0]) && !from.After(m.step.Now()) {
 			m.step.Lanes.WakeAll()
 		}
 	}
-	m.ticks = [2]time.Time{m.ticks[1], m.step.Now()}
+	m.lastTicks = [2]time.Time{m.lastTicks[1], m.step.Now()}
 }

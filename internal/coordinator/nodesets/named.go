@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-const restrictOp = "restrict a gang to its nodes" // names the operation in faults
+const restrictOp = "restrict a gang to its nodes" // names the operation in error messages
 
 // Named maintains a node set in the engine for each list of names in Spec.Nodes. A node that
 // is reinstalled under the same name joins the set again.
@@ -86,41 +86,42 @@ func (n *Named) Prune(state func(gang.ID) gang.State) {
 	}
 }
 
-// Check refuses a gang that the nodes that it names could never run. It derives a missing gpus_per_node from them.
+// Check refuses a gang that could never run on the nodes that it names. If the gang has no gpus_per_node, Check
+// derives it from those nodes.
 func (n *Named) Check(spec *gang.Spec) error {
 	if len(spec.Nodes) == 0 {
 		return nil
 	}
-	require := n.engine.Rules().RequiredLevel(spec)
+	requiredLevel := n.engine.Rules().RequiredLevel(spec)
 	gpus := make(map[string]int)
 	domains := make(map[string]string)
 	largest := 0
 	for _, node := range n.engine.Cluster().Nodes() {
 		if slices.Contains(spec.Nodes, node.Name) {
 			gpus[node.Name] = max(gpus[node.Name], len(node.GPUs))
-			domains[node.Name] = n.engine.Cluster().DomainPath(node, require)
+			domains[node.Name] = n.engine.Cluster().DomainPath(node, requiredLevel)
 			largest = max(largest, len(node.GPUs))
 		}
 	}
 	spec.GPUsPerNode = spec.PerNode(largest)
-	places := 0
-	together := 0
+	largeEnoughNodes := 0
+	mostInOneDomain := 0
 	inDomain := make(map[string]int)
 	for _, name := range spec.Nodes {
 		if gpus[name] == 0 {
 			return gang.Unschedulable.Refuse("nodes", "no GPU node is named %q; `gangd nodes` lists them", name)
 		} else if gpus[name] >= spec.GPUsPerNode {
-			places++
+			largeEnoughNodes++
 			inDomain[domains[name]]++
-			together = max(together, inDomain[domains[name]])
+			mostInOneDomain = max(mostInOneDomain, inDomain[domains[name]])
 		}
 	}
-	if places < spec.Members() {
-		return gang.Unschedulable.Refuse("nodes", "%d GPUs need %d nodes with %d GPUs each, but the list has %d", spec.GPUs, spec.Members(), spec.GPUsPerNode, places)
+	if largeEnoughNodes < spec.Members() {
+		return gang.Unschedulable.Refuse("nodes", "%d GPUs need %d nodes with %d GPUs each, but the list has %d", spec.GPUs, spec.Members(), spec.GPUsPerNode, largeEnoughNodes)
 	}
-	if together < spec.Members() {
+	if mostInOneDomain < spec.Members() {
 		return gang.Unschedulable.Refuse("nodes", "the gang needs %d nodes in one %s, but the list has at most %d; name others, or widen topology.require",
-			spec.Members(), require, together)
+			spec.Members(), requiredLevel, mostInOneDomain)
 	}
 	return nil
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// Own counts the unfinished gangs that have their own node requirements, by set name and tenant.
+// Own counts the unfinished gangs that add constraints or volumes to those of their template. The first key is the
+// name of the node set, and the second is the tenant.
 type Own map[string]map[string]int
 
 // OwnName returns the name of a gang's own node set, or "" for a gang without constraints and volumes.
@@ -18,8 +19,8 @@ func OwnName(spec *gang.Spec) string {
 	return ""
 }
 
-// Add adds gangs, which may be negative, to the count for a specification.
-func (s Own) Add(spec *gang.Spec, gangs int) {
+// Add adds delta, which may be negative, to the number of gangs with a specification's node set and tenant.
+func (s Own) Add(spec *gang.Spec, delta int) {
 	name := OwnName(spec)
 	if name == "" {
 		return
@@ -27,7 +28,7 @@ func (s Own) Add(spec *gang.Spec, gangs int) {
 	if s[name] == nil {
 		s[name] = make(map[string]int)
 	}
-	s[name][spec.Tenant] += gangs
+	s[name][spec.Tenant] += delta
 	if s[name][spec.Tenant] == 0 {
 		delete(s[name], spec.Tenant)
 	}

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// maxPlacements limits the templates without gangs whose placement is remembered.
+	// maxPlacements limits how many templates without gangs have their placement remembered.
 	maxPlacements = 10_000
 	// spareSets is how many unused node sets are kept.
 	spareSets = 64
-	// updateOp names the operation in faults.
+	// updateOp names the operation in error messages.
 	updateOp = "update a node set"
 )
 
@@ -30,9 +30,9 @@ const (
 type Constrained struct {
 	engine *feed.Engine
 
-	nodes      map[string]*feasibility.Node // the nodes with GPUs, by ID
+	nodes      map[string]*feasibility.Node // the nodes with GPUs, keyed by ID
 	placements map[string]msg.TemplatePlacement
-	sets       map[string]*Set // by name
+	sets       map[string]*Set // keyed by set name
 }
 
 // NewConstrained returns a Constrained without nodes or sets.
@@ -64,9 +64,9 @@ func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 // Requirements returns all of a gang's requirements for a node.
 func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
 	r := t.placements[spec.Template].Requirements
-	own := spec.Overrides.Requirements()
-	r.Constraints = slices.Concat(r.Constraints, own.Constraints)
-	r.Volumes = slices.Concat(r.Volumes, own.Volumes)
+	ofGang := spec.Overrides.Requirements()
+	r.Constraints = slices.Concat(r.Constraints, ofGang.Constraints)
+	r.Volumes = slices.Concat(r.Volumes, ofGang.Volumes)
 	r.Features = imageFeatures(spec.Runtime())
 	return r
 }
@@ -94,7 +94,7 @@ func (t *Constrained) PeekAll(spec *gang.Spec) (sets Sets) {
 	return sets
 }
 
-// Update adopts a placement unless a newer one is known.
+// Update stores a template's placement, unless that of a newer version is known.
 func (t *Constrained) Update(p msg.TemplatePlacement) {
 	old, known := t.placements[p.Name]
 	used := t.sets[templateSetName(p.Name)] != nil
@@ -149,7 +149,7 @@ func (t *Constrained) SetNode(id string, n *feasibility.Node) {
 	}
 }
 
-// Prune drops the unused sets, once there are more than spareSets. The two sets for images stay.
+// Prune drops the unused sets, once there are more than spareSets. It keeps the sets for image runtimes.
 func (t *Constrained) Prune(templates []string, own Own) {
 	if len(t.sets) <= len(templates)+len(own)+spareSets {
 		return
@@ -188,7 +188,7 @@ type Restriction struct {
 type Set struct {
 	Restriction
 	checker feasibility.Checker
-	unmet   map[string]string // the requirement that excludes a node, by node ID
+	unmet   map[string]string // the requirement that excludes each node, keyed by node ID
 	reasons map[string]int    // the number of nodes that each requirement excludes
 }
 

@@ -23,9 +23,9 @@ type Manager struct {
 	planner *capacity.Planner
 
 	plan   capacity.Plan
-	drains map[string]capacity.Drain // by node ID
-	// withheld is the reason why no node counts may be served, or nil.
-	withheld error
+	drains map[string]capacity.Drain // keyed by node ID
+	// statusErr is the reason why Status must not return node counts yet, or nil.
+	statusErr error
 }
 
 // New returns a Manager without pools. Restore must precede Configure.
@@ -52,7 +52,7 @@ func (m *Manager) Configure(config capacity.Config) {
 	})
 	m.planner.Reconfigure(config)
 	m.config = config
-	m.withheld = errNoPlan
+	m.statusErr = errNoPlan
 	m.adopt(capacity.Plan{Drains: m.planner.State().Drains()})
 }
 
@@ -77,7 +77,7 @@ func (m *Manager) OfClass(class string) *capacity.Pool {
 	return nil
 }
 
-// InService reports whether the last plan, of this leader or the previous one, relied on a node.
+// InService reports whether the last plan counted on a node. That plan may be the previous leader's.
 func (m *Manager) InService(pool, node string) bool {
 	r, _ := m.records.Get(pool)
 	return r.InService(node)
@@ -87,8 +87,8 @@ func (m *Manager) InService(pool, node string) bool {
 // which the result of Amend has changed.
 func (m *Manager) Plan(in capacity.Input) (plan capacity.Plan, amended []string) {
 	plan = m.planner.Plan(in)
-	if plan.Changed || m.withheld != nil {
-		m.withheld = m.store()
+	if plan.Changed || m.statusErr != nil {
+		m.statusErr = m.store()
 	}
 	return plan, m.adopt(plan)
 }

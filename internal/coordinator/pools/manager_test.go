@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Starting nodes take the most space. The configuration allows 1,000 in a pool.
-func TestCountsAreServedOnlyIfTheRecordFits(t *testing.T) {
+// Nodes that are starting take the most space in the record. The configuration allows 1,000 nodes in a pool.
+func TestStatus_FailsIfTheRecordIsTooLarge(t *testing.T) {
 	for nodes, want := range map[int]error{1000: nil, 3000: gang.ErrNotNow} {
 		var writes writeset.Set
 		m := New(&writes)
@@ -26,12 +26,12 @@ func TestCountsAreServedOnlyIfTheRecordFits(t *testing.T) {
 		}
 		m.Plan(in)
 		if _, err := m.Status(); !errors.Is(err, want) {
-			t.Errorf("%d nodes: %v, want %v", nodes, err, want)
+			t.Errorf("%d nodes: Status() error = %v, want %v", nodes, err, want)
 		}
 		_, batches := writes.TakeBatches()
 		stored := batches[0][0]
 		if _, err := Decode(stored.Key, stored.Value); err != nil || len(stored.Value) > gang.MaxBatchBytes {
-			t.Errorf("%d nodes: record of %d bytes: %v", nodes, len(stored.Value), err)
+			t.Errorf("%d nodes: the record has %d bytes and decodes with error %v; want a valid record within MaxBatchBytes", nodes, len(stored.Value), err)
 		}
 		m.Plan(in)
 		if writes.Len() > 0 {
@@ -40,10 +40,10 @@ func TestCountsAreServedOnlyIfTheRecordFits(t *testing.T) {
 	}
 }
 
-func TestCorruptRecordsAreRejected(t *testing.T) {
+func TestDecode_RejectsCorruptRecords(t *testing.T) {
 	for _, fields := range []string{`"name":"b"`, `"name":"a","failures":-2`, `"name":"a","boots_ns":[-1]`, `"name":"a","delivered":{"gpus":65}`} {
 		if _, err := Decode("pools/a", fmt.Appendf(nil, `{"v":%d,%s}`, gang.SchemaVersion, fields)); err == nil {
-			t.Errorf("accepted %s", fields)
+			t.Errorf("Decode accepted the corrupt fields %s", fields)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func (p Profiles) Allows(pool *capacity.Pool, r feasibility.Requirements) bool {
 	if slices.ContainsFunc(r.Constraints, feasibility.Constraint.NamesNodes) {
 		return false
 	}
-	r.Drivers = nil // driver health changes while a node starts and stops
+	r.Drivers = nil // ignore drivers, whose health changes while a node starts and stops
 	nodes := p[pool.Name].nodes
 	if len(nodes) == 0 {
 		nodes = []*feasibility.Node{{Class: pool.NodeClass}}

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Prefix is the Consul prefix of the records. Agents that predate them never read it.
+// Prefix is the Consul prefix of the records. Agents of releases without pools never read it.
 const Prefix = "pools/"
 
 // Record is the stored state of one pool.

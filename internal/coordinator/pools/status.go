@@ -12,8 +12,8 @@ import (
 
 // Status describes the current plan. It may be published once the write set is committed. The error wraps gang.ErrNotNow.
 func (m *Manager) Status() (client.Pools, error) {
-	if m.Enabled() && m.withheld != nil {
-		return client.Pools{}, m.withheld
+	if m.Enabled() && m.statusErr != nil {
+		return client.Pools{}, m.statusErr
 	}
 	out := client.Pools{MaxHourlyCost: m.config.MaxHourlyCost}
 	for i, plan := range m.plan.Pools {

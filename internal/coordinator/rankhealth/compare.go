@@ -13,11 +13,11 @@ const (
 	slowFactor   = 1.5
 	slowMinDelay = 20 * time.Millisecond
 	slowSteps    = 10
-	// settleAfter is how long to wait for more ranks if fewer have reported than the gang has GPUs. A template may
-	// run one process for several GPUs.
-	settleAfter = 5 * time.Second
-	// maxOpen limits the steps that some ranks have reported and others have not.
-	maxOpen = 512
+	// awaitRanksFor is how long to wait for more ranks if fewer have reported than the gang has GPUs. Fewer ranks are
+	// valid, because a template may run one process for several GPUs.
+	awaitRanksFor = 5 * time.Second
+	// maxOpenSteps limits the steps that some ranks have reported and others have not.
+	maxOpenSteps = 512
 )
 
 // tally collects the ranks' reports of one step.
@@ -31,42 +31,42 @@ type rankReport struct {
 	Step
 }
 
-func (w *Watch) addReport(number int, s Step) {
-	if s.I <= w.settled {
+func (w *Watch) addReport(rankNumber int, s Step) {
+	if s.I <= w.lastEvaluated {
 		return
 	}
-	at, known := slices.BinarySearchFunc(w.open, s.I, func(t tally, step int) int { return cmp.Compare(t.step, step) })
+	at, known := slices.BinarySearchFunc(w.openSteps, s.I, func(t tally, step int) int { return cmp.Compare(t.step, step) })
 	if !known {
-		w.open = slices.Insert(w.open, at, tally{step: s.I})
+		w.openSteps = slices.Insert(w.openSteps, at, tally{step: s.I})
 	}
-	w.open[at].reports = append(w.open[at].reports, rankReport{number, s})
+	w.openSteps[at].reports = append(w.openSteps[at].reports, rankReport{rankNumber, s})
 }
 
-// size returns how many ranks report each step, or 0 if that is not known yet.
-func (w *Watch) size(now time.Time) int {
-	if len(w.ranks) == w.world || !w.began.IsZero() && now.Sub(w.began) >= settleAfter {
+// expectedRanks returns how many ranks report each step, or 0 if that is not known yet.
+func (w *Watch) expectedRanks(now time.Time) int {
+	if len(w.ranks) == w.maxRanks || !w.firstReportAt.IsZero() && now.Sub(w.firstReportAt) >= awaitRanksFor {
 		return len(w.ranks)
 	}
 	return 0
 }
 
-// compare evaluates, in step order, the steps that all ranks have reported. A step with a lost report is skipped as
-// soon as all ranks are past it. Otherwise it would delay the evaluation of later steps, and a checkpoint could be
-// saved from a wrong step that was never evaluated.
+// compare evaluates the steps that all ranks have reported, in step order. It skips a step with a lost report as soon
+// as all ranks are past it. Waiting for that report would delay the evaluation of later steps, and a checkpoint could
+// then be saved from a wrong step that was never evaluated.
 func (w *Watch) compare(now time.Time) Finding {
-	size := w.size(now)
-	upTo := w.done - maxOpen
-	if size > 0 && len(w.open) > 1 {
-		upTo = max(upTo, w.slowest())
+	size := w.expectedRanks(now)
+	upTo := w.fastestStep - maxOpenSteps
+	if size > 0 && len(w.openSteps) > 1 {
+		upTo = max(upTo, w.completedByAll())
 	}
-	for len(w.open) > 0 {
-		t := w.open[0]
+	for len(w.openSteps) > 0 {
+		t := w.openSteps[0]
 		complete := size > 0 && len(t.reports) >= size
 		if !complete && t.step > upTo {
 			break
 		}
-		w.open = w.open[1:]
-		w.settled = t.step
+		w.openSteps = w.openSteps[1:]
+		w.lastEvaluated = t.step
 		if !complete || w.corrupt {
 			continue
 		}
@@ -82,9 +82,9 @@ func (w *Watch) compare(now time.Time) Finding {
 	return Finding{}
 }
 
-// slowest returns the number of steps that all ranks have completed.
-func (w *Watch) slowest() int {
-	done := w.done
+// completedByAll returns the number of steps that all ranks have completed.
+func (w *Watch) completedByAll() int {
+	done := w.fastestStep
 	for _, r := range w.ranks {
 		done = min(done, r.done)
 	}
@@ -95,21 +95,21 @@ func (w *Watch) slowest() int {
 // blamed. If several ranks are wrong in the same way, the error came from one of them or from the program, and no
 // rank is blamed.
 func (t *tally) findCorruption() Finding {
-	var bad []int
+	var notFinite []int
 	crcs := make(map[uint32]int)
 	for _, s := range t.reports {
 		if s.NotFinite {
-			bad = append(bad, s.rank)
+			notFinite = append(notFinite, s.rank)
 		}
 		crcs[s.CRC]++
 	}
 	f := Finding{Kind: Corrupt, Step: t.step}
 	switch {
-	case len(bad) == 1 && len(t.reports) > 1:
-		f.Ranks = bad
-		f.Why = fmt.Sprintf("rank %d was the first to produce NaN or Inf values, at step %d", bad[0], t.step)
-	case len(bad) > 0:
-		f.Why = fmt.Sprintf("%d of %d ranks produced NaN or Inf values at step %d; the cause may be a GPU or the program", len(bad), len(t.reports), t.step)
+	case len(notFinite) == 1 && len(t.reports) > 1:
+		f.Ranks = notFinite
+		f.Why = fmt.Sprintf("rank %d was the first to produce NaN or Inf values, at step %d", notFinite[0], t.step)
+	case len(notFinite) > 0:
+		f.Why = fmt.Sprintf("%d of %d ranks produced NaN or Inf values at step %d; the cause may be a GPU or the program", len(notFinite), len(t.reports), t.step)
 	case len(crcs) == 1:
 		return Finding{}
 	default:
@@ -153,16 +153,16 @@ func (w *Watch) findStraggler(t tally) Finding {
 		r := w.ranks[s.rank]
 		delay := time.Duration((s.Millis - median) * float64(time.Millisecond))
 		if s.Millis < slowFactor*median || delay < slowMinDelay {
-			r.slow = 0
-			r.lost = 0
+			r.slowStreak = 0
+			r.totalDelay = 0
 			continue
 		}
-		r.slow++
-		r.lost += delay
-		if lost := r.lost / time.Duration(r.slow); r.slow%slowSteps == 0 && lost > found.Lost {
+		r.slowStreak++
+		r.totalDelay += delay
+		if lost := r.totalDelay / time.Duration(r.slowStreak); r.slowStreak%slowSteps == 0 && lost > found.Lost {
 			found = Finding{Kind: Slow, Step: t.step, Ranks: []int{s.rank}, Lost: lost}
 			found.Why = fmt.Sprintf("rank %d took %s longer than its peers on each of the last %d steps (last step: %.3gs, peers: %.3gs)",
-				s.rank, lost.Round(time.Millisecond), r.slow, s.Millis/1000, median/1000)
+				s.rank, lost.Round(time.Millisecond), r.slowStreak, s.Millis/1000, median/1000)
 		}
 	}
 	return found

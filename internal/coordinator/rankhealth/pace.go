@@ -13,15 +13,17 @@ const (
 	// saveAllowance is added to the timeout while the ranks save their state: they copy it before they continue, and
 	// write it in parallel with their steps.
 	saveAllowance = 30 * time.Second
-	// hangFloor is the shortest default step_timeout. It covers a recompile or an evaluation
+	// minDefaultStepTimeout is the shortest default step_timeout. It covers a recompile or an evaluation
 	// pass, and equals the default timeout of PyTorch's NCCL process group.
-	hangFloor = 10 * time.Minute
-	// The default step_timeout is at least hangSteps times the median step time, and at least hangSlowest times the
-	// second longest, because some runs switch their model partway through.
-	hangSteps, hangSlowest = 10, 3
-	// maxCheckGap is the longest time between two checks that still counts as silence. A longer gap is discounted.
+	minDefaultStepTimeout = 10 * time.Minute
+	// The default step_timeout is at least hangMedianFactor times the median step time. It is also at least
+	// hangLongestFactor times the second-longest step time, because some runs switch to a slower model partway
+	// through.
+	hangMedianFactor, hangLongestFactor = 10, 3
+	// maxCheckGap is the longest time between two checks that still counts as silence. A longer gap is not counted,
+	// because the leader itself may have been stalled.
 	maxCheckGap = 5 * time.Second
-	// CheckInterval is how often to call Silence or Inactivity, so that no gap is discounted.
+	// CheckInterval is how often to call Silence or Inactivity, so that no gap exceeds maxCheckGap.
 	CheckInterval = maxCheckGap / 2
 )
 
@@ -40,8 +42,8 @@ func (p *stepTimes) add(step time.Duration) {
 func (p *stepTimes) known() bool { return p.n >= 3 }
 
 func (p *stepTimes) timeout() time.Duration {
-	all := p.last // a copy
+	all := p.last // copy the array, so that sorting it leaves the ring buffer intact
 	sorted := all[:min(p.n, len(all))]
 	slices.Sort(sorted)
-	return max(hangFloor, hangSteps*sorted[len(sorted)/2], hangSlowest*sorted[len(sorted)-2])
+	return max(minDefaultStepTimeout, hangMedianFactor*sorted[len(sorted)/2], hangLongestFactor*sorted[len(sorted)-2])
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestHangTimeoutSettings(t *testing.T) {
+func TestSilence_AppliesTheConfiguredTimeouts(t *testing.T) {
 	short := gang.HangTimeouts{Start: 20 * time.Second, Step: 5 * time.Second, Finish: 40 * time.Second}
 	for _, c := range []struct {
 		timeouts gang.HangTimeouts
-		steps    int // completed, out of 10
+		steps    int // the number of completed steps, out of 10
 		want     time.Duration
 		setting  string
 	}{
@@ -28,7 +28,7 @@ func TestHangTimeoutSettings(t *testing.T) {
 			w.Step(t0, 0, 10, Step{I: i + 1})
 		}
 		if after, f := waitForFinding(w, t0, Free); after != c.want+time.Second || !strings.Contains(f.Why, c.setting) {
-			t.Errorf("%+v: found after %s: %s", c, after, f.Why)
+			t.Errorf("case %+v: the hang was found after %s with reason %q, want the case's timeout and setting", c, after, f.Why)
 		}
 	}
 }

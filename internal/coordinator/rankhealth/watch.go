@@ -52,8 +52,8 @@ type Finding struct {
 	Kind Kind
 	// Step is the last completed step. For Corrupt, it is the first wrong step.
 	Step int
-	// Ranks are the ranks to blame, or empty if none stands out. For Corrupt, two ranks can mean that one of them is
-	// wrong, and it is unknown which.
+	// Ranks are the ranks to blame, or empty if none stands out. For Corrupt, two ranks can also mean that one of the
+	// two is wrong, but it is unknown which.
 	Ranks []int
 	// Lost is the time that a slow rank adds to each step.
 	Lost time.Duration
@@ -61,7 +61,7 @@ type Finding struct {
 	Why string
 }
 
-// Busy is the reason, other than their own steps, why ranks may not be making progress.
+// Busy is a reason why ranks may legitimately be making no progress.
 type Busy int
 
 const (
@@ -79,105 +79,106 @@ type Watch struct {
 	// Timeouts override the defaults. A zero field keeps its default.
 	Timeouts gang.HangTimeouts
 
-	world int // the maximum number of ranks; there are fewer if each has several GPUs
-	ranks map[int]*rank
+	maxRanks int // the maximum number of ranks; there are fewer if each has several GPUs
+	ranks    map[int]*rank
 
-	began     time.Time // when the first step was reported
-	last      time.Time // when the last sign of progress arrived
-	saved     time.Time // when a checkpoint last made progress
-	checkedAt time.Time
-	stage     string
-	// done is the most steps that any rank has completed, and steps is the run's total.
-	done, steps int
-	stepTimes   stepTimes
+	firstReportAt  time.Time // when the first step was reported
+	lastProgressAt time.Time // when the last sign of progress arrived
+	saveProgressAt time.Time // when a checkpoint last made progress
+	checkedAt      time.Time
+	stage          string
+	// fastestStep is the most steps that any rank has completed, and totalSteps is the run's total.
+	fastestStep, totalSteps int
+	stepTimes               stepTimes
 
-	open []tally // sorted by step
-	// settled is the last step that was evaluated or skipped.
-	settled int
-	corrupt bool // wrong results were found; they are reported only once
-	// notFinite is the first step after which a rank reported NaN or infinity, or 0.
-	notFinite int
+	openSteps []tally // sorted by step
+	// lastEvaluated is the last step that was evaluated or skipped.
+	lastEvaluated int
+	corrupt       bool // wrong results were found; they are reported only once
+	// firstNotFinite is the first step after which a rank reported NaN or infinity, or 0.
+	firstNotFinite int
 }
 
 // rank is the state of a rank that has reported a step.
 type rank struct {
 	done int
-	// slow counts the consecutive steps in which the rank was slower than its peers, and lost is the total delay.
-	slow int
-	lost time.Duration
+	// slowStreak counts the consecutive steps in which the rank was slower than its peers, and totalDelay is its
+	// delay over those steps.
+	slowStreak int
+	totalDelay time.Duration
 }
 
 // New returns a Watch for an attempt that starts now, with at most world ranks.
-func New(world int, now time.Time) *Watch {
-	return &Watch{world: world, ranks: make(map[int]*rank), last: now, checkedAt: now}
+func New(maxRanks int, now time.Time) *Watch {
+	return &Watch{maxRanks: maxRanks, ranks: make(map[int]*rank), lastProgressAt: now, checkedAt: now}
 }
 
 // Stage records the start of a stage of the run.
 func (w *Watch) Stage(now time.Time, stage string) {
 	if stage != w.stage {
 		w.stage = stage
-		w.last = now
+		w.lastProgressAt = now
 	}
 }
 
-// Step records the steps that a rank has completed since its last report, oldest first. The run has n steps in total.
-// It returns the result of comparing them with the other ranks' steps.
-func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
-	r := w.ranks[number]
+// Step records the steps that a rank has completed since its last report, oldest first. It returns the result of
+// comparing them with the other ranks' steps.
+func (w *Watch) Step(now time.Time, rankNumber, totalSteps int, steps ...Step) Finding {
+	r := w.ranks[rankNumber]
 	if r == nil {
 		r = &rank{}
-		w.ranks[number] = r
+		w.ranks[rankNumber] = r
 	}
 	for _, s := range steps {
-		if s.I <= r.done || s.I > n {
+		if s.I <= r.done || s.I > totalSteps {
 			continue
 		}
-		if w.began.IsZero() {
-			w.began = now
-			w.settled = s.I - 1
+		if w.firstReportAt.IsZero() {
+			w.firstReportAt = now
+			w.lastEvaluated = s.I - 1
 		}
 		r.done = s.I
-		if s.NotFinite && (w.notFinite == 0 || s.I < w.notFinite) {
-			w.notFinite = s.I
+		if s.NotFinite && (w.firstNotFinite == 0 || s.I < w.firstNotFinite) {
+			w.firstNotFinite = s.I
 		}
-		w.addReport(number, s)
+		w.addReport(rankNumber, s)
 	}
-	if r.done > w.done {
-		if w.done > 0 {
-			w.stepTimes.add(now.Sub(w.last) / time.Duration(r.done-w.done))
+	if r.done > w.fastestStep {
+		if w.fastestStep > 0 {
+			w.stepTimes.add(now.Sub(w.lastProgressAt) / time.Duration(r.done-w.fastestStep))
 		}
-		w.done = r.done
-		w.steps = n
-		w.last = now
+		w.fastestStep = r.done
+		w.totalSteps = totalSteps
+		w.lastProgressAt = now
 	}
 	return w.compare(now)
 }
 
 // SaveProgressed records that checkpoint data is being transferred, which the ranks may be waiting for.
-func (w *Watch) SaveProgressed(now time.Time) { w.saved = now }
+func (w *Watch) SaveProgressed(now time.Time) { w.saveProgressAt = now }
 
 // Active records a sign of life from a program that reports no steps.
-func (w *Watch) Active(now time.Time) { w.last = now }
+func (w *Watch) Active(now time.Time) { w.lastProgressAt = now }
 
-// quiet returns the time since the last sign of life. It must be called regularly, and does not
-// count longer gaps between calls.
-func (w *Watch) quiet(now time.Time, busy Busy) time.Duration {
+// silentFor returns the time since the last sign of life. It must be called regularly, because it does not count a
+// gap of more than maxCheckGap between two calls.
+func (w *Watch) silentFor(now time.Time, busy Busy) time.Duration {
 	if gap := now.Sub(w.checkedAt); gap > maxCheckGap {
-		w.last = w.last.Add(gap)
-		if w.last.After(now) {
-			w.last = now
+		w.lastProgressAt = w.lastProgressAt.Add(gap)
+		if w.lastProgressAt.After(now) {
+			w.lastProgressAt = now
 		}
 	}
 	w.checkedAt = now
 	if busy == Held {
-		w.last = now
+		w.lastProgressAt = now
 	}
-	return min(now.Sub(w.last), now.Sub(w.saved))
+	return min(now.Sub(w.lastProgressAt), now.Sub(w.saveProgressAt))
 }
 
 // Inactivity is like Silence, for a program that reports no steps. ran is the program's run time so far.
 func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding {
-	quiet := w.quiet(now, busy)
+	quiet := w.silentFor(now, busy)
 	if ran <= w.Timeouts.Start || quiet <= w.Timeouts.Step+gang.ActivityInterval {
 		return Finding{}
 	}
@@ -186,20 +187,20 @@ func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding 
 
 // Silence returns a Hang finding if no rank has made progress for too long.
 func (w *Watch) Silence(now time.Time, busy Busy) Finding {
-	quiet := w.quiet(now, busy)
+	quiet := w.silentFor(now, busy)
 	if quiet <= w.shortestTimeout() {
-		return Finding{} // no timeout is shorter, and computing the exact one is more expensive
+		return Finding{} // skip computing the exact timeout, which is expensive and cannot be shorter
 	}
-	bound, setting := w.timeout()
-	if bound == 0 || quiet <= bound || busy == Saving && quiet <= bound+saveAllowance {
+	limit, setting := w.timeout()
+	if limit == 0 || quiet <= limit || busy == Saving && quiet <= limit+saveAllowance {
 		return Finding{}
 	}
-	f := Finding{Kind: Hang, Step: w.done, Ranks: w.behind()}
+	f := Finding{Kind: Hang, Step: w.fastestStep, Ranks: w.laggingRanks()}
 	position := "before the first step"
-	if w.done > 0 {
-		position = fmt.Sprintf("after step %d of %d", w.done, w.steps)
+	if w.fastestStep > 0 {
+		position = fmt.Sprintf("after step %d of %d", w.fastestStep, w.totalSteps)
 	}
-	f.Why = fmt.Sprintf("no progress from any rank for %s %s; the limit is %s (%s)", quiet.Round(time.Second), position, bound.Round(time.Second), setting)
+	f.Why = fmt.Sprintf("no progress from any rank for %s %s; the limit is %s (%s)", quiet.Round(time.Second), position, limit.Round(time.Second), setting)
 	if len(f.Ranks) > 0 {
 		f.Why += fmt.Sprintf("; lagging: %s", formatRanks(f.Ranks))
 	}
@@ -207,25 +208,25 @@ func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 }
 
 func (w *Watch) shortestTimeout() time.Duration {
-	return min(cmp.Or(w.Timeouts.Start, defaultStartTimeout), cmp.Or(w.Timeouts.Step, hangFloor), cmp.Or(w.Timeouts.Finish, defaultFinishTimeout))
+	return min(cmp.Or(w.Timeouts.Start, defaultStartTimeout), cmp.Or(w.Timeouts.Step, minDefaultStepTimeout), cmp.Or(w.Timeouts.Finish, defaultFinishTimeout))
 }
 
 // EarliestHang returns a time before which Silence and Inactivity find nothing. It is zero for a program
 // that has reported nothing and has no step timeout.
 func (w *Watch) EarliestHang() time.Time {
-	if w.done == 0 && w.stage == "" && w.Timeouts.Step == 0 {
+	if w.fastestStep == 0 && w.stage == "" && w.Timeouts.Step == 0 {
 		return time.Time{}
 	}
-	return w.last.Add(w.shortestTimeout())
+	return w.lastProgressAt.Add(w.shortestTimeout())
 }
 
 // NotFiniteSince returns the first step after which a rank reported NaN or infinity, or 0.
-func (w *Watch) NotFiniteSince() int { return w.notFinite }
+func (w *Watch) NotFiniteSince() int { return w.firstNotFinite }
 
 // Bounded reports whether Silence would find a hang if the ranks reported nothing more.
 func (w *Watch) Bounded() bool {
-	bound, _ := w.timeout()
-	return bound > 0
+	limit, _ := w.timeout()
+	return limit > 0
 }
 
 // timeout returns how long the gang may be silent in its current phase, and the name of the setting that controls it.
@@ -233,21 +234,21 @@ func (w *Watch) Bounded() bool {
 // never reports anything.
 func (w *Watch) timeout() (limit time.Duration, setting string) {
 	switch {
-	case w.stage == stageDecode || w.stage == stageWrite || w.done > 0 && w.done == w.steps:
+	case w.stage == stageDecode || w.stage == stageWrite || w.fastestStep > 0 && w.fastestStep == w.totalSteps:
 		return cmp.Or(w.Timeouts.Finish, max(defaultFinishTimeout, w.Timeouts.Step)), "finish_timeout"
-	case w.done > 0 && w.stepTimes.known():
+	case w.fastestStep > 0 && w.stepTimes.known():
 		return cmp.Or(w.Timeouts.Step, w.stepTimes.timeout()), "step_timeout"
-	case w.done > 0 || w.stage == stageLoad || w.stage == stageEncodeText || w.stage == stageDenoise:
+	case w.fastestStep > 0 || w.stage == stageLoad || w.stage == stageEncodeText || w.stage == stageDenoise:
 		return cmp.Or(w.Timeouts.Start, max(defaultStartTimeout, w.Timeouts.Step)), "start_timeout"
 	}
 	return 0, ""
 }
 
-// behind returns the ranks that have completed fewer steps than the fastest rank, or nil if they are the majority.
-func (w *Watch) behind() []int {
+// laggingRanks returns the ranks that have completed fewer steps than the fastest rank, or nil if they are the majority.
+func (w *Watch) laggingRanks() []int {
 	var out []int
 	for _, number := range slices.Sorted(maps.Keys(w.ranks)) {
-		if w.ranks[number].done < w.done {
+		if w.ranks[number].done < w.fastestStep {
 			out = append(out, number)
 		}
 	}
@@ -259,16 +260,16 @@ func (w *Watch) behind() []int {
 
 // formatRanks formats a list of ranks for a message.
 func formatRanks(ranks []int) string {
-	const named = 8
+	const maxNamed = 8
 	if len(ranks) == 1 {
 		return fmt.Sprintf("rank %d", ranks[0])
 	}
-	words := make([]string, 0, named)
-	for _, r := range ranks[:min(len(ranks), named)] {
+	words := make([]string, 0, maxNamed)
+	for _, r := range ranks[:min(len(ranks), maxNamed)] {
 		words = append(words, strconv.Itoa(r))
 	}
 	text := "ranks " + strings.Join(words, ", ")
-	if more := len(ranks) - named; more > 0 {
+	if more := len(ranks) - maxNamed; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text

@@ -13,16 +13,16 @@ import (
 
 var t0 = time.Unix(1_800_000_000, 0)
 
-// runSteps simulates 40 steps of a gang, each of which takes pace. mutate changes each rank's reports. It returns the
-// first finding and the step during which it was made.
-func runSteps(ranks int, pace time.Duration, mutate func(rank int, s *Step)) (Finding, int) {
+// runSteps simulates 40 steps of a gang, each of which takes stepTime. mutate changes each rank's reports. It returns
+// the first finding, and the step during which that finding was made.
+func runSteps(ranks int, stepTime time.Duration, mutate func(rank int, s *Step)) (Finding, int) {
 	w := New(ranks, t0)
 	now := t0
 	w.Stage(now, stageDenoise)
 	for i := 1; i <= 40; i++ {
-		now = now.Add(pace)
+		now = now.Add(stepTime)
 		for r := range ranks {
-			s := Step{I: i, Millis: float64(pace.Milliseconds()), CRC: uint32(i)}
+			s := Step{I: i, Millis: float64(stepTime.Milliseconds()), CRC: uint32(i)}
 			mutate(r, &s)
 			if f := w.Step(now, r, 40, s); f.Kind != Nothing {
 				return f, i
@@ -40,28 +40,28 @@ func TestWatch_FindsCorruptAndSlowRanks(t *testing.T) {
 		kind   Kind
 		blame  []int
 		step   int // the step that the finding is about
-		found  int // the step during which it was made
+		found  int // the step during which the finding is made
 		says   string
 	}{
-		{"all is well", 4, func(int, *Step) {}, Nothing, nil, 0, 0, ""},
-		{"numbers of one are not finite, and then all", 4, func(r int, s *Step) { s.NotFinite = r == 2 && s.I == 5 || s.I > 5 }, Corrupt, []int{2}, 5, 5, "rank 2"},
-		{"all at once", 4, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "4 of 4 ranks"},
-		{"one alone", 1, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "1 of 1 ranks"},
-		{"one has another result", 4, func(r int, s *Step) { s.CRC ^= oneIf(r == 3 && s.I >= 7) }, Corrupt, []int{3}, 7, 7, "rank 3"},
-		{"two do, each its own", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1"},
-		{"two do, the same", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) }, Corrupt, nil, 1, 1, "8 ranks"},
-		{"each has its own", 4, func(r int, s *Step) { s.CRC = uint32(r) }, Corrupt, nil, 1, 1, "4 ranks"},
+		{"healthy ranks", 4, func(int, *Step) {}, Nothing, nil, 0, 0, ""},
+		{"NaN starts on one rank and spreads", 4, func(r int, s *Step) { s.NotFinite = r == 2 && s.I == 5 || s.I > 5 }, Corrupt, []int{2}, 5, 5, "rank 2"},
+		{"NaN on all ranks in the same step", 4, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "4 of 4 ranks"},
+		{"NaN in a gang of one rank", 1, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "1 of 1 ranks"},
+		{"one rank has a different checksum", 4, func(r int, s *Step) { s.CRC ^= oneIf(r == 3 && s.I >= 7) }, Corrupt, []int{3}, 7, 7, "rank 3"},
+		{"two ranks have distinct wrong checksums", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1"},
+		{"two ranks have the same wrong checksum", 8, func(r int, s *Step) { s.CRC ^= oneIf(r < 2) }, Corrupt, nil, 1, 1, "8 ranks"},
+		{"all checksums differ", 4, func(r int, s *Step) { s.CRC = uint32(r) }, Corrupt, nil, 1, 1, "4 ranks"},
 		{"two ranks disagree", 2, func(r int, s *Step) { s.CRC ^= oneIf(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "ranks 0 and 1"},
-		{"one is slower", 4, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "200ms"},
-		{"of two", 2, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 0)) }, Slow, []int{0}, 10, 10, "200ms"},
-		{"one is occasionally slower", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(oneIf(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
-		{"one is slightly slower", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(oneIf(r == 1)) }, Nothing, nil, 0, 0, ""},
-		{"all do", 4, func(r int, s *Step) { s.Millis *= 5 }, Nothing, nil, 0, 0, ""},
+		{"one rank is slower", 4, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "200ms"},
+		{"one of two ranks is slower", 2, func(r int, s *Step) { s.Millis *= 1 + float64(oneIf(r == 0)) }, Slow, []int{0}, 10, 10, "200ms"},
+		{"one rank is occasionally slower", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(oneIf(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
+		{"one rank is slightly slower", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(oneIf(r == 1)) }, Nothing, nil, 0, 0, ""},
+		{"all ranks are equally slow", 4, func(r int, s *Step) { s.Millis *= 5 }, Nothing, nil, 0, 0, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f, found := runSteps(c.ranks, 200*time.Millisecond, c.mutate)
 			if f.Kind != c.kind || !slices.Equal(f.Ranks, c.blame) || f.Step != c.step || found != c.found || !strings.Contains(f.Why, c.says) {
-				t.Errorf("found in step %d: %+v", found, f)
+				t.Errorf("unexpected finding in step %d: %+v", found, f)
 			}
 		})
 	}
@@ -88,11 +88,11 @@ func TestWatch_BatchedReports(t *testing.T) {
 	}
 	for _, early := range [][3]int{{0, 1, 9}, {2, 1, 8}, {1, 1, 4}} {
 		if f := report(early[0], early[1], early[2]); f.Kind != Nothing {
-			t.Errorf("after %v: %+v", early, f)
+			t.Errorf("after the report (rank, first step, last step) %v: got %+v, want no finding", early, f)
 		}
 	}
 	if f := report(1, 5, 9); f.Kind != Corrupt || f.Step != 6 || !slices.Equal(f.Ranks, []int{1}) {
-		t.Errorf("found: %+v", f)
+		t.Errorf("got %+v, want rank 1 corrupt at step 6", f)
 	}
 }
 
@@ -106,16 +106,16 @@ func TestWatch_LostReport(t *testing.T) {
 		}
 		if f.Kind != Nothing {
 			if f.Step != 6 || i != 6 {
-				t.Errorf("in step %d: %+v", i, f)
+				t.Errorf("unexpected finding in step %d: %+v", i, f)
 			}
 			return
 		}
 	}
-	t.Error("nothing is found")
+	t.Error("got no finding, want wrong results")
 }
 
 // If a rank has several GPUs, fewer ranks report than the gang has GPUs.
-func TestFewerRanksThanGPUs(t *testing.T) {
+func TestWatch_FewerRanksThanGPUs(t *testing.T) {
 	w := New(16, t0)
 	now := t0
 	for i := 1; i <= 40; i++ {
@@ -126,12 +126,12 @@ func TestFewerRanksThanGPUs(t *testing.T) {
 		}
 		if f.Kind != Nothing {
 			if f.Step != 2 || !slices.Equal(f.Ranks, []int{1}) || i != 6 {
-				t.Errorf("in step %d: %+v", i, f)
+				t.Errorf("unexpected finding in step %d: %+v", i, f)
 			}
 			return
 		}
 	}
-	t.Error("nothing is found")
+	t.Error("got no finding, want wrong results")
 }
 
 // waitForFinding advances time without any reports until there is a finding, and returns how long that took.
@@ -144,26 +144,26 @@ func waitForFinding(w *Watch, now time.Time, busy Busy) (time.Duration, Finding)
 	return 0, Finding{}
 }
 
-func TestHangs(t *testing.T) {
+func TestSilence_DefaultTimeouts(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		stage string
-		steps int // completed, out of 10
+		steps int // the number of completed steps, out of 10
 		pace  time.Duration
 		busy  Busy
-		after time.Duration // zero means never
+		after time.Duration // when the hang is found; zero means never
 	}{
 		{"a program that reports nothing", "", 0, 0, Free, 0},
 		{"an unknown stage", "train", 0, 0, Free, 0},
-		{"the load", stageLoad, 0, 0, Free, defaultStartTimeout},
+		{"the load stage", stageLoad, 0, 0, Free, defaultStartTimeout},
 		{"the first step", stageDenoise, 0, 0, Free, defaultStartTimeout},
 		{"the second step", stageDenoise, 1, time.Minute, Free, defaultStartTimeout},
-		{"quick steps", stageDenoise, 5, 50 * time.Millisecond, Free, hangFloor},
+		{"quick steps", stageDenoise, 5, 50 * time.Millisecond, Free, minDefaultStepTimeout},
 		{"slow steps", stageDenoise, 5, 2 * time.Minute, Free, 20 * time.Minute},
-		{"while it saves", stageDenoise, 5, 50 * time.Millisecond, Saving, hangFloor + saveAllowance},
-		{"while it is held", stageDenoise, 5, 50 * time.Millisecond, Held, 0},
+		{"while the ranks save", stageDenoise, 5, 50 * time.Millisecond, Saving, minDefaultStepTimeout + saveAllowance},
+		{"while the ranks wait for an order", stageDenoise, 5, 50 * time.Millisecond, Held, 0},
 		{"after the last step", stageDenoise, 10, 50 * time.Millisecond, Free, defaultFinishTimeout},
-		{"while it decodes", stageDecode, 10, 50 * time.Millisecond, Free, defaultFinishTimeout},
+		{"the decode stage", stageDecode, 10, 50 * time.Millisecond, Free, defaultFinishTimeout},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := New(1, t0)
@@ -178,7 +178,7 @@ func TestHangs(t *testing.T) {
 			w.Silence(now, Free)
 			after, f := waitForFinding(w, now, c.busy)
 			if after.Truncate(2*time.Second) != c.after || (f.Kind == Hang) != (c.after > 0) || f.Kind == Hang && f.Step != c.steps {
-				t.Errorf("found after %s: %+v", after, f)
+				t.Errorf("unexpected finding after %s: %+v", after, f)
 			}
 		})
 	}
@@ -198,7 +198,7 @@ func TestWatch_HangBlamesLaggingRank(t *testing.T) {
 	}
 	_, f := waitForFinding(w, now, Free)
 	if want := "10m1s"; f.Kind != Hang || f.Step != 6 || !strings.Contains(f.Why, want) || !slices.Equal(f.Ranks, []int{2}) {
-		t.Errorf("%+v", f)
+		t.Errorf("got %+v, want a hang after step 6 that blames rank 2", f)
 	}
 }
 
@@ -213,10 +213,10 @@ func TestWatch_IgnoresGapsBetweenChecks(t *testing.T) {
 	}
 	now = now.Add(time.Hour)
 	if f := w.Silence(now, Free); f.Kind != Nothing {
-		t.Errorf("%+v", f)
+		t.Errorf("got %+v after a gap between checks, want no finding", f)
 	}
-	if after, _ := waitForFinding(w, now, Free); after < hangFloor-maxCheckGap || after > hangFloor+maxCheckGap {
-		t.Errorf("found after %s more", after)
+	if after, _ := waitForFinding(w, now, Free); after < minDefaultStepTimeout-maxCheckGap || after > minDefaultStepTimeout+maxCheckGap {
+		t.Errorf("the hang was found %s after the gap, want about minDefaultStepTimeout", after)
 	}
 }
 
@@ -238,11 +238,11 @@ func TestWatch_ToleratesJitter(t *testing.T) {
 			now = now.Add(time.Duration(slices.Max(own[:])) * time.Millisecond)
 			for r := range ranks {
 				if f := w.Step(now, r, steps, Step{I: i, Millis: own[r], CRC: 7}); f.Kind != Nothing {
-					t.Fatalf("seed %d, step %d: %+v", seed, i, f)
+					t.Fatalf("seed %d, step %d: got %+v, want no finding", seed, i, f)
 				}
 			}
 			if f := w.Silence(now, Free); f.Kind != Nothing {
-				t.Fatalf("seed %d, step %d: %+v", seed, i, f)
+				t.Fatalf("seed %d, step %d: got %+v, want no finding", seed, i, f)
 			}
 		}
 	}
@@ -257,8 +257,8 @@ func TestWatch_BoundsBogusReports(t *testing.T) {
 	}
 	w.Step(t0, 0, totalSteps, Step{I: totalSteps})
 	w.Step(t0, 1, totalSteps, Step{I: 3})
-	if len(w.open) > maxOpen+1 {
-		t.Errorf("%d steps are kept", len(w.open))
+	if len(w.openSteps) > maxOpenSteps+1 {
+		t.Errorf("%d steps are kept open, want at most maxOpenSteps+1", len(w.openSteps))
 	}
 	if got := formatRanks([]int{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}); got != "ranks 1, 2, 3, 4, 5, 6, 7, 8 and 2 more" {
 		t.Error(fmt.Sprint(got))
@@ -272,7 +272,7 @@ func TestStages_MatchRunnerProtocol(t *testing.T) {
 		stageDecode: runner.StageDecode, stageWrite: runner.StageWrite,
 	} {
 		if ours != theirs {
-			t.Errorf("the watch calls %q what the protocol calls %q", ours, theirs)
+			t.Errorf("stage name %q differs from the protocol's %q", ours, theirs)
 		}
 	}
 }

@@ -9,11 +9,11 @@ import (
 
 const partialPrefix = "submitting/"
 
-// partialSubmission is stored while a submission takes several transactions. Deleting it
-// commits the submission; a new leader that finds it deletes the gangs instead.
+// partialSubmission is a marker that is stored while a submission takes several transactions. Deleting the marker
+// commits the submission. A new leader that finds a marker deletes the submission's gangs instead.
 type partialSubmission struct {
 	Version int `json:"v"`
-	// Suffixes are the ID suffixes of all its gangs.
+	// Suffixes are the ID suffixes of all gangs of the submission.
 	Suffixes []string `json:"suffixes"`
 }
 
@@ -22,8 +22,8 @@ func decodePartial(kv KV) (*partialSubmission, error) {
 	return p, gang.Decode(kv.Key, kv.Value, p, func(string) error { return nil })
 }
 
-// rollBack separates the records of partial submissions from the others. The markers are
-// deleted last, so that an interrupted rollback is repeated.
+// rollBack returns the records that do not belong to a partial submission, and the deletions of those that do. The
+// markers are deleted last, so that the next leader repeats an interrupted rollback.
 func rollBack(kvs []KV) (kept []KV, deletes []gang.Change) {
 	partial := make(map[string]bool)
 	var markers []gang.Change
@@ -31,7 +31,7 @@ func rollBack(kvs []KV) (kept []KV, deletes []gang.Change) {
 		if !strings.HasPrefix(kv.Key, partialPrefix) {
 			continue
 		}
-		if marker, err := decode(kv); err == nil { // Reconcile reports a corrupt one
+		if marker, err := decode(kv); err == nil { // Reconcile reports a corrupt marker
 			markers = append(markers, gang.Change{Key: kv.Key})
 			for _, suffix := range marker.(*partialSubmission).Suffixes {
 				partial[suffix] = true

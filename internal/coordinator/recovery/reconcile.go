@@ -41,7 +41,7 @@ type Inheritance struct {
 type Damage struct {
 	Key    string
 	Err    error
-	Remedy string // the consequence or the remedy
+	Remedy string // what recovery has done about it, or what an operator can do
 }
 
 // Prefixes returns the key prefixes of all records that a new leader reads.
@@ -62,8 +62,9 @@ func Inherit(records []KV, now time.Time) (found msg.Restored, repairs []gang.Ba
 	return all.Restored, writeset.Pack(all.Repairs), err
 }
 
-// Reconcile decodes, repairs and upgrades the records. It skips a damaged one, so that only its own gang is affected.
-// A record of a later schema fails with gang.ErrNewerSchema, because the leader would act on partial state.
+// Reconcile decodes, repairs and upgrades the records. It skips a damaged record, so that only that record's gang is
+// affected. It fails with gang.ErrNewerSchema if a record has a later schema, because the leader would otherwise act
+// on partial state.
 func Reconcile(kvs []KV, now time.Time) (Inheritance, error) {
 	out := Inheritance{Restored: msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}}
 	kvs, out.Repairs = rollBack(kvs)
@@ -81,7 +82,7 @@ func Reconcile(kvs []KV, now time.Time) (Inheritance, error) {
 	out.checkSpecs()
 	out.listDamagedGangs()
 	out.checkLanes()
-	damaged := make(map[string]*Damage) // by key
+	damaged := make(map[string]*Damage) // keyed by Consul key
 	for i := range out.Damages {
 		damaged[out.Damages[i].Key] = &out.Damages[i]
 	}
@@ -168,16 +169,19 @@ func (h *Inheritance) add(key string, value any) {
 
 // skipDamaged reports a damaged record, which stays in Consul unchanged.
 //
-// A lane without a record holds no GPUs in the engine. If a gang names the lane, repair rebuilds it. Otherwise its
-// GPUs are still never shared: its keeper is refused or its lease expires, its job is purged as a stray, and Nomad
-// reserves the GPUs until the allocation ends. Also, no runner starts on a GPU that has another runner's processes or
-// memory, so a lane that opens there too early waits or fails.
+// A lane without a record holds no GPUs in the engine. If a gang names the lane, repair rebuilds the record. Even
+// otherwise, its GPUs are never shared with another gang:
+//
+//   - Its keeper is refused, or its lease expires.
+//   - Its job is purged as a stray, and Nomad reserves the GPUs until the allocation ends.
+//   - No runner starts on a GPU that has another runner's processes or memory. A lane that opens there
+//     too early therefore waits or fails.
 func (h *Inheritance) skipDamaged(kv KV, err error) {
-	then := "repair the record before the next failover, or delete it to discard its contents"
+	remedy := "repair the record before the next failover, or delete it to discard its contents"
 	if kind, id, _ := strings.Cut(kv.Key, "/"); kind == "gangs" || kind == "specs" {
-		then = fmt.Sprintf("repair the record before the next failover, or delete gangs/%s and specs/%[1]s and resubmit the gang", id)
+		remedy = fmt.Sprintf("repair the record before the next failover, or delete gangs/%s and specs/%[1]s and resubmit the gang", id)
 	}
-	h.Damages = append(h.Damages, Damage{kv.Key, fmt.Errorf("%w: its %d bytes begin with %.100q", err, len(kv.Value), kv.Value), then})
+	h.Damages = append(h.Damages, Damage{kv.Key, fmt.Errorf("%w: its %d bytes begin with %.100q", err, len(kv.Value), kv.Value), remedy})
 }
 
 // checkSpecs skips the gangs that cannot start because their specification is missing or damaged. Their lanes are
@@ -198,7 +202,8 @@ func (h *Inheritance) checkSpecs() {
 	h.Gangs = kept
 }
 
-// listDamagedGangs lists the gangs that have records but were not restored. A video's gang is resubmitted under the same ID.
+// listDamagedGangs lists the gangs that have records but were not restored. Their IDs must stay reserved, because a
+// video's gang would be resubmitted under the same ID.
 func (h *Inheritance) listDamagedGangs() {
 	ids := make(map[gang.ID]bool, len(h.Specs))
 	for id := range h.Specs {
@@ -225,8 +230,8 @@ func (h *Inheritance) checkLanes() {
 		known[d.Key] = true
 	}
 	for _, g := range h.Gangs {
-		has := func(m gang.Member) bool { return known[gang.LaneKey(m.Node, m.Lane)] }
-		if g.State != gang.Running || slices.ContainsFunc(g.Members, has) {
+		hasRecord := func(m gang.Member) bool { return known[gang.LaneKey(m.Node, m.Lane)] }
+		if g.State != gang.Running || slices.ContainsFunc(g.Members, hasRecord) {
 			continue
 		}
 		for _, m := range g.Members {
@@ -240,12 +245,12 @@ type gpu struct {
 	index int
 }
 
-// gpuOwners assigns each GPU that no lane record claims to the gang that was placed on it last. Earlier
-// gangs have left it: a member that is done releases its lane or its GPUs before its gang ends.
+// gpuOwners assigns each GPU that no lane record claims to the gang that was placed on it last. Earlier gangs may
+// still list the GPU, but have left it, because a member that is done releases its GPUs before its gang ends.
 func (h *Inheritance) gpuOwners() map[gpu]*gang.Record {
 	owners := make(map[gpu]*gang.Record)
 	if len(h.Damages) == 0 {
-		return owners // only repairs need it
+		return owners // only repairs need the owners
 	}
 	for _, g := range h.Gangs {
 		if !g.State.Placed() {
@@ -271,19 +276,19 @@ func (h *Inheritance) gpuOwners() map[gpu]*gang.Record {
 }
 
 // placedBefore reports whether g was placed before o. It compares terms first, because the clocks of two leaders may differ.
-func placedBefore(g, o *gang.Record) bool {
-	return g.Fence.Before(o.Fence) || g.Fence == o.Fence && g.Times.Decided < o.Times.Decided
+func placedBefore(g, other *gang.Record) bool {
+	return g.Fence.Before(other.Fence) || g.Fence == other.Fence && g.Times.Decided < other.Times.Decided
 }
 
-// repair rebuilds a gang's damaged lanes as lost: they run nothing, their jobs are purged, and their GPUs
-// are held until the lease expires. A launching or running gang is requeued, because the state of those
-// members is unknown. Its record is written first.
+// repair rebuilds a gang's damaged lanes in the state lost. Such lanes run nothing, their jobs are purged, and their
+// GPUs are held until the lease expires. A launching or running gang is requeued, because the state of those members
+// is unknown. The gang's record is written before those of its lanes.
 func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, owners map[gpu]*gang.Record) {
 	var rebuilt []gang.Change
 	for i, m := range g.Members {
 		key := gang.LaneKey(m.Node, m.Lane)
-		left := func(index int) bool { return owners[gpu{m.Node, index}] != g }
-		if damaged[key] == nil || slices.ContainsFunc(m.GPUs, left) {
+		reassigned := func(index int) bool { return owners[gpu{m.Node, index}] != g }
+		if damaged[key] == nil || slices.ContainsFunc(m.GPUs, reassigned) {
 			continue
 		}
 		damaged[key].Remedy = fmt.Sprintf("the lane is marked lost and its record is rebuilt from gang %s", g.ID)
@@ -301,7 +306,7 @@ func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, owners 
 	if g.State == gang.Launching || g.State == gang.Running {
 		g.State = gang.Preempting
 		g.Why = "one of its lane records in Consul was corrupt"
-		if h.Specs[g.ID] == nil { // it cannot run again
+		if h.Specs[g.ID] == nil { // the gang cannot run again
 			g.State = gang.Stopping
 			g.Target = gang.Failed
 			g.Why = g.Why + ", and its specification is missing"

@@ -81,20 +81,20 @@ func TestReconcile_SkipsCorruptRecord(t *testing.T) {
 		value string // its new value; "" deletes it
 		want  string
 	}{
-		{"nothing", gang.Running, gang.LaneBusy, "x", "", "a queued, b running, c running, b:busy, c:busy"},
-		{"cut off", gang.Running, gang.LaneBusy, "gangs/b-00000000", `{"v":1,"id":"b-0`, others + ", b:busy, c:busy, aside gangs"},
-		{"of no state", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"asleep","gpus":8}`, others + ", c:busy, aside gangs"},
-		{"without GPUs", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"queued"}`, others + ", c:busy, aside gangs"},
-		{"another's", gang.Queued, "", "gangs/b-00000000", string(gangRecords("a", gang.Queued, "")["gangs/a-00000000"]), others + ", c:busy, aside gangs"},
-		{"a specification that is needed", gang.Queued, "", "specs/b-00000000", `{}`, others + ", c:busy, aside specs, aside gangs"},
-		{"no specification", gang.Queued, "", "specs/b-00000000", "", others + ", c:busy, aside gangs"},
-		{"a specification to start again with", gang.Recovering, gang.LaneClosing, "specs/b-00000000", `null`, others + ", b:closing, c:busy, aside specs, aside gangs"},
-		{"a specification that has served", gang.Running, gang.LaneBusy, "specs/b-00000000", `[]`, "a queued, b running, c running, b:busy, c:busy, aside specs"},
-		{"a lane that runs", gang.Running, gang.LaneBusy, laneKeyOf("b"), `{"v":1,"gpus":[-1]}`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
-		{"a lane that opens", gang.Launching, gang.LaneOpening, laneKeyOf("b"), `nonsense`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
-		{"a lane that has finished", gang.Finishing, gang.LaneClosing, laneKeyOf("b"), `nonsense`, "a queued, b finishing, c running, c:busy, b:lost, write lanes, aside lanes"},
-		{"a lane that a gang had which has ended", gang.Succeeded, gang.LaneIdle, laneKeyOf("b"), `nonsense`, "a queued, b succeeded, c running, c:busy, aside lanes"},
-		{"a lane that nobody names", gang.Queued, "", laneKeyOf("b"), `nonsense`, "a queued, b queued, c running, c:busy, aside lanes"},
+		{"no corruption", gang.Running, gang.LaneBusy, "x", "", "a queued, b running, c running, b:busy, c:busy"},
+		{"truncated gang record", gang.Running, gang.LaneBusy, "gangs/b-00000000", `{"v":1,"id":"b-0`, others + ", b:busy, c:busy, aside gangs"},
+		{"gang record with an invalid state", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"asleep","gpus":8}`, others + ", c:busy, aside gangs"},
+		{"gang record without GPUs", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"queued"}`, others + ", c:busy, aside gangs"},
+		{"gang record under the wrong key", gang.Queued, "", "gangs/b-00000000", string(gangRecords("a", gang.Queued, "")["gangs/a-00000000"]), others + ", c:busy, aside gangs"},
+		{"corrupt specification of a queued gang", gang.Queued, "", "specs/b-00000000", `{}`, others + ", c:busy, aside specs, aside gangs"},
+		{"missing specification of a queued gang", gang.Queued, "", "specs/b-00000000", "", others + ", c:busy, aside gangs"},
+		{"corrupt specification of a recovering gang", gang.Recovering, gang.LaneClosing, "specs/b-00000000", `null`, others + ", b:closing, c:busy, aside specs, aside gangs"},
+		{"corrupt specification of a running gang", gang.Running, gang.LaneBusy, "specs/b-00000000", `[]`, "a queued, b running, c running, b:busy, c:busy, aside specs"},
+		{"corrupt lane of a running gang", gang.Running, gang.LaneBusy, laneKeyOf("b"), `{"v":1,"gpus":[-1]}`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
+		{"corrupt lane of a launching gang", gang.Launching, gang.LaneOpening, laneKeyOf("b"), `nonsense`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
+		{"corrupt lane of a finishing gang", gang.Finishing, gang.LaneClosing, laneKeyOf("b"), `nonsense`, "a queued, b finishing, c running, c:busy, b:lost, write lanes, aside lanes"},
+		{"corrupt lane of a gang that has ended", gang.Succeeded, gang.LaneIdle, laneKeyOf("b"), `nonsense`, "a queued, b succeeded, c running, c:busy, aside lanes"},
+		{"corrupt lane that no gang names", gang.Queued, "", laneKeyOf("b"), `nonsense`, "a queued, b queued, c running, c:busy, aside lanes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := Reconcile(records(gangRecords("a", gang.Queued, ""), gangRecords("b", c.state, c.lane), gangRecords("c", gang.Running, gang.LaneBusy),
@@ -127,8 +127,8 @@ func TestReconcile_CorruptLaneAffectsOnlyItsLatestGang(t *testing.T) {
 	}
 }
 
-// A released lane is closed to make way for the next gang's wider lane. The GPUs then belong to the next gang, even
-// if a record still names the corrupt lane.
+// A gang has finished with a lane, which is closed so that the next gang's lane can have its GPUs. The GPUs then
+// belong to the next gang, even if the first gang's record still names the corrupt lane.
 func TestReconcile_CorruptLaneDoesNotClaimReassignedGPUs(t *testing.T) {
 	first := gangRecords("a", gang.Finishing, gang.LaneClosing)
 	next := gangRecords("bb", gang.Launching, gang.LaneOpening)
@@ -149,8 +149,8 @@ func TestReconcile_CorruptLaneDoesNotClaimReassignedGPUs(t *testing.T) {
 		name, key string // another key to corrupt
 		want      string
 	}{
-		{"the next lane's record is whole", "", "a finishing, bb launching, a:opening, aside lanes"},
-		{"it is damaged, too", gang.LaneKey(l.Node, l.ID), "a finishing, bb preempting, a:lost, write gangs, write lanes, aside lanes, aside lanes"},
+		{"the next lane's record is intact", "", "a finishing, bb launching, a:opening, aside lanes"},
+		{"the next lane's record is damaged too", gang.LaneKey(l.Node, l.ID), "a finishing, bb preempting, a:lost, write gangs, write lanes, aside lanes, aside lanes"},
 		{"the next gang's record is damaged", gang.RecordKey(id), "a finishing, a:opening, aside gangs, aside lanes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestReconcile_FailsOnNewerSchema(t *testing.T) {
 	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", laneKeyOf("b")} {
 		_, err := Reconcile(records(gangRecords("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":99,"id":{"name":"b"}}`)}), upgradedAt)
 		if !errors.Is(err, gang.ErrNewerSchema) || !strings.Contains(err.Error(), key) {
-			t.Errorf("%s: %v", key, err)
+			t.Errorf("%s: error = %v, want ErrNewerSchema with the key", key, err)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // can lead afterward.
 func (h *Inheritance) upgrade(now time.Time) {
 	h.eraseSecrets()
-	h.expireQuarantines(now)
+	h.addQuarantineExpiry(now)
 }
 
 // eraseSecrets erases the secrets of gangs that have ended, which a leader before 0.3 did not do.
@@ -30,9 +30,9 @@ func (h *Inheritance) eraseSecrets() {
 	}
 }
 
-// expireQuarantines adds an expiry and a tenant to the wrong-result quarantines of releases up to 0.4, which have
+// addQuarantineExpiry adds an expiry and a tenant to the wrong-result quarantines of releases up to 0.4, which have
 // neither. They expire an hour from now, so that a health check can confirm them first.
-func (h *Inheritance) expireQuarantines(now time.Time) {
+func (h *Inheritance) addQuarantineExpiry(now time.Time) {
 	tenants := make(map[gang.ID]string)
 	for _, g := range h.Gangs {
 		tenants[g.ID] = g.Tenant

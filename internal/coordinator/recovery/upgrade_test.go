@@ -13,8 +13,8 @@ import (
 
 var upgradedAt = time.Date(2027, 6, 1, 12, 0, 0, 0, time.UTC)
 
-// storedBy returns the records that a release left in Consul.
-func storedBy(t *testing.T, release string) map[string][]byte {
+// recordsOfRelease returns the records that a release left in Consul.
+func recordsOfRelease(t *testing.T, release string) map[string][]byte {
 	t.Helper()
 	text, err := os.ReadFile("../../../e2e/compat/testdata/" + release + "/consul.json")
 	if err != nil {
@@ -46,7 +46,7 @@ func applyRepairs(t *testing.T, stored map[string][]byte) Inheritance {
 	}
 	next, err := Reconcile(records(stored), upgradedAt.Add(time.Minute))
 	if err != nil || len(next.Repairs) > 0 {
-		t.Errorf("the next leader has error %v, and repairs %v", err, next.Repairs)
+		t.Errorf("the next leader got error %v and repairs %v, want neither", err, next.Repairs)
 	}
 	return found
 }
@@ -54,7 +54,7 @@ func applyRepairs(t *testing.T, stored map[string][]byte) Inheritance {
 func TestUpgrade_GivesQuarantinesAnExpiryAndATenant(t *testing.T) {
 	for _, release := range []string{"6e0c557", "2957c51d", "3bb55ab6", "9f687a1c"} {
 		t.Run(release, func(t *testing.T) {
-			stored := storedBy(t, release)
+			stored := recordsOfRelease(t, release)
 			found := applyRepairs(t, stored)
 			if len(found.Quarantines) != 1 || len(found.Repairs) != 1 {
 				t.Fatalf("%d quarantines and %d repairs, want one of each", len(found.Quarantines), len(found.Repairs))
@@ -73,7 +73,7 @@ func TestUpgrade_GivesQuarantinesAnExpiryAndATenant(t *testing.T) {
 
 func TestUpgrade_ErasesOnlyTheSecretsOfEndedGangs(t *testing.T) {
 	const id, secret = gang.ID("secret-eg4rfoj5"), `"TOKEN":"example"`
-	stored := storedBy(t, "3bb55ab6")
+	stored := recordsOfRelease(t, "3bb55ab6")
 	hasSecret := func(spec []byte) bool { return bytes.Contains(spec, []byte(secret)) }
 	found := applyRepairs(t, stored)
 	if !hasSecret(stored[gang.SpecKey(id)]) || !hasSecret(gang.Encode(found.Specs[id])) {

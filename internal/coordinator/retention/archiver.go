@@ -28,8 +28,8 @@ import (
 const (
 	// archiveBackoff is the delay before a retry if a gang could not be archived.
 	archiveBackoff = time.Minute
-	// maxArchiving limits the gangs that are being archived. Further ones count toward limits.queue, so a long outage
-	// of the archive eventually causes submissions to be refused.
+	// maxArchiving limits the gangs that are being archived. Further ended gangs count toward limits.queue, so a long
+	// outage of the archive eventually causes submissions to be refused.
 	maxArchiving = 2500
 	// ExpireEvery is how often to check for expired records.
 	ExpireEvery = 10 * time.Minute
@@ -55,9 +55,9 @@ type Archiver struct {
 	keepFor     time.Duration
 	status      func(gang.ID) *ganginfo.Status
 
-	// ended is sorted by end time. The gangs in ended[:archiving] are being archived.
-	ended     []*gangs.Gang
-	archiving int
+	// ended is sorted by end time. The first numArchiving of these gangs are being archived.
+	ended        []*gangs.Gang
+	numArchiving int
 	// retryAt holds when to retry each gang that could not be archived.
 	retryAt  map[gang.ID]time.Time
 	expireAt time.Time // the next check for expired records
@@ -65,11 +65,11 @@ type Archiver struct {
 
 // New returns an Archiver without gangs. status describes a gang for the archive.
 func New(s *step.Step, engine *feed.Engine, table *gangs.Table, allLanes *lanes.Index, saves *checkpoints.Manager, registry *nodes.Registry,
-	accounts *ledger.Ledger, judge *health.Judge, times *estimates.Estimator, maxFinished int, keepFor time.Duration,
+	accounts *ledger.Ledger, judge *health.Judge, estimator *estimates.Estimator, maxFinished int, keepFor time.Duration,
 	status func(gang.ID) *ganginfo.Status) *Archiver {
 	return &Archiver{
 		step: s, engine: engine, gangs: table, lanes: allLanes, checkpoints: saves, nodes: registry, ledger: accounts,
-		health: judge, estimator: times, maxFinished: maxFinished, keepFor: keepFor, status: status,
+		health: judge, estimator: estimator, maxFinished: maxFinished, keepFor: keepFor, status: status,
 		retryAt: make(map[gang.ID]time.Time),
 	}
 }
@@ -99,8 +99,8 @@ func (r *Archiver) ArchiveOld() {
 		return // the names of nodes are not known yet
 	}
 	r.keepNeeded()
-	for ; len(r.ended)-r.archiving > max(1, r.maxFinished); r.archiving++ {
-		r.archive(r.ended[r.archiving])
+	for ; len(r.ended)-r.numArchiving > max(1, r.maxFinished); r.numArchiving++ {
+		r.archive(r.ended[r.numArchiving])
 	}
 	for _, id := range step.SortedKeys(r.retryAt) {
 		if !r.step.Now().Before(r.retryAt[id]) {
@@ -135,13 +135,13 @@ func (r *Archiver) markArchiving(g *gangs.Gang) {
 	switch i := slices.Index(r.ended, g); {
 	case i < 0:
 		r.gangs.Unkeep(g)
-	case i < r.archiving:
+	case i < r.numArchiving:
 		return
 	default:
 		r.ended = slices.Delete(r.ended, i, i+1)
 	}
-	r.ended = slices.Insert(r.ended, r.archiving, g)
-	r.archiving++
+	r.ended = slices.Insert(r.ended, r.numArchiving, g)
+	r.numArchiving++
 }
 
 func (r *Archiver) archive(g *gangs.Gang) {
@@ -157,9 +157,9 @@ func (r *Archiver) archive(g *gangs.Gang) {
 func (r *Archiver) GangArchived(in msg.GangArchived) {
 	g := r.gangs.Get(in.Gang)
 	switch {
-	case !slices.Contains(r.ended[:r.archiving], g):
+	case !slices.Contains(r.ended[:r.numArchiving], g):
 	case in.Err != nil:
-		r.step.Log("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.archiving, "error", in.Err)
+		r.step.Log("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.numArchiving, "error", in.Err)
 		r.retryAt[in.Gang] = r.step.Now().Add(archiveBackoff)
 	default:
 		r.removeGang(g)
@@ -169,9 +169,9 @@ func (r *Archiver) GangArchived(in msg.GangArchived) {
 func (r *Archiver) removeGang(g *gangs.Gang) {
 	i := slices.Index(r.ended, g)
 	r.ended = slices.Delete(r.ended, i, i+1)
-	r.archiving--
+	r.numArchiving--
 	delete(r.retryAt, g.ID())
-	if r.gangs.Needed(g) { // a new gang depends on it
+	if r.gangs.Needed(g) { // a gang that was submitted in the meantime depends on it
 		r.gangs.Keep(g)
 		return
 	}
@@ -205,12 +205,12 @@ func (r *Archiver) expireUsage() {
 	})
 }
 
-// keepNeeded sets aside the gangs that are due for the archive but must stay in Consul, and brings back the ones that
-// no longer must.
+// keepNeeded removes the gangs from ended that are due for the archive, but must stay in Consul. It also adds back
+// the gangs that no longer have to stay.
 func (r *Archiver) keepNeeded() {
-	r.ended = slices.Insert(r.ended, r.archiving, r.gangs.ReleaseKept(maxArchiving-r.archiving)...)
-	next := r.archiving
-	end := max(r.archiving, len(r.ended)-max(1, r.maxFinished))
+	r.ended = slices.Insert(r.ended, r.numArchiving, r.gangs.ReleaseKept(maxArchiving-r.numArchiving)...)
+	next := r.numArchiving
+	end := max(r.numArchiving, len(r.ended)-max(1, r.maxFinished))
 	for _, g := range r.ended[next:end] {
 		if r.gangs.Needed(g) || next >= maxArchiving {
 			r.gangs.Keep(g)
@@ -225,7 +225,7 @@ func (r *Archiver) keepNeeded() {
 // Archiving reports whether a write of g to the archive is in flight.
 func (r *Archiver) Archiving(g *gangs.Gang) bool {
 	_, postponed := r.retryAt[g.ID()]
-	return !postponed && slices.Contains(r.ended[:r.archiving], g)
+	return !postponed && slices.Contains(r.ended[:r.numArchiving], g)
 }
 
 // Ended returns the ended gangs by end time. Callers must not modify the slice.

@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// maxWaits is how many recent samples are kept for each tier.
-const maxWaits = 256
+// maxSamples is how many recent samples of each kind are kept for each tier.
+const maxSamples = 256
 
 // Stats measures goodput, warm starts and time to first step during one term.
 type Stats struct {
@@ -31,34 +31,34 @@ type Stats struct {
 	// total is the sum of byLane.
 	total  gpuUse
 	byLane map[gang.LaneID]gpuUse
-	// waits (in milliseconds), warm and firstSteps hold the last maxWaits values of each tier.
-	waits      map[string][]int64
-	warm       map[string][]bool
+	// waitMillis, warmStarts and firstSteps hold the last maxSamples values of each tier.
+	waitMillis map[string][]int64
+	warmStarts map[string][]bool
 	firstSteps map[string][]time.Duration
 }
 
 // New returns empty statistics.
 func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index) *Stats {
 	return &Stats{
-		step: s, engine: engine, gangs: allGangs, lanes: allLanes, waits: make(map[string][]int64), warm: make(map[string][]bool),
+		step: s, engine: engine, gangs: allGangs, lanes: allLanes, waitMillis: make(map[string][]int64), warmStarts: make(map[string][]bool),
 		firstSteps: make(map[string][]time.Duration), byLane: make(map[gang.LaneID]gpuUse),
 	}
 }
 
 func appendRecent[T any](recent []T, value T) []T {
-	return append(recent[max(0, len(recent)+1-maxWaits):], value)
+	return append(recent[max(0, len(recent)+1-maxSamples):], value)
 }
 
 // Launched records a gang's queue time, and whether its start is warm.
 func (s *Stats) Launched(g *gangs.Gang) {
 	if g.Attempt() == 1 {
-		s.waits[g.Tier()] = appendRecent(s.waits[g.Tier()], max(0, gang.Millis(s.step.Now())-g.EligibleSince()))
+		s.waitMillis[g.Tier()] = appendRecent(s.waitMillis[g.Tier()], max(0, gang.Millis(s.step.Now())-g.EligibleSince()))
 	}
 	if g.Spec().Warmup {
 		return
 	}
 	warm := !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < lanes.Admitted || l.Switching() })
-	s.warm[g.Tier()] = appendRecent(s.warm[g.Tier()], warm)
+	s.warmStarts[g.Tier()] = appendRecent(s.warmStarts[g.Tier()], warm)
 	s.step.Act(msg.StartMeasured{Workload: g.Workload(), Warm: warm, Waited: g.QueuedFor(s.step.Now())})
 }
 
@@ -120,12 +120,12 @@ func (s *Stats) AddTo(shares *client.Shares) {
 	shares.GoodputMillis = period.Milliseconds()
 	for i := range shares.Tiers {
 		row := &shares.Tiers[i]
-		if sorted := slices.Sorted(slices.Values(s.waits[row.Name])); len(sorted) > 0 {
+		if sorted := slices.Sorted(slices.Values(s.waitMillis[row.Name])); len(sorted) > 0 {
 			row.Starts = len(sorted)
 			row.MedianMillis = sorted[len(sorted)/2]
 		}
-		row.Attempts = len(s.warm[row.Name])
-		for _, warm := range s.warm[row.Name] {
+		row.Attempts = len(s.warmStarts[row.Name])
+		for _, warm := range s.warmStarts[row.Name] {
 			if warm {
 				row.WarmAttempts++
 			}

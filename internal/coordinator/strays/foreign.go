@@ -9,14 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// ForeignLane reports whether a lane has no record and lacks this installation's stamp. Such a lane is
-// never stopped, purged or refused: its records may be under another prefix, or in a snapshot.
+// ForeignLane reports whether a lane has no record, and its ID lacks this installation's prefix. Such a lane is never
+// stopped, purged or refused, because its records may be under another Consul prefix, or in a snapshot.
 func (s *Tracker) ForeignLane(id gang.LaneID) bool {
 	return s.lanes.Get(id) == nil && !s.owns(id)
 }
 
-// Displaced returns the reason why this agent must not lead, or nil. The reason is that it has no records, and its
-// nodes run foreign lanes. Nodes that followed it would abandon their real leader.
+// Displaced returns a condition if this agent must not lead, and otherwise nil. It must not lead if it has no records
+// while its nodes run foreign lanes. Those nodes would follow it, and abandon their real leader.
 func (s *Tracker) Displaced() *ganginfo.Condition {
 	if !s.gangs.Empty() || s.lanes.Count() > 0 {
 		return nil
@@ -51,7 +51,7 @@ func (s *Tracker) Conditions() []ganginfo.Condition {
 	}
 	return []ganginfo.Condition{{
 		Where:   "nomad",
-		Problem: fmt.Sprintf("nodes take no gangs because they run lanes of another installation that have no record here (%s)", sample(lanes)),
+		Problem: fmt.Sprintf("nodes take no gangs because they run lanes of another installation that have no record here (%s)", summarizeLanes(lanes)),
 		Remedy:  "give each installation its own nomad.node_pool, or restore the Consul snapshot with their records; " + stopCommand(lanes),
 	}}
 }
@@ -60,29 +60,30 @@ func (s *Tracker) Conditions() []ganginfo.Condition {
 func MissingRecords(lanes []gang.LaneID) ganginfo.Condition {
 	return ganginfo.Condition{
 		Where:   "consul",
-		Problem: fmt.Sprintf("Consul has no records under consul.prefix, but Nomad runs lanes on gangd's nodes (%s), so this agent waits and does not lead", sample(lanes)),
+		Problem: fmt.Sprintf("Consul has no records under consul.prefix, but Nomad runs lanes on gangd's nodes (%s), so this agent waits and does not lead", summarizeLanes(lanes)),
 		Remedy: "check this agent's consul.prefix, consul.address and nomad.node_pool; " +
 			"if they are right, restore the snapshot with `consul snapshot restore`; " + stopCommand(lanes),
 	}
 }
 
-func sample(lanes []gang.LaneID) string {
+func summarizeLanes(lanes []gang.LaneID) string {
 	if len(lanes) == 1 {
 		return string(lanes[0])
 	}
 	return fmt.Sprintf("%s and %d more", lanes[0], len(lanes)-1)
 }
 
-// stopCommand returns a shell command that stops the lanes. It selects jobs by installation stamp, which leaves other
-// installations alone and keeps the command short.
+// stopCommand returns a shell command that stops the lanes. It selects jobs by their installation's prefix, which
+// leaves other installations alone and keeps the command short.
 func stopCommand(lanes []gang.LaneID) string {
-	const unstamped = "[0-9a-v]+"
+	const anyID = "[0-9a-v]+"
 	var patterns []string
 	for _, id := range lanes {
-		pattern := unstamped
-		// Anyone who can register a job chooses its ID, and this text is pasted into a shell.
-		if stamp := string(id.Installation()); stamp != "" && strings.Trim(stamp, "0123456789abcdefghijklmnopqrstuv") == "" {
-			pattern = stamp + "-" + unstamped
+		pattern := anyID
+		// Accept only the characters of a real prefix. Anyone who can register a job chooses its ID, and an operator
+		// pastes this text into a shell.
+		if prefix := string(id.Installation()); prefix != "" && strings.Trim(prefix, "0123456789abcdefghijklmnopqrstuv") == "" {
+			pattern = prefix + "-" + anyID
 		}
 		patterns = append(patterns, pattern)
 	}

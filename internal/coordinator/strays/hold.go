@@ -9,11 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// orphanRecheck is how long a gang is kept out of the queue at a time, while an orphan is running it.
+// orphanRecheck is how long a gang is kept out of the queue before the tracker checks again whether an orphan is running it.
 const orphanRecheck = time.Second
 
-// gangsOf returns the recorded gangs whose work an orphan is doing. A gang that is missing from the records may have
-// been submitted again under a new ID, as a handle does.
+// gangsOf returns the recorded gangs whose work an orphan is doing. If the orphan's gang has no record, it may have
+// been submitted again under a new ID, as a handle does. It is then found by its idempotency key.
 func (s *Tracker) gangsOf(o *orphan) []*gangs.Gang {
 	if g := s.gangs.Get(o.run.Gang); g != nil {
 		return []*gangs.Gang{g}
@@ -21,8 +21,8 @@ func (s *Tracker) gangsOf(o *orphan) []*gangs.Gang {
 	return s.gangs.WithKey(o.submission)
 }
 
-// replaced reports whether an orphan's gang was submitted again, and has since started or been cancelled.
-func (s *Tracker) replaced(o *orphan) bool {
+// isReplaced reports whether an orphan's gang was submitted again, and has since started or been cancelled.
+func (s *Tracker) isReplaced(o *orphan) bool {
 	resubmitted := s.gangsOf(o)
 	started := slices.ContainsFunc(resubmitted, func(g *gangs.Gang) bool { return g.Attempt() > 0 })
 	wanted := slices.ContainsFunc(resubmitted, func(g *gangs.Gang) bool { return g.State() != gang.Cancelled })

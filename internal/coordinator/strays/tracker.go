@@ -16,8 +16,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Tracker tracks the lanes that have no record. Lanes of other installations are foreign, and are left alone. This
-// installation's lanes are orphans, as after the restore of an older snapshot, and are purged once they have no work.
+// Tracker tracks the lanes that have no record. There are two kinds:
+//
+//   - A foreign lane belongs to another installation, and is left alone.
+//   - An orphan belongs to this installation. It appears after the restore of an older snapshot, for example,
+//     and is purged once it has no work.
+//
 // A node with a live lane of either kind takes no gangs.
 type Tracker struct {
 	step   *step.Step
@@ -39,14 +43,14 @@ type Tracker struct {
 
 // orphan is a lane of this installation that has no record, and may hold work.
 type orphan struct {
-	job string // empty unless Nomad runs it
+	job string // empty unless Nomad runs the lane
 	// keeper, run and submission are set once a keeper has reported that it is busy.
 	keeper     msg.Keeper
 	run        msg.Run
 	submission string
-	// paused is true if its ranks are frozen. They are never resumed, because a later attempt may have run.
+	// paused is true if the lane's ranks are frozen. They are never resumed, because a later attempt may have run.
 	paused bool
-	// silentSince is zero while that keeper is connected.
+	// silentSince is zero while the keeper is connected.
 	silentSince time.Time
 }
 
@@ -56,7 +60,7 @@ type strayPurge struct {
 	retryAt time.Time
 }
 
-// New returns a Tracker that owns the lanes with the stamp of installation.
+// New returns a Tracker that treats the lanes with the given installation's prefix as its own.
 func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index, lease time.Duration, refresh func(nodes []string),
 	installation gang.Installation) *Tracker {
 	return &Tracker{
@@ -66,7 +70,7 @@ func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lan
 	}
 }
 
-// owns reports whether a lane without a record has this installation's stamp, or had a record in this term.
+// owns reports whether a lane without a record has this installation's prefix, or had a record in this term.
 func (s *Tracker) owns(id gang.LaneID) bool {
 	_, deleted := s.lanes.RecentlyDeleted(id)
 	_, purging := s.purging[id]
@@ -83,7 +87,7 @@ func (s *Tracker) Observe(j msg.LaneJob) {
 		s.untrack(j.Lane)
 	case s.isDuplicate(j):
 	case j.Live() && !deleted:
-		o := s.orphan(j.Lane)
+		o := s.ensureOrphan(j.Lane)
 		known := o.job != ""
 		o.job = j.Job
 		s.place(j.Lane, j.Node)
@@ -120,7 +124,7 @@ func (s *Tracker) Prune(listed map[gang.LaneID]bool) {
 // Removed handles a lane whose job was stopped.
 func (s *Tracker) Removed(id gang.LaneID) { s.stop(id, "its Nomad job was stopped") }
 
-func (s *Tracker) orphan(id gang.LaneID) *orphan {
+func (s *Tracker) ensureOrphan(id gang.LaneID) *orphan {
 	if s.orphans[id] == nil {
 		s.orphans[id] = new(orphan)
 	}
@@ -130,12 +134,12 @@ func (s *Tracker) orphan(id gang.LaneID) *orphan {
 // Admit handles an admission request from the keeper of a lane that has no record.
 func (s *Tracker) Admit(in msg.KeeperAdmit) {
 	if !s.owns(in.Lane) {
-		return // the link rejects it
+		return // the link server rejects a foreign keeper
 	}
 	_, deleted := s.lanes.RecentlyDeleted(in.Lane)
 	_, purging := s.purging[in.Lane]
 	if in.State == msg.KeeperBusy && !deleted && !purging {
-		o := s.orphan(in.Lane)
+		o := s.ensureOrphan(in.Lane)
 		o.keeper = in.Keeper
 		o.run = in.Run
 		o.submission = in.Submission
@@ -156,7 +160,7 @@ func (s *Tracker) Admit(in msg.KeeperAdmit) {
 func (s *Tracker) review(id gang.LaneID) {
 	switch o := s.orphans[id]; {
 	case o.keeper == msg.Keeper{}:
-	case s.Superseded(o.run) || s.replaced(o):
+	case s.Superseded(o.run) || s.isReplaced(o):
 		s.stop(id, "its attempt is over")
 	case o.job != "":
 		s.step.Log("leaving a lane without a record running; `gangd doctor -fix` stops it", "lane", id, "gang", o.run.Gang, "attempt", o.run.Attempt)
@@ -166,8 +170,8 @@ func (s *Tracker) review(id gang.LaneID) {
 	}
 }
 
-// Superseded reports whether the records rule out a run: they place that attempt or a later one in other lanes, or
-// its gang was cancelled.
+// Superseded reports whether the records rule out a run. They do if they place that attempt or a later one in other
+// lanes, or if its gang was cancelled.
 func (s *Tracker) Superseded(r msg.Run) bool {
 	g := s.gangs.Get(r.Gang)
 	return g != nil && (g.Attempt() >= r.Attempt || g.State() == gang.Cancelled)
@@ -247,7 +251,8 @@ func (s *Tracker) Purged(in msg.LanePurged) {
 	s.purging[in.Lane] = strayPurge{p.job, s.step.Now().Add(lanes.PurgeBackoff)}
 }
 
-// Tick retries failed purges. It also stops each orphan that is superseded, or that is blocking a gang and is paused or lost.
+// Tick retries failed purges, and stops each orphan that is superseded. It also stops an orphan that keeps a gang
+// from starting, if that orphan is paused or lost.
 func (s *Tracker) Tick() {
 	for _, id := range step.SortedKeys(s.purging) {
 		if p := s.purging[id]; !p.retryAt.IsZero() && !s.step.Now().Before(p.retryAt) {
@@ -257,7 +262,7 @@ func (s *Tracker) Tick() {
 	for _, id := range step.SortedKeys(s.orphans) {
 		o := s.orphans[id]
 		switch held := s.gangsOf(o); {
-		case s.Superseded(o.run) || s.replaced(o):
+		case s.Superseded(o.run) || s.isReplaced(o):
 			s.review(id)
 		case len(held) == 0:
 		case o.paused:
@@ -281,14 +286,14 @@ func (s *Tracker) Withhold(spec *cluster.Spec) {
 	}
 }
 
-// Expect makes the warm-up wait for the orphans that a driver plugin lists before Nomad does.
+// Expect makes a new leader wait for the orphans that a driver plugin lists before Nomad does.
 func (s *Tracker) Expect(live []gang.LaneID) {
 	if s.listed || s.step.Deciding() {
 		return
 	}
 	for _, id := range live {
 		if s.lanes.Get(id) == nil && id.Installation() == s.installation {
-			s.orphan(id)
+			s.ensureOrphan(id)
 		}
 	}
 }
@@ -314,14 +319,14 @@ func (s *Tracker) OrphanRuns() map[gang.LaneID]msg.Run {
 
 // Adopt starts tracking a lane whose record is outdated as an orphan.
 func (s *Tracker) Adopt(l *lanes.Lane) {
-	s.orphan(l.ID()).job = l.Job()
+	s.ensureOrphan(l.ID()).job = l.Job()
 	s.place(l.ID(), l.Node())
 }
 
 // Withheld lists the nodes that run lanes without a record.
 func (s *Tracker) Withheld() []string { return step.SortedKeys(s.onNode) }
 
-// Installation returns the stamp of this installation's lanes.
+// Installation returns the prefix of this installation's lane IDs.
 func (s *Tracker) Installation() gang.Installation { return s.installation }
 
 // Listed reports whether Nomad has listed its jobs in this term.

@@ -10,7 +10,7 @@ import (
 // Sample is the part of a Report that concerns one member of a gang.
 type Sample struct {
 	Total *client.Telemetry
-	// Time is the GPU time that it measures.
+	// Time is the measured and busy GPU time that the sample covers.
 	Time   gang.Utilization
 	Window time.Duration
 	// Idle is true if every GPU reported its utilization, and none ran a kernel.
@@ -36,20 +36,22 @@ func (r *Report) For(uuids []string) Sample {
 	return s
 }
 
-// minLoadMiB is how much a member's GPU memory must exceed its peak to count as loading.
+// minLoadMiB is how far a member's GPU memory must exceed its previous peak for the member to count as loading. A
+// member that is loading is not idle.
 const minLoadMiB = 64
 
 type member struct {
 	latest   Sample
 	received time.Time
-	// idle is the total of the windows in which the member was idle without an excuse, since the gang was last active.
+	// idle is how long the member has been idle since the gang was last active. Windows in which the gang was excused
+	// do not count.
 	idle    time.Duration
 	peakMiB int
 	done    bool
 }
 
-// grew records the memory in use, and reports whether it has reached a new peak.
-func (m *member) grew(t *client.Telemetry) bool {
+// recordMemory records the memory in use, and reports whether it has reached a new peak.
+func (m *member) recordMemory(t *client.Telemetry) bool {
 	if t == nil || t.MemoryMiB == nil || *t.MemoryMiB < m.peakMiB+minLoadMiB {
 		return false
 	}

@@ -28,8 +28,8 @@ func (s *Sum) Add(t *client.Telemetry) {
 	}
 }
 
-// Total returns the aggregate, or nil if there was no sample. Its utilization is 0 only if that of
-// every GPU is.
+// Total returns the aggregate, or nil if there was no sample. The mean utilization is rounded to 0 only if every
+// GPU's utilization is 0.
 func (s Sum) Total() *client.Telemetry {
 	if s.gpus == 0 {
 		return nil
@@ -37,13 +37,13 @@ func (s Sum) Total() *client.Telemetry {
 	if p := &s.percent; p.value > 0 {
 		p.value = max(1, (p.value+p.gpus/2)/p.gpus)
 	}
-	return &client.Telemetry{GPUs: s.gpus, Percent: s.percent.known(), MemoryMiB: s.memory.known(), Celsius: s.celsius.known(), Watts: s.watts.known()}
+	return &client.Telemetry{GPUs: s.gpus, Percent: s.percent.valueOrNil(), MemoryMiB: s.memory.valueOrNil(), Celsius: s.celsius.valueOrNil(), Watts: s.watts.valueOrNil()}
 }
 
 // tally is a value, and the number of GPUs that contributed to it.
 type tally struct{ value, gpus int }
 
-func (t tally) known() *int {
+func (t tally) valueOrNil() *int {
 	if t.gpus == 0 {
 		return nil
 	}

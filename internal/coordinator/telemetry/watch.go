@@ -6,22 +6,22 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// Watch tracks the GPU activity of one attempt. Idle time grows only on evidence: consecutive samples in which no GPU
-// of any unfinished member ran a kernel. A kernel, a missing GPU or a gap resets it, and so does a failover. The read
-// methods accept a nil Watch.
+// Watch tracks the GPU activity of one attempt. Idle time grows only with consecutive samples in which no GPU of any
+// unfinished member ran a kernel. A kernel, a missing GPU, a gap between samples or a failover resets it. The methods
+// that only read accept a nil Watch.
 type Watch struct {
 	members []member
 	// excusedAt is when the gang last had a reason to be idle.
 	excusedAt time.Time
-	// warnedAt is the idle time at the warning, or 0 if there is none.
-	warnedAt time.Duration
+	// idleAtWarning is the idle time at which the gang was warned, or 0 if there is no warning.
+	idleAtWarning time.Duration
 }
 
 // NewWatch returns a watch for an attempt with the given number of members.
 func NewWatch(members int) *Watch { return &Watch{members: make([]member, members)} }
 
-// Excuse records that the gang cannot compute now. Samples that cover this moment neither add to
-// its idle time nor reset it, so periodic checkpoints cannot keep an idle gang alive.
+// Excuse records that the gang cannot compute now, for example because it is saving. Samples that cover this moment
+// do not add to its idle time. They do not reset it either, so periodic checkpoints cannot keep an idle gang alive.
 func (w *Watch) Excuse(now time.Time) { w.excusedAt = now }
 
 // Done stops watching a member that has finished.
@@ -34,7 +34,7 @@ func (w *Watch) Observe(now time.Time, member int, s Sample) {
 	gap := !m.received.IsZero() && from.Sub(m.received) > maxDelay
 	m.latest = s
 	m.received = now
-	if m.grew(s.Total) {
+	if m.recordMemory(s.Total) {
 		w.Excuse(now)
 	}
 	switch {
@@ -53,17 +53,17 @@ func (w *Watch) Idle(now time.Time) time.Duration {
 	if w == nil {
 		return 0
 	}
-	var least time.Duration
+	var shortest time.Duration
 	for i := range w.members {
 		switch m := &w.members[i]; {
 		case m.done:
 		case m.idle == 0 || stale(m.received, now):
 			return 0
-		case least == 0 || m.idle < least:
-			least = m.idle
+		case shortest == 0 || m.idle < shortest:
+			shortest = m.idle
 		}
 	}
-	return least
+	return shortest
 }
 
 // Verdict is the action that an idle timeout requires.
@@ -83,19 +83,19 @@ func (w *Watch) Judge(now time.Time, timeout time.Duration) Verdict {
 	idle := w.Idle(now)
 	switch due := timeout > 0 && idle >= timeout/2; {
 	case due && !w.Warned():
-		w.warnedAt = idle
+		w.idleAtWarning = idle
 		return Warn
 	case !due && w.Warned():
-		w.warnedAt = 0
+		w.idleAtWarning = 0
 		return Withdraw
-	case due && idle >= max(timeout, w.warnedAt+timeout/4) && w.excusedAt.Before(now):
+	case due && idle >= max(timeout, w.idleAtWarning+timeout/4) && w.excusedAt.Before(now):
 		return Stop
 	}
 	return Continue
 }
 
 // Warned reports whether a warning is active.
-func (w *Watch) Warned() bool { return w != nil && w.warnedAt > 0 }
+func (w *Watch) Warned() bool { return w != nil && w.idleAtWarning > 0 }
 
 // Member returns a member's current sample, or the zero Sample.
 func (w *Watch) Member(now time.Time, member int) Sample {

@@ -63,24 +63,25 @@ func Unavailable(name string, cause error) string {
 
 // Problem returns why a template's gangs are held, or "".
 func (r *Registry) Problem(name string) string {
-	if k := r.byName[name]; k != nil {
-		return k.hold.why
+	if tmpl := r.byName[name]; tmpl != nil {
+		return tmpl.hold.why
 	}
 	return ""
 }
 
-// Seen records a template's version, and schedules a probe if it is new, because Nomad reports a stop as a new version.
+// Seen records a template's version. If the version is new, it schedules a probe, because Nomad also reports a
+// stopped job as a new version.
 func (r *Registry) Seen(in msg.TemplateSeen) {
-	if k := r.byName[in.Name]; k != nil && in.Version > k.version {
-		r.raiseVersion(k, in.Version)
-		k.hold.probeAt = r.step.Now()
+	if tmpl := r.byName[in.Name]; tmpl != nil && in.Version > tmpl.version {
+		r.raiseVersion(tmpl, in.Version)
+		tmpl.hold.probeAt = r.step.Now()
 	}
 }
 
 // ProbeAll schedules a probe of every template, to rediscover the previous leader's holds.
 func (r *Registry) ProbeAll() {
-	for _, k := range r.byName {
-		k.hold.probeAt = r.step.Now()
+	for _, tmpl := range r.byName {
+		tmpl.hold.probeAt = r.step.Now()
 	}
 }
 
@@ -97,22 +98,22 @@ func (r *Registry) ProbeDue() {
 
 // Probed applies the result of a probe. It reports whether a hold started or ended.
 func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
-	k := r.byName[in.Name]
-	if k == nil {
+	tmpl := r.byName[in.Name]
+	if tmpl == nil {
 		return false
 	}
-	k.hold.probing = false
+	tmpl.hold.probing = false
 	if errors.Is(in.Err, msg.ErrTemplate) {
 		return r.Hold(in.Name, Unavailable(in.Name, in.Err))
 	} else if in.Err != nil {
-		k.hold.probeLater(r.step.Now())
+		tmpl.hold.probeLater(r.step.Now())
 		return false
 	}
-	k.park.update(in.Version, in.ParkBytes)
-	changed = k.hold.why != ""
+	tmpl.park.update(in.Version, in.ParkBytes)
+	changed = tmpl.hold.why != ""
 	if changed {
-		k.hold.why = ""
-		r.raiseVersion(k, in.Version)
+		tmpl.hold.why = ""
+		r.raiseVersion(tmpl, in.Version)
 		r.step.Log("template is available again", "template", in.Name)
 	}
 	return changed

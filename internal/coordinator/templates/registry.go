@@ -11,7 +11,7 @@ type Registry struct {
 	step *step.Step
 
 	byName map[string]*template
-	// faults holds the last reason why Nomad did not start a lane, by template.
+	// faults holds the last reason why Nomad did not start a lane, keyed by template.
 	faults map[string]templateFault
 }
 
@@ -22,11 +22,12 @@ func New(s *step.Step) *Registry {
 
 type template struct {
 	name string
-	// version is the highest version that submissions or Nomad's events have reported, in any order; 0 if unknown.
-	version uint64
-	gangs   int // unfinished gangs that use it
-	hold    templateHold
-	park    parkBudget
+	// version is the highest version that a submission or a Nomad event has reported, or 0 if it is unknown. Those
+	// reports arrive in any order.
+	version   uint64
+	gangCount int // the number of unfinished gangs that use the template
+	hold      templateHold
+	park      parkBudget
 }
 
 // parkBudget is the park_memory of one version of a template. It is not part of a gang's
@@ -47,14 +48,14 @@ func (r *Registry) Retain(name string) {
 	if r.byName[name] == nil {
 		r.byName[name] = &template{name: name}
 	}
-	r.byName[name].gangs++
+	r.byName[name].gangCount++
 }
 
 // Release undoes Retain. It drops a template when its last gang is released.
 func (r *Registry) Release(name string) {
-	if k := r.byName[name]; k != nil {
-		k.gangs--
-		if k.gangs == 0 {
+	if tmpl := r.byName[name]; tmpl != nil {
+		tmpl.gangCount--
+		if tmpl.gangCount == 0 {
 			delete(r.byName, name)
 		}
 	}
@@ -63,38 +64,38 @@ func (r *Registry) Release(name string) {
 // Version returns the newest known version of a template, from which all lanes of a new attempt are opened.
 // If it is 0, each lane uses the version that is newest when it opens.
 func (r *Registry) Version(name string) uint64 {
-	if k := r.byName[name]; k != nil {
-		return k.version
+	if tmpl := r.byName[name]; tmpl != nil {
+		return tmpl.version
 	}
 	return 0
 }
 
-func (r *Registry) raiseVersion(k *template, version uint64) {
-	if version > k.version {
-		k.version = version
-		r.step.Lanes.WakeAll() // idle lanes of older versions close
+func (r *Registry) raiseVersion(tmpl *template, version uint64) {
+	if version > tmpl.version {
+		tmpl.version = version
+		r.step.Lanes.WakeAll() // so that the idle lanes of older versions close
 	}
 }
 
 // DropVersion discards a version that Nomad no longer has.
 func (r *Registry) DropVersion(name string, version uint64) {
-	if k := r.byName[name]; k != nil && k.version == version {
-		k.version = 0
+	if tmpl := r.byName[name]; tmpl != nil && tmpl.version == version {
+		tmpl.version = 0
 	}
 }
 
 // Read applies the template that was read for a submission.
 func (r *Registry) Read(name string, t msg.Template) {
-	if k := r.byName[name]; k != nil {
-		r.raiseVersion(k, t.Version)
-		k.park.update(t.Version, t.ParkBytes)
+	if tmpl := r.byName[name]; tmpl != nil {
+		r.raiseVersion(tmpl, t.Version)
+		tmpl.park.update(t.Version, t.ParkBytes)
 	}
 }
 
 // ParkBytes returns the park_memory of a version, if that is known.
 func (r *Registry) ParkBytes(name string, version uint64) (bytes int64, ok bool) {
-	if k := r.byName[name]; k != nil && k.park.version == version {
-		return k.park.bytes, true
+	if tmpl := r.byName[name]; tmpl != nil && tmpl.park.version == version {
+		return tmpl.park.bytes, true
 	}
 	return 0, false
 }

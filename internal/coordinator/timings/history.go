@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxClasses limits the records. The least recently observed class is evicted.
+	// maxClasses limits the number of records. Beyond it, the least recently observed class is evicted.
 	maxClasses = 4096
 	// maxSamples is how many samples are kept for each class and kind.
 	maxSamples = 9
@@ -20,8 +20,8 @@ const (
 	minRuns = 3
 	// rewriteAfter is how often the stored samples are refreshed while their median is stable.
 	rewriteAfter = 10 * time.Minute
-	// noise is a difference too small to matter to scheduling.
-	noise = 250 * time.Millisecond
+	// minDifference is the largest change of an estimate that is too small to matter to scheduling.
+	minDifference = 250 * time.Millisecond
 )
 
 // History holds the samples. It writes a class to Consul only when an estimate has changed
@@ -105,8 +105,10 @@ func (h *History) Expire(before time.Time) {
 	}
 }
 
-// Differs reports whether an estimate has changed noticeably: by over a tenth.
-func Differs(before, after time.Duration) bool { return (after - before).Abs() > max(before/10, noise) }
+// Differs reports whether an estimate has changed noticeably, which means by more than a tenth and more than minDifference.
+func Differs(before, after time.Duration) bool {
+	return (after - before).Abs() > max(before/10, minDifference)
+}
 
 // Load returns the median load time of a class, or 0 if it is unknown.
 func (h *History) Load(class Class) time.Duration {
@@ -147,8 +149,9 @@ func (h *History) Complete(spec *gang.Spec) *gang.Spec {
 	return &out
 }
 
-// saveCost estimates the time for the rest of the current step plus a save. It uses the fastest samples: an
-// overestimate stops a victim without a checkpoint, while the grace period limits the harm of an underestimate.
+// saveCost estimates the time for the rest of the current step plus a save. It uses the fastest samples, because an
+// overestimate is worse than an underestimate. An overestimate gets a gang preempted without a checkpoint, while the
+// grace period limits the harm of an underestimate.
 func (r *Record) saveCost() time.Duration {
 	if len(r.Samples[Save]) == 0 {
 		return 0

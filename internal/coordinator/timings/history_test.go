@@ -18,7 +18,7 @@ func observe(h *History, class Class, kind Kind, seconds ...time.Duration) {
 	}
 }
 
-func TestLoadIgnoresOutliersAndFollowsChanges(t *testing.T) {
+func TestLoad_IgnoresOutliersAndFollowsChanges(t *testing.T) {
 	var writes writeset.Set
 	h := New(&writes)
 	model := Class{Model: "m"}
@@ -26,11 +26,11 @@ func TestLoadIgnoresOutliersAndFollowsChanges(t *testing.T) {
 	writes.Take()
 	observe(h, model, Load, 600, 41, 39, 40, 40, 40)
 	if h.Load(Class{Model: "m"}) != 40*time.Second || writes.Len() != 0 {
-		t.Errorf("stable load: %s, %d writes", h.Load(Class{Model: "m"}), writes.Len())
+		t.Errorf("with stable samples: load = %s with %d writes, want 40s and no write", h.Load(Class{Model: "m"}), writes.Len())
 	}
 	observe(h, model, Load, 10, 10, 10, 10, 10)
 	if h.Load(Class{Model: "m"}) != 10*time.Second || writes.Len() != 1 {
-		t.Errorf("changed load: %s, %d writes", h.Load(Class{Model: "m"}), writes.Len())
+		t.Errorf("with changed samples: load = %s with %d writes, want 10s and one write", h.Load(Class{Model: "m"}), writes.Len())
 	}
 }
 
@@ -39,7 +39,7 @@ func TestComplete(t *testing.T) {
 	base := gang.Spec{Model: "m", Template: "t", Tenant: "a", Tier: "production", GPUs: 8}
 	observe(h, ClassOf(&base), Run, 30, 50)
 	if h.Complete(&base).Estimate != 0 {
-		t.Error("two runs gave an estimate")
+		t.Error("got an estimate from two runs, want none before minRuns")
 	}
 	for kind, seconds := range map[Kind][]time.Duration{Run: {40}, Step: {4}, Save: {9, 3, 9}, Restore: {7}} {
 		observe(h, ClassOf(&base), kind, seconds...)
@@ -67,7 +67,7 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-func TestEvictsTheLeastRecentlyObserved(t *testing.T) {
+func TestObserve_EvictsTheLeastRecentlyObservedClass(t *testing.T) {
 	h := New(new(writeset.Set))
 	now := epoch
 	add := func(model int) Class {
@@ -79,7 +79,7 @@ func TestEvictsTheLeastRecentlyObserved(t *testing.T) {
 	}
 	add(0)
 	if evicted := add(maxClasses); evicted.Model != "1" || h.Load(Class{Model: "1"}) != 0 || h.stored.Len() != maxClasses {
-		t.Errorf("evicted %+v, leaving %d records", evicted, h.stored.Len())
+		t.Errorf("evicted %+v, leaving %d records; want model 1 evicted and maxClasses records", evicted, h.stored.Len())
 	}
 }
 
@@ -87,11 +87,11 @@ func TestDecode(t *testing.T) {
 	const valid = `{"v":1,"model":"m","at":1,"samples_ns":{"load":[5]}}`
 	key := Prefix + Class{Model: "m"}.id()
 	if r, err := Decode(key, []byte(valid)); err != nil || r.median(Load) != 5 {
-		t.Fatalf("got %+v, %v", r, err)
+		t.Fatalf("Decode() = %+v, %v; want a load time of 5ns", r, err)
 	}
 	for from, to := range map[string]string{`"m"`: `"n"`, "[5]": "[-5]", "5": "9223372036854775807", `{"load":[5]}`: "null"} {
 		if _, err := Decode(key, []byte(strings.Replace(valid, from, to, 1))); err == nil {
-			t.Errorf("accepted %s in place of %s", to, from)
+			t.Errorf("Decode accepted %s in place of %s", to, from)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Prefix is the Consul prefix of the records. Agents that predate them never read it.
+// Prefix is the Consul prefix of the records. Agents of releases without these records never read it.
 const Prefix = "timings/"
 
 // Kind is what a sample measures.
@@ -19,8 +19,8 @@ type Kind string
 // The kinds of samples.
 const (
 	Load    Kind = "load"    // from the start of a lane's ranks until all are ready
-	Wake    Kind = "wake"    // from host RAM to the GPUs; uses the same class as Load
-	Run     Kind = "run"     // a successful gang, at its preferred size and speed 1
+	Wake    Kind = "wake"    // moving a parked model from host RAM to the GPUs; uses the same class as Load
+	Run     Kind = "run"     // the run time of a successful gang, at its preferred size and speed 1
 	Step    Kind = "step"    // one step, including the wait for other ranks
 	Save    Kind = "save"    // from a step until its checkpoint is committed
 	Restore Kind = "restore" // downloading and reading a checkpoint
@@ -40,8 +40,8 @@ func ClassOf(s *gang.Spec) Class {
 	return Class{gang.ModelName(s.Model), s.Template, s.Tenant, s.Tier, s.GPUs}
 }
 
-// LoadClass returns the class of a gang's load time, which all tenants share. It includes the template,
-// which decides what is really loaded: a gang can name any model.
+// LoadClass returns the class of a gang's load time, which all tenants share. The class includes the template,
+// because a gang can name any model, but its template decides what is really loaded.
 func LoadClass(s *gang.Spec) Class {
 	if s.Template == s.Model {
 		return Class{Model: s.Model}

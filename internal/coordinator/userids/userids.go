@@ -17,8 +17,8 @@ const (
 	Prefix = "userids/"
 	// MaxTenants limits the records.
 	MaxTenants = 100_000
-	// MaxRanges is the number of ranges of subordinate IDs. It omits the first range, which is reserved, and the
-	// last, which contains -1 and -2.
+	// MaxRanges is the number of ranges of subordinate IDs that can be assigned. It omits the first range, which is
+	// reserved, and the last, which contains the special IDs -1 and -2.
 	MaxRanges  = (1<<32-gang.FirstSubordinateID)/gang.SubordinateIDs - 2
 	firstRange = gang.FirstSubordinateID + gang.SubordinateIDs
 )
@@ -80,8 +80,8 @@ func (t *Table) Check(tenant string) error {
 	return nil
 }
 
-// Assign returns the tenant's user, and whether it has written a new record. The search for a
-// free ID starts at a hash of the name, so that IDs almost always survive the loss of the records.
+// Assign returns the tenant's user, and whether it has written a new record. The search for a free ID starts at a
+// hash of the tenant's name, so a tenant almost always gets the same ID again if the records are lost.
 func (t *Table) Assign(tenant string) (user gang.UnixUser, created bool) {
 	id, known := t.byTenant[tenant]
 	if !known {
@@ -97,8 +97,8 @@ func (t *Table) Assign(tenant string) (user gang.UnixUser, created bool) {
 	return gang.UnixUser(fmt.Sprintf("%d:%[1]d", id)), !known
 }
 
-// CheckRange refuses a tenant that needs subordinate IDs if no range may be left. pending is the number of other
-// requests that could each take one.
+// CheckRange refuses a tenant that needs a range of subordinate IDs if all ranges may be taken. pending is the number
+// of other requests that could each take one.
 func (t *Table) CheckRange(tenant string, pending int) error {
 	if r, _ := t.records.Get(strconv.Itoa(t.byTenant[tenant])); r.SubordinateIDs == 0 && (len(t.ranges)+pending >= MaxRanges || t.Check(tenant) != nil) {
 		return gang.RefuseField("tenant", "no subordinate IDs are left for this tenant (at most %d tenants can run their own images); use a template's image", MaxRanges)

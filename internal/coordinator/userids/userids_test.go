@@ -16,7 +16,7 @@ func TestTable_SkipsTakenIDsAndSurvivesRestore(t *testing.T) {
 	table.Restore([]*Record{{ID: taken, Tenant: "globex"}})
 	user, created := table.Assign("acme")
 	if uid, _, _ := user.IDs(); !created || uid == taken || !gang.IsAssignedID(uid) {
-		t.Fatalf("assigned %s, while globex has %d", user, taken)
+		t.Fatalf("assigned %s, want a new ID other than globex's %d", user, taken)
 	}
 
 	_, batches := writes.TakeBatches()
@@ -37,7 +37,7 @@ func TestTable_RefusesOnlyNewTenantsWhenFull(t *testing.T) {
 		table.Restore([]*Record{{ID: gang.FirstAssignedID + i, Tenant: fmt.Sprint("t", i)}})
 	}
 	if table.Check("t1") != nil || table.Check("new") == nil {
-		t.Errorf("known: %v, new: %v", table.Check("t1"), table.Check("new"))
+		t.Errorf("Check() = %v for a known tenant and %v for a new one, want only the new one refused", table.Check("t1"), table.Check("new"))
 	}
 }
 
@@ -47,11 +47,11 @@ func TestTable_RangesAreDisjointUntilExhausted(t *testing.T) {
 	for i := 0; table.CheckRange(fmt.Sprint("t", i), 0) == nil; i++ {
 		first, _ := table.AssignRange(fmt.Sprint("t", i))
 		if seen[first] || first%65536 != 0 || first <= 1<<31 || uint64(first)+65535 >= 1<<32-2 {
-			t.Fatalf("tenant %d got %d", i, first)
+			t.Fatalf("tenant %d got the range at %d, which is taken, unaligned or out of bounds", i, first)
 		}
 		seen[first] = true
 	}
 	if err := table.CheckRange("t0", 0); len(seen) != 32766 || err != nil {
-		t.Errorf("%d ranges; for a known tenant: %v", len(seen), err)
+		t.Errorf("assigned %d ranges, and CheckRange() = %v for a known tenant; want 32766 and nil", len(seen), err)
 	}
 }

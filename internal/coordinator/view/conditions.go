@@ -35,7 +35,7 @@ func (a Affected) String() string {
 	return fmt.Sprintf("gang %s and %d more", a.first, a.count-1)
 }
 
-// explainRules adds to a wait reason what has changed in the configuration since the gang was accepted.
+// explainRules adds to a wait reason any relevant change of the configuration since the gang was accepted.
 func (v *Reader) explainRules(g *gangs.Gang, wait *ganginfo.WaitReason) {
 	if wait.Code == client.WaitQuota {
 		if q := tightestQuota(v.src.Rules, g.Tenant()); q.gpus > 0 && g.SmallestSize() > q.gpus {
@@ -53,20 +53,20 @@ func (v *Reader) RuleConditions() []ganginfo.Condition {
 }
 
 func (v *Reader) quotaConditions() (out []ganginfo.Condition) {
-	caps := make(map[string]quota)
+	quotas := make(map[string]quota)
 	for _, t := range v.src.Rules.Tenants {
-		caps[t.Name] = tightestQuota(v.src.Rules, t.Name)
+		quotas[t.Name] = tightestQuota(v.src.Rules, t.Name)
 	}
-	over := make(map[string]Affected)
+	overQuota := make(map[string]Affected)
 	for _, g := range v.src.Gangs.All() {
-		if limit := caps[g.Tenant()].gpus; limit > 0 && g.State() == gang.Queued && g.SmallestSize() > limit {
-			over[g.Tenant()] = over[g.Tenant()].With(g)
+		if limit := quotas[g.Tenant()].gpus; limit > 0 && g.State() == gang.Queued && g.SmallestSize() > limit {
+			overQuota[g.Tenant()] = overQuota[g.Tenant()].With(g)
 		}
 	}
-	for _, tenant := range step.SortedKeys(over) {
+	for _, tenant := range step.SortedKeys(overQuota) {
 		out = append(out, ganginfo.Condition{
 			Where:   "gangd",
-			Problem: fmt.Sprintf("%s has max_gpus = %d, which is too low for queued %s", caps[tenant], caps[tenant].gpus, over[tenant]),
+			Problem: fmt.Sprintf("%s has max_gpus = %d, which is too low for queued %s", quotas[tenant], quotas[tenant].gpus, overQuota[tenant]),
 			Remedy:  "raise max_gpus or cancel the gangs; they cannot start until then",
 		})
 	}
@@ -79,16 +79,16 @@ func (v *Reader) tierRemoved(name string) bool {
 }
 
 func (v *Reader) tierConditions() (out []ganginfo.Condition) {
-	orphans := make(map[string]Affected)
+	byRemovedTier := make(map[string]Affected)
 	for _, g := range v.src.Gangs.All() {
 		if !g.State().Terminal() && v.tierRemoved(g.Tier()) {
-			orphans[g.Tier()] = orphans[g.Tier()].With(g)
+			byRemovedTier[g.Tier()] = byRemovedTier[g.Tier()].With(g)
 		}
 	}
-	for _, tier := range step.SortedKeys(orphans) {
+	for _, tier := range step.SortedKeys(byRemovedTier) {
 		out = append(out, ganginfo.Condition{
 			Where:   "gangd",
-			Problem: fmt.Sprintf("tier %s is no longer configured, but is used by %s", tier, orphans[tier]),
+			Problem: fmt.Sprintf("tier %s is no longer configured, but is used by %s", tier, byRemovedTier[tier]),
 			Remedy:  "restore the tier, or let the gangs finish at the lowest priority",
 		})
 	}

@@ -24,7 +24,7 @@ const (
 type Forecasts struct {
 	arrivals forecast.Arrivals
 	latest   msg.Forecasted
-	// occupancy caches the running gangs for inquiries, by tier.
+	// occupancy caches the running gangs for forecast queries, keyed by tier.
 	occupancy map[string]occupancy
 }
 
@@ -87,23 +87,23 @@ func (j *ForecastJob) Run(expired func() bool) (msg.Forecasted, error) {
 	return msg.Forecasted{Result: result, At: j.now, Covers: j.version, Moved: result.Moved(j.previous, maxMoved)}, err
 }
 
-// expectStart replaces the reserved start in a queued gang's wait reason with its expected start.
+// expectStart replaces the reserved start in a queued gang's wait reason with the start that the forecast expects.
 func (v *Reader) expectStart(g *gangs.Gang, position int, wait *ganginfo.WaitReason) {
 	if v.src.Demand.Held(g) || wait.Code == client.WaitConstraint || wait.Code == client.WaitWeights || wait.Code == client.WaitProvisioning {
-		return // the scheduler cannot end this wait
+		return // the scheduler cannot end this wait, so its forecast does not apply
 	}
 	result := v.src.Forecasts.latest.Result
-	var in time.Duration
+	var startsIn time.Duration
 	switch times, covered := result.Of(g.ID(), g.Attempt()+1); {
 	case covered && times.Start.IsZero():
 	case covered && times.Start.After(v.Now()):
-		in = times.Start.Sub(v.Now())
-	case covered && wait.Code == client.WaitVictims: // its victims are late, and may stop at any moment
-		in = time.Second
+		startsIn = times.Start.Sub(v.Now())
+	case covered && wait.Code == client.WaitVictims: // the gangs that it preempts are late, and may stop at any moment
+		startsIn = time.Second
 	case g.InEngine():
-		in = result.Provisional(g.Tier(), position, *wait)
+		startsIn = result.Provisional(g.Tier(), position, *wait)
 	}
-	wait.StartsInMillis = (in + time.Millisecond - 1).Milliseconds()
+	wait.StartsInMillis = (startsIn + time.Millisecond - 1).Milliseconds()
 	if wait.PreemptsInMillis > wait.StartsInMillis {
 		wait.PreemptsInMillis = 0
 	}

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// A list of more than manyOccupants runs is cached for occupantsTTL, even if the engine changes.
+	// A list of running gangs is cached for up to occupantsTTL. A list of more than manyOccupants gangs stays cached
+	// even if the engine's state changes.
 	manyOccupants = 256
 	occupantsTTL  = time.Second
 )
@@ -36,7 +37,8 @@ type ForecastQueryJob struct {
 	guesses  []guess
 }
 
-// opening holds the arguments of forecast.Opening.
+// opening predicts when there will be capacity for a new gang. It holds the arguments of forecast.Opening, and caches
+// the result.
 type opening struct {
 	spec      gang.Spec
 	newcomer  scheduler.Newcomer
@@ -55,7 +57,7 @@ func (o *opening) compute(now time.Time) *ganginfo.SpecForecast {
 type guess struct {
 	id    gang.ID
 	class *opening
-	// starts is its provisional start time in Unix milliseconds, or 0.
+	// starts is the gang's provisional start time in Unix milliseconds, or 0.
 	starts    int64
 	remaining time.Duration
 }
@@ -63,7 +65,7 @@ type guess struct {
 // ForecastGangs copies what a query needs. It simulates nothing, and leaves the arithmetic to Run.
 func (v *Reader) ForecastGangs(in ganginfo.ForecastQuery) *ForecastQueryJob {
 	b := &queryBuilder{
-		Reader: v, reasons: v.src.Engine.Explainer(v.Now()), classes: make(map[forecastClass]*opening), outside: make(map[string][]uint64),
+		Reader: v, explainer: v.src.Engine.Explainer(v.Now()), classes: make(map[forecastClass]*opening), outsideEngine: make(map[string][]uint64),
 		job: &ForecastQueryJob{now: v.Now(), gangs: make(map[gang.ID]ganginfo.Forecast, len(in.Gangs))},
 	}
 	for _, id := range in.Gangs {
@@ -101,11 +103,12 @@ func (j *ForecastQueryJob) Run() ganginfo.ForecastResult {
 
 type queryBuilder struct {
 	*Reader
-	job     *ForecastQueryJob
-	reasons *scheduler.Explainer
-	classes map[forecastClass]*opening
-	// outside holds the Seq of each gang that cannot enter the engine, by template. The key "" stands for all templates.
-	outside map[string][]uint64
+	job       *ForecastQueryJob
+	explainer *scheduler.Explainer
+	classes   map[forecastClass]*opening
+	// outsideEngine holds the Seq of each queued gang that cannot enter the engine, keyed by template. The key ""
+	// stands for all templates.
+	outsideEngine map[string][]uint64
 }
 
 type forecastClass struct {
@@ -115,11 +118,11 @@ type forecastClass struct {
 }
 
 func (b *queryBuilder) gangForecast(g *gangs.Gang) ganginfo.Forecast {
-	s := b.Describe(g, false, b.reasons)
+	s := b.Describe(g, false, b.explainer)
 	p := ganginfo.Forecast{State: s.State, Code: s.Code, Position: s.Position, GPUs: s.Size()}
 	switch s.State {
 	case gang.Queued, gang.Preempting, gang.Recovering:
-		b.waiting(g, cmp.Or(s.Wait, new(ganginfo.WaitReason)), &p)
+		b.forecastWaiting(g, cmp.Or(s.Wait, new(ganginfo.WaitReason)), &p)
 	case gang.Launching, gang.Running, gang.Finishing:
 		_, ends, _ := b.src.Engine.ExpectedTimes(s.ID, b.Now())
 		p.Ends = max(0, gang.Millis(ends))
@@ -130,7 +133,7 @@ func (b *queryBuilder) gangForecast(g *gangs.Gang) ganginfo.Forecast {
 	return p
 }
 
-func (b *queryBuilder) waiting(g *gangs.Gang, wait *ganginfo.WaitReason, p *ganginfo.Forecast) {
+func (b *queryBuilder) forecastWaiting(g *gangs.Gang, wait *ganginfo.WaitReason, p *ganginfo.Forecast) {
 	code, position := b.obstacle(g)
 	p.Position = cmp.Or(p.Position, position)
 	switch {
@@ -158,11 +161,11 @@ func (b *queryBuilder) waiting(g *gangs.Gang, wait *ganginfo.WaitReason, p *gang
 	}
 }
 
-// obstacle returns what keeps a gang from the scheduler for an unknown time, or "", and the position
-// that it would have if it joined the engine's queue now.
+// obstacle returns the code of a wait that keeps a gang from being scheduled for an unknown time, or "". It also
+// returns the position that the gang would have if it joined the engine's queue now.
 func (b *queryBuilder) obstacle(g *gangs.Gang) (code client.WaitCode, position int) {
 	if !g.InEngine() {
-		position = b.reasons.PositionFor(g.ForEngine())
+		position = b.explainer.PositionFor(g.ForEngine())
 	}
 	switch {
 	case !b.Deciding():
@@ -176,14 +179,14 @@ func (b *queryBuilder) obstacle(g *gangs.Gang) (code client.WaitCode, position i
 }
 
 func (b *queryBuilder) outsideAhead(g *gangs.Gang, template string) int {
-	all, known := b.outside[template]
+	all, known := b.outsideEngine[template]
 	if !known {
 		for _, o := range b.src.Gangs.All() {
 			if o.State() == gang.Queued && !o.InEngine() && !o.Blocked() && (template == "" || o.Template() == template) {
 				all = append(all, o.Seq())
 			}
 		}
-		b.outside[template] = all
+		b.outsideEngine[template] = all
 	}
 	ahead, _ := slices.BinarySearch(all, g.Seq())
 	return ahead
@@ -194,7 +197,7 @@ func (b *queryBuilder) opening(g *gangs.Gang) *opening {
 		return &opening{result: &ganginfo.SpecForecast{Code: code, Position: position}}
 	}
 	next := b.src.Demand.ForForecast(g)
-	return &opening{spec: *next.Spec, newcomer: b.reasons.Newcomer(next), occupants: b.occupants(g.Tier())}
+	return &opening{spec: *next.Spec, newcomer: b.explainer.Newcomer(next), occupants: b.occupants(g.Tier())}
 }
 
 func (b *queryBuilder) occupants(tier string) []scheduler.Occupant {
@@ -205,7 +208,7 @@ func (b *queryBuilder) occupants(tier string) []scheduler.Occupant {
 	if b.src.Forecasts.occupancy == nil {
 		b.src.Forecasts.occupancy = make(map[string]occupancy)
 	}
-	runs := b.reasons.Occupants(tier)
+	runs := b.explainer.Occupants(tier)
 	b.src.Forecasts.occupancy[tier] = occupancy{runs, b.Now(), b.src.Engine.Version()}
 	return runs
 }

@@ -20,10 +20,10 @@ type Gauges struct {
 	Workloads map[msg.Workload]*WorkloadGauges
 	Shares    client.Shares
 	Nodes     map[cluster.NodeState]int
-	GPUs      map[string]*GPUStates // by model
+	GPUs      map[string]*GPUStates // keyed by GPU model
 	// Unhealthy counts nodes by the check that they fail.
 	Unhealthy map[cluster.HealthCheck]int
-	// BlobUnwritable counts the nodes whose last write to the blob store failed, unhealthy or not.
+	// BlobUnwritable counts the nodes whose last write to the blob store failed, whether or not they are unhealthy.
 	BlobUnwritable int
 	HungMountNodes int
 	Breaker        health.Breaker
@@ -38,7 +38,7 @@ type Gauges struct {
 }
 
 // WorkloadGauges holds a workload's queued and allocated GPUs. Deferred gangs, such as those that a user has held, do
-// not count as queued. Waits does count them.
+// not count as queued here, although Reader.Waits counts them.
 type WorkloadGauges struct {
 	QueuedGangs, QueuedGPUs   int
 	Oldest                    time.Duration
@@ -71,7 +71,7 @@ func (v *Reader) Gauges() Gauges {
 	for _, n := range v.Cluster().Nodes() {
 		out.Nodes[n.State]++
 		if len(n.GPUs) > 0 {
-			v.countGPUs(n, tallyOf(out.GPUs, n.Model))
+			v.countGPUs(n, ensureEntry(out.GPUs, n.Model))
 		}
 		if check := v.src.Nodes.FailedCheck(n); check != "" {
 			out.Unhealthy[check]++
@@ -82,7 +82,7 @@ func (v *Reader) Gauges() Gauges {
 	return out
 }
 
-func tallyOf[K comparable, V any](m map[K]*V, key K) *V {
+func ensureEntry[K comparable, V any](m map[K]*V, key K) *V {
 	tally := m[key]
 	if tally == nil {
 		tally = new(V)
@@ -95,16 +95,16 @@ func (v *Reader) workloadGauges() map[msg.Workload]*WorkloadGauges {
 	out := make(map[msg.Workload]*WorkloadGauges)
 	for _, g := range v.src.Gangs.All() {
 		if g.State() == gang.Queued && !v.deferred(g) && !g.Spec().Warmup {
-			tallyOf(out, g.Workload()).Add(WorkloadGauges{QueuedGangs: 1, QueuedGPUs: g.GPUs(), Oldest: g.QueuedFor(v.Now())})
+			ensureEntry(out, g.Workload()).Add(WorkloadGauges{QueuedGangs: 1, QueuedGPUs: g.GPUs(), Oldest: g.QueuedFor(v.Now())})
 		}
 	}
 	for _, l := range v.src.Lanes.All() {
 		switch g := v.src.Gangs.Get(l.Gang()); {
 		case g == nil || l.Freed():
 		case l.Run() == g.Run() && g.State() == gang.Running && !g.Restoring():
-			tallyOf(out, g.Workload()).RunningGPUs += len(l.GPUs())
+			ensureEntry(out, g.Workload()).RunningGPUs += len(l.GPUs())
 		default:
-			tallyOf(out, g.Workload()).OverheadGPUs += len(l.GPUs())
+			ensureEntry(out, g.Workload()).OverheadGPUs += len(l.GPUs())
 		}
 	}
 	return out
@@ -116,7 +116,7 @@ func (v *Reader) countGPUs(n *cluster.Node, states *GPUStates) {
 		switch _, quarantined := v.src.Health.Quarantined(g.UUID); {
 		case quarantined:
 			states.Quarantined++
-		case g.Job != "" && n.State != client.NodeDown && n.State != client.NodeSilent: // a dead node keeps the allocations of purged lanes
+		case g.Job != "" && n.State != client.NodeDown && n.State != client.NodeSilent: // on a dead node, Job may only be the leftover allocation of a purged lane
 			states.Foreign++
 		case !g.Healthy && n.State == client.NodeReady && !v.src.Checks.Checkable(g):
 			states.Unhealthy++
@@ -154,7 +154,7 @@ func (v *Reader) addTelemetryGauges(out *Gauges) {
 	}
 	var established []*gangs.Gang
 	for g := range v.sampledGangs {
-		tallyOf(out.Workloads, g.Workload()).Add(WorkloadGauges{Activity: g.GPUActivity(now)})
+		ensureEntry(out.Workloads, g.Workload()).Add(WorkloadGauges{Activity: g.GPUActivity(now)})
 		if now.Sub(time.UnixMilli(g.Times().Decided)) >= gangGaugesAfter {
 			established = append(established, g)
 		}
@@ -203,8 +203,8 @@ func (v *Reader) Shares() client.Shares {
 	return s
 }
 
-// ModelStats is a model's load time, configured or learned, and its idle or busy lanes. Load is the
-// longest among the templates of those lanes.
+// ModelStats holds a model's load time, and the number of its idle or busy lanes. Load is configured or learned, and
+// is the longest among the templates of those lanes.
 type ModelStats struct {
 	Load  time.Duration
 	Lanes int

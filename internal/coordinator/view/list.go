@@ -16,30 +16,31 @@ type Listing struct {
 	Total int
 }
 
-// List returns a page of gangs. It runs in the leader's loop, so it sorts and describes little more than that page.
-func (v *Reader) List(want ganginfo.Selection) Listing {
-	reasons := v.src.Engine.Explainer(v.Now())
-	found := listPage{limit: want.Limit, after: v.refreshCursor(want.After, reasons)}
+// List returns a page of gangs. It runs in the leader's loop and must be fast, so it sorts and describes little more
+// than that page.
+func (v *Reader) List(selection ganginfo.Selection) Listing {
+	explainer := v.src.Engine.Explainer(v.Now())
+	found := listPage{limit: selection.Limit, after: v.refreshCursor(selection.After, explainer)}
 	scan := slices.All(v.src.Gangs.All())
-	if want.Order == ganginfo.NewestFirst {
+	if selection.Order == ganginfo.NewestFirst {
 		scan = slices.Backward(v.src.Gangs.All())
 	}
 	var wait ganginfo.WaitReason
-	var array listRow // its elements have consecutive Seqs
+	var array listRow // the array being collected; its elements are adjacent, because they have consecutive Seqs
 	for _, g := range scan {
-		if !g.Matches(&want) || want.Code != "" && v.describeInto(g, false, reasons, &wait).Code != want.Code {
+		if !g.Matches(&selection) || selection.Code != "" && v.describeInto(g, false, explainer, &wait).Code != selection.Code {
 			continue
 		}
 		position := 0
-		if want.Order == ganginfo.QueueOrder {
-			position = reasons.Position(g.ID())
+		if selection.Order == ganginfo.QueueOrder {
+			position = explainer.Position(g.ID())
 		}
-		row := listRow{gang: g, key: g.Cursor(want.Order, position)}
+		row := listRow{gang: g, key: g.Cursor(selection.Order, position)}
 		if array.gang != nil && (g.Array() == nil || g.Array().ID != array.gang.Array().ID) {
 			found.add(array)
 			array = listRow{}
 		}
-		if want.GroupArrays && g.Array() != nil {
+		if selection.GroupArrays && g.Array() != nil {
 			array.include(row)
 		} else {
 			found.add(row)
@@ -52,7 +53,7 @@ func (v *Reader) List(want ganginfo.Selection) Listing {
 	out := Listing{make([]ganginfo.Status, len(found.rows)), found.total}
 	waits := make([]ganginfo.WaitReason, len(found.rows))
 	for i, row := range found.rows {
-		out.Gangs[i] = v.describeInto(row.gang, false, reasons, &waits[i])
+		out.Gangs[i] = v.describeInto(row.gang, false, explainer, &waits[i])
 		out.Gangs[i].Elements = row.elements
 		out.Gangs[i].Owner = row.gang.Spec().Owner()
 	}
@@ -61,14 +62,14 @@ func (v *Reader) List(want ganginfo.Selection) Listing {
 
 // refreshCursor updates a cursor to the current queue position of its gang. The old position would skip as many gangs
 // as have started since the previous page.
-func (v *Reader) refreshCursor(c *ganginfo.Cursor, reasons *scheduler.Explainer) *ganginfo.Cursor {
+func (v *Reader) refreshCursor(c *ganginfo.Cursor, explainer *scheduler.Explainer) *ganginfo.Cursor {
 	if c == nil || c.Position == 0 {
 		return c
 	}
 	all := v.src.Gangs.All()
 	moved := *c
 	if i, found := slices.BinarySearchFunc(all, uint64(c.Seq), func(g *gangs.Gang, seq uint64) int { return cmp.Compare(g.Seq(), seq) }); found {
-		moved.Position = cmp.Or(reasons.Position(all[i].ID()), c.Position)
+		moved.Position = cmp.Or(explainer.Position(all[i].ID()), c.Position)
 	}
 	return &moved
 }
@@ -121,10 +122,10 @@ func (p *listPage) trim() {
 func (v *Reader) Overview() ganginfo.Overview {
 	all := v.src.Gangs.All()
 	out := ganginfo.Overview{Gangs: make([]ganginfo.Summary, len(all)), WarmModels: make(map[gang.LaneID]string)}
-	reasons := v.src.Engine.Explainer(v.Now())
+	explainer := v.src.Engine.Explainer(v.Now())
 	scratch := new(ganginfo.WaitReason)
 	for i, g := range all {
-		out.Gangs[i] = v.summarize(g, reasons, scratch)
+		out.Gangs[i] = v.summarize(g, explainer, scratch)
 	}
 	for _, l := range v.src.Lanes.All() {
 		if l.Gang() == "" {
@@ -134,7 +135,7 @@ func (v *Reader) Overview() ganginfo.Overview {
 	return out
 }
 
-func (v *Reader) summarize(g *gangs.Gang, reasons *scheduler.Explainer, scratch *ganginfo.WaitReason) ganginfo.Summary {
+func (v *Reader) summarize(g *gangs.Gang, explainer *scheduler.Explainer, scratch *ganginfo.WaitReason) ganginfo.Summary {
 	s := ganginfo.Summary{ID: g.ID(), State: g.State(), Tenant: g.Tenant(), Tier: g.Tier(), Template: g.Template(), GPUs: g.Size(), Held: g.Held(), Blocked: g.Blocked()}
 	if g.Spec() != nil {
 		s.Model = gang.ModelName(g.Spec().Model)
@@ -153,7 +154,7 @@ func (v *Reader) summarize(g *gangs.Gang, reasons *scheduler.Explainer, scratch 
 			s.IdleMillis = g.DisplayedIdle(v.Now()).Milliseconds()
 		}
 	default:
-		status := v.describeInto(g, false, reasons, scratch)
+		status := v.describeInto(g, false, explainer, scratch)
 		s.Since = cmp.Or(g.Times().Queued, g.Accepted())
 		s.Position = status.Position
 		if wait := status.Wait; wait != nil {

@@ -66,18 +66,19 @@ func (v *Reader) Quarantines() []ganginfo.QuarantineStatus {
 	return out
 }
 
-// NotOwned checks that a lane and GPUs belong to the node who, which is a name or an ID. It describes the first
-// mismatch, or returns "". Just after a failover, only the lanes' records have the names of their nodes.
-func (v *Reader) NotOwned(who string, lane gang.LaneID, uuids []string) string {
-	is := func(id, name string) bool { return who == id || who == name || who == v.src.Nodes.Name(id) }
-	if l := v.src.Lanes.Get(lane); l != nil && !is(l.Node(), l.NodeName()) {
+// NotOwned checks that a lane and GPUs belong to a node, which is given by name or ID. It describes the first
+// mismatch, or returns "". It also compares the node names in the lanes' records, because just after a failover only
+// those are known.
+func (v *Reader) NotOwned(node string, lane gang.LaneID, uuids []string) string {
+	isNode := func(id, name string) bool { return node == id || node == name || node == v.src.Nodes.Name(id) }
+	if l := v.src.Lanes.Get(lane); l != nil && !isNode(l.Node(), l.NodeName()) {
 		return fmt.Sprintf("lane %s is on %s", lane, v.src.Nodes.Name(l.Node()))
 	}
 	for _, u := range uuids {
-		if owners := v.src.Nodes.NodesWithGPU(u); len(owners) > 0 && !slices.ContainsFunc(owners, func(id string) bool { return is(id, id) }) {
+		if owners := v.src.Nodes.NodesWithGPU(u); len(owners) > 0 && !slices.ContainsFunc(owners, func(id string) bool { return isNode(id, id) }) {
 			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(owners[0]))
 		}
-		if l := v.src.Lanes.Holder(u); l != nil && !is(l.Node(), l.NodeName()) {
+		if l := v.src.Lanes.Holder(u); l != nil && !isNode(l.Node(), l.NodeName()) {
 			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(l.Node()))
 		}
 	}

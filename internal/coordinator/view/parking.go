@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// parkingByNode lists the lanes that can switch models, by node ID and in the order of their GPUs.
+// parkingByNode returns the lanes that can switch models, keyed by node ID. Each node's lanes are sorted by their GPUs.
 func (v *Reader) parkingByNode() map[string][]client.LaneParking {
 	out := make(map[string][]client.LaneParking)
 	for _, l := range v.src.Lanes.All() {
@@ -37,11 +37,11 @@ func (v *Reader) parkingSummary() *client.ParkingSummary {
 		out.Lanes++
 		out.UsedBytes += p.UsedBytes()
 		out.BudgetBytes += p.BudgetBytes
-		active := tallyOf(models, l.Model())
+		active := ensureEntry(models, l.Model())
 		active.ActiveLanes++
 		active.Bytes += p.ActiveBytes
 		for _, m := range p.Models {
-			row := tallyOf(models, m.Model)
+			row := ensureEntry(models, m.Model)
 			row.Bytes += m.Bytes
 			if m.Loading {
 				row.LoadingLanes++
@@ -90,7 +90,7 @@ func (v *Reader) locateModel(spec *gang.Spec) *client.ModelLocation {
 
 // hasMembersOf reports whether the gang, at any of its sizes, has members with this number of GPUs.
 func hasMembersOf(spec *gang.Spec, gpus int) bool {
-	return spec.GPUsPerNode == gpus || slices.ContainsFunc(spec.Elastic, func(z gang.Size) bool { return min(z.GPUs, spec.GPUsPerNode) == gpus })
+	return spec.GPUsPerNode == gpus || slices.ContainsFunc(spec.Elastic, func(size gang.Size) bool { return min(size.GPUs, spec.GPUsPerNode) == gpus })
 }
 
 func parkedModels(models []gang.ParkedModel) (out []client.ParkedModel) {

@@ -18,7 +18,7 @@ func New(src Sources) *Reader { return &Reader{src} }
 // Now returns the time of the last step.
 func (v *Reader) Now() time.Time { return v.src.Step.Now() }
 
-// Deciding reports whether the warm-up after a failover is over.
+// Deciding reports whether a new leader has finished reconciling.
 func (v *Reader) Deciding() bool { return v.src.Step.Deciding() }
 
 // Gang returns a gang with its specification, or nil if it is unknown.
@@ -32,10 +32,10 @@ func (v *Reader) Gang(id gang.ID) *ganginfo.Status {
 // Statuses returns the known gangs among ids, without specifications.
 func (v *Reader) Statuses(ids []gang.ID) []ganginfo.Status {
 	var out []ganginfo.Status
-	reasons := v.src.Engine.Explainer(v.Now())
+	explainer := v.src.Engine.Explainer(v.Now())
 	for _, id := range ids {
 		if g := v.src.Gangs.Get(id); g != nil {
-			out = append(out, v.Describe(g, false, reasons))
+			out = append(out, v.Describe(g, false, explainer))
 		}
 	}
 	return out
@@ -44,9 +44,9 @@ func (v *Reader) Statuses(ids []gang.ID) []ganginfo.Status {
 // Group returns the gang with this ID, or the unarchived elements of the array with this ID, sorted by index.
 func (v *Reader) Group(id gang.ID) []ganginfo.Status {
 	var out []ganginfo.Status
-	reasons := v.src.Engine.Explainer(v.Now())
+	explainer := v.src.Engine.Explainer(v.Now())
 	for _, g := range v.src.Gangs.Elements(id) {
-		s := v.Describe(g, false, reasons)
+		s := v.Describe(g, false, explainer)
 		s.Spec = g.Spec().WithoutSecrets()
 		out = append(out, s)
 	}
@@ -56,9 +56,9 @@ func (v *Reader) Group(id gang.ID) []ganginfo.Status {
 // Submitted returns the gangs in Consul with a gang.Submission.Key, in order of acceptance.
 func (v *Reader) Submitted(key string) []ganginfo.Status {
 	var out []ganginfo.Status
-	reasons := v.src.Engine.Explainer(v.Now())
+	explainer := v.src.Engine.Explainer(v.Now())
 	for _, g := range v.src.Gangs.WithKey(key) {
-		out = append(out, v.Describe(g, true, reasons))
+		out = append(out, v.Describe(g, true, explainer))
 	}
 	return out
 }

@@ -13,12 +13,12 @@ import (
 )
 
 // Describe returns a gang's status. full adds its specification and attempts.
-func (v *Reader) Describe(g *gangs.Gang, full bool, reasons *scheduler.Explainer) ganginfo.Status {
-	return v.describeInto(g, full, reasons, new(ganginfo.WaitReason))
+func (v *Reader) Describe(g *gangs.Gang, full bool, explainer *scheduler.Explainer) ganginfo.Status {
+	return v.describeInto(g, full, explainer, new(ganginfo.WaitReason))
 }
 
 // describeInto is like Describe, but stores any wait reason in wait, so that a listing can allocate all of them together.
-func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Explainer, wait *ganginfo.WaitReason) ganginfo.Status {
+func (v *Reader) describeInto(g *gangs.Gang, full bool, explainer *scheduler.Explainer, wait *ganginfo.WaitReason) ganginfo.Status {
 	s := ganginfo.Status{Record: g.Record()}
 	if full {
 		s.Spec = g.Spec().WithoutSecrets()
@@ -46,9 +46,9 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 		v.expectStart(g, 0, wait)
 		s.SetWait(wait)
 	case g.State() == gang.Queued:
-		if reason, position, waits := reasons.Reason(g.ID()); waits {
+		if reason, position, waits := explainer.Reason(g.ID()); waits {
 			*wait = reason
-			if !reasons.Unmatched(g.ID()) { // no download would help it
+			if !explainer.Unmatched(g.ID()) { // if no node matches the gang, no download would help it
 				v.src.Caches.Explain(g.ID(), wait)
 			}
 			v.src.Pools.Explain(g, wait)
@@ -158,14 +158,14 @@ func (v *Reader) Explain(id gang.ID) *ganginfo.Explanation {
 	if g == nil {
 		return nil
 	}
-	reasons := v.src.Engine.Explainer(v.Now())
-	out := &ganginfo.Explanation{Status: v.Describe(g, true, reasons)}
+	explainer := v.src.Engine.Explainer(v.Now())
+	out := &ganginfo.Explanation{Status: v.Describe(g, true, explainer)}
 	if g.InEngine() {
-		out.Ahead, out.Waiting = reasons.Ahead(g.ID(), ganginfo.MaxAhead)
-		for i, ahead := range out.Ahead { // show the same codes as their own statuses
+		out.Ahead, out.Waiting = explainer.Ahead(g.ID(), ganginfo.MaxAhead)
+		for i, ahead := range out.Ahead { // show the same wait codes as those gangs' own statuses
 			id := gang.ID(ahead.ID)
 			if _, needsNodes := v.src.Pools.Current().Waits[id]; needsNodes {
-				out.Ahead[i].Code = v.Describe(v.src.Gangs.Get(id), false, reasons).Code
+				out.Ahead[i].Code = v.Describe(v.src.Gangs.Get(id), false, explainer).Code
 			}
 		}
 	}

@@ -9,15 +9,16 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// The API reports these waits with the code held. The metrics use that reason only for gangs that a user or operator has held.
+// These wait reasons exist only in the metrics. The API reports both waits with the code held, but the metrics
+// reserve that code for gangs that a user or operator has held.
 const (
 	ReasonLostWriter    client.WaitCode = "lost_writer"
 	ReasonRequiredCheck client.WaitCode = "required_check"
 )
 
-// maxShaped limits how many gangs outside the engine's queue one call of Waits tries to fit onto the free GPUs,
-// oldest first. Gangs in the engine's queue share that work by shape, and need no limit.
-const maxShaped = 2000
+// maxFitChecks limits how many gangs outside the engine's queue one call of Waits tries to fit onto the free GPUs,
+// oldest first. The engine's queue needs no limit, because its gangs of equal shape share one check.
+const maxFitChecks = 2000
 
 // WaitGroup identifies the gangs of one workload that wait for the same reason. The reason is a
 // wait code, one of the constants above, or the state of a gang that is starting or restarting.
@@ -64,8 +65,8 @@ func (v *Reader) Waits() Waits {
 // waitSurvey is the state of one call of Waits. It finds the same codes as Describe, but formats no text.
 type waitSurvey struct {
 	*Reader
-	engine *scheduler.Explainer
-	shaped int // see maxShaped
+	engine    *scheduler.Explainer
+	fitChecks int // the number of checks so far; see maxFitChecks
 }
 
 // reason returns why a gang is waiting, or "" if it is not.
@@ -118,8 +119,8 @@ func (s *waitSurvey) placedReason(g *gangs.Gang) client.WaitCode {
 	return ""
 }
 
-// startable reports whether a gang is waiting although it could run. It lists only the waits that are expected, so
-// any other wait counts, including one that a future rule adds.
+// startable reports whether a gang is waiting although it could run. It exempts only the waits that are expected. Any
+// other wait counts, including one that a future scheduling rule adds.
 func (s *waitSurvey) startable(g *gangs.Gang, reason client.WaitCode) bool {
 	if s.deferred(g) || reason == client.WaitReserved || reason == client.WaitMaintenance {
 		return false
@@ -142,10 +143,10 @@ func (s *waitSurvey) fitsOnFreeGPUs(g *gangs.Gang) bool {
 		return true
 	case g.InEngine():
 		return s.engine.HasCapacity(g.ID())
-	case s.shaped == maxShaped:
+	case s.fitChecks == maxFitChecks:
 		return false
 	}
-	s.shaped++
+	s.fitChecks++
 	return s.engine.WouldHaveCapacity(s.src.Demand.ForForecast(g))
 }
 

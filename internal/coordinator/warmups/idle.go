@@ -19,7 +19,7 @@ type Lane struct {
 	GPUs                    int
 	Together                gang.LoadedTogether
 	State                   gang.LaneState
-	Loaded                  bool    // the model is on its GPUs
+	Loaded                  bool    // the model is on the lane's GPUs
 	Gang                    gang.ID // empty if the lane has no gang
 	IdleUntil               time.Time
 }
@@ -28,7 +28,7 @@ type Lane struct {
 func Unusable(n *cluster.Node, gpus []int) string {
 	switch {
 	case n != nil && (n.State == client.NodeSilent || n.State == client.NodeUnknown || n.State == client.NodeDown):
-		return "" // it may only be a blip, or a restart of the Nomad client
+		return "" // the outage may be brief, or only a restart of the Nomad client
 	case n == nil || !n.Schedulable:
 		return "node is unschedulable"
 	}
@@ -42,7 +42,8 @@ func Unusable(n *cluster.Node, gpus []int) string {
 	return ""
 }
 
-// CloseReason returns why an idle lane should close now, or "". It calls kept only once lane_idle has expired.
+// CloseReason returns why an idle lane should close now, or "". unusable is the result of Unusable. kept reports
+// whether min_warm keeps the lane open, and is called only once lane_idle has expired.
 func CloseReason(unusable string, expired bool, laneIdle time.Duration, kept func() bool) string {
 	if unusable == "" && expired && !kept() {
 		return fmt.Sprintf("idle for %s (lane_idle)", laneIdle)
@@ -50,12 +51,12 @@ func CloseReason(unusable string, expired bool, laneIdle time.Duration, kept fun
 	return unusable
 }
 
-// Keeps reports whether a nonzero min_warm keeps a reusable idle lane open. Until the model has a target,
-// all its lanes count, and modelLanes returns their number.
+// Keeps reports whether a nonzero min_warm keeps a reusable idle lane open. Until the planner has a target for the
+// model, all lanes of the model count toward min_warm. modelLanes returns their number.
 func (p *Planner) Keeps(l Lane, minWarm int, modelLanes func(name string) int) bool {
 	name := gang.ModelName(l.Model)
 	if m, hasTarget := p.minimum[name]; hasTarget {
-		return m.kept[l.ID] || len(m.kept) < minWarm*m.target.spec.LanesPerLoad() && m.target.counts(l)
+		return m.kept[l.ID] || len(m.kept) < minWarm*m.target.spec.LanesPerLoad() && m.target.servedBy(l)
 	}
 	return modelLanes(name) <= minWarm*max(1, l.Together.Members)
 }
@@ -70,8 +71,8 @@ type laneUse struct {
 	id        gang.LaneID
 	gang      gang.ID
 	idleUntil time.Time
-	// copy is the same for all lanes that share one loaded copy of the model.
-	copy gang.LaneID
+	// modelCopy is the same for all lanes that share one loaded copy of the model.
+	modelCopy gang.LaneID
 }
 
 // mostRecentlyUsed selects about n lanes, starting with those that have a gang. Lanes that share a copy of the model
@@ -82,14 +83,14 @@ func mostRecentlyUsed(lanes []laneUse, n int) map[gang.LaneID]bool {
 	})
 	byCopy := make(map[gang.LaneID][]gang.LaneID)
 	for _, l := range lanes {
-		byCopy[l.copy] = append(byCopy[l.copy], l.id)
+		byCopy[l.modelCopy] = append(byCopy[l.modelCopy], l.id)
 	}
 	out := make(map[gang.LaneID]bool)
 	for _, l := range lanes {
 		if len(out) >= n {
 			break
 		}
-		for _, id := range byCopy[l.copy] {
+		for _, id := range byCopy[l.modelCopy] {
 			out[id] = true
 		}
 	}

@@ -24,7 +24,7 @@ const (
 	Backoff = time.Minute
 	// Withdrawn is the stop reason of the warm-up gangs that gangd cancels itself.
 	Withdrawn = "cancelled because its lane is no longer needed"
-	// maxPending limits a target's queued gangs and opening lanes to what fits one submission.
+	// maxPending limits a target's queued gangs and opening lanes, so that the missing gangs fit in one submission.
 	maxPending = gang.MaxBatch / 2
 )
 
@@ -32,10 +32,10 @@ const (
 // configuration, the registry's declaration, and the records of lanes and gangs.
 type Planner struct {
 	declared *catalog.Declaration // nil until the first Declare
-	// histories holds the history of each model that has min_warm or a rollout's target, by name.
+	// histories holds the history of each model that has min_warm or is being rolled out, keyed by model name.
 	histories   map[string]*modelHistory
-	submissions map[string]submission   // by Spec.Model
-	minimum     map[string]minimumLanes // by model name
+	submissions map[string]submission   // keyed by Spec.Model
+	minimum     map[string]minimumLanes // keyed by model name
 	due         time.Time
 }
 
@@ -93,8 +93,8 @@ func (p *Planner) Submitted(model, refusal string) bool {
 // Due reports whether it is time for Reconcile.
 func (p *Planner) Due(now time.Time) bool { return p.declared != nil && !now.Before(p.due) }
 
-// Reconcile returns the warm-up gangs that the targets lack, and the queued ones that they still need.
-// The caller cancels the other queued ones with the reason Withdrawn.
+// Reconcile returns requests for the warm-up gangs that the targets lack. It also returns the queued warm-up gangs
+// that are still needed. The caller cancels the other queued warm-up gangs with the reason Withdrawn.
 func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]bool) {
 	p.due = s.Now.Add(Interval)
 	targets := p.targets(s)
@@ -104,17 +104,17 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 	})
 	clear(p.minimum)
 	for _, t := range targets {
-		have := s.supplyOf(t)
-		missing := max(0, t.lanes-len(have.ready)-have.opening) / t.spec.LanesPerLoad()
-		for _, id := range have.queued[:min(missing, len(have.queued))] {
+		existing := s.supplyOf(t)
+		missing := max(0, t.lanes-len(existing.ready)-existing.opening) / t.spec.LanesPerLoad()
+		for _, id := range existing.queued[:min(missing, len(existing.queued))] {
 			needed[id] = true
 		}
 		if !t.rollout {
-			p.minimum[gang.ModelName(t.spec.Model)] = minimumLanes{t, mostRecentlyUsed(have.ready, t.lanes)}
+			p.minimum[gang.ModelName(t.spec.Model)] = minimumLanes{t, mostRecentlyUsed(existing.ready, t.lanes)}
 		}
-		count := min(missing, maxPending-have.opening) - len(have.queued)
+		count := min(missing, maxPending-existing.opening) - len(existing.queued)
 		last := p.submissions[t.spec.Model]
-		if have.failure != "" || count <= 0 || last.inFlight || s.Now.Before(last.next) {
+		if existing.failure != "" || count <= 0 || last.inFlight || s.Now.Before(last.next) {
 			continue
 		}
 		last.inFlight = true
@@ -133,11 +133,11 @@ func (p *Planner) Warmth(s State, model string) catalog.Warmth {
 	for _, declared := range cmp.Or(p.declared, new(catalog.Declaration)).Warming {
 		if declared.Spec.Model == model {
 			spec := cmp.Or(p.histories[gang.ModelName(model)], new(modelHistory)).complete(declared.Spec, s)
-			have := s.supplyOf(target{spec: spec})
-			failure := cmp.Or(have.failure, p.submissions[model].refusal)
-			ready := len(have.ready) / spec.LanesPerLoad()
-			loadingOrReady := (len(have.ready) + have.opening) / spec.LanesPerLoad()
-			return catalog.Warmth{Ready: ready, Pending: loadingOrReady - ready + len(have.queued), Failure: failure}
+			existing := s.supplyOf(target{spec: spec})
+			failure := cmp.Or(existing.failure, p.submissions[model].refusal)
+			ready := len(existing.ready) / spec.LanesPerLoad()
+			loadingOrReady := (len(existing.ready) + existing.opening) / spec.LanesPerLoad()
+			return catalog.Warmth{Ready: ready, Pending: loadingOrReady - ready + len(existing.queued), Failure: failure}
 		}
 	}
 	return catalog.Warmth{}
@@ -169,29 +169,29 @@ type supply struct {
 	failure string
 }
 
-func (s State) supplyOf(t target) (have supply) {
+func (s State) supplyOf(t target) (existing supply) {
 	for l := range s.Lanes(t.spec.Model) {
 		switch {
-		case !t.counts(l):
+		case !t.servedBy(l):
 		case l.Loaded:
-			have.ready = append(have.ready, laneUse{l.ID, l.Gang, l.IdleUntil, cmp.Or(l.Together.First, l.ID)})
+			existing.ready = append(existing.ready, laneUse{l.ID, l.Gang, l.IdleUntil, cmp.Or(l.Together.First, l.ID)})
 		case l.State == gang.LaneOpening || l.State == gang.LaneIdle: // an idle lane that is not loaded is switching models
-			have.opening++
+			existing.opening++
 		}
 	}
 	for _, g := range s.Gangs {
 		switch {
-		case !t.submitted(g.Spec):
+		case !t.ownsGang(g.Spec):
 		case g.State == gang.Queued:
-			have.queued = append(have.queued, g.ID)
+			existing.queued = append(existing.queued, g.ID)
 		case g.backsOff(s.Now):
-			have.failure = "gang " + string(g.ID) + ": " + g.Why
+			existing.failure = "gang " + string(g.ID) + ": " + g.Why
 		case g.State == gang.Recovering || g.State == gang.Preempting || g.State == gang.Stopping:
-			have.opening++ // its lane is closing, and the gang will be retried or cause a backoff
+			existing.opening++ // its lane is closing, and the gang will be retried or cause a backoff
 		}
 	}
 	if s.LaneIdle == 0 || !t.spec.SharesLanes() {
-		have.failure = `opening lanes in advance requires a nonzero lane_idle, reuse = "any" and no overrides`
+		existing.failure = `opening lanes in advance requires a nonzero lane_idle, reuse = "any" and no overrides`
 	}
-	return have
+	return existing
 }

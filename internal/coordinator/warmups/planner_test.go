@@ -19,8 +19,8 @@ var (
 	wide, narrow = &gang.Spec{Model: "wan", GPUs: 8}, &gang.Spec{Model: "wan", GPUs: 2}
 )
 
-// setup describes a model with min_warm = 2, most of whose gangs were wide.
-func setup(lanes ...Lane) (*Planner, State) {
+// newTestPlanner returns a planner and a state for a model with min_warm = 2. Most of the model's past gangs had 8 GPUs.
+func newTestPlanner(lanes ...Lane) (*Planner, State) {
 	p := New()
 	p.Declare(catalog.Declaration{})
 	return p, State{
@@ -35,13 +35,13 @@ func idleLane(id gang.LaneID, gpus int, age time.Duration) Lane {
 }
 
 func TestReconcile_RequestsMissingLanesOnce(t *testing.T) {
-	p, s := setup(idleLane("a", 8, 0), idleLane("b", 2, 0))
+	p, s := newTestPlanner(idleLane("a", 8, 0), idleLane("b", 2, 0))
 	if got, _ := p.Reconcile(s); len(got) != 1 || got[0].Count != 1 || got[0].Spec.GPUs != 8 {
 		t.Fatalf("got %+v, want one gang of 8 GPUs", got)
 	}
 	s.Now = now.Add(MinWarmInterval)
 	if got, _ := p.Reconcile(s); len(got) != 0 {
-		t.Errorf("got %+v while a request is in flight", got)
+		t.Errorf("got %+v while a request is in flight, want no new request", got)
 	}
 	p.Submitted("wan", "queue is full")
 	if got, _ := p.Reconcile(s); len(got) != 1 {
@@ -50,7 +50,7 @@ func TestReconcile_RequestsMissingLanesOnce(t *testing.T) {
 }
 
 func TestReconcile_NeedsOldestQueuedGangs(t *testing.T) {
-	p, s := setup(idleLane("a", 8, 0))
+	p, s := newTestPlanner(idleLane("a", 8, 0))
 	s.Gangs = []Gang{{ID: "old", Spec: wide, State: gang.Queued}, {ID: "new", Spec: wide, State: gang.Queued}}
 	if requests, needed := p.Reconcile(s); len(requests) != 0 || !maps.Equal(needed, map[gang.ID]bool{"old": true}) {
 		t.Errorf("requests %+v, needed %v; want only the old gang", requests, needed)
@@ -64,7 +64,7 @@ func TestReconcile_Backoff(t *testing.T) {
 		{State: gang.Cancelled, Ended: now}:                 0,
 		{State: gang.Cancelled, Ended: now, Why: Withdrawn}: 1,
 	} {
-		p, s := setup()
+		p, s := newTestPlanner()
 		g.Spec = wide
 		s.Gangs = []Gang{g}
 		if got, _ := p.Reconcile(s); len(got) != want {
@@ -75,7 +75,7 @@ func TestReconcile_Backoff(t *testing.T) {
 
 func TestKeeps_MostRecentlyUsedOfCommonShape(t *testing.T) {
 	lanes := []Lane{idleLane("old", 8, time.Hour), idleLane("a", 8, time.Minute), idleLane("b", 8, time.Second), idleLane("narrow", 2, 0)}
-	p, s := setup(lanes...)
+	p, s := newTestPlanner(lanes...)
 	p.Reconcile(s)
 	for i, want := range []bool{false, true, true, false} {
 		if got := p.Keeps(lanes[i], 2, func(string) int { return len(lanes) }); got != want {
@@ -98,7 +98,7 @@ func TestUnusable_NodeStates(t *testing.T) {
 		"unhealthy GPU": {faulty, 1, true},
 	} {
 		if got := Unusable(c.node, []int{c.gpu}); (got != "") != c.want {
-			t.Errorf("%s: got %q", name, got)
+			t.Errorf("%s: Unusable() = %q, want the opposite outcome", name, got)
 		}
 	}
 }

@@ -16,25 +16,27 @@ const (
 	VersionStreak = 8
 )
 
-// target is a number of lanes for gangs like spec. No two targets have the same Spec.Model.
+// target is the number of lanes that should be open for gangs like spec, because of min_warm or a rollout. No two
+// targets have the same Spec.Model.
 type target struct {
 	spec    gang.Spec
 	lanes   int
 	rollout bool
-	// tentative is set if the shape comes from a single gang. Such a target must not displace lanes of another shape.
+	// tentative is set if the template and lane size come from a single gang. Such a target must not displace lanes
+	// of another template or size.
 	tentative bool
 }
 
-// counts reports whether a lane serves the target.
-func (t *target) counts(l Lane) bool {
-	// With run_as = "tenant", even a warm-up's lane is private. It counts, or lanes would be opened forever.
+// servedBy reports whether a lane counts toward the target.
+func (t *target) servedBy(l Lane) bool {
+	// With run_as = "tenant", even a warm-up's lane is private. It must count anyway, or the planner would open lanes forever.
 	private := l.Reuse == gang.ReuseNever || l.Reuse == gang.ReuseTenant && l.Tenant != gang.WarmupTenant
 	sameShape := l.Template == t.spec.Template && l.GPUs == t.spec.LaneGPUs() && max(1, l.Together.Members) == t.spec.LanesPerLoad()
 	return l.Model == t.spec.Model && !private && (t.tentative || sameShape)
 }
 
-// submitted reports whether a warm-up gang was submitted for this target.
-func (t *target) submitted(s *gang.Spec) bool {
+// ownsGang reports whether a warm-up gang was submitted for this target.
+func (t *target) ownsGang(s *gang.Spec) bool {
 	return s.Model == t.spec.Model && s.Template == t.spec.Template && s.GPUs == t.spec.LanesPerLoad()*t.spec.LaneGPUs()
 }
 
@@ -68,7 +70,8 @@ func (p *Planner) targets(s State) (out []target) {
 	return out
 }
 
-// versionFor returns the version that gets most requests, unless the latest gangs all chose the same other one.
+// versionFor returns the version of a model to keep warm. That is the registry's main version, unless the last
+// VersionStreak gangs all chose the same other version.
 func (p *Planner) versionFor(name string, gangs []*gang.Spec) string {
 	latest := gangs[max(0, len(gangs)-VersionStreak):]
 	_, version := gang.SplitModel(latest[0].Model)
@@ -119,7 +122,8 @@ func (p *Planner) Succeeded(spec *gang.Spec) {
 }
 
 // modelHistory holds the Spec.WarmupSpec of a model's latest successful gangs, oldest first. The configuration names
-// no template or lane width, and any tenant may name any model, so the most common ones are used.
+// no template or lane size for min_warm, so they are taken from this history. The most common ones are used, because
+// any tenant may name any model.
 type modelHistory struct{ gangs []*gang.Spec }
 
 // promote credits a newly promoted version with the gangs of the previous main version.
@@ -131,7 +135,7 @@ func (h *modelHistory) promote(from, to string) {
 	}
 }
 
-// commonShape returns the gangs of the most common template and width.
+// commonShape returns the gangs that have the most common template and size.
 func (h *modelHistory) commonShape() []*gang.Spec {
 	return largestGroup(h.gangs, func(a, b *gang.Spec) bool { return a.GPUs == b.GPUs && a.Template == b.Template })
 }
@@ -170,7 +174,7 @@ func (h *modelHistory) complete(spec gang.Spec, state State) gang.Spec {
 
 // largestGroup returns the largest group of gangs that are alike. In a tie, it returns the group that reached that size first.
 func largestGroup(gangs []*gang.Spec, alike func(a, b *gang.Spec) bool) (largest []*gang.Spec) {
-	groups := make([][]*gang.Spec, len(gangs)) // by the index of their first gang
+	groups := make([][]*gang.Spec, len(gangs)) // indexed by the position of each group's first gang
 	for _, g := range gangs {
 		k := slices.IndexFunc(gangs, func(o *gang.Spec) bool { return alike(g, o) })
 		groups[k] = append(groups[k], g)

@@ -25,8 +25,8 @@ func (s *Set) Bound(r Record) bool { return s.bound[r] }
 // CanBind reports whether the given number of additional bytes fits in the bound transaction.
 func (s *Set) CanBind(bytes int) bool { return s.boundBytes+bytes <= gang.MaxBatchBytes }
 
-// TakeBatches empties the set, and returns its records and their transactions. Accounts are always treated as bound.
-// Gangs are written before their lanes, whether or not they are bound.
+// TakeBatches empties the set, and returns its records and their transactions. Accounts are always treated as bound
+// (see Bind). Gangs are written before their lanes, whether or not they are bound.
 func (s *Set) TakeBatches() ([]Record, []gang.Batch) {
 	bound := s.bound
 	records := s.Take()

@@ -12,8 +12,8 @@ import (
 // Kind orders the records within a transaction.
 type Kind int
 
-// Gangs come before lanes: if a wide gang needs several transactions, its lanes
-// can be reconstructed from its placement.
+// Gangs are written before lanes. If a large gang needs several transactions and only the first commits, its lanes
+// can then be reconstructed from its placement.
 const (
 	Gang Kind = iota
 	Account

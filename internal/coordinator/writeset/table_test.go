@@ -16,7 +16,7 @@ func drain(s *Set) (out []string) {
 	return out
 }
 
-func TestTableWritesEachModification(t *testing.T) {
+func TestTable_WritesEachModification(t *testing.T) {
 	for name, c := range map[string]struct {
 		modify func(*Table[int])
 		want   []string
@@ -39,7 +39,7 @@ func TestTableWritesEachModification(t *testing.T) {
 	}
 }
 
-func TestGangsAreWrittenBeforeLanes(t *testing.T) {
+func TestTake_ReturnsGangsBeforeLanes(t *testing.T) {
 	var writes Set
 	NewTable[int](&writes, Lane, strings.Clone).Put("lane", 1)
 	NewTable[int](&writes, Gang, strings.Clone).Put("gang", 1)
