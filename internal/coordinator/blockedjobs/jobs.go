@@ -51,31 +51,31 @@ func New(s *step.Step, engine *feed.Engine, allLanes *lanes.Index, sets *nodeset
 }
 
 // Set replaces the blocked task groups. They expire unless the list is repeated.
-func (b *Tracker) Set(groups []msg.BlockedGroup) {
-	if len(b.groups) == 0 {
-		b.nextGroup = 0
-		b.nextAt = b.step.Now()
+func (t *Tracker) Set(groups []msg.BlockedGroup) {
+	if len(t.groups) == 0 {
+		t.nextGroup = 0
+		t.nextAt = t.step.Now()
 	}
-	b.groups = groups
-	b.expires = b.step.Now().Add(blockedJobsTTL)
+	t.groups = groups
+	t.expires = t.step.Now().Add(blockedJobsTTL)
 }
 
 // Yield closes idle lanes if that lets Nomad place a blocked group. Each call examines at most one group.
-func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
-	if b.step.Now().After(b.expires) {
-		b.groups = nil
+func (t *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
+	if t.step.Now().After(t.expires) {
+		t.groups = nil
 	}
-	if len(b.groups) == 0 || !b.step.Deciding() || b.step.Now().Before(b.nextAt) {
+	if len(t.groups) == 0 || !t.step.Deciding() || t.step.Now().Before(t.nextAt) {
 		return
 	}
-	if b.nextGroup >= len(b.groups) {
-		b.nextGroup = 0
-		b.nextAt = b.step.Now().Add(checkInterval)
+	if t.nextGroup >= len(t.groups) {
+		t.nextGroup = 0
+		t.nextAt = t.step.Now().Add(checkInterval)
 		return
 	}
-	group := &b.groups[b.nextGroup]
-	b.nextGroup++
-	for _, l := range b.victims(group) {
+	group := &t.groups[t.nextGroup]
+	t.nextGroup++
+	for _, l := range t.victims(group) {
 		closeIdle(l, fmt.Sprintf("yielded to blocked Nomad job %s", group.Job))
 	}
 }
@@ -83,9 +83,9 @@ func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
 // victims returns the lanes to close so that the group's allocations fit, one allocation per node. It picks the nodes
 // on which the fewest lanes must close. Nodes that already have capacity therefore come first. That keeps a job that
 // is blocked for another reason from emptying one node after another.
-func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
+func (t *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 	idle := make(map[string][]*lanes.Lane)
-	for _, l := range b.lanes.All() {
+	for _, l := range t.lanes.All() {
 		if l.State() == gang.LaneIdle && l.Gang() == "" {
 			idle[l.Node()] = append(idle[l.Node()], l)
 		}
@@ -95,12 +95,12 @@ func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 	}
 	var options [][]*lanes.Lane
 	checker := group.Requirements.Compile()
-	for _, n := range b.engine.Cluster().Nodes() {
-		properties := b.templateNodes.Node(n.ID)
+	for _, n := range t.engine.Cluster().Nodes() {
+		properties := t.templateNodes.Node(n.ID)
 		if properties == nil || !n.Schedulable || checker.Unmet(properties) != "" || group.MissingDevice(properties) != nil {
 			continue
 		}
-		if lanes, fits := b.victimsOn(n, group, idle[n.ID]); fits {
+		if lanes, fits := t.victimsOn(n, group, idle[n.ID]); fits {
 			options = append(options, lanes)
 		}
 	}
@@ -109,7 +109,7 @@ func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 }
 
 // victimsOn returns the idle lanes that must close for one allocation to fit on a node. It keeps the most recently used lanes.
-func (b *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
+func (t *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
 	// The engine counts the resources of idle lanes as free.
 	left := n.Remaining(cluster.Free)
 	gpus := n.Free().Count() - group.GPUs()
@@ -118,7 +118,7 @@ func (b *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*la
 	}
 	slices.SortStableFunc(idle, func(x, y *lanes.Lane) int { return y.IdleUntil().Compare(x.IdleUntil()) })
 	for _, l := range idle {
-		placement := b.templateNodes.Placement(l.Template())
+		placement := t.templateNodes.Placement(l.Template())
 		after := left.Minus(n.Cost(cmp.Or(l.Need(), new(gang.Overrides).ScaleNeed(placement.Need, placement.NeedPerGPU, len(l.GPUs())))))
 		if len(l.GPUs()) <= gpus && n.Accommodates(after, group.Need) {
 			left = after
@@ -131,18 +131,18 @@ func (b *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*la
 }
 
 // Conditions reports the ordinary jobs that Nomad cannot place because of gangd.
-func (b *Tracker) Conditions() []ganginfo.Condition {
-	return slices.Concat(b.blockedByIdleLanes(), b.blockedByGrouping())
+func (t *Tracker) Conditions() []ganginfo.Condition {
+	return slices.Concat(t.blockedByIdleLanes(), t.blockedByGrouping())
 }
 
-func (b *Tracker) blockedByIdleLanes() (out []ganginfo.Condition) {
-	for i := range min(len(b.groups), maxIdleLaneChecks) {
-		group := &b.groups[i]
-		if lanes := b.victims(group); len(lanes) > 0 {
+func (t *Tracker) blockedByIdleLanes() (out []ganginfo.Condition) {
+	for i := range min(len(t.groups), maxIdleLaneChecks) {
+		group := &t.groups[i]
+		if lanes := t.victims(group); len(lanes) > 0 {
 			out = append(out, ganginfo.Condition{
 				Where: "nomad",
 				Problem: fmt.Sprintf("job %s in namespace %s is blocked by idle lanes on nodes such as %s",
-					group.Job, group.Namespace, b.engine.Cluster().Node(lanes[0].Node()).Name),
+					group.Job, group.Namespace, t.engine.Cluster().Node(lanes[0].Node()).Name),
 				Remedy: fmt.Sprintf("wait: gangd closes such lanes every %s", checkInterval),
 			})
 		}
@@ -151,14 +151,14 @@ func (b *Tracker) blockedByIdleLanes() (out []ganginfo.Condition) {
 }
 
 // blockedByGrouping reports the jobs that cannot run on gangd's nodes only because of the device plugin's grouping setting.
-func (b *Tracker) blockedByGrouping() (out []ganginfo.Condition) {
-	for _, group := range b.groups {
+func (t *Tracker) blockedByGrouping() (out []ganginfo.Condition) {
+	for _, group := range t.groups {
 		if group.Exhausted || group.GPUs() == 0 {
 			continue
 		}
 		checker := group.Requirements.Compile()
-		for _, n := range b.engine.Cluster().Nodes() {
-			properties := b.templateNodes.Node(n.ID)
+		for _, n := range t.engine.Cluster().Nodes() {
+			properties := t.templateNodes.Node(n.ID)
 			if properties == nil || checker.Unmet(properties) != "" {
 				continue
 			}

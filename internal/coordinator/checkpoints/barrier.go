@@ -101,15 +101,15 @@ func (g *tracked) adoptSave() bool {
 }
 
 // SaveStatus applies a member's report of its checkpoint directories to the barrier.
-func (k *Manager) SaveStatus(l *lanes.Lane, in msg.KeeperSaveStatus) {
-	g, s := k.savingOf(in.Run, in.Step)
+func (m *Manager) SaveStatus(l *lanes.Lane, in msg.KeeperSaveStatus) {
+	g, s := m.savingOf(in.Run, in.Step)
 	if g == nil || s.barrier == nil || s.barrier.released || l.Run() != in.Run || l.Member() >= len(s.shards) {
 		return
 	}
-	s.barrier.members[l.Member()] = &memberStatus{in, k.step.Now().Add(-min(in.SettledFor, k.step.Now().Sub(g.RunBegan())))}
+	s.barrier.members[l.Member()] = &memberStatus{in, m.step.Now().Add(-min(in.SettledFor, m.step.Now().Sub(g.RunBegan())))}
 	g.updateVerdict()
-	k.updateWarning(g)
-	k.advanceBarrier(g)
+	m.updateWarning(g)
+	m.advanceBarrier(g)
 }
 
 // waitingFor returns why the barrier cannot be released. It returns "" if there is no closed barrier, or if only the
@@ -167,9 +167,9 @@ func (b *saveBarrier) inconsistency() string {
 }
 
 // advanceBarrier starts the upload once all members have settled.
-func (k *Manager) advanceBarrier(g *tracked) {
+func (m *Manager) advanceBarrier(g *tracked) {
 	s := g.saving
-	if s == nil || s.barrier == nil || s.barrier.released || k.awaitHandlers(g) || k.awaitOwnSave(g) {
+	if s == nil || s.barrier == nil || s.barrier.released || m.awaitHandlers(g) || m.awaitOwnSave(g) {
 		return
 	}
 	if s.barrier.occasion != g.occasion() {
@@ -179,37 +179,37 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	why := s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
 	case g.killedBy != 0 && why != "" && b.all(func(status *memberStatus) bool { return status.Exited }):
-		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved: %s", g.Attempt(), g.interruption)
-		k.retrySave(g)
+		m.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved: %s", g.Attempt(), g.interruption)
+		m.retrySave(g)
 	case inconsistency != "":
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", inconsistency)
-		k.retrySave(g)
-	case g.cannotSaveInTime(k.step.Now()):
-		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.waitDetail())
-		k.retrySave(g)
+		m.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", inconsistency)
+		m.retrySave(g)
+	case g.cannotSaveInTime(m.step.Now()):
+		m.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.waitDetail())
+		m.retrySave(g)
 	case why == "":
-		k.releaseWhenQuiet(g)
+		m.releaseWhenQuiet(g)
 	case b.all(func(status *memberStatus) bool { return status.Exited }):
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: the program exited, and %s", why)
-		k.retrySave(g)
-	case (g.CheckpointError() == "" || g.warnedOfNoCheckpoint()) && k.step.Now().Sub(s.began) > g.Spec().StallTimeout():
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // every write counts as progress, so a program that never stops writing would never time out
+		m.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: the program exited, and %s", why)
+		m.retrySave(g)
+	case (g.CheckpointError() == "" || g.warnedOfNoCheckpoint()) && m.step.Now().Sub(s.began) > g.Spec().StallTimeout():
+		m.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // every write counts as progress, so a program that never stops writing would never time out
 	}
 }
 
 // releaseWhenQuiet releases the barrier of a settled save once no more files are expected.
-func (k *Manager) releaseWhenQuiet(g *tracked) {
+func (m *Manager) releaseWhenQuiet(g *tracked) {
 	s := g.saving
 	b := g.saving.barrier
-	if k.step.Now().Before(b.quietFrom.Add(b.verdict.Quiet)) {
-		step.Postpone(&s.deadline, k.step.Now().Add(g.Spec().StallTimeout()))
+	if m.step.Now().Before(b.quietFrom.Add(b.verdict.Quiet)) {
+		step.Postpone(&s.deadline, m.step.Now().Add(g.Spec().StallTimeout()))
 		return
 	}
 	if b.unrequested() {
-		k.recordOwnSave(g, b.lastSettled(k.step.Now()))
+		m.recordOwnSave(g, b.lastSettled(m.step.Now()))
 	}
 	b.released = true
-	s.doneAt = k.step.Now()
+	s.doneAt = m.step.Now()
 	s.saved.Evidence = evidenceOf(b.verdict)
 	b.local = s.isLast && g.savesLocally() && !g.needsNewerThan(&s.saved)
 	if g.completeStep == 0 && g.Newest() == nil {
@@ -219,10 +219,10 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 	if s.isLast && b.passive { // the save may be a response to an earlier signal
 		s.saved.Unrequested = g.selfSaving()
 	} else {
-		k.measureSave(g, s)
+		m.measureSave(g, s)
 	}
 	for _, l := range g.Lanes() {
-		k.step.Act(g.saveOrder(l))
+		m.step.Act(g.saveOrder(l))
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 
 // measureSave records the timings of a plain program's save, which has just been found complete on the nodes' disks.
 // It does not wait for the upload, because the engine needs the timings if it preempts the gang before then.
-func (k *Manager) measureSave(g *tracked, s *saving) {
+func (m *Manager) measureSave(g *tracked, s *saving) {
 	if !s.barrier.unrequested() {
-		k.gangs.SetWriteTime(g.Gang, max(0, s.barrier.quietFrom.Sub(s.began)))
+		m.gangs.SetWriteTime(g.Gang, max(0, s.barrier.quietFrom.Sub(s.began)))
 	}
-	k.gangs.SetSaveCost(g.Gang, g.saveCost(s))
-	k.reportCheckpoint(g.Gang, &s.saved)
+	m.gangs.SetSaveCost(g.Gang, g.saveCost(s))
+	m.reportCheckpoint(g.Gang, &s.saved)
 }
 
 // saveCost predicts the time from a stop order until a plain program's save is complete on the nodes' disks.
@@ -39,33 +39,33 @@ func (g *tracked) saveCost(s *saving) time.Duration {
 
 // measureUpload records the timings of a checkpoint that has just been committed. A runner's save cost includes the
 // upload, because a runner's attempt ends only after the upload.
-func (k *Manager) measureUpload(g *tracked, s *saving) {
-	upload := k.step.Now().Sub(s.doneAt)
-	k.estimator.Saved(g.Gang, upload)
+func (m *Manager) measureUpload(g *tracked, s *saving) {
+	upload := m.step.Now().Sub(s.doneAt)
+	m.estimator.Saved(g.Gang, upload)
 	if s.barrier == nil {
-		k.gangs.SetSaveCost(g.Gang, g.StepTime()+upload)
+		m.gangs.SetSaveCost(g.Gang, g.StepTime()+upload)
 		return
 	}
-	k.gangs.SetUploadTime(g.Gang, upload)
-	k.gangs.SetSaveCost(g.Gang, g.saveCost(s))
+	m.gangs.SetUploadTime(g.Gang, upload)
+	m.gangs.SetSaveCost(g.Gang, g.saveCost(s))
 }
 
 // Report reports a running attempt's newest checkpoint, if any, to the engine, with the expected cost of the next one.
-func (k *Manager) Report(g *gangs.Gang) { k.reportCheckpoint(g, g.Newest()) }
+func (m *Manager) Report(g *gangs.Gang) { m.reportCheckpoint(g, g.Newest()) }
 
-func (k *Manager) reportCheckpoint(g *gangs.Gang, s *gang.Saved) {
-	if s == nil || !g.CanSave() || s.FromGang != "" || s.Attempt == g.Attempt() && s.Step == k.StartupStep(g) {
+func (m *Manager) reportCheckpoint(g *gangs.Gang, s *gang.Saved) {
+	if s == nil || !g.CanSave() || s.FromGang != "" || s.Attempt == g.Attempt() && s.Step == m.StartupStep(g) {
 		return
 	}
 	// Do not use s.RunMillis, because after a failover the engine may count the earlier attempts differently.
-	done := k.engine.ProgressAt(g.ID(), time.UnixMilli(s.At))
+	done := m.engine.ProgressAt(g.ID(), time.UnixMilli(s.At))
 	cost := max(g.SaveCost(), time.Nanosecond) // a cost of 0 would make the engine keep the previous cost
-	k.engine.SendLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost, Upload: g.UploadTime()})
+	m.engine.SendLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost, Upload: g.UploadTime()})
 }
 
 // WorthSaving reports whether to try a last save before a stop. A plain program gets that chance even in a hard stop,
 // because its measured cost is only a rough estimate. It may have a finished save to collect, or may respond to
 // SIGTERM. The grace period limits the wait.
-func (k *Manager) WorthSaving(g *gangs.Gang, stop scheduler.Stop) bool {
-	return stop.Mode == scheduler.Graceful || g.Plain() && g.SaveCost()+g.UploadTime() > 0 || k.track(g).selfSaving()
+func (m *Manager) WorthSaving(g *gangs.Gang, stop scheduler.Stop) bool {
+	return stop.Mode == scheduler.Graceful || g.Plain() && g.SaveCost()+g.UploadTime() > 0 || m.track(g).selfSaving()
 }

@@ -56,8 +56,8 @@ func (g *grace) settingHint() string {
 }
 
 // SaveAndStop executes the engine's stop decision after a last checkpoint, if there is time for one.
-func (k *Manager) SaveAndStop(target *gangs.Gang, stop scheduler.Stop) {
-	g := k.track(target)
+func (m *Manager) SaveAndStop(target *gangs.Gang, stop scheduler.Stop) {
+	g := m.track(target)
 	optional := stop.Optional && stop.Mode == scheduler.Graceful
 	patient := optional || stop.Cause == scheduler.Drained || stop.Cause == scheduler.Maintained || stop.Cause == scheduler.Resized && stop.For == ""
 	if g.grace.is(graceMaxRun) && !patient && stop.By.Before(g.grace.deadline) {
@@ -71,15 +71,15 @@ func (k *Manager) SaveAndStop(target *gangs.Gang, stop scheduler.Stop) {
 		g.grace.kind = gracePatient
 	}
 	if patient && g.CanSave() && g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps {
-		g.grace.deadline = k.step.Now().Add(g.Spec().StallTimeout())
+		g.grace.deadline = m.step.Now().Add(g.Spec().StallTimeout())
 		return // all steps are done, so the gang finishes sooner here than it would elsewhere
 	}
-	if !patient && g.CanSave() && !g.hasTimeToSave(stop.By.Sub(k.step.Now())) && k.keepEarlierSave(g) {
+	if !patient && g.CanSave() && !g.hasTimeToSave(stop.By.Sub(m.step.Now())) && m.keepEarlierSave(g) {
 		return
 	}
-	if !g.CanSave() || !k.saveLast(g) || !patient && g.expectedCommitTime(k.step.Now()).After(stop.By) {
+	if !g.CanSave() || !m.saveLast(g) || !patient && g.expectedCommitTime(m.step.Now()).After(stop.By) {
 		if !optional { // an optional stop waits for a later checkpoint instead
-			k.stopper.Preempt(target, stop, scheduler.Hard)
+			m.stopper.Preempt(target, stop, scheduler.Hard)
 		}
 		return
 	}
@@ -90,23 +90,23 @@ func (k *Manager) SaveAndStop(target *gangs.Gang, stop scheduler.Stop) {
 
 // saveLast orders the attempt's last checkpoint, and reports whether one is ordered. It does not repeat the order to
 // a runner, because a second order would discard the upload in progress.
-func (k *Manager) saveLast(g *tracked) bool {
-	return !g.Plain() && g.saving != nil && g.saving.isLast || k.save(g, true)
+func (m *Manager) saveLast(g *tracked) bool {
+	return !g.Plain() && g.saving != nil && g.saving.isLast || m.save(g, true)
 }
 
 // endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
-func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
+func (m *Manager) endGrace(g *tracked, mode scheduler.Mode) {
 	if g.needsNewerThan(g.OwnCheckpoint()) {
 		g.grace = nil // AdvanceRequestedStop orders a newer save
 		return
 	}
 	switch g.grace.kind {
 	case graceGPUFailed:
-		k.stopper.Fail(g.Gang, failure.GPUFailed, g.grace.why, g.grace.failedLane)
+		m.stopper.Fail(g.Gang, failure.GPUFailed, g.grace.why, g.grace.failedLane)
 	case graceMaxRun:
-		k.FailAtMaxRun(g.Gang)
+		m.FailAtMaxRun(g.Gang)
 	default:
-		k.stopper.Preempt(g.Gang, g.grace.stop, mode)
+		m.stopper.Preempt(g.Gang, g.grace.stop, mode)
 	}
 }
 
@@ -123,41 +123,41 @@ func stillToRun(stepsTime, sinceReport, reportLag time.Duration) time.Duration {
 }
 
 // CancelStop lets an attempt in its grace period continue, unless a GPU has failed or the gang has reached max_run.
-func (k *Manager) CancelStop(target *gangs.Gang) {
-	g := k.track(target)
+func (m *Manager) CancelStop(target *gangs.Gang) {
+	g := m.track(target)
 	if g.grace == nil || g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
 		return
 	}
 	g.grace = nil
-	k.releaseRanks(g)
+	m.releaseRanks(g)
 }
 
 // releaseRanks lets a gang's ranks continue if they are waiting at the step that is being saved.
-func (k *Manager) releaseRanks(g *tracked) {
+func (m *Manager) releaseRanks(g *tracked) {
 	if s := g.saving; s != nil && s.isLast {
 		s.isLast = false
 		if g.Plain() { // a plain program's ranks never wait
 			return
 		}
 		for _, l := range g.Lanes() {
-			k.step.Act(msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step})
+			m.step.Act(msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step})
 		}
 	}
 }
 
 // InGrace reports whether the attempt ends after its next checkpoint.
-func (k *Manager) InGrace(g *gangs.Gang) bool { return k.peek(g).grace != nil }
+func (m *Manager) InGrace(g *gangs.Gang) bool { return m.peek(g).grace != nil }
 
 // MustStop reports whether the attempt ends at a deadline, whether or not it has saved.
-func (k *Manager) MustStop(g *gangs.Gang) bool { return k.peek(g).mustStop() }
+func (m *Manager) MustStop(g *gangs.Gang) bool { return m.peek(g).mustStop() }
 
 // SavingAtMaxRun reports whether the attempt is in the grace period after max_run.
-func (k *Manager) SavingAtMaxRun(g *gangs.Gang) bool { return k.peek(g).grace.is(graceMaxRun) }
+func (m *Manager) SavingAtMaxRun(g *gangs.Gang) bool { return m.peek(g).grace.is(graceMaxRun) }
 
 // Preemptors returns the IDs of the gangs that have preempted a gang which is still saving.
-func (k *Manager) Preemptors() map[gang.ID]bool {
+func (m *Manager) Preemptors() map[gang.ID]bool {
 	out := make(map[gang.ID]bool)
-	for _, victim := range k.byGang {
+	for _, victim := range m.byGang {
 		if victim.grace != nil {
 			out[victim.grace.stop.For] = true
 		}
@@ -166,29 +166,29 @@ func (k *Manager) Preemptors() map[gang.ID]bool {
 }
 
 // StopReason returns the explanation of a stop with CauseStraggler or CauseSignalExit.
-func (k *Manager) StopReason(g *gangs.Gang) string { return cmp.Or(k.peek(g).grace, new(grace)).why }
+func (m *Manager) StopReason(g *gangs.Gang) string { return cmp.Or(m.peek(g).grace, new(grace)).why }
 
 // MigrateOffStraggler stops an attempt after a checkpoint, and reports whether the checkpoint could be ordered.
-func (k *Manager) MigrateOffStraggler(target *gangs.Gang, why string) bool {
-	g := k.track(target)
-	if !k.save(g, true) {
+func (m *Manager) MigrateOffStraggler(target *gangs.Gang, why string) bool {
+	g := m.track(target)
+	if !m.save(g, true) {
 		return false
 	}
 	g.grace = &grace{kind: graceStraggler, stop: scheduler.Stop{ID: g.ID(), Attempt: g.Attempt(), Cause: CauseStraggler},
-		deadline: k.step.Now().Add(g.Spec().StallTimeout()), why: "stopped to migrate off a straggler GPU: " + why}
+		deadline: m.step.Now().Add(g.Spec().StallTimeout()), why: "stopped to migrate off a straggler GPU: " + why}
 	return true
 }
 
 // GPUFailed fails an attempt because a GPU of lane l has failed. If a checkpoint is being uploaded, it first waits up
 // to GPUFailureGrace for the checkpoint to become durable.
-func (k *Manager) GPUFailed(target *gangs.Gang, l *lanes.Lane, why string) {
-	g := k.track(target)
+func (m *Manager) GPUFailed(target *gangs.Gang, l *lanes.Lane, why string) {
+	g := m.track(target)
 	switch {
 	case g.grace.is(graceGPUFailed): // another GPU failed first
-	case k.Uploading(target) && g.State() == gang.Running:
-		g.grace = &grace{kind: graceGPUFailed, deadline: k.step.Now().Add(LastSave), failedLane: l, why: why}
+	case m.Uploading(target) && g.State() == gang.Running:
+		g.grace = &grace{kind: graceGPUFailed, deadline: m.step.Now().Add(LastSave), failedLane: l, why: why}
 	default:
-		k.stopper.Fail(target, failure.GPUFailed, why, l)
+		m.stopper.Fail(target, failure.GPUFailed, why, l)
 	}
 }
 
@@ -208,8 +208,8 @@ const (
 
 // SaveAtMaxRun orders a last checkpoint, since periodic ones may be hours apart. It
 // reports whether the gang should wait for it.
-func (k *Manager) SaveAtMaxRun(target *gangs.Gang) bool {
-	g := k.track(target)
+func (m *Manager) SaveAtMaxRun(target *gangs.Gang) bool {
+	g := m.track(target)
 	switch {
 	case !g.CanSave() || !g.Plain() && !g.Spec().KeepsCheckpoints():
 		return false
@@ -218,11 +218,11 @@ func (k *Manager) SaveAtMaxRun(target *gangs.Gang) bool {
 		return true
 	}
 	saveTime := min(max(maxRunGrace, g.Spec().Checkpoint.Cost, 2*(g.SaveCost()+g.UploadTime())), MaxLastSave)
-	g.grace = &grace{kind: graceMaxRun, deadline: k.step.Now().Add(min(g.StepTime(), maxRunStepWait) + saveTime)}
-	return k.saveLast(g)
+	g.grace = &grace{kind: graceMaxRun, deadline: m.step.Now().Add(min(g.StepTime(), maxRunStepWait) + saveTime)}
+	return m.saveLast(g)
 }
 
 // FailAtMaxRun fails a gang for exceeding max_run.
-func (k *Manager) FailAtMaxRun(g *gangs.Gang) {
-	k.stopper.Fail(g, failure.Fatal, fmt.Sprintf("exceeded max_run of %s", g.Spec().MaxRun), nil)
+func (m *Manager) FailAtMaxRun(g *gangs.Gang) {
+	m.stopper.Fail(g, failure.Fatal, fmt.Sprintf("exceeded max_run of %s", g.Spec().MaxRun), nil)
 }

@@ -36,7 +36,7 @@ func (b *saveBarrier) canSignal() bool {
 
 // suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no save is
 // complete without that member. It reports whether they have ended.
-func (k *Manager) suspendForFinishedMember(g *tracked) bool {
+func (m *Manager) suspendForFinishedMember(g *tracked) bool {
 	member := slices.IndexFunc(g.Lanes(), g.ProgramEnded)
 	if member < 0 || !g.Plain() {
 		return false
@@ -51,20 +51,20 @@ func (k *Manager) suspendForFinishedMember(g *tracked) bool {
 		g.saving = nil
 	}
 	// The other members usually finish soon after, so wait before reporting an error.
-	g.memberFinishedAt = cmp.Or(g.memberFinishedAt, k.step.Now())
+	g.memberFinishedAt = cmp.Or(g.memberFinishedAt, m.step.Now())
 	why := fmt.Sprintf("%smember %d has finished, and a checkpoint needs all members", unsentPrefix, member)
-	if k.step.Now().Sub(g.memberFinishedAt) >= g.Spec().StallTimeout() && g.CheckpointError() != why {
-		k.gangs.CheckpointFailed(g.Gang, "%s", why)
+	if m.step.Now().Sub(g.memberFinishedAt) >= g.Spec().StallTimeout() && g.CheckpointError() != why {
+		m.gangs.CheckpointFailed(g.Gang, "%s", why)
 	}
 	return true
 }
 
 // awaitHandlers handles a checkpoint that sent no signal. It drops the checkpoint once all members have a handler,
 // and keeps it open while only some do. It reports whether the caller has nothing more to do for the barrier.
-func (k *Manager) awaitHandlers(g *tracked) bool {
+func (m *Manager) awaitHandlers(g *tracked) bool {
 	s := g.saving
 	b := g.saving.barrier
-	now := k.step.Now()
+	now := m.step.Now()
 	if s.isLast {
 		return false
 	}
@@ -72,7 +72,7 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 		g.saving = nil
 		g.handlersReady = true
 		if g.warnedOfNoCheckpoint() || strings.HasPrefix(g.CheckpointError(), unsentPrefix) {
-			k.gangs.CheckpointFailed(g.Gang, "")
+			m.gangs.CheckpointFailed(g.Gang, "")
 		}
 		return true
 	}
@@ -82,7 +82,7 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 	}
 	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= plainInterval && !g.signalsSuspended()
 	if why := step.Clip(unsentPrefix + withoutHandler.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
-		k.gangs.CheckpointFailed(g.Gang, "%s", why)
+		m.gangs.CheckpointFailed(g.Gang, "%s", why)
 	}
 	s.began = now
 	step.Postpone(&s.deadline, now.Add(g.Spec().StallTimeout()))

@@ -47,13 +47,13 @@ func (g *tracked) savesLocally() bool {
 // keepEarlierSave is used when there is no time for a last save. Instead of sending a signal, it collects the
 // checkpoint directories, which may hold an earlier save that is not stored yet. It reports whether the collection
 // was ordered.
-func (k *Manager) keepEarlierSave(g *tracked) bool {
+func (m *Manager) keepEarlierSave(g *tracked) bool {
 	if !g.savesLocally() || g.grace.unsignalled {
 		return false
 	}
 	g.grace.unsignalled = true
-	step.Postpone(&g.grace.deadline, k.step.Now().Add(collectionTime))
-	return k.save(g, true)
+	step.Postpone(&g.grace.deadline, m.step.Now().Add(collectionTime))
+	return m.save(g, true)
 }
 
 // hasTimeToSave reports whether to signal a plain program that must stop within timeLeft. If the directories hold an
@@ -79,21 +79,21 @@ func (s *saving) unanswered() bool {
 }
 
 // savedLocally ends an attempt once all its members have completed a local save.
-func (k *Manager) savedLocally(g *tracked) {
+func (m *Manager) savedLocally(g *tracked) {
 	s := g.saving
 	g.saving = nil
 	if g.needsNewerThan(&s.saved) {
 		g.grace = nil // AdvanceRequestedStop orders a newer save
 	}
 	if !s.isLast || g.grace == nil { // the stop was cancelled, so the next passive checkpoint uploads the save
-		g.passiveAt = k.step.Now()
+		g.passiveAt = m.step.Now()
 		return
 	}
 	cause := g.grace.stop.Cause
-	k.gangs.SavedLocally(g.Gang, s.saved, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
-	k.uploading[g.ID()] = g
-	k.saveSucceeded(g, s)
-	k.endGrace(g, g.stopMode())
+	m.gangs.SavedLocally(g.Gang, s.saved, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
+	m.uploading[g.ID()] = g
+	m.saveSucceeded(g, s)
+	m.endGrace(g, g.stopMode())
 }
 
 // upload tracks the upload of one local save. It is not stored: a new leader rebuilds it from reports and lookups.
@@ -119,25 +119,25 @@ func (p uploadedPart) inProgress(now time.Time) bool {
 	return p.reported && now.Sub(p.seenAt) <= gangs.UploadReportLifetime
 }
 
-func (k *Manager) uploadOf(g *tracked, save gang.LocalSave) *upload {
+func (m *Manager) uploadOf(g *tracked, save gang.LocalSave) *upload {
 	if g.uploads == nil {
 		g.uploads = make(map[int]*upload)
 	}
 	if g.uploads[save.Attempt] == nil {
-		parts := slices.Repeat([]uploadedPart{{seenAt: k.step.Now()}}, len(save.Nodes))
+		parts := slices.Repeat([]uploadedPart{{seenAt: m.step.Now()}}, len(save.Nodes))
 		g.uploads[save.Attempt] = &upload{parts: parts}
 	}
 	return g.uploads[save.Attempt]
 }
 
 // UploadsReported applies a node's list of pending uploads.
-func (k *Manager) UploadsReported(node string, uploads []msg.PendingUpload) {
-	for _, id := range step.SortedKeys(k.uploading) {
-		g := k.uploading[id]
+func (m *Manager) UploadsReported(node string, uploads []msg.PendingUpload) {
+	for _, id := range step.SortedKeys(m.uploading) {
+		g := m.uploading[id]
 		for age, save := range g.LocalSaves() {
-			resumable := k.applyReport(g, save, node, uploads)
-			if resumable && age == 0 && k.gangs.ResumableAtHome(g.Gang) {
-				k.queue.CheckpointChanged(g.Gang)
+			resumable := m.applyReport(g, save, node, uploads)
+			if resumable && age == 0 && m.gangs.ResumableAtHome(g.Gang) {
+				m.queue.CheckpointChanged(g.Gang)
 			}
 		}
 	}
@@ -145,7 +145,7 @@ func (k *Manager) UploadsReported(node string, uploads []msg.PendingUpload) {
 
 // applyReport applies a node's list of uploads to one local save. It reports whether the node has found that the gang
 // can resume from the save before the upload has finished.
-func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uploads []msg.PendingUpload) (resumable bool) {
+func (m *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uploads []msg.PendingUpload) (resumable bool) {
 	for member, memberNode := range save.Nodes {
 		if memberNode != node {
 			continue
@@ -153,10 +153,10 @@ func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uplo
 		i := slices.IndexFunc(uploads, func(u msg.PendingUpload) bool {
 			return u.Gang == g.ID() && u.Attempt == save.Attempt && u.SaveStep == save.Step && u.Member == member && !u.Failing
 		})
-		u := k.uploadOf(g, save)
+		u := m.uploadOf(g, save)
 		part := &u.parts[member]
 		if part.reported || i >= 0 {
-			part.seenAt = k.step.Now()
+			part.seenAt = m.step.Now()
 			u.nextLookup = time.Time{}
 			u.backoff = 0
 		}
@@ -167,20 +167,20 @@ func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uplo
 }
 
 // CommitUploads tries to commit each local save for which a new part may have reached the blob store.
-func (k *Manager) CommitUploads() {
-	for _, id := range step.SortedKeys(k.uploading) {
-		g := k.uploading[id]
+func (m *Manager) CommitUploads() {
+	for _, id := range step.SortedKeys(m.uploading) {
+		g := m.uploading[id]
 		if len(g.LocalSaves()) == 0 {
-			delete(k.uploading, id)
+			delete(m.uploading, id)
 			g.uploads = nil
 		}
 		for _, save := range g.LocalSaves() {
-			u := k.uploadOf(g, save)
-			if g.sinceEndOf(save.Attempt, k.step.Now()) > gang.UploadRetryPeriod && !u.lookingUp {
-				k.abandonLocalSave(g, save, "its upload did not end in time")
-			} else if u.needsLookup(k.step.Now()) {
+			u := m.uploadOf(g, save)
+			if g.sinceEndOf(save.Attempt, m.step.Now()) > gang.UploadRetryPeriod && !u.lookingUp {
+				m.abandonLocalSave(g, save, "its upload did not end in time")
+			} else if u.needsLookup(m.step.Now()) {
 				u.lookingUp = true
-				k.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: k.fence, Keep: g.Kept()})
+				m.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: m.fence, Keep: g.Kept()})
 			}
 		}
 	}
@@ -193,8 +193,8 @@ func (u *upload) needsLookup(now time.Time) bool {
 }
 
 // LocalCommitted applies the response to a CommitLocal. A node may be silent for lostAfter before its part counts as lost.
-func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Gang) time.Duration) {
-	g := k.uploading[in.Gang]
+func (m *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Gang) time.Duration) {
+	g := m.uploading[in.Gang]
 	if g == nil {
 		return
 	}
@@ -203,25 +203,25 @@ func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Ga
 		return
 	}
 	save := g.LocalSaves()[i]
-	u := k.uploadOf(g, save)
+	u := m.uploadOf(g, save)
 	u.lookingUp = false
 	u.backoff = min(max(2*u.backoff, minLookupInterval), maxLookupInterval)
-	u.nextLookup = k.step.Now().Add(u.backoff)
+	u.nextLookup = m.step.Now().Add(u.backoff)
 
 	switch {
 	case errors.Is(in.Err, msg.ErrSaveLost):
-		k.abandonLocalSave(g, save, in.Err.Error())
+		m.abandonLocalSave(g, save, in.Err.Error())
 	case in.Err != nil:
-		k.step.Log("failed to commit a local save; will retry", "gang", g.ID(), "attempt", save.Attempt, "error", in.Err)
+		m.step.Log("failed to commit a local save; will retry", "gang", g.ID(), "attempt", save.Attempt, "error", in.Err)
 		for member := range u.parts {
-			u.parts[member].seenAt = k.step.Now()
+			u.parts[member].seenAt = m.step.Now()
 		}
 	case len(in.Missing) == 0:
-		k.localSaveUploaded(g, save)
+		m.localSaveUploaded(g, save)
 	default:
 		limit := max(lostAfter(g.Gang), gangs.MinUploadSilence)
-		if member := u.recordMissing(in.Missing, k.step.Now().Add(-limit)); member >= 0 {
-			k.abandonLocalSave(g, save, fmt.Sprintf("the node of member %d has not uploaded its part, nor reported progress for %s", member, limit))
+		if member := u.recordMissing(in.Missing, m.step.Now().Add(-limit)); member >= 0 {
+			m.abandonLocalSave(g, save, fmt.Sprintf("the node of member %d has not uploaded its part, nor reported progress for %s", member, limit))
 		}
 	}
 }
@@ -235,10 +235,10 @@ func (u *upload) recordMissing(missing []int, seenBefore time.Time) int {
 	return slices.IndexFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.seenAt.After(seenBefore) })
 }
 
-func (k *Manager) localSaveUploaded(g *tracked, save gang.LocalSave) {
-	k.gangs.LocalSaveCommitted(g.Gang, save.Saved)
-	k.gangs.SetUploadTime(g.Gang, g.sinceEndOf(save.Attempt, k.step.Now()))
-	k.uploadEnded(g)
+func (m *Manager) localSaveUploaded(g *tracked, save gang.LocalSave) {
+	m.gangs.LocalSaveCommitted(g.Gang, save.Saved)
+	m.gangs.SetUploadTime(g.Gang, g.sinceEndOf(save.Attempt, m.step.Now()))
+	m.uploadEnded(g)
 }
 
 // sinceEndOf returns the time since an attempt ended, or 0 if the record no longer has the attempt.
@@ -252,19 +252,19 @@ func (g *tracked) sinceEndOf(attempt int, now time.Time) time.Duration {
 }
 
 // abandonLocalSave drops a local save. It records a checkpoint error only if the gang was going to resume from that save.
-func (k *Manager) abandonLocalSave(g *tracked, save gang.LocalSave, why string) {
-	k.step.Log("giving up a local save", "gang", g.ID(), "attempt", save.Attempt, "why", why)
+func (m *Manager) abandonLocalSave(g *tracked, save gang.LocalSave, why string) {
+	m.step.Log("giving up a local save", "gang", g.ID(), "attempt", save.Attempt, "why", why)
 	needed := g.LocalSaves()[0].Is(save.Saved) && g.State() != gang.Running
-	k.gangs.DropLocalSaves(g.Gang, func(l gang.LocalSave) bool { return l.Is(save.Saved) })
+	m.gangs.DropLocalSaves(g.Gang, func(l gang.LocalSave) bool { return l.Is(save.Saved) })
 	if needed {
-		k.recordFallback(g.Gang, save.Saved, why)
+		m.recordFallback(g.Gang, save.Saved, why)
 	}
-	k.uploadEnded(g)
+	m.uploadEnded(g)
 }
 
-func (k *Manager) uploadEnded(g *tracked) {
-	k.step.Gangs.Wake(g.ID()) // the gang's periodic checkpoints were waiting for the upload
-	k.step.Notify(g.ID())
-	k.queue.CheckpointChanged(g.Gang)
-	k.Report(g.Gang)
+func (m *Manager) uploadEnded(g *tracked) {
+	m.step.Gangs.Wake(g.ID()) // the gang's periodic checkpoints were waiting for the upload
+	m.step.Notify(g.ID())
+	m.queue.CheckpointChanged(g.Gang)
+	m.Report(g.Gang)
 }

@@ -96,79 +96,79 @@ type tracked struct {
 
 // track returns a gang's checkpoint state, which it creates on first use, and wakes the gang's timer. It returns nil
 // for a nil gang.
-func (k *Manager) track(target *gangs.Gang) *tracked {
+func (m *Manager) track(target *gangs.Gang) *tracked {
 	if target == nil {
 		return nil
 	}
-	k.step.Gangs.Wake(target.ID())
-	if k.byGang[target] == nil {
-		k.byGang[target] = &tracked{Gang: target}
+	m.step.Gangs.Wake(target.ID())
+	if m.byGang[target] == nil {
+		m.byGang[target] = &tracked{Gang: target}
 	}
-	return k.byGang[target]
+	return m.byGang[target]
 }
 
 // peek is like track, but for queries. It creates no state, and its result must not be modified.
-func (k *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(k.byGang[g], &untracked) }
+func (m *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(m.byGang[g], &untracked) }
 
 var untracked tracked
 
 // Remove drops the state of a gang that was deleted from Consul.
-func (k *Manager) Remove(g *gangs.Gang) {
-	delete(k.byGang, g)
-	delete(k.uploading, g.ID())
+func (m *Manager) Remove(g *gangs.Gang) {
+	delete(m.byGang, g)
+	delete(m.uploading, g.ID())
 }
 
 // Launched resets the checkpoint state for a new attempt.
-func (k *Manager) Launched(g *gangs.Gang) {
-	k.track(g).checkpointState = checkpointState{}
+func (m *Manager) Launched(g *gangs.Gang) {
+	m.track(g).checkpointState = checkpointState{}
 	if strings.HasPrefix(g.CheckpointError(), unsentPrefix) { // that error was about the previous attempt's members
-		k.gangs.CheckpointFailed(g, "")
+		m.gangs.CheckpointFailed(g, "")
 	}
 }
 
 // Stopped ends the attempt's grace period.
-func (k *Manager) Stopped(g *gangs.Gang) { k.track(g).grace = nil }
+func (m *Manager) Stopped(g *gangs.Gang) { m.track(g).grace = nil }
 
 // Requeued lists a requeued gang's checkpoints in the blob store if any commit was not acknowledged.
-func (k *Manager) Requeued(target *gangs.Gang) {
-	if g := k.track(target); len(g.committing) > 0 {
-		k.listCheckpoints(g)
+func (m *Manager) Requeued(target *gangs.Gang) {
+	if g := m.track(target); len(g.committing) > 0 {
+		m.listCheckpoints(g)
 	}
 }
 
 // Restored resumes the commit, listing or deletion of a gang's checkpoints after a failover.
-func (k *Manager) Restored(g *gangs.Gang) {
+func (m *Manager) Restored(g *gangs.Gang) {
 	if len(g.LocalSaves()) > 0 {
-		k.uploading[g.ID()] = k.track(g)
+		m.uploading[g.ID()] = m.track(g)
 	}
 	if g.Saves() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
-		k.listCheckpoints(k.track(g))
+		m.listCheckpoints(m.track(g))
 	}
-	k.deleteUnneeded(g)
+	m.deleteUnneeded(g)
 }
 
 // RunsPlainProgram schedules the checkpoints of an attempt whose ranks report no steps.
-func (k *Manager) RunsPlainProgram(target *gangs.Gang) {
-	if g := k.track(target); !g.Plain() {
-		k.gangs.RunsPlainProgram(target)
-		g.saveAt = k.step.Now().Add(g.saveEvery())
-		g.passiveAt = k.step.Now().Add(firstPollDelay)
-		k.reportSuspension(g)
+func (m *Manager) RunsPlainProgram(target *gangs.Gang) {
+	if g := m.track(target); !g.Plain() {
+		m.gangs.RunsPlainProgram(target)
+		g.saveAt = m.step.Now().Add(g.saveEvery())
+		g.passiveAt = m.step.Now().Add(firstPollDelay)
+		m.reportSuspension(g)
 	}
 }
 
 // StartupStep returns the step of a checkpoint that may hold only files that the program writes at every start, or 0.
-func (k *Manager) StartupStep(g *gangs.Gang) int { return k.peek(g).startupStep }
+func (m *Manager) StartupStep(g *gangs.Gang) int { return m.peek(g).startupStep }
 
 // Uploading reports whether the ranks have reached the step of a save that is not durable yet.
-func (k *Manager) Uploading(g *gangs.Gang) bool {
-	s := k.peek(g).saving
+func (m *Manager) Uploading(g *gangs.Gang) bool {
+	s := m.peek(g).saving
 	return s != nil && s.phase != saveOrdered
 }
 
 // Busy returns whether a checkpoint currently keeps the ranks from making progress, and how. Hang detection allows for that.
-func (k *Manager) Busy(target *gangs.Gang) rankhealth.Busy {
-	switch g := k.peek(target); {
+func (m *Manager) Busy(target *gangs.Gang) rankhealth.Busy {
+	switch g := m.peek(target); {
 	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.isLast:
 		return rankhealth.Held
 	case g.saving != nil && g.FastestStep() >= g.saving.step:

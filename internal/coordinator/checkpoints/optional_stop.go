@@ -6,16 +6,16 @@ import (
 
 // cancelOverdueStop cancels an optional stop whose save is overdue. If the last save is in progress, it first waits
 // up to MaxLastSave beyond the deadline.
-func (k *Manager) cancelOverdueStop(g *tracked) {
+func (m *Manager) cancelOverdueStop(g *tracked) {
 	if !g.grace.is(gracePatient) || !g.grace.stop.Optional {
 		return
 	}
 	stop := g.grace.stop
-	now := k.step.Now()
+	now := m.step.Now()
 	if now.Before(stop.By) || g.saving != nil && g.saving.isLast && now.Before(stop.By.Add(MaxLastSave)) {
 		return
 	}
-	k.step.Log("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", stop.Cause, "for", stop.For)
-	k.CancelStop(g.Gang)
-	k.engine.SendLater(scheduler.Unsaved{ID: stop.ID, Attempt: stop.Attempt})
+	m.step.Log("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", stop.Cause, "for", stop.For)
+	m.CancelStop(g.Gang)
+	m.engine.SendLater(scheduler.Unsaved{ID: stop.ID, Attempt: stop.Attempt})
 }

@@ -69,8 +69,8 @@ func (g *tracked) selfSaving() bool { return g.Newest() != nil && g.Newest().Unr
 
 // recordOwnSave records a save that the program made on its own schedule. The checkpoint gets the time of that save
 // instead of the current time, because it does not include later work.
-func (k *Manager) recordOwnSave(g *tracked, at time.Time) {
-	k.markSaved(g, at)
+func (m *Manager) recordOwnSave(g *tracked, at time.Time) {
+	m.markSaved(g, at)
 	s := g.saving
 	atStartup := g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < plainInterval
 	s.saved.Unrequested = !atStartup || g.selfSaving()
@@ -89,25 +89,25 @@ func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
 
 // awaitOwnSave handles an open checkpoint for which no signal is pending. It reports whether the caller has nothing
 // more to do for the barrier.
-func (k *Manager) awaitOwnSave(g *tracked) bool {
+func (m *Manager) awaitOwnSave(g *tracked) bool {
 	s := g.saving
 	b := g.saving.barrier
 	if !b.all(func(status *memberStatus) bool { return status.Idle }) {
 		return false
 	}
-	overdue := g.StopRequested() || g.RanFor(k.step.Now()) >= firstSaveWithin
+	overdue := g.StopRequested() || g.RanFor(m.step.Now()) >= firstSaveWithin
 	if overdue && g.Newest() == nil && g.CheckpointError() == "" {
-		k.gangs.CheckpointFailed(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandlerHint())
+		m.gangs.CheckpointFailed(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandlerHint())
 	}
 	switch {
 	case g.grace != nil && !g.grace.is(gracePatient):
 		g.saving = nil
-		k.endGrace(g, g.stopMode())
+		m.endGrace(g, g.stopMode())
 	case g.interruption != "":
 		g.saving = nil
 	default:
-		s.began = k.step.Now()
-		step.Postpone(&s.deadline, k.step.Now().Add(g.Spec().StallTimeout()))
+		s.began = m.step.Now()
+		step.Postpone(&s.deadline, m.step.Now().Add(g.Spec().StallTimeout()))
 	}
 	return true
 }
@@ -133,7 +133,7 @@ func (g *tracked) stopMode() scheduler.Mode {
 
 // updateWarning copies the first warning of any member to the gang's status. A member reports no warning while it
 // writes, so the warning is cleared only when all members have settled.
-func (k *Manager) updateWarning(g *tracked) {
+func (m *Manager) updateWarning(g *tracked) {
 	b := g.saving.barrier
 	warning := ""
 	if status := b.find(func(status *memberStatus) bool { return status.Warning != "" }); status != nil {
@@ -142,7 +142,7 @@ func (k *Manager) updateWarning(g *tracked) {
 		return
 	}
 	if warning != g.CheckpointWarning() {
-		k.gangs.WarnOfCheckpoint(g.Gang, warning)
-		k.step.Notify(g.ID())
+		m.gangs.WarnOfCheckpoint(g.Gang, warning)
+		m.step.Notify(g.ID())
 	}
 }

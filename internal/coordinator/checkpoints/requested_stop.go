@@ -26,47 +26,47 @@ var requestedStop = scheduler.Stop{Cause: CauseRequested}
 func (g *grace) requested() bool { return g != nil && g.stop.Cause == CauseRequested }
 
 // SavingOnRequest reports whether the attempt is in the grace period of a stop that a user requested.
-func (k *Manager) SavingOnRequest(g *gangs.Gang) bool { return k.peek(g).grace.requested() }
+func (m *Manager) SavingOnRequest(g *gangs.Gang) bool { return m.peek(g).grace.requested() }
 
 // AdvanceRequestedStop orders the last save of a gang with a pending stop, and applies the request's deadline.
-func (k *Manager) AdvanceRequestedStop(target *gangs.Gang) {
+func (m *Manager) AdvanceRequestedStop(target *gangs.Gang) {
 	if !target.StopRequested() {
 		return
 	}
-	g := k.track(target)
-	now := k.step.Now()
+	g := m.track(target)
+	now := m.step.Now()
 	request := target.PendingStop()
 	deadline := time.UnixMilli(request.Deadline)
 	switch {
 	case g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun): // the attempt is about to end anyway
 	case g.HasLastSave():
-		k.stopper.Preempt(target, requestedStop, scheduler.Graceful)
+		m.stopper.Preempt(target, requestedStop, scheduler.Graceful)
 	case !request.Force && !now.Before(deadline):
-		k.gangs.StopTimedOut(target)
-		k.CancelRequestedStop(target)
+		m.gangs.StopTimedOut(target)
+		m.CancelRequestedStop(target)
 	case !request.Force:
 		if g.grace == nil || g.grace.requested() && g.saving == nil && now.Sub(g.grace.began) >= lastSaveRetryInterval {
-			k.saveOnRequest(g, gracePatient, deadline)
+			m.saveOnRequest(g, gracePatient, deadline)
 		}
 	case g.mustStop() && g.grace.unsignalled && g.saving != nil: // EnforceDeadlines ends the attempt
 	case !g.CanSave() || !now.Before(deadline) || g.mustStop() && g.saving == nil:
-		k.stopper.Preempt(target, requestedStop, scheduler.Hard)
+		m.stopper.Preempt(target, requestedStop, scheduler.Hard)
 	case !g.mustStop():
-		k.saveOnRequest(g, graceDeadline, deadline)
+		m.saveOnRequest(g, graceDeadline, deadline)
 	case g.grace.requested():
 		g.grace.deadline = deadline // the request may have been amended
 	}
 }
 
 // saveOnRequest starts the grace period of a requested stop. It does nothing before a runner's first step, or after its last.
-func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) {
+func (m *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) {
 	previous := g.grace
 	inProgress := g.saving
-	g.grace = &grace{kind: kind, stop: requestedStop, deadline: deadline, began: k.step.Now()}
-	if kind == graceDeadline && !g.hasTimeToSave(deadline.Sub(k.step.Now())) && k.keepEarlierSave(g) {
+	g.grace = &grace{kind: kind, stop: requestedStop, deadline: deadline, began: m.step.Now()}
+	if kind == graceDeadline && !g.hasTimeToSave(deadline.Sub(m.step.Now())) && m.keepEarlierSave(g) {
 		return
 	}
-	if !k.saveLast(g) {
+	if !m.saveLast(g) {
 		g.grace = previous
 		return
 	}
@@ -84,8 +84,8 @@ func (g *tracked) needsNewerThan(s *gang.Saved) bool {
 }
 
 // CancelRequestedStop lets an attempt continue, unless it has another reason to stop.
-func (k *Manager) CancelRequestedStop(g *gangs.Gang) {
-	if k.SavingOnRequest(g) {
-		k.CancelStop(g)
+func (m *Manager) CancelRequestedStop(g *gangs.Gang) {
+	if m.SavingOnRequest(g) {
+		m.CancelStop(g)
 	}
 }

@@ -26,15 +26,15 @@ type checkpointListing struct {
 }
 
 // listCheckpoints requests the list of the current attempt's checkpoints, or of an earlier attempt's if that list is still missing.
-func (k *Manager) listCheckpoints(g *tracked) {
-	delete(k.listRetryAt, g.ID())
+func (m *Manager) listCheckpoints(g *tracked) {
+	delete(m.listRetryAt, g.ID())
 	g.listing.calls++
-	k.step.Act(msg.FindSaved{Run: k.gangs.BeginListing(g.Gang)})
+	m.step.Act(msg.FindSaved{Run: m.gangs.BeginListing(g.Gang)})
 }
 
 // SavedFound applies a listing. It returns the gang if its start was waiting for the listing, or nil.
-func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
-	g := k.track(k.gangs.Get(in.Run.Gang))
+func (m *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
+	g := m.track(m.gangs.Get(in.Run.Gang))
 	if g == nil || !g.NeedsCheckpoints() || g.listing.calls == 0 {
 		return nil
 	}
@@ -43,17 +43,17 @@ func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 		return nil // wait for the later listing, which may find more
 	}
 	if in.Err != nil {
-		k.step.Log("failed to list checkpoints; will retry", "gang", in.Run.Gang, "error", in.Err)
+		m.step.Log("failed to list checkpoints; will retry", "gang", in.Run.Gang, "error", in.Err)
 		g.listing.cause = step.Elide(in.Err.Error(), step.MaxCause)
-		k.listRetryAt[g.ID()] = k.step.Now().Add(listBackoff)
-		k.step.Notify(g.ID())
+		m.listRetryAt[g.ID()] = m.step.Now().Add(listBackoff)
+		m.step.Notify(g.ID())
 		return nil
 	}
 	waited := g.awaitsCheckpoint()
 	g.listing.cause = ""
-	k.gangs.Committed(g.Gang, in.Saved...)
-	k.gangs.Listed(g.Gang)
-	k.Report(g.Gang)
+	m.gangs.Committed(g.Gang, in.Saved...)
+	m.gangs.Listed(g.Gang)
+	m.Report(g.Gang)
 	if waited {
 		return g.Gang
 	}
@@ -62,21 +62,21 @@ func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 
 // RetryListings retries the failed listings that are due. It skips running gangs, which need the result only once
 // they have stopped.
-func (k *Manager) RetryListings() {
-	for _, id := range step.SortedKeys(k.listRetryAt) {
-		switch g := k.track(k.gangs.Get(id)); {
+func (m *Manager) RetryListings() {
+	for _, id := range step.SortedKeys(m.listRetryAt) {
+		switch g := m.track(m.gangs.Get(id)); {
 		case g == nil || !g.NeedsCheckpoints():
-			delete(k.listRetryAt, id)
-		case g.State() != gang.Running && !k.step.Now().Before(k.listRetryAt[id]):
-			k.listCheckpoints(g)
+			delete(m.listRetryAt, id)
+		case g.State() != gang.Running && !m.step.Now().Before(m.listRetryAt[id]):
+			m.listCheckpoints(g)
 		}
 	}
 }
 
 // ResumeWaitReason returns why a launching attempt does not know its checkpoint yet, or "". failing is true if the
 // latest listing has failed.
-func (k *Manager) Awaited(target *gangs.Gang) (why string, failing bool) {
-	switch g := k.byGang[target]; {
+func (m *Manager) Awaited(target *gangs.Gang) (why string, failing bool) {
+	switch g := m.byGang[target]; {
 	case g == nil || !g.awaitsCheckpoint():
 		return "", false
 	case g.verification.report != "":
@@ -113,38 +113,38 @@ type checkpointVerification struct {
 
 // DamageReported handles a node's report of a damaged checkpoint, and returns the attempt's stop reason. The next
 // attempt starts once the leader has verified the checkpoint.
-func (k *Manager) DamageReported(target *gangs.Gang, why string) string {
-	g := k.track(target)
+func (m *Manager) DamageReported(target *gangs.Gang, why string) string {
+	g := m.track(target)
 	s := *g.Resumed()
 	finding := "is intact, but a node could not read it"
-	if v := &g.verification; v.saved != s || k.step.Now().Sub(v.intactAt) >= verificationTTL {
+	if v := &g.verification; v.saved != s || m.step.Now().Sub(v.intactAt) >= verificationTTL {
 		*v = checkpointVerification{saved: s, report: why}
 		finding = "could not be read, so the leader verifies it"
-		k.step.Act(msg.VerifySaved{Run: g.Run(), Saved: s})
+		m.step.Act(msg.VerifySaved{Run: g.Run(), Saved: s})
 	}
-	return k.gangs.CheckpointFailed(target, "checkpoint at step %d %s: %s", s.Step, finding, why)
+	return m.gangs.CheckpointFailed(target, "checkpoint at step %d %s: %s", s.Step, finding, why)
 }
 
 // SavedVerified applies a verification. It returns the gang if its start was waiting for the verification, or nil.
-func (k *Manager) SavedVerified(in msg.SavedVerified) *gangs.Gang {
-	g := k.track(k.gangs.Get(in.Run.Gang))
+func (m *Manager) SavedVerified(in msg.SavedVerified) *gangs.Gang {
+	g := m.track(m.gangs.Get(in.Run.Gang))
 	if g == nil || g.verification.report == "" || g.State().Terminal() {
 		return nil
 	}
 	v := &g.verification
 	switch {
 	case errors.Is(in.Err, msg.ErrCheckpointDamaged):
-		k.gangs.CheckpointDamaged(g.Gang, v.saved)
-		k.recordFallback(g.Gang, v.saved, v.report)
+		m.gangs.CheckpointDamaged(g.Gang, v.saved)
+		m.recordFallback(g.Gang, v.saved, v.report)
 	case in.Err != nil:
-		k.step.Log("failed to verify a checkpoint", "gang", g.ID(), "error", in.Err)
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint at step %d could be neither read nor verified, and is kept: %s", v.saved.Step, v.report)
+		m.step.Log("failed to verify a checkpoint", "gang", g.ID(), "error", in.Err)
+		m.gangs.CheckpointFailed(g.Gang, "checkpoint at step %d could be neither read nor verified, and is kept: %s", v.saved.Step, v.report)
 	default:
-		v.intactAt = k.step.Now()
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint at step %d is intact, but a node could not read it: %s", v.saved.Step, v.report)
+		v.intactAt = m.step.Now()
+		m.gangs.CheckpointFailed(g.Gang, "checkpoint at step %d is intact, but a node could not read it: %s", v.saved.Step, v.report)
 	}
 	v.report = ""
-	k.gangs.CheckpointVerified(g.Gang, in.Run.Attempt)
+	m.gangs.CheckpointVerified(g.Gang, in.Run.Attempt)
 	if g.State() == gang.Launching {
 		return g.Gang
 	}
@@ -153,27 +153,27 @@ func (k *Manager) SavedVerified(in msg.SavedVerified) *gangs.Gang {
 
 // recordFallback records and returns a checkpoint error that explains where the gang restarts. Call it after removing
 // an unusable checkpoint from the record.
-func (k *Manager) recordFallback(g *gangs.Gang, from gang.Saved, why string) string {
+func (m *Manager) recordFallback(g *gangs.Gang, from gang.Saved, why string) string {
 	next := "restarting from the beginning"
 	if previous := g.Newest(); previous != nil {
 		next = fmt.Sprintf("resuming from step %d", previous.Step)
 	} else if g.ResumeFrom() != "" {
 		next = "and " + NoFreshStart
 	}
-	return k.gangs.CheckpointFailed(g, "checkpoint at step %d is unusable, %s: %s", from.Step, next, why)
+	return m.gangs.CheckpointFailed(g, "checkpoint at step %d is unusable, %s: %s", from.Step, next, why)
 }
 
 // Rejected classifies an attempt whose runner rejected its checkpoint on a node. If a change of size may be the
 // cause, the gang returns to the size at which it saved.
-func (k *Manager) Rejected(g *gangs.Gang, node, why string) (failure.Kind, string) {
+func (m *Manager) Rejected(g *gangs.Gang, node, why string) (failure.Kind, string) {
 	switch s, current := *g.Resumed(), g.Members().GPUs(); {
 	case s.GPUs != current && slices.ContainsFunc(g.Spec().Elastic, func(size gang.Size) bool { return size.GPUs == s.GPUs }):
-		k.gangs.DisableResizing(g)
-		return "", k.gangs.CheckpointFailed(g, "checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s",
+		m.gangs.DisableResizing(g)
+		return "", m.gangs.CheckpointFailed(g, "checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s",
 			s.GPUs, current, why)
-	case k.gangs.CheckpointRejected(g, s, node):
-		return "", k.recordFallback(g, s, why)
+	case m.gangs.CheckpointRejected(g, s, node):
+		return "", m.recordFallback(g, s, why)
 	default:
-		return failure.CheckpointRejected, k.gangs.CheckpointFailed(g, "checkpoint at step %d was rejected; trying another node, if there is one: %s", s.Step, why)
+		return failure.CheckpointRejected, m.gangs.CheckpointFailed(g, "checkpoint at step %d was rejected; trying another node, if there is one: %s", s.Step, why)
 	}
 }

@@ -50,44 +50,44 @@ type saving struct {
 }
 
 // saveIfDue starts a periodic checkpoint, as often as savePauseFactor and the gang's interval allow.
-func (k *Manager) saveIfDue(g *tracked) {
-	if !g.CanSave() || k.suspendForFinishedMember(g) {
+func (m *Manager) saveIfDue(g *tracked) {
+	if !g.CanSave() || m.suspendForFinishedMember(g) {
 		return
 	}
 	if len(g.LocalSaves()) > 0 {
 		return // a checkpoint would compete with the local save's upload, and could overwrite its files
 	}
-	if g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!k.step.Now().Before(g.saveAt) || g.passiveDue(k.step.Now())) {
-		k.save(g, false)
+	if g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!m.step.Now().Before(g.saveAt) || g.passiveDue(m.step.Now())) {
+		m.save(g, false)
 	}
 }
 
 // save orders a checkpoint at the step that stepAhead returns, and reports whether there is such a step. With hold,
 // it is the attempt's last checkpoint.
-func (k *Manager) save(g *tracked, isLast bool) bool {
+func (m *Manager) save(g *tracked, isLast bool) bool {
 	if isLast && g.adoptSave() {
 		return true
 	}
-	step := g.stepAhead(k.step.Now())
+	step := g.stepAhead(m.step.Now())
 	if step == 0 {
 		return false
 	}
 	g.saving = &saving{
-		step: step, isLast: isLast, began: k.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
-		deadline: k.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
+		step: step, isLast: isLast, began: m.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
+		deadline: m.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
 	}
 	if g.Plain() {
-		k.gangs.CountSave(g.Gang, step)
+		m.gangs.CountSave(g.Gang, step)
 		g.passiveAt = time.Time{}
 		g.saving.barrier = &saveBarrier{
 			members: make([]*memberStatus, len(g.Lanes())),
-			passive: !isLast && k.step.Now().Before(g.saveAt) || isLast && g.grace != nil && g.grace.unsignalled,
+			passive: !isLast && m.step.Now().Before(g.saveAt) || isLast && g.grace != nil && g.grace.unsignalled,
 			probing: !isLast && !g.handlersReady && g.AllKeepersKnown(),
 		}
-		k.markSaved(g, k.step.Now())
+		m.markSaved(g, m.step.Now())
 	}
 	for _, l := range g.Lanes() {
-		k.step.Act(g.saveOrder(l))
+		m.step.Act(g.saveOrder(l))
 	}
 	return true
 }
@@ -143,28 +143,28 @@ func (g *tracked) reportLag(now time.Time) time.Duration {
 }
 
 // StepDone advances or begins a checkpoint after all ranks have completed a step.
-func (k *Manager) StepDone(target *gangs.Gang) {
-	g := k.track(target)
+func (m *Manager) StepDone(target *gangs.Gang) {
+	g := m.track(target)
 	if s := g.saving; s != nil && s.phase == saveOrdered && g.Progress().Step >= s.step {
-		k.markSaved(g, k.step.Now())
+		m.markSaved(g, m.step.Now())
 	}
-	k.saveIfDue(g)
+	m.saveIfDue(g)
 }
 
 // markSaved moves the save in progress to its upload phase, and records that it holds the state as of the given time.
-func (k *Manager) markSaved(g *tracked, at time.Time) {
+func (m *Manager) markSaved(g *tracked, at time.Time) {
 	s := g.saving
 	s.phase = saveUploading
-	s.doneAt = k.step.Now()
+	s.doneAt = m.step.Now()
 	s.saved = gang.Saved{
 		Attempt: g.Attempt(), Step: s.step, Steps: g.Progress().Steps, At: gang.Millis(at), GPUs: g.Members().GPUs(),
-		RunMillis: k.engine.ProgressAt(g.ID(), at).Milliseconds(),
+		RunMillis: m.engine.ProgressAt(g.ID(), at).Milliseconds(),
 	}
 }
 
 // savingOf returns a run's gang and its checkpoint in progress at the given step. Both are nil if there is no such checkpoint.
-func (k *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
-	g := k.track(k.gangs.Active(r))
+func (m *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
+	g := m.track(m.gangs.Active(r))
 	if g == nil || g.saving == nil || g.saving.step != step {
 		return nil, nil
 	}
@@ -173,54 +173,54 @@ func (k *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
 
 // SaveMissed handles a rank that had already passed the step of a save order. It orders a save at a later step,
 // unless the save's deadline has passed.
-func (k *Manager) SaveMissed(in msg.KeeperMissed) {
-	g := k.track(k.gangs.Active(in.Run))
+func (m *Manager) SaveMissed(in msg.KeeperMissed) {
+	g := m.track(m.gangs.Active(in.Run))
 	if g == nil || g.saving == nil || in.Done < g.saving.step {
 		return
 	}
-	k.gangs.Stepped(g.Gang, in.Done, 0)
-	k.retrySave(g)
+	m.gangs.Stepped(g.Gang, in.Done, 0)
+	m.retrySave(g)
 }
 
 // ResendSave repeats a save order for a keeper that has reconnected, because the order or its response may have been lost.
-func (k *Manager) ResendSave(target *gangs.Gang, l *lanes.Lane) {
-	g := k.track(target)
+func (m *Manager) ResendSave(target *gangs.Gang, l *lanes.Lane) {
+	g := m.track(target)
 	switch s := g.saving; {
 	case s == nil:
 	case s.phase != saveCommitting && s.shards[l.Member()] == nil:
-		k.step.Act(g.saveOrder(l))
+		m.step.Act(g.saveOrder(l))
 	case s.phase == saveCommitting && l.Member() == 0:
-		k.retrySave(g)
+		m.retrySave(g)
 	}
 }
 
 // retrySave orders a failed checkpoint again, or abandons it.
-func (k *Manager) retrySave(g *tracked) {
+func (m *Manager) retrySave(g *tracked) {
 	old := g.saving
 	patient := g.grace.is(gracePatient)
 	if g.Plain() { // an immediate retry would fail too
-		g.saveAt = k.step.Now().Add(g.saveEvery())
+		g.saveAt = m.step.Now().Add(g.saveEvery())
 		g.saving = nil
-		k.Report(g.Gang) // correct the engine, which may already have been notified of this save
-		g.schedulePassive(old, k.step.Now().Add(saveBackoff))
+		m.Report(g.Gang) // correct the engine, which may already have been notified of this save
+		g.schedulePassive(old, m.step.Now().Add(saveBackoff))
 		if g.grace != nil && !patient {
-			k.endGrace(g, scheduler.Hard)
+			m.endGrace(g, scheduler.Hard)
 		}
 		return
 	}
-	if k.step.Now().Before(old.deadline) && k.save(g, old.isLast && !patient) {
+	if m.step.Now().Before(old.deadline) && m.save(g, old.isLast && !patient) {
 		g.saving.began = old.began
 		g.saving.deadline = old.deadline
 		return
 	}
-	k.releaseRanks(g)
+	m.releaseRanks(g)
 	g.saving = nil
-	g.saveAt = k.step.Now().Add(saveBackoff)
+	g.saveAt = m.step.Now().Add(saveBackoff)
 }
 
 // ShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save is local.
-func (k *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
-	g, s := k.savingOf(in.Run, in.Step)
+func (m *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
+	g, s := m.savingOf(in.Run, in.Step)
 	if g == nil || l.Member() >= len(s.shards) || s.phase == saveCommitting {
 		return
 	}
@@ -232,99 +232,99 @@ func (k *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 		return
 	}
 	if in.Local { // all members have the same template, so either all parts are local or none is
-		k.savedLocally(g)
+		m.savedLocally(g)
 		return
 	}
 	if s.phase == saveOrdered { // the step has not been reported yet
-		k.markSaved(g, k.step.Now())
+		m.markSaved(g, m.step.Now())
 	}
 	s.phase = saveCommitting
 	g.committing = append(g.committing[max(0, len(g.committing)-gang.MaxSaved+1):], s.saved)
-	k.step.Act(msg.CommitRun{
-		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: k.fence, Saved: s.saved, Model: in.Model,
+	m.step.Act(msg.CommitRun{
+		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: m.fence, Saved: s.saved, Model: in.Model,
 		Shards: slices.Concat(s.shards...), AddOwn: len(s.shards[0]) == 0, Keep: g.Kept(),
 	})
 }
 
 // Committed applies the result of a commit. The checkpoint counts even if another save was ordered since, or the
 // attempt has stopped.
-func (k *Manager) Committed(in msg.KeeperCommitted) {
-	if g := k.track(k.gangs.OfRun(in.Run)); g != nil && !g.State().Terminal() {
+func (m *Manager) Committed(in msg.KeeperCommitted) {
+	if g := m.track(m.gangs.OfRun(in.Run)); g != nil && !g.State().Terminal() {
 		if i := slices.IndexFunc(g.committing, func(s gang.Saved) bool { return s.Step == in.Step }); i >= 0 {
 			if in.Err == "" {
-				k.gangs.Committed(g.Gang, g.committing[i])
+				m.gangs.Committed(g.Gang, g.committing[i])
 			}
 			g.committing = slices.Delete(g.committing, i, i+1)
 		}
 	}
-	g, s := k.savingOf(in.Run, in.Step)
+	g, s := m.savingOf(in.Run, in.Step)
 	if g == nil {
 		return
 	}
 	if in.Err != "" {
-		k.step.Log("checkpoint failed", "gang", g.ID(), "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
-		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", in.Err)
-		k.retrySave(g)
+		m.step.Log("checkpoint failed", "gang", g.ID(), "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
+		m.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", in.Err)
+		m.retrySave(g)
 		return
 	}
 	g.saving = nil
-	k.measureUpload(g, s)
-	k.saveSucceeded(g, s)
+	m.measureUpload(g, s)
+	m.saveSucceeded(g, s)
 	if g.grace != nil && (s.isLast || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
-		k.endGrace(g, scheduler.Graceful)
+		m.endGrace(g, scheduler.Graceful)
 	}
 }
 
 // saveSucceeded handles a save that is committed or complete locally, and schedules the next one.
-func (k *Manager) saveSucceeded(g *tracked, s *saving) {
-	pause := savePauseFactor * k.step.Now().Sub(s.doneAt)
+func (m *Manager) saveSucceeded(g *tracked, s *saving) {
+	pause := savePauseFactor * m.step.Now().Sub(s.doneAt)
 	g.saveAt = s.began.Add(g.saveEvery())
 	if s.barrier != nil && !s.barrier.unrequested() {
-		k.markSignalSucceeded(g)
+		m.markSignalSucceeded(g)
 	} else {
-		step.Postpone(&g.saveAt, k.step.Now().Add(pause))
+		step.Postpone(&g.saveAt, m.step.Now().Add(pause))
 	}
-	g.schedulePassive(s, k.step.Now().Add(max(saveBackoff, pause)))
-	k.gangs.ClearCheckpointError(g.Gang)
-	k.Report(g.Gang)
-	k.step.Notify(g.ID())
+	g.schedulePassive(s, m.step.Now().Add(max(saveBackoff, pause)))
+	m.gangs.ClearCheckpointError(g.Gang)
+	m.Report(g.Gang)
+	m.step.Notify(g.ID())
 }
 
 // EnforceDeadlines applies the deadline of the grace period and the stall timeout, and begins a checkpoint that is due.
-func (k *Manager) Deadlines(target *gangs.Gang) {
-	g := k.byGang[target] // do not call track, which would wake the gang's timer
+func (m *Manager) Deadlines(target *gangs.Gang) {
+	g := m.byGang[target] // do not call track, which would wake the gang's timer
 	if g == nil {
-		g = k.track(target)
+		g = m.track(target)
 	}
-	k.advanceBarrier(g)
-	k.cancelOverdueStop(g)
+	m.advanceBarrier(g)
+	m.cancelOverdueStop(g)
 	switch period := g.grace; {
-	case period == nil || k.step.Now().Before(period.deadline):
+	case period == nil || m.step.Now().Before(period.deadline):
 	case period.kind == graceStraggler:
-		k.CancelStop(target) // a faster GPU is not worth losing the unsaved work
+		m.CancelStop(target) // a faster GPU is not worth losing the unsaved work
 	case period.kind == gracePatient:
-		k.releaseRanks(g)
+		m.releaseRanks(g)
 	default:
 		if g.saving != nil && g.mustStop() && !g.ignoredSIGTERM() {
-			k.gangs.CheckpointFailed(target, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), period.settingHint(), g.saving.waitDetail())
+			m.gangs.CheckpointFailed(target, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), period.settingHint(), g.saving.waitDetail())
 		}
-		if !g.saving.unanswered() || !g.hasUnstoredSave() || !k.keepEarlierSave(g) {
-			k.endGrace(g, scheduler.Hard)
+		if !g.saving.unanswered() || !g.hasUnstoredSave() || !m.keepEarlierSave(g) {
+			m.endGrace(g, scheduler.Hard)
 		}
 		return
 	}
-	if g.saving != nil && !k.step.Now().Before(g.saving.deadline) {
-		k.step.Log("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
+	if g.saving != nil && !m.step.Now().Before(g.saving.deadline) {
+		m.step.Log("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
 		problem := "checkpoint save made no progress"
 		if b := g.saving.barrier; b != nil && b.probing && !b.allAnswered() {
 			problem = unsentPrefix + "no status from some members" // awaitHandlers clears this error when they report a handler
 		}
-		k.gangs.CheckpointFailed(target, "%s for %s (stall_timeout)%s", problem, g.Spec().StallTimeout(), g.saving.waitDetail())
-		k.reportSuspension(g)
-		g.abandonStalledSave(k.step.Now().Add(saveBackoff))
+		m.gangs.CheckpointFailed(target, "%s for %s (stall_timeout)%s", problem, g.Spec().StallTimeout(), g.saving.waitDetail())
+		m.reportSuspension(g)
+		g.abandonStalledSave(m.step.Now().Add(saveBackoff))
 	}
-	if g.State() == gang.Running && !k.restartInterrupted(g) {
-		k.saveIfDue(g)
+	if g.State() == gang.Running && !m.restartInterrupted(g) {
+		m.saveIfDue(g)
 	}
 }
 
@@ -341,14 +341,14 @@ func (g *tracked) abandonStalledSave(retryAt time.Time) {
 }
 
 // Progressed extends the deadline of the save or restore that a lane is working on.
-func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
-	g := k.track(k.gangs.Active(in.Run))
+func (m *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
+	g := m.track(m.gangs.Active(in.Run))
 	if g == nil || l.Run() != in.Run {
 		return
 	}
-	deadline := k.step.Now().Add(g.Spec().StallTimeout())
+	deadline := m.step.Now().Add(g.Spec().StallTimeout())
 	if l.Prefetching() {
-		k.gangs.AwaitMembers(g.Gang, g.Spec().StallTimeout())
+		m.gangs.AwaitMembers(g.Gang, g.Spec().StallTimeout())
 	}
 	s := g.saving
 	if s == nil || s.shards[l.Member()] != nil {
@@ -358,13 +358,13 @@ func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
 	if g.grace.is(gracePatient) || g.grace.is(graceStraggler) { // nothing urgent waits for the GPUs
 		step.Postpone(&g.grace.deadline, deadline)
 	}
-	k.gangs.SaveProgressed(g.Gang)
+	m.gangs.SaveProgressed(g.Gang)
 }
 
 // NextDeadline returns when EnforceDeadlines or AdvanceRequestedStop must next be called for a gang whose members all
 // run. It returns limit if that is earlier, and the zero time if they must be called on every tick.
-func (k *Manager) NextDeadline(target *gangs.Gang, limit time.Time) time.Time {
-	switch g := k.peek(target); {
+func (m *Manager) NextDeadline(target *gangs.Gang, limit time.Time) time.Time {
+	switch g := m.peek(target); {
 	case g.grace != nil || g.interruption != "" || target.StopRequested() || g.saving != nil && (g.saving.isLast || g.saving.barrier != nil):
 		return time.Time{}
 	case g.saving != nil:

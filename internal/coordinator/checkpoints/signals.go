@@ -28,23 +28,23 @@ const (
 
 // Interrupted records that a rank has exited in response to a checkpoint signal. A signal that
 // kills a rank is not sent again, unless the program turns out to have saved first.
-func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
-	g := k.track(k.gangs.OfRun(in.Run))
-	active := k.gangs.Active(in.Run) != nil
+func (m *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
+	g := m.track(m.gangs.OfRun(in.Run))
+	active := m.gangs.Active(in.Run) != nil
 	if g == nil || l.Run() != in.Run {
 		return
 	}
 	if in.Signal == 0 {
-		k.gangs.ExitedOnSignal(g.Gang, l.Member())
+		m.gangs.ExitedOnSignal(g.Gang, l.Member())
 	}
 	switch {
 	case g.killedBy != 0:
 	case in.Signal != 0 && !g.signalSucceeded && (active || g.SpentRetry()):
 		g.killedBy = 1 << in.Signal
 		g.interruption = step.Clip(killedPrefix + in.Message)
-		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy)
+		m.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy)
 		if !active { // a peer's error has already stopped the attempt
-			k.gangs.CorrectAndRefund(g.Gang, l, "", g.interruption)
+			m.gangs.CorrectAndRefund(g.Gang, l, "", g.interruption)
 		}
 	case active && g.interruption == "":
 		g.interruption = step.Clip(exitedPrefix + in.Message)
@@ -53,10 +53,10 @@ func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 
 // markSignalSucceeded records that a signaled save was committed. It stops withholding a signal that killed a rank,
 // because some handlers save and then raise the signal again.
-func (k *Manager) markSignalSucceeded(g *tracked) {
+func (m *Manager) markSignalSucceeded(g *tracked) {
 	g.signalSucceeded = true
 	if g.killedBy != 0 {
-		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()&^g.killedBy)
+		m.gangs.WithholdSignals(g.Gang, g.FatalSignals()&^g.killedBy)
 		g.killedBy = 0
 		g.interruption = exitedPrefix + strings.TrimPrefix(g.interruption, killedPrefix)
 	}
@@ -64,25 +64,25 @@ func (k *Manager) markSignalSucceeded(g *tracked) {
 
 // RestartKilled ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did. The other
 // ranks fail only as a consequence, so their failures spend no retry.
-func (k *Manager) RestartKilled(target *gangs.Gang) bool {
-	if k.peek(target).killedBy == 0 || k.InGrace(target) && !k.SavingOnRequest(target) {
+func (m *Manager) RestartKilled(target *gangs.Gang) bool {
+	if m.peek(target).killedBy == 0 || m.InGrace(target) && !m.SavingOnRequest(target) {
 		return false
 	}
-	g := k.track(target)
+	g := m.track(target)
 	g.saving = nil
-	return k.restartInterrupted(g)
+	return m.restartInterrupted(g)
 }
 
 // restartInterrupted requeues a gang whose rank has exited on a checkpoint signal, once the checkpoint has succeeded
 // or failed. It reports whether it did. Such a restart does not count as a failure of the gang.
-func (k *Manager) restartInterrupted(g *tracked) bool {
+func (m *Manager) restartInterrupted(g *tracked) bool {
 	if g.interruption == "" || g.saving != nil {
 		return false
 	}
 	if g.grace == nil {
 		g.grace = &grace{kind: graceDeadline, stop: scheduler.Stop{Cause: CauseSignalExit}, why: g.interruption}
 	}
-	k.endGrace(g, g.stopMode())
+	m.endGrace(g, g.stopMode())
 	return true
 }
 
@@ -113,13 +113,13 @@ func (g *tracked) signalsSuspended() bool {
 
 // reportSuspension adds the notice of suspended signals to the checkpoint error, or removes the notice. It keeps the
 // last save's error in both cases.
-func (k *Manager) reportSuspension(g *tracked) {
+func (m *Manager) reportSuspension(g *tracked) {
 	switch cause, reported := strings.CutPrefix(g.CheckpointError(), suspendedPrefix); {
 	case reported == g.signalsSuspended():
 	case reported:
-		k.gangs.CheckpointFailed(g.Gang, "%s", cause)
+		m.gangs.CheckpointFailed(g.Gang, "%s", cause)
 	default:
-		k.gangs.CheckpointFailed(g.Gang, "%s%s", suspendedPrefix, cmp.Or(cause, "nothing was saved"))
+		m.gangs.CheckpointFailed(g.Gang, "%s%s", suspendedPrefix, cmp.Or(cause, "nothing was saved"))
 	}
 }
 

@@ -27,7 +27,7 @@ type Expansion struct {
 
 // NewExpansion returns the expansion that Expand would apply, without changing the table.
 func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang) *Expansion {
-	x := &Expansion{
+	e := &Expansion{
 		gangs: &t.Index, in: in, blocks: blocks,
 		archived: make(map[gang.ID][]*ganginfo.Status), tenants: make(map[gang.ID]string), recalled: make(map[gang.ID]*ganginfo.Status),
 	}
@@ -36,12 +36,12 @@ func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang) *Expansion {
 		if s.Spec == nil || !s.State.Terminal() || t.Get(id) != nil || t.IsDamaged(id) {
 			continue
 		}
-		x.archived[id] = []*ganginfo.Status{&s}
+		e.archived[id] = []*ganginfo.Status{&s}
 		if s.Array != nil {
-			x.archived[s.Array.ID] = append(x.archived[s.Array.ID], &s)
+			e.archived[s.Array.ID] = append(e.archived[s.Array.ID], &s)
 		}
 	}
-	return x
+	return e
 }
 
 // Expand replaces arrays with their elements, and references with IDs. Nothing changes on an error.
@@ -49,13 +49,13 @@ func (t *Table) Expand(in msg.SubmitRequest, blocks []*Gang) ([]*Gang, error) {
 	if !slices.ContainsFunc(in.Specs, gang.Spec.InPipeline) {
 		return blocks, nil
 	}
-	x := t.NewExpansion(in, blocks)
-	all, err := x.All()
+	e := t.NewExpansion(in, blocks)
+	all, err := e.All()
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range step.SortedKeys(x.recalled) {
-		t.recall(x.recalled[id])
+	for _, id := range step.SortedKeys(e.recalled) {
+		t.recall(e.recalled[id])
 	}
 	return all, nil
 }
@@ -71,13 +71,13 @@ func (t *Table) recall(s *ganginfo.Status) {
 }
 
 // All returns the gangs of the submission.
-func (x *Expansion) All() ([]*Gang, error) {
+func (e *Expansion) All() ([]*Gang, error) {
 	var all []*Gang
-	for _, block := range x.blocks {
+	for _, block := range e.blocks {
 		all = append(all, block.elements()...)
 	}
 	for _, g := range all {
-		if err := x.resolveDependencies(g); err != nil {
+		if err := e.resolveDependencies(g); err != nil {
 			return nil, gang.NameRefused(g.spec.Name, err)
 		}
 	}
@@ -107,10 +107,10 @@ func (g *Gang) elements() []*Gang {
 }
 
 // resolveDependencies replaces the references in a gang's dependencies with IDs, and blocks the gang if it has any.
-func (x *Expansion) resolveDependencies(g *Gang) error {
+func (e *Expansion) resolveDependencies(g *Gang) error {
 	g.spec.After = slices.Clone(g.spec.After)
 	for i, d := range g.spec.After {
-		id, err := x.resolve(g, d)
+		id, err := e.resolve(g, d)
 		if err != nil {
 			return err
 		}
@@ -120,25 +120,25 @@ func (x *Expansion) resolveDependencies(g *Gang) error {
 	return nil
 }
 
-func (x *Expansion) resolve(g *Gang, d gang.Dependency) (gang.ID, error) {
+func (e *Expansion) resolve(g *Gang, d gang.Dependency) (gang.ID, error) {
 	ownIndex := 0
 	if g.rec.Array != nil {
 		ownIndex = g.rec.Array.Index
 	}
-	if at := gang.Pipeline(x.in.Specs).Find(d.Target()); at >= 0 {
-		if x.blocks[at].rec.Tenant != g.rec.Tenant {
+	if at := gang.Pipeline(e.in.Specs).Find(d.Target()); at >= 0 {
+		if e.blocks[at].rec.Tenant != g.rec.Tenant {
 			return "", gang.RefuseField(d.Attribute(), "%q belongs to another tenant", d.Target())
 		}
-		return d.Resolve(x.blocks[at].rec.ID, ownIndex), nil
+		return d.Resolve(e.blocks[at].rec.ID, ownIndex), nil
 	}
 	id := d.Resolve(gang.ID(d.Target()), ownIndex)
-	if _, checked := x.tenants[id]; !checked {
-		x.tenants[id] = x.markForRecall(id)
+	if _, checked := e.tenants[id]; !checked {
+		e.tenants[id] = e.markForRecall(id)
 	}
-	if x.tenants[id] == g.rec.Tenant {
+	if e.tenants[id] == g.rec.Tenant {
 		return id, nil
 	}
-	if slices.ContainsFunc(x.in.Unarchived, func(id gang.ID) bool { return x.gangs.Get(id) == nil }) {
+	if slices.ContainsFunc(e.in.Unarchived, func(id gang.ID) bool { return e.gangs.Get(id) == nil }) {
 		return "", fmt.Errorf("a dependency has just moved to the archive: %w", gang.ErrNotNow)
 	}
 	// Another tenant's gang gets the same error as a gang that does not exist.
@@ -147,23 +147,23 @@ func (x *Expansion) resolve(g *Gang, d gang.Dependency) (gang.ID, error) {
 
 // markForRecall marks the archived gangs of a dependency to be copied back to Consul. It returns the tenant of the
 // dependency, or "" if any of its gangs is missing.
-func (x *Expansion) markForRecall(id gang.ID) (tenant string) {
-	group := x.gangs.group(id)
+func (e *Expansion) markForRecall(id gang.ID) (tenant string) {
+	group := e.gangs.group(id)
 	if len(group.gangs) > 0 {
 		tenant = group.gangs[0].rec.Tenant
 	}
-	for _, s := range x.archived[id] {
+	for _, s := range e.archived[id] {
 		if s.ID != id {
 			group.size = s.Array.Size
 		}
 		tenant = s.Tenant
-		x.recalled[s.ID] = s
+		e.recalled[s.ID] = s
 	}
-	if len(group.gangs)+len(x.archived[id]) != group.size {
+	if len(group.gangs)+len(e.archived[id]) != group.size {
 		return ""
 	}
 	return tenant
 }
 
 // Archived returns the usable archived dependencies, keyed by gang ID and by array ID. The map must not be modified.
-func (x *Expansion) Archived() map[gang.ID][]*ganginfo.Status { return x.archived }
+func (e *Expansion) Archived() map[gang.ID][]*ganginfo.Status { return e.archived }

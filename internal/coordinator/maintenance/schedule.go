@@ -150,15 +150,15 @@ func (m *Schedule) Statuses() []ganginfo.WindowStatus {
 	out := []ganginfo.WindowStatus{}
 	for _, w := range m.windows.All() {
 		w.Nodes = m.coveredNodes(&w)
-		s := ganginfo.WindowStatus{Window: w}
+		status := ganginfo.WindowStatus{Window: w}
 		for _, id := range w.Nodes {
 			name := id
 			if n := m.engine.Cluster().Node(id); n != nil {
 				name = cmp.Or(n.Name, id)
 			}
-			s.NodeNames = append(s.NodeNames, name)
+			status.NodeNames = append(status.NodeNames, name)
 		}
-		out = append(out, s)
+		out = append(out, status)
 	}
 	slices.SortStableFunc(out, func(a, b ganginfo.WindowStatus) int { return cmp.Compare(a.From, b.From) })
 	return out

@@ -63,12 +63,12 @@ func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 
 // Requirements returns all of a gang's requirements for a node.
 func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
-	r := t.placements[spec.Template].Requirements
+	all := t.placements[spec.Template].Requirements
 	ofGang := spec.Overrides.Requirements()
-	r.Constraints = slices.Concat(r.Constraints, ofGang.Constraints)
-	r.Volumes = slices.Concat(r.Volumes, ofGang.Volumes)
-	r.Features = imageFeatures(spec.Runtime())
-	return r
+	all.Constraints = slices.Concat(all.Constraints, ofGang.Constraints)
+	all.Volumes = slices.Concat(all.Volumes, ofGang.Volumes)
+	all.Features = imageFeatures(spec.Runtime())
+	return all
 }
 
 // SetsOf returns the names of a gang's node sets, which it defines on first use.

@@ -79,7 +79,7 @@ func (r *Archiver) Add(g *gangs.Gang) { r.ended = append(r.ended, g) }
 
 // Sort restores the order after gangs were added from their records.
 func (r *Archiver) Sort() {
-	slices.SortStableFunc(r.ended, func(a, b *gangs.Gang) int { return cmp.Compare(a.Times().Ended, b.Times().Ended) })
+	slices.SortStableFunc(r.ended, func(x, y *gangs.Gang) int { return cmp.Compare(x.Times().Ended, y.Times().Ended) })
 }
 
 // LatestResults returns the artifacts of the last n gangs that produced one.

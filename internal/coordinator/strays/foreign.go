@@ -11,30 +11,30 @@ import (
 
 // ForeignLane reports whether a lane has no record, and its ID lacks this installation's prefix. Such a lane is never
 // stopped, purged or refused, because its records may be under another Consul prefix, or in a snapshot.
-func (s *Tracker) ForeignLane(id gang.LaneID) bool {
-	return s.lanes.Get(id) == nil && !s.owns(id)
+func (t *Tracker) ForeignLane(id gang.LaneID) bool {
+	return t.lanes.Get(id) == nil && !t.owns(id)
 }
 
 // Displaced returns a condition if this agent must not lead, and otherwise nil. It must not lead if it has no records
 // while its nodes run foreign lanes. Those nodes would follow it, and abandon their real leader.
-func (s *Tracker) Displaced() *ganginfo.Condition {
-	if !s.gangs.Empty() || s.lanes.Count() > 0 {
+func (t *Tracker) Displaced() *ganginfo.Condition {
+	if !t.gangs.Empty() || t.lanes.Count() > 0 {
 		return nil
 	}
-	if lanes := s.foreignOnNodes(); len(lanes) > 0 {
+	if lanes := t.foreignOnNodes(); len(lanes) > 0 {
 		return new(MissingRecords(lanes))
 	}
 	return nil
 }
 
 // foreignOnNodes lists the live foreign lanes in this installation's node pool.
-func (s *Tracker) foreignOnNodes() (out []gang.LaneID) {
-	for node, lanes := range s.onNode {
-		if s.engine.Cluster().Node(node) == nil {
+func (t *Tracker) foreignOnNodes() (out []gang.LaneID) {
+	for node, lanes := range t.onNode {
+		if t.engine.Cluster().Node(node) == nil {
 			continue
 		}
 		for id := range lanes {
-			if s.orphans[id] == nil {
+			if t.orphans[id] == nil {
 				out = append(out, id)
 			}
 		}
@@ -44,8 +44,8 @@ func (s *Tracker) foreignOnNodes() (out []gang.LaneID) {
 }
 
 // Conditions reports the foreign lanes that keep nodes from taking gangs.
-func (s *Tracker) Conditions() []ganginfo.Condition {
-	lanes := s.foreignOnNodes()
+func (t *Tracker) Conditions() []ganginfo.Condition {
+	lanes := t.foreignOnNodes()
 	if len(lanes) == 0 {
 		return nil
 	}
