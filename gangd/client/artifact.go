@@ -15,8 +15,8 @@ type Artifact struct {
 	ContentType string `json:"type,omitempty" jsonschema:"Media type"`
 }
 
-// DownloadArtifact copies a gang's result to w and verifies its checksum. It continues
-// after an outage, as Config.RetryTimeout allows. On any error, discard what was written.
+// DownloadArtifact copies a gang's result to w and verifies its checksum. It resumes the download after an outage,
+// within the limit that Config.RetryTimeout sets. On any error, discard what was written.
 func (c *Client) DownloadArtifact(ctx context.Context, g Gang, w io.Writer) error {
 	return c.download(ctx, g.ID, "artifact", g.Artifact, w)
 }

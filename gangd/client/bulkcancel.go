@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// MaxCancelIDs limits a CancelRequest.
+// MaxCancelIDs is the most IDs that one CancelRequest may contain.
 const MaxCancelIDs = 1000
 
 // CancelRequest lists gangs to cancel.
@@ -26,16 +26,16 @@ type CancelResult struct {
 	Error string `json:"error,omitempty" jsonschema:"Human-readable error, with code"`
 }
 
-// CancelMany cancels any number of gangs. It is idempotent but not atomic. With an error, it
-// returns the results so far, and further gangs may have been cancelled.
+// CancelMany cancels any number of gangs. It is idempotent but not atomic. If it fails, it returns the results so far
+// along with the error, and further gangs may have been cancelled.
 func (c *Client) CancelMany(ctx context.Context, ids ...string) (CancelResults, error) {
 	all := CancelResults{Results: []CancelResult{}}
 	for batch := range slices.Chunk(ids, MaxCancelIDs) {
-		done, err := postIdempotent[CancelResults](ctx, c, "/v1/gangs/cancel", CancelRequest{batch})
+		response, err := postIdempotent[CancelResults](ctx, c, "/v1/gangs/cancel", CancelRequest{batch})
 		if err != nil {
 			return all, err
 		}
-		all.Results = append(all.Results, done.Results...)
+		all.Results = append(all.Results, response.Results...)
 	}
 	return all, nil
 }

@@ -21,7 +21,8 @@ type FinalCheckpoint struct {
 	Shared        bool  `json:"shared,omitempty" jsonschema:"It is in the template's checkpoint_dir, and cannot be downloaded"`
 }
 
-// HasFinalCheckpoint reports whether the gang has succeeded, and CheckpointFiles lists what it left in its checkpoint directory.
+// HasFinalCheckpoint reports whether the gang has succeeded, and left files in its checkpoint directory that
+// Client.CheckpointFiles can still list.
 func (g Gang) HasFinalCheckpoint(now time.Time) bool {
 	f := g.FinalCheckpoint
 	return f != nil && !f.Shared && (f.RetainedUntil == 0 || now.UnixMilli() < f.RetainedUntil)
@@ -57,13 +58,13 @@ const (
 // CheckpointFiles lists a gang's newest directory checkpoint. If there is none to download,
 // the error has CodeNoArtifact.
 func (c *Client) CheckpointFiles(ctx context.Context, id string) (CheckpointFiles, error) {
-	return fetchPatiently[CheckpointFiles](ctx, c, request{method: http.MethodGet, path: gangPath(id) + "/checkpoint", maxBytes: maxFileListBytes})
+	return fetchThroughOutage[CheckpointFiles](ctx, c, request{method: http.MethodGet, path: gangPath(id) + "/checkpoint", maxBytes: maxFileListBytes})
 }
 
-// DownloadCheckpointFile completes a local copy of a regular file: it reads what the copy already
-// holds, appends the rest, and verifies the whole. It continues after an outage, as
-// Config.RetryTimeout allows. After ErrChecksum, discard the copy. If the gang has deleted the
-// checkpoint since it was listed, the error has CodeNoArtifact.
+// DownloadCheckpointFile completes a local copy of a regular file: it reads what the copy already holds, appends the
+// rest, and verifies the whole file. It resumes the download after an outage, within the limit that
+// Config.RetryTimeout sets. After ErrChecksum, discard the copy. If the gang has deleted the checkpoint since it was
+// listed, the error has CodeNoArtifact.
 func (c *Client) DownloadCheckpointFile(ctx context.Context, id string, f CheckpointFile, local io.ReadWriter) error {
 	path := withQuery(gangPath(id)+"/checkpoint/content", url.Values{"key": {f.Key}})
 	t := c.newTransfer(path, f.Bytes, f.SHA256, local)

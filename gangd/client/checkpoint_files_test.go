@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// stallingAgent refuses every other connection, and falls silent after a few bytes on the others.
+// stallingAgent drops every second connection. On the others, it sends burst bytes of content and then stalls.
 type stallingAgent struct {
 	content         string
 	requests, burst int
@@ -39,7 +39,7 @@ func (a *stallingAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-func TestDownloadCheckpointFile_Continues(t *testing.T) {
+func TestDownloadCheckpointFile_ResumesAPartialCopy(t *testing.T) {
 	const content = "0123456789"
 	f := CheckpointFile{SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(content))), Bytes: int64(len(content))}
 	for name, c := range map[string]struct {
@@ -61,7 +61,7 @@ func TestDownloadCheckpointFile_Continues(t *testing.T) {
 			local := bytes.NewBufferString(c.have)
 			err = api.DownloadCheckpointFile(t.Context(), "sea", f, local)
 			if !errors.Is(err, c.want) || err == nil && c.have+local.String() != content {
-				t.Errorf("%s: appended %q to %q: %v", name, local, c.have, err)
+				t.Errorf("%s: the download appended %q to %q and returned %v, want error %v", name, local, c.have, err, c.want)
 			}
 		})
 	}

@@ -40,13 +40,13 @@ type Config struct {
 	User string
 	// TLS configures HTTPS. It is ignored if HTTPClient is set.
 	TLS *tls.Config
-	// HTTPClient replaces the default. Its Timeout also cuts off streams, so
-	// prefer context deadlines.
+	// HTTPClient replaces the default HTTP client. Its Timeout also cuts off streams, so prefer context deadlines.
 	HTTPClient *http.Client
-	// RetryTimeout limits how long a request is retried after a 429 or 503
-	// response with Retry-After. Uploads, downloads, submissions and cancellations
-	// without a save are safe to repeat, and wait four times as long for an agent
-	// that restarts or fails over. A negative value disables retries.
+	// RetryTimeout limits how long the client retries a request after a 429 or 503 response with Retry-After. A
+	// negative value disables retries.
+	//
+	// Uploads, downloads, submissions and cancellations without a save are safe to repeat. The client also retries
+	// those while an agent restarts or fails over, for up to four times RetryTimeout.
 	RetryTimeout time.Duration
 	// UserAgent is sent with every request.
 	UserAgent string
@@ -55,7 +55,7 @@ type Config struct {
 // Client calls a gangd agent. It is safe for concurrent use.
 type Client struct {
 	address      string
-	shownAddress string // for errors, without a password
+	shownAddress string // the address without its password, for error messages
 	token        string
 	user         string
 	userAgent    string
@@ -117,13 +117,13 @@ type request struct {
 	body           []byte
 	lastEventID    string
 	idempotencyKey string
-	// stream replaces body. Each attempt reads it from its start.
+	// stream, if set, is sent instead of body. Each attempt reads it from its start.
 	stream *io.SectionReader
-	// newKey means that no earlier request with the key can have been accepted.
+	// newKey is true if the agent cannot have accepted an earlier request with idempotencyKey.
 	newKey bool
 	// offset is the first byte to download.
 	offset int64
-	// maxBytes replaces maxResponseBytes.
+	// maxBytes limits the size of the response. If it is 0, the limit is maxResponseBytes.
 	maxBytes int
 }
 
@@ -169,20 +169,20 @@ func fetch[T any](ctx context.Context, c *Client, req request) (out T, err error
 	return out, nil
 }
 
-// open is send with retries. The caller closes the response body.
+// open sends req, and retries it while the agent responds with Retry-After. The caller closes the response body.
 func (c *Client) open(ctx context.Context, req request) (*http.Response, error) {
-	return retrying(ctx, c, func() (*http.Response, error) { return c.send(ctx, req) })
+	return retryWhileUnavailable(ctx, c, func() (*http.Response, error) { return c.send(ctx, req) })
 }
 
-// retrying repeats a request for as long as the agent asks for that, up to the retry timeout.
-func retrying[T any](ctx context.Context, c *Client, try func() (T, error)) (T, error) {
+// retryWhileUnavailable calls try again after each 429 or 503 response with Retry-After, until the retry timeout expires.
+func retryWhileUnavailable[T any](ctx context.Context, c *Client, try func() (T, error)) (T, error) {
 	if c.retryTimeout < 0 {
 		return try()
 	}
-	delay := new(backoff.ConstantBackOff) // set by each response
+	delay := new(backoff.ConstantBackOff) // each response's Retry-After sets the interval
 	return backoff.Retry(ctx, func() (T, error) {
 		result, err := try()
-		if e, ok := errors.AsType[*Error](err); ok && e.safeToRetry() && !c.awaits(e) {
+		if e, ok := errors.AsType[*Error](err); ok && e.safeToRetry() && !c.awaitsImport(e) {
 			delay.Interval = e.RetryAfter
 			return result, err
 		}
@@ -199,7 +199,7 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 	if req.stream != nil {
 		r.ContentLength = req.stream.Size()
 		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(io.NewSectionReader(req.stream.Outer())), nil }
-		r.Body, _ = r.GetBody() // it cannot fail
+		r.Body, _ = r.GetBody() // GetBody cannot fail
 	}
 	c.identify(r.Header)
 	if req.contentType != "" {
@@ -241,7 +241,7 @@ func (c *Client) identify(header http.Header) {
 	}
 }
 
-// connectionError is the error of a request that got no response.
+// connectionError returns the error for a request that got no response.
 func (c *Client) connectionError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -252,7 +252,7 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	return &ConnectionError{Address: c.shownAddress, Err: err}
 }
 
-// withQuery appends query to path, unless it is empty.
+// withQuery appends query to path, unless query is empty.
 func withQuery(path string, query url.Values) string {
 	if len(query) == 0 {
 		return path

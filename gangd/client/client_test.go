@@ -14,16 +14,17 @@ import (
 	"time"
 )
 
-// transport answers in memory, so that tests can run on synctest's clock.
-type transport func(*http.Request) (*http.Response, error)
+// transportFunc answers requests in memory, so that tests can run on synctest's clock.
+type transportFunc func(*http.Request) (*http.Response, error)
 
-func (f transport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// fake returns a client whose nth request, counting from 1, is answered by serve.
-func fake(t *testing.T, serve func(n int, r *http.Request) *http.Response) (c *Client, requests *int) {
+// newFakeClient returns a client whose nth request, counting from 1, is answered by serve. A nil response simulates a
+// lost connection.
+func newFakeClient(t *testing.T, serve func(n int, r *http.Request) *http.Response) (c *Client, requests *int) {
 	t.Helper()
 	requests = new(int)
-	c, err := New(Config{HTTPClient: &http.Client{Transport: transport(func(r *http.Request) (*http.Response, error) {
+	c, err := New(Config{HTTPClient: &http.Client{Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
 		*requests++
 		if resp := serve(*requests, r); resp != nil {
 			return resp, nil
@@ -36,18 +37,18 @@ func fake(t *testing.T, serve func(n int, r *http.Request) *http.Response) (c *C
 	return c, requests
 }
 
-func success(body io.Reader) *http.Response {
+func okResponse(body io.Reader) *http.Response {
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(body)}
 }
 
-func failure(status int, code, retryAfter string) *http.Response {
-	resp := success(strings.NewReader(fmt.Sprintf(`{"error":{"message":"m","code":%q}}`, code)))
+func errorResponse(status int, code, retryAfter string) *http.Response {
+	resp := okResponse(strings.NewReader(fmt.Sprintf(`{"error":{"message":"m","code":%q}}`, code)))
 	resp.StatusCode = status
 	resp.Header = http.Header{"Retry-After": {retryAfter}}
 	return resp
 }
 
-func TestOnlyRequestsWithoutEffectAreRetried(t *testing.T) {
+func TestClient_RetriesOnlyRequestsWithoutEffect(t *testing.T) {
 	for _, tc := range []struct {
 		status           int
 		code, retryAfter string
@@ -60,15 +61,15 @@ func TestOnlyRequestsWithoutEffectAreRetried(t *testing.T) {
 		{504, CodeTimeout, "1", 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c, requests := fake(t, func(int, *http.Request) *http.Response { return failure(tc.status, tc.code, tc.retryAfter) })
+			c, requests := newFakeClient(t, func(int, *http.Request) *http.Response { return errorResponse(tc.status, tc.code, tc.retryAfter) })
 			if _, err := c.CreateWebhook(t.Context(), WebhookRequest{}); ErrorCode(err) != tc.code || *requests != tc.want {
-				t.Errorf("%+v: %d requests, error %v", tc, *requests, err)
+				t.Errorf("%+v: the client sent %d requests and returned %v", tc, *requests, err)
 			}
 		})
 	}
-	c, requests := fake(t, func(int, *http.Request) *http.Response { return nil })
+	c, requests := newFakeClient(t, func(int, *http.Request) *http.Response { return nil })
 	if _, err := c.CreateWebhook(t.Context(), WebhookRequest{}); !errors.As(err, new(*ConnectionError)) || *requests != 1 {
-		t.Errorf("lost connection: %d requests, error %v", *requests, err)
+		t.Errorf("after a lost connection, the client sent %d requests and returned %v, want 1 request and a ConnectionError", *requests, err)
 	}
 }
 
@@ -77,26 +78,26 @@ const (
 	doneEvent    = "id: 2\nevent: done\ndata: {\"state\":\"succeeded\"}\n\n"
 )
 
-// stalled sends one status, and then blocks until the request is cancelled.
-func stalled(r *http.Request) *http.Response {
+// stalledStream returns a response that sends one status event, and then blocks until the request is cancelled.
+func stalledStream(r *http.Request) *http.Response {
 	rest, w := io.Pipe()
 	context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
-	return success(io.MultiReader(strings.NewReader(runningEvent), rest))
+	return okResponse(io.MultiReader(strings.NewReader(runningEvent), rest))
 }
 
-func TestWatchSurvivesAFrozenLeader(t *testing.T) {
+func TestWatch_SurvivesAFrozenLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := fake(t, func(n int, r *http.Request) *http.Response {
+		c, _ := newFakeClient(t, func(n int, r *http.Request) *http.Response {
 			switch n {
 			case 1:
-				return stalled(r)
+				return stalledStream(r)
 			case 2:
-				return failure(503, CodeNotLeading, "1")
+				return errorResponse(503, CodeNotLeading, "1")
 			}
 			if id := r.Header.Get("Last-Event-ID"); id != "1" {
 				t.Errorf("resumed after event %q, want 1", id)
 			}
-			return success(strings.NewReader(doneEvent))
+			return okResponse(strings.NewReader(doneEvent))
 		})
 		var outages []error
 		g, err := c.Watch(t.Context(), "g", func(u Update) {
@@ -105,45 +106,45 @@ func TestWatchSurvivesAFrozenLeader(t *testing.T) {
 			}
 		})
 		if err != nil || g.State != Succeeded || len(outages) != 1 || !errors.Is(outages[0], errStreamIdle) {
-			t.Errorf("state %q, error %v, outages %v", g.State, err, outages)
+			t.Errorf("Watch returned state %q and error %v after outages %v, want success after one idle timeout", g.State, err, outages)
 		}
 	})
 }
 
-func TestWatchGivesUp(t *testing.T) {
+func TestWait_GivesUpOnUnknownGangOutageOrDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, requests := fake(t, func(int, *http.Request) *http.Response { return failure(404, CodeNotFound, "") })
+		c, requests := newFakeClient(t, func(int, *http.Request) *http.Response { return errorResponse(404, CodeNotFound, "") })
 		if _, err := c.Wait(t.Context(), "g"); ErrorCode(err) != CodeNotFound || *requests != 1 {
-			t.Errorf("unknown gang: %d requests, error %v", *requests, err)
+			t.Errorf("for an unknown gang, Wait sent %d requests and returned %v, want 1 request and not_found", *requests, err)
 		}
 
-		c, _ = fake(t, func(int, *http.Request) *http.Response { return nil })
+		c, _ = newFakeClient(t, func(int, *http.Request) *http.Response { return nil })
 		start := time.Now()
 		if _, err := c.Wait(t.Context(), "g"); !errors.As(err, new(*ConnectionError)) || time.Since(start) < maxOutage {
-			t.Errorf("outage: error %v after %s", err, time.Since(start))
+			t.Errorf("during an outage, Wait returned %v after %s, want a ConnectionError after maxOutage", err, time.Since(start))
 		}
 
-		c, _ = fake(t, func(_ int, r *http.Request) *http.Response { return stalled(r) })
+		c, _ = newFakeClient(t, func(_ int, r *http.Request) *http.Response { return stalledStream(r) })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := c.Wait(ctx, "g"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("deadline: error %v", err)
+			t.Errorf("at the context's deadline, Wait returned %v, want DeadlineExceeded", err)
 		}
 	})
 }
 
-func TestDownloadErrors(t *testing.T) {
-	c, _ := fake(t, func(int, *http.Request) *http.Response { return success(strings.NewReader("corrupt")) })
+func TestDownload_ReportsCorruptAndMissingFiles(t *testing.T) {
+	c, _ := newFakeClient(t, func(int, *http.Request) *http.Response { return okResponse(strings.NewReader("corrupt")) })
 	g := Gang{ID: "g", Artifact: &Artifact{SHA256: strings.Repeat("0", 64), Bytes: 7}}
 	if err := c.DownloadArtifact(t.Context(), g, io.Discard); !errors.Is(err, ErrChecksum) {
-		t.Errorf("corrupt artifact: %v", err)
+		t.Errorf("downloading a corrupt artifact returned %v, want ErrChecksum", err)
 	}
 	if err := c.DownloadThumbnail(t.Context(), g, io.Discard); ErrorCode(err) != CodeNoArtifact {
-		t.Errorf("missing thumbnail: %v", err)
+		t.Errorf("downloading a missing thumbnail returned %v, want no_artifact", err)
 	}
 }
 
-func TestAddresses(t *testing.T) {
+func TestNew_NormalizesOrRejectsTheAddress(t *testing.T) {
 	for address, want := range map[string]string{
 		"": DefaultAddress, "agent:4750": "http://agent:4750", "https://proxy/gangd/": "https://proxy/gangd",
 		"ftp://agent": "", "http://": "", "http://agent?x=1": "",
@@ -158,7 +159,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-func TestNoServerDependencies(t *testing.T) {
+func TestPackage_ImportsNoServerCode(t *testing.T) {
 	pkg, err := build.ImportDir(".", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -173,20 +174,20 @@ func TestNoServerDependencies(t *testing.T) {
 }
 
 // A video's stream does not repeat the status after a reconnect.
-func TestWaitVideoSurvivesFailoversWithoutNewEvents(t *testing.T) {
+func TestWaitVideo_SurvivesFailoversWithoutNewEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := fake(t, func(n int, r *http.Request) *http.Response {
+		c, _ := newFakeClient(t, func(n int, r *http.Request) *http.Response {
 			switch {
 			case n <= 5:
 				time.Sleep(maxOutage / 2)
-				return success(strings.NewReader(": ping\n\n"))
+				return okResponse(strings.NewReader(": ping\n\n"))
 			case strings.HasSuffix(r.URL.Path, "/events"):
 				return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}
 			}
-			return success(strings.NewReader(`{"status":"completed"}`))
+			return okResponse(strings.NewReader(`{"status":"completed"}`))
 		})
 		if v, err := c.WaitVideo(t.Context(), "v"); err != nil || v.Status != VideoCompleted {
-			t.Errorf("status %q, error %v", v.Status, err)
+			t.Errorf("WaitVideo returned status %q and error %v, want completed", v.Status, err)
 		}
 	})
 }

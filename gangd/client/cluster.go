@@ -36,15 +36,15 @@ type NodeStatus struct {
 // Values of NodeStatus.State. Only a ready node accepts gangs.
 const (
 	NodeReady       = "ready"
-	NodeDraining    = "draining"    // it is being drained in Nomad
-	NodeIneligible  = "ineligible"  // it is marked ineligible in Nomad
-	NodeDown        = "down"        // Nomad reports it as down
-	NodeMaintenance = "maintenance" // it is in a maintenance window
-	NodeSilent      = "silent"      // its plugins and keepers send no heartbeats
-	NodeLeaving     = "leaving"     // it is a spot node with a termination notice
-	NodeUnhealthy   = "unhealthy"   // it fails a health check; see NodeStatus.FailedCheck
-	NodeFull        = "full"        // Nomad has just found too few resources for a lane on it
-	NodeUnknown     = "unknown"     // Nomad or the node's plugins have not reported it yet
+	NodeDraining    = "draining"    // Nomad is draining the node
+	NodeIneligible  = "ineligible"  // the node is marked ineligible in Nomad
+	NodeDown        = "down"        // Nomad reports the node as down
+	NodeMaintenance = "maintenance" // the node is in a maintenance window
+	NodeSilent      = "silent"      // the node's plugins and keepers send no heartbeats
+	NodeLeaving     = "leaving"     // the node is a spot node with a termination notice
+	NodeUnhealthy   = "unhealthy"   // the node fails a health check; see NodeStatus.FailedCheck
+	NodeFull        = "full"        // Nomad has just failed to fit a lane on the node
+	NodeUnknown     = "unknown"     // Nomad or the node's plugins have not reported the node yet
 )
 
 // NodeVersions are the versions of a node's software. Unknown ones are empty.
@@ -84,8 +84,8 @@ type GPUStatus struct {
 	Lane        string `json:"lane,omitempty" jsonschema:"Lane that holds the GPU; idle if gang is absent"`
 
 	Telemetry *Telemetry `json:"telemetry,omitempty" jsonschema:"Current load; absent without a recent sample"`
-	// TelemetryOfGang is set if Telemetry shows only the work of Gang. The agent uses it to keep one tenant's
-	// samples from the next. It is not sent to clients.
+	// TelemetryOfGang is set if Telemetry shows only the work of Gang. The agent uses it to hide one tenant's samples
+	// from the GPU's next tenant. It is not sent to clients.
 	TelemetryOfGang bool `json:"-"`
 }
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// MaxDeleteIDs limits a DeleteRequest.
+// MaxDeleteIDs is the most IDs that one DeleteRequest may contain.
 const MaxDeleteIDs = 100
 
 // DeleteRequest lists gangs to delete.
@@ -26,16 +26,17 @@ type DeleteResult struct {
 	Error   string `json:"error,omitempty" jsonschema:"Human-readable error, with code"`
 }
 
-// Delete deletes any number of finished gangs, with their logs, output, checkpoints and uploads. It is
-// idempotent but not atomic. With an error, it returns the results so far, and further gangs may have been deleted.
+// Delete deletes any number of finished gangs, with their logs, output, checkpoints and uploads. It is idempotent but
+// not atomic. If it fails, it returns the results so far along with the error, and further gangs may have been
+// deleted.
 func (c *Client) Delete(ctx context.Context, ids ...string) (DeleteResults, error) {
 	all := DeleteResults{Results: []DeleteResult{}}
 	for batch := range slices.Chunk(ids, MaxDeleteIDs) {
-		done, err := postIdempotent[DeleteResults](ctx, c, "/v1/gangs/delete", DeleteRequest{batch})
+		response, err := postIdempotent[DeleteResults](ctx, c, "/v1/gangs/delete", DeleteRequest{batch})
 		if err != nil {
 			return all, err
 		}
-		all.Results = append(all.Results, done.Results...)
+		all.Results = append(all.Results, response.Results...)
 	}
 	return all, nil
 }

@@ -21,8 +21,8 @@ var errDownloadIdle = fmt.Errorf("no data received for %s", maxIdle)
 // unknownSize makes a download take its size and its SHA-256 from the first response.
 const unknownSize = -1
 
-// downloadObject copies the stored bytes at path to w, and verifies them. After an interruption it requests
-// the rest, and gives up once an outage has lasted for outageTimeout without a further byte.
+// downloadObject copies the stored bytes at path to w, and verifies them. After an interruption, it requests the
+// remaining bytes. It gives up if an outage lasts for outageTimeout and no further byte arrives.
 func (c *Client) downloadObject(ctx context.Context, path string, size int64, wantSHA256 string, w io.Writer) error {
 	return c.newTransfer(path, size, wantSHA256, w).run(ctx)
 }
@@ -33,19 +33,19 @@ type transfer struct {
 	path       string
 	size       int64
 	wantSHA256 string
-	to         io.Writer
+	dest       io.Writer
 
-	// offset counts the bytes that sum has received.
+	// offset is the number of bytes that have been downloaded and added to sum.
 	offset   int64
 	sum      hash.Hash
 	writeErr error
 }
 
 func (c *Client) newTransfer(path string, size int64, wantSHA256 string, w io.Writer) *transfer {
-	return &transfer{client: c, path: path, size: size, wantSHA256: wantSHA256, to: w, sum: sha256.New()}
+	return &transfer{client: c, path: path, size: size, wantSHA256: wantSHA256, dest: w, sum: sha256.New()}
 }
 
-// skip accounts for the start of the object, which the destination already holds.
+// skip hashes the start of the object, which the destination already holds, so that the download begins after it.
 func (t *transfer) skip(start io.Reader) (err error) {
 	t.offset, err = io.Copy(t.sum, start)
 	return err
@@ -75,7 +75,7 @@ func (t *transfer) run(ctx context.Context) error {
 	return nil
 }
 
-// copyRest makes one request for the bytes from the offset on.
+// copyRest makes one request for the bytes from t.offset to the end, and copies them to the destination.
 func (t *transfer) copyRest(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -110,12 +110,12 @@ func (t *transfer) copyRest(ctx context.Context) error {
 	return err
 }
 
-// bufferBytes makes system calls cheap for a large object, and wastes little on a small one.
+// bufferBytes returns the size of the copy buffer. A large object gets a large buffer, which needs fewer system calls.
 func (t *transfer) bufferBytes() int64 { return min(max(t.size, 32<<10), 256<<10) }
 
 // Write implements io.Writer.
 func (t *transfer) Write(p []byte) (int, error) {
-	n, err := t.to.Write(p)
+	n, err := t.dest.Write(p)
 	t.sum.Write(p[:n])
 	t.offset += int64(n)
 	t.writeErr = err

@@ -14,11 +14,11 @@ import (
 // Error codes. They are stable across releases; messages are not.
 const (
 	CodeUnreadable           = "unreadable"             // the body is malformed
-	CodeInvalidParameter     = "invalid_parameter"      // see Error.Param
-	CodeInvalidValue         = "invalid_value"          // the same, from the video service
+	CodeInvalidParameter     = "invalid_parameter"      // a parameter is invalid; see Error.Param
+	CodeInvalidValue         = "invalid_value"          // like CodeInvalidParameter, but from the video service
 	CodeUnauthenticated      = "unauthenticated"        // the token is missing or invalid
 	CodeForbidden            = "forbidden"              // the token's role is insufficient
-	CodeNotFound             = "not_found"              // also for another tenant's objects
+	CodeNotFound             = "not_found"              // the object does not exist, or belongs to another tenant
 	CodeNoArtifact           = "no_artifact"            // there is nothing to download
 	CodeNoFailure            = "no_failure"             // the logs record no failed rank
 	CodeUploadQuota          = "upload_quota"           // the daily upload quota is used up
@@ -26,24 +26,24 @@ const (
 	CodeNotWaiting           = "not_waiting"            // the gang is not queued
 	CodeNotRunning           = "not_running"            // the gang or member is not running
 	CodeTooLarge             = "too_large"              // the body exceeds the size limit
-	CodeUnsupportedMediaType = "unsupported_media_type" // wrong Content-Type
-	CodeRefused              = "refused"                // well-formed, but cannot be satisfied
+	CodeUnsupportedMediaType = "unsupported_media_type" // the Content-Type is wrong
+	CodeRefused              = "refused"                // the request is well-formed, but cannot be satisfied
 	CodeOverloaded           = "overloaded"             // a queue or concurrency limit was reached
-	CodeNotNow               = "not_now"                // temporarily unavailable
+	CodeNotNow               = "not_now"                // the service is temporarily unavailable
 	CodeNotReady             = "not_ready"              // the agent knows of no leader
-	CodeNotLeading           = "not_leading"            // failover; with status 502 the outcome is unknown
+	CodeNotLeading           = "not_leading"            // a failover is in progress; with status 502 the outcome is unknown
 	CodeBlobStore            = "blob_store"             // the blob store failed
-	CodeTimeout              = "timeout"                // the outcome is unknown
-	CodeInternal             = "internal"               // see the agent's log
+	CodeTimeout              = "timeout"                // the request timed out, and its outcome is unknown
+	CodeInternal             = "internal"               // the agent failed; see its log
 )
 
 // Error codes of the video service.
 const (
-	CodeRateLimitExceeded    = "rate_limit_exceeded"    // see Error.RetryAfter
+	CodeRateLimitExceeded    = "rate_limit_exceeded"    // the request is over a rate limit; see Error.RetryAfter
 	CodeInsufficientQuota    = "insufficient_quota"     // the daily budget is used up
 	CodeIdempotencyKeyReused = "idempotency_key_reused" // the key belongs to another request
 	CodeNotCompleted         = "not_completed"          // only completed videos can be remixed, and only finished gangs rerun or deleted
-	CodeNotImplemented       = "not_implemented"        // a route of OpenAI's API that gangd lacks
+	CodeNotImplemented       = "not_implemented"        // gangd does not implement this route of OpenAI's API
 	CodeExpired              = "expired"                // the file has been deleted
 )
 
@@ -117,7 +117,7 @@ func (c *Client) responseError(resp *http.Response) error {
 		}
 		return fmt.Errorf("unexpected response %q (is %s a gangd agent?)", resp.Status, c.shownAddress)
 	}
-	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // zero if absent
+	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // zero if the header is absent
 	return &Error{
 		ErrorDetail: body.Error,
 		StatusCode:  resp.StatusCode,

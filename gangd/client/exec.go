@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// MaxExecInputBytes limits an encoded ExecInput.
+	// MaxExecInputBytes limits the size of an encoded ExecInput.
 	MaxExecInputBytes  = 64 << 10
 	maxExecOutputBytes = 2 << 20
 	stdinChunkBytes    = 32 << 10
 )
 
-// TerminalSize is in characters.
+// TerminalSize is the size of a terminal, in characters.
 type TerminalSize struct {
 	Rows    uint16 `json:"rows"`
 	Columns uint16 `json:"columns"`
@@ -34,8 +34,8 @@ type ExecInput struct {
 	Size       TerminalSize `json:"size,omitzero"`
 }
 
-// ExecOutput is a WebSocket message to that client. The last one has ExitCode or Error, and an empty
-// one is a heartbeat.
+// ExecOutput is a WebSocket message to the client of an exec session. The last message has ExitCode or Error, and an
+// empty message is a heartbeat.
 type ExecOutput struct {
 	Stdout []byte `json:"stdout,omitempty"`
 	Stderr []byte `json:"stderr,omitempty"`
@@ -57,7 +57,7 @@ type ExecRequest struct {
 	// A Read of Stdin may still be in progress when Exec returns.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	// Connected is called before the first input or output. An error ends the session.
+	// Connected is called before the first input or output. If it returns an error, the session ends.
 	Connected func() error
 }
 
@@ -113,7 +113,7 @@ func execPath(id string, req ExecRequest) string {
 }
 
 func (c *Client) dialSession(ctx context.Context, path string) (*websocket.Conn, error) {
-	return retrying(ctx, c, func() (*websocket.Conn, error) { return c.dialWebSocket(ctx, path) })
+	return retryWhileUnavailable(ctx, c, func() (*websocket.Conn, error) { return c.dialWebSocket(ctx, path) })
 }
 
 func (c *Client) dialWebSocket(ctx context.Context, path string) (*websocket.Conn, error) {
@@ -138,7 +138,8 @@ func writeOutput(w io.Writer, data []byte) (err error) {
 	return err
 }
 
-// sendStdin and sendSizes leave the errors of the connection to its reader.
+// sendStdin forwards stdin to the session. Like sendSizes, it ignores errors of the connection, because runSession
+// reports them when its own read fails.
 func sendStdin(ctx context.Context, conn *websocket.Conn, stdin io.Reader) {
 	for buffer := make([]byte, stdinChunkBytes); stdin != nil; {
 		n, err := stdin.Read(buffer)

@@ -24,8 +24,8 @@ type ForwardRequest struct {
 
 // Tunnel carries connections to one port. It is safe for concurrent use.
 type Tunnel struct {
-	// Warning says why Dial would have been refused when the tunnel opened, such as that nothing
-	// listens yet. Otherwise it is empty.
+	// Warning is the reason why Dial would have been refused when the tunnel opened, for example because nothing
+	// listens on the port yet. It is empty if Dial would have succeeded.
 	Warning string
 
 	streams *tunnel.Client
@@ -44,16 +44,16 @@ func (c *Client) Forward(ctx context.Context, id string, req ForwardRequest) (*T
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	t := &Tunnel{stop: stop, done: make(chan struct{})}
-	near, far := net.Pipe()
-	context.AfterFunc(ctx, func() { far.Close() })
+	tunnelEnd, sessionEnd := net.Pipe()
+	context.AfterFunc(ctx, func() { sessionEnd.Close() })
 	go func() {
 		defer close(t.done)
 		defer conn.CloseNow()
-		_, err := c.runSession(ctx, conn, ExecRequest{Stdin: far, Stdout: far})
+		_, err := c.runSession(ctx, conn, ExecRequest{Stdin: sessionEnd, Stdout: sessionEnd})
 		stop(err)
 		t.err = context.Cause(ctx)
 	}()
-	t.streams, err = tunnel.Open(near)
+	t.streams, err = tunnel.Open(tunnelEnd)
 	if err != nil {
 		stop(err)
 		return nil, t.Wait()
@@ -69,7 +69,7 @@ func (c *Client) Forward(ctx context.Context, id string, req ForwardRequest) (*T
 // Dial opens a connection to the port. Like a *net.TCPConn, it has a CloseWrite method.
 func (t *Tunnel) Dial(ctx context.Context) (net.Conn, error) { return t.streams.Dial(ctx) }
 
-// Wait blocks until the tunnel has ended, and returns why. That is net.ErrClosed after Close.
+// Wait blocks until the tunnel has ended, and returns the cause. After Close, the cause is net.ErrClosed.
 func (t *Tunnel) Wait() error {
 	<-t.done
 	return t.err

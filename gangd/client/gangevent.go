@@ -25,15 +25,15 @@ type GangEnding struct {
 	Tenant string `json:"tenant"`
 	// State is succeeded, failed or cancelled. An array has failed if any element has.
 	State State `json:"state"`
-	// Why is empty after a success. For an array, it is about the first element that has the array's state.
+	// Why is empty after a success. For an array, it comes from the first element that has the array's state.
 	Why    string            `json:"why,omitempty"`
 	Labels map[string]string `json:"labels,omitempty"`
-	// ExitCode is set if a gang failed by its program's exit, as in Attempt. An array has none.
+	// ExitCode is set if the gang failed because its program exited; see Attempt.ExitCode. An array has no exit code.
 	ExitCode int `json:"exit_code,omitempty"`
 	// AcceptedAt and EndedAt are in Unix seconds.
 	AcceptedAt int64 `json:"accepted_at"`
 	EndedAt    int64 `json:"ended_at"`
-	// Elements is nil for a gang.
+	// Elements is set only for an array.
 	Elements *EndedElements `json:"elements,omitempty"`
 }
 

@@ -21,7 +21,7 @@ const (
 // Values of GangFilter.Sort. With SortNewest and SortOldest, gangs never move between pages.
 const (
 	SortActive = "active" // active gangs, oldest first; then finished ones, newest first
-	SortQueue  = "queue"  // the same, but placed gangs first, and pending ones by position
+	SortQueue  = "queue"  // like SortActive, but placed gangs first, then pending ones by queue position
 	SortNewest = "newest"
 	SortOldest = "oldest"
 )
@@ -30,8 +30,8 @@ const (
 const (
 	// OwnerMe selects the gangs that were submitted with the client's token name and user.
 	OwnerMe = "me"
-	// OwnerToken selects those that were submitted with its token name and no user. The filter's
-	// tenant then defaults to the token's default tenant.
+	// OwnerToken selects the gangs that were submitted with the client's token name and no user. The filter's tenant
+	// then defaults to the token's default tenant.
 	OwnerToken = "token"
 )
 
@@ -87,7 +87,7 @@ type GangFilter struct {
 	Limit int
 }
 
-// queryOf leaves out empty values.
+// queryOf converts values to a URL query, and omits the empty ones.
 func queryOf(values map[string]string) url.Values {
 	query := url.Values{}
 	for name, value := range values {
@@ -98,8 +98,7 @@ func queryOf(values map[string]string) url.Values {
 	return query
 }
 
-// Gangs returns a page of gangs, including archived ones. The page may be short or empty
-// although Next is set.
+// Gangs returns a page of gangs, including archived ones. A page may be short or empty even though Next is set.
 func (c *Client) Gangs(ctx context.Context, f GangFilter) (Gangs, error) {
 	query := queryOf(map[string]string{
 		"state": string(f.State), "tenant": f.Tenant, "tier": f.Tier, "template": f.Template, "model": f.Model,
@@ -126,8 +125,8 @@ func (c *Client) Gangs(ctx context.Context, f GangFilter) (Gangs, error) {
 	return call[Gangs](ctx, c, http.MethodGet, withQuery("/v1/gangs", query), nil)
 }
 
-// AllGangs iterates over every page, and yields each gang once. An error ends it. If the
-// archive was not fully listed, it yields all other gangs and then an error of type Incomplete.
+// AllGangs iterates over every page, and yields each gang once. An error ends the sequence. If the archive was not
+// fully listed, it yields all other gangs and then an error of type Incomplete.
 func (c *Client) AllGangs(ctx context.Context, filter GangFilter) iter.Seq2[Gang, error] {
 	return func(yield func(Gang, error) bool) {
 		f := filter

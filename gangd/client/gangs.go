@@ -56,8 +56,9 @@ func (c *Client) Release(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/release", nil)
 }
 
-// ForceRelease is Release, and also ends the wait for a lost writer in a tier with lost_writer_wait. Power its node off first.
-// It succeeds whatever the gang's state.
+// ForceRelease is like Release, and also ends a wait that the tier's lost_writer_wait imposes. That wait protects a
+// shared checkpoint directory from a lost member that may still write to it, so power that member's node off first.
+// ForceRelease succeeds in any state of the gang.
 func (c *Client) ForceRelease(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/force-release", nil)
 }

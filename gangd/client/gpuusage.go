@@ -19,7 +19,7 @@ type GPUUsageQuery struct {
 	// By lists any of organization, tenant, tier and model, separated by commas, or is none.
 	// The default is the last three.
 	By string
-	// Organization selects the tenants that are now in it.
+	// Organization selects the tenants that currently belong to this organization.
 	Organization string
 }
 

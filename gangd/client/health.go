@@ -38,8 +38,8 @@ type Finding struct {
 	Lane        string `json:"lane,omitempty" jsonschema:"Lane whose Nomad job is missing"`
 }
 
-// Ready checks that the agent is the leader or knows the leader. It fails with
-// CodeNotReady if that is still not so after Config.RetryTimeout.
+// Ready checks that the agent is the leader or knows the leader. It fails with CodeNotReady if the agent still knows
+// no leader after Config.RetryTimeout.
 func (c *Client) Ready(ctx context.Context) (Readiness, error) {
 	return call[Readiness](ctx, c, http.MethodGet, "/readyz", nil)
 }

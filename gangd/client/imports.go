@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// importOutage is for how long in total requests may fail before an import makes new progress.
-const importOutage = 30 * time.Second
+// maxImportOutage limits the total time for which requests may fail while the client waits for an import. The count
+// restarts whenever the import makes new progress.
+const maxImportOutage = 30 * time.Second
 
 // ImageImport is the progress of an unfinished import of a container image.
 type ImageImport struct {
@@ -28,47 +29,51 @@ func (c *Client) AwaitingImports(progress func(ImageImport)) *Client {
 	return &waiting
 }
 
-func (c *Client) awaits(err error) bool { return c.onImport != nil && ErrorCode(err) == CodeConverting }
+// awaitsImport reports whether err means that an image is being imported, and the client is configured to wait for that.
+func (c *Client) awaitsImport(err error) bool {
+	return c.onImport != nil && ErrorCode(err) == CodeConverting
+}
 
-// fetchAfterImports is fetchIdempotent for a request that may need an image.
+// fetchAfterImports is like fetchIdempotent, for a request that may need an image. If the client comes from
+// AwaitingImports, it repeats the request until the import has ended.
 func fetchAfterImports[T any](ctx context.Context, c *Client, req request) (T, error) {
 	sent := time.Now()
 	out, err := fetchIdempotent[T](ctx, c, req)
-	if !c.awaits(err) {
+	if !c.awaitsImport(err) {
 		return out, err
 	}
-	once := *c
-	once.retryTimeout = -1
+	noRetries := *c
+	noRetries.retryTimeout = -1
 	req.newKey = false
-	var outage time.Duration
-	var unknown error // a later error would suggest that the request had no effect
-	for furthest := map[string]int64{}; ; {
+	var outageSoFar time.Duration
+	var unknownOutcomeErr error // preferred to a later error, which would suggest that the request had no effect
+	for maxBytesByImage := map[string]int64{}; ; {
 		switch e, answered := errors.AsType[*Error](err); {
-		case c.awaits(err):
-			p := *cmp.Or(e.Import, new(ImageImport))
-			c.onImport(p)
-			if p.Bytes > furthest[p.Image] { // an import that keeps failing starts again
-				furthest[p.Image] = p.Bytes
-				outage = 0
-				unknown = nil
+		case c.awaitsImport(err):
+			progress := *cmp.Or(e.Import, new(ImageImport))
+			c.onImport(progress)
+			if progress.Bytes > maxBytesByImage[progress.Image] { // a failing import restarts from 0, so only a new maximum is progress
+				maxBytesByImage[progress.Image] = progress.Bytes
+				outageSoFar = 0
+				unknownOutcomeErr = nil
 			}
 		case outcomeUnknown(err):
-			unknown = err
+			unknownOutcomeErr = err
 			fallthrough
 		case answered && e.safeToRetry(), errors.As(err, new(*ConnectionError)):
-			if outage >= max(importOutage, c.retryTimeout) {
-				return out, cmp.Or(unknown, err)
+			if outageSoFar >= max(maxImportOutage, c.retryTimeout) {
+				return out, cmp.Or(unknownOutcomeErr, err)
 			}
-			outage += max(resubmitInterval, time.Since(sent))
+			outageSoFar += max(resubmitInterval, time.Since(sent))
 		default:
 			return out, err
 		}
 		select {
 		case <-ctx.Done():
 			return out, ctx.Err()
-		case <-time.After(resubmitInterval - time.Since(sent)): // no delay if the leader has held the request
+		case <-time.After(resubmitInterval - time.Since(sent)): // no delay if the leader took that long to respond
 		}
 		sent = time.Now()
-		out, err = fetch[T](ctx, &once, req)
+		out, err = fetch[T](ctx, &noRetries, req)
 	}
 }

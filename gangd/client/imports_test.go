@@ -10,7 +10,8 @@ import (
 	"testing/synctest"
 )
 
-// importingAgent answers request n with a status, an error code and the bytes imported. Status 0 is a network error.
+// importingAgent answers request n with a status, an error code and the number of bytes imported. Status 0 simulates
+// a network error.
 type importingAgent struct {
 	answer func(n int) (status int, code string, bytes int)
 	keys   []string
@@ -37,7 +38,7 @@ func (a *importingAgent) submit(t *testing.T) (shown int64, err error) {
 	return shown, err
 }
 
-func TestAwaitingImports_OutlastsFailovers(t *testing.T) {
+func TestAwaitingImports_SurvivesFailovers(t *testing.T) {
 	a := importingAgent{answer: func(n int) (int, string, int) {
 		switch {
 		case n == 500:
@@ -52,7 +53,7 @@ func TestAwaitingImports_OutlastsFailovers(t *testing.T) {
 		return 503, CodeConverting, n
 	}}
 	if shown, err := a.submit(t); err != nil || shown != 499 || a.keys[0] != a.keys[499] {
-		t.Errorf("got %v after %d bytes", err, shown)
+		t.Errorf("Submit returned %v after reporting %d bytes, want success after 499 bytes with one idempotency key", err, shown)
 	}
 }
 
@@ -61,6 +62,6 @@ func TestAwaitingImports_EndsWhenTheImportKeepsFailing(t *testing.T) {
 		return 503, []string{CodeConverting, CodeNotNow}[n/10%2], n % 10
 	}}
 	if _, err := a.submit(t); ErrorCode(err) != CodeNotNow {
-		t.Errorf("got %v", err)
+		t.Errorf("Submit returned %v, want not_now", err)
 	}
 }

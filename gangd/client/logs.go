@@ -12,7 +12,8 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-// LogPollInterval is how long a follower should wait for the next page, unless LogPage.More is set.
+// LogPollInterval is how long a reader that follows logs should wait before it requests the next page, unless
+// LogPage.More is set.
 const LogPollInterval = 500 * time.Millisecond
 
 // Kinds of log lines that are a rank's own output. All other kinds are notices from gangd.
@@ -37,7 +38,7 @@ type LogPage struct {
 	Cursor   string    `json:"cursor" jsonschema:"Pass it with the same rank and attempt to get the next page"`
 	More     bool      `json:"more" jsonschema:"Request the next page at once, even if this one is empty"`
 	Complete bool      `json:"complete" jsonschema:"No more lines will follow. To follow a gang, poll until this is true"`
-	// LinesMissing tells a reader that needs every line to fail.
+	// LinesMissing is set if lines were dropped. A reader that needs every line should then fail.
 	LinesMissing bool `json:"lines_missing,omitempty" jsonschema:"The page has a dropped notice, other than for a failed node whose work another attempt repeats"`
 	// Unfinished lines are not part of the sequence that Cursor continues.
 	Unfinished []LogLine `json:"unfinished,omitempty" jsonschema:"The current text of lines that ranks are still writing, such as progress bars. Each holds until a later page has a line of the same rank and kind, in either list"`
@@ -91,7 +92,8 @@ func (c *Client) LogPage(ctx context.Context, id string, q LogQuery) (LogPage, e
 	return backoff.Retry(ctx, func() (LogPage, error) {
 		page, err := call[LogPage](ctx, c, http.MethodGet, q.path(id, "logs"), nil)
 		e, answered := errors.AsType[*Error](err)
-		// A long outage fails the first page at once, but a reader that has begun waits for a while.
+		// If the agent expects a long outage, the request for the first page fails immediately. A reader that already
+		// has a cursor retries until the retry timeout.
 		if answered && (e.RetryAfter == 0 || e.RetryAfter > c.retryTimeout && q.Cursor == "") || c.retryTimeout < 0 {
 			return page, backoff.Permanent(err)
 		}
@@ -123,7 +125,7 @@ func (c *Client) Logs(ctx context.Context, id string, query LogQuery, follow boo
 			}
 			select {
 			case <-time.After(LogPollInterval):
-			case <-ctx.Done(): // the next request reports it
+			case <-ctx.Done(): // the next request returns the context's error
 			}
 		}
 	}

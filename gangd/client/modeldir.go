@@ -11,12 +11,13 @@ import (
 	"strings"
 )
 
-// modelDir reads a model's files. Links cannot leave its root: the directory itself or, for a
-// Hugging Face snapshot, the repository that has the blobs. The cache's shared blobs are the exception.
+// modelDir reads a model's files. A symbolic link must not lead outside root, which is the directory itself or, for a
+// Hugging Face snapshot, the repository that holds the blobs. As an exception, a link may lead to the cache's shared
+// blobs.
 type modelDir struct {
 	root   *os.Root
 	shared *os.Root // nil if there are no shared blobs
-	base   string   // of the files, below root
+	base   string   // the directory that holds the files, relative to root
 	source string
 }
 
@@ -64,18 +65,18 @@ func (d *modelDir) close() {
 	}
 }
 
-// isSharedBlobStore recognizes where huggingface_hub keeps the Xet downloads of a whole cache
-// (utils/_shared_blobs.py). A repository's blobs are then links into it.
+// isSharedBlobStore reports whether dir is where huggingface_hub keeps the Xet downloads of a whole cache (see its
+// utils/_shared_blobs.py). A repository's blobs are then links into dir.
 func isSharedBlobStore(dir string) bool {
 	store, storeErr := os.Lstat(dir)
 	marker, markerErr := os.Lstat(filepath.Join(dir, ".huggingface-shared-blobs"))
 	return storeErr == nil && markerErr == nil && store.IsDir() && marker.Mode().IsRegular()
 }
 
-// locate returns the root that confines a file, and its name there.
+// locate returns the root through which to open a file, and the file's name relative to that root.
 func (d *modelDir) locate(name string) (*os.Root, string) {
 	if d.shared != nil {
-		target, _ := filepath.EvalSymlinks(filepath.Join(d.root.Name(), name)) // d.root reports a broken link
+		target, _ := filepath.EvalSymlinks(filepath.Join(d.root.Name(), name)) // a broken link fails later, when d.root opens it
 		if blob, isShared := strings.CutPrefix(target, d.shared.Name()+string(filepath.Separator)); isShared {
 			return d.shared, blob
 		}
@@ -103,7 +104,8 @@ func hubCommit(repository, revision string) (string, error) {
 	return commit, nil
 }
 
-// list returns the files with room for their hashes. It skips the metadata of Git and Hugging Face.
+// list returns the model's files. Their Pieces are allocated, but do not hold the hashes yet. It skips the metadata
+// of Git and Hugging Face.
 func (d *modelDir) list() (files []ManifestFile, err error) {
 	err = fs.WalkDir(d.root.FS(), d.base, func(name string, entry fs.DirEntry, err error) error {
 		relative := strings.TrimPrefix(name, d.base+"/")

@@ -15,13 +15,13 @@ func TestModelDir_SharedBlobs(t *testing.T) {
 		blob, omit string
 		accepted   bool
 	}{
-		"a shared blob":           {blob: "../../blobs/aa/hash", accepted: true},
-		"no marker":               {blob: "../../blobs/aa/hash", omit: marker},
-		"a missing blob":          {blob: "../../blobs/aa/missing"},
-		"a blob that links out":   {blob: "../../blobs/aa/link"},
-		"a similar directory":     {blob: "../../blobs-old/hash"},
-		"another repository":      {blob: "../../models--acme--other/blobs/etag"},
-		"a file outside of cache": {blob: "../../../token"},
+		"a shared blob":            {blob: "../../blobs/aa/hash", accepted: true},
+		"no marker":                {blob: "../../blobs/aa/hash", omit: marker},
+		"a missing blob":           {blob: "../../blobs/aa/missing"},
+		"a blob linked to outside": {blob: "../../blobs/aa/link"},
+		"a similar directory":      {blob: "../../blobs-old/hash"},
+		"another repository":       {blob: "../../models--acme--other/blobs/etag"},
+		"a file outside the cache": {blob: "../../../token"},
 	} {
 		dir := t.TempDir()
 		for file, content := range map[string]string{
@@ -48,7 +48,7 @@ func TestModelDir_SharedBlobs(t *testing.T) {
 			_, listErr := d.list()
 			data, readErr := d.readPiece(ManifestFile{Path: "f", Bytes: 7}, 0)
 			if (listErr == nil) != c.accepted || (readErr == nil) != c.accepted || c.accepted && string(data) != "weights" {
-				t.Errorf("%s, %s: list: %v; read: %q, %v", name, form, listErr, data, readErr)
+				t.Errorf("%s, opened as %s: list returned %v, and readPiece %q, %v; want accepted = %v", name, form, listErr, data, readErr, c.accepted)
 			}
 			d.close()
 		}

@@ -9,14 +9,15 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-// outageFactor times Config.RetryTimeout is how long a request that is safe to repeat waits for the agent.
-// By default that is the minute for which Watch reconnects.
+// outageFactor, multiplied by Config.RetryTimeout, is how long the client retries an idempotent request during an
+// outage. By default that is one minute, which equals maxOutage.
 const outageFactor = 4
 
 func (c *Client) outageTimeout() time.Duration { return outageFactor * c.retryTimeout }
 
-// isOutage reports whether a request may succeed once the agent, the leader or the blob store is back.
-// An address that has never answered is more likely wrong than restarting, so it fails at once.
+// isOutage reports whether a request that failed with err may succeed once the agent, the leader or the blob store
+// has recovered. A failure to connect to an address that has never answered is not an outage, because the address is
+// probably wrong.
 func (c *Client) isOutage(err error) bool {
 	if e, answered := errors.AsType[*Error](err); answered {
 		return e.RetryAfter > 0 || e.StatusCode >= http.StatusInternalServerError
@@ -24,7 +25,7 @@ func (c *Client) isOutage(err error) bool {
 	return err != nil && (c.answered.Load() || outcomeUnknown(err))
 }
 
-// outage paces the attempts of one request.
+// outage tracks the backoff and the deadline for the retries of one request.
 type outage struct {
 	client *Client
 	// deadline is zero before the first failure.
@@ -32,7 +33,8 @@ type outage struct {
 	delays   backoff.BackOff
 }
 
-// wait returns nil when the request that failed with cause should be sent again, and otherwise its final error.
+// wait sleeps until a request that failed with cause should be sent again, and then returns nil. If the request
+// should not be retried, wait returns its final error.
 func (o *outage) wait(ctx context.Context, cause error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -56,7 +58,7 @@ func (o *outage) wait(ctx context.Context, cause error) error {
 	}
 }
 
-// retryIdempotent repeats a call throughout an outage, even if it may have taken effect.
+// retryIdempotent repeats a call throughout an outage, even if an earlier attempt may have taken effect.
 func retryIdempotent[T any](ctx context.Context, c *Client, attempt func() (T, error)) (T, error) {
 	o := outage{client: c}
 	for {
@@ -70,7 +72,8 @@ func retryIdempotent[T any](ctx context.Context, c *Client, attempt func() (T, e
 	}
 }
 
-// fetchPatiently is fetch for a request of an upload or a download, which outlasts an outage.
-func fetchPatiently[T any](ctx context.Context, c *Client, req request) (T, error) {
+// fetchThroughOutage is like fetch, but retries during an outage. Uploads and downloads use it, because their
+// requests are idempotent.
+func fetchThroughOutage[T any](ctx context.Context, c *Client, req request) (T, error) {
 	return retryIdempotent(ctx, c, func() (T, error) { return fetch[T](ctx, c, req) })
 }

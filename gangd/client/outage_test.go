@@ -21,20 +21,21 @@ import (
 
 var errRefused = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 
-// restartingAgent serves content. It dies after four bytes of each download, and is then away for downtime.
+// restartingAgent serves content. It drops each download after four bytes. After each request, it refuses connections
+// for downtime.
 type restartingAgent struct {
-	content  string
-	downtime time.Duration
-	back     time.Time
+	content   string
+	downtime  time.Duration
+	downUntil time.Time
 }
 
 func (a *restartingAgent) RoundTrip(r *http.Request) (*http.Response, error) {
-	if time.Now().Before(a.back) {
+	if time.Now().Before(a.downUntil) {
 		return nil, errRefused
 	}
-	a.back = time.Now().Add(a.downtime)
+	a.downUntil = time.Now().Add(a.downtime)
 	if strings.HasSuffix(r.URL.Path, "/uploads") || r.Method == http.MethodPost {
-		return success(strings.NewReader("{}")), nil
+		return okResponse(strings.NewReader("{}")), nil
 	}
 	recorded := httptest.NewRecorder()
 	recorded.Header().Set("ETag", fmt.Sprintf(`"%x"`, sha256.Sum256([]byte(a.content))))
@@ -67,26 +68,26 @@ func TestDownloads_ContinueAfterEachRestart(t *testing.T) {
 			agent := restartingAgent{content: content, downtime: 50 * time.Second}
 			var got bytes.Buffer
 			if err := download(t.Context(), agent.client(t), &got); err != nil || got.String() != content {
-				t.Errorf("%s: got %q, %v", name, &got, err)
+				t.Errorf("%s: the download returned %q, %v, want the whole content", name, &got, err)
 			}
 
 			agent = restartingAgent{content: content, downtime: time.Hour}
 			began := time.Now()
 			if err := download(t.Context(), agent.client(t), io.Discard); !errors.Is(err, errRefused) || time.Since(began) > time.Minute {
-				t.Errorf("%s without an agent: %v after %s", name, err, time.Since(began))
+				t.Errorf("%s without an agent: the download returned %v after %s, want a refused connection within a minute", name, err, time.Since(began))
 			}
 
 			agent = restartingAgent{content: content}
 			var unwritable *os.File
 			began = time.Now()
 			if err := download(t.Context(), agent.client(t), unwritable); !errors.Is(err, os.ErrInvalid) || time.Since(began) > 0 {
-				t.Errorf("%s to an unwritable file: %v after %s", name, err, time.Since(began))
+				t.Errorf("%s to an unwritable file: the download returned %v after %s, want the write error immediately", name, err, time.Since(began))
 			}
 		})
 	}
 }
 
-func TestUploadAndSubmit_OutlastARestart(t *testing.T) {
+func TestUploadAndSubmit_SurviveARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		agent := restartingAgent{downtime: 50 * time.Second}
 		c := agent.client(t)
@@ -99,12 +100,12 @@ func TestUploadAndSubmit_OutlastARestart(t *testing.T) {
 	})
 }
 
-func TestUpload_FailsAtOnceIfTheAddressHasNeverAnswered(t *testing.T) {
+func TestUpload_FailsImmediatelyIfTheAddressHasNeverAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		agent := restartingAgent{back: began.Add(time.Hour)}
+		agent := restartingAgent{downUntil: began.Add(time.Hour)}
 		if _, err := agent.client(t).Upload(t.Context(), nil); !errors.Is(err, errRefused) || time.Since(began) > 0 {
-			t.Errorf("%v after %s", err, time.Since(began))
+			t.Errorf("Upload returned %v after %s, want a refused connection immediately", err, time.Since(began))
 		}
 	})
 }

@@ -51,12 +51,12 @@ type OutputPart struct {
 
 // Output lists what a gang wrote in one attempt or, for 0, in all of them.
 func (c *Client) Output(ctx context.Context, id string, attempt int) (OutputListing, error) {
-	return fetchPatiently[OutputListing](ctx, c, listingRequest(id, "output", attempt))
+	return fetchThroughOutage[OutputListing](ctx, c, listingRequest(id, "output", attempt))
 }
 
 // PartialOutput lists the partial output of an attempt or, for 0, of the newest that has any.
 func (c *Client) PartialOutput(ctx context.Context, id string, attempt int) (PartialOutput, error) {
-	return fetchPatiently[PartialOutput](ctx, c, listingRequest(id, "partial-output", attempt))
+	return fetchThroughOutage[PartialOutput](ctx, c, listingRequest(id, "partial-output", attempt))
 }
 
 func listingRequest(id, kind string, attempt int) request {

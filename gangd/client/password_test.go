@@ -20,7 +20,7 @@ func TestErrors_OmitTheAddressPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := c.Video(t.Context(), "video_1"); err == nil || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("the error is %v", err)
+			t.Errorf("Video returned %v, want an error without the password", err)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func TestNew_SendsNoTokenInPlainTextUnlessAsked(t *testing.T) {
 			t.Fatal(err)
 		}
 		if api.Address() != c.want {
-			t.Errorf("%+v gives %s", c, api.Address())
+			t.Errorf("%+v: the client's address is %s", c, api.Address())
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// PieceBytes is the size of every piece of a file but its last.
+// PieceBytes is the size of the pieces in which a file is uploaded. Only the last piece may be smaller.
 const PieceBytes = 4 << 20
 
 const parallelPieces = 8
@@ -38,13 +38,14 @@ type PushOptions struct {
 	Revision string
 	// Repair also uploads the pieces that the registry already has.
 	Repair bool
-	// Check is called before any upload, with the version's directory and the paths of its files. Its error ends the push.
+	// Check is called before any upload, with the version's directory and the paths of its files. If it returns an
+	// error, the push ends.
 	Check func(dir string, paths []string) error
 	// Progress is called after each piece, never concurrently.
 	Progress func(PushProgress)
 }
 
-// PushProgress counts bytes. Done includes those that did not need an upload.
+// PushProgress counts the bytes of a push. Done includes the bytes that did not need an upload.
 type PushProgress struct{ Total, Done, Uploaded int64 }
 
 // PushModel stores a directory or a Hugging Face cache snapshot as a version of a model. It

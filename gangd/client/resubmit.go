@@ -25,7 +25,7 @@ func (c *Client) submit(ctx context.Context, req request) (Gangs, error) {
 	return fetchAfterImports[Gangs](ctx, c, req)
 }
 
-// postIdempotent is call for a POST request that is safe to repeat.
+// postIdempotent is like call, for a POST request that is safe to repeat.
 func postIdempotent[T any](ctx context.Context, c *Client, path string, body any) (out T, err error) {
 	req, err := jsonRequest(http.MethodPost, path, body)
 	if err != nil {
@@ -34,30 +34,30 @@ func postIdempotent[T any](ctx context.Context, c *Client, path string, body any
 	return fetchIdempotent[T](ctx, c, req)
 }
 
-// fetchIdempotent is fetch, and repeats req while its outcome is unknown, or the agent is restarting.
+// fetchIdempotent is like fetch, but repeats req while its outcome is unknown or the agent is restarting.
 func fetchIdempotent[T any](ctx context.Context, c *Client, req request) (T, error) {
-	out, first := fetch[T](ctx, c, req)
+	out, firstErr := fetch[T](ctx, c, req)
 	req.newKey = false
-	restarting := errors.As(first, new(*ConnectionError)) && c.isOutage(first)
-	if !outcomeUnknown(first) && !restarting || c.retryTimeout < 0 {
-		return out, first
+	restarting := errors.As(firstErr, new(*ConnectionError)) && c.isOutage(firstErr)
+	if !outcomeUnknown(firstErr) && !restarting || c.retryTimeout < 0 {
+		return out, firstErr
 	}
-	once := *c
-	once.retryTimeout = -1
+	noRetries := *c
+	noRetries.retryTimeout = -1
 	delay := new(backoff.ConstantBackOff)
 	return backoff.Retry(ctx, func() (T, error) {
-		out, err := fetch[T](ctx, &once, req)
+		out, err := fetch[T](ctx, &noRetries, req)
 		if err == nil {
 			return out, nil
 		}
 		delay.Interval = resubmitInterval
 		if e, ok := errors.AsType[*Error](err); ok {
-			if !e.safeToRetry() && !outcomeUnknown(e) || c.awaits(e) {
+			if !e.safeToRetry() && !outcomeUnknown(e) || c.awaitsImport(e) {
 				return out, backoff.Permanent(err)
 			}
 			delay.Interval = max(resubmitInterval, e.RetryAfter)
 		}
-		return out, first // a later error would suggest that the request had no effect
+		return out, firstErr // a later error would wrongly suggest that the request had no effect
 	}, backoff.WithBackOff(delay), backoff.WithMaxElapsedTime(c.outageTimeout()))
 }
 

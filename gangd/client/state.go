@@ -12,7 +12,7 @@ const (
 	Finishing  State = "finishing"  // its work is done; its files are being stored
 	Preempting State = "preempting" // stopping in order to be requeued
 	Recovering State = "recovering" // a member failed; the others are stopping
-	Stopping   State = "stopping"   // stopping for good; see Gang.Target
+	Stopping   State = "stopping"   // stopping permanently; see Gang.Target
 	Succeeded  State = "succeeded"
 	Failed     State = "failed"
 	Cancelled  State = "cancelled"
@@ -21,7 +21,7 @@ const (
 // Terminal reports whether the state is final.
 func (s State) Terminal() bool { return s == Succeeded || s == Failed || s == Cancelled }
 
-// Placed reports whether a gang in this state holds GPUs.
+// Placed reports whether a gang in this state has an attempt that was placed on GPUs and has not ended.
 func (s State) Placed() bool {
 	switch s {
 	case Launching, Running, Finishing, Preempting, Recovering, Stopping:

@@ -70,7 +70,7 @@ type Gang struct {
 	Dependencies []DependencyStatus `json:"dependencies,omitempty" jsonschema:"Progress of each entry of spec.after while the gang is blocked; omitted from lists"`
 }
 
-// Size returns the GPUs that the gang was placed on, or else those it requested.
+// Size returns the number of GPUs that the gang was placed on or, if it has no placement, the number that it requested.
 func (g Gang) Size() int {
 	if len(g.Members) == 0 {
 		return g.GPUs

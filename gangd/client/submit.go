@@ -47,7 +47,7 @@ type GangRequest struct {
 	AfterAny []string          `json:"after_any,omitempty" jsonschema:"Like after, but they may also fail or be cancelled"`
 	Inputs   map[string]string `json:"inputs,omitempty" jsonschema:"Like after, and the gang receives each one's output under the given name; append .thumbnail for its thumbnail"`
 
-	// The template must list each of these in allow_overrides.
+	// The template must list each of the following attributes in allow_overrides.
 	Command   string            `json:"command,omitempty" jsonschema:"Replaces the template's command and arguments, if the template allows it"`
 	Args      []string          `json:"args,omitzero" jsonschema:"Replaces the template's arguments, if the template allows it; no shell interprets them"`
 	Env       map[string]string `json:"env,omitempty" jsonschema:"Merged into the template's environment, if the template allows it"`
@@ -92,7 +92,7 @@ type CheckpointRequest struct {
 	Retain       *Duration `json:"retain,omitempty" jsonschema:"How long checkpoints outlive the gang; at most 720h. Default: until the gang is deleted"`
 	ResumeFrom   string    `json:"resume_from,omitempty" jsonschema:"ID of an ended gang of the same tenant whose retained checkpoint to start from"`
 
-	// These override the settings of a template with protocol "none".
+	// The following fields override the settings of a template with protocol "none".
 	Signal     string   `json:"signal,omitempty" jsonschema:"Signal that requests a periodic save, or none"`
 	StopSignal string   `json:"stop_signal,omitempty" jsonschema:"Signal that requests the last save of an attempt, or none"`
 	Settle     Duration `json:"settle,omitempty" jsonschema:"How long files must be unchanged to count as complete; 10ms to 1m"`

@@ -13,7 +13,7 @@ type Upload struct {
 	Bytes int64  `json:"bytes" jsonschema:"Size in bytes"`
 }
 
-// Upload stores a file of up to 64 MiB. It is idempotent, and is repeated after an outage.
+// Upload stores a file of up to 64 MiB. It is idempotent, and the client retries it during an outage.
 func (c *Client) Upload(ctx context.Context, content []byte) (Upload, error) {
 	return c.UploadFrom(ctx, bytes.NewReader(content), int64(len(content)))
 }
@@ -24,7 +24,7 @@ func (c *Client) UploadFrom(ctx context.Context, content io.ReaderAt, size int64
 	if size > 0 {
 		req.stream = io.NewSectionReader(content, 0, size)
 	}
-	return fetchPatiently[Upload](ctx, c, req)
+	return fetchThroughOutage[Upload](ctx, c, req)
 }
 
 // Uploads is a list of uploads.
@@ -34,5 +34,5 @@ type Uploads struct {
 
 // Uploads lists the caller's uploads that stay valid for at least 24 hours, and so need not be sent again.
 func (c *Client) Uploads(ctx context.Context) (Uploads, error) {
-	return fetchPatiently[Uploads](ctx, c, request{method: http.MethodGet, path: "/v1/uploads"})
+	return fetchThroughOutage[Uploads](ctx, c, request{method: http.MethodGet, path: "/v1/uploads"})
 }

@@ -38,7 +38,7 @@ type Estimate struct {
 	IgnoredFields []string `json:"ignored_fields,omitempty" jsonschema:"Unknown request fields"`
 }
 
-// Usage is a tenant's video usage: today's (UTC), and by day, newest first.
+// Usage is a tenant's video usage. It has the totals for today (UTC), and for each day, newest first.
 type Usage struct {
 	Object string `json:"object" jsonschema:"Always usage"`
 	Tenant string `json:"tenant" jsonschema:"Tenant name"`

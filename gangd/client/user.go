@@ -13,7 +13,7 @@ import (
 // it with each submitted gang, and does not verify it.
 const UserHeader = "Gangd-User"
 
-// MaxUserLength limits a user, in characters. It fits a login name and a full host name.
+// MaxUserLength limits the length of a user name, in characters. It fits a login name and a full host name.
 const MaxUserLength = 300
 
 // CleanUser returns a user as the agent records it: shortened to MaxUserLength, and with an
@@ -38,7 +38,7 @@ func defaultUser() string {
 	if name := CleanUser(os.Getenv("GANGD_USER")); name != "" {
 		return name
 	}
-	host, _ := os.Hostname() // without one, the login name still identifies the user
+	host, _ := os.Hostname() // without a host name, the login name still identifies the user
 	return loginName() + "@" + host
 }
 
@@ -54,7 +54,8 @@ func loginName() string {
 	return name
 }
 
-// accountName falls back to the user ID, which has no account in many containers.
+// accountName returns the name of the process's account. In many containers the user ID has no account, and
+// accountName then returns the ID.
 func accountName() string {
 	account, err := user.Current()
 	if err != nil {

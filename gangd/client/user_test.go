@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func TestUser(t *testing.T) {
+func TestNew_ChoosesTheUser(t *testing.T) {
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
@@ -33,12 +33,12 @@ func TestUser(t *testing.T) {
 			t.Setenv("GANGD_USER", c.gangdUser)
 			t.Setenv("USER", c.login)
 			t.Setenv("SUDO_USER", c.sudoUser)
-			made, err := client.New(client.Config{User: c.configured})
+			api, err := client.New(client.Config{User: c.configured})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if made.User() != c.want {
-				t.Errorf("got %q, want %q", made.User(), c.want)
+			if api.User() != c.want {
+				t.Errorf("got %q, want %q", api.User(), c.want)
 			}
 		})
 	}

@@ -35,8 +35,8 @@ type VideoRequest struct {
 	Inputs map[string]any `json:"-"`
 }
 
-// body adds the inputs to the request's fields. It is not MarshalJSON, which would hide the fields
-// of structs that embed a VideoRequest.
+// body returns the request's fields together with its inputs, for encoding as JSON. It is not a MarshalJSON method,
+// because that would hide the fields of structs that embed a VideoRequest.
 func (r VideoRequest) body() (any, error) {
 	if len(r.Inputs) == 0 {
 		return r, nil

@@ -44,11 +44,11 @@ func (c *Client) Video(ctx context.Context, id string) (Video, error) {
 
 // VideoFilter selects a page of videos. Every field is optional.
 type VideoFilter struct {
-	Tenant      string // for operators
-	After       string // LastID of the previous page
+	Tenant      string // only operators can select another tenant
+	After       string // the LastID of the previous page
 	Limit       int    // 20 by default, at most 100
 	OldestFirst bool
-	Status      VideoStatus // empty for any
+	Status      VideoStatus // empty matches any status
 }
 
 // Videos returns a page of videos, by default the newest first.
@@ -102,7 +102,8 @@ func (c *Client) WatchVideo(ctx context.Context, id string, notify func(Video)) 
 	err := w.run(ctx)
 	switch {
 	case errors.Is(err, errStreamFinished):
-		// The video ended at a time that a previous leader's events had passed.
+		// The stream has no event after the last one that we received, which came from a previous leader. Fetch the
+		// final status instead.
 		last, err = c.Video(ctx, id)
 		if err == nil {
 			notify(last)

@@ -24,8 +24,8 @@ const (
 
 const (
 	maxEventBytes = 8 << 20          // fits the status of the largest gang
-	maxIdle       = 45 * time.Second // without data on a stream; agents ping every 15 s
-	maxOutage     = time.Minute      // without a working stream; longer than a failover
+	maxIdle       = 45 * time.Second // longest time without data on a stream; agents ping every 15 s
+	maxOutage     = time.Minute      // longest time without a working stream; exceeds a failover
 )
 
 var (
@@ -92,7 +92,7 @@ func (w *watcher) run(ctx context.Context) error {
 	lastContact := time.Now()
 	reported := false
 	_, err := backoff.Retry(ctx, func() (none struct{}, err error) {
-		// A ping counts as contact: a resumed stream may have no event for hours.
+		// A ping counts as contact, because a resumed stream may have no event for hours.
 		contact := false
 		err = w.stream(ctx, func() { contact = true })
 		if err == nil || ctx.Err() != nil {
@@ -117,9 +117,9 @@ func (w *watcher) run(ctx context.Context) error {
 	return err
 }
 
-// stream reads one connection, and calls alive for each event and ping. It
-// returns an error unless it has handled a done event.
-func (w *watcher) stream(ctx context.Context, alive func()) error {
+// stream reads one connection, and calls onContact for each event and ping. It returns an error unless it has handled
+// a done event.
+func (w *watcher) stream(ctx context.Context, onContact func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idle := time.AfterFunc(maxIdle, func() { cancel(errStreamIdle) })
@@ -130,7 +130,7 @@ func (w *watcher) stream(ctx context.Context, alive func()) error {
 		if resp.StatusCode == http.StatusNoContent {
 			return errStreamFinished
 		}
-		err = w.read(timedReader{resp.Body, idle}, alive)
+		err = w.read(timedReader{resp.Body, idle}, onContact)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -138,16 +138,16 @@ func (w *watcher) stream(ctx context.Context, alive func()) error {
 	return err
 }
 
-func (w *watcher) read(r io.Reader, alive func()) error {
+func (w *watcher) read(r io.Reader, onContact func()) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxEventBytes)
 	for {
-		e, err := nextEvent(lines, alive)
+		e, err := nextEvent(lines, onContact)
 		if err != nil {
 			return err
 		}
 		if e.name != EventStatus && e.name != EventProgress && e.name != EventDone {
-			continue // added by a later release
+			continue // a later release may add kinds of events
 		}
 		if err := w.handle(e); err != nil {
 			return fmt.Errorf("decode event %s: %w", e.id, err)
@@ -158,7 +158,7 @@ func (w *watcher) read(r io.Reader, alive func()) error {
 		if e.name == EventDone {
 			return nil
 		}
-		alive()
+		onContact()
 	}
 }
 

@@ -29,13 +29,13 @@ func (p *Plan) Report() Report {
 		pairs = append(pairs, slices.DeleteFunc(slices.Clone(p.pairsOf[n]), func(pair *Pair) bool { return pair.ends[0] != n })...)
 	}
 	return Report{
-		Passed: len(found) == 0, Findings: merge(found), Notes: p.notes(pairs),
+		Passed: len(found) == 0, Findings: mergeFindings(found), Notes: p.notes(pairs),
 		Skipped: p.skipped, Nodes: p.nodes, Pairs: pairs,
 	}
 }
 
-// merge joins the findings that differ only in their nodes, and adds the remedies.
-func merge(found []Finding) []Finding {
+// mergeFindings joins the findings that differ only in their nodes, and adds the remedies.
+func mergeFindings(found []Finding) []Finding {
 	merged := []Finding{}
 	for _, same := range groupBy(found, func(f Finding) [2]string { return [2]string{f.Test, f.Problem} }) {
 		f := Finding{Test: same[0].Test, Problem: same[0].Problem, Remedy: cmp.Or(remedies[same[0].Test], remedies[testGang])}
@@ -53,14 +53,14 @@ func merge(found []Finding) []Finding {
 }
 
 func (n *Node) findings() (found []Finding) {
-	add := func(what string, f *Failure) {
+	add := func(prefix string, f *Failure) {
 		if f == nil {
 			return
 		}
 		if f.Test == TestNotRun {
-			what = "not checked: "
+			prefix = "not checked: "
 		}
-		found = append(found, Finding{Test: f.Test, Nodes: []string{n.Name}, Problem: what + f.Message})
+		found = append(found, Finding{Test: f.Test, Nodes: []string{n.Name}, Problem: prefix + f.Message})
 	}
 	add("", n.Failure)
 	found = append(found, n.failedGPUs()...)
@@ -121,7 +121,7 @@ func (a *AllReduce) shortfall() string {
 	return fmt.Sprintf("%s GB/s, where others reach %s", Figure(a.GBPerSecond), Figure(a.Reference))
 }
 
-// describe returns the test and the problem of a bad pair.
+// describe returns the failed test and the problem text for a pair that failed or was slow.
 func (pair *Pair) describe(partners string) (test, problem string) {
 	switch {
 	case pair.Status == Slow:
@@ -140,17 +140,17 @@ func (p *Plan) networkFindings(group []*Node) (found []Finding) {
 	var example *Pair
 	for _, n := range group {
 		pairs := p.pairsOf[n]
-		bad := slices.IndexFunc(pairs, (*Pair).bad)
-		switch blame := p.blame(n); {
-		case p.proven(n):
+		firstBad := slices.IndexFunc(pairs, (*Pair).isBad)
+		switch evidence := p.incriminatingPairs(n); {
+		case p.isProven(n):
 			n.Network = OK
-			found = append(found, p.linkFindings(n)...)
-		case len(blame) > 0:
-			n.Network = blame[0].Status
-			found = append(found, blameFinding(n, blame))
-		case bad >= 0:
+			found = append(found, p.pathFindings(n)...)
+		case len(evidence) > 0:
+			n.Network = evidence[0].Status
+			found = append(found, faultyNodeFinding(n, evidence))
+		case firstBad >= 0:
 			unclear = append(unclear, n.Name)
-			example = cmp.Or(example, pairs[bad])
+			example = cmp.Or(example, pairs[firstBad])
 		case len(pairs) > 0:
 			found = append(found, Finding{Test: TestNotRun, Nodes: []string{n.Name}, Problem: "network not checked: " + pairs[0].Failure.Message})
 		}
@@ -166,20 +166,21 @@ func (p *Plan) networkFindings(group []*Node) (found []Finding) {
 	return found
 }
 
-func blameFinding(n *Node, blame []*Pair) Finding {
+func faultyNodeFinding(n *Node, evidence []*Pair) Finding {
 	var partners []string
-	for _, pair := range blame {
+	for _, pair := range evidence {
 		partners = append(partners, pair.partner(n).Name)
 	}
 	slices.Sort(partners)
-	test, problem := blame[0].describe(strings.Join(partners, " or "))
+	test, problem := evidence[0].describe(strings.Join(partners, " or "))
 	return Finding{Test: test, Nodes: []string{n.Name}, Problem: problem + ". Its partners work with other nodes"}
 }
 
-// linkFindings returns the findings for the bad pairs that start at the proven node n and end at another proven node.
-func (p *Plan) linkFindings(n *Node) (found []Finding) {
+// pathFindings returns the findings that blame the network path between two nodes. It covers the bad pairs that start
+// at the proven node n and end at another proven node.
+func (p *Plan) pathFindings(n *Node) (found []Finding) {
 	for _, pair := range p.pairsOf[n] {
-		if pair.ends[0] == n && pair.bad() && p.proven(pair.ends[1]) {
+		if pair.ends[0] == n && pair.isBad() && p.isProven(pair.ends[1]) {
 			test, problem := pair.describe("each other")
 			found = append(found, Finding{Test: test, Nodes: pair.Nodes[:], Problem: problem + ". Both work with other nodes, so suspect the path between them"})
 		}

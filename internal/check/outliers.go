@@ -2,24 +2,25 @@ package check
 
 import "slices"
 
-// deviceCPU stands in for simulated GPUs.
+// deviceCPU is the device that the check program reports on a node whose GPUs are simulated.
 const deviceCPU = "cpu"
 
 // margins define how far below its reference a measurement must be to count as slow.
 type margins struct {
 	compute, bandwidth float64 // fractions of the reference
-	// lostSeconds is the minimum time by which a slow all-reduce must also exceed the reference.
+	// lostSeconds is how much longer than the reference an all-reduce must also take to count as slow.
 	lostSeconds float64
 }
 
 var (
 	gpuMargins = margins{compute: 0.8, bandwidth: 0.7}
-	// Simulated nodes compete for a few cores. The best of many short matrix products varies little even then, but a
-	// collective waits for each of its processes to be scheduled.
+	// Simulated nodes compete for a few cores, so their margins are wide. The fastest of many short matrix products
+	// varies little even then. An all-reduce varies much more, because it waits until each of its processes is
+	// scheduled.
 	cpuMargins = margins{compute: 0.2, bandwidth: 0.2, lostSeconds: 2}
 )
 
-// peerKey is the same for measurements that should be equal.
+// peerKey groups the measurements that should be equal, and can therefore be compared.
 type peerKey struct {
 	device, model string
 	// variant is a GPU's data type, or a pair's datacenter.
@@ -34,13 +35,14 @@ func (k peerKey) margins() margins {
 	return gpuMargins
 }
 
-// reference returns the upper quartile. The median is not robust enough: with three nodes, one slow node is in two of
-// the three pairs.
-func reference(values []float64) float64 {
+// upperQuartile returns the reference with which a group's measurements are compared. The median is not robust
+// enough: with three nodes, one slow node is in two of the three pairs.
+func upperQuartile(values []float64) float64 {
 	slices.Sort(values)
 	return values[3*len(values)/4]
 }
 
+// measured is a measurement with the key of its peer group.
 type measured[T any] struct {
 	peerKey
 	value T
@@ -80,7 +82,7 @@ func classifyGPUs(group []measured[*GPU]) {
 	for _, m := range group {
 		values = append(values, m.value.TFLOPS)
 	}
-	ref := reference(values)
+	ref := upperQuartile(values)
 	for _, m := range group {
 		m.value.Status = OK
 		m.value.Reference = ref
@@ -98,7 +100,7 @@ func classifyAllReduces(group []measured[*AllReduce]) {
 	for _, m := range group {
 		values = append(values, m.value.GBPerSecond)
 	}
-	ref := reference(values)
+	ref := upperQuartile(values)
 	for _, m := range group {
 		a := m.value
 		limit := m.margins()

@@ -10,7 +10,7 @@ import (
 // Kind is a kind of test.
 type Kind string
 
-// Kinds of tests. Each is also the param "test" of the program.
+// Kinds of tests. Each value is also passed to the check program as its param "test".
 const (
 	// NodeTest verifies and times each GPU of a node, and their all-reduce.
 	NodeTest Kind = "node"
@@ -21,7 +21,7 @@ const (
 	PairTest Kind = "pair"
 )
 
-// maxRuns lets a measurement be repeated once before it is reported as slow.
+// maxRuns is how often a test may run. A slow measurement is repeated once before it is reported.
 const maxRuns = 2
 
 // Test is a gang to run.
@@ -99,7 +99,7 @@ func (p *Plan) Next() []Test {
 func (n *Node) nextTest() Kind {
 	slow := n.Compute() == Slow || n.AllReduce != nil && n.AllReduce.Status == Slow
 	switch {
-	case n.runs == 0, n.runs < maxRuns && n.correct() && slow:
+	case n.runs == 0, n.runs < maxRuns && n.passedOwnTests() && slow:
 		return NodeTest
 	case n.Failure == nil && !n.checkpointTried:
 		return SaveTest
@@ -107,8 +107,9 @@ func (n *Node) nextTest() Kind {
 	return ""
 }
 
-// correct reports whether the node's own tests gave correct results, so that a pair would test only the network.
-func (n *Node) correct() bool {
+// passedOwnTests reports whether the node's own tests gave correct results. Only then does a pair's failure point to
+// the network.
+func (n *Node) passedOwnTests() bool {
 	return n.Failure == nil && n.Compute() != Failed && (n.AllReduce == nil || n.AllReduce.Failure == nil)
 }
 
@@ -166,7 +167,7 @@ func statusOf(f *Failure) Status {
 // record keeps the better measurement of a repeated test, and every failure.
 func (n *Node) record(o Outcome) {
 	n.runs++
-	r, failure := o.decode(n.covers)
+	r, failure := o.decode(n.isCompleteResult)
 	if failure != nil {
 		if n.runs == 1 || failure.Test != TestNotRun {
 			n.Failure = failure
@@ -180,29 +181,31 @@ func (n *Node) record(o Outcome) {
 	n.Versions = r.Versions
 	n.BlobStore = OK
 	for _, got := range r.GPUs {
-		g := &n.GPUs[n.position(got.UUID)]
+		g := &n.GPUs[n.gpuPosition(got.UUID)]
 		got.Index = g.Index
 		got.TFLOPS = max(got.TFLOPS, g.TFLOPS)
 		got.Status = statusOf(got.Failure)
 		*g = got
 	}
 	if r.AllReduce != nil {
-		n.AllReduce = better(n.AllReduce, r.AllReduce)
+		n.AllReduce = betterAllReduce(n.AllReduce, r.AllReduce)
 	}
 }
 
-func (n *Node) position(uuid string) int {
+func (n *Node) gpuPosition(uuid string) int {
 	return slices.IndexFunc(n.GPUs, func(g GPU) bool { return g.UUID == uuid })
 }
 
-// covers reports whether a result has a verdict on each of the node's GPUs, and on no other.
-func (n *Node) covers(r result) bool {
+// isCompleteResult reports whether a result has a verdict on each of the node's GPUs, and on no other GPU.
+func (n *Node) isCompleteResult(r result) bool {
 	return len(r.GPUs) == len(n.GPUs) && !slices.ContainsFunc(n.GPUs, func(want GPU) bool {
 		return !slices.ContainsFunc(r.GPUs, func(g GPU) bool { return g.UUID == want.UUID && (g.Failure != nil || g.TFLOPS > 0) })
 	})
 }
 
-func better(old, repeat *AllReduce) *AllReduce {
+// betterAllReduce chooses between an all-reduce's earlier result, which may be nil, and its repetition, whose Status
+// it sets. It keeps the earlier result if the repetition did not run, or succeeded with less bandwidth.
+func betterAllReduce(old, repeat *AllReduce) *AllReduce {
 	repeat.Status = statusOf(repeat.Failure)
 	if old != nil && (repeat.Status == "" || repeat.Status == OK && old.GBPerSecond > repeat.GBPerSecond) {
 		return old
@@ -210,7 +213,7 @@ func better(old, repeat *AllReduce) *AllReduce {
 	return repeat
 }
 
-// groupBy partitions items, and keeps their order.
+// groupBy partitions items by key, and keeps their order.
 func groupBy[T any, K comparable](items []T, key func(T) K) (groups [][]T) {
 	index := make(map[K]int)
 	for _, item := range items {

@@ -10,33 +10,33 @@ import (
 	"pgregory.net/rapid"
 )
 
-// fleet stands in for the program on nodes n0, n1, ... of two GPUs each.
-type fleet struct {
+// fakeFleet simulates the check program on nodes n0, n1, ... with two GPUs each.
+type fakeFleet struct {
 	device string
-	// share scales the speed of a GPU ("n1/0"), a node's all-reduce ("n1"), or a node's network
-	// ("n1 net") or link ("n1 n2"). 0 makes it fail.
-	share map[string]float64
-	// once is like share, for the first measurement only.
-	once map[string]float64
-	busy string
+	// speeds scales the speed of a GPU ("n1/0"), a node's all-reduce ("n1"), a node's network ("n1 net"), or the path
+	// between two nodes ("n1 n2"). A speed of 0 makes the test fail.
+	speeds map[string]float64
+	// firstSpeeds is like speeds, but applies only to the first measurement.
+	firstSpeeds map[string]float64
+	busyNode    string
 }
 
-func (f fleet) speed(keys ...string) float64 {
+func (f fakeFleet) speed(keys ...string) float64 {
 	speed := 1.0
 	for _, key := range keys {
-		if s, ok := f.share[key]; ok {
+		if s, ok := f.speeds[key]; ok {
 			speed = min(speed, s)
 		}
-		if s, ok := f.once[key]; ok {
+		if s, ok := f.firstSpeeds[key]; ok {
 			speed = min(speed, s)
-			delete(f.once, key)
+			delete(f.firstSpeeds, key)
 		}
 	}
 	return speed
 }
 
-func (f fleet) run(t Test) Outcome {
-	if slices.Contains(t.Nodes, f.busy) {
+func (f fakeFleet) run(t Test) Outcome {
+	if slices.Contains(t.Nodes, f.busyNode) {
 		return Outcome{Failure: &Failure{TestNotRun, "busy"}}
 	}
 	a := t.Nodes[0]
@@ -73,14 +73,14 @@ func newNodes(count int) (nodes []*Node) {
 	return nodes
 }
 
-func (f fleet) check(t rapid.TB, nodes []*Node) Report {
+func (f fakeFleet) check(t rapid.TB, nodes []*Node) Report {
 	p := NewPlan(nodes, nil)
 	for round, tests := 0, p.Next(); len(tests) > 0; round, tests = round+1, p.Next() {
 		used := make(map[string]bool)
 		for _, test := range tests {
 			for _, name := range test.Nodes {
 				if used[name] || round > 100 {
-					t.Fatalf("round %d: %v", round, tests)
+					t.Fatalf("round %d uses a node twice, or the plan does not end: %v", round, tests)
 				}
 				used[name] = true
 			}
@@ -90,7 +90,7 @@ func (f fleet) check(t rapid.TB, nodes []*Node) Report {
 	return p.Report()
 }
 
-func summary(r Report) string {
+func summarizeFindings(r Report) string {
 	var lines []string
 	for _, f := range r.Findings {
 		lines = append(lines, strings.Join(slices.Concat([]string{f.Test}, f.Nodes, f.GPUs), " "))
@@ -99,35 +99,35 @@ func summary(r Report) string {
 }
 
 func TestPlan_NamesCulprits(t *testing.T) {
-	type shares = map[string]float64
+	type speeds = map[string]float64
 	for name, c := range map[string]struct {
 		nodes          int
-		fleet          fleet
+		fleet          fakeFleet
 		want, mentions string
 	}{
-		"healthy":                   {5, fleet{share: shares{"n1/0": 0.85, "n2": 0.8, "n3 net": 0.75}}, "", ""},
-		"one node":                  {1, fleet{}, "", "network of n0 was not checked"},
-		"two nodes":                 {2, fleet{}, "", "No pair is comparable"},
-		"wrong GPU":                 {4, fleet{share: shares{"n2/1": 0}}, "compute n2 n2/1", "quarantine -start n2/1"},
-		"slow GPU":                  {1, fleet{share: shares{"n0/1": 0.7}}, "slow_gpu n0 n0/1", "490 TFLOPS, where others reach 700"},
-		"slow node of two":          {2, fleet{share: shares{"n0/0": 0.5, "n0/1": 0.5}}, "slow_gpu n0 n0/0 n0/1", "every GPU"},
-		"slow NVLink":               {2, fleet{share: shares{"n1": 0.5}}, "slow_all_reduce n1", ""},
-		"slow network of three":     {3, fleet{share: shares{"n0 net": 0.5}}, "slow_network n0", ""},
-		"first node cut off":        {4, fleet{share: shares{"n0 net": 0}}, "connect n0", "cannot reach n1 or n3"},
-		"one of two cut off":        {2, fleet{share: shares{"n1 net": 0}}, "connect n0 n1", "third node"},
-		"every other node cut off":  {4, fleet{share: shares{"n0 net": 0, "n2 net": 0}}, "connect n0 n2", ""},
-		"all cut off":               {3, fleet{share: shares{"n0 net": 0, "n1 net": 0, "n2 net": 0}}, "connect n0 n1 n2", "share the cause"},
-		"one link":                  {4, fleet{share: shares{"n1 n2": 0}}, "connect n1 n2", "path between"},
-		"transient":                 {4, fleet{once: shares{"n0/0": 0.1, "n1": 0.1, "n2 net": 0.1, "n0 n1": 0}}, "", ""},
-		"wrong only once":           {2, fleet{once: shares{"n0/0": 0}}, "compute n0 n0/0", ""},
-		"busy node":                 {3, fleet{busy: "n1"}, "not_run n1", "not checked: busy"},
-		"starved CPU":               {4, fleet{device: "cpu", share: shares{"n0/0": 0.3, "n1": 0.01, "n2 net": 0.01}}, "", "simulated"},
-		"slow network with the CPU": {4, fleet{device: "cpu", share: shares{"n2 net": 0.002}}, "slow_network n2", ""},
+		"healthy":                   {5, fakeFleet{speeds: speeds{"n1/0": 0.85, "n2": 0.8, "n3 net": 0.75}}, "", ""},
+		"one node":                  {1, fakeFleet{}, "", "network of n0 was not checked"},
+		"two nodes":                 {2, fakeFleet{}, "", "No pair is comparable"},
+		"wrong GPU":                 {4, fakeFleet{speeds: speeds{"n2/1": 0}}, "compute n2 n2/1", "quarantine -start n2/1"},
+		"slow GPU":                  {1, fakeFleet{speeds: speeds{"n0/1": 0.7}}, "slow_gpu n0 n0/1", "490 TFLOPS, where others reach 700"},
+		"slow node of two":          {2, fakeFleet{speeds: speeds{"n0/0": 0.5, "n0/1": 0.5}}, "slow_gpu n0 n0/0 n0/1", "every GPU"},
+		"slow NVLink":               {2, fakeFleet{speeds: speeds{"n1": 0.5}}, "slow_all_reduce n1", ""},
+		"slow network of three":     {3, fakeFleet{speeds: speeds{"n0 net": 0.5}}, "slow_network n0", ""},
+		"first node cut off":        {4, fakeFleet{speeds: speeds{"n0 net": 0}}, "connect n0", "cannot reach n1 or n3"},
+		"one of two cut off":        {2, fakeFleet{speeds: speeds{"n1 net": 0}}, "connect n0 n1", "third node"},
+		"every other node cut off":  {4, fakeFleet{speeds: speeds{"n0 net": 0, "n2 net": 0}}, "connect n0 n2", ""},
+		"all cut off":               {3, fakeFleet{speeds: speeds{"n0 net": 0, "n1 net": 0, "n2 net": 0}}, "connect n0 n1 n2", "share the cause"},
+		"one broken path":           {4, fakeFleet{speeds: speeds{"n1 n2": 0}}, "connect n1 n2", "path between"},
+		"transient":                 {4, fakeFleet{firstSpeeds: speeds{"n0/0": 0.1, "n1": 0.1, "n2 net": 0.1, "n0 n1": 0}}, "", ""},
+		"wrong only once":           {2, fakeFleet{firstSpeeds: speeds{"n0/0": 0}}, "compute n0 n0/0", ""},
+		"busy node":                 {3, fakeFleet{busyNode: "n1"}, "not_run n1", "not checked: busy"},
+		"starved CPU":               {4, fakeFleet{device: "cpu", speeds: speeds{"n0/0": 0.3, "n1": 0.01, "n2 net": 0.01}}, "", "simulated"},
+		"slow network with the CPU": {4, fakeFleet{device: "cpu", speeds: speeds{"n2 net": 0.002}}, "slow_network n2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := c.fleet.check(t, newNodes(c.nodes))
-			if text := fmt.Sprint(r.Findings, r.Notes); summary(r) != c.want || r.Passed != (c.want == "") || !strings.Contains(text, c.mentions) {
-				t.Errorf("got %q, want %q with %q\n%s", summary(r), c.want, c.mentions, text)
+			if text := fmt.Sprint(r.Findings, r.Notes); summarizeFindings(r) != c.want || r.Passed != (c.want == "") || !strings.Contains(text, c.mentions) {
+				t.Errorf("got %q, want %q with %q\n%s", summarizeFindings(r), c.want, c.mentions, text)
 			}
 		})
 	}
@@ -137,18 +137,18 @@ func TestPlan_BlamesExactlyTheBadNodes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := newNodes(rapid.IntRange(3, 24).Draw(t, "nodes"))
 		bad := rapid.SliceOfNDistinct(rapid.IntRange(0, len(nodes)-1), 0, (len(nodes)-1)/2, rapid.ID).Draw(t, "bad")
-		f := fleet{share: make(map[string]float64)}
+		f := fakeFleet{speeds: make(map[string]float64)}
 		for _, i := range bad {
-			f.share[nodes[i].Name+" net"] = 0
+			f.speeds[nodes[i].Name+" net"] = 0
 		}
 		r := f.check(t, nodes)
 		for i, n := range r.Nodes {
 			if want := map[bool]Status{false: OK, true: Failed}[slices.Contains(bad, i)]; n.Network != want {
-				t.Fatalf("%s is %q: %s", n.Name, n.Network, summary(r))
+				t.Fatalf("the network of %s is %q, want %q; findings: %s", n.Name, n.Network, want, summarizeFindings(r))
 			}
 		}
 		if len(r.Pairs) > 2*len(nodes) {
-			t.Fatalf("%d pairs for %d nodes", len(r.Pairs), len(nodes))
+			t.Fatalf("the plan tested %d pairs for %d nodes, want at most two per node", len(r.Pairs), len(nodes))
 		}
 	})
 }
@@ -160,13 +160,13 @@ func TestPlan_KeepsModelsAndFabricsApart(t *testing.T) {
 	nodes[4].Fabric = "west"
 	nodes[5].Fabric = "west"
 	nodes[0].GPUs = nodes[0].GPUs[:1]
-	r := fleet{share: map[string]float64{"n2/0": 0.3, "n2/1": 0.3, "n3/0": 0.3, "n3/1": 0.3, "n4 net": 0.2}}.check(t, nodes)
+	r := fakeFleet{speeds: map[string]float64{"n2/0": 0.3, "n2/1": 0.3, "n3/0": 0.3, "n3/1": 0.3, "n4 net": 0.2}}.check(t, nodes)
 	var pairs []string
 	for _, p := range r.Pairs {
 		pairs = append(pairs, fmt.Sprint(p.Nodes, p.Ranks))
 	}
 	if got := strings.Join(pairs, ", "); got != "[n0 n1] 2, [n2 n3] 4, [n4 n5] 4" || !r.Passed {
-		t.Errorf("pairs %s, findings %s", got, summary(r))
+		t.Errorf("got pairs %s and findings %q, want pairs within each model and fabric, and no findings", got, summarizeFindings(r))
 	}
 }
 
@@ -178,8 +178,8 @@ func TestPlan_IncompleteResultFails(t *testing.T) {
 	} {
 		p := NewPlan(newNodes(1), nil)
 		p.Record(p.Next()[0], Outcome{Gang: "g", Result: []byte(data)})
-		if got := summary(p.Report()); got != "template n0" || len(p.Next()) > 0 {
-			t.Errorf("%q: %s", data, got)
+		if got := summarizeFindings(p.Report()); got != "template n0" || len(p.Next()) > 0 {
+			t.Errorf("result %q: the findings are %q, want a template finding for n0 and no further test", data, got)
 		}
 	}
 }
@@ -189,6 +189,6 @@ func TestRequired_IsValid(t *testing.T) {
 	spec.Tenant = "default"
 	spec.Tier = "background"
 	if err := spec.Validate(); err != nil || spec.Members() != 1 || spec.InfraRetries != 0 || spec.MaxRun == 0 {
-		t.Errorf("%+v: %v", spec, err)
+		t.Errorf("the spec is %+v with error %v, want a valid gang with one member, no retries and a max_run", spec, err)
 	}
 }

@@ -26,8 +26,8 @@ type Record struct {
 	// Since and RetryAt are in Unix milliseconds.
 	Since   int64 `json:"since_ms,omitempty"`
 	RetryAt int64 `json:"retry_at_ms,omitempty"`
-	// Until is set if the check follows an inferred quarantine. The GPU returns to service at that time, even if it
-	// has not been checked.
+	// Until is set if the check follows a quarantine that gangd inferred from a gang's wrong results. The GPU returns
+	// to service at that time, even if it has not been checked.
 	Until int64 `json:"until_ms,omitempty"`
 	// Failure is the reason why the last check did not pass.
 	Failure string `json:"failure,omitempty"`

@@ -21,8 +21,11 @@ var (
 )
 
 // Redact removes credentials from another program's message, such as a blob store's error or the last output of a
-// rank. It removes gangd's tokens, the user and password of a URL, the VALUE in NAME=VALUE if NAME suggests a secret,
-// and the values of such variables in environ.
+// rank. It removes:
+//   - gangd's tokens
+//   - the user and password of a URL
+//   - the VALUE in NAME=VALUE, if NAME suggests a secret
+//   - the values of the variables in environ whose names suggest a secret
 func Redact(message string, environ []string) string {
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")

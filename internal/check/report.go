@@ -131,7 +131,7 @@ type GPU struct {
 	MemoryMiB  int      `json:"memory_mib,omitempty"`
 	SpeedDtype string   `json:"speed_dtype,omitempty"`
 	TFLOPS     float64  `json:"tflops,omitempty"`
-	// Reference is the TFLOPS that it was compared with.
+	// Reference is the TFLOPS of comparable GPUs, with which this GPU was compared.
 	Reference float64 `json:"reference_tflops,omitempty"`
 }
 
@@ -143,7 +143,7 @@ type AllReduce struct {
 	Seconds float64  `json:"seconds,omitempty"`
 	// GBPerSecond is the bus bandwidth, as nccl-tests defines it.
 	GBPerSecond float64 `json:"gb_per_second,omitempty"`
-	// Reference is the bandwidth that it was compared with; 0 if there was no comparable measurement.
+	// Reference is the bandwidth with which GBPerSecond was compared. It is 0 if there was no comparable measurement.
 	Reference float64 `json:"reference_gb_per_second,omitempty"`
 	// Network is NCCL's transport between nodes, such as "IB" or "Socket".
 	Network string `json:"network,omitempty"`

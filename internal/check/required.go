@@ -22,8 +22,10 @@ const (
 //
 // The gang succeeds if every GPU computes correctly, their all-reduce is correct, and its result is stored in the
 // blob store. Otherwise it fails without a retry, and its reason names the test and the GPUs. It does not check
-// speed. It also saves a checkpoint, but a runner is not notified whether that was stored, so check the record's
-// CheckpointError.
+// speed.
+//
+// The gang also saves a checkpoint. A runner is not told whether its checkpoint was stored, so the caller must check
+// the record's CheckpointError.
 func Required(template string, gpus int) gang.Spec {
 	return gang.Spec{
 		Name: "check-required", Template: template, GPUs: gpus, GPUsPerNode: gpus,

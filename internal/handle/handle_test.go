@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-func version(index uint64, config map[string]any) Job {
+func newJobVersion(index uint64, config map[string]any) Job {
 	return Job{ID: "My_job", Type: "batch", CreateIndex: 10, Index: index, Submitted: int64(index),
 		Tasks: []Task{{Count: 1, Definition: Definition{Driver: "gang", Config: config, Meta: map[string]string{"n": "8"}}}}}
 }
 
 func TestGang_SatisfiesVersion(t *testing.T) {
-	first := version(10, map[string]any{"gpus": 1})
-	same := version(30, map[string]any{"gpus": 1})
-	other := version(30, map[string]any{"gpus": 2})
+	first := newJobVersion(10, map[string]any{"gpus": 1})
+	same := newJobVersion(30, map[string]any{"gpus": 1})
+	other := newJobVersion(30, map[string]any{"gpus": 2})
 	stopped := first
 	recreated := same
 	stopped.Index = 20
@@ -36,18 +36,18 @@ func TestGang_SatisfiesVersion(t *testing.T) {
 	} {
 		g := Gang{Index: 10, Ended: c.ended}
 		if why, satisfies := Withdrawn(10, c.versions), g.Satisfies(c.versions[0], c.versions); why != c.withdrawn || satisfies != c.satisfies {
-			t.Errorf("%s: withdrawn %q, stands %v", name, why, satisfies)
+			t.Errorf("%s: Withdrawn = %q and Satisfies = %v, want %q and %v", name, why, satisfies, c.withdrawn, c.satisfies)
 		}
 	}
 }
 
 func TestRequest_InterpolatesAndMergesPayload(t *testing.T) {
-	job := version(10, map[string]any{"gpus": "${NOMAD_META_n}", "args": []any{"$${RANK}"}, "params": []any{map[string]any{"a": "${NOMAD_META_N}"}}})
+	job := newJobVersion(10, map[string]any{"gpus": "${NOMAD_META_n}", "args": []any{"$${RANK}"}, "params": []any{map[string]any{"a": "${NOMAD_META_N}"}}})
 	job.Payload = []byte(`{"b": 1}`)
 	text, err := job.Request()
 	compact, _ := json.Marshal(json.RawMessage(text))
 	if want := `{"args":["${RANK}"],"gpus":8,"labels":{"nomad/index":"10","nomad/job":"My_job"},"name":"my-job","params":{"a":"8","b":1}}`; string(compact) != want {
-		t.Errorf("got %s, %v", compact, err)
+		t.Errorf("got %s, %v, want %s", compact, err, want)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestRequest_Refusals(t *testing.T) {
 		"env would not": func(j *Job) { j.Tasks[0].Blocks = []string{"env"} },
 		"payload":       func(j *Job) { j.Payload = []byte("[]") },
 	} {
-		job := version(10, map[string]any{"gpus": 1})
+		job := newJobVersion(10, map[string]any{"gpus": 1})
 		change(&job)
 		if _, err := job.Request(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -76,7 +76,7 @@ func TestPlace_MoveReason(t *testing.T) {
 		{NodeIdle: true, GangRunning: true, Age: idleGrace}: true,
 	} {
 		if got := place.MoveReason(); (got != "") != want {
-			t.Errorf("%+v: %q", place, got)
+			t.Errorf("%+v: MoveReason = %q, want a reason: %v", place, got, want)
 		}
 	}
 }

@@ -28,22 +28,22 @@ func (j Job) variables(t Task) map[string]string {
 
 var (
 	notInVariable = regexp.MustCompile(`[^A-Za-z0-9_]`)
-	// sequence matches the escapes, interpolations and directives of an HCL template.
-	sequence = regexp.MustCompile(`\$\$\{|%%\{|[$%]\{[^}]*\}?`)
+	// templateSequence matches the escapes, interpolations and directives of an HCL template.
+	templateSequence = regexp.MustCompile(`\$\$\{|%%\{|[$%]\{[^}]*\}?`)
 )
 
 // interpolator substitutes variables as a Nomad client does in a task's config. It evaluates no
 // other expression, and never expands a substituted value.
 type interpolator struct {
-	values      map[string]string
-	substituted int
+	values           map[string]string
+	substitutedBytes int
 }
 
 // expand returns a copy of a JSON value, with its strings interpolated.
 func (in *interpolator) expand(value any) (_ any, err error) {
 	switch value := value.(type) {
 	case string:
-		return in.text(value)
+		return in.expandString(value)
 	case []any:
 		list := make([]any, len(value))
 		for i := 0; i < len(value) && err == nil; i++ {
@@ -63,18 +63,18 @@ func (in *interpolator) expand(value any) (_ any, err error) {
 	return value, nil
 }
 
-func (in *interpolator) text(text string) (_ string, err error) {
-	text = sequence.ReplaceAllStringFunc(text, func(match string) string {
+func (in *interpolator) expandString(text string) (_ string, err error) {
+	text = templateSequence.ReplaceAllStringFunc(text, func(match string) string {
 		if match == "$${" || match == "%%{" {
 			return match[1:]
 		}
 		value, known := in.values[strings.TrimSpace(strings.TrimSuffix(match[2:], "}"))]
-		in.substituted += len(value)
+		in.substitutedBytes += len(value)
 		switch {
 		case err != nil:
 		case !known || match[0] != '$' || !strings.HasSuffix(match, "}"):
 			err = fmt.Errorf("%.80s is not available: use NOMAD_META_* or a variable of the job, or write $$${NAME} for a variable of the gang's run", match)
-		case in.substituted > maxSubstitutedBytes:
+		case in.substitutedBytes > maxSubstitutedBytes:
 			err = fmt.Errorf("interpolated values exceed %d bytes", maxSubstitutedBytes)
 		default:
 			return value

@@ -15,7 +15,8 @@ var ErrNotFound = errors.New("not found in Nomad")
 // Job is one version of a Nomad job.
 type Job struct {
 	Namespace, ID, Name, ParentID, Region, Type string
-	// CreateIndex changes when the job is purged and registered again. Index changes with every version.
+	// CreateIndex and Index are Nomad's Raft indexes. CreateIndex changes when the job is purged and registered
+	// again. Index changes with every version.
 	CreateIndex, Index uint64
 	// Submitted is when this version was registered, in Unix milliseconds.
 	Submitted int64
@@ -30,7 +31,8 @@ type Task struct {
 	Group, Name       string
 	Count             int
 	CPUMHz, MemoryMiB int
-	// Blocks lists the other settings of the task or its group that act on a process, such as "artifact".
+	// Blocks names the other settings of the task or its group that would act on the task's process, such as
+	// "artifact". Job.Check refuses them.
 	Blocks []string
 	Definition
 }
@@ -47,7 +49,7 @@ type Definition struct {
 // Allocation is a placement of a job's version.
 type Allocation struct {
 	ID, NodeID, NodeName string
-	// Stopping is set once Nomad no longer wants it to run.
+	// Stopping is set once Nomad no longer wants the allocation to run.
 	Stopping bool
 	Job      Job
 }
@@ -73,7 +75,7 @@ type Gang struct {
 	Job string
 	// Index is the index of the job version for which the gang was submitted.
 	Index uint64
-	// Ended is in Unix milliseconds, and 0 while the gang is active.
+	// Ended is when the gang ended, in Unix milliseconds. It is 0 while the gang is active.
 	Ended int64
 }
 
@@ -83,26 +85,26 @@ func GangOf(labels map[string]string) (Gang, bool) {
 	return Gang{Job: labels[LabelJob], Index: index}, err == nil && labels[LabelJob] != ""
 }
 
-// Withdrawn returns the reason why the job version with the given index no longer requests its gang, or "". versions
-// are the versions that Nomad retains, in any order; a purged job has none. A change that does not affect the gang's
-// definition, such as the job's priority, does not withdraw the gang.
+// Withdrawn returns the reason why the job version with the given index no longer requests its gang, or "" if it
+// still does. versions are the versions that Nomad retains, in any order; a purged job has none. A change that does
+// not affect the gang's definition, such as a new job priority, does not withdraw the gang.
 func Withdrawn(index uint64, versions []Job) string {
 	if len(versions) == 0 || versions[0].CreateIndex > index {
 		return "purged"
 	}
-	since := slices.DeleteFunc(slices.Clone(versions), func(v Job) bool { return v.Index < index })
-	if slices.ContainsFunc(since, func(v Job) bool { return v.Stopped }) {
+	laterVersions := slices.DeleteFunc(slices.Clone(versions), func(v Job) bool { return v.Index < index })
+	if slices.ContainsFunc(laterVersions, func(v Job) bool { return v.Stopped }) {
 		return "stopped"
 	}
 	same := func(a, b Task) bool { return reflect.DeepEqual(a.Definition, b.Definition) }
-	if slices.ContainsFunc(since, func(v Job) bool { return !slices.EqualFunc(v.Tasks, since[0].Tasks, same) }) {
+	if slices.ContainsFunc(laterVersions, func(v Job) bool { return !slices.EqualFunc(v.Tasks, laterVersions[0].Tasks, same) }) {
 		return "changed"
 	}
 	return ""
 }
 
-// Satisfies reports whether g, the job's newest gang, is the gang that a version requests, so that no other must be
-// submitted. A version that was registered after the gang had ended runs it again.
+// Satisfies reports whether g, the job's newest gang, is the gang that a job version requests. If so, no new gang is
+// needed. A version that was registered after g had ended requests a new run.
 func (g Gang) Satisfies(version Job, versions []Job) bool {
 	if g.Index >= version.Index {
 		return true

@@ -14,7 +14,7 @@ type Place struct {
 	NodeDraining           bool
 	// NodeIdle means that the node has no gang, in a cluster that is autoscaled.
 	NodeIdle bool
-	// LeftIdleBefore means that the job's handle was moved off this node before, and came back.
+	// LeftIdleBefore means that the job's handle was moved off this idle node before, and Nomad placed it there again.
 	LeftIdleBefore bool
 	// LogsStalled means that Nomad has stopped reading the task's output, as it does when the plugin crashes.
 	LogsStalled bool

@@ -14,13 +14,14 @@ import (
 	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
-// The most that a handle may reserve, because its reservation is unavailable to gangs. Nomad's defaults fit.
+// The most CPU and memory that a handle may reserve. The limits exist because a handle's reservation is unavailable
+// to gangs. Nomad's default resources are within them.
 const (
 	MaxCPUMHz    = 500
 	MaxMemoryMiB = 512
 )
 
-// refusedBlocks maps the settings that would act on the handle, and not on the ranks, to their remedies.
+// refusedBlocks maps each setting that would act on the handle instead of the ranks to the advice that its refusal gives.
 var refusedBlocks = map[string]string{
 	"artifact": "use an image or a volume",
 	"cores":    "set cores in config",
@@ -49,7 +50,7 @@ func (j Job) Request() ([]byte, error) {
 		}
 		value, err := variables.expand(task.Config[name])
 		if err == nil {
-			value, err = retype(table[name].Form, value)
+			value, err = restoreType(table[name].Form, value)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("config.%s: %w", name, err)
@@ -64,7 +65,7 @@ func (j Job) Request() ([]byte, error) {
 	}
 	request["name"] = j.GangName()
 	labels := map[string]any{LabelJob: j.ID, LabelIndex: strconv.FormatUint(j.Index, 10)}
-	if err := errors.Join(merge(request, "params", params), merge(request, "labels", labels)); err != nil {
+	if err := errors.Join(mergeInto(request, "params", params), mergeInto(request, "labels", labels)); err != nil {
 		return nil, err
 	}
 	return json.MarshalIndent(request, "", " ")
@@ -107,9 +108,10 @@ func (j Job) Check() error {
 // GangName derives a gang's name from the job's ID, or from its parent's ID for a dispatched or periodic job.
 func (j Job) GangName() string { return gang.NameFromJob(cmp.Or(j.ParentID, j.ID)) }
 
-// retype undoes two conversions: Nomad stores a block as a list, and interpolation yields only strings.
-// It leaves a value of the wrong type for the gang file's reader to report.
-func retype(form attrs.Form, value any) (any, error) {
+// restoreType converts a config value back to the type of its attribute. That is needed because Nomad stores a block
+// as a list, and interpolation yields only strings. It returns a value of the wrong type unchanged, so that the gang
+// file's reader reports it.
+func restoreType(form attrs.Form, value any) (any, error) {
 	if list, _ := value.([]any); len(list) == 1 && (form == attrs.Object || form == attrs.Pairs) {
 		return list[0], nil
 	}
@@ -137,8 +139,8 @@ func (j Job) payloadParams() (params map[string]any, err error) {
 	return params, nil
 }
 
-// merge sets entries in an object of the request.
-func merge(request map[string]any, name string, entries map[string]any) error {
+// mergeInto adds entries to the request's object with the given name, and creates the object if necessary.
+func mergeInto(request map[string]any, name string, entries map[string]any) error {
 	if len(entries) == 0 {
 		return nil
 	}

@@ -23,7 +23,8 @@ func (t IdleTimeout) String() string {
 	return fmt.Sprintf("%s (%s)", t.After, Remedy("idle_timeout", t.block, t.name))
 }
 
-func (t IdleTimeout) min(o IdleTimeout) IdleTimeout {
+// shorter returns the shorter of two timeouts. A timeout of 0 means no limit.
+func (t IdleTimeout) shorter(o IdleTimeout) IdleTimeout {
 	if t.After == 0 || o.After > 0 && o.After < t.After {
 		return o
 	}
@@ -35,13 +36,13 @@ func (r Rules) IdleLimit(s *gang.Spec) IdleTimeout {
 	if !Governs(s) {
 		return IdleTimeout{}
 	}
-	return IdleTimeout{r.Tiers[s.Tier].IdleTimeout, "tier", s.Tier}.min(IdleTimeout{r.Tenant(s.Tenant).IdleTimeout, "tenant", s.Tenant})
+	return IdleTimeout{r.Tiers[s.Tier].IdleTimeout, "tier", s.Tier}.shorter(IdleTimeout{r.Tenant(s.Tenant).IdleTimeout, "tenant", s.Tenant})
 }
 
-// IdleTimeout returns the timeout that is in effect for a gang. It is not fixed on acceptance, so a new limit applies
-// to running gangs.
+// IdleTimeout returns the timeout that is in effect for a gang. The timeout is not stored when the gang is accepted,
+// so a new limit also applies to running gangs.
 func (r Rules) IdleTimeout(s *gang.Spec) IdleTimeout {
-	return r.IdleLimit(s).min(IdleTimeout{After: s.IdleTimeout})
+	return r.IdleLimit(s).shorter(IdleTimeout{After: s.IdleTimeout})
 }
 
 func (r Rules) checkIdleTimeout(s *gang.Spec) error {

@@ -22,7 +22,7 @@ type Images struct {
 	Registries []string
 	// Credentials holds patterns of the same form, for the repositories that are pulled with the agent's Docker credentials.
 	Credentials []string
-	// MaxMiB and MaxCount have defaults, which Bytes and Count apply.
+	// MaxMiB and MaxCount are 0 if they are not configured. Use Bytes and Count, which apply the defaults.
 	MaxMiB, MaxCount int
 }
 

@@ -13,12 +13,12 @@ func TestImages_Allows(t *testing.T) {
 		"pytorch/pytorch": false, "other.org/r.example.com/a": false, "r.example.com:8500/a": false,
 	} {
 		if ref, ok := gang.ParseImage(reference); !ok || p.Allows(ref) != want || (Images{}).Allows(ref) {
-			t.Errorf("%s is %+v, and allowed is not %v", reference, ref, want)
+			t.Errorf("%s was parsed as %+v, want Allows = %v, and false for the zero Images", reference, ref, want)
 		}
 	}
 	for _, reference := range []string{"a:${meta.x}", "https://a.io/b", "a.io/b/../c", "u:p@a.io/b", "a\n", "-a"} {
 		if ref, ok := gang.ParseImage(reference); ok {
-			t.Errorf("%q was read as %+v", reference, ref)
+			t.Errorf("%q was parsed as %+v, want it rejected", reference, ref)
 		}
 	}
 }
@@ -41,12 +41,12 @@ func TestImages_GrantsCredentials(t *testing.T) {
 		"other.example/r.example/team/ab": false,
 	} {
 		if ref, ok := gang.ParseImage(reference); !ok || p.GrantsCredentials(ref) != want {
-			t.Errorf("%s is %+v, and granted is not %v", reference, ref, want)
+			t.Errorf("%s was parsed as %+v, want GrantsCredentials = %v", reference, ref, want)
 		}
 	}
 	for _, reference := range []string{"r.example/team/../finance/app", "r.example/team/%2e%2e/app", "r.example/team//app", "r.example/team/a?x=y"} {
 		if ref, ok := gang.ParseImage(reference); ok {
-			t.Errorf("%q was read as %+v", reference, ref)
+			t.Errorf("%q was parsed as %+v, want it rejected", reference, ref)
 		}
 	}
 }

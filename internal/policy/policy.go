@@ -24,7 +24,7 @@ const (
 // Rules are the operator's limits. The maps are keyed by name.
 type Rules struct {
 	Tiers map[string]Tier
-	// Defaults apply to the tenants that are not in Tenants, whose entries already include them.
+	// Defaults apply to the tenants that are not in Tenants. The entries of Tenants already include the defaults.
 	Defaults Tenant
 	Tenants  map[string]Tenant
 	// Organizations holds the budgets that an organization's tenants share.
@@ -96,8 +96,8 @@ func (r Rules) Apply(s *gang.Spec, nonPreemptible int) error {
 // ApplyTier is the part of Apply that depends on the tier and max_run, which an update can change.
 func (r Rules) ApplyTier(s *gang.Spec) error {
 	tier := r.Tiers[s.Tier]
-	if standard := cmp.Or(tier.DefaultMaxRun, tier.MaxRun); s.MaxRun == 0 && standard > 0 {
-		s.MaxRun = standard
+	if defaultMaxRun := cmp.Or(tier.DefaultMaxRun, tier.MaxRun); s.MaxRun == 0 && defaultMaxRun > 0 {
+		s.MaxRun = defaultMaxRun
 		s.DefaultMaxRun = true
 	}
 	return cmp.Or(r.Tenant(s.Tenant).Tiers.check(s.Tenant, "tier", s.Tier), tier.check(s), r.CheckSize(s), r.checkIdleTimeout(s))
@@ -115,7 +115,7 @@ func (t Tier) check(s *gang.Spec) error {
 	switch {
 	case t.MaxRun > 0 && s.MaxRun > t.MaxRun:
 		return OverLimit.Refuse("max_run", "%s exceeds the limit of %s in tier %q; %s", s.MaxRun, t.MaxRun, s.Tier, Remedy("max_run", "tier", s.Tier))
-	case t.MaxRun > 0 && s.Checkpoint != nil && s.Checkpoint.Cost > t.MaxRun: // a resize holds its GPUs for that long
+	case t.MaxRun > 0 && s.Checkpoint != nil && s.Checkpoint.Cost > t.MaxRun: // a resize holds the gang's GPUs for the whole save
 		return OverLimit.Refuse("checkpoint", "a cost of %s exceeds the max_run of %s in tier %q; %s", s.Checkpoint.Cost, t.MaxRun, s.Tier, Remedy("max_run", "tier", s.Tier))
 	}
 	return nil
@@ -123,17 +123,17 @@ func (t Tier) check(s *gang.Spec) error {
 
 // CheckSize is the part of Apply that limits a gang's GPUs in its tier.
 func (r Rules) CheckSize(s *gang.Spec) error {
-	if limit := r.Tiers[s.Tier].MaxGPUs; limit > 0 && largest(s) > limit {
-		return OverLimit.Refuse("gpus", "%d GPUs exceed the limit of %d per gang in tier %q; %s", largest(s), limit, s.Tier, Remedy("max_gpus", "tier", s.Tier))
+	if limit := r.Tiers[s.Tier].MaxGPUs; limit > 0 && largestSize(s) > limit {
+		return OverLimit.Refuse("gpus", "%d GPUs exceed the limit of %d per gang in tier %q; %s", largestSize(s), limit, s.Tier, Remedy("max_gpus", "tier", s.Tier))
 	}
 	return nil
 }
 
-func (t Tenant) checkNonPreemptible(s *gang.Spec, others int) error {
+func (t Tenant) checkNonPreemptible(s *gang.Spec, otherGPUs int) error {
 	gpus := NonPreemptibleGPUs(s, s.Count())
-	if limit := t.MaxNonPreemptibleGPUs; limit != nil && gpus > 0 && others+gpus > *limit {
+	if limit := t.MaxNonPreemptibleGPUs; limit != nil && gpus > 0 && otherGPUs+gpus > *limit {
 		return OverLimit.Refuse("preemptible", "tenant %q may have %d non-preemptible GPUs, has %d queued or running, and requests %d more; remove preemptible = false, or %s",
-			s.Tenant, *limit, others, gpus, Remedy("max_non_preemptible_gpus", "tenant", s.Tenant))
+			s.Tenant, *limit, otherGPUs, gpus, Remedy("max_non_preemptible_gpus", "tenant", s.Tenant))
 	}
 	return nil
 }
@@ -147,11 +147,11 @@ func NonPreemptibleGPUs(s *gang.Spec, unfinished int) int {
 	if _, parallel, err := gang.ParseArray(s.Array); err == nil && parallel > 0 {
 		unfinished = min(unfinished, parallel)
 	}
-	return largest(s) * unfinished
+	return largestSize(s) * unfinished
 }
 
-// largest returns a gang's largest size, in GPUs.
-func largest(s *gang.Spec) int {
+// largestSize returns a gang's largest size, in GPUs.
+func largestSize(s *gang.Spec) int {
 	if n := len(s.Elastic); n > 0 {
 		return s.Elastic[n-1].GPUs
 	}

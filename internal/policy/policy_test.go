@@ -27,8 +27,8 @@ func TestRules_Apply(t *testing.T) {
 		"over max_run":                {change: func(s *gang.Spec) { s.MaxRun = 3 * time.Hour }, refused: "max_run"},
 		"checkpoint over max_run":     {change: func(s *gang.Spec) { s.Checkpoint = &gang.Checkpoint{Cost: 3 * time.Hour} }, refused: "checkpoint"},
 		"a save longer than max_run":  {change: func(s *gang.Spec) { s.Checkpoint = &gang.Checkpoint{Cost: 3 * time.Hour} }, refused: "checkpoint"},
-		"too wide":                    {change: func(s *gang.Spec) { s.GPUs = 24 }, refused: "gpus"},
-		"too wide when grown":         {change: func(s *gang.Spec) { s.Elastic = []gang.Size{{GPUs: 8}, {GPUs: 32}} }, refused: "gpus"},
+		"too many GPUs":               {change: func(s *gang.Spec) { s.GPUs = 24 }, refused: "gpus"},
+		"too many GPUs when grown":    {change: func(s *gang.Spec) { s.Elastic = []gang.Size{{GPUs: 8}, {GPUs: 32}} }, refused: "gpus"},
 		"tier":                        {change: func(s *gang.Spec) { s.Tier = "interactive" }, refused: "tier"},
 		"template":                    {change: func(s *gang.Spec) { s.Template = "wan" }, refused: "template"},
 		"empty list":                  {change: func(s *gang.Spec) { s.Tenant = "shop" }, refused: "template"},
@@ -45,7 +45,7 @@ func TestRules_Apply(t *testing.T) {
 			s.Pinned = true
 			s.Array = "0-99%2"
 		}, maxRun: time.Hour},
-		"preemptible beside too many": {change: func(*gang.Spec) {}, others: 99, maxRun: time.Hour},
+		"preemptible gang ignores the limit": {change: func(*gang.Spec) {}, others: 99, maxRun: time.Hour},
 		"tenant without limits": {change: func(s *gang.Spec) {
 			s.Tenant = "trusted"
 			s.Tier = "interactive"
@@ -63,7 +63,7 @@ func TestRules_Apply(t *testing.T) {
 		refusal, refused := errors.AsType[*gang.RefusedError](err)
 		switch {
 		case c.refused == "" && (err != nil || spec.MaxRun != c.maxRun):
-			t.Errorf("%s: %v, max_run %s", name, err, spec.MaxRun)
+			t.Errorf("%s: got error %v and max_run %s, want no error and %s", name, err, spec.MaxRun, c.maxRun)
 		case c.refused != "" && (!refused || refusal.Field != c.refused || !strings.Contains(refusal.Reason, "an operator can change")):
 			t.Errorf("%s: got %v, want a refusal of %s", name, err, c.refused)
 		}

@@ -9,7 +9,7 @@ import (
 // DefaultMaxConstraintSets is the default of Tenant.MaxConstraintSets.
 const DefaultMaxConstraintSets = 128
 
-// assumedCoreMHz converts cores to CPU while no node reports its speed.
+// assumedCoreMHz is the speed with which cores are converted to MHz until a node reports its own speed.
 const assumedCoreMHz = 3000
 
 // CheckResources limits the CPU and memory that a gang requests per GPU, so that it cannot starve a node's other

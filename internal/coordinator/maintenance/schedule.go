@@ -33,48 +33,48 @@ func New(s *step.Step, engine *feed.Engine, registry *nodes.Registry) *Schedule 
 	return &Schedule{step: s, engine: engine, nodes: registry, windows: writeset.NewTable[gang.Window](s.Writes(), writeset.Window, gang.WindowKey)}
 }
 
-func (m *Schedule) engineWindow(w *gang.Window) scheduler.Window {
+func (s *Schedule) engineWindow(w *gang.Window) scheduler.Window {
 	return scheduler.Window{
 		Name: w.Name, From: time.UnixMilli(w.From).UTC(), Until: time.UnixMilli(w.Until).UTC(),
-		Nodes: m.coveredNodes(w), Level: w.Level, Domain: w.Domain,
+		Nodes: s.coveredNodes(w), Level: w.Level, Domain: w.Domain,
 	}
 }
 
 // Plan validates and stores a window. It replaces any window of the same name.
-func (m *Schedule) Plan(rec gang.Window) error {
+func (s *Schedule) Plan(rec gang.Window) error {
 	rec.Version = gang.SchemaVersion
 	err := rec.Validate()
-	if err == nil && !m.nodes.Listed() {
+	if err == nil && !s.nodes.Listed() {
 		err = fmt.Errorf("the new leader has not listed the nodes yet: %w", gang.ErrNotNow)
 	}
 	if err == nil {
-		rec.Nodes, err = m.nodesNamed(rec.Nodes)
+		rec.Nodes, err = s.nodesNamed(rec.Nodes)
 	}
 	if err == nil {
-		err = m.recordNames(&rec)
+		err = s.recordNames(&rec)
 	}
 	if err == nil && rec.Level != "" {
-		err = m.validateDomain(rec.Level, rec.Domain)
+		err = s.validateDomain(rec.Level, rec.Domain)
 	}
 	if err == nil {
-		if refused := m.engine.Send(scheduler.WindowSet{Window: m.engineWindow(&rec)}); refused != nil {
+		if refused := s.engine.Send(scheduler.WindowSet{Window: s.engineWindow(&rec)}); refused != nil {
 			err = gang.Refuse("%v", refused)
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("schedule maintenance: %w", err)
 	}
-	m.windows.Put(rec.Name, rec)
-	m.step.Lanes.WakeAll() // the window may already have started
+	s.windows.Put(rec.Name, rec)
+	s.step.Lanes.WakeAll() // the window may already have started
 	return nil
 }
 
 // nodesNamed resolves node names or IDs to sorted IDs.
-func (m *Schedule) nodesNamed(names []string) ([]string, error) {
+func (s *Schedule) nodesNamed(names []string) ([]string, error) {
 	var out []string
 	for _, name := range names {
 		ids := make([]string, 0, 1)
-		for _, n := range m.engine.Cluster().Nodes() {
+		for _, n := range s.engine.Cluster().Nodes() {
 			if n.ID == name || n.Name == name {
 				ids = append(ids, n.ID)
 			}
@@ -96,14 +96,14 @@ func (m *Schedule) nodesNamed(names []string) ([]string, error) {
 const maxDomainsNamed = 20
 
 // validateDomain returns an error if a domain has no nodes. The error lists the valid domains.
-func (m *Schedule) validateDomain(level, name string) error {
-	levels := m.engine.Cluster().Levels()
-	at, known := m.engine.Cluster().Level(level)
+func (s *Schedule) validateDomain(level, name string) error {
+	levels := s.engine.Cluster().Levels()
+	at, known := s.engine.Cluster().Level(level)
 	if !known {
 		return gang.RefuseField("level", "unknown topology level %q; valid levels, widest first: %s", level, strings.Join(levels, ", "))
 	}
 	var valid []string
-	for _, n := range m.engine.Cluster().Nodes() {
+	for _, n := range s.engine.Cluster().Nodes() {
 		if n.Domains[at] == name {
 			return nil
 		}
@@ -122,38 +122,38 @@ func (m *Schedule) validateDomain(level, name string) error {
 }
 
 // Cancel deletes a window. The error wraps gang.ErrNoWindow if it is unknown.
-func (m *Schedule) Cancel(name string) error {
-	if !m.windows.Delete(name) {
+func (s *Schedule) Cancel(name string) error {
+	if !s.windows.Delete(name) {
 		return fmt.Errorf("cancel maintenance window %q: %w", name, gang.ErrNoWindow)
 	}
-	m.engine.ReportIfKnown(scheduler.WindowGone{Name: name}, "cancel maintenance window") // the engine may already have expired the window
+	s.engine.ReportIfKnown(scheduler.WindowGone{Name: name}, "cancel maintenance window") // the engine may already have expired the window
 	return nil
 }
 
 // Expire deletes the windows that have ended. The engine expires its own copies.
-func (m *Schedule) Expire() {
-	m.windows.DeleteFunc(func(w gang.Window) bool { return !m.step.Now().Before(time.UnixMilli(w.Until)) })
+func (s *Schedule) Expire() {
+	s.windows.DeleteFunc(func(w gang.Window) bool { return !s.step.Now().Before(time.UnixMilli(w.Until)) })
 }
 
 // Restore loads the stored windows.
-func (m *Schedule) Restore(recs []*gang.Window) {
+func (s *Schedule) Restore(recs []*gang.Window) {
 	for _, rec := range recs {
-		m.windows.Load(rec.Name, *rec)
-		if m.step.Now().Before(time.UnixMilli(rec.Until)) { // otherwise the next tick deletes it
-			m.engine.Report(scheduler.WindowSet{Window: m.engineWindow(rec)}, "restore maintenance window")
+		s.windows.Load(rec.Name, *rec)
+		if s.step.Now().Before(time.UnixMilli(rec.Until)) { // otherwise the next tick deletes it
+			s.engine.Report(scheduler.WindowSet{Window: s.engineWindow(rec)}, "restore maintenance window")
 		}
 	}
 }
 
 // Statuses lists the windows by start time.
-func (m *Schedule) Statuses() []ganginfo.WindowStatus {
+func (s *Schedule) Statuses() []ganginfo.WindowStatus {
 	out := []ganginfo.WindowStatus{}
-	for _, w := range m.windows.All() {
-		w.Nodes = m.coveredNodes(&w)
+	for _, w := range s.windows.All() {
+		w.Nodes = s.coveredNodes(&w)
 		status := ganginfo.WindowStatus{Window: w}
 		for _, id := range w.Nodes {
 			name := id
-			if n := m.engine.Cluster().Node(id); n != nil {
+			if n := s.engine.Cluster().Node(id); n != nil {
 				name = cmp.Or(n.Name, id)
 			}
 			status.NodeNames = append(status.NodeNames, name)
@@ -166,10 +166,10 @@ func (m *Schedule) Statuses() []ganginfo.WindowStatus {
 
 // recordNames sets w.Names from the sorted w.Nodes, leaving out names that a node
 // outside the window also has.
-func (m *Schedule) recordNames(w *gang.Window) error {
+func (s *Schedule) recordNames(w *gang.Window) error {
 	var names []string
 	outside := map[string]bool{"": true}
-	for _, n := range m.engine.Cluster().Nodes() {
+	for _, n := range s.engine.Cluster().Nodes() {
 		if _, inside := slices.BinarySearch(w.Nodes, n.ID); inside {
 			names = append(names, n.Name)
 		} else {
@@ -185,9 +185,9 @@ func (m *Schedule) recordNames(w *gang.Window) error {
 }
 
 // coveredNodes returns w.Nodes, and the IDs of other nodes that have one of w.Names.
-func (m *Schedule) coveredNodes(w *gang.Window) []string {
+func (s *Schedule) coveredNodes(w *gang.Window) []string {
 	ids := slices.Clone(w.Nodes)
-	for _, n := range m.engine.Cluster().Nodes() {
+	for _, n := range s.engine.Cluster().Nodes() {
 		if isReinstalled(w, n.ID, n.Name) {
 			ids = append(ids, n.ID)
 		}
@@ -203,27 +203,27 @@ func isReinstalled(w *gang.Window, id, name string) bool {
 
 // CoverNewNode extends windows to a reinstalled node. Call it before the engine
 // learns of the node, so that nothing is placed there in between.
-func (m *Schedule) CoverNewNode(id, name string) {
-	if known := m.engine.Cluster().Node(id); known != nil && known.Name == name {
+func (s *Schedule) CoverNewNode(id, name string) {
+	if known := s.engine.Cluster().Node(id); known != nil && known.Name == name {
 		return
 	}
-	for _, w := range m.windows.All() {
-		if !isReinstalled(&w, id, name) || w.Until <= gang.Millis(m.step.Now()) {
+	for _, w := range s.windows.All() {
+		if !isReinstalled(&w, id, name) || w.Until <= gang.Millis(s.step.Now()) {
 			continue
 		}
-		window := m.engineWindow(&w)
+		window := s.engineWindow(&w)
 		window.Nodes = append(window.Nodes, id)
-		m.engine.Report(scheduler.WindowSet{Window: window}, "extend maintenance window")
+		s.engine.Report(scheduler.WindowSet{Window: window}, "extend maintenance window")
 	}
 }
 
 // WakeLanes schedules a check of idle lanes when a window starts. It does so on two consecutive ticks, because the
 // engine may take the window's nodes out of service only at the end of the first tick.
-func (m *Schedule) WakeLanes() {
-	for _, w := range m.windows.Unordered() {
-		if from := time.UnixMilli(w.From); from.After(m.lastTicks[0]) && !from.After(m.step.Now()) {
-			m.step.Lanes.WakeAll()
+func (s *Schedule) WakeLanes() {
+	for _, w := range s.windows.Unordered() {
+		if from := time.UnixMilli(w.From); from.After(s.lastTicks[0]) && !from.After(s.step.Now()) {
+			s.step.Lanes.WakeAll()
 		}
 	}
-	m.lastTicks = [2]time.Time{m.lastTicks[1], m.step.Now()}
+	s.lastTicks = [2]time.Time{s.lastTicks[1], s.step.Now()}
 }

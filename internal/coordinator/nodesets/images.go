@@ -18,9 +18,9 @@ func imageFeatures(runtime gang.ImageRuntime) []feasibility.Feature {
 }
 
 // Lacks returns the feature that a node lacks to use a pinned version, or "".
-func (t *Constrained) Lacks(node string, pin gang.Pin) string {
-	if t.nodes[node] == nil {
+func (c *Constrained) Lacks(node string, pin gang.Pin) string {
+	if c.nodes[node] == nil {
 		return ""
 	}
-	return feasibility.Requirements{Features: imageFeatures(pin.Runtime())}.Compile().Unmet(t.nodes[node])
+	return feasibility.Requirements{Features: imageFeatures(pin.Runtime())}.Compile().Unmet(c.nodes[node])
 }

@@ -45,13 +45,13 @@ func NewConstrained(engine *feed.Engine) *Constrained {
 
 func templateSetName(template string) string { return "template/" + template }
 
-func (t *Constrained) ofTemplate(name string) Restriction {
-	return Restriction{templateSetName(name), name, t.placements[name].Requirements}
+func (c *Constrained) ofTemplate(name string) Restriction {
+	return Restriction{templateSetName(name), name, c.placements[name].Requirements}
 }
 
 // Restrictions returns the restriction of a gang's template, followed by any restrictions of the gang itself and of its image.
-func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
-	all := []Restriction{t.ofTemplate(spec.Template)}
+func (c *Constrained) Restrictions(spec *gang.Spec) []Restriction {
+	all := []Restriction{c.ofTemplate(spec.Template)}
 	if name := OwnName(spec); name != "" {
 		all = append(all, Restriction{Name: name, Requirements: spec.Overrides.Requirements()})
 	}
@@ -62,8 +62,8 @@ func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 }
 
 // Requirements returns all of a gang's requirements for a node.
-func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
-	all := t.placements[spec.Template].Requirements
+func (c *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
+	all := c.placements[spec.Template].Requirements
 	ofGang := spec.Overrides.Requirements()
 	all.Constraints = slices.Concat(all.Constraints, ofGang.Constraints)
 	all.Volumes = slices.Concat(all.Volumes, ofGang.Volumes)
@@ -72,22 +72,22 @@ func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
 }
 
 // SetsOf returns the names of a gang's node sets, which it defines on first use.
-func (t *Constrained) SetsOf(spec *gang.Spec) (names []string) {
-	for _, r := range t.Restrictions(spec) {
+func (c *Constrained) SetsOf(spec *gang.Spec) (names []string) {
+	for _, r := range c.Restrictions(spec) {
 		names = append(names, r.Name)
-		if t.sets[r.Name] == nil {
-			t.define(r)
+		if c.sets[r.Name] == nil {
+			c.define(r)
 		}
 	}
 	return names
 }
 
 // PeekAll returns a gang's node sets without defining them in the engine.
-func (t *Constrained) PeekAll(spec *gang.Spec) (sets Sets) {
-	for _, r := range t.Restrictions(spec) {
-		s := t.sets[r.Name]
+func (c *Constrained) PeekAll(spec *gang.Spec) (sets Sets) {
+	for _, r := range c.Restrictions(spec) {
+		s := c.sets[r.Name]
 		if s == nil {
-			s = t.Build(r)
+			s = c.Build(r)
 		}
 		sets = append(sets, s)
 	}
@@ -95,40 +95,40 @@ func (t *Constrained) PeekAll(spec *gang.Spec) (sets Sets) {
 }
 
 // Update stores a template's placement, unless that of a newer version is known.
-func (t *Constrained) Update(p msg.TemplatePlacement) {
-	old, known := t.placements[p.Name]
-	used := t.sets[templateSetName(p.Name)] != nil
-	if known && old.Version >= p.Version || !known && !used && len(t.placements) >= maxPlacements {
+func (c *Constrained) Update(p msg.TemplatePlacement) {
+	old, known := c.placements[p.Name]
+	used := c.sets[templateSetName(p.Name)] != nil
+	if known && old.Version >= p.Version || !known && !used && len(c.placements) >= maxPlacements {
 		return
 	}
-	t.placements[p.Name] = p
+	c.placements[p.Name] = p
 	if used {
-		t.define(t.ofTemplate(p.Name))
+		c.define(c.ofTemplate(p.Name))
 	}
 }
 
-func (t *Constrained) define(r Restriction) {
-	t.sets[r.Name] = t.Build(r)
-	t.engine.Report(t.sets[r.Name].Definition(), updateOp)
+func (c *Constrained) define(r Restriction) {
+	c.sets[r.Name] = c.Build(r)
+	c.engine.Report(c.sets[r.Name].Definition(), updateOp)
 }
 
 // Build evaluates a restriction without defining it in the engine.
-func (t *Constrained) Build(r Restriction) *Set {
+func (c *Constrained) Build(r Restriction) *Set {
 	s := &Set{Restriction: r, checker: r.Requirements.Compile(), unmet: make(map[string]string), reasons: make(map[string]int)}
-	for id, n := range t.nodes {
+	for id, n := range c.nodes {
 		s.record(id, s.checker.Unmet(n))
 	}
 	return s
 }
 
 // SetNode evaluates a node against every set. Nil removes the node.
-func (t *Constrained) SetNode(id string, n *feasibility.Node) {
-	t.nodes[id] = n
+func (c *Constrained) SetNode(id string, n *feasibility.Node) {
+	c.nodes[id] = n
 	if n == nil {
-		delete(t.nodes, id)
+		delete(c.nodes, id)
 	}
-	for _, name := range step.SortedKeys(t.sets) {
-		s := t.sets[name]
+	for _, name := range step.SortedKeys(c.sets) {
+		s := c.sets[name]
 		unmet := ""
 		if n != nil {
 			unmet = s.checker.Unmet(n)
@@ -140,42 +140,42 @@ func (t *Constrained) SetNode(id string, n *feasibility.Node) {
 		s.record(id, unmet)
 		switch {
 		case s.Excluding() != before:
-			t.engine.Report(s.Definition(), updateOp)
+			c.engine.Report(s.Definition(), updateOp)
 		case unmet == "":
-			t.engine.Report(scheduler.UpdateSet{Name: name, Remove: []string{id}}, updateOp)
+			c.engine.Report(scheduler.UpdateSet{Name: name, Remove: []string{id}}, updateOp)
 		default:
-			t.engine.Report(scheduler.UpdateSet{Name: name, Add: []string{id}}, updateOp)
+			c.engine.Report(scheduler.UpdateSet{Name: name, Add: []string{id}}, updateOp)
 		}
 	}
 }
 
 // Prune drops the unused sets, once there are more than spareSets. It keeps the sets for image runtimes.
-func (t *Constrained) Prune(templates []string, own Own) {
-	if len(t.sets) <= len(templates)+len(own)+spareSets {
+func (c *Constrained) Prune(templates []string, own Own) {
+	if len(c.sets) <= len(templates)+len(own)+spareSets {
 		return
 	}
-	for _, name := range step.SortedKeys(t.sets) {
-		if template := t.sets[name].Template; !slices.Contains(templates, template) && own[name] == nil && t.sets[name].Requirements.Features == nil {
-			delete(t.sets, name)
-			t.engine.Report(scheduler.DeleteSet{Name: name}, updateOp)
-			if len(t.placements) > maxPlacements {
-				delete(t.placements, template)
+	for _, name := range step.SortedKeys(c.sets) {
+		if template := c.sets[name].Template; !slices.Contains(templates, template) && own[name] == nil && c.sets[name].Requirements.Features == nil {
+			delete(c.sets, name)
+			c.engine.Report(scheduler.DeleteSet{Name: name}, updateOp)
+			if len(c.placements) > maxPlacements {
+				delete(c.placements, template)
 			}
 		}
 	}
 }
 
 // Node returns the properties of a node with GPUs, or nil.
-func (t *Constrained) Node(id string) *feasibility.Node { return t.nodes[id] }
+func (c *Constrained) Node(id string) *feasibility.Node { return c.nodes[id] }
 
 // NodeCount counts the nodes with GPUs.
-func (t *Constrained) NodeCount() int { return len(t.nodes) }
+func (c *Constrained) NodeCount() int { return len(c.nodes) }
 
 // Placement returns the newest known placement of a template.
-func (t *Constrained) Placement(template string) msg.TemplatePlacement { return t.placements[template] }
+func (c *Constrained) Placement(template string) msg.TemplatePlacement { return c.placements[template] }
 
 // TemplateSet returns the node set of a template, or nil if it is not defined.
-func (t *Constrained) TemplateSet(name string) *Set { return t.sets[templateSetName(name)] }
+func (c *Constrained) TemplateSet(name string) *Set { return c.sets[templateSetName(name)] }
 
 // Restriction describes a node set.
 type Restriction struct {

@@ -75,18 +75,18 @@ func New(s *step.Step, engine *feed.Engine, table *gangs.Table, allLanes *lanes.
 }
 
 // Add tracks a gang that has ended.
-func (r *Archiver) Add(g *gangs.Gang) { r.ended = append(r.ended, g) }
+func (a *Archiver) Add(g *gangs.Gang) { a.ended = append(a.ended, g) }
 
 // Sort restores the order after gangs were added from their records.
-func (r *Archiver) Sort() {
-	slices.SortStableFunc(r.ended, func(x, y *gangs.Gang) int { return cmp.Compare(x.Times().Ended, y.Times().Ended) })
+func (a *Archiver) Sort() {
+	slices.SortStableFunc(a.ended, func(x, y *gangs.Gang) int { return cmp.Compare(x.Times().Ended, y.Times().Ended) })
 }
 
 // LatestResults returns the artifacts of the last n gangs that produced one.
-func (r *Archiver) LatestResults(n int) map[gang.ID]gang.Artifact {
+func (a *Archiver) LatestResults(n int) map[gang.ID]gang.Artifact {
 	out := make(map[gang.ID]gang.Artifact)
-	for i := len(r.ended) - 1; i >= 0 && len(out) < n; i-- {
-		if g := r.ended[i]; g.State() == gang.Succeeded && g.Artifact() != nil {
+	for i := len(a.ended) - 1; i >= 0 && len(out) < n; i-- {
+		if g := a.ended[i]; g.State() == gang.Succeeded && g.Artifact() != nil {
 			out[g.ID()] = *g.Artifact()
 		}
 	}
@@ -94,139 +94,139 @@ func (r *Archiver) LatestResults(n int) map[gang.ID]gang.Artifact {
 }
 
 // ArchiveOld archives the oldest gangs beyond maxFinished, and retries failed writes.
-func (r *Archiver) ArchiveOld() {
-	if !r.step.Deciding() {
+func (a *Archiver) ArchiveOld() {
+	if !a.step.Deciding() {
 		return // the names of nodes are not known yet
 	}
-	r.keepNeeded()
-	for ; len(r.ended)-r.numArchiving > max(1, r.maxFinished); r.numArchiving++ {
-		r.archive(r.ended[r.numArchiving])
+	a.keepNeeded()
+	for ; len(a.ended)-a.numArchiving > max(1, a.maxFinished); a.numArchiving++ {
+		a.archive(a.ended[a.numArchiving])
 	}
-	for _, id := range step.SortedKeys(r.retryAt) {
-		if !r.step.Now().Before(r.retryAt[id]) {
-			delete(r.retryAt, id)
-			r.archive(r.gangs.Get(id))
+	for _, id := range step.SortedKeys(a.retryAt) {
+		if !a.step.Now().Before(a.retryAt[id]) {
+			delete(a.retryAt, id)
+			a.archive(a.gangs.Get(id))
 		}
 	}
 }
 
 // ArchiveNow starts to archive a gang regardless of its age. It returns nil once the gang is no longer in Consul.
-func (r *Archiver) ArchiveNow(id gang.ID) error {
-	g := r.gangs.Get(id)
+func (a *Archiver) ArchiveNow(id gang.ID) error {
+	g := a.gangs.Get(id)
 	switch {
-	case r.gangs.IsDamaged(id):
+	case a.gangs.IsDamaged(id):
 		return fmt.Errorf("%w: its records in Consul are corrupt; run gangd doctor", gang.ErrInUse)
 	case g == nil:
 		return nil
 	case !g.State().Terminal():
 		return fmt.Errorf("%w: it is %s; cancel it, and wait until it has ended", gang.ErrInUse, g.State())
-	case r.gangs.InLivePipeline(g):
+	case a.gangs.InLivePipeline(g):
 		return fmt.Errorf("%w: its array, or a gang that depends on it, has not ended", gang.ErrInUse)
-	case r.step.Deciding() && !r.gangs.Needed(g) && !r.Archiving(g):
-		r.markArchiving(g)
-		delete(r.retryAt, id)
-		r.archive(g)
+	case a.step.Deciding() && !a.gangs.Needed(g) && !a.Archiving(g):
+		a.markArchiving(g)
+		delete(a.retryAt, id)
+		a.archive(g)
 	}
 	return fmt.Errorf("gang %s has not left Consul yet: %w", id, gang.ErrNotNow)
 }
 
 // markArchiving adds g to the gangs that are being archived.
-func (r *Archiver) markArchiving(g *gangs.Gang) {
-	switch i := slices.Index(r.ended, g); {
+func (a *Archiver) markArchiving(g *gangs.Gang) {
+	switch i := slices.Index(a.ended, g); {
 	case i < 0:
-		r.gangs.Unkeep(g)
-	case i < r.numArchiving:
+		a.gangs.Unkeep(g)
+	case i < a.numArchiving:
 		return
 	default:
-		r.ended = slices.Delete(r.ended, i, i+1)
+		a.ended = slices.Delete(a.ended, i, i+1)
 	}
-	r.ended = slices.Insert(r.ended, r.numArchiving, g)
-	r.numArchiving++
+	a.ended = slices.Insert(a.ended, a.numArchiving, g)
+	a.numArchiving++
 }
 
-func (r *Archiver) archive(g *gangs.Gang) {
+func (a *Archiver) archive(g *gangs.Gang) {
 	// An archived record never changes, so wait until it has the right checkpoints and all usage.
-	if !g.CheckpointsSettled() || r.lanes.Uncharged(g.ID()) {
-		r.retryAt[g.ID()] = r.step.Now().Add(archiveBackoff)
+	if !g.CheckpointsSettled() || a.lanes.Uncharged(g.ID()) {
+		a.retryAt[g.ID()] = a.step.Now().Add(archiveBackoff)
 		return
 	}
-	r.step.Act(msg.ArchiveGang{Gang: *r.status(g.ID())})
+	a.step.Act(msg.ArchiveGang{Gang: *a.status(g.ID())})
 }
 
 // GangArchived deletes an archived gang from Consul, or schedules a retry.
-func (r *Archiver) GangArchived(in msg.GangArchived) {
-	g := r.gangs.Get(in.Gang)
+func (a *Archiver) GangArchived(in msg.GangArchived) {
+	g := a.gangs.Get(in.Gang)
 	switch {
-	case !slices.Contains(r.ended[:r.numArchiving], g):
+	case !slices.Contains(a.ended[:a.numArchiving], g):
 	case in.Err != nil:
-		r.step.Log("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.numArchiving, "error", in.Err)
-		r.retryAt[in.Gang] = r.step.Now().Add(archiveBackoff)
+		a.step.Log("failed to archive gang; will retry", "gang", in.Gang, "waiting", a.numArchiving, "error", in.Err)
+		a.retryAt[in.Gang] = a.step.Now().Add(archiveBackoff)
 	default:
-		r.removeGang(g)
+		a.removeGang(g)
 	}
 }
 
-func (r *Archiver) removeGang(g *gangs.Gang) {
-	i := slices.Index(r.ended, g)
-	r.ended = slices.Delete(r.ended, i, i+1)
-	r.numArchiving--
-	delete(r.retryAt, g.ID())
-	if r.gangs.Needed(g) { // a gang that was submitted in the meantime depends on it
-		r.gangs.Keep(g)
+func (a *Archiver) removeGang(g *gangs.Gang) {
+	i := slices.Index(a.ended, g)
+	a.ended = slices.Delete(a.ended, i, i+1)
+	a.numArchiving--
+	delete(a.retryAt, g.ID())
+	if a.gangs.Needed(g) { // a gang that was submitted in the meantime depends on it
+		a.gangs.Keep(g)
 		return
 	}
-	r.gangs.Remove(g)
-	r.checkpoints.Remove(g)
+	a.gangs.Remove(g)
+	a.checkpoints.Remove(g)
 }
 
 // Expire deletes old records other than gangs.
-func (r *Archiver) Expire() {
-	if r.keepFor == 0 || r.step.Now().Before(r.expireAt) {
+func (a *Archiver) Expire() {
+	if a.keepFor == 0 || a.step.Now().Before(a.expireAt) {
 		return
 	}
-	r.expireAt = r.step.Now().Add(ExpireEvery)
-	if skew := r.nodes.ClockError(); skew.Abs() > MaxClockError {
-		r.step.Log("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", skew)
+	a.expireAt = a.step.Now().Add(ExpireEvery)
+	if skew := a.nodes.ClockError(); skew.Abs() > MaxClockError {
+		a.step.Log("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", skew)
 		return
 	}
-	before := r.step.Now().Add(-r.keepFor)
-	r.expireUsage()
-	r.health.DeleteReplaced(before)
-	r.estimator.Expire(before)
+	before := a.step.Now().Add(-a.keepFor)
+	a.expireUsage()
+	a.health.DeleteReplaced(before)
+	a.estimator.Expire(before)
 }
 
 // expireUsage deletes old usage history, and the accounts of unconfigured tenants that have none left.
-func (r *Archiver) expireUsage() {
-	r.step.Cut() // the deletions must not split a charge over two transactions
-	defer r.step.Cut()
-	tenants := r.engine.Rules().Tenants
-	r.ledger.Expire(r.step.Now(), func(name string) bool {
+func (a *Archiver) expireUsage() {
+	a.step.Cut() // the deletions must not split a charge over two transactions
+	defer a.step.Cut()
+	tenants := a.engine.Rules().Tenants
+	a.ledger.Expire(a.step.Now(), func(name string) bool {
 		return slices.ContainsFunc(tenants, func(t scheduler.Tenant) bool { return t.Name == name })
 	})
 }
 
 // keepNeeded removes the gangs from ended that are due for the archive, but must stay in Consul. It also adds back
 // the gangs that no longer have to stay.
-func (r *Archiver) keepNeeded() {
-	r.ended = slices.Insert(r.ended, r.numArchiving, r.gangs.ReleaseKept(maxArchiving-r.numArchiving)...)
-	next := r.numArchiving
-	end := max(r.numArchiving, len(r.ended)-max(1, r.maxFinished))
-	for _, g := range r.ended[next:end] {
-		if r.gangs.Needed(g) || next >= maxArchiving {
-			r.gangs.Keep(g)
+func (a *Archiver) keepNeeded() {
+	a.ended = slices.Insert(a.ended, a.numArchiving, a.gangs.ReleaseKept(maxArchiving-a.numArchiving)...)
+	next := a.numArchiving
+	end := max(a.numArchiving, len(a.ended)-max(1, a.maxFinished))
+	for _, g := range a.ended[next:end] {
+		if a.gangs.Needed(g) || next >= maxArchiving {
+			a.gangs.Keep(g)
 		} else {
-			r.ended[next] = g
+			a.ended[next] = g
 			next++
 		}
 	}
-	r.ended = slices.Delete(r.ended, next, end)
+	a.ended = slices.Delete(a.ended, next, end)
 }
 
 // Archiving reports whether a write of g to the archive is in flight.
-func (r *Archiver) Archiving(g *gangs.Gang) bool {
-	_, postponed := r.retryAt[g.ID()]
-	return !postponed && slices.Contains(r.ended[:r.numArchiving], g)
+func (a *Archiver) Archiving(g *gangs.Gang) bool {
+	_, postponed := a.retryAt[g.ID()]
+	return !postponed && slices.Contains(a.ended[:a.numArchiving], g)
 }
 
 // Ended returns the ended gangs by end time. Callers must not modify the slice.
-func (r *Archiver) Ended() []*gangs.Gang { return r.ended }
+func (a *Archiver) Ended() []*gangs.Gang { return a.ended }

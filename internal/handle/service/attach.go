@@ -13,10 +13,12 @@ import (
 	"github.com/gangd/gangd/internal/handle"
 )
 
-// clockSkew is how far Nomad's clock may be ahead of gangd's when the archive is searched.
+// clockSkew is how far Nomad's clock may be ahead of gangd's. The search of the archive for a job's gang starts that
+// long before the job's submission.
 const clockSkew = time.Hour
 
-// attachment is an allocation that Nomad has confirmed, with its gang once that is known.
+// attachment connects a handle's allocation, which Nomad has confirmed to exist, to its gang. The gang is unset until
+// it has been found or submitted.
 type attachment struct {
 	namespace, job, nodeID, nodeName string
 	since                            time.Time
@@ -30,8 +32,8 @@ type attachmentState struct {
 	state        client.State
 	lastQuery    time.Time
 	logsStalled  bool
-	// moving is the reason why the allocation's replacement was requested, and moveError is why that request failed.
-	moving, moveError string
+	// moveReason is why the service asked Nomad to replace the allocation. moveError is why that request failed.
+	moveReason, moveError string
 }
 
 // update changes the state, and returns a copy.
@@ -67,7 +69,8 @@ func (t *term) attach(ctx context.Context, q Query) (*attachment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gangd cannot read the job from Nomad: %w", err)
 	}
-	// Check even a job that already has a gang, or an update could hold resources for as long as the gang lives.
+	// Check the job even if it already has a gang. Otherwise an updated job could reserve more than a handle may, for
+	// as long as the gang lives.
 	if err := cmp.Or(alloc.Job.Addressable(), alloc.Job.Check()); err != nil {
 		return nil, refusal{err}
 	}
@@ -106,8 +109,8 @@ func (t *term) gangFor(ctx context.Context, alloc handle.Allocation) (client.Gan
 	if tenant == "" {
 		return client.Gang{}, refusal{fmt.Errorf("namespace %q is not mapped to a tenant: use another, or ask an operator to add a nomad_namespace block to gangd's configuration", job.Namespace)}
 	}
-	if tr := t.track(job.Namespace, newest); tr != nil && newest.Tenant == tenant {
-		if _, err := t.cancelIfWithdrawn(ctx, tr, versions); err != nil {
+	if tracked := t.track(job.Namespace, newest); tracked != nil && newest.Tenant == tenant {
+		if _, err := t.cancelIfWithdrawn(ctx, tracked, versions); err != nil {
 			return client.Gang{}, err
 		}
 	}
@@ -147,20 +150,20 @@ func (t *term) newestGang(ctx context.Context, job handle.Job) (client.Gang, err
 		Name: job.GangName(), Submitter: handle.Submitter(job.Namespace), Labels: client.LabelSelector("").And(handle.LabelJob, job.ID),
 		Sort: client.SortNewest, Limit: 1, SkipArchive: true,
 	}
-	all := t.API(auth.Token{ID: filter.Submitter, Role: auth.Operator}, "")
-	found, err := all.Gangs(ctx, filter)
+	operatorAPI := t.API(auth.Token{ID: filter.Submitter, Role: auth.Operator}, "")
+	found, err := operatorAPI.Gangs(ctx, filter)
 	if err == nil && len(found.Gangs) == 0 {
 		filter.SkipArchive = false
 		if job.Index == job.CreateIndex {
 			filter.Since = time.UnixMilli(job.Submitted).Add(-clockSkew)
 		}
-		found, err = all.Gangs(ctx, filter)
+		found, err = operatorAPI.Gangs(ctx, filter)
 	}
 	switch {
 	case err != nil:
 		return client.Gang{}, err
 	case len(found.Gangs) > 0:
-		return all.Gang(ctx, found.Gangs[0].ID)
+		return operatorAPI.Gang(ctx, found.Gangs[0].ID)
 	case found.Incomplete != "":
 		return client.Gang{}, found.Incomplete
 	}

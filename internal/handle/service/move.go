@@ -20,7 +20,7 @@ func (s *sweeper) moveHandles(ctx context.Context, now time.Time) error {
 		if now.Sub(state.lastQuery) > attachmentTTL {
 			s.handles.remove(id)
 		}
-		if now.Sub(state.lastQuery) > attachmentTTL || state.state.Terminal() || state.moving != "" || s.Tenants()[a.namespace] == "" {
+		if now.Sub(state.lastQuery) > attachmentTTL || state.state.Terminal() || state.moveReason != "" || s.Tenants()[a.namespace] == "" {
 			delete(handles, id)
 		}
 	}
@@ -40,23 +40,23 @@ func (s *sweeper) moveHandles(ctx context.Context, now time.Time) error {
 
 func (s *sweeper) move(ctx context.Context, id string, a *attachment, place handle.Place) error {
 	state := a.read()
-	tr := s.gangs.get(state.gang)
+	tracked := s.gangs.get(state.gang)
 	place.GangRunning = state.state == client.Running
 	place.GangEnded = state.state.Terminal()
 	place.LogsStalled = state.logsStalled
-	place.LeftIdleBefore = tr == nil || tr.leftIdle[a.nodeID]
+	place.LeftIdleBefore = tracked == nil || tracked.leftIdleNodes[a.nodeID]
 	why := place.MoveReason()
-	a.update(func(s *attachmentState) { s.moving = why })
+	a.update(func(s *attachmentState) { s.moveReason = why })
 	if why == "" {
 		a.update(func(s *attachmentState) { s.moveError = "" })
 		return nil
 	}
-	if tr != nil && place.NodeIdle {
-		tr.leftIdle[a.nodeID] = true
+	if tracked != nil && place.NodeIdle {
+		tracked.leftIdleNodes[a.nodeID] = true
 	}
 	if err := s.Nomad.Replace(ctx, a.namespace, id); err != nil {
 		a.update(func(s *attachmentState) {
-			s.moving = ""
+			s.moveReason = ""
 			s.moveError = err.Error()
 		})
 		return err

@@ -27,7 +27,7 @@ func TestAddOutput_ReportsAnAbandonedLog(t *testing.T) {
 		var r Report
 		r.addOutput(t.Context(), unreadableLogs{}, g)
 		if r.Done != c.done || strings.Contains(string(r.Stderr), "gangd logs a") != c.done {
-			t.Errorf("%+v: done %v, stderr %q", c, r.Done, r.Stderr)
+			t.Errorf("%+v: the report has Done = %v and stderr %q, want advice to run gangd logs exactly when it is done", c, r.Done, r.Stderr)
 		}
 	}
 }

@@ -8,6 +8,6 @@ func TestReport_QuotesTheProgramOnlyInTheLog(t *testing.T) {
 	r := Report{Message: message, Done: true}
 	r.redactOutput()
 	if r.Message != event || string(r.Stderr) != "gangd  | "+message+"\n" {
-		t.Errorf("the event is %q, and the log %q", r.Message, r.Stderr)
+		t.Errorf("the event is %q and the log is %q, want the program's last line only in the log", r.Message, r.Stderr)
 	}
 }

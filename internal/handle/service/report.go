@@ -28,7 +28,7 @@ func (t *term) answer(ctx context.Context, q Query) (_ Report, err error) {
 		return Report{}, errUnknownAllocation
 	case a != nil && a.read().gang != "":
 	case q.Stopping:
-		return Report{}, nil // the sweep finds a gang that an earlier leader submitted
+		return Report{}, nil // if an earlier leader submitted a gang, the sweeper will find it
 	default:
 		a, err = t.attach(ctx, q)
 		if err != nil {
@@ -69,8 +69,8 @@ func (t *term) answer(ctx context.Context, q Query) (_ Report, err error) {
 	return report, nil
 }
 
-// redactOutput keeps quotes of the gang's output out of task events, which Nomad shows without the read-logs
-// capability. The task's log ends with the whole message instead.
+// redactOutput removes quotes of the gang's output from the task event, because Nomad shows events to users without
+// the read-logs capability. It appends the whole final message to the task's log instead.
 func (r *Report) redactOutput() {
 	event := gang.WithoutQuotes(r.Message)
 	if r.Done && event != r.Message {
@@ -81,21 +81,21 @@ func (r *Report) redactOutput() {
 
 // reportStop reports what happens to a gang whose handle is stopping. It cancels the gang immediately if its job was stopped.
 func (t *term) reportStop(ctx context.Context, namespace string, state attachmentState) (Report, error) {
-	tr := t.gangs.get(state.gang)
-	if tr == nil || state.state.Terminal() {
+	tracked := t.gangs.get(state.gang)
+	if tracked == nil || state.state.Terminal() {
 		return Report{}, nil
 	}
-	versions, err := t.versions(ctx, namespace, tr.Job)
+	versions, err := t.versions(ctx, namespace, tracked.Job)
 	if err != nil {
 		return Report{}, err
 	}
-	why, err := t.cancelIfWithdrawn(ctx, tr, versions)
+	why, err := t.cancelIfWithdrawn(ctx, tracked, versions)
 	if why != "" {
 		return Report{Topic: "stop", Message: fmt.Sprintf("Gang %s is cancelled because the job was %s", state.gang, why)}, err
 	}
 	message := fmt.Sprintf("Gang %s continues without this task", state.gang)
-	if state.moving != "" {
-		message += ", which is replaced because " + state.moving
+	if state.moveReason != "" {
+		message += ", which is replaced because " + state.moveReason
 	}
 	return Report{Topic: "stop", Message: message}, err
 }
@@ -143,7 +143,7 @@ func describe(g client.Gang) Report {
 	case g.State.Terminal():
 		message = withReason(string(g.State), g.Why)
 	case g.State == client.Launching || g.State == client.Running:
-		message = withReason(fmt.Sprintf("is %s on %d GPUs of %s, attempt %d", g.State, g.Size(), nodesOf(g), g.Attempt), g.Reason)
+		message = withReason(fmt.Sprintf("is %s on %d GPUs of %s, attempt %d", g.State, g.Size(), describeNodes(g), g.Attempt), g.Reason)
 	case g.Position > 0:
 		message = withReason(fmt.Sprintf("is %s at position %d", g.State, g.Position), g.Reason)
 	default:
@@ -162,7 +162,7 @@ func withReason(state, reason string) string {
 	return state + ": " + reason
 }
 
-func nodesOf(g client.Gang) string {
+func describeNodes(g client.Gang) string {
 	if len(g.Lanes) == 0 || len(g.Lanes) > maxNamedNodes {
 		return fmt.Sprintf("%d members", len(g.Members))
 	}
@@ -183,7 +183,7 @@ func reportError(err error) Report {
 		report.RetryAfter = e.RetryAfter
 		if e.Code == client.CodeNotLeading {
 			return Report{}
-		} else if e.Import != nil { // the request itself waits, and returns when the import ends
+		} else if e.Import != nil { // the submission blocks until the import ends, so no delay is needed
 			report.Topic = "importing"
 			report.RetryAfter = 0
 		}

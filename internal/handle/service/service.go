@@ -45,7 +45,7 @@ type Gangs interface {
 	LogPage(ctx context.Context, id string, q client.LogQuery) (client.LogPage, error)
 }
 
-// Term commits to Consul while this agent leads.
+// Term is the leader's term, through which the service commits to Consul.
 type Term interface {
 	Commit(ctx context.Context, batches []gang.Batch) (committed int, err error)
 }
@@ -53,8 +53,8 @@ type Term interface {
 // Config holds a Service's dependencies.
 type Config struct {
 	Nomad Nomad
-	// API returns a client that acts with the token who, and submits with the idempotency key.
-	API func(who auth.Token, key string) Gangs
+	// API returns a client that acts with the given token, and submits with the given idempotency key.
+	API func(token auth.Token, key string) Gangs
 	// Tenants returns the tenant of each mapped namespace, as currently configured.
 	Tenants func() map[string]string
 	// IdleNodes returns the IDs of the nodes without a gang, if the cluster is autoscaled.
@@ -76,8 +76,8 @@ func New(cfg Config) *Service { return &Service{cfg: cfg} }
 // term is the service's state while this agent leads.
 type term struct {
 	Config
-	handles              *table[*attachment]  // by allocation ID
-	gangs                *table[*trackedGang] // by gang ID
+	handles              *table[*attachment]  // keyed by allocation ID
+	gangs                *table[*trackedGang] // keyed by gang ID
 	attaching, reporting *semaphore.Weighted
 
 	seed     maphash.Seed
@@ -92,18 +92,18 @@ func newTerm(cfg Config) *term {
 }
 
 // Lead serves a term until ctx ends.
-func (s *Service) Lead(ctx context.Context, held Term) {
+func (s *Service) Lead(ctx context.Context, leaderTerm Term) {
 	t := newTerm(s.cfg)
 	s.current.Store(t)
 	defer s.current.Store(nil)
-	newSweeper(t, held).run(ctx)
+	newSweeper(t, leaderTerm).run(ctx)
 }
 
 // Query is a node's request for the state of a handle.
 type Query struct {
 	// Node is the node name or ID that the caller's credentials prove, or empty if they are valid for any node.
 	Node, Allocation string
-	// Gang and Cursor are from the last report whose output was written.
+	// Gang and Cursor come from the last report whose output the node has written to the task's log.
 	Gang, Cursor          string
 	Stopping, LogsStalled bool
 }
@@ -113,7 +113,8 @@ type Report struct {
 	Gang, Cursor   string
 	Stdout, Stderr []byte
 	More           bool
-	// Topic changes only when the situation does. Message also changes with its details.
+	// Topic identifies the gang's situation, such as its state and attempt. Message describes the situation, and also
+	// changes when only a detail does.
 	Topic, Message  string
 	Done, Succeeded bool
 	RetryAfter      time.Duration

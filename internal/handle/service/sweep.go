@@ -20,8 +20,9 @@ const (
 	listInterval = time.Minute
 	// reviveInterval is the minimum time between attempts to make Nomad place a dead job again.
 	reviveInterval = time.Minute
-	// DetachedPrefix holds a record for each active gang whose job died without being stopped. Nomad garbage-collects
-	// such a job, which must not be mistaken for a purge. The value is the namespace.
+	// DetachedPrefix is the prefix of the Consul records that mark detached gangs: active gangs whose job died
+	// without being stopped. Nomad garbage-collects such a job, and the record keeps the sweeper from mistaking that
+	// for a purge. A record's value is the job's namespace.
 	DetachedPrefix = "detached/"
 )
 
@@ -31,9 +32,9 @@ type trackedGang struct {
 	id, namespace, tenant string
 
 	// Only the sweeper uses the remaining fields.
-	checked  uint64 // the latest job index that is known to still request the gang
-	revived  time.Time
-	leftIdle map[string]bool // by node ID
+	checkedIndex  uint64 // the latest job index that is known to still request the gang
+	revivedAt     time.Time
+	leftIdleNodes map[string]bool // IDs of the idle nodes that the handle was moved off
 }
 
 // track starts tracking a gang. It returns nil unless the gang was submitted for a job of the namespace.
@@ -42,22 +43,22 @@ func (t *term) track(namespace string, g client.Gang) *trackedGang {
 	if !ok {
 		return nil
 	}
-	return t.gangs.add(g.ID, &trackedGang{Gang: parsed, id: g.ID, namespace: namespace, tenant: g.Tenant, checked: parsed.Index, leftIdle: make(map[string]bool)})
+	return t.gangs.add(g.ID, &trackedGang{Gang: parsed, id: g.ID, namespace: namespace, tenant: g.Tenant, checkedIndex: parsed.Index, leftIdleNodes: make(map[string]bool)})
 }
 
 // cancelIfWithdrawn cancels a gang that its job no longer requests. It returns the reason, or "".
-func (t *term) cancelIfWithdrawn(ctx context.Context, tr *trackedGang, versions []handle.Job) (string, error) {
-	why := handle.Withdrawn(tr.Index, versions)
+func (t *term) cancelIfWithdrawn(ctx context.Context, tracked *trackedGang, versions []handle.Job) (string, error) {
+	why := handle.Withdrawn(tracked.Index, versions)
 	if why == "" {
 		return "", nil
 	}
-	api := t.clientFor(tr.namespace, tr.tenant, "")
-	g, err := api.Gang(ctx, tr.id)
+	api := t.clientFor(tracked.namespace, tracked.tenant, "")
+	g, err := api.Gang(ctx, tracked.id)
 	if err != nil || g.State.Terminal() || g.Target == client.Cancelled {
 		return why, err
 	}
-	t.Log.Info("cancelling the gang of a Nomad job that was "+why, "namespace", tr.namespace, "job", tr.Job, "gang", tr.id)
-	_, err = api.Cancel(ctx, tr.id)
+	t.Log.Info("cancelling the gang of a Nomad job that was "+why, "namespace", tracked.namespace, "job", tracked.Job, "gang", tracked.id)
+	_, err = api.Cancel(ctx, tracked.id)
 	if client.ErrorCode(err) == client.CodeEnded {
 		err = nil
 	}
@@ -67,22 +68,22 @@ func (t *term) cancelIfWithdrawn(ctx context.Context, tr *trackedGang, versions 
 // sweeper reconciles gangs with their jobs, and moves handles. After an error it takes no action, and retries later.
 type sweeper struct {
 	*term
-	held     Term
-	detached map[string]string // namespaces by gang ID; nil until loaded
-	// listed is the namespace mapping with which the active gangs were last listed, at listedAt.
-	listed   map[string]string
-	listedAt time.Time
+	leaderTerm Term
+	detached   map[string]string // namespaces, keyed by gang ID; nil until loaded
+	// listedTenants is the mapping from namespaces to tenants with which the active gangs were last listed, at listedAt.
+	listedTenants map[string]string
+	listedAt      time.Time
 }
 
-func newSweeper(t *term, held Term) *sweeper { return &sweeper{term: t, held: held} }
+func newSweeper(t *term, leaderTerm Term) *sweeper { return &sweeper{term: t, leaderTerm: leaderTerm} }
 
 func (s *sweeper) run(ctx context.Context) {
-	var warned time.Time
+	var warnedAt time.Time
 	for retry.Sleep(ctx, sweepInterval) == nil {
 		err := s.sweep(ctx, time.Now())
-		if err != nil && ctx.Err() == nil && client.ErrorCode(err) != client.CodeNotLeading && time.Since(warned) > time.Minute {
+		if err != nil && ctx.Err() == nil && client.ErrorCode(err) != client.CodeNotLeading && time.Since(warnedAt) > time.Minute {
 			s.Log.Warn("failed to reconcile gangs with their Nomad jobs; will retry", "error", err)
-			warned = time.Now()
+			warnedAt = time.Now()
 		}
 	}
 }
@@ -97,9 +98,9 @@ func (s *sweeper) sweep(ctx context.Context, now time.Time) error {
 	}
 	errs := []error{s.listGangs(ctx, tenants, now)}
 	byNamespace := make(map[string][]*trackedGang)
-	for id, tr := range s.gangs.snapshot() {
-		if tenants[tr.namespace] == tr.tenant {
-			byNamespace[tr.namespace] = append(byNamespace[tr.namespace], tr)
+	for id, tracked := range s.gangs.snapshot() {
+		if tenants[tracked.namespace] == tracked.tenant {
+			byNamespace[tracked.namespace] = append(byNamespace[tracked.namespace], tracked)
 		} else {
 			s.gangs.remove(id)
 		}
@@ -127,7 +128,7 @@ func (s *sweeper) loadDetached(ctx context.Context) error {
 
 // listGangs tracks all active gangs of Nomad jobs, including those that have no handle to report them.
 func (s *sweeper) listGangs(ctx context.Context, tenants map[string]string, now time.Time) error {
-	if maps.Equal(s.listed, tenants) && now.Sub(s.listedAt) < listInterval {
+	if maps.Equal(s.listedTenants, tenants) && now.Sub(s.listedAt) < listInterval {
 		return nil
 	}
 	for namespace, tenant := range tenants {
@@ -144,14 +145,14 @@ func (s *sweeper) listGangs(ctx context.Context, tenants map[string]string, now 
 			filter.Cursor = page.Next
 		}
 	}
-	for id, namespace := range s.detached { // so that the records of ended gangs are removed
+	for id, namespace := range s.detached { // track these too, so that the records of ended gangs are removed
 		if tenant := tenants[namespace]; tenant != "" {
 			if err := s.trackID(ctx, s.clientFor(namespace, tenant, ""), namespace, id); err != nil && client.ErrorCode(err) != client.CodeNotFound {
 				return err
 			}
 		}
 	}
-	s.listed = tenants
+	s.listedTenants = tenants
 	s.listedAt = now
 	return nil
 }
@@ -171,60 +172,60 @@ func (s *sweeper) reconcileAll(ctx context.Context, namespace string, gangs []*t
 	if err != nil {
 		return err
 	}
-	for _, tr := range gangs {
-		job, listed := jobs[tr.Job]
-		if listed && !job.Dead && job.Index == tr.checked && s.detached[tr.id] == "" {
+	for _, tracked := range gangs {
+		job, listed := jobs[tracked.Job]
+		if listed && !job.Dead && job.Index == tracked.checkedIndex && s.detached[tracked.id] == "" {
 			continue
 		}
-		if failed := s.reconcile(ctx, tr, job, now); failed != nil {
-			err = fmt.Errorf("job %s in namespace %s: %w", tr.Job, namespace, failed)
+		if reconcileErr := s.reconcile(ctx, tracked, job, now); reconcileErr != nil {
+			err = fmt.Errorf("job %s in namespace %s: %w", tracked.Job, namespace, reconcileErr)
 		}
 	}
 	return err
 }
 
 // reconcile reconciles one gang with its job. job is the zero Summary if Nomad does not list the job.
-func (s *sweeper) reconcile(ctx context.Context, tr *trackedGang, job handle.Summary, now time.Time) error {
-	g, err := s.clientFor(tr.namespace, tr.tenant, "").Gang(ctx, tr.id)
+func (s *sweeper) reconcile(ctx context.Context, tracked *trackedGang, job handle.Summary, now time.Time) error {
+	g, err := s.clientFor(tracked.namespace, tracked.tenant, "").Gang(ctx, tracked.id)
 	if g.State.Terminal() || client.ErrorCode(err) == client.CodeNotFound {
-		s.gangs.remove(tr.id)
-		return s.setDetached(ctx, tr, false)
+		s.gangs.remove(tracked.id)
+		return s.setDetached(ctx, tracked, false)
 	}
 	if err != nil {
 		return err
 	}
-	if job.Index != tr.checked {
-		versions, err := s.versions(ctx, tr.namespace, tr.Job)
-		if err != nil || s.detached[tr.id] != "" && len(versions) == 0 {
+	if job.Index != tracked.checkedIndex {
+		versions, err := s.versions(ctx, tracked.namespace, tracked.Job)
+		if err != nil || s.detached[tracked.id] != "" && len(versions) == 0 {
 			return err
 		}
-		if why, err := s.cancelIfWithdrawn(ctx, tr, versions); why != "" || job.Index == 0 {
+		if why, err := s.cancelIfWithdrawn(ctx, tracked, versions); why != "" || job.Index == 0 {
 			return err
 		}
-		tr.checked = job.Index
+		tracked.checkedIndex = job.Index
 	}
-	if err := s.setDetached(ctx, tr, job.Dead); err != nil || !job.Dead || now.Sub(tr.revived) < reviveInterval {
+	if err := s.setDetached(ctx, tracked, job.Dead); err != nil || !job.Dead || now.Sub(tracked.revivedAt) < reviveInterval {
 		return err
 	}
-	tr.revived = now
-	return s.Nomad.Revive(ctx, tr.namespace, tr.Job)
+	tracked.revivedAt = now
+	return s.Nomad.Revive(ctx, tracked.namespace, tracked.Job)
 }
 
-func (s *sweeper) setDetached(ctx context.Context, tr *trackedGang, detached bool) error {
-	if detached == (s.detached[tr.id] != "") {
+func (s *sweeper) setDetached(ctx context.Context, tracked *trackedGang, detached bool) error {
+	if detached == (s.detached[tracked.id] != "") {
 		return nil
 	}
-	change := gang.Change{Key: DetachedPrefix + tr.id}
+	change := gang.Change{Key: DetachedPrefix + tracked.id}
 	if detached {
-		change.Value = []byte(tr.namespace)
+		change.Value = []byte(tracked.namespace)
 	}
-	if _, err := s.held.Commit(ctx, []gang.Batch{{change}}); err != nil {
+	if _, err := s.leaderTerm.Commit(ctx, []gang.Batch{{change}}); err != nil {
 		return err
 	}
-	delete(s.detached, tr.id)
+	delete(s.detached, tracked.id)
 	if detached {
-		s.detached[tr.id] = tr.namespace
-		s.Log.Warn("a Nomad job died without being stopped; its gang continues", "namespace", tr.namespace, "job", tr.Job, "gang", tr.id)
+		s.detached[tracked.id] = tracked.namespace
+		s.Log.Warn("a Nomad job died without being stopped; its gang continues", "namespace", tracked.namespace, "job", tracked.Job, "gang", tracked.id)
 	}
 	return nil
 }
