@@ -80,7 +80,7 @@ type RemixRequest struct {
 type Seconds int
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (n *Seconds) UnmarshalJSON(b []byte) error {
+func (s *Seconds) UnmarshalJSON(b []byte) error {
 	text := strings.Trim(string(b), `"`)
 	if text == "null" || text == "" {
 		return nil
@@ -89,6 +89,6 @@ func (n *Seconds) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return &json.UnmarshalTypeError{Value: fmt.Sprintf("%.40s", b), Type: reflect.TypeFor[int]()}
 	}
-	*n = Seconds(value)
+	*s = Seconds(value)
 	return nil
 }

@@ -27,17 +27,17 @@ type Images struct {
 }
 
 // Bytes returns the size limit for an image's layers, both as downloaded and as unpacked.
-func (p Images) Bytes() int64 { return int64(cmp.Or(p.MaxMiB, defaultImageMiB)) << 20 }
+func (limits Images) Bytes() int64 { return int64(cmp.Or(limits.MaxMiB, defaultImageMiB)) << 20 }
 
 // Count returns the limit on the tenant's stored images.
-func (p Images) Count() int { return cmp.Or(p.MaxCount, defaultImageCount) }
+func (limits Images) Count() int { return cmp.Or(limits.MaxCount, defaultImageCount) }
 
 // Allows reports whether a gang may use the image.
-func (p Images) Allows(ref gang.ImageRef) bool { return matchesRepository(p.Registries, ref) }
+func (limits Images) Allows(ref gang.ImageRef) bool { return matchesRepository(limits.Registries, ref) }
 
 // GrantsCredentials reports whether the image may be pulled with the agent's Docker credentials.
-func (p Images) GrantsCredentials(ref gang.ImageRef) bool {
-	return matchesRepository(p.Credentials, ref)
+func (limits Images) GrantsCredentials(ref gang.ImageRef) bool {
+	return matchesRepository(limits.Credentials, ref)
 }
 
 // matchesRepository matches host and path separately, so that *.example.com does not match other.org/a.example.com.
@@ -49,19 +49,19 @@ func matchesRepository(patterns []string, ref gang.ImageRef) bool {
 }
 
 // AllowsHost reports whether any repository of a host is allowed.
-func (p Images) AllowsHost(name string) bool {
-	return slices.ContainsFunc(p.Registries, func(pattern string) bool {
+func (limits Images) AllowsHost(name string) bool {
+	return slices.ContainsFunc(limits.Registries, func(pattern string) bool {
 		host, _, _ := strings.Cut(pattern, "/")
 		return glob.Glob(host, name)
 	})
 }
 
 // Check returns a *gang.RefusedError if the gang names an image that is not allowed.
-func (p Images) Check(s *gang.Spec) error {
+func (limits Images) Check(s *gang.Spec) error {
 	ref, named := s.OwnImage()
-	if !named || p.Allows(ref) {
+	if !named || limits.Allows(ref) {
 		return nil
 	}
 	return NotAllowed.Refuse(gang.OverrideImage, "tenant %q may not use images from %s (allowed: %s); %s",
-		s.Tenant, ref.Repository(), cmp.Or(strings.Join(p.Registries, ", "), "none"), Remedy("image_registries", "tenant", s.Tenant))
+		s.Tenant, ref.Repository(), cmp.Or(strings.Join(limits.Registries, ", "), "none"), Remedy("image_registries", "tenant", s.Tenant))
 }
