@@ -35,8 +35,8 @@ type VideoRequest struct {
 	Inputs map[string]any `json:"-"`
 }
 
-// body adds the inputs to the request's fields. It is not MarshalJSON, which would hide the fields
-// of structs that embed a VideoRequest.
+// body returns the request's fields together with its inputs, for encoding as JSON. It is not a MarshalJSON method,
+// because that would hide the fields of structs that embed a VideoRequest.
 func (r VideoRequest) body() (any, error) {
 	if len(r.Inputs) == 0 {
 		return r, nil
@@ -80,7 +80,7 @@ type RemixRequest struct {
 type Seconds int
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (n *Seconds) UnmarshalJSON(b []byte) error {
+func (s *Seconds) UnmarshalJSON(b []byte) error {
 	text := strings.Trim(string(b), `"`)
 	if text == "null" || text == "" {
 		return nil
@@ -89,6 +89,6 @@ func (n *Seconds) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return &json.UnmarshalTypeError{Value: fmt.Sprintf("%.40s", b), Type: reflect.TypeFor[int]()}
 	}
-	*n = Seconds(value)
+	*s = Seconds(value)
 	return nil
 }

@@ -10,78 +10,79 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/step"
 )
 
-// Members may start minutes apart, and a signal to only some of them saves nothing. So an attempt's
-// periodic checkpoints only probe for signal handlers until all members have one.
+// Members may start minutes apart, and a signal that reaches only some of them produces no complete save. An
+// attempt's periodic checkpoints therefore send no signal at first. They only ask each member whether its program
+// handles the signal, until all members do.
 
 const (
 	unsentPrefix     = "the checkpoint signal is not sent: "
 	mixedHandlerHint = `, but other ranks do; unless it is still starting, handle the signal on all ranks, or set signal = "none"`
 )
 
-func (m *memberStatus) lacksHandler() bool { return m.Unhandled != "" && !m.Exited }
+func (status *memberStatus) lacksHandler() bool { return status.Unhandled != "" && !status.Exited }
 
 // runsWithHandler reports whether the member is known to be running with a signal handler. It returns false while the
 // member's directories are busy, because the member does not report exits then.
-func (m *memberStatus) runsWithHandler() bool {
-	return m.HasHandler && !m.Exited && (m.Idle || m.Written)
+func (status *memberStatus) runsWithHandler() bool {
+	return status.HasHandler && !status.Exited && (status.Idle || status.Written)
 }
 
 func (b *saveBarrier) allAnswered() bool { return !slices.Contains(b.members, nil) }
 
-// canSignal reports whether every member handles a signal that has not been sent.
+// canSignal reports whether all members have responded, none lacks a handler for the signal, and at least one has a handler.
 func (b *saveBarrier) canSignal() bool {
-	return b.allAnswered() && b.find((*memberStatus).lacksHandler) == nil && b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil
+	return b.allAnswered() && b.find((*memberStatus).lacksHandler) == nil && b.find(func(status *memberStatus) bool { return status.HasHandler }) != nil
 }
 
 // suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no save is
 // complete without that member. It reports whether they have ended.
-func (k *Manager) suspendForFinishedMember(g *tracked) bool {
+func (m *Manager) suspendForFinishedMember(g *tracked) bool {
 	member := slices.IndexFunc(g.Lanes(), g.ProgramEnded)
 	if member < 0 || !g.Plain() {
 		return false
 	}
 	if !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.ProgramEnded(l) }) {
-		if g.saving != nil && !g.saving.hold {
-			g.saving = nil // the final checkpoint replaces it
+		if g.saving != nil && !g.saving.isLast {
+			g.saving = nil // all members have finished, so the final checkpoint replaces this one
 		}
 		return true
 	}
-	if s := g.saving; s != nil && s.barrier != nil && !s.hold && !s.barrier.released {
+	if s := g.saving; s != nil && s.barrier != nil && !s.isLast && !s.barrier.released {
 		g.saving = nil
 	}
 	// The other members usually finish soon after, so wait before reporting an error.
-	g.memberFinishedAt = cmp.Or(g.memberFinishedAt, k.step.Now())
+	g.memberFinishedAt = cmp.Or(g.memberFinishedAt, m.step.Now())
 	why := fmt.Sprintf("%smember %d has finished, and a checkpoint needs all members", unsentPrefix, member)
-	if k.step.Now().Sub(g.memberFinishedAt) >= g.Spec().StallTimeout() && g.CheckpointError() != why {
-		k.gangs.CheckpointFailed(g.Gang, "%s", why)
+	if m.step.Now().Sub(g.memberFinishedAt) >= g.Spec().StallTimeout() && g.CheckpointError() != why {
+		m.gangs.CheckpointFailed(g.Gang, "%s", why)
 	}
 	return true
 }
 
 // awaitHandlers handles a checkpoint that sent no signal. It drops the checkpoint once all members have a handler,
 // and keeps it open while only some do. It reports whether the caller has nothing more to do for the barrier.
-func (k *Manager) awaitHandlers(g *tracked) bool {
+func (m *Manager) awaitHandlers(g *tracked) bool {
 	s := g.saving
 	b := g.saving.barrier
-	now := k.step.Now()
-	if s.hold {
+	now := m.step.Now()
+	if s.isLast {
 		return false
 	}
 	if b.canSignal() {
 		g.saving = nil
 		g.handlersReady = true
 		if g.warnedOfNoCheckpoint() || strings.HasPrefix(g.CheckpointError(), unsentPrefix) {
-			k.gangs.CheckpointFailed(g.Gang, "")
+			m.gangs.CheckpointFailed(g.Gang, "")
 		}
 		return true
 	}
-	late := b.find((*memberStatus).lacksHandler)
-	if late == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
+	withoutHandler := b.find((*memberStatus).lacksHandler)
+	if withoutHandler == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
 		return false
 	}
 	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= plainInterval && !g.signalsSuspended()
-	if why := step.Clip(unsentPrefix + late.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
-		k.gangs.CheckpointFailed(g.Gang, "%s", why)
+	if why := step.Clip(unsentPrefix + withoutHandler.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
+		m.gangs.CheckpointFailed(g.Gang, "%s", why)
 	}
 	s.began = now
 	step.Postpone(&s.deadline, now.Add(g.Spec().StallTimeout()))

@@ -1,5 +1,8 @@
-// Package checkpoints runs the leader's side of the checkpoint protocol: it orders saves, commits them, chooses the
-// one to resume from, and deletes them.
+// Package checkpoints runs the leader's side of the checkpoint protocol. It orders saves, commits them, chooses the
+// checkpoint to resume from, and deletes checkpoints.
+//
+// A runner saves at a step that the leader names. A plain program, which has protocol "none", saves on a signal or on
+// its own schedule: see barrier.go.
 package checkpoints
 
 import (
@@ -21,7 +24,7 @@ import (
 // Stopper ends an attempt that has waited for its last checkpoint.
 type Stopper interface {
 	Fail(g *gangs.Gang, kind failure.Kind, why string, culprit *lanes.Lane)
-	Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
+	Preempt(g *gangs.Gang, stop scheduler.Stop, mode scheduler.Mode)
 }
 
 // Manager orders and commits saves, and finds and deletes checkpoints in the blob store. It holds the in-memory
@@ -46,35 +49,37 @@ type Manager struct {
 }
 
 // New returns the manager of the term with the given fence.
-func New(s *step.Step, engine *feed.Engine, table *gangs.Table, queue Queue, times *estimates.Estimator, stopper Stopper, fence gang.Fence) *Manager {
+func New(s *step.Step, engine *feed.Engine, table *gangs.Table, queue Queue, estimator *estimates.Estimator, stopper Stopper, fence gang.Fence) *Manager {
 	return &Manager{
-		step: s, engine: engine, gangs: table, queue: queue, estimator: times, stopper: stopper, fence: fence, byGang: make(map[*gangs.Gang]*tracked),
+		step: s, engine: engine, gangs: table, queue: queue, estimator: estimator, stopper: stopper, fence: fence, byGang: make(map[*gangs.Gang]*tracked),
 		deleteRetryAt: make(map[gang.ID]time.Time), listRetryAt: make(map[gang.ID]time.Time), uploading: make(map[gang.ID]*tracked),
 	}
 }
 
 // checkpointState is the checkpoint activity of one attempt.
 type checkpointState struct {
-	grace  *grace  // nil unless the attempt ends after its last checkpoint
+	grace  *grace  // nil unless the attempt is to end after its next checkpoint
 	saving *saving // nil if no checkpoint is in progress
-	// writing holds the checkpoints whose manifests are being written.
-	writing []gang.Saved
+	// committing holds the checkpoints whose manifests are being written.
+	committing []gang.Saved
 	// saveAt is when the next checkpoint may begin.
 	saveAt time.Time
-	// passiveAt is when the next checkpoint that sends no signal may start. It is zero if none is scheduled.
+	// passiveAt is when the next passive checkpoint may start, or zero if none is scheduled. A passive checkpoint
+	// sends no signal.
 	passiveAt time.Time
-	// startupStep is the step of a checkpoint that may hold only files that the program writes at every start, or 0.
+	// startupStep is the step of a checkpoint that may not be a real save, because it may hold only files that the
+	// program writes at every start. It is 0 if there is none.
 	startupStep int
-	// interruption is the stop reason, set once a rank has exited in response to a checkpoint signal.
+	// interruption is the attempt's stop reason. It is set once a rank has exited in response to a checkpoint signal.
 	interruption string
-	// killedBy has bit N set if checkpoint signal N killed that rank.
+	// killedBy has bit N set if that rank was killed by the checkpoint signal with the number N.
 	killedBy uint64
-	// handlersReady is true once all members have had a handler.
+	// handlersReady is true once all members have reported a handler for the checkpoint signal.
 	handlersReady bool
 	// memberFinishedAt is when a member of a plain program was first found to have finished.
 	memberFinishedAt time.Time
-	// wholeStep is the last step whose save was found complete on the nodes' disks, or 0.
-	wholeStep int
+	// completeStep is the last step whose save was found complete on the nodes' disks, or 0.
+	completeStep int
 	// signalSucceeded is true once a signal has led to a checkpoint.
 	signalSucceeded bool
 }
@@ -85,86 +90,86 @@ type tracked struct {
 	checkpointState
 	listing      checkpointListing
 	verification checkpointVerification
-	// uploads holds the uploads of the gang's local saves, by attempt.
+	// uploads holds the uploads of the gang's local saves, keyed by attempt.
 	uploads map[int]*upload
 }
 
 // track returns a gang's checkpoint state, which it creates on first use, and wakes the gang's timer. It returns nil
 // for a nil gang.
-func (k *Manager) track(target *gangs.Gang) *tracked {
+func (m *Manager) track(target *gangs.Gang) *tracked {
 	if target == nil {
 		return nil
 	}
-	k.step.Gangs.Wake(target.ID())
-	if k.byGang[target] == nil {
-		k.byGang[target] = &tracked{Gang: target}
+	m.step.Gangs.Wake(target.ID())
+	if m.byGang[target] == nil {
+		m.byGang[target] = &tracked{Gang: target}
 	}
-	return k.byGang[target]
+	return m.byGang[target]
 }
 
 // peek is like track, but for queries. It creates no state, and its result must not be modified.
-func (k *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(k.byGang[g], &untracked) }
+func (m *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(m.byGang[g], &untracked) }
 
 var untracked tracked
 
 // Remove drops the state of a gang that was deleted from Consul.
-func (k *Manager) Remove(g *gangs.Gang) {
-	delete(k.byGang, g)
-	delete(k.uploading, g.ID())
+func (m *Manager) Remove(g *gangs.Gang) {
+	delete(m.byGang, g)
+	delete(m.uploading, g.ID())
 }
 
 // Launched resets the checkpoint state for a new attempt.
-func (k *Manager) Launched(g *gangs.Gang) {
-	k.track(g).checkpointState = checkpointState{}
+func (m *Manager) Launched(g *gangs.Gang) {
+	m.track(g).checkpointState = checkpointState{}
 	if strings.HasPrefix(g.CheckpointError(), unsentPrefix) { // that error was about the previous attempt's members
-		k.gangs.CheckpointFailed(g, "")
+		m.gangs.CheckpointFailed(g, "")
 	}
 }
 
 // Stopped ends the attempt's grace period.
-func (k *Manager) Stopped(g *gangs.Gang) { k.track(g).grace = nil }
+func (m *Manager) Stopped(g *gangs.Gang) { m.track(g).grace = nil }
 
 // Requeued lists a requeued gang's checkpoints in the blob store if any commit was not acknowledged.
-func (k *Manager) Requeued(target *gangs.Gang) {
-	if g := k.track(target); len(g.writing) > 0 {
-		k.list(g)
+func (m *Manager) Requeued(target *gangs.Gang) {
+	if g := m.track(target); len(g.committing) > 0 {
+		m.listCheckpoints(g)
 	}
 }
 
 // Restored resumes the commit, listing or deletion of a gang's checkpoints after a failover.
-func (k *Manager) Restored(g *gangs.Gang) {
+func (m *Manager) Restored(g *gangs.Gang) {
 	if len(g.LocalSaves()) > 0 {
-		k.uploading[g.ID()] = k.track(g)
+		m.uploading[g.ID()] = m.track(g)
 	}
 	if g.Saves() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
-		k.list(k.track(g))
+		m.listCheckpoints(m.track(g))
 	}
-	k.dropUnneeded(g)
+	m.deleteUnneeded(g)
 }
 
 // RunsPlainProgram schedules the checkpoints of an attempt whose ranks report no steps.
-func (k *Manager) RunsPlainProgram(target *gangs.Gang) {
-	if g := k.track(target); !g.Plain() {
-		k.gangs.RunsPlainProgram(target)
-		g.saveAt = k.step.Now().Add(g.saveEvery())
-		g.passiveAt = k.step.Now().Add(firstPollDelay)
-		k.reportSuspension(g)
+func (m *Manager) RunsPlainProgram(target *gangs.Gang) {
+	if g := m.track(target); !g.Plain() {
+		m.gangs.RunsPlainProgram(target)
+		g.saveAt = m.step.Now().Add(g.saveEvery())
+		g.passiveAt = m.step.Now().Add(firstPollDelay)
+		m.reportSuspension(g)
 	}
 }
 
 // StartupStep returns the step of a checkpoint that may hold only files that the program writes at every start, or 0.
-func (k *Manager) StartupStep(g *gangs.Gang) int { return k.peek(g).startupStep }
+func (m *Manager) StartupStep(g *gangs.Gang) int { return m.peek(g).startupStep }
 
 // Uploading reports whether the ranks have reached the step of a save that is not durable yet.
-func (k *Manager) Uploading(g *gangs.Gang) bool {
-	s := k.peek(g).saving
+func (m *Manager) Uploading(g *gangs.Gang) bool {
+	s := m.peek(g).saving
 	return s != nil && s.phase != saveOrdered
 }
 
-// Busy returns whether and how a checkpoint keeps the ranks from making progress.
-func (k *Manager) Busy(target *gangs.Gang) rankhealth.Busy {
-	switch g := k.peek(target); {
-	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold:
+// Busy returns whether a checkpoint currently keeps the ranks from making progress, and how. Hang detection allows for that.
+func (m *Manager) Busy(target *gangs.Gang) rankhealth.Busy {
+	switch g := m.peek(target); {
+	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.isLast:
 		return rankhealth.Held
 	case g.saving != nil && g.FastestStep() >= g.saving.step:
 		return rankhealth.Saving

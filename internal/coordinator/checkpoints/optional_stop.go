@@ -4,18 +4,18 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// cancelOverdueStop cancels an optional stop whose save is overdue. A save that is making progress gets up to
-// MaxLastSave longer.
-func (k *Manager) cancelOverdueStop(g *tracked) {
+// cancelOverdueStop cancels an optional stop whose save is overdue. If the last save is in progress, it first waits
+// up to MaxLastSave beyond the deadline.
+func (m *Manager) cancelOverdueStop(g *tracked) {
 	if !g.grace.is(gracePatient) || !g.grace.stop.Optional {
 		return
 	}
-	d := g.grace.stop
-	now := k.step.Now()
-	if now.Before(d.By) || g.saving != nil && g.saving.hold && now.Before(d.By.Add(MaxLastSave)) {
+	stop := g.grace.stop
+	now := m.step.Now()
+	if now.Before(stop.By) || g.saving != nil && g.saving.isLast && now.Before(stop.By.Add(MaxLastSave)) {
 		return
 	}
-	k.step.Log("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", d.Cause, "for", d.For)
-	k.CancelStop(g.Gang)
-	k.engine.SendLater(scheduler.Unsaved{ID: d.ID, Attempt: d.Attempt})
+	m.step.Log("calling off a stop, because the gang has not saved", "gang", g.ID(), "cause", stop.Cause, "for", stop.For)
+	m.CancelStop(g.Gang)
+	m.engine.SendLater(scheduler.Unsaved{ID: stop.ID, Attempt: stop.Attempt})
 }
