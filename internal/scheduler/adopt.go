@@ -26,7 +26,7 @@ func (ev Occupy) apply(e *Engine) error {
 func (ev Adopt) apply(e *Engine) error {
 	g := ev.Gang
 	g.Accepted = true
-	g.Upload = UploadDone // the run's shape must not be tied to its home, so that it can move later
+	g.Upload = UploadDone // The run's shape must allow nodes other than its checkpoint's, so that the run can move later.
 	holdings, err := ev.holdings(e.state.Runs)
 	if err != nil {
 		return err

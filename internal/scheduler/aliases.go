@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Callers import only this package. These names are defined, and documented, in the packages below it.
+// Callers import only this package. The packages below it define and document the names in this file.
 
 // Configuration types, and the types that events carry.
 type (

@@ -43,12 +43,13 @@ type Adopt struct {
 	// Began is when the attempt was started. Ready is when it took its first step, or zero if it has not yet.
 	Began time.Time `json:"began,omitzero"`
 	Ready time.Time `json:"ready,omitzero"`
-	// Owed is the value of Start.Owed for the attempt. Ending is set if the attempt was ordered to stop.
+	// Owed is the value that Start.Owed had when the attempt started. Ending is set if the attempt was ordered to stop.
 	Owed   bool `json:"owed,omitempty"`
 	Ending bool `json:"ending,omitempty"`
 }
 
-// Occupy marks GPUs as held by a member of an unknown gang. The engine knows only the seat, which a later Release names.
+// Occupy marks GPUs as held by a member of an unknown gang. The engine knows only the member's Seat. A later Release
+// with that Seat frees the GPUs.
 type Occupy struct {
 	Seat  Seat        `json:"seat"`
 	Place gang.Member `json:"place"`
@@ -84,7 +85,8 @@ type Place struct {
 	Seq uint64  `json:"seq"`
 }
 
-// Past sets a tenant's usage from before this engine was created, in GPUs, decayed to the time of the event.
+// Past sets the usage that a tenant had before this engine was created. GPUs is that usage, already decayed to the
+// time of the event.
 type Past struct {
 	Tenant string  `json:"tenant"`
 	GPUs   float64 `json:"gpus,omitempty"`
@@ -111,8 +113,9 @@ type Saved struct {
 	// Cost is the expected time from a stop order until the next checkpoint is complete on the nodes' disks and the
 	// GPUs can be released. It is 0 if unknown.
 	Cost time.Duration `json:"cost_ns,omitempty"`
-	// Upload is how long the nodes took to upload the gang's last checkpoint; 0 if unknown, or if Cost
-	// includes it. A download is assumed to take as long. The event may be repeated to report it.
+	// Upload is how long the nodes took to upload the gang's last checkpoint. It is 0 if that time is unknown, or if
+	// Cost includes it. The engine assumes that a download takes as long. The caller may repeat the event to report
+	// this time.
 	Upload time.Duration `json:"upload_ns,omitempty"`
 }
 
@@ -165,8 +168,9 @@ type ModelLoad struct {
 // MaxLearnedLoads limits the number of models that have a measured load time.
 const MaxLearnedLoads = 4096
 
-// Unsaved cancels an optional stop because the attempt failed to save. The attempt is then neither reclaimed nor
-// moved until its run time has doubled, or until a minimum run after its next checkpoint.
+// Unsaved cancels an optional stop (Stop.Optional) because the attempt failed to save. The engine then neither
+// reclaims nor moves the attempt until its run time has doubled. If the attempt saves a checkpoint before then, this
+// protection ends one minimum run after that checkpoint.
 type Unsaved struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`

@@ -8,15 +8,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// backfill iterates over a tier's gangs in fair-share order once the tier has used all its reservations. It skips
-// gangs that the cached bounds show cannot start, usually a whole class at a time.
+// backfill iterates over a tier's gangs in fair-share order, once the tier has used all its reservations. It skips
+// the gangs that cannot start according to cached upper bounds. Usually it skips all gangs of a shape (a class) at
+// once.
 type backfill struct {
 	p    *order.Pass
 	tier *state.Tier
-	// heads holds the next gang of each class. It is valid while the pass's action count equals actions.
+	// nextByClass holds the next gang of each class. It was computed when Pass.Actions was actionsSeen, and is stale
+	// once Pass.Actions differs.
 	heads   []*state.Pending
 	actions int
-	// taken is the index of the head that was yielded last, or -1.
+	// lastIndex is the index in nextByClass of the gang that next returned last, or -1.
 	taken int
 }
 
@@ -53,7 +55,8 @@ func (b *backfill) next() *state.Pending {
 
 func (b *backfill) rank(w *state.Pending) order.Rank { return b.p.Order.RankAt(w.Tenant, 0, w.Seq) }
 
-// head returns the first gang of a class that might start or preempt.
+// nextInClass returns the first gang of a class that might start or preempt, or nil. If rewind is set, the search
+// starts over at the class's first gang.
 func (b *backfill) head(c *state.Class, rewind bool) (first *state.Pending) {
 	p := b.p
 	e := b.p.Engine

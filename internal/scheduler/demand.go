@@ -36,11 +36,11 @@ type GangDemand struct {
 	Spec *gang.Spec
 	// GPUs is the size at which the gang runs or would start.
 	GPUs int
-	// Work is the estimated remaining run time at that size and speed 1.
+	// Work is the estimated remaining run time at that size, on a GPU model with a relative speed of 1.
 	Work time.Duration
 	// Load is the time to start on cold GPUs.
 	Load time.Duration
-	// Speed is the relative speed by GPU model. The default is 1.
+	// Speed maps a GPU model to the gang's relative speed on it. The default is 1.
 	Speed      map[string]float64
 	TargetWait time.Duration
 	// Preempts is true if the gang's tier may preempt another tier.
@@ -93,8 +93,8 @@ func demandOf(id gang.ID, spec *gang.Spec, t *state.Tier, s *shape.Shape) GangDe
 	}
 }
 
-// oldestPending returns up to about limit of a tier's startable gangs, sorted by arrival. If the queue is longer, the
-// limit is divided evenly among organizations, and then among their tenants.
+// oldestPending returns a tier's oldest startable gangs, sorted by arrival. It returns about limit gangs at most. If
+// the queue is longer, it divides the limit evenly among the organizations, and then among their tenants.
 func oldestPending(t *state.Tier, limit int) []*state.Pending {
 	tenants := make(map[*fairshare.Account]int)
 	for i := 0; t.Queued > limit && i < len(t.Lines); i++ {
@@ -150,7 +150,7 @@ func (e *Engine) sampleDemand() {
 		sample.Add(rank, tenant, pool, gpus)
 	}
 	for _, r := range e.state.Runs.ByEnd {
-		owed := entitlement.Of(e.state).Owed(r) // no tier can take an owed run's lanes, so it counts in the highest tier
+		owed := entitlement.Of(e.state).Owed(r) // No tier can preempt a run within a guarantee or a min_share, so such a run counts in the highest tier.
 		add(r.Tier.Rank*btoi(!owed), r.Tenant, r.Shape, &r.Size, r.Size.GPUs())
 	}
 	for _, t := range e.state.Tiers {

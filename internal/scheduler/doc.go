@@ -1,6 +1,7 @@
 // Package scheduler decides which gangs run, when and where, and which are preempted. It is a deterministic state
 // machine: Apply takes an event and the time, and returns decisions. The agent, the simulator and the benchmarks run
-// the same code. docs/start/tiers.md states the rules that users rely on.
+// the same code. docs/start/tiers.md states the rules that users rely on, and docs/internals/scheduling.md follows an
+// example through them.
 //
 // This package applies the events, and runs passes over the queue (pass.go) until nothing changes. Each pass goes
 // through the stages below. A package imports only the packages above it in this list:
@@ -22,12 +23,32 @@
 // The packages cluster, placement, reservation, preemption, fairshare, warmpool and queue hold the data structures
 // and searches that these use.
 //
-// All of these packages share some terms:
+// # Terms
+//
+// Gangs and runs:
 //   - A run is an attempt that holds GPUs, and a seat is one member of a run.
-//   - A shape is everything that determines where a gang fits.
-//   - A class is the pending gangs of one shape in a tier, and a line is the pending gangs of one tenant in a tier.
-//   - A gang's turn is the point in a pass at which its options are evaluated.
-//   - The front of a tier is its first few blocked gangs, which may reserve GPUs. The first of them is the tier's leader.
+//   - A size is one GPU count at which a gang can run, with its division into members.
+//   - A shape is everything that determines where a gang fits: its sizes, model and constraints.
+//   - A gang's home is the nodes that have the files of its last checkpoint.
+//   - A gang's owners, or accounts, are its tenant and the tenant's organization.
+//   - A pool is the lanes that have the same model loaded on the same number of GPUs.
+//
+// The queue:
+//   - A line is a tier's pending gangs of one tenant, and a class is its pending gangs of one shape.
+//   - A pass evaluates the pending gangs in order. Each gets its cheapest option: start, preempt or wait.
+//   - A gang is blocked if it waits for GPUs, rather than for a quota, its user or a back-off.
+//   - A tier's front is its first few blocked gangs, which may reserve GPUs. The first of them is its head.
+//   - An organization's head is its first blocked gang within a guarantee.
+//   - A gang backfills if it starts ahead of a blocked gang without delaying that gang's reservation.
+//
+// Taking GPUs from other gangs:
+//   - A victim is a run that is stopped, shrunk or moved for another gang.
 //   - A plan holds GPUs for a gang until its victims, or its own previous attempt, have released them.
-//   - A trial is a tentative change to the cluster that is rolled back afterwards (cluster.Cluster.Mark).
+//   - A review is a wider search for victims, which a gang gets every few minutes if it faces a long wait.
+//   - Gangs take turns if they cannot run side by side, and so preempt each other alternately.
+//   - A loan lets a run use GPUs that a pending gang, the lender, takes back at an agreed time.
+//   - A flood is a lasting backlog in higher tiers, which shuts a lower tier out.
+//   - A slice is the protected run time of a gang that min_share or the flood limit starts ahead of higher tiers.
+//
+// A trial is a tentative change to the cluster that a search rolls back afterwards (cluster.Cluster.Mark).
 package scheduler

@@ -39,7 +39,7 @@ func (e *Engine) Cluster() *cluster.Cluster { return e.state.Cluster }
 // Counts returns how often plans have failed and searches have reached their limits.
 func (e *Engine) Counts() Counts { return e.state.Counts }
 
-// Rules returns the current configuration.
+// Rules returns the current configuration, which recordings call the rules.
 func (e *Engine) Rules() Config { return e.state.Config }
 
 // Apply applies one event at the time now, and returns all decisions that follow from it. An error describes the
@@ -93,7 +93,7 @@ func (e *Engine) Decide() []Decision {
 	e.state.Cache.Invalidate(state.UntilEvent)
 
 	p := e.runPasses()
-	if e.preloader.Run() { // background loads change what lanes cost
+	if e.preloader.Run() { // The background loads have changed the cost of using each lane.
 		e.state.Cache.Invalidate(state.UntilAllocation)
 		p = e.runPasses()
 	}

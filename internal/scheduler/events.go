@@ -194,7 +194,7 @@ func (ev Began) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
-	if r.Loan.Lender != "" { // a slow start does not count against the loan
+	if r.Loan.Lender != "" { // A slow start does not shorten the loan.
 		r.Loan.Due = r.Loan.Due.Add(max(0, e.state.Now.Sub(r.Ready)))
 	}
 	r.Ready = e.state.Now
@@ -220,7 +220,7 @@ func (ev Ending) apply(e *Engine) error {
 }
 
 func (ev Past) apply(e *Engine) error {
-	if e.state.Config.HalfLife > 0 { // without a half-life, past usage would never decay
+	if e.state.Config.HalfLife > 0 { // Without a half-life, past usage would never decay.
 		e.state.Ledger.Account(ev.Tenant).SetPast(ev.GPUs)
 	}
 	return nil
@@ -274,7 +274,7 @@ func (ev Parked) apply(e *Engine) error {
 	lane := *n.Lane(gpus)
 	old := cmp.Or(lane.RAM, &cluster.RAM{})
 	lane.RAM = ram
-	// A report may predate a switch, and list the active model.
+	// A report may predate a model switch, and may therefore list the lane's active model as parked.
 	fits := func(key string) bool {
 		return lane.Switches(key, gpus) && !ram.Has(key) && len(ram.Parked) < gang.MaxParkedModels
 	}

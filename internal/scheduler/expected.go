@@ -21,7 +21,7 @@ func (e *Engine) ExpectedTimes(id gang.ID, now time.Time) (starts, ends, protect
 		ends = r.End
 		until := e.state.TimeAt(r.Protection.Until)
 		if r.Starting(&e.state.Config, now) {
-			until = until.Add(now.Sub(r.Ready)) // as if it took its first step now
+			until = until.Add(now.Sub(r.Ready)) // Assume that the run takes its first step now.
 		}
 		if until.After(now) {
 			protected = until
@@ -30,8 +30,8 @@ func (e *Engine) ExpectedTimes(id gang.ID, now time.Time) (starts, ends, protect
 	return starts, ends, protected
 }
 
-// ProgressAt returns the run time that a gang has completed by now, measured at its preferred size and speed 1. It
-// returns 0 if the gang is not running. now must not be before the last event.
+// ProgressAt returns the run time that a gang has completed by now. The time is normalized to the gang's preferred
+// size and a relative speed of 1. It returns 0 if the gang is not running. now must not be before the last event.
 func (e *Engine) ProgressAt(id gang.ID, now time.Time) time.Duration {
 	if r := e.state.Runs.ByID[id]; r != nil {
 		return r.Progress(now)

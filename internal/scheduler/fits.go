@@ -16,7 +16,8 @@ func (e *Engine) CouldRun(g Gang, gpus int) bool {
 	return err == nil && e.state.Placer.CouldRun(r.AfterTransfers())
 }
 
-// FitsUnevenly is like FitsOn for all known nodes, but lets each node take as many members as fit on it.
+// FitsUnevenly is like FitsOn for all known nodes, usable or not. Unlike FitsOn, it lets each node take as many
+// members as fit on it.
 func (e *Engine) FitsUnevenly(s gang.Spec, allowed func(node string) bool) (fits bool) {
 	s.MembersPerNode = 1
 	r, _ := e.state.Shapes.Request(Gang{Spec: &s, Accepted: true}, s.GPUs)
@@ -34,9 +35,9 @@ func (e *Engine) FitsUnevenly(s gang.Spec, allowed func(node string) bool) (fits
 	return fits
 }
 
-// FitsOn reports whether enough of the allowed nodes could run a gang without segments if they were idle.
+// FitsOn reports whether enough of the allowed nodes could run a gang if they were idle. It ignores topology segments.
 func (e *Engine) FitsOn(s *gang.Spec, v cluster.View, allowed func(node string) bool) (fits bool) {
-	r, _ := e.state.Shapes.Request(Gang{Spec: s, Accepted: true}, s.GPUs) // only gangs that are not yet accepted are refused
+	r, _ := e.state.Shapes.Request(Gang{Spec: s, Accepted: true}, s.GPUs) // Request returns no error for an accepted gang.
 	for _, model := range e.state.Placer.ModelsFor(r) {
 		large := func(d *cluster.Domain) bool { return !fits && d.NodesWith(v, model, r.PerNode) >= r.Members }
 		e.state.Placer.Descend(e.state.Cluster.Root(), -1, r.Require, large, func(d *cluster.Domain) {

@@ -43,7 +43,7 @@ func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 // positions, follows the current rules.
 type Follower struct {
 	e *Engine
-	// promised lists the gangs whose last recorded reservation may still be valid.
+	// reserved lists the gangs whose last recorded reservation may still be valid.
 	promised []*state.Pending
 }
 
@@ -139,7 +139,8 @@ func (f *Follower) start(d Start) error {
 	return nil
 }
 
-// park sets the parked models of the lanes that a start has switched, from the recorded rankings.
+// setParkedModels updates the parked models of each lane whose model a start has switched. rankings is the recorded
+// Start.Rankings.
 func (f *Follower) park(r *state.Run, rankings [][]string) {
 	for i, ranking := range rankings[:min(len(rankings), len(r.Seats))] {
 		s := r.Seats[i]
@@ -171,7 +172,7 @@ func (f *Follower) checkStart(w *state.Pending, d Start) error {
 	return err
 }
 
-// run returns an attempt that holds GPUs, or nil. The attempt need not be the gang's newest.
+// findRun returns an attempt that holds GPUs, or nil. The attempt need not be the gang's newest.
 func (f *Follower) run(id gang.ID, attempt int) *state.Run {
 	runs := f.e.state.Runs
 	if r := runs.ByID[id]; r != nil && r.Attempt == attempt {
@@ -275,8 +276,10 @@ func (f *Follower) updatePlans() {
 }
 
 // inferReservations determines which gangs hold a reservation. A recording has every change of a reserved start, but
-// not the loss of a reservation. A reservation counts as lost once its start has passed, its gang waits for something
-// other than GPUs, or too many gangs of its tier precede its gang.
+// does not say when a gang loses its reservation. A reservation therefore counts as lost in three cases:
+//   - Its start has passed.
+//   - Its gang waits for something other than GPUs.
+//   - Too many gangs of the same tier precede its gang.
 func (f *Follower) inferReservations(decisions []Decision) {
 	e := f.e
 	f.promised = slices.DeleteFunc(f.promised, func(w *state.Pending) bool {
@@ -324,11 +327,11 @@ func (f *Follower) Finish() *Engine {
 	for _, p := range e.state.Plans.All {
 		resizing[p.Owner] = p.Resizes
 	}
-	for _, w := range e.state.Queue.ByID { // a blocker is recorded only when the code changes
+	for _, w := range e.state.Queue.ByID { // A recording names the blocking gang only when the wait code changes, so the name may be stale.
 		if !e.IsPending(w.Wait.By) && !resizing[w.Wait.By] {
 			w.Wait.By = ""
 		}
-		if w.Reservation != nil { // drop the GPUs, so that the runs on them are not explained by the current rules
+		if w.Reservation != nil { // Drop the reserved GPUs, so that the explainer does not judge the runs on them by the current rules.
 			w.Reservation = &reservation.Reservation{Owner: w.ID}
 		}
 	}

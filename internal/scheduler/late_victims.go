@@ -10,12 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lateAt returns when a plan's owner stops waiting for its victims' GPUs and may start elsewhere. Victims are late
-// after the grace period. The owner may have chosen them for their warm lanes, so it waits one load time longer.
+// victimsOverdueAt returns when a plan's owner stops waiting for its victims' GPUs and may start elsewhere. That is
+// one load time after the end of the grace period. The extra time allows for an owner that chose the victims for
+// their warm lanes.
 func lateAt(p *state.Plan, w *state.Pending) time.Time { return p.By.Add(w.Shape.Load) }
 
 // bypassLateVictim starts one of a tier's preemptors on other free GPUs if its victims are slow to exit or cannot
-// exit. It runs after the tier's gangs have had their turns, so that it respects their reservations. After a start
+// exit. It runs after the pass has evaluated the tier's gangs, so that it respects their reservations. After a start,
 // the caller must begin a new pass, which drops the plan's reservation.
 func (p driver) bypassLateVictim(t *state.Tier) (started bool) {
 	e := p.Engine

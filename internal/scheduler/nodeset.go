@@ -8,8 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// DefineSet creates or replaces a node set that Gang.Within can name. No change to a
-// set stops a running gang.
+// DefineSet creates or replaces a node set that Gang.Within can name. Changing a set never stops a running gang.
 type DefineSet cluster.SubsetSpec
 
 // UpdateSet edits the Nodes of a defined set. For an inverted set, Add excludes nodes.
@@ -77,7 +76,7 @@ func (ev Restrict) apply(e *Engine) error {
 	}
 	for _, p := range e.state.Plans.All {
 		if p.Owner == ev.ID {
-			p.Target.Size.Within = within // completePlans cancels the plan if this excludes its nodes
+			p.Target.Size.Within = within // If the new sets exclude the plan's nodes, completePlans cancels the plan.
 		}
 	}
 	e.state.Step.LostCapacity = true

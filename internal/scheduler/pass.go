@@ -11,13 +11,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// driver runs one pass through the stages.
+// passRunner takes the pending gangs through the stages, for one pass over the queue.
 type driver struct {
 	*order.Pass
 	owner *Engine
 }
 
-// run gives the gangs their turns, and reports whether another pass is needed.
+// run evaluates the pending gangs in order, and reports whether another pass is needed. The gangs within a guarantee
+// go first, then those that a min_share or the flood limit advances, and then each tier by fair share.
 func (p driver) run() (repeat bool) {
 	o := p.Order
 	p.serveOrganizations()
@@ -39,7 +40,7 @@ func (p driver) run() (repeat bool) {
 		p.lendBehindFront(t)
 		p.reviewAllBehindFront(t)
 		if p.Repeat && !p.Last {
-			return true // the lower tiers get their turns in the next pass
+			return true // The next pass evaluates the lower tiers.
 		}
 		if !p.Last && p.bypassLateVictim(t) {
 			return true
@@ -54,7 +55,7 @@ func (p driver) run() (repeat bool) {
 	return p.Repeat
 }
 
-// serve gives a tier's gangs their turns by fair share.
+// evaluateTier evaluates a tier's gangs in fair-share order.
 func (p driver) serve(t *state.Tier) {
 	rest := newBackfill(p.Pass, t)
 	for p.Head == nil && t.Queued > 0 {
@@ -66,7 +67,7 @@ func (p driver) serve(t *state.Tier) {
 			}
 		}
 		if w != nil {
-			if !p.serveLenders(w) { // the lenders may have changed the order or filled the front
+			if !p.serveLenders(w) { // Evaluating a lender can change the order or use the last reservation, so the loop then picks again.
 				p.turn(p.Order.Take(w), state.ByShare)
 			}
 			continue
@@ -88,8 +89,8 @@ func (p driver) serve(t *state.Tier) {
 	}
 }
 
-// serveLenders gives a turn to each gang that has lent its GPUs and must precede w, because w would never return
-// them. It reports whether there were any.
+// evaluateLenders evaluates the gangs that have lent their GPUs to another tenant, if the pending gang would keep
+// those GPUs indefinitely. It reports whether there were any such lenders.
 func (p driver) serveLenders(w *state.Pending) (served bool) {
 	for lender := p.Order.LenderBefore(w); lender != nil; lender = p.Order.LenderBefore(w) {
 		p.Lender = p.Order.Take(lender)
@@ -99,7 +100,8 @@ func (p driver) serveLenders(w *state.Pending) (served bool) {
 	return served
 }
 
-// turn executes a gang's cheapest option, and reports whether the gang is blocked.
+// evaluate finds a gang's cheapest option and executes it. It reports whether the gang is blocked, which means that
+// it has to wait for GPUs.
 func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 	c := place.NewChooser(p.Pass, w, ph)
 	best := choose(c)
@@ -115,13 +117,13 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 	if w.Spec.Warmup {
 		return false
 	}
-	if best == nil && (c.Front || ph == state.ByGuarantee) && admit.OverQuota(w) { // it blocks no other gang, and similar gangs would also exceed the quota
+	if best == nil && (c.Front || ph == state.ByGuarantee) && admit.OverQuota(w) { // A gang over its quota blocks no other gang. Skip its tenant's similar gangs, which would exceed the quota too.
 		w.Subqueue.Skipped = p.Order.ID
 		w.Subqueue.SkippedFrom = w.Shortest / 2
 		return false
 	}
 	if best != nil && reserve.DrainsTooLong(c, best.Reservation) {
-		w.Turn = 0 // it gets another turn in its tier
+		w.Turn = 0 // Let the pass evaluate the gang again, in its tier's fair-share order.
 		return true
 	}
 	if c.Front {
@@ -131,7 +133,7 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 	if best != nil {
 		reserve.Enter(p.Pass, w, best.Reservation, ph)
 		if w.LeadsOrganization() {
-			return true // it uses none of its tier's reservations
+			return true // An organization's head does not count against its tier's reservations.
 		}
 		if p.Fronts[w.Tier.Rank].Extra < reserve.ExtraReservations && reserve.GainsNoShare(p.Engine, w) {
 			p.Fronts[w.Tier.Rank].Extra++
@@ -145,8 +147,9 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 	return true
 }
 
-// choose returns the cheapest option, or nil. It tries the gang's home, warm lanes, parked ones and then
-// any GPUs, and skips the searches that cannot improve on the best option so far.
+// cheapestOption returns a gang's cheapest option, or nil. It tries the nodes that have the gang's checkpoint, then
+// warm lanes, then lanes that have the model parked, and then any GPUs. It skips the searches that cannot improve on
+// the best option so far.
 func choose(c *place.Chooser) *place.Option {
 	w := c.Gang
 	e := c.Engine
@@ -177,14 +180,14 @@ func choose(c *place.Chooser) *place.Option {
 	}
 	late := e.Calendar.Renew(w.Reservation, c.Sizes)
 	if late != nil && warm && late.Start <= e.Now.UnixNano() {
-		late = nil // the reserved GPUs are free, so there is nothing to wait for
+		late = nil // The reserved GPUs are free, so there is nothing to wait for.
 	}
 	c.EachSize(mayStart, place.OnParked, c.OfferStart)
 	if mayWait && warm && !c.MustStart {
 		reserve.OfferWarmWait(c, late)
 	}
 	lightLoad := warm && mayPreempt && c.LightlyLoaded()
-	c.EachSize(mayStart && lightLoad, place.Anywhere, c.OfferStart) // preempting would only pass the load on to the victim
+	c.EachSize(mayStart && lightLoad, place.Anywhere, c.OfferStart) // Try a cold start first: a preemption would only make the victim load its model instead.
 	if mayPreempt && warm && !c.Satisfied {
 		c.EachSize(true, place.OnWarm, offerPreemption)
 		c.EachSize(true, place.OnParked, offerPreemption)
@@ -202,6 +205,7 @@ func choose(c *place.Chooser) *place.Option {
 	return c.Best
 }
 
+// startGang starts a gang on free GPUs, and records that it has overtaken the gangs that hold reservations.
 func (p driver) launch(w *state.Pending, f *placement.Result, ph state.Phase) {
 	r := p.owner.start(w, f, ph, reserve.LoanFor(p.Pass, w, f))
 	for _, res := range p.Engine.Calendar.All() {

@@ -10,19 +10,21 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// An organization's leader is its first blocked gang within a guarantee. Leaders take their turns before all other
-// gangs, the longest waiting first, and always reserve GPUs. A leader's wait therefore does not depend on the
+// An organization's head is its first blocked gang within a guarantee. A pass evaluates the heads before all other
+// gangs, the longest waiting first, and they always reserve GPUs. A head's wait therefore does not depend on the
 // estimate, tier or share of any other gang.
 //
-// docs/internals/scheduling.md states the bound, (n+1)*H, where H is the longest that a gang can hold GPUs. After one
-// H, the runs that preceded the leader have ended, so backfill on its GPUs stops (mustClose). After a second H, those
-// GPUs are free. Each of the other n-1 organizations may have waited longer, and take them first for one more H.
+// docs/internals/scheduling.md states the bound on that wait, (n+1)*H. Here n is the number of organizations with a
+// guarantee, and H is the longest that a gang can hold GPUs. After one H, the runs that preceded the head have ended,
+// so backfill on its GPUs stops (mustClose in package reserve). After a second H, those GPUs are free. Each of the
+// other n-1 organizations may have waited longer, and may take the GPUs first for one more H.
 //
-// max_run limits every run, whatever lets it keep its GPUs: a higher tier, preemptible = false, protection, a slice
-// or a false estimate. H also includes the startup, the save for a resize and the final save. Each save takes up to
-// checkpoint.cost, which policy limits to max_run.
+// max_run limits every run, even one that keeps its GPUs through a higher tier, preemptible = false, a protection or
+// a false estimate. H also includes the startup, the save for a resize and the final save. Each save takes up to
+// checkpoint.cost, which package policy limits to max_run.
 
-// serveOrganizations gives each organization's guaranteed gangs their turns, until one is blocked.
+// evaluateOrganizations evaluates each organization's gangs within a guarantee, until one of them is blocked. That
+// gang becomes the organization's head.
 func (p driver) serveOrganizations() {
 	q := p.Engine.Queue
 	o := p.Order

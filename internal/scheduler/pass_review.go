@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lendBehindFront starts gangs that are behind the front of a tier on reserved GPUs, in fair-share order. It runs
-// once in each review period.
+// lendBehindFront lets gangs without a reservation borrow GPUs that other gangs have reserved. It goes through the
+// tier in fair-share order, once in each review period.
 func (p driver) lendBehindFront(t *state.Tier) {
 	e := p.Engine
 	if !e.Step.NewPeriod || p.Head != nil || !e.Config.Reclaims() {
@@ -48,15 +48,15 @@ func (p driver) lendNext(t *state.Tier) bool {
 	return false
 }
 
-// reviewAllBehindFront reviews the gangs behind the front of a tier in fair-share order, beginning with each tenant's
-// first gang in each class.
+// reviewAllBehindFront runs the wider victim search (preempt.Review) for the gangs that are too far back in a tier to
+// reserve GPUs. It goes in fair-share order, and begins with each tenant's first gang of each shape.
 func (p driver) reviewAllBehindFront(t *state.Tier) {
 	e := p.Engine
 	old := func(r *state.Run) bool { return r.Ran(e.Now) >= e.Config.LongWait() }
 	if !e.Step.NewPeriod || t.Queued == 0 || p.Head != nil || !slices.ContainsFunc(e.Runs.ByEnd, old) {
 		return
 	}
-	eligible := func(w *state.Pending) bool { // the tenants of an organization also compete for its quota
+	eligible := func(w *state.Pending) bool { // A gang that exceeds only its organization's quota is eligible, because the organization's tenants compete for that quota.
 		return !p.BlockedAtFront(w) && (admit.Runnable(e, w) || admit.WaitsForGPUs(e, w) && w.Tenant.Excess(w.FewestGPUs()) == 0)
 	}
 	next := func(q *state.Subqueue) *state.Pending {
@@ -78,7 +78,7 @@ func (p driver) reviewAllBehindFront(t *state.Tier) {
 		w := slices.MinFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
 		gangs = slices.DeleteFunc(gangs, func(o *state.Pending) bool { return o == w })
 		q := w.Subqueue
-		if !eligible(w) || !p.reviewBehindFront(w) { // another gang may have taken its quota
+		if !eligible(w) || !p.reviewBehindFront(w) { // Check again, because another gang may have taken the quota since.
 			failed++
 		} else if behind := next(q); behind != nil {
 			gangs = append(gangs, behind)

@@ -89,7 +89,7 @@ func (e *Engine) applyDefaultRequire() {
 	e.state.Queue.Reshape(e.state.Queue.Where(func(w *state.Pending) bool { return w.Spec.Topology.Require == "" })...)
 	for _, r := range e.state.Runs.ByEnd {
 		r.Shape = e.state.Shapes.Amend(r.Shape, func(z *placement.Request) {
-			_ = e.state.Shapes.SetLevels(z, Gang{Spec: r.Spec, Accepted: true}) // only gangs that are not yet accepted are refused
+			_ = e.state.Shapes.SetLevels(z, Gang{Spec: r.Spec, Accepted: true}) // SetLevels returns no error for an accepted gang.
 		})
 	}
 	e.state.Step.LostCapacity = true

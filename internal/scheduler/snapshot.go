@@ -29,16 +29,16 @@ type Snapshot struct {
 	Now       time.Time        `json:"now"`
 	Accounted time.Time        `json:"accounted"`
 	Cluster   cluster.Snapshot `json:"cluster"`
-	Tiers     []TierState      `json:"tiers,omitempty"`   // by priority, highest first
-	Tenants   []TenantState    `json:"tenants,omitempty"` // by name
+	Tiers     []TierState      `json:"tiers,omitempty"`   // sorted by priority, highest first
+	Tenants   []TenantState    `json:"tenants,omitempty"` // sorted by name
 	Shapes    []ShapeState     `json:"shapes,omitempty"`
-	Waiting   []WaiterState    `json:"waiting,omitempty"` // by arrival
+	Waiting   []WaiterState    `json:"waiting,omitempty"` // sorted by arrival
 	Runs      []RunState       `json:"runs,omitempty"`    // in the order of the heap of expected ends
 	Seats     []SeatState      `json:"seats,omitempty"`
 	Plans     []PlanState      `json:"plans,omitempty"`
 	Claims    []ClaimState     `json:"claims,omitempty"` // the reservations of the last decision
 	PlansAt   []time.Time      `json:"plans_at,omitempty"`
-	Windows   []Window         `json:"windows,omitempty"` // by start
+	Windows   []Window         `json:"windows,omitempty"` // sorted by start time
 	// Shut holds the observed state of the nodes that are in a maintenance window, sorted by ID.
 	Shut   []cluster.Spec `json:"shut,omitempty"`
 	Counts Counts         `json:"counts"`
@@ -51,12 +51,12 @@ type Snapshot struct {
 	Sweep    preload.SweepState       `json:"sweep,omitzero"`
 }
 
-// TierState is the snapshot of a tier. Credit is in GPU-seconds. First is the tier's first blocked gang, and Kept is
-// the gang that keeps its position at the head of the tier.
+// TierState is the snapshot of a state.Tier. Credit is in GPU-seconds. First is the ID of Tier.Head, and Kept is the
+// ID of Tier.StickyHead.
 type TierState struct {
 	Name       string       `json:"name"`
 	Credit     float64      `json:"credit,omitempty"`
-	BlockedFor int64        `json:"blocked_for_ns,omitempty"` // may be negative
+	BlockedFor int64        `json:"blocked_for_ns,omitempty"` // state.Tier.BlockedFor, which may be negative
 	First      gang.ID      `json:"first,omitempty"`
 	Kept       gang.ID      `json:"kept,omitempty"`
 	Peaks      []state.Peak `json:"peaks,omitempty"`
@@ -100,7 +100,8 @@ type SizeState struct {
 	Slower    float64   `json:"slower"`
 }
 
-// WaiterState is the snapshot of a pending gang (state.Pending).
+// WaiterState is the snapshot of a pending gang. state.Pending documents the fields. Passed is its OvertakenByGPUs,
+// and Leading is its TimeAsHead.
 type WaiterState struct {
 	Gang     Gang          `json:"gang"`
 	Estimate time.Duration `json:"estimate_ns"`
@@ -175,13 +176,14 @@ type SeatState struct {
 	Surcharge int          `json:"surcharge,omitempty"`
 }
 
-// PlanState is the snapshot of a state.Plan, which holds GPUs for a gang until all of them are free.
+// PlanState is the snapshot of a state.Plan, which holds GPUs for a gang until all of them are free. Made, By and
+// More are the plan's CreatedAt, GraceEnd and AddedGPUs.
 type PlanState struct {
 	Owner   gang.ID        `json:"owner"`
 	Resizes bool           `json:"resizes,omitempty"`
 	Phase   int            `json:"phase,omitempty"`
 	Loan    state.Loan     `json:"loan,omitzero"`
-	Begun   bool           `json:"begun,omitempty"` // the owner is pending, and waits for this plan
+	Begun   bool           `json:"begun,omitempty"` // set if the owner is pending and waits for this plan
 	Place   gang.Placement `json:"place"`
 	Size    SizeState      `json:"size"`
 	GPU     string         `json:"gpu,omitempty"`

@@ -24,8 +24,8 @@ func (e *Engine) completePlans() {
 		w := e.state.Queue.ByID[p.Owner]
 		r := e.state.Runs.ByID[p.Owner]
 		switch {
-		case !slices.Contains(e.state.Plans.All, p): // it was cancelled along with an earlier plan
-		case w == nil && (!p.Resizes || r == nil): // its owner was cancelled
+		case !slices.Contains(e.state.Plans.All, p): // Cancelling an earlier plan has cancelled this one too.
+		case w == nil && (!p.Resizes || r == nil): // The plan's owner was cancelled.
 			e.state.Plans.Remove(p, nil)
 		case w != nil && !canRestore(w, p.Target):
 			e.dropUntilUploaded(p, w)
@@ -44,14 +44,14 @@ func (e *Engine) completePlans() {
 	}
 }
 
-// viable reports whether a plan's owner can still start on its GPUs. The owner is the
-// pending gang w if there is one, and otherwise the run r.
+// planIsViable reports whether a plan's owner can still start on the plan's GPUs. The owner is the pending gang if
+// that is not nil, and otherwise the run r.
 func (e *Engine) viable(p *state.Plan, w *state.Pending, r *state.Run) bool {
 	z := p.Target.Size
 	leaving := w == nil || slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.Held > 0 })
 	if w == nil {
 		w = r.Requeued(e.state.Now)
-	} else if w.Plan == nil { // it was requeued, perhaps after a failure or with fewer sizes
+	} else if w.Plan == nil { // The gang was requeued, so it may now avoid a failed node or have fewer sizes.
 		z.Avoid = w.Avoid
 		z.Within = w.Sizes[0].Within
 		z.Request = e.state.Placer.RelaxAvoid(z.Request)
@@ -80,7 +80,7 @@ func (e *Engine) callOff(p *state.Plan) {
 			continue
 		}
 		if w != nil {
-			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.Made, p.By.Add(-protect.Grace(w.Tier))))) // the victim has been paused since the plan was made
+			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.Made, p.By.Add(-protect.Grace(w.Tier))))) // The victim has been paused since the plan was made.
 			protect.Reprotect(v)
 		}
 		e.resume(v)
@@ -91,7 +91,7 @@ func (e *Engine) callOff(p *state.Plan) {
 // resume cancels a run's stop order, and any plan to resize or move it.
 func (e *Engine) resume(r *state.Run) {
 	r.Stop = nil
-	e.state.Step.Evacuate = true // a drain may have begun during the stop
+	e.state.Step.Evacuate = true // A drain may have begun while the run was stopping.
 	e.state.Runs.Reestimate(r, e.state.Now)
 	e.state.Emit(CallOff{ID: r.ID, Attempt: r.Attempt})
 	if at := slices.IndexFunc(e.state.Plans.All, func(o *state.Plan) bool { return o.Resizes && o.Owner == r.ID }); at >= 0 {
@@ -102,7 +102,7 @@ func (e *Engine) resume(r *state.Run) {
 // start allocates GPUs to a pending gang, emits the Start decision, and returns the new run.
 func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l state.Loan) *state.Run {
 	f = &placement.Result{Members: e.state.InHomeOrder(w, f.Members), Size: f.Size, GPU: f.GPU}
-	if w.Spec.Sharing() > 1 { // from here on, members that share a node have separate seats
+	if w.Spec.Sharing() > 1 { // From here on, members that share a node have separate seats.
 		members := w.Spec.SplitNodes(f.Members)
 		f = &placement.Result{Members: members, Size: sizeOf(w.Sizes, members), GPU: f.GPU}
 	}
@@ -121,7 +121,7 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 	warm := 0
 	rankings := e.preloader.Rankings(w.Shape.Lane, holds)
 	if w.Spec.ReuseScope() == gang.ReuseNever && e.state.Models.KeepsWarm() {
-		lane = "" // its lanes close when it ends
+		lane = "" // The gang's lanes close when it ends, so they do not stay warm.
 	}
 	for i, h := range holds {
 		n := h.Timeline.Node
@@ -149,12 +149,12 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 func (e *Engine) inherit(w *state.Pending, last *state.Run) {
 	w.UploadTime = cmp.Or(w.UploadTime, last.UploadTime)
 	w.Lost = protect.LostBy(last, w.Gang, e.state.Now)
-	if w.Lost > 0 && !last.Paced { // its checkpoint understates how long it ran
+	if w.Lost > 0 && !last.Paced { // The gang lost work, so its checkpoint understates how long it ran.
 		w.Estimate = max(last.Estimate, contract.EstimateOf(w.Spec, last.Progress(e.state.Now)))
 		w.SetShape(w.Shape)
 	}
 	if last.Stop != nil && last.Stop.Cause == Preempted {
 		w.Displaced = last.Displaced
-		w.Displaced.Payback *= time.Duration(btoi(!w.Shape.LoadMatters)) // the warm lane rules already account for its restart
+		w.Displaced.Payback *= time.Duration(btoi(!w.Shape.LoadMatters)) // If the load time matters, the rules for warm lanes already account for the restart.
 	}
 }

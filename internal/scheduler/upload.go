@@ -16,7 +16,7 @@ func (ev CheckpointSet) apply(e *Engine) error {
 		return fmt.Errorf("set the checkpoint of gang %s: %w", ev.ID, ErrUnknown)
 	}
 	uploaded := w.Upload != UploadDone && ev.Upload == UploadDone && ev.Done >= w.Done
-	if uploaded && w.UploadTime == 0 { // this was its first upload
+	if uploaded && w.UploadTime == 0 { // This was the gang's first upload.
 		w.UploadTime = e.state.Now.Sub(w.Submitted)
 	}
 	e.state.Queue.Amend(w, func() {
@@ -44,12 +44,12 @@ func canRestore(w *state.Pending, f *placement.Result) bool {
 func (e *Engine) dropUntilUploaded(p *state.Plan, w *state.Pending) {
 	e.callOff(p)
 	shrinks := len(p.Target.Members) < len(w.HomeNodes())
-	if p.Resizes && !shrinks { // a restart at home would undo the move or the growth, and then repeat it
+	if p.Resizes && !shrinks { // A restart on the old nodes would undo the move or the growth, which the engine would then order again.
 		e.state.Queue.Amend(w, func() { w.Upload = UploadAwaited })
 	}
 }
 
-// unpin lifts a new run's restriction to its home nodes, so that it can move or resize later.
+// liftHomeRestriction lets a new run use nodes other than those that have its checkpoint, so that it can move or resize later.
 func (e *Engine) unpin(r *state.Run, w *state.Pending) {
 	r.Size.Home = nil
 	if w.Upload != UploadAtHome {

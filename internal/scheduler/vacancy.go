@@ -31,7 +31,7 @@ type Backlog struct {
 	Reserved time.Time
 	// OverQuota is set if every gang waits for the quota of its tenant or organization.
 	OverQuota bool
-	// Constrained is set if too few nodes meet their constraints, node sets included.
+	// Constrained is set if too few nodes meet the gangs' constraints, including their node sets.
 	Constrained bool
 
 	shape *shape.Shape
@@ -122,7 +122,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 					out = append(out, Vacancy{Node: n, FreeIn: next.in, Warm: next.sameModel && next.gpus == r.PerNode})
 				}
 			}
-			if len(out) == before { // the GPUs' holder has no known end
+			if len(out) == before { // The member that holds the GPUs has no known end.
 				out = append(out, Vacancy{Node: n, FreeIn: contract.DefaultEstimate})
 			}
 		}

@@ -17,7 +17,8 @@ import (
 // Next returns the next time at which a decision may change without any event. ok is false if there is no such time.
 func (e *Engine) Next() (at time.Time, ok bool) { return e.NextCoarse(0) }
 
-// NextCoarse is Next with reviews and demand samples postponed until skip has passed, so that a forecast can cover weeks.
+// NextCoarse is like Next, but postpones the periodic reviews and demand samples until skip has passed. That lets a
+// forecast simulate weeks in few steps.
 func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, ok bool) {
 	next := state.Wakeup{Now: e.state.Now, Skip: skip}
 	next.Add(e.state.Windows.NextChange)

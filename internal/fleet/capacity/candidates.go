@@ -10,23 +10,24 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// candidate is a machine that can run a member of a class.
+// candidate is a machine that can run one member of a class's gangs.
 type candidate struct {
 	*machine
-	// offer may belong to any class that shares the queue: only its source and slots apply.
+	// offer may belong to any of the classes that share the queue. Only its source and slots are the same for all of them.
 	offer *offer
-	// at is the cached value of freeAt, and rank breaks ties.
+	// cachedFreeAt is the last known result of freeAt. tieBreak orders candidates that are free at the same time.
 	at   time.Duration
 	rank int
 }
 
+// freeAt returns when the machine has enough free GPUs for a member, relative to the start of the round.
 func (c candidate) freeAt() time.Duration { return c.free[c.offer.slots-1] }
 
 // machineQueue is a heap of candidates, ordered by the time at which they are free. Bookings only delay that time, so
 // stale entries are corrected when they reach the top.
 type machineQueue struct {
 	entries []candidate
-	// listed counts the machines of each offer that have been considered.
+	// considered counts, for each offer, the machines that refill has already looked at.
 	listed []int
 }
 
@@ -58,8 +59,8 @@ func (q *machineQueue) popBy(due time.Duration) (candidate, bool) {
 	return candidate{}, false
 }
 
-// queueKey is equal for classes that prefer the same machines in the same order. They share
-// a queue, because each booking must be corrected in every queue.
+// queueKey is equal for classes that prefer the same machines in the same order. Such classes share one machineQueue.
+// That saves time, because each booking makes an entry stale in every queue.
 type queueKey struct {
 	template, offers string
 	need             gang.Need
@@ -99,7 +100,8 @@ func (r *round) refill(c *class) {
 type collector struct {
 	members, segment int
 	level            int // the topology level that the gang requires, or -1
-	// partial holds the incomplete segments by leaf domain, and whole holds the complete segments by required domain.
+	// partial holds the incomplete segments, keyed by leaf domain. complete holds the members of complete segments,
+	// keyed by the domain of the required level.
 	partial, whole map[group][]candidate
 }
 

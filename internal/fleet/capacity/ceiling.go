@@ -14,7 +14,8 @@ import (
 // It decides which gangs can be accepted.
 type Ceiling struct {
 	engine *scheduler.Engine
-	// oneDatacenter is set if a pool's datacenter is unknown. Any nodes might then share one.
+	// oneDatacenter is set if a pool's datacenter is unknown. The Ceiling then treats all nodes as if they were in
+	// one datacenter.
 	oneDatacenter bool
 }
 
@@ -25,7 +26,7 @@ func NewCeiling(rules scheduler.Config, pools []Pool) (*Ceiling, error) {
 	for _, p := range pools {
 		for i := range p.Max {
 			spec := p.NodeSpec(rules.Levels, i)
-			spec.ID = "pool " + spec.ID // distinct from every fixed node
+			spec.ID = "pool " + spec.ID // The prefix keeps the ID distinct from those of the fixed nodes.
 			if err := c.SetNode(spec); err != nil {
 				return nil, err
 			}

@@ -20,7 +20,7 @@ type classKey struct {
 	need                     gang.Need
 	topology                 gang.Topology
 	spot                     bool
-	// saveEvery is the checkpoint interval, which determines how much work a reclaim loses.
+	// saveEvery is the checkpoint interval, which determines how much work is lost when a spot node is reclaimed.
 	saveEvery time.Duration
 }
 
@@ -48,9 +48,9 @@ type class struct {
 	// boot is the longest boot time among the offers.
 	boot  time.Duration
 	queue *machineQueue
-	// feasible is set once machines with the right topology were found for one of its gangs.
+	// feasible is set once the round has found machines with the right topology for one of the class's gangs.
 	feasible bool
-	// blocked is set once nodes could not be ordered for one of its gangs.
+	// blocked is set once the round has failed to order nodes for one of the class's gangs. It holds the reason.
 	blocked *Wait
 }
 
@@ -60,7 +60,7 @@ type offer struct {
 	// slots is the number of GPUs that a member occupies, including those that its CPU and memory needs leave unusable.
 	slots int
 	speed float64
-	// yield is the work that one GPU of a full node does, in GPUs at speed 1.
+	// workPerGPU is the work that each GPU does when the node is full of the class's members, relative to a GPU at speed 1.
 	yield float64
 	// cost is the price of one GPU-hour of work at speed 1.
 	cost float64
@@ -117,8 +117,8 @@ func (c *class) offerOf(s *source, now time.Time) (offer, bool) {
 	return o, true
 }
 
-// reclaimLoss returns the node time that a reclaim wastes: the boots of a substitute and of the replacement, a
-// restart, and the work since the last checkpoint.
+// reclaimLoss returns the node time that is wasted when a spot node is reclaimed. That is two boots (a temporary
+// substitute and the replacement), a restart, and the work since the last checkpoint.
 func (c *class) reclaimLoss(boot time.Duration) time.Duration {
 	g := c.sample
 	unsaved := min(g.Work, cmp.Or(c.saveEvery, g.Work)) / 2
@@ -129,7 +129,8 @@ func speedOn(g *scheduler.GangDemand, gpu string) float64 {
 	return cmp.Or(gpumodel.Speed(g.Speed, gpu), 1)
 }
 
-// slots converts a member's dominant resource to GPUs of this shape.
+// slots returns how many of this hardware's GPUs a member occupies. That is more than gpus if the member needs a
+// larger share of the node's CPU or memory than of its GPUs.
 func (s Shape) slots(gpus int, need gang.Need) int {
 	share := func(need, have int) int {
 		if have == 0 {

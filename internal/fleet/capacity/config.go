@@ -20,14 +20,14 @@ type Pool struct {
 	GPUMemoryMiB int
 	// Room is a node's allocatable CPU and memory. Zero means no limit.
 	Room cluster.Room
-	// DomainSize is the number of nodes that share a domain, by topology level. At a
-	// level that is absent, the whole pool is one domain. Pools share no domains below the datacenter.
+	// DomainSize maps a topology level to the number of nodes that share one of its domains. If a level is absent,
+	// the whole pool is one domain at that level. Pools share no domains below the datacenter.
 	DomainSize map[string]int
 	Min, Max   int
 	// Price is the price per node and hour.
 	Price float64
 	Spot  bool
-	// Boot is the expected time from order to ready, until it has been measured.
+	// Boot is the expected time from an order until the node is ready. The planner refines it with measurements.
 	Boot time.Duration
 	// OrderTimeout is the time after which an order is overdue. If it is zero, it is derived from the boot time.
 	OrderTimeout time.Duration

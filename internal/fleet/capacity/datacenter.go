@@ -4,7 +4,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// hasDatacenters reports whether the widest level is the datacenter. Pools may share its domains.
+// hasDatacenters reports whether the widest topology level is the datacenter. That is the only level at which pools
+// may share a domain.
 func hasDatacenters(levels []string) bool {
 	return len(levels) > 0 && levels[0] == gang.LevelDatacenter
 }

@@ -12,7 +12,7 @@ import (
 const (
 	bucketsPerBoot = 10
 	maxBuckets     = 9 * bucketsPerBoot
-	// maxKinds is the maximum number of kinds of gangs that a mix distinguishes.
+	// maxKinds is the maximum number of entries in a mix. A kind is a combination of classKey and tier.
 	maxKinds = 256
 	// calibrationDecay is the factor by which forecast.used and forecast.estimated decay with each bucket.
 	calibrationDecay = 0.97
@@ -25,8 +25,8 @@ type forecast struct {
 	bucketStart  time.Time
 	current      bucket
 	buckets      []bucket
-	// used and estimated are decayed GPU-seconds of ended gangs. Their ratio corrects
-	// for wrong estimates, loading and repeated work.
+	// used and estimated are the GPU-seconds that ended gangs used and were estimated to use, as decaying sums. Their
+	// ratio corrects the forecast for wrong estimates, loading and repeated work.
 	used, estimated float64
 	prediction      prediction
 }
@@ -34,19 +34,20 @@ type forecast struct {
 // prediction is the forecast's result, in GPUs at speed 1.
 type prediction struct {
 	gpus, headroom float64
-	// tolerance is the surplus that may be noise, and is therefore kept.
+	// tolerance is the number of surplus GPUs that may be due to noise in the forecast. The planner keeps them.
 	tolerance float64
 	// mix divides the demand among kinds of gangs. Its amounts add up to 1.
 	mix mix
 }
 
-// observation tracks one gang. Its work is in GPU-seconds, and counts only up to the horizon.
+// observation tracks one gang. used and estimated are its work in GPU-seconds, counted only up to the horizon.
 type observation struct {
 	first, last     time.Time
 	used, estimated float64
 }
 
-// bucket holds the work that arrived in one period.
+// bucket holds the work that arrived in one period. work is the sum of the gangs' GPU-seconds, and squares is the sum
+// of their squares.
 type bucket struct {
 	seconds       float64
 	work, squares float64
@@ -56,6 +57,7 @@ type bucket struct {
 // mix divides an amount among kinds of gangs.
 type mix []portion
 
+// portion is the part of a mix that one kind of gang has. sample is the newest such gang.
 type portion struct {
 	key    classKey
 	sample *scheduler.GangDemand
@@ -87,12 +89,13 @@ func throughput(g *scheduler.GangDemand, c *cluster.Cluster) float64 {
 	return 0
 }
 
+// settled reports whether the forecast has observed the arrivals of at least one boot time.
 func (f *forecast) settled() bool { return len(f.buckets) >= bucketsPerBoot }
 
 func (f *forecast) waited(id gang.ID, now time.Time) time.Duration { return now.Sub(f.gangs[id].first) }
 
-// observe counts a gang as an arrival when it first appears in the demand, so gangs
-// that a quota holds back arrive at the rate that the quota allows.
+// observe counts a gang as an arrival when it first appears in the demand. The demand omits gangs over a quota, so
+// those arrive at the rate that the quota allows.
 func (f *forecast) observe(now time.Time, d scheduler.Demand, horizon time.Duration) {
 	if f.gangs == nil {
 		f.gangs = make(map[gang.ID]*observation)
@@ -124,7 +127,7 @@ func (f *forecast) observeGang(now time.Time, g *scheduler.GangDemand, horizon t
 	if s == nil {
 		s = &observation{first: now, estimated: float64(g.GPUs) * max(time.Second, min(g.Work, horizon)).Seconds()}
 		f.gangs[g.ID] = s
-		if b := &f.current; now.After(f.bucketStart) { // gangs seen in the first round are not new arrivals
+		if b := &f.current; now.After(f.bucketStart) { // Gangs that the first round sees are not new arrivals.
 			sample := *g
 			sample.Spec = new(*g.Spec.WithoutParams())
 			sample.Spec.Overrides = g.Spec.Overrides.Placement()
@@ -138,7 +141,7 @@ func (f *forecast) observeGang(now time.Time, g *scheduler.GangDemand, horizon t
 }
 
 func (f *forecast) dropEnded() {
-	var used, estimated float64 // whole numbers, so that map order cannot change the sums
+	var used, estimated float64 // The sums are of whole numbers, so that map order cannot change them.
 	for id, s := range f.gangs {
 		if s.last.Equal(f.lastObserved) {
 			continue
@@ -195,15 +198,17 @@ func (f *forecast) predict(horizon time.Duration) (o prediction) {
 	return o
 }
 
-// queueingHeadroom returns the spare capacity with which about 95 % of each tier's gangs start within target_wait. In
-// an M/M/c queue, P(wait > t) <= exp(-spare * t / gangWork), and two standard deviations of the load make any wait
-// rare. A tier that preempts competes only with tiers that are at least as urgent.
+// queueingHeadroom returns the spare GPUs with which about 95 % of each tier's gangs start within target_wait.
+// gangWork is the GPU-seconds of a typical gang.
+//
+// In an M/M/c queue, P(wait > t) <= exp(-spare * t / gangWork). The result is capped at two standard deviations of
+// the load, which make any wait rare. A tier that preempts competes only with tiers that are at least as urgent.
 func (o *prediction) queueingHeadroom(gangWork float64) float64 {
 	size := 0.0
 	for _, p := range o.mix {
 		size += p.amount * float64(p.sample.GPUs)
 	}
-	headroom := max(0, size-o.gpus) // capacity for less than a whole gang is useless
+	headroom := max(0, size-o.gpus) // Capacity for less than a whole gang is useless.
 	for _, p := range o.mix {
 		target := p.sample.TargetWait
 		competing := o.gpus

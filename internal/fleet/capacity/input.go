@@ -26,9 +26,9 @@ type Input struct {
 // Node is an observed node of a pool.
 type Node struct {
 	ID, Pool string
-	// Phase ignores the planner's own drains.
+	// Phase is the node's condition. A drain that the planner itself has ordered does not change it.
 	Phase Phase
-	// Grace extends the boot timeout of a node that has booted, and is still being tested.
+	// Grace extends the boot timeout of a node that has booted but is still being tested.
 	Grace time.Duration
 	// Occupied is true while the node has a lane, even an idle one, or another job's allocation.
 	Occupied bool

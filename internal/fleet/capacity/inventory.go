@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// actuatorDelay is how long the autoscaler may take to act on a new count.
+	// autoscalerDelay is how long the autoscaler may take to act on a new count.
 	actuatorDelay = 30 * time.Second
 	// removalTimeout is how long an emptied node may stay before it is reported as stuck.
 	removalTimeout = 10 * time.Minute
 	// orderExpiry is the time after which an abandoned order is assumed to have been canceled.
 	orderExpiry = 24 * time.Hour
-	// shapeExpiry is the time after which an empty pool is again assumed to deliver the configured shape.
+	// shapeExpiry is how long an empty pool keeps the hardware that it last delivered. After that, the planner
+	// assumes the configured hardware again.
 	shapeExpiry = 6 * time.Hour
 	// maxProbes limits the extra orders that test a failing pool.
 	maxProbes   = 3
@@ -33,11 +34,12 @@ type inventory struct {
 	Pool
 	PoolState
 	surplus lowWater
-	// superseded counts the replaced members as of this round.
+	// replacedNodes counts the registered nodes whose successors have already joined, as of this round.
 	superseded int
 	// uploadsSince is when the current unbroken series of uploads started, or zero.
 	uploadsSince time.Time
-	// orderReason and drainReason explain the latest order and drain, while any is in progress.
+	// orderReason and drainReason explain the latest order and the latest drain. Each is empty while no order or
+	// drain is in progress.
 	orderReason, drainReason string
 }
 
@@ -60,6 +62,7 @@ func shapeOf(n *cluster.Node) Shape {
 // committed returns the number of machines that the pool will have if every order arrives and no node is removed.
 func (v *inventory) committed() int { return len(v.Members) - v.superseded + len(v.Orders) }
 
+// wanted returns the node count to request from the autoscaler.
 func (v *inventory) wanted() int {
 	return v.committed() - v.countMembers(released) - v.countOrders(abandoned)
 }
@@ -82,6 +85,7 @@ func (v *inventory) countOrders(status OrderStatus) (n int) {
 	return n
 }
 
+// expected reports whether the planner still counts on the order being filled.
 func (o Order) expected() bool { return o.Status != overdue && o.Status != abandoned }
 
 func (v *inventory) findOrder(status OrderStatus) int {
@@ -101,7 +105,7 @@ func (v *inventory) timeout() time.Duration {
 
 func (v *inventory) failing() bool { return v.Failures > 0 }
 
-// fail records a failure and backs off. All failures within one backoff period count as one.
+// recordFailure records a failed delivery and backs off. All failures within one backoff period count as one.
 func (v *inventory) fail(now time.Time) {
 	if !now.Before(v.RetryAt) {
 		v.Failures++
@@ -109,8 +113,8 @@ func (v *inventory) fail(now time.Time) {
 	}
 }
 
-// mayProbe reports whether a failing pool is due for a test order. Its unfilled orders
-// test it too, but they may be machines that started and will never join.
+// mayProbe reports whether a failing pool is due for a test order. The pool's unfilled orders are not enough of a
+// test, because they may be machines that have started and will never join.
 func (v *inventory) mayProbe(now time.Time) bool {
 	return v.failing() && !now.Before(v.RetryAt) && !slices.ContainsFunc(v.Orders, Order.expected) && v.countMembers(starting) == 0 &&
 		(v.Failures <= maxProbes || len(v.Orders) == 0 || v.findOrder(abandoned) >= 0)
@@ -125,8 +129,8 @@ func (v *inventory) reclaimRate(now time.Time) float64 {
 	return baseReclaimRate + v.recentReclaims(now)/reclaimDecay.Hours()
 }
 
-// order raises the wanted count by one. The provider still holds abandoned orders, so
-// the higher count covers those first.
+// order raises the wanted count by one. The provider still holds the abandoned orders, so the new order replaces one
+// of those if there is any.
 func (v *inventory) order(now time.Time) {
 	if i := v.findOrder(abandoned); i >= 0 {
 		v.Orders = slices.Delete(v.Orders, i, i+1)
@@ -158,7 +162,7 @@ func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (jo
 			v.depart(now, id, nodes)
 		}
 	}
-	adopting := len(v.Members) == 0 // nodes that are first seen together do not replace each other
+	adopting := len(v.Members) == 0 // Nodes that are first seen together do not replace each other.
 	for _, n := range nodes {
 		if _, known := v.Members[n.ID]; !known {
 			if len(v.Orders) == 0 && !adopting {
@@ -181,7 +185,8 @@ func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (jo
 	return joined
 }
 
-// depart accounts for a node that is gone. Unless the autoscaler removed it, the provider replaces it.
+// recordDeparture accounts for a node that is gone. Unless the autoscaler removed the node, the provider is expected
+// to replace it.
 func (v *inventory) depart(now time.Time, id string, nodes []Node) {
 	stage := v.Members[id].Stage
 	delete(v.Members, id)
@@ -189,13 +194,13 @@ func (v *inventory) depart(now time.Time, id string, nodes []Node) {
 	case stage == released || stage == replaced:
 	case stage == reclaimed:
 		v.Orders = append(v.Orders, Order{overdue, now})
-	case v.retain(nodes, now): // the autoscaler removed this node instead of the emptied one
+	case v.retain(nodes, now): // The autoscaler removed this node instead of the emptied one.
 	default:
 		v.Orders = append(v.Orders, Order{replacing, now})
 	}
 }
 
-// retain returns to service one node that was released no later than by. It reports whether there was one.
+// returnToService takes back one node that was released no later than releasedBy. It reports whether there was such a node.
 func (v *inventory) retain(nodes []Node, by time.Time) bool {
 	for _, n := range nodes {
 		if m := v.Members[n.ID]; m.Stage == released && n.Phase == Ready && !m.Since.After(by) {
@@ -206,8 +211,8 @@ func (v *inventory) retain(nodes []Node, by time.Time) bool {
 	return false
 }
 
-// supersede marks a lost node, if there is one, as replaced by a new node that has no order. A provider can replace a
-// machine before Nomad marks it down.
+// markReplaced is called for a new node that has no order. It marks a lost node, if there is one, as replaced by the
+// new node. A provider can replace a machine before Nomad marks the old one as down.
 func (v *inventory) supersede(now time.Time, nodes []Node) {
 	for _, n := range nodes {
 		if n.Phase != Reclaimed && n.Phase != NotReady {
@@ -241,10 +246,10 @@ func (v *inventory) register(now time.Time, id string) {
 	v.Members[id] = m
 }
 
-// advance moves a member to its next stage, and reports whether it has become ready.
+// advance moves a node to its next stage, and reports whether it has become ready.
 func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined bool) {
 	switch m := v.Members[n.ID]; {
-	case m.Stage == released && (seen == nil || seen.GoneAt.IsZero()): // a released node stops responding when it is terminated
+	case m.Stage == released && (seen == nil || seen.GoneAt.IsZero()): // A released node stops responding when it is terminated, which is not a failure.
 	case m.Stage == replaced:
 		// A new machine on the same GPUs makes the old node look ready until that machine has registered.
 		if n.Phase == Ready && now.Sub(m.Since) > v.timeout() {
@@ -255,7 +260,7 @@ func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined b
 		v.ReclaimedAt = now
 		v.setStage(n.ID, reclaimed, now)
 		v.fail(now)
-	case m.Stage == reclaimed && n.Phase == Ready: // the notice was withdrawn
+	case m.Stage == reclaimed && n.Phase == Ready: // The provider withdrew its spot notice.
 		v.setStage(n.ID, serving, now)
 		v.resume(now)
 	case m.Stage == starting && n.Phase == Ready && seen != nil && len(seen.GPUs) > 0:
@@ -270,7 +275,7 @@ func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined b
 	return false
 }
 
-// learnBoot records a measured boot time. It ignores a delivery so late that it must have waited for the provider to
+// learnBoot records a measured boot time. It ignores a very late delivery, which must have waited for the provider to
 // have capacity.
 func (v *inventory) learnBoot(now, ordered time.Time) {
 	if took := now.Sub(ordered); took > 0 && took <= 2*v.timeout() && !v.ReclaimedAt.After(ordered.Add(-v.timeout())) {
@@ -290,7 +295,7 @@ func (v *inventory) bestShape(nodes []Node, c *cluster.Cluster) (best Shape) {
 	return best
 }
 
-// resume ends a backoff, and restarts the timeout of overdue orders.
+// endBackoff ends a failing pool's backoff, and restarts the timeout of its overdue orders.
 func (v *inventory) resume(now time.Time) {
 	if !v.failing() {
 		return
@@ -304,6 +309,8 @@ func (v *inventory) resume(now time.Time) {
 	}
 }
 
+// expireOrders marks late orders as overdue, and drops old abandoned orders. Late orders count as a failure of the
+// pool, unless they are few.
 func (v *inventory) expireOrders(now time.Time, nodes []Node) {
 	cutoff := now.Add(-v.timeout())
 	kept := v.Orders[:0]
@@ -315,7 +322,7 @@ func (v *inventory) expireOrders(now time.Time, nodes []Node) {
 			continue
 		}
 		if o.expected() && o.At.Before(cutoff) {
-			if v.retain(nodes, now.Add(-removalTimeout)) { // the autoscaler saw only the net change
+			if v.retain(nodes, now.Add(-removalTimeout)) { // The order and a release canceled out in the count, so the autoscaler did neither.
 				continue
 			}
 			isolated := few && (o.Status == replacing || v.DeliveredAt.After(o.At))

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// layout predicts the topology of a pool's next nodes: they fill the domains in use before they open new ones.
+// layout predicts the topology domains of a pool's next nodes. It assumes that they fill the domains in use before
+// they open new ones.
 type layout struct {
 	pool   *Pool
 	levels []string

@@ -13,7 +13,7 @@ const (
 	backlogBoots = 3.0
 )
 
-// load is divisible demand of a class, in GPUs at speed 1.
+// load is a class's demand, in GPUs at speed 1. Unlike a gang, it can be divided freely among machines.
 type load struct {
 	class *class
 	gpus  float64
@@ -37,13 +37,13 @@ func (ls loads) total() (gpus float64) {
 	return gpus
 }
 
-// constrainedFirst sorts the classes with the fewest choices to the front.
+// constrainedFirst sorts the loads so that the classes with the fewest offers come first.
 func (ls loads) constrainedFirst() loads {
 	slices.SortStableFunc(ls, func(a, b load) int { return cmp.Compare(len(a.class.offers), len(b.class.offers)) })
 	return ls
 }
 
-// plusForecast adds GPUs in the proportions of the recent arrivals.
+// plusForecast adds gpus to the loads, divided among the classes in the proportions of the recent arrivals.
 func (r *round) plusForecast(ls loads, gpus float64) loads {
 	for _, a := range r.forecast.prediction.mix {
 		ls = ls.plus(r.classOf(a.sample), gpus*a.amount)
@@ -104,8 +104,8 @@ func (r *round) coverForecast() {
 	}
 }
 
-// coverLasting covers a long-term load. It prefers new nodes to existing ones that cost much more, which returns the
-// fleet to a cheap pool after a fallback.
+// coverLasting finds machines for a long-term load. It orders new nodes rather than use existing ones that cost much
+// more. That moves the fleet back to a cheap pool after it has fallen back to an expensive one.
 func (a *allocation) coverLasting(l *load, reason string) {
 	offers := l.class.offers
 	for i := range offers {
@@ -126,6 +126,7 @@ func (a *allocation) useExisting(l *load) {
 	}
 }
 
+// use covers as much of a load as it can with the spare GPUs of machines. If limited is set, it stops at max_spot_share.
 func (a *allocation) use(l *load, o *offer, machines []*machine, limited bool) {
 	for _, m := range machines {
 		if l.gpus < epsilon || limited && a.spotLeft < epsilon {
@@ -167,7 +168,7 @@ func (a *allocation) order(l *load, offers []offer, reason string) {
 }
 
 // diversify returns the index of the cheapest offer. Among spot pools of similar cost it picks the smallest, so that
-// one reclaim takes less of the fleet.
+// the provider reclaiming one pool takes less of the fleet.
 func diversify(offers []offer) (best int) {
 	for i, o := range offers {
 		if offers[0].spot && o.spot && (1-switchSaving)*o.cost <= offers[0].cost && len(o.machines) < len(offers[best].machines) {

@@ -12,7 +12,7 @@ type Plan struct {
 	Pools []PoolPlan
 	// Drains are the nodes that must take no new gangs, and whose idle lanes must close.
 	Drains []Drain
-	// Waits has the pending gangs that need more nodes.
+	// Waits holds the pending gangs that need more nodes, with what each waits for.
 	Waits map[gang.ID]Wait
 	// AvoidSpot are the pending gangs that must be restricted to on-demand nodes.
 	AvoidSpot []gang.ID
@@ -28,7 +28,7 @@ type PoolPlan struct {
 	Name   string
 	Wanted int
 	Reason string
-	// Ready, Pending (ordered or starting), Draining and Unavailable do not overlap.
+	// Each node or order counts in exactly one of these. Pending nodes are ordered or starting.
 	Ready, Pending, Draining, Unavailable int
 	// Overdue counts the Pending nodes that are past the order timeout.
 	Overdue int

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// deadlineMargin is the slack, in boot times, below which a gang avoids spot nodes.
+// A gang avoids spot nodes if it has less than deadlineMargin boot times to spare before its deadline.
 const deadlineMargin = 2
 
 // Planner turns demand into node counts. It is not safe for concurrent use.
@@ -76,7 +76,7 @@ type round struct {
 	sources, pools []*source
 	classes        map[classKey]*class
 	queues         map[queueKey]*machineQueue
-	// skipped counts the candidates that gangs have passed over.
+	// skipped counts the candidate machines that the round has examined for a gang without booking them.
 	skipped int
 	plan    Plan
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// maxSkipped limits a round's search for topologies, because it runs in the leader's loop.
+// maxSkipped limits the machines that a round examines in vain while it searches for topologies. The limit is needed
+// because the round runs in the leader's event loop.
 const maxSkipped = 20_000
 
-// projectQueue list-schedules the pending gangs on present and expected nodes, and
-// orders nodes for each gang that would otherwise start too late.
+// projectQueue books the pending gangs, in order, on the present and expected nodes that are free first. It orders
+// nodes for each gang that would otherwise start too late.
 func (r *round) projectQueue() {
 	for i := range r.Demand.Pending {
 		g := &r.Demand.Pending[i]
@@ -40,7 +41,7 @@ func (r *round) latestStart(g *scheduler.GangDemand, c *class) time.Duration {
 	// Short gangs share a new node until their combined work is as long as its boot time.
 	due := max(c.boot, 2*c.boot-g.Work)
 	if g.Work < c.boot && r.forecast.prediction.gpus > 0 {
-		// coverForecast orders for this backlog. A shorter limit here would override it in every burst.
+		// coverForecast orders nodes for this backlog. A shorter limit here would override it in every burst.
 		due = backlogBoots*c.boot - g.Work
 	}
 	due = max(due, g.TargetWait-r.forecast.waited(g.ID, r.Now))
@@ -75,8 +76,8 @@ func (r *round) slack(g *scheduler.GangDemand) (slack time.Duration, has bool) {
 	return deadline.Sub(r.Now.Add(g.Work + g.Load)), !deadline.IsZero()
 }
 
-// projectOnDemand keeps a gang off spot nodes if a reclaim could make it miss its deadline, unless waiting for
-// on-demand nodes certainly would.
+// projectOnDemand books a gang on on-demand nodes if a spot reclaim could make it miss its deadline, and reports
+// whether it did. It does not if the wait for on-demand nodes would miss the deadline anyway.
 func (r *round) projectOnDemand(g *scheduler.GangDemand, c *class) bool {
 	slack, has := r.slack(g)
 	if !has || slack >= deadlineMargin*r.horizon || !slices.ContainsFunc(c.offers, func(o offer) bool { return o.spot }) {
@@ -88,7 +89,7 @@ func (r *round) projectOnDemand(g *scheduler.GangDemand, c *class) bool {
 	return r.project(g, c, slack, c.boot <= slack)
 }
 
-// project books machines on which a gang starts by due, and reports whether there are any.
+// project books machines on which a gang starts within due, and reports whether it found any.
 func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, mayOrder bool) bool {
 	if c.blocked != nil {
 		return false
@@ -119,8 +120,8 @@ func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, ma
 	return found != nil
 }
 
-// topologyOf returns the topology to enforce for a class. Once the round has used up maxSkipped it returns none,
-// unless that could order nodes for gangs that fit nowhere.
+// topologyOf returns the topology to enforce for a class. Once the round has exceeded maxSkipped, it enforces none.
+// The exception is a class that has not fitted yet, for which ignoring the topology could order useless nodes.
 func (r *round) topologyOf(c *class, mayOrder bool) gang.Topology {
 	if r.skipped > maxSkipped && (c.feasible || !mayOrder) {
 		return gang.Topology{}
@@ -128,6 +129,7 @@ func (r *round) topologyOf(c *class, mayOrder bool) gang.Topology {
 	return c.topology
 }
 
+// book reserves the found machines for a gang's run, and records the gang's wait if one of them has yet to arrive.
 func (r *round) book(g *scheduler.GangDemand, found []candidate) {
 	start := time.Duration(0)
 	run := time.Duration(float64(g.Work) / speedOn(g, found[0].offer.shape.GPU))
@@ -145,7 +147,7 @@ func (r *round) book(g *scheduler.GangDemand, found []candidate) {
 }
 
 // orderForGang orders the machines that a gang needs in addition to those in have. It uses the cheapest pool that can
-// supply them all, or else several pools. It orders all or nothing.
+// supply them all, or else several pools. It orders either all of the machines or none.
 func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate, due time.Duration) []candidate {
 	var choices [][]*offer
 	var usable []*offer

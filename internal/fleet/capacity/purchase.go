@@ -5,8 +5,8 @@ import "fmt"
 // epsilon absorbs rounding in sums of prices and GPUs.
 const epsilon = 1e-6
 
-// purchase is a tentative addition of machines. Every order passes through one, so this
-// is where pool maximums and the cost limit are enforced.
+// purchase is a tentative addition of machines. Every order goes through a purchase, which enforces the pools'
+// maximums and the cost limit.
 type purchase struct {
 	round *round
 	items map[*source]*item
@@ -18,9 +18,10 @@ type purchase struct {
 type item struct {
 	machines []*machine
 	layout   layout
-	// revived counts the parked machines that return to service. They come first in machines.
+	// revived counts the draining machines that return to service. They come first in machines.
 	revived int
-	// prepaid counts the abandoned orders that can still be reused, and extra counts the new commitments.
+	// reusableOrders counts the abandoned orders that can still be reused. newOrders counts the orders that add to
+	// the pool's committed size.
 	prepaid, extra int
 }
 
@@ -137,7 +138,7 @@ func (r *round) fillMinimums() {
 		v := s.pool
 		for n := v.staying(); n < v.Min; n++ {
 			if r.growByOne(s, "minimum size") == nil && r.newPurchase().reserve(s) {
-				v.order(r.Now) // the minimum holds for a failing pool too
+				v.order(r.Now) // The minimum applies to a failing pool too.
 			}
 		}
 	}

@@ -11,8 +11,9 @@ import (
 // faultStates are the states of a node that is unusable for a reason other than an operator's request.
 var faultStates = []cluster.NodeState{client.NodeUnhealthy, client.NodeUnknown, client.NodeSilent}
 
-// drainFaulty removes the empty nodes that have been unusable for the order timeout. Faults in over a fifth of a pool
-// suggest an outage that new nodes would share, so those nodes are removed only if there is no demand.
+// drainFaulty removes the empty nodes that have been unusable for longer than the order timeout. Faults in more than
+// a fifth of a pool suggest an outage that new nodes would share. In that case it removes the nodes only if no gang
+// is pending.
 func (r *round) drainFaulty(v *inventory) {
 	faulty, leaving := r.trackFaults(v)
 	limit := len(faulty)
@@ -71,8 +72,9 @@ func (v *inventory) fewOrdersLate(cutoff time.Time) bool {
 	return allowed >= 0
 }
 
-// abandonForStuck abandons one overdue order for each released node that has not been removed. If the autoscaler has
-// removed a reclaimed or faulty node instead, the replacement that the count includes does not exist.
+// abandonForStuck abandons one overdue order for each released node that the autoscaler has not removed. The
+// autoscaler may have removed a reclaimed or faulty node instead. The planner then expects a replacement for that
+// node, which will never come.
 func (v *inventory) abandonForStuck(now time.Time) {
 	stuck := 0
 	for _, m := range v.Members {

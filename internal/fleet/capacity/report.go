@@ -48,7 +48,7 @@ func (r *round) report(s *source) {
 	}
 	p.Reason = r.reason(s, &p)
 	if node := r.uploader(v); node != "" {
-		p.Wanted = min(v.committed()-v.countMembers(released), max(v.Max, len(v.Members), v.wanted())) // even above a lowered maximum
+		p.Wanted = min(v.committed()-v.countMembers(released), max(v.Max, len(v.Members), v.wanted())) // This may exceed a lowered maximum.
 		if p.Draining > 0 {
 			p.Reason = fmt.Sprintf("scale-in waits for node %.8s to upload partial output", node)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// lowWater tracks the recent minimum of a count. Element n is the time since which the count has been greater than n.
+// recentMinimum tracks the lowest recent value of a count. Element n is the time since which the count has been greater than n.
 type lowWater []time.Time
 
 // observe returns the lowest count within a period that ends now.
@@ -24,7 +24,7 @@ func (w *lowWater) observe(now time.Time, count int, period time.Duration) (lowe
 	return lowest
 }
 
-// staying returns the wanted count once the current drains have ended.
+// wantedAfterDrains returns the wanted count once the current drains have ended.
 func (v *inventory) staying() int { return v.wanted() - v.countMembers(draining, evicting) }
 
 // retainForLoad marks the ready machines that the present load needs. Machines that are not ready yet do not count,
@@ -57,7 +57,7 @@ func (r *round) retainForLoad() {
 // shrink drains the least valuable machines that have been surplus for long enough.
 func (r *round) shrink(s *source) {
 	v := s.pool
-	if v.Forecasting && !r.forecast.settled() { // a new leader has no arrival history yet
+	if v.Forecasting && !r.forecast.settled() { // A new leader has no arrival history yet.
 		return
 	}
 	v.Forecasting = r.forecast.settled() && r.forecast.prediction.gpus > 0
@@ -157,8 +157,9 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 // removal.
 const occupiedUploadWait = 30 * time.Minute
 
-// uploader returns a node of the pool that has output to upload, or "". The pool must then keep its
-// size, because the autoscaler removes any node without allocations, not only a released one.
+// uploadingNode returns a node of the pool that has output to upload, or "". While there is one, the pool must keep
+// its size. The autoscaler removes any node without allocations, so it could remove this one instead of a released
+// node.
 func (r *round) uploader(v *inventory) string {
 	nodes := r.nodes[v.Name]
 	if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Uploading }) {
@@ -197,7 +198,7 @@ func (r *round) release(s *source) {
 		}
 	}
 	v.abandonForStuck(r.Now)
-	// While the pool has nodes, a count without its unfilled orders would remove those nodes.
+	// Unfilled orders are abandoned only in an empty pool. Otherwise the lower count would remove existing nodes.
 	if idle := len(r.Demand.Pending) == 0 && s.limit == ""; idle && len(v.Members) == 0 && !slices.ContainsFunc(v.Orders, Order.expected) {
 		v.abandon(r.Now, v.wanted()-v.Min)
 	}

@@ -15,7 +15,7 @@ type State struct {
 
 // PoolState records every machine that a pool has or may still get.
 type PoolState struct {
-	// Members are the registered nodes, by ID.
+	// Members are the pool's registered nodes, keyed by node ID.
 	Members map[string]Member `json:"members,omitempty"`
 	// Forecasting is true while nodes are kept for expected arrivals.
 	Forecasting bool `json:"forecasting,omitempty"`
@@ -26,10 +26,12 @@ type PoolState struct {
 	// Failures counts the failed deliveries since a node last became ready.
 	Failures int       `json:"failures,omitempty"`
 	RetryAt  time.Time `json:"retry_at,omitzero"`
-	// Reclaims is the decayed sum of the shares of the pool that were reclaimed, as of ReclaimedAt.
+	// Reclaims measures recent spot reclaims. Each adds the fraction of the pool that it took, and the sum decays
+	// over time. The value is as of ReclaimedAt.
 	Reclaims    float64   `json:"reclaims,omitempty"`
 	ReclaimedAt time.Time `json:"reclaimed_at,omitzero"`
-	// Delivered is the real shape of the pool's nodes. It applies while Configured is unchanged.
+	// Delivered is the hardware that the pool's nodes really have. Configured is the configured hardware at that
+	// time. If the configuration changes, Delivered is reset.
 	Delivered   Shape     `json:"delivered,omitzero"`
 	Configured  Shape     `json:"configured,omitzero"`
 	DeliveredAt time.Time `json:"delivered_at,omitzero"`
@@ -44,7 +46,7 @@ type Shape struct {
 	CoreMHz      int          `json:"core_mhz,omitempty"`
 }
 
-// Member is a registered node.
+// Member is a registered node of a pool. It is unrelated to the members of a gang.
 type Member struct {
 	Stage Stage `json:"stage,omitempty"`
 	// Since is when the node entered its stage. For a node in service, it is when a fault started, or zero.
@@ -53,7 +55,7 @@ type Member struct {
 	Ordered time.Time `json:"ordered,omitzero"`
 }
 
-// Stage is a member's lifecycle stage.
+// Stage is the lifecycle stage of a pool's node.
 type Stage string
 
 const (
@@ -79,7 +81,7 @@ const (
 	placed    OrderStatus = ""
 	replacing OrderStatus = "replacing" // the provider replaces a lost node by itself
 	overdue   OrderStatus = "overdue"
-	renewed   OrderStatus = "renewed"   // was overdue, but the pool delivers again
+	renewed   OrderStatus = "renewed"   // the order was overdue, but the pool delivers nodes again
 	abandoned OrderStatus = "abandoned" // overdue, and no longer in the wanted count
 )
 

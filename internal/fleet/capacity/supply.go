@@ -17,10 +17,10 @@ type source struct {
 	boot  time.Duration
 	// machines lists the machines in service, most valuable first, followed by the expected ones.
 	machines []*machine
-	// parked machines are being drained, and can return to service immediately.
+	// draining lists the machines that are being drained, and can return to service immediately.
 	parked []*machine
 	layout layout
-	// limit is the reason why the pool could not grow in this round.
+	// limitReason says why the pool could not grow in this round.
 	limit string
 }
 
@@ -35,16 +35,17 @@ func (s *source) name() string {
 type machine struct {
 	Node
 	node    *cluster.Node // nil until it is ready
-	domains []string      // paths, widest level first
+	domains []string      // the path of each of its domains, widest level first
 	arrives time.Duration
 	// free is when each healthy GPU becomes free, in ascending order.
 	free  []time.Duration
 	gangs []*scheduler.GangDemand
-	// held counts the GPUs of gangs that outlast the horizon.
+	// longHeldGPUs counts the GPUs of gangs that will still run when a node ordered now is ready.
 	held int
-	// spare is the number of GPUs that the current allocation has not used.
+	// spareGPUs is the number of GPUs that the current allocation has not used.
 	spare float64
-	// booked machines have a pending gang projected on them, and needed ones have a share of the load.
+	// booked is set if a pending gang is projected onto the machine. needed is set if the machine carries part of the
+	// expected load.
 	booked, needed bool
 }
 

@@ -8,9 +8,10 @@ import (
 // trendWindows are the numbers of samples that a trend may be fitted to.
 var trendWindows = [...]int{5, 10, 20, 45, maxBuckets}
 
-// changeThreshold is the disagreement between two windows, in standard errors, that means the rate has changed.
+// If two windows disagree by more than changeThreshold standard errors, the rate is taken to have changed.
 const changeThreshold = 3.5
 
+// maxOvershoot limits a prediction to this multiple of the highest rate that the trend has seen, after clipping.
 const maxOvershoot = 1.25
 
 // trend is a line through the newest samples of an arrival rate.
@@ -26,15 +27,15 @@ func (t trend) at(ahead float64) float64 {
 	return max(0, t.mean+t.slope*(float64(t.samples)/2+ahead))
 }
 
-// extrapolate is like at, but looks ahead by at most a quarter of the window, and stays close to the observed rates,
-// because a step looks like a steep ramp at first.
+// extrapolate is like at, but more cautious, because a step in the rate looks like a steep ramp at first. It looks
+// ahead by at most a quarter of the window, and stays close to the observed rates.
 func (t trend) extrapolate(ahead float64) float64 {
 	return min(t.at(min(ahead, float64(t.samples)/4)), maxOvershoot*t.ceiling)
 }
 
-// fitTrend uses the longest window that agrees with all shorter ones (Lepski's method), so
-// it is smooth at a steady rate and quick after a step. The samples are compound Poisson:
-// their variance is their mean times dispersion.
+// fitTrend fits a line to the longest window that agrees with all shorter windows (Lepski's method). The result is
+// smooth at a steady rate, and reacts quickly to a step. The samples follow a compound Poisson distribution: their
+// variance is their mean times dispersion.
 func fitTrend(samples []float64, dispersion func(window int) float64) trend {
 	var accepted []trend
 	for _, window := range trendWindows {

@@ -13,18 +13,18 @@ import (
 type Cluster struct {
 	levels  []string // widest first
 	nodes   []*Node
-	seen    int // the number of nodes ever added, and the next node's index
+	seen    int // the number of nodes ever added, which is also the next node's index
 	byID    map[string]*Node
 	root    *Domain
 	lanes   laneIndex
 	models  []string
 	memory  []int // the smallest GPU memory of each entry in models, in MiB
 	spots   int
-	late    []*Node // see Spec.Late
+	late    []*Node // the nodes for which Spec.Late is set
 	subsets map[string]*Subset
-	// needs counts the registered per-GPU needs for CPU and memory (AddNeed). maxNeed is their maximum, and may be
-	// too high while maxNeedStale is set. tight counts, by GPU model, the nodes whose CPU or memory maxNeed could
-	// exhaust.
+	// needs counts the registered needs for CPU and memory per GPU (AddNeed). maxNeed is their maximum. It may be too
+	// high while maxNeedStale is set. tight maps a GPU model to the number of its nodes that may run out of CPU or
+	// memory before they run out of GPUs (Node.Tight).
 	needs        map[gang.Need]int
 	maxNeed      gang.Need
 	maxNeedStale bool
@@ -135,7 +135,7 @@ func (c *Cluster) Set(spec Spec) error {
 	n.GPUs = slices.Clone(spec.GPUs)
 	n.derive()
 	n.modelID = c.root.modelIDs.number(n.Model)
-	n.Model = c.root.modelIDs.names[n.modelID] // one copy, so that comparing it costs no cache miss per node
+	n.Model = c.root.modelIDs.names[n.modelID] // Share one copy of the string, so that comparing it causes no cache miss for each node.
 	if isNew {
 		n.declareWarm(spec.Warm)
 		for _, s := range c.subsets {
@@ -217,7 +217,8 @@ type undo struct {
 	held gang.Need
 }
 
-// Mark begins a trial, and returns the journal position to pass to Rollback. Trials nest.
+// Mark begins a trial, a series of changes that Rollback can undo. It returns the journal position to pass to
+// Rollback. Trials can be nested.
 func (c *Cluster) Mark() int {
 	c.marks++
 	return len(c.journal)

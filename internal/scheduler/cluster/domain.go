@@ -36,7 +36,8 @@ func (k *modelIDs) number(model string) int {
 	return len(k.names) - 1
 }
 
-// tally counts nodes by their GPUs. atLeast[k] is the number of nodes with at least k GPUs, and gpus is the total.
+// tally counts nodes by their number of GPUs. atLeast[k] is the number of nodes with at least k GPUs, and gpus is the
+// total of all nodes.
 type tally struct {
 	atLeast [MaxGPUsPerNode + 1]int
 	gpus    int

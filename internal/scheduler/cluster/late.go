@@ -16,14 +16,14 @@ func (c *Cluster) setLate(n *Node, late bool) {
 	}
 }
 
-// ExpectsNode reports whether one of the allowed nodes is late, and has GPUs of a requested model.
+// ExpectsNode reports whether one of the allowed nodes is late (Spec.Late), and has GPUs of the requested model.
 func (c *Cluster) ExpectsNode(model string, allowed func(id string) bool) bool {
 	return slices.ContainsFunc(c.late, func(n *Node) bool {
 		return len(n.GPUs) > 0 && gpumodel.Matches(model, n.Model) && allowed(n.ID)
 	})
 }
 
-// ExpectsIdleGPUs reports whether a late node has unused GPUs of a requested model.
+// ExpectsIdleGPUs reports whether a late node (Spec.Late) has unused GPUs of the requested model.
 func (c *Cluster) ExpectsIdleGPUs(model string) bool {
 	return slices.ContainsFunc(c.late, func(n *Node) bool {
 		return n.healthy&^n.used != 0 && gpumodel.Matches(model, n.Model)

@@ -2,7 +2,8 @@ package cluster
 
 import "slices"
 
-// Locality is what the GPUs of a member have in common. Lower values are better.
+// Locality is how close together a member's GPUs are: in one NVLink island, on one NUMA node, both or neither. Lower
+// values are better.
 type Locality uint8
 
 const (

@@ -90,7 +90,8 @@ type Spec struct {
 	Schedulable bool      `json:"schedulable"`
 	State       NodeState `json:"state,omitempty"`
 	Why         string    `json:"why,omitempty"`
-	// Late nodes are unschedulable only because they have not reached a new leader yet, and are expected within seconds.
+	// Late is set if the node is unschedulable only because it has not connected to a new leader yet. It is expected
+	// within seconds.
 	Late bool `json:"late,omitempty"`
 	// Draining is set if running gangs should move off the node.
 	Draining bool `json:"draining,omitempty"`
@@ -108,17 +109,17 @@ type Node struct {
 	modelID int // the number of its GPU model in modelIDs
 	// Model is the node's GPU model. If its GPUs differ, it is the model of the first.
 	Model     string
-	MemoryMiB int // nominal, of its smallest GPU
+	MemoryMiB int // the nominal memory of the node's smallest GPU
 	islands   []Mask
 	healthy   Mask
 	used      Mask
 	held      gang.Need // the CPU and memory of all its members
-	faults    int       // the total over its GPUs
+	faults    int       // the sum of GPU.Faults over the node's GPUs
 	tight     bool
-	tightAs   string // the model under which it is counted as tight
+	tightAs   string // the key under which Cluster.tight counts the node
 	warm      warmLanes
 	lanes     *laneIndex
-	domains   []*Domain // widest first; the cluster itself is not in it
+	domains   []*Domain // widest first, without the root
 
 	numa, islandsByNUMA partition
 }

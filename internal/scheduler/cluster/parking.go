@@ -12,7 +12,8 @@ import (
 type RAM struct {
 	// Parked are the lane keys of the models that can be woken.
 	Parked []string `json:"parked,omitempty"`
-	// Loading is being loaded in the background, and should be parked by LoadedBy (Unix nanoseconds).
+	// Loading is the lane key of a model that is being loaded in the background. It should be parked by LoadedBy, in
+	// Unix nanoseconds.
 	Loading  string `json:"loading,omitempty"`
 	LoadedBy int64  `json:"loaded_by_unix_ns,omitempty"`
 	// Slots is the maximum number of parked and loading models together.
@@ -46,8 +47,8 @@ func (r *RAM) Without(model string) *RAM {
 	return &out
 }
 
-// Switches reports whether a member of a model on these GPUs would switch the lane to that model, keeping the lane's
-// runner and host RAM.
+// CanSwitchTo reports whether a member of a model on these GPUs would switch the lane to that model, keeping the
+// lane's runner and host RAM.
 func (s *WarmSet) Switches(model string, gpus Mask) bool {
 	return s.RAM != nil && s.GPUs == gpus && model != "" && model != s.Model && gang.FamilyOfLaneKey(model) == gang.FamilyOfLaneKey(s.Model)
 }
@@ -98,7 +99,7 @@ func (n *Node) SetRAM(gpus Mask, r *RAM) {
 	n.lanes.count(n, +1)
 }
 
-// Parks reports whether any usable lane can switch models.
+// HasParking reports whether any usable lane can switch models.
 func (c *Cluster) Parks() bool { return c.lanes.parking > 0 }
 
 // ParkedCopies counts the usable lanes of a pool's width that have its model parked.

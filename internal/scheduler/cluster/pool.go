@@ -20,7 +20,8 @@ func (p Pool) Compare(o Pool) int {
 	return cmp.Or(cmp.Compare(p.Model, o.Model), cmp.Compare(p.Width, o.Width))
 }
 
-// Lanes selects the lanes of a pool and, with OrParked, those of its width that have its model parked.
+// Lanes is a selector for lanes. It selects the lanes of a pool. If OrParked is set, it also selects the lanes of the
+// same width that have the pool's model parked.
 type Lanes struct {
 	Pool
 	OrParked bool
@@ -55,10 +56,10 @@ func (s nodeSet) word(i int) uint64 {
 
 // laneIndex finds usable warm lanes and free GPUs without visiting every node.
 type laneIndex struct {
-	nodes    []*Node // by index
+	nodes    []*Node // indexed by Node.Index
 	free     nodeSet // nodes with a free GPU
-	declared nodeSet // nodes that were declared warm, which fit any width
-	// pools indexes lanes by their active model, and the other two by the models in their RAM.
+	declared nodeSet // the nodes with models in Spec.Warm, which count as lanes of any width
+	// pools indexes the lanes by their active model. parked and loading index them by the models in their host RAM.
 	pools, parked, loading poolIndex
 	// parking counts the lanes that can switch models.
 	parking int
@@ -128,7 +129,7 @@ func (c *Cluster) ModelLanes(model string) int {
 	return n
 }
 
-// PoolNodes yields, in order, the indexes of nodes that may have a selected lane in a view.
+// PoolNodes yields, in ascending order, the indexes of the nodes that may have a lane that the selector matches in a view.
 func (c *Cluster) PoolNodes(p Lanes, v View) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		var parked nodeSet

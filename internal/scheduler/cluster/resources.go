@@ -2,7 +2,7 @@ package cluster
 
 import "github.com/gangd/gangd/internal/gang"
 
-// Room is an amount of CPU and memory.
+// Resources is an amount of CPU and memory.
 type Room struct {
 	CPUMHz    int `json:"cpu_mhz"`
 	MemoryMiB int `json:"memory_mib"`
@@ -51,9 +51,9 @@ func (n *Node) Tight() bool { return n.tight }
 // Tight returns the number of tight nodes of a GPU model. If there are none, GPUs alone decide what fits.
 func (c *Cluster) Tight(model string) int { return c.tight[model] }
 
-// AddNeed registers the CPU and memory need of pending or running members with the given number of GPUs, until
-// RemoveNeed is called. The largest registered need per GPU decides which nodes are tight, because no member uses
-// more than that for each of its GPUs.
+// AddNeed registers the CPU and memory that a pending or running member needs, given its number of GPUs. The need
+// stays registered until RemoveNeed is called. The largest registered need per GPU decides which nodes are tight,
+// because no member uses more than that for each of its GPUs.
 func (c *Cluster) AddNeed(need gang.Need, gpus int) {
 	if need == (gang.Need{}) {
 		return
@@ -84,7 +84,7 @@ func (c *Cluster) RefreshTight() {
 	}
 	c.maxNeedStale = false
 	var maxNeed gang.Need
-	for perGPU := range c.needs { // about one entry per template
+	for perGPU := range c.needs { // The map has about one entry for each template.
 		maxNeed = maxOfNeeds(maxNeed, perGPU)
 	}
 	c.setMaxNeed(maxNeed)

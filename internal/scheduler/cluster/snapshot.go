@@ -23,8 +23,8 @@ type Snapshot struct {
 type NodeSnapshot struct {
 	Spec  Spec `json:"spec"`
 	Index int  `json:"index"`
-	// Ran lists the sets of GPUs on which a model ran last. Declared lists the models from Spec.Warm, with the GPUs
-	// that still have them.
+	// Ran lists the warm lanes, which are the sets of GPUs on which a model ran last. Declared lists the models from
+	// Spec.Warm, with the GPUs that still have them.
 	Ran      []WarmSet `json:"ran,omitempty"`
 	Declared []WarmSet `json:"declared,omitempty"`
 }

@@ -12,7 +12,7 @@ type SubsetSpec struct {
 	Nodes []string `json:"nodes,omitempty"`
 	// Invert selects every node except Nodes.
 	Invert bool `json:"invert,omitempty"`
-	// Grows means that the set gains the nodes that a pending gang needs, as by a download.
+	// Grows is set if the set gains the nodes that a pending gang needs, for example by downloading a model to them.
 	Grows bool `json:"grows,omitempty"`
 	// Reason is a noun phrase for users, such as "nodes that have model wan on disk".
 	Reason string `json:"reason,omitempty"`
@@ -23,18 +23,18 @@ type Subset struct {
 	name, reason           string
 	defined, invert, grows bool
 	listed                 map[string]bool
-	// excluded indexes the cluster's nodes that are not members, and outside counts them.
+	// excluded marks the cluster's nodes that are not in the set, and excludedCount counts them.
 	excluded nodeSet
 	outside  int
 }
 
-// Has reports whether a node of the cluster is a member.
+// Has reports whether a node of the cluster is in the set.
 func (s *Subset) Has(n *Node) bool { return s.excluded.word(n.index/64)>>(n.index%64)&1 == 0 }
 
-// Excludes counts the cluster's nodes that are not members.
+// ExcludedNodes counts the cluster's nodes that are not in the set.
 func (s *Subset) Excludes() int { return s.outside }
 
-// String describes the members.
+// String describes the nodes in the set.
 func (s *Subset) String() string {
 	if s.reason == "" {
 		return "nodes in set " + s.name

@@ -2,8 +2,9 @@ package cluster
 
 import "slices"
 
-// warmLanes tracks the models that are loaded on a node's GPUs. A model is warm on exactly the sets of GPUs on which
-// it ran last. A model in Spec.Warm is warm on any of the node's GPUs until another model runs on them.
+// warmLanes tracks the models that are loaded on a node's GPUs. ran lists the sets of GPUs on which a model ran last.
+// The model is warm only on exactly such a set. declared lists the models from Spec.Warm, which are warm on any of
+// the node's GPUs until another model runs on them.
 type warmLanes struct {
 	ran      []WarmSet
 	declared []WarmSet

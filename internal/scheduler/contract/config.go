@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
-// Tier is a service class.
+// Tier is the configuration of a priority class.
 type Tier struct {
 	Name     string `json:"name"`
 	Priority int    `json:"priority,omitempty"`
@@ -17,7 +17,8 @@ type Tier struct {
 	// Grace is the longest that a gang of this tier waits for a victim to checkpoint and stop, including a victim
 	// that borrowed guaranteed GPUs.
 	Grace time.Duration `json:"grace_ns,omitempty"`
-	// ScaledGrace stretches Grace to a victim's save time, up to MaxWait, if a hard stop would lose far more.
+	// ScaledGrace extends Grace to the time that a victim needs to save, up to MaxWait. It applies only if a hard
+	// stop would lose far more time than the save takes.
 	ScaledGrace bool `json:"scaled_grace,omitempty"`
 	// MinShare is the fraction of the cluster's GPUs that the tier gets under contention, regardless of higher tiers.
 	MinShare float64 `json:"min_share,omitempty"`
@@ -90,7 +91,8 @@ type Config struct {
 // Reclaim selects the victims of fair share.
 type Reclaim string
 
-// Fair share preempts no gangs, those that have saved a checkpoint, or all with a checkpoint block.
+// These values let fair share preempt, respectively: no gangs, the gangs that have saved a checkpoint, and all gangs
+// with a checkpoint block.
 const (
 	ReclaimNone           Reclaim = ""
 	ReclaimCheckpointed   Reclaim = "checkpointed"
@@ -126,8 +128,7 @@ func ByPriority(a, b Tier) int { return cmp.Compare(b.Priority, a.Priority) }
 
 // Policy disables parts of the scheduler, so that simulations can measure their effect. The zero value enables everything.
 type Policy struct {
-	// Arrival orders by tier and arrival alone: no shares, no guarantees, no
-	// min_share.
+	// Arrival orders gangs by tier and arrival alone. It turns off fair share, guarantees and min_share.
 	Arrival bool `json:"arrival,omitempty"`
 	// Head lets only the first blocked gang hold a reservation, as in EASY backfilling.
 	Head bool `json:"head,omitempty"`

@@ -21,7 +21,8 @@ type Start struct {
 	// Warm counts the members that find their model's weights in GPU memory.
 	Warm int           `json:"warm,omitempty"`
 	Done time.Duration `json:"done_ns,omitempty"`
-	// Owed is set if the gang starts under a min_share or within a guarantee. That protects it only while the condition holds.
+	// Owed is set if the gang starts under a min_share or within a guarantee. The gang is protected from preemption
+	// only while it stays within that share or guarantee.
 	Owed bool `json:"owed,omitempty"`
 	// Rankings has an entry for each member if any of them switches a lane's model. The entry of such
 	// a member lists the lane keys of the lane's other models, most valuable first.
@@ -41,8 +42,8 @@ const (
 	Spot       Cause = "spot"
 )
 
-// Evacuates reports whether a stop leaves a node that may go away. Such an attempt keeps its GPUs
-// until its checkpoint is uploaded.
+// Evacuates reports whether the stop takes a gang off a node that may go away. Such an attempt keeps its GPUs until
+// its checkpoint is uploaded.
 func (c Cause) Evacuates() bool { return c == Drained || c == Maintained || c == Spot }
 
 // Mode is the way in which an attempt is stopped.
@@ -66,10 +67,10 @@ type Stop struct {
 	For gang.ID `json:"for,omitempty"`
 	// To is the size after a resize or a move, in GPUs.
 	To int `json:"to,omitempty"`
-	// Optional is set if the stop is not worth losing unsaved work. That can apply to a move, a reclaim for fair
-	// share, or the return of a loan.
+	// Optional is set if the run should rather continue than lose unsaved work. A move, a reclaim for fair share and
+	// the return of a loan can be optional.
 	Optional bool `json:"optional,omitempty"`
-	// OnLoan is set if the attempt backfilled or took a turn, and its time is up.
+	// OnLoan is set if the attempt ran on GPUs that it had borrowed from a pending gang, and the loan is due.
 	OnLoan bool `json:"on_loan,omitempty"`
 	// By is the end of the grace period.
 	By time.Time `json:"by,omitzero"`

@@ -10,7 +10,7 @@ import (
 // DefaultEstimate is assumed for a gang with neither an estimate nor a max_run.
 const DefaultEstimate = 10 * time.Minute
 
-// MaxEstimate prevents overflow if a clock or a record is wrong.
+// MaxEstimate caps all estimates, so that a wrong clock or record cannot cause an overflow.
 const MaxEstimate = 100 * 365 * 24 * time.Hour
 
 // Remaining returns the gang's expected remaining run time, at its preferred size and speed 1.
@@ -30,8 +30,8 @@ func StatedEstimate(s *gang.Spec) time.Duration {
 	return cmp.Or(s.Estimate, s.MaxRun, DefaultEstimate)
 }
 
-// ByAge extends the estimate of a gang that has run far beyond it. Run times are heavy-tailed, so such a gang's total
-// is expected to be at least twice its progress, up to its max_run.
+// ExtendByAge extends the estimate of a gang that has run far beyond it. Run times are heavy-tailed, so such a gang
+// is expected to run for at least twice its progress in total. The extension stops at the gang's max_run.
 func ByAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
 	if done < max(MaxWait, Extended(StatedEstimate(s))) {
 		return estimate
@@ -42,7 +42,7 @@ func ByAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
 // Extended returns the estimate that replaces d after an overrun.
 func Extended(d time.Duration) time.Duration { return d + max(d/2, time.Second) }
 
-// Outlasting extends an estimate until it exceeds the progress made.
+// ExtendPast extends an estimate until it exceeds done, the progress made.
 func Outlasting(estimate, done time.Duration) time.Duration {
 	for estimate <= done && estimate < MaxEstimate {
 		estimate = Extended(estimate)

@@ -21,8 +21,8 @@ type Gang struct {
 	Submitted time.Time `json:"submitted,omitzero"`
 	// Done is the run time that the gang has completed and need not repeat, at the preferred size and speed 1.
 	Done time.Duration `json:"done_ns,omitempty"`
-	// Lost is the longest run time that a preemption has destroyed since the gang last saved progress.
-	// The engine tracks it too, so it is needed only after a failover or a resubmission.
+	// Lost is the most run time that one preemption has destroyed since the gang last saved progress. The engine
+	// tracks this value itself, so callers need to set it only after a failover or a resubmission.
 	Lost time.Duration `json:"lost_ns,omitempty"`
 	// NotBefore is the end of the gang's back-off after a failure.
 	NotBefore time.Time `json:"not_before,omitzero"`
@@ -32,8 +32,8 @@ type Gang struct {
 	Accepted bool `json:"accepted,omitempty"`
 	// Avoid lists nodes to use only if the gang could not run without them.
 	Avoid []string `json:"avoid,omitempty"`
-	// Disfavor lists nodes, worst first, to use only if no others are free. If a free node is in both Disfavor and
-	// Avoid, the gang waits for other nodes but does not preempt for them.
+	// Disfavor lists nodes that the gang uses only if no others are free, worst first. If a free node is in both
+	// Disfavor and Avoid, the gang waits for other nodes, but does not preempt to get them.
 	Disfavor []string `json:"disfavor,omitempty"`
 	// Within names node sets (DefineSet). The gang is placed only on nodes that are in
 	// all of them. If those are too few it waits, and blocks no other gang.
@@ -45,7 +45,7 @@ type Gang struct {
 	// both in Submit. While the gang is pending, a CheckpointSet event changes them and Done.
 	Home   []string `json:"home,omitempty"`
 	Upload Upload   `json:"upload,omitempty"`
-	// UploadTime is the last Saved.Upload. The engine tracks it too, so it is needed only after
+	// UploadTime is the last Saved.Upload. The engine tracks this value itself, so callers need to set it only after
 	// a failover or a failure.
 	UploadTime time.Duration `json:"upload_ns,omitempty"`
 }

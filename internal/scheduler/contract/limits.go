@@ -5,11 +5,13 @@ import (
 	"time"
 )
 
-// MaxWait is the longest that a gang waits for a victim's protection and save together. A gang that would wait
-// longer is reviewed, and a run on loan may exceed its estimate by as much.
+// MaxWait is the longest that a preemptor waits for a victim's protection to end and for the victim to save. A gang
+// that would wait longer gets a review (a wider search for victims). A run on borrowed GPUs may exceed its estimate
+// by the same amount.
 const MaxWait = 15 * time.Minute
 
-// MaxDrain is the longest that GPUs stay idle for a review, or for a gang that passes higher tiers.
+// MaxDrain is the longest that GPUs are kept idle while a gang waits for the rest of its GPUs. It applies to a gang
+// under review, and to a gang that goes ahead of higher tiers.
 const MaxDrain = 30 * time.Minute
 
 // LongestTurn is about how long gangs that cannot run side by side hold the cluster when they take turns.
@@ -21,7 +23,8 @@ const MaxLookahead = 256
 // DefaultReviewPeriod is how often a gang that faces a long wait is reviewed.
 const DefaultReviewPeriod = 5 * time.Minute
 
-// MaxReviews limits the failed reviews behind a tier's front, and the moves tried, in one review period.
+// MaxReviews limits two searches in each review period: the failed reviews of a tier's gangs without reservations,
+// and the moves to faster GPUs that are tried.
 const MaxReviews = 32
 
 // LongWait returns the wait beyond which a gang gets a review, which is a wider search for victims.

@@ -12,12 +12,13 @@ type Rules struct{ Engine *state.Engine }
 // Of returns the rules for an engine.
 func Of(e *state.Engine) Rules { return Rules{e} }
 
-// Owed reports whether a run's tier is within its min_share, or one of its owners within its guarantee.
+// IsEntitled reports whether a run's tier is within its min_share, or its tenant or organization is within a guarantee.
 func (en Rules) Owed(r *state.Run) bool {
 	return !en.Engine.Config.Policy.Arrival && (en.Shortfall(r.Tier) >= 0 || r.Tenant.Covers(0) || r.Tenant.Top().Covers(0))
 }
 
-// Behind reports whether a tier is below its entitlement, so that its first gang might go ahead of higher tiers.
+// BelowEntitlement reports whether a tier holds less than its min_share or the flood limit gives it. The tier's first
+// gang might then go ahead of higher tiers.
 func (en Rules) Behind(t *state.Tier) bool {
 	switch limit := en.Engine.Config.FloodLimit; {
 	case t.Queued == 0 || en.Engine.Config.Policy.Arrival:
@@ -29,8 +30,8 @@ func (en Rules) Behind(t *state.Tier) bool {
 	}
 }
 
-// Passes returns the rule that lets w go ahead of higher tiers, or ByShare if there is none. w is the first gang of a
-// tier for which Behind is true.
+// OvertakingPhase returns the rule that lets a gang go ahead of higher tiers, or ByShare if there is none. The gang
+// must be the first of a tier for which BelowEntitlement is true.
 func (en Rules) Passes(w *state.Pending) state.Phase {
 	t := w.Tier
 	switch {

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// standing holds the GPUs of certain models that each account in a tier will have once the current plans complete,
-// and each account's fair share of those GPUs.
+// standing compares the accounts of a tier on certain GPU models. Contest holds the GPUs that each account will have
+// once the current plans complete. FairGPUs holds each account's fair share of those GPUs.
 type standing struct {
 	fairshare.Contest
 	Fair map[*fairshare.Account]float64
@@ -59,7 +59,7 @@ func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
 	return standing{contest, contest.Shares(max(0, free))}
 }
 
-// requests returns a contest with the GPUs that a tier's pending gangs request.
+// pendingRequests returns a contest that holds the GPUs that a tier's pending gangs request.
 func requests(e *state.Engine, t *state.Tier) fairshare.Contest {
 	contest := make(fairshare.Contest)
 	for _, c := range t.Classes {
@@ -80,8 +80,9 @@ func wantedModels(e *state.Engine, t *state.Tier) []string {
 	})
 }
 
-// SampledPeriod returns the start of the last review period in which debts were due to be sampled. The instant moves by
-// the golden ratio (Fibonacci hashing), because a fixed one would always see the same phase of a periodic load.
+// SampledPeriod returns the start of the last review period whose sample of the fair-share debts has come due. Each
+// period takes its sample at a different offset, because a fixed offset would always see the same phase of a periodic
+// load. The offset advances by the golden ratio (Fibonacci hashing).
 func SampledPeriod(e *state.Engine) time.Time {
 	start := e.PeriodStart()
 	period := e.Config.ReviewPeriod()

@@ -5,11 +5,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// floodShare is the fraction of the cluster up to which a tier may go ahead of a flood, a lasting backlog in higher tiers.
+// floodShare is the fraction of the cluster that a tier may take ahead of a flood. A flood is a lasting backlog in
+// higher tiers.
 const floodShare = 0.25
 
-// flooded reports whether the accounts that have gangs queued in higher tiers, and higher usage than w's own account,
-// would leave less than floodShare of the cluster.
+// flooded reports whether heavier accounts would leave less than floodShare of the cluster if their gangs in higher
+// tiers all started. An account is heavier if it has higher usage than the pending gang's account.
 func (en Rules) flooded(w *state.Pending) bool {
 	wanted := make(map[*fairshare.Account]int)
 	for _, higher := range en.Engine.Tiers[:w.Tier.Rank] {
@@ -27,8 +28,8 @@ func (en Rules) flooded(w *state.Pending) bool {
 	return float64(left) < floodShare*float64(en.Engine.Capacity())
 }
 
-// Demand returns the GPUs that a line requests, limited by the quotas. The lines of a tier share grants, because
-// several may count against one organization's quota.
+// RequestedWithinQuota returns the GPUs that one tenant's gangs in a tier request, limited by the quotas. Pass the
+// same grants for all of a tier's tenants, because several may count against one organization's quota.
 func Demand(l *state.Line, grants *fairshare.Grants) int {
 	gpus := l.GPUs
 	if t := l.Tenant; t.MaxGPUs > 0 {

@@ -7,7 +7,7 @@ import (
 
 // WithinGuarantee reports whether a gang's tenant or organization stays within its guarantee with gpus additional GPUs.
 func (en Rules) WithinGuarantee(w *state.Pending, gpus int) bool {
-	if w.Plan != nil { // the accounts already include the plan's GPUs
+	if w.Plan != nil { // The accounts already include the plan's GPUs.
 		gpus -= w.Plan.More
 	}
 	return en.Guarantees(w.Tenant, w.Tier, gpus)

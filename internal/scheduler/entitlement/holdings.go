@@ -9,7 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// holdings is the GPUs that an account will hold in each tier, by rank, once the ordered stops complete.
+// holdings is the GPUs that an account will hold in each tier once the ordered stops complete. It is indexed by
+// Tier.Index. Pinned counts the GPUs of runs that are not preemptible.
 type holdings []struct {
 	GPUs, Pinned, surcharge int
 }
@@ -36,7 +37,8 @@ func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
 	return out
 }
 
-// DownTo counts the GPUs in t and higher tiers, plus the non-preemptible GPUs in lower tiers. If t is nil, it counts all GPUs.
+// GPUsDownTo counts the GPUs in t and higher tiers, plus the non-preemptible GPUs in lower tiers. If t is nil, it
+// counts all GPUs.
 func (h holdings) DownTo(t *state.Tier) (gpus int) {
 	for rank, in := range h {
 		if t == nil || rank <= t.Rank {
@@ -58,7 +60,8 @@ func (h holdings) Surcharge() (gpus int) {
 
 var surchargeMemo = state.NewMemoMap[*shape.Shape, int](state.UntilEvent)
 
-// SurchargeOf returns a pending gang's surcharge on the first node that could run it.
+// SurchargeOf returns the extra GPUs that a pending gang would be charged for CPU and memory, on the first node that
+// could run it.
 func SurchargeOf(e *state.Engine, w *state.Pending) int {
 	z := &w.Sizes[0]
 	if z.Need == (gang.Need{}) {

@@ -7,9 +7,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Surplus returns how many of a tier's GPUs a preemptor of the given size may take, given the tier's min_share. The
-// share does not protect against a preemptor that is wider than the share, because the tier would then block more
-// GPUs than it is owed. The tier earns credit instead.
+// Surplus returns how many of a tier's GPUs a preemptor of the given size may take without violating the tier's
+// min_share. A preemptor that is wider than the share may take all of them. Otherwise the tier would block more GPUs
+// than it is entitled to. The tier earns credit instead.
 func (en Rules) Surplus(t *state.Tier, gpus int) int {
 	share := int(t.MinShare * float64(en.Engine.Capacity()))
 	if gpus > share || en.Engine.Config.Policy.Arrival {
@@ -23,7 +23,7 @@ func (en Rules) Surplus(t *state.Tier, gpus int) int {
 
 var releasingMemo = state.NewMemoMap[*state.Tier, int](state.UntilAllocation)
 
-// releasing counts the GPUs that preemptions are taking from a tier.
+// releasingGPUs counts the GPUs that preemptions in progress are taking from a tier.
 func releasing(e *state.Engine, t *state.Tier) int {
 	return releasingMemo.Get(e, t, func() (gpus int) {
 		for _, p := range e.Plans.All {
@@ -47,8 +47,9 @@ func (en Rules) CreditCost(w *state.Pending) float64 {
 	return float64(w.Spec.GPUs) * en.paidSlice(w).Seconds()
 }
 
-// AccrueCredit credits a tier for time spent below its min_share with a blocked gang, and charges it for time spent
-// above. Credit is capped at MaxWait of the whole cluster, so that the tier cannot block the cluster for hours.
+// AccrueCredit adds to a tier's credit for time spent below its min_share with a blocked gang, and subtracts for time
+// spent above the share. Credit is capped at the whole cluster's GPU time for MaxWait, so that the tier cannot block
+// the cluster for hours.
 func (en Rules) AccrueCredit(t *state.Tier, elapsed time.Duration) {
 	if shortfall := en.Shortfall(t); shortfall < 0 || t.Leader.Queued() {
 		limit := float64(en.Engine.Capacity()) * contract.MaxWait.Seconds()

@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// A gang that passes higher tiers is protected for minSlice, or sliceRestarts restart costs if that is longer.
+	// A slice, the protected run time of a gang that goes ahead of higher tiers, lasts sliceRestarts times the gang's
+	// restart cost. It lasts at least minSlice.
 	minSlice      = 3 * time.Minute
 	sliceRestarts = 4
 )
@@ -22,8 +23,8 @@ func Slice(w *state.Pending) time.Duration {
 	return min(max(minSlice, sliceRestarts*restart), contract.MaxWait)
 }
 
-// GainsByPassing reports whether a gang would make progress by going ahead of the higher tiers. Beyond the min_share
-// it is protected for only a slice, in which it must end or save.
+// GainsByOvertaking reports whether a gang would make progress by going ahead of the higher tiers. A gang beyond its
+// tier's min_share is protected for only one slice, so it must be able to end or save in that time.
 func (en Rules) GainsByPassing(w *state.Pending) bool {
 	return float64(contract.Smallest(w.Spec)) <= en.Shortfall(w.Tier) ||
 		en.Engine.Config.Policy.Checkpoints(w.Spec) || w.Estimate-w.Done <= contract.MaxWait
@@ -39,12 +40,13 @@ func (en Rules) paidSlice(w *state.Pending) time.Duration {
 	return work
 }
 
-// Grant returns the slice that protects a gang that starts with the given GPUs in a phase, or 0.
+// GrantSlice returns how long a gang is protected from higher tiers if it starts with the given GPUs in a phase. It
+// returns 0 if the gang gets no slice. For a start under the flood limit, it may also set back the tier's BlockedFor.
 func (en Rules) Grant(w *state.Pending, gpus int, ph state.Phase) time.Duration {
 	switch t := w.Tier; {
 	case ph == state.ByFlood:
 		if float64(t.Running+gpus) > floodShare*float64(en.Engine.Capacity()) {
-			t.BlockedFor = -Slice(w) // the higher tiers get a turn after this slice
+			t.BlockedFor = -Slice(w) // Restart the flood timer at the end of this slice, so that the higher tiers get the GPUs back.
 		}
 		return max(Slice(w), en.paidSlice(w))
 	case ph != state.ByMinShare:

@@ -32,7 +32,7 @@ func (x *Explainer) runningBlocker(w *state.Pending) (b ganginfo.Blocker) {
 	for r := range e.Runs.On(reserved.Holds) {
 		v := c.Judge(r, false)
 		until := r.End
-		if v.Ground != protect.NoGround && !v.From.After(x.now) { // the run has nowhere to move, or cannot be stopped together with the others
+		if v.Ground != protect.NoGround && !v.From.After(x.now) { // The rules allow displacing the run now. Either it has nowhere to move, or it cannot be stopped together with the other runs.
 			if drawn == nil {
 				drawn = c.DrawnBy(reserved.Holds)
 			}

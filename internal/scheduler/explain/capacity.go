@@ -48,7 +48,7 @@ func (x *Explainer) WouldHaveCapacity(g contract.Gang) bool {
 	if gpus == 0 {
 		return false
 	}
-	if e.Runs.ByID[g.ID] != nil { // its last attempt still holds its part of the quotas
+	if e.Runs.ByID[g.ID] != nil { // The gang's last attempt still holds its part of the quotas.
 		return true
 	}
 	tenant := e.Ledger.Accounts()[g.Spec.Tenant]

@@ -31,7 +31,7 @@ type Explainer struct {
 	shortages map[*shape.Shape]string
 	windows   map[*shape.Shape]*contract.Window
 	blockers  map[*state.Class]gang.ID
-	fitting   map[string]int // caches fewestFreeGPUs, by shape key
+	fitting   map[string]int // caches fewestFreeGPUs, keyed by Shape.Key
 	unmatched map[*shape.Shape]bool
 }
 

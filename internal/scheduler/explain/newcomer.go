@@ -39,8 +39,9 @@ type Newcomer struct {
 	// enough of them are free.
 	Load           time.Duration
 	Warm, IdleWarm bool
-	// Rivals lists the gangs that would start first. Backlog is the GPU time of any further such gangs, and
-	// QuotaBacklog is the part of it that counts against the same quota. Both are in GPU-seconds.
+	// Rivals lists the gangs that would start first, up to maxRivals. Backlog is the GPU time of the further gangs
+	// that would start first. QuotaBacklog is the part of Backlog that counts against the newcomer's quota. Both are
+	// in GPU-seconds.
 	Rivals                []Rival
 	Backlog, QuotaBacklog float64
 }
@@ -163,7 +164,8 @@ func (x *Explainer) PositionFor(g contract.Gang) int {
 	return position
 }
 
-// aheadIn lists the gangs of a line that precede a gang: the older ones, or the more urgent ones if its deadline is near.
+// aheadIn lists one tenant's gangs that precede g. These are the older gangs or, if the deadline of g is near, the
+// more urgent ones.
 func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 	older := l.All()[:sort.Search(len(l.All()), func(i int) bool { return l.All()[i].Seq >= g.Seq })]
 	latest := contract.DeadlineOf(g.Spec).Add(g.Done - g.Spec.Estimate)
@@ -175,7 +177,7 @@ func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 		switch {
 		case s.At > latest.UnixNano():
 			return urgent
-		case len(urgent) == order.MaxUrgent: // with this many deadlines, having one is little advantage
+		case len(urgent) == order.MaxUrgent: // With so many urgent gangs, a deadline gives little advantage.
 			return older
 		case s.Gang.ID != g.ID && !slices.Contains(urgent, s.Gang):
 			urgent = append(urgent, s.Gang)

@@ -14,7 +14,8 @@ import (
 )
 
 // Tracker determines why gangs are pending after each decision, and reports the changes. It never influences a
-// decision. Most gangs share the reason of their class, so it visits them only when that reason changes.
+// decision. Most gangs have the same reason as the other gangs of their shape and tier (their class). The tracker
+// visits those gangs only when that shared reason changes.
 type Tracker struct {
 	Engine  *state.Engine
 	Omitted bool
@@ -50,7 +51,7 @@ func (t *Tracker) Update(p *order.Pass) {
 	}
 }
 
-// DropFlags clears the lists of gangs whose wait codes need recomputing.
+// ClearStaleWaits clears the lists of gangs whose wait codes need recomputing.
 func (t *Tracker) DropFlags() {
 	for _, tier := range t.Engine.Tiers {
 		for _, c := range tier.Classes {
@@ -88,8 +89,8 @@ func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacl
 	return state.Obstacle{Code: client.WaitWarmLane}
 }
 
-// findLosers returns the classes that fitted before this decision's starts in their tier, and
-// no longer do. The value is the tenant that took the GPUs, or nil if several did.
+// findLosers returns the classes that fitted on the free GPUs until other gangs of their tier started in this
+// decision. It maps each class to the tenant that took the GPUs, or to nil if several tenants did.
 func (t *Tracker) findLosers() map[*state.Class]*fairshare.Account {
 	e := t.Engine
 	if e.Config.Policy.Arrival || len(e.Step.Started) == 0 {
@@ -131,14 +132,15 @@ type classUpdate struct {
 	*order.Pass
 	class  *state.Class
 	reason state.Obstacle
-	// lost is set if the class lost its GPUs in this decision, to winner or to several tenants.
-	// keepsLost is set if an earlier loss still holds.
+	// lost is set if other gangs took the class's GPUs in this decision. winner is their tenant, or nil if there were
+	// several. keepsLost is set if a loss in an earlier decision still explains the wait.
 	lost, keepsLost bool
 	winner          *fairshare.Account
 	changes         []contract.Wait
 }
 
-// updateTenants recomputes each tenant's TenantWait, and flags the tenant's gangs if it has changed.
+// updateTenants recomputes each tenant's TenantWait. If that has changed, it marks the wait reasons of the tenant's
+// gangs as stale.
 func (u *classUpdate) updateTenants() {
 	c := u.class
 	c.Wait.Lost = false
@@ -176,7 +178,8 @@ func (u *classUpdate) updateGangs() {
 	}
 }
 
-// recompute determines a gang's reason. The gang stays flagged if the reason can change without anything flagging the gang.
+// recompute determines a gang's reason. If the reason can change without any event marking it as stale, recompute
+// marks it again for the next decision.
 func (u *classUpdate) recompute(w *state.Pending) {
 	q := w.Subqueue
 	own := state.Obstacle{Code: admit.Deferred(u.Engine, w)}
@@ -195,13 +198,13 @@ func (u *classUpdate) recompute(w *state.Pending) {
 	w.Wait.Shared = own.Code == ""
 	w.Wait.Flagged = false
 	stable := w.Suspended() || q.Wait.OverQuota && own.Code == client.WaitQuota || q.Wait.Lost && own.Code == client.WaitFairShare || !q.Wait.Lost && w.Wait.Shared
-	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // whether a quota hold blocks it depends on its run time
+	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // Whether a quota hold blocks the gang depends on the gang's run time.
 	if !stable || mayBeHeldBack {
 		w.Flag()
 	}
 }
 
-// set records a gang's reason. expected is the number of gangs that may get the same one.
+// setReason records a gang's reason. capacityHint is the number of gangs that may get the same reason.
 func (u *classUpdate) set(w *state.Pending, reason state.Obstacle, expected int) {
 	if reason.Code != w.Wait.Code {
 		at := slices.IndexFunc(u.changes, func(d contract.Wait) bool { return d.Code == reason.Code && d.For == reason.By })

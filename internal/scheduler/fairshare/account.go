@@ -17,7 +17,7 @@ import (
 type Ledger struct {
 	tenants       map[string]*Account
 	unconfigured  []*Account
-	organizations []*Account // by name
+	organizations []*Account // sorted by name
 	halfLife      time.Duration
 	accounted     time.Time
 	// capacity is the number of healthy GPUs, and guaranteed the sum of the configured guarantees.
@@ -46,7 +46,7 @@ func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfL
 			t.Tenant = Tenant{Name: t.Name, Weight: 1}
 			l.unconfigured = append(l.unconfigured, t)
 		}
-		if halfLife == 0 { // past usage and debt would never decay
+		if halfLife == 0 { // Without a half-life, past usage and debt would never decay.
 			t.Past = 0
 			t.debt = Debt{}
 			t.bias = 0
@@ -73,15 +73,15 @@ type Tenant struct {
 // which keep a tenant and its organization consistent.
 type Account struct {
 	Tenant
-	Waiting int // pending gangs
-	Running int // GPUs
-	Planned int // additional GPUs that plans hold for it
+	Waiting int // the number of pending gangs
+	Running int // the GPUs that the account's runs hold
+	Planned int // the additional GPUs that are held for gangs that wait for their victims to stop
 	// Surcharge is the extra GPUs that the account is charged for runs whose dominant resource is CPU or memory.
 	Surcharge int
 	// Backfilled counts the GPUs of runs that started ahead of one of the account's older gangs.
 	Backfilled int
-	// Past is the decayed past usage in GPUs: ln 2 / half_life times the integral of GPUs x 2^(-age / half_life).
-	// While the account holds r GPUs, Past approaches r.
+	// Past is the decayed past usage, in GPUs. It is an exponential moving average of the GPUs held, with the
+	// configured half-life. While the account holds r GPUs, Past approaches r.
 	Past float64
 
 	guarantee int

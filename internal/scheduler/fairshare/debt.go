@@ -7,19 +7,20 @@ import (
 	"time"
 )
 
-// Usage alone divides a cluster well among narrow, short gangs. Wide or long gangs must take turns, which can outlast
-// any half-life. A tenant's debt therefore adds up the GPU time that it held beyond its share while it competed with
-// others, and biases its usage until that time is repaid. The bias is at most twice the tenant's widest gang, so it
-// only corrects for rounding shares to whole gangs.
+// Usage alone divides a cluster well among narrow, short gangs. Wide or long gangs must take turns, and a turn can be
+// longer than any half-life. Each tenant therefore has a debt: the GPU time that it held beyond its share while it
+// competed with others. The debt adds a bias to the tenant's usage until it is repaid. The bias is at most twice the
+// tenant's widest gang, so it only corrects for rounding shares to whole gangs.
 const (
-	// These durations are multiplied by the GPUs of the tenant's widest gang to give a debt. A debt of turn biases
-	// the usage by that gang's GPUs. A debt below negligibleDebt has no effect, and no debt exceeds maxDebt.
+	// Each of these durations stands for a debt: the duration times the GPUs of the tenant's widest gang. A debt of
+	// turn adds that gang's GPUs to the usage. A debt below negligibleDebt has no effect, and no debt exceeds
+	// maxDebt.
 	turn           = 2 * time.Hour
 	negligibleDebt = 15 * time.Minute
 	maxDebt        = 14 * 24 * time.Hour
 	// lastingDebt, times the tenant's widest gang, is a debt too large to result from taking turns.
 	lastingDebt = 24 * time.Hour
-	// leastUsage is the fraction of its usage that a tenant with negative debt keeps, so that it stays behind a new tenant.
+	// A negative debt lowers a tenant's usage at most to the fraction leastUsage, so that the tenant stays behind a new one.
 	leastUsage = 0.01
 )
 
@@ -29,7 +30,8 @@ type Debt struct {
 	GPUSeconds float64 `json:"gpu_seconds,omitempty"`
 	// Width is the size of the tenant's widest gang when it last competed, in GPUs. It expires with the debt.
 	Width int `json:"width,omitempty"`
-	// Grace is how much longer an organization's tenant counts as taking turns with its siblings.
+	// Grace is how much longer an idle tenant counts as taking turns with the other tenants of its organization. Its
+	// debt may not decay during that time (see suspension).
 	Grace time.Duration `json:"grace_ns,omitempty"`
 }
 
@@ -65,7 +67,7 @@ func (t *Account) sumDebt() {
 // Stake is what a tenant holds and requests in one tier, and its widest gang there, all in GPUs.
 type Stake struct{ Held, Requested, Width int }
 
-// Contest holds the stakes of the tenants in a tier that has blocked gangs.
+// Contest holds what each tenant holds and requests in a tier that has blocked gangs.
 type Contest map[*Account]Stake
 
 // Add adds s to a tenant's stake.
@@ -82,7 +84,7 @@ func (c Contest) Held(a *Account) (gpus int) {
 	return gpus + c[a].Held
 }
 
-// Shares divides the held GPUs plus free among the tenants and their organizations.
+// Shares returns the fair share of each tenant and organization. It divides the GPUs that they hold, plus the free GPUs.
 func (c Contest) Shares(free int) map[*Account]float64 {
 	tenants := slices.SortedFunc(maps.Keys(c), ByName)
 	demands := make([]float64, len(tenants))
@@ -96,8 +98,8 @@ func (c Contest) Shares(free int) map[*Account]float64 {
 	return shares
 }
 
-// excess returns how many GPUs each tenant holds beyond its share. The free GPUs, which no tenant can use, reduce all
-// shares in proportion. GPUs within a guarantee are never excess.
+// excess returns how many GPUs each tenant holds beyond its share. The free GPUs are those that no tenant can use, so
+// all shares are scaled down to add up to the held GPUs. GPUs within a guarantee never count as excess.
 func (c Contest) excess(free int) map[*Account]float64 {
 	for tenants := slices.SortedFunc(maps.Keys(c), ByName); len(tenants) > 1; {
 		demands := make([]float64, len(tenants))
@@ -129,7 +131,8 @@ func (c Contest) excess(free int) map[*Account]float64 {
 }
 
 // fillsGaps reports whether a tenant stays above its share only by running in the gaps between the wider gangs of
-// several other tenants. It cannot repay those tenants, and their growing credit would hide what they owe each other.
+// several other tenants. Such a tenant can never repay its debt. If it counted, the other tenants' debts would all
+// grow negative, which would hide what they owe each other.
 func (c Contest) fillsGaps(t *Account) bool {
 	if t.debt.GPUSeconds < float64(c[t].Width)*lastingDebt.Seconds() {
 		return false
@@ -144,13 +147,13 @@ func (c Contest) fillsGaps(t *Account) bool {
 }
 
 // Settle updates the debts for an elapsed time during which the contests and the number of free GPUs were constant.
-// The debt of a tenant that competed with no other decays like past usage, unless the decay is suspended.
+// If a tenant competed with no other, its debt decays like past usage, unless the decay is suspended.
 func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 	if l.halfLife == 0 {
 		return
 	}
 	added := make(map[*Account]Debt)
-	widest := make(map[*Account]int) // each organization's widest gang that competed with outsiders
+	widest := make(map[*Account]int) // each organization's widest gang that competed with tenants outside it
 	for _, c := range contests {
 		sides := make(map[*Account]int)
 		for t, gpus := range c.excess(free) {
@@ -172,7 +175,7 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 			t.debt.GPUSeconds *= l.decayFactor(elapsed - min(elapsed, t.debt.suspension(widest[t.Top()])))
 			t.debt.Grace = max(0, t.debt.Grace-elapsed)
 			if t.debt.Grace == 0 && t.debt.bias() == 0 {
-				t.debt.Width = 0 // otherwise the width would scale the organization's bias forever
+				t.debt.Width = 0 // Otherwise the width would scale the organization's bias forever.
 			}
 		}
 		t.bias = t.debt.bias()
@@ -182,9 +185,11 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 	}
 }
 
-// suspension returns how long an idle tenant's debt does not decay while its siblings compete with outsiders, using
-// gangs of up to width GPUs. Decay would change the organization's debt whenever its tenants took turns. The siblings
-// must offset the remaining debt, so both the time and the amount are limited.
+// suspension returns for how long an idle tenant's debt does not decay. That applies while other tenants of its
+// organization compete with outside tenants, with gangs of up to width GPUs.
+//
+// Without the suspension, the organization's debt would change whenever its tenants took turns. The other tenants
+// have to offset the suspended debt, so the suspension is limited in time, and does not apply to a large debt.
 func (d Debt) suspension(width int) time.Duration {
 	if math.Abs(d.GPUSeconds) > float64(width)*lastingDebt.Seconds() {
 		return 0

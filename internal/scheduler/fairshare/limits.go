@@ -16,8 +16,8 @@ func (t *Account) Allows(gpus int) bool {
 	return t.Excess(gpus) == 0 && (t.parent == nil || t.parent.Excess(gpus) == 0)
 }
 
-// Grants counts the GPUs of gangs that have not started against quotas, in addition to the running GPUs. The zero
-// value is empty. A nil account has no quota.
+// Grants tracks how much of each quota is promised to gangs that have not started, in addition to the running GPUs.
+// The zero value is empty. A nil account has no quota.
 type Grants struct{ gpus map[*Account]int }
 
 // Allowed returns how many of the requested GPUs the quotas of an account and its parent still allow.

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Divide returns each tenant's weighted max-min share of gpus, dividing first among organizations and then among the
-// tenants of each. It adds the shares of both levels to granted, and counts what is already in granted against the
-// quotas.
+// Divide returns each tenant's weighted max-min share of gpus. It divides first among the organizations, and then
+// among each organization's tenants. It adds the shares of both levels to granted. Amounts that are already in
+// granted count against the quotas.
 func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Account]float64) []float64 {
 	want := func(a *Account, demand float64) WeightedDemand {
 		if a.MaxGPUs > 0 {

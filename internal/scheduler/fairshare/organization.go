@@ -19,8 +19,8 @@ type Organization struct {
 
 // group is the part of an account that only an organization has.
 type group struct {
-	members []*Account // by name
-	// lightest is the least usage among the members that have pending gangs, if lightestKnown.
+	members []*Account // the organization's tenants, sorted by name
+	// lightest caches the lowest usage among the tenants that have pending gangs. It is valid if lightestKnown is set.
 	lightest      float64
 	lightestKnown bool
 }
@@ -60,14 +60,13 @@ func (l *Ledger) organize(organizations []Organization, tenants []*Account) {
 // ByName orders accounts by name.
 func ByName(a, b *Account) int { return cmp.Compare(a.Name, b.Name) }
 
-// Organizations returns the accounts of the configured organizations, by name. The caller must
-// not change the slice.
+// Organizations returns the accounts of the configured organizations, sorted by name. The caller must not change the slice.
 func (l *Ledger) Organizations() []*Account { return l.organizations }
 
 // Parent returns the account of a tenant's organization, or nil.
 func (t *Account) Parent() *Account { return t.parent }
 
-// Members returns an organization's tenants. The caller must not change the slice.
+// Tenants returns the accounts of an organization's tenants. The caller must not change the slice.
 func (t *Account) Members() []*Account { return t.members }
 
 // Includes reports whether the account is a tenant's own or its organization's.
@@ -96,8 +95,8 @@ func (t *Account) Heavier(other *Account) bool {
 }
 
 // Lead returns how far a tenant's usage exceeds the lowest usage among its organization's tenants with pending gangs.
-// It is 0 for the next tenant of any organization and for a tenant without one, so the number of tenants never breaks
-// a tie between organizations.
+// It is 0 for the tenant that is next in its organization, and for a tenant without an organization. An
+// organization's number of tenants therefore never breaks a tie with another organization.
 func (t *Account) Lead() float64 {
 	if t.parent == nil {
 		return 0

@@ -15,8 +15,8 @@ const (
 	period  = windows * window
 	// maxPerWindow limits the memory of Arrivals. 2,000 busy nodes receive about 850 gangs a minute.
 	maxPerWindow = 4096
-	// recurring is the number of windows in which a tier's traffic must reach a level before that
-	// level is expected again. A single burst is not expected to repeat.
+	// A tier's traffic is expected to continue at a level only if it reached that level in minRecurrences windows. A
+	// single burst is therefore not expected to repeat.
 	recurring = 3
 )
 
@@ -29,7 +29,7 @@ type Arrivals struct {
 
 type arrivalWindow struct {
 	number int64
-	gangs  []arrival // append only
+	gangs  []arrival // only appended to, so that copies can share it
 }
 
 type arrival struct {
@@ -53,7 +53,7 @@ func (a *Arrivals) Add(g scheduler.Gang, now time.Time) {
 
 // recurrent returns the arrivals of the period before now, without bursts, oldest first.
 func (a *Arrivals) recurrent(now time.Time) (out []arrival) {
-	counts := make(map[string]*[windows + 1]int) // by tier
+	counts := make(map[string]*[windows + 1]int) // the arrivals in each window, keyed by tier
 	var all []arrival
 	for i, w := range a.recent {
 		for _, g := range w.gangs {

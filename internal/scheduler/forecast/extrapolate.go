@@ -35,7 +35,7 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 		for _, quota := range quotas[p.Spec.Tenant] {
 			start = latest(start, quota.await(gpus))
 		}
-		if !start.After(cluster.now) { // otherwise it waits for its quota, and delays no other tenant
+		if !start.After(cluster.now) { // A gang that starts later waits for its quota, and delays no other tenant.
 			start = cluster.await(gpus)
 			cluster.hold(gpus, start.Add(scale(run, 1/max(throughput[p.Spec.Tier], minThroughput))))
 		}
@@ -49,7 +49,7 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 	}
 }
 
-// quotaPools returns, by tenant, the pools that stand for its quota and its organization's.
+// quotaPools maps each tenant to the GPU pools that model its quota and its organization's quota.
 func quotaPools(rules scheduler.Config, now time.Time) map[string][]*pool {
 	shared := make(map[string]*pool)
 	out := make(map[string][]*pool)
@@ -71,7 +71,7 @@ func quotaPools(rules scheduler.Config, now time.Time) map[string][]*pool {
 
 // throughput returns the fraction of the cluster that arrivals in higher tiers leave to each tier.
 func (q *queueForecast) throughput(tiers []scheduler.Tier, capacity int) map[string]float64 {
-	gpus := make(map[string]float64) // mean use, by tier
+	gpus := make(map[string]float64) // the mean GPUs in use, keyed by tier
 	for _, a := range q.recent {
 		gpus[a.gang.Spec.Tier] += float64(a.gang.Spec.GPUs) * a.gang.Remaining().Seconds() / period.Seconds()
 	}
@@ -111,7 +111,7 @@ func scale(d time.Duration, by float64) time.Duration {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// pool is a number of interchangeable GPUs. Its clock only advances.
+// gpuPool models a number of interchangeable GPUs. Its clock only advances.
 type pool struct {
 	now        time.Time
 	size, free int

@@ -56,7 +56,7 @@ func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time)
 	for _, o := range occupants {
 		if slices.Contains(n.Models, o.Model) {
 			cluster.size += o.GPUs
-			cluster.held = append(cluster.held, hold{o.GPUs, o.Until}) // occupants are sorted, so this stays a valid heap
+			cluster.held = append(cluster.held, hold{o.GPUs, o.Until}) // The occupants are sorted by time, so this stays a valid heap.
 		}
 		if n.Quota > 0 && (o.Tenant == n.QuotaOf || o.Top == n.QuotaOf) {
 			quota.hold(o.GPUs, o.Until)
@@ -68,8 +68,8 @@ func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time)
 	return cluster, quota
 }
 
-// serveRivals starts the gangs ahead in order. A gap before a wider gang is backfilled by the
-// rivals that are no wider than the newcomer, and then by the newcomer.
+// startRivals starts the gangs that are ahead of the newcomer, in order. If a wider gang leaves a gap, the rivals
+// that are no wider than the newcomer backfill it first. It returns early if the newcomer is next to backfill.
 func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) {
 	limited := func(r scheduler.Rival) bool { return r.SharesQuota && n.Quota > 0 }
 	narrow := func(r scheduler.Rival) bool { return r.GPUs <= n.GPUs }

@@ -63,7 +63,7 @@ func Plan(from State, in Submission, expired func() bool) (cutOff time.Time, err
 type planner struct {
 	*simulation
 	arrays map[gang.ID]gang.ID
-	// unfinished counts the unfinished gangs, both under their own ID and under their array's. active counts the
+	// unfinished counts the unfinished gangs, both under their own ID and under their array's ID. active counts the
 	// submitted gangs of each array.
 	unfinished, active map[gang.ID]int
 	blocked            []Candidate
@@ -175,7 +175,7 @@ func (p *planner) stopped(d scheduler.Stop) {
 	if result := p.unstarted[d.For]; result != nil {
 		r := p.runs[d.ID]
 		if d.Cause == scheduler.Moved {
-			d.To = 0 // it keeps its size
+			d.To = 0 // A moved gang keeps its size.
 		}
 		result.Victims = append(result.Victims, client.Victim{
 			ID: string(d.ID), Tenant: r.gang.Spec.Tenant, Tier: r.gang.Spec.Tier, GPUs: r.place.GPUs(), ShrinksTo: d.To,

@@ -19,8 +19,9 @@ const (
 	maxDecisions = 20_000
 	// arrivalHorizon is how long recent traffic is assumed to continue.
 	arrivalHorizon = time.Hour
-	// ignoredArrivals is the number of projected arrivals that are skipped first. A few gangs are noise rather than
-	// steady traffic, and simulating them makes short waits less accurate (sim.BenchmarkForecastAccuracy).
+	// ignoredArrivals is the number of projected arrivals that the simulation skips before it submits any. A few
+	// gangs are noise rather than steady traffic, and simulating them makes short waits less accurate
+	// (sim.BenchmarkForecastAccuracy).
 	ignoredArrivals = 16
 )
 
@@ -39,7 +40,7 @@ type Result struct {
 	gangs map[gang.ID]Times
 	// waits holds each tier's predicted waits, in queue order.
 	waits map[string][]wait
-	// Simulated and Extrapolated count the gangs that have a start, by method.
+	// Simulated counts the gangs whose start the simulation reached, and Extrapolated those whose start was extrapolated.
 	Simulated, Extrapolated int
 	// Projected counts the future arrivals that were simulated.
 	Projected int
@@ -59,8 +60,8 @@ func (r *Result) Of(id gang.ID, attempt int) (Times, bool) {
 	return r.gangs[id], true
 }
 
-// Moved lists at most limit gangs whose start is new, or differs from an earlier forecast by more
-// than 10 s and a quarter of the wait.
+// Moved lists at most limit gangs whose predicted start is new or has moved since an earlier forecast. A start has
+// moved if it differs by more than 10 s and by more than a quarter of the wait.
 func (r *Result) Moved(earlier *Result, limit int) (ids []gang.ID) {
 	if r == nil {
 		return nil
@@ -104,9 +105,9 @@ func predictable(r ganginfo.WaitReason) bool {
 
 // Traffic describes the gangs that are expected to join the queue after the snapshot.
 type Traffic struct {
-	// Retries are backing off until their NotBefore. They get a prediction too.
+	// Retries are the gangs that back off until their NotBefore. They get a prediction too.
 	Retries []scheduler.Gang
-	// Recent arrivals are assumed to repeat.
+	// Recent holds the recent arrivals, which are assumed to repeat.
 	Recent Arrivals
 }
 
@@ -233,6 +234,6 @@ func (q *queueForecast) arrive() {
 		q.result.Projected++
 		a.gang.ID = gang.ID("forecast/" + strconv.Itoa(q.result.Projected))
 		a.gang.Seq = q.lastSeq + uint64(q.result.Projected)
-		_ = q.submit(a.gang) // a real submission would be refused too
+		_ = q.submit(a.gang) // A real submission would be refused too.
 	}
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// horizon ends a simulation in which only timers fire.
+// horizon limits the simulated time. It ends a simulation in which only timers fire.
 const horizon = 365 * 24 * time.Hour
 
-// Periodic timers fire at most once in 1/resolution of the time simulated so far. A quiet week then takes
-// under 200 decisions instead of 2,000 reviews, and a reclaim is predicted at most 3 % late.
+// resolution thins out periodic timers: they fire at most once in each 1/resolution of the time simulated so far. A
+// quiet week then takes under 200 decisions instead of 2,000. In exchange, a reclaim is predicted up to 3 % late.
 const resolution = 32
 
 // State is the scheduler state from which a forecast starts.
@@ -39,8 +39,8 @@ type simulation struct {
 	queued map[gang.ID]*scheduler.Gang
 	runs   map[gang.ID]*run
 	ends   runHeap
-	// work is the total run time of each gang that has run. It is fixed, because the engine's estimate grows with a
-	// gang's age, and a gang that takes turns would otherwise never end.
+	// work is the total run time of each gang that has run. The simulation fixes it, because the engine's estimate
+	// grows with a gang's age. A gang that is preempted repeatedly would otherwise never end.
 	work map[gang.ID]time.Duration
 	// uploads holds the checkpoint uploads of queued gangs, sorted by end.
 	uploads []upload
@@ -56,19 +56,19 @@ type run struct {
 	saved time.Duration
 	// saveCost is the save time that the attempt last reported.
 	saveCost time.Duration
-	index    int // in the heap
+	index    int // the position in simulation.ends
 }
 
 func newSimulation(from State) (*simulation, error) {
 	if from.Rules.ConfirmsStarts {
 		from.Snapshot.Runs = withoutMissedCheckpoints(from.Snapshot.Runs, from.Now)
 	}
-	from.Rules.ConfirmsStarts = false // starts and periodic checkpoints happen as expected
+	from.Rules.ConfirmsStarts = false // In a simulation, starts and periodic checkpoints happen as expected.
 	engine, err := scheduler.Restore(from.Rules, from.Snapshot)
 	if err != nil {
 		return nil, err
 	}
-	engine.OmitPreloads() // a load in progress is still priced by its remaining time
+	engine.OmitPreloads() // A load in progress is still priced by its remaining time.
 	s := &simulation{
 		engine: engine, began: from.Now, now: from.Now, work: make(map[gang.ID]time.Duration, len(from.Snapshot.Runs)),
 		queued: make(map[gang.ID]*scheduler.Gang, len(from.Snapshot.Waiting)), runs: make(map[gang.ID]*run, len(from.Snapshot.Runs)),
@@ -93,8 +93,8 @@ func newSimulation(from State) (*simulation, error) {
 	return s, nil
 }
 
-// withoutMissedCheckpoints expects no periodic checkpoints of a run that has missed its first two. The
-// forecast would otherwise keep predicting a reclaim that does not happen.
+// withoutMissedCheckpoints returns the runs with periodic checkpoints turned off for each run that has missed its
+// first two. The forecast would otherwise keep predicting a reclaim that does not happen.
 func withoutMissedCheckpoints(runs []scheduler.RunState, now time.Time) []scheduler.RunState {
 	runs = slices.Clone(runs)
 	for i, r := range runs {
@@ -149,7 +149,7 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		g := r.gang
 		for member := range r.place {
 			release := scheduler.Release{Seat: scheduler.Seat{ID: g.ID, Attempt: g.Attempt, Member: member}}
-			if refused := s.engine.Ingest(release, s.now); !errors.Is(refused, scheduler.ErrUnknown) { // members may finish early
+			if refused := s.engine.Ingest(release, s.now); !errors.Is(refused, scheduler.ErrUnknown) { // Ignore ErrUnknown, because a member may have finished early.
 				err = errors.Join(err, refused)
 			}
 		}
@@ -158,12 +158,12 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		}
 		delete(s.runs, g.ID)
 		switch {
-		case s.queued[g.ID] != nil: // it was requeued before its GPUs were free
+		case s.queued[g.ID] != nil: // The gang was requeued before its GPUs were free.
 		case r.stop != nil && r.stop.Cause != "":
 			g.Attempt = g.Attempt + 1
 			g.Done = r.saved
 			g.Accepted = true
-			g.Lost = 0 // the engine tracks lost work
+			g.Lost = 0 // The engine tracks lost work itself.
 			g.Home, g.Upload = r.checkpoint()
 			err = errors.Join(err, s.submit(g))
 		default:

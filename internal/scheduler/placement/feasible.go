@@ -33,7 +33,7 @@ func (pl *Placer) ModelsFor(r Request) []string {
 		switch {
 		case !gpumodel.Matches(r.GPU, model):
 		case matching == nil:
-			matching = all[i : i+1 : i+1] // usually the only one, which needs no allocation
+			matching = all[i : i+1 : i+1] // Usually only one model matches, and this slice needs no allocation.
 		default:
 			matching = append(matching, model)
 		}
@@ -86,7 +86,8 @@ func (pl *Placer) Leaf(n *cluster.Node) *cluster.Domain {
 	return pl.cluster.Root()
 }
 
-// Exact reports whether the domains' node counts alone decide if the request fits, so that no node needs to be examined.
+// CountsSuffice reports whether the domains' node counts alone decide if the request fits, so that no node needs to
+// be examined.
 func (pl *Placer) Exact(r *Request, model string) bool {
 	return r.Warm == "" && r.Segment == 0 && len(r.Avoid) == 0 && len(r.Home) == 0 && !r.Within.Restricts() &&
 		(!r.NoSpot || pl.cluster.SpotNodes() == 0) && (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.ResourceLimited(r, model)
@@ -123,7 +124,8 @@ func SameLeaf(a, b *cluster.Node) bool {
 	return last < 0 || a.Domain(last) == b.Domain(last)
 }
 
-// Descend visits the domains of a level below d, which is at level at. It skips the subtrees for which pass is false.
+// Descend calls visit for each domain of a level below d. currentLevel is the level of d, which is -1 for the root.
+// Descend skips the subtrees for which enter returns false.
 func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.Domain) bool, visit func(*cluster.Domain)) {
 	if !pass(d) {
 		return
@@ -141,7 +143,7 @@ func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.D
 func (pl *Placer) Eligible(d *cluster.Domain, r Request, model string, v cluster.View) []*cluster.Node {
 	f := pl.filter(&r, model, v)
 	limit := d.NodesWith(v, model, r.PerNode)
-	if d.Parent == nil { // for a smaller domain, useLaneIndex costs more than it saves
+	if d.Parent == nil { // For a domain other than the root, useLaneIndex costs more than it saves.
 		limit = pl.useLaneIndex(&f)
 	}
 	out := make([]*cluster.Node, 0, limit)

@@ -11,9 +11,9 @@ type filter struct {
 	*Request
 	model string
 	view  cluster.View
-	// exact is the result of Placer.Exact for the request.
+	// countsSuffice is the result of Placer.CountsSuffice for the request.
 	exact bool
-	// pool marks, by index, the only nodes that may qualify. If nil, any node may.
+	// candidates marks the only nodes that may qualify, indexed by Node.Index. If it is nil, any node may.
 	pool []bool
 }
 
@@ -112,15 +112,16 @@ func (f *filter) count(d *cluster.Domain, segment, limit int) int {
 	return total
 }
 
-// sufficient visits the domains of a level that have nodes for all members, until visit
-// returns true. It reports whether that happened.
+// visitSufficient visits the domains of a level that have nodes for all members, until visit returns true. It reports
+// whether that happened.
 func (pl *Placer) sufficient(f filter, level int, visit func(*cluster.Domain) bool) bool {
 	return pl.useLaneIndex(&f) >= f.Members && anyDomain(pl.cluster.Root(), level,
 		func(d *cluster.Domain) bool { return f.mayHave(d, f.Members) },
 		func(d *cluster.Domain) bool { return f.count(d, max(1, f.Segment), f.Members) >= f.Members && visit(d) })
 }
 
-// anyDomain reports whether any domain level+1 levels below d matches. It skips the subtrees for which pass is false.
+// anyDomain reports whether match is true for any domain that is level+1 levels below d. It skips the subtrees for
+// which enter returns false.
 func anyDomain(d *cluster.Domain, level int, pass, match func(*cluster.Domain) bool) bool {
 	if !pass(d) {
 		return false

@@ -10,12 +10,12 @@ import (
 )
 
 // maxMasks limits the sets of GPU indexes that are tried for a gang whose members are smaller than a node. A node
-// with 8 GPUs has at most 70 sets of one size. Beyond the limit, members may get different indexes although equal
-// ones were available.
+// with 8 GPUs has at most 70 sets of one size. If the limit is reached, members may get different GPU indexes
+// although the same ones were free on every node.
 const maxMasks = 128
 
-// layout is a preference for the GPUs of members that are smaller than a node. rail requires the same GPU indexes on
-// every node, and locality applies within each node.
+// layout is a preference for the GPUs of members that are smaller than a node. If rail is set, every member must have
+// the same GPU indexes, and so the same network rails. locality applies within each node.
 type layout struct {
 	rail     bool
 	locality cluster.Locality
@@ -28,8 +28,8 @@ var layouts = []layout{
 	{true, cluster.SameNUMA}, {true, cluster.SameNode}, {false, cluster.SameNUMA}, {false, cluster.SameNode},
 }
 
-// placeInBest places the request in one of the sufficient domains. It uses the best layout that any of them allows,
-// and the best domain that allows it.
+// placeInBest places the request in one of the domains that have enough nodes. It uses the best layout that any of
+// them allows, and the best domain that allows that layout.
 func (pl *Placer) placeInBest(r *Request, found []choice) (gang.Placement, *choice) {
 	best := &found[0]
 	for i := range found {
@@ -176,8 +176,8 @@ func sameMasks(a, b *cluster.Node, k int, l cluster.Locality) bool {
 	return a.Free() == b.Free() && a.Faults() == 0 && b.Faults() == 0 && slices.Equal(a.Groups(l, k), b.Groups(l, k))
 }
 
-// preferredMasks returns sets of k free GPUs on a node, best first. Sets with fewer faults come first, then sets from
-// the group with the fewest free GPUs, and within a group, aligned blocks.
+// preferredMasks returns sets of k free GPUs on a node, best first. Sets with fewer faults come first. Ties go to the
+// locality group with the fewest free GPUs, and then to aligned blocks.
 func preferredMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	for _, piece := range freeGroups(n, k, l) {
@@ -278,9 +278,9 @@ func leafOf(n *cluster.Node) string {
 	return n.Domains[len(n.Domains)-1]
 }
 
-// pick chooses want nodes from fit, which are all in d, and returns them in rank order. It uses as few sub-domains as
-// possible, and leaves the fewest nodes unused in them. Within a leaf it prefers the fewest free GPUs, then the
-// fewest faults, then nodes for which ready is true.
+// pickNodes chooses want nodes from fit, which must all be in d, and returns them in rank order. It uses as few
+// sub-domains as possible, and leaves the fewest nodes unused in them. Within a leaf it prefers the fewest free GPUs,
+// then the fewest faults, and then nodes for which ready returns true.
 func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.Node) bool) []*cluster.Node {
 	if len(d.Children()) == 0 {
 		chosen := slices.Clone(fit)

@@ -1,5 +1,8 @@
-// Package placement chooses the nodes and GPUs on which a gang starts, and diagnoses
-// why a request does not fit. It reads the cluster and never changes it.
+// Package placement chooses the nodes and GPUs on which a gang starts, and diagnoses why a request does not fit. It
+// reads the cluster and never changes it.
+//
+// A leaf is a topology domain of the narrowest level. A segment is a group of members that must share a leaf. A
+// domain is sufficient if it has a suitable node for every member.
 package placement
 
 import (

@@ -14,16 +14,16 @@ import (
 type Request struct {
 	Members   int
 	PerNode   int
-	Spare     int    // GPUs of the last node that the gang does not take
-	GPU       string // empty for any one model
+	Spare     int    // the GPUs of the last node that the gang leaves unused
+	GPU       string // the GPU model; empty allows any model, but the same for all members
 	MemoryMiB int
 	Need      gang.Need // the CPU and memory of each member
 	Require   int       // all members must be in one domain of this level; -1 is the cluster
-	Narrowest int       // the level at which the search begins
+	Narrowest int       // the narrowest topology level to try; the search widens from there
 	Warm      string    // a model that all members must find in memory
 	Parked    bool      // with Warm: members may also find it parked in host RAM
 	Avoid     []string
-	Within    cluster.Subsets // unlike Avoid, never relaxed
+	Within    cluster.Subsets // the node sets that every node must be in; unlike Avoid, never relaxed
 	// Home, unless empty, lists the sorted IDs of exactly the nodes that the gang must take.
 	Home []string
 	// Segment is the number of members that must share a leaf, or 0. NoSpot excludes spot nodes.
@@ -52,10 +52,11 @@ type Timing struct {
 	Wake time.Duration
 	// Work is the remaining run time at the preferred size and speed 1.
 	Work  time.Duration
-	Speed map[string]float64 // by GPU model; 1 if absent
+	Speed map[string]float64 // relative speed, keyed by GPU model; 1 if absent
 }
 
-// Size is one of the sizes at which a gang can run. Slower is its run time as a multiple of the run time at the preferred size.
+// Size is one of the sizes at which a gang can run. RunTimeFactor is its run time as a multiple of the run time at
+// the preferred size.
 type Size struct {
 	Request
 	Slower float64
@@ -72,8 +73,8 @@ func (r Request) withoutAvoid() Request {
 	return r
 }
 
-// AfterTransfers returns the request without the restrictions that a file transfer would lift: its home, and the node
-// sets that grow on demand.
+// AfterTransfers returns the request without the restrictions that a file transfer would lift. Those are the nodes
+// that have its checkpoint (Home), and the node sets that grow on demand.
 func (r Request) AfterTransfers() Request {
 	r.Home = nil
 	r.Within = r.Within.Fixed()

@@ -64,7 +64,7 @@ func (pl *Placer) placeSingle(t *Timing, z *Size) *Result {
 			pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, z.Warm))
 			continue
 		}
-		if warm := t.warmModel(); warm != "" { // usually ends first, which prunes the cold search
+		if warm := t.warmModel(); warm != "" { // A warm start usually ends first, so trying it first prunes the cold search.
 			pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, warm))
 		}
 		pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, ""))
@@ -79,7 +79,7 @@ func (pl *Placer) placeSingle(t *Timing, z *Size) *Result {
 	return best.result(t, z, gang.Placement{{Node: n.ID, GPUs: gpus.Indexes()}})
 }
 
-// bestNode replaces best if the best node for choice c is better.
+// considerBestNode finds the best node for choice c, and replaces best if that node is better.
 func (pl *Placer) bestNode(best *choice, r Request, c choice) {
 	if best.node != nil && c.opened > best.opened {
 		return
@@ -91,7 +91,7 @@ func (pl *Placer) bestNode(best *choice, r Request, c choice) {
 	}
 	improves := func() bool { return best.node == nil || pl.compare(&c, best) < 0 }
 	f.leaves(pl.cluster.Root(), 1, func(leaf *cluster.Domain) bool {
-		// Skip the leaf unless the best node that its counts allow would be better.
+		// Skip the leaf unless a node in it could beat the best so far, judging by the leaf's counts.
 		c.domain = leaf
 		c.free = r.PerNode
 		c.locality = cluster.SameIslandAndNUMA
@@ -129,7 +129,7 @@ func (c *choice) fits(n *cluster.Node, k int) bool {
 	return slices.ContainsFunc(groups, func(group cluster.Mask) bool { return (group & n.Free()).Count() >= k })
 }
 
-// choice is a sufficient domain, or a node for a gang of one member.
+// choice is a candidate location for a gang: a domain with enough nodes, or a node if the gang has one member.
 type choice struct {
 	domain *cluster.Domain
 	first  int // the index of the node, or of the domain's first one
@@ -138,7 +138,7 @@ type choice struct {
 	parked bool   // members may also find that model in host RAM
 	runner string // the model whose open lanes some members may reuse; empty if that saves no time
 	end    int64
-	opened int64 // the end, excluding the time to open lanes
+	opened int64 // the expected end without the time to open lanes, by which choices are compared
 	// nodes caches the domain's nodes that can each take a member.
 	nodes []*cluster.Node
 
@@ -193,7 +193,7 @@ func (pl *Placer) compare(a, b *choice) int {
 	if a.first != b.first || b.node == nil {
 		return a.first - b.first
 	}
-	return cmp.Compare(a.warm, b.warm) // on one node, a warm lane that saves nothing comes second
+	return cmp.Compare(a.warm, b.warm) // On the same node, a warm lane that saves no time comes second.
 }
 
 // compareFit prefers fewer free GPUs on the node, then in the enclosing domains from the narrowest up, then fewer

@@ -37,7 +37,7 @@ func (pl *Placer) Diagnose(r Request) Shortage {
 // shortageCode returns the wait code for the resource that a request lacks.
 func (pl *Placer) shortageCode(r *Request) client.WaitCode {
 	switch {
-	case r.PerNode == 0: // the member size is unknown until a node reports
+	case r.PerNode == 0: // The member size is unknown until a node reports its GPUs.
 		return client.WaitCapacity
 	case r.Missing != "":
 		return client.WaitTopology
@@ -94,8 +94,8 @@ func (pl *Placer) hasMembers(r *Request, models []string) bool {
 	}, always)
 }
 
-// hasGPUs reports whether a domain of a level has enough free GPUs of one model that a
-// request could use if their number on each node did not matter.
+// hasGPUs reports whether a domain of a level has enough free GPUs of one model for a request. It ignores how those
+// GPUs are divided among nodes.
 func (pl *Placer) hasGPUs(r *Request, level int) bool {
 	need := r.Members * r.PerNode
 	for _, model := range pl.ModelsFor(*r) {
@@ -155,7 +155,7 @@ func (pl *Placer) capableModels(r Request) []string {
 			return capable
 		}
 	}
-	return models // the nodes that could run it are gone
+	return models // The nodes that could run the request are gone.
 }
 
 // LacksResources reports whether a node has enough free GPUs for a member, but not enough CPU or memory.

@@ -15,13 +15,14 @@ import (
 // starts use up free GPUs and stops remove candidates.
 type Bound struct {
 	free  []cluster.Mask
-	at    []int // by node: the index of its leaf in its tree, or -1
+	at    []int // the index of each node's leaf in its tree, or -1; indexed by Node.Index
 	trees []tree
-	// The counts exclude the first applied reservations of this calendar generation. touched lists their timelines.
+	// The counts leave out reserved GPUs. applied is the number of reservations that have been subtracted in this
+	// generation of the calendar, and touched lists their timelines.
 	generation uint64
 	applied    int
 	touched    []*reservation.Timeline
-	counted    []int // by node: the number of GPUs under which it is counted
+	counted    []int // the number of GPUs with which each node is counted; indexed by Node.Index
 }
 
 // tree holds the domains that have nodes of one GPU model.
@@ -78,7 +79,7 @@ func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
 	clear(p.free)
 	clear(p.counted)
 	for i := range p.at {
-		p.at[i] = -1 // a node without usable GPUs may be in no tree
+		p.at[i] = -1 // A node without usable GPUs may be in no tree.
 	}
 	for s := range all {
 		p.free[s.Node.Index()] |= s.GPUs
@@ -136,7 +137,7 @@ func (tr *tree) add(level int, b branch) []int {
 	list := tr.levels[level]
 	n := len(tr.maxNodes[level])
 	if len(list) < cap(list) {
-		b.atLeast = list[:len(list)+1][len(list)].atLeast[:0] // reuse the memory of the previous bound
+		b.atLeast = list[:len(list)+1][len(list)].atLeast[:0] // Reuse the memory of the previous bound.
 	}
 	b.atLeast = slices.Grow(b.atLeast, n)[:n]
 	clear(b.atLeast)
@@ -146,7 +147,7 @@ func (tr *tree) add(level int, b branch) []int {
 
 // applyReservations subtracts the reservations added since the last call, and restores those that were dropped.
 func (sel *Selector) applyReservations(p *Bound) {
-	if p.generation != sel.calendar.Generation() { // all reservations were dropped, and some may have been added again
+	if p.generation != sel.calendar.Generation() { // All reservations were dropped, and some may have been added again.
 		for _, b := range p.touched {
 			p.recount(b, sel.calendar.Binding(0))
 		}

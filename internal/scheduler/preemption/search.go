@@ -28,13 +28,13 @@ type search struct {
 	cands   []Candidate
 	// hostsOf lists, for each candidate, the hosts on which it holds resources.
 	hostsOf [][]*host
-	chosen  []bool // by candidate: whether it is a victim
+	chosen  []bool // whether each entry of candidates is a victim
 	// spent is the amount that the chosen candidates have drawn from each budget.
 	spent map[*Budget]float64
-	// binding is the cutoff for reservations: GPUs that are reserved before it cannot be used.
+	// cutoff is a time. The search cannot use GPUs that are reserved before it.
 	binding int64
-	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.on. While the hosts are
-	// being collected, byNode holds them by node index, in the range from first to last.
+	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.occupants. While the hosts
+	// are being collected, byNode holds them, indexed by Node.Index. Only its entries from first to last are in use.
 	hostBuf     []host
 	hostsOfBuf  []*host
 	occupants   []occupant
@@ -47,9 +47,9 @@ type host struct {
 	node *cluster.Node
 	free cluster.Mask
 	left cluster.Room
-	// on lists the candidates that hold resources on the node, cheapest first.
+	// occupants lists the candidates that hold resources on the node, cheapest first.
 	on        []occupant
-	occupants int // an upper bound on the length of on
+	occupants int // an upper bound on the length of occupants
 	// price is the additional loss needed to fit a member here, given the victims chosen so far. It is infinite if no
 	// member can fit. taken is set once the host is assigned a member.
 	price float64
@@ -83,9 +83,9 @@ func (s *search) suffices(h *host, v vacancy) bool {
 	return v.free.Count() >= s.k && (!s.resourceLimited || h.node.Accommodates(v.left, s.need))
 }
 
-// newSearch starts a search over the nodes that fit a member already and the nodes that have candidates. The entries
-// of each candidate in from must be adjacent. Nodes with a maintenance window before the preemptor's end are skipped.
-// newSearch invalidates the previous search.
+// newSearch starts a search over the nodes that already fit a member and the nodes that have candidates. The entries
+// of each candidate in releases must be adjacent. Nodes with a maintenance window before the preemptor's end are
+// skipped. newSearch invalidates the previous search.
 func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []release) *search {
 	s := &sel.search
 	z := q.Size
@@ -110,7 +110,7 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	}
 	for i := range s.hostBuf {
 		if h := &s.hostBuf[i]; z.Warm != "" && !h.node.HasFreeLane(z.Lanes()) {
-			h.free = 0 // cold GPUs are of no use
+			h.free = 0 // The gang needs a warm lane, so the free GPUs are of no use.
 		}
 	}
 	s.addCandidates(from)
@@ -126,7 +126,7 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 // reset clears the search, and sizes its buffers for the given numbers of hosts and nodes.
 func (s *search) reset(hosts, nodes int) {
 	s.hostBuf = slices.Grow(s.hostBuf[:0], hosts)
-	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // all entries are nil
+	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // All entries are nil.
 	s.hosts = s.hosts[:0]
 	s.crowded = s.crowded[:0]
 	s.fitting = 0
@@ -169,7 +169,7 @@ func (s *search) addCandidates(from []release) {
 			s.occupants = s.occupants[:at+h.occupants]
 			h.on = s.occupants[at:at]
 		}
-		if last := len(h.on) - 1; last >= 0 && h.on[last].cand == c { // the candidate has two members on this node
+		if last := len(h.on) - 1; last >= 0 && h.on[last].cand == c { // The candidate has two members on this node.
 			h.on[last].gpus |= l.gpus
 			h.on[last].need = h.on[last].need.Plus(l.seat.Need)
 			continue
@@ -426,7 +426,7 @@ func (s *search) cheapest() *host {
 		if best == nil || s.priceOf(best) <= best.price {
 			return best
 		}
-		best.price = s.priceOf(best) // the price was stale, because a budget has run out
+		best.price = s.priceOf(best) // The price was stale, because a budget has run out.
 	}
 }
 
@@ -449,7 +449,7 @@ func (s *search) priceOf(h *host) float64 {
 	return math.Inf(1)
 }
 
-// clear chooses the victims that priceOf counted for a host.
+// vacate chooses the victims that priceOf counted for a host.
 func (s *search) clear(h *host) {
 	v := s.vacant(h)
 	for _, occ := range h.on {

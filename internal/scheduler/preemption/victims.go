@@ -28,7 +28,8 @@ type Candidate struct {
 // Budget is the number of GPUs that a group of candidates may give up together.
 type Budget struct{ GPUs float64 }
 
-// Draw takes GPUs from a budget, which must have at least Needs left.
+// Draw is the part of a budget that stopping one candidate uses. It takes GPUs from the budget From. The candidate
+// may be stopped only while that budget has at least MinRemaining GPUs left.
 type Draw struct {
 	From        *Budget
 	GPUs, Needs float64
@@ -46,7 +47,8 @@ type Query struct {
 	Size   placement.Size
 	// End is the latest time at which the preemptor would finish, in Unix nanoseconds.
 	End int64
-	// Yields is when the preemptor would give up its GPUs to a reservation. It equals End unless the GPUs are on loan.
+	// YieldsAt is when the preemptor would give up its GPUs to a reservation. It equals End unless the preemptor only
+	// borrows the GPUs.
 	Yields int64
 	// Domains lists the domains worth searching for a GPU model.
 	Domains func(model string) []*cluster.Domain
@@ -158,7 +160,7 @@ func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from 
 // request cannot use, or that have maintenance before its end. The result is valid until the next call.
 func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, q *Query) [][]release {
 	nodes, _ := sel.calendar.Extent()
-	// positions holds each domain's position plus one, by the index of its first node.
+	// positions maps the index of a domain's first node to the domain's position in domains, plus one.
 	positions := slices.Grow(sel.positions[:0], nodes)[:nodes]
 	clear(positions)
 	out := slices.Grow(sel.releases[:0], len(domains))[:len(domains)]
@@ -246,7 +248,7 @@ func (sel *Selector) overlaps(a, b gang.Placement) bool {
 // Cheapest returns the n cheapest candidates in order, without sorting the rest.
 func Cheapest(all []Candidate, n int) []Candidate {
 	best := make([]Candidate, 0, n+1)
-	for _, c := range slices.Backward(all) { // the youngest, which win ties, tend to be last
+	for _, c := range slices.Backward(all) { // Go backward, because the youngest candidates win ties and tend to be last.
 		if len(best) == n && c.Compare(best[n-1]) >= 0 {
 			continue
 		}

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// A background load must be worth preloadGain times the model that it evicts. After a failed load, a lane waits
-	// for the load time, and at least preloadRetry.
+	// A background load evicts a parked model only if the new model has preloadGain times its value. After a failed
+	// load, a lane waits for the load time, and at least for preloadRetry.
 	preloadGain  = 2
 	preloadRetry = 10 * time.Second
 	// Every preloadPeriod, a round visits preloadNodes nodes and considers the best preloadModels models of each family.
@@ -69,13 +69,14 @@ func (p *Preloader) RecordDemand(s *shape.Shape, z *placement.Size, started, que
 	}
 }
 
-// value returns the value of a pool's last copy in host RAM, assuming more additional copies. The wait for one of n
-// lanes falls as 1/n, so the last copy saves about 1/n² of it.
+// copyValue returns the value of the last copy of a pool's model in host RAM, if the cluster had extraCopies more
+// copies. With n copies, the wait for a lane is proportional to 1/n. The last copy therefore saves about 1/n² of the
+// wait.
 func (p *Preloader) value(pool cluster.Pool, more int) float64 {
 	e := p.Engine
 	key := gang.LoadKeyOfLaneKey(pool.Model)
 	copies := float64(max(1, e.Cluster.Copies(pool)+more))
-	saves := max(e.Models.Load(key)-e.Models.Wake(key), time.Second) // the times may be unknown
+	saves := max(e.Models.Load(key)-e.Models.Wake(key), time.Second) // The floor applies if the times are unknown.
 	return p.Requests.Demand(pool, e.Now) * saves.Seconds() / (copies * copies)
 }
 
@@ -100,8 +101,8 @@ func (p *Preloader) Run() bool {
 	return round.ordered
 }
 
-// countQueued counts at most one pending member per node and class, so that a deep backlog does
-// not displace every other model.
+// countQueued records the demand of the pending gangs. For each shape and tier, it counts at most as many members as
+// there are nodes, so that a deep backlog does not displace every other model.
 func (p *Preloader) countQueued() {
 	p.Requests.Expire(p.Engine.Now)
 	for _, t := range p.Engine.Tiers {
@@ -140,7 +141,7 @@ func NewPreloadRound(p *Preloader) *PreloadRound {
 	r := &PreloadRound{Preloader: p, Wanted: make(map[cluster.Pool][]candidateModel), reserved: make(map[reservedModel]bool)}
 	for _, request := range p.Requests.All() {
 		if p.Engine.Models.Load(gang.LoadKeyOfLaneKey(request.Pool.Model)) == 0 {
-			continue // tenants choose model names, so this one may not exist
+			continue // Tenants choose model names, so a model without a load time may not exist.
 		}
 		family := shape.FamilyOf(request.Pool)
 		r.Wanted[family] = append(r.Wanted[family], candidateModel{request, p.value(request.Pool, 1)})

@@ -42,7 +42,7 @@ func Activate(e *state.Engine, n *cluster.Node, gpus cluster.Mask, key string, r
 	ram := l.RAM.Without(key)
 	if ram.Loading != "" {
 		ranking = ranking[:len(ranking)-1]
-		if !l.RAM.Has(key) { // a lane loads one model at a time
+		if !l.RAM.Has(key) { // A lane loads one model at a time, so loading the new model cancels the background load.
 			ram.Loading = ""
 			ram.LoadedBy = 0
 		}

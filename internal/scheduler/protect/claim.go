@@ -23,22 +23,23 @@ const (
 	ByEnd              // the run is about to end by itself
 )
 
-// Claim decides which runs a pending gang may displace. It judges every run by what the run's tier and owners hold
-// now, so a protection ends with the situation that justified it. A Claim is valid until the next start or stop.
+// Claim is a pending gang's claim to the GPUs of running gangs, and decides which runs the gang may displace. It
+// judges every run by what the run's tier, tenant and organization hold now. A protection therefore ends with the
+// situation that justified it. A Claim is valid until the next start or stop.
 type Claim struct {
 	Engine *state.Engine
 	Gang   *state.Pending
 	GPUs   int
 	// Guaranteed is set if the gang is within a guarantee, and AtQuota if it exceeds a quota.
 	Guaranteed, AtQuota bool
-	// Stuck is set in a review if the gang is at the front of its tier, and no GPUs are due within MaxDrain.
+	// Stuck is set during a review if the gang may reserve GPUs, but none will be free within MaxDrain.
 	Stuck bool
-	// UpTo is the last ground to consider. Only reviews go beyond ByLoan.
+	// MaxGround is the last Ground that the claim considers. Only reviews go beyond ByLoan.
 	UpTo    Ground
 	budgets map[budgetKey]*preemption.Budget
 }
 
-// budgetKey identifies the budget of GPUs that a rule lets an account, a tier or both give up.
+// budgetKey identifies a budget: the number of GPUs that one protection rule lets victims take from an account, a tier or both.
 type budgetKey struct {
 	rule    ganginfo.Protection
 	account *fairshare.Account
@@ -54,9 +55,9 @@ type Verdict struct {
 	From time.Time
 	// Optional is set if the stop is not worth losing unsaved work.
 	Optional bool
-	// Turn is set if the run only lends its GPUs to the gang, whose start would otherwise violate a share.
+	// TakesTurn is set if the gang only borrows the run's GPUs for a turn, because keeping them would violate a share.
 	Turn bool
-	// Draws limits which other runs may be displaced together with this one.
+	// Draws lists the budgets that stopping this run uses up. They limit which other runs may be displaced together with it.
 	Draws []preemption.Draw
 }
 
@@ -147,7 +148,8 @@ func (c *Claim) ownsLower(r *state.Run) bool {
 // isShort reports whether the gang is expected to be so short that it may take a turn immediately.
 func (c *Claim) isShort() bool { return c.Gang.Shortest <= contract.MaxDrain && !c.Gang.Spec.Pinned }
 
-// General reports whether the gang has the same possible victims as any other gang of its tier.
+// ByTierOnly reports whether the gang may preempt only lower tiers. It then has the same possible victims as any
+// other such gang of its tier.
 func (c *Claim) General() bool { return !c.Guaranteed && !c.AtQuota && c.UpTo < ByLoan }
 
 const (

@@ -41,8 +41,8 @@ func (c *Claim) DrawnBy(holds []reservation.Hold) map[*preemption.Budget]float64
 	return drawn
 }
 
-// WithOthers returns the rule, if any, that keeps a run from being stopped together with the other runs that block
-// the gang. drawn is the result of DrawnBy.
+// JudgeWithOthers returns a verdict that names the rule, if any, that keeps a run from being stopped together with
+// the other runs that block the gang. drawn is the result of DrawnBy.
 func (c *Claim) WithOthers(r *state.Run, drawn map[*preemption.Budget]float64) Verdict {
 	v := c.MayStop(r)
 	if v.Ground == NoGround {

@@ -14,10 +14,11 @@ const (
 	explainNoTurn = "has an owner that would fall below its fair share, and this gang cannot save or end within four hours, so it gets a turn only once its tenant is owed its whole run"
 )
 
-// protectFairShare applies the fair-share rule between two owners in one tier. A gang within its owner's share takes
-// GPUs from an owner that is above its share, as under a guarantee. Any other gang must leave the run's owner at
-// least as many GPUs per weight as its own owner will have. Debts count towards that, so gangs that cannot run side
-// by side take turns.
+// protectFairShare applies the fair-share rule between two owners (tenants or organizations) in one tier.
+//
+// A gang within its owner's share may take GPUs from an owner that is above its share. Any other gang must leave the
+// run's owner at least as many GPUs per unit of weight as its own owner will have. This comparison includes both
+// owners' debts, so gangs that cannot run side by side take turns.
 func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	e := c.Engine
 	mine := c.Gang.Tenant.AccountAgainst(r.Tenant)
@@ -36,7 +37,7 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 		v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
 		return
 	}
-	if owesNothing && held == 0 && c.isShort() { // the gang takes its turn first, and repays it afterwards
+	if owesNothing && held == 0 && c.isShort() { // A short gang may run first. Its tenant repays the debt afterwards.
 		return
 	}
 
@@ -47,13 +48,14 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	}
 	ratio := other.Weight / mine.Weight
 	lead := c.budget(key, func() float64 { return theirs + bias - ratio*(held+myBias) })
-	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && other.Surcharge == 0) // free GPUs that the gang takes do not count against it
+	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && other.Surcharge == 0) // The free GPUs that the gang takes do not count against it.
 	gain := min(wanted, max(given, wanted-float64(free)))
 	v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
 }
 
-// ReturnsTurn reports whether a gang may take a turn on another tenant's GPUs. It may if it would return them, by
-// checkpointing or by ending within hours, or if its tenant is already owed all the GPU time that it needs.
+// MayTakeTurn reports whether a gang may take a turn on another tenant's GPUs. It may if it would give them back, by
+// checkpointing or by ending within hours. It also may if its tenant is already owed all the GPU time that the gang
+// needs.
 func ReturnsTurn(e *state.Engine, w *state.Pending) bool {
 	if Yields(&e.Config, w) {
 		return true

@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lossPerSave is how many save times a hard stop must lose before the default grace is extended. Both the victim and
-// its preemptor wait for the save.
+// A grace period is extended only if a hard stop would lose lossPerSave times as much run time as a save takes. The
+// factor is 2 because both the victim and its preemptor wait for the save.
 const lossPerSave = 2
 
 // MaxWait returns the longest that a tier's gangs wait for a victim's protection and its save together.
@@ -38,9 +38,9 @@ type Halt struct {
 	Wasted, Grace time.Duration
 }
 
-// HaltFor returns the cheapest way to stop a run for a gang of a tier. An optional stop can wait for a slow save.
-// Other stops wait beyond the tier's grace if a hard stop would lose much more, or if the last attempt lost its work
-// too.
+// HaltFor returns the cheapest way to stop a run for a gang of tier t. An optional stop can wait for a slow save.
+// Another stop waits beyond the tier's grace in two cases: a hard stop would lose much more time, or the run's last
+// attempt also lost its work.
 func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy contract.Policy) Halt {
 	hard := Halt{contract.Hard, r.Unsaved(now), Grace(t)}
 	if !policy.Checkpoints(r.Spec) {

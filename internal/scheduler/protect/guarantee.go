@@ -16,15 +16,16 @@ func (c *Claim) borrowsGuarantee(r *state.Run) bool {
 		entitlement.Of(c.Engine).Covers(w.Tenant.AccountAgainst(r.Tenant), w.Tier, c.GPUs)
 }
 
-// protectGuarantees protects a run unless its owners borrow at least one GPU beyond their guarantees. Owners that the
-// run shares with the gang are skipped. If t is not nil, the owners' runs in tiers below t count as the first
-// borrowers.
+// protectGuarantees protects a run unless its tenant and its organization each hold at least one GPU beyond their
+// guarantee. It skips an account that the pending gang belongs to as well. If t is not nil, an account's GPUs beyond
+// its guarantee are taken to be those in the tiers below t first.
 func (c *Claim) protectGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
 	for a := r.Tenant; a != nil && !a.Includes(c.Gang.Tenant) && v.Ground != NoGround; a = a.Parent() {
 		if a.Guarantee() == 0 || c.Engine.Config.Policy.Arrival {
 			continue
 		}
-		// CPU and memory count as borrowed too, but only if the gang stays within its own guarantee by the same measure.
+		// The run's surcharge for CPU and memory counts as borrowed GPUs too. That applies only if the pending gang
+		// stays within its own guarantee with its surcharge included.
 		mine := c.Gang.Tenant.AccountAgainst(r.Tenant)
 		dominant := btoi(v.Ground == AsOwner && a.Surcharge > 0 && mine.Covers(c.GPUs+mine.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
 		borrowed := c.budget(budgetKey{rule: ganginfo.ProtectedGuarantee, account: a, tier: t}, func() float64 {

@@ -9,8 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// MayRecall reports whether a gang may recall a run's loan. The lender may. So may a gang whose reservation depends
-// on the loan, if the run backfilled past it too or would lose no work.
+// MayRecall reports whether a gang may take back the GPUs that a run holds on loan. The lender always may. Another
+// gang may if its reservation depends on the loan, and the run either backfilled past that gang too or would lose no
+// work.
 func MayRecall(e *state.Engine, r *state.Run, w *state.Pending) bool {
 	switch {
 	case r.Loan.Lender == "" || !e.Config.Reclaims():
@@ -22,7 +23,7 @@ func MayRecall(e *state.Engine, r *state.Run, w *state.Pending) bool {
 	return expected && w.Reservation != nil && w.Reservation.Overlaps(r.Place) && (Passed(r, w) || SavesInTime(e, r))
 }
 
-// Passed reports whether a run started on a gang's reservation.
+// StartedOnReservation reports whether a run started on GPUs that the pending gang had reserved.
 func Passed(r *state.Run, w *state.Pending) bool { return slices.Contains(r.Loan.Passed, w.ID) }
 
 // SavesInTime reports whether a run on loan can be expected to save on request by the time that it must yield.

@@ -16,7 +16,7 @@ const (
 	explainMinRun       = "is within its minimum run"
 )
 
-// minRunRestarts is the minimum run, in move costs. It is at least MaxWait.
+// The default minimum run is minRunRestarts times the cost of moving the run, and at least MaxWait.
 const minRunRestarts = 8
 
 // MinRun returns how long an attempt with the given move cost runs before it may be reclaimed or moved.
@@ -43,7 +43,7 @@ func hasCheckpoint(c *contract.Config, s *gang.Spec, done time.Duration) bool {
 	return c.Policy.Checkpoints(s) && (done > 0 || s.Checkpoint.Every > 0 || c.Reclaim == contract.ReclaimCheckpointable)
 }
 
-// Yields reports whether a gang can be reclaimed after its minimum run.
+// CanBeReclaimed reports whether fair share can stop a gang, without a loss of work, once the gang has had its minimum run.
 func Yields(c *contract.Config, w *state.Pending) bool {
 	return c.Reclaims() && !w.Spec.Pinned && hasCheckpoint(c, w.Spec, w.Done)
 }
@@ -53,7 +53,7 @@ func MinRunOf(c *contract.Config, w *state.Pending) time.Duration {
 	return w.Timing(time.Time{}).Startup(false) + max(MinRun(c, PendingRestartCost(w)), w.Tier.Protected)
 }
 
-// Commitment returns how long a gang would hold its GPUs until it ends or yields.
+// MinHoldTime returns how long a gang would hold its GPUs until it ends or can be reclaimed.
 func Commitment(c *contract.Config, w *state.Pending) time.Duration {
 	whole := w.Timing(time.Time{}).Startup(false) + w.Shortest
 	if Yields(c, w) {

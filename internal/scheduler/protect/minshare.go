@@ -10,8 +10,9 @@ import (
 
 const explainMinShare = "is within its tier's min_share"
 
-// protectMinShare protects a run while its tier is within its min_share. There are two exceptions. In a review, the
-// gang may stop a run that blocks more GPUs than the share. And a short gang that is stuck may take a turn.
+// protectMinShare protects a run while its tier is within its min_share. There are two exceptions. During a review,
+// the gang may stop a run that blocks more GPUs than the share. A short gang that is stuck (Claim.Stuck) may borrow
+// the run's GPUs for a turn.
 func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
 	reviewed := c.UpTo >= ByMove
@@ -25,8 +26,9 @@ func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	}
 }
 
-// withholdsMore reports whether a run costs the gang more than its tier's min_share: it keeps as many
-// GPUs idle as it uses, or the gang needs more than that share of a GPU model.
+// blocksMoreThanShare reports whether a run keeps more GPUs from the gang than its tier's min_share justifies. That
+// is the case if the run's nodes have as many idle GPUs as the run uses. It is also the case if the gang can use only
+// one GPU model, and needs more than the tier's share of that model.
 func (c *Claim) withholdsMore(r *state.Run) bool {
 	idle := 0
 	for _, s := range r.Seats {

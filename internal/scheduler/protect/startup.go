@@ -11,10 +11,11 @@ import (
 
 const explainStartup = "started too recently to be preempted"
 
-// protectedRestarts is the default protection, as a multiple of the restart cost or of the run time last lost.
+// By default, a run is protected for protectedRestarts times its restart cost, or times the run time that it last lost.
 const protectedRestarts = 2
 
-// Protect computes a run's startup protection. The protection counts from the first step, so that a load is not interrupted.
+// SetProtection computes how long a new run is protected from preemption. The time counts from the first step, so
+// that a model load is not interrupted.
 func Protect(r *state.Run) {
 	until := func(keepsLanes bool) int64 {
 		d := r.Slice
@@ -26,8 +27,8 @@ func Protect(r *state.Run) {
 	r.Protection = state.Protection{Until: until(false), SameLanesUntil: until(true)}
 }
 
-// Reprotect recomputes a run's protection and reindexes the run. Call it after a change to the run's first step, its
-// tier or its model's load time.
+// UpdateProtection recomputes a run's protection and reindexes the run. Call it after a change to the run's first
+// step, its tier or its model's load time.
 func Reprotect(r *state.Run) {
 	r.Tier.RemoveRun(r)
 	Protect(r)
@@ -41,7 +42,7 @@ func restartCost(r *state.Run, keepsLanes bool) time.Duration {
 		startup = max(0, startup-r.Shape.Load)
 	}
 	if r.Spec.Checkpoint != nil {
-		return startup + min(r.SaveTime(), r.Tier.Grace) // a longer save is not worth it this early
+		return startup + min(r.SaveTime(), r.Tier.Grace) // So early in a run, a save that takes longer than the grace is not worthwhile.
 	}
 	return startup
 }
@@ -77,7 +78,8 @@ const leastLoss = 15 * time.Second
 
 // LostBy returns the new Gang.Lost of a gang that is requeued after run r.
 func LostBy(r *state.Run, g contract.Gang, now time.Time) time.Duration {
-	// An unreported save in the first minute and the first half of a run may be only what the program writes at every start.
+	// Some programs write a checkpoint at every start. A save therefore does not count as progress if the run did not
+	// report it, and it fell in both the first minute and the first half of the run.
 	startupOnly := r.Saved == r.Done && g.Done-r.Done < time.Minute && r.Ran(now) > 2*(g.Done-r.Done)
 	switch {
 	case g.Done > r.Done && !startupOnly:
@@ -107,7 +109,7 @@ func ProtectedFrom(r *state.Run, t *state.Tier, at int64) bool {
 	return r.Protection.SameLanesUntil > at && ProtectedUntil(r, t, true) > at
 }
 
-// StartProtectedUntil returns until when a tier's gangs wait for a run's overdue first step.
+// StartProtectedUntil returns when a tier's gangs stop waiting for a run's overdue first step, and may preempt the run.
 func StartProtectedUntil(r *state.Run, from *state.Tier) time.Time {
 	return r.Claimed().Add(MaxWait(from))
 }

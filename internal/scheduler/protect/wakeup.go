@@ -5,8 +5,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// AddProtections adds to w the times at which a tier's blocked gangs get more possible victims. reclaims is set if
-// they may also reclaim a guarantee. If only is not nil, other shapes are ignored.
+// AddProtectionEnds adds to wakeup the times at which a tier's blocked gangs get more possible victims. reclaims is
+// set if those gangs may also reclaim guaranteed GPUs. If onlyShape is not nil, gangs of other shapes are ignored.
 func AddProtections(w *state.Wakeup, e *state.Engine, t *state.Tier, reclaims bool, only *shape.Shape) {
 	if e.Config.Policy.NoPreemption || len(t.Preempts) == 0 && !reclaims {
 		return

@@ -32,7 +32,7 @@ type Head struct {
 	Snapshot scheduler.Snapshot `json:"snapshot"`
 }
 
-// Earlier reports whether the file was recorded under earlier rules than the current ones.
+// HasEarlierRules reports whether the file was recorded under earlier rules than the current ones.
 func (h *Head) Earlier() bool { return h.Revision < Revision }
 
 // Encode returns the head as a line of JSON.
@@ -277,7 +277,7 @@ func (decode decoder) untagged(raw json.RawMessage, kinds map[string]reflect.Typ
 		}
 		return into.Elem().Interface(), body, nil
 	}
-	return nil, nil, nil // not reached: fields has one entry
+	return nil, nil, nil // This is not reached, because fields has one entry.
 }
 
 // decodeStrict decodes exactly one JSON value, and rejects unknown fields.

@@ -28,7 +28,7 @@ func decodeHead(text []byte) (Head, error) {
 	}
 	var h Head
 	if json.Unmarshal(text, &peek) != nil || peek.Format != Format {
-		err := decodeStrict(text, &h) // its error is more precise
+		err := decodeStrict(text, &h) // The strict decoder gives a more precise error.
 		return h, err
 	}
 	if peek.Revision < 0 {

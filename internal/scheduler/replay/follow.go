@@ -35,7 +35,7 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 			return &ContradictionError{N: s.N, err: unreadable(r.line, err)}
 		}
 		if r.Divergence == nil {
-			decisions, _ := current.Apply(s.Event, s.At) // applyTo has checked the error
+			decisions, _ := current.Apply(s.Event, s.At) // applyTo has already checked the error.
 			r.Divergence = s.divergence(decisions)
 		}
 		return nil
@@ -60,7 +60,7 @@ func (e *ContradictionError) Unwrap() error { return e.err }
 func (s Step) applyTo(f *scheduler.Follower) error {
 	for _, d := range s.Decisions {
 		if _, reserves := d.(scheduler.Reserve); reserves {
-			continue // a sum of estimates may lie beyond lastTime
+			continue // A reserved start is a sum of estimates, and may lie beyond lastTime.
 		}
 		if err := checkLimits(d); err != nil {
 			return fmt.Errorf("%s: %w", Kind(d), err)

@@ -69,7 +69,7 @@ func (s Step) replay(e *scheduler.Engine) error {
 	decisions, refused := e.Apply(s.Event, s.At)
 	again := newStep(s.N, s.Event, s.At, decisions, refused)
 	if s.Refused != "" && again.Refused != "" {
-		again.Refused = s.Refused // the wording of an error is not a decision
+		again.Refused = s.Refused // A change in the wording of an error is not a different decision.
 	}
 	recorded, err := s.Encode()
 	if err != nil {

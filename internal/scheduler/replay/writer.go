@@ -27,9 +27,9 @@ type Options struct {
 }
 
 const (
-	// maxQueued and maxQueuedBytes limit the steps that wait for the disk. Beyond them, steps are dropped until the
-	// next file starts, so that recording never delays a decision. A head counts as headBytes, because its size is
-	// unknown until it is encoded.
+	// maxQueued and maxQueuedBytes limit the steps that wait for the disk. Beyond these limits, steps are dropped
+	// until the next file starts, so that recording never delays a decision. A queued Head counts as headBytes,
+	// because its size is unknown until it is encoded.
 	maxQueued      = 8192
 	maxQueuedBytes = 64 << 20
 	headBytes      = maxQueuedBytes / 4
@@ -230,8 +230,8 @@ type file struct {
 	notified  bool  // the Writer was notified that the file is full
 }
 
-// start opens a new file, and rotates the old files only after its head is written. A full disk still allows an empty
-// file to be created, so rotating first would lose one recording on every retry.
+// start opens a new file, and rotates the old files only after the new head is written. A full disk still allows an
+// empty file to be created. Rotating first would therefore lose one old recording on every retry.
 func (f *file) start(h *Head) error {
 	if err := f.close(); err != nil {
 		return err
@@ -291,7 +291,7 @@ func (f *file) close() error {
 // abandon closes the file after a write error, without flushing it.
 func (f *file) abandon() {
 	if f.out != nil {
-		_ = f.out.Close() // the write error was already reported
+		_ = f.out.Close() // The write error was already reported.
 		f.out = nil
 	}
 }

@@ -1,5 +1,8 @@
 // Package reservation predicts when GPUs become free and reserves them for blocked gangs, so that backfill cannot
 // delay those gangs. Times are Unix nanoseconds.
+//
+// A hold is a set of GPUs on one node. A gap is a time in which a reserved GPU is free before or between its
+// reservations. A closed reservation allows no backfill on its GPUs.
 package reservation
 
 import (
@@ -27,7 +30,7 @@ type Calendar struct {
 	lanes     []availability
 	nodeTimes []nodeTime
 
-	timelines         []*Timeline // by the index of their node
+	timelines         []*Timeline // indexed by Node.Index
 	reservations      []*Reservation
 	reservedTimelines []*Timeline
 	resets            uint64
@@ -49,15 +52,15 @@ func NewCalendar(c *cluster.Cluster, p *placement.Placer) *Calendar {
 // Timeline is the expected use of one node.
 type Timeline struct {
 	Node *cluster.Node
-	// until is when each GPU's holder is expected to end, or 0 if the GPU is free. after also includes the
-	// reservations added so far, and is valid if overlaid is set.
+	// busyUntil is when each GPU's holder is expected to end, or 0 if the GPU is free. reservedUntil also includes
+	// the reservations added so far. It is valid only if hasReservations is set.
 	until, after [cluster.MaxGPUsPerNode]int64
 	overlaid     bool
 	reserved     cluster.Mask // the GPUs that any reservation covers
 	bookings     []booking    // the reservations, in queue order
 	lastStart    int64        // the latest From among the reservations
-	dirty        bool         // the timeline is in Calendar.stale
-	// windows lists the upcoming maintenance windows, by start.
+	dirty        bool         // set while the timeline is in Calendar.stale
+	// windows lists the upcoming maintenance windows, sorted by start time.
 	windows []Span
 	// scratch is the memory that busy returns its result in.
 	scratch []Span
@@ -71,8 +74,8 @@ type Reservation struct {
 	Resizing    bool
 	Need        gang.Need // CPU and memory of each member
 	From, Until int64
-	// Start is when the owner should start. It equals From, unless the GPUs are held earlier than that. Idle is the
-	// number of the GPUs that were already free when they were reserved.
+	// Start is when the owner should start. It equals From, unless the GPUs are held from an earlier time. IdleGPUs
+	// is how many of the GPUs were already free when they were reserved.
 	Start int64
 	Idle  int
 	Holds []Hold
@@ -135,7 +138,7 @@ func (cal *Calendar) refresh() {
 		b.dirty = false
 		at := b.Node.Index()
 		if cal.timelines[at] != b {
-			continue // its node is gone
+			continue // The timeline's node was removed.
 		}
 		n := 0
 		if b.Node.GoneAt.IsZero() {
@@ -168,7 +171,7 @@ func (cal *Calendar) SetUntil(n *cluster.Node, gpus cluster.Mask, end time.Time)
 	for m := gpus; m != 0; m &= m - 1 {
 		i := m.First()
 		b.until[i] = at
-		b.after[i] = max(b.after[i], at) // within a decision times only grow
+		b.after[i] = max(b.after[i], at) // Within a decision, this time only grows.
 	}
 	cal.invalidate(b)
 }
@@ -280,7 +283,7 @@ func reservedNeeds(b *Timeline, before int64) (needs gang.Need, last *Reservatio
 // remains beside all runs and reservations. Otherwise it is, conservatively, when all of them have ended.
 func (cal *Calendar) resourcesAt(b *Timeline, need gang.Need) int64 {
 	if !b.Node.Tight() || need == (gang.Need{}) {
-		return math.MinInt64 // no later than the GPUs
+		return math.MinInt64 // CPU and memory do not delay the start.
 	}
 	needs, _ := reservedNeeds(b, Never)
 	if b.Node.Accommodates(b.Node.Remaining(cluster.Free).Minus(b.Node.Cost(needs)), need) {
@@ -315,10 +318,12 @@ func (b *Timeline) ReservedBefore(at int64) (gpus cluster.Mask) {
 	return gpus
 }
 
-// imminent is how long before its start a reservation keeps even the shortest preemptor off its GPUs.
+// imminent is the time before a reservation's start during which no preemptor may take its GPUs, however short the
+// preemptor's run.
 const imminent = 15 * time.Minute
 
-// Binding returns the time before which reservations bind a preemptor with an expected end.
+// Cutoff returns the time before which a preemptor must respect reservations. That is its expected end, and at least
+// the imminent period from now.
 func (cal *Calendar) Binding(end int64) int64 { return max(end, cal.now.UnixNano()+int64(imminent)) }
 
 // BusyUntil returns when a GPU's current holder is expected to end, or 0 if it is free.
@@ -327,12 +332,13 @@ func (b *Timeline) BusyUntil(gpu int) int64 { return b.until[gpu] }
 // Generation changes whenever the reservations are dropped.
 func (cal *Calendar) Generation() uint64 { return cal.resets }
 
-// Fence allocates, within a trial, the GPUs that are reserved before end, so that searches do not use them.
+// HideReserved marks the GPUs that are reserved before end as allocated, so that searches do not use them. Call it
+// within a cluster trial.
 func (cal *Calendar) Fence(end int64) {
 	cal.FenceWhere(func(c *Reservation) bool { return c.From < end })
 }
 
-// FenceWhere allocates, within a trial, the GPUs of the reservations that match.
+// HideReservedWhere marks the GPUs of the matching reservations as allocated. Call it within a cluster trial.
 func (cal *Calendar) FenceWhere(match func(*Reservation) bool) {
 	for _, c := range cal.reservations {
 		if !match(c) {
@@ -364,7 +370,7 @@ func (c *Reservation) gpus() int {
 	return c.count(func(h Hold) cluster.Mask { return h.GPUs })
 }
 
-// Free counts the reservation's GPUs that are free now.
+// FreeGPUs counts the reservation's GPUs that are free now.
 func (c *Reservation) Free() int {
 	return c.count(func(h Hold) cluster.Mask { return h.GPUs & h.Timeline.Node.Free() })
 }
@@ -386,7 +392,7 @@ func (c *Reservation) Overlaps(p gang.Placement) bool {
 	})
 }
 
-// Shares reports whether two reservations have a GPU in common.
+// SharesGPUs reports whether two reservations have a GPU in common.
 func (c *Reservation) Shares(o *Reservation) bool {
 	return slices.ContainsFunc(c.Holds, func(h Hold) bool {
 		return slices.ContainsFunc(o.Holds, func(other Hold) bool { return h.Timeline == other.Timeline && h.GPUs&other.GPUs != 0 })

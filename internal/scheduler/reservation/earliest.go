@@ -23,11 +23,11 @@ type slot struct {
 	option
 	domain          *cluster.Domain
 	at, from, until int64
-	inGap           bool // other gangs have later reservations on its GPUs
+	inGap           bool // set if other gangs have later reservations on the slot's GPUs
 }
 
-// Renew returns a closed reservation on the same GPUs as c, a late gang's closed reservation from the last decision.
-// It returns nil if c is nil or not closed, or if the gang must choose its GPUs again.
+// Renew recomputes the start of a gang's closed reservation from the last decision, on the same GPUs. It returns nil
+// if the reservation is nil or not closed, or if the gang must choose its GPUs again.
 func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation {
 	if c == nil || c.From != math.MinInt64 || c.Free() < c.Idle {
 		return nil
@@ -35,7 +35,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 	if !slices.ContainsFunc(sizes, func(z placement.Size) bool {
 		return z.Footprint() == c.gpus() && Satisfies(z.Request, c.Holds, z.GPU)
 	}) {
-		return nil // the size now exceeds a quota, or a node has changed
+		return nil // The size now exceeds a quota, or a node has changed.
 	}
 	at := cal.now.UnixNano()
 	for _, h := range c.Holds {
@@ -46,7 +46,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 		at = max(at, cal.resourcesAt(h.Timeline, c.Need))
 	}
 	duration := time.Duration(c.Until - c.Start)
-	for before := int64(0); before < at; { // until the GPUs are free on all nodes at the same time
+	for before := int64(0); before < at; { // Repeat until the GPUs are free on all nodes at the same time.
 		before = at
 		for _, h := range c.Holds {
 			at = h.Timeline.nextFree(h.GPUs, at, duration)
@@ -57,7 +57,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 	}
 	until := After(at, duration)
 	if HitsWindow(c.Holds, until) {
-		return nil // the gang must wait until after the window, or may fit elsewhere before it
+		return nil // The gang must wait until after the window, or may fit elsewhere before it.
 	}
 	return &Reservation{From: math.MinInt64, Start: at, Until: until, Holds: c.Holds}
 }
@@ -161,8 +161,8 @@ func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Se
 	}
 }
 
-// deadline returns the latest start at which a run of the given length beats the best one so far. It must start
-// earlier, or start at the same time and end earlier. The result is always before Never.
+// latestUsefulStart returns the latest start at which a run of the given length beats the best slot so far. To do so,
+// it must start earlier, or start at the same time and end earlier. The result is always before Never.
 func deadline(bestFrom, bestUntil int64, duration time.Duration) int64 {
 	if After(bestFrom, duration) < bestUntil {
 		return bestFrom
@@ -170,7 +170,8 @@ func deadline(bestFrom, bestUntil int64, duration time.Duration) int64 {
 	return bestFrom - 1
 }
 
-// improve replaces best with a slot at the given time, which must meet the deadline. It does nothing if at is Never.
+// improve replaces best with a slot at the given time, which must not be after latestUsefulStart. It does nothing if
+// at is Never.
 func (cal *Calendar) improve(best *slot, z *option, d *cluster.Domain, at int64, inGap bool) {
 	if at != Never {
 		from := max(at, cal.now.UnixNano())
@@ -197,7 +198,8 @@ func (cal *Calendar) anyGPUs(z *option) source {
 	return source{cal.times[z.PerNode-1], func(index int) availability { return cal.availability(index, z) }}
 }
 
-// whenFree returns the first time at which all members fit in a domain for their whole run, or Never if that is later than by.
+// whenFree returns the first time at which all members fit in a domain for their whole run. It returns Never if that
+// is later than limit.
 func (cal *Calendar) whenFree(d *cluster.Domain, z *option, by int64) int64 {
 	if len(cal.withWindows) > 0 {
 		return cal.whenOpen(d, z, by)
@@ -223,7 +225,7 @@ func (cal *Calendar) chooseAt(b *slot) []Hold {
 		if a.at == b.at && b.Segment == 0 {
 			ties++
 			if ties == b.Members {
-				return stop // no other node can be preferred to these
+				return stop // No other node can be better than these.
 			}
 		}
 		return b.at
@@ -257,7 +259,7 @@ func (b *Timeline) lastFreed(k int, at int64, duration time.Duration) cluster.Ma
 	if free.Count() < k {
 		return 0
 	}
-	for free.Count() > k { // drop the GPU that is free first; of equals, the highest
+	for free.Count() > k { // Drop the GPU that becomes free first. In a tie, drop the highest index.
 		drop := free.First()
 		for m := free; m != 0; m &= m - 1 {
 			if since[m.First()] <= since[drop] {

@@ -35,8 +35,8 @@ func (cal *Calendar) tryGaps(t placement.Timing, sizes []placement.Size, best *s
 	}
 }
 
-// openGaps temporarily treats nodes as free from their first gap that is long and wide enough for a member, until
-// closeGaps. Few reserved nodes have such a gap.
+// openGaps makes the search consider gaps. Until closeGaps, it treats each node as free from its first gap that is
+// long and wide enough for a member. Few reserved nodes have such a gap.
 func (cal *Calendar) openGaps(z *option) {
 	times := cal.times[z.PerNode-1]
 	for _, b := range cal.reservedTimelines {
@@ -76,7 +76,7 @@ func (b *Timeline) freeBy(at int64) int {
 // slots returns the possible start times for a member that needs k GPUs for a duration, given the node's runs,
 // reservations and windows. Each span holds the first and the last start of a range.
 func (b *Timeline) slots(k int, duration time.Duration) []Span {
-	changes := make([]change, 0, 32) // when the number of available GPUs changes
+	changes := make([]change, 0, 32) // the times at which the number of available GPUs changes
 	for m := b.Node.Usable(); m != 0; {
 		gpu := m.First()
 		alike := m & b.alike(gpu)
@@ -97,7 +97,7 @@ func (b *Timeline) slots(k int, duration time.Duration) []Span {
 	for i, c := range changes {
 		gpus += c.delta
 		if i+1 < len(changes) && changes[i+1].at == c.at {
-			continue // only the net count at each time matters
+			continue // Only the net count at each time matters.
 		}
 		switch open := len(out) > 0 && out[len(out)-1].Until == Never; {
 		case !open && gpus >= k:

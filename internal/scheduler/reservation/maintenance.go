@@ -33,7 +33,8 @@ func HitsWindow(p []Hold, end int64) bool {
 // HitsWindow reports whether the node has a maintenance window that begins before end.
 func (b *Timeline) HitsWindow(end int64) bool { return len(b.windows) > 0 && b.windows[0].From < end }
 
-// FenceWindows allocates, within a trial, the free GPUs of nodes that have a maintenance window before end.
+// HideWindows marks the free GPUs of nodes that have a maintenance window before end as allocated. Call it within a
+// cluster trial.
 func (cal *Calendar) FenceWindows(end int64) {
 	for _, b := range cal.withWindows {
 		if free := b.Node.Free(); free != 0 && b.HitsWindow(end) {
@@ -79,8 +80,8 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 	return Never
 }
 
-// changes appends the times at which a node starts and stops being able to start a member of k GPUs and the given
-// duration. The node is free no earlier than from.
+// appendChanges appends the times at which a node becomes able, or stops being able, to start a member of k GPUs and
+// the given duration. The node is free no earlier than from.
 func (b *Timeline) changes(out []change, group, k int, from int64, duration time.Duration) []change {
 	if !b.overlaid && len(b.windows) == 0 {
 		return append(out, change{from, group, 1})

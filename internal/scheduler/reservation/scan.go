@@ -25,11 +25,11 @@ type source struct {
 	evaluate func(index int) availability
 }
 
-// stop is the limit that ends a scan: no time is negative.
+// stopScan is a limit that ends a scan, because no time is negative.
 const stop = -1
 
-// scan visits, in topology order, the nodes of a domain whose bound is at most by. Each
-// visit returns the new limit.
+// scan visits, in topology order, the nodes of a domain whose lower bound is at most limit. Each visit returns the
+// new limit, and scan returns the last one.
 func (s source) scan(d *cluster.Domain, by int64, visit func(index int) int64) int64 {
 	for _, index := range d.Indexes() {
 		if s.bounds[index] <= by {
@@ -45,7 +45,7 @@ func (s source) scan(d *cluster.Domain, by int64, visit func(index int) int64) i
 	return by
 }
 
-// mayHave reports whether the bounds allow count nodes of a domain by some time.
+// mayHave reports whether, judging by the lower bounds, count nodes of a domain may be available by the time limit.
 func (s source) mayHave(d *cluster.Domain, count int, by int64) bool {
 	s.scan(d, by, func(int) int64 {
 		count--
@@ -57,8 +57,7 @@ func (s source) mayHave(d *cluster.Domain, count int, by int64) bool {
 	return count <= 0
 }
 
-// available lists the nodes of a domain that can take a member by some time. The result
-// is valid until the next search.
+// available lists the nodes of a domain that can take a member by the time limit. The result is valid until the next search.
 func (cal *Calendar) available(s source, d *cluster.Domain, by int64) []availability {
 	cal.scratch = cal.scratch[:0]
 	s.scan(d, by, func(index int) int64 {
@@ -70,8 +69,8 @@ func (cal *Calendar) available(s source, d *cluster.Domain, by int64) []availabi
 	return cal.scratch
 }
 
-// whenComplete returns the first time at which a domain has nodes for all members, in whole segments, or Never if
-// that is later than by.
+// whenComplete returns the first time at which a domain has nodes for all members, in whole segments. It returns
+// Never if that is later than limit.
 func (cal *Calendar) whenComplete(s source, d *cluster.Domain, z *option, by int64) int64 {
 	if !s.mayHave(d, z.Members, by) {
 		return Never
@@ -110,8 +109,8 @@ type nodeTime struct {
 	at    int64
 }
 
-// keepEarliest inserts an element after its equals into a sorted list, and keeps the first
-// count. The element must be earlier than the last one of a full list.
+// keepEarliest inserts n into a list that is sorted by time, after any entries with the same time. It keeps only the
+// first count entries. If the list is full, n must be earlier than its last entry.
 func keepEarliest(list []nodeTime, count int, n nodeTime) []nodeTime {
 	if len(list) < count {
 		list = append(list, n)

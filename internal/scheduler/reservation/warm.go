@@ -47,12 +47,12 @@ func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size,
 	return best
 }
 
-// warmLanes returns a lane for each member, the latest one last, or none if there are too
-// few by some time. Of equal lanes, it prefers those on nodes with lower indexes.
+// warmLanes returns a lane for each member, with the latest lane last. It returns none if too few are free by the
+// time limit. Among equal lanes, it prefers those on nodes with lower indexes.
 func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availability {
 	cal.lanes = cal.lanes[:0]
 	if o.Require < 0 && o.Segment == 0 || o.Members == 1 {
-		// Usually the nodes that first have enough GPUs have their lanes at that time.
+		// Fast path: the nodes that first have enough free GPUs usually have a free lane at that same time.
 		first := cal.firstNodes(pool, o.Members, by)
 		if len(first) < o.Members {
 			return nil
@@ -68,11 +68,11 @@ func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availa
 		cal.lanes = cal.lanes[:0]
 	}
 	s := source{cal.poolTimes(pool), func(index int) availability { return cal.firstLane(index, pool, o) }}
-	always := func(*cluster.Domain) bool { return true } // the bounds prune better than the domains' counts
+	always := func(*cluster.Domain) bool { return true } // The lower bounds prune better than the domains' counts.
 	cal.placer.Descend(cal.cluster.Root(), -1, o.Require, always, func(d *cluster.Domain) {
 		limit := by
 		if len(cal.lanes) > 0 && d.First() > latest(cal.lanes).Timeline.Node.Index() {
-			limit-- // the domain would lose a tie
+			limit-- // This domain would lose a tie.
 		}
 		if at := cal.whenComplete(s, d, o, limit); at != Never {
 			lanes := firstLanes(cal.available(s, d, at), o)
@@ -106,8 +106,8 @@ func (cal *Calendar) firstNodes(pool cluster.Lanes, count int, by int64) []nodeT
 	return first
 }
 
-// poolTimes returns, by node index, when a node has enough free GPUs for a lane of a pool.
-// The time is Never for nodes outside the pool.
+// poolTimes returns when each node has enough free GPUs for a lane of a pool, indexed by Node.Index. The time is
+// Never for nodes outside the pool.
 func (cal *Calendar) poolTimes(pool cluster.Lanes) []int64 {
 	times := cal.times[pool.Width-1]
 	now := cal.now.UnixNano()

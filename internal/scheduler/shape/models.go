@@ -45,8 +45,8 @@ func (t *Models) Configure(models []contract.Model) (minWarm map[string]int) {
 	return minWarm
 }
 
-// Load returns the load time of a load key. Until that is measured, it returns the time measured under the model's
-// own key, or else the configured time.
+// Load returns the load time of a gang.Spec.LoadKey. It prefers the time measured for that key, then the time
+// measured for the bare model name, and then the configured time.
 func (t *Models) Load(key string) time.Duration {
 	model := gang.ModelOfLaneKey(key)
 	return cmp.Or(t.Learned[key], t.Learned[model], t.configured[gang.ModelName(model)].Load)
@@ -70,12 +70,12 @@ func AssumedWake(load, wake time.Duration) time.Duration {
 	return min(cmp.Or(wake, load/wakesPerLoad), load)
 }
 
-// Measure sets a shape's speed and its startup times.
+// SetTimes sets a shape's speed and its startup times.
 func (t *Models) Measure(s *Shape) {
 	s.Load = t.Load(gang.LoadKeyOfLaneKey(s.Lane))
 	s.Speed = t.configured[gang.ModelName(s.Model)].Speed
 	if !gang.KeepsWeights(s.Lane) {
-		s.Load = 0 // a program loads within its run time, in any lane
+		s.Load = 0 // An ordinary program loads its weights as part of its run time, in any lane.
 	}
 	s.read = s.Load
 	s.Wake = t.Wake(gang.LoadKeyOfLaneKey(s.Lane))
@@ -84,7 +84,8 @@ func (t *Models) Measure(s *Shape) {
 	}
 }
 
-// KeepsWarm reports whether loads and evictions are priced. That needs reservations and backfill.
+// PricesLoads reports whether the price of an option includes model loads and evictions. That requires reservations
+// and backfill.
 func (t *Models) KeepsWarm() bool {
 	return !t.policy.NoWarmPools && !t.policy.NoReservations && !t.policy.NoBackfill && (t.anyLoad || len(t.Learned) > 0)
 }
@@ -92,8 +93,8 @@ func (t *Models) KeepsWarm() bool {
 // negligibleLoad is the share of a gang's estimate below which its load is ignored.
 const negligibleLoad = 0.01
 
-// LoadMatters reports whether a gang's load time affects its scheduling. It does not if the load is negligible or
-// overlaps a longer restore.
+// LoadTimeMatters reports whether the time to load a gang's model affects its scheduling. It does not if that time is
+// negligible, or if a longer checkpoint restore runs in parallel.
 func (t *Models) LoadMatters(g contract.Gang) bool {
 	load := t.Load(g.Spec.LoadKey())
 	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore+g.UploadTime >= load {
@@ -103,7 +104,8 @@ func (t *Models) LoadMatters(g contract.Gang) bool {
 		load > t.opening && load.Seconds() >= negligibleLoad*cmp.Or(g.Spec.Estimate, contract.DefaultEstimate).Seconds()
 }
 
-// LaneKey reduces a gang.Spec.LaneKey to its LoadKey under the policy without warm pools.
+// LaneKey returns the key by which the engine identifies a gang.Spec.LaneKey. That is the key itself, or only its
+// LoadKey under Policy.NoWarmPools.
 func (t *Models) LaneKey(key string) string {
 	if t.policy.NoWarmPools {
 		return gang.LoadKeyOfLaneKey(key)

@@ -43,7 +43,7 @@ func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, erro
 		r.Spare = r.Footprint() - gpus
 	}
 	if r.Segment > 0 && r.Members%r.Segment != 0 {
-		r.Segment = 0 // a size that does not divide into segments has none
+		r.Segment = 0 // A size that does not divide into segments is placed without them.
 	}
 	if err := f.SetLevels(&r, g); err != nil {
 		return r, err
@@ -131,7 +131,7 @@ func needText(n gang.Need) string {
 type inventory struct {
 	memoryMiB      int // the largest GPU memory, regardless of the requested memory
 	memoryModel    string
-	gpus, nodes    int // those with enough GPU memory
+	gpus, nodes    int // the GPUs with enough memory, and their nodes
 	mostOfOneModel int // the most such GPUs of one model
 	oneModel       string
 	widest         int // the most such GPUs on one node
@@ -190,7 +190,7 @@ func (f Feasibility) layoutError(s *gang.Spec, r placement.Request, widest int) 
 
 // suggestFixes lists the changes to a single attribute that would let the gang run, as the end of a message.
 func (f Feasibility) suggestFixes(s *gang.Spec, r placement.Request, maxNodes int) string {
-	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 { // fewer, larger allocations would skip shards
+	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 { // Do not suggest fewer, larger allocations, which would skip some of the job's shards.
 		return "; allocations share a node only if its GPUs, CPU and memory suffice, and not with distinct_hosts or a static port"
 	}
 	var fixes []string

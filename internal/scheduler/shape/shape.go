@@ -18,12 +18,13 @@ type Shape struct {
 	// times differ from gang to gang: see SizesFor.
 	Sizes []placement.Size
 	Model string
-	Lane  string // the key of the warm lanes that it can use
-	// Load is the startup time in a new lane. A lane that switches to the model takes read if the model is on disk,
-	// and Wake if it is parked.
+	Lane  string // the key of the warm lanes that the shape's gangs can use
+	// Load is the startup time in a new lane. An open lane that switches to the model takes diskLoad if the weights
+	// are on disk, and Wake if they are parked in host RAM.
 	Load, read, Wake time.Duration
 	Speed            map[string]float64
-	// LoadMatters is set if the price of an option includes loading and eviction.
+	// LoadTimeMatters is set if the price of an option includes the time to load the model and the cost of evicting
+	// other models.
 	LoadMatters bool
 	Warmup      bool
 	// queued counts the shape's pending gangs, and users counts its pending and running gangs.

@@ -33,7 +33,7 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 	if s.Topology.Require == "" && t.Require.Level >= 0 {
 		key += " in " + t.Require.name
 	}
-	if s.Sharing() > 1 { // appended only here, so that other keys match recorded snapshots
+	if s.Sharing() > 1 { // Only such keys get this suffix, so that all other keys still match recorded snapshots.
 		key += fmt.Sprint(" shared by ", s.Sharing())
 	}
 	if g.Upload == contract.UploadAtHome {
@@ -112,7 +112,8 @@ func (t *Table) Release(s *Shape) {
 	}
 }
 
-// Amend gives a running gang a private copy of its shape, with a change to every size.
+// Amend returns a private copy of a running gang's shape, with change applied to every size. The copy replaces s as
+// the shape in use.
 func (t *Table) Amend(s *Shape, change func(*placement.Request)) *Shape {
 	private := *s
 	private.Sizes = slices.Clone(s.Sizes)

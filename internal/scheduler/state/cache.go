@@ -16,19 +16,20 @@ const (
 	scopes
 )
 
-// cache holds everything that the engine keeps only to save time: memoized values, and bounds that rule out
-// searches. When it is off, values are recomputed and the bounds rule out nothing. The decisions are the same,
-// and no snapshot includes it. Each stage declares its own memos.
+// cache holds everything that the engine keeps only to save time: memoized values, and bounds that rule out searches.
+// If Off is set, values are recomputed and the bounds rule out nothing. The cache never changes a decision, and
+// snapshots omit it. Each stage declares its own memoized values with NewMemo or NewMemoMap.
 type cache struct {
 	Off bool
-	// ended counts the invalidations of each scope.
+	// invalidations counts how often each scope was invalidated.
 	ended [scopes]uint64
 	slots []memoSlot
 }
 
 type memoSlot struct {
 	value any
-	// validFor is the scope's entry in ended when the value was computed, plus one.
+	// generation is the scope's invalidation count when the value was computed, plus one. It is 0 for a value that
+	// was never computed.
 	validFor uint64
 }
 

@@ -19,7 +19,7 @@ func (e *Engine) ResetCalendar() {
 	e.Cache.Invalidate(UntilReservation)
 }
 
-// Fence hides, within a cluster trial, the GPUs that are reserved or in maintenance before a time.
+// HideUnavailable marks the GPUs that are reserved or in maintenance before until as allocated. Call it within a cluster trial.
 func (e *Engine) Fence(until int64) {
 	e.Calendar.Fence(until)
 	e.Calendar.FenceWindows(until)
@@ -58,5 +58,5 @@ func findUsableModels(e *Engine, s *shape.Shape) (models []string) {
 	return models
 }
 
-// Stuck reports whether even the idle cluster, as it is now, could not run a shape.
+// Unrunnable reports whether the usable nodes could not run a shape even if they were idle.
 func (e *Engine) Stuck(s *shape.Shape) bool { return len(e.UsableModels(s)) == 0 }

@@ -16,13 +16,14 @@ func (w *Pending) FirstStepBy() time.Time {
 	return w.Submitted.Add(w.Tier.TargetWait)
 }
 
-// Misses counts the service levels, target_wait and deadline, that the gang would miss with the given first step and end.
+// MissedTargets counts how many of its two targets, target_wait and the deadline, the gang would miss with the given
+// first step and end.
 func (w *Pending) Misses(firstStep, end time.Time) int {
 	return btoi(After(firstStep, w.FirstStepBy())) + btoi(After(end, contract.DeadlineOf(w.Spec)))
 }
 
-// LatestStart is the last time, in Unix nanoseconds, at which a gang could start and still
-// meet one of its service levels.
+// LatestStart is the last time, in Unix nanoseconds, at which a gang could start and still meet its target_wait or
+// its deadline.
 type LatestStart struct {
 	At   int64
 	Gang *Pending
@@ -46,7 +47,7 @@ func (w *Pending) latestStarts() (out []LatestStart) {
 	return out
 }
 
-// DeadlineIndex holds the latest starts of a line's gangs, in order.
+// DeadlineIndex holds the latest starts of one tenant's gangs in a tier, earliest first.
 type DeadlineIndex []LatestStart
 
 func (x *DeadlineIndex) insert(w *Pending) {

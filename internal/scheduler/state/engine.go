@@ -18,7 +18,7 @@ import (
 // are allocated in Cluster are exactly those of the seats in Runs.
 type Engine struct {
 	Config contract.Config
-	// Capped is set if any tenant or organization has a quota.
+	// HasQuotas is set if any tenant or organization has a max_gpus.
 	Capped bool
 	Now    time.Time
 
@@ -29,7 +29,7 @@ type Engine struct {
 	Ledger   *fairshare.Ledger
 	Pools    *warmpool.Planner
 
-	Tiers   []*Tier // by priority, highest first
+	Tiers   []*Tier // sorted by priority, highest first
 	Models  *shape.Models
 	Shapes  *shape.Table
 	Queue   *Queue
@@ -63,7 +63,7 @@ func New(c contract.Config, nodes *cluster.Cluster) *Engine {
 	return e
 }
 
-// Step is the state of the decision in progress.
+// Step is the state of the decision in progress. Open is set from the first event of a decision until Decide returns.
 type Step struct {
 	Open      bool
 	Decisions []contract.Decision

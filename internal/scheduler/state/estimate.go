@@ -37,7 +37,7 @@ func (e *Engine) ExtendOverruns() {
 	}
 }
 
-// Guessed reports whether a run's expected end is based only on its age, because it has no estimate or has overrun it.
+// EndIsGuessed reports whether a run's expected end is based only on its age, because it has no estimate or has overrun it.
 func (r *Run) Guessed(now time.Time) bool {
 	return !r.Paced && r.Stop == nil && (r.Spec.Estimate == 0 && r.Spec.MaxRun == 0 || r.Overran(now))
 }
@@ -45,7 +45,7 @@ func (r *Run) Guessed(now time.Time) bool {
 // Overran reports whether a run has exceeded its stated estimate.
 func (r *Run) Overran(now time.Time) bool { return r.Progress(now) > contract.StatedEstimate(r.Spec) }
 
-// ExtendGuesses applies ByAge to the runs, once in each review period.
+// ExtendGuesses applies contract.ExtendByAge to the runs whose ends are guessed, once in each review period.
 func (e *Engine) ExtendGuesses() {
 	if !e.Step.NewPeriod {
 		return

@@ -27,7 +27,7 @@ func (w *Pending) Download(holds []reservation.Hold) time.Duration {
 		return 0
 	}
 	if len(w.Spec.Elastic) > 0 && len(w.Home) != len(holds) {
-		return full // at another size, members read other files
+		return full // At another size, the members read other files.
 	}
 	home := slices.Sorted(slices.Values(w.Home))
 	downloading := 0
@@ -38,8 +38,9 @@ func (w *Pending) Download(holds []reservation.Hold) time.Duration {
 	return full / time.Duration(len(holds)) * time.Duration(downloading)
 }
 
-// InHomeOrder reorders the nodes of a placement, so that members return to their previous nodes. Unless all members
-// can, nodes swap only within a leaf, which keeps the ranks in topology order.
+// InHomeOrder reorders the nodes of a placement, so that members return to the nodes that have their checkpoint
+// files. If only some members can return, it swaps only nodes on the same leaf switch, which keeps the ranks in
+// topology order.
 func (e *Engine) InHomeOrder(w *Pending, nodes gang.Placement) gang.Placement {
 	home := w.HomeNodes()
 	if len(home) != len(nodes) {

@@ -8,9 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
-// A gang that starts at the expense of a pending one holds its GPUs on loan: it backfilled on that gang's
-// reservation, used the quota held for it, or took a turn from it. It must yield when its time is up and the
-// lender can start, so a false estimate gains nothing.
+// A gang that starts at the expense of a pending gang holds its GPUs on loan from that gang, the lender. This happens
+// if it backfills on the lender's reservation, uses the quota held for the lender, or takes a turn on the lender's
+// GPUs. The borrower must stop once the loan is due and the lender can start, so a false estimate gains it nothing.
 
 // Loan holds the terms on which a run borrows its GPUs. It is the zero value for a run that borrows nothing.
 type Loan struct {
@@ -19,11 +19,11 @@ type Loan struct {
 	Passed []gang.ID `json:"passed,omitempty"`
 	// Due is when the run must yield, whether or not it can save.
 	Due time.Time `json:"due,omitzero"`
-	// Backfill is set if the run must also yield before Due, once it can be reclaimed.
+	// Backfill is set if the run may also be stopped before Due, as soon as it has had its minimum run and can save.
 	Backfill bool `json:"backfill,omitempty"`
 	// Until is when reservations expect the GPUs back. It is zero if they expect the run to end first.
 	Until time.Time `json:"until,omitzero"`
-	// Missed counts the review periods in which a reservation was due, and could not take the GPUs back.
+	// Missed counts the review periods in which a reservation was due but could not take the GPUs back.
 	Missed int `json:"missed,omitempty"`
 }
 
@@ -54,9 +54,11 @@ func (d *Displacement) Matters() bool {
 // narrow gangs would take each GPU that the quota frees, and a wide gang would never fit.
 type QuotaHold struct {
 	Gang *Pending
-	// Window is the time until the gang could start. Gangs that end or yield within that time may use the held quota.
+	// Window is the time until Gang could start. Other gangs may use the held quota if they end, or can be stopped,
+	// within that time.
 	Window time.Duration
-	// OwnWindow replaces Window for gangs of the same tenant and tier. They may delay the gang until it has waited for MaxWait.
+	// SameTenantWindow replaces Window for gangs with the same tenant and tier as Gang. They may delay Gang until it
+	// has waited for MaxWait.
 	OwnWindow time.Duration
 }
 

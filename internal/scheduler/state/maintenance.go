@@ -15,10 +15,10 @@ import (
 type Maintenance struct {
 	cluster  *cluster.Cluster
 	calendar *reservation.Calendar
-	Planned  []contract.Window // by start
+	Planned  []contract.Window // sorted by start time
 	// NextChange is when a window next begins or ends.
 	NextChange time.Time
-	// Closed holds the observed state of the nodes that are in a window.
+	// Closed holds the reported state of the nodes that are in a window, keyed by node ID.
 	Closed map[string]*cluster.Spec
 }
 
@@ -94,7 +94,7 @@ func (m *Maintenance) Active(s *cluster.Spec, now time.Time) *contract.Window {
 	return nil
 }
 
-// Upcoming lists a node's future windows, by start.
+// Upcoming lists a node's future windows, sorted by start time.
 func (m *Maintenance) Upcoming(n *cluster.Node, now time.Time) (out []*contract.Window) {
 	for i := range m.Planned {
 		if w := &m.Planned[i]; w.From.After(now) && m.covers(w, &n.Spec) {

@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/shape"
 )
 
-// Pending is a gang in the queue. While it is queued, it is in exactly one Line and one Subqueue of its tier.
+// Pending is a gang in the queue. While it is queued, it is in exactly one TenantLine, one ShapeClass and one
+// Subqueue of its tier.
 type Pending struct {
 	Wait WaitState
 	contract.Gang
@@ -22,25 +23,26 @@ type Pending struct {
 	// Subqueue is nil once the gang has left the queue.
 	Subqueue *Subqueue
 
-	// Estimate covers the whole run, at the preferred size and speed 1. Shortest is a lower bound on the remaining
-	// run time, at any size and on any GPU model.
+	// Estimate covers the whole run, at the preferred size and a relative speed of 1. MinRunTime is a lower bound on
+	// the remaining run time, at any size and on any GPU model.
 	Estimate, Shortest time.Duration
-	// ReviewedAt is the time of the gang's last review. Draining is set if that review reserved GPUs whose runs the
-	// gang will displace.
+	// ReviewedAt is the time of the gang's last review (preempt.Review). Draining is set if that review reserved GPUs
+	// whose runs the gang will displace.
 	ReviewedAt time.Time
 	Draining   bool
 	Displaced  Displacement
 	// Arrived is when the gang entered the queue, or was last held or released.
 	Arrived time.Time
-	// ExpectedStart is when the gang should get its GPUs. It is set if the gang is first in line for a quota.
+	// ExpectedStart is when the gang should get its GPUs. It is set only if the gang is the first that waits for a quota.
 	ExpectedStart time.Time
-	// Leading is how long the gang has been the first blocked gang of its tier.
+	// TimeAsHead is how long the gang has been the first blocked gang of its tier.
 	Leading time.Duration
-	// OrgLeaderSince is when the gang became its organization's leader, or zero if it is not the leader.
+	// OrgHeadSince is when the gang became its organization's first blocked gang within a guarantee. It is zero for
+	// other gangs.
 	OrgLeaderSince time.Time
-	// Passed counts the GPUs held by later gangs of the same organization that backfilled past this gang.
+	// OvertakenByGPUs counts the GPUs held by later gangs of the same organization that backfilled past this gang.
 	Passed int
-	// Turn is the ID of the last ordering of the queue that yielded the gang.
+	// TakenBy is the ID of the last order.Ordering that yielded the gang. An Ordering yields each gang only once.
 	Turn uint64
 
 	// Reservation is the gang's reservation from the current or the last decision, or nil.
@@ -61,7 +63,7 @@ func (w *Pending) SetShape(s *shape.Shape) {
 	w.Shortest = w.ShortestRun()
 }
 
-// ShortestAt returns a lower bound on the remaining run time at a size.
+// MinRunTimeAt returns a lower bound on the remaining run time at a size.
 func (w *Pending) ShortestAt(z *placement.Size) time.Duration {
 	speed := 1.0
 	for _, v := range w.Shape.Speed {
@@ -70,7 +72,7 @@ func (w *Pending) ShortestAt(z *placement.Size) time.Duration {
 	return time.Duration(float64(w.Estimate-w.Done) * z.Slower / speed)
 }
 
-// ShortestRun computes Shortest.
+// ComputeMinRunTime returns the current value for MinRunTime.
 func (w *Pending) ShortestRun() time.Duration {
 	shortest := time.Duration(math.MaxInt64)
 	for i := range w.Sizes {
@@ -102,7 +104,7 @@ func (w *Pending) FewestGPUs() int {
 	return min(w.Sizes[0].GPUs(), w.Sizes[len(w.Sizes)-1].GPUs())
 }
 
-// ResetPosition drops the position that a gang earned by leading its tier.
+// ResetPosition drops the position that a gang earned as its tier's first blocked gang.
 func (w *Pending) ResetPosition() {
 	w.Leading = 0
 	if w.Tier.Kept == w {
@@ -110,7 +112,8 @@ func (w *Pending) ResetPosition() {
 	}
 }
 
-// Phase is the rule under which a gang gets its turn in a pass.
+// Phase is the rule under which a pass evaluates a gang. ByShare is the normal order within a tier. The other phases
+// let a gang go ahead of higher tiers: within a guarantee, under its tier's min_share, or under the flood limit.
 type Phase int
 
 const (
@@ -122,10 +125,10 @@ const (
 
 // Promise holds a gang's last reported start, and the state that bounds the delay from wrong estimates.
 //
-// Backfill relies on estimates, and a run that outlasts its estimate is not stopped. A gang is therefore due at its
-// reserved start. Its due time moves whenever that start moves, unless the cause is an overrun by a gang that
-// backfilled past it. Once it has been due for a few minutes it is late, and its reservation is closed to backfill
-// (mustClose in package reserve).
+// Backfill relies on estimates, and a run that outlasts its estimate is not stopped, so backfill could delay a gang
+// forever. To prevent that, Due records when the gang should have started. Due follows the reserved start, except
+// when a gang that backfilled past this one moves the start by overrunning. A few minutes after Due, the reservation
+// is closed to backfill (mustClose in package reserve).
 type Promise struct {
 	// Start is the reserved start, Since is when the gang first held a reservation, and Due is described above.
 	Start, Since, Due time.Time
@@ -152,7 +155,7 @@ func (w *Pending) Startup(holds []reservation.Hold, now time.Time) time.Duration
 	return max(w.LaneSetup(holds, now), w.TimingAtHome(now).Restore+w.Download(holds))
 }
 
-// LeadsOrganization reports whether the gang is its organization's first blocked gang within a guarantee.
+// IsOrgHead reports whether the gang is its organization's first blocked gang within a guarantee.
 func (w *Pending) LeadsOrganization() bool { return !w.OrgLeaderSince.IsZero() }
 
 // SetPlan sets the plan for which the gang waits, or nil.

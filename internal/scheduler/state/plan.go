@@ -18,13 +18,13 @@ type Plan struct {
 	Owner gang.ID
 	// Resizes is set if the owner is running, and will continue at another size or on other GPUs.
 	Resizes  bool
-	Phase    Phase // the phase of the turn that made the plan
+	Phase    Phase // the rule under which the owner was evaluated
 	Loan     Loan  // the loan under which the owner will start
 	Target   *placement.Result
 	Holds    []reservation.Hold
 	Victims  []*Run
 	Made, By time.Time // the start and the end of the grace period
-	// Tenant is the owner's account, and More is the number of GPUs that it will gain.
+	// Tenant is the owner's account, and AddedGPUs is the number of GPUs that the account will gain.
 	Tenant *fairshare.Account
 	More   int
 }
@@ -44,13 +44,13 @@ func (p *Plan) HasResources() bool {
 	return !slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Fits(cluster.Free, p.Target.Size.Need) })
 }
 
-// Vacated reports whether all its GPUs are free.
+// Vacated reports whether all of the plan's GPUs are free.
 func (p *Plan) Vacated() bool {
 	return !slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Free().Has(h.GPUs) })
 }
 
-// Reservation returns a closed reservation, which keeps all other gangs off the plan's GPUs. w is nil while the owner
-// is running.
+// Reservation returns a reservation that keeps all other gangs, even backfill, off the plan's GPUs. pending is the
+// plan's owner, or nil while the owner is running.
 func (p *Plan) Reservation(w *Pending) *reservation.Reservation {
 	until := p.Target.End
 	if back := p.Loan.Until; !p.Resizes && !back.IsZero() {

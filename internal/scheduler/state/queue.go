@@ -18,13 +18,13 @@ type Queue struct {
 	Backoff, Reserved []*Pending
 	// Displaced lists the gangs whose displacement may still matter.
 	Displaced []*Pending
-	// Uploading lists the gangs that can start nowhere until their upload ends, by arrival.
+	// Uploading lists the gangs that can start nowhere until their checkpoint upload ends, sorted by arrival.
 	Uploading []*Pending
-	// OrgLeaders lists the organizations' leaders as of the last pass.
+	// OrgHeads lists each organization's first blocked gang within a guarantee, as of the last pass.
 	OrgLeaders []*Pending
 	// unresolved is set if a gang may have an unresolved shape.
 	unresolved bool
-	// Orderings counts the orderings of the queue, and so provides their IDs.
+	// LastOrderingID is the ID of the newest order.Ordering, an iterator over this queue.
 	Orderings uint64
 }
 
@@ -69,7 +69,7 @@ func (q *Queue) Remove(w *Pending) {
 	}
 }
 
-// Where lists the gangs that match, by arrival.
+// Where lists the gangs that match, sorted by arrival.
 func (q *Queue) Where(match func(*Pending) bool) []*Pending {
 	var out []*Pending
 	for w := range maps.Values(q.ByID) {
@@ -81,8 +81,8 @@ func (q *Queue) Where(match func(*Pending) bool) []*Pending {
 	return out
 }
 
-// Reshape recomputes the shapes of the given gangs. It removes them from the back, because removing many from the
-// front takes quadratic time.
+// Reshape recomputes the shapes of the given gangs. It removes the gangs in reverse order, because removing many from
+// the start of a list takes quadratic time.
 func (q *Queue) Reshape(gangs ...*Pending) {
 	for _, w := range slices.Backward(gangs) {
 		q.Remove(w)

@@ -31,7 +31,7 @@ type Run struct {
 	Place gang.Placement
 	Size  placement.Size
 	GPU   string  // the GPU model
-	Seats []*Seat // by member; nil if released or never known
+	Seats []*Seat // indexed by member; an entry is nil if the member was released or never known
 	Held  int     // the number of seats that are not released
 
 	// Began is when the run got its GPUs. Ready is when it took, or is expected to take, its first step.
@@ -50,32 +50,34 @@ type Run struct {
 
 	// SaveCost is the save time that the run last reported.
 	SaveCost time.Duration
-	// UploadTime is Gang.UploadTime. Download is the part of the startup that was expected to be spent downloading
-	// the checkpoint.
+	// UploadTime is how long the last checkpoint took to upload. Download is the part of the startup that was
+	// expected to be spent downloading the checkpoint.
 	UploadTime, Download time.Duration
-	// UnsavedAfter is half of the run time for which the run is protected after a failed save (the Unsaved event).
+	// UnsavedAfter is how long the run had run when an optional stop failed to save (the Unsaved event). The run is
+	// neither reclaimed nor moved until it has run for twice that time. A later checkpoint can lower the value.
 	UnsavedAfter time.Duration
-	// Paced is set if Estimate comes from the run's reported progress.
+	// EstimateFromProgress is set if Estimate comes from the run's reported progress.
 	Paced bool
 
 	// Slice is how long the run is protected if it went ahead of higher tiers.
 	Slice time.Duration
-	// Lost is Gang.Lost.
+	// Lost is the most run time that one preemption has destroyed since the last saved progress (contract.Gang.Lost).
 	Lost time.Duration
 	Loan Loan
 	// Displaced is set when the run is preempted.
 	Displaced Displacement
-	// Backfilled is set if the run started ahead of a reservation. Overtook lists the older gangs of its organization
-	// that held one.
+	// Backfilled is set if the run started ahead of a gang with a reservation. Overtook lists the older gangs of the
+	// run's organization and tier that had a reservation then.
 	Backfilled bool
 	Overtook   []*Pending
-	// Disfavor is Gang.Disfavor.
+	// Disfavor lists the nodes to use only if no others are free (contract.Gang.Disfavor).
 	Disfavor []string
 
 	Plan *Plan // the plan that is stopping this run, if any
 }
 
-// Seat is one member of a run. Run is nil if the member's gang is unknown.
+// Seat is one member of a run. Run is nil if the member's gang is unknown. Surcharge is the extra GPUs that the
+// member is charged for its CPU and memory.
 type Seat struct {
 	Run *Run
 	preemption.Holding
@@ -125,7 +127,7 @@ func (r *Run) Overtake(w *Pending) {
 	r.Overtook = append(r.Overtook, w)
 }
 
-// Claimed returns when the run's GPUs became unavailable to other gangs.
+// ClaimedAt returns when the run's GPUs became unavailable to other gangs.
 func (r *Run) Claimed() time.Time { return r.Began.Add(-r.Handover) }
 
 // HeldGPUs counts the GPUs that the run has not released.
@@ -141,7 +143,7 @@ func (r *Run) HeldGPUs() (gpus int) {
 // Loading reports whether the run is still loading its weights.
 func (r *Run) Loading(now time.Time) bool { return r.Cold && now.Before(r.Ready) }
 
-// Ran returns the time since the run's first step.
+// TimeRunning returns the time since the run's first step.
 func (r *Run) Ran(now time.Time) time.Duration { return max(0, now.Sub(r.Ready)) }
 
 // Progress returns the completed run time, at the preferred size and speed 1.
@@ -149,7 +151,7 @@ func (r *Run) Progress(now time.Time) time.Duration {
 	return r.Done + time.Duration(float64(r.Ran(now))*r.Rate)
 }
 
-// Unsaved returns how long the run has run since its last checkpoint.
+// UnsavedTime returns how long the run has run since its last checkpoint.
 func (r *Run) Unsaved(now time.Time) time.Duration {
 	switch c := r.Spec.Checkpoint; {
 	case c == nil:
@@ -171,7 +173,7 @@ func (r *Run) ExpectedEnd() time.Time {
 // SaveTime returns how long a run with checkpoints takes to save to its nodes' disks on demand.
 func (r *Run) SaveTime() time.Duration { return max(r.Spec.Checkpoint.Cost, r.SaveCost) }
 
-// Starting reports whether a run's first step is overdue.
+// FirstStepOverdue reports whether the run should have reported its first step by now, but has not.
 func (r *Run) Starting(c *contract.Config, now time.Time) bool {
 	return c.ConfirmsStarts && r.Unconfirmed && !now.Before(r.Ready)
 }

@@ -17,7 +17,7 @@ type Protection struct{ Until, SameLanesUntil int64 }
 type RunGroup struct {
 	Tier *Tier
 	Pool cluster.Pool
-	Runs []*Run // by the end of their protection
+	Runs []*Run // sorted by the end of their protection
 }
 
 func byProtection(a, b *Run) int {

@@ -28,8 +28,8 @@ type RunTable struct {
 	ByNode   map[*cluster.Node][]*Seat
 	byTenant map[*fairshare.Account][]*Run
 	ByEnd    endHeap
-	Elastic  []*Run // the runs below their preferred size, by start
-	// Preempted holds the runs that have ended in the current decision and were preempted, in this attempt or an earlier one.
+	Elastic  []*Run // the runs below their preferred size, sorted by start time
+	// Preempted holds the runs that have ended in the current decision, if a preemption stopped this attempt or an earlier one.
 	Preempted map[gang.ID]*Run
 }
 
@@ -176,7 +176,7 @@ func (t *RunTable) Of(a *fairshare.Account) iter.Seq[*Run] {
 	}
 }
 
-// On yields the run of each seat on some GPUs, in no order.
+// On yields the run of each seat on the given GPUs, in no order. It yields a run once for each such seat.
 func (t *RunTable) On(holds []reservation.Hold) iter.Seq[*Run] {
 	return func(yield func(*Run) bool) {
 		for _, h := range holds {
@@ -224,7 +224,8 @@ func (h *endHeap) Pop() any {
 	return r
 }
 
-// Vacant returns the holding for a member, or an error if its node is unknown or its seat or GPUs are taken.
+// VacantHolding returns the node, GPUs and resources that a member would hold. It returns an error if the node is
+// unknown, or if the seat or the GPUs are taken.
 func (t *RunTable) Vacant(at contract.Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
 	h = preemption.Holding{Node: t.cluster.Node(m.Node), GPUs: cluster.MaskOf(m.GPUs), Need: need}
 	switch {

@@ -12,59 +12,66 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/shape"
 )
 
-// Tier is a service class with its pending and running gangs.
+// Tier is a priority class with its pending and running gangs.
 type Tier struct {
 	contract.Tier
-	Rank  int // by priority, from 0
+	Rank  int // the position in Engine.Tiers; 0 is the highest priority
 	Holds *quotaHolds
 
-	// Every pending gang is in one Line and in one Class.
-	Lines   []*Line  // by tenant name
-	Classes []*Class // by shape key
+	// The tier indexes its pending gangs twice: TenantLines groups them by tenant, and ShapeClasses by shape.
+	Lines   []*Line  // sorted by tenant name
+	Classes []*Class // sorted by Shape.Key
 	Queued  int
 
-	Running int         // GPUs
-	groups  []*RunGroup // by pool
+	Running int         // the GPUs that the tier's runs hold
+	groups  []*RunGroup // the preemptible runs, sorted by pool
 
-	// Credit is the GPU time that the tier has been short of its min_share and has not yet spent, in GPU-seconds.
+	// Credit is in GPU-seconds. The tier earns it while it waits below its min_share, and spends it while it runs
+	// above that share. Enough credit lets it start a gang that is wider than the share.
 	Credit float64
-	// BlockedFor is how long the tier has continuously had a blocked gang. It is negative during a slice that took
-	// more than the flood limit allows the tier.
+	// BlockedFor is how long the tier has continuously had a blocked gang. Once it reaches Config.FloodLimit, the
+	// tier may start gangs ahead of higher tiers. If such a start exceeds the part of the cluster that this rule
+	// allows, BlockedFor is set to minus the gang's protected time. The count thus restarts when that protection
+	// ends.
 	BlockedFor time.Duration
 	// Peaks holds the recent demand of the tiers that preempt this one, oldest first.
 	Peaks []Peak
-	// Leader is the tier's first blocked gang. Kept is a gang that has been the leader for so long that it stays first.
+	// Head is the tier's first blocked gang. StickyHead is a gang that has been the head for so long that it stays
+	// first, regardless of fair share. Either may be nil.
 	Leader, Kept *Pending
 }
 
-// Line holds one tenant's pending gangs in a tier, by arrival.
+// TenantLine holds one tenant's pending gangs in a tier, sorted by arrival.
 type Line struct {
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
 	Deadlines DeadlineIndex
-	GPUs      int // requested by the gangs that are not suspended
-	// Ordering identifies the ordering to which the cursor belongs.
+	GPUs      int // the total of the gangs that are not suspended
+	// CursorOwner is the ID of the order.Ordering that last moved the cursor of the embedded Queue. Any other
+	// Ordering must rewind the cursor first.
 	Ordering uint64
 }
 
-// Class holds the pending gangs of one shape in a tier.
+// ShapeClass holds a tier's pending gangs of one shape, sorted by arrival. They all fit on the same GPUs, so one
+// search covers them all.
 type Class struct {
 	Shape *shape.Shape
 	Tier  *Tier
 	queue.Queue[*Pending]
-	Subqueues []*Subqueue // by tenant name
-	GPUs      int         // requested by the gangs that are not suspended
+	Subqueues []*Subqueue // sorted by tenant name
+	GPUs      int         // the total of the gangs that are not suspended
 	Wait      classWait
 }
 
-// Subqueue holds one tenant's gangs in a class, by arrival.
+// Subqueue holds a tier's pending gangs that have both the same tenant and the same shape, sorted by arrival.
 type Subqueue struct {
 	Class  *Class
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
-	GPUs int // requested by the gangs that are not suspended
-	// Skipped is the ID of the last ordering that skipped these gangs. Gangs shorter than SkippedFrom are not
-	// skipped, because they may still end before a reservation. SkippedFrom halves with each failed search.
+	GPUs int // the total of the gangs that are not suspended
+	// When one of these gangs exceeds its quota, the pass skips the others too. SkippedBy is the ID of that pass's
+	// order.Ordering. The pass still evaluates the gangs whose run time is below MinSkippedRunTime, because they may
+	// end before a quota hold is due. MinSkippedRunTime is half the run time of the last gang that failed.
 	Skipped     uint64
 	SkippedFrom time.Duration
 	Wait        TenantWait
@@ -79,7 +86,7 @@ func (c *Class) findSubqueue(tenant string) (int, bool) {
 	return slices.BinarySearchFunc(c.Subqueues, tenant, func(s *Subqueue, name string) int { return cmp.Compare(s.Tenant.Name, name) })
 }
 
-// classOf finds or adds the class of a shape.
+// findOrAddClass returns the class of a shape, and adds one if the tier has none.
 func (t *Tier) classOf(s *shape.Shape) *Class {
 	at, _ := slices.BinarySearchFunc(t.Classes, s.Key, func(c *Class, key string) int { return cmp.Compare(c.Shape.Key, key) })
 	for ; at < len(t.Classes) && t.Classes[at].Shape.Key == s.Key; at++ {
@@ -161,7 +168,7 @@ func (e *Engine) Tier(name string) *Tier {
 	return nil
 }
 
-// TierFor returns a gang's tier. For a gang that was accepted under a tier that has since
+// EnsureTier returns a gang's tier, or nil if that is unknown. If the gang was accepted under a tier that has since
 // been removed, it recreates that tier at the lowest priority.
 func (e *Engine) TierFor(g contract.Gang) *Tier {
 	t := e.Tier(g.Spec.Tier)
@@ -188,10 +195,10 @@ func LowerGroups(t *Tier, tiers []*Tier) iter.Seq[*RunGroup] {
 	}
 }
 
-// A restart or a growth takes time to pay off. Neither happens on GPUs that higher tiers have recently needed at
-// shorter intervals than that, because their next gang would undo it.
-
-// Peak is the most GPUs that the tiers above a tier held in one minute, after one of their gangs started.
+// Peak records the demand of the tiers above a tier. Their GPUs are counted whenever one of their gangs starts. The
+// counts within one clock minute are merged into one Peak, which keeps the largest.
+//
+// admit.ContestedUntil uses the peaks to avoid restarting or growing a gang on GPUs that higher tiers would soon take back.
 type Peak struct {
 	At   time.Time `json:"at"`
 	GPUs int       `json:"gpus"`

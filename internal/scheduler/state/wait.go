@@ -11,31 +11,32 @@ type Obstacle struct {
 	By   gang.ID
 }
 
-// WaitState holds a gang's last reported wait reason and position.
+// WaitState holds a gang's last reported wait reason and queue position.
 type WaitState struct {
 	Obstacle
-	// Shared is set if the reason is that of the gang's class. Flagged is set if the reason must be recomputed.
+	// Shared is set if the gang has the same reason as its ShapeClass. Stale is set if the reason must be recomputed.
 	Shared, Flagged bool
 	// Position is the gang's queue position, from 1, as of the last call to order.QueueOrder.
 	Position int
 }
 
-// classWait is the reason that the gangs of a class share.
+// classWait is the wait reason that the gangs of a ShapeClass share. StaleGangs lists the gangs whose own reasons
+// must be recomputed.
 type classWait struct {
 	Obstacle
-	// Lost is set if TenantWait.Lost is set for any tenant of the class.
+	// LostToOtherTenant is set if the field of that name is set for any tenant of the class.
 	Lost    bool
 	Flagged []*Pending
 }
 
-// TenantWait overrides a class's reason for one tenant's gangs.
+// TenantWait holds the wait reasons that apply to one tenant's gangs in a ShapeClass. They override the class's reason.
 type TenantWait struct {
-	// Lost is set if the gangs would have fitted, but another tenant of their tier took the GPUs.
+	// LostToOtherTenant is set if the gangs would have fitted, but another tenant of their tier took the GPUs.
 	Lost      bool
 	OverQuota bool
 }
 
-// Flag marks the gang's wait code for recomputation after the decision.
+// InvalidateWaitReason marks the gang's wait reason as stale, so that it is recomputed after the decision.
 func (w *Pending) Flag() {
 	if q := w.Subqueue; q != nil && !w.Wait.Flagged {
 		q.Class.Wait.Flagged = append(q.Class.Wait.Flagged, w)

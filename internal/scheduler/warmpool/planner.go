@@ -15,15 +15,15 @@ import (
 const (
 	// SamplePeriod is the time between samples of demand.
 	SamplePeriod = 5 * time.Second
-	// memoryLoads is the time constant of the moving average, in load times. Moving a lane
-	// and moving it back costs two loads, so demand must last longer than that to count.
+	// averagingLoads is the time constant of the moving average, in load times. Giving a lane to another model and
+	// back costs two loads, so demand must last longer than that to count.
 	memoryLoads = 4
-	// headroom is what a pool keeps beyond its demand, in standard deviations.
+	// headroom is how many lanes a pool keeps beyond its demand, in standard deviations of that demand.
 	headroom = 2
 	// negligible is the demand, in lanes, below which a pool is dropped.
 	negligible = 0.01
-	// surplusTolerance is the part of a lane by which a surplus may fall short of a whole one,
-	// because a moving average approaches a constant demand but never reaches it.
+	// surplusTolerance is the fraction by which a surplus may fall short of a whole lane and still count. It is
+	// needed because a moving average approaches a constant demand, but never reaches it.
 	surplusTolerance = 0.1
 )
 
@@ -31,7 +31,7 @@ const (
 // Its slices are replaced and never modified.
 type Demand struct {
 	Pool cluster.Pool `json:"pool"`
-	// Lanes[i] covers the tiers of rank i and higher priority.
+	// Lanes[i] is the demand of the tier with index i and all higher tiers. Index 0 is the highest tier.
 	Lanes []float64 `json:"lanes"`
 	// SurplusFor is how long the pool's model has had at least one lane of this width beyond its total demand.
 	SurplusFor time.Duration `json:"surplus_for_ns,omitempty"`
@@ -145,9 +145,9 @@ func atRank(lanes []float64, rank int) float64 {
 	return max(0, lanes[min(rank, len(lanes)-1)])
 }
 
-// Spare reports whether a pool can give a lane to another model's gang of a tier. The pool
-// keeps the demand of that tier and those above, plus headroom, so that noise alone moves
-// few lanes. The standard deviation of Poisson load is its square root.
+// CanSpareLane reports whether a pool can give a lane to another model's gang in a tier. The pool keeps enough lanes
+// for the demand of that tier and the higher ones. It also keeps some headroom, so that noise alone moves few lanes.
+// The demand is assumed to be Poisson, so its standard deviation is its square root.
 func (p *Planner) Spare(pool cluster.Pool, rank int) bool {
 	demand := atRank(p.demand[pool].Lanes, rank)
 	return p.cluster.PoolSize(pool) > int(demand+headroom*math.Sqrt(demand))

@@ -30,9 +30,9 @@ func (s *Sample) Add(rank int, tenant *fairshare.Account, pool cluster.Pool, gpu
 	s.tiers[rank][tenant][pool] += gpus
 }
 
-// entitled divides the cluster by tier priority and then by max-min fair share, so that
-// a long backlog earns a model no more than its tenants' shares. The result is in
-// lanes, cumulative by tier.
+// entitled returns the lanes to which each pool is entitled, for each tier together with the higher tiers. It divides
+// the cluster by tier priority and then by max-min fair share. A long backlog therefore earns a model no more than
+// its tenants' shares.
 func (s *Sample) entitled() map[cluster.Pool][]float64 {
 	lanes := make(map[cluster.Pool][]float64)
 	left := float64(s.capacity)

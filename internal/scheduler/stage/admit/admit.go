@@ -42,7 +42,7 @@ func Blocked(e *state.Engine, w *state.Pending) bool {
 	return Runnable(e, w) && (w.Reservation != nil || !OverQuota(w))
 }
 
-// Deferred returns the wait code of a gang that waits for something other than free GPUs, and therefore blocks no
+// DeferralCode returns the wait code of a gang that waits for something other than free GPUs, and therefore blocks no
 // other gang. It returns "" for other gangs.
 func Deferred(e *state.Engine, w *state.Pending) client.WaitCode {
 	switch {
@@ -50,7 +50,7 @@ func Deferred(e *state.Engine, w *state.Pending) client.WaitCode {
 		return client.WaitHeld
 	case w.AwaitsUpload():
 		return client.WaitUploading
-	case w.Plan != nil: // checked before the quota, because the plan already counts against it
+	case w.Plan != nil: // This precedes the quota check, because the plan already counts against the quota.
 		return client.WaitVictims
 	case OverQuota(w):
 		return client.WaitQuota

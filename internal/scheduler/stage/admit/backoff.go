@@ -15,7 +15,8 @@ func backsOff(e *state.Engine, w *state.Pending) bool {
 	return e.Now.Before(w.NotBefore) || w.Displaced.Payback > 0 && e.Now.Before(RestartsAt(e, w))
 }
 
-// Payback returns how long a preempted run's next attempt must last to do as much work as its restart costs.
+// Payback returns how long a preempted run's next attempt must last for the restart to be worthwhile. By then the
+// attempt has worked for as long as the restart took.
 func Payback(r *state.Run) time.Duration {
 	if r.Spec.Checkpoint == nil {
 		return 2 * r.Shape.Load

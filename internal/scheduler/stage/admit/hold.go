@@ -13,14 +13,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// holdOn returns the hold on an account's quota that applies to a gang of the given size, or nil.
+// holdOn returns the hold on an account's quota that a gang of the given size must respect, or nil. See state.QuotaHold.
 func holdOn(w *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
 	holds := w.Tier.Holds
 	h, held := holds.ByAccount[a]
 	switch first := h.Gang; {
 	case !held || first == w:
 	case slices.Contains(first.Tier.Preempts, w.Tier.Name) && !w.Spec.Pinned && holds.Config.Displaces():
-	case first.Tenant != w.Tenant && first.FewestGPUs() > a.Guarantee() && a.Covers(gpus): // that hold may last indefinitely
+	case first.Tenant != w.Tenant && first.FewestGPUs() > a.Guarantee() && a.Covers(gpus): // The holder exceeds the guarantee and may wait indefinitely, so it does not block a gang within the guarantee.
 	case first.Tenant == w.Tenant && first.Tier == w.Tier:
 		h.Window = h.OwnWindow
 		return &h
@@ -30,7 +30,7 @@ func holdOn(w *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
 	return nil
 }
 
-// PassedQuotaHold returns a hold whose reserved quota the gang would use at the given size, or nil.
+// BorrowedQuotaHold returns a hold whose reserved quota the gang would use at the given size, or nil.
 func PassedQuotaHold(w *state.Pending, gpus int) *state.QuotaHold {
 	for a := w.Tenant; a != nil; a = a.Parent() {
 		if h := holdOn(w, a, gpus); h != nil && a.Excess(gpus+h.Gang.FewestGPUs()) > 0 {
@@ -40,7 +40,7 @@ func PassedQuotaHold(w *state.Pending, gpus int) *state.QuotaHold {
 	return nil
 }
 
-// HoldQuotas recomputes the quota holds, and reports whether any has changed.
+// UpdateQuotaHolds recomputes the quota holds, and reports whether any has changed.
 func HoldQuotas(e *state.Engine) (changed bool) {
 	if !e.Capped && len(e.Holds.ByAccount) == 0 {
 		return false
@@ -119,9 +119,9 @@ func quotaWindow(e *state.Engine, a *fairshare.Account, w *state.Pending) time.D
 	return state.Later(at, w.ExpectedStart).Sub(e.Now)
 }
 
-// UpdateExpectedStarts records when each quota's first gang should get its GPUs. Quota holds and reservations depend
-// on each other, so this runs only when time advances. A gang behind the front of its tier is expected to start after
-// the gangs that have reservations.
+// UpdateExpectedStarts records when the first gang that waits for each quota should get its GPUs. It runs only when
+// time advances, because quota holds and reservations depend on each other. A gang without a reservation is expected
+// to start after the gangs that have one.
 func UpdateExpectedStarts(e *state.Engine) {
 	if !e.Capped {
 		return

@@ -8,11 +8,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// MaxPayback limits how long recent arrivals defer a restart or a growth.
+// MaxPayback is the longest that recent arrivals in higher tiers can defer a gang's restart or growth.
 const MaxPayback = time.Hour
 
-// RecordPeak records the higher tiers' usage after a gang starts, in each tier that the gang preempts. The peak is
-// dated at the gang's arrival, because waiting for victims spreads starts out.
+// RecordPeak is called after a gang starts. In each tier that the gang preempts, it records how many GPUs the higher
+// tiers now hold. The peak gets the time of the gang's arrival, because the waits for victims make the start times
+// look more spread out than the demand was.
 func RecordPeak(e *state.Engine, started *state.Pending) {
 	above := 0
 	for _, t := range e.Tiers {
@@ -32,9 +33,9 @@ func addPeak(t *state.Tier, p state.Peak) {
 	t.Peaks = append(t.Peaks, p)
 }
 
-// ContestedUntil returns until when giving a tier gpus more GPUs would not pay off. That is the case if higher tiers
-// needed those GPUs twice within the payback time, most recently less than the payback time ago. The result may be
-// zero or in the past.
+// ContestedUntil returns the time until which a tier should not get gpus more GPUs, because higher tiers would take
+// them back too soon. That is the case if higher tiers needed those GPUs twice within the payback time, and last
+// needed them less than the payback time ago. The result may be zero or in the past.
 func ContestedUntil(e *state.Engine, t *state.Tier, gpus int, payback time.Duration) time.Time {
 	available := e.Capacity() - t.Running - gpus
 	payback = min(payback, MaxPayback)

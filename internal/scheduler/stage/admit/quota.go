@@ -47,9 +47,11 @@ func AllowedSizes(w *state.Pending) []placement.Size {
 	return slices.DeleteFunc(slices.Clone(w.Sizes), func(z placement.Size) bool { return ExceededQuota(w, z.GPUs()) != nil })
 }
 
-// mayFreeQuota reports whether a gang could get within its quotas by preemption. The excess must be due to its
-// owners' runs in lower tiers, to runs on loan from the gang, or to other tenants of its organization that borrow its
-// guarantee.
+// mayFreeQuota reports whether a gang could get within its quotas by preemption. The excess must consist of runs that
+// the gang may stop:
+//   - its tenant's or organization's runs in lower tiers
+//   - runs that hold GPUs on loan from the gang
+//   - runs of other tenants in its organization that borrow its tenant's guarantee
 func mayFreeQuota(e *state.Engine, w *state.Pending) bool {
 	for a := w.Tenant; a != nil; a = a.Parent() {
 		excess := QuotaExcess(w, a, w.FewestGPUs())
@@ -84,9 +86,9 @@ func countLent(e *state.Engine, a *fairshare.Account) map[gang.ID]int {
 	return lent
 }
 
-// QuotaSettled reports whether a gang may preempt to free its quota. It is false while another such preemption is in
-// progress, so that no release is counted twice. It is also false if the runs that are already stopping will free
-// enough.
+// MayPreemptForQuota reports whether a gang may preempt to free its quota. It is false while another such preemption
+// is in progress, so that no release is counted twice. It is also false if the runs that are already stopping will
+// free enough.
 func QuotaSettled(e *state.Engine, w *state.Pending) bool {
 	for a := w.Tenant; a != nil; a = a.Parent() {
 		if excess := QuotaExcess(w, a, w.FewestGPUs()); excess > 0 && (a.Planned > 0 || a.Running-entitlement.HoldingsOf(e, a).DownTo(nil) >= excess) {

@@ -9,7 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Entitled returns a tier's first gang if it may go ahead of higher tiers, and the rule that allows it.
+// FirstEntitled returns a tier's first gang if a min_share or the flood limit lets it go ahead of higher tiers. It
+// also returns which of the two rules applies.
 func (o *Ordering) Entitled(t *state.Tier) (*state.Pending, state.Phase) {
 	if !o.Behind(t) {
 		return nil, state.ByShare
@@ -20,15 +21,15 @@ func (o *Ordering) Entitled(t *state.Tier) (*state.Pending, state.Phase) {
 	return nil, state.ByShare
 }
 
-// firstToPass returns a tier's first gang that would benefit from going ahead of higher tiers.
+// firstToOvertake returns a tier's first gang that would benefit from going ahead of higher tiers.
 func (o *Ordering) firstToPass(t *state.Tier) *state.Pending {
 	return o.firstAmong(t, func(l *state.Line) *state.Pending { return o.firstIn(l, o.GainsByPassing) })
 }
 
-// Guaranteed returns a tier's first gang that is within a guarantee.
+// FirstGuaranteed returns a tier's first gang that is within a guarantee.
 func (o *Ordering) Guaranteed(t *state.Tier) *state.Pending {
 	return o.firstAmong(t, func(l *state.Line) *state.Pending {
-		if !o.Guarantees(l.Tenant, t, 1-l.Tenant.Planned) { // a gang with a plan keeps its position
+		if !o.Guarantees(l.Tenant, t, 1-l.Tenant.Planned) { // Leave out the planned GPUs, so that a gang with a plan keeps its position.
 			return nil
 		}
 		return o.firstIn(l, func(w *state.Pending) bool { return o.WithinGuarantee(w, contract.Smallest(w.Spec)) })

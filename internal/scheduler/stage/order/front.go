@@ -7,12 +7,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// front counts a tier's blocked gangs by the GPU models that they can use. The first few of each model are "at the
-// front": they may reserve GPUs and evict other models' weights. The others only backfill.
+// front counts a tier's blocked gangs, in total and for each GPU model that they can use. The first few for each
+// model are "at the front": they may reserve GPUs and evict other models' weights. The others only backfill.
 type front struct {
 	blocked int
-	byModel map[string]int // only in a cluster with several models
-	// Extra counts the gangs with reservations that blocked omits (reserve.GainsNoShare).
+	byModel map[string]int // nil unless the cluster has several GPU models
+	// ExtraReservations counts the gangs that hold a reservation but are not counted in blocked (see reserve.GainsNoShare).
 	Extra int
 }
 

@@ -13,13 +13,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Ordering yields each pending gang at most once, in the order in which gangs may start.
-// It computes the next gang on demand, because every start changes a tenant's share.
+// Ordering is an iterator over the queue. It yields each pending gang at most once, in the order in which gangs may
+// start. It computes the next gang on demand, because every start changes a tenant's share.
 type Ordering struct {
 	entitlement.Rules
 	ID      uint64
 	include func(*state.Pending) bool
-	// urgent holds the results of urgentIn until the queue changes.
+	// urgent caches the results of urgentIn until the queue changes.
 	urgent map[*state.Tier][]*state.Pending
 }
 
@@ -47,7 +47,8 @@ func (o *Ordering) Take(w *state.Pending) *state.Pending {
 	return w
 }
 
-// Share returns the usage per unit of weight of a tenant's organization, leaving out excluded running GPUs.
+// Share returns the usage per unit of weight of a tenant's organization, or of the tenant if it has none. It leaves
+// excludedGPUs of the running GPUs out of the usage.
 func (o *Ordering) Share(t *fairshare.Account, excluded int) float64 {
 	if o.Engine.Config.Policy.Arrival {
 		return 0
@@ -55,7 +56,8 @@ func (o *Ordering) Share(t *fairshare.Account, excluded int) float64 {
 	return t.Top().Usage(excluded)
 }
 
-// Rank is a gang's sort key within its tier: by organization, by tenant, and by arrival.
+// SortKey determines a gang's position within its tier. Keys are compared by the organization's usage (Share), then
+// by the tenant's usage within the organization, and then by arrival.
 type Rank struct {
 	Share, lead float64
 	seq         uint64
@@ -72,7 +74,8 @@ func (a Rank) Compare(b Rank) int {
 	return cmp.Compare(a.seq, b.seq)
 }
 
-// RankAt returns the rank of a tenant's gang with an arrival number, leaving out excluded running GPUs.
+// TenantSortKey returns the sort key of a tenant's gang with the arrival number seq. It leaves excludedGPUs of the
+// running GPUs out of the usage.
 func (o *Ordering) RankAt(t *fairshare.Account, excluded int, seq uint64) Rank {
 	if o.Engine.Config.Policy.Arrival {
 		return Rank{seq: seq}
@@ -80,8 +83,8 @@ func (o *Ordering) RankAt(t *fairshare.Account, excluded int, seq uint64) Rank {
 	return Rank{t.Top().Usage(excluded), t.Lead(), seq}
 }
 
-// RankOf returns a gang's rank. It leaves out the GPUs of its organization's runs that backfilled past it, so that it
-// keeps its position.
+// SortKeyOf returns a gang's sort key. The usage leaves out the runs of the gang's organization that backfilled past
+// it, so that they do not cost the gang its position.
 func (o *Ordering) RankOf(w *state.Pending) Rank { return o.RankAt(w.Tenant, w.Passed, w.Seq) }
 
 // firstIn returns the first remaining gang of a line. If want is not nil, it returns the first one that want accepts,
@@ -102,7 +105,7 @@ func (o *Ordering) firstIn(l *state.Line, want func(*state.Pending) bool) *state
 	return nil
 }
 
-// firstAmong returns the best-ranked of the gangs that pick chooses from a tier's lines.
+// firstAmong calls pick for each tenant's gangs in a tier, and returns the picked gang with the lowest sort key.
 func (o *Ordering) firstAmong(t *state.Tier, pick func(*state.Line) *state.Pending) (first *state.Pending) {
 	var best Rank
 	for _, l := range t.Lines {
@@ -122,7 +125,8 @@ func (o *Ordering) First(t *state.Tier) *state.Pending {
 	return o.firstAmong(t, func(l *state.Line) *state.Pending { return o.firstIn(l, nil) })
 }
 
-// Ahead returns a gang that precedes the fair-share order of its tier.
+// StickyOrUrgent returns a gang that precedes the fair-share order of its tier, or nil. That is the tier's sticky
+// head, or else a gang that is about to miss its deadline or target_wait.
 func (o *Ordering) Ahead(t *state.Tier) *state.Pending {
 	if w := o.kept(t); w != nil {
 		return w
@@ -165,7 +169,7 @@ func (o *Ordering) all() (out []*state.Pending) {
 func (o *Ordering) appendRest(out []*state.Pending, t *state.Tier) []*state.Pending {
 	byRank := func(a, b *state.Line) int { return o.RankAt(a.Tenant, 0, 0).Compare(o.RankAt(b.Tenant, 0, 0)) }
 	lines := slices.SortedFunc(slices.Values(t.Lines), byRank)
-	tied := len(out) // where the gangs of the tenants with the current share begin
+	tied := len(out) // the index in out of the first gang whose tenant has the current share
 	for i, l := range lines {
 		for _, w := range l.All() {
 			if o.Remains(w) {

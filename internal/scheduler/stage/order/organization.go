@@ -12,13 +12,13 @@ import (
 // AwaitsGuarantee reports whether an organization has a guarantee and pending gangs.
 func AwaitsGuarantee(org *fairshare.Account) bool { return org.Guarantee() > 0 && org.Waiting > 0 }
 
-// ByLeadership orders the organizations' leaders, the longest waiting first.
+// ByOrgHeadSince orders the organizations' heads, the longest waiting first.
 func ByLeadership(a, b *state.Pending) int {
 	return cmp.Or(a.OrgLeaderSince.Compare(b.OrgLeaderSince), state.BySeq(a, b))
 }
 
-// NextOrgLeader returns the first guaranteed gang of the organizations that are not blocked. Gangs within their
-// tenant's own guarantee go first, because the rest of the organization could otherwise use it up.
+// NextOrgHead returns the first gang within a guarantee, among the organizations that are not blocked. Gangs within
+// their tenant's own guarantee go first, because the rest of the organization could otherwise use up that guarantee.
 func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pending {
 	for _, level := range []func(*fairshare.Account) *fairshare.Account{func(t *fairshare.Account) *fairshare.Account { return t }, (*fairshare.Account).Parent} {
 		for _, t := range o.Engine.Tiers {
@@ -36,8 +36,9 @@ func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pen
 	return nil
 }
 
-// DropStaleOvertaking updates Run.Overtook after organizations are reconfigured. Once a tenant has left a gang's
-// organization, its backfill is not in that organization's usage, and must not be subtracted from it.
+// DropStaleOvertaking updates Run.Overtook after organizations are reconfigured. SortKeyOf subtracts the GPUs of
+// overtaking runs from an organization's usage. Once a run's tenant has left the organization, that usage no longer
+// includes the run, so its GPUs must not be subtracted.
 func DropStaleOvertaking(e *state.Engine) {
 	for _, r := range e.Runs.ByEnd {
 		if len(r.Overtook) == 0 {

@@ -15,22 +15,24 @@ const maxPasses = 16
 type Pass struct {
 	Engine *state.Engine
 	Order  *Ordering
-	Fronts []front // by the rank of the tier
+	Fronts []front // indexed by Tier.Index
 	// Actions counts the starts, preemptions and resizes.
 	Actions int
-	// PassedOver is set once a gang has been left waiting. Repeat is set if an action may have changed such a gang's
-	// options, so that another pass is needed.
+	// LeftWaiting is set once the pass has left a gang waiting. Repeat is set if a later action may have changed such
+	// a gang's options, so that another pass is needed.
 	PassedOver, Repeat bool
 	// Last is set if no pass may follow.
 	Last bool
-	// Searched limits backfill to one victim search, or one warm-up, per class between actions.
+	// Searched records the classes that have had a victim search or a warm-up search since the last action.
+	// Backfilling gangs get only one such search for each class.
 	Searched map[SearchKey]bool
 	// Obstacles holds the wait reason of each gang that is blocked at the front. A zero value means that its class's
 	// reason applies.
 	Obstacles map[*state.Pending]state.Obstacle
-	// Lender is the last gang that was served early because it had lent its GPUs. It counts as at the front.
+	// Lender is the last gang that was evaluated early because it had lent its GPUs. It may reserve GPUs, like a gang
+	// at the front.
 	Lender *state.Pending
-	// Head is the gang that blocks all others under a policy without backfill.
+	// BlocksAll is the first blocked gang under Policy.NoBackfill. No gang behind it may start.
 	Head *state.Pending
 }
 
@@ -51,7 +53,7 @@ func NewPass(e *state.Engine, number int) *Pass {
 	}
 }
 
-// BlockedAtFront reports whether a gang has had its turn at the front of its tier, with all its options.
+// BlockedAtFront reports whether this pass has evaluated all of a gang's options at the front of its tier, and left it blocked.
 func (p *Pass) BlockedAtFront(w *state.Pending) bool {
 	_, blocked := p.Obstacles[w]
 	return blocked
@@ -65,7 +67,7 @@ func (p *Pass) RecordAction() {
 	clear(p.Order.urgent)
 }
 
-// Commit adds a plan and reserves its GPUs. w is the plan's owner, or nil if the owner is running.
+// Commit adds a plan and reserves its GPUs. pending is the plan's owner, or nil if the owner is running.
 func (p *Pass) Commit(plan *state.Plan, w *state.Pending) {
 	p.Engine.Plans.Add(plan)
 	p.Engine.Calendar.Add(plan.Reservation(w))

@@ -9,11 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// KeepPosition is how long a gang must lead its tier to keep that position.
+// StickyAfter is how long a gang must be its tier's first blocked gang before it keeps that position regardless of fair share.
 const KeepPosition = 5 * time.Minute
 
-// kept returns the gang that keeps its position at the head of the tier, or nil. Older gangs of the same tenant are
-// returned first.
+// stickyHead returns the gang that keeps its position at the head of the tier, or nil. If that gang's tenant has
+// older gangs, it returns those first.
 func (o *Ordering) kept(t *state.Tier) *state.Pending {
 	k := t.Kept
 	if !k.Queued() || k.Turn == o.ID || inDebt(k) || o.Engine.Config.Policy.Arrival {
@@ -27,7 +27,7 @@ func (o *Ordering) kept(t *state.Tier) *state.Pending {
 // because wide gangs would otherwise alternate regardless of their weights. Waiting repays the debt.
 func inDebt(w *state.Pending) bool { return w.Tenant.Bias() > 0 }
 
-// UpdateLeaders finds each tier's first blocked gang after a decision. It ignores deadlines, so that urgent gangs
+// UpdateHeads finds each tier's first blocked gang after a decision. It ignores deadlines, so that urgent gangs
 // cannot starve the others.
 func UpdateLeaders(e *state.Engine) {
 	o := newOrdering(e, func(w *state.Pending) bool { return !w.Spec.Warmup && admit.Blocked(e, w) })
@@ -39,7 +39,8 @@ func UpdateLeaders(e *state.Engine) {
 	}
 }
 
-// Accrue credits the time since the last decision to the tiers and their leaders.
+// AccrueWaitTime adds the time since the last decision to each tier's credit and blocked time, and to its head's time
+// as head. It makes a head sticky once that time reaches StickyAfter.
 func Accrue(e *state.Engine, elapsed time.Duration) {
 	for _, t := range e.Tiers {
 		entitlement.Of(e).AccrueCredit(t, max(0, elapsed))
@@ -56,8 +57,8 @@ func Accrue(e *state.Engine, elapsed time.Duration) {
 	}
 }
 
-// LenderBefore returns a gang that has lent its GPUs for a turn and must go before w, because w would never return
-// them. It returns nil if there is none.
+// LenderBefore returns a gang that has lent its GPUs to another tenant and must be evaluated before the pending gang.
+// That applies only if the pending gang would never give the GPUs back. It returns nil if there is no such lender.
 func (o *Ordering) LenderBefore(w *state.Pending) (first *state.Pending) {
 	if len(o.Engine.Queue.Displaced) == 0 || protect.ReturnsTurn(o.Engine, w) {
 		return nil

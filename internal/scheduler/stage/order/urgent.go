@@ -8,14 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// UrgentWithin is the slack below which a deadline or target_wait affects the order.
+// UrgentWithin is how close a gang must be to its latest start before its deadline or target_wait affects the order.
 const UrgentWithin = 10 * time.Minute
 
 const (
-	// An urgent gang passes gangs that have waited less than KeepPosition, and less than
+	// An urgent gang may overtake only a gang that has waited briefly: less than StickyAfter, and less than
 	// overtakenTargets times target_wait.
 	overtakenTargets = 4
-	// These limit the urgent gangs of a tier, and of one tenant in it.
+	// MaxUrgent limits the urgent gangs of a tier, and maxUrgentPerTenant those of one tenant in the tier.
 	MaxUrgent          = 64
 	maxUrgentPerTenant = 8
 )
@@ -31,8 +31,8 @@ func UrgentAt(x state.DeadlineIndex, now time.Time) time.Time {
 	return time.Time{}
 }
 
-// urgentIn lists a tier's gangs that can still meet a service level, but only if they start
-// soon. The least slack comes first.
+// urgentIn lists a tier's gangs that can still meet their deadline or target_wait, but only if they start soon. The
+// gang that must start soonest comes first.
 func (o *Ordering) urgentIn(t *state.Tier) []*state.Pending {
 	if gangs, known := o.urgent[t]; known || o.Engine.Config.Policy.Arrival {
 		return gangs
@@ -84,7 +84,7 @@ func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 	}
 	next := o.First(t)
 	brief := KeepPosition
-	if next == nil { // the urgent gangs became runnable after their line was scanned, and get their turns in the next pass
+	if next == nil { // The urgent gangs became runnable after their tenant's gangs were scanned. The next pass evaluates them.
 		return nil
 	}
 	if t.TargetWait > 0 {

@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// Adjust moves a start away from the GPUs that other gangs need, toward the gang's home, and away from its disfavored nodes.
+// Adjust improves the placement of a start. It moves the gang off a GPU model that other gangs need, toward the nodes
+// that have its checkpoint, and off its disfavored nodes.
 func (c *Chooser) Adjust(f *placement.Result) *placement.Result {
 	if c.Gang.Spec.Warmup {
 		return f

@@ -34,7 +34,8 @@ func LongestRun(e *state.Engine, claim *LaneClaim, z placement.Size) time.Durati
 	return max(longest, fitsFor(e, &z)-claim.shape.Load)
 }
 
-// FreeGPUs counts the free GPUs in a claim's own pool, and the others that it may take.
+// FreeGPUs counts the free GPUs that a gang may take. own counts those in warm lanes of its own model and width, and
+// others counts the rest.
 func FreeGPUs(e *state.Engine, claim *LaneClaim, z *placement.Size) (own, others int) {
 	others = e.Cluster.GPUs(cluster.Free)
 	for lanes := idleLanes(e); len(lanes) > 0; lanes = lanes[1:] {
@@ -65,7 +66,8 @@ func fitsFor(e *state.Engine, z *placement.Size) time.Duration {
 
 var barriersMemo = state.NewMemo[[]int64](state.UntilReservation)
 
-// barriers lists the times at which reservations and windows begin, ending with Never.
+// reservationStarts lists the times at which reservations and maintenance windows begin. The list is sorted, and ends
+// with Never.
 func barriers(e *state.Engine) []int64 {
 	memoized, stale := barriersMemo.Of(e)
 	if !stale {

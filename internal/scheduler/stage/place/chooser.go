@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// briefWait is a wait for warm lanes that is not worth a preemption.
+	// briefWait is the longest wait for warm lanes that does not justify a preemption.
 	briefWait = time.Second
-	// lightLoadShare is the share of free GPUs above which a gang loads rather than preempts.
+	// lightLoadShare is the fraction of the cluster that must be free for a gang to load its model on cold GPUs
+	// rather than preempt a warm lane.
 	lightLoadShare = 0.25
 )
 
-// Chooser collects and prices the options of one gang in its turn. Best is the cheapest option offered so far.
+// Chooser collects and prices the options of one gang while a pass evaluates it. Best is the cheapest option offered
+// so far. Front is set if the gang is among its tier's first few blocked gangs, which may reserve GPUs.
 type Chooser struct {
 	*order.Pass
 	pricing
@@ -31,20 +33,20 @@ type Chooser struct {
 	Lanes     LaneClaim
 
 	Best *Option
-	// Obstacle is the first reservation or window that ruled out a start. Declined is set if the gang could have
-	// started or preempted.
+	// Obstacle is the first reservation or maintenance window that ruled out a start. CouldStart is set if the gang
+	// could have started or preempted.
 	Obstacle state.Obstacle
 	Declined bool
-	// Satisfied is set once an option meets its service levels without a significant wait.
+	// Satisfied is set once an option meets the gang's deadline and target_wait without a significant wait.
 	Satisfied bool
-	// Unchanged is set if the gang keeps its last choice.
+	// Unchanged is set if the gang keeps its last reservation without pricing its other options.
 	Unchanged bool
 }
 
-// NewChooser returns the chooser for a gang's turn.
+// NewChooser returns a chooser without options for a gang.
 func NewChooser(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 	c := &Chooser{Pass: p, Phase: ph, Front: p.AtFront(w.Tier, w.Shape), Sizes: admit.AllowedSizes(w)}
-	if len(c.Sizes) == 0 && !w.Spec.Warmup { // it must preempt to get within its quota
+	if len(c.Sizes) == 0 && !w.Spec.Warmup { // No size is within the quota, so the gang must preempt to free some of it.
 		c.Sizes = w.Sizes
 	}
 	if w == p.Lender {
@@ -62,10 +64,10 @@ func NewChooser(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 	return c
 }
 
-// maxLeadLoads is the number of load times for which a gang must lead its tier before it may evict any lane.
+// Once a gang has been its tier's first blocked gang for maxLoadsAsHead times its load time, it may evict any lane.
 const maxLeadLoads = 10
 
-// access returns the lanes that a gang may evict.
+// accessFor returns which lanes of other models a gang may evict.
 func (c *Chooser) access(w *state.Pending) access {
 	switch {
 	case w.Spec.Warmup:
@@ -80,13 +82,14 @@ func (c *Chooser) access(w *state.Pending) access {
 	return unheldLanes
 }
 
-// WarmWaitDeadline returns when an organization's leader stops waiting for warm lanes, whose release time is only an estimate.
+// WarmWaitDeadline returns when an organization's first blocked gang stops waiting for warm lanes. The wait needs a
+// limit, because the time at which the lanes become free is only an estimate.
 func WarmWaitDeadline(w *state.Pending) time.Time {
 	return w.OrgLeaderSince.Add(maxLeadLoads * w.Shape.Load)
 }
 
-// EachSize calls offer for each size, restricted to a source of lanes, that might beat the best option. It does
-// nothing unless enabled is set.
+// EachSize calls offer for each of the gang's sizes that might beat the best option. It first restricts the size to
+// the lanes that from selects. It does nothing unless enabled is set.
 func (c *Chooser) EachSize(enabled bool, from Source, offer func(placement.Size)) {
 	for i := 0; enabled && i < len(c.Sizes); i++ {
 		z, possible := from.Restrict(c.Engine.Cluster, c.Gang.Shape, c.Sizes[i])
@@ -96,7 +99,7 @@ func (c *Chooser) EachSize(enabled bool, from Source, offer func(placement.Size)
 	}
 }
 
-// improves reports whether a price beats the best option. A wait loses a tie.
+// improves reports whether a price beats the best option. If the best option is a wait, an equal price beats it too.
 func (c *Chooser) improves(p price) bool {
 	return p.below(c.Best.price) || p == c.Best.price && c.Best.Action == Wait
 }
@@ -111,7 +114,7 @@ func (c *Chooser) Offer(o *Option) {
 	case b == nil, o.price.misses < b.price.misses:
 		c.Best = o
 	case b.Action == StartNow && o.Action != StartNow && (!w.Shape.LoadMatters || w.LaneSetup(b.Holds, c.Engine.Now) == 0):
-		// Only a service level justifies preempting or waiting instead of a start that needs no load.
+		// A start that needs no model load is kept. Only a deadline or target_wait justifies preempting or waiting instead.
 	case c.improves(o.price):
 		c.Best = o
 	}
@@ -122,7 +125,8 @@ func (c *Chooser) LightlyLoaded() bool {
 	return c.wastePrice == 0 && float64(c.Engine.Cluster.GPUs(cluster.Free)) >= lightLoadShare*float64(c.Engine.Capacity())
 }
 
-// Reason returns why a front gang waits, if its class's reason does not apply.
+// Reason returns why a gang at the front of its tier waits. It returns the zero value if the reason is the same as
+// for all gangs of its shape.
 func (c *Chooser) Reason() state.Obstacle {
 	e := c.Engine
 	switch {

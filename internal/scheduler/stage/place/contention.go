@@ -10,7 +10,7 @@ import (
 // contention describes the demand for GPUs that cannot be met now.
 type contention struct {
 	capacity int
-	// Backlog[rank] is the GPUs that a tier and those above it request beyond the free ones.
+	// Backlog holds the GPUs that a tier and the tiers above it request beyond the free GPUs. It is indexed by Tier.Index.
 	Backlog []int
 }
 

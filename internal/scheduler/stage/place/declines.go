@@ -11,9 +11,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// DeclinesFreeGPUs reports whether one of a tier's gangs could start on unreserved GPUs but waits to avoid a load,
-// although its warm lanes are not due before that load would end. Lower tiers must then wait as well, or they would
-// start before that gang.
+// DeclinesFreeGPUs reports whether one of a tier's gangs could start on unreserved GPUs, but waits to avoid a model
+// load. A gang does not count if its warm lanes will be free before that load would end. If the result is true, the
+// lower tiers must wait as well, or they would start before that gang.
 func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 	e := p.Engine
 	if e.Cluster.GPUs(cluster.Free) == 0 || !e.Models.KeepsWarm() {

@@ -7,10 +7,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// OfferHome offers a start on the nodes that have the gang's checkpoint. It must come first, so that it wins a tie.
+// OfferHome offers a start on the nodes that have the gang's checkpoint. Call it before any other offer, so that it wins a tie.
 func (c *Chooser) OfferHome() {
 	w := c.Gang
-	if len(w.Home) == 0 || w.Upload != contract.UploadDone { // during an upload, its sizes allow no other nodes
+	if len(w.Home) == 0 || w.Upload != contract.UploadDone { // During an upload, the gang's sizes already allow no other nodes.
 		return
 	}
 	for _, z := range c.Sizes {
@@ -19,13 +19,14 @@ func (c *Chooser) OfferHome() {
 			continue
 		}
 		holds := c.Engine.Calendar.HoldsOf(f.Members)
-		if !w.Shape.LoadMatters || w.LaneSetup(holds, c.Engine.Now) == 0 { // otherwise the rules for warm lanes decide
+		if !w.Shape.LoadMatters || w.LaneSetup(holds, c.Engine.Now) == 0 { // If the gang would have to load its model there, the rules for warm lanes decide instead.
 			c.Offer(&Option{Action: StartNow, Target: f, Holds: holds})
 		}
 	}
 }
 
-// nearHome replaces nodes of a start with free nodes of the gang's home in the same leaf, so that fewer members download.
+// nearHome replaces nodes of a placement with free nodes that have the gang's checkpoint, so that fewer members
+// download it. It replaces a node only with one on the same leaf switch.
 func (c *Chooser) nearHome(f *placement.Result) *placement.Result {
 	e := c.Engine
 	w := c.Gang

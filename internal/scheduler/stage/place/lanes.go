@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// minTenure is how many load times a lane keeps its model while gangs are queued for it. That limits
-	// switching under a backlog to 5 to 10 % of GPU time.
+	// A lane's minimum tenure is minTenure times its model's load time. For that long, the lane keeps its model while
+	// gangs are queued for it. Under a backlog, this limits model switches to 5 to 10 % of the GPU time.
 	minTenure = 20
-	// Lanes that exceed their model's demand for lastingSurplus load times are spare, which preserves fair shares.
+	// If a model has had more lanes than its share for lastingSurplus times its load time, any gang may evict them.
+	// This preserves fair shares.
 	lastingSurplus = 10
 )
 
-// access determines which lanes of other models a gang may evict. Each level includes the levels before it.
+// evictionLevel determines which lanes of other models a gang may evict. Each level includes the levels before it.
 type access int
 
 const (
@@ -36,7 +37,7 @@ const (
 	allLanes
 )
 
-// LaneClaim decides which lanes of other models the gangs of one shape and tier may evict, and at what cost.
+// EvictionRules decides which lanes of other models the gangs of one shape and tier may evict, and at what cost.
 type LaneClaim struct {
 	engine *state.Engine
 	Tier   *state.Tier
@@ -44,7 +45,7 @@ type LaneClaim struct {
 	access access
 	// contended is set if the pending gangs request more GPUs than are free.
 	contended bool
-	// leading is how long a front gang has led its tier.
+	// timeAsHead is how long the gang has been its tier's first blocked gang. It is 0 for a gang that is not at the front.
 	leading time.Duration
 }
 
@@ -52,7 +53,7 @@ func newLaneClaim(e *state.Engine, t *state.Tier, s *shape.Shape, a access) Lane
 	return LaneClaim{engine: e, Tier: t, shape: s, access: a, contended: e.Models.KeepsWarm() && CurrentContention(e).contended()}
 }
 
-// BackfillClaim returns the claim of a gang that is not at the front of its tier.
+// BackfillEvictionRules returns the rules for a gang that is not at the front of its tier.
 func BackfillClaim(e *state.Engine, t *state.Tier, s *shape.Shape) LaneClaim {
 	if s.LoadMatters {
 		return newLaneClaim(e, t, s, spareLanes)
@@ -65,7 +66,7 @@ type lane struct {
 	node *cluster.Node
 	cluster.WarmSet
 	value *poolValue
-	// minimum is set if the lane is needed for its model's min_warm.
+	// inMinWarm is set if the lane is needed for its model's min_warm.
 	minimum bool
 }
 
@@ -77,10 +78,10 @@ type poolValue struct {
 	copyCost float64
 	// Need is the probability that the pool's gangs need its last lane.
 	Need float64
-	// surplus is set if its model has long had more lanes than its fair share.
+	// surplus is set if the pool's model has long had more lanes than its fair share.
 	surplus bool
-	// The pool can give up a lane to tiers with a rank below spareFor. queuedIn is the rank of the highest tier that
-	// has gangs queued for the pool.
+	// Both fields are tier indexes, where 0 is the highest tier. The pool can spare a lane for the tiers with an
+	// index below spareFor. queuedIn is the highest tier that has gangs queued for the pool.
 	spareFor, queuedIn int
 	aboveMinimum       int
 }
@@ -149,7 +150,7 @@ func (c *LaneClaim) takeover(l *lane, width int) takeover {
 	return t
 }
 
-// ramCost is the expected waste, in seconds, of the parked models that a takeover drops.
+// ramCost returns the expected waste, in seconds, from the parked models that an eviction drops from host RAM.
 func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
 	if l.RAM == nil || t.switches && (t.wakes || l.RAM.Loading != "" || !l.RAM.Full()) {
 		return 0
@@ -166,8 +167,8 @@ func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
 	return waste
 }
 
-// inTenure reports whether a lane keeps its model for gangs that are queued for it. The tenure
-// bounds the share of time that switching takes, so it scales with the time of the switch.
+// inTenure reports whether a lane must keep its model for the gangs that are queued for it (see minTenure). The
+// tenure limits the share of time that switching takes, so it is shorter if the switch is only a wake from host RAM.
 func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
 	v := l.value
 	if v.queuedIn > c.Tier.Rank || c.shape.Uses(v.pool) {
@@ -186,10 +187,11 @@ func (c *LaneClaim) requiredAccess(l *lane, idle bool, width int) access {
 
 // requiredAccessAt is requiredAccess for a start at a later time.
 func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) access {
-	// A lane with parked models serves several models. One model's surplus does not justify evicting the lane for a load.
+	// A lane with parked models serves several models. A surplus of one of them does not justify evicting the lane
+	// for a load from disk.
 	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
 	switch now, v := c.engine.Now.UnixNano(), l.value; {
-	case l.minimum && len(c.engine.Runs.ByID) == 0: // no other lane will be freed
+	case l.minimum && len(c.engine.Runs.ByID) == 0: // Nothing is running, so no other lane will become free.
 		return unheldLanes
 	case l.minimum:
 		return allLanes
@@ -203,7 +205,7 @@ func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) a
 	return unheldLanes
 }
 
-// evicted calls visit for each lane with weights that a start on these GPUs would close or switch.
+// eachEvicted calls visit for each lane with weights that a start on these GPUs would close or switch to another model.
 func (c *LaneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
 	for _, h := range holds {
 		n := h.Timeline.Node
@@ -238,7 +240,7 @@ func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
 // time, plus the setup time for the evicted model to return. It includes the parked models that are lost.
 func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float64 {
 	switch v, ram := l.value, c.ramCost(l, t); {
-	case c.shape.Uses(v.pool): // an elastic gang changes the width of its own lanes
+	case c.shape.Uses(v.pool): // An elastic gang changes the width of its own lanes.
 		return ram + v.Need*c.shape.Load.Seconds()*float64(width)/float64(v.pool.Width)
 	case c.requiredAccessAt(l, idle, t, c.engine.Now.UnixNano()) == spareLanes:
 		return ram
@@ -308,8 +310,9 @@ func (a rankedLane) compare(b rankedLane) int {
 	return cmp.Or(cmp.Compare(a.needs, b.needs), cmp.Compare(a.setup, b.setup), cmp.Compare(a.loss, b.loss))
 }
 
-// reveal calls try with more and more free GPUs visible, until try returns true. It first shows the GPUs without
-// weights and the gang's own lanes, and then the lanes that the gang may evict, least valuable first.
+// revealByCost searches for a placement that evicts the least. It calls try with more and more free GPUs visible,
+// until try returns true. At first only the GPUs without weights and the gang's own lanes are visible. It then adds
+// the lanes that the gang may evict, least valuable first.
 func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
 	nodes := c.engine.Cluster
 	lanes := idleLanes(c.engine)
@@ -357,7 +360,7 @@ func idleLanes(e *state.Engine) []lane {
 	return *lanes
 }
 
-// Reaches reports whether the claim's gang may preempt runs in a pool, given the size's restriction to warm or parked lanes.
+// MayPreemptIn reports whether the gang may preempt runs in a pool, given the size's restriction to warm or parked lanes.
 func (c *LaneClaim) Reaches(pool cluster.Pool, z *placement.Size) bool {
 	switch {
 	case pool == c.shape.Pool(z):

@@ -46,7 +46,7 @@ type Option struct {
 	Holds  []reservation.Hold
 	// Delay is the time until the gang holds the GPUs.
 	Delay time.Duration
-	// Victims is set for a preemption. Loss is the waste from stopping them, in GPU-seconds.
+	// Victims is set for a preemption. VictimLoss is the GPU time that stopping them wastes, in GPU-seconds.
 	Victims []*protect.Victim
 	Loss    float64
 	// Reservation is set for a wait.

@@ -9,19 +9,26 @@ import (
 )
 
 const (
-	// A second of wasted GPU time is priced at WasteBase seconds of delay, plus wastePerBacklog for each
-	// cluster's worth of queued GPUs, up to wasteMax. A lone gang on a busy cluster thus gets its quickest
-	// option, and one in a deep backlog its most efficient.
+	// These constants convert GPU time into seconds of delay, so that options can be compared. One second of the
+	// gang's GPUs costs BaseGPUTimePrice seconds of delay. The price rises with the backlog: by
+	// gpuTimePricePerBacklog if the queued gangs request as many GPUs as the cluster has. It never exceeds
+	// maxGPUTimePrice.
+	//
+	// A lone gang on a busy cluster therefore gets the option that ends soonest. A gang in a deep backlog gets the
+	// option that uses the least GPU time.
 	WasteBase       = 0.3
 	wastePerBacklog = 8
 	wasteMax        = 32
-	// spanSlowdown is the assumed slowdown for each topology level beyond the preferred one.
-	// Short gangs therefore spread out to stay warm or at home, and long ones do not.
+	// spanSlowdown is the assumed slowdown for each topology level that a placement spans beyond the preferred one.
+	// Its cost grows with the run time, while the time saved by warm lanes or a local checkpoint is fixed. Short
+	// gangs therefore accept a wider placement to get those savings, and long gangs do not.
 	spanSlowdown = 0.02
 )
 
-// price is what an option costs: first the service levels that it misses, then the time
-// until the gang ends plus the GPU time that it uses or wastes, in seconds.
+// price is what an option costs. Two prices are compared by missedTargets, and by seconds only if those are equal.
+//
+// missedTargets counts how many of its deadline and target_wait the gang would miss. seconds is the time until the
+// gang ends, plus the price of the GPU time that it uses or wastes.
 type price struct {
 	misses  int
 	seconds float64
@@ -36,7 +43,7 @@ type pricing struct {
 	Gang   *state.Pending
 	Timing placement.Timing
 	claim  *LaneClaim
-	// wastePrice is the price of occupying the gang's preferred number of GPUs for a second.
+	// gpuTimePrice is the price, in seconds of delay, of occupying the gang's preferred number of GPUs for a second.
 	wastePrice float64
 }
 
@@ -67,14 +74,14 @@ func (p *pricing) priceOf(o *Option) price {
 	return p.total(z, o.Delay+startup, run, waste)
 }
 
-// paysForEvictions reports whether evictions count in the price. They do not once the gang may evict any lane, when
-// it only minimizes its delay.
+// paysForEvictions reports whether the price includes the cost of evicting other models. A gang that may evict any
+// lane does not pay that cost, so that it gets the option with the least delay.
 func (p *pricing) paysForEvictions() bool {
 	return p.Gang.Shape.LoadMatters && p.claim.access != allLanes
 }
 
-// floor returns a lower bound on the price of any option at a size, excluding options that a narrower source has
-// already offered.
+// lowerBound returns a lower bound on the price of the options at a size. It assumes the startup time of the lanes to
+// which the size is restricted. Warmer lanes can be cheaper, but the caller has already offered those.
 func (p *pricing) floor(z *placement.Size, waste float64) price {
 	startup := p.Timing.Restore
 	if p.Gang.Shape.LoadMatters {

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// OfferStart offers starts on free GPUs. Where the best placement evicts weights, it also
-// looks for one that evicts less valuable ones.
+// OfferStart offers starts on free GPUs. If the best placement evicts a model, it also looks for placements that
+// evict less valuable models.
 func (c *Chooser) OfferStart(z placement.Size) {
 	e := c.Engine
 	if !e.Shapes.Fits(&z) {
@@ -46,8 +46,9 @@ func (c *Chooser) OfferStart(z placement.Size) {
 	}
 }
 
-// besideVacantLanes moves a placement that would close lanes without weights to other GPUs of the same nodes, if it
-// can. Keeping such lanes is not worth fragmenting another node.
+// avoidEmptyLanes tries to keep the idle lanes that have no weights loaded open. If a placement would close such
+// lanes, it moves the gang to other GPUs of the same nodes. It does not try other nodes, because those lanes are not
+// worth fragmenting a node for.
 func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *placement.Result {
 	nodes := c.Engine.Cluster
 	closes := false
@@ -73,7 +74,7 @@ func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *plac
 	return other
 }
 
-// asGood reports whether a placement is no wider than another, and ends no later.
+// asGood reports whether a placement spans no more topology levels than another, and ends no later.
 func (c *Chooser) asGood(f, other *placement.Result) bool {
 	placer := c.Engine.Placer
 	return f.End <= other.End && placer.LevelOf(f.Members) >= placer.LevelOf(other.Members)

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// AddLanes adds to w the times at which a tier's blocked gangs may evict more lanes.
+// AddEvictionTimes adds to wakeup the times at which a tier's blocked gangs may evict more lanes.
 func AddLanes(w *state.Wakeup, e *state.Engine, t *state.Tier) {
 	if s := t.Leader.Shape; s.LoadMatters {
 		w.Add(e.Now.Add(maxLeadLoads*s.Load - t.Leader.Leading))

@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// May reports whether the gang may search for victims in this turn.
+// MaySearch reports whether the gang may search for victims now. For a backfilling gang it also records the search in
+// Pass.Searched.
 func May(c *place.Chooser) bool {
 	w := c.Gang
 	e := c.Engine
@@ -34,7 +35,7 @@ func May(c *place.Chooser) bool {
 func allowedToPreempt(c *place.Chooser) bool {
 	e := c.Engine
 	if e.Cluster.ExpectsIdleGPUs(c.Gang.Spec.GPU) {
-		return false // a late node may bring idle GPUs within seconds
+		return false // A node that has not reported yet may bring idle GPUs within seconds.
 	}
 	return !e.Config.Policy.NoPreemption && !e.Now.Before(e.Plans.NextPreemption(e.Config.PlansPerMinute)) && !declinesDisfavored(c) &&
 		!e.Now.Before(c.Gang.Displaced.PreemptsFrom) && (!admit.OverQuota(c.Gang) || admit.QuotaSettled(e, c.Gang))

@@ -18,8 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// arrange decides whether each chosen run stops, shrinks or moves, and adds the victims that the gang's own quotas
-// and guarantees require. If that fails, it returns no victims, and a run to exclude from the next search.
+// arrange decides whether each chosen run stops, shrinks or moves. It also adds the victims that the gang's own
+// quotas and guarantees require. If that fails, it returns no victims, and a run to exclude from the next search.
 func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Result) (victims []*protect.Victim, without *state.Run) {
 	holds := s.Engine.Calendar.HoldsOf(f.Members)
 	for _, c := range chosen {
@@ -93,7 +93,7 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 					e := o.Draws[at]
 					more := float64(o.GPUsLost() - o.MinGPUsLost())
 					spent += e.GPUs + more
-					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // a run that borrows any GPU may be stopped entirely
+					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // A run that borrows any GPU may be stopped entirely.
 				}
 			}
 			if spent > d.From.GPUs+slack+1e-9 {
@@ -104,8 +104,8 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 	return nil
 }
 
-// addOwn adds the cheapest of an account's runs that the gang may stop, until the victims release gpus of the
-// account's GPUs. It also returns how many GPUs are still missing.
+// addAccountVictims adds victims from among an account's own runs, cheapest first, until the victims release gpus of
+// the account's GPUs. It also returns how many GPUs are still missing.
 func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, gpus int) ([]*protect.Victim, int) {
 	for _, v := range victims {
 		gpus -= v.GPUsLost() * btoi(a.Includes(v.Tenant))
@@ -128,7 +128,7 @@ func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, g
 		}
 	}
 	for i := len(victims) - 1; i >= placed; i-- {
-		if given := victims[i].GPUsLost(); gpus+given <= 0 { // a wider victim made this one unnecessary
+		if given := victims[i].GPUsLost(); gpus+given <= 0 { // A wider victim has made this one unnecessary.
 			victims = slices.Delete(victims, i, i+1)
 			gpus = gpus + given
 		}

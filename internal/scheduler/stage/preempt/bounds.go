@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Starts and stops only lower a bound, so each bound is valid for a whole decision. victimBoundMemory reuses the
-// bounds' memory between decisions.
+// victimBoundMemo caches victimBound for a whole decision. That is safe because starts and stops can only lower a
+// bound. victimBoundMemory keeps the bounds' allocations between decisions.
 var (
 	victimBoundMemory = state.NewMemoMap[*state.Tier, *preemption.Bound](state.UntilNodes)
 	victimBoundMemo   = state.NewMemoMap[*state.Tier, *preemption.Bound](state.UntilEvent)
@@ -65,8 +65,8 @@ func anyVictims(e *state.Engine, class *state.Class) bool {
 	return false
 }
 
-// hasVictims reports whether the runs that a claim may preempt might free enough GPUs for a size. Only a false result
-// is certain.
+// hasVictims reports whether preempting the runs that the eviction rules allow might free enough GPUs for a size.
+// Only a false result is certain.
 func hasVictims(e *state.Engine, claim *place.LaneClaim, z *placement.Size) bool {
 	if e.Cache.Off || e.Config.Policy.NoPreemption {
 		return e.Cache.Off

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// briefRun is the longest expected run of a preemptor for which a victim waits, instead of preempting another gang itself.
+// If a preemptor is expected to run for at most briefRun, its victim waits for it to end rather than preempt another gang.
 const briefRun = contract.DefaultEstimate
 
 // causesCascade reports whether a victim would itself preempt another gang, because the preemptor runs too long to wait for.
@@ -24,7 +24,7 @@ func causesCascade(c *protect.Claim, v *protect.Victim) bool {
 // displace returns the displacement of a victim whose preemptor is expected to finish at end.
 func displace(e *state.Engine, v *protect.Victim, end time.Time) (d state.Displacement) {
 	if runs := end.Sub(e.Now); runs <= briefRun {
-		d.PreemptsFrom = e.Now.Add(min(2*runs, briefRun)) // the estimate may be short
+		d.PreemptsFrom = e.Now.Add(min(2*runs, briefRun)) // Allow twice the time, because the estimate may be too low.
 	}
 	if v.Ground == protect.ByTier {
 		d.Payback = admit.Payback(v.Run)

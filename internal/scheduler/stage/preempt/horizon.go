@@ -8,16 +8,16 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// horizon holds upper bounds that rule out backfill by the gangs of a class.
+// backfillBounds holds upper bounds for the gangs of one shape and tier. They rule out most backfill without a search.
 type horizon struct {
-	// runTimes holds, by size, the longest run time with which a gang might start. longest is
-	// their maximum. A negative time means that nothing starts.
+	// runTimes holds the longest run time with which a gang might start, for each of the shape's sizes. longest is
+	// their maximum. A negative time means that no gang can start.
 	runTimes []time.Duration
 	longest  time.Duration
 	preempts bool
 }
 
-// emptyHorizon is the horizon of a class whose gangs can neither start nor preempt.
+// noBackfill is the bounds of a class whose gangs can neither start nor preempt.
 var emptyHorizon = &horizon{longest: -1}
 
 var horizonMemo = state.NewMemoMap[*state.Class, *horizon](state.UntilReservation)
@@ -39,7 +39,7 @@ func horizonOf(e *state.Engine, class *state.Class) *horizon {
 	})
 }
 
-// LongestStart returns an upper bound on the run time of a class's gangs that can backfill now.
+// LongestBackfill returns an upper bound on the run time of a class's gangs that can backfill now.
 func LongestStart(e *state.Engine, class *state.Class) time.Duration {
 	if e.Cache.Off {
 		return math.MaxInt64

@@ -33,7 +33,7 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 		if v.Tier == w.Tier {
 			v.Displaced.Lent = v.Place
 		}
-		if plan.Loan.Lender == "" && (v.Tier != w.Tier || !protect.Yields(&e.Config, w)) { // fair share ends the turn of a gang that saves
+		if plan.Loan.Lender == "" && (v.Tier != w.Tier || !protect.Yields(&e.Config, w)) { // Within a tier, a gang that can be reclaimed needs no loan, because fair share ends its turn.
 			plan.Loan = reserve.TurnFrom(v.ID, end)
 		}
 	}
@@ -55,9 +55,9 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 		v.Plan = plan
 		e.Stop(v.Run, s)
 	}
-	p.Repeat = admit.HoldQuotas(e) || p.Repeat // the victims can no longer free quota for other gangs
+	p.Repeat = admit.HoldQuotas(e) || p.Repeat // The victims can no longer free quota for other gangs.
 	if !p.Repeat {
-		e.ResetCalendar() // existing reservations hide that the victims now end sooner
+		e.ResetCalendar() // The existing reservations do not reflect that the victims now end sooner.
 	}
 }
 
@@ -82,7 +82,7 @@ func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool 
 // ExplainPlan describes the wait code waiting_for_victims.
 func ExplainPlan(p *state.Plan, now time.Time) string {
 	switch {
-	case p == nil: // the plan can be gone between an event and its decision
+	case p == nil: // The plan can be gone between an event and the decision that follows it.
 		return "starts once its GPUs are released"
 	case len(p.Victims) == 0:
 		return fmt.Sprintf("resizing or moving; restarts within %s", state.TimeUntil(p.By, now))

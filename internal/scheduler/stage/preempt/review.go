@@ -14,9 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// A review is a wider victim search for a gang that faces a long wait. It may call in loans, move runs, reclaim
-// them for fair share, or drain GPUs until their runs can be displaced. It examines every run, so a gang gets
-// one when it reaches the front of its tier, and then one in each review period.
+// A review is a wider victim search for a gang that faces a long wait. It may recall loans, move runs, or reclaim
+// runs for fair share. It may also drain GPUs: keep them idle until the neighboring runs can be displaced. A review
+// is expensive, because it examines every run. A gang therefore gets one when it reaches the front of its tier, and
+// then one in each review period.
 
 // ReviewDue reports whether a gang gets a review now. A gang that has waited for hours gets fewer reviews, unless it
 // has a guarantee.
@@ -40,8 +41,8 @@ func Review(c *place.Chooser) {
 	if w.Draining && (!due || w.ReviewedAt.Equal(e.Now)) && c.Front && keepDraining(c) || !w.Draining && !due && !loanDue {
 		return
 	}
-	defer func(was bool) { c.Repeat = c.Repeat || w.Draining != was }(w.Draining) // draining changes the gang's options
-	mayDrain := w.Draining || !w.ReviewedAt.Equal(e.Now)                          // otherwise the passes of one decision could alternate
+	defer func(was bool) { c.Repeat = c.Repeat || w.Draining != was }(w.Draining) // Starting or ending a drain changes the gang's options, so another pass must follow.
+	mayDrain := w.Draining || !w.ReviewedAt.Equal(e.Now)                          // Without this limit, the passes of one decision could start and end a drain alternately.
 	urgent := w.Draining || loanDue || reclaims(c, contract.Smallest(w.Spec)) && !w.Shape.LoadMatters
 	w.ReviewedAt = e.Now
 	w.Draining = false
@@ -50,7 +51,7 @@ func Review(c *place.Chooser) {
 	}
 	long := func(r *state.Run) bool { return r.End.Sub(r.Began) > cmp.Or(e.Config.MinRun, contract.MaxDrain) }
 	if w.Shape.LoadMatters && !loanDue && !slices.ContainsFunc(e.Runs.ByEnd, long) {
-		return // among short gangs, the rules for warm lanes bound its wait with fewer loads
+		return // All runs are short, so the rules for warm lanes bound the gang's wait, and cause fewer loads.
 	}
 	if !allowedToPreempt(c) || !slices.ContainsFunc(e.Runs.ByEnd, func(r *state.Run) bool {
 		return urgent || w.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.MayRecall(e, r, w)
@@ -69,8 +70,9 @@ func Review(c *place.Chooser) {
 	}
 }
 
-// displaceWithin returns an option that starts the gang within limit, or nil. It tries moves, then moves and
-// reclaims, and then a wait for victims.
+// displaceWithin returns an option that starts the gang within limit, or nil. It first tries only moving runs, and
+// then reclaiming them as well. If mayDrain is set, it finally tries waiting for runs to end or to lose their
+// protection.
 func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place.Option {
 	for upTo := protect.ByMove; upTo <= protect.ByFairShare+protect.Ground(btoi(mayDrain)); upTo++ {
 		for _, z := range c.Sizes {
@@ -90,9 +92,9 @@ func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place
 	return nil
 }
 
-// expectedWait returns the time until the gang's reservation. If the reservation depends on a guessed end, it returns
-// at least the wait so far. loanDue is set if the reservation is imminent and depends on a loan that the gang may
-// recall.
+// expectedWait returns the time until the gang's reservation begins. If that depends on a run whose end is only
+// guessed, the result is at least as long as the gang has already waited. loanDue is set if the reservation is
+// imminent and depends on a loan that the gang may recall.
 func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
 	w := c.Gang
 	e := c.Engine
@@ -110,16 +112,16 @@ func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
 	return expected, loanDue
 }
 
-// drain closes an upcoming reservation to all but brief gangs, because each new run would get its own protection and
-// delay the start again.
+// drain lets only brief gangs backfill on an upcoming reservation. Each longer run would get its own protection, and
+// delay the reserved start again.
 func drain(c *place.Chooser, r *reservation.Reservation) {
 	if now := c.Engine.Now; r.Start <= now.Add(contract.MaxDrain).UnixNano() {
 		r.From = min(r.Start, now.Add(contract.DefaultReviewPeriod).UnixNano())
 	}
 }
 
-// keepDraining keeps the reservation from the last review, unless it is due or conflicts with something. It reports
-// whether it did.
+// keepDraining keeps the reservation from the last review, and reports whether it did. It does not if the reservation
+// is due, conflicts with a window or another reservation, or predates a loss of capacity or a reconfiguration.
 func keepDraining(c *place.Chooser) bool {
 	e := c.Engine
 	last := c.Gang.Reservation

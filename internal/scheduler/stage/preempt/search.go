@@ -23,8 +23,8 @@ const (
 	missedDeadlineLoss = time.Hour
 	// lastResortLoss is the run time that is added to a victim's loss if other victims should be chosen first.
 	lastResortLoss = 30 * 24 * time.Hour
-	// The shortlist of victims samples sampledVictims runs in each pool beyond one per member. It keeps the cheapest:
-	// one per member, plus extraVictims.
+	// The search first tries a shortlist of victims. It samples one run for each member, plus sampledVictims, from
+	// each pool. It then keeps the cheapest runs: one for each member, plus extraVictims.
 	sampledVictims = 24
 	extraVictims   = 3
 )
@@ -36,7 +36,7 @@ type victimSearch struct {
 	claim protect.Claim
 	// maxDelay is how long the gang would wait for a victim's protection to end.
 	maxDelay time.Duration
-	// moving counts the GPUs of the candidates that would move.
+	// movingGPUs counts the GPUs of the candidates that would move rather than stop.
 	moving int
 }
 
@@ -95,7 +95,7 @@ func (s *victimSearch) sameLanes(r *state.Run) bool {
 	return s.Gang.Shape.LoadMatters && r.Shape.Lane == s.Gang.Shape.Lane && r.Size.PerNode == s.size.PerNode
 }
 
-// parks reports whether a run's model would stay in host RAM if the gang took its lanes.
+// staysParked reports whether a run's model would stay in host RAM if the gang took its lanes.
 func (s *victimSearch) parks(r *state.Run) bool {
 	if !s.Engine.Cluster.Parks() || !s.Gang.Shape.LoadMatters || r.Size.PerNode != s.size.PerNode {
 		return false
@@ -162,7 +162,7 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 	}
 	if s.Engine.Config.Policy.Checkpoints(r.Spec) {
 		restore := r.Spec.Checkpoint.Restore
-		if s.Gang.Shortest > r.UploadTime { // its home nodes will still be busy when its upload lets it start elsewhere
+		if s.Gang.Shortest > r.UploadTime { // The preemptor will still hold the victim's nodes when the upload ends, so the victim has to download its checkpoint elsewhere.
 			restore += r.UploadTime
 		}
 		restart = max(restart, restore)
@@ -210,8 +210,8 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	return out, more
 }
 
-// choose returns the victims and the placement that they free. If the gang's load matters,
-// the victims need not be the very cheapest, and it first tries a shortlist.
+// choose returns the victims and the placement that they free. If the gang's load time matters, the victims need not
+// be the very cheapest, so choose first tries a shortlist.
 func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Result) {
 	e := s.Engine
 	z := &s.size
@@ -325,9 +325,10 @@ func (s *victimSearch) veto(chosen []preemption.Candidate, f *placement.Result) 
 	return nil
 }
 
-// lastResort reports whether other runs should be stopped before v. The gang's own runs go first if they fill its
-// quota or guarantee, and so do a borrower's lower tiers. A move goes after other victims, because it may find no
-// destination.
+// lastResort reports whether other runs should be stopped before v. Three kinds of victims are a last resort:
+//   - another owner's run, if the gang's own runs fill its quota or guarantee
+//   - a borrower's run that is within its guarantee, because the borrower's lower tiers go first
+//   - a run that would move, because it may find no destination
 func lastResort(c *protect.Claim, v *protect.Victim) bool {
 	switch mine := c.Gang.Tenant.AccountAgainst(v.Tenant); {
 	case c.AtQuota:

@@ -21,10 +21,12 @@ func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
 	return p.Due
 }
 
-// mustClose reports whether backfill on a gang's reserved GPUs must stop, so that the gang starts once the longest
-// current run on them ends. This applies to a first blocked gang that backfill has delayed, and to an organization's
-// leader. It does not apply while the GPUs have a run that predates the gang and that the gang cannot stop, because
-// backfill is not the obstacle then.
+// mustClose reports whether backfill on a gang's reserved GPUs must stop. The gang then starts once the longest
+// current run on those GPUs ends.
+//
+// Backfill stops for a tier's first blocked gang once backfill has delayed it, and always for an organization's first
+// blocked gang. It does not stop while the GPUs have an older run that the gang cannot preempt, because that run is
+// then the obstacle.
 func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
 	since := w.OrgLeaderSince
 	late := w.LeadsOrganization()
@@ -43,7 +45,8 @@ func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bo
 	return late
 }
 
-// mayStayOpen reports whether a reservation is distant, and all backfill on it can be made to yield.
+// mayStayOpen reports whether backfill on a reservation may continue. It may if the start is distant, and the gang
+// can preempt all runs that backfilled there.
 func mayStayOpen(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
 	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || w.LeadsOrganization() || !e.Config.Reclaims() {
 		return false

@@ -11,8 +11,8 @@ import (
 // savedPerWait is the minimum ratio of the time saved on faster GPUs to the wait for them.
 const savedPerWait = 10
 
-// AwaitFaster replaces a start with a wait for much faster GPUs. Their release time is only an estimate, so the
-// gang's whole wait is limited to a small part of the time that it saves.
+// AwaitFaster replaces a start with a wait for much faster GPUs. The time at which those become free is only an
+// estimate. The gang's total wait is therefore limited to a small part of the time that it saves.
 func AwaitFaster(c *place.Chooser) {
 	w := c.Gang
 	e := c.Engine

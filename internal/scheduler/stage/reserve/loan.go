@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lends reports whether a gang could take its reserved GPUs back from a borrower in tier to. It can take them from a
-// higher tier only within a guarantee, and only if the borrower saves.
+// canLend reports whether the holder of a reservation could take its GPUs back from a borrower in borrowerTier. It
+// can take them from a higher tier only within a guarantee, and only if the borrower can save a checkpoint.
 func lends(e *state.Engine, holder *state.Pending, to *state.Tier, saves bool) bool {
 	if holder == nil {
 		return false
@@ -82,15 +82,16 @@ func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l sta
 	l.Backfill = true
 	l.Until = state.StartOf(lender.Reservation, e.Now)
 	due := state.Earlier(e.TimeAt(f.End), l.Until)
-	if lender.Tier.Priority < w.Tier.Priority { // a lower tier always waits for the minimum run, and a save
+	if lender.Tier.Priority < w.Tier.Priority { // A lender in a lower tier always waits for the borrower's minimum run and its save.
 		due = state.Later(due, e.Now.Add(protect.MinRunOf(&e.Config, w)))
 	}
 	l.Due = due.Add(contract.MaxWait)
 	return l
 }
 
-// uploadingBefore returns an earlier gang that waits only for its upload and whose home nodes the placement uses, or
-// nil. Such a gang has no reservation, so the loan preserves its position.
+// uploadingBefore returns an earlier gang that waits only for its checkpoint upload, if the placement uses the nodes
+// that have that checkpoint. It returns nil otherwise. Such a gang has no reservation, so only a loan preserves its
+// position.
 func uploadingBefore(p *order.Pass, w *state.Pending, f *placement.Result) *state.Pending {
 	for _, lender := range p.Engine.Queue.Uploading {
 		atHome := func(m gang.Member) bool { return slices.Contains(lender.Home, m.Node) }
@@ -139,8 +140,8 @@ func Borrow(c *place.Chooser) {
 	}
 }
 
-// LoanOption returns a start, for a gang that can save, on GPUs whose reservations begin after its minimum run.
-// It returns nil if there is none.
+// LoanOption returns a start on borrowed GPUs, or nil. The gang must be able to save, and the reservations of those
+// GPUs must begin after its minimum run.
 func LoanOption(c *place.Chooser) *place.Option {
 	w := c.Gang
 	e := c.Engine

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// maxMissed is the number of missed returns after which reservations no longer rely on a loan. A guarantee may
-// protect a group of runs although it protects none of them individually.
+// Once a loan has been overdue for maxMissed review periods, reservations no longer expect the GPUs back. A loan can
+// stay overdue because a guarantee protects a group of runs, although it protects none of them individually.
 const maxMissed = 3
 
 // RenewLoans updates when reservations expect the GPUs on loan to be returned. It runs once in each review period.
@@ -34,16 +34,16 @@ func RenewLoans(e *state.Engine) {
 	}
 }
 
-// awaited reports whether a reservation on a run's GPUs is due.
+// reservationIsDue reports whether the start of a reservation on a run's GPUs has come.
 func awaited(e *state.Engine, r *state.Run) bool {
 	return slices.ContainsFunc(e.Calendar.All(), func(res *reservation.Reservation) bool {
 		return res.Start <= e.Now.UnixNano() && res.Overlaps(r.Place)
 	})
 }
 
-// lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. If the lender has left the
-// queue or was overtaken, another gang that the run backfilled past replaces it. If the run saves, any gang that
-// overtook the lender does.
+// lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. The original lender may have
+// left the queue or been overtaken. Another gang that the run backfilled past then becomes the lender. If the run can
+// save, so can any gang that overtook the lender.
 func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 	lender := e.Queue.ByID[r.Loan.Lender]
 	if !r.Loan.Backfill || lender != nil && lender.Reservation == nil {
@@ -66,9 +66,9 @@ func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 	return next
 }
 
-// expectedReturn returns when a lender should take a run's GPUs back: once the run yields, and the other runs and
-// earlier reservations on the lender's reserved GPUs have ended. It returns the zero time if the lender does not need
-// the GPUs or cannot take them.
+// expectedReturn returns when a lender should take a run's GPUs back. That is once the run may be stopped, and the
+// other runs and earlier reservations on the lender's reserved GPUs have ended. It returns the zero time if the
+// lender does not need the GPUs or cannot take them.
 func expectedReturn(e *state.Engine, r *state.Run, lender *state.Pending) time.Time {
 	c := protect.Claim{Engine: e, Gang: lender, GPUs: contract.Smallest(lender.Spec), UpTo: protect.ByLoan}
 	if r.Loan.Missed >= maxMissed || lender.Reservation == nil || !lender.Reservation.Overlaps(r.Place) || c.MayStop(r).Ground == protect.NoGround {

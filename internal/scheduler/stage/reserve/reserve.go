@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Enter adds a blocked gang's reservation to the calendar.
+// Add adds a blocked gang's reservation to the calendar, and decides whether other gangs may still backfill on it.
 func Enter(p *order.Pass, w *state.Pending, r *reservation.Reservation, ph state.Phase) {
 	e := p.Engine
 	wasClosed := w.Reservation != nil && w.Reservation.From == math.MinInt64
@@ -23,7 +23,7 @@ func Enter(p *order.Pass, w *state.Pending, r *reservation.Reservation, ph state
 		r.From = math.MinInt64
 	}
 	if closed := r.From == math.MinInt64; closed != wasClosed && !w.Draining && (closed || mayStayOpen(e, w, r)) {
-		p.Repeat = true // its options depend on whether it keeps these GPUs
+		p.Repeat = true // Closing or reopening the reservation changes the gang's options.
 	}
 	r.Owner = w.ID
 	r.Need = w.Spec.NodeNeed()
@@ -64,7 +64,7 @@ func Publish(e *state.Engine) {
 		default:
 			d.MovedBy = "order"
 		}
-		w.Promise.Due = dueAt(w.Promise, at, &e.Step) // reads the previous Start
+		w.Promise.Due = dueAt(w.Promise, at, &e.Step) // dueAt reads the previous Start, so this must come first.
 		w.Promise.Start = at
 		e.Emit(d)
 	}
@@ -73,10 +73,13 @@ func Publish(e *state.Engine) {
 // ExtraReservations is the number of additional gangs per tier that may reserve their own tenant's GPUs (GainsNoShare).
 const ExtraReservations = 32
 
-// GainsNoShare reports whether a gang has reserved only its own tenant's GPUs, while a tenant with higher usage
-// queues in its tier. If such gangs used up the reservations, the other tenant would backfill everywhere else and
-// keep its excess. Distant reservations are excluded, because more of them would only hinder backfill. The same
-// applies between organizations.
+// GainsNoShare reports whether a gang's reservation would not raise its tenant's share, although it should rise. That
+// is the case if the gang has reserved only GPUs that its own tenant holds, while a tenant with higher usage queues
+// in the tier. The same applies between organizations.
+//
+// Such gangs do not count against the tier's reservations. If they used them up, the other tenant would backfill on
+// all other GPUs and keep its excess. The result is false for a distant reservation, because more of those would only
+// hinder backfill.
 func GainsNoShare(e *state.Engine, w *state.Pending) bool {
 	if state.StartOf(w.Reservation, e.Now).Sub(e.Now) > order.KeepPosition || e.Config.Policy.Arrival {
 		return false

@@ -13,8 +13,8 @@ import (
 // repricePeriod is how often a gang that waits for warm lanes reconsiders its other options.
 const repricePeriod = time.Second
 
-// KeepWaiting keeps the gang's reservation if that was chosen within the current repricing
-// period and still holds. A large cluster makes dozens of decisions in each period.
+// KeepWaiting keeps the gang's reservation if it was chosen within the current repricePeriod and is still valid. It
+// reports whether it did. This saves searches, because a large cluster makes dozens of decisions in each period.
 func KeepWaiting(c *place.Chooser) bool {
 	w := c.Gang
 	now := c.Engine.Now
@@ -36,8 +36,8 @@ func RepriceAt(w *state.Pending) time.Time {
 	return w.PricedAt.Truncate(repricePeriod).Add(repricePeriod)
 }
 
-// OfferWarmWait offers the earliest reservations on warm and on parked lanes. If late, a renewed closed reservation,
-// is not nil, it offers only that.
+// OfferWarmWait offers the earliest reservations on warm lanes and on lanes that have the model parked. closed is the
+// gang's renewed reservation if that is closed to backfill. If closed is not nil, it is the only offer.
 func OfferWarmWait(c *place.Chooser, late *reservation.Reservation) {
 	e := c.Engine
 	if late != nil {

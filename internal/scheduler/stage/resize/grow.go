@@ -44,8 +44,8 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 	}
 }
 
-// larger returns the larger placement, up to the preferred size, on which a run would end first, including the
-// restart. It returns nil if the run ends first where it is.
+// largerPlacement returns the larger placement on which a run would end soonest, including the restart. It tries
+// sizes up to the preferred one. It returns nil if the run ends soonest where it is.
 func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
 	e := p.Engine
 	w := r.Requeued(p.Engine.Now)
@@ -80,11 +80,12 @@ func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
 	return best
 }
 
-// repaysGrowth reports whether a run would keep a larger size for long enough to repay growing and shrinking again.
+// repaysGrowth reports whether a run would keep a larger size for long enough to make up for the time spent growing
+// and shrinking again.
 func repaysGrowth(e *state.Engine, r *state.Run, z *placement.Size) bool {
 	gain := 1 - z.Slower/r.Size.Slower
 	if gain <= 0 {
-		return true // it would end sooner only on other GPUs
+		return true // The size itself is no faster, so any gain comes from a faster GPU model.
 	}
 	payback := min(2*r.MoveCost().Seconds()/gain, admit.MaxPayback.Seconds())
 	return !e.Now.Before(admit.ContestedUntil(e, r.Tier, z.GPUs()-r.Size.GPUs(), time.Duration(payback*float64(time.Second))))

@@ -13,8 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Destination returns free, unreserved GPUs on which a run can continue at its size, at the given speed or faster,
-// and in no wider domain. It must be called within a cluster trial in which the run is vacated.
+// Destination returns free, unreserved GPUs to which a run can move, or nil. The run keeps its size, runs at the
+// given speed or faster, and spans no wider topology domain. The caller must have released the run's GPUs in a
+// cluster trial.
 func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.Result) {
 	w := r.Requeued(e.Now)
 	at := slices.IndexFunc(w.Sizes, func(z placement.Size) bool { return z.GPUs() == r.Size.GPUs() })
@@ -26,7 +27,7 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &z, 0))
 	e.Calendar.FenceWindows(end)
-	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool { // a reservation that waits for this run anyway loses little
+	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool { // The run may use the GPUs of a reservation that waits for this run anyway, which loses little.
 		return res.From < e.Calendar.Binding(0) || res.From < end && !res.Overlaps(r.Place)
 	})
 	z.Avoid = slices.Concat(z.Avoid, r.Disfavor)
@@ -47,7 +48,7 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 func HoldFor(p *order.Pass, r *state.Run, f *placement.Result, by time.Time) {
 	more := max(0, f.Size.GPUs()-r.Size.GPUs())
 	if f.Size.GPUs() == r.Size.GPUs() {
-		more = r.Size.GPUs() // its quota must outlast the wait for other victims
+		more = r.Size.GPUs() // A moving run must keep its quota while it waits for the other victims to stop.
 	}
 	p.Commit(&state.Plan{Owner: r.ID, Resizes: true, Target: f, Holds: p.Engine.Calendar.HoldsOf(f.Members), By: by, Loan: r.Loan, Tenant: r.Tenant, More: more}, nil)
 }

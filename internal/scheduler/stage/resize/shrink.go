@@ -38,13 +38,13 @@ func remainder(p *order.Pass, v *state.Run, z placement.Size, need gang.Need, ta
 	for _, m := range v.Place {
 		n := p.Engine.Cluster.Node(m.Node)
 		if n == nil {
-			continue // the member was unknown when the run was adopted
+			continue // The member's node was unknown when the run was adopted.
 		}
 		gpus := cluster.MaskOf(m.GPUs) & n.Usable()
 		if at := slices.IndexFunc(taken, func(h reservation.Hold) bool { return h.Timeline.Node == n }); at >= 0 {
 			gpus &^= taken[at].GPUs
 			if n.Tight() && !n.Fits(cluster.Free, need) {
-				continue // the node may lack CPU or memory for both gangs
+				continue // The node may lack the CPU or memory for both gangs.
 			}
 		}
 		if gpus.Count() >= z.PerNode {
