@@ -31,7 +31,7 @@ func (ev Adopt) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
-	w, err := admit.Check(e.state.Queue, g, e.state.TierFor(g), e.state.Ledger.Account(g.Spec.Tenant))
+	pending, err := admit.Check(e.state.Queue, g, e.state.TierFor(g), e.state.Ledger.Account(g.Spec.Tenant))
 	if err != nil {
 		return fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, err)
 	}
@@ -42,16 +42,16 @@ func (ev Adopt) apply(e *Engine) error {
 	if n := e.state.Cluster.Node(ev.Placement[0].Node); n != nil {
 		gpu = n.Model
 	}
-	r := state.NewRun(w, ev.Placement, sizeOf(w.Sizes, ev.Placement), gpu)
+	r := state.NewRun(pending, ev.Placement, sizeOf(pending.Sizes, ev.Placement), gpu)
 	r.Began = ev.Began
 	r.Ready = ev.Ready
 	if ev.Owed && r.Tier.MinShare > 0 {
-		r.Slice = entitlement.Slice(w)
+		r.Slice = entitlement.Slice(pending)
 	}
 	if r.Ready.IsZero() {
-		r.Ready = ev.Began.Add(w.Timing(e.state.Now).Startup(false))
+		r.Ready = ev.Began.Add(pending.Timing(e.state.Now).Startup(false))
 		r.Unconfirmed = true
-		r.Cold = w.Shape.LoadMatters
+		r.Cold = pending.Shape.LoadMatters
 	}
 	r.Estimate = contract.ByAge(r.Spec, r.Estimate, r.Progress(e.state.Now))
 	r.End = r.NextEnd(e.state.Now)
@@ -96,13 +96,13 @@ func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
 
 // sizeOf returns the size that matches a placement. If the gang no longer has that size, it derives one from the placement.
 func sizeOf(sizes []placement.Size, p gang.Placement) placement.Size {
-	if at := slices.IndexFunc(sizes, func(z placement.Size) bool { return z.Members == len(p) && z.GPUs() == p.GPUs() }); at >= 0 {
+	if at := slices.IndexFunc(sizes, func(size placement.Size) bool { return size.Members == len(p) && size.GPUs() == p.GPUs() }); at >= 0 {
 		return sizes[at]
 	}
 	members := slices.DeleteFunc(slices.Clone(p), func(m gang.Member) bool { return len(m.GPUs) == 0 })
-	z := sizes[0]
-	z.Members = len(members)
-	z.PerNode = len(members[0].GPUs)
-	z.Spare = 0
-	return z
+	size := sizes[0]
+	size.Members = len(members)
+	size.PerNode = len(members[0].GPUs)
+	size.Spare = 0
+	return size
 }

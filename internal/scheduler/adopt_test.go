@@ -15,48 +15,48 @@ import (
 )
 
 // TakeOver simulates a failover: a new engine is rebuilt from the nodes and the running and pending gangs.
-func (p *fuzzer) TakeOver(t *rapid.T) {
+func (fz *fuzzer) TakeOver(t *rapid.T) {
 	var all Together
-	for _, n := range p.e.Cluster().Nodes() {
-		all = append(all, NodeSet{p.e.state.Windows.Observed(n)})
+	for _, n := range fz.e.Cluster().Nodes() {
+		all = append(all, NodeSet{fz.e.state.Windows.Observed(n)})
 	}
-	for _, w := range p.e.state.Windows.Planned {
-		if w.Until.After(p.now) {
+	for _, w := range fz.e.state.Windows.Planned {
+		if w.Until.After(fz.now) {
 			all = append(all, WindowSet{w})
 		}
 	}
-	for _, id := range p.running() {
-		all = append(all, p.adoptions(id)...)
+	for _, id := range fz.running() {
+		all = append(all, fz.adoptions(id)...)
 	}
-	for _, id := range slices.Sorted(maps.Keys(p.waiting)) {
-		g := *p.gangs[id]
+	for _, id := range slices.Sorted(maps.Keys(fz.waiting)) {
+		g := *fz.gangs[id]
 		g.Accepted = true
 		all = append(all, Submit{g})
 	}
-	for _, tenant := range slices.Sorted(maps.Keys(p.e.state.Ledger.Accounts())) {
-		all = append(all, Past{tenant, p.e.state.Ledger.Accounts()[tenant].Past})
+	for _, tenant := range slices.Sorted(maps.Keys(fz.e.state.Ledger.Accounts())) {
+		all = append(all, Past{tenant, fz.e.state.Ledger.Accounts()[tenant].Past})
 	}
-	past := p.e.state.Ledger.Accounts()
-	p.e = New(p.cfg)
-	p.twin = nil
-	p.stopping = make(map[gang.ID]Stop)
-	must(t, p.applyTimed(t, timedEvent{at: p.now, ev: all, failover: true}))
-	for name, tenant := range p.e.state.Ledger.Accounts() {
+	past := fz.e.state.Ledger.Accounts()
+	fz.e = New(fz.cfg)
+	fz.twin = nil
+	fz.stopping = make(map[gang.ID]Stop)
+	must(t, fz.applyTimed(t, timedEvent{at: fz.now, ev: all, failover: true}))
+	for name, tenant := range fz.e.state.Ledger.Accounts() {
 		if old := past[name]; old != nil && old.Past != tenant.Past {
-			t.Fatalf("tenant %s used %f, and %f once it was taken over", name, old.Past, tenant.Past)
+			t.Fatalf("tenant %s had a past usage of %f before the failover, and %f after it", name, old.Past, tenant.Past)
 		}
 	}
 }
 
 // adoptions returns an Adopt event for each of a gang's attempts that holds GPUs.
-func (p *fuzzer) adoptions(id gang.ID) []Event {
+func (fz *fuzzer) adoptions(id gang.ID) []Event {
 	var out []Event
-	for attempt := range p.gangs[id].Attempt + 1 {
-		ev := Adopt{Gang: *p.gangs[id], Began: p.began[id], Ending: attempt < p.gangs[id].Attempt || p.waiting[id], Placement: make(gang.Placement, 4)}
+	for attempt := range fz.gangs[id].Attempt + 1 {
+		ev := Adopt{Gang: *fz.gangs[id], Began: fz.began[id], Ending: attempt < fz.gangs[id].Attempt || fz.waiting[id], Placement: make(gang.Placement, 4)}
 		ev.Gang.Attempt = attempt
 		for i := range ev.Placement {
-			ev.Placement[i] = p.placed[Seat{ID: id, Attempt: attempt, Member: i}]
-			if p.held[Seat{ID: id, Attempt: attempt, Member: i}].Node != "" {
+			ev.Placement[i] = fz.placed[Seat{ID: id, Attempt: attempt, Member: i}]
+			if fz.held[Seat{ID: id, Attempt: attempt, Member: i}].Node != "" {
 				ev.Held = append(ev.Held, i)
 			}
 		}
@@ -68,61 +68,61 @@ func (p *fuzzer) adoptions(id gang.ID) []Event {
 	return out
 }
 
-func (p *fuzzer) Began(t *rapid.T) {
-	id := p.pick(t)
-	if p.waiting[id] {
-		t.Skip("it waits for another attempt")
+func (fz *fuzzer) Began(t *rapid.T) {
+	id := fz.pickRunning(t)
+	if fz.waiting[id] {
+		t.Skip("the gang is queued for another attempt")
 	}
-	must(t, p.apply(t, Began{id, p.gangs[id].Attempt}))
+	must(t, fz.apply(t, Began{id, fz.gangs[id].Attempt}))
 }
 
 // Ending reports that the caller is stopping an attempt. The engine must not stop it again.
-func (p *fuzzer) Ending(t *rapid.T) {
-	id := p.pick(t)
-	if p.waiting[id] {
-		t.Skip("it waits for another attempt")
+func (fz *fuzzer) Ending(t *rapid.T) {
+	id := fz.pickRunning(t)
+	if fz.waiting[id] {
+		t.Skip("the gang is queued for another attempt")
 	}
-	if _, stops := p.stopping[id]; !stops {
-		p.stopping[id] = Stop{}
+	if _, stops := fz.stopping[id]; !stops {
+		fz.stopping[id] = Stop{}
 	}
-	must(t, p.apply(t, Ending{id, p.gangs[id].Attempt}))
+	must(t, fz.apply(t, Ending{id, fz.gangs[id].Attempt}))
 }
 
-func (p *fuzzer) HoldOrRelease(t *rapid.T) {
-	queue := p.e.queuedIDs()
+func (fz *fuzzer) HoldOrRelease(t *rapid.T) {
+	queue := fz.e.queuedIDs()
 	if len(queue) == 0 {
-		t.Skip("nothing waits")
+		t.Skip("no gang is pending")
 	}
 	id := rapid.SampledFrom(queue).Draw(t, "gang")
-	g := *p.gangs[id]
+	g := *fz.gangs[id]
 	g.Held = !g.Held
-	p.gangs[id] = &g
-	must(t, p.apply(t, Hold{id, g.Held}))
+	fz.gangs[id] = &g
+	must(t, fz.apply(t, Hold{id, g.Held}))
 }
 
 // Reorder reverses the pending gangs of one tenant and tier.
-func (p *fuzzer) Reorder(t *rapid.T) {
-	queue := p.e.queuedIDs()
+func (fz *fuzzer) Reorder(t *rapid.T) {
+	queue := fz.e.queuedIDs()
 	if len(queue) < 2 {
-		t.Skip("nothing to move")
+		t.Skip("fewer than two gangs are pending")
 	}
-	of := p.e.state.Queue.ByID[rapid.SampledFrom(queue).Draw(t, "gang")]
+	of := fz.e.state.Queue.ByID[rapid.SampledFrom(queue).Draw(t, "gang")]
 	var ev Reorder
 	var seqs []uint64
 	for _, id := range queue {
-		if w := p.e.state.Queue.ByID[id]; w.Tier == of.Tier && w.Tenant == of.Tenant {
+		if pending := fz.e.state.Queue.ByID[id]; pending.Tier == of.Tier && pending.Tenant == of.Tenant {
 			ev = append(ev, Place{ID: id})
-			seqs = append(seqs, w.Seq)
+			seqs = append(seqs, pending.Seq)
 		}
 	}
 	for i, seq := range slices.Backward(seqs) {
 		at := &ev[len(ev)-1-i]
 		at.Seq = seq
-		g := *p.gangs[at.ID]
+		g := *fz.gangs[at.ID]
 		g.Seq = seq
-		p.gangs[at.ID] = &g
+		fz.gangs[at.ID] = &g
 	}
-	must(t, p.apply(t, ev))
+	must(t, fz.apply(t, ev))
 }
 
 func testNode() cluster.Spec {
@@ -156,7 +156,7 @@ func TestAdopt_RunKeepsItsEndAndCanBePreempted(t *testing.T) {
 	began := now.Add(-20 * time.Minute)
 	e := newTestEngine(t, now, Adopt{Gang: old, Placement: gang.Placement{{Node: "n", GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}, Held: []int{0}, Began: began, Ready: began})
 	if at, ok := e.Next(); ok {
-		t.Errorf("nobody waits, and something is to happen at %s", at)
+		t.Errorf("Next() = %s, want no wakeup without pending gangs", at)
 	}
 	same := testGang("same", 2, 8)
 	same.Spec.Tier = "background"
@@ -165,11 +165,11 @@ func TestAdopt_RunKeepsItsEndAndCanBePreempted(t *testing.T) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	out, err = e.Apply(Submit{testGang("new", 3, 8)}, now)
-	if stop, is := out[0].(Stop); err != nil || !is || stop.ID != "old" || stop.For != "new" {
+	if stop, ok := out[0].(Stop); err != nil || !ok || stop.ID != "old" || stop.For != "new" {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	if _, err := e.Apply(Adopt{Gang: old, Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0}}, now); err == nil {
-		t.Error("it is adopted twice")
+		t.Error("adopting the same attempt twice succeeded, want an error")
 	}
 }
 
@@ -183,8 +183,8 @@ func TestStop_OverdueDoesNotPostponeReservations(t *testing.T) {
 		now = now.Add(700 * time.Millisecond)
 		out, err := e.Apply(Tick{}, now)
 		for _, d := range out {
-			if r, is := d.(Reserve); is && r.Start.After(now.Add(time.Hour+5*time.Second)) {
-				t.Errorf("at %s: %+v", now, r)
+			if r, ok := d.(Reserve); ok && r.Start.After(now.Add(time.Hour+5*time.Second)) {
+				t.Errorf("at %s, got the reservation %+v, want a start within an hour", now, r)
 			}
 		}
 		if err != nil {
@@ -192,7 +192,7 @@ func TestStop_OverdueDoesNotPostponeReservations(t *testing.T) {
 		}
 	}
 	if at, ok := e.Next(); !ok || !at.After(now) || at.After(now.Add(state.StopOverdue)) {
-		t.Errorf("next is at %s, %t, and it is %s", at, ok, now)
+		t.Errorf("Next() = %s, %t, want a time within StopOverdue after %s", at, ok, now)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestBegan_MovesTheExpectedEnd(t *testing.T) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	if _, err := e.Apply(Began{"first", 2}, later); err == nil {
-		t.Error("an attempt runs that was not started")
+		t.Error("Began for an unknown attempt succeeded, want an error")
 	}
 }
 
@@ -219,11 +219,11 @@ func TestHold_GangStartsOnlyWhenReleased(t *testing.T) {
 	held.Held = true
 	e := newTestEngine(t, now, Submit{held})
 	out, err := e.Apply(Hold{"held", false}, now)
-	if start, is := out[0].(Start); err != nil || !is || start.ID != "held" {
+	if start, ok := out[0].(Start); err != nil || !ok || start.ID != "held" {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	if _, err := e.Apply(Hold{"held", true}, now); err == nil {
-		t.Error("a gang that runs is held")
+		t.Error("holding a running gang succeeded, want an error")
 	}
 }
 
@@ -236,7 +236,7 @@ func TestReorder_SwapsQueuePositions(t *testing.T) {
 		{{"one", 4}, {"two", 4}}, {{"one", 1}, {"two", 2}}, {{"one", 3}, {"other", 2}}, {{"one", 2}, {"runs", 1}}, {{"one", 2}, {"one", 2}},
 	} {
 		if _, err := e.Apply(wrong, now); err == nil {
-			t.Errorf("%v is taken", wrong)
+			t.Errorf("Reorder %v succeeded, want an error", wrong)
 		}
 	}
 	if _, err := e.Apply(Reorder{{"one", 4}, {"two", 2}}, now); err != nil {
@@ -247,7 +247,7 @@ func TestReorder_SwapsQueuePositions(t *testing.T) {
 		t.Fatal(out, err)
 	}
 	out, err = e.Apply(Release{Seat{ID: "runs", Attempt: 1, Member: 0}}, now)
-	if start, is := out[0].(Start); err != nil || !is || start.ID != "two" {
+	if start, ok := out[0].(Start); err != nil || !ok || start.ID != "two" {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 }
@@ -263,7 +263,7 @@ func TestEnding_RunIsNotAVictim(t *testing.T) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	if _, err := e.Apply(Ending{"old", 2}, now); err == nil {
-		t.Error("an attempt ends that was not started")
+		t.Error("Ending for an unknown attempt succeeded, want an error")
 	}
 }
 
@@ -271,18 +271,18 @@ func TestEnding_RunIsNotAVictim(t *testing.T) {
 func TestAdopt_InvalidOrIncompleteEvents(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	for name, ev := range map[string]Adopt{
-		"nowhere":      {},
-		"of no GPUs":   {Placement: gang.Placement{{Node: "n"}}},
-		"of one twice": {Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0, 0}},
-		"of no member": {Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{1}},
+		"no placement":             {},
+		"member without GPUs":      {Placement: gang.Placement{{Node: "n"}}},
+		"member held twice":        {Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0, 0}},
+		"held member out of range": {Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{1}},
 	} {
 		ev.Gang = testGang("g", 1, 1)
 		if _, err := newTestEngine(t, now).Apply(ev, now); !errors.Is(err, ErrUnknown) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrUnknown", name, err)
 		}
 	}
 	e := newTestEngine(t, now, Adopt{Gang: testGang("g", 1, 1), Placement: gang.Placement{{Node: "n", GPUs: []int{0}}}, Held: []int{0}})
 	if _, ends, _ := e.ExpectedTimes("g", now); !ends.After(now) {
-		t.Errorf("it should be over at %s", ends)
+		t.Errorf("the expected end is %s, want a time in the future", ends)
 	}
 }

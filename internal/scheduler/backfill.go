@@ -12,56 +12,58 @@ import (
 // the gangs that cannot start according to cached upper bounds. Usually it skips all gangs of a shape (a class) at
 // once.
 type backfill struct {
-	p    *order.Pass
+	pass *order.Pass
 	tier *state.Tier
 	// nextByClass holds the next gang of each class. It was computed when Pass.Actions was actionsSeen, and is stale
 	// once Pass.Actions differs.
-	heads   []*state.Pending
-	actions int
+	nextByClass []*state.Pending
+	actionsSeen int
 	// lastIndex is the index in nextByClass of the gang that next returned last, or -1.
-	taken int
+	lastIndex int
 }
 
 func newBackfill(p *order.Pass, t *state.Tier) *backfill {
-	return &backfill{p: p, tier: t, actions: -1}
+	return &backfill{pass: p, tier: t, actionsSeen: -1}
 }
 
 // next returns the next gang, or nil. The iteration restarts after every start or preemption.
 func (b *backfill) next() *state.Pending {
-	if b.actions != b.p.Actions {
-		b.actions = b.p.Actions
-		b.heads = b.heads[:0]
+	if b.actionsSeen != b.pass.Actions {
+		b.actionsSeen = b.pass.Actions
+		b.nextByClass = b.nextByClass[:0]
 		for _, c := range b.tier.Classes {
-			if w := b.head(c, true); w != nil {
-				b.heads = append(b.heads, w)
+			if pending := b.nextInClass(c, true); pending != nil {
+				b.nextByClass = append(b.nextByClass, pending)
 			}
 		}
-	} else if b.taken >= 0 {
-		q := b.heads[b.taken].Subqueue
+	} else if b.lastIndex >= 0 {
+		q := b.nextByClass[b.lastIndex].Subqueue
 		q.Advance()
-		b.heads[b.taken] = b.head(q.Class, false)
+		b.nextByClass[b.lastIndex] = b.nextInClass(q.Class, false)
 	}
-	b.taken = -1
-	for i, w := range b.heads {
-		if w != nil && (b.taken < 0 || b.rank(w).Compare(b.rank(b.heads[b.taken])) < 0) {
-			b.taken = i
+	b.lastIndex = -1
+	for i, pending := range b.nextByClass {
+		if pending != nil && (b.lastIndex < 0 || b.sortKey(pending).Compare(b.sortKey(b.nextByClass[b.lastIndex])) < 0) {
+			b.lastIndex = i
 		}
 	}
-	if b.taken < 0 {
+	if b.lastIndex < 0 {
 		return nil
 	}
-	return b.heads[b.taken]
+	return b.nextByClass[b.lastIndex]
 }
 
-func (b *backfill) rank(w *state.Pending) order.Rank { return b.p.Order.RankAt(w.Tenant, 0, w.Seq) }
+func (b *backfill) sortKey(pending *state.Pending) order.Rank {
+	return b.pass.Order.RankAt(pending.Tenant, 0, pending.Seq)
+}
 
 // nextInClass returns the first gang of a class that might start or preempt, or nil. If rewind is set, the search
 // starts over at the class's first gang.
-func (b *backfill) head(c *state.Class, rewind bool) (first *state.Pending) {
-	p := b.p
-	e := b.p.Engine
+func (b *backfill) nextInClass(c *state.Class, rewind bool) (first *state.Pending) {
+	p := b.pass
+	e := b.pass.Engine
 	limit := preempt.LongestStart(e, c)
-	accept := func(w *state.Pending) bool { return preempt.MayBackfill(e, w) && p.Order.Remains(w) }
+	accept := func(pending *state.Pending) bool { return preempt.MayBackfill(e, pending) && p.Order.Remains(pending) }
 	if p.AtFront(c.Tier, c.Shape) || !p.Searched[order.SearchKey{Class: c}] && preempt.ClassMayPreempt(e, c) {
 		limit = math.MaxInt64
 		accept = p.Order.Remains
@@ -73,11 +75,11 @@ func (b *backfill) head(c *state.Class, rewind bool) (first *state.Pending) {
 		if rewind {
 			q.Rewind()
 		}
-		if first != nil && p.Order.Share(q.Tenant, 0) > b.rank(first).Share {
+		if first != nil && p.Order.Share(q.Tenant, 0) > b.sortKey(first).Share {
 			continue
 		}
-		if w := q.Seek(limit, accept); w != nil && (first == nil || b.rank(w).Compare(b.rank(first)) < 0) {
-			first = w
+		if pending := q.Seek(limit, accept); pending != nil && (first == nil || b.sortKey(pending).Compare(b.sortKey(first)) < 0) {
+			first = pending
 		}
 	}
 	return first

@@ -16,14 +16,14 @@ import (
 
 // benchCluster is a large cluster under load, with leaves of 16 nodes, spines of 8 leaves, 50 tenants, 3 tiers and 200 shapes.
 type benchCluster struct {
-	tb     testing.TB
-	e      *Engine
-	rng    *rand.Rand
-	now    time.Time
-	seq    uint64
-	shapes []gang.Spec // the shapes that are submitted
-	all    []gang.Spec
-	// running lists the attempts that hold GPUs, by start.
+	tb        testing.TB
+	e         *Engine
+	rng       *rand.Rand
+	now       time.Time
+	seq       uint64
+	shapes    []gang.Spec // the shapes that are submitted
+	allShapes []gang.Spec
+	// running lists the attempts that hold GPUs, sorted by start time.
 	running []Start
 	stops   []Stop
 	gangs   map[gang.ID]Gang
@@ -56,14 +56,14 @@ func benchConfig(guaranteed int) Config {
 }
 
 func newBenchCluster(tb testing.TB, nodes, guaranteed int, seed uint64) *benchCluster {
-	s := &benchCluster{tb: tb, rng: rand.New(rand.NewPCG(seed, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
-	s.e = New(benchConfig(guaranteed))
+	bc := &benchCluster{tb: tb, rng: rand.New(rand.NewPCG(seed, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
+	bc.e = New(benchConfig(guaranteed))
 	var all Together
 	for i := range nodes {
 		id := fmt.Sprint("n-", i)
 		all = append(all, NodeSet{benchNode(id, fmt.Sprint("s", i/128), fmt.Sprint("l", i/16))})
 	}
-	s.apply(all)
+	bc.apply(all)
 	sizes := [][2]int{{1, 1}, {1, 1}, {2, 2}, {4, 4}, {8, 8}, {8, 8}, {16, 8}, {32, 8}, {64, 8}, {8, 4}}
 	for i := range 200 {
 		z := sizes[i%len(sizes)]
@@ -78,9 +78,9 @@ func newBenchCluster(tb testing.TB, nodes, guaranteed int, seed uint64) *benchCl
 		if i%2 == 0 {
 			spec.Checkpoint = &gang.Checkpoint{Every: 30 * time.Second, Cost: 2 * time.Second, Restore: 5 * time.Second}
 		}
-		s.shapes = append(s.shapes, spec)
+		bc.shapes = append(bc.shapes, spec)
 	}
-	return s
+	return bc
 }
 
 func benchNode(id string, domains ...string) cluster.Spec {
@@ -91,28 +91,28 @@ func benchNode(id string, domains ...string) cluster.Spec {
 	return s
 }
 
-func (s *benchCluster) apply(ev Event) []Decision {
-	out, err := s.e.Apply(ev, s.now)
+func (bc *benchCluster) apply(ev Event) []Decision {
+	out, err := bc.e.Apply(ev, bc.now)
 	if err != nil {
-		s.tb.Fatal(err)
+		bc.tb.Fatal(err)
 	}
 	for _, d := range out {
 		switch d := d.(type) {
 		case Start:
-			s.running = append(s.running, d)
+			bc.running = append(bc.running, d)
 		case Stop:
-			s.stops = append(s.stops, d)
+			bc.stops = append(bc.stops, d)
 		}
 	}
 	return out
 }
 
 // nextStop returns the event that completes an ordered stop, if there is one.
-func (s *benchCluster) nextStop() (Event, bool) {
-	for len(s.stops) > 0 {
-		d := s.stops[0]
-		s.stops = s.stops[1:]
-		r := s.e.state.Runs.ByID[d.ID]
+func (bc *benchCluster) nextStop() (Event, bool) {
+	for len(bc.stops) > 0 {
+		d := bc.stops[0]
+		bc.stops = bc.stops[1:]
+		r := bc.e.state.Runs.ByID[d.ID]
 		if r == nil || r.Attempt != d.Attempt || r.Stop == nil {
 			continue
 		}
@@ -120,73 +120,73 @@ func (s *benchCluster) nextStop() (Event, bool) {
 		for i := range r.Place {
 			out = append(out, Release{Seat{ID: d.ID, Attempt: d.Attempt, Member: i}})
 		}
-		g := s.gangs[d.ID]
+		g := bc.gangs[d.ID]
 		g.Attempt = d.Attempt + 1
 		g.Accepted = true
-		s.gangs[d.ID] = g
+		bc.gangs[d.ID] = g
 		return append(out, Submit{g}), true
 	}
 	return nil, false
 }
 
 // completeStops completes all ordered stops.
-func (s *benchCluster) completeStops() {
-	for ev, is := s.nextStop(); is; ev, is = s.nextStop() {
-		s.apply(ev)
+func (bc *benchCluster) completeStops() {
+	for ev, ok := bc.nextStop(); ok; ev, ok = bc.nextStop() {
+		bc.apply(ev)
 	}
 }
 
 // submission returns the Submit event of a new gang with the given spec.
-func (s *benchCluster) submission(spec gang.Spec) Submit {
-	s.seq++
+func (bc *benchCluster) submission(spec gang.Spec) Submit {
+	bc.seq++
 	if spec.Tenant == "" {
-		spec.Tenant = fmt.Sprint("t", s.rng.IntN(50))
+		spec.Tenant = fmt.Sprint("t", bc.rng.IntN(50))
 	}
-	g := Gang{ID: gang.ID(fmt.Sprint("g", s.seq)), Seq: s.seq, Attempt: 1, Spec: &spec}
-	s.gangs[g.ID] = g
+	g := Gang{ID: gang.ID(fmt.Sprint("g", bc.seq)), Seq: bc.seq, Attempt: 1, Spec: &spec}
+	bc.gangs[g.ID] = g
 	return Submit{g}
 }
 
-func (s *benchCluster) randomSubmission() Submit {
-	return s.submission(s.shapes[s.rng.IntN(len(s.shapes))])
+func (bc *benchCluster) randomSubmission() Submit {
+	return bc.submission(bc.shapes[bc.rng.IntN(len(bc.shapes))])
 }
 
 // fill starts gangs until the given share of the cluster is used.
-func (s *benchCluster) fill(share float64) {
-	for s.used() < share {
-		s.now = s.now.Add(20 * time.Millisecond)
-		s.apply(s.randomSubmission())
-		s.completeStops()
+func (bc *benchCluster) fill(share float64) {
+	for bc.used() < share {
+		bc.now = bc.now.Add(20 * time.Millisecond)
+		bc.apply(bc.randomSubmission())
+		bc.completeStops()
 	}
 }
 
-func (s *benchCluster) used() float64 {
-	root := s.e.Cluster().Root()
+func (bc *benchCluster) used() float64 {
+	root := bc.e.Cluster().Root()
 	return 1 - float64(root.GPUs(cluster.Free, "H100-80GB"))/float64(root.GPUs(cluster.Usable, "H100-80GB"))
 }
 
 // queue adds n pending gangs.
-func (s *benchCluster) queue(n int) {
-	for len(s.e.state.Queue.ByID) < n {
+func (bc *benchCluster) queue(n int) {
+	for len(bc.e.state.Queue.ByID) < n {
 		var all Together
 		for range 500 {
-			all = append(all, s.randomSubmission())
+			all = append(all, bc.randomSubmission())
 		}
-		s.now = s.now.Add(20 * time.Millisecond)
-		s.apply(all)
-		s.completeStops()
+		bc.now = bc.now.Add(20 * time.Millisecond)
+		bc.apply(all)
+		bc.completeStops()
 	}
 }
 
 // finish returns the events that end one running attempt.
-func (s *benchCluster) finish() Together {
+func (bc *benchCluster) finish() Together {
 	for {
-		i := s.rng.IntN(len(s.running))
-		d := s.running[i]
-		s.running = slices.Delete(s.running, i, i+1)
+		i := bc.rng.IntN(len(bc.running))
+		d := bc.running[i]
+		bc.running = slices.Delete(bc.running, i, i+1)
 		var out Together
 		for m := range d.Placement {
-			if seat := s.e.state.Runs.Seats[Seat{ID: d.ID, Attempt: d.Attempt, Member: m}]; seat != nil && seat.Run.Stop == nil {
+			if seat := bc.e.state.Runs.Seats[Seat{ID: d.ID, Attempt: d.Attempt, Member: m}]; seat != nil && seat.Run.Stop == nil {
 				out = append(out, Release{Seat{ID: d.ID, Attempt: d.Attempt, Member: m}})
 			}
 		}

@@ -49,29 +49,29 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		ganginfo.ProtectedSameTenant: {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
 	} {
 		t.Run(string(want), func(t *testing.T) {
-			b := scaledHarness(t, 0, false)
-			s := setup{Config: b.e.state.Config, running: gangNeeding("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
+			h := scaledHarness(t, 0, false)
+			s := setup{Config: h.e.state.Config, running: gangNeeding("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
 			s.Reclaim = ReclaimCheckpointed
 			s.low = &s.Tiers[1]
 			s.running.Spec.Tenant = "red"
 			s.running.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 30 * time.Second}
 			c.change(&s)
-			b.e = New(s.Config)
-			b.apply(NodeSet{benchNode("n-0", "l0")})
+			h.e = New(s.Config)
+			h.apply(NodeSet{benchNode("n-0", "l0")})
 
-			b.submit(s.running)
+			h.submit(s.running)
 			if rest := 8 - s.running.Spec.GPUs; rest > 0 {
 				sibling := gangNeeding("sibling", "low", rest, gang.Need{}, 2*day)
 				sibling.Spec.Tenant = "red"
-				b.submit(sibling)
+				h.submit(sibling)
 			}
-			b.advance(s.age - time.Minute)
+			h.advance(s.age - time.Minute)
 			blocked := gangNeeding("blocked", c.tier, 4, gang.Need{}, s.wanted)
 			blocked.Spec.Tenant = "blue"
-			b.submit(blocked)
-			b.advance(time.Minute)
+			h.submit(blocked)
+			h.advance(time.Minute)
 
-			got, _, _ := b.e.Explainer(b.now).Reason("blocked")
+			got, _, _ := h.e.Explainer(h.now).Reason("blocked")
 			blocker := ganginfo.Blocker{ID: "running", Protection: want, Explanation: protect.Explanations[want], ForMillis: c.expires.Milliseconds(), EndsInMillis: (day - s.age).Milliseconds()}
 			if got.Blocker != blocker {
 				t.Errorf("got %+v (%s), want %+v", got.Blocker, got.Code, blocker)
@@ -80,25 +80,25 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 	}
 }
 
-func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
+func TestExplainer_NamesNoProtectionIfFairShareAllowsTheReclaim(t *testing.T) {
 	const week = 7 * 24 * time.Hour
-	b := newHarness(t, benchNode("n-0", "l0"))
-	rules := b.e.Rules()
+	h := newHarness(t, benchNode("n-0", "l0"))
+	rules := h.e.Rules()
 	rules.Reclaim = ReclaimCheckpointable
-	b.apply(Reconfigure{rules})
+	h.apply(Reconfigure{rules})
 	submit := func(id, tenant string, gpus int, checkpoint *gang.Checkpoint) {
 		g := gangNeeding(id, "low", gpus, gang.Need{}, week)
 		g.Spec.Tenant = tenant
 		g.Spec.Checkpoint = checkpoint
-		b.submit(g)
-		b.advance(time.Hour)
+		h.submit(g)
+		h.advance(time.Hour)
 	}
 	submit("running-0", "red", 4, &gang.Checkpoint{Every: time.Minute})
 	submit("running-1", "red", 4, &gang.Checkpoint{Every: time.Minute})
 	submit("whole", "blue", 8, nil)
-	submit("half", "blue", 4, nil) // it would delay the reservation of the gang "whole"
+	submit("half", "blue", 4, nil) // It would delay the reservation of the gang "whole".
 	for id, want := range map[gang.ID]ganginfo.Protection{"whole": ganginfo.ProtectedNoTurn, "half": ""} {
-		if got, _, _ := b.e.Explainer(b.now).Reason(id); !b.e.IsPending(id) || got.Blocker.Protection != want {
+		if got, _, _ := h.e.Explainer(h.now).Reason(id); !h.e.IsPending(id) || got.Blocker.Protection != want {
 			t.Errorf("%s: got %+v, want it pending with the protection %q", id, got.Blocker, want)
 		}
 	}
@@ -106,11 +106,11 @@ func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 
 func TestExplainer_QualifiesAnUncertainStart(t *testing.T) {
 	for estimate, want := range map[time.Duration]string{0: "exceeded it)", time.Hour: "0s", 24 * time.Hour: "(a rough forecast)"} {
-		b := newHarness(t, benchNode("n-0", "l0"))
-		b.submit(gangNeeding("running", "low", 8, gang.Need{}, estimate))
-		b.submit(gangNeeding("blocked", "low", 8, gang.Need{}, time.Hour))
-		if _, got, _, _ := b.e.Explainer(b.now).Explain("blocked"); !strings.HasSuffix(got, want) {
-			t.Errorf("behind an estimate of %s: %s", estimate, got)
+		h := newHarness(t, benchNode("n-0", "l0"))
+		h.submit(gangNeeding("running", "low", 8, gang.Need{}, estimate))
+		h.submit(gangNeeding("blocked", "low", 8, gang.Need{}, time.Hour))
+		if _, got, _, _ := h.e.Explainer(h.now).Explain("blocked"); !strings.HasSuffix(got, want) {
+			t.Errorf("behind a gang with an estimate of %s, the reason has the wrong suffix: %s", estimate, got)
 		}
 	}
 }

@@ -13,64 +13,64 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// sameUncached applies an event to an engine without a cache, and checks that it makes the same decisions.
-func (p *fuzzer) sameUncached(t *rapid.T, x timedEvent, decisions []Decision, refused error) {
-	if p.uncached == nil || x.failover {
-		p.uncached = New(p.cfg)
-		p.uncached.DisableCache()
+// checkUncachedDecisions applies an event to an engine without a cache, and checks that it makes the same decisions.
+func (fz *fuzzer) checkUncachedDecisions(t *rapid.T, timed timedEvent, decisions []Decision, refused error) {
+	if fz.uncached == nil || timed.failover {
+		fz.uncached = New(fz.cfg)
+		fz.uncached.DisableCache()
 	}
-	other, otherRefused := p.uncached.Apply(x.ev, x.at)
+	other, otherRefused := fz.uncached.Apply(timed.ev, timed.at)
 	if with, without := fmt.Sprintf("%+v %v", decisions, refused), fmt.Sprintf("%+v %v", other, otherRefused); with != without {
-		t.Fatalf("with the cache: %s\nwithout: %s\n%s", with, without, p.history())
+		t.Fatalf("with the cache: %s\nwithout: %s\n%s", with, without, fz.history())
 	}
 }
 
 // checkUncached compares what the two engines report between decisions.
-func (p *fuzzer) checkUncached(t *rapid.T) {
-	if p.uncached == nil {
+func (fz *fuzzer) checkUncached(t *rapid.T) {
+	if fz.uncached == nil {
 		return
 	}
-	at, _ := p.e.Next()
-	if other, _ := p.uncached.Next(); !at.Equal(other) {
-		t.Fatalf("next wakeup at %s with the cache, and at %s without\n%s", at, other, p.history())
+	at, _ := fz.e.Next()
+	if other, _ := fz.uncached.Next(); !at.Equal(other) {
+		t.Fatalf("next wakeup at %s with the cache, and at %s without\n%s", at, other, fz.history())
 	}
-	ids := p.e.queuedIDs()
-	if other := p.uncached.queuedIDs(); !slices.Equal(ids, other) {
-		t.Fatalf("queue %v with the cache, and %v without\n%s", ids, other, p.history())
+	ids := fz.e.queuedIDs()
+	if other := fz.uncached.queuedIDs(); !slices.Equal(ids, other) {
+		t.Fatalf("queue %v with the cache, and %v without\n%s", ids, other, fz.history())
 	}
-	if with, without := p.e.Snapshot().Waiting, p.uncached.Snapshot().Waiting; !reflect.DeepEqual(with, without) {
-		t.Fatalf("pending with the cache: %+v\nwithout: %+v\n%s", with, without, p.history())
+	if with, without := fz.e.Snapshot().Waiting, fz.uncached.Snapshot().Waiting; !reflect.DeepEqual(with, without) {
+		t.Fatalf("pending with the cache: %+v\nwithout: %+v\n%s", with, without, fz.history())
 	}
 }
 
 // burstFuzzer builds deep queues of few shapes, in which the cache skips most gangs.
 type burstFuzzer struct{ *fuzzer }
 
-func (p burstFuzzer) Burst(t *rapid.T) {
-	first := p.drawGang(t)
+func (fz burstFuzzer) Burst(t *rapid.T) {
+	first := fz.drawGang(t)
 	var all Together
 	for range rapid.IntRange(2, 8).Draw(t, "burst") {
 		spec := *first.Spec
 		spec.Tenant = rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "tenant")
 		spec.Estimate = time.Duration(rapid.IntRange(1, 600).Draw(t, "estimate")) * time.Second
-		p.seq++
-		all = append(all, Submit{Gang{ID: gang.ID(fmt.Sprint("g", p.seq)), Seq: p.seq, Attempt: 1, Spec: &spec}})
+		fz.seq++
+		all = append(all, Submit{Gang{ID: gang.ID(fmt.Sprint("g", fz.seq)), Seq: fz.seq, Attempt: 1, Spec: &spec}})
 	}
-	_ = p.apply(t, all) // the cluster may be too small for them
+	_ = fz.apply(t, all) // Ignore refusals, because the cluster may be too small for these gangs.
 }
 
 func TestCache_SameDecisionsInDeepQueues(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		p := burstFuzzer{newFuzzer(t)}
+		fz := burstFuzzer{newFuzzer(t)}
 		for range 8 {
-			p.Node(t)
+			fz.Node(t)
 		}
 		for range 6 {
-			p.Burst(t)
+			fz.Burst(t)
 		}
 		for range 2 {
-			t.Repeat(rapid.StateMachineActions(p))
+			t.Repeat(rapid.StateMachineActions(fz))
 		}
-		return p.eventCount
+		return fz.eventCount
 	})
 }

@@ -36,37 +36,38 @@ func constrainedGang(id, tier string, nodes int) Gang {
 // A plan's GPUs no longer count for its gang once their node stops meeting the gang's requirements.
 func TestChangedNode_CancelsThePlan(t *testing.T) {
 	for how, change := range nodeChanges {
-		b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
-		b.submitOf("", "a", 1, time.Hour)
-		b.submitOf("", "b", 1, time.Hour)
-		b.submit(constrainedGang("urgent", "high", 2)) // preempts both gangs
+		h := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+		h.submitNodes("", "a", 1, time.Hour)
+		h.submitNodes("", "b", 1, time.Hour)
+		h.submit(constrainedGang("urgent", "high", 2)) // preempts both gangs
 		n := benchNode("n-1", "l0")
 		change(&n)
-		b.apply(NodeSet{n})
-		b.apply(Release{Seat{ID: "a", Attempt: 1}})
-		b.apply(Release{Seat{ID: "b", Attempt: 1}})
-		if _, at := b.start("urgent"); at != nil {
-			t.Errorf("n-1 comes back %s, and it starts on %v", how, at)
+		h.apply(NodeSet{n})
+		h.apply(Release{Seat{ID: "a", Attempt: 1}})
+		h.apply(Release{Seat{ID: "b", Attempt: 1}})
+		if _, at := h.outcome("urgent"); at != nil {
+			t.Errorf("after n-1 returned %s, the gang started on %v, want no start", how, at)
 		}
 	}
 }
 
-// A gang, whether or not it is late, also loses its reservation on such a node.
+// A gang also loses its reservation on a node that no longer meets its requirements, even if the reservation is
+// closed to backfill.
 func TestChangedNode_MovesTheReservation(t *testing.T) {
 	for how, change := range nodeChanges {
 		for _, late := range []time.Duration{0, 2 * time.Hour} {
-			b := newHarness(t, benchNode("n-2", "l1"), benchNode("n-3", "l1"), benchNode("n-0", "l0"), benchNode("n-1", "l0"))
-			b.submitOf("", "longest", 2, 10*time.Hour)
-			b.submitOf("", "long", 2, time.Hour)
-			b.submit(constrainedGang("wide", "low", 2)) // reserves n-0 and n-1 in an hour
-			w := b.e.state.Queue.ByID["wide"]
-			w.Promise.Due = w.Promise.Due.Add(-late) // as if backfill had delayed it for that long
-			b.apply(Tick{})
+			h := newHarness(t, benchNode("n-2", "l1"), benchNode("n-3", "l1"), benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+			h.submitNodes("", "longest", 2, 10*time.Hour)
+			h.submitNodes("", "long", 2, time.Hour)
+			h.submit(constrainedGang("wide", "low", 2)) // reserves n-0 and n-1 in an hour
+			pending := h.e.state.Queue.ByID["wide"]
+			pending.Promise.Due = pending.Promise.Due.Add(-late) // as if backfill had delayed it for that long
+			h.apply(Tick{})
 			n := benchNode("n-1", "l0")
 			change(&n)
-			b.apply(NodeSet{n})
-			if in := w.Promise.Start.Sub(b.now); in != 10*time.Hour {
-				t.Errorf("n-1 comes back %s, and it should start in %s on %s and %s", how, in, w.Reservation.Holds[0].Timeline.Node.ID, w.Reservation.Holds[1].Timeline.Node.ID)
+			h.apply(NodeSet{n})
+			if in := pending.Promise.Start.Sub(h.now); in != 10*time.Hour {
+				t.Errorf("after n-1 returned %s, the reservation starts in %s on %s and %s, want 10h", how, in, pending.Reservation.Holds[0].Timeline.Node.ID, pending.Reservation.Holds[1].Timeline.Node.ID)
 			}
 		}
 	}

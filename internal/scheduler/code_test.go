@@ -9,17 +9,17 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/contract"
 )
 
-// When one of a tenant's many gangs of one shape starts, the others have lost nothing to another tenant. The tracker
-// therefore never examines them individually, in that decision or later.
+// When one of a tenant's many gangs of one shape starts, the others have lost nothing to another tenant.
+// explain.Tracker therefore never examines them individually, in that decision or later.
 func TestWaitCodes_OneTenantsGangsShareTheirCode(t *testing.T) {
-	b := newHarness(t, benchNode("n-0", "l0"))
+	h := newHarness(t, benchNode("n-0", "l0"))
 	for i := range 100 {
-		b.submitOf("", fmt.Sprint("g", i), 1, time.Hour)
+		h.submitNodes("", fmt.Sprint("g", i), 1, time.Hour)
 	}
 	for i := range 3 {
-		b.apply(Release{Seat{ID: gang.ID(fmt.Sprint("g", i)), Attempt: 1}})
-		if n := len(b.e.state.Queue.ByID["g99"].Subqueue.Class.Wait.Flagged); n > contract.ReservationsPerTier {
-			t.Errorf("after the start of g%d %d gangs have codes of their own", i+1, n)
+		h.apply(Release{Seat{ID: gang.ID(fmt.Sprint("g", i)), Attempt: 1}})
+		if n := len(h.e.state.Queue.ByID["g99"].Subqueue.Class.Wait.Flagged); n > contract.ReservationsPerTier {
+			t.Errorf("after the start of g%d, %d gangs have individual wait codes, want at most ReservationsPerTier", i+1, n)
 		}
 	}
 }

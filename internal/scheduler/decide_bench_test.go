@@ -27,14 +27,14 @@ const benchSamples = 5000
 // better measure.
 type stopwatch struct{ wall, cpu []time.Duration }
 
-func (c *stopwatch) time(f func()) {
+func (sw *stopwatch) time(f func()) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	worked := threadTime()
 	began := time.Now()
 	f()
-	c.wall = append(c.wall, time.Since(began))
-	c.cpu = append(c.cpu, threadTime()-worked)
+	sw.wall = append(sw.wall, time.Since(began))
+	sw.cpu = append(sw.cpu, threadTime()-worked)
 }
 
 // threadTime returns the CPU time of the current thread.
@@ -46,17 +46,17 @@ func threadTime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-func (c *stopwatch) report(b *testing.B) {
-	slices.Sort(c.wall)
-	slices.Sort(c.cpu)
-	n := len(c.wall)
+func (sw *stopwatch) report(b *testing.B) {
+	slices.Sort(sw.wall)
+	slices.Sort(sw.cpu)
+	n := len(sw.wall)
 	if n < benchSamples {
-		b.Fatalf("%d such decisions were made, and %d are to be measured", n, benchSamples)
+		b.Fatalf("measured %d decisions, want at least %d", n, benchSamples)
 	}
-	b.ReportMetric(float64(c.wall[n/2]), "p50-ns")
-	b.ReportMetric(float64(c.wall[n*99/100]), "p99-ns")
-	b.ReportMetric(float64(c.wall[n-1]), "max-ns")
-	b.ReportMetric(float64(c.cpu[n*99/100]), "p99-cpu-ns")
+	b.ReportMetric(float64(sw.wall[n/2]), "p50-ns")
+	b.ReportMetric(float64(sw.wall[n*99/100]), "p99-ns")
+	b.ReportMetric(float64(sw.wall[n-1]), "max-ns")
+	b.ReportMetric(float64(sw.cpu[n*99/100]), "p99-cpu-ns")
 	b.ReportMetric(float64(n), "samples")
 }
 
@@ -93,20 +93,20 @@ func BenchmarkFixture(b *testing.B) {
 	}
 	for _, name := range []string{"frag90", "infeasible90", "empty"} {
 		b.Run(name, func(b *testing.B) {
-			y := readStaticCluster(b, filepath.Join(dir, name+".csv"))
+			sc := readStaticCluster(b, filepath.Join(dir, name+".csv"))
 			b.ResetTimer()
 			for range b.N {
-				var c stopwatch
+				var sw stopwatch
 				for range benchSamples {
-					y.submit(&c)
+					sc.submit(&sw)
 				}
-				c.report(b)
+				sw.report(b)
 			}
 		})
 	}
 }
 
-func queuedOn(nodes int) int {
+func queueLengthFor(nodes int) int {
 	if nodes > 10_000 {
 		return 8 * nodes
 	}
@@ -120,70 +120,70 @@ var cachedClusters = map[string]*benchCluster{}
 // gangs. Otherwise the highest tier has already preempted all that it can.
 func busyCluster(b *testing.B, nodes, guaranteed int, low bool) *benchCluster {
 	key := fmt.Sprint(nodes, guaranteed, low)
-	if s := cachedClusters[key]; s != nil {
-		s.tb = b
-		return s
+	if bc := cachedClusters[key]; bc != nil {
+		bc.tb = b
+		return bc
 	}
 	clear(cachedClusters) // each cluster takes a lot of memory
 	runtime.GC()
-	s := newBenchCluster(b, nodes, guaranteed, 1)
-	s.all = s.shapes
+	bc := newBenchCluster(b, nodes, guaranteed, 1)
+	bc.allShapes = bc.shapes
 	if low {
-		s.shapes = slices.DeleteFunc(slices.Clone(s.shapes), func(g gang.Spec) bool { return g.Tier == "interactive" })
+		bc.shapes = slices.DeleteFunc(slices.Clone(bc.shapes), func(g gang.Spec) bool { return g.Tier == "interactive" })
 	}
-	s.fill(0.9)
-	s.queue(queuedOn(nodes))
-	cachedClusters[key] = s
-	return s
+	bc.fill(0.9)
+	bc.queue(queueLengthFor(nodes))
+	cachedClusters[key] = bc
+	return bc
 }
 
 // benchDecision measures alternating completions and submissions.
 func benchDecision(b *testing.B, nodes int) {
-	s := busyCluster(b, nodes, 0, false)
+	bc := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c stopwatch
-		for len(c.wall) < benchSamples {
-			s.cycle(&c)
+		var sw stopwatch
+		for len(sw.wall) < benchSamples {
+			bc.cycle(&sw)
 		}
-		c.report(b)
+		sw.report(b)
 	}
 }
 
 // cycle times one completion, one arrival, and the stops that they cause.
-func (s *benchCluster) cycle(c *stopwatch) {
-	s.now = s.now.Add(70 * time.Millisecond)
-	ev := s.finish()
-	c.time(func() { s.apply(ev) })
-	more := s.randomSubmission()
-	c.time(func() { s.apply(more) })
-	s.timeStops(c)
+func (bc *benchCluster) cycle(sw *stopwatch) {
+	bc.now = bc.now.Add(70 * time.Millisecond)
+	ev := bc.finish()
+	sw.time(func() { bc.apply(ev) })
+	more := bc.randomSubmission()
+	sw.time(func() { bc.apply(more) })
+	bc.timeStops(sw)
 }
 
 // timeStops completes and times all ordered stops.
-func (s *benchCluster) timeStops(c *stopwatch) {
-	for ev, is := s.nextStop(); is; ev, is = s.nextStop() {
-		c.time(func() { s.apply(ev) })
+func (bc *benchCluster) timeStops(sw *stopwatch) {
+	for ev, ok := bc.nextStop(); ok; ev, ok = bc.nextStop() {
+		sw.time(func() { bc.apply(ev) })
 	}
 }
 
 // benchSteady measures 14 arrivals per second, with running gangs ending on schedule.
 func benchSteady(b *testing.B, nodes int) {
-	s := busyCluster(b, nodes, 0, false)
+	bc := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c stopwatch
-		for len(c.wall) < benchSamples {
-			s.now = s.now.Add(time.Second / 14)
-			for len(s.e.state.Runs.ByEnd) > 0 && !s.e.state.Runs.ByEnd[0].End.After(s.now) && s.e.state.Runs.ByEnd[0].Stop == nil {
-				ev := s.releaseEvents(s.e.state.Runs.ByEnd[0])
-				c.time(func() { s.apply(ev) })
+		var sw stopwatch
+		for len(sw.wall) < benchSamples {
+			bc.now = bc.now.Add(time.Second / 14)
+			for len(bc.e.state.Runs.ByEnd) > 0 && !bc.e.state.Runs.ByEnd[0].End.After(bc.now) && bc.e.state.Runs.ByEnd[0].Stop == nil {
+				ev := bc.releaseEvents(bc.e.state.Runs.ByEnd[0])
+				sw.time(func() { bc.apply(ev) })
 			}
-			more := s.randomSubmission()
-			c.time(func() { s.apply(more) })
-			s.timeStops(&c)
+			more := bc.randomSubmission()
+			sw.time(func() { bc.apply(more) })
+			bc.timeStops(&sw)
 		}
-		c.report(b)
+		sw.report(b)
 	}
 }
 
@@ -191,7 +191,7 @@ func benchSteady(b *testing.B, nodes int) {
 // lanes. Other gangs wait for a different kind of node.
 func benchHalfFree(b *testing.B, nodes int) {
 	cfg := benchConfig(0)
-	s := &benchCluster{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
+	bc := &benchCluster{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
 	var all Together
 	for i := range nodes {
 		n := benchNode(fmt.Sprint("n-", i), fmt.Sprint("s", i/128), fmt.Sprint("l", i/16))
@@ -202,36 +202,36 @@ func benchHalfFree(b *testing.B, nodes int) {
 		}
 		all = append(all, NodeSet{n})
 	}
-	s.apply(all)
+	bc.apply(all)
 	spec := gang.Spec{Name: "g", Template: "wan", Model: "wan", Tier: "production", GPUs: 8, GPUsPerNode: 8, GPU: "H100-80GB", Estimate: time.Hour}
 	for range nodes / 2 {
-		s.apply(s.submission(spec))
+		bc.apply(bc.submission(spec))
 	}
 	scarce := spec
 	scarce.GPU = "H200-141GB"
 	for range 1000 {
-		s.apply(s.submission(scarce))
+		bc.apply(bc.submission(scarce))
 	}
 	spec.Estimate = 2 * time.Second
 	b.ResetTimer()
 	for range b.N {
-		var c stopwatch
-		for len(c.wall) < benchSamples {
-			s.now = s.now.Add(7 * time.Millisecond)
-			ev := s.submission(spec)
-			c.time(func() { s.apply(ev) })
-			s.now = s.now.Add(time.Second)
-			c.time(func() { s.apply(Release{Seat{ID: ev.Gang.ID, Attempt: 1, Member: 0}}) })
+		var sw stopwatch
+		for len(sw.wall) < benchSamples {
+			bc.now = bc.now.Add(7 * time.Millisecond)
+			ev := bc.submission(spec)
+			sw.time(func() { bc.apply(ev) })
+			bc.now = bc.now.Add(time.Second)
+			sw.time(func() { bc.apply(Release{Seat{ID: ev.Gang.ID, Attempt: 1, Member: 0}}) })
 		}
-		c.report(b)
+		sw.report(b)
 	}
 }
 
 // releaseEvents returns the events that end a run.
-func (s *benchCluster) releaseEvents(r *state.Run) Together {
+func (bc *benchCluster) releaseEvents(r *state.Run) Together {
 	var out Together
 	for m := range r.Place {
-		if s.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}] != nil {
+		if bc.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}] != nil {
 			out = append(out, Release{Seat{ID: r.ID, Attempt: r.Attempt, Member: m}})
 		}
 	}
@@ -240,87 +240,87 @@ func (s *benchCluster) releaseEvents(r *state.Run) Together {
 
 // benchPreempt measures submissions that preempt other gangs. Submissions that do not are not counted.
 func benchPreempt(b *testing.B, nodes int) {
-	benchPlans(b, busyCluster(b, nodes, 0, true), func(s *benchCluster) Submit {
-		spec := s.all[s.rng.IntN(len(s.all))]
+	benchPlans(b, busyCluster(b, nodes, 0, true), func(bc *benchCluster) Submit {
+		spec := bc.allShapes[bc.rng.IntN(len(bc.allShapes))]
 		spec.Tier = "interactive"
-		return s.submission(spec)
+		return bc.submission(spec)
 	})
 }
 
 // benchReclaim measures the submissions of a tenant that reclaims its guarantee.
 func benchReclaim(b *testing.B, nodes int) {
-	benchPlans(b, busyCluster(b, nodes, 8*nodes/4, true), func(s *benchCluster) Submit {
-		spec := s.all[s.rng.IntN(len(s.all))]
+	benchPlans(b, busyCluster(b, nodes, 8*nodes/4, true), func(bc *benchCluster) Submit {
+		spec := bc.allShapes[bc.rng.IntN(len(bc.allShapes))]
 		spec.Tier = "production"
 		spec.Tenant = "owner"
-		return s.submission(spec)
+		return bc.submission(spec)
 	})
 }
 
-func benchPlans(b *testing.B, s *benchCluster, next func(*benchCluster) Submit) {
+func benchPlans(b *testing.B, bc *benchCluster, next func(*benchCluster) Submit) {
 	b.ResetTimer()
 	for range b.N {
-		var c stopwatch
-		for tries := 0; len(c.wall) < benchSamples && tries < 40*benchSamples; tries++ {
-			s.now = s.now.Add(70 * time.Millisecond)
-			ev := next(s)
+		var sw stopwatch
+		for tries := 0; len(sw.wall) < benchSamples && tries < 40*benchSamples; tries++ {
+			bc.now = bc.now.Add(70 * time.Millisecond)
+			ev := next(bc)
 			var one stopwatch
-			one.time(func() { s.apply(ev) })
-			if slices.ContainsFunc(s.stops, func(d Stop) bool { return d.For == ev.Gang.ID }) {
-				c.wall = append(c.wall, one.wall...)
-				c.cpu = append(c.cpu, one.cpu...)
+			one.time(func() { bc.apply(ev) })
+			if slices.ContainsFunc(bc.stops, func(d Stop) bool { return d.For == ev.Gang.ID }) {
+				sw.wall = append(sw.wall, one.wall...)
+				sw.cpu = append(sw.cpu, one.cpu...)
 			}
-			s.completeStops()
-			if r := s.e.state.Runs.ByID[ev.Gang.ID]; r != nil && r.Stop == nil {
-				s.apply(s.releaseEvents(r))
-			} else if s.e.state.Queue.ByID[ev.Gang.ID] != nil {
-				s.apply(Withdraw{ev.Gang.ID})
+			bc.completeStops()
+			if r := bc.e.state.Runs.ByID[ev.Gang.ID]; r != nil && r.Stop == nil {
+				bc.apply(bc.releaseEvents(r))
+			} else if bc.e.state.Queue.ByID[ev.Gang.ID] != nil {
+				bc.apply(Withdraw{ev.Gang.ID})
 			}
-			s.completeStops()
+			bc.completeStops()
 		}
-		c.report(b)
+		sw.report(b)
 	}
 }
 
 // benchNodeLoss measures the loss of a node, which requeues all its gangs, and the node's return.
 func benchNodeLoss(b *testing.B, nodes int) {
-	s := busyCluster(b, nodes, 0, false)
+	bc := busyCluster(b, nodes, 0, false)
 	b.ResetTimer()
 	for range b.N {
-		var c stopwatch
-		for len(c.wall) < benchSamples {
-			s.now = s.now.Add(70 * time.Millisecond)
-			n := s.e.state.Cluster.Nodes()[s.rng.IntN(nodes)]
+		var sw stopwatch
+		for len(sw.wall) < benchSamples {
+			bc.now = bc.now.Add(70 * time.Millisecond)
+			n := bc.e.state.Cluster.Nodes()[bc.rng.IntN(nodes)]
 			spec := n.Spec
 			spec.Schedulable = false
 			ev := Together{NodeSet{spec}}
-			for _, r := range s.runsOn(n) {
-				ev = append(ev, s.releaseEvents(r)...)
-				g := s.gangs[r.ID]
+			for _, r := range bc.runsOn(n) {
+				ev = append(ev, bc.releaseEvents(r)...)
+				g := bc.gangs[r.ID]
 				g.Attempt = r.Attempt + 1
 				g.Accepted = true
-				s.gangs[r.ID] = g
+				bc.gangs[r.ID] = g
 				ev = append(ev, Submit{g})
 			}
-			c.time(func() { s.apply(ev) })
-			s.completeStops()
+			sw.time(func() { bc.apply(ev) })
+			bc.completeStops()
 			spec.Schedulable = true
-			s.apply(NodeSet{spec})
-			s.completeStops()
+			bc.apply(NodeSet{spec})
+			bc.completeStops()
 		}
-		c.report(b)
+		sw.report(b)
 	}
 }
 
 // runsOn returns the runs that hold GPUs of a node.
-func (s *benchCluster) runsOn(n *cluster.Node) []*state.Run {
+func (bc *benchCluster) runsOn(n *cluster.Node) []*state.Run {
 	var out []*state.Run
-	for _, r := range s.e.state.Runs.ByArrival() {
-		if s.e.state.Runs.ByID[r.ID] != r {
+	for _, r := range bc.e.state.Runs.ByArrival() {
+		if bc.e.state.Runs.ByID[r.ID] != r {
 			continue
 		}
 		for m := range r.Place {
-			if seat := s.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}]; seat != nil && seat.Node == n {
+			if seat := bc.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}]; seat != nil && seat.Node == n {
 				out = append(out, r)
 				break
 			}
@@ -331,47 +331,47 @@ func (s *benchCluster) runsOn(n *cluster.Node) []*state.Run {
 
 // BenchmarkPlacements measures how many gangs per second can be placed, allocated and released on a cluster at 90 %.
 func BenchmarkPlacements(b *testing.B) {
-	s := newBenchCluster(b, 2000, 0, 1)
-	s.fill(0.9)
+	bc := newBenchCluster(b, 2000, 0, 1)
+	bc.fill(0.9)
 	var ws []*state.Pending
 	for range 1000 {
-		g := s.randomSubmission().Gang
-		w, err := admit.Check(s.e.state.Queue, g, s.e.state.Tiers[0], s.e.state.Ledger.Account(g.Spec.Tenant))
+		g := bc.randomSubmission().Gang
+		pending, err := admit.Check(bc.e.state.Queue, g, bc.e.state.Tiers[0], bc.e.state.Ledger.Account(g.Spec.Tenant))
 		if err != nil {
 			b.Fatal(err)
 		}
-		if w.Spec.GPUs <= 8 {
-			ws = append(ws, w)
+		if pending.Spec.GPUs <= 8 {
+			ws = append(ws, pending)
 		}
 	}
 	placed := 0
 	b.ResetTimer()
 	for i := range b.N {
-		w := ws[i%len(ws)]
-		f := s.e.state.Placer.Place(w.Timing(s.now), w.Sizes[0])
+		pending := ws[i%len(ws)]
+		f := bc.e.state.Placer.Place(pending.Timing(bc.now), pending.Sizes[0])
 		if f == nil {
 			continue
 		}
 		placed++
-		mark := s.e.state.Cluster.Mark()
+		mark := bc.e.state.Cluster.Mark()
 		for _, m := range f.Members {
-			s.e.state.Cluster.Allocate(s.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
+			bc.e.state.Cluster.Allocate(bc.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
 		}
-		s.e.state.Cluster.Commit()
+		bc.e.state.Cluster.Commit()
 		_ = mark
 		for _, m := range f.Members {
-			s.e.state.Cluster.Release(s.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
+			bc.e.state.Cluster.Release(bc.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
 		}
 	}
 	b.ReportMetric(float64(placed)/b.Elapsed().Seconds(), "placements/s")
 }
 
-// pattern is a layout of used GPUs, against which one gang of 8 nodes in a leaf of 16 is placed.
-type pattern int
+// usagePattern is a layout of used GPUs, against which one gang of 8 nodes in a leaf of 16 is placed.
+type usagePattern int
 
 const (
 	// vacant has no used GPUs.
-	vacant pattern = iota
+	vacant usagePattern = iota
 	// frag90 has 90 % of the GPUs in use. One leaf has 8 free nodes. One in 20 of the other nodes is free, at most 7
 	// per leaf. The remaining free GPUs are scattered singly over busy nodes.
 	frag90
@@ -392,31 +392,31 @@ type staticCluster struct {
 	seq   int
 }
 
-func newStaticCluster(b *testing.B, nodes int, p pattern, seed uint64) *staticCluster {
-	y := emptyStaticCluster(b, rand.New(rand.NewPCG(seed, 3)))
+func newStaticCluster(b *testing.B, nodes int, p usagePattern, seed uint64) *staticCluster {
+	sc := emptyStaticCluster(b, rand.New(rand.NewPCG(seed, 3)))
 	for i := range nodes {
-		y.add(fmt.Sprint("n-", i), fmt.Sprint("s", i/128), fmt.Sprint("l", i/perLeaf), 8)
+		sc.add(fmt.Sprint("n-", i), fmt.Sprint("s", i/128), fmt.Sprint("l", i/perLeaf), 8)
 	}
 	if p != vacant {
-		y.fill(y.draw(nodes, p))
+		sc.fill(sc.draw(nodes, p))
 	}
-	return y
+	return sc
 }
 
 func emptyStaticCluster(b *testing.B, rng *rand.Rand) *staticCluster {
 	return &staticCluster{b: b, e: New(benchConfig(0)), rng: rng, now: time.Unix(1_800_000_000, 0)}
 }
 
-func (y *staticCluster) add(name, spine, leaf string, gpus int) {
-	if _, err := y.e.Apply(NodeSet{benchNode(name, spine, leaf)}, y.now); err != nil {
-		y.b.Fatal(err)
+func (sc *staticCluster) add(name, spine, leaf string, gpus int) {
+	if _, err := sc.e.Apply(NodeSet{benchNode(name, spine, leaf)}, sc.now); err != nil {
+		sc.b.Fatal(err)
 	}
-	y.names = append(y.names, name)
-	y.held = append(y.held, 0)
+	sc.names = append(sc.names, name)
+	sc.held = append(sc.held, 0)
 }
 
 // draw returns the number of used GPUs on each node for a pattern.
-func (y *staticCluster) draw(nodes int, p pattern) []int {
+func (sc *staticCluster) draw(nodes int, p usagePattern) []int {
 	used := make([]int, nodes)
 	for i := range used {
 		used[i] = 8
@@ -424,7 +424,7 @@ func (y *staticCluster) draw(nodes int, p pattern) []int {
 	inLeaf := make([]int, (nodes+perLeaf-1)/perLeaf)
 	free := 0
 	clearNode := func(leaf, most int) bool {
-		i := leaf*perLeaf + y.rng.IntN(perLeaf)
+		i := leaf*perLeaf + sc.rng.IntN(perLeaf)
 		if i >= nodes || used[i] == 0 || inLeaf[leaf] >= most {
 			return false
 		}
@@ -434,18 +434,18 @@ func (y *staticCluster) draw(nodes int, p pattern) []int {
 		return true
 	}
 	if p == frag90 {
-		leaf := y.rng.IntN(nodes / perLeaf)
+		leaf := sc.rng.IntN(nodes / perLeaf)
 		for inLeaf[leaf] < 8 {
 			clearNode(leaf, 8)
 		}
 	}
 	for left := nodes * 96 / 2000; left > 0; {
-		if clearNode(y.rng.IntN(len(inLeaf)), 7) {
+		if clearNode(sc.rng.IntN(len(inLeaf)), 7) {
 			left--
 		}
 	}
 	for want := nodes * 8 / 10; free < want; {
-		if i := y.rng.IntN(nodes); used[i] == 8 {
+		if i := sc.rng.IntN(nodes); used[i] == 8 {
 			used[i]--
 			free++
 		}
@@ -454,19 +454,19 @@ func (y *staticCluster) draw(nodes int, p pattern) []int {
 }
 
 // fill occupies the given number of GPUs on each node.
-func (y *staticCluster) fill(used []int) {
+func (sc *staticCluster) fill(used []int) {
 	var all Together
 	for i, n := range used {
-		if y.held[i] > 0 {
+		if sc.held[i] > 0 {
 			all = append(all, Release{Seat{ID: "held", Attempt: 1, Member: i}})
 		}
 		if n > 0 {
-			all = append(all, Occupy{Seat: Seat{ID: "held", Attempt: 1, Member: i}, Place: gang.Member{Node: y.names[i], GPUs: firstGPUs(n)}})
+			all = append(all, Occupy{Seat: Seat{ID: "held", Attempt: 1, Member: i}, Place: gang.Member{Node: sc.names[i], GPUs: firstGPUs(n)}})
 		}
 	}
-	y.held = used
-	if _, err := y.e.Apply(all, y.now); err != nil {
-		y.b.Fatal(err)
+	sc.held = used
+	if _, err := sc.e.Apply(all, sc.now); err != nil {
+		sc.b.Fatal(err)
 	}
 }
 
@@ -480,46 +480,46 @@ func firstGPUs(n int) []int {
 }
 
 // submit times the decision on one gang of 8 nodes in a leaf, and then removes the gang.
-func (y *staticCluster) submit(c *stopwatch) {
-	y.now = y.now.Add(time.Second)
-	y.seq++
-	g := benchRequest(fmt.Sprint("g", y.seq), 8, "leaf")
+func (sc *staticCluster) submit(sw *stopwatch) {
+	sc.now = sc.now.Add(time.Second)
+	sc.seq++
+	g := benchRequest(fmt.Sprint("g", sc.seq), 8, "leaf")
 	g.Spec.Tenant = "t1"
 	g.Spec.Estimate = time.Minute
-	g.Seq = uint64(y.seq)
+	g.Seq = uint64(sc.seq)
 	var out []Decision
-	c.time(func() { out, _ = y.e.Apply(Submit{g}, y.now) })
-	if start, is := out[0].(Start); is {
+	sw.time(func() { out, _ = sc.e.Apply(Submit{g}, sc.now) })
+	if start, ok := out[0].(Start); ok {
 		var ends Together
 		for m := range start.Placement {
 			ends = append(ends, Release{Seat{ID: g.ID, Attempt: 1, Member: m}})
 		}
-		y.apply(ends)
+		sc.apply(ends)
 		return
 	}
-	y.apply(Withdraw{g.ID})
+	sc.apply(Withdraw{g.ID})
 }
 
-func (y *staticCluster) apply(ev Event) {
-	if _, err := y.e.Apply(ev, y.now); err != nil {
-		y.b.Fatal(err)
+func (sc *staticCluster) apply(ev Event) {
+	if _, err := sc.e.Apply(ev, sc.now); err != nil {
+		sc.b.Fatal(err)
 	}
 }
 
-func benchGang(b *testing.B, nodes int, p pattern) {
-	y := newStaticCluster(b, nodes, p, 1)
+func benchGang(b *testing.B, nodes int, p usagePattern) {
+	sc := newStaticCluster(b, nodes, p, 1)
 	b.ResetTimer()
 	for range b.N {
-		var c stopwatch
+		var sw stopwatch
 		for i := range benchSamples {
 			if p != vacant && i%100 == 99 {
 				b.StopTimer()
-				y.fill(y.draw(nodes, p))
+				sc.fill(sc.draw(nodes, p))
 				b.StartTimer()
 			}
-			y.submit(&c)
+			sc.submit(&sw)
 		}
-		c.report(b)
+		sw.report(b)
 	}
 }
 
@@ -533,7 +533,7 @@ func readStaticCluster(b *testing.B, path string) *staticCluster {
 	if err != nil {
 		b.Fatal(err)
 	}
-	y := emptyStaticCluster(b, rand.New(rand.NewPCG(1, 3)))
+	sc := emptyStaticCluster(b, rand.New(rand.NewPCG(1, 3)))
 	var used []int
 	for i, row := range rows[1:] {
 		gpus, err := strconv.Atoi(row[2])
@@ -544,11 +544,11 @@ func readStaticCluster(b *testing.B, path string) *staticCluster {
 		if err != nil {
 			b.Fatal(err)
 		}
-		y.add(row[0], fmt.Sprint("s", i/128), row[1], gpus)
+		sc.add(row[0], fmt.Sprint("s", i/128), row[1], gpus)
 		used = append(used, n)
 	}
-	y.fill(used)
-	return y
+	sc.fill(used)
+	return sc
 }
 
 // BenchmarkSnapshot measures the cost to a recording agent's main loop when it starts a new file. Another goroutine
@@ -556,11 +556,11 @@ func readStaticCluster(b *testing.B, path string) *staticCluster {
 func BenchmarkSnapshot(b *testing.B) {
 	for _, nodes := range []int{2000, 12500} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
-			s := busyCluster(b, nodes, 0, false)
+			bc := busyCluster(b, nodes, 0, false)
 			b.ResetTimer()
 			for range b.N {
-				if got := s.e.Snapshot(); len(got.Cluster.Nodes) != nodes {
-					b.Fatalf("%d nodes", len(got.Cluster.Nodes))
+				if got := bc.e.Snapshot(); len(got.Cluster.Nodes) != nodes {
+					b.Fatalf("the snapshot has %d nodes, want all of the cluster's", len(got.Cluster.Nodes))
 				}
 			}
 		})

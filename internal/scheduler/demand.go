@@ -69,17 +69,17 @@ func (e *Engine) Demand(now time.Time) Demand {
 	}
 	var granted fairshare.Grants
 	for _, t := range e.state.Tiers {
-		for _, w := range oldestPending(t, maxDemandPerTier) {
-			gpus := sizeWithinQuota(w, &granted)
+		for _, pending := range oldestPending(t, maxDemandPerTier) {
+			gpus := sizeWithinQuota(pending, &granted)
 			if gpus == 0 {
 				continue
 			}
-			granted.Add(w.Tenant, gpus)
-			g := demandOf(w.ID, w.Spec, t, w.Shape)
+			granted.Add(pending.Tenant, gpus)
+			g := demandOf(pending.ID, pending.Spec, t, pending.Shape)
 			g.GPUs = gpus
-			g.Work = time.Duration(float64(w.Estimate-w.Done) / w.Spec.SpeedAt(gpus))
-			g.Resizable = w.Only == 0
-			g.Start = w.ReservedStart()
+			g.Work = time.Duration(float64(pending.Estimate-pending.Done) / pending.Spec.SpeedAt(gpus))
+			g.Resizable = pending.Only == 0
+			g.Start = pending.ReservedStart()
 			d.Pending = append(d.Pending, g)
 		}
 	}
@@ -106,12 +106,12 @@ func oldestPending(t *state.Tier, limit int) []*state.Pending {
 		if len(tenants) > 0 {
 			full = len(all) + limit/len(tenants)/tenants[l.Tenant.Top()] + 1
 		}
-		for _, w := range l.All() {
+		for _, pending := range l.All() {
 			if len(all) == full {
 				break
 			}
-			if !w.Suspended() && !w.Spec.Warmup && len(w.Spec.Nodes) == 0 {
-				all = append(all, w)
+			if !pending.Suspended() && !pending.Spec.Warmup && len(pending.Spec.Nodes) == 0 {
+				all = append(all, pending)
 			}
 		}
 	}
@@ -120,17 +120,17 @@ func oldestPending(t *state.Tier, limit int) []*state.Pending {
 }
 
 // sizeWithinQuota returns the gang's best size that the quotas allow in addition to the GPUs already granted, or 0.
-func sizeWithinQuota(w *state.Pending, granted *fairshare.Grants) int {
-	fits := func(gpus int) bool { return granted.Allowed(w.Tenant, gpus) == gpus }
-	if w.Only > 0 {
-		return w.Only * btoi(fits(w.Only))
+func sizeWithinQuota(pending *state.Pending, granted *fairshare.Grants) int {
+	fits := func(gpus int) bool { return granted.Allowed(pending.Tenant, gpus) == gpus }
+	if pending.Only > 0 {
+		return pending.Only * btoi(fits(pending.Only))
 	}
-	if fits(w.Spec.GPUs) {
-		return w.Spec.GPUs
+	if fits(pending.Spec.GPUs) {
+		return pending.Spec.GPUs
 	}
-	for _, z := range slices.Backward(w.Spec.Elastic) {
-		if fits(z.GPUs) {
-			return z.GPUs
+	for _, size := range slices.Backward(pending.Spec.Elastic) {
+		if fits(size.GPUs) {
+			return size.GPUs
 		}
 	}
 	return 0
@@ -142,12 +142,12 @@ func (e *Engine) sampleDemand() {
 		return
 	}
 	sample := warmpool.NewSample(len(e.state.Tiers), e.state.Capacity())
-	add := func(rank int, tenant *fairshare.Account, s *shape.Shape, z *placement.Size, gpus int) {
+	add := func(tierIndex int, tenant *fairshare.Account, s *shape.Shape, size *placement.Size, gpus int) {
 		var pool cluster.Pool
 		if s.Load > e.state.Config.Opening {
-			pool = s.Pool(z)
+			pool = s.Pool(size)
 		}
-		sample.Add(rank, tenant, pool, gpus)
+		sample.Add(tierIndex, tenant, pool, gpus)
 	}
 	for _, r := range e.state.Runs.ByEnd {
 		owed := entitlement.Of(e.state).Owed(r) // No tier can preempt a run within a guarantee or a min_share, so such a run counts in the highest tier.

@@ -19,12 +19,12 @@ func TestDisfavor_Placement(t *testing.T) {
 		"all are needed":          {3, []string{"n-0"}, []string{"n-0", "n-1", "n-2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
+			h := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
 			g := gangNeeding("retry", "low", 8*c.nodes, gang.Need{}, time.Hour)
 			g.Spec.GPUsPerNode = 8
 			g.Disfavor = c.disfavor
-			b.submit(g)
-			_, at := b.start("retry")
+			h.submit(g)
+			_, at := h.outcome("retry")
 			var got []string
 			for _, m := range at {
 				got = append(got, m.Node)
@@ -48,16 +48,16 @@ func TestDisfavor_Preemption(t *testing.T) {
 		"avoided":    {free, nil, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
-			b.submitOf("", "neighbour", 1, 10*time.Hour)
+			h := newHarness(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+			h.submitNodes("", "neighbour", 1, 10*time.Hour)
 			g := gangNeeding("retry", "high", 8, gang.Need{}, time.Hour)
 			g.Avoid = c.avoid
 			g.Disfavor = c.disfavor
-			b.submit(g)
-			_, at := b.start("retry")
-			preempts := slices.ContainsFunc(b.out, func(d Decision) bool { _, is := d.(Stop); return is })
+			h.submit(g)
+			_, at := h.outcome("retry")
+			preempts := slices.ContainsFunc(h.decisions, func(d Decision) bool { _, ok := d.(Stop); return ok })
 			if (at != nil) != c.starts || preempts != c.preempts {
-				t.Errorf("decisions: %+v", b.out)
+				t.Errorf("decisions: %+v", h.decisions)
 			}
 		})
 	}

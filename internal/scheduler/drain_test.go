@@ -45,6 +45,6 @@ func TestDrain_UpdatesReservationsInOneDecision(t *testing.T) {
 		t.Fatalf("decided %+v, %v", out, err)
 	}
 	if again, err := e.Apply(Tick{}, now); err != nil || len(again) > 0 {
-		t.Errorf("later held a start at %s; with nothing new it is decided: %+v, %v", before, again, err)
+		t.Errorf("the gang later had reserved a start at %s; a Tick after the drain returned %+v, %v, want no decisions", before, again, err)
 	}
 }

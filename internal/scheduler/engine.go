@@ -106,7 +106,7 @@ func (e *Engine) Decide() []Decision {
 // runPasses repeats passes over the queue until no further pass is needed or the limit is reached. It returns the last pass.
 func (e *Engine) runPasses() *order.Pass {
 	p := order.NewPass(e.state, 1)
-	for n := 2; (driver{p, e}).run(); n++ {
+	for n := 2; (passRunner{p, e}).run(); n++ {
 		if p.Last {
 			e.state.Counts.CutSearches++
 			break

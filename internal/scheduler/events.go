@@ -91,44 +91,44 @@ func (ev Submit) apply(e *Engine) error {
 	if g.Submitted.IsZero() || g.Attempt > 1 {
 		g.Submitted = e.state.Now
 	}
-	w, err := admit.Check(e.state.Queue, g, t, e.state.Ledger.Account(g.Spec.Tenant))
+	pending, err := admit.Check(e.state.Queue, g, t, e.state.Ledger.Account(g.Spec.Tenant))
 	if err != nil {
 		return err
 	}
 	if last := e.state.Runs.LastAttempt(g.ID); last != nil {
-		e.inherit(w, last)
+		e.inherit(pending, last)
 	}
-	w.Arrived = e.state.Now
-	e.state.Queue.Add(w)
+	pending.Arrived = e.state.Now
+	e.state.Queue.Add(pending)
 	e.preloader.Restart()
 	return nil
 }
 
 func (ev Withdraw) apply(e *Engine) error {
-	w := e.state.Queue.ByID[ev.ID]
-	if w == nil {
+	pending := e.state.Queue.ByID[ev.ID]
+	if pending == nil {
 		return fmt.Errorf("withdraw gang %s: %w", ev.ID, ErrUnknown)
 	}
-	if w.Plan != nil {
-		e.callOff(w.Plan)
+	if pending.Plan != nil {
+		e.callOff(pending.Plan)
 	}
-	e.state.Queue.Remove(w)
+	e.state.Queue.Remove(pending)
 	return nil
 }
 
 func (ev Hold) apply(e *Engine) error {
-	w := e.state.Queue.ByID[ev.ID]
-	if w == nil {
+	pending := e.state.Queue.ByID[ev.ID]
+	if pending == nil {
 		return fmt.Errorf("hold or release gang %s: %w", ev.ID, ErrUnknown)
 	}
-	if ev.Held && w.Plan != nil {
-		e.callOff(w.Plan)
+	if ev.Held && pending.Plan != nil {
+		e.callOff(pending.Plan)
 	}
-	w.Tier.Remove(w)
-	w.Held = ev.Held
-	w.Arrived = e.state.Now
-	w.ResetPosition()
-	w.Tier.Insert(w)
+	pending.Tier.Remove(pending)
+	pending.Held = ev.Held
+	pending.Arrived = e.state.Now
+	pending.ResetPosition()
+	pending.Tier.Insert(pending)
 	return nil
 }
 
@@ -136,15 +136,15 @@ func (ev Reorder) apply(e *Engine) error {
 	moved := make([]*state.Pending, len(ev))
 	var oldSeqs, newSeqs []uint64
 	for i, p := range ev {
-		w := e.state.Queue.ByID[p.ID]
-		if w == nil {
+		pending := e.state.Queue.ByID[p.ID]
+		if pending == nil {
 			return fmt.Errorf("reorder gang %s: %w", p.ID, ErrUnknown)
 		}
-		moved[i] = w
-		if w.Tier != moved[0].Tier || w.Tenant != moved[0].Tenant {
+		moved[i] = pending
+		if pending.Tier != moved[0].Tier || pending.Tenant != moved[0].Tenant {
 			return fmt.Errorf("reorder gang %s with gang %s: they are not of one tenant and tier", p.ID, ev[0].ID)
 		}
-		oldSeqs = append(oldSeqs, w.Seq)
+		oldSeqs = append(oldSeqs, pending.Seq)
 		newSeqs = append(newSeqs, p.Seq)
 	}
 	slices.Sort(oldSeqs)
@@ -152,13 +152,13 @@ func (ev Reorder) apply(e *Engine) error {
 	if !slices.Equal(oldSeqs, newSeqs) || len(slices.Compact(oldSeqs)) != len(newSeqs) {
 		return fmt.Errorf("reorder gang %s and %d others: they may only exchange the places that they have", ev[0].ID, len(ev)-1)
 	}
-	for _, w := range moved {
-		w.ResetPosition()
-		w.Tier.Remove(w)
+	for _, pending := range moved {
+		pending.ResetPosition()
+		pending.Tier.Remove(pending)
 	}
-	for i, w := range moved {
-		w.Seq = ev[i].Seq
-		w.Tier.Insert(w)
+	for i, pending := range moved {
+		pending.Seq = ev[i].Seq
+		pending.Tier.Insert(pending)
 	}
 	return nil
 }
@@ -233,8 +233,8 @@ func (ev Unsaved) apply(e *Engine) error {
 	}
 	r.UnsavedAfter = r.Ran(e.state.Now)
 	if r.Plan != nil {
-		if w := e.state.Queue.ByID[r.Plan.Owner]; w != nil {
-			w.ReviewedAt = time.Time{}
+		if pending := e.state.Queue.ByID[r.Plan.Owner]; pending != nil {
+			pending.ReviewedAt = time.Time{}
 		}
 		e.callOff(r.Plan)
 	}

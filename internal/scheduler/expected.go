@@ -14,8 +14,8 @@ import (
 // ExpectedTimes returns a pending gang's reserved start, or a running gang's expected end and the end of its
 // protection. A time that is unknown or does not apply is zero. now must not be before the last event.
 func (e *Engine) ExpectedTimes(id gang.ID, now time.Time) (starts, ends, protected time.Time) {
-	if w := e.state.Queue.ByID[id]; w != nil {
-		starts = w.ReservedStart()
+	if pending := e.state.Queue.ByID[id]; pending != nil {
+		starts = pending.ReservedStart()
 	}
 	if r := e.state.Runs.ByID[id]; r != nil && r.Stop == nil {
 		ends = r.End
@@ -51,14 +51,14 @@ func (e *Engine) Shares(now time.Time) client.Shares {
 			TargetMillis: t.TargetWait.Milliseconds(),
 		}
 		for _, l := range t.Lines {
-			for _, w := range l.All() {
-				if w.Held {
+			for _, pending := range l.All() {
+				if pending.Held {
 					continue
 				}
 				row.Waiting++
-				row.Wanted += w.Spec.GPUs
+				row.Wanted += pending.Spec.GPUs
 				waiting[l.Tenant]++
-				wanted[l.Tenant] += w.Spec.GPUs
+				wanted[l.Tenant] += pending.Spec.GPUs
 			}
 		}
 		out.Running += t.Running

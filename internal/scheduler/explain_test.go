@@ -38,8 +38,8 @@ func TestExplainer_ComputesSharedReasonsOnce(t *testing.T) {
 		codes       map[client.WaitCode]int
 		sentences   int
 	}{
-		{"behind the first", true, map[client.WaitCode]int{client.WaitCapacity: 1, client.WaitReserved: n - 1}, 2},
-		{"each by itself", false, map[client.WaitCode]int{client.WaitCapacity: n}, 2},
+		{"blocked by the first gang", true, map[client.WaitCode]int{client.WaitCapacity: 1, client.WaitReserved: n - 1}, 2},
+		{"all blocked by capacity", false, map[client.WaitCode]int{client.WaitCapacity: n}, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			e, ids := queueOf(t, n, c.schedulable)
@@ -51,13 +51,13 @@ func TestExplainer_ComputesSharedReasonsOnce(t *testing.T) {
 				code := r.Code
 				reason := r.Detail
 				if !waits || position != i+1 || reason == "" {
-					t.Fatalf("%s: %t, position %d, %q", id, waits, position, reason)
+					t.Fatalf("%s: pending = %t, position = %d, reason = %q, want its place in arrival order and a reason", id, waits, position, reason)
 				}
 				codes[code]++
 				made[unsafe.StringData(reason)] = true
 			}
 			if fmt.Sprint(codes) != fmt.Sprint(c.codes) || len(made) != c.sentences {
-				t.Errorf("codes %v, %d sentences; want %v, %d", codes, len(made), c.codes, c.sentences)
+				t.Errorf("codes %v, %d distinct reasons; want %v, %d", codes, len(made), c.codes, c.sentences)
 			}
 		})
 	}

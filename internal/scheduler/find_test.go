@@ -13,13 +13,13 @@ func TestStart_TwoGPUModelsFreedTogether(t *testing.T) {
 	for i := range other.GPUs {
 		other.GPUs[i].Model = "A100-80GB"
 	}
-	b := newHarness(t, benchNode("n-0", "l0"), other)
-	b.submit(gangNeeding("half", "low", 4, gang.Need{}, time.Hour))
-	b.submit(gangNeeding("rest", "low", 4, gang.Need{}, time.Hour))
-	b.submitOf("", "full", 1, time.Hour)
-	b.submitOf("", "either", 1, time.Hour)
-	b.apply(Together{Release{Seat{ID: "half", Attempt: 1}}, Release{Seat{ID: "full", Attempt: 1}}})
-	if _, at := b.start("either"); len(at) != 1 || at[0].Node != "n-1" {
-		t.Errorf("with n-1 free it starts on %v", at)
+	h := newHarness(t, benchNode("n-0", "l0"), other)
+	h.submit(gangNeeding("half", "low", 4, gang.Need{}, time.Hour))
+	h.submit(gangNeeding("rest", "low", 4, gang.Need{}, time.Hour))
+	h.submitNodes("", "full", 1, time.Hour)
+	h.submitNodes("", "either", 1, time.Hour)
+	h.apply(Together{Release{Seat{ID: "half", Attempt: 1}}, Release{Seat{ID: "full", Attempt: 1}}})
+	if _, at := h.outcome("either"); len(at) != 1 || at[0].Node != "n-1" {
+		t.Errorf("the gang started on %v, want n-1", at)
 	}
 }

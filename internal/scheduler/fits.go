@@ -59,12 +59,12 @@ func (e *Engine) Check(s gang.Spec) (perNode int, err error) {
 	if !slices.ContainsFunc(e.state.Config.Tiers, func(t Tier) bool { return t.Name == s.Tier }) {
 		return 0, shape.UnknownTier(s.Tier, e.state.Config.Tiers)
 	}
-	w, err := admit.Check(e.state.Queue, Gang{Spec: &s}, e.state.Tier(s.Tier), e.state.Ledger.Account(s.Tenant))
+	pending, err := admit.Check(e.state.Queue, Gang{Spec: &s}, e.state.Tier(s.Tier), e.state.Ledger.Account(s.Tenant))
 	e.state.Ledger.Prune(e.state.Now)
 	if err != nil {
 		return 0, err
 	}
-	return w.Sizes[0].PerNode / s.Sharing(), nil
+	return pending.Sizes[0].PerNode / s.Sharing(), nil
 }
 
 // Load returns the load time of a gang.Spec.LoadKey: the measured one, or else the configured one.

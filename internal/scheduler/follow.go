@@ -44,7 +44,7 @@ func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 type Follower struct {
 	e *Engine
 	// reserved lists the gangs whose last recorded reservation may still be valid.
-	promised []*state.Pending
+	reserved []*state.Pending
 }
 
 // NewFollower starts from a snapshot that was taken under an earlier revision of the rules.
@@ -53,8 +53,8 @@ func NewFollower(c Config, s Snapshot) (*Follower, error) {
 	if err != nil {
 		return nil, err
 	}
-	promised := e.state.Queue.Where(func(w *state.Pending) bool { return !w.Promise.Start.IsZero() })
-	return &Follower{e: e, promised: promised}, nil
+	promised := e.state.Queue.Where(func(pending *state.Pending) bool { return !pending.Promise.Start.IsZero() })
+	return &Follower{e: e, reserved: promised}, nil
 }
 
 // Ingest applies a recorded event, like Engine.Ingest.
@@ -100,11 +100,11 @@ func (f *Follower) applyDecision(d Decision) error {
 		return f.preload(d)
 	case Wait:
 		for _, id := range d.IDs {
-			w := f.e.state.Queue.ByID[id]
-			if w == nil {
+			pending := f.e.state.Queue.ByID[id]
+			if pending == nil {
 				return decisionError("set the wait code of", id, errNotPending)
 			}
-			w.Wait.Obstacle = state.Obstacle{Code: d.Code, By: d.For}
+			pending.Wait.Obstacle = state.Obstacle{Code: d.Code, By: d.For}
 		}
 	}
 	return nil
@@ -124,24 +124,24 @@ func decisionError(action string, id gang.ID, err error) error {
 
 func (f *Follower) start(d Start) error {
 	e := f.e
-	w := f.e.state.Queue.ByID[d.ID]
-	if w == nil {
+	pending := f.e.state.Queue.ByID[d.ID]
+	if pending == nil {
 		return errNotPending
 	}
-	if err := f.checkStart(w, d); err != nil {
+	if err := f.checkStart(pending, d); err != nil {
 		return err
 	}
-	planned := f.dropPlans(w.ID)
+	planned := f.dropPlans(pending.ID)
 	gpu := e.state.Cluster.Node(d.Placement[0].Node).Model
-	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.Sizes, d.Placement), GPU: gpu}, state.ByShare, state.Loan{})
+	r := e.start(pending, &placement.Result{Members: d.Placement, Size: sizeOf(pending.Sizes, d.Placement), GPU: gpu}, state.ByShare, state.Loan{})
 	r.Backfilled = !planned
-	f.park(r, d.Rankings)
+	f.setParkedModels(r, d.Rankings)
 	return nil
 }
 
 // setParkedModels updates the parked models of each lane whose model a start has switched. rankings is the recorded
 // Start.Rankings.
-func (f *Follower) park(r *state.Run, rankings [][]string) {
+func (f *Follower) setParkedModels(r *state.Run, rankings [][]string) {
 	for i, ranking := range rankings[:min(len(rankings), len(r.Seats))] {
 		s := r.Seats[i]
 		if l := s.Node.Lane(s.GPUs); l != nil && l.RAM != nil && len(ranking) > 0 {
@@ -153,14 +153,14 @@ func (f *Follower) park(r *state.Run, rankings [][]string) {
 }
 
 // checkStart ensures that a start is the gang's next attempt, on GPUs that exist and are free.
-func (f *Follower) checkStart(w *state.Pending, d Start) error {
-	if d.Attempt != w.Attempt {
-		return fmt.Errorf("its next attempt is %d, not %d", w.Attempt, d.Attempt)
+func (f *Follower) checkStart(pending *state.Pending, d Start) error {
+	if d.Attempt != pending.Attempt {
+		return fmt.Errorf("its next attempt is %d, not %d", pending.Attempt, d.Attempt)
 	}
 	if d.GPUs != d.Placement.GPUs() {
 		return fmt.Errorf("its placement has %d GPUs, not %d", d.Placement.GPUs(), d.GPUs)
 	}
-	all := Adopt{Gang: w.Gang, Placement: d.Placement}
+	all := Adopt{Gang: pending.Gang, Placement: d.Placement}
 	for i, m := range d.Placement {
 		n := f.e.state.Cluster.Node(m.Node)
 		if n == nil || len(m.GPUs) == 0 || slices.Max(m.GPUs) >= len(n.GPUs) {
@@ -173,7 +173,7 @@ func (f *Follower) checkStart(w *state.Pending, d Start) error {
 }
 
 // findRun returns an attempt that holds GPUs, or nil. The attempt need not be the gang's newest.
-func (f *Follower) run(id gang.ID, attempt int) *state.Run {
+func (f *Follower) findRun(id gang.ID, attempt int) *state.Run {
 	runs := f.e.state.Runs
 	if r := runs.ByID[id]; r != nil && r.Attempt == attempt {
 		return r
@@ -188,23 +188,23 @@ func (f *Follower) run(id gang.ID, attempt int) *state.Run {
 // omit them.
 func (f *Follower) stop(d Stop) error {
 	e := f.e
-	r := f.run(d.ID, d.Attempt)
+	r := f.findRun(d.ID, d.Attempt)
 	if r == nil {
 		return errNotRunning
 	}
 	resize := &state.Plan{Owner: r.ID, Resizes: true, Target: &placement.Result{}, Tenant: r.Tenant, More: max(0, d.To-r.Size.GPUs())}
 	if d.For != "" {
-		w := e.state.Queue.ByID[d.For]
-		if w == nil {
+		pending := e.state.Queue.ByID[d.For]
+		if pending == nil {
 			return fmt.Errorf("its preemptor %s is not pending", d.For)
 		}
-		if w.Plan == nil || w.Plan.Resizes || !w.Plan.By.Equal(d.By) {
-			f.dropPlans(w.ID)
-			w.Plan = &state.Plan{Owner: w.ID, Target: &placement.Result{}, By: d.By, Tenant: w.Tenant, More: w.Spec.GPUs}
-			e.state.Plans.Add(w.Plan)
+		if pending.Plan == nil || pending.Plan.Resizes || !pending.Plan.By.Equal(d.By) {
+			f.dropPlans(pending.ID)
+			pending.Plan = &state.Plan{Owner: pending.ID, Target: &placement.Result{}, By: d.By, Tenant: pending.Tenant, More: pending.Spec.GPUs}
+			e.state.Plans.Add(pending.Plan)
 		}
-		w.Plan.Victims = append(w.Plan.Victims, r)
-		r.Plan = w.Plan
+		pending.Plan.Victims = append(pending.Plan.Victims, r)
+		r.Plan = pending.Plan
 		resize.By = d.By
 	}
 	if d.Cause == Resized || d.Cause == Moved {
@@ -226,7 +226,7 @@ func (f *Follower) preload(d Preload) error {
 
 // callOff applies a recorded CallOff. It does nothing if the event itself, such as a Withdraw, already cancelled the plan.
 func (f *Follower) callOff(d CallOff) error {
-	r := f.run(d.ID, d.Attempt)
+	r := f.findRun(d.ID, d.Attempt)
 	if r == nil {
 		return errNotRunning
 	}
@@ -240,13 +240,13 @@ func (f *Follower) callOff(d CallOff) error {
 }
 
 func (f *Follower) reserve(d Reserve) error {
-	w := f.e.state.Queue.ByID[d.ID]
-	if w == nil {
+	pending := f.e.state.Queue.ByID[d.ID]
+	if pending == nil {
 		return errNotPending
 	}
-	w.Promise.Start = d.Start
-	if !slices.Contains(f.promised, w) {
-		f.promised = append(f.promised, w)
+	pending.Promise.Start = d.Start
+	if !slices.Contains(f.reserved, pending) {
+		f.reserved = append(f.reserved, pending)
 	}
 	return nil
 }
@@ -266,11 +266,11 @@ func (f *Follower) dropPlans(owner gang.ID) (dropped bool) {
 func (f *Follower) updatePlans() {
 	e := f.e
 	for _, p := range slices.Clone(e.state.Plans.All) {
-		switch w := e.state.Queue.ByID[p.Owner]; {
-		case w != nil && w.Wait.Code == client.WaitVictims:
-			w.Plan = p
-		case w != nil || !p.Resizes || e.state.Runs.ByID[p.Owner] == nil:
-			e.state.Plans.Remove(p, w)
+		switch pending := e.state.Queue.ByID[p.Owner]; {
+		case pending != nil && pending.Wait.Code == client.WaitVictims:
+			pending.Plan = p
+		case pending != nil || !p.Resizes || e.state.Runs.ByID[p.Owner] == nil:
+			e.state.Plans.Remove(p, pending)
 		}
 	}
 }
@@ -282,29 +282,29 @@ func (f *Follower) updatePlans() {
 //   - Too many gangs of the same tier precede its gang.
 func (f *Follower) inferReservations(decisions []Decision) {
 	e := f.e
-	f.promised = slices.DeleteFunc(f.promised, func(w *state.Pending) bool {
-		w.Reservation = nil
-		return !w.Queued() || w.Promise.Start.Before(e.state.Now)
+	f.reserved = slices.DeleteFunc(f.reserved, func(pending *state.Pending) bool {
+		pending.Reservation = nil
+		return !pending.Queued() || pending.Promise.Start.Before(e.state.Now)
 	})
 	o := order.OrderRunnable(e.state)
 	renewed := make(map[gang.ID]bool)
 	for _, d := range decisions {
-		if d, is := d.(Reserve); is {
+		if d, ok := d.(Reserve); ok {
 			renewed[d.ID] = true
 		}
 	}
-	precedence := func(w *state.Pending) int {
-		k := w.Tier.Kept
-		return 4*btoi(renewed[w.ID]) + 2*btoi(o.WithinGuarantee(w, contract.Smallest(w.Spec))) + btoi(k.Queued() && k.Tenant == w.Tenant && w.Seq <= k.Seq)
+	precedence := func(pending *state.Pending) int {
+		k := pending.Tier.Kept
+		return 4*btoi(renewed[pending.ID]) + 2*btoi(o.WithinGuarantee(pending, contract.Smallest(pending.Spec))) + btoi(k.Queued() && k.Tenant == pending.Tenant && pending.Seq <= k.Seq)
 	}
-	slices.SortFunc(f.promised, func(a, b *state.Pending) int {
+	slices.SortFunc(f.reserved, func(a, b *state.Pending) int {
 		return cmp.Or(cmp.Compare(precedence(b), precedence(a)), o.RankOf(a).Compare(o.RankOf(b)))
 	})
 	held := make(map[*state.Tier]int)
-	for _, w := range f.promised {
-		if renewed[w.ID] || held[w.Tier] < e.state.Config.Policy.Reservations() && admit.Runnable(e.state, w) {
-			w.Reservation = &reservation.Reservation{Owner: w.ID}
-			held[w.Tier]++
+	for _, pending := range f.reserved {
+		if renewed[pending.ID] || held[pending.Tier] < e.state.Config.Policy.Reservations() && admit.Runnable(e.state, pending) {
+			pending.Reservation = &reservation.Reservation{Owner: pending.ID}
+			held[pending.Tier]++
 		}
 	}
 }
@@ -312,9 +312,9 @@ func (f *Follower) inferReservations(decisions []Decision) {
 // recordOvertaking lets a gang keep its position if a later gang of its tenant has backfilled past it.
 func (f *Follower) recordOvertaking() {
 	for _, r := range f.e.state.Step.Started {
-		for _, w := range f.promised {
-			if r.Backfilled && w.Reservation != nil {
-				r.Overtake(w)
+		for _, pending := range f.reserved {
+			if r.Backfilled && pending.Reservation != nil {
+				r.Overtake(pending)
 			}
 		}
 	}
@@ -327,12 +327,12 @@ func (f *Follower) Finish() *Engine {
 	for _, p := range e.state.Plans.All {
 		resizing[p.Owner] = p.Resizes
 	}
-	for _, w := range e.state.Queue.ByID { // A recording names the blocking gang only when the wait code changes, so the name may be stale.
-		if !e.IsPending(w.Wait.By) && !resizing[w.Wait.By] {
-			w.Wait.By = ""
+	for _, pending := range e.state.Queue.ByID { // A recording names the blocking gang only when the wait code changes, so the name may be stale.
+		if !e.IsPending(pending.Wait.By) && !resizing[pending.Wait.By] {
+			pending.Wait.By = ""
 		}
-		if w.Reservation != nil { // Drop the reserved GPUs, so that the explainer does not judge the runs on them by the current rules.
-			w.Reservation = &reservation.Reservation{Owner: w.ID}
+		if pending.Reservation != nil { // Drop the reserved GPUs, so that the explainer does not judge the runs on them by the current rules.
+			pending.Reservation = &reservation.Reservation{Owner: pending.ID}
 		}
 	}
 	return e

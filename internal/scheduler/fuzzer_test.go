@@ -15,13 +15,13 @@ import (
 // fuzzer drives an engine with random events, tracks the allocated GPUs independently, and checks every decision
 // against the rules. rapid calls its exported methods as actions.
 type fuzzer struct {
-	cfg   Config
-	plain bool // gangs have one size, and no segments
-	lean  bool // GPUs run out before CPU and memory, unless other jobs hold much of them
-	e     *Engine
-	now   time.Time
-	nodes map[string]cluster.Spec
-	gangs map[gang.ID]*Gang
+	cfg         Config
+	simpleGangs bool // set if gangs have one size and no segments
+	smallNeeds  bool // set if GPUs run out before CPU and memory, unless other jobs hold much of those
+	e           *Engine
+	now         time.Time
+	nodes       map[string]cluster.Spec
+	gangs       map[gang.ID]*Gang
 	// held holds the members of each attempt that were not released.
 	held map[Seat]gang.Member
 	// placed holds all members, including released ones.
@@ -35,7 +35,7 @@ type fuzzer struct {
 	// log and events record the run for a replay.
 	log    strings.Builder
 	events []timedEvent
-	// twin was restored from a snapshot, and gets the same events.
+	// twin is an engine that was restored from a snapshot. It gets the same events.
 	twin *Engine
 	// uncached gets the same events with its cache off.
 	uncached *Engine
@@ -52,7 +52,7 @@ type timedEvent struct {
 func newFuzzer(t *rapid.T) *fuzzer {
 	levels := []string{"region", "spine", "leaf"}[:rapid.IntRange(0, 3).Draw(t, "levels")]
 	share := func(label string) float64 { return rapid.SampledFrom([]float64{0, 0, 0.1, 0.3}).Draw(t, label) }
-	p := &fuzzer{
+	fz := &fuzzer{
 		cfg: Config{
 			Levels: levels,
 			Tiers: []Tier{
@@ -71,13 +71,13 @@ func newFuzzer(t *rapid.T) *fuzzer {
 		began: make(map[gang.ID]time.Time), waiting: make(map[gang.ID]bool), stopping: make(map[gang.ID]Stop),
 	}
 	if rapid.Bool().Draw(t, "reviews") {
-		p.cfg.Reclaim = ReclaimCheckpointable
-		p.cfg.Consolidate = true
-		p.cfg.MinRun = 10 * time.Second
+		fz.cfg.Reclaim = ReclaimCheckpointable
+		fz.cfg.Consolidate = true
+		fz.cfg.MinRun = 10 * time.Second
 	}
-	p.cfg = drawOrganizations(t, p.cfg)
-	p.e = New(p.cfg)
-	return p
+	fz.cfg = drawOrganizations(t, fz.cfg)
+	fz.e = New(fz.cfg)
+	return fz
 }
 
 // drawOrganizations sometimes groups the tenants.
@@ -98,12 +98,12 @@ var gpuModels = []string{"H100", "B200"}
 // gangModels lists the models of gangs: none, two with weights, and one without.
 var gangModels = []string{"", "wan", "light", "ltx"}
 
-func (p *fuzzer) drawNode(t *rapid.T) cluster.Spec {
+func (fz *fuzzer) drawNode(t *rapid.T) cluster.Spec {
 	id := fmt.Sprint("n", rapid.IntRange(0, 9).Draw(t, "node"))
-	s, known := p.nodes[id]
+	s, known := fz.nodes[id]
 	if !known {
 		s = cluster.Spec{ID: id, Name: id, Spot: rapid.IntRange(0, 5).Draw(t, "spot") == 0}
-		for range p.cfg.Levels {
+		for range fz.cfg.Levels {
 			s.Domains = append(s.Domains, fmt.Sprint("d", rapid.IntRange(0, 1).Draw(t, "domain")))
 		}
 		model := rapid.SampledFrom(gpuModels).Draw(t, "model")
@@ -125,12 +125,12 @@ func (p *fuzzer) drawNode(t *rapid.T) cluster.Spec {
 		s.GPUs[i].Healthy = rapid.IntRange(0, 9).Draw(t, "healthy") > 0
 		s.GPUs[i].Faults = rapid.SampledFrom([]int{0, 0, 0, 1, 3}).Draw(t, "faults")
 	}
-	p.nodes[id] = s
+	fz.nodes[id] = s
 	return s
 }
 
-func (p *fuzzer) drawGang(t *rapid.T) Gang {
-	p.seq++
+func (fz *fuzzer) drawGang(t *rapid.T) Gang {
+	fz.seq++
 	perNode := rapid.SampledFrom([]int{1, 2, 4, 8}).Draw(t, "per_node")
 	members := rapid.IntRange(1, 4).Draw(t, "members")
 	s := &gang.Spec{
@@ -146,21 +146,21 @@ func (p *fuzzer) drawGang(t *rapid.T) Gang {
 		Pinned: rapid.IntRange(0, 5).Draw(t, "pinned") == 0,
 	}
 	if rapid.IntRange(0, 4).Draw(t, "has deadline") == 0 {
-		s.DeadlineMillis = p.now.Add(time.Duration(rapid.IntRange(1, 1200).Draw(t, "deadline")) * time.Second).UnixMilli()
+		s.DeadlineMillis = fz.now.Add(time.Duration(rapid.IntRange(1, 1200).Draw(t, "deadline")) * time.Second).UnixMilli()
 	}
 	if s.Estimate/time.Second%3 == 0 {
 		s.Reuse = gang.ReuseNever
 		s.Profile = "sweep"
 	}
-	if p.lean {
+	if fz.smallNeeds {
 		s.MemberNeed = gang.Need{CPUMHz: 300 * perNode, MemoryMiB: 90 * perNode}
 	}
 	if rapid.Bool().Draw(t, "checkpoint") {
 		s.Checkpoint = &gang.Checkpoint{Every: 30 * time.Second, Cost: time.Duration(rapid.IntRange(0, 12).Draw(t, "cost")) * time.Second, Restore: 3 * time.Second}
 	}
-	if p.plain {
-		p.drawTopology(t, s)
-		return Gang{ID: gang.ID(fmt.Sprint("g", p.seq)), Seq: p.seq, Attempt: 1, Spec: s}
+	if fz.simpleGangs {
+		fz.drawTopology(t, s)
+		return Gang{ID: gang.ID(fmt.Sprint("g", fz.seq)), Seq: fz.seq, Attempt: 1, Spec: s}
 	}
 	if members == 4 && rapid.Bool().Draw(t, "segment") {
 		s.Topology.Segment = 2
@@ -170,52 +170,52 @@ func (p *fuzzer) drawGang(t *rapid.T) Gang {
 	} else if s.Topology.Segment == 0 && perNode < 8 {
 		s.MembersPerNode = rapid.IntRange(0, 3).Draw(t, "members per node")
 	}
-	p.drawTopology(t, s)
-	return Gang{ID: gang.ID(fmt.Sprint("g", p.seq)), Seq: p.seq, Attempt: 1, Spec: s}
+	fz.drawTopology(t, s)
+	return Gang{ID: gang.ID(fmt.Sprint("g", fz.seq)), Seq: fz.seq, Attempt: 1, Spec: s}
 }
 
-func (p *fuzzer) drawTopology(t *rapid.T, s *gang.Spec) {
-	ok := append([]string{""}, p.cfg.Levels...)
+func (fz *fuzzer) drawTopology(t *rapid.T, s *gang.Spec) {
+	ok := append([]string{""}, fz.cfg.Levels...)
 	s.Topology.Require = rapid.SampledFrom(ok).Draw(t, "require")
 	s.Topology.Prefer = rapid.SampledFrom(ok).Draw(t, "prefer")
 }
 
 // apply applies an event to the engine and checks all its decisions.
-func (p *fuzzer) apply(t *rapid.T, ev Event) error {
-	p.now = p.now.Add(time.Duration(rapid.IntRange(0, 30_000).Draw(t, "ms")) * time.Millisecond)
-	return p.applyTimed(t, timedEvent{at: p.now, ev: ev})
+func (fz *fuzzer) apply(t *rapid.T, ev Event) error {
+	fz.now = fz.now.Add(time.Duration(rapid.IntRange(0, 30_000).Draw(t, "ms")) * time.Millisecond)
+	return fz.applyTimed(t, timedEvent{at: fz.now, ev: ev})
 }
 
-func (p *fuzzer) applyTimed(t *rapid.T, x timedEvent) error {
-	ev := x.ev
-	p.events = append(p.events, x)
-	p.eventCount++
-	decisions, err := p.e.Apply(ev, p.now)
-	p.trackWindows(ev)
-	p.sameDecisions(t, ev, decisions, err)
-	p.sameUncached(t, x, decisions, err)
-	fmt.Fprintf(&p.log, "%+v %v\n", decisions, err)
-	p.track(ev)
+func (fz *fuzzer) applyTimed(t *rapid.T, timed timedEvent) error {
+	ev := timed.ev
+	fz.events = append(fz.events, timed)
+	fz.eventCount++
+	decisions, err := fz.e.Apply(ev, fz.now)
+	fz.trackWindows(ev)
+	fz.checkTwinDecisions(t, ev, decisions, err)
+	fz.checkUncachedDecisions(t, timed, decisions, err)
+	fmt.Fprintf(&fz.log, "%+v %v\n", decisions, err)
+	fz.track(ev)
 	for _, d := range decisions {
 		switch d := d.(type) {
 		case Start:
-			p.checkStart(t, d)
+			fz.checkStart(t, d)
 		case Stop:
-			p.checkStop(t, d)
+			fz.checkStop(t, d)
 		case CallOff:
-			if _, was := p.stopping[d.ID]; !was {
-				t.Fatalf("%s was not ordered to stop, and that is called off", d.ID)
+			if _, was := fz.stopping[d.ID]; !was {
+				t.Fatalf("got a CallOff for %s, which was not ordered to stop", d.ID)
 			}
-			delete(p.stopping, d.ID)
+			delete(fz.stopping, d.ID)
 		case Wait:
 			for _, id := range d.IDs {
-				if !p.waiting[id] {
-					t.Fatalf("%s waits, and is not queued", id)
+				if !fz.waiting[id] {
+					t.Fatalf("got a Wait for %s, which is not queued", id)
 				}
 			}
 		case Reserve:
-			if !p.waiting[d.ID] || d.Start.Before(p.now) {
-				t.Fatalf("at %s %s holds a start at %s; it waits: %t", p.now, d.ID, d.Start, p.waiting[d.ID])
+			if !fz.waiting[d.ID] || d.Start.Before(fz.now) {
+				t.Fatalf("at %s, %s reserved a start at %s (pending: %t), want a pending gang and no start in the past", fz.now, d.ID, d.Start, fz.waiting[d.ID])
 			}
 		}
 	}
@@ -223,75 +223,75 @@ func (p *fuzzer) applyTimed(t *rapid.T, x timedEvent) error {
 }
 
 // track updates the fuzzer's queue and allocations for an event that the engine accepted.
-func (p *fuzzer) track(ev Event) {
+func (fz *fuzzer) track(ev Event) {
 	switch ev := ev.(type) {
 	case Submit:
 		g := ev.Gang
-		if p.e.state.Queue.ByID[g.ID] != nil || p.e.state.Runs.Seats[Seat{ID: g.ID, Attempt: g.Attempt, Member: 0}] != nil {
-			p.gangs[g.ID] = &g
-			p.waiting[g.ID] = true
+		if fz.e.state.Queue.ByID[g.ID] != nil || fz.e.state.Runs.Seats[Seat{ID: g.ID, Attempt: g.Attempt, Member: 0}] != nil {
+			fz.gangs[g.ID] = &g
+			fz.waiting[g.ID] = true
 		}
 	case CheckpointSet:
-		g := p.gangs[ev.ID]
+		g := fz.gangs[ev.ID]
 		g.Home = ev.Home
 		g.Upload = ev.Upload
 		g.Done = ev.Done
 	case Withdraw:
-		delete(p.waiting, ev.ID)
+		delete(fz.waiting, ev.ID)
 	case Release:
-		delete(p.held, ev.Seat)
-		delete(p.stopping, ev.Seat.ID)
+		delete(fz.held, ev.Seat)
+		delete(fz.stopping, ev.Seat.ID)
 	case Together:
 		for _, one := range ev {
-			p.track(one)
+			fz.track(one)
 		}
 	}
 }
 
-func (p *fuzzer) Node(t *rapid.T) { must(t, p.apply(t, NodeSet{p.drawNode(t)})) }
+func (fz *fuzzer) Node(t *rapid.T) { must(t, fz.apply(t, NodeSet{fz.drawNode(t)})) }
 
 // Gone removes a node. The engine must refuse that while a member runs on it.
-func (p *fuzzer) Gone(t *rapid.T) {
-	nodes := p.e.Cluster().Nodes()
+func (fz *fuzzer) Gone(t *rapid.T) {
+	nodes := fz.e.Cluster().Nodes()
 	if len(nodes) < 2 {
-		t.Skip("it is the last")
+		t.Skip("only one node is left")
 	}
 	n := rapid.SampledFrom(nodes).Draw(t, "gone").ID
-	held := p.e.Cluster().Node(n).Used() != 0
-	if err := p.apply(t, NodeGone{n}); held != (err != nil) {
-		t.Fatalf("node %s, held %t, is removed: %v", n, held, err)
+	held := fz.e.Cluster().Node(n).Used() != 0
+	if err := fz.apply(t, NodeGone{n}); held != (err != nil) {
+		t.Fatalf("removing node %s (GPUs allocated: %t) returned %v", n, held, err)
 	}
 	if !held {
-		delete(p.nodes, n)
+		delete(fz.nodes, n)
 	}
 }
 
-func (p *fuzzer) Submit(t *rapid.T) { _ = p.apply(t, Submit{p.drawGang(t)}) }
+func (fz *fuzzer) Submit(t *rapid.T) { _ = fz.apply(t, Submit{fz.drawGang(t)}) }
 
 // Learn reports a measured load time.
-func (p *fuzzer) Learn(t *rapid.T) {
+func (fz *fuzzer) Learn(t *rapid.T) {
 	load := rapid.SampledFrom([]time.Duration{0, 2 * time.Second, time.Minute}).Draw(t, "load")
-	must(t, p.apply(t, ModelLoad{rapid.SampledFrom(gangModels[1:]).Draw(t, "model"), load}))
+	must(t, fz.apply(t, ModelLoad{rapid.SampledFrom(gangModels[1:]).Draw(t, "model"), load}))
 }
 
-func (p *fuzzer) Tick(t *rapid.T) { must(t, p.apply(t, Tick{})) }
+func (fz *fuzzer) Tick(t *rapid.T) { must(t, fz.apply(t, Tick{})) }
 
 // Together applies several events at one instant.
-func (p *fuzzer) Together(t *rapid.T) {
-	all := Together{NodeSet{p.drawNode(t)}}
+func (fz *fuzzer) Together(t *rapid.T) {
+	all := Together{NodeSet{fz.drawNode(t)}}
 	for range rapid.IntRange(0, 3).Draw(t, "submissions") {
-		g := p.drawGang(t)
+		g := fz.drawGang(t)
 		g.Accepted = true
 		all = append(all, Submit{g})
 	}
-	must(t, p.apply(t, all))
+	must(t, fz.apply(t, all))
 }
 
 // running returns the gangs that hold GPUs, in a fixed order.
-func (p *fuzzer) running() []gang.ID {
+func (fz *fuzzer) running() []gang.ID {
 	seen := make(map[gang.ID]bool)
 	var out []gang.ID
-	for s := range p.held {
+	for s := range fz.held {
 		if !seen[s.ID] {
 			seen[s.ID] = true
 			out = append(out, s.ID)
@@ -302,11 +302,11 @@ func (p *fuzzer) running() []gang.ID {
 }
 
 // releaseEvents returns the events that end a gang's attempt.
-func (p *fuzzer) releaseEvents(id gang.ID) Together {
+func (fz *fuzzer) releaseEvents(id gang.ID) Together {
 	var out Together
 	for i := range 8 {
-		for attempt := range p.gangs[id].Attempt + 1 {
-			if s := (Seat{ID: id, Attempt: attempt, Member: i}); p.held[s].Node != "" {
+		for attempt := range fz.gangs[id].Attempt + 1 {
+			if s := (Seat{ID: id, Attempt: attempt, Member: i}); fz.held[s].Node != "" {
 				out = append(out, Release{s})
 			}
 		}
@@ -314,55 +314,55 @@ func (p *fuzzer) releaseEvents(id gang.ID) Together {
 	return out
 }
 
-func (p *fuzzer) pick(t *rapid.T) gang.ID {
-	ids := p.running()
+func (fz *fuzzer) pickRunning(t *rapid.T) gang.ID {
+	ids := fz.running()
 	if len(ids) == 0 {
-		t.Skip("nothing runs")
+		t.Skip("no gang is running")
 	}
 	return rapid.SampledFrom(ids).Draw(t, "gang")
 }
 
-func (p *fuzzer) Finish(t *rapid.T) {
-	id := p.pick(t)
-	if p.waiting[id] {
-		t.Skip("it waits for another attempt")
+func (fz *fuzzer) Finish(t *rapid.T) {
+	id := fz.pickRunning(t)
+	if fz.waiting[id] {
+		t.Skip("the gang is queued for another attempt")
 	}
-	must(t, p.apply(t, p.releaseEvents(id)))
+	must(t, fz.apply(t, fz.releaseEvents(id)))
 }
 
 // Requeue ends a running or stopping attempt, and queues its gang again.
-func (p *fuzzer) Requeue(t *rapid.T) {
-	id := p.pick(t)
-	if p.waiting[id] {
-		t.Skip("it waits already")
+func (fz *fuzzer) Requeue(t *rapid.T) {
+	id := fz.pickRunning(t)
+	if fz.waiting[id] {
+		t.Skip("the gang is already queued")
 	}
-	g := *p.gangs[id]
+	g := *fz.gangs[id]
 	if g.Spec.Checkpoint != nil {
 		g.Done += time.Duration(rapid.IntRange(0, 60).Draw(t, "done")) * time.Second
 	}
 	g.Attempt = g.Attempt + 1
 	g.Accepted = true
 	if rapid.Bool().Draw(t, "avoid") {
-		g.Avoid = []string{p.anyNode(id)}
+		g.Avoid = []string{fz.anyNode(id)}
 	}
 	g.NotBefore = time.Time{}
 	if rapid.IntRange(0, 2).Draw(t, "rests") == 0 {
-		g.NotBefore = p.now.Add(time.Duration(rapid.IntRange(0, 120).Draw(t, "rest")) * time.Second)
+		g.NotBefore = fz.now.Add(time.Duration(rapid.IntRange(0, 120).Draw(t, "rest")) * time.Second)
 	}
 	g.Home = nil
 	g.Upload = UploadDone
-	if g.Spec.Checkpoint != nil && !p.plain {
-		g.Home = p.nodesOf(id)
+	if g.Spec.Checkpoint != nil && !fz.simpleGangs {
+		g.Home = fz.nodesOf(id)
 		g.Upload = rapid.SampledFrom([]Upload{UploadDone, UploadAtHome, UploadAwaited}).Draw(t, "upload")
 		g.UploadTime = time.Duration(rapid.IntRange(0, 60).Draw(t, "upload time")) * time.Second
 	}
-	must(t, p.apply(t, append(p.releaseEvents(id), Submit{g})))
+	must(t, fz.apply(t, append(fz.releaseEvents(id), Submit{g})))
 }
 
 // nodesOf lists the nodes of a gang's last attempt, by member.
-func (p *fuzzer) nodesOf(id gang.ID) (nodes []string) {
+func (fz *fuzzer) nodesOf(id gang.ID) (nodes []string) {
 	for {
-		m, placed := p.placed[Seat{ID: id, Attempt: p.gangs[id].Attempt, Member: len(nodes)}]
+		m, placed := fz.placed[Seat{ID: id, Attempt: fz.gangs[id].Attempt, Member: len(nodes)}]
 		if !placed {
 			return nodes
 		}
@@ -370,24 +370,24 @@ func (p *fuzzer) nodesOf(id gang.ID) (nodes []string) {
 	}
 }
 
-// Uploaded ends a pending gang's upload, or loses it.
-func (p *fuzzer) Uploaded(t *rapid.T) {
-	uploading := slices.DeleteFunc(p.e.queuedIDs(), func(id gang.ID) bool { return p.gangs[id].Upload == UploadDone })
+// Uploaded ends a pending gang's checkpoint upload, or reports that the checkpoint was lost.
+func (fz *fuzzer) Uploaded(t *rapid.T) {
+	uploading := slices.DeleteFunc(fz.e.queuedIDs(), func(id gang.ID) bool { return fz.gangs[id].Upload == UploadDone })
 	if len(uploading) == 0 {
-		t.Skip("nothing is uploaded")
+		t.Skip("no gang is uploading")
 	}
-	g := p.gangs[rapid.SampledFrom(uploading).Draw(t, "gang")]
+	g := fz.gangs[rapid.SampledFrom(uploading).Draw(t, "gang")]
 	ev := CheckpointSet{ID: g.ID, Home: g.Home, Done: g.Done}
 	if rapid.Bool().Draw(t, "lost") {
 		ev = CheckpointSet{ID: g.ID, Done: g.Done / 2}
 	}
-	must(t, p.apply(t, ev))
+	must(t, fz.apply(t, ev))
 }
 
 // Warm reports that a lane has closed, or that a lane from an earlier engine was found.
-func (p *fuzzer) Warm(t *rapid.T) {
-	n := p.drawNode(t)
-	if p.e.Cluster().Node(n.ID) == nil {
+func (fz *fuzzer) Warm(t *rapid.T) {
+	n := fz.drawNode(t)
+	if fz.e.Cluster().Node(n.ID) == nil {
 		t.Skip("there is no such node yet")
 	}
 	k := rapid.IntRange(1, len(n.GPUs)).Draw(t, "gpus")
@@ -395,24 +395,24 @@ func (p *fuzzer) Warm(t *rapid.T) {
 	for _, g := range n.GPUs[:k] {
 		m.GPUs = append(m.GPUs, g.Index)
 	}
-	must(t, p.apply(t, Together{NodeSet{n}, Warm{Place: m, Model: rapid.SampledFrom(gangModels).Draw(t, "model")}}))
+	must(t, fz.apply(t, Together{NodeSet{n}, Warm{Place: m, Model: rapid.SampledFrom(gangModels).Draw(t, "model")}}))
 }
 
-func (p *fuzzer) anyNode(id gang.ID) string {
+func (fz *fuzzer) anyNode(id gang.ID) string {
 	for i := range 8 {
-		if m := p.held[Seat{ID: id, Attempt: p.gangs[id].Attempt, Member: i}]; m.Node != "" {
+		if m := fz.held[Seat{ID: id, Attempt: fz.gangs[id].Attempt, Member: i}]; m.Node != "" {
 			return m.Node
 		}
 	}
 	return "n0"
 }
 
-func (p *fuzzer) Withdraw(t *rapid.T) {
-	queue := p.e.queuedIDs()
+func (fz *fuzzer) Withdraw(t *rapid.T) {
+	queue := fz.e.queuedIDs()
 	if len(queue) == 0 {
-		t.Skip("nothing waits")
+		t.Skip("no gang is pending")
 	}
-	must(t, p.apply(t, Withdraw{rapid.SampledFrom(queue).Draw(t, "gang")}))
+	must(t, fz.apply(t, Withdraw{rapid.SampledFrom(queue).Draw(t, "gang")}))
 }
 
 func must(t *rapid.T, err error) {

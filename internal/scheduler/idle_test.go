@@ -7,32 +7,33 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// busyHarness has run model a on n-0 for 640 s, which have passed, and runs model b on n-1 for 1,000 s.
+// busyHarness returns two nodes after 640 s. On n-0, a gang of model a is due to end now. On n-1, a gang of model b
+// runs until 1,000 s.
 func busyHarness(t *testing.T, tier string) *harness {
-	b := warmHarness(t, 2, 0)
-	b.submitModel("a1", tier, "a", 600*time.Second)
-	b.submitModel("b1", tier, "b", 960*time.Second)
-	b.advance(640 * time.Second)
-	return b
+	h := warmHarness(t, 2, 0)
+	h.submitModel("a1", tier, "a", 600*time.Second)
+	h.submitModel("b1", tier, "b", 960*time.Second)
+	h.advance(640 * time.Second)
+	return h
 }
 
-func TestUncontendedIdleLaneIsEvictedImmediately(t *testing.T) {
-	b := busyHarness(t, "low")
-	b.apply(Release{Seat{ID: "a1", Attempt: 1, Member: 0}})
-	b.advance(time.Second)
-	b.submitModel("b2", "low", "b", 960*time.Second)
-	b.wantNode("b2", "n-0")
+func TestWarm_UncontendedIdleLaneIsEvictedImmediately(t *testing.T) {
+	h := busyHarness(t, "low")
+	h.apply(Release{Seat{ID: "a1", Attempt: 1, Member: 0}})
+	h.advance(time.Second)
+	h.submitModel("b2", "low", "b", 960*time.Second)
+	h.requireNode("b2", "n-0")
 }
 
-func TestLightlyLoadedClusterLoadsInsteadOfPreempting(t *testing.T) {
-	b := warmHarness(t, 2, 0)
-	b.submitModel("long", "low", "a", time.Hour)
-	b.advance(time.Minute)
-	b.submitModel("draft", "high", "a", time.Minute)
-	b.wantNode("draft", "n-1")
+func TestWarm_LightlyLoadedClusterLoadsInsteadOfPreempting(t *testing.T) {
+	h := warmHarness(t, 2, 0)
+	h.submitModel("long", "low", "a", time.Hour)
+	h.advance(time.Minute)
+	h.submitModel("draft", "high", "a", time.Minute)
+	h.requireNode("draft", "n-1")
 }
 
-func TestGangWaitsOnlyForLanesThatItCanReuse(t *testing.T) {
+func TestWarm_GangWaitsOnlyForLanesThatItCanReuse(t *testing.T) {
 	for _, c := range []struct {
 		template, tenant string
 		reuse            gang.Reuse
@@ -43,19 +44,19 @@ func TestGangWaitsOnlyForLanesThatItCanReuse(t *testing.T) {
 		{"render", "acme", gang.ReuseTenant, true},
 		{"render", "other", gang.ReuseTenant, false},
 	} {
-		b := warmHarness(t, 2, 0)
+		h := warmHarness(t, 2, 0)
 		submit := func(id, template, tenant string) {
 			g := gangNeeding(id, "low", 8, gang.Need{}, time.Minute)
 			g.Spec.Model = "a"
 			g.Spec.Template = template
 			g.Spec.Tenant = tenant
 			g.Spec.Reuse = c.reuse
-			b.submit(g)
+			h.submit(g)
 		}
 		submit("first", "render", "acme")
-		b.advance(95 * time.Second)
+		h.advance(95 * time.Second)
 		submit("second", c.template, c.tenant)
-		if b.e.IsPending("second") != c.waits {
+		if h.e.IsPending("second") != c.waits {
 			t.Errorf("%+v: waits = %t", c, !c.waits)
 		}
 	}

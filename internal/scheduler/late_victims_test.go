@@ -10,50 +10,50 @@ import (
 
 // preemptBesideANeighbor fills two nodes, and submits "urgent", which preempts the gang on n-0. It returns the stop's deadline.
 func preemptBesideANeighbor(t *testing.T) (*harness, time.Time) {
-	b := newHarness(t, benchNode("n-0", "l0"))
-	b.reconfigure(func(c *Config) { c.Tiers[0].Grace = 10 * time.Second })
-	b.submit(gangNeeding("victim", "low", 8, gang.Need{}, time.Hour))
-	b.apply(NodeSet{benchNode("n-1", "l0")})
-	b.submit(gangNeeding("neighbor", "high", 8, gang.Need{}, time.Hour))
-	b.submit(gangNeeding("urgent", "high", 8, gang.Need{}, time.Minute))
-	b.preemptedAfter("urgent")
-	return b, decided[Stop](b)[0].By
+	h := newHarness(t, benchNode("n-0", "l0"))
+	h.reconfigure(func(c *Config) { c.Tiers[0].Grace = 10 * time.Second })
+	h.submit(gangNeeding("victim", "low", 8, gang.Need{}, time.Hour))
+	h.apply(NodeSet{benchNode("n-1", "l0")})
+	h.submit(gangNeeding("neighbor", "high", 8, gang.Need{}, time.Hour))
+	h.submit(gangNeeding("urgent", "high", 8, gang.Need{}, time.Minute))
+	h.preemptedAfter("urgent")
+	return h, decisionsOf[Stop](h)[0].By
 }
 
 func TestLateVictim_PreemptorStartsOnOtherFreeGPUs(t *testing.T) {
-	b, deadline := preemptBesideANeighbor(t)
-	b.apply(Release{Seat{ID: "neighbor", Attempt: 1}})
-	b.wantCode("urgent", client.WaitVictims)
-	b.advance(deadline.Sub(b.now) + time.Second)
-	b.wantNodes("urgent", "n-1")
+	h, deadline := preemptBesideANeighbor(t)
+	h.apply(Release{Seat{ID: "neighbor", Attempt: 1}})
+	h.requireWaitCode("urgent", client.WaitVictims)
+	h.advance(deadline.Sub(h.now) + time.Second)
+	h.requireNodes("urgent", "n-1")
 
-	b.apply(Release{Seat{ID: "victim", Attempt: 1}})
-	b.submit(gangNeeding("next", "low", 8, gang.Need{}, time.Hour))
-	b.wantNodes("next", "n-0")
+	h.apply(Release{Seat{ID: "victim", Attempt: 1}})
+	h.submit(gangNeeding("next", "low", 8, gang.Need{}, time.Hour))
+	h.requireNodes("next", "n-0")
 }
 
 func TestLateVictim_PreemptorKeepsItsPlanWithoutOtherGPUs(t *testing.T) {
-	b, deadline := preemptBesideANeighbor(t)
-	b.submit(gangNeeding("rival", "high", 8, gang.Need{}, time.Minute))
-	b.advance(deadline.Sub(b.now) + 10*time.Minute)
-	b.wantCode("urgent", client.WaitVictims)
-	b.apply(Release{Seat{ID: "victim", Attempt: 1}})
-	b.wantNodes("urgent", "n-0")
+	h, deadline := preemptBesideANeighbor(t)
+	h.submit(gangNeeding("rival", "high", 8, gang.Need{}, time.Minute))
+	h.advance(deadline.Sub(h.now) + 10*time.Minute)
+	h.requireWaitCode("urgent", client.WaitVictims)
+	h.apply(Release{Seat{ID: "victim", Attempt: 1}})
+	h.requireNodes("urgent", "n-0")
 }
 
 func TestLateVictim_PreemptorLeavesReservedGPUsAlone(t *testing.T) {
-	b := newHarness(t, benchNode("n-0", "l0"))
-	b.reconfigure(func(c *Config) { c.Tiers[0].Grace = 10 * time.Second })
-	b.submit(gangNeeding("victim", "low", 4, gang.Need{}, time.Hour))
-	b.submit(gangNeeding("long", "high", 4, gang.Need{}, 10*time.Hour))
-	b.apply(NodeSet{benchNode("n-1", "l0")})
-	b.submit(gangNeeding("short", "high", 4, gang.Need{}, 10*time.Minute))
-	b.submit(gangNeeding("wide", "high", 8, gang.Need{}, time.Hour)) // it reserves n-1, of which half is free
-	b.submit(gangNeeding("urgent", "high", 4, gang.Need{}, 5*time.Hour))
-	b.preemptedAfter("urgent")
+	h := newHarness(t, benchNode("n-0", "l0"))
+	h.reconfigure(func(c *Config) { c.Tiers[0].Grace = 10 * time.Second })
+	h.submit(gangNeeding("victim", "low", 4, gang.Need{}, time.Hour))
+	h.submit(gangNeeding("long", "high", 4, gang.Need{}, 10*time.Hour))
+	h.apply(NodeSet{benchNode("n-1", "l0")})
+	h.submit(gangNeeding("short", "high", 4, gang.Need{}, 10*time.Minute))
+	h.submit(gangNeeding("wide", "high", 8, gang.Need{}, time.Hour)) // It reserves n-1, of which half is free.
+	h.submit(gangNeeding("urgent", "high", 4, gang.Need{}, 5*time.Hour))
+	h.preemptedAfter("urgent")
 
-	b.advance(decided[Stop](b)[0].By.Sub(b.now) + time.Second)
-	b.wantCode("urgent", client.WaitVictims)
-	b.apply(Release{Seat{ID: "short", Attempt: 1}})
-	b.wantNodes("wide", "n-1")
+	h.advance(decisionsOf[Stop](h)[0].By.Sub(h.now) + time.Second)
+	h.requireWaitCode("urgent", client.WaitVictims)
+	h.apply(Release{Seat{ID: "short", Attempt: 1}})
+	h.requireNodes("wide", "n-1")
 }

@@ -45,8 +45,8 @@ func (ev UpdateSet) apply(e *Engine) error {
 
 func (ev DeleteSet) apply(e *Engine) error {
 	inUse := make(map[*cluster.Subset]bool)
-	keep := func(z *placement.Size) {
-		for _, s := range z.Within {
+	keep := func(size *placement.Size) {
+		for _, s := range size.Within {
 			inUse[s] = true
 		}
 	}
@@ -66,11 +66,11 @@ func (ev DeleteSet) apply(e *Engine) error {
 
 func (ev Restrict) apply(e *Engine) error {
 	within := e.state.Cluster.Subsets(ev.Within)
-	if w := e.state.Queue.ByID[ev.ID]; w != nil {
-		w.Within = ev.Within
-		e.state.Queue.Reshape(w)
+	if pending := e.state.Queue.ByID[ev.ID]; pending != nil {
+		pending.Within = ev.Within
+		e.state.Queue.Reshape(pending)
 	} else if r := e.state.Runs.ByID[ev.ID]; r != nil {
-		r.Shape = e.state.Shapes.Amend(r.Shape, func(z *placement.Request) { z.Within = within })
+		r.Shape = e.state.Shapes.Amend(r.Shape, func(size *placement.Request) { size.Within = within })
 	} else {
 		return fmt.Errorf("restrict gang %s: %w", ev.ID, ErrUnknown)
 	}

@@ -61,12 +61,12 @@ func (f *setFixture) apply(ev Event) []Decision {
 	})
 }
 
-func (f *setFixture) gang(id gang.ID, tier string, gpus int, within ...string) Submit {
+func (f *setFixture) submission(id gang.ID, tier string, gpus int, within ...string) Submit {
 	f.seq++
 	return Submit{Gang{ID: id, Seq: f.seq, Attempt: 1, Within: within, Spec: &gang.Spec{Tenant: "t", Tier: tier, GPUs: gpus, GPUsPerNode: 1}}}
 }
 
-func (f *setFixture) expect(decisions []Decision, want string) {
+func (f *setFixture) requireDecisions(decisions []Decision, want string) {
 	f.Helper()
 	var got []string
 	for _, d := range decisions {
@@ -82,40 +82,40 @@ func (f *setFixture) expect(decisions []Decision, want string) {
 	}
 }
 
-func TestNodeSetsIntersect(t *testing.T) {
+func TestNodeSets_GangRunsOnlyInTheirIntersection(t *testing.T) {
 	f := newSetFixture(t, 4)
 	f.apply(Together{DefineSet{Name: "a", Nodes: []string{"n1", "n2", "n9"}}, DefineSet{Name: "b", Nodes: []string{"n1"}, Invert: true}})
-	f.expect(f.apply(f.gang("x", "low", 1, "a", "b")), "x on n2")
-	f.expect(f.apply(f.gang("y", "low", 1, "a", "b")), "")
-	f.expect(f.join("n9"), "y on n9")
-	f.expect(f.apply(f.gang("z", "low", 1, "a", "b")), "")
-	f.expect(f.apply(Restrict{ID: "z", Within: []string{"a"}}), "z on n1")
+	f.requireDecisions(f.apply(f.submission("x", "low", 1, "a", "b")), "x on n2")
+	f.requireDecisions(f.apply(f.submission("y", "low", 1, "a", "b")), "")
+	f.requireDecisions(f.join("n9"), "y on n9")
+	f.requireDecisions(f.apply(f.submission("z", "low", 1, "a", "b")), "")
+	f.requireDecisions(f.apply(Restrict{ID: "z", Within: []string{"a"}}), "z on n1")
 }
 
-func TestNodeSetWithoutNodesAffectsOnlyItsGangs(t *testing.T) {
+func TestNodeSets_EmptySetBlocksOnlyItsGangs(t *testing.T) {
 	f := newSetFixture(t, 2)
 	f.apply(DefineSet{Name: "a", Reason: "nodes with a fast disk"})
-	f.expect(f.apply(f.gang("running", "low", 1)), "running on n0")
-	f.expect(f.apply(f.gang("x", "high", 1, "a")), "")
+	f.requireDecisions(f.apply(f.submission("running", "low", 1)), "running on n0")
+	f.requireDecisions(f.apply(f.submission("x", "high", 1, "a")), "")
 	if code, why, _, _ := f.e.Explainer(f.now).Explain("x"); code != client.WaitConstraint || !strings.Contains(why, "nodes with a fast disk (0 of 2 nodes)") {
-		t.Fatalf("x waits with %s: %s", code, why)
+		t.Fatalf("x has the wait code %s and the reason %q, want a constraint that names the set", code, why)
 	}
-	f.expect(f.apply(f.gang("other", "low", 1)), "other on n1")
-	f.expect(f.apply(UpdateSet{Name: "a", Add: []string{"n0"}}), "stop running") // although the other gang would lose less
-	f.expect(f.apply(Release{Seat{ID: "running", Attempt: 1, Member: 0}}), "x on n0")
+	f.requireDecisions(f.apply(f.submission("other", "low", 1)), "other on n1")
+	f.requireDecisions(f.apply(UpdateSet{Name: "a", Add: []string{"n0"}}), "stop running") // The victim must be in the set, although the other gang would lose less.
+	f.requireDecisions(f.apply(Release{Seat{ID: "running", Attempt: 1, Member: 0}}), "x on n0")
 }
 
-func TestNodeSetsBoundReservations(t *testing.T) {
+func TestNodeSets_RestrictReservations(t *testing.T) {
 	f := newSetFixture(t, 3)
 	f.apply(DefineSet{Name: "a", Nodes: []string{"n0", "n1"}})
-	f.expect(f.apply(f.gang("running", "low", 1, "a")), "running on n0")
-	f.expect(f.apply(f.gang("wide", "low", 2, "a")), "")
-	f.expect(f.apply(f.gang("x", "low", 1)), "x on n2")
-	f.expect(f.apply(f.gang("y", "low", 1)), "")
-	f.expect(f.apply(DeleteSet{Name: "a"}), "y on n1")
+	f.requireDecisions(f.apply(f.submission("running", "low", 1, "a")), "running on n0")
+	f.requireDecisions(f.apply(f.submission("wide", "low", 2, "a")), "")
+	f.requireDecisions(f.apply(f.submission("x", "low", 1)), "x on n2")
+	f.requireDecisions(f.apply(f.submission("y", "low", 1)), "")
+	f.requireDecisions(f.apply(DeleteSet{Name: "a"}), "y on n1")
 }
 
-func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
+func TestNodeSets_AreObeyedUnderRandomEvents(t *testing.T) {
 	f := newSetFixture(t, 6)
 	random := rand.New(rand.NewPCG(1, 2))
 	some := func(all ...string) []string {
@@ -131,7 +131,7 @@ func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
 		recent := gang.ID(fmt.Sprint("g", i-random.IntN(8)))
 		switch roll := random.IntN(20); {
 		case roll < 4:
-			s := f.gang(gang.ID(fmt.Sprint("g", i)), []string{"high", "low"}[random.IntN(2)], 1+random.IntN(3), some("a", "b")...)
+			s := f.submission(gang.ID(fmt.Sprint("g", i)), []string{"high", "low"}[random.IntN(2)], 1+random.IntN(3), some("a", "b")...)
 			s.Gang.Spec.Model = []string{"", "slow"}[random.IntN(2)]
 			ev = s
 			within[s.Gang.ID] = s.Gang.Within

@@ -17,9 +17,9 @@ func TestPlacement_PrefersOpenLanes(t *testing.T) {
 		cold    string
 		want    string
 	}{
-		"opening takes time":    {time.Second, "", "n-2"},
-		"its lane there closed": {time.Second, "n-2", "n-0"},
-		"opening takes no time": {0, "", "n-0"},
+		"opening takes time":       {time.Second, "", "n-2"},
+		"the open lane has closed": {time.Second, "n-2", "n-0"},
+		"opening takes no time":    {0, "", "n-0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production"}}, Opening: c.opening})
@@ -46,12 +46,12 @@ func TestPlacement_PrefersOpenLanes(t *testing.T) {
 			spec := &gang.Spec{Name: "a", Tenant: "t", Tier: "production", GPUs: 16, GPUsPerNode: 8, Model: "wan", Estimate: time.Minute}
 			var at gang.Placement
 			for _, d := range apply(Submit{Gang: Gang{ID: "a", Seq: 1, Attempt: 1, Spec: spec}}) {
-				if s, is := d.(Start); is {
+				if s, ok := d.(Start); ok {
 					at = s.Placement
 				}
 			}
 			if len(at) != 2 || at[0].Node != c.want && at[1].Node != c.want {
-				t.Errorf("it starts on %v, and not on %s", at, c.want)
+				t.Errorf("the gang started on %v, want %s", at, c.want)
 			}
 		})
 	}
@@ -65,9 +65,9 @@ func TestPlacement_DoesNotFragmentANodeForAnOpenLane(t *testing.T) {
 		used int // the used GPUs of n-0
 		want string
 	}{
-		"nothing to load":       {0, 4, "n-0"},
-		"weights":               {40 * time.Second, 4, "n-1"},
-		"the nodes are as full": {0, 0, "n-1"},
+		"nothing to load":             {0, 4, "n-0"},
+		"the model takes 40s to load": {40 * time.Second, 4, "n-1"},
+		"the nodes are equally full":  {0, 0, "n-1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production"}}, Opening: time.Second, Models: []Model{{Name: "wan", Load: c.load}}})
@@ -80,7 +80,7 @@ func TestPlacement_DoesNotFragmentANodeForAnOpenLane(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, d := range out {
-					if s, is := d.(Start); is {
+					if s, ok := d.(Start); ok {
 						at = s.Placement
 					}
 				}
@@ -101,7 +101,7 @@ func TestPlacement_DoesNotFragmentANodeForAnOpenLane(t *testing.T) {
 			apply(Warm{Place: gang.Member{Node: "n-1", GPUs: []int{3}}, Model: "wan"})
 			apply(Submit{Gang: Gang{ID: "b", Seq: 2, Attempt: 1, Spec: spec(1, "wan")}})
 			if len(at) != 1 || at[0].Node != c.want || c.want == "n-1" && at[0].GPUs[0] != 3 {
-				t.Errorf("it starts on %v, and not on %s", at, c.want)
+				t.Errorf("the gang started on %v, want %s", at, c.want)
 			}
 		})
 	}

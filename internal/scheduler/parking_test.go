@@ -14,15 +14,16 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/preload"
 )
 
-// Park reports the RAM of some lanes, with models that may be active or of another family.
-func (p *fuzzer) Park(t *rapid.T) {
+// Park reports the models in the host RAM of some lanes. It includes invalid ones: the active model, and models of
+// another family.
+func (fz *fuzzer) Park(t *rapid.T) {
 	keys := []string{"", "wan"}
 	for _, model := range gangModels[1:] {
 		keys = append(keys, gang.LoadKey(model, "ddim"))
 	}
 	wake := rapid.SampledFrom([]time.Duration{0, time.Second, time.Hour}).Draw(t, "wake")
 	all := Together{ModelWake{rapid.SampledFrom(keys[1:]).Draw(t, "model"), wake}}
-	for _, n := range p.e.Cluster().Nodes() {
+	for _, n := range fz.e.Cluster().Nodes() {
 		for _, l := range n.Loaded() {
 			if rapid.IntRange(0, 3).Draw(t, "parks") > 0 {
 				all = append(all, Parked{
@@ -32,7 +33,7 @@ func (p *fuzzer) Park(t *rapid.T) {
 			}
 		}
 	}
-	must(t, p.apply(t, all))
+	must(t, fz.apply(t, all))
 }
 
 var wholeNode = []int{0, 1, 2, 3, 4, 5, 6, 7}
@@ -46,7 +47,8 @@ func familyKeys(models ...string) (keys []string) {
 	return keys
 }
 
-// familyGang returns a gang for a warmHarness, whose models wake in 4 s by default.
+// familyGang returns a gang for a warmHarness. All such gangs share a template, so a lane can switch between their
+// models. Those wake in 4 s by default.
 func familyGang(id, tier, model string, estimate time.Duration) Gang {
 	g := gangNeeding(id, tier, 8, gang.Need{}, estimate)
 	g.Spec.Model = model
@@ -55,23 +57,24 @@ func familyGang(id, tier, model string, estimate time.Duration) Gang {
 	return g
 }
 
-// park gives a node a lane with an active model, and parked ones.
-func (b *harness) park(node string, slots int, active string, parked ...string) {
-	b.t.Helper()
+// park gives a node a lane with an active model, and with other models parked in its host RAM.
+func (h *harness) park(node string, slots int, active string, parked ...string) {
+	h.t.Helper()
 	place := gang.Member{Node: node, GPUs: wholeNode}
-	b.apply(Together{Warm{place, familyKey(active)}, Parked{Place: place, Slots: slots, Models: familyKeys(parked...)}})
+	h.apply(Together{Warm{place, familyKey(active)}, Parked{Place: place, Slots: slots, Models: familyKeys(parked...)}})
 }
 
-func (b *harness) ram(node string) *cluster.RAM {
-	if l := b.e.state.Cluster.Node(node).Lane(cluster.MaskOf(wholeNode)); l != nil {
+func (h *harness) ram(node string) *cluster.RAM {
+	if l := h.e.state.Cluster.Node(node).Lane(cluster.MaskOf(wholeNode)); l != nil {
 		return l.RAM
 	}
 	return nil
 }
 
-func decided[D Decision](b *harness) (out []D) {
-	for _, d := range b.out {
-		if d, is := d.(D); is {
+// decisionsOf returns the harness's decisions of type D so far.
+func decisionsOf[D Decision](h *harness) (out []D) {
+	for _, d := range h.decisions {
+		if d, ok := d.(D); ok {
 			out = append(out, d)
 		}
 	}
@@ -79,16 +82,16 @@ func decided[D Decision](b *harness) (out []D) {
 }
 
 func TestParking_StartWakesRatherThanLoads(t *testing.T) {
-	b := warmHarness(t, 3, 0)
-	b.park("n-1", 1, "a", "c")
-	b.park("n-2", 1, "a", "b")
-	b.submit(familyGang("g", "low", "b", time.Minute))
-	b.wantNode("g", "n-2")
-	if d := decided[Start](b)[0]; d.Warm != 0 || !reflect.DeepEqual(d.Rankings, [][]string{familyKeys("a")}) {
-		t.Errorf("start %+v", d)
+	h := warmHarness(t, 3, 0)
+	h.park("n-1", 1, "a", "c")
+	h.park("n-2", 1, "a", "b")
+	h.submit(familyGang("g", "low", "b", time.Minute))
+	h.requireNode("g", "n-2")
+	if d := decisionsOf[Start](h)[0]; d.Warm != 0 || !reflect.DeepEqual(d.Rankings, [][]string{familyKeys("a")}) {
+		t.Errorf("got the start %+v, want no warm member and model a in the ranking", d)
 	}
-	if ready := b.e.state.Runs.ByID["g"].Ready.Sub(b.now); ready != 4*time.Second || !b.ram("n-2").Has(familyKey("a")) {
-		t.Errorf("ready in %s with %+v, want 4s with a parked", ready, b.ram("n-2"))
+	if ready := h.e.state.Runs.ByID["g"].Ready.Sub(h.now); ready != 4*time.Second || !h.ram("n-2").Has(familyKey("a")) {
+		t.Errorf("ready in %s with %+v, want 4s with model a parked", ready, h.ram("n-2"))
 	}
 }
 
@@ -103,16 +106,16 @@ func TestParking_WhichStartsKeepALanesRAM(t *testing.T) {
 		event Event
 		want  []string
 	}{
-		"switch":        {Submit{familyGang("g", "low", "c", time.Minute)}, familyKeys("a", "b")},
-		"failed switch": {Warm{place, familyKey("c")}, familyKeys("b")},
-		"other family":  {Submit{other}, nil},
-		"other width":   {Submit{narrow}, nil},
-		"cooled":        {Warm{Place: place}, nil},
+		"switch":         {Submit{familyGang("g", "low", "c", time.Minute)}, familyKeys("a", "b")},
+		"failed switch":  {Warm{place, familyKey("c")}, familyKeys("b")},
+		"other family":   {Submit{other}, nil},
+		"other width":    {Submit{narrow}, nil},
+		"model unloaded": {Warm{Place: place}, nil},
 	} {
-		b := warmHarness(t, 1, 0)
-		b.park("n-0", 2, "a", "b")
-		b.apply(c.event)
-		if ram := b.ram("n-0"); (ram == nil) != (c.want == nil) || ram != nil && !slices.Equal(ram.Parked, c.want) {
+		h := warmHarness(t, 1, 0)
+		h.park("n-0", 2, "a", "b")
+		h.apply(c.event)
+		if ram := h.ram("n-0"); (ram == nil) != (c.want == nil) || ram != nil && !slices.Equal(ram.Parked, c.want) {
 			t.Errorf("%s: %+v, want %q parked", name, ram, c.want)
 		}
 	}
@@ -120,134 +123,134 @@ func TestParking_WhichStartsKeepALanesRAM(t *testing.T) {
 
 func TestParking_EvictsTheLeastValuableModel(t *testing.T) {
 	for requested, want := range map[string][]string{"a": {"a", "b"}, "b": {"b", "a"}} {
-		b := warmHarness(t, 1, 0)
-		b.e.OmitPreloads()
-		b.park("n-0", 1, "a", "b")
+		h := warmHarness(t, 1, 0)
+		h.e.OmitPreloads()
+		h.park("n-0", 1, "a", "b")
 		for _, id := range []gang.ID{"1", "2", "3"} {
-			b.submit(familyGang(string(id), "low", requested, time.Minute))
-			b.apply(Release{Seat{ID: id, Attempt: 1, Member: 0}})
+			h.submit(familyGang(string(id), "low", requested, time.Minute))
+			h.apply(Release{Seat{ID: id, Attempt: 1, Member: 0}})
 		}
-		b.submit(familyGang("last", "low", "a", time.Minute))
-		b.apply(Release{Seat{ID: "last", Attempt: 1, Member: 0}})
-		b.submit(familyGang("new", "low", "c", time.Minute))
-		if got := decided[Start](b)[4].Rankings[0]; !slices.Equal(got, familyKeys(want...)) || !slices.Equal(b.ram("n-0").Parked, got[:1]) {
-			t.Errorf("with demand for %s: ranking %q, and %+v", requested, got, b.ram("n-0"))
+		h.submit(familyGang("last", "low", "a", time.Minute))
+		h.apply(Release{Seat{ID: "last", Attempt: 1, Member: 0}})
+		h.submit(familyGang("new", "low", "c", time.Minute))
+		if got := decisionsOf[Start](h)[4].Rankings[0]; !slices.Equal(got, familyKeys(want...)) || !slices.Equal(h.ram("n-0").Parked, got[:1]) {
+			t.Errorf("with demand for %s: ranking %q, and %+v", requested, got, h.ram("n-0"))
 		}
 	}
 }
 
 func TestParking_PreemptsWhereTheModelIsParked(t *testing.T) {
-	b := warmHarness(t, 2, 0)
-	b.e.OmitPreloads()
-	b.park("n-0", 1, "a", "b")
-	b.park("n-1", 1, "a")
-	b.submit(familyGang("first", "low", "a", time.Hour))
-	b.submit(familyGang("second", "low", "a", time.Hour))
-	b.wantNode("first", "n-0")
-	b.advance(time.Minute)
-	b.submit(familyGang("draft", "high", "b", time.Minute))
-	b.wantVictim("draft", "first")
+	h := warmHarness(t, 2, 0)
+	h.e.OmitPreloads()
+	h.park("n-0", 1, "a", "b")
+	h.park("n-1", 1, "a")
+	h.submit(familyGang("first", "low", "a", time.Hour))
+	h.submit(familyGang("second", "low", "a", time.Hour))
+	h.requireNode("first", "n-0")
+	h.advance(time.Minute)
+	h.submit(familyGang("draft", "high", "b", time.Minute))
+	h.requireVictim("draft", "first")
 }
 
 func TestParking_KeepsMinWarmOnTheGPUs(t *testing.T) {
-	b := warmHarness(t, 2, 1)
-	b.park("n-0", 1, "a", "b")
-	b.submit(familyGang("busy", "low", "c", time.Hour))
-	b.wantNode("busy", "n-1")
-	b.submit(familyGang("g", "low", "b", time.Minute))
-	b.advance(time.Minute)
-	if !b.e.IsPending("g") {
+	h := warmHarness(t, 2, 1)
+	h.park("n-0", 1, "a", "b")
+	h.submit(familyGang("busy", "low", "c", time.Hour))
+	h.requireNode("busy", "n-1")
+	h.submit(familyGang("g", "low", "b", time.Minute))
+	h.advance(time.Minute)
+	if !h.e.IsPending("g") {
 		t.Error("a wake took the last lane of a model with min_warm")
 	}
 }
 
 func TestPreload_ForAReservedLane(t *testing.T) {
-	b := warmHarness(t, 1, 0)
-	b.park("n-0", 1, "a")
-	b.submit(familyGang("busy", "low", "a", time.Hour))
-	b.submit(familyGang("g", "low", "b", time.Minute))
-	b.advance(2 * time.Second)
-	if got, want := decided[Preload](b), []Preload{{Place: gang.Member{Node: "n-0", GPUs: wholeNode}, Model: familyKey("b")}}; !reflect.DeepEqual(got, want) {
+	h := warmHarness(t, 1, 0)
+	h.park("n-0", 1, "a")
+	h.submit(familyGang("busy", "low", "a", time.Hour))
+	h.submit(familyGang("g", "low", "b", time.Minute))
+	h.advance(2 * time.Second)
+	if got, want := decisionsOf[Preload](h), []Preload{{Place: gang.Member{Node: "n-0", GPUs: wholeNode}, Model: familyKey("b")}}; !reflect.DeepEqual(got, want) {
 		t.Fatalf("preloads %+v, want %+v", got, want)
 	}
-	if reason := b.e.Reasons([]gang.ID{"g"})[0]; !strings.Contains(reason, "loading model b into host RAM") {
-		t.Errorf("while loading: %s", reason)
+	if reason := h.e.Reasons([]gang.ID{"g"})[0]; !strings.Contains(reason, "loading model b into host RAM") {
+		t.Errorf("the reason does not mention the background load: %s", reason)
 	}
-	b.park("n-0", 1, "a", "b")
-	if reason := b.e.Reasons([]gang.ID{"g"})[0]; !strings.Contains(reason, "have model b parked in host RAM, and wake it in 4s") {
-		t.Errorf("once parked: %s", reason)
+	h.park("n-0", 1, "a", "b")
+	if reason := h.e.Reasons([]gang.ID{"g"})[0]; !strings.Contains(reason, "have model b parked in host RAM, and wake it in 4s") {
+		t.Errorf("the reason does not mention the parked model: %s", reason)
 	}
 }
 
 func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
-	b := warmHarness(t, 4, 0)
-	b.apply(DefineSet{Name: "has b", Nodes: []string{"n-0", "n-1", "n-3"}})
-	b.park("n-0", 1, "b")
-	b.park("n-1", 1, "a")
-	b.park("n-2", 1, "a")
+	h := warmHarness(t, 4, 0)
+	h.apply(DefineSet{Name: "has b", Nodes: []string{"n-0", "n-1", "n-3"}})
+	h.park("n-0", 1, "b")
+	h.park("n-1", 1, "a")
+	h.park("n-2", 1, "a")
 	foreign := gang.Member{Node: "n-3", GPUs: wholeNode}
-	b.apply(Together{Warm{foreign, "a"}, Parked{Place: foreign, Slots: 1}})
+	h.apply(Together{Warm{foreign, "a"}, Parked{Place: foreign, Slots: 1}})
 	g := familyGang("g", "low", "b", time.Minute)
 	g.Within = []string{"has b"}
-	b.submit(g)
-	b.advance(2 * time.Second)
-	if got := decided[Preload](b); len(got) != 1 || got[0].Place.Node != "n-1" {
+	h.submit(g)
+	h.advance(2 * time.Second)
+	if got := decisionsOf[Preload](h); len(got) != 1 || got[0].Place.Node != "n-1" {
 		t.Fatalf("preloads %+v, want one on n-1", got)
 	}
 
-	b.park("n-1", 1, "a") // the load failed
-	b.advance(2 * time.Second)
-	if len(decided[Preload](b)) != 1 {
-		t.Error("a failed load was repeated at once")
+	h.park("n-1", 1, "a") // the load failed
+	h.advance(2 * time.Second)
+	if len(decisionsOf[Preload](h)) != 1 {
+		t.Error("a failed load was repeated immediately")
 	}
-	b.apply(Release{Seat{ID: "g", Attempt: 1, Member: 0}})
-	b.advance(time.Hour)
-	b.park("n-1", 1, "a")
-	b.advance(2 * time.Second)
-	if len(decided[Preload](b)) != 1 {
+	h.apply(Release{Seat{ID: "g", Attempt: 1, Member: 0}})
+	h.advance(time.Hour)
+	h.park("n-1", 1, "a")
+	h.advance(2 * time.Second)
+	if len(decisionsOf[Preload](h)) != 1 {
 		t.Error("a model was loaded an hour after its last request")
 	}
-	if at, ok := b.e.Next(); ok {
+	if at, ok := h.e.Next(); ok {
 		t.Errorf("an idle engine wakes up at %s", at)
 	}
 }
 
 func TestPreload_IgnoresUnknownModels(t *testing.T) {
-	b := warmHarness(t, 3, 0)
-	b.apply(DefineSet{Name: "none", Nodes: []string{}})
-	b.park("n-0", 1, "b")
-	b.park("n-1", 1, "a")
-	b.submit(familyGang("g", "low", "b", time.Hour))
+	h := warmHarness(t, 3, 0)
+	h.apply(DefineSet{Name: "none", Nodes: []string{}})
+	h.park("n-0", 1, "b")
+	h.park("n-1", 1, "a")
+	h.submit(familyGang("g", "low", "b", time.Hour))
 	for _, model := range []string{"b", "invented"} {
 		g := familyGang("stuck-"+model, "low", model, time.Minute)
 		g.Spec.GPUs = 24
 		if model == "b" {
 			g.Within = []string{"none"}
 		}
-		b.submit(g)
+		h.submit(g)
 	}
-	b.advance(2 * time.Second)
-	if r := b.e.preloader.Requests.All(); len(r) != 2 || len(r[0].Nodes.Within) > 0 {
+	h.advance(2 * time.Second)
+	if r := h.e.preloader.Requests.All(); len(r) != 2 || len(r[0].Nodes.Within) > 0 {
 		t.Errorf("requests %+v, want b on any node", r)
 	}
-	if got := preload.NewPreloadRound(b.e.preloader).Wanted[cluster.Pool{Model: "family", Width: 8}]; len(got) != 1 || got[0].Pool.Model != familyKey("b") {
+	if got := preload.NewPreloadRound(h.e.preloader).Wanted[cluster.Pool{Model: "family", Width: 8}]; len(got) != 1 || got[0].Pool.Model != familyKey("b") {
 		t.Errorf("candidates %+v, want only b", got)
 	}
 }
 
 func TestWake_MeasuredConfiguredOrAssumed(t *testing.T) {
-	b := warmHarness(t, 0, 0)
+	h := warmHarness(t, 0, 0)
 	check := func(known, assumed time.Duration) {
 		t.Helper()
-		if k, a := b.e.Wake(familyKey("a")), b.e.state.Models.Wake(familyKey("a")); k != known || a != assumed {
+		if k, a := h.e.Wake(familyKey("a")), h.e.state.Models.Wake(familyKey("a")); k != known || a != assumed {
 			t.Errorf("known %s and assumed %s, want %s and %s", k, a, known, assumed)
 		}
 	}
 	check(0, 4*time.Second)
-	b.apply(ModelWake{familyKey("a"), time.Minute})
+	h.apply(ModelWake{familyKey("a"), time.Minute})
 	check(time.Minute, 40*time.Second)
-	rules := b.e.state.Config
+	rules := h.e.state.Config
 	rules.Models = []Model{{Name: "a", Load: time.Minute, Wake: time.Second}}
-	b.apply(Reconfigure{rules})
+	h.apply(Reconfigure{rules})
 	check(time.Second, time.Second)
 }

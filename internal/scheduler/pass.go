@@ -12,31 +12,31 @@ import (
 )
 
 // passRunner takes the pending gangs through the stages, for one pass over the queue.
-type driver struct {
+type passRunner struct {
 	*order.Pass
-	owner *Engine
+	scheduler *Engine
 }
 
 // run evaluates the pending gangs in order, and reports whether another pass is needed. The gangs within a guarantee
 // go first, then those that a min_share or the flood limit advances, and then each tier by fair share.
-func (p driver) run() (repeat bool) {
+func (p passRunner) run() (repeat bool) {
 	o := p.Order
-	p.serveOrganizations()
+	p.evaluateOrganizations()
 	for _, t := range p.Engine.Tiers {
-		for w := o.Guaranteed(t); w != nil && p.Head == nil; w = o.Guaranteed(t) {
-			p.turn(o.Take(w), state.ByGuarantee)
+		for pending := o.Guaranteed(t); pending != nil && p.Head == nil; pending = o.Guaranteed(t) {
+			p.evaluate(o.Take(pending), state.ByGuarantee)
 		}
 	}
 	for _, t := range p.Engine.Tiers {
-		for w, ph := o.Entitled(t); w != nil && p.Head == nil; w, ph = o.Entitled(t) {
-			if blocked := p.turn(o.Take(w), ph); blocked {
+		for pending, phase := o.Entitled(t); pending != nil && p.Head == nil; pending, phase = o.Entitled(t) {
+			if blocked := p.evaluate(o.Take(pending), phase); blocked {
 				break
 			}
 		}
 	}
 	served := p.Engine.Tiers
 	for i, t := range p.Engine.Tiers {
-		p.serve(t)
+		p.evaluateTier(t)
 		p.lendBehindFront(t)
 		p.reviewAllBehindFront(t)
 		if p.Repeat && !p.Last {
@@ -56,45 +56,45 @@ func (p driver) run() (repeat bool) {
 }
 
 // evaluateTier evaluates a tier's gangs in fair-share order.
-func (p driver) serve(t *state.Tier) {
+func (p passRunner) evaluateTier(t *state.Tier) {
 	rest := newBackfill(p.Pass, t)
 	for p.Head == nil && t.Queued > 0 {
-		w := p.Order.Ahead(t)
-		if w == nil && p.FrontOpen(t) {
-			w = p.Order.First(t)
-			if w == nil {
+		pending := p.Order.Ahead(t)
+		if pending == nil && p.FrontOpen(t) {
+			pending = p.Order.First(t)
+			if pending == nil {
 				return
 			}
 		}
-		if w != nil {
-			if !p.serveLenders(w) { // Evaluating a lender can change the order or use the last reservation, so the loop then picks again.
-				p.turn(p.Order.Take(w), state.ByShare)
+		if pending != nil {
+			if !p.evaluateLenders(pending) { // Evaluating a lender can change the order or use the last reservation, so the loop then picks again.
+				p.evaluate(p.Order.Take(pending), state.ByShare)
 			}
 			continue
 		}
 
 		p.PassedOver = true
-		w = rest.next()
-		if w == nil {
+		pending = rest.next()
+		if pending == nil {
 			return
 		}
-		p.serveLenders(w)
-		if !p.Order.Remains(w) {
+		p.evaluateLenders(pending)
+		if !p.Order.Remains(pending) {
 			continue
 		}
-		if p.AtFront(t, w.Shape) {
-			p.Order.Take(w)
+		if p.AtFront(t, pending.Shape) {
+			p.Order.Take(pending)
 		}
-		p.turn(w, state.ByShare)
+		p.evaluate(pending, state.ByShare)
 	}
 }
 
 // evaluateLenders evaluates the gangs that have lent their GPUs to another tenant, if the pending gang would keep
 // those GPUs indefinitely. It reports whether there were any such lenders.
-func (p driver) serveLenders(w *state.Pending) (served bool) {
-	for lender := p.Order.LenderBefore(w); lender != nil; lender = p.Order.LenderBefore(w) {
+func (p passRunner) evaluateLenders(pending *state.Pending) (served bool) {
+	for lender := p.Order.LenderBefore(pending); lender != nil; lender = p.Order.LenderBefore(pending) {
 		p.Lender = p.Order.Take(lender)
-		p.turn(lender, state.ByShare)
+		p.evaluate(lender, state.ByShare)
 		served = true
 	}
 	return served
@@ -102,47 +102,47 @@ func (p driver) serveLenders(w *state.Pending) (served bool) {
 
 // evaluate finds a gang's cheapest option and executes it. It reports whether the gang is blocked, which means that
 // it has to wait for GPUs.
-func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
-	c := place.NewChooser(p.Pass, w, ph)
-	best := choose(c)
+func (p passRunner) evaluate(pending *state.Pending, phase state.Phase) (blocked bool) {
+	c := place.NewChooser(p.Pass, pending, phase)
+	best := cheapestOption(c)
 	switch {
 	case best != nil && best.Action == place.StartNow:
-		p.launch(w, c.Adjust(best.Target), ph)
+		p.startGang(pending, c.Adjust(best.Target), phase)
 		return false
 	case best != nil && best.Action == place.Preempt:
-		preempt.Begin(p.Pass, w, best, ph)
+		preempt.Begin(p.Pass, pending, best, phase)
 		return false
 	}
 	p.PassedOver = true
-	if w.Spec.Warmup {
+	if pending.Spec.Warmup {
 		return false
 	}
-	if best == nil && (c.Front || ph == state.ByGuarantee) && admit.OverQuota(w) { // A gang over its quota blocks no other gang. Skip its tenant's similar gangs, which would exceed the quota too.
-		w.Subqueue.Skipped = p.Order.ID
-		w.Subqueue.SkippedFrom = w.Shortest / 2
+	if best == nil && (c.Front || phase == state.ByGuarantee) && admit.OverQuota(pending) { // A gang over its quota blocks no other gang. Skip its tenant's similar gangs, which would exceed the quota too.
+		pending.Subqueue.Skipped = p.Order.ID
+		pending.Subqueue.SkippedFrom = pending.Shortest / 2
 		return false
 	}
 	if best != nil && reserve.DrainsTooLong(c, best.Reservation) {
-		w.Turn = 0 // Let the pass evaluate the gang again, in its tier's fair-share order.
+		pending.Turn = 0 // Let the pass evaluate the gang again, in its tier's fair-share order.
 		return true
 	}
 	if c.Front {
-		p.Obstacles[w] = c.Reason()
-		w.Flag()
+		p.Obstacles[pending] = c.Reason()
+		pending.Flag()
 	}
 	if best != nil {
-		reserve.Enter(p.Pass, w, best.Reservation, ph)
-		if w.LeadsOrganization() {
+		reserve.Enter(p.Pass, pending, best.Reservation, phase)
+		if pending.LeadsOrganization() {
 			return true // An organization's head does not count against its tier's reservations.
 		}
-		if p.Fronts[w.Tier.Rank].Extra < reserve.ExtraReservations && reserve.GainsNoShare(p.Engine, w) {
-			p.Fronts[w.Tier.Rank].Extra++
+		if p.Fronts[pending.Tier.Rank].Extra < reserve.ExtraReservations && reserve.GainsNoShare(p.Engine, pending) {
+			p.Fronts[pending.Tier.Rank].Extra++
 			return true
 		}
 	}
-	p.CountBlocked(w)
+	p.CountBlocked(pending)
 	if p.Engine.Config.Policy.NoBackfill {
-		p.Head = w
+		p.Head = pending
 	}
 	return true
 }
@@ -150,22 +150,22 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 // cheapestOption returns a gang's cheapest option, or nil. It tries the nodes that have the gang's checkpoint, then
 // warm lanes, then lanes that have the model parked, and then any GPUs. It skips the searches that cannot improve on
 // the best option so far.
-func choose(c *place.Chooser) *place.Option {
-	w := c.Gang
+func cheapestOption(c *place.Chooser) *place.Option {
+	pending := c.Gang
 	e := c.Engine
-	if w.Spec.Warmup {
+	if pending.Spec.Warmup {
 		c.OfferWarmup()
 		return c.Best
 	}
-	if admit.OverQuota(w) {
+	if admit.OverQuota(pending) {
 		return preempt.ChooseAtQuota(c)
 	}
-	mayStart := c.Front || c.Phase == state.ByGuarantee || preempt.MayBackfill(e, w)
+	mayStart := c.Front || c.Phase == state.ByGuarantee || preempt.MayBackfill(e, pending)
 	mayPreempt := preempt.May(c)
 	mayWait := c.Front && !e.Config.Policy.NoBackfill
-	warm := w.Shape.LoadMatters
+	warm := pending.Shape.LoadMatters
 
-	offerPreemption := func(z placement.Size) { preempt.OfferPreemption(c, z) }
+	offerPreemption := func(size placement.Size) { preempt.OfferPreemption(c, size) }
 
 	if mayStart {
 		c.OfferHome()
@@ -176,15 +176,15 @@ func choose(c *place.Chooser) *place.Option {
 		return c.Best
 	}
 	if c.Front {
-		w.PricedAt = e.Now
+		pending.PricedAt = e.Now
 	}
-	late := e.Calendar.Renew(w.Reservation, c.Sizes)
-	if late != nil && warm && late.Start <= e.Now.UnixNano() {
-		late = nil // The reserved GPUs are free, so there is nothing to wait for.
+	closed := e.Calendar.Renew(pending.Reservation, c.Sizes)
+	if closed != nil && warm && closed.Start <= e.Now.UnixNano() {
+		closed = nil // The reserved GPUs are free, so there is nothing to wait for.
 	}
 	c.EachSize(mayStart, place.OnParked, c.OfferStart)
 	if mayWait && warm && !c.MustStart {
-		reserve.OfferWarmWait(c, late)
+		reserve.OfferWarmWait(c, closed)
 	}
 	lightLoad := warm && mayPreempt && c.LightlyLoaded()
 	c.EachSize(mayStart && lightLoad, place.Anywhere, c.OfferStart) // Try a cold start first: a preemption would only make the victim load its model instead.
@@ -194,8 +194,8 @@ func choose(c *place.Chooser) *place.Option {
 	}
 	c.EachSize(mayStart && !lightLoad, place.Anywhere, c.OfferStart)
 	c.EachSize(mayPreempt && !c.Satisfied, place.Anywhere, offerPreemption)
-	if mayWait && (c.Best == nil || c.Best.Action == place.Wait && c.Best.Delay > w.Shape.Load && late == nil) {
-		reserve.OfferColdWait(c, late)
+	if mayWait && (c.Best == nil || c.Best.Action == place.Wait && c.Best.Delay > pending.Shape.Load && closed == nil) {
+		reserve.OfferColdWait(c, closed)
 	}
 	if mayWait {
 		reserve.Borrow(c)
@@ -206,8 +206,8 @@ func choose(c *place.Chooser) *place.Option {
 }
 
 // startGang starts a gang on free GPUs, and records that it has overtaken the gangs that hold reservations.
-func (p driver) launch(w *state.Pending, f *placement.Result, ph state.Phase) {
-	r := p.owner.start(w, f, ph, reserve.LoanFor(p.Pass, w, f))
+func (p passRunner) startGang(pending *state.Pending, placed *placement.Result, phase state.Phase) {
+	r := p.scheduler.start(pending, placed, phase, reserve.LoanFor(p.Pass, pending, placed))
 	for _, res := range p.Engine.Calendar.All() {
 		if holder := p.Engine.Queue.Holder(res); holder != nil {
 			r.Overtake(holder)

@@ -25,7 +25,7 @@ import (
 
 // evaluateOrganizations evaluates each organization's gangs within a guarantee, until one of them is blocked. That
 // gang becomes the organization's head.
-func (p driver) serveOrganizations() {
+func (p passRunner) evaluateOrganizations() {
 	q := p.Engine.Queue
 	o := p.Order
 	if len(q.OrgLeaders) == 0 && !slices.ContainsFunc(p.Engine.Ledger.Organizations(), order.AwaitsGuarantee) {
@@ -34,24 +34,25 @@ func (p driver) serveOrganizations() {
 	previous := q.OrgLeaders
 	blocked := make(map[*fairshare.Account]bool)
 	q.OrgLeaders = nil
-	lead := func(w *state.Pending) bool {
-		org := w.Tenant.Parent()
-		eligible := w.Queued() && org != nil && !blocked[org] && p.Head == nil && o.Remains(w) && o.WithinGuarantee(w, contract.Smallest(w.Spec))
-		if !eligible || !p.turn(o.Take(w), state.ByGuarantee) {
-			w.OrgLeaderSince = time.Time{}
+	tryAsHead := func(pending *state.Pending) bool {
+		org := pending.Tenant.Parent()
+		eligible := pending.Queued() && org != nil && !blocked[org] && p.Head == nil && o.Remains(pending) && o.WithinGuarantee(pending, contract.Smallest(pending.Spec))
+		if !eligible || !p.evaluate(o.Take(pending), state.ByGuarantee) {
+			pending.OrgLeaderSince = time.Time{}
 			return false
 		}
-		q.OrgLeaders = append(q.OrgLeaders, w)
+		q.OrgLeaders = append(q.OrgLeaders, pending)
 		blocked[org] = true
 		return true
 	}
 	slices.SortFunc(previous, order.ByLeadership)
-	for _, w := range previous {
-		lead(w)
+	for _, pending := range previous {
+		tryAsHead(pending)
 	}
-	for w := o.NextOrgLeader(blocked); w != nil && p.Head == nil; w = o.NextOrgLeader(blocked) {
-		w.OrgLeaderSince = p.Engine.Now
-		if lead(w) && !slices.IsSortedFunc(q.OrgLeaders, order.ByLeadership) {
+	for pending := o.NextOrgLeader(blocked); pending != nil && p.Head == nil; pending = o.NextOrgLeader(blocked) {
+		pending.OrgLeaderSince = p.Engine.Now
+		becameHead := tryAsHead(pending)
+		if becameHead && !slices.IsSortedFunc(q.OrgLeaders, order.ByLeadership) {
 			p.Repeat = true
 		}
 	}

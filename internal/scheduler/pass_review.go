@@ -13,7 +13,7 @@ import (
 
 // lendBehindFront lets gangs without a reservation borrow GPUs that other gangs have reserved. It goes through the
 // tier in fair-share order, once in each review period.
-func (p driver) lendBehindFront(t *state.Tier) {
+func (p passRunner) lendBehindFront(t *state.Tier) {
 	e := p.Engine
 	if !e.Step.NewPeriod || p.Head != nil || !e.Config.Reclaims() {
 		return
@@ -24,7 +24,7 @@ func (p driver) lendBehindFront(t *state.Tier) {
 
 // lendNext tries to start one gang on loan, and reports whether it did. For each tenant and class, it considers the
 // gang that could return the GPUs soonest.
-func (p driver) lendNext(t *state.Tier) bool {
+func (p passRunner) lendNext(t *state.Tier) bool {
 	e := p.Engine
 	var gangs []*state.Pending
 	for _, c := range t.Classes {
@@ -32,16 +32,16 @@ func (p driver) lendNext(t *state.Tier) bool {
 			continue
 		}
 		for _, q := range c.Subqueues {
-			if w := reserve.QuickestToYield(p.Pass, q); w != nil {
-				gangs = append(gangs, w)
+			if pending := reserve.QuickestToYield(p.Pass, q); pending != nil {
+				gangs = append(gangs, pending)
 			}
 		}
 	}
 	slices.SortFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
-	for _, w := range gangs {
-		c := place.NewChooser(p.Pass, w, state.ByShare)
+	for _, pending := range gangs {
+		c := place.NewChooser(p.Pass, pending, state.ByShare)
 		if o := reserve.LoanOption(c); o != nil {
-			p.launch(w, c.Adjust(o.Target), state.ByShare)
+			p.startGang(pending, c.Adjust(o.Target), state.ByShare)
 			return true
 		}
 	}
@@ -50,17 +50,17 @@ func (p driver) lendNext(t *state.Tier) bool {
 
 // reviewAllBehindFront runs the wider victim search (preempt.Review) for the gangs that are too far back in a tier to
 // reserve GPUs. It goes in fair-share order, and begins with each tenant's first gang of each shape.
-func (p driver) reviewAllBehindFront(t *state.Tier) {
+func (p passRunner) reviewAllBehindFront(t *state.Tier) {
 	e := p.Engine
 	old := func(r *state.Run) bool { return r.Ran(e.Now) >= e.Config.LongWait() }
 	if !e.Step.NewPeriod || t.Queued == 0 || p.Head != nil || !slices.ContainsFunc(e.Runs.ByEnd, old) {
 		return
 	}
-	eligible := func(w *state.Pending) bool { // A gang that exceeds only its organization's quota is eligible, because the organization's tenants compete for that quota.
-		return !p.BlockedAtFront(w) && (admit.Runnable(e, w) || admit.WaitsForGPUs(e, w) && w.Tenant.Excess(w.FewestGPUs()) == 0)
+	eligible := func(pending *state.Pending) bool { // A gang that exceeds only its organization's quota is eligible, because the organization's tenants compete for that quota.
+		return !p.BlockedAtFront(pending) && (admit.Runnable(e, pending) || admit.WaitsForGPUs(e, pending) && pending.Tenant.Excess(pending.FewestGPUs()) == 0)
 	}
 	next := func(q *state.Subqueue) *state.Pending {
-		at := slices.IndexFunc(q.All(), func(w *state.Pending) bool { return !w.Suspended() && w.Plan == nil })
+		at := slices.IndexFunc(q.All(), func(pending *state.Pending) bool { return !pending.Suspended() && pending.Plan == nil })
 		if at < 0 || q.Class.Shape.Warmup || !eligible(q.All()[at]) || !preempt.ReviewDue(e, q.All()[at], state.ByShare) {
 			return nil
 		}
@@ -69,16 +69,16 @@ func (p driver) reviewAllBehindFront(t *state.Tier) {
 	var gangs []*state.Pending
 	for _, c := range t.Classes {
 		for _, q := range c.Subqueues {
-			if w := next(q); w != nil {
-				gangs = append(gangs, w)
+			if pending := next(q); pending != nil {
+				gangs = append(gangs, pending)
 			}
 		}
 	}
 	for failed := 0; len(gangs) > 0 && failed < contract.MaxReviews; {
-		w := slices.MinFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
-		gangs = slices.DeleteFunc(gangs, func(o *state.Pending) bool { return o == w })
-		q := w.Subqueue
-		if !eligible(w) || !p.reviewBehindFront(w) { // Check again, because another gang may have taken the quota since.
+		pending := slices.MinFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
+		gangs = slices.DeleteFunc(gangs, func(o *state.Pending) bool { return o == pending })
+		q := pending.Subqueue
+		if !eligible(pending) || !p.reviewBehindFront(pending) { // Check again, because another gang may have taken the quota since.
 			failed++
 		} else if behind := next(q); behind != nil {
 			gangs = append(gangs, behind)
@@ -87,17 +87,17 @@ func (p driver) reviewAllBehindFront(t *state.Tier) {
 }
 
 // reviewBehindFront reviews one gang, and reports whether that started it or began a preemption for it.
-func (p driver) reviewBehindFront(w *state.Pending) bool {
-	c := place.NewChooser(p.Pass, w, state.ByShare)
+func (p passRunner) reviewBehindFront(pending *state.Pending) bool {
+	c := place.NewChooser(p.Pass, pending, state.ByShare)
 	c.Front = false
 	preempt.Review(c)
 	switch {
 	case c.Best == nil:
 		return false
 	case c.Best.Action == place.StartNow:
-		p.launch(w, c.Adjust(c.Best.Target), state.ByShare)
+		p.startGang(pending, c.Adjust(c.Best.Target), state.ByShare)
 	default:
-		preempt.Begin(p.Pass, w, c.Best, state.ByShare)
+		preempt.Begin(p.Pass, pending, c.Best, state.ByShare)
 	}
 	return true
 }

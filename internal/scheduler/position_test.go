@@ -16,14 +16,14 @@ func twoTenants(t *testing.T, now time.Time) *Engine {
 	runs.Spec.Tenant = "b"
 	e := newTestEngine(t, now, Submit{runs}, Submit{testGang("wide", 2, 8)})
 	if start := e.state.Queue.ByID["wide"].Promise.Start; !start.Equal(now.Add(time.Hour)) {
-		t.Fatalf("the wide gang has a start at %s", start)
+		t.Fatalf("the wide gang reserved a start at %s, want one in an hour", start)
 	}
 	return e
 }
 
 // movesWide reports whether the decisions move the wide gang's reservation.
 func movesWide(out []Decision) bool {
-	return slices.ContainsFunc(out, func(d Decision) bool { r, is := d.(Reserve); return is && r.ID == "wide" })
+	return slices.ContainsFunc(out, func(d Decision) bool { r, ok := d.(Reserve); return ok && r.ID == "wide" })
 }
 
 // A tenant's backfill past its own gang does not put that gang behind the gangs of other tenants.
@@ -31,11 +31,11 @@ func TestPosition_KeptDespiteOwnTenantsBackfill(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)
 	out, err := e.Apply(Submit{testGang("small", 3, 4)}, now)
-	if start, is := out[0].(Start); err != nil || !is || start.ID != "small" {
+	if start, ok := out[0].(Start); err != nil || !ok || start.ID != "small" {
 		t.Fatalf("decided %+v, %v", out, err)
 	}
 	e.state.Ledger.Accounts()["b"].Weight = 2
-	other := testGang("other", 4, 8) // its tenant now has the lower usage per weight
+	other := testGang("other", 4, 8) // This gang's tenant now has the lower usage per weight.
 	other.Spec.Tenant = "b"
 	out, err = e.Apply(Submit{other}, now)
 	if err != nil || movesWide(out) {
@@ -44,7 +44,7 @@ func TestPosition_KeptDespiteOwnTenantsBackfill(t *testing.T) {
 }
 
 // A gang that has been the first blocked gang for 5 minutes in total stays first, even if other gangs were first in between.
-func TestPosition_LeadingTimeAccumulates(t *testing.T) {
+func TestPosition_TimeAsFirstBlockedGangAccumulates(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := twoTenants(t, now)
 	led := time.Duration(0)
@@ -57,7 +57,7 @@ func TestPosition_LeadingTimeAccumulates(t *testing.T) {
 		e.state.Ledger.Account("c").Past = 0
 		out, err := e.Apply(Submit{newcomer}, now)
 		if moved := movesWide(out); err != nil || moved != (led < order.KeepPosition) {
-			t.Errorf("after %s as the first blocked one: decided %+v, %v", led, out, err)
+			t.Errorf("after %s as the first blocked gang: decided %+v, %v", led, out, err)
 		}
 		if _, err := e.Apply(Withdraw{"newcomer"}, now.Add(time.Minute)); err != nil {
 			t.Fatal(err)

@@ -17,11 +17,11 @@ func (e *Engine) IsPending(id gang.ID) bool { return e.state.Queue.ByID[id] != n
 
 // Reasons returns the wait reason of each gang. The reason is empty for a gang that is not pending.
 func (e *Engine) Reasons(ids []gang.ID) []string {
-	x := e.Explainer(e.state.Now)
+	explainer := e.Explainer(e.state.Now)
 	out := make([]string, len(ids))
 	for i, id := range ids {
-		if w := e.state.Queue.ByID[id]; w != nil {
-			out[i] = x.ReasonOf(w).String()
+		if pending := e.state.Queue.ByID[id]; pending != nil {
+			out[i] = explainer.ReasonOf(pending).String()
 		}
 	}
 	return out

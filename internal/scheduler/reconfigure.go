@@ -73,8 +73,8 @@ func (e *Engine) refreshModelTimes() {
 			e.state.Models.Measure(c.Shape)
 		}
 	}
-	e.state.Queue.Reshape(e.state.Queue.Where(func(w *state.Pending) bool {
-		return w.Shape.LoadMatters != e.state.Models.LoadMatters(w.Gang) || w.Shortest != w.ShortestRun()
+	e.state.Queue.Reshape(e.state.Queue.Where(func(pending *state.Pending) bool {
+		return pending.Shape.LoadMatters != e.state.Models.LoadMatters(pending.Gang) || pending.Shortest != pending.ShortestRun()
 	})...)
 }
 
@@ -86,10 +86,10 @@ func (e *Engine) applyDefaultRequire() {
 	if e.state.Shapes.Require.Level == before {
 		return
 	}
-	e.state.Queue.Reshape(e.state.Queue.Where(func(w *state.Pending) bool { return w.Spec.Topology.Require == "" })...)
+	e.state.Queue.Reshape(e.state.Queue.Where(func(pending *state.Pending) bool { return pending.Spec.Topology.Require == "" })...)
 	for _, r := range e.state.Runs.ByEnd {
-		r.Shape = e.state.Shapes.Amend(r.Shape, func(z *placement.Request) {
-			_ = e.state.Shapes.SetLevels(z, Gang{Spec: r.Spec, Accepted: true}) // SetLevels returns no error for an accepted gang.
+		r.Shape = e.state.Shapes.Amend(r.Shape, func(size *placement.Request) {
+			_ = e.state.Shapes.SetLevels(size, Gang{Spec: r.Spec, Accepted: true}) // SetLevels returns no error for an accepted gang.
 		})
 	}
 	e.state.Step.LostCapacity = true

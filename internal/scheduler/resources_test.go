@@ -32,43 +32,43 @@ func gangNeeding(id, tier string, gpus int, need gang.Need, estimate time.Durati
 
 // harness wraps an engine with a clock and the decisions that it has made.
 type harness struct {
-	t   *testing.T
-	e   *Engine
-	now time.Time
-	seq uint64
-	out []Decision
+	t         *testing.T
+	e         *Engine
+	now       time.Time
+	seq       uint64
+	decisions []Decision
 }
 
 func newHarness(t *testing.T, nodes ...cluster.Spec) *harness {
-	b := &harness{t: t, now: time.Unix(1_800_000_000, 0), e: New(Config{
+	h := &harness{t: t, now: time.Unix(1_800_000_000, 0), e: New(Config{
 		Levels: []string{"leaf"},
 		Tiers:  []Tier{{Name: "high", Priority: 2, Preempts: []string{"low"}}, {Name: "low", Priority: 1}},
 	})}
 	for _, n := range nodes {
-		b.apply(NodeSet{n})
+		h.apply(NodeSet{n})
 	}
-	return b
+	return h
 }
 
-func (b *harness) apply(ev Event) {
-	b.t.Helper()
-	out, err := b.e.Apply(ev, b.now)
+func (h *harness) apply(ev Event) {
+	h.t.Helper()
+	out, err := h.e.Apply(ev, h.now)
 	if err != nil {
-		b.t.Fatal(err)
+		h.t.Fatal(err)
 	}
-	b.out = append(b.out, out...)
+	h.decisions = append(h.decisions, out...)
 }
 
-func (b *harness) submit(g Gang) {
-	b.t.Helper()
-	b.seq++
-	g.Seq = b.seq
-	b.apply(Submit{g})
+func (h *harness) submit(g Gang) {
+	h.t.Helper()
+	h.seq++
+	g.Seq = h.seq
+	h.apply(Submit{g})
 }
 
-// start returns when a gang started or has reserved to start, or the zero time.
-func (b *harness) start(id gang.ID) (at time.Time, placed gang.Placement) {
-	for _, d := range b.out {
+// outcome returns a gang's placement if it has started. Otherwise it returns the gang's reserved start, or the zero time.
+func (h *harness) outcome(id gang.ID) (at time.Time, placed gang.Placement) {
+	for _, d := range h.decisions {
 		switch d := d.(type) {
 		case Start:
 			if d.ID == id {
@@ -98,96 +98,97 @@ func TestResources_GangWithoutMemoryWaitsWithAReason(t *testing.T) {
 		{gang.Need{CPUMHz: 1000, MemoryMiB: 12 * gib}, ""},
 		{gang.Need{}, ""},
 	} {
-		b := newHarness(t, n)
-		b.submit(gangNeeding("g", "low", 4, c.need, time.Minute))
-		code, reason, _, waits := b.e.Explainer(b.now).Explain("g")
+		h := newHarness(t, n)
+		h.submit(gangNeeding("g", "low", 4, c.need, time.Minute))
+		code, reason, _, waits := h.e.Explainer(h.now).Explain("g")
 		if waits != (c.want != "") || waits && (code != client.WaitCapacity || !strings.HasSuffix(reason, "; "+c.want)) {
-			t.Errorf("%+v: it waits (%t) for %s: %q, want %q", c.need, waits, code, reason, c.want)
+			t.Errorf("%+v: pending = %t, code = %s, reason = %q, want %q", c.need, waits, code, reason, c.want)
 		}
 	}
-	b := newHarness(t, n)
+	h := newHarness(t, n)
 	var refused *gang.RefusedError
-	_, err := b.e.Apply(Submit{gangNeeding("g", "low", 4, gang.Need{MemoryMiB: 101 * gib}, 0)}, b.now)
+	_, err := h.e.Apply(Submit{gangNeeding("g", "low", 4, gang.Need{MemoryMiB: 101 * gib}, 0)}, h.now)
 	if !errors.As(err, &refused) || !strings.Contains(err.Error(), "each member needs 101 GiB of memory") {
-		t.Errorf("what no node could ever hold: %v", err)
+		t.Errorf("submitting a gang that needs more memory than any node has returned %v, want a refusal", err)
 	}
 }
 
 // A reservation accounts for memory, and backfill does not take the memory that it needs.
 func TestResources_ReservationsAccountForMemory(t *testing.T) {
-	b := newHarness(t, nodeWithResources("n"))
-	b.submit(gangNeeding("runs", "low", 2, gang.Need{MemoryMiB: 60 * gib}, 10*time.Minute))
-	b.submit(gangNeeding("first", "low", 2, gang.Need{MemoryMiB: 80 * gib}, 10*time.Minute))
-	if at, placed := b.start("first"); placed != nil || !at.Equal(b.now.Add(10*time.Minute)) {
+	h := newHarness(t, nodeWithResources("n"))
+	h.submit(gangNeeding("runs", "low", 2, gang.Need{MemoryMiB: 60 * gib}, 10*time.Minute))
+	h.submit(gangNeeding("first", "low", 2, gang.Need{MemoryMiB: 80 * gib}, 10*time.Minute))
+	if at, placed := h.outcome("first"); placed != nil || !at.Equal(h.now.Add(10*time.Minute)) {
 		t.Fatalf("first starts at %s on %v, want when the memory is free", at, placed)
 	}
-	b.submit(gangNeeding("long", "low", 1, gang.Need{MemoryMiB: 30 * gib}, 20*time.Minute))
-	if _, placed := b.start("long"); placed != nil {
-		t.Error("long started, and takes memory that first was promised")
+	h.submit(gangNeeding("long", "low", 1, gang.Need{MemoryMiB: 30 * gib}, 20*time.Minute))
+	if _, placed := h.outcome("long"); placed != nil {
+		t.Error("the gang long started on memory that is reserved for the gang first")
 	}
-	b.submit(gangNeeding("short", "low", 1, gang.Need{MemoryMiB: 30 * gib}, 5*time.Minute))
-	b.submit(gangNeeding("lean", "low", 1, gang.Need{}, 20*time.Minute))
+	h.submit(gangNeeding("short", "low", 1, gang.Need{MemoryMiB: 30 * gib}, 5*time.Minute))
+	h.submit(gangNeeding("lean", "low", 1, gang.Need{}, 20*time.Minute))
 	for _, id := range []gang.ID{"short", "lean"} {
-		if _, placed := b.start(id); placed == nil {
-			t.Errorf("%s did not start, and would have been in nobody's way", id)
+		if _, placed := h.outcome(id); placed == nil {
+			t.Errorf("%s did not start, although it delays no reservation", id)
 		}
 	}
 }
 
 func TestResources_VictimsFreeTheMissingMemory(t *testing.T) {
-	b := newHarness(t, nodeWithResources("n"))
-	b.submit(gangNeeding("big", "low", 1, gang.Need{MemoryMiB: 70 * gib}, time.Hour))
-	b.now = b.now.Add(time.Minute)
-	b.submit(gangNeeding("small", "low", 1, gang.Need{MemoryMiB: 10 * gib}, time.Hour))
-	b.now = b.now.Add(time.Minute)
-	b.submit(gangNeeding("urgent", "high", 2, gang.Need{MemoryMiB: 60 * gib}, time.Minute))
+	h := newHarness(t, nodeWithResources("n"))
+	h.submit(gangNeeding("big", "low", 1, gang.Need{MemoryMiB: 70 * gib}, time.Hour))
+	h.now = h.now.Add(time.Minute)
+	h.submit(gangNeeding("small", "low", 1, gang.Need{MemoryMiB: 10 * gib}, time.Hour))
+	h.now = h.now.Add(time.Minute)
+	h.submit(gangNeeding("urgent", "high", 2, gang.Need{MemoryMiB: 60 * gib}, time.Minute))
 	var stopped []gang.ID
-	for _, d := range b.out {
-		if s, is := d.(Stop); is {
+	for _, d := range h.decisions {
+		if s, ok := d.(Stop); ok {
 			stopped = append(stopped, s.ID)
 		}
 	}
 	if len(stopped) != 1 || stopped[0] != "big" {
-		t.Fatalf("stopped are %v, want big alone: only that leaves the memory", stopped)
+		t.Fatalf("stopped %v, want only big, which alone frees enough memory", stopped)
 	}
-	b.apply(Release{Seat{ID: "big", Attempt: 1, Member: 0}})
-	if _, placed := b.start("urgent"); placed == nil {
-		t.Error("urgent did not start on what big left")
+	h.apply(Release{Seat{ID: "big", Attempt: 1, Member: 0}})
+	if _, placed := h.outcome("urgent"); placed == nil {
+		t.Error("the urgent gang did not start after its victim released the memory")
 	}
 }
 
-// A gang that needs a lot of memory makes nodes tight while it is pending or running, and no longer.
-func TestTightNodes_FollowTheCurrentGangs(t *testing.T) {
-	b := newHarness(t, nodeWithResources("n"))
+// A node is tight if it may run out of CPU or memory before GPUs. A gang that needs a lot of memory makes nodes tight
+// only while it is pending or running.
+func TestTightNodes_DependOnTheCurrentGangs(t *testing.T) {
+	h := newHarness(t, nodeWithResources("n"))
 	tight := func(when string, want int) {
 		t.Helper()
-		if got := b.e.Cluster().Tight(b.e.Cluster().Models()[0]); got != want {
-			t.Errorf("%s %d nodes are tight, want %d", when, got, want)
+		if got := h.e.Cluster().Tight(h.e.Cluster().Models()[0]); got != want {
+			t.Errorf("%s: %d nodes are tight, want %d", when, got, want)
 		}
 	}
 	large := gangNeeding("large", "low", 1, gang.Need{MemoryMiB: 90 * gib}, time.Minute)
-	b.submit(gangNeeding("small", "low", 1, gang.Need{MemoryMiB: 12 * gib}, time.Minute))
-	tight("with a small one", 0)
-	b.submit(large)
-	tight("while it waits", 1)
-	b.apply(Release{Seat{ID: "small", Attempt: 1, Member: 0}})
-	if _, placed := b.start("large"); placed == nil {
-		t.Fatal("it did not start")
+	h.submit(gangNeeding("small", "low", 1, gang.Need{MemoryMiB: 12 * gib}, time.Minute))
+	tight("with a small gang", 0)
+	h.submit(large)
+	tight("while the large gang is pending", 1)
+	h.apply(Release{Seat{ID: "small", Attempt: 1, Member: 0}})
+	if _, placed := h.outcome("large"); placed == nil {
+		t.Fatal("the large gang did not start")
 	}
-	tight("while it runs", 1)
-	b.apply(Release{Seat{ID: "large", Attempt: 1, Member: 0}})
-	tight("after its end", 0)
+	tight("while the large gang runs", 1)
+	h.apply(Release{Seat{ID: "large", Attempt: 1, Member: 0}})
+	tight("after the large gang ended", 0)
 	large.Held = true
 	large.Attempt = 2
-	b.submit(large)
-	tight("while it is held", 1)
-	b.apply(Withdraw{"large"})
-	tight("once it is withdrawn", 0)
+	h.submit(large)
+	tight("while the large gang is held", 1)
+	h.apply(Withdraw{"large"})
+	tight("after the large gang was withdrawn", 0)
 	other := Seat{ID: "other", Attempt: 1, Member: 0}
-	b.apply(Occupy{Seat: other, Place: gang.Member{Node: "n", GPUs: []int{0}}, Need: gang.Need{MemoryMiB: 90 * gib}})
-	tight("beside another's", 1)
-	b.apply(Release{other})
-	tight("once that is gone", 0)
+	h.apply(Occupy{Seat: other, Place: gang.Member{Node: "n", GPUs: []int{0}}, Need: gang.Need{MemoryMiB: 90 * gib}})
+	tight("with a large member of an unknown gang", 1)
+	h.apply(Release{other})
+	tight("after that member was released", 0)
 }
 
 // Tightness only means that a node's CPU and memory must be checked. An engine that treats all nodes as tight makes
@@ -195,29 +196,29 @@ func TestTightNodes_FollowTheCurrentGangs(t *testing.T) {
 // treats tight nodes conservatively (resourcesAt and resourceConflict in package reservation).
 func TestTightNodes_DoNotChangeStarts(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		p := newFuzzer(t)
-		p.plain = true
-		p.lean = rapid.Bool().Draw(t, "lean")
-		p.cfg.Policy = Policy{NoReservations: true, NoPreemption: true}
-		p.e = New(p.cfg)
+		fz := newFuzzer(t)
+		fz.simpleGangs = true
+		fz.smallNeeds = rapid.Bool().Draw(t, "lean")
+		fz.cfg.Policy = Policy{NoReservations: true, NoPreemption: true}
+		fz.e = New(fz.cfg)
 		for range 4 {
-			p.Node(t)
+			fz.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(uncheckedFuzzer{p}))
+		t.Repeat(rapid.StateMachineActions(uncheckedFuzzer{fz}))
 		var e, allTight *Engine
-		for i, x := range p.events {
-			if i == 0 || x.failover {
-				e = New(p.cfg)
-				allTight = New(p.cfg)
+		for i, timed := range fz.events {
+			if i == 0 || timed.failover {
+				e = New(fz.cfg)
+				allTight = New(fz.cfg)
 				allTight.state.Cluster.AddNeed(gang.Need{CPUMHz: 1 << 30, Cores: 1 << 20, MemoryMiB: 1 << 30}, 1)
 			}
-			one, refused := e.Apply(x.ev, x.at)
-			other, refusedToo := allTight.Apply(x.ev, x.at)
+			one, refused := e.Apply(timed.ev, timed.at)
+			other, refusedToo := allTight.Apply(timed.ev, timed.at)
 			if a, b := fmt.Sprintf("%+v %v", one, refused), fmt.Sprintf("%+v %v", other, refusedToo); a != b {
-				t.Fatalf("it decides %s\nwhere all nodes are tight, it decides %s\n%s", a, b, p.history())
+				t.Fatalf("the engine decided %s\nwith all nodes tight, it decided %s\n%s", a, b, fz.history())
 			}
 		}
-		return p.eventCount
+		return fz.eventCount
 	})
 }
 
@@ -230,24 +231,24 @@ func (uncheckedFuzzer) Check(*rapid.T) {}
 // A plan is dropped if the memory that it needs is taken, so that its GPUs are not held forever.
 func TestResources_PlanIsDroppedIfItsMemoryIsTaken(t *testing.T) {
 	n := nodeWithResources("n")
-	b := newHarness(t, n)
-	b.submit(gangNeeding("big", "low", 1, gang.Need{MemoryMiB: 70 * gib}, time.Hour))
-	b.submit(gangNeeding("calm", "low", 1, gang.Need{MemoryMiB: 20 * gib}, time.Hour))
-	b.now = b.now.Add(time.Minute)
-	b.submit(gangNeeding("urgent", "high", 2, gang.Need{MemoryMiB: 60 * gib}, time.Minute))
+	h := newHarness(t, n)
+	h.submit(gangNeeding("big", "low", 1, gang.Need{MemoryMiB: 70 * gib}, time.Hour))
+	h.submit(gangNeeding("calm", "low", 1, gang.Need{MemoryMiB: 20 * gib}, time.Hour))
+	h.now = h.now.Add(time.Minute)
+	h.submit(gangNeeding("urgent", "high", 2, gang.Need{MemoryMiB: 60 * gib}, time.Minute))
 	n.Foreign.MemoryMiB = 30 * gib
-	b.apply(Together{NodeSet{n}, Release{Seat{ID: "big", Attempt: 1, Member: 0}}})
-	if len(b.e.state.Plans.All) > 0 && b.e.state.Plans.All[0].Vacated() {
-		t.Errorf("GPUs that are free are held for a plan that lacks memory: %+v", b.e.state.Plans.All[0])
+	h.apply(Together{NodeSet{n}, Release{Seat{ID: "big", Attempt: 1, Member: 0}}})
+	if len(h.e.state.Plans.All) > 0 && h.e.state.Plans.All[0].Vacated() {
+		t.Errorf("GPUs that are free are held for a plan that lacks memory: %+v", h.e.state.Plans.All[0])
 	}
-	if b.e.state.Counts.BrokenPlans != 1 {
-		t.Errorf("%d plans are counted as broken, want 1", b.e.state.Counts.BrokenPlans)
+	if h.e.state.Counts.BrokenPlans != 1 {
+		t.Errorf("%d plans are counted as broken, want 1", h.e.state.Counts.BrokenPlans)
 	}
 }
 
-func TestGPUsWithFewestFaultsAreTakenFirst(t *testing.T) {
-	ill := benchNode("n-0", "l0")
-	ill.GPUs[0].Faults = 1
+func TestPlacement_PrefersGPUsWithFewestFaults(t *testing.T) {
+	faulty := benchNode("n-0", "l0")
+	faulty.GPUs[0].Faults = 1
 	for _, c := range []struct {
 		name string
 		gpus int
@@ -255,14 +256,14 @@ func TestGPUsWithFewestFaultsAreTakenFirst(t *testing.T) {
 		node string
 		want []int
 	}{
-		{"another block of the node", 4, []cluster.Spec{ill}, "n-0", []int{4, 5, 6, 7}},
-		{"another node", 8, []cluster.Spec{ill, benchNode("n-1", "l0")}, "n-1", []int{0, 1, 2, 3, 4, 5, 6, 7}},
-		{"where there is no other", 8, []cluster.Spec{ill}, "n-0", []int{0, 1, 2, 3, 4, 5, 6, 7}},
+		{"another block of the node", 4, []cluster.Spec{faulty}, "n-0", []int{4, 5, 6, 7}},
+		{"another node", 8, []cluster.Spec{faulty, benchNode("n-1", "l0")}, "n-1", []int{0, 1, 2, 3, 4, 5, 6, 7}},
+		{"no alternative", 8, []cluster.Spec{faulty}, "n-0", []int{0, 1, 2, 3, 4, 5, 6, 7}},
 	} {
-		b := newHarness(t, c.on...)
-		b.submit(gangNeeding("g", "low", c.gpus, gang.Need{}, time.Minute))
-		if _, placed := b.start("g"); len(placed) != 1 || placed[0].Node != c.node || cluster.MaskOf(placed[0].GPUs) != cluster.MaskOf(c.want) {
-			t.Errorf("%s: it is placed on %v, want %s %v", c.name, placed, c.node, c.want)
+		h := newHarness(t, c.on...)
+		h.submit(gangNeeding("g", "low", c.gpus, gang.Need{}, time.Minute))
+		if _, placed := h.outcome("g"); len(placed) != 1 || placed[0].Node != c.node || cluster.MaskOf(placed[0].GPUs) != cluster.MaskOf(c.want) {
+			t.Errorf("%s: the gang was placed on %v, want %s %v", c.name, placed, c.node, c.want)
 		}
 	}
 }
@@ -271,24 +272,24 @@ func TestGPUsWithFewestFaultsAreTakenFirst(t *testing.T) {
 // as free from its new end.
 func TestDrain_AdvancesReservationsOnANodeWithAPlan(t *testing.T) {
 	a := benchNode("a", "l0")
-	b := newHarness(t, a, benchNode("b", "l0"))
+	h := newHarness(t, a, benchNode("b", "l0"))
 	both := gangNeeding("both", "high", 4, gang.Need{}, time.Hour)
 	both.Spec.GPUs = 8
 	both.Spec.Checkpoint = &gang.Checkpoint{Cost: 9 * time.Second}
 	pinned := gangNeeding("pinned", "low", 4, gang.Need{}, 2*time.Hour)
 	pinned.Spec.Pinned = true
 	for _, g := range []Gang{both, pinned, gangNeeding("victim", "low", 4, gang.Need{}, 2*time.Hour), gangNeeding("urgent", "high", 4, gang.Need{}, 3*time.Hour)} {
-		b.submit(g)
+		h.submit(g)
 	}
-	if len(b.e.state.Plans.All) != 1 || b.e.state.Plans.All[0].Holds[0].Timeline.Node.ID != "b" {
-		t.Fatalf("plans %+v, want one on b", b.e.state.Plans.All)
+	if len(h.e.state.Plans.All) != 1 || h.e.state.Plans.All[0].Holds[0].Timeline.Node.ID != "b" {
+		t.Fatalf("plans %+v, want one on b", h.e.state.Plans.All)
 	}
 	a.Schedulable = false
 	a.Draining = true
 	waits := gangNeeding("waits", "low", 4, gang.Need{}, time.Minute)
 	waits.Seq = 9
-	b.apply(Together{NodeSet{a}, Submit{waits}})
-	if at, placed := b.start("waits"); placed != nil || !at.Equal(b.now.Add(9*time.Second+time.Nanosecond)) {
-		t.Errorf("it should start at %s (placed on %v), want once both has left b, 9 s from %s", at, placed, b.now)
+	h.apply(Together{NodeSet{a}, Submit{waits}})
+	if at, placed := h.outcome("waits"); placed != nil || !at.Equal(h.now.Add(9*time.Second+time.Nanosecond)) {
+		t.Errorf("the gang reserved a start at %s (placed on %v), want 9 s after %s, when the drained gang leaves node b", at, placed, h.now)
 	}
 }

@@ -35,9 +35,9 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 	e.preloader.Sweep = preload.SweepState{At: s.Sweep.At, Next: max(0, s.Sweep.Next), Left: s.Sweep.Left}
 	maps.Copy(e.state.Models.Learned, s.Loads)
 	maps.Copy(e.state.Models.LearnedWakes, s.Wakes)
-	x := &restorer{e: e, snapshot: s}
-	x.windows()
-	for _, step := range []func() error{x.tenants, x.shapes, x.runs, x.seats, x.queue, x.plans, x.reservations} {
+	rs := &restorer{e: e, snapshot: s}
+	rs.restoreWindows()
+	for _, step := range []func() error{rs.restoreTenantsAndTiers, rs.restoreShapes, rs.restoreRuns, rs.restoreSeats, rs.restoreQueue, rs.restorePlans, rs.restoreReservations} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 		}
@@ -54,12 +54,12 @@ type restorer struct {
 	running   []*state.Run
 }
 
-func (x *restorer) windows() {
-	e := x.e
-	m := x.e.state.Windows
-	m.Planned = slices.Clone(x.snapshot.Windows)
+func (rs *restorer) restoreWindows() {
+	e := rs.e
+	m := rs.e.state.Windows
+	m.Planned = slices.Clone(rs.snapshot.Windows)
 	m.FindNextChange(e.state.Now)
-	for _, spec := range x.snapshot.Shut {
+	for _, spec := range rs.snapshot.Shut {
 		m.Closed[spec.ID] = &spec
 	}
 	for _, n := range e.state.Cluster.Nodes() {
@@ -68,14 +68,14 @@ func (x *restorer) windows() {
 	}
 }
 
-func (x *restorer) tenants() error {
-	x.e.state.Ledger.Advance(x.snapshot.Accounted)
-	for _, t := range x.snapshot.Tenants {
-		x.e.state.Ledger.Account(t.Name).SetPast(t.Past)
-		x.e.state.Ledger.Account(t.Name).SetDebt(t.Debt)
+func (rs *restorer) restoreTenantsAndTiers() error {
+	rs.e.state.Ledger.Advance(rs.snapshot.Accounted)
+	for _, t := range rs.snapshot.Tenants {
+		rs.e.state.Ledger.Account(t.Name).SetPast(t.Past)
+		rs.e.state.Ledger.Account(t.Name).SetDebt(t.Debt)
 	}
-	for i, t := range x.snapshot.Tiers {
-		tier := x.e.state.TierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
+	for i, t := range rs.snapshot.Tiers {
+		tier := rs.e.state.TierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
 		if tier.Rank != i {
 			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, tier.Rank)
 		}
@@ -86,70 +86,70 @@ func (x *restorer) tenants() error {
 	return nil
 }
 
-func (x *restorer) shapes() error {
-	for _, s := range x.snapshot.Shapes {
+func (rs *restorer) restoreShapes() error {
+	for _, s := range rs.snapshot.Shapes {
 		if len(s.Sizes) == 0 {
 			return fmt.Errorf("shape %q has no size", s.Key)
 		}
 		sh := &shape.Shape{Key: s.Key, LoadMatters: s.LoadMatters, Warmup: s.Warmup, Model: gang.ModelOfLaneKey(s.Model), Lane: s.Model}
-		x.e.state.Models.Measure(sh)
-		for _, z := range s.Sizes {
-			if err := x.validateSize(z); err != nil {
+		rs.e.state.Models.Measure(sh)
+		for _, size := range s.Sizes {
+			if err := rs.validateSize(size); err != nil {
 				return fmt.Errorf("shape %q: %w", s.Key, err)
 			}
-			sh.Sizes = append(sh.Sizes, z.size(x.e.state.Cluster))
+			sh.Sizes = append(sh.Sizes, size.size(rs.e.state.Cluster))
 		}
-		x.shapeList = append(x.shapeList, sh)
+		rs.shapeList = append(rs.shapeList, sh)
 	}
 	return nil
 }
 
 // validateSize returns an error if no gang could have the size. PerNode may be 0, which means that the member size is
 // not known yet.
-func (x *restorer) validateSize(z SizeState) error {
-	levels := len(x.e.state.Config.Levels)
+func (rs *restorer) validateSize(size SizeState) error {
+	levels := len(rs.e.state.Config.Levels)
 	switch {
-	case z.Members < 0 || z.PerNode < 0 || z.PerNode > cluster.MaxGPUsPerNode || z.PerNode > 0 && z.Members == 0 || z.Segment < 0 || z.Spare < 0 || z.Spare >= max(1, z.PerNode):
-		return fmt.Errorf("%d members of %d GPUs cannot be", z.Members, z.PerNode)
-	case z.Require < -1 || z.Require > z.Narrowest || z.Narrowest >= levels:
-		return fmt.Errorf("it is placed from level %d down to level %d, of %d", z.Require, z.Narrowest, levels)
-	case !(z.Slower > 0):
-		return fmt.Errorf("its run time is %g of what it is", z.Slower)
+	case size.Members < 0 || size.PerNode < 0 || size.PerNode > cluster.MaxGPUsPerNode || size.PerNode > 0 && size.Members == 0 || size.Segment < 0 || size.Spare < 0 || size.Spare >= max(1, size.PerNode):
+		return fmt.Errorf("%d members of %d GPUs cannot be", size.Members, size.PerNode)
+	case size.Require < -1 || size.Require > size.Narrowest || size.Narrowest >= levels:
+		return fmt.Errorf("it is placed from level %d down to level %d, of %d", size.Require, size.Narrowest, levels)
+	case !(size.Slower > 0):
+		return fmt.Errorf("its run time is %g of what it is", size.Slower)
 	}
 	return nil
 }
 
-func (z SizeState) size(c *cluster.Cluster) placement.Size {
+func (s SizeState) size(c *cluster.Cluster) placement.Size {
 	return placement.Size{Request: placement.Request{
-		Members: z.Members, PerNode: z.PerNode, Spare: z.Spare, GPU: z.Model, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: c.Subsets(z.Within), Home: z.Home,
-		Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
-	}, Slower: z.Slower}
+		Members: s.Members, PerNode: s.PerNode, Spare: s.Spare, GPU: s.Model, MemoryMiB: s.MemoryMiB, Need: s.Need, Require: s.Require, Narrowest: s.Narrowest,
+		Warm: s.Warm, Parked: s.Parked, Avoid: s.Avoid, Within: c.Subsets(s.Within), Home: s.Home,
+		Segment: s.Segment, NoSpot: s.NoSpot, Missing: s.Missing,
+	}, Slower: s.Slower}
 }
 
 // errIndexRange means that a snapshot has an index that is out of range.
 var errIndexRange = errors.New("it names a place in a list that is shorter")
 
-func (x *restorer) shape(at int) (*shape.Shape, error) {
-	if at < 0 || at >= len(x.shapeList) {
+func (rs *restorer) shape(at int) (*shape.Shape, error) {
+	if at < 0 || at >= len(rs.shapeList) {
 		return nil, errIndexRange
 	}
-	return x.shapeList[at], nil
+	return rs.shapeList[at], nil
 }
 
-func (x *restorer) runs() error {
-	for _, r := range x.snapshot.Runs {
-		sh, err := x.shape(r.Shape)
+func (rs *restorer) restoreRuns() error {
+	for _, r := range rs.snapshot.Runs {
+		sh, err := rs.shape(r.Shape)
 		if err == nil {
-			err = x.validateRun(r)
+			err = rs.validateRun(r)
 		}
 		if err != nil {
 			return fmt.Errorf("attempt %d of gang %s: %w", r.Attempt, r.ID, err)
 		}
-		e := x.e
+		e := rs.e
 		run := &state.Run{
 			ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Spec: r.Spec, Tier: e.state.Tier(r.Spec.Tier), Tenant: e.state.Ledger.Account(r.Spec.Tenant), Shape: sh,
-			Place: r.Place, Size: r.Size.size(x.e.state.Cluster), Seats: make([]*state.Seat, len(r.Place)), GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate,
+			Place: r.Place, Size: r.Size.size(rs.e.state.Cluster), Seats: make([]*state.Seat, len(r.Place)), GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate,
 			Saved: r.Saved, ReportsSaves: r.TellsSaves, Estimate: r.Estimate, End: r.End, Cold: r.Cold, Backfilled: r.Passing,
 			Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
 			UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
@@ -162,7 +162,7 @@ func (x *restorer) runs() error {
 			stop := *r.Stop
 			run.Stop = &stop
 		}
-		x.running = append(x.running, run)
+		rs.running = append(rs.running, run)
 		protect.Protect(run)
 		e.state.Runs.Add(run)
 		if !r.Newest && e.state.Runs.ByID[r.ID] == run {
@@ -172,62 +172,62 @@ func (x *restorer) runs() error {
 	return nil
 }
 
-func (x *restorer) validateRun(r RunState) error {
+func (rs *restorer) validateRun(r RunState) error {
 	switch {
 	case r.Spec == nil:
 		return errors.New("it has no specification")
 	case !(r.Rate > 0):
 		return fmt.Errorf("it runs at %g times its speed", r.Rate)
 	}
-	return errors.Join(r.Spec.ValidateStored(), x.validateSize(r.Size))
+	return errors.Join(r.Spec.ValidateStored(), rs.validateSize(r.Size))
 }
 
-func (x *restorer) seats() error {
-	for _, s := range x.snapshot.Seats {
-		h, err := x.e.state.Runs.Vacant(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
-		if err == nil && s.Run != nil && (*s.Run < 0 || *s.Run >= len(x.running)) {
+func (rs *restorer) restoreSeats() error {
+	for _, s := range rs.snapshot.Seats {
+		h, err := rs.e.state.Runs.Vacant(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
+		if err == nil && s.Run != nil && (*s.Run < 0 || *s.Run >= len(rs.running)) {
 			err = fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errIndexRange)
 		}
 		if err != nil {
 			return err
 		}
 		if s.Run == nil {
-			x.e.state.Runs.Occupy(s.Seat, nil, h, time.Unix(0, s.Until))
+			rs.e.state.Runs.Occupy(s.Seat, nil, h, time.Unix(0, s.Until))
 			continue
 		}
-		r := x.running[*s.Run]
+		r := rs.running[*s.Run]
 		if s.Seat.Member < 0 || s.Seat.Member >= len(r.Seats) {
 			return fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errIndexRange)
 		}
-		x.e.state.Runs.Occupy(s.Seat, r, h, r.FreeAt())
+		rs.e.state.Runs.Occupy(s.Seat, r, h, r.FreeAt())
 		r.Seats[s.Seat.Member].SetSurcharge(s.Surcharge)
 	}
 	return nil
 }
 
-// queue restores the pending gangs, with their last reported wait codes and reservations.
-func (x *restorer) queue() error {
-	for _, w := range x.snapshot.Waiting {
-		if err := x.pendingGang(w); err != nil {
-			return fmt.Errorf("gang %s, which waits: %w", w.Gang.ID, err)
+// restoreQueue restores the pending gangs, with their last reported wait codes and reservations.
+func (rs *restorer) restoreQueue() error {
+	for _, waiter := range rs.snapshot.Waiting {
+		if err := rs.restorePendingGang(waiter); err != nil {
+			return fmt.Errorf("gang %s, which waits: %w", waiter.Gang.ID, err)
 		}
 	}
-	for i, t := range x.snapshot.Tiers {
-		x.e.state.Tiers[i].Leader = x.e.state.Queue.ByID[t.First]
-		x.e.state.Tiers[i].Kept = x.e.state.Queue.ByID[t.Kept]
-		if k := x.e.state.Tiers[i].Kept; k != nil && k.Tier != x.e.state.Tiers[i] {
+	for i, t := range rs.snapshot.Tiers {
+		rs.e.state.Tiers[i].Leader = rs.e.state.Queue.ByID[t.First]
+		rs.e.state.Tiers[i].Kept = rs.e.state.Queue.ByID[t.Kept]
+		if k := rs.e.state.Tiers[i].Kept; k != nil && k.Tier != rs.e.state.Tiers[i] {
 			return fmt.Errorf("gang %q keeps its position in tier %q, but is pending in another", t.Kept, t.Name)
 		}
 	}
-	for i, r := range x.snapshot.Runs {
+	for i, r := range rs.snapshot.Runs {
 		for _, id := range r.Behind {
-			w := x.e.state.Queue.ByID[id]
-			if w == nil {
+			waiter := rs.e.state.Queue.ByID[id]
+			if waiter == nil {
 				return fmt.Errorf("attempt %d of gang %s passed gang %s, which does not wait", r.Attempt, r.ID, id)
 			}
-			x.running[i].Overtook = append(x.running[i].Overtook, w)
+			rs.running[i].Overtook = append(rs.running[i].Overtook, waiter)
 		}
-		for _, s := range x.running[i].Seats {
+		for _, s := range rs.running[i].Seats {
 			if s != nil && len(r.Behind) > 0 {
 				s.Run.Tenant.AddBackfilled(s.GPUs.Count())
 			}
@@ -236,9 +236,9 @@ func (x *restorer) queue() error {
 	return nil
 }
 
-func (x *restorer) pendingGang(s WaiterState) error {
-	e := x.e
-	sh, err := x.shape(s.Shape)
+func (rs *restorer) restorePendingGang(s WaiterState) error {
+	e := rs.e
+	sh, err := rs.shape(s.Shape)
 	switch {
 	case err != nil:
 		return err
@@ -251,30 +251,30 @@ func (x *restorer) pendingGang(s WaiterState) error {
 	case e.state.Tier(s.Gang.Spec.Tier) == nil:
 		return fmt.Errorf("tier %q is not among the tiers", s.Gang.Spec.Tier)
 	}
-	w := &state.Pending{
+	pending := &state.Pending{
 		Gang: s.Gang, Tier: e.state.Tier(s.Gang.Spec.Tier), Tenant: e.state.Ledger.Account(s.Gang.Spec.Tenant), Estimate: s.Estimate,
 		ReviewedAt: s.ReviewedAt, Draining: s.Draining, Displaced: s.Displaced, ExpectedStart: s.ExpectedStart, Arrived: s.Arrived,
 		Promise: state.Promise{Start: s.Start, Since: s.Since, Due: s.Due}, PricedAt: s.PricedAt, Passed: s.Passed, Leading: s.Leading, Wait: state.WaitState{Obstacle: state.Obstacle{Code: s.Code, By: s.For}},
 	}
-	w.SetShape(sh)
-	w.OrgLeaderSince = s.LeadsOrganization
-	if w.LeadsOrganization() {
-		e.state.Queue.OrgLeaders = append(e.state.Queue.OrgLeaders, w)
+	pending.SetShape(sh)
+	pending.OrgLeaderSince = s.LeadsOrganization
+	if pending.LeadsOrganization() {
+		e.state.Queue.OrgLeaders = append(e.state.Queue.OrgLeaders, pending)
 	}
-	e.state.Queue.Add(w)
+	e.state.Queue.Add(pending)
 	if s.Code == client.WaitFairShare {
-		w.Subqueue.Wait.Lost = true
-		w.Subqueue.Class.Wait.Lost = true
+		pending.Subqueue.Wait.Lost = true
+		pending.Subqueue.Class.Wait.Lost = true
 	}
 	return nil
 }
 
-func (x *restorer) plans() error {
+func (rs *restorer) restorePlans() error {
 	planned := make(map[*reservation.Timeline]cluster.Mask)
-	for i, p := range x.snapshot.Plans {
-		at, err := x.holds(p.Place)
+	for i, p := range rs.snapshot.Plans {
+		at, err := rs.holds(p.Place)
 		if err == nil {
-			err = x.validateSize(p.Size)
+			err = rs.validateSize(p.Size)
 		}
 		for _, h := range at {
 			if planned[h.Timeline]&h.GPUs != 0 && err == nil {
@@ -286,65 +286,65 @@ func (x *restorer) plans() error {
 			return fmt.Errorf("what is held for gang %s: %w", p.Owner, err)
 		}
 		plan := &state.Plan{
-			Owner: p.Owner, Resizes: p.Resizes, Phase: state.Phase(p.Phase), Loan: p.Loan, Target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.state.Cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
-			Holds: at, Made: p.Made, By: p.By, Tenant: x.e.state.Ledger.Account(p.Tenant), More: p.More,
+			Owner: p.Owner, Resizes: p.Resizes, Phase: state.Phase(p.Phase), Loan: p.Loan, Target: &placement.Result{Members: p.Place, Size: p.Size.size(rs.e.state.Cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
+			Holds: at, Made: p.Made, By: p.By, Tenant: rs.e.state.Ledger.Account(p.Tenant), More: p.More,
 		}
 		for _, v := range p.Victims {
-			if v < 0 || v >= len(x.running) {
+			if v < 0 || v >= len(rs.running) {
 				return fmt.Errorf("what is held for gang %s: %w", p.Owner, errIndexRange)
 			}
-			plan.Victims = append(plan.Victims, x.running[v])
+			plan.Victims = append(plan.Victims, rs.running[v])
 		}
-		if w := x.e.state.Queue.ByID[p.Owner]; w != nil && p.Begun {
-			w.Plan = plan
+		if pending := rs.e.state.Queue.ByID[p.Owner]; pending != nil && p.Begun {
+			pending.Plan = plan
 		}
-		for at, r := range x.snapshot.Runs {
+		for at, r := range rs.snapshot.Runs {
 			if r.Plan != nil && *r.Plan == i {
-				x.running[at].Plan = plan
+				rs.running[at].Plan = plan
 			}
 		}
-		x.e.state.Plans.Add(plan)
+		rs.e.state.Plans.Add(plan)
 	}
 	return nil
 }
 
-func (x *restorer) holds(p gang.Placement) ([]reservation.Hold, error) {
+func (rs *restorer) holds(p gang.Placement) ([]reservation.Hold, error) {
 	for _, m := range p {
-		if x.e.state.Cluster.Node(m.Node) == nil {
+		if rs.e.state.Cluster.Node(m.Node) == nil {
 			return nil, fmt.Errorf("there is no node %s", m.Node)
 		}
 	}
-	return x.e.state.Calendar.HoldsOf(p), nil
+	return rs.e.state.Calendar.HoldsOf(p), nil
 }
 
-func (x *restorer) reservations() error {
-	for _, s := range x.snapshot.Claims {
+func (rs *restorer) restoreReservations() error {
+	for _, s := range rs.snapshot.Claims {
 		c := &reservation.Reservation{Owner: s.Owner, Resizing: s.Run, From: s.From, Until: s.Until, Start: s.Start}
-		w := x.e.state.Queue.ByID[s.Owner]
-		r := x.e.state.Runs.ByID[s.Owner]
+		pending := rs.e.state.Queue.ByID[s.Owner]
+		r := rs.e.state.Runs.ByID[s.Owner]
 		if s.Run {
-			w = nil
+			pending = nil
 		}
 		switch {
-		case w != nil:
-			c.Need = w.Spec.NodeNeed()
+		case pending != nil:
+			c.Need = pending.Spec.NodeNeed()
 		case s.Run && r != nil:
 			c.Need = r.Spec.NodeNeed()
 		default:
 			return fmt.Errorf("gang %s has a claim, and neither waits nor runs", s.Owner)
 		}
 		for _, h := range s.At {
-			n := x.e.state.Cluster.Node(h.Node)
+			n := rs.e.state.Cluster.Node(h.Node)
 			if n == nil {
 				return fmt.Errorf("gang %s has a claim on node %s, which there is not", s.Owner, h.Node)
 			}
-			c.Holds = append(c.Holds, reservation.Hold{Timeline: x.e.state.Calendar.Timeline(n), GPUs: h.GPUs})
+			c.Holds = append(c.Holds, reservation.Hold{Timeline: rs.e.state.Calendar.Timeline(n), GPUs: h.GPUs})
 		}
-		x.e.state.Calendar.Add(c)
-		if w != nil && w.Plan == nil {
+		rs.e.state.Calendar.Add(c)
+		if pending != nil && pending.Plan == nil {
 			c.Idle = c.Free()
-			w.Reservation = c
-			x.e.state.Queue.Reserved = append(x.e.state.Queue.Reserved, w)
+			pending.Reservation = c
+			rs.e.state.Queue.Reserved = append(rs.e.state.Queue.Reserved, pending)
 		}
 	}
 	return nil

@@ -40,7 +40,7 @@ var update = flag.Bool("update", false, "rewrite the expected output in testdata
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no stories: %v", err)
+		t.Fatalf("found no scripts: %v", err)
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestScripts(t *testing.T) {
 			want := strings.Split(string(text), "\n")
 			for i, line := range strings.Split(got, "\n") {
 				if i >= len(want) || line != want[i] {
-					t.Fatalf("%s:%d: got\n\t%s\nwant\n\t%s\nthe whole:\n%s", file, i+1, line, strings.Join(want[min(i, len(want)):min(i+1, len(want))], ""), got)
+					t.Fatalf("%s:%d: got\n\t%s\nwant\n\t%s\nfull output:\n%s", file, i+1, line, strings.Join(want[min(i, len(want)):min(i+1, len(want))], ""), got)
 				}
 			}
 		})
@@ -196,7 +196,7 @@ func (c command) names() []string {
 	from, err1 := strconv.Atoi(first[at:])
 	to, err2 := strconv.Atoi(last)
 	if err1 != nil || err2 != nil {
-		c.t.Fatalf("%s: %s is no range of names", c.verb, c.name)
+		c.t.Fatalf("%s: %s is not a range of names", c.verb, c.name)
 	}
 	var out []string
 	for i := from; i <= to; i++ {
@@ -265,7 +265,7 @@ func (s *script) events(c command) []Event {
 		}
 		return []Event{Together(out)}
 	}
-	s.t.Fatalf("%q is no command", c.verb)
+	s.t.Fatalf("unknown command %q", c.verb)
 	return nil
 }
 
@@ -391,8 +391,8 @@ func describe(d Decision) string {
 // queuedIDs returns the pending gangs, in the order in which they would start.
 func (e *Engine) queuedIDs() []gang.ID {
 	var out []gang.ID
-	for _, w := range order.QueueOrder(e.state) {
-		out = append(out, w.ID)
+	for _, pending := range order.QueueOrder(e.state) {
+		out = append(out, pending.ID)
 	}
 	return out
 }

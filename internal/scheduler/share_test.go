@@ -27,7 +27,7 @@ func gangOfTenant(tenant string, seq uint64) Gang {
 func TestTenants_PrunedOnceUsageHasDecayed(t *testing.T) {
 	for _, c := range []struct{ halfLife, until time.Duration }{
 		{0, 0},
-		{time.Minute, 12 * time.Minute}, // its past usage is 4 GPUs when its gang ends, and 2^-12 of that is negligible
+		{time.Minute, 12 * time.Minute}, // The past usage is 4 GPUs when the gang ends, and 2^-12 of that is negligible.
 	} {
 		now := time.Unix(1_800_000_000, 0)
 		e := New(Config{Tiers: []Tier{{Name: "production"}}, Tenants: []Tenant{{Name: "named"}}, HalfLife: c.halfLife})
@@ -43,27 +43,27 @@ func TestTenants_PrunedOnceUsageHasDecayed(t *testing.T) {
 		_, _ = e.Apply(NodeSet{testNode()}, now)
 		_, _ = e.Apply(Submit{gangOfTenant("x", 1)}, now)
 		_, _ = e.Apply(Submit{gangOfTenant("y", 2)}, now)
-		twin = restored(t, e, e.state.Config)
+		twin = restoredEngine(t, e, e.state.Config)
 		if got := tenants(); got != "named x y" {
-			t.Fatalf("while one runs and one waits there are %s", got)
+			t.Fatalf("with one gang running and one pending, the tenants are %q, want named, x and y", got)
 		}
 		apply(Withdraw{"of-y"})
 		if got := tenants(); got != "named x" {
-			t.Errorf("with nothing, and no past, there are %s", got)
+			t.Errorf("after y withdrew its only gang, the tenants are %q, want named and x", got)
 		}
 		now = now.Add(time.Minute)
 		apply(Release{Seat{ID: "of-x", Attempt: 1, Member: 0}})
 		ended := now
-		twin = restored(t, e, e.state.Config)
+		twin = restoredEngine(t, e, e.state.Config)
 		for e.state.Ledger.Accounts()["x"] != nil && now.Before(ended.Add(time.Hour)) {
 			now = now.Add(time.Minute)
 			apply(Tick{})
 			if one, other := e.Snapshot().Tenants, twin.Snapshot().Tenants; !slices.Equal(one, other) {
-				t.Fatalf("it has the tenants %v; restored, it has %v", one, other)
+				t.Fatalf("the engine has the tenants %v, but the restored engine has %v", one, other)
 			}
 		}
 		if got := now.Sub(ended); tenants() != "named" || got != c.until {
-			t.Errorf("half-life %s: %s after its end there are %s, want named alone after %s", c.halfLife, got, tenants(), c.until)
+			t.Errorf("half-life %s: %s after the gang ended, the tenants are %q, want only named after %s", c.halfLife, got, tenants(), c.until)
 		}
 	}
 }
@@ -75,10 +75,10 @@ func TestTenants_UnconfiguredAreLimited(t *testing.T) {
 	large := gangOfTenant("large", 1)
 	large.Spec.GPUs = 16
 	if _, err := e.Apply(Submit{large}, now); err == nil || len(e.state.Ledger.Accounts()) > 0 {
-		t.Fatalf("of a refused gang (%v) there are %d tenants", err, len(e.state.Ledger.Accounts()))
+		t.Fatalf("Submit returned %v and left %d accounts, want a refusal and none", err, len(e.state.Ledger.Accounts()))
 	}
 	if _, err := e.Check(*gangOfTenant("checked", 1).Spec); err != nil || len(e.state.Ledger.Accounts()) > 0 {
-		t.Fatalf("of a gang that was only looked at (%v) there are %d tenants", err, len(e.state.Ledger.Accounts()))
+		t.Fatalf("Check returned %v and left %d accounts, want no error and none", err, len(e.state.Ledger.Accounts()))
 	}
 	var all Together
 	for i := range fairshare.MaxUnconfigured {
@@ -91,7 +91,7 @@ func TestTenants_UnconfiguredAreLimited(t *testing.T) {
 	_, err := e.Apply(Submit{gangOfTenant("more", fairshare.MaxUnconfigured+1)}, now)
 	if want := `"more" has no tenant block, and 1000 unconfigured tenants are already active (limit 1000); add a block`; !errors.As(err, &refused) ||
 		refused.Field != "tenant" || !strings.Contains(err.Error(), want) {
-		t.Errorf("one more: %v", err)
+		t.Errorf("submitting for a tenant beyond the limit returned %v, want a refusal", err)
 	}
 	again := gangOfTenant("t7", fairshare.MaxUnconfigured+2)
 	again.ID = "again"
@@ -103,7 +103,7 @@ func TestTenants_UnconfiguredAreLimited(t *testing.T) {
 		}
 	}
 	if len(e.state.Ledger.Accounts()) != fairshare.MaxUnconfigured+1 {
-		t.Errorf("there are %d tenants", len(e.state.Ledger.Accounts()))
+		t.Errorf("the ledger has %d tenants, want one more than the limit", len(e.state.Ledger.Accounts()))
 	}
 }
 
@@ -119,41 +119,41 @@ func TestTenants_DecayedDoNotCountTowardsTheLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := e.CheckTenants(now, "x", "y"); err == nil || !strings.HasPrefix(err.Error(), `tenant: "x" and 1 more have no tenant block`) {
-		t.Errorf("at once: %v", err)
+		t.Errorf("before any decay, CheckTenants returned %v, want a refusal", err)
 	}
 	now = now.Add(10 * time.Minute)
 	if err := e.CheckTenants(now, "x", "y"); err != nil {
-		t.Errorf("ten half-lives later: %v", err)
+		t.Errorf("ten half-lives later, CheckTenants returned %v, want no error", err)
 	}
 	if _, err := e.Apply(Submit{gangOfTenant("x", 1)}, now); err != nil || len(e.state.Ledger.Accounts()) != 1 {
-		t.Errorf("ten half-lives later: %v; there are %d tenants", err, len(e.state.Ledger.Accounts()))
+		t.Errorf("ten half-lives later, Submit returned %v and left %d tenants, want no error and 1", err, len(e.state.Ledger.Accounts()))
 	}
 }
 
 // Pruning a tenant changes no decision. An engine that has all tenants configured, and so keeps them, decides the same.
 func TestTenants_PruningChangesNoDecision(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
-		p := newFuzzer(t)
-		p.cfg.HalfLife = 0 // even negligible past usage may break a tie
-		p.e = New(p.cfg)
+		fz := newFuzzer(t)
+		fz.cfg.HalfLife = 0 // Even negligible past usage may break a tie.
+		fz.e = New(fz.cfg)
 		for range 4 {
-			p.Node(t)
+			fz.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(uncheckedFuzzer{p}))
-		named := p.cfg
+		t.Repeat(rapid.StateMachineActions(uncheckedFuzzer{fz}))
+		named := fz.cfg
 		named.Tenants = append(slices.Clone(named.Tenants), Tenant{Name: "d"}, Tenant{Name: "e"})
 		var e, keeps *Engine
-		for i, x := range p.events {
-			if i == 0 || x.failover {
-				e = New(p.cfg)
+		for i, timed := range fz.events {
+			if i == 0 || timed.failover {
+				e = New(fz.cfg)
 				keeps = New(named)
 			}
-			one, refused := e.Apply(x.ev, x.at)
-			other, refusedToo := keeps.Apply(x.ev, x.at)
+			one, refused := e.Apply(timed.ev, timed.at)
+			other, refusedToo := keeps.Apply(timed.ev, timed.at)
 			if a, b := fmt.Sprintf("%+v %v", one, refused), fmt.Sprintf("%+v %v", other, refusedToo); a != b {
-				t.Fatalf("it decides %s\nwith all tenants kept, it decides %s\n%s", a, b, p.history())
+				t.Fatalf("the engine decided %s\nwith all tenants kept, it decided %s\n%s", a, b, fz.history())
 			}
 		}
-		return p.eventCount
+		return fz.eventCount
 	})
 }

@@ -25,7 +25,7 @@ func TestSizes_MustBeMultiplesOfTheDerivedMemberSize(t *testing.T) {
 		gpus int // 0 if the gang stays pending
 	}{{g, 0}, {small, 4}} {
 		e := newTestEngine(t, now)
-		c.gang.Accepted = true // otherwise it would be refused, because one node is too few for its preferred size
+		c.gang.Accepted = true // Otherwise the gang would be refused, because one node is too few for its preferred size.
 		out, err := e.Apply(Submit{c.gang}, now)
 		if err != nil || len(out) != 1 {
 			t.Fatalf("gang %s: decided %+v, %v", c.gang.ID, out, err)

@@ -249,7 +249,7 @@ func (s *Snapshot) normalize() {
 
 // copyState returns a snapshot that is not yet normalized, with the pending gangs in the given order.
 func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
-	x := &snapshotBuilder{e: e, shapes: make(map[*shape.Shape]int), runs: make(map[*state.Run]int, len(e.state.Runs.ByEnd))}
+	b := &snapshotBuilder{e: e, shapes: make(map[*shape.Shape]int), runs: make(map[*state.Run]int, len(e.state.Runs.ByEnd))}
 	s := Snapshot{
 		Now: e.state.Now, Accounted: e.state.Ledger.AsOf(), Cluster: e.state.Cluster.Snapshot(), PlansAt: slices.Clone(e.state.Plans.Preemptions),
 		Windows: slices.Clone(e.state.Windows.Planned), Counts: e.state.Counts, Demand: e.state.Pools.Snapshot(), Requests: e.preloader.Requests.All(), Sweep: e.preloader.Sweep,
@@ -263,12 +263,12 @@ func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
 	s.Waiting = slices.Grow(s.Waiting, len(e.state.Queue.ByID))
 	s.Runs = slices.Grow(s.Runs, len(e.state.Runs.ByEnd))
 	s.Seats = slices.Grow(s.Seats, len(e.state.Runs.Seats))
-	for w := range waiting {
-		s.Waiting = append(s.Waiting, x.pendingGang(w))
+	for pending := range waiting {
+		s.Waiting = append(s.Waiting, b.pendingGang(pending))
 	}
 	for i, r := range e.state.Runs.ByEnd {
-		x.runs[r] = i
-		s.Runs = append(s.Runs, x.run(r))
+		b.runs[r] = i
+		s.Runs = append(s.Runs, b.run(r))
 	}
 	for _, t := range e.state.Tiers {
 		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.Credit, BlockedFor: int64(t.BlockedFor), First: queuedID(t.Leader), Kept: queuedID(t.Kept), Peaks: slices.Clone(t.Peaks)})
@@ -277,24 +277,24 @@ func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
 		s.Tenants = append(s.Tenants, TenantState{name, e.state.Ledger.Accounts()[name].Past, e.state.Ledger.Accounts()[name].Debt()})
 	}
 	for at, held := range e.state.Runs.Seats {
-		s.Seats = append(s.Seats, x.seat(at, held))
+		s.Seats = append(s.Seats, b.seat(at, held))
 	}
 	for _, id := range slices.Sorted(maps.Keys(e.state.Windows.Closed)) {
 		s.Shut = append(s.Shut, *e.state.Windows.Closed[id])
 	}
 	for _, p := range e.state.Plans.All {
-		s.Plans = append(s.Plans, x.plan(p))
+		s.Plans = append(s.Plans, b.plan(p))
 	}
 	for _, r := range e.state.Calendar.All() {
-		s.Claims = append(s.Claims, x.reservation(r))
+		s.Claims = append(s.Claims, b.reservation(r))
 	}
-	s.Shapes = x.shapeList
+	s.Shapes = b.shapeList
 	return s
 }
 
-func queuedID(w *state.Pending) gang.ID {
-	if w.Queued() {
-		return w.ID
+func queuedID(pending *state.Pending) gang.ID {
+	if pending.Queued() {
+		return pending.ID
 	}
 	return ""
 }
@@ -308,79 +308,79 @@ type snapshotBuilder struct {
 }
 
 // shape returns the index of a shape, and adds the shape to the list on first use.
-func (x *snapshotBuilder) shape(s *shape.Shape) int {
-	at, known := x.shapes[s]
+func (b *snapshotBuilder) shape(s *shape.Shape) int {
+	at, known := b.shapes[s]
 	if known {
 		return at
 	}
 	out := ShapeState{Key: s.Key, LoadMatters: s.LoadMatters, Warmup: s.Warmup, Model: s.Lane}
-	for _, z := range s.Sizes {
-		out.Sizes = append(out.Sizes, sizeState(z))
+	for _, size := range s.Sizes {
+		out.Sizes = append(out.Sizes, sizeState(size))
 	}
-	x.shapes[s] = len(x.shapeList)
-	x.shapeList = append(x.shapeList, out)
-	return x.shapes[s]
+	b.shapes[s] = len(b.shapeList)
+	b.shapeList = append(b.shapeList, out)
+	return b.shapes[s]
 }
 
-func (x *snapshotBuilder) pendingGang(w *state.Pending) WaiterState {
+func (b *snapshotBuilder) pendingGang(pending *state.Pending) WaiterState {
 	return WaiterState{
-		Gang: w.Gang, Estimate: w.Estimate, Shape: x.shape(w.Shape), Code: w.Wait.Code, For: w.Wait.By,
-		ReviewedAt: w.ReviewedAt, Draining: w.Draining, Displaced: w.Displaced, ExpectedStart: w.ExpectedStart, Arrived: w.Arrived,
-		Start: w.Promise.Start, Since: w.Promise.Since, Due: w.Promise.Due, PricedAt: w.PricedAt, Passed: w.Passed, Leading: w.Leading, LeadsOrganization: w.OrgLeaderSince,
+		Gang: pending.Gang, Estimate: pending.Estimate, Shape: b.shape(pending.Shape), Code: pending.Wait.Code, For: pending.Wait.By,
+		ReviewedAt: pending.ReviewedAt, Draining: pending.Draining, Displaced: pending.Displaced, ExpectedStart: pending.ExpectedStart, Arrived: pending.Arrived,
+		Start: pending.Promise.Start, Since: pending.Promise.Since, Due: pending.Promise.Due, PricedAt: pending.PricedAt, Passed: pending.Passed, Leading: pending.Leading, LeadsOrganization: pending.OrgLeaderSince,
 	}
 }
 
-func (x *snapshotBuilder) run(r *state.Run) RunState {
+func (b *snapshotBuilder) run(r *state.Run) RunState {
 	out := RunState{
-		ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Newest: x.e.state.Runs.ByID[r.ID] == r, Spec: r.Spec, Shape: x.shape(r.Shape), Place: r.Place, Size: sizeState(r.Size),
+		ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Newest: b.e.state.Runs.ByID[r.ID] == r, Spec: r.Spec, Shape: b.shape(r.Shape), Place: r.Place, Size: sizeState(r.Size),
 		GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate, Saved: r.Saved, TellsSaves: r.ReportsSaves,
 		Estimate: r.Estimate, End: r.End, Cold: r.Cold, Passing: r.Backfilled,
 		Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
 		UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
 		UploadTime: r.UploadTime, Download: r.Download,
 	}
-	for _, w := range r.Overtook {
-		if w.Queued() {
-			out.Behind = append(out.Behind, w.ID)
+	for _, pending := range r.Overtook {
+		if pending.Queued() {
+			out.Behind = append(out.Behind, pending.ID)
 		}
 	}
 	if r.Stop != nil {
 		stop := *r.Stop
 		out.Stop = &stop
 	}
-	if at := slices.Index(x.e.state.Plans.All, r.Plan); at >= 0 {
+	if at := slices.Index(b.e.state.Plans.All, r.Plan); at >= 0 {
 		out.Plan = &at
 	}
 	return out
 }
 
-func (x *snapshotBuilder) seat(at Seat, s *state.Seat) SeatState {
+func (b *snapshotBuilder) seat(at Seat, s *state.Seat) SeatState {
 	out := SeatState{Seat: at, Node: s.Node.ID, GPUs: s.GPUs, Need: s.Need, Surcharge: s.Surcharge}
-	if run, has := x.runs[s.Run]; has {
+	if run, has := b.runs[s.Run]; has {
 		out.Run = &run
 	} else if s.GPUs != 0 {
-		out.Until = x.e.state.Calendar.Timeline(s.Node).BusyUntil(s.GPUs.First())
+		out.Until = b.e.state.Calendar.Timeline(s.Node).BusyUntil(s.GPUs.First())
 	}
 	return out
 }
 
-func (x *snapshotBuilder) plan(p *state.Plan) PlanState {
+func (b *snapshotBuilder) plan(p *state.Plan) PlanState {
 	out := PlanState{
 		Owner: p.Owner, Resizes: p.Resizes, Place: p.Target.Members, Size: sizeState(p.Target.Size), GPU: p.Target.GPU, Warm: p.Target.Warm, End: p.Target.End,
 		Phase: int(p.Phase), Loan: p.Loan, Made: p.Made, By: p.By, Tenant: p.Tenant.Name, More: p.More,
 	}
-	if w := x.e.state.Queue.ByID[p.Owner]; w != nil {
-		out.Begun = w.Plan == p
+	if pending := b.e.state.Queue.ByID[p.Owner]; pending != nil {
+		out.Begun = pending.Plan == p
 	}
 	for _, v := range p.Victims {
-		if at, left := x.runs[v]; left {
+		if at, left := b.runs[v]; left {
 			out.Victims = append(out.Victims, at)
 		}
 	}
 	return out
 }
 
-func (x *snapshotBuilder) reservation(c *reservation.Reservation) ClaimState {
+func (b *snapshotBuilder) reservation(c *reservation.Reservation) ClaimState {
 	out := ClaimState{Owner: c.Owner, Run: c.Resizing, From: c.From, Until: c.Until, Start: c.Start}
 	for _, h := range c.Holds {
 		out.At = append(out.At, HoldState{h.Timeline.Node.ID, h.GPUs})
@@ -388,10 +388,10 @@ func (x *snapshotBuilder) reservation(c *reservation.Reservation) ClaimState {
 	return out
 }
 
-func sizeState(z placement.Size) SizeState {
+func sizeState(size placement.Size) SizeState {
 	return SizeState{
-		Members: z.Members, PerNode: z.PerNode, Spare: z.Spare, Model: z.GPU, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: z.Within.Names(), Home: z.Home,
-		Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
+		Members: size.Members, PerNode: size.PerNode, Spare: size.Spare, Model: size.GPU, MemoryMiB: size.MemoryMiB, Need: size.Need, Require: size.Require, Narrowest: size.Narrowest,
+		Warm: size.Warm, Parked: size.Parked, Avoid: size.Avoid, Within: size.Within.Names(), Home: size.Home,
+		Segment: size.Segment, NoSpot: size.NoSpot, Missing: size.Missing, Slower: size.Slower,
 	}
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// restored returns an engine restored from e's snapshot, after a round trip through JSON.
-func restored(t interface{ Fatal(...any) }, e *Engine, cfg Config) *Engine {
+// restoredEngine returns an engine restored from e's snapshot, after a round trip through JSON.
+func restoredEngine(t interface{ Fatal(...any) }, e *Engine, cfg Config) *Engine {
 	text, err := json.Marshal(e.Snapshot())
 	if err != nil {
 		t.Fatal(err)
@@ -39,38 +39,38 @@ func restored(t interface{ Fatal(...any) }, e *Engine, cfg Config) *Engine {
 }
 
 // Restored creates a twin from a snapshot. From then on, both engines get the same events.
-func (p *fuzzer) Restored(t *rapid.T) {
-	p.sameState(t)
-	p.twin = restored(t, p.e, p.cfg)
-	p.sameState(t)
-	must(t, p.apply(t, Tick{}))
+func (fz *fuzzer) Restored(t *rapid.T) {
+	fz.checkTwinState(t)
+	fz.twin = restoredEngine(t, fz.e, fz.cfg)
+	fz.checkTwinState(t)
+	must(t, fz.apply(t, Tick{}))
 }
 
-// sameState checks that the engine's incrementally maintained state equals that of its restored twin.
-func (p *fuzzer) sameState(t *rapid.T) {
-	if p.twin == nil {
+// checkTwinState checks that the engine's incrementally maintained state equals that of its restored twin.
+func (fz *fuzzer) checkTwinState(t *rapid.T) {
+	if fz.twin == nil {
 		return
 	}
-	one, err := json.Marshal(p.e.Snapshot())
-	other, again := json.Marshal(p.twin.Snapshot())
+	one, err := json.Marshal(fz.e.Snapshot())
+	other, again := json.Marshal(fz.twin.Snapshot())
 	if err != nil || again != nil {
 		t.Fatal(err, again)
 	}
 	if !bytes.Equal(one, other) {
-		t.Fatalf("it keeps %s\nrestored, it has %s\n%s", one, other, p.history())
+		t.Fatalf("the engine's snapshot is %s\nthe restored engine's is %s\n%s", one, other, fz.history())
 	}
 }
 
-// sameDecisions checks that the restored twin makes the same decisions as the engine.
-func (p *fuzzer) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refused error) {
-	if p.twin == nil {
+// checkTwinDecisions checks that the restored twin makes the same decisions as the engine.
+func (fz *fuzzer) checkTwinDecisions(t *rapid.T, ev Event, decisions []Decision, refused error) {
+	if fz.twin == nil {
 		return
 	}
-	again, refusedAgain := p.twin.Apply(ev, p.now)
+	again, refusedAgain := fz.twin.Apply(ev, fz.now)
 	one := fmt.Sprintf("%+v %v", decisions, refused)
 	other := fmt.Sprintf("%+v %v", again, refusedAgain)
 	if one != other {
-		t.Fatalf("it decides %s\nrestored, it decides %s\n%s", one, other, p.history())
+		t.Fatalf("the engine decided %s\nthe restored engine decided %s\n%s", one, other, fz.history())
 	}
 }
 
@@ -81,33 +81,33 @@ func TestSnapshot_CoversEveryField(t *testing.T) {
 	fields := map[reflect.Type]map[string]string{
 		reflect.TypeFor[Engine](): {kept: "state preloader", derived: "waits"},
 		reflect.TypeFor[state.Engine](): {
-			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "config capped holds placer selector shapes cache", transient: "step",
+			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "config hasQuotas quotaHolds placer selector shapes cache", transient: "step",
 		},
 		reflect.TypeFor[shape.Models]():            {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
-		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced uploading reserved orgLeaders unresolved", transient: "orderings"},
+		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced uploading reserved orgHeads unresolved", transient: "lastOrderingID"},
 		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", transient: "preempted"},
 		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "engine omitted"},
 		reflect.TypeFor[state.PlanTable]():         {kept: "all preemptions"},
 		reflect.TypeFor[state.Maintenance]():       {kept: "planned closed", derived: "cluster calendar nextChange"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle index"},
-		reflect.TypeFor[state.Tier]():              {kept: "Tier credit blockedFor peaks leader kept", derived: "rank holds lines classes queued running groups"},
-		reflect.TypeFor[state.Line]():              {derived: "tenant Queue deadlines gpus", transient: "ordering"},
+		reflect.TypeFor[state.Tier]():              {kept: "Tier credit blockedFor peaks head stickyHead", derived: "index quotaHolds tenantLines shapeClasses queuedGangs runningGPUs groups"},
+		reflect.TypeFor[state.Line]():              {derived: "tenant Queue deadlines requestedGPUs", transient: "cursorOwner"},
 		reflect.TypeFor[fairshare.Account]():       {kept: "Tenant Past debt", derived: "Waiting Running Planned Backfilled Surcharge guarantee bias parent group"},
 		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured organizations halfLife capacity guaranteed"},
-		reflect.TypeFor[state.Class]():             {derived: "shape tier Queue subqueues gpus wait"},
-		reflect.TypeFor[state.Subqueue]():          {derived: "class tenant Queue gpus wait", transient: "skipped skippedFrom"},
+		reflect.TypeFor[state.Class]():             {derived: "shape tier Queue subqueues requestedGPUs waitReason"},
+		reflect.TypeFor[state.Subqueue]():          {derived: "class tenant Queue requestedGPUs waitReason", transient: "skippedBy minSkippedRunTime"},
 		reflect.TypeFor[shape.Shape]():             {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Home Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[state.Pending](): {
-			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", transient: "turn",
+			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart timeAsHead orgHeadSince overtakenByGPUs reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue minRunTime", transient: "takenBy",
 		},
 		reflect.TypeFor[state.Run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready handover unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost uploadTime download unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
-			derived: "tier tenant seats held heapIndex protection",
+			kept:    "id seq attempt spec shape place size gpu began ready handover unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost uploadTime download unsavedAfter estimateFromProgress loan displaced disfavor backfilled overtook stop plan",
+			derived: "tier tenant seats heldSeats heapIndex protection",
 		},
 		reflect.TypeFor[state.Seat]():       {kept: "run Holding surcharge"},
-		reflect.TypeFor[state.Plan]():       {kept: "owner resizes phase loan target victims made by tenant more", derived: "holds"},
+		reflect.TypeFor[state.Plan]():       {kept: "owner resizes phase loan target victims createdAt graceEnd tenant addedGPUs", derived: "holds"},
 		reflect.TypeFor[placement.Result](): {kept: "Members Size GPU Warm End"},
 	}
 	for typ, classes := range fields {
@@ -143,17 +143,17 @@ func TestWaitCodes_ReflectTheCurrentCluster(t *testing.T) {
 	}
 	e := newTestEngine(t, now, NodeSet{another}, held(0, "n", 0), held(1, "m", 0), Submit{testGang("wide", 1, 8)})
 	if code, _, _, _ := e.Explainer(now).Explain("wide"); code != client.WaitFragmented {
-		t.Fatalf("on two nodes with 7 free GPUs each it waits for %s", code)
+		t.Fatalf("on two nodes with 7 free GPUs each, the wait code is %s, want fragmented", code)
 	}
-	twin := restored(t, e, e.state.Config)
+	twin := restoredEngine(t, e, e.state.Config)
 	for _, ev := range []Event{held(2, "n", 1, 2, 3, 4), held(3, "m", 1, 2, 3, 4)} {
 		one, _ := e.Apply(ev, now)
 		other, _ := twin.Apply(ev, now)
 		if fmt.Sprint(one) != fmt.Sprint(other) {
-			t.Errorf("it decides %+v; restored, it decides %+v", one, other)
+			t.Errorf("the engine decided %+v, but the restored engine decided %+v", one, other)
 		}
 	}
 	if code, reason, _, _ := e.Explainer(now).Explain("wide"); code != client.WaitCapacity {
-		t.Errorf("it waits for %s: %s", code, reason)
+		t.Errorf("the wait code is %s (%s), want capacity", code, reason)
 	}
 }

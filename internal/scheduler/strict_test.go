@@ -19,70 +19,70 @@ type strictFuzzer struct{ *fuzzer }
 
 func TestFCFS_MatchesOracleAndRebuiltEngine(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
-		p := newFuzzer(t)
-		p.plain = true
-		p.cfg.Tenants = nil
-		p.cfg.Policy = Policy{Arrival: true, NoBackfill: true, NoPreemption: true}
-		p.e = New(p.cfg)
+		fz := newFuzzer(t)
+		fz.simpleGangs = true
+		fz.cfg.Tenants = nil
+		fz.cfg.Policy = Policy{Arrival: true, NoBackfill: true, NoPreemption: true}
+		fz.e = New(fz.cfg)
 		for range 4 {
-			p.Node(t)
+			fz.Node(t)
 		}
-		t.Repeat(rapid.StateMachineActions(strictFuzzer{p}))
-		p.replay(t)
-		return p.eventCount
+		t.Repeat(rapid.StateMachineActions(strictFuzzer{fz}))
+		fz.checkReplay(t)
+		return fz.eventCount
 	})
 }
 
 // Check runs after every event.
-func (p strictFuzzer) Check(t *rapid.T) {
-	p.fuzzer.Check(t)
-	p.checkOrder(t)
-	p.checkRebuilt(t)
+func (fz strictFuzzer) Check(t *rapid.T) {
+	fz.fuzzer.Check(t)
+	fz.checkOrder(t)
+	fz.checkRebuilt(t)
 }
 
-// checkOrder checks that the queue is ordered by tier and arrival, that the first gang that could ever run does not
-// fit now, and that all gangs before it are stuck.
-func (p strictFuzzer) checkOrder(t *rapid.T) {
-	queue := p.e.queuedIDs()
+// checkOrder checks that the queue is ordered by tier and arrival. It also checks that the first gang that could ever
+// run does not fit now.
+func (fz strictFuzzer) checkOrder(t *rapid.T) {
+	queue := fz.e.queuedIDs()
 	rank := map[string]int{"high": 0, "mid": 1, "low": 2}
 	for i, id := range queue[min(1, len(queue)):] {
-		g := p.gangs[id]
-		before := p.gangs[queue[i]]
+		g := fz.gangs[id]
+		before := fz.gangs[queue[i]]
 		if rank[before.Spec.Tier] > rank[g.Spec.Tier] || before.Spec.Tier == g.Spec.Tier && before.Seq >= g.Seq {
 			t.Fatalf("%s (%s, %d) is before %s (%s, %d)", before.ID, before.Spec.Tier, before.Seq, g.ID, g.Spec.Tier, g.Seq)
 		}
 	}
 	for _, id := range queue {
-		g := *p.gangs[id]
-		if g.Held || p.now.Before(g.NotBefore) {
+		g := *fz.gangs[id]
+		if g.Held || fz.now.Before(g.NotBefore) {
 			continue
 		}
-		if p.e.state.Queue.ByID[id].Wait.Code == client.WaitMaintenance {
-			return // it blocks the others
+		if fz.e.state.Queue.ByID[id].Wait.Code == client.WaitMaintenance {
+			return // This gang blocks the others.
 		}
-		if fits(p.e, g) {
-			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.state.Queue.ByID[id].Wait.Code, p.history())
-		} else if oracle(p.e, g, cluster.Usable) {
-			return // it blocks the others
+		if oracleFitsNow(fz.e, g) {
+			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, fz.e.state.Queue.ByID[id].Wait.Code, fz.history())
+		} else if oracleFits(fz.e, g, cluster.Usable) {
+			return // This gang blocks the others.
 		}
 	}
 }
 
 // checkRebuilt checks that a rebuilt engine has the same queue, starts nothing, and reports the same codes.
-func (p strictFuzzer) checkRebuilt(t *rapid.T) {
-	f := rebuilt(p.e)
-	out, err := f.Apply(Together{}, p.now)
+func (fz strictFuzzer) checkRebuilt(t *rapid.T) {
+	f := rebuiltEngine(fz.e)
+	out, err := f.Apply(Together{}, fz.now)
 	if err != nil || slices.ContainsFunc(out, func(d Decision) bool { _, starts := d.(Start); return starts }) {
-		t.Fatalf("rebuilt, it decides %v, %v", out, err)
+		t.Fatalf("the rebuilt engine returned %v, %v, want no start", out, err)
 	}
-	if got, want := f.queuedIDs(), p.e.queuedIDs(); !slices.Equal(got, want) {
-		t.Fatalf("rebuilt, the queue is %v, want %v", got, want)
+	if got, want := f.queuedIDs(), fz.e.queuedIDs(); !slices.Equal(got, want) {
+		t.Fatalf("the rebuilt engine's queue is %v, want %v", got, want)
 	}
-	all := p.e.Explainer(p.e.state.Now)
-	for i, id := range p.e.queuedIDs() {
-		code, reason, position, _ := p.e.Explainer(p.e.state.Now).Explain(id)
+	all := fz.e.Explainer(fz.e.state.Now)
+	for i, id := range fz.e.queuedIDs() {
+		code, reason, position, _ := fz.e.Explainer(fz.e.state.Now).Explain(id)
 		if code1, reason1, position1, _ := all.Explain(id); code1 != code || reason1 != reason || position1 != i+1 || position != i+1 {
-			t.Fatalf("%s at %d is explained alone as %d. %s (%s), with all as %d. %s (%s)", id, i+1, position, code, reason, position1, code1, reason1)
+			t.Fatalf("%s is at position %d; a new explainer reports %d, %s (%s), and a shared one %d, %s (%s)", id, i+1, position, code, reason, position1, code1, reason1)
 		}
 		if code2, reason2, position2, _ := f.Explainer(f.state.Now).Explain(id); code != code2 || reason != reason2 || position != position2 {
 			t.Fatalf("%s: %s (%s), rebuilt %s (%s)", id, code, reason, code2, reason2)
@@ -90,9 +90,9 @@ func (p strictFuzzer) checkRebuilt(t *rapid.T) {
 	}
 }
 
-// oracle reports whether some domain of the required level has enough nodes of one model with enough GPUs in the
+// oracleFits reports whether some domain of the required level has enough nodes of one model with enough GPUs in the
 // view. It counts nodes one by one, where the engine uses its indexes.
-func oracle(e *Engine, g Gang, v cluster.View) bool {
+func oracleFits(e *Engine, g Gang, v cluster.View) bool {
 	s := g.Spec
 	level := -1
 	if s.Topology.Require != "" {
@@ -116,18 +116,18 @@ func oracle(e *Engine, g Gang, v cluster.View) bool {
 	return false
 }
 
-// fits is the oracle's result for the free GPUs. It excludes the nodes that the gang avoids, if the gang could run
+// oracleFitsNow is the oracle's result for the free GPUs. It excludes the nodes that the gang avoids, if the gang could run
 // without them.
-func fits(e *Engine, g Gang) bool {
-	if len(g.Avoid) > 0 && oracle(withDrained(e, g.Avoid), g, cluster.Usable) {
-		return oracle(withDrained(e, g.Avoid), g, cluster.Free)
+func oracleFitsNow(e *Engine, g Gang) bool {
+	if len(g.Avoid) > 0 && oracleFits(withDrained(e, g.Avoid), g, cluster.Usable) {
+		return oracleFits(withDrained(e, g.Avoid), g, cluster.Free)
 	}
-	return oracle(e, g, cluster.Free)
+	return oracleFits(e, g, cluster.Free)
 }
 
 // withDrained returns an engine with a copy of e's cluster, in which the given nodes are drained.
 func withDrained(e *Engine, avoid []string) *Engine {
-	c := rebuilt(e)
+	c := rebuiltEngine(e)
 	for _, id := range avoid {
 		if n := c.Cluster().Node(id); n != nil {
 			s := n.Spec
@@ -140,8 +140,8 @@ func withDrained(e *Engine, avoid []string) *Engine {
 	return c
 }
 
-// rebuilt returns the engine that a restart would build from the nodes, the seats and the queue.
-func rebuilt(e *Engine) *Engine {
+// rebuiltEngine returns the engine that a restart would build from the nodes, the seats and the queue.
+func rebuiltEngine(e *Engine) *Engine {
 	f := New(e.state.Config)
 	f.state.Now = e.state.Now
 	var all Together

@@ -11,51 +11,51 @@ import (
 )
 
 func (ev CheckpointSet) apply(e *Engine) error {
-	w := e.state.Queue.ByID[ev.ID]
-	if w == nil {
+	pending := e.state.Queue.ByID[ev.ID]
+	if pending == nil {
 		return fmt.Errorf("set the checkpoint of gang %s: %w", ev.ID, ErrUnknown)
 	}
-	uploaded := w.Upload != UploadDone && ev.Upload == UploadDone && ev.Done >= w.Done
-	if uploaded && w.UploadTime == 0 { // This was the gang's first upload.
-		w.UploadTime = e.state.Now.Sub(w.Submitted)
+	uploaded := pending.Upload != UploadDone && ev.Upload == UploadDone && ev.Done >= pending.Done
+	if uploaded && pending.UploadTime == 0 { // This was the gang's first upload.
+		pending.UploadTime = e.state.Now.Sub(pending.Submitted)
 	}
-	e.state.Queue.Amend(w, func() {
-		w.Home = ev.Home
-		w.Upload = ev.Upload
-		w.Done = ev.Done
-		w.Estimate = contract.Outlasting(w.Estimate, w.Done)
+	e.state.Queue.Amend(pending, func() {
+		pending.Home = ev.Home
+		pending.Upload = ev.Upload
+		pending.Done = ev.Done
+		pending.Estimate = contract.Outlasting(pending.Estimate, pending.Done)
 	})
 	e.state.Step.LostCapacity = e.state.Step.LostCapacity || ev.Upload != UploadDone
 	return nil
 }
 
 // canRestore reports whether a gang could restore its checkpoint on a placement now.
-func canRestore(w *state.Pending, f *placement.Result) bool {
-	if w.Upload != UploadAtHome {
-		return w.Upload == UploadDone
+func canRestore(pending *state.Pending, placed *placement.Result) bool {
+	if pending.Upload != UploadAtHome {
+		return pending.Upload == UploadDone
 	}
-	home := w.HomeNodes()
+	home := pending.HomeNodes()
 	notHome := func(m gang.Member) bool { return !slices.Contains(home, m.Node) }
-	return len(home) == len(f.Members) && !slices.ContainsFunc(f.Members, notHome)
+	return len(home) == len(placed.Members) && !slices.ContainsFunc(placed.Members, notHome)
 }
 
 // dropUntilUploaded drops the plan of a gang that cannot restore on the plan's nodes yet, so that no GPUs stay idle
 // during the upload.
-func (e *Engine) dropUntilUploaded(p *state.Plan, w *state.Pending) {
+func (e *Engine) dropUntilUploaded(p *state.Plan, pending *state.Pending) {
 	e.callOff(p)
-	shrinks := len(p.Target.Members) < len(w.HomeNodes())
+	shrinks := len(p.Target.Members) < len(pending.HomeNodes())
 	if p.Resizes && !shrinks { // A restart on the old nodes would undo the move or the growth, which the engine would then order again.
-		e.state.Queue.Amend(w, func() { w.Upload = UploadAwaited })
+		e.state.Queue.Amend(pending, func() { pending.Upload = UploadAwaited })
 	}
 }
 
 // liftHomeRestriction lets a new run use nodes other than those that have its checkpoint, so that it can move or resize later.
-func (e *Engine) unpin(r *state.Run, w *state.Pending) {
+func (e *Engine) liftHomeRestriction(r *state.Run, pending *state.Pending) {
 	r.Size.Home = nil
-	if w.Upload != UploadAtHome {
+	if pending.Upload != UploadAtHome {
 		return
 	}
-	g := w.Gang
+	g := pending.Gang
 	g.Upload = UploadDone
 	g.Accepted = true
 	if s, err := e.state.Shapes.Of(g); err == nil {

@@ -46,26 +46,26 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	groups := make(map[*state.Class]*Backlog)
 	requested := fairshare.Grants{}
 	for _, id := range ids {
-		w := e.state.Queue.ByID[id]
-		if w == nil || w.Held || w.Upload != UploadDone || w.Plan != nil || w.Shape.Unresolved() || w.Wait.Code == client.WaitWarmLane {
+		pending := e.state.Queue.ByID[id]
+		if pending == nil || pending.Held || pending.Upload != UploadDone || pending.Plan != nil || pending.Shape.Unresolved() || pending.Wait.Code == client.WaitWarmLane {
 			continue
 		}
-		b := groups[w.Subqueue.Class]
-		gpus := contract.Smallest(w.Spec)
-		if requested.Allowed(w.Tenant, gpus) < gpus && b != nil {
+		b := groups[pending.Subqueue.Class]
+		gpus := contract.Smallest(pending.Spec)
+		if requested.Allowed(pending.Tenant, gpus) < gpus && b != nil {
 			continue
 		}
-		requested.Add(w.Tenant, gpus)
+		requested.Add(pending.Tenant, gpus)
 		if b == nil {
-			b = &Backlog{Sizes: slices.Clone(w.Sizes), Load: w.Shape.Load, shape: w.Shape, tier: w.Tier}
+			b = &Backlog{Sizes: slices.Clone(pending.Sizes), Load: pending.Shape.Load, shape: pending.Shape, tier: pending.Tier}
 			b.OverQuota = true
-			b.Constrained = w.Wait.Code == client.WaitConstraint
+			b.Constrained = pending.Wait.Code == client.WaitConstraint
 			out = append(out, b)
-			groups[w.Subqueue.Class] = b
+			groups[pending.Subqueue.Class] = b
 		}
 		b.Gangs = append(b.Gangs, id)
-		b.OverQuota = b.OverQuota && admit.OverQuota(w)
-		if start := w.ReservedStart(); !start.IsZero() && (b.Reserved.IsZero() || start.Before(b.Reserved)) {
+		b.OverQuota = b.OverQuota && admit.OverQuota(pending)
+		if start := pending.ReservedStart(); !start.IsZero() && (b.Reserved.IsZero() || start.Before(b.Reserved)) {
 			b.Reserved = start
 		}
 	}
@@ -75,8 +75,8 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 
 // Preempting reports whether a pending gang has been given GPUs and waits for their release.
 func (e *Engine) Preempting(id gang.ID) bool {
-	w := e.state.Queue.ByID[id]
-	return w != nil && w.Plan != nil
+	pending := e.state.Queue.ByID[id]
+	return pending != nil && pending.Plan != nil
 }
 
 // Occupies reports whether a started gang has a member on a node.
@@ -116,10 +116,10 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 			for ; free >= r.PerNode && n.Fits(cluster.Free, r.Need); free, warm = free-r.PerNode, warm-1 {
 				out = append(out, Vacancy{Node: n, Warm: warm > 0})
 			}
-			slices.SortStableFunc(releases[n], func(a, b gpuRelease) int { return cmp.Compare(a.in, b.in) })
+			slices.SortStableFunc(releases[n], func(a, b gpuRelease) int { return cmp.Compare(a.freeIn, b.freeIn) })
 			for _, next := range releases[n] {
 				for free += next.gpus; free >= r.PerNode; free -= r.PerNode {
-					out = append(out, Vacancy{Node: n, FreeIn: next.in, Warm: next.sameModel && next.gpus == r.PerNode})
+					out = append(out, Vacancy{Node: n, FreeIn: next.freeIn, Warm: next.sameModel && next.gpus == r.PerNode})
 				}
 			}
 			if len(out) == before { // The member that holds the GPUs has no known end.
@@ -132,7 +132,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 
 // gpuRelease describes when a running member's GPUs become available to a backlog.
 type gpuRelease struct {
-	in        time.Duration
+	freeIn    time.Duration
 	gpus      int
 	sameModel bool
 }
@@ -140,15 +140,15 @@ type gpuRelease struct {
 func (b *Backlog) releases(e *Engine, now time.Time) map[*cluster.Node][]gpuRelease {
 	out := make(map[*cluster.Node][]gpuRelease)
 	for _, r := range e.state.Runs.ByEnd {
-		in := max(0, r.End.Sub(now))
+		freeIn := max(0, r.End.Sub(now))
 		if !e.state.Config.Policy.NoPreemption && b.tier.Outranks(r) && !entitlement.Of(e.state).Owed(r) && !r.Spec.Pinned {
 			// The extra second makes a free node the better choice.
-			in = min(in, max(0, e.state.TimeAt(protect.ProtectedUntil(r, b.tier, r.Shape.Lane == b.shape.Lane)).Sub(now))+protect.Grace(b.tier)+time.Second)
+			freeIn = min(freeIn, max(0, e.state.TimeAt(protect.ProtectedUntil(r, b.tier, r.Shape.Lane == b.shape.Lane)).Sub(now))+protect.Grace(b.tier)+time.Second)
 		}
 		for _, s := range r.Seats {
 			if s != nil {
 				gpus := (s.GPUs & s.Node.GPUsIn(cluster.Usable)).Count()
-				out[s.Node] = append(out[s.Node], gpuRelease{in, gpus, r.Shape.Lane == b.shape.Lane})
+				out[s.Node] = append(out[s.Node], gpuRelease{freeIn, gpus, r.Shape.Lane == b.shape.Lane})
 			}
 		}
 	}

@@ -30,28 +30,28 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, ok bool) {
 		next.AddPeriodic(e.state.PeriodStart().Add(e.state.Config.ReviewPeriod()))
 	}
 	for _, p := range e.state.Plans.All {
-		if w := e.state.Queue.ByID[p.Owner]; w != nil {
-			next.Add(lateAt(p, w))
+		if pending := e.state.Queue.ByID[p.Owner]; pending != nil {
+			next.Add(victimsOverdueAt(p, pending))
 		}
 	}
-	for _, w := range e.state.Queue.Backoff {
-		next.Add(w.NotBefore)
+	for _, pending := range e.state.Queue.Backoff {
+		next.Add(pending.NotBefore)
 	}
-	for _, w := range e.state.Queue.Displaced {
-		next.Add(w.Displaced.PreemptsFrom)
-		next.Add(admit.RestartsAt(e.state, w))
+	for _, pending := range e.state.Queue.Displaced {
+		next.Add(pending.Displaced.PreemptsFrom)
+		next.Add(admit.RestartsAt(e.state, pending))
 	}
-	for _, w := range e.state.Queue.Reserved {
-		if w.PricedAt.Before(e.state.Now) {
-			next.Add(reserve.RepriceAt(w))
+	for _, pending := range e.state.Queue.Reserved {
+		if pending.PricedAt.Before(e.state.Now) {
+			next.Add(reserve.RepriceAt(pending))
 		}
-		if w.Draining {
-			next.Add(state.StartOf(w.Reservation, e.state.Now))
+		if pending.Draining {
+			next.Add(state.StartOf(pending.Reservation, e.state.Now))
 		}
 	}
-	for _, w := range e.state.Queue.OrgLeaders {
-		if w.Shape.LoadMatters {
-			next.Add(place.WarmWaitDeadline(w))
+	for _, pending := range e.state.Queue.OrgLeaders {
+		if pending.Shape.LoadMatters {
+			next.Add(place.WarmWaitDeadline(pending))
 		}
 	}
 	for _, t := range e.state.Tiers {

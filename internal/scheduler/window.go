@@ -24,47 +24,47 @@ type WindowGone struct {
 const MaxWindows = 100
 
 func (ev WindowSet) apply(e *Engine) error {
-	w := ev.Window
-	m := e.state.Windows
+	window := ev.Window
+	windows := e.state.Windows
 	refuse := func(text string, args ...any) error {
-		return fmt.Errorf("plan maintenance window %q: "+text, append([]any{w.Name}, args...)...)
+		return fmt.Errorf("plan maintenance window %q: "+text, append([]any{window.Name}, args...)...)
 	}
-	others := slices.DeleteFunc(slices.Clone(m.Planned), func(o Window) bool { return o.Name == w.Name })
-	switch _, known := e.state.Cluster.Level(w.Level); {
-	case !w.Until.After(w.From):
-		return refuse("it ends at %s, and begins at %s", w.Until.Format(time.RFC3339), w.From.Format(time.RFC3339))
-	case !w.Until.After(e.state.Now):
-		return refuse("it was over at %s", w.Until.Format(time.RFC3339))
-	case w.Level != "" && !known:
-		return refuse("the cluster has no level %q", w.Level)
+	others := slices.DeleteFunc(slices.Clone(windows.Planned), func(o Window) bool { return o.Name == window.Name })
+	switch _, known := e.state.Cluster.Level(window.Level); {
+	case !window.Until.After(window.From):
+		return refuse("it ends at %s, and begins at %s", window.Until.Format(time.RFC3339), window.From.Format(time.RFC3339))
+	case !window.Until.After(e.state.Now):
+		return refuse("it was over at %s", window.Until.Format(time.RFC3339))
+	case window.Level != "" && !known:
+		return refuse("the cluster has no level %q", window.Level)
 	case len(others) >= MaxWindows:
 		return refuse("there are %d already, and may be no more", MaxWindows)
 	}
-	m.Planned = append(others, w)
-	slices.SortFunc(m.Planned, func(a, b Window) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Name, b.Name)) })
+	windows.Planned = append(others, window)
+	slices.SortFunc(windows.Planned, func(a, b Window) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Name, b.Name)) })
 	return e.applyWindows()
 }
 
 func (ev WindowGone) apply(e *Engine) error {
-	m := e.state.Windows
-	at := slices.IndexFunc(m.Planned, func(o Window) bool { return o.Name == ev.Name })
+	windows := e.state.Windows
+	at := slices.IndexFunc(windows.Planned, func(o Window) bool { return o.Name == ev.Name })
 	if at < 0 {
 		return fmt.Errorf("call maintenance window %q off: %w", ev.Name, ErrUnknown)
 	}
-	m.Planned = slices.Delete(m.Planned, at, at+1)
+	windows.Planned = slices.Delete(windows.Planned, at, at+1)
 	return e.applyWindows()
 }
 
 // applyWindows updates every node after a window was added or removed, began or ended.
 func (e *Engine) applyWindows() error {
-	m := e.state.Windows
-	m.FindNextChange(e.state.Now)
+	windows := e.state.Windows
+	windows.FindNextChange(e.state.Now)
 	var refused []error
 	for _, n := range slices.Clone(e.state.Cluster.Nodes()) {
-		if spec := m.Observed(n); m.Active(&spec, e.state.Now) != nil || m.Closed[n.ID] != nil {
+		if spec := windows.Observed(n); windows.Active(&spec, e.state.Now) != nil || windows.Closed[n.ID] != nil {
 			refused = append(refused, NodeSet{spec}.apply(e))
 		} else {
-			m.Schedule(n, e.state.Now)
+			windows.Schedule(n, e.state.Now)
 		}
 	}
 	return errors.Join(refused...)

@@ -15,35 +15,35 @@ import (
 )
 
 // Window schedules maintenance for a few nodes, a domain or the whole cluster.
-func (p *fuzzer) Window(t *rapid.T) {
-	from := p.now.Add(time.Duration(rapid.IntRange(-60, 900).Draw(t, "from")) * time.Second)
+func (fz *fuzzer) Window(t *rapid.T) {
+	from := fz.now.Add(time.Duration(rapid.IntRange(-60, 900).Draw(t, "from")) * time.Second)
 	w := Window{Name: fmt.Sprint("w", rapid.IntRange(0, 3).Draw(t, "window")), From: from, Until: from.Add(time.Duration(rapid.IntRange(100, 900).Draw(t, "long")) * time.Second)}
 	switch what := rapid.IntRange(0, 4).Draw(t, "of"); {
 	case what < 3:
 		for range what + 1 {
 			w.Nodes = append(w.Nodes, fmt.Sprint("n", rapid.IntRange(0, 9).Draw(t, "node")))
 		}
-	case what == 3 && len(p.cfg.Levels) > 0:
-		w.Level = rapid.SampledFrom(p.cfg.Levels).Draw(t, "level")
+	case what == 3 && len(fz.cfg.Levels) > 0:
+		w.Level = rapid.SampledFrom(fz.cfg.Levels).Draw(t, "level")
 		w.Domain = fmt.Sprint("d", rapid.IntRange(0, 1).Draw(t, "domain"))
 	}
-	must(t, p.apply(t, WindowSet{w}))
+	must(t, fz.apply(t, WindowSet{w}))
 }
 
 // WindowGone cancels a window.
-func (p *fuzzer) WindowGone(t *rapid.T) {
-	if len(p.windows) == 0 {
+func (fz *fuzzer) WindowGone(t *rapid.T) {
+	if len(fz.windows) == 0 {
 		t.Skip("there is no window")
 	}
-	names := make([]string, len(p.windows))
-	for i, w := range p.windows {
+	names := make([]string, len(fz.windows))
+	for i, w := range fz.windows {
 		names[i] = w.Name
 	}
-	_ = p.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")}) // it may have ended
+	_ = fz.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")}) // Ignore the error, because the window may have ended.
 }
 
 // trackWindows updates the fuzzer's list of windows.
-func (p *fuzzer) trackWindows(ev Event) {
+func (fz *fuzzer) trackWindows(ev Event) {
 	name := ""
 	switch ev := ev.(type) {
 	case WindowSet:
@@ -51,49 +51,49 @@ func (p *fuzzer) trackWindows(ev Event) {
 	case WindowGone:
 		name = ev.Name
 	}
-	p.windows = slices.DeleteFunc(p.windows, func(w Window) bool { return w.Name == name || !w.Until.After(p.now) })
-	if set, is := ev.(WindowSet); is {
-		p.windows = append(p.windows, set.Window)
+	fz.windows = slices.DeleteFunc(fz.windows, func(w Window) bool { return w.Name == name || !w.Until.After(fz.now) })
+	if set, ok := ev.(WindowSet); ok {
+		fz.windows = append(fz.windows, set.Window)
 	}
 }
 
-func (p *fuzzer) covers(w Window, node string) bool {
+func (fz *fuzzer) covers(w Window, node string) bool {
 	if w.Level != "" {
-		return p.nodes[node].Domains[slices.Index(p.cfg.Levels, w.Level)] == w.Domain
+		return fz.nodes[node].Domains[slices.Index(fz.cfg.Levels, w.Level)] == w.Domain
 	}
 	return len(w.Nodes) == 0 || slices.Contains(w.Nodes, node)
 }
 
 // checkNoOverlap checks that a gang does not start where its estimate would overlap a window.
-func (p *fuzzer) checkNoOverlap(t *rapid.T, d Start) {
-	end := p.e.state.Runs.ByID[d.ID].End
+func (fz *fuzzer) checkNoOverlap(t *rapid.T, d Start) {
+	end := fz.e.state.Runs.ByID[d.ID].End
 	for _, m := range d.Placement {
-		for _, w := range p.windows {
-			if p.covers(w, m.Node) && w.From.Before(end) {
-				t.Fatalf("%s starts on %s at %s, and should end at %s; window %+v\n%s", d.ID, m.Node, p.now, end, w, p.history())
+		for _, w := range fz.windows {
+			if fz.covers(w, m.Node) && w.From.Before(end) {
+				t.Fatalf("%s starts on %s at %s, and should end at %s; window %+v\n%s", d.ID, m.Node, fz.now, end, w, fz.history())
 			}
 		}
 	}
 }
 
 // checkWindows checks that nodes in a window are unschedulable, and that no reservation overlaps a window.
-func (p *fuzzer) checkWindows(t *rapid.T) {
-	for _, n := range p.e.state.Cluster.Nodes() {
-		shut := slices.ContainsFunc(p.windows, func(w Window) bool { return !w.From.After(p.now) && p.covers(w, n.ID) })
-		if want := p.nodes[n.ID].Schedulable && !shut; n.Schedulable != want {
-			t.Fatalf("%s is within a window: %t; it takes members: %t\n%s", n.ID, shut, n.Schedulable, p.history())
+func (fz *fuzzer) checkWindows(t *rapid.T) {
+	for _, n := range fz.e.state.Cluster.Nodes() {
+		shut := slices.ContainsFunc(fz.windows, func(w Window) bool { return !w.From.After(fz.now) && fz.covers(w, n.ID) })
+		if want := fz.nodes[n.ID].Schedulable && !shut; n.Schedulable != want {
+			t.Fatalf("node %s: in a window = %t, but schedulable = %t\n%s", n.ID, shut, n.Schedulable, fz.history())
 		}
 	}
-	for _, c := range p.e.state.Calendar.All() {
-		if w := p.e.state.Queue.Holder(c); w == nil || w.Plan != nil {
+	for _, c := range fz.e.state.Calendar.All() {
+		if w := fz.e.state.Queue.Holder(c); w == nil || w.Plan != nil {
 			continue
 		}
 		for _, h := range c.Holds {
-			for _, w := range p.windows {
-				from := max(c.Start, p.now.UnixNano())
+			for _, w := range fz.windows {
+				from := max(c.Start, fz.now.UnixNano())
 				until := c.Until
-				if p.covers(w, h.Timeline.Node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
-					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, p.history())
+				if fz.covers(w, h.Timeline.Node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
+					t.Fatalf("%s has reserved %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, fz.history())
 				}
 			}
 		}
@@ -116,165 +116,165 @@ func wholeNodeGang(id string, estimate time.Duration) Gang {
 // Before a window, a node runs the gangs that will end in time. A longer gang goes elsewhere, or waits until the
 // window is over with a reason that names it.
 func TestWindow_OnlyShortGangsStartBeforeIt(t *testing.T) {
-	b := windowHarness(t, 2)
-	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(time.Hour), Until: b.now.Add(3 * time.Hour), Nodes: []string{"n-0"}}})
-	b.submit(wholeNodeGang("short", 59*time.Minute))
-	if _, placed := b.start("short"); placed == nil || placed[0].Node != "n-0" {
-		t.Errorf("the short one is on %v", placed)
+	h := windowHarness(t, 2)
+	h.apply(WindowSet{Window{Name: "night", From: h.now.Add(time.Hour), Until: h.now.Add(3 * time.Hour), Nodes: []string{"n-0"}}})
+	h.submit(wholeNodeGang("short", 59*time.Minute))
+	if _, placed := h.outcome("short"); placed == nil || placed[0].Node != "n-0" {
+		t.Errorf("the short gang is on %v, want n-0", placed)
 	}
-	b.apply(Release{Seat{ID: "short", Attempt: 1}})
-	b.submit(wholeNodeGang("long", 61*time.Minute))
-	if _, placed := b.start("long"); placed == nil || placed[0].Node != "n-1" {
-		t.Errorf("the long one is on %v", placed)
+	h.apply(Release{Seat{ID: "short", Attempt: 1}})
+	h.submit(wholeNodeGang("long", 61*time.Minute))
+	if _, placed := h.outcome("long"); placed == nil || placed[0].Node != "n-1" {
+		t.Errorf("the long gang is on %v, want n-1", placed)
 	}
-	b.submit(wholeNodeGang("longer", 2*time.Hour))
-	if at, placed := b.start("longer"); placed != nil || !at.Equal(b.now.Add(61*time.Minute)) {
-		t.Errorf("the longer one is on %v, should start at %s", placed, at)
+	h.submit(wholeNodeGang("longer", 2*time.Hour))
+	if at, placed := h.outcome("longer"); placed != nil || !at.Equal(h.now.Add(61*time.Minute)) {
+		t.Errorf("the longer gang is on %v with a reserved start at %s, want it pending for 61m", placed, at)
 	}
-	b.submit(wholeNodeGang("longest", 90*time.Minute))
-	if at, placed := b.start("longest"); placed != nil || !at.Equal(b.now.Add(3*time.Hour)) {
-		t.Errorf("the longest one is on %v, should start at %s", placed, at)
+	h.submit(wholeNodeGang("longest", 90*time.Minute))
+	if at, placed := h.outcome("longest"); placed != nil || !at.Equal(h.now.Add(3*time.Hour)) {
+		t.Errorf("the longest gang is on %v with a reserved start at %s, want it pending for 3h", placed, at)
 	}
-	code, reason, _, _ := b.e.Explainer(b.now).Explain("longest")
+	code, reason, _, _ := h.e.Explainer(h.now).Explain("longest")
 	const want = "it would overlap maintenance window night, which begins in 1h0m0s (estimated run time 1h30m0s); expected to start in 3h0m0s"
 	if code != client.WaitMaintenance || reason != want {
-		t.Errorf("%s: %s", code, reason)
+		t.Errorf("got the code %s and the reason %q, want a wait for the window night", code, reason)
 	}
 	// Cancel the window.
-	b.apply(WindowGone{"night"})
-	if _, placed := b.start("longer"); placed == nil || placed[0].Node != "n-0" {
-		t.Errorf("then the longer one is on %v", placed)
+	h.apply(WindowGone{"night"})
+	if _, placed := h.outcome("longer"); placed == nil || placed[0].Node != "n-0" {
+		t.Errorf("after the window was canceled, the longer gang is on %v, want n-0", placed)
 	}
 }
 
 // A cluster-wide window does not keep a wide gang from starting before it.
 func TestWindow_WideGangStartsBeforeAClusterWideOne(t *testing.T) {
-	b := windowHarness(t, 4)
-	b.apply(WindowSet{Window{Name: "power", From: b.now.Add(2 * time.Hour), Until: b.now.Add(8 * time.Hour)}})
+	h := windowHarness(t, 4)
+	h.apply(WindowSet{Window{Name: "power", From: h.now.Add(2 * time.Hour), Until: h.now.Add(8 * time.Hour)}})
 	for i := range 4 {
-		b.submit(wholeNodeGang(fmt.Sprint("now-", i), time.Duration(10+10*i)*time.Minute))
+		h.submit(wholeNodeGang(fmt.Sprint("now-", i), time.Duration(10+10*i)*time.Minute))
 	}
 	wide := func(id string, estimate time.Duration) Gang {
 		g := wholeNodeGang(id, estimate)
 		g.Spec.GPUs = 32
 		return g
 	}
-	b.submit(wide("fits", 80*time.Minute))
-	b.submit(wide("later", 80*time.Minute))
-	if at, _ := b.start("fits"); !at.Equal(b.now.Add(40 * time.Minute)) {
-		t.Errorf("the first should start at %s", at)
+	h.submit(wide("fits", 80*time.Minute))
+	h.submit(wide("later", 80*time.Minute))
+	if at, _ := h.outcome("fits"); !at.Equal(h.now.Add(40 * time.Minute)) {
+		t.Errorf("the first wide gang reserved a start at %s, want one in 40m", at)
 	}
-	if at, _ := b.start("later"); !at.Equal(b.now.Add(8 * time.Hour)) {
-		t.Errorf("the second should start at %s", at)
+	if at, _ := h.outcome("later"); !at.Equal(h.now.Add(8 * time.Hour)) {
+		t.Errorf("the second wide gang reserved a start at %s, want the end of the window", at)
 	}
 }
 
 // During a window nothing starts on its nodes, and gangs that can save are stopped. The engine sets timers for the
 // window's start and end.
 func TestWindow_DrainsAndBlocksItsNodes(t *testing.T) {
-	b := windowHarness(t, 1)
+	h := windowHarness(t, 1)
 	saves := wholeNodeGang("saves", 10*time.Hour)
 	saves.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
-	b.submit(saves)
-	began := b.now
-	b.apply(WindowSet{Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Level: "leaf", Domain: "l0"}})
-	if at, ok := b.e.Next(); !ok || !at.Equal(began.Add(time.Hour)) {
-		t.Errorf("it wants to be asked at %s", at)
+	h.submit(saves)
+	began := h.now
+	h.apply(WindowSet{Window{Name: "w", From: h.now.Add(time.Hour), Until: h.now.Add(2 * time.Hour), Level: "leaf", Domain: "l0"}})
+	if at, ok := h.e.Next(); !ok || !at.Equal(began.Add(time.Hour)) {
+		t.Errorf("Next() = %s, want the start of the window", at)
 	}
-	b.now = began.Add(time.Hour)
-	b.out = nil
-	b.apply(Tick{})
-	if stop, is := b.out[0].(Stop); !is || stop.Cause != Maintained || stop.Mode != Graceful {
-		t.Errorf("when it begins: %+v", b.out)
+	h.now = began.Add(time.Hour)
+	h.decisions = nil
+	h.apply(Tick{})
+	if stop, ok := h.decisions[0].(Stop); !ok || stop.Cause != Maintained || stop.Mode != Graceful {
+		t.Errorf("at the start of the window, got %+v, want a graceful stop for maintenance", h.decisions)
 	}
-	n := b.e.state.Cluster.Node("n-0")
+	n := h.e.state.Cluster.Node("n-0")
 	if n.State != client.NodeMaintenance || !strings.Contains(n.Why, "maintenance window w, until") {
-		t.Errorf("the node is %s: %s", n.State, n.Why)
+		t.Errorf("the node is %s (%s), want it in maintenance", n.State, n.Why)
 	}
 	again := benchNode("n-0", "l0") // the node reports again during the window
 	again.GPUs[0].Healthy = false
-	b.apply(Together{Release{Seat{ID: "saves", Attempt: 1}}, NodeSet{again}})
-	b.submit(wholeNodeGang("other", time.Minute))
+	h.apply(Together{Release{Seat{ID: "saves", Attempt: 1}}, NodeSet{again}})
+	h.submit(wholeNodeGang("other", time.Minute))
 	four := wholeNodeGang("four", time.Minute)
 	four.Spec.GPUs = 4
 	four.Spec.GPUsPerNode = 4
-	b.submit(four)
-	if _, placed := b.start("four"); placed != nil {
-		t.Errorf("within it one starts on %v", placed)
+	h.submit(four)
+	if _, placed := h.outcome("four"); placed != nil {
+		t.Errorf("during the window, a gang started on %v", placed)
 	}
-	b.now = began.Add(2 * time.Hour)
-	b.apply(Tick{})
-	if _, placed := b.start("four"); placed == nil || !slices.Equal(placed[0].GPUs, []int{4, 5, 6, 7}) {
-		t.Errorf("after it, one is on %v", placed)
+	h.now = began.Add(2 * time.Hour)
+	h.apply(Tick{})
+	if _, placed := h.outcome("four"); placed == nil || !slices.Equal(placed[0].GPUs, []int{4, 5, 6, 7}) {
+		t.Errorf("after the window, the gang is on %v, want GPUs 4 to 7", placed)
 	}
-	if len(b.e.state.Windows.Planned) > 0 || len(b.e.state.Windows.Closed) > 0 || b.e.state.Cluster.Node("n-0").State != "" {
-		t.Errorf("left are %v, %v", b.e.state.Windows.Planned, b.e.state.Windows.Closed)
+	if len(h.e.state.Windows.Planned) > 0 || len(h.e.state.Windows.Closed) > 0 || h.e.state.Cluster.Node("n-0").State != "" {
+		t.Errorf("the windows %v and the closed nodes %v remain, want none", h.e.state.Windows.Planned, h.e.state.Windows.Closed)
 	}
 }
 
 func TestWindow_InvalidOnesAreRefused(t *testing.T) {
-	b := windowHarness(t, 1)
-	hour := func(n int) time.Time { return b.now.Add(time.Duration(n) * time.Hour) }
+	h := windowHarness(t, 1)
+	hour := func(n int) time.Time { return h.now.Add(time.Duration(n) * time.Hour) }
 	for name, w := range map[string]Window{
-		"it begins at its end": {Name: "w", From: hour(1), Until: hour(1)},
-		"it is over":           {Name: "w", From: hour(-2), Until: hour(-1)},
-		"no such level":        {Name: "w", From: hour(1), Until: hour(2), Level: "rack", Domain: "r"},
+		"zero length":   {Name: "w", From: hour(1), Until: hour(1)},
+		"already ended": {Name: "w", From: hour(-2), Until: hour(-1)},
+		"no such level": {Name: "w", From: hour(1), Until: hour(2), Level: "rack", Domain: "r"},
 	} {
-		if _, err := b.e.Apply(WindowSet{w}, b.now); err == nil || !strings.Contains(err.Error(), `plan maintenance window "w"`) {
+		if _, err := h.e.Apply(WindowSet{w}, h.now); err == nil || !strings.Contains(err.Error(), `plan maintenance window "w"`) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for i := range MaxWindows {
-		b.apply(WindowSet{Window{Name: fmt.Sprint(i), From: hour(1), Until: hour(2)}})
+		h.apply(WindowSet{Window{Name: fmt.Sprint(i), From: hour(1), Until: hour(2)}})
 	}
-	b.apply(WindowSet{Window{Name: "7", From: hour(3), Until: hour(4)}}) // replaces an existing window
-	if _, err := b.e.Apply(WindowSet{Window{Name: "more", From: hour(1), Until: hour(2)}}, b.now); err == nil {
-		t.Error("there are more windows than may be")
+	h.apply(WindowSet{Window{Name: "7", From: hour(3), Until: hour(4)}}) // replaces an existing window
+	if _, err := h.e.Apply(WindowSet{Window{Name: "more", From: hour(1), Until: hour(2)}}, h.now); err == nil {
+		t.Error("adding a window beyond MaxWindows succeeded, want an error")
 	}
-	if _, err := b.e.Apply(WindowGone{"more"}, b.now); err == nil {
-		t.Error("a window was called off that there is not")
+	if _, err := h.e.Apply(WindowGone{"more"}, h.now); err == nil {
+		t.Error("canceling an unknown window succeeded, want an error")
 	}
 }
 
 // A preemptor is placed where it will not overlap a window, and a plan is cancelled if its nodes get one.
 func TestWindow_PreemptionAvoidsIt(t *testing.T) {
-	b := windowHarness(t, 2)
+	h := windowHarness(t, 2)
 	low := func(id string) Gang {
 		g := gangNeeding(id, "low", 8, gang.Need{}, 10*time.Hour)
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		return g
 	}
-	b.e.state.Tiers[0].Grace = 10 * time.Second
-	b.submit(low("a")) // on n-0, and the cheaper victim because it is younger
-	b.submit(low("b"))
-	window := Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}
-	b.apply(WindowSet{window})
-	b.out = nil
-	b.submit(wholeNodeGang("urgent", 2*time.Hour))
-	if stop, is := b.out[0].(Stop); !is || stop.ID != "b" {
-		t.Fatalf("decided %+v", b.out)
+	h.e.state.Tiers[0].Grace = 10 * time.Second
+	h.submit(low("a")) // on n-0, and the cheaper victim because it is younger
+	h.submit(low("b"))
+	window := Window{Name: "w", From: h.now.Add(time.Hour), Until: h.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}
+	h.apply(WindowSet{window})
+	h.decisions = nil
+	h.submit(wholeNodeGang("urgent", 2*time.Hour))
+	if stop, ok := h.decisions[0].(Stop); !ok || stop.ID != "b" {
+		t.Fatalf("decided %+v", h.decisions)
 	}
 	window.Nodes = nil
-	b.out = nil
-	b.apply(WindowSet{window})
-	if at, placed := b.start("urgent"); placed != nil || !at.Equal(window.Until) || b.e.state.Counts.BrokenPlans != 1 {
-		t.Errorf("decided %+v; %d plans are broken", b.out, b.e.state.Counts.BrokenPlans)
+	h.decisions = nil
+	h.apply(WindowSet{window})
+	if at, placed := h.outcome("urgent"); placed != nil || !at.Equal(window.Until) || h.e.state.Counts.BrokenPlans != 1 {
+		t.Errorf("decided %+v; %d plans are broken", h.decisions, h.e.state.Counts.BrokenPlans)
 	}
 }
 
 // The reason names the window that blocks the gang, and ignores the windows of nodes that are full anyway.
 func TestWindow_ReasonNamesTheBlockingOne(t *testing.T) {
-	b := windowHarness(t, 2)
-	b.submit(wholeNodeGang("runs", 10*time.Hour))
-	_, placed := b.start("runs")
+	h := windowHarness(t, 2)
+	h.submit(wholeNodeGang("runs", 10*time.Hour))
+	_, placed := h.outcome("runs")
 	if placed == nil || placed[0].Node != "n-0" {
-		t.Fatalf("the first one is on %v", placed)
+		t.Fatalf("the first gang is on %v, want n-0", placed)
 	}
-	b.apply(WindowSet{Window{Name: "early", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}})
-	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(3 * time.Hour), Until: b.now.Add(4 * time.Hour), Nodes: []string{"n-1"}}})
-	b.submit(wholeNodeGang("long", 5*time.Hour))
-	code, reason, _, _ := b.e.Explainer(b.now).Explain("long")
+	h.apply(WindowSet{Window{Name: "early", From: h.now.Add(time.Hour), Until: h.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}})
+	h.apply(WindowSet{Window{Name: "night", From: h.now.Add(3 * time.Hour), Until: h.now.Add(4 * time.Hour), Nodes: []string{"n-1"}}})
+	h.submit(wholeNodeGang("long", 5*time.Hour))
+	code, reason, _, _ := h.e.Explainer(h.now).Explain("long")
 	if code != client.WaitMaintenance || !strings.Contains(reason, "window night, which begins in 3h0m0s") {
-		t.Errorf("%s: %s", code, reason)
+		t.Errorf("got the code %s and the reason %q, want a wait for the window night", code, reason)
 	}
 }

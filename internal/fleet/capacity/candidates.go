@@ -16,19 +16,19 @@ type candidate struct {
 	// offer may belong to any of the classes that share the queue. Only its source and slots are the same for all of them.
 	offer *offer
 	// cachedFreeAt is the last known result of freeAt. tieBreak orders candidates that are free at the same time.
-	at   time.Duration
-	rank int
+	cachedFreeAt time.Duration
+	tieBreak     int
 }
 
 // freeAt returns when the machine has enough free GPUs for a member, relative to the start of the round.
-func (c candidate) freeAt() time.Duration { return c.free[c.offer.slots-1] }
+func (c candidate) freeAt() time.Duration { return c.freeAfter[c.offer.slots-1] }
 
 // machineQueue is a heap of candidates, ordered by the time at which they are free. Bookings only delay that time, so
 // stale entries are corrected when they reach the top.
 type machineQueue struct {
 	entries []candidate
 	// considered counts, for each offer, the machines that refill has already looked at.
-	listed []int
+	considered []int
 }
 
 func (q *machineQueue) Len() int      { return len(q.entries) }
@@ -37,7 +37,7 @@ func (q *machineQueue) Push(x any)    { q.entries = append(q.entries, x.(candida
 
 func (q *machineQueue) Less(i, j int) bool {
 	a, b := &q.entries[i], &q.entries[j]
-	return cmp.Or(cmp.Compare(a.at, b.at), a.rank-b.rank) < 0
+	return cmp.Or(cmp.Compare(a.cachedFreeAt, b.cachedFreeAt), a.tieBreak-b.tieBreak) < 0
 }
 
 func (q *machineQueue) Pop() any {
@@ -48,12 +48,12 @@ func (q *machineQueue) Pop() any {
 
 // popBy removes and returns the candidate that is free first, provided that it is free by due.
 func (q *machineQueue) popBy(due time.Duration) (candidate, bool) {
-	for q.Len() > 0 && q.entries[0].at <= due {
+	for q.Len() > 0 && q.entries[0].cachedFreeAt <= due {
 		top := &q.entries[0]
-		if top.at == top.freeAt() {
+		if top.cachedFreeAt == top.freeAt() {
 			return heap.Pop(q).(candidate), true
 		}
-		top.at = top.freeAt()
+		top.cachedFreeAt = top.freeAt()
 		heap.Fix(q, 0)
 	}
 	return candidate{}, false
@@ -73,7 +73,7 @@ func (r *round) queueFor(c *class) *machineQueue {
 	}
 	key := queueKey{c.template, string(offers), c.need}
 	if r.queues[key] == nil {
-		r.queues[key] = &machineQueue{listed: make([]int, len(c.offers))}
+		r.queues[key] = &machineQueue{considered: make([]int, len(c.offers))}
 	}
 	return r.queues[key]
 }
@@ -86,13 +86,13 @@ func (r *round) refill(c *class) {
 	q := c.queue
 	for i := range c.offers {
 		o := &c.offers[i]
-		for _, m := range o.machines[q.listed[i]:] {
+		for _, m := range o.machines[q.considered[i]:] {
 			if r.fits(c, o, m) {
-				q.entries = append(q.entries, candidate{m, o, m.free[o.slots-1], q.Len()})
+				q.entries = append(q.entries, candidate{m, o, m.freeAfter[o.slots-1], q.Len()})
 				heap.Fix(q, q.Len()-1)
 			}
 		}
-		q.listed[i] = len(o.machines)
+		q.considered[i] = len(o.machines)
 	}
 }
 
@@ -102,40 +102,40 @@ type collector struct {
 	level            int // the topology level that the gang requires, or -1
 	// partial holds the incomplete segments, keyed by leaf domain. complete holds the members of complete segments,
 	// keyed by the domain of the required level.
-	partial, whole map[group][]candidate
+	partial, complete map[domainKey][]candidate
 }
 
-type group struct{ gpu, domain string }
+type domainKey struct{ gpu, domain string }
 
 func (r *round) newCollector(c *class, topology gang.Topology) *collector {
-	t := &collector{members: c.members(), segment: 1}
-	if t.members == 1 {
-		return t
+	coll := &collector{members: c.members(), segment: 1}
+	if coll.members == 1 {
+		return coll
 	}
-	t.level, _ = r.Demand.Cluster.Level(topology.Require)
-	t.partial = make(map[group][]candidate)
-	t.whole = make(map[group][]candidate)
-	if s := topology.Segment; s > 0 && t.members%s == 0 {
-		t.segment = s
+	coll.level, _ = r.Demand.Cluster.Level(topology.Require)
+	coll.partial = make(map[domainKey][]candidate)
+	coll.complete = make(map[domainKey][]candidate)
+	if s := topology.Segment; s > 0 && coll.members%s == 0 {
+		coll.segment = s
 	}
-	return t
+	return coll
 }
 
 // add adds a candidate. It returns the gang's machines once there are enough, and nil until then.
-func (t *collector) add(c candidate) []candidate {
-	if t.members == 1 {
+func (coll *collector) add(c candidate) []candidate {
+	if coll.members == 1 {
 		return []candidate{c}
 	}
-	leaf := group{c.offer.shape.GPU, c.leaf()}
-	domain := group{c.offer.shape.GPU, c.domain(t.level)}
-	t.partial[leaf] = append(t.partial[leaf], c)
-	if len(t.partial[leaf]) < t.segment {
+	leaf := domainKey{c.offer.shape.GPU, c.leaf()}
+	domain := domainKey{c.offer.shape.GPU, c.domain(coll.level)}
+	coll.partial[leaf] = append(coll.partial[leaf], c)
+	if len(coll.partial[leaf]) < coll.segment {
 		return nil
 	}
-	t.whole[domain] = append(t.whole[domain], t.partial[leaf]...)
-	delete(t.partial, leaf)
-	if len(t.whole[domain]) < t.members {
+	coll.complete[domain] = append(coll.complete[domain], coll.partial[leaf]...)
+	delete(coll.partial, leaf)
+	if len(coll.complete[domain]) < coll.members {
 		return nil
 	}
-	return t.whole[domain]
+	return coll.complete[domain]
 }

@@ -61,7 +61,7 @@ type offer struct {
 	slots int
 	speed float64
 	// workPerGPU is the work that each GPU does when the node is full of the class's members, relative to a GPU at speed 1.
-	yield float64
+	workPerGPU float64
 	// cost is the price of one GPU-hour of work at speed 1.
 	cost float64
 }
@@ -107,7 +107,7 @@ func (c *class) offerOf(s *source, now time.Time) (offer, bool) {
 		return o, false
 	}
 	work := float64(s.shape.GPUs/o.slots*c.width) * o.speed
-	o.yield = work / float64(s.shape.GPUs)
+	o.workPerGPU = work / float64(s.shape.GPUs)
 	if s.pool != nil {
 		o.cost = s.pool.Price / work
 		if s.spot {
@@ -143,7 +143,7 @@ func (s Shape) slots(gpus int, need gang.Need) int {
 
 // fits reports whether a machine of an offer can run a member of a class.
 func (r *round) fits(c *class, o *offer, m *machine) bool {
-	if len(m.free) < o.slots || m.node != nil && !m.node.Accommodates(m.node.Capacity.Minus(m.node.Foreign), c.need) {
+	if len(m.freeAfter) < o.slots || m.node != nil && !m.node.Accommodates(m.node.Capacity.Minus(m.node.Foreign), c.need) {
 		return false
 	}
 	return m.node == nil || r.AllowsNode == nil || r.AllowsNode(c.sample.Spec, m.node)

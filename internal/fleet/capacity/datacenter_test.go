@@ -12,7 +12,8 @@ func datacenterRules() scheduler.Config {
 	return scheduler.Config{Levels: []string{gang.LevelDatacenter, "leaf"}, Require: gang.LevelDatacenter, Tiers: []scheduler.Tier{{Name: "plain"}}}
 }
 
-func in(datacenter string, p Pool, nodes int) Pool {
+// inDatacenter returns the pool in a datacenter, with the given maximum number of nodes.
+func inDatacenter(datacenter string, p Pool, nodes int) Pool {
 	p.Datacenter = datacenter
 	p.Max = nodes
 	return p
@@ -33,25 +34,25 @@ func TestPlanner_OrdersAGangWithinOneDatacenter(t *testing.T) {
 		"two datacenters, overridden":         {spot: "a", onDemand: "b", require: gang.RequireNone, want: []int{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newHarness(t, in(c.spot, spot(), 1), in(c.onDemand, onDemand(), 2))
-			r.engine = scheduler.New(datacenterRules())
+			h := newHarness(t, inDatacenter(c.spot, spot(), 1), inDatacenter(c.onDemand, onDemand(), 2))
+			h.engine = scheduler.New(datacenterRules())
 			if c.spotNode != "" {
-				r.join(in(c.spotNode, spot(), 1), 1)
+				h.join(inDatacenter(c.spotNode, spot(), 1), 1)
 			}
-			r.submit(1, 24, time.Hour, func(s *gang.Spec) { s.Topology.Require = c.require })
-			r.wants(c.want...)
+			h.submit(1, 24, time.Hour, func(s *gang.Spec) { s.Topology.Require = c.require })
+			h.requireWanted(c.want...)
 		})
 	}
 }
 
 func TestCeiling_CountsPoolsByDatacenter(t *testing.T) {
 	for other, fits := range map[string]bool{"a": true, "b": false, "": true} {
-		c, err := NewCeiling(datacenterRules(), []Pool{in("a", spot(), 1), in(other, onDemand(), 1)})
+		c, err := NewCeiling(datacenterRules(), []Pool{inDatacenter("a", spot(), 1), inDatacenter(other, onDemand(), 1)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Check(gang.Spec{Tier: "plain", GPUs: 16, Checkpoint: &gang.Checkpoint{}}); (err == nil) != fits {
-			t.Errorf("pools in a and %q: got %v", other, err)
+			t.Errorf("with pools in datacenters a and %q, Check returned the unexpected result %v", other, err)
 		}
 	}
 }

@@ -42,8 +42,8 @@ type prediction struct {
 
 // observation tracks one gang. used and estimated are its work in GPU-seconds, counted only up to the horizon.
 type observation struct {
-	first, last     time.Time
-	used, estimated float64
+	firstSeen, lastSeen time.Time
+	used, estimated     float64
 }
 
 // bucket holds the work that arrived in one period. work is the sum of the gangs' GPU-seconds, and squares is the sum
@@ -92,7 +92,9 @@ func throughput(g *scheduler.GangDemand, c *cluster.Cluster) float64 {
 // settled reports whether the forecast has observed the arrivals of at least one boot time.
 func (f *forecast) settled() bool { return len(f.buckets) >= bucketsPerBoot }
 
-func (f *forecast) waited(id gang.ID, now time.Time) time.Duration { return now.Sub(f.gangs[id].first) }
+func (f *forecast) waited(id gang.ID, now time.Time) time.Duration {
+	return now.Sub(f.gangs[id].firstSeen)
+}
 
 // observe counts a gang as an arrival when it first appears in the demand. The demand omits gangs over a quota, so
 // those arrive at the rate that the quota allows.
@@ -105,8 +107,8 @@ func (f *forecast) observe(now time.Time, d scheduler.Demand, horizon time.Durat
 	for _, gangs := range [][]scheduler.GangDemand{d.Running, d.Pending} {
 		for i := range gangs {
 			g := &gangs[i]
-			s := f.observeGang(now, g, horizon)
-			s.used = min(s.used+throughput(g, d.Cluster)*max(0, now.Sub(f.lastObserved).Seconds()), float64(g.GPUs)*horizon.Seconds())
+			obs := f.observeGang(now, g, horizon)
+			obs.used = min(obs.used+throughput(g, d.Cluster)*max(0, now.Sub(f.lastObserved).Seconds()), float64(g.GPUs)*horizon.Seconds())
 		}
 	}
 	f.lastObserved = now
@@ -123,33 +125,33 @@ func (f *forecast) observe(now time.Time, d scheduler.Demand, horizon time.Durat
 }
 
 func (f *forecast) observeGang(now time.Time, g *scheduler.GangDemand, horizon time.Duration) *observation {
-	s := f.gangs[g.ID]
-	if s == nil {
-		s = &observation{first: now, estimated: float64(g.GPUs) * max(time.Second, min(g.Work, horizon)).Seconds()}
-		f.gangs[g.ID] = s
+	obs := f.gangs[g.ID]
+	if obs == nil {
+		obs = &observation{firstSeen: now, estimated: float64(g.GPUs) * max(time.Second, min(g.Work, horizon)).Seconds()}
+		f.gangs[g.ID] = obs
 		if b := &f.current; now.After(f.bucketStart) { // Gangs that the first round sees are not new arrivals.
 			sample := *g
 			sample.Spec = new(*g.Spec.WithoutParams())
 			sample.Spec.Overrides = g.Spec.Overrides.Placement()
-			b.work = b.work + s.estimated
-			b.squares = b.squares + s.estimated*s.estimated
-			b.mix = b.mix.plus(portion{keyOf(g), &sample, s.estimated})
+			b.work = b.work + obs.estimated
+			b.squares = b.squares + obs.estimated*obs.estimated
+			b.mix = b.mix.plus(portion{keyOf(g), &sample, obs.estimated})
 		}
 	}
-	s.last = now
-	return s
+	obs.lastSeen = now
+	return obs
 }
 
 func (f *forecast) dropEnded() {
 	var used, estimated float64 // The sums are of whole numbers, so that map order cannot change them.
-	for id, s := range f.gangs {
-		if s.last.Equal(f.lastObserved) {
+	for id, obs := range f.gangs {
+		if obs.lastSeen.Equal(f.lastObserved) {
 			continue
 		}
 		delete(f.gangs, id)
-		if s.used > 0 {
-			used = used + math.Ceil(s.used)
-			estimated = estimated + math.Ceil(s.estimated)
+		if obs.used > 0 {
+			used = used + math.Ceil(obs.used)
+			estimated = estimated + math.Ceil(obs.estimated)
 		}
 	}
 	f.used = f.used + used
@@ -169,33 +171,33 @@ func (f *forecast) dispersion(window int) float64 {
 	return squares / work
 }
 
-func (f *forecast) predict(horizon time.Duration) (o prediction) {
+func (f *forecast) predict(horizon time.Duration) (result prediction) {
 	rates := make([]float64, len(f.buckets))
 	for i, b := range f.buckets {
 		rates[i] = b.work / b.seconds
 	}
 	t := fitTrend(rates, f.dispersion)
 	width := f.newest(1)[0].seconds
-	o.gpus = t.extrapolate(horizon.Seconds() / width)
-	if o.gpus < epsilon {
+	result.gpus = t.extrapolate(horizon.Seconds() / width)
+	if result.gpus < epsilon {
 		return prediction{}
 	}
 	for _, b := range f.newest(t.samples) {
 		for _, p := range b.mix {
 			p.amount *= min(b.work/b.seconds, t.ceiling) / b.work / (t.mean * float64(t.samples))
-			o.mix = o.mix.plus(p)
+			result.mix = result.mix.plus(p)
 		}
 	}
 	scale := 1.0
 	if f.estimated > 0 {
 		scale = f.used / f.estimated
 	}
-	o.gpus *= scale
+	result.gpus *= scale
 	gangWork := scale * f.dispersion(t.samples) * width
-	noise := math.Sqrt(o.gpus * gangWork / width / maxBuckets)
-	o.headroom = o.queueingHeadroom(gangWork)
-	o.tolerance = 2 * noise
-	return o
+	noise := math.Sqrt(result.gpus * gangWork / width / maxBuckets)
+	result.headroom = result.queueingHeadroom(gangWork)
+	result.tolerance = 2 * noise
+	return result
 }
 
 // queueingHeadroom returns the spare GPUs with which about 95 % of each tier's gangs start within target_wait.
@@ -203,25 +205,25 @@ func (f *forecast) predict(horizon time.Duration) (o prediction) {
 //
 // In an M/M/c queue, P(wait > t) <= exp(-spare * t / gangWork). The result is capped at two standard deviations of
 // the load, which make any wait rare. A tier that preempts competes only with tiers that are at least as urgent.
-func (o *prediction) queueingHeadroom(gangWork float64) float64 {
+func (result *prediction) queueingHeadroom(gangWork float64) float64 {
 	size := 0.0
-	for _, p := range o.mix {
+	for _, p := range result.mix {
 		size += p.amount * float64(p.sample.GPUs)
 	}
-	headroom := max(0, size-o.gpus) // Capacity for less than a whole gang is useless.
-	for _, p := range o.mix {
+	headroom := max(0, size-result.gpus) // Capacity for less than a whole gang is useless.
+	for _, p := range result.mix {
 		target := p.sample.TargetWait
-		competing := o.gpus
+		competing := result.gpus
 		if target == 0 {
 			continue
 		}
-		for _, q := range o.mix {
+		for _, q := range result.mix {
 			if other := q.sample.TargetWait; p.sample.Preempts && (other == 0 || other > target) {
-				competing = max(0, competing-q.amount*o.gpus)
+				competing = max(0, competing-q.amount*result.gpus)
 			}
 		}
 		spare := min(3*gangWork/target.Seconds(), 2*math.Sqrt(competing*size))
-		headroom = max(headroom, competing+spare-o.gpus)
+		headroom = max(headroom, competing+spare-result.gpus)
 	}
 	return headroom
 }

@@ -35,7 +35,7 @@ type harness struct {
 	cfg     Config
 	planner *Planner
 	engine  *scheduler.Engine
-	in      Input
+	input   Input
 	plan    Plan
 	stored  []byte
 	gangs   uint64
@@ -43,127 +43,130 @@ type harness struct {
 }
 
 func newHarness(t testing.TB, pools ...Pool) *harness {
-	r := &harness{TB: t, cfg: DefaultConfig(), in: Input{Now: time.Unix(1e9, 0)}, joined: make(map[string]int)}
-	r.cfg.Pools = pools
-	r.planner = New(r.cfg, State{})
-	r.engine = scheduler.New(scheduler.Config{
+	h := &harness{TB: t, cfg: DefaultConfig(), input: Input{Now: time.Unix(1e9, 0)}, joined: make(map[string]int)}
+	h.cfg.Pools = pools
+	h.planner = New(h.cfg, State{})
+	h.engine = scheduler.New(scheduler.Config{
 		Levels:  []string{"leaf"},
 		Tiers:   []scheduler.Tier{{Name: "plain"}, {Name: "urgent", TargetWait: 10 * time.Second}, {Name: "patient", TargetWait: 2 * time.Hour}},
 		Tenants: []scheduler.Tenant{{Name: "capped", Weight: 1, MaxGPUs: 16}},
 		Models:  []scheduler.Model{{Name: "large", Speed: map[string]float64{"A100": 0.4}}, {Name: "small", Speed: map[string]float64{"A100": 0.8}}},
 	})
-	return r
+	return h
 }
 
-func (r *harness) configure(change func(*Config)) {
-	change(&r.cfg)
-	r.planner.Reconfigure(r.cfg)
+func (h *harness) configure(change func(*Config)) {
+	change(&h.cfg)
+	h.planner.Reconfigure(h.cfg)
 }
 
-func (r *harness) check(err error) {
-	r.Helper()
+func (h *harness) requireNoError(err error) {
+	h.Helper()
 	if err != nil {
-		r.Fatal(err)
+		h.Fatal(err)
 	}
 }
 
-func (r *harness) apply(e scheduler.Event) {
-	r.Helper()
-	_, err := r.engine.Apply(e, r.in.Now)
-	r.check(err)
+func (h *harness) apply(e scheduler.Event) {
+	h.Helper()
+	_, err := h.engine.Apply(e, h.input.Now)
+	h.requireNoError(err)
 }
 
-// submit queues gangs that can checkpoint, and returns the ID of the last.
-func (r *harness) submit(count, gpus int, run time.Duration, changes ...func(*gang.Spec)) (id gang.ID) {
+// submit queues count gangs that can checkpoint, each with the given GPUs and run time. It returns the ID of the last one.
+func (h *harness) submit(count, gpus int, run time.Duration, changes ...func(*gang.Spec)) (id gang.ID) {
 	s := &gang.Spec{Tenant: "t", Tier: "plain", GPUs: gpus, GPUsPerNode: min(gpus, 8), Estimate: run, Checkpoint: &gang.Checkpoint{Every: time.Minute}}
 	for _, change := range changes {
 		change(s)
 	}
 	var all scheduler.Together
 	for range count {
-		r.gangs++
-		id = gang.ID(fmt.Sprint("g", r.gangs))
-		all = append(all, scheduler.Submit{Gang: scheduler.Gang{ID: id, Seq: r.gangs, Attempt: 1, Spec: s, Accepted: true}})
+		h.gangs++
+		id = gang.ID(fmt.Sprint("g", h.gangs))
+		all = append(all, scheduler.Submit{Gang: scheduler.Gang{ID: id, Seq: h.gangs, Attempt: 1, Spec: s, Accepted: true}})
 	}
-	r.apply(all)
+	h.apply(all)
 	return id
 }
 
-func (r *harness) join(p Pool, count int) {
+// join adds count ready nodes of a pool to the cluster, as the provider would.
+func (h *harness) join(p Pool, count int) {
 	for range count {
-		s := p.NodeSpec(r.engine.Rules().Levels, r.joined[p.Name])
-		r.joined[p.Name]++
-		r.in.Nodes = append(r.in.Nodes, Node{ID: s.ID, Pool: p.Name})
-		r.apply(scheduler.NodeSet{Node: s})
+		s := p.NodeSpec(h.engine.Rules().Levels, h.joined[p.Name])
+		h.joined[p.Name]++
+		h.input.Nodes = append(h.input.Nodes, Node{ID: s.ID, Pool: p.Name})
+		h.apply(scheduler.NodeSet{Node: s})
 	}
 }
 
-func (r *harness) remove(id string) {
-	r.in.Nodes = slices.DeleteFunc(r.in.Nodes, func(n Node) bool { return n.ID == id })
-	r.apply(scheduler.NodeGone{ID: id})
+func (h *harness) remove(id string) {
+	h.input.Nodes = slices.DeleteFunc(h.input.Nodes, func(n Node) bool { return n.ID == id })
+	h.apply(scheduler.NodeGone{ID: id})
 }
 
-// round ends the gangs that are due, plans, and applies the drains.
-func (r *harness) round() {
-	for _, g := range r.engine.Demand(r.in.Now).Running {
+// round runs one planning round. It first ends the gangs that are due, and afterwards applies the plan's drains.
+func (h *harness) round() {
+	for _, g := range h.engine.Demand(h.input.Now).Running {
 		for i := range g.Placement {
-			if g.End.Sub(r.in.Now) <= tick {
-				r.apply(scheduler.Release{Seat: scheduler.Seat{ID: g.ID, Attempt: 1, Member: i}})
+			if g.End.Sub(h.input.Now) <= tick {
+				h.apply(scheduler.Release{Seat: scheduler.Seat{ID: g.ID, Attempt: 1, Member: i}})
 			}
 		}
 	}
-	r.in.Now = r.in.Now.Add(tick)
-	r.in.Demand = r.engine.Demand(r.in.Now)
-	r.plan = r.planner.Plan(r.in)
-	if r.plan.Changed {
+	h.input.Now = h.input.Now.Add(tick)
+	h.input.Demand = h.engine.Demand(h.input.Now)
+	h.plan = h.planner.Plan(h.input)
+	if h.plan.Changed {
 		var err error
-		r.stored, err = json.Marshal(r.planner.State())
-		r.check(err)
+		h.stored, err = json.Marshal(h.planner.State())
+		h.requireNoError(err)
 	}
-	for _, n := range r.in.Nodes {
-		open := n.Phase == Ready && !slices.ContainsFunc(r.plan.Drains, func(d Drain) bool { return d.Node == n.ID })
-		if seen := r.node(n.ID); seen != nil && seen.Schedulable != open {
-			s := seen.Spec
+	for _, n := range h.input.Nodes {
+		open := n.Phase == Ready && !slices.ContainsFunc(h.plan.Drains, func(d Drain) bool { return d.Node == n.ID })
+		if clusterNode := h.node(n.ID); clusterNode != nil && clusterNode.Schedulable != open {
+			s := clusterNode.Spec
 			s.Schedulable = open
-			r.apply(scheduler.NodeSet{Node: s})
+			h.apply(scheduler.NodeSet{Node: s})
 		}
 	}
 }
 
-func (r *harness) node(id string) *cluster.Node { return r.engine.Cluster().Node(id) }
+func (h *harness) node(id string) *cluster.Node { return h.engine.Cluster().Node(id) }
 
-func (r *harness) advance(d time.Duration) {
+func (h *harness) advance(d time.Duration) {
 	for range d / tick {
-		r.round()
+		h.round()
 	}
 }
 
-// stream submits a gang of one minute in every round, which keeps six nodes busy.
-func (r *harness) stream(d time.Duration, changes ...func(*gang.Spec)) {
+// submitStream submits a one-minute gang in every round, which keeps six nodes busy.
+func (h *harness) submitStream(d time.Duration, changes ...func(*gang.Spec)) {
 	for range d / tick {
-		r.submit(1, 8, time.Minute+time.Second, changes...)
-		r.round()
+		h.submit(1, 8, time.Minute+time.Second, changes...)
+		h.round()
 	}
 }
 
-func (r *harness) failOver() {
+// failOver replaces the planner with one that starts from the stored state.
+func (h *harness) failOver() {
 	var s State
-	r.check(json.Unmarshal(r.stored, &s))
-	r.planner = New(r.cfg, s)
+	h.requireNoError(json.Unmarshal(h.stored, &s))
+	h.planner = New(h.cfg, s)
 }
 
-// wants runs a round and checks the count of each pool.
-func (r *harness) wants(counts ...int) {
-	r.Helper()
-	r.round()
-	if !slices.EqualFunc(r.plan.Pools, counts, func(p PoolPlan, n int) bool { return p.Wanted == n && p.Reason != "" }) {
-		r.Fatalf("want counts %v, got %+v", counts, r.plan.Pools)
+// requireWanted runs a round, and checks each pool's wanted count. The counts are in the order of the pools.
+func (h *harness) requireWanted(counts ...int) {
+	h.Helper()
+	h.round()
+	if !slices.EqualFunc(h.plan.Pools, counts, func(p PoolPlan, n int) bool { return p.Wanted == n && p.Reason != "" }) {
+		h.Fatalf("want counts %v, got %+v", counts, h.plan.Pools)
 	}
 }
 
-func (r *harness) expect(ok bool, what string) {
-	r.Helper()
+// require fails the test unless ok is true. what describes the expected state of the plan.
+func (h *harness) require(ok bool, what string) {
+	h.Helper()
 	if !ok {
-		r.Fatalf("want %s, got %+v", what, r.plan)
+		h.Fatalf("want %s, got %+v", what, h.plan)
 	}
 }

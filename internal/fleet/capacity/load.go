@@ -76,10 +76,10 @@ func (r *round) newAllocation(gpus float64) *allocation {
 	a := &allocation{round: r, spotLeft: r.cfg.MaxSpotShare * gpus}
 	for _, s := range r.sources {
 		for _, m := range s.machines {
-			m.spare = float64(len(m.free) - m.held)
-			a.spotLeft += r.cfg.MaxSpotShare * float64(m.held)
+			m.spareGPUs = float64(len(m.freeAfter) - m.longHeldGPUs)
+			a.spotLeft += r.cfg.MaxSpotShare * float64(m.longHeldGPUs)
 			if s.spot {
-				a.spotLeft -= float64(m.held)
+				a.spotLeft -= float64(m.longHeldGPUs)
 			}
 		}
 	}
@@ -132,11 +132,11 @@ func (a *allocation) use(l *load, o *offer, machines []*machine, limited bool) {
 		if l.gpus < epsilon || limited && a.spotLeft < epsilon {
 			return
 		}
-		if m.spare < epsilon || len(m.free)-m.held < o.slots || a.readyOnly && m.node == nil || !a.fits(l.class, o, m) {
+		if m.spareGPUs < epsilon || len(m.freeAfter)-m.longHeldGPUs < o.slots || a.readyOnly && m.node == nil || !a.fits(l.class, o, m) {
 			continue
 		}
-		taken := min(l.gpus, m.spare*o.yield)
-		m.spare = m.spare - taken/o.yield
+		taken := min(l.gpus, m.spareGPUs*o.workPerGPU)
+		m.spareGPUs = m.spareGPUs - taken/o.workPerGPU
 		m.needed = true
 		l.gpus -= taken
 		if o.spot {
@@ -155,14 +155,14 @@ func (a *allocation) order(l *load, offers []offer, reason string) {
 		i := diversify(remaining)
 		o := &remaining[i]
 		var m *machine
-		if !a.spotLimited(l.class, o) || a.spotLeft >= o.yield*float64(o.shape.GPUs) {
+		if !a.spotLimited(l.class, o) || a.spotLeft >= o.workPerGPU*float64(o.shape.GPUs) {
 			m = a.growByOne(o.source, reason)
 		}
 		if m == nil {
 			remaining = slices.Delete(remaining, i, i+1)
 			continue
 		}
-		m.spare = float64(len(m.free) - m.held)
+		m.spareGPUs = float64(len(m.freeAfter) - m.longHeldGPUs)
 		a.use(l, o, []*machine{m}, false)
 	}
 }

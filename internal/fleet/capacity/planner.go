@@ -42,8 +42,8 @@ func (p *Planner) load(cfg Config, s State) {
 // State returns a copy of the durable state.
 func (p *Planner) State() State {
 	s := State{Pools: make(map[string]PoolState, len(p.pools))}
-	for _, v := range p.pools {
-		s.Pools[v.Name] = v.clone()
+	for _, inv := range p.pools {
+		s.Pools[inv.Name] = inv.clone()
 	}
 	return s
 }
@@ -51,8 +51,8 @@ func (p *Planner) State() State {
 // horizon returns the longest boot time of any pool.
 func (p *Planner) horizon() time.Duration {
 	longest := time.Second
-	for _, v := range p.pools {
-		longest = max(longest, v.bootTime())
+	for _, inv := range p.pools {
+		longest = max(longest, inv.bootTime())
 	}
 	return longest
 }
@@ -61,7 +61,7 @@ func (p *Planner) horizon() time.Duration {
 // nodes. From the next round on, Plan.AvoidSpot decides.
 func (p *Planner) AvoidsSpot(now, deadline time.Time, work time.Duration) bool {
 	return !deadline.IsZero() && deadline.Sub(now.Add(work)) < deadlineMargin*p.horizon() &&
-		slices.ContainsFunc(p.pools, func(v *inventory) bool { return v.Spot })
+		slices.ContainsFunc(p.pools, func(inv *inventory) bool { return inv.Spot })
 }
 
 // round is the working state of one call to Plan.
@@ -109,10 +109,10 @@ func (p *Planner) observe(in Input) *round {
 	for _, n := range in.Nodes {
 		r.nodes[n.Pool] = append(r.nodes[n.Pool], n)
 	}
-	for _, v := range p.pools {
-		slices.SortFunc(r.nodes[v.Name], func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
-		r.plan.Joined = append(r.plan.Joined, v.observe(in.Now, r.nodes[v.Name], in.Demand.Cluster)...)
-		r.drainFaulty(v)
+	for _, inv := range p.pools {
+		slices.SortFunc(r.nodes[inv.Name], func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
+		r.plan.Joined = append(r.plan.Joined, inv.observe(in.Now, r.nodes[inv.Name], in.Demand.Cluster)...)
+		r.drainFaulty(inv)
 	}
 	r.horizon = p.horizon()
 	p.forecast.observe(in.Now, in.Demand, r.horizon)

@@ -95,26 +95,26 @@ func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, ma
 		return false
 	}
 	r.refill(c)
-	var seen, found []candidate
+	var examined, found []candidate
 	topology := r.topologyOf(c, mayOrder)
-	for t := r.newCollector(c, topology); found == nil; {
+	for coll := r.newCollector(c, topology); found == nil; {
 		next, ok := c.queue.popBy(due)
 		if !ok {
 			break
 		}
-		seen = append(seen, next)
-		found = t.add(next)
+		examined = append(examined, next)
+		found = coll.add(next)
 	}
 	if found == nil && mayOrder {
-		found = r.orderForGang(g, c, seen, due)
+		found = r.orderForGang(g, c, examined, due)
 	}
 	if found != nil {
 		r.book(g, found)
 		c.feasible = c.feasible || topology == c.topology
 	}
-	r.skipped += max(0, len(seen)-len(found))
-	for _, s := range seen {
-		s.at = s.freeAt()
+	r.skipped += max(0, len(examined)-len(found))
+	for _, s := range examined {
+		s.cachedFreeAt = s.freeAt()
 		heap.Push(c.queue, s)
 	}
 	return found != nil
@@ -140,9 +140,9 @@ func (r *round) book(g *scheduler.GangDemand, found []candidate) {
 		f.booked = true
 		f.take(f.offer.slots, start+run, run > r.horizon)
 	}
-	if last := slices.MaxFunc(found, func(a, b candidate) int { return cmp.Compare(a.arrives, b.arrives) }); last.arrives > 0 {
+	if last := slices.MaxFunc(found, func(a, b candidate) int { return cmp.Compare(a.arrivesIn, b.arrivesIn) }); last.arrivesIn > 0 {
 		pool := last.offer.name()
-		r.plan.Waits[g.ID] = Wait{pool, r.Now.Add(last.arrives), "nodes of pool " + pool + " are on their way"}
+		r.plan.Waits[g.ID] = Wait{pool, r.Now.Add(last.arrivesIn), "nodes of pool " + pool + " are on their way"}
 	}
 }
 
@@ -163,11 +163,11 @@ func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate
 		}
 	}
 	for _, offers := range choices {
-		t := r.newCollector(c, r.topologyOf(c, true))
+		coll := r.newCollector(c, r.topologyOf(c, true))
 		for _, h := range have {
-			t.add(h)
+			coll.add(h)
 		}
-		if p, found := r.complete(c, t, offers, due); found != nil {
+		if p, found := r.completeGang(c, coll, offers, due); found != nil {
 			p.commit("nodes were ordered for pending gangs")
 			return found
 		}
@@ -180,8 +180,8 @@ func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate
 	return nil
 }
 
-// complete adds machines to a purchase until the collector holds a whole gang.
-func (r *round) complete(c *class, t *collector, offers []*offer, due time.Duration) (*purchase, []candidate) {
+// completeGang adds machines to a purchase until the collector holds a whole gang.
+func (r *round) completeGang(c *class, coll *collector, offers []*offer, due time.Duration) (*purchase, []candidate) {
 	p := r.newPurchase()
 	for _, o := range offers {
 		limited := r.spotLimited(c, o)
@@ -195,7 +195,7 @@ func (r *round) complete(c *class, t *collector, offers []*offer, due time.Durat
 				break
 			}
 			if next := (candidate{machine: m, offer: o}); r.fits(c, o, m) && next.freeAt() <= due {
-				if found := t.add(next); found != nil {
+				if found := coll.add(next); found != nil {
 					return p, found
 				}
 			}

@@ -9,36 +9,36 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// deepQueue has 2,000 nodes and 10,000 pending gangs.
+// deepQueue returns a harness with 2,000 nodes and 10,000 pending gangs.
 func deepQueue(tb testing.TB, gpus, models int, require string, target time.Duration) *harness {
 	pool := onDemand()
 	pool.Max = 2000
 	pool.DomainSize = map[string]int{"leaf": 16}
-	r := newHarness(tb, pool)
-	r.join(pool, pool.Max)
-	r.round()
+	h := newHarness(tb, pool)
+	h.join(pool, pool.Max)
+	h.round()
 	for i := range 10_000 {
 		spec := &gang.Spec{GPUs: gpus, GPUsPerNode: 8, Model: fmt.Sprint(i % models), Topology: gang.Topology{Require: require}}
-		r.in.Demand.Pending = append(r.in.Demand.Pending, scheduler.GangDemand{
+		h.input.Demand.Pending = append(h.input.Demand.Pending, scheduler.GangDemand{
 			ID: gang.ID(fmt.Sprint(i)), Spec: spec, GPUs: gpus, Work: time.Duration(90+i*37%180) * time.Second, TargetWait: target,
 		})
 	}
-	return r
+	return h
 }
 
-func TestProjectionOfADeepQueueIsBounded(t *testing.T) {
-	r := deepQueue(t, 96, 6, "leaf", time.Hour)
-	round := r.planner.observe(r.in)
+func TestProjection_LimitsItsSearchInADeepQueue(t *testing.T) {
+	h := deepQueue(t, 96, 6, "leaf", time.Hour)
+	round := h.planner.observe(h.input)
 	round.projectQueue()
 	if round.skipped > 2*maxSkipped || len(round.queues) != 1 {
-		t.Errorf("%d candidates skipped in %d queues", round.skipped, len(round.queues))
+		t.Errorf("skipped %d candidates in %d queues, want at most 2*maxSkipped in one queue", round.skipped, len(round.queues))
 	}
 	if _, waits := round.plan.Waits["9999"]; !waits {
-		t.Error("the last gang does not ask for nodes")
+		t.Error("the plan has no wait for the last gang")
 	}
 }
 
-func TestBurstDuringSteadyArrivalsIsOrderedAsBacklog(t *testing.T) {
+func TestProjection_TreatsABurstDuringSteadyArrivalsAsBacklog(t *testing.T) {
 	// The burst is 600 node-minutes. Over 30 minutes, it needs 20 nodes in addition to the 7 for arrivals.
 	for name, c := range map[string]struct {
 		deadline time.Duration
@@ -48,12 +48,12 @@ func TestBurstDuringSteadyArrivalsIsOrderedAsBacklog(t *testing.T) {
 		"an earlier deadline": {2 * boot, 54},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newHarness(t, onDemand())
-			r.join(onDemand(), 7)
-			r.stream(time.Hour)
-			r.in.Deadline = func(gang.ID) time.Time { return r.in.Now.Add(c.deadline) }
-			r.submit(600, 8, time.Minute)
-			r.wants(c.nodes)
+			h := newHarness(t, onDemand())
+			h.join(onDemand(), 7)
+			h.submitStream(time.Hour)
+			h.input.Deadline = func(gang.ID) time.Time { return h.input.Now.Add(c.deadline) }
+			h.submit(600, 8, time.Minute)
+			h.requireWanted(c.nodes)
 		})
 	}
 }
@@ -70,9 +70,9 @@ func BenchmarkProjection(b *testing.B) {
 		{"uneven-leaves", "leaf", 96, 6, 4 * time.Hour},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			r := deepQueue(b, c.gpus, c.models, c.require, c.target)
+			h := deepQueue(b, c.gpus, c.models, c.require, c.target)
 			for b.Loop() {
-				r.planner.Plan(r.in)
+				h.planner.Plan(h.input)
 			}
 		})
 	}

@@ -22,14 +22,14 @@ type item struct {
 	revived int
 	// reusableOrders counts the abandoned orders that can still be reused. newOrders counts the orders that add to
 	// the pool's committed size.
-	prepaid, extra int
+	reusableOrders, newOrders int
 }
 
 func (r *round) newPurchase() *purchase { return &purchase{round: r, items: make(map[*source]*item)} }
 
 func (p *purchase) item(s *source) *item {
 	if p.items[s] == nil {
-		p.items[s] = &item{layout: s.layout.clone(), prepaid: s.pool.countOrders(abandoned)}
+		p.items[s] = &item{layout: s.layout.clone(), reusableOrders: s.pool.countOrders(abandoned)}
 	}
 	return p.items[s]
 }
@@ -37,11 +37,11 @@ func (p *purchase) item(s *source) *item {
 // add takes one more machine from a pool. If there is none, it returns nil and sets the source's limit.
 func (p *purchase) add(s *source) (m *machine) {
 	switch it := p.item(s); {
-	case it.revived < len(s.parked):
+	case it.revived < len(s.draining):
 		if !p.withinLimits(s, 0) {
 			return nil
 		}
-		m = s.parked[it.revived]
+		m = s.draining[it.revived]
 		it.revived++
 	case s.pool.failing():
 		s.limit = "it is not delivering nodes"
@@ -59,25 +59,25 @@ func (p *purchase) add(s *source) (m *machine) {
 // reserve counts one order against the limits.
 func (p *purchase) reserve(s *source) bool {
 	it := p.item(s)
-	if it.prepaid > 0 {
-		it.prepaid--
+	if it.reusableOrders > 0 {
+		it.reusableOrders--
 		return p.withinLimits(s, 0)
 	}
 	if !p.withinLimits(s, 1) {
 		return false
 	}
-	it.extra++
+	it.newOrders++
 	p.cost += s.pool.Price
 	return true
 }
 
-func (p *purchase) withinLimits(s *source, more int) bool {
-	cost := p.cost + float64(more)*s.pool.Price
+func (p *purchase) withinLimits(s *source, addedNodes int) bool {
+	cost := p.cost + float64(addedNodes)*s.pool.Price
 	for _, other := range p.round.pools {
 		cost += float64(other.pool.committed()) * other.pool.Price
 	}
 	switch limit := p.round.cfg.MaxHourlyCost; {
-	case s.pool.committed()+p.item(s).extra+more > s.pool.Max:
+	case s.pool.committed()+p.item(s).newOrders+addedNodes > s.pool.Max:
 		s.limit = fmt.Sprintf("demand exceeds max = %d", s.pool.Max)
 	case limit > 0 && cost > limit+epsilon:
 		s.limit = fmt.Sprintf("demand exceeds max_hourly_cost = %g", limit)
@@ -119,7 +119,7 @@ func (p *purchase) commit(reason string) {
 			s.pool.orderReason = reason
 		}
 		s.machines = append(s.machines, it.machines...)
-		s.parked = s.parked[it.revived:]
+		s.draining = s.draining[it.revived:]
 		s.layout = it.layout
 	}
 }
@@ -135,10 +135,10 @@ func (r *round) growByOne(s *source, reason string) *machine {
 // fillMinimums orders each pool's minimum. It runs before all other orders, so that they cannot use up the cost limit.
 func (r *round) fillMinimums() {
 	for _, s := range r.pools {
-		v := s.pool
-		for n := v.staying(); n < v.Min; n++ {
+		inv := s.pool
+		for n := inv.wantedAfterDrains(); n < inv.Min; n++ {
 			if r.growByOne(s, "minimum size") == nil && r.newPurchase().reserve(s) {
-				v.order(r.Now) // The minimum applies to a failing pool too.
+				inv.order(r.Now) // The minimum applies to a failing pool too.
 			}
 		}
 	}

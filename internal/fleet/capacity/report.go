@@ -18,14 +18,14 @@ const (
 
 // report adds a pool's count, status and drains to the plan.
 func (r *round) report(s *source) {
-	v := s.pool
+	inv := s.pool
 	p := PoolPlan{
-		Name: v.Name, Wanted: min(v.wanted(), v.Max), Boot: s.boot, Failing: v.failing(), Mismatch: v.Delivered.shortOf(v.Configured),
-		Pending: len(v.Orders), Overdue: v.countOrders(overdue) + v.countOrders(abandoned),
-		HourlyCost: float64(len(v.Members)-v.superseded) * v.Price, CommittedCost: float64(v.committed()) * v.Price,
+		Name: inv.Name, Wanted: min(inv.wanted(), inv.Max), Boot: s.boot, Failing: inv.failing(), Mismatch: inv.Delivered.shortOf(inv.Configured),
+		Pending: len(inv.Orders), Overdue: inv.countOrders(overdue) + inv.countOrders(abandoned),
+		HourlyCost: float64(len(inv.Members)-inv.replacedNodes) * inv.Price, CommittedCost: float64(inv.committed()) * inv.Price,
 	}
-	for _, n := range r.nodes[v.Name] {
-		switch m := v.Members[n.ID]; {
+	for _, n := range r.nodes[inv.Name] {
+		switch m := inv.Members[n.ID]; {
 		case m.Stage == starting:
 			p.Pending++
 		case m.Stage == serving && n.Phase == Ready:
@@ -41,14 +41,14 @@ func (r *round) report(s *source) {
 		}
 	}
 	if p.Pending == 0 {
-		v.orderReason = ""
+		inv.orderReason = ""
 	}
 	if p.Draining == 0 {
-		v.drainReason = ""
+		inv.drainReason = ""
 	}
 	p.Reason = r.reason(s, &p)
-	if node := r.uploader(v); node != "" {
-		p.Wanted = min(v.committed()-v.countMembers(released), max(v.Max, len(v.Members), v.wanted())) // This may exceed a lowered maximum.
+	if node := r.uploadingNode(inv); node != "" {
+		p.Wanted = min(inv.committed()-inv.countNodes(released), max(inv.Max, len(inv.Members), inv.wanted())) // This may exceed a lowered maximum.
 		if p.Draining > 0 {
 			p.Reason = fmt.Sprintf("scale-in waits for node %.8s to upload partial output", node)
 		}
@@ -57,22 +57,22 @@ func (r *round) report(s *source) {
 }
 
 func (r *round) reason(s *source, p *PoolPlan) string {
-	switch v := s.pool; {
-	case v.countMembers(reclaimed) > 0:
+	switch inv := s.pool; {
+	case inv.countNodes(reclaimed) > 0:
 		return "spot nodes are being reclaimed"
 	case p.Failing && p.Pending+p.Draining > 0:
 		return "ordered nodes have not become ready"
 	case s.limit != "":
 		return s.limit
 	case p.Pending > p.Overdue:
-		return cmp.Or(v.orderReason, "nodes are on their way")
+		return cmp.Or(inv.orderReason, "nodes are on their way")
 	case p.Draining > 0:
-		return cmp.Or(v.drainReason, "surplus nodes are leaving")
+		return cmp.Or(inv.drainReason, "surplus nodes are leaving")
 	case p.Wanted == 0:
 		return "no demand"
-	case p.Wanted <= v.Min:
+	case p.Wanted <= inv.Min:
 		return "minimum size"
-	case len(v.surplus) > 0:
+	case len(inv.surplus) > 0:
 		return fmt.Sprintf("surplus nodes are kept for %s", r.cfg.ScaleDownAfter)
 	case r.forecast.prediction.gpus > 0:
 		return fmt.Sprintf("arrivals need %.0f GPUs and headroom %.0f", r.forecast.prediction.gpus, r.forecast.prediction.headroom)

@@ -10,10 +10,10 @@ import (
 )
 
 // recentMinimum tracks the lowest recent value of a count. Element n is the time since which the count has been greater than n.
-type lowWater []time.Time
+type recentMinimum []time.Time
 
 // observe returns the lowest count within a period that ends now.
-func (w *lowWater) observe(now time.Time, count int, period time.Duration) (lowest int) {
+func (w *recentMinimum) observe(now time.Time, count int, period time.Duration) (lowest int) {
 	*w = (*w)[:min(count, len(*w))]
 	for len(*w) < count {
 		*w = append(*w, now)
@@ -25,7 +25,9 @@ func (w *lowWater) observe(now time.Time, count int, period time.Duration) (lowe
 }
 
 // wantedAfterDrains returns the wanted count once the current drains have ended.
-func (v *inventory) staying() int { return v.wanted() - v.countMembers(draining, evicting) }
+func (inv *inventory) wantedAfterDrains() int {
+	return inv.wanted() - inv.countNodes(draining, evicting)
+}
 
 // retainForLoad marks the ready machines that the present load needs. Machines that are not ready yet do not count,
 // so a node stays until its replacement has booted.
@@ -56,27 +58,27 @@ func (r *round) retainForLoad() {
 
 // shrink drains the least valuable machines that have been surplus for long enough.
 func (r *round) shrink(s *source) {
-	v := s.pool
-	if v.Forecasting && !r.forecast.settled() { // A new leader has no arrival history yet.
+	inv := s.pool
+	if inv.Forecasting && !r.forecast.settled() { // A new leader has no arrival history yet.
 		return
 	}
-	v.Forecasting = r.forecast.settled() && r.forecast.prediction.gpus > 0
+	inv.Forecasting = r.forecast.settled() && r.forecast.prediction.gpus > 0
 	var surplus []*machine
 	for _, m := range slices.Backward(s.machines) {
-		if m.node != nil && !m.needed && !m.booked && !m.Foreign && (m.held == 0 || r.consolidate(m)) {
+		if m.node != nil && !m.needed && !m.booked && !m.Foreign && (m.longHeldGPUs == 0 || r.consolidate(m)) {
 			surplus = append(surplus, m)
 		}
 	}
-	n := v.surplus.observe(r.Now, len(surplus), r.cfg.ScaleDownAfter)
-	n = max(0, min(n, v.countMembers(serving)-v.Min))
-	v.surplus = v.surplus[n:]
+	n := inv.surplus.observe(r.Now, len(surplus), r.cfg.ScaleDownAfter)
+	n = max(0, min(n, inv.countNodes(serving)-inv.Min))
+	inv.surplus = inv.surplus[n:]
 	for _, m := range surplus[:n] {
 		stage := draining
-		if m.held > 0 {
+		if m.longHeldGPUs > 0 {
 			stage = evicting
 		}
-		v.setStage(m.ID, stage, r.Now)
-		v.drainReason = fmt.Sprintf("nodes were not needed for %s", r.cfg.ScaleDownAfter)
+		inv.setStage(m.ID, stage, r.Now)
+		inv.drainReason = fmt.Sprintf("nodes were not needed for %s", r.cfg.ScaleDownAfter)
 	}
 }
 
@@ -96,10 +98,10 @@ func (r *round) consolidate(m *machine) bool {
 	}
 	for to, slots := range moved {
 		to.take(slots, r.horizon, true)
-		to.spare = to.spare - float64(slots)
+		to.spareGPUs = to.spareGPUs - float64(slots)
 		to.needed = true
 	}
-	m.spare = 0
+	m.spareGPUs = 0
 	return true
 }
 
@@ -107,10 +109,10 @@ func (r *round) findDestination(c *class, from *machine, moved map[*machine]int)
 	for i := range c.offers {
 		o := &c.offers[i]
 		for _, to := range o.machines {
-			if to.spare < 1 || to == from || to.node == nil || o.pool != nil && to.held == 0 {
+			if to.spareGPUs < 1 || to == from || to.node == nil || o.pool != nil && to.longHeldGPUs == 0 {
 				continue
 			}
-			if slots := moved[to] + o.slots; to.spare >= float64(slots) && to.free[slots-1] == 0 && r.fits(c, o, to) {
+			if slots := moved[to] + o.slots; to.spareGPUs >= float64(slots) && to.freeAfter[slots-1] == 0 && r.fits(c, o, to) {
 				moved[to] = slots
 				return true
 			}
@@ -125,24 +127,24 @@ func (r *round) enforceLimits() {
 	cost := 0.0
 	for _, s := range r.pools {
 		r.evictWhile(s, "the pool is above its maximum", func(size int) bool { return size > s.pool.Max })
-		cost += float64(s.pool.staying()) * s.pool.Price
+		cost += float64(s.pool.wantedAfterDrains()) * s.pool.Price
 	}
 	if r.cfg.MaxHourlyCost == 0 {
 		return
 	}
 	perGPU := func(s *source) float64 { return s.pool.Price / float64(s.shape.GPUs) }
 	for _, s := range slices.SortedStableFunc(slices.Values(r.pools), func(a, b *source) int { return cmp.Compare(perGPU(b), perGPU(a)) }) {
-		v := s.pool
-		cost -= float64(v.staying()) * v.Price
+		inv := s.pool
+		cost -= float64(inv.wantedAfterDrains()) * inv.Price
 		r.evictWhile(s, "the fleet is above max_hourly_cost", func(size int) bool {
-			return size > v.Min && cost+float64(size)*v.Price > r.cfg.MaxHourlyCost+epsilon
+			return size > inv.Min && cost+float64(size)*inv.Price > r.cfg.MaxHourlyCost+epsilon
 		})
-		cost += float64(v.staying()) * v.Price
+		cost += float64(inv.wantedAfterDrains()) * inv.Price
 	}
 }
 
 func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) bool) {
-	for i, size := len(s.machines)-1, s.pool.staying(); i >= 0 && tooLarge(size); i-- {
+	for i, size := len(s.machines)-1, s.pool.wantedAfterDrains(); i >= 0 && tooLarge(size); i-- {
 		if m := s.machines[i]; m.node != nil && !m.Foreign {
 			s.pool.setStage(m.ID, evicting, r.Now)
 			s.machines = slices.Delete(s.machines, i, i+1)
@@ -160,15 +162,15 @@ const occupiedUploadWait = 30 * time.Minute
 // uploadingNode returns a node of the pool that has output to upload, or "". While there is one, the pool must keep
 // its size. The autoscaler removes any node without allocations, so it could remove this one instead of a released
 // node.
-func (r *round) uploader(v *inventory) string {
-	nodes := r.nodes[v.Name]
+func (r *round) uploadingNode(inv *inventory) string {
+	nodes := r.nodes[inv.Name]
 	if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Uploading }) {
-		v.uploadsSince = time.Time{}
-	} else if v.uploadsSince.IsZero() {
-		v.uploadsSince = r.Now
+		inv.uploadsSince = time.Time{}
+	} else if inv.uploadsSince.IsZero() {
+		inv.uploadsSince = r.Now
 	}
 	for _, n := range nodes {
-		if n.Uploading && (!n.Occupied || r.Now.Sub(v.uploadsSince) < occupiedUploadWait) {
+		if n.Uploading && (!n.Occupied || r.Now.Sub(inv.uploadsSince) < occupiedUploadWait) {
 			return n.ID
 		}
 	}
@@ -177,29 +179,29 @@ func (r *round) uploader(v *inventory) string {
 
 // release lowers the wanted count for each node that is empty at least one round after its drain started.
 func (r *round) release(s *source) {
-	v := s.pool
+	inv := s.pool
 	// A lower count would cancel an order that the autoscaler has not seen yet.
-	unseen := slices.ContainsFunc(v.Orders, func(o Order) bool { return o.Status == placed && r.Now.Sub(o.At) < actuatorDelay })
-	held := r.uploader(v) != ""
-	for _, n := range r.nodes[v.Name] {
-		m := v.Members[n.ID]
-		seen := r.Demand.Cluster.Node(n.ID)
-		if held && m.Stage == released && !n.Ineligible {
-			v.setStage(n.ID, draining, r.Now)
+	unseen := slices.ContainsFunc(inv.Orders, func(o Order) bool { return o.Status == placed && r.Now.Sub(o.At) < autoscalerDelay })
+	uploading := r.uploadingNode(inv) != ""
+	for _, n := range r.nodes[inv.Name] {
+		m := inv.Members[n.ID]
+		clusterNode := r.Demand.Cluster.Node(n.ID)
+		if uploading && m.Stage == released && !n.Ineligible {
+			inv.setStage(n.ID, draining, r.Now)
 		}
 		if m.Stage != draining && m.Stage != evicting || !r.Now.After(m.Since) {
 			continue
 		}
-		switch empty := !n.Occupied && (seen == nil || seen.Used() == 0); {
-		case empty && !unseen && !held:
-			v.setStage(n.ID, released, r.Now)
+		switch empty := !n.Occupied && (clusterNode == nil || clusterNode.Used() == 0); {
+		case empty && !unseen && !uploading:
+			inv.setStage(n.ID, released, r.Now)
 		case !empty && m.Stage == draining && r.Now.Sub(m.Since) > r.horizon:
-			v.setStage(n.ID, evicting, r.Now)
+			inv.setStage(n.ID, evicting, r.Now)
 		}
 	}
-	v.abandonForStuck(r.Now)
+	inv.abandonForStuck(r.Now)
 	// Unfilled orders are abandoned only in an empty pool. Otherwise the lower count would remove existing nodes.
-	if idle := len(r.Demand.Pending) == 0 && s.limit == ""; idle && len(v.Members) == 0 && !slices.ContainsFunc(v.Orders, Order.expected) {
-		v.abandon(r.Now, v.wanted()-v.Min)
+	if idle := len(r.Demand.Pending) == 0 && s.limit == ""; idle && len(inv.Members) == 0 && !slices.ContainsFunc(inv.Orders, Order.expected) {
+		inv.abandon(r.Now, inv.wanted()-inv.Min)
 	}
 }

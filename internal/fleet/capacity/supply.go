@@ -18,9 +18,9 @@ type source struct {
 	// machines lists the machines in service, most valuable first, followed by the expected ones.
 	machines []*machine
 	// draining lists the machines that are being drained, and can return to service immediately.
-	parked []*machine
-	layout layout
-	// limitReason says why the pool could not grow in this round.
+	draining []*machine
+	layout   layout
+	// limit says why the pool could not grow in this round.
 	limit string
 }
 
@@ -34,16 +34,16 @@ func (s *source) name() string {
 // machine is a node or an expected node. Its times are relative to the start of the round.
 type machine struct {
 	Node
-	node    *cluster.Node // nil until it is ready
-	domains []string      // the path of each of its domains, widest level first
-	arrives time.Duration
-	// free is when each healthy GPU becomes free, in ascending order.
-	free  []time.Duration
-	gangs []*scheduler.GangDemand
+	node      *cluster.Node // nil until it is ready
+	domains   []string      // the path of each of its domains, widest level first
+	arrivesIn time.Duration
+	// freeAfter is when each healthy GPU becomes free, in ascending order.
+	freeAfter []time.Duration
+	gangs     []*scheduler.GangDemand
 	// longHeldGPUs counts the GPUs of gangs that will still run when a node ordered now is ready.
-	held int
+	longHeldGPUs int
 	// spareGPUs is the number of GPUs that the current allocation has not used.
-	spare float64
+	spareGPUs float64
 	// booked is set if a pending gang is projected onto the machine. needed is set if the machine carries part of the
 	// expected load.
 	booked, needed bool
@@ -51,20 +51,20 @@ type machine struct {
 
 // take occupies the GPUs that are free first.
 func (m *machine) take(slots int, until time.Duration, long bool) {
-	for i := range min(slots, len(m.free)) {
-		m.free[i] = max(m.free[i], until)
+	for i := range min(slots, len(m.freeAfter)) {
+		m.freeAfter[i] = max(m.freeAfter[i], until)
 	}
-	slices.Sort(m.free)
+	slices.Sort(m.freeAfter)
 	if long {
-		m.held = min(m.held+slots, len(m.free))
+		m.longHeldGPUs = min(m.longHeldGPUs+slots, len(m.freeAfter))
 	}
 }
 
 func (m *machine) busyUntil() time.Duration {
-	if len(m.free) == 0 {
+	if len(m.freeAfter) == 0 {
 		return -1
 	}
-	return m.free[len(m.free)-1]
+	return m.freeAfter[len(m.freeAfter)-1]
 }
 
 func readyMachine(observed Node, n *cluster.Node) *machine {
@@ -74,19 +74,19 @@ func readyMachine(observed Node, n *cluster.Node) *machine {
 			healthy++
 		}
 	}
-	return &machine{Node: observed, node: n, domains: paths(n.Domains), free: make([]time.Duration, healthy)}
+	return &machine{Node: observed, node: n, domains: paths(n.Domains), freeAfter: make([]time.Duration, healthy)}
 }
 
 func (s *source) expectedMachine(l *layout, in time.Duration) *machine {
 	in = max(in, time.Second)
-	return &machine{domains: l.next(), arrives: in, free: slices.Repeat([]time.Duration{in}, s.shape.GPUs)}
+	return &machine{domains: l.next(), arrivesIn: in, freeAfter: slices.Repeat([]time.Duration{in}, s.shape.GPUs)}
 }
 
 // survey builds the sources from the nodes, the running gangs and the orders.
 func (r *round) survey(pools []*inventory) {
 	byID := make(map[string]*machine, len(r.Nodes))
-	for _, v := range pools {
-		r.pools = append(r.pools, r.surveyPool(v, byID))
+	for _, inv := range pools {
+		r.pools = append(r.pools, r.surveyPool(inv, byID))
 	}
 	r.surveyFixed(byID)
 	r.sources = append(r.sources, r.pools...)
@@ -108,12 +108,12 @@ func (r *round) survey(pools []*inventory) {
 // outlasts reports whether a running gang will still run when a node ordered now is ready.
 func (r *round) outlasts(g *scheduler.GangDemand) bool { return g.End.Sub(r.Now) > r.horizon }
 
-func (r *round) surveyPool(v *inventory, byID map[string]*machine) *source {
-	s := &source{pool: v, shape: v.Delivered, spot: v.Spot, boot: v.bootTime(), layout: newLayout(&v.Pool, r.Demand.Cluster.Levels())}
-	for _, observed := range r.nodes[v.Name] {
+func (r *round) surveyPool(inv *inventory, byID map[string]*machine) *source {
+	s := &source{pool: inv, shape: inv.Delivered, spot: inv.Spot, boot: inv.bootTime(), layout: newLayout(&inv.Pool, r.Demand.Cluster.Levels())}
+	for _, observed := range r.nodes[inv.Name] {
 		byID[observed.ID] = nil
 		n := r.Demand.Cluster.Node(observed.ID)
-		stage := v.Members[observed.ID].Stage
+		stage := inv.Members[observed.ID].Stage
 		if n == nil || observed.Phase != Ready || stage == starting {
 			continue
 		}
@@ -122,12 +122,12 @@ func (r *round) surveyPool(v *inventory, byID map[string]*machine) *source {
 		s.layout.add(m.domains)
 		if stage == serving {
 			s.machines = append(s.machines, m)
-		} else if len(m.free) > 0 {
-			s.parked = append(s.parked, m)
+		} else if len(m.freeAfter) > 0 {
+			s.draining = append(s.draining, m)
 		}
 	}
 	if hasDatacenters(s.layout.levels) && len(s.layout.nodes) == 0 {
-		if name, known := r.expectedDatacenter(&v.Pool); known {
+		if name, known := r.expectedDatacenter(&inv.Pool); known {
 			s.layout.children[""] = paths([]string{name})
 		}
 	}
@@ -168,11 +168,11 @@ func (r *round) surveyOrders(s *source) {
 
 // compareValue orders ready machines by the cost of removing them.
 func (s *source) compareValue(a, b *machine) int {
-	if c := cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.busyUntil(), b.busyUntil())); c != 0 {
+	if c := cmp.Or(cmp.Compare(a.longHeldGPUs, b.longHeldGPUs), cmp.Compare(a.busyUntil(), b.busyUntil())); c != 0 {
 		return c
 	}
 	return cmp.Or(
-		cmp.Compare(len(a.free), len(b.free)),
+		cmp.Compare(len(a.freeAfter), len(b.freeAfter)),
 		cmp.Compare(min(1, len(a.node.Loaded())), min(1, len(b.node.Loaded()))),
 		cmp.Compare(min(1, a.CachedBytes), min(1, b.CachedBytes)),
 		cmp.Compare(s.layout.nodes[a.leaf()], s.layout.nodes[b.leaf()]),

@@ -65,9 +65,9 @@ func fitLine(samples []float64, dispersion float64) trend {
 	}
 	t.ceiling = slices.Sorted(slices.Values(samples))[len(samples)-1-outliers]
 	spread := n * (n*n - 1) / 12
-	for i, v := range samples {
-		t.mean += min(v, t.ceiling) / n
-		t.slope += min(v, t.ceiling) * (float64(i) - (n-1)/2) / spread
+	for i, inv := range samples {
+		t.mean += min(inv, t.ceiling) / n
+		t.slope += min(inv, t.ceiling) * (float64(i) - (n-1)/2) / spread
 	}
 	if t.slope != 0 {
 		noise := dispersion * t.mean / spread

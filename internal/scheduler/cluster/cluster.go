@@ -11,17 +11,17 @@ import (
 // Cluster holds all nodes and the topology domains above them. Its per-domain counts and lane indexes always agree
 // with the nodes, which Check verifies.
 type Cluster struct {
-	levels  []string // widest first
-	nodes   []*Node
-	seen    int // the number of nodes ever added, which is also the next node's index
-	byID    map[string]*Node
-	root    *Domain
-	lanes   laneIndex
-	models  []string
-	memory  []int // the smallest GPU memory of each entry in models, in MiB
-	spots   int
-	late    []*Node // the nodes for which Spec.Late is set
-	subsets map[string]*Subset
+	levels       []string // widest first
+	nodes        []*Node
+	nodesAdded   int // the number of nodes ever added, which is also the next node's index
+	byID         map[string]*Node
+	root         *Domain
+	lanes        laneIndex
+	models       []string
+	minMemoryMiB []int // the smallest GPU memory of each entry in models, in MiB
+	spotNodes    int
+	late         []*Node // the nodes for which Spec.Late is set
+	subsets      map[string]*Subset
 	// needs counts the registered needs for CPU and memory per GPU (AddNeed). maxNeed is their maximum. It may be too
 	// high while maxNeedStale is set. tight maps a GPU model to the number of its nodes that may run out of CPU or
 	// memory before they run out of GPUs (Node.Tight).
@@ -30,7 +30,7 @@ type Cluster struct {
 	maxNeedStale bool
 	tight        map[string]int
 	journal      []undo
-	marks        int
+	openTrials   int
 }
 
 // New returns an empty cluster with the given topology levels, widest first. Nodes are below the last level.
@@ -83,14 +83,14 @@ func (c *Cluster) GPUs(v View) (n int) {
 // LeastMemory returns the smallest GPU memory among the nodes of a model, in MiB.
 func (c *Cluster) LeastMemory(model string) int {
 	if i := slices.Index(c.models, model); i >= 0 {
-		return c.memory[i]
+		return c.minMemoryMiB[i]
 	}
 	return 0
 }
 
 func (c *Cluster) updateModels() {
 	c.models = c.models[:0]
-	c.memory = c.memory[:0]
+	c.minMemoryMiB = c.minMemoryMiB[:0]
 	for _, n := range c.nodes {
 		if n.Model == "" {
 			continue
@@ -99,14 +99,14 @@ func (c *Cluster) updateModels() {
 		if i < 0 {
 			i = len(c.models)
 			c.models = append(c.models, n.Model)
-			c.memory = append(c.memory, n.MemoryMiB)
+			c.minMemoryMiB = append(c.minMemoryMiB, n.MemoryMiB)
 		}
-		c.memory[i] = min(c.memory[i], n.MemoryMiB)
+		c.minMemoryMiB[i] = min(c.minMemoryMiB[i], n.MemoryMiB)
 	}
 }
 
 // SpotNodes returns the number of spot nodes.
-func (c *Cluster) SpotNodes() int { return c.spots }
+func (c *Cluster) SpotNodes() int { return c.spotNodes }
 
 // Set adds a node or replaces its observed state. GPUs that are allocated on the node stay allocated. Set must not be
 // called within a trial.
@@ -118,8 +118,8 @@ func (c *Cluster) Set(spec Spec) error {
 	n := c.byID[spec.ID]
 	isNew := n == nil
 	if isNew {
-		n = &Node{index: c.seen, lanes: &c.lanes}
-		c.seen++
+		n = &Node{index: c.nodesAdded, lanes: &c.lanes}
+		c.nodesAdded++
 		c.nodes = append(c.nodes, n)
 		c.byID[spec.ID] = n
 	} else {
@@ -128,7 +128,7 @@ func (c *Cluster) Set(spec Spec) error {
 	}
 	model := n.Model
 	memory := n.MemoryMiB
-	c.spots += spot(spec) - spot(n.Spec)
+	c.spotNodes += spotCount(spec) - spotCount(n.Spec)
 	c.setLate(n, spec.Late)
 	n.Spec = spec
 	n.Domains = slices.Clone(spec.Domains)
@@ -139,7 +139,7 @@ func (c *Cluster) Set(spec Spec) error {
 	if isNew {
 		n.declareWarm(spec.Warm)
 		for _, s := range c.subsets {
-			s.index(n)
+			s.indexNode(n)
 		}
 	}
 	if n.Model != model || n.MemoryMiB != memory {
@@ -151,7 +151,7 @@ func (c *Cluster) Set(spec Spec) error {
 	return nil
 }
 
-func spot(s Spec) int {
+func spotCount(s Spec) int {
 	if s.Spot {
 		return 1
 	}
@@ -171,7 +171,7 @@ func (c *Cluster) Remove(id string) error {
 	}
 	c.count(n, -1)
 	c.removeFromDomains(n)
-	c.spots -= spot(n.Spec)
+	c.spotNodes -= spotCount(n.Spec)
 	c.setLate(n, false)
 	c.clearTight(n)
 	for _, s := range c.subsets {
@@ -201,7 +201,7 @@ func (c *Cluster) Release(n *Node, gpus Mask, need gang.Need) {
 }
 
 func (c *Cluster) setUsed(n *Node, used Mask, held gang.Need) {
-	if c.marks > 0 {
+	if c.openTrials > 0 {
 		c.journal = append(c.journal, undo{n, n.used, n.held})
 	}
 	before := n.Free().Count()
@@ -220,7 +220,7 @@ type undo struct {
 // Mark begins a trial, a series of changes that Rollback can undo. It returns the journal position to pass to
 // Rollback. Trials can be nested.
 func (c *Cluster) Mark() int {
-	c.marks++
+	c.openTrials++
 	return len(c.journal)
 }
 
@@ -234,19 +234,19 @@ func (c *Cluster) Rollback(mark int) {
 		c.recount(u.node, before)
 	}
 	c.journal = c.journal[:mark]
-	c.marks--
+	c.openTrials--
 }
 
 // Commit ends the innermost trial and keeps its changes.
 func (c *Cluster) Commit() {
-	c.marks--
-	if c.marks == 0 {
+	c.openTrials--
+	if c.openTrials == 0 {
 		c.journal = c.journal[:0]
 	}
 }
 
 func (c *Cluster) assertNoTrial(what string) {
-	if c.marks > 0 {
+	if c.openTrials > 0 {
 		panic("cluster: " + what + " within a trial")
 	}
 }

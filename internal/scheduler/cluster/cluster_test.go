@@ -10,19 +10,19 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestAllocatingAGPUTwicePanics(t *testing.T) {
+func TestAllocate_PanicsForAnAllocatedGPU(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	n := c.Node("n")
 	c.Allocate(n, MaskOf([]int{1, 2}), gang.Need{})
-	mustPanic(t, "take a held GPU", func() { c.Allocate(n, MaskOf([]int{2, 3}), gang.Need{}) })
-	mustPanic(t, "release what nobody holds", func() { c.Release(n, MaskOf([]int{1, 3}), gang.Need{}) })
+	mustPanic(t, "allocating an allocated GPU", func() { c.Allocate(n, MaskOf([]int{2, 3}), gang.Need{}) })
+	mustPanic(t, "releasing a free GPU", func() { c.Release(n, MaskOf([]int{1, 3}), gang.Need{}) })
 	if got := n.Used(); got != MaskOf([]int{1, 2}) {
 		t.Errorf("after the panics %v are held, want [1 2]", got.Indexes())
 	}
 }
 
-func TestSetWithinATrialPanics(t *testing.T) {
+func TestSet_PanicsWithinATrial(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	mark := c.Mark()
@@ -42,7 +42,7 @@ func mustPanic(t *testing.T, what string, f func()) {
 }
 
 // Set copies its argument, so the caller may modify the spec afterwards.
-func TestSetCopiesItsArgument(t *testing.T) {
+func TestSet_CopiesItsArgument(t *testing.T) {
 	c := New([]string{"leaf"})
 	s := nodeAt("n", "l0")
 	mustSet(t, c, s)
@@ -54,7 +54,7 @@ func TestSetCopiesItsArgument(t *testing.T) {
 	}
 }
 
-func TestOuterRollbackUndoesInnerCommit(t *testing.T) {
+func TestRollback_UndoesAnInnerCommit(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	n := c.Node("n")
@@ -72,8 +72,8 @@ func TestOuterRollbackUndoesInnerCommit(t *testing.T) {
 	}
 }
 
-// machine applies random operations to a cluster, and to a model that tracks each node's allocated GPUs.
-type machine struct {
+// stateMachine applies random operations to a cluster, and to a model that tracks each node's allocated GPUs.
+type stateMachine struct {
 	c     *Cluster
 	ids   []string
 	held  map[string]Mask
@@ -88,7 +88,7 @@ type mark struct {
 
 var levels = []string{"spine", "leaf"}
 
-func (m *machine) Check(t *rapid.T) {
+func (m *stateMachine) Check(t *rapid.T) {
 	if err := m.c.Check(); err != nil {
 		t.Fatal(err)
 	}
@@ -104,12 +104,12 @@ func (m *machine) Check(t *rapid.T) {
 }
 
 // checkCounts checks the counts of a domain and its descendants against their nodes.
-func (m *machine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
+func (m *stateMachine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
 	inside := 0
 	for _, model := range m.c.Models() {
-		for v := range views {
+		for v := range numViews {
 			gpus := 0
-			with := [MaxGPUsPerNode + 2]int{}
+			nodesWith := [MaxGPUsPerNode + 2]int{}
 			for _, n := range nodes {
 				if n.Model != model || !d.Contains(n) {
 					continue
@@ -118,13 +118,13 @@ func (m *machine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
 				count := n.GPUsIn(v).Count()
 				gpus += count
 				for k := range count + 1 {
-					with[k]++
+					nodesWith[k]++
 				}
 			}
 			if got := d.GPUs(v, model); got != gpus {
 				t.Fatalf("domain %q counts %d %s GPUs in view %d, want %d", d.Name, got, model, v, gpus)
 			}
-			for k, want := range with {
+			for k, want := range nodesWith {
 				if got := d.NodesWith(v, model, k); got != want {
 					t.Fatalf("domain %q counts %d nodes with %d %s in view %d, want %d", d.Name, got, k, model, v, want)
 				}
@@ -132,7 +132,7 @@ func (m *machine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
 		}
 	}
 	if d.Parent != nil && inside == 0 {
-		t.Fatalf("domain %q is empty and still there", d.Name)
+		t.Fatalf("domain %q is empty, but was not removed", d.Name)
 	}
 	last := -1
 	for _, k := range d.Children() {
@@ -144,7 +144,7 @@ func (m *machine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
 	}
 }
 
-func (m *machine) Set(t *rapid.T) {
+func (m *stateMachine) Set(t *rapid.T) {
 	if len(m.marks) > 0 {
 		t.Skip("within a trial")
 	}
@@ -155,7 +155,7 @@ func (m *machine) Set(t *rapid.T) {
 			fmt.Sprint("s", rapid.IntRange(0, 2).Draw(t, "spine")),
 			fmt.Sprint("l", rapid.IntRange(0, 2).Draw(t, "leaf")),
 		},
-		GPUs: gpus(rapid.SampledFrom([]string{"H100", "B200"}).Draw(t, "model"), rapid.IntRange(1, 8).Draw(t, "gpus"), 4),
+		GPUs: healthyGPUs(rapid.SampledFrom([]string{"H100", "B200"}).Draw(t, "model"), rapid.IntRange(1, 8).Draw(t, "gpus"), 4),
 	}
 	for i := range s.GPUs {
 		s.GPUs[i].Healthy = rapid.Float64Range(0, 1).Draw(t, "healthy") < 0.8
@@ -168,39 +168,39 @@ func (m *machine) Set(t *rapid.T) {
 	}
 }
 
-func (m *machine) Remove(t *rapid.T) {
+func (m *stateMachine) Remove(t *rapid.T) {
 	n := m.node(t)
 	if len(m.marks) > 0 {
 		t.Skip("within a trial")
 	}
 	held := n.Used() != 0
 	if err := m.c.Remove(n.ID); held != (err != nil) {
-		t.Fatalf("node %s, held %t, is removed: %v", n.ID, held, err)
+		t.Fatalf("removing node %s (GPUs allocated: %t) returned %v", n.ID, held, err)
 	}
 	if held {
 		return
 	}
 	m.ids = slices.DeleteFunc(m.ids, func(id string) bool { return id == n.ID })
 	if m.c.Node(n.ID) != nil || slices.Contains(m.c.Nodes(), n) {
-		t.Fatalf("node %s is still there", n.ID)
+		t.Fatalf("node %s is still in the cluster after Remove", n.ID)
 	}
 }
 
-func (m *machine) node(t *rapid.T) *Node {
+func (m *stateMachine) node(t *rapid.T) *Node {
 	if len(m.ids) == 0 {
 		t.Skip("no nodes")
 	}
 	return m.c.Node(rapid.SampledFrom(m.ids).Draw(t, "node"))
 }
 
-func (m *machine) Take(t *rapid.T) {
+func (m *stateMachine) Take(t *rapid.T) {
 	n := m.node(t)
 	gpus := n.Free().Lowest(rapid.IntRange(0, 8).Draw(t, "gpus"))
 	m.c.Allocate(n, gpus, needFor(gpus))
 	m.held[n.ID] |= gpus
 }
 
-func (m *machine) Release(t *rapid.T) {
+func (m *stateMachine) Release(t *rapid.T) {
 	n := m.node(t)
 	gpus := n.Used().Lowest(rapid.IntRange(0, 8).Draw(t, "gpus"))
 	m.c.Release(n, gpus, needFor(gpus))
@@ -212,9 +212,9 @@ func needFor(gpus Mask) gang.Need {
 	return gang.Need{CPUMHz: 10 * gpus.Count(), Cores: gpus.Count(), MemoryMiB: 100 * gpus.Count()}
 }
 
-func (m *machine) Mark(t *rapid.T) {
+func (m *stateMachine) Mark(t *rapid.T) {
 	if len(m.marks) == 3 {
-		t.Skip("deep enough")
+		t.Skip("three trials are already open")
 	}
 	held := make(map[string]Mask, len(m.held))
 	for id, gpus := range m.held {
@@ -223,7 +223,7 @@ func (m *machine) Mark(t *rapid.T) {
 	m.marks = append(m.marks, mark{m.c.Mark(), held})
 }
 
-func (m *machine) pop(t *rapid.T) mark {
+func (m *stateMachine) pop(t *rapid.T) mark {
 	if len(m.marks) == 0 {
 		t.Skip("no trial")
 	}
@@ -232,20 +232,20 @@ func (m *machine) pop(t *rapid.T) mark {
 	return last
 }
 
-func (m *machine) Rollback(t *rapid.T) {
+func (m *stateMachine) Rollback(t *rapid.T) {
 	last := m.pop(t)
 	m.c.Rollback(last.at)
 	m.held = last.held
 }
 
-func (m *machine) Commit(t *rapid.T) {
+func (m *stateMachine) Commit(t *rapid.T) {
 	m.pop(t)
 	m.c.Commit()
 }
 
-func TestIndexesMatchARebuiltCluster(t *testing.T) {
+func TestIndexes_MatchARebuiltCluster(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m := &machine{c: New(levels), held: make(map[string]Mask)}
+		m := &stateMachine{c: New(levels), held: make(map[string]Mask)}
 		t.Repeat(rapid.StateMachineActions(m))
 	})
 }

@@ -18,22 +18,22 @@ type Domain struct {
 	first int
 	// modelIDs numbers the GPU models. tallies[view][id] counts the domain's nodes of one model by their number of GPUs.
 	modelIDs *modelIDs
-	tallies  [views][]tally
+	tallies  [numViews][]tally
 }
 
 // modelIDs assigns a number to each GPU model. There are few models, so none is ever removed.
 type modelIDs struct{ names []string }
 
 // find returns the number of a model, or -1 if it was never seen.
-func (k *modelIDs) find(model string) int { return slices.Index(k.names, model) }
+func (m *modelIDs) find(model string) int { return slices.Index(m.names, model) }
 
 // number returns the number of a model, and assigns one if necessary.
-func (k *modelIDs) number(model string) int {
-	if i := k.find(model); i >= 0 {
+func (m *modelIDs) number(model string) int {
+	if i := m.find(model); i >= 0 {
 		return i
 	}
-	k.names = append(k.names, model)
-	return len(k.names) - 1
+	m.names = append(m.names, model)
+	return len(m.names) - 1
 }
 
 // tally counts nodes by their number of GPUs. atLeast[k] is the number of nodes with at least k GPUs, and gpus is the
@@ -43,8 +43,8 @@ type tally struct {
 	gpus    int
 }
 
-func newDomain(parent *Domain, name string, k *modelIDs) *Domain {
-	return &Domain{Name: name, Parent: parent, first: -1, byName: make(map[string]*Domain), modelIDs: k}
+func newDomain(parent *Domain, name string, ids *modelIDs) *Domain {
+	return &Domain{Name: name, Parent: parent, first: -1, byName: make(map[string]*Domain), modelIDs: ids}
 }
 
 // Children returns the domains of the next level, sorted by First.
@@ -132,7 +132,7 @@ func (c *Cluster) removeFromDomains(n *Node) {
 			gone := d
 			parent := d.Parent
 			delete(parent.byName, gone.Name)
-			parent.children = slices.DeleteFunc(parent.children, func(k *Domain) bool { return k == gone })
+			parent.children = slices.DeleteFunc(parent.children, func(child *Domain) bool { return child == gone })
 		}
 		d.Parent.sortChildren()
 	}
@@ -144,9 +144,9 @@ func (d *Domain) updateFirst() {
 	for _, n := range d.nodes {
 		d.lowerFirst(n)
 	}
-	for _, k := range d.children {
-		if d.first < 0 || k.first < d.first {
-			d.first = k.first
+	for _, child := range d.children {
+		if d.first < 0 || child.first < d.first {
+			d.first = child.first
 		}
 	}
 }
@@ -198,14 +198,14 @@ func (t *tally) move(before, after int) {
 }
 
 // diff returns an error for the first difference between two domain trees, or nil.
-func (d *Domain) diff(e *Domain) error {
+func (d *Domain) diff(other *Domain) error {
 	for v := range d.tallies {
 		for i, model := range d.modelIDs.names {
 			var got, want tally
 			if i < len(d.tallies[v]) {
 				got = d.tallies[v][i]
 			}
-			if t := e.tally(View(v), model); t != nil {
+			if t := other.tally(View(v), model); t != nil {
 				want = *t
 			}
 			if got != want {
@@ -213,8 +213,8 @@ func (d *Domain) diff(e *Domain) error {
 			}
 		}
 	}
-	if len(d.children) != len(e.children) || len(d.nodes) != len(e.nodes) {
-		return fmt.Errorf("domain %q has %d domains and %d nodes, rebuilt %d and %d", d.Name, len(d.children), len(d.nodes), len(e.children), len(e.nodes))
+	if len(d.children) != len(other.children) || len(d.nodes) != len(other.nodes) {
+		return fmt.Errorf("domain %q has %d domains and %d nodes, rebuilt %d and %d", d.Name, len(d.children), len(d.nodes), len(other.children), len(other.nodes))
 	}
 	for i, n := range d.nodes {
 		if d.indexes[i] != n.index {
@@ -222,10 +222,10 @@ func (d *Domain) diff(e *Domain) error {
 		}
 	}
 	for i := range d.children {
-		if d.children[i].Name != e.children[i].Name {
-			return fmt.Errorf("domain %q: child %d is %q, rebuilt %q", d.Name, i, d.children[i].Name, e.children[i].Name)
+		if d.children[i].Name != other.children[i].Name {
+			return fmt.Errorf("domain %q: child %d is %q, rebuilt %q", d.Name, i, d.children[i].Name, other.children[i].Name)
 		}
-		if err := d.children[i].diff(e.children[i]); err != nil {
+		if err := d.children[i].diff(other.children[i]); err != nil {
 			return err
 		}
 	}

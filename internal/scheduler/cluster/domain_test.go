@@ -23,23 +23,23 @@ func tree(d *Domain) string {
 	return fmt.Sprintf("%s[%s]", d.Name, strings.Join(parts, " "))
 }
 
-func TestDomainsAreOrderedByTheirFirstNode(t *testing.T) {
+func TestDomains_AreOrderedByTheirFirstNode(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	for _, n := range []Spec{nodeAt("a", "s1", "l9"), nodeAt("b", "s0", "l0"), nodeAt("c", "s1", "l2"), nodeAt("d", "s1", "l9")} {
 		mustSet(t, c, n)
 	}
 	if got, want := tree(c.Root()), "(s1(l9[a d] l2[c]) s0(l0[b]))"; got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("the domain tree is %s, want %s", got, want)
 	}
 }
 
 // A domain's name needs to be unique only within its parent.
-func TestDomainNamesMayRepeatUnderOtherParents(t *testing.T) {
+func TestDomains_NamesMayRepeatUnderOtherParents(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	mustSet(t, c, nodeAt("a", "s0", "l0"))
 	mustSet(t, c, nodeAt("b", "s1", "l0"))
 	if got, want := tree(c.Root()), "(s0(l0[a]) s1(l0[b]))"; got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("the domain tree is %s, want %s", got, want)
 	}
 	a, b := c.Node("a"), c.Node("b")
 	if d := a.Domain(1); !d.Contains(a) || d.Contains(b) || !d.Parent.Contains(a) || d.Parent.Contains(b) || !c.Root().Contains(b) {
@@ -47,7 +47,7 @@ func TestDomainNamesMayRepeatUnderOtherParents(t *testing.T) {
 	}
 }
 
-func TestNodesMoveBetweenDomains(t *testing.T) {
+func TestSet_MovesANodeBetweenDomains(t *testing.T) {
 	c := New([]string{"spine", "leaf"})
 	for _, n := range []Spec{nodeAt("a", "s0", "l0"), nodeAt("b", "s0", "l1"), nodeAt("c", "s0", "l0"), nodeAt("d", "s1", "l2")} {
 		mustSet(t, c, n)
@@ -72,11 +72,11 @@ func TestNodesMoveBetweenDomains(t *testing.T) {
 		}
 	}
 	if got := c.Node("a").Domain(0).GPUs(Free, "H100"); got != 2 {
-		t.Errorf("%d GPUs are free where a went, want the 2 that nobody holds", got)
+		t.Errorf("%d GPUs are free in the new domain of node a, want 2", got)
 	}
 }
 
-func TestDomainCounts(t *testing.T) {
+func TestDomains_CountNodesAndGPUs(t *testing.T) {
 	c := New([]string{"leaf"})
 	for i, held := range []int{0, 1, 4} {
 		id := fmt.Sprint("n", i)
@@ -96,15 +96,15 @@ func TestDomainCounts(t *testing.T) {
 		t.Errorf("%d GPUs free, want 7", got)
 	}
 	if got := d.GPUs(Free, "B200") + d.NodesWith(Free, "B200", 1); got != 0 {
-		t.Errorf("%d GPUs and nodes of a model that is not there", got)
+		t.Errorf("counted %d GPUs and nodes of an absent model, want 0", got)
 	}
 }
 
-func TestNodeChangesGPUModel(t *testing.T) {
+func TestSet_ChangesANodesGPUModel(t *testing.T) {
 	c := New(nil)
 	mustSet(t, c, nodeAt("n"))
 	s := nodeAt("n")
-	s.GPUs = gpus("B200", 8, 8)
+	s.GPUs = healthyGPUs("B200", 8, 8)
 	mustSet(t, c, s)
 	if got := c.Root().GPUs(Total, "H100"); got != 0 {
 		t.Errorf("%d H100 are still counted", got)

@@ -134,7 +134,7 @@ const (
 	Usable
 	// Total is Usable plus the resources of unhealthy GPUs and unschedulable nodes.
 	Total
-	views
+	numViews
 )
 
 // GPUsIn returns the node's GPUs in a view.

@@ -12,13 +12,13 @@ import (
 func TestMask(t *testing.T) {
 	m := MaskOf([]int{5, 0, 63, 2})
 	if got := m.Indexes(); !slices.Equal(got, []int{0, 2, 5, 63}) {
-		t.Errorf("Indexes() = %v", got)
+		t.Errorf("Indexes() = %v, want [0 2 5 63]", got)
 	}
 	if got := m.Count(); got != 4 {
-		t.Errorf("Count() = %d", got)
+		t.Errorf("Count() = %d, want 4", got)
 	}
 	if !m.Has(MaskOf([]int{2, 63})) || m.Has(MaskOf([]int{2, 3})) || !m.Has(0) {
-		t.Error("Has() takes what is not there, or does not take what is")
+		t.Error("Has() must be true for exactly the subsets of the mask")
 	}
 	for n, want := range map[int][]int{0: {}, 1: {0}, 3: {0, 2, 5}, 9: {0, 2, 5, 63}} {
 		if got := m.Lowest(n).Indexes(); !slices.Equal(got, want) {
@@ -30,8 +30,8 @@ func TestMask(t *testing.T) {
 	}
 }
 
-// gpus returns n healthy GPUs in islands of the given size.
-func gpus(model string, n, island int) []GPU {
+// healthyGPUs returns n healthy GPUs in islands of the given size.
+func healthyGPUs(model string, n, island int) []GPU {
 	out := make([]GPU, n)
 	for i := range out {
 		out[i] = GPU{UUID: model + "-" + string(rune('a'+i)), Index: i, Model: model, MemoryMiB: 80 << 10, Island: i / island, Healthy: true}
@@ -40,22 +40,22 @@ func gpus(model string, n, island int) []GPU {
 }
 
 func nodeAt(id string, domains ...string) Spec {
-	return Spec{ID: id, Name: id, Domains: domains, GPUs: gpus("H100", 4, 2), Schedulable: true}
+	return Spec{ID: id, Name: id, Domains: domains, GPUs: healthyGPUs("H100", 4, 2), Schedulable: true}
 }
 
 // Each view shows the right GPUs for each state of a node and its GPUs.
-func TestViews(t *testing.T) {
+func TestViews_ReflectHealthAndAllocation(t *testing.T) {
 	held := MaskOf([]int{0})
 	for _, c := range []struct {
 		name                string
 		change              func(*Spec)
 		free, usable, total []int
 	}{
-		{"in order", func(*Spec) {}, []int{1, 2, 3}, []int{0, 1, 2, 3}, []int{0, 1, 2, 3}},
-		{"a free GPU is ill", func(s *Spec) { s.GPUs[3].Healthy = false }, []int{1, 2}, []int{0, 1, 2}, []int{0, 1, 2, 3}},
-		{"a held GPU is ill", func(s *Spec) { s.GPUs[0].Healthy = false }, []int{1, 2, 3}, []int{1, 2, 3}, []int{0, 1, 2, 3}},
+		{"healthy", func(*Spec) {}, []int{1, 2, 3}, []int{0, 1, 2, 3}, []int{0, 1, 2, 3}},
+		{"a free GPU is unhealthy", func(s *Spec) { s.GPUs[3].Healthy = false }, []int{1, 2}, []int{0, 1, 2}, []int{0, 1, 2, 3}},
+		{"a held GPU is unhealthy", func(s *Spec) { s.GPUs[0].Healthy = false }, []int{1, 2, 3}, []int{1, 2, 3}, []int{0, 1, 2, 3}},
 		{"drained", func(s *Spec) { s.Schedulable = false }, nil, nil, []int{0, 1, 2, 3}},
-		{"a held GPU fell off the bus", func(s *Spec) { s.GPUs = s.GPUs[1:] }, []int{1, 2, 3}, []int{1, 2, 3}, []int{1, 2, 3}},
+		{"a held GPU is no longer reported", func(s *Spec) { s.GPUs = s.GPUs[1:] }, []int{1, 2, 3}, []int{1, 2, 3}, []int{1, 2, 3}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cl := New(nil)
@@ -74,13 +74,13 @@ func TestViews(t *testing.T) {
 				}
 			}
 			if n.Used() != held {
-				t.Errorf("%v are held, want %v: members keep what they hold", n.Used().Indexes(), held.Indexes())
+				t.Errorf("%v are held, want %v: a node update must not release GPUs", n.Used().Indexes(), held.Indexes())
 			}
 		})
 	}
 }
 
-func TestIslands(t *testing.T) {
+func TestIslands_AreSortedByTheirLowestGPU(t *testing.T) {
 	s := nodeAt("n")
 	for i, island := range []int{7, 0, 7, 0} { // neither in order nor adjacent
 		s.GPUs[i].Island = island
@@ -95,17 +95,17 @@ func TestIslands(t *testing.T) {
 }
 
 // A node's GPU memory is that of its smallest GPU.
-func TestNodeMemoryIsItsSmallestGPU(t *testing.T) {
+func TestNode_MemoryIsThatOfItsSmallestGPU(t *testing.T) {
 	s := nodeAt("n")
 	s.GPUs[2].MemoryMiB = 40 << 10
 	c := New(nil)
 	mustSet(t, c, s)
 	if got := c.Node("n").MemoryMiB; got != 40<<10 {
-		t.Errorf("MemoryMiB = %d", got)
+		t.Errorf("MemoryMiB = %d, want 40960", got)
 	}
 }
 
-func TestInvalidSpecsAreRefused(t *testing.T) {
+func TestSet_RefusesInvalidSpecs(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*Spec)
@@ -117,14 +117,14 @@ func TestInvalidSpecsAreRefused(t *testing.T) {
 		{"an index beyond the mask", func(s *Spec) { s.GPUs[0].Index = MaxGPUsPerNode }, "index 64"},
 		{"two GPUs of one index", func(s *Spec) { s.GPUs[0].Index = 3 }, "two GPUs have the index 3"},
 	} {
-		c2 := New([]string{"leaf"})
-		mustSet(t, c2, nodeAt("n", "l0"))
+		cl := New([]string{"leaf"})
+		mustSet(t, cl, nodeAt("n", "l0"))
 		s := nodeAt("n", "l1")
 		c.change(&s)
-		if err := c2.Set(s); err == nil || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), "node n") {
+		if err := cl.Set(s); err == nil || !strings.Contains(err.Error(), c.words) || !strings.Contains(err.Error(), "node n") {
 			t.Errorf("%s: %v, want a refusal with %q", c.name, err, c.words)
 		}
-		if got := c2.Node("n").Domain(0).Name; got != "l0" {
+		if got := cl.Node("n").Domain(0).Name; got != "l0" {
 			t.Errorf("%s: the refused node is in %s, want it unchanged in l0", c.name, got)
 		}
 	}

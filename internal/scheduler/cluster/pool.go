@@ -67,18 +67,18 @@ type laneIndex struct {
 
 type poolIndex map[Pool]poolEntry
 
-func (x poolIndex) count(p Pool, n *Node, sign int) {
-	entry := x[p]
+func (idx poolIndex) count(p Pool, n *Node, sign int) {
+	entry := idx[p]
 	entry.nodes.set(n.index, sign > 0)
 	entry.lanes += sign
-	x[p] = entry
+	idx[p] = entry
 	if entry.lanes == 0 {
-		delete(x, p)
+		delete(idx, p)
 	}
 }
 
-func (x poolIndex) equal(o poolIndex) bool {
-	return maps.EqualFunc(x, o, func(a, b poolEntry) bool { return a.lanes == b.lanes })
+func (idx poolIndex) equal(o poolIndex) bool {
+	return maps.EqualFunc(idx, o, func(a, b poolEntry) bool { return a.lanes == b.lanes })
 }
 
 type poolEntry struct {
@@ -87,30 +87,30 @@ type poolEntry struct {
 }
 
 // count adds a node to the index (sign +1) or removes it (-1).
-func (x *laneIndex) count(n *Node, sign int) {
-	for len(x.nodes) <= n.index {
-		x.nodes = append(x.nodes, nil)
+func (idx *laneIndex) count(n *Node, sign int) {
+	for len(idx.nodes) <= n.index {
+		idx.nodes = append(idx.nodes, nil)
 	}
-	x.nodes[n.index] = nil
+	idx.nodes[n.index] = nil
 	if sign > 0 {
-		x.nodes[n.index] = n
+		idx.nodes[n.index] = n
 	}
-	x.free.set(n.index, sign > 0 && n.Free() != 0)
-	x.declared.set(n.index, sign > 0 && len(n.warm.declared) > 0)
+	idx.free.set(n.index, sign > 0 && n.Free() != 0)
+	idx.declared.set(n.index, sign > 0 && len(n.warm.declared) > 0)
 	for _, s := range n.warm.ran {
 		if !n.Usable().Has(s.GPUs) {
 			continue
 		}
-		x.pools.count(s.Pool(), n, sign)
+		idx.pools.count(s.Pool(), n, sign)
 		if s.RAM == nil {
 			continue
 		}
-		x.parking += sign
+		idx.parking += sign
 		for _, model := range s.RAM.Parked {
-			x.parked.count(Pool{model, s.GPUs.Count()}, n, sign)
+			idx.parked.count(Pool{model, s.GPUs.Count()}, n, sign)
 		}
 		if s.RAM.Loading != "" {
-			x.loading.count(Pool{s.RAM.Loading, s.GPUs.Count()}, n, sign)
+			idx.loading.count(Pool{s.RAM.Loading, s.GPUs.Count()}, n, sign)
 		}
 	}
 }
@@ -130,13 +130,13 @@ func (c *Cluster) ModelLanes(model string) int {
 }
 
 // PoolNodes yields, in ascending order, the indexes of the nodes that may have a lane that the selector matches in a view.
-func (c *Cluster) PoolNodes(p Lanes, v View) iter.Seq[int] {
+func (c *Cluster) PoolNodes(selector Lanes, v View) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		var parked nodeSet
-		if p.OrParked {
-			parked = c.lanes.parked[p.Pool].nodes
+		if selector.OrParked {
+			parked = c.lanes.parked[selector.Pool].nodes
 		}
-		nodes := c.lanes.pools[p.Pool].nodes
+		nodes := c.lanes.pools[selector.Pool].nodes
 		for i, free := range c.lanes.free {
 			word := nodes.word(i) | parked.word(i) | c.lanes.declared[i]
 			if v == Free {
@@ -152,9 +152,9 @@ func (c *Cluster) PoolNodes(p Lanes, v View) iter.Seq[int] {
 }
 
 // HasFreeLanes reports whether at least the given number of nodes have a selected lane that is free.
-func (c *Cluster) HasFreeLanes(p Lanes, nodes int) bool {
-	for index := range c.PoolNodes(p, Free) {
-		if c.lanes.nodes[index].HasFreeLane(p) {
+func (c *Cluster) HasFreeLanes(selector Lanes, nodes int) bool {
+	for index := range c.PoolNodes(selector, Free) {
+		if c.lanes.nodes[index].HasFreeLane(selector) {
 			nodes--
 			if nodes <= 0 {
 				return true
@@ -181,15 +181,15 @@ func (c *Cluster) FreeNodes() iter.Seq[*Node] {
 func (n *Node) Loaded() []WarmSet { return n.warm.ran }
 
 // AppendLanes appends the node's selected lanes that are usable, busy or free.
-func (n *Node) AppendLanes(lanes []Mask, p Lanes) []Mask {
+func (n *Node) AppendLanes(lanes []Mask, selector Lanes) []Mask {
 	for _, s := range n.warm.ran {
-		if p.includes(&s) && n.Usable().Has(s.GPUs) {
+		if selector.includes(&s) && n.Usable().Has(s.GPUs) {
 			lanes = append(lanes, s.GPUs)
 		}
 	}
 	for _, s := range n.warm.declared {
-		if s.Model == p.Model {
-			lanes = append(lanes, (s.GPUs & n.Usable()).blocks(p.Width)...)
+		if s.Model == selector.Model {
+			lanes = append(lanes, (s.GPUs & n.Usable()).blocks(selector.Width)...)
 		}
 	}
 	return lanes

@@ -44,7 +44,7 @@ type WarmSet struct {
 
 // Snapshot returns a copy of the cluster's state.
 func (c *Cluster) Snapshot() Snapshot {
-	s := Snapshot{Seen: c.seen, Most: c.maxNeed, Subsets: c.subsetSpecs()}
+	s := Snapshot{Seen: c.nodesAdded, Most: c.maxNeed, Subsets: c.subsetSpecs()}
 	s.Nodes = slices.Grow(s.Nodes, len(c.nodes))
 	for _, n := range c.nodes {
 		s.Nodes = append(s.Nodes, NodeSnapshot{n.Spec, n.index, slices.Clone(n.warm.ran), slices.Clone(n.warm.declared)})
@@ -62,10 +62,10 @@ func Restore(levels []string, s Snapshot) (*Cluster, error) {
 		return nil, fmt.Errorf("%d nodes were ever seen, which is not between 0 and %d", s.Seen, maxSeen)
 	}
 	for _, n := range s.Nodes {
-		if n.Index < c.seen || n.Index >= s.Seen || c.byID[n.Spec.ID] != nil {
-			return nil, fmt.Errorf("node %s is number %d of %d, after number %d, or it is there twice", n.Spec.ID, n.Index, s.Seen, c.seen-1)
+		if n.Index < c.nodesAdded || n.Index >= s.Seen || c.byID[n.Spec.ID] != nil {
+			return nil, fmt.Errorf("node %s is number %d of %d, after number %d, or it is there twice", n.Spec.ID, n.Index, s.Seen, c.nodesAdded-1)
 		}
-		c.seen = n.Index
+		c.nodesAdded = n.Index
 		if err := c.Set(n.Spec); err != nil {
 			return nil, err
 		}
@@ -81,7 +81,7 @@ func Restore(levels []string, s Snapshot) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	c.seen = s.Seen
+	c.nodesAdded = s.Seen
 	for _, spec := range s.Subsets {
 		c.DefineSubset(spec)
 	}

@@ -24,15 +24,15 @@ type Subset struct {
 	defined, invert, grows bool
 	listed                 map[string]bool
 	// excluded marks the cluster's nodes that are not in the set, and excludedCount counts them.
-	excluded nodeSet
-	outside  int
+	excluded      nodeSet
+	excludedCount int
 }
 
 // Has reports whether a node of the cluster is in the set.
 func (s *Subset) Has(n *Node) bool { return s.excluded.word(n.index/64)>>(n.index%64)&1 == 0 }
 
 // ExcludedNodes counts the cluster's nodes that are not in the set.
-func (s *Subset) Excludes() int { return s.outside }
+func (s *Subset) Excludes() int { return s.excludedCount }
 
 // String describes the nodes in the set.
 func (s *Subset) String() string {
@@ -42,7 +42,7 @@ func (s *Subset) String() string {
 	return s.reason
 }
 
-func (s *Subset) index(n *Node) { s.exclude(n, s.listed[n.ID] == s.invert) }
+func (s *Subset) indexNode(n *Node) { s.exclude(n, s.listed[n.ID] == s.invert) }
 
 func (s *Subset) exclude(n *Node, excluded bool) {
 	if s.Has(n) != excluded {
@@ -50,9 +50,9 @@ func (s *Subset) exclude(n *Node, excluded bool) {
 	}
 	s.excluded.set(n.index, excluded)
 	if excluded {
-		s.outside++
+		s.excludedCount++
 	} else {
-		s.outside--
+		s.excludedCount--
 	}
 }
 
@@ -72,7 +72,7 @@ func (all Subsets) Has(n *Node) bool {
 // Restricts reports whether any node of the cluster is excluded.
 func (all Subsets) Restricts() bool {
 	for _, s := range all {
-		if s.outside > 0 {
+		if s.excludedCount > 0 {
 			return true
 		}
 	}
@@ -121,7 +121,7 @@ func (c *Cluster) subset(name string) *Subset {
 
 func (c *Cluster) reindex(s *Subset) {
 	for _, n := range c.nodes {
-		s.index(n)
+		s.indexNode(n)
 	}
 }
 
@@ -153,7 +153,7 @@ func (c *Cluster) UpdateSubset(name string, add, remove []string) bool {
 	}
 	for _, id := range slices.Concat(add, remove) {
 		if n := c.byID[id]; n != nil {
-			s.index(n)
+			s.indexNode(n)
 		}
 	}
 	return true

@@ -32,7 +32,7 @@ func StandingIn(e *state.Engine, t *state.Tier, gpu string) standing {
 
 // measureStanding computes a standing over the GPU models that match gpu or that the tier's pending gangs can use.
 func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
-	contest := requests(e, t)
+	contest := pendingRequests(e, t)
 	wanted := wantedModels(e, t)
 	counts := func(model string) bool { return gpumodel.Matches(gpu, model) || slices.Contains(wanted, model) }
 	free := 0
@@ -51,22 +51,22 @@ func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
 		}
 	}
 	for _, p := range e.Plans.All {
-		if w := e.Queue.ByID[p.Owner]; w != nil && w.Tier == t {
+		if pending := e.Queue.ByID[p.Owner]; pending != nil && pending.Tier == t {
 			gpus := p.Target.Size.GPUs()
-			contest.Add(w.Tenant, fairshare.Stake{Held: gpus, Requested: -min(gpus, contest[w.Tenant].Requested)})
+			contest.Add(pending.Tenant, fairshare.Stake{Held: gpus, Requested: -min(gpus, contest[pending.Tenant].Requested)})
 		}
 	}
 	return standing{contest, contest.Shares(max(0, free))}
 }
 
 // pendingRequests returns a contest that holds the GPUs that a tier's pending gangs request.
-func requests(e *state.Engine, t *state.Tier) fairshare.Contest {
+func pendingRequests(e *state.Engine, t *state.Tier) fairshare.Contest {
 	contest := make(fairshare.Contest)
 	for _, c := range t.Classes {
 		for _, q := range c.Subqueues {
-			if w := q.All()[0]; q.GPUs > 0 && !c.Shape.Warmup && !e.Stuck(c.Shape) && w.Tenant.Excess(w.FewestGPUs()) == 0 {
-				charged := w.Spec.GPUs + SurchargeOf(e, w)
-				contest.Add(q.Tenant, fairshare.Stake{Requested: q.GPUs / w.Spec.GPUs * charged, Width: charged})
+			if pending := q.All()[0]; q.GPUs > 0 && !c.Shape.Warmup && !e.Stuck(c.Shape) && pending.Tenant.Excess(pending.FewestGPUs()) == 0 {
+				charged := pending.Spec.GPUs + SurchargeOf(e, pending)
+				contest.Add(q.Tenant, fairshare.Stake{Requested: q.GPUs / pending.Spec.GPUs * charged, Width: charged})
 			}
 		}
 	}
@@ -99,7 +99,7 @@ func SettleDebts(e *state.Engine, elapsed time.Duration) {
 	wanted := make([][]string, len(e.Tiers))
 	free := e.Cluster.GPUs(cluster.Free)
 	for _, t := range e.Tiers {
-		contests[t.Rank] = requests(e, t)
+		contests[t.Rank] = pendingRequests(e, t)
 		wanted[t.Rank] = wantedModels(e, t)
 	}
 	for _, r := range e.Runs.ByEnd {

@@ -12,7 +12,7 @@ func TestSampledPeriod_SeesAPeriodicLoadEvenly(t *testing.T) {
 	const week = 7 * 24 * time.Hour
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, cycle := range []time.Duration{30 * time.Second, 90 * time.Second, 5 * time.Minute, time.Hour} {
-		var busy time.Duration // in the first half of each cycle
+		var busy time.Duration // the sampled time that falls in the first half of a cycle
 		for e := (&state.Engine{Now: start}); e.Now.Sub(start) < week; {
 			sampled := SampledPeriod(e)
 			phase := e.Now.Sub(start) % cycle

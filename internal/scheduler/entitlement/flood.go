@@ -11,21 +11,21 @@ const floodShare = 0.25
 
 // flooded reports whether heavier accounts would leave less than floodShare of the cluster if their gangs in higher
 // tiers all started. An account is heavier if it has higher usage than the pending gang's account.
-func (en Rules) flooded(w *state.Pending) bool {
+func (rules Rules) flooded(pending *state.Pending) bool {
 	wanted := make(map[*fairshare.Account]int)
-	for _, higher := range en.Engine.Tiers[:w.Tier.Rank] {
+	for _, higher := range rules.Engine.Tiers[:pending.Tier.Rank] {
 		var grants fairshare.Grants
 		for _, l := range higher.Lines {
-			if l.GPUs > 0 && l.Tenant.Heavier(w.Tenant) {
-				wanted[l.Tenant.AccountAgainst(w.Tenant)] += Demand(l, &grants)
+			if l.GPUs > 0 && l.Tenant.Heavier(pending.Tenant) {
+				wanted[l.Tenant.AccountAgainst(pending.Tenant)] += Demand(l, &grants)
 			}
 		}
 	}
-	left := en.Engine.Capacity()
+	left := rules.Engine.Capacity()
 	for t, gpus := range wanted {
 		left -= t.Running + gpus
 	}
-	return float64(left) < floodShare*float64(en.Engine.Capacity())
+	return float64(left) < floodShare*float64(rules.Engine.Capacity())
 }
 
 // RequestedWithinQuota returns the GPUs that one tenant's gangs in a tier request, limited by the quotas. Pass the

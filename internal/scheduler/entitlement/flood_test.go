@@ -8,7 +8,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-func TestFlood_PassesTheBacklogWithoutPreempting(t *testing.T) {
+func TestFlood_LowerTierOvertakesTheBacklogWithoutPreempting(t *testing.T) {
 	s := OnNodes(4)
 	s.Gang("flood", "red", 8, 0, 2*Day, Series(8, 0), Interactive, Saves)
 	s.Gang("lower", "blue", 1, time.Hour, 10*time.Minute)

@@ -6,27 +6,27 @@ import (
 )
 
 // WithinGuarantee reports whether a gang's tenant or organization stays within its guarantee with gpus additional GPUs.
-func (en Rules) WithinGuarantee(w *state.Pending, gpus int) bool {
-	if w.Plan != nil { // The accounts already include the plan's GPUs.
-		gpus -= w.Plan.More
+func (rules Rules) WithinGuarantee(pending *state.Pending, gpus int) bool {
+	if pending.Plan != nil { // The accounts already include the plan's GPUs.
+		gpus -= pending.Plan.More
 	}
-	return en.Guarantees(w.Tenant, w.Tier, gpus)
+	return rules.Guarantees(pending.Tenant, pending.Tier, gpus)
 }
 
 // Guarantees reports whether Covers is true for a tenant or its organization.
-func (en Rules) Guarantees(tenant *fairshare.Account, t *state.Tier, gpus int) bool {
-	return tenant.Top().Guarantee() > 0 && (en.Covers(tenant, t, gpus) || en.Covers(tenant.Top(), t, gpus))
+func (rules Rules) Guarantees(tenant *fairshare.Account, t *state.Tier, gpus int) bool {
+	return tenant.Top().Guarantee() > 0 && (rules.Covers(tenant, t, gpus) || rules.Covers(tenant.Top(), t, gpus))
 }
 
 // Covers reports whether an account's guarantee covers gpus additional GPUs in a tier. The account's preemptible runs
 // in lower tiers do not count.
-func (en Rules) Covers(a *fairshare.Account, t *state.Tier, gpus int) bool {
-	if a.Guarantee() < max(1, a.Planned+gpus) || en.Engine.Config.Policy.Arrival {
+func (rules Rules) Covers(a *fairshare.Account, t *state.Tier, gpus int) bool {
+	if a.Guarantee() < max(1, a.Planned+gpus) || rules.Engine.Config.Policy.Arrival {
 		return false
 	}
 	if a.Covers(gpus) {
 		return true
 	}
-	h := HoldingsOf(en.Engine, a)
+	h := HoldingsOf(rules.Engine, a)
 	return a.Covers(gpus + h.DownTo(t) - h.DownTo(nil))
 }

@@ -40,11 +40,11 @@ func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
 // GPUsDownTo counts the GPUs in t and higher tiers, plus the non-preemptible GPUs in lower tiers. If t is nil, it
 // counts all GPUs.
 func (h holdings) DownTo(t *state.Tier) (gpus int) {
-	for rank, in := range h {
-		if t == nil || rank <= t.Rank {
-			gpus += in.GPUs
+	for tierIndex, held := range h {
+		if t == nil || tierIndex <= t.Rank {
+			gpus += held.GPUs
 		} else {
-			gpus += in.Pinned
+			gpus += held.Pinned
 		}
 	}
 	return gpus
@@ -52,8 +52,8 @@ func (h holdings) DownTo(t *state.Tier) (gpus int) {
 
 // Surcharge returns the extra GPUs that the account is charged for CPU and memory, in all tiers.
 func (h holdings) Surcharge() (gpus int) {
-	for _, in := range h {
-		gpus += in.surcharge
+	for _, held := range h {
+		gpus += held.surcharge
 	}
 	return gpus
 }
@@ -62,15 +62,15 @@ var surchargeMemo = state.NewMemoMap[*shape.Shape, int](state.UntilEvent)
 
 // SurchargeOf returns the extra GPUs that a pending gang would be charged for CPU and memory, on the first node that
 // could run it.
-func SurchargeOf(e *state.Engine, w *state.Pending) int {
-	z := &w.Sizes[0]
-	if z.Need == (gang.Need{}) {
+func SurchargeOf(e *state.Engine, pending *state.Pending) int {
+	size := &pending.Sizes[0]
+	if size.Need == (gang.Need{}) {
 		return 0
 	}
-	return surchargeMemo.Get(e, w.Shape, func() int {
+	return surchargeMemo.Get(e, pending.Shape, func() int {
 		for _, n := range e.Cluster.Nodes() {
-			if gpumodel.Matches(z.GPU, n.Model) && len(n.GPUs) >= z.PerNode && z.Accepts(n, cluster.Total) {
-				return z.Members * state.Surcharge(n, z.PerNode, z.Need)
+			if gpumodel.Matches(size.GPU, n.Model) && len(n.GPUs) >= size.PerNode && size.Accepts(n, cluster.Total) {
+				return size.Members * state.Surcharge(n, size.PerNode, size.Need)
 			}
 		}
 		return 0

@@ -31,7 +31,7 @@ func TestMinShare_CreditDoesNotAccumulateForDays(t *testing.T) {
 	s.Gang("render", "blue", 8, 5*Day-time.Minute, 20*time.Minute, Series(72, 5*time.Minute))
 	held := s.Run(t, 5*Day+6*time.Hour).Held("red") / 32
 
-	// Five days earn six hours, of which the tier keeps 15 minutes. The next six hours earn 18 minutes.
+	// Five days of waiting earn six hours of credit, of which the tier keeps 15 minutes. The next six hours earn 18 minutes.
 	if held > time.Hour.Seconds() {
 		t.Errorf("the background tier held the cluster for %.0f s of six busy hours, want at most an hour", held)
 	}

@@ -15,45 +15,45 @@ const (
 )
 
 // Slice returns how long a gang that goes ahead of higher tiers is protected from them.
-func Slice(w *state.Pending) time.Duration {
-	restart := w.Shape.Load
-	if c := w.Spec.Checkpoint; c != nil {
-		restart = max(restart, c.Restore) + min(c.Cost, w.Tier.Grace)
+func Slice(pending *state.Pending) time.Duration {
+	restart := pending.Shape.Load
+	if c := pending.Spec.Checkpoint; c != nil {
+		restart = max(restart, c.Restore) + min(c.Cost, pending.Tier.Grace)
 	}
 	return min(max(minSlice, sliceRestarts*restart), contract.MaxWait)
 }
 
 // GainsByOvertaking reports whether a gang would make progress by going ahead of the higher tiers. A gang beyond its
 // tier's min_share is protected for only one slice, so it must be able to end or save in that time.
-func (en Rules) GainsByPassing(w *state.Pending) bool {
-	return float64(contract.Smallest(w.Spec)) <= en.Shortfall(w.Tier) ||
-		en.Engine.Config.Policy.Checkpoints(w.Spec) || w.Estimate-w.Done <= contract.MaxWait
+func (rules Rules) GainsByPassing(pending *state.Pending) bool {
+	return float64(contract.Smallest(pending.Spec)) <= rules.Shortfall(pending.Tier) ||
+		rules.Engine.Config.Policy.Checkpoints(pending.Spec) || pending.Estimate-pending.Done <= contract.MaxWait
 }
 
 // paidSlice returns the run time that a start on credit pays for: a slice if the gang can checkpoint, and otherwise
 // its remaining estimate.
-func (en Rules) paidSlice(w *state.Pending) time.Duration {
-	work := w.Estimate - w.Done
-	if en.Engine.Config.Policy.Checkpoints(w.Spec) {
-		return min(work, Slice(w))
+func (rules Rules) paidSlice(pending *state.Pending) time.Duration {
+	work := pending.Estimate - pending.Done
+	if rules.Engine.Config.Policy.Checkpoints(pending.Spec) {
+		return min(work, Slice(pending))
 	}
 	return work
 }
 
 // GrantSlice returns how long a gang is protected from higher tiers if it starts with the given GPUs in a phase. It
 // returns 0 if the gang gets no slice. For a start under the flood limit, it may also set back the tier's BlockedFor.
-func (en Rules) Grant(w *state.Pending, gpus int, ph state.Phase) time.Duration {
-	switch t := w.Tier; {
-	case ph == state.ByFlood:
-		if float64(t.Running+gpus) > floodShare*float64(en.Engine.Capacity()) {
-			t.BlockedFor = -Slice(w) // Restart the flood timer at the end of this slice, so that the higher tiers get the GPUs back.
+func (rules Rules) Grant(pending *state.Pending, gpus int, phase state.Phase) time.Duration {
+	switch t := pending.Tier; {
+	case phase == state.ByFlood:
+		if float64(t.Running+gpus) > floodShare*float64(rules.Engine.Capacity()) {
+			t.BlockedFor = -Slice(pending) // Restart the flood timer at the end of this slice, so that the higher tiers get the GPUs back.
 		}
-		return max(Slice(w), en.paidSlice(w))
-	case ph != state.ByMinShare:
-	case float64(gpus) <= en.Shortfall(t):
-		return Slice(w)
-	case t.Credit >= en.CreditCost(w):
-		return max(Slice(w), en.paidSlice(w))
+		return max(Slice(pending), rules.paidSlice(pending))
+	case phase != state.ByMinShare:
+	case float64(gpus) <= rules.Shortfall(t):
+		return Slice(pending)
+	case t.Credit >= rules.CreditCost(pending):
+		return max(Slice(pending), rules.paidSlice(pending))
 	}
 	return 0
 }

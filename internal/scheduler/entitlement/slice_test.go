@@ -7,7 +7,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-func TestMinShare_WideGangYieldsWhateverItStates(t *testing.T) {
+func TestMinShare_WideGangIsPreemptedRegardlessOfItsEstimate(t *testing.T) {
 	for _, estimate := range []string{NoEstimate, `estimate = "5m"`} {
 		AtScales(t, Uniform, func(t *testing.T, s *Situation) {
 			s.Gang("batch", "blue", 8, 0, time.Hour, Series(30*s.Nodes, 55*time.Minute/time.Duration(s.Nodes)), estimate)
@@ -28,13 +28,13 @@ func TestMinShare_DaysOfWaitingDoNotDelayADraft(t *testing.T) {
 	}
 }
 
-func TestMinShare_WideGangThatCannotSaveNeverClosesTheCluster(t *testing.T) {
+func TestMinShare_WideGangThatCannotSaveNeverBlocksTheCluster(t *testing.T) {
 	for _, estimate := range []string{"", NoEstimate, Estimate(5 * time.Minute)} {
 		s := OnNodes(4)
 		s.Gang("render", "blue", 8, 0, 20*time.Minute, Series(720, 6*time.Minute))
 		s.Gang("tuning", "red", 32, time.Minute, 2*time.Hour, Background, estimate)
 
-		// A render may wait for the running renders to end, and then for one protection.
+		// A render may wait for the running renders to end, and then for the protection of "tuning" to end.
 		s.Run(t, 4*Day).AllStartWithin("render", 20*time.Minute+MaxWait)
 	}
 }

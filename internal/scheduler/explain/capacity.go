@@ -11,40 +11,40 @@ import (
 )
 
 // Code returns a pending gang's wait code, without the cost of describing it. It is empty for other gangs.
-func (x *Explainer) Code(id gang.ID) client.WaitCode {
-	if w := x.e.Queue.ByID[id]; w != nil {
-		return w.Wait.Code
+func (ex *Explainer) Code(id gang.ID) client.WaitCode {
+	if pending := ex.e.Queue.ByID[id]; pending != nil {
+		return pending.Wait.Code
 	}
 	return ""
 }
 
 // DefersRestart reports whether a preempted gang leaves the free GPUs to higher tiers, which keep needing them.
-func (x *Explainer) DefersRestart(id gang.ID) bool {
-	w := x.e.Queue.ByID[id]
-	return w != nil && admit.RestartsAt(x.e, w).After(x.e.Now)
+func (ex *Explainer) DefersRestart(id gang.ID) bool {
+	pending := ex.e.Queue.ByID[id]
+	return pending != nil && admit.RestartsAt(ex.e, pending).After(ex.e.Now)
 }
 
 // HasCapacity reports whether a pending gang fits on the free GPUs and within its quotas. It ignores anything else
 // that keeps the gang from starting, such as a hold, a reservation or a download.
-func (x *Explainer) HasCapacity(id gang.ID) bool {
-	w := x.e.Queue.ByID[id]
-	if w == nil {
+func (ex *Explainer) HasCapacity(id gang.ID) bool {
+	pending := ex.e.Queue.ByID[id]
+	if pending == nil {
 		return false
 	}
-	gpus := x.fewestFreeGPUs(w.Shape)
-	return gpus > 0 && admit.ExceededQuota(w, gpus) == nil
+	gpus := ex.fewestFreeGPUs(pending.Shape)
+	return gpus > 0 && admit.ExceededQuota(pending, gpus) == nil
 }
 
 // WouldHaveCapacity is HasCapacity for a gang that is not pending. It has to derive the gang's shape, and so takes a
 // few microseconds.
-func (x *Explainer) WouldHaveCapacity(g contract.Gang) bool {
-	e := x.e
+func (ex *Explainer) WouldHaveCapacity(g contract.Gang) bool {
+	e := ex.e
 	g.Within = slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
 	s, err := e.Shapes.Of(g)
 	if err != nil {
 		return false
 	}
-	gpus := x.fewestFreeGPUs(s)
+	gpus := ex.fewestFreeGPUs(s)
 	if gpus == 0 {
 		return false
 	}
@@ -56,17 +56,17 @@ func (x *Explainer) WouldHaveCapacity(g contract.Gang) bool {
 }
 
 // fewestFreeGPUs returns the smallest size of a shape that fits on the free GPUs, or 0 if none does.
-func (x *Explainer) fewestFreeGPUs(s *shape.Shape) int {
-	fewest, known := x.fitting[s.Key]
+func (ex *Explainer) fewestFreeGPUs(s *shape.Shape) int {
+	fewest, known := ex.fitting[s.Key]
 	if known {
 		return fewest
 	}
-	for _, z := range s.Sizes {
-		z.Request = z.AfterTransfers()
-		if (fewest == 0 || z.GPUs() < fewest) && x.e.Shapes.Fits(&z) {
-			fewest = z.GPUs()
+	for _, size := range s.Sizes {
+		size.Request = size.AfterTransfers()
+		if (fewest == 0 || size.GPUs() < fewest) && ex.e.Shapes.Fits(&size) {
+			fewest = size.GPUs()
 		}
 	}
-	x.fitting[s.Key] = fewest
+	ex.fitting[s.Key] = fewest
 	return fewest
 }

@@ -44,105 +44,105 @@ func New(e *state.Engine, now time.Time) *Explainer {
 }
 
 // Explain is Reason with the reason rendered as text.
-func (x *Explainer) Explain(id gang.ID) (code client.WaitCode, reason string, position int, waits bool) {
-	r, position, waits := x.Reason(id)
+func (ex *Explainer) Explain(id gang.ID) (code client.WaitCode, reason string, position int, waits bool) {
+	r, position, waits := ex.Reason(id)
 	return r.Code, r.String(), position, waits
 }
 
 // Reason returns why a gang is pending and its queue position, from 1. It reports
 // false for a gang that is not pending.
-func (x *Explainer) Reason(id gang.ID) (reason ganginfo.WaitReason, position int, waits bool) {
-	if w := x.e.Queue.ByID[id]; w != nil {
-		return x.ReasonOf(w), x.Position(id), true
+func (ex *Explainer) Reason(id gang.ID) (reason ganginfo.WaitReason, position int, waits bool) {
+	if pending := ex.e.Queue.ByID[id]; pending != nil {
+		return ex.ReasonOf(pending), ex.Position(id), true
 	}
 	return ganginfo.WaitReason{}, 0, false
 }
 
 // Position returns a gang's place in the queue, from 1, or 0 if it is not pending.
-func (x *Explainer) Position(id gang.ID) int {
-	w := x.e.Queue.ByID[id]
-	if w == nil {
+func (ex *Explainer) Position(id gang.ID) int {
+	pending := ex.e.Queue.ByID[id]
+	if pending == nil {
 		return 0
 	}
-	order.QueueOrder(x.e)
-	return w.Wait.Position
+	order.QueueOrder(ex.e)
+	return pending.Wait.Position
 }
 
 // Unmatched reports whether too few usable nodes meet a pending gang's constraints, even if every
 // node had its image and model.
-func (x *Explainer) Unmatched(id gang.ID) bool {
-	w := x.e.Queue.ByID[id]
-	if w == nil || w.Wait.Code != client.WaitConstraint {
+func (ex *Explainer) Unmatched(id gang.ID) bool {
+	pending := ex.e.Queue.ByID[id]
+	if pending == nil || pending.Wait.Code != client.WaitConstraint {
 		return false
 	}
-	if _, known := x.unmatched[w.Shape]; !known {
-		x.unmatched[w.Shape] = !slices.ContainsFunc(w.Sizes, func(z placement.Size) bool {
-			return x.e.Placer.WaitCode(z.AfterTransfers()) != client.WaitConstraint
+	if _, known := ex.unmatched[pending.Shape]; !known {
+		ex.unmatched[pending.Shape] = !slices.ContainsFunc(pending.Sizes, func(size placement.Size) bool {
+			return ex.e.Placer.WaitCode(size.AfterTransfers()) != client.WaitConstraint
 		})
 	}
-	return x.unmatched[w.Shape]
+	return ex.unmatched[pending.Shape]
 }
 
 // Ahead returns up to limit gangs from the head of the queue that precede a gang, and the number of all pending gangs.
-func (x *Explainer) Ahead(id gang.ID, limit int) (ahead []client.Ahead, waiting int) {
-	position := x.Position(id)
+func (ex *Explainer) Ahead(id gang.ID, limit int) (ahead []client.Ahead, waiting int) {
+	position := ex.Position(id)
 	if position == 0 {
 		return nil, 0
 	}
-	all := order.QueueOrder(x.e)
-	for _, w := range all[:min(limit, position-1)] {
-		ahead = append(ahead, client.Ahead{ID: string(w.ID), Tier: w.Tier.Name, Tenant: w.Tenant.Name, GPUs: w.Spec.GPUs, Code: w.Wait.Code})
+	all := order.QueueOrder(ex.e)
+	for _, pending := range all[:min(limit, position-1)] {
+		ahead = append(ahead, client.Ahead{ID: string(pending.ID), Tier: pending.Tier.Name, Tenant: pending.Tenant.Name, GPUs: pending.Spec.GPUs, Code: pending.Wait.Code})
 	}
 	return ahead, len(all)
 }
 
 // ReasonOf returns why a gang is pending.
-func (x *Explainer) ReasonOf(w *state.Pending) ganginfo.WaitReason {
-	r := ganginfo.WaitReason{Code: w.Wait.Code, Detail: x.detail(w)}
+func (ex *Explainer) ReasonOf(pending *state.Pending) ganginfo.WaitReason {
+	r := ganginfo.WaitReason{Code: pending.Wait.Code, Detail: ex.detail(pending)}
 	switch r.Code {
 	case client.WaitHeld, client.WaitBackoff, client.WaitQuota:
 		return r
 	case client.WaitUploading:
-		if w.AwaitsUpload() {
+		if pending.AwaitsUpload() {
 			return r
 		}
 	case client.WaitVictims:
-		for i := 0; w.Plan != nil && i < len(w.Plan.Victims); i++ {
-			v := w.Plan.Victims[i]
+		for i := 0; pending.Plan != nil && i < len(pending.Plan.Victims); i++ {
+			v := pending.Plan.Victims[i]
 			r.Victims = append(r.Victims, v.ID)
 			r.Moves = (i == 0 || r.Moves) && v.Stop != nil && v.Stop.Cause == contract.Moved
 		}
 		return r
 	case client.WaitReserved:
-		r.BlockedBy = x.blocker(w)
+		r.BlockedBy = ex.blocker(pending)
 	case client.WaitWarmLane:
-		r.Model = w.Shape.Model
-		r.SavesMillis = w.Shape.Load.Milliseconds()
+		r.Model = pending.Shape.Model
+		r.SavesMillis = pending.Shape.Load.Milliseconds()
 	}
-	x.addParking(w, &r)
-	r.Blocker = x.runningBlocker(w)
-	if start := w.ReservedStart(); !start.IsZero() {
-		r.StartsInMillis = max(1, start.Sub(x.now).Milliseconds())
-		next := state.Wakeup{Now: x.now}
-		protect.AddProtections(&next, x.e, w.Tier, entitlement.Of(x.e).WithinGuarantee(w, contract.Smallest(w.Spec)), w.Shape)
+	ex.addParking(pending, &r)
+	r.Blocker = ex.runningBlocker(pending)
+	if start := pending.ReservedStart(); !start.IsZero() {
+		r.StartsInMillis = max(1, start.Sub(ex.now).Milliseconds())
+		next := state.Wakeup{Now: ex.now}
+		protect.AddProtections(&next, ex.e, pending.Tier, entitlement.Of(ex.e).WithinGuarantee(pending, contract.Smallest(pending.Spec)), pending.Shape)
 		if !next.At.IsZero() && next.At.Before(start) {
-			r.PreemptsInMillis = next.At.Sub(x.now).Milliseconds()
+			r.PreemptsInMillis = next.At.Sub(ex.now).Milliseconds()
 		}
 	}
 	return r
 }
 
 // addParking amends a reason if the gang has reserved lanes that hold its model in host RAM, or are loading it there.
-func (x *Explainer) addParking(w *state.Pending, r *ganginfo.WaitReason) {
-	s := w.Shape
-	if w.Reservation == nil {
-		if r.Code == client.WaitWarmLane && s.AnyParked(x.e.Cluster) {
+func (ex *Explainer) addParking(pending *state.Pending, r *ganginfo.WaitReason) {
+	s := pending.Shape
+	if pending.Reservation == nil {
+		if r.Code == client.WaitWarmLane && s.AnyParked(ex.e.Cluster) {
 			r.Detail = fmt.Sprintf("waiting for a lane that has model %s loaded or parked in host RAM, which saves up to %s of loading", s.Model, place.RoundTenths(s.Load))
 		}
 		return
 	}
 	var parked, loading int
-	for _, h := range w.Reservation.Holds {
+	for _, h := range pending.Reservation.Holds {
 		switch l := h.Timeline.Node.Lane(h.GPUs); {
 		case h.Timeline.Node.Warm(s.Lane, h.GPUs):
 		case l != nil && l.RAM.Has(s.Lane):
@@ -157,7 +157,7 @@ func (x *Explainer) addParking(w *state.Pending, r *ganginfo.WaitReason) {
 		return
 	}
 	if r.Code == client.WaitWarmLane {
-		saves := s.Load - w.LaneSetup(w.Reservation.Holds, state.StartOf(w.Reservation, x.now))
+		saves := s.Load - pending.LaneSetup(pending.Reservation.Holds, state.StartOf(pending.Reservation, ex.now))
 		r.Detail = fmt.Sprintf("waiting to save %s of loading", place.RoundTenths(saves))
 		r.SavesMillis = saves.Milliseconds()
 	}
@@ -169,82 +169,82 @@ func (x *Explainer) addParking(w *state.Pending, r *ganginfo.WaitReason) {
 }
 
 // blocker returns the gang whose reservation keeps a gang from the free GPUs, if there is one.
-func (x *Explainer) blocker(w *state.Pending) gang.ID {
-	c := w.Subqueue.Class
-	if w.Wait.By != "" {
-		return w.Wait.By
+func (ex *Explainer) blocker(pending *state.Pending) gang.ID {
+	c := pending.Subqueue.Class
+	if pending.Wait.By != "" {
+		return pending.Wait.By
 	}
-	if _, known := x.blockers[c]; !known {
-		x.blockers[c] = ""
-		for _, z := range w.Sizes {
-			if f := x.e.Placer.Place(w.Timing(x.e.Now), z); f != nil && x.blockers[c] == "" {
-				f.End = reservation.Never
-				x.blockers[c] = x.e.ObstacleTo(f).By
+	if _, known := ex.blockers[c]; !known {
+		ex.blockers[c] = ""
+		for _, size := range pending.Sizes {
+			if placed := ex.e.Placer.Place(pending.Timing(ex.e.Now), size); placed != nil && ex.blockers[c] == "" {
+				placed.End = reservation.Never
+				ex.blockers[c] = ex.e.ObstacleTo(placed).By
 			}
 		}
 	}
-	if x.blockers[c] == w.ID {
+	if ex.blockers[c] == pending.ID {
 		return ""
 	}
-	return x.blockers[c]
+	return ex.blockers[c]
 }
 
 // detail describes a gang's wait code. The text must not name another gang or tenant.
-func (x *Explainer) detail(w *state.Pending) string {
-	e := x.e
-	switch w.Wait.Code {
+func (ex *Explainer) detail(pending *state.Pending) string {
+	e := ex.e
+	switch pending.Wait.Code {
 	case client.WaitHeld:
 		return "held by its user"
 	case client.WaitUploading:
-		return admit.ExplainUploading(w)
+		return admit.ExplainUploading(pending)
 	case client.WaitBackoff:
-		return admit.ExplainBackoff(e, w, x.now)
+		return admit.ExplainBackoff(e, pending, ex.now)
 	case client.WaitQuota:
-		return admit.ExplainQuota(w)
+		return admit.ExplainQuota(pending)
 	case client.WaitVictims:
-		return preempt.ExplainPlan(w.Plan, x.now)
+		return preempt.ExplainPlan(pending.Plan, ex.now)
 	case client.WaitReserved:
 		return reserve.ExplainReserved(e)
 	case client.WaitWarmLane:
-		return place.ExplainWarmLane(w)
+		return place.ExplainWarmLane(pending)
 	case client.WaitGPUModel:
-		if detail := reserve.ExplainFaster(e, w); detail != "" {
+		if detail := reserve.ExplainFaster(e, pending); detail != "" {
 			return detail
 		}
 	case client.WaitMaintenance:
-		return x.windowDetail(w)
+		return ex.windowDetail(pending)
 	case client.WaitFairShare:
-		return order.ExplainFairShare(w)
+		return order.ExplainFairShare(pending)
 	}
-	if w.Spec.Warmup {
-		return fmt.Sprintf("waiting for free GPUs on which to open another lane of model %s", w.Shape.Model)
+	if pending.Spec.Warmup {
+		return fmt.Sprintf("waiting for free GPUs on which to open another lane of model %s", pending.Shape.Model)
 	}
-	if _, known := x.shortages[w.Shape]; !known {
-		r := w.Sizes[0].Request
-		f := x.e.Shapes.Feasibility
-		if x.Unmatched(w.ID) {
+	if _, known := ex.shortages[pending.Shape]; !known {
+		r := pending.Sizes[0].Request
+		f := ex.e.Shapes.Feasibility
+		if ex.Unmatched(pending.ID) {
 			r = r.AfterTransfers()
 		}
-		x.shortages[w.Shape] = f.DescribeShortage(r, f.Placer.Diagnose(r)) + f.DescribeResourceShortage(r)
+		ex.shortages[pending.Shape] = f.DescribeShortage(r, f.Placer.Diagnose(r)) + f.DescribeResourceShortage(r)
 	}
-	return x.shortages[w.Shape]
+	return ex.shortages[pending.Shape]
 }
 
-func (x *Explainer) windowDetail(w *state.Pending) string {
-	e := x.e
-	window := x.nextWindow(w.Shape)
-	if window == nil || !window.From.After(x.now) {
+func (ex *Explainer) windowDetail(pending *state.Pending) string {
+	e := ex.e
+	window := ex.nextWindow(pending.Shape)
+	if window == nil || !window.From.After(ex.now) {
 		return "it would overlap a maintenance window on the free nodes"
 	}
-	takes := time.Duration(e.Shapes.LatestEnd(w.Timing(e.Now), &w.Sizes[0], 0) - e.Now.UnixNano())
+	runTime := time.Duration(e.Shapes.LatestEnd(pending.Timing(e.Now), &pending.Sizes[0], 0) - e.Now.UnixNano())
 	return fmt.Sprintf("it would overlap maintenance window %s, which begins in %s (estimated run time %s)",
-		window.Name, state.TimeUntil(window.From, x.now), takes.Round(time.Second))
+		window.Name, state.TimeUntil(window.From, ex.now), runTime.Round(time.Second))
 }
 
 // nextWindow returns the first maintenance window on the nodes that could take a member of a shape now, or nil.
-func (x *Explainer) nextWindow(s *shape.Shape) *contract.Window {
-	e := x.e
-	next, known := x.windows[s]
+func (ex *Explainer) nextWindow(s *shape.Shape) *contract.Window {
+	e := ex.e
+	next, known := ex.windows[s]
 	for i := 0; !known && i < len(s.Sizes); i++ {
 		r := e.Placer.RelaxAvoid(s.Sizes[i].Request)
 		for _, model := range e.Placer.ModelsFor(r) {
@@ -255,6 +255,6 @@ func (x *Explainer) nextWindow(s *shape.Shape) *contract.Window {
 			}
 		}
 	}
-	x.windows[s] = next
+	ex.windows[s] = next
 	return next
 }

@@ -71,16 +71,16 @@ type Occupant struct {
 }
 
 // Occupants returns the runs, sorted by the time at which a tier can have their GPUs.
-func (x *Explainer) Occupants(tier string) []Occupant {
-	t := x.e.Tier(tier)
-	out := make([]Occupant, len(x.e.Runs.ByEnd))
-	for i, r := range x.e.Runs.ByEnd {
+func (ex *Explainer) Occupants(tier string) []Occupant {
+	t := ex.e.Tier(tier)
+	out := make([]Occupant, len(ex.e.Runs.ByEnd))
+	for i, r := range ex.e.Runs.ByEnd {
 		out[i] = Occupant{r.HeldGPUs(), r.GPU, r.End, nameOf(r.Tenant, r.Tenant), nameOf(r.Tenant.Top(), r.Tenant)}
-		if t == nil || !t.Outranks(r) || entitlement.Of(x.e).Owed(r) || r.Spec.Pinned || r.Stop != nil {
+		if t == nil || !t.Outranks(r) || entitlement.Of(ex.e).Owed(r) || r.Spec.Pinned || r.Stop != nil {
 			continue
 		}
-		at := state.Later(x.now, x.e.TimeAt(protect.ProtectedUntil(r, t, false)))
-		at = at.Add(protect.HaltFor(r, t, false, at, x.e.Config.Policy).Duration())
+		at := state.Later(ex.now, ex.e.TimeAt(protect.ProtectedUntil(r, t, false)))
+		at = at.Add(protect.HaltFor(r, t, false, at, ex.e.Config.Policy).Duration())
 		if at.Before(r.End) {
 			out[i].Until = at
 		}
@@ -90,10 +90,10 @@ func (x *Explainer) Occupants(tier string) []Occupant {
 }
 
 // Newcomer describes a gang that is not pending. It takes time proportional to the number of tenants, and changes nothing.
-func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
-	e := x.e
-	t := x.e.Tier(g.Spec.Tier)
-	n := Newcomer{Position: x.PositionFor(g), Code: client.WaitConstraint}
+func (ex *Explainer) Newcomer(g contract.Gang) Newcomer {
+	e := ex.e
+	t := ex.e.Tier(g.Spec.Tier)
+	n := Newcomer{Position: ex.PositionFor(g), Code: client.WaitConstraint}
 	g.Accepted = true
 	g.Within = slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
 	s, err := e.Shapes.Of(g)
@@ -107,15 +107,15 @@ func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
 		n.QuotaOf = nameOf(quota, tenant)
 	}
 	for i := range s.Sizes {
-		switch z := &s.Sizes[i]; {
-		case !e.Placer.CouldRun(z.Request):
-		case quota != nil && z.GPUs() > quota.MaxGPUs:
+		switch size := &s.Sizes[i]; {
+		case !e.Placer.CouldRun(size.Request):
+		case quota != nil && size.GPUs() > quota.MaxGPUs:
 			n.Code = client.WaitQuota
 		default:
-			n.GPUs = z.GPUs()
+			n.GPUs = size.GPUs()
 			n.Code = ""
-			x.addLanes(&n, s, z)
-			x.addRivals(&n, t, g, quota)
+			ex.addLanes(&n, s, size)
+			ex.addRivals(&n, t, g, quota)
 			return n
 		}
 	}
@@ -132,31 +132,31 @@ func tightestQuota(tenant *fairshare.Account) (tightest *fairshare.Account) {
 	return tightest
 }
 
-func (x *Explainer) addLanes(n *Newcomer, s *shape.Shape, z *placement.Size) {
-	c := x.e.Cluster
-	n.Models = slices.Clone(x.e.Placer.ModelsFor(z.Request))
+func (ex *Explainer) addLanes(n *Newcomer, s *shape.Shape, size *placement.Size) {
+	c := ex.e.Cluster
+	n.Models = slices.Clone(ex.e.Placer.ModelsFor(size.Request))
 	for _, model := range n.Models {
 		n.Free += c.Root().GPUs(cluster.Free, model)
 	}
 	n.Load = s.Load
-	n.Warm = c.PoolSize(s.Pool(z)) >= z.Members
-	n.IdleWarm = n.Warm && c.HasFreeLanes(cluster.Lanes{Pool: s.Pool(z)}, z.Members)
+	n.Warm = c.PoolSize(s.Pool(size)) >= size.Members
+	n.IdleWarm = n.Warm && c.HasFreeLanes(cluster.Lanes{Pool: s.Pool(size)}, size.Members)
 }
 
 // PositionFor returns the queue position that a gang would have if it were submitted.
-func (x *Explainer) PositionFor(g contract.Gang) int {
+func (ex *Explainer) PositionFor(g contract.Gang) int {
 	position := 1
-	for _, t := range x.e.Tiers {
+	for _, t := range ex.e.Tiers {
 		if t.Name != g.Spec.Tier {
 			position += t.Queued
 			continue
 		}
 		for _, l := range t.Lines {
-			switch order := x.compareShares(l.Tenant, g.Spec.Tenant); {
+			switch order := ex.compareShares(l.Tenant, g.Spec.Tenant); {
 			case order < 0:
 				position += len(l.All())
 			case order == 0:
-				position += len(x.aheadIn(l, g))
+				position += len(ex.aheadIn(l, g))
 			}
 		}
 		break
@@ -166,14 +166,14 @@ func (x *Explainer) PositionFor(g contract.Gang) int {
 
 // aheadIn lists one tenant's gangs that precede g. These are the older gangs or, if the deadline of g is near, the
 // more urgent ones.
-func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
+func (ex *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 	older := l.All()[:sort.Search(len(l.All()), func(i int) bool { return l.All()[i].Seq >= g.Seq })]
 	latest := contract.DeadlineOf(g.Spec).Add(g.Done - g.Spec.Estimate)
-	if x.e.Config.Policy.Arrival || latest.Before(x.now) || latest.Sub(x.now) > order.UrgentWithin {
+	if ex.e.Config.Policy.Arrival || latest.Before(ex.now) || latest.Sub(ex.now) > order.UrgentWithin {
 		return older
 	}
 	var urgent []*state.Pending
-	for _, s := range l.Deadlines.From(x.now) {
+	for _, s := range l.Deadlines.From(ex.now) {
 		switch {
 		case s.At > latest.UnixNano():
 			return urgent
@@ -187,10 +187,10 @@ func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 }
 
 // compareShares compares an account and a tenant by fair share. The tenant may have no account yet.
-func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
-	o := order.Ordering{Rules: entitlement.Of(x.e)}
+func (ex *Explainer) compareShares(a *fairshare.Account, tenant string) int {
+	o := order.Ordering{Rules: entitlement.Of(ex.e)}
 	other := order.Rank{}
-	if b := x.e.Ledger.Accounts()[tenant]; b != nil {
+	if b := ex.e.Ledger.Accounts()[tenant]; b != nil {
 		other = o.RankAt(b, 0, 0)
 	}
 	return o.RankAt(a, 0, 0).Compare(other)
@@ -198,35 +198,35 @@ func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
 
 // addRivals adds the gangs that would start before g, including all gangs of higher tiers. Within g's tier each start
 // changes the shares, so tenants are assumed to alternate.
-func (x *Explainer) addRivals(n *Newcomer, own *state.Tier, g contract.Gang, quota *fairshare.Account) {
-	var turns []*state.Pending
-	if at, found := own.FindLine(g.Spec.Tenant); found {
-		turns = x.aheadIn(own.Lines[at], g)
+func (ex *Explainer) addRivals(n *Newcomer, ownTier *state.Tier, g contract.Gang, quota *fairshare.Account) {
+	var ownAhead []*state.Pending
+	if at, found := ownTier.FindLine(g.Spec.Tenant); found {
+		ownAhead = ex.aheadIn(ownTier.Lines[at], g)
 	}
-	for _, t := range x.e.Tiers[:slices.Index(x.e.Tiers, own)+1] {
+	for _, t := range ex.e.Tiers[:slices.Index(ex.e.Tiers, ownTier)+1] {
 		for _, l := range t.Lines {
 			ahead := l.All()
 			switch {
-			case t != own || x.e.Config.Policy.Arrival:
+			case t != ownTier || ex.e.Config.Policy.Arrival:
 			case l.Tenant.Name == g.Spec.Tenant:
-				ahead = turns
+				ahead = ownAhead
 			default:
-				first := x.compareShares(l.Tenant, g.Spec.Tenant) <= 0
-				ahead = ahead[:min(len(ahead), len(turns)+btoi(first))]
+				first := ex.compareShares(l.Tenant, g.Spec.Tenant) <= 0
+				ahead = ahead[:min(len(ahead), len(ownAhead)+btoi(first))]
 			}
-			x.addLine(n, ahead, l.Tenant == quota || l.Tenant.Top() == quota)
+			ex.addLine(n, ahead, l.Tenant == quota || l.Tenant.Top() == quota)
 		}
 	}
 }
 
 // addLine appends gangs to Rivals until it is full. It estimates the backlog of the remaining gangs from the first of them.
-func (x *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota bool) {
-	for i, w := range gangs[:min(len(gangs), maxRivals+1)] {
-		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gpumodel.Matches(w.Spec.GPU, model) })
-		if w.Held || w.Spec.Warmup || !competes || !sharesQuota && admit.OverQuota(w) || x.e.Stuck(w.Shape) {
+func (ex *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota bool) {
+	for i, pending := range gangs[:min(len(gangs), maxRivals+1)] {
+		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gpumodel.Matches(pending.Spec.GPU, model) })
+		if pending.Held || pending.Spec.Warmup || !competes || !sharesQuota && admit.OverQuota(pending) || ex.e.Stuck(pending.Shape) {
 			continue
 		}
-		rival := Rival{w.Sizes[0].GPUs(), w.Estimate - w.Done, sharesQuota}
+		rival := Rival{pending.Sizes[0].GPUs(), pending.Estimate - pending.Done, sharesQuota}
 		if len(n.Rivals) < maxRivals && i < maxRivals {
 			n.Rivals = append(n.Rivals, rival)
 			continue

@@ -28,12 +28,12 @@ func (t *Tracker) Update(p *order.Pass) {
 		t.DropFlags()
 		return
 	}
-	for _, w := range e.Queue.Backoff {
-		w.Flag()
+	for _, pending := range e.Queue.Backoff {
+		pending.Flag()
 	}
-	for _, w := range e.Queue.Displaced {
-		if w.Displaced.Payback > 0 {
-			w.Flag()
+	for _, pending := range e.Queue.Displaced {
+		if pending.Displaced.Payback > 0 {
+			pending.Flag()
 		}
 	}
 	quotas := e.Step.Reconfigured || e.Capped
@@ -145,12 +145,12 @@ func (u *classUpdate) updateTenants() {
 	c := u.class
 	c.Wait.Lost = false
 	for _, q := range c.Subqueues {
-		now := state.TenantWait{Lost: u.lostBy(q) || q.Wait.Lost && u.keepsLost, OverQuota: !q.Tenant.Allows(q.All()[0].FewestGPUs())}
-		for i := 0; (now != q.Wait || u.Engine.Cache.Off) && i < len(q.All()); i++ {
+		reason := state.TenantWait{Lost: u.lostBy(q) || q.Wait.Lost && u.keepsLost, OverQuota: !q.Tenant.Allows(q.All()[0].FewestGPUs())}
+		for i := 0; (reason != q.Wait || u.Engine.Cache.Off) && i < len(q.All()); i++ {
 			q.All()[i].Flag()
 		}
-		q.Wait = now
-		c.Wait.Lost = c.Wait.Lost || now.Lost
+		q.Wait = reason
+		c.Wait.Lost = c.Wait.Lost || reason.Lost
 	}
 }
 
@@ -160,17 +160,17 @@ func (u *classUpdate) updateGangs() {
 	c := u.class
 	gangs := c.All()
 	if c.Wait.Obstacle == u.reason {
-		gangs = slices.DeleteFunc(c.Wait.Flagged, func(w *state.Pending) bool { return !w.Queued() || w.Subqueue.Class != c })
+		gangs = slices.DeleteFunc(c.Wait.Flagged, func(pending *state.Pending) bool { return !pending.Queued() || pending.Subqueue.Class != c })
 		slices.SortFunc(gangs, state.BySeq)
 		gangs = slices.Compact(gangs)
 	}
 	c.Wait.Obstacle = u.reason
 	c.Wait.Flagged = nil
-	for _, w := range gangs {
-		if w.Wait.Flagged {
-			u.recompute(w)
-		} else if w.Wait.Shared {
-			u.set(w, u.reason, len(gangs))
+	for _, pending := range gangs {
+		if pending.Wait.Flagged {
+			u.recompute(pending)
+		} else if pending.Wait.Shared {
+			u.setReason(pending, u.reason, len(gangs))
 		}
 	}
 	for _, d := range u.changes {
@@ -180,39 +180,39 @@ func (u *classUpdate) updateGangs() {
 
 // recompute determines a gang's reason. If the reason can change without any event marking it as stale, recompute
 // marks it again for the next decision.
-func (u *classUpdate) recompute(w *state.Pending) {
-	q := w.Subqueue
-	own := state.Obstacle{Code: admit.Deferred(u.Engine, w)}
+func (u *classUpdate) recompute(pending *state.Pending) {
+	q := pending.Subqueue
+	own := state.Obstacle{Code: admit.Deferred(u.Engine, pending)}
 	switch {
 	case own.Code != "":
-	case w.Upload == contract.UploadAtHome:
+	case pending.Upload == contract.UploadAtHome:
 		own.Code = client.WaitUploading
-	case w.Turn == u.Order.ID && u.Obstacles[w].Code != "":
-		own = u.Obstacles[w]
-	case u.lostBy(q) || u.keepsLost && w.Wait.Code == client.WaitFairShare:
+	case pending.Turn == u.Order.ID && u.Obstacles[pending].Code != "":
+		own = u.Obstacles[pending]
+	case u.lostBy(q) || u.keepsLost && pending.Wait.Code == client.WaitFairShare:
 		own.Code = client.WaitFairShare
-	case w == u.Head:
-		own.Code = u.Engine.Placer.WaitCode(w.Sizes[0].Request)
+	case pending == u.Head:
+		own.Code = u.Engine.Placer.WaitCode(pending.Sizes[0].Request)
 	}
-	u.set(w, cmp.Or(own, u.reason), 1)
-	w.Wait.Shared = own.Code == ""
-	w.Wait.Flagged = false
-	stable := w.Suspended() || q.Wait.OverQuota && own.Code == client.WaitQuota || q.Wait.Lost && own.Code == client.WaitFairShare || !q.Wait.Lost && w.Wait.Shared
-	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // Whether a quota hold blocks the gang depends on the gang's run time.
+	u.setReason(pending, cmp.Or(own, u.reason), 1)
+	pending.Wait.Shared = own.Code == ""
+	pending.Wait.Flagged = false
+	stable := pending.Suspended() || q.Wait.OverQuota && own.Code == client.WaitQuota || q.Wait.Lost && own.Code == client.WaitFairShare || !q.Wait.Lost && pending.Wait.Shared
+	mayBeHeldBack := pending.Tenant.Capped() && !q.Wait.OverQuota && !pending.Suspended() // Whether a quota hold blocks the gang depends on the gang's run time.
 	if !stable || mayBeHeldBack {
-		w.Flag()
+		pending.Flag()
 	}
 }
 
 // setReason records a gang's reason. capacityHint is the number of gangs that may get the same reason.
-func (u *classUpdate) set(w *state.Pending, reason state.Obstacle, expected int) {
-	if reason.Code != w.Wait.Code {
+func (u *classUpdate) setReason(pending *state.Pending, reason state.Obstacle, capacityHint int) {
+	if reason.Code != pending.Wait.Code {
 		at := slices.IndexFunc(u.changes, func(d contract.Wait) bool { return d.Code == reason.Code && d.For == reason.By })
 		if at < 0 {
 			at = len(u.changes)
-			u.changes = append(u.changes, contract.Wait{Code: reason.Code, For: reason.By, IDs: make([]gang.ID, 0, expected)})
+			u.changes = append(u.changes, contract.Wait{Code: reason.Code, For: reason.By, IDs: make([]gang.ID, 0, capacityHint)})
 		}
-		u.changes[at].IDs = append(u.changes[at].IDs, w.ID)
+		u.changes[at].IDs = append(u.changes[at].IDs, pending.ID)
 	}
-	w.Wait.Obstacle = reason
+	pending.Wait.Obstacle = reason
 }

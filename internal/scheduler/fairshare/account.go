@@ -167,8 +167,8 @@ func tenantsSubject(names []string) string {
 }
 
 // decayFactor returns the fraction of past usage that remains after the given time.
-func (l *Ledger) decayFactor(passed time.Duration) float64 {
-	return math.Exp2(-passed.Seconds() / l.halfLife.Seconds())
+func (l *Ledger) decayFactor(elapsed time.Duration) float64 {
+	return math.Exp2(-elapsed.Seconds() / l.halfLife.Seconds())
 }
 
 // decayedPast returns the account's past usage after a period with the given decay factor, during which its current
@@ -180,16 +180,16 @@ func (t *Account) decayedPast(factor float64) float64 {
 
 // PastAt returns a tenant's past usage as of now, which must not be before the last event.
 func (l *Ledger) PastAt(t *Account, now time.Time) float64 {
-	if passed := now.Sub(l.accounted); passed > 0 && l.halfLife > 0 {
-		return t.decayedPast(l.decayFactor(passed))
+	if elapsed := now.Sub(l.accounted); elapsed > 0 && l.halfLife > 0 {
+		return t.decayedPast(l.decayFactor(elapsed))
 	}
 	return t.Past
 }
 
 // Usage returns the account's fair-share usage: current usage, decayed past usage and the bias from its debt, divided
 // by its weight. excluded is a number of running GPUs to leave out.
-func (t *Account) Usage(excluded int) float64 {
-	usage := float64(t.Running+t.Surcharge-excluded) + t.Past
+func (t *Account) Usage(excludedGPUs int) float64 {
+	usage := float64(t.Running+t.Surcharge-excludedGPUs) + t.Past
 	if t.bias != 0 {
 		usage = max(usage+t.bias, leastUsage*usage)
 	}
@@ -198,10 +198,10 @@ func (t *Account) Usage(excluded int) float64 {
 
 // Advance decays past use up to now and returns the time since the last call.
 func (l *Ledger) Advance(now time.Time) time.Duration {
-	passed := now.Sub(l.accounted)
+	elapsed := now.Sub(l.accounted)
 	l.accounted = now
-	if passed > 0 && l.halfLife > 0 {
-		factor := l.decayFactor(passed)
+	if elapsed > 0 && l.halfLife > 0 {
+		factor := l.decayFactor(elapsed)
 		for _, t := range l.tenants {
 			t.Past = t.decayedPast(factor)
 		}
@@ -209,7 +209,7 @@ func (l *Ledger) Advance(now time.Time) time.Duration {
 			o.sumPast()
 		}
 	}
-	return passed
+	return elapsed
 }
 
 // Accounts returns the accounts by tenant name. The caller must not change the map.

@@ -58,8 +58,8 @@ func (t *Account) SetDebt(d Debt) {
 func (t *Account) sumDebt() {
 	t.debt = Debt{}
 	t.lightestKnown = false
-	for _, member := range t.members {
-		t.debt = Debt{GPUSeconds: t.debt.GPUSeconds + member.debt.GPUSeconds, Width: max(t.debt.Width, member.debt.Width)}
+	for _, tenant := range t.tenants {
+		t.debt = Debt{GPUSeconds: t.debt.GPUSeconds + tenant.debt.GPUSeconds, Width: max(t.debt.Width, tenant.debt.Width)}
 	}
 	t.bias = t.debt.bias()
 }
@@ -78,8 +78,8 @@ func (c Contest) Add(t *Account, s Stake) {
 
 // Held returns the number of GPUs that a tenant or an organization holds.
 func (c Contest) Held(a *Account) (gpus int) {
-	for _, member := range a.members {
-		gpus += c[member].Held
+	for _, tenant := range a.tenants {
+		gpus += c[tenant].Held
 	}
 	return gpus + c[a].Held
 }

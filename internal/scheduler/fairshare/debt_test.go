@@ -33,7 +33,7 @@ func TestSettle_SiblingsInheritNoDebt(t *testing.T) {
 	}
 }
 
-func TestSettle_IdleTenantsBalanceExpires(t *testing.T) {
+func TestSettle_IdleTenantsDebtExpires(t *testing.T) {
 	for _, c := range []struct{ siblingWidth, halfLives int }{{1, 4}, {64, 2}} {
 		for _, held := range []int{0, 64} {
 			l := NewLedger([]Organization{{Name: "o"}}, []Tenant{{Name: "a", Organization: "o"}, {Name: "b", Organization: "o"}}, time.Hour)

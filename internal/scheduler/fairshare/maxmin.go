@@ -16,35 +16,35 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 		return WeightedDemand{demand, a.Weight}
 	}
 	var tops []WeightedDemand
-	var members [][]int // the tenants of each entry in tops, as indexes into tenants
+	var tenantsOf [][]int // the tenants of each entry in tops, as indexes into tenants
 	position := make(map[*Account]int)
 	for i, t := range tenants {
 		at, known := position[t.parent]
 		if !known {
 			at = len(tops)
 			tops = append(tops, WeightedDemand{})
-			members = append(members, nil)
+			tenantsOf = append(tenantsOf, nil)
 		}
 		if t.parent != nil {
 			position[t.parent] = at
 		}
 		tops[at] = want(t.Top(), tops[at].Demand+want(t, demands[i]).Demand)
-		members[at] = append(members[at], i)
+		tenantsOf[at] = append(tenantsOf[at], i)
 	}
 	shares := make([]float64, len(tenants))
 	for at, share := range MaxMin(tops, gpus) {
-		first := members[at][0]
+		first := tenantsOf[at][0]
 		granted[tenants[first].Top()] += share
 		if tenants[first].parent == nil {
 			shares[first] = share
 			continue
 		}
 		var wants []WeightedDemand
-		for _, i := range members[at] {
+		for _, i := range tenantsOf[at] {
 			wants = append(wants, want(tenants[i], demands[i]))
 		}
 		for n, part := range MaxMin(wants, share) {
-			i := members[at][n]
+			i := tenantsOf[at][n]
 			shares[i] = part
 			granted[tenants[i]] = granted[tenants[i]] + part
 		}
@@ -60,19 +60,19 @@ type WeightedDemand struct{ Demand, Weight float64 }
 func MaxMin(demands []WeightedDemand, total float64) []float64 {
 	order := make([]int, len(demands))
 	weights := 0.0
-	for i, w := range demands {
+	for i, d := range demands {
 		order[i] = i
-		weights += w.Weight
+		weights += d.Weight
 	}
 	slices.SortStableFunc(order, func(a, b int) int {
 		return cmp.Compare(demands[a].Demand/demands[a].Weight, demands[b].Demand/demands[b].Weight)
 	})
 	shares := make([]float64, len(demands))
 	for _, i := range order {
-		w := demands[i]
-		shares[i] = min(w.Demand, total*w.Weight/weights)
+		d := demands[i]
+		shares[i] = min(d.Demand, total*d.Weight/weights)
 		total -= shares[i]
-		weights -= w.Weight
+		weights -= d.Weight
 	}
 	return shares
 }

@@ -19,7 +19,7 @@ type Organization struct {
 
 // group is the part of an account that only an organization has.
 type group struct {
-	members []*Account // the organization's tenants, sorted by name
+	tenants []*Account // the organization's tenants, sorted by name
 	// lightest caches the lowest usage among the tenants that have pending gangs. It is valid if lightestKnown is set.
 	lightest      float64
 	lightestKnown bool
@@ -42,7 +42,7 @@ func (l *Ledger) organize(organizations []Organization, tenants []*Account) {
 		if o == nil {
 			continue
 		}
-		o.members = append(o.members, t)
+		o.tenants = append(o.tenants, t)
 		o.Waiting = o.Waiting + t.Waiting
 		o.Running = o.Running + t.Running
 		o.Planned = o.Planned + t.Planned
@@ -67,7 +67,7 @@ func (l *Ledger) Organizations() []*Account { return l.organizations }
 func (t *Account) Parent() *Account { return t.parent }
 
 // Tenants returns the accounts of an organization's tenants. The caller must not change the slice.
-func (t *Account) Members() []*Account { return t.members }
+func (t *Account) Members() []*Account { return t.tenants }
 
 // Includes reports whether the account is a tenant's own or its organization's.
 func (t *Account) Includes(tenant *Account) bool { return t == tenant || t == tenant.parent }
@@ -108,7 +108,7 @@ func (g *group) lightestUsage() float64 {
 	if !g.lightestKnown {
 		g.lightest = math.MaxFloat64
 		g.lightestKnown = true
-		for _, t := range g.members {
+		for _, t := range g.tenants {
 			if t.Waiting > 0 {
 				g.lightest = min(g.lightest, t.Usage(0))
 			}
@@ -120,8 +120,8 @@ func (g *group) lightestUsage() float64 {
 func (t *Account) sumPast() {
 	t.Past = 0
 	t.lightestKnown = false
-	for _, member := range t.members {
-		t.Past += member.Past
+	for _, tenant := range t.tenants {
+		t.Past += tenant.Past
 	}
 }
 

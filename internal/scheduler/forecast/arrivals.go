@@ -17,7 +17,7 @@ const (
 	maxPerWindow = 4096
 	// A tier's traffic is expected to continue at a level only if it reached that level in minRecurrences windows. A
 	// single burst is therefore not expected to repeat.
-	recurring = 3
+	minRecurrences = 3
 )
 
 // Arrivals holds recent submissions, so that a forecast can assume that they repeat. The zero value is ready to use.
@@ -78,7 +78,7 @@ func (a *Arrivals) recurrent(now time.Time) (out []arrival) {
 	for _, g := range all {
 		key := tierWindow{g.gang.Spec.Tier, windowOf(g.at)}
 		taken[key]++
-		if taken[key] <= counts[key.tier][windows+1-recurring] {
+		if taken[key] <= counts[key.tier][windows+1-minRecurrences] {
 			out = append(out, g)
 		}
 	}

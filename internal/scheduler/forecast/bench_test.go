@@ -30,31 +30,31 @@ func busyCluster(b *testing.B, queued int) *testCluster {
 	for i := range 7 {
 		rules.Models = append(rules.Models, scheduler.Model{Name: fmt.Sprint("m", i), Load: time.Duration(20+10*i) * time.Second})
 	}
-	s := newTestCluster(b, rules, 2000)
+	tc := newTestCluster(b, rules, 2000)
 	rng := rand.New(rand.NewPCG(1, 2))
 	for submitted := 0; submitted < queued+1000; submitted += 500 { // about 1,000 run
 		var all scheduler.Together
 		for range 500 {
-			g := s.gang("low", fmt.Sprint("t", rng.IntN(50)), []int{1, 2, 4, 8, 8, 16, 32, 64}[rng.IntN(8)], time.Duration(30+rng.IntN(1200))*time.Second)
+			g := tc.gang("low", fmt.Sprint("t", rng.IntN(50)), []int{1, 2, 4, 8, 8, 16, 32, 64}[rng.IntN(8)], time.Duration(30+rng.IntN(1200))*time.Second)
 			g.Spec.Model = fmt.Sprint("m", rng.IntN(7))
 			all = append(all, scheduler.Submit{Gang: g})
 		}
-		s.apply(all)
+		tc.apply(all)
 	}
-	return s
+	return tc
 }
 
 // measure reports the CPU time that a forecast takes on the leader's loop (capture), and in total.
-func (s *testCluster) measure(b *testing.B, limit time.Duration, run func(State, func() bool) error) {
+func (tc *testCluster) measure(b *testing.B, limit time.Duration, run func(State, func() bool) error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var inLoop, total time.Duration
 	for b.Loop() {
 		began := threadTime()
-		capture := s.engine.Capture()
+		capture := tc.engine.Capture()
 		inLoop += threadTime() - began
 		var deadline time.Duration
-		err := run(State{s.engine.Rules(), capture.Snapshot(), s.now}, func() bool {
+		err := run(State{tc.engine.Rules(), capture.Snapshot(), tc.now}, func() bool {
 			if deadline == 0 {
 				deadline = threadTime() + limit
 			}
@@ -83,14 +83,14 @@ func BenchmarkForecast(b *testing.B) {
 		})
 	}
 	b.Run("plan/10000", func(b *testing.B) {
-		s := busyCluster(b, 10_000)
+		tc := busyCluster(b, 10_000)
 		result := new(client.PlannedGang)
-		g := s.gang("high", "t0", 32, time.Minute)
-		s.measure(b, 3*time.Second, func(from State, expired func() bool) error {
+		g := tc.gang("high", "t0", 32, time.Minute)
+		tc.measure(b, 3*time.Second, func(from State, expired func() bool) error {
 			*result = client.PlannedGang{}
 			_, err := Plan(from, Submission{Candidates: []Candidate{{Gang: g, Result: result}}, Arrays: map[gang.ID]gang.ID{g.ID: ""}}, expired)
 			return err
 		})
-		b.ReportMetric(time.UnixMilli(result.Starts).Sub(s.now).Seconds(), "simulated-s")
+		b.ReportMetric(time.UnixMilli(result.Starts).Sub(tc.now).Seconds(), "simulated-s")
 	})
 }

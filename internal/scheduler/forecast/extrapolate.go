@@ -17,7 +17,7 @@ const minThroughput = 0.1
 func (q *queueForecast) extrapolate(rules scheduler.Config) {
 	shares := q.engine.Shares(q.now)
 	throughput := q.throughput(rules.Tiers, shares.Capacity)
-	cluster := newPool(q.now, shares.Capacity)
+	cluster := newGPUPool(q.now, shares.Capacity)
 	quotas := quotaPools(rules, q.now)
 	for _, r := range q.ends {
 		cluster.hold(r.place.GPUs(), r.end)
@@ -50,17 +50,17 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 }
 
 // quotaPools maps each tenant to the GPU pools that model its quota and its organization's quota.
-func quotaPools(rules scheduler.Config, now time.Time) map[string][]*pool {
-	shared := make(map[string]*pool)
-	out := make(map[string][]*pool)
+func quotaPools(rules scheduler.Config, now time.Time) map[string][]*gpuPool {
+	shared := make(map[string]*gpuPool)
+	out := make(map[string][]*gpuPool)
 	for _, o := range rules.Organizations {
 		if o.MaxGPUs > 0 {
-			shared[o.Name] = newPool(now, o.MaxGPUs)
+			shared[o.Name] = newGPUPool(now, o.MaxGPUs)
 		}
 	}
 	for _, t := range rules.Tenants {
 		if t.MaxGPUs > 0 {
-			out[t.Name] = []*pool{newPool(now, t.MaxGPUs)}
+			out[t.Name] = []*gpuPool{newGPUPool(now, t.MaxGPUs)}
 		}
 		if quota := shared[t.Organization]; quota != nil {
 			out[t.Name] = append(out[t.Name], quota)
@@ -89,7 +89,7 @@ func (q *queueForecast) throughput(tiers []scheduler.Tier, capacity int) map[str
 }
 
 // sizeWithin returns the preferred size if it fits the pools, or else the largest size that does, or else 0.
-func sizeWithin(s *gang.Spec, cluster *pool, quotas []*pool) (gpus int) {
+func sizeWithin(s *gang.Spec, cluster *gpuPool, quotas []*gpuPool) (gpus int) {
 	limit := cluster.size
 	for _, quota := range quotas {
 		limit = min(limit, quota.size)
@@ -112,21 +112,21 @@ func scale(d time.Duration, by float64) time.Duration {
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
 // gpuPool models a number of interchangeable GPUs. Its clock only advances.
-type pool struct {
+type gpuPool struct {
 	now        time.Time
 	size, free int
 	held       holdHeap
 }
 
-func newPool(now time.Time, size int) *pool { return &pool{now: now, size: size, free: size} }
+func newGPUPool(now time.Time, size int) *gpuPool { return &gpuPool{now: now, size: size, free: size} }
 
-func (p *pool) hold(gpus int, until time.Time) {
+func (p *gpuPool) hold(gpus int, until time.Time) {
 	p.free -= gpus
 	heap.Push(&p.held, hold{gpus, until})
 }
 
 // await advances the clock until gpus GPUs are free, and returns that time. gpus must not exceed the pool's size.
-func (p *pool) await(gpus int) time.Time {
+func (p *gpuPool) await(gpus int) time.Time {
 	for p.free < gpus {
 		h := heap.Pop(&p.held).(hold)
 		p.now = latest(p.now, h.until)

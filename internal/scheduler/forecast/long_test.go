@@ -28,26 +28,26 @@ func longCluster(t *testing.T, nodes int) *testCluster {
 }
 
 // training returns a gang that saves every 10 minutes, in 5 s.
-func (s *testCluster) training(tenant string, gpus int, estimate time.Duration) scheduler.Gang {
-	g := s.gang("low", tenant, gpus, estimate)
+func (tc *testCluster) training(tenant string, gpus int, estimate time.Duration) scheduler.Gang {
+	g := tc.gang("low", tenant, gpus, estimate)
 	g.Spec.Checkpoint = &gang.Checkpoint{Every: 10 * time.Minute, Cost: 5 * time.Second}
 	return g
 }
 
 // run starts a gang, and advances the clock by age.
-func (s *testCluster) run(g scheduler.Gang, age time.Duration) gang.ID {
-	s.apply(scheduler.Began{ID: s.submit(g), Attempt: 1})
-	s.now = s.now.Add(age)
+func (tc *testCluster) run(g scheduler.Gang, age time.Duration) gang.ID {
+	tc.apply(scheduler.Began{ID: tc.submit(g), Attempt: 1})
+	tc.now = tc.now.Add(age)
 	return g.ID
 }
 
 // requireWait fails unless a simulation of at most 500 decisions predicts a wait within a range.
-func (s *testCluster) requireWait(id gang.ID, from, to time.Duration) {
-	s.tb.Helper()
+func (tc *testCluster) requireWait(id gang.ID, from, to time.Duration) {
+	tc.tb.Helper()
 	decisions := 0
-	r := s.forecast(func() bool { decisions++; return decisions > 500 })
-	if got := s.wait(r, id); got < from || got > to || r.Extrapolated > 0 {
-		s.tb.Errorf("waits %s after %d decisions, want %s to %s", got, decisions, from, to)
+	r := tc.forecast(func() bool { decisions++; return decisions > 500 })
+	if got := tc.wait(r, id); got < from || got > to || r.Extrapolated > 0 {
+		tc.tb.Errorf("the predicted wait is %s after %d decisions, want %s to %s", got, decisions, from, to)
 	}
 }
 
@@ -57,15 +57,15 @@ func TestQueue_WithoutEstimate(t *testing.T) {
 		"age":     {0, 3 * day, 3 * day, 6 * day},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := longCluster(t, 1)
-			first := s.gang("low", "a", 4, 0)
-			next := s.gang("low", "b", 8, time.Minute)
+			tc := longCluster(t, 1)
+			first := tc.gang("low", "a", 4, 0)
+			next := tc.gang("low", "b", 8, time.Minute)
 			first.Spec.MaxRun = c.maxRun
-			next.Spec.Model = "wan" // beside free GPUs, a model adds the timer for demand samples
-			s.run(first, c.age)
-			s.requireWait(s.submit(next), c.from, c.to)
-			if a, b := s.wait(s.forecast(simulated), next.ID), s.wait(s.forecast(extrapolated), next.ID); a != b {
-				t.Errorf("simulated %s, extrapolated %s", a, b)
+			next.Spec.Model = "wan" // With a model and free GPUs, the engine also sets its timer for demand samples.
+			tc.run(first, c.age)
+			tc.requireWait(tc.submit(next), c.from, c.to)
+			if a, b := tc.wait(tc.forecast(simulated), next.ID), tc.wait(tc.forecast(extrapolated), next.ID); a != b {
+				t.Errorf("the simulated wait is %s and the extrapolated one %s, want them equal", a, b)
 			}
 		})
 	}
@@ -73,13 +73,13 @@ func TestQueue_WithoutEstimate(t *testing.T) {
 
 func TestQueue_RetryWithoutEstimate(t *testing.T) {
 	bothMethods(t, func(t *testing.T, method func() bool) {
-		s := longCluster(t, 1)
-		g := s.training("a", 8, 0)
+		tc := longCluster(t, 1)
+		g := tc.training("a", 8, 0)
 		g.Spec.MaxRun = week
 		g.Done = day
-		g.NotBefore = s.now.Add(time.Minute)
-		s.traffic.Retries = []scheduler.Gang{g}
-		if times, _ := s.forecast(method).Of(g.ID, 1); times.End.Sub(times.Start) != 6*day {
+		g.NotBefore = tc.now.Add(time.Minute)
+		tc.traffic.Retries = []scheduler.Gang{g}
+		if times, _ := tc.forecast(method).Of(g.ID, 1); times.End.Sub(times.Start) != 6*day {
 			t.Errorf("got %+v, want a run of 6 days", times)
 		}
 	})
@@ -92,50 +92,50 @@ func TestQueue_Reclaim(t *testing.T) {
 		"missed checkpoints":    {5 * time.Second, day, 6 * day, 6 * day},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := longCluster(t, 1)
+			tc := longCluster(t, 1)
 			for _, age := range []time.Duration{0, c.age} {
-				victim := s.training("a", 4, week)
+				victim := tc.training("a", 4, week)
 				victim.Spec.Checkpoint.Cost = c.cost
-				s.run(victim, age)
+				tc.run(victim, age)
 			}
-			s.requireWait(s.submit(s.gang("low", "b", 1, time.Hour)), c.from, c.to)
+			tc.requireWait(tc.submit(tc.gang("low", "b", 1, time.Hour)), c.from, c.to)
 		})
 	}
 }
 
 func TestQueue_StretchedGrace(t *testing.T) {
-	s := longCluster(t, 1)
-	g := s.training("a", 8, week)
+	tc := longCluster(t, 1)
+	g := tc.training("a", 8, week)
 	g.Spec.Checkpoint.Every = day
-	s.apply(scheduler.Saved{ID: s.run(g, time.Hour), Attempt: 1, Done: time.Minute, Cost: 2 * time.Minute})
-	urgent := s.gang("high", "b", 8, time.Hour)
-	urgent.NotBefore = s.now.Add(time.Minute)
-	s.requireWait(s.submit(urgent), 3*time.Minute, 3*time.Minute)
+	tc.apply(scheduler.Saved{ID: tc.run(g, time.Hour), Attempt: 1, Done: time.Minute, Cost: 2 * time.Minute})
+	urgent := tc.gang("high", "b", 8, time.Hour)
+	urgent.NotBefore = tc.now.Add(time.Minute)
+	tc.requireWait(tc.submit(urgent), 3*time.Minute, 3*time.Minute)
 }
 
 func TestQueue_RestartDoesNotExtendAGuess(t *testing.T) {
-	s := longCluster(t, 1)
-	old := s.run(s.training("a", 8, 0), day)
-	s.apply(scheduler.Saved{ID: old, Attempt: 1, Done: day})
-	last := s.submit(s.training("a", 8, 0))
-	undisturbed := s.wait(s.forecast(simulated), last)
-	urgent := s.gang("high", "b", 8, time.Hour)
-	urgent.NotBefore = s.now.Add(undisturbed - time.Hour)
-	s.submit(urgent)
-	s.requireWait(last, undisturbed+time.Hour, undisturbed+time.Hour+time.Minute)
+	tc := longCluster(t, 1)
+	old := tc.run(tc.training("a", 8, 0), day)
+	tc.apply(scheduler.Saved{ID: old, Attempt: 1, Done: day})
+	last := tc.submit(tc.training("a", 8, 0))
+	undisturbed := tc.wait(tc.forecast(simulated), last)
+	urgent := tc.gang("high", "b", 8, time.Hour)
+	urgent.NotBefore = tc.now.Add(undisturbed - time.Hour)
+	tc.submit(urgent)
+	tc.requireWait(last, undisturbed+time.Hour, undisturbed+time.Hour+time.Minute)
 }
 
 func TestPlan_Move(t *testing.T) {
-	s := longCluster(t, 2)
-	s.run(s.training("a", 1, week), 0)
-	filler := s.run(s.gang("low", "a", 7, time.Minute), 0)
-	s.run(s.training("a", 1, week), time.Minute)
-	s.apply(scheduler.Release{Seat: scheduler.Seat{ID: filler, Attempt: 1}})
-	wide := Candidate{Gang: s.gang("low", "a", 8, time.Hour), Result: new(client.PlannedGang)}
-	if _, err := Plan(s.state(), Submission{Candidates: []Candidate{wide}}, simulated); err != nil {
+	tc := longCluster(t, 2)
+	tc.run(tc.training("a", 1, week), 0)
+	filler := tc.run(tc.gang("low", "a", 7, time.Minute), 0)
+	tc.run(tc.training("a", 1, week), time.Minute)
+	tc.apply(scheduler.Release{Seat: scheduler.Seat{ID: filler, Attempt: 1}})
+	wide := Candidate{Gang: tc.gang("low", "a", 8, time.Hour), Result: new(client.PlannedGang)}
+	if _, err := Plan(tc.state(), Submission{Candidates: []Candidate{wide}}, simulated); err != nil {
 		t.Fatal(err)
 	}
-	if r := wide.Result; r.Starts == 0 || r.Starts > gang.Millis(s.now.Add(20*time.Minute)) || len(r.Victims) != 1 || !r.Victims[0].Moves || r.Victims[0].ShrinksTo != 0 {
+	if r := wide.Result; r.Starts == 0 || r.Starts > gang.Millis(tc.now.Add(20*time.Minute)) || len(r.Victims) != 1 || !r.Victims[0].Moves || r.Victims[0].ShrinksTo != 0 {
 		t.Errorf("got %+v, want a start after one move", r)
 	}
 }

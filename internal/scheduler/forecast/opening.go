@@ -25,7 +25,7 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 	out.Parallel = min(cluster.size, quota.size) / n.GPUs
 	out.Slowdown = 1 / spec.SpeedAt(n.GPUs)
 	slots := min(out.Parallel, ganginfo.MaxForecastStarts)
-	serveRivals(n, scale(scheduler.Gang{Spec: spec}.Remaining(), out.Slowdown), cluster, quota)
+	startRivals(n, scale(scheduler.Gang{Spec: spec}.Remaining(), out.Slowdown), cluster, quota)
 	backlog := scale(time.Second, max(n.Backlog/float64(cluster.size), n.QuotaBacklog/float64(quota.size)))
 	for i := range slots {
 		byCluster, byQuota := cluster.await(n.GPUs), quota.await(n.GPUs)
@@ -50,9 +50,9 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 
 // occupy returns pools for the GPUs that a newcomer may use and for its quota. Without a quota, the second pool is as
 // large as the first.
-func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) (cluster, quota *pool) {
-	cluster = newPool(now, n.Free)
-	quota = newPool(now, n.Quota)
+func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) (cluster, quota *gpuPool) {
+	cluster = newGPUPool(now, n.Free)
+	quota = newGPUPool(now, n.Quota)
 	for _, o := range occupants {
 		if slices.Contains(n.Models, o.Model) {
 			cluster.size += o.GPUs
@@ -63,14 +63,14 @@ func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time)
 		}
 	}
 	if n.Quota == 0 {
-		quota = newPool(now, cluster.size)
+		quota = newGPUPool(now, cluster.size)
 	}
 	return cluster, quota
 }
 
 // startRivals starts the gangs that are ahead of the newcomer, in order. If a wider gang leaves a gap, the rivals
 // that are no wider than the newcomer backfill it first. It returns early if the newcomer is next to backfill.
-func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) {
+func startRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *gpuPool) {
 	limited := func(r scheduler.Rival) bool { return r.SharesQuota && n.Quota > 0 }
 	narrow := func(r scheduler.Rival) bool { return r.GPUs <= n.GPUs }
 	rivals := slices.DeleteFunc(slices.Clone(n.Rivals), func(r scheduler.Rival) bool {
@@ -97,7 +97,7 @@ func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) 
 
 // leavesGap advances the clock until gpus GPUs are free, and reports whether a run on them would end before a gang of
 // wider GPUs can start.
-func (p *pool) leavesGap(gpus int, run time.Duration, wider int) bool {
+func (p *gpuPool) leavesGap(gpus int, run time.Duration, wider int) bool {
 	end := p.await(gpus).Add(run)
 	free := p.free
 	var early []hold

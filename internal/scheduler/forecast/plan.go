@@ -120,9 +120,9 @@ func (p *planner) step(decide func() ([]scheduler.Decision, error)) (refused err
 	for _, d := range decisions {
 		switch d := d.(type) {
 		case scheduler.Start:
-			p.started(d)
+			p.recordStart(d)
 		case scheduler.Stop:
-			p.stopped(d)
+			p.recordStop(d)
 		case scheduler.CallOff:
 			for _, result := range p.unstarted {
 				result.Victims = slices.DeleteFunc(result.Victims, func(v client.Victim) bool { return v.ID == string(d.ID) })
@@ -155,7 +155,7 @@ func (p *planner) explain() {
 	}
 }
 
-func (p *planner) started(d scheduler.Start) {
+func (p *planner) recordStart(d scheduler.Start) {
 	result := p.unstarted[d.ID]
 	if result == nil {
 		return
@@ -171,7 +171,7 @@ func (p *planner) started(d scheduler.Start) {
 	}
 }
 
-func (p *planner) stopped(d scheduler.Stop) {
+func (p *planner) recordStop(d scheduler.Stop) {
 	if result := p.unstarted[d.For]; result != nil {
 		r := p.runs[d.ID]
 		if d.Cause == scheduler.Moved {

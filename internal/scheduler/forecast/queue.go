@@ -68,9 +68,9 @@ func (r *Result) Moved(earlier *Result, limit int) (ids []gang.ID) {
 	}
 	for _, tier := range slices.Sorted(maps.Keys(r.waits)) {
 		for _, w := range r.waits[tier] {
-			now := r.gangs[w.id]
-			before, _ := earlier.Of(w.id, now.Attempt)
-			if len(ids) < limit && now.Start.Sub(before.Start).Abs() > max(10*time.Second, w.length/4) {
+			current := r.gangs[w.id]
+			before, _ := earlier.Of(w.id, current.Attempt)
+			if len(ids) < limit && current.Start.Sub(before.Start).Abs() > max(10*time.Second, w.length/4) {
 				ids = append(ids, w.id)
 			}
 		}
@@ -162,10 +162,10 @@ type pending struct {
 func (q *queueForecast) collectPending(snapshot scheduler.Snapshot, retries []scheduler.Gang) {
 	reasons := q.engine.Explainer(q.now)
 	for i := range snapshot.Waiting {
-		w := &snapshot.Waiting[i]
-		q.lastSeq = max(q.lastSeq, w.Gang.Seq)
-		if reason, position, _ := reasons.Reason(w.Gang.ID); Startable(reason) {
-			q.pending = append(q.pending, pending{&w.Gang, position, w.Estimate - w.Gang.Done, predictable(reason)})
+		waiter := &snapshot.Waiting[i]
+		q.lastSeq = max(q.lastSeq, waiter.Gang.Seq)
+		if reason, position, _ := reasons.Reason(waiter.Gang.ID); Startable(reason) {
+			q.pending = append(q.pending, pending{&waiter.Gang, position, waiter.Estimate - waiter.Gang.Done, predictable(reason)})
 		}
 	}
 	slices.SortFunc(q.pending, func(a, b pending) int { return cmp.Compare(a.position, b.position) })
@@ -201,7 +201,7 @@ func (q *queueForecast) simulate(expired func() bool) (complete bool, err error)
 		}
 		_, err = q.advance(at)
 		if err == nil {
-			q.arrive()
+			q.submitArrivals()
 			decisions, err = q.decide()
 		}
 	}
@@ -229,7 +229,7 @@ func (q *queueForecast) nextArrival() (arrival, bool) {
 	return a, a.at.Sub(q.result.at) <= arrivalHorizon
 }
 
-func (q *queueForecast) arrive() {
+func (q *queueForecast) submitArrivals() {
 	for a, ok := q.nextArrival(); ok && !a.at.After(q.now); a, ok = q.nextArrival() {
 		q.result.Projected++
 		a.gang.ID = gang.ID("forecast/" + strconv.Itoa(q.result.Projected))

@@ -63,7 +63,7 @@ func (pl *Placer) Fits(r Request, v cluster.View) bool {
 		if pl.cluster.Root().NodesWith(v, model, r.PerNode) < r.Members {
 			continue
 		}
-		if f := pl.filter(&r, model, v); f.exact && r.Require < 0 || pl.sufficient(f, r.Require, always) {
+		if f := pl.filter(&r, model, v); f.countsSuffice && r.Require < 0 || pl.visitSufficient(f, r.Require, always) {
 			return true
 		}
 	}
@@ -126,16 +126,16 @@ func SameLeaf(a, b *cluster.Node) bool {
 
 // Descend calls visit for each domain of a level below d. currentLevel is the level of d, which is -1 for the root.
 // Descend skips the subtrees for which enter returns false.
-func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.Domain) bool, visit func(*cluster.Domain)) {
-	if !pass(d) {
+func (pl *Placer) Descend(d *cluster.Domain, currentLevel, level int, enter func(*cluster.Domain) bool, visit func(*cluster.Domain)) {
+	if !enter(d) {
 		return
 	}
-	if at == level {
+	if currentLevel == level {
 		visit(d)
 		return
 	}
-	for _, k := range d.Children() {
-		pl.Descend(k, at+1, level, pass, visit)
+	for _, child := range d.Children() {
+		pl.Descend(child, currentLevel+1, level, enter, visit)
 	}
 }
 

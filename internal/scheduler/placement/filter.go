@@ -12,13 +12,13 @@ type filter struct {
 	model string
 	view  cluster.View
 	// countsSuffice is the result of Placer.CountsSuffice for the request.
-	exact bool
+	countsSuffice bool
 	// candidates marks the only nodes that may qualify, indexed by Node.Index. If it is nil, any node may.
-	pool []bool
+	candidates []bool
 }
 
 func (pl *Placer) filter(r *Request, model string, v cluster.View) filter {
-	return filter{Request: r, model: model, view: v, exact: pl.Exact(r, model)}
+	return filter{Request: r, model: model, view: v, countsSuffice: pl.Exact(r, model)}
 }
 
 // useLaneIndex restricts a filter for warm lanes to the nodes in the pool's index, and returns an upper bound on the
@@ -31,13 +31,13 @@ func (pl *Placer) useLaneIndex(f *filter) int {
 	nodes := pl.cluster.Nodes()
 	size := nodes[len(nodes)-1].Index() + 1
 	count := 0
-	pl.pool = slices.Grow(pl.pool[:0], size)[:size]
-	clear(pl.pool)
+	pl.candidateBuf = slices.Grow(pl.candidateBuf[:0], size)[:size]
+	clear(pl.candidateBuf)
 	for index := range pl.cluster.PoolNodes(f.Lanes(), cluster.Free) {
-		pl.pool[index] = true
+		pl.candidateBuf[index] = true
 		count++
 	}
-	f.pool = pl.pool
+	f.candidates = pl.candidateBuf
 	return min(limit, count)
 }
 
@@ -67,11 +67,11 @@ func (f *filter) mayHave(d *cluster.Domain, count int) bool {
 	if d.NodesWith(f.view, f.model, f.PerNode) < count {
 		return false
 	}
-	if f.pool == nil || len(d.Children()) > 0 {
+	if f.candidates == nil || len(d.Children()) > 0 {
 		return true
 	}
 	for _, index := range d.Indexes() {
-		count -= btoi(f.pool[index])
+		count -= btoi(f.candidates[index])
 	}
 	return count <= 0
 }
@@ -80,7 +80,7 @@ func (f *filter) mayHave(d *cluster.Domain, count int) bool {
 func (f *filter) inLeaf(leaf *cluster.Domain, visit func(*cluster.Node) bool) bool {
 	indexes := leaf.Indexes()
 	for i, n := range leaf.Nodes() {
-		if (f.pool == nil || f.pool[indexes[i]]) && f.passes(n) && !visit(n) {
+		if (f.candidates == nil || f.candidates[indexes[i]]) && f.passes(n) && !visit(n) {
 			return false
 		}
 	}
@@ -94,7 +94,7 @@ func (f *filter) nodes(d *cluster.Domain, visit func(*cluster.Node) bool) {
 
 // count counts the nodes of a domain that pass, in whole segments. It may stop once it reaches limit.
 func (f *filter) count(d *cluster.Domain, segment, limit int) int {
-	if f.exact {
+	if f.countsSuffice {
 		return d.NodesWith(f.view, f.model, f.PerNode)
 	}
 	total := 0
@@ -114,7 +114,7 @@ func (f *filter) count(d *cluster.Domain, segment, limit int) int {
 
 // visitSufficient visits the domains of a level that have nodes for all members, until visit returns true. It reports
 // whether that happened.
-func (pl *Placer) sufficient(f filter, level int, visit func(*cluster.Domain) bool) bool {
+func (pl *Placer) visitSufficient(f filter, level int, visit func(*cluster.Domain) bool) bool {
 	return pl.useLaneIndex(&f) >= f.Members && anyDomain(pl.cluster.Root(), level,
 		func(d *cluster.Domain) bool { return f.mayHave(d, f.Members) },
 		func(d *cluster.Domain) bool { return f.count(d, max(1, f.Segment), f.Members) >= f.Members && visit(d) })
@@ -122,15 +122,15 @@ func (pl *Placer) sufficient(f filter, level int, visit func(*cluster.Domain) bo
 
 // anyDomain reports whether match is true for any domain that is level+1 levels below d. It skips the subtrees for
 // which enter returns false.
-func anyDomain(d *cluster.Domain, level int, pass, match func(*cluster.Domain) bool) bool {
-	if !pass(d) {
+func anyDomain(d *cluster.Domain, level int, enter, match func(*cluster.Domain) bool) bool {
+	if !enter(d) {
 		return false
 	}
 	if level < 0 {
 		return match(d)
 	}
 	for _, child := range d.Children() {
-		if anyDomain(child, level-1, pass, match) {
+		if anyDomain(child, level-1, enter, match) {
 			return true
 		}
 	}

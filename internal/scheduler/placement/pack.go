@@ -107,7 +107,7 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 		if len(fit) < r.Members {
 			continue
 		}
-		picked := pick(c.domain, fit, r.Members, c.hasOpenLane(func(*cluster.Node) cluster.Mask { return mask }))
+		picked := pickNodes(c.domain, fit, r.Members, c.hasOpenLane(func(*cluster.Node) cluster.Mask { return mask }))
 		if best == nil || compactness(picked, mask).compare(compactness(best, bestMask)) < 0 {
 			best = picked
 			bestMask = mask
@@ -135,7 +135,7 @@ func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
 	if len(fit) < r.Members {
 		return nil
 	}
-	return membersOn(pick(c.domain, fit, r.Members, c.hasOpenLane(best)), best)
+	return membersOn(pickNodes(c.domain, fit, r.Members, c.hasOpenLane(best)), best)
 }
 
 // hasOpenLane returns a predicate for the nodes on which a member would reuse a running runner. It returns nil if
@@ -281,15 +281,15 @@ func leafOf(n *cluster.Node) string {
 // pickNodes chooses want nodes from fit, which must all be in d, and returns them in rank order. It uses as few
 // sub-domains as possible, and leaves the fewest nodes unused in them. Within a leaf it prefers the fewest free GPUs,
 // then the fewest faults, and then nodes for which ready returns true.
-func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.Node) bool) []*cluster.Node {
+func pickNodes(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.Node) bool) []*cluster.Node {
 	if len(d.Children()) == 0 {
 		chosen := slices.Clone(fit)
 		slices.SortStableFunc(chosen, func(a, b *cluster.Node) int {
-			by := cmp.Or(cmp.Compare(a.Free().Count(), b.Free().Count()), cmp.Compare(a.Faults(), b.Faults()))
-			if by == 0 && ready != nil {
-				by = cmp.Compare(btoi(ready(b)), btoi(ready(a)))
+			order := cmp.Or(cmp.Compare(a.Free().Count(), b.Free().Count()), cmp.Compare(a.Faults(), b.Faults()))
+			if order == 0 && ready != nil {
+				order = cmp.Compare(btoi(ready(b)), btoi(ready(a)))
 			}
-			return cmp.Or(by, cmp.Compare(a.Index(), b.Index()))
+			return cmp.Or(order, cmp.Compare(a.Index(), b.Index()))
 		})
 		chosen = chosen[:want]
 		slices.SortFunc(chosen, func(a, b *cluster.Node) int { return a.Index() - b.Index() })
@@ -298,7 +298,7 @@ func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.
 	var out []*cluster.Node
 	for _, part := range fewestParts(split(d, fit), want) {
 		n := min(want-len(out), len(part.nodes))
-		out = append(out, pick(part.domain, part.nodes, n, ready)...)
+		out = append(out, pickNodes(part.domain, part.nodes, n, ready)...)
 	}
 	return out
 }
@@ -312,13 +312,13 @@ type part struct {
 // split groups nodes of d, which must be in topology order, by sub-domain.
 func split(d *cluster.Domain, fit []*cluster.Node) []part {
 	var out []part
-	for _, k := range d.Children() {
+	for _, child := range d.Children() {
 		n := 0
-		for n < len(fit) && k.Contains(fit[n]) {
+		for n < len(fit) && child.Contains(fit[n]) {
 			n++
 		}
 		if n > 0 {
-			out = append(out, part{k, fit[:n]})
+			out = append(out, part{child, fit[:n]})
 		}
 		fit = fit[n:]
 	}

@@ -24,8 +24,8 @@ type Placer struct {
 	cluster *cluster.Cluster
 	options Options
 	// Buffers that searches reuse.
-	pool    []bool
-	choices []choice
+	candidateBuf []bool
+	choices      []choice
 }
 
 // New returns a placer for a cluster.

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster/clustertest"
 )
 
-func TestPlacePrefersWarmNodesThenTheTightestLeaf(t *testing.T) {
+func TestPlace_PrefersWarmNodesThenTheFullestLeaf(t *testing.T) {
 	c := clustertest.New(t, "a", "a", "a", "b", "b")
 	c.Node("n1").SetWarm("wan", clustertest.Whole, 0)
 	c.Node("n2").SetWarm("wan", clustertest.Whole, 0)

@@ -55,7 +55,7 @@ type Timing struct {
 	Speed map[string]float64 // relative speed, keyed by GPU model; 1 if absent
 }
 
-// Size is one of the sizes at which a gang can run. RunTimeFactor is its run time as a multiple of the run time at
+// Size is one of the sizes at which a gang can run. Slower is its run time as a multiple of the run time at
 // the preferred size.
 type Size struct {
 	Request
@@ -123,8 +123,8 @@ func (t Timing) StartupOn(r *Request) time.Duration {
 }
 
 // RunTime returns the run time at a size on a GPU model, excluding startup.
-func (t Timing) RunTime(z Size, gpu string) time.Duration {
-	return time.Duration(math.Ceil(float64(t.Work) * z.Slower / gpumodel.Speed(t.Speed, gpu)))
+func (t Timing) RunTime(size Size, gpu string) time.Duration {
+	return time.Duration(math.Ceil(float64(t.Work) * size.Slower / gpumodel.Speed(t.Speed, gpu)))
 }
 
 // warmModel returns the model if a warm start saves time, and otherwise "".

@@ -11,28 +11,28 @@ import (
 // Place returns the placement of a whole gang at one size, or nil if it does not fit. It uses the narrowest level
 // that has a sufficient domain. Among that level's domains it prefers the earliest end, then the best layout, then
 // the fewest free GPUs. Within the domain it prefers the fewest sub-domains and the fullest nodes.
-func (pl *Placer) Place(t Timing, z Size) *Result {
-	if z.PerNode == 0 || z.Missing != "" || !pl.HasNodes(&z.Request) {
+func (pl *Placer) Place(t Timing, size Size) *Result {
+	if size.PerNode == 0 || size.Missing != "" || !pl.HasNodes(&size.Request) {
 		return nil
 	}
-	z.Request = pl.RelaxAvoid(z.Request)
-	if z.Members == 1 {
-		return pl.placeSingle(&t, &z)
+	size.Request = pl.RelaxAvoid(size.Request)
+	if size.Members == 1 {
+		return pl.placeSingle(&t, &size)
 	}
-	for level := z.Narrowest; level >= z.Require; level-- {
+	for level := size.Narrowest; level >= size.Require; level-- {
 		if pl.options.FirstFit {
-			level = z.Require
+			level = size.Require
 		}
 		pl.choices = pl.choices[:0]
-		for _, model := range pl.ModelsFor(z.Request) {
-			pl.addDomains(z.Request, pl.newChoice(&t, &z, model, z.Warm), level)
-			if warm := t.warmModel(); warm != z.Warm && !z.Parked {
-				pl.addDomains(z.Request, pl.newChoice(&t, &z, model, warm), level)
+		for _, model := range pl.ModelsFor(size.Request) {
+			pl.addDomains(size.Request, pl.newChoice(&t, &size, model, size.Warm), level)
+			if warm := t.warmModel(); warm != size.Warm && !size.Parked {
+				pl.addDomains(size.Request, pl.newChoice(&t, &size, model, warm), level)
 			}
 		}
 		if len(pl.choices) > 0 {
-			p, c := pl.placeInBest(&z.Request, pl.choices)
-			return c.result(&t, &z, p)
+			p, c := pl.placeInBest(&size.Request, pl.choices)
+			return c.result(&t, &size, p)
 		}
 	}
 	return nil
@@ -41,12 +41,12 @@ func (pl *Placer) Place(t Timing, z Size) *Result {
 // addDomains adds a copy of a choice for each sufficient domain of a level. Only the
 // choices that end first are kept.
 func (pl *Placer) addDomains(r Request, c choice, level int) {
-	if len(pl.choices) > 0 && c.opened > pl.choices[0].opened {
+	if len(pl.choices) > 0 && c.comparedEnd > pl.choices[0].comparedEnd {
 		return
 	}
 	r.Warm = c.warm
-	pl.sufficient(pl.filter(&r, c.model, cluster.Free), level, func(d *cluster.Domain) bool {
-		if len(pl.choices) > 0 && c.opened < pl.choices[0].opened {
+	pl.visitSufficient(pl.filter(&r, c.model, cluster.Free), level, func(d *cluster.Domain) bool {
+		if len(pl.choices) > 0 && c.comparedEnd < pl.choices[0].comparedEnd {
 			pl.choices = pl.choices[:0]
 		}
 		c.domain = d
@@ -57,31 +57,31 @@ func (pl *Placer) addDomains(r Request, c choice, level int) {
 }
 
 // placeSingle places a gang of one member, for which a node is the narrowest domain.
-func (pl *Placer) placeSingle(t *Timing, z *Size) *Result {
+func (pl *Placer) placeSingle(t *Timing, size *Size) *Result {
 	var best choice
-	for _, model := range pl.ModelsFor(z.Request) {
-		if z.Parked {
-			pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, z.Warm))
+	for _, model := range pl.ModelsFor(size.Request) {
+		if size.Parked {
+			pl.considerBestNode(&best, size.Request, pl.newChoice(t, size, model, size.Warm))
 			continue
 		}
 		if warm := t.warmModel(); warm != "" { // A warm start usually ends first, so trying it first prunes the cold search.
-			pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, warm))
+			pl.considerBestNode(&best, size.Request, pl.newChoice(t, size, model, warm))
 		}
-		pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, ""))
+		pl.considerBestNode(&best, size.Request, pl.newChoice(t, size, model, ""))
 	}
 	if best.node == nil {
 		return nil
 	}
 	n := best.node
-	gpus := slices.MinFunc(best.maskSource()(n, z.PerNode, best.locality), func(a, b cluster.Mask) int {
+	gpus := slices.MinFunc(best.maskSource()(n, size.PerNode, best.locality), func(a, b cluster.Mask) int {
 		return cmp.Compare(n.FaultsOf(a), n.FaultsOf(b))
 	})
-	return best.result(t, z, gang.Placement{{Node: n.ID, GPUs: gpus.Indexes()}})
+	return best.result(t, size, gang.Placement{{Node: n.ID, GPUs: gpus.Indexes()}})
 }
 
 // considerBestNode finds the best node for choice c, and replaces best if that node is better.
-func (pl *Placer) bestNode(best *choice, r Request, c choice) {
-	if best.node != nil && c.opened > best.opened {
+func (pl *Placer) considerBestNode(best *choice, r Request, c choice) {
+	if best.node != nil && c.comparedEnd > best.comparedEnd {
 		return
 	}
 	r.Warm = cmp.Or(r.Warm, c.warm)
@@ -131,14 +131,14 @@ func (c *choice) fits(n *cluster.Node, k int) bool {
 
 // choice is a candidate location for a gang: a domain with enough nodes, or a node if the gang has one member.
 type choice struct {
-	domain *cluster.Domain
-	first  int // the index of the node, or of the domain's first one
-	model  string
-	warm   string // the model that all members find loaded, or empty
-	parked bool   // members may also find that model in host RAM
-	runner string // the model whose open lanes some members may reuse; empty if that saves no time
-	end    int64
-	opened int64 // the expected end without the time to open lanes, by which choices are compared
+	domain      *cluster.Domain
+	first       int // the index of the node, or of the domain's first one
+	model       string
+	warm        string // the model that all members find loaded, or empty
+	parked      bool   // members may also find that model in host RAM
+	runner      string // the model whose open lanes some members may reuse; empty if that saves no time
+	end         int64
+	comparedEnd int64 // the expected end without the time to open lanes, by which choices are compared
 	// nodes caches the domain's nodes that can each take a member.
 	nodes []*cluster.Node
 
@@ -150,17 +150,17 @@ type choice struct {
 
 // newChoice returns a choice without a domain. Opening a lane is too quick to justify fragmenting a domain, so
 // choices are compared by their end without it.
-func (pl *Placer) newChoice(t *Timing, z *Size, model, warm string) choice {
+func (pl *Placer) newChoice(t *Timing, size *Size, model, warm string) choice {
 	start := t.Startup(warm != "")
-	left := t.RunTime(*z, model)
-	if z.Parked {
-		start = t.StartupOn(&z.Request)
+	left := t.RunTime(*size, model)
+	if size.Parked {
+		start = t.StartupOn(&size.Request)
 	}
-	c := choice{model: model, warm: warm, parked: z.Parked, end: t.Now.Add(start + left).UnixNano()}
-	c.opened = c.end
+	c := choice{model: model, warm: warm, parked: size.Parked, end: t.Now.Add(start + left).UnixNano()}
+	c.comparedEnd = c.end
 	if pl.options.LaneOpening > 0 {
 		c.runner = t.Model
-		c.opened = t.Now.Add(max(t.Startup(true), start-pl.options.LaneOpening) + left).UnixNano()
+		c.comparedEnd = t.Now.Add(max(t.Startup(true), start-pl.options.LaneOpening) + left).UnixNano()
 	}
 	return c
 }
@@ -171,23 +171,23 @@ func (c *choice) selection(k int) cluster.Lanes {
 }
 
 // result converts a choice and its placement to a Result. It returns nil for a nil choice.
-func (c *choice) result(t *Timing, z *Size, p gang.Placement) *Result {
+func (c *choice) result(t *Timing, size *Size, p gang.Placement) *Result {
 	if c == nil {
 		return nil
 	}
-	return &Result{Members: p, Size: *z, GPU: c.model, Warm: c.warm != "" && !c.parked || t.Load == 0, End: c.end}
+	return &Result{Members: p, Size: *size, GPU: c.model, Warm: c.warm != "" && !c.parked || t.Load == 0, End: c.end}
 }
 
 // compare prefers the earlier end, then the better locality, then the tighter fit.
 func (pl *Placer) compare(a, b *choice) int {
 	switch {
-	case a.opened != b.opened:
-		return cmp.Compare(a.opened, b.opened)
+	case a.comparedEnd != b.comparedEnd:
+		return cmp.Compare(a.comparedEnd, b.comparedEnd)
 	case a.locality != b.locality:
 		return cmp.Compare(a.locality, b.locality)
 	case !pl.options.FirstFit:
-		if by := a.compareFit(b); by != 0 {
-			return by
+		if order := a.compareFit(b); order != 0 {
+			return order
 		}
 	}
 	if a.first != b.first || b.node == nil {
@@ -203,8 +203,8 @@ func (c *choice) compareFit(b *choice) int {
 		return c.free - b.free
 	}
 	for d, o := c.domain, b.domain; d != nil && (d != o || c.model != b.model); d, o = d.Parent, o.Parent {
-		if by := d.GPUs(cluster.Free, c.model) - o.GPUs(cluster.Free, b.model); by != 0 {
-			return by
+		if order := d.GPUs(cluster.Free, c.model) - o.GPUs(cluster.Free, b.model); order != 0 {
+			return order
 		}
 	}
 	if c.faults != b.faults || c.runner == "" {

@@ -149,7 +149,7 @@ func (pl *Placer) capableModels(r Request) []string {
 	models := pl.ModelsFor(r)
 	for _, v := range []cluster.View{cluster.Usable, cluster.Total} {
 		capable := slices.DeleteFunc(slices.Clone(models), func(model string) bool {
-			return !pl.sufficient(pl.filter(&r, model, v), r.Require, always)
+			return !pl.visitSufficient(pl.filter(&r, model, v), r.Require, always)
 		})
 		if len(capable) > 0 {
 			return capable

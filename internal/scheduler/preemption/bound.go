@@ -14,9 +14,9 @@ import (
 // were stopped, and counts the nodes of each domain by that number. It stays valid for a whole decision, because
 // starts use up free GPUs and stops remove candidates.
 type Bound struct {
-	free  []cluster.Mask
-	at    []int // the index of each node's leaf in its tree, or -1; indexed by Node.Index
-	trees []tree
+	free      []cluster.Mask
+	leafIndex []int // the index of each node's leaf in its tree, or -1; indexed by Node.Index
+	trees     []tree
 	// The counts leave out reserved GPUs. applied is the number of reservations that have been subtracted in this
 	// generation of the calendar, and touched lists their timelines.
 	generation uint64
@@ -30,11 +30,11 @@ type tree struct {
 	model string
 	// levels[level+1] lists the domains of a level in topology order. Level -1 is the cluster.
 	levels [][]branch
-	// maxNodes[level+1][k] is the largest number of nodes with k GPUs in any domain of a level, ignoring reservations.
+	// maxNodes[level+1][gpusPerMember] is the largest number of nodes with k GPUs in any domain of a level, ignoring reservations.
 	maxNodes [][]int
 }
 
-// branch is a domain in a tree. atLeast[k] counts its nodes that would have at least k GPUs.
+// branch is a domain in a tree. atLeast[gpusPerMember] counts its nodes that would have at least k GPUs.
 type branch struct {
 	domain  *cluster.Domain
 	parent  int // the index of its parent in the level above
@@ -42,24 +42,24 @@ type branch struct {
 }
 
 // MayFree reports whether stopping all candidates could free enough GPUs for a size, ignoring reservations.
-func (p *Bound) MayFree(z placement.Size) bool {
-	return slices.ContainsFunc(p.trees, func(tr tree) bool {
-		maxNodes := tr.maxNodes[z.Require+1]
-		return gpumodel.Matches(z.GPU, tr.model) && z.PerNode < len(maxNodes) && maxNodes[z.PerNode] >= z.Members
+func (bound *Bound) MayFree(size placement.Size) bool {
+	return slices.ContainsFunc(bound.trees, func(tr tree) bool {
+		maxNodes := tr.maxNodes[size.Require+1]
+		return gpumodel.Matches(size.GPU, tr.model) && size.PerNode < len(maxNodes) && maxNodes[size.PerNode] >= size.Members
 	})
 }
 
 // Clearable returns the domains of a GPU model in which stopping candidates could free enough unreserved GPUs for a
 // size. No other domain is worth a victim search.
-func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*cluster.Domain {
-	sel.applyReservations(p)
+func (sel *Selector) Clearable(bound *Bound, size placement.Size, model string) []*cluster.Domain {
+	sel.applyReservations(bound)
 	var out []*cluster.Domain
-	for _, tr := range p.trees {
+	for _, tr := range bound.trees {
 		if tr.model != model {
 			continue
 		}
-		for _, b := range tr.levels[z.Require+1] {
-			if z.PerNode < len(b.atLeast) && b.atLeast[z.PerNode] >= z.Members {
+		for _, b := range tr.levels[size.Require+1] {
+			if size.PerNode < len(b.atLeast) && b.atLeast[size.PerNode] >= size.Members {
 				out = append(out, b.domain)
 			}
 		}
@@ -68,26 +68,26 @@ func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*clus
 }
 
 // ComputeBound recomputes p from the holdings of all candidates, reusing its memory.
-func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
-	p.generation = sel.calendar.Generation()
-	p.applied = 0
-	p.touched = p.touched[:0]
+func (sel *Selector) ComputeBound(bound *Bound, all iter.Seq[*Holding]) {
+	bound.generation = sel.calendar.Generation()
+	bound.applied = 0
+	bound.touched = bound.touched[:0]
 	nodes, gpus := sel.calendar.Extent()
-	p.free = slices.Grow(p.free[:0], nodes)[:nodes]
-	p.at = slices.Grow(p.at[:0], nodes)[:nodes]
-	p.counted = slices.Grow(p.counted[:0], nodes)[:nodes]
-	clear(p.free)
-	clear(p.counted)
-	for i := range p.at {
-		p.at[i] = -1 // A node without usable GPUs may be in no tree.
+	bound.free = slices.Grow(bound.free[:0], nodes)[:nodes]
+	bound.leafIndex = slices.Grow(bound.leafIndex[:0], nodes)[:nodes]
+	bound.counted = slices.Grow(bound.counted[:0], nodes)[:nodes]
+	clear(bound.free)
+	clear(bound.counted)
+	for i := range bound.leafIndex {
+		bound.leafIndex[i] = -1 // A node without usable GPUs may be in no tree.
 	}
 	for s := range all {
-		p.free[s.Node.Index()] |= s.GPUs
+		bound.free[s.Node.Index()] |= s.GPUs
 	}
 	models := sel.cluster.Models()
-	p.trees = slices.Grow(p.trees[:0], len(models))[:len(models)]
+	bound.trees = slices.Grow(bound.trees[:0], len(models))[:len(models)]
 	for i, model := range models {
-		tr := &p.trees[i]
+		tr := &bound.trees[i]
 		tr.model = model
 		levels := len(sel.cluster.Levels()) + 1
 		tr.levels = slices.Grow(tr.levels[:0], levels)[:levels]
@@ -96,12 +96,12 @@ func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
 			tr.levels[i] = tr.levels[i][:0]
 			tr.maxNodes[i] = make([]int, gpus+1)
 		}
-		p.count(tr, sel.cluster.Root(), 0, -1)
+		bound.count(tr, sel.cluster.Root(), 0, -1)
 	}
 }
 
 // count adds a domain and its sub-domains to a tree, counting their nodes by the GPUs that they would have.
-func (p *Bound) count(tr *tree, d *cluster.Domain, level, parent int) {
+func (bound *Bound) count(tr *tree, d *cluster.Domain, level, parent int) {
 	if d.NodesWith(cluster.Usable, tr.model, 1) == 0 {
 		return
 	}
@@ -110,14 +110,14 @@ func (p *Bound) count(tr *tree, d *cluster.Domain, level, parent int) {
 	for _, n := range d.Nodes() {
 		if n.Model == tr.model {
 			i := n.Index()
-			p.free[i] = n.Free() | p.free[i]&n.Usable()
-			p.at[i] = at
-			p.counted[i] = p.free[i].Count()
-			atLeast[p.counted[i]]++
+			bound.free[i] = n.Free() | bound.free[i]&n.Usable()
+			bound.leafIndex[i] = at
+			bound.counted[i] = bound.free[i].Count()
+			atLeast[bound.counted[i]]++
 		}
 	}
 	for _, k := range d.Children() {
-		p.count(tr, k, level+1, at)
+		bound.count(tr, k, level+1, at)
 	}
 	if level > 0 {
 		for k, n := range atLeast {
@@ -146,39 +146,39 @@ func (tr *tree) add(level int, b branch) []int {
 }
 
 // applyReservations subtracts the reservations added since the last call, and restores those that were dropped.
-func (sel *Selector) applyReservations(p *Bound) {
-	if p.generation != sel.calendar.Generation() { // All reservations were dropped, and some may have been added again.
-		for _, b := range p.touched {
-			p.recount(b, sel.calendar.Binding(0))
+func (sel *Selector) applyReservations(bound *Bound) {
+	if bound.generation != sel.calendar.Generation() { // All reservations were dropped, and some may have been added again.
+		for _, timeline := range bound.touched {
+			bound.recount(timeline, sel.calendar.Binding(0))
 		}
-		p.generation = sel.calendar.Generation()
-		p.applied = 0
-		p.touched = p.touched[:0]
+		bound.generation = sel.calendar.Generation()
+		bound.applied = 0
+		bound.touched = bound.touched[:0]
 	}
-	for _, c := range sel.calendar.All()[p.applied:] {
+	for _, c := range sel.calendar.All()[bound.applied:] {
 		for _, h := range c.Holds {
-			p.recount(h.Timeline, sel.calendar.Binding(0))
-			p.touched = append(p.touched, h.Timeline)
+			bound.recount(h.Timeline, sel.calendar.Binding(0))
+			bound.touched = append(bound.touched, h.Timeline)
 		}
 	}
-	p.applied = len(sel.calendar.All())
+	bound.applied = len(sel.calendar.All())
 }
 
 // recount updates a node's count to exclude its reserved GPUs.
-func (p *Bound) recount(b *reservation.Timeline, binding int64) {
-	i := b.Node.Index()
-	if p.at[i] < 0 {
+func (bound *Bound) recount(timeline *reservation.Timeline, cutoff int64) {
+	i := timeline.Node.Index()
+	if bound.leafIndex[i] < 0 {
 		return
 	}
-	before := p.counted[i]
-	after := (p.free[i] &^ b.ReservedBefore(binding)).Count()
+	before := bound.counted[i]
+	after := (bound.free[i] &^ timeline.ReservedBefore(cutoff)).Count()
 	if before == after {
 		return
 	}
-	p.counted[i] = after
-	for t := range p.trees {
-		if p.trees[t].model == b.Node.Model {
-			p.trees[t].move(p.at[i], before, after)
+	bound.counted[i] = after
+	for t := range bound.trees {
+		if bound.trees[t].model == timeline.Node.Model {
+			bound.trees[t].move(bound.leafIndex[i], before, after)
 		}
 	}
 }

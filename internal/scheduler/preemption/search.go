@@ -13,9 +13,9 @@ import (
 
 // search finds victims within one domain.
 type search struct {
-	sel  *Selector
-	want int // the number of members
-	k    int // GPUs per member
+	sel           *Selector
+	members       int // the number of members
+	gpusPerMember int // GPUs per member
 	// segment is the number of members that must share a leaf, or 0. If it is set, hosts is sorted by leaf.
 	segment int
 	need    gang.Need
@@ -23,17 +23,17 @@ type search struct {
 	resourceLimited bool
 	hosts           []*host
 	// fitting counts the hosts that fit a member without any preemption. crowded lists the others.
-	fitting int
-	crowded []*host
-	cands   []Candidate
+	fitting    int
+	crowded    []*host
+	candidates []Candidate
 	// hostsOf lists, for each candidate, the hosts on which it holds resources.
 	hostsOf [][]*host
 	chosen  []bool // whether each entry of candidates is a victim
 	// spent is the amount that the chosen candidates have drawn from each budget.
 	spent map[*Budget]float64
 	// cutoff is a time. The search cannot use GPUs that are reserved before it.
-	binding int64
-	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.occupants. While the hosts
+	cutoff int64
+	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.maxOccupants. While the hosts
 	// are being collected, byNode holds them, indexed by Node.Index. Only its entries from first to last are in use.
 	hostBuf     []host
 	hostsOfBuf  []*host
@@ -48,8 +48,8 @@ type host struct {
 	free cluster.Mask
 	left cluster.Room
 	// occupants lists the candidates that hold resources on the node, cheapest first.
-	on        []occupant
-	occupants int // an upper bound on the length of occupants
+	on           []occupant
+	maxOccupants int // an upper bound on the length of occupants
 	// price is the additional loss needed to fit a member here, given the victims chosen so far. It is infinite if no
 	// member can fit. taken is set once the host is assigned a member.
 	price float64
@@ -58,9 +58,9 @@ type host struct {
 
 // occupant is the resources that a candidate holds on one node.
 type occupant struct {
-	cand int
-	gpus cluster.Mask
-	need gang.Need
+	candidate int
+	gpus      cluster.Mask
+	need      gang.Need
 }
 
 // vacancy is the resources that would be free on a host.
@@ -80,40 +80,40 @@ func (h *host) with(v vacancy, occ occupant) vacancy {
 
 // suffices reports whether a vacancy on a host fits a member.
 func (s *search) suffices(h *host, v vacancy) bool {
-	return v.free.Count() >= s.k && (!s.resourceLimited || h.node.Accommodates(v.left, s.need))
+	return v.free.Count() >= s.gpusPerMember && (!s.resourceLimited || h.node.Accommodates(v.left, s.need))
 }
 
 // newSearch starts a search over the nodes that already fit a member and the nodes that have candidates. The entries
 // of each candidate in releases must be adjacent. Nodes with a maintenance window before the preemptor's end are
 // skipped. newSearch invalidates the previous search.
-func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []release) *search {
+func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, releases []release) *search {
 	s := &sel.search
-	z := q.Size
+	size := q.Size
 	end := q.End
-	s.binding = sel.calendar.Binding(q.Yields)
+	s.cutoff = sel.calendar.Binding(q.Yields)
 	s.sel = sel
-	s.want = z.Members
-	s.k = z.PerNode
-	s.segment = z.Segment
-	s.need = z.Need
-	s.resourceLimited = sel.placer.ResourceLimited(&z.Request, model)
-	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
+	s.members = size.Members
+	s.gpusPerMember = size.PerNode
+	s.segment = size.Segment
+	s.need = size.Need
+	s.resourceLimited = sel.placer.ResourceLimited(&size.Request, model)
+	free := sel.placer.Eligible(d, size.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()
-	s.reset(len(free)+len(from), nodes)
+	s.reset(len(free)+len(releases), nodes)
 	for _, n := range free {
 		if !sel.calendar.Timeline(n).HitsWindow(end) {
 			s.hostOf(n)
 		}
 	}
-	for _, l := range from {
-		s.hostOf(l.seat.Node).occupants++
+	for _, rel := range releases {
+		s.hostOf(rel.seat.Node).maxOccupants++
 	}
 	for i := range s.hostBuf {
-		if h := &s.hostBuf[i]; z.Warm != "" && !h.node.HasFreeLane(z.Lanes()) {
+		if h := &s.hostBuf[i]; size.Warm != "" && !h.node.HasFreeLane(size.Lanes()) {
 			h.free = 0 // The gang needs a warm lane, so the free GPUs are of no use.
 		}
 	}
-	s.addCandidates(from)
+	s.addCandidates(releases)
 	s.collectHosts()
 	if s.segment > 0 {
 		slices.SortStableFunc(s.hosts, func(a, b *host) int {
@@ -130,7 +130,7 @@ func (s *search) reset(hosts, nodes int) {
 	s.hosts = s.hosts[:0]
 	s.crowded = s.crowded[:0]
 	s.fitting = 0
-	s.cands = s.cands[:0]
+	s.candidates = s.candidates[:0]
 	s.hostsOf = s.hostsOf[:0]
 	s.hostsOfBuf = s.hostsOfBuf[:0]
 	s.chosen = s.chosen[:0]
@@ -143,7 +143,7 @@ func (s *search) reset(hosts, nodes int) {
 func (s *search) hostOf(n *cluster.Node) *host {
 	i := n.Index()
 	if s.byNode[i] == nil {
-		s.hostBuf = append(s.hostBuf, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Remaining(cluster.Free)})
+		s.hostBuf = append(s.hostBuf, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.cutoff), left: n.Remaining(cluster.Free)})
 		s.byNode[i] = &s.hostBuf[len(s.hostBuf)-1]
 		s.first = min(s.first, i)
 		s.last = max(s.last, i)
@@ -152,29 +152,29 @@ func (s *search) hostOf(n *cluster.Node) *host {
 }
 
 // addCandidates records the candidates and their resources on each host.
-func (s *search) addCandidates(from []release) {
-	s.hostsOfBuf = slices.Grow(s.hostsOfBuf, len(from))
-	s.occupants = slices.Grow(s.occupants[:0], len(from))
-	for _, l := range from {
-		h := s.hostOf(l.seat.Node)
-		c := len(s.cands) - 1
-		if c < 0 || s.cands[c].Run != l.Run {
+func (s *search) addCandidates(releases []release) {
+	s.hostsOfBuf = slices.Grow(s.hostsOfBuf, len(releases))
+	s.occupants = slices.Grow(s.occupants[:0], len(releases))
+	for _, rel := range releases {
+		h := s.hostOf(rel.seat.Node)
+		c := len(s.candidates) - 1
+		if c < 0 || s.candidates[c].Run != rel.Run {
 			c++
-			s.cands = append(s.cands, *l.Candidate)
+			s.candidates = append(s.candidates, *rel.Candidate)
 			s.hostsOf = append(s.hostsOf, nil)
 			s.chosen = append(s.chosen, false)
 		}
 		if h.on == nil {
 			at := len(s.occupants)
-			s.occupants = s.occupants[:at+h.occupants]
+			s.occupants = s.occupants[:at+h.maxOccupants]
 			h.on = s.occupants[at:at]
 		}
-		if last := len(h.on) - 1; last >= 0 && h.on[last].cand == c { // The candidate has two members on this node.
-			h.on[last].gpus |= l.gpus
-			h.on[last].need = h.on[last].need.Plus(l.seat.Need)
+		if last := len(h.on) - 1; last >= 0 && h.on[last].candidate == c { // The candidate has two members on this node.
+			h.on[last].gpus |= rel.gpus
+			h.on[last].need = h.on[last].need.Plus(rel.seat.Need)
 			continue
 		}
-		h.on = append(h.on, occupant{c, l.gpus, l.seat.Need})
+		h.on = append(h.on, occupant{c, rel.gpus, rel.seat.Need})
 		s.hostsOfBuf = append(s.hostsOfBuf, h)
 		s.hostsOf[c] = s.hostsOfBuf[len(s.hostsOfBuf)-len(s.hostsOf[c])-1:]
 	}
@@ -203,7 +203,7 @@ func (s *search) victims(incumbent *victimSet) *victimSet {
 	if !s.enoughFrom(0) {
 		return nil
 	}
-	if len(s.cands) <= maxExact {
+	if len(s.candidates) <= maxExact {
 		return s.exact(incumbent)
 	}
 	s.sel.truncated++
@@ -223,18 +223,18 @@ func (s *search) enoughFrom(first int) bool {
 // enough reports whether all members fit once the chosen candidates are stopped.
 func (s *search) enough() bool {
 	if s.segment > 0 {
-		return s.inSegments() >= s.want
+		return s.inSegments() >= s.members
 	}
 	n := s.fitting
 	for _, h := range s.crowded {
-		if n >= s.want {
+		if n >= s.members {
 			break
 		}
 		if s.suffices(h, s.vacant(h)) {
 			n++
 		}
 	}
-	return n >= s.want
+	return n >= s.members
 }
 
 // inSegments counts the members that would fit, in whole segments.
@@ -270,7 +270,7 @@ func (s *search) leaves() iter.Seq[[]*host] {
 func (s *search) vacant(h *host) vacancy {
 	v := vacancy{h.free, h.left}
 	for _, occ := range h.on {
-		if s.chosen[occ.cand] {
+		if s.chosen[occ.candidate] {
 			v = h.with(v, occ)
 		}
 	}
@@ -279,13 +279,13 @@ func (s *search) vacant(h *host) vacancy {
 
 // affordable reports whether a candidate's budgets allow it to be stopped too.
 func (s *search) affordable(c int) bool {
-	return !slices.ContainsFunc(s.cands[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.Needs })
+	return !slices.ContainsFunc(s.candidates[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.Needs })
 }
 
 // choose adds a candidate to the victims or removes it, and updates the budgets.
 func (s *search) choose(c int, chosen bool) {
 	s.chosen[c] = chosen
-	for _, d := range s.cands[c].Draws {
+	for _, d := range s.candidates[c].Draws {
 		s.spent[d.From] += d.GPUs * float64(2*btoi(chosen)-1)
 	}
 }
@@ -302,7 +302,7 @@ func (s *search) exact(incumbent *victimSet) *victimSet {
 			v := &victimSet{loss: loss}
 			for c, chosen := range s.chosen {
 				if chosen {
-					v.runs = append(v.runs, s.cands[c])
+					v.runs = append(v.runs, s.candidates[c])
 				}
 			}
 			if v.better(best) {
@@ -310,12 +310,12 @@ func (s *search) exact(incumbent *victimSet) *victimSet {
 			}
 			return
 		}
-		for c := i; c < len(s.cands) && (best != nil || s.enoughFrom(c)); c++ {
+		for c := i; c < len(s.candidates) && (best != nil || s.enoughFrom(c)); c++ {
 			if !s.affordable(c) {
 				continue
 			}
 			s.choose(c, true)
-			try(c+1, loss+s.cands[c].Loss)
+			try(c+1, loss+s.candidates[c].Loss)
 			s.choose(c, false)
 		}
 	}
@@ -332,7 +332,7 @@ func (s *search) greedy() *victimSet {
 	for _, h := range s.hosts {
 		h.price = s.priceOf(h)
 	}
-	for n := 0; n < s.want; {
+	for n := 0; n < s.members; {
 		next := s.next()
 		if next == nil {
 			return nil
@@ -353,7 +353,7 @@ func (s *search) take(hosts []*host) bool {
 	}
 	for i, h := range hosts {
 		h.taken = true
-		s.clear(h)
+		s.vacate(h)
 		if before == nil || s.suffices(h, s.vacant(h)) {
 			continue
 		}
@@ -438,9 +438,9 @@ func (s *search) priceOf(h *host) float64 {
 		if s.suffices(h, v) {
 			return price
 		}
-		if !s.chosen[occ.cand] && s.affordable(occ.cand) {
+		if !s.chosen[occ.candidate] && s.affordable(occ.candidate) {
 			v = h.with(v, occ)
-			price += s.cands[occ.cand].Loss
+			price += s.candidates[occ.candidate].Loss
 		}
 	}
 	if s.suffices(h, v) {
@@ -450,18 +450,18 @@ func (s *search) priceOf(h *host) float64 {
 }
 
 // vacate chooses the victims that priceOf counted for a host.
-func (s *search) clear(h *host) {
+func (s *search) vacate(h *host) {
 	v := s.vacant(h)
 	for _, occ := range h.on {
 		if s.suffices(h, v) {
 			return
 		}
-		if s.chosen[occ.cand] || !s.affordable(occ.cand) {
+		if s.chosen[occ.candidate] || !s.affordable(occ.candidate) {
 			continue
 		}
 		v = h.with(v, occ)
-		s.choose(occ.cand, true)
-		for _, other := range s.hostsOf[occ.cand] {
+		s.choose(occ.candidate, true)
+		for _, other := range s.hostsOf[occ.candidate] {
 			other.price = s.priceOf(other)
 		}
 	}
@@ -474,12 +474,12 @@ func (s *search) dropUnneeded() *victimSet {
 		fitting += btoi(s.suffices(h, s.vacant(h)))
 	}
 	v := &victimSet{}
-	for i := len(s.cands) - 1; i >= 0; i-- {
+	for i := len(s.candidates) - 1; i >= 0; i-- {
 		if s.chosen[i] {
 			fitting = s.dropIfUnneeded(i, fitting)
 		}
 	}
-	for i, c := range s.cands {
+	for i, c := range s.candidates {
 		if s.chosen[i] {
 			v.runs = append(v.runs, c)
 			v.loss += c.Loss
@@ -503,7 +503,7 @@ func (s *search) dropIfUnneeded(i, fitting int) int {
 		without -= btoi(before && !s.suffices(h, s.vacant(h)))
 		s.chosen[i] = true
 	}
-	if without < s.want {
+	if without < s.members {
 		return fitting
 	}
 	s.chosen[i] = false

@@ -112,7 +112,7 @@ func (v *victimSet) oldestStart() time.Time {
 
 // ChooseVictims returns the victims with the least loss and the placement they free, or
 // nil if no set suffices. truncated counts the searches that reached a limit.
-func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.Result, truncated uint64) {
+func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, bestPlacement *placement.Result, truncated uint64) {
 	sel.truncated = 0
 	var best *victimSet
 	for _, model := range sel.placer.ModelsFor(q.Size.Request) {
@@ -120,37 +120,37 @@ func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.
 		if len(domains) == 0 {
 			continue
 		}
-		in := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q)
+		releases := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q)
 		for i, d := range domains {
-			if v, f := sel.cheapestIn(q, d, model, in[i], best); f != nil {
+			if v, placed := sel.cheapestIn(q, d, model, releases[i], best); placed != nil {
 				best = v
 				chosen = v.runs
-				at = f
+				bestPlacement = placed
 			}
 		}
 	}
-	return chosen, at, sel.truncated
+	return chosen, bestPlacement, sel.truncated
 }
 
 // cheapestIn searches one domain for a victim set that is better than incumbent. It returns nil if there is none.
-func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from []release, incumbent *victimSet) (*victimSet, *placement.Result) {
+func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, releases []release, incumbent *victimSet) (*victimSet, *placement.Result) {
 	for range maxRepairs {
-		if len(from) == 0 {
+		if len(releases) == 0 {
 			return nil, nil
 		}
-		v := sel.newSearch(q, d, model, from).victims(incumbent)
+		v := sel.newSearch(q, d, model, releases).victims(incumbent)
 		if v == nil || !v.better(incumbent) {
 			return nil, nil
 		}
-		v, f := sel.verify(q, v)
-		if f == nil || !v.better(incumbent) {
+		v, placed := sel.verify(q, v)
+		if placed == nil || !v.better(incumbent) {
 			return nil, nil
 		}
-		vetoed := q.Veto(v.runs, f)
+		vetoed := q.Veto(v.runs, placed)
 		if vetoed == nil {
-			return v, f
+			return v, placed
 		}
-		from = slices.DeleteFunc(from, func(l release) bool { return l.Run == vetoed })
+		releases = slices.DeleteFunc(releases, func(rel release) bool { return rel.Run == vetoed })
 	}
 	sel.truncated++
 	return nil, nil
@@ -172,7 +172,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 			positions[d.First()] = int32(i + 1)
 		}
 	}
-	binding := sel.calendar.Binding(q.Yields)
+	cutoff := sel.calendar.Binding(q.Yields)
 	for i := range all {
 		for member := range all[i].Run.Placement() {
 			s := all[i].Run.Holding(member)
@@ -188,7 +188,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 				continue
 			}
 			timeline := sel.calendar.Timeline(n)
-			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(binding); gpus != 0 && !timeline.HitsWindow(q.End) {
+			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(cutoff); gpus != 0 && !timeline.HitsWindow(q.End) {
 				out[d] = append(out[d], release{&all[i], s, gpus})
 			}
 		}
@@ -198,7 +198,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 
 // verify places the gang on the GPUs that the victims free, and drops the victims that the placement does not need.
 func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Result) {
-	var f *placement.Result
+	var placed *placement.Result
 	for range maxRepairs {
 		mark := sel.cluster.Mark()
 		for _, c := range v.runs {
@@ -206,14 +206,14 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 		}
 		sel.calendar.Fence(sel.calendar.Binding(q.Yields))
 		sel.calendar.FenceWindows(q.End)
-		f = sel.placer.Place(q.Timing, q.Size)
+		placed = sel.placer.Place(q.Timing, q.Size)
 		sel.cluster.Rollback(mark)
-		if f == nil {
+		if placed == nil {
 			return v, nil
 		}
-		needed := slices.DeleteFunc(slices.Clone(v.runs), func(c Candidate) bool { return !sel.overlaps(c.Run.Placement(), f.Members) })
+		needed := slices.DeleteFunc(slices.Clone(v.runs), func(c Candidate) bool { return !sel.overlaps(c.Run.Placement(), placed.Members) })
 		if len(needed) == len(v.runs) {
-			return v, f
+			return v, placed
 		}
 		v = &victimSet{runs: needed}
 		for _, c := range needed {
@@ -221,7 +221,7 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 		}
 	}
 	sel.truncated++
-	return v, f
+	return v, placed
 }
 
 // Vacate frees a run's resources within a trial.

@@ -23,7 +23,7 @@ func (r *nodeRun) Placement() gang.Placement {
 	return gang.Placement{{Node: r.held.Node.ID, GPUs: r.held.GPUs.Indexes()}}
 }
 
-func TestVictimsAreTheCheapestSetWithinOneDomain(t *testing.T) {
+func TestChooseVictims_FindsTheCheapestSetWithinOneDomain(t *testing.T) {
 	c := clustertest.New(t, "a", "b", "b", "a")
 	placer := placement.New(c, placement.Options{})
 	calendar := reservation.NewCalendar(c, placer)
@@ -40,6 +40,6 @@ func TestVictimsAreTheCheapestSetWithinOneDomain(t *testing.T) {
 		Veto:       func([]Candidate, *placement.Result) Run { return nil },
 	})
 	if !reflect.DeepEqual(chosen, candidates[1:3]) || at.Members[0].Node != "n1" {
-		t.Errorf("chose %+v for %+v", chosen, at)
+		t.Errorf("got the victims %+v and the placement %+v, want the two runs in leaf b", chosen, at)
 	}
 }

@@ -63,19 +63,19 @@ func (p *Preloader) Next() time.Time {
 }
 
 // RecordDemand adds started and queued members of a size to the recent demand for its pool.
-func (p *Preloader) RecordDemand(s *shape.Shape, z *placement.Size, started, queued int) {
-	if p.Engine.Cluster.Parks() && s.Lane != "" && !s.Warmup && z.PerNode > 0 {
-		p.Requests.Add(s.Pool(z), warmpool.Nodes{Within: z.Within.Names(), GPU: z.GPU, MemoryMiB: z.MemoryMiB}, started, queued, p.Engine.Now)
+func (p *Preloader) RecordDemand(s *shape.Shape, size *placement.Size, started, queued int) {
+	if p.Engine.Cluster.Parks() && s.Lane != "" && !s.Warmup && size.PerNode > 0 {
+		p.Requests.Add(s.Pool(size), warmpool.Nodes{Within: size.Within.Names(), GPU: size.GPU, MemoryMiB: size.MemoryMiB}, started, queued, p.Engine.Now)
 	}
 }
 
 // copyValue returns the value of the last copy of a pool's model in host RAM, if the cluster had extraCopies more
 // copies. With n copies, the wait for a lane is proportional to 1/n. The last copy therefore saves about 1/n² of the
 // wait.
-func (p *Preloader) value(pool cluster.Pool, more int) float64 {
+func (p *Preloader) copyValue(pool cluster.Pool, extraCopies int) float64 {
 	e := p.Engine
 	key := gang.LoadKeyOfLaneKey(pool.Model)
-	copies := float64(max(1, e.Cluster.Copies(pool)+more))
+	copies := float64(max(1, e.Cluster.Copies(pool)+extraCopies))
 	saves := max(e.Models.Load(key)-e.Models.Wake(key), time.Second) // The floor applies if the times are unknown.
 	return p.Requests.Demand(pool, e.Now) * saves.Seconds() / (copies * copies)
 }
@@ -92,7 +92,7 @@ func (p *Preloader) Run() bool {
 	p.countQueued()
 	round := NewPreloadRound(p)
 	nodes := e.Cluster.Nodes()
-	round.serveReservations()
+	round.loadReservedModels()
 	visits := min(p.Sweep.Left, len(nodes), preloadNodes)
 	for i := range visits {
 		round.visit(nodes[(p.Sweep.Next+i)%len(nodes)])
@@ -107,8 +107,8 @@ func (p *Preloader) countQueued() {
 	p.Requests.Expire(p.Engine.Now)
 	for _, t := range p.Engine.Tiers {
 		for _, c := range t.Classes {
-			if z := &c.Shape.Sizes[0]; c.GPUs > 0 && z.PerNode > 0 {
-				p.RecordDemand(c.Shape, z, 0, min(max(1, c.GPUs/z.PerNode), len(p.Engine.Cluster.Nodes())))
+			if size := &c.Shape.Sizes[0]; c.GPUs > 0 && size.PerNode > 0 {
+				p.RecordDemand(c.Shape, size, 0, min(max(1, c.GPUs/size.PerNode), len(p.Engine.Cluster.Nodes())))
 			}
 		}
 	}
@@ -134,7 +134,7 @@ type reservedModel struct {
 	key  string
 }
 
-func mostValuable(a, b candidateModel) int { return cmp.Compare(b.value, a.value) }
+func byValueDescending(a, b candidateModel) int { return cmp.Compare(b.value, a.value) }
 
 // NewPreloadRound returns a round that has ranked the recently requested models.
 func NewPreloadRound(p *Preloader) *PreloadRound {
@@ -144,20 +144,20 @@ func NewPreloadRound(p *Preloader) *PreloadRound {
 			continue // Tenants choose model names, so a model without a load time may not exist.
 		}
 		family := shape.FamilyOf(request.Pool)
-		r.Wanted[family] = append(r.Wanted[family], candidateModel{request, p.value(request.Pool, 1)})
+		r.Wanted[family] = append(r.Wanted[family], candidateModel{request, p.copyValue(request.Pool, 1)})
 	}
 	for family, all := range r.Wanted {
-		slices.SortStableFunc(all, mostValuable)
+		slices.SortStableFunc(all, byValueDescending)
 		r.Wanted[family] = all[:min(len(all), preloadModels)]
 	}
 	return r
 }
 
-// serveReservations loads the models of pending gangs into the lanes that they have reserved.
-func (r *PreloadRound) serveReservations() {
+// loadReservedModels loads the models of pending gangs into the lanes that they have reserved.
+func (r *PreloadRound) loadReservedModels() {
 	for _, res := range r.Engine.Calendar.All() {
-		w := r.Engine.Queue.ByID[res.Owner]
-		if w == nil {
+		pending := r.Engine.Queue.ByID[res.Owner]
+		if pending == nil {
 			continue
 		}
 		for _, h := range res.Holds {
@@ -166,10 +166,10 @@ func (r *PreloadRound) serveReservations() {
 			if l == nil || l.RAM == nil {
 				continue
 			}
-			r.reserved[reservedModel{n, w.Shape.Lane}] = true
-			if l.Switches(w.Shape.Lane, h.GPUs) && !l.RAM.Has(w.Shape.Lane) && w.Sizes[0].Allows(n) && r.mayLoad(n, l) {
+			r.reserved[reservedModel{n, pending.Shape.Lane}] = true
+			if l.Switches(pending.Shape.Lane, h.GPUs) && !l.RAM.Has(pending.Shape.Lane) && pending.Sizes[0].Allows(n) && r.mayLoad(n, l) {
 				if evict, _, ok := r.chooseEviction(n, l); ok {
-					r.Order(n, l, w.Shape.Lane, evict)
+					r.Order(n, l, pending.Shape.Lane, evict)
 				}
 			}
 		}
@@ -192,8 +192,8 @@ func (r *PreloadRound) visit(n *cluster.Node) {
 		}
 		if evict, lost, ok := r.chooseEviction(n, l); ok && wanted[at].value > preloadGain*lost {
 			r.Order(n, l, wanted[at].Pool.Model, evict)
-			wanted[at].value = r.value(wanted[at].Pool, 1)
-			slices.SortStableFunc(wanted, mostValuable)
+			wanted[at].value = r.copyValue(wanted[at].Pool, 1)
+			slices.SortStableFunc(wanted, byValueDescending)
 		}
 	}
 }
@@ -217,7 +217,7 @@ func (r *PreloadRound) chooseEviction(n *cluster.Node, l *cluster.WarmSet) (evic
 		return "", 0, true
 	}
 	for _, key := range l.RAM.Parked {
-		if v := r.value(cluster.Pool{Model: key, Width: l.GPUs.Count()}, 0); !r.reserved[reservedModel{n, key}] && (!ok || v < lost) {
+		if v := r.copyValue(cluster.Pool{Model: key, Width: l.GPUs.Count()}, 0); !r.reserved[reservedModel{n, key}] && (!ok || v < lost) {
 			evict = key
 			lost = v
 			ok = true

@@ -22,7 +22,7 @@ func (p *Preloader) Rankings(key string, holds []reservation.Hold) (out [][]stri
 		others := l.RAM.Without(key)
 		out[i] = append([]string{l.Model}, others.Parked...)
 		slices.SortStableFunc(out[i], func(a, b string) int {
-			return cmp.Compare(p.value(cluster.Pool{Model: b, Width: h.GPUs.Count()}, 0), p.value(cluster.Pool{Model: a, Width: h.GPUs.Count()}, 0))
+			return cmp.Compare(p.copyValue(cluster.Pool{Model: b, Width: h.GPUs.Count()}, 0), p.copyValue(cluster.Pool{Model: a, Width: h.GPUs.Count()}, 0))
 		})
 		if others.Loading != "" {
 			out[i] = append(out[i], others.Loading)

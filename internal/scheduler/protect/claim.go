@@ -112,23 +112,23 @@ func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 
 // MayStop returns the ground on which the gang may stop a run, ignoring the run's startup protection and minimum run.
 func (c *Claim) MayStop(r *state.Run) (v Verdict) {
-	w := c.Gang
+	pending := c.Gang
 	counted := r.Tier
 	switch {
 	case c.borrowsGuarantee(r):
 		v.Ground = AsOwner
 		counted = nil
-	case w.Tier.Outranks(r):
+	case pending.Tier.Outranks(r):
 		v.Ground = ByTier
 		ownLimit := c.ownsLower(r) && (c.Guaranteed || c.AtQuota)
-		if !ownLimit && !(c.UpTo >= ByLoan && MayRecall(c.Engine, r, w)) {
+		if !ownLimit && !(c.UpTo >= ByLoan && MayRecall(c.Engine, r, pending)) {
 			c.protectMinShare(&v, r)
 		}
-	case c.UpTo >= ByLoan && MayRecall(c.Engine, r, w):
+	case c.UpTo >= ByLoan && MayRecall(c.Engine, r, pending):
 		v = c.recallLoan(r)
-	case r.Tier == w.Tier && r.Tenant == w.Tenant:
+	case r.Tier == pending.Tier && r.Tenant == pending.Tenant:
 		v.Rule = ganginfo.ProtectedSameTenant
-	case r.Tier != w.Tier || c.UpTo < ByFairShare || !c.Engine.Config.Reclaims():
+	case r.Tier != pending.Tier || c.UpTo < ByFairShare || !c.Engine.Config.Reclaims():
 		v.Rule = ganginfo.ProtectedTier
 	case MinRunEnd(r, &c.Engine.Config, c.Engine.Now).IsZero():
 		v.Rule = ganginfo.ProtectedNoCheckpoint

@@ -21,45 +21,45 @@ const (
 // owners' debts, so gangs that cannot run side by side take turns.
 func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	e := c.Engine
-	mine := c.Gang.Tenant.AccountAgainst(r.Tenant)
-	other := r.Tenant.AccountAgainst(c.Gang.Tenant)
+	gangOwner := c.Gang.Tenant.AccountAgainst(r.Tenant)
+	runOwner := r.Tenant.AccountAgainst(c.Gang.Tenant)
 	s := entitlement.StandingIn(e, r.Tier, r.Spec.GPU)
-	held, theirs := float64(s.Held(mine)), float64(s.Held(other))
-	given := float64(r.MinGPUsLost() + r.Surcharge())
+	gangOwnerGPUs, runOwnerGPUs := float64(s.Held(gangOwner)), float64(s.Held(runOwner))
+	victimGPUs := float64(r.MinGPUsLost() + r.Surcharge())
 	wanted := float64(c.GPUs + entitlement.SurchargeOf(e, c.Gang))
-	key := budgetKey{ganginfo.ProtectedFairShare, other, r.Tier, r.Spec.GPU}
+	key := budgetKey{ganginfo.ProtectedFairShare, runOwner, r.Tier, r.Spec.GPU}
 	takesTurns := ReturnsTurn(e, c.Gang)
 
 	const rounding = 1e-6
-	excess := theirs - s.Fair[other] + rounding
-	owesNothing := takesTurns && mine.Bias() <= 0
-	if owesNothing && held+wanted <= s.Fair[mine]+rounding && excess >= 1 {
-		v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
+	excess := runOwnerGPUs - s.Fair[runOwner] + rounding
+	owesNothing := takesTurns && gangOwner.Bias() <= 0
+	if owesNothing && gangOwnerGPUs+wanted <= s.Fair[gangOwner]+rounding && excess >= 1 {
+		v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: victimGPUs, Needs: 1})
 		return
 	}
-	if owesNothing && held == 0 && c.isShort() { // A short gang may run first. Its tenant repays the debt afterwards.
+	if owesNothing && gangOwnerGPUs == 0 && c.isShort() { // A short gang may run first. Its tenant repays the debt afterwards.
 		return
 	}
 
-	myBias, bias := mine.Bias(), other.Bias()
+	gangOwnerBias, runOwnerBias := gangOwner.Bias(), runOwner.Bias()
 	if !takesTurns {
-		myBias = max(0, myBias)
-		bias = min(0, bias)
+		gangOwnerBias = max(0, gangOwnerBias)
+		runOwnerBias = min(0, runOwnerBias)
 	}
-	ratio := other.Weight / mine.Weight
-	lead := c.budget(key, func() float64 { return theirs + bias - ratio*(held+myBias) })
-	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && other.Surcharge == 0) // The free GPUs that the gang takes do not count against it.
-	gain := min(wanted, max(given, wanted-float64(free)))
-	v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
+	ratio := runOwner.Weight / gangOwner.Weight
+	lead := c.budget(key, func() float64 { return runOwnerGPUs + runOwnerBias - ratio*(gangOwnerGPUs+gangOwnerBias) })
+	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && runOwner.Surcharge == 0) // The free GPUs that the gang takes do not count against it.
+	gain := min(wanted, max(victimGPUs, wanted-float64(free)))
+	v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: lead, GPUs: victimGPUs, Needs: victimGPUs + ratio*gain})
 }
 
 // MayTakeTurn reports whether a gang may take a turn on another tenant's GPUs. It may if it would give them back, by
 // checkpointing or by ending within hours. It also may if its tenant is already owed all the GPU time that the gang
 // needs.
-func ReturnsTurn(e *state.Engine, w *state.Pending) bool {
-	if Yields(&e.Config, w) {
+func ReturnsTurn(e *state.Engine, pending *state.Pending) bool {
+	if Yields(&e.Config, pending) {
 		return true
 	}
-	owed := -w.Tenant.Debt().GPUSeconds >= float64(w.FewestGPUs())*w.Shortest.Seconds()
-	return !w.Spec.Pinned && (owed || w.Shortest <= contract.LongestTurn+contract.MaxWait)
+	owed := -pending.Tenant.Debt().GPUSeconds >= float64(pending.FewestGPUs())*pending.Shortest.Seconds()
+	return !pending.Spec.Pinned && (owed || pending.Shortest <= contract.LongestTurn+contract.MaxWait)
 }

@@ -90,7 +90,7 @@ func TestFairShare_NoTurnForAGangThatCannotReturnIt(t *testing.T) {
 	}
 }
 
-func TestFairShare_ShortGangDoesNotLetALongOneIn(t *testing.T) {
+func TestFairShare_LongGangCannotExtendAShortGangsTurn(t *testing.T) {
 	s := OnNodes(4)
 	s.Gang("incumbent", "red", 32, 0, 10*time.Hour, Saves)
 	s.Gang("short", "blue", 1, time.Hour, 5*time.Minute, Saves)
@@ -188,7 +188,7 @@ func TestFairShare_ShortGangWiderThanItsShareStartsImmediately(t *testing.T) {
 }
 
 // The other organization's blocked gangs reserve the siblings' GPUs for the end of their runs.
-func TestFairShare_ReclaimPassesADistantReservation(t *testing.T) {
+func TestFairShare_ReclaimsDespiteADistantReservation(t *testing.T) {
 	s := OnNodes(8)
 	s.Block("organization lab", "")
 	siblings := []string{"red", "green", "blue"}

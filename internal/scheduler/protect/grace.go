@@ -46,16 +46,16 @@ func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy c
 	if !policy.Checkpoints(r.Spec) {
 		return hard
 	}
-	saves := Halt{contract.Graceful, r.SaveTime(), Grace(t)}
+	graceful := Halt{contract.Graceful, r.SaveTime(), Grace(t)}
 	if optional {
-		saves.Grace = max(saves.Grace, OptionalStopGrace(r))
-	} else if r.Lost > 0 || hard.Wasted/lossPerSave >= saves.Wasted {
-		saves.Grace = max(saves.Grace, min(2*saves.Wasted, longestGrace(t)))
+		graceful.Grace = max(graceful.Grace, OptionalStopGrace(r))
+	} else if r.Lost > 0 || hard.Wasted/lossPerSave >= graceful.Wasted {
+		graceful.Grace = max(graceful.Grace, min(2*graceful.Wasted, longestGrace(t)))
 	}
-	if saves.Wasted > min(saves.Grace, hard.Wasted) {
+	if graceful.Wasted > min(graceful.Grace, hard.Wasted) {
 		return hard
 	}
-	return saves
+	return graceful
 }
 
 // Duration returns the time until the run's GPUs are free.

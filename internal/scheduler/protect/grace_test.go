@@ -12,9 +12,9 @@ func TestGrace_StretchesToTheSaveTime(t *testing.T) {
 		tier       string
 		save, wait time.Duration
 	}{
-		"default":          {"", 3 * time.Minute, 3 * time.Minute},
-		"configured":       {`grace = "10s"`, 3 * time.Minute, Grace},
-		"beyond the bound": {"", 16 * time.Minute, Grace},
+		"default":                  {"", 3 * time.Minute, 3 * time.Minute},
+		"configured":               {`grace = "10s"`, 3 * time.Minute, Grace},
+		"save longer than MaxWait": {"", 16 * time.Minute, Grace},
 	} {
 		t.Run(name, func(t *testing.T) {
 			AtScales(t, Uniform, func(t *testing.T, s *Situation) {
@@ -31,14 +31,15 @@ func TestGrace_StretchesToTheSaveTime(t *testing.T) {
 	}
 }
 
-func TestGrace_SlowSaverProgressesWithoutHoldingDrafts(t *testing.T) {
+func TestGrace_SlowSaverProgressesWithoutDelayingDrafts(t *testing.T) {
 	s := OnNodes(4)
 	s.Gang("training", "red", 32, 0, Week, Background, Checkpoint(4*time.Hour, 12*time.Minute, 5*time.Minute))
 	s.Drafts(20, 3*time.Hour, time.Hour)
 	h := s.Run(t, Day)
 	h.AllStartWithin("draft", MaxWait)
 
-	// It may be stopped without a save, but not twice in a row. A save and a restore leave over 40 minutes of an hour.
+	// The training may be stopped without a save, but not twice in a row. A save and a restore leave over 40 minutes
+	// of each hour.
 	const want = 3*time.Hour + 9*40*time.Minute
 	saved := time.Duration(h.Gangs["training"].Last().ResumedFrom)
 	if saved < want {

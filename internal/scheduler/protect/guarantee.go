@@ -11,9 +11,9 @@ const explainGuarantee = "is within its owner's guarantee"
 
 // borrowsGuarantee reports whether a run of another tenant holds GPUs that the gang is guaranteed.
 func (c *Claim) borrowsGuarantee(r *state.Run) bool {
-	w := c.Gang
-	return c.Guaranteed && r.Tenant != w.Tenant && r.Tier.Priority <= w.Tier.Priority && !c.ownsLower(r) &&
-		entitlement.Of(c.Engine).Covers(w.Tenant.AccountAgainst(r.Tenant), w.Tier, c.GPUs)
+	pending := c.Gang
+	return c.Guaranteed && r.Tenant != pending.Tenant && r.Tier.Priority <= pending.Tier.Priority && !c.ownsLower(r) &&
+		entitlement.Of(c.Engine).Covers(pending.Tenant.AccountAgainst(r.Tenant), pending.Tier, c.GPUs)
 }
 
 // protectGuarantees protects a run unless its tenant and its organization each hold at least one GPU beyond their
@@ -26,12 +26,12 @@ func (c *Claim) protectGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
 		}
 		// The run's surcharge for CPU and memory counts as borrowed GPUs too. That applies only if the pending gang
 		// stays within its own guarantee with its surcharge included.
-		mine := c.Gang.Tenant.AccountAgainst(r.Tenant)
-		dominant := btoi(v.Ground == AsOwner && a.Surcharge > 0 && mine.Covers(c.GPUs+mine.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
+		gangOwner := c.Gang.Tenant.AccountAgainst(r.Tenant)
+		surchargeWeight := btoi(v.Ground == AsOwner && a.Surcharge > 0 && gangOwner.Covers(c.GPUs+gangOwner.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
 		borrowed := c.budget(budgetKey{rule: ganginfo.ProtectedGuarantee, account: a, tier: t}, func() float64 {
 			h := entitlement.HoldingsOf(c.Engine, a)
-			return float64(h.DownTo(t) + dominant*h.Surcharge() - a.Guarantee())
+			return float64(h.DownTo(t) + surchargeWeight*h.Surcharge() - a.Guarantee())
 		})
-		v.draw(ganginfo.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.MinGPUsLost() + dominant*r.Surcharge()), Needs: 1})
+		v.draw(ganginfo.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.MinGPUsLost() + surchargeWeight*r.Surcharge()), Needs: 1})
 	}
 }

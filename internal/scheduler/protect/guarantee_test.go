@@ -27,7 +27,7 @@ func TestGuarantee_YieldsToTheTenantsHigherTier(t *testing.T) {
 		s.Stream("red", s.GPUs, 80*time.Minute, s.Late+time.Hour, Background, Saves)
 		s.Gang("preview", "red", 8, s.Late+time.Minute, 5*time.Minute, Interactive)
 		h := s.Run(t, s.Late+time.Hour)
-		h.StartsWithin("preview", time.Minute) // an element may have just started
+		h.StartsWithin("preview", time.Minute) // A gang of the stream may have just started.
 		h.Stops("blue", scheduler.Preempted, 0)
 	})
 }

@@ -12,19 +12,21 @@ import (
 // MayRecall reports whether a gang may take back the GPUs that a run holds on loan. The lender always may. Another
 // gang may if its reservation depends on the loan, and the run either backfilled past that gang too or would lose no
 // work.
-func MayRecall(e *state.Engine, r *state.Run, w *state.Pending) bool {
+func MayRecall(e *state.Engine, r *state.Run, pending *state.Pending) bool {
 	switch {
 	case r.Loan.Lender == "" || !e.Config.Reclaims():
 		return false
-	case r.Loan.Lender == w.ID:
+	case r.Loan.Lender == pending.ID:
 		return true
 	}
 	expected := !r.Loan.Until.IsZero() && r.Loan.Until.Sub(e.Now) <= e.Config.ReviewPeriod()
-	return expected && w.Reservation != nil && w.Reservation.Overlaps(r.Place) && (Passed(r, w) || SavesInTime(e, r))
+	return expected && pending.Reservation != nil && pending.Reservation.Overlaps(r.Place) && (Passed(r, pending) || SavesInTime(e, r))
 }
 
 // StartedOnReservation reports whether a run started on GPUs that the pending gang had reserved.
-func Passed(r *state.Run, w *state.Pending) bool { return slices.Contains(r.Loan.Passed, w.ID) }
+func Passed(r *state.Run, pending *state.Pending) bool {
+	return slices.Contains(r.Loan.Passed, pending.ID)
+}
 
 // SavesInTime reports whether a run on loan can be expected to save on request by the time that it must yield.
 func SavesInTime(e *state.Engine, r *state.Run) bool {

@@ -20,14 +20,14 @@ func TestLoan_TurnWithAFalseEstimateEnds(t *testing.T) {
 	h.Holds("red", due+Review, 32)
 }
 
-func TestLoan_FalseEstimateDoesNotWinTheWeek(t *testing.T) {
+func TestLoan_FalseEstimateGainsNoShare(t *testing.T) {
 	for _, estimate := range []string{Estimate(3 * time.Hour), NoEstimate} {
 		s := OnNodes(4)
 		s.Gang("honest", "red", 32, 0, Week, SavesIn30s)
 		s.Gang("understated", "blue", 32, time.Hour, Week, estimate)
 		h := s.Run(t, Week)
 
-		// A tenant that saves gets no less than one that does not, give or take a turn.
+		// A tenant whose gangs save gets no less than one whose gangs do not, give or take one turn of four hours.
 		turn := 32 * (4 * time.Hour).Seconds()
 		if h.Held("red")+turn < h.Held("blue") {
 			t.Errorf("with %s, the tenant that saves got %.2f of the week, and the other %.2f", estimate, h.Share("red"), h.Share("blue"))
@@ -35,15 +35,15 @@ func TestLoan_FalseEstimateDoesNotWinTheWeek(t *testing.T) {
 	}
 }
 
-// The lender of each case cannot start for two days, so the backfill must not lose its work to a later gang.
-func TestLoan_WithoutCheckpointsYieldsOnlyToAGangThatItPassed(t *testing.T) {
+// In each case, the lender cannot start for two days. The backfilled gang must not lose its work to a gang that arrives later.
+func TestLoan_BorrowerWithoutCheckpointsIsStoppedOnlyForAGangThatItOvertook(t *testing.T) {
 	for name, c := range map[string]struct {
 		obstacle, tier string
 		arrives        time.Duration
 	}{
-		"while the lender seems due":    {Estimate(3*time.Hour + 4*time.Minute), "", 3*time.Hour + 30*time.Second},
-		"after it overtook the lender":  {"", "", 10 * time.Hour},
-		"with a lower tier's guarantee": {"", Background, 10 * time.Hour},
+		"a gang arrives while the lender seems due":    {Estimate(3*time.Hour + 4*time.Minute), "", 3*time.Hour + 30*time.Second},
+		"a later gang overtakes the lender":            {"", "", 10 * time.Hour},
+		"a later gang has a guarantee in a lower tier": {"", Background, 10 * time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := OnNodes(8)

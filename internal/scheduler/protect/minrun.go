@@ -44,30 +44,30 @@ func hasCheckpoint(c *contract.Config, s *gang.Spec, done time.Duration) bool {
 }
 
 // CanBeReclaimed reports whether fair share can stop a gang, without a loss of work, once the gang has had its minimum run.
-func Yields(c *contract.Config, w *state.Pending) bool {
-	return c.Reclaims() && !w.Spec.Pinned && hasCheckpoint(c, w.Spec, w.Done)
+func Yields(c *contract.Config, pending *state.Pending) bool {
+	return c.Reclaims() && !pending.Spec.Pinned && hasCheckpoint(c, pending.Spec, pending.Done)
 }
 
 // MinRunOf returns the time from a gang's start to the end of its minimum run.
-func MinRunOf(c *contract.Config, w *state.Pending) time.Duration {
-	return w.Timing(time.Time{}).Startup(false) + max(MinRun(c, PendingRestartCost(w)), w.Tier.Protected)
+func MinRunOf(c *contract.Config, pending *state.Pending) time.Duration {
+	return pending.Timing(time.Time{}).Startup(false) + max(MinRun(c, PendingRestartCost(pending)), pending.Tier.Protected)
 }
 
 // MinHoldTime returns how long a gang would hold its GPUs until it ends or can be reclaimed.
-func Commitment(c *contract.Config, w *state.Pending) time.Duration {
-	whole := w.Timing(time.Time{}).Startup(false) + w.Shortest
-	if Yields(c, w) {
-		return min(whole, MinRunOf(c, w))
+func Commitment(c *contract.Config, pending *state.Pending) time.Duration {
+	whole := pending.Timing(time.Time{}).Startup(false) + pending.Shortest
+	if Yields(c, pending) {
+		return min(whole, MinRunOf(c, pending))
 	}
 	return whole
 }
 
 // PendingRestartCost is MoveCost for a gang that has not started.
-func PendingRestartCost(w *state.Pending) time.Duration {
-	if c := w.Spec.Checkpoint; c != nil {
-		return c.Cost + max(c.Restore, w.Shape.Load) + 2*w.UploadTime
+func PendingRestartCost(pending *state.Pending) time.Duration {
+	if c := pending.Spec.Checkpoint; c != nil {
+		return c.Cost + max(c.Restore, pending.Shape.Load) + 2*pending.UploadTime
 	}
-	return w.Shape.Load
+	return pending.Shape.Load
 }
 
 // mayMove reports whether a run might continue on other GPUs. The victim search finds the destination.

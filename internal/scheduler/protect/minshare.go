@@ -17,7 +17,7 @@ func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
 	reviewed := c.UpTo >= ByMove
 	switch {
-	case surplus >= r.Tier.Running, reviewed && c.withholdsMore(r):
+	case surplus >= r.Tier.Running, reviewed && c.blocksMoreThanShare(r):
 	case c.Stuck && c.isShort():
 		v.Turn = surplus < r.MinGPUsLost()
 	default:
@@ -29,7 +29,7 @@ func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 // blocksMoreThanShare reports whether a run keeps more GPUs from the gang than its tier's min_share justifies. That
 // is the case if the run's nodes have as many idle GPUs as the run uses. It is also the case if the gang can use only
 // one GPU model, and needs more than the tier's share of that model.
-func (c *Claim) withholdsMore(r *state.Run) bool {
+func (c *Claim) blocksMoreThanShare(r *state.Run) bool {
 	idle := 0
 	for _, s := range r.Seats {
 		if s != nil {

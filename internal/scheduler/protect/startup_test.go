@@ -8,7 +8,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-func TestStartup_LostWorkDoesNotHoldDrafts(t *testing.T) {
+func TestStartup_LostWorkDoesNotDelayDrafts(t *testing.T) {
 	AtScales(t, Uniform, func(t *testing.T, s *Situation) {
 		s.Gang("tuning", "red", s.GPUs, 0, s.Long, Background)
 		s.Gang("render", "blue", s.GPUs, s.Late, 20*time.Minute)
@@ -17,7 +17,7 @@ func TestStartup_LostWorkDoesNotHoldDrafts(t *testing.T) {
 	})
 }
 
-func TestStartup_LostWorkDoesNotHoldAGuarantee(t *testing.T) {
+func TestStartup_LostWorkDoesNotDelayAGuaranteedGang(t *testing.T) {
 	AtScales(t, Uniform, func(t *testing.T, s *Situation) {
 		s.GuaranteeHalves("tenant")
 		s.Gang("borrower", "red", s.GPUs, 0, s.Long)
@@ -26,8 +26,8 @@ func TestStartup_LostWorkDoesNotHoldAGuarantee(t *testing.T) {
 	})
 }
 
-// afterALoss returns a scenario in which a 14-minute gang without checkpoints loses 10 minutes, and a draft arrives
-// just after its restart.
+// afterALoss returns a scenario in which a 14-minute gang without checkpoints loses 10 minutes of work. A second
+// draft (a short interactive gang) arrives just after the gang restarts.
 func afterALoss() *Scenario {
 	s := OnNodes(1)
 	s.Gang("tuning", "red", 8, 0, 14*time.Minute, Background)
@@ -107,8 +107,9 @@ func TestStartup_MissingFirstStepProtectsForMaxWait(t *testing.T) {
 	}
 }
 
-// The render waits 12 minutes for the training to save, and would then be protected for its load and twice as long again.
-func TestStartup_HandoverCountsTowardsTheBound(t *testing.T) {
+// The render waits 12 minutes for the training to save. It would then be protected during its load and for twice as
+// long again, which together exceeds MaxWait.
+func TestStartup_WaitForVictimsCountsTowardMaxWait(t *testing.T) {
 	s := OnNodes(1)
 	s.Block("model video", `load = "4m"`)
 	s.Gang("training", "red", 8, 0, Week, Background, Checkpoint(Day, 12*time.Minute, time.Minute))

@@ -7,23 +7,23 @@ import (
 
 // AddProtectionEnds adds to wakeup the times at which a tier's blocked gangs get more possible victims. reclaims is
 // set if those gangs may also reclaim guaranteed GPUs. If onlyShape is not nil, gangs of other shapes are ignored.
-func AddProtections(w *state.Wakeup, e *state.Engine, t *state.Tier, reclaims bool, only *shape.Shape) {
+func AddProtections(wakeup *state.Wakeup, e *state.Engine, t *state.Tier, reclaims bool, onlyShape *shape.Shape) {
 	if e.Config.Policy.NoPreemption || len(t.Preempts) == 0 && !reclaims {
 		return
 	}
-	w.Add(e.Plans.NextPreemption(e.Config.PlansPerMinute))
+	wakeup.Add(e.Plans.NextPreemption(e.Config.PlansPerMinute))
 	add := func(runs []*state.Run) {
 		for _, r := range runs {
-			if r.Stop == nil && r.Protection.Until > w.Now.UnixNano() {
-				keepsLanes := only == nil || only.LoadMatters && only.Uses(r.Shape.Pool(&r.Size))
-				w.Add(e.TimeAt(ProtectedUntil(r, t, false)))
-				w.Add(e.TimeAt(ProtectedUntil(r, t, keepsLanes)))
+			if r.Stop == nil && r.Protection.Until > wakeup.Now.UnixNano() {
+				keepsLanes := onlyShape == nil || onlyShape.LoadMatters && onlyShape.Uses(r.Shape.Pool(&r.Size))
+				wakeup.Add(e.TimeAt(ProtectedUntil(r, t, false)))
+				wakeup.Add(e.TimeAt(ProtectedUntil(r, t, keepsLanes)))
 			}
 		}
 	}
 	for i := 0; e.Config.ConfirmsStarts && i < len(e.Runs.ByEnd); i++ {
 		if r := e.Runs.ByEnd[i]; r.Unconfirmed && r.Stop == nil && (reclaims || t.Outranks(r)) {
-			w.Add(StartProtectedUntil(r, t))
+			wakeup.Add(StartProtectedUntil(r, t))
 		}
 	}
 	if reclaims {
@@ -31,6 +31,6 @@ func AddProtections(w *state.Wakeup, e *state.Engine, t *state.Tier, reclaims bo
 		return
 	}
 	for g := range state.LowerGroups(t, e.Tiers) {
-		add(g.Protected(w.Now))
+		add(g.Protected(wakeup.Now))
 	}
 }

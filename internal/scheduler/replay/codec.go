@@ -116,13 +116,13 @@ func (s Step) encodePartial() (*partialStep, error) {
 	return out, nil
 }
 
-func (h *partialStep) finish() ([]byte, error) {
+func (p *partialStep) finish() ([]byte, error) {
 	var err error
-	h.Event, err = encodeEvent(h.event)
+	p.Event, err = encodeEvent(p.event)
 	if err != nil {
 		return nil, err
 	}
-	return encodeLine(h.stepJSON)
+	return encodeLine(p.stepJSON)
 }
 
 func encodeEvent(ev scheduler.Event) (json.RawMessage, error) {
@@ -142,9 +142,9 @@ func encodeEvent(ev scheduler.Event) (json.RawMessage, error) {
 
 func encodeAll(all scheduler.Together) (json.RawMessage, error) {
 	list := make([]json.RawMessage, len(all))
-	for i, one := range all {
+	for i, item := range all {
 		var err error
-		list[i], err = encodeEvent(one)
+		list[i], err = encodeEvent(item)
 		if err != nil {
 			return nil, err
 		}
@@ -179,13 +179,13 @@ func (decode decoder) step(text []byte) (Step, error) {
 	if err != nil {
 		return Step{}, err
 	}
-	for _, one := range raw.Decisions {
-		v, _, err := decode.untagged(one, decisions)
+	for _, item := range raw.Decisions {
+		v, _, err := decode.untagged(item, decisions)
 		if err != nil {
 			return Step{}, err
 		}
-		d, is := v.(scheduler.Decision)
-		if !is {
+		d, ok := v.(scheduler.Decision)
+		if !ok {
 			return Step{}, fmt.Errorf("unknown decision type %T", v)
 		}
 		s.Decisions = append(s.Decisions, d)
@@ -204,11 +204,11 @@ func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, er
 	if err != nil {
 		return nil, err
 	}
-	ev, is := v.(scheduler.Event)
-	if !is {
+	ev, ok := v.(scheduler.Event)
+	if !ok {
 		return nil, fmt.Errorf("unknown event type %T", v)
 	}
-	if _, many := v.(scheduler.Together); !many {
+	if _, isBatch := v.(scheduler.Together); !isBatch {
 		return ev, checkEvent(ev)
 	}
 	var list []json.RawMessage
@@ -216,8 +216,8 @@ func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, er
 		return nil, err
 	}
 	all := make(scheduler.Together, len(list))
-	for i, one := range list {
-		all[i], err = decode.event(one, depth+1)
+	for i, item := range list {
+		all[i], err = decode.event(item, depth+1)
 		if err != nil {
 			return nil, err
 		}

@@ -54,7 +54,7 @@ func richRecording(t testing.TB) []byte {
 	e := scheduler.New(rules)
 	applyEvents(e, func(scheduler.Event, time.Time, []scheduler.Decision, error) {}, 0, before...)
 	var out bytes.Buffer
-	tape, err := NewSyncWriter(&out, "1.2.3", rules, e.Snapshot())
+	writer, err := NewSyncWriter(&out, "1.2.3", rules, e.Snapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func richRecording(t testing.TB) []byte {
 		scheduler.Tick{}, scheduler.Tick{},
 	}
 	applyEvents(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
-		if err := tape.Record(ev, at, d, refused); err != nil {
+		if err := writer.Record(ev, at, d, refused); err != nil {
 			t.Fatal(err)
 		}
 	}, 600, after...)
@@ -99,18 +99,18 @@ func corruptEachValue(t *testing.T, recording []byte) {
 		if err := d.Decode(&root); err != nil {
 			t.Fatal(err)
 		}
-		eachValue(root, fmt.Sprint("line ", i+1), func(path string, was any, set func(any)) {
-			for _, is := range corruptions(was) {
-				set(is)
+		eachValue(root, fmt.Sprint("line ", i+1), func(path string, original any, set func(any)) {
+			for _, corrupt := range corruptions(original) {
+				set(corrupt)
 				text, err := json.Marshal(root)
 				if err != nil {
 					t.Fatal(err)
 				}
 				damaged := slices.Clone(lines)
 				damaged[i] = append(text, '\n')
-				replayAndExplain(t, fmt.Sprintf("%s is %.80v", path, is), bytes.Join(damaged, nil))
+				replayAndExplain(t, fmt.Sprintf("%s is %.80v", path, corrupt), bytes.Join(damaged, nil))
 			}
-			set(was)
+			set(original)
 		})
 	}
 }
@@ -119,7 +119,7 @@ func corruptEachValue(t *testing.T, recording []byte) {
 func replayAndExplain(t *testing.T, name string, text []byte) {
 	defer func() {
 		if p := recover(); p != nil {
-			t.Errorf("%s: it panics: %v", name, p)
+			t.Errorf("%s: the replay panicked: %v", name, p)
 		}
 	}()
 	r, err := NewReader(bytes.NewReader(text))
@@ -131,15 +131,15 @@ func replayAndExplain(t *testing.T, name string, text []byte) {
 	if err != nil {
 		return
 	}
-	then := e.Snapshot()
-	reasons := e.Explainer(then.Now)
-	for _, w := range then.Waiting {
+	snapshot := e.Snapshot()
+	reasons := e.Explainer(snapshot.Now)
+	for _, w := range snapshot.Waiting {
 		reasons.Explain(w.Gang.ID)
 	}
 }
 
 // eachValue visits every nested JSON value, with a function that replaces it.
-func eachValue(v any, path string, visit func(path string, was any, set func(any))) {
+func eachValue(v any, path string, visit func(path string, original any, set func(any))) {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, name := range slices.Sorted(maps.Keys(v)) {

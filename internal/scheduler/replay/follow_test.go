@@ -15,8 +15,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// released returns a recording from testdata. It has revision 1, unless its name has another.
-func released(t testing.TB, name string) string {
+// releasedRecording returns a recording from testdata, which an earlier release wrote. It has revision 1, unless its
+// name has another.
+func releasedRecording(t testing.TB, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "format1-"+name+".jsonl"))
 	if err != nil {
@@ -52,7 +53,7 @@ func replayUntil(text string, last uint64) (*Reader, *scheduler.Engine, error) {
 
 // The expected values are those that the release printed.
 func TestFollow_ReleasedState(t *testing.T) {
-	_, e, err := replayUntil(released(t, "everything"), 5)
+	_, e, err := replayUntil(releasedRecording(t, "everything"), 5)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,28 +122,28 @@ func TestFollow_Revision2(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	derived := regexp.MustCompile(` ends in [\w.]+, protected [\w.]+`) // by the rules of that release
+	derived := regexp.MustCompile(` ends in [\w.]+, protected [\w.]+`) // These values depend on the rules of that release.
 	want := slices.Collect(strings.Lines(derived.ReplaceAllString(string(text), "")))
-	for i, got := range states(t, released(t, "revision2")) {
+	for i, got := range states(t, releasedRecording(t, "revision2")) {
 		if got != want[i] {
 			t.Errorf("got\n%swant\n%s", got, want[i])
 		}
 	}
 }
 
-func TestFollow_Agreement(t *testing.T) {
+func TestFollow_ReportsNoDivergenceForEqualDecisions(t *testing.T) {
 	for revision := range Revision {
-		r, _, err := replayUntil(relabeled(recorded(t), revision), 0)
-		if err != nil || r.Divergence != nil || r.n != uint64(len(sampleEvents)) {
+		r, _, err := replayUntil(relabeled(sampleRecording(t), revision), 0)
+		if err != nil || r.Divergence != nil || r.lastStep != uint64(len(sampleEvents)) {
 			t.Errorf("revision %d: error %v, reader %+v", revision, err, r)
 		}
 	}
 }
 
 func TestFollow_IgnoresRemovedFields(t *testing.T) {
-	text := replaceOnce(t, string(recorded(t)), `"gang":{"id":"a"`, `"gang":{"losses":2,"id":"a"`)
+	text := replaceOnce(t, string(sampleRecording(t)), `"gang":{"id":"a"`, `"gang":{"losses":2,"id":"a"`)
 	if _, _, err := replayUntil(text, 0); !errors.Is(err, ErrUnreadable) {
-		t.Errorf("an unknown field in the current revision gives %v", err)
+		t.Errorf("an unknown field in the current revision returned %v, want ErrUnreadable", err)
 	}
 	text = relabeled([]byte(text), Revision-1)
 	r, err := NewReader(strings.NewReader(text))
@@ -159,8 +160,8 @@ func TestFollow_IgnoresRemovedFields(t *testing.T) {
 	}
 }
 
-func TestFollow_Divergence(t *testing.T) {
-	text := replaceOnce(t, relabeled(recorded(t), 1), `"mode":"hard"`, `"mode":"graceful"`)
+func TestFollow_ReportsTheFirstDivergence(t *testing.T) {
+	text := replaceOnce(t, relabeled(sampleRecording(t), 1), `"mode":"hard"`, `"mode":"graceful"`)
 	r, e, err := replayUntil(text, 5)
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +169,7 @@ func TestFollow_Divergence(t *testing.T) {
 	d := r.Divergence
 	if d == nil || d.N != 3 || len(d.Recorded) != 1 || len(d.Current) != 1 ||
 		d.Recorded[0].(scheduler.Stop).Mode != scheduler.Graceful || d.Current[0].(scheduler.Stop).Mode != scheduler.Hard {
-		t.Errorf("the divergence is %+v", d)
+		t.Errorf("the divergence is %+v, want a graceful and a hard stop at event 3", d)
 	}
 	if stop := e.Snapshot().Runs[0].Stop; stop.Mode != scheduler.Graceful {
 		t.Errorf("the state has %+v instead of the recorded stop", stop)
@@ -176,15 +177,15 @@ func TestFollow_Divergence(t *testing.T) {
 }
 
 func TestFollow_CorruptRecording(t *testing.T) {
-	fresh := relabeled(recorded(t), 1)
-	old := released(t, "everything")
+	fresh := relabeled(sampleRecording(t), 1)
+	old := releasedRecording(t, "everything")
 	for name, c := range map[string]struct{ text, from, to, want string }{
 		"unknown event":             {old, `{"tick":`, `{"tock":`, `unknown kind "tock"`},
 		"removed field, wrong type": {old, `"own":true`, `"own":1`, "line 1: json: cannot unmarshal"},
 		"removed field, new rules":  {old, `"rules_revision":1`, fmt.Sprint(`"rules_revision":`, Revision), "line 1: json: unknown field"},
 		"unknown reclaim":           {fresh, `"rules":{`, `"rules":{"reclaim":"all",`, `line 1: rules: reclaim: unknown value "all"`},
-		"unknown lane":              {released(t, "revision2"), `{"preload":{"place":{"node":"n`, `{"preload":{"place":{"node":"x`, "cannot preload model"},
-		"overlapping lanes":         {released(t, "revision2"), `"ran":[`, `"ran":[{"model":"a","gpus":3},`, "are in two lanes"},
+		"unknown lane":              {releasedRecording(t, "revision2"), `{"preload":{"place":{"node":"n`, `{"preload":{"place":{"node":"x`, "cannot preload model"},
+		"overlapping lanes":         {releasedRecording(t, "revision2"), `"ran":[`, `"ran":[{"model":"a","gpus":3},`, "are in two lanes"},
 		"negative revision":         {old, `"rules_revision":1`, `"rules_revision":-1`, "line 1: invalid rules revision -1"},
 		"negative limit":            {old, `"plans_per_minute":60`, `"plans_per_minute":-1`, "line 1: rules: plans_per_minute: -1 is negative"},
 		"held GPUs":                 {old, `"placement":[{"node":"n2"`, `"placement":[{"node":"n1"`, "are held by others"},

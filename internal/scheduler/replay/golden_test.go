@@ -21,7 +21,7 @@ import (
 // recordings holds the functions that generate recordings under the current rules. Each has a file of the same name
 // in testdata that was recorded under revision 1, and must never be rewritten.
 var recordings = map[string]func(*testing.T) []byte{
-	"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets, "reload": reloaded,
+	"everything": allEventKinds, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets, "reload": reloaded,
 }
 
 // Operators keep recordings, so every later version must read them and print their steps unchanged. This test can
@@ -39,10 +39,10 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	var steps []byte
-	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(released(t, "revision2"))}
+	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(releasedRecording(t, "revision2"))}
 	files["new uploads"] = uploads(t)
 	for name, record := range recordings {
-		files["released "+name] = []byte(released(t, name))
+		files["released "+name] = []byte(releasedRecording(t, name))
 		files["new "+name] = record(t)
 	}
 	for name, text := range files {
@@ -67,9 +67,9 @@ func TestRecording_RoundTrip(t *testing.T) {
 	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params)|Derived\.Submission)$`)
 	missing := slices.DeleteFunc(all.names(false), private.MatchString)
 	if recorded := all.names(true); slices.ContainsFunc(recorded, private.MatchString) {
-		t.Errorf("private fields are among %v", recorded)
+		t.Errorf("the recorded fields include private ones: %v", recorded)
 	} else if len(missing) > 0 {
-		t.Errorf("no file has %v", missing)
+		t.Errorf("no recording has the fields %v", missing)
 	}
 }
 
@@ -87,13 +87,13 @@ func (f fields) roundTrip(t *testing.T, path string, text []byte) {
 	again, err := r.Head.Encode()
 	for n := 1; err == nil; n++ {
 		line, rest, _ := bytes.Cut(text, []byte("\n"))
-		was := append(slices.Clip(line), '\n')
+		original := append(slices.Clip(line), '\n')
 		if r.Head.Earlier() {
-			was = removedFields.ReplaceAll(was, nil)
+			original = removedFields.ReplaceAll(original, nil)
 			again = removedFields.ReplaceAll(again, nil)
 		}
-		if !bytes.Equal(again, was) && (n > 1 || !r.Head.Earlier()) { // an earlier head loses more fields
-			t.Fatalf("%s: line %d is\n%sand is written as\n%s", path, n, was, again)
+		if !bytes.Equal(again, original) && (n > 1 || !r.Head.Earlier()) { // The head of an earlier revision has further fields that were removed, so it is not compared.
+			t.Fatalf("%s: line %d is\n%sand is written as\n%s", path, n, original, again)
 		}
 		text = rest
 		var s Step
@@ -176,30 +176,30 @@ type recorder struct {
 }
 
 // apply applies events to the engine, advancing the clock by after before each one.
-func (b *recorder) apply(after time.Duration, events ...scheduler.Event) {
-	b.t.Helper()
+func (rec *recorder) apply(after time.Duration, events ...scheduler.Event) {
+	rec.t.Helper()
 	for _, ev := range events {
-		b.at = b.at.Add(after)
-		decisions, refused := b.e.Apply(ev, b.at)
-		if b.writer == nil {
+		rec.at = rec.at.Add(after)
+		decisions, refused := rec.e.Apply(ev, rec.at)
+		if rec.writer == nil {
 			continue
 		}
-		if err := b.writer.Record(ev, b.at, decisions, refused); err != nil {
-			b.t.Fatal(err)
+		if err := rec.writer.Record(ev, rec.at, decisions, refused); err != nil {
+			rec.t.Fatal(err)
 		}
 	}
 }
 
 // startRecording begins a recording from a snapshot.
-func (b *recorder) startRecording(rules scheduler.Config, s scheduler.Snapshot) {
-	b.t.Helper()
+func (rec *recorder) startRecording(rules scheduler.Config, s scheduler.Snapshot) {
+	rec.t.Helper()
 	var err error
-	b.e, err = scheduler.Restore(rules, s)
+	rec.e, err = scheduler.Restore(rules, s)
 	if err == nil {
-		b.writer, err = NewSyncWriter(&b.out, "1.2.3", rules, s)
+		rec.writer, err = NewSyncWriter(&rec.out, "1.2.3", rules, s)
 	}
 	if err != nil {
-		b.t.Fatal(err)
+		rec.t.Fatal(err)
 	}
 }
 
@@ -230,8 +230,8 @@ func newSubmit(id string, seq uint64, tier, tenant string, gpus int, change func
 	return scheduler.Submit{Gang: g}
 }
 
-// everything returns a recording with most kinds of events, which begins with a busy cluster.
-func everything(t *testing.T) []byte {
+// allEventKinds returns a recording with most kinds of events, which begins with a busy cluster.
+func allEventKinds(t *testing.T) []byte {
 	rules := scheduler.Config{
 		Levels: []string{"spine", "leaf"}, HalfLife: time.Hour, PlansPerMinute: 60, ConfirmsStarts: true, FloodLimit: time.Hour,
 		Tiers: []scheduler.Tier{
@@ -244,7 +244,7 @@ func everything(t *testing.T) []byte {
 	saves := func(g *scheduler.Gang) {
 		g.Spec.Checkpoint = &gang.Checkpoint{Every: 10 * time.Second, Cost: time.Second, Restore: 5 * time.Second}
 	}
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
 	poor := func(n *cluster.Spec) {
 		n.GPUs = slices.Clone(n.GPUs)
 		n.GPUs[1] = cluster.GPU{UUID: "ill", Index: 1, Model: "H100", MemoryMiB: 81559, Island: 1, NUMA: 1, Reason: "held by Nomad job web", Job: "web", Faults: 1}
@@ -270,7 +270,7 @@ func everything(t *testing.T) []byte {
 		}
 	}
 	brief := func(g *scheduler.Gang) { g.Spec.Estimate = time.Minute }
-	b.apply(time.Second,
+	rec.apply(time.Second,
 		scheduler.Together{
 			twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), twoGPUs("n3", "l1", func(n *cluster.Spec) { n.Warm = []string{"wan"} }), twoGPUs("n4", "l1", nil),
 			twoGPUs("n5", "l1", poor), twoGPUs("n6", "l1", nil), twoGPUs("n7", "l1", nil), scheduler.Past{Tenant: "sure", GPUs: 1.5},
@@ -286,8 +286,8 @@ func everything(t *testing.T) []byte {
 		newSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) { g.Spec.Model = "wan" }),
 		newSubmit("wide", 4, "low", "t", 4, nil),
 	)
-	b.apply(6*time.Minute, scheduler.Tick{})
-	b.apply(time.Second,
+	rec.apply(6*time.Minute, scheduler.Tick{})
+	rec.apply(time.Second,
 		newSubmit("small", 5, "low", "t", 1, brief),
 		scheduler.Together{twoGPUs("n9", "l1", func(n *cluster.Spec) { n.GPUs = n.GPUs[:1] }), newSubmit("one", 6, "low", "u", 1, brief), newSubmit("two", 7, "low", "v", 1, brief)},
 		newSubmit("urgent", 8, "high", "t", 2, func(g *scheduler.Gang) {
@@ -319,12 +319,12 @@ func everything(t *testing.T) []byte {
 			g.Spec.Checks = []string{"GPU-1"}
 		}),
 	)
-	b.startRecording(rules, b.e.Snapshot())
+	rec.startRecording(rules, rec.e.Snapshot())
 	adopt := scheduler.Adopt{
 		Gang: newSubmit("adopted", 14, "low", "t", 1, nil).Gang, Placement: gang.Placement{{Node: "n8", GPUs: []int{0}, Lane: "lane"}}, Held: []int{0},
 		Began: noon, Ready: noon, Owed: true, Ending: true,
 	}
-	b.apply(time.Second,
+	rec.apply(time.Second,
 		scheduler.Withdraw{ID: "urgent"}, newSubmit("longer", 16, "low", "x", 1, nil),
 		scheduler.Together{scheduler.Release{Seat: scheduler.Seat{ID: "owed", Attempt: 1}}, newSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) {
 			g.Attempt = 2
@@ -345,7 +345,7 @@ func everything(t *testing.T) []byte {
 		scheduler.Warm{Place: gang.Member{Node: "n6", GPUs: []int{0}}, Model: "wan"},
 		scheduler.Withdraw{ID: "nobody"}, scheduler.Tick{},
 	)
-	return b.out.Bytes()
+	return rec.out.Bytes()
 }
 
 // underAPolicy returns a recording of an engine whose Policy disables some rules.
@@ -356,32 +356,32 @@ func underAPolicy(t *testing.T) []byte {
 	rules.Policy = scheduler.Policy{
 		Arrival: true, Head: true, NoReservations: true, NoBackfill: true, NoTopology: true, NoCheckpoints: true, NoPreemption: true,
 	}
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
-	b.startRecording(rules, b.e.Snapshot())
-	b.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 1, nil))
-	return b.out.Bytes()
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 1, nil))
+	return rec.out.Bytes()
 }
 
-// reloaded begins with a gang that waits for its tenant's quota, which is then lifted.
+// reloaded returns a recording that begins with a gang that waits for its tenant's quota. The quota is then lifted.
 func reloaded(t *testing.T) []byte {
 	capped := rules
 	capped.Levels = []string{"spine", "leaf"}
 	capped.Tenants = []scheduler.Tenant{{Name: "t", MaxGPUs: 2}}
-	b := &recorder{t: t, e: scheduler.New(capped), at: noon}
-	b.apply(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), newSubmit("g", 1, "low", "t", 2, nil), newSubmit("h", 2, "low", "t", 2, nil))
-	b.startRecording(capped, b.e.Snapshot())
+	rec := &recorder{t: t, e: scheduler.New(capped), at: noon}
+	rec.apply(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), newSubmit("g", 1, "low", "t", 2, nil), newSubmit("h", 2, "low", "t", 2, nil))
+	rec.startRecording(capped, rec.e.Snapshot())
 	grouped := scheduler.Config{
 		Require: "spine", Tiers: rules.Tiers, Tenants: []scheduler.Tenant{{Name: "t", Organization: "o"}},
 		Organizations: []scheduler.Organization{{Name: "o", Weight: 2, Guaranteed: 2, MaxGPUs: 4}},
 	}
-	b.apply(time.Second, scheduler.Reconfigure{Rules: grouped}, scheduler.Progress{ID: "g", Attempt: 1, Remaining: time.Minute})
-	return b.out.Bytes()
+	rec.apply(time.Second, scheduler.Reconfigure{Rules: grouped}, scheduler.Progress{ID: "g", Attempt: 1, Remaining: time.Minute})
+	return rec.out.Bytes()
 }
 
 func warmPools(t *testing.T) []byte   { return withModels(t, scheduler.Policy{}) }
 func noWarmPools(t *testing.T) []byte { return withModels(t, scheduler.Policy{NoWarmPools: true}) }
 
-// withModels begins while one gang loads and another waits for its lane.
+// withModels returns a recording that begins while one gang loads its model and another waits for that lane.
 func withModels(t *testing.T, policy scheduler.Policy) []byte {
 	rules := rules
 	rules.Levels = []string{"spine", "leaf"}
@@ -396,11 +396,11 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 		g.Spec.Checkpoint = &gang.Checkpoint{StallTimeout: time.Minute, Retain: &retain, ResumeFrom: "earlier-00000000"}
 		g.Spec.Checkpoint.CheckpointOptions = gang.CheckpointOptions{Signal: "SIGUSR2", StopSignal: "none", Settle: time.Second, Layout: "merged", Keep: "newest", Marker: "done"}
 	}
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
-	b.apply(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.apply(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
 		newSubmit("g", 1, "low", "t", 2, wan), newSubmit("h", 2, "low", "t", 2, wan))
 	if !policy.NoWarmPools {
-		b.apply(time.Second, twoGPUs("n2", "l0", nil), newSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) {
+		rec.apply(time.Second, twoGPUs("n2", "l0", nil), newSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) {
 			g.Spec.Model = "wan"
 			g.Spec.Warmup = true
 			g.Spec.DeadlineMillis = 1
@@ -413,12 +413,12 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 				g.Spec.GPUsPerNode = 2
 			}))
 	}
-	b.startRecording(rules, b.e.Snapshot())
-	b.apply(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
-	return b.out.Bytes()
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
+	return rec.out.Bytes()
 }
 
-// nodeSets begins while one restricted gang runs and another waits.
+// nodeSets returns a recording that begins while one gang that is restricted to a node set runs, and another waits.
 func nodeSets(t *testing.T) []byte {
 	rules := rules
 	rules.Levels = []string{"spine", "leaf"}
@@ -430,13 +430,13 @@ func nodeSets(t *testing.T) []byte {
 		g.Spec.Profile = "0123"
 	}
 	set := scheduler.DefineSet{Name: "s", Nodes: []string{"n2"}, Invert: true, Grows: true, Reason: "nodes that have the image"}
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
-	b.apply(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), set,
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.apply(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), set,
 		newSubmit("g", 1, "low", "t", 2, restricted), newSubmit("h", 2, "low", "t", 2, restricted))
-	b.startRecording(rules, b.e.Snapshot())
-	b.apply(time.Second, set, scheduler.Restrict{ID: "h", Within: []string{"s", "other"}},
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(time.Second, set, scheduler.Restrict{ID: "h", Within: []string{"s", "other"}},
 		scheduler.UpdateSet{Name: "s", Add: []string{"n1"}, Remove: []string{"n2"}}, scheduler.DeleteSet{Name: "s"})
-	return b.out.Bytes()
+	return rec.out.Bytes()
 }
 
 func reclaiming(rules scheduler.Config) scheduler.Config {
@@ -445,7 +445,7 @@ func reclaiming(rules scheduler.Config) scheduler.Config {
 	return rules
 }
 
-// moves begins while one gang is moved to free a node for another.
+// moves returns a recording that begins while one gang is moved to free a node for another.
 func moves(t *testing.T) []byte {
 	rules := reclaiming(rules)
 	rules.Levels = []string{"spine", "leaf"}
@@ -455,16 +455,16 @@ func moves(t *testing.T) []byte {
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		g.Spec.Estimate = 24 * time.Hour
 	}
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
-	b.apply(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.apply(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
 		newSubmit("g", 1, "low", "t", 1, saves), newSubmit("filler", 2, "low", "t", 1, nil), newSubmit("h", 3, "low", "t", 1, saves),
 		scheduler.Release{Seat: scheduler.Seat{ID: "filler", Attempt: 1}}, scheduler.Saved{ID: "g", Attempt: 1, Done: time.Minute},
 		newSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost = time.Hour }))
-	if reason, _, _ := b.e.Explainer(b.at).Reason("wide"); !strings.HasSuffix(reason.String(), "; moving g") {
+	if reason, _, _ := rec.e.Explainer(rec.at).Reason("wide"); !strings.HasSuffix(reason.String(), "; moving g") {
 		t.Errorf("the reason does not name the move: %s", reason)
 	}
-	b.startRecording(rules, b.e.Snapshot())
-	b.apply(time.Second, scheduler.Saved{ID: "g", Attempt: 1, Done: 5 * time.Minute, Cost: time.Second}, scheduler.Together{
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(time.Second, scheduler.Saved{ID: "g", Attempt: 1, Done: 5 * time.Minute, Cost: time.Second}, scheduler.Together{
 		scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}},
 		newSubmit("g", 1, "low", "t", 1, func(g *scheduler.Gang) {
 			saves(g)
@@ -472,16 +472,16 @@ func moves(t *testing.T) []byte {
 			g.Done = 5 * time.Minute
 		}),
 	})
-	b.apply(time.Second, scheduler.Unsaved{ID: "h", Attempt: 1})
-	if !bytes.Contains(b.out.Bytes(), []byte(`"cause":"moved"`)) {
+	rec.apply(time.Second, scheduler.Unsaved{ID: "h", Attempt: 1})
+	if !bytes.Contains(rec.out.Bytes(), []byte(`"cause":"moved"`)) {
 		t.Error("no gang was moved")
 	}
-	return b.out.Bytes()
+	return rec.out.Bytes()
 }
 
-// uploads begins while a gang waits for its upload, and records how it resumes at home.
+// uploads returns a recording in which a gang waits for its checkpoint upload, and then resumes on its previous node.
 func uploads(t *testing.T) []byte {
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
 	uploading := func(g *scheduler.Gang) {
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		g.Done = time.Second
@@ -489,16 +489,17 @@ func uploads(t *testing.T) []byte {
 		g.Upload = scheduler.UploadAwaited
 		g.UploadTime = time.Minute
 	}
-	b.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 2, uploading))
-	b.startRecording(rules, b.e.Snapshot())
-	b.apply(time.Second,
+	rec.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 2, uploading))
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(time.Second,
 		newSubmit("h", 2, "low", "t", 2, uploading),
 		scheduler.CheckpointSet{ID: "g", Home: []string{"n1"}, Upload: scheduler.UploadAtHome, Done: time.Second},
 		scheduler.Saved{ID: "g", Attempt: 1, Done: time.Second, Upload: time.Minute})
-	return b.out.Bytes()
+	return rec.out.Bytes()
 }
 
-// loans begins with a gang that has backfilled, and records how it yields.
+// loans returns a recording that begins with a gang that has backfilled on reserved GPUs. The gang is then stopped
+// for their owner.
 func loans(t *testing.T) []byte {
 	rules := reclaiming(rules)
 	rules.Levels = []string{"spine", "leaf"}
@@ -506,30 +507,31 @@ func loans(t *testing.T) []byte {
 	lasts := func(d time.Duration) func(*scheduler.Gang) {
 		return func(g *scheduler.Gang) { g.Spec.Estimate = d }
 	}
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
-	b.apply(time.Second, twoGPUs("n1", "l0", nil),
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.apply(time.Second, twoGPUs("n1", "l0", nil),
 		newSubmit("first", 1, "low", "t", 1, lasts(time.Hour)),
 		newSubmit("wide", 2, "low", "t", 2, nil),
 		newSubmit("backfill", 3, "low", "t", 1, lasts(time.Minute)))
-	b.startRecording(rules, b.e.Snapshot())
-	b.apply(time.Hour, scheduler.Release{Seat: scheduler.Seat{ID: "first", Attempt: 1}})
-	if !bytes.Contains(b.out.Bytes(), []byte(`"on_loan":true`)) {
-		t.Error("no loan was called in")
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(time.Hour, scheduler.Release{Seat: scheduler.Seat{ID: "first", Attempt: 1}})
+	if !bytes.Contains(rec.out.Bytes(), []byte(`"on_loan":true`)) {
+		t.Error("the recording has no stop of a gang on loan")
 	}
-	return b.out.Bytes()
+	return rec.out.Bytes()
 }
 
-// lateNode records a gang that waits for a late node, and starts there.
+// lateNode returns a recording in which a gang waits for a node that has not connected to the new leader yet, and
+// then starts there.
 func lateNode(t *testing.T) []byte {
 	rules := reclaiming(rules)
 	rules.Levels = []string{"spine", "leaf"}
 	rules.Tiers = []scheduler.Tier{{Name: "low"}}
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
-	b.startRecording(rules, b.e.Snapshot())
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.startRecording(rules, rec.e.Snapshot())
 	late := func(n *cluster.Spec) {
 		n.Late = true
 		n.Schedulable = false
 	}
-	b.apply(time.Second, twoGPUs("n1", "l0", late), newSubmit("first", 1, "low", "t", 1, nil), twoGPUs("n1", "l0", nil))
-	return b.out.Bytes()
+	rec.apply(time.Second, twoGPUs("n1", "l0", late), newSubmit("first", 1, "low", "t", 1, nil), twoGPUs("n1", "l0", nil))
+	return rec.out.Bytes()
 }

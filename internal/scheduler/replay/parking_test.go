@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// parking begins during a background load, and continues with a switch and an eviction.
+// parking returns a recording that begins during a background load, and continues with a model switch and an eviction.
 func parking(t *testing.T) []byte {
 	rules := rules
 	rules.Levels = []string{"spine", "leaf"}
@@ -21,12 +21,12 @@ func parking(t *testing.T) []byte {
 	}
 	lane := gang.Member{Node: "n1", GPUs: []int{0, 1}}
 	keyOfB := gang.LoadKey("b", "a")
-	b := &recorder{t: t, e: scheduler.New(rules), at: noon}
-	b.apply(time.Minute, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 2, of("a")), scheduler.Parked{Place: lane, Slots: 1},
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.apply(time.Minute, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 2, of("a")), scheduler.Parked{Place: lane, Slots: 1},
 		newSubmit("h", 2, "low", "t", 2, of("b")))
-	b.startRecording(rules, b.e.Snapshot())
-	b.apply(30*time.Second, scheduler.Parked{Place: lane, Slots: 1, Loading: keyOfB, NoPreload: true}, scheduler.Parked{Place: lane, Slots: 1, Models: []string{keyOfB}},
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(30*time.Second, scheduler.Parked{Place: lane, Slots: 1, Loading: keyOfB, NoPreload: true}, scheduler.Parked{Place: lane, Slots: 1, Models: []string{keyOfB}},
 		scheduler.ModelWake{Model: keyOfB, Wake: 2 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}},
 		newSubmit("i", 3, "low", "t", 2, of("c")))
-	return b.out.Bytes()
+	return rec.out.Bytes()
 }

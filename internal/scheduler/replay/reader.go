@@ -12,11 +12,11 @@ var ErrUnreadable = errors.New("the recording cannot be read")
 
 // Reader reads a file, step by step.
 type Reader struct {
-	Head Head
-	in   *bufio.Reader
-	line int
-	n    uint64
-	text []byte
+	Head     Head
+	in       *bufio.Reader
+	line     int
+	lastStep uint64
+	text     []byte
 	// Last is the number of the last step to read, or 0 to read all steps.
 	Last uint64
 	// CutOff is set if the last line is incomplete, as after a crash. That line is ignored.
@@ -32,7 +32,7 @@ const maxLine = 1 << 30
 // NewReader reads the head of a file. Its errors, like those of Next, include the line number.
 func NewReader(in io.Reader) (*Reader, error) {
 	r := &Reader{in: bufio.NewReaderSize(in, 1<<16)}
-	text, err := r.next()
+	text, err := r.readLine()
 	if errors.Is(err, io.EOF) {
 		err = errors.New("the file is empty, or truncated in its first line")
 	}
@@ -57,10 +57,10 @@ func unreadable(line int, err error) error {
 
 // Next reads a step. It returns io.EOF at the end of the file, or after step Last.
 func (r *Reader) Next() (Step, error) {
-	if r.Last > 0 && r.n == r.Last {
+	if r.Last > 0 && r.lastStep == r.Last {
 		return Step{}, io.EOF
 	}
-	text, err := r.next()
+	text, err := r.readLine()
 	if errors.Is(err, io.EOF) {
 		return Step{}, io.EOF
 	}
@@ -68,13 +68,13 @@ func (r *Reader) Next() (Step, error) {
 	if err == nil {
 		s, err = decoderFor(r.Head.Revision).step(text)
 	}
-	if err == nil && s.N != r.n+1 {
-		err = fmt.Errorf("event %d follows event %d", s.N, r.n)
+	if err == nil && s.N != r.lastStep+1 {
+		err = fmt.Errorf("event %d follows event %d", s.N, r.lastStep)
 	}
 	if err != nil {
 		return Step{}, unreadable(r.line, err)
 	}
-	r.n = s.N
+	r.lastStep = s.N
 	r.text = text
 	return s, nil
 }
@@ -83,8 +83,8 @@ func (r *Reader) Next() (Step, error) {
 // it has the fields that were removed after the file was recorded.
 func (r *Reader) Text() []byte { return r.text }
 
-// next reads a whole line.
-func (r *Reader) next() ([]byte, error) {
+// readLine reads a whole line.
+func (r *Reader) readLine() ([]byte, error) {
 	var out []byte
 	for {
 		part, err := r.in.ReadSlice('\n')

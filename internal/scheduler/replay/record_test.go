@@ -64,16 +64,16 @@ var sampleEvents = []scheduler.Event{
 	scheduler.Withdraw{ID: "none"},
 }
 
-// recorded returns a recording of sampleEvents.
-func recorded(t testing.TB) []byte {
+// sampleRecording returns a recording of sampleEvents.
+func sampleRecording(t testing.TB) []byte {
 	e := scheduler.New(rules)
 	var out bytes.Buffer
-	tape, err := NewSyncWriter(&out, "1.2.3", rules, e.Snapshot())
+	writer, err := NewSyncWriter(&out, "1.2.3", rules, e.Snapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
 	applyEvents(e, func(ev scheduler.Event, at time.Time, d []scheduler.Decision, refused error) {
-		if err := tape.Record(ev, at, d, refused); err != nil {
+		if err := writer.Record(ev, at, d, refused); err != nil {
 			t.Fatal(err)
 		}
 	}, 0, sampleEvents...)
@@ -108,7 +108,7 @@ func TestCodec_RoundTripsEveryKind(t *testing.T) {
 		scheduler.Parked{Place: place[0], Models: []string{"a"}, Loading: "b", Slots: 2, NoPreload: true}, scheduler.ModelWake{Model: "wan", Wake: time.Second},
 	}
 	if len(all) != len(events) {
-		t.Errorf("%d events are tried, there are %d", len(all), len(events))
+		t.Errorf("the test covers %d kinds of events, want all %d", len(all), len(events))
 	}
 	want := Step{N: 3, At: noon, Event: all, Refused: "no", Decisions: []scheduler.Decision{
 		scheduler.Start{ID: "g", Attempt: 2, Placement: place, GPUs: 2, Warm: 1, Done: time.Second, Owed: true, Rankings: [][]string{{"a"}}},
@@ -117,7 +117,7 @@ func TestCodec_RoundTripsEveryKind(t *testing.T) {
 		scheduler.Wait{IDs: []gang.ID{"g", "h"}, Code: client.WaitQuota, For: "i"}, scheduler.Reserve{ID: "g", Start: noon, MovedBy: "order"},
 	}}
 	if len(want.Decisions) != len(decisions) {
-		t.Errorf("%d decisions are tried, there are %d", len(want.Decisions), len(decisions))
+		t.Errorf("the test covers %d kinds of decisions, want all %d", len(want.Decisions), len(decisions))
 	}
 	text, err := want.Encode()
 	if err != nil {
@@ -129,10 +129,10 @@ func TestCodec_RoundTripsEveryKind(t *testing.T) {
 	}
 }
 
-func TestReplay(t *testing.T) {
-	text := recorded(t)
+func TestReplay_ReproducesTheRecordedSteps(t *testing.T) {
+	text := sampleRecording(t)
 	if bytes.Contains(text, []byte("prompt")) {
-		t.Error("what a user gave the runner is recorded")
+		t.Error("the recording contains a user's runner parameters")
 	}
 	r, err := NewReader(bytes.NewReader(text))
 	if err != nil {
@@ -148,10 +148,10 @@ func TestReplay(t *testing.T) {
 		return true, nil
 	})
 	if err != nil || steps != len(sampleEvents) || refused != 2 || r.CutOff || r.Head.Version != "1.2.3" {
-		t.Errorf("%d steps, %d refused, %v", steps, refused, err)
+		t.Errorf("replayed %d steps, of which %d were refused, with the error %v; want every step, 2 refused and no error", steps, refused, err)
 	}
 	if e.IsPending("a") || e.IsPending("b") {
-		t.Error("somebody waits")
+		t.Error("a gang is still pending after the replay")
 	}
 	// Replay only up to a given time.
 	r, err = NewReader(bytes.NewReader(text))
@@ -160,42 +160,42 @@ func TestReplay(t *testing.T) {
 	}
 	e, err = r.Replay(func(s Step) (bool, error) { return s.N <= 3, nil })
 	if err != nil || !e.IsPending("b") {
-		t.Errorf("after event 3 b waits: %t, %v", e.IsPending("b"), err)
+		t.Errorf("after event 3, IsPending(b) = %t with the error %v, want true and no error", e.IsPending("b"), err)
 	}
 }
 
 func TestReplay_ReportsADifferentDecision(t *testing.T) {
-	text := strings.Replace(string(recorded(t)), `"mode":"hard"`, `"mode":"graceful"`, 1)
+	text := strings.Replace(string(sampleRecording(t)), `"mode":"hard"`, `"mode":"graceful"`, 1)
 	r, err := NewReader(strings.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}
 	other := new(DifferenceError)
 	if _, err := r.Replay(nil); !errors.As(err, &other) || other.Recorded.N != 3 || !strings.Contains(err.Error(), `"mode":"graceful"`) || !strings.Contains(err.Error(), `"mode":"hard"`) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want a DifferenceError for event 3 that shows both modes", err)
 	}
 }
 
 func TestReader_RefusesInvalidFiles(t *testing.T) {
-	lines := strings.SplitAfter(string(recorded(t)), "\n")
+	lines := strings.SplitAfter(string(sampleRecording(t)), "\n")
 	head := lines[0]
 	for name, c := range map[string]struct{ text, want string }{
-		"nothing":         {"", "line 1: the file is empty"},
-		"another format":  {strings.Replace(head, `"gangd_record":1`, `"gangd_record":9`, 1), "line 1: unsupported format 9"},
-		"an unknown rule": {strings.Replace(head, `"rules":{`, `"rules":{"magic":1,`, 1), `line 1: json: unknown field "magic"`},
-		"a bad snapshot":  {strings.Replace(head, `"seen":0`, `"nodes":[{"spec":{"id":"n","name":"n","schedulable":true},"index":0}],"seen":1`, 1), "line 1: restore an engine"},
-		"no JSON":         {head + "here\n", "line 2: invalid character"},
-		"a step too many": {head + lines[1] + lines[1], "line 3: event 1 follows event 1"},
-		"two on a line":   {head + strings.TrimSpace(lines[1]) + lines[2], "line 2: more than one value"},
-		"an unknown kind": {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"magic":{}}}` + "\n", `line 2: unknown kind "magic"`},
-		"two kinds":       {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"tick":{},"withdraw":{}}}` + "\n", "line 2: object has 2 fields"},
-		"no event":        {head + `{"n":1,"at":"2026-12-01T12:00:00Z"}` + "\n", "line 2: "},
-		"null":            {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":null}` + "\n", "line 2: object has 0 fields"},
-		"no spec":         {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"submit":{"gang":{"id":"a"}}}}` + "\n", "line 2: gang a has no specification"},
-		"a spec of none":  {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"submit":{"gang":{"id":"a","spec":{}}}}}` + "\n", "line 2: gang a: gpus: 0 is less than 1"},
-		"a time too late": {head + `{"n":1,"at":"2926-12-01T12:00:00Z","event":{"tick":{}}}` + "\n", "line 2: 2926-12-01T12:00:00Z"},
-		"no such GPU":     {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"occupy":{"seat":{"id":"a"},"place":{"node":"n","gpus":[64]}}}}` + "\n", "line 2: place: invalid GPU indexes [64]"},
-		"deep":            {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":` + strings.Repeat(`{"together":[`, 20) + strings.Repeat(`]}`, 20) + `}` + "\n", "line 2: events are nested"},
+		"an empty file":        {"", "line 1: the file is empty"},
+		"another format":       {strings.Replace(head, `"gangd_record":1`, `"gangd_record":9`, 1), "line 1: unsupported format 9"},
+		"an unknown rule":      {strings.Replace(head, `"rules":{`, `"rules":{"magic":1,`, 1), `line 1: json: unknown field "magic"`},
+		"a bad snapshot":       {strings.Replace(head, `"seen":0`, `"nodes":[{"spec":{"id":"n","name":"n","schedulable":true},"index":0}],"seen":1`, 1), "line 1: restore an engine"},
+		"no JSON":              {head + "here\n", "line 2: invalid character"},
+		"a repeated step":      {head + lines[1] + lines[1], "line 3: event 1 follows event 1"},
+		"two steps on a line":  {head + strings.TrimSpace(lines[1]) + lines[2], "line 2: more than one value"},
+		"an unknown kind":      {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"magic":{}}}` + "\n", `line 2: unknown kind "magic"`},
+		"two kinds":            {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"tick":{},"withdraw":{}}}` + "\n", "line 2: object has 2 fields"},
+		"no event":             {head + `{"n":1,"at":"2026-12-01T12:00:00Z"}` + "\n", "line 2: "},
+		"null":                 {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":null}` + "\n", "line 2: object has 0 fields"},
+		"no spec":              {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"submit":{"gang":{"id":"a"}}}}` + "\n", "line 2: gang a has no specification"},
+		"an empty spec":        {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"submit":{"gang":{"id":"a","spec":{}}}}}` + "\n", "line 2: gang a: gpus: 0 is less than 1"},
+		"a time too late":      {head + `{"n":1,"at":"2926-12-01T12:00:00Z","event":{"tick":{}}}` + "\n", "line 2: 2926-12-01T12:00:00Z"},
+		"no such GPU":          {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"occupy":{"seat":{"id":"a"},"place":{"node":"n","gpus":[64]}}}}` + "\n", "line 2: place: invalid GPU indexes [64]"},
+		"deeply nested events": {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":` + strings.Repeat(`{"together":[`, 20) + strings.Repeat(`]}`, 20) + `}` + "\n", "line 2: events are nested"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, err := NewReader(strings.NewReader(c.text))
@@ -211,14 +211,14 @@ func TestReader_RefusesInvalidFiles(t *testing.T) {
 
 // A killed process can leave half a line.
 func TestReader_IgnoresATruncatedLastLine(t *testing.T) {
-	text := recorded(t)
+	text := sampleRecording(t)
 	r, err := NewReader(bytes.NewReader(text[:len(text)-5]))
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := 0
 	if _, err := r.Replay(func(Step) (bool, error) { n++; return true, nil }); err != nil || n != len(sampleEvents)-1 || !r.CutOff {
-		t.Errorf("%d steps, cut off: %t, %v", n, r.CutOff, err)
+		t.Errorf("replayed %d steps with CutOff = %t and the error %v, want all but the last, true and no error", n, r.CutOff, err)
 	}
 }
 
@@ -236,7 +236,7 @@ func TestWriter_RotatesFiles(t *testing.T) {
 		}
 		applyEvents(e, w.Take, n, scheduler.NodeSet{Node: testNode(fmt.Sprint("n", n%50))}, scheduler.Submit{Gang: testGang(fmt.Sprint("g", n), uint64(n+1), "low")})
 		n += 2
-		for len(w.queue) > 0 { // the disk is slower than a loop
+		for len(w.queue) > 0 { // Wait for the writer, which is slower than this loop.
 			runtime.Gosched()
 		}
 	}
@@ -250,7 +250,7 @@ func TestWriter_RotatesFiles(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(path + ".3"); err == nil {
-		t.Error("more files are kept than were asked for")
+		t.Error("more than Keep rotated files exist")
 	}
 }
 
@@ -271,16 +271,16 @@ func TestWriter_EncodesLargeStepsInTheBackground(t *testing.T) {
 		runs = append(runs, scheduler.Adopt{Gang: testGang(id, 100_000+i, "low"), Began: noon, Placement: gang.Placement{{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}})
 	}
 	applyEvents(e, w.Take, 0, scheduler.Together{nodes, runs, queue})
-	var then []scheduler.Event // these events change all state that the large event created
+	var laterEvents []scheduler.Event // these events change all state that the large event created
 	for i := range maxInlineEvents {
 		node := testNode(fmt.Sprint("n", i))
 		node.GPUs[i%8].Healthy = false
-		then = append(then, scheduler.Release{Seat: scheduler.Seat{ID: gang.ID(fmt.Sprint("r", i)), Attempt: 1}}, scheduler.NodeSet{Node: node})
+		laterEvents = append(laterEvents, scheduler.Release{Seat: scheduler.Seat{ID: gang.ID(fmt.Sprint("r", i)), Attempt: 1}}, scheduler.NodeSet{Node: node})
 	}
-	applyEvents(e, w.Take, 1, then...)
+	applyEvents(e, w.Take, 1, laterEvents...)
 	w.Close()
-	if n := stepsOf(t, path); n != uint64(1+len(then)) || w.Lost() > 0 {
-		t.Errorf("%d steps of %d, %d lost", n, 1+len(then), w.Lost())
+	if n := stepsOf(t, path); n != uint64(1+len(laterEvents)) || w.Lost() > 0 {
+		t.Errorf("%d steps of %d, %d lost", n, 1+len(laterEvents), w.Lost())
 	}
 }
 
@@ -299,7 +299,7 @@ func stepsOf(t *testing.T, path string) uint64 {
 	if err != nil {
 		t.Fatalf("%s: %v", path, err)
 	}
-	return r.n
+	return r.lastStep
 }
 
 // A failing disk never blocks the caller, and no step is written without a head before it.
@@ -318,7 +318,7 @@ func TestWriter_FailingDiskDoesNotBlock(t *testing.T) {
 // If the disk is full when a new file should start, the existing files are kept.
 func TestWriter_FullDiskKeepsExistingFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
-	f := &file{o: Options{Path: path, Keep: 2}, create: create}
+	f := &file{options: Options{Path: path, Keep: 2}, create: create}
 	for n := range 3 {
 		if err := f.start(&Head{Format: Format, Version: fmt.Sprint(n)}); err != nil {
 			t.Fatal(err)
@@ -330,17 +330,17 @@ func TestWriter_FullDiskKeepsExistingFiles(t *testing.T) {
 	}
 	for range 5 {
 		if err := f.start(&Head{Format: Format, Version: "none"}); !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("on a full disk: %v", err)
+			t.Fatalf("on a full disk, start returned %v, want ENOSPC", err)
 		}
 	}
 	for name, version := range map[string]string{path: "2", path + ".1": "1", path + ".2": "0"} {
 		text, err := os.ReadFile(name)
 		if r, bad := NewReader(bytes.NewReader(text)); err != nil || bad != nil || r.Head.Version != version {
-			t.Errorf("%s has %q, %v, %v; want that of %s", name, text, err, bad, version)
+			t.Errorf("%s has %q, %v, %v; want the head of version %s", name, text, err, bad, version)
 		}
 	}
 	if left, err := filepath.Glob(path + ".new*"); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("temporary files remain: %v, %v", left, err)
 	}
 }
 
@@ -355,27 +355,27 @@ func (d fullDisk) Write(p []byte) (int, error) {
 // The queue for a hung disk is limited in bytes, because steps and heads can be large.
 func TestWriter_HungDiskHasABoundedQueue(t *testing.T) {
 	large := scheduler.Wait{IDs: []gang.ID{gang.ID(strings.Repeat("g", 1<<20))}}
-	w := &Writer{o: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, maxQueued)}
+	w := &Writer{options: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, maxQueued)}
 	w.Begin(rules, scheduler.Snapshot{})
 	for range 2 * maxQueuedBytes >> 20 {
 		w.Take(scheduler.Tick{}, noon, []scheduler.Decision{large}, nil)
 	}
 	if queued := w.bytes.Load(); queued > maxQueuedBytes || w.Lost() == 0 || w.WantsBeginning() {
-		t.Errorf("%d bytes wait, %d steps are lost; it wants to begin: %t", queued, w.Lost(), w.WantsBeginning())
+		t.Errorf("%d bytes are queued, %d steps are lost, and WantsBeginning() = %t; want a bounded queue, lost steps and false", queued, w.Lost(), w.WantsBeginning())
 	}
 	for range 100 { // once for each time that the agent becomes leader
 		w.Begin(rules, scheduler.Snapshot{})
 	}
 	if queued := w.bytes.Load(); queued > maxQueuedBytes {
-		t.Errorf("%d bytes wait", queued)
+		t.Errorf("%d bytes are queued, want at most maxQueuedBytes", queued)
 	}
 }
 
 // Steps that arrive faster than the disk accepts them are dropped until the next file starts.
 func TestWriter_SlowDiskDropsSteps(t *testing.T) {
-	w := &Writer{o: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, 2)}
+	w := &Writer{options: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, 2)}
 	if !w.WantsBeginning() {
-		t.Error("nothing is begun, and it wants no beginning")
+		t.Error("WantsBeginning() = false for a new writer, want true")
 	}
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
@@ -385,24 +385,24 @@ func TestWriter_SlowDiskDropsSteps(t *testing.T) {
 	}
 	<-w.queue
 	if last := <-w.queue; !bytes.Contains(last.([]byte), []byte(`"n":1,`)) {
-		t.Errorf("after the beginning comes %s", last)
+		t.Errorf("the item after the head is %s, want step 1", last)
 	}
 	w.Begin(rules, e.Snapshot())
 	if w.WantsBeginning() {
-		t.Error("it has begun, and wants to again")
+		t.Error("WantsBeginning() = true after Begin, want false")
 	}
 	applyEvents(e, w.Take, 10, scheduler.Tick{})
 	<-w.queue
 	if next := <-w.queue; !bytes.Contains(next.([]byte), []byte(`"n":1,`)) {
-		t.Errorf("after the second beginning comes %s", next)
+		t.Errorf("the item after the second head is %s, want step 1", next)
 	}
 }
 
 // The reader refuses input that is not a recording, and never panics.
 func FuzzReader(f *testing.F) {
-	f.Add(recorded(f))
-	f.Add([]byte(relabeled(recorded(f), 1)))
-	f.Add([]byte(released(f, "warm")))
+	f.Add(sampleRecording(f))
+	f.Add([]byte(relabeled(sampleRecording(f), 1)))
+	f.Add([]byte(releasedRecording(f, "warm")))
 	f.Add([]byte(`{"gangd_record":1,"version":"","rules":{},"snapshot":{}}` + "\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		r, err := NewReader(bytes.NewReader(text))
@@ -425,7 +425,7 @@ func FuzzReader(f *testing.F) {
 				t.Fatal(err)
 			}
 			if back, err := decoderFor(Revision).step(again); err != nil || back.N != s.N {
-				t.Fatalf("written again it is %s: %v", again, err)
+				t.Fatalf("the re-encoded step %s does not decode to the same step: %v", again, err)
 			}
 		}
 	})

@@ -27,14 +27,14 @@ func NewSyncWriter(out io.Writer, version string, rules scheduler.Config, s sche
 }
 
 // Record writes a step.
-func (t *SyncWriter) Record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) error {
-	t.n++
-	text, err := newStep(t.n, ev, at, decisions, refused).Encode()
+func (w *SyncWriter) Record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) error {
+	w.n++
+	text, err := newStep(w.n, ev, at, decisions, refused).Encode()
 	if err == nil {
-		_, err = t.out.Write(text)
+		_, err = w.out.Write(text)
 	}
 	if err != nil {
-		return fmt.Errorf("record event %d: %w", t.n, err)
+		return fmt.Errorf("record event %d: %w", w.n, err)
 	}
 	return nil
 }

@@ -45,10 +45,10 @@ const (
 
 // Writer writes a recording in the background, and never blocks its caller. Only one goroutine may add heads and steps.
 type Writer struct {
-	o     Options
-	queue chan any // *Head, []byte, or *partialStep for a large step
-	bytes atomic.Int64
-	done  chan struct{}
+	options Options
+	queue   chan any // *Head, []byte, or *partialStep for a large step
+	bytes   atomic.Int64
+	done    chan struct{}
 	// started is set while steps follow a queued head without a gap.
 	started bool
 	n       uint64
@@ -60,7 +60,7 @@ type Writer struct {
 
 // NewWriter returns a writer. It opens no file before the first call to Begin.
 func NewWriter(o Options) *Writer {
-	w := &Writer{o: o, queue: make(chan any, maxQueued), done: make(chan struct{})}
+	w := &Writer{options: o, queue: make(chan any, maxQueued), done: make(chan struct{})}
 	go w.run()
 	return w
 }
@@ -71,7 +71,7 @@ func (w *Writer) Close() {
 	select {
 	case <-w.done:
 	case <-time.After(closeTimeout):
-		w.o.Log.Warn("the end of the recording is lost: the disk is not responding", "file", w.o.Path, "waited", closeTimeout)
+		w.options.Log.Warn("the end of the recording is lost: the disk is not responding", "file", w.options.Path, "waited", closeTimeout)
 	}
 }
 
@@ -88,7 +88,7 @@ func (w *Writer) WantsBeginning() bool {
 func (w *Writer) Begin(rules scheduler.Config, s scheduler.Snapshot) {
 	w.needsFile.Store(false)
 	w.n = 0
-	w.started = w.enqueue(&Head{Format: Format, Revision: Revision, Version: w.o.Version, Rules: rules, Snapshot: s})
+	w.started = w.enqueue(&Head{Format: Format, Revision: Revision, Version: w.options.Version, Rules: rules, Snapshot: s})
 }
 
 // Take records a step. The caller must not modify the event afterwards, because a large event is encoded in the
@@ -103,11 +103,11 @@ func (w *Writer) Take(ev scheduler.Event, at time.Time, decisions []scheduler.De
 	item, err := encodeSmall(newStep(w.n, ev, at, decisions, refused))
 	switch {
 	case err != nil:
-		w.o.Log.Error("failed to record an event; dropping events until the next file", "error", err)
+		w.options.Log.Error("failed to record an event; dropping events until the next file", "error", err)
 	case w.enqueue(item):
 		return
 	default:
-		w.o.Log.Warn("the disk is too slow for the recording; dropping events until the next file", "file", w.o.Path)
+		w.options.Log.Warn("the disk is too slow for the recording; dropping events until the next file", "file", w.options.Path)
 	}
 	w.started = false
 	w.lost.Add(1)
@@ -123,13 +123,13 @@ func encodeSmall(s Step) (any, error) {
 
 // countEvents counts the events in ev, expanding Together events.
 func countEvents(ev scheduler.Event) int {
-	all, many := ev.(scheduler.Together)
-	if !many {
+	all, isBatch := ev.(scheduler.Together)
+	if !isBatch {
 		return 1
 	}
 	n := 0
-	for _, one := range all {
-		n += countEvents(one)
+	for _, item := range all {
+		n += countEvents(item)
 	}
 	return n
 }
@@ -148,7 +148,7 @@ func (w *Writer) enqueue(item any) bool {
 }
 
 func sizeOf(item any) int64 {
-	if text, is := item.([]byte); is {
+	if text, ok := item.([]byte); ok {
 		return int64(len(text))
 	}
 	return headBytes
@@ -157,13 +157,13 @@ func sizeOf(item any) int64 {
 // run is the writing goroutine.
 func (w *Writer) run() {
 	defer close(w.done)
-	f := &file{o: w.o, create: create}
+	f := &file{options: w.options, create: create}
 	tick := time.NewTicker(flushEvery)
 	defer tick.Stop()
 	var retryAt time.Time // the end of the back-off after a write error
 	handleError := func(err error) {
 		if err != nil {
-			w.o.Log.Warn("recording paused", "error", err, "rest", errorBackoff)
+			w.options.Log.Warn("recording paused", "error", err, "rest", errorBackoff)
 			retryAt = time.Now().Add(errorBackoff)
 			f.abandon()
 		}
@@ -189,9 +189,9 @@ func (w *Writer) run() {
 
 // write writes a head to a new file, or a step to the open file. If no file is open, the step is dropped.
 func (w *Writer) write(f *file, item any) error {
-	if head, is := item.(*Head); is {
+	if head, ok := item.(*Head); ok {
 		if err := f.start(head); err != nil {
-			return fmt.Errorf("begin the recording %s: %w", w.o.Path, err)
+			return fmt.Errorf("begin the recording %s: %w", w.options.Path, err)
 		}
 		return nil
 	}
@@ -204,9 +204,9 @@ func (w *Writer) write(f *file, item any) error {
 		err = f.add(text)
 	}
 	if err != nil {
-		return fmt.Errorf("write to the recording %s: %w", w.o.Path, err)
+		return fmt.Errorf("write to the recording %s: %w", w.options.Path, err)
 	}
-	if f.stepBytes >= w.o.MaxBytes && !f.notified {
+	if f.stepBytes >= w.options.MaxBytes && !f.notified {
 		f.notified = true
 		w.needsFile.Store(true)
 	}
@@ -214,15 +214,15 @@ func (w *Writer) write(f *file, item any) error {
 }
 
 func lineOf(step any) ([]byte, error) {
-	if h, is := step.(*partialStep); is {
-		return h.finish()
+	if partial, ok := step.(*partialStep); ok {
+		return partial.finish()
 	}
 	return step.([]byte), nil
 }
 
 // file is the recording file that is being written.
 type file struct {
-	o         Options
+	options   Options
 	create    func(path string) (io.WriteCloser, error)
 	out       io.WriteCloser
 	buf       *bufio.Writer
@@ -240,17 +240,17 @@ func (f *file) start(h *Head) error {
 	if err != nil {
 		return err
 	}
-	fresh := f.o.Path + ".new"
+	fresh := f.options.Path + ".new"
 	out, err := f.create(fresh)
 	if err != nil {
 		return err
 	}
 	_, err = out.Write(text)
 	if err == nil {
-		err = logfile.Rotate(f.o.Path, f.o.Keep)
+		err = logfile.Rotate(f.options.Path, f.options.Keep)
 	}
 	if err == nil {
-		err = os.Rename(fresh, f.o.Path)
+		err = os.Rename(fresh, f.options.Path)
 	}
 	if err != nil {
 		return errors.Join(err, out.Close(), os.Remove(fresh))

@@ -45,8 +45,8 @@ type Calendar struct {
 }
 
 // NewCalendar returns an empty calendar. Add each node with SetNode.
-func NewCalendar(c *cluster.Cluster, p *placement.Placer) *Calendar {
-	return &Calendar{cluster: c, placer: p}
+func NewCalendar(r *cluster.Cluster, p *placement.Placer) *Calendar {
+	return &Calendar{cluster: r, placer: p}
 }
 
 // Timeline is the expected use of one node.
@@ -54,12 +54,12 @@ type Timeline struct {
 	Node *cluster.Node
 	// busyUntil is when each GPU's holder is expected to end, or 0 if the GPU is free. reservedUntil also includes
 	// the reservations added so far. It is valid only if hasReservations is set.
-	until, after [cluster.MaxGPUsPerNode]int64
-	overlaid     bool
-	reserved     cluster.Mask // the GPUs that any reservation covers
-	bookings     []booking    // the reservations, in queue order
-	lastStart    int64        // the latest From among the reservations
-	dirty        bool         // set while the timeline is in Calendar.stale
+	busyUntil, reservedUntil [cluster.MaxGPUsPerNode]int64
+	hasReservations          bool
+	reserved                 cluster.Mask // the GPUs that any reservation covers
+	bookings                 []booking    // the reservations, in queue order
+	lastStart                int64        // the latest From among the reservations
+	dirty                    bool         // set while the timeline is in Calendar.stale
 	// windows lists the upcoming maintenance windows, sorted by start time.
 	windows []Span
 	// scratch is the memory that busy returns its result in.
@@ -90,8 +90,8 @@ type Hold struct {
 
 // booking is the part of a reservation on one timeline.
 type booking struct {
-	by   *Reservation
-	gpus cluster.Mask
+	reservation *Reservation
+	gpus        cluster.Mask
 }
 
 // SetNode adds a node, or records that it has changed.
@@ -115,8 +115,8 @@ func (cal *Calendar) SetNode(n *cluster.Node) {
 
 // RemoveNode removes a node's timeline.
 func (cal *Calendar) RemoveNode(n *cluster.Node) {
-	b := cal.timelines[n.Index()]
-	cal.withWindows = slices.DeleteFunc(cal.withWindows, func(o *Timeline) bool { return o == b })
+	tl := cal.timelines[n.Index()]
+	cal.withWindows = slices.DeleteFunc(cal.withWindows, func(o *Timeline) bool { return o == tl })
 	cal.timelines[n.Index()] = nil
 	for k := range cal.times {
 		cal.times[k][n.Index()] = Never
@@ -124,26 +124,26 @@ func (cal *Calendar) RemoveNode(n *cluster.Node) {
 }
 
 // invalidate marks a timeline's entries in times as stale.
-func (cal *Calendar) invalidate(b *Timeline) {
-	if !b.dirty {
-		b.dirty = true
-		cal.stale = append(cal.stale, b)
+func (cal *Calendar) invalidate(tl *Timeline) {
+	if !tl.dirty {
+		tl.dirty = true
+		cal.stale = append(cal.stale, tl)
 	}
 }
 
 // refresh recomputes the times of stale timelines.
 func (cal *Calendar) refresh() {
 	var free [cluster.MaxGPUsPerNode]int64
-	for _, b := range cal.stale {
-		b.dirty = false
-		at := b.Node.Index()
-		if cal.timelines[at] != b {
+	for _, tl := range cal.stale {
+		tl.dirty = false
+		at := tl.Node.Index()
+		if cal.timelines[at] != tl {
 			continue // The timeline's node was removed.
 		}
 		n := 0
-		if b.Node.GoneAt.IsZero() {
-			for m := b.Node.Usable(); m != 0; m &= m - 1 {
-				free[n] = b.expected(m.First())
+		if tl.Node.GoneAt.IsZero() {
+			for m := tl.Node.Usable(); m != 0; m &= m - 1 {
+				free[n] = tl.expected(m.First())
 				n++
 			}
 			slices.Sort(free[:n])
@@ -167,56 +167,56 @@ func (cal *Calendar) SetUntil(n *cluster.Node, gpus cluster.Mask, end time.Time)
 	if !end.IsZero() {
 		at = end.UnixNano()
 	}
-	b := cal.Timeline(n)
+	tl := cal.Timeline(n)
 	for m := gpus; m != 0; m &= m - 1 {
 		i := m.First()
-		b.until[i] = at
-		b.after[i] = max(b.after[i], at) // Within a decision, this time only grows.
+		tl.busyUntil[i] = at
+		tl.reservedUntil[i] = max(tl.reservedUntil[i], at) // Within a decision, this time only grows.
 	}
-	cal.invalidate(b)
+	cal.invalidate(tl)
 }
 
 // Reset drops all reservations.
 func (cal *Calendar) Reset(now time.Time) {
 	cal.now = now
 	cal.resets++
-	for _, b := range cal.reservedTimelines {
-		b.overlaid = false
-		b.reserved = 0
-		b.bookings = b.bookings[:0]
-		b.lastStart = 0
-		cal.invalidate(b)
+	for _, tl := range cal.reservedTimelines {
+		tl.hasReservations = false
+		tl.reserved = 0
+		tl.bookings = tl.bookings[:0]
+		tl.lastStart = 0
+		cal.invalidate(tl)
 	}
 	cal.reservations = cal.reservations[:0]
 	cal.reservedTimelines = cal.reservedTimelines[:0]
 }
 
 // Add adds a reservation, which all later gangs in the queue order must respect.
-func (cal *Calendar) Add(c *Reservation) {
-	c.index = len(cal.reservations)
-	cal.reservations = append(cal.reservations, c)
-	for _, h := range c.Holds {
-		if !h.Timeline.overlaid {
-			h.Timeline.after = h.Timeline.until
-			h.Timeline.overlaid = true
+func (cal *Calendar) Add(r *Reservation) {
+	r.index = len(cal.reservations)
+	cal.reservations = append(cal.reservations, r)
+	for _, h := range r.Holds {
+		if !h.Timeline.hasReservations {
+			h.Timeline.reservedUntil = h.Timeline.busyUntil
+			h.Timeline.hasReservations = true
 			cal.reservedTimelines = append(cal.reservedTimelines, h.Timeline)
 		}
 		for m := h.GPUs; m != 0; m &= m - 1 {
-			h.Timeline.after[m.First()] = max(h.Timeline.after[m.First()], c.Until)
+			h.Timeline.reservedUntil[m.First()] = max(h.Timeline.reservedUntil[m.First()], r.Until)
 		}
 		h.Timeline.reserved |= h.GPUs
-		h.Timeline.lastStart = max(h.Timeline.lastStart, c.From)
-		h.Timeline.bookings = append(h.Timeline.bookings, booking{c, h.GPUs})
+		h.Timeline.lastStart = max(h.Timeline.lastStart, r.From)
+		h.Timeline.bookings = append(h.Timeline.bookings, booking{r, h.GPUs})
 		cal.invalidate(h.Timeline)
 	}
 }
 
 // expected returns when a GPU's holder and all its reservations are expected to end.
-func (b *Timeline) expected(gpu int) int64 {
-	if b.overlaid {
-		return b.after[gpu]
+func (tl *Timeline) expected(gpu int) int64 {
+	if tl.hasReservations {
+		return tl.reservedUntil[gpu]
 	}
-	return b.until[gpu]
+	return tl.busyUntil[gpu]
 }
 
 // HoldsOf converts a placement to holds on the calendar's timelines.
@@ -229,24 +229,24 @@ func (cal *Calendar) HoldsOf(p gang.Placement) []Hold {
 }
 
 // Conflict returns the first reservation that a gang would delay by holding a placement from now until end, or nil.
-func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation {
+func (cal *Calendar) Conflict(need gang.Need, holds []Hold, end int64) *Reservation {
 	var first *Reservation
-	for _, h := range p {
+	for _, h := range holds {
 		if h.GPUs&h.Timeline.reserved == 0 {
 			continue
 		}
 		for _, o := range h.Timeline.bookings {
-			if o.gpus&h.GPUs != 0 && o.by.From < end && (first == nil || o.by.index < first.index) {
-				first = o.by
+			if o.gpus&h.GPUs != 0 && o.reservation.From < end && (first == nil || o.reservation.index < first.index) {
+				first = o.reservation
 			}
 		}
 	}
 	if first != nil {
 		return first
 	}
-	for _, h := range p {
-		if c := cal.resourceConflict(need, h.Timeline, end); c != nil {
-			return c
+	for _, h := range holds {
+		if r := cal.resourceConflict(need, h.Timeline, end); r != nil {
+			return r
 		}
 	}
 	return nil
@@ -254,12 +254,12 @@ func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation 
 
 // resourceConflict returns a reservation that might lack CPU or memory on a tight node if another member ran there
 // until end, or nil. Resources that current runs will release do not count, because other gangs may need them.
-func (cal *Calendar) resourceConflict(need gang.Need, b *Timeline, end int64) *Reservation {
-	if b.reserved == 0 || !b.Node.Tight() || need == (gang.Need{}) {
+func (cal *Calendar) resourceConflict(need gang.Need, tl *Timeline, end int64) *Reservation {
+	if tl.reserved == 0 || !tl.Node.Tight() || need == (gang.Need{}) {
 		return nil
 	}
-	needs, last := reservedNeeds(b, end)
-	if last == nil || b.Node.Accommodates(b.Node.Remaining(cluster.Free).Minus(b.Node.Cost(needs)), need) {
+	needs, last := reservedNeeds(tl, end)
+	if last == nil || tl.Node.Accommodates(tl.Node.Remaining(cluster.Free).Minus(tl.Node.Cost(needs)), need) {
 		return nil
 	}
 	return last
@@ -267,31 +267,31 @@ func (cal *Calendar) resourceConflict(need gang.Need, b *Timeline, end int64) *R
 
 // reservedNeeds sums the CPU and memory of a node's reservations that begin before a time, and returns the last such
 // reservation.
-func reservedNeeds(b *Timeline, before int64) (needs gang.Need, last *Reservation) {
-	for _, o := range b.bookings {
-		c := o.by
-		if c.From >= before || c.Need == (gang.Need{}) {
+func reservedNeeds(tl *Timeline, before int64) (needs gang.Need, last *Reservation) {
+	for _, o := range tl.bookings {
+		r := o.reservation
+		if r.From >= before || r.Need == (gang.Need{}) {
 			continue
 		}
-		needs = needs.Plus(c.Need)
-		last = c
+		needs = needs.Plus(r.Need)
+		last = r
 	}
 	return needs, last
 }
 
 // resourcesAt returns when a node is expected to have the CPU and memory for a member. That is immediately if enough
 // remains beside all runs and reservations. Otherwise it is, conservatively, when all of them have ended.
-func (cal *Calendar) resourcesAt(b *Timeline, need gang.Need) int64 {
-	if !b.Node.Tight() || need == (gang.Need{}) {
+func (cal *Calendar) resourcesAt(tl *Timeline, need gang.Need) int64 {
+	if !tl.Node.Tight() || need == (gang.Need{}) {
 		return math.MinInt64 // CPU and memory do not delay the start.
 	}
-	needs, _ := reservedNeeds(b, Never)
-	if b.Node.Accommodates(b.Node.Remaining(cluster.Free).Minus(b.Node.Cost(needs)), need) {
+	needs, _ := reservedNeeds(tl, Never)
+	if tl.Node.Accommodates(tl.Node.Remaining(cluster.Free).Minus(tl.Node.Cost(needs)), need) {
 		return math.MinInt64
 	}
 	at := int64(0)
-	for m := b.Node.Used() | b.reserved; m != 0; m &= m - 1 {
-		at = max(at, b.expected(m.First()))
+	for m := tl.Node.Used() | tl.reserved; m != 0; m &= m - 1 {
+		at = max(at, tl.expected(m.First()))
 	}
 	return at
 }
@@ -303,15 +303,15 @@ func (cal *Calendar) All() []*Reservation { return cal.reservations }
 func (cal *Calendar) Extent() (nodes, gpus int) { return len(cal.timelines), len(cal.times) }
 
 // Reserved returns the GPUs that any reservation covers.
-func (b *Timeline) Reserved() cluster.Mask { return b.reserved }
+func (tl *Timeline) Reserved() cluster.Mask { return tl.reserved }
 
 // ReservedBefore returns the GPUs whose reservations begin before a time.
-func (b *Timeline) ReservedBefore(at int64) (gpus cluster.Mask) {
-	if b.lastStart < at {
-		return b.reserved
+func (tl *Timeline) ReservedBefore(at int64) (gpus cluster.Mask) {
+	if tl.lastStart < at {
+		return tl.reserved
 	}
-	for _, o := range b.bookings {
-		if o.by.From < at {
+	for _, o := range tl.bookings {
+		if o.reservation.From < at {
 			gpus |= o.gpus
 		}
 	}
@@ -327,7 +327,7 @@ const imminent = 15 * time.Minute
 func (cal *Calendar) Binding(end int64) int64 { return max(end, cal.now.UnixNano()+int64(imminent)) }
 
 // BusyUntil returns when a GPU's current holder is expected to end, or 0 if it is free.
-func (b *Timeline) BusyUntil(gpu int) int64 { return b.until[gpu] }
+func (tl *Timeline) BusyUntil(gpu int) int64 { return tl.busyUntil[gpu] }
 
 // Generation changes whenever the reservations are dropped.
 func (cal *Calendar) Generation() uint64 { return cal.resets }
@@ -335,20 +335,20 @@ func (cal *Calendar) Generation() uint64 { return cal.resets }
 // HideReserved marks the GPUs that are reserved before end as allocated, so that searches do not use them. Call it
 // within a cluster trial.
 func (cal *Calendar) Fence(end int64) {
-	cal.FenceWhere(func(c *Reservation) bool { return c.From < end })
+	cal.FenceWhere(func(r *Reservation) bool { return r.From < end })
 }
 
 // HideReservedWhere marks the GPUs of the matching reservations as allocated. Call it within a cluster trial.
 func (cal *Calendar) FenceWhere(match func(*Reservation) bool) {
-	for _, c := range cal.reservations {
-		if !match(c) {
+	for _, r := range cal.reservations {
+		if !match(r) {
 			continue
 		}
-		for _, h := range c.Holds {
+		for _, h := range r.Holds {
 			n := h.Timeline.Node
 			need := gang.Need{}
 			if n.Tight() {
-				need = c.Need
+				need = r.Need
 			}
 			if free := h.GPUs & n.Free(); free != 0 || need != (gang.Need{}) {
 				cal.cluster.Allocate(n, free, need)
@@ -366,26 +366,26 @@ func After(at int64, d time.Duration) int64 {
 }
 
 // gpus counts the reservation's GPUs.
-func (c *Reservation) gpus() int {
-	return c.count(func(h Hold) cluster.Mask { return h.GPUs })
+func (r *Reservation) gpus() int {
+	return r.count(func(h Hold) cluster.Mask { return h.GPUs })
 }
 
 // FreeGPUs counts the reservation's GPUs that are free now.
-func (c *Reservation) Free() int {
-	return c.count(func(h Hold) cluster.Mask { return h.GPUs & h.Timeline.Node.Free() })
+func (r *Reservation) Free() int {
+	return r.count(func(h Hold) cluster.Mask { return h.GPUs & h.Timeline.Node.Free() })
 }
 
-func (c *Reservation) count(of func(Hold) cluster.Mask) int {
+func (r *Reservation) count(of func(Hold) cluster.Mask) int {
 	n := 0
-	for _, h := range c.Holds {
+	for _, h := range r.Holds {
 		n += of(h).Count()
 	}
 	return n
 }
 
 // Overlaps reports whether the reservation and a placement have a GPU in common.
-func (c *Reservation) Overlaps(p gang.Placement) bool {
-	return slices.ContainsFunc(c.Holds, func(h Hold) bool {
+func (r *Reservation) Overlaps(p gang.Placement) bool {
+	return slices.ContainsFunc(r.Holds, func(h Hold) bool {
 		return slices.ContainsFunc(p, func(m gang.Member) bool {
 			return m.Node == h.Timeline.Node.ID && cluster.MaskOf(m.GPUs)&h.GPUs != 0
 		})
@@ -393,8 +393,8 @@ func (c *Reservation) Overlaps(p gang.Placement) bool {
 }
 
 // SharesGPUs reports whether two reservations have a GPU in common.
-func (c *Reservation) Shares(o *Reservation) bool {
-	return slices.ContainsFunc(c.Holds, func(h Hold) bool {
+func (r *Reservation) Shares(o *Reservation) bool {
+	return slices.ContainsFunc(r.Holds, func(h Hold) bool {
 		return slices.ContainsFunc(o.Holds, func(other Hold) bool { return h.Timeline == other.Timeline && h.GPUs&other.GPUs != 0 })
 	})
 }

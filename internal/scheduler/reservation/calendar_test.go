@@ -20,14 +20,14 @@ func calendarOf(c *cluster.Cluster) *Calendar {
 	return cal
 }
 
-func TestReservationAdmitsOnlyBackfillThatEndsInTime(t *testing.T) {
+func TestConflict_AllowsOnlyBackfillThatEndsInTime(t *testing.T) {
 	c := clustertest.New(t, "a", "a", "a")
 	cal := calendarOf(c)
 	cal.SetUntil(c.Node("n1"), clustertest.Whole, time.Unix(0, 90))
 	cal.SetUntil(c.Node("n2"), clustertest.Whole, time.Unix(0, 40))
 	r := cal.Earliest(placement.Timing{Work: 10}, []placement.Size{{Request: placement.Request{Members: 2, PerNode: 8, Require: -1}, Slower: 1}}, nil)
 	if r == nil || r.Start != 40 || r.Until != 50 {
-		t.Fatalf("reserved %+v", r)
+		t.Fatalf("got the reservation %+v, want one from 40 to 50", r)
 	}
 	cal.Add(r)
 	idle := cal.HoldsOf(gang.Placement{{Node: "n0", GPUs: []int{0}}})
@@ -36,11 +36,11 @@ func TestReservationAdmitsOnlyBackfillThatEndsInTime(t *testing.T) {
 	}
 }
 
-func TestSlotsBetweenReservations(t *testing.T) {
+func TestSlots_FindsGapsBetweenReservations(t *testing.T) {
 	cal := calendarOf(clustertest.New(t, "a"))
 	node := cal.timelines[0]
 	for g := range 8 {
-		node.until[g] = int64(g)
+		node.busyUntil[g] = int64(g)
 	}
 	cal.Add(&Reservation{From: 20, Until: 30, Holds: []Hold{{node, 0b1111}}})
 	cal.Add(&Reservation{From: 40, Until: 50, Holds: []Hold{{node, 0b11}}})

@@ -15,19 +15,19 @@ import (
 // tryGaps replaces best, a slot after all reservations, if the gang can start sooner in a gap and end before the next
 // reservation.
 func (cal *Calendar) tryGaps(t placement.Timing, sizes []placement.Size, best *slot) {
-	for z := range cal.options(t, sizes) {
-		if deadline(best.from, best.until, z.duration) < cal.now.UnixNano() {
+	for opt := range cal.options(t, sizes) {
+		if latestUsefulStart(best.from, best.until, opt.duration) < cal.now.UnixNano() {
 			continue
 		}
-		cal.openGaps(&z)
+		cal.openGaps(&opt)
 		var seen *cluster.Domain
-		for _, b := range cal.gaps {
+		for _, tl := range cal.gaps {
 			d := cal.cluster.Root()
-			if z.Require >= 0 {
-				d = b.Node.Domain(z.Require)
+			if opt.Require >= 0 {
+				d = tl.Node.Domain(opt.Require)
 			}
 			if d != seen {
-				cal.improve(best, &z, d, cal.whenOpen(d, &z, deadline(best.from, best.until, z.duration)), true)
+				cal.improve(best, &opt, d, cal.whenOpen(d, &opt, latestUsefulStart(best.from, best.until, opt.duration)), true)
 			}
 			seen = d
 		}
@@ -37,36 +37,36 @@ func (cal *Calendar) tryGaps(t placement.Timing, sizes []placement.Size, best *s
 
 // openGaps makes the search consider gaps. Until closeGaps, it treats each node as free from its first gap that is
 // long and wide enough for a member. Few reserved nodes have such a gap.
-func (cal *Calendar) openGaps(z *option) {
-	times := cal.times[z.PerNode-1]
-	for _, b := range cal.reservedTimelines {
-		before := b.lastStart - int64(z.duration)
-		if before < cal.now.UnixNano() || b.Node.Model != z.model || b.freeBy(before) < z.PerNode {
+func (cal *Calendar) openGaps(opt *option) {
+	times := cal.times[opt.PerNode-1]
+	for _, tl := range cal.reservedTimelines {
+		before := tl.lastStart - int64(opt.duration)
+		if before < cal.now.UnixNano() || tl.Node.Model != opt.model || tl.freeBy(before) < opt.PerNode {
 			continue
 		}
-		i := b.Node.Index()
-		first := b.slots(z.PerNode, z.duration)[0].From
+		i := tl.Node.Index()
+		first := tl.slots(opt.PerNode, opt.duration)[0].From
 		if first < times[i] {
 			times[i] = first
-			cal.gaps = append(cal.gaps, b)
+			cal.gaps = append(cal.gaps, tl)
 		}
 	}
-	slices.SortFunc(cal.gaps, func(a, b *Timeline) int { return cmp.Compare(a.Node.Index(), b.Node.Index()) })
+	slices.SortFunc(cal.gaps, func(a, tl *Timeline) int { return cmp.Compare(a.Node.Index(), tl.Node.Index()) })
 }
 
 func (cal *Calendar) closeGaps() {
-	for _, b := range cal.gaps {
-		cal.invalidate(b)
+	for _, tl := range cal.gaps {
+		cal.invalidate(tl)
 	}
 	cal.gaps = cal.gaps[:0]
 	cal.refresh()
 }
 
 // freeBy counts the GPUs whose holders are expected to have ended by a time.
-func (b *Timeline) freeBy(at int64) int {
+func (tl *Timeline) freeBy(at int64) int {
 	n := 0
-	for m := b.Node.Usable(); m != 0; m &= m - 1 {
-		if b.until[m.First()] <= at {
+	for m := tl.Node.Usable(); m != 0; m &= m - 1 {
+		if tl.busyUntil[m.First()] <= at {
 			n++
 		}
 	}
@@ -75,15 +75,15 @@ func (b *Timeline) freeBy(at int64) int {
 
 // slots returns the possible start times for a member that needs k GPUs for a duration, given the node's runs,
 // reservations and windows. Each span holds the first and the last start of a range.
-func (b *Timeline) slots(k int, duration time.Duration) []Span {
+func (tl *Timeline) slots(k int, duration time.Duration) []Span {
 	changes := make([]change, 0, 32) // the times at which the number of available GPUs changes
-	for m := b.Node.Usable(); m != 0; {
+	for m := tl.Node.Usable(); m != 0; {
 		gpu := m.First()
-		alike := m & b.alike(gpu)
+		alike := m & tl.alike(gpu)
 		m &^= alike
-		at := b.until[gpu]
+		at := tl.busyUntil[gpu]
 		n := alike.Count()
-		for _, s := range b.busy(gpu) {
+		for _, s := range tl.busy(gpu) {
 			if s.From > at && s.From-int64(duration) >= at {
 				changes = append(changes, change{at: at, delta: n}, change{at: s.From - int64(duration) + 1, delta: -n})
 			}
@@ -91,7 +91,7 @@ func (b *Timeline) slots(k int, duration time.Duration) []Span {
 		}
 		changes = append(changes, change{at: at, delta: n})
 	}
-	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.delta, b.delta)) })
+	slices.SortFunc(changes, func(a, tl change) int { return cmp.Or(cmp.Compare(a.at, tl.at), cmp.Compare(a.delta, tl.delta)) })
 	var out []Span
 	gpus := 0
 	for i, c := range changes {
@@ -110,9 +110,9 @@ func (b *Timeline) slots(k int, duration time.Duration) []Span {
 }
 
 // alike returns the GPUs that have the same expected end and the same reservations as gpu, including gpu itself.
-func (b *Timeline) alike(gpu int) cluster.Mask {
-	alike := b.Node.Usable()
-	for _, s := range b.bookings {
+func (tl *Timeline) alike(gpu int) cluster.Mask {
+	alike := tl.Node.Usable()
+	for _, s := range tl.bookings {
 		if s.gpus.Has(1 << gpu) {
 			alike &= s.gpus
 		} else {
@@ -120,7 +120,7 @@ func (b *Timeline) alike(gpu int) cluster.Mask {
 		}
 	}
 	for m := alike; m != 0; m &= m - 1 {
-		if b.until[m.First()] != b.until[gpu] {
+		if tl.busyUntil[m.First()] != tl.busyUntil[gpu] {
 			alike &^= m & -m
 		}
 	}
@@ -128,22 +128,22 @@ func (b *Timeline) alike(gpu int) cluster.Mask {
 }
 
 // busy returns a GPU's reservations and maintenance windows, sorted by start. The result is valid until the next call.
-func (b *Timeline) busy(gpu int) []Span {
-	out := append(b.scratch[:0], b.windows...)
-	for _, s := range b.bookings {
+func (tl *Timeline) busy(gpu int) []Span {
+	out := append(tl.scratch[:0], tl.windows...)
+	for _, s := range tl.bookings {
 		if s.gpus.Has(1 << gpu) {
-			out = append(out, Span{s.by.From, s.by.Until})
+			out = append(out, Span{s.reservation.From, s.reservation.Until})
 		}
 	}
 	slices.SortFunc(out, func(x, y Span) int { return cmp.Compare(x.From, y.From) })
-	b.scratch = out
+	tl.scratch = out
 	return out
 }
 
 // freeSince reports whether a GPU is free for a duration from a time on, and since when.
-func (b *Timeline) freeSince(gpu int, at int64, duration time.Duration) (since int64, free bool) {
-	since = b.until[gpu]
-	for _, s := range b.busy(gpu) {
+func (tl *Timeline) freeSince(gpu int, at int64, duration time.Duration) (since int64, free bool) {
+	since = tl.busyUntil[gpu]
+	for _, s := range tl.busy(gpu) {
 		if s.Until <= at {
 			since = max(since, s.Until)
 		} else if s.From < After(at, duration) {
@@ -155,10 +155,10 @@ func (b *Timeline) freeSince(gpu int, at int64, duration time.Duration) (since i
 
 // nextFree returns a lower bound, at or after at, on when the GPUs are free for a duration. It returns at itself if
 // they are free then.
-func (b *Timeline) nextFree(gpus cluster.Mask, at int64, duration time.Duration) int64 {
+func (tl *Timeline) nextFree(gpus cluster.Mask, at int64, duration time.Duration) int64 {
 	for m := gpus; m != 0; m &= m - 1 {
-		at = max(at, b.until[m.First()])
-		for _, s := range b.busy(m.First()) {
+		at = max(at, tl.busyUntil[m.First()])
+		for _, s := range tl.busy(m.First()) {
 			if s.From < After(at, duration) && at < s.Until {
 				at = s.Until
 			}

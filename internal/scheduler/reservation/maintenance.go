@@ -14,31 +14,33 @@ import (
 type Span struct{ From, Until int64 }
 
 // SetWindows replaces a node's upcoming maintenance windows, which are ordered by start.
-func (cal *Calendar) SetWindows(b *Timeline, windows []Span) {
-	b.windows = windows
-	at := slices.Index(cal.withWindows, b)
+func (cal *Calendar) SetWindows(tl *Timeline, windows []Span) {
+	tl.windows = windows
+	at := slices.Index(cal.withWindows, tl)
 	switch {
-	case at < 0 && len(b.windows) > 0:
-		cal.withWindows = append(cal.withWindows, b)
-	case at >= 0 && len(b.windows) == 0:
+	case at < 0 && len(tl.windows) > 0:
+		cal.withWindows = append(cal.withWindows, tl)
+	case at >= 0 && len(tl.windows) == 0:
 		cal.withWindows = slices.Delete(cal.withWindows, at, at+1)
 	}
 }
 
 // HitsWindow reports whether any node of a placement has a maintenance window that begins before end.
-func HitsWindow(p []Hold, end int64) bool {
-	return slices.ContainsFunc(p, func(h Hold) bool { return h.Timeline.HitsWindow(end) })
+func HitsWindow(holds []Hold, end int64) bool {
+	return slices.ContainsFunc(holds, func(h Hold) bool { return h.Timeline.HitsWindow(end) })
 }
 
 // HitsWindow reports whether the node has a maintenance window that begins before end.
-func (b *Timeline) HitsWindow(end int64) bool { return len(b.windows) > 0 && b.windows[0].From < end }
+func (tl *Timeline) HitsWindow(end int64) bool {
+	return len(tl.windows) > 0 && tl.windows[0].From < end
+}
 
 // HideWindows marks the free GPUs of nodes that have a maintenance window before end as allocated. Call it within a
 // cluster trial.
 func (cal *Calendar) FenceWindows(end int64) {
-	for _, b := range cal.withWindows {
-		if free := b.Node.Free(); free != 0 && b.HitsWindow(end) {
-			cal.cluster.Allocate(b.Node, free, gang.Need{})
+	for _, tl := range cal.withWindows {
+		if free := tl.Node.Free(); free != 0 && tl.HitsWindow(end) {
+			cal.cluster.Allocate(tl.Node, free, gang.Need{})
 		}
 	}
 }
@@ -52,28 +54,28 @@ type change struct {
 
 // whenOpen is whenFree for nodes whose availability may be interrupted by maintenance
 // windows or later reservations.
-func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
-	open := cal.available(cal.anyGPUs(z), d, by)
-	if len(open) < z.Members {
+func (cal *Calendar) whenOpen(d *cluster.Domain, opt *option, limit int64) int64 {
+	open := cal.available(cal.anyGPUs(opt), d, limit)
+	if len(open) < opt.Members {
 		return Never
 	}
 	changes := make([]change, 0, len(open))
 	group := 0
 	for i, o := range open {
-		if z.Segment > 0 && i > 0 && !placement.SameLeaf(o.Timeline.Node, open[i-1].Timeline.Node) {
+		if opt.Segment > 0 && i > 0 && !placement.SameLeaf(o.Timeline.Node, open[i-1].Timeline.Node) {
 			group++
 		}
-		changes = o.Timeline.changes(changes, group, z.PerNode, max(o.at, cal.now.UnixNano()), z.duration)
+		changes = o.Timeline.appendChanges(changes, group, opt.PerNode, max(o.at, cal.now.UnixNano()), opt.duration)
 	}
-	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.at, b.at) })
+	slices.SortFunc(changes, func(a, tl change) int { return cmp.Compare(a.at, tl.at) })
 	counts := make([]int, group+1)
-	segment := max(1, z.Segment)
+	segment := max(1, opt.Segment)
 	members := 0
 	for i, c := range changes {
 		members -= counts[c.group] / segment * segment
 		counts[c.group] += c.delta
 		members += counts[c.group] / segment * segment
-		if members >= z.Members && c.at <= by && (i+1 == len(changes) || changes[i+1].at > c.at) {
+		if members >= opt.Members && c.at <= limit && (i+1 == len(changes) || changes[i+1].at > c.at) {
 			return c.at
 		}
 	}
@@ -82,11 +84,11 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 
 // appendChanges appends the times at which a node becomes able, or stops being able, to start a member of k GPUs and
 // the given duration. The node is free no earlier than from.
-func (b *Timeline) changes(out []change, group, k int, from int64, duration time.Duration) []change {
-	if !b.overlaid && len(b.windows) == 0 {
+func (tl *Timeline) appendChanges(out []change, group, k int, from int64, duration time.Duration) []change {
+	if !tl.hasReservations && len(tl.windows) == 0 {
 		return append(out, change{from, group, 1})
 	}
-	for _, s := range b.slots(k, duration) {
+	for _, s := range tl.slots(k, duration) {
 		if s.Until < from {
 			continue
 		}

@@ -26,73 +26,73 @@ type source struct {
 }
 
 // stopScan is a limit that ends a scan, because no time is negative.
-const stop = -1
+const stopScan = -1
 
 // scan visits, in topology order, the nodes of a domain whose lower bound is at most limit. Each visit returns the
 // new limit, and scan returns the last one.
-func (s source) scan(d *cluster.Domain, by int64, visit func(index int) int64) int64 {
+func (s source) scan(d *cluster.Domain, limit int64, visit func(index int) int64) int64 {
 	for _, index := range d.Indexes() {
-		if s.bounds[index] <= by {
-			by = visit(index)
+		if s.bounds[index] <= limit {
+			limit = visit(index)
 		}
 	}
 	for _, child := range d.Children() {
-		by = s.scan(child, by, visit)
-		if by == stop {
+		limit = s.scan(child, limit, visit)
+		if limit == stopScan {
 			break
 		}
 	}
-	return by
+	return limit
 }
 
 // mayHave reports whether, judging by the lower bounds, count nodes of a domain may be available by the time limit.
-func (s source) mayHave(d *cluster.Domain, count int, by int64) bool {
-	s.scan(d, by, func(int) int64 {
+func (s source) mayHave(d *cluster.Domain, count int, limit int64) bool {
+	s.scan(d, limit, func(int) int64 {
 		count--
 		if count == 0 {
-			return stop
+			return stopScan
 		}
-		return by
+		return limit
 	})
 	return count <= 0
 }
 
 // available lists the nodes of a domain that can take a member by the time limit. The result is valid until the next search.
-func (cal *Calendar) available(s source, d *cluster.Domain, by int64) []availability {
+func (cal *Calendar) available(s source, d *cluster.Domain, limit int64) []availability {
 	cal.scratch = cal.scratch[:0]
-	s.scan(d, by, func(index int) int64 {
-		if a := s.evaluate(index); a.at <= by {
+	s.scan(d, limit, func(index int) int64 {
+		if a := s.evaluate(index); a.at <= limit {
 			cal.scratch = append(cal.scratch, a)
 		}
-		return by
+		return limit
 	})
 	return cal.scratch
 }
 
 // whenComplete returns the first time at which a domain has nodes for all members, in whole segments. It returns
 // Never if that is later than limit.
-func (cal *Calendar) whenComplete(s source, d *cluster.Domain, z *option, by int64) int64 {
-	if !s.mayHave(d, z.Members, by) {
+func (cal *Calendar) whenComplete(s source, d *cluster.Domain, opt *option, limit int64) int64 {
+	if !s.mayHave(d, opt.Members, limit) {
 		return Never
 	}
 	// Keep the times of the earliest segments. Without segments, each node counts as one.
-	want := z.Members / max(1, z.Segment)
+	want := opt.Members / max(1, opt.Segment)
 	cal.nodeTimes = cal.nodeTimes[:0]
 	add := func(at int64) int64 {
-		if at <= by {
+		if at <= limit {
 			cal.nodeTimes = keepEarliest(cal.nodeTimes, want, nodeTime{at: at})
 			if len(cal.nodeTimes) == want {
-				by = cal.nodeTimes[want-1].at - 1
+				limit = cal.nodeTimes[want-1].at - 1
 			}
 		}
-		return by
+		return limit
 	}
-	if z.Segment == 0 {
-		s.scan(d, by, func(index int) int64 { return add(s.evaluate(index).at) })
+	if opt.Segment == 0 {
+		s.scan(d, limit, func(index int) int64 { return add(s.evaluate(index).at) })
 	} else {
-		mayHave := func(d *cluster.Domain) bool { return s.mayHave(d, z.Segment, by) }
-		cal.placer.Descend(d, z.Require, len(cal.cluster.Levels())-1, mayHave, func(leaf *cluster.Domain) {
-			for segment := range segmentsOf(cal.available(s, leaf, by), z.Segment) {
+		mayHave := func(d *cluster.Domain) bool { return s.mayHave(d, opt.Segment, limit) }
+		cal.placer.Descend(d, opt.Require, len(cal.cluster.Levels())-1, mayHave, func(leaf *cluster.Domain) {
+			for segment := range segmentsOf(cal.available(s, leaf, limit), opt.Segment) {
 				add(latest(segment).at)
 			}
 		})

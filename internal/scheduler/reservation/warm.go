@@ -24,14 +24,14 @@ func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size,
 	cal.refresh()
 	var best *Reservation
 	for o := range cal.options(t, sizes) {
-		by := Never - 1
+		limit := Never - 1
 		if best != nil {
-			by = deadline(best.Start, best.Until, o.duration)
+			limit = latestUsefulStart(best.Start, best.Until, o.duration)
 		}
-		if by < cal.now.UnixNano() {
+		if limit < cal.now.UnixNano() {
 			continue
 		}
-		lanes := cal.warmLanes(cluster.Lanes{Pool: cluster.Pool{Model: t.Model, Width: o.PerNode}, OrParked: orParked}, &o, by)
+		lanes := cal.warmLanes(cluster.Lanes{Pool: cluster.Pool{Model: t.Model, Width: o.PerNode}, OrParked: orParked}, &o, limit)
 		if len(lanes) == 0 {
 			continue
 		}
@@ -49,11 +49,11 @@ func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size,
 
 // warmLanes returns a lane for each member, with the latest lane last. It returns none if too few are free by the
 // time limit. Among equal lanes, it prefers those on nodes with lower indexes.
-func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availability {
+func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, limit int64) []availability {
 	cal.lanes = cal.lanes[:0]
 	if o.Require < 0 && o.Segment == 0 || o.Members == 1 {
 		// Fast path: the nodes that first have enough free GPUs usually have a free lane at that same time.
-		first := cal.firstNodes(pool, o.Members, by)
+		first := cal.firstNodes(pool, o.Members, limit)
 		if len(first) < o.Members {
 			return nil
 		}
@@ -70,15 +70,15 @@ func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availa
 	s := source{cal.poolTimes(pool), func(index int) availability { return cal.firstLane(index, pool, o) }}
 	always := func(*cluster.Domain) bool { return true } // The lower bounds prune better than the domains' counts.
 	cal.placer.Descend(cal.cluster.Root(), -1, o.Require, always, func(d *cluster.Domain) {
-		limit := by
+		domainLimit := limit
 		if len(cal.lanes) > 0 && d.First() > latest(cal.lanes).Timeline.Node.Index() {
-			limit-- // This domain would lose a tie.
+			domainLimit-- // This domain would lose a tie.
 		}
-		if at := cal.whenComplete(s, d, o, limit); at != Never {
+		if at := cal.whenComplete(s, d, o, domainLimit); at != Never {
 			lanes := firstLanes(cal.available(s, d, at), o)
 			if len(cal.lanes) == 0 || latest(lanes).compare(latest(cal.lanes)) < 0 {
 				cal.lanes = append(cal.lanes[:0], lanes...)
-				by = at
+				limit = at
 			}
 		}
 	})
@@ -86,18 +86,18 @@ func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availa
 }
 
 // firstNodes returns, in order, the count nodes of a pool that first have enough free GPUs.
-func (cal *Calendar) firstNodes(pool cluster.Lanes, count int, by int64) []nodeTime {
+func (cal *Calendar) firstNodes(pool cluster.Lanes, count int, limit int64) []nodeTime {
 	first := cal.nodeTimes[:0]
 	times := cal.times[pool.Width-1]
 	now := cal.now.UnixNano()
 	for index := range cal.cluster.PoolNodes(pool, cluster.Usable) {
-		if times[index] > by {
+		if times[index] > limit {
 			continue
 		}
 		first = keepEarliest(first, count, nodeTime{index, max(times[index], now)})
 		if len(first) == count {
-			by = first[count-1].at - 1
-			if by < now {
+			limit = first[count-1].at - 1
+			if limit < now {
 				break
 			}
 		}
@@ -129,25 +129,25 @@ func firstLanes(lanes []availability, o *option) []availability {
 		return lanes[:o.Members]
 	}
 	segments := slices.Collect(segmentsOf(lanes, o.Segment))
-	slices.SortFunc(segments, func(a, b []availability) int { return latest(a).compare(latest(b)) })
+	slices.SortFunc(segments, func(a, tl []availability) int { return latest(a).compare(latest(tl)) })
 	return slices.Concat(segments[:o.Members/o.Segment]...)
 }
 
 // firstLane returns a node's earliest lane of a pool; its time is Never if there is none.
 func (cal *Calendar) firstLane(index int, pool cluster.Lanes, o *option) availability {
-	b := cal.timelines[index]
+	tl := cal.timelines[index]
 	best := availability{at: Never}
-	if !o.accepts(b.Node) {
+	if !o.accepts(tl.Node) {
 		return best
 	}
 	var buffer [8]cluster.Mask
-	for _, gpus := range b.Node.AppendLanes(buffer[:0], pool) {
-		at := max(cal.now.UnixNano(), cal.resourcesAt(b, o.Need))
+	for _, gpus := range tl.Node.AppendLanes(buffer[:0], pool) {
+		at := max(cal.now.UnixNano(), cal.resourcesAt(tl, o.Need))
 		for m := gpus; m != 0; m &= m - 1 {
-			at = max(at, b.expected(m.First()))
+			at = max(at, tl.expected(m.First()))
 		}
-		if at < best.at && !b.HitsWindow(After(at, o.duration)) {
-			best = availability{Hold{b, gpus}, at}
+		if at < best.at && !tl.HitsWindow(After(at, o.duration)) {
+			best = availability{Hold{tl, gpus}, at}
 		}
 	}
 	return best

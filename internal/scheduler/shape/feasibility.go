@@ -16,10 +16,10 @@ type Feasibility struct {
 }
 
 // Fits reports whether a size fits on the free GPUs.
-func (f Feasibility) Fits(z *placement.Size) bool {
-	return z.PerNode > 0 && f.Placer.HasNodes(&z.Request) &&
-		(z.Warm == "" || f.HasFreeLanes(z.Lanes(), z.Members)) &&
-		f.Placer.Fits(f.Placer.RelaxAvoid(z.Request), cluster.Free)
+func (f Feasibility) Fits(size *placement.Size) bool {
+	return size.PerNode > 0 && f.Placer.HasNodes(&size.Request) &&
+		(size.Warm == "" || f.HasFreeLanes(size.Lanes(), size.Members)) &&
+		f.Placer.Fits(f.Placer.RelaxAvoid(size.Request), cluster.Free)
 }
 
 // FitsFree reports whether any size fits on the free GPUs.
@@ -55,9 +55,9 @@ func (f Feasibility) HasFreeLanes(pool cluster.Lanes, nodes int) bool {
 
 // FitsWarm reports whether any size of a shape fits on its free warm lanes.
 func (f Feasibility) FitsWarm(s *Shape) bool {
-	for _, z := range s.Sizes {
-		z.Warm = s.Lane
-		if f.Fits(&z) {
+	for _, size := range s.Sizes {
+		size.Warm = s.Lane
+		if f.Fits(&size) {
 			return true
 		}
 	}
@@ -65,18 +65,18 @@ func (f Feasibility) FitsWarm(s *Shape) bool {
 }
 
 // UsableDomains lists the domains of the required level with enough usable nodes of a GPU model.
-func (f Feasibility) UsableDomains(z *placement.Size, model string) (domains []*cluster.Domain) {
-	f.Placer.Descend(f.Cluster.Root(), -1, z.Require,
-		func(d *cluster.Domain) bool { return d.NodesWith(cluster.Usable, model, z.PerNode) >= z.Members },
+func (f Feasibility) UsableDomains(size *placement.Size, model string) (domains []*cluster.Domain) {
+	f.Placer.Descend(f.Cluster.Root(), -1, size.Require,
+		func(d *cluster.Domain) bool { return d.NodesWith(cluster.Usable, model, size.PerNode) >= size.Members },
 		func(d *cluster.Domain) { domains = append(domains, d) })
 	return domains
 }
 
 // LatestEnd returns when a gang would end at a size on the slowest cold GPUs, if it started after a delay.
-func (f Feasibility) LatestEnd(t placement.Timing, z *placement.Size, delay time.Duration) int64 {
+func (f Feasibility) LatestEnd(t placement.Timing, size *placement.Size, delay time.Duration) int64 {
 	var longest time.Duration
-	for _, model := range f.Placer.ModelsFor(z.Request) {
-		longest = max(longest, t.RunTime(*z, model))
+	for _, model := range f.Placer.ModelsFor(size.Request) {
+		longest = max(longest, t.RunTime(*size, model))
 	}
 	return t.Now.Add(delay + t.Startup(false) + longest).UnixNano()
 }

@@ -93,7 +93,7 @@ func (t *Models) KeepsWarm() bool {
 // negligibleLoad is the share of a gang's estimate below which its load is ignored.
 const negligibleLoad = 0.01
 
-// LoadTimeMatters reports whether the time to load a gang's model affects its scheduling. It does not if that time is
+// LoadMatters reports whether the time to load a gang's model affects its scheduling. It does not if that time is
 // negligible, or if a longer checkpoint restore runs in parallel.
 func (t *Models) LoadMatters(g contract.Gang) bool {
 	load := t.Load(g.Spec.LoadKey())

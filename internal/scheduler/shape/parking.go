@@ -15,13 +15,13 @@ func FamilyOf(p cluster.Pool) cluster.Pool {
 }
 
 // Parked reports whether any lane of a size has the shape's model parked.
-func (s *Shape) Parked(nodes *cluster.Cluster, z *placement.Size) bool {
-	return nodes.Parks() && nodes.ParkedCopies(s.Pool(z)) > 0
+func (s *Shape) Parked(nodes *cluster.Cluster, size *placement.Size) bool {
+	return nodes.Parks() && nodes.ParkedCopies(s.Pool(size)) > 0
 }
 
 // AnyParked is Parked for any of the shape's sizes.
 func (s *Shape) AnyParked(nodes *cluster.Cluster) bool {
-	return nodes.Parks() && slices.ContainsFunc(s.Sizes, func(z placement.Size) bool { return s.Parked(nodes, &z) })
+	return nodes.Parks() && slices.ContainsFunc(s.Sizes, func(size placement.Size) bool { return s.Parked(nodes, &size) })
 }
 
 // SetupOn returns the time to make one member's lane ready for a shape's model.

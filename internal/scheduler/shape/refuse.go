@@ -74,18 +74,18 @@ func (f Feasibility) neverFitsError(s *gang.Spec, r placement.Request) error {
 	have := f.inventory(r)
 	switch {
 	case have.memoryMiB < r.MemoryMiB && r.GPU != "":
-		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.MemoryMiB), r.GPU, memory(have.memoryMiB))
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", formatMemory(r.MemoryMiB), r.GPU, formatMemory(have.memoryMiB))
 	case have.memoryMiB < r.MemoryMiB:
-		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.MemoryMiB), memory(have.memoryMiB), have.memoryModel)
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", formatMemory(r.MemoryMiB), formatMemory(have.memoryMiB), have.memoryModel)
 	case s.Sharing() > 1 && have.widest < r.PerNode:
 		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %d GPUs, but the largest node has %d", s.Sharing(), r.PerNode, have.widest)
 	case s.Sharing() > 1 && !f.hasResources(r):
-		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %s, but no node has that much allocatable", s.Sharing(), needText(r.Need))
+		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %s, but no node has that much allocatable", s.Sharing(), formatNeed(r.Need))
 	case !f.hasResources(r):
-		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.Need))
+		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", formatNeed(r.Need))
 	case have.gpus < s.GPUs:
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has %d%s%s on %s",
-			s.GPUs, have.gpus, ofModel(r.GPU), withMemory(r.MemoryMiB), nodes(have.nodes))
+			s.GPUs, have.gpus, ofModel(r.GPU), withMemory(r.MemoryMiB), formatNodes(have.nodes))
 	case have.mostOfOneModel < s.GPUs:
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has at most %d of one model (%s): a gang cannot mix GPU models",
 			s.GPUs, have.mostOfOneModel, have.oneModel)
@@ -99,7 +99,7 @@ func (f Feasibility) neverFitsError(s *gang.Spec, r placement.Request) error {
 // hasResources reports whether some node with enough GPUs for a member also has the CPU and memory. It is also true
 // if no node has enough GPUs.
 func (f Feasibility) hasResources(r placement.Request) bool {
-	some := false
+	hasEnoughGPUs := false
 	for _, n := range f.Cluster.Nodes() {
 		if !gpumodel.Matches(r.GPU, n.Model) || n.All().Count() < max(1, r.PerNode) {
 			continue
@@ -107,13 +107,13 @@ func (f Feasibility) hasResources(r placement.Request) bool {
 		if n.Fits(cluster.Total, r.Need) {
 			return true
 		}
-		some = true
+		hasEnoughGPUs = true
 	}
-	return !some
+	return !hasEnoughGPUs
 }
 
-// needText formats a member's CPU and memory.
-func needText(n gang.Need) string {
+// formatNeed formats a member's CPU and memory.
+func formatNeed(n gang.Need) string {
 	var parts []string
 	if n.CPUMHz > 0 {
 		parts = append(parts, fmt.Sprintf("%d MHz of CPU", n.CPUMHz))
@@ -122,7 +122,7 @@ func needText(n gang.Need) string {
 		parts = append(parts, fmt.Sprintf("%d cores", n.Cores))
 	}
 	if n.MemoryMiB > 0 {
-		parts = append(parts, memory(n.MemoryMiB)+" of memory")
+		parts = append(parts, formatMemory(n.MemoryMiB)+" of memory")
 	}
 	return strings.Join(parts, " and ")
 }
@@ -175,7 +175,7 @@ func (f Feasibility) layoutError(s *gang.Spec, r placement.Request, widest int) 
 	needs := fmt.Sprintf("%d as %d x %d need", s.GPUs, r.Members, r.PerNode)
 	if s.GPUsPerNode == 0 && r.PerNode < widest {
 		needs = fmt.Sprintf("%d divide only into members of %s GPUs on nodes of %d; gpus_per_node = %d was chosen, which needs",
-			s.GPUs, alternatives(divisors(s.GPUs, widest)), widest, r.PerNode)
+			s.GPUs, formatAlternatives(divisors(s.GPUs, widest)), widest, r.PerNode)
 	}
 	available := fmt.Sprintf("there are %d", maxNodes)
 	if maxNodes == 1 {
@@ -185,7 +185,7 @@ func (f Feasibility) layoutError(s *gang.Spec, r placement.Request, widest int) 
 		available = fmt.Sprintf("no %s has more than %d", f.Cluster.Levels()[r.Require], maxNodes)
 	}
 	return gang.Unschedulable.Refuse("gpus", "%s %s with %d GPUs each%s%s%s, and %s%s",
-		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), f.describeConstraints(r), available, f.suggestFixes(s, r, maxNodes))
+		needs, formatNodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), f.describeConstraints(r), available, f.suggestFixes(s, r, maxNodes))
 }
 
 // suggestFixes lists the changes to a single attribute that would let the gang run, as the end of a message.
@@ -194,19 +194,19 @@ func (f Feasibility) suggestFixes(s *gang.Spec, r placement.Request, maxNodes in
 		return "; allocations share a node only if its GPUs, CPU and memory suffice, and not with distinct_hosts or a static port"
 	}
 	var fixes []string
-	for _, k := range slices.Backward(divisors(s.GPUs, cluster.MaxGPUsPerNode)) {
+	for _, perNode := range slices.Backward(divisors(s.GPUs, cluster.MaxGPUsPerNode)) {
 		other := *s
-		other.GPUsPerNode = k
-		if k != r.PerNode && f.wouldRun(other) {
-			fixes = append(fixes, fmt.Sprintf("gpus_per_node = %d", k))
+		other.GPUsPerNode = perNode
+		if perNode != r.PerNode && f.wouldRun(other) {
+			fixes = append(fixes, fmt.Sprintf("gpus_per_node = %d", perNode))
 			break
 		}
 	}
-	if way := f.suggestWiderLevel(r, f.Placer.EverFits); way != "" && r.GPUs() == s.GPUs {
-		fixes = append(fixes, way)
+	if fix := f.suggestWiderLevel(r, f.Placer.EverFits); fix != "" && r.GPUs() == s.GPUs {
+		fixes = append(fixes, fix)
 	}
 	if counts := f.countsNear(s, r, maxNodes); len(counts) > 0 {
-		fixes = append(fixes, "gpus = "+alternatives(counts))
+		fixes = append(fixes, "gpus = "+formatAlternatives(counts))
 	}
 	if len(fixes) == 0 {
 		return ""
@@ -226,17 +226,17 @@ func (f Feasibility) countsNear(s *gang.Spec, r placement.Request, maxNodes int)
 		return n > 0 && n <= gang.MaxGPUs && f.wouldRun(other)
 	}
 	var out []int
-	for by := 1; by <= maxCountsTried && len(out) == 0; by++ {
-		if try(s.GPUs - by) {
-			out = append(out, s.GPUs-by)
+	for delta := 1; delta <= maxCountsTried && len(out) == 0; delta++ {
+		if try(s.GPUs - delta) {
+			out = append(out, s.GPUs-delta)
 		}
 	}
 	if whole := maxNodes * r.PerNode; len(out) == 0 && whole < s.GPUs && try(whole) {
 		out = append(out, whole)
 	}
-	for by := 1; by <= maxCountsTried; by++ {
-		if try(s.GPUs + by) {
-			return append(out, s.GPUs+by)
+	for delta := 1; delta <= maxCountsTried; delta++ {
+		if try(s.GPUs + delta) {
+			return append(out, s.GPUs+delta)
 		}
 	}
 	return out
@@ -249,9 +249,9 @@ func (f Feasibility) wouldRun(s gang.Spec) bool {
 }
 
 // divisors returns the divisors of n up to limit, in ascending order.
-func divisors(n, maxNodes int) []int {
+func divisors(n, limit int) []int {
 	var out []int
-	for k := 1; k <= min(n, maxNodes); k++ {
+	for k := 1; k <= min(n, limit); k++ {
 		if n%k == 0 {
 			out = append(out, k)
 		}
@@ -259,8 +259,8 @@ func divisors(n, maxNodes int) []int {
 	return out
 }
 
-// alternatives formats numbers as "1, 2 or 4".
-func alternatives(numbers []int) string {
+// formatAlternatives formats numbers as "1, 2 or 4".
+func formatAlternatives(numbers []int) string {
 	text := ""
 	for i, n := range numbers {
 		switch {

@@ -19,11 +19,11 @@ type Shape struct {
 	Sizes []placement.Size
 	Model string
 	Lane  string // the key of the warm lanes that the shape's gangs can use
-	// Load is the startup time in a new lane. An open lane that switches to the model takes diskLoad if the weights
+	// Load is the startup time in a new lane. An open lane that switches to the model takes read if the weights
 	// are on disk, and Wake if they are parked in host RAM.
 	Load, read, Wake time.Duration
 	Speed            map[string]float64
-	// LoadTimeMatters is set if the price of an option includes the time to load the model and the cost of evicting
+	// LoadMatters is set if the price of an option includes the time to load the model and the cost of evicting
 	// other models.
 	LoadMatters bool
 	Warmup      bool
@@ -35,8 +35,8 @@ type Shape struct {
 func (s *Shape) Unresolved() bool { return s.Sizes[0].PerNode == 0 }
 
 // Pool returns the pool from which a size takes its lanes.
-func (s *Shape) Pool(z *placement.Size) cluster.Pool {
-	return cluster.Pool{Model: s.Lane, Width: z.PerNode}
+func (s *Shape) Pool(size *placement.Size) cluster.Pool {
+	return cluster.Pool{Model: s.Lane, Width: size.PerNode}
 }
 
 // Uses reports whether any size takes its lanes from a pool.
@@ -58,7 +58,7 @@ func (s *Shape) SizesFor(spec *gang.Spec) []placement.Size {
 		return s.Sizes
 	}
 	runTime := func(gpus int) float64 {
-		if at := slices.IndexFunc(spec.Elastic, func(z gang.Size) bool { return z.GPUs == gpus }); at >= 0 {
+		if at := slices.IndexFunc(spec.Elastic, func(size gang.Size) bool { return size.GPUs == gpus }); at >= 0 {
 			return float64(spec.Elastic[at].Run)
 		}
 		return 0

@@ -36,27 +36,27 @@ func (f Feasibility) DescribeResourceShortage(r placement.Request) string {
 	if best == nil {
 		return ""
 	}
-	more := ""
+	suffix := ""
 	others--
 	if others > 0 {
-		more = fmt.Sprintf(" (likewise on %s more)", nodes(others))
+		suffix = fmt.Sprintf(" (likewise on %s more)", formatNodes(others))
 	}
-	left, takes := describeMissing(best, r.Need)
-	return fmt.Sprintf("; %s has %d free GPUs and %s left, but a member needs %s%s", best.Name, best.Free().Count(), left, takes, more)
+	left, needed := describeMissing(best, r.Need)
+	return fmt.Sprintf("; %s has %d free GPUs and %s left, but a member needs %s%s", best.Name, best.Free().Count(), left, needed, suffix)
 }
 
 // describeMissing formats the remaining and the needed amount of the resource that a node lacks for a member.
-func describeMissing(n *cluster.Node, need gang.Need) (left, takes string) {
+func describeMissing(n *cluster.Node, need gang.Need) (left, needed string) {
 	has := n.Remaining(cluster.Free)
 	cost := n.Cost(need)
 	if n.Capacity.MemoryMiB > 0 && cost.MemoryMiB > has.MemoryMiB {
-		return memory(max(0, has.MemoryMiB)) + " of memory", memory(cost.MemoryMiB)
+		return formatMemory(max(0, has.MemoryMiB)) + " of memory", formatMemory(cost.MemoryMiB)
 	}
-	takes = fmt.Sprintf("%d MHz", cost.CPUMHz)
+	needed = fmt.Sprintf("%d MHz", cost.CPUMHz)
 	if need.Cores > 0 {
-		takes = fmt.Sprintf("%d cores (%s)", need.Cores, takes)
+		needed = fmt.Sprintf("%d cores (%s)", need.Cores, needed)
 	}
-	return fmt.Sprintf("%d MHz of CPU", max(0, has.CPUMHz)), takes
+	return fmt.Sprintf("%d MHz of CPU", max(0, has.CPUMHz)), needed
 }
 
 // AwaitsRecovery is the suffix of the wait reason of a gang that would not fit on the usable nodes even if they were idle.
@@ -68,8 +68,8 @@ func (f Feasibility) DescribeShortage(r placement.Request, s placement.Shortage)
 		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.Missing, f.Cluster.Levels())
 	}
 	if r.Require >= 0 && r.Require == f.Require.Level && !f.Placer.CouldRun(r) {
-		if way := f.suggestWiderLevel(r, f.Placer.CouldRun); way != "" {
-			return fmt.Sprintf("needs %s%s, but no %s has enough usable nodes (it would fit with %s)%s", describeGPUs(r, ""), f.describeConstraints(r), f.Require.name, way, AwaitsRecovery)
+		if fix := f.suggestWiderLevel(r, f.Placer.CouldRun); fix != "" {
+			return fmt.Sprintf("needs %s%s, but no %s has enough usable nodes (it would fit with %s)%s", describeGPUs(r, ""), f.describeConstraints(r), f.Require.name, fix, AwaitsRecovery)
 		}
 	}
 	have := f.describeAvailable(s.Model)
@@ -81,7 +81,7 @@ func (f Feasibility) DescribeShortage(r placement.Request, s placement.Shortage)
 		if r.Members > 1 {
 			each = " each"
 		}
-		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, f.describeConstraints(r), f.describeBestMatch(r, s), have)
+		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", formatNodes(r.Members), r.PerNode, each, f.describeConstraints(r), f.describeBestMatch(r, s), have)
 	case client.WaitGPUModel:
 		kind := " of one model"
 		if r.GPU != "" {
@@ -148,7 +148,7 @@ func (f Feasibility) describeBestMatch(r placement.Request, s placement.Shortage
 	case r.Require < 0:
 		return fmt.Sprintf("only %d qualify", s.Nodes)
 	}
-	return fmt.Sprintf("%s is the best match, with %d", path(s.Domain), s.Nodes)
+	return fmt.Sprintf("%s is the best match, with %d", domainPath(s.Domain), s.Nodes)
 }
 
 // describeGPUs describes a request's GPUs and their division among nodes. kind is a qualifier such as " of model H100".
@@ -163,10 +163,10 @@ func describeGPUs(r placement.Request, kind string) string {
 	case r.Members == 1:
 		return gpus + " on one node"
 	}
-	return fmt.Sprintf("%s (%s x %d)", gpus, nodes(r.Members), r.PerNode)
+	return fmt.Sprintf("%s (%s x %d)", gpus, formatNodes(r.Members), r.PerNode)
 }
 
-func nodes(n int) string {
+func formatNodes(n int) string {
 	if n == 1 {
 		return "1 node"
 	}
@@ -184,25 +184,25 @@ func withMemory(mib int) string {
 	if mib == 0 {
 		return ""
 	}
-	return " with " + memory(mib) + " each"
+	return " with " + formatMemory(mib) + " each"
 }
 
-func memory(mib int) string {
+func formatMemory(mib int) string {
 	if mib%1024 == 0 {
 		return fmt.Sprintf("%d GiB", mib/1024)
 	}
 	return fmt.Sprintf("%d MiB", mib)
 }
 
-// path returns a domain's name with those of its ancestors, such as "s0/l1".
-func path(d *cluster.Domain) string {
+// domainPath returns a domain's name with those of its ancestors, such as "s0/l1".
+func domainPath(d *cluster.Domain) string {
 	if d == nil || d.Parent == nil {
 		return "the cluster"
 	}
 	if d.Parent.Parent == nil {
 		return d.Name
 	}
-	return path(d.Parent) + "/" + d.Name
+	return domainPath(d.Parent) + "/" + d.Name
 }
 
 // describeSets describes the sets that exclude nodes, as the end of a phrase.
@@ -220,7 +220,7 @@ func (f Feasibility) describeSets(within cluster.Subsets) string {
 				total = total + 1
 			}
 		}
-		parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, members, nodes(total)))
+		parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, members, formatNodes(total)))
 	}
 	if len(parts) == 0 {
 		return ""

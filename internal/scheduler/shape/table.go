@@ -66,9 +66,9 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 // gpuCounts returns the sizes at which a gang may start, in the order of Shape.Sizes.
 func gpuCounts(g contract.Gang) []int {
 	counts := []int{g.Spec.GPUs}
-	for _, z := range slices.Backward(g.Spec.Elastic) {
-		if z.GPUs != g.Spec.GPUs {
-			counts = append(counts, z.GPUs)
+	for _, size := range slices.Backward(g.Spec.Elastic) {
+		if size.GPUs != g.Spec.GPUs {
+			counts = append(counts, size.GPUs)
 		}
 	}
 	if slices.Contains(counts, g.Only) {
@@ -128,9 +128,9 @@ func (t *Table) Amend(s *Shape, change func(*placement.Request)) *Shape {
 }
 
 func (s *Shape) eachNeed(visit func(need gang.Need, gpus int)) {
-	for _, z := range s.Sizes {
-		if z.PerNode > 0 {
-			visit(z.Need, z.PerNode)
+	for _, size := range s.Sizes {
+		if size.PerNode > 0 {
+			visit(size.Need, size.PerNode)
 		}
 	}
 }

@@ -13,7 +13,7 @@ const (
 	UntilEvent
 	UntilAllocation
 	UntilReservation
-	scopes
+	numScopes
 )
 
 // cache holds everything that the engine keeps only to save time: memoized values, and bounds that rule out searches.
@@ -22,21 +22,21 @@ const (
 type cache struct {
 	Off bool
 	// invalidations counts how often each scope was invalidated.
-	ended [scopes]uint64
-	slots []memoSlot
+	invalidations [numScopes]uint64
+	slots         []memoSlot
 }
 
 type memoSlot struct {
 	value any
 	// generation is the scope's invalidation count when the value was computed, plus one. It is 0 for a value that
 	// was never computed.
-	validFor uint64
+	generation uint64
 }
 
 // Invalidate marks the values of a scope, and of the scopes after it, as stale.
 func (c *cache) Invalidate(s scope) {
-	for ; s < scopes; s++ {
-		c.ended[s]++
+	for ; s < numScopes; s++ {
+		c.invalidations[s]++
 	}
 }
 
@@ -65,9 +65,9 @@ func (m memo[T]) Of(e *Engine) (value *T, stale bool) {
 	if slot.value == nil {
 		slot.value = new(T)
 	}
-	current := c.ended[m.scope] + 1
-	stale = slot.validFor != current || c.Off
-	slot.validFor = current
+	current := c.invalidations[m.scope] + 1
+	stale = slot.generation != current || c.Off
+	slot.generation = current
 	return slot.value.(*T), stale
 }
 

@@ -26,12 +26,12 @@ func (e *Engine) Fence(until int64) {
 }
 
 // ObstacleTo returns the reservation or maintenance window in the way of a placement, if any.
-func (e *Engine) ObstacleTo(f *placement.Result) Obstacle {
-	holds := e.Calendar.HoldsOf(f.Members)
-	if r := e.Calendar.Conflict(f.Size.Need, holds, f.End); r != nil {
+func (e *Engine) ObstacleTo(placed *placement.Result) Obstacle {
+	holds := e.Calendar.HoldsOf(placed.Members)
+	if r := e.Calendar.Conflict(placed.Size.Need, holds, placed.End); r != nil {
 		return Obstacle{client.WaitReserved, r.Owner}
 	}
-	if reservation.HitsWindow(holds, f.End) {
+	if reservation.HitsWindow(holds, placed.End) {
 		return Obstacle{Code: client.WaitMaintenance}
 	}
 	return Obstacle{}
@@ -51,7 +51,7 @@ func (e *Engine) UsableModels(s *shape.Shape) []string {
 
 func findUsableModels(e *Engine, s *shape.Shape) (models []string) {
 	for _, model := range e.Placer.ModelsFor(s.Sizes[0].Request) {
-		if slices.ContainsFunc(s.Sizes, func(z placement.Size) bool { z.GPU = model; return e.Placer.CouldRun(z.Request) }) {
+		if slices.ContainsFunc(s.Sizes, func(size placement.Size) bool { size.GPU = model; return e.Placer.CouldRun(size.Request) }) {
 			models = append(models, model)
 		}
 	}

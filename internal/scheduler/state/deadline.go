@@ -9,17 +9,17 @@ import (
 )
 
 // FirstStepBy returns when a gang must take its first step to meet target_wait, or the zero time.
-func (w *Pending) FirstStepBy() time.Time {
-	if w.Tier.TargetWait == 0 || w.Attempt > 1 || w.Spec.Warmup {
+func (p *Pending) FirstStepBy() time.Time {
+	if p.Tier.TargetWait == 0 || p.Attempt > 1 || p.Spec.Warmup {
 		return time.Time{}
 	}
-	return w.Submitted.Add(w.Tier.TargetWait)
+	return p.Submitted.Add(p.Tier.TargetWait)
 }
 
 // MissedTargets counts how many of its two targets, target_wait and the deadline, the gang would miss with the given
 // first step and end.
-func (w *Pending) Misses(firstStep, end time.Time) int {
-	return btoi(After(firstStep, w.FirstStepBy())) + btoi(After(end, contract.DeadlineOf(w.Spec)))
+func (p *Pending) Misses(firstStep, end time.Time) int {
+	return btoi(After(firstStep, p.FirstStepBy())) + btoi(After(end, contract.DeadlineOf(p.Spec)))
 }
 
 // LatestStart is the last time, in Unix nanoseconds, at which a gang could start and still meet its target_wait or
@@ -37,12 +37,12 @@ func (a LatestStart) Compare(b LatestStart) int {
 	return BySeq(a.Gang, b.Gang)
 }
 
-func (w *Pending) latestStarts() (out []LatestStart) {
-	if by := w.FirstStepBy(); !by.IsZero() {
-		out = append(out, LatestStart{by.UnixNano(), w})
+func (p *Pending) latestStarts() (out []LatestStart) {
+	if by := p.FirstStepBy(); !by.IsZero() {
+		out = append(out, LatestStart{by.UnixNano(), p})
 	}
-	if by := contract.DeadlineOf(w.Spec); !by.IsZero() {
-		out = append(out, LatestStart{by.Add(-w.Shortest).UnixNano(), w})
+	if by := contract.DeadlineOf(p.Spec); !by.IsZero() {
+		out = append(out, LatestStart{by.Add(-p.Shortest).UnixNano(), p})
 	}
 	return out
 }
@@ -50,31 +50,31 @@ func (w *Pending) latestStarts() (out []LatestStart) {
 // DeadlineIndex holds the latest starts of one tenant's gangs in a tier, earliest first.
 type DeadlineIndex []LatestStart
 
-func (x *DeadlineIndex) insert(w *Pending) {
-	for _, s := range w.latestStarts() {
-		at, _ := slices.BinarySearchFunc(*x, s, LatestStart.Compare)
-		*x = slices.Insert(*x, at, s)
+func (d *DeadlineIndex) insert(pending *Pending) {
+	for _, s := range pending.latestStarts() {
+		at, _ := slices.BinarySearchFunc(*d, s, LatestStart.Compare)
+		*d = slices.Insert(*d, at, s)
 	}
 }
 
-func (x *DeadlineIndex) remove(w *Pending) {
-	for _, s := range w.latestStarts() {
-		at, _ := slices.BinarySearchFunc(*x, s, LatestStart.Compare)
-		*x = slices.Delete(*x, at, at+1)
+func (d *DeadlineIndex) remove(pending *Pending) {
+	for _, s := range pending.latestStarts() {
+		at, _ := slices.BinarySearchFunc(*d, s, LatestStart.Compare)
+		*d = slices.Delete(*d, at, at+1)
 	}
 }
 
 // Rebuild recomputes the index. Call it after a change of the tier's target_wait.
-func (x *DeadlineIndex) Rebuild(gangs []*Pending) {
-	*x = nil
-	for _, w := range gangs {
-		*x = append(*x, w.latestStarts()...)
+func (d *DeadlineIndex) Rebuild(gangs []*Pending) {
+	*d = nil
+	for _, pending := range gangs {
+		*d = append(*d, pending.latestStarts()...)
 	}
-	slices.SortFunc(*x, LatestStart.Compare)
+	slices.SortFunc(*d, LatestStart.Compare)
 }
 
 // From returns the entries at or after a time.
-func (x DeadlineIndex) From(t time.Time) DeadlineIndex {
-	at, _ := slices.BinarySearchFunc(x, t.UnixNano(), func(s LatestStart, t int64) int { return cmp.Compare(s.At, t) })
-	return x[at:]
+func (d DeadlineIndex) From(t time.Time) DeadlineIndex {
+	at, _ := slices.BinarySearchFunc(d, t.UnixNano(), func(s LatestStart, t int64) int { return cmp.Compare(s.At, t) })
+	return d[at:]
 }

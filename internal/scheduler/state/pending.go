@@ -54,61 +54,61 @@ type Pending struct {
 }
 
 // Queued reports whether a gang, which may be nil, is still in the queue.
-func (w *Pending) Queued() bool { return w != nil && w.Subqueue != nil }
+func (p *Pending) Queued() bool { return p != nil && p.Subqueue != nil }
 
 // SetShape sets the shape and everything that is derived from it.
-func (w *Pending) SetShape(s *shape.Shape) {
-	w.Shape = s
-	w.Sizes = s.SizesFor(w.Spec)
-	w.Shortest = w.ShortestRun()
+func (p *Pending) SetShape(s *shape.Shape) {
+	p.Shape = s
+	p.Sizes = s.SizesFor(p.Spec)
+	p.Shortest = p.ShortestRun()
 }
 
 // MinRunTimeAt returns a lower bound on the remaining run time at a size.
-func (w *Pending) ShortestAt(z *placement.Size) time.Duration {
+func (p *Pending) ShortestAt(size *placement.Size) time.Duration {
 	speed := 1.0
-	for _, v := range w.Shape.Speed {
+	for _, v := range p.Shape.Speed {
 		speed = max(speed, v)
 	}
-	return time.Duration(float64(w.Estimate-w.Done) * z.Slower / speed)
+	return time.Duration(float64(p.Estimate-p.Done) * size.Slower / speed)
 }
 
 // ComputeMinRunTime returns the current value for MinRunTime.
-func (w *Pending) ShortestRun() time.Duration {
+func (p *Pending) ShortestRun() time.Duration {
 	shortest := time.Duration(math.MaxInt64)
-	for i := range w.Sizes {
-		shortest = min(shortest, w.ShortestAt(&w.Sizes[i]))
+	for i := range p.Sizes {
+		shortest = min(shortest, p.ShortestAt(&p.Sizes[i]))
 	}
 	return shortest
 }
 
 // Timing describes the remaining work for a start at now, on any nodes that the gang may take.
-func (w *Pending) Timing(now time.Time) placement.Timing {
-	t := w.TimingAtHome(now)
-	if w.Upload != contract.UploadAtHome {
-		t.Restore += w.fullDownload()
+func (p *Pending) Timing(now time.Time) placement.Timing {
+	t := p.TimingAtHome(now)
+	if p.Upload != contract.UploadAtHome {
+		t.Restore += p.fullDownload()
 	}
 	return t
 }
 
 // TimingAtHome is Timing without a download of the checkpoint.
-func (w *Pending) TimingAtHome(now time.Time) placement.Timing {
-	t := placement.Timing{Now: now, Model: w.Shape.Lane, Load: w.Shape.Load, Wake: w.Shape.Wake, Work: w.Estimate - w.Done, Speed: w.Shape.Speed}
-	if c := w.Spec.Checkpoint; c != nil && w.Done > 0 {
+func (p *Pending) TimingAtHome(now time.Time) placement.Timing {
+	t := placement.Timing{Now: now, Model: p.Shape.Lane, Load: p.Shape.Load, Wake: p.Shape.Wake, Work: p.Estimate - p.Done, Speed: p.Shape.Speed}
+	if c := p.Spec.Checkpoint; c != nil && p.Done > 0 {
 		t.Restore = c.Restore
 	}
 	return t
 }
 
 // FewestGPUs returns the smallest size at which the gang may start.
-func (w *Pending) FewestGPUs() int {
-	return min(w.Sizes[0].GPUs(), w.Sizes[len(w.Sizes)-1].GPUs())
+func (p *Pending) FewestGPUs() int {
+	return min(p.Sizes[0].GPUs(), p.Sizes[len(p.Sizes)-1].GPUs())
 }
 
 // ResetPosition drops the position that a gang earned as its tier's first blocked gang.
-func (w *Pending) ResetPosition() {
-	w.Leading = 0
-	if w.Tier.Kept == w {
-		w.Tier.Kept = nil
+func (p *Pending) ResetPosition() {
+	p.Leading = 0
+	if p.Tier.Kept == p {
+		p.Tier.Kept = nil
 	}
 }
 
@@ -135,31 +135,31 @@ type Promise struct {
 }
 
 // ReservedStart returns the start of the gang's reservation, or the zero time if it has none.
-func (w *Pending) ReservedStart() time.Time {
-	if w.Reservation == nil {
+func (p *Pending) ReservedStart() time.Time {
+	if p.Reservation == nil {
 		return time.Time{}
 	}
-	return w.Promise.Start
+	return p.Promise.Start
 }
 
 // LaneSetup returns the time to make lanes on these GPUs ready for the gang's model. Members prepare in parallel.
-func (w *Pending) LaneSetup(holds []reservation.Hold, now time.Time) (longest time.Duration) {
-	for i := 0; i < len(holds) && longest < w.Shape.Load; i++ {
-		longest = max(longest, w.Shape.SetupOn(holds[i].Timeline.Node, holds[i].GPUs, now))
+func (p *Pending) LaneSetup(holds []reservation.Hold, now time.Time) (longest time.Duration) {
+	for i := 0; i < len(holds) && longest < p.Shape.Load; i++ {
+		longest = max(longest, p.Shape.SetupOn(holds[i].Timeline.Node, holds[i].GPUs, now))
 	}
 	return longest
 }
 
 // Startup returns the time from a start on these GPUs to the first step.
-func (w *Pending) Startup(holds []reservation.Hold, now time.Time) time.Duration {
-	return max(w.LaneSetup(holds, now), w.TimingAtHome(now).Restore+w.Download(holds))
+func (p *Pending) Startup(holds []reservation.Hold, now time.Time) time.Duration {
+	return max(p.LaneSetup(holds, now), p.TimingAtHome(now).Restore+p.Download(holds))
 }
 
 // IsOrgHead reports whether the gang is its organization's first blocked gang within a guarantee.
-func (w *Pending) LeadsOrganization() bool { return !w.OrgLeaderSince.IsZero() }
+func (p *Pending) LeadsOrganization() bool { return !p.OrgLeaderSince.IsZero() }
 
 // SetPlan sets the plan for which the gang waits, or nil.
-func (w *Pending) SetPlan(p *Plan) {
-	w.Plan = p
-	w.Flag()
+func (p *Pending) SetPlan(plan *Plan) {
+	p.Plan = plan
+	p.Flag()
 }

@@ -51,12 +51,12 @@ func (p *Plan) Vacated() bool {
 
 // Reservation returns a reservation that keeps all other gangs, even backfill, off the plan's GPUs. pending is the
 // plan's owner, or nil while the owner is running.
-func (p *Plan) Reservation(w *Pending) *reservation.Reservation {
+func (p *Plan) Reservation(pending *Pending) *reservation.Reservation {
 	until := p.Target.End
 	if back := p.Loan.Until; !p.Resizes && !back.IsZero() {
 		until = min(until, back.UnixNano())
 	}
-	return &reservation.Reservation{Owner: p.Owner, Resizing: w == nil, Need: p.Target.Size.Need, From: math.MinInt64, Until: until, Holds: p.Holds}
+	return &reservation.Reservation{Owner: p.Owner, Resizing: pending == nil, Need: p.Target.Size.Need, From: math.MinInt64, Until: until, Holds: p.Holds}
 }
 
 // PlanTable holds the plans in progress.
@@ -73,13 +73,13 @@ func (t *PlanTable) Add(p *Plan) {
 }
 
 // Remove drops a plan. w is its pending owner, or nil.
-func (t *PlanTable) Remove(p *Plan, w *Pending) {
+func (t *PlanTable) Remove(p *Plan, pending *Pending) {
 	if at := slices.Index(t.All, p); at >= 0 {
 		p.Tenant.AddPlanned(-p.More)
 		t.All = slices.Delete(t.All, at, at+1)
 	}
-	if w != nil && w.Plan == p {
-		w.SetPlan(nil)
+	if pending != nil && pending.Plan == p {
+		pending.SetPlan(nil)
 	}
 	for _, v := range p.Victims {
 		if v.Plan == p {

@@ -33,48 +33,48 @@ func newQueue(shapes *shape.Table) *Queue {
 }
 
 // Add queues a gang.
-func (q *Queue) Add(w *Pending) {
-	q.ByID[w.ID] = w
-	q.Shapes.Enqueue(w.Shape)
-	q.unresolved = q.unresolved || w.Shape.Unresolved()
-	w.Tenant.AddWaiting(1)
-	w.Tier.Insert(w)
-	if !w.NotBefore.IsZero() {
-		q.Backoff = append(q.Backoff, w)
+func (q *Queue) Add(pending *Pending) {
+	q.ByID[pending.ID] = pending
+	q.Shapes.Enqueue(pending.Shape)
+	q.unresolved = q.unresolved || pending.Shape.Unresolved()
+	pending.Tenant.AddWaiting(1)
+	pending.Tier.Insert(pending)
+	if !pending.NotBefore.IsZero() {
+		q.Backoff = append(q.Backoff, pending)
 	}
-	if w.Displaced.Matters() {
-		at, _ := slices.BinarySearchFunc(q.Displaced, w, BySeq)
-		q.Displaced = slices.Insert(q.Displaced, at, w)
+	if pending.Displaced.Matters() {
+		at, _ := slices.BinarySearchFunc(q.Displaced, pending, BySeq)
+		q.Displaced = slices.Insert(q.Displaced, at, pending)
 	}
-	if w.AwaitsUpload() {
-		at, _ := slices.BinarySearchFunc(q.Uploading, w, BySeq)
-		q.Uploading = slices.Insert(q.Uploading, at, w)
+	if pending.AwaitsUpload() {
+		at, _ := slices.BinarySearchFunc(q.Uploading, pending, BySeq)
+		q.Uploading = slices.Insert(q.Uploading, at, pending)
 	}
 }
 
 // Remove undoes Add.
-func (q *Queue) Remove(w *Pending) {
-	delete(q.ByID, w.ID)
-	q.Shapes.Dequeue(w.Shape)
-	w.Tenant.AddWaiting(-1)
-	w.Tier.Remove(w)
-	if !w.NotBefore.IsZero() {
-		q.Backoff = slices.DeleteFunc(q.Backoff, func(o *Pending) bool { return o == w })
+func (q *Queue) Remove(pending *Pending) {
+	delete(q.ByID, pending.ID)
+	q.Shapes.Dequeue(pending.Shape)
+	pending.Tenant.AddWaiting(-1)
+	pending.Tier.Remove(pending)
+	if !pending.NotBefore.IsZero() {
+		q.Backoff = slices.DeleteFunc(q.Backoff, func(o *Pending) bool { return o == pending })
 	}
-	if w.Displaced.Matters() {
-		q.Displaced = slices.DeleteFunc(q.Displaced, func(o *Pending) bool { return o == w })
+	if pending.Displaced.Matters() {
+		q.Displaced = slices.DeleteFunc(q.Displaced, func(o *Pending) bool { return o == pending })
 	}
-	if w.AwaitsUpload() {
-		q.Uploading = slices.DeleteFunc(q.Uploading, func(o *Pending) bool { return o == w })
+	if pending.AwaitsUpload() {
+		q.Uploading = slices.DeleteFunc(q.Uploading, func(o *Pending) bool { return o == pending })
 	}
 }
 
 // Where lists the gangs that match, sorted by arrival.
 func (q *Queue) Where(match func(*Pending) bool) []*Pending {
 	var out []*Pending
-	for w := range maps.Values(q.ByID) {
-		if match(w) {
-			out = append(out, w)
+	for pending := range maps.Values(q.ByID) {
+		if match(pending) {
+			out = append(out, pending)
 		}
 	}
 	slices.SortFunc(out, BySeq)
@@ -84,41 +84,41 @@ func (q *Queue) Where(match func(*Pending) bool) []*Pending {
 // Reshape recomputes the shapes of the given gangs. It removes the gangs in reverse order, because removing many from
 // the start of a list takes quadratic time.
 func (q *Queue) Reshape(gangs ...*Pending) {
-	for _, w := range slices.Backward(gangs) {
-		q.Remove(w)
+	for _, pending := range slices.Backward(gangs) {
+		q.Remove(pending)
 	}
-	for _, w := range gangs {
-		q.addReshaped(w)
+	for _, pending := range gangs {
+		q.addReshaped(pending)
 	}
 }
 
 // Amend applies a change on which a gang's shape or demand depends. The gang keeps its position.
-func (q *Queue) Amend(w *Pending, change func()) {
-	q.Remove(w)
+func (q *Queue) Amend(pending *Pending, change func()) {
+	q.Remove(pending)
 	change()
-	q.addReshaped(w)
+	q.addReshaped(pending)
 }
 
-func (q *Queue) addReshaped(w *Pending) {
-	w.Accepted = true
-	if s, err := q.Shapes.Of(w.Gang); err == nil {
-		w.SetShape(s)
+func (q *Queue) addReshaped(pending *Pending) {
+	pending.Accepted = true
+	if s, err := q.Shapes.Of(pending.Gang); err == nil {
+		pending.SetShape(s)
 	}
-	q.Add(w)
+	q.Add(pending)
 }
 
 // ResolveShapes gives a shape to the gangs that arrived before any suitable node.
 func (e *Engine) ResolveShapes() {
 	if q := e.Queue; q.unresolved && len(e.Cluster.Nodes()) > 0 {
 		q.unresolved = false
-		q.Reshape(q.Where(func(w *Pending) bool { return w.Shape.Unresolved() })...)
+		q.Reshape(q.Where(func(pending *Pending) bool { return pending.Shape.Unresolved() })...)
 	}
 }
 
 // Holder returns the pending gang that holds r, or nil if r belongs to a plan.
 func (q *Queue) Holder(r *reservation.Reservation) *Pending {
-	if w := q.ByID[r.Owner]; w != nil && w.Reservation == r {
-		return w
+	if pending := q.ByID[r.Owner]; pending != nil && pending.Reservation == r {
+		return pending
 	}
 	return nil
 }

@@ -96,35 +96,35 @@ func (r *Run) Holding(member int) *preemption.Holding {
 }
 
 // NewRun returns a run for a pending gang. The caller sets its seats and times.
-func NewRun(w *Pending, place gang.Placement, z placement.Size, gpu string) *Run {
+func NewRun(pending *Pending, place gang.Placement, size placement.Size, gpu string) *Run {
 	return &Run{
-		ID: w.ID, Seq: w.Seq, Attempt: w.Attempt, Spec: w.Spec, Tier: w.Tier, Tenant: w.Tenant, Shape: w.Shape,
-		Place: place, Size: z, GPU: gpu, Seats: make([]*Seat, len(place)),
-		Done: w.Done, Saved: w.Done, Estimate: w.Estimate, Rate: w.Shape.SpeedOn(gpu) / z.Slower, Lost: w.Lost, Disfavor: w.Disfavor,
-		UploadTime: w.UploadTime,
+		ID: pending.ID, Seq: pending.Seq, Attempt: pending.Attempt, Spec: pending.Spec, Tier: pending.Tier, Tenant: pending.Tenant, Shape: pending.Shape,
+		Place: place, Size: size, GPU: gpu, Seats: make([]*Seat, len(place)),
+		Done: pending.Done, Saved: pending.Done, Estimate: pending.Estimate, Rate: pending.Shape.SpeedOn(gpu) / size.Slower, Lost: pending.Lost, Disfavor: pending.Disfavor,
+		UploadTime: pending.UploadTime,
 	}
 }
 
 // Requeued returns the run as it would be queued after a graceful stop.
 func (r *Run) Requeued(now time.Time) *Pending {
-	w := &Pending{
+	pending := &Pending{
 		Gang: contract.Gang{ID: r.ID, Seq: r.Seq, Attempt: r.Attempt + 1, Spec: r.Spec, Done: r.Progress(now), UploadTime: r.UploadTime},
 		Tier: r.Tier, Tenant: r.Tenant, Estimate: r.Estimate,
 	}
-	w.SetShape(r.Shape)
-	return w
+	pending.SetShape(r.Shape)
+	return pending
 }
 
 // Overtake records that the run has started ahead of a gang with a reservation. If that gang is older and has the
 // same organization and tier, the run's GPUs do not worsen its position.
-func (r *Run) Overtake(w *Pending) {
+func (r *Run) Overtake(pending *Pending) {
 	r.Backfilled = true
-	if w.Tier != r.Tier || w.Tenant.Top() != r.Tenant.Top() || w.Seq > r.Seq {
+	if pending.Tier != r.Tier || pending.Tenant.Top() != r.Tenant.Top() || pending.Seq > r.Seq {
 		return
 	}
 	r.Tenant.AddBackfilled(r.Size.GPUs() * btoi(len(r.Overtook) == 0))
-	w.Passed += r.Size.GPUs()
-	r.Overtook = append(r.Overtook, w)
+	pending.Passed += r.Size.GPUs()
+	r.Overtook = append(r.Overtook, pending)
 }
 
 // ClaimedAt returns when the run's GPUs became unavailable to other gangs.

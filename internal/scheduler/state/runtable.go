@@ -87,16 +87,16 @@ func (t *RunTable) remove(r *Run) {
 }
 
 // Occupy gives GPUs to a seat until an expected time. r may be nil.
-func (t *RunTable) Occupy(at contract.Seat, r *Run, h preemption.Holding, until time.Time) {
+func (t *RunTable) Occupy(seat contract.Seat, r *Run, h preemption.Holding, until time.Time) {
 	s := &Seat{Run: r, Holding: h}
 	gpus := h.GPUs.Count()
-	t.Seats[at] = s
+	t.Seats[seat] = s
 	t.ByNode[h.Node] = append(t.ByNode[h.Node], s)
 	t.cluster.AddNeed(h.Need, max(1, gpus))
 	t.cluster.Allocate(h.Node, h.GPUs, h.Need)
 	t.calendar.SetUntil(h.Node, h.GPUs, until)
 	if r != nil {
-		r.Seats[at.Member] = s
+		r.Seats[seat.Member] = s
 		r.Held++
 		r.Tenant.AddRunning(gpus)
 		s.SetSurcharge(Surcharge(h.Node, gpus, h.Need))
@@ -105,14 +105,14 @@ func (t *RunTable) Occupy(at contract.Seat, r *Run, h preemption.Holding, until 
 }
 
 // Release frees the GPUs of a seat, and reports whether the seat was known.
-func (t *RunTable) Release(at contract.Seat, now time.Time) bool {
-	s := t.Seats[at]
+func (t *RunTable) Release(seat contract.Seat, now time.Time) bool {
+	s := t.Seats[seat]
 	if s == nil {
 		return false
 	}
 	r := s.Run
 	gpus := s.GPUs.Count()
-	delete(t.Seats, at)
+	delete(t.Seats, seat)
 	t.ByNode[s.Node] = slices.DeleteFunc(t.ByNode[s.Node], func(o *Seat) bool { return o == s })
 	if len(t.ByNode[s.Node]) == 0 {
 		delete(t.ByNode, s.Node)
@@ -127,14 +127,14 @@ func (t *RunTable) Release(at contract.Seat, now time.Time) bool {
 	if r.Loading(now) && r.Stop != nil && r.Stop.Cause != "" {
 		s.Node.SetWarm("", s.GPUs, 0) // the load was interrupted
 	}
-	for _, w := range r.Overtook {
-		w.Passed -= gpus
+	for _, pending := range r.Overtook {
+		pending.Passed -= gpus
 	}
 	r.Tenant.AddBackfilled(-gpus * btoi(len(r.Overtook) > 0))
 	r.Tenant.AddRunning(-gpus)
 	s.SetSurcharge(0)
 	r.Tier.Running -= gpus
-	r.Seats[at.Member] = nil
+	r.Seats[seat.Member] = nil
 	r.Held--
 	if r.Held == 0 {
 		t.remove(r)
@@ -226,10 +226,10 @@ func (h *endHeap) Pop() any {
 
 // VacantHolding returns the node, GPUs and resources that a member would hold. It returns an error if the node is
 // unknown, or if the seat or the GPUs are taken.
-func (t *RunTable) Vacant(at contract.Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
+func (t *RunTable) Vacant(seat contract.Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
 	h = preemption.Holding{Node: t.cluster.Node(m.Node), GPUs: cluster.MaskOf(m.GPUs), Need: need}
 	switch {
-	case t.Seats[at] != nil:
+	case t.Seats[seat] != nil:
 		err = ErrPresent
 	case h.Node == nil:
 		err = fmt.Errorf("node %s: %w", m.Node, ErrUnknown)
@@ -238,5 +238,5 @@ func (t *RunTable) Vacant(at contract.Seat, m gang.Member, need gang.Need) (h pr
 	default:
 		return h, nil
 	}
-	return h, fmt.Errorf("adopt member %d of gang %s, attempt %d: %w", at.Member, at.ID, at.Attempt, err)
+	return h, fmt.Errorf("adopt member %d of gang %s, attempt %d: %w", seat.Member, seat.ID, seat.Attempt, err)
 }

@@ -15,7 +15,8 @@ import (
 // Tier is a priority class with its pending and running gangs.
 type Tier struct {
 	contract.Tier
-	Rank  int // the position in Engine.Tiers; 0 is the highest priority
+	Rank int // the position in Engine.Tiers; 0 is the highest priority
+	// QuotaHolds points to Engine.QuotaHolds, so that a gang's quotas can be checked without the engine.
 	Holds *quotaHolds
 
 	// The tier indexes its pending gangs twice: TenantLines groups them by tenant, and ShapeClasses by shape.
@@ -60,7 +61,7 @@ type Class struct {
 	queue.Queue[*Pending]
 	Subqueues []*Subqueue // sorted by tenant name
 	GPUs      int         // the total of the gangs that are not suspended
-	Wait      classWait
+	Wait      classWait   // why the class's gangs are pending
 }
 
 // Subqueue holds a tier's pending gangs that have both the same tenant and the same shape, sorted by arrival.
@@ -87,7 +88,7 @@ func (c *Class) findSubqueue(tenant string) (int, bool) {
 }
 
 // findOrAddClass returns the class of a shape, and adds one if the tier has none.
-func (t *Tier) classOf(s *shape.Shape) *Class {
+func (t *Tier) findOrAddClass(s *shape.Shape) *Class {
 	at, _ := slices.BinarySearchFunc(t.Classes, s.Key, func(c *Class, key string) int { return cmp.Compare(c.Shape.Key, key) })
 	for ; at < len(t.Classes) && t.Classes[at].Shape.Key == s.Key; at++ {
 		if t.Classes[at].Shape == s {
@@ -98,54 +99,60 @@ func (t *Tier) classOf(s *shape.Shape) *Class {
 	return t.Classes[at]
 }
 
-func (w *Pending) requested() int { return w.Spec.GPUs * btoi(!w.Suspended()) }
+// requestedGPUs returns the GPUs that the gang adds to the totals of its line, class and subqueue.
+func (p *Pending) requestedGPUs() int {
+	if p.Suspended() {
+		return 0
+	}
+	return p.Spec.GPUs
+}
 
 // Insert adds a gang to its line and its class.
-func (t *Tier) Insert(w *Pending) {
-	at, found := t.FindLine(w.Tenant.Name)
+func (t *Tier) Insert(pending *Pending) {
+	at, found := t.FindLine(pending.Tenant.Name)
 	if !found {
-		t.Lines = slices.Insert(t.Lines, at, &Line{Tenant: w.Tenant})
+		t.Lines = slices.Insert(t.Lines, at, &Line{Tenant: pending.Tenant})
 	}
-	t.Lines[at].Insert(w.Seq, w, w.Shortest)
-	t.Lines[at].Deadlines.insert(w)
-	t.Lines[at].GPUs += w.requested()
+	t.Lines[at].Insert(pending.Seq, pending, pending.Shortest)
+	t.Lines[at].Deadlines.insert(pending)
+	t.Lines[at].GPUs += pending.requestedGPUs()
 
-	c := t.classOf(w.Shape)
-	at, found = c.findSubqueue(w.Tenant.Name)
+	c := t.findOrAddClass(pending.Shape)
+	at, found = c.findSubqueue(pending.Tenant.Name)
 	if !found {
-		c.Subqueues = slices.Insert(c.Subqueues, at, &Subqueue{Class: c, Tenant: w.Tenant})
+		c.Subqueues = slices.Insert(c.Subqueues, at, &Subqueue{Class: c, Tenant: pending.Tenant})
 	}
-	w.Subqueue = c.Subqueues[at]
-	w.Subqueue.Insert(w.Seq, w, w.Shortest)
-	c.Insert(w.Seq, w, w.Shortest)
-	c.GPUs += w.requested()
-	w.Subqueue.GPUs += w.requested()
+	pending.Subqueue = c.Subqueues[at]
+	pending.Subqueue.Insert(pending.Seq, pending, pending.Shortest)
+	c.Insert(pending.Seq, pending, pending.Shortest)
+	c.GPUs += pending.requestedGPUs()
+	pending.Subqueue.GPUs += pending.requestedGPUs()
 
 	t.Queued++
-	w.Flag()
+	pending.Flag()
 }
 
 // Remove undoes Insert.
-func (t *Tier) Remove(w *Pending) {
-	at, _ := t.FindLine(w.Tenant.Name)
+func (t *Tier) Remove(pending *Pending) {
+	at, _ := t.FindLine(pending.Tenant.Name)
 	l := t.Lines[at]
-	l.Deadlines.remove(w)
-	l.GPUs -= w.requested()
-	l.Remove(w.Seq)
+	l.Deadlines.remove(pending)
+	l.GPUs -= pending.requestedGPUs()
+	l.Remove(pending.Seq)
 	if len(l.All()) == 0 {
 		t.Lines = slices.Delete(t.Lines, at, at+1)
 	}
 
-	w.Wait.Flagged = false
-	s := w.Subqueue
-	c := w.Subqueue.Class
-	w.Subqueue = nil
-	c.Remove(w.Seq)
-	c.GPUs -= w.requested()
-	s.GPUs -= w.requested()
-	s.Remove(w.Seq)
-	if len(s.All()) == 0 {
-		at, _ = c.findSubqueue(w.Tenant.Name)
+	pending.Wait.Flagged = false
+	subqueue := pending.Subqueue
+	c := pending.Subqueue.Class
+	pending.Subqueue = nil
+	c.Remove(pending.Seq)
+	c.GPUs -= pending.requestedGPUs()
+	subqueue.GPUs -= pending.requestedGPUs()
+	subqueue.Remove(pending.Seq)
+	if len(subqueue.All()) == 0 {
+		at, _ = c.findSubqueue(pending.Tenant.Name)
 		c.Subqueues = slices.Delete(c.Subqueues, at, at+1)
 	}
 	if len(c.Subqueues) == 0 {

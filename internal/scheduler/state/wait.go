@@ -37,9 +37,9 @@ type TenantWait struct {
 }
 
 // InvalidateWaitReason marks the gang's wait reason as stale, so that it is recomputed after the decision.
-func (w *Pending) Flag() {
-	if q := w.Subqueue; q != nil && !w.Wait.Flagged {
-		q.Class.Wait.Flagged = append(q.Class.Wait.Flagged, w)
-		w.Wait.Flagged = true
+func (p *Pending) Flag() {
+	if q := p.Subqueue; q != nil && !p.Wait.Flagged {
+		q.Class.Wait.Flagged = append(q.Class.Wait.Flagged, p)
+		p.Wait.Flagged = true
 	}
 }

@@ -17,7 +17,7 @@ const (
 	SamplePeriod = 5 * time.Second
 	// averagingLoads is the time constant of the moving average, in load times. Giving a lane to another model and
 	// back costs two loads, so demand must last longer than that to count.
-	memoryLoads = 4
+	averagingLoads = 4
 	// headroom is how many lanes a pool keeps beyond its demand, in standard deviations of that demand.
 	headroom = 2
 	// negligible is the demand, in lanes, below which a pool is dropped.
@@ -101,13 +101,13 @@ func (p *Planner) Observe(now time.Time, s *Sample, load func(key string) time.D
 		}
 	}
 	for pool, old := range p.demand {
-		decay := math.Exp(-elapsed.Seconds() / (memoryLoads * load(gang.LoadKeyOfLaneKey(pool.Model)).Seconds()))
+		decay := math.Exp(-elapsed.Seconds() / (averagingLoads * load(gang.LoadKeyOfLaneKey(pool.Model)).Seconds()))
 		d := Demand{pool, make([]float64, len(s.tiers)), old.SurplusFor + elapsed*time.Duration(min(1, len(old.Lanes)))}
-		for rank := range d.Lanes {
-			d.Lanes[rank] = decay*atRank(old.Lanes, rank) + (1-decay)*atRank(entitled[pool], rank)
+		for tierIndex := range d.Lanes {
+			d.Lanes[tierIndex] = decay*atTier(old.Lanes, tierIndex) + (1-decay)*atTier(entitled[pool], tierIndex)
 		}
 		p.demand[pool] = d
-		if atRank(d.Lanes, math.MaxInt) < negligible {
+		if atTier(d.Lanes, math.MaxInt) < negligible {
 			delete(p.demand, pool)
 		}
 	}
@@ -125,7 +125,7 @@ func (p *Planner) hasSurplus(pool cluster.Pool) bool {
 	gpus := 0.0
 	for _, width := range p.widths {
 		other := cluster.Pool{Model: pool.Model, Width: width}
-		gpus += float64(width) * (float64(p.cluster.PoolSize(other)) - atRank(p.demand[other].Lanes, math.MaxInt))
+		gpus += float64(width) * (float64(p.cluster.PoolSize(other)) - atTier(p.demand[other].Lanes, math.MaxInt))
 	}
 	return gpus >= (1-surplusTolerance)*float64(pool.Width)
 }
@@ -138,31 +138,31 @@ func (p *Planner) SurplusFor(pool cluster.Pool) time.Duration {
 	return 0
 }
 
-func atRank(lanes []float64, rank int) float64 {
+func atTier(lanes []float64, tierIndex int) float64 {
 	if len(lanes) == 0 {
 		return 0
 	}
-	return max(0, lanes[min(rank, len(lanes)-1)])
+	return max(0, lanes[min(tierIndex, len(lanes)-1)])
 }
 
 // CanSpareLane reports whether a pool can give a lane to another model's gang in a tier. The pool keeps enough lanes
 // for the demand of that tier and the higher ones. It also keeps some headroom, so that noise alone moves few lanes.
 // The demand is assumed to be Poisson, so its standard deviation is its square root.
-func (p *Planner) Spare(pool cluster.Pool, rank int) bool {
-	demand := atRank(p.demand[pool].Lanes, rank)
+func (p *Planner) Spare(pool cluster.Pool, tierIndex int) bool {
+	demand := atTier(p.demand[pool].Lanes, tierIndex)
 	return p.cluster.PoolSize(pool) > int(demand+headroom*math.Sqrt(demand))
 }
 
 // Need estimates the probability that a pool's gangs, of any tier, need its last lane.
 func (p *Planner) Need(pool cluster.Pool) float64 {
-	demand := atRank(p.demand[pool].Lanes, math.MaxInt)
+	demand := atTier(p.demand[pool].Lanes, math.MaxInt)
 	surplus := float64(p.cluster.PoolSize(pool)) - 0.5 - demand
 	return math.Erfc(surplus/math.Sqrt(2*(demand+negligible))) / 2
 }
 
 // CopyNeed estimates the probability that a pool's gangs need a given copy of its model in host RAM.
 func (p *Planner) CopyNeed(pool cluster.Pool) float64 {
-	return min(1, atRank(p.demand[pool].Lanes, math.MaxInt)/float64(max(1, p.cluster.Copies(pool))))
+	return min(1, atTier(p.demand[pool].Lanes, math.MaxInt)/float64(max(1, p.cluster.Copies(pool))))
 }
 
 // AboveMinimum returns how many lanes the model of a pool has beyond its configured minimum.

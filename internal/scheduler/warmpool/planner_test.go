@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
-func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
+func TestPlanner_SizesPoolsByFairShareAndNotBacklog(t *testing.T) {
 	c := clustertest.New(t, slices.Repeat([]string{"leaf"}, 18)...)
 	for _, n := range c.Nodes() {
 		n.SetWarm("old", clustertest.Whole, 0)
@@ -36,15 +36,15 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 	}
 	p.Observe(now.Add(time.Minute), s, load)
 	if p.SurplusFor(old) != time.Minute || p.SurplusFor(launched) != 0 {
-		t.Errorf("demand %+v", p.Snapshot())
+		t.Errorf("the planner's state is %+v, want a surplus of one minute for the old pool only", p.Snapshot())
 	}
 	p.Observe(now.Add(time.Hour), NewSample(2, 18*8), load)
 	if left := p.Snapshot().Pools; len(left) > 0 {
-		t.Errorf("after an idle hour it remembers %+v", left)
+		t.Errorf("after an idle hour, the planner still has the pools %+v, want none", left)
 	}
 }
 
-func TestMinimumCoversAllVersions(t *testing.T) {
+func TestAboveMinimum_CountsAllVersionsOfAModel(t *testing.T) {
 	c := clustertest.New(t, "leaf", "leaf", "leaf")
 	for i, key := range []string{"wan@aaaa|wan", "wan@bbbb|wan", "wan@bbbb|wan"} {
 		c.Nodes()[i].SetWarm(key, clustertest.Whole, 0)
@@ -52,6 +52,6 @@ func TestMinimumCoversAllVersions(t *testing.T) {
 	p := NewPlanner(c)
 	p.SetMinimum(map[string]int{"wan": 2})
 	if got := p.AboveMinimum(cluster.Pool{Model: "wan@bbbb|wan", Width: 8}); got != 1 {
-		t.Errorf("%d of 3 lanes are spare above a minimum of 2", got)
+		t.Errorf("%d of 3 lanes are spare above a minimum of 2, want 1", got)
 	}
 }

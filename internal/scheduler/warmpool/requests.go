@@ -57,22 +57,22 @@ type Requests struct {
 }
 
 // Demand counts a pool's recently started and pending members.
-func (t *Requests) Demand(pool cluster.Pool, now time.Time) float64 {
-	if r := t.byPool[pool]; r != nil {
+func (rs *Requests) Demand(pool cluster.Pool, now time.Time) float64 {
+	if r := rs.byPool[pool]; r != nil {
 		return r.demand(now)
 	}
 	return 0
 }
 
 // Add counts started and pending members. A full table ignores new pools until Expire frees entries.
-func (t *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now time.Time) {
-	r := t.byPool[pool]
+func (rs *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now time.Time) {
+	r := rs.byPool[pool]
 	if r == nil {
-		if len(t.byPool) >= MaxRequests {
+		if len(rs.byPool) >= MaxRequests {
 			return
 		}
 		r = &Request{Pool: pool, Nodes: nodes}
-		t.put(r)
+		rs.put(r)
 	}
 	r.Started = r.started(now) + float64(started)
 	r.At = now
@@ -82,42 +82,42 @@ func (t *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now 
 	}
 }
 
-func (t *Requests) put(r *Request) {
-	if t.byPool == nil {
-		t.byPool = make(map[cluster.Pool]*Request)
+func (rs *Requests) put(r *Request) {
+	if rs.byPool == nil {
+		rs.byPool = make(map[cluster.Pool]*Request)
 	}
-	t.byPool[r.Pool] = r
+	rs.byPool[r.Pool] = r
 }
 
 // Expire resets the counts of pending members and drops the pools that are no longer requested. It halves a full
 // table, so that new pools can enter.
-func (t *Requests) Expire(now time.Time) {
-	for pool, r := range t.byPool {
+func (rs *Requests) Expire(now time.Time) {
+	for pool, r := range rs.byPool {
 		r.Queued = 0
 		if r.started(now) < minWeight {
-			delete(t.byPool, pool)
+			delete(rs.byPool, pool)
 		}
 	}
-	if len(t.byPool) >= MaxRequests {
-		all := t.All()
+	if len(rs.byPool) >= MaxRequests {
+		all := rs.All()
 		slices.SortStableFunc(all, func(a, b Request) int { return cmp.Compare(a.demand(now), b.demand(now)) })
 		for _, r := range all[:len(all)/2] {
-			delete(t.byPool, r.Pool)
+			delete(rs.byPool, r.Pool)
 		}
 	}
 }
 
 // All copies the requests, ordered by pool.
-func (t *Requests) All() (out []Request) {
-	for _, pool := range slices.SortedFunc(maps.Keys(t.byPool), cluster.Pool.Compare) {
-		out = append(out, *t.byPool[pool])
+func (rs *Requests) All() (out []Request) {
+	for _, pool := range slices.SortedFunc(maps.Keys(rs.byPool), cluster.Pool.Compare) {
+		out = append(out, *rs.byPool[pool])
 	}
 	return out
 }
 
 // Restore loads the result of All.
-func (t *Requests) Restore(all []Request) {
+func (rs *Requests) Restore(all []Request) {
 	for _, r := range all {
-		t.put(&r)
+		rs.put(&r)
 	}
 }

@@ -20,14 +20,14 @@ func NewSample(tiers, capacity int) *Sample {
 }
 
 // Add records a request. The zero Pool stands for gangs that need no warm lanes.
-func (s *Sample) Add(rank int, tenant *fairshare.Account, pool cluster.Pool, gpus int) {
-	if s.tiers[rank] == nil {
-		s.tiers[rank] = make(map[*fairshare.Account]map[cluster.Pool]int)
+func (s *Sample) Add(tierIndex int, tenant *fairshare.Account, pool cluster.Pool, gpus int) {
+	if s.tiers[tierIndex] == nil {
+		s.tiers[tierIndex] = make(map[*fairshare.Account]map[cluster.Pool]int)
 	}
-	if s.tiers[rank][tenant] == nil {
-		s.tiers[rank][tenant] = make(map[cluster.Pool]int)
+	if s.tiers[tierIndex][tenant] == nil {
+		s.tiers[tierIndex][tenant] = make(map[cluster.Pool]int)
 	}
-	s.tiers[rank][tenant][pool] += gpus
+	s.tiers[tierIndex][tenant][pool] += gpus
 }
 
 // entitled returns the lanes to which each pool is entitled, for each tier together with the higher tiers. It divides
@@ -37,7 +37,7 @@ func (s *Sample) entitled() map[cluster.Pool][]float64 {
 	lanes := make(map[cluster.Pool][]float64)
 	left := float64(s.capacity)
 	granted := make(map[*fairshare.Account]float64)
-	for rank, requests := range s.tiers {
+	for tierIndex, requests := range s.tiers {
 		tenants := slices.SortedFunc(maps.Keys(requests), fairshare.ByName)
 		totals := make([]float64, len(tenants))
 		for i, t := range tenants {
@@ -54,7 +54,7 @@ func (s *Sample) entitled() map[cluster.Pool][]float64 {
 				if lanes[pool] == nil {
 					lanes[pool] = make([]float64, len(s.tiers))
 				}
-				for r := rank; r < len(s.tiers); r++ {
+				for r := tierIndex; r < len(s.tiers); r++ {
 					lanes[pool][r] += share * float64(gpus) / totals[i] / float64(pool.Width)
 				}
 			}

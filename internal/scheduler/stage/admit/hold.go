@@ -14,14 +14,14 @@ import (
 )
 
 // holdOn returns the hold on an account's quota that a gang of the given size must respect, or nil. See state.QuotaHold.
-func holdOn(w *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
-	holds := w.Tier.Holds
+func holdOn(pending *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
+	holds := pending.Tier.Holds
 	h, held := holds.ByAccount[a]
-	switch first := h.Gang; {
-	case !held || first == w:
-	case slices.Contains(first.Tier.Preempts, w.Tier.Name) && !w.Spec.Pinned && holds.Config.Displaces():
-	case first.Tenant != w.Tenant && first.FewestGPUs() > a.Guarantee() && a.Covers(gpus): // The holder exceeds the guarantee and may wait indefinitely, so it does not block a gang within the guarantee.
-	case first.Tenant == w.Tenant && first.Tier == w.Tier:
+	switch holder := h.Gang; {
+	case !held || holder == pending:
+	case slices.Contains(holder.Tier.Preempts, pending.Tier.Name) && !pending.Spec.Pinned && holds.Config.Displaces():
+	case holder.Tenant != pending.Tenant && holder.FewestGPUs() > a.Guarantee() && a.Covers(gpus): // The holder exceeds the guarantee and may wait indefinitely, so it does not block a gang within the guarantee.
+	case holder.Tenant == pending.Tenant && holder.Tier == pending.Tier:
 		h.Window = h.OwnWindow
 		return &h
 	default:
@@ -31,9 +31,9 @@ func holdOn(w *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
 }
 
 // BorrowedQuotaHold returns a hold whose reserved quota the gang would use at the given size, or nil.
-func PassedQuotaHold(w *state.Pending, gpus int) *state.QuotaHold {
-	for a := w.Tenant; a != nil; a = a.Parent() {
-		if h := holdOn(w, a, gpus); h != nil && a.Excess(gpus+h.Gang.FewestGPUs()) > 0 {
+func PassedQuotaHold(pending *state.Pending, gpus int) *state.QuotaHold {
+	for a := pending.Tenant; a != nil; a = a.Parent() {
+		if h := holdOn(pending, a, gpus); h != nil && a.Excess(gpus+h.Gang.FewestGPUs()) > 0 {
 			return h
 		}
 	}
@@ -46,10 +46,10 @@ func HoldQuotas(e *state.Engine) (changed bool) {
 		return false
 	}
 	holds := make(map[*fairshare.Account]state.QuotaHold)
-	for a, w := range firstInQuotas(e) {
+	for a, pending := range firstInQuotas(e) {
 		if a.Waiting > 1 {
-			window := quotaWindow(e, a, w)
-			holds[a] = state.QuotaHold{Gang: w, Window: window, OwnWindow: max(window, w.Submitted.Add(contract.MaxWait).Sub(e.Now))}
+			window := quotaWindow(e, a, pending)
+			holds[a] = state.QuotaHold{Gang: pending, Window: window, OwnWindow: max(window, pending.Submitted.Add(contract.MaxWait).Sub(e.Now))}
 		}
 	}
 	changed = !maps.Equal(holds, e.Holds.ByAccount)
@@ -61,7 +61,9 @@ func HoldQuotas(e *state.Engine) (changed bool) {
 // by their tenant's guarantee, then by tier, usage and arrival.
 func firstInQuotas(e *state.Engine) map[*fairshare.Account]*state.Pending {
 	first := make(map[*fairshare.Account]*state.Pending)
-	unguaranteed := func(w *state.Pending) int { return btoi(!entitlement.Of(e).Covers(w.Tenant, w.Tier, w.FewestGPUs())) }
+	unguaranteed := func(pending *state.Pending) int {
+		return btoi(!entitlement.Of(e).Covers(pending.Tenant, pending.Tier, pending.FewestGPUs()))
+	}
 	precedes := func(a, b *state.Pending) bool {
 		return cmp.Or(
 			cmp.Compare(unguaranteed(a), unguaranteed(b)),
@@ -73,8 +75,8 @@ func firstInQuotas(e *state.Engine) map[*fairshare.Account]*state.Pending {
 	for _, t := range e.Tiers {
 		for _, l := range t.Lines {
 			for a := l.Tenant; a != nil; a = a.Parent() {
-				if w := firstInQuota(e, l, a); w != nil && (first[a] == nil || precedes(w, first[a])) {
-					first[a] = w
+				if pending := firstInQuota(e, l, a); pending != nil && (first[a] == nil || precedes(pending, first[a])) {
+					first[a] = pending
 				}
 			}
 		}
@@ -87,24 +89,24 @@ func firstInQuota(e *state.Engine, l *state.Line, a *fairshare.Account) *state.P
 	if a.MaxGPUs == 0 {
 		return nil
 	}
-	for _, w := range l.All()[:min(len(l.All()), contract.MaxLookahead)] {
-		if WaitsForGPUs(e, w) && w.FewestGPUs() <= a.MaxGPUs && (a == w.Tenant || w.Tenant.Excess(w.FewestGPUs()) == 0) {
-			return w
+	for _, pending := range l.All()[:min(len(l.All()), contract.MaxLookahead)] {
+		if WaitsForGPUs(e, pending) && pending.FewestGPUs() <= a.MaxGPUs && (a == pending.Tenant || pending.Tenant.Excess(pending.FewestGPUs()) == 0) {
+			return pending
 		}
 	}
 	return nil
 }
 
 // quotaWindow returns the time until a gang has its GPUs and fits within an account's quota.
-func quotaWindow(e *state.Engine, a *fairshare.Account, w *state.Pending) time.Duration {
+func quotaWindow(e *state.Engine, a *fairshare.Account, pending *state.Pending) time.Duration {
 	at := e.Now
-	excess := a.Excess(w.FewestGPUs())
+	excess := a.Excess(pending.FewestGPUs())
 	releasesAt := func(r *state.Run) time.Time {
 		switch {
 		case r.Spec.Pinned || !e.Config.Displaces():
-		case w.Tier.Outranks(r):
+		case pending.Tier.Outranks(r):
 			return e.Now
-		case r.Loan.Lender == w.ID:
+		case r.Loan.Lender == pending.ID:
 			return state.Earlier(r.End, protect.YieldsAt(r, &e.Config, e.Now))
 		}
 		return r.End
@@ -116,7 +118,7 @@ func quotaWindow(e *state.Engine, a *fairshare.Account, w *state.Pending) time.D
 			excess -= runs[i].Size.GPUs()
 		}
 	}
-	return state.Later(at, w.ExpectedStart).Sub(e.Now)
+	return state.Later(at, pending.ExpectedStart).Sub(e.Now)
 }
 
 // UpdateExpectedStarts records when the first gang that waits for each quota should get its GPUs. It runs only when
@@ -126,14 +128,14 @@ func UpdateExpectedStarts(e *state.Engine) {
 	if !e.Capped {
 		return
 	}
-	for _, w := range firstInQuotas(e) {
-		w.ExpectedStart = w.ReservedStart()
-		if w.Reservation != nil || !w.Tenant.Allows(w.FewestGPUs()) && !mayFreeQuota(e, w) {
+	for _, pending := range firstInQuotas(e) {
+		pending.ExpectedStart = pending.ReservedStart()
+		if pending.Reservation != nil || !pending.Tenant.Allows(pending.FewestGPUs()) && !mayFreeQuota(e, pending) {
 			continue
 		}
 		for _, ahead := range e.Queue.Reserved {
-			if ahead.Queued() && ahead.Tier.Rank <= w.Tier.Rank {
-				w.ExpectedStart = state.Later(w.ExpectedStart, ahead.ReservedStart())
+			if ahead.Queued() && ahead.Tier.Rank <= pending.Tier.Rank {
+				pending.ExpectedStart = state.Later(pending.ExpectedStart, ahead.ReservedStart())
 			}
 		}
 	}

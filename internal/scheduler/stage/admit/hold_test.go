@@ -20,12 +20,12 @@ func TestQuota_NotHeldForAGangThatWaitsForCapacity(t *testing.T) {
 	}
 }
 
-func TestHold_GangAtItsCapBlocksNoOtherAtFirst(t *testing.T) {
+func TestHold_GangAtItsQuotaInitiallyBlocksNoOther(t *testing.T) {
 	s := OnNodes(4)
 	s.Block("tenant red", "max_gpus = 16")
 	s.Gang("first", "red", 8, 0, 8*time.Minute)
 	s.Gang("wide", "red", 16, time.Minute, time.Hour)
-	s.Gang("narrow", "red", 8, 2*time.Minute, 10*time.Minute) // outlasts first, and so delays wide
+	s.Gang("narrow", "red", 8, 2*time.Minute, 10*time.Minute) // It outlasts "first", and so delays "wide".
 	s.Gang("other", "blue", 16, 3*time.Minute, time.Hour)
 	h := s.Run(t, time.Hour)
 	h.StartsWithin("narrow", 0)

@@ -15,12 +15,12 @@ const MaxPayback = time.Hour
 // tiers now hold. The peak gets the time of the gang's arrival, because the waits for victims make the start times
 // look more spread out than the demand was.
 func RecordPeak(e *state.Engine, started *state.Pending) {
-	above := 0
+	gpusAbove := 0
 	for _, t := range e.Tiers {
 		if slices.Contains(started.Tier.Preempts, t.Name) {
-			addPeak(t, state.Peak{At: started.Arrived, GPUs: above})
+			addPeak(t, state.Peak{At: started.Arrived, GPUs: gpusAbove})
 		}
-		above += t.Running
+		gpusAbove += t.Running
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// underDrafts returns a scenario with a gang that fills the cluster, and a draft every eight minutes from the first
-// hour to the ninth.
+// underDrafts returns a scenario with a gang that fills the cluster. A draft (a short interactive gang) arrives every
+// eight minutes from the first hour to the ninth.
 func underDrafts(checkpoint string) *Scenario {
 	s := OnNodes(1)
 	s.Gang("training", "red", 8, 0, Week, Background, checkpoint)

@@ -14,20 +14,20 @@ import (
 )
 
 // QuotaExcess returns by how much the gang would exceed an account's quota at the given size.
-func QuotaExcess(w *state.Pending, a *fairshare.Account, gpus int) int {
+func QuotaExcess(pending *state.Pending, a *fairshare.Account, gpus int) int {
 	if a.MaxGPUs == 0 {
 		return 0
 	}
-	if h := holdOn(w, a, gpus); h != nil && protect.Commitment(w.Tier.Holds.Config, w) > h.Window {
+	if h := holdOn(pending, a, gpus); h != nil && protect.Commitment(pending.Tier.Holds.Config, pending) > h.Window {
 		gpus += h.Gang.FewestGPUs()
 	}
 	return a.Excess(gpus)
 }
 
 // ExceededQuota returns the account whose quota the gang would exceed at the given size, or nil.
-func ExceededQuota(w *state.Pending, gpus int) *fairshare.Account {
-	for a := w.Tenant; a != nil; a = a.Parent() {
-		if QuotaExcess(w, a, gpus) > 0 {
+func ExceededQuota(pending *state.Pending, gpus int) *fairshare.Account {
+	for a := pending.Tenant; a != nil; a = a.Parent() {
+		if QuotaExcess(pending, a, gpus) > 0 {
 			return a
 		}
 	}
@@ -35,16 +35,16 @@ func ExceededQuota(w *state.Pending, gpus int) *fairshare.Account {
 }
 
 // OverQuota reports whether the gang would exceed the quota of its tenant or organization at every size.
-func OverQuota(w *state.Pending) bool {
-	return w.Tenant.Capped() && ExceededQuota(w, w.FewestGPUs()) != nil
+func OverQuota(pending *state.Pending) bool {
+	return pending.Tenant.Capped() && ExceededQuota(pending, pending.FewestGPUs()) != nil
 }
 
 // AllowedSizes lists the sizes that the quotas allow.
-func AllowedSizes(w *state.Pending) []placement.Size {
-	if !w.Tenant.Capped() {
-		return w.Sizes
+func AllowedSizes(pending *state.Pending) []placement.Size {
+	if !pending.Tenant.Capped() {
+		return pending.Sizes
 	}
-	return slices.DeleteFunc(slices.Clone(w.Sizes), func(z placement.Size) bool { return ExceededQuota(w, z.GPUs()) != nil })
+	return slices.DeleteFunc(slices.Clone(pending.Sizes), func(size placement.Size) bool { return ExceededQuota(pending, size.GPUs()) != nil })
 }
 
 // mayFreeQuota reports whether a gang could get within its quotas by preemption. The excess must consist of runs that
@@ -52,16 +52,16 @@ func AllowedSizes(w *state.Pending) []placement.Size {
 //   - its tenant's or organization's runs in lower tiers
 //   - runs that hold GPUs on loan from the gang
 //   - runs of other tenants in its organization that borrow its tenant's guarantee
-func mayFreeQuota(e *state.Engine, w *state.Pending) bool {
-	for a := w.Tenant; a != nil; a = a.Parent() {
-		excess := QuotaExcess(w, a, w.FewestGPUs())
-		if excess == 0 || a != w.Tenant && entitlement.Of(e).Covers(w.Tenant, w.Tier, w.FewestGPUs()) {
+func mayFreeQuota(e *state.Engine, pending *state.Pending) bool {
+	for a := pending.Tenant; a != nil; a = a.Parent() {
+		excess := QuotaExcess(pending, a, pending.FewestGPUs())
+		if excess == 0 || a != pending.Tenant && entitlement.Of(e).Covers(pending.Tenant, pending.Tier, pending.FewestGPUs()) {
 			continue
 		}
-		for rank, in := range entitlement.HoldingsOf(e, a) {
-			excess -= (in.GPUs - in.Pinned) * btoi(in.GPUs > 0 && slices.Contains(w.Tier.Preempts, e.Tiers[rank].Name))
+		for tierIndex, held := range entitlement.HoldingsOf(e, a) {
+			excess -= (held.GPUs - held.Pinned) * btoi(held.GPUs > 0 && slices.Contains(pending.Tier.Preempts, e.Tiers[tierIndex].Name))
 		}
-		excess -= lentTo(e, a)[w.ID]
+		excess -= lentTo(e, a)[pending.ID]
 		if excess > 0 {
 			return false
 		}
@@ -89,9 +89,9 @@ func countLent(e *state.Engine, a *fairshare.Account) map[gang.ID]int {
 // MayPreemptForQuota reports whether a gang may preempt to free its quota. It is false while another such preemption
 // is in progress, so that no release is counted twice. It is also false if the runs that are already stopping will
 // free enough.
-func QuotaSettled(e *state.Engine, w *state.Pending) bool {
-	for a := w.Tenant; a != nil; a = a.Parent() {
-		if excess := QuotaExcess(w, a, w.FewestGPUs()); excess > 0 && (a.Planned > 0 || a.Running-entitlement.HoldingsOf(e, a).DownTo(nil) >= excess) {
+func QuotaSettled(e *state.Engine, pending *state.Pending) bool {
+	for a := pending.Tenant; a != nil; a = a.Parent() {
+		if excess := QuotaExcess(pending, a, pending.FewestGPUs()); excess > 0 && (a.Planned > 0 || a.Running-entitlement.HoldingsOf(e, a).DownTo(nil) >= excess) {
 			return false
 		}
 	}
@@ -104,14 +104,14 @@ func AwaitsQuota(p *state.Plan) bool {
 }
 
 // ExplainQuota describes the wait code quota.
-func ExplainQuota(w *state.Pending) string {
+func ExplainQuota(pending *state.Pending) string {
 	kind := "tenant"
-	a := cmp.Or(ExceededQuota(w, w.FewestGPUs()), w.Tenant.Top())
-	if a != w.Tenant {
+	a := cmp.Or(ExceededQuota(pending, pending.FewestGPUs()), pending.Tenant.Top())
+	if a != pending.Tenant {
 		kind = "organization"
 	}
 	detail := fmt.Sprintf("%s %s uses %d GPUs of its quota of %d (max_gpus)", kind, a.Name, a.Running, a.MaxGPUs)
-	if a.Running+a.Planned+w.FewestGPUs() <= a.MaxGPUs {
+	if a.Running+a.Planned+pending.FewestGPUs() <= a.MaxGPUs {
 		detail += ", and the rest is held for a gang ahead in the queue"
 	}
 	return detail

@@ -15,14 +15,14 @@ func (o *Ordering) Entitled(t *state.Tier) (*state.Pending, state.Phase) {
 	if !o.Behind(t) {
 		return nil, state.ByShare
 	}
-	if w := o.firstToPass(t); w != nil && o.Passes(w) != state.ByShare {
-		return w, o.Passes(w)
+	if pending := o.firstToOvertake(t); pending != nil && o.Passes(pending) != state.ByShare {
+		return pending, o.Passes(pending)
 	}
 	return nil, state.ByShare
 }
 
 // firstToOvertake returns a tier's first gang that would benefit from going ahead of higher tiers.
-func (o *Ordering) firstToPass(t *state.Tier) *state.Pending {
+func (o *Ordering) firstToOvertake(t *state.Tier) *state.Pending {
 	return o.firstAmong(t, func(l *state.Line) *state.Pending { return o.firstIn(l, o.GainsByPassing) })
 }
 
@@ -32,25 +32,25 @@ func (o *Ordering) Guaranteed(t *state.Tier) *state.Pending {
 		if !o.Guarantees(l.Tenant, t, 1-l.Tenant.Planned) { // Leave out the planned GPUs, so that a gang with a plan keeps its position.
 			return nil
 		}
-		return o.firstIn(l, func(w *state.Pending) bool { return o.WithinGuarantee(w, contract.Smallest(w.Spec)) })
+		return o.firstIn(l, func(pending *state.Pending) bool { return o.WithinGuarantee(pending, contract.Smallest(pending.Spec)) })
 	})
 }
 
 // CreditCandidate returns the gang for which a tier accumulates credit.
-func CreditCandidate(en entitlement.Rules, t *state.Tier) *state.Pending {
-	return OrderRunnable(en.Engine).firstToPass(t)
+func CreditCandidate(rules entitlement.Rules, t *state.Tier) *state.Pending {
+	return OrderRunnable(rules.Engine).firstToOvertake(t)
 }
 
 // EntitledAt returns when the passage of time alone may let a tier's first gang go ahead of higher tiers, or the zero time.
-func EntitledAt(en entitlement.Rules, t *state.Tier) time.Time {
-	e := en.Engine
+func EntitledAt(rules entitlement.Rules, t *state.Tier) time.Time {
+	e := rules.Engine
 	switch {
 	case !t.Leader.Queued() || e.Config.Policy.Arrival:
 	case t.MinShare == 0 && t.Rank > 0:
 		return e.Now.Add(e.Config.FloodLimit - t.BlockedFor)
-	case en.Shortfall(t) > 0:
-		if w := CreditCandidate(en, t); w != nil && en.Passes(w) == state.ByShare {
-			return e.Now.Add(time.Duration(math.Ceil((en.CreditCost(w) - t.Credit) / en.Shortfall(t) * float64(time.Second))))
+	case rules.Shortfall(t) > 0:
+		if pending := CreditCandidate(rules, t); pending != nil && rules.Passes(pending) == state.ByShare {
+			return e.Now.Add(time.Duration(math.Ceil((rules.CreditCost(pending) - t.Credit) / rules.Shortfall(t) * float64(time.Second))))
 		}
 	}
 	return time.Time{}

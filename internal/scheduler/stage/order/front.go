@@ -33,8 +33,8 @@ func (p *Pass) AmongFirst(n int, t *state.Tier, s *shape.Shape) bool {
 }
 
 // CountBlocked counts a blocked gang against the front of its tier.
-func (p *Pass) CountBlocked(w *state.Pending) {
-	f := &p.Fronts[w.Tier.Rank]
+func (p *Pass) CountBlocked(pending *state.Pending) {
+	f := &p.Fronts[pending.Tier.Rank]
 	f.blocked++
 	if len(p.Engine.Cluster.Models()) < 2 || p.Engine.Config.Policy.Head {
 		return
@@ -42,7 +42,7 @@ func (p *Pass) CountBlocked(w *state.Pending) {
 	if f.byModel == nil {
 		f.byModel = make(map[string]int)
 	}
-	for _, model := range p.Engine.UsableModels(w.Shape) {
+	for _, model := range p.Engine.UsableModels(pending.Shape) {
 		f.byModel[model]++
 	}
 }

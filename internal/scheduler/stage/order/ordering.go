@@ -31,36 +31,36 @@ func newOrdering(e *state.Engine, include func(*state.Pending) bool) *Ordering {
 
 // OrderRunnable returns an ordering of the runnable gangs.
 func OrderRunnable(e *state.Engine) *Ordering {
-	return newOrdering(e, func(w *state.Pending) bool { return admit.Runnable(e, w) })
+	return newOrdering(e, func(pending *state.Pending) bool { return admit.Runnable(e, pending) })
 }
 
 // Remains reports whether the ordering may still yield a gang.
-func (o *Ordering) Remains(w *state.Pending) bool {
-	return w.Turn != o.ID && w.Queued() && (w.Subqueue.Skipped != o.ID || w.Shortest < w.Subqueue.SkippedFrom) && o.include(w)
+func (o *Ordering) Remains(pending *state.Pending) bool {
+	return pending.Turn != o.ID && pending.Queued() && (pending.Subqueue.Skipped != o.ID || pending.Shortest < pending.Subqueue.SkippedFrom) && o.include(pending)
 }
 
 // Take marks a gang, which may be nil, as yielded.
-func (o *Ordering) Take(w *state.Pending) *state.Pending {
-	if w != nil {
-		w.Turn = o.ID
+func (o *Ordering) Take(pending *state.Pending) *state.Pending {
+	if pending != nil {
+		pending.Turn = o.ID
 	}
-	return w
+	return pending
 }
 
 // Share returns the usage per unit of weight of a tenant's organization, or of the tenant if it has none. It leaves
 // excludedGPUs of the running GPUs out of the usage.
-func (o *Ordering) Share(t *fairshare.Account, excluded int) float64 {
+func (o *Ordering) Share(t *fairshare.Account, excludedGPUs int) float64 {
 	if o.Engine.Config.Policy.Arrival {
 		return 0
 	}
-	return t.Top().Usage(excluded)
+	return t.Top().Usage(excludedGPUs)
 }
 
 // SortKey determines a gang's position within its tier. Keys are compared by the organization's usage (Share), then
 // by the tenant's usage within the organization, and then by arrival.
 type Rank struct {
-	Share, lead float64
-	seq         uint64
+	Share, tenantLead float64
+	seq               uint64
 }
 
 // Compare returns a negative number if a goes before b.
@@ -68,24 +68,26 @@ func (a Rank) Compare(b Rank) int {
 	switch {
 	case a.Share != b.Share:
 		return cmp.Compare(a.Share, b.Share)
-	case a.lead != b.lead:
-		return cmp.Compare(a.lead, b.lead)
+	case a.tenantLead != b.tenantLead:
+		return cmp.Compare(a.tenantLead, b.tenantLead)
 	}
 	return cmp.Compare(a.seq, b.seq)
 }
 
 // TenantSortKey returns the sort key of a tenant's gang with the arrival number seq. It leaves excludedGPUs of the
 // running GPUs out of the usage.
-func (o *Ordering) RankAt(t *fairshare.Account, excluded int, seq uint64) Rank {
+func (o *Ordering) RankAt(t *fairshare.Account, excludedGPUs int, seq uint64) Rank {
 	if o.Engine.Config.Policy.Arrival {
 		return Rank{seq: seq}
 	}
-	return Rank{t.Top().Usage(excluded), t.Lead(), seq}
+	return Rank{t.Top().Usage(excludedGPUs), t.Lead(), seq}
 }
 
 // SortKeyOf returns a gang's sort key. The usage leaves out the runs of the gang's organization that backfilled past
 // it, so that they do not cost the gang its position.
-func (o *Ordering) RankOf(w *state.Pending) Rank { return o.RankAt(w.Tenant, w.Passed, w.Seq) }
+func (o *Ordering) RankOf(pending *state.Pending) Rank {
+	return o.RankAt(pending.Tenant, pending.Passed, pending.Seq)
+}
 
 // firstIn returns the first remaining gang of a line. If want is not nil, it returns the first one that want accepts,
 // within MaxLookahead gangs.
@@ -97,9 +99,9 @@ func (o *Ordering) firstIn(l *state.Line, want func(*state.Pending) bool) *state
 	if first := l.Seek(math.MaxInt64, o.Remains); want == nil {
 		return first
 	}
-	for _, w := range l.Rest()[:min(len(l.Rest()), contract.MaxLookahead)] {
-		if want(w) && o.Remains(w) {
-			return w
+	for _, pending := range l.Rest()[:min(len(l.Rest()), contract.MaxLookahead)] {
+		if want(pending) && o.Remains(pending) {
+			return pending
 		}
 	}
 	return nil
@@ -112,9 +114,9 @@ func (o *Ordering) firstAmong(t *state.Tier, pick func(*state.Line) *state.Pendi
 		if first != nil && o.Share(l.Tenant, l.Tenant.Top().Backfilled) > best.Share {
 			continue
 		}
-		if w := pick(l); w != nil && (first == nil || o.RankOf(w).Compare(best) < 0) {
-			first = w
-			best = o.RankOf(w)
+		if pending := pick(l); pending != nil && (first == nil || o.RankOf(pending).Compare(best) < 0) {
+			first = pending
+			best = o.RankOf(pending)
 		}
 	}
 	return first
@@ -128,36 +130,36 @@ func (o *Ordering) First(t *state.Tier) *state.Pending {
 // StickyOrUrgent returns a gang that precedes the fair-share order of its tier, or nil. That is the tier's sticky
 // head, or else a gang that is about to miss its deadline or target_wait.
 func (o *Ordering) Ahead(t *state.Tier) *state.Pending {
-	if w := o.kept(t); w != nil {
-		return w
+	if pending := o.stickyHead(t); pending != nil {
+		return pending
 	}
 	return o.nextUrgent(t)
 }
 
 // all returns every remaining gang, in the order that applies as long as no gang starts.
 func (o *Ordering) all() (out []*state.Pending) {
-	for _, w := range slices.SortedFunc(slices.Values(o.Engine.Queue.OrgLeaders), ByLeadership) {
-		if w.Queued() && o.Remains(w) {
-			out = append(out, o.Take(w))
+	for _, pending := range slices.SortedFunc(slices.Values(o.Engine.Queue.OrgLeaders), ByLeadership) {
+		if pending.Queued() && o.Remains(pending) {
+			out = append(out, o.Take(pending))
 		}
 	}
 	for _, t := range o.Engine.Tiers {
-		for w := o.Guaranteed(t); w != nil; w = o.Guaranteed(t) {
-			out = append(out, o.Take(w))
+		for pending := o.Guaranteed(t); pending != nil; pending = o.Guaranteed(t) {
+			out = append(out, o.Take(pending))
 		}
 	}
 	for _, t := range o.Engine.Tiers {
-		if w, _ := o.Entitled(t); w != nil {
-			out = append(out, o.Take(w))
+		if pending, _ := o.Entitled(t); pending != nil {
+			out = append(out, o.Take(pending))
 		}
 	}
 	for _, t := range o.Engine.Tiers {
-		for w := o.Ahead(t); w != nil; w = o.Ahead(t) {
-			out = append(out, o.Take(w))
+		for pending := o.Ahead(t); pending != nil; pending = o.Ahead(t) {
+			out = append(out, o.Take(pending))
 		}
 		for range contract.ReservationsPerTier {
-			if w := cmp.Or(o.Ahead(t), o.First(t)); w != nil {
-				out = append(out, o.Take(w))
+			if pending := cmp.Or(o.Ahead(t), o.First(t)); pending != nil {
+				out = append(out, o.Take(pending))
 			}
 		}
 		out = o.appendRest(out, t)
@@ -167,16 +169,16 @@ func (o *Ordering) all() (out []*state.Pending) {
 
 // appendRest appends a tier's remaining gangs by their tenants' shares, then by arrival.
 func (o *Ordering) appendRest(out []*state.Pending, t *state.Tier) []*state.Pending {
-	byRank := func(a, b *state.Line) int { return o.RankAt(a.Tenant, 0, 0).Compare(o.RankAt(b.Tenant, 0, 0)) }
-	lines := slices.SortedFunc(slices.Values(t.Lines), byRank)
+	byShare := func(a, b *state.Line) int { return o.RankAt(a.Tenant, 0, 0).Compare(o.RankAt(b.Tenant, 0, 0)) }
+	lines := slices.SortedFunc(slices.Values(t.Lines), byShare)
 	tied := len(out) // the index in out of the first gang whose tenant has the current share
 	for i, l := range lines {
-		for _, w := range l.All() {
-			if o.Remains(w) {
-				out = append(out, w)
+		for _, pending := range l.All() {
+			if o.Remains(pending) {
+				out = append(out, pending)
 			}
 		}
-		if i+1 == len(lines) || byRank(lines[i+1], l) != 0 {
+		if i+1 == len(lines) || byShare(lines[i+1], l) != 0 {
 			slices.SortFunc(out[tied:], state.BySeq)
 			tied = len(out)
 		}
@@ -191,18 +193,18 @@ func QueueOrder(e *state.Engine) []*state.Pending {
 	gangs, stale := queueOrderMemo.Of(e)
 	if stale {
 		*gangs = newOrdering(e, func(*state.Pending) bool { return true }).all()
-		for i, w := range *gangs {
-			w.Wait.Position = i + 1
+		for i, pending := range *gangs {
+			pending.Wait.Position = i + 1
 		}
 	}
 	return *gangs
 }
 
 // ExplainFairShare describes the wait code fair_share.
-func ExplainFairShare(w *state.Pending) string {
-	if org := w.Tenant.Parent(); org != nil {
+func ExplainFairShare(pending *state.Pending) string {
+	if org := pending.Tenant.Parent(); org != nil {
 		return fmt.Sprintf("the free GPUs went to an organization or tenant with lower fair-share usage (organization %s has %.1f GPUs per unit of weight, and this tenant %.1f)",
-			org.Name, org.Usage(0), w.Tenant.Usage(0))
+			org.Name, org.Usage(0), pending.Tenant.Usage(0))
 	}
-	return fmt.Sprintf("the free GPUs went to a tenant with lower fair-share usage (this tenant's is %.1f GPUs per unit of weight)", w.Tenant.Usage(0))
+	return fmt.Sprintf("the free GPUs went to a tenant with lower fair-share usage (this tenant's is %.1f GPUs per unit of weight)", pending.Tenant.Usage(0))
 }

@@ -20,16 +20,18 @@ func ByLeadership(a, b *state.Pending) int {
 // NextOrgHead returns the first gang within a guarantee, among the organizations that are not blocked. Gangs within
 // their tenant's own guarantee go first, because the rest of the organization could otherwise use up that guarantee.
 func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pending {
-	for _, level := range []func(*fairshare.Account) *fairshare.Account{func(t *fairshare.Account) *fairshare.Account { return t }, (*fairshare.Account).Parent} {
+	for _, accountOf := range []func(*fairshare.Account) *fairshare.Account{func(t *fairshare.Account) *fairshare.Account { return t }, (*fairshare.Account).Parent} {
 		for _, t := range o.Engine.Tiers {
-			w := o.firstAmong(t, func(l *state.Line) *state.Pending {
-				if org := l.Tenant.Parent(); org == nil || blocked[org] || !o.Covers(level(l.Tenant), t, 1) {
+			pending := o.firstAmong(t, func(l *state.Line) *state.Pending {
+				if org := l.Tenant.Parent(); org == nil || blocked[org] || !o.Covers(accountOf(l.Tenant), t, 1) {
 					return nil
 				}
-				return o.firstIn(l, func(w *state.Pending) bool { return o.Covers(level(l.Tenant), t, contract.Smallest(w.Spec)) })
+				return o.firstIn(l, func(pending *state.Pending) bool {
+					return o.Covers(accountOf(l.Tenant), t, contract.Smallest(pending.Spec))
+				})
 			})
-			if w != nil && !o.Engine.Config.Policy.Arrival {
-				return w
+			if pending != nil && !o.Engine.Config.Policy.Arrival {
+				return pending
 			}
 		}
 	}
@@ -45,9 +47,9 @@ func DropStaleOvertaking(e *state.Engine) {
 			continue
 		}
 		gpus := r.HeldGPUs()
-		r.Overtook = slices.DeleteFunc(r.Overtook, func(w *state.Pending) bool {
-			left := w.Queued() && w.Tenant.Top() != r.Tenant.Top()
-			w.Passed -= gpus * btoi(left)
+		r.Overtook = slices.DeleteFunc(r.Overtook, func(pending *state.Pending) bool {
+			left := pending.Queued() && pending.Tenant.Top() != r.Tenant.Top()
+			pending.Passed -= gpus * btoi(left)
 			return left
 		})
 		r.Tenant.AddBackfilled(-gpus * btoi(len(r.Overtook) == 0))

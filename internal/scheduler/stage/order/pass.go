@@ -54,23 +54,24 @@ func NewPass(e *state.Engine, number int) *Pass {
 }
 
 // BlockedAtFront reports whether this pass has evaluated all of a gang's options at the front of its tier, and left it blocked.
-func (p *Pass) BlockedAtFront(w *state.Pending) bool {
-	_, blocked := p.Obstacles[w]
+func (p *Pass) BlockedAtFront(pending *state.Pending) bool {
+	_, blocked := p.Obstacles[pending]
 	return blocked
 }
 
 // RecordAction updates the pass after a start, a preemption or a resize.
 func (p *Pass) RecordAction() {
 	p.Actions++
-	p.Repeat = admit.HoldQuotas(p.Engine) || p.Repeat || p.PassedOver || slices.ContainsFunc(p.Engine.Tiers, p.Order.Behind)
+	holdsChanged := admit.HoldQuotas(p.Engine)
+	p.Repeat = holdsChanged || p.Repeat || p.PassedOver || slices.ContainsFunc(p.Engine.Tiers, p.Order.Behind)
 	clear(p.Searched)
 	clear(p.Order.urgent)
 }
 
 // Commit adds a plan and reserves its GPUs. pending is the plan's owner, or nil if the owner is running.
-func (p *Pass) Commit(plan *state.Plan, w *state.Pending) {
+func (p *Pass) Commit(plan *state.Plan, pending *state.Pending) {
 	p.Engine.Plans.Add(plan)
-	p.Engine.Calendar.Add(plan.Reservation(w))
+	p.Engine.Calendar.Add(plan.Reservation(pending))
 	p.Engine.Cache.Invalidate(state.UntilReservation)
 	p.RecordAction()
 }

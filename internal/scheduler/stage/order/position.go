@@ -14,25 +14,25 @@ const KeepPosition = 5 * time.Minute
 
 // stickyHead returns the gang that keeps its position at the head of the tier, or nil. If that gang's tenant has
 // older gangs, it returns those first.
-func (o *Ordering) kept(t *state.Tier) *state.Pending {
-	k := t.Kept
-	if !k.Queued() || k.Turn == o.ID || inDebt(k) || o.Engine.Config.Policy.Arrival {
+func (o *Ordering) stickyHead(t *state.Tier) *state.Pending {
+	head := t.Kept
+	if !head.Queued() || head.Turn == o.ID || inDebt(head) || o.Engine.Config.Policy.Arrival {
 		return nil
 	}
-	at, _ := t.FindLine(k.Tenant.Name)
-	return o.firstIn(t.Lines[at], func(w *state.Pending) bool { return w.Seq <= k.Seq })
+	at, _ := t.FindLine(head.Tenant.Name)
+	return o.firstIn(t.Lines[at], func(pending *state.Pending) bool { return pending.Seq <= head.Seq })
 }
 
 // inDebt reports whether the gang's tenant has used more than its share. The gang then cannot keep its position,
 // because wide gangs would otherwise alternate regardless of their weights. Waiting repays the debt.
-func inDebt(w *state.Pending) bool { return w.Tenant.Bias() > 0 }
+func inDebt(pending *state.Pending) bool { return pending.Tenant.Bias() > 0 }
 
 // UpdateHeads finds each tier's first blocked gang after a decision. It ignores deadlines, so that urgent gangs
 // cannot starve the others.
 func UpdateLeaders(e *state.Engine) {
-	o := newOrdering(e, func(w *state.Pending) bool { return !w.Spec.Warmup && admit.Blocked(e, w) })
+	o := newOrdering(e, func(pending *state.Pending) bool { return !pending.Spec.Warmup && admit.Blocked(e, pending) })
 	for _, t := range e.Tiers {
-		t.Leader = o.kept(t)
+		t.Leader = o.stickyHead(t)
 		if t.Leader == nil {
 			t.Leader = o.First(t)
 		}
@@ -44,27 +44,27 @@ func UpdateLeaders(e *state.Engine) {
 func Accrue(e *state.Engine, elapsed time.Duration) {
 	for _, t := range e.Tiers {
 		entitlement.Of(e).AccrueCredit(t, max(0, elapsed))
-		w := t.Leader
-		if !w.Queued() {
+		pending := t.Leader
+		if !pending.Queued() {
 			t.BlockedFor = 0
 			continue
 		}
 		t.BlockedFor += max(0, elapsed)
-		w.Leading += max(0, elapsed)
-		if w.Leading >= KeepPosition && !(t.Kept.Queued() && admit.Blocked(e, t.Kept) && !inDebt(t.Kept)) {
-			t.Kept = w
+		pending.Leading += max(0, elapsed)
+		if pending.Leading >= KeepPosition && !(t.Kept.Queued() && admit.Blocked(e, t.Kept) && !inDebt(t.Kept)) {
+			t.Kept = pending
 		}
 	}
 }
 
 // LenderBefore returns a gang that has lent its GPUs to another tenant and must be evaluated before the pending gang.
 // That applies only if the pending gang would never give the GPUs back. It returns nil if there is no such lender.
-func (o *Ordering) LenderBefore(w *state.Pending) (first *state.Pending) {
-	if len(o.Engine.Queue.Displaced) == 0 || protect.ReturnsTurn(o.Engine, w) {
+func (o *Ordering) LenderBefore(pending *state.Pending) (first *state.Pending) {
+	if len(o.Engine.Queue.Displaced) == 0 || protect.ReturnsTurn(o.Engine, pending) {
 		return nil
 	}
 	for _, lender := range o.Engine.Queue.Displaced {
-		if lender != w && lender.Displaced.Lent != nil && lender.Tier == w.Tier && o.Remains(lender) && (first == nil || state.BySeq(lender, first) < 0) {
+		if lender != pending && lender.Displaced.Lent != nil && lender.Tier == pending.Tier && o.Remains(lender) && (first == nil || state.BySeq(lender, first) < 0) {
 			first = lender
 		}
 	}

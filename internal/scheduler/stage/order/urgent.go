@@ -21,11 +21,11 @@ const (
 )
 
 // UrgentAt returns when the next gang becomes urgent, or the zero time.
-func UrgentAt(x state.DeadlineIndex, now time.Time) time.Time {
-	if len(x) == 0 {
+func UrgentAt(deadlines state.DeadlineIndex, now time.Time) time.Time {
+	if len(deadlines) == 0 {
 		return time.Time{}
 	}
-	if later := x.From(now.Add(UrgentWithin + 1)); len(later) > 0 {
+	if later := deadlines.From(now.Add(UrgentWithin + 1)); len(later) > 0 {
 		return time.Unix(0, later[0].At).Add(-UrgentWithin).In(now.Location())
 	}
 	return time.Time{}
@@ -90,9 +90,9 @@ func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 	if t.TargetWait > 0 {
 		brief = min(brief, overtakenTargets*t.TargetWait)
 	}
-	for _, w := range urgent {
-		if o.Remains(w) && (o.Engine.Now.Sub(next.Submitted) < brief || w.Spec.DeadlineMillis != 0 && w.Tenant == next.Tenant) {
-			return w
+	for _, pending := range urgent {
+		if o.Remains(pending) && (o.Engine.Now.Sub(next.Submitted) < brief || pending.Spec.DeadlineMillis != 0 && pending.Tenant == next.Tenant) {
+			return pending
 		}
 	}
 	return nil

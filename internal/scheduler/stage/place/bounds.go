@@ -13,36 +13,36 @@ import (
 
 // LongestRun returns an upper bound on the run time of a gang that can start now at a size, on any lanes. It is
 // negative if no such gang can start.
-func LongestRun(e *state.Engine, claim *LaneClaim, z placement.Size) time.Duration {
-	if !e.Placer.HasNodes(&z.Request) {
+func LongestRun(e *state.Engine, rules *LaneClaim, size placement.Size) time.Duration {
+	if !e.Placer.HasNodes(&size.Request) {
 		return -1
 	}
-	if !claim.shape.LoadMatters {
-		return fitsFor(e, &z)
+	if !rules.shape.LoadMatters {
+		return fitsFor(e, &size)
 	}
-	warm := z
-	warm.Warm = claim.shape.Lane
+	warm := size
+	warm.Warm = rules.shape.Lane
 	longest := fitsFor(e, &warm)
-	if own, others := FreeGPUs(e, claim, &z); others == 0 || own+others < z.GPUs() {
+	if own, others := FreeGPUs(e, rules, &size); others == 0 || own+others < size.GPUs() {
 		return longest
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	claim.HideForbidden(&z)
-	if parked, possible := OnParked.Restrict(e.Cluster, claim.shape, z); possible {
-		longest = max(longest, fitsFor(e, &parked)-claim.shape.Wake)
+	rules.HideForbidden(&size)
+	if parked, possible := OnParked.Restrict(e.Cluster, rules.shape, size); possible {
+		longest = max(longest, fitsFor(e, &parked)-rules.shape.Wake)
 	}
-	return max(longest, fitsFor(e, &z)-claim.shape.Load)
+	return max(longest, fitsFor(e, &size)-rules.shape.Load)
 }
 
 // FreeGPUs counts the free GPUs that a gang may take. own counts those in warm lanes of its own model and width, and
 // others counts the rest.
-func FreeGPUs(e *state.Engine, claim *LaneClaim, z *placement.Size) (own, others int) {
+func FreeGPUs(e *state.Engine, rules *LaneClaim, size *placement.Size) (own, others int) {
 	others = e.Cluster.GPUs(cluster.Free)
 	for lanes := idleLanes(e); len(lanes) > 0; lanes = lanes[1:] {
-		if l := &lanes[0]; l.value.pool == claim.shape.Pool(z) {
-			own = own + z.PerNode
-			others = others - z.PerNode
-		} else if claim.requiredAccess(l, true, z.PerNode) > claim.access {
+		if l := &lanes[0]; l.value.pool == rules.shape.Pool(size) {
+			own = own + size.PerNode
+			others = others - size.PerNode
+		} else if rules.requiredAccess(l, true, size.PerNode) > rules.access {
 			others -= l.value.pool.Width
 		}
 	}
@@ -51,25 +51,25 @@ func FreeGPUs(e *state.Engine, claim *LaneClaim, z *placement.Size) (own, others
 
 // fitsFor returns for how long a size fits on the free GPUs before reservations and windows take too many of them. It
 // is negative if the size does not fit now.
-func fitsFor(e *state.Engine, z *placement.Size) time.Duration {
-	if !e.Shapes.Fits(z) {
+func fitsFor(e *state.Engine, size *placement.Size) time.Duration {
+	if !e.Shapes.Fits(size) {
 		return -1
 	}
-	barriers := barriers(e)
-	at := sort.Search(len(barriers)-1, func(i int) bool {
+	starts := reservationStarts(e)
+	at := sort.Search(len(starts)-1, func(i int) bool {
 		defer e.Cluster.Rollback(e.Cluster.Mark())
-		e.Fence(barriers[i] + 1)
-		return !e.Shapes.Fits(z)
+		e.Fence(starts[i] + 1)
+		return !e.Shapes.Fits(size)
 	})
-	return time.Duration(barriers[at] - e.Now.UnixNano())
+	return time.Duration(starts[at] - e.Now.UnixNano())
 }
 
-var barriersMemo = state.NewMemo[[]int64](state.UntilReservation)
+var reservationStartsMemo = state.NewMemo[[]int64](state.UntilReservation)
 
 // reservationStarts lists the times at which reservations and maintenance windows begin. The list is sorted, and ends
 // with Never.
-func barriers(e *state.Engine) []int64 {
-	memoized, stale := barriersMemo.Of(e)
+func reservationStarts(e *state.Engine) []int64 {
+	memoized, stale := reservationStartsMemo.Of(e)
 	if !stale {
 		return *memoized
 	}
@@ -78,8 +78,8 @@ func barriers(e *state.Engine) []int64 {
 	for _, r := range e.Calendar.All() {
 		times = append(times, max(r.From, now))
 	}
-	for _, w := range e.Windows.Planned {
-		times = append(times, max(w.From.UnixNano(), now))
+	for _, pending := range e.Windows.Planned {
+		times = append(times, max(pending.From.UnixNano(), now))
 	}
 	times = append(times, reservation.Never)
 	slices.Sort(times)

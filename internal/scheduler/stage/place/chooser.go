@@ -44,39 +44,39 @@ type Chooser struct {
 }
 
 // NewChooser returns a chooser without options for a gang.
-func NewChooser(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
-	c := &Chooser{Pass: p, Phase: ph, Front: p.AtFront(w.Tier, w.Shape), Sizes: admit.AllowedSizes(w)}
-	if len(c.Sizes) == 0 && !w.Spec.Warmup { // No size is within the quota, so the gang must preempt to free some of it.
-		c.Sizes = w.Sizes
+func NewChooser(p *order.Pass, pending *state.Pending, phase state.Phase) *Chooser {
+	c := &Chooser{Pass: p, Phase: phase, Front: p.AtFront(pending.Tier, pending.Shape), Sizes: admit.AllowedSizes(pending)}
+	if len(c.Sizes) == 0 && !pending.Spec.Warmup { // No size is within the quota, so the gang must preempt to free some of it.
+		c.Sizes = pending.Sizes
 	}
-	if w == p.Lender {
+	if pending == p.Lender {
 		c.Front = p.Engine.Config.Policy.Reservations() > 0
 	}
-	if w.LeadsOrganization() {
+	if pending.LeadsOrganization() {
 		c.Front = p.Engine.Config.Policy.Reservations() > 0
-		c.MustStart = !p.Engine.Now.Before(WarmWaitDeadline(w))
+		c.MustStart = !p.Engine.Now.Before(WarmWaitDeadline(pending))
 	}
-	c.Lanes = newLaneClaim(p.Engine, w.Tier, w.Shape, c.access(w))
+	c.Lanes = newEvictionRules(p.Engine, pending.Tier, pending.Shape, c.accessFor(pending))
 	if c.Front {
-		c.Lanes.leading = w.Leading
+		c.Lanes.timeAsHead = pending.Leading
 	}
-	c.pricing = newPricing(p.Engine, w, &c.Lanes)
+	c.pricing = newPricing(p.Engine, pending, &c.Lanes)
 	return c
 }
 
 // Once a gang has been its tier's first blocked gang for maxLoadsAsHead times its load time, it may evict any lane.
-const maxLeadLoads = 10
+const maxLoadsAsHead = 10
 
 // accessFor returns which lanes of other models a gang may evict.
-func (c *Chooser) access(w *state.Pending) access {
+func (c *Chooser) accessFor(pending *state.Pending) evictionLevel {
 	switch {
-	case w.Spec.Warmup:
+	case pending.Spec.Warmup:
 		return warmupLanes
-	case !w.Shape.LoadMatters, c.Phase == state.ByGuarantee, c.Phase == state.ByFlood:
+	case !pending.Shape.LoadMatters, c.Phase == state.ByGuarantee, c.Phase == state.ByFlood:
 		return allLanes
 	case !c.Front:
 		return spareLanes
-	case w.Leading >= maxLeadLoads*w.Shape.Load:
+	case pending.Leading >= maxLoadsAsHead*pending.Shape.Load:
 		return allLanes
 	}
 	return unheldLanes
@@ -84,36 +84,36 @@ func (c *Chooser) access(w *state.Pending) access {
 
 // WarmWaitDeadline returns when an organization's first blocked gang stops waiting for warm lanes. The wait needs a
 // limit, because the time at which the lanes become free is only an estimate.
-func WarmWaitDeadline(w *state.Pending) time.Time {
-	return w.OrgLeaderSince.Add(maxLeadLoads * w.Shape.Load)
+func WarmWaitDeadline(pending *state.Pending) time.Time {
+	return pending.OrgLeaderSince.Add(maxLoadsAsHead * pending.Shape.Load)
 }
 
 // EachSize calls offer for each of the gang's sizes that might beat the best option. It first restricts the size to
 // the lanes that from selects. It does nothing unless enabled is set.
 func (c *Chooser) EachSize(enabled bool, from Source, offer func(placement.Size)) {
 	for i := 0; enabled && i < len(c.Sizes); i++ {
-		z, possible := from.Restrict(c.Engine.Cluster, c.Gang.Shape, c.Sizes[i])
-		if possible && z.PerNode > 0 && z.Missing == "" && (c.Best == nil || c.improves(c.floor(&z, 0))) {
-			offer(z)
+		size, possible := from.Restrict(c.Engine.Cluster, c.Gang.Shape, c.Sizes[i])
+		if possible && size.PerNode > 0 && size.Missing == "" && (c.Best == nil || c.improves(c.lowerBound(&size, 0))) {
+			offer(size)
 		}
 	}
 }
 
 // improves reports whether a price beats the best option. If the best option is a wait, an equal price beats it too.
 func (c *Chooser) improves(p price) bool {
-	return p.below(c.Best.price) || p == c.Best.price && c.Best.Action == Wait
+	return p.less(c.Best.price) || p == c.Best.price && c.Best.Action == Wait
 }
 
 // Offer keeps an option if it is the cheapest so far.
 func (c *Chooser) Offer(o *Option) {
-	w := c.Gang
+	pending := c.Gang
 	o.price = c.priceOf(o)
 	c.Declined = c.Declined || o.Action != Wait
-	c.Satisfied = c.Satisfied || o.price.misses == 0 && (o.Action != Wait || o.Delay+w.LaneSetup(o.Holds, c.Engine.Now) <= briefWait)
+	c.Satisfied = c.Satisfied || o.price.missedTargets == 0 && (o.Action != Wait || o.Delay+pending.LaneSetup(o.Holds, c.Engine.Now) <= briefWait)
 	switch b := c.Best; {
-	case b == nil, o.price.misses < b.price.misses:
+	case b == nil, o.price.missedTargets < b.price.missedTargets:
 		c.Best = o
-	case b.Action == StartNow && o.Action != StartNow && (!w.Shape.LoadMatters || w.LaneSetup(b.Holds, c.Engine.Now) == 0):
+	case b.Action == StartNow && o.Action != StartNow && (!pending.Shape.LoadMatters || pending.LaneSetup(b.Holds, c.Engine.Now) == 0):
 		// A start that needs no model load is kept. Only a deadline or target_wait justifies preempting or waiting instead.
 	case c.improves(o.price):
 		c.Best = o
@@ -122,7 +122,7 @@ func (c *Chooser) Offer(o *Option) {
 
 // LightlyLoaded reports whether no gang competes for GPUs, and many are free.
 func (c *Chooser) LightlyLoaded() bool {
-	return c.wastePrice == 0 && float64(c.Engine.Cluster.GPUs(cluster.Free)) >= lightLoadShare*float64(c.Engine.Capacity())
+	return c.gpuTimePrice == 0 && float64(c.Engine.Cluster.GPUs(cluster.Free)) >= lightLoadShare*float64(c.Engine.Capacity())
 }
 
 // Reason returns why a gang at the front of its tier waits. It returns the zero value if the reason is the same as
@@ -145,8 +145,8 @@ func (c *Chooser) Reason() state.Obstacle {
 func (c *Chooser) blockedOnWarm() bool { return c.Engine.Shapes.FitsWarm(c.Gang.Shape) }
 
 // ExplainWarmLane describes the wait code warm_lane.
-func ExplainWarmLane(w *state.Pending) string {
-	return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.Shape.Model, RoundTenths(w.Shape.Load))
+func ExplainWarmLane(pending *state.Pending) string {
+	return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", pending.Shape.Model, RoundTenths(pending.Shape.Load))
 }
 
 // RoundTenths rounds a duration to tenths of a second, for messages.

@@ -47,12 +47,12 @@ func measureContention(e *state.Engine) *contention {
 
 func (c *contention) contended() bool { return c.Backlog[len(c.Backlog)-1] > 0 }
 
-// wastePrice returns the price of wasted GPU time for a gang. It is zero while every gang fits. It rises with the
+// gpuTimePrice returns the price of wasted GPU time for a gang. It is zero while every gang fits. It rises with the
 // backlog of other gangs in the gang's tier and higher tiers, because waste delays all of them.
-func (c *contention) wastePrice(w *state.Pending) float64 {
+func (c *contention) gpuTimePrice(pending *state.Pending) float64 {
 	if !c.contended() {
 		return 0
 	}
-	backlog := float64(max(0, c.Backlog[w.Tier.Rank]-w.Spec.GPUs)) / float64(max(1, c.capacity))
-	return min(WasteBase+wastePerBacklog*backlog, wasteMax)
+	backlog := float64(max(0, c.Backlog[pending.Tier.Rank]-pending.Spec.GPUs)) / float64(max(1, c.capacity))
+	return min(WasteBase+gpuTimePricePerBacklog*backlog, maxGPUTimePrice)
 }

@@ -26,7 +26,7 @@ func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 			continue
 		}
 		for _, q := range c.Subqueues {
-			if slices.ContainsFunc(q.All()[:min(len(q.All()), contract.MaxLookahead)], func(w *state.Pending) bool { return declines(p, w) }) {
+			if slices.ContainsFunc(q.All()[:min(len(q.All()), contract.MaxLookahead)], func(pending *state.Pending) bool { return declines(p, pending) }) {
 				return true
 			}
 		}
@@ -34,15 +34,15 @@ func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 	return false
 }
 
-func declines(p *order.Pass, w *state.Pending) bool {
+func declines(p *order.Pass, pending *state.Pending) bool {
 	e := p.Engine
-	if r := w.Reservation; r != nil && slices.Contains(e.Calendar.All(), r) && r.Start < e.Now.Add(w.Shape.Load).UnixNano() {
+	if r := pending.Reservation; r != nil && slices.Contains(e.Calendar.All(), r) && r.Start < e.Now.Add(pending.Shape.Load).UnixNano() {
 		return false
 	}
-	if !admit.Runnable(e, w) {
+	if !admit.Runnable(e, pending) {
 		return false
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.FenceWindows(e.Now.Add(w.Shape.Load + w.Shortest).UnixNano())
-	return e.Shapes.FitsFree(admit.AllowedSizes(w))
+	e.Calendar.FenceWindows(e.Now.Add(pending.Shape.Load + pending.Shortest).UnixNano())
+	return e.Shapes.FitsFree(admit.AllowedSizes(pending))
 }

@@ -24,11 +24,11 @@ const (
 )
 
 // evictionLevel determines which lanes of other models a gang may evict. Each level includes the levels before it.
-type access int
+type evictionLevel int
 
 const (
 	// spareLanes allows lanes that exceed their model's demand, or have been idle for as long as a load takes.
-	spareLanes access = iota
+	spareLanes evictionLevel = iota
 	// unheldLanes allows all lanes except those within a model's min_warm, and those within their minimum tenure
 	// while gangs are queued for them.
 	unheldLanes
@@ -42,23 +42,23 @@ type LaneClaim struct {
 	engine *state.Engine
 	Tier   *state.Tier
 	shape  *shape.Shape
-	access access
+	access evictionLevel
 	// contended is set if the pending gangs request more GPUs than are free.
 	contended bool
 	// timeAsHead is how long the gang has been its tier's first blocked gang. It is 0 for a gang that is not at the front.
-	leading time.Duration
+	timeAsHead time.Duration
 }
 
-func newLaneClaim(e *state.Engine, t *state.Tier, s *shape.Shape, a access) LaneClaim {
+func newEvictionRules(e *state.Engine, t *state.Tier, s *shape.Shape, a evictionLevel) LaneClaim {
 	return LaneClaim{engine: e, Tier: t, shape: s, access: a, contended: e.Models.KeepsWarm() && CurrentContention(e).contended()}
 }
 
 // BackfillEvictionRules returns the rules for a gang that is not at the front of its tier.
 func BackfillClaim(e *state.Engine, t *state.Tier, s *shape.Shape) LaneClaim {
 	if s.LoadMatters {
-		return newLaneClaim(e, t, s, spareLanes)
+		return newEvictionRules(e, t, s, spareLanes)
 	}
-	return newLaneClaim(e, t, s, allLanes)
+	return newEvictionRules(e, t, s, allLanes)
 }
 
 // lane is an idle warm lane.
@@ -67,7 +67,7 @@ type lane struct {
 	cluster.WarmSet
 	value *poolValue
 	// inMinWarm is set if the lane is needed for its model's min_warm.
-	minimum bool
+	inMinWarm bool
 }
 
 // poolValue holds the inputs to the eviction cost that all lanes of a pool share.
@@ -86,7 +86,7 @@ type poolValue struct {
 	aboveMinimum       int
 }
 
-func valuePool(e *state.Engine, pool cluster.Pool) *poolValue {
+func newPoolValue(e *state.Engine, pool cluster.Pool) *poolValue {
 	v := &poolValue{pool: pool, load: e.Models.Load(gang.LoadKeyOfLaneKey(pool.Model)), Need: e.Pools.Need(pool), aboveMinimum: e.Pools.AboveMinimum(pool)}
 	v.surplus = e.Pools.SurplusFor(pool) > lastingSurplus*v.load
 	if e.Cluster.Parks() {
@@ -120,7 +120,7 @@ func listIdleLanes(e *state.Engine, lanes []lane) []lane {
 			l := lane{node: n, WarmSet: s, value: ValueOf(e, s.Pool())}
 			if l.value.aboveMinimum != math.MaxInt {
 				count[s.Model]++
-				l.minimum = count[s.Model] > l.value.aboveMinimum
+				l.inMinWarm = count[s.Model] > l.value.aboveMinimum
 			}
 			lanes = append(lanes, l)
 		}
@@ -175,25 +175,25 @@ func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
 		return false
 	}
 	if t.wakes {
-		return at-l.Loaded < int64(minTenure*t.restart) && c.leading < maxLeadLoads*t.setup
+		return at-l.Loaded < int64(minTenure*t.restart) && c.timeAsHead < maxLoadsAsHead*t.setup
 	}
 	return c.engine.Now.UnixNano()-l.Loaded < int64(minTenure*v.load)
 }
 
 // requiredAccess returns the access that a member with width GPUs needs to evict a lane.
-func (c *LaneClaim) requiredAccess(l *lane, idle bool, width int) access {
+func (c *LaneClaim) requiredAccess(l *lane, idle bool, width int) evictionLevel {
 	return c.requiredAccessAt(l, idle, c.takeover(l, width), c.engine.Now.UnixNano())
 }
 
 // requiredAccessAt is requiredAccess for a start at a later time.
-func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) access {
+func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) evictionLevel {
 	// A lane with parked models serves several models. A surplus of one of them does not justify evicting the lane
 	// for a load from disk.
 	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
 	switch now, v := c.engine.Now.UnixNano(), l.value; {
-	case l.minimum && len(c.engine.Runs.ByID) == 0: // Nothing is running, so no other lane will become free.
+	case l.inMinWarm && len(c.engine.Runs.ByID) == 0: // Nothing is running, so no other lane will become free.
 		return unheldLanes
-	case l.minimum:
+	case l.inMinWarm:
 		return allLanes
 	case v.surplus && !shared, idle && (now-l.Released >= int64(t.setup) || !c.contended):
 		return spareLanes
@@ -206,7 +206,7 @@ func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) a
 }
 
 // eachEvicted calls visit for each lane with weights that a start on these GPUs would close or switch to another model.
-func (c *LaneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
+func (c *LaneClaim) eachEvicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
 	for _, h := range holds {
 		n := h.Timeline.Node
 		for _, s := range n.Loaded() {
@@ -220,7 +220,7 @@ func (c *LaneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle b
 
 func (c *LaneClaim) evicts(holds []reservation.Hold) (found bool) {
 	if c.engine.Models.KeepsWarm() {
-		c.evicted(holds, func(*lane, bool, takeover) { found = true })
+		c.eachEvicted(holds, func(*lane, bool, takeover) { found = true })
 	}
 	return found
 }
@@ -229,7 +229,7 @@ func (c *LaneClaim) evicts(holds []reservation.Hold) (found bool) {
 func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
 	allowed := true
 	count := make(map[string]int)
-	c.evicted(r.Holds, func(l *lane, idle bool, t takeover) {
+	c.eachEvicted(r.Holds, func(l *lane, idle bool, t takeover) {
 		count[l.Model]++
 		allowed = allowed && (c.access == allLanes || c.requiredAccessAt(l, idle, t, r.Start) <= c.access && count[l.Model] <= l.value.aboveMinimum)
 	})
@@ -251,19 +251,19 @@ func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float6
 
 // evictionCost returns the waste from the evictions that a start on these GPUs causes, in GPU-seconds.
 func (c *LaneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
-	c.evicted(holds, func(l *lane, idle bool, t takeover) {
+	c.eachEvicted(holds, func(l *lane, idle bool, t takeover) {
 		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count(), t)
 	})
 	return waste
 }
 
 // leastEvictionCost is a lower bound on the evictionCost of a start on free GPUs.
-func (c *LaneClaim) leastEvictionCost(z *placement.Size) float64 {
-	missing := z.GPUs() - c.engine.Cluster.GPUs(cluster.Free)
+func (c *LaneClaim) leastEvictionCost(size *placement.Size) float64 {
+	missing := size.GPUs() - c.engine.Cluster.GPUs(cluster.Free)
 	cheapest := math.MaxFloat64
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
-		if l := &lanes[0]; l.value.pool != c.shape.Pool(z) {
-			if cost := c.costPerGPU(l, true, z.PerNode, c.takeover(l, z.PerNode)); cost > 0 {
+		if l := &lanes[0]; l.value.pool != c.shape.Pool(size) {
+			if cost := c.costPerGPU(l, true, size.PerNode, c.takeover(l, size.PerNode)); cost > 0 {
 				missing = missing + l.value.pool.Width
 				cheapest = min(cheapest, cost)
 			}
@@ -276,17 +276,17 @@ func (c *LaneClaim) leastEvictionCost(z *placement.Size) float64 {
 }
 
 // forbids reports whether the gang may neither use nor evict an idle lane at a size.
-func (c *LaneClaim) forbids(l *lane, z *placement.Size) bool {
-	return c.requiredAccess(l, true, z.PerNode) > c.access && l.value.pool != c.shape.Pool(z)
+func (c *LaneClaim) forbids(l *lane, size *placement.Size) bool {
+	return c.requiredAccess(l, true, size.PerNode) > c.access && l.value.pool != c.shape.Pool(size)
 }
 
 // HideForbidden hides, within a cluster trial, the idle lanes that the gang may not take. It must be the trial's first change.
-func (c *LaneClaim) HideForbidden(z *placement.Size) {
+func (c *LaneClaim) HideForbidden(size *placement.Size) {
 	if c.access == allLanes {
 		return
 	}
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
-		if l := &lanes[0]; c.forbids(l, z) {
+		if l := &lanes[0]; c.forbids(l, size) {
 			c.engine.Cluster.Allocate(l.node, l.GPUs, gang.Need{})
 		}
 	}
@@ -295,12 +295,12 @@ func (c *LaneClaim) HideForbidden(z *placement.Size) {
 // rankedLane is an idle lane with what evicting it would cost one gang.
 type rankedLane struct {
 	*lane
-	needs access
+	needs evictionLevel
 	setup time.Duration
 	loss  float64
 }
 
-func (c *LaneClaim) rank(l *lane, width int) rankedLane {
+func (c *LaneClaim) rankLane(l *lane, width int) rankedLane {
 	t := c.takeover(l, width)
 	return rankedLane{l, c.requiredAccess(l, true, width), t.setup, l.value.Need*float64(t.restart) + c.ramCost(l, t)*float64(time.Second)}
 }
@@ -313,17 +313,17 @@ func (a rankedLane) compare(b rankedLane) int {
 // revealByCost searches for a placement that evicts the least. It calls try with more and more free GPUs visible,
 // until try returns true. At first only the GPUs without weights and the gang's own lanes are visible. It then adds
 // the lanes that the gang may evict, least valuable first.
-func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
+func (c *LaneClaim) revealByCost(size *placement.Size, try func() (done bool)) {
 	nodes := c.engine.Cluster
 	lanes := idleLanes(c.engine)
 	defer nodes.Rollback(nodes.Mark())
 	var hidden []rankedLane
 	for i := range lanes {
 		l := &lanes[i]
-		if own := l.value.pool == c.shape.Pool(z); !own || c.access == warmupLanes {
+		if own := l.value.pool == c.shape.Pool(size); !own || c.access == warmupLanes {
 			nodes.Allocate(l.node, l.GPUs, gang.Need{})
-			if !own && !c.forbids(l, z) && (!z.Parked || l.RAM.Has(z.Warm)) {
-				hidden = append(hidden, c.rank(l, z.PerNode))
+			if !own && !c.forbids(l, size) && (!size.Parked || l.RAM.Has(size.Warm)) {
+				hidden = append(hidden, c.rankLane(l, size.PerNode))
 			}
 		}
 	}
@@ -343,7 +343,7 @@ var poolValueMemo = state.NewMemoMap[cluster.Pool, *poolValue](state.UntilAlloca
 
 // ValueOf returns the memoized value of a pool. It must not be called after a change within a cluster trial.
 func ValueOf(e *state.Engine, pool cluster.Pool) *poolValue {
-	return poolValueMemo.Get(e, pool, func() *poolValue { return valuePool(e, pool) })
+	return poolValueMemo.Get(e, pool, func() *poolValue { return newPoolValue(e, pool) })
 }
 
 var idleLanesMemo = state.NewMemo[[]lane](state.UntilAllocation)
@@ -361,11 +361,11 @@ func idleLanes(e *state.Engine) []lane {
 }
 
 // MayPreemptIn reports whether the gang may preempt runs in a pool, given the size's restriction to warm or parked lanes.
-func (c *LaneClaim) Reaches(pool cluster.Pool, z *placement.Size) bool {
+func (c *LaneClaim) Reaches(pool cluster.Pool, size *placement.Size) bool {
 	switch {
-	case pool == c.shape.Pool(z):
+	case pool == c.shape.Pool(size):
 		return true
-	case z.Warm != "" && (!z.Parked || shape.FamilyOf(pool) != shape.FamilyOf(c.shape.Pool(z))):
+	case size.Warm != "" && (!size.Parked || shape.FamilyOf(pool) != shape.FamilyOf(c.shape.Pool(size))):
 		return false
 	case c.access == allLanes || pool.Model == "":
 		return true

@@ -30,13 +30,13 @@ const (
 )
 
 // Restrict limits a size to the source. It reports false if such a search is pointless.
-func (from Source) Restrict(nodes *cluster.Cluster, s *shape.Shape, z placement.Size) (placement.Size, bool) {
+func (from Source) Restrict(nodes *cluster.Cluster, s *shape.Shape, size placement.Size) (placement.Size, bool) {
 	if from == Anywhere {
-		return z, true
+		return size, true
 	}
-	z.Warm = s.Lane
-	z.Parked = from == OnParked
-	return z, s.LoadMatters && (!z.Parked || s.Parked(nodes, &z))
+	size.Warm = s.Lane
+	size.Parked = from == OnParked
+	return size, s.LoadMatters && (!size.Parked || s.Parked(nodes, &size))
 }
 
 // Option is one way for a gang to start.

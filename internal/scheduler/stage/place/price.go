@@ -16,9 +16,9 @@ const (
 	//
 	// A lone gang on a busy cluster therefore gets the option that ends soonest. A gang in a deep backlog gets the
 	// option that uses the least GPU time.
-	WasteBase       = 0.3
-	wastePerBacklog = 8
-	wasteMax        = 32
+	WasteBase              = 0.3
+	gpuTimePricePerBacklog = 8
+	maxGPUTimePrice        = 32
 	// spanSlowdown is the assumed slowdown for each topology level that a placement spans beyond the preferred one.
 	// Its cost grows with the run time, while the time saved by warm lanes or a local checkpoint is fixed. Short
 	// gangs therefore accept a wider placement to get those savings, and long gangs do not.
@@ -30,83 +30,88 @@ const (
 // missedTargets counts how many of its deadline and target_wait the gang would miss. seconds is the time until the
 // gang ends, plus the price of the GPU time that it uses or wastes.
 type price struct {
-	misses  int
-	seconds float64
+	missedTargets int
+	seconds       float64
 }
 
-func (p price) below(o price) bool {
-	return p.misses < o.misses || p.misses == o.misses && p.seconds < o.seconds
+func (p price) less(o price) bool {
+	return p.missedTargets < o.missedTargets || p.missedTargets == o.missedTargets && p.seconds < o.seconds
 }
 
 // pricing prices the options of one gang.
 type pricing struct {
-	Gang   *state.Pending
-	Timing placement.Timing
-	claim  *LaneClaim
+	Gang          *state.Pending
+	Timing        placement.Timing
+	evictionRules *LaneClaim
 	// gpuTimePrice is the price, in seconds of delay, of occupying the gang's preferred number of GPUs for a second.
-	wastePrice float64
+	gpuTimePrice float64
 }
 
-func newPricing(e *state.Engine, w *state.Pending, claim *LaneClaim) pricing {
-	p := pricing{Gang: w, Timing: w.Timing(e.Now), claim: claim}
-	if w.Shape.LoadMatters || len(w.Sizes) > 1 {
-		p.wastePrice = CurrentContention(e).wastePrice(w)
+func newPricing(e *state.Engine, pending *state.Pending, rules *LaneClaim) pricing {
+	p := pricing{Gang: pending, Timing: pending.Timing(e.Now), evictionRules: rules}
+	if pending.Shape.LoadMatters || len(pending.Sizes) > 1 {
+		p.gpuTimePrice = CurrentContention(e).gpuTimePrice(pending)
 	}
 	return p
 }
 
+// priceOf returns the price of an option. Model loads and evictions count only if the time to load the gang's model is
+// significant (Shape.LoadMatters). A wide placement costs extra only if warm lanes or the nodes that have the gang's
+// checkpoint (Gang.Home) could draw the gang to one.
 func (p *pricing) priceOf(o *Option) price {
-	z := &o.Target.Size
+	size := &o.Target.Size
 	startup := p.Gang.Startup(o.Holds, p.Timing.Now.Add(o.Delay))
-	run := p.Timing.RunTime(*z, o.Target.GPU)
+	run := p.Timing.RunTime(*size, o.Target.GPU)
 	waste := o.Loss
 	if p.Gang.Shape.LoadMatters || len(p.Gang.Home) > 0 {
-		run += time.Duration(float64(run) * spanSlowdown * float64(extraLevels(z, o.Holds)))
+		run += time.Duration(float64(run) * spanSlowdown * float64(extraLevels(size, o.Holds)))
 	}
 	if p.Gang.Shape.LoadMatters {
 		switch {
 		case o.Action == Preempt:
-			waste += float64(z.GPUs()) * startup.Seconds()
+			waste += float64(size.GPUs()) * startup.Seconds()
 		case p.paysForEvictions():
-			waste += p.claim.evictionCost(o.Holds)
+			waste += p.evictionRules.evictionCost(o.Holds)
 		}
 	}
-	return p.total(z, o.Delay+startup, run, waste)
+	return p.total(size, o.Delay+startup, run, waste)
 }
 
 // paysForEvictions reports whether the price includes the cost of evicting other models. A gang that may evict any
 // lane does not pay that cost, so that it gets the option with the least delay.
 func (p *pricing) paysForEvictions() bool {
-	return p.Gang.Shape.LoadMatters && p.claim.access != allLanes
+	return p.Gang.Shape.LoadMatters && p.evictionRules.access != allLanes
 }
 
 // lowerBound returns a lower bound on the price of the options at a size. It assumes the startup time of the lanes to
 // which the size is restricted. Warmer lanes can be cheaper, but the caller has already offered those.
-func (p *pricing) floor(z *placement.Size, waste float64) price {
+func (p *pricing) lowerBound(size *placement.Size, waste float64) price {
 	startup := p.Timing.Restore
 	if p.Gang.Shape.LoadMatters {
-		startup = p.Timing.StartupOn(&z.Request)
+		startup = p.Timing.StartupOn(&size.Request)
 	}
-	return p.total(z, startup, p.Gang.ShortestAt(z), waste)
+	return p.total(size, startup, p.Gang.ShortestAt(size), waste)
 }
 
-func (p *pricing) total(z *placement.Size, toFirstStep, run time.Duration, waste float64) price {
+// total combines the parts of a price. waste is in GPU-seconds.
+func (p *pricing) total(size *placement.Size, toFirstStep, run time.Duration, waste float64) price {
 	firstStep := p.Timing.Now.Add(toFirstStep)
-	gpuTime := float64(z.GPUs())*run.Seconds() + waste
+	gpuTime := float64(size.GPUs())*run.Seconds() + waste
+	gpuTimeCost := p.gpuTimePrice * gpuTime / float64(p.Gang.Spec.GPUs)
 	return price{
-		misses:  p.Gang.Misses(firstStep, firstStep.Add(run)),
-		seconds: (toFirstStep + run).Seconds() + p.wastePrice*gpuTime/float64(p.Gang.Spec.GPUs),
+		missedTargets: p.Gang.Misses(firstStep, firstStep.Add(run)),
+		seconds:       (toFirstStep + run).Seconds() + gpuTimeCost,
 	}
 }
 
 // extraLevels counts the topology levels that a placement spans beyond the preferred one.
-func extraLevels(z *placement.Size, holds []reservation.Hold) int {
-	level := z.Narrowest
+func extraLevels(size *placement.Size, holds []reservation.Hold) int {
+	level := size.Narrowest
 	first := holds[0].Timeline.Node
 	for _, h := range holds[1:] {
 		for level >= 0 && h.Timeline.Node.Domain(level) != first.Domain(level) {
 			level--
 		}
 	}
-	return z.Narrowest - level
+	return size.Narrowest - level
 }

@@ -12,51 +12,51 @@ import (
 
 // OfferStart offers starts on free GPUs. If the best placement evicts a model, it also looks for placements that
 // evict less valuable models.
-func (c *Chooser) OfferStart(z placement.Size) {
+func (c *Chooser) OfferStart(size placement.Size) {
 	e := c.Engine
-	if !e.Shapes.Fits(&z) {
+	if !e.Shapes.Fits(&size) {
 		return
 	}
-	if z.Warm == "" && c.Best != nil && c.paysForEvictions() && !c.improves(c.floor(&z, c.Lanes.leastEvictionCost(&z))) {
+	if size.Warm == "" && c.Best != nil && c.paysForEvictions() && !c.improves(c.lowerBound(&size, c.Lanes.leastEvictionCost(&size))) {
 		return
 	}
-	best := c.fit(z)
+	best := c.fit(size)
 	if best == nil {
 		return
 	}
-	offer := func(f *placement.Result) {
-		c.Offer(&Option{Action: StartNow, Target: f, Holds: e.Calendar.HoldsOf(f.Members)})
+	offer := func(placed *placement.Result) {
+		c.Offer(&Option{Action: StartNow, Target: placed, Holds: e.Calendar.HoldsOf(placed.Members)})
 	}
 	if !c.Lanes.evicts(e.Calendar.HoldsOf(best.Members)) {
-		offer(c.besideVacantLanes(z, best))
+		offer(c.avoidEmptyLanes(size, best))
 		return
 	}
 	c.Declined = true
 	var found []*placement.Result
-	c.Lanes.reveal(&z, func() (done bool) {
-		f := c.fit(z)
-		done = f != nil && c.asGood(f, best)
-		if done || f != nil && c.Gang.Shape.LoadMatters {
-			found = append(found, f)
+	c.Lanes.revealByCost(&size, func() (done bool) {
+		placed := c.fit(size)
+		done = placed != nil && c.asGood(placed, best)
+		if done || placed != nil && c.Gang.Shape.LoadMatters {
+			found = append(found, placed)
 		}
 		return done
 	})
-	for _, f := range found {
-		offer(f)
+	for _, placed := range found {
+		offer(placed)
 	}
 }
 
 // avoidEmptyLanes tries to keep the idle lanes that have no weights loaded open. If a placement would close such
 // lanes, it moves the gang to other GPUs of the same nodes. It does not try other nodes, because those lanes are not
 // worth fragmenting a node for.
-func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *placement.Result {
+func (c *Chooser) avoidEmptyLanes(size placement.Size, placed *placement.Result) *placement.Result {
 	nodes := c.Engine.Cluster
 	closes := false
 	mark := nodes.Mark()
-	for _, h := range c.Engine.Calendar.HoldsOf(f.Members) {
+	for _, h := range c.Engine.Calendar.HoldsOf(placed.Members) {
 		n := h.Timeline.Node
 		for _, s := range n.Loaded() {
-			if !gang.KeepsWeights(s.Model) && n.Free().Has(s.GPUs) && s.Pool() != c.Gang.Shape.Pool(&z) {
+			if !gang.KeepsWeights(s.Model) && n.Free().Has(s.GPUs) && s.Pool() != c.Gang.Shape.Pool(&size) {
 				closes = closes || s.GPUs&h.GPUs != 0
 				nodes.Allocate(n, s.GPUs, gang.Need{})
 			}
@@ -64,49 +64,49 @@ func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *plac
 	}
 	var other *placement.Result
 	if closes {
-		other = c.fit(z)
+		other = c.fit(size)
 	}
 	nodes.Rollback(mark)
 	sameNode := func(a, b gang.Member) bool { return a.Node == b.Node }
-	if other == nil || !slices.EqualFunc(other.Members, f.Members, sameNode) || !c.asGood(other, f) || c.Lanes.evicts(c.Engine.Calendar.HoldsOf(other.Members)) {
-		return f
+	if other == nil || !slices.EqualFunc(other.Members, placed.Members, sameNode) || !c.asGood(other, placed) || c.Lanes.evicts(c.Engine.Calendar.HoldsOf(other.Members)) {
+		return placed
 	}
 	return other
 }
 
 // asGood reports whether a placement spans no more topology levels than another, and ends no later.
-func (c *Chooser) asGood(f, other *placement.Result) bool {
+func (c *Chooser) asGood(placed, other *placement.Result) bool {
 	placer := c.Engine.Placer
-	return f.End <= other.End && placer.LevelOf(f.Members) >= placer.LevelOf(other.Members)
+	return placed.End <= other.End && placer.LevelOf(placed.Members) >= placer.LevelOf(other.Members)
 }
 
 // fit places the gang on free GPUs where it delays no reservation and overlaps no maintenance window. It returns nil
 // if there are none.
-func (c *Chooser) fit(z placement.Size) *placement.Result {
-	f, in := c.fitWith(c.Timing, z)
-	c.Obstacle = cmp.Or(c.Obstacle, in)
-	return f
+func (c *Chooser) fit(size placement.Size) *placement.Result {
+	placed, obstacle := c.fitWith(c.Timing, size)
+	c.Obstacle = cmp.Or(c.Obstacle, obstacle)
+	return placed
 }
 
 // fitWith is fit with an explicit timing. It also returns the obstacle to the best placement, if there is one.
-func (c *Chooser) fitWith(t placement.Timing, z placement.Size) (*placement.Result, state.Obstacle) {
+func (c *Chooser) fitWith(t placement.Timing, size placement.Size) (*placement.Result, state.Obstacle) {
 	e := c.Engine
-	f := e.Placer.Place(t, z)
-	if f == nil {
+	placed := e.Placer.Place(t, size)
+	if placed == nil {
 		return nil, state.Obstacle{}
 	}
-	in := e.ObstacleTo(f)
-	if in.Code == "" {
-		return f, in
+	obstacle := e.ObstacleTo(placed)
+	if obstacle.Code == "" {
+		return placed, obstacle
 	}
 	mark := e.Cluster.Mark()
-	e.Fence(f.End)
-	f = e.Placer.Place(t, z)
+	e.Fence(placed.End)
+	placed = e.Placer.Place(t, size)
 	e.Cluster.Rollback(mark)
-	if f == nil || e.ObstacleTo(f).Code != "" {
-		return nil, in
+	if placed == nil || e.ObstacleTo(placed).Code != "" {
+		return nil, obstacle
 	}
-	return f, in
+	return placed, obstacle
 }
 
 // OfferWarmup offers a start on free GPUs outside the gang's own lanes. A warm-up only opens
@@ -118,12 +118,12 @@ func (c *Chooser) OfferWarmup() {
 		return
 	}
 	c.Searched[key] = true
-	var f *placement.Result
-	c.Lanes.reveal(&c.Sizes[0], func() bool {
-		f = c.fit(c.Sizes[0])
-		return f != nil
+	var placed *placement.Result
+	c.Lanes.revealByCost(&c.Sizes[0], func() bool {
+		placed = c.fit(c.Sizes[0])
+		return placed != nil
 	})
-	if f != nil {
-		c.Best = &Option{Action: StartNow, Target: f}
+	if placed != nil {
+		c.Best = &Option{Action: StartNow, Target: placed}
 	}
 }

@@ -10,11 +10,11 @@ import (
 )
 
 // AddEvictionTimes adds to wakeup the times at which a tier's blocked gangs may evict more lanes.
-func AddLanes(w *state.Wakeup, e *state.Engine, t *state.Tier) {
+func AddLanes(wakeup *state.Wakeup, e *state.Engine, t *state.Tier) {
 	if s := t.Leader.Shape; s.LoadMatters {
-		w.Add(e.Now.Add(maxLeadLoads*s.Load - t.Leader.Leading))
+		wakeup.Add(e.Now.Add(maxLoadsAsHead*s.Load - t.Leader.Leading))
 		if s.AnyParked(e.Cluster) {
-			w.Add(e.Now.Add(maxLeadLoads*s.Wake - t.Leader.Leading))
+			wakeup.Add(e.Now.Add(maxLoadsAsHead*s.Wake - t.Leader.Leading))
 		}
 	}
 	if e.Cluster.GPUs(cluster.Free) == 0 {
@@ -32,7 +32,7 @@ func AddLanes(w *state.Wakeup, e *state.Engine, t *state.Tier) {
 	if len(loads) == 0 {
 		return
 	}
-	w.AddPeriodic(e.Pools.NextSample())
+	wakeup.AddPeriodic(e.Pools.NextSample())
 	now := e.Now.UnixNano()
 	first := reservation.Never
 	for n := range e.Cluster.FreeNodes() {
@@ -46,6 +46,6 @@ func AddLanes(w *state.Wakeup, e *state.Engine, t *state.Tier) {
 		}
 	}
 	if first != reservation.Never {
-		w.Add(time.Unix(0, first).In(e.Now.Location()))
+		wakeup.Add(time.Unix(0, first).In(e.Now.Location()))
 	}
 }

@@ -14,18 +14,18 @@ import (
 // MaySearch reports whether the gang may search for victims now. For a backfilling gang it also records the search in
 // Pass.Searched.
 func May(c *place.Chooser) bool {
-	w := c.Gang
+	pending := c.Gang
 	e := c.Engine
 	key := order.SearchKey{Class: c.Gang.Subqueue.Class}
-	reclaims := reclaims(c, contract.Smallest(w.Spec))
-	if len(w.Tier.Preempts) == 0 && !reclaims || !allowedToPreempt(c) {
+	reclaims := reclaims(c, contract.Smallest(pending.Spec))
+	if len(pending.Tier.Preempts) == 0 && !reclaims || !allowedToPreempt(c) {
 		return false
 	}
 	if c.Front {
 		return true
 	}
 	if reclaims {
-		key.Tenant = w.Tenant
+		key.Tenant = pending.Tenant
 	}
 	first := !c.Searched[key]
 	c.Searched[key] = true
@@ -48,10 +48,10 @@ func reclaims(c *place.Chooser, gpus int) bool {
 
 // declinesDisfavored reports whether the gang would fit on nodes that it both avoids and disfavors.
 func declinesDisfavored(c *place.Chooser) bool {
-	w := c.Gang
-	disfavored := func(id string) bool { return slices.Contains(w.Disfavor, id) }
-	return slices.ContainsFunc(w.Avoid, disfavored) && slices.ContainsFunc(w.Sizes, func(z placement.Size) bool {
-		z.Avoid = slices.DeleteFunc(slices.Clone(w.Avoid), disfavored)
-		return c.Engine.Shapes.Fits(&z)
+	pending := c.Gang
+	disfavored := func(id string) bool { return slices.Contains(pending.Disfavor, id) }
+	return slices.ContainsFunc(pending.Avoid, disfavored) && slices.ContainsFunc(pending.Sizes, func(size placement.Size) bool {
+		size.Avoid = slices.DeleteFunc(slices.Clone(pending.Avoid), disfavored)
+		return c.Engine.Shapes.Fits(&size)
 	})
 }

@@ -20,40 +20,40 @@ import (
 
 // arrange decides whether each chosen run stops, shrinks or moves. It also adds the victims that the gang's own
 // quotas and guarantees require. If that fails, it returns no victims, and a run to exclude from the next search.
-func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Result) (victims []*protect.Victim, without *state.Run) {
-	holds := s.Engine.Calendar.HoldsOf(f.Members)
+func (s *victimSearch) arrange(chosen []preemption.Candidate, placed *placement.Result) (victims []*protect.Victim, excluded *state.Run) {
+	holds := s.Engine.Calendar.HoldsOf(placed.Members)
 	for _, c := range chosen {
 		v := s.victim(c.Run.(*state.Run))
 		if v.Ground != protect.ByMove && v.Ground != protect.ByEnd {
-			v.Next = resize.Shrink(s.Chooser.Pass, v.Run, f.Size.Need, holds)
+			v.Next = resize.Shrink(s.Chooser.Pass, v.Run, placed.Size.Need, holds)
 		}
-		if v.Grace > protect.Grace(s.Gang.Tier) && reservation.HitsWindow(holds, reservation.After(f.End, v.Grace)) {
+		if v.Grace > protect.Grace(s.Gang.Tier) && reservation.HitsWindow(holds, reservation.After(placed.End, v.Grace)) {
 			return nil, v.Run
 		}
 		victims = append(victims, &v)
 	}
-	without = relocate(s.Engine, victims, f)
-	if without != nil {
-		return nil, without
+	excluded = relocate(s.Engine, victims, placed)
+	if excluded != nil {
+		return nil, excluded
 	}
-	without = overdrawn(victims)
-	if without != nil {
-		return nil, without
+	excluded = overdrawnVictim(victims)
+	if excluded != nil {
+		return nil, excluded
 	}
 	for a := s.Gang.Tenant; a != nil; a = a.Parent() {
-		excess := admit.QuotaExcess(s.Gang, a, f.Size.GPUs())
+		excess := admit.QuotaExcess(s.Gang, a, placed.Size.GPUs())
 		for _, v := range victims {
 			if v.Ground == protect.AsOwner && !s.Gang.Tier.Outranks(v.Run) && s.Gang.Tenant.AccountAgainst(v.Tenant) == a {
-				excess = max(excess, entitlement.HoldingsOf(s.Engine, a).DownTo(nil)+a.Planned+f.Size.GPUs()-a.Guarantee())
-				without = v.Run
+				excess = max(excess, entitlement.HoldingsOf(s.Engine, a).DownTo(nil)+a.Planned+placed.Size.GPUs()-a.Guarantee())
+				excluded = v.Run
 			}
 		}
-		victims, excess = s.addOwn(victims, a, excess)
+		victims, excess = s.addAccountVictims(victims, a, excess)
 		if excess > 0 {
-			if without == nil && len(chosen) > 0 {
-				without = victims[0].Run
+			if excluded == nil && len(chosen) > 0 {
+				excluded = victims[0].Run
 			}
-			return nil, without
+			return nil, excluded
 		}
 	}
 	s.limitSaves(victims)
@@ -62,28 +62,28 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Resul
 
 // limitSaves shortens the victims' grace periods by the time that the gang has already waited for their protection.
 func (s *victimSearch) limitSaves(victims []*protect.Victim) {
-	w := s.Gang
-	left := protect.MaxWait(w.Tier)
+	pending := s.Gang
+	left := protect.MaxWait(pending.Tier)
 	for _, v := range victims {
 		if v.Rule == ganginfo.ProtectedStartup && v.Tier.ScaledProtection {
-			left = min(left, protect.MaxWait(w.Tier)-v.From.Sub(state.Later(w.Submitted, v.Claimed())))
+			left = min(left, protect.MaxWait(pending.Tier)-v.From.Sub(state.Later(pending.Submitted, v.Claimed())))
 		}
 	}
-	left = max(left, protect.Grace(w.Tier))
+	left = max(left, protect.Grace(pending.Tier))
 	for _, v := range victims {
 		if v.Optional || v.Grace <= left {
 			continue
 		}
 		v.Grace = left
 		if v.Duration() > left {
-			v.Halt = protect.Halt{Mode: contract.Hard, Wasted: v.Unsaved(s.Engine.Now), Grace: protect.Grace(w.Tier)}
+			v.Halt = protect.Halt{Mode: contract.Hard, Wasted: v.Unsaved(s.Engine.Now), Grace: protect.Grace(pending.Tier)}
 		}
 	}
 }
 
-// overdrawn returns a victim whose budget is exceeded, or nil. That can happen because the search assumed that
+// overdrawnVictim returns a victim whose budget is exceeded, or nil. That can happen because the search assumed that
 // elastic runs would shrink.
-func overdrawn(victims []*protect.Victim) *state.Run {
+func overdrawnVictim(victims []*protect.Victim) *state.Run {
 	for _, v := range victims {
 		for _, d := range v.Draws {
 			spent := 0.0
@@ -91,9 +91,9 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 			for _, o := range victims {
 				if at := slices.IndexFunc(o.Draws, func(e preemption.Draw) bool { return e.From == d.From }); at >= 0 {
 					e := o.Draws[at]
-					more := float64(o.GPUsLost() - o.MinGPUsLost())
-					spent += e.GPUs + more
-					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // A run that borrows any GPU may be stopped entirely.
+					extraGPUs := float64(o.GPUsLost() - o.MinGPUsLost())
+					spent += e.GPUs + extraGPUs
+					slack = max(slack, e.GPUs-e.Needs+extraGPUs*float64(btoi(e.Needs <= 1))) // A run that borrows any GPU may be stopped entirely.
 				}
 			}
 			if spent > d.From.GPUs+slack+1e-9 {
@@ -106,7 +106,7 @@ func overdrawn(victims []*protect.Victim) *state.Run {
 
 // addAccountVictims adds victims from among an account's own runs, cheapest first, until the victims release gpus of
 // the account's GPUs. It also returns how many GPUs are still missing.
-func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, gpus int) ([]*protect.Victim, int) {
+func (s *victimSearch) addAccountVictims(victims []*protect.Victim, a *fairshare.Account, gpus int) ([]*protect.Victim, int) {
 	for _, v := range victims {
 		gpus -= v.GPUsLost() * btoi(a.Includes(v.Tenant))
 	}
@@ -122,7 +122,7 @@ func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, g
 	slices.SortFunc(own, preemption.Candidate.Compare)
 	placed := len(victims)
 	for i := 0; i < len(own) && gpus > 0; i++ {
-		if v := s.victim(own[i].Run.(*state.Run)); v.Ground != protect.ByMove && v.Ground != protect.ByEnd && overdrawn(append(victims, &v)) == nil {
+		if v := s.victim(own[i].Run.(*state.Run)); v.Ground != protect.ByMove && v.Ground != protect.ByEnd && overdrawnVictim(append(victims, &v)) == nil {
 			victims = append(victims, &v)
 			gpus = gpus - v.GPUsLost()
 		}
@@ -137,21 +137,21 @@ func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, g
 }
 
 // relocate finds destinations for the victims that move, widest first. It returns a victim that has no destination, or nil.
-func relocate(e *state.Engine, victims []*protect.Victim, f *placement.Result) *state.Run {
+func relocate(e *state.Engine, victims []*protect.Victim, placed *placement.Result) *state.Run {
 	movers := slices.DeleteFunc(slices.Clone(victims), func(v *protect.Victim) bool { return v.Ground != protect.ByMove })
 	if len(movers) == 0 {
 		return nil
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	take := func(f *placement.Result) {
-		for _, h := range e.Calendar.HoldsOf(f.Members) {
-			e.Cluster.Allocate(h.Timeline.Node, h.GPUs&h.Timeline.Node.Free(), f.Size.Need)
+	take := func(placed *placement.Result) {
+		for _, h := range e.Calendar.HoldsOf(placed.Members) {
+			e.Cluster.Allocate(h.Timeline.Node, h.GPUs&h.Timeline.Node.Free(), placed.Size.Need)
 		}
 	}
 	for _, v := range victims {
 		e.Selector.Vacate(v.Run)
 	}
-	take(f)
+	take(placed)
 	for _, v := range victims {
 		if v.Next != nil {
 			take(v.Next)

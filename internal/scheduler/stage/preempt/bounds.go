@@ -43,13 +43,13 @@ func preemptible(e *state.Engine, r *state.Run, by *state.Tier) bool {
 	return r.Stop == nil && !protect.ProtectedFrom(r, by, e.Now.UnixNano())
 }
 
-// clearable returns a function that lists the domains in which a tier's victims might free enough GPUs for a size.
-func clearable(e *state.Engine, t *state.Tier, z *placement.Size) func(model string) []*cluster.Domain {
+// clearableDomains returns a function that lists the domains in which a tier's victims might free enough GPUs for a size.
+func clearableDomains(e *state.Engine, t *state.Tier, size *placement.Size) func(model string) []*cluster.Domain {
 	if e.Cache.Off {
-		return func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(z, model) }
+		return func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(size, model) }
 	}
 	b := victimBound(e, t)
-	return func(model string) []*cluster.Domain { return e.Selector.Clearable(b, *z, model) }
+	return func(model string) []*cluster.Domain { return e.Selector.Clearable(b, *size, model) }
 }
 
 // anyVictims reports whether a class's tier may preempt any run that no min_share protects.
@@ -67,27 +67,27 @@ func anyVictims(e *state.Engine, class *state.Class) bool {
 
 // hasVictims reports whether preempting the runs that the eviction rules allow might free enough GPUs for a size.
 // Only a false result is certain.
-func hasVictims(e *state.Engine, claim *place.LaneClaim, z *placement.Size) bool {
+func hasVictims(e *state.Engine, rules *place.LaneClaim, size *placement.Size) bool {
 	if e.Cache.Off || e.Config.Policy.NoPreemption {
 		return e.Cache.Off
 	}
 	gpus := 0
-	fragments := z.Require >= 0
-	for _, p := range preemptibleGPUs(e, claim.Tier) {
-		if entitlement.Of(e).Surplus(p.Tier, z.GPUs()) > 0 && claim.Reaches(p.Pool, z) {
+	fragments := size.Require >= 0
+	for _, p := range preemptibleGPUs(e, rules.Tier) {
+		if entitlement.Of(e).Surplus(p.Tier, size.GPUs()) > 0 && rules.Reaches(p.Pool, size) {
 			gpus = gpus + p.gpus
-			fragments = fragments || p.Pool.Width < z.PerNode
+			fragments = fragments || p.Pool.Width < size.PerNode
 		}
 	}
 	if gpus == 0 {
 		return false
 	}
-	if gpus < min(z.GPUs(), manyGPUs) {
-		if own, others := place.FreeGPUs(e, claim, z); gpus+own+others < z.GPUs() {
+	if gpus < min(size.GPUs(), manyGPUs) {
+		if own, others := place.FreeGPUs(e, rules, size); gpus+own+others < size.GPUs() {
 			return false
 		}
 	}
-	return !fragments || victimBound(e, claim.Tier).MayFree(*z)
+	return !fragments || victimBound(e, rules.Tier).MayFree(*size)
 }
 
 // manyGPUs is the count at which preemptibleGPUs stops counting a pool. It stands for any larger number.

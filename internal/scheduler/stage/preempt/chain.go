@@ -21,8 +21,8 @@ func causesCascade(c *protect.Claim, v *protect.Victim) bool {
 	return slices.ContainsFunc(c.Engine.Tiers, func(t *state.Tier) bool { return t.Running > 0 && slices.Contains(v.Tier.Preempts, t.Name) })
 }
 
-// displace returns the displacement of a victim whose preemptor is expected to finish at end.
-func displace(e *state.Engine, v *protect.Victim, end time.Time) (d state.Displacement) {
+// displacementOf returns the displacement of a victim whose preemptor is expected to finish at end.
+func displacementOf(e *state.Engine, v *protect.Victim, end time.Time) (d state.Displacement) {
 	if runs := end.Sub(e.Now); runs <= briefRun {
 		d.PreemptsFrom = e.Now.Add(min(2*runs, briefRun)) // Allow twice the time, because the estimate may be too low.
 	}

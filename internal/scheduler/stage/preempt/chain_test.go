@@ -15,7 +15,7 @@ func TestChain_VictimWaitsForAShortPreemptor(t *testing.T) {
 	s.Drafts(3, 3*time.Hour, time.Hour)
 	h := s.Run(t, 6*time.Hour)
 	h.AllStartWithin("draft", time.Minute)
-	h.Stops("blue", scheduler.Preempted, 3) // it loses least
+	h.Stops("blue", scheduler.Preempted, 3) // Blue's gang loses the least work.
 	h.Stops("red", scheduler.Preempted, 0)
 }
 

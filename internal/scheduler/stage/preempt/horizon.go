@@ -9,7 +9,7 @@ import (
 )
 
 // backfillBounds holds upper bounds for the gangs of one shape and tier. They rule out most backfill without a search.
-type horizon struct {
+type backfillBounds struct {
 	// runTimes holds the longest run time with which a gang might start, for each of the shape's sizes. longest is
 	// their maximum. A negative time means that no gang can start.
 	runTimes []time.Duration
@@ -18,24 +18,24 @@ type horizon struct {
 }
 
 // noBackfill is the bounds of a class whose gangs can neither start nor preempt.
-var emptyHorizon = &horizon{longest: -1}
+var noBackfill = &backfillBounds{longest: -1}
 
-var horizonMemo = state.NewMemoMap[*state.Class, *horizon](state.UntilReservation)
+var backfillBoundsMemo = state.NewMemoMap[*state.Class, *backfillBounds](state.UntilReservation)
 
-func horizonOf(e *state.Engine, class *state.Class) *horizon {
+func backfillBoundsOf(e *state.Engine, class *state.Class) *backfillBounds {
 	s := class.Shape
 	if s.Unresolved() || !e.Shapes.HasNodes(s.Sizes) && !anyVictims(e, class) {
-		return emptyHorizon
+		return noBackfill
 	}
-	return horizonMemo.Get(e, class, func() *horizon {
-		claim := place.BackfillClaim(e, class.Tier, s)
-		h := &horizon{longest: -1, runTimes: make([]time.Duration, len(s.Sizes))}
+	return backfillBoundsMemo.Get(e, class, func() *backfillBounds {
+		rules := place.BackfillClaim(e, class.Tier, s)
+		bounds := &backfillBounds{longest: -1, runTimes: make([]time.Duration, len(s.Sizes))}
 		for i := range s.Sizes {
-			h.runTimes[i] = place.LongestRun(e, &claim, s.Sizes[i])
-			h.longest = max(h.longest, h.runTimes[i])
-			h.preempts = h.preempts || hasVictims(e, &claim, &s.Sizes[i])
+			bounds.runTimes[i] = place.LongestRun(e, &rules, s.Sizes[i])
+			bounds.longest = max(bounds.longest, bounds.runTimes[i])
+			bounds.preempts = bounds.preempts || hasVictims(e, &rules, &s.Sizes[i])
 		}
-		return h
+		return bounds
 	})
 }
 
@@ -44,16 +44,16 @@ func LongestStart(e *state.Engine, class *state.Class) time.Duration {
 	if e.Cache.Off {
 		return math.MaxInt64
 	}
-	return horizonOf(e, class).longest
+	return backfillBoundsOf(e, class).longest
 }
 
 // MayBackfill reports whether a gang might be able to backfill. Only a false result is certain.
-func MayBackfill(e *state.Engine, w *state.Pending) bool {
+func MayBackfill(e *state.Engine, pending *state.Pending) bool {
 	if e.Cache.Off {
 		return true
 	}
-	for i, limit := range horizonOf(e, w.Subqueue.Class).runTimes {
-		if w.ShortestAt(&w.Sizes[i]) <= limit {
+	for i, limit := range backfillBoundsOf(e, pending.Subqueue.Class).runTimes {
+		if pending.ShortestAt(&pending.Sizes[i]) <= limit {
 			return true
 		}
 	}
@@ -62,5 +62,5 @@ func MayBackfill(e *state.Engine, w *state.Pending) bool {
 
 // ClassMayPreempt reports whether any backfilling gang of a class might be able to preempt. Only a false result is certain.
 func ClassMayPreempt(e *state.Engine, class *state.Class) bool {
-	return e.Cache.Off || horizonOf(e, class).preempts
+	return e.Cache.Off || backfillBoundsOf(e, class).preempts
 }

@@ -17,33 +17,33 @@ import (
 )
 
 // Begin plans a gang's start, and stops, shrinks or moves its victims.
-func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
+func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.Phase) {
 	e := p.Engine
-	grace := protect.Grace(w.Tier)
+	grace := protect.Grace(pending.Tier)
 	end := e.TimeAt(o.Target.End)
-	claim := protect.Claim{Engine: e, Gang: w, GPUs: o.Target.Size.GPUs()}
-	plan := &state.Plan{Owner: w.ID, Phase: ph, Loan: reserve.LoanFor(p, w, o.Target), Target: o.Target, Holds: o.Holds, Made: e.Now, Tenant: w.Tenant, More: o.Target.Size.GPUs()}
+	claim := protect.Claim{Engine: e, Gang: pending, GPUs: o.Target.Size.GPUs()}
+	plan := &state.Plan{Owner: pending.ID, Phase: phase, Loan: reserve.LoanFor(p, pending, o.Target), Target: o.Target, Holds: o.Holds, Made: e.Now, Tenant: pending.Tenant, More: o.Target.Size.GPUs()}
 	for _, v := range o.Victims {
 		plan.Victims = append(plan.Victims, v.Run)
 		grace = max(grace, v.Grace)
-		v.Displaced = displace(e, v, end)
+		v.Displaced = displacementOf(e, v, end)
 		if !takesTurn(&claim, v, o.Victims) {
 			continue
 		}
-		if v.Tier == w.Tier {
+		if v.Tier == pending.Tier {
 			v.Displaced.Lent = v.Place
 		}
-		if plan.Loan.Lender == "" && (v.Tier != w.Tier || !protect.Yields(&e.Config, w)) { // Within a tier, a gang that can be reclaimed needs no loan, because fair share ends its turn.
+		if plan.Loan.Lender == "" && (v.Tier != pending.Tier || !protect.Yields(&e.Config, pending)) { // Within a tier, a gang that can be reclaimed needs no loan, because fair share ends its turn.
 			plan.Loan = reserve.TurnFrom(v.ID, end)
 		}
 	}
 	plan.By = e.Now.Add(grace)
 	o.Target.End = reservation.After(o.Target.End, grace)
-	w.SetPlan(plan)
-	p.Commit(plan, w)
+	pending.SetPlan(plan)
+	p.Commit(plan, pending)
 	e.Plans.RecordPreemption(e.Now)
 	for _, v := range o.Victims {
-		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: plan.By}
+		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: pending.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: plan.By}
 		if v.Next != nil {
 			s.Cause = contract.Resized
 			s.To = v.Next.Size.GPUs()
@@ -55,7 +55,8 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 		v.Plan = plan
 		e.Stop(v.Run, s)
 	}
-	p.Repeat = admit.HoldQuotas(e) || p.Repeat // The victims can no longer free quota for other gangs.
+	holdsChanged := admit.HoldQuotas(e) // The victims can no longer free quota for other gangs.
+	p.Repeat = holdsChanged || p.Repeat
 	if !p.Repeat {
 		e.ResetCalendar() // The existing reservations do not reflect that the victims now end sooner.
 	}
@@ -67,16 +68,16 @@ func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool 
 	if v.Ground != protect.ByFairShare {
 		return v.Turn
 	}
-	mine := c.Gang.Tenant.AccountAgainst(v.Tenant)
-	other := v.Tenant.AccountAgainst(c.Gang.Tenant)
+	gangOwner := c.Gang.Tenant.AccountAgainst(v.Tenant)
+	victimOwner := v.Tenant.AccountAgainst(c.Gang.Tenant)
 	s := entitlement.StandingIn(c.Engine, v.Tier, v.Spec.GPU)
-	left := s.Held(other)
+	left := s.Held(victimOwner)
 	for _, o := range all {
-		if o.Tier == v.Tier && other.Includes(o.Tenant) {
+		if o.Tier == v.Tier && victimOwner.Includes(o.Tenant) {
 			left -= o.GPUsLost()
 		}
 	}
-	return v.Next == nil && float64(left)/other.Weight < float64(s.Held(mine)+c.GPUs)/mine.Weight
+	return v.Next == nil && float64(left)/victimOwner.Weight < float64(s.Held(gangOwner)+c.GPUs)/gangOwner.Weight
 }
 
 // ExplainPlan describes the wait code waiting_for_victims.

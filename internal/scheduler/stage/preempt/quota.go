@@ -16,7 +16,7 @@ import (
 func ChooseAtQuota(c *place.Chooser) *place.Option {
 	c.MustStart = true
 	c.Gang.Draining = false
-	c.EachSize((c.Front || c.Phase == state.ByGuarantee) && allowedToPreempt(c), place.Anywhere, func(z placement.Size) { OfferPreemption(c, z) })
+	c.EachSize((c.Front || c.Phase == state.ByGuarantee) && allowedToPreempt(c), place.Anywhere, func(size placement.Size) { OfferPreemption(c, size) })
 	if c.Best == nil && c.Front && !c.Engine.Config.Policy.NoBackfill && !c.Engine.Shapes.FitsFree(c.Sizes) {
 		reserve.OfferColdWait(c, nil)
 		if c.Best != nil && !freesQuotaIn(c, c.Best.Delay) {
@@ -32,7 +32,7 @@ func freesQuotaIn(c *place.Chooser, d time.Duration) bool {
 	s := newSearch(c, c.Sizes[len(c.Sizes)-1], protect.ByLoan)
 	s.maxDelay = d + contract.MaxWait
 	for a := c.Gang.Tenant; a != nil; a = a.Parent() {
-		if _, missing := s.addOwn(nil, a, admit.QuotaExcess(c.Gang, a, c.Gang.FewestGPUs())); missing > 0 {
+		if _, missing := s.addAccountVictims(nil, a, admit.QuotaExcess(c.Gang, a, c.Gang.FewestGPUs())); missing > 0 {
 			return false
 		}
 	}

@@ -21,50 +21,50 @@ import (
 
 // ReviewDue reports whether a gang gets a review now. A gang that has waited for hours gets fewer reviews, unless it
 // has a guarantee.
-func ReviewDue(e *state.Engine, w *state.Pending, ph state.Phase) bool {
+func ReviewDue(e *state.Engine, pending *state.Pending, phase state.Phase) bool {
 	period := e.Config.ReviewPeriod()
-	if ph != state.ByGuarantee && e.Now.Sub(w.Submitted) > contract.LongestTurn {
+	if phase != state.ByGuarantee && e.Now.Sub(pending.Submitted) > contract.LongestTurn {
 		period = contract.MaxDrain
 	}
-	return w.ReviewedAt.Equal(e.Now) || w.ReviewedAt.Before(e.Now.Truncate(period))
+	return pending.ReviewedAt.Equal(e.Now) || pending.ReviewedAt.Before(e.Now.Truncate(period))
 }
 
 // Review replaces a long wait with the least disruptive option that starts the gang much sooner.
 func Review(c *place.Chooser) {
-	w := c.Gang
+	pending := c.Gang
 	e := c.Engine
 	if c.Best != nil && c.Best.Action != place.Wait || !e.Config.Displaces() {
 		return
 	}
 	expected, loanDue := expectedWait(c)
-	due := ReviewDue(e, w, c.Phase)
-	if w.Draining && (!due || w.ReviewedAt.Equal(e.Now)) && c.Front && keepDraining(c) || !w.Draining && !due && !loanDue {
+	due := ReviewDue(e, pending, c.Phase)
+	if pending.Draining && (!due || pending.ReviewedAt.Equal(e.Now)) && c.Front && keepDraining(c) || !pending.Draining && !due && !loanDue {
 		return
 	}
-	defer func(was bool) { c.Repeat = c.Repeat || w.Draining != was }(w.Draining) // Starting or ending a drain changes the gang's options, so another pass must follow.
-	mayDrain := w.Draining || !w.ReviewedAt.Equal(e.Now)                          // Without this limit, the passes of one decision could start and end a drain alternately.
-	urgent := w.Draining || loanDue || reclaims(c, contract.Smallest(w.Spec)) && !w.Shape.LoadMatters
-	w.ReviewedAt = e.Now
-	w.Draining = false
+	defer func(was bool) { c.Repeat = c.Repeat || pending.Draining != was }(pending.Draining) // Starting or ending a drain changes the gang's options, so another pass must follow.
+	mayDrain := pending.Draining || !pending.ReviewedAt.Equal(e.Now)                          // Without this limit, the passes of one decision could start and end a drain alternately.
+	urgent := pending.Draining || loanDue || reclaims(c, contract.Smallest(pending.Spec)) && !pending.Shape.LoadMatters
+	pending.ReviewedAt = e.Now
+	pending.Draining = false
 	if expected <= e.Config.LongWait() && !urgent {
 		return
 	}
 	long := func(r *state.Run) bool { return r.End.Sub(r.Began) > cmp.Or(e.Config.MinRun, contract.MaxDrain) }
-	if w.Shape.LoadMatters && !loanDue && !slices.ContainsFunc(e.Runs.ByEnd, long) {
+	if pending.Shape.LoadMatters && !loanDue && !slices.ContainsFunc(e.Runs.ByEnd, long) {
 		return // All runs are short, so the rules for warm lanes bound the gang's wait, and cause fewer loads.
 	}
 	if !allowedToPreempt(c) || !slices.ContainsFunc(e.Runs.ByEnd, func(r *state.Run) bool {
-		return urgent || w.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.MayRecall(e, r, w)
+		return urgent || pending.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.MayRecall(e, r, pending)
 	}) {
 		return
 	}
 	if !urgent {
 		expected /= 2
 	}
-	if o := displaceWithin(c, expected, mayDrain && c.Front && !admit.OverQuota(w)); o != nil {
+	if o := displaceWithin(c, expected, mayDrain && c.Front && !admit.OverQuota(pending)); o != nil {
 		c.Best = o
-		w.Draining = o.Action == place.Wait
-		if w.Draining {
+		pending.Draining = o.Action == place.Wait
+		if pending.Draining {
 			drain(c, o.Reservation)
 		}
 	}
@@ -75,11 +75,11 @@ func Review(c *place.Chooser) {
 // protection.
 func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place.Option {
 	for upTo := protect.ByMove; upTo <= protect.ByFairShare+protect.Ground(btoi(mayDrain)); upTo++ {
-		for _, z := range c.Sizes {
-			if z.PerNode == 0 || z.Missing != "" {
+		for _, size := range c.Sizes {
+			if size.PerNode == 0 || size.Missing != "" {
 				continue
 			}
-			s := newSearch(c, z, upTo)
+			s := newSearch(c, size, upTo)
 			s.claim.Stuck = c.Best != nil && c.Best.Delay > contract.MaxDrain
 			if upTo == protect.ByEnd {
 				s.maxDelay = limit
@@ -96,9 +96,9 @@ func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place
 // guessed, the result is at least as long as the gang has already waited. loanDue is set if the reservation is
 // imminent and depends on a loan that the gang may recall.
 func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
-	w := c.Gang
+	pending := c.Gang
 	e := c.Engine
-	waited := e.Now.Sub(w.Submitted)
+	waited := e.Now.Sub(pending.Submitted)
 	if c.Best == nil {
 		return waited, false
 	}
@@ -106,7 +106,7 @@ func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
 	for r := range e.Runs.On(c.Best.Holds) {
 		if lent := r.FreeAt().Before(r.End); lent || r.Guessed(e.Now) {
 			expected = max(expected, waited, r.End.Sub(e.Now)*time.Duration(btoi(lent)))
-			loanDue = loanDue || lent && c.Best.Delay <= e.Config.ReviewPeriod() && protect.MayRecall(e, r, w)
+			loanDue = loanDue || lent && c.Best.Delay <= e.Config.ReviewPeriod() && protect.MayRecall(e, r, pending)
 		}
 	}
 	return expected, loanDue

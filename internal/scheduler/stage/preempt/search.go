@@ -37,23 +37,23 @@ type victimSearch struct {
 	// maxDelay is how long the gang would wait for a victim's protection to end.
 	maxDelay time.Duration
 	// movingGPUs counts the GPUs of the candidates that would move rather than stop.
-	moving int
+	movingGPUs int
 }
 
-func newSearch(c *place.Chooser, z placement.Size, upTo protect.Ground) victimSearch {
-	z.Request = c.Engine.Placer.RelaxAvoid(z.Request)
-	return victimSearch{Chooser: c, size: z, claim: protect.Claim{
-		Engine: c.Engine, Gang: c.Gang, GPUs: z.GPUs(), Guaranteed: reclaims(c, z.GPUs()), AtQuota: admit.OverQuota(c.Gang), UpTo: upTo,
+func newSearch(c *place.Chooser, size placement.Size, upTo protect.Ground) victimSearch {
+	size.Request = c.Engine.Placer.RelaxAvoid(size.Request)
+	return victimSearch{Chooser: c, size: size, claim: protect.Claim{
+		Engine: c.Engine, Gang: c.Gang, GPUs: size.GPUs(), Guaranteed: reclaims(c, size.GPUs()), AtQuota: admit.OverQuota(c.Gang), UpTo: upTo,
 	}}
 }
 
 // OfferPreemption offers a preemption, or a wait if a victim is still protected.
-func OfferPreemption(c *place.Chooser, z placement.Size) {
-	s := newSearch(c, z, protect.AsOwner)
+func OfferPreemption(c *place.Chooser, size placement.Size) {
+	s := newSearch(c, size, protect.AsOwner)
 	if s.claim.AtQuota {
 		s.claim.UpTo = protect.ByLoan
 	}
-	if z.Warm != "" && c.Front && !c.MustStart {
+	if size.Warm != "" && c.Front && !c.MustStart {
 		s.maxDelay = c.Gang.Shape.Load
 	}
 	if o := s.option(); o != nil {
@@ -63,13 +63,13 @@ func OfferPreemption(c *place.Chooser, z placement.Size) {
 
 // option returns the result of the search, or nil.
 func (s *victimSearch) option() *place.Option {
-	chosen, f := s.choose()
-	if f == nil {
+	chosen, placed := s.choose()
+	if placed == nil {
 		return nil
 	}
 	e := s.Engine
-	o := &place.Option{Action: place.Preempt, Target: f, Holds: e.Calendar.HoldsOf(f.Members)}
-	o.Victims, _ = s.arrange(chosen, f)
+	o := &place.Option{Action: place.Preempt, Target: placed, Holds: e.Calendar.HoldsOf(placed.Members)}
+	o.Victims, _ = s.arrange(chosen, placed)
 	if !slices.ContainsFunc(o.Victims, func(v *protect.Victim) bool { return v.Ground != protect.ByEnd }) {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (s *victimSearch) option() *place.Option {
 	}
 	if o.Action == place.Wait {
 		start := e.Now.Add(o.Delay).UnixNano()
-		o.Reservation = &reservation.Reservation{From: start, Start: start, Until: reservation.After(f.End, o.Delay), Holds: o.Holds}
+		o.Reservation = &reservation.Reservation{From: start, Start: start, Until: reservation.After(placed.End, o.Delay), Holds: o.Holds}
 		if reservation.HitsWindow(o.Holds, o.Reservation.Until) {
 			return nil
 		}
@@ -96,7 +96,7 @@ func (s *victimSearch) sameLanes(r *state.Run) bool {
 }
 
 // staysParked reports whether a run's model would stay in host RAM if the gang took its lanes.
-func (s *victimSearch) parks(r *state.Run) bool {
+func (s *victimSearch) staysParked(r *state.Run) bool {
 	if !s.Engine.Cluster.Parks() || !s.Gang.Shape.LoadMatters || r.Size.PerNode != s.size.PerNode {
 		return false
 	}
@@ -115,7 +115,7 @@ func (s *victimSearch) victim(r *state.Run) protect.Victim {
 	v := protect.Victim{Run: r}
 	starting := r.Starting(&e.Config, e.Now) && e.Now.Before(protect.StartProtectedUntil(r, s.Gang.Tier))
 	if r.Stop == nil && !starting {
-		v.Verdict = s.claim.Judge(r, s.sameLanes(r) || s.parks(r))
+		v.Verdict = s.claim.Judge(r, s.sameLanes(r) || s.staysParked(r))
 	}
 	switch {
 	case s.claim.UpTo == protect.ByEnd && r.End.After(e.Now) && (v.Ground == protect.NoGround && r.End.Sub(e.Now) <= contract.MaxDrain || v.From.After(r.End)):
@@ -128,7 +128,7 @@ func (s *victimSearch) victim(r *state.Run) protect.Victim {
 
 // appendCandidate adds a run if the gang may displace it.
 func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run) []preemption.Candidate {
-	w := s.Gang
+	pending := s.Gang
 	v := s.victim(r)
 	if v.Ground == protect.NoGround {
 		return out
@@ -137,15 +137,15 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run)
 	if protected > s.maxDelay {
 		return out
 	}
-	delay := protected + max(0, v.Duration()-protect.Grace(w.Tier))
+	delay := protected + max(0, v.Duration()-protect.Grace(pending.Tier))
 	c := preemption.Candidate{Run: r, Draws: v.Draws, Loss: s.loss(r, v.Wasted) + float64(s.size.GPUs())*delay.Seconds()/place.WasteBase}
-	if by := contract.DeadlineOf(r.Spec); !by.IsZero() && !r.End.After(by) && r.End.Add(v.Wasted+w.Shape.Load+w.Shortest).After(by) {
+	if by := contract.DeadlineOf(r.Spec); !by.IsZero() && !r.End.After(by) && r.End.Add(v.Wasted+pending.Shape.Load+pending.Shortest).After(by) {
 		c.Loss += float64(r.Size.GPUs()) * missedDeadlineLoss.Seconds()
 	}
 	if lastResort(&s.claim, &v) || causesCascade(&s.claim, &v) {
 		c.Loss += float64(r.Size.GPUs()) * lastResortLoss.Seconds()
 	}
-	s.moving += r.Size.GPUs() * btoi(v.Ground == protect.ByMove)
+	s.movingGPUs += r.Size.GPUs() * btoi(v.Ground == protect.ByMove)
 	return append(out, c)
 }
 
@@ -155,7 +155,7 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 	switch {
 	case s.sameLanes(r):
 		restart = 0
-	case s.parks(r):
+	case s.staysParked(r):
 		restart = r.Shape.Wake
 	case s.Gang.Shape.LoadMatters && r.Shape.Lane != "":
 		restart = time.Duration(float64(restart) * (0.5 + place.ValueOf(s.Engine, r.Shape.Pool(&r.Size)).Need))
@@ -172,28 +172,28 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 
 // candidates lists the runs that the gang may stop, in no order. It takes at most limit from
 // each group, youngest first, and reports whether that left any out.
-func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more bool) {
-	w := s.Gang
+func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, truncatedSample bool) {
+	pending := s.Gang
 	e := s.Engine
 	general := s.claim.General()
 	horizon := e.Now.UnixNano() + int64(s.maxDelay)
 	add := func(r *state.Run) {
-		if (!general || r.Stop == nil && !protect.ProtectedFrom(r, w.Tier, horizon)) && (!s.size.Parked || r.HasLane(s.size.Lanes())) {
+		if (!general || r.Stop == nil && !protect.ProtectedFrom(r, pending.Tier, horizon)) && (!s.size.Parked || r.HasLane(s.size.Lanes())) {
 			out = s.appendCandidate(out, r)
 		}
 	}
-	s.moving = 0
+	s.movingGPUs = 0
 	if !general {
-		models := e.UsableModels(w.Shape)
+		models := e.UsableModels(pending.Shape)
 		for _, r := range e.Runs.ByEnd {
-			if (r.Tier.Priority <= w.Tier.Priority || w.Tier.Outranks(r) || protect.MayRecall(e, r, w) || s.claim.UpTo == protect.ByEnd) &&
+			if (r.Tier.Priority <= pending.Tier.Priority || pending.Tier.Outranks(r) || protect.MayRecall(e, r, pending) || s.claim.UpTo == protect.ByEnd) &&
 				slices.Contains(models, r.GPU) && s.Lanes.Reaches(r.Shape.Pool(&r.Size), &s.size) {
 				add(r)
 			}
 		}
 		return out, false
 	}
-	for g := range state.LowerGroups(w.Tier, e.Tiers) {
+	for g := range state.LowerGroups(pending.Tier, e.Tiers) {
 		if !s.Lanes.Reaches(g.Pool, &s.size) || s.Order.Surplus(g.Tier, s.size.GPUs()) <= 0 {
 			continue
 		}
@@ -204,45 +204,45 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 			for ; i >= 0 && len(out)-before < limit; i-- {
 				add(runs[i])
 			}
-			more = more || i >= 0
+			truncatedSample = truncatedSample || i >= 0
 		}
 	}
-	return out, more
+	return out, truncatedSample
 }
 
 // choose returns the victims and the placement that they free. If the gang's load time matters, the victims need not
 // be the very cheapest, so choose first tries a shortlist.
-func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Result) {
+func (s *victimSearch) choose() (chosen []preemption.Candidate, placed *placement.Result) {
 	e := s.Engine
-	z := &s.size
+	size := &s.size
 	if s.claim.AtQuota {
-		f = s.unreservedFit()
-		if f != nil {
-			return nil, f
+		placed = s.unreservedFit()
+		if placed != nil {
+			return nil, placed
 		}
 	}
-	few := z.Members + extraVictims
-	domains := func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(z, model) }
-	if s.Gang.Shape.LoadMatters && z.Require < 0 && s.claim.UpTo < protect.ByMove {
-		some, more := s.candidates(sampledVictims + z.Members)
-		if !more && !s.mayFree(some) {
+	shortlistLen := size.Members + extraVictims
+	domains := func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(size, model) }
+	if s.Gang.Shape.LoadMatters && size.Require < 0 && s.claim.UpTo < protect.ByMove {
+		sample, truncatedSample := s.candidates(sampledVictims + size.Members)
+		if !truncatedSample && !s.mayFree(sample) {
 			return nil, nil
 		}
-		chosen, f = s.search(preemption.Cheapest(some, few), domains)
-		if f != nil || !more && len(some) <= few {
-			return chosen, f
+		chosen, placed = s.search(preemption.Cheapest(sample, shortlistLen), domains)
+		if placed != nil || !truncatedSample && len(sample) <= shortlistLen {
+			return chosen, placed
 		}
 	}
 	bounded := s.maxDelay == 0 && s.claim.General()
-	if bounded && !hasVictims(e, &s.Lanes, z) {
+	if bounded && !hasVictims(e, &s.Lanes, size) {
 		return nil, nil
 	}
 	all, _ := s.candidates(math.MaxInt)
 	if !s.mayFree(all) || s.claim.UpTo >= protect.ByMove && !s.withinBudgets(all) {
 		return nil, nil
 	}
-	if bounded && z.Require >= 0 {
-		domains = clearable(e, s.Gang.Tier, z)
+	if bounded && size.Require >= 0 {
+		domains = clearableDomains(e, s.Gang.Tier, size)
 	}
 	slices.SortFunc(all, preemption.Candidate.Compare)
 	return s.search(all, domains)
@@ -251,48 +251,48 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Res
 // search chooses among candidates, which are ordered by loss.
 func (s *victimSearch) search(candidates []preemption.Candidate, domains func(model string) []*cluster.Domain) ([]preemption.Candidate, *placement.Result) {
 	e := s.Engine
-	z := &s.size
+	size := &s.size
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	if z.Warm == "" || z.Parked {
-		s.Lanes.HideForbidden(z)
+	if size.Warm == "" || size.Parked {
+		s.Lanes.HideForbidden(size)
 	}
-	end := e.Shapes.LatestEnd(s.Timing, z, protect.Grace(s.Gang.Tier))
+	end := e.Shapes.LatestEnd(s.Timing, size, protect.Grace(s.Gang.Tier))
 	yields := end
 	if reserve.MayBorrow(s.Chooser) {
 		yields = min(end, e.Now.Add(protect.Commitment(&e.Config, s.Gang)).UnixNano())
 	}
-	chosen, f, truncated := e.Selector.ChooseVictims(&preemption.Query{
-		Timing: s.Timing, Size: *z, End: end, Yields: yields,
+	chosen, placed, truncated := e.Selector.ChooseVictims(&preemption.Query{
+		Timing: s.Timing, Size: *size, End: end, Yields: yields,
 		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Veto: s.veto,
 	})
 	e.Counts.CutSearches += truncated
-	return chosen, f
+	return chosen, placed
 }
 
 // mayFree reports whether the candidates and the free GPUs might be enough. Only a false result is certain.
 func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
-	z := &s.size
+	size := &s.size
 	gpus := 0
 	members := 0
 	for _, c := range candidates {
 		r := c.Run.(*state.Run)
 		gpus = gpus + r.UnreservedGPUs(s.Engine.Calendar)
 		members = members + r.Held
-		if gpus >= z.GPUs() {
+		if gpus >= size.GPUs() {
 			return true
 		}
 	}
-	if z.Warm != "" {
-		return gpus > 0 && s.Engine.Shapes.HasFreeLanes(z.Lanes(), z.Members-members)
+	if size.Warm != "" {
+		return gpus > 0 && s.Engine.Shapes.HasFreeLanes(size.Lanes(), size.Members-members)
 	}
-	return gpus > 0 && gpus+s.Engine.Cluster.GPUs(cluster.Free) >= z.GPUs()
+	return gpus > 0 && gpus+s.Engine.Cluster.GPUs(cluster.Free) >= size.GPUs()
 }
 
 // withinBudgets reports whether the candidates' budgets might allow enough GPUs. Only a false result is certain. A
 // move frees no GPUs.
 func (s *victimSearch) withinBudgets(candidates []preemption.Candidate) bool {
 	type total struct{ all, limit int }
-	gpus := s.Engine.Cluster.GPUs(cluster.Free) - s.moving
+	gpus := s.Engine.Cluster.GPUs(cluster.Free) - s.movingGPUs
 	totals := make(map[*preemption.Budget]total)
 	for _, c := range candidates {
 		if size := c.Run.(*state.Run).Size.GPUs(); len(c.Draws) == 0 {
@@ -318,9 +318,9 @@ func (s *victimSearch) unreservedFit() *placement.Result {
 }
 
 // veto returns a run that must not be among the victims, or nil.
-func (s *victimSearch) veto(chosen []preemption.Candidate, f *placement.Result) preemption.Run {
-	if _, without := s.arrange(chosen, f); without != nil {
-		return without
+func (s *victimSearch) veto(chosen []preemption.Candidate, placed *placement.Result) preemption.Run {
+	if _, excluded := s.arrange(chosen, placed); excluded != nil {
+		return excluded
 	}
 	return nil
 }
@@ -330,11 +330,11 @@ func (s *victimSearch) veto(chosen []preemption.Candidate, f *placement.Result) 
 //   - a borrower's run that is within its guarantee, because the borrower's lower tiers go first
 //   - a run that would move, because it may find no destination
 func lastResort(c *protect.Claim, v *protect.Victim) bool {
-	switch mine := c.Gang.Tenant.AccountAgainst(v.Tenant); {
+	switch gangOwner := c.Gang.Tenant.AccountAgainst(v.Tenant); {
 	case c.AtQuota:
 		return v.Tenant.Top() != c.Gang.Tenant.Top()
 	case v.Ground == protect.AsOwner:
-		return !mine.Covers(c.GPUs) || entitlement.Of(c.Engine).Guarantees(v.Tenant, v.Tier, 0) && v.Tenant.Top() != mine.Top()
+		return !gangOwner.Covers(c.GPUs) || entitlement.Of(c.Engine).Guarantees(v.Tenant, v.Tier, 0) && v.Tenant.Top() != gangOwner.Top()
 	}
 	return v.Ground == protect.ByMove && c.UpTo > protect.ByMove
 }

@@ -27,14 +27,14 @@ func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
 // Backfill stops for a tier's first blocked gang once backfill has delayed it, and always for an organization's first
 // blocked gang. It does not stop while the GPUs have an older run that the gang cannot preempt, because that run is
 // then the obstacle.
-func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
-	since := w.OrgLeaderSince
-	late := w.LeadsOrganization()
+func mustClose(e *state.Engine, pending *state.Pending, r *reservation.Reservation) bool {
+	since := pending.OrgLeaderSince
+	late := pending.LeadsOrganization()
 	if !late {
-		since = cmp.Or(w.Promise.Since, e.Now)
-		late = e.Now.Sub(dueAt(w.Promise, state.StartOf(r, e.Now), &e.Step)) >= min(w.Estimate-w.Done, contract.DefaultEstimate)
+		since = cmp.Or(pending.Promise.Since, e.Now)
+		late = e.Now.Sub(dueAt(pending.Promise, state.StartOf(r, e.Now), &e.Step)) >= min(pending.Estimate-pending.Done, contract.DefaultEstimate)
 	}
-	c := protect.Claim{Engine: e, Gang: w, GPUs: contract.Smallest(w.Spec), Guaranteed: w.LeadsOrganization()}
+	c := protect.Claim{Engine: e, Gang: pending, GPUs: contract.Smallest(pending.Spec), Guaranteed: pending.LeadsOrganization()}
 	for v := range e.Runs.On(r.Holds) {
 		older := v.Began.Before(since) || v.Began.Equal(since) && !v.Backfilled && !c.Guaranteed
 		if older && v.Stop == nil && (!c.Guaranteed || c.Judge(v, false).Ground == protect.NoGround) {
@@ -47,8 +47,8 @@ func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bo
 
 // mayStayOpen reports whether backfill on a reservation may continue. It may if the start is distant, and the gang
 // can preempt all runs that backfilled there.
-func mayStayOpen(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
-	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || w.LeadsOrganization() || !e.Config.Reclaims() {
+func mayStayOpen(e *state.Engine, pending *state.Pending, r *reservation.Reservation) bool {
+	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || pending.LeadsOrganization() || !e.Config.Reclaims() {
 		return false
 	}
 	for v := range e.Runs.On(r.Holds) {

@@ -19,41 +19,41 @@ import (
 
 // canLend reports whether the holder of a reservation could take its GPUs back from a borrower in borrowerTier. It
 // can take them from a higher tier only within a guarantee, and only if the borrower can save a checkpoint.
-func lends(e *state.Engine, holder *state.Pending, to *state.Tier, saves bool) bool {
+func canLend(e *state.Engine, holder *state.Pending, borrowerTier *state.Tier, saves bool) bool {
 	if holder == nil {
 		return false
 	}
-	return holder.Tier.Priority >= to.Priority || saves && entitlement.Of(e).WithinGuarantee(holder, contract.Smallest(holder.Spec))
+	return holder.Tier.Priority >= borrowerTier.Priority || saves && entitlement.Of(e).WithinGuarantee(holder, contract.Smallest(holder.Spec))
 }
 
 // MayBorrow reports whether a gang may start on GPUs that are reserved before it would end.
 func MayBorrow(c *place.Chooser) bool {
-	w := c.Gang
-	return protect.Yields(&c.Engine.Config, w) && c.Phase == state.ByShare && !c.Order.WithinGuarantee(w, contract.Smallest(w.Spec))
+	pending := c.Gang
+	return protect.Yields(&c.Engine.Config, pending) && c.Phase == state.ByShare && !c.Order.WithinGuarantee(pending, contract.Smallest(pending.Spec))
 }
 
 // LoanFor returns the loan under which a gang would start on a placement, given the pass's current reservations.
-func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
+func LoanFor(p *order.Pass, pending *state.Pending, placed *placement.Result) state.Loan {
 	e := p.Engine
-	if w.Spec.Pinned || !e.Config.Reclaims() {
+	if pending.Spec.Pinned || !e.Config.Reclaims() {
 		return state.Loan{}
 	}
-	end := e.TimeAt(f.End)
-	saves := protect.Yields(&e.Config, w)
-	if l := backfillLoan(e, w, f); l.Lender != "" {
+	end := e.TimeAt(placed.End)
+	saves := protect.Yields(&e.Config, pending)
+	if l := backfillLoan(e, pending, placed); l.Lender != "" {
 		return l
 	}
-	if lender := uploadingBefore(p, w, f); lender != nil {
+	if lender := uploadingBefore(p, pending, placed); lender != nil {
 		return state.Loan{Lender: lender.ID, Passed: []gang.ID{lender.ID}, Due: end.Add(contract.MaxWait), Backfill: true}
 	}
-	if h := admit.PassedQuotaHold(w, f.Size.GPUs()); h != nil {
+	if h := admit.PassedQuotaHold(pending, placed.Size.GPUs()); h != nil {
 		return state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, e.Now.Add(h.Window)).Add(contract.MaxWait), Backfill: true}
 	}
-	if saves || !protect.ReturnsTurn(e, w) {
+	if saves || !protect.ReturnsTurn(e, pending) {
 		return state.Loan{}
 	}
 	for _, lender := range e.Queue.Displaced {
-		if lender != w && lender.Tier == w.Tier && sharesGPUs(lender.Displaced.Lent, f.Members) && admit.Runnable(e, lender) {
+		if lender != pending && lender.Tier == pending.Tier && sharesGPUs(lender.Displaced.Lent, placed.Members) && admit.Runnable(e, lender) {
 			return TurnFrom(lender.ID, end)
 		}
 	}
@@ -61,14 +61,14 @@ func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 }
 
 // backfillLoan returns the loan from the earliest reservation on a placement, or the zero loan.
-func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l state.Loan) {
+func backfillLoan(e *state.Engine, pending *state.Pending, placed *placement.Result) (l state.Loan) {
 	var lender *state.Pending
 	for _, res := range e.Calendar.All() {
 		holder := e.Queue.Holder(res)
-		if !res.Overlaps(f.Members) || !lends(e, holder, w.Tier, protect.Yields(&e.Config, w)) {
+		if !res.Overlaps(placed.Members) || !canLend(e, holder, pending.Tier, protect.Yields(&e.Config, pending)) {
 			continue
 		}
-		if holder.Tier.Priority >= w.Tier.Priority {
+		if holder.Tier.Priority >= pending.Tier.Priority {
 			l.Passed = append(l.Passed, holder.ID)
 		}
 		if lender == nil || res.Start < lender.Reservation.Start {
@@ -81,9 +81,9 @@ func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l sta
 	l.Lender = lender.ID
 	l.Backfill = true
 	l.Until = state.StartOf(lender.Reservation, e.Now)
-	due := state.Earlier(e.TimeAt(f.End), l.Until)
-	if lender.Tier.Priority < w.Tier.Priority { // A lender in a lower tier always waits for the borrower's minimum run and its save.
-		due = state.Later(due, e.Now.Add(protect.MinRunOf(&e.Config, w)))
+	due := state.Earlier(e.TimeAt(placed.End), l.Until)
+	if lender.Tier.Priority < pending.Tier.Priority { // A lender in a lower tier always waits for the borrower's minimum run and its save.
+		due = state.Later(due, e.Now.Add(protect.MinRunOf(&e.Config, pending)))
 	}
 	l.Due = due.Add(contract.MaxWait)
 	return l
@@ -92,10 +92,10 @@ func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l sta
 // uploadingBefore returns an earlier gang that waits only for its checkpoint upload, if the placement uses the nodes
 // that have that checkpoint. It returns nil otherwise. Such a gang has no reservation, so only a loan preserves its
 // position.
-func uploadingBefore(p *order.Pass, w *state.Pending, f *placement.Result) *state.Pending {
+func uploadingBefore(p *order.Pass, pending *state.Pending, placed *placement.Result) *state.Pending {
 	for _, lender := range p.Engine.Queue.Uploading {
 		atHome := func(m gang.Member) bool { return slices.Contains(lender.Home, m.Node) }
-		if lender.Tier == w.Tier && !lender.Held && p.Order.RankOf(lender).Compare(p.Order.RankOf(w)) < 0 && slices.ContainsFunc(f.Members, atHome) {
+		if lender.Tier == pending.Tier && !lender.Held && p.Order.RankOf(lender).Compare(p.Order.RankOf(pending)) < 0 && slices.ContainsFunc(placed.Members, atHome) {
 			return lender
 		}
 	}
@@ -143,26 +143,26 @@ func Borrow(c *place.Chooser) {
 // LoanOption returns a start on borrowed GPUs, or nil. The gang must be able to save, and the reservations of those
 // GPUs must begin after its minimum run.
 func LoanOption(c *place.Chooser) *place.Option {
-	w := c.Gang
+	pending := c.Gang
 	e := c.Engine
-	if !MayBorrow(c) || !e.Shapes.FitsFree(c.Sizes) || admit.OverQuota(w) {
+	if !MayBorrow(c) || !e.Shapes.FitsFree(c.Sizes) || admit.OverQuota(pending) {
 		return nil
 	}
-	until := e.Now.Add(protect.Commitment(&e.Config, w)).UnixNano()
-	for _, z := range c.Sizes {
-		if !e.Shapes.Fits(&z) {
+	until := e.Now.Add(protect.Commitment(&e.Config, pending)).UnixNano()
+	for _, size := range c.Sizes {
+		if !e.Shapes.Fits(&size) {
 			continue
 		}
 		mark := e.Cluster.Mark()
-		c.Lanes.HideForbidden(&z)
+		c.Lanes.HideForbidden(&size)
 		e.Calendar.FenceWhere(func(r *reservation.Reservation) bool {
-			return r.Start < until || !lends(e, e.Queue.Holder(r), w.Tier, true)
+			return r.Start < until || !canLend(e, e.Queue.Holder(r), pending.Tier, true)
 		})
-		e.Calendar.FenceWindows(e.Shapes.LatestEnd(c.Timing, &z, 0))
-		f := e.Placer.Place(c.Timing, z)
+		e.Calendar.FenceWindows(e.Shapes.LatestEnd(c.Timing, &size, 0))
+		placed := e.Placer.Place(c.Timing, size)
 		e.Cluster.Rollback(mark)
-		if f != nil {
-			return &place.Option{Action: place.StartNow, Target: f}
+		if placed != nil {
+			return &place.Option{Action: place.StartNow, Target: placed}
 		}
 	}
 	return nil
@@ -171,13 +171,13 @@ func LoanOption(c *place.Chooser) *place.Option {
 // QuickestToYield returns the gang of a subqueue that needs the shortest loan, or nil.
 func QuickestToYield(p *order.Pass, q *state.Subqueue) (quickest *state.Pending) {
 	e := p.Engine
-	for _, w := range q.All()[:min(len(q.All()), contract.MaxLookahead)] {
-		waited := e.Now.Sub(w.Submitted) >= e.Config.LongWait() || !w.Shape.LoadMatters
-		if p.BlockedAtFront(w) || !waited || !protect.Yields(&e.Config, w) || !admit.WaitsForGPUs(e, w) || admit.OverQuota(w) {
+	for _, pending := range q.All()[:min(len(q.All()), contract.MaxLookahead)] {
+		waited := e.Now.Sub(pending.Submitted) >= e.Config.LongWait() || !pending.Shape.LoadMatters
+		if p.BlockedAtFront(pending) || !waited || !protect.Yields(&e.Config, pending) || !admit.WaitsForGPUs(e, pending) || admit.OverQuota(pending) {
 			continue
 		}
-		if quickest == nil || protect.MinRun(&e.Config, protect.PendingRestartCost(w)) < protect.MinRun(&e.Config, protect.PendingRestartCost(quickest)) {
-			quickest = w
+		if quickest == nil || protect.MinRun(&e.Config, protect.PendingRestartCost(pending)) < protect.MinRun(&e.Config, protect.PendingRestartCost(quickest)) {
+			quickest = pending
 		}
 	}
 	return quickest

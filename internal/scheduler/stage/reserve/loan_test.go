@@ -75,7 +75,7 @@ func reservedSoon() *Scenario {
 	return s
 }
 
-func TestLoan_BackfillYieldsWhateverItStates(t *testing.T) {
+func TestLoan_BackfillIsStoppedRegardlessOfItsEstimate(t *testing.T) {
 	for _, estimate := range []string{Estimate(5 * time.Minute), NoEstimate} {
 		s := reservedSoon()
 		s.Gang("backfill", "green", 8, 2*time.Minute, 12*time.Hour, estimate)

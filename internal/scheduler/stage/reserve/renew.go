@@ -27,7 +27,7 @@ func RenewLoans(e *state.Engine) {
 			r.Loan = state.Loan{}
 		} else {
 			r.Loan.Lender = lender.ID
-			r.Loan.Missed += btoi(awaited(e, r))
+			r.Loan.Missed += btoi(reservationIsDue(e, r))
 			r.Loan.Until = expectedReturn(e, r, lender)
 		}
 		e.Runs.SetEnd(r, r.End)
@@ -35,7 +35,7 @@ func RenewLoans(e *state.Engine) {
 }
 
 // reservationIsDue reports whether the start of a reservation on a run's GPUs has come.
-func awaited(e *state.Engine, r *state.Run) bool {
+func reservationIsDue(e *state.Engine, r *state.Run) bool {
 	return slices.ContainsFunc(e.Calendar.All(), func(res *reservation.Reservation) bool {
 		return res.Start <= e.Now.UnixNano() && res.Overlaps(r.Place)
 	})
@@ -56,7 +56,7 @@ func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 		if lender != nil && holder == lender {
 			break
 		}
-		if !lends(e, holder, r.Tier, saves) || !res.Overlaps(r.Place) || (lender == nil || !saves) && !protect.Passed(r, holder) {
+		if !canLend(e, holder, r.Tier, saves) || !res.Overlaps(r.Place) || (lender == nil || !saves) && !protect.Passed(r, holder) {
 			continue
 		}
 		if next == nil || res.Start < next.Reservation.Start {

@@ -12,26 +12,26 @@ import (
 )
 
 // Add adds a blocked gang's reservation to the calendar, and decides whether other gangs may still backfill on it.
-func Enter(p *order.Pass, w *state.Pending, r *reservation.Reservation, ph state.Phase) {
+func Enter(p *order.Pass, pending *state.Pending, r *reservation.Reservation, phase state.Phase) {
 	e := p.Engine
-	wasClosed := w.Reservation != nil && w.Reservation.From == math.MinInt64
+	wasClosed := pending.Reservation != nil && pending.Reservation.From == math.MinInt64
 	switch {
-	case w.Draining:
-	case mayStayOpen(e, w, r):
+	case pending.Draining:
+	case mayStayOpen(e, pending, r):
 		r.From = r.Start
-	case (ph != state.ByShare || p.AmongFirst(1, w.Tier, w.Shape)) && mustClose(e, w, r):
+	case (phase != state.ByShare || p.AmongFirst(1, pending.Tier, pending.Shape)) && mustClose(e, pending, r):
 		r.From = math.MinInt64
 	}
-	if closed := r.From == math.MinInt64; closed != wasClosed && !w.Draining && (closed || mayStayOpen(e, w, r)) {
+	if closed := r.From == math.MinInt64; closed != wasClosed && !pending.Draining && (closed || mayStayOpen(e, pending, r)) {
 		p.Repeat = true // Closing or reopening the reservation changes the gang's options.
 	}
-	r.Owner = w.ID
-	r.Need = w.Spec.NodeNeed()
+	r.Owner = pending.ID
+	r.Need = pending.Spec.NodeNeed()
 	r.Idle = r.Free()
-	if w.Reservation == nil {
-		e.Queue.Reserved = append(e.Queue.Reserved, w)
+	if pending.Reservation == nil {
+		e.Queue.Reserved = append(e.Queue.Reserved, pending)
 	}
-	w.Reservation = r
+	pending.Reservation = r
 	e.Calendar.Add(r)
 	e.Cache.Invalidate(state.UntilReservation)
 }
@@ -40,23 +40,23 @@ func Enter(p *order.Pass, w *state.Pending, r *reservation.Reservation, ph state
 // those that are new or have moved.
 func Publish(e *state.Engine) {
 	q := e.Queue
-	q.Reserved = slices.DeleteFunc(q.Reserved, func(w *state.Pending) bool {
-		if !slices.Contains(e.Calendar.All(), w.Reservation) {
-			w.Reservation = nil
+	q.Reserved = slices.DeleteFunc(q.Reserved, func(pending *state.Pending) bool {
+		if !slices.Contains(e.Calendar.All(), pending.Reservation) {
+			pending.Reservation = nil
 		}
-		return w.Reservation == nil
+		return pending.Reservation == nil
 	})
 	for _, r := range e.Calendar.All() {
-		w := q.Holder(r)
+		pending := q.Holder(r)
 		at := state.StartOf(r, e.Now)
-		if w == nil || w.Promise.Start.Equal(at) {
+		if pending == nil || pending.Promise.Start.Equal(at) {
 			continue
 		}
-		d := contract.Reserve{ID: w.ID, Start: at}
+		d := contract.Reserve{ID: pending.ID, Start: at}
 		switch {
-		case w.Promise.Start.IsZero():
-			w.Promise.Since = e.Now
-		case at.Before(w.Promise.Start):
+		case pending.Promise.Start.IsZero():
+			pending.Promise.Since = e.Now
+		case at.Before(pending.Promise.Start):
 		case e.Step.Overran:
 			d.MovedBy = "overrun"
 		case e.Step.LostCapacity:
@@ -64,8 +64,8 @@ func Publish(e *state.Engine) {
 		default:
 			d.MovedBy = "order"
 		}
-		w.Promise.Due = dueAt(w.Promise, at, &e.Step) // dueAt reads the previous Start, so this must come first.
-		w.Promise.Start = at
+		pending.Promise.Due = dueAt(pending.Promise, at, &e.Step) // dueAt reads the previous Start, so this must come first.
+		pending.Promise.Start = at
 		e.Emit(d)
 	}
 }
@@ -80,17 +80,17 @@ const ExtraReservations = 32
 // Such gangs do not count against the tier's reservations. If they used them up, the other tenant would backfill on
 // all other GPUs and keep its excess. The result is false for a distant reservation, because more of those would only
 // hinder backfill.
-func GainsNoShare(e *state.Engine, w *state.Pending) bool {
-	if state.StartOf(w.Reservation, e.Now).Sub(e.Now) > order.KeepPosition || e.Config.Policy.Arrival {
+func GainsNoShare(e *state.Engine, pending *state.Pending) bool {
+	if state.StartOf(pending.Reservation, e.Now).Sub(e.Now) > order.KeepPosition || e.Config.Policy.Arrival {
 		return false
 	}
-	for a := w.Tenant; a != nil; a = a.Parent() {
+	for a := pending.Tenant; a != nil; a = a.Parent() {
 		within := a.Includes
 		foreign := func(h reservation.Hold) bool {
 			return !slices.ContainsFunc(e.Runs.ByNode[h.Timeline.Node], func(s *state.Seat) bool { return s.Run != nil && within(s.Run.Tenant) && s.GPUs&h.GPUs != 0 })
 		}
-		heavier := func(l *state.Line) bool { return l.GPUs > 0 && !within(l.Tenant) && l.Tenant.Heavier(w.Tenant) }
-		if !slices.ContainsFunc(w.Reservation.Holds, foreign) && slices.ContainsFunc(w.Tier.Lines, heavier) {
+		heavier := func(l *state.Line) bool { return l.GPUs > 0 && !within(l.Tenant) && l.Tenant.Heavier(pending.Tenant) }
+		if !slices.ContainsFunc(pending.Reservation.Holds, foreign) && slices.ContainsFunc(pending.Tier.Lines, heavier) {
 			return true
 		}
 	}

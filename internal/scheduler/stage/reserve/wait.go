@@ -16,15 +16,15 @@ const repricePeriod = time.Second
 // KeepWaiting keeps the gang's reservation if it was chosen within the current repricePeriod and is still valid. It
 // reports whether it did. This saves searches, because a large cluster makes dozens of decisions in each period.
 func KeepWaiting(c *place.Chooser) bool {
-	w := c.Gang
+	pending := c.Gang
 	now := c.Engine.Now
-	if w.Reservation == nil || w.Draining || !now.After(w.PricedAt) || !now.Before(RepriceAt(w)) {
+	if pending.Reservation == nil || pending.Draining || !now.After(pending.PricedAt) || !now.Before(RepriceAt(pending)) {
 		return false
 	}
-	if DrainsTooLong(c, w.Reservation) {
+	if DrainsTooLong(c, pending.Reservation) {
 		return false
 	}
-	if r := c.Engine.Calendar.Keep(w.Reservation, c.Sizes); r != nil {
+	if r := c.Engine.Calendar.Keep(pending.Reservation, c.Sizes); r != nil {
 		c.Best = &place.Option{Action: place.Wait, Reservation: r}
 		c.Unchanged = true
 	}
@@ -32,16 +32,16 @@ func KeepWaiting(c *place.Chooser) bool {
 }
 
 // RepriceAt returns when a gang that keeps its reservation next reconsiders its options.
-func RepriceAt(w *state.Pending) time.Time {
-	return w.PricedAt.Truncate(repricePeriod).Add(repricePeriod)
+func RepriceAt(pending *state.Pending) time.Time {
+	return pending.PricedAt.Truncate(repricePeriod).Add(repricePeriod)
 }
 
 // OfferWarmWait offers the earliest reservations on warm lanes and on lanes that have the model parked. closed is the
 // gang's renewed reservation if that is closed to backfill. If closed is not nil, it is the only offer.
-func OfferWarmWait(c *place.Chooser, late *reservation.Reservation) {
+func OfferWarmWait(c *place.Chooser, closed *reservation.Reservation) {
 	e := c.Engine
-	if late != nil {
-		offerWait(c, late)
+	if closed != nil {
+		offerWait(c, closed)
 		return
 	}
 	if r := e.Calendar.EarliestWarm(c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() {
@@ -56,13 +56,13 @@ func OfferWarmWait(c *place.Chooser, late *reservation.Reservation) {
 }
 
 // OfferColdWait offers the earliest reservation on any GPUs that the gang may take.
-func OfferColdWait(c *place.Chooser, late *reservation.Reservation) {
-	w := c.Gang
+func OfferColdWait(c *place.Chooser, closed *reservation.Reservation) {
+	pending := c.Gang
 	e := c.Engine
-	if late != nil {
-		offerWait(c, late)
-	} else if !w.Shape.LoadMatters {
-		if r := e.Calendar.Earliest(c.Timing, c.Sizes, w.Reservation); r != nil {
+	if closed != nil {
+		offerWait(c, closed)
+	} else if !pending.Shape.LoadMatters {
+		if r := e.Calendar.Earliest(c.Timing, c.Sizes, pending.Reservation); r != nil {
 			offerWait(c, r)
 		}
 	} else if r := e.Calendar.Earliest(c.Timing, c.Sizes, nil); r != nil && r.Start > e.Now.UnixNano() && c.Lanes.Allows(r) {
@@ -73,7 +73,7 @@ func OfferColdWait(c *place.Chooser, late *reservation.Reservation) {
 func offerWait(c *place.Chooser, r *reservation.Reservation) {
 	first := r.Holds[0]
 	now := c.Engine.Now
-	at := slices.IndexFunc(c.Sizes, func(z placement.Size) bool { return z.Footprint() == len(r.Holds)*first.GPUs.Count() })
+	at := slices.IndexFunc(c.Sizes, func(size placement.Size) bool { return size.Footprint() == len(r.Holds)*first.GPUs.Count() })
 	c.Offer(&place.Option{
 		Action: place.Wait, Target: &placement.Result{Size: c.Sizes[at], GPU: first.Timeline.Node.Model}, Holds: r.Holds,
 		Delay: state.StartOf(r, now).Sub(now), Reservation: r,

@@ -36,9 +36,9 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 			e.Counts.CutSearches++
 			return
 		}
-		if f := larger(p, r); f != nil {
-			HoldFor(p, r, f, time.Time{})
-			e.Stop(r, contract.Stop{Cause: contract.Resized, Mode: contract.Graceful, To: f.Size.GPUs(), By: e.Now.Add(r.Spec.Checkpoint.Cost)})
+		if placed := largerPlacement(p, r); placed != nil {
+			HoldFor(p, r, placed, time.Time{})
+			e.Stop(r, contract.Stop{Cause: contract.Resized, Mode: contract.Graceful, To: placed.Size.GPUs(), By: e.Now.Add(r.Spec.Checkpoint.Cost)})
 			p.Repeat = true
 		}
 	}
@@ -46,35 +46,35 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 
 // largerPlacement returns the larger placement on which a run would end soonest, including the restart. It tries
 // sizes up to the preferred one. It returns nil if the run ends soonest where it is.
-func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
+func largerPlacement(p *order.Pass, r *state.Run) (best *placement.Result) {
 	e := p.Engine
-	w := r.Requeued(p.Engine.Now)
+	pending := r.Requeued(p.Engine.Now)
 	save := r.Spec.Checkpoint.Cost + r.UploadTime
-	timing := w.Timing(e.Now)
+	timing := pending.Timing(e.Now)
 	lanes := place.BackfillClaim(e, r.Tier, r.Shape)
-	for _, z := range w.Sizes {
-		more := z.GPUs() - r.Size.GPUs()
-		if more <= 0 || more > e.Cluster.GPUs(cluster.Free) || z.GPUs() > r.Spec.GPUs || admit.ExceededQuota(w, more) != nil || !repaysGrowth(e, r, &z) {
+	for _, size := range pending.Sizes {
+		addedGPUs := size.GPUs() - r.Size.GPUs()
+		if addedGPUs <= 0 || addedGPUs > e.Cluster.GPUs(cluster.Free) || size.GPUs() > r.Spec.GPUs || admit.ExceededQuota(pending, addedGPUs) != nil || !repaysGrowth(e, r, &size) {
 			continue
 		}
 		mark := e.Cluster.Mark()
-		lanes.HideForbidden(&z)
+		lanes.HideForbidden(&size)
 		e.Selector.Vacate(r)
 		e.Calendar.Fence(reservation.Never)
-		e.Calendar.FenceWindows(e.Shapes.LatestEnd(timing, &z, save))
-		var f *placement.Result
+		e.Calendar.FenceWindows(e.Shapes.LatestEnd(timing, &size, save))
+		var placed *placement.Result
 		for _, from := range []place.Source{place.OnWarm, place.OnParked, place.Anywhere} {
-			if on, possible := from.Restrict(e.Cluster, r.Shape, z); possible && f == nil {
-				f = e.Placer.Place(timing, on)
+			if restricted, possible := from.Restrict(e.Cluster, r.Shape, size); possible && placed == nil {
+				placed = e.Placer.Place(timing, restricted)
 			}
 		}
 		e.Cluster.Rollback(mark)
-		if f == nil {
+		if placed == nil {
 			continue
 		}
-		f.End = reservation.After(f.End, save)
-		if f.End < r.End.UnixNano() && (best == nil || f.End < best.End) {
-			best = f
+		placed.End = reservation.After(placed.End, save)
+		if placed.End < r.End.UnixNano() && (best == nil || placed.End < best.End) {
+			best = placed
 		}
 	}
 	return best
@@ -82,13 +82,13 @@ func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
 
 // repaysGrowth reports whether a run would keep a larger size for long enough to make up for the time spent growing
 // and shrinking again.
-func repaysGrowth(e *state.Engine, r *state.Run, z *placement.Size) bool {
-	gain := 1 - z.Slower/r.Size.Slower
+func repaysGrowth(e *state.Engine, r *state.Run, size *placement.Size) bool {
+	gain := 1 - size.Slower/r.Size.Slower
 	if gain <= 0 {
 		return true // The size itself is no faster, so any gain comes from a faster GPU model.
 	}
 	payback := min(2*r.MoveCost().Seconds()/gain, admit.MaxPayback.Seconds())
-	return !e.Now.Before(admit.ContestedUntil(e, r.Tier, z.GPUs()-r.Size.GPUs(), time.Duration(payback*float64(time.Second))))
+	return !e.Now.Before(admit.ContestedUntil(e, r.Tier, size.GPUs()-r.Size.GPUs(), time.Duration(payback*float64(time.Second))))
 }
 
 // MayDeferGrowth reports whether recent arrivals may keep any run from growing.

@@ -17,40 +17,40 @@ import (
 // given speed or faster, and spans no wider topology domain. The caller must have released the run's GPUs in a
 // cluster trial.
 func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.Result) {
-	w := r.Requeued(e.Now)
-	at := slices.IndexFunc(w.Sizes, func(z placement.Size) bool { return z.GPUs() == r.Size.GPUs() })
+	pending := r.Requeued(e.Now)
+	at := slices.IndexFunc(pending.Sizes, func(size placement.Size) bool { return size.GPUs() == r.Size.GPUs() })
 	if at < 0 || r.Held < len(r.Seats) {
 		return nil
 	}
-	z := w.Sizes[at]
-	timing := w.Timing(e.Now.Add(r.SaveTime() + r.UploadTime))
+	size := pending.Sizes[at]
+	timing := pending.Timing(e.Now.Add(r.SaveTime() + r.UploadTime))
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &z, 0))
+	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &size, 0))
 	e.Calendar.FenceWindows(end)
 	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool { // The run may use the GPUs of a reservation that waits for this run anyway, which loses little.
 		return res.From < e.Calendar.Binding(0) || res.From < end && !res.Overlaps(r.Place)
 	})
-	z.Avoid = slices.Concat(z.Avoid, r.Disfavor)
-	for _, model := range e.Placer.ModelsFor(z.Request) {
-		on := z
-		on.GPU = model
-		f := e.Placer.Place(timing, on)
-		if f != nil && r.Shape.SpeedOn(f.GPU) >= speed && (best == nil || f.End < best.End) &&
-			e.Placer.LevelOf(f.Members) >= min(z.Narrowest, e.Placer.LevelOf(r.Place)) {
-			best = f
-			f.Size.GPU = z.GPU
+	size.Avoid = slices.Concat(size.Avoid, r.Disfavor)
+	for _, model := range e.Placer.ModelsFor(size.Request) {
+		restricted := size
+		restricted.GPU = model
+		placed := e.Placer.Place(timing, restricted)
+		if placed != nil && r.Shape.SpeedOn(placed.GPU) >= speed && (best == nil || placed.End < best.End) &&
+			e.Placer.LevelOf(placed.Members) >= min(size.Narrowest, e.Placer.LevelOf(r.Place)) {
+			best = placed
+			placed.Size.GPU = size.GPU
 		}
 	}
 	return best
 }
 
 // HoldFor adds a plan that holds the GPUs on which a run continues after a stop.
-func HoldFor(p *order.Pass, r *state.Run, f *placement.Result, by time.Time) {
-	more := max(0, f.Size.GPUs()-r.Size.GPUs())
-	if f.Size.GPUs() == r.Size.GPUs() {
-		more = r.Size.GPUs() // A moving run must keep its quota while it waits for the other victims to stop.
+func HoldFor(p *order.Pass, r *state.Run, placed *placement.Result, by time.Time) {
+	addedGPUs := max(0, placed.Size.GPUs()-r.Size.GPUs())
+	if placed.Size.GPUs() == r.Size.GPUs() {
+		addedGPUs = r.Size.GPUs() // A moving run must keep its quota while it waits for the other victims to stop.
 	}
-	p.Commit(&state.Plan{Owner: r.ID, Resizes: true, Target: f, Holds: p.Engine.Calendar.HoldsOf(f.Members), By: by, Loan: r.Loan, Tenant: r.Tenant, More: more}, nil)
+	p.Commit(&state.Plan{Owner: r.ID, Resizes: true, Target: placed, Holds: p.Engine.Calendar.HoldsOf(placed.Members), By: by, Loan: r.Loan, Tenant: r.Tenant, More: addedGPUs}, nil)
 }
 
 // MoveToFaster moves runs to much faster GPUs that no pending gang can use. It tries a limited number of runs,
@@ -66,20 +66,20 @@ func MoveToFaster(p *order.Pass, tiers []*state.Tier) {
 	for _, r := range slices.Concat(runs[first:], runs[:first]) {
 		at := protect.MinRunEnd(r, &e.Config, e.Now)
 		speed := contract.MuchFaster * r.Shape.SpeedOn(r.GPU)
-		hasRoom := func(model string) bool {
+		hasFreeNodes := func(model string) bool {
 			return r.Shape.SpeedOn(model) >= speed && e.Cluster.Root().NodesWith(cluster.Free, model, r.Size.PerNode) >= r.Shape.Sizes[len(r.Shape.Sizes)-1].Members
 		}
 		if at.IsZero() || at.After(e.Now) || r.Stop != nil || r.Spec.Pinned || r.Starting(&e.Config, e.Now) || r.Protection.Until > e.Now.UnixNano() ||
-			r.Tier.Rank >= len(tiers) || !slices.ContainsFunc(e.Placer.ModelsFor(r.Size.Request), hasRoom) {
+			r.Tier.Rank >= len(tiers) || !slices.ContainsFunc(e.Placer.ModelsFor(r.Size.Request), hasFreeNodes) {
 			continue
 		}
 		tried++
 		if tried > contract.MaxReviews {
 			return
 		}
-		if f := Destination(e, r, speed); f != nil && reservation.After(f.End, e.Config.LongWait()) < r.End.UnixNano() {
+		if placed := Destination(e, r, speed); placed != nil && reservation.After(placed.End, e.Config.LongWait()) < r.End.UnixNano() {
 			by := e.Now.Add(protect.OptionalStopGrace(r))
-			HoldFor(p, r, f, by)
+			HoldFor(p, r, placed, by)
 			e.Stop(r, contract.Stop{Cause: contract.Moved, Mode: contract.Graceful, Optional: true, To: r.Size.GPUs(), By: by})
 			p.Repeat = true
 		}

@@ -44,7 +44,8 @@ func TestConsolidation_MovesToFasterGPUs(t *testing.T) {
 	}
 }
 
-// fragment leaves a movable gang on each of some nodes, whose other GPUs are free after half an hour.
+// fragment puts a small movable gang on each of the given number of nodes. The nodes' other GPUs become free after
+// half an hour.
 func fragment(s *Scenario, nodes, gpus int, more ...string) {
 	for i := range nodes {
 		at := time.Duration(2*i) * time.Second

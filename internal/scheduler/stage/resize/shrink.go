@@ -16,25 +16,25 @@ import (
 // preemptor's per-member resources and its GPUs.
 func Shrink(p *order.Pass, v *state.Run, need gang.Need, taken []reservation.Hold) (best *placement.Result) {
 	e := p.Engine
-	for _, z := range v.Shape.SizesFor(v.Spec) {
-		if z.GPUs() >= v.Size.GPUs() || best != nil && z.GPUs() <= best.Size.GPUs() {
+	for _, size := range v.Shape.SizesFor(v.Spec) {
+		if size.GPUs() >= v.Size.GPUs() || best != nil && size.GPUs() <= best.Size.GPUs() {
 			continue
 		}
-		members := remainder(p, v, z, need, taken)
+		members := placeOnRemainingGPUs(p, v, size, need, taken)
 		if members == nil {
 			continue
 		}
-		end := e.Now.Add(time.Duration(float64(v.Estimate-v.Progress(e.Now)) * z.Slower)).UnixNano()
-		if holds := e.Calendar.HoldsOf(members); !reservation.HitsWindow(holds, end) && reservation.Satisfies(z.Request, holds, v.GPU) {
-			best = &placement.Result{Members: members, Size: z, GPU: v.GPU, End: end}
+		end := e.Now.Add(time.Duration(float64(v.Estimate-v.Progress(e.Now)) * size.Slower)).UnixNano()
+		if holds := e.Calendar.HoldsOf(members); !reservation.HitsWindow(holds, end) && reservation.Satisfies(size.Request, holds, v.GPU) {
+			best = &placement.Result{Members: members, Size: size, GPU: v.GPU, End: end}
 		}
 	}
 	return best
 }
 
-// remainder places the members of a size on the victim's healthy GPUs that are not in taken. It returns nil if there
+// placeOnRemainingGPUs places the members of a size on the victim's healthy GPUs that are not in taken. It returns nil if there
 // are too few.
-func remainder(p *order.Pass, v *state.Run, z placement.Size, need gang.Need, taken []reservation.Hold) (members gang.Placement) {
+func placeOnRemainingGPUs(p *order.Pass, v *state.Run, size placement.Size, need gang.Need, taken []reservation.Hold) (members gang.Placement) {
 	for _, m := range v.Place {
 		n := p.Engine.Cluster.Node(m.Node)
 		if n == nil {
@@ -47,15 +47,15 @@ func remainder(p *order.Pass, v *state.Run, z placement.Size, need gang.Need, ta
 				continue // The node may lack the CPU or memory for both gangs.
 			}
 		}
-		if gpus.Count() >= z.PerNode {
-			members = append(members, gang.Member{Node: m.Node, GPUs: n.Closest(gpus, z.PerNode).Indexes()})
+		if gpus.Count() >= size.PerNode {
+			members = append(members, gang.Member{Node: m.Node, GPUs: n.Closest(gpus, size.PerNode).Indexes()})
 		}
 	}
-	if z.Segment > 0 {
-		members = p.Engine.Placer.InSegments(members, z.Segment)
+	if size.Segment > 0 {
+		members = p.Engine.Placer.InSegments(members, size.Segment)
 	}
-	if len(members) < z.Members {
+	if len(members) < size.Members {
 		return nil
 	}
-	return members[:z.Members]
+	return members[:size.Members]
 }
