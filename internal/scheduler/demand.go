@@ -150,7 +150,8 @@ func (e *Engine) sampleDemand() {
 		sample.Add(tierIndex, tenant, pool, gpus)
 	}
 	for _, r := range e.state.Runs.ByEnd {
-		owed := entitlement.Of(e.state).Owed(r) // No tier can preempt a run within a guarantee or a min_share, so such a run counts in the highest tier.
+		// No tier can preempt a run within a guarantee or a min_share, so such a run counts in the highest tier.
+		owed := entitlement.Of(e.state).Owed(r)
 		add(r.Tier.Rank*btoi(!owed), r.Tenant, r.Shape, &r.Size, r.Size.GPUs())
 	}
 	for _, t := range e.state.Tiers {

@@ -327,11 +327,13 @@ func (f *Follower) Finish() *Engine {
 	for _, p := range e.state.Plans.All {
 		resizing[p.Owner] = p.Resizes
 	}
-	for _, pending := range e.state.Queue.ByID { // A recording names the blocking gang only when the wait code changes, so the name may be stale.
+	// A recording names the blocking gang only when the wait code changes, so the name may be stale.
+	for _, pending := range e.state.Queue.ByID {
 		if !e.IsPending(pending.Wait.By) && !resizing[pending.Wait.By] {
 			pending.Wait.By = ""
 		}
-		if pending.Reservation != nil { // Drop the reserved GPUs, so that the explainer does not judge the runs on them by the current rules.
+		// Drop the reserved GPUs, so that the explainer does not judge the runs on them by the current rules.
+		if pending.Reservation != nil {
 			pending.Reservation = &reservation.Reservation{Owner: pending.ID}
 		}
 	}

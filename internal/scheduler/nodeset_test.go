@@ -101,7 +101,8 @@ func TestNodeSets_EmptySetBlocksOnlyItsGangs(t *testing.T) {
 		t.Fatalf("x has the wait code %s and the reason %q, want a constraint that names the set", code, why)
 	}
 	f.requireDecisions(f.apply(f.submission("other", "low", 1)), "other on n1")
-	f.requireDecisions(f.apply(UpdateSet{Name: "a", Add: []string{"n0"}}), "stop running") // The victim must be in the set, although the other gang would lose less.
+	// The victim must be in the set, although the other gang would lose less.
+	f.requireDecisions(f.apply(UpdateSet{Name: "a", Add: []string{"n0"}}), "stop running")
 	f.requireDecisions(f.apply(Release{Seat{ID: "running", Attempt: 1, Member: 0}}), "x on n0")
 }
 

@@ -67,7 +67,8 @@ func (p passRunner) evaluateTier(t *state.Tier) {
 			}
 		}
 		if pending != nil {
-			if !p.evaluateLenders(pending) { // Evaluating a lender can change the order or use the last reservation, so the loop then picks again.
+			// Evaluating a lender can change the order or use the last reservation, so the loop then picks again.
+			if !p.evaluateLenders(pending) {
 				p.evaluate(p.Order.Take(pending), state.ByShare)
 			}
 			continue
@@ -117,7 +118,8 @@ func (p passRunner) evaluate(pending *state.Pending, phase state.Phase) (blocked
 	if pending.Spec.Warmup {
 		return false
 	}
-	if best == nil && (c.Front || phase == state.ByGuarantee) && admit.OverQuota(pending) { // A gang over its quota blocks no other gang. Skip its tenant's similar gangs, which would exceed the quota too.
+	// A gang over its quota blocks no other gang. Skip its tenant's similar gangs, which would exceed the quota too.
+	if best == nil && (c.Front || phase == state.ByGuarantee) && admit.OverQuota(pending) {
 		pending.Subqueue.Skipped = p.Order.ID
 		pending.Subqueue.SkippedFrom = pending.Shortest / 2
 		return false
@@ -187,7 +189,8 @@ func cheapestOption(c *place.Chooser) *place.Option {
 		reserve.OfferWarmWait(c, closed)
 	}
 	lightLoad := warm && mayPreempt && c.LightlyLoaded()
-	c.EachSize(mayStart && lightLoad, place.Anywhere, c.OfferStart) // Try a cold start first: a preemption would only make the victim load its model instead.
+	// Try a cold start first: a preemption would only make the victim load its model instead.
+	c.EachSize(mayStart && lightLoad, place.Anywhere, c.OfferStart)
 	if mayPreempt && warm && !c.Satisfied {
 		c.EachSize(true, place.OnWarm, offerPreemption)
 		c.EachSize(true, place.OnParked, offerPreemption)

@@ -56,7 +56,9 @@ func (p passRunner) reviewAllBehindFront(t *state.Tier) {
 	if !e.Step.NewPeriod || t.Queued == 0 || p.Head != nil || !slices.ContainsFunc(e.Runs.ByEnd, old) {
 		return
 	}
-	eligible := func(pending *state.Pending) bool { // A gang that exceeds only its organization's quota is eligible, because the organization's tenants compete for that quota.
+	// A gang that exceeds only its organization's quota is eligible, because the organization's tenants compete for
+	// that quota.
+	eligible := func(pending *state.Pending) bool {
 		return !p.BlockedAtFront(pending) && (admit.Runnable(e, pending) || admit.WaitsForGPUs(e, pending) && pending.Tenant.Excess(pending.FewestGPUs()) == 0)
 	}
 	next := func(q *state.Subqueue) *state.Pending {
@@ -78,7 +80,8 @@ func (p passRunner) reviewAllBehindFront(t *state.Tier) {
 		pending := slices.MinFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
 		gangs = slices.DeleteFunc(gangs, func(o *state.Pending) bool { return o == pending })
 		q := pending.Subqueue
-		if !eligible(pending) || !p.reviewBehindFront(pending) { // Check again, because another gang may have taken the quota since.
+		// Check again, because another gang may have taken the quota since.
+		if !eligible(pending) || !p.reviewBehindFront(pending) {
 			failed++
 		} else if behind := next(q); behind != nil {
 			gangs = append(gangs, behind)

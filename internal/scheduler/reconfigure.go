@@ -89,7 +89,8 @@ func (e *Engine) applyDefaultRequire() {
 	e.state.Queue.Reshape(e.state.Queue.Where(func(pending *state.Pending) bool { return pending.Spec.Topology.Require == "" })...)
 	for _, r := range e.state.Runs.ByEnd {
 		r.Shape = e.state.Shapes.Amend(r.Shape, func(size *placement.Request) {
-			_ = e.state.Shapes.SetLevels(size, Gang{Spec: r.Spec, Accepted: true}) // SetLevels returns no error for an accepted gang.
+			// SetLevels returns no error for an accepted gang.
+			_ = e.state.Shapes.SetLevels(size, Gang{Spec: r.Spec, Accepted: true})
 		})
 	}
 	e.state.Step.LostCapacity = true

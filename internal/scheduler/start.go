@@ -80,7 +80,8 @@ func (e *Engine) callOff(p *state.Plan) {
 			continue
 		}
 		if pending != nil {
-			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.Made, p.By.Add(-protect.Grace(pending.Tier))))) // The victim has been paused since the plan was made.
+			// The victim has been paused since the plan was made.
+			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.Made, p.By.Add(-protect.Grace(pending.Tier)))))
 			protect.Reprotect(v)
 		}
 		e.resume(v)
@@ -155,6 +156,7 @@ func (e *Engine) inherit(pending *state.Pending, last *state.Run) {
 	}
 	if last.Stop != nil && last.Stop.Cause == Preempted {
 		pending.Displaced = last.Displaced
-		pending.Displaced.Payback *= time.Duration(btoi(!pending.Shape.LoadMatters)) // If the load time matters, the rules for warm lanes already account for the restart.
+		// If the load time matters, the rules for warm lanes already account for the restart.
+		pending.Displaced.Payback *= time.Duration(btoi(!pending.Shape.LoadMatters))
 	}
 }

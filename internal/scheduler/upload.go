@@ -44,7 +44,8 @@ func canRestore(pending *state.Pending, placed *placement.Result) bool {
 func (e *Engine) dropUntilUploaded(p *state.Plan, pending *state.Pending) {
 	e.callOff(p)
 	shrinks := len(p.Target.Members) < len(pending.HomeNodes())
-	if p.Resizes && !shrinks { // A restart on the old nodes would undo the move or the growth, which the engine would then order again.
+	// A restart on the old nodes would undo the move or the growth, which the engine would then order again.
+	if p.Resizes && !shrinks {
 		e.state.Queue.Amend(pending, func() { pending.Upload = UploadAwaited })
 	}
 }

@@ -39,7 +39,8 @@ func (fz *fuzzer) WindowGone(t *rapid.T) {
 	for i, w := range fz.windows {
 		names[i] = w.Name
 	}
-	_ = fz.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")}) // Ignore the error, because the window may have ended.
+	// Ignore the error, because the window may have ended.
+	_ = fz.apply(t, WindowGone{rapid.SampledFrom(names).Draw(t, "window")})
 }
 
 // trackWindows updates the fuzzer's list of windows.

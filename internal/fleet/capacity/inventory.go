@@ -249,7 +249,8 @@ func (inv *inventory) register(now time.Time, id string) {
 // advance moves a node to its next stage, and reports whether it has become ready.
 func (inv *inventory) advance(now time.Time, n Node, clusterNode *cluster.Node) (joined bool) {
 	switch m := inv.Members[n.ID]; {
-	case m.Stage == released && (clusterNode == nil || clusterNode.GoneAt.IsZero()): // A released node stops responding when it is terminated, which is not a failure.
+	case m.Stage == released && (clusterNode == nil || clusterNode.GoneAt.IsZero()):
+		// A released node stops responding when it is terminated, which is not a failure.
 	case m.Stage == replaced:
 		// A new machine on the same GPUs makes the old node look ready until that machine has registered.
 		if n.Phase == Ready && now.Sub(m.Since) > inv.timeout() {
@@ -322,7 +323,8 @@ func (inv *inventory) expireOrders(now time.Time, nodes []Node) {
 			continue
 		}
 		if o.expected() && o.At.Before(cutoff) {
-			if inv.returnToService(nodes, now.Add(-removalTimeout)) { // The order and a release canceled out in the count, so the autoscaler did neither.
+			// The order and a release canceled out in the count, so the autoscaler did neither.
+			if inv.returnToService(nodes, now.Add(-removalTimeout)) {
 				continue
 			}
 			isolated := fewLate && (o.Status == replacing || inv.DeliveredAt.After(o.At))

@@ -48,7 +48,8 @@ func (r *round) report(s *source) {
 	}
 	p.Reason = r.reason(s, &p)
 	if node := r.uploadingNode(inv); node != "" {
-		p.Wanted = min(inv.committed()-inv.countNodes(released), max(inv.Max, len(inv.Members), inv.wanted())) // This may exceed a lowered maximum.
+		// This may exceed a lowered maximum.
+		p.Wanted = min(inv.committed()-inv.countNodes(released), max(inv.Max, len(inv.Members), inv.wanted()))
 		if p.Draining > 0 {
 			p.Reason = fmt.Sprintf("scale-in waits for node %.8s to upload partial output", node)
 		}

@@ -135,7 +135,8 @@ func (c *Cluster) Set(spec Spec) error {
 	n.GPUs = slices.Clone(spec.GPUs)
 	n.derive()
 	n.modelID = c.root.modelIDs.number(n.Model)
-	n.Model = c.root.modelIDs.names[n.modelID] // Share one copy of the string, so that comparing it causes no cache miss for each node.
+	// Share one copy of the string, so that comparing it causes no cache miss for each node.
+	n.Model = c.root.modelIDs.names[n.modelID]
 	if isNew {
 		n.declareWarm(spec.Warm)
 		for _, s := range c.subsets {

@@ -46,7 +46,8 @@ func (rules Rules) Grant(pending *state.Pending, gpus int, phase state.Phase) ti
 	switch t := pending.Tier; {
 	case phase == state.ByFlood:
 		if float64(t.Running+gpus) > floodShare*float64(rules.Engine.Capacity()) {
-			t.BlockedFor = -Slice(pending) // Restart the flood timer at the end of this slice, so that the higher tiers get the GPUs back.
+			// Restart the flood timer at the end of this slice, so that the higher tiers get the GPUs back.
+			t.BlockedFor = -Slice(pending)
 		}
 		return max(Slice(pending), rules.paidSlice(pending))
 	case phase != state.ByMinShare:

@@ -32,7 +32,9 @@ func (ex *Explainer) runningBlocker(pending *state.Pending) (b ganginfo.Blocker)
 	for r := range e.Runs.On(reserved.Holds) {
 		v := c.Judge(r, false)
 		until := r.End
-		if v.Ground != protect.NoGround && !v.From.After(ex.now) { // The rules allow displacing the run now. Either it has nowhere to move, or it cannot be stopped together with the other runs.
+		// The rules allow displacing the run now. Either it has nowhere to move, or it cannot be stopped together with
+		// the other runs.
+		if v.Ground != protect.NoGround && !v.From.After(ex.now) {
 			if drawn == nil {
 				drawn = c.DrawnBy(reserved.Holds)
 			}

@@ -198,7 +198,8 @@ func (u *classUpdate) recompute(pending *state.Pending) {
 	pending.Wait.Shared = own.Code == ""
 	pending.Wait.Flagged = false
 	stable := pending.Suspended() || q.Wait.OverQuota && own.Code == client.WaitQuota || q.Wait.Lost && own.Code == client.WaitFairShare || !q.Wait.Lost && pending.Wait.Shared
-	mayBeHeldBack := pending.Tenant.Capped() && !q.Wait.OverQuota && !pending.Suspended() // Whether a quota hold blocks the gang depends on the gang's run time.
+	// Whether a quota hold blocks the gang depends on the gang's run time.
+	mayBeHeldBack := pending.Tenant.Capped() && !q.Wait.OverQuota && !pending.Suspended()
 	if !stable || mayBeHeldBack {
 		pending.Flag()
 	}

@@ -56,7 +56,8 @@ func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time)
 	for _, o := range occupants {
 		if slices.Contains(n.Models, o.Model) {
 			cluster.size += o.GPUs
-			cluster.held = append(cluster.held, hold{o.GPUs, o.Until}) // The occupants are sorted by time, so this stays a valid heap.
+			// The occupants are sorted by time, so this stays a valid heap.
+			cluster.held = append(cluster.held, hold{o.GPUs, o.Until})
 		}
 		if n.Quota > 0 && (o.Tenant == n.QuotaOf || o.Top == n.QuotaOf) {
 			quota.hold(o.GPUs, o.Until)

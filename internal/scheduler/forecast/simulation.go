@@ -149,7 +149,8 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		g := r.gang
 		for member := range r.place {
 			release := scheduler.Release{Seat: scheduler.Seat{ID: g.ID, Attempt: g.Attempt, Member: member}}
-			if refused := s.engine.Ingest(release, s.now); !errors.Is(refused, scheduler.ErrUnknown) { // Ignore ErrUnknown, because a member may have finished early.
+			// Ignore ErrUnknown, because a member may have finished early.
+			if refused := s.engine.Ingest(release, s.now); !errors.Is(refused, scheduler.ErrUnknown) {
 				err = errors.Join(err, refused)
 			}
 		}

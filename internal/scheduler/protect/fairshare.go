@@ -37,7 +37,8 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 		v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: victimGPUs, Needs: 1})
 		return
 	}
-	if owesNothing && gangOwnerGPUs == 0 && c.isShort() { // A short gang may run first. Its tenant repays the debt afterwards.
+	// A short gang may run first. Its tenant repays the debt afterwards.
+	if owesNothing && gangOwnerGPUs == 0 && c.isShort() {
 		return
 	}
 
@@ -48,7 +49,8 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	}
 	ratio := runOwner.Weight / gangOwner.Weight
 	lead := c.budget(key, func() float64 { return runOwnerGPUs + runOwnerBias - ratio*(gangOwnerGPUs+gangOwnerBias) })
-	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && runOwner.Surcharge == 0) // The free GPUs that the gang takes do not count against it.
+	// The free GPUs that the gang takes do not count against it.
+	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && runOwner.Surcharge == 0)
 	gain := min(wanted, max(victimGPUs, wanted-float64(free)))
 	v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: lead, GPUs: victimGPUs, Needs: victimGPUs + ratio*gain})
 }

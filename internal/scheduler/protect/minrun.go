@@ -16,7 +16,7 @@ const (
 	explainMinRun       = "is within its minimum run"
 )
 
-// The default minimum run is minRunRestarts times the cost of moving the run, and at least MaxWait.
+// minRunRestarts sets the default minimum run: that many times the cost of moving the run, and at least MaxWait.
 const minRunRestarts = 8
 
 // MinRun returns how long an attempt with the given move cost runs before it may be reclaimed or moved.

@@ -11,7 +11,8 @@ import (
 
 const explainStartup = "started too recently to be preempted"
 
-// By default, a run is protected for protectedRestarts times its restart cost, or times the run time that it last lost.
+// protectedRestarts sets the default protection. A run is protected for that many times
+// its restart cost, or times the run time that it last lost.
 const protectedRestarts = 2
 
 // SetProtection computes how long a new run is protected from preemption. The time counts from the first step, so
@@ -42,7 +43,8 @@ func restartCost(r *state.Run, keepsLanes bool) time.Duration {
 		startup = max(0, startup-r.Shape.Load)
 	}
 	if r.Spec.Checkpoint != nil {
-		return startup + min(r.SaveTime(), r.Tier.Grace) // So early in a run, a save that takes longer than the grace is not worthwhile.
+		// So early in a run, a save that takes longer than the grace is not worthwhile.
+		return startup + min(r.SaveTime(), r.Tier.Grace)
 	}
 	return startup
 }

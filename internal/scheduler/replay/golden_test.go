@@ -92,7 +92,8 @@ func (f fields) roundTrip(t *testing.T, path string, text []byte) {
 			original = removedFields.ReplaceAll(original, nil)
 			again = removedFields.ReplaceAll(again, nil)
 		}
-		if !bytes.Equal(again, original) && (n > 1 || !r.Head.Earlier()) { // The head of an earlier revision has further fields that were removed, so it is not compared.
+		// The head of an earlier revision has further fields that were removed, so it is not compared.
+		if !bytes.Equal(again, original) && (n > 1 || !r.Head.Earlier()) {
 			t.Fatalf("%s: line %d is\n%sand is written as\n%s", path, n, original, again)
 		}
 		text = rest

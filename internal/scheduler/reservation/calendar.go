@@ -74,7 +74,7 @@ type Reservation struct {
 	Resizing    bool
 	Need        gang.Need // CPU and memory of each member
 	From, Until int64
-	// Start is when the owner should start. It equals From, unless the GPUs are held from an earlier time. IdleGPUs
+	// Start is when the owner should start. It equals From, unless the GPUs are held from an earlier time. Idle
 	// is how many of the GPUs were already free when they were reserved.
 	Start int64
 	Idle  int

@@ -190,7 +190,8 @@ func (f Feasibility) layoutError(s *gang.Spec, r placement.Request, widest int) 
 
 // suggestFixes lists the changes to a single attribute that would let the gang run, as the end of a message.
 func (f Feasibility) suggestFixes(s *gang.Spec, r placement.Request, maxNodes int) string {
-	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 { // Do not suggest fewer, larger allocations, which would skip some of the job's shards.
+	// Do not suggest fewer, larger allocations, which would skip some of the job's shards.
+	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 {
 		return "; allocations share a node only if its GPUs, CPU and memory suffice, and not with distinct_hosts or a static port"
 	}
 	var fixes []string

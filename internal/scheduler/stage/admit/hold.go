@@ -20,7 +20,8 @@ func holdOn(pending *state.Pending, a *fairshare.Account, gpus int) *state.Quota
 	switch holder := h.Gang; {
 	case !held || holder == pending:
 	case slices.Contains(holder.Tier.Preempts, pending.Tier.Name) && !pending.Spec.Pinned && holds.Config.Displaces():
-	case holder.Tenant != pending.Tenant && holder.FewestGPUs() > a.Guarantee() && a.Covers(gpus): // The holder exceeds the guarantee and may wait indefinitely, so it does not block a gang within the guarantee.
+	case holder.Tenant != pending.Tenant && holder.FewestGPUs() > a.Guarantee() && a.Covers(gpus):
+		// The holder exceeds the guarantee and may wait indefinitely, so it does not block a gang within the guarantee.
 	case holder.Tenant == pending.Tenant && holder.Tier == pending.Tier:
 		h.Window = h.OwnWindow
 		return &h

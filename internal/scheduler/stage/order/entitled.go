@@ -29,7 +29,8 @@ func (o *Ordering) firstToOvertake(t *state.Tier) *state.Pending {
 // FirstGuaranteed returns a tier's first gang that is within a guarantee.
 func (o *Ordering) Guaranteed(t *state.Tier) *state.Pending {
 	return o.firstAmong(t, func(l *state.Line) *state.Pending {
-		if !o.Guarantees(l.Tenant, t, 1-l.Tenant.Planned) { // Leave out the planned GPUs, so that a gang with a plan keeps its position.
+		// Leave out the planned GPUs, so that a gang with a plan keeps its position.
+		if !o.Guarantees(l.Tenant, t, 1-l.Tenant.Planned) {
 			return nil
 		}
 		return o.firstIn(l, func(pending *state.Pending) bool { return o.WithinGuarantee(pending, contract.Smallest(pending.Spec)) })

@@ -84,7 +84,8 @@ func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 	}
 	next := o.First(t)
 	brief := KeepPosition
-	if next == nil { // The urgent gangs became runnable after their tenant's gangs were scanned. The next pass evaluates them.
+	// The urgent gangs became runnable after their tenant's gangs were scanned. The next pass evaluates them.
+	if next == nil {
 		return nil
 	}
 	if t.TargetWait > 0 {

@@ -46,7 +46,8 @@ type Chooser struct {
 // NewChooser returns a chooser without options for a gang.
 func NewChooser(p *order.Pass, pending *state.Pending, phase state.Phase) *Chooser {
 	c := &Chooser{Pass: p, Phase: phase, Front: p.AtFront(pending.Tier, pending.Shape), Sizes: admit.AllowedSizes(pending)}
-	if len(c.Sizes) == 0 && !pending.Spec.Warmup { // No size is within the quota, so the gang must preempt to free some of it.
+	// No size is within the quota, so the gang must preempt to free some of it.
+	if len(c.Sizes) == 0 && !pending.Spec.Warmup {
 		c.Sizes = pending.Sizes
 	}
 	if pending == p.Lender {

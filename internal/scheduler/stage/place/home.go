@@ -10,7 +10,8 @@ import (
 // OfferHome offers a start on the nodes that have the gang's checkpoint. Call it before any other offer, so that it wins a tie.
 func (c *Chooser) OfferHome() {
 	pending := c.Gang
-	if len(pending.Home) == 0 || pending.Upload != contract.UploadDone { // During an upload, the gang's sizes already allow no other nodes.
+	// During an upload, the gang's sizes already allow no other nodes.
+	if len(pending.Home) == 0 || pending.Upload != contract.UploadDone {
 		return
 	}
 	for _, size := range c.Sizes {
@@ -19,7 +20,8 @@ func (c *Chooser) OfferHome() {
 			continue
 		}
 		holds := c.Engine.Calendar.HoldsOf(placed.Members)
-		if !pending.Shape.LoadMatters || pending.LaneSetup(holds, c.Engine.Now) == 0 { // If the gang would have to load its model there, the rules for warm lanes decide instead.
+		// If the gang would have to load its model there, the rules for warm lanes decide instead.
+		if !pending.Shape.LoadMatters || pending.LaneSetup(holds, c.Engine.Now) == 0 {
 			c.Offer(&Option{Action: StartNow, Target: placed, Holds: holds})
 		}
 	}

@@ -93,7 +93,8 @@ func overdrawnVictim(victims []*protect.Victim) *state.Run {
 					e := o.Draws[at]
 					extraGPUs := float64(o.GPUsLost() - o.MinGPUsLost())
 					spent += e.GPUs + extraGPUs
-					slack = max(slack, e.GPUs-e.Needs+extraGPUs*float64(btoi(e.Needs <= 1))) // A run that borrows any GPU may be stopped entirely.
+					// A run that borrows any GPU may be stopped entirely.
+					slack = max(slack, e.GPUs-e.Needs+extraGPUs*float64(btoi(e.Needs <= 1)))
 				}
 			}
 			if spent > d.From.GPUs+slack+1e-9 {

@@ -33,7 +33,8 @@ func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.P
 		if v.Tier == pending.Tier {
 			v.Displaced.Lent = v.Place
 		}
-		if plan.Loan.Lender == "" && (v.Tier != pending.Tier || !protect.Yields(&e.Config, pending)) { // Within a tier, a gang that can be reclaimed needs no loan, because fair share ends its turn.
+		// Within a tier, a gang that can be reclaimed needs no loan, because fair share ends its turn.
+		if plan.Loan.Lender == "" && (v.Tier != pending.Tier || !protect.Yields(&e.Config, pending)) {
 			plan.Loan = reserve.TurnFrom(v.ID, end)
 		}
 	}

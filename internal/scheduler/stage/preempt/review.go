@@ -41,8 +41,10 @@ func Review(c *place.Chooser) {
 	if pending.Draining && (!due || pending.ReviewedAt.Equal(e.Now)) && c.Front && keepDraining(c) || !pending.Draining && !due && !loanDue {
 		return
 	}
-	defer func(was bool) { c.Repeat = c.Repeat || pending.Draining != was }(pending.Draining) // Starting or ending a drain changes the gang's options, so another pass must follow.
-	mayDrain := pending.Draining || !pending.ReviewedAt.Equal(e.Now)                          // Without this limit, the passes of one decision could start and end a drain alternately.
+	// Starting or ending a drain changes the gang's options, so another pass must follow.
+	defer func(was bool) { c.Repeat = c.Repeat || pending.Draining != was }(pending.Draining)
+	// Without this limit, the passes of one decision could start and end a drain alternately.
+	mayDrain := pending.Draining || !pending.ReviewedAt.Equal(e.Now)
 	urgent := pending.Draining || loanDue || reclaims(c, contract.Smallest(pending.Spec)) && !pending.Shape.LoadMatters
 	pending.ReviewedAt = e.Now
 	pending.Draining = false

@@ -162,7 +162,9 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 	}
 	if s.Engine.Config.Policy.Checkpoints(r.Spec) {
 		restore := r.Spec.Checkpoint.Restore
-		if s.Gang.Shortest > r.UploadTime { // The preemptor will still hold the victim's nodes when the upload ends, so the victim has to download its checkpoint elsewhere.
+		// The preemptor will still hold the victim's nodes when the upload ends, so the victim has to download its
+		// checkpoint elsewhere.
+		if s.Gang.Shortest > r.UploadTime {
 			restore += r.UploadTime
 		}
 		restart = max(restart, restore)

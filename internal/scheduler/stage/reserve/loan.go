@@ -82,7 +82,8 @@ func backfillLoan(e *state.Engine, pending *state.Pending, placed *placement.Res
 	l.Backfill = true
 	l.Until = state.StartOf(lender.Reservation, e.Now)
 	due := state.Earlier(e.TimeAt(placed.End), l.Until)
-	if lender.Tier.Priority < pending.Tier.Priority { // A lender in a lower tier always waits for the borrower's minimum run and its save.
+	// A lender in a lower tier always waits for the borrower's minimum run and its save.
+	if lender.Tier.Priority < pending.Tier.Priority {
 		due = state.Later(due, e.Now.Add(protect.MinRunOf(&e.Config, pending)))
 	}
 	l.Due = due.Add(contract.MaxWait)

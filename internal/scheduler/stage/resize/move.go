@@ -27,7 +27,8 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &size, 0))
 	e.Calendar.FenceWindows(end)
-	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool { // The run may use the GPUs of a reservation that waits for this run anyway, which loses little.
+	// The run may use the GPUs of a reservation that waits for this run anyway, which loses little.
+	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool {
 		return res.From < e.Calendar.Binding(0) || res.From < end && !res.Overlaps(r.Place)
 	})
 	size.Avoid = slices.Concat(size.Avoid, r.Disfavor)
