@@ -8,8 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// DefineSet creates or replaces a node set that Gang.Within can name. No change to a
-// set stops a running gang.
+// DefineSet creates or replaces a node set that Gang.Within can name. Changing a set never stops a running gang.
 type DefineSet cluster.SubsetSpec
 
 // UpdateSet edits the Nodes of a defined set. For an inverted set, Add excludes nodes.
@@ -46,8 +45,8 @@ func (ev UpdateSet) apply(e *Engine) error {
 
 func (ev DeleteSet) apply(e *Engine) error {
 	inUse := make(map[*cluster.Subset]bool)
-	keep := func(z *placement.Size) {
-		for _, s := range z.Within {
+	keep := func(size *placement.Size) {
+		for _, s := range size.Within {
 			inUse[s] = true
 		}
 	}
@@ -67,17 +66,17 @@ func (ev DeleteSet) apply(e *Engine) error {
 
 func (ev Restrict) apply(e *Engine) error {
 	within := e.state.Cluster.Subsets(ev.Within)
-	if w := e.state.Queue.ByID[ev.ID]; w != nil {
-		w.Within = ev.Within
-		e.state.Queue.Reshape(w)
+	if pending := e.state.Queue.ByID[ev.ID]; pending != nil {
+		pending.Within = ev.Within
+		e.state.Queue.Reshape(pending)
 	} else if r := e.state.Runs.ByID[ev.ID]; r != nil {
-		r.Shape = e.state.Shapes.Amend(r.Shape, func(z *placement.Request) { z.Within = within })
+		r.Shape = e.state.Shapes.Amend(r.Shape, func(size *placement.Request) { size.Within = within })
 	} else {
 		return fmt.Errorf("restrict gang %s: %w", ev.ID, ErrUnknown)
 	}
 	for _, p := range e.state.Plans.All {
 		if p.Owner == ev.ID {
-			p.Target.Size.Within = within // completePlans cancels the plan if this excludes its nodes
+			p.Target.Size.Within = within // If the new sets exclude the plan's nodes, completePlans cancels the plan.
 		}
 	}
 	e.state.Step.LostCapacity = true

@@ -12,31 +12,32 @@ type Rules struct{ Engine *state.Engine }
 // Of returns the rules for an engine.
 func Of(e *state.Engine) Rules { return Rules{e} }
 
-// Owed reports whether a run's tier is within its min_share, or one of its owners within its guarantee.
-func (en Rules) Owed(r *state.Run) bool {
-	return !en.Engine.Config.Policy.Arrival && (en.Shortfall(r.Tier) >= 0 || r.Tenant.Covers(0) || r.Tenant.Top().Covers(0))
+// IsEntitled reports whether a run's tier is within its min_share, or its tenant or organization is within a guarantee.
+func (rules Rules) Owed(r *state.Run) bool {
+	return !rules.Engine.Config.Policy.Arrival && (rules.Shortfall(r.Tier) >= 0 || r.Tenant.Covers(0) || r.Tenant.Top().Covers(0))
 }
 
-// Behind reports whether a tier is below its entitlement, so that its first gang might go ahead of higher tiers.
-func (en Rules) Behind(t *state.Tier) bool {
-	switch limit := en.Engine.Config.FloodLimit; {
-	case t.Queued == 0 || en.Engine.Config.Policy.Arrival:
+// BelowEntitlement reports whether a tier holds less than its min_share or the flood limit gives it. The tier's first
+// gang might then go ahead of higher tiers.
+func (rules Rules) Behind(t *state.Tier) bool {
+	switch limit := rules.Engine.Config.FloodLimit; {
+	case t.Queued == 0 || rules.Engine.Config.Policy.Arrival:
 		return false
 	case t.MinShare > 0:
-		return en.Shortfall(t) > 0
+		return rules.Shortfall(t) > 0
 	default:
-		return t.Rank > 0 && limit > 0 && t.BlockedFor >= limit && float64(t.Running) < floodShare*float64(en.Engine.Capacity())
+		return t.Rank > 0 && limit > 0 && t.BlockedFor >= limit && float64(t.Running) < floodShare*float64(rules.Engine.Capacity())
 	}
 }
 
-// Passes returns the rule that lets w go ahead of higher tiers, or ByShare if there is none. w is the first gang of a
-// tier for which Behind is true.
-func (en Rules) Passes(w *state.Pending) state.Phase {
-	t := w.Tier
+// OvertakingPhase returns the rule that lets a gang go ahead of higher tiers, or ByShare if there is none. The gang
+// must be the first of a tier for which BelowEntitlement is true.
+func (rules Rules) Passes(pending *state.Pending) state.Phase {
+	t := pending.Tier
 	switch {
-	case t.MinShare == 0 && en.flooded(w):
+	case t.MinShare == 0 && rules.flooded(pending):
 		return state.ByFlood
-	case t.MinShare > 0 && (float64(contract.Smallest(w.Spec)) <= en.Shortfall(t) || t.Credit >= en.CreditCost(w)):
+	case t.MinShare > 0 && (float64(contract.Smallest(pending.Spec)) <= rules.Shortfall(t) || t.Credit >= rules.CreditCost(pending)):
 		return state.ByMinShare
 	}
 	return state.ByShare

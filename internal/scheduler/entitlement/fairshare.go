@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// standing holds the GPUs of certain models that each account in a tier will have once the current plans complete,
-// and each account's fair share of those GPUs.
+// standing compares the accounts of a tier on certain GPU models. Contest holds the GPUs that each account will have
+// once the current plans complete. FairGPUs holds each account's fair share of those GPUs.
 type standing struct {
 	fairshare.Contest
 	Fair map[*fairshare.Account]float64
@@ -32,7 +32,7 @@ func StandingIn(e *state.Engine, t *state.Tier, gpu string) standing {
 
 // measureStanding computes a standing over the GPU models that match gpu or that the tier's pending gangs can use.
 func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
-	contest := requests(e, t)
+	contest := pendingRequests(e, t)
 	wanted := wantedModels(e, t)
 	counts := func(model string) bool { return gpumodel.Matches(gpu, model) || slices.Contains(wanted, model) }
 	free := 0
@@ -51,22 +51,22 @@ func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
 		}
 	}
 	for _, p := range e.Plans.All {
-		if w := e.Queue.ByID[p.Owner]; w != nil && w.Tier == t {
+		if pending := e.Queue.ByID[p.Owner]; pending != nil && pending.Tier == t {
 			gpus := p.Target.Size.GPUs()
-			contest.Add(w.Tenant, fairshare.Stake{Held: gpus, Requested: -min(gpus, contest[w.Tenant].Requested)})
+			contest.Add(pending.Tenant, fairshare.Stake{Held: gpus, Requested: -min(gpus, contest[pending.Tenant].Requested)})
 		}
 	}
 	return standing{contest, contest.Shares(max(0, free))}
 }
 
-// requests returns a contest with the GPUs that a tier's pending gangs request.
-func requests(e *state.Engine, t *state.Tier) fairshare.Contest {
+// pendingRequests returns a contest that holds the GPUs that a tier's pending gangs request.
+func pendingRequests(e *state.Engine, t *state.Tier) fairshare.Contest {
 	contest := make(fairshare.Contest)
 	for _, c := range t.Classes {
 		for _, q := range c.Subqueues {
-			if w := q.All()[0]; q.GPUs > 0 && !c.Shape.Warmup && !e.Stuck(c.Shape) && w.Tenant.Excess(w.FewestGPUs()) == 0 {
-				charged := w.Spec.GPUs + SurchargeOf(e, w)
-				contest.Add(q.Tenant, fairshare.Stake{Requested: q.GPUs / w.Spec.GPUs * charged, Width: charged})
+			if pending := q.All()[0]; q.GPUs > 0 && !c.Shape.Warmup && !e.Stuck(c.Shape) && pending.Tenant.Excess(pending.FewestGPUs()) == 0 {
+				charged := pending.Spec.GPUs + SurchargeOf(e, pending)
+				contest.Add(q.Tenant, fairshare.Stake{Requested: q.GPUs / pending.Spec.GPUs * charged, Width: charged})
 			}
 		}
 	}
@@ -80,8 +80,9 @@ func wantedModels(e *state.Engine, t *state.Tier) []string {
 	})
 }
 
-// SampledPeriod returns the start of the last review period in which debts were due to be sampled. The instant moves by
-// the golden ratio (Fibonacci hashing), because a fixed one would always see the same phase of a periodic load.
+// SampledPeriod returns the start of the last review period whose sample of the fair-share debts has come due. Each
+// period takes its sample at a different offset, because a fixed offset would always see the same phase of a periodic
+// load. The offset advances by the golden ratio (Fibonacci hashing).
 func SampledPeriod(e *state.Engine) time.Time {
 	start := e.PeriodStart()
 	period := e.Config.ReviewPeriod()
@@ -98,7 +99,7 @@ func SettleDebts(e *state.Engine, elapsed time.Duration) {
 	wanted := make([][]string, len(e.Tiers))
 	free := e.Cluster.GPUs(cluster.Free)
 	for _, t := range e.Tiers {
-		contests[t.Rank] = requests(e, t)
+		contests[t.Rank] = pendingRequests(e, t)
 		wanted[t.Rank] = wantedModels(e, t)
 	}
 	for _, r := range e.Runs.ByEnd {

@@ -63,7 +63,7 @@ func Plan(from State, in Submission, expired func() bool) (cutOff time.Time, err
 type planner struct {
 	*simulation
 	arrays map[gang.ID]gang.ID
-	// unfinished counts the unfinished gangs, both under their own ID and under their array's. active counts the
+	// unfinished counts the unfinished gangs, both under their own ID and under their array's ID. active counts the
 	// submitted gangs of each array.
 	unfinished, active map[gang.ID]int
 	blocked            []Candidate
@@ -120,9 +120,9 @@ func (p *planner) step(decide func() ([]scheduler.Decision, error)) (refused err
 	for _, d := range decisions {
 		switch d := d.(type) {
 		case scheduler.Start:
-			p.started(d)
+			p.recordStart(d)
 		case scheduler.Stop:
-			p.stopped(d)
+			p.recordStop(d)
 		case scheduler.CallOff:
 			for _, result := range p.unstarted {
 				result.Victims = slices.DeleteFunc(result.Victims, func(v client.Victim) bool { return v.ID == string(d.ID) })
@@ -155,7 +155,7 @@ func (p *planner) explain() {
 	}
 }
 
-func (p *planner) started(d scheduler.Start) {
+func (p *planner) recordStart(d scheduler.Start) {
 	result := p.unstarted[d.ID]
 	if result == nil {
 		return
@@ -171,11 +171,11 @@ func (p *planner) started(d scheduler.Start) {
 	}
 }
 
-func (p *planner) stopped(d scheduler.Stop) {
+func (p *planner) recordStop(d scheduler.Stop) {
 	if result := p.unstarted[d.For]; result != nil {
 		r := p.runs[d.ID]
 		if d.Cause == scheduler.Moved {
-			d.To = 0 // it keeps its size
+			d.To = 0 // A moved gang keeps its size.
 		}
 		result.Victims = append(result.Victims, client.Victim{
 			ID: string(d.ID), Tenant: r.gang.Spec.Tenant, Tier: r.gang.Spec.Tier, GPUs: r.place.GPUs(), ShrinksTo: d.To,

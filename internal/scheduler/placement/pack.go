@@ -10,12 +10,12 @@ import (
 )
 
 // maxMasks limits the sets of GPU indexes that are tried for a gang whose members are smaller than a node. A node
-// with 8 GPUs has at most 70 sets of one size. Beyond the limit, members may get different indexes although equal
-// ones were available.
+// with 8 GPUs has at most 70 sets of one size. If the limit is reached, members may get different GPU indexes
+// although the same ones were free on every node.
 const maxMasks = 128
 
-// layout is a preference for the GPUs of members that are smaller than a node. rail requires the same GPU indexes on
-// every node, and locality applies within each node.
+// layout is a preference for the GPUs of members that are smaller than a node. If rail is set, every member must have
+// the same GPU indexes, and so the same network rails. locality applies within each node.
 type layout struct {
 	rail     bool
 	locality cluster.Locality
@@ -28,8 +28,8 @@ var layouts = []layout{
 	{true, cluster.SameNUMA}, {true, cluster.SameNode}, {false, cluster.SameNUMA}, {false, cluster.SameNode},
 }
 
-// placeInBest places the request in one of the sufficient domains. It uses the best layout that any of them allows,
-// and the best domain that allows it.
+// placeInBest places the request in one of the domains that have enough nodes. It uses the best layout that any of
+// them allows, and the best domain that allows that layout.
 func (pl *Placer) placeInBest(r *Request, found []choice) (gang.Placement, *choice) {
 	best := &found[0]
 	for i := range found {
@@ -107,7 +107,7 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 		if len(fit) < r.Members {
 			continue
 		}
-		picked := pick(c.domain, fit, r.Members, c.hasOpenLane(func(*cluster.Node) cluster.Mask { return mask }))
+		picked := pickNodes(c.domain, fit, r.Members, c.hasOpenLane(func(*cluster.Node) cluster.Mask { return mask }))
 		if best == nil || compactness(picked, mask).compare(compactness(best, bestMask)) < 0 {
 			best = picked
 			bestMask = mask
@@ -135,7 +135,7 @@ func (c *choice) anyIndexes(r *Request, l cluster.Locality) gang.Placement {
 	if len(fit) < r.Members {
 		return nil
 	}
-	return membersOn(pick(c.domain, fit, r.Members, c.hasOpenLane(best)), best)
+	return membersOn(pickNodes(c.domain, fit, r.Members, c.hasOpenLane(best)), best)
 }
 
 // hasOpenLane returns a predicate for the nodes on which a member would reuse a running runner. It returns nil if
@@ -176,8 +176,8 @@ func sameMasks(a, b *cluster.Node, k int, l cluster.Locality) bool {
 	return a.Free() == b.Free() && a.Faults() == 0 && b.Faults() == 0 && slices.Equal(a.Groups(l, k), b.Groups(l, k))
 }
 
-// preferredMasks returns sets of k free GPUs on a node, best first. Sets with fewer faults come first, then sets from
-// the group with the fewest free GPUs, and within a group, aligned blocks.
+// preferredMasks returns sets of k free GPUs on a node, best first. Sets with fewer faults come first. Ties go to the
+// locality group with the fewest free GPUs, and then to aligned blocks.
 func preferredMasks(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
 	var out []cluster.Mask
 	for _, piece := range freeGroups(n, k, l) {
@@ -278,18 +278,18 @@ func leafOf(n *cluster.Node) string {
 	return n.Domains[len(n.Domains)-1]
 }
 
-// pick chooses want nodes from fit, which are all in d, and returns them in rank order. It uses as few sub-domains as
-// possible, and leaves the fewest nodes unused in them. Within a leaf it prefers the fewest free GPUs, then the
-// fewest faults, then nodes for which ready is true.
-func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.Node) bool) []*cluster.Node {
+// pickNodes chooses want nodes from fit, which must all be in d, and returns them in rank order. It uses as few
+// sub-domains as possible, and leaves the fewest nodes unused in them. Within a leaf it prefers the fewest free GPUs,
+// then the fewest faults, and then nodes for which ready returns true.
+func pickNodes(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.Node) bool) []*cluster.Node {
 	if len(d.Children()) == 0 {
 		chosen := slices.Clone(fit)
 		slices.SortStableFunc(chosen, func(a, b *cluster.Node) int {
-			by := cmp.Or(cmp.Compare(a.Free().Count(), b.Free().Count()), cmp.Compare(a.Faults(), b.Faults()))
-			if by == 0 && ready != nil {
-				by = cmp.Compare(btoi(ready(b)), btoi(ready(a)))
+			order := cmp.Or(cmp.Compare(a.Free().Count(), b.Free().Count()), cmp.Compare(a.Faults(), b.Faults()))
+			if order == 0 && ready != nil {
+				order = cmp.Compare(btoi(ready(b)), btoi(ready(a)))
 			}
-			return cmp.Or(by, cmp.Compare(a.Index(), b.Index()))
+			return cmp.Or(order, cmp.Compare(a.Index(), b.Index()))
 		})
 		chosen = chosen[:want]
 		slices.SortFunc(chosen, func(a, b *cluster.Node) int { return a.Index() - b.Index() })
@@ -298,7 +298,7 @@ func pick(d *cluster.Domain, fit []*cluster.Node, want int, ready func(*cluster.
 	var out []*cluster.Node
 	for _, part := range fewestParts(split(d, fit), want) {
 		n := min(want-len(out), len(part.nodes))
-		out = append(out, pick(part.domain, part.nodes, n, ready)...)
+		out = append(out, pickNodes(part.domain, part.nodes, n, ready)...)
 	}
 	return out
 }
@@ -312,13 +312,13 @@ type part struct {
 // split groups nodes of d, which must be in topology order, by sub-domain.
 func split(d *cluster.Domain, fit []*cluster.Node) []part {
 	var out []part
-	for _, k := range d.Children() {
+	for _, child := range d.Children() {
 		n := 0
-		for n < len(fit) && k.Contains(fit[n]) {
+		for n < len(fit) && child.Contains(fit[n]) {
 			n++
 		}
 		if n > 0 {
-			out = append(out, part{k, fit[:n]})
+			out = append(out, part{child, fit[:n]})
 		}
 		fit = fit[n:]
 	}

@@ -1,5 +1,8 @@
-// Package placement chooses the nodes and GPUs on which a gang starts, and diagnoses
-// why a request does not fit. It reads the cluster and never changes it.
+// Package placement chooses the nodes and GPUs on which a gang starts, and diagnoses why a request does not fit. It
+// reads the cluster and never changes it.
+//
+// A leaf is a topology domain of the narrowest level. A segment is a group of members that must share a leaf. A
+// domain is sufficient if it has a suitable node for every member.
 package placement
 
 import (
@@ -21,8 +24,8 @@ type Placer struct {
 	cluster *cluster.Cluster
 	options Options
 	// Buffers that searches reuse.
-	pool    []bool
-	choices []choice
+	candidateBuf []bool
+	choices      []choice
 }
 
 // New returns a placer for a cluster.

@@ -28,7 +28,8 @@ type Candidate struct {
 // Budget is the number of GPUs that a group of candidates may give up together.
 type Budget struct{ GPUs float64 }
 
-// Draw takes GPUs from a budget, which must have at least Needs left.
+// Draw is the part of a budget that stopping one candidate uses. It takes GPUs from the budget From. The candidate
+// may be stopped only while that budget has at least MinRemaining GPUs left.
 type Draw struct {
 	From        *Budget
 	GPUs, Needs float64
@@ -46,7 +47,8 @@ type Query struct {
 	Size   placement.Size
 	// End is the latest time at which the preemptor would finish, in Unix nanoseconds.
 	End int64
-	// Yields is when the preemptor would give up its GPUs to a reservation. It equals End unless the GPUs are on loan.
+	// YieldsAt is when the preemptor would give up its GPUs to a reservation. It equals End unless the preemptor only
+	// borrows the GPUs.
 	Yields int64
 	// Domains lists the domains worth searching for a GPU model.
 	Domains func(model string) []*cluster.Domain
@@ -110,7 +112,7 @@ func (v *victimSet) oldestStart() time.Time {
 
 // ChooseVictims returns the victims with the least loss and the placement they free, or
 // nil if no set suffices. truncated counts the searches that reached a limit.
-func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.Result, truncated uint64) {
+func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, bestPlacement *placement.Result, truncated uint64) {
 	sel.truncated = 0
 	var best *victimSet
 	for _, model := range sel.placer.ModelsFor(q.Size.Request) {
@@ -118,37 +120,37 @@ func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.
 		if len(domains) == 0 {
 			continue
 		}
-		in := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q)
+		releases := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q)
 		for i, d := range domains {
-			if v, f := sel.cheapestIn(q, d, model, in[i], best); f != nil {
+			if v, placed := sel.cheapestIn(q, d, model, releases[i], best); placed != nil {
 				best = v
 				chosen = v.runs
-				at = f
+				bestPlacement = placed
 			}
 		}
 	}
-	return chosen, at, sel.truncated
+	return chosen, bestPlacement, sel.truncated
 }
 
 // cheapestIn searches one domain for a victim set that is better than incumbent. It returns nil if there is none.
-func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from []release, incumbent *victimSet) (*victimSet, *placement.Result) {
+func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, releases []release, incumbent *victimSet) (*victimSet, *placement.Result) {
 	for range maxRepairs {
-		if len(from) == 0 {
+		if len(releases) == 0 {
 			return nil, nil
 		}
-		v := sel.newSearch(q, d, model, from).victims(incumbent)
+		v := sel.newSearch(q, d, model, releases).victims(incumbent)
 		if v == nil || !v.better(incumbent) {
 			return nil, nil
 		}
-		v, f := sel.verify(q, v)
-		if f == nil || !v.better(incumbent) {
+		v, placed := sel.verify(q, v)
+		if placed == nil || !v.better(incumbent) {
 			return nil, nil
 		}
-		vetoed := q.Veto(v.runs, f)
+		vetoed := q.Veto(v.runs, placed)
 		if vetoed == nil {
-			return v, f
+			return v, placed
 		}
-		from = slices.DeleteFunc(from, func(l release) bool { return l.Run == vetoed })
+		releases = slices.DeleteFunc(releases, func(rel release) bool { return rel.Run == vetoed })
 	}
 	sel.truncated++
 	return nil, nil
@@ -158,7 +160,7 @@ func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from 
 // request cannot use, or that have maintenance before its end. The result is valid until the next call.
 func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, q *Query) [][]release {
 	nodes, _ := sel.calendar.Extent()
-	// positions holds each domain's position plus one, by the index of its first node.
+	// positions maps the index of a domain's first node to the domain's position in domains, plus one.
 	positions := slices.Grow(sel.positions[:0], nodes)[:nodes]
 	clear(positions)
 	out := slices.Grow(sel.releases[:0], len(domains))[:len(domains)]
@@ -170,7 +172,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 			positions[d.First()] = int32(i + 1)
 		}
 	}
-	binding := sel.calendar.Binding(q.Yields)
+	cutoff := sel.calendar.Binding(q.Yields)
 	for i := range all {
 		for member := range all[i].Run.Placement() {
 			s := all[i].Run.Holding(member)
@@ -186,7 +188,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 				continue
 			}
 			timeline := sel.calendar.Timeline(n)
-			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(binding); gpus != 0 && !timeline.HitsWindow(q.End) {
+			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(cutoff); gpus != 0 && !timeline.HitsWindow(q.End) {
 				out[d] = append(out[d], release{&all[i], s, gpus})
 			}
 		}
@@ -196,7 +198,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 
 // verify places the gang on the GPUs that the victims free, and drops the victims that the placement does not need.
 func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Result) {
-	var f *placement.Result
+	var placed *placement.Result
 	for range maxRepairs {
 		mark := sel.cluster.Mark()
 		for _, c := range v.runs {
@@ -204,14 +206,14 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 		}
 		sel.calendar.Fence(sel.calendar.Binding(q.Yields))
 		sel.calendar.FenceWindows(q.End)
-		f = sel.placer.Place(q.Timing, q.Size)
+		placed = sel.placer.Place(q.Timing, q.Size)
 		sel.cluster.Rollback(mark)
-		if f == nil {
+		if placed == nil {
 			return v, nil
 		}
-		needed := slices.DeleteFunc(slices.Clone(v.runs), func(c Candidate) bool { return !sel.overlaps(c.Run.Placement(), f.Members) })
+		needed := slices.DeleteFunc(slices.Clone(v.runs), func(c Candidate) bool { return !sel.overlaps(c.Run.Placement(), placed.Members) })
 		if len(needed) == len(v.runs) {
-			return v, f
+			return v, placed
 		}
 		v = &victimSet{runs: needed}
 		for _, c := range needed {
@@ -219,7 +221,7 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 		}
 	}
 	sel.truncated++
-	return v, f
+	return v, placed
 }
 
 // Vacate frees a run's resources within a trial.
@@ -246,7 +248,7 @@ func (sel *Selector) overlaps(a, b gang.Placement) bool {
 // Cheapest returns the n cheapest candidates in order, without sorting the rest.
 func Cheapest(all []Candidate, n int) []Candidate {
 	best := make([]Candidate, 0, n+1)
-	for _, c := range slices.Backward(all) { // the youngest, which win ties, tend to be last
+	for _, c := range slices.Backward(all) { // Go backward, because the youngest candidates win ties and tend to be last.
 		if len(best) == n && c.Compare(best[n-1]) >= 0 {
 			continue
 		}

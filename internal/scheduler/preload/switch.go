@@ -22,7 +22,7 @@ func (p *Preloader) Rankings(key string, holds []reservation.Hold) (out [][]stri
 		others := l.RAM.Without(key)
 		out[i] = append([]string{l.Model}, others.Parked...)
 		slices.SortStableFunc(out[i], func(a, b string) int {
-			return cmp.Compare(p.value(cluster.Pool{Model: b, Width: h.GPUs.Count()}, 0), p.value(cluster.Pool{Model: a, Width: h.GPUs.Count()}, 0))
+			return cmp.Compare(p.copyValue(cluster.Pool{Model: b, Width: h.GPUs.Count()}, 0), p.copyValue(cluster.Pool{Model: a, Width: h.GPUs.Count()}, 0))
 		})
 		if others.Loading != "" {
 			out[i] = append(out[i], others.Loading)
@@ -42,7 +42,7 @@ func Activate(e *state.Engine, n *cluster.Node, gpus cluster.Mask, key string, r
 	ram := l.RAM.Without(key)
 	if ram.Loading != "" {
 		ranking = ranking[:len(ranking)-1]
-		if !l.RAM.Has(key) { // a lane loads one model at a time
+		if !l.RAM.Has(key) { // A lane loads one model at a time, so loading the new model cancels the background load.
 			ram.Loading = ""
 			ram.LoadedBy = 0
 		}

@@ -16,7 +16,7 @@ const (
 	explainMinRun       = "is within its minimum run"
 )
 
-// minRunRestarts is the minimum run, in move costs. It is at least MaxWait.
+// minRunRestarts sets the default minimum run: that many times the cost of moving the run, and at least MaxWait.
 const minRunRestarts = 8
 
 // MinRun returns how long an attempt with the given move cost runs before it may be reclaimed or moved.
@@ -43,31 +43,31 @@ func hasCheckpoint(c *contract.Config, s *gang.Spec, done time.Duration) bool {
 	return c.Policy.Checkpoints(s) && (done > 0 || s.Checkpoint.Every > 0 || c.Reclaim == contract.ReclaimCheckpointable)
 }
 
-// Yields reports whether a gang can be reclaimed after its minimum run.
-func Yields(c *contract.Config, w *state.Pending) bool {
-	return c.Reclaims() && !w.Spec.Pinned && hasCheckpoint(c, w.Spec, w.Done)
+// CanBeReclaimed reports whether fair share can stop a gang, without a loss of work, once the gang has had its minimum run.
+func Yields(c *contract.Config, pending *state.Pending) bool {
+	return c.Reclaims() && !pending.Spec.Pinned && hasCheckpoint(c, pending.Spec, pending.Done)
 }
 
 // MinRunOf returns the time from a gang's start to the end of its minimum run.
-func MinRunOf(c *contract.Config, w *state.Pending) time.Duration {
-	return w.Timing(time.Time{}).Startup(false) + max(MinRun(c, PendingRestartCost(w)), w.Tier.Protected)
+func MinRunOf(c *contract.Config, pending *state.Pending) time.Duration {
+	return pending.Timing(time.Time{}).Startup(false) + max(MinRun(c, PendingRestartCost(pending)), pending.Tier.Protected)
 }
 
-// Commitment returns how long a gang would hold its GPUs until it ends or yields.
-func Commitment(c *contract.Config, w *state.Pending) time.Duration {
-	whole := w.Timing(time.Time{}).Startup(false) + w.Shortest
-	if Yields(c, w) {
-		return min(whole, MinRunOf(c, w))
+// MinHoldTime returns how long a gang would hold its GPUs until it ends or can be reclaimed.
+func Commitment(c *contract.Config, pending *state.Pending) time.Duration {
+	whole := pending.Timing(time.Time{}).Startup(false) + pending.Shortest
+	if Yields(c, pending) {
+		return min(whole, MinRunOf(c, pending))
 	}
 	return whole
 }
 
 // PendingRestartCost is MoveCost for a gang that has not started.
-func PendingRestartCost(w *state.Pending) time.Duration {
-	if c := w.Spec.Checkpoint; c != nil {
-		return c.Cost + max(c.Restore, w.Shape.Load) + 2*w.UploadTime
+func PendingRestartCost(pending *state.Pending) time.Duration {
+	if c := pending.Spec.Checkpoint; c != nil {
+		return c.Cost + max(c.Restore, pending.Shape.Load) + 2*pending.UploadTime
 	}
-	return w.Shape.Load
+	return pending.Shape.Load
 }
 
 // mayMove reports whether a run might continue on other GPUs. The victim search finds the destination.

@@ -18,12 +18,13 @@ type Shape struct {
 	// times differ from gang to gang: see SizesFor.
 	Sizes []placement.Size
 	Model string
-	Lane  string // the key of the warm lanes that it can use
-	// Load is the startup time in a new lane. A lane that switches to the model takes read if the model is on disk,
-	// and Wake if it is parked.
+	Lane  string // the key of the warm lanes that the shape's gangs can use
+	// Load is the startup time in a new lane. An open lane that switches to the model takes read if the weights
+	// are on disk, and Wake if they are parked in host RAM.
 	Load, read, Wake time.Duration
 	Speed            map[string]float64
-	// LoadMatters is set if the price of an option includes loading and eviction.
+	// LoadMatters is set if the price of an option includes the time to load the model and the cost of evicting
+	// other models.
 	LoadMatters bool
 	Warmup      bool
 	// queued counts the shape's pending gangs, and users counts its pending and running gangs.
@@ -34,8 +35,8 @@ type Shape struct {
 func (s *Shape) Unresolved() bool { return s.Sizes[0].PerNode == 0 }
 
 // Pool returns the pool from which a size takes its lanes.
-func (s *Shape) Pool(z *placement.Size) cluster.Pool {
-	return cluster.Pool{Model: s.Lane, Width: z.PerNode}
+func (s *Shape) Pool(size *placement.Size) cluster.Pool {
+	return cluster.Pool{Model: s.Lane, Width: size.PerNode}
 }
 
 // Uses reports whether any size takes its lanes from a pool.
@@ -57,7 +58,7 @@ func (s *Shape) SizesFor(spec *gang.Spec) []placement.Size {
 		return s.Sizes
 	}
 	runTime := func(gpus int) float64 {
-		if at := slices.IndexFunc(spec.Elastic, func(z gang.Size) bool { return z.GPUs == gpus }); at >= 0 {
+		if at := slices.IndexFunc(spec.Elastic, func(size gang.Size) bool { return size.GPUs == gpus }); at >= 0 {
 			return float64(spec.Elastic[at].Run)
 		}
 		return 0

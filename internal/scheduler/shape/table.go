@@ -33,7 +33,7 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 	if s.Topology.Require == "" && t.Require.Level >= 0 {
 		key += " in " + t.Require.name
 	}
-	if s.Sharing() > 1 { // appended only here, so that other keys match recorded snapshots
+	if s.Sharing() > 1 { // Only such keys get this suffix, so that all other keys still match recorded snapshots.
 		key += fmt.Sprint(" shared by ", s.Sharing())
 	}
 	if g.Upload == contract.UploadAtHome {
@@ -66,9 +66,9 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 // gpuCounts returns the sizes at which a gang may start, in the order of Shape.Sizes.
 func gpuCounts(g contract.Gang) []int {
 	counts := []int{g.Spec.GPUs}
-	for _, z := range slices.Backward(g.Spec.Elastic) {
-		if z.GPUs != g.Spec.GPUs {
-			counts = append(counts, z.GPUs)
+	for _, size := range slices.Backward(g.Spec.Elastic) {
+		if size.GPUs != g.Spec.GPUs {
+			counts = append(counts, size.GPUs)
 		}
 	}
 	if slices.Contains(counts, g.Only) {
@@ -112,7 +112,8 @@ func (t *Table) Release(s *Shape) {
 	}
 }
 
-// Amend gives a running gang a private copy of its shape, with a change to every size.
+// Amend returns a private copy of a running gang's shape, with change applied to every size. The copy replaces s as
+// the shape in use.
 func (t *Table) Amend(s *Shape, change func(*placement.Request)) *Shape {
 	private := *s
 	private.Sizes = slices.Clone(s.Sizes)
@@ -127,9 +128,9 @@ func (t *Table) Amend(s *Shape, change func(*placement.Request)) *Shape {
 }
 
 func (s *Shape) eachNeed(visit func(need gang.Need, gpus int)) {
-	for _, z := range s.Sizes {
-		if z.PerNode > 0 {
-			visit(z.Need, z.PerNode)
+	for _, size := range s.Sizes {
+		if size.PerNode > 0 {
+			visit(size.Need, size.PerNode)
 		}
 	}
 }

@@ -13,29 +13,30 @@ const (
 	UntilEvent
 	UntilAllocation
 	UntilReservation
-	scopes
+	numScopes
 )
 
-// cache holds everything that the engine keeps only to save time: memoized values, and bounds that rule out
-// searches. When it is off, values are recomputed and the bounds rule out nothing. The decisions are the same,
-// and no snapshot includes it. Each stage declares its own memos.
+// cache holds everything that the engine keeps only to save time: memoized values, and bounds that rule out searches.
+// If Off is set, values are recomputed and the bounds rule out nothing. The cache never changes a decision, and
+// snapshots omit it. Each stage declares its own memoized values with NewMemo or NewMemoMap.
 type cache struct {
 	Off bool
-	// ended counts the invalidations of each scope.
-	ended [scopes]uint64
-	slots []memoSlot
+	// invalidations counts how often each scope was invalidated.
+	invalidations [numScopes]uint64
+	slots         []memoSlot
 }
 
 type memoSlot struct {
 	value any
-	// validFor is the scope's entry in ended when the value was computed, plus one.
-	validFor uint64
+	// generation is the scope's invalidation count when the value was computed, plus one. It is 0 for a value that
+	// was never computed.
+	generation uint64
 }
 
 // Invalidate marks the values of a scope, and of the scopes after it, as stale.
 func (c *cache) Invalidate(s scope) {
-	for ; s < scopes; s++ {
-		c.ended[s]++
+	for ; s < numScopes; s++ {
+		c.invalidations[s]++
 	}
 }
 
@@ -64,9 +65,9 @@ func (m memo[T]) Of(e *Engine) (value *T, stale bool) {
 	if slot.value == nil {
 		slot.value = new(T)
 	}
-	current := c.ended[m.scope] + 1
-	stale = slot.validFor != current || c.Off
-	slot.validFor = current
+	current := c.invalidations[m.scope] + 1
+	stale = slot.generation != current || c.Off
+	slot.generation = current
 	return slot.value.(*T), stale
 }
 

@@ -7,12 +7,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// front counts a tier's blocked gangs by the GPU models that they can use. The first few of each model are "at the
-// front": they may reserve GPUs and evict other models' weights. The others only backfill.
+// front counts a tier's blocked gangs, in total and for each GPU model that they can use. The first few for each
+// model are "at the front": they may reserve GPUs and evict other models' weights. The others only backfill.
 type front struct {
 	blocked int
-	byModel map[string]int // only in a cluster with several models
-	// Extra counts the gangs with reservations that blocked omits (reserve.GainsNoShare).
+	byModel map[string]int // nil unless the cluster has several GPU models
+	// ExtraReservations counts the gangs that hold a reservation but are not counted in blocked (see reserve.GainsNoShare).
 	Extra int
 }
 
@@ -33,8 +33,8 @@ func (p *Pass) AmongFirst(n int, t *state.Tier, s *shape.Shape) bool {
 }
 
 // CountBlocked counts a blocked gang against the front of its tier.
-func (p *Pass) CountBlocked(w *state.Pending) {
-	f := &p.Fronts[w.Tier.Rank]
+func (p *Pass) CountBlocked(pending *state.Pending) {
+	f := &p.Fronts[pending.Tier.Rank]
 	f.blocked++
 	if len(p.Engine.Cluster.Models()) < 2 || p.Engine.Config.Policy.Head {
 		return
@@ -42,7 +42,7 @@ func (p *Pass) CountBlocked(w *state.Pending) {
 	if f.byModel == nil {
 		f.byModel = make(map[string]int)
 	}
-	for _, model := range p.Engine.UsableModels(w.Shape) {
+	for _, model := range p.Engine.UsableModels(pending.Shape) {
 		f.byModel[model]++
 	}
 }

@@ -8,31 +8,31 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// UrgentWithin is the slack below which a deadline or target_wait affects the order.
+// UrgentWithin is how close a gang must be to its latest start before its deadline or target_wait affects the order.
 const UrgentWithin = 10 * time.Minute
 
 const (
-	// An urgent gang passes gangs that have waited less than KeepPosition, and less than
+	// An urgent gang may overtake only a gang that has waited briefly: less than StickyAfter, and less than
 	// overtakenTargets times target_wait.
 	overtakenTargets = 4
-	// These limit the urgent gangs of a tier, and of one tenant in it.
+	// MaxUrgent limits the urgent gangs of a tier, and maxUrgentPerTenant those of one tenant in the tier.
 	MaxUrgent          = 64
 	maxUrgentPerTenant = 8
 )
 
 // UrgentAt returns when the next gang becomes urgent, or the zero time.
-func UrgentAt(x state.DeadlineIndex, now time.Time) time.Time {
-	if len(x) == 0 {
+func UrgentAt(deadlines state.DeadlineIndex, now time.Time) time.Time {
+	if len(deadlines) == 0 {
 		return time.Time{}
 	}
-	if later := x.From(now.Add(UrgentWithin + 1)); len(later) > 0 {
+	if later := deadlines.From(now.Add(UrgentWithin + 1)); len(later) > 0 {
 		return time.Unix(0, later[0].At).Add(-UrgentWithin).In(now.Location())
 	}
 	return time.Time{}
 }
 
-// urgentIn lists a tier's gangs that can still meet a service level, but only if they start
-// soon. The least slack comes first.
+// urgentIn lists a tier's gangs that can still meet their deadline or target_wait, but only if they start soon. The
+// gang that must start soonest comes first.
 func (o *Ordering) urgentIn(t *state.Tier) []*state.Pending {
 	if gangs, known := o.urgent[t]; known || o.Engine.Config.Policy.Arrival {
 		return gangs
@@ -84,15 +84,16 @@ func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 	}
 	next := o.First(t)
 	brief := KeepPosition
-	if next == nil { // the urgent gangs became runnable after their line was scanned, and get their turns in the next pass
+	// The urgent gangs became runnable after their tenant's gangs were scanned. The next pass evaluates them.
+	if next == nil {
 		return nil
 	}
 	if t.TargetWait > 0 {
 		brief = min(brief, overtakenTargets*t.TargetWait)
 	}
-	for _, w := range urgent {
-		if o.Remains(w) && (o.Engine.Now.Sub(next.Submitted) < brief || w.Spec.DeadlineMillis != 0 && w.Tenant == next.Tenant) {
-			return w
+	for _, pending := range urgent {
+		if o.Remains(pending) && (o.Engine.Now.Sub(next.Submitted) < brief || pending.Spec.DeadlineMillis != 0 && pending.Tenant == next.Tenant) {
+			return pending
 		}
 	}
 	return nil

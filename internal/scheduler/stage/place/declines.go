@@ -11,9 +11,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// DeclinesFreeGPUs reports whether one of a tier's gangs could start on unreserved GPUs but waits to avoid a load,
-// although its warm lanes are not due before that load would end. Lower tiers must then wait as well, or they would
-// start before that gang.
+// DeclinesFreeGPUs reports whether one of a tier's gangs could start on unreserved GPUs, but waits to avoid a model
+// load. A gang does not count if its warm lanes will be free before that load would end. If the result is true, the
+// lower tiers must wait as well, or they would start before that gang.
 func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 	e := p.Engine
 	if e.Cluster.GPUs(cluster.Free) == 0 || !e.Models.KeepsWarm() {
@@ -26,7 +26,7 @@ func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 			continue
 		}
 		for _, q := range c.Subqueues {
-			if slices.ContainsFunc(q.All()[:min(len(q.All()), contract.MaxLookahead)], func(w *state.Pending) bool { return declines(p, w) }) {
+			if slices.ContainsFunc(q.All()[:min(len(q.All()), contract.MaxLookahead)], func(pending *state.Pending) bool { return declines(p, pending) }) {
 				return true
 			}
 		}
@@ -34,15 +34,15 @@ func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 	return false
 }
 
-func declines(p *order.Pass, w *state.Pending) bool {
+func declines(p *order.Pass, pending *state.Pending) bool {
 	e := p.Engine
-	if r := w.Reservation; r != nil && slices.Contains(e.Calendar.All(), r) && r.Start < e.Now.Add(w.Shape.Load).UnixNano() {
+	if r := pending.Reservation; r != nil && slices.Contains(e.Calendar.All(), r) && r.Start < e.Now.Add(pending.Shape.Load).UnixNano() {
 		return false
 	}
-	if !admit.Runnable(e, w) {
+	if !admit.Runnable(e, pending) {
 		return false
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.FenceWindows(e.Now.Add(w.Shape.Load + w.Shortest).UnixNano())
-	return e.Shapes.FitsFree(admit.AllowedSizes(w))
+	e.Calendar.FenceWindows(e.Now.Add(pending.Shape.Load + pending.Shortest).UnixNano())
+	return e.Shapes.FitsFree(admit.AllowedSizes(pending))
 }

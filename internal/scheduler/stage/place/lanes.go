@@ -15,19 +15,20 @@ import (
 )
 
 const (
-	// minTenure is how many load times a lane keeps its model while gangs are queued for it. That limits
-	// switching under a backlog to 5 to 10 % of GPU time.
+	// A lane's minimum tenure is minTenure times its model's load time. For that long, the lane keeps its model while
+	// gangs are queued for it. Under a backlog, this limits model switches to 5 to 10 % of the GPU time.
 	minTenure = 20
-	// Lanes that exceed their model's demand for lastingSurplus load times are spare, which preserves fair shares.
+	// If a model has had more lanes than its share for lastingSurplus times its load time, any gang may evict them.
+	// This preserves fair shares.
 	lastingSurplus = 10
 )
 
-// access determines which lanes of other models a gang may evict. Each level includes the levels before it.
-type access int
+// evictionLevel determines which lanes of other models a gang may evict. Each level includes the levels before it.
+type evictionLevel int
 
 const (
 	// spareLanes allows lanes that exceed their model's demand, or have been idle for as long as a load takes.
-	spareLanes access = iota
+	spareLanes evictionLevel = iota
 	// unheldLanes allows all lanes except those within a model's min_warm, and those within their minimum tenure
 	// while gangs are queued for them.
 	unheldLanes
@@ -36,28 +37,28 @@ const (
 	allLanes
 )
 
-// LaneClaim decides which lanes of other models the gangs of one shape and tier may evict, and at what cost.
+// EvictionRules decides which lanes of other models the gangs of one shape and tier may evict, and at what cost.
 type LaneClaim struct {
 	engine *state.Engine
 	Tier   *state.Tier
 	shape  *shape.Shape
-	access access
+	access evictionLevel
 	// contended is set if the pending gangs request more GPUs than are free.
 	contended bool
-	// leading is how long a front gang has led its tier.
-	leading time.Duration
+	// timeAsHead is how long the gang has been its tier's first blocked gang. It is 0 for a gang that is not at the front.
+	timeAsHead time.Duration
 }
 
-func newLaneClaim(e *state.Engine, t *state.Tier, s *shape.Shape, a access) LaneClaim {
+func newEvictionRules(e *state.Engine, t *state.Tier, s *shape.Shape, a evictionLevel) LaneClaim {
 	return LaneClaim{engine: e, Tier: t, shape: s, access: a, contended: e.Models.KeepsWarm() && CurrentContention(e).contended()}
 }
 
-// BackfillClaim returns the claim of a gang that is not at the front of its tier.
+// BackfillEvictionRules returns the rules for a gang that is not at the front of its tier.
 func BackfillClaim(e *state.Engine, t *state.Tier, s *shape.Shape) LaneClaim {
 	if s.LoadMatters {
-		return newLaneClaim(e, t, s, spareLanes)
+		return newEvictionRules(e, t, s, spareLanes)
 	}
-	return newLaneClaim(e, t, s, allLanes)
+	return newEvictionRules(e, t, s, allLanes)
 }
 
 // lane is an idle warm lane.
@@ -65,8 +66,8 @@ type lane struct {
 	node *cluster.Node
 	cluster.WarmSet
 	value *poolValue
-	// minimum is set if the lane is needed for its model's min_warm.
-	minimum bool
+	// inMinWarm is set if the lane is needed for its model's min_warm.
+	inMinWarm bool
 }
 
 // poolValue holds the inputs to the eviction cost that all lanes of a pool share.
@@ -77,15 +78,15 @@ type poolValue struct {
 	copyCost float64
 	// Need is the probability that the pool's gangs need its last lane.
 	Need float64
-	// surplus is set if its model has long had more lanes than its fair share.
+	// surplus is set if the pool's model has long had more lanes than its fair share.
 	surplus bool
-	// The pool can give up a lane to tiers with a rank below spareFor. queuedIn is the rank of the highest tier that
-	// has gangs queued for the pool.
+	// Both fields are tier indexes, where 0 is the highest tier. The pool can spare a lane for the tiers with an
+	// index below spareFor. queuedIn is the highest tier that has gangs queued for the pool.
 	spareFor, queuedIn int
 	aboveMinimum       int
 }
 
-func valuePool(e *state.Engine, pool cluster.Pool) *poolValue {
+func newPoolValue(e *state.Engine, pool cluster.Pool) *poolValue {
 	v := &poolValue{pool: pool, load: e.Models.Load(gang.LoadKeyOfLaneKey(pool.Model)), Need: e.Pools.Need(pool), aboveMinimum: e.Pools.AboveMinimum(pool)}
 	v.surplus = e.Pools.SurplusFor(pool) > lastingSurplus*v.load
 	if e.Cluster.Parks() {
@@ -119,7 +120,7 @@ func listIdleLanes(e *state.Engine, lanes []lane) []lane {
 			l := lane{node: n, WarmSet: s, value: ValueOf(e, s.Pool())}
 			if l.value.aboveMinimum != math.MaxInt {
 				count[s.Model]++
-				l.minimum = count[s.Model] > l.value.aboveMinimum
+				l.inMinWarm = count[s.Model] > l.value.aboveMinimum
 			}
 			lanes = append(lanes, l)
 		}
@@ -149,7 +150,7 @@ func (c *LaneClaim) takeover(l *lane, width int) takeover {
 	return t
 }
 
-// ramCost is the expected waste, in seconds, of the parked models that a takeover drops.
+// ramCost returns the expected waste, in seconds, from the parked models that an eviction drops from host RAM.
 func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
 	if l.RAM == nil || t.switches && (t.wakes || l.RAM.Loading != "" || !l.RAM.Full()) {
 		return 0
@@ -166,32 +167,33 @@ func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
 	return waste
 }
 
-// inTenure reports whether a lane keeps its model for gangs that are queued for it. The tenure
-// bounds the share of time that switching takes, so it scales with the time of the switch.
+// inTenure reports whether a lane must keep its model for the gangs that are queued for it (see minTenure). The
+// tenure limits the share of time that switching takes, so it is shorter if the switch is only a wake from host RAM.
 func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
 	v := l.value
 	if v.queuedIn > c.Tier.Rank || c.shape.Uses(v.pool) {
 		return false
 	}
 	if t.wakes {
-		return at-l.Loaded < int64(minTenure*t.restart) && c.leading < maxLeadLoads*t.setup
+		return at-l.Loaded < int64(minTenure*t.restart) && c.timeAsHead < maxLoadsAsHead*t.setup
 	}
 	return c.engine.Now.UnixNano()-l.Loaded < int64(minTenure*v.load)
 }
 
 // requiredAccess returns the access that a member with width GPUs needs to evict a lane.
-func (c *LaneClaim) requiredAccess(l *lane, idle bool, width int) access {
+func (c *LaneClaim) requiredAccess(l *lane, idle bool, width int) evictionLevel {
 	return c.requiredAccessAt(l, idle, c.takeover(l, width), c.engine.Now.UnixNano())
 }
 
 // requiredAccessAt is requiredAccess for a start at a later time.
-func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) access {
-	// A lane with parked models serves several models. One model's surplus does not justify evicting the lane for a load.
+func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) evictionLevel {
+	// A lane with parked models serves several models. A surplus of one of them does not justify evicting the lane
+	// for a load from disk.
 	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
 	switch now, v := c.engine.Now.UnixNano(), l.value; {
-	case l.minimum && len(c.engine.Runs.ByID) == 0: // no other lane will be freed
+	case l.inMinWarm && len(c.engine.Runs.ByID) == 0: // Nothing is running, so no other lane will become free.
 		return unheldLanes
-	case l.minimum:
+	case l.inMinWarm:
 		return allLanes
 	case v.surplus && !shared, idle && (now-l.Released >= int64(t.setup) || !c.contended):
 		return spareLanes
@@ -203,8 +205,8 @@ func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) a
 	return unheldLanes
 }
 
-// evicted calls visit for each lane with weights that a start on these GPUs would close or switch.
-func (c *LaneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
+// eachEvicted calls visit for each lane with weights that a start on these GPUs would close or switch to another model.
+func (c *LaneClaim) eachEvicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
 	for _, h := range holds {
 		n := h.Timeline.Node
 		for _, s := range n.Loaded() {
@@ -218,7 +220,7 @@ func (c *LaneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle b
 
 func (c *LaneClaim) evicts(holds []reservation.Hold) (found bool) {
 	if c.engine.Models.KeepsWarm() {
-		c.evicted(holds, func(*lane, bool, takeover) { found = true })
+		c.eachEvicted(holds, func(*lane, bool, takeover) { found = true })
 	}
 	return found
 }
@@ -227,7 +229,7 @@ func (c *LaneClaim) evicts(holds []reservation.Hold) (found bool) {
 func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
 	allowed := true
 	count := make(map[string]int)
-	c.evicted(r.Holds, func(l *lane, idle bool, t takeover) {
+	c.eachEvicted(r.Holds, func(l *lane, idle bool, t takeover) {
 		count[l.Model]++
 		allowed = allowed && (c.access == allLanes || c.requiredAccessAt(l, idle, t, r.Start) <= c.access && count[l.Model] <= l.value.aboveMinimum)
 	})
@@ -238,7 +240,7 @@ func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
 // time, plus the setup time for the evicted model to return. It includes the parked models that are lost.
 func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float64 {
 	switch v, ram := l.value, c.ramCost(l, t); {
-	case c.shape.Uses(v.pool): // an elastic gang changes the width of its own lanes
+	case c.shape.Uses(v.pool): // An elastic gang changes the width of its own lanes.
 		return ram + v.Need*c.shape.Load.Seconds()*float64(width)/float64(v.pool.Width)
 	case c.requiredAccessAt(l, idle, t, c.engine.Now.UnixNano()) == spareLanes:
 		return ram
@@ -249,19 +251,19 @@ func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float6
 
 // evictionCost returns the waste from the evictions that a start on these GPUs causes, in GPU-seconds.
 func (c *LaneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
-	c.evicted(holds, func(l *lane, idle bool, t takeover) {
+	c.eachEvicted(holds, func(l *lane, idle bool, t takeover) {
 		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count(), t)
 	})
 	return waste
 }
 
 // leastEvictionCost is a lower bound on the evictionCost of a start on free GPUs.
-func (c *LaneClaim) leastEvictionCost(z *placement.Size) float64 {
-	missing := z.GPUs() - c.engine.Cluster.GPUs(cluster.Free)
+func (c *LaneClaim) leastEvictionCost(size *placement.Size) float64 {
+	missing := size.GPUs() - c.engine.Cluster.GPUs(cluster.Free)
 	cheapest := math.MaxFloat64
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
-		if l := &lanes[0]; l.value.pool != c.shape.Pool(z) {
-			if cost := c.costPerGPU(l, true, z.PerNode, c.takeover(l, z.PerNode)); cost > 0 {
+		if l := &lanes[0]; l.value.pool != c.shape.Pool(size) {
+			if cost := c.costPerGPU(l, true, size.PerNode, c.takeover(l, size.PerNode)); cost > 0 {
 				missing = missing + l.value.pool.Width
 				cheapest = min(cheapest, cost)
 			}
@@ -274,17 +276,17 @@ func (c *LaneClaim) leastEvictionCost(z *placement.Size) float64 {
 }
 
 // forbids reports whether the gang may neither use nor evict an idle lane at a size.
-func (c *LaneClaim) forbids(l *lane, z *placement.Size) bool {
-	return c.requiredAccess(l, true, z.PerNode) > c.access && l.value.pool != c.shape.Pool(z)
+func (c *LaneClaim) forbids(l *lane, size *placement.Size) bool {
+	return c.requiredAccess(l, true, size.PerNode) > c.access && l.value.pool != c.shape.Pool(size)
 }
 
 // HideForbidden hides, within a cluster trial, the idle lanes that the gang may not take. It must be the trial's first change.
-func (c *LaneClaim) HideForbidden(z *placement.Size) {
+func (c *LaneClaim) HideForbidden(size *placement.Size) {
 	if c.access == allLanes {
 		return
 	}
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
-		if l := &lanes[0]; c.forbids(l, z) {
+		if l := &lanes[0]; c.forbids(l, size) {
 			c.engine.Cluster.Allocate(l.node, l.GPUs, gang.Need{})
 		}
 	}
@@ -293,12 +295,12 @@ func (c *LaneClaim) HideForbidden(z *placement.Size) {
 // rankedLane is an idle lane with what evicting it would cost one gang.
 type rankedLane struct {
 	*lane
-	needs access
+	needs evictionLevel
 	setup time.Duration
 	loss  float64
 }
 
-func (c *LaneClaim) rank(l *lane, width int) rankedLane {
+func (c *LaneClaim) rankLane(l *lane, width int) rankedLane {
 	t := c.takeover(l, width)
 	return rankedLane{l, c.requiredAccess(l, true, width), t.setup, l.value.Need*float64(t.restart) + c.ramCost(l, t)*float64(time.Second)}
 }
@@ -308,19 +310,20 @@ func (a rankedLane) compare(b rankedLane) int {
 	return cmp.Or(cmp.Compare(a.needs, b.needs), cmp.Compare(a.setup, b.setup), cmp.Compare(a.loss, b.loss))
 }
 
-// reveal calls try with more and more free GPUs visible, until try returns true. It first shows the GPUs without
-// weights and the gang's own lanes, and then the lanes that the gang may evict, least valuable first.
-func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
+// revealByCost searches for a placement that evicts the least. It calls try with more and more free GPUs visible,
+// until try returns true. At first only the GPUs without weights and the gang's own lanes are visible. It then adds
+// the lanes that the gang may evict, least valuable first.
+func (c *LaneClaim) revealByCost(size *placement.Size, try func() (done bool)) {
 	nodes := c.engine.Cluster
 	lanes := idleLanes(c.engine)
 	defer nodes.Rollback(nodes.Mark())
 	var hidden []rankedLane
 	for i := range lanes {
 		l := &lanes[i]
-		if own := l.value.pool == c.shape.Pool(z); !own || c.access == warmupLanes {
+		if own := l.value.pool == c.shape.Pool(size); !own || c.access == warmupLanes {
 			nodes.Allocate(l.node, l.GPUs, gang.Need{})
-			if !own && !c.forbids(l, z) && (!z.Parked || l.RAM.Has(z.Warm)) {
-				hidden = append(hidden, c.rank(l, z.PerNode))
+			if !own && !c.forbids(l, size) && (!size.Parked || l.RAM.Has(size.Warm)) {
+				hidden = append(hidden, c.rankLane(l, size.PerNode))
 			}
 		}
 	}
@@ -340,7 +343,7 @@ var poolValueMemo = state.NewMemoMap[cluster.Pool, *poolValue](state.UntilAlloca
 
 // ValueOf returns the memoized value of a pool. It must not be called after a change within a cluster trial.
 func ValueOf(e *state.Engine, pool cluster.Pool) *poolValue {
-	return poolValueMemo.Get(e, pool, func() *poolValue { return valuePool(e, pool) })
+	return poolValueMemo.Get(e, pool, func() *poolValue { return newPoolValue(e, pool) })
 }
 
 var idleLanesMemo = state.NewMemo[[]lane](state.UntilAllocation)
@@ -357,12 +360,12 @@ func idleLanes(e *state.Engine) []lane {
 	return *lanes
 }
 
-// Reaches reports whether the claim's gang may preempt runs in a pool, given the size's restriction to warm or parked lanes.
-func (c *LaneClaim) Reaches(pool cluster.Pool, z *placement.Size) bool {
+// MayPreemptIn reports whether the gang may preempt runs in a pool, given the size's restriction to warm or parked lanes.
+func (c *LaneClaim) Reaches(pool cluster.Pool, size *placement.Size) bool {
 	switch {
-	case pool == c.shape.Pool(z):
+	case pool == c.shape.Pool(size):
 		return true
-	case z.Warm != "" && (!z.Parked || shape.FamilyOf(pool) != shape.FamilyOf(c.shape.Pool(z))):
+	case size.Warm != "" && (!size.Parked || shape.FamilyOf(pool) != shape.FamilyOf(c.shape.Pool(size))):
 		return false
 	case c.access == allLanes || pool.Model == "":
 		return true

@@ -21,18 +21,20 @@ func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
 	return p.Due
 }
 
-// mustClose reports whether backfill on a gang's reserved GPUs must stop, so that the gang starts once the longest
-// current run on them ends. This applies to a first blocked gang that backfill has delayed, and to an organization's
-// leader. It does not apply while the GPUs have a run that predates the gang and that the gang cannot stop, because
-// backfill is not the obstacle then.
-func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
-	since := w.OrgLeaderSince
-	late := w.LeadsOrganization()
+// mustClose reports whether backfill on a gang's reserved GPUs must stop. The gang then starts once the longest
+// current run on those GPUs ends.
+//
+// Backfill stops for a tier's first blocked gang once backfill has delayed it, and always for an organization's first
+// blocked gang. It does not stop while the GPUs have an older run that the gang cannot preempt, because that run is
+// then the obstacle.
+func mustClose(e *state.Engine, pending *state.Pending, r *reservation.Reservation) bool {
+	since := pending.OrgLeaderSince
+	late := pending.LeadsOrganization()
 	if !late {
-		since = cmp.Or(w.Promise.Since, e.Now)
-		late = e.Now.Sub(dueAt(w.Promise, state.StartOf(r, e.Now), &e.Step)) >= min(w.Estimate-w.Done, contract.DefaultEstimate)
+		since = cmp.Or(pending.Promise.Since, e.Now)
+		late = e.Now.Sub(dueAt(pending.Promise, state.StartOf(r, e.Now), &e.Step)) >= min(pending.Estimate-pending.Done, contract.DefaultEstimate)
 	}
-	c := protect.Claim{Engine: e, Gang: w, GPUs: contract.Smallest(w.Spec), Guaranteed: w.LeadsOrganization()}
+	c := protect.Claim{Engine: e, Gang: pending, GPUs: contract.Smallest(pending.Spec), Guaranteed: pending.LeadsOrganization()}
 	for v := range e.Runs.On(r.Holds) {
 		older := v.Began.Before(since) || v.Began.Equal(since) && !v.Backfilled && !c.Guaranteed
 		if older && v.Stop == nil && (!c.Guaranteed || c.Judge(v, false).Ground == protect.NoGround) {
@@ -43,9 +45,10 @@ func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bo
 	return late
 }
 
-// mayStayOpen reports whether a reservation is distant, and all backfill on it can be made to yield.
-func mayStayOpen(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
-	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || w.LeadsOrganization() || !e.Config.Reclaims() {
+// mayStayOpen reports whether backfill on a reservation may continue. It may if the start is distant, and the gang
+// can preempt all runs that backfilled there.
+func mayStayOpen(e *state.Engine, pending *state.Pending, r *reservation.Reservation) bool {
+	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || pending.LeadsOrganization() || !e.Config.Reclaims() {
 		return false
 	}
 	for v := range e.Runs.On(r.Holds) {
