@@ -24,7 +24,7 @@ func LayeredSource(repository, digest string) string {
 	return repository + "@" + digest + layeredSuffix
 }
 
-// Origin returns Source for display.
+// Origin returns Source without layeredSuffix, for display.
 func (v Version) Origin() string { return strings.TrimSuffix(v.Source, layeredSuffix) }
 
 // OCIDigest returns the digest of an image's manifest in its registry.
@@ -43,9 +43,9 @@ func (m Model) Image(id string) (Version, bool) {
 	return Version{}, false
 }
 
-// ClearNeedsGrant records that the tenant has access to an image without the agent's credentials.
+// ClearNeedsGrant records that the tenant can read an image without the agent's credentials.
 func (m *Model) ClearNeedsGrant(digest string) {
-	if i := m.index(digest); i >= 0 {
+	if i := m.versionIndex(digest); i >= 0 {
 		m.Versions = slices.Clone(m.Versions)
 		m.Versions[i].NeedsGrant = false
 	}

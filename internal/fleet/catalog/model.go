@@ -1,4 +1,4 @@
-// Package catalog holds the names, versions and rollout state of the model registry. It is pure.
+// Package catalog holds the names, versions and rollout state of the model registry. It does no I/O.
 package catalog
 
 import (
@@ -38,14 +38,16 @@ type Version struct {
 	Digest string `json:"digest"`
 	Bytes  int64  `json:"bytes"`
 	Files  int    `json:"files"`
-	Pushed int64  `json:"pushed_ms"`
+	// Pushed is when the version was added, in Unix milliseconds.
+	Pushed int64 `json:"pushed_ms"`
 	// Source is a Hugging Face commit or the digest of an OCI image.
 	Source string `json:"source,omitempty"`
-	// Used is roughly when a tenant's image was last used, if that was after Pushed.
+	// Used is roughly when a gang last used a tenant's image, in Unix milliseconds. It is 0 if there was no use after Pushed.
 	Used int64 `json:"used_ms,omitempty"`
 	// Unpacked is the additional disk space that an image's unpacked layers use on a node.
 	Unpacked int64 `json:"unpacked,omitempty"`
-	// NeedsGrant is set while a tenant has had access to its image only through the agent's credentials.
+	// NeedsGrant is set while a tenant has read its image only through a grant. A grant is the policy that lets the
+	// tenant pull with the agent's credentials.
 	NeedsGrant bool `json:"needs_grant,omitempty"`
 }
 
@@ -105,12 +107,12 @@ func (m *Model) validate(key string) error {
 	return nil
 }
 
-func (m Model) index(digest string) int {
+func (m Model) versionIndex(digest string) int {
 	return slices.IndexFunc(m.Versions, func(v Version) bool { return v.Digest == digest })
 }
 
 // Has reports whether a version has this digest.
-func (m Model) Has(digest string) bool { return m.index(digest) >= 0 }
+func (m Model) Has(digest string) bool { return m.versionIndex(digest) >= 0 }
 
 // Find returns the digest that starts with prefix. An empty prefix means the current version.
 func (m Model) Find(prefix string) (digest string, err error) {
@@ -134,7 +136,7 @@ func (m Model) Find(prefix string) (digest string, err error) {
 
 // Pin returns the pin of one of the model's versions.
 func (m Model) Pin(digest string) gang.Pin {
-	v := m.Versions[m.index(digest)]
+	v := m.Versions[m.versionIndex(digest)]
 	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: v.Bytes, Unpacked: v.Unpacked}
 	if strings.HasPrefix(m.Name, ImagePrefix) || m.Owner() != "" {
 		pin.Kind = gang.PinImage
@@ -161,7 +163,7 @@ func (m *Model) Add(v Version) error {
 
 // Remove drops a version. It fails if new requests can still resolve to that version.
 func (m *Model) Remove(digest string) error {
-	if digest == m.Current && m.Owner() == "" { // a tenant's image is always selected by its digest
+	if digest == m.Current && m.Owner() == "" { // a tenant's image is exempt, because gangs always select it by digest
 		return fmt.Errorf("%s is %w as the current version: promote another, or remove the whole model", m.Pin(digest), ErrInUse)
 	}
 	switch digest {
@@ -177,9 +179,9 @@ func (m *Model) Remove(digest string) error {
 	return nil
 }
 
-// MarkUsed sets a version's Used, if it is listed.
+// MarkUsed sets a version's Used. It does nothing if the version is not listed.
 func (m *Model) MarkUsed(digest string, millis int64) {
-	if i := m.index(digest); i >= 0 {
+	if i := m.versionIndex(digest); i >= 0 {
 		m.Versions = slices.Clone(m.Versions)
 		m.Versions[i].Used = millis
 	}

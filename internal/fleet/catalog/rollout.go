@@ -45,10 +45,11 @@ type Lanes struct {
 // Active reports whether there is a rollout.
 func (r Rollout) Active() bool { return r.Digest != "" }
 
-// Start starts a rollout. If r has the same candidate as the active rollout, it updates that rollout's percentage.
-// Its other settings are then kept if they are zero in r, and restart the rollout if they differ.
+// Start starts a rollout. If r has the same candidate as the active rollout, Start updates that rollout instead. It
+// always sets the percentage. A zero Nodes or Warm in r keeps the active value, and a different value restarts the
+// rollout at Prefetching.
 func (m *Model) Start(r Rollout) error {
-	before := m.Rollout
+	active := m.Rollout
 	switch {
 	case r.Percent < 0 || r.Percent > 100:
 		return gang.RefuseField("percent", "%d is not between 0 and 100", r.Percent)
@@ -60,16 +61,16 @@ func (m *Model) Start(r Rollout) error {
 		return gang.RefuseField("warm_lanes", "specify the number of lanes that the template and GPUs are for")
 	case r.Digest == m.Current:
 		return gang.RefuseField("version", "%s is already the current version", m.Pin(r.Digest))
-	case before.Active() && before.Digest != r.Digest:
-		return gang.Refuse("%s is being rolled out: promote it or roll back first", m.Pin(before.Digest))
+	case active.Active() && active.Digest != r.Digest:
+		return gang.Refuse("%s is being rolled out: promote it or roll back first", m.Pin(active.Digest))
 	}
-	r.Nodes = cmp.Or(r.Nodes, before.Nodes)
+	r.Nodes = cmp.Or(r.Nodes, active.Nodes)
 	if r.Warm.Count == 0 {
-		r.Warm = before.Warm
+		r.Warm = active.Warm
 	}
 	r.Phase = Prefetching
-	if before.Active() && r.Nodes == before.Nodes && r.Warm == before.Warm {
-		r.Phase = before.Phase
+	if active.Active() && r.Nodes == active.Nodes && r.Warm == active.Warm {
+		r.Phase = active.Phase
 	}
 	m.Rollout = r
 	return nil
@@ -130,8 +131,8 @@ func (m *Model) Promote(digest string) error {
 	return nil
 }
 
-// RollBack ends the rollout, or else undoes the last promotion. Repeating it never returns to
-// the rejected version.
+// RollBack ends the rollout, or else undoes the last promotion. A second RollBack does not return to the version that
+// the first one rejected.
 func (m *Model) RollBack() error {
 	switch {
 	case m.Rollout.Active():
@@ -145,8 +146,8 @@ func (m *Model) RollBack() error {
 	return nil
 }
 
-// Route returns the digest for the nth request. It spreads the candidate's share evenly, so that
-// its few lanes see no bursts.
+// Route returns the digest for the nth request. It spreads the candidate's requests evenly, so that the candidate's
+// few lanes get no bursts.
 func (m Model) Route(n uint64) string {
 	percent := uint64(m.Rollout.Percent)
 	if m.Rollout.Active() && m.Rollout.Phase == Serving && n%100*percent%100 < percent {
@@ -155,7 +156,7 @@ func (m Model) Route(n uint64) string {
 	return m.Current
 }
 
-// Main returns the digest that gets most requests.
+// Main returns the digest of the version that gets most of the requests.
 func (m Model) Main() string {
 	if m.Rollout.Active() && m.Rollout.Phase == Serving && m.Rollout.Percent > 50 {
 		return m.Rollout.Digest

@@ -28,7 +28,7 @@ type Pull struct {
 	Auth   *gang.RegistryAuth
 	Policy policy.Images
 
-	written string // the operator's reference, as in the template
+	operatorReference string // the operator's reference, as in the template
 }
 
 // OperatorPull returns the request for a template's image.
@@ -37,10 +37,10 @@ func OperatorPull(reference string) (Pull, error) {
 	if !ok {
 		return Pull{}, gang.RefuseField("image", "%.300q is not an OCI reference such as registry.example/wan:1", reference)
 	}
-	return Pull{Ref: ref, Policy: policy.Images{Registries: []string{"*"}, MaxMiB: maxOperatorImageMiB}, written: reference}, nil
+	return Pull{Ref: ref, Policy: policy.Images{Registries: []string{"*"}, MaxMiB: maxOperatorImageMiB}, operatorReference: reference}, nil
 }
 
-// UsesGrant reports whether a tenant pulls with the agent's credentials.
+// UsesGrant reports whether a tenant pulls with the agent's credentials. The policy that allows this is called a grant.
 func (p Pull) UsesGrant() bool { return p.Auth == nil && p.Policy.GrantsCredentials(p.Ref) }
 
 // MayReuse reports whether the owner may use its stored image without checking with the OCI registry.
@@ -49,7 +49,7 @@ func (p Pull) MayReuse(v Version) bool { return !v.NeedsGrant || p.Policy.Grants
 // Name returns the name under which the image is stored.
 func (p Pull) Name() string {
 	if p.Tenant == "" {
-		return ImagePrefix + p.written
+		return ImagePrefix + p.operatorReference
 	}
 	return gang.TenantImagePrefix + p.Tenant + ":" + p.Ref.Repository()
 }
@@ -76,7 +76,7 @@ func (Import) Unwrap() error { return ErrConverting }
 
 // ImageConfig holds the settings with which an image is run.
 type ImageConfig struct {
-	// Tenant and Source make the digest and pieces of every stored image unique.
+	// Tenant and Source make this file unique, so that no two stored images have the same digest.
 	Tenant string `json:"tenant"`
 	Source string `json:"source"`
 
@@ -85,8 +85,8 @@ type ImageConfig struct {
 	Env        []string `json:"env,omitempty"`
 	WorkDir    string   `json:"work_dir,omitempty"`
 	User       string   `json:"user,omitempty"`
-	// Layers are paths in the version, lowest first, and may repeat. An image that an earlier release stored has
-	// ImageFile instead.
+	// Layers holds the layers' paths within the version, lowest layer first. A path may repeat. An image that an
+	// earlier release stored has no layers, and has ImageFile instead.
 	Layers []string `json:"layers,omitempty"`
 	// Home is the home directory of the image's USER. Only earlier releases set it.
 	Home string `json:"home,omitempty"`

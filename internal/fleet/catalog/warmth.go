@@ -16,7 +16,7 @@ type Declaration struct {
 	Warming []WarmTarget
 }
 
-// WarmTarget requests lanes for gangs like Spec.
+// WarmTarget requests a number of warm lanes that can run gangs like Spec.
 type WarmTarget struct {
 	Spec  gang.Spec
 	Lanes int

@@ -21,7 +21,7 @@ import (
 // registries while a credential helper runs, and cannot interrupt the helper.
 const credentialReaderName = "gangd-read-credentials"
 
-// credentialsTimeout is below resolveTimeout. Tests shorten it.
+// credentialsTimeout limits one run of the credential reader. It must be less than resolveTimeout. Tests shorten it.
 var credentialsTimeout = 10 * time.Second
 
 // credentialReads lets concurrent pulls from a registry share one run of its helper. Results are not cached.
@@ -60,7 +60,8 @@ func (k credentialKey) RegistryStr() string {
 	return registry
 }
 
-// readerOutput drops the JSON methods of authn.AuthConfig, which invent an "auth" field.
+// readerOutput is the JSON that the credential reader prints. It is a separate type because the JSON methods of
+// authn.AuthConfig would add an "auth" field.
 type readerOutput authn.AuthConfig
 
 // The credential reader starts here rather than in main, so that it works in any program that imports this package.
@@ -90,9 +91,9 @@ func printCredentials(key credentialKey) error {
 // credentials returns the credentials for the pull, in the same order as Nomad's Docker driver: the job's own, then
 // the agent's, and otherwise none. It runs the credential helper each time, so the token is always current.
 func (im *Image) credentials(ctx context.Context) (authn.Authenticator, error) {
-	switch own := im.pull.Auth; {
-	case own != nil:
-		return &authn.Basic{Username: own.Username, Password: own.Password}, nil
+	switch gangAuth := im.pull.Auth; {
+	case gangAuth != nil:
+		return &authn.Basic{Username: gangAuth.Username, Password: gangAuth.Password}, nil
 	case im.pull.Tenant == "": // Podman's auth.json can have an entry for a single repository
 		return agentCredentials(ctx, credentialKey(im.repo.String()))
 	case im.pull.UsesGrant(): // pass only the host, so that no tenant-chosen text reaches a helper or starts another process
@@ -123,7 +124,7 @@ func readCredentials(key credentialKey) (authn.Authenticator, error) {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
 	output, err := cmd.Output()
-	if errors.Is(err, exec.ErrWaitDelay) { // the helper succeeded, and left a daemon such as gpg-agent
+	if errors.Is(err, exec.ErrWaitDelay) { // the helper succeeded, but a daemon such as gpg-agent still has its output open
 		err = nil
 	}
 	var config readerOutput

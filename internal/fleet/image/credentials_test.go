@@ -37,7 +37,7 @@ func setDockerConfig(t *testing.T, config string, helpers map[string]string) (di
 	return dir
 }
 
-// grantedCredentials returns what a tenant with a grant would log in with. It contacts no registry.
+// grantedCredentials returns the credentials of a tenant that may pull with the agent's credentials. It contacts no registry.
 func grantedCredentials(ctx context.Context, reference string) (authn.AuthConfig, error) {
 	ref, _ := gang.ParseImage(reference)
 	repo, err := name.NewRepository(ref.Repository())
@@ -97,7 +97,7 @@ func TestCredentials_HungHelperBlocksNoOtherRegistry(t *testing.T) {
 		"hung":    `exec 3>"$DOCKER_CONFIG/running"; read -r _ <"$DOCKER_CONFIG/release"; exit 1`,
 		"working": `echo '{"Username": "ci", "Secret": "pw"}'`,
 	})
-	set(t, &credentialsTimeout, time.Minute)
+	setForTest(t, &credentialsTimeout, time.Minute)
 	running := makeFIFO(t, dir, "running")
 	release := makeFIFO(t, dir, "release")
 	hung := make(chan error, 1)
@@ -112,7 +112,7 @@ func TestCredentials_HungHelperBlocksNoOtherRegistry(t *testing.T) {
 	defer helper.Close()
 
 	if got, err := grantedCredentials(t.Context(), "r.example/app"); err != nil || got.Password != "pw" {
-		t.Errorf("another registry: got %+v, %v", got, err)
+		t.Errorf("credentials for the working registry = %+v, %v, want its helper's password", got, err)
 	}
 	if len(hung) > 0 {
 		t.Fatalf("the other registry waited until the hung helper ended with %v", <-hung)
@@ -125,7 +125,7 @@ func TestCredentials_HungHelperBlocksNoOtherRegistry(t *testing.T) {
 
 func TestCredentials_HungHelperIsKilled(t *testing.T) {
 	dir := setDockerConfig(t, `{"credsStore": "hung"}`, map[string]string{"hung": `sleep 600 3>"$DOCKER_CONFIG/running"`})
-	set(t, &credentialsTimeout, time.Second)
+	setForTest(t, &credentialsTimeout, time.Second)
 	running, err := os.OpenFile(makeFIFO(t, dir, "running"), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -17,11 +17,12 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// The retry limits reset after each chunk, so that a download of any size continues while it makes progress.
+// A download counts its attempts and denials from zero after each chunk, so that it continues for as long as it makes progress.
 const (
 	chunkBytes  = 1 << 20
 	maxAttempts = 10
-	// maxDenials allows for an expired token or signed URL, and for a credential helper that fails briefly.
+	// maxDenials limits the requests that the registry rejects or that get no credentials. It is more than 1, because
+	// a token or signed URL can expire, and a credential helper can fail briefly.
 	maxDenials = 3
 )
 
@@ -34,25 +35,25 @@ var (
 // download copies a blob to w, resuming after failures, and then verifies it.
 func (im *Image) download(ctx context.Context, b Blob, w io.Writer) error {
 	hash := sha256.New()
-	t := &transfer{image: im, blob: b, to: io.MultiWriter(hash, w)}
+	transfer := &transfer{image: im, blob: b, dst: io.MultiWriter(hash, w)}
 	delay := retry.Exponential(firstBackoff, 30*time.Second)
 	attempts := 0
 	denials := 0
-	for t.offset < b.Bytes {
-		chunk := t.offset / chunkBytes
-		err := t.attempt(ctx)
-		if final := cmp.Or(t.writeErr, ctx.Err()); final != nil {
-			return final
+	for transfer.offset < b.Bytes {
+		chunk := transfer.offset / chunkBytes
+		err := transfer.attempt(ctx)
+		if fatalErr := cmp.Or(transfer.writeErr, ctx.Err()); fatalErr != nil {
+			return fatalErr
 		} else if err == nil {
 			break
 		}
-		if t.offset/chunkBytes > chunk {
+		if transfer.offset/chunkBytes > chunk {
 			attempts = 0
 			denials = 0
 			delay.Reset()
 		}
 		cause := im.pullError(err)
-		denied := statusOf(err) != 0 && !errors.Is(cause, ErrUnavailable)
+		denied := httpStatusOf(err) != 0 && !errors.Is(cause, ErrUnavailable)
 		if denied || errors.As(err, new(*CredentialsError)) {
 			denials++
 		}
@@ -75,7 +76,7 @@ func (im *Image) download(ctx context.Context, b Blob, w io.Writer) error {
 type transfer struct {
 	image    *Image
 	blob     Blob
-	to       io.Writer
+	dst      io.Writer
 	offset   int64
 	writeErr error
 }
@@ -105,7 +106,7 @@ func (t *transfer) attempt(ctx context.Context) error {
 		n, err := io.ReadFull(response.Body, chunk[:min(chunkBytes, t.blob.Bytes-position)])
 		stall.Stop() // a slow writer is not the registry's fault
 		if end := position + int64(n); end > t.offset {
-			_, t.writeErr = t.to.Write(chunk[t.offset-position : n])
+			_, t.writeErr = t.dst.Write(chunk[t.offset-position : n])
 			t.offset = end
 		}
 		position += int64(n)

@@ -26,26 +26,26 @@ func pullFrom(origin *httptest.Server) catalog.Pull {
 	return catalog.Pull{Tenant: "acme", Ref: gang.ImageRef{Registry: host, Path: "app", Tag: "1"}, Policy: policy.Images{Registries: []string{host}}}
 }
 
-func wantRefusal(t *testing.T, err error, text string) {
+func checkRefusal(t *testing.T, err error, text string) {
 	t.Helper()
 	if !errors.As(err, new(*gang.RefusedError)) || !strings.Contains(err.Error(), text) {
 		t.Errorf("got %v, want a refusal with %q", err, text)
 	}
 }
 
-func set[T any](t *testing.T, variable *T, value T) {
+func setForTest[T any](t *testing.T, variable *T, value T) {
 	old := *variable
 	*variable = value
 	t.Cleanup(func() { *variable = old })
 }
 
-// serve returns an image in an HTTP/2 registry, whose tokens expire after one request for a blob.
-func serve(t *testing.T, blobs http.HandlerFunc) *Image {
+// serveImage returns an image in an HTTP/2 registry, whose tokens expire after one request for a blob.
+func serveImage(t *testing.T, blobs http.HandlerFunc) *Image {
 	var token atomic.Int64
 	origin := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.ProtoMajor != 2:
-			t.Errorf("the request uses %s", r.Proto)
+			t.Errorf("the request uses %s, want HTTP/2", r.Proto)
 		case r.URL.Path == "/token":
 			fmt.Fprintf(w, `{"token": "%d"}`, token.Load())
 		case r.Header.Get("Authorization") != fmt.Sprint("Bearer ", token.Load()):
@@ -59,8 +59,8 @@ func serve(t *testing.T, blobs http.HandlerFunc) *Image {
 	origin.EnableHTTP2 = true
 	origin.StartTLS()
 	t.Cleanup(origin.Close)
-	set(t, &toAllowedHost, origin.Client().Transport.(*http.Transport))
-	set(t, &firstBackoff, time.Microsecond)
+	setForTest(t, &allowedHostTransport, origin.Client().Transport.(*http.Transport))
+	setForTest(t, &firstBackoff, time.Microsecond)
 	repo, err := name.NewRepository(pullFrom(origin).Ref.Repository())
 	if err != nil {
 		t.Fatal(err)
@@ -76,10 +76,10 @@ func TestDownload_Resumes(t *testing.T) {
 	for fault, status := range map[string]int{"reset": 0, "stall": 0, "no Range": 0, "rate limit": 429, "outage": 502, "expired URL": 403} {
 		t.Run(fault, func(t *testing.T) {
 			if fault == "stall" {
-				set(t, &stallTimeout, time.Second)
+				setForTest(t, &stallTimeout, time.Second)
 			}
 			var requests, ranges atomic.Int64
-			im := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			im := serveImage(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.Header.Get("Range") != "" {
 					ranges.Add(1)
 				}
@@ -101,7 +101,7 @@ func TestDownload_Resumes(t *testing.T) {
 			})
 			var got bytes.Buffer
 			if err := im.download(t.Context(), blobOf(content), &got); err != nil || !bytes.Equal(got.Bytes(), content) || ranges.Load() == 0 {
-				t.Errorf("got %d bytes with %d range requests: %v", got.Len(), ranges.Load(), err)
+				t.Errorf("download wrote %d bytes with %d range requests and returned %v, want the whole blob, resumed with Range", got.Len(), ranges.Load(), err)
 			}
 		})
 	}
@@ -112,7 +112,7 @@ func TestCopyLayer_BrokenDownloadIsNotARefusal(t *testing.T) {
 		"INTERNAL_ERROR": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 		"does not match": func(w http.ResponseWriter, _ *http.Request) { w.Write(bytes.Repeat([]byte("x"), chunkBytes)) },
 	} {
-		_, err := serve(t, handler).CopyLayer(t.Context(), blobOf(make([]byte, chunkBytes)), 1<<30, new(bytes.Buffer))
+		_, err := serveImage(t, handler).CopyLayer(t.Context(), blobOf(make([]byte, chunkBytes)), 1<<30, new(bytes.Buffer))
 		if err == nil || errors.As(err, new(*gang.RefusedError)) || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %T: %[1]v, want %q", err, text)
 		}
@@ -120,40 +120,40 @@ func TestCopyLayer_BrokenDownloadIsNotARefusal(t *testing.T) {
 }
 
 func TestResolve_ResetIsAnOutage(t *testing.T) {
-	im := serve(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	im := serveImage(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	if _, err := Resolve(t.Context(), im.pull, nil); !errors.Is(err, ErrUnavailable) {
-		t.Errorf("got %v", err)
+		t.Errorf("Resolve returned %v, want ErrUnavailable", err)
 	}
 }
 
-func TestSetManifest_Refusals(t *testing.T) {
+func TestSetManifest_RefusesInvalidLayers(t *testing.T) {
 	config := v1.Descriptor{MediaType: "application/vnd.oci.image.config.v1+json", Size: 2, Digest: v1.Hash{Algorithm: "sha256"}}
 	for text, layer := range map[string]v1.Descriptor{"max_image_size": {Size: 2 << 20}, "compressed": {Size: -1}, "foreign": {URLs: []string{"elsewhere"}}, "SHA-256": {}} {
 		im := Image{pull: catalog.Pull{Tenant: "acme", Policy: policy.Images{MaxMiB: 1}}}
-		wantRefusal(t, im.setManifest(&v1.Manifest{Config: config, Layers: []v1.Descriptor{layer}}), text)
+		checkRefusal(t, im.setManifest(&v1.Manifest{Config: config, Layers: []v1.Descriptor{layer}}), text)
 	}
 }
 
-func TestGuard_RedirectToUnlistedHost(t *testing.T) {
+func TestGuard_RefusesRedirectToUnlistedHost(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the unlisted host was contacted") }))
 	defer other.Close()
 	_, port, _ := strings.Cut(other.Listener.Addr().String(), ":")
 	for _, target := range []string{"http://127.0.0.1:", "https://127.0.0.1:", "https://localhost:"} {
-		im := serve(t, http.RedirectHandler(target+port, http.StatusFound).ServeHTTP)
-		wantRefusal(t, im.download(t.Context(), blobOf([]byte("x")), new(bytes.Buffer)), "image_registries")
+		im := serveImage(t, http.RedirectHandler(target+port, http.StatusFound).ServeHTTP)
+		checkRefusal(t, im.download(t.Context(), blobOf([]byte("x")), new(bytes.Buffer)), "image_registries")
 		_, err := Resolve(t.Context(), im.pull, nil)
-		wantRefusal(t, err, "")
+		checkRefusal(t, err, "")
 	}
 }
 
 func TestResolve_OtherPlatformIsRefusedForTheOperator(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("DOCKER_CONFIG", t.TempDir())
-	im := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+	im := serveImage(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/vnd.oci.image.index.v1+json")
 		fmt.Fprintf(w, `{"manifests": [{"digest": "sha256:%s", "platform": {"os": "unknown", "architecture": "unknown"}}]}`, weights.Sum(nil))
 	})
 	im.pull.Tenant = ""
 	_, err := Resolve(t.Context(), im.pull, nil)
-	wantRefusal(t, err, "platform")
+	checkRefusal(t, err, "platform")
 }

@@ -43,8 +43,8 @@ func TooLarge(pull catalog.Pull, form string) error {
 	return ContentError{policy.OverLimit.Refuse("image", "the %s layers of %s exceed the limit of %d MiB; %s", form, pull.Ref, pull.Policy.Bytes()>>20, remedy)}
 }
 
-// statusOf returns the HTTP status that caused err, or 0.
-func statusOf(err error) int {
+// httpStatusOf returns the HTTP status that caused err, or 0.
+func httpStatusOf(err error) int {
 	if e, ok := errors.AsType[*transport.Error](err); ok {
 		return e.StatusCode
 	}
@@ -64,7 +64,7 @@ func (im *Image) pullError(err error) error {
 	if e, ok := err.(*url.Error); ok {
 		return im.pullError(e.Err)
 	}
-	switch status := statusOf(err); {
+	switch status := httpStatusOf(err); {
 	case status == http.StatusNotFound:
 		return gang.RefuseField("image", "%s was not found in its registry", pull.Ref)
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
@@ -77,8 +77,8 @@ func (im *Image) pullError(err error) error {
 		return gang.RefuseField("image", "the registry of %s did not issue a token", pull.Ref)
 	case isNetworkFailure(err):
 		return fmt.Errorf("%w: %.300v", ErrUnavailable, err)
-	case errors.Is(err, remote.ErrSchema1) || strings.Contains(err.Error(), "no child with platform"): // refused for the operator too
-	case pull.Tenant == "": // accepted videos wait while the operator repairs a certificate
+	case errors.Is(err, remote.ErrSchema1) || strings.Contains(err.Error(), "no child with platform"): // falls to the refusal below, even for the operator
+	case pull.Tenant == "": // not a refusal, so that accepted videos wait while the operator repairs, say, a certificate
 		return err
 	}
 	return gang.RefuseField("image", "cannot read %s: %.300v", pull.Ref, err)

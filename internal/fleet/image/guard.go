@@ -13,10 +13,11 @@ import (
 const dialTimeout = 10 * time.Second
 
 var (
-	// Each transport has its own connections, so a connection is never reused under a stricter rule.
-	toAllowedHost = newTransport(func(a netip.Addr) bool { return !a.IsLinkLocalUnicast() })
-	toPublicHost  = newTransport(isPublic)
-	toProxy       = http.DefaultTransport
+	// These transports differ in the addresses that they may dial. Each has its own connection pool, so a request
+	// never reuses a connection that its own rule would forbid.
+	allowedHostTransport = newTransport(func(a netip.Addr) bool { return !a.IsLinkLocalUnicast() })
+	publicHostTransport  = newTransport(isPublic)
+	proxyTransport       = http.DefaultTransport
 
 	// sharedAddresses is the range of RFC 6598, which clouds use internally.
 	sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
@@ -33,21 +34,21 @@ type guard struct {
 func (g guard) RoundTrip(r *http.Request) (*http.Response, error) {
 	allowed := r.URL.Host == g.registry || g.policy.AllowsHost(r.URL.Host)
 	if !allowed && r.URL.Scheme != "https" {
-		return nil, forbiddenHost(r.URL.Host)
+		return nil, forbiddenHostError(r.URL.Host)
 	}
 	if a, err := netip.ParseAddr(r.URL.Hostname()); err == nil && (a.IsLinkLocalUnicast() || !allowed && !isPublic(a.Unmap())) {
-		return nil, forbiddenHost(r.URL.Host) // even through a proxy
+		return nil, forbiddenHostError(r.URL.Host) // checked here too, because a proxy bypasses the dialer's check
 	}
 	proxy, err := http.ProxyFromEnvironment(r)
 	switch {
 	case err != nil:
 		return nil, err
 	case proxy != nil: // the proxy resolves names itself, and has its own rules
-		return toProxy.RoundTrip(r)
+		return proxyTransport.RoundTrip(r)
 	case allowed:
-		return toAllowedHost.RoundTrip(r)
+		return allowedHostTransport.RoundTrip(r)
 	}
-	return toPublicHost.RoundTrip(r)
+	return publicHostTransport.RoundTrip(r)
 }
 
 func isPublic(a netip.Addr) bool {
@@ -59,7 +60,7 @@ func isPublic(a netip.Addr) bool {
 func newTransport(accept func(netip.Addr) bool) *http.Transport {
 	dialer := &net.Dialer{Timeout: dialTimeout, Control: func(_, address string, _ syscall.RawConn) error {
 		if a, err := netip.ParseAddrPort(address); err != nil || !accept(a.Addr().Unmap()) {
-			return forbiddenHost(address)
+			return forbiddenHostError(address)
 		}
 		return nil
 	}}
@@ -71,6 +72,6 @@ func newTransport(accept func(netip.Addr) bool) *http.Transport {
 	return t
 }
 
-func forbiddenHost(host string) error {
+func forbiddenHostError(host string) error {
 	return policy.NotAllowed.Refuse("image", "the pull leads to %.100s, which is not a public HTTPS server; unless it is link-local, an operator can add its host to the tenant's image_registries", host)
 }

@@ -27,7 +27,7 @@ import (
 const (
 	// MaxLayers is the maximum number of layers in an image.
 	MaxLayers = 256
-	// resolveTimeout is below the API's timeout, because a request waits for it.
+	// resolveTimeout must be less than the API's timeout, because an API request waits for Resolve.
 	resolveTimeout  = 15 * time.Second
 	resolveAttempts = 2
 	maxConfigBytes  = 1 << 20
@@ -50,19 +50,19 @@ type Image struct {
 	// Layers lists each layer once.
 	Layers []Blob
 
-	pull   catalog.Pull
-	repo   name.Repository
-	config Blob
-	stack  []string // see catalog.ImageConfig.Layers
-	// session is nil after a failure, so that the next request logs in again.
+	pull       catalog.Pull
+	repo       name.Repository
+	config     Blob
+	layerPaths []string // see catalog.ImageConfig.Layers
+	// session is the authenticated transport. It is nil after a failure, so that the next request logs in again.
 	session http.RoundTripper
 	// anonymous is set if the last login had no credentials.
 	anonymous bool
 }
 
-// Resolve looks up a reference, and refuses a manifest that exceeds a limit. If stored returns true for a digest,
+// Resolve looks up a reference, and refuses a manifest that exceeds a limit. If isStored returns true for a digest,
 // Resolve stops early and returns no layers, because Docker Hub counts each GET of a manifest as a pull.
-func Resolve(ctx context.Context, pull catalog.Pull, stored func(digest string) bool) (*Image, error) {
+func Resolve(ctx context.Context, pull catalog.Pull, isStored func(digest string) bool) (*Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	ref, err := name.ParseReference(pull.Ref.String())
@@ -75,7 +75,7 @@ func Resolve(ctx context.Context, pull catalog.Pull, stored func(digest string) 
 	}
 	im := &Image{pull: pull, repo: ref.Context()}
 	for attempt := 1; ; attempt++ { // retry, so that one failed request does not select an outdated image
-		err := im.resolve(ctx, ref, stored)
+		err := im.resolve(ctx, ref, isStored)
 		if err == nil {
 			return im, nil
 		}
@@ -83,7 +83,7 @@ func Resolve(ctx context.Context, pull catalog.Pull, stored func(digest string) 
 		if !errors.Is(cause, ErrUnavailable) || errors.As(cause, new(*CredentialsError)) {
 			return nil, cause
 		}
-		if attempt == resolveAttempts || statusOf(err) == http.StatusTooManyRequests || retry.Sleep(ctx, firstBackoff) != nil {
+		if attempt == resolveAttempts || httpStatusOf(err) == http.StatusTooManyRequests || retry.Sleep(ctx, firstBackoff) != nil {
 			if im.Target != "" && pull.Ref.Digest == "" {
 				cause = fmt.Errorf("the tag now points to %.19s, but %w", im.Target, cause)
 			}
@@ -102,19 +102,19 @@ func (im *Image) login(ctx context.Context) error {
 	return err
 }
 
-func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(string) bool) error {
+func (im *Image) resolve(ctx context.Context, ref name.Reference, isStored func(string) bool) error {
 	if err := im.login(ctx); err != nil {
 		return err
 	}
 	options := []remote.Option{remote.WithContext(ctx), remote.WithTransport(im.session), remote.WithPlatform(v1.Platform{OS: "linux", Architecture: runtime.GOARCH})}
 	switch head, err := remote.Head(ref, options...); {
-	case err == nil && stored(head.Digest.String()):
+	case err == nil && isStored(head.Digest.String()):
 		im.Target = head.Digest.String()
 		im.Digest = head.Digest.String()
 		return nil
 	case err == nil:
 		im.Target = head.Digest.String()
-	case !slices.Contains([]int{0, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, statusOf(err)):
+	case !slices.Contains([]int{0, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, httpStatusOf(err)):
 		return err // fall back to GET only if the server lacks proper support for HEAD
 	}
 	target, err := remote.Get(ref, options...)
@@ -127,7 +127,7 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 	}
 	digest, err := selected.Digest()
 	im.Target, im.Digest = target.Digest.String(), digest.String()
-	if err != nil || stored(im.Digest) {
+	if err != nil || isStored(im.Digest) {
 		return err
 	}
 	manifest, err := selected.Manifest()
@@ -137,6 +137,7 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 	return im.setManifest(manifest)
 }
 
+// setManifest checks a manifest against the limits, and records its configuration and layers.
 func (im *Image) setManifest(m *v1.Manifest) error {
 	ref := im.pull.Ref
 	remaining := im.pull.Policy.Bytes()
@@ -160,7 +161,7 @@ func (im *Image) setManifest(m *v1.Manifest) error {
 	im.config = Blob{m.Config.Digest.Hex, m.Config.Size}
 	for _, d := range m.Layers {
 		layer := Blob{d.Digest.Hex, d.Size}
-		im.stack = append(im.stack, layer.Path())
+		im.layerPaths = append(im.layerPaths, layer.Path())
 		if !slices.Contains(im.Layers, layer) {
 			im.Layers = append(im.Layers, layer)
 		}
@@ -181,9 +182,9 @@ func (im *Image) Config(ctx context.Context) (none catalog.ImageConfig, _ error)
 	if file.OS != "linux" && file.OS != "" { // Docker accepts an image that names no operating system
 		return none, ContentError{gang.RefuseField("image", "%s is not a Linux image", im.pull.Ref)}
 	}
-	c := file.Config
+	config := file.Config
 	return catalog.ImageConfig{
-		Tenant: im.pull.Tenant, Source: im.pull.Ref.Repository() + "@" + im.Digest, Layers: im.stack,
-		Entrypoint: c.Entrypoint, Cmd: c.Cmd, Env: c.Env, WorkDir: c.WorkingDir, User: c.User,
+		Tenant: im.pull.Tenant, Source: im.pull.Ref.Repository() + "@" + im.Digest, Layers: im.layerPaths,
+		Entrypoint: config.Entrypoint, Cmd: config.Cmd, Env: config.Env, WorkDir: config.WorkingDir, User: config.User,
 	}, nil
 }

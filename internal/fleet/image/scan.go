@@ -20,12 +20,13 @@ const (
 	blockBytes = 4096
 	inodeBytes = 1024
 
-	// These limit the scanner's memory. The window is the largest that the zstd command accepts by default.
+	// These constants limit the scanner's memory. maxWindowBytes is the largest window that the zstd command accepts
+	// by default. nodeBytes is the estimated memory of one node of a tree.
 	maxWindowBytes = 128 << 20
 	maxTreeBytes   = 512 << 20
 	nodeBytes      = 160
 
-	// Limits of Linux, and of os.Root.
+	// These are limits of Linux and of os.Root.
 	maxNameBytes = 255
 	maxPathBytes = 4095
 	maxSymlinks  = 8
@@ -44,12 +45,12 @@ func scan(layer io.Reader, limit int64) (int64, error) {
 		return 0, err
 	}
 	stream := &io.LimitedReader{R: content, N: limit + 1}
-	t := tree{root: &node{kind: tar.TypeDir}, nodes: map[entry]*node{}, disk: blockBytes + inodeBytes}
-	for entries := tar.NewReader(stream); err == nil && t.disk <= limit; {
+	t := tree{root: &node{kind: tar.TypeDir}, nodes: map[entry]*node{}, diskBytes: blockBytes + inodeBytes}
+	for entries := tar.NewReader(stream); err == nil && t.diskBytes <= limit; {
 		var h *tar.Header
 		h, err = entries.Next()
 		if err == nil {
-			h.Size = min(h.Size, limit+1) // sums must not overflow
+			h.Size = min(h.Size, limit+1) // capped, so that the sum of the sizes cannot overflow
 			err = t.add(h)
 			if err != nil {
 				err = fmt.Errorf("%.100q: %w", h.Name, err)
@@ -59,7 +60,7 @@ func scan(layer io.Reader, limit int64) (int64, error) {
 	if err == io.EOF {
 		_, err = io.Copy(io.Discard, stream)
 	}
-	return max(t.disk, limit+1-stream.N), err
+	return max(t.diskBytes, limit+1-stream.N), err
 }
 
 // decompress detects the format as Docker does, whatever the media type says.
@@ -77,23 +78,25 @@ func decompress(r *bufio.Reader) (io.Reader, error) {
 
 // tree simulates archive.Unpack of github.com/moby/go-archive in an empty directory, with overlay whiteouts.
 type tree struct {
-	root         *node
-	nodes        map[entry]*node
-	disk, memory int64
+	root                   *node
+	nodes                  map[entry]*node
+	diskBytes, memoryBytes int64
 }
 
+// entry identifies a name within a directory.
 type entry struct {
 	dir  *node
 	name string
 }
 
+// node is a simulated file, directory or link.
 type node struct {
 	parent *node
 	kind   byte // a tar type flag
 	target string
 }
 
-func wholeBlocks(bytes int64) int64 { return (bytes + blockBytes - 1) / blockBytes * blockBytes }
+func roundUpToBlocks(bytes int64) int64 { return (bytes + blockBytes - 1) / blockBytes * blockBytes }
 
 func (t *tree) add(h *tar.Header) error {
 	if h.Typeflag == tar.TypeXGlobalHeader {
@@ -103,10 +106,10 @@ func (t *tree) add(h *tar.Header) error {
 	if err != nil || at.name == "." || at.name == opaqueWhiteout {
 		return err
 	}
-	t.disk += wholeBlocks(max(h.Size, blockBytes) - blockBytes) // create charges the first block
+	t.diskBytes += roundUpToBlocks(max(h.Size, blockBytes) - blockBytes) // create charges the first block
 	for key, value := range h.PAXRecords {
 		if strings.HasPrefix(key, "SCHILY.xattr.") {
-			t.disk += wholeBlocks(int64(len(key) + len(value)))
+			t.diskBytes += roundUpToBlocks(int64(len(key) + len(value)))
 		}
 	}
 	if name, ok := strings.CutPrefix(at.name, whiteoutPrefix); ok {
@@ -134,19 +137,19 @@ func (t *tree) add(h *tar.Header) error {
 }
 
 func (t *tree) create(at entry, kind byte, target string) error {
-	t.disk += blockBytes + inodeBytes
-	t.memory += int64(nodeBytes + len(at.name) + len(target))
+	t.diskBytes += blockBytes + inodeBytes
+	t.memoryBytes += int64(nodeBytes + len(at.name) + len(target))
 	switch {
-	case t.memory > maxTreeBytes:
+	case t.memoryBytes > maxTreeBytes:
 		return errors.New("too many files; split the layer")
 	case len(at.name) > maxNameBytes || len(target) > maxPathBytes || kind == tar.TypeSymlink && target == "":
 		return errors.New("invalid length of a name or link")
 	}
-	t.nodes[entry{at.dir, strings.Clone(at.name)}] = &node{at.dir, kind, strings.Clone(target)} // substrings would retain the header
+	t.nodes[entry{at.dir, strings.Clone(at.name)}] = &node{at.dir, kind, strings.Clone(target)} // cloned, because a substring would keep the whole tar header in memory
 	return nil
 }
 
-// locate creates the directories that lead to a path, following the layer's own symbolic links.
+// locate returns the entry for a path, and creates the directories that lead to it. It follows the layer's own symbolic links.
 func (t *tree) locate(name string) (entry, error) {
 	name = path.Clean(strings.TrimLeft(name, "/"))
 	if !filepath.IsLocal(name) {
@@ -156,11 +159,11 @@ func (t *tree) locate(name string) (entry, error) {
 	}
 	at := entry{dir: t.root}
 	links := 0
-	rooted := false
+	followedAbsoluteLink := false
 	for rest := path.Dir(name); rest != ""; {
 		at.name, rest, _ = strings.Cut(rest, "/")
 		switch n := t.nodes[at]; {
-		case at.name == "" || at.name == "." || at.name == ".." && at.dir == t.root && rooted:
+		case at.name == "" || at.name == "." || at.name == ".." && at.dir == t.root && followedAbsoluteLink:
 		case at.name == "..":
 			at.dir = at.dir.parent
 			if at.dir == nil {
@@ -177,7 +180,7 @@ func (t *tree) locate(name string) (entry, error) {
 			links, rest = links+1, n.target+"/"+rest
 			if path.IsAbs(rest) {
 				at.dir = t.root
-				rooted = true
+				followedAbsoluteLink = true
 			}
 		default:
 			return at, fmt.Errorf("%.100q is not a directory", at.name)

@@ -20,17 +20,18 @@ import (
 	"github.com/moby/go-archive"
 )
 
-// tarOf writes "dir/", "symlink>target", "hardlink=target", and files of the given size.
+// tarOf returns an archive of the entries. Each entry is "dir/", "symlink>target", "hardlink=target", or the name of
+// a file of the given size.
 func tarOf(size int, entries ...string) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, entry := range entries {
 		h := tar.Header{Name: entry, Mode: 0o755}
-		if name, target, is := strings.Cut(entry, ">"); is {
+		if name, target, found := strings.Cut(entry, ">"); found {
 			h.Name = name
 			h.Linkname = target
 			h.Typeflag = tar.TypeSymlink
-		} else if name, target, is := strings.Cut(entry, "="); is {
+		} else if name, target, found := strings.Cut(entry, "="); found {
 			h.Name = name
 			h.Linkname = target
 			h.Typeflag = tar.TypeLink
@@ -52,14 +53,14 @@ func TestScan_AgreesWithDocker(t *testing.T) {
 	} {
 		layer := tarOf(5000, strings.Fields(entries)...)
 		dir := t.TempDir()
-		want := archive.Unpack(bytes.NewReader(layer), dir, &archive.TarOptions{NoLchown: true, WhiteoutFormat: archive.OverlayWhiteoutFormat})
-		var used int64
+		dockerErr := archive.Unpack(bytes.NewReader(layer), dir, &archive.TarOptions{NoLchown: true, WhiteoutFormat: archive.OverlayWhiteoutFormat})
+		var dockerBytes int64
 		_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
-			used += info.Sys().(*syscall.Stat_t).Blocks * 512 / int64(info.Sys().(*syscall.Stat_t).Nlink)
+			dockerBytes += info.Sys().(*syscall.Stat_t).Blocks * 512 / int64(info.Sys().(*syscall.Stat_t).Nlink)
 			return err
 		})
-		if got, err := scan(bytes.NewReader(layer), 1<<20); (err == nil) != (want == nil) || err == nil && got < used {
-			t.Errorf("%.40q: got %d bytes and %v; Docker used %d with %v", entries, got, err, used, want)
+		if got, err := scan(bytes.NewReader(layer), 1<<20); (err == nil) != (dockerErr == nil) || err == nil && got < dockerBytes {
+			t.Errorf("%.40q: got %d bytes and %v; Docker used %d with %v", entries, got, err, dockerBytes, dockerErr)
 		}
 	}
 }
@@ -75,12 +76,12 @@ func TestCopyLayer_LimitsUnpackedSize(t *testing.T) {
 	w.Close()
 	encoder, _ := zstd.NewWriter(nil)
 	for name, layer := range map[string][]byte{"gzip": zipped.Bytes(), "empty files in zstd": encoder.EncodeAll(tarOf(0, files...), nil), "padding": make([]byte, 2<<20)} {
-		im := serve(t, func(w http.ResponseWriter, _ *http.Request) { w.Write(layer) })
+		im := serveImage(t, func(w http.ResponseWriter, _ *http.Request) { w.Write(layer) })
 		if unpacked, err := im.CopyLayer(t.Context(), blobOf(layer), 1<<30, io.Discard); err != nil || unpacked < 2<<20 {
-			t.Errorf("%s: %d bytes, %v", name, unpacked, err)
+			t.Errorf("%s: CopyLayer = %d, %v, want at least 2 MiB", name, unpacked, err)
 		}
 		_, err := im.CopyLayer(t.Context(), blobOf(layer), 1<<20, io.Discard)
-		wantRefusal(t, err, "max_image_size")
+		checkRefusal(t, err, "max_image_size")
 	}
 }
 
@@ -110,6 +111,6 @@ func TestScanner_IsConfined(t *testing.T) {
 	cmd := scannerCommand(t.Context(), 0)
 	cmd.Args = []string{probeName, t.TempDir()}
 	if out, err := cmd.Output(); err != nil || string(out) != "<nil> [] 1 true true true" {
-		t.Errorf("got %q, %v", out, err)
+		t.Errorf("the confined process printed %q (error: %v), want no environment, one thread of Go code and three denied calls", out, err)
 	}
 }

@@ -39,13 +39,13 @@ func init() {
 		fmt.Print(err)
 		os.Exit(1)
 	}
-	var v scanResult
-	v.Unpacked, err = scan(os.Stdin, limit)
-	if err != nil && v.Unpacked <= limit {
-		v.Invalid = fmt.Sprintf("%.300v", err)
+	var result scanResult
+	result.Unpacked, err = scan(os.Stdin, limit)
+	if err != nil && result.Unpacked <= limit {
+		result.Invalid = fmt.Sprintf("%.300v", err)
 		_, _ = io.Copy(io.Discard, os.Stdin) // let the download finish: its digest distinguishes an invalid layer from corruption
 	}
-	_ = json.NewEncoder(os.Stdout).Encode(v)
+	_ = json.NewEncoder(os.Stdout).Encode(result)
 	syscall.Exit(0) // os.Exit sleeps for a second under the race detector
 }
 
@@ -54,7 +54,8 @@ func init() {
 func confine() error {
 	runtime.GOMAXPROCS(1)
 	debug.SetMemoryLimit(maxTreeBytes + 2*maxWindowBytes)
-	// PRIO_PROCESS would change one thread only. At 19, a busy agent would starve imports.
+	// Use PRIO_PGRP, because PRIO_PROCESS would change only one thread. Do not use the lowest priority, 19, because a
+	// busy agent would then starve imports.
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, os.Getpid(), 10) // fails if the priority is lower already
 	return seccomp.LoadFilter(seccomp.Filter{
 		NoNewPrivs: true, Flag: seccomp.FilterFlagTSync,
@@ -94,16 +95,16 @@ func (im *Image) CopyLayer(ctx context.Context, layer Blob, limit int64, w io.Wr
 	}
 	err = im.download(ctx, layer, io.MultiWriter(input, w))
 	input.Close()
-	var v scanResult
-	switch failure := cmp.Or(cmd.Wait(), json.Unmarshal(output.Bytes(), &v)); {
+	var result scanResult
+	switch failure := cmp.Or(cmd.Wait(), json.Unmarshal(output.Bytes(), &result)); {
 	case ctx.Err() != nil:
 		return 0, context.Cause(ctx)
 	case failure != nil:
 		return 0, fmt.Errorf("%w: scan layer %.12s: %w %.200s", ErrUnverified, layer.SHA256, failure, output.Bytes())
-	case v.Unpacked > limit:
+	case result.Unpacked > limit:
 		return 0, TooLarge(im.pull, "unpacked")
-	case err == nil && v.Invalid != "":
-		return 0, ContentError{gang.RefuseField("image", "%s has an invalid layer %.12s: %s", im.pull.Ref, layer.SHA256, v.Invalid)}
+	case err == nil && result.Invalid != "":
+		return 0, ContentError{gang.RefuseField("image", "%s has an invalid layer %.12s: %s", im.pull.Ref, layer.SHA256, result.Invalid)}
 	}
-	return v.Unpacked, err
+	return result.Unpacked, err
 }

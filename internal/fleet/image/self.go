@@ -13,7 +13,7 @@ import (
 func selfCommand(ctx context.Context, name, argument string) *exec.Cmd {
 	self := "/proc/self/exe" // still valid after an upgrade has replaced the file
 	if runtime.GOOS != "linux" {
-		self, _ = os.Executable() // Start reports an empty path
+		self, _ = os.Executable() // on an error the path is empty, and cmd.Start fails
 	}
 	cmd := exec.CommandContext(ctx, self, argument)
 	cmd.Args[0] = name

@@ -25,8 +25,8 @@ const (
 	abandonedAfter = 7 * 24 * time.Hour
 )
 
-// tombstone lists removed versions until their files are deleted. Only a tombstone deletes a
-// manifest, so restoring an old Consul snapshot loses no weights.
+// tombstone is a Consul record that lists removed versions until their files are deleted. A manifest is deleted only
+// if a tombstone lists it, so restoring an old Consul snapshot loses no weights.
 type tombstone struct {
 	Schema  int      `json:"v"`
 	Digests []string `json:"digests"`
@@ -43,7 +43,7 @@ type tombstone struct {
 func (t tombstone) isDue() bool { return t.Due <= time.Now().UnixMilli() }
 
 // tombstones returns all tombstones, in the order in which they become due.
-func (c *content) tombstones(ctx context.Context) (all []tombstone, _ error) {
+func (c *contentStore) tombstones(ctx context.Context) (all []tombstone, _ error) {
 	records, err := c.cfg.Load(ctx, tombstonePrefix)
 	for key, value := range records {
 		t := tombstone{key: key}
@@ -66,11 +66,11 @@ func tombstoneOf(pins gang.Pins) gang.Change {
 }
 
 // run collects garbage periodically, and whenever tombstones are due.
-func (c *content) run(ctx context.Context) {
-	for due := false; ; {
+func (c *contentStore) run(ctx context.Context) {
+	for intervalElapsed := false; ; {
 		tombstones, err := c.tombstones(ctx)
 		tombstones = slices.DeleteFunc(tombstones, func(t tombstone) bool { return !t.isDue() })
-		if err == nil && (due || len(tombstones) > 0) {
+		if err == nil && (intervalElapsed || len(tombstones) > 0) {
 			err = c.collect(ctx, tombstones)
 		}
 		if err != nil && ctx.Err() == nil {
@@ -80,15 +80,15 @@ func (c *content) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.removed:
-			due = false
+			intervalElapsed = false
 		case <-time.After(collectInterval):
-			due = true
+			intervalElapsed = true
 		}
 	}
 }
 
 // collect deletes pieces, then manifests, then tombstones, so the next leader can finish the job.
-func (c *content) collect(ctx context.Context, tombstones []tombstone) error {
+func (c *contentStore) collect(ctx context.Context, tombstones []tombstone) error {
 	if len(c.table.corrupt) > 0 {
 		return errors.New("a corrupt model record may refer to them")
 	}
@@ -96,9 +96,9 @@ func (c *content) collect(ctx context.Context, tombstones []tombstone) error {
 		return err
 	}
 	defer c.exclusive.Release(1)
-	c.sizes.Clear()
+	c.checkedSizes.Clear()
 	var manifests []string
-	var done []gang.Batch
+	var tombstoneDeletions []gang.Batch
 	models := c.table.list()
 	for _, t := range tombstones {
 		for _, digest := range t.Digests {
@@ -106,7 +106,7 @@ func (c *content) collect(ctx context.Context, tombstones []tombstone) error {
 				manifests = append(manifests, weights.ManifestKey(digest))
 			}
 		}
-		done = append(done, gang.Batch{{Key: t.key}})
+		tombstoneDeletions = append(tombstoneDeletions, gang.Batch{{Key: t.key}})
 	}
 	pieces, err := c.unusedPieces(ctx, manifests)
 	if err != nil {
@@ -114,20 +114,21 @@ func (c *content) collect(ctx context.Context, tombstones []tombstone) error {
 	}
 	for _, keys := range [][]string{pieces, manifests} {
 		if deleted, err := c.delete(ctx, keys); err != nil || deleted < len(keys) {
-			return err // an import holds the rest, and starts another collection when it ends
+			return err // a running import protects the remaining keys, and starts another collection when it ends
 		}
 	}
-	return c.table.commit(done...)
+	return c.table.commit(tombstoneDeletions...)
 }
 
-// unusedPieces returns the keys of the pieces that are abandoned, or only in the removed manifests.
-func (c *content) unusedPieces(ctx context.Context, removed []string) (keys []string, err error) {
+// unusedPieces returns the keys of the pieces to delete: those that only the removed manifests list, and those that
+// no manifest lists and that are older than abandonedAfter.
+func (c *contentStore) unusedPieces(ctx context.Context, removed []string) (keys []string, err error) {
 	needed := make(map[string]bool)
 	err = c.cfg.Blobs.Walk(ctx, weights.ManifestPrefix, func(o blob.Object) error {
 		keep := !slices.Contains(removed, o.Key)
 		m, err := c.readManifest(ctx, o)
 		if errors.Is(err, blob.ErrDamaged) && !keep {
-			return nil // its pieces count as abandoned
+			return nil // its pieces are unlisted, so they are deleted after abandonedAfter
 		} else if err != nil {
 			return err
 		}
@@ -150,7 +151,7 @@ func (c *content) unusedPieces(ctx context.Context, removed []string) (keys []st
 	return keys, err
 }
 
-func (c *content) readManifest(ctx context.Context, o blob.Object) (*weights.Manifest, error) {
+func (c *contentStore) readManifest(ctx context.Context, o blob.Object) (*weights.Manifest, error) {
 	var data bytes.Buffer
 	stored := gang.Artifact{Key: o.Key, SHA256: path.Base(o.Key), Bytes: min(o.Bytes, weights.MaxManifestBytes)}
 	if err := c.cfg.Blobs.Fetch(ctx, stored, &data); err != nil {
@@ -159,9 +160,9 @@ func (c *content) readManifest(ctx context.Context, o blob.Object) (*weights.Man
 	return weights.Decode(data.Bytes())
 }
 
-// delete removes objects from the blob store, except for held pieces. It confirms the leadership before each group,
-// because the next leader may publish these objects again.
-func (c *content) delete(ctx context.Context, keys []string) (deleted int, _ error) {
+// delete removes objects from the blob store, except for the pieces that an import protects. It confirms the
+// leadership before each group, because the next leader may publish these objects again.
+func (c *contentStore) delete(ctx context.Context, keys []string) (deleted int, _ error) {
 	for chunk := range slices.Chunk(keys, parallelRequests) {
 		err := c.holds.withUnheld(chunk, func(keys []string) error {
 			if err := c.table.commit(); err != nil {

@@ -19,24 +19,26 @@ import (
 // parallelRequests limits the concurrent lookups or deletions in the blob store.
 const parallelRequests = 32
 
-// content publishes versions and collects their garbage. Only one of these operations runs at a time, so that no
+// contentStore publishes versions and collects their garbage. Only one of these operations runs at a time, so that no
 // piece is deleted between the check that it exists and the publication.
-type content struct {
-	cfg       Config
-	table     *table
-	removed   chan struct{}
+type contentStore struct {
+	cfg   Config
+	table *table
+	// removed is signaled to start garbage collection.
+	removed chan struct{}
+	// exclusive is held during a publication or a garbage collection.
 	exclusive *semaphore.Weighted
-	holds     holds
-	// sizes caches the sizes of the pieces that an interrupted publication has already checked.
-	sizes sync.Map
+	holds     pieceHolds
+	// checkedSizes caches the sizes of the pieces that an interrupted publication has already checked.
+	checkedSizes sync.Map
 }
 
-func newContent(cfg Config, t *table) *content {
-	return &content{cfg: cfg, table: t, removed: make(chan struct{}, 1), exclusive: semaphore.NewWeighted(1), holds: holds{keys: map[string][]*importJob{}}}
+func newContentStore(cfg Config, t *table) *contentStore {
+	return &contentStore{cfg: cfg, table: t, removed: make(chan struct{}, 1), exclusive: semaphore.NewWeighted(1), holds: pieceHolds{keys: map[string][]*importJob{}}}
 }
 
 // publish adds a version with these files to a name. The caller sets the fields of v that describe its origin.
-func (c *content) publish(ctx context.Context, name string, v catalog.Version, files []weights.File) (catalog.Version, error) {
+func (c *contentStore) publish(ctx context.Context, name string, v catalog.Version, files []weights.File) (catalog.Version, error) {
 	manifest, err := weights.NewManifest(files)
 	if err != nil {
 		return catalog.Version{}, gang.RefuseField("files", "%v", err)
@@ -54,19 +56,19 @@ func (c *content) publish(ctx context.Context, name string, v catalog.Version, f
 	if err := c.checkPieces(ctx, manifest.Distinct()); err != nil {
 		return v, err
 	}
-	c.sizes.Clear()
+	c.checkedSizes.Clear()
 	if err := c.putManifest(ctx, data); err != nil {
 		return v, err
 	}
 	return v, c.table.add(name, v)
 }
 
-func (c *content) putManifest(ctx context.Context, data []byte) error {
+func (c *contentStore) putManifest(ctx context.Context, data []byte) error {
 	_, err := c.cfg.Blobs.PutContent(ctx, weights.ManifestPrefix, bytes.NewReader(data), "", "application/json")
 	return storeError(err)
 }
 
-func (c *content) checkPieces(ctx context.Context, files []weights.File) error {
+func (c *contentStore) checkPieces(ctx context.Context, files []weights.File) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelRequests)
 	for _, f := range files {
@@ -77,9 +79,9 @@ func (c *content) checkPieces(ctx context.Context, files []weights.File) error {
 	return group.Wait()
 }
 
-func (c *content) checkPiece(ctx context.Context, f weights.File, i int) error {
+func (c *contentStore) checkPiece(ctx context.Context, f weights.File, i int) error {
 	_, want := f.Piece(i)
-	if known, _ := c.sizes.Load(f.Pieces[i]); known == want || ctx.Err() != nil {
+	if known, _ := c.checkedSizes.Load(f.Pieces[i]); known == want || ctx.Err() != nil {
 		return ctx.Err()
 	}
 	size, err := Pieces{c.cfg.Blobs}.PieceSize(ctx, f.Pieces[i])
@@ -91,6 +93,6 @@ func (c *content) checkPiece(ctx context.Context, f weights.File, i int) error {
 	case size != want:
 		return gang.RefuseField("files", "piece %d of %q has %d bytes, expected %d", i, f.Path, size, want)
 	}
-	c.sizes.Store(f.Pieces[i], size)
+	c.checkedSizes.Store(f.Pieces[i], size)
 	return nil
 }

@@ -8,16 +8,17 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// holds keeps garbage collection from deleting the pieces that running imports rely on.
-type holds struct {
+// pieceHolds keeps garbage collection from deleting the pieces that running imports rely on.
+type pieceHolds struct {
+	// deleting is held exclusively during a deletion, and shared while pieces are stored.
 	deleting sync.RWMutex
 
 	mu   sync.Mutex
-	keys map[string][]*importJob // by blob key
+	keys map[string][]*importJob // maps a piece's blob key to the imports that hold it
 }
 
 // add calls store, and holds the pieces whose hashes it returns. Nothing is deleted while store runs.
-func (h *holds) add(job *importJob, store func() []string) {
+func (h *pieceHolds) add(job *importJob, store func() []string) {
 	h.deleting.RLock()
 	defer h.deleting.RUnlock()
 	sums := store()
@@ -29,7 +30,7 @@ func (h *holds) add(job *importJob, store func() []string) {
 	}
 }
 
-func (h *holds) release(job *importJob) {
+func (h *pieceHolds) release(job *importJob) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.keys, func(key string, jobs []*importJob) bool {
@@ -39,7 +40,7 @@ func (h *holds) release(job *importJob) {
 }
 
 // withUnheld calls remove with the keys that are not held. No hold is added while it runs.
-func (h *holds) withUnheld(keys []string, remove func([]string) error) error {
+func (h *pieceHolds) withUnheld(keys []string, remove func([]string) error) error {
 	h.deleting.Lock()
 	defer h.deleting.Unlock()
 	h.mu.Lock()

@@ -15,7 +15,7 @@ import (
 const (
 	// imageRetention is how long a tenant's image is kept after its last use.
 	imageRetention = 14 * 24 * time.Hour
-	// usePrecision is how often a use is recorded in Consul, and how often expiry runs.
+	// usePrecision is how often the use of an image is recorded in Consul, and how often expired images are removed.
 	usePrecision = time.Hour
 )
 
@@ -23,7 +23,7 @@ const (
 type imageQuota struct {
 	cfg     Config
 	table   *table
-	removed chan struct{} // starts garbage collection
+	removed chan struct{} // a send starts garbage collection
 }
 
 // storedImage is a version with its name.
@@ -47,6 +47,7 @@ func (q *imageQuota) list(match func(tenant string) bool) (images []storedImage)
 	return images
 }
 
+// recordUse stores the current time as the image's last use, unless the stored time is less than precision old.
 func (q *imageQuota) recordUse(image storedImage, precision time.Duration) error {
 	if time.Since(image.lastUse()) < precision {
 		return nil
@@ -61,9 +62,10 @@ func (q *imageQuota) remove(ctx context.Context, image storedImage) error {
 	return q.table.remove(image.name, image.Digest, func(pins gang.Pins) error { return checkUnused(ctx, q.cfg.Cluster, pins) })
 }
 
-// checkQuota refuses an import for which evictFor would fail once the tenant's pending imports have finished.
+// checkQuota refuses an import that could not be stored. It predicts whether evictFor would fail after the tenant's
+// pending imports have finished.
 func (q *imageQuota) checkQuota(ctx context.Context, pull catalog.Pull, pending int) error {
-	return q.fit(pull, pending, func(image storedImage) error {
+	return q.makeSpace(pull, pending, func(image storedImage) error {
 		pin, err := q.table.peek(image.name, image.Digest)
 		if err != nil {
 			return err
@@ -76,10 +78,12 @@ func (q *imageQuota) checkQuota(ctx context.Context, pull catalog.Pull, pending 
 
 // evictFor removes unused images until one more fits. The caller starts garbage collection.
 func (q *imageQuota) evictFor(ctx context.Context, pull catalog.Pull) error {
-	return q.fit(pull, 0, func(image storedImage) error { return q.remove(ctx, image) })
+	return q.makeSpace(pull, 0, func(image storedImage) error { return q.remove(ctx, image) })
 }
 
-func (q *imageQuota) fit(pull catalog.Pull, pending int, evict func(storedImage) error) error {
+// makeSpace calls evict for the tenant's images, least recently used first, until the pending imports and one more
+// makeSpace the limit.
+func (q *imageQuota) makeSpace(pull catalog.Pull, pending int, evict func(storedImage) error) error {
 	if pull.Tenant == "" {
 		return nil
 	}

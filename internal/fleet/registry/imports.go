@@ -21,11 +21,12 @@ import (
 )
 
 const (
-	// parallelLayers is how many small layers all tenants download concurrently. Large layers have a separate limit
-	// of the same size, so that a new tag need not wait for whole images. The operator needs no slot.
+	// parallelLayers is how many small layers all tenants together download concurrently. Large layers have a
+	// separate limit of the same size, so that a new tag with one small layer does not wait for whole images. The
+	// operator's downloads are not limited.
 	parallelLayers  = 2
 	smallLayerBytes = 64 << 20
-	// slotTimeout keeps a slow registry from holding a slot indefinitely.
+	// slotTimeout limits the download of one layer, so that a slow registry cannot hold a download slot indefinitely.
 	slotTimeout = 2 * time.Hour
 	// maxImports limits the unfinished imports of all tenants together, and separately those of the operator.
 	maxImports = 1024
@@ -36,13 +37,13 @@ const (
 	failureTTL = 10 * time.Second
 )
 
-// imports schedules image imports. Each owner runs one import at a time. A download slot is granted for one layer, in
-// order of arrival, so tenants take turns.
-type imports struct {
-	log          hclog.Logger
-	queue        chan func(context.Context)
-	small, large *semaphore.Weighted // download slots for small and large layers
-	slotTimeout  time.Duration
+// importQueue schedules image imports. Each owner, which is a tenant or the operator, runs one import at a time. A
+// download slot is granted for one layer, in order of arrival, so tenants take turns.
+type importQueue struct {
+	log                    hclog.Logger
+	queue                  chan func(context.Context)
+	smallSlots, largeSlots *semaphore.Weighted // download slots for small and large layers
+	slotTimeout            time.Duration
 
 	starting sync.Mutex // held from counting a tenant's images until its new job is listed
 
@@ -55,11 +56,12 @@ type pullKey struct{ name, reference string }
 
 func keyOf(pull catalog.Pull) pullKey { return pullKey{pull.Name(), pull.Ref.String()} }
 
+// importJob is a queued, running or recently failed import.
 type importJob struct {
 	pull           catalog.Pull
 	image          *image.Image
 	ownerLock      *semaphore.Weighted // shared by the owner's unfinished jobs
-	started, ended time.Time           // ended is guarded by imports.mu
+	started, ended time.Time           // ended is guarded by importQueue.mu
 	running        atomic.Bool
 	bytes          atomic.Int64
 
@@ -68,10 +70,10 @@ type importJob struct {
 	err     error
 }
 
-func newImports(log hclog.Logger) *imports {
-	return &imports{
+func newImportQueue(log hclog.Logger) *importQueue {
+	return &importQueue{
 		log: log, jobs: map[pullKey]*importJob{}, queue: make(chan func(context.Context), 2*maxImports),
-		small: semaphore.NewWeighted(parallelLayers), large: semaphore.NewWeighted(parallelLayers), slotTimeout: slotTimeout,
+		smallSlots: semaphore.NewWeighted(parallelLayers), largeSlots: semaphore.NewWeighted(parallelLayers), slotTimeout: slotTimeout,
 	}
 }
 
@@ -83,6 +85,7 @@ func (j *importJob) progress() catalog.Import {
 	return p
 }
 
+// wait returns the job's result. If the job does not end soon, it returns the job's progress as the error.
 func (j *importJob) wait(ctx context.Context) (none catalog.Version, _ error) {
 	select {
 	case <-j.done:
@@ -95,26 +98,27 @@ func (j *importJob) wait(ctx context.Context) (none catalog.Version, _ error) {
 }
 
 // await returns the outcome of an unfinished or recently failed import of the same reference, if there is one.
-func (q *imports) await(ctx context.Context, pull catalog.Pull) (err error) {
+func (q *importQueue) await(ctx context.Context, pull catalog.Pull) (err error) {
 	if job := q.find(pull); job != nil {
 		_, err = job.wait(ctx)
 	}
 	return err
 }
 
-func (q *imports) find(pull catalog.Pull) *importJob {
+// find drops the finished jobs that need no more reporting, and returns the job for a pull, or nil.
+func (q *importQueue) find(pull catalog.Pull) *importJob {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	own := keyOf(pull)
+	wantedKey := keyOf(pull)
 	maps.DeleteFunc(q.jobs, func(key pullKey, j *importJob) bool {
 		// Also drop a failure if the request differs, because other credentials or another policy may succeed.
-		return !j.ended.IsZero() && (j.err == nil || time.Since(j.ended) > failureTTL || key == own && !reflect.DeepEqual(j.pull, pull))
+		return !j.ended.IsZero() && (j.err == nil || time.Since(j.ended) > failureTTL || key == wantedKey && !reflect.DeepEqual(j.pull, pull))
 	})
-	return q.jobs[own]
+	return q.jobs[wantedKey]
 }
 
 // recordFailure makes await report an error that occurred before there was a job.
-func (q *imports) recordFailure(pull catalog.Pull, err error) {
+func (q *importQueue) recordFailure(pull catalog.Pull, err error) {
 	job := &importJob{pull: pull, image: new(image.Image), ended: time.Now(), done: make(chan struct{}), err: err}
 	close(job.done)
 	q.mu.Lock()
@@ -123,7 +127,7 @@ func (q *imports) recordFailure(pull catalog.Pull, err error) {
 }
 
 // unfinished returns the queued and running jobs, oldest first.
-func (q *imports) unfinished() []*importJob {
+func (q *importQueue) unfinished() []*importJob {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	jobs := slices.SortedFunc(maps.Values(q.jobs), func(a, b *importJob) int { return a.started.Compare(b.started) })
@@ -133,7 +137,7 @@ func (q *imports) unfinished() []*importJob {
 type importFunc func(context.Context, *importJob) (catalog.Version, error)
 
 // start queues a job, unless admit returns an error. admit is called with the number of the owner's pending jobs.
-func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending int) error, work importFunc) (*importJob, error) {
+func (q *importQueue) start(pull catalog.Pull, im *image.Image, admit func(pending int) error, work importFunc) (*importJob, error) {
 	q.starting.Lock()
 	defer q.starting.Unlock()
 	if job := q.find(pull); job != nil {
@@ -143,18 +147,18 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 		return job, nil
 	}
 	job := &importJob{pull: pull, image: im, ownerLock: semaphore.NewWeighted(1), started: time.Now(), done: make(chan struct{})}
-	all := q.unfinished()
-	own := 0
-	for _, j := range all {
+	unfinished := q.unfinished()
+	ownerJobs := 0
+	for _, j := range unfinished {
 		if j.pull.Tenant == pull.Tenant {
-			own = own + 1
+			ownerJobs++
 			job.ownerLock = j.ownerLock
 		}
 	}
-	if own >= maxImports || pull.Tenant != "" && len(all) >= maxImports {
-		return nil, fmt.Errorf("%d images are waiting to be imported: %w", len(all), gang.ErrOverloaded)
+	if ownerJobs >= maxImports || pull.Tenant != "" && len(unfinished) >= maxImports {
+		return nil, fmt.Errorf("%d images are waiting to be imported: %w", len(unfinished), gang.ErrOverloaded)
 	}
-	if err := admit(own); err != nil {
+	if err := admit(ownerJobs); err != nil {
 		return nil, err
 	}
 	q.mu.Lock()
@@ -187,13 +191,13 @@ func (j *importJob) runExclusive(ctx context.Context, work importFunc) (catalog.
 }
 
 // copyLayer calls Image.CopyLayer while holding a download slot.
-func (q *imports) copyLayer(ctx context.Context, job *importJob, layer image.Blob, limit int64, w io.Writer) (unpacked int64, _ error) {
+func (q *importQueue) copyLayer(ctx context.Context, job *importJob, layer image.Blob, limit int64, w io.Writer) (unpacked int64, _ error) {
 	if job.pull.Tenant == "" {
 		return job.image.CopyLayer(ctx, layer, limit, w)
 	}
-	slots := q.large
+	slots := q.largeSlots
 	if layer.Bytes <= smallLayerBytes {
-		slots = q.small
+		slots = q.smallSlots
 	}
 	job.running.Store(false)
 	if err := slots.Acquire(ctx, 1); err != nil {
@@ -206,7 +210,7 @@ func (q *imports) copyLayer(ctx context.Context, job *importJob, layer image.Blo
 	return job.image.CopyLayer(ctx, layer, limit, w)
 }
 
-func (q *imports) run(ctx context.Context) {
+func (q *importQueue) run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for {

@@ -24,11 +24,11 @@ const layerRetention = 24 * time.Hour
 // layerImport stores the files of one image. Until the image is published, each downloaded layer has its own
 // manifest, with a tombstone that is not yet due. An owner has one import at a time.
 type layerImport struct {
-	content *content
-	imports *imports
+	content *contentStore
+	imports *importQueue
 	job     *importJob
-	// kept are the owner's unpublished layers, oldest first.
-	kept []tombstone
+	// unpublished holds the tombstones of the owner's unpublished layers, oldest first.
+	unpublished []tombstone
 	// unlisted is the last file that was written, if no manifest lists it.
 	unlisted weights.File
 }
@@ -88,14 +88,15 @@ func (l *layerImport) download(ctx context.Context, layer image.Blob, limit int6
 	f.Unpacked = unpacked
 	t, err := l.record(ctx, f, tombstone{Due: time.Now().Add(layerRetention).UnixMilli(), Owner: l.job.pull.Tenant, Layer: layer.SHA256, Bytes: layer.Bytes})
 	if t.key != "" {
-		l.kept = append(l.kept, t)
+		l.unpublished = append(l.unpublished, t)
 	}
 	return f, err
 }
 
-// record stores a manifest for a single file. It writes the tombstone first, because only a tombstone deletes a manifest.
+// record stores a manifest for a single file. It writes the tombstone first, because a manifest without a tombstone
+// would never be deleted.
 func (l *layerImport) record(ctx context.Context, f weights.File, t tombstone) (tombstone, error) {
-	id := rand.Text() // listed as an empty file, so that owners never share the manifest
+	id := rand.Text() // the manifest lists id as an empty file, so that no two owners get the same manifest
 	m, err := weights.NewManifest([]weights.File{f, {Path: id}})
 	if err != nil {
 		return t, err
@@ -120,7 +121,7 @@ func (l *layerImport) ownManifests(ctx context.Context) (digests []string, _ err
 	tombstones, err := l.content.tombstones(ctx)
 	for _, t := range tombstones {
 		if !t.isDue() && t.Owner == l.job.pull.Tenant {
-			l.kept = append(l.kept, t)
+			l.unpublished = append(l.unpublished, t)
 			if l.needs(t) {
 				digests = append(digests, t.Digests...)
 			}
@@ -171,8 +172,8 @@ func (l *layerImport) reuse(ctx context.Context) (map[image.Blob]weights.File, e
 	return found, nil
 }
 
-// finish releases the import's data for garbage collection, except for what was published and for the owner's newest
-// unpublished layers. Those layers are kept up to the size limit of one image.
+// finish releases the import's data for garbage collection, except for the published version and the owner's newest
+// unpublished layers. It keeps those layers up to the size limit of one image.
 func (l *layerImport) finish(ctx context.Context, published bool) (err error) {
 	c := l.content
 	if err := c.exclusive.Acquire(ctx, 1); err != nil {
@@ -186,17 +187,17 @@ func (l *layerImport) finish(ctx context.Context, published bool) (err error) {
 	}
 	var manifests []string
 	var changes []gang.Batch
-	bytes := l.job.pull.Policy.Bytes()
-	count := image.MaxLayers
-	for _, t := range slices.Backward(l.kept) {
+	remainingBytes := l.job.pull.Policy.Bytes()
+	remainingLayers := image.MaxLayers
+	for _, t := range slices.Backward(l.unpublished) {
 		if published && l.needs(t) { // the version lists its pieces, so no collection is needed
 			manifests = append(manifests, weights.ManifestKey(t.Digests[0]))
 			changes = append(changes, gang.Batch{{Key: t.key}})
 			continue
 		}
-		bytes -= t.Bytes
-		count--
-		if bytes < 0 || count < 0 {
+		remainingBytes -= t.Bytes
+		remainingLayers--
+		if remainingBytes < 0 || remainingLayers < 0 {
 			t.Due = 0
 			changes = append(changes, gang.Batch{{Key: t.key, Value: gang.Encode(t)}})
 		}

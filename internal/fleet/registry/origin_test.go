@@ -45,7 +45,7 @@ func newOrigin(f *fixture) *origin {
 	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		line := r.Method + " " + r.URL.Path
 		status := func(*http.Request) int { return 0 }
-		f.locked(func() {
+		f.withLock(func() {
 			o.requests = append(o.requests, line)
 			if o.status != nil && strings.Contains(line, o.match) {
 				status = o.status
@@ -65,7 +65,7 @@ func newOrigin(f *fixture) *origin {
 
 // respondWith makes matching requests fail with a status, or succeed if it is 0.
 func (o *origin) respondWith(match string, status int) {
-	o.locked(func() {
+	o.withLock(func() {
 		o.match = match
 		o.status = func(*http.Request) int { return status }
 	})
@@ -74,7 +74,7 @@ func (o *origin) respondWith(match string, status int) {
 // block delays matching requests until the channel is closed.
 func (o *origin) block(match string) chan struct{} {
 	resume := make(chan struct{})
-	o.locked(func() {
+	o.withLock(func() {
 		o.match = match
 		o.status = func(r *http.Request) int {
 			select {
@@ -87,8 +87,8 @@ func (o *origin) block(match string) chan struct{} {
 	return resume
 }
 
-func (o *origin) count(method, path string) (n int) {
-	o.locked(func() {
+func (o *origin) countRequests(method, path string) (n int) {
+	o.withLock(func() {
 		for _, line := range o.requests {
 			if strings.HasPrefix(line, method) && strings.Contains(line, path) {
 				n++
@@ -108,8 +108,8 @@ func layerOf(name string, size int) []byte {
 	return b.Bytes()
 }
 
-// tag pushes an index with one image, and returns both digests.
-func (o *origin) tag(reference string, layers ...[]byte) (index, platform string) {
+// pushImage pushes an index with one image, and returns the digests of the index and of the image.
+func (o *origin) pushImage(reference string, layers ...[]byte) (index, platform string) {
 	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Config: v1.Config{User: "app"}})
 	o.must(err)
 	for _, layer := range layers {
@@ -125,9 +125,9 @@ func (o *origin) tag(reference string, layers ...[]byte) (index, platform string
 	return outer.String(), inner.String()
 }
 
-func (o *origin) try(tenant, reference string) (gang.Spec, error) {
+func (o *origin) pinOnce(tenant, reference string) (gang.Spec, error) {
 	specs := []gang.Spec{{Tenant: tenant, Overrides: &gang.Overrides{Image: o.host + "/" + reference}}}
-	release, err := o.r.PinImages(o.t.Context(), specs, policy.Rules{Tenants: map[string]policy.Tenant{tenant: {Images: o.policy}}})
+	release, err := o.registry.PinImages(o.t.Context(), specs, policy.Rules{Tenants: map[string]policy.Tenant{tenant: {Images: o.policy}}})
 	if err == nil {
 		release()
 	}
@@ -138,23 +138,23 @@ func (o *origin) try(tenant, reference string) (gang.Spec, error) {
 func (o *origin) submit(tenant, reference string) (spec gang.Spec, err error) {
 	o.eventually("the import ends", func() bool {
 		if tenant == "" {
-			err = o.r.Pull(o.t.Context(), o.host+"/"+reference)
+			err = o.registry.Pull(o.t.Context(), o.host+"/"+reference)
 		} else {
-			spec, err = o.try(tenant, reference)
+			spec, err = o.pinOnce(tenant, reference)
 		}
 		return !errors.Is(err, catalog.ErrConverting)
 	})
 	return spec, err
 }
 
-func (o *origin) accepted(tenant, reference string) gang.Spec {
+func (o *origin) mustAccept(tenant, reference string) gang.Spec {
 	o.t.Helper()
 	spec, err := o.submit(tenant, reference)
 	o.must(err)
 	return spec
 }
 
-func (o *origin) refused(tenant, reference, text string) {
+func (o *origin) mustRefuse(tenant, reference, text string) {
 	o.t.Helper()
 	if _, err := o.submit(tenant, reference); !errors.As(err, new(*gang.RefusedError)) || !strings.Contains(err.Error(), text) {
 		o.t.Fatalf("%s: got %v, want a refusal with %q", reference, err, text)

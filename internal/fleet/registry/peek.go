@@ -12,7 +12,7 @@ import (
 // Peek is like Pin, but has no side effects: it imports no image, holds no version, and does not count toward a
 // rollout. An image that has not been imported gets a pin without a digest.
 func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) error {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return err
 	}

@@ -6,17 +6,17 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestPeekConvertsNoImage(t *testing.T) {
+func TestPeek_ImportsNoImage(t *testing.T) {
 	f := newFixture(t)
 	digest := f.push("wan", "weights")
 	spec := gang.Spec{Model: "wan"}
-	f.must(f.r.Peek(t.Context(), &spec, "example.test/runner:1"))
-	models, err := f.r.List(t.Context())
+	f.must(f.registry.Peek(t.Context(), &spec, "example.test/runner:1"))
+	models, err := f.registry.List(t.Context())
 	f.must(err)
 	if len(spec.Pins) != 2 || spec.Pins[0].Digest != digest || spec.Pins[1].Digest != "" || len(models) != 1 {
-		t.Errorf("pins %+v, models %+v", spec.Pins, models)
+		t.Errorf("got pins %+v and models %+v, want the model pinned, an empty image pin, and no new record", spec.Pins, models)
 	}
-	if f.r.Peek(t.Context(), &gang.Spec{Model: "other@abcd"}, "") == nil {
+	if f.registry.Peek(t.Context(), &gang.Spec{Model: "other@abcd"}, "") == nil {
 		t.Error("an unknown version was accepted")
 	}
 }

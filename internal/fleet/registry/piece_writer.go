@@ -14,20 +14,21 @@ const parallelUploads = 8
 // pieceWriter stores a stream as pieces, which it holds for an import.
 type pieceWriter struct {
 	ctx     context.Context
-	content *content
+	content *contentStore
 	job     *importJob
 	uploads *errgroup.Group
 	file    weights.File
 	sums    []*string // set by the uploads
 	buffer  []byte
-	spare   chan []byte
+	// spareBuffers limits the concurrent uploads, because each upload needs a buffer.
+	spareBuffers chan []byte
 }
 
-func (c *content) newPieceWriter(ctx context.Context, job *importJob, path string) *pieceWriter {
-	w := &pieceWriter{content: c, job: job, file: weights.File{Path: path}, spare: make(chan []byte, parallelUploads+1)}
+func (c *contentStore) newPieceWriter(ctx context.Context, job *importJob, path string) *pieceWriter {
+	w := &pieceWriter{content: c, job: job, file: weights.File{Path: path}, spareBuffers: make(chan []byte, parallelUploads+1)}
 	w.uploads, w.ctx = errgroup.WithContext(ctx)
 	for range parallelUploads {
-		w.spare <- nil
+		w.spareBuffers <- nil
 	}
 	return w
 }
@@ -59,10 +60,10 @@ func (w *pieceWriter) flush() {
 			}
 			return []string{*sum}
 		})
-		w.spare <- data[:0]
+		w.spareBuffers <- data[:0]
 		return storeError(err)
 	})
-	w.buffer = <-w.spare
+	w.buffer = <-w.spareBuffers
 }
 
 // close waits for the uploads, and returns the file that was written, even after an error.

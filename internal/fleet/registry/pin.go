@@ -13,7 +13,7 @@ import (
 // the registry is not pinned. The versions cannot be removed until release is called. Call it once the gang or video
 // has been accepted or refused.
 func (r *Registry) Pin(ctx context.Context, spec *gang.Spec, image string) (release func(), err error) {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (r *Registry) Pin(ctx context.Context, spec *gang.Spec, image string) (rele
 func (t *term) pinModel(spec *gang.Spec) (gang.Pins, error) {
 	name, version := gang.SplitModel(cmp.Or(spec.Model, spec.Template))
 	if spec.Video != "" && version == "" {
-		return nil, nil // the video was accepted before the model's first push
+		return nil, nil // the video was accepted before the model's first push, so it stays unpinned
 	}
 	pin, err := t.table.acquire(name, version)
 	switch {
@@ -52,6 +52,6 @@ func (t *term) pinModel(spec *gang.Spec) (gang.Pins, error) {
 	case err != nil:
 		return nil, err
 	}
-	spec.Model = pin.String() // lanes are warm per version
+	spec.Model = pin.String() // the model includes the version, because a warm lane serves only one version
 	return gang.Pins{pin}, nil
 }

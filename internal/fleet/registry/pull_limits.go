@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// minLookupsPerMinute lets one submission name as many images as max_images can allow.
+	// minLookupsPerMinute is the lowest rate limit. It lets one submission name as many images as the highest
+	// max_images allows.
 	minLookupsPerMinute = 300
 	// refusalTTL is how long the refusal of an import is cached.
 	refusalTTL = 5 * time.Minute
@@ -23,7 +24,7 @@ const (
 	maxPullRecords = 4096
 )
 
-// pullLimits limits the work caused by failing pulls, which submissions_per_minute does not count.
+// pullLimits limits the work that failing pulls cause. The submissions_per_minute limit does not count them.
 type pullLimits struct {
 	lookups  *lru.Cache[lookupKey, *rate.Limiter]
 	refusals *lru.Cache[refusalKey, refusal]
@@ -72,8 +73,8 @@ func refusalKeyOf(pull catalog.Pull, digest string) refusalKey {
 	return refusalKey{pull.Tenant, digest, fmt.Sprint(pull.Policy)}
 }
 
-// refuse caches the reason why a resolved image cannot be imported.
-func (p pullLimits) refuse(now time.Time, pull catalog.Pull, digest string, err error) {
+// cacheRefusal caches the reason why a resolved image cannot be imported.
+func (p pullLimits) cacheRefusal(now time.Time, pull catalog.Pull, digest string, err error) {
 	p.refusals.Add(refusalKeyOf(pull, digest), refusal{err: err, until: now.Add(refusalTTL)})
 }
 
@@ -86,12 +87,12 @@ func (p pullLimits) countUnverified(now time.Time, pull catalog.Pull, digest str
 		return err
 	}
 	err = gang.RefuseField("image", "import %s: %v (%d attempts)", pull.Ref, err, maxUnverified)
-	p.refuse(now, pull, digest, err)
+	p.cacheRefusal(now, pull, digest, err)
 	return err
 }
 
-// refused returns the recent refusal of a resolved image, if there is one.
-func (p pullLimits) refused(now time.Time, pull catalog.Pull, digest string) error {
+// cachedRefusal returns the recent refusal of a resolved image, if there is one.
+func (p pullLimits) cachedRefusal(now time.Time, pull catalog.Pull, digest string) error {
 	if r, found := p.refusals.Get(refusalKeyOf(pull, digest)); found && now.Before(r.until) {
 		return r.err
 	}

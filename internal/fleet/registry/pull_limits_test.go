@@ -14,22 +14,22 @@ import (
 func TestPinImages_LimitsFailedPulls(t *testing.T) {
 	o := newOrigin(newFixture(t))
 	for tag := 0; ; tag++ {
-		_, err := o.try("acme", fmt.Sprint("app:", tag))
+		_, err := o.pinOnce("acme", fmt.Sprint("app:", tag))
 		if errors.As(err, new(*gang.RateLimitError)) && tag >= minLookupsPerMinute {
 			break
 		}
 		if !errors.As(err, new(*gang.RefusedError)) || tag > 10*minLookupsPerMinute {
-			t.Fatalf("tag %d: %v", tag, err)
+			t.Fatalf("tag %d: got %v, want a refusal until the rate limit is reached", tag, err)
 		}
 	}
-	o.refused("other", "app:0", "not found")
+	o.mustRefuse("other", "app:0", "not found")
 }
 
-func TestPullLimits_RefusalEnds(t *testing.T) {
+func TestPullLimits_CachedRefusalExpires(t *testing.T) {
 	limits := newPullLimits()
 	now := time.Unix(1e9, 0)
-	limits.refuse(now, catalog.Pull{}, "", gang.Refuse("too large"))
-	if err := errors.Join(limits.refused(now.Add(refusalTTL), catalog.Pull{}, ""), limits.refused(now, catalog.Pull{Policy: policy.Images{MaxMiB: 2}}, "")); err != nil {
-		t.Errorf("after the expiry or a change of policy: %v", err)
+	limits.cacheRefusal(now, catalog.Pull{}, "", gang.Refuse("too large"))
+	if err := errors.Join(limits.cachedRefusal(now.Add(refusalTTL), catalog.Pull{}, ""), limits.cachedRefusal(now, catalog.Pull{Policy: policy.Images{MaxMiB: 2}}, "")); err != nil {
+		t.Errorf("the refusal is still cached after its expiry or a change of policy: %v", err)
 	}
 }

@@ -27,12 +27,12 @@ type Term interface {
 
 // Cluster is the registry's interface to the coordinator, which distributes and uses the versions.
 type Cluster interface {
-	// Prefetch is idempotent.
+	// Prefetch starts downloads of a version. It is idempotent.
 	Prefetch(ctx context.Context, p weights.Prefetch) error
 	Usage(ctx context.Context, digest string) (catalog.Usage, error)
 	// Declare replaces the list of models, and the warm lanes that rollouts need.
 	Declare(ctx context.Context, d catalog.Declaration) error
-	// Warmth counts the lanes of the declared rollout of a NAME@VERSION.
+	// Warmth counts the warm lanes of a declared rollout. model has the form NAME@VERSION.
 	Warmth(ctx context.Context, model string) (catalog.Warmth, error)
 	// CheckTemplate refuses a template that is missing or invalid.
 	CheckTemplate(ctx context.Context, name string) error
@@ -42,7 +42,7 @@ type Cluster interface {
 
 // Config holds a registry's dependencies.
 type Config struct {
-	// Load returns the Consul records below a prefix, by key.
+	// Load returns the Consul records below a prefix, as a map from key to value.
 	Load    func(ctx context.Context, prefix string) (map[string][]byte, error)
 	Blobs   *blob.Store
 	Cluster Cluster
@@ -63,9 +63,9 @@ type Registry struct {
 // term is the state of one period of leadership.
 type term struct {
 	table    *table
-	content  *content
-	rollouts *rollouts
-	images   *images
+	content  *contentStore
+	rollouts *rolloutRunner
+	images   *imageImporter
 }
 
 // New returns a registry that does not lead yet.
@@ -74,7 +74,7 @@ func New(cfg Config) *Registry {
 }
 
 // Lead serves requests, advances rollouts and deletes unused files until ctx ends.
-func (r *Registry) Lead(ctx context.Context, held Term) {
+func (r *Registry) Lead(ctx context.Context, consulTerm Term) {
 	records, err := r.cfg.Load(ctx, catalog.Prefix)
 	for delay := retry.Exponential(100*time.Millisecond, 2*time.Second); err != nil; {
 		if retry.Sleep(ctx, delay.NextBackOff()) != nil {
@@ -83,10 +83,10 @@ func (r *Registry) Lead(ctx context.Context, held Term) {
 		r.cfg.Log.Warn("failed to read the model registry; retrying", "error", err)
 		records, err = r.cfg.Load(ctx, catalog.Prefix)
 	}
-	t := &term{table: newTable(ctx, held, records, r.cfg.Log)}
-	t.content = newContent(r.cfg, t.table)
-	t.rollouts = newRollouts(r.cfg, t.table)
-	t.images = &images{cfg: r.cfg, table: t.table, content: t.content, imports: newImports(r.cfg.Log), quota: &imageQuota{r.cfg, t.table, t.content.removed}, limits: newPullLimits()}
+	t := &term{table: newTable(ctx, consulTerm, records, r.cfg.Log)}
+	t.content = newContentStore(r.cfg, t.table)
+	t.rollouts = newRolloutRunner(r.cfg, t.table)
+	t.images = &imageImporter{cfg: r.cfg, table: t.table, content: t.content, imports: newImportQueue(r.cfg.Log), quota: &imageQuota{r.cfg, t.table, t.content.removed}, limits: newPullLimits()}
 	var workers sync.WaitGroup
 	workers.Go(func() { t.content.run(ctx) })
 	workers.Go(func() { t.rollouts.run(ctx) })
@@ -115,7 +115,8 @@ func (r *Registry) currentTerm() (*term, <-chan struct{}) {
 	return r.term, r.loaded
 }
 
-func (r *Registry) leading(ctx context.Context) (*term, error) {
+// awaitTerm returns the current term. It waits up to loadWait for a new leader to read the records.
+func (r *Registry) awaitTerm(ctx context.Context) (*term, error) {
 	for {
 		t, loaded := r.currentTerm()
 		if t != nil {

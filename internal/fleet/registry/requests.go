@@ -12,7 +12,7 @@ import (
 
 // List returns all models and images, sorted by name.
 func (r *Registry) List(ctx context.Context) ([]catalog.Model, error) {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -21,7 +21,7 @@ func (r *Registry) List(ctx context.Context) ([]catalog.Model, error) {
 
 // Status returns a model with its distribution and usage.
 func (r *Registry) Status(ctx context.Context, name string) (s catalog.Status, err error) {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return s, err
 	}
@@ -40,22 +40,22 @@ func (r *Registry) Status(ctx context.Context, name string) (s catalog.Status, e
 	return s, nil
 }
 
-// Publish creates a version from uploaded pieces. It is idempotent, and a call that follows a
-// timeout continues the check of the pieces.
+// Publish creates a version from uploaded pieces. It is idempotent. After a timeout, the next call does not check the
+// same pieces again.
 func (r *Registry) Publish(ctx context.Context, name, source string, files []weights.File) (catalog.Version, error) {
 	if err := catalog.CheckName(name); err != nil {
 		return catalog.Version{}, err
 	}
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return catalog.Version{}, err
 	}
 	return t.content.publish(ctx, name, catalog.Version{Source: source}, files)
 }
 
-// Prefetch downloads a version to the named nodes, or else to count nodes, or else to all.
+// Prefetch downloads a version to the named nodes. Without names it downloads to count nodes, or to all nodes if count is 0.
 func (r *Registry) Prefetch(ctx context.Context, name, version string, nodes []string, count int) error {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (r *Registry) Prefetch(ctx context.Context, name, version string, nodes []s
 // Remove deletes a version, or the whole model if version is empty. Files that no other version
 // has are deleted in the background.
 func (r *Registry) Remove(ctx context.Context, name, version string) error {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (r *Registry) StartRollout(ctx context.Context, name string, rollout catalo
 
 // checkLanes validates a rollout's warm lanes. It may wait for Nomad, so it must not run within an update.
 func (r *Registry) checkLanes(ctx context.Context, name string, rollout catalog.Rollout) error {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (r *Registry) RollBack(ctx context.Context, name string) error {
 }
 
 func (r *Registry) change(ctx context.Context, name string, change func(*catalog.Model) error) error {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (r *Registry) change(ctx context.Context, name string, change func(*catalog
 // Pull resolves an image reference again, imports the image if it is new, and makes it current.
 // The error wraps catalog.ErrConverting while the import continues in the background.
 func (r *Registry) Pull(ctx context.Context, image string) error {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return err
 	}

@@ -19,32 +19,33 @@ const (
 	prefetchInterval = time.Minute
 )
 
-// rollouts advances each rollout from its stored phase, so a new leader simply continues.
-// The coordinator opens and withdraws the warm lanes that it declares.
-type rollouts struct {
+// rolloutRunner advances each rollout from its stored phase, so a new leader simply continues. It declares the warm
+// lanes that rollouts need, and the coordinator opens and closes them.
+type rolloutRunner struct {
 	cfg     Config
 	table   *table
 	changed chan struct{}
-	// requested holds the recent prefetch requests. Only run uses it.
-	requested map[catalog.Rollout]time.Time
+	// prefetchedAt holds the time of each rollout's recent prefetch request. Only run uses it.
+	prefetchedAt map[catalog.Rollout]time.Time
 	// declared is the last declaration sent to the coordinator, or nil. Only run uses it.
 	declared *catalog.Declaration
 
-	mu      sync.Mutex
+	mu sync.Mutex
+	// waiting holds the reason why each rollout has not reached its next phase.
 	waiting map[catalog.Rollout]string
 }
 
-func newRollouts(cfg Config, t *table) *rollouts {
-	return &rollouts{cfg: cfg, table: t, changed: make(chan struct{}, 1), requested: map[catalog.Rollout]time.Time{}}
+func newRolloutRunner(cfg Config, t *table) *rolloutRunner {
+	return &rolloutRunner{cfg: cfg, table: t, changed: make(chan struct{}, 1), prefetchedAt: map[catalog.Rollout]time.Time{}}
 }
 
-func (r *rollouts) waitingFor(m catalog.Model) string {
+func (r *rolloutRunner) waitingFor(m catalog.Model) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.waiting[m.Rollout]
 }
 
-func (r *rollouts) run(ctx context.Context) {
+func (r *rolloutRunner) run(ctx context.Context) {
 	for {
 		r.reconcile(ctx)
 		select {
@@ -56,16 +57,16 @@ func (r *rollouts) run(ctx context.Context) {
 	}
 }
 
-func (r *rollouts) reconcile(ctx context.Context) {
-	maps.DeleteFunc(r.requested, func(_ catalog.Rollout, at time.Time) bool { return time.Since(at) > prefetchInterval })
+func (r *rolloutRunner) reconcile(ctx context.Context) {
+	maps.DeleteFunc(r.prefetchedAt, func(_ catalog.Rollout, at time.Time) bool { return time.Since(at) > prefetchInterval })
 	models := r.table.list()
 	waiting := make(map[catalog.Rollout]string)
-	undeclared := r.declare(ctx, models)
+	declareErr := r.declare(ctx, models)
 	for _, m := range models {
 		if !m.Rollout.Active() || m.Rollout.Phase == catalog.Serving {
 			continue
 		}
-		err := undeclared // the coordinator may be counting the lanes of an earlier rollout
+		err := declareErr // do not advance if the declaration failed: the coordinator may be counting the lanes of an earlier rollout
 		if err == nil {
 			err = r.advance(ctx, m.Pin(m.Rollout.Digest), m.Rollout)
 		}
@@ -79,7 +80,7 @@ func (r *rollouts) reconcile(ctx context.Context) {
 }
 
 // declare sends the coordinator the models and the lanes that rollouts need, if they have changed.
-func (r *rollouts) declare(ctx context.Context, models []catalog.Model) error {
+func (r *rolloutRunner) declare(ctx context.Context, models []catalog.Model) error {
 	var d catalog.Declaration
 	for _, m := range models {
 		if m.Pin(m.Current).Kind == gang.PinModel {
@@ -108,7 +109,7 @@ func warmTarget(cluster Cluster, pin gang.Pin, rollout catalog.Rollout) (catalog
 }
 
 // advance moves a rollout to its next phase, or returns an error that describes what it is waiting for.
-func (r *rollouts) advance(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
+func (r *rolloutRunner) advance(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
 	check := r.checkLanes
 	if rollout.Phase == catalog.Prefetching {
 		check = r.prefetch
@@ -129,12 +130,12 @@ func (r *rollouts) advance(ctx context.Context, pin gang.Pin, rollout catalog.Ro
 	return err
 }
 
-func (r *rollouts) prefetch(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
-	if r.requested[rollout].IsZero() {
+func (r *rolloutRunner) prefetch(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
+	if r.prefetchedAt[rollout].IsZero() {
 		if err := r.cfg.Cluster.Prefetch(ctx, weights.Prefetch{Pin: pin, Count: rollout.Nodes}); err != nil {
 			return err
 		}
-		r.requested[rollout] = time.Now()
+		r.prefetchedAt[rollout] = time.Now()
 	}
 	usage, err := r.cfg.Cluster.Usage(ctx, pin.Digest)
 	if err != nil {
@@ -143,7 +144,7 @@ func (r *rollouts) prefetch(ctx context.Context, pin gang.Pin, rollout catalog.R
 	return rollout.CheckDownloads(usage.Nodes)
 }
 
-func (r *rollouts) checkLanes(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
+func (r *rolloutRunner) checkLanes(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
 	if !rollout.NeedsLanes() {
 		return nil
 	}

@@ -20,24 +20,25 @@ const maxModels = 4096
 // table holds the model records in memory. A change is visible only after it is committed to Consul, and readers
 // never wait for Consul.
 type table struct {
-	// commit uses the term's context, because an interrupted commit ends the term.
+	// commit writes to Consul. It uses the term's context rather than a request's, because an interrupted commit ends the term.
 	commit  func(...gang.Batch) error
-	corrupt map[string]error // by key; read-only
+	corrupt map[string]error // maps the key of each corrupt record to its error; read-only
 
 	writing sync.Mutex // held across an update
 
 	mu       sync.Mutex
 	models   map[string]catalog.Model
-	requests map[string]uint64 // request counts for rollout routing, by name
+	requests map[string]uint64 // counts each name's requests, for routing during a rollout
 	// accepting counts the submissions that hold a pin and are not yet visible as gangs or videos.
 	accepting map[gang.Pin]int
-	removing  []gang.Pin
+	// removing lists the versions that are being removed, which no submission may pin.
+	removing []gang.Pin
 }
 
-func newTable(ctx context.Context, held Term, records map[string][]byte, log hclog.Logger) *table {
+func newTable(ctx context.Context, consulTerm Term, records map[string][]byte, log hclog.Logger) *table {
 	t := &table{corrupt: map[string]error{}, models: map[string]catalog.Model{}, requests: map[string]uint64{}, accepting: map[gang.Pin]int{}}
 	t.commit = func(batches ...gang.Batch) error {
-		if _, err := held.Commit(ctx, batches); err != nil {
+		if _, err := consulTerm.Commit(ctx, batches); err != nil {
 			return fmt.Errorf("update the model registry: %w: %w", err, gang.ErrOutcomeUnknown)
 		}
 		return nil
@@ -120,12 +121,12 @@ func (t *table) updateIfChanged(name string, change func(*catalog.Model) error) 
 }
 
 // store commits a record, or deletes it if it has no versions. The caller holds t.writing.
-func (t *table) store(m catalog.Model, also ...gang.Change) error {
+func (t *table) store(m catalog.Model, extraChanges ...gang.Change) error {
 	change := gang.Change{Key: catalog.Key(m.Name)}
 	if len(m.Versions) > 0 {
 		change.Value = gang.Encode(m)
 	}
-	if err := t.commit(append(also, change)); err != nil {
+	if err := t.commit(append(extraChanges, change)); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -191,7 +192,8 @@ func (t *table) remove(name, version string, checkUnused func(gang.Pins) error) 
 	if err != nil {
 		return err
 	}
-	// The first check keeps a refused removal from delaying submissions. The second one is authoritative.
+	// Check twice. The first check keeps a removal that will be refused from blocking submissions. The second is
+	// authoritative, because no new submission can pin the versions by then.
 	if err := checkUnused(pins); err != nil {
 		return err
 	}
@@ -205,6 +207,7 @@ func (t *table) remove(name, version string, checkUnused func(gang.Pins) error) 
 	return t.store(m, tombstoneOf(pins))
 }
 
+// takeVersions removes a version from m, or all versions if version is empty, and returns their pins.
 func takeVersions(m *catalog.Model, version string) (pins gang.Pins, err error) {
 	if version == "" {
 		for _, v := range m.Versions {

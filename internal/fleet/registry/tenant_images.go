@@ -17,20 +17,21 @@ import (
 // PinImages pins the images that the gangs specify themselves. Call it after Pin, and after checking policy. The
 // error wraps catalog.ErrConverting while an import continues in the background.
 func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules policy.Rules) (release func(), err error) {
-	t, err := r.leading(ctx)
+	t, err := r.awaitTerm(ctx)
 	if err != nil {
 		return nil, err
 	}
 	pulls := make(map[int]catalog.Pull)
 	for i := range specs {
 		if ref, named := specs[i].OwnImage(); named {
-			if specs[i].Tenant == "" { // the gang would get the operator's credentials
+			if specs[i].Tenant == "" { // without a tenant, the gang would get the operator's credentials
 				return nil, gang.RefuseField("tenant", "is required with image")
 			}
 			pulls[i] = catalog.Pull{Tenant: specs[i].Tenant, Ref: ref, Auth: specs[i].Overrides.ImageAuth, Policy: rules.Tenant(specs[i].Tenant).Images}
-			// A client that polls must not use up the OCI registry's rate limit.
+			// Return the state of a running import without a new lookup, so that a client that polls does not use up
+			// the OCI registry's rate limit.
 			if err := t.images.imports.await(ctx, pulls[i]); err != nil {
-				return nil, nameRefused(specs[i].Name, err)
+				return nil, withGangName(specs[i].Name, err)
 			}
 		}
 	}
@@ -45,13 +46,13 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 		if !repeated {
 			image, err = t.images.pin(ctx, pull, rules.Tenant(pull.Tenant).SubmissionsPerMinute)
 			if err != nil {
-				if errors.Is(err, catalog.ErrConverting) { // the import should evict the submission's other images last
+				if errors.Is(err, catalog.ErrConverting) { // mark the submission's other images as used, so that the import evicts them last
 					for _, other := range found {
 						_ = t.images.quota.recordUse(other.storedImage, 0) // a failure only changes the order of eviction
 					}
 				}
 				t.table.release(held)
-				return nil, nameRefused(specs[i].Name, err)
+				return nil, withGangName(specs[i].Name, err)
 			}
 			found[keyOf(pull)] = image
 			held = append(held, image.pin)
@@ -62,7 +63,8 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 	return func() { t.table.release(held) }, nil
 }
 
-func nameRefused(name string, err error) error {
+// withGangName adds a gang's name to err if it is a refusal.
+func withGangName(name string, err error) error {
 	if refused, ok := errors.AsType[*gang.RefusedError](err); ok {
 		return gang.NameRefused(name, new(*refused)) // copy the error, because requests share it
 	}
@@ -78,29 +80,29 @@ type pinnedImage struct {
 
 // pin resolves and holds a tenant's image. While its registry is unavailable, a tag resolves to the image that it
 // last pointed to.
-func (is *images) pin(ctx context.Context, pull catalog.Pull, submissionsPerMinute int) (p pinnedImage, err error) {
-	if _, stored := is.table.reusableImage(pull, pull.Ref.Digest); !stored {
-		if err := is.limits.chargeLookup(time.Now(), pull.Tenant, submissionsPerMinute); err != nil {
+func (importer *imageImporter) pin(ctx context.Context, pull catalog.Pull, submissionsPerMinute int) (p pinnedImage, err error) {
+	if _, stored := importer.table.reusableImage(pull, pull.Ref.Digest); !stored {
+		if err := importer.limits.chargeLookup(time.Now(), pull.Tenant, submissionsPerMinute); err != nil {
 			return p, err
 		}
 	}
 	p.name = pull.Name()
-	p.Version, err = is.fetch(ctx, pull)
-	if last, stored := is.table.reusableImage(pull, pull.Ref.Tag); stored && pull.Ref.Digest == "" {
+	p.Version, err = importer.fetch(ctx, pull)
+	if last, stored := importer.table.reusableImage(pull, pull.Ref.Tag); stored && pull.Ref.Digest == "" {
 		if errors.Is(err, image.ErrUnavailable) && ctx.Err() == nil {
 			cause := strings.TrimSuffix(err.Error(), ": "+gang.ErrNotNow.Error())
 			p.Version = last
 			p.warning = fmt.Sprintf("using the stored image %.19s, which may be out of date: %s", last.OCIDigest(), cause)
 			err = nil
-		} else if errors.As(err, new(*gang.RefusedError)) { // a later outage must not undo the refusal
-			err = cmp.Or(is.table.update(p.name, func(m *catalog.Model) error { m.SetAlias(pull.Ref.Tag, ""); return nil }), err)
+		} else if errors.As(err, new(*gang.RefusedError)) { // drop the tag's alias, so that a later outage does not fall back to the refused image
+			err = cmp.Or(importer.table.update(p.name, func(m *catalog.Model) error { m.SetAlias(pull.Ref.Tag, ""); return nil }), err)
 		}
 	}
 	if err == nil {
-		err = is.quota.recordUse(p.storedImage, usePrecision)
+		err = importer.quota.recordUse(p.storedImage, usePrecision)
 	}
 	if err == nil {
-		p.pin, err = is.table.acquire(p.name, p.Digest)
+		p.pin, err = importer.table.acquire(p.name, p.Digest)
 	}
 	if errors.Is(err, catalog.ErrNotFound) {
 		err = removedError(pull)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func entry(path, content string) File {
+func fileEntry(path, content string) File {
 	h := NewHasher()
 	h.Write([]byte(content))
 	return h.File(path)
@@ -32,14 +32,14 @@ func TestHasher_PiecesDoNotDependOnWriteSizes(t *testing.T) {
 	}
 }
 
-func TestInvalidManifests(t *testing.T) {
+func TestNewManifest_RejectsInvalidFiles(t *testing.T) {
 	for want, cases := range map[string][][]File{
-		"escapes":      {{entry("../x", "")}, {entry("/etc/x", "")}, {entry("a/../../x", "")}, {entry("..", "")}},
-		"element":      {{entry("", "")}, {entry(".", "")}, {entry("a//b", "")}, {entry("a/", "")}},
-		"control":      {{entry("a\x00", "")}, {entry("\xff", "")}},
-		"limited":      {{entry(strings.Repeat("x", 256), "")}},
-		"repeated":     {{entry("a", "1"), entry("a", "2")}},
-		"a directory":  {{entry("a", ""), entry("a.b", ""), entry("a/b/c", "")}},
+		"escapes":      {{fileEntry("../x", "")}, {fileEntry("/etc/x", "")}, {fileEntry("a/../../x", "")}, {fileEntry("..", "")}},
+		"element":      {{fileEntry("", "")}, {fileEntry(".", "")}, {fileEntry("a//b", "")}, {fileEntry("a/", "")}},
+		"control":      {{fileEntry("a\x00", "")}, {fileEntry("\xff", "")}},
+		"limited":      {{fileEntry(strings.Repeat("x", 256), "")}},
+		"repeated":     {{fileEntry("a", "1"), fileEntry("a", "2")}},
+		"a directory":  {{fileEntry("a", ""), fileEntry("a.b", ""), fileEntry("a/b/c", "")}},
 		"do not match": {{{Path: "a", Bytes: 1}}, {{Path: "a", Bytes: -1}}, {{Path: "a", Pieces: []string{Sum(nil)}}}},
 		"hexadecimal":  {{{Path: "a", Bytes: 1, Pieces: []string{"a/../" + Sum(nil)[5:]}}}},
 		"0 files":      {nil},
@@ -53,7 +53,7 @@ func TestInvalidManifests(t *testing.T) {
 }
 
 func FuzzWeightsManifest(f *testing.F) {
-	m, _ := NewManifest([]File{entry("vae/config.json", "{}"), entry("empty", "")})
+	m, _ := NewManifest([]File{fileEntry("vae/config.json", "{}"), fileEntry("empty", "")})
 	seed, _ := m.Encode()
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -62,7 +62,7 @@ func FuzzWeightsManifest(f *testing.F) {
 			return
 		}
 		if m.Bytes() < 0 || slices.ContainsFunc(m.Files, func(f File) bool { return !filepath.IsLocal(f.Path) }) {
-			t.Fatalf("accepted %s", data)
+			t.Fatalf("Decode accepted a manifest with a negative size or an escaping path: %s", data)
 		}
 	})
 }

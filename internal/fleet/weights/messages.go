@@ -10,7 +10,7 @@ import (
 // MaxVersions is the maximum number of versions in one node's cache.
 const MaxVersions = 256
 
-// Origin stands for the blob store, or its proxy, in place of a node ID.
+// Origin is used in place of a node ID when the source is the blob store or its proxy.
 const Origin = "origin"
 
 // ErrorClass is the class of the error with which a keeper rejects its node's copy of a version.
@@ -26,7 +26,7 @@ const (
 	Failed      State = "failed"
 )
 
-// Report is the complete state of a node's cache. A new leader needs nothing else.
+// Report is the complete state of a node's cache. A new leader rebuilds its state from these reports alone.
 type Report struct {
 	// Address is where the node serves peers; empty until it has something to serve.
 	Address string
@@ -47,7 +47,7 @@ type Copy struct {
 	// UnpackTotal is the compressed size of the layers being unpacked, of which UnpackBytes are done.
 	// It is positive only once all files have arrived.
 	UnpackBytes, UnpackTotal int64
-	// Source and Assignment echo the Fetch that the node is executing.
+	// Source and Assignment repeat the values of the Fetch that the node is executing.
 	Source     string
 	Assignment uint64
 	// Verified is the last Fetch.Verify that the node completed.
@@ -68,11 +68,11 @@ type Order struct {
 // Fetch assigns the source of one version.
 type Fetch struct {
 	Digest string
-	// Assignment is nonzero, and changes with Source.
+	// Assignment identifies this choice of source. It is nonzero, and changes whenever Source changes.
 	Assignment uint64
 	// Source is zero while the node must wait for a source.
 	Source Source
-	// Verify makes the node hash its copy again whenever it changes to a nonzero value.
+	// Verify requests a check. Whenever it changes to a nonzero value, the node hashes its copy again.
 	Verify uint64
 	// Keep lists versions that must not be evicted for this one.
 	Keep []string
@@ -93,13 +93,13 @@ func Ticket(secret, digest string) string {
 // FaultCode classifies a Fault.
 type FaultCode string
 
-// Faults of a source, after which the download continues from another.
+// These faults are caused by the source. The download continues from another source.
 const (
 	SourceUnavailable FaultCode = "unavailable"
 	SourceCorrupt     FaultCode = "corrupt"
 )
 
-// Faults that end a download.
+// These faults end a download.
 const (
 	InvalidManifest FaultCode = "invalid_manifest"
 	TooLarge        FaultCode = "too_large"

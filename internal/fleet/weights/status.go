@@ -18,9 +18,9 @@ type Prefetch struct {
 // Status describes which nodes have a version, and what uses it.
 type Status struct {
 	Digest string
-	// Gangs counts the unfinished gangs that are pinned to it, and Lanes the open lanes.
+	// Gangs counts the unfinished gangs that are pinned to the version, and Lanes counts its open lanes.
 	Gangs, Lanes int
-	// Parked counts the other lanes that have it in host RAM.
+	// Parked counts the other lanes that have the version in host RAM.
 	Parked int
 	Nodes  []NodeStatus
 }

@@ -14,14 +14,15 @@ import (
 // Cache indexes the versions on a node's disk, and the files and layers that they share. It is safe for concurrent
 // use. Disk errors and exceeded limits are returned as weights.Fault.
 type Cache struct {
-	dir      layout
-	capacity int64
-	owner    *os.File
+	dir           layout
+	capacityBytes int64
+	// dirLock is the flock that keeps a second driver from opening the cache.
+	dirLock *os.File
 	// freeBytes is replaced in tests.
 	freeBytes func() int64
 
-	// structure is held while versions are added, published, repaired or evicted. It is taken before mu.
-	structure sync.Mutex
+	// structureMu is held while versions are added, published, repaired or evicted. Lock it before mu.
+	structureMu sync.Mutex
 
 	// mu guards the maps and the mutable fields of their values. It is never held for slow I/O.
 	mu       sync.Mutex
@@ -31,10 +32,11 @@ type Cache struct {
 	changed  chan struct{} // closed and replaced when data arrives
 }
 
+// version is a manifest in the cache, complete or not.
 type version struct {
 	digest   string
 	manifest *weights.Manifest
-	files    []*file // distinct by content, in manifest order
+	files    []*file // one entry for each distinct content, in manifest order
 	byID     map[string]*file
 	// layers lists the version's distinct layers. unpacking lists the missing ones while Publish runs.
 	layers, unpacking []*layer
@@ -43,16 +45,16 @@ type version struct {
 	downloads int
 }
 
-// Open creates or reopens the cache in dir. For limitBytes, see Capacity.
+// Open creates or reopens the cache in dir. Capacity explains limitBytes.
 func Open(dir string, limitBytes int64) (*Cache, error) {
 	c := &Cache{
-		dir: layout(dir), capacity: Capacity(dir, limitBytes),
+		dir: layout(dir), capacityBytes: Capacity(dir, limitBytes),
 		versions: make(map[string]*version), files: make(map[string]*file), layers: make(map[string]*layer), changed: make(chan struct{}),
 		freeBytes: func() int64 { _, free := diskSpace(dir); return free },
 	}
 	err := c.dir.create()
 	if err == nil {
-		c.owner, err = lock(c.dir.path(filesDir), syscall.LOCK_EX|syscall.LOCK_NB)
+		c.dirLock, err = lock(c.dir.path(filesDir), syscall.LOCK_EX|syscall.LOCK_NB)
 	}
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, weights.DiskError.Errorf("another driver uses %s: give each Nomad client its own weights_dir", dir)
@@ -67,14 +69,14 @@ func Open(dir string, limitBytes int64) (*Cache, error) {
 	return c, nil
 }
 
-// LeaveFree keeps the cache from using the last bytes of its file system. Call it before the first download.
+// LeaveFree makes the cache leave reserve() bytes of its file system free. Call it before the first download.
 func (c *Cache) LeaveFree(reserve func() int64) {
 	free := c.freeBytes
 	c.freeBytes = func() int64 { return free() - reserve() }
 }
 
 // Close releases the directory to another process.
-func (c *Cache) Close() error { return c.owner.Close() }
+func (c *Cache) Close() error { return c.dirLock.Close() }
 
 // load indexes the data that an earlier process left on disk, and removes the data that belongs to no version.
 func (c *Cache) load() error {
@@ -82,16 +84,16 @@ func (c *Cache) load() error {
 		c.prune(versionsDir, func(digest string) bool {
 			m, err := c.dir.readManifest(digest)
 			if err != nil {
-				return c.leased(digest)
+				return c.isLeased(digest)
 			}
 			v := c.index(digest, m)
 			for _, f := range v.files {
-				if intact(c.dir.file(f.id), f.File) {
+				if isIntact(c.dir.file(f.id), f.File) {
 					f.setComplete()
 				}
 			}
-			v.ready = v.complete() && c.dir.checkData(digest, m) == nil
-			if !v.ready && c.leased(digest) { // it was intact when the lease began
+			v.ready = v.isComplete() && c.dir.checkData(digest, m) == nil
+			if !v.ready && c.isLeased(digest) { // the version was intact when the lease began, so notify the lease's holder
 				c.dir.markDiscard(digest)
 			}
 			return true
@@ -135,7 +137,7 @@ func (c *Cache) index(digest string, m *weights.Manifest) *version {
 			f = &file{File: entry, id: id, pieces: make([]pieceState, len(entry.Pieces))}
 			c.files[id] = f
 		}
-		f.versions++
+		f.versionCount++
 		v.files = append(v.files, f)
 		v.byID[id] = f
 	}
@@ -144,7 +146,7 @@ func (c *Cache) index(digest string, m *weights.Manifest) *version {
 	return v
 }
 
-func (v *version) complete() bool {
+func (v *version) isComplete() bool {
 	return !slices.ContainsFunc(v.files, func(f *file) bool { return f.state != complete })
 }
 
@@ -164,7 +166,7 @@ func (c *Cache) Copies() []weights.Copy {
 			entry.Total = entry.Total + f.Bytes
 		}
 		for _, l := range v.unpacking {
-			entry.UnpackBytes = entry.UnpackBytes + l.consumed.Load()
+			entry.UnpackBytes = entry.UnpackBytes + l.consumedBytes.Load()
 			entry.UnpackTotal = entry.UnpackTotal + l.file.Bytes
 		}
 		out = append(out, entry)
@@ -181,8 +183,8 @@ func (c *Cache) update(change func()) {
 	c.changed = make(chan struct{})
 }
 
-// read calls get with mu held, and returns its result.
-func read[T any](c *Cache, get func() T) T {
+// readLocked calls get with mu held, and returns its result.
+func readLocked[T any](c *Cache, get func() T) T {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return get()

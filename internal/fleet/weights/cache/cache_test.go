@@ -44,7 +44,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func open(t *testing.T, dir string, limit int64) *Cache {
+func openCache(t *testing.T, dir string, limit int64) *Cache {
 	t.Helper()
 	c, err := Open(dir, limit)
 	must(t, err)
@@ -52,8 +52,8 @@ func open(t *testing.T, dir string, limit int64) *Cache {
 	return c
 }
 
-// fill downloads a model, and checks its content and the number of bytes transferred.
-func fill(t *testing.T, c *Cache, m model, wantBytes int64) {
+// downloadAndCheck downloads a model, and checks its content and the number of bytes transferred.
+func downloadAndCheck(t *testing.T, c *Cache, m model, wantBytes int64) {
 	t.Helper()
 	d, err := c.Begin(t.Context(), m.manifest, nil)
 	must(t, err)
@@ -77,7 +77,7 @@ func fill(t *testing.T, c *Cache, m model, wantBytes int64) {
 	}
 }
 
-func wantUsable(t *testing.T, c *Cache, want bool, models ...model) {
+func checkUsable(t *testing.T, c *Cache, want bool, models ...model) {
 	t.Helper()
 	for i, m := range models {
 		lease, err := Acquire(string(c.dir), m.digest)
@@ -89,33 +89,33 @@ func wantUsable(t *testing.T, c *Cache, want bool, models ...model) {
 	}
 }
 
-func wantFault(t *testing.T, err error, code weights.FaultCode) {
+func checkFault(t *testing.T, err error, code weights.FaultCode) {
 	t.Helper()
 	if f := (weights.Fault{}); !errors.As(err, &f) || f.Code != code {
 		t.Fatalf("got %v, want %s", err, code)
 	}
 }
 
-func TestVersionsShareFilesAndSurviveRestarts(t *testing.T) {
+func TestCache_VersionsShareFilesAndSurviveRestarts(t *testing.T) {
 	dir := t.TempDir()
-	c := open(t, dir, 12)
+	c := openCache(t, dir, 12)
 	first := newModel("shared", "one", "one", "")
 	second := newModel("shared", "two")
-	fill(t, c, first, 9)
+	downloadAndCheck(t, c, first, 9)
 	_, err := Open(dir, 12)
-	wantFault(t, err, weights.DiskError)
+	checkFault(t, err, weights.DiskError)
 	c.Close()
-	c = open(t, dir, 12)
+	c = openCache(t, dir, 12)
 	if got := c.Copies(); len(got) != 1 || got[0].State != weights.Ready || got[0].Bytes != 9 {
-		t.Fatalf("after a restart: %+v", got)
+		t.Fatalf("Copies() after a restart = %+v, want one ready version of 9 bytes", got)
 	}
-	fill(t, c, second, 3)
-	wantUsable(t, c, true, first, second)
+	downloadAndCheck(t, c, second, 3)
+	checkUsable(t, c, true, first, second)
 }
 
-func TestOnlyVerifiedPiecesAreServedAndResumed(t *testing.T) {
+func TestCache_ServesAndResumesOnlyVerifiedPieces(t *testing.T) {
 	dir := t.TempDir()
-	c := open(t, dir, 0)
+	c := openCache(t, dir, 0)
 	m := newModel(strings.Repeat("x", weights.PieceBytes) + "tail")
 	d, err := c.Begin(t.Context(), m.manifest, nil)
 	must(t, err)
@@ -125,31 +125,31 @@ func TestOnlyVerifiedPiecesAreServedAndResumed(t *testing.T) {
 		if p.Offset == 0 {
 			must(t, d.Store(t.Context(), p, m.piece(p)))
 		} else {
-			wantFault(t, d.Store(t.Context(), p, strings.NewReader("t")), weights.SourceUnavailable)
-			wantFault(t, d.Store(t.Context(), p, strings.NewReader("fail")), weights.SourceCorrupt)
+			checkFault(t, d.Store(t.Context(), p, strings.NewReader("t")), weights.SourceUnavailable)
+			checkFault(t, d.Store(t.Context(), p, strings.NewReader("fail")), weights.SourceCorrupt)
 		}
 		f, err := c.OpenRange(noWait, m.digest, p.FileID, 0, p.Offset)
 		f.Close()
 		if (err == nil) != (p.Offset == 0) {
-			t.Fatalf("serve up to byte %d: %v", p.Offset, err)
+			t.Fatalf("OpenRange up to byte %d returned %v, want success only for the verified piece", p.Offset, err)
 		}
 	}
 	if d.Publish() == nil {
 		t.Fatal("published an incomplete version")
 	}
-	wantUsable(t, c, false, m)
+	checkUsable(t, c, false, m)
 	c.Close()
-	fill(t, open(t, dir, 0), m, 4)
+	downloadAndCheck(t, openCache(t, dir, 0), m, 4)
 }
 
-func TestEvictionSkipsVersionsInUse(t *testing.T) {
-	c := open(t, t.TempDir(), 12)
+func TestEviction_SkipsVersionsInUse(t *testing.T) {
+	c := openCache(t, t.TempDir(), 12)
 	leased := newModel("aaaa")
 	old := newModel("bbbb")
 	recent := newModel("cccc")
 	next := newModel("dddd")
 	for _, m := range []model{leased, old, recent} {
-		fill(t, c, m, 4)
+		downloadAndCheck(t, c, m, 4)
 	}
 	lease, err := Acquire(string(c.dir), leased.digest)
 	must(t, err)
@@ -157,38 +157,38 @@ func TestEvictionSkipsVersionsInUse(t *testing.T) {
 	for i, m := range []model{leased, old, recent} {
 		must(t, os.Chtimes(c.dir.version(m.digest), time.Time{}, time.Unix(int64(i+1), 0)))
 	}
-	fill(t, c, next, 4)
-	wantUsable(t, c, false, old)
+	downloadAndCheck(t, c, next, 4)
+	checkUsable(t, c, false, old)
 
 	_, err = c.Begin(t.Context(), newModel("eeeeeeee").manifest, []string{recent.digest})
-	wantFault(t, err, weights.CacheFull)
+	checkFault(t, err, weights.CacheFull)
 	_, err = c.Begin(t.Context(), newModel("thirteen bytes").manifest, nil)
-	wantFault(t, err, weights.TooLarge)
-	wantUsable(t, c, true, leased, recent, next)
+	checkFault(t, err, weights.TooLarge)
+	checkUsable(t, c, true, leased, recent, next)
 	if files, _ := os.ReadDir(c.dir.path(filesDir)); len(files) != 3 || len(c.Copies()) != 3 {
-		t.Fatalf("%d files for %+v", len(files), c.Copies())
+		t.Fatalf("the cache has %d files and the copies %+v, want 3 of each", len(files), c.Copies())
 	}
 }
 
-func TestAFullDiskEvictsOnlyIfThatHelps(t *testing.T) {
-	c := open(t, t.TempDir(), 100)
+func TestEviction_OnFullDiskOnlyIfVersionThenFits(t *testing.T) {
+	c := openCache(t, t.TempDir(), 100)
 	old := newModel("aaaa")
-	fill(t, c, old, 4)
+	downloadAndCheck(t, c, old, 4)
 	c.freeBytes = func() int64 { return 1 }
 	_, err := c.Begin(t.Context(), newModel("bbbbbb").manifest, nil)
-	wantFault(t, err, weights.DiskFull)
-	wantUsable(t, c, true, old)
-	fill(t, c, newModel("bbbbb"), 5)
-	wantUsable(t, c, false, old)
+	checkFault(t, err, weights.DiskFull)
+	checkUsable(t, c, true, old)
+	downloadAndCheck(t, c, newModel("bbbbb"), 5)
+	checkUsable(t, c, false, old)
 }
 
-func TestTrimFreesTheReserve(t *testing.T) {
-	c := open(t, t.TempDir(), 100)
+func TestTrim_FreesTheReserve(t *testing.T) {
+	c := openCache(t, t.TempDir(), 100)
 	leased := newModel("aaaa")
 	old := newModel("bbbb")
 	recent := newModel("cccc")
 	for _, m := range []model{leased, old, recent} {
-		fill(t, c, m, 4)
+		downloadAndCheck(t, c, m, 4)
 	}
 	lease, err := Acquire(string(c.dir), leased.digest)
 	must(t, err)
@@ -199,105 +199,105 @@ func TestTrimFreesTheReserve(t *testing.T) {
 	c.freeBytes = func() int64 { return 12 - 4*int64(len(c.versions)) }
 	c.LeaveFree(func() int64 { return 3 })
 	if evicted, err := c.Trim(); !evicted || err != nil {
-		t.Fatalf("evicted: %t, %v", evicted, err)
+		t.Fatalf("Trim() = %t, %v, want true, nil", evicted, err)
 	}
-	wantUsable(t, c, false, old)
-	wantUsable(t, c, true, leased, recent)
+	checkUsable(t, c, false, old)
+	checkUsable(t, c, true, leased, recent)
 }
 
-func TestDamageIsRepaired(t *testing.T) {
+func TestDownload_RepairsDamagedFiles(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		c := open(t, t.TempDir(), 0)
+		c := openCache(t, t.TempDir(), 0)
 		m := newModel("shared", "one")
 		other := newModel("shared", "two")
-		fill(t, c, m, 9)
-		fill(t, c, other, 3)
+		downloadAndCheck(t, c, m, 9)
+		downloadAndCheck(t, c, other, 3)
 		path := filepath.Join(c.dir.data(m.digest), "dir/0")
 		must(t, errors.Join(os.Chmod(path, 0o644), os.WriteFile(path, []byte("broken"), 0)))
 		if silent {
 			must(t, os.Chtimes(path, verifiedTime, verifiedTime))
 			must(t, c.Verify(t.Context(), m.digest))
 		}
-		wantUsable(t, c, false, m, other)
-		fill(t, c, m, 6)
-		fill(t, c, other, 0)
+		checkUsable(t, c, false, m, other)
+		downloadAndCheck(t, c, m, 6)
+		downloadAndCheck(t, c, other, 0)
 	}
 }
 
 func TestScrub_DiscardsOnlyDamagedFiles(t *testing.T) {
-	c := open(t, t.TempDir(), 0)
+	c := openCache(t, t.TempDir(), 0)
 	m := newModel("shared", "one")
 	other := newModel("shared", "two")
-	fill(t, c, m, 9)
-	fill(t, c, other, 3)
+	downloadAndCheck(t, c, m, 9)
+	downloadAndCheck(t, c, other, 3)
 	lease, err := Acquire(string(c.dir), m.digest)
 	must(t, err)
 	defer lease.Close()
 	path := filepath.Join(lease.Dir, "dir/1")
 	must(t, errors.Join(os.Chmod(path, 0o644), os.WriteFile(path, []byte("bad"), 0), os.Chtimes(path, verifiedTime, verifiedTime)))
-	wantUsable(t, c, true, m)
+	checkUsable(t, c, true, m)
 
 	var discarded string
 	c.Scrub(t.Context(), func(path string, _ error) { discarded += path })
 	if discarded != "dir/1" || lease.CheckDiscards() == nil {
-		t.Errorf("discarded %q; the lane learns: %v", discarded, lease.CheckDiscards())
+		t.Errorf("Scrub discarded %q and CheckDiscards returned %v, want dir/1 and an error", discarded, lease.CheckDiscards())
 	}
-	wantUsable(t, c, false, m)
-	wantUsable(t, c, true, other)
-	fill(t, c, m, 3)
+	checkUsable(t, c, false, m)
+	checkUsable(t, c, true, other)
+	downloadAndCheck(t, c, m, 3)
 }
 
-func TestDamageFoundAtARestartReachesLeases(t *testing.T) {
+func TestOpen_ReportsDamageToLeases(t *testing.T) {
 	dir := t.TempDir()
-	c := open(t, dir, 0)
+	c := openCache(t, dir, 0)
 	m := newModel("weights")
-	fill(t, c, m, 7)
+	downloadAndCheck(t, c, m, 7)
 	lease, err := Acquire(dir, m.digest)
 	must(t, err)
 	defer lease.Close()
 	c.Close()
-	open(t, dir, 0).Close()
+	openCache(t, dir, 0).Close()
 	must(t, lease.CheckDiscards())
 
 	path := filepath.Join(lease.Dir, "dir/0")
 	must(t, errors.Join(os.Chmod(path, 0o644), os.Truncate(path, 1)))
-	open(t, dir, 0)
+	openCache(t, dir, 0)
 	if lease.CheckDiscards() == nil {
-		t.Error("the lane would keep serving the damaged file")
+		t.Error("CheckDiscards returned nil, so the lane would keep using the damaged file")
 	}
 }
 
-func TestADeletedCacheIsRebuilt(t *testing.T) {
+func TestDownload_RebuildsDeletedCache(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cache")
-	c := open(t, dir, 0)
+	c := openCache(t, dir, 0)
 	m := newModel("content")
-	fill(t, c, m, 7)
+	downloadAndCheck(t, c, m, 7)
 	must(t, os.RemoveAll(dir))
-	fill(t, c, m, 7)
+	downloadAndCheck(t, c, m, 7)
 }
 
 func TestScrub_SkipsFilesThatItCannotOpen(t *testing.T) {
-	c := open(t, t.TempDir(), 0)
+	c := openCache(t, t.TempDir(), 0)
 	m := newModel("one")
-	fill(t, c, m, 3)
+	downloadAndCheck(t, c, m, 3)
 	var reported error
 	withoutDescriptors(t, func() { c.Scrub(t.Context(), func(_ string, err error) { reported = err }) })
-	wantUsable(t, c, true, m)
+	checkUsable(t, c, true, m)
 	if !errors.Is(reported, syscall.EMFILE) {
-		t.Errorf("reported %v", reported)
+		t.Errorf("Scrub reported %v, want EMFILE", reported)
 	}
 }
 
 func TestVerify_KeepsFilesThatItCannotOpen(t *testing.T) {
-	c := open(t, t.TempDir(), 0)
+	c := openCache(t, t.TempDir(), 0)
 	m := newModel("one")
-	fill(t, c, m, 3)
+	downloadAndCheck(t, c, m, 3)
 	var err error
 	withoutDescriptors(t, func() { err = c.Verify(t.Context(), m.digest) })
 	if fault, _ := errors.AsType[weights.Fault](err); fault.Code != weights.DiskError {
-		t.Errorf("got %v", err)
+		t.Errorf("Verify returned %v, want a DiskError fault", err)
 	}
-	fill(t, c, m, 0)
+	downloadAndCheck(t, c, m, 0)
 }
 
 func withoutDescriptors(t *testing.T, f func()) {

@@ -52,8 +52,8 @@ func (c *Cache) Begin(ctx context.Context, manifest []byte, keep []string) (*Dow
 }
 
 func (c *Cache) reserve(ctx context.Context, encoded []byte, m *weights.Manifest, keep []string) (*Download, error) {
-	c.structure.Lock()
-	defer c.structure.Unlock()
+	c.structureMu.Lock()
+	defer c.structureMu.Unlock()
 	digest := weights.Sum(encoded)
 	isNew := c.versions[digest] == nil
 	v := c.index(digest, m) // index first, so that eviction keeps the files that the new version shares
@@ -67,12 +67,14 @@ func (c *Cache) reserve(ctx context.Context, encoded []byte, m *weights.Manifest
 	return &Download{c, v, ctx}, nil
 }
 
+// prepare discards a version's damaged files, evicts other versions to make space, writes the manifest and allocates
+// the missing files. The caller holds c.structureMu.
 func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 	if err := c.dir.create(); err != nil { // an operator may have emptied the cache
 		return err
 	}
 	for _, f := range v.files {
-		if read(c, func() bool { return f.state == complete }) && !intact(c.dir.file(f.id), f.File) {
+		if readLocked(c, func() bool { return f.state == complete }) && !isIntact(c.dir.file(f.id), f.File) {
 			if _, err := os.Lstat(c.dir.file(f.id)); err != nil && !isDamage(err) {
 				return err
 			}
@@ -104,13 +106,13 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 
 // allocate preallocates a file's disk space, so that a full disk is detected before the transfer.
 func (c *Cache) allocate(f *file) error {
-	f.disk.Lock()
-	defer f.disk.Unlock()
+	f.diskMu.Lock()
+	defer f.diskMu.Unlock()
 	if f.state == complete {
 		return nil
 	}
 	path := c.dir.partial(f.id)
-	if os.Chmod(path, 0o600) != nil { // there is nothing to resume
+	if os.Chmod(path, 0o600) != nil { // no partial file exists, so there is nothing to resume
 		c.update(func() { f.reset(partial) })
 	}
 	content, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
@@ -141,7 +143,7 @@ func (d *Download) Missing() iter.Seq[Piece] {
 		for _, f := range d.version.files {
 			for i, sum := range f.Pieces {
 				offset, bytes := f.Piece(i)
-				if read(d.cache, func() bool { return f.pieces[i] != verified }) && !yield(Piece{f.id, sum, offset, bytes, f, i}) {
+				if readLocked(d.cache, func() bool { return f.pieces[i] != verified }) && !yield(Piece{f.id, sum, offset, bytes, f, i}) {
 					return
 				}
 			}
@@ -149,12 +151,12 @@ func (d *Download) Missing() iter.Seq[Piece] {
 	}
 }
 
-// Store writes and verifies a piece. It reads nothing if another version has stored it meanwhile.
+// Store writes and verifies a piece. It does not read src if another version's download has already stored the piece.
 func (d *Download) Store(ctx context.Context, p Piece, src io.Reader) error {
 	c := d.cache
 	f := p.file
-	f.disk.RLock()
-	defer f.disk.RUnlock()
+	f.diskMu.RLock()
+	defer f.diskMu.RUnlock()
 	if f.state == unscanned {
 		return ErrRestart
 	}
@@ -202,16 +204,16 @@ func (d *Download) Publish() error {
 	if err := c.unpackAll(d.ctx, pending); err != nil {
 		return diskFault(err)
 	}
-	c.structure.Lock()
-	defer c.structure.Unlock()
-	if !read(c, v.complete) || len(v.missingLayers()) > 0 {
+	c.structureMu.Lock()
+	defer c.structureMu.Unlock()
+	if !readLocked(c, v.isComplete) || len(v.missingLayers()) > 0 {
 		return ErrRestart
 	}
 	for _, f := range v.manifest.Files {
-		if err := c.dir.protect(v.digest, f); err != nil {
+		if err := c.dir.createPrivateDir(v.digest, f); err != nil {
 			return diskFault(err)
 		}
-		if err := c.link(f, filepath.Join(c.dir.data(v.digest), f.Path)); err != nil {
+		if err := c.hardLink(f, filepath.Join(c.dir.data(v.digest), f.Path)); err != nil {
 			return diskFault(err)
 		}
 	}
@@ -220,7 +222,8 @@ func (d *Download) Publish() error {
 	return nil
 }
 
-func (c *Cache) link(f weights.File, path string) error {
+// hardLink makes path a hard link to the cached file.
+func (c *Cache) hardLink(f weights.File, path string) error {
 	target := c.dir.file(f.ID())
 	want, err := os.Stat(target)
 	if err != nil {
@@ -235,5 +238,5 @@ func (c *Cache) link(f weights.File, path string) error {
 	return os.Link(target, path)
 }
 
-// Close ends the download. Its pieces stay for a later one, unless they are evicted.
+// Close ends the download. Its pieces stay on disk for a later download, unless they are evicted.
 func (d *Download) Close() { d.cache.update(func() { d.version.downloads-- }) }

@@ -12,8 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// Capacity is the size of a cache in dir, which need not exist: limitBytes, or half of the
-// file system if that is 0.
+// Capacity returns the size of a cache in dir: limitBytes, or half of the file system if limitBytes is 0. dir need not exist.
 func Capacity(dir string, limitBytes int64) int64 {
 	total, _ := diskSpace(dir)
 	return cmp.Or(limitBytes, total/2)
@@ -37,7 +36,7 @@ func (s shortfall) err(c *Cache) error {
 	switch {
 	case s.cacheBytes > 0:
 		return weights.CacheFull.Errorf("the cache of %s is full of versions in use, and %s more are needed: increase weights_max_mib",
-			weights.FormatBytes(c.capacity), weights.FormatBytes(s.cacheBytes))
+			weights.FormatBytes(c.capacityBytes), weights.FormatBytes(s.cacheBytes))
 	case s.diskBytes > 0:
 		return weights.DiskFull.Errorf("the disk is full: %s more are needed in %s", weights.FormatBytes(s.diskBytes), c.dir)
 	case s.versions > 0:
@@ -47,24 +46,24 @@ func (s shortfall) err(c *Cache) error {
 }
 
 func (c *Cache) shortfallOf(v *version) shortfall {
-	s := shortfall{cacheBytes: -c.capacity, diskBytes: -c.freeBytes(), versions: len(c.versions) - weights.MaxVersions}
+	s := shortfall{cacheBytes: -c.capacityBytes, diskBytes: -c.freeBytes(), versions: len(c.versions) - weights.MaxVersions}
 	for _, f := range c.files {
 		s.cacheBytes += f.Bytes
 	}
 	for _, f := range v.files {
-		if _, err := os.Stat(c.dir.partial(f.id)); err != nil && !intact(c.dir.file(f.id), f.File) {
+		if _, err := os.Stat(c.dir.partial(f.id)); err != nil && !isIntact(c.dir.file(f.id), f.File) {
 			s.diskBytes += f.Bytes
 		}
 	}
-	reserved := slices.Clone(v.layers) // unlike files, layers are not preallocated
+	reserved := slices.Clone(v.layers) // count the space for these layers, which unlike files are not preallocated
 	for _, other := range c.versions {
-		if read(c, func() bool { return other.downloads > 0 }) {
+		if readLocked(c, func() bool { return other.downloads > 0 }) {
 			reserved = append(reserved, other.layers...)
 		}
 	}
 	for _, l := range c.layers {
 		s.cacheBytes += l.bytes
-		if slices.Contains(reserved, l) && !l.present() {
+		if slices.Contains(reserved, l) && !l.isUnpacked() {
 			s.diskBytes += l.bytes
 		}
 	}
@@ -74,46 +73,46 @@ func (c *Cache) shortfallOf(v *version) shortfall {
 // evictFor removes the least recently used versions until v fits. It removes nothing if v would still not fit. The
 // caller holds c.structure.
 func (c *Cache) evictFor(v *version, keep []string) error {
-	if size := v.manifest.Bytes() + v.manifest.Unpacked(); size > c.capacity {
+	if size := v.manifest.Bytes() + v.manifest.Unpacked(); size > c.capacityBytes {
 		return weights.TooLarge.Errorf("the version (%s) is larger than the cache (%s): increase weights_max_mib",
-			weights.FormatBytes(size), weights.FormatBytes(c.capacity))
+			weights.FormatBytes(size), weights.FormatBytes(c.capacityBytes))
 	}
-	short := c.shortfallOf(v)
+	needed := c.shortfallOf(v)
 	var victims []*version
-	released := make(map[*file]int)
+	releasedFiles := make(map[*file]int)
 	releasedLayers := make(map[*layer]int)
-	for _, other := range c.byLastUse() {
-		if short.err(c) == nil {
+	for _, other := range c.versionsByLastUse() {
+		if needed.err(c) == nil {
 			break
 		}
-		if other == v || slices.Contains(keep, other.digest) || read(c, func() bool { return other.downloads > 0 }) {
+		if other == v || slices.Contains(keep, other.digest) || readLocked(c, func() bool { return other.downloads > 0 }) {
 			continue
 		}
 		if locked, err := lock(c.dir.version(other.digest), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
-			defer locked.Close() // no lane may acquire the version before it is removed
+			defer locked.Close() // keep the lock, so that no lane acquires the version before it is removed
 		} else if !errors.Is(err, os.ErrNotExist) {
 			continue
 		}
 		victims = append(victims, other)
-		short.versions--
+		needed.versions--
 		for _, l := range other.layers {
 			releasedLayers[l]++
-			if releasedLayers[l] == l.versions {
-				short.cacheBytes -= l.bytes
-				if l.present() {
-					short.diskBytes -= l.bytes
+			if releasedLayers[l] == l.versionCount {
+				needed.cacheBytes -= l.bytes
+				if l.isUnpacked() {
+					needed.diskBytes -= l.bytes
 				}
 			}
 		}
 		for _, f := range other.files {
-			released[f]++
-			if released[f] == f.versions {
-				short.cacheBytes -= f.Bytes
-				short.diskBytes -= f.Bytes
+			releasedFiles[f]++
+			if releasedFiles[f] == f.versionCount {
+				needed.cacheBytes -= f.Bytes
+				needed.diskBytes -= f.Bytes
 			}
 		}
 	}
-	err := short.err(c)
+	err := needed.err(c)
 	for i := 0; err == nil && i < len(victims); i++ {
 		err = c.remove(victims[i])
 	}
@@ -123,13 +122,13 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 // Trim evicts unused versions, least recently used first, until the space reserved with LeaveFree is free. It reports
 // whether it evicted any.
 func (c *Cache) Trim() (evicted bool, err error) {
-	c.structure.Lock()
-	defer c.structure.Unlock()
-	for _, v := range c.byLastUse() {
+	c.structureMu.Lock()
+	defer c.structureMu.Unlock()
+	for _, v := range c.versionsByLastUse() {
 		if c.freeBytes() >= 0 {
 			break
 		}
-		if read(c, func() bool { return v.downloads > 0 }) {
+		if readLocked(c, func() bool { return v.downloads > 0 }) {
 			continue
 		}
 		if locked, lockErr := lock(c.dir.version(v.digest), syscall.LOCK_EX|syscall.LOCK_NB); lockErr == nil {
@@ -140,7 +139,8 @@ func (c *Cache) Trim() (evicted bool, err error) {
 	return evicted, err
 }
 
-func (c *Cache) byLastUse() []*version {
+// versionsByLastUse returns all versions, least recently used first.
+func (c *Cache) versionsByLastUse() []*version {
 	var all []*version
 	used := make(map[*version]time.Time)
 	for _, v := range c.versions {
@@ -153,7 +153,8 @@ func (c *Cache) byLastUse() []*version {
 	return all
 }
 
-func (c *Cache) leased(digest string) bool {
+// isLeased reports whether a lane holds a lease on the version.
+func (c *Cache) isLeased(digest string) bool {
 	locked, err := lock(c.dir.version(digest), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		locked.Close()
@@ -168,16 +169,16 @@ func (c *Cache) remove(v *version) (err error) {
 	c.update(func() {
 		delete(c.versions, v.digest)
 		for _, f := range v.files {
-			f.versions--
-			if f.versions == 0 {
+			f.versionCount--
+			if f.versionCount == 0 {
 				delete(c.files, f.id)
 				paths = append(paths, c.dir.file(f.id), c.dir.partial(f.id))
 			}
 		}
 	})
 	for _, l := range v.layers {
-		l.versions--
-		if l.versions == 0 {
+		l.versionCount--
+		if l.versionCount == 0 {
 			name := filepath.Base(l.dir)
 			c.update(func() { delete(c.layers, name) })
 			paths = append(paths, c.retireLayer(name))

@@ -17,14 +17,15 @@ import (
 type file struct {
 	weights.File
 	id string
-	// disk is held shared by writers of pieces, and exclusively while the file is scanned, renamed or removed. It is
-	// taken after Cache.structure and before Cache.mu.
-	disk sync.RWMutex
+	// diskMu is held shared by writers of pieces, and exclusively while the file is scanned, renamed or removed. Lock
+	// it after Cache.structureMu and before Cache.mu.
+	diskMu sync.RWMutex
 
 	state         fileState
 	pieces        []pieceState
 	verifiedBytes int64
-	versions      int
+	// versionCount is the number of versions that contain the file.
+	versionCount int
 }
 
 type fileState uint8
@@ -110,8 +111,8 @@ func (f *file) scan(ctx context.Context, path string) (good []int, err error) {
 
 // resume recovers the pieces of an unscanned file.
 func (c *Cache) resume(ctx context.Context, f *file) error {
-	f.disk.Lock()
-	defer f.disk.Unlock()
+	f.diskMu.Lock()
+	defer f.diskMu.Unlock()
 	if f.state != unscanned {
 		return nil
 	}
@@ -130,8 +131,8 @@ func (c *Cache) resume(ctx context.Context, f *file) error {
 
 // seal makes a file durable and read-only once it has all its pieces.
 func (c *Cache) seal(f *file) error {
-	f.disk.Lock()
-	defer f.disk.Unlock()
+	f.diskMu.Lock()
+	defer f.diskMu.Unlock()
 	if f.state == complete {
 		return nil
 	}

@@ -31,16 +31,16 @@ const (
 
 // layer is the unpacked form of a file, which any number of versions share.
 type layer struct {
-	file     *file
-	dir      string
-	bytes    int64
-	versions int
-	// busy is held while the layer is being unpacked, and consumed counts the bytes of file that have been read so far.
-	busy     *semaphore.Weighted
-	consumed atomic.Int64
+	file         *file
+	dir          string
+	bytes        int64
+	versionCount int
+	// unpackLock is held while the layer is being unpacked. consumedBytes counts the bytes of file that have been read so far.
+	unpackLock    *semaphore.Weighted
+	consumedBytes atomic.Int64
 }
 
-func (l *layer) present() bool {
+func (l *layer) isUnpacked() bool {
 	_, err := os.Lstat(l.dir)
 	return err == nil
 }
@@ -50,17 +50,17 @@ func (c *Cache) indexLayers(v *version) {
 	for _, f := range v.manifest.Layers() {
 		name := layerName(f)
 		if c.layers[name] == nil {
-			c.layers[name] = &layer{file: v.byID[f.ID()], dir: c.dir.layer(name), bytes: f.Unpacked, busy: semaphore.NewWeighted(1)}
+			c.layers[name] = &layer{file: v.byID[f.ID()], dir: c.dir.layer(name), bytes: f.Unpacked, unpackLock: semaphore.NewWeighted(1)}
 		}
 		if l := c.layers[name]; !slices.Contains(v.layers, l) {
-			l.versions++
+			l.versionCount++
 			v.layers = append(v.layers, l)
 		}
 	}
 }
 
 func (v *version) missingLayers() []*layer {
-	return slices.DeleteFunc(slices.Clone(v.layers), (*layer).present)
+	return slices.DeleteFunc(slices.Clone(v.layers), (*layer).isUnpacked)
 }
 
 // invalidateUsers marks the versions that use a missing layer as not ready, and notifies their leases. The caller
@@ -86,11 +86,11 @@ func (c *Cache) unpackAll(ctx context.Context, layers []*layer) error {
 // unpack creates a layer's directory. If the layer's content is invalid, it instead creates a file of that name which
 // holds the reason.
 func (c *Cache) unpack(ctx context.Context, l *layer) error {
-	if err := l.busy.Acquire(ctx, 1); err != nil {
+	if err := l.unpackLock.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer l.busy.Release(1)
-	if l.present() {
+	defer l.unpackLock.Release(1)
+	if l.isUnpacked() {
 		return nil
 	}
 	scratch, err := os.MkdirTemp(c.dir.path(scratchDir), "")
@@ -107,8 +107,8 @@ func (c *Cache) unpack(ctx context.Context, l *layer) error {
 		return err
 	}
 	defer content.Close()
-	l.consumed.Store(0)
-	err = extract(progressReader{ctx, content, &l.consumed}, result, l.bytes)
+	l.consumedBytes.Store(0)
+	err = extract(progressReader{ctx, content, &l.consumedBytes}, result, l.bytes)
 	if err != nil && !errors.Is(err, syscall.ENOSPC) && untar(strings.NewReader(""), result) != nil { // if even an empty archive fails, the node is at fault
 		return weights.DiskError.Errorf("cannot unpack images, which requires a Nomad client that runs as root: %v", err)
 	}
@@ -143,6 +143,7 @@ func (r progressReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// syncTree makes a directory tree durable. It syncs a small tree file by file, and otherwise syncs the whole file system.
 func syncTree(root string) error {
 	var paths []string
 	err := filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {

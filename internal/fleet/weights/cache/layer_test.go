@@ -25,7 +25,7 @@ func openAsRoot(t *testing.T, limit int64) *Cache {
 	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
 		t.Skip("only root can unpack layers")
 	}
-	return open(t, t.TempDir(), limit)
+	return openCache(t, t.TempDir(), limit)
 }
 
 // tarOf returns an archive in which each file holds Size bytes of "x".
@@ -48,7 +48,7 @@ func gzipped(s string) string {
 	return b.String()
 }
 
-func zstded(s string) string { return string(zstd.EncodeTo(nil, []byte(s))) }
+func zstdCompressed(s string) string { return string(zstd.EncodeTo(nil, []byte(s))) }
 
 func newImage(layers ...string) model {
 	m := model{byID: make(map[string]string)}
@@ -65,8 +65,8 @@ func newImage(layers ...string) model {
 	return m
 }
 
-// publish downloads an image, and calls stored before it is unpacked.
-func publish(ctx context.Context, c *Cache, m model, stored func()) error {
+// publish downloads an image, and calls beforeUnpack once all pieces are stored.
+func publish(ctx context.Context, c *Cache, m model, beforeUnpack func()) error {
 	d, err := c.Begin(ctx, m.manifest, nil)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func publish(ctx context.Context, c *Cache, m model, stored func()) error {
 	for p := range d.Missing() {
 		err = errors.Join(err, d.Store(ctx, p, m.piece(p)))
 	}
-	stored()
+	beforeUnpack()
 	return errors.Join(err, d.Publish())
 }
 
@@ -95,7 +95,7 @@ func layerDir(t *testing.T, lease *Lease, i int) string {
 	return dir
 }
 
-func wantExists(t *testing.T, path string, want bool) {
+func checkExists(t *testing.T, path string, want bool) {
 	t.Helper()
 	if _, err := os.Lstat(path); (err == nil) != want {
 		t.Errorf("%s: %v, want exists = %t", path, err, want)
@@ -127,9 +127,9 @@ func TestLayer_KeepsOnlySafeMetadata(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, err, want)
 		}
 	}
-	wantExists(t, dir+"/null", false)
-	wantExists(t, outside+"/file", false)
-	wantExists(t, dir+outside+"/file", true)
+	checkExists(t, dir+"/null", false)
+	checkExists(t, outside+"/file", false)
+	checkExists(t, dir+outside+"/file", true)
 }
 
 func TestLayer_InvalidContentIsNotTheNodesFault(t *testing.T) {
@@ -139,7 +139,7 @@ func TestLayer_InvalidContentIsNotTheNodesFault(t *testing.T) {
 		"no archive":        strings.Repeat("?", 2000),
 		"truncated":         valid[:2000],
 		"truncated gzip":    gzipped(valid)[:50],
-		"truncated zstd":    zstded(valid)[:50],
+		"truncated zstd":    zstdCompressed(valid)[:50],
 		"too large":         tarOf(t, tar.Header{Name: "a", Size: layerBytes}, tar.Header{Name: "b", Size: 1}),
 		"parent directory":  tarOf(t, tar.Header{Name: "../a"}),
 		"below a file":      tarOf(t, tar.Header{Name: "a"}, tar.Header{Name: "a/b"}),
@@ -149,7 +149,7 @@ func TestLayer_InvalidContentIsNotTheNodesFault(t *testing.T) {
 		"huge attribute":    tarOf(t, tar.Header{Name: "a", PAXRecords: map[string]string{paxXattr + "user.a": strings.Repeat("a", 70000)}}),
 	} {
 		if _, err := leaseImage(t, c, newImage(content)).Layer("00"); !errors.Is(err, ErrBadLayer) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: got %v, want ErrBadLayer", name, err)
 		}
 	}
 }
@@ -163,13 +163,13 @@ func TestLayer_InterruptionAndLocalDamageAreRetried(t *testing.T) {
 		}
 	})
 	if !errors.Is(err, ErrRestart) {
-		t.Fatalf("with a damaged file: %v", err)
+		t.Fatalf("publishing a damaged file returned %v, want ErrRestart", err)
 	}
 	if ctx, cancel := context.WithCancel(t.Context()); publish(ctx, c, m, cancel) == nil {
 		t.Fatal("published after cancellation")
 	}
-	wantUsable(t, c, false, m)
-	wantExists(t, layerDir(t, leaseImage(t, c, m), 0)+"/a", true)
+	checkUsable(t, c, false, m)
+	checkExists(t, layerDir(t, leaseImage(t, c, m), 0)+"/a", true)
 }
 
 func TestLayer_TagsShareSpaceUntilTheLastIsEvicted(t *testing.T) {
@@ -184,43 +184,43 @@ func TestLayer_TagsShareSpaceUntilTheLastIsEvicted(t *testing.T) {
 	base, top := layerDir(t, monday, 0), layerDir(t, monday, 1)
 	must(t, os.Mkdir(base+"/once", 0o700))
 	tuesday := leaseImage(t, c, tag("base", "tuesday"))
-	wantFault(t, publish(t.Context(), c, tag("base", "wednesday"), nil), weights.CacheFull)
-	wantFault(t, publish(t.Context(), c, tag("a", "b", "c", "d"), nil), weights.TooLarge)
+	checkFault(t, publish(t.Context(), c, tag("base", "wednesday"), nil), weights.CacheFull)
+	checkFault(t, publish(t.Context(), c, tag("a", "b", "c", "d"), nil), weights.TooLarge)
 	monday.Close()
 	leaseImage(t, c, tag("base", "wednesday")).Close()
-	wantExists(t, top, false)
-	wantExists(t, base+"/once", true)
+	checkExists(t, top, false)
+	checkExists(t, base+"/once", true)
 	tuesday.Close()
 	leaseImage(t, c, tag("a", "b", "c"))
-	wantExists(t, base, false)
+	checkExists(t, base, false)
 	c = openAsRoot(t, 0)
 	c.freeBytes = func() int64 { return layerBytes / 2 }
-	wantFault(t, publish(t.Context(), c, tag("a"), nil), weights.DiskFull)
+	checkFault(t, publish(t.Context(), c, tag("a"), nil), weights.DiskFull)
 }
 
 func TestLayer_SurvivesCleanup(t *testing.T) {
 	c := openAsRoot(t, 0)
 	m := newImage(tarOf(t, tar.Header{Name: "a"}))
-	restart := func() { c.Close(); c = open(t, string(c.dir), 0) }
+	restart := func() { c.Close(); c = openCache(t, string(c.dir), 0) }
 	old := leaseImage(t, c, m)
 	must(t, os.RemoveAll(c.dir.path(layersDir)))
-	wantUsable(t, c, false, m)
+	checkUsable(t, c, false, m)
 	restart()
 	if c.Copies()[0].State == weights.Ready {
-		t.Error("ready without its layer")
+		t.Error("the version is ready although its layer was deleted")
 	}
 	lease := leaseImage(t, c, m)
 	if old.CheckDiscards() == nil || lease.CheckDiscards() != nil {
-		t.Errorf("old lease: %v, new lease: %v", old.CheckDiscards(), lease.CheckDiscards())
+		t.Errorf("CheckDiscards returned %v for the old lease and %v for the new one, want an error only for the old lease", old.CheckDiscards(), lease.CheckDiscards())
 	}
 	dir := layerDir(t, lease, 0)
 	must(t, errors.Join(os.RemoveAll(c.dir.path(versionsDir)), os.Mkdir(c.dir.path(scratchDir, "crashed"), 0o700)))
 	restart()
-	wantExists(t, dir+"/a", true)
-	wantExists(t, c.dir.path(scratchDir, "crashed"), false)
+	checkExists(t, dir+"/a", true)
+	checkExists(t, c.dir.path(scratchDir, "crashed"), false)
 	lease.Close()
 	restart()
-	wantExists(t, dir, false)
+	checkExists(t, dir, false)
 }
 
 func TestLayer_NeedsRoot(t *testing.T) {
@@ -229,8 +229,8 @@ func TestLayer_NeedsRoot(t *testing.T) {
 		t.Cleanup(func() { must(t, syscall.Seteuid(0)) })
 		t.Setenv("TMPDIR", "/tmp")
 	}
-	c := open(t, t.TempDir(), 0)
+	c := openCache(t, t.TempDir(), 0)
 	m := newImage(tarOf(t))
-	wantFault(t, publish(t.Context(), c, m, func() {}), weights.DiskError)
-	wantUsable(t, c, false, m)
+	checkFault(t, publish(t.Context(), c, m, func() {}), weights.DiskError)
+	checkUsable(t, c, false, m)
 }

@@ -57,7 +57,7 @@ func layerName(f weights.File) string {
 	return weights.Sum(fmt.Appendf(nil, "%s:%d", f.ID(), f.Unpacked))
 }
 
-// discardMark returns a number that grows with every markDiscard.
+// discardMark returns a counter that every markDiscard increases. The counter is the size of the version's discards file.
 func (l layout) discardMark(digest string) int64 {
 	info, err := os.Stat(l.discards(digest))
 	if err != nil {
@@ -84,8 +84,8 @@ func (l layout) create() error {
 		makeDirs(l.path(layersDir), 0o700), makeDirs(l.path(scratchDir), 0o700))
 }
 
-// protect creates the version's weights.PrivateDir if the file belongs there.
-func (l layout) protect(digest string, f weights.File) error {
+// createPrivateDir creates the version's weights.PrivateDir, which only the cache's owner can enter, if the file belongs there.
+func (l layout) createPrivateDir(digest string, f weights.File) error {
 	if !strings.HasPrefix(f.Path, weights.PrivateDir+"/") {
 		return nil
 	}
@@ -95,8 +95,8 @@ func (l layout) protect(digest string, f weights.File) error {
 	return makeDirs(filepath.Join(l.data(digest), weights.PrivateDir), 0o700)
 }
 
-// intact reports whether the file is unchanged since it was verified.
-func intact(path string, f weights.File) bool {
+// isIntact reports whether the file is unchanged since it was verified.
+func isIntact(path string, f weights.File) bool {
 	info, err := os.Lstat(path)
 	return err == nil && info.Mode().IsRegular() && info.Size() == f.Bytes && info.ModTime().Equal(verifiedTime)
 }
@@ -104,7 +104,7 @@ func intact(path string, f weights.File) bool {
 // checkData returns nil if a version is ready: all of its files are intact, and all of its layers are unpacked.
 func (l layout) checkData(digest string, m *weights.Manifest) error {
 	for _, f := range m.Files {
-		if !intact(filepath.Join(l.data(digest), f.Path), f) {
+		if !isIntact(filepath.Join(l.data(digest), f.Path), f) {
 			return fmt.Errorf("%s is missing or was modified", f.Path)
 		}
 	}

@@ -24,25 +24,25 @@ type inode struct {
 	links   int // a regular file's link count within its layer
 }
 
-// change edits a directory at random, and returns the entries that record it.
-func (m tree) change(r *rand.Rand, dir string) (layer []tar.Header) {
+// change edits a directory at random, and returns the tar entries of a layer that makes the same edits.
+func (files tree) change(r *rand.Rand, dir string) (layer []tar.Header) {
 	removeAll := func(prefix string) {
-		maps.DeleteFunc(m, func(path string, _ inode) bool { return strings.HasPrefix(path, prefix) })
+		maps.DeleteFunc(files, func(path string, _ inode) bool { return strings.HasPrefix(path, prefix) })
 	}
 	for _, name := range []string{"a", "b", "c", "d"} {
 		h := tar.Header{Name: dir + name, Mode: r.Int64N(0o1000), Uid: r.IntN(65536)}
-		old, exists := m[h.Name]
+		old, exists := files[h.Name]
 		n := inode{mode: fs.FileMode(h.Mode), uid: h.Uid}
 		switch choice := r.IntN(14); {
 		case choice == 0 && exists:
 			removeAll(h.Name + "/")
-			delete(m, h.Name)
+			delete(files, h.Name)
 			layer = append(layer, tar.Header{Name: dir + ".wh." + name})
 		case choice == 1:
 			removeAll(h.Name + "/")
 			h.Typeflag = tar.TypeSymlink
 			h.Linkname = []string{"a", "/b", ".."}[r.IntN(3)]
-			m[h.Name] = inode{fs.ModeSymlink | 0o777, h.Uid, h.Linkname, 0}
+			files[h.Name] = inode{fs.ModeSymlink | 0o777, h.Uid, h.Linkname, 0}
 			layer = append(layer, h)
 		case choice == 2:
 			removeAll(h.Name + "/")
@@ -50,19 +50,19 @@ func (m tree) change(r *rand.Rand, dir string) (layer []tar.Header) {
 			h.Size = r.Int64N(20)
 			n.content = strings.Repeat("x", int(h.Size))
 			n.links = 2
-			m[h.Name] = n
-			m[link.Name] = n
+			files[h.Name] = n
+			files[link.Name] = n
 			layer = append(layer, h, link)
 		case choice < 8 && strings.Count(dir, "/") < 3:
 			h.Typeflag = tar.TypeDir
 			n.mode = n.mode | fs.ModeDir
-			m[h.Name] = n
+			files[h.Name] = n
 			layer = append(layer, h)
 			if choice == 3 && old.mode.IsDir() {
 				removeAll(h.Name + "/")
 				layer = append(layer, tar.Header{Name: h.Name + "/.wh..wh..opq"})
 			}
-			layer = append(layer, m.change(r, h.Name+"/")...)
+			layer = append(layer, files.change(r, h.Name+"/")...)
 		}
 	}
 	return layer
@@ -103,8 +103,8 @@ func TestLayer_GeneratedStacksMatchTheModel(t *testing.T) {
 		var layers []string
 		var want []tree
 		for i := range depth {
-			compress := []func(string) string{gzipped, zstded, strings.Clone}[i%3]
-			distinct := tar.Header{Name: "./", Uid: i} // overlayfs refuses a repeated directory
+			compress := []func(string) string{gzipped, zstdCompressed, strings.Clone}[i%3]
+			distinct := tar.Header{Name: "./", Uid: i} // makes each layer unique, because overlayfs refuses the same lower directory twice
 			layers = append(layers, compress(tarOf(t, append(files.change(r, ""), distinct)...)))
 			want = append(want, maps.Clone(files))
 		}

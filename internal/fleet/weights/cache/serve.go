@@ -27,7 +27,7 @@ func (c *Cache) OpenManifest(ctx context.Context, digest string) (*os.File, erro
 // OpenRange opens a file of a version, waiting until the bytes from first to last are verified or ctx ends. The
 // caller must not read outside that range.
 func (c *Cache) OpenRange(ctx context.Context, digest, id string, first, last int64) (*os.File, error) {
-	var refused error
+	var requestErr error
 	err := c.await(ctx, func() bool {
 		v := c.versions[digest]
 		if v == nil {
@@ -35,15 +35,15 @@ func (c *Cache) OpenRange(ctx context.Context, digest, id string, first, last in
 		}
 		switch f := v.byID[id]; {
 		case f == nil:
-			refused = os.ErrNotExist
+			requestErr = os.ErrNotExist
 		case first < 0 || first > last || last >= f.Bytes:
-			refused = ErrRange
+			requestErr = ErrRange
 		default:
 			return slices.Min(f.pieces[first/weights.PieceBytes:last/weights.PieceBytes+1]) == verified
 		}
 		return true
 	})
-	if err := errors.Join(err, refused); err != nil {
+	if err := errors.Join(err, requestErr); err != nil {
 		return nil, err
 	}
 	// Try the partial file first, so that a rename between the two attempts is harmless.

@@ -80,7 +80,7 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 	for remaining := limit; ; {
 		h, err := in.Next()
 		if err == io.EOF {
-			_, err = io.Copy(io.Discard, io.LimitReader(stream, bufferBytes)) // the checksum follows the padding
+			_, err = io.Copy(io.Discard, io.LimitReader(stream, bufferBytes)) // read on, because the compressed stream's checksum follows the tar padding
 			return errors.Join(err, out.Close(), dst.Flush())
 		} else if err != nil {
 			return err
@@ -92,7 +92,7 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 		switch kind := h.Typeflag; {
 		case kind == tar.TypeXGlobalHeader:
 			continue
-		case kind == tar.TypeBlock, kind == tar.TypeChar && h.Devmajor|h.Devminor != 0, // 0:0 is a whiteout
+		case kind == tar.TypeBlock, kind == tar.TypeChar && h.Devmajor|h.Devminor != 0, // device 0:0 is a whiteout, and is kept
 			kind == tar.TypeLink && devices[path.Join("/", h.Linkname)]:
 			devices[path.Join("/", h.Name)] = true
 			continue
@@ -106,7 +106,7 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 		})
 		if err := out.WriteHeader(&tar.Header{
 			Format: tar.FormatPAX, Typeflag: h.Typeflag, Name: path.Clean(h.Name), Linkname: h.Linkname, Size: h.Size,
-			Mode: h.Mode & 0o7777, Uid: mappable(h.Uid), Gid: mappable(h.Gid), ModTime: h.ModTime, PAXRecords: h.PAXRecords,
+			Mode: h.Mode & 0o7777, Uid: mappableID(h.Uid), Gid: mappableID(h.Gid), ModTime: h.ModTime, PAXRecords: h.PAXRecords,
 		}); err != nil {
 			return err
 		}
@@ -116,7 +116,8 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 	}
 }
 
-func mappable(id int) int {
+// mappableID returns a user or group ID if a container's user namespace can map it, and otherwise nobodyID.
+func mappableID(id int) int {
 	if id < 0 || id >= gang.SubordinateIDs {
 		return nobodyID
 	}

@@ -19,7 +19,7 @@ import (
 // Verify hashes a version again and discards its damaged files. The version is not ready until a Download has
 // published it again. If a file cannot be checked, Verify keeps it and returns an error.
 func (c *Cache) Verify(ctx context.Context, digest string) error {
-	v := read(c, func() *version { return c.versions[digest] })
+	v := readLocked(c, func() *version { return c.versions[digest] })
 	if v == nil {
 		return nil
 	}
@@ -35,17 +35,17 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 	return nil
 }
 
-// Scrub hashes every complete file, because a failing disk changes neither size nor modification time. It spends a
-// tenth of its time reading. It calls report with ErrRestart for each file that it discards, and with another error
-// for each file that it cannot check. Intact versions stay ready throughout.
+// Scrub hashes every complete file, because a failing disk changes neither size nor modification time. It sleeps for
+// nine tenths of the time, to limit its load on the disk. It calls report with ErrRestart for each file that it
+// discards, and with another error for each file that it cannot check. Intact versions stay ready throughout.
 func (c *Cache) Scrub(ctx context.Context, report func(path string, err error)) {
-	for _, f := range read(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
+	for _, f := range readLocked(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
 		started := time.Now()
 		cached := func() bool { return c.files[f.id] == f }
-		if !read(c, func() bool { return f.state == complete }) {
+		if !readLocked(c, func() bool { return f.state == complete }) {
 			continue
 		}
-		if err := c.rehash(ctx, f); err != nil && ctx.Err() == nil && read(c, cached) {
+		if err := c.rehash(ctx, f); err != nil && ctx.Err() == nil && readLocked(c, cached) {
 			report(f.Path, err)
 		}
 		if retry.Sleep(ctx, 9*time.Since(started)) != nil {
@@ -87,8 +87,8 @@ func (c *Cache) rehash(ctx context.Context, f *file) error {
 			return err
 		}
 	}
-	c.structure.Lock()
-	defer c.structure.Unlock()
+	c.structureMu.Lock()
+	defer c.structureMu.Unlock()
 	if c.files[f.id] == f {
 		c.discard(f)
 	}
@@ -97,8 +97,8 @@ func (c *Cache) rehash(ctx context.Context, f *file) error {
 
 // rescanPartial makes the next Begin scan an incomplete file again. It returns false if the file is complete.
 func (c *Cache) rescanPartial(f *file) bool {
-	f.disk.Lock()
-	defer f.disk.Unlock()
+	f.diskMu.Lock()
+	defer f.diskMu.Unlock()
 	if f.state == complete {
 		return false
 	}
@@ -108,8 +108,8 @@ func (c *Cache) rescanPartial(f *file) bool {
 
 // discard removes a damaged file from every version. The caller holds c.structure.
 func (c *Cache) discard(f *file) {
-	f.disk.Lock()
-	defer f.disk.Unlock()
+	f.diskMu.Lock()
+	defer f.diskMu.Unlock()
 	for _, v := range c.versions {
 		if v.byID[f.id] == nil {
 			continue
@@ -121,9 +121,9 @@ func (c *Cache) discard(f *file) {
 				_ = os.Remove(filepath.Join(c.dir.data(v.digest), entry.Path)) // if this fails, Publish replaces the file
 			}
 		}
-		c.dir.markDiscard(v.digest) // for leases acquired since the first mark
+		c.dir.markDiscard(v.digest) // mark again, for leases acquired since the first mark
 	}
 	c.update(func() { f.reset(unscanned) })
-	// A lane may have the file open, so the repair must not write to it.
+	// Remove the file instead of repairing it in place, because a lane may have it open.
 	_ = os.Remove(c.dir.file(f.id))
 }

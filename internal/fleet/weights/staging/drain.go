@@ -15,10 +15,11 @@ import (
 const drainAfter = 10 * time.Minute
 
 // drain keeps the gangs of other versions off some nodes, until those versions can be evicted. Otherwise a steady
-// stream of such gangs would keep the caches full forever.
+// stream of such gangs would keep the caches full forever. It is not a Nomad node drain.
 //
-// Only one drain is active at a time. It lasts for a quarter of its gang's wait so far, and so eventually outlasts
-// any run. If it fails, its gang and the nodes that are still full back off for three times as long.
+// Only one drain is active at a time. It lasts for a quarter of the time that its gang has waited, so a later drain
+// eventually outlasts any run. If a drain fails, its gang and the nodes that are still full are not drained again for
+// three times its duration.
 type drain struct {
 	gang gang.ID
 	*pinnedGang
@@ -28,19 +29,19 @@ type drain struct {
 	started, until time.Time
 }
 
-// drainPause keeps a node from being drained until a time, except for a gang that was queued earlier than the last
-// drain's gang.
+// drainPause keeps a node from being drained before until. It does not apply to a gang that entered the queue before
+// queued, which is when the last drain's gang did.
 type drainPause struct{ queued, until time.Time }
 
-// drainFor starts or continues a drain for a backlog's first gang. If untried nodes would suit
-// the gang, it marks the full ones unavailable instead of starting one.
+// drainFor starts or continues a drain for a backlog's first gang. If the gang fits on nodes whose caches have not
+// been found full, drainFor starts no drain, and instead marks the full nodes' slots as unavailable.
 func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Request, slots []slot) {
 	d := &s.drain
 	g := s.gangs[b.Gangs[0]]
 	if waited := now.Sub(g.queued); waited >= drainAfter && !b.OverQuota && !fits(slots, r, arriving) {
 		untried := slices.Clone(slots)
-		for i, c := range slots {
-			if s.cacheFull(c.Node.ID, g.pins) {
+		for i, candidate := range slots {
+			if s.cacheFull(candidate.Node.ID, g.pins) {
 				untried[i].locality = unavailable
 			}
 		}
@@ -54,8 +55,8 @@ func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Reque
 		return
 	}
 	for _, node := range d.nodes {
-		if !slices.ContainsFunc(slots, func(c slot) bool { return c.Node.ID == node }) {
-			d.gang = "" // the next survey ends the drain
+		if !slices.ContainsFunc(slots, func(candidate slot) bool { return candidate.Node.ID == node }) {
+			d.gang = "" // the node no longer suits the gang, so make the next survey end the drain
 		}
 		for _, pin := range g.pins {
 			s.Want(now, node, pin)
@@ -70,21 +71,21 @@ func (s *Stager) cacheFull(node string, pins gang.Pins) bool {
 // nodesToDrain chooses the nodes whose runs end first, among the nodes that have the pins or lack only the space for them.
 func (s *Stager) nodesToDrain(g *pinnedGang, r placement.Request, slots []slot) (nodes []string) {
 	var candidates []slot
-	for i, c := range slots {
-		if i+1 < len(slots) && slots[i+1].Node == c.Node {
-			continue // a node's last vacancy is its latest
+	for i, candidate := range slots {
+		if i+1 < len(slots) && slots[i+1].Node == candidate.Node {
+			continue // use only a node's last slot, which is the last to become free
 		}
-		if p, paused := s.paused[c.Node.ID]; paused && !g.queued.Before(p.queued) {
+		if p, paused := s.drainPauses[candidate.Node.ID]; paused && !g.queued.Before(p.queued) {
 			continue
 		}
-		capacity, _ := s.tree.Capacity(c.Node.ID)
-		c.price = c.FreeIn
-		if c.locality <= arriving || capacity >= g.pins.Bytes() && s.cacheFull(c.Node.ID, g.pins) {
-			candidates = append(candidates, c)
+		capacity, _ := s.tree.Capacity(candidate.Node.ID)
+		candidate.price = candidate.FreeIn
+		if candidate.locality <= arriving || capacity >= g.pins.Bytes() && s.cacheFull(candidate.Node.ID, g.pins) {
+			candidates = append(candidates, candidate)
 		}
 	}
-	for _, c := range cheapest(candidates, r, 1) {
-		nodes = append(nodes, c.Node.ID)
+	for _, candidate := range cheapestSlots(candidates, r, 1) {
+		nodes = append(nodes, candidate.Node.ID)
 	}
 	return nodes
 }
@@ -92,20 +93,20 @@ func (s *Stager) nodesToDrain(g *pinnedGang, r placement.Request, slots []slot) 
 // updateDrain removes the drained nodes from the node sets of other versions, and restores them when the drain ends.
 // It exempts the versions of gangs that are ahead in the queue or are preempting.
 func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
-	maps.DeleteFunc(s.paused, func(_ string, p drainPause) bool { return !now.Before(p.until) })
+	maps.DeleteFunc(s.drainPauses, func(_ string, p drainPause) bool { return !now.Before(p.until) })
 	d := &s.drain
 	if len(d.nodes) == 0 {
 		return
 	}
-	full := slices.DeleteFunc(slices.Clone(d.nodes), func(node string) bool { l, _ := s.locate(now, node, d.pins); return l == onDisk })
-	at := slices.IndexFunc(s.backlogs, func(b *scheduler.Backlog) bool { return b.Gangs[0] == d.gang })
+	fullNodes := slices.DeleteFunc(slices.Clone(d.nodes), func(node string) bool { l, _ := s.locate(now, node, d.pins); return l == onDisk })
+	backlogIndex := slices.IndexFunc(s.backlogs, func(b *scheduler.Backlog) bool { return b.Gangs[0] == d.gang })
 	ahead := slices.DeleteFunc(pending, func(id gang.ID) bool { return !s.engine.Preempting(id) })
-	for _, b := range s.backlogs[:at+1] {
+	for _, b := range s.backlogs[:backlogIndex+1] {
 		if stuck := b.Constrained && s.gangs[b.Gangs[0]].unplaceable; !b.OverQuota && !stuck {
 			ahead = append(ahead, b.Gangs[0])
 		}
 	}
-	active := at >= 0 && slices.Contains(ahead, d.gang) && len(full) > 0 && now.Before(d.until)
+	active := backlogIndex >= 0 && slices.Contains(ahead, d.gang) && len(fullNodes) > 0 && now.Before(d.until)
 	exempt := make(map[string]bool)
 	for _, id := range ahead {
 		for _, pin := range s.gangs[id].pins {
@@ -127,8 +128,8 @@ func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
 		return
 	}
 	next := now.Add(3 * now.Sub(d.started))
-	for _, node := range full {
-		s.paused[node] = drainPause{d.queued, next}
+	for _, node := range fullNodes {
+		s.drainPauses[node] = drainPause{d.queued, next}
 	}
 	if !now.Before(d.until) {
 		d.nextDrain = next

@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// failWithCacheFull makes a node that holds the model fail its downloads for lack of cache space.
+// failWithCacheFull makes a node report that it has the model, and that its downloads failed for lack of cache space.
 func (f *fixture) failWithCacheFull(node string) {
-	copies := []weights.Copy{ready(model)}
+	copies := []weights.Copy{readyCopy(model)}
 	for _, fetch := range f.orders[node].Fetches {
 		copies = append(copies, weights.Copy{Digest: fetch.Digest, State: weights.Failed, Fault: weights.Fault{Code: weights.CacheFull}})
 	}
@@ -24,37 +24,37 @@ func (f *fixture) advance(d time.Duration) {
 	f.step()
 }
 
-func (f *fixture) wantDrained(want ...string) {
+func (f *fixture) checkDrained(want ...string) {
 	f.Helper()
 	if got := f.stager.drain.nodes; !slices.Equal(got, want) {
 		f.Fatalf("draining %v, want %v", got, want)
 	}
 }
 
-// newStarved returns a fixture with a gang whose model does not fit in the cache of node a.
-func newStarved(t *testing.T) *fixture {
-	f := newContention(t)
+// newFullCacheFixture returns a fixture with a gang whose model does not fit in the cache of node a.
+func newFullCacheFixture(t *testing.T) *fixture {
+	f := newContentionFixture(t)
 	f.enqueue("starved", "capped", "low", otherModel)
 	f.failWithCacheFull("a")
 	return f
 }
 
-func TestDrain_EvictsOnlyWhenItIsTheGangsTurn(t *testing.T) {
+func TestDrain_KeepsVersionsOfGangsAhead(t *testing.T) {
 	for name, c := range map[string]struct {
-		running, tier string // tiers of the gang on node a, if any, and of the one that needs the model
+		running, tier string // the tier of the gang that runs on node a, if any, and the tier of the rival gang, which needs the model
 		state         gang.State
 		elsewhere     bool
 		keeps         bool
 	}{
 		"preempting":          {running: "low", tier: "high", state: gang.Queued, keeps: true},
 		"higher tier":         {running: "high", tier: "high", state: gang.Queued, keeps: true},
-		"later":               {running: "high", tier: "low", state: gang.Queued},
+		"later in the queue":  {running: "high", tier: "low", state: gang.Queued},
 		"launching":           {tier: "low", state: gang.Launching, keeps: true},
 		"launching elsewhere": {running: "high", tier: "low", state: gang.Launching, elsewhere: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newStarved(t)
-			f.stager.state = func(id gang.ID) gang.State {
+			f := newFullCacheFixture(t)
+			f.stager.stateOf = func(id gang.ID) gang.State {
 				return map[gang.ID]gang.State{"starved": gang.Queued, "rival": c.state}[id]
 			}
 			if c.running != "" {
@@ -63,15 +63,15 @@ func TestDrain_EvictsOnlyWhenItIsTheGangsTurn(t *testing.T) {
 			}
 			if c.elsewhere {
 				f.join("b")
-				f.stager.Report(f.now, "b", weights.Report{CapacityBytes: 1, Copies: []weights.Copy{ready(model)}})
+				f.stager.Report(f.now, "b", weights.Report{CapacityBytes: 1, Copies: []weights.Copy{readyCopy(model)}})
 			}
 			f.enqueue("rival", "t", c.tier, model)
 			f.advance(drainAfter)
 			f.failWithCacheFull("a")
 			f.advance(time.Minute)
-			f.wantDrained("a")
+			f.checkDrained("a")
 			if f.keepsModel() != c.keeps {
-				t.Errorf("the model is kept: %t", !c.keeps)
+				t.Errorf("keepsModel() = %t, want the opposite", !c.keeps)
 			}
 		})
 	}
@@ -79,16 +79,16 @@ func TestDrain_EvictsOnlyWhenItIsTheGangsTurn(t *testing.T) {
 
 func TestDrain_UntriedNodesDownload(t *testing.T) {
 	for _, draining := range [][]string{nil, {"a"}} {
-		f := newStarved(t)
+		f := newFullCacheFixture(t)
 		f.join("b")
 		f.now = f.now.Add(drainAfter)
 		if draining != nil {
 			f.step()
 			f.failWithCacheFull("a")
 		}
-		f.report("b", ready(model))
-		f.wantDrained(draining...)
-		f.downloading("b")
+		f.report("b", readyCopy(model))
+		f.checkDrained(draining...)
+		f.checkDownloading("b")
 	}
 }
 
@@ -96,33 +96,33 @@ func TestDrain_EndsWhenItCannotHelp(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
 		"node gone":  func(f *fixture) { f.join("b"); f.step(scheduler.NodeGone{ID: "a"}) },
 		"over quota": func(f *fixture) { f.enqueue("running", "capped", "high") },
-		"downloaded": func(f *fixture) { f.enqueue("running", "t", "high"); f.report("a", ready(otherModel)) },
+		"downloaded": func(f *fixture) { f.enqueue("running", "t", "high"); f.report("a", readyCopy(otherModel)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newStarved(t)
+			f := newFullCacheFixture(t)
 			f.advance(drainAfter)
-			f.wantDrained("a")
+			f.checkDrained("a")
 			change(f)
 			f.step()
-			f.wantDrained()
+			f.checkDrained()
 		})
 	}
 }
 
-func TestDrain_AFailurePausesOnlyItsGangAndNodes(t *testing.T) {
-	f := newStarved(t)
+func TestDrain_FailurePausesOnlyItsGangAndNodes(t *testing.T) {
+	f := newFullCacheFixture(t)
 	f.enqueue("next", "t", "low", image)
 	f.failWithCacheFull("a")
 	f.advance(drainAfter)
 	f.failWithCacheFull("a")
 	f.advance(drainAfter / 2)
-	f.wantDrained()
+	f.checkDrained()
 	f.failWithCacheFull("a")
 	f.join("b")
-	f.report("b", ready(model))
+	f.report("b", readyCopy(model))
 	f.failWithCacheFull("b")
-	f.wantDrained("b")
+	f.checkDrained("b")
 	if f.stager.drain.gang != "next" {
-		t.Errorf("draining for %s", f.stager.drain.gang)
+		t.Errorf("the drain is for gang %s, want next", f.stager.drain.gang)
 	}
 }

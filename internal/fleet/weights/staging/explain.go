@@ -13,7 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// maxProgressed is the maximum number of gangs per backlog whose watchers are notified of progress.
+// maxProgressed is the maximum number of gangs per backlog whose watchers are notified of progress. A backlog is a
+// group of queued gangs that the Stager handles together: see scheduler.Backlog.
 const maxProgressed = 64
 
 // obstacle is the reason why downloads cannot help a gang to start.

@@ -39,8 +39,8 @@ func (s *Stager) indexImageTag(v *version) {
 	v.tags[v.pin.Digest] = v.pin.DiskBytes()
 }
 
-// missingBytes estimates what a node must download and unpack. The leader reads no manifests
-// here, so it assumes that two tags differ by the difference of their sizes.
+// missingBytes estimates how much a node must download and unpack. The Stager reads no manifests, so it assumes that
+// two tags of an image differ by the difference of their sizes.
 func (s *Stager) missingBytes(now time.Time, node string, pin gang.Pin) int64 {
 	size := pin.DiskBytes()
 	missing := size

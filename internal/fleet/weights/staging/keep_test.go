@@ -14,8 +14,8 @@ import (
 
 var otherModel = gang.Pin{Kind: gang.PinModel, Name: "other", Digest: strings.Repeat("c", 64), Bytes: 4 << 30}
 
-// newContention returns a fixture with two tiers, a tenant with a quota, and one node that has the model on disk.
-func newContention(t *testing.T) *fixture {
+// newContentionFixture returns a fixture with two tiers, a tenant with a quota, and one node that has the model on disk.
+func newContentionFixture(t *testing.T) *fixture {
 	f := newFixture(t, 6<<30)
 	f.engine = scheduler.New(scheduler.Config{
 		Tiers:   []scheduler.Tier{{Name: "high", Priority: 2, Preempts: []string{"low"}, Grace: time.Hour}, {Name: "low", Priority: 1}},
@@ -23,7 +23,7 @@ func newContention(t *testing.T) *fixture {
 	})
 	f.stager = New(f.engine, weights.DefaultSettings(), func(gang.ID) gang.State { return gang.Queued })
 	f.join("a")
-	f.report("a", ready(model))
+	f.report("a", readyCopy(model))
 	return f
 }
 
@@ -37,18 +37,18 @@ func (f *fixture) keepsModel() bool {
 	f.Helper()
 	fetches := f.orders["a"].Fetches
 	if len(fetches) != 1 || fetches[0].Digest != otherModel.Digest {
-		f.Fatalf("the node downloads %+v", fetches)
+		f.Fatalf("node a downloads %+v, want only the other model", fetches)
 	}
 	return slices.Contains(fetches[0].Keep, model.Digest)
 }
 
-func TestAPreemptingGangKeepsItsWeights(t *testing.T) {
-	f := newContention(t)
+func TestKeep_ProtectsWeightsOfPreemptingGang(t *testing.T) {
+	f := newContentionFixture(t)
 	f.enqueue("victim", "t", "low")
 	f.step(scheduler.Began{ID: "victim", Attempt: 1})
 	f.enqueue("urgent", "t", "high", model)
 	if reason, _, _ := f.engine.Explainer(f.now).Reason("urgent"); reason.Code != client.WaitVictims {
-		t.Fatalf("the gang waits with %+v", reason)
+		t.Fatalf("the wait reason is %+v, want WaitVictims", reason)
 	}
 	f.enqueue("later", "t", "low", otherModel)
 	if !f.keepsModel() {
@@ -56,21 +56,21 @@ func TestAPreemptingGangKeepsItsWeights(t *testing.T) {
 	}
 }
 
-func TestAGangOverQuotaKeepsNoWeights(t *testing.T) {
+func TestKeep_OmitsWeightsOfGangOverQuota(t *testing.T) {
 	for tenant, want := range map[string]bool{"capped": false, "t": true} {
-		f := newContention(t)
+		f := newContentionFixture(t)
 		f.enqueue("running", "capped", "high")
 		f.enqueue("next", tenant, "high", model)
 		f.enqueue("later", "t", "low", otherModel)
 		if f.keepsModel() != want {
-			t.Errorf("tenant %s: its weights are kept: %t", tenant, !want)
+			t.Errorf("tenant %s: keepsModel() = %t, want the opposite", tenant, !want)
 		}
 	}
 }
 
-func TestAGangWithoutSuitableNodesKeepsNoWeights(t *testing.T) {
+func TestKeep_OmitsWeightsOfUnplaceableGang(t *testing.T) {
 	for _, everywhere := range []bool{true, false} {
-		f := newContention(t)
+		f := newContentionFixture(t)
 		if !everywhere {
 			f.join("without a cache")
 		}
@@ -79,7 +79,7 @@ func TestAGangWithoutSuitableNodesKeepsNoWeights(t *testing.T) {
 		f.step(scheduler.DefineSet{Name: "none"}, scheduler.Submit{Gang: scheduler.Gang{ID: "confined", Attempt: 1, Spec: spec, Within: within}})
 		f.enqueue("later", "t", "low", otherModel)
 		if f.keepsModel() {
-			t.Errorf("on every node: %t: the weights of a gang that cannot start are kept", everywhere)
+			t.Errorf("the weights of a gang that cannot start are kept (weights on every node: %t)", everywhere)
 		}
 	}
 }

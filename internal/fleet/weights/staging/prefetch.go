@@ -20,7 +20,7 @@ func (s *Stager) Prefetch(now time.Time, p weights.Prefetch) error {
 		return gang.Refuse("a prefetch needs the digest of a version and a count that is not negative")
 	}
 	pins := gang.Pins{p.Pin}
-	if reason := s.tooLarge(now, pins); reason != "" {
+	if reason := s.tooLargeReason(now, pins); reason != "" {
 		return gang.Refuse("%s", reason)
 	}
 	nodes, err := s.resolveNodes(p.Nodes, p.Pin)
@@ -65,7 +65,7 @@ func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (node
 		case !n.Schedulable || s.Lacks(n.ID, pins[0]) != "":
 		case l <= arriving:
 			missing--
-		case l == remote || count == 0: // a node that cannot store the version reports why
+		case l == remote || count == 0: // for count 0, include nodes that cannot store the version, so that their status shows why
 			nodes = append(nodes, n)
 		}
 	}

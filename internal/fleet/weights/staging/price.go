@@ -14,7 +14,7 @@ import (
 const (
 	// minDownloadTime is the latency of orders and reports, which even the smallest download has.
 	minDownloadTime = time.Second
-	// maxDoublings limits the backoff between rounds of downloads for one gang.
+	// maxDoublings limits how often the delay between rounds of downloads for one gang is doubled.
 	maxDoublings = 6
 )
 
@@ -48,7 +48,7 @@ func (s *Stager) locate(now time.Time, node string, pins gang.Pins) (l locality,
 	return l, bytes
 }
 
-func (s *Stager) stalled(now time.Time, node string, pins gang.Pins) (longest time.Duration) {
+func (s *Stager) longestStall(now time.Time, node string, pins gang.Pins) (longest time.Duration) {
 	for _, pin := range pins {
 		longest = max(longest, s.tree.Stalled(now, node, pin.Digest))
 	}
@@ -59,49 +59,50 @@ func (s *Stager) downloadTime(bytes int64) time.Duration {
 	return time.Duration(float64(bytes) / s.tree.Speed() * float64(time.Second))
 }
 
-// stage downloads a backlog's versions to the nodes on which its gangs would start first. It
-// reports whether it had to price the cluster.
+// stage downloads a backlog's versions to the nodes on which its gangs would start first. It reports whether it had
+// to estimate start times on the nodes, which is the expensive step.
 func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
 	b.Gangs = slices.DeleteFunc(b.Gangs, func(id gang.ID) bool { return !s.engine.IsPending(id) })
 	if len(b.Gangs) == 0 {
 		return false
 	}
 	pins := s.gangs[b.Gangs[0]].pins
-	if reason := s.impossible(now, pins); reason != "" {
+	if reason := s.impossibleReason(now, pins); reason != "" {
 		for _, id := range b.Gangs {
 			out.Failed = append(out.Failed, Failure{id, reason})
 		}
 		return false
 	}
-	everywhere := !slices.ContainsFunc(pins, func(p gang.Pin) bool {
+	onAllNodes := !slices.ContainsFunc(pins, func(p gang.Pin) bool {
 		return s.versions[p.Digest].summary.Ready < len(s.engine.Cluster().Nodes())
 	})
-	found := notWeights
-	for i := 0; i < len(b.Sizes) && found != noObstacle && !everywhere; i++ {
-		found = min(found, s.stageSize(now, b, b.Sizes[i].AfterTransfers()))
+	smallestObstacle := notWeights
+	for i := 0; i < len(b.Sizes) && smallestObstacle != noObstacle && !onAllNodes; i++ {
+		smallestObstacle = min(smallestObstacle, s.stageSize(now, b, b.Sizes[i].AfterTransfers()))
 	}
 	for i, id := range b.Gangs {
 		g := s.gangs[id]
-		if g.obstacle != found && i < maxProgressed {
+		if g.obstacle != smallestObstacle && i < maxProgressed {
 			out.Progressed = append(out.Progressed, id)
 		}
-		g.obstacle = found
-		g.unplaceable = found == notWeights && (!everywhere || b.Constrained)
+		g.obstacle = smallestObstacle
+		g.unplaceable = smallestObstacle == notWeights && (!onAllNodes || b.Constrained)
 	}
-	return !everywhere
+	return !onAllNodes
 }
 
-// impossible returns the reason why no node will ever have the pins, or "".
-func (s *Stager) impossible(now time.Time, pins gang.Pins) string {
+// impossibleReason returns the reason why no node will ever have the pins, or "".
+func (s *Stager) impossibleReason(now time.Time, pins gang.Pins) string {
 	for _, pin := range pins {
 		if fault := s.versions[pin.Digest].summary.Invalid; fault.Code != "" {
 			return fmt.Sprintf("%s cannot be used: %s", pin, fault.Message)
 		}
 	}
-	return s.tooLarge(now, pins)
+	return s.tooLargeReason(now, pins)
 }
 
-func (s *Stager) tooLarge(now time.Time, pins gang.Pins) string {
+// tooLargeReason returns a message if the pins are larger than the cache of every node, or else "".
+func (s *Stager) tooLargeReason(now time.Time, pins gang.Pins) string {
 	var largest int64
 	for _, n := range s.engine.Cluster().Nodes() {
 		capacity, known := s.tree.Capacity(n.ID)
@@ -117,15 +118,17 @@ func (s *Stager) tooLarge(now time.Time, pins gang.Pins) string {
 		pins, weights.FormatBytes(pins.Bytes()), weights.FormatBytes(largest))
 }
 
+// stageSize starts the downloads for one of the sizes at which a backlog's gangs can run. It returns the reason why
+// downloads cannot help, if there is one.
 func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Request) obstacle {
 	first := s.gangs[b.Gangs[0]]
 	var slots []slot
 	for _, v := range s.engine.Vacancies(b, r, now) {
 		l, bytes := s.locate(now, v.Node.ID, first.pins)
-		next := slot{Vacancy: v, locality: l, download: s.downloadTime(bytes)}
+		next := slot{Vacancy: v, locality: l, downloadTime: s.downloadTime(bytes)}
 		if l == arriving {
-			next.stalled = s.stalled(now, v.Node.ID, first.pins)
-			next.download = s.downloadTime(first.pins.Bytes())
+			next.stalledFor = s.longestStall(now, v.Node.ID, first.pins)
+			next.downloadTime = s.downloadTime(first.pins.Bytes())
 		}
 		slots = append(slots, next)
 	}
@@ -138,54 +141,60 @@ func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Requ
 	case fits(slots, r, arriving) && !slices.ContainsFunc(b.Gangs, due):
 		return noObstacle
 	}
-	p := pricing{load: b.Load}
+	p := pricing{loadTime: b.Load}
 	if fits(slots, r, onDisk) {
-		// The engine has not started the gangs on those nodes, so they are not as free as they look.
-		p.queue = now.Sub(first.queued)
+		// Enough nodes have the files, but the engine has not started the gangs there. Those nodes are therefore less
+		// free than their vacancies suggest, so assume a wait.
+		p.queueTime = now.Sub(first.queued)
 		if !b.Reserved.IsZero() {
-			p.queue = b.Reserved.Sub(now)
+			p.queueTime = b.Reserved.Sub(now)
 		}
 		p.credit = s.versions[first.pins[0].Digest].waited
 	}
 	slots = slices.DeleteFunc(slots, func(s slot) bool { return s.locality == unavailable })
 	for i := range slots {
-		slots[i].price = p.of(slots[i])
+		slots[i].price = p.priceOf(slots[i])
 	}
-	s.download(now, b, cheapest(slots, r, len(b.Gangs)))
+	s.startDownloads(now, b, cheapestSlots(slots, r, len(b.Gangs)))
 	return noObstacle
 }
 
 // pricing estimates the time until a member runs on a node, which may have the version in GPU memory, have it on
 // disk, or need a download. That time is a slot's price.
 type pricing struct {
-	load time.Duration
-	// queue is the minimum wait on the nodes that have the files.
-	queue time.Duration
-	// credit makes a download cheaper by the time that gangs have already waited for the
-	// version's nodes. Otherwise many short waits would never justify one.
+	// loadTime is the time to load the model into GPU memory.
+	loadTime time.Duration
+	// queueTime is the minimum wait on the nodes that have the files.
+	queueTime time.Duration
+	// credit is the time that gangs have already waited for the nodes that have the version. It is subtracted from
+	// the time of a download. Otherwise many short waits would never justify a download.
 	credit time.Duration
 }
 
-func (p pricing) of(s slot) time.Duration {
+// priceOf returns the estimated time until a member could run in the slot.
+func (p pricing) priceOf(s slot) time.Duration {
 	switch {
-	case s.stalled > 0: // assume that it stalls for as long again, and then starts over
-		return s.stalled + max(s.FreeIn, s.download) + minDownloadTime + p.load
+	case s.stalledFor > 0: // assume that the download stalls for as long again, and then starts over
+		return s.stalledFor + max(s.FreeIn, s.downloadTime) + minDownloadTime + p.loadTime
 	case s.locality == arriving:
-		return 0 // the download is a sunk cost
+		return 0 // the download is already running, so choosing this node costs nothing more
 	case s.locality == remote:
-		return max(s.FreeIn, s.download-p.credit) + minDownloadTime + p.load
+		return max(s.FreeIn, s.downloadTime-p.credit) + minDownloadTime + p.loadTime
 	case s.Warm:
-		return max(s.FreeIn, p.queue)
+		return max(s.FreeIn, p.queueTime)
 	}
-	return max(s.FreeIn, p.queue) + p.load
+	return max(s.FreeIn, p.queueTime) + p.loadTime
 }
 
-func (s *Stager) download(now time.Time, b *scheduler.Backlog, slots []slot) {
+// startDownloads starts the downloads on the slots' nodes, and delays the next round for the backlog's gangs.
+func (s *Stager) startDownloads(now time.Time, b *scheduler.Backlog, slots []slot) {
 	pins := s.gangs[b.Gangs[0]].pins
 	started := false
 	for _, chosen := range slots {
 		for _, pin := range pins {
-			started = s.Want(now, chosen.Node.ID, pin) || started
+			if s.Want(now, chosen.Node.ID, pin) {
+				started = true
+			}
 		}
 	}
 	if !started {

@@ -10,36 +10,37 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// slot is a vacancy with its price, which is the estimated time until a member could run there.
+// slot is a vacancy, which is space for one member on a node, together with its price. The price is the estimated
+// time until a member could run there.
 type slot struct {
 	scheduler.Vacancy
-	locality        locality
-	download, price time.Duration
-	// stalled is the time for which an arriving version has made no progress.
-	stalled time.Duration
-	taken   bool
+	locality            locality
+	downloadTime, price time.Duration
+	// stalledFor is the time for which an arriving version has made no progress.
+	stalledFor time.Duration
+	taken      bool
 }
 
 // fits reports whether one gang fits on slots of this locality or a better one.
 func fits(slots []slot, r placement.Request, worst locality) bool {
-	return len(gather(slots, r, r.Require, 1, func(s *slot) bool { return s.locality <= worst })) > 0
+	return len(gatherSlots(slots, r, r.Require, 1, func(s *slot) bool { return s.locality <= worst })) > 0
 }
 
-// cheapest chooses slots for up to the given number of gangs. Among choices that start the last gang equally early,
+// cheapestSlots chooses slots for up to the given number of gangs. Among choices that start the last gang equally early,
 // it prefers narrow domains, as placement does.
-func cheapest(slots []slot, r placement.Request, gangs int) (out []slot) {
+func cheapestSlots(slots []slot, r placement.Request, gangs int) (out []slot) {
 	slices.SortFunc(slots, func(a, b slot) int {
 		return cmp.Or(cmp.Compare(a.price, b.price), cmp.Compare(a.FreeIn, b.FreeIn), cmp.Compare(a.Node.Index(), b.Node.Index()))
 	})
 	var limit time.Duration
 	worst := onDisk
-	for _, s := range gather(slots, r, r.Require, gangs, func(*slot) bool { return true }) {
+	for _, s := range gatherSlots(slots, r, r.Require, gangs, func(*slot) bool { return true }) {
 		limit = max(limit, s.price)
 		worst = max(worst, s.locality)
 	}
 	affordable := func(s *slot) bool { return !s.taken && s.price <= limit && s.locality <= worst }
 	for level := r.Narrowest; level >= r.Require; level-- {
-		for _, s := range gather(slots, r, level, gangs-len(out)/r.Members, affordable) {
+		for _, s := range gatherSlots(slots, r, level, gangs-len(out)/r.Members, affordable) {
 			s.taken = true
 			out = append(out, *s)
 		}
@@ -47,7 +48,7 @@ func cheapest(slots []slot, r placement.Request, gangs int) (out []slot) {
 	return out
 }
 
-// group collects the members of one gang, or of one segment.
+// group identifies the nodes that can share a gang or a segment of one: they have the same topology domain and GPU model.
 type group struct {
 	domain *cluster.Domain
 	model  string
@@ -60,9 +61,9 @@ func groupOf(n *cluster.Node, level int) group {
 	return group{n.Domain(level), n.Model}
 }
 
-// gather scans the usable slots in order, and returns the first ones that complete up to the given number of gangs.
+// gatherSlots scans the usable slots in order, and returns the first ones that complete up to the given number of gangs.
 // Each gang gets distinct nodes of one GPU model, within one domain of the given level.
-func gather(slots []slot, r placement.Request, level, gangs int, usable func(*slot) bool) (out []*slot) {
+func gatherSlots(slots []slot, r placement.Request, level, gangs int, usable func(*slot) bool) (out []*slot) {
 	segments, members := make(map[group][]*slot), make(map[group][]*slot)
 	collected := make(map[*cluster.Node]bool)
 	for i := 0; i < len(slots) && len(out) < gangs*r.Members; i++ {

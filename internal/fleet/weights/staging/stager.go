@@ -1,8 +1,7 @@
-// Package staging decides which nodes download a version, and confines pinned gangs to the
-// nodes that have it.
+// Package staging decides which nodes download a version, and confines pinned gangs to the nodes that have it.
 //
-// A gang holds no GPUs while its weights arrive: the scheduler sees only a node set that
-// grows. The Stager is pure, and serves both the coordinator and the simulator.
+// A gang holds no GPUs while its weights arrive: the scheduler sees only a node set that grows. The Stager does no
+// I/O, so both the coordinator and the simulator use it.
 package staging
 
 import (
@@ -19,7 +18,8 @@ import (
 )
 
 const (
-	// A survey of all pinned gangs runs every surveyInterval. With many gangs, the interval grows to surveyPerGang per gang.
+	// A survey recounts the demand of all pinned gangs. It runs every surveyInterval. With many gangs, the interval
+	// grows to surveyPerGang per gang.
 	surveyInterval = time.Second
 	surveyPerGang  = 50 * time.Microsecond
 	// backlogsPerPlan limits the work of one Plan.
@@ -41,27 +41,30 @@ type Engine interface {
 // Stager tracks the gangs that have pins and the versions that they use, and starts downloads for them. It is not
 // safe for concurrent use.
 type Stager struct {
-	// Lacks returns the feature that a node lacks to use a version, or "". By default every node can use every version.
+	// Lacks returns the name of a feature that a node needs for a version and does not have, or "". By default every
+	// node can use every version.
 	Lacks func(node string, pin gang.Pin) string
 
-	engine Engine
-	tree   *tree.Planner
-	state  func(gang.ID) gang.State
+	engine  Engine
+	tree    *tree.Planner
+	stateOf func(gang.ID) gang.State
 
-	gangs    map[gang.ID]*pinnedGang
+	gangs map[gang.ID]*pinnedGang
+	// arrivals lists the keys of gangs in order of arrival, so that surveys are deterministic.
 	arrivals []gang.ID
 	versions map[string]*version
 	events   []scheduler.Event
-	// tags has the sizes of the layered images that gangs have used, by repository and digest.
+	// tags maps a repository and a digest to the size of a layered image that gangs have used.
 	tags map[string]map[string]int64
 
-	// backlogs are the last survey's backlogs that have not been priced yet.
-	backlogs             []*scheduler.Backlog
-	surveyed, nextSurvey time.Time
+	// backlogs holds the last survey's backlogs that stage has not handled yet.
+	backlogs               []*scheduler.Backlog
+	lastSurvey, nextSurvey time.Time
 	// joined are nodes that have connected with an empty cache since the last survey.
 	joined []string
 	drain  drain
-	paused map[string]drainPause
+	// drainPauses is keyed by node ID.
+	drainPauses map[string]drainPause
 }
 
 // pinnedGang is a gang that has pins, and has not ended.
@@ -84,7 +87,7 @@ type version struct {
 	pin      gang.Pin
 	lastUsed time.Time
 	tags     map[string]int64 // the repository's entry in Stager.tags
-	// launching, gpus and summary are as of the last survey.
+	// The last survey set launching, gpus and summary. gpus is the total of the version's unfinished gangs.
 	launching []gang.ID
 	gpus      int
 	summary   tree.Summary
@@ -97,10 +100,10 @@ type version struct {
 // New returns a Stager that reads the engine but never changes it. state must return a
 // terminal state for a gang that it does not know.
 func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
-	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinnedGang), versions: make(map[string]*version)}
+	s := &Stager{engine: engine, stateOf: state, gangs: make(map[gang.ID]*pinnedGang), versions: make(map[string]*version)}
 	s.tags = make(map[string]map[string]int64)
 	s.Lacks = func(string, gang.Pin) string { return "" }
-	s.paused = make(map[string]drainPause)
+	s.drainPauses = make(map[string]drainPause)
 	s.tree = tree.New(settings, tree.Hooks{Needed: s.launchesOn, Ready: s.readyChanged, Busy: func(id string) bool {
 		n := engine.Cluster().Node(id)
 		return n != nil && n.Used() != 0
@@ -136,13 +139,13 @@ func (s *Stager) Track(now time.Time, id gang.ID, spec *gang.Spec) (sets []strin
 	}
 	s.gangs[id] = &pinnedGang{pins: spec.Pins, gpus: spec.GPUs, queued: now}
 	for _, pin := range spec.Pins {
-		s.use(now, pin)
+		s.trackVersion(now, pin)
 		sets = append(sets, setName(pin.Digest))
 	}
 	return sets
 }
 
-func (s *Stager) use(now time.Time, pin gang.Pin) {
+func (s *Stager) trackVersion(now time.Time, pin gang.Pin) {
 	if s.versions[pin.Digest] == nil {
 		set := scheduler.DefineSet{Name: setName(pin.Digest), Grows: true, Reason: "nodes that have " + pin.String() + " on disk"}
 		for _, n := range s.tree.Nodes(pin.Digest) {
@@ -182,7 +185,7 @@ func (s *Stager) Report(now time.Time, id string, report weights.Report) {
 	if n == nil {
 		return
 	}
-	if _, known := s.tree.Capacity(id); !known && len(report.Copies) == 0 && !s.surveyed.IsZero() && len(s.versions) > 0 {
+	if _, known := s.tree.Capacity(id); !known && len(report.Copies) == 0 && !s.lastSurvey.IsZero() && len(s.versions) > 0 {
 		s.joined = append(s.joined, id)
 	}
 	s.tree.Report(now, tree.Node{ID: id, Name: n.Name, Domains: n.Domains}, report)
@@ -224,7 +227,7 @@ func (s *Stager) survey(now time.Time, out *Result) {
 	for _, b := range s.backlogs {
 		first := s.gangs[b.Gangs[0]]
 		for _, pin := range first.pins {
-			if !b.OverQuota && !first.unplaceable { // gangs that cannot start must not block others' downloads
+			if !b.OverQuota && !first.unplaceable { // a gang that cannot start must not block the downloads of other gangs
 				urgent = append(urgent, pin.Digest)
 			}
 			if v := s.versions[pin.Digest]; v.summary.Ready > 0 && v.summary.Downloading == 0 {
@@ -238,7 +241,7 @@ func (s *Stager) survey(now time.Time, out *Result) {
 	s.tree.Prioritize(urgent)
 	s.updateDrain(now, pending)
 	s.prefetchOnJoined(now)
-	s.surveyed = now
+	s.lastSurvey = now
 	s.nextSurvey = now.Add(max(surveyInterval, time.Duration(len(s.gangs))*surveyPerGang))
 }
 
@@ -251,7 +254,7 @@ func (s *Stager) countGangs(now time.Time) (pending []gang.ID, preempting []stri
 	}
 	s.arrivals = slices.DeleteFunc(s.arrivals, func(id gang.ID) bool {
 		g := s.gangs[id]
-		state := s.state(id)
+		state := s.stateOf(id)
 		if state.Terminal() {
 			delete(s.gangs, id)
 			return true

@@ -21,7 +21,7 @@ var (
 	image = gang.Pin{Kind: gang.PinImage, Name: "torch", Digest: strings.Repeat("b", 64), Bytes: 1 << 30}
 )
 
-// fixture has nodes with one GPU, and at most one gang.
+// fixture is a Stager with a real engine. Each of its nodes has one GPU.
 type fixture struct {
 	*testing.T
 	engine    *scheduler.Engine
@@ -83,7 +83,7 @@ func (f *fixture) submit(pins ...gang.Pin) {
 	f.step(scheduler.Submit{Gang: scheduler.Gang{ID: "g", Attempt: 1, Spec: spec, Within: f.stager.Track(f.now, "g", spec)}})
 }
 
-func (f *fixture) waitsWith(want string) {
+func (f *fixture) checkWaitReason(want string) {
 	f.Helper()
 	reason, _, _ := f.engine.Explainer(f.now).Reason("g")
 	f.stager.Explain("g", &reason)
@@ -92,7 +92,7 @@ func (f *fixture) waitsWith(want string) {
 	}
 }
 
-func (f *fixture) downloading(want ...string) {
+func (f *fixture) checkDownloading(want ...string) {
 	f.Helper()
 	var got []string
 	for id, o := range f.orders {
@@ -102,46 +102,46 @@ func (f *fixture) downloading(want ...string) {
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
-		f.Fatalf("%v are downloading, want %v", got, want)
+		f.Fatalf("nodes %v are downloading, want %v", got, want)
 	}
 }
 
-func ready(p gang.Pin) weights.Copy { return weights.Copy{Digest: p.Digest, State: weights.Ready} }
+func readyCopy(p gang.Pin) weights.Copy { return weights.Copy{Digest: p.Digest, State: weights.Ready} }
 
-func failed(code weights.FaultCode, message string) weights.Copy {
+func failedCopy(code weights.FaultCode, message string) weights.Copy {
 	return weights.Copy{Digest: model.Digest, State: weights.Failed, Fault: weights.Fault{Code: code, Message: message}}
 }
 
-func TestAGangNeedsAllItsPinsOnOneNode(t *testing.T) {
+func TestStager_GangNeedsAllPinsOnOneNode(t *testing.T) {
 	f := newFixture(t, 10<<30, "a", "b", "c")
-	f.report("b", ready(image))
-	f.report("c", ready(model))
+	f.report("b", readyCopy(image))
+	f.report("c", readyCopy(model))
 	f.submit(model, image)
-	f.downloading("c") // it lacks the fewest bytes
-	f.report("c", ready(model), weights.Copy{Digest: image.Digest, State: weights.Downloading, Bytes: 1 << 28})
-	f.waitsWith("downloading torch@bbbbbbbbbbbb (1.0 GiB) to 1 node: 25% (256.0 MiB)")
-	f.report("c", ready(model), ready(image))
+	f.checkDownloading("c") // node c lacks the fewest bytes
+	f.report("c", readyCopy(model), weights.Copy{Digest: image.Digest, State: weights.Downloading, Bytes: 1 << 28})
+	f.checkWaitReason("downloading torch@bbbbbbbbbbbb (1.0 GiB) to 1 node: 25% (256.0 MiB)")
+	f.report("c", readyCopy(model), readyCopy(image))
 	if f.startedOn != "c" {
-		t.Fatalf("started on %q", f.startedOn)
+		t.Fatalf("the gang started on %q, want c", f.startedOn)
 	}
 }
 
-func TestFullDisksAreSkippedAndRetried(t *testing.T) {
+func TestStager_SkipsAndRetriesFullDisks(t *testing.T) {
 	f := newFixture(t, 10<<30, "a", "b")
 	f.submit(model)
-	f.report("a", failed(weights.DiskFull, "the disk is full"))
-	f.downloading("b")
-	f.report("b", failed(weights.DiskFull, "the disk is full"))
-	f.waitsWith("too few nodes can store wan@aaaaaaaaaaaa (4.0 GiB); node b: the disk is full")
+	f.report("a", failedCopy(weights.DiskFull, "the disk is full"))
+	f.checkDownloading("b")
+	f.report("b", failedCopy(weights.DiskFull, "the disk is full"))
+	f.checkWaitReason("too few nodes can store wan@aaaaaaaaaaaa (4.0 GiB); node b: the disk is full")
 	if c := f.stager.Conditions(); len(c) != 1 {
-		t.Errorf("conditions: %v", c)
+		t.Errorf("Conditions() = %v, want one", c)
 	}
 	f.now = f.now.Add(time.Minute)
 	f.step()
-	f.downloading("a")
+	f.checkDownloading("a")
 }
 
-func TestAStalledDownloadDoesNotBlockAGang(t *testing.T) {
+func TestStager_StalledDownloadDoesNotBlockGang(t *testing.T) {
 	f := newFixture(t, 10<<30, "a", "b", "c")
 	f.submit(model)
 	progress := weights.Copy{Digest: model.Digest, State: weights.Downloading}
@@ -149,26 +149,26 @@ func TestAStalledDownloadDoesNotBlockAGang(t *testing.T) {
 		progress.Bytes++
 		f.report("a", progress)
 	}
-	f.downloading("a")
+	f.checkDownloading("a")
 	for range 70 {
 		f.report("a", progress)
 	}
-	f.downloading("a", "b")
+	f.checkDownloading("a", "b")
 	if f.orders["b"].Fetches[0].Source.Node != weights.Origin {
-		t.Errorf("the second node reads %+v", f.orders["b"].Fetches[0].Source)
+		t.Errorf("node b reads from %+v, want the origin", f.orders["b"].Fetches[0].Source)
 	}
-	f.report("b", ready(model))
+	f.report("b", readyCopy(model))
 	if f.startedOn != "b" {
-		t.Errorf("started on %q", f.startedOn)
+		t.Errorf("the gang started on %q, want b", f.startedOn)
 	}
 }
 
-func TestImpossibleVersionsFailTheirGangs(t *testing.T) {
+func TestStager_UnusableVersionFailsItsGangs(t *testing.T) {
 	tooSmall := newFixture(t, 4<<30, "a")
 	invalid := newFixture(t, 4<<30, "a")
 	tooSmall.submit(model, image)
 	invalid.submit(model)
-	invalid.report("a", failed(weights.InvalidManifest, "the path escapes"))
+	invalid.report("a", failedCopy(weights.InvalidManifest, "the path escapes"))
 	for f, want := range map[*fixture]string{tooSmall: "larger than the cache of every node", invalid: "the path escapes"} {
 		if len(f.failed) != 1 || !strings.Contains(f.failed[0].Reason, want) {
 			t.Errorf("got %v, want %q", f.failed, want)
@@ -176,37 +176,37 @@ func TestImpossibleVersionsFailTheirGangs(t *testing.T) {
 	}
 }
 
-func TestANodeWithoutACacheGetsNoPinnedGang(t *testing.T) {
+func TestStager_NodeWithoutCacheGetsNoPinnedGang(t *testing.T) {
 	f := newFixture(t, 10<<30)
 	f.join("uncached")
 	f.submit(model)
-	f.waitsWith("too few nodes can store wan@aaaaaaaaaaaa (4.0 GiB); increase their weights_max_mib")
+	f.checkWaitReason("too few nodes can store wan@aaaaaaaaaaaa (4.0 GiB); increase their weights_max_mib")
 }
 
-func TestANewNodePrefetchesVersionsInUse(t *testing.T) {
+func TestPrefetchOnJoined_DownloadsVersionsInUse(t *testing.T) {
 	f := newFixture(t, 10<<30, "a", "idle")
-	f.report("a", ready(model))
+	f.report("a", readyCopy(model))
 	f.submit(model)
 	f.join("new")
 	f.report("new")
-	f.downloading("new")
+	f.checkDownloading("new")
 	if f.orders["new"].Fetches[0].Source.Node != "a" {
-		t.Errorf("got %+v", f.orders["new"])
+		t.Errorf("the new node's order is %+v, want node a as the source", f.orders["new"])
 	}
 }
 
-func TestPrefetchIsIdempotent(t *testing.T) {
+func TestPrefetch_IsIdempotent(t *testing.T) {
 	f := newFixture(t, 10<<30, "a", "b", "c", "d")
-	f.report("d", ready(model))
+	f.report("d", readyCopy(model))
 	for range 2 {
 		if err := f.stager.Prefetch(f.now, weights.Prefetch{Pin: model, Count: 3}); err != nil {
 			t.Fatal(err)
 		}
 		f.step()
-		f.downloading("a", "b")
+		f.checkDownloading("a", "b")
 	}
 	if err := f.stager.Prefetch(f.now, weights.Prefetch{Pin: model, Nodes: []string{"typo"}}); !errors.As(err, new(*gang.RefusedError)) {
-		t.Errorf("got %v", err)
+		t.Errorf("Prefetch to an unknown node returned %v, want a refusal", err)
 	}
 }
 
@@ -214,11 +214,11 @@ var privateImage = gang.Pin{Kind: gang.PinImage, Name: gang.TenantImagePrefix + 
 
 func TestPrefetchOnJoined_OmitsTenantImages(t *testing.T) {
 	f := newFixture(t, 10<<30, "a")
-	f.report("a", ready(privateImage))
+	f.report("a", readyCopy(privateImage))
 	f.submit(privateImage)
 	f.join("new")
 	f.report("new")
-	f.downloading()
+	f.checkDownloading()
 }
 
 func TestExplain_HidesTenantImages(t *testing.T) {
@@ -227,6 +227,6 @@ func TestExplain_HidesTenantImages(t *testing.T) {
 	reason, _, _ := f.engine.Explainer(f.now).Reason("g")
 	f.stager.Explain("g", &reason)
 	if !strings.Contains(reason.Detail, "the tenant's image") || strings.Contains(reason.Detail, "ccc") {
-		t.Errorf("got %+v", reason)
+		t.Errorf("the wait reason is %+v, want it to mention the tenant's image without its digest", reason)
 	}
 }

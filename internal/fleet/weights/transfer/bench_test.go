@@ -28,7 +28,7 @@ func BenchmarkPeerTransfer(b *testing.B) {
 	must(b, os.RemoveAll(origin))
 	var plain, peer time.Duration
 	for b.Loop() {
-		plain += cpuTime(b, func() { plainDownload(b, f.path("seed", digest, file)) })
+		plain += cpuTime(b, func() { plainDownload(b, f.runnerPath("seed", digest, file)) })
 		dir := b.TempDir()
 		stop := f.start("receiver", dir)
 		peer += cpuTime(b, func() { f.fetch(digest, "receiver") })

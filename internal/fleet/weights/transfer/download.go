@@ -16,8 +16,8 @@ import (
 
 const (
 	// A failed source is retried with this backoff until the leader assigns another.
-	retryFirst = time.Second
-	retryLimit = 15 * time.Second
+	firstRetryDelay = time.Second
+	maxRetryDelay   = 15 * time.Second
 	// notYetPause avoids flooding a peer that responds with 503 immediately.
 	notYetPause = 50 * time.Millisecond
 )
@@ -30,8 +30,8 @@ type download struct {
 	node   *Node
 	digest string
 	stop   context.CancelFunc
-	// reserved prevents eviction until the leader has learned of the result. Only run uses it.
-	reserved *cache.Download
+	// reservation prevents eviction until the leader has learned of the result. Only run uses it.
+	reservation *cache.Download
 
 	mu        sync.Mutex
 	order     weights.Order
@@ -50,7 +50,7 @@ func (d *download) assign(o weights.Order, f weights.Fetch) {
 		return
 	}
 	if f.Verify == 0 {
-		f.Verify = d.fetch.Verify // a new leader does not know about the pending verification
+		f.Verify = d.fetch.Verify // keep the pending verification, which a new leader does not know about
 	}
 	d.order = o
 	d.fetch = f
@@ -58,8 +58,8 @@ func (d *download) assign(o weights.Order, f weights.Fetch) {
 	d.interrupt()
 }
 
-// status returns the download's part of a report. The caller fills in the progress from the cache, and also the state
-// if it is empty.
+// status returns the download's part of a report. The caller adds the progress from the cache. If the state is empty,
+// the caller takes that from the cache too.
 func (d *download) status() weights.Copy {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -78,100 +78,100 @@ func (d *download) status() weights.Copy {
 func (d *download) run(ctx context.Context) {
 	defer d.release()
 	for ctx.Err() == nil {
-		assigned, interrupt := context.WithCancel(ctx)
+		assignmentCtx, interrupt := context.WithCancel(ctx)
 		d.mu.Lock()
 		order := d.order
 		fetch := d.fetch
 		d.interrupt = interrupt
 		d.mu.Unlock()
-		d.runAssignment(ctx, assigned, order, fetch)
+		d.runAssignment(ctx, assignmentCtx, order, fetch)
 		d.node.wake()
-		<-assigned.Done()
+		<-assignmentCtx.Done()
 	}
 }
 
-// runAssignment works on one assignment until it completes or the context assigned ends. Disk work uses ctx instead,
-// so that a change of source does not repeat it.
-func (d *download) runAssignment(ctx, assigned context.Context, o weights.Order, f weights.Fetch) {
-	for delays := retry.Exponential(retryFirst, retryLimit); ; {
-		err := d.attempt(ctx, assigned, o, f)
+// runAssignment works on one assignment until it completes or assignmentCtx ends. Disk work uses ctx instead, so that
+// a change of source does not make it start over.
+func (d *download) runAssignment(ctx, assignmentCtx context.Context, o weights.Order, f weights.Fetch) {
+	for delays := retry.Exponential(firstRetryDelay, maxRetryDelay); ; {
+		err := d.attempt(ctx, assignmentCtx, o, f)
 		if errors.Is(err, cache.ErrRestart) {
 			d.release()
 			continue
 		}
 		if err == nil {
 			d.node.cfg.Log.Info("version is ready", "digest", d.digest, "source", f.Source.Node)
-			d.setFault(assigned, weights.Fault{})
+			d.setFault(assignmentCtx, weights.Fault{})
 		}
-		if err == nil || assigned.Err() != nil || errors.Is(err, errNoSource) {
+		if err == nil || assignmentCtx.Err() != nil || errors.Is(err, errNoSource) {
 			return
 		}
 		fault := weights.Fault{Code: weights.SourceUnavailable, Message: err.Error()}
 		errors.As(err, &fault)
 		d.node.cfg.Log.Warn("download failed", "digest", d.digest, "source", f.Source.Node, "error", err)
-		d.setFault(assigned, fault)
+		d.setFault(assignmentCtx, fault)
 		d.node.wake()
 		if !fault.Code.IsSourceFault() {
 			d.release()
 			return
 		}
-		if retry.Sleep(assigned, delays.NextBackOff()) != nil {
+		if retry.Sleep(assignmentCtx, delays.NextBackOff()) != nil {
 			return
 		}
 	}
 }
 
 // setFault records a fault, unless the assignment has been replaced.
-func (d *download) setFault(assigned context.Context, f weights.Fault) {
+func (d *download) setFault(assignmentCtx context.Context, f weights.Fault) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if assigned.Err() == nil {
+	if assignmentCtx.Err() == nil {
 		d.fault = f
 	}
 }
 
 func (d *download) release() {
-	if d.reserved != nil {
-		d.reserved.Close()
-		d.reserved = nil
+	if d.reservation != nil {
+		d.reservation.Close()
+		d.reservation = nil
 	}
 }
 
-func (d *download) attempt(ctx, assigned context.Context, o weights.Order, f weights.Fetch) error {
-	store, err := d.node.open(o.Proxy == "" && o.Mirror == "")
+func (d *download) attempt(ctx, assignmentCtx context.Context, o weights.Order, f weights.Fetch) error {
+	store, err := d.node.openCache(o.Proxy == "" && o.Mirror == "")
 	if err != nil {
 		return err
 	}
 	if err := d.verify(ctx, store, f.Verify); err != nil {
 		return err
 	}
-	var from source
+	var src source
 	if f.Source.Node == weights.Origin {
-		from, err = newOriginSource(assigned, o, d.digest)
+		src, err = newOriginSource(assignmentCtx, o, d.digest)
 		if err != nil {
 			return err
 		}
 	} else if f.Source.Node != "" {
-		from = newPeerSource(f, d.node.cfg.TLS)
+		src = newPeerSource(f, d.node.cfg.TLS)
 	}
-	if from != nil {
-		defer from.close()
+	if src != nil {
+		defer src.close()
 	}
-	if d.reserved == nil {
-		manifest, err := d.manifest(assigned, store, from)
+	if d.reservation == nil {
+		manifest, err := d.fetchManifest(assignmentCtx, store, src)
 		if err != nil {
 			return err
 		}
-		d.reserved, err = store.Begin(ctx, manifest, f.Keep)
+		d.reservation, err = store.Begin(ctx, manifest, f.Keep)
 		if err != nil {
 			return err
 		}
-		d.node.wake() // other versions may have been evicted
+		d.node.wake() // send a report, because Begin may have evicted other versions
 	}
-	if err := d.pieces(assigned, from); err != nil {
+	if err := d.fetchPieces(assignmentCtx, src); err != nil {
 		return err
 	}
-	return d.reserved.Publish()
+	return d.reservation.Publish()
 }
 
 func (d *download) verify(ctx context.Context, store *cache.Cache, request uint64) error {
@@ -188,15 +188,15 @@ func (d *download) verify(ctx context.Context, store *cache.Cache, request uint6
 	return nil
 }
 
-func (d *download) manifest(ctx context.Context, store *cache.Cache, from source) (data []byte, err error) {
+func (d *download) fetchManifest(ctx context.Context, store *cache.Cache, src source) (data []byte, err error) {
 	data = store.Manifest(d.digest)
 	if data != nil {
 		return data, nil
 	}
-	if from == nil {
+	if src == nil {
 		return nil, errNoSource
 	}
-	err = d.get(ctx, from.manifest, func(r io.Reader) (err error) {
+	err = d.get(ctx, src.manifest, func(r io.Reader) (err error) {
 		data, err = io.ReadAll(io.LimitReader(r, weights.MaxManifestBytes))
 		return err
 	})
@@ -206,36 +206,36 @@ func (d *download) manifest(ctx context.Context, store *cache.Cache, from source
 	return data, err
 }
 
-func (d *download) pieces(assigned context.Context, from source) error {
-	if from == nil {
-		for range d.reserved.Missing() {
+func (d *download) fetchPieces(assignmentCtx context.Context, src source) error {
+	if src == nil {
+		for range d.reservation.Missing() {
 			return errNoSource
 		}
 		return nil
 	}
-	group, ctx := errgroup.WithContext(assigned)
-	group.SetLimit(from.requests())
-	for p := range d.reserved.Missing() {
+	group, ctx := errgroup.WithContext(assignmentCtx)
+	group.SetLimit(src.parallelRequests())
+	for p := range d.reservation.Missing() {
 		if ctx.Err() != nil {
 			break
 		}
 		group.Go(func() error {
-			open := func(ctx context.Context) (io.ReadCloser, error) { return from.piece(ctx, p) }
-			err := d.get(ctx, open, func(r io.Reader) error { return d.reserved.Store(ctx, p, r) })
+			open := func(ctx context.Context) (io.ReadCloser, error) { return src.piece(ctx, p) }
+			err := d.get(ctx, open, func(r io.Reader) error { return d.reservation.Store(ctx, p, r) })
 			if err == nil {
-				d.setFault(assigned, weights.Fault{})
+				d.setFault(assignmentCtx, weights.Fault{})
 			}
 			return err
 		})
 	}
-	return errors.Join(group.Wait(), assigned.Err())
+	return errors.Join(group.Wait(), assignmentCtx.Err())
 }
 
 // get passes a response body to consume. It retries for as long as the peer is itself waiting for the data. The
 // leader sees the whole tree, and decides when that takes too long.
 func (d *download) get(ctx context.Context, open opener, consume func(io.Reader) error) error {
 	for {
-		content, err := openBody(ctx, d.node.silenceTimeout, d.node.receiving, d.count, open)
+		content, err := openBody(ctx, d.node.silenceTimeout, d.node.receiving, d.countReceived, open)
 		if errors.Is(err, errNotYet) && retry.Sleep(ctx, notYetPause) == nil {
 			continue
 		}
@@ -248,7 +248,7 @@ func (d *download) get(ctx context.Context, open opener, consume func(io.Reader)
 	}
 }
 
-func (d *download) count(bytes int) {
+func (d *download) countReceived(bytes int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.received += int64(bytes)

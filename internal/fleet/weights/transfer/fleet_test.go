@@ -20,7 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// fleet connects real nodes to a real planner, in place of the link.
+// fleet connects real nodes to a real planner. It passes their messages directly instead of over the link.
 type fleet struct {
 	testing.TB
 	blobURL string
@@ -82,13 +82,13 @@ func (f *fleet) push(path string, size int) (digest string, file weights.File) {
 	return f.put(weights.ManifestPrefix, data), file
 }
 
-// until relays reports and orders until every copy of a version satisfies done.
-func (f *fleet) until(digest string, done func(weights.NodeStatus) bool) {
+// runUntil relays reports and orders until every copy of a version satisfies done.
+func (f *fleet) runUntil(digest string, done func(weights.NodeStatus) bool) {
 	f.Helper()
 	pending := func(s weights.NodeStatus) bool { return !done(s) }
 	for deadline := time.Now().Add(5 * time.Minute); slices.ContainsFunc(f.planner.Nodes(digest), pending); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			f.Fatalf("stuck at %+v", f.planner.Nodes(digest))
+			f.Fatalf("timed out; the copies are %+v", f.planner.Nodes(digest))
 		}
 		for id, n := range f.nodes {
 			select {
@@ -104,7 +104,7 @@ func (f *fleet) until(digest string, done func(weights.NodeStatus) bool) {
 	}
 }
 
-func (f *fleet) want(digest string, nodes ...string) {
+func (f *fleet) requestDownloads(digest string, nodes ...string) {
 	for _, id := range nodes {
 		f.planner.Want(time.Now(), id, digest, 0)
 	}
@@ -112,12 +112,12 @@ func (f *fleet) want(digest string, nodes ...string) {
 
 func (f *fleet) fetch(digest string, nodes ...string) {
 	f.Helper()
-	f.want(digest, nodes...)
-	f.until(digest, func(s weights.NodeStatus) bool { return s.State == weights.Ready })
+	f.requestDownloads(digest, nodes...)
+	f.runUntil(digest, func(s weights.NodeStatus) bool { return s.State == weights.Ready })
 }
 
-// path returns the path at which a runner would find the file.
-func (f *fleet) path(id, digest string, file weights.File) string {
+// runnerPath returns the path at which a runner would find the file.
+func (f *fleet) runnerPath(id, digest string, file weights.File) string {
 	f.Helper()
 	lease, err := cache.Acquire(f.nodes[id].cfg.Dir, digest)
 	must(f, err)
@@ -128,7 +128,7 @@ func (f *fleet) path(id, digest string, file weights.File) string {
 func (f *fleet) checkContent(digest string, file weights.File) {
 	f.Helper()
 	for id := range f.nodes {
-		content, err := os.ReadFile(f.path(id, digest, file))
+		content, err := os.ReadFile(f.runnerPath(id, digest, file))
 		must(f, err)
 		h := weights.NewHasher()
 		h.Write(content)

@@ -36,7 +36,7 @@ http {
   }
 }`
 
-// cachingLocation returns the location of the shipped example, in front of the given store.
+// cachingLocation returns the nginx location block of the packaged example, changed to proxy the given store.
 func cachingLocation(t *testing.T, store string) string {
 	example, err := os.ReadFile("../../../../gangd/packaging/examples/weights-cache.nginx.conf")
 	must(t, err)
@@ -73,7 +73,7 @@ func startNginx(t *testing.T, location string) string {
 	return "http://" + listener.Addr().String()
 }
 
-func TestNginxCachesTheOrigin(t *testing.T) {
+func TestNginx_CachesTheOrigin(t *testing.T) {
 	for name, settings := range map[string]func(string) weights.Settings{
 		"proxy":  func(url string) weights.Settings { return weights.Settings{Proxy: url} },
 		"mirror": func(url string) weights.Settings { return weights.Settings{Mirror: url} },
@@ -85,7 +85,7 @@ func TestNginxCachesTheOrigin(t *testing.T) {
 			must(t, err)
 			endpoint := bucket.Query().Get("endpoint")
 			f := newFleet(t, s3.URL, settings(startNginx(t, cachingLocation(t, endpoint))), nodes...)
-			digest, file := f.push("model", twoPieces)
+			digest, file := f.push("model", twoPieceBytes)
 			reads := countReads(s3, func(r *http.Request) {
 				if "http://"+r.Host != endpoint || r.URL.Query().Get("X-Amz-SignedHeaders") != "host" {
 					t.Errorf("S3 would reject the signature of %s %s", r.Host, r.URL)
@@ -94,20 +94,20 @@ func TestNginxCachesTheOrigin(t *testing.T) {
 			f.fetch(digest, nodes...)
 			f.checkContent(digest, file)
 			if reads.Load() != 3 {
-				t.Errorf("the origin was read %d times for a manifest and two pieces", reads.Load())
+				t.Errorf("the origin was read %d times for a manifest and two pieces, want 3", reads.Load())
 			}
 			if address := f.nodes["a"].Report().Address; address != "" {
-				t.Errorf("a node serves peers at %s", address)
+				t.Errorf("node a serves peers at %s, want no peer server with a proxy", address)
 			}
 		})
 	}
 }
 
-func TestNginxServesADirectoryStore(t *testing.T) {
+func TestNginx_ServesDirectoryStore(t *testing.T) {
 	dir := t.TempDir()
 	f := newFleet(t, "file://"+dir, weights.Settings{Mirror: startNginx(t, "root "+dir+";")}, "a")
 	digest, file := f.push("model", 1000)
-	f.blobURL = "file://" + t.TempDir() // not mounted on the node
+	f.blobURL = "file://" + t.TempDir() // an empty directory, as if the store were not mounted on the node
 	f.fetch(digest, "a")
 	f.checkContent(digest, file)
 }

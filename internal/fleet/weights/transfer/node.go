@@ -32,7 +32,7 @@ const (
 	progressInterval = time.Second
 	// silenceTimeout is how long a source may send nothing before its request is canceled.
 	silenceTimeout = 20 * time.Second
-	// The cache is first scrubbed soon after the start, which may follow a crash.
+	// The first scrub runs soon after the start, because the start may follow a crash.
 	firstScrub, scrubInterval = time.Minute, 24 * time.Hour
 )
 
@@ -44,7 +44,7 @@ type Config struct {
 	// Reserve returns how many bytes of the file system the cache leaves free. It is optional.
 	Reserve func() int64
 	// Host returns the address at which peers reach the node. It is called when there is something to serve, and
-	// again after an error. If Port is 0, a free port is selected from Ports.
+	// again after an error. If Port is 0, the node listens on a free port from Ports.
 	Host  func(context.Context) (string, error)
 	Port  int
 	Ports portrange.Range
@@ -98,7 +98,7 @@ func (n *Node) Order(o weights.Order) {
 
 // Trim evicts unused versions until Config.Reserve is free.
 func (n *Node) Trim() {
-	store := n.opened()
+	store := n.cacheIfOpen()
 	if store == nil {
 		return
 	}
@@ -108,17 +108,18 @@ func (n *Node) Trim() {
 	}
 }
 
-// opened returns the cache, or nil.
-func (n *Node) opened() *cache.Cache {
+// cacheIfOpen returns the cache, or nil if it has not been opened.
+func (n *Node) cacheIfOpen() *cache.Cache {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cache
 }
 
-// scrub looks for damaged files until ctx ends. To the leader, their versions appear evicted.
+// scrub looks for damaged files until ctx ends. A version with a damaged file drops out of the report, so the leader
+// treats it as evicted.
 func (n *Node) scrub(ctx context.Context) {
 	for delay := firstScrub; retry.Sleep(ctx, delay) == nil; delay = scrubInterval {
-		if store := n.opened(); store != nil {
+		if store := n.cacheIfOpen(); store != nil {
 			store.Scrub(ctx, func(path string, err error) {
 				if !errors.Is(err, cache.ErrRestart) {
 					n.cfg.Log.Warn("cannot check a file of the weights cache", "file", path, "error", err)
@@ -145,7 +146,7 @@ func (n *Node) Run(ctx context.Context) {
 		if o := n.order.Swap(nil); o != nil {
 			n.apply(ctx, &running, *o)
 		}
-		n.publish()
+		n.publishReport()
 		var progress <-chan time.Time
 		if len(n.downloads) > 0 {
 			progress = time.After(progressInterval)
@@ -163,7 +164,7 @@ func (n *Node) reopen() (resume weights.Order) {
 	if entries, _ := os.ReadDir(n.cfg.Dir); !slices.ContainsFunc(entries, os.DirEntry.IsDir) {
 		return resume
 	}
-	store, err := n.open(true)
+	store, err := n.openCache(true)
 	if err != nil {
 		n.cfg.Log.Error("failed to open the weights cache", "error", err)
 		return resume
@@ -176,6 +177,7 @@ func (n *Node) reopen() (resume weights.Order) {
 	return resume
 }
 
+// apply starts, reassigns and stops downloads to match an order.
 func (n *Node) apply(ctx context.Context, running *sync.WaitGroup, o weights.Order) {
 	n.sending.set(o.BytesPerSecond)
 	n.receiving.set(o.BytesPerSecond)
@@ -200,8 +202,10 @@ func (n *Node) apply(ctx context.Context, running *sync.WaitGroup, o weights.Ord
 	}
 }
 
-func (n *Node) publish() {
-	// Downloads are read first, so that a finished verification never accompanies an older state of the cache.
+// publishReport builds a new Report, and signals Changed.
+func (n *Node) publishReport() {
+	// Read the downloads before the cache. Otherwise a report could pair a finished verification with the cache's
+	// state from before it.
 	copies := make(map[string]weights.Copy)
 	for digest, d := range n.downloads {
 		copies[digest] = d.status()
@@ -233,9 +237,9 @@ func (n *Node) publish() {
 	mailbox.Notify(n.changed)
 }
 
-// open returns the cache, and starts the peer server if serve is set. A node that cannot
+// openCache returns the cache, and starts the peer server if serve is set. A node that cannot
 // listen still downloads.
-func (n *Node) open(serve bool) (_ *cache.Cache, err error) {
+func (n *Node) openCache(serve bool) (_ *cache.Cache, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cache == nil {
@@ -260,7 +264,7 @@ func (n *Node) serve(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	for delays := retry.Exponential(retryFirst, retryLimit); ; {
+	for delays := retry.Exponential(firstRetryDelay, maxRetryDelay); ; {
 		err := n.listen(ctx)
 		if err == nil {
 			n.wake()

@@ -33,13 +33,14 @@ type server struct {
 
 func (s *server) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/weights/{digest}/manifest", s.guard(s.manifest))
-	mux.HandleFunc("GET /v1/weights/{digest}/files/{id}", s.guard(s.file))
+	mux.HandleFunc("GET /v1/weights/{digest}/manifest", s.guard(s.serveManifest))
+	mux.HandleFunc("GET /v1/weights/{digest}/files/{id}", s.guard(s.serveFile))
 	return mux
 }
 
-// guard checks the ticket, and turns an error before the first byte into a status.
-func (s *server) guard(serve func(arrival context.Context, w http.ResponseWriter, r *http.Request) error) http.HandlerFunc {
+// guard wraps a handler. It checks the ticket, and turns an error that occurs before the first byte into an HTTP
+// status. The handler's context ends after arrivalWait.
+func (s *server) guard(serve func(arrivalCtx context.Context, w http.ResponseWriter, r *http.Request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		want := "Bearer " + weights.Ticket(s.secret, r.PathValue("digest"))
 		if !hmac.Equal([]byte(r.Header.Get("Authorization")), []byte(want)) {
@@ -48,9 +49,9 @@ func (s *server) guard(serve func(arrival context.Context, w http.ResponseWriter
 			http.Error(w, "a ticket from the leader is required", http.StatusUnauthorized)
 			return
 		}
-		arrival, cancel := context.WithTimeout(r.Context(), arrivalWait)
+		arrivalCtx, cancel := context.WithTimeout(r.Context(), arrivalWait)
 		defer cancel()
-		switch err := serve(arrival, w, r); {
+		switch err := serve(arrivalCtx, w, r); {
 		case err == nil:
 		case errors.Is(err, context.DeadlineExceeded):
 			w.Header().Set("Retry-After", "0")
@@ -65,8 +66,8 @@ func (s *server) guard(serve func(arrival context.Context, w http.ResponseWriter
 	}
 }
 
-func (s *server) manifest(arrival context.Context, w http.ResponseWriter, r *http.Request) error {
-	content, err := s.cache.OpenManifest(arrival, r.PathValue("digest"))
+func (s *server) serveManifest(arrivalCtx context.Context, w http.ResponseWriter, r *http.Request) error {
+	content, err := s.cache.OpenManifest(arrivalCtx, r.PathValue("digest"))
 	if err != nil {
 		return err
 	}
@@ -76,14 +77,14 @@ func (s *server) manifest(arrival context.Context, w http.ResponseWriter, r *htt
 	return nil
 }
 
-// file serves one range of a file. It does not use http.ServeContent, which may respond with more than the verified range.
-func (s *server) file(arrival context.Context, w http.ResponseWriter, r *http.Request) error {
+// serveFile serves one range of a file. It does not use http.ServeContent, which may respond with more than the verified range.
+func (s *server) serveFile(arrivalCtx context.Context, w http.ResponseWriter, r *http.Request) error {
 	var first, last int64
 	header := r.Header.Get("Range")
 	if _, err := fmt.Sscanf(header, rangeFormat, &first, &last); err != nil || header != fmt.Sprintf(rangeFormat, first, last) {
 		return cache.ErrRange
 	}
-	content, err := s.cache.OpenRange(arrival, r.PathValue("digest"), r.PathValue("id"), first, last)
+	content, err := s.cache.OpenRange(arrivalCtx, r.PathValue("digest"), r.PathValue("id"), first, last)
 	if err != nil {
 		return err
 	}

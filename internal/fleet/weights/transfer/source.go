@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// The number of parallel requests of one download. An object store needs more, because each request is slower.
+	// These are the numbers of parallel requests of one download. An object store needs more than a peer, because
+	// each of its requests is slower.
 	peerRequests   = 4
 	originRequests = 16
 	// signatureLifetime is the lifetime of a presigned URL that is sent through a proxy.
@@ -28,11 +29,11 @@ var errNotYet = errors.New("the peer does not have the data yet")
 
 type opener func(context.Context) (io.ReadCloser, error)
 
-// source supplies one version, unverified.
+// source supplies the data of one version. The caller must verify the data.
 type source interface {
 	manifest(context.Context) (io.ReadCloser, error)
 	piece(context.Context, cache.Piece) (io.ReadCloser, error)
-	requests() int
+	parallelRequests() int
 	close()
 }
 
@@ -74,14 +75,14 @@ func (s *peerSource) get(ctx context.Context, path, byteRange string) (io.ReadCl
 	return content, err
 }
 
-func (s *peerSource) requests() int { return peerRequests }
-func (s *peerSource) close()        { s.client.CloseIdleConnections() }
+func (s *peerSource) parallelRequests() int { return peerRequests }
+func (s *peerSource) close()                { s.client.CloseIdleConnections() }
 
 // originSource reads the blob store: directly, or with presigned URLs through a proxy.
 type originSource struct {
 	digest string
-	store  *blob.Store  // nil for the mirror of a directory
-	client *http.Client // nil without a proxy
+	store  *blob.Store  // nil if a mirror serves a directory store
+	client *http.Client // nil if there is neither a proxy nor a mirror
 	mirror *url.URL
 }
 
@@ -141,7 +142,7 @@ func (s *originSource) get(ctx context.Context, key, byteRange string) (content 
 	return content, nil
 }
 
-func (s *originSource) requests() int { return originRequests }
+func (s *originSource) parallelRequests() int { return originRequests }
 
 func (s *originSource) close() {
 	if s.client != nil {
@@ -163,7 +164,7 @@ func send(client *http.Client, request *http.Request, byteRange string) (content
 	}
 	status = response.StatusCode
 	if status != http.StatusOK && status != http.StatusPartialContent {
-		_, _ = io.CopyN(io.Discard, response.Body, 4<<10) // so that the connection is reused
+		_, _ = io.CopyN(io.Discard, response.Body, 4<<10) // drain the body, so that the connection is reused
 		response.Body.Close()
 		return nil, status, fmt.Errorf("HTTP status %d", status)
 	}

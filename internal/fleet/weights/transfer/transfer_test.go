@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-const twoPieces = weights.PieceBytes + 1000
+const twoPieceBytes = weights.PieceBytes + 1000
 
 // countReads counts the GET requests that reach S3, and passes each to inspect.
 func countReads(s3 *blobtest.S3, inspect func(*http.Request)) *atomic.Int64 {
@@ -38,25 +38,25 @@ func reasonHas(text string) func(weights.NodeStatus) bool {
 	return func(s weights.NodeStatus) bool { return strings.Contains(s.Reason, text) }
 }
 
-func TestPeersReadTheOriginOnce(t *testing.T) {
+func TestTransfer_PeersReadOriginOnce(t *testing.T) {
 	s3 := blobtest.NewS3(t)
 	nodes := []string{"a", "b", "c", "d", "e"}
 	f := newFleet(t, s3.URL, weights.Settings{}, nodes...)
-	digest, file := f.push("model", twoPieces)
+	digest, file := f.push("model", twoPieceBytes)
 	reads := countReads(s3, func(*http.Request) {})
 	f.fetch(digest, nodes...)
 	f.checkContent(digest, file)
 	if reads.Load() != 3 {
-		t.Errorf("the origin was read %d times for a manifest and two pieces", reads.Load())
+		t.Errorf("the origin was read %d times for a manifest and two pieces, want 3", reads.Load())
 	}
 }
 
-func TestACorruptPeerIsReplacedAndRepaired(t *testing.T) {
+func TestTransfer_CorruptPeerIsReplacedAndRepaired(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "file://"+t.TempDir(), weights.Settings{}, "a", "b")
-	digest, file := f.push("model", twoPieces)
+	digest, file := f.push("model", twoPieceBytes)
 	f.fetch(digest, "a")
-	path := f.path("a", digest, file)
+	path := f.runnerPath("a", digest, file)
 	info, err := os.Stat(path)
 	must(t, err)
 	must(t, errors.Join(os.Chmod(path, 0o644), os.WriteFile(path, make([]byte, file.Bytes), 0), os.Chtimes(path, time.Time{}, info.ModTime())))
@@ -64,7 +64,7 @@ func TestACorruptPeerIsReplacedAndRepaired(t *testing.T) {
 	f.checkContent(digest, file)
 }
 
-func TestADeadPeerIsReplaced(t *testing.T) {
+func TestTransfer_DeadPeerIsReplaced(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "file://"+t.TempDir(), weights.Settings{}, "b")
 	stop := f.start("a", t.TempDir())
@@ -75,7 +75,7 @@ func TestADeadPeerIsReplaced(t *testing.T) {
 	f.checkContent(digest, file)
 }
 
-func TestADownloadOutlastsABadOriginAndARestart(t *testing.T) {
+func TestTransfer_SurvivesBadOriginAndRestart(t *testing.T) {
 	t.Parallel()
 	origin, dir := t.TempDir(), t.TempDir()
 	f := newFleet(t, "file://"+origin, weights.Settings{})
@@ -83,10 +83,10 @@ func TestADownloadOutlastsABadOriginAndARestart(t *testing.T) {
 	digest, file := f.push("model", 1000)
 	piece := filepath.Join(origin, weights.PieceKey(file.Pieces[0]))
 	must(t, os.Rename(piece, piece+".away"))
-	f.want(digest, "a")
-	f.until(digest, reasonHas("no such object"))
+	f.requestDownloads(digest, "a")
+	f.runUntil(digest, reasonHas("no such object"))
 	must(t, os.WriteFile(piece, make([]byte, file.Bytes), 0o644))
-	f.until(digest, reasonHas("cannot read the blob store: piece 0 of model is corrupt"))
+	f.runUntil(digest, reasonHas("cannot read the blob store: piece 0 of model is corrupt"))
 	stop()
 	must(t, os.Rename(piece+".away", piece))
 	f.start("a", dir)
@@ -94,22 +94,22 @@ func TestADownloadOutlastsABadOriginAndARestart(t *testing.T) {
 	f.checkContent(digest, file)
 }
 
-func TestAnEscapingPathFailsEveryDownload(t *testing.T) {
+func TestTransfer_EscapingPathFailsEveryDownload(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "file://"+t.TempDir(), weights.Settings{}, "a", "b")
 	digest, _ := f.push("../outside", 10)
-	f.want(digest, "a", "b")
-	f.until(digest, reasonHas(`"../outside": the path escapes`))
+	f.requestDownloads(digest, "a", "b")
+	f.runUntil(digest, reasonHas(`"../outside": the path escapes`))
 	if left, _ := filepath.Glob(f.nodes["a"].cfg.Dir + "/*/*"); len(left) > 0 {
-		t.Errorf("the cache holds %v", left)
+		t.Errorf("the cache holds %v, want nothing", left)
 	}
 }
 
-func TestTheCapDelaysTransfers(t *testing.T) {
+func TestTransfer_RespectsBandwidthCap(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "file://"+t.TempDir(), weights.Settings{BandwidthMbit: 16}, "a", "b", "c")
 	digest, _ := f.push("model", 1e6+chunkBytes)
-	for _, nodes := range [][]string{{"a"}, {"b", "c"}} { // a receives one copy, then sends two
+	for _, nodes := range [][]string{{"a"}, {"b", "c"}} { // node a first receives one copy, and then sends two
 		started := time.Now()
 		least := time.Duration(len(nodes)) * 450 * time.Millisecond
 		f.fetch(digest, nodes...)
@@ -119,7 +119,7 @@ func TestTheCapDelaysTransfers(t *testing.T) {
 	}
 }
 
-func TestThePeerServerChecksRequests(t *testing.T) {
+func TestPeerServer_RejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "file://"+t.TempDir(), weights.Settings{}, "a")
 	digest, file := f.push("model", 100)
@@ -140,13 +140,13 @@ func TestThePeerServerChecksRequests(t *testing.T) {
 	} {
 		peer := newPeerSource(weights.Fetch{Digest: digest, Source: weights.Source{Address: r.Address, Certificate: c.certificate, Ticket: c.ticket}}, true)
 		if _, err := peer.get(t.Context(), "/files/"+c.id, c.byteRange); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%+v: got %v", c, err)
+			t.Errorf("case %+v: got error %v", c, err)
 		}
 		peer.close()
 	}
 }
 
-func TestThePeerServerWaitsForItsAddress(t *testing.T) {
+func TestPeerServer_RetriesUntilAddressIsKnown(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	lookups := 0
@@ -165,11 +165,11 @@ func TestThePeerServerWaitsForItsAddress(t *testing.T) {
 		<-n.Changed()
 	}
 	if got := n.Report().Address; !strings.HasPrefix(got, "127.0.0.1:") {
-		t.Errorf("peers are sent to %s", got)
+		t.Errorf("the reported address is %s, want one on 127.0.0.1", got)
 	}
 }
 
-func TestASilentSourceTimesOut(t *testing.T) {
+func TestOpenBody_SilentSourceTimesOut(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
@@ -182,6 +182,6 @@ func TestASilentSourceTimesOut(t *testing.T) {
 		content.Close()
 	}
 	if err == nil || !strings.Contains(err.Error(), "no data for 50ms") {
-		t.Fatalf("got %v", err)
+		t.Fatalf("got %v, want the silence timeout", err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 const (
 	// maxAssignments limits the work of one Plan.
 	maxAssignments = 128
-	// A source may trail its child by 1/lagDivisor of a version and still count as level with it, because reports are
-	// up to a second old.
+	// A source may be behind its child by 1/lagDivisor of a version and still count as equally far along, because
+	// reports are up to a second old.
 	lagDivisor = 10
 	// listenTime is how long a node may take to start its peer server.
 	listenTime = 15 * time.Second
@@ -20,7 +20,7 @@ const (
 
 // assign finds sources for at most budget replicas, and returns how many it assigned.
 func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
-	if now.Before(v.settled) {
+	if now.Before(v.settleDeadline) {
 		return 0
 	}
 	p.repair(now, v)
@@ -33,18 +33,18 @@ func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
 	}
 	f := newForest(now, v, p.settings.Fanout)
 	for _, r := range waiting {
-		if r.starting(now) && !p.settings.Proxied() {
+		if r.awaitsPeerServer(now) && !p.settings.Proxied() {
 			continue
 		}
 		if assigned == budget {
 			break
 		}
-		if source := p.choose(f, r); source != "" {
+		if source := p.chooseSource(f, r); source != "" {
 			p.setSource(r, source)
 			f.attach(r)
 			assigned++
 		} else if p.originReaders >= p.settings.OriginReaders && r.stalled(now) == 0 {
-			r.progressed = now // any other node would wait too
+			r.progressedAt = now // waiting for an origin slot is no stall, because any other node would wait too
 		}
 	}
 	return assigned
@@ -55,26 +55,27 @@ func (p *Planner) repair(now time.Time, v *version) {
 	if !v.planned {
 		p.cutDeadEdges(v)
 	}
-	if v.lostRoot { // the root may only have missed a heartbeat
-		v.origin.retry = now.Add(settleTime)
+	if v.lostRoot { // delay a new read of the origin, because the root may only have missed a heartbeat
+		v.origin.retryAt = now.Add(settleTime)
 	}
-	if v.regained {
+	if v.regainedCopy {
 		for _, r := range slices.Clone(v.children[weights.Origin]) {
 			p.setSource(r, "")
 		}
 	}
 	v.planned = true
 	v.lostRoot = false
-	v.regained = false
+	v.regainedCopy = false
 }
 
-// starting reports whether the replica should wait for its peer server to start. Without that server it could have no children.
-func (r *replica) starting(now time.Time) bool {
+// awaitsPeerServer reports whether the replica should wait for its peer server to start. Without that server it could
+// have no children.
+func (r *replica) awaitsPeerServer(now time.Time) bool {
 	return r.host.report.Address == "" && now.Sub(r.since) < listenTime
 }
 
-// choose returns the source for a replica, or "" if the replica must wait.
-func (p *Planner) choose(f *forest, r *replica) string {
+// chooseSource returns the source for a replica, or "" if the replica must wait.
+func (p *Planner) chooseSource(f *forest, r *replica) string {
 	if p.settings.Proxied() {
 		return weights.Origin
 	}
@@ -83,7 +84,7 @@ func (p *Planner) choose(f *forest, r *replica) string {
 			return peer.host.ID
 		}
 	}
-	if p.originReaders >= p.settings.OriginReaders || f.now.Before(r.version.origin.retry) {
+	if p.originReaders >= p.settings.OriginReaders || f.now.Before(r.version.origin.retryAt) {
 		return ""
 	}
 	return weights.Origin
@@ -99,7 +100,7 @@ func waitingReplicas(now time.Time, v *version) []*replica {
 	}
 	slices.SortFunc(out, func(a, b *replica) int {
 		return cmp.Or(
-			a.originFailed.Compare(b.originFailed),
+			a.originFailedAt.Compare(b.originFailedAt),
 			cmp.Compare(btoi(now.Before(a.bannedUntil)), btoi(now.Before(b.bannedUntil))),
 			cmp.Compare(btoi(now.Before(a.slowUntil)), btoi(now.Before(b.slowUntil))),
 			cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.host.leaf, b.host.leaf), cmp.Compare(a.host.ID, b.host.ID))
@@ -107,20 +108,20 @@ func waitingReplicas(now time.Time, v *version) []*replica {
 	return out
 }
 
-// cutDeadEdges repairs an adopted tree. Its sources may be gone, and if the previous leader
-// delivered only some of its orders, it may have a cycle.
+// cutDeadEdges repairs a tree that the previous leader built. Its sources may be gone. It may also have a cycle, if
+// that leader delivered only some of its orders.
 func (p *Planner) cutDeadEdges(v *version) {
 	for _, id := range sortedKeys(v.downloading) {
 		r := v.downloading[id]
 		if r.source == "" || r.source == weights.Origin {
 			continue
 		}
-		above := r.parent()
-		dead := above == nil || above.state == weights.Failed
-		for steps := 0; above != nil && above != r && steps < len(v.downloading); steps++ {
-			above = above.parent()
+		ancestor := r.parent()
+		dead := ancestor == nil || ancestor.state == weights.Failed
+		for steps := 0; ancestor != nil && ancestor != r && steps < len(v.downloading); steps++ {
+			ancestor = ancestor.parent()
 		}
-		if dead || above == r {
+		if dead || ancestor == r {
 			p.setSource(r, "")
 		}
 	}
@@ -132,14 +133,15 @@ type forest struct {
 	now    time.Time
 	fanout int
 	depth  map[*replica]int
-	open   []*replica
+	// candidates holds the replicas that can take another child.
+	candidates []*replica
 	// exports counts the streams that leave each leaf domain.
 	exports map[string]int
 }
 
 func newForest(now time.Time, v *version, fanout int) *forest {
 	f := &forest{now: now, fanout: fanout, depth: make(map[*replica]int), exports: make(map[string]int)}
-	for _, r := range v.replicas { // nearest does not depend on the order
+	for _, r := range v.replicas { // map order is harmless, because nearest breaks ties by node ID
 		if r.state == weights.Ready || r.unpacking() || r.source == weights.Origin {
 			f.graft(r, btoi(r.source == weights.Origin))
 		}
@@ -151,7 +153,7 @@ func newForest(now time.Time, v *version, fanout int) *forest {
 func (f *forest) attach(r *replica) {
 	peer := r.parent()
 	if peer != nil && len(peer.children()) >= f.fanout {
-		f.open = slices.DeleteFunc(f.open, func(o *replica) bool { return o == peer })
+		f.candidates = slices.DeleteFunc(f.candidates, func(o *replica) bool { return o == peer })
 	}
 	f.graft(r, f.depth[peer]+1)
 }
@@ -163,20 +165,22 @@ func (f *forest) graft(r *replica, depth int) {
 		f.exports[peer.host.leaf]++
 	}
 	if !f.now.Before(r.bannedUntil) && r.hungAt.IsZero() && r.host.report.Address != "" && len(r.children()) < f.fanout {
-		f.open = append(f.open, r)
+		f.candidates = append(f.candidates, r)
 	}
 	for _, child := range r.children() {
 		f.graft(child, depth+1)
 	}
 }
 
-// nearest returns the best source for r, or nil.
+// nearest returns the best source for r, or nil. It compares, in this order: whether a peer is slow, whether it is
+// behind r, its distance, the streams that already leave its leaf domain, its depth in the tree, and its number of
+// children.
 func (f *forest) nearest(r *replica) (best *replica) {
-	var least [6]int
-	for _, peer := range f.open {
+	var bestCost [6]int
+	for _, peer := range f.candidates {
 		hops := distance(peer.host.Domains, r.host.Domains)
-		cost := [6]int{btoi(f.now.Before(peer.slowUntil)), btoi(peer.bytes+r.version.total/lagDivisor < r.bytes), hops}
-		if best != nil && slices.Compare(cost[:3], least[:3]) > 0 {
+		cost := [6]int{btoi(f.now.Before(peer.slowUntil)), btoi(peer.bytes+r.version.totalBytes/lagDivisor < r.bytes), hops}
+		if best != nil && slices.Compare(cost[:3], bestCost[:3]) > 0 {
 			continue
 		}
 		if hops > 0 {
@@ -184,9 +188,9 @@ func (f *forest) nearest(r *replica) (best *replica) {
 		}
 		cost[4] = f.depth[peer]
 		cost[5] = len(peer.children())
-		if best == nil || cmp.Or(slices.Compare(cost[:], least[:]), cmp.Compare(peer.host.ID, best.host.ID)) < 0 {
+		if best == nil || cmp.Or(slices.Compare(cost[:], bestCost[:]), cmp.Compare(peer.host.ID, best.host.ID)) < 0 {
 			best = peer
-			least = cost
+			bestCost = cost
 		}
 	}
 	return best

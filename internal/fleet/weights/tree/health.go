@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// How long a peer gets no new children after a child has found it unavailable, corrupt or slow.
+	// These are the times for which a peer is avoided as a source, after a child has found it unavailable, corrupt or slow.
 	unavailableBan = 30 * time.Second
 	corruptBan     = 10 * time.Minute
 	slowPenalty    = time.Minute
@@ -35,19 +35,20 @@ const (
 
 // health holds the observations of a replica's transfers.
 type health struct {
-	// received is the last reported Copy.Received, and receivedBefore is the part of it that this Planner did not time.
+	// received is the last reported Copy.Received. receivedBefore is the part of it that does not count toward the
+	// measured speed, because this Planner did not time it.
 	received, receivedBefore int64
 	sample                   sample
 	rate                     float64 // bytes per second, over the last rateWindow
 	// The replica gets no new children until bannedUntil, and gets them only as a last resort until slowUntil.
 	bannedUntil, slowUntil time.Time
-	// blames counts the sources that have failed since the replica's last progress, and slowMoves counts the sources
-	// that were replaced as slow.
-	blames, slowMoves int
-	slowSource        string
-	originFailed      time.Time
-	// progressed is when the replica last verified data, or waited for an origin slot.
-	progressed time.Time
+	// blames counts the sources that have failed since the replica's last progress. slowSourceChanges counts the
+	// sources that were replaced for being slow.
+	blames, slowSourceChanges int
+	slowSource                string
+	originFailedAt            time.Time
+	// progressedAt is when the replica last verified data, or waited for an origin slot.
+	progressedAt time.Time
 	// silentSince is when the replica stopped fetching data that its source has. hungAt is when it was detached from
 	// its source for that reason. Any activity clears both.
 	silentSince, hungAt time.Time
@@ -59,10 +60,10 @@ type sample struct {
 	received, sourceBytes int64
 }
 
-// originHealth is zero while the origin works.
+// originHealth records the failure of a version's origin. It is zero while the origin works.
 type originHealth struct {
-	fault        weights.Fault
-	since, retry time.Time
+	fault          weights.Fault
+	since, retryAt time.Time
 }
 
 // checkHealth replaces the source of a download if it has failed or is slow.
@@ -78,12 +79,12 @@ func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
 	switch {
 	case r.source == "" || r.verify != 0:
 	case c.Fault.Code != "" && r.source == weights.Origin:
-		p.originFailed(now, r, c.Fault)
+		p.handleOriginFailure(now, r, c.Fault)
 	case c.Fault.Code != "":
-		p.peerFailed(now, r, c.Fault)
+		p.handlePeerFailure(now, r, c.Fault)
 	case r.farAhead(r.parent()):
 		p.setSource(r, "")
-	case p.slow(now, r) && !p.settings.Proxied():
+	case p.measureSlowness(now, r) && !p.settings.Proxied():
 		p.replaceSlowSource(now, r)
 	}
 }
@@ -91,7 +92,7 @@ func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
 // recordActivity updates the replica's activity times from a report. It must be called before the report's counters are stored.
 func (r *replica) recordActivity(now time.Time, c weights.Copy) {
 	if c.Bytes > r.bytes || c.UnpackBytes > r.unpackBytes {
-		r.progressed = now
+		r.progressedAt = now
 	}
 	if c.Bytes != r.bytes || c.Received > r.received || c.Fault.Code != "" || c.State == weights.Ready || c.UnpackTotal > 0 {
 		r.silentSince = time.Time{}
@@ -101,14 +102,14 @@ func (r *replica) recordActivity(now time.Time, c weights.Copy) {
 
 // stalled returns the time since the last progress, or 0 if that is below stallTime.
 func (r *replica) stalled(now time.Time) time.Duration {
-	if idle := min(now.Sub(r.since), now.Sub(r.progressed)); r.state == weights.Downloading && idle >= stallTime && (!r.unpacking() || idle >= unpackStallTime) {
+	if idle := min(now.Sub(r.since), now.Sub(r.progressedAt)); r.state == weights.Downloading && idle >= stallTime && (!r.unpacking() || idle >= unpackStallTime) {
 		return idle
 	}
 	return 0
 }
 
-// detachHung frees the origin slots and children of downloads that report neither data nor a
-// fault, as with a hung disk. It does not fail them, which would restart a long scan of a file.
+// detachHung frees the origin slots and children of downloads that report neither data nor a fault, as with a hung
+// disk. It does not fail these downloads, because a retry would restart a long scan of a file.
 func (p *Planner) detachHung(now time.Time, v *version) {
 	var hung []*replica
 	for _, r := range v.downloading {
@@ -126,34 +127,36 @@ func (p *Planner) detachHung(now time.Time, v *version) {
 	for _, r := range hung {
 		r.silentSince = time.Time{}
 		r.hungAt = now
-		r.originFailed = now
+		r.originFailedAt = now
 		p.releaseChildren(r)
 		p.setSource(r, "")
 	}
 }
 
-// originFailed handles a failed read of the origin. It lets another node try, because the fault may be specific to this node.
-func (p *Planner) originFailed(now time.Time, r *replica, f weights.Fault) {
+// handleOriginFailure handles a failed read of the origin. It lets another node try, because the fault may be
+// specific to this node.
+func (p *Planner) handleOriginFailure(now time.Time, r *replica, f weights.Fault) {
 	v := r.version
 	if v.origin.since.IsZero() {
 		v.origin.since = now
 	}
 	f.Message = "cannot read the blob store: " + f.Message
 	v.origin.fault = f
-	v.origin.retry = now.Add(originPause)
+	v.origin.retryAt = now.Add(originPause)
 	switch {
 	case now.Sub(v.origin.since) > originTimeout:
 		v.origin = originHealth{}
 		p.failAll(now, v, f)
 	case !p.settings.Proxied():
-		r.originFailed = now
+		r.originFailedAt = now
 		r.blames = 0
 		p.releaseChildren(r)
 		p.setSource(r, "")
 	}
 }
 
-func (p *Planner) peerFailed(now time.Time, r *replica, f weights.Fault) {
+// handlePeerFailure detaches a replica from the peer that failed it, and bans that peer as a source for a while.
+func (p *Planner) handlePeerFailure(now time.Time, r *replica, f weights.Fault) {
 	peer := r.parent()
 	p.setSource(r, "")
 	r.blames++
@@ -172,15 +175,15 @@ func (p *Planner) peerFailed(now time.Time, r *replica, f weights.Fault) {
 	}
 }
 
-// slow measures a download's rate, and reports whether it is slow. A download that only waits for its source to
-// receive data is not slow.
-func (p *Planner) slow(now time.Time, r *replica) bool {
+// measureSlowness measures a download's rate, and reports whether it is slow. A download that only waits for its
+// source to receive data is not slow.
+func (p *Planner) measureSlowness(now time.Time, r *replica) bool {
 	v := r.version
 	before := r.sample
 	if !before.at.IsZero() && now.Sub(before.at) < rateWindow {
 		return false
 	}
-	r.sample = sample{at: now, received: r.received, sourceBytes: v.total}
+	r.sample = sample{at: now, received: r.received, sourceBytes: v.totalBytes}
 	if peer := r.parent(); peer != nil {
 		r.sample.sourceBytes = peer.bytes
 	}
@@ -194,19 +197,19 @@ func (p *Planner) slow(now time.Time, r *replica) bool {
 	if limit := p.settings.BytesPerSecond(true); limit > 0 {
 		expected = min(expected, float64(limit)/float64(p.settings.Fanout))
 	}
-	return r.bytes < before.sourceBytes && rate < expected/slowFactor && float64(v.total-r.bytes) > rate*tolerableTime.Seconds()
+	return r.bytes < before.sourceBytes && rate < expected/slowFactor && float64(v.totalBytes-r.bytes) > rate*tolerableTime.Seconds()
 }
 
 // replaceSlowSource routes around both ends of a slow transfer, since either may be the cause.
 func (p *Planner) replaceSlowSource(now time.Time, r *replica) {
 	r.slowUntil = now.Add(slowPenalty)
-	if r.slowMoves >= maxBlames {
+	if r.slowSourceChanges >= maxBlames {
 		return
 	}
 	if peer := r.parent(); peer != nil {
 		peer.slowUntil = r.slowUntil
 		r.fault = weights.Fault{Code: weights.SourceUnavailable, Message: fmt.Sprintf("replaced peer %s: the transfer was slow", peer.host.Name)}
-		if r.slowSource == r.source { // there is no other peer, so try the origin
+		if r.slowSource == r.source { // the same slow peer was chosen again, so ban it to make the replica try the origin
 			peer.bannedUntil = r.slowUntil
 		}
 	} else {
@@ -214,9 +217,9 @@ func (p *Planner) replaceSlowSource(now time.Time, r *replica) {
 			return // no other node can take over, or the origin itself is slow
 		}
 		r.version.slowReaders++
-		r.originFailed = now
+		r.originFailedAt = now
 	}
-	r.slowMoves = r.slowMoves + 1
+	r.slowSourceChanges = r.slowSourceChanges + 1
 	r.slowSource = r.source
 	p.releaseChildren(r)
 	p.setSource(r, "")

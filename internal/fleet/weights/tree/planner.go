@@ -1,7 +1,7 @@
-// Package tree assigns a source to each node that downloads a version, so that the nodes form a tree along the
-// network topology and the origin is read once.
+// Package tree assigns a source to each node that downloads a version. The nodes form a tree along the network
+// topology, so that the origin, which is the blob store, is read only once.
 //
-// The Planner is pure and stores nothing: a new leader rebuilds it from the nodes' reports.
+// The Planner does no I/O and persists nothing: a new leader rebuilds it from the nodes' reports.
 package tree
 
 import (
@@ -16,8 +16,8 @@ import (
 const (
 	// RetryAfter is how long a node must wait after a failed download before it is retried.
 	RetryAfter = 15 * time.Second
-	// failureShown is how long a failure stays in the status.
-	failureShown = time.Hour
+	// failureRetention is how long a failure stays in the status.
+	failureRetention = time.Hour
 	// assumedSpeed, in bytes per second, applies until a download has been measured.
 	assumedSpeed = 1000 * weights.BytesPerMbit
 )
@@ -32,7 +32,7 @@ type Node struct {
 type Hooks struct {
 	// Busy reports whether a node runs a gang.
 	Busy func(node string) bool
-	// Needed, if set, reports whether a node must keep a version whatever its urgency.
+	// Needed, if set, reports whether a node must not evict a version, even for a more urgent one.
 	Needed func(node, digest string) bool
 	// Ready is called when a node gains or loses a complete copy.
 	Ready func(node, digest string, ready bool)
@@ -46,17 +46,19 @@ type Planner struct {
 	versions map[string]*version
 	// outdated holds the hosts that need a new order.
 	outdated map[string]*host
-	// rank maps each version in demand to its priority, starting at 1 for the most urgent.
-	rank          map[string]int
+	// priorities maps each version in demand to its priority, starting at 1 for the most urgent.
+	priorities    map[string]int
 	originReaders int
-	serial        uint64
-	speed         float64
-	swept         time.Time
+	// serial is the last number used for an assignment or a verification.
+	serial    uint64
+	speed     float64
+	lastSweep time.Time
 }
 
 // host is a connected node.
 type host struct {
 	Node
+	// leaf identifies the node's narrowest topology domain.
 	leaf     string
 	report   weights.Report // with Copies cleared
 	replicas map[string]*replica
@@ -89,7 +91,7 @@ func (p *Planner) Want(now time.Time, node, digest string, bytes int64) bool {
 	}
 	p.advanceSerial(now)
 	r := p.add(now, h, digest)
-	r.version.total = cmp.Or(r.version.total, bytes)
+	r.version.totalBytes = cmp.Or(r.version.totalBytes, bytes)
 	p.setSource(r, "")
 	return true
 }
@@ -121,19 +123,19 @@ func (p *Planner) Remove(node string) {
 	delete(p.outdated, node)
 }
 
-// Prioritize sets the versions that gangs wait for, most urgent first. They read the origin in that order, and none
-// is evicted for a less urgent or unlisted version.
+// Prioritize sets the versions that gangs wait for, most urgent first. Their downloads get to read the origin in that
+// order. A listed version is never evicted for a less urgent or unlisted one.
 func (p *Planner) Prioritize(digests []string) {
-	p.rank = make(map[string]int, len(digests))
+	p.priorities = make(map[string]int, len(digests))
 	for i, digest := range slices.Backward(digests) {
-		p.rank[digest] = i + 1
+		p.priorities[digest] = i + 1
 	}
 }
 
 // compareUrgency sorts versions as Prioritize listed them.
 func (p *Planner) compareUrgency(a, b string) int {
 	const unlisted = 1 << 30
-	return cmp.Compare(cmp.Or(p.rank[a], unlisted), cmp.Or(p.rank[b], unlisted))
+	return cmp.Compare(cmp.Or(p.priorities[a], unlisted), cmp.Or(p.priorities[b], unlisted))
 }
 
 // Dispatch is an order for one node. The caller adds the blob store's URL.
@@ -168,7 +170,7 @@ func (p *Planner) Plan(now time.Time) []Dispatch {
 	}
 	var out []Dispatch
 	for _, id := range sortedKeys(p.outdated) {
-		out = append(out, Dispatch{id, p.order(p.outdated[id])})
+		out = append(out, Dispatch{id, p.buildOrder(p.outdated[id])})
 	}
 	clear(p.outdated)
 	return out
@@ -182,7 +184,7 @@ func (p *Planner) checkLimit(h *host) {
 	}
 }
 
-func (p *Planner) order(h *host) weights.Order {
+func (p *Planner) buildOrder(h *host) weights.Order {
 	h.limit = p.limitOf(h)
 	o := weights.Order{Proxy: p.settings.Proxy, Mirror: p.settings.Mirror, BytesPerSecond: h.limit}
 	digests := sortedKeys(h.replicas)
@@ -209,13 +211,13 @@ func (p *Planner) order(h *host) weights.Order {
 
 // sweep drops old failures.
 func (p *Planner) sweep(now time.Time) {
-	if now.Sub(p.swept) < time.Minute {
+	if now.Sub(p.lastSweep) < time.Minute {
 		return
 	}
-	p.swept = now
+	p.lastSweep = now
 	for _, v := range p.versions {
 		for _, r := range v.replicas {
-			if r.state == weights.Failed && now.Sub(r.since) > failureShown {
+			if r.state == weights.Failed && now.Sub(r.since) > failureRetention {
 				p.removeReplica(r)
 			}
 		}

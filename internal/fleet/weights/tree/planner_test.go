@@ -27,27 +27,27 @@ type fleet struct {
 	busy     bool
 }
 
-func name(i int) string { return fmt.Sprintf("%d-%d", i/8, i%8) }
+func nodeName(i int) string { return fmt.Sprintf("%d-%d", i/8, i%8) }
 
-func leaf(node string) string { return node[:1] }
+func leafOf(node string) string { return node[:1] }
 
 func newFleet(t *testing.T, s weights.Settings, digests ...string) *fleet {
 	f := &fleet{T: t, settings: s, network: network.New(config.DefaultHardware(), nil), versions: make(map[string]*network.Version)}
 	for i := range fleetSize {
-		f.network.AddNode(name(i), []string{leaf(name(i))})
+		f.network.AddNode(nodeName(i), []string{leafOf(nodeName(i))})
 	}
-	f.elect()
+	f.replaceLeader()
 	f.run(network.Tick)
 	for _, digest := range digests {
 		f.versions[digest] = f.network.AddVersion(digest, modelBytes)
 		for i := range fleetSize {
-			f.planner.Want(f.clock(), name(i), digest, modelBytes)
+			f.planner.Want(f.clock(), nodeName(i), digest, modelBytes)
 		}
 	}
 	return f
 }
 
-func (f *fleet) elect() {
+func (f *fleet) replaceLeader() {
 	f.planner = tree.New(f.settings, tree.Hooks{Busy: func(string) bool { return f.busy }, Ready: func(string, string, bool) {}})
 }
 
@@ -57,7 +57,7 @@ func (f *fleet) clock() time.Time { return time.Unix(0, 0).Add(f.now) }
 func (f *fleet) run(d time.Duration) {
 	for end := f.now + d; f.now < end; f.now += network.Tick {
 		f.network.Step(f.now, func(id string, r weights.Report) {
-			f.planner.Report(f.clock(), tree.Node{ID: id, Name: id, Domains: []string{leaf(id)}}, r)
+			f.planner.Report(f.clock(), tree.Node{ID: id, Name: id, Domains: []string{leafOf(id)}}, r)
 		})
 		for _, o := range f.planner.Plan(f.clock()) {
 			f.network.Order(o.Node, o.Order)
@@ -77,12 +77,12 @@ func (f *fleet) run(d time.Duration) {
 			readers += children[weights.Origin]
 		}
 		if readers > f.settings.OriginReaders {
-			f.Fatalf("%d origin readers at %s", readers, f.now)
+			f.Fatalf("%d nodes read the origin at %s, more than OriginReaders", readers, f.now)
 		}
 	}
 }
 
-func (f *fleet) want(downloads int, originCopies float64) {
+func (f *fleet) checkDownloads(downloads int, originCopies float64) {
 	f.Helper()
 	for digest, v := range f.versions {
 		if v.Downloads != downloads || float64(v.OriginBytes) > originCopies*modelBytes {
@@ -91,93 +91,93 @@ func (f *fleet) want(downloads int, originCopies float64) {
 	}
 }
 
-func TestEachLeafHasOneIncomingStream(t *testing.T) {
+func TestPlanner_EachLeafHasOneIncomingStream(t *testing.T) {
 	f := newFleet(t, weights.DefaultSettings(), "v")
 	f.run(10 * time.Second)
 	incoming := 0
 	for _, n := range f.planner.Nodes("v") {
-		if leaf(n.Source) != leaf(n.Node) {
+		if leafOf(n.Source) != leafOf(n.Node) {
 			incoming++
 		}
 	}
 	if incoming != fleetSize/8 {
-		t.Errorf("%d streams enter %d leaves", incoming, fleetSize/8)
+		t.Errorf("%d streams enter %d leaf domains, want one each", incoming, fleetSize/8)
 	}
 	f.run(45 * time.Second)
-	f.want(fleetSize, 1)
+	f.checkDownloads(fleetSize, 1)
 	if f.planner.Active() || f.network.Active() {
 		t.Error("orders or reports continue after the last download")
 	}
 }
 
-func TestVersionsQueueForTheOrigin(t *testing.T) {
+func TestPlanner_UrgentVersionReadsOriginFirst(t *testing.T) {
 	f := newFleet(t, weights.Settings{OriginReaders: 1, Fanout: 2}, "a", "b", "c")
 	f.planner.Prioritize([]string{"c"})
 	f.run(4 * time.Minute)
-	f.want(fleetSize, 1)
+	f.checkDownloads(fleetSize, 1)
 	if f.versions["c"].Completed > f.versions["a"].Completed {
-		t.Error("the urgent version was not first")
+		t.Error("the urgent version did not complete first")
 	}
 }
 
-func TestASlowNodeDelaysOnlyItself(t *testing.T) {
+func TestPlanner_SlowNodeDelaysOnlyItself(t *testing.T) {
 	for _, slow := range []int{0, 1, 3, 8, 63} {
 		f := newFleet(t, weights.DefaultSettings(), "v")
 		f.run(5 * time.Second)
-		f.network.SetSpeed(name(slow), 0.01)
+		f.network.SetSpeed(nodeName(slow), 0.01)
 		f.run(85 * time.Second)
-		f.want(fleetSize-1, 1.5)
+		f.checkDownloads(fleetSize-1, 1.5)
 	}
 }
 
-func TestAHungNodeLosesItsOriginSlotAndChildren(t *testing.T) {
+func TestPlanner_HungNodeLosesOriginSlotAndChildren(t *testing.T) {
 	f := newFleet(t, weights.Settings{OriginReaders: 1, Fanout: 2}, "v")
 	f.run(5 * time.Second)
-	f.network.SetSpeed(name(0), 0) // the reader stays connected, but reports nothing
+	f.network.SetSpeed(nodeName(0), 0) // the origin's reader stays connected, but reports nothing
 	f.run(3 * time.Minute)
-	f.want(fleetSize-1, 1.5)
-	f.network.SetSpeed(name(0), 1)
+	f.checkDownloads(fleetSize-1, 1.5)
+	f.network.SetSpeed(nodeName(0), 1)
 	f.run(2 * time.Minute)
-	f.want(fleetSize, 1.5)
+	f.checkDownloads(fleetSize, 1.5)
 }
 
-func TestAMissedHeartbeatCostsNoOriginCopy(t *testing.T) {
-	for _, at := range []time.Duration{20 * time.Second, 30 * time.Second} { // before and after the reader completes
+func TestPlanner_MissedHeartbeatCausesNoSecondOriginRead(t *testing.T) {
+	for _, at := range []time.Duration{20 * time.Second, 30 * time.Second} { // before and after the origin's reader completes its download
 		f := newFleet(t, weights.DefaultSettings(), "v")
 		f.run(at)
-		f.network.SetSpeed(name(0), 0)
-		f.planner.Remove(name(0))
+		f.network.SetSpeed(nodeName(0), 0)
+		f.planner.Remove(nodeName(0))
 		f.run(2 * time.Second)
-		f.network.SetSpeed(name(0), 1)
+		f.network.SetSpeed(nodeName(0), 1)
 		f.run(45 * time.Second)
-		f.want(fleetSize, 1)
+		f.checkDownloads(fleetSize, 1)
 	}
 }
 
-func TestANewLeaderAdoptsTheTree(t *testing.T) {
+func TestPlanner_NewLeaderAdoptsTree(t *testing.T) {
 	f := newFleet(t, weights.DefaultSettings(), "v")
 	f.run(10 * time.Second)
-	f.network.SetSpeed(name(1), 0) // never reports to the new leader
-	f.elect()
+	f.network.SetSpeed(nodeName(1), 0) // this node never reports to the new leader
+	f.replaceLeader()
 	f.run(55 * time.Second)
-	f.want(fleetSize-1, 1)
+	f.checkDownloads(fleetSize-1, 1)
 }
 
-func TestANewLeaderBreaksACycle(t *testing.T) {
+func TestPlanner_NewLeaderBreaksCycle(t *testing.T) {
 	f := newFleet(t, weights.DefaultSettings(), "v")
 	f.run(time.Second)
-	f.network.Order(name(0), weights.Order{Fetches: []weights.Fetch{{Digest: "v", Assignment: 1, Source: weights.Source{Node: name(3)}}}})
-	f.elect()
+	f.network.Order(nodeName(0), weights.Order{Fetches: []weights.Fetch{{Digest: "v", Assignment: 1, Source: weights.Source{Node: nodeName(3)}}}})
+	f.replaceLeader()
 	f.run(time.Minute)
-	f.want(fleetSize, 1)
+	f.checkDownloads(fleetSize, 1)
 }
 
-func TestTheCapFollowsRunningGangs(t *testing.T) {
+func TestPlanner_CapsBandwidthOnlyWhileGangsRun(t *testing.T) {
 	f := newFleet(t, weights.Settings{OriginReaders: 1, Fanout: 2, BusyBandwidthMbit: 1000}, "v")
 	f.busy = true
 	f.run(time.Minute)
-	f.want(0, 60*1000*weights.BytesPerMbit/modelBytes)
+	f.checkDownloads(0, 60*1000*weights.BytesPerMbit/modelBytes)
 	f.busy = false
 	f.run(time.Minute)
-	f.want(fleetSize, 1)
+	f.checkDownloads(fleetSize, 1)
 }

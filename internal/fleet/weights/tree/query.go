@@ -19,7 +19,7 @@ func (p *Planner) Active() bool {
 }
 
 // Prioritized reports whether Prioritize listed a version.
-func (p *Planner) Prioritized(digest string) bool { return p.rank[digest] != 0 }
+func (p *Planner) Prioritized(digest string) bool { return p.priorities[digest] != 0 }
 
 // Knows reports whether any node has or is downloading a version.
 func (p *Planner) Knows(digest string) bool { return p.versions[digest] != nil }
@@ -94,7 +94,7 @@ func (p *Planner) Summarize(digest string) Summary {
 		case r.state == weights.Downloading:
 			s.Bytes += r.bytes
 			if r.rate >= weights.BytesPerMbit {
-				s.Remaining = max(s.Remaining, time.Duration(float64(v.total-r.bytes)/r.rate*float64(time.Second)))
+				s.Remaining = max(s.Remaining, time.Duration(float64(v.totalBytes-r.bytes)/r.rate*float64(time.Second)))
 			}
 		case failed == nil || cmp.Or(r.since.Compare(failed.since), cmp.Compare(failed.host.ID, r.host.ID)) > 0:
 			failed = r
@@ -118,7 +118,7 @@ func (p *Planner) Nodes(digest string) []weights.NodeStatus {
 	out := make([]weights.NodeStatus, 0, len(v.replicas))
 	for _, r := range v.replicas {
 		s := weights.NodeStatus{
-			Node: r.host.ID, Name: r.host.Name, State: r.state, Bytes: r.bytes, Total: v.total, Source: r.source, Reason: r.fault.Message,
+			Node: r.host.ID, Name: r.host.Name, State: r.state, Bytes: r.bytes, Total: v.totalBytes, Source: r.source, Reason: r.fault.Message,
 		}
 		switch peer := r.parent(); {
 		case peer != nil:

@@ -10,19 +10,19 @@ import (
 // version tracks the distribution of one manifest. Its maps are keyed by node ID.
 type version struct {
 	digest                string
-	total                 int64
+	totalBytes            int64
 	replicas, downloading map[string]*replica
 	// children lists the replicas that read from each source. A source may not have reported yet.
 	children map[string][]*replica
-	// settled is when the nodes have had time to report a tree that an earlier leader built.
-	settled time.Time
-	// planned is set once the time settled has passed.
+	// settleDeadline is the time by which the nodes should have reported a tree that an earlier leader built.
+	settleDeadline time.Time
+	// planned is set by the first Plan after settleDeadline.
 	planned bool
-	// lostRoot is set when a root of the tree has left. regained is set when a complete copy has appeared while the
-	// origin is being read.
-	lostRoot, regained bool
-	bestRate           float64
-	origin             originHealth
+	// lostRoot is set when a root of the tree has left. regainedCopy is set when a complete copy has appeared while
+	// the origin is being read.
+	lostRoot, regainedCopy bool
+	bestRate               float64
+	origin                 originHealth
 	// slowReaders counts the origin readers that were replaced as slow.
 	slowReaders int
 	// invalid is set once the manifest is known to be unusable.
@@ -59,7 +59,7 @@ func (r *replica) unpacking() bool {
 // farAhead reports whether r is almost complete while the peer has less than half. That happens if r already has
 // another tag of the same image.
 func (r *replica) farAhead(peer *replica) bool {
-	total := r.version.total
+	total := r.version.totalBytes
 	return peer != nil && peer.state == weights.Downloading && peer.bytes < total/2 && total-r.bytes < total/lagDivisor
 }
 
@@ -99,15 +99,15 @@ func (p *Planner) setState(r *replica, s weights.State) {
 		v.downloading[r.host.ID] = r
 	} else {
 		delete(v.downloading, r.host.ID)
-		p.link(r, "")
+		p.setEdge(r, "")
 	}
 	if (was == weights.Ready) != (s == weights.Ready) {
 		p.hooks.Ready(r.host.ID, v.digest, s == weights.Ready)
 	}
 }
 
-// link records an edge of the tree.
-func (p *Planner) link(r *replica, source string) {
+// setEdge records an edge of the tree. Unlike setSource, it sends the node no order.
+func (p *Planner) setEdge(r *replica, source string) {
 	children := r.version.children
 	children[r.source] = slices.DeleteFunc(children[r.source], func(c *replica) bool { return c == r })
 	if len(children[r.source]) == 0 {
@@ -122,7 +122,7 @@ func (p *Planner) link(r *replica, source string) {
 
 // setSource changes an edge, and schedules a new order for the node.
 func (p *Planner) setSource(r *replica, source string) {
-	p.link(r, source)
+	p.setEdge(r, source)
 	r.assignment = p.nextSerial()
 	r.sample = sample{}
 	p.outdated[r.host.ID] = r.host
@@ -150,6 +150,7 @@ func (p *Planner) failAll(now time.Time, v *version, f weights.Fault) {
 	}
 }
 
+// drop removes a replica and its edges.
 func (p *Planner) drop(r *replica) {
 	if r.parent() == nil && len(r.children()) > 0 {
 		r.version.lostRoot = true

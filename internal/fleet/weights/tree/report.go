@@ -41,9 +41,9 @@ func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
 	for _, digest := range sortedKeys(h.replicas) {
 		switch r := h.replicas[digest]; {
 		case reported[digest]:
-		case r.state == weights.Ready: // evicted
+		case r.state == weights.Ready: // the node has evicted the copy
 			p.drop(r)
-		case r.state == weights.Downloading: // the order may be lost
+		case r.state == weights.Downloading: // send the order again, because it may have been lost
 			p.outdated[h.ID] = h
 		}
 	}
@@ -57,13 +57,13 @@ func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 	r.receivedBefore = c.Received
 	switch v := r.version; {
 	case c.State == weights.Ready:
-		v.regained = len(v.children[weights.Origin]) > 0 && !p.settings.Proxied()
+		v.regainedCopy = len(v.children[weights.Origin]) > 0 && !p.settings.Proxied()
 	case c.State != weights.Downloading:
 	case v.planned: // the tree was already planned without this node
 		p.setSource(r, "")
 	default:
-		p.link(r, c.Source)
-		v.settled = now.Add(settleTime)
+		p.setEdge(r, c.Source)
+		v.settleDeadline = now.Add(settleTime)
 	}
 	return r
 }
@@ -71,7 +71,7 @@ func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 	v := r.version
 	r.recordActivity(now, c)
-	v.total = cmp.Or(c.Total, v.total)
+	v.totalBytes = cmp.Or(c.Total, v.totalBytes)
 	r.bytes = c.Bytes
 	if c.Verified == r.verify {
 		r.verify = 0
@@ -124,5 +124,5 @@ func (p *Planner) endTransfer(now time.Time, r *replica, c weights.Copy) {
 	}
 	r.fault = weights.Fault{}
 	r.receivedBefore = c.Received
-	p.link(r, "")
+	p.setEdge(r, "")
 }
