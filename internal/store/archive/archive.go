@@ -19,7 +19,7 @@ type Archive struct {
 
 func (a *Archive) collection() collection { return collection{a.Store, "ended"} }
 
-// Keep archives a gang that has ended, and returns once it is durable. It is idempotent.
+// Keep stores a gang that has ended in the archive, and returns once it is durable. It is idempotent.
 func (a *Archive) Keep(ctx context.Context, g ganginfo.Status) error {
 	conflict, err := a.collection().put(ctx, string(g.ID), g.Times.Ended, g)
 	if err == nil && isFirstElement(&g) {
@@ -61,8 +61,8 @@ func (a *Archive) Redact(ctx context.Context, id gang.ID) error {
 	}
 	g.Spec = g.Spec.WithoutParams()
 	g.RedactMessages()
-	if err := a.Store.Replace(ctx, a.collection().record(string(id)), gang.Encode(g), "application/json"); err != nil {
+	if err := a.Store.Replace(ctx, a.collection().recordKey(string(id)), gang.Encode(g), "application/json"); err != nil {
 		return err
 	}
-	return a.Keep(ctx, g) // restores its other keys if the gang expired meanwhile
+	return a.Keep(ctx, g) // if the gang expired meanwhile, this restores its hour key and index entries
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-func open(t *testing.T) *Archive {
+func openArchive(t *testing.T) *Archive {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
@@ -23,8 +23,8 @@ func open(t *testing.T) *Archive {
 	return &Archive{Store: store}
 }
 
-// ended returns a finished gang whose result is text.
-func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) ganginfo.Status {
+// newGangWithResult returns a finished gang, and stores text as its result.
+func (a *Archive) newGangWithResult(t *testing.T, name string, at time.Time, text string) ganginfo.Status {
 	t.Helper()
 	g := ganginfo.Status{Spec: &gang.Spec{Name: name, GPUs: 8, Template: "ddim"}, AvoidNames: []string{"client-1"}}
 	g.ID = gang.NewID(name, [5]byte{1})
@@ -39,10 +39,10 @@ func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) ga
 }
 
 func TestFind_ReturnsTheGangAsFirstArchived(t *testing.T) {
-	a := open(t)
-	g := a.ended(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
+	a := openArchive(t)
+	g := a.newGangWithResult(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
 	if _, err := a.Find(t.Context(), g.ID); !errors.Is(err, gang.ErrNotFound) {
-		t.Errorf("before it is there: %v", err)
+		t.Errorf("Find before Keep returned %v, want ErrNotFound", err)
 	}
 	again := g
 	again.Why = "Consul was set back"
@@ -52,16 +52,16 @@ func TestFind_ReturnsTheGangAsFirstArchived(t *testing.T) {
 		}
 	}
 	if got, err := a.Find(t.Context(), g.ID); err != nil || !reflect.DeepEqual(got, g) {
-		t.Errorf("found %+v, %v", got, err)
+		t.Errorf("Find = %+v, %v, want the gang as first archived", got, err)
 	}
 }
 
 func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
-	a := open(t)
+	a := openArchive(t)
 	end := time.Date(2026, 12, 1, 10, 30, 0, 0, time.UTC)
-	g := a.ended(t, "sea", end, "a sea")
+	g := a.newGangWithResult(t, "sea", end, "a sea")
 	check(t, a.Keep(t.Context(), g))
-	visits := func(expire func(context.Context, Expiry) (bool, error), e Expiry, verdict Verdict) (n int) {
+	countVisits := func(expire func(context.Context, Expiry) (bool, error), e Expiry, verdict Verdict) (n int) {
 		e.Decide = func(context.Context, gang.ID, *ganginfo.Status) (Verdict, error) {
 			n++
 			return verdict, nil
@@ -69,7 +69,7 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 		must(expire(t.Context(), e))
 		return n
 	}
-	scanned := func() (n int) {
+	countScanned := func() (n int) {
 		check(t, a.Scan(t.Context(), func(time.Time) bool { return true }, func(ganginfo.Status) error {
 			n++
 			return nil
@@ -78,21 +78,21 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 	}
 	due := Expiry{Before: end.Add(time.Hour)}
 
-	early := visits(a.Expire, Expiry{Before: end}, Removed)
-	skipped := visits(a.Expire, Expiry{Before: due.Before, Skip: map[gang.ID]bool{g.ID: true}}, Removed)
+	early := countVisits(a.Expire, Expiry{Before: end}, Removed)
+	skipped := countVisits(a.Expire, Expiry{Before: due.Before, Skip: map[gang.ID]bool{g.ID: true}}, Removed)
 	if early+skipped > 0 {
-		t.Errorf("%d visits too early, and %d of a gang that stays", early, skipped)
+		t.Errorf("Expire made %d visits before the gang was due and %d to a skipped gang, want none", early, skipped)
 	}
-	first := visits(a.Expire, due, Kept)
-	second := visits(a.Expire, due, Kept)
-	if first != 1 || second != 0 || scanned() != 1 {
-		t.Errorf("%d and then %d visits; a scan finds %d gangs", first, second, scanned())
+	first := countVisits(a.Expire, due, Kept)
+	second := countVisits(a.Expire, due, Kept)
+	if first != 1 || second != 0 || countScanned() != 1 {
+		t.Errorf("two calls of Expire made %d and %d visits, and Scan found %d gangs, want 1, 0 and 1", first, second, countScanned())
 	}
-	check(t, a.Keep(t.Context(), g)) // as if the gang had been recalled for a dependent
-	if scanned() != 1 {
-		t.Errorf("a scan finds %d gangs", scanned())
+	check(t, a.Keep(t.Context(), g)) // archive it again, as happens after a dependent gang has made the leader load it
+	if countScanned() != 1 {
+		t.Errorf("Scan found %d gangs, want 1", countScanned())
 	}
-	if n := visits(a.ExpireKept, due, Removed); n != 1 {
-		t.Errorf("%d visits of kept gangs", n)
+	if n := countVisits(a.ExpireKept, due, Removed); n != 1 {
+		t.Errorf("ExpireKept made %d visits, want 1", n)
 	}
 }

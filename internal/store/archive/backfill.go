@@ -15,19 +15,20 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// progress is the stored state of a backfill. A new leader reads it to find the records that may lack index entries.
-type progress struct {
+// backfillProgress is the stored state of a backfill, which indexes records that were archived without index entries.
+// A new leader reads it to resume the backfill.
+type backfillProgress struct {
 	// Backlog is the set of hours that remain to be indexed. Its values are unused, and written as 0.
 	Backlog map[string]int64 `json:"backlog"`
 }
 
-func (s collection) progressKey() string { return s.indexFolder() + "progress.json" }
+func (c collection) progressKey() string { return c.indexFolder() + "progress.json" }
 
-// progress reads the progress at key. It returns nil if that backfill has never started.
-func (s collection) progress(ctx context.Context, key string) (*progress, error) {
-	p := new(progress)
-	err := s.store.ReadManifest(ctx, key, p)
-	if unreadable(err) { // if the progress is corrupt, start over
+// readProgress reads the progress at key. It returns nil if that backfill has never started.
+func (c collection) readProgress(ctx context.Context, key string) (*backfillProgress, error) {
+	p := new(backfillProgress)
+	err := c.store.ReadManifest(ctx, key, p)
+	if isUnreadable(err) { // if the progress is corrupt, start over
 		return nil, nil
 	}
 	if err != nil {
@@ -40,16 +41,16 @@ func (s collection) progress(ctx context.Context, key string) (*progress, error)
 type indexState struct{ complete atomic.Bool }
 
 // lacksEntries reports whether the backfill has yet to finish.
-func (i *indexState) lacksEntries(ctx context.Context, s collection) (bool, error) {
+func (i *indexState) lacksEntries(ctx context.Context, c collection) (bool, error) {
 	if i.complete.Load() {
 		return false, nil
 	}
-	p, err := s.progress(ctx, s.progressKey())
+	p, err := c.readProgress(ctx, c.progressKey())
 	if err != nil {
 		return false, err
 	}
 	if p == nil {
-		hours, err := s.hours(ctx)
+		hours, err := c.hours(ctx)
 		return len(hours) > 0, err
 	}
 	lacks := len(p.Backlog) > 0
@@ -71,27 +72,27 @@ type Indexer struct {
 }
 
 // Backlog returns the number of hours that remain to be indexed.
-func (x *Indexer) Backlog() int { return len(x.backlog) }
+func (indexer *Indexer) Backlog() int { return len(indexer.backlog) }
 
 // Step indexes one hour of the backlog, if there is any, and removes expired journal entries.
 // The first step only finds the backlog.
-func (x *Indexer) Step(ctx context.Context) (err error) {
-	if x.backlog == nil {
-		err = x.loadBacklog(ctx)
-	} else if len(x.backlog) > 0 {
-		err = x.indexNewestHour(ctx)
+func (indexer *Indexer) Step(ctx context.Context) (err error) {
+	if indexer.backlog == nil {
+		err = indexer.loadBacklog(ctx)
+	} else if len(indexer.backlog) > 0 {
+		err = indexer.indexNewestHour(ctx)
 	}
-	if err == nil && x.journal != nil {
-		err = x.journal.expire(ctx, time.Now())
+	if err == nil && indexer.journal != nil {
+		err = indexer.journal.expire(ctx, time.Now())
 	}
 	if err != nil {
-		return fmt.Errorf("index %s/: %w", x.collection.name, err)
+		return fmt.Errorf("index %s/: %w", indexer.collection.name, err)
 	}
 	return nil
 }
 
-func (x *Indexer) loadBacklog(ctx context.Context) error {
-	p, err := x.collection.progress(ctx, x.progressKey)
+func (indexer *Indexer) loadBacklog(ctx context.Context) error {
+	p, err := indexer.collection.readProgress(ctx, indexer.progressKey)
 	if err != nil {
 		return err
 	}
@@ -100,52 +101,52 @@ func (x *Indexer) loadBacklog(ctx context.Context) error {
 		for hour := range p.Backlog {
 			backlog[hour] = 0
 		}
-		x.backlog = backlog
+		indexer.backlog = backlog
 		return nil
 	}
-	hours, err := x.collection.hours(ctx)
+	hours, err := indexer.collection.hours(ctx)
 	if err != nil {
 		return err
 	}
 	for _, hour := range hours {
 		backlog[hour.Format(hourFormat)] = 0
 	}
-	return x.setBacklog(ctx, backlog)
+	return indexer.setBacklog(ctx, backlog)
 }
 
-func (x *Indexer) indexNewestHour(ctx context.Context) error {
-	hour := slices.Max(slices.Collect(maps.Keys(x.backlog)))
-	if err := x.indexHour(ctx, hour); err != nil {
+func (indexer *Indexer) indexNewestHour(ctx context.Context) error {
+	hour := slices.Max(slices.Collect(maps.Keys(indexer.backlog)))
+	if err := indexer.indexHour(ctx, hour); err != nil {
 		return err
 	}
-	rest := maps.Clone(x.backlog)
+	rest := maps.Clone(indexer.backlog)
 	delete(rest, hour)
-	return x.setBacklog(ctx, rest)
+	return indexer.setBacklog(ctx, rest)
 }
 
-func (x *Indexer) indexHour(ctx context.Context, hour string) error {
+func (indexer *Indexer) indexHour(ctx context.Context, hour string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelism)
-	err := x.collection.walkHour(ctx, hour, func(id string) {
-		group.Go(func() error { return x.index(ctx, id) })
+	err := indexer.collection.walkHour(ctx, hour, func(id string) {
+		group.Go(func() error { return indexer.index(ctx, id) })
 	})
 	return errors.Join(group.Wait(), err)
 }
 
 // setBacklog stores the backlog before updating it in memory, so that the next step repeats a failed write.
-func (x *Indexer) setBacklog(ctx context.Context, backlog map[string]int64) error {
-	content, err := json.Marshal(progress{Backlog: backlog})
+func (indexer *Indexer) setBacklog(ctx context.Context, backlog map[string]int64) error {
+	content, err := json.Marshal(backfillProgress{Backlog: backlog})
 	if err != nil {
 		return err
 	}
-	if err := x.collection.store.Replace(ctx, x.progressKey, content, "application/json"); err != nil {
+	if err := indexer.collection.store.Replace(ctx, indexer.progressKey, content, "application/json"); err != nil {
 		return err
 	}
-	x.backlog = backlog
+	indexer.backlog = backlog
 	return nil
 }
 
-// unreadable reports whether a record is missing or corrupt, so that no retry can index it.
-func unreadable(err error) bool {
+// isUnreadable reports whether err means that a record is missing or corrupt, so that no retry can index it.
+func isUnreadable(err error) bool {
 	return errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged)
 }

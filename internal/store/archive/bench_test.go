@@ -71,7 +71,7 @@ func BenchmarkFirstPage(b *testing.B) {
 			before := liveHeap()
 			var page client.Gangs
 			if err := json.Unmarshal(firstPage().Body.Bytes(), &page); err != nil || len(page.Gangs) != api.DefaultListLimit || page.Incomplete != "" {
-				b.Fatalf("got %d gangs, %q, %v", len(page.Gangs), page.Incomplete, err)
+				b.Fatalf("got %d gangs (incomplete: %q, error: %v), want a full page", len(page.Gangs), page.Incomplete, err)
 			}
 			var took []time.Duration
 			cpu := cpuTime(b)
@@ -135,7 +135,7 @@ func populatedArchive(b *testing.B, dir string, size int) *Archive {
 	for i := range size {
 		g := benchGang(i, benchEnd.Add(-benchSpan+benchSpan/time.Duration(size)*time.Duration(i)))
 		keys := a.IndexKeys(&g)
-		if record := a.collection().record(string(g.ID)); i%benchTenants == 0 {
+		if record := a.collection().recordKey(string(g.ID)); i%benchTenants == 0 {
 			source = create(record, func(name string) error { return os.WriteFile(name, gang.Encode(g), 0o644) })
 		} else {
 			keys = append(keys, record)
@@ -153,7 +153,7 @@ func populatedArchive(b *testing.B, dir string, size int) *Archive {
 // benchGang is a gang of eight GPUs that has succeeded in one attempt.
 func benchGang(i int, accepted time.Time) ganginfo.Status {
 	const node, sum = "30c4f1de-5a0b-4e52-9d0c-7b8f6a3e2100", "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
-	g := finished("train", fmt.Sprint("tenant-", i%benchTenants), accepted)
+	g := newFinishedGang("train", fmt.Sprint("tenant-", i%benchTenants), accepted)
 	at := accepted.UnixMilli()
 	g.GPUs = 8
 	g.PerNode = 8

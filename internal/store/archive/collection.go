@@ -22,38 +22,38 @@ const (
 	parallelism = 16
 )
 
-// collection stores the records of finished gangs or videos, by ID and by the UTC hour in which they ended. A
-// record's hour key is written before the record, and removed after it.
+// collection stores the records of finished gangs or videos. Each record also has an hour key, a small object that
+// lists it under the UTC hour in which it ended. The hour key is written before the record, and removed after it.
 type collection struct {
 	store *blob.Store
 	// name is the prefix of all keys. A record's key is name/../ID.json, and its hour key is name-in/HOUR/ID.
 	name string
 }
 
-// record returns the key of a record. Its folder is named after the last two characters of the ID, which differ
+// recordKey returns the key of a record. Its folder is named after the last two characters of the ID, which differ
 // between consecutive IDs, so that no folder gets too large.
-func (s collection) record(id string) string {
-	return fmt.Sprintf("%s/%s/%s.json", s.name, id[len(id)-2:], id)
+func (c collection) recordKey(id string) string {
+	return fmt.Sprintf("%s/%s/%s.json", c.name, id[len(id)-2:], id)
 }
 
-func (s collection) hourFolder() string { return s.name + "-in/" }
+func (c collection) hourFolder() string { return c.name + "-in/" }
 
-func (s collection) hour(id string, endedMillis int64) string {
-	return s.hourFolder() + time.UnixMilli(endedMillis).UTC().Format(hourFormat) + "/" + id
+func (c collection) hourKey(id string, endedMillis int64) string {
+	return c.hourFolder() + time.UnixMilli(endedMillis).UTC().Format(hourFormat) + "/" + id
 }
 
 // keptFolder returns the folder to which hour keys move if their records survive the first expiry, so that Expire
 // does not visit them again.
-func (s collection) keptFolder() string { return s.name + "-kept/" }
+func (c collection) keptFolder() string { return c.name + "-kept/" }
 
-func (s collection) keptHour(hour string) string {
-	return s.keptFolder() + strings.TrimPrefix(hour, s.hourFolder())
+func (c collection) keptHourKey(hourKey string) string {
+	return c.keptFolder() + strings.TrimPrefix(hourKey, c.hourFolder())
 }
 
 // hours returns the hours that have records, oldest first.
-func (s collection) hours(ctx context.Context) (hours []time.Time, _ error) {
-	for _, root := range []string{s.hourFolder(), s.keptFolder()} {
-		folders, err := s.store.Subfolders(ctx, root)
+func (c collection) hours(ctx context.Context) (hours []time.Time, _ error) {
+	for _, root := range []string{c.hourFolder(), c.keptFolder()} {
+		folders, err := c.store.Subfolders(ctx, root)
 		if err != nil {
 			return nil, err
 		}
@@ -68,10 +68,10 @@ func (s collection) hours(ctx context.Context) (hours []time.Time, _ error) {
 }
 
 // walkHour visits each ID of an hour once, until ctx ends.
-func (s collection) walkHour(ctx context.Context, hour string, visit func(id string)) error {
+func (c collection) walkHour(ctx context.Context, hour string, visit func(id string)) error {
 	seen := make(map[string]bool)
-	for _, root := range []string{s.hourFolder(), s.keptFolder()} { // keys move in this order, so none is missed
-		err := s.store.Walk(ctx, root+hour+"/", func(o blob.Object) error {
+	for _, root := range []string{c.hourFolder(), c.keptFolder()} { // keys move in this order, so none is missed
+		err := c.store.Walk(ctx, root+hour+"/", func(o blob.Object) error {
 			if id := path.Base(o.Key); !seen[id] {
 				seen[id] = true
 				visit(id)
@@ -86,8 +86,8 @@ func (s collection) walkHour(ctx context.Context, hour string, visit func(id str
 }
 
 // read decodes a record written by any release, and upgrades it to the current form.
-func (s collection) read(ctx context.Context, id string, into interface{ Upgrade() }) error {
-	if err := s.store.ReadManifest(ctx, s.record(id), into); err != nil {
+func (c collection) read(ctx context.Context, id string, into interface{ Upgrade() }) error {
+	if err := c.store.ReadManifest(ctx, c.recordKey(id), into); err != nil {
 		return err
 	}
 	into.Upgrade()
@@ -97,12 +97,12 @@ func (s collection) read(ctx context.Context, id string, into interface{ Upgrade
 // put writes a record, and returns once it is durable. An existing record is not replaced: the caller may have missed
 // the response to an earlier write, or Consul may have been rolled back. conflict is true if the existing record
 // differs.
-func (s collection) put(ctx context.Context, id string, endedMillis int64, record any) (conflict bool, _ error) {
+func (c collection) put(ctx context.Context, id string, endedMillis int64, record any) (conflict bool, _ error) {
 	// Write the hour key first, so that expiry can find every record.
-	if err := s.store.Publish(ctx, s.hour(id, endedMillis), struct{}{}); err != nil {
+	if err := c.store.Publish(ctx, c.hourKey(id, endedMillis), struct{}{}); err != nil {
 		return false, err
 	}
-	err := s.store.Publish(ctx, s.record(id), record)
+	err := c.store.Publish(ctx, c.recordKey(id), record)
 	if errors.Is(err, blob.ErrAlreadyPublished) {
 		return true, nil
 	}
@@ -111,8 +111,8 @@ func (s collection) put(ctx context.Context, id string, endedMillis int64, recor
 
 // expire calls remove for a batch of the records that ended before a time, oldest first, and reports whether there
 // may be more. It leaves the records for which skip returns true.
-func (s collection) expire(ctx context.Context, folder string, before time.Time, skip func(id string) bool, remove func(ctx context.Context, id, hour string) error) (more bool, err error) {
-	keys, err := s.oldest(ctx, folder, skip)
+func (c collection) expire(ctx context.Context, folder string, before time.Time, skip func(id string) bool, remove func(ctx context.Context, id, hour string) error) (more bool, err error) {
+	keys, err := c.oldestHourKeys(ctx, folder, skip)
 	if err != nil {
 		return false, fmt.Errorf("list expired archive entries: %w", err)
 	}
@@ -134,10 +134,11 @@ func (s collection) expire(ctx context.Context, folder string, before time.Time,
 	return removed > 0 && len(keys) == expireBatch, nil
 }
 
-// oldest returns the first expireBatch hour keys that are not skipped, however many are.
-func (s collection) oldest(ctx context.Context, folder string, skip func(id string) bool) ([]string, error) {
+// oldestHourKeys returns the first expireBatch hour keys that are not skipped. It lists further keys until it has
+// enough, however many are skipped.
+func (c collection) oldestHourKeys(ctx context.Context, folder string, skip func(id string) bool) ([]string, error) {
 	for limit := expireBatch; ; limit *= 2 {
-		keys, err := s.store.First(ctx, folder, limit)
+		keys, err := c.store.First(ctx, folder, limit)
 		exhausted := len(keys) < limit
 		keys = slices.DeleteFunc(keys, func(key string) bool { return skip(path.Base(key)) })
 		if err != nil || exhausted || len(keys) >= expireBatch {

@@ -16,17 +16,17 @@ func TestExpire_SkippedRecordsDoNotHideLaterOnes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	s := collection{store, "ended"}
-	if _, err := s.put(t.Context(), "unused", 0, struct{}{}); err != nil {
+	c := collection{store, "ended"}
+	if _, err := c.put(t.Context(), "unused", 0, struct{}{}); err != nil {
 		t.Fatal(err)
 	}
 	for i := range expireBatch {
-		if err := os.WriteFile(filepath.Join(dir, s.hour(fmt.Sprint("needed-", i), 0)), []byte("{}"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, c.hourKey(fmt.Sprint("needed-", i), 0)), []byte("{}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	keys, err := s.oldest(t.Context(), s.hourFolder(), func(id string) bool { return id != "unused" })
-	if err != nil || len(keys) != 1 || keys[0] != s.hour("unused", 0) {
-		t.Errorf("got %v, %v", keys, err)
+	keys, err := c.oldestHourKeys(t.Context(), c.hourFolder(), func(id string) bool { return id != "unused" })
+	if err != nil || len(keys) != 1 || keys[0] != c.hourKey("unused", 0) {
+		t.Errorf("got %v, %v, want only the key of the record that is not skipped", keys, err)
 	}
 }

@@ -25,8 +25,8 @@ type entry struct {
 const (
 	// Keys contain maxSeq minus the Seq, so that object stores list the newest entries first.
 	maxSeq = 1<<56 - 1
-	// A Seq counts microseconds. A folder spans 3.2 days and a subfolder 9 minutes, which is
-	// 7,500 entries at 50,000 gangs an hour.
+	// A Seq, a record's sequence number, counts microseconds. These shifts group the entries by Seq: a folder spans
+	// 3.2 days and a subfolder 9 minutes, which is 7,500 entries at 50,000 gangs an hour.
 	folderShift, subfolderShift = 38, 29
 )
 
@@ -88,32 +88,32 @@ func digest(text string) string {
 
 // indexFolder returns the folder that contains the scopes. A scope is a folder with the entries of one list.
 
-func (s collection) indexFolder() string { return "index/" + s.name + "/" }
+func (c collection) indexFolder() string { return "index/" + c.name + "/" }
 
 // tenantScope returns the scope of a tenant's records, or of all records if tenant is empty.
-func (s collection) tenantScope(tenant string) string {
+func (c collection) tenantScope(tenant string) string {
 	if tenant == "" {
-		return s.indexFolder() + "all/"
+		return c.indexFolder() + "all/"
 	}
-	return s.indexFolder() + "tenant/" + digest(tenant) + "/"
+	return c.indexFolder() + "tenant/" + digest(tenant) + "/"
 }
 
 // nameFolder returns the folder that has a scope for each tenant that has used the name.
-func (s collection) nameFolder(name string) string {
+func (c collection) nameFolder(name string) string {
 	sum := digest(name)
-	return s.indexFolder() + "name/" + sum[:2] + "/" + sum + "/"
+	return c.indexFolder() + "name/" + sum[:2] + "/" + sum + "/"
 }
 
-func (s collection) nameScope(name, tenant string) string {
-	return s.nameFolder(name) + digest(tenant) + "/"
+func (c collection) nameScope(name, tenant string) string {
+	return c.nameFolder(name) + digest(tenant) + "/"
 }
 
 // indexKeys returns the keys of an entry in all its scopes. name may be empty.
-func (s collection) indexKeys(e entry, tenant, name string) []string {
+func (c collection) indexKeys(e entry, tenant, name string) []string {
 	key := e.key()
-	keys := []string{s.tenantScope("") + key, s.tenantScope(tenant) + key}
+	keys := []string{c.tenantScope("") + key, c.tenantScope(tenant) + key}
 	if name != "" {
-		keys = append(keys, s.nameScope(name, tenant)+key)
+		keys = append(keys, c.nameScope(name, tenant)+key)
 	}
 	return keys
 }

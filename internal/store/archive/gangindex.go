@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
+// submissions returns the journal that maps idempotency keys to gang IDs.
 func (a *Archive) submissions() journal { return journal{a.Store, "index/keys/"} }
 
 // Indexer returns the indexer of the gangs for a new term.
@@ -30,21 +31,21 @@ func (a *Archive) Backfill(name string, visit func(context.Context, gang.ID) err
 }
 
 func (a *Archive) indexStored(ctx context.Context, id string) error {
-	g, err := a.stored(ctx, id)
+	g, err := a.readGang(ctx, id)
 	if g == nil {
 		return err
 	}
 	return a.index(ctx, g)
 }
 
-// stored returns the archived gang with the given ID, or nil if it is missing or corrupt.
-func (a *Archive) stored(ctx context.Context, id string) (*ganginfo.Status, error) {
+// readGang returns the archived gang with the given ID, or nil if it is missing or corrupt.
+func (a *Archive) readGang(ctx context.Context, id string) (*ganginfo.Status, error) {
 	if _, err := gang.ParseID(id); err != nil {
 		return nil, nil
 	}
 	g := new(ganginfo.Status)
 	switch err := a.collection().read(ctx, id, g); {
-	case unreadable(err), err == nil && string(g.ID) != id: // the latter is an array's header
+	case isUnreadable(err), err == nil && string(g.ID) != id: // a record with another ID is an array's header
 		return nil, nil
 	case err != nil:
 		return nil, err

@@ -19,7 +19,7 @@ const (
 	// maxNameScopes is the maximum number of tenants whose entries for one name are merged. If more tenants use a
 	// name, the query filters the list of all gangs instead.
 	maxNameScopes = 32
-	// maxSeqLead is how far a Seq may be ahead of its gang's acceptance, after a clock was set back.
+	// maxSeqLead is how far a gang's Seq may be ahead of its acceptance time. It is ahead after a clock was set back.
 	maxSeqLead = 10 * time.Minute
 )
 
@@ -66,7 +66,7 @@ func (a *Archive) List(ctx context.Context, want ganginfo.Selection, until *gang
 		collection: a.collection(), limit: want.Limit, budget: gangBudget, oldestFirst: want.Order == ganginfo.OldestFirst,
 		groupArrays: want.GroupArrays, accepts: gangFilter(want),
 		row: func(ctx context.Context, entries []entry) (ganginfo.Status, bool, error) {
-			return a.row(ctx, &want, entries)
+			return a.readRow(ctx, &want, entries)
 		},
 	}
 	q.after, q.until = seqBounds(&want, until)
@@ -106,18 +106,18 @@ func seqBounds(want *ganginfo.Selection, until *ganginfo.Cursor) (after, end uin
 
 // scopes returns the smallest part of the index that holds all matches.
 func (a *Archive) scopes(ctx context.Context, want *ganginfo.Selection) ([]string, error) {
-	s := a.collection()
+	c := a.collection()
 	name := cmp.Or(want.Name, want.Array.Name())
 	switch {
 	case name == "" || video.IsGangName(name):
 	case want.Tenant != "":
-		return []string{s.nameScope(name, want.Tenant)}, nil
+		return []string{c.nameScope(name, want.Tenant)}, nil
 	default:
-		if scopes, err := a.Store.Subfolders(ctx, s.nameFolder(name)); err != nil || len(scopes) <= maxNameScopes {
+		if scopes, err := a.Store.Subfolders(ctx, c.nameFolder(name)); err != nil || len(scopes) <= maxNameScopes {
 			return slices.DeleteFunc(scopes, func(key string) bool { return !strings.HasSuffix(key, "/") }), err
 		}
 	}
-	return []string{s.tenantScope(want.Tenant)}, nil
+	return []string{c.tenantScope(want.Tenant)}, nil
 }
 
 // gangFilter returns a filter for the parts of a selection that can be checked from an index entry alone.
@@ -135,7 +135,9 @@ func gangFilter(want ganginfo.Selection) func(*entry) bool {
 	}
 }
 
-func (a *Archive) row(ctx context.Context, want *ganginfo.Selection, entries []entry) (g ganginfo.Status, matches bool, _ error) {
+// readRow reads the gang of the first entry as a row of a list, and reports whether it matches the selection. For a
+// grouped array, the row also has the state of each entry.
+func (a *Archive) readRow(ctx context.Context, want *ganginfo.Selection, entries []entry) (g ganginfo.Status, matches bool, _ error) {
 	if err := a.collection().read(ctx, entries[0].id, &g); err != nil {
 		return g, false, err
 	}

@@ -40,7 +40,7 @@ func openAt(t *testing.T, url string) *Archive {
 	return &Archive{Store: store}
 }
 
-func finished(name, tenant string, accepted time.Time) ganginfo.Status {
+func newFinishedGang(name, tenant string, accepted time.Time) ganginfo.Status {
 	seq := uint64(accepted.UnixMicro())
 	return ganginfo.Status{
 		Record: gang.Record{
@@ -51,8 +51,8 @@ func finished(name, tenant string, accepted time.Time) ganginfo.Status {
 	}
 }
 
-// names returns the names of the gangs on all pages of a list.
-func (a *Archive) names(t *testing.T, want ganginfo.Selection) string {
+// listNames returns the names of the gangs on all pages of a list.
+func (a *Archive) listNames(t *testing.T, want ganginfo.Selection) string {
 	t.Helper()
 	var names []string
 	for want.Limit = 2; ; {
@@ -67,10 +67,10 @@ func (a *Archive) names(t *testing.T, want ganginfo.Selection) string {
 	}
 }
 
-func drain(t *testing.T, x *Indexer) {
+func finishBackfill(t *testing.T, indexer *Indexer) {
 	t.Helper()
-	for first := true; first || x.Backlog() > 0; first = false {
-		check(t, x.Step(t.Context()))
+	for first := true; first || indexer.Backlog() > 0; first = false {
+		check(t, indexer.Step(t.Context()))
 	}
 }
 
@@ -78,7 +78,7 @@ func TestList_FiltersAndOrders(t *testing.T) {
 	for _, url := range []string{"file://" + t.TempDir(), blobtest.NewS3(t).URL + "&prefix=site/"} {
 		a := openAt(t, url)
 		for i, name := range []string{"a", "b", "c", "a", "e", "ab"} {
-			g := finished(name, []string{"alice", "bob"}[i%2], noon.Add(time.Duration(i*i)*7*time.Hour))
+			g := newFinishedGang(name, []string{"alice", "bob"}[i%2], noon.Add(time.Duration(i*i)*7*time.Hour))
 			if name == "c" {
 				g.State = gang.Failed
 				g.Tier = "background"
@@ -111,13 +111,13 @@ func TestList_FiltersAndOrders(t *testing.T) {
 			{ganginfo.Selection{Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "c b"},
 			{ganginfo.Selection{Order: ganginfo.OldestFirst, Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "b c"},
 		} {
-			if got := a.names(t, c.want); got != c.names {
+			if got := a.listNames(t, c.want); got != c.names {
 				t.Errorf("%s: %+v lists %q, want %q", url, c.want, got, c.names)
 			}
 		}
 		for _, key := range must(a.Store.Keys(t.Context(), "index/")) {
 			if strings.Contains(key, "secret") || must(a.Store.Stat(t.Context(), key)).Bytes != 0 {
-				t.Errorf("%s holds content", key)
+				t.Errorf("index entry %s has a body, or reveals a label's value", key)
 			}
 		}
 		remove := func(ctx context.Context, _ gang.ID, g *ganginfo.Status) (Verdict, error) {
@@ -125,15 +125,15 @@ func TestList_FiltersAndOrders(t *testing.T) {
 		}
 		must(a.Expire(t.Context(), Expiry{Before: noon.Add(30 * day), Decide: remove}))
 		if left := must(a.Store.Keys(t.Context(), "index/")); len(left) > 0 {
-			t.Errorf("after expiry the index has %v", left)
+			t.Errorf("after expiry the index has %v, want nothing", left)
 		}
 	}
 }
 
-func TestList_ASparseFilterStopsAtItsBudget(t *testing.T) {
-	a := open(t)
+func TestList_SparseFilterStopsAtBudget(t *testing.T) {
+	a := openArchive(t)
 	for i := range 7 {
-		check(t, a.Keep(t.Context(), finished("sea", "alice", noon.Add(time.Duration(i)*time.Second))))
+		check(t, a.Keep(t.Context(), newFinishedGang("sea", "alice", noon.Add(time.Duration(i)*time.Second))))
 	}
 	q := query[int]{collection: a.collection(), scopes: []string{a.collection().tenantScope("")}, limit: 10, budget: 3, accepts: func(*entry) bool { return false }}
 	var stops []int64
@@ -147,21 +147,21 @@ func TestList_ASparseFilterStopsAtItsBudget(t *testing.T) {
 		stops = append(stops, (last.accepted-noon.UnixMilli())/1000)
 	}
 	if !slices.Equal(stops, []int64{4, 1}) {
-		t.Errorf("stopped at %v", stops)
+		t.Errorf("the queries stopped at entries %v, want [4 1]", stops)
 	}
 }
 
-func TestList_AFullArrayIsOneRow(t *testing.T) {
+func TestList_LargestArrayIsOneRow(t *testing.T) {
 	dir := t.TempDir()
 	a := openAt(t, "file://"+dir)
-	array := finished("sweep", "bob", noon.Add(time.Second))
-	check(t, a.Keep(t.Context(), finished("mine", "alice", noon)))
+	array := newFinishedGang("sweep", "bob", noon.Add(time.Second))
+	check(t, a.Keep(t.Context(), newFinishedGang("mine", "alice", noon)))
 	for i := range gang.MaxArraySize {
 		g := array
 		g.ID = array.ID.Element(i)
 		g.Seq = array.Seq + uint64(i)
 		g.Array = &gang.ArrayElement{ID: array.ID, Index: i, Size: gang.MaxArraySize}
-		if i == gang.MaxArraySize-1 { // no other record is read
+		if i == gang.MaxArraySize-1 { // store only the last element's record, because the list reads no other
 			check(t, a.Keep(t.Context(), g))
 			continue
 		}
@@ -170,34 +170,34 @@ func TestList_AFullArrayIsOneRow(t *testing.T) {
 	}
 	page := must(a.List(t.Context(), ganginfo.Selection{Limit: 1, GroupArrays: true}, nil))
 	if len(page.Gangs) != 1 || len(page.Gangs[0].Elements) != gang.MaxArraySize {
-		t.Fatalf("got %d rows", len(page.Gangs))
+		t.Fatalf("got %d rows, want one with all elements", len(page.Gangs))
 	}
-	if rest := a.names(t, ganginfo.Selection{After: page.Next, GroupArrays: true}); rest != "mine" {
-		t.Errorf("the next page has %q", rest)
+	if rest := a.listNames(t, ganginfo.Selection{After: page.Next, GroupArrays: true}); rest != "mine" {
+		t.Errorf("the next page has %q, want mine", rest)
 	}
 }
 
 func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
-	a := open(t)
-	gone := finished("gone", "alice", noon.Add(time.Second))
-	check(t, a.Keep(t.Context(), finished("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.collection().record(string(gone.ID))))
-	if got := a.names(t, ganginfo.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.collection().tenantScope("")))) != 1 {
-		t.Errorf("listed %q", got)
+	a := openArchive(t)
+	gone := newFinishedGang("gone", "alice", noon.Add(time.Second))
+	check(t, a.Keep(t.Context(), newFinishedGang("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.collection().recordKey(string(gone.ID))))
+	if got := a.listNames(t, ganginfo.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.collection().tenantScope("")))) != 1 {
+		t.Errorf("listed %q, want only sea, with one index entry", got)
 	}
 }
 
 func TestKeep_IndexesTheExistingRecordOnConflict(t *testing.T) {
-	a := open(t)
-	g := finished("sea", "alice", noon)
+	a := openArchive(t)
+	g := newFinishedGang("sea", "alice", noon)
 	again := g
 	again.State = gang.Failed // Consul was restored from a snapshot
 	check(t, a.Keep(t.Context(), g), a.Keep(t.Context(), again), a.Redact(t.Context(), g.ID))
-	if got := a.names(t, ganginfo.Selection{}); got != "sea" {
-		t.Errorf("listed %q", got)
+	if got := a.listNames(t, ganginfo.Selection{}); got != "sea" {
+		t.Errorf("listed %q, want only sea, with one index entry", got)
 	}
 }
 
-func TestIndexer_IndexesReleasedArchives(t *testing.T) {
+func TestIndexer_IndexesArchivesOfEarlierReleases(t *testing.T) {
 	for release, want := range map[string]string{"6e0c557": "archived", "2957c51d": "archived archived-array archived-array"} {
 		dir := t.TempDir()
 		check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/"+release+"/blob")))
@@ -207,21 +207,21 @@ func TestIndexer_IndexesReleasedArchives(t *testing.T) {
 		before := indexing()
 		check(t, a.Indexer().Step(t.Context())) // this leader stops after its first step
 		if !before || !indexing() {
-			t.Errorf("%s: a list claims to be complete", release)
+			t.Errorf("%s: Indexing is false before the backfill has finished", release)
 		}
-		drain(t, a.Indexer())
-		drain(t, videos.Indexer())
-		if got := strings.Fields(a.names(t, ganginfo.Selection{})); strings.Join(slices.Sorted(slices.Values(got)), " ") != want || indexing() {
-			t.Errorf("%s: listed %v", release, got)
+		finishBackfill(t, a.Indexer())
+		finishBackfill(t, videos.Indexer())
+		if got := strings.Fields(a.listNames(t, ganginfo.Selection{})); strings.Join(slices.Sorted(slices.Values(got)), " ") != want || indexing() {
+			t.Errorf("%s: listed %v, want all of the release's gangs and a finished index", release, got)
 		}
 		if page := must(videos.List(t.Context(), video.ListOptions{Limit: 10}, 0)); len(page.Videos) != 1 || page.Indexing {
-			t.Errorf("%s: listed %+v", release, page)
+			t.Errorf("%s: listed %+v, want one video and a finished index", release, page)
 		}
 	}
 }
 
-// No indexer runs, because it would replace entries that are no longer understood.
-func TestIndex_ListsReleasedEntries(t *testing.T) {
+// This test runs no indexer, because an indexer would rewrite any entries that this release cannot read, and hide the failure.
+func TestList_ReadsEntriesOfEarlierRelease(t *testing.T) {
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/3bb55ab6/blob")))
 	a := openAt(t, "file://"+dir)
@@ -230,38 +230,38 @@ func TestIndex_ListsReleasedEntries(t *testing.T) {
 		"archived-array archived-array":          {Name: "archived-array"},
 		"archived":                               {Tier: "background", Labels: map[string]string{"project": "search"}},
 	} {
-		if got := a.names(t, selection); got != want {
+		if got := a.listNames(t, selection); got != want {
 			t.Errorf("%+v: listed %q, want %q", selection, got, want)
 		}
 	}
 	for _, tenant := range []string{"", "acme"} {
 		page := must((&Videos{Store: a.Store}).List(t.Context(), video.ListOptions{Tenant: tenant, Limit: 10}, 0))
 		if len(page.Videos) != 1 || page.Indexing {
-			t.Errorf("tenant %q: listed %+v", tenant, page)
+			t.Errorf("tenant %q: listed %+v, want one video and a finished index", tenant, page)
 		}
 	}
 }
 
 func TestIndexer_ResumesTheStoredBacklog(t *testing.T) {
-	a := open(t)
-	for _, g := range []ganginfo.Status{finished("done", "alice", noon), finished("left", "alice", noon.Add(-time.Hour))} {
-		must(a.collection().put(t.Context(), string(g.ID), g.Times.Ended, g)) // without entries
+	a := openArchive(t)
+	for _, g := range []ganginfo.Status{newFinishedGang("done", "alice", noon), newFinishedGang("left", "alice", noon.Add(-time.Hour))} {
+		must(a.collection().put(t.Context(), string(g.ID), g.Times.Ended, g)) // stores the record without index entries
 	}
-	const stored = `{"backlog":{"2026-12-01T11":0},"open":["2026-12-01T12"],"open_from":"2026-12-01T13"}` // as 0.5 writes it
+	const stored = `{"backlog":{"2026-12-01T11":0},"open":["2026-12-01T12"],"open_from":"2026-12-01T13"}` // the format of release 0.5
 	check(t, a.Store.Replace(t.Context(), a.collection().progressKey(), []byte(stored), "application/json"))
-	drain(t, a.Indexer())
-	if got := a.names(t, ganginfo.Selection{}); got != "left" {
-		t.Errorf("after the backlog, listed %q", got)
+	finishBackfill(t, a.Indexer())
+	if got := a.listNames(t, ganginfo.Selection{}); got != "left" {
+		t.Errorf("after the stored backlog, listed %q, want only the gang in that backlog", got)
 	}
 	check(t, a.Store.Replace(t.Context(), a.collection().progressKey(), []byte("{"), "application/json"))
-	drain(t, a.Indexer())
-	if got := a.names(t, ganginfo.Selection{}); got != "done left" {
-		t.Errorf("after starting over, listed %q", got)
+	finishBackfill(t, a.Indexer())
+	if got := a.listNames(t, ganginfo.Selection{}); got != "done left" {
+		t.Errorf("after starting over, listed %q, want both gangs", got)
 	}
 }
 
 func TestJournal_RetainsValuesForADay(t *testing.T) {
-	j := open(t).submissions()
+	j := openArchive(t).submissions()
 	late := noon.Add(12*time.Hour - time.Second)
 	check(t, j.store.Mark(t.Context(), j.key(late, "key", "sea"), j.key(late, "other", "lake")))
 	for _, c := range []struct {
@@ -270,20 +270,20 @@ func TestJournal_RetainsValuesForADay(t *testing.T) {
 	}{{0, "[sea]"}, {day, "[sea]"}, {day + time.Second, "[]"}} {
 		check(t, j.expire(t.Context(), late.Add(c.age)))
 		if got := must(j.find(t.Context(), late.Add(c.age), "key")); fmt.Sprint(got) != c.want {
-			t.Errorf("after %s: %v", c.age, got)
+			t.Errorf("after %s, find returned the wrong values %v", c.age, got)
 		}
 	}
 	if left := must(j.store.Keys(t.Context(), "index/")); len(left) > 0 {
-		t.Errorf("left %v", left)
+		t.Errorf("the journal still has %v, want nothing", left)
 	}
 }
 
-func TestVideos_AKeyOutlastsAShortRetention(t *testing.T) {
-	v := &Videos{Store: open(t).Store}
+func TestVideos_IdempotencyKeyOutlastsShortRetention(t *testing.T) {
+	v := &Videos{Store: openArchive(t).Store}
 	r := video.Record{ID: video.NewID("secret", "alice", "key"), Seq: 7, State: video.Failed, Tenant: "alice", Ended: time.Now().Add(-3 * time.Hour).UnixMilli()}
 	check(t, v.Keep(t.Context(), r))
 	must(v.Expire(t.Context(), time.Now()))
 	if left := must(v.Store.Keys(t.Context(), v.collection().indexFolder())); len(left) > 0 || must(v.DeletedSeq(t.Context(), r.ID, "alice")) != r.Seq {
-		t.Errorf("the index has %v", left)
+		t.Errorf("the index has %v, want no entries and a recorded deletion", left)
 	}
 }

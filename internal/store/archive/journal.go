@@ -11,7 +11,8 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// maxJournalValues exceeds the number of gangs and arrays in one submission.
+	// maxJournalValues is how many values of one name find can return. It exceeds the number of gangs and arrays in
+	// one submission.
 	maxJournalValues = 256
 	// maxJournalRemovals limits the removals in one call of expire, which runs every minute.
 	maxJournalRemovals = 10_000

@@ -50,7 +50,8 @@ func (q query[Row]) run(ctx context.Context) (rows []Row, last *entry, _ error) 
 			return nil, nil, err
 		}
 		found, err := q.read(ctx, groups)
-		rows, reads = append(rows, found...), reads+len(groups)
+		rows = append(rows, found...)
+		reads += len(groups)
 		if end || err != nil {
 			return rows, nil, err
 		}
@@ -70,10 +71,10 @@ func (q query[Row]) candidates(ctx context.Context, entries *iterator, n int) (g
 			return groups, false, nil
 		}
 		entries.take()
-		switch at := len(groups) - 1; {
+		switch lastGroup := len(groups) - 1; {
 		case !q.accepts(e):
-		case grouped && at >= 0 && groups[at][0].array == e.array:
-			groups[at] = append(groups[at], *e)
+		case grouped && lastGroup >= 0 && groups[lastGroup][0].array == e.array:
+			groups[lastGroup] = append(groups[lastGroup], *e)
 		default:
 			groups = append(groups, []entry{*e})
 		}
@@ -134,7 +135,7 @@ type iterator struct {
 	scopes  []string
 	reverse bool
 
-	// from is the last key that was listed, and more is whether others may follow it.
+	// from is the last key that was listed. more reports whether other keys may follow it.
 	from    string
 	more    bool
 	batch   int

@@ -9,10 +9,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestRedactSurvivesALateKeep(t *testing.T) {
-	a := open(t)
+func TestRedact_IsNotUndoneByLaterKeep(t *testing.T) {
+	a := openArchive(t)
 	ctx := t.Context()
-	g := a.ended(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
+	g := a.newGangWithResult(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
 	g.Spec.Params = []byte(`{"prompt":"private"}`)
 	g.Spec.Inputs = map[string]gang.Artifact{"image": {Key: "private"}}
 	g.Why = "private"
@@ -21,6 +21,6 @@ func TestRedactSurvivesALateKeep(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := a.Find(ctx, g.ID); err != nil || got.Spec.GPUs != 8 || bytes.Contains(gang.Encode(got), []byte("private")) {
-		t.Errorf("found %s, %v", gang.Encode(got), err)
+		t.Errorf("Find = %s, %v, want the gang without its private data", gang.Encode(got), err)
 	}
 }

@@ -13,16 +13,16 @@ import (
 
 // Remove deletes the record of a gang or an array's header. It does not delete the keys that Entries returns.
 func (a *Archive) Remove(ctx context.Context, id gang.ID) error {
-	return a.Store.Remove(ctx, a.collection().record(string(id)))
+	return a.Store.Remove(ctx, a.collection().recordKey(string(id)))
 }
 
 // Entries returns the index and hour keys of an archived gang.
 func (a *Archive) Entries(g *ganginfo.Status) []string {
-	s := a.collection()
-	hour := s.hour(string(g.ID), g.Times.Ended)
-	keys := append(a.IndexKeys(g), hour, s.keptHour(hour))
+	c := a.collection()
+	hourKey := c.hourKey(string(g.ID), g.Times.Ended)
+	keys := append(a.IndexKeys(g), hourKey, c.keptHourKey(hourKey))
 	if isFirstElement(g) {
-		keys = append(keys, s.hour(string(g.Array.ID), g.Times.Ended))
+		keys = append(keys, c.hourKey(string(g.Array.ID), g.Times.Ended))
 	}
 	return keys
 }
@@ -61,12 +61,12 @@ func (a *Archive) ExpireKept(ctx context.Context, e Expiry) (more bool, err erro
 // visit is repeated.
 func (a *Archive) expire(ctx context.Context, folder string, e Expiry) (more bool, err error) {
 	skip := func(name string) bool { return e.Skip[gang.ID(name)] }
-	return a.collection().expire(ctx, folder, e.Before, skip, func(ctx context.Context, name, hour string) error {
+	return a.collection().expire(ctx, folder, e.Before, skip, func(ctx context.Context, name, hourKey string) error {
 		id, err := gang.ParseID(name)
 		if err != nil {
-			return a.Store.Remove(ctx, hour) // the key belongs to no gang
+			return a.Store.Remove(ctx, hourKey) // the key belongs to no gang
 		}
-		g, err := a.stored(ctx, name)
+		g, err := a.readGang(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -75,16 +75,16 @@ func (a *Archive) expire(ctx context.Context, folder string, e Expiry) (more boo
 			return err
 		}
 		if verdict == Kept {
-			if err := a.Store.Mark(ctx, a.collection().keptHour(hour)); err != nil {
+			if err := a.Store.Mark(ctx, a.collection().keptHourKey(hourKey)); err != nil {
 				return err
 			}
 		}
-		return a.Store.Remove(ctx, hour)
+		return a.Store.Remove(ctx, hourKey)
 	})
 }
 
-// RemoveHeader deletes the header of an array once none of its elements is in the archive or in the set elsewhere. If
-// the record with that ID is corrupt, it deletes the record.
+// RemoveHeader deletes the header of an array, unless one of its elements is still in the archive or is listed in
+// elsewhere. If the record with that ID is corrupt, it deletes the record.
 func (a *Archive) RemoveHeader(ctx context.Context, id gang.ID, elsewhere map[gang.ID]bool) error {
 	var header ganginfo.Status
 	err := a.collection().read(ctx, string(id), &header)
@@ -102,7 +102,7 @@ func (a *Archive) RemoveHeader(ctx context.Context, id gang.ID, elsewhere map[ga
 		if elsewhere[element] {
 			return nil
 		}
-		_, err := a.Store.Stat(ctx, a.collection().record(string(element)))
+		_, err := a.Store.Stat(ctx, a.collection().recordKey(string(element)))
 		if !errors.Is(err, blob.ErrNotFound) {
 			return err
 		}

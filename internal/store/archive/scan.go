@@ -14,7 +14,7 @@ import (
 
 const scanReaders = 32
 
-// Scan calls visit, one call at a time, for each gang that ended in a UTC hour for which covers returns true.
+// Scan calls visit for each gang that ended in a UTC hour for which covers returns true. The calls do not overlap.
 func (a *Archive) Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(ganginfo.Status) error) error {
 	hours, err := a.collection().hours(ctx)
 	for i := 0; err == nil && i < len(hours); i++ {
@@ -32,11 +32,11 @@ func (a *Archive) scanHour(ctx context.Context, hour time.Time, visit func(gangi
 	read := func(id gang.ID) error {
 		g, err := a.Find(ctx, id)
 		switch {
-		case errors.Is(err, gang.ErrNotFound): // being archived or expired
+		case errors.Is(err, gang.ErrNotFound): // the gang is just being archived or expired
 			return nil
 		case err != nil:
 			return err
-		case g.ID != id || !time.UnixMilli(g.Times.Ended).Truncate(time.Hour).Equal(hour): // an array's header, or a duplicate hour key after a restore
+		case g.ID != id || !time.UnixMilli(g.Times.Ended).Truncate(time.Hour).Equal(hour): // skip an array's header, and a second hour key that a Consul restore left
 			return nil
 		}
 		visiting.Lock()

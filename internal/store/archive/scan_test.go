@@ -8,11 +8,12 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func TestScanVisitsEachGangOfItsHoursOnce(t *testing.T) {
-	a := open(t)
+func TestScan_VisitsEachGangInSelectedHoursOnce(t *testing.T) {
+	a := openArchive(t)
 	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 	scan := func() (names []string) {
-		err := a.Scan(t.Context(), noon.Before, func(g ganginfo.Status) error {
+		isAfterNoon := func(hour time.Time) bool { return hour.After(noon) }
+		err := a.Scan(t.Context(), isAfterNoon, func(g ganginfo.Status) error {
 			names = append(names, g.Spec.Name)
 			return nil
 		})
@@ -22,14 +23,16 @@ func TestScanVisitsEachGangOfItsHoursOnce(t *testing.T) {
 		return names
 	}
 	if got := scan(); got != nil {
-		t.Errorf("an empty archive has %v", got)
+		t.Errorf("Scan of an empty archive visited %v, want nothing", got)
 	}
 	for hour, name := range []string{"early", "sea", "lake", "sea"} {
-		if err := a.Keep(t.Context(), a.ended(t, name, noon.Add(time.Duration(hour)*time.Hour), name)); err != nil {
+		endedAt := noon.Add(time.Duration(hour) * time.Hour)
+		g := a.newGangWithResult(t, name, endedAt, name)
+		if err := a.Keep(t.Context(), g); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if got := scan(); !slices.Equal(got, []string{"sea", "lake"}) {
-		t.Errorf("visited %v", got)
+		t.Errorf("Scan visited %v, want [sea lake]", got)
 	}
 }

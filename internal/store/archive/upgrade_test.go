@@ -11,8 +11,8 @@ import (
 
 func TestRead_RemovesOtherGangsFromReasons(t *testing.T) {
 	const want = "preempted, to make room for another gang (tier interactive, 8 GPUs)"
-	a := open(t)
-	g := finished("sea", "alice", noon)
+	a := openArchive(t)
+	g := newFinishedGang("sea", "alice", noon)
 	g.Why = "preempted, to make room for gang theirs-00000000 (tier interactive, 8 GPUs)" // as 0.1 stored it
 	g.Attempts = []gang.Attempt{{N: 1, Why: g.Why}}
 	check(t, a.Keep(t.Context(), g))
@@ -31,10 +31,10 @@ func TestRead_GivesVideosAFrameRate(t *testing.T) {
 		dir := t.TempDir()
 		check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/"+release+"/blob")))
 		videos := &Videos{Store: openAt(t, "file://"+dir).Store}
-		drain(t, videos.Indexer())
+		finishBackfill(t, videos.Indexer())
 		listed := must(videos.List(t.Context(), video.ListOptions{Limit: 1}, 0)).Videos[0]
 		found := must(videos.Find(t.Context(), listed.ID))
-		stored := must(videos.Store.ReadRange(t.Context(), videos.collection().record(string(listed.ID)), 0, -1))
+		stored := must(videos.Store.ReadRange(t.Context(), videos.collection().recordKey(string(listed.ID)), 0, -1))
 		decoded := must(video.Decode(video.Key(listed.ID), stored)) // as if it were still in Consul
 		for _, plan := range []video.Plan{listed.Plan, found.Plan, decoded.Plan} {
 			if plan.FPS != 8 || plan.PlaySeconds() != 1 {

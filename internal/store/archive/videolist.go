@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// videoBudget is the maximum number of index entries that one list of videos examines. It is large because OpenAI's
-// SDKs stop at an empty page.
+// videoBudget is the maximum number of index entries that one list of videos examines. It is large to avoid an empty
+// page, which OpenAI's SDKs take for the end of the list.
 const videoBudget = 100_000
 
 func (v *Videos) videoKeys(r *video.Record) []string {
@@ -25,7 +25,7 @@ func (v *Videos) storedKeys(ctx context.Context, id string) ([]string, error) {
 	}
 	var r video.Record
 	switch err := v.collection().read(ctx, id, &r); {
-	case unreadable(err):
+	case isUnreadable(err):
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -43,7 +43,7 @@ func (v *Videos) indexStored(ctx context.Context, id string) error {
 
 // Indexer returns the indexer of the videos for a new term.
 func (v *Videos) Indexer() *Indexer {
-	return &Indexer{collection: v.collection(), progressKey: v.collection().progressKey(), journal: new(v.deleted()), index: v.indexStored}
+	return &Indexer{collection: v.collection(), progressKey: v.collection().progressKey(), journal: new(v.deletions()), index: v.indexStored}
 }
 
 // List returns a page of the archived videos that match want and follow want.AfterSeq. Unless
@@ -55,7 +55,7 @@ func (v *Videos) List(ctx context.Context, want video.ListOptions, until uint64)
 		accepts: func(e *entry) bool { return want.Status == "" || e.state == string(want.Status) },
 		row: func(ctx context.Context, entries []entry) (r video.Record, matches bool, err error) {
 			err = v.collection().read(ctx, entries[0].id, &r)
-			// A deleted video's ID can be used again.
+			// Compare the Seq, because a deleted video's ID can be used again.
 			return r, err == nil && r.Seq == entries[0].seq && (want.Tenant == "" || r.Tenant == want.Tenant), err
 		},
 	}
@@ -74,17 +74,17 @@ func (v *Videos) List(ctx context.Context, want video.ListOptions, until uint64)
 	return page, nil
 }
 
-func (v *Videos) deleted() journal { return journal{v.Store, "index/deleted/"} }
+func (v *Videos) deletions() journal { return journal{v.Store, "index/deleted/"} }
 
 // MarkDeleted records, for at least a day, that an archived video was deleted.
 func (v *Videos) MarkDeleted(ctx context.Context, r *video.Record) error {
-	return v.Store.Mark(ctx, v.deleted().key(time.Now(), string(r.ID), fmt.Sprintf("%x.%s", r.Seq, digest(r.Tenant))))
+	return v.Store.Mark(ctx, v.deletions().key(time.Now(), string(r.ID), fmt.Sprintf("%x.%s", r.Seq, digest(r.Tenant))))
 }
 
 // DeletedSeq returns the Seq of a video that MarkDeleted has recorded. The error wraps video.ErrNotFound if there is
 // none, or if tenant is set and does not own the video.
 func (v *Videos) DeletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
-	values, err := v.deleted().find(ctx, time.Now(), string(id))
+	values, err := v.deletions().find(ctx, time.Now(), string(id))
 	if err != nil {
 		return 0, fmt.Errorf("look up deleted video %s: %w", id, err)
 	}

@@ -21,7 +21,7 @@ type Videos struct {
 
 func (v *Videos) collection() collection { return collection{v.Store, "ended-videos"} }
 
-// Keep archives a video that has ended, and returns once it is durable. It is idempotent.
+// Keep stores a video that has ended in the archive, and returns once it is durable. It is idempotent.
 func (v *Videos) Keep(ctx context.Context, r video.Record) error {
 	conflict, err := v.collection().put(ctx, string(r.ID), r.Ended, r)
 	if err == nil && conflict {
@@ -52,30 +52,30 @@ func (v *Videos) Remove(ctx context.Context, r *video.Record) error {
 	if err := ranklog.Remove(ctx, v.Store, r.ID.GangID(), r.Accepted, r.Ended); err != nil {
 		return err
 	}
-	return v.remove(ctx, r.ID, v.collection().hour(string(r.ID), r.Ended))
+	return v.remove(ctx, r.ID, v.collection().hourKey(string(r.ID), r.Ended))
 }
 
 // Expire removes videos that ended before a time, with their files, and reports whether there may be more.
 func (v *Videos) Expire(ctx context.Context, before time.Time) (more bool, err error) {
-	return v.collection().expire(ctx, v.collection().hourFolder(), before, func(string) bool { return false }, func(ctx context.Context, name, hour string) error {
+	return v.collection().expire(ctx, v.collection().hourFolder(), before, func(string) bool { return false }, func(ctx context.Context, name, hourKey string) error {
 		id, err := video.ParseID(name)
 		if err != nil {
-			return v.Store.Remove(ctx, hour) // the key belongs to no video
+			return v.Store.Remove(ctx, hourKey) // the key belongs to no video
 		}
-		if time.Since(before) < day { // the video's idempotency key must outlive the video
+		if time.Since(before) < day { // record the deletion, because the video's idempotency key must stay in effect for a day
 			if r, err := v.Find(ctx, id); err == nil && time.Since(time.UnixMilli(r.Ended)) < day {
 				if err := v.MarkDeleted(ctx, &r); err != nil {
 					return err
 				}
 			}
 		}
-		return v.remove(ctx, id, hour)
+		return v.remove(ctx, id, hourKey)
 	})
 }
 
 // remove deletes a video's record, files and index entries. It deletes the hour key last, so that an interrupted
 // removal is repeated.
-func (v *Videos) remove(ctx context.Context, id video.ID, hour string) error {
+func (v *Videos) remove(ctx context.Context, id video.ID, hourKey string) error {
 	files, err := v.storedKeys(ctx, string(id))
 	if err != nil {
 		return err
@@ -87,6 +87,6 @@ func (v *Videos) remove(ctx context.Context, id video.ID, hour string) error {
 		}
 		files = append(files, found...)
 	}
-	keys := append(files, "gangs/"+string(id.GangID())+".json", video.ManifestKey(id), v.collection().record(string(id)), hour)
+	keys := append(files, "gangs/"+string(id.GangID())+".json", video.ManifestKey(id), v.collection().recordKey(string(id)), hourKey)
 	return v.Store.Remove(ctx, keys...)
 }

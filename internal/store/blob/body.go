@@ -8,7 +8,8 @@ import (
 	gocloud "gocloud.dev/blob"
 )
 
-// fileBufferBytes makes the cost of handing each read to another goroutine negligible.
+// fileBufferBytes is the size of each read from a file. It is large enough that handing the read to another goroutine
+// costs little.
 const fileBufferBytes = 256 << 10
 
 // body is an open range of an object.
@@ -18,21 +19,21 @@ type body interface {
 	Size() int64
 }
 
-// openBody opens a range of an object. It must be called within a request (see attempt). Canceling ctx interrupts the
+// openBody opens a range of an object. Call it only from a function that attempt runs. Canceling ctx interrupts the
 // reads. A length of -1 reads to the end.
 func (s *Store) openBody(ctx context.Context, key string, offset, length int64) (body, error) {
 	r, err := s.bucket.NewRangeReader(ctx, key, offset, length, nil)
 	if err != nil {
 		return nil, err
 	}
-	if d, local := s.creator.(directory); local {
+	if d, isDirectory := s.backend.(directory); isDirectory {
 		return &fileBody{ctx: ctx, root: d.root, retry: s.retry, file: r, buffer: make([]byte, min(r.Size()+1, fileBufferBytes))}, nil
 	}
 	return r, nil
 }
 
-// fileBody is the body of an object in a directory. It reads into a private buffer rather than the caller's, because
-// an abandoned read may fill the buffer at any later time.
+// fileBody is the body of an object in a directory. It reads into a private buffer rather than the caller's. If the
+// file system hangs, Read abandons the system call, which may then fill the buffer at any later time.
 type fileBody struct {
 	ctx   context.Context
 	root  string
@@ -42,14 +43,14 @@ type fileBody struct {
 	file *gocloud.Reader
 
 	buffer, unread []byte
-	err            error // sticky, so the buffer is never reused after an error
+	err            error // never cleared, so the buffer is never reused after an error
 }
 
 func (b *fileBody) Size() int64 { return b.file.Size() }
 
 func (b *fileBody) Read(p []byte) (int, error) {
 	if len(b.unread) == 0 && b.err == nil {
-		b.unread, b.err = call(b.ctx, b.root, b.retry, func(context.Context) ([]byte, error) {
+		b.unread, b.err = callAbandonable(b.ctx, b.root, b.retry, func(context.Context) ([]byte, error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			n, err := b.file.Read(b.buffer)

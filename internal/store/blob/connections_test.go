@@ -42,6 +42,6 @@ func TestStore_CloseDisconnectsFromS3(t *testing.T) {
 	select {
 	case <-closed:
 	case <-time.After(30 * time.Second): // the SDK's idle timeout is 90 s
-		t.Error("a connection is still open")
+		t.Error("a connection is still open 30 s after Close")
 	}
 }

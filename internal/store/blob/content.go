@@ -45,12 +45,12 @@ func (s *Store) PutContentUnless(ctx context.Context, skip func(sha256 string) b
 	describe := func(hashed *source) gang.Artifact {
 		return gang.Artifact{Key: hashed.key(prefix, ext), SHA256: hashed.sha256, Bytes: hashed.size, ContentType: contentType}
 	}
-	from, err := newSource(content)
+	src, err := newSource(content)
 	if err != nil {
 		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
 	}
 	if skip == nil {
-		stored, err := s.putIfNew(ctx, from, prefix, ext)
+		stored, err := s.putIfNew(ctx, src, prefix, ext)
 		if err != nil {
 			return gang.Artifact{}, s.wrapError("write", prefix, err)
 		}
@@ -61,17 +61,17 @@ func (s *Store) PutContentUnless(ctx context.Context, skip func(sha256 string) b
 		}
 	}
 
-	if err := s.hashLimited(ctx, &from); err != nil {
+	if err := s.hashLimited(ctx, &src); err != nil {
 		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
 	}
-	a := describe(&from)
+	a := describe(&src)
 	if skip != nil && skip(a.SHA256) {
 		return a, nil
 	}
 	if exists, err := s.hasArtifact(ctx, a); exists || err != nil {
 		return a, err
 	}
-	err = s.upload(ctx, a.Key, &from, contentType)
+	err = s.upload(ctx, a.Key, &src, contentType)
 	if errors.Is(err, errExists) {
 		_, err = s.hasArtifact(ctx, a)
 		return a, err
@@ -122,7 +122,7 @@ func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error 
 		return err
 	}
 	defer r.Close()
-	if _, err := copyBuffered(to, verify(Metered(ctx, r), sum, a.Bytes)); err != nil {
+	if _, err := copyBuffered(to, newVerifier(Metered(ctx, r), sum, a.Bytes)); err != nil {
 		return s.wrapError("fetch", a.Key, err)
 	}
 	return nil
@@ -142,7 +142,7 @@ type verifier struct {
 	remaining int64
 }
 
-func verify(r io.Reader, sum []byte, size int64) *verifier {
+func newVerifier(r io.Reader, sum []byte, size int64) *verifier {
 	return &verifier{r: r, hash: sha256.New(), sum: sum, remaining: size}
 }
 

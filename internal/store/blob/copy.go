@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// copyBytes makes the cost of each system call negligible, and fits a core's cache.
+	// copyBytes is the size of a copy buffer. It makes the cost of each system call negligible, and fits a core's cache.
 	copyBytes = 256 << 10
 	// copyDepth is how many buffers the first writer of copyTwice may be ahead of the second.
 	copyDepth = 8
@@ -18,7 +18,7 @@ var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
 func copyBuffered(to io.Writer, from io.Reader) (int64, error) {
 	buffer := copyBuffers.Get().(*[copyBytes]byte)
 	defer copyBuffers.Put(buffer)
-	return io.CopyBuffer(struct{ io.Writer }{to}, from, buffer[:]) // a file's ReadFrom would ignore the buffer
+	return io.CopyBuffer(struct{ io.Writer }{to}, from, buffer[:]) // hide a file's ReadFrom method, which would ignore the buffer
 }
 
 // copyTwice copies to two writers concurrently. The second must be a writer that cannot fail, such as a hash.

@@ -11,14 +11,14 @@ import (
 	gocloud "gocloud.dev/blob"
 )
 
-// OpenOnce is Open for callers that have their own retries and timeouts.
+// OpenOnce is like Open, but makes a single attempt. It is for callers that have their own retries and timeouts.
 func (s *Store) OpenOnce(ctx context.Context, key string) (io.ReadCloser, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
 	r, err := attempt(ctx, s, 0, func(context.Context) (body, error) { return s.openBody(ctx, key, 0, -1) })
 	var apiErr smithy.APIError
-	if errors.As(err, &apiErr) { // without the SDK's request details, which would bury the cause
+	if errors.As(err, &apiErr) { // drop the SDK's request details, which would bury the cause
 		return nil, fmt.Errorf("open %s: %w", key, apiErr)
 	}
 	if err != nil {
@@ -27,7 +27,7 @@ func (s *Store) OpenOnce(ctx context.Context, key string) (io.ReadCloser, error)
 	return r, nil
 }
 
-// SignedURL returns a URL with which any HTTP client can read an object. A directory has none.
+// SignedURL returns a URL with which any HTTP client can read an object. It fails for a file:// store.
 func (s *Store) SignedURL(ctx context.Context, key string, lifetime time.Duration) (string, error) {
 	if err := checkKey(key); err != nil {
 		return "", err

@@ -29,7 +29,7 @@ const (
 // hard-links it to its key: the kernel refuses the link if the name exists, whichever process created it.
 type directory struct {
 	root       string
-	expectedID func() string // nil accepts any directory
+	expectedID func() string // if nil, the directory's ID is not checked
 }
 
 // prepare creates the store's directory, unless the store is bound to an ID, and removes stale partial files.
@@ -70,7 +70,7 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 
 // publish durably links a synced partial file to name. It returns errExists if name is taken.
 func (d directory) publish(ctx context.Context, partial, name string) error {
-	if err := d.link(ctx, partial, name); errors.Is(err, fs.ErrExist) {
+	if err := d.hardLink(ctx, partial, name); errors.Is(err, fs.ErrExist) {
 		return errExists
 	} else if err != nil {
 		return err
@@ -98,9 +98,9 @@ func (d directory) readSmall(key string) []byte {
 	return content
 }
 
-// link hard-links a partial file to name. It retries if the new folder disappears, because a concurrent cleanup may
-// remove the folder while it is still empty.
-func (d directory) link(ctx context.Context, partial, name string) (err error) {
+// hardLink hard-links a partial file to name. It retries if the new folder disappears, because a concurrent cleanup
+// may remove the folder while it is still empty.
+func (d directory) hardLink(ctx context.Context, partial, name string) (err error) {
 	for range 3 {
 		err = d.mkdirAll(filepath.Dir(name))
 		if err != nil {
@@ -151,7 +151,7 @@ func (d directory) fillPartial(ctx context.Context, fill func(io.Writer) error) 
 	if err := f.Chmod(0o644); err != nil {
 		return "", err
 	}
-	w := &syncingWriter{file: f, synced: mountOf(d.root).recordResponse}
+	w := &syncingWriter{file: f, onSynced: mountOf(d.root).recordResponse}
 	if err := fill(w); err != nil {
 		return "", err
 	}

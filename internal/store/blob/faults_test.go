@@ -21,15 +21,15 @@ import (
 
 // faults are the transient faults that a store must recover from.
 var faults = map[string]blobtest.Fault{
-	"another write is under way": blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict"),
-	"an internal error":          blobtest.Refuse(http.StatusInternalServerError, "InternalError"),
-	"too many requests":          blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown"),
-	"half a request":             blobtest.CutRequest,
-	"half an answer":             blobtest.CutResponse,
-	noResponse:                   blobtest.NeverRespond,
+	"a concurrent write":   blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict"),
+	"an internal error":    blobtest.Refuse(http.StatusInternalServerError, "InternalError"),
+	"too many requests":    blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown"),
+	"a truncated request":  blobtest.CutRequest,
+	"a truncated response": blobtest.CutResponse,
+	noResponse:             blobtest.NeverRespond,
 }
 
-const noResponse = "no answer"
+const noResponse = "no response"
 
 func withFaults(t *testing.T, test func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault)) {
 	for name, fault := range faults {
@@ -59,7 +59,7 @@ func openWithoutSDKRetries(t *testing.T, server *blobtest.S3) *Store {
 	}
 	t.Cleanup(func() { bucket.Close() })
 	s.bucket = bucket
-	s.creator = bucketCreator{bucket}
+	s.backend = bucketCreator{bucket}
 	return s
 }
 
@@ -67,7 +67,7 @@ func openWithoutSDKRetries(t *testing.T, server *blobtest.S3) *Store {
 func TestStore_RecoversFromTransientFaults(t *testing.T) {
 	const prefix, manifest = "artifacts/sea-1/", "videos/v1"
 	content := strings.Repeat("frame ", 1<<15)
-	var stored gang.Artifact // this artifact exists, and manifest 1 is published
+	var stored gang.Artifact // before each call, this artifact is stored and the manifest is published
 	calls := []struct {
 		name, method string
 		call         func(t *testing.T, s *Store) (any, error)
@@ -76,7 +76,7 @@ func TestStore_RecoversFromTransientFaults(t *testing.T) {
 		{"Publish", "PUT", func(t *testing.T, s *Store) (any, error) {
 			return nil, errors.Join(s.Publish(t.Context(), "others/v2", 2), s.Publish(t.Context(), "others/v2", 2))
 		}, nil},
-		{"Publish what is there", "GET", func(t *testing.T, s *Store) (any, error) {
+		{"Publish of existing content", "GET", func(t *testing.T, s *Store) (any, error) {
 			return nil, s.Publish(t.Context(), manifest, 1)
 		}, nil},
 		{"ReadManifest", "GET", func(t *testing.T, s *Store) (any, error) {
@@ -88,7 +88,7 @@ func TestStore_RecoversFromTransientFaults(t *testing.T) {
 			a, err := s.PutContent(t.Context(), "artifacts/sea-2/", strings.NewReader(content), "", "text/plain")
 			return a.Bytes, errors.Join(err, s.Fetch(t.Context(), a, io.Discard))
 		}, int64(len(content))},
-		{"PutContent of what is there", "HEAD", func(t *testing.T, s *Store) (any, error) {
+		{"PutContent of existing content", "HEAD", func(t *testing.T, s *Store) (any, error) {
 			a, err := s.PutContent(t.Context(), prefix, strings.NewReader(content), "", "text/plain")
 			return a == stored, err
 		}, true},
@@ -129,7 +129,7 @@ func TestStore_RecoversFromTransientFaults(t *testing.T) {
 			}
 			server.Plan(c.method, fault)
 			if got, err := c.call(t, s); err != nil || got != c.want {
-				t.Errorf("%s: got %.40q, %v", c.name, fmt.Sprint(got), err)
+				t.Errorf("%s did not recover: got %.40q, %v", c.name, fmt.Sprint(got), err)
 			}
 			if server.Planned(c.method) > 0 {
 				t.Errorf("%s: the fault did not happen", c.name)
@@ -146,7 +146,7 @@ func TestPublish_HasOneWinnerAfterALostResponse(t *testing.T) {
 		s.retry.attempts = 1
 		server.Plan("PUT", fault)
 		if err := s.Publish(t.Context(), "videos/v1", "one"); err == nil || errors.Is(err, ErrAlreadyPublished) {
-			t.Fatalf("one, who heard nothing, was told %v", err)
+			t.Fatalf("the first Publish returned %v, want the injected fault", err)
 		}
 		s.retry = savedRetry
 		two := s.Publish(t.Context(), "videos/v1", "two")
@@ -157,7 +157,7 @@ func TestPublish_HasOneWinnerAfterALostResponse(t *testing.T) {
 		}
 		for name, err := range map[string]error{"one": one, "two": two} {
 			if (err == nil) != (name == winner) || err != nil && !errors.Is(err, ErrAlreadyPublished) {
-				t.Errorf("%q stands, and %s was told %v", winner, name, err)
+				t.Errorf("the stored manifest is %q, but publishing %s returned %v; want nil for the winner and ErrAlreadyPublished for the loser", winner, name, err)
 			}
 		}
 	})
@@ -170,10 +170,10 @@ func TestMultipartUpload_IsAtomicUnderFaults(t *testing.T) {
 		method string
 		plan   []blobtest.Fault
 	}{
-		"half a part":                       {"PUT", []blobtest.Fault{blobtest.CutRequest}},
-		"another write ends first":          {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict")}},
-		"an error that begins as a success": {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusOK, "InternalError")}},
-		"half an answer":                    {"POST", []blobtest.Fault{nil, blobtest.CutResponse}},
+		"a truncated part":                   {"PUT", []blobtest.Fault{blobtest.CutRequest}},
+		"a concurrent write completes first": {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict")}},
+		"an error with status 200":           {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusOK, "InternalError")}},
+		"a truncated response":               {"POST", []blobtest.Fault{nil, blobtest.CutResponse}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := blobtest.NewS3(t)
@@ -189,7 +189,7 @@ func TestMultipartUpload_IsAtomicUnderFaults(t *testing.T) {
 			sum := sha256.Sum256(content)
 			key := fmt.Sprintf("artifacts/sea-1/%x", sum)
 			if o, err := s.Stat(t.Context(), key); !errors.Is(err, ErrNotFound) && o.Bytes != int64(len(content)) {
-				t.Errorf("after the fault %d bytes are there, %v", o.Bytes, err)
+				t.Errorf("after the fault Stat = %d bytes, %v, want no object or the whole one", o.Bytes, err)
 			}
 			a, err := s.PutContent(t.Context(), "artifacts/sea-1/", bytes.NewReader(content), "", "video/mp4")
 			if err != nil {
@@ -223,7 +223,7 @@ func TestStore_MissingBucketIsNotAMissingObject(t *testing.T) {
 		"Publish": s.Publish(t.Context(), "videos/v1", 1), "ReadManifest": s.ReadManifest(t.Context(), "videos/v1", new(int)), "Open": opened,
 	} {
 		if err == nil || errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), "bucket s3://other") {
-			t.Errorf("%s: %v", call, err)
+			t.Errorf("%s returned %v, want an error that names the bucket and is not ErrNotFound", call, err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (s *Store) Remove(ctx context.Context, keys ...string) error {
 			return err
 		}
 		err := s.mutate(ctx, s.retry.timeout, func(ctx context.Context) error {
-			if d, local := s.creator.(directory); local {
+			if d, isDirectory := s.backend.(directory); isDirectory {
 				defer d.removeEmptyParents(key)
 				return d.change(ctx, func() error { return s.bucket.Delete(ctx, key) })
 			}
@@ -74,8 +74,8 @@ func (s *Store) Tidy(ctx context.Context, prefix string) error {
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
 		return errors.Join(fmt.Errorf("clean up %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url), err)
 	}
-	if d, local := s.creator.(directory); local {
-		return s.once(ctx, 0, func(context.Context) error {
+	if d, isDirectory := s.backend.(directory); isDirectory {
+		return s.attemptOnly(ctx, 0, func(context.Context) error {
 			d.removeEmptyDirs(prefix)
 			return nil
 		})

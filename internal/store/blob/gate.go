@@ -4,8 +4,9 @@ import "context"
 
 type gateKey struct{}
 
-// WithWriteGate returns a context whose requests call wait before they write or delete, and again
-// before an upload becomes visible. The time spent in wait does not count against their timeouts.
+// WithWriteGate returns a context with a write gate, a function that can delay or forbid changes. Its requests call
+// wait before they write or delete, and again before an upload becomes visible. The time spent in wait does not count
+// against their timeouts.
 func WithWriteGate(ctx context.Context, wait func(context.Context) error) context.Context {
 	return context.WithValue(ctx, gateKey{}, wait)
 }

@@ -39,10 +39,10 @@ func TestWriteGate_BlocksEveryChange(t *testing.T) {
 		"an upload in progress": put(closeAfter(1)),
 	} {
 		if !errors.Is(err, errClosed) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: got %v, want the gate's error", name, err)
 		}
 	}
 	if keys, err := s.Keys(t.Context(), "a/"); !slices.Equal(keys, []string{"a/old"}) {
-		t.Errorf("the store holds %v: %v", keys, err)
+		t.Errorf("Keys = %v, %v, want only a/old", keys, err)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"gocloud.dev/blob/fileblob"
 )
 
-// IDKey holds the random ID of a file:// store, as a JSON string. The same path can lead to a
-// different directory on each host, and to an empty one where a mount is missing.
+// IDKey holds the random ID of a file:// store, as a JSON string. The ID is needed because the same path can lead to
+// a different directory on each host, or to an empty one where a mount is missing.
 const IDKey = "store-id"
 
 // OpenedMarker is a folder whose presence shows that gangd has used a directory as a store. Every release creates it.
@@ -66,22 +66,22 @@ func Identify(ctx context.Context, storeURL string, expected ...string) (string,
 		return "", err
 	}
 	defer s.Close()
-	d, local := s.creator.(directory)
-	if !local {
+	d, isDirectory := s.backend.(directory)
+	if !isDirectory {
 		return "", nil
 	}
 	readID := func(context.Context) (string, error) { return d.readID() }
 	if id, err := attempt(ctx, s, 0, readID); !errors.Is(err, fs.ErrNotExist) {
 		return id, err
 	}
-	err = s.once(ctx, 0, func(context.Context) error {
+	err = s.attemptOnly(ctx, 0, func(context.Context) error {
 		if len(expected) > 0 && !slices.ContainsFunc(expected, d.has) {
 			return fmt.Errorf("%s: %w", s.url, ErrNoStore)
 		}
 		if err := createRoot(d.root); err != nil {
 			return err
 		}
-		_ = restrictRoot(d.root) // needs ownership and file system support; doctor reports a store that stays public
+		_ = restrictRoot(d.root) // fails without ownership or file system support; gangd doctor then reports the public store
 		return nil
 	})
 	if err != nil {

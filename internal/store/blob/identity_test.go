@@ -20,9 +20,9 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func second[T any](_ T, err error) error { return err }
+func errorOf[T any](_ T, err error) error { return err }
 
-func tree(root string) (paths []string) {
+func listTree(root string) (paths []string) {
 	_ = filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		if err == nil {
 			paths = append(paths, path)
@@ -32,8 +32,8 @@ func tree(root string) (paths []string) {
 	return paths
 }
 
-// newBound creates a store with the object a/b, and returns its bound URL.
-func newBound(t *testing.T, root string) string {
+// newStoreWithID creates a store with the object a/b, and returns its URL with the store's ID.
+func newStoreWithID(t *testing.T, root string) string {
 	id, err := Identify(t.Context(), "file://"+root)
 	check(t, err)
 	url := WithID("file://"+root, id)
@@ -57,28 +57,30 @@ func TestIdentify_DistinguishesDirectories(t *testing.T) {
 	}
 	agents.Wait()
 	if ids[0] == "" || ids[1] != ids[0] || ids[2] != ids[0] || ids[3] == ids[0] {
-		t.Errorf("three agents that share a directory, and one that does not, got %q", ids)
+		t.Errorf("three agents that share a directory, and one that does not, got the IDs %q, want only the first three equal", ids)
 	}
 }
 
 func everyRequest(ctx context.Context) map[string]func(*Store) error {
 	return map[string]func(*Store) error{
-		"Stat":         func(s *Store) error { return second(s.Stat(ctx, "a/b")) },
-		"Open":         func(s *Store) error { return second(s.Open(ctx, "a/b")) },
-		"OpenOnce":     func(s *Store) error { return second(s.OpenOnce(ctx, "a/b")) },
-		"ReadRange":    func(s *Store) error { return second(s.ReadRange(ctx, "a/b", 0, 1)) },
+		"Stat":         func(s *Store) error { return errorOf(s.Stat(ctx, "a/b")) },
+		"Open":         func(s *Store) error { return errorOf(s.Open(ctx, "a/b")) },
+		"OpenOnce":     func(s *Store) error { return errorOf(s.OpenOnce(ctx, "a/b")) },
+		"ReadRange":    func(s *Store) error { return errorOf(s.ReadRange(ctx, "a/b", 0, 1)) },
 		"ReadManifest": func(s *Store) error { return s.ReadManifest(ctx, "a/b", new(string)) },
-		"Keys":         func(s *Store) error { return second(s.Keys(ctx, "a/")) },
-		"Folders":      func(s *Store) error { return second(s.Folders(ctx, "a/")) },
-		"Subfolders":   func(s *Store) error { return second(s.Subfolders(ctx, "a/")) },
-		"Objects":      func(s *Store) error { return second(s.Objects(ctx, "a/")) },
-		"Range":        func(s *Store) error { return second(s.Range(ctx, Range{Folder: "a/", Limit: 1})) },
+		"Keys":         func(s *Store) error { return errorOf(s.Keys(ctx, "a/")) },
+		"Folders":      func(s *Store) error { return errorOf(s.Folders(ctx, "a/")) },
+		"Subfolders":   func(s *Store) error { return errorOf(s.Subfolders(ctx, "a/")) },
+		"Objects":      func(s *Store) error { return errorOf(s.Objects(ctx, "a/")) },
+		"Range":        func(s *Store) error { return errorOf(s.Range(ctx, Range{Folder: "a/", Limit: 1})) },
 		"Publish":      func(s *Store) error { return s.Publish(ctx, "c/published", 1) },
-		"PutContent":   func(s *Store) error { return second(s.PutContent(ctx, "c/", strings.NewReader("x"), "", "text/plain")) },
-		"Replace":      func(s *Store) error { return s.Replace(ctx, "c/replaced", nil, "text/plain") },
-		"Mark":         func(s *Store) error { return s.Mark(ctx, "c/marked") },
-		"Remove":       func(s *Store) error { return s.Remove(ctx, "a/c") },
-		"Tidy":         func(s *Store) error { return s.Tidy(ctx, "a/") },
+		"PutContent": func(s *Store) error {
+			return errorOf(s.PutContent(ctx, "c/", strings.NewReader("x"), "", "text/plain"))
+		},
+		"Replace": func(s *Store) error { return s.Replace(ctx, "c/replaced", nil, "text/plain") },
+		"Mark":    func(s *Store) error { return s.Mark(ctx, "c/marked") },
+		"Remove":  func(s *Store) error { return s.Remove(ctx, "a/c") },
+		"Tidy":    func(s *Store) error { return s.Tidy(ctx, "a/") },
 	}
 }
 
@@ -87,24 +89,24 @@ func TestStore_WrongDirectoryIsAnOutage(t *testing.T) {
 	for name, replace := range map[string]func(root string){
 		"no directory":      func(string) {},
 		"empty mount point": func(root string) { check(t, os.Mkdir(root, 0o700)) },
-		"another store":     func(root string) { newBound(t, root) },
+		"another store":     func(root string) { newStoreWithID(t, root) },
 	} {
 		root := filepath.Join(t.TempDir(), "store")
-		url := newBound(t, root)
+		url := newStoreWithID(t, root)
 		early := openStore(t, url)
 		check(t, os.Rename(root, root+".away"))
 		replace(root)
-		before := tree(root)
+		before := listTree(root)
 		late := openStore(t, url)
 		for request, do := range requests {
 			for _, s := range []*Store{early, late} {
 				if err := do(s); !errors.Is(err, ErrWrongStore) || errors.Is(err, ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
-					t.Errorf("%s: %s: %v", name, request, err)
+					t.Errorf("%s: %s returned %v, want only ErrWrongStore", name, request, err)
 				}
 			}
 		}
-		if after := tree(root); !slices.Equal(before, after) {
-			t.Errorf("%s: %v became %v", name, before, after)
+		if after := listTree(root); !slices.Equal(before, after) {
+			t.Errorf("%s: the directory changed from %v to %v", name, before, after)
 		}
 		check(t, errors.Join(os.RemoveAll(root), os.Rename(root+".away", root)))
 		for request, do := range requests {
@@ -117,12 +119,12 @@ func TestStore_WrongDirectoryIsAnOutage(t *testing.T) {
 
 func TestStore_UnmountedDuringUpload(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "store")
-	s := openStore(t, newBound(t, root))
+	s := openStore(t, newStoreWithID(t, root))
 	gates := 0
 	outages := 0
 	ctx := WithWriteGate(t.Context(), func(context.Context) error {
 		gates++
-		if gates == 2 { // after the last byte
+		if gates == 2 { // the second call comes after the last byte
 			return errors.Join(os.Rename(root, root+".away"), os.Mkdir(root, 0o700))
 		}
 		return nil
@@ -144,6 +146,6 @@ func TestWalk_UnreadableDirectoryIsNotEmpty(t *testing.T) {
 	root := t.TempDir()
 	check(t, os.Symlink("a", filepath.Join(root, "a"))) // a loop, which even root cannot read
 	if keys, err := openStore(t, "file://"+root).Keys(t.Context(), "a/b/"); err == nil {
-		t.Errorf("listed %v", keys)
+		t.Errorf("Keys listed %v, want an error", keys)
 	}
 }

@@ -50,13 +50,13 @@ func (s *Store) Range(ctx context.Context, r Range) (keys []string, err error) {
 	if folder, ok := strings.CutSuffix(r.Folder, "/"); !ok || checkKey(folder) != nil {
 		return nil, fmt.Errorf("list %q: the prefix must be a valid key followed by '/'", r.Folder)
 	}
-	switch d, local := s.creator.(directory); {
-	case local:
+	switch d, isDirectory := s.backend.(directory); {
+	case isDirectory:
 		keys, err = query(ctx, s, 0, func(ctx context.Context) ([]string, error) { return d.keys(ctx, r) })
 	case r.Reverse:
 		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return s.listForReverse(ctx, r.Folder+sub) })
 	default:
-		keys, err = s.ascend(ctx, r, "")
+		keys, err = s.listAscending(ctx, r, "")
 	}
 	if err != nil {
 		return nil, s.wrapError("list", r.Folder, err)
@@ -67,8 +67,8 @@ func (s *Store) Range(ctx context.Context, r Range) (keys []string, err error) {
 // Subfolders is like Folders, but is cheap for large trees. It does not read a directory's subfolders, so it may
 // return empty ones.
 func (s *Store) Subfolders(ctx context.Context, prefix string) ([]string, error) {
-	d, local := s.creator.(directory)
-	if !local || !isFolder(prefix) || checkKey(strings.TrimSuffix(prefix, "/")) != nil {
+	d, isDirectory := s.backend.(directory)
+	if !isDirectory || !isFolder(prefix) || checkKey(strings.TrimSuffix(prefix, "/")) != nil {
 		return s.Folders(ctx, prefix)
 	}
 	names, err := query(ctx, s, 0, func(context.Context) ([]string, error) { return d.children(prefix) })
@@ -108,7 +108,8 @@ func (d directory) keys(ctx context.Context, r Range) ([]string, error) {
 	return r.walk(ctx, "", nil, func(sub string) ([]string, error) { return d.children(r.Folder + sub) })
 }
 
-// children returns the entries of one directory, with a '/' after each subfolder. fileblob would stat every file below it.
+// children returns the entries of one directory, with a '/' after each subfolder. It does not use fileblob, which
+// would stat every file below the directory.
 func (d directory) children(folder string) ([]string, error) {
 	entries, err := os.ReadDir(filepath.Join(d.root, filepath.FromSlash(folder)))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -126,28 +127,28 @@ func (d directory) children(folder string) ([]string, error) {
 
 // listForReverse returns all keys of a small folder, or only the direct children of a large one.
 func (s *Store) listForReverse(ctx context.Context, folder string) ([]string, error) {
-	keys, err := s.ascend(ctx, Range{Folder: folder, Limit: maxReversed + 1}, "")
+	keys, err := s.listAscending(ctx, Range{Folder: folder, Limit: maxReversed + 1}, "")
 	if err != nil || len(keys) <= maxReversed {
 		return keys, err
 	}
 	const maxChildren = 10 * maxListed
-	keys, err = s.ascend(ctx, Range{Folder: folder, Limit: maxChildren + 1}, "/")
+	keys, err = s.listAscending(ctx, Range{Folder: folder, Limit: maxChildren + 1}, "/")
 	if len(keys) > maxChildren {
 		return nil, fmt.Errorf("more than %d objects in %s", maxChildren, folder)
 	}
 	return keys, err
 }
 
-// ascend lists a range of a bucket in ascending order. If delimiter is not empty, keys are truncated after it.
-func (s *Store) ascend(ctx context.Context, r Range, delimiter string) (keys []string, _ error) {
-	objects, err := s.ascendObjects(ctx, r, delimiter)
+// listAscending lists a range of a bucket in ascending order. If delimiter is not empty, keys are truncated after it.
+func (s *Store) listAscending(ctx context.Context, r Range, delimiter string) (keys []string, _ error) {
+	objects, err := s.listObjectsAscending(ctx, r, delimiter)
 	for _, o := range objects {
 		keys = append(keys, strings.TrimPrefix(o.Key, r.Folder))
 	}
 	return keys, err
 }
 
-func (s *Store) ascendObjects(ctx context.Context, r Range, delimiter string) (objects []Object, _ error) {
+func (s *Store) listObjectsAscending(ctx context.Context, r Range, delimiter string) (objects []Object, _ error) {
 	options := &gocloud.ListOptions{Prefix: r.Folder, Delimiter: delimiter, BeforeList: func(as func(any) bool) error {
 		var in *s3.ListObjectsV2Input
 		if as(&in) && r.From != "" && in.ContinuationToken == nil {

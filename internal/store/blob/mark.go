@@ -29,7 +29,7 @@ func (s *Store) Mark(ctx context.Context, keys ...string) error {
 			return nil
 		})
 	}
-	if d, local := s.creator.(directory); local && len(keys) > 0 {
+	if d, isDirectory := s.backend.(directory); isDirectory && len(keys) > 0 {
 		write(keys[0], func(ctx context.Context) error { return d.mark(ctx, keys) })
 		return writes.Wait()
 	}
@@ -50,7 +50,7 @@ func (d directory) mark(ctx context.Context, keys []string) error {
 	defer os.Remove(partial)
 	folders := map[string]bool{".": true}
 	for _, key := range keys {
-		if err := d.link(ctx, partial, filepath.Join(d.root, filepath.FromSlash(key))); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := d.hardLink(ctx, partial, filepath.Join(d.root, filepath.FromSlash(key))); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 		for folder := path.Dir(key); !folders[folder]; folder = path.Dir(folder) {

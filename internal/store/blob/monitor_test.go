@@ -27,9 +27,9 @@ func TestMonitor_FailsRequestsDuringAnOutage(t *testing.T) {
 	}{
 		"hung directory": {func(t *testing.T) (string, func()) {
 			root := t.TempDir()
-			return newBound(t, root), blobtest.Hang(t, root)
+			return newStoreWithID(t, root), blobtest.Hang(t, root)
 		}, "does not respond"},
-		"black hole":    {s3Fault(blobtest.NeverRespond), "does not respond"},
+		"no response":   {s3Fault(blobtest.NeverRespond), "does not respond"},
 		"server errors": {s3Fault(blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown")), "SlowDown"},
 		"refused connection": {func(t *testing.T) (string, func()) {
 			closed := httptest.NewServer(nil)
@@ -43,19 +43,19 @@ func TestMonitor_FailsRequestsDuringAnOutage(t *testing.T) {
 			s := openStore(t, url)
 			// With these timeouts, only the monitor can end a request.
 			s.retry.timeout = time.Hour
-			s.retry.persist = time.Hour
+			s.retry.minRetryTime = time.Hour
 			m := NewMonitor(s)
-			m.limit = 200 * time.Millisecond
+			m.outageAfter = 200 * time.Millisecond
 			ctx := m.FailFast(t.Context())
 			read := func(ctx context.Context) error { return s.ReadManifest(ctx, "a/absent", new(string)) }
 			go m.Run(t.Context(), func(error) {})
 			if err := read(ctx); !errors.Is(err, ErrUnavailable) {
-				t.Errorf("a request in progress: %v", err)
+				t.Errorf("a request in progress returned %v, want ErrUnavailable", err)
 			}
 			eventually(t, func() bool { err := m.Err(); return err != nil && strings.Contains(err.Error(), c.cause) })
 			for request, do := range everyRequest(ctx) {
 				if err := do(s); !errors.Is(err, ErrUnavailable) && request != "Tidy" { // Tidy does nothing in a bucket
-					t.Errorf("%s: %v", request, err)
+					t.Errorf("%s returned %v, want ErrUnavailable", request, err)
 				}
 			}
 			if end != nil {
@@ -75,5 +75,5 @@ func TestMonitor_IgnoresASingleFailure(t *testing.T) {
 		<-probed
 		cancel()
 	}()
-	NewMonitor(openStore(t, server.URL)).Run(ctx, func(err error) { t.Errorf("reported %v", err) })
+	NewMonitor(openStore(t, server.URL)).Run(ctx, func(err error) { t.Errorf("the monitor reported %v, want no outage", err) })
 }

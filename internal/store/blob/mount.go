@@ -27,7 +27,8 @@ var mounts sync.Map
 //
 // A call has no timeout as long as the file system responds to a cheap probe, or completes writes.
 type mount struct {
-	root  string
+	root string
+	// slots limits the concurrent calls to maxCalls.
 	slots *semaphore.Weighted
 	// probing is the probe in progress, or nil.
 	probing atomic.Pointer[probe]
@@ -38,9 +39,10 @@ type mount struct {
 	changes sync.Map
 }
 
+// probe is a request that tests whether the file system responds.
 type probe struct {
-	started time.Time
-	mounted string // see mountedAt
+	started  time.Time
+	mountIDs string // the result of mountIDsAlong when the probe started
 }
 
 // mountOf returns the mount of a root directory. It creates a new one if an unresponsive file system was replaced,
@@ -50,15 +52,15 @@ func mountOf(root string) *mount {
 	if !ok {
 		known, _ = mounts.LoadOrStore(root, &mount{root: root, slots: semaphore.NewWeighted(maxCalls)})
 	}
-	if p := known.(*mount).probing.Load(); p != nil && time.Since(p.started) > time.Second && p.mounted != mountedAt(root) {
+	if p := known.(*mount).probing.Load(); p != nil && time.Since(p.started) > time.Second && p.mountIDs != mountIDsAlong(root) {
 		mounts.CompareAndDelete(root, known)
 		return mountOf(root)
 	}
 	return known.(*mount)
 }
 
-// mountedAt returns the IDs of the mounts along a path, without accessing them.
-func mountedAt(path string) (ids string) {
+// mountIDsAlong returns the IDs of the mounts along a path, without accessing them.
+func mountIDsAlong(path string) (ids string) {
 	table, _ := os.ReadFile("/proc/self/mountinfo")
 	for line := range strings.Lines(string(table)) {
 		if fields := strings.Fields(line); len(fields) > 4 && strings.HasPrefix(path+"/", fields[4]+"/") {
@@ -68,14 +70,15 @@ func mountedAt(path string) (ids string) {
 	return ids
 }
 
-// call runs f, and abandons it when ctx ends or the probe has been unanswered for b.tolerance. With
-// WithOutageWait it reports the outage and waits instead, so that a long transfer continues.
+// callAbandonable runs f on another goroutine. It abandons f and returns when ctx ends, or when the probe has been
+// unanswered for b.tolerance. With WithOutageWait it reports the outage and waits instead, so that a long transfer
+// continues.
 //
 // f may outlive the call, and must not write to its caller's memory. An abandoned result is closed.
-func call[T any](ctx context.Context, root string, b backoff, f func(context.Context) (T, error)) (none T, _ error) {
+func callAbandonable[T any](ctx context.Context, root string, b backoff, f func(context.Context) (T, error)) (none T, _ error) {
 	m := mountOf(root)
 	outage, waitOutOutage := ctx.Value(outageKey{}).(*outage)
-	if err := m.silentFor(b.tolerance()); err != nil && !waitOutOutage {
+	if err := m.checkResponsive(b.tolerance()); err != nil && !waitOutOutage {
 		return none, err
 	}
 	ctx, abandon := context.WithCancel(ctx)
@@ -86,7 +89,7 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 	returned := make(chan struct{})
 	defer close(returned)
 	slots := int64(1)
-	if ctx.Value(pingKey{}) != nil { // pings skip the queue: a long queue is not an outage, and few start before the probe is overdue
+	if ctx.Value(pingKey{}) != nil { // a Monitor's ping needs no slot, so a long queue does not look like an outage; few pings start before the probe is overdue
 		slots = 0
 	}
 	go func() {
@@ -101,7 +104,7 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 		select {
 		case done <- struct{}{}:
 		case <-returned:
-			discard(value, err)
+			closeAbandoned(value, err)
 		}
 	}()
 
@@ -118,7 +121,7 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 			ended = nil
 			cleanup = time.After(abortTimeout)
 		case <-cleanup:
-			if silent := m.silentFor(b.timeout / 3); silent != nil {
+			if silent := m.checkResponsive(b.timeout / 3); silent != nil {
 				return none, fmt.Errorf("%w: %w", silent, ctx.Err())
 			}
 			return none, ctx.Err()
@@ -127,16 +130,16 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 			if waitOutOutage && mountOf(root) != m {
 				return none, fmt.Errorf("%w: %s was mounted again", ErrUnavailable, root)
 			} else if waitOutOutage {
-				reported = outage.transition(reported, m.silentFor(b.timeout/3))
-			} else if silent := m.silentFor(b.tolerance()); silent != nil {
+				reported = outage.transition(reported, m.checkResponsive(b.timeout/3))
+			} else if silent := m.checkResponsive(b.tolerance()); silent != nil {
 				return none, silent
 			}
 		}
 	}
 }
 
-// discard closes a result that has no receiver.
-func discard(value any, err error) {
+// closeAbandoned closes a result that has no receiver.
+func closeAbandoned(value any, err error) {
 	if open, ok := value.(io.Closer); ok && err == nil {
 		open.Close()
 	}
@@ -144,9 +147,9 @@ func discard(value any, err error) {
 
 func (m *mount) recordResponse() { m.lastResponse.Store(new(time.Now())) }
 
-// silentFor returns an error if the probe has been pending for at least d, and the server has completed no other
-// request in that time.
-func (m *mount) silentFor(d time.Duration) error {
+// checkResponsive returns an error if the probe has been pending for at least d, and the server has completed no
+// other request in that time.
+func (m *mount) checkResponsive(d time.Duration) error {
 	if at := m.lastResponse.Load(); at != nil && time.Since(*at) < d {
 		return nil
 	}
@@ -158,20 +161,20 @@ func (m *mount) silentFor(d time.Duration) error {
 
 // startProbe starts a probe, unless one is running. A probe needs no slot. An outage is over when the probe returns.
 func (m *mount) startProbe() {
-	if m.probing.Load() == nil && m.probing.CompareAndSwap(nil, &probe{time.Now(), mountedAt(m.root)}) {
+	if m.probing.Load() == nil && m.probing.CompareAndSwap(nil, &probe{time.Now(), mountIDsAlong(m.root)}) {
 		go func() {
 			defer m.probing.Store(nil)
 			m.awaitAbandoned()
-			touch(m.root, m.recordResponse)
+			probeFileSystem(m.root, m.recordResponse)
 		}()
 	}
 }
 
-// touch returns once the file system has responded, even with an error. It calls progress between its requests.
-func touch(root string, progress func()) {
+// probeFileSystem returns once the file system has responded, even with an error. It calls progress between its requests.
+func probeFileSystem(root string, progress func()) {
 	awaitServer(root)
 	progress()
-	_ = syscall.Unlink(filepath.Join(root, ".gangd-probe")) // never exists, but blocks if writes are frozen
+	_ = syscall.Unlink(filepath.Join(root, ".gangd-probe")) // the file never exists, but the call blocks if writes are frozen
 	progress()
 	_, _ = os.ReadFile(filepath.Join(root, IDKey))
 }
@@ -202,8 +205,8 @@ func (d directory) change(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// awaitAbandoned waits for changes that were abandoned inside the kernel. They may yet take effect,
-// and would undo a later write, or delete an object that a later request has found.
+// awaitAbandoned waits for changes that were abandoned inside the kernel. Such a change may still take effect. It
+// could then undo a later write, or delete an object that a later request has found.
 func (m *mount) awaitAbandoned() {
 	for done, ctx := range m.changes.Range {
 		if ctx.(context.Context).Err() != nil {

@@ -26,13 +26,13 @@ func eventually(t *testing.T, condition func() bool) {
 func TestHungDirectory_FailsEveryRequestAndRecovers(t *testing.T) {
 	root := t.TempDir()
 	ctx := t.Context()
-	s := openStore(t, newBound(t, root))
+	s := openStore(t, newStoreWithID(t, root))
 	shortTimeouts := *s
 	shortTimeouts.retry.timeout = 30 * time.Millisecond
 	for name, do := range everyRequest(ctx) {
 		resume := blobtest.Hang(t, root)
 		if err := do(&shortTimeouts); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), root) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s returned %v, want ErrUnavailable with the directory's path", name, err)
 		}
 		check(t, s.Close()) // must not wait for the abandoned call
 		resume()
@@ -51,19 +51,19 @@ func awaitIdle(t *testing.T, root string) {
 
 func TestHungDirectory_OpensAndHonorsContexts(t *testing.T) {
 	root := t.TempDir()
-	url := newBound(t, root)
+	url := newStoreWithID(t, root)
 	blobtest.Hang(t, root)
 	s := openStore(t, url)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := s.Stat(ctx, "a/b"); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want DeadlineExceeded", err)
 	}
 }
 
 func TestHungDirectory_OutageWaitReportsAndContinues(t *testing.T) {
 	root := t.TempDir()
-	s := openStore(t, newBound(t, root))
+	s := openStore(t, newStoreWithID(t, root))
 	s.retry.timeout = 30 * time.Millisecond
 	resume := blobtest.Hang(t, root)
 	var reports []error
@@ -71,15 +71,15 @@ func TestHungDirectory_OutageWaitReportsAndContinues(t *testing.T) {
 		reports = append(reports, err)
 		resume()
 	})
-	check(t, second(s.PutContent(ctx, "c/", strings.NewReader("result"), "", "")))
+	check(t, errorOf(s.PutContent(ctx, "c/", strings.NewReader("result"), "", "")))
 	if !errors.Is(reports[0], ErrUnavailable) || reports[len(reports)-1] != nil {
-		t.Errorf("reports = %v", reports)
+		t.Errorf("reports = %v, want ErrUnavailable first and nil last", reports)
 	}
 }
 
 func TestHungDirectory_ReadOfAnOpenFile(t *testing.T) {
 	root := t.TempDir()
-	s := openStore(t, newBound(t, root))
+	s := openStore(t, newStoreWithID(t, root))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
 	r, err := s.OpenOnce(ctx, "a/b")
@@ -90,7 +90,7 @@ func TestHungDirectory_ReadOfAnOpenFile(t *testing.T) {
 	file.mu.Lock() // blocks the read where the kernel would
 	buffer := make([]byte, 4)
 	if n, err := r.Read(buffer); n != 0 || !errors.Is(err, ErrUnavailable) {
-		t.Errorf("read %d bytes: %v", n, err)
+		t.Errorf("Read = %d, %v, want 0 and ErrUnavailable", n, err)
 	}
 	check(t, r.Close())
 	file.mu.Unlock()
@@ -103,7 +103,7 @@ func TestHungDirectory_ReadOfAnOpenFile(t *testing.T) {
 
 func TestSlowDirectory_IsNotAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := openStore(t, newBound(t, t.TempDir()))
+		s := openStore(t, newStoreWithID(t, t.TempDir()))
 		check(t, s.mutate(t.Context(), s.retry.timeout, func(ctx context.Context) error {
 			time.Sleep(5 * time.Minute) // a sync on a busy server
 			return ctx.Err()
@@ -122,9 +122,9 @@ func TestCall_BoundsBlockedThreads(t *testing.T) {
 		var callers sync.WaitGroup
 		for range 3 * maxCalls {
 			callers.Go(func() {
-				_, err := call(ctx, root, defaultBackoff, func(context.Context) (any, error) { blocked.Add(1); <-hung; return nil, nil })
+				_, err := callAbandonable(ctx, root, defaultBackoff, func(context.Context) (any, error) { blocked.Add(1); <-hung; return nil, nil })
 				if !errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("got %v", err)
+					t.Errorf("got %v, want DeadlineExceeded", err)
 				}
 			})
 		}
@@ -139,15 +139,15 @@ func TestAbandonedWrite_IsNeverPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
 		hung := make(chan struct{})
-		s := openStore(t, newBound(t, root))
+		s := openStore(t, newStoreWithID(t, root))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		content := readerFunc(func([]byte) (int, error) { <-hung; return 0, io.EOF })
-		if err := s.mutate(ctx, 0, func(ctx context.Context) error { return s.creator.create(ctx, "a/late", content, "") }); err == nil {
-			t.Fatal("the write succeeded")
+		if err := s.mutate(ctx, 0, func(ctx context.Context) error { return s.backend.create(ctx, "a/late", content, "") }); err == nil {
+			t.Fatal("the blocked write succeeded")
 		}
 		if left, err := os.ReadDir(filepath.Join(root, partialDir)); len(left) > 0 || err != nil {
-			t.Errorf("partial files: %v, %v", left, err)
+			t.Errorf("partial files = %v, %v, want none", left, err)
 		}
 		close(hung)
 		synctest.Wait()
@@ -160,14 +160,14 @@ func TestAbandonedWrite_IsNeverPublished(t *testing.T) {
 func TestAbandonedRemoval_PrecedesLaterRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		s := openStore(t, newBound(t, root))
+		s := openStore(t, newStoreWithID(t, root))
 		s.retry = defaultBackoff
 		a, err := s.PutContent(t.Context(), "c/", strings.NewReader("shard"), "", "")
 		check(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		err = s.mutate(ctx, 0, func(ctx context.Context) error {
-			return s.creator.(directory).change(ctx, func() error {
+			return s.backend.(directory).change(ctx, func() error {
 				time.Sleep(10 * time.Second)
 				return os.Remove(filepath.Join(root, a.Key))
 			})
@@ -175,23 +175,23 @@ func TestAbandonedRemoval_PrecedesLaterRequests(t *testing.T) {
 		if err == nil {
 			t.Fatal("the removal was not abandoned")
 		}
-		check(t, second(s.PutContent(t.Context(), "c/", strings.NewReader("shard"), "", "")))
+		check(t, errorOf(s.PutContent(t.Context(), "c/", strings.NewReader("shard"), "", "")))
 		time.Sleep(time.Minute)
-		check(t, second(s.Stat(t.Context(), a.Key)))
+		check(t, errorOf(s.Stat(t.Context(), a.Key)))
 	})
 }
 
 func TestRemount_EndsAnOutage(t *testing.T) {
 	root := t.TempDir()
-	s := openStore(t, newBound(t, root))
-	stuck := &probe{time.Now().Add(-time.Hour), mountedAt(root)}
+	s := openStore(t, newStoreWithID(t, root))
+	stuck := &probe{time.Now().Add(-time.Hour), mountIDsAlong(root)}
 	mountOf(root).probing.Store(stuck)
 	mountOf(root).lastResponse.Store(nil)
 	if _, err := s.Stat(t.Context(), "a/b"); !errors.Is(err, ErrUnavailable) {
-		t.Errorf("got %v before the remount", err)
+		t.Errorf("got %v before the remount, want ErrUnavailable", err)
 	}
-	stuck.mounted += "detached"
-	check(t, second(s.Stat(t.Context(), "a/b")))
+	stuck.mountIDs += "detached"
+	check(t, errorOf(s.Stat(t.Context(), "a/b")))
 }
 
 func TestRemount_ResumesARequestThatWaits(t *testing.T) {
@@ -199,8 +199,8 @@ func TestRemount_ResumesARequestThatWaits(t *testing.T) {
 		root := t.TempDir()
 		hung := make(chan struct{})
 		defer close(hung)
-		s := openStore(t, newBound(t, root))
-		stuck := &probe{time.Now(), mountedAt(root)}
+		s := openStore(t, newStoreWithID(t, root))
+		stuck := &probe{time.Now(), mountIDsAlong(root)}
 		mountOf(root).probing.Store(stuck)
 		ctx, cancel := context.WithTimeout(WithOutageWait(t.Context(), func(error) {}), time.Hour)
 		defer cancel()
@@ -218,12 +218,12 @@ func TestRemount_ResumesARequestThatWaits(t *testing.T) {
 func TestBusyDirectory_IsNotAnOutageWhileWritesComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
-		s := openStore(t, newBound(t, root))
-		mountOf(root).probing.Store(&probe{time.Now(), mountedAt(root)}) // a probe that is queued behind the data
+		s := openStore(t, newStoreWithID(t, root))
+		mountOf(root).probing.Store(&probe{time.Now(), mountIDsAlong(root)}) // a probe that is queued behind the data
 		check(t, s.mutate(t.Context(), 0, func(ctx context.Context) error {
 			for range 100 {
 				time.Sleep(s.retry.timeout / 2)
-				if err := s.creator.(directory).change(ctx, func() error { return nil }); err != nil {
+				if err := s.backend.(directory).change(ctx, func() error { return nil }); err != nil {
 					return err
 				}
 			}
@@ -232,17 +232,17 @@ func TestBusyDirectory_IsNotAnOutageWhileWritesComplete(t *testing.T) {
 	})
 }
 
-func TestMonitor_AQueueOfSlowCallsIsNotAnOutage(t *testing.T) {
+func TestMonitor_QueueOfSlowCallsIsNotAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := openStore(t, newBound(t, t.TempDir()))
+		s := openStore(t, newStoreWithID(t, t.TempDir()))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var calls sync.WaitGroup
 		for range 2 * maxCalls {
-			calls.Go(func() { s.once(ctx, 0, func(context.Context) error { time.Sleep(2 * outageAfter); return nil }) })
+			calls.Go(func() { s.attemptOnly(ctx, 0, func(context.Context) error { time.Sleep(2 * outageAfter); return nil }) })
 		}
 		synctest.Wait()
-		go NewMonitor(s).Run(ctx, func(err error) { t.Errorf("it reports %v", err) })
+		go NewMonitor(s).Run(ctx, func(err error) { t.Errorf("the monitor reported %v, want no outage", err) })
 		calls.Wait()
 	})
 }

@@ -36,14 +36,14 @@ func WithOutageWait(ctx context.Context, notify func(error)) context.Context {
 // do calls try until it succeeds, fails for a reason other than an outage, or ctx ends.
 func (o *outage) do(ctx context.Context, firstPause time.Duration, try func() error) error {
 	err := try()
-	if !unavailable(err) || ctx.Err() != nil {
+	if !isOutage(err) || ctx.Err() != nil {
 		return err
 	}
 	o.update(1, err)
 	defer o.update(-1, nil)
 	for pauses := retry.Exponential(firstPause, outagePause); retry.Sleep(ctx, pauses.NextBackOff()) == nil; {
 		err = try()
-		if !unavailable(err) {
+		if !isOutage(err) {
 			break
 		}
 		o.update(0, err)
@@ -51,10 +51,11 @@ func (o *outage) do(ctx context.Context, firstPause time.Duration, try func() er
 	return err
 }
 
-func (o *outage) update(waiting int, cause error) {
+// update adds delta to the number of waiting requests. It reports the cause, or nil once no request is waiting.
+func (o *outage) update(delta int, cause error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.waiting += waiting
+	o.waiting += delta
 	if cause != nil || o.waiting == 0 {
 		o.notify(withoutRequest(cause))
 	}
@@ -88,8 +89,8 @@ func (o *outage) transition(from, to error) error {
 // fileSystemOutages are the errors of a shared file system that is unmounted, full or disconnected.
 var fileSystemOutages = []error{ErrWrongStore, ErrUnavailable, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT}
 
-// unavailable reports whether a request can succeed once the store or its credentials are repaired.
-func unavailable(err error) bool {
-	return err != nil && (transient(err) || errorCode(err) == gcerrors.PermissionDenied ||
+// isOutage reports whether a request can succeed once the store or its credentials are repaired.
+func isOutage(err error) bool {
+	return err != nil && (isTransient(err) || errorCode(err) == gcerrors.PermissionDenied ||
 		slices.ContainsFunc(fileSystemOutages, func(errno error) bool { return errors.Is(err, errno) }))
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-func TestTransfersOutlastAnOutage(t *testing.T) {
+func TestOutageWait_TransfersOutlastOutage(t *testing.T) {
 	for code, status := range map[string]int{"SlowDown": http.StatusServiceUnavailable, "AccessDenied": http.StatusForbidden} {
 		server := blobtest.NewS3(t)
 		s := openWithoutSDKRetries(t, server)
-		s.retry.first = time.Microsecond
+		s.retry.firstPause = time.Microsecond
 		outage := slices.Repeat([]blobtest.Fault{blobtest.Refuse(status, code)}, 2*s.retry.attempts)
 		server.Plan(http.MethodPut, outage...)
 		server.Plan(http.MethodGet, outage...)
@@ -31,15 +31,15 @@ func TestTransfersOutlastAnOutage(t *testing.T) {
 			t.Fatalf("fetched %q, %v", &got, err)
 		}
 		if _, err := s.Stat(ctx, "absent"); !errors.Is(err, ErrNotFound) {
-			t.Errorf("missing object: %v", err)
+			t.Errorf("Stat of a missing object returned %v, want ErrNotFound", err)
 		}
 		if len(reports) != 2*(len(outage)+1) || !strings.Contains(reports[0].Error(), code) || reports[len(reports)-1] != nil {
-			t.Errorf("reports = %v", reports)
+			t.Errorf("reports = %v, want each failure, and nil after each transfer", reports)
 		}
 	}
 }
 
-func TestOutageWaitEndsWithItsContext(t *testing.T) {
+func TestOutageWait_EndsWithContext(t *testing.T) {
 	server := blobtest.NewS3(t)
 	server.Plan(http.MethodHead, blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown"))
 	ctx, cancel := context.WithCancel(t.Context())

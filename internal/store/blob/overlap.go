@@ -28,8 +28,8 @@ const (
 // returns nil if the store may already have the content, which only the hash can confirm. It also returns nil for S3,
 // which needs an object's name before its first byte.
 func (s *Store) putIfNew(ctx context.Context, content source, prefix, ext string) (hashed *source, err error) {
-	d, local := s.creator.(directory)
-	if !local || content.size <= minOverlapBytes {
+	d, isDirectory := s.backend.(directory)
+	if !isDirectory || content.size <= minOverlapBytes {
 		return nil, nil
 	}
 	err = s.retry.do(ctx, func() error {
@@ -70,8 +70,8 @@ func (d directory) createHashing(ctx context.Context, content source, prefix, ex
 	return &content, nil
 }
 
-// settledTime returns the modification time of a file, provided that any further write would change it. It
-// returns zero for other content.
+// settledTime returns the modification time of a file, if that time is old enough that any further write would change
+// it. It returns zero for a newer file, and for content that is not a file.
 func settledTime(content io.ReaderAt) time.Time {
 	if section, isSection := content.(*io.SectionReader); isSection {
 		content, _, _ = section.Outer()

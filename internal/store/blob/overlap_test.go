@@ -21,17 +21,17 @@ type observedReader struct {
 	reachedEnd, sentBeforeEnd, sent atomic.Bool
 }
 
-func (w *observedReader) ReadAt(p []byte, offset int64) (int, error) {
-	partials, _ := os.ReadDir(filepath.Join(w.root, partialDir))
+func (r *observedReader) ReadAt(p []byte, offset int64) (int, error) {
+	partials, _ := os.ReadDir(filepath.Join(r.root, partialDir))
 	for _, partial := range partials {
 		if info, err := partial.Info(); err == nil && info.Size() > 0 {
-			w.sent.Store(true)
+			r.sent.Store(true)
 		}
 	}
-	if offset == minOverlapBytes && !w.reachedEnd.Swap(true) {
-		w.sentBeforeEnd.Store(w.sent.Load())
+	if offset == minOverlapBytes && !r.reachedEnd.Swap(true) {
+		r.sentBeforeEnd.Store(r.sent.Load())
 	}
-	return w.Reader.ReadAt(p, offset)
+	return r.Reader.ReadAt(p, offset)
 }
 
 func TestPutContent_SendsOnlyNewContentWhileHashing(t *testing.T) {
@@ -61,7 +61,7 @@ func TestPutContent_SendsOnlyNewContentWhileHashing(t *testing.T) {
 			t.Errorf("%s: the object differs: %v", c.name, err)
 		}
 		if w.sent.Load() != c.sent || w.sentBeforeEnd.Load() != c.overlapped {
-			t.Errorf("%s: sent: %t; while it was hashed: %t", c.name, w.sent.Load(), w.sentBeforeEnd.Load())
+			t.Errorf("%s: wrong transfer: sent = %t, sent while hashing = %t", c.name, w.sent.Load(), w.sentBeforeEnd.Load())
 		}
 	}
 }
@@ -72,12 +72,12 @@ func TestPutContent_RefusesChangesWhileHashingAndSending(t *testing.T) {
 	first := randomBytes(minOverlapBytes + 1)
 	flipped := bytes.Clone(first)
 	flipped[0] ^= 1
-	c := &changingReader{Reader: bytes.NewReader(first), then: flipped}
+	c := &changingReader{Reader: bytes.NewReader(first), changed: flipped}
 	c.passes.Store(1)
 	_, err := s.PutContent(t.Context(), "a/", c, "", "")
 	left, _ := filepath.Glob(root + "/*/*")
 	if !errors.Is(err, ErrDamaged) || len(left) > 0 {
-		t.Errorf("got %v; left: %v", err, left)
+		t.Errorf("PutContent returned %v and left the files %v, want ErrDamaged and no files", err, left)
 	}
 }
 
@@ -87,10 +87,10 @@ func TestSyncingWriter_ReportsBackgroundFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	w := &syncingWriter{file: f, synced: func() {}, running: make(chan error, 1)}
-	w.running <- errBroken
+	w := &syncingWriter{file: f, onSynced: func() {}, syncResult: make(chan error, 1)}
+	w.syncResult <- errBroken
 	if err := w.finish(); !errors.Is(err, errBroken) {
-		t.Errorf("got %v", err)
+		t.Errorf("finish returned %v, want the background sync's error", err)
 	}
 }
 
@@ -102,13 +102,13 @@ func TestSettledTime_ChangesWithAnyWrite(t *testing.T) {
 	defer file.Close()
 	content := io.NewSectionReader(file, 0, 1)
 	if got := settledTime(content); !got.IsZero() {
-		t.Errorf("a new file has settled at %v", got)
+		t.Errorf("settledTime of a new file = %v, want zero", got)
 	}
 	old := time.Unix(1, 0)
 	if err := os.Chtimes(file.Name(), old, old); err != nil || !settledTime(content).Equal(old) {
-		t.Errorf("an old file has settled at %v: %v", settledTime(content), err)
+		t.Errorf("settledTime of an old file = %v (error: %v), want its modification time", settledTime(content), err)
 	}
 	if _, err := file.WriteString("1"); err != nil || settledTime(content).Equal(old) {
-		t.Errorf("a write went unnoticed: %v", err)
+		t.Errorf("settledTime is unchanged after a write (error: %v)", err)
 	}
 }

@@ -70,11 +70,11 @@ func isContent(entry fs.DirEntry) bool {
 
 // PublicDir returns the directory of a file:// store if every user can enter it, or "".
 func (s *Store) PublicDir(ctx context.Context) (string, error) {
-	d, local := s.creator.(directory)
-	if !local {
+	d, isDirectory := s.backend.(directory)
+	if !isDirectory {
 		return "", nil
 	}
-	return bounded(ctx, s, 0, func(context.Context) (string, error) {
+	return runBounded(ctx, s, 0, func(context.Context) (string, error) {
 		dir, err := filepath.EvalSymlinks(d.root)
 		if err != nil {
 			return "", err

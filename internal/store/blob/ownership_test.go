@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestDirectoriesInheritTheOwnerOfTheStore(t *testing.T) {
+func TestDirectory_SubfoldersInheritOwnerOfStore(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0o022))
 	root := t.TempDir()
 	uid := os.Getuid()
@@ -51,7 +51,7 @@ func TestIdentify_RestrictsAccessToANewStore(t *testing.T) {
 		"open to all":         {"", 0o777, 0o770},
 		"for root_squash":     {"", os.ModeSetgid | 0o770, os.ModeSetgid | 0o770},
 		"a group for backups": {"", 0o750, 0o750},
-		"in use for more":     {"datasets", 0o755, 0o755},
+		"has other content":   {"datasets", 0o755, 0o755},
 	} {
 		root := t.TempDir()
 		if err := errors.Join(os.MkdirAll(filepath.Join(root, c.entry), 0o755), os.Chmod(root, c.before)); err != nil {

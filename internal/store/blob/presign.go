@@ -51,7 +51,7 @@ func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, u
 	}
 	now := time.Now()
 	lifetime := until.Sub(now).Truncate(time.Second)
-	if lifetime <= 0 { // gocloud would use its default of an hour
+	if lifetime <= 0 { // for a zero lifetime, gocloud would use its default of an hour
 		return "", time.Time{}, fmt.Errorf("presign %s: the URL would expire within a second", a.Key)
 	}
 	signed, err := signer.SignedURL(ctx, a.Key, &gocloud.SignedURLOptions{Expiry: lifetime, BeforeSign: responseHeaders(a, filename)})
@@ -79,7 +79,7 @@ func limitToCredentials(ctx context.Context, signer *gocloud.Bucket, until time.
 		case refreshed || !cached:
 			return until, fmt.Errorf("the credentials expire within %v, even after a refresh", minLifetime)
 		}
-		cache.Invalidate() // the SDK would wait until they expire
+		cache.Invalidate() // force a refresh, because the SDK would wait until the credentials expire
 	}
 }
 
@@ -93,7 +93,7 @@ func responseHeaders(a gang.Artifact, filename string) func(as func(any) bool) e
 			in.ResponseContentType = &a.ContentType
 		}
 		in.ResponseContentDisposition = new(mime.FormatMediaType("inline", map[string]string{"filename": filename}))
-		in.ResponseCacheControl = new("private, no-cache") // a max-age would start at the download, and outlive the URL
+		in.ResponseCacheControl = new("private, no-cache") // no max-age, which would start at the download and outlive the URL
 		return nil
 	}
 }

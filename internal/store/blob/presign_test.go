@@ -52,10 +52,10 @@ func TestPresign_Downloads(t *testing.T) {
 	}
 	actual, query := signedExpiry(t, signed)
 	if actual.Before(expires) || until.Sub(expires) > time.Second || expires.After(until) {
-		t.Errorf("asked for %v, was told %v, and it expires at %v", until, expires, actual)
+		t.Errorf("the requested expiry is %v, Presign returned %v, and the URL expires at %v; want them within a second", until, expires, actual)
 	}
 	if query.Get("response-content-type") != "video/mp4" || query.Get("response-content-disposition") != "inline; filename=boat.mp4" || query.Get("response-cache-control") != "private, no-cache" {
-		t.Errorf("query: %v", query)
+		t.Errorf("the URL's query has the wrong response headers: %v", query)
 	}
 	response, err := http.Get(signed)
 	if err != nil {
@@ -63,7 +63,7 @@ func TestPresign_Downloads(t *testing.T) {
 	}
 	defer response.Body.Close()
 	if body, _ := io.ReadAll(response.Body); string(body) != "a movie" || response.Header.Get("Content-Type") != "video/mp4" {
-		t.Errorf("%s %v %q", response.Status, response.Header, body)
+		t.Errorf("the download returned status %s, headers %v and body %q, want the video", response.Status, response.Header, body)
 	}
 	if signed, _, err := s.Presign(t.Context(), a, "boat.mp4", time.Now().Add(time.Second/2)); err == nil {
 		t.Errorf("signed for less than a second: %s", signed)
@@ -72,7 +72,7 @@ func TestPresign_Downloads(t *testing.T) {
 
 func TestPresign_TemporaryCredentials(t *testing.T) {
 	server := blobtest.NewS3(t)
-	for name, c := range map[string]struct{ first, second, requested, want time.Duration }{ // minutes
+	for name, c := range map[string]struct{ first, second, requested, want time.Duration }{ // all in minutes
 		"shortened": {10, 60, 120, 10}, "refreshed": {2, 60, 120, 60}, "sufficient": {3, 60, 2, 2}, "refused": {2, 2, 120, 0},
 	} {
 		s, err := Open(t.Context(), server.URL)
@@ -91,7 +91,7 @@ func TestPresign_TemporaryCredentials(t *testing.T) {
 		}))
 		_, expires, err := s.Presign(t.Context(), gang.Artifact{Key: "a.mp4"}, "a.mp4", now.Add(c.requested*time.Minute))
 		if early := now.Add(c.want * time.Minute).Sub(expires); (err != nil) != (c.want == 0) || err == nil && (early < 0 || early > 2*time.Second) {
-			t.Errorf("%s: the URL lasts %v: %v", name, expires.Sub(now), err)
+			t.Errorf("%s: wrong outcome: the URL lasts %v, and the error is %v", name, expires.Sub(now), err)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestPresign_TemporaryCredentials(t *testing.T) {
 func TestCanPresign_OnlyS3WithCredentials(t *testing.T) {
 	for storeURL, want := range map[string]bool{"s3://videos?region=x": true, "s3://videos?anonymous=true": false, "file:///blobs": false} {
 		if CanPresign(storeURL) != want {
-			t.Errorf("%s: want %t", storeURL, want)
+			t.Errorf("CanPresign(%s) is wrong, want %t", storeURL, want)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func (s *Store) Publish(ctx context.Context, key string, manifest any) error {
 		return fmt.Errorf("publish %s: the manifest has %d bytes; the limit is %d: store large data as an artifact", key, len(content), maxManifestBytes)
 	}
 	err = s.mutate(ctx, s.retry.timeout, func(ctx context.Context) error {
-		return s.creator.create(ctx, key, bytes.NewReader(content), "application/json")
+		return s.backend.create(ctx, key, bytes.NewReader(content), "application/json")
 	})
 	if !errors.Is(err, errExists) {
 		if err != nil {
@@ -63,7 +63,7 @@ func (s *Store) Publish(ctx context.Context, key string, manifest any) error {
 		return nil
 	}
 	// The existing object may be our own, from an attempt whose response was lost.
-	existing, err := s.manifest(ctx, key)
+	existing, err := s.readManifestBytes(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (s *Store) Publish(ctx context.Context, key string, manifest any) error {
 // ReadManifest decodes the manifest at key; the error wraps ErrNotFound if
 // none was published.
 func (s *Store) ReadManifest(ctx context.Context, key string, into any) error {
-	content, err := s.manifest(ctx, key)
+	content, err := s.readManifestBytes(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -86,12 +86,12 @@ func (s *Store) ReadManifest(ctx context.Context, key string, into any) error {
 	return nil
 }
 
-func (s *Store) manifest(ctx context.Context, key string) ([]byte, error) {
+func (s *Store) readManifestBytes(ctx context.Context, key string) ([]byte, error) {
 	if err := checkKey(key); err != nil {
 		return nil, fmt.Errorf("read manifest: %w", err)
 	}
-	if d, local := s.creator.(directory); local {
-		if content, err := bounded(ctx, s, 0, func(context.Context) ([]byte, error) { return d.readSmall(key), nil }); err != nil {
+	if d, isDirectory := s.backend.(directory); isDirectory {
+		if content, err := runBounded(ctx, s, 0, func(context.Context) ([]byte, error) { return d.readSmall(key), nil }); err != nil {
 			return nil, s.wrapError("read manifest", key, err)
 		} else if content != nil {
 			return content, nil

@@ -35,7 +35,8 @@ func (s *Store) FetchFile(ctx context.Context, a gang.Artifact, to *os.File) err
 	if err != nil || a.Bytes < 2*minRangeBytes {
 		return s.Fetch(ctx, a, to)
 	}
-	// A range beyond the end of a truncated object would look like an outage.
+	// Check the object's size first, because a request for a range beyond the end of a truncated object would look
+	// like an outage.
 	if exists, err := s.hasArtifact(ctx, a); err != nil {
 		return err
 	} else if !exists {
@@ -45,7 +46,7 @@ func (s *Store) FetchFile(ctx context.Context, a gang.Artifact, to *os.File) err
 	file := &serialWriter{file: to}
 	requested := make(chan fetchedRange, rangesAhead)
 	group.Go(func() error {
-		_, err := copyBuffered(io.Discard, verify(Metered(ctx, &rangeReader{ctx: ctx, ranges: requested}), sum, a.Bytes))
+		_, err := copyBuffered(io.Discard, newVerifier(Metered(ctx, &rangeReader{ctx: ctx, ranges: requested}), sum, a.Bytes))
 		return err
 	})
 	group.Go(func() error {

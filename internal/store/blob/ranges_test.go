@@ -42,7 +42,7 @@ func TestFetchFile_Verifies(t *testing.T) {
 	forEachStore(t, func(t *testing.T, s *Store) {
 		a, content := putLarge(t, s)
 		if got, err := fetchFile(t, s, a); err != nil || !bytes.Equal(got, content) {
-			t.Errorf("got %d bytes: %v", len(got), err)
+			t.Errorf("FetchFile wrote %d bytes and returned %v, want the stored content", len(got), err)
 		}
 		corrupt := a
 		truncated := a
@@ -71,6 +71,6 @@ func TestFetchFile_RequestsRangesInParallelAndResumesThem(t *testing.T) {
 	}
 	server.Plan(http.MethodGet, together, together, together)
 	if got, err := fetchFile(t, s, a); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("got %d bytes: %v", len(got), err)
+		t.Errorf("FetchFile wrote %d bytes and returned %v, want the stored content", len(got), err)
 	}
 }

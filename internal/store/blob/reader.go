@@ -15,7 +15,7 @@ type reader struct {
 	key   string
 	// size is set when the object is first opened.
 	size, offset int64
-	// end limits the requested range; 0 is the end of the object.
+	// end is the exclusive end of the requested range, or 0 to read to the end of the object.
 	end int64
 
 	body *stoppableBody
@@ -53,7 +53,7 @@ func (r *reader) open() error {
 		})
 		if err != nil {
 			stop()
-			discard(b, nil)
+			closeAbandoned(b, nil)
 			return nil, err
 		}
 		return &stoppableBody{b, stop}, nil
@@ -100,7 +100,7 @@ func (r *reader) Read(p []byte) (n int, err error) {
 			err = io.ErrUnexpectedEOF
 		}
 		r.failures++
-		if r.failures >= r.store.retry.attempts || !transient(err) {
+		if r.failures >= r.store.retry.attempts || !isTransient(err) {
 			return 0, r.store.wrapError("read", r.key, err)
 		}
 	}

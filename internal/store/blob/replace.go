@@ -19,7 +19,7 @@ func (s *Store) Replace(ctx context.Context, key string, content []byte, content
 		return err
 	}
 	err := s.mutate(ctx, s.retry.timeout, func(ctx context.Context) error {
-		if d, ok := s.creator.(directory); ok {
+		if d, ok := s.backend.(directory); ok {
 			return d.replace(ctx, key, content)
 		}
 		return s.bucket.WriteAll(ctx, key, content, &gocloud.WriterOptions{ContentType: contentType})
@@ -37,7 +37,7 @@ func (d directory) replace(ctx context.Context, key string, content []byte) erro
 	}
 	defer os.Remove(partial)
 	name := filepath.Join(d.root, filepath.FromSlash(key))
-	err = d.link(ctx, partial, name)
+	err = d.hardLink(ctx, partial, name)
 	if errors.Is(err, fs.ErrExist) {
 		return d.change(ctx, func() error { return os.Rename(partial, name) })
 	}

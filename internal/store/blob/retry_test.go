@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-func TestRetriesAreBounded(t *testing.T) {
+func TestRetry_StopsAfterMaxAttempts(t *testing.T) {
 	s := openStore(t, "mem://")
 	broken := &brokenCreator{}
-	s.creator = broken
+	s.backend = broken
 	if _, err := s.PutContent(t.Context(), "artifacts/sea-1/", strings.NewReader("x"), "", ""); !errors.Is(err, errBroken) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("PutContent returned %v, want errBroken", err)
 	}
 	if broken.calls != s.retry.attempts {
 		t.Errorf("%d attempts, want %d", broken.calls, s.retry.attempts)

@@ -11,11 +11,11 @@ import (
 // writes. An NFS client caches a missing name for up to a minute, unless it opens the parent directory and finds that
 // it has changed.
 func (s *Store) Revalidate(ctx context.Context, key string) error {
-	d, isDirectory := s.creator.(directory)
+	d, isDirectory := s.backend.(directory)
 	if !isDirectory {
 		return nil
 	}
-	return s.once(ctx, 0, func(context.Context) error {
+	return s.attemptOnly(ctx, 0, func(context.Context) error {
 		path := d.root
 		for name := range strings.SplitSeq(key, "/") {
 			parent, err := os.Open(path)

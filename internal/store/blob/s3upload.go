@@ -26,7 +26,7 @@ const (
 	drainBytes = 64 << 20
 	// assemblySpeedup is how many times faster than slowestBytesPerSecond a server must join the parts of an upload.
 	assemblySpeedup = 16
-	// abortTimeout is short because a canceled gang waits for it.
+	// abortTimeout is how long a canceled request gets to clean up. It is short because a canceled gang waits for it.
 	abortTimeout = 500 * time.Millisecond
 )
 
@@ -49,13 +49,13 @@ func (u *s3Upload) run(ctx context.Context, contentType string) error {
 	if err := u.captureRequest(ctx, contentType); err != nil {
 		return err
 	}
-	send := u.multipart
+	send := u.putMultipart
 	if len(u.content.sums) == 1 {
-		send = u.single
+		send = u.putSingle
 	}
 	err := send(ctx)
 	for n := 1; errors.Is(err, errUploadLost) && n < u.store.retry.attempts; n++ {
-		// An upload is also gone if it was completed, and the response was lost.
+		// The server also reports the upload as missing if it was completed and the response was lost, so look for the object.
 		if _, err := u.store.Stat(ctx, u.key); !errors.Is(err, ErrNotFound) {
 			return cmp.Or(err, errExists)
 		}
@@ -94,7 +94,7 @@ func (u *s3Upload) checksum(index int) *string {
 	return &u.content.sums[index].crc32
 }
 
-func (u *s3Upload) single(ctx context.Context) error {
+func (u *s3Upload) putSingle(ctx context.Context) error {
 	o := u.object
 	return u.sendParts(ctx, func(ctx context.Context, _ int, body io.Reader) error {
 		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
@@ -105,7 +105,7 @@ func (u *s3Upload) single(ctx context.Context) error {
 	})
 }
 
-func (u *s3Upload) multipart(ctx context.Context) error {
+func (u *s3Upload) putMultipart(ctx context.Context) error {
 	s := u.store
 	o := u.object
 	var algorithm types.ChecksumAlgorithm
@@ -199,7 +199,7 @@ func (u *s3Upload) sendPart(ctx context.Context, index int, request partRequest)
 	read := func(p []byte) (int, error) {
 		n, err := metered.Read(p)
 		if err != nil && err != io.EOF {
-			cancel(permanent(err)) // the client would retry it as a network error
+			cancel(permanent(err)) // cancel the request, or the S3 client would retry it as a network error
 		}
 		watchdog.Reset(timeout)
 		return n, err

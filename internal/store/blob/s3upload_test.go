@@ -18,8 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-// likeMinIO refuses a chunk above 16 MiB, and a part without its checksum.
-func likeMinIO(server http.Handler) http.HandlerFunc {
+// withMinIOChecks refuses a chunk above 16 MiB, and a part without its checksum.
+func withMinIOChecks(server http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
@@ -39,7 +39,7 @@ func likeMinIO(server http.Handler) http.HandlerFunc {
 }
 
 func TestS3Upload_LargePartsOverHTTPS(t *testing.T) {
-	server := httptest.NewTLSServer(likeMinIO(blobtest.NewS3(t)))
+	server := httptest.NewTLSServer(withMinIOChecks(blobtest.NewS3(t)))
 	defer server.Close()
 	bundle := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
@@ -63,7 +63,7 @@ func TestS3Upload_LargePartsOverHTTPS(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := s.bucket.ReadAll(t.Context(), "a/large"); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("stored %d bytes, read %d others: %v", len(content), len(got), err)
+		t.Errorf("stored %d bytes, but read back %d different bytes: %v", len(content), len(got), err)
 	}
 	roundTrip(t, s, []byte("an object of one part"))
 }

@@ -23,14 +23,16 @@ type Scanner interface {
 }
 
 // Scan lists selected objects of a folder that has no subfolders, in key order. Skipped objects cost no requests. The
-// first call to the scanner is Seek(""). If Scan sees an object's successor, the size that it reports for the object
-// was read after the successor was created.
+// first call to the scanner is Seek("").
+//
+// If Scan lists an object and also the next one in key order, it has read the first object's size after the next one
+// was created.
 func (s *Store) Scan(ctx context.Context, folder string, scanner Scanner) error {
 	if !isFolder(folder) || checkKey(strings.TrimSuffix(folder, "/")) != nil {
 		return fmt.Errorf("list %q: the prefix must be a valid key followed by '/'", folder)
 	}
 	var err error
-	if d, local := s.creator.(directory); local {
+	if d, isDirectory := s.backend.(directory); isDirectory {
 		err = s.scanDirectory(ctx, d, folder, scanner)
 	} else {
 		err = s.scanBucket(ctx, folder, scanner)
@@ -78,13 +80,13 @@ func (s *Store) scanBucket(ctx context.Context, folder string, scanner Scanner) 
 			r.From = start
 			r.Limit = skipPageSize
 		}
-		objects, err := s.ascendObjects(ctx, r, "")
+		objects, err := s.listObjectsAscending(ctx, r, "")
 		if err != nil {
 			return err
 		}
 		more := len(objects) == r.Limit
 		if more {
-			objects = objects[:len(objects)-1] // list it again together with its successor
+			objects = objects[:len(objects)-1] // leave the last object to the next page, which lists it together with its successor
 		}
 		for _, o := range objects {
 			name := strings.TrimPrefix(o.Key, folder)

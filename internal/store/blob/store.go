@@ -44,9 +44,10 @@ type creator interface {
 
 // Store is an open blob store, backed by a bucket or a directory. It is safe for concurrent use.
 type Store struct {
-	url     string
-	bucket  *gocloud.Bucket
-	creator creator
+	url    string
+	bucket *gocloud.Bucket
+	// backend is a directory for a file:// store, and otherwise a bucketCreator.
+	backend creator
 	retry   backoff
 	// hashSlots has one slot for each core.
 	hashSlots *semaphore.Weighted
@@ -68,16 +69,16 @@ func Open(ctx context.Context, storeURL string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, local := s.creator.(directory)
+	d, isDirectory := s.backend.(directory)
 	switch {
-	case local && id == nil:
-		if err := s.once(ctx, 0, d.prepare); err != nil {
+	case isDirectory && id == nil:
+		if err := s.attemptOnly(ctx, 0, d.prepare); err != nil {
 			return nil, fmt.Errorf("open blob store %s: %w", s.url, err)
 		}
-	case local:
+	case isDirectory:
 		ctx, cancel := context.WithTimeout(ctx, sweepWait)
 		defer cancel()
-		_ = s.once(ctx, 0, d.prepare) // only cleans up; requests report an outage
+		_ = s.attemptOnly(ctx, 0, d.prepare) // here prepare only removes stale files; later requests report any outage
 	}
 	return s, nil
 }
@@ -107,13 +108,13 @@ func (s *Store) openDir(u *url.URL, id func() string) error {
 	if u.Host != "" || len(root) < 2 || u.RawQuery != "" {
 		return errors.New("want an absolute directory and no parameters, as in file:///var/lib/gangd/blobs")
 	}
-	// fileblob opens only an existing directory, and the store may be mounted later.
+	// Open the root and use a prefix, because fileblob opens only an existing directory, and the store may be mounted later.
 	all, err := fileblob.OpenBucket("/", &fileblob.Options{Metadata: fileblob.MetadataDontWrite})
 	if err != nil {
 		return err
 	}
 	s.bucket = gocloud.PrefixedBucket(all, root[1:]+"/")
-	s.creator = directory{root, id}
+	s.backend = directory{root, id}
 	return nil
 }
 
@@ -129,7 +130,7 @@ func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
 		return fmt.Errorf("use file:///dir or s3://bucket?region=NAME: %w", err)
 	}
 	s.bucket = bucket
-	s.creator = bucketCreator{bucket}
+	s.backend = bucketCreator{bucket}
 	s.disconnect = trackConnections(bucket)
 	s.signer = sync.OnceValues(func() (*gocloud.Bucket, error) { return gocloud.OpenBucket(context.WithoutCancel(ctx), u.String()) })
 	return nil
@@ -184,7 +185,7 @@ func (s *Store) Open(ctx context.Context, key string) (io.ReadSeekCloser, error)
 // bucket is not reported as ErrNotFound, because it does not show that the object was deleted.
 func (s *Store) wrapError(action, key string, err error) error {
 	if errors.Is(err, ErrWrongStore) || errors.Is(err, ErrUnavailable) {
-		return err // the key is irrelevant, and users see a truncated message
+		return err // omit the key, which is irrelevant, because users see a truncated message
 	}
 	if s3Code(err) == "NoSuchBucket" {
 		return fmt.Errorf("%s %s: bucket %s does not exist: create it, or change the URL", action, key, s.url)

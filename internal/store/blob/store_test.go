@@ -41,7 +41,7 @@ func openStore(t *testing.T, url string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.retry = backoff{attempts: 4, first: time.Millisecond, limit: time.Millisecond, timeout: 5 * time.Second}
+	s.retry = backoff{attempts: 4, firstPause: time.Millisecond, maxPause: time.Millisecond, timeout: 5 * time.Second}
 	t.Cleanup(func() { s.Close() })
 	return s
 }
@@ -75,7 +75,7 @@ func TestPutContent_StoresOnceUnderTheHash(t *testing.T) {
 			t.Fatal(err)
 		}
 		if tail, err := io.ReadAll(r); string(tail) != "frame " || err != nil {
-			t.Fatalf("the end reads %q, %v", tail, err)
+			t.Fatalf("the last 6 bytes are %q (error: %v), want the last frame", tail, err)
 		}
 	})
 }
@@ -104,7 +104,7 @@ func TestFetch_DetectsCorruption(t *testing.T) {
 			"other content": {other, ErrDamaged}, "gone": {gone, ErrNotFound},
 		} {
 			if err := s.Fetch(t.Context(), c.a, io.Discard); !errors.Is(err, c.want) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Fetch returned the wrong error: %v", name, err)
 			}
 		}
 		if err := s.Fetch(t.Context(), noChecksum, io.Discard); err == nil {
@@ -113,13 +113,13 @@ func TestFetch_DetectsCorruption(t *testing.T) {
 	})
 }
 
-func TestPublishOnce(t *testing.T) {
+func TestPublish_KeepsFirstContent(t *testing.T) {
 	type manifest struct{ Step int }
 	forEachStore(t, func(t *testing.T, s *Store) {
 		const key = "gangs/sea-1/checkpoints/8"
 		var got manifest
 		if err := s.ReadManifest(t.Context(), key, &got); !errors.Is(err, ErrNotFound) {
-			t.Fatalf("before: %v", err)
+			t.Fatalf("ReadManifest before Publish returned %v, want ErrNotFound", err)
 		}
 		for range 2 {
 			if err := s.Publish(t.Context(), key, manifest{8}); err != nil {
@@ -129,15 +129,15 @@ func TestPublishOnce(t *testing.T) {
 		err := s.Publish(t.Context(), key, manifest{9})
 		var published *PublishedError
 		if !errors.As(err, &published) || !errors.Is(err, ErrAlreadyPublished) || string(published.Existing) != `{"Step":8}` {
-			t.Fatalf("other content: %v", err)
+			t.Fatalf("Publish of different content returned %v, want a PublishedError with the first content", err)
 		}
 		if err := s.ReadManifest(t.Context(), key, &got); err != nil || got.Step != 8 {
-			t.Fatalf("after: %+v, %v", got, err)
+			t.Fatalf("ReadManifest = %+v, %v, want step 8", got, err)
 		}
 	})
 }
 
-func TestOnePublisherWins(t *testing.T) {
+func TestPublish_OneConcurrentCallerWins(t *testing.T) {
 	forEachStore(t, func(t *testing.T, s *Store) {
 		const publishers = 8
 		results := make([]error, publishers)
@@ -156,7 +156,7 @@ func TestOnePublisherWins(t *testing.T) {
 			}
 		}
 		if winners != 1 {
-			t.Fatalf("%d publishers won", winners)
+			t.Fatalf("%d publishers won, want 1", winners)
 		}
 	})
 }
@@ -171,10 +171,10 @@ func TestUpload_NeverOverwritesAnObject(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := s.upload(t.Context(), name, sourceOf(t, second), ""); !errors.Is(err, errExists) {
-				t.Errorf("%s: the second writer was told %v", name, err)
+				t.Errorf("%s: the second upload returned %v, want errExists", name, err)
 			}
 			if got, err := readFrom(t, s, name, 0); got != string(first) || err != nil {
-				t.Errorf("%s: the first content does not stand: %d bytes, %v", name, len(got), err)
+				t.Errorf("%s: read %d bytes (error: %v), want the first upload's content", name, len(got), err)
 			}
 		}
 	})
@@ -195,7 +195,7 @@ func TestStore_ListsAndRemovesObjects(t *testing.T) {
 			{"none", keys(s.Keys(t.Context(), "b/")), "[] <nil>"},
 		} {
 			if c.got != c.want {
-				t.Errorf("%s: %s", c.what, c.got)
+				t.Errorf("%s: wrong listing %s", c.what, c.got)
 			}
 		}
 		for range 2 { // removing a missing object is not an error
@@ -204,10 +204,10 @@ func TestStore_ListsAndRemovesObjects(t *testing.T) {
 			}
 		}
 		if left := keys(s.Keys(t.Context(), "a/")); left != "[a/2/x] <nil>" {
-			t.Errorf("left are %s", left)
+			t.Errorf("the remaining keys are %s, want only a/2/x", left)
 		}
 		if _, err := s.Open(t.Context(), "a/1/x"); !errors.Is(err, ErrNotFound) {
-			t.Errorf("what is gone was opened: %v", err)
+			t.Errorf("Open of a removed object returned %v, want ErrNotFound", err)
 		}
 	})
 }
@@ -216,29 +216,29 @@ func TestStore_RefusesInvalidInput(t *testing.T) {
 	s := openStore(t, "mem://")
 	for _, key := range []string{"", "/a", "a/", "a//b", "../a", "a/../b", ".partial/x", "a b", "a\nb", strings.Repeat("a", maxKeyLen+1)} {
 		if err := s.Publish(t.Context(), key, 1); err == nil {
-			t.Errorf("key %q was taken", key)
+			t.Errorf("Publish accepted the invalid key %q", key)
 		}
 		if _, err := s.Stat(t.Context(), key); err == nil {
-			t.Errorf("key %q was looked up", key)
+			t.Errorf("Stat accepted the invalid key %q", key)
 		}
 	}
 	if err := s.Publish(t.Context(), "artifacts/x", 1); err == nil {
-		t.Error("a manifest was put among the artifacts")
+		t.Error("Publish accepted a key below the artifact prefix")
 	}
 	if err := s.Publish(t.Context(), "big", strings.Repeat("x", maxManifestBytes)); err == nil {
-		t.Error("a manifest over the limit was taken")
+		t.Error("Publish accepted a manifest over the size limit")
 	}
 	if _, err := s.PutContent(t.Context(), "artifacts/sea-1/", strings.NewReader(""), "/../x", ""); err == nil {
-		t.Error("an extension that is none was taken")
+		t.Error("PutContent accepted an invalid extension")
 	}
 	for _, url := range []string{"file://relative/dir", "file:///dir?metadata=x", "nfs://host/dir", "::"} {
 		if _, err := Open(t.Context(), url); err == nil {
-			t.Errorf("store %q was opened", url)
+			t.Errorf("Open accepted the invalid URL %q", url)
 		}
 	}
 }
 
-func TestDirectoryKeepsNoPartialFiles(t *testing.T) {
+func TestDirectory_RemovesStalePartialFiles(t *testing.T) {
 	root := t.TempDir()
 	s := openStore(t, "file://"+root)
 	old := filepath.Join(root, partialDir, "old")
@@ -257,11 +257,11 @@ func TestDirectoryKeepsNoPartialFiles(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := s.PutContent(ctx, "artifacts/sea-1/", strings.NewReader("y"), ".txt", ""); !errors.Is(err, context.Canceled) {
-		t.Fatalf("cancelled: %v", err)
+		t.Fatalf("a canceled PutContent returned %v, want context.Canceled", err)
 	}
 	openStore(t, "file://"+root)
 	entries, err := os.ReadDir(filepath.Join(root, partialDir))
 	if err != nil || len(entries) != 1 || entries[0].Name() != "young" {
-		t.Fatalf("partial files: %v, %v", entries, err)
+		t.Fatalf("partial files = %v, %v, want only the young one", entries, err)
 	}
 }

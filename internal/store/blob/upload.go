@@ -24,7 +24,7 @@ func (s *Store) upload(ctx context.Context, key string, content *source, content
 			parts = append(parts, content.part(i))
 		}
 		gate := readerFunc(func([]byte) (int, error) { return 0, cmp.Or(awaitGate(ctx), io.EOF) })
-		return s.creator.create(ctx, key, Metered(ctx, io.MultiReader(append(parts, gate)...)), contentType)
+		return s.backend.create(ctx, key, Metered(ctx, io.MultiReader(append(parts, gate)...)), contentType)
 	})
 }
 

@@ -21,10 +21,10 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-func TestPartsFitS3Limits(t *testing.T) {
+func TestPartSize_FitsS3Limits(t *testing.T) {
 	for _, size := range []int64{0, 4 << 30, 100e9, 10_000 << 24, 10_000<<24 + 1, 200 << 30, 5 << 40} {
 		if part := partSize(size); part*10_000 < size || part < 5<<20 || part > 5<<30 {
-			t.Errorf("%d bytes: parts of %d bytes", size, part)
+			t.Errorf("partSize(%d) = %d, which is outside S3's limits", size, part)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func roundTrip(t *testing.T, s *Store, content []byte) {
 		t.Fatal(err)
 	}
 	if got, err := s.bucket.ReadAll(t.Context(), fmt.Sprintf("a/%x", sha256.Sum256(content))); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("stored %d bytes, read %d others: %v", len(content), len(got), err)
+		t.Errorf("stored %d bytes, but read back %d different bytes: %v", len(content), len(got), err)
 	}
 }
 
@@ -66,8 +66,8 @@ func TestPutContent_PartBoundaries(t *testing.T) {
 // changingReader switches to different content once its first byte has been read a given number of times.
 type changingReader struct {
 	*bytes.Reader
-	then   []byte
-	passes atomic.Int32
+	changed []byte
+	passes  atomic.Int32
 }
 
 func (c *changingReader) ReadAt(p []byte, offset int64) (int, error) {
@@ -75,7 +75,7 @@ func (c *changingReader) ReadAt(p []byte, offset int64) (int, error) {
 		c.passes.Add(-1)
 	}
 	if c.passes.Load() < 0 {
-		return bytes.NewReader(c.then).ReadAt(p, offset)
+		return bytes.NewReader(c.changed).ReadAt(p, offset)
 	}
 	return c.Reader.ReadAt(p, offset)
 }
@@ -91,16 +91,16 @@ func TestPutContent_RefusesChangingContent(t *testing.T) {
 			flipped[size/2] ^= 1
 			for name, then := range map[string][]byte{"flipped": flipped, "truncated": first[:size/2], "grown": randomBytes(size + 1)} {
 				for _, n := range passes {
-					c := &changingReader{Reader: bytes.NewReader(first), then: then}
+					c := &changingReader{Reader: bytes.NewReader(first), changed: then}
 					c.passes.Store(n)
 					if _, err := s.PutContent(t.Context(), "a/", c, "", "text/plain"); !errors.Is(err, ErrDamaged) {
-						t.Errorf("%d bytes, %s after %d passes: got %v", size, name, n, err)
+						t.Errorf("%d bytes, %s after %d passes: got %v, want ErrDamaged", size, name, n, err)
 					}
 				}
 			}
 		}
 		if keys, err := s.Keys(t.Context(), "a/"); len(keys) > 0 || err != nil {
-			t.Errorf("the store holds %v: %v", keys, err)
+			t.Errorf("Keys = %v, %v, want none", keys, err)
 		}
 	})
 }
@@ -140,7 +140,7 @@ func TestS3Upload_AbortsWhenDenied(t *testing.T) {
 	server.Plan(http.MethodDelete, nil)
 	_, err := openWithoutSDKRetries(t, server).Persistent().PutContent(t.Context(), "a/", bytes.NewReader(randomBytes(minPartBytes+1)), "", "")
 	if aborted := server.Planned(http.MethodDelete) == 0; s3Code(err) != "AccessDenied" || !aborted {
-		t.Errorf("aborted: %t; error: %v", aborted, err)
+		t.Errorf("aborted = %t and error = %v, want an abort and AccessDenied", aborted, err)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestS3Upload_AwaitsGateBeforeCompleting(t *testing.T) {
 	})
 	_, err := s.PutContent(ctx, "a/", bytes.NewReader(randomBytes(minPartBytes+1)), "", "")
 	if keys, _ := s.Keys(t.Context(), "a/"); !errors.Is(err, errClosed) || len(keys) > 0 {
-		t.Errorf("the store holds %v: %v", keys, err)
+		t.Errorf("the store holds %v and PutContent returned %v, want no keys and the gate's error", keys, err)
 	}
 }
 
@@ -168,11 +168,11 @@ func TestS3Upload_HonorsURLParameters(t *testing.T) {
 		check := func(server http.Handler, w http.ResponseWriter, r *http.Request) {
 			h := r.Header.Get
 			if !strings.HasPrefix(r.URL.Path, "/videos/team/a/") || (h("X-Amz-Checksum-Crc32")+h("X-Amz-Checksum-Algorithm") != "") != wantChecksum {
-				t.Errorf("%s: %s has the headers %v", mode, r.URL, r.Header)
+				t.Errorf("%s: the request for %s has the wrong prefix or checksum headers: %v", mode, r.URL, r.Header)
 			}
 			got := [...]string{h("X-Amz-Server-Side-Encryption"), h("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id"), h("Content-Type")}
 			if !r.URL.Query().Has("partNumber") && got != [...]string{"aws:kms", "k", "text/plain; charset=utf-8"} {
-				t.Errorf("%s: %s has %q", mode, r.URL, got)
+				t.Errorf("%s: the request for %s has the wrong encryption or content type headers: %q", mode, r.URL, got)
 			}
 			server.ServeHTTP(w, r)
 		}
@@ -205,13 +205,13 @@ func TestS3Upload_FilesShareOneLimit(t *testing.T) {
 			concurrent := started.Load()
 			close(respond)
 			if err := group.Wait(); err != nil || concurrent != 64 || int(started.Load()) != 100*files {
-				t.Errorf("%d files: %d requests at once, %d in all: %v", files, concurrent, started.Load(), err)
+				t.Errorf("%d files: %d concurrent requests and %d in total (error: %v), want 64 concurrent and 100 per file", files, concurrent, started.Load(), err)
 			}
 		})
 	}
 }
 
-func TestUploadDeadlineFollowsProgress(t *testing.T) {
+func TestS3Upload_TimesOutOnlyWithoutProgress(t *testing.T) {
 	for interval, want := range map[time.Duration]error{10 * time.Second: nil, time.Minute: context.DeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
 			u := s3Upload{store: &Store{retry: defaultBackoff}, content: sourceOf(t, randomBytes(360))}
@@ -230,7 +230,7 @@ func TestUploadDeadlineFollowsProgress(t *testing.T) {
 	}
 }
 
-func TestCancelledUploadIsAborted(t *testing.T) {
+func TestS3Upload_AbortsWhenCanceled(t *testing.T) {
 	server := blobtest.NewS3(t)
 	s := openWithoutSDKRetries(t, server)
 	server.Plan(http.MethodDelete, nil)

@@ -47,7 +47,7 @@ func (s *Store) walk(ctx context.Context, prefix, delimiter string, limit int, v
 		size := limit
 		var err error
 		p, err = query(ctx, s, s.retry.timeout, func(ctx context.Context) (page, error) {
-			if d, local := s.creator.(directory); local && delimiter == "" {
+			if d, isDirectory := s.backend.(directory); isDirectory && delimiter == "" {
 				// Each page reads whole directories again, so pages are large.
 				return d.listPage(ctx, Range{Folder: prefix, From: from, Limit: min(size, maxListed)})
 			}

@@ -20,15 +20,15 @@ const (
 	manifestName = "manifest.json"
 	// extension is the file extension of shards and file contents.
 	extension = ".state"
-	// transfers is how many objects are transferred concurrently.
-	transfers = 8
+	// parallelTransfers is how many objects are transferred concurrently.
+	parallelTransfers = 8
 )
 
 // ErrUnusable is wrapped if a committed checkpoint cannot be restored, because one of its objects is missing or does
 // not match the manifest.
 var ErrUnusable = errors.New("invalid checkpoint")
 
-// Point identifies a checkpoint.
+// Point identifies a checkpoint by its gang, attempt and step.
 type Point struct {
 	Gang    gang.ID
 	Attempt int
@@ -59,7 +59,7 @@ func (p Point) Key() string { return p.folder() + manifestName }
 // gangPrefix returns the key prefix of all checkpoints of a gang.
 func gangPrefix(id gang.ID) string { return root + string(id) + "/" }
 
-// Prefix is the key prefix of everything that a gang has saved.
+// Prefix returns the key prefix of everything that a gang has saved.
 func Prefix(id gang.ID) string { return gangPrefix(id) }
 
 // GangOf returns the gang that has saved the checkpoint with the given key.
@@ -123,12 +123,12 @@ func (m Manifest) check() error {
 	return nil
 }
 
-// Decode parses a JSON manifest, adds the shards in add to it, and validates the result. It also parses keys, which
-// must be manifest keys of the same gang, and returns their points.
-func Decode(text []byte, add []Shard, keys []string) (m Manifest, others []Point, err error) {
+// Decode parses a JSON manifest, adds extraShards to it, and validates the result. It also parses keys, which must be
+// manifest keys of the same gang, and returns their points.
+func Decode(text []byte, extraShards []Shard, keys []string) (m Manifest, others []Point, err error) {
 	err = json.Unmarshal(text, &m)
 	if err == nil {
-		m.Shards = append(add, m.Shards...)
+		m.Shards = append(extraShards, m.Shards...)
 		err = m.check()
 	}
 	if err != nil {
@@ -145,8 +145,8 @@ func Decode(text []byte, add []Shard, keys []string) (m Manifest, others []Point
 }
 
 // Put stores the shard of one rank, and returns once it is durable.
-func Put(ctx context.Context, to *blob.Store, p Point, rank int, content io.ReadSeeker) (Shard, error) {
-	a, err := to.Persistent().PutContent(ctx, p.folder(), content, extension, "application/octet-stream")
+func Put(ctx context.Context, store *blob.Store, p Point, rank int, content io.ReadSeeker) (Shard, error) {
+	a, err := store.Persistent().PutContent(ctx, p.folder(), content, extension, "application/octet-stream")
 	if err != nil {
 		return Shard{}, fmt.Errorf("save rank %d's shard of step %d: %w", rank, p.Step, err)
 	}
@@ -154,10 +154,10 @@ func Put(ctx context.Context, to *blob.Store, p Point, rank int, content io.Read
 }
 
 // Commit writes the manifest, which makes the checkpoint exist. All shards must already be durable.
-func Commit(ctx context.Context, to *blob.Store, m Manifest) error {
-	err := m.checkRestorable(ctx, to)
+func Commit(ctx context.Context, store *blob.Store, m Manifest) error {
+	err := m.checkRestorable(ctx, store)
 	if err == nil {
-		err = to.Publish(ctx, m.Point().Key(), m)
+		err = store.Publish(ctx, m.Point().Key(), m)
 	}
 	if err != nil {
 		return fmt.Errorf("commit the checkpoint of step %d: %w", m.Step, err)
@@ -177,8 +177,8 @@ func fetchError(key string, err error) error {
 }
 
 // Committed returns up to gang.MaxSaved of the checkpoints of one attempt of a gang, newest first.
-func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]gang.Saved, error) {
-	l, err := list(ctx, in, id)
+func Committed(ctx context.Context, store *blob.Store, id gang.ID, attempt int) ([]gang.Saved, error) {
+	l, err := list(ctx, store, id)
 	if err != nil {
 		return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 	}
@@ -187,8 +187,8 @@ func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]
 	saved := make([]gang.Saved, 0, gang.MaxSaved)
 	for _, p := range found[:min(len(found), gang.MaxSaved)] {
 		var m Manifest
-		if err := in.ReadManifest(ctx, p.Key(), &m); errors.Is(err, blob.ErrDamaged) {
-			continue // a retry cannot help, and a gang is waiting for this list
+		if err := store.ReadManifest(ctx, p.Key(), &m); errors.Is(err, blob.ErrDamaged) {
+			continue // skip it, because a retry cannot help and a gang is waiting for this list
 		} else if err != nil {
 			return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-func open(t *testing.T) (*blob.Store, string) {
+func openStore(t *testing.T) (*blob.Store, string) {
 	t.Helper()
 	dir := t.TempDir()
 	s, err := blob.Open(t.Context(), "file://"+dir)
@@ -24,7 +24,7 @@ func open(t *testing.T) (*blob.Store, string) {
 	return s, dir
 }
 
-func folder(t *testing.T) *os.Root {
+func newTempRoot(t *testing.T) *os.Root {
 	t.Helper()
 	root, err := os.OpenRoot(t.TempDir())
 	if err != nil {
@@ -54,26 +54,26 @@ func save(t *testing.T, s *blob.Store, p Point, commit bool) Manifest {
 }
 
 func TestCheckpoint_RoundTrip(t *testing.T) {
-	s, _ := open(t)
+	s, _ := openStore(t)
 	want := save(t, s, Point{"sea-1", 2, 17}, true)
-	into := folder(t)
+	into := newTempRoot(t)
 	m, names, err := Fetch(t.Context(), s, want.Point().Key(), into)
 	if err != nil || m.Step != 17 || m.Model != "m" || !slices.Equal(m.Shards, want.Shards) {
-		t.Fatalf("fetched %+v: %v", m, err)
+		t.Fatalf("Fetch = %+v, %v, want the saved manifest", m, err)
 	}
 	for rank, name := range names {
 		if b, err := into.ReadFile(name); err != nil || string(b) != fmt.Sprintf("state of rank %d after step 17", rank) {
-			t.Errorf("rank %d: %q, %v", rank, b, err)
+			t.Errorf("rank %d's shard = %q, %v, want its saved state", rank, b, err)
 		}
 	}
-	if _, _, err := Fetch(t.Context(), s, (Point{"sea-1", 2, 18}).Key(), folder(t)); !errors.Is(err, ErrUnusable) {
-		t.Errorf("one that was never committed: %v", err)
+	if _, _, err := Fetch(t.Context(), s, (Point{"sea-1", 2, 18}).Key(), newTempRoot(t)); !errors.Is(err, ErrUnusable) {
+		t.Errorf("Fetch of an uncommitted checkpoint returned %v, want ErrUnusable", err)
 	}
 }
 
 // A shard is rejected if it is truncated or has flipped bits, at any offset.
-func TestADamagedShardIsRefused(t *testing.T) {
-	s, dir := open(t)
+func TestFetch_RefusesDamagedShard(t *testing.T) {
+	s, dir := openStore(t)
 	m := save(t, s, Point{"sea-1", 1, 3}, true)
 	path := filepath.Join(dir, filepath.FromSlash(m.Shards[1].Key))
 	whole, err := os.ReadFile(path)
@@ -87,37 +87,37 @@ func TestADamagedShardIsRefused(t *testing.T) {
 			if err := os.WriteFile(path, content, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, _, err := Fetch(t.Context(), s, m.Point().Key(), folder(t)); !errors.Is(err, ErrUnusable) {
-				t.Fatalf("damaged at %d, and fetched: %v", at, err)
+			if _, _, err := Fetch(t.Context(), s, m.Point().Key(), newTempRoot(t)); !errors.Is(err, ErrUnusable) {
+				t.Fatalf("Fetch of a shard damaged at byte %d returned %v, want ErrUnusable", at, err)
 			}
 		}
 	}
 }
 
 func TestPrune_KeepsTheNewestAndListedCheckpoints(t *testing.T) {
-	s, dir := open(t)
+	s, dir := openStore(t)
 	for _, p := range []Point{{"sea-1", 1, 4}, {"sea-1", 2, 5}, {"sea-1", 2, 7}, {"sea-11", 1, 1}} {
 		save(t, s, p, true)
 	}
-	save(t, s, Point{"sea-1", 2, 6}, false) // its keeper died
-	save(t, s, Point{"sea-1", 2, 8}, false) // still being written
+	save(t, s, Point{"sea-1", 2, 6}, false) // never committed, as if its keeper had died
+	save(t, s, Point{"sea-1", 2, 8}, false) // not committed yet
 	if err := Prune(t.Context(), s, Point{"sea-1", 2, 7}, Point{"sea-1", 2, 5}); err != nil {
 		t.Fatal(err)
 	}
 	if found, err := Committed(t.Context(), s, "sea-1", 2); err != nil || !slices.Equal(found, []gang.Saved{{Attempt: 2, Step: 7, Steps: 30}, {Attempt: 2, Step: 5, Steps: 30}}) {
-		t.Errorf("committed are %v, %v", found, err)
+		t.Errorf("Committed = %v, %v, want steps 7 and 5", found, err)
 	}
 	keys, err := s.Keys(t.Context(), gangPrefix("sea-1"))
 	if err != nil || len(keys) != 4+4+3 {
-		t.Errorf("%d objects are left: %v, %v", len(keys), keys, err)
+		t.Errorf("%d objects are left, want 11: %v, %v", len(keys), keys, err)
 	}
 	if err := Drop(t.Context(), s, "sea-1"); err != nil {
 		t.Fatal(err)
 	}
 	if keys, err := s.Keys(t.Context(), root); err != nil || len(keys) != 4 {
-		t.Errorf("what is left is not that of the other gang: %v, %v", keys, err)
+		t.Errorf("keys after Drop = %v, %v, want only the other gang's 4 objects", keys, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "checkpoints", "sea-1")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the folder of a gang without checkpoints is there: %v", err)
+		t.Errorf("Stat of the dropped gang's folder returned %v, want ErrNotExist", err)
 	}
 }

@@ -40,8 +40,8 @@ func combine(trees []Tree) (dir map[string]File, perRank bool) {
 // addConflicts adds the file versions that the merge has hidden, under the name PATH.rank-N.
 func addConflicts(dir map[string]File, files []File) {
 	for _, f := range files {
-		latest, kept := dir[f.Path]
-		if !kept || f.Mode.IsDir() || latest.SHA256 == f.SHA256 && latest.Target == f.Target {
+		latest, exists := dir[f.Path]
+		if !exists || f.Mode.IsDir() || latest.SHA256 == f.SHA256 && latest.Target == f.Target {
 			continue
 		}
 		name := f.Path
@@ -62,8 +62,8 @@ func Shadowed(dir map[string]File, name string) bool {
 	return false
 }
 
-// describe returns the sorted entries of a directory whose contents belong to the checkpoint at p.
-func describe(p Point, dir map[string]File) []client.CheckpointFile {
+// describeFiles returns the sorted entries of a directory whose contents belong to the checkpoint at p.
+func describeFiles(p Point, dir map[string]File) []client.CheckpointFile {
 	entries := make([]client.CheckpointFile, 0, len(dir))
 	firstLinks := make(map[File]string)
 	for _, name := range slices.Sorted(maps.Keys(dir)) {

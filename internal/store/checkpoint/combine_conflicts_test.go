@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCombineKeepsALinkThatAnotherMemberHides(t *testing.T) {
+func TestCombine_KeepsLinkHiddenByAnotherMember(t *testing.T) {
 	link := File{Rank: 0, Path: "last.pt", Mode: fs.ModeSymlink, Target: "step-1.pt", Seen: 1, Modified: 1}
 	file := File{Rank: 1, Path: "last.pt", Mode: 0o644, Content: Content{SHA256: "ab", Bytes: 1}, Seen: 2, Modified: 2}
 	dir, _ := combine([]Tree{

@@ -26,11 +26,11 @@ const (
 )
 
 // convert returns the tree of a shard from release 0.1 or 0.2. setConvertedTimes adds the modification times afterwards.
-func (m Manifest) convert(ctx context.Context, from *blob.Store, s Shard) (Tree, error) {
+func (m Manifest) convert(ctx context.Context, store *blob.Store, s Shard) (Tree, error) {
 	var stored []File
 	if !s.isIndex() {
 		stored = []File{{Path: s.Name, Content: Content{SHA256: s.SHA256, Bytes: s.Bytes}}}
-	} else if err := fetchList(ctx, from, s.object(), s.Rank, &stored); err != nil {
+	} else if err := fetchList(ctx, store, s.object(), s.Rank, &stored); err != nil {
 		return Tree{}, err
 	}
 
@@ -42,7 +42,7 @@ func (m Manifest) convert(ctx context.Context, from *blob.Store, s Shard) (Tree,
 			continue
 		}
 		object := gang.Artifact{Key: f.key(m.Point()), SHA256: f.SHA256, Bytes: min(f.Bytes, maxLinksBytes)}
-		if err := fetchList(ctx, from, object, s.Rank, &targets); err != nil {
+		if err := fetchList(ctx, store, object, s.Rank, &targets); err != nil {
 			return Tree{}, err
 		}
 	}

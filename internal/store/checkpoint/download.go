@@ -18,8 +18,8 @@ import (
 )
 
 // Load reads and validates the manifest at key. The error wraps ErrUnusable if a retry cannot help.
-func Load(ctx context.Context, from *blob.Store, key string) (m Manifest, err error) {
-	if err := from.ReadManifest(ctx, key, &m); err != nil {
+func Load(ctx context.Context, store *blob.Store, key string) (m Manifest, err error) {
+	if err := store.ReadManifest(ctx, key, &m); err != nil {
 		return m, fetchError(key, err)
 	}
 	err = m.check()
@@ -38,7 +38,7 @@ func Load(ctx context.Context, from *blob.Store, key string) (m Manifest, err er
 // Download writes regular files of the checkpoint to their paths below into, and verifies them. The
 // caller may have changed the paths. Content that several files share is downloaded once.
 // The error wraps ErrUnusable if a retry cannot help.
-func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, into *os.Root) error {
+func (m Manifest) Download(ctx context.Context, store *blob.Store, files []File, into *os.Root) error {
 	paths := make(map[gang.Artifact][]string)
 	for _, f := range files {
 		if !validPath(f.Path) || !sha256Pattern.MatchString(f.SHA256) {
@@ -48,22 +48,22 @@ func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, 
 		paths[object] = append(paths[object], f.Path)
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(transfers)
+	group.SetLimit(parallelTransfers)
 	for object, names := range paths {
-		group.Go(func() error { return downloadObject(ctx, from, object, into, names) })
+		group.Go(func() error { return downloadObject(ctx, store, object, into, names) })
 	}
 	return group.Wait()
 }
 
 // downloadObject downloads one object to each of the names. They are copies rather than hard links, because a rank
 // may overwrite its file.
-func downloadObject(ctx context.Context, from *blob.Store, object gang.Artifact, into *os.Root, names []string) (err error) {
+func downloadObject(ctx context.Context, store *blob.Store, object gang.Artifact, into *os.Root, names []string) (err error) {
 	first, err := createFile(into, names[0])
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, first.Close()) }()
-	if err := from.FetchFile(ctx, object, first); err != nil {
+	if err := store.FetchFile(ctx, object, first); err != nil {
 		return fetchError(object.Key, err)
 	}
 	for _, name := range names[1:] {

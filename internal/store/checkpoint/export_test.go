@@ -10,12 +10,12 @@ import (
 )
 
 // Fetch downloads a whole checkpoint and returns the paths of its files, which begin with the rank.
-func Fetch(ctx context.Context, from *blob.Store, key string, into *os.Root) (m Manifest, names []string, err error) {
-	m, err = Load(ctx, from, key)
+func Fetch(ctx context.Context, store *blob.Store, key string, into *os.Root) (m Manifest, names []string, err error) {
+	m, err = Load(ctx, store, key)
 	if err != nil {
 		return m, nil, err
 	}
-	trees, err := m.Trees(ctx, from)
+	trees, err := m.Trees(ctx, store)
 	if err != nil {
 		return m, nil, err
 	}
@@ -24,5 +24,5 @@ func Fetch(ctx context.Context, from *blob.Store, key string, into *os.Root) (m 
 		files[i].Path = path.Join(fmt.Sprint(f.Rank), f.Path)
 		names = append(names, files[i].Path)
 	}
-	return m, names, m.Download(ctx, from, files, into)
+	return m, names, m.Download(ctx, store, files, into)
 }

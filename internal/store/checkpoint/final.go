@@ -16,21 +16,24 @@ import (
 // finalStep is greater than any real step, so that no commit of the same attempt prunes the final checkpoint.
 const finalStep = 999_999_999
 
-// FinalPoint returns the point of an attempt's final checkpoint.
+// FinalPoint returns the point of an attempt's final checkpoint, which holds the checkpoint directory as the program
+// left it on success.
 func FinalPoint(id gang.ID, attempt int) Point { return Point{id, attempt, finalStep} }
 
 // partName is the name of the object that lists a member's shards.
 const partName = "member-%d.json"
 
-// openFinalPool returns the pool for a member's part of the final checkpoint at p. Member 0 may still be committing
-// another checkpoint, after which it prunes all contents that the other checkpoint does not refer to. So only the
-// contents of the member's latest save are reused, and new ones go to the final checkpoint's own folder.
-func openFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Content) (*Pool, error) {
-	final := &Pool{store: in, point: p, sizes: make(map[string]int64), reusable: make(map[string]Content)}
+// openFinalPool returns the pool for a member's part of the final checkpoint at p.
+//
+// Member 0 may still be committing another checkpoint. Afterwards it prunes all contents that this other checkpoint
+// does not refer to. The final checkpoint therefore reuses only the contents of the member's latest save, and stores
+// new contents in its own folder.
+func openFinalPool(ctx context.Context, store *blob.Store, p Point, latest []Content) (*Pool, error) {
+	final := &Pool{store: store, point: p, sizes: make(map[string]int64), reusable: make(map[string]Content)}
 	if len(latest) == 0 {
 		return final, nil
 	}
-	all, err := OpenPool(ctx, in, p)
+	all, err := OpenPool(ctx, store, p)
 	if err != nil {
 		return nil, err
 	}
@@ -43,10 +46,10 @@ func openFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Conten
 	return final, nil
 }
 
-// putFinal is Put for a final checkpoint. It also reuses the content of a file that the program has renamed or copied
-// since its latest save.
+// putFinal implements Put for a final checkpoint. It also reuses the content of a file that the program has renamed
+// or copied since its latest save.
 func (p *Pool) putFinal(ctx context.Context, content io.ReadSeeker) (Content, error) {
-	var isReusable func(sha256 string) bool // nil lets the store hash while it writes
+	var isReusable func(sha256 string) bool // if this stays nil, the store can hash the content while it writes
 	if len(p.reusable) > 0 {
 		isReusable = func(sha256 string) bool {
 			_, reusable := p.reusable[sha256]
@@ -72,10 +75,10 @@ type memberPart struct {
 // CommitFinal commits the final checkpoint from the parts that the given members have stored, and returns f with its
 // size set. It returns nil if the parts contain no file. The error wraps blob.ErrNotFound if an object is missing. It
 // is idempotent.
-func CommitFinal(ctx context.Context, to *blob.Store, id gang.ID, f gang.FinalCheckpoint, members []int) (*gang.FinalCheckpoint, error) {
+func CommitFinal(ctx context.Context, store *blob.Store, id gang.ID, f gang.FinalCheckpoint, members []int) (*gang.FinalCheckpoint, error) {
 	m := Manifest{Gang: id, Saved: f.Saved()}
 	m.Step = finalStep
-	all, err := joinParts(ctx, to, m.Point(), members)
+	all, err := joinParts(ctx, store, m.Point(), members)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +87,7 @@ func CommitFinal(ctx context.Context, to *blob.Store, id gang.ID, f gang.FinalCh
 	if err := m.check(); err != nil {
 		return nil, err
 	}
-	trees, err := m.Trees(ctx, to)
+	trees, err := m.Trees(ctx, store)
 	if err != nil {
 		return nil, err
 	}
@@ -98,25 +101,26 @@ func CommitFinal(ctx context.Context, to *blob.Store, id gang.ID, f gang.FinalCh
 	if !hasFiles && !f.Shared {
 		return nil, nil
 	}
-	if err := checkStored(ctx, to, m.Point(), Files(trees)); err != nil {
+	if err := checkStored(ctx, store, m.Point(), Files(trees)); err != nil {
 		return nil, err
 	}
-	if err := m.addEmptyShards(ctx, to, all.World); err != nil {
+	if err := m.addEmptyShards(ctx, store, all.World); err != nil {
 		return nil, err
 	}
-	err = to.Publish(ctx, m.Point().Key(), m)
+	err = store.Publish(ctx, m.Point().Key(), m)
 	if _, exists := errors.AsType[*blob.PublishedError](err); err != nil && !exists {
 		return nil, err
 	}
 	return &f, nil
 }
 
-func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (all memberPart, err error) {
+// joinParts reads the members' parts of the checkpoint at p, and combines them into one.
+func joinParts(ctx context.Context, store *blob.Store, p Point, members []int) (all memberPart, err error) {
 	parts := make([]memberPart, len(members))
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(transfers)
+	group.SetLimit(parallelTransfers)
 	for i, member := range members {
-		group.Go(func() error { return from.ReadManifest(ctx, p.memberKey(partName, member), &parts[i]) })
+		group.Go(func() error { return store.ReadManifest(ctx, p.memberKey(partName, member), &parts[i]) })
 	}
 	if err := group.Wait(); err != nil {
 		return all, err
@@ -130,13 +134,13 @@ func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (a
 }
 
 // addEmptyShards adds empty shards for the members that stored no part, and sorts the shards by rank, as a restore expects.
-func (m *Manifest) addEmptyShards(ctx context.Context, to *blob.Store, world int) error {
+func (m *Manifest) addEmptyShards(ctx context.Context, store *blob.Store, world int) error {
 	present := make(map[int]bool)
 	for _, s := range m.Shards {
 		present[s.Rank] = true
 	}
 	if len(present) < world {
-		empty, err := PutTree(ctx, to, m.Point(), 0, Tree{})
+		empty, err := PutTree(ctx, store, m.Point(), 0, Tree{})
 		if err != nil {
 			return err
 		}
@@ -154,9 +158,9 @@ func (m *Manifest) addEmptyShards(ctx context.Context, to *blob.Store, world int
 func byRank(a, b Shard) int { return a.Rank - b.Rank }
 
 // checkStored fails unless the store has the contents of the files of the checkpoint at p.
-func checkStored(ctx context.Context, in *blob.Store, p Point, files []File) error {
+func checkStored(ctx context.Context, store *blob.Store, p Point, files []File) error {
 	sizes := make(map[string]int64)
-	err := in.Walk(ctx, gangPrefix(p.Gang), func(o blob.Object) error {
+	err := store.Walk(ctx, gangPrefix(p.Gang), func(o blob.Object) error {
 		sizes[o.Key] = o.Bytes
 		return nil
 	})
@@ -172,13 +176,13 @@ func checkStored(ctx context.Context, in *blob.Store, p Point, files []File) err
 }
 
 // PruneToFinal deletes all checkpoints of a gang except the final checkpoint of the given attempt.
-func PruneToFinal(ctx context.Context, in *blob.Store, id gang.ID, attempt int) error {
+func PruneToFinal(ctx context.Context, store *blob.Store, id gang.ID, attempt int) error {
 	final := FinalPoint(id, attempt)
 	others := func(l listing, p Point) bool { return p != final && !l.isUncommittedFinal(p) }
-	return remove(ctx, in, id, others, func(l listing) error {
+	return remove(ctx, store, id, others, func(l listing) error {
 		if len(l.committed) == 0 {
-			return nil // the final checkpoint has expired meanwhile, and its expiry deletes the pool
+			return nil // the final checkpoint has expired meanwhile, and that expiry deletes the pool
 		}
-		return prunePool(ctx, in, final, l)
+		return prunePool(ctx, store, final, l)
 	})
 }

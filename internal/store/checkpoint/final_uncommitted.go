@@ -18,19 +18,19 @@ import (
 
 // UncommittedFinalParts returns the files in a gang's uncommitted final parts. A link to a file is returned as a copy
 // of the file.
-func UncommittedFinalParts(ctx context.Context, in *blob.Store, id gang.ID) ([]gang.OutputPart, error) {
-	l, err := list(ctx, in, id)
+func UncommittedFinalParts(ctx context.Context, store *blob.Store, id gang.ID) ([]gang.OutputPart, error) {
+	l, err := list(ctx, store, id)
 	if err != nil {
 		return nil, err
 	}
-	return l.uncommittedFinalParts(ctx, in)
+	return l.uncommittedFinalParts(ctx, store)
 }
 
 func (l listing) isUncommittedFinal(p Point) bool {
 	return p.Step == finalStep && !slices.Contains(l.committed, p)
 }
 
-func (l listing) uncommittedFinalParts(ctx context.Context, in *blob.Store) ([]gang.OutputPart, error) {
+func (l listing) uncommittedFinalParts(ctx context.Context, store *blob.Store) ([]gang.OutputPart, error) {
 	var parts []gang.OutputPart
 	for _, p := range slices.SortedFunc(maps.Keys(l.shards), comparePoints) {
 		if !l.isUncommittedFinal(p) {
@@ -41,7 +41,7 @@ func (l listing) uncommittedFinalParts(ctx context.Context, in *blob.Store) ([]g
 			if _, err := fmt.Sscanf(path.Base(key), partName, &member); err != nil {
 				continue
 			}
-			files, err := readFinalPart(ctx, in, p, member)
+			files, err := readFinalPart(ctx, store, p, member)
 			if errors.Is(err, ErrUnusable) || errors.Is(err, blob.ErrDamaged) {
 				continue // a retry cannot help, and the gang's other files must stay accessible
 			} else if err != nil {
@@ -53,8 +53,8 @@ func (l listing) uncommittedFinalParts(ctx context.Context, in *blob.Store) ([]g
 	return parts, nil
 }
 
-func readFinalPart(ctx context.Context, in *blob.Store, p Point, member int) ([]gang.OutputPart, error) {
-	part, err := joinParts(ctx, in, p, []int{member})
+func readFinalPart(ctx context.Context, store *blob.Store, p Point, member int) ([]gang.OutputPart, error) {
+	part, err := joinParts(ctx, store, p, []int{member})
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func readFinalPart(ctx context.Context, in *blob.Store, p Point, member int) ([]
 	if err := m.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
-	trees, err := m.Trees(ctx, in)
+	trees, err := m.Trees(ctx, store)
 	if err != nil {
 		return nil, err
 	}
@@ -104,15 +104,15 @@ func (files filesByPath) resolve(name string) (File, bool) {
 
 // NewestFiles returns the files of a gang's newest committed checkpoint, or nil if that checkpoint is unusable. It
 // omits the versions that a merged directory hides, because a restore may drop them.
-func NewestFiles(ctx context.Context, in *blob.Store, id gang.ID) ([]File, error) {
-	l, err := list(ctx, in, id)
+func NewestFiles(ctx context.Context, store *blob.Store, id gang.ID) ([]File, error) {
+	l, err := list(ctx, store, id)
 	if err != nil || len(l.committed) == 0 {
 		return nil, err
 	}
 	var trees []Tree
-	m, err := Load(ctx, in, slices.MaxFunc(l.committed, comparePoints).Key())
+	m, err := Load(ctx, store, slices.MaxFunc(l.committed, comparePoints).Key())
 	if err == nil {
-		trees, err = m.pooledTrees(ctx, in)
+		trees, err = m.pooledTrees(ctx, store)
 	}
 	if errors.Is(err, ErrUnusable) {
 		return nil, nil

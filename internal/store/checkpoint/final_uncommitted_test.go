@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-func TestUncommittedFinalPartsDeliverLinkedFiles(t *testing.T) {
-	store, _ := open(t)
-	dir := folder(t)
+func TestUncommittedFinalParts_ResolvesLinksToFiles(t *testing.T) {
+	store, _ := openStore(t)
+	dir := newTempRoot(t)
 	content := []byte("weights")
 	if err := dir.WriteFile("step-2.pt", content, 0o644); err != nil {
 		t.Fatal(err)

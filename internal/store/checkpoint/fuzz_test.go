@@ -29,17 +29,17 @@ func FuzzManifest(f *testing.F) {
 		}
 		for _, p := range others {
 			if p.Gang != m.Gang || p.Key() != key {
-				t.Errorf("%q is taken for the checkpoint %+v of gang %s", key, p, m.Gang)
+				t.Errorf("key %q was parsed as the wrong checkpoint %+v for gang %s", key, p, m.Gang)
 			}
 		}
 		for _, s := range m.Shards {
 			if path.Dir(s.Key) != path.Dir(m.Point().Key()) {
-				t.Errorf("the checkpoint %s has the shard %s", m.Point().Key(), s.Key)
+				t.Errorf("the checkpoint %s has the shard %s, which is outside its folder", m.Point().Key(), s.Key)
 			}
 		}
 		again, _, err := Decode(gang.Encode(m), nil, nil)
 		if err != nil || !reflect.DeepEqual(again, m) && !bytes.Equal(gang.Encode(again), gang.Encode(m)) {
-			t.Errorf("it comes back as %+v: %v", again, err)
+			t.Errorf("the manifest changed in a JSON round trip: got %+v, %v", again, err)
 		}
 	})
 }

@@ -42,8 +42,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// state returns a rank's state, which is too large for a single write.
-func state(rank, step int) []byte {
+// rankState returns a rank's state, which is too large for a single write.
+func rankState(rank, step int) []byte {
 	return bytes.Repeat(fmt.Appendf(nil, "rank %d after step %d. ", rank, step), 4000)
 }
 
@@ -63,7 +63,7 @@ func save(dir string, step int) error {
 	m := checkpoint.Manifest{Gang: testGang, Saved: gang.Saved{Attempt: 1, Step: step, Steps: 30}}
 	for rank := range ranks {
 		order := runner.Order{Attempt: runner.Attempt{Gang: string(testGang), Number: 1}, Rank: rank, CheckpointDir: filepath.Join(dir, "node")}
-		written, err := order.WriteShard(step, state(rank, step))
+		written, err := order.WriteShard(step, rankState(rank, step))
 		if err != nil {
 			return err
 		}
@@ -88,9 +88,9 @@ func save(dir string, step int) error {
 	return checkpoint.Prune(ctx, s, m.Point(), keep...)
 }
 
-// TestKilledAtAnyMoment kills the process that saves a step before each of its system calls that changes a file. The
-// last committed checkpoint must be intact, and the next save must clean up.
-func TestKilledAtAnyMoment(t *testing.T) {
+// TestSave_SurvivesKillAtAnySystemCall kills the process that saves a step before each of its system calls that
+// changes a file. The last committed checkpoint must be intact, and the next save must clean up.
+func TestSave_SurvivesKillAtAnySystemCall(t *testing.T) {
 	before := t.TempDir()
 	for step := 1; step <= gang.MaxSaved; step++ {
 		if err := save(before, step); err != nil {
@@ -104,28 +104,27 @@ func TestKilledAtAnyMoment(t *testing.T) {
 		if err := os.CopyFS(dir, os.DirFS(before)); err != nil {
 			t.Fatal(err)
 		}
-		done = saveAndDie(t, dir, gang.MaxSaved+1, killPoints)
-		newest[newestIn(t, dir)]++
+		done = saveAndKill(t, dir, gang.MaxSaved+1, killPoints)
+		newest[fetchNewestStep(t, dir)]++
 		if err := save(dir, gang.MaxSaved+2); err != nil {
 			t.Fatalf("the save after one that was killed at its change %d: %v", killPoints, err)
 		}
-		if step := newestIn(t, dir); step != gang.MaxSaved+2 {
-			t.Fatalf("after another save the newest is step %d", step)
+		if step := fetchNewestStep(t, dir); step != gang.MaxSaved+2 {
+			t.Fatalf("the newest checkpoint is of step %d, want the step that was just saved", step)
 		}
 		if left, err := filepath.Glob(filepath.Join(dir, "store/checkpoints/*/*")); err != nil || len(left) != gang.MaxSaved {
-			t.Fatalf("killed at change %d, then saved again: %v, %v are left", killPoints, left, err)
+			t.Fatalf("after a kill at change %d and another save, the checkpoints are %v (error: %v), want gang.MaxSaved of them", killPoints, left, err)
 		}
 		os.RemoveAll(dir)
 	}
-	t.Logf("killed at %d moments; the newest checkpoint was then that of step (times): %v", killPoints-1, newest)
+	t.Logf("killed at %d points; number of kills by the newest surviving step: %v", killPoints-1, newest)
 	if newest[gang.MaxSaved] < 10 || newest[gang.MaxSaved+1] < 3 || len(newest) != 2 {
-		t.Errorf("the newest were %v: the kills missed the writing or the removal", newest)
+		t.Errorf("number of kills by the newest surviving step: %v; want kills both before and after the commit", newest)
 	}
 }
 
-// newestIn fetches the newest checkpoint, as the next attempt does, and checks its
-// content.
-func newestIn(t *testing.T, dir string) int {
+// fetchNewestStep fetches the newest checkpoint, as the next attempt does, checks its content, and returns its step.
+func fetchNewestStep(t *testing.T, dir string) int {
 	t.Helper()
 	s, err := blob.Open(t.Context(), "file://"+filepath.Join(dir, "store"))
 	if err != nil {
@@ -134,7 +133,7 @@ func newestIn(t *testing.T, dir string) int {
 	defer s.Close()
 	saved, err := checkpoint.Committed(t.Context(), s, testGang, 1)
 	if err != nil || len(saved) == 0 {
-		t.Fatalf("found %v, %v", saved, err)
+		t.Fatalf("Committed = %v, %v, want at least one checkpoint", saved, err)
 	}
 	into, err := os.OpenRoot(t.TempDir())
 	if err != nil {
@@ -147,16 +146,16 @@ func newestIn(t *testing.T, dir string) int {
 		t.Fatalf("fetch step %d: %v, %v", step, names, err)
 	}
 	for rank, name := range names {
-		if content, err := into.ReadFile(name); err != nil || !bytes.Equal(content, state(rank, step)) {
-			t.Fatalf("rank %d's state of step %d is another: %v", rank, step, err)
+		if content, err := into.ReadFile(name); err != nil || !bytes.Equal(content, rankState(rank, step)) {
+			t.Fatalf("rank %d's state of step %d has the wrong content: %v", rank, step, err)
 		}
 	}
 	return step
 }
 
-// saveAndDie saves a step in a child process, and kills it after the given number of file changes. It reports whether
-// the process finished first.
-func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
+// saveAndKill saves a step in a child process, and kills it after the given number of file changes. It reports
+// whether the process finished first.
+func saveAndKill(t *testing.T, dir string, step, changes int) (done bool) {
 	t.Helper()
 	runtime.LockOSThread() // all ptrace requests must come from one thread
 	defer runtime.UnlockOSThread()
@@ -166,7 +165,7 @@ func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
 		Sys:   &syscall.SysProcAttr{Ptrace: true},
 	})
 	if errors.Is(err, syscall.EPERM) {
-		t.Skip("no process may be traced here")
+		t.Skip("ptrace is not permitted")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -182,7 +181,7 @@ func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
 		case !status.Stopped():
 			if stopped == pid {
 				if status.ExitStatus() > 0 {
-					t.Fatalf("the save failed by itself, with code %d", status.ExitStatus())
+					t.Fatalf("the save exited with code %d before it was killed", status.ExitStatus())
 				}
 				return status.Exited()
 			}
@@ -215,7 +214,7 @@ func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
 
 // changesFile reports whether a traced thread is about to change a file, or a directory.
 func changesFile(thread int) bool {
-	// struct ptrace_syscall_info of linux/ptrace.h, at the entry of a call.
+	// This is struct ptrace_syscall_info of linux/ptrace.h, in the form that it has at the entry of a call.
 	var call struct {
 		Op     uint8
 		_      [3]uint8

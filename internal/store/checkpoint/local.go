@@ -15,11 +15,12 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// A local save is complete on the nodes' disks when its attempt ends, and becomes a checkpoint afterwards. Each
-// member's node stores its plan, then its contents, and then its part. Once all parts are stored, the leader commits
-// them. Until then, the plans alone let the gang resume on the same nodes.
+// A local save is a checkpoint that is complete on the nodes' disks when its attempt ends, but is uploaded
+// afterwards. Each member's node stores three things in order: its plan (a PartPlan), its files' contents, and its
+// part (a memberPart). Once all parts are stored, the leader commits them. Until then, the plans alone let the gang
+// resume on the same nodes.
 
-// The object names of a member's plan, and of the marker with which it reports that its part is lost.
+// These are the object names of a member's plan, and of the marker with which a member reports that its part is lost.
 const (
 	planName = "member-%d.plan"
 	lostName = "member-%d.lost"
@@ -36,24 +37,24 @@ func (p Point) memberKey(name string, member int) string {
 }
 
 // PutPlan stores the plan of a member's part of the local save at p.
-func (plan PartPlan) PutPlan(ctx context.Context, to *blob.Store, p Point, member int) error {
-	return to.Persistent().Replace(ctx, p.memberKey(planName, member), gang.Encode(plan), "application/json")
+func (plan PartPlan) PutPlan(ctx context.Context, store *blob.Store, p Point, member int) error {
+	return store.Persistent().Replace(ctx, p.memberKey(planName, member), gang.Encode(plan), "application/json")
 }
 
 // PutLocal stores a member's part of the local save at p, and returns its trees by rank. It is idempotent.
 //
 // New contents go to the next attempt's folder in the pool. No commit of p's attempt prunes that folder, and the next
 // attempt finds the files that it resumed from already there.
-func (plan PartPlan) PutLocal(ctx context.Context, to *blob.Store, p Point, open OpenFunc) (map[int]Tree, error) {
-	pool, err := OpenPool(ctx, to, Point{Gang: p.Gang, Attempt: p.Attempt + 1})
+func (plan PartPlan) PutLocal(ctx context.Context, store *blob.Store, p Point, open OpenFunc) (map[int]Tree, error) {
+	pool, err := OpenPool(ctx, store, Point{Gang: p.Gang, Attempt: p.Attempt + 1})
 	if err != nil {
 		return nil, err
 	}
 	return plan.putContents(ctx, pool, open, checkUnchanged)
 }
 
-func checkUnchanged(f File, open *os.File) error {
-	info, err := open.Stat()
+func checkUnchanged(f File, file *os.File) error {
+	info, err := file.Stat()
 	if err == nil && (info.Size() != f.Bytes || info.ModTime().UnixNano() != f.Modified) {
 		return fmt.Errorf("%s %w", f.Path, ErrOverwritten)
 	}
@@ -61,15 +62,15 @@ func checkUnchanged(f File, open *os.File) error {
 }
 
 // PutLost reports to the leader that a member's part of the local save at p will never be stored.
-func PutLost(ctx context.Context, to *blob.Store, p Point, member int) error {
-	return to.Persistent().Replace(ctx, p.memberKey(lostName, member), nil, "application/octet-stream")
+func PutLost(ctx context.Context, store *blob.Store, p Point, member int) error {
+	return store.Persistent().Replace(ctx, p.memberKey(lostName, member), nil, "application/octet-stream")
 }
 
 // PlannedTrees returns a tree for each rank of the local save at p, whose new files have no SHA-256 yet.
 // The error wraps blob.ErrNotFound until all members have stored their plans, and ErrUnusable if the
 // trees cannot be known before the upload.
-func PlannedTrees(ctx context.Context, from *blob.Store, p Point, members int) ([]Tree, error) {
-	keys, err := from.Keys(ctx, p.folder())
+func PlannedTrees(ctx context.Context, store *blob.Store, p Point, members int) ([]Tree, error) {
+	keys, err := store.Keys(ctx, p.folder())
 	if err != nil {
 		return nil, err
 	}
@@ -78,9 +79,9 @@ func PlannedTrees(ctx context.Context, from *blob.Store, p Point, members int) (
 	}
 	plans := make([]PartPlan, members)
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(transfers)
+	group.SetLimit(parallelTransfers)
 	for member := range plans {
-		group.Go(func() error { return readPlan(ctx, from, p.memberKey(planName, member), &plans[member]) })
+		group.Go(func() error { return readPlan(ctx, store, p.memberKey(planName, member), &plans[member]) })
 	}
 	if err := group.Wait(); err != nil {
 		return nil, err
@@ -101,8 +102,8 @@ func PlannedTrees(ctx context.Context, from *blob.Store, p Point, members int) (
 	return trees, nil
 }
 
-func readPlan(ctx context.Context, from *blob.Store, key string, into *PartPlan) error {
-	body, err := from.OpenOnce(ctx, key)
+func readPlan(ctx context.Context, store *blob.Store, key string, into *PartPlan) error {
+	body, err := store.OpenOnce(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -122,9 +123,9 @@ func (p Point) membersWithout(name string, members int, keys []string) (missing 
 
 // CommitLocal commits the checkpoint m from the members' parts of a local save. If any parts are missing, it returns
 // those members instead. The error wraps ErrLost or ErrUnusable if a retry cannot help. It is idempotent.
-func CommitLocal(ctx context.Context, to *blob.Store, m Manifest, members int) (missing []int, err error) {
+func CommitLocal(ctx context.Context, store *blob.Store, m Manifest, members int) (missing []int, err error) {
 	p := m.Point()
-	keys, err := to.Keys(ctx, p.folder())
+	keys, err := store.Keys(ctx, p.folder())
 	if err != nil || slices.Contains(keys, p.Key()) {
 		return nil, err
 	}
@@ -138,7 +139,7 @@ func CommitLocal(ctx context.Context, to *blob.Store, m Manifest, members int) (
 		return missing, nil
 	}
 
-	all, err := joinParts(ctx, to, p, p.membersWithout(partName, members, nil))
+	all, err := joinParts(ctx, store, p, p.membersWithout(partName, members, nil))
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +148,7 @@ func CommitLocal(ctx context.Context, to *blob.Store, m Manifest, members int) (
 	if err := m.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
-	err = Commit(ctx, to, m)
+	err = Commit(ctx, store, m)
 	if _, unrestorable := errors.AsType[unrestorableError](err); unrestorable {
 		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}

@@ -24,9 +24,9 @@ type PartPlan struct {
 	First int `json:"first"`
 	Ranks int `json:"ranks"`
 	World int `json:"world"`
-	// Dirs are the checkpoint directories, by their first rank.
+	// Dirs maps the first rank of each checkpoint directory to that directory.
 	Dirs map[int]PlannedDir `json:"dirs"`
-	// Model is as in Manifest.
+	// Model is the digest of the weights with which the checkpoint was saved.
 	Model string `json:"model,omitempty"`
 	// Latest holds the contents of the member's latest save, which a final checkpoint does not upload again.
 	Latest []Content `json:"latest,omitempty"`
@@ -44,8 +44,8 @@ type PlannedDir struct {
 type OpenFunc func(rank int, path string) (*os.File, error)
 
 // PutFinal stores a member's part of the final checkpoint at p. It is idempotent.
-func (plan PartPlan) PutFinal(ctx context.Context, to *blob.Store, p Point, member int, open OpenFunc) error {
-	pool, err := openFinalPool(ctx, to, p, plan.Latest)
+func (plan PartPlan) PutFinal(ctx context.Context, store *blob.Store, p Point, member int, open OpenFunc) error {
+	pool, err := openFinalPool(ctx, store, p, plan.Latest)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (plan PartPlan) PutFinal(ctx context.Context, to *blob.Store, p Point, memb
 	if err != nil {
 		return err
 	}
-	return plan.PutPart(ctx, to, p, member, trees)
+	return plan.PutPart(ctx, store, p, member, trees)
 }
 
 // checkFunc checks a file after its upload.
@@ -73,16 +73,16 @@ func (plan PartPlan) putContents(ctx context.Context, pool *Pool, open OpenFunc,
 }
 
 // PutPart stores a member's complete trees, and then the list of them, from which the leader commits the checkpoint at p.
-func (plan PartPlan) PutPart(ctx context.Context, to *blob.Store, p Point, member int, trees map[int]Tree) error {
+func (plan PartPlan) PutPart(ctx context.Context, store *blob.Store, p Point, member int, trees map[int]Tree) error {
 	part := memberPart{World: plan.World, Model: plan.Model}
 	for rank := plan.First; rank < plan.First+plan.Ranks; rank++ {
-		shard, err := PutTree(ctx, to, p, rank, trees[rank])
+		shard, err := PutTree(ctx, store, p, rank, trees[rank])
 		if err != nil {
 			return err
 		}
 		part.Shards = append(part.Shards, shard)
 	}
-	return to.Persistent().Replace(ctx, p.memberKey(partName, member), gang.Encode(part), "application/json")
+	return store.Persistent().Replace(ctx, p.memberKey(partName, member), gang.Encode(part), "application/json")
 }
 
 // putContents uploads the files that the pool lacks, and returns the completed tree.
@@ -106,7 +106,7 @@ func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open 
 		uploads.Go(func() error {
 			err := put()
 			if errors.Is(err, ErrOverwritten) {
-				return put() // the node may have copied the file before it was overwritten
+				return put() // try once more, because the node may have made a copy of the file before it was overwritten
 			}
 			return err
 		})
@@ -117,7 +117,7 @@ func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open 
 	tree := d.Tree
 	tree.Files = nil
 	for _, f := range files {
-		if f.SHA256 != "" && f.SHA256 == d.CopyOf[f.Path] { // this unchanged copy would hide any newer version from the file's owner
+		if f.SHA256 != "" && f.SHA256 == d.CopyOf[f.Path] { // omit this unchanged copy, which would hide a newer version saved by the file's owner
 			tree.Touched = append(tree.Touched, f)
 		} else {
 			tree.Files = append(tree.Files, f)

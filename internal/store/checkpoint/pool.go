@@ -14,15 +14,15 @@ import (
 )
 
 // Pool holds the file contents of all directory checkpoints of a gang, so that an unchanged file is uploaded once.
-// Each attempt uploads to its own folder, and so relies on an earlier attempt's object only after it has downloaded
-// and verified it.
+// Each attempt uploads to its own folder. An attempt refers to an earlier attempt's object only after it has
+// downloaded and verified that object.
 type Pool struct {
 	store *blob.Store
 	point Point
 	// sizes maps the keys that existed when the pool was opened to their sizes.
 	sizes map[string]int64
 	// reusable is nil unless the pool is for a final checkpoint. In that case it holds the only contents that may be
-	// reused, by SHA-256.
+	// reused, keyed by SHA-256.
 	reusable map[string]Content
 }
 
@@ -41,9 +41,9 @@ func (c Content) key(p Point) string {
 }
 
 // OpenPool lists the pool for the checkpoint at p.
-func OpenPool(ctx context.Context, in *blob.Store, p Point) (*Pool, error) {
-	pool := &Pool{store: in, point: p, sizes: make(map[string]int64)}
-	err := in.Walk(ctx, poolPrefix(p.Gang), func(o blob.Object) error {
+func OpenPool(ctx context.Context, store *blob.Store, p Point) (*Pool, error) {
+	pool := &Pool{store: store, point: p, sizes: make(map[string]int64)}
+	err := store.Walk(ctx, poolPrefix(p.Gang), func(o blob.Object) error {
 		pool.sizes[o.Key] = o.Bytes
 		return nil
 	})
@@ -66,9 +66,9 @@ func (p *Pool) Put(ctx context.Context, content io.ReadSeeker) (Content, error) 
 }
 
 // pooledTrees returns the trees of the shards that can refer to the pool.
-func (m Manifest) pooledTrees(ctx context.Context, from *blob.Store) ([]Tree, error) {
+func (m Manifest) pooledTrees(ctx context.Context, store *blob.Store) ([]Tree, error) {
 	m.Shards = slices.DeleteFunc(slices.Clone(m.Shards), func(s Shard) bool { return !s.isTree() })
-	return m.Trees(ctx, from)
+	return m.Trees(ctx, store)
 }
 
 // unrestorableError is the reason why the shards cannot become a checkpoint.
@@ -76,10 +76,10 @@ type unrestorableError string
 
 func (e unrestorableError) Error() string { return string(e) }
 
-// checkRestorable fails if the checkpoint is too large for one directory, or refers to a missing
-// object. After a failover, the previous commit may have pruned what a member uploaded for this one.
-func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
-	trees, err := m.pooledTrees(ctx, in)
+// checkRestorable fails if the checkpoint is too large for one directory, or refers to a missing object. An object
+// can be missing after a failover, because the previous commit may have pruned what a member uploaded for this one.
+func (m Manifest) checkRestorable(ctx context.Context, store *blob.Store) error {
+	trees, err := m.pooledTrees(ctx, store)
 	if err != nil || len(trees) == 0 {
 		return err
 	}
@@ -87,7 +87,7 @@ func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
 	if IsMerged(trees) && len(Merge(trees, files)) > MaxEntries {
 		return unrestorableError(fmt.Sprintf("the nodes have more than %d files together; delete old checkpoints", MaxEntries))
 	}
-	pool, err := OpenPool(ctx, in, m.Point())
+	pool, err := OpenPool(ctx, store, m.Point())
 	if err != nil {
 		return err
 	}
@@ -99,20 +99,20 @@ func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
 
 // prunePool deletes the pool's objects that no checkpoint in the listing refers to. It leaves the objects of attempts
 // after newest.Attempt.
-func prunePool(ctx context.Context, in *blob.Store, newest Point, l listing) error {
+func prunePool(ctx context.Context, store *blob.Store, newest Point, l listing) error {
 	if !slices.Contains(l.committed, newest) {
 		return fmt.Errorf("the store does not list %s", newest.Key())
 	}
-	pool, err := OpenPool(ctx, in, newest)
+	pool, err := OpenPool(ctx, store, newest)
 	if err != nil {
 		return err
 	}
 	for _, p := range l.committed {
-		m, err := Load(ctx, in, p.Key())
+		m, err := Load(ctx, store, p.Key())
 		if err != nil {
 			return err
 		}
-		trees, err := m.pooledTrees(ctx, in)
+		trees, err := m.pooledTrees(ctx, store)
 		if err != nil {
 			return err
 		}
@@ -120,22 +120,22 @@ func prunePool(ctx context.Context, in *blob.Store, newest Point, l listing) err
 			delete(pool.sizes, f.key(p))
 		}
 	}
-	parts, err := l.uncommittedFinalParts(ctx, in)
+	parts, err := l.uncommittedFinalParts(ctx, store)
 	if err != nil {
 		return err
 	}
 	for _, part := range parts {
 		delete(pool.sizes, part.Key)
 	}
-	later := poolFolder(newest.Gang, newest.Attempt+1)
-	maps.DeleteFunc(pool.sizes, func(key string, _ int64) bool { return key >= later })
+	laterAttempts := poolFolder(newest.Gang, newest.Attempt+1)
+	maps.DeleteFunc(pool.sizes, func(key string, _ int64) bool { return key >= laterAttempts })
 	return pool.removeAll(ctx)
 }
 
 // removeAll deletes the listed objects.
 func (p *Pool) removeAll(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(transfers)
+	group.SetLimit(parallelTransfers)
 	for key := range p.sizes {
 		group.Go(func() error { return p.store.Remove(ctx, key) })
 	}

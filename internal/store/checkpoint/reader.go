@@ -44,7 +44,7 @@ func (r Reader) List(ctx context.Context, g *gang.Record) (files []client.Checkp
 			gang.ErrNotDownloadable, path.Join(r.SharedDir(ctx, g.Template), string(m.Gang), "checkpoint"), g.Template)
 	}
 	dir, perRank := combine(trees)
-	return describe(m.Point(), dir), perRank, nil
+	return describeFiles(m.Point(), dir), perRank, nil
 }
 
 // Open opens the content at a key that List has returned for g, and returns its SHA-256. It accepts only the keys of

@@ -49,7 +49,7 @@ type File struct {
 	Seen int64 `json:"seen,omitempty"`
 	// Log is true if the file is appended to continuously, whatever its name.
 	Log bool `json:"log,omitempty"`
-	// Old is true if the file was not written by the save that this checkpoint holds.
+	// Old is true if the file was written before the save that this checkpoint holds.
 	Old bool `json:"old,omitempty"`
 }
 
@@ -70,14 +70,15 @@ type Tree struct {
 	Superseded []string `json:"superseded,omitempty"`
 	// Merged is true if the ranks' trees are parts of one directory.
 	Merged bool `json:"merged,omitempty"`
-	// MaybeShard is true if the gang did not explicitly choose merging, so its members' files may be independent of each other.
+	// MaybeShard is true if the gang did not explicitly choose merging. Files of different members with the same path
+	// may then be separate shards, rather than versions of one file.
 	MaybeShard bool `json:"maybe_shard,omitempty"`
 	// Removed holds the paths that this rank has deleted from the merged directory.
 	Removed Removals `json:"removed,omitempty"`
 	// External is true if the files are on a shared file system instead.
 	External bool `json:"external,omitempty"`
-	// PathName is the component of the directory's path that names a gang, on nodes where the path has one. A gang
-	// that resumes another inherits it.
+	// PathName is the gang's name as it appears in the path of the checkpoint directory, on nodes where that path
+	// includes one. A gang that resumes another gang inherits it.
 	PathName string `json:"path_name,omitempty"`
 	// Histories let the next attempt continue the numbering of saves. Ranks is how many ranks share the directory.
 	Histories []History `json:"histories,omitempty"`
@@ -100,12 +101,12 @@ func validPath(path string) bool {
 }
 
 // PutTree stores the shard of one rank. The contents of its files must be in the Pool.
-func PutTree(ctx context.Context, to *blob.Store, p Point, rank int, t Tree) (Shard, error) {
+func PutTree(ctx context.Context, store *blob.Store, p Point, rank int, t Tree) (Shard, error) {
 	index := gang.Encode(t)
 	if len(index) > maxTreeBytes {
 		return Shard{}, fmt.Errorf("the list of checkpoint files exceeds %d MiB; delete old checkpoints", maxTreeBytes>>20)
 	}
-	a, err := to.Persistent().PutContent(ctx, p.folder(), bytes.NewReader(index), indexExtension, "application/json")
+	a, err := store.Persistent().PutContent(ctx, p.folder(), bytes.NewReader(index), indexExtension, "application/json")
 	if err != nil {
 		return Shard{}, fmt.Errorf("save the list of checkpoint files: %w", err)
 	}
@@ -120,11 +121,11 @@ func (s Shard) isRunnerState() bool { return !s.isIndex() && s.Name == "" }
 
 // Trees returns one tree per shard, in the same order, whichever release stored them. A shard of the runner protocol
 // becomes a tree with one file that has no path. The error wraps ErrUnusable if a retry cannot help.
-func (m Manifest) Trees(ctx context.Context, from *blob.Store) ([]Tree, error) {
+func (m Manifest) Trees(ctx context.Context, store *blob.Store) ([]Tree, error) {
 	trees := make([]Tree, len(m.Shards))
 	var total atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(transfers)
+	group.SetLimit(parallelTransfers)
 	for i, s := range m.Shards {
 		if s.isRunnerState() {
 			trees[i].Files = []File{{Rank: s.Rank, Content: Content{SHA256: s.SHA256, Bytes: s.Bytes}}}
@@ -134,7 +135,7 @@ func (m Manifest) Trees(ctx context.Context, from *blob.Store) ([]Tree, error) {
 			if s.isIndex() && (s.Bytes > maxTreeBytes || total.Add(s.Bytes) > maxTreesBytes) {
 				return fmt.Errorf("%w: its lists of files exceed %d MiB; delete old checkpoints", ErrUnusable, maxTreesBytes>>20)
 			}
-			trees[i], err = m.readTree(ctx, from, s)
+			trees[i], err = m.readTree(ctx, store, s)
 			return err
 		})
 	}
@@ -153,11 +154,11 @@ func Files(trees []Tree) (files []File) {
 	return files
 }
 
-func (m Manifest) readTree(ctx context.Context, from *blob.Store, s Shard) (t Tree, err error) {
+func (m Manifest) readTree(ctx context.Context, store *blob.Store, s Shard) (t Tree, err error) {
 	if s.isTree() {
-		err = fetchList(ctx, from, s.object(), s.Rank, &t)
+		err = fetchList(ctx, store, s.object(), s.Rank, &t)
 	} else {
-		t, err = m.convert(ctx, from, s)
+		t, err = m.convert(ctx, store, s)
 	}
 	if err != nil {
 		return Tree{}, err
@@ -176,9 +177,9 @@ func (s Shard) object() gang.Artifact {
 }
 
 // fetchList decodes an object that lists files of a rank in JSON.
-func fetchList(ctx context.Context, from *blob.Store, object gang.Artifact, rank int, into any) error {
+func fetchList(ctx context.Context, store *blob.Store, object gang.Artifact, rank int, into any) error {
 	var text bytes.Buffer
-	if err := from.Fetch(ctx, object, &text); err != nil {
+	if err := store.Fetch(ctx, object, &text); err != nil {
 		return fetchError(object.Key, err)
 	}
 	if err := json.Unmarshal(text.Bytes(), into); err != nil {

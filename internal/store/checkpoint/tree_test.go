@@ -46,7 +46,7 @@ func pooledObjects(t *testing.T, store *blob.Store) []string {
 }
 
 func TestPrune_DeletesOnlyUnreferencedContent(t *testing.T) {
-	store, _ := open(t)
+	store, _ := openStore(t)
 	first, files := putTree(t, store, 1, 1, nil, "best", "rotated")
 	second, files := putTree(t, store, 1, 2, files[:1], "previous")
 	third, _ := putTree(t, store, 2, 3, files[:1], "läst")
@@ -54,35 +54,35 @@ func TestPrune_DeletesOnlyUnreferencedContent(t *testing.T) {
 	err := errors.Join(Commit(t.Context(), store, first), Commit(t.Context(), store, second), Commit(t.Context(), store, third),
 		Prune(t.Context(), store, third.Point(), second.Point()))
 	if keys := pooledObjects(t, store); err != nil || len(keys) != 4 {
-		t.Fatalf("objects after pruning: %v: %v", keys, err)
+		t.Fatalf("objects after pruning = %v (error: %v), want 4", keys, err)
 	}
 	for m, want := range map[*Manifest]string{&second: "previous", &third: "läst"} {
-		into := folder(t)
+		into := newTempRoot(t)
 		_, _, err := Fetch(t.Context(), store, m.Point().Key(), into)
 		best, _ := into.ReadFile("0/step 8/best")
 		if got, _ := into.ReadFile("0/step 8/" + want); err != nil || string(got) != want || string(best) != "best" {
-			t.Errorf("step %d: got %q and %q: %v", m.Step, best, got, err)
+			t.Errorf("step %d: got the wrong contents %q and %q (error: %v)", m.Step, best, got, err)
 		}
 	}
 	if err := Drop(t.Context(), store, "sea-1"); err != nil || len(pooledObjects(t, store)) > 0 {
-		t.Errorf("objects after Drop: %v: %v", pooledObjects(t, store), err)
+		t.Errorf("objects after Drop = %v (error: %v), want none", pooledObjects(t, store), err)
 	}
 }
 
 func TestCommit_RefusesMissingContent(t *testing.T) {
-	store, _ := open(t)
+	store, _ := openStore(t)
 	m, _ := putTree(t, store, 1, 1, nil, "model")
 	if err := store.Remove(t.Context(), pooledObjects(t, store)...); err != nil {
 		t.Fatal(err)
 	}
 	err := Commit(t.Context(), store, m)
 	if saved, _ := Committed(t.Context(), store, m.Gang, 1); err == nil || len(saved) > 0 {
-		t.Errorf("committed %v: %v", saved, err)
+		t.Errorf("the checkpoints are %v and Commit returned %v, want none and an error", saved, err)
 	}
 }
 
 func TestCommit_RefusesAnUnrestorableCheckpoint(t *testing.T) {
-	store, _ := open(t)
+	store, _ := openStore(t)
 	m := Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 1}}
 	for rank := range 2 {
 		tree := Tree{Merged: true}
@@ -96,12 +96,12 @@ func TestCommit_RefusesAnUnrestorableCheckpoint(t *testing.T) {
 		m.Shards = append(m.Shards, shard)
 	}
 	if err := Commit(t.Context(), store, m); err == nil || !strings.Contains(err.Error(), "delete old checkpoints") {
-		t.Errorf("got %v", err)
+		t.Errorf("Commit returned %v, want an error about too many files", err)
 	}
 }
 
-func TestInvalidFileListIsUnusable(t *testing.T) {
-	store, _ := open(t)
+func TestFetch_InvalidFileListIsUnusable(t *testing.T) {
+	store, _ := openStore(t)
 	sum := strings.Repeat("0", 64)
 	for step, index := range []string{
 		`{`,
@@ -116,8 +116,8 @@ func TestInvalidFileListIsUnusable(t *testing.T) {
 		if err := errors.Join(err, Commit(t.Context(), store, m)); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := Fetch(t.Context(), store, m.Point().Key(), folder(t)); !errors.Is(err, ErrUnusable) {
-			t.Errorf("%s: %v", index, err)
+		if _, _, err := Fetch(t.Context(), store, m.Point().Key(), newTempRoot(t)); !errors.Is(err, ErrUnusable) {
+			t.Errorf("Fetch with the file list %s returned %v, want ErrUnusable", index, err)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func FuzzFileList(f *testing.F) {
 		f.Add(list)
 	}
 	f.Fuzz(func(t *testing.T, list string) {
-		store, _ := open(t)
+		store, _ := openStore(t)
 		a, err := store.PutContent(t.Context(), "lists/", strings.NewReader(list), indexExtension, "")
 		if err != nil {
 			t.Fatal(err)
@@ -136,7 +136,7 @@ func FuzzFileList(f *testing.F) {
 		for _, name := range []string{"", treeName} {
 			trees, err := Manifest{Shards: []Shard{{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes, Name: name}}}.Trees(t.Context(), store)
 			if err != nil && !errors.Is(err, ErrUnusable) || slices.ContainsFunc(Files(trees), func(f File) bool { return !filepath.IsLocal(f.Path) }) {
-				t.Errorf("got %v, %v", trees, err)
+				t.Errorf("Trees = %v, %v, want only local paths, or ErrUnusable", trees, err)
 			}
 		}
 	})

@@ -10,12 +10,12 @@ import (
 
 // Verify reads a whole checkpoint, one object at a time. The error wraps ErrUnusable if a part of it
 // is missing or corrupt.
-func Verify(ctx context.Context, in *blob.Store, p Point) error {
-	m, err := Load(ctx, in, p.Key())
+func Verify(ctx context.Context, store *blob.Store, p Point) error {
+	m, err := Load(ctx, store, p.Key())
 	if err != nil {
 		return err
 	}
-	trees, err := m.Trees(ctx, in)
+	trees, err := m.Trees(ctx, store)
 	if err != nil {
 		return err
 	}
@@ -25,8 +25,8 @@ func Verify(ctx context.Context, in *blob.Store, p Point) error {
 			objects[gang.Artifact{Key: f.key(p), SHA256: f.SHA256, Bytes: f.Bytes}] = true
 		}
 	}
-	for object := range objects { // finds most damage without reading any content
-		stored, err := in.Stat(ctx, object.Key)
+	for object := range objects { // check the sizes first, which finds most damage without reading any content
+		stored, err := store.Stat(ctx, object.Key)
 		if err == nil && stored.Bytes != object.Bytes {
 			err = blob.ErrDamaged
 		}
@@ -35,7 +35,7 @@ func Verify(ctx context.Context, in *blob.Store, p Point) error {
 		}
 	}
 	for object := range objects {
-		if err := in.Fetch(ctx, object, io.Discard); err != nil {
+		if err := store.Fetch(ctx, object, io.Discard); err != nil {
 			return fetchError(object.Key, err)
 		}
 	}

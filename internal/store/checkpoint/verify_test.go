@@ -18,7 +18,7 @@ func TestVerify_FindsDamageInEveryObject(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s, dir := open(t)
+	s, dir := openStore(t)
 	ctx := t.Context()
 	p := Point{"sea-1", 1, 3}
 	pool, err := OpenPool(ctx, s, p)
@@ -43,7 +43,7 @@ func TestVerify_FindsDamageInEveryObject(t *testing.T) {
 			check(Verify(ctx, s, p))
 			check(damage())
 			if err := Verify(ctx, s, p); !errors.Is(err, ErrUnusable) {
-				t.Errorf("%s is %s: %v", key, name, err)
+				t.Errorf("with %s %s, Verify returned %v, want ErrUnusable", key, name, err)
 			}
 			check(os.WriteFile(path, whole, 0o600))
 		}

@@ -126,9 +126,9 @@ func await[T any](t *testing.T, what string, c <-chan T) T {
 // lossyProxy is a proxy in front of Consul. It can forward transactions and drop their responses, or refuse all requests.
 type lossyProxy struct {
 	addr string
-	// lose is how many more transaction responses are dropped.
-	lose atomic.Int64
-	down atomic.Bool
+	// responsesToDrop is how many more transaction responses are dropped.
+	responsesToDrop atomic.Int64
+	down            atomic.Bool
 }
 
 func newLossyProxy(t *testing.T) *lossyProxy {
@@ -137,7 +137,7 @@ func newLossyProxy(t *testing.T) *lossyProxy {
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)
 	proxy.ModifyResponse = func(r *http.Response) error {
-		if r.Request.URL.Path == "/v1/txn" && p.lose.Add(-1) >= 0 {
+		if r.Request.URL.Path == "/v1/txn" && p.responsesToDrop.Add(-1) >= 0 {
 			return fmt.Errorf("lost")
 		}
 		return nil

@@ -8,25 +8,25 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// anonymousKey is under the prefix of the gang records, but never exists. Consul checks the permission before it
-// looks for the key.
+// anonymousKey is under the prefix of the gang records, but never exists. It can still test read access, because
+// Consul checks the permission before it looks for the key.
 const anonymousKey = "gangs/.doctor"
 
-// anonymous sends requests without a token or client certificate. Consul's own client cannot,
-// because it takes both from the environment.
-type anonymous struct {
+// anonymousClient sends requests without a token or client certificate. Consul's own client cannot, because it takes
+// both from the environment.
+type anonymousClient struct {
 	client *http.Client
 	kv     url.URL
 }
 
-// newAnonymous returns an anonymous client. conf must have been completed by api.NewClient.
-func newAnonymous(conf *api.Config) anonymous {
+// newAnonymousClient returns an anonymousClient. conf must have been completed by api.NewClient.
+func newAnonymousClient(conf *api.Config) anonymousClient {
 	transport := conf.Transport.Clone()
 	transport.DisableKeepAlives = true
 	if transport.TLSClientConfig != nil {
 		transport.TLSClientConfig.Certificates = nil
 	}
-	return anonymous{
+	return anonymousClient{
 		client: &http.Client{Transport: transport, Timeout: requestTimeout},
 		kv:     url.URL{Scheme: conf.Scheme, Host: conf.Address, Path: conf.PathPrefix + "/v1/kv"},
 	}

@@ -29,12 +29,12 @@ func TestAnonymousCanRead_FollowsTheAnonymousTokensPolicy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
-	server, err := consultest.StartSecured("../../../.bin", management)
+	server, err := consultest.StartSecured("../../../.bin", managementToken)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer server.Remove()
-	t.Setenv("CONSUL_HTTP_TOKEN", management)
+	t.Setenv("CONSUL_HTTP_TOKEN", managementToken)
 	requireAnonymousRead(t, server.Addr, false)
 
 	root, err := api.NewClient(&api.Config{Address: server.Addr})
@@ -53,7 +53,7 @@ func TestAnonymousCanRead_FollowsTheAnonymousTokensPolicy(t *testing.T) {
 	requireAnonymousRead(t, server.Addr, true)
 }
 
-func TestAnonymousCanRead_WithAPermissiveDefaultUnlessTLSIsMutual(t *testing.T) {
+func TestAnonymousCanRead_TrueWithDefaultAllowUnlessTLSIsMutual(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}

@@ -33,7 +33,7 @@ func (s *Store) Campaign(ctx context.Context) (*Term, error) {
 			return term, nil
 		}
 		s.electionFailing.Store(true)
-		if err := retries.failed(ctx, err); err != nil {
+		if err := retries.logAndWait(ctx, err); err != nil {
 			return nil, fmt.Errorf("leader election: %w", err)
 		}
 	}
@@ -44,34 +44,34 @@ func (s *Store) ElectionFailing() bool { return s.electionFailing.Load() }
 
 // candidacy holds the session and health check with which an agent competes for the lock.
 type candidacy struct {
-	store   *Store
-	checkID string
-	session string
-	refused int // consecutive refusals of the lock while it was free
+	store    *Store
+	checkID  string
+	session  string
+	refusals int // counts the consecutive refusals of the lock while it was free
 	// stopCheck stops refreshing the health check and the session.
 	stopCheck context.CancelFunc
 }
 
-// maxRefused is how many times in a row a free lock may be refused before that is reported as an error. A few
+// maxRefusals is how many times in a row a free lock may be refused before that is reported as an error. A few
 // refusals are normal: during the lock delay, or if another agent acquires and releases the lock.
-const maxRefused = 20
+const maxRefusals = 20
 
 // runCandidacy creates a session, and acquires the lock once it is free.
 func (s *Store) runCandidacy(ctx context.Context) (*Term, error) {
 	c := &candidacy{store: s, checkID: s.httpID() + ":" + rand.Text()}
 	// Initialize the keys of a new cluster.
 	for key, value := range map[string]string{epochKey: firstEpoch, sealKey: rand.Text()} {
-		if err := s.ensure(ctx, key, value); err != nil {
+		if err := s.createIfMissing(ctx, key, value); err != nil {
 			return nil, err
 		}
 	}
 	if err := s.registerCheck(ctx, c.checkID); err != nil {
 		return nil, err
 	}
-	alive, stop := context.WithCancel(context.WithoutCancel(ctx))
+	sessionCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	c.stopCheck = stop
-	go s.keepPassing(alive, c.checkID)
-	term, err := c.acquire(ctx, alive)
+	go s.keepPassing(sessionCtx, c.checkID)
+	term, err := c.acquire(ctx, sessionCtx)
 	if err != nil {
 		c.stopCheck()
 		c.destroySession(context.WithoutCancel(ctx))
@@ -80,15 +80,15 @@ func (s *Store) runCandidacy(ctx context.Context) (*Term, error) {
 	return term, nil
 }
 
-// acquire waits for the lock until ctx ends, and renews the session until alive ends.
-func (c *candidacy) acquire(ctx, alive context.Context) (*Term, error) {
+// acquire waits for the lock until ctx ends, and renews the session until sessionCtx ends.
+func (c *candidacy) acquire(ctx, sessionCtx context.Context) (*Term, error) {
 	if err := c.store.waitPassing(ctx, c.checkID); err != nil {
 		return nil, err
 	}
 	if err := c.createSession(ctx); err != nil {
 		return nil, err
 	}
-	go c.renewSession(alive)
+	go c.renewSession(sessionCtx)
 	for {
 		term, err := c.tryLock(ctx)
 		c.store.electionFailing.Store(err != nil)
@@ -130,7 +130,7 @@ func (c *candidacy) tryLock(ctx context.Context) (*Term, error) {
 func (c *candidacy) diagnoseRefusal(ctx context.Context, refusals api.TxnErrors) error {
 	pair, _, err := c.store.get(ctx, leaderKey, &api.QueryOptions{RequireConsistent: true})
 	if err != nil || pair != nil && pair.Session != "" {
-		c.refused = 0
+		c.refusals = 0
 		return err
 	}
 	opts := new(api.QueryOptions).WithContext(ctx)
@@ -141,8 +141,8 @@ func (c *candidacy) diagnoseRefusal(ctx context.Context, refusals api.TxnErrors)
 	if entry == nil {
 		return errors.New("the session expired while waiting for the leader lock")
 	}
-	c.refused++
-	if c.refused > maxRefused {
+	c.refusals++
+	if c.refusals > maxRefusals {
 		return fmt.Errorf("acquire the leader lock: Consul rejected the request although the lock is free: %s: check that gangd's token has the policy terraform/policies/gangd.consul.policy.hcl", refusals[0].What)
 	}
 	c.store.log.Debug("Consul refused the leader lock although it is free", "error", refusals[0].What)
@@ -162,7 +162,7 @@ func (c *candidacy) waitFree(ctx context.Context) error {
 		if pair == nil || pair.Session == "" {
 			return nil
 		}
-		if held, err := leadership(pair); err == nil && held.Name == c.store.identity.Name && index > 0 {
+		if held, err := parseLeadership(pair); err == nil && held.Name == c.store.identity.Name && index > 0 {
 			c.store.log.Warn("a previous process of this agent still holds the leader lock; Consul releases it when its health check fails or the session is destroyed", "session", pair.Session)
 		}
 		index = nextIndex(index, meta.LastIndex)
@@ -170,8 +170,8 @@ func (c *candidacy) waitFree(ctx context.Context) error {
 	return nil
 }
 
-// ensure creates a key, unless it exists.
-func (s *Store) ensure(ctx context.Context, key, value string) error {
+// createIfMissing creates a key, unless it exists.
+func (s *Store) createIfMissing(ctx context.Context, key, value string) error {
 	_, err := s.transact(ctx, api.TxnOps{
 		{KV: &api.KVTxnOp{Verb: api.KVCheckNotExists, Key: s.prefix + key}},
 		{KV: &api.KVTxnOp{Verb: api.KVSet, Key: s.prefix + key, Value: []byte(value)}},

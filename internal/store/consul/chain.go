@@ -12,34 +12,35 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Limits of a transaction. Consul accepts 128 operations and, by default, 512 KiB of JSON, in which base64 makes
-// values a third longer. A batch has at most gang.MaxBatch changes, and several batches may be combined up to these
-// limits.
+// These are the limits of a transaction. Consul accepts 128 operations and, by default, 512 KiB of JSON, in which
+// base64 makes values a third longer. A batch has at most gang.MaxBatch changes, and several batches may be combined
+// up to these limits.
 const (
 	maxOps              = 128
 	maxTransactionBytes = 256 << 10
-	// guards is the number of fixed operations that precede the changes. They check the session and the epoch,
+	// guardOps is the number of fixed operations that precede the changes. They check the session and the epoch,
 	// advance the log's head, and write the log entry.
-	guards = 4
+	guardOps = 4
 	// opBytes is the overhead of one operation, in addition to its key and value.
 	opBytes = 100
 	// logSlots is how many transactions the change log retains.
 	logSlots = 4096
 )
 
-// Indexes of the guards.
+// These are the positions of the guard operations in a transaction.
 const (
 	guardSession = iota
 	guardEpoch
 	guardHead
 )
 
-// logHead and logEntry are the stored forms of the change log's head and entries.
+// logHead is the stored form of the change log's head. It identifies the newest transaction.
 type logHead struct {
 	N     uint64     `json:"n"`
 	Fence gang.Fence `json:"fence"`
 }
 
+// logEntry is the stored form of one entry of the change log. It lists the keys that a transaction changed.
 type logEntry struct {
 	logHead
 	Keys []string `json:"keys"`
@@ -105,9 +106,11 @@ func (c *Chain) Fence() gang.Fence { return c.fence }
 // SealKey returns the key with which terms are sealed. It is empty if the key was deleted from Consul.
 func (c *Chain) SealKey() gang.SealKey { return c.sealKey }
 
-// Packet holds the changes of one transaction, which are those of batches[first:End]. A key that is written several
-// times is written only once, with its last value. Otherwise a gang that is placed immediately would be written as
-// queued, and again as launching.
+// Packet holds the changes of one transaction. They come from batches[first:End], where batches and first are the
+// arguments of Pack.
+//
+// A key that several batches write appears only once, with its last value. Otherwise a gang that is placed
+// immediately would be written as queued, and again as launching.
 type Packet struct {
 	Changes []gang.Change
 	End     int
@@ -130,14 +133,14 @@ func (p *Packet) add(changes []gang.Change, latest map[string]int) {
 // fit by itself.
 func Pack(batches []gang.Batch, first int) (Packet, error) {
 	p := Packet{End: first}
-	size := guards * opBytes
+	size := guardOps * opBytes
 	latest := make(map[string]int, len(batches)-first)
 	for i := first; i < len(batches); i++ {
 		bytes, err := batchBytes(batches[i])
 		if err != nil && i == first {
 			return Packet{}, fmt.Errorf("commit batch %d: %w", i, err)
 		}
-		if i > first && (err != nil || len(p.Changes)+len(batches[i]) > maxOps-guards || size+bytes > maxTransactionBytes) {
+		if i > first && (err != nil || len(p.Changes)+len(batches[i]) > maxOps-guardOps || size+bytes > maxTransactionBytes) {
 			break
 		}
 		size += bytes
@@ -159,7 +162,7 @@ func batchBytes(b gang.Batch) (int, error) {
 		}
 		size += opBytes + 2*len(change.Key) + len(change.Value)
 	}
-	if size > maxTransactionBytes-guards*opBytes {
+	if size > maxTransactionBytes-guardOps*opBytes {
 		return 0, fmt.Errorf("%d changes, starting with %s, total %d bytes; the transaction limit is %d: keep large values in the blob store",
 			len(b), b[0].Key, size, maxTransactionBytes)
 	}
@@ -188,7 +191,7 @@ func (c *Chain) Operations(changes []gang.Change) (api.TxnOps, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the log: %w", err)
 	}
-	ops := make(api.TxnOps, 0, guards+len(changes))
+	ops := make(api.TxnOps, 0, guardOps+len(changes))
 	ops = append(ops, c.LeadershipCheck()...)
 	ops = append(ops,
 		&api.TxnOp{KV: &api.KVTxnOp{Verb: api.KVCAS, Key: c.prefix + headKey, Value: head, Index: c.headIndex}},

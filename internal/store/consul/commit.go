@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// commitLimit is how long a transaction is retried if there is no response, for example while Consul elects a leader.
-const commitLimit = 10 * time.Second
+// commitTimeout is how long a transaction is retried if there is no response, for example while Consul elects a leader.
+const commitTimeout = 10 * time.Second
 
 // ErrDeposed is wrapped if this agent is no longer the leader. Its writes are refused, and its commands should be too.
 var ErrDeposed = errors.New("this agent lost leadership")
@@ -50,7 +50,7 @@ func (t *Term) apply(ctx context.Context, p Packet) error {
 	if len(p.Changes) == 0 {
 		return nil
 	}
-	if t.ended() {
+	if t.hasEnded() {
 		return fmt.Errorf("commit %s: %w", p.Changes[0].Key, ErrDeposed)
 	}
 	ops, err := t.chain.Operations(p.Changes)
@@ -93,18 +93,18 @@ var errApplied = errors.New("already applied")
 // being applied twice.
 func (t *Term) send(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, error) {
 	delays := retry.Exponential(retryMin, retryMax)
-	deadline := time.Now().Add(commitLimit)
+	deadline := time.Now().Add(commitTimeout)
 	for n := 1; ; n++ {
-		// The caller cannot cancel an attempt, because its outcome must be known.
+		// Ignore the caller's cancellation during an attempt, because the attempt's outcome must be known.
 		response, err := t.store.transact(context.WithoutCancel(ctx), ops)
 		if err == nil && n > 1 && HeadMoved(response.Errors) {
-			return t.outcome(ctx, response)
+			return t.resolveRetry(ctx, response)
 		}
 		if err == nil || isRefusal(err) {
 			return response, err
 		}
 		t.store.log.Warn("no response to a commit", "attempt", n, "error", err)
-		if time.Now().After(deadline) || t.ended() || retry.Sleep(ctx, delays.NextBackOff()) != nil {
+		if time.Now().After(deadline) || t.hasEnded() || retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			t.finish()
 			return nil, fmt.Errorf("%w: it is unknown whether the commit took effect: %w", ErrDeposed, err)
 		}
@@ -118,7 +118,7 @@ func isRefusal(err error) bool {
 		status.Code != http.StatusTooManyRequests
 }
 
-func (t *Term) ended() bool {
+func (t *Term) hasEnded() bool {
 	select {
 	case <-t.lost:
 		return true
@@ -127,8 +127,8 @@ func (t *Term) ended() bool {
 	}
 }
 
-// outcome checks whether a retried transaction is the newest in the log, and returns errApplied if so.
-func (t *Term) outcome(ctx context.Context, response *api.TxnResponse) (*api.TxnResponse, error) {
+// resolveRetry checks whether a retried transaction is the newest in the log, and returns errApplied if so.
+func (t *Term) resolveRetry(ctx context.Context, response *api.TxnResponse) (*api.TxnResponse, error) {
 	pair, _, err := t.store.get(context.WithoutCancel(ctx), headKey, &api.QueryOptions{RequireConsistent: true})
 	if err != nil {
 		t.finish()
@@ -148,7 +148,7 @@ func (t *Term) rejectionError(ctx context.Context, p Packet, refusals api.TxnErr
 		return fmt.Errorf("commit %s: %w: %s", p.Changes[0].Key, ErrDeposed, refusals[0].What)
 	}
 	first := refusals[0]
-	i := first.OpIndex - guards
+	i := first.OpIndex - guardOps
 	if i < 0 || i >= len(p.Changes) {
 		return fmt.Errorf("commit %s: operation %d was rejected: %s", p.Changes[0].Key, first.OpIndex, first.What)
 	}

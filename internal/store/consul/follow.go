@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// followPause is the minimum time between two reads of a followed prefix. A blocking query on an empty prefix returns
-// whenever any key in Consul is written.
+// followPause is the minimum time between two reads of a followed prefix. It is needed because a blocking query on an
+// empty prefix returns whenever any key in Consul is written.
 const followPause = 100 * time.Millisecond
 
 // Follow calls send with all keys that begin with prefix, initially and after each change, until ctx ends. While
@@ -22,14 +22,14 @@ func (s *Store) Follow(ctx context.Context, prefix string, send func([]KV)) erro
 		pairs, next, err := s.blockingList(ctx, prefix, index)
 		if err != nil {
 			index = 0
-			_ = retries.failed(ctx, err) // fails only if ctx ends
+			_ = retries.logAndWait(ctx, err) // fails only if ctx ends
 			continue
 		}
 		retries.reset()
 		if next != index {
 			all := make([]KV, len(pairs))
 			for i, pair := range pairs {
-				all[i] = s.kv(pair)
+				all[i] = s.toKV(pair)
 			}
 			send(all)
 		}

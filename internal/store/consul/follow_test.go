@@ -10,7 +10,7 @@ import (
 )
 
 // Follow reports each record that is created or deleted under the prefix, including the last one, and no others.
-func TestFollow(t *testing.T) {
+func TestFollow_ReportsChangesBelowPrefix(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -23,12 +23,12 @@ func TestFollow(t *testing.T) {
 		}
 		seen <- strings.Join(entries, " ")
 	})
-	until := func(want string) {
+	awaitRecords := func(want string) {
 		t.Helper()
 		for got := "?"; got != want; {
-			got = await(t, "news of "+want, seen)
+			got = await(t, "update with the records "+want, seen)
 			if strings.Contains(got, "gangs/") {
-				t.Fatalf("it hears of %s", got)
+				t.Fatalf("Follow reported a key outside its prefix: %s", got)
 			}
 		}
 	}
@@ -38,9 +38,9 @@ func TestFollow(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until("")
+	awaitRecords("")
 	commit(gang.Change{Key: "tokens/a", Value: []byte("1")}, gang.Change{Key: "gangs/a", Value: []byte("2")})
-	until("tokens/a=1")
+	awaitRecords("tokens/a=1")
 	commit(gang.Change{Key: "tokens/a"})
-	until("")
+	awaitRecords("")
 }

@@ -19,8 +19,8 @@ func FuzzLog(f *testing.F) {
 	f.Add([]byte("-1"), []byte("{}"), []byte(nil), []byte(nil))
 	f.Add([]byte("3 "), []byte("null"), []byte("{"), seal)
 	f.Fuzz(func(t *testing.T, epoch, leader, head, seal []byte) {
-		if _, err := leadership(&api.KVPair{Key: "gangd/leader", Value: leader, Session: "s"}); err != nil && !strings.Contains(err.Error(), "gangd/leader") {
-			t.Errorf("it is not said what cannot be read: %v", err)
+		if _, err := parseLeadership(&api.KVPair{Key: "gangd/leader", Value: leader, Session: "s"}); err != nil && !strings.Contains(err.Error(), "gangd/leader") {
+			t.Errorf("the error does not name the unreadable key: %v", err)
 		}
 		pair := func(key string, value []byte) *api.TxnResult {
 			return &api.TxnResult{KV: &api.KVPair{Key: "gangd/" + key, Value: value, ModifyIndex: 9}}
@@ -28,7 +28,7 @@ func FuzzLog(f *testing.F) {
 		c, err := NewChain("gangd/", "s", &api.TxnResponse{Results: api.TxnResults{pair(epochKey, epoch), pair(leaderKey, leader), pair(headKey, head), pair(sealKey, seal)}})
 		if err != nil {
 			if !strings.Contains(err.Error(), "gangd/"+epochKey) && !strings.Contains(err.Error(), "gangd/"+headKey) {
-				t.Errorf("it is not said what cannot be read: %v", err)
+				t.Errorf("the error does not name the unreadable key: %v", err)
 			}
 			return
 		}
@@ -38,10 +38,10 @@ func FuzzLog(f *testing.F) {
 		}
 		var entry logEntry
 		if err := json.Unmarshal(ops[guardHead+1].KV.Value, &entry); err != nil || entry.Fence != c.Fence() || len(entry.Keys) != 1 {
-			t.Errorf("the log's entry is %s: %v", ops[guardHead+1].KV.Value, err)
+			t.Errorf("the log entry is %s (error: %v), want the chain's fence and one key", ops[guardHead+1].KV.Value, err)
 		}
 		if took, err := c.Applied(&api.KVPair{Key: "gangd/" + headKey, Value: ops[guardHead].KV.Value, ModifyIndex: 10}); err != nil || !took {
-			t.Errorf("its own transaction, of %s, is not found again: %v", ops[guardHead].KV.Value, err)
+			t.Errorf("Applied does not recognize the chain's own head %s (error: %v)", ops[guardHead].KV.Value, err)
 		}
 	})
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// The leader writes heartbeats, and candidates release its lock when they stop. A TTL check
-// cannot do this well: its timer runs in the local Consul agent, which may die with the leader,
-// and it expires when Consul itself stalls. This affects only liveness, because every commit
-// checks who holds the lock.
+// The leader writes heartbeats, and candidates release its lock when the heartbeats stop. A TTL check cannot do this
+// well: its timer runs in the local Consul agent, which may die with the leader, and it also expires when Consul
+// itself stalls. A wrong release costs only a failover, and cannot corrupt state, because every commit checks who
+// holds the lock.
 const (
 	heartbeatInterval = 300 * time.Millisecond
 	heartbeatPoll     = 250 * time.Millisecond
@@ -27,8 +27,9 @@ const (
 	overdueReads = 2
 	// maxPortProbes limits the attempts to reach a leader's port, which a firewall may drop.
 	maxPortProbes = 100
-	// contactTimeout is how long an agent trusts its view of who leads without a response from Consul's servers. A
-	// leader that is cut off from Consul keeps its nodes from its successor for this long.
+	// contactTimeout is how long an agent trusts its view of who leads without a response from Consul's servers. If a
+	// leader is cut off from Consul, its nodes stay connected to it for this long before they can move to the new
+	// leader.
 	contactTimeout = 3500 * time.Millisecond
 )
 
@@ -88,7 +89,7 @@ func (s *Store) monitorLeader(ctx context.Context) {
 		}
 		pair, _, err := s.get(ctx, heartbeatKey, &api.QueryOptions{RequireConsistent: true})
 		var hb heartbeat
-		if err != nil || pair == nil || json.Unmarshal(pair.Value, &hb) != nil { // the campaign logs outages
+		if err != nil || pair == nil || json.Unmarshal(pair.Value, &hb) != nil { // do not log here, because Campaign logs outages
 			index = 0
 			unchanged = 0
 			continue
@@ -129,12 +130,12 @@ func (s *Store) probeLeaderPort(ctx context.Context, p leaderPort) leaderPort {
 	if err != nil {
 		return p
 	}
-	holder, err := leadership(pair)
+	holder, err := parseLeadership(pair)
 	if err != nil || !holder.Held || pair.Session != p.session {
 		return leaderPort{session: p.session}
 	}
 	switch err := s.connect(ctx, holder.LinkAddr); {
-	case os.IsTimeout(err): // all nodes connect to a new leader at the same time
+	case os.IsTimeout(err): // try again later: a new leader can be slow while all nodes connect to it
 		return p
 	case err != nil:
 		return leaderPort{session: p.session}
@@ -158,8 +159,8 @@ func (s *Store) connect(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// releaseStaleLock releases the lock if the heartbeat at index is still the newest and its
-// session still leads. A leader of a version without heartbeats keeps the lock.
+// releaseStaleLock releases the lock if the heartbeat at index is still the newest, and its session still holds the
+// lock. A leader that runs a release without heartbeats therefore keeps the lock.
 func (s *Store) releaseStaleLock(ctx context.Context, session string, index uint64) error {
 	result, err := s.transact(ctx, api.TxnOps{
 		{KV: &api.KVTxnOp{Verb: api.KVCheckIndex, Key: s.prefix + heartbeatKey, Index: index}},

@@ -53,7 +53,7 @@ func TestHeartbeat_FrozenLeaderIsReplaced(t *testing.T) {
 	won := campaignInBackground(t, second)
 	select {
 	case <-won:
-		t.Fatal("the lock went to another while its holder was alive")
+		t.Fatal("another agent acquired the lock while its holder was alive")
 	case <-old.Lost():
 		t.Fatal("the holder lost the lock while it was alive")
 	case <-time.After(checkTTL + time.Second):
@@ -65,12 +65,12 @@ func TestHeartbeat_FrozenLeaderIsReplaced(t *testing.T) {
 	}
 }
 
-// The proxy counts the candidate's reads, so no clock is involved.
+// The proxy counts the candidate's reads of the heartbeat, so the test does not depend on timing.
 func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		closeAtRead int64 // 0: before the first, -1: never
-		busyReads   int64 // connections time out until a last heartbeat follows this many reads
+		closeAtRead int64 // the read at which the leader's port closes; 0 is before the first read, and -1 is never
+		busyReads   int64 // connections to the leader time out for this many reads, and then one last heartbeat follows
 		want        int64
 	}{
 		"stalled":           {-1, 0, 1 + maxUnchangedReads},
@@ -133,12 +133,12 @@ func TestWatchLeader_ReportsNoLeaderWithoutConsul(t *testing.T) {
 	for _, reachable := range []bool{true, false, true} {
 		proxy.down.Store(!reachable)
 		if l := await(t, "change", seen); l.Held != reachable {
-			t.Errorf("Consul reachable %t: %+v", reachable, l)
+			t.Errorf("with Consul reachable = %t, the leadership is %+v, want Held only while Consul is reachable", reachable, l)
 		}
 	}
 }
 
-func TestOnlyTheHoldersLastHeartbeatReleasesTheLock(t *testing.T) {
+func TestReleaseStaleLock_RequiresHoldersLastHeartbeat(t *testing.T) {
 	t.Parallel()
 	s := openStore(t, consulAddr(t), "a")
 	holder := lockWithoutTTL(t, s)

@@ -22,10 +22,10 @@ func (s *Store) Leader(ctx context.Context) (Leadership, error) {
 	if err != nil {
 		return Leadership{}, err
 	}
-	return leadership(pair)
+	return parseLeadership(pair)
 }
 
-func leadership(pair *api.KVPair) (Leadership, error) {
+func parseLeadership(pair *api.KVPair) (Leadership, error) {
 	if pair == nil || pair.Session == "" {
 		return Leadership{}, nil
 	}
@@ -55,7 +55,7 @@ func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 	lastResponse := time.Now()
 	send := func(current Leadership) {
 		if !sent || current != last {
-			replace(out, current)
+			sendLatest(out, current)
 			sent = true
 			last = current
 		}
@@ -68,14 +68,14 @@ func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 		cancel()
 		var current Leadership
 		if err == nil {
-			current, err = leadership(pair)
+			current, err = parseLeadership(pair)
 		}
 		if err != nil {
 			if time.Since(lastResponse) >= contactTimeout {
 				send(Leadership{})
 			}
 			index = 0
-			_ = retries.failed(ctx, err) // fails only if ctx ends
+			_ = retries.logAndWait(ctx, err) // fails only if ctx ends
 			continue
 		}
 		retries.reset()
@@ -85,8 +85,8 @@ func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 	}
 }
 
-// replace sends l, and discards any value that has not been received yet. The caller must be the channel's only sender.
-func replace(out chan Leadership, l Leadership) {
+// sendLatest sends l, and discards any value that has not been received yet. The caller must be the channel's only sender.
+func sendLatest(out chan Leadership, l Leadership) {
 	select {
 	case <-out:
 	default:

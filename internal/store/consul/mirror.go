@@ -69,7 +69,7 @@ func (m *Mirror) Fill(ctx context.Context) error {
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err()
 		}
-		_ = retries.failed(ctx, err) // fails only if ctx ends
+		_ = retries.logAndWait(ctx, err) // fails only if ctx ends
 	}
 }
 
@@ -93,7 +93,7 @@ func (m *Mirror) Follow(ctx context.Context) {
 			}
 		}
 		index = 0
-		_ = retries.failed(ctx, err) // fails only if ctx ends
+		_ = retries.logAndWait(ctx, err) // fails only if ctx ends
 	}
 }
 
@@ -134,16 +134,16 @@ var errGap = errors.New("the change log was truncated")
 
 // advance reads the records that changed since the last call, or all records if the log cannot identify them.
 func (m *Mirror) advance(ctx context.Context) error {
-	now, err := m.position(ctx)
-	if err != nil || now == m.at {
+	latest, err := m.readPosition(ctx)
+	if err != nil || latest == m.at {
 		return err
 	}
-	keys, err := m.changed(ctx, now)
+	keys, err := m.changedKeys(ctx, latest)
 	if err == nil && len(keys) > max(minReloadKeys, len(m.records)/reloadDivisor) {
 		err = errGap
 	}
 	if errors.Is(err, errGap) {
-		return m.reload(ctx, now)
+		return m.reload(ctx, latest)
 	}
 	if err != nil {
 		return err
@@ -161,32 +161,32 @@ func (m *Mirror) advance(ctx context.Context) error {
 			}
 		}
 	}
-	m.at = now
+	m.at = latest
 	return nil
 }
 
-// position reads the current epoch and log head.
-func (m *Mirror) position(ctx context.Context) (position, error) {
+// readPosition reads the current epoch and log head.
+func (m *Mirror) readPosition(ctx context.Context) (position, error) {
 	found, err := m.store.readKeys(ctx, []string{epochKey, headKey})
 	if err != nil {
 		return position{}, err
 	}
-	now := position{epoch: string(found[epochKey])}
+	latest := position{epoch: string(found[epochKey])}
 	if head := found[headKey]; head != nil {
-		if err := json.Unmarshal(head, &now.logHead); err != nil {
+		if err := json.Unmarshal(head, &latest.logHead); err != nil {
 			return position{}, fmt.Errorf("read %s: %w", m.store.prefix+headKey, err)
 		}
 	}
-	return now, nil
+	return latest, nil
 }
 
-// changed returns the keys that were changed by the transactions after m.at. It returns errGap unless the log still
-// has the same entry at m.at, because after a restore the same numbers refer to different transactions.
-func (m *Mirror) changed(ctx context.Context, now position) ([]string, error) {
-	if m.records == nil || now.epoch != m.at.epoch || now.N < m.at.N || now.N-m.at.N >= logSlots || m.at.N == 0 {
+// changedKeys returns the keys that were changed by the transactions after m.at. It returns errGap unless the log
+// still has the same entry at m.at, because after a restore the same numbers refer to different transactions.
+func (m *Mirror) changedKeys(ctx context.Context, latest position) ([]string, error) {
+	if m.records == nil || latest.epoch != m.at.epoch || latest.N < m.at.N || latest.N-m.at.N >= logSlots || m.at.N == 0 {
 		return nil, errGap
 	}
-	entries, err := m.store.readLog(ctx, m.at.N, now.N)
+	entries, err := m.store.readLog(ctx, m.at.N, latest.N)
 	if err != nil {
 		return nil, err
 	}
@@ -229,8 +229,8 @@ func (m *Mirror) covers(key string) bool {
 	return slices.ContainsFunc(m.prefixes, func(p string) bool { return strings.HasPrefix(key, p) })
 }
 
-// reload reads all records. Concurrent writes come after the position now, so the next update reads them again.
-func (m *Mirror) reload(ctx context.Context, now position) error {
+// reload reads all records. Any concurrent write comes after the position latest, so the next update reads its record again.
+func (m *Mirror) reload(ctx context.Context, latest position) error {
 	records := make(map[string]KV)
 	for _, prefix := range m.prefixes {
 		all, err := m.store.Load(ctx, prefix)
@@ -242,7 +242,7 @@ func (m *Mirror) reload(ctx context.Context, now position) error {
 		}
 	}
 	m.records = records
-	m.at = now
+	m.at = latest
 	return nil
 }
 

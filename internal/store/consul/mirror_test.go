@@ -99,7 +99,7 @@ func TestMirror_MatchesAFullLoad(t *testing.T) {
 func TestMirror_ReadsOnlyChangedRecords(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
-	if _, err := term.Commit(t.Context(), []gang.Batch{set("gangs/a", "gangs/b")}); err != nil {
+	if _, err := term.Commit(t.Context(), []gang.Batch{setBatch("gangs/a", "gangs/b")}); err != nil {
 		t.Fatal(err)
 	}
 	m := NewMirror(s, func(key string, value []byte) any {
@@ -115,28 +115,28 @@ func TestMirror_ReadsOnlyChangedRecords(t *testing.T) {
 		}
 	}
 	follow()
-	byHand := func(key, value string) {
+	putBypassingLog := func(key, value string) {
 		t.Helper()
 		if _, err := s.client.KV().Put(&api.KVPair{Key: s.prefix + key, Value: []byte(value)}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	byHand("gangs/a", "by hand")
-	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/b"}}, set("gangs/c")}); err != nil {
+	putBypassingLog("gangs/a", "by hand")
+	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/b"}}, setBatch("gangs/c")}); err != nil {
 		t.Fatal(err)
 	}
 	follow()
-	if got := held(m); got != "gangs/a: read gangs/a, ; gangs/c: <nil>, gangs/c; " {
-		t.Errorf("it has %s", got)
+	if got := formatRecords(m); got != "gangs/a: read gangs/a, ; gangs/c: <nil>, gangs/c; " {
+		t.Errorf("the mirror has %s, want only the logged changes", got)
 	}
-	byHand(epochKey, "2")
+	putBypassingLog(epochKey, "2")
 	follow()
-	if got := held(m); got != "gangs/a: read by hand, ; gangs/c: <nil>, gangs/c; " {
-		t.Errorf("after a restore it has %s", got)
+	if got := formatRecords(m); got != "gangs/a: read by hand, ; gangs/c: <nil>, gangs/c; " {
+		t.Errorf("after a restore the mirror has %s, want all records reloaded", got)
 	}
 }
 
-func held(m *Mirror) string {
+func formatRecords(m *Mirror) string {
 	var out strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(m.records)) {
 		fmt.Fprintf(&out, "%s: %v, %s; ", key, m.records[key].Decoded, m.records[key].Value)
@@ -149,24 +149,24 @@ func TestMirror_ReloadsAfterAGapInTheLog(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	for _, key := range []string{"gangs/a", "gangs/b"} {
-		if _, err := term.Commit(t.Context(), []gang.Batch{set(key)}); err != nil {
+		if _, err := term.Commit(t.Context(), []gang.Batch{setBatch(key)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	seen := func(n uint64, f gang.Fence) {
+	checkReloadFrom := func(n uint64, f gang.Fence) {
 		t.Helper()
 		m := NewMirror(s, nil, mirrored...)
 		m.records = map[string]KV{"gangs/gone": {Key: "gangs/gone", Value: []byte("x")}}
 		m.at = position{firstEpoch, logHead{n, f}}
 		if got := takeAll(t, m); !maps.Equal(got, loadAll(t, s)) {
-			t.Errorf("after transaction %d of %s it has %v", n, f, got)
+			t.Errorf("starting from transaction %d of term %s, the mirror has %v, want the result of a full load", n, f, got)
 		}
 	}
-	seen(3, term.Fence())                   // the log went backwards
-	seen(1, gang.Fence{Epoch: 1, Index: 1}) // its position now refers to a different transaction
+	checkReloadFrom(3, term.Fence())                   // the log went backwards
+	checkReloadFrom(1, gang.Fence{Epoch: 1, Index: 1}) // its position now refers to a different transaction
 	head := gang.Encode(logHead{N: 1 + logSlots, Fence: term.Fence()})
 	if _, err := s.client.KV().Put(&api.KVPair{Key: s.prefix + headKey, Value: head}, nil); err != nil {
 		t.Fatal(err)
 	}
-	seen(1, term.Fence()) // the log is overwritten
+	checkReloadFrom(1, term.Fence()) // the log is overwritten
 }

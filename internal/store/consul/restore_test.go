@@ -17,7 +17,7 @@ import (
 
 // If an operator restores a snapshot under a running leader, the leader's state is ahead of Consul's. It must not
 // write on top of the restored state, and must reload everything.
-func TestARestoreEndsTheTerm(t *testing.T) {
+func TestTerm_EndsAfterSnapshotRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
@@ -52,21 +52,21 @@ func TestARestoreEndsTheTerm(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := write("gangs/late"); !errors.Is(err, ErrDeposed) {
-		t.Errorf("a write on top of the restored state gives %v", err)
+		t.Errorf("a commit after the restore returned %v, want ErrDeposed", err)
 	}
 	next := campaign(t, s)
 	if !term.Fence().Before(next.Fence()) {
 		t.Errorf("the next term %v does not come after %v", next.Fence(), term.Fence())
 	}
 	if !next.SealKey().Verify(term.SealKey().Seal(term.Fence())) {
-		t.Errorf("the next term does not know the seal of %v", term.Fence())
+		t.Errorf("the next term cannot verify the seal of %v", term.Fence())
 	}
-	for who, read := range map[string]func() ([]KV, error){
+	for reader, read := range map[string]func() ([]KV, error){
 		"Consul":     func() ([]KV, error) { return s.Load(t.Context(), "gangs/") },
 		"a follower": func() ([]KV, error) { return follower.Take(t.Context()) },
 	} {
 		if found, err := read(); err != nil || len(found) != 1 || found[0].Key != "gangs/before" {
-			t.Errorf("%s has %v, %v", who, found, err)
+			t.Errorf("%s has %v (error: %v), want only gangs/before", reader, found, err)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestTerm_IdleLeaderDetectsARestore(t *testing.T) {
 }
 
 // The doctor's check leaves nothing behind, and does not disturb the leader.
-func TestTryLeading(t *testing.T) {
+func TestTryLeading_HasNoSideEffects(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	if err := s.TryLeading(t.Context()); err != nil {
@@ -127,10 +127,10 @@ func TestTryLeading(t *testing.T) {
 		t.Errorf("the leader's next commit: %v", err)
 	}
 	if _, found, err := s.Get(t.Context(), doctorKey); found || err != nil {
-		t.Errorf("it left its key: %v", err)
+		t.Errorf("TryLeading left its key behind (error: %v)", err)
 	}
 	if agents, err := s.Agents(t.Context()); err != nil || agents[s.identity.Name] != (Agent{s.identity.HTTPAddr, true}) {
-		t.Errorf("agents are %v, %v", agents, err)
+		t.Errorf("Agents = %v, %v, want this agent to be alive", agents, err)
 	}
 }
 
@@ -142,9 +142,9 @@ func TestTerm_EndsWhenItRaisesTheEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/late", Value: []byte("x")}}}); !errors.Is(err, ErrDeposed) {
-		t.Errorf("after that a commit gives %v", err)
+		t.Errorf("a commit after raising the epoch returned %v, want ErrDeposed", err)
 	}
 	if next := campaign(t, s); next.Fence().Epoch != 7 {
-		t.Errorf("the next term is %v", next.Fence())
+		t.Errorf("the next term's fence is %v, want epoch 7", next.Fence())
 	}
 }

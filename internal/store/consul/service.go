@@ -23,10 +23,11 @@ const (
 	// checkTTL is how long an unresponsive agent stays healthy in the catalog. Candidates release its lock sooner:
 	// see heartbeat.go.
 	checkTTL = 5 * time.Second
-	// passEvery is the refresh interval of the check. It is short enough for the check to survive a stall of contactTimeout.
-	passEvery = 500 * time.Millisecond
-	// passTimeout is the timeout of one refresh.
-	passTimeout = time.Second
+	// checkRefreshInterval is the refresh interval of the check. It is short enough for the check to survive a stall
+	// of contactTimeout.
+	checkRefreshInterval = 500 * time.Millisecond
+	// checkRefreshTimeout is the timeout of one refresh.
+	checkRefreshTimeout = time.Second
 	// deregisterAfter is how long Consul keeps the services of an agent that died without deregistering.
 	deregisterAfter = "30m"
 )
@@ -53,8 +54,8 @@ func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 	}
 	opts := api.ServiceRegisterOpts{ReplaceExistingChecks: true}.WithContext(ctx)
 	for _, service := range []*api.AgentServiceRegistration{
-		s.service(s.httpID(), HTTPService, s.identity.HTTPAddr, alive),
-		s.service(s.linkID(), gang.LinkService, s.identity.LinkAddr, alias),
+		s.newRegistration(s.httpID(), HTTPService, s.identity.HTTPAddr, alive),
+		s.newRegistration(s.linkID(), gang.LinkService, s.identity.LinkAddr, alias),
 	} {
 		if err := s.client.Agent().ServiceRegisterOpts(service, opts); err != nil {
 			return fmt.Errorf("register service %s in Consul: %w", service.ID, err)
@@ -63,7 +64,7 @@ func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 	return nil
 }
 
-func (s *Store) service(id, name, addr string, check *api.AgentServiceCheck) *api.AgentServiceRegistration {
+func (s *Store) newRegistration(id, name, addr string, check *api.AgentServiceCheck) *api.AgentServiceRegistration {
 	host, port, _ := splitAddr(addr) // Open has validated it
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		host = "" // Consul then uses its agent's address
@@ -91,9 +92,9 @@ func hasStatus(err error, code int) bool {
 	return errors.As(err, &status) && status.Code == code
 }
 
-// pass refreshes the agent's TTL check.
-func (s *Store) pass(ctx context.Context, checkID string) error {
-	ctx, cancel := context.WithTimeout(ctx, passTimeout)
+// refreshCheck refreshes the agent's TTL check.
+func (s *Store) refreshCheck(ctx context.Context, checkID string) error {
+	ctx, cancel := context.WithTimeout(ctx, checkRefreshTimeout)
 	defer cancel()
 	// The output must not change, because Consul writes each new output through Raft.
 	err := s.client.Agent().UpdateTTLOpts(checkID, "", api.HealthPassing, new(api.QueryOptions).WithContext(ctx))
@@ -105,10 +106,10 @@ func (s *Store) pass(ctx context.Context, checkID string) error {
 
 // keepPassing refreshes a check until ctx ends.
 func (s *Store) keepPassing(ctx context.Context, checkID string) {
-	for retry.Sleep(ctx, passEvery) == nil {
-		err := s.pass(ctx, checkID)
+	for retry.Sleep(ctx, checkRefreshInterval) == nil {
+		err := s.refreshCheck(ctx, checkID)
 		if hasStatus(err, http.StatusNotFound) {
-			err = s.registerCheck(ctx, checkID) // the service was removed, but nodes need it
+			err = s.registerCheck(ctx, checkID) // the service was deregistered, so register it again for the nodes
 		}
 		if err != nil && ctx.Err() == nil {
 			s.log.Warn("failed to refresh the agent's health check", "error", err)
@@ -144,7 +145,7 @@ type Agent struct {
 	Alive bool
 }
 
-// Agents returns all registered agents, by name.
+// Agents returns all registered agents, keyed by name.
 func (s *Store) Agents(ctx context.Context) (map[string]Agent, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

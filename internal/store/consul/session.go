@@ -12,22 +12,22 @@ import (
 )
 
 const (
-	// sessionTTL ends the session of an agent whose host has died, within twice this time.
-	// Candidates release its lock sooner.
+	// sessionTTL ends the session of an agent whose host has died. Consul may take up to twice this time. Candidates
+	// release the agent's lock sooner.
 	sessionTTL        = 10 * time.Second
 	sessionRenewEvery = 2 * time.Second
 )
 
-// minimumTTL extracts session_ttl_min from the error with which Consul refuses a session. Only Consul's servers know
+// minimumTTLPattern extracts session_ttl_min from the error with which Consul refuses a session. Only Consul's servers know
 // that setting.
-var minimumTTL = regexp.MustCompile(`Invalid Session TTL.* must be between \[([^=]+)=`)
+var minimumTTLPattern = regexp.MustCompile(`Invalid Session TTL.* must be between \[([^=]+)=`)
 
 // createSession creates the session for the lock. It does not use serfHealth, because nodes that cannot reach the
 // leader's host can convince Consul's gossip that the host has failed, which would depose a healthy leader.
 func (c *candidacy) createSession(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	// Session().Create omits an empty NodeChecks, which Consul reads as serfHealth.
+	// Build the request by hand. Session().Create omits an empty NodeChecks, and Consul then defaults to serfHealth.
 	request := map[string]any{
 		"Name":          "gangd leader " + c.store.identity.Name,
 		"LockDelay":     lockDelay.String(),
@@ -42,7 +42,7 @@ func (c *candidacy) createSession(ctx context.Context) error {
 		return err
 	}
 	err := create()
-	if refusal := minimumTTL.FindStringSubmatch(fmt.Sprint(err)); refusal != nil {
+	if refusal := minimumTTLPattern.FindStringSubmatch(fmt.Sprint(err)); refusal != nil {
 		request["TTL"] = refusal[1]
 		err = create()
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// Keys below the prefix.
+// These keys are relative to the store's prefix. The package comment describes them.
 const (
 	leaderKey    = "leader"
 	heartbeatKey = "heartbeat"
@@ -68,12 +68,12 @@ const writeBufferBytes = 64 << 10
 
 // Store is gangd's client of one Consul agent. It is safe for concurrent use.
 type Store struct {
-	resolvers sync.Map // service name to *Resolver
+	resolvers sync.Map // maps a service name to its *Resolver
 
 	electionFailing, mirrorFailing atomic.Bool
 
 	client    *api.Client
-	anonymous anonymous
+	anonymous anonymousClient
 	prefix    string
 	identity  Identity
 	log       hclog.Logger
@@ -86,13 +86,13 @@ func Open(cfg Config) (*Store, error) {
 	conf.Address = cmp.Or(cfg.Address, conf.Address)
 	conf.Token = cmp.Or(cfg.Token, conf.Token)
 	conf.Transport.WriteBufferSize = writeBufferBytes
-	conf.Transport.DisableCompression = true // Consul is nearby, and its CPU is busy
+	conf.Transport.DisableCompression = true // Consul is on a nearby network, and compression would cost it CPU time
 	client, err := api.NewClient(conf)
 	if err != nil {
 		return nil, fmt.Errorf("open Consul at %s: %w", conf.Address, err)
 	}
 	s := &Store{client: client, prefix: cmp.Or(cfg.Prefix, defaultPrefix), identity: cfg.Identity, log: cfg.Log, dial: dialLeader}
-	s.anonymous = newAnonymous(conf)
+	s.anonymous = newAnonymousClient(conf)
 	if strings.HasPrefix(s.prefix, "/") || !strings.HasSuffix(s.prefix, "/") {
 		return nil, fmt.Errorf("open Consul: prefix %q must end with a '/' and not begin with one", s.prefix)
 	}
@@ -134,12 +134,12 @@ func (s *Store) Get(ctx context.Context, key string) (kv KV, found bool, err err
 	if err != nil || pair == nil {
 		return KV{}, false, err
 	}
-	return s.kv(pair), true, nil
+	return s.toKV(pair), true, nil
 }
 
 // Create sets a key unless it exists, and returns its resulting value. The write is not part of any term.
 func (s *Store) Create(ctx context.Context, key string, value []byte) ([]byte, error) {
-	if err := s.ensure(ctx, key, string(value)); err != nil {
+	if err := s.createIfMissing(ctx, key, string(value)); err != nil {
 		return nil, err
 	}
 	kv, found, err := s.Get(ctx, key)
@@ -159,7 +159,7 @@ func (s *Store) Load(ctx context.Context, prefix string) ([]KV, error) {
 	}
 	all := make([]KV, len(pairs))
 	for i, pair := range pairs {
-		all[i] = s.kv(pair)
+		all[i] = s.toKV(pair)
 	}
 	return all, nil
 }
@@ -177,7 +177,7 @@ func (s *Store) list(ctx context.Context, prefix string, opts *api.QueryOptions)
 	return pairs, meta, nil
 }
 
-func (s *Store) kv(pair *api.KVPair) KV {
+func (s *Store) toKV(pair *api.KVPair) KV {
 	return KV{Key: strings.TrimPrefix(pair.Key, s.prefix), Value: pair.Value}
 }
 
@@ -204,8 +204,8 @@ func (s *Store) newRetrier(message string) *retrier {
 	return &retrier{log: s.log, message: message, delays: retry.Exponential(retryMin, retryMax)}
 }
 
-// failed logs err and backs off. It returns ctx's error if ctx ends first.
-func (r *retrier) failed(ctx context.Context, err error) error {
+// logAndWait logs err and backs off. It returns ctx's error if ctx ends first.
+func (r *retrier) logAndWait(ctx context.Context, err error) error {
 	wait := r.delays.NextBackOff()
 	if ctx.Err() == nil {
 		r.log.Warn(r.message+"; retrying", "error", err, "wait", wait)

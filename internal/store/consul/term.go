@@ -69,8 +69,8 @@ func (t *Term) start() {
 	go t.sendHeartbeats(ctx)
 }
 
-// restorePoll limits how long a restore goes unnoticed. Consul interrupts blocking queries when
-// it restores a snapshot, but the restore may fall between two of them.
+// restorePoll limits how long a restore goes unnoticed. Consul interrupts blocking queries when it restores a
+// snapshot, but the restore may fall between two of them.
 const restorePoll = time.Second
 
 // watch ends the term when its session no longer holds the lock, or Consul was restored from a
@@ -85,7 +85,7 @@ func (t *Term) watch(ctx context.Context) {
 			_ = retry.Sleep(ctx, retryMin) // fails only if ctx ends
 			continue
 		}
-		if pair == nil || pair.Session != t.session || t.diverged(ctx) {
+		if pair == nil || pair.Session != t.session || t.hasDiverged(ctx) {
 			if ctx.Err() == nil {
 				t.store.log.Warn("leadership lost", "fence", t.Fence())
 			}
@@ -96,9 +96,9 @@ func (t *Term) watch(ctx context.Context) {
 	}
 }
 
-// diverged reports whether Consul's state differs from what this term last wrote. It does not block commits, and
+// hasDiverged reports whether Consul's state differs from what this term last wrote. It does not block commits, and
 // reports false if one succeeded meanwhile, because commits make the same check.
-func (t *Term) diverged(ctx context.Context) bool {
+func (t *Term) hasDiverged(ctx context.Context) bool {
 	before := t.settledChain()
 	opts := &api.QueryOptions{RequireConsistent: true}
 	epoch, _, err := t.store.get(ctx, epochKey, opts)

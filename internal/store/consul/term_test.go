@@ -26,11 +26,11 @@ func TestCommit_RejectsADeposedLeader(t *testing.T) {
 		depose(term)
 		_, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("late")}}})
 		if !errors.Is(err, ErrDeposed) {
-			t.Errorf("%s: commit gives %v", name, err)
+			t.Errorf("%s: Commit returned %v, want ErrDeposed", name, err)
 		}
-		await(t, "word of the loss", term.Lost())
+		await(t, "end of the term", term.Lost())
 		if _, found, err := s.Get(t.Context(), "gangs/a"); found || err != nil {
-			t.Errorf("%s: it was written (%v)", name, err)
+			t.Errorf("%s: the deposed leader's key was written (error: %v)", name, err)
 		}
 	}
 }
@@ -42,31 +42,31 @@ func put(t *testing.T, s *Store, key, value string) {
 	}
 }
 
-func TestRestartedAgentReleasesItsOldLock(t *testing.T) {
+func TestCampaign_RestartedAgentReleasesOldLock(t *testing.T) {
 	addr := consulAddr(t)
 	campaign(t, openStore(t, addr, "a")) // its heartbeats continue, so only the restart can release its lock
 	term := campaign(t, openStore(t, addr, "a"))
 	if n, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("x")}}}); n != 1 || err != nil {
-		t.Errorf("commit: %d, %v", n, err)
+		t.Errorf("Commit = %d, %v, want 1, nil", n, err)
 	}
 }
 
-func TestResignHandsOver(t *testing.T) {
+func TestResign_LetsAnotherAgentLeadQuickly(t *testing.T) {
 	addr := consulAddr(t)
 	first := openStore(t, addr, "first")
 	second := openStore(t, addr, "second")
-	held := campaign(t, first)
+	firstTerm := campaign(t, first)
 	won := campaignInBackground(t, second)
 	awaitSessions(t, second, 2)
 	start := time.Now()
-	if err := held.Resign(t.Context()); err != nil {
+	if err := firstTerm.Resign(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	await(t, "next leader", won)
 	if took := time.Since(start); took > time.Second {
-		t.Errorf("the hand-over took %s", took)
+		t.Errorf("the failover took %s, want at most 1s", took)
 	}
-	await(t, "end of the term", held.Lost())
+	await(t, "end of the term", firstTerm.Lost())
 }
 
 // awaitSessions waits until the test's agents have n sessions.
@@ -89,7 +89,7 @@ func awaitSessions(t *testing.T, s *Store, n int) {
 	t.Fatalf("there are not %d sessions after %s", n, waitTimeout)
 }
 
-func TestCampaignEndsWithItsContext(t *testing.T) {
+func TestCampaign_EndsWithContext(t *testing.T) {
 	addr := consulAddr(t)
 	campaign(t, openStore(t, addr, "first"))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -100,11 +100,11 @@ func TestCampaignEndsWithItsContext(t *testing.T) {
 	}()
 	cancel()
 	if err := await(t, "end of the campaign", done); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Campaign returned %v, want context.Canceled", err)
 	}
 }
 
-func TestUnresponsiveConsulEndsTheTerm(t *testing.T) {
+func TestTerm_EndsWhenConsulIsUnresponsive(t *testing.T) {
 	t.Parallel()
 	proxy := newLossyProxy(t)
 	s := openStore(t, proxy.addr, "a")
@@ -124,21 +124,21 @@ func TestWatchLeader_ReportsEachChange(t *testing.T) {
 	watcher := openStore(t, addr, "watcher")
 	ctx, cancel := context.WithCancel(t.Context())
 	seen := watcher.WatchLeader(ctx)
-	if l := await(t, "first word", seen); l.Held {
-		t.Errorf("before the first: %+v", l)
+	if l := await(t, "initial leadership", seen); l.Held {
+		t.Errorf("the leadership before any campaign is %+v, want no leader", l)
 	}
 	term := campaign(t, s)
 	if l := await(t, "leader", seen); !l.Held || l.Identity != s.identity {
-		t.Errorf("after the campaign: %+v", l)
+		t.Errorf("the leadership after the campaign is %+v, want agent a", l)
 	}
 	if l, err := watcher.Leader(ctx); l != (Leadership{s.identity, true}) || err != nil {
-		t.Errorf("Leader: %+v, %v", l, err)
+		t.Errorf("Leader = %+v, %v, want agent a", l, err)
 	}
 	if err := term.Resign(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if l := await(t, "vacancy", seen); l.Held {
-		t.Errorf("after the resignation: %+v", l)
+	if l := await(t, "report of the resignation", seen); l.Held {
+		t.Errorf("the leadership after the resignation is %+v, want no leader", l)
 	}
 	cancel()
 	for range seen {
@@ -165,7 +165,7 @@ func healthOf(t *testing.T, s *Store) map[string]string {
 }
 
 // Both services are healthy while the agent runs, unhealthy if it is frozen or dead, and absent after it has shut down.
-func TestServicesFollowTheAgent(t *testing.T) {
+func TestServices_HealthReflectsAgentState(t *testing.T) {
 	t.Parallel()
 	s := openStore(t, consulAddr(t), "a")
 	awaitHealth := func(want map[string]string) {
@@ -199,16 +199,16 @@ func TestOpen_RefusesInvalidConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, invalidate := range map[string]func(*Config){
-		"no name":            func(c *Config) { c.Identity.Name = "" },
-		"no port":            func(c *Config) { c.Identity.HTTPAddr = "127.0.0.1" },
-		"port out of range":  func(c *Config) { c.Identity.LinkAddr = "127.0.0.1:70000" },
-		"prefix of one word": func(c *Config) { c.Prefix = "gangd" },
-		"rooted prefix":      func(c *Config) { c.Prefix = "/gangd/" },
+		"no name":           func(c *Config) { c.Identity.Name = "" },
+		"no port":           func(c *Config) { c.Identity.HTTPAddr = "127.0.0.1" },
+		"port out of range": func(c *Config) { c.Identity.LinkAddr = "127.0.0.1:70000" },
+		"no trailing slash": func(c *Config) { c.Prefix = "gangd" },
+		"leading slash":     func(c *Config) { c.Prefix = "/gangd/" },
 	} {
 		c := good
 		invalidate(&c)
 		if _, err := Open(c); err == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: Open accepted the invalid configuration", name)
 		}
 	}
 }
@@ -219,6 +219,6 @@ func TestTerm_EndsWhenTheEpochIsRaisedExternally(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	put(t, s, epochKey, "2")
-	put(t, s, leaderKey, "{}") // wakes the watch, which would otherwise poll again within half a minute
+	put(t, s, leaderKey, "{}") // wakes the watch, so that the test need not wait for its next poll
 	await(t, "end of the term", term.Lost())
 }

@@ -18,11 +18,11 @@ func TestBlockingQueries_EndBeforeTheWriteTimeout(t *testing.T) {
 	const writeTimeout = 30 * time.Second
 	campaign(t, openStore(t, consulAddr(t), "leader"))
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: consulAddr(t)})
-	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) {} // the test cancels them
+	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) {} // ignore errors, because the test cancels the queries
 	blocked := make(chan string, 1000)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if query := r.URL.Query(); query.Has("index") {
-			// Consul adds up to a sixteenth, and waits five minutes by default.
+			// Consul adds up to a sixteenth to the wait time, which is five minutes by default.
 			if wait, err := time.ParseDuration(query.Get("wait")); err != nil || wait+wait/16 >= writeTimeout {
 				t.Errorf("%s can outlast %s", r.URL, writeTimeout)
 			}

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	manifestName = "%d-%d.json" // attempt and member
+	manifestName = "%d-%d.json" // the arguments are the attempt and the member
 	// progressSuffix gives progress reports a separate key, so that a delayed one cannot overwrite the final manifest.
 	progressSuffix   = ".progress"
 	maxManifestBytes = 64 << 20
@@ -53,15 +53,15 @@ type Manifest struct {
 }
 
 // Read returns the manifest of a finished upload. The error wraps blob.ErrNotFound until the upload has finished.
-func Read(ctx context.Context, from *blob.Store, r Ref) (Manifest, error) {
-	if err := from.Revalidate(ctx, r.key()); err != nil {
+func Read(ctx context.Context, store *blob.Store, r Ref) (Manifest, error) {
+	if err := store.Revalidate(ctx, r.key()); err != nil {
 		return Manifest{}, err
 	}
-	return readManifest(ctx, from, r.key())
+	return readManifest(ctx, store, r.key())
 }
 
-func readManifest(ctx context.Context, from *blob.Store, key string) (Manifest, error) {
-	content, err := from.ReadRange(ctx, key, 0, maxManifestBytes)
+func readManifest(ctx context.Context, store *blob.Store, key string) (Manifest, error) {
+	content, err := store.ReadRange(ctx, key, 0, maxManifestBytes)
 	if err != nil {
 		return Manifest{}, err
 	}

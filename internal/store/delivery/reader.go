@@ -20,7 +20,8 @@ import (
 
 const parallelReads = 16
 
-// nodeLost is the gang.Attempt.Failure of an attempt whose first listed member may not have handed over its files.
+// nodeLost is the gang.Attempt.Failure of an attempt that lost a node. The attempt's first listed member was on that
+// node, and may not have delivered its files.
 const nodeLost = "node_lost"
 
 // Reader finds the files of gangs.
@@ -53,9 +54,9 @@ func (r Reader) ListPartial(ctx context.Context, g *gang.Record, attempt int) (g
 // deliveries holds the manifests of one gang.
 type deliveries map[Ref]Manifest
 
-// find returns all deliveries of a gang. It lists the store, because the record lacks the deliveries of keepers that
-// were killed or disconnected. From the record it adds the results that keepers stored directly, and the uploads that
-// have not started yet.
+// find returns all deliveries of a gang. It lists the store, because the gang's record lacks the deliveries of
+// keepers that were killed or disconnected. From the record it adds the results that keepers stored directly, and the
+// uploads that have not started yet.
 func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
 	all, err := r.readManifests(ctx, g.ID)
 	if err != nil {
@@ -70,7 +71,7 @@ func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
 	for _, o := range g.Outputs {
 		addUnlessListed(g.Attempt, o.Member, Manifest{Parts: []gang.OutputPart{o.Part(g.ID)}, Warning: o.Warning, Incomplete: o.Incomplete})
 	}
-	for _, p := range slices.Backward(g.Partial) { // if a member has two entries, the one with a key comes later
+	for _, p := range slices.Backward(g.Partial) { // go backward, because if a member has two entries, the later one has the key
 		m := Manifest{Parts: []gang.OutputPart{p.OutputPart}, Warning: p.Warning}
 		if p.Key == "" {
 			m = Manifest{Deadline: p.Ended + progressTimeout.Milliseconds()}
@@ -167,7 +168,7 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 		}
 		m := all[ref]
 		for _, part := range m.Parts {
-			out.Parts = append(out.Parts, place(part, ref, out.Attempt, g))
+			out.Parts = append(out.Parts, placePart(part, ref, out.Attempt, g))
 		}
 		if m.Deadline > gang.Millis(time.Now()) {
 			out.UploadingUntil = max(out.UploadingUntil, m.Deadline)
@@ -177,7 +178,7 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 		}
 		out.Incomplete = out.Incomplete || m.Incomplete
 		if m.Warning != "" {
-			out.Warnings = append(out.Warnings, describe(ref, out.Attempt)+": "+m.Warning)
+			out.Warnings = append(out.Warnings, describeMember(ref, out.Attempt)+": "+m.Warning)
 		}
 	}
 	return out
@@ -190,8 +191,8 @@ func succeededAfterRestart(g *gang.Record, attempt int) bool {
 	return g.State == gang.Succeeded && slices.ContainsFunc(g.Attempts, startedOver)
 }
 
-// place sets the folder and suffix under which a part appears in the merged output. newest is the output's newest attempt.
-func place(part gang.OutputPart, ref Ref, newest int, g *gang.Record) gang.OutputPart {
+// placePart sets the folder and suffix under which a part appears in the merged output. newest is the output's newest attempt.
+func placePart(part gang.OutputPart, ref Ref, newest int, g *gang.Record) gang.OutputPart {
 	part.Attempt = ref.Attempt
 	part.Member = ref.Member
 	part.Suffix = gang.MemberSuffix(ref.Member)
@@ -210,7 +211,7 @@ func place(part gang.OutputPart, ref Ref, newest int, g *gang.Record) gang.Outpu
 	return part
 }
 
-func describe(ref Ref, newest int) string {
+func describeMember(ref Ref, newest int) string {
 	if ref.Attempt < newest {
 		return fmt.Sprintf("member %d in attempt %d", ref.Member, ref.Attempt)
 	}

@@ -20,10 +20,10 @@ const (
 )
 
 // PutArchive stores a listing as a tar archive among the results of a gang. Files that cannot be read are skipped.
-func PutArchive(ctx context.Context, to *blob.Store, id gang.ID, files *dirtar.Listing) (gang.Artifact, error) {
+func PutArchive(ctx context.Context, store *blob.Store, id gang.ID, files *dirtar.Listing) (gang.Artifact, error) {
 	for {
-		a, err := pieces.Put(ctx, to, gang.ResultPrefix(id), func(w *pieces.Writer) error { return files.Pack(ctx, w) })
-		if !errors.Is(err, dirtar.ErrPackAgain) { // each round skips one more file
+		a, err := pieces.Put(ctx, store, gang.ResultPrefix(id), func(w *pieces.Writer) error { return files.Pack(ctx, w) })
+		if !errors.Is(err, dirtar.ErrPackAgain) { // each retry skips one more file, so the loop ends
 			return a, err
 		}
 	}
@@ -38,7 +38,7 @@ type Upload struct {
 }
 
 // Put uploads the delivery, and returns once it is durable. A repeated call sends only the missing objects.
-func (u Upload) Put(ctx context.Context, to *blob.Store) error {
+func (u Upload) Put(ctx context.Context, store *blob.Store) error {
 	m := Manifest{Unflushed: u.Unflushed}
 	var warnings []string
 	if u.Unflushed {
@@ -48,7 +48,7 @@ func (u Upload) Put(ctx context.Context, to *blob.Store) error {
 		if files.Empty() {
 			continue
 		}
-		a, err := PutArchive(ctx, to, u.Gang, files)
+		a, err := PutArchive(ctx, store, u.Gang, files)
 		if err != nil {
 			return err
 		}
@@ -59,16 +59,16 @@ func (u Upload) Put(ctx context.Context, to *blob.Store) error {
 		}
 	}
 	m.Warning = strings.Join(warnings, "; ")
-	return to.Replace(ctx, u.key(), gang.Encode(m), "application/json")
+	return store.Replace(ctx, u.key(), gang.Encode(m), "application/json")
 }
 
-// Announce periodically writes a progress report, which makes readers wait for the delivery, until ctx ends. The
-// first report is written after delay, so a short upload needs none: readers also wait for any upload that the gang's
-// record expects.
-func Announce(ctx context.Context, to *blob.Store, r Ref, delay time.Duration) {
+// Announce periodically writes a progress report, which makes readers wait for the delivery, until ctx ends. It
+// writes the first report after delay. A short upload needs no report, because readers also wait for any upload that
+// the gang's record expects.
+func Announce(ctx context.Context, store *blob.Store, r Ref, delay time.Duration) {
 	for retry.Sleep(ctx, delay) == nil {
 		m := Manifest{Deadline: gang.Millis(time.Now().Add(progressTimeout))}
-		_ = to.Replace(ctx, r.key()+progressSuffix, gang.Encode(m), "application/json") // the upload reports an outage
+		_ = store.Replace(ctx, r.key()+progressSuffix, gang.Encode(m), "application/json") // ignore errors, because the upload itself reports an outage
 		delay = progressInterval
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"unicode/utf8"
 )
 
-// Baseline records a directory before a program runs in it, so that only what the program wrote is archived.
-// A directory with a baseline also omits new caches and environments: see isCache.
-// Its keys are those of nameKey and identityKey.
+// Baseline records a directory before a program runs in it, so that only what the program wrote is archived. A
+// directory with a baseline also omits new caches and environments: see isCache. The map's keys come from nameKey and
+// identityKey.
 type Baseline map[string]stamp
 
 // stamp records the state of one entry. It is zero for a directory, whose entries are compared one by one.
@@ -26,7 +26,7 @@ type stamp struct {
 
 	// The remaining fields are set only in the stamp of ".", and describe the whole directory.
 
-	// User is the ranks' user ID. Unless that is root, root's entries are omitted.
+	// User is the user ID that the ranks run as. If that is not root, the entries that root owns are omitted.
 	User *int `json:"o,omitempty"`
 	// Home marks a home directory, in which tools keep their settings, credentials and caches under hidden names.
 	Home bool `json:"h,omitempty"`
@@ -89,7 +89,7 @@ func NewBaseline(dir *os.Root) (Baseline, error) {
 
 // Record adds the entries of dir that the baseline does not omit. Unlike NewBaseline, it does not modify dir.
 func (b Baseline) Record(dir *os.Root) error {
-	if !b.Has(".") { // an empty baseline would be stored as if there were no baseline
+	if !b.Has(".") { // add an entry, because an empty baseline would be stored as if there were no baseline
 		b["."] = stamp{}
 	}
 	return Walk(dir, func(name string, _ fs.DirEntry) (bool, error) {
@@ -97,7 +97,7 @@ func (b Baseline) Record(dir *os.Root) error {
 			return false, nil
 		}
 		err := b.add(dir, name)
-		if errors.Is(err, fs.ErrNotExist) { // Nomad has replaced it
+		if errors.Is(err, fs.ErrNotExist) { // Nomad has just replaced the entry
 			return false, nil
 		}
 		return true, err
@@ -190,7 +190,8 @@ func (b Baseline) Withholds(info fs.FileInfo) bool {
 	return b[identityKey(info)].Excluded
 }
 
-// Omits reports whether an entry of dir is not the program's output. Its parents must not be omitted.
+// Omits reports whether an entry of dir is not the program's output. The caller must already have checked that the
+// entry's parents are not omitted.
 func (b Baseline) Omits(dir *os.Root, name string) bool {
 	if b == nil {
 		return false
@@ -202,7 +203,7 @@ func (b Baseline) Omits(dir *os.Root, name string) bool {
 	info, err := dir.Lstat(name)
 	switch {
 	case err != nil:
-		return false // the listing reports it
+		return false // do not omit the entry, so that the listing reports the error
 	case b.Withholds(info), b["."].Overlay && isOverlayRecord(dir, name, info):
 		return true
 	case existed:

@@ -51,7 +51,7 @@ func TestBaseline_ListsOnlyChanges(t *testing.T) {
 
 		l := new(Listing)
 		l.Add(t.Context(), Source{Root: dir, Paths: []string{dir.Name()}, Baseline: roundTrip(t, baseline)})
-		if got := transfer(t, l); !maps.Equal(got, want) || l.Warning() != "" || l.Empty() != (len(want) == 0) {
+		if got := packAndMerge(t, l); !maps.Equal(got, want) || l.Warning() != "" || l.Empty() != (len(want) == 0) {
 			t.Errorf("%s: got %v in %d entries, and warning %q; want %v", script, got, len(l.Entries), l.Warning(), want)
 		}
 	}
@@ -65,7 +65,7 @@ func TestBaseline_WarnsOfLinkToUnchangedFile(t *testing.T) {
 		l := new(Listing)
 		l.Add(t.Context(), Source{Root: dir, Baseline: baseline})
 		if (len(l.Entries) == 1) != skipped || strings.Contains(l.Warning(), "best") != skipped {
-			t.Errorf("link to %s: got %d entries, and warning %q", target, len(l.Entries), l.Warning())
+			t.Errorf("link to %s: got %d entries and the warning %q, want the link skipped only if its target is unchanged", target, len(l.Entries), l.Warning())
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestBaseline_OmitsExcludedAndHiddenEntriesOfAHome(t *testing.T) {
 	dir := tree{"mnt/data/set": "1", ".aws/token": "2", ".netrc": "3", "runs/.best": "4"}.create(t)
 	l := new(Listing)
 	l.Add(t.Context(), Source{Root: dir, Baseline: roundTrip(t, b)})
-	if got, want := transfer(t, l), (tree{"runs/.best": "4"}); !maps.Equal(got, want) {
+	if got, want := packAndMerge(t, l), (tree{"runs/.best": "4"}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

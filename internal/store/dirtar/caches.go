@@ -27,8 +27,8 @@ func (b Baseline) isHiddenInHome(name string) bool {
 // isCache reports whether a new entry is a cache or an environment, or a part of one.
 func (b Baseline) isCache(dir *os.Root, name string, isDir bool) bool {
 	parent, base := path.Split(name)
-	has := func(in, entry string) bool {
-		_, err := dir.Lstat(path.Join(in, entry))
+	has := func(folder, entry string) bool {
+		_, err := dir.Lstat(path.Join(folder, entry))
 		return err == nil
 	}
 	switch {

@@ -13,8 +13,8 @@ import (
 
 const maxNameBytes = 255 // NAME_MAX
 
-// firstName returns the first of NAME, NAME+SUFFIX, NAME+SUFFIX.2 and so on that is usable.
-func firstName(name, suffix string, usable func(string) bool) string {
+// firstUsableName returns the first of NAME, NAME+SUFFIX, NAME+SUFFIX.2 and so on that is usable.
+func firstUsableName(name, suffix string, usable func(string) bool) string {
 	dir, base := path.Split(name)
 	for n, end := 2, suffix; !usable(name); n++ {
 		name = dir + strings.ToValidUTF8(base[:min(len(base), maxNameBytes-len(end))], "") + end

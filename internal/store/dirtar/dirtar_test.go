@@ -53,9 +53,9 @@ type noopCutter struct{ io.Writer }
 
 func (noopCutter) Cut() {}
 
-// transfer packs each listing, and returns the result of unpacking all into one directory.
-// The name of an empty directory ends with a slash there.
-func transfer(t *testing.T, listings ...*Listing) tree {
+// packAndMerge packs each listing, and returns the result of unpacking all of them into one directory. In the result,
+// the name of an empty directory ends with a slash.
+func packAndMerge(t *testing.T, listings ...*Listing) tree {
 	into := tree{}.create(t)
 	got := tree{}
 	for _, l := range listings {
@@ -89,7 +89,7 @@ func TestMerge_KeepsEveryFile(t *testing.T) {
 		"model/0": "a", "model/1": "b", "config": "same", "log": "1", "log.other": "2", "log.other.2": "6", "latest": "-> model",
 		"f": "3", "f.other/x": "7", "d/x": "4", "d.other": "8", long: "5", long[:249] + ".other": "9", odd: "",
 	}
-	for name, got := range map[string]tree{"members": transfer(t, list(t, a), list(t, b)), "sources": transfer(t, list(t, a, b))} {
+	for name, got := range map[string]tree{"members": packAndMerge(t, list(t, a), list(t, b)), "sources": packAndMerge(t, list(t, a, b))} {
 		if !maps.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", name, got, want)
 		}
@@ -102,7 +102,7 @@ func TestPack_KeepsAnyNameAndEmptyDirectories(t *testing.T) {
 	must(t, dir.MkdirAll("runs/empty", 0o755))
 	want["runs/empty/"] = ""
 	l := list(t, dir)
-	if got := transfer(t, l); !maps.Equal(got, want) || l.Warning() != "" {
+	if got := packAndMerge(t, l); !maps.Equal(got, want) || l.Warning() != "" {
 		t.Errorf("got %q with the warning %q, want %q", got, l.Warning(), want)
 	}
 }
@@ -133,13 +133,13 @@ func TestListing_SkipsUnstorableEntries(t *testing.T) {
 		if c.after != nil {
 			must(t, c.after(dir.Name()+"/bad"))
 		}
-		got := transfer(t, l)
-		maps.DeleteFunc(got, func(name, _ string) bool { return strings.HasSuffix(name, "/") }) // the start of the long path
+		got := packAndMerge(t, l)
+		maps.DeleteFunc(got, func(name, _ string) bool { return strings.HasSuffix(name, "/") }) // ignore the parent directories of the long path
 		if !maps.Equal(got, want) || !strings.HasPrefix(l.Warning(), `skipped "bad`) {
-			t.Errorf("%s: got %v with the warning %q", name, got, l.Warning())
+			t.Errorf("%s: got %v with the warning %q, want only a and z, and a warning about bad", name, got, l.Warning())
 		}
 		if lacksFile := name != "FIFO" && !strings.HasSuffix(name, "link"); l.Incomplete() != lacksFile {
-			t.Errorf("%s: incomplete is %t", name, l.Incomplete())
+			t.Errorf("%s: Incomplete() = %t, want the opposite", name, l.Incomplete())
 		}
 	}
 }
@@ -150,11 +150,11 @@ func TestPack_FailsOnAFullDisk(t *testing.T) {
 	defer full.Close()
 	l := list(t, tree{"model": "weights"}.create(t))
 	if err := l.Pack(t.Context(), noopCutter{full}); !errors.Is(err, syscall.ENOSPC) || l.Warning() != "" {
-		t.Errorf("got %v with the warning %q", err, l.Warning())
+		t.Errorf("Pack returned %v with the warning %q, want ENOSPC and no warning", err, l.Warning())
 	}
 }
 
-func TestUnpackStaysInside(t *testing.T) {
+func TestUnpack_RefusesEntriesThatEscape(t *testing.T) {
 	link := func(name, target string) tar.Header {
 		return tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target}
 	}
@@ -172,13 +172,13 @@ func TestUnpackStaysInside(t *testing.T) {
 		}
 		must(t, w.Close())
 		if err := unpack(&archive, tree{}.create(t), ".other"); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: got %v, want ErrInvalid", name, err)
 		}
 	}
 }
 
 func TestUnpack_DoesNotFollowLinks(t *testing.T) {
-	got := transfer(t, list(t, tree{"self": "-> ."}.create(t)), list(t, tree{"self/x": "-> .."}.create(t)))
+	got := packAndMerge(t, list(t, tree{"self": "-> ."}.create(t)), list(t, tree{"self/x": "-> .."}.create(t)))
 	if want := (tree{"self": "-> .", "self.other/x": "-> .."}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -198,7 +198,7 @@ func TestMerge_LinksFollowRenamedTargets(t *testing.T) {
 		"model": "a", "best": "-> model", "f": "", "model.other": "b", "best.other": "-> model.other", "alias": "-> best.other",
 		"f.other/x": "x", "f.other/y": "-> x", "f.other/m": "-> ../model.other", "x": "-> f.other/x", "loop": "-> loop",
 	}
-	for name, got := range map[string]tree{"members": transfer(t, list(t, a), list(t, b)), "sources": transfer(t, list(t, a, b))} {
+	for name, got := range map[string]tree{"members": packAndMerge(t, list(t, a), list(t, b)), "sources": packAndMerge(t, list(t, a, b))} {
 		if !maps.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", name, got, want)
 		}
@@ -209,7 +209,7 @@ func TestMerge_LinksFollowRenamedTargets(t *testing.T) {
 func TestMerge_LinksThroughDirectoryLinks(t *testing.T) {
 	a := tree{"ck/m": "a", "old/n": "a", "last": "-> old"}.create(t)
 	b := tree{"ck/m": "b", "ck/n": "c", "last": "-> ck", "latest": "-> ck", "m": "-> latest/m", "n": "-> last/n", "loop": "-> loop/x"}.create(t)
-	for _, merged := range []tree{transfer(t, list(t, a), list(t, b)), transfer(t, list(t, a, b))} {
+	for _, merged := range []tree{packAndMerge(t, list(t, a), list(t, b)), packAndMerge(t, list(t, a, b))} {
 		for _, link := range []string{"m", "n"} {
 			want, err := b.ReadFile(link)
 			must(t, err)
@@ -236,7 +236,7 @@ func TestPack_KeepsPrivateFilesPrivate(t *testing.T) {
 		info, err := into.Stat(mode.String())
 		must(t, err)
 		if info.Mode() != want {
-			t.Errorf("%v arrives as %v, want %v", mode, info.Mode(), want)
+			t.Errorf("a file of mode %v was unpacked with mode %v, want %v", mode, info.Mode(), want)
 		}
 	}
 }

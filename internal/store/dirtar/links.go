@@ -7,8 +7,9 @@ import (
 	"slices"
 )
 
-// pendingLinks holds back the symbolic links of one tree that is merged into another. A collision
-// may rename a link's target, and the link would then lead to the other tree's file.
+// pendingLinks defers the symbolic links of one tree that is merged into another, until all other entries have their
+// final names. A collision may rename a link's target, and an unchanged link would then lead to the other tree's
+// file.
 type pendingLinks struct {
 	// targets maps links to their targets, and renamed maps entries to their merged names. Both are keyed by the name
 	// before the merge.
@@ -70,7 +71,7 @@ func (p pendingLinks) flush(create func(name, target string)) {
 			visit(through)
 		}
 		if merged := p.mergedName(to); merged != to || p.mergedName(written) != written {
-			target, _ = filepath.Rel(p.mergedName(path.Dir(name)), merged) // both are local
+			target, _ = filepath.Rel(p.mergedName(path.Dir(name)), merged) // cannot fail, because both paths are relative and inside the tree
 		}
 		create(name, target)
 	}

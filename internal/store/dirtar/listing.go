@@ -18,7 +18,7 @@ const maxNamed = 5
 // maxPathBytes is below PATH_MAX, to allow for the path of the directory into which an archive is unpacked.
 const maxPathBytes = 3072
 
-// The reasons for skipping an entry that has no content, so that no data is lost.
+// These are the reasons for skipping an entry that has no content. Skipping such an entry loses no data.
 var (
 	errSpecial     = errors.New("a socket, FIFO or device")
 	errLinkOutside = errors.New("a link to the outside")
@@ -32,7 +32,7 @@ func hasNoContent(reason error) bool {
 // Source is a directory to archive.
 type Source struct {
 	Root *os.Root
-	// Paths are the absolute paths by which its links may refer to it.
+	// Paths are the absolute paths by which the directory's symbolic links may refer to the directory.
 	Paths []string
 	// Suffix is appended to an entry's name if an earlier source has different content under that name.
 	Suffix string
@@ -61,7 +61,7 @@ func (e *Entry) open(last *lastFolder) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return folder.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
+	return folder.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block, because the file may have become a FIFO
 }
 
 // Listing merges sources into one tree, and records the entries that cannot be stored.
@@ -69,10 +69,11 @@ type Listing struct {
 	// Entries lists each directory before its content.
 	Entries []*Entry
 
-	byName  map[string]*Entry
-	roots   []*os.Root
-	named   []string
-	skipped int
+	byName map[string]*Entry
+	roots  []*os.Root
+	// skippedNames describes the first maxNamed skipped entries.
+	skippedNames []string
+	skipped      int
 	// incomplete is true if a regular file may be among the skipped entries.
 	incomplete bool
 }
@@ -159,10 +160,10 @@ func (e *Entry) inspect(last *lastFolder, paths []string) error {
 
 // insert adds e under an unused name, unless an equal entry is already listed. Directories are merged.
 func (l *Listing) insert(ctx context.Context, e *Entry, suffix string) {
-	e.Name = firstName(e.Name, suffix, func(name string) bool {
-		o := l.byName[name]
-		return o == nil || o.Type == e.Type && o.Bytes == e.Bytes && o.target == e.target &&
-			(!e.Type.IsRegular() || sameContent(ctx, o.root, o.path, e.root, e.path))
+	e.Name = firstUsableName(e.Name, suffix, func(name string) bool {
+		existing := l.byName[name]
+		return existing == nil || existing.Type == e.Type && existing.Bytes == e.Bytes && existing.target == e.target &&
+			(!e.Type.IsRegular() || sameContent(ctx, existing.root, existing.path, e.root, e.path))
 	})
 	if l.byName[e.Name] == nil {
 		l.byName[e.Name] = e
@@ -173,20 +174,20 @@ func (l *Listing) insert(ctx context.Context, e *Entry, suffix string) {
 // Skip records that an entry is not stored.
 func (l *Listing) Skip(name string, reason error) {
 	if e, ok := reason.(*fs.PathError); ok {
-		reason = e.Err // drop the path on the node
+		reason = e.Err // omit the error's path, which is specific to the node
 	}
 	if !hasNoContent(reason) {
 		l.incomplete = true
 	}
 	l.skipped++
 	if l.skipped <= maxNamed {
-		l.named = append(l.named, fmt.Sprintf("%.150q (%.200s)", name, reason))
+		l.skippedNames = append(l.skippedNames, fmt.Sprintf("%.150q (%.200s)", name, reason))
 	}
 }
 
 // Warning describes the skipped entries, or is empty.
 func (l *Listing) Warning() string {
-	switch named := strings.Join(l.named, ", "); {
+	switch named := strings.Join(l.skippedNames, ", "); {
 	case l.skipped > maxNamed:
 		return fmt.Sprintf("skipped %d entries, including %s", l.skipped, named)
 	case l.skipped > 0:
@@ -208,9 +209,9 @@ func (l *Listing) Close() {
 	}
 }
 
-// dropUnchanged removes a source's directories that have no listed entries, except those that the program created and
-// left empty. For example, an overlay copies up an image's directory when a cache is created or a file is deleted in
-// it.
+// dropUnchanged removes a source's directories that have no listed entries. It keeps the directories that the program
+// created and left empty. An unchanged directory can appear, for example, because an overlay copies up an image's
+// directory when a cache is created or a file is deleted in it.
 func (l *Listing) dropUnchanged(s Source) {
 	occupied := make(map[string]bool)
 	emptied := make(map[string]bool)
@@ -240,7 +241,7 @@ func (l *Listing) skipLinksToUnchanged(s Source, entries []*Entry, links pending
 
 // ReadDir returns the entries of a directory, sorted by name. Unlike fs.ReadDir, it accepts names that are not UTF-8.
 func ReadDir(dir *os.Root, name string) ([]fs.DirEntry, error) {
-	f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
+	f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block, because the directory may have become a FIFO
 	if err != nil {
 		return nil, err
 	}

@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// member merges the files that one member wrote in one attempt into a directory.
-type member struct {
+// memberMerger merges the files that one member wrote in one attempt into a directory.
+type memberMerger struct {
 	dir    *os.Root
 	suffix string
 	links  pendingLinks
@@ -17,13 +17,13 @@ type member struct {
 	versions map[string][]string
 
 	// folder is the most recently created folder of the archive, and merged is its name after the merge.
-	folder, merged string
-	last           lastFolder
+	folder, mergedFolder string
+	lastFolder           lastFolder
 }
 
 // unpack merges an archive while fetch streams it. A pipe is unbuffered, so each end has a buffer, which lets both
 // work concurrently.
-func (m *member) unpack(fetch func(io.Writer) error) error {
+func (m *memberMerger) unpack(fetch func(io.Writer) error) error {
 	r, w := io.Pipe()
 	defer r.Close()
 	go func() {
@@ -35,12 +35,12 @@ func (m *member) unpack(fetch func(io.Writer) error) error {
 	if err := m.read(buffered); err != nil {
 		return err
 	}
-	_, err := io.Copy(io.Discard, buffered) // a checksum error follows the last byte
+	_, err := io.Copy(io.Discard, buffered) // read to the end, because a checksum error comes after the last byte
 	return err
 }
 
 // unpackFile is like unpack, for a single file.
-func (m *member) unpackFile(name string, size int64, executable bool, fetch func(io.Writer) error) error {
+func (m *memberMerger) unpackFile(name string, size int64, executable bool, fetch func(io.Writer) error) error {
 	header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size}
 	if executable {
 		header.Mode = 0o755
@@ -52,7 +52,7 @@ func (m *member) unpackFile(name string, size int64, executable bool, fetch func
 }
 
 // finish creates the member's symbolic links.
-func (m *member) finish() (err error) {
+func (m *memberMerger) finish() (err error) {
 	m.links.flush(func(name, target string) {
 		err = cmp.Or(err, m.unpackEntry(nil, &tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target}))
 	})

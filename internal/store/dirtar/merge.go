@@ -42,7 +42,7 @@ func Merge(dir *os.Root, parts []gang.OutputPart, fetch func(gang.OutputPart, io
 // one part may point into another.
 func mergeMember(dir *os.Root, parts []gang.OutputPart, versions map[string][]string, fetch func(gang.OutputPart, io.Writer) error) error {
 	suffix := cmp.Or(parts[0].Suffix, gang.MemberSuffix(parts[0].Member))
-	folder := firstName(cmp.Or(parts[0].Folder, "."), suffix, func(name string) bool {
+	folder := firstUsableName(cmp.Or(parts[0].Folder, "."), suffix, func(name string) bool {
 		info, err := dir.Lstat(name)
 		return err != nil || info.IsDir()
 	})
@@ -55,8 +55,8 @@ func mergeMember(dir *os.Root, parts []gang.OutputPart, versions map[string][]st
 	}
 	defer into.Close()
 
-	m := &member{dir: into, suffix: suffix, links: newPendingLinks(), versions: versions}
-	defer m.last.close()
+	m := &memberMerger{dir: into, suffix: suffix, links: newPendingLinks(), versions: versions}
+	defer m.lastFolder.close()
 	for _, part := range parts {
 		content := func(w io.Writer) error { return fetch(part, w) }
 		if part.File == "" {

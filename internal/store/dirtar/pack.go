@@ -25,7 +25,8 @@ var ErrInvalid = errors.New("invalid output")
 var ErrPackAgain = errors.New("a file changed or failed while it was archived")
 
 const (
-	// largeFileBytes is the size from which a file never shares a piece with other files.
+	// largeFileBytes is the size from which a file never shares a piece with other files. Package pieces stores an
+	// archive as such pieces.
 	largeFileBytes = 1 << 20
 	// cutEveryBytes is the mean distance between cuts among smaller files.
 	cutEveryBytes = 4 << 20
@@ -33,7 +34,7 @@ const (
 	copyBytes     = 256 << 10
 )
 
-// Cutter receives an archive, and splits it into pieces.
+// Cutter receives an archive. Each call of Cut ends the current piece.
 type Cutter interface {
 	io.Writer
 	Cut()

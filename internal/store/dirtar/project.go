@@ -91,28 +91,28 @@ func (p *Project) read(plain io.Reader) error {
 		} else if err != nil {
 			return err
 		}
-		if err := p.entry(archive, header); err != nil {
+		if err := p.extractEntry(archive, header); err != nil {
 			return fmt.Errorf("%.200q: %w", header.Name, err)
 		}
 	}
-	_, err := io.Copy(padding{}, limited) // gzip's checksum comes last
+	_, err := io.Copy(paddingChecker{}, limited) // read to the end, because gzip's checksum comes last
 	if limited.N == 0 {
 		return errors.New("too many headers or too much padding")
 	}
 	return err
 }
 
-// padding accepts only the zeros that follow a tar archive.
-type padding struct{}
+// paddingChecker is a writer that accepts only the zeros that follow a tar archive.
+type paddingChecker struct{}
 
-func (padding) Write(data []byte) (int, error) {
+func (paddingChecker) Write(data []byte) (int, error) {
 	if len(bytes.Trim(data, "\x00")) > 0 {
 		return 0, errors.New("data follows the end of the archive: the uploads must be parts of a single one")
 	}
 	return len(data), nil
 }
 
-func (p *Project) entry(content io.Reader, header *tar.Header) error {
+func (p *Project) extractEntry(content io.Reader, header *tar.Header) error {
 	name := path.Clean(header.Name)
 	switch {
 	case header.Typeflag == tar.TypeXGlobalHeader: // git archive writes such a header
@@ -145,7 +145,7 @@ func (p *Project) create(content io.Reader, header *tar.Header, name string) err
 	if header.Typeflag == tar.TypeSymlink {
 		err = parent.Symlink(header.Linkname, base)
 	} else {
-		err = create(content, header, parent, base)
+		err = createEntry(content, header, parent, base)
 	}
 	if err != nil {
 		return err

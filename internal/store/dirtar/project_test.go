@@ -47,7 +47,7 @@ func TestProject_ReadsArchivesOfOtherPrograms(t *testing.T) {
 		out, err := exec.Command("diff", "-r", "--no-dereference", "-x", ".git", cmd.Dir, p.Dir.Name()).CombinedOutput()
 		slices.Sort(created)
 		if err != nil || !slices.Equal(created, []string{"link", "\xff", "\xff/a"}) {
-			t.Errorf("%s: created %q: %v: %s", pack, created, err, out)
+			t.Errorf("%s: the result differs from the source: created %q; diff returned %v: %s", pack, created, err, out)
 		}
 	}
 }
@@ -79,14 +79,14 @@ func TestProject_RefusesInvalidArchives(t *testing.T) {
 			return compressor.Close()
 		})
 		if escaped, _ := os.ReadDir(outside); !errors.Is(err, ErrProject) || !strings.Contains(err.Error(), want) || len(escaped) > 0 {
-			t.Errorf("got %v, and %v outside; want %s", err, escaped, want)
+			t.Errorf("got error %v and the escaped files %v, want no files and an error with %s", err, escaped, want)
 		}
 	}
 }
 
 func TestProject_IsNotBlamedForAFailedDownload(t *testing.T) {
 	if err := emptyProject(t).Unpack(func(io.Writer) error { return io.ErrUnexpectedEOF }); err != io.ErrUnexpectedEOF {
-		t.Errorf("got %v", err)
+		t.Errorf("Unpack returned %v, want the download's error unchanged", err)
 	}
 }
 
@@ -94,7 +94,7 @@ func TestProject_RefusesASecondArchive(t *testing.T) {
 	cmd := exec.Command("sh", "-ec", "touch a b; tar cz a; tar cz b")
 	cmd.Dir = t.TempDir()
 	if err := emptyProject(t).Unpack(func(w io.Writer) error { cmd.Stdout = w; return cmd.Run() }); !errors.Is(err, ErrProject) {
-		t.Errorf("got %v", err)
+		t.Errorf("Unpack returned %v, want ErrProject", err)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestProject_RefusesATruncatedArchive(t *testing.T) {
 			return err
 		})
 		if !errors.Is(err, ErrProject) {
-			t.Errorf("%d of %d bytes: got %v", length, len(archive), err)
+			t.Errorf("%d of %d bytes: got %v, want ErrProject", length, len(archive), err)
 		}
 	}
 }

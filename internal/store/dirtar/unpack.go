@@ -18,7 +18,7 @@ var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
 
 // read merges an archive. If an entry exists with different content,
 // the new one is kept beside it, with the member's suffix appended to its name.
-func (m *member) read(r io.Reader) error {
+func (m *memberMerger) read(r io.Reader) error {
 	archive := tar.NewReader(r)
 	for range MaxEntries + 1 {
 		header, err := archive.Next()
@@ -36,7 +36,7 @@ func (m *member) read(r io.Reader) error {
 	return fmt.Errorf("%w: more than %d files", ErrInvalid, MaxEntries)
 }
 
-func (m *member) unpackEntry(content io.Reader, header *tar.Header) error {
+func (m *memberMerger) unpackEntry(content io.Reader, header *tar.Header) error {
 	name := strings.TrimSuffix(header.Name, "/")
 	if !validName(name) {
 		return fmt.Errorf("%w: path must be relative and clean", ErrInvalid)
@@ -50,36 +50,36 @@ func (m *member) unpackEntry(content io.Reader, header *tar.Header) error {
 	if err != nil {
 		return err
 	}
-	plain := path.Join(parent, path.Base(name))
-	folder, base, err := m.last.locate(m.dir, plain)
+	plainName := path.Join(parent, path.Base(name))
+	folder, base, err := m.lastFolder.locate(m.dir, plainName)
 	if err != nil {
 		return err
 	}
-	base = firstName(base, m.suffix, func(base string) bool {
+	base = firstUsableName(base, m.suffix, func(base string) bool {
 		_, err := folder.Lstat(base)
 		return err != nil
 	})
-	free := path.Join(parent, base)
+	freeName := path.Join(parent, base)
 	if header.Typeflag == tar.TypeReg {
-		err = create(content, header, folder, base)
+		err = createEntry(content, header, folder, base)
 	} else {
-		err = create(content, header, m.dir, free) // a link may lead out of its folder
+		err = createEntry(content, header, m.dir, freeName) // use the root, because a link's target may be outside its own folder
 	}
 	if err != nil {
 		return err
 	}
-	m.links.record(header.Name, m.keepUnlessEqual(plain, free))
+	m.links.record(header.Name, m.keepUnlessEqual(plainName, freeName))
 	return nil
 }
 
 // makeFolder creates a folder of the archive and its parents, and returns its merged name, which never passes through a link.
-func (m *member) makeFolder(name string) (string, error) {
+func (m *memberMerger) makeFolder(name string) (string, error) {
 	if name == m.folder {
-		return m.merged, nil
+		return m.mergedFolder, nil
 	}
 	merged := "."
 	for part := range strings.SplitSeq(name, "/") {
-		merged = firstName(path.Join(merged, part), m.suffix, func(name string) bool {
+		merged = firstUsableName(path.Join(merged, part), m.suffix, func(name string) bool {
 			info, err := m.dir.Lstat(name)
 			return err != nil || info.IsDir()
 		})
@@ -88,13 +88,13 @@ func (m *member) makeFolder(name string) (string, error) {
 		return "", err
 	}
 	m.folder = name
-	m.merged = merged
+	m.mergedFolder = merged
 	return merged, nil
 }
 
 // keepUnlessEqual deletes the new version of a file if the plain name, or a later attempt of
 // the same member, has that content. It returns the name under which the content remains.
-func (m *member) keepUnlessEqual(plain, created string) string {
+func (m *memberMerger) keepUnlessEqual(plain, created string) string {
 	if created == plain {
 		return created
 	}
@@ -110,7 +110,7 @@ func (m *member) keepUnlessEqual(plain, created string) string {
 // validName is like fs.ValidPath, but accepts names that are not UTF-8.
 func validName(name string) bool { return filepath.IsLocal(name) && path.Clean(name) == name }
 
-func create(content io.Reader, header *tar.Header, dir *os.Root, name string) error {
+func createEntry(content io.Reader, header *tar.Header, dir *os.Root, name string) error {
 	if header.Typeflag == tar.TypeSymlink && StaysInside(name, header.Linkname) {
 		return dir.Symlink(header.Linkname, name)
 	}
@@ -123,6 +123,6 @@ func create(content io.Reader, header *tar.Header, dir *os.Root, name string) er
 	}
 	buffer := copyBuffers.Get().(*[copyBytes]byte)
 	defer copyBuffers.Put(buffer)
-	_, err = io.CopyBuffer(struct{ io.Writer }{f}, content, buffer[:]) // the file's ReadFrom would ignore the buffer
+	_, err = io.CopyBuffer(struct{ io.Writer }{f}, content, buffer[:]) // hide the file's ReadFrom method, which would ignore the buffer
 	return errors.Join(err, f.Close())
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/store/upload"
 )
 
-var defaults = Retention{Gangs: 90 * day, Logs: 7 * day}
+var defaultRetention = Retention{Gangs: 90 * day, Logs: 7 * day}
 
 // cluster is a real blob store, with a map for Consul and a clock that tests advance.
 type cluster struct {
@@ -142,8 +142,8 @@ func (c *cluster) archiveAll() {
 // option modifies a gang that is being created.
 type option func(*cluster, *ganginfo.Status)
 
-// end adds a gang to Consul that belongs to tenant acme, has just failed, and has logs.
-func (c *cluster) end(name string, options ...option) ganginfo.Status {
+// addEnded adds a gang to Consul that belongs to tenant acme, has just failed, and has logs.
+func (c *cluster) addEnded(name string, options ...option) ganginfo.Status {
 	c.seq += gang.SeqStep
 	g := ganginfo.Status{Spec: &gang.Spec{Name: name}, Record: gang.Record{
 		ID: gang.NewID(name, gang.Unique(c.seq)), Seq: c.seq, State: gang.Failed, Tenant: "acme", Attempt: 1,
@@ -193,7 +193,7 @@ func inState(state gang.State) option {
 	return func(_ *cluster, g *ganginfo.Status) { g.State = state }
 }
 
-func element(array gang.ID, index, size int) option {
+func asArrayElement(array gang.ID, index, size int) option {
 	return func(_ *cluster, g *ganginfo.Status) {
 		g.ID = array.Element(index)
 		g.Array = &gang.ArrayElement{ID: array, Index: index, Size: size}
@@ -201,8 +201,8 @@ func element(array gang.ID, index, size int) option {
 	}
 }
 
-// expect compares a gang's remaining data with a list such as "record logs".
-func (c *cluster) expect(g ganginfo.Status, want string) {
+// checkRemaining compares a gang's remaining data with a list such as "record logs".
+func (c *cluster) checkRemaining(g ganginfo.Status, want string) {
 	c.t.Helper()
 	var left []string
 	if _, err := c.Gang(c.t.Context(), g.ID); err == nil {
@@ -229,8 +229,8 @@ func (c *cluster) expect(g ganginfo.Status, want string) {
 	}
 }
 
-// expectEmptyStore allows only the objects that exist once for an installation.
-func (c *cluster) expectEmptyStore() {
+// checkEmptyStore allows only the objects that exist once for an installation.
+func (c *cluster) checkEmptyStore() {
 	c.t.Helper()
 	c.must(filepath.WalkDir(c.dir, func(path string, d fs.DirEntry, err error) error {
 		key := strings.TrimPrefix(path, c.dir+"/")

@@ -104,7 +104,7 @@ func (s *Service) deleteUnrecorded(ctx context.Context, id gang.ID, tenant strin
 		return run{}, gang.ErrNotFound
 	}
 	r := run{ID: id, Tenant: owner, Deletion: new(deletion)}
-	// Withdraw refuses a gang whose record is in Consul, but corrupt.
+	// Go through Withdraw, which refuses if the gang does have a record in Consul that is only corrupt.
 	return r, s.leader.Withdraw(ctx, &gang.Record{ID: id}, func() error {
 		return schedule(ctx, s.store, s.now().Add(settleTime), task{Run: &r})
 	})
@@ -174,11 +174,11 @@ func (s *Service) finishDeletion(ctx context.Context, r run, references func() (
 }
 
 func (s *Service) removeBelow(ctx context.Context, prefix string) error {
-	group, removing := errgroup.WithContext(ctx)
+	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelism)
-	err := s.store.Walk(removing, prefix, func(o blob.Object) error {
-		group.Go(func() error { return s.store.Remove(removing, o.Key) })
-		return removing.Err()
+	err := s.store.Walk(groupCtx, prefix, func(o blob.Object) error {
+		group.Go(func() error { return s.store.Remove(groupCtx, o.Key) })
+		return groupCtx.Err()
 	})
 	return errors.Join(group.Wait(), err, s.store.Tidy(ctx, prefix))
 }

@@ -2,7 +2,9 @@
 //
 // A run is an ended gang with its record, logs, output, checkpoints and uploaded files. All of it stays until Delete
 // or the Retention removes it. A deletion takes effect when the record is removed. A task that was stored beforehand
-// removes the rest, in this term or a later one.
+// removes the rest, in this leader's term or a later one.
+//
+// A review of a run records its size and what it shares, and deletes its checkpoints if they have expired.
 //
 // Uploads, and checkpoints that another gang has inherited, are shared. They are deleted once neither a gang in
 // Consul nor an entry below index/uses/ refers to them. A gang's entries are written before it is removed from
@@ -60,7 +62,7 @@ type Service struct {
 	leader    Leader
 	retention Retention
 	now       func() time.Time
-	sizes     *sizes
+	sizes     *sizeIndex
 
 	// upgraded is set once the runs archived by earlier releases have their index/uses/ entries.
 	upgraded atomic.Bool
@@ -77,7 +79,7 @@ type Service struct {
 func New(store *blob.Store, leader Leader, retention Retention, now func() time.Time) *Service {
 	return &Service{
 		store: store, archive: &archive.Archive{Store: store}, uploads: upload.Store{Blobs: store},
-		leader: leader, retention: retention, now: now, sizes: &sizes{store: store},
+		leader: leader, retention: retention, now: now, sizes: &sizeIndex{store: store},
 		reviewed: make(map[gang.ID]bool), expiredUploads: make(map[string]bool),
 	}
 }
@@ -97,7 +99,7 @@ type Archive struct{ *archive.Archive }
 // Keep records a gang's shared data, schedules its review, and then archives it.
 func (a Archive) Keep(ctx context.Context, g ganginfo.Status) error {
 	if r := runOf(&g); r.needsTasks() {
-		if err := addUses(ctx, a.Store, r.ID, r.shared(time.Now())); err != nil {
+		if err := addUses(ctx, a.Store, r.ID, r.sharedSubjects(time.Now())); err != nil {
 			return err
 		}
 		if err := schedule(ctx, a.Store, time.Now().Add(settleTime), task{Run: &run{ID: r.ID}}); err != nil {

@@ -12,176 +12,176 @@ import (
 )
 
 const (
-	year       = 366 * day
-	everything = "record logs output checkpoint project"
+	year    = 366 * day
+	allData = "record logs output checkpoint project"
 )
 
 func TestRetention_KeepsAllOfARunByDefault(t *testing.T) {
-	c := newCluster(t, defaults)
-	archived := c.end("archived", withOutput, withCheckpoint, withProject)
-	onlyProject := c.end("project", withProject)
-	empty := c.end("empty")
+	c := newCluster(t, defaultRetention)
+	archived := c.addEnded("archived", withOutput, withCheckpoint, withProject)
+	onlyProject := c.addEnded("project", withProject)
+	empty := c.addEnded("empty")
 	c.archiveAll()
-	recent := c.end("recent", withOutput, withCheckpoint, withProject)
+	recent := c.addEnded("recent", withOutput, withCheckpoint, withProject)
 	c.advance(91 * day)
-	c.expect(empty, "")
+	c.checkRemaining(empty, "")
 	c.advance(year)
-	c.expect(archived, everything)
-	c.expect(recent, everything)
-	c.expect(onlyProject, "record logs project")
+	c.checkRemaining(archived, allData)
+	c.checkRemaining(recent, allData)
+	c.checkRemaining(onlyProject, "record logs project")
 
 	c.lookups = 0
 	c.advance(year)
 	if c.lookups > 0 {
-		t.Errorf("kept runs are still looked at, %d times", c.lookups)
+		t.Errorf("kept runs were looked up %d times, want 0", c.lookups)
 	}
 }
 
 func TestDelete_LeavesNothing(t *testing.T) {
-	c := newCluster(t, defaults)
+	c := newCluster(t, defaultRetention)
 	array := gang.NewID("array", [5]byte{1})
 	gangs := []ganginfo.Status{
-		c.end("archived", withOutput, withCheckpoint, withProject),
-		c.end("array", element(array, 0, 2), withOutput),
-		c.end("array", element(array, 1, 2)),
+		c.addEnded("archived", withOutput, withCheckpoint, withProject),
+		c.addEnded("array", asArrayElement(array, 0, 2), withOutput),
+		c.addEnded("array", asArrayElement(array, 1, 2)),
 	}
 	c.archiveAll()
 	c.advance(100 * day)
-	gangs = append(gangs, c.end("recent", withOutput, withCheckpoint))
+	gangs = append(gangs, c.addEnded("recent", withOutput, withCheckpoint))
 	for _, g := range gangs[1:] {
 		c.delete(g)
-		c.expect(g, "")
+		c.checkRemaining(g, "")
 		if err := c.Delete(t.Context(), g.ID, ""); !errors.Is(err, gang.ErrNotFound) {
-			t.Errorf("a repeated deletion gets %v", err)
+			t.Errorf("a repeated Delete returned %v, want ErrNotFound", err)
 		}
 		c.advance(0)
 		if _, err := c.archive.Find(t.Context(), array); (err == nil) != (g.ID == array.Element(0)) {
-			t.Errorf("after the deletion of %s, reading the array gives %v", g.ID, err)
+			t.Errorf("after the deletion of %s, Find(array) returned %v, want the array to exist until its last element is deleted", g.ID, err)
 		}
 	}
 	c.delete(gangs[0])
 	c.advance(0)
-	c.expect(gangs[0], "")
+	c.checkRemaining(gangs[0], "")
 	c.advance(year)
-	c.expectEmptyStore()
+	c.checkEmptyStore()
 }
 
-func TestDelete_Refusals(t *testing.T) {
-	c := newCluster(t, defaults)
-	ended := c.end("ended", withOutput)
-	running := c.end("running", withOutput, inState(gang.Running))
+func TestDelete_RefusesRunningGangAndOtherTenant(t *testing.T) {
+	c := newCluster(t, defaultRetention)
+	ended := c.addEnded("ended", withOutput)
+	running := c.addEnded("running", withOutput, inState(gang.Running))
 	if err := c.Delete(t.Context(), ended.ID, "stranger"); !errors.Is(err, gang.ErrNotFound) {
-		t.Errorf("another tenant gets %v", err)
+		t.Errorf("Delete by another tenant returned %v, want ErrNotFound", err)
 	}
 	if err := c.Delete(t.Context(), running.ID, ""); !errors.Is(err, gang.ErrInUse) {
-		t.Errorf("a running gang gives %v", err)
+		t.Errorf("Delete of a running gang returned %v, want ErrInUse", err)
 	}
 	c.advance(day)
-	c.expect(ended, "record logs output")
-	c.expect(running, "record logs output")
+	c.checkRemaining(ended, "record logs output")
+	c.checkRemaining(running, "record logs output")
 }
 
 func TestDelete_KeepsASharedProject(t *testing.T) {
-	c := newCluster(t, defaults)
-	first := c.end("first", withProject)
+	c := newCluster(t, defaultRetention)
+	first := c.addEnded("first", withProject)
 	c.advance(10 * day)
-	second := c.end("second", withProject)
+	second := c.addEnded("second", withProject)
 	c.archiveAll()
-	queued := c.end("queued", withProject, inState(gang.Queued))
+	queued := c.addEnded("queued", withProject, inState(gang.Queued))
 	c.advance(10 * day)
 	for _, g := range []ganginfo.Status{first, second} {
 		c.delete(g)
 		c.advance(day)
-		c.expect(g, "project")
+		c.checkRemaining(g, "project")
 	}
 	queued.State = gang.Cancelled
 	c.consul[queued.ID] = queued
 	c.delete(queued)
 	c.advance(0)
-	c.expect(queued, "")
+	c.checkRemaining(queued, "")
 }
 
 func TestDelete_LeavesARecentUploadValid(t *testing.T) {
-	c := newCluster(t, defaults)
-	g := c.end("train", withProject)
+	c := newCluster(t, defaultRetention)
+	g := c.addEnded("train", withProject)
 	c.delete(g)
 	c.advance(day)
-	c.expect(g, "project")
+	c.checkRemaining(g, "project")
 	c.advance(2 * day)
-	c.expect(g, "")
+	c.checkRemaining(g, "")
 }
 
 func TestDelete_KeepsAnInheritedCheckpoint(t *testing.T) {
-	c := newCluster(t, defaults)
-	source := c.end("source", withOutput, withCheckpoint)
-	inheritor := c.end("heir", resuming(source))
+	c := newCluster(t, defaultRetention)
+	source := c.addEnded("source", withOutput, withCheckpoint)
+	inheritor := c.addEnded("heir", resuming(source))
 	c.archiveAll()
 	c.delete(source)
 	c.advance(2 * year)
-	c.expect(source, "checkpoint")
-	c.expect(inheritor, "record logs")
+	c.checkRemaining(source, "checkpoint")
+	c.checkRemaining(inheritor, "record logs")
 
-	running := c.end("running", resuming(inheritor), inState(gang.Running))
+	running := c.addEnded("running", resuming(inheritor), inState(gang.Running))
 	c.delete(inheritor)
 	c.advance(day)
-	c.expect(source, "checkpoint")
+	c.checkRemaining(source, "checkpoint")
 
 	running.Saved = nil // it has saved its own checkpoint
 	c.consul[running.ID] = running
 	c.advance(time.Hour)
-	c.expect(source, "")
+	c.checkRemaining(source, "")
 }
 
 func TestDelete_IsFinishedByTheNextLeader(t *testing.T) {
-	c := newCluster(t, defaults)
-	g := c.end("train", withOutput, withCheckpoint)
+	c := newCluster(t, defaultRetention)
+	g := c.addEnded("train", withOutput, withCheckpoint)
 	_, err := c.deleteRecord(t.Context(), g.ID, "")
 	c.must(err)
-	c.failOver(defaults)
+	c.failOver(defaultRetention)
 	c.advance(0)
-	c.expect(g, "")
+	c.checkRemaining(g, "")
 }
 
 func TestDelete_RemovesFilesThatArriveLater(t *testing.T) {
-	c := newCluster(t, defaults)
-	g := c.end("train")
+	c := newCluster(t, defaultRetention)
+	g := c.addEnded("train")
 	c.delete(g)
 	c.advance(10 * day)
 	withOutput(c, &g)
 	withCheckpoint(c, &g)
 	c.advance(30 * day)
-	c.expect(g, "")
+	c.checkRemaining(g, "")
 }
 
 func TestDelete_KeepsAGangRestoredFromASnapshot(t *testing.T) {
-	c := newCluster(t, defaults)
-	g := c.end("train")
+	c := newCluster(t, defaultRetention)
+	g := c.addEnded("train")
 	c.delete(g)
 	g.State = gang.Running
 	withCheckpoint(c, &g)
 	c.consul[g.ID] = g
 	c.advance(year)
-	c.expect(g, "record checkpoint")
+	c.checkRemaining(g, "record checkpoint")
 }
 
 func TestRetain_DeletesOnlyCheckpointsThatNoGangNeeds(t *testing.T) {
-	c := newCluster(t, defaults)
-	alone := c.end("alone", withOutput, withCheckpoint, withRetain(2*day))
-	source := c.end("source", withCheckpoint, withRetain(2*day))
-	c.end("heir", resuming(source), withRetain(4*day))
+	c := newCluster(t, defaultRetention)
+	alone := c.addEnded("alone", withOutput, withCheckpoint, withRetain(2*day))
+	source := c.addEnded("source", withCheckpoint, withRetain(2*day))
+	c.addEnded("heir", resuming(source), withRetain(4*day))
 	c.archiveAll()
-	recent := c.end("recent", withCheckpoint, withRetain(2*day))
+	recent := c.addEnded("recent", withCheckpoint, withRetain(2*day))
 	c.advance(day)
-	c.expect(alone, "record logs output checkpoint")
+	c.checkRemaining(alone, "record logs output checkpoint")
 	c.advance(day)
-	c.expect(alone, "record logs output")
-	c.expect(recent, "record logs")
-	c.expect(source, "record logs checkpoint")
+	c.checkRemaining(alone, "record logs output")
+	c.checkRemaining(recent, "record logs")
+	c.checkRemaining(source, "record logs checkpoint")
 	c.advance(2 * day)
-	c.expect(source, "record logs")
+	c.checkRemaining(source, "record logs")
 }
 
-func TestRetention(t *testing.T) {
+func TestRetention_EachRuleDeletesItsData(t *testing.T) {
 	for name, tc := range map[string]struct {
 		retention        Retention
 		archived, recent string
@@ -195,55 +195,55 @@ func TestRetention(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, tc.retention)
-			archived := c.end("archived", withOutput, withCheckpoint, withProject)
+			archived := c.addEnded("archived", withOutput, withCheckpoint, withProject)
 			c.archiveAll()
-			recent := c.end("recent", withOutput)
+			recent := c.addEnded("recent", withOutput)
 			c.advance(99 * day)
-			c.expect(archived, everything)
+			c.checkRemaining(archived, allData)
 			c.advance(2 * day)
-			c.expect(archived, tc.archived)
-			c.expect(recent, tc.recent)
+			c.checkRemaining(archived, tc.archived)
+			c.checkRemaining(recent, tc.recent)
 		})
 	}
 }
 
-func TestFilesWithoutARecordCanBeDeleted(t *testing.T) {
+func TestDelete_RemovesFilesWithoutRecord(t *testing.T) {
 	c := newCluster(t, Retention{Gangs: day, AllGangs: true})
-	known := c.end("known", withOutput)
-	unknown := c.end("unknown", withOutput, withCheckpoint)
+	known := c.addEnded("known", withOutput)
+	unknown := c.addEnded("unknown", withOutput, withCheckpoint)
 	delete(c.consul, unknown.ID) // an earlier release has expired it
 	c.archiveAll()
 	c.advance(2 * day)
 	for id, tenant := range map[gang.ID]string{known.ID: "stranger", unknown.ID: "acme"} {
 		if err := c.Delete(t.Context(), id, tenant); !errors.Is(err, gang.ErrNotFound) {
-			t.Errorf("deleting %s as %s: %v", id, tenant, err)
+			t.Errorf("Delete of %s by tenant %s returned %v, want ErrNotFound", id, tenant, err)
 		}
 	}
 	c.delete(known)
 	c.must(c.Delete(t.Context(), unknown.ID, ""))
-	c.expect(known, "")
-	c.expect(unknown, "logs")
+	c.checkRemaining(known, "")
+	c.checkRemaining(unknown, "logs")
 }
 
-func TestVideosKeepTheirOwnExpiry(t *testing.T) {
-	c := newCluster(t, defaults)
+func TestVideos_FilesExpireSeparately(t *testing.T) {
+	c := newCluster(t, defaultRetention)
 	id := video.NewID("secret", "acme", "key")
-	g := c.end("video", func(_ *cluster, g *ganginfo.Status) { g.ID = id.GangID() }, withOutput)
+	g := c.addEnded("video", func(_ *cluster, g *ganginfo.Status) { g.ID = id.GangID() }, withOutput)
 	c.archiveAll()
 	if err := c.Delete(t.Context(), g.ID, ""); !errors.As(err, new(*gang.RefusedError)) {
-		t.Errorf("deleting its gang: %v", err)
+		t.Errorf("Delete of a video's gang returned %v, want a refusal", err)
 	}
 	c.advance(6 * day)
-	c.expect(g, "record logs output")
+	c.checkRemaining(g, "record logs output")
 	c.advance(2 * day)
-	c.expect(g, "record output")
+	c.checkRemaining(g, "record output")
 	c.advance(90 * day)
-	c.expect(g, "output")
+	c.checkRemaining(g, "output")
 }
 
 func TestVideos_LateShardsAreDeleted(t *testing.T) {
-	c := newCluster(t, defaults)
-	g := c.end("video", func(_ *cluster, g *ganginfo.Status) {
+	c := newCluster(t, defaultRetention)
+	g := c.addEnded("video", func(_ *cluster, g *ganginfo.Status) {
 		id := video.NewID("secret", "acme", "key")
 		g.ID = id.GangID()
 		g.Spec.Video = string(id)
@@ -253,11 +253,11 @@ func TestVideos_LateShardsAreDeleted(t *testing.T) {
 	c.advance(0)
 	withCheckpoint(c, &g)
 	c.advance(time.Hour)
-	c.expect(g, "record logs")
+	c.checkRemaining(g, "record logs")
 }
 
 func TestUpgrade_KeepsTheUploadsOfArchivedGangs(t *testing.T) {
-	c := newCluster(t, defaults)
+	c := newCluster(t, defaultRetention)
 	c.must(c.store.Remove(t.Context(), "index/ended/lifetime.json"))
 	oldUpload := func(content string) option {
 		return func(c *cluster, g *ganginfo.Status) {
@@ -265,25 +265,25 @@ func TestUpgrade_KeepsTheUploadsOfArchivedGangs(t *testing.T) {
 			g.Spec.Overrides = &gang.Overrides{Project: []gang.Artifact{part}}
 		}
 	}
-	kept := c.end("kept", oldUpload("used"))
-	expired := c.end("expired", oldUpload("unused"))
+	kept := c.addEnded("kept", oldUpload("used"))
+	expired := c.addEnded("expired", oldUpload("unused"))
 	c.archiveAsRelease05(kept)
 	delete(c.consul, expired.ID)
 
-	c.failOver(defaults)
+	c.failOver(defaultRetention)
 	c.advance(5 * day)
 	c.must(c.Upgrade(t.Context()))
 	c.advance(year)
-	c.expect(kept, "record logs project")
-	c.expect(expired, "logs")
+	c.checkRemaining(kept, "record logs project")
+	c.checkRemaining(expired, "logs")
 	c.delete(kept)
 	c.advance(0)
-	c.expect(kept, "")
+	c.checkRemaining(kept, "")
 }
 
-func TestStoredBytes(t *testing.T) {
+func TestStoredBytes_SumsSizesByTenant(t *testing.T) {
 	const log, output, saved, project = len("log"), len("output"), len("checkpoint"), len("project")
-	c := newCluster(t, defaults)
+	c := newCluster(t, defaultRetention)
 	expect := func(acme, other int) {
 		t.Helper()
 		want := map[string]int64{"acme": int64(acme), "a/b": int64(other)}
@@ -292,13 +292,13 @@ func TestStoredBytes(t *testing.T) {
 			t.Errorf("got %v, %v; want %v", got, err, want)
 		}
 	}
-	first := c.end("first", withOutput, withProject)
-	second := c.end("second", withCheckpoint, withProject)
-	other := c.end("other", func(_ *cluster, g *ganginfo.Status) { g.Tenant = "a/b" })
+	first := c.addEnded("first", withOutput, withProject)
+	second := c.addEnded("second", withCheckpoint, withProject)
+	other := c.addEnded("other", func(_ *cluster, g *ganginfo.Status) { g.Tenant = "a/b" })
 	expect(2*log+output+saved+project, log)
 
 	c.archiveAll()
-	withOutput(c, &other) // its node was slow
+	withOutput(c, &other) // the output arrives late, as from a slow node
 	c.advance(5 * day)
 	expect(2*log+output+saved+project, log+output)
 
@@ -307,6 +307,6 @@ func TestStoredBytes(t *testing.T) {
 	c.delete(second)
 	c.advance(0)
 	expect(0, log+output)
-	c.failOver(defaults)
+	c.failOver(defaultRetention)
 	expect(0, log+output)
 }

@@ -20,11 +20,13 @@ type Retention struct {
 	Runs time.Duration
 	// Gangs is the age at which an archived gang without files is deleted.
 	Gangs time.Duration
-	// AllGangs extends Gangs to the records of all archived gangs, and Artifacts extends it to their files too.
+	// If AllGangs is set, Gangs also deletes the records of archived gangs that have files. If Artifacts is set,
+	// Gangs deletes such gangs together with their files.
 	AllGangs, Artifacts bool
 	// Logs is the age at which a video's logs are deleted.
 	Logs time.Duration
-	// AllLogs extends Logs to all gangs. Their logs then outlast a record that Gangs deletes.
+	// If AllLogs is set, Logs applies to all gangs. A gang's logs then stay until that age, even if Gangs has deleted
+	// its record.
 	AllLogs bool
 }
 
@@ -126,7 +128,7 @@ func (s *Service) expireGang(ctx context.Context, rule archiveRule, g *ganginfo.
 		}
 	}
 	_, err := s.remove(ctx, &g.Record, rule.deletion)
-	if errors.Is(err, gang.ErrNotFound) { // deleted meanwhile
+	if errors.Is(err, gang.ErrNotFound) { // the gang was deleted meanwhile
 		err = nil
 	}
 	return archive.Removed, err
@@ -136,12 +138,12 @@ func (s *Service) expireGang(ctx context.Context, rule archiveRule, g *ganginfo.
 func (s *Service) removeVideoGang(ctx context.Context, g *ganginfo.Status) error {
 	r := runOf(g)
 	logsExpired := s.retention.Logs > 0 && s.now().Sub(time.UnixMilli(r.Ended)) > s.retention.Logs
-	if r.Late && logsExpired { // a node may have stored them after their expiry
+	if r.Late && logsExpired { // a node may have uploaded logs after they expired
 		if err := s.removeBelow(ctx, r.logPrefix()); err != nil {
 			return err
 		}
 	}
-	if r.saves { // a slow store can complete an upload that the keeper has canceled
+	if r.hasCheckpointBlock { // a slow store can complete an upload that the keeper has canceled
 		if err := checkpoint.Drop(ctx, s.store, g.ID); err != nil {
 			return err
 		}
@@ -159,7 +161,7 @@ func (s *Service) isRun(ctx context.Context, g *ganginfo.Status) (bool, error) {
 		return false, nil
 	}
 	r := runOf(g)
-	if g.Array != nil || len(r.shared(s.now())) > 0 {
+	if g.Array != nil || len(r.sharedSubjects(s.now())) > 0 {
 		return true, nil
 	}
 	return s.hasFiles(ctx, g.ID)

@@ -28,7 +28,7 @@ func (s *Service) review(ctx context.Context, r run, references func() (ganginfo
 		return nil
 	case !errors.Is(err, gang.ErrNotFound):
 		return err
-	case r.Deletion == nil: // the deletion has its own tasks
+	case r.Deletion == nil: // the gang was deleted, and its deletion has separate tasks
 		return nil
 	}
 	return s.finishDeletion(ctx, r, references)
@@ -37,10 +37,10 @@ func (s *Service) review(ctx context.Context, r run, references func() (ganginfo
 func (s *Service) reviewKept(ctx context.Context, g *ganginfo.Status) error {
 	r := runOf(g)
 	now := s.now()
-	if r.video && !r.saves {
+	if r.isVideo && !r.hasCheckpointBlock {
 		return nil
 	}
-	if err := addUses(ctx, s.store, r.ID, r.shared(now)); err != nil {
+	if err := addUses(ctx, s.store, r.ID, r.sharedSubjects(now)); err != nil {
 		return err
 	}
 	if r.checkpointsExpired(now) {
@@ -51,7 +51,7 @@ func (s *Service) reviewKept(ctx context.Context, g *ganginfo.Status) error {
 			return err
 		}
 	}
-	if !r.video {
+	if !r.isVideo {
 		if err := errors.Join(s.measure(ctx, r), s.measureUploads(ctx, r)); err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (s *Service) measure(ctx context.Context, r run) error {
 func (s *Service) measureUploads(ctx context.Context, r run) error {
 	for _, key := range r.uploads {
 		file, err := s.store.Stat(ctx, key)
-		if errors.Is(err, blob.ErrNotFound) { // an earlier release has expired it
+		if errors.Is(err, blob.ErrNotFound) { // an earlier release has expired the upload
 			continue
 		}
 		if err != nil {

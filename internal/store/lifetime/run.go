@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/store/ranklog"
 )
 
-// settleTime is longer than any API request, such as a rerun that has just read a gang which is then deleted.
+// settleTime is the delay before the first task for a run. It is longer than any API request, so a rerun that read a
+// gang just before its deletion has finished by then.
 const settleTime = time.Minute
 
 // lateReviews are the ages at which a run is reviewed again if a node may still upload its files.
@@ -33,11 +34,11 @@ type run struct {
 
 	// The remaining fields are known only from the record.
 
-	// video marks a video's gang, for which the service manages only checkpoints.
-	video bool
-	// saves is true if the gang has a checkpoint block.
-	saves   bool
-	uploads []string
+	// isVideo marks a video's gang, for which the service manages only checkpoints.
+	isVideo bool
+	// hasCheckpointBlock is true if the gang's spec enables checkpoints.
+	hasCheckpointBlock bool
+	uploads            []string
 	// sources are the gangs whose checkpoints this gang has inherited.
 	sources []gang.ID
 }
@@ -46,11 +47,11 @@ func runOf(g *ganginfo.Status) run {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	r := run{
 		ID: g.ID, Tenant: g.Tenant, Accepted: g.Accepted, Ended: g.Times.Ended,
-		Late:             g.Attempt > 1 || g.Attempt == 1 && g.State != gang.Succeeded,
-		CheckpointsUntil: g.CheckpointsUntil(),
-		video:            isVideo(g.ID),
-		saves:            spec.Checkpoint != nil,
-		uploads:          spec.UploadKeys(),
+		Late:               g.Attempt > 1 || g.Attempt == 1 && g.State != gang.Succeeded,
+		CheckpointsUntil:   g.CheckpointsUntil(),
+		isVideo:            isVideo(g.ID),
+		hasCheckpointBlock: spec.Checkpoint != nil,
+		uploads:            spec.UploadKeys(),
 	}
 	if retain, limited := spec.CheckpointRetention(); limited && r.CheckpointsUntil == 0 {
 		r.CheckpointsUntil = r.Ended + retain.Milliseconds()
@@ -65,14 +66,14 @@ func runOf(g *ganginfo.Status) run {
 
 // needsTasks reports whether the run needs scheduled reviews. It is false for most videos, which are far more
 // numerous than runs.
-func (r *run) needsTasks() bool { return !r.video || r.Late && r.saves }
+func (r *run) needsTasks() bool { return !r.isVideo || r.Late && r.hasCheckpointBlock }
 
 func (r *run) checkpointsExpired(now time.Time) bool {
 	return r.CheckpointsUntil != 0 && r.CheckpointsUntil <= gang.Millis(now)
 }
 
-// shared returns the subjects (see usesFolder) of all data that the run shares with other gangs.
-func (r *run) shared(now time.Time) []string {
+// sharedSubjects returns the subjects (see usesFolder) of all data that the run shares with other gangs.
+func (r *run) sharedSubjects(now time.Time) []string {
 	subjects := slices.Clone(r.uploads)
 	if !r.checkpointsExpired(now) {
 		for _, source := range r.sources {

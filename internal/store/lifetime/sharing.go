@@ -11,8 +11,9 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// recheckInterval is the delay before checking again on data that only a gang in Consul uses. That needs polling,
-// because such a gang may stop using the data without notice, whereas the removal of an entry schedules a task.
+// recheckInterval is the delay before checking again on data that only a gang in Consul uses. Such data must be
+// polled, because that gang can stop using it without any notification. In contrast, the removal of an entry below
+// index/uses/ schedules a task.
 const recheckInterval = 15 * time.Minute
 
 // usesFolder returns the folder that has an entry for each run that uses a subject. A subject is the key of an
@@ -24,18 +25,18 @@ func usesFolder(subject string) string {
 
 func waitingKey(id gang.ID) string { return "index/waiting/" + string(id) }
 
-func addUses(ctx context.Context, store *blob.Store, user gang.ID, subjects []string) error {
+func addUses(ctx context.Context, store *blob.Store, gangID gang.ID, subjects []string) error {
 	keys := make([]string, len(subjects))
 	for i, subject := range subjects {
-		keys[i] = usesFolder(subject) + string(user)
+		keys[i] = usesFolder(subject) + string(gangID)
 	}
 	return store.Mark(ctx, keys...)
 }
 
 // releaseUploads ends a run's use of its uploads, and schedules their collection.
-func (s *Service) releaseUploads(ctx context.Context, user gang.ID, keys []string) error {
+func (s *Service) releaseUploads(ctx context.Context, gangID gang.ID, keys []string) error {
 	for _, key := range keys {
-		if err := s.store.Remove(ctx, usesFolder(key)+string(user)); err != nil {
+		if err := s.store.Remove(ctx, usesFolder(key)+string(gangID)); err != nil {
 			return err
 		}
 		if err := schedule(ctx, s.store, s.now(), task{Upload: key}); err != nil {
@@ -66,16 +67,16 @@ func (s *Service) collectUpload(ctx context.Context, key string, references func
 		return schedule(ctx, s.store, s.now().Add(recheckInterval).Truncate(recheckInterval), task{Upload: key})
 	}
 	deleted, err := s.uploads.Collect(ctx, s.now(), key)
-	if err != nil || !deleted { // the expiry of its hold schedules another task
+	if err != nil || !deleted { // if a recent upload holds the file, the expiry of that hold schedules another task
 		return err
 	}
 	return s.sizes.set(ctx, digest(key), "", 0)
 }
 
 // releaseSources ends a run's use of inherited checkpoints, and resumes the deletions that wait for that.
-func (s *Service) releaseSources(ctx context.Context, user gang.ID, sources []gang.ID) error {
+func (s *Service) releaseSources(ctx context.Context, gangID gang.ID, sources []gang.ID) error {
 	for _, source := range sources {
-		if err := s.store.Remove(ctx, usesFolder(checkpoint.Prefix(source))+string(user)); err != nil {
+		if err := s.store.Remove(ctx, usesFolder(checkpoint.Prefix(source))+string(gangID)); err != nil {
 			return err
 		}
 		var waiting task
@@ -99,7 +100,8 @@ func (s *Service) dropCheckpoints(ctx context.Context, r run) error {
 	if err != nil || !stored {
 		return err
 	}
-	// Store the task before the checks below, so that a concurrent releaseSources that they miss will find it.
+	// Store the task before the checks below. If releaseSources runs concurrently and the checks miss its effect, it
+	// will then find the task.
 	retryTask := task{Run: &r}
 	if err := s.store.Replace(ctx, waitingKey(r.ID), gang.Encode(retryTask), "application/json"); err != nil {
 		return err

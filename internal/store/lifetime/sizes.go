@@ -30,20 +30,21 @@ func (s *Service) StoredBytes(ctx context.Context) (map[string]int64, error) {
 	return s.sizes.totals(ctx)
 }
 
-// sizes is the index of stored bytes. It has an empty object for each run or upload, whose key holds
-// the tenant and the size, so a listing returns a thousand of them per request.
-type sizes struct {
+// sizeIndex is the index of stored bytes. It has an empty object for each run or upload. The object's key holds the
+// tenant and the size, so one list request returns a thousand sizes.
+type sizeIndex struct {
 	store  *blob.Store
 	shards [256]shard
 }
 
 type shard struct {
 	mu sync.Mutex
-	// totals is the sum of the shard's sizes by tenant, or nil if the sums are unknown.
+	// totals maps each tenant to the sum of its sizes in this shard. It is nil if the sums are unknown.
 	totals map[string]int64
 }
 
-type size struct {
+// sizeEntry is a parsed key of the index.
+type sizeEntry struct {
 	key, tenant string
 	bytes       int64
 }
@@ -52,21 +53,21 @@ func shardFolder(n int) string { return fmt.Sprintf("%s%02x/", storedFolder, n) 
 
 func shardOf(name string) int { return int(sha256.Sum256([]byte(name))[0]) }
 
-func parseSize(key string) (_ size, ok bool) {
+func parseSize(key string) (_ sizeEntry, ok bool) {
 	fields := strings.Split(path.Base(key), ".")
 	if len(fields) != 3 {
-		return size{}, false
+		return sizeEntry{}, false
 	}
 	tenant, tenantErr := hex.DecodeString(fields[1])
 	bytes, bytesErr := strconv.ParseInt(fields[2], 10, 64)
-	return size{key, string(tenant), bytes}, tenantErr == nil && bytesErr == nil
+	return sizeEntry{key, string(tenant), bytes}, tenantErr == nil && bytesErr == nil
 }
 
 // find returns the index entries for a name. There are several only if a call of set was interrupted.
-func (z *sizes) find(ctx context.Context, name string) (found []size, _ error) {
+func (index *sizeIndex) find(ctx context.Context, name string) (found []sizeEntry, _ error) {
 	const limit = 16
 	folder := shardFolder(shardOf(name))
-	keys, err := z.store.Range(ctx, blob.Range{Folder: folder, From: name + ".", Limit: limit})
+	keys, err := index.store.Range(ctx, blob.Range{Folder: folder, From: name + ".", Limit: limit})
 	for _, key := range keys {
 		if entry, ok := parseSize(folder + key); ok && strings.HasPrefix(key, name+".") {
 			found = append(found, entry)
@@ -76,8 +77,8 @@ func (z *sizes) find(ctx context.Context, name string) (found []size, _ error) {
 }
 
 // tenant returns the owner of a name, or "" if that is unknown.
-func (z *sizes) tenant(ctx context.Context, name string) (string, error) {
-	found, err := z.find(ctx, name)
+func (index *sizeIndex) tenant(ctx context.Context, name string) (string, error) {
+	found, err := index.find(ctx, name)
 	if err != nil || len(found) == 0 {
 		return "", err
 	}
@@ -85,12 +86,12 @@ func (z *sizes) tenant(ctx context.Context, name string) (string, error) {
 }
 
 // set replaces the size recorded for a name. A size of 0 removes the entry.
-func (z *sizes) set(ctx context.Context, name, tenant string, bytes int64) error {
+func (index *sizeIndex) set(ctx context.Context, name, tenant string, bytes int64) error {
 	n := shardOf(name)
-	shard := &z.shards[n]
+	shard := &index.shards[n]
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	old, err := z.find(ctx, name)
+	old, err := index.find(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -99,9 +100,9 @@ func (z *sizes) set(ctx context.Context, name, tenant string, bytes int64) error
 		return nil
 	}
 	totals := shard.totals
-	shard.totals = nil // a write that fails may still take effect
+	shard.totals = nil // mark the sums as unknown for now, because a write that fails may still take effect
 	if bytes > 0 {
-		if err := z.store.Mark(ctx, key); err != nil {
+		if err := index.store.Mark(ctx, key); err != nil {
 			return err
 		}
 	}
@@ -109,7 +110,7 @@ func (z *sizes) set(ctx context.Context, name, tenant string, bytes int64) error
 		if entry.key == key {
 			continue
 		}
-		if err := z.store.Remove(ctx, entry.key); err != nil {
+		if err := index.store.Remove(ctx, entry.key); err != nil {
 			return err
 		}
 	}
@@ -123,18 +124,18 @@ func (z *sizes) set(ctx context.Context, name, tenant string, bytes int64) error
 	return nil
 }
 
-func (z *sizes) totals(ctx context.Context) (map[string]int64, error) {
-	numbers := make([]int, len(z.shards))
+func (index *sizeIndex) totals(ctx context.Context) (map[string]int64, error) {
+	numbers := make([]int, len(index.shards))
 	for n := range numbers {
 		numbers[n] = n
 	}
 	var mu sync.Mutex
 	sum := make(map[string]int64)
 	err := forEach(numbers, func(n int) error {
-		shard := &z.shards[n]
+		shard := &index.shards[n]
 		shard.mu.Lock()
 		defer shard.mu.Unlock()
-		if err := z.load(ctx, n); err != nil {
+		if err := index.load(ctx, n); err != nil {
 			return err
 		}
 		mu.Lock()
@@ -150,19 +151,19 @@ func (z *sizes) totals(ctx context.Context) (map[string]int64, error) {
 }
 
 // load lists a shard whose totals are unknown. The caller holds its lock.
-func (z *sizes) load(ctx context.Context, n int) error {
-	if z.shards[n].totals != nil {
+func (index *sizeIndex) load(ctx context.Context, n int) error {
+	if index.shards[n].totals != nil {
 		return nil
 	}
 	totals := make(map[string]int64)
-	err := z.store.Walk(ctx, shardFolder(n), func(o blob.Object) error {
+	err := index.store.Walk(ctx, shardFolder(n), func(o blob.Object) error {
 		if entry, ok := parseSize(o.Key); ok {
 			totals[entry.tenant] += entry.bytes
 		}
 		return nil
 	})
 	if err == nil {
-		z.shards[n].totals = totals
+		index.shards[n].totals = totals
 	}
 	return err
 }

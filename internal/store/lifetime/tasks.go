@@ -16,8 +16,8 @@ import (
 const (
 	dueFolder = "index/due/"
 	// dueLayout makes keys sort by time.
-	dueLayout = "2006-01-02T15/04-05.000"
-	tasksPage = 500
+	dueLayout    = "2006-01-02T15/04-05.000"
+	tasksPerPage = 500
 )
 
 // task is work that is scheduled for a later time. Exactly one of its fields is set. Tasks are idempotent.
@@ -54,28 +54,28 @@ func schedule(ctx context.Context, store *blob.Store, at time.Time, t task) erro
 }
 
 // runDueTasks runs the tasks that are due. A task that fails is retried by the next call.
-func (s *Service) runDueTasks(ctx context.Context) (failure error) {
+func (s *Service) runDueTasks(ctx context.Context) (lastErr error) {
 	for from := ""; ; {
-		// The references are read after this moment, so they include every gang that has taken over an upload
-		// from a run whose deletion is due.
+		// Read the clock before the references. They then include every gang that has taken over an upload from a run
+		// whose deletion is due.
 		now := s.now().UTC().Format(dueLayout)
 		references := sync.OnceValues(func() (ganginfo.References, error) { return s.leader.References(ctx) })
 
-		keys, err := s.store.Range(ctx, blob.Range{Folder: dueFolder, From: from, Limit: tasksPage})
+		keys, err := s.store.Range(ctx, blob.Range{Folder: dueFolder, From: from, Limit: tasksPerPage})
 		if err != nil {
 			return err
 		}
-		var due []string // strictly before now, so that no task is rescheduled under the key of a running task
+		var due []string // only tasks strictly before now, so that no task is rescheduled under the key of a running task
 		for _, key := range keys {
 			if key[:min(len(key), len(now))] < now {
 				due = append(due, dueFolder+key)
 			}
 		}
 		if err := forEach(due, func(key string) error { return s.runTask(ctx, key, references) }); err != nil {
-			failure = err
+			lastErr = err
 		}
-		if len(due) < tasksPage {
-			return failure
+		if len(due) < tasksPerPage {
+			return lastErr
 		}
 		from = keys[len(keys)-1]
 	}

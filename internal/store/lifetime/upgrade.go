@@ -14,8 +14,8 @@ import (
 // finalIndex is the folder in which release 0.5 stored an empty object GANG.UNTIL for each final checkpoint.
 const finalIndex = "final-checkpoints/"
 
-// Upgrade reviews the runs that earlier releases have archived, once for the installation. No upload
-// is deleted until it has succeeded. After an error, the next call continues.
+// Upgrade reviews the runs that earlier releases have archived. It does so only once for an installation. No upload
+// is deleted until Upgrade has succeeded. After an error, the next call continues where this one stopped.
 func (s *Service) Upgrade(ctx context.Context) error {
 	backfill := s.archive.Backfill("lifetime", func(ctx context.Context, id gang.ID) error {
 		if isVideo(id) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestWriterKeepsTheNewestFilesAcrossRestarts(t *testing.T) {
+func TestWriter_KeepsNewestFilesAcrossRestarts(t *testing.T) {
 	for backups, want := range []map[string]string{
 		{"log": "ee"},
 		{"log": "ee", "log.1": "oversized"},
@@ -33,12 +33,12 @@ func TestWriterKeepsTheNewestFilesAcrossRestarts(t *testing.T) {
 	}
 }
 
-func TestWriterRecoversFromAnError(t *testing.T) {
+func TestWriter_RecoversFromError(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "later")
 	w := Writer{Path: filepath.Join(dir, "log"), MaxBytes: 4}
 	defer w.Close()
 	if _, err := w.Write([]byte("a")); !errors.Is(err, os.ErrNotExist) {
-		t.Fatalf("write without a directory: %v", err)
+		t.Fatalf("Write without a directory returned %v, want ErrNotExist", err)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)

@@ -35,19 +35,19 @@ type piece struct {
 	Bytes  int64  `json:"bytes"`
 }
 
-type list struct {
+type pieceList struct {
 	Pieces []piece `json:"pieces"`
 }
 
 func isList(key string) bool { return path.Ext(key) == gang.PiecesExtension }
 
 // readList returns the pieces of an archive. Their keys are always in the list's folder, whatever the list contains.
-func readList(ctx context.Context, from *blob.Store, key string) ([]gang.Artifact, error) {
-	content, err := from.ReadRange(ctx, key, 0, maxListBytes)
+func readList(ctx context.Context, store *blob.Store, key string) ([]gang.Artifact, error) {
+	content, err := store.ReadRange(ctx, key, 0, maxListBytes)
 	if err != nil {
 		return nil, err
 	}
-	var l list
+	var l pieceList
 	if err := json.Unmarshal(content, &l); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", blob.ErrDamaged, key, err)
 	}
@@ -62,11 +62,11 @@ func readList(ctx context.Context, from *blob.Store, key string) ([]gang.Artifac
 }
 
 // Fetch is like blob.Store.Fetch, and also joins the pieces of a list.
-func Fetch(ctx context.Context, from *blob.Store, a gang.Artifact, to io.Writer) error {
+func Fetch(ctx context.Context, store *blob.Store, a gang.Artifact, to io.Writer) error {
 	if !isList(a.Key) {
-		return from.Fetch(ctx, a, to)
+		return store.Fetch(ctx, a, to)
 	}
-	objects, err := readList(ctx, from, a.Key)
+	objects, err := readList(ctx, store, a.Key)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func Fetch(ctx context.Context, from *blob.Store, a gang.Artifact, to io.Writer)
 		return fmt.Errorf("%w: %s lists %d bytes, expected %d", blob.ErrDamaged, a.Key, total, a.Bytes)
 	}
 	for _, object := range objects {
-		if err := from.Fetch(ctx, object, to); err != nil {
+		if err := store.Fetch(ctx, object, to); err != nil {
 			return err
 		}
 	}

@@ -25,8 +25,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// put stores random sections of the given sizes, with a cut after each. It returns the store's directory too.
-func put(t *testing.T, sizes ...int) (store *blob.Store, dir string, a gang.Artifact, content []byte) {
+// putSections stores random sections of the given sizes, with a cut after each. It returns the store's directory too.
+func putSections(t *testing.T, sizes ...int) (store *blob.Store, dir string, a gang.Artifact, content []byte) {
 	dir = t.TempDir()
 	store, err := blob.Open(t.Context(), "file://"+dir)
 	must(t, err)
@@ -48,17 +48,17 @@ func put(t *testing.T, sizes ...int) (store *blob.Store, dir string, a gang.Arti
 
 func TestPut_RoundTrip(t *testing.T) {
 	for _, sizes := range [][]int{{}, {1}, {3, 0, 5}, {maxPieceBytes}, {7, maxPieceBytes + 1, 9}} {
-		store, _, a, want := put(t, sizes...)
+		store, _, a, want := putSections(t, sizes...)
 		var got bytes.Buffer
 		must(t, Fetch(t.Context(), store, a, &got))
 		if !bytes.Equal(got.Bytes(), want) || a.Bytes != int64(len(want)) || a.SHA256 != fmt.Sprintf("%x", sha256.Sum256(want)) {
-			t.Errorf("sections of %v: fetched %d bytes of %+v", sizes, got.Len(), a)
+			t.Errorf("sections of %v: fetched %d bytes for the artifact %+v, want the written content and its digest", sizes, got.Len(), a)
 		}
 	}
 }
 
 func TestOpen_ReadsEveryRange(t *testing.T) {
-	store, _, a, want := put(t, 3, 1, 1, 1, 1, 1, 1, 2)
+	store, _, a, want := putSections(t, 3, 1, 1, 1, 1, 1, 1, 2)
 	r, err := Open(t.Context(), store, a.Key)
 	must(t, err)
 	defer r.Close()
@@ -68,7 +68,7 @@ func TestOpen_ReadsEveryRange(t *testing.T) {
 			must(t, err)
 			got, err := io.ReadAll(io.LimitReader(r, int64(end-start)))
 			if err != nil || !bytes.Equal(got, want[start:min(end, len(want))]) {
-				t.Errorf("bytes %d to %d: got %v, %v", start, end, got, err)
+				t.Errorf("bytes %d to %d: read the wrong content %v (error: %v)", start, end, got, err)
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func TestOpen_RequestsPiecesAhead(t *testing.T) {
 	}
 	server.Plan(http.MethodGet, nil, together, together, together)
 	if got, err := io.ReadAll(r); err != nil || string(got) != want {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("read %q (error: %v), want abcd", got, err)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestFetch_DetectsDamage(t *testing.T) {
 		"an empty list":    {gang.PiecesExtension, overwrite("{}"), blob.ErrDamaged},
 		"a path in a list": {gang.PiecesExtension, overwrite(`{"pieces":[{"sha256":"../b/x","bytes":6}]}`), blob.ErrDamaged},
 	} {
-		store, dir, a, _ := put(t, 3, 3)
+		store, dir, a, _ := putSections(t, 3, 3)
 		objects, err := filepath.Glob(dir + "/artifacts/a/*" + c.extension)
 		must(t, errors.Join(err, c.damage(objects[0])))
 		if err := Fetch(t.Context(), store, a, io.Discard); !errors.Is(err, c.want) {

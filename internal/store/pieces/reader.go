@@ -16,15 +16,15 @@ import (
 const piecesAhead = 4
 
 // Open is like blob.Store.Open, and also joins the pieces of a list.
-func Open(ctx context.Context, from *blob.Store, key string) (io.ReadSeekCloser, error) {
+func Open(ctx context.Context, store *blob.Store, key string) (io.ReadSeekCloser, error) {
 	if !isList(key) {
-		return from.Open(ctx, key)
+		return store.Open(ctx, key)
 	}
-	objects, err := readList(ctx, from, key)
+	objects, err := readList(ctx, store, key)
 	if err != nil {
 		return nil, err
 	}
-	j := &joined{ctx: ctx, store: from, objects: objects}
+	j := &joinedReader{ctx: ctx, store: store, objects: objects}
 	var size int64
 	for _, object := range objects {
 		size += object.Bytes
@@ -36,8 +36,8 @@ func Open(ctx context.Context, from *blob.Store, key string) (io.ReadSeekCloser,
 	}{io.NewSectionReader(j, 0, size), j}, nil
 }
 
-// joined reads the pieces as one object. It keeps the current piece open, so it is not safe for concurrent use.
-type joined struct {
+// joinedReader reads the pieces as one object. It keeps the current piece open, so it is not safe for concurrent use.
+type joinedReader struct {
 	ctx     context.Context
 	store   *blob.Store
 	objects []gang.Artifact
@@ -55,7 +55,7 @@ type request struct {
 	result func() (io.ReadSeekCloser, error)
 }
 
-func (j *joined) request(index int) request {
+func (j *joinedReader) startRequest(index int) request {
 	ctx, cancel := context.WithCancel(j.ctx)
 	result := sync.OnceValues(func() (io.ReadSeekCloser, error) { return j.store.Open(ctx, j.objects[index].Key) })
 	go result()
@@ -70,7 +70,7 @@ func (r request) close() {
 }
 
 // open returns the body of a piece, and closes the pieces before it.
-func (j *joined) open(index int) (io.ReadSeekCloser, error) {
+func (j *joinedReader) open(index int) (io.ReadSeekCloser, error) {
 	wanted := 1
 	switch {
 	case len(j.requests) > 0 && index == j.index:
@@ -83,13 +83,13 @@ func (j *joined) open(index int) (io.ReadSeekCloser, error) {
 	}
 	j.index = index
 	for len(j.requests) < min(wanted, len(j.objects)-index) {
-		j.requests = append(j.requests, j.request(index+len(j.requests)))
+		j.requests = append(j.requests, j.startRequest(index+len(j.requests)))
 	}
 	return j.requests[0].result()
 }
 
 // ReadAt implements io.ReaderAt for ranges within the archive.
-func (j *joined) ReadAt(p []byte, offset int64) (int, error) {
+func (j *joinedReader) ReadAt(p []byte, offset int64) (int, error) {
 	done := 0
 	for done < len(p) {
 		n, err := j.readPiece(p[done:], offset+int64(done))
@@ -102,12 +102,12 @@ func (j *joined) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 // readPiece reads from offset up to the end of the piece that contains it.
-func (j *joined) readPiece(p []byte, offset int64) (int, error) {
+func (j *joinedReader) readPiece(p []byte, offset int64) (int, error) {
 	index := sort.Search(len(j.ends), func(i int) bool { return j.ends[i] > offset })
 	object := j.objects[index]
 	body, err := j.open(index)
 	if err != nil {
-		j.Close() // so that the next read tries again
+		j.Close() // drop the failed request, so that the next read tries again
 		return 0, err
 	}
 	remaining := j.ends[index] - offset
@@ -121,7 +121,7 @@ func (j *joined) readPiece(p []byte, offset int64) (int, error) {
 	return n, err
 }
 
-func (j *joined) Close() error {
+func (j *joinedReader) Close() error {
 	for _, r := range j.requests {
 		r.cancel()
 	}

@@ -30,11 +30,11 @@ type Writer struct {
 	store   *blob.Store
 	prefix  string
 	uploads *errgroup.Group
-	// uploading is canceled when an upload fails.
-	uploading context.Context
+	// uploadCtx is canceled when an upload fails.
+	uploadCtx context.Context
 
-	whole hash.Hash
-	// hashed is closed once every flushed piece has been added to whole. It is nil before the first flush.
+	archiveHash hash.Hash
+	// hashed is closed once every flushed piece has been added to archiveHash. It is nil before the first flush.
 	hashed chan struct{}
 
 	bytes  int64
@@ -46,10 +46,10 @@ type Writer struct {
 
 // Put stores the output of write below a prefix that ends with '/', and returns once it is durable. The artifact has
 // the size and digest of the whole archive.
-func Put(ctx context.Context, to *blob.Store, prefix string, write func(*Writer) error) (gang.Artifact, error) {
-	w := &Writer{ctx: ctx, store: to, prefix: prefix, whole: sha256.New(), buffer: buffers.Get().(*bytes.Buffer)}
+func Put(ctx context.Context, store *blob.Store, prefix string, write func(*Writer) error) (gang.Artifact, error) {
+	w := &Writer{ctx: ctx, store: store, prefix: prefix, archiveHash: sha256.New(), buffer: buffers.Get().(*bytes.Buffer)}
 	w.buffer.Reset()
-	w.uploads, w.uploading = errgroup.WithContext(ctx)
+	w.uploads, w.uploadCtx = errgroup.WithContext(ctx)
 	w.uploads.SetLimit(parallelPieces)
 	defer func() { buffers.Put(w.buffer) }()
 
@@ -64,7 +64,7 @@ func Put(ctx context.Context, to *blob.Store, prefix string, write func(*Writer)
 		return gang.Artifact{}, writeErr
 	}
 	if len(w.pieces) == 0 {
-		return to.PutContent(ctx, prefix, bytes.NewReader(w.buffer.Bytes()), ".tar", gang.DirectoryType)
+		return store.PutContent(ctx, prefix, bytes.NewReader(w.buffer.Bytes()), ".tar", gang.DirectoryType)
 	}
 	return w.putList()
 }
@@ -73,7 +73,7 @@ func Put(ctx context.Context, to *blob.Store, prefix string, write func(*Writer)
 func (w *Writer) Cut() { w.cut = w.buffer.Len() > 0 }
 
 func (w *Writer) Write(p []byte) (int, error) {
-	if err := context.Cause(w.uploading); err != nil {
+	if err := context.Cause(w.uploadCtx); err != nil {
 		return 0, err
 	}
 	w.bytes += int64(len(p))
@@ -101,9 +101,9 @@ func (w *Writer) flush() {
 		if previous != nil {
 			<-previous
 		}
-		w.whole.Write(full.Bytes()) // hash in this goroutine, so that the caller can keep writing
+		w.archiveHash.Write(full.Bytes()) // hash in this goroutine, so that the caller can keep writing
 		close(hashed)
-		a, err := w.store.PutContent(w.uploading, w.prefix, bytes.NewReader(full.Bytes()), pieceExtension, "application/octet-stream")
+		a, err := w.store.PutContent(w.uploadCtx, w.prefix, bytes.NewReader(full.Bytes()), pieceExtension, "application/octet-stream")
 		p.SHA256 = a.SHA256
 		return err
 	})
@@ -113,11 +113,11 @@ func (w *Writer) flush() {
 }
 
 func (w *Writer) putList() (gang.Artifact, error) {
-	var l list
+	var l pieceList
 	for _, p := range w.pieces {
 		l.Pieces = append(l.Pieces, *p)
 	}
-	digest := hex.EncodeToString(w.whole.Sum(nil))
+	digest := hex.EncodeToString(w.archiveHash.Sum(nil))
 	a := gang.Artifact{Key: w.prefix + digest + gang.PiecesExtension, SHA256: digest, Bytes: w.bytes, ContentType: gang.DirectoryType}
 	return a, w.store.Replace(w.ctx, a.Key, gang.Encode(l), "application/json")
 }

@@ -34,15 +34,16 @@ type segment struct {
 	sealed bool
 	data   []byte
 
-	// file is the segment's copy on disk, and saved is how many bytes it holds. After a write error, there is no file
-	// and unsavable is set.
-	file      string
-	saved     int
-	unsavable bool
+	// file is the segment's copy on disk, and savedBytes is how many bytes it holds. After a write error, there is no
+	// file and unsavable is set.
+	file       string
+	savedBytes int
+	unsavable  bool
 
-	// pieces are the offsets of the pieces that may exist in the store. sent is the number of bytes that they cover.
-	pieces []int
-	sent   int
+	// pieceOffsets holds the offsets of the pieces that may exist in the store. sentBytes is the number of bytes that
+	// they cover.
+	pieceOffsets []int
+	sentBytes    int
 }
 
 func (s *segment) content() ([]byte, error) {
@@ -67,7 +68,7 @@ func (b *backlog) append(header, text []byte, terminator string) {
 	switch {
 	case s == nil || s.sealed:
 		s = b.startSegment(0)
-	case s.bytes+length >= segmentBytes: // a segment's end must differ from the next segment's start
+	case s.bytes+length >= segmentBytes: // never fill a segment completely, because its end position must differ from the next segment's start
 		b.seal()
 		s = b.startSegment(segmentBytes) // preallocate, because it will probably fill up too
 	}
@@ -111,16 +112,16 @@ func (b *backlog) shrink() {
 // save brings the file of the last segment up to date.
 func (b *backlog) save() {
 	s := b.last()
-	if s == nil || s.saved == s.bytes || s.unsavable || b.dir == "" {
+	if s == nil || s.savedBytes == s.bytes || s.unsavable || b.dir == "" {
 		return
 	}
 	s.file = filepath.Join(b.dir, segmentKey("", b.firstRank, s.number))
-	if appendFile(s.file, s.data[s.saved:]) != nil {
+	if appendFile(s.file, s.data[s.savedBytes:]) != nil {
 		s.removeFile()
 		s.unsavable = true
 		return
 	}
-	s.saved = s.bytes
+	s.savedBytes = s.bytes
 }
 
 func appendFile(name string, data []byte) error {
@@ -134,7 +135,7 @@ func appendFile(name string, data []byte) error {
 
 func (s *segment) removeFile() {
 	if s.file != "" {
-		_ = os.Remove(s.file) // the directory's owner deletes what remains
+		_ = os.Remove(s.file) // on failure, the caller of SaveTo deletes the file with its directory
 		s.file = ""
 	}
 }

@@ -50,26 +50,26 @@ func Expire(ctx context.Context, store *blob.Store, e Expiry) (next time.Time, _
 // expireHour removes the expired logs in one hour's folder. It reports whether logs remain that a later call may remove.
 func expireHour(ctx context.Context, store *blob.Store, hour string, e Expiry) (remains bool, _ error) {
 	gangs, err := store.Folders(ctx, hour)
-	var kept atomic.Bool
+	var anyKept atomic.Bool
 	var group errgroup.Group
 	group.SetLimit(parallelRemovals)
 	for _, prefix := range gangs {
 		switch id := gang.ID(path.Base(prefix)); {
 		case e.Only != nil && !e.Only(id):
 		case e.Live[id] || ctx.Err() != nil:
-			kept.Store(true)
+			anyKept.Store(true)
 		default:
 			group.Go(func() error {
 				removed, err := expireGang(ctx, store, prefix, e.Cutoff)
 				if !removed {
-					kept.Store(true)
+					anyKept.Store(true)
 				}
 				return err
 			})
 		}
 	}
 	err = errors.Join(err, group.Wait())
-	return kept.Load(), err
+	return anyKept.Load(), err
 }
 
 // GangPrefix returns the key prefix of the logs of all attempts of a gang.

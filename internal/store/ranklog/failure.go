@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	// tracebackWindow is how long a rank may take from its traceback to the first recorded failure.
+	// tracebackWindow is the longest time between a rank's traceback and the attempt's first recorded failure. An
+	// older traceback is taken to be unrelated.
 	tracebackWindow = time.Minute
-	// survivedAfter is how much later a rank must write to stdout for a traceback to count as handled.
+	// survivedAfter decides whether a traceback was handled. It was if the rank writes to stdout at least this much later.
 	survivedAfter = time.Second
-	// reapWindow is how long a killed rank's exit may trail the errors of its peers.
+	// reapWindow is how much later than its peers' errors the exit of a killed rank may be recorded.
 	reapWindow = 10 * time.Second
 
 	maxTracebackLines = 200
@@ -55,16 +56,16 @@ func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (
 			return nil, err
 		}
 		if !awaitsUploads(g, attempt, members, unfinished) || !wait.keepWaiting(uploadWait) {
-			return earliest(suspects), nil
+			return earliestFailure(suspects), nil
 		}
-		if err := pause(ctx, g, attempt); err != nil {
+		if err := pauseForUploads(ctx, g, attempt); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // findSuspects examines the end of each member's log: about one or two full segments.
-func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, bool, error) {
+func (r Reader) findSuspects(ctx context.Context, members []memberLog) ([]suspect, bool, error) {
 	found := make([][]suspect, len(members))
 	var unfinished atomic.Bool
 	group, ctx := errgroup.WithContext(ctx)
@@ -80,7 +81,7 @@ func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, 
 				first--
 			}
 			b, err := m.read(ctx, r.Store, m.segments[first].start, 2*segmentBytes)
-			if len(b.lines) == 0 || b.lines[len(b.lines)-1].Kind != end {
+			if len(b.lines) == 0 || b.lines[len(b.lines)-1].Kind != endKind {
 				unfinished.Store(true)
 			}
 			found[i] = suspectsIn(b.lines)
@@ -150,7 +151,7 @@ func excerpt(lines []gang.LogLine) []string {
 	return texts
 }
 
-func earliest(suspects []suspect) *ganginfo.RankFailure {
+func earliestFailure(suspects []suspect) *ganginfo.RankFailure {
 	var first time.Time
 	for _, s := range suspects {
 		if s.event.Kind != "" && (first.IsZero() || s.event.Time.Before(first)) {

@@ -20,12 +20,12 @@ func endedAttempt(g *gang.Record, attempt int) (_ gang.Attempt, members int) {
 }
 
 // awaitsUploads reports whether an ended attempt has a missing or unfinished log that may still be uploaded.
-func awaitsUploads(g *gang.Record, attempt int, logs []member, unfinished bool) bool {
+func awaitsUploads(g *gang.Record, attempt int, logs []memberLog, unfinished bool) bool {
 	a, members := endedAttempt(g, attempt)
 	if g.Redacted || a.N == 0 || !unfinished && len(logs) >= members {
 		return false
 	}
-	isRecent := func(m member) bool { return time.Since(m.modified) < settledAfter }
+	isRecent := func(m memberLog) bool { return time.Since(m.modified) < settledAfter }
 	return time.Since(time.UnixMilli(a.Ended)) < settledAfter || slices.ContainsFunc(logs, isRecent)
 }
 
@@ -45,9 +45,9 @@ func restartedAfterNodeFault(g *gang.Record, attempt int) bool {
 	return a.Party == gang.PartyNode && (attempt < g.Attempt || !g.State.Terminal())
 }
 
-// gaps returns notices for the output of an ended attempt that is not in the store. The reader
-// derives them, because a keeper that cannot upload a log cannot upload a notice either.
-func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished []member) (notices []gang.LogLine) {
+// gapNotices returns notices for the output of an ended attempt that is not in the store. The reader derives them,
+// because a keeper that cannot upload a log cannot upload a notice either.
+func (r Reader) gapNotices(g *gang.Record, attempt int, rank *int, stored, unfinished []memberLog) (notices []gang.LogLine) {
 	a, members := endedAttempt(g, attempt)
 	add := func(firstRank int, text string) {
 		if a.N != 0 {
@@ -62,7 +62,7 @@ func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished 
 		add(m.firstRank, "the blob store lacks the last output of all ranks on this rank's node")
 	}
 	expected := members
-	if a.Started == 0 { // only a member that failed while it loaded is known to have a log
+	if a.Started == 0 { // the attempt never started, so only a member that failed while loading is known to have a log
 		expected = 0
 		if a.Party == gang.PartyGang && len(a.Members) > 0 && a.Members[0].Allocation != "" {
 			expected = min(members, 1)
@@ -74,8 +74,8 @@ func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished 
 	}
 	switch {
 	case len(stored) >= expected:
-	case len(stored) == 0 && r.removed(g):
-	case rank != nil && slices.ContainsFunc(stored, func(m member) bool { return m.firstRank == *rank }):
+	case len(stored) == 0 && r.logsRemoved(g):
+	case rank != nil && slices.ContainsFunc(stored, func(m memberLog) bool { return m.firstRank == *rank }):
 	case unrecorded:
 		add(0, fmt.Sprintf("the blob store has logs from %d nodes, and the attempt is too old to tell whether more had started", len(stored)))
 	default:
@@ -84,7 +84,7 @@ func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished 
 	return notices
 }
 
-// removed reports whether a gang's logs have been deleted or are due to expire.
-func (r Reader) removed(g *gang.Record) bool {
+// logsRemoved reports whether a gang's logs have been deleted or are due to expire.
+func (r Reader) logsRemoved(g *gang.Record) bool {
 	return g.Redacted || r.Retention > 0 && g.State.Terminal() && time.Since(time.UnixMilli(g.Times.Ended)) > r.Retention
 }

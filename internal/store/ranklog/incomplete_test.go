@@ -41,22 +41,22 @@ func TestRead_ReportsOutputThatWasNotUploaded(t *testing.T) {
 					}
 				}
 				var follow client.LogQuery
-				output, _ := f.drain(&follow)
+				output, _ := f.readAll(&follow)
 				if len(output) != uploaded[0]+uploaded[1] {
-					t.Fatalf("%v, running: got %v", uploaded, output)
+					t.Fatalf("with %v lines uploaded, the running gang's log is %v, want exactly the uploaded lines", uploaded, output)
 				}
 				f.endAttempt(state, 2)
 				for _, q := range []*client.LogQuery{&follow, {Attempt: 1}} {
-					lines, complete := f.drain(q)
+					lines, complete := f.readAll(q)
 					if (countDropped(lines) > 0) != (len(output) < 4) {
-						t.Errorf("%v, %s: got %v", uploaded, state, lines)
+						t.Errorf("with %v lines uploaded and state %s, got %v, want a notice exactly if lines are missing", uploaded, state, lines)
 					}
-					f.expect(q, complete)
+					f.checkLines(q, complete)
 					time.Sleep(settledAfter)
 				}
 				for rank, n := range uploaded {
-					if lines, _ := f.drain(&client.LogQuery{Rank: &rank}); (n < 2) != (countDropped(lines) > 0) {
-						t.Errorf("%v, %s: got %v for rank %d", uploaded, state, lines, rank)
+					if lines, _ := f.readAll(&client.LogQuery{Rank: &rank}); (n < 2) != (countDropped(lines) > 0) {
+						t.Errorf("with %v lines uploaded and state %s, got %v for rank %d, want a notice exactly if its lines are missing", uploaded, state, lines, rank)
 					}
 				}
 			})
@@ -69,14 +69,14 @@ func TestRead_ExpiredOrDeletedLogIsEmpty(t *testing.T) {
 		f := newFixture(t)
 		f.Retention = time.Hour
 		f.endAttempt(gang.Succeeded, 1)
-		if lines, _ := f.drain(&client.LogQuery{}); countDropped(lines) != 1 {
-			t.Errorf("within the retention: got %v", lines)
+		if lines, _ := f.readAll(&client.LogQuery{}); countDropped(lines) != 1 {
+			t.Errorf("within the retention period, got %v, want one notice", lines)
 		}
 		time.Sleep(f.Retention)
-		f.expect(&client.LogQuery{}, true)
+		f.checkLines(&client.LogQuery{}, true)
 		f.Retention = 0
 		f.gang.RedactMessages()
-		f.expect(&client.LogQuery{}, true)
+		f.checkLines(&client.LogQuery{}, true)
 	})
 }
 
@@ -89,7 +89,7 @@ func TestRead_MissingLogOfAWideAttempt(t *testing.T) {
 			f.flush(w)
 		}
 		f.endAttempt(gang.Queued, gang.MaxAttemptMembers+1)
-		if lines, _ := f.drain(&client.LogQuery{}); countDropped(lines) != 1 {
+		if lines, _ := f.readAll(&client.LogQuery{}); countDropped(lines) != 1 {
 			t.Errorf("got %v, want one notice", lines)
 		}
 	})
@@ -103,7 +103,7 @@ func TestRead_MissingLogOfAFailedLoad(t *testing.T) {
 			f.gang.Attempts[0].Started = 0
 			f.gang.Attempts[0].Party = party
 			f.gang.Attempts[0].Members[0].Allocation = "a"
-			if lines, _ := f.drain(&client.LogQuery{}); countDropped(lines) != want {
+			if lines, _ := f.readAll(&client.LogQuery{}); countDropped(lines) != want {
 				t.Errorf("party %q: got %v, want %d notices", party, lines, want)
 			}
 		}
@@ -116,8 +116,8 @@ func TestRead_AttemptWithoutAllocations(t *testing.T) {
 		f.endAttempt(gang.Failed, 2)
 		f.gang.Attempts[0].Started = 0
 		f.gang.Attempts[0].Party = gang.PartyGang
-		if lines, _ := f.drain(&client.LogQuery{}); len(lines) != 0 {
-			t.Errorf("got %v", lines)
+		if lines, _ := f.readAll(&client.LogQuery{}); len(lines) != 0 {
+			t.Errorf("got the lines %v, want none", lines)
 		}
 	})
 }
@@ -132,7 +132,7 @@ func TestRead_WaitsForASlowStore(t *testing.T) {
 			f.endAttempt(gang.Failed, 1)
 			f.gang.Attempts[0].Party = party
 			defer time.AfterFunc(20*time.Second, func() { f.flush(w) }).Stop()
-			if lines, _ := f.drain(&client.LogQuery{}); len(lines) != 1 || lines[0].Kind != want {
+			if lines, _ := f.readAll(&client.LogQuery{}); len(lines) != 1 || lines[0].Kind != want {
 				t.Errorf("party %q: got %v, want one %s line", party, lines, want)
 			}
 		})
@@ -151,8 +151,8 @@ func TestRead_MissingLogOfAnAttemptWithoutARecord(t *testing.T) {
 			f.gang.Attempt = n + 1
 			f.gang.AddAttempt(gang.Attempt{N: n + 1, Started: 1, Members: make([]gang.AttemptMember, 2)})
 		}
-		if lines, _ := f.drain(&client.LogQuery{Attempt: 1}); countDropped(lines) != want {
-			t.Errorf("%d of 2 logs: got %v", stored, lines)
+		if lines, _ := f.readAll(&client.LogQuery{Attempt: 1}); countDropped(lines) != want {
+			t.Errorf("with %d of 2 logs stored, got %v, want a notice only if a log is missing", stored, lines)
 		}
 	}
 }
@@ -161,12 +161,12 @@ func TestRead_WaitsForAsLongAsLinesArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
-		want := writeSegments(w, 12) // two minutes for slowSink
+		want := writeSegments(w, 12) // slowSink needs two minutes to upload these
 		w.Close()
 		f.endAttempt(gang.Succeeded, 1)
 		uploaded := make(chan error)
 		go func() { uploaded <- w.Run(t.Context(), slowSink{f.Store}) }()
-		f.expect(&client.LogQuery{}, true, want...)
+		f.checkLines(&client.LogQuery{}, true, want...)
 		f.check(<-uploaded)
 	})
 }
@@ -184,7 +184,7 @@ func TestRead_LinesAreMissingUnlessAFailedNodesWorkIsRepeated(t *testing.T) {
 			time.Sleep(settledAfter)
 			page, err := f.Read(t.Context(), &f.gang, client.LogQuery{})
 			if err != nil || countDropped(page.Lines) != 1 || page.LinesMissing != c.want {
-				t.Errorf("%+v: got %+v, %v", c, page, err)
+				t.Errorf("case %+v: Read = %+v, %v, want one notice and the case's LinesMissing", c, page, err)
 			}
 		})
 	}

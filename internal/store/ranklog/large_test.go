@@ -22,7 +22,7 @@ func writeSegments(w *Writer, n int) (lines []string) {
 	return lines
 }
 
-func TestWriter_ABurstDuringAnOutageWaitsOnDisk(t *testing.T) {
+func TestWriter_BuffersOnDiskDuringOutage(t *testing.T) {
 	f := newFixture(t)
 	dir := t.TempDir()
 	w := NewWriter(f.prefix(), 0)
@@ -33,7 +33,7 @@ func TestWriter_ABurstDuringAnOutageWaitsOnDisk(t *testing.T) {
 		inMemory += len(s.data)
 	}
 	if inMemory > memorySegments*segmentBytes {
-		t.Errorf("%d bytes are in memory", inMemory)
+		t.Errorf("%d bytes are in memory, want at most memorySegments segments", inMemory)
 	}
 	outage := errors.New("outage")
 	if err := w.flush(t.Context(), &stalledSink{Sink: f.Store, stall: func() error { return outage }}); err != outage {
@@ -41,13 +41,13 @@ func TestWriter_ABurstDuringAnOutageWaitsOnDisk(t *testing.T) {
 	}
 	w.Close()
 	f.check(w.Run(t.Context(), f.Store))
-	f.expect(&client.LogQuery{}, false, want...)
+	f.checkLines(&client.LogQuery{}, false, want...)
 	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-		t.Errorf("%d files remain: %v", len(files), err)
+		t.Errorf("%d files remain on disk (error: %v), want none", len(files), err)
 	}
 }
 
-func TestWriter_WithoutDiskSpaceTheLossIsReported(t *testing.T) {
+func TestWriter_ReportsLinesLostWithoutDiskSpace(t *testing.T) {
 	f := newFixture(t)
 	w := NewWriter(f.prefix(), 0)
 	w.SaveTo(os.DevNull)
@@ -55,9 +55,9 @@ func TestWriter_WithoutDiskSpaceTheLossIsReported(t *testing.T) {
 	f.flush(w)
 	page, err := f.Read(t.Context(), &f.gang, client.LogQuery{})
 	if err != nil || !page.LinesMissing {
-		t.Errorf("the first page reports missing lines: %t, %v", page.LinesMissing, err)
+		t.Errorf("the first page has LinesMissing = %t (error: %v), want true", page.LinesMissing, err)
 	}
-	f.expect(&client.LogQuery{Tail: new(1)}, false, written[len(written)-1])
+	f.checkLines(&client.LogQuery{Tail: new(1)}, false, written[len(written)-1])
 }
 
 // Rank 1 prints only in the first segment, so its tail takes several requests.
@@ -76,15 +76,15 @@ func TestRead_LogsWithManySegments(t *testing.T) {
 				f.check(f.Store.Replace(t.Context(), segmentKey(f.prefix(), firstRank, number), record, "text/plain"))
 			}
 		}
-		f.expect(&client.LogQuery{}, false, want...)
-		f.expect(&client.LogQuery{Tail: new(3)}, false, want[len(want)-3:]...)
-		f.expect(&client.LogQuery{Tail: new(3), Rank: new(1)}, false, want[0])
-		f.expect(&client.LogQuery{Tail: new(3), Rank: new(2)}, false)
+		f.checkLines(&client.LogQuery{}, false, want...)
+		f.checkLines(&client.LogQuery{Tail: new(3)}, false, want[len(want)-3:]...)
+		f.checkLines(&client.LogQuery{Tail: new(3), Rank: new(1)}, false, want[0])
+		f.checkLines(&client.LogQuery{Tail: new(3), Rank: new(2)}, false)
 
 		members, err := listPage(t.Context(), f.Store, f.prefix(), map[int]int64{0: 50 * segmentBytes, 8: (segments - 1) * segmentBytes})
 		f.check(err)
 		if len(members[0].segments) != pageSegments || len(members[1].segments) != 1 {
-			t.Errorf("a page lists %d and %d segments", len(members[0].segments), len(members[1].segments))
+			t.Errorf("listPage listed %d and %d segments, want pageSegments and 1", len(members[0].segments), len(members[1].segments))
 		}
 	}
 }

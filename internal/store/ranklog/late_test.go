@@ -31,8 +31,8 @@ func (s *stalledSink) Replace(ctx context.Context, key string, content []byte, c
 	return replace()
 }
 
-func TestWriter_ALateRequestLosesNoLines(t *testing.T) {
-	for _, meanwhile := range []int{0, 3, 100} { // the last fills further segments
+func TestWriter_LateRequestLosesNoLines(t *testing.T) {
+	for _, linesDuringStall := range []int{0, 3, 100} { // 100 lines fill more than one segment
 		for _, outcome := range []error{nil, errors.New("timeout")} {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
@@ -43,7 +43,7 @@ func TestWriter_ALateRequestLosesNoLines(t *testing.T) {
 					w.Event(0, gang.LogStdout, want[len(want)-1])
 				}
 				sink := &stalledSink{Sink: f.Store, stall: func() error {
-					for range meanwhile {
+					for range linesDuringStall {
 						write()
 					}
 					time.Sleep(time.Minute)
@@ -57,7 +57,7 @@ func TestWriter_ALateRequestLosesNoLines(t *testing.T) {
 				w.Close()
 				f.check(w.Run(t.Context(), sink))
 				f.check(sink.late())
-				f.expect(new(client.LogQuery), false, want...)
+				f.checkLines(new(client.LogQuery), false, want...)
 			})
 		}
 	}
@@ -81,11 +81,11 @@ func (s *busySink) Replace(context.Context, string, []byte, string) error {
 	return nil
 }
 
-func TestWriter_ABusyStoreGetsFewerUploads(t *testing.T) {
+func TestWriter_BusyStoreGetsFewerUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := NewWriter("logs/a/", 0)
 		sink := new(busySink)
-		follow(w)
+		followLog(w)
 		go func() {
 			defer w.Close()
 			for range 600 {
@@ -99,11 +99,11 @@ func TestWriter_ABusyStoreGetsFewerUploads(t *testing.T) {
 	})
 }
 
-func TestWriter_ASlowStoreKeepsASmallLogWhole(t *testing.T) {
+func TestWriter_SlowStoreLosesNoLinesOfSmallLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
-		follow(w)
+		followLog(w)
 		var want []string
 		go func() {
 			defer w.Close()
@@ -114,6 +114,6 @@ func TestWriter_ASlowStoreKeepsASmallLogWhole(t *testing.T) {
 			}
 		}()
 		f.check(w.Run(t.Context(), slowSink{f.Store}))
-		f.expect(new(client.LogQuery), false, want...)
+		f.checkLines(new(client.LogQuery), false, want...)
 	})
 }

@@ -23,22 +23,22 @@ type listing struct {
 	positions map[int]int64
 	limit     int
 
-	members []member
+	members []memberLog
 }
 
 // listMembers lists all segments of each member below an attempt's prefix, in rank order.
-func listMembers(ctx context.Context, store *blob.Store, prefix string) ([]member, error) {
+func listMembers(ctx context.Context, store *blob.Store, prefix string) ([]memberLog, error) {
 	l := listing{prefix: prefix, limit: math.MaxInt}
 	return l.run(ctx, store)
 }
 
 // listPage is like listMembers, but lists only the segments that the page at positions may need.
-func listPage(ctx context.Context, store *blob.Store, prefix string, positions map[int]int64) ([]member, error) {
+func listPage(ctx context.Context, store *blob.Store, prefix string, positions map[int]int64) ([]memberLog, error) {
 	l := listing{prefix: prefix, positions: positions, limit: pageSegments}
 	return l.run(ctx, store)
 }
 
-func (l *listing) run(ctx context.Context, store *blob.Store) ([]member, error) {
+func (l *listing) run(ctx context.Context, store *blob.Store) ([]memberLog, error) {
 	if err := store.Scan(ctx, l.prefix, l); err != nil {
 		return nil, err
 	}
@@ -68,16 +68,16 @@ func parseName(name string) (_ objectName, ok bool) {
 		return objectName{firstRank: firstRank, unfinished: true}, true
 	}
 	numberText, offsetText, piece := strings.Cut(rest, ".")
-	number, _ := strconv.ParseUint(numberText, 10, 32) // after an error, the key differs from name
+	number, _ := strconv.ParseUint(numberText, 10, 32) // ignore errors: the key that is rebuilt below then differs from name
 	offset, _ := strconv.ParseUint(offsetText, 10, 32)
-	s := storedSegment{start: int64(number*segmentBytes + offset), piece: piece}
-	return objectName{firstRank: firstRank, segment: s}, name == member{firstRank: firstRank}.key(s)
+	s := storedSegment{start: int64(number*segmentBytes + offset), isPiece: piece}
+	return objectName{firstRank: firstRank, segment: s}, name == memberLog{firstRank: firstRank}.key(s)
 }
 
 // IsSegment reports whether name is the last element of a segment's key.
 func IsSegment(name string) bool {
 	parsed, ok := parseName(name)
-	return ok && !parsed.unfinished && !parsed.segment.piece
+	return ok && !parsed.unfinished && !parsed.segment.isPiece
 }
 
 // withSize returns s with its end set from the object's size. ok is false if the object is too large for a segment.
@@ -102,13 +102,13 @@ func (l *listing) Seek(name string) string {
 	}
 	firstRank := parsed.firstRank
 	if len(l.members) == 0 || l.members[len(l.members)-1].firstRank != firstRank {
-		l.members = append(l.members, member{prefix: l.prefix, firstRank: firstRank})
+		l.members = append(l.members, memberLog{prefix: l.prefix, firstRank: firstRank})
 	}
 	m := &l.members[len(l.members)-1]
 	switch {
 	case parsed.unfinished:
 		m.hasUnfinished = true
-	case l.positions[firstRank] == finished || len(m.segments) >= l.limit:
+	case l.positions[firstRank] == finishedPosition || len(m.segments) >= l.limit:
 		m.truncated = true
 		return unfinishedKey("", firstRank)
 	case parsed.segment.number() < l.firstNumber(firstRank):
@@ -133,9 +133,9 @@ func (l *listing) Visit(name string, o blob.Object) {
 }
 
 // addOverlooked looks up the objects that seem to be missing from a listing. A listing can omit an object that is
-// written concurrently, and still include a later one. It can also omit both a segment and the pieces that it
-// replaces.
-func (l *listing) addOverlooked(ctx context.Context, store *blob.Store, m *member) error {
+// written concurrently, and still include a later one. It can also omit both a segment and the pieces that the
+// segment replaces.
+func (l *listing) addOverlooked(ctx context.Context, store *blob.Store, m *memberLog) error {
 	listed := m.segments
 	m.segments = nil
 	expected := int64(l.firstNumber(m.firstRank)) * segmentBytes
@@ -161,8 +161,8 @@ func (l *listing) addOverlooked(ctx context.Context, store *blob.Store, m *membe
 
 // lookUp finds the piece that begins at a position, or else its segment. A Writer removes pieces last,
 // so this order cannot miss both.
-func (m member) lookUp(ctx context.Context, store *blob.Store, position int64) (_ storedSegment, found bool, _ error) {
-	piece := storedSegment{start: position, piece: true}
+func (m memberLog) lookUp(ctx context.Context, store *blob.Store, position int64) (_ storedSegment, found bool, _ error) {
+	piece := storedSegment{start: position, isPiece: true}
 	whole := storedSegment{start: position - position%segmentBytes}
 	for _, candidate := range []storedSegment{piece, whole} {
 		o, err := store.Stat(ctx, m.key(candidate))

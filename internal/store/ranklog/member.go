@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// member is the stored log of one member. A position in it is segment*segmentBytes + offset.
-type member struct {
+// memberLog is the stored log of one member. A position in it is segment*segmentBytes + offset.
+type memberLog struct {
 	prefix    string
 	firstRank int
 	// segments are the listed segments and pieces. If truncated is set, later ones exist.
@@ -23,16 +23,16 @@ type member struct {
 	hasUnfinished bool
 }
 
-func (m member) key(s storedSegment) string {
-	if s.piece {
+func (m memberLog) key(s storedSegment) string {
+	if s.isPiece {
 		return pieceKey(m.prefix, m.firstRank, s.number(), int(s.start%segmentBytes))
 	}
 	return segmentKey(m.prefix, m.firstRank, s.number())
 }
 
 // add appends a segment or piece, unless the member has its records already. A segment replaces its pieces.
-func (m *member) add(s storedSegment) {
-	if !s.piece && s.end >= m.end() {
+func (m *memberLog) add(s storedSegment) {
+	if !s.isPiece && s.end >= m.end() {
 		for len(m.segments) > 0 && m.segments[len(m.segments)-1].start >= s.start {
 			m.segments = m.segments[:len(m.segments)-1]
 		}
@@ -43,16 +43,16 @@ func (m *member) add(s storedSegment) {
 }
 
 // readRange reads length bytes of s, starting at the position from.
-func (m member) readRange(ctx context.Context, store *blob.Store, s storedSegment, from, length int64) ([]byte, error) {
+func (m memberLog) readRange(ctx context.Context, store *blob.Store, s storedSegment, from, length int64) ([]byte, error) {
 	data, err := store.ReadRange(ctx, m.key(s), from-s.start, length)
-	if s.piece && errors.Is(err, blob.ErrNotFound) { // the whole segment has replaced the piece since the listing
+	if s.isPiece && errors.Is(err, blob.ErrNotFound) { // the whole segment has replaced the piece since the listing
 		return store.ReadRange(ctx, segmentKey(m.prefix, m.firstRank, s.number()), from%segmentBytes, length)
 	}
 	return data, err
 }
 
 // end returns the position after the last segment.
-func (m member) end() int64 {
+func (m memberLog) end() int64 {
 	if len(m.segments) == 0 {
 		return 0
 	}
@@ -62,21 +62,21 @@ func (m member) end() int64 {
 // storedSegment is the range of positions that a segment, or a piece of one, holds.
 type storedSegment struct {
 	start, end int64
-	piece      bool
+	isPiece    bool
 }
 
 func (s storedSegment) number() int { return int(s.start / segmentBytes) }
 
 // next returns the position of the records that follow.
 func (s storedSegment) next() int64 {
-	if s.piece {
+	if s.isPiece {
 		return s.end
 	}
 	return s.start + segmentBytes
 }
 
-// finished is the position after the end record.
-const finished = -1
+// finishedPosition is the position after the end record.
+const finishedPosition = -1
 
 // positionedLine is a line with the position that follows it. A damaged record has an empty Kind.
 type positionedLine struct {
@@ -95,10 +95,10 @@ type batch struct {
 const minReadBytes = maxTextBytes + 128
 
 // read returns about budget bytes of lines, starting at position.
-func (m member) read(ctx context.Context, store *blob.Store, position, budget int64) (batch, error) {
+func (m memberLog) read(ctx context.Context, store *blob.Store, position, budget int64) (batch, error) {
 	var b batch
 	for _, s := range m.segments {
-		if position == finished || s.end <= max(position, s.start) {
+		if position == finishedPosition || s.end <= max(position, s.start) {
 			continue
 		}
 		if b.more || budget <= 0 {
@@ -109,7 +109,7 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 		length := min(s.end-from, max(budget, minReadBytes))
 		data, err := m.readRange(ctx, store, s, from, length)
 		if errors.Is(err, blob.ErrNotFound) || err == nil && len(data) == 0 {
-			continue // evicted since it was listed
+			continue // the writer has evicted the segment since it was listed
 		}
 		if err != nil {
 			return batch{}, err
@@ -124,12 +124,12 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 		position = lines[len(lines)-1].next
 		budget = budget - length
 	}
-	b.more = b.more || m.truncated && position != finished
+	b.more = b.more || m.truncated && position != finishedPosition
 	return b, nil
 }
 
 // continues reports whether next directly follows the position, with nothing evicted in between.
-func (m member) continues(position int64, next storedSegment) bool {
+func (m memberLog) continues(position int64, next storedSegment) bool {
 	for _, s := range m.segments {
 		if s.end == position {
 			return s.next() == next.start
@@ -138,10 +138,10 @@ func (m member) continues(position int64, next storedSegment) bool {
 	return false
 }
 
-// parseRecords returns at least one line for nonempty data. If cut is set, the last record may be
-// incomplete, and is left for the next read.
-func parseRecords(data string, position int64, cut bool) []positionedLine {
-	if i := strings.LastIndexByte(data, '\n'); cut && i >= 0 {
+// parseRecords returns at least one line for nonempty data. If truncated is set, the last record may be incomplete,
+// and is left for the next read.
+func parseRecords(data string, position int64, truncated bool) []positionedLine {
+	if i := strings.LastIndexByte(data, '\n'); truncated && i >= 0 {
 		data = data[:i+1]
 	}
 	var lines []positionedLine
@@ -150,8 +150,8 @@ func parseRecords(data string, position int64, cut bool) []positionedLine {
 		switch line, ok := parseRecord(record); {
 		case !ok:
 			lines = append(lines, positionedLine{next: position})
-		case line.Kind == end:
-			return append(lines, positionedLine{line, finished})
+		case line.Kind == endKind:
+			return append(lines, positionedLine{line, finishedPosition})
 		default:
 			lines = append(lines, positionedLine{line, position})
 		}

@@ -50,8 +50,8 @@ const (
 	partialEnd = "\r\n"
 )
 
-// end is the kind of the last record of a complete log. Readers do not return that record.
-const end gang.LogKind = "end"
+// endKind is the kind of the last record of a complete log. Readers do not return that record.
+const endKind gang.LogKind = "end"
 
 // Prefix returns the key prefix of an attempt's logs.
 func Prefix(id gang.ID, acceptedMillis int64, attempt int) string {
@@ -89,7 +89,7 @@ func parseRecord(record string) (gang.LogLine, bool) {
 	if len(fields) != 4 {
 		return gang.LogLine{}, false
 	}
-	micros, timeErr := strconv.ParseUint(fields[0], 10, 56) // within the years that RFC 3339 can express
+	micros, timeErr := strconv.ParseUint(fields[0], 10, 56) // 56 bits keep the time within the years that RFC 3339 can express
 	rank, rankErr := strconv.ParseUint(fields[1], 10, 16)
 	line := gang.LogLine{Time: time.UnixMicro(int64(micros)).UTC(), Rank: int(rank), Kind: gang.LogKind(fields[2])}
 	line.Text, line.Partial = strings.CutSuffix(fields[3], "\r")

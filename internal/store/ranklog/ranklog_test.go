@@ -45,8 +45,8 @@ func (f *fixture) prefix() string { return Prefix(f.gang.ID, f.gang.Accepted, f.
 
 func (f *fixture) flush(w *Writer) { f.check(w.flush(f.Context(), f.Store)) }
 
-// drain reads all available pages and advances the query.
-func (f *fixture) drain(q *client.LogQuery) (lines []gang.LogLine, complete bool) {
+// readAll reads all available pages and advances the query.
+func (f *fixture) readAll(q *client.LogQuery) (lines []gang.LogLine, complete bool) {
 	f.Helper()
 	for {
 		page, err := f.Read(f.Context(), &f.gang, *q)
@@ -59,37 +59,37 @@ func (f *fixture) drain(q *client.LogQuery) (lines []gang.LogLine, complete bool
 	}
 }
 
-func (f *fixture) expect(q *client.LogQuery, complete bool, want ...string) {
+func (f *fixture) checkLines(q *client.LogQuery, wantComplete bool, want ...string) {
 	f.Helper()
-	lines, done := f.drain(q)
-	if !slices.EqualFunc(lines, want, func(l gang.LogLine, text string) bool { return l.Text == text }) || done != complete {
-		f.Fatalf("got %.40v, complete %v; want %.40q, complete %v", lines, done, want, complete)
+	lines, done := f.readAll(q)
+	if !slices.EqualFunc(lines, want, func(l gang.LogLine, text string) bool { return l.Text == text }) || done != wantComplete {
+		f.Fatalf("got %.40v, complete %v; want %.40q, complete %v", lines, done, want, wantComplete)
 	}
 }
 
-func TestFollowAcrossAttempts(t *testing.T) {
+func TestRead_FollowsAcrossAttempts(t *testing.T) {
 	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
 		var follow client.LogQuery
-		f.expect(&follow, false)
+		f.checkLines(&follow, false)
 		w := NewWriter(f.prefix(), 0)
 		for rank, text := range []string{"one", "two"} {
 			w.Event(rank, gang.LogStdout, text)
 			f.flush(w)
-			f.expect(&follow, false, text)
+			f.checkLines(&follow, false, text)
 		}
 		w.Close()
 		f.flush(w)
 		f.gang.State = gang.Queued
-		f.expect(&follow, false)
+		f.checkLines(&follow, false)
 		f.gang.State = gang.Succeeded
 		f.gang.Attempt = 2
 		w = NewWriter(f.prefix(), 0)
 		w.Event(0, gang.LogStderr, "three")
 		w.Close()
 		f.check(w.Run(t.Context(), f.Store))
-		f.expect(&follow, true, "three")
-		f.expect(&client.LogQuery{}, true, "three")
-		f.expect(&client.LogQuery{Attempt: 1, Rank: new(1)}, true, "two")
+		f.checkLines(&follow, true, "three")
+		f.checkLines(&client.LogQuery{}, true, "three")
+		f.checkLines(&client.LogQuery{Attempt: 1, Rank: new(1)}, true, "two")
 		for _, q := range []client.LogQuery{{Cursor: "?"}, {Attempt: 1, Cursor: follow.Cursor}} {
 			if _, err := f.Read(t.Context(), &f.gang, q); !errors.Is(err, ganginfo.ErrLogCursor) {
 				t.Errorf("%+v: got %v, want ganginfo.ErrLogCursor", q, err)
@@ -98,7 +98,7 @@ func TestFollowAcrossAttempts(t *testing.T) {
 	}
 }
 
-func TestLineSplitting(t *testing.T) {
+func TestStream_SplitsOutputIntoLines(t *testing.T) {
 	f := newFixture(t)
 	w := NewWriter(f.prefix(), 0)
 	s := w.Stream(0, gang.LogStdout)
@@ -109,16 +109,16 @@ func TestLineSplitting(t *testing.T) {
 	}
 	s.Close()
 	f.check(w.Run(t.Context(), f.Store))
-	f.expect(&client.LogQuery{}, false, "a b", "", "2%", long, "é", "\xff\x00")
-	lines, _ := f.drain(&client.LogQuery{})
+	f.checkLines(&client.LogQuery{}, false, "a b", "", "2%", long, "é", "\xff\x00")
+	lines, _ := f.readAll(&client.LogQuery{})
 	for _, l := range lines {
 		if want := l.Text == long || l.Text == "\xff\x00"; l.Partial != want {
-			t.Errorf("%.10q: Partial is %t", l.Text, l.Partial)
+			t.Errorf("line %.10q has Partial = %t, want the opposite", l.Text, l.Partial)
 		}
 	}
 }
 
-func TestPagesMergeMembersByTime(t *testing.T) {
+func TestRead_MergesMembersByTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		writers := []*Writer{NewWriter(f.prefix(), 0), NewWriter(f.prefix(), 8)}
@@ -131,14 +131,14 @@ func TestPagesMergeMembersByTime(t *testing.T) {
 		}
 		f.flush(writers[0])
 		f.flush(writers[1])
-		f.expect(&client.LogQuery{}, false, want...)
-		if lines, _ := f.drain(&client.LogQuery{Rank: new(8)}); len(lines) != 2000 {
+		f.checkLines(&client.LogQuery{}, false, want...)
+		if lines, _ := f.readAll(&client.LogQuery{Rank: new(8)}); len(lines) != 2000 {
 			t.Errorf("rank 8 has %d lines, want 2000", len(lines))
 		}
 	})
 }
 
-func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
+func TestWriter_LargeLogKeepsStartAndEnd(t *testing.T) {
 	const total, limit = 3000, 40
 	for _, flushEvery := range []int{100, total} {
 		f := newFixture(t)
@@ -148,7 +148,7 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 		for i := 1; i <= total; i++ {
 			w.Event(0, gang.LogStdout, fmt.Sprintf("%-4000d", i))
 			if len(w.backlog.segments) > limit {
-				t.Fatalf("%d segments await their upload", len(w.backlog.segments))
+				t.Fatalf("the backlog has %d segments, more than its limit", len(w.backlog.segments))
 			}
 			if i%flushEvery == 0 {
 				f.flush(w)
@@ -160,35 +160,35 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 		if len(segments) != limit {
 			t.Errorf("%d segments are stored, want %d", len(segments), limit)
 		}
-		lines, _ := f.drain(&client.LogQuery{})
+		lines, _ := f.readAll(&client.LogQuery{})
 		first := strings.TrimSpace(lines[0].Text)
 		last := strings.TrimSpace(lines[len(lines)-1].Text)
 		gaps := slices.DeleteFunc(lines, func(l gang.LogLine) bool { return l.Kind != gang.LogDropped })
 		if first != "1" || last != fmt.Sprint(total) || len(gaps) != 1 {
-			t.Errorf("got lines %s to %s with %d gaps", first, last, len(gaps))
+			t.Errorf("got lines %s to %s with %d gaps, want the first and last line and one gap", first, last, len(gaps))
 		}
 	}
 }
 
-func TestReaderWaitsForTheFinalUpload(t *testing.T) {
+func TestRead_WaitsForFinalUpload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.gang.State = gang.Failed
 		f.gang.AddAttempt(gang.Attempt{N: 1, Ended: time.Now().UnixMilli(), Members: make([]gang.AttemptMember, 1)})
-		f.expect(&client.LogQuery{}, true) // gives up, as for a lost node
+		f.checkLines(&client.LogQuery{}, true) // stops waiting, as it would for a lost node
 		w := NewWriter(f.prefix(), 0)
 		w.Event(0, gang.LogStdout, "late")
 		time.AfterFunc(2*time.Second, w.Close)
 		go w.Run(t.Context(), f.Store)
 		started := time.Now()
-		f.expect(&client.LogQuery{}, true, "late")
+		f.checkLines(&client.LogQuery{}, true, "late")
 		if waited := time.Since(started); waited < 2*time.Second || waited >= uploadWait {
 			t.Errorf("waited %v for a log that was complete after 2s", waited)
 		}
 	})
 }
 
-func TestFirstFailure(t *testing.T) {
+func TestFirstFailure_FindsRankThatFailedFirst(t *testing.T) {
 	const traceback = "stderr [rank]: Traceback (most recent call last):"
 	// Each record is "SECONDS RANK KIND TEXT". The result is the rank and its last line.
 	for name, c := range map[string]struct {
@@ -223,16 +223,16 @@ func TestFirstFailure(t *testing.T) {
 	}
 }
 
-func TestDamagedRecordsAreSkipped(t *testing.T) {
+func TestRead_SkipsDamagedRecords(t *testing.T) {
 	f := newFixture(t)
 	damaged := "\n1 x stdout a\n" + strings.Repeat("\x00", 3*minReadBytes) + "\n1 0 stdout kept\n2 0"
 	for _, key := range []string{segmentKey(f.prefix(), 0, 0), f.prefix() + "stray"} {
 		f.check(f.Store.Replace(t.Context(), key, []byte(damaged), "text/plain"))
 	}
-	f.expect(&client.LogQuery{}, false, "kept")
+	f.checkLines(&client.LogQuery{}, false, "kept")
 }
 
-func TestExpire(t *testing.T) {
+func TestExpire_RemovesOnlyLogsThatAreNotExempt(t *testing.T) {
 	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
 		w := NewWriter(f.prefix(), 0)
 		w.Event(0, gang.LogStdout, "kept")
@@ -246,8 +246,8 @@ func TestExpire(t *testing.T) {
 		expire(Expiry{Cutoff: time.Now().Add(-time.Hour)})
 		expire(Expiry{Cutoff: later, From: expire(Expiry{Cutoff: later, Only: func(gang.ID) bool { return false }})})
 		from := expire(Expiry{Cutoff: later, Live: map[gang.ID]bool{f.gang.ID: true}})
-		f.expect(&client.LogQuery{}, false, "kept")
+		f.checkLines(&client.LogQuery{}, false, "kept")
 		expire(Expiry{Cutoff: later, From: from})
-		f.expect(&client.LogQuery{}, false)
+		f.checkLines(&client.LogQuery{}, false)
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// pageBytes is shared between the members of an attempt. Each gets at least minReadBytes.
+	// pageBytes is the size of a page, which the members of an attempt share. Each gets at least minReadBytes.
 	pageBytes     = 1 << 20
 	parallelReads = 8
 
@@ -40,6 +40,7 @@ type Reader struct {
 	Retention time.Duration
 }
 
+// cursor is the decoded form of the opaque cursor that clients send back to get the next page.
 type cursor struct {
 	Attempt int `json:"a"`
 	// Positions is keyed by a member's first rank.
@@ -101,21 +102,21 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q client.LogQuery) (ga
 	}
 	page.Lines, page.More = merge(batches, c.Positions, q.Rank)
 	page.LinesMissing = slices.ContainsFunc(page.Lines, func(l gang.LogLine) bool { return l.Kind == gang.LogDropped })
-	unfinished := slices.DeleteFunc(slices.Clone(membersFor(members, q.Rank)), func(m member) bool { return c.Positions[m.firstRank] == finished })
+	unfinished := slices.DeleteFunc(slices.Clone(membersFor(members, q.Rank)), func(m memberLog) bool { return c.Positions[m.firstRank] == finishedPosition })
 	switch {
 	case page.More:
 	case !isOver(g, c.Attempt):
 		page.Unfinished, err = r.readUnfinished(ctx, unfinished, c.Positions, q.Rank)
 	case awaitsUploads(g, c.Attempt, members, len(unfinished) > 0) && c.keepWaiting(uploadTimeout(g, c.Attempt)):
 		page.More = true
-		err = pause(ctx, g, c.Attempt)
+		err = pauseForUploads(ctx, g, c.Attempt)
 	default:
 		if !c.GapsReported {
 			last, err := r.readUnfinished(ctx, unfinished, c.Positions, q.Rank) // these lines will never be finished
 			if err != nil {
 				return ganginfo.LogPage{}, err
 			}
-			gaps := r.gaps(g, c.Attempt, q.Rank, members, unfinished)
+			gaps := r.gapNotices(g, c.Attempt, q.Rank, members, unfinished)
 			page.Lines = slices.Concat(page.Lines, last, gaps)
 			if len(gaps) > 0 && !restartedAfterNodeFault(g, c.Attempt) {
 				page.LinesMissing = true
@@ -137,8 +138,8 @@ func (c *cursor) keepWaiting(limit time.Duration) bool {
 	return time.Now().UnixMilli() < c.WaitUntil
 }
 
-// pause waits for an attempt's last uploads, which usually follow its end within milliseconds.
-func pause(ctx context.Context, g *gang.Record, attempt int) error {
+// pauseForUploads sleeps briefly to wait for an attempt's last uploads, which usually follow its end within milliseconds.
+func pauseForUploads(ctx context.Context, g *gang.Record, attempt int) error {
 	a, _ := endedAttempt(g, attempt)
 	select {
 	case <-time.After(min(max(time.Since(time.UnixMilli(a.Ended))/2, minUploadPoll), maxUploadPoll)):
@@ -154,7 +155,7 @@ func isOver(g *gang.Record, attempt int) bool {
 }
 
 // membersFor returns the members whose logs can hold lines of the rank, or all members if rank is nil.
-func membersFor(members []member, rank *int) []member {
+func membersFor(members []memberLog, rank *int) []memberLog {
 	if rank == nil {
 		return members
 	}
@@ -167,10 +168,10 @@ func membersFor(members []member, rank *int) []member {
 }
 
 // readMembers returns the next batch of each member, keyed like positions.
-func (r Reader) readMembers(ctx context.Context, members []member, positions map[int]int64) (map[int]*batch, error) {
+func (r Reader) readMembers(ctx context.Context, members []memberLog, positions map[int]int64) (map[int]*batch, error) {
 	batches := make(map[int]*batch, len(members))
-	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool {
-		return positions[m.firstRank] == finished || positions[m.firstRank] >= m.end()
+	members = slices.DeleteFunc(slices.Clone(members), func(m memberLog) bool {
+		return positions[m.firstRank] == finishedPosition || positions[m.firstRank] >= m.end()
 	})
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelReads)
@@ -207,7 +208,7 @@ func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.order, b.order) })
 	for _, e := range entries {
 		positions[e.member] = e.next
-		if selected(e.LogLine, rank) {
+		if isSelected(e.LogLine, rank) {
 			lines = append(lines, e.LogLine)
 		}
 		if e.cut {
@@ -217,7 +218,7 @@ func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []
 	return lines, false
 }
 
-// selected reports whether a line is returned to a reader of the given rank. A nil rank selects all ranks.
-func selected(l gang.LogLine, rank *int) bool {
-	return l.Kind != "" && l.Kind != end && (rank == nil || *rank == l.Rank || l.Kind == gang.LogDropped)
+// isSelected reports whether a line is returned to a reader of the given rank. A nil rank selects all ranks.
+func isSelected(l gang.LogLine, rank *int) bool {
+	return l.Kind != "" && l.Kind != endKind && (rank == nil || *rank == l.Rank || l.Kind == gang.LogDropped)
 }

@@ -51,7 +51,7 @@ func (r Reader) seekTail(ctx context.Context, prefix string, rank *int, c *curso
 	m.segments = slices.DeleteFunc(m.segments, func(s storedSegment) bool { return s.start >= search.Before })
 	unsearched := max(0, len(m.segments)-searchSegments)
 	m.segments = m.segments[unsearched:]
-	positions, found, err := r.findTail(ctx, []member{m}, rank, search.Lines)
+	positions, found, err := r.findTail(ctx, []memberLog{m}, rank, search.Lines)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (r Reader) seekTail(ctx context.Context, prefix string, rank *int, c *curso
 
 // findTail finds the last n lines across all members. It returns each member's starting position, and the number of
 // lines found.
-func (r Reader) findTail(ctx context.Context, members []member, rank *int, n int) (map[int]int64, int, error) {
+func (r Reader) findTail(ctx context.Context, members []memberLog, rank *int, n int) (map[int]int64, int, error) {
 	var mu sync.Mutex
 	var last []lineStart
 	positions := make(map[int]int64, len(members))
@@ -94,12 +94,12 @@ func (r Reader) findTail(ctx context.Context, members []member, rank *int, n int
 }
 
 // lastLines returns up to n of the last lines, and the position after the log. It reads only the segments that hold them.
-func (m member) lastLines(ctx context.Context, store *blob.Store, rank *int, n int) (starts []lineStart, after int64, _ error) {
+func (m memberLog) lastLines(ctx context.Context, store *blob.Store, rank *int, n int) (starts []lineStart, after int64, _ error) {
 	after = m.end()
 	for _, s := range slices.Backward(m.segments) {
 		data, err := m.readRange(ctx, store, s, s.start, s.end-s.start)
 		if errors.Is(err, blob.ErrNotFound) {
-			continue // evicted since it was listed
+			continue // the writer has evicted the segment since it was listed
 		}
 		if err != nil {
 			return nil, 0, err
@@ -107,10 +107,10 @@ func (m member) lastLines(ctx context.Context, store *blob.Store, rank *int, n i
 		var earlier []lineStart
 		position := s.start
 		for _, l := range parseRecords(string(data), s.start, false) {
-			if l.next == finished {
-				after = finished
+			if l.next == finishedPosition {
+				after = finishedPosition
 			}
-			if selected(l.LogLine, rank) {
+			if isSelected(l.LogLine, rank) {
 				earlier = append(earlier, lineStart{l.Time.UnixMicro(), m.firstRank, position})
 			}
 			position = l.next

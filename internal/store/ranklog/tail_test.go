@@ -25,25 +25,25 @@ func TestRead_TailIsTheEndOfTheWholeLog(t *testing.T) {
 			f.flush(w)
 		}
 		for _, rank := range []*int{nil, new(1), new(4)} {
-			all, _ := f.drain(&client.LogQuery{Rank: rank})
+			all, _ := f.readAll(&client.LogQuery{Rank: rank})
 			for _, n := range []int{0, 1, 10, 600, 5000} {
 				var want []string
 				for _, l := range all[max(0, len(all)-n):] {
 					want = append(want, l.Text)
 				}
-				f.expect(&client.LogQuery{Rank: rank, Tail: &n}, false, want...)
+				f.checkLines(&client.LogQuery{Rank: rank, Tail: &n}, false, want...)
 			}
 		}
 
 		follow := client.LogQuery{Tail: new(0)}
-		f.expect(&follow, false)
+		f.checkLines(&follow, false)
 		for _, w := range writers[:2] {
 			w.Event(w.firstRank, gang.LogStdout, "new")
 			w.Close()
 			f.flush(w)
 		}
 		f.endAttempt(gang.Succeeded, len(writers))
-		f.expect(&follow, true, "new", "new")
-		f.expect(&client.LogQuery{Tail: new(1)}, true, "new")
+		f.checkLines(&follow, true, "new", "new")
+		f.checkLines(&client.LogQuery{Tail: new(1)}, true, "new")
 	})
 }

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// unfinishedAfter keeps a line that is written in a few quick pieces from being shown twice.
+	// unfinishedAfter is how long a line must stay unfinished before it is uploaded in that state. The delay keeps a
+	// line that is written in a few quick parts from being shown twice.
 	unfinishedAfter = 100 * time.Millisecond
 	// maxUnfinishedMembers limits the number of members whose unfinished lines appear in a page. To see the lines of
 	// another member, select one of its ranks.
@@ -64,8 +65,8 @@ func (w *Writer) storeUnfinished(ctx context.Context, sink Sink, content []byte)
 // readUnfinished returns the unfinished lines that directly follow the positions. It omits the lines of a member that
 // is between two uploads, because they may have been finished already, or may follow lines that have not been read
 // yet.
-func (r Reader) readUnfinished(ctx context.Context, members []member, positions map[int]int64, rank *int) ([]gang.LogLine, error) {
-	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool { return !m.hasUnfinished })
+func (r Reader) readUnfinished(ctx context.Context, members []memberLog, positions map[int]int64, rank *int) ([]gang.LogLine, error) {
+	members = slices.DeleteFunc(slices.Clone(members), func(m memberLog) bool { return !m.hasUnfinished })
 	members = members[:min(len(members), maxUnfinishedMembers)]
 	found := make([][]gang.LogLine, len(members))
 	group, ctx := errgroup.WithContext(ctx)
@@ -74,7 +75,7 @@ func (r Reader) readUnfinished(ctx context.Context, members []member, positions 
 		group.Go(func() error {
 			data, err := r.Store.ReadRange(ctx, unfinishedKey(m.prefix, m.firstRank), 0, segmentBytes)
 			if errors.Is(err, blob.ErrNotFound) {
-				return nil // removed since it was listed
+				return nil // the writer has removed the object since it was listed
 			}
 			found[i] = parseUnfinished(string(data), positions[m.firstRank], rank)
 			return err
@@ -92,7 +93,7 @@ func parseUnfinished(data string, position int64, rank *int) []gang.LogLine {
 	var lines []gang.LogLine
 	for record := range strings.Lines(records) {
 		line, ok := parseRecord(record)
-		if ok && selected(line, rank) {
+		if ok && isSelected(line, rank) {
 			lines = append(lines, line)
 		}
 	}

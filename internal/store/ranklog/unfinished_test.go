@@ -32,7 +32,7 @@ func (f *fixture) poll(q *client.LogQuery) (texts []string) {
 	return texts
 }
 
-func (f *fixture) expectPoll(q *client.LogQuery, want ...string) {
+func (f *fixture) checkPoll(q *client.LogQuery, want ...string) {
 	f.Helper()
 	if got := f.poll(q); !slices.Equal(got, want) {
 		f.Fatalf("got %q, want %q", got, want)
@@ -44,7 +44,7 @@ func TestUnfinishedLine_AppearsAndIsFinishedOnce(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
 		stderr := w.Stream(0, gang.LogStderr)
-		follow(w)
+		followLog(w)
 		go w.Run(t.Context(), f.Store)
 		var query client.LogQuery
 		for _, step := range []struct {
@@ -59,10 +59,10 @@ func TestUnfinishedLine_AppearsAndIsFinishedOnce(t *testing.T) {
 		} {
 			io.WriteString(stderr, step.write)
 			time.Sleep(uploadBudget)
-			f.expectPoll(&query, step.want...)
-			f.expectPoll(&client.LogQuery{Rank: new(1)})
+			f.checkPoll(&query, step.want...)
+			f.checkPoll(&client.LogQuery{Rank: new(1)})
 		}
-		f.expectPoll(&client.LogQuery{}, "epoch 3 of 3", "saving.é done")
+		f.checkPoll(&client.LogQuery{}, "epoch 3 of 3", "saving.é done")
 	})
 }
 
@@ -71,7 +71,7 @@ func TestUnfinishedLine_KeepsUpWithAProgramThatNeverPauses(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
 		stdout := w.Stream(0, gang.LogStdout)
-		follow(w)
+		followLog(w)
 		go w.Run(t.Context(), f.Store)
 		const pace = 50 * time.Millisecond
 		for written := 1; written <= 1000; written++ {
@@ -79,7 +79,7 @@ func TestUnfinishedLine_KeepsUpWithAProgramThatNeverPauses(t *testing.T) {
 			time.Sleep(pace)
 			shown := strings.Count(strings.Join(f.poll(&client.LogQuery{}), ""), ".")
 			if lag := time.Duration(written-shown) * pace; lag > uploadBudget {
-				t.Fatalf("%d of %d dots are shown", shown, written)
+				t.Fatalf("only %d of %d dots are shown, a lag of more than uploadBudget", shown, written)
 			}
 		}
 	})
@@ -98,11 +98,11 @@ func TestProgressBars_LeaveOnlyTheirLastState(t *testing.T) {
 		io.WriteString(stderr, "Traceback (most recent call last):\nValueError\n")
 		w.Event(0, gang.LogFailed, "exit 1")
 		f.flush(w)
-		lines, _ := f.drain(&client.LogQuery{})
+		lines, _ := f.readAll(&client.LogQuery{})
 		failure, err := f.FirstFailure(t.Context(), &f.gang, 1)
 		f.check(err)
 		if len(lines) > 5 || len(failure.Traceback) != 2 || !strings.HasPrefix(failure.Traceback[0], "step 35999") {
-			t.Errorf("%q: got %d lines and the traceback %q", update, len(lines), failure.Traceback)
+			t.Errorf("%q: got %d lines and the traceback %q, want only the bar's last state", update, len(lines), failure.Traceback)
 		}
 	}
 }
@@ -114,14 +114,14 @@ func TestUnfinishedLine_IsHiddenOnceItsEndIsStored(t *testing.T) {
 		io.WriteString(stdout, "half")
 		w.streams[0].started = time.Time{}
 		f.check(w.upload(t.Context(), f.Store))
-		f.expectPoll(&client.LogQuery{}, "half~")
+		f.checkPoll(&client.LogQuery{}, "half~")
 		io.WriteString(stdout, " and half\n")
 		f.flush(w)
-		f.expectPoll(&client.LogQuery{}, "half and half")
+		f.checkPoll(&client.LogQuery{}, "half and half")
 	}
 }
 
-func TestUnfinishedLine_OfALostNodeBecomesALine(t *testing.T) {
+func TestUnfinishedLine_BecomesFinalAfterNodeLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
@@ -129,9 +129,9 @@ func TestUnfinishedLine_OfALostNodeBecomesALine(t *testing.T) {
 		time.Sleep(unfinishedAfter)
 		f.check(w.upload(t.Context(), f.Store))
 		f.endAttempt(gang.Failed, 1)
-		lines, _ := f.drain(&client.LogQuery{})
+		lines, _ := f.readAll(&client.LogQuery{})
 		if len(lines) != 2 || lines[0].Text != "40%" || lines[1].Kind != gang.LogDropped {
-			t.Errorf("got %v", lines)
+			t.Errorf("got %v, want the unfinished line and then a notice", lines)
 		}
 		_, err := f.FirstFailure(t.Context(), &f.gang, 1)
 		f.check(err)

@@ -27,18 +27,18 @@ type Sink interface {
 	Remove(ctx context.Context, keys ...string) error
 }
 
-// Follow makes the Writer upload every second until the given time. It calls stored once a reader need not wait any
-// longer for earlier output. stored must not block, and may never be called if Run has returned.
-func (w *Writer) Follow(until time.Time, stored func()) {
+// Follow makes the Writer upload every second until the given time. It calls onStored once a reader need not wait any
+// longer for earlier output. onStored must not block, and may never be called if Run has returned.
+func (w *Writer) Follow(until time.Time, onStored func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	followed := time.Now().Before(w.followedUntil)
 	w.followedUntil = until
 	if followed && w.onStored == nil {
-		stored()
+		onStored()
 		return
 	}
-	w.onStored = stored
+	w.onStored = onStored
 	mailbox.Notify(w.urgent)
 }
 
@@ -73,9 +73,9 @@ func (w *Writer) Run(ctx context.Context, sink Sink) error {
 			if err != nil || deferred {
 				mailbox.Notify(w.changed)
 			}
-			next = started.Add(backoff(time.Since(started), err))
+			next = started.Add(uploadInterval(time.Since(started), err))
 		case <-w.urgent:
-			_ = w.upload(ctx, sink) // the same output is also due for a regular upload
+			_ = w.upload(ctx, sink) // ignore errors, because a regular upload of the same output follows
 		case <-w.complete:
 			return w.flush(ctx, sink)
 		case <-ctx.Done():
@@ -84,8 +84,8 @@ func (w *Writer) Run(ctx context.Context, sink Sink) error {
 	}
 }
 
-// backoff returns the minimum time between the starts of two uploads.
-func backoff(took time.Duration, err error) time.Duration {
+// uploadInterval returns the minimum time between the starts of two uploads.
+func uploadInterval(took time.Duration, err error) time.Duration {
 	if err != nil {
 		return maxBackoff
 	}
@@ -95,11 +95,11 @@ func backoff(took time.Duration, err error) time.Duration {
 // upload stores the new lines, and then the unfinished ones that follow them.
 func (w *Writer) upload(ctx context.Context, sink Sink) error {
 	w.mu.Lock()
-	stored := w.onStored
+	onStored := w.onStored
 	w.onStored = nil
 	w.mu.Unlock()
-	if stored != nil {
-		defer stored()
+	if onStored != nil {
+		defer onStored()
 	}
 	unfinished := w.encodeUnfinished()
 	if err := w.flush(ctx, sink); err != nil {
@@ -113,15 +113,15 @@ func (w *Writer) flush(ctx context.Context, sink Sink) error {
 	if err := w.storeSealed(ctx, sink); err != nil {
 		return err
 	}
-	s, found := w.oldest()
+	s, found := w.oldestSegment()
 	switch {
 	case !found:
 		return nil
 	case s.sealed:
 		return w.storeSealed(ctx, sink)
-	case s.sent == s.bytes:
+	case s.sentBytes == s.bytes:
 		return nil
-	case len(s.pieces) < maxPieces:
+	case len(s.pieceOffsets) < maxPieces:
 		return w.storePiece(ctx, sink, s)
 	}
 	w.mu.Lock()
@@ -130,8 +130,8 @@ func (w *Writer) flush(ctx context.Context, sink Sink) error {
 	return w.storeSealed(ctx, sink)
 }
 
-// oldest returns a copy of the first segment of the backlog.
-func (w *Writer) oldest() (_ segment, found bool) {
+// oldestSegment returns a copy of the first segment of the backlog.
+func (w *Writer) oldestSegment() (_ segment, found bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.backlog.segments) == 0 {
@@ -142,12 +142,12 @@ func (w *Writer) oldest() (_ segment, found bool) {
 
 // storePiece uploads the new records of the oldest segment.
 func (w *Writer) storePiece(ctx context.Context, sink Sink, s segment) error {
-	err := sink.Replace(ctx, pieceKey(w.prefix, w.firstRank, s.number, s.sent), s.data[s.sent:], "text/plain")
+	err := sink.Replace(ctx, pieceKey(w.prefix, w.firstRank, s.number, s.sentBytes), s.data[s.sentBytes:], "text/plain")
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	first := w.backlog.segments[0]
-	first.pieces = append(first.pieces, s.sent)
-	first.sent = s.bytes
+	first.pieceOffsets = append(first.pieceOffsets, s.sentBytes)
+	first.sentBytes = s.bytes
 	if err != nil && !first.sealed {
 		// The store may still execute the request, so its key cannot be reused for a longer piece.
 		w.backlog.seal()
@@ -158,10 +158,10 @@ func (w *Writer) storePiece(ctx context.Context, sink Sink, s segment) error {
 // storeSealed uploads the segments that have stopped growing.
 func (w *Writer) storeSealed(ctx context.Context, sink Sink) error {
 	w.mu.Lock()
-	pending := len(w.backlog.segments) // a program may print faster than this loop runs
+	pending := len(w.backlog.segments) // count the segments first, because a program may add them faster than this loop uploads them
 	w.mu.Unlock()
 	for range pending {
-		s, found := w.oldest()
+		s, found := w.oldestSegment()
 		if !found || !s.sealed {
 			break
 		}
@@ -187,7 +187,8 @@ func (w *Writer) storeSegment(ctx context.Context, sink Sink, s segment) error {
 	w.backlog.remove(0)
 	w.mu.Unlock()
 	if s.number > 0 {
-		// A short segment weighs less than a full one, but at least minReadBytes, which limits the number of segments.
+		// The weight is what a segment counts toward the size limit. A short segment weighs at least minReadBytes,
+		// which limits the number of segments.
 		weight := min(segmentBytes, s.bytes+minReadBytes)
 		w.stored = append(w.stored, weightedSegment{s.number, weight})
 		w.storedWeight += weight
@@ -200,7 +201,7 @@ func (w *Writer) storeSegment(ctx context.Context, sink Sink, s segment) error {
 func (w *Writer) removePieces(ctx context.Context, sink Sink, s segment) {
 	var group errgroup.Group
 	group.SetLimit(parallelRemovals)
-	for _, offset := range s.pieces {
+	for _, offset := range s.pieceOffsets {
 		group.Go(func() error { return sink.Remove(ctx, pieceKey(w.prefix, w.firstRank, s.number, offset)) })
 	}
 	_ = group.Wait()

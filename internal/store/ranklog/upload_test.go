@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-// follow simulates a reader that follows the log until the test ends.
-func follow(w *Writer) { w.Follow(time.Now().Add(24*time.Hour), func() {}) }
+// followLog simulates a reader that follows the log until the test ends.
+func followLog(w *Writer) { w.Follow(time.Now().Add(24*time.Hour), func() {}) }
 
 // countingSink is an in-memory store that counts requests. failures is how many of its first writes fail.
 type countingSink struct {
@@ -78,7 +78,7 @@ func TestWriter_RequestsPerHour(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := NewWriter("logs/a/", 0)
 			if c.followed {
-				follow(w)
+				followLog(w)
 			}
 			stderr := w.Stream(0, gang.LogStderr)
 			go func() {
@@ -91,7 +91,7 @@ func TestWriter_RequestsPerHour(t *testing.T) {
 					}
 					time.Sleep(time.Hour / lines)
 				}
-				time.Sleep(time.Hour) // silence costs nothing
+				time.Sleep(time.Hour) // an hour without output must cause no requests
 			}()
 			sink := newCountingSink()
 			if err := w.Run(t.Context(), sink); err != nil {
@@ -109,13 +109,13 @@ func TestWriter_RequestsPerHour(t *testing.T) {
 				t.Errorf("%s: some bytes were sent more than twice", c.name)
 			}
 			if len(sink.objects) > sink.writes/10 {
-				t.Errorf("%s: a reader needs %d requests", c.name, len(sink.objects))
+				t.Errorf("%s: the log has %d objects, want at most one for every 10 writes", c.name, len(sink.objects))
 			}
 		})
 	}
 }
 
-func TestWriter_UploadsPromptlyOnlyWhenThatMatters(t *testing.T) {
+func TestWriter_UploadsPromptlyOnlyForFirstLineFollowerOrFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := NewWriter("logs/a/", 0)
 		sink := newCountingSink()
@@ -126,7 +126,7 @@ func TestWriter_UploadsPromptlyOnlyWhenThatMatters(t *testing.T) {
 			time.Sleep(after)
 			synctest.Wait()
 			if got := strings.Contains(sink.content(), text); got != want {
-				t.Fatalf("%q is stored after %v: %t", text, after, got)
+				t.Fatalf("line %q after %v: stored = %t, want the opposite", text, after, got)
 			}
 		}
 		expect(gang.LogStdout, "the first line", time.Second, true)
@@ -135,7 +135,7 @@ func TestWriter_UploadsPromptlyOnlyWhenThatMatters(t *testing.T) {
 		atConfirmation := make(chan string, 1)
 		w.Follow(time.Now().Add(10*time.Second), func() { atConfirmation <- sink.content() })
 		if stored := <-atConfirmation; !strings.Contains(stored, "unread") {
-			t.Fatalf("a new reader gets only %q", stored)
+			t.Fatalf("Follow confirmed when the store had only %q, want all earlier lines", stored)
 		}
 		for i := range 9 {
 			expect(gang.LogStdout, fmt.Sprint("followed ", i), time.Second, true)
@@ -156,7 +156,7 @@ func TestWriter_RetriesWithoutNewOutput(t *testing.T) {
 		w.Event(0, gang.LogStdout, "only line")
 		time.Sleep(time.Minute)
 		if got := strings.Count(sink.content(), "only line"); got != 1 {
-			t.Errorf("the line is stored %d times", got)
+			t.Errorf("the line is stored %d times, want 1", got)
 		}
 	})
 }
@@ -171,7 +171,7 @@ func (f *fixture) writePieces(w *Writer, n int) (lines []string) {
 	return lines
 }
 
-func TestRead_AFollowerGetsEachLineOnceAcrossMerges(t *testing.T) {
+func TestRead_FollowerGetsEachLineOnceAcrossMerges(t *testing.T) {
 	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
 		w := NewWriter(f.prefix(), 0)
 		var query client.LogQuery
@@ -179,10 +179,10 @@ func TestRead_AFollowerGetsEachLineOnceAcrossMerges(t *testing.T) {
 		for _, n := range []int{1, maxPieces - 2, 1, 1, 2, maxPieces + 3} {
 			lines := f.writePieces(w, n)
 			all = append(all, lines...)
-			f.expect(&query, false, lines...)
+			f.checkLines(&query, false, lines...)
 		}
-		f.expect(&client.LogQuery{}, false, all...)
-		f.expect(&client.LogQuery{Tail: new(10)}, false, all[len(all)-10:]...)
+		f.checkLines(&client.LogQuery{}, false, all...)
+		f.checkLines(&client.LogQuery{Tail: new(10)}, false, all[len(all)-10:]...)
 	}
 }
 
@@ -198,7 +198,7 @@ func TestRead_PiecesAreMergedDuringTheListing(t *testing.T) {
 	f.check(err)
 
 	for subset := range 1 << 3 {
-		m := member{prefix: f.prefix()}
+		m := memberLog{prefix: f.prefix()}
 		for i, piece := range before[0].segments {
 			if subset&(1<<i) != 0 {
 				m.add(piece)
@@ -206,12 +206,12 @@ func TestRead_PiecesAreMergedDuringTheListing(t *testing.T) {
 		}
 		m.add(after[0].segments[1])
 		f.check(new(listing).addOverlooked(t.Context(), f.Store, &m))
-		f.expectMember(m, want)
+		f.checkMember(m, want)
 	}
-	f.expectMember(before[0], want[:3])
+	f.checkMember(before[0], want[:3])
 }
 
-func (f *fixture) expectMember(m member, want []string) {
+func (f *fixture) checkMember(m memberLog, want []string) {
 	f.Helper()
 	b, err := m.read(f.Context(), f.Store, 0, pageBytes)
 	f.check(err)

@@ -28,7 +28,7 @@ type Writer struct {
 	// onStored, if set, is called after the next upload.
 	onStored func()
 
-	// Only Run uses these. stored lists the segments after the first that are in the store.
+	// Only Run uses the remaining fields. stored lists the segments that are in the store, except for the first one.
 	stored           []weightedSegment
 	storedWeight     int
 	storedUnfinished []byte
@@ -70,7 +70,7 @@ func (w *Writer) Event(rank int, kind gang.LogKind, text string) {
 	s := stream{log: w, rank: rank, kind: kind}
 	_, _ = s.Write([]byte(strings.ReplaceAll(text, "\r", "") + "\n")) // a stream never fails
 	if kind != gang.LogStdout && kind != gang.LogStderr {
-		mailbox.Notify(w.urgent) // a rank has failed, and its node may be next
+		mailbox.Notify(w.urgent) // upload immediately, because a rank has failed and its node may fail next
 	}
 }
 
@@ -85,15 +85,15 @@ func (w *Writer) Close() {
 // completeIfUnused writes the end record once the Writer and all of its streams are closed. The caller must hold w.mu.
 func (w *Writer) completeIfUnused() {
 	if w.closed && len(w.streams) == 0 {
-		w.backlog.append(appendHeader(nil, time.Now(), w.firstRank, end), nil, lineEnd)
+		w.backlog.append(appendHeader(nil, time.Now(), w.firstRank, endKind), nil, lineEnd)
 		w.backlog.seal()
 		close(w.complete)
 	}
 }
 
 // Unsent stops the writes to the directory of SaveTo, and reports whether any segment has not been uploaded. It
-// returns, by key, the content of the unsent segments that are not in that directory. The caller must not modify the
-// content.
+// returns the content of the unsent segments that are not in that directory, keyed by their keys in the store. The
+// caller must not modify the content.
 func (w *Writer) Unsent() (unsaved map[string][]byte, found bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

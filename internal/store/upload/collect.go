@@ -16,7 +16,8 @@ import (
 // holds, so at least one sees the other.
 const collectingSuffix = ".collecting"
 
-// hold writes a hold marker, and then waits for any collection of the same file to finish.
+// hold writes a hold marker, which keeps a newly uploaded file from being collected. It then waits for any running
+// collection of the same file to finish.
 func (s Store) hold(ctx context.Context, key string) error {
 	if err := s.Blobs.Mark(ctx, key); err != nil {
 		return err
@@ -37,7 +38,7 @@ func (s Store) Collect(ctx context.Context, now time.Time, key string) (deleted 
 	if err := s.Blobs.Mark(ctx, key+collectingSuffix); err != nil {
 		return false, err
 	}
-	held, err := s.held(ctx, now, key)
+	held, err := s.isHeld(ctx, now, key)
 	if err == nil && !held {
 		err = s.Blobs.Remove(ctx, key)
 	}
@@ -53,12 +54,12 @@ func (s Store) CancelCollect(ctx context.Context, key string) error {
 	return s.Blobs.Remove(ctx, key+collectingSuffix)
 }
 
-func (s Store) held(ctx context.Context, now time.Time, key string) (bool, error) {
-	name, current := strings.CutPrefix(key, contentRoot)
-	if !current { // the file is in its day's folder
-		return !isOld(path.Dir(path.Dir(key)), now), nil
+func (s Store) isHeld(ctx context.Context, now time.Time, key string) (bool, error) {
+	name, inContentRoot := strings.CutPrefix(key, contentRoot)
+	if !inContentRoot { // a release up to 0.5 stored the file in its day's folder
+		return !holdsExpired(path.Dir(path.Dir(key)), now), nil
 	}
-	for age := -1; age < holdDays; age++ { // another agent's clock may be past midnight
+	for age := -1; age < holdDays; age++ { // start with tomorrow, because another agent's clock may be past midnight
 		held, err := s.Exists(ctx, dayFolder(now.Add(-time.Duration(age)*day))+name+holdSuffix)
 		if err != nil || held {
 			return held, err
@@ -67,8 +68,8 @@ func (s Store) held(ctx context.Context, now time.Time, key string) (bool, error
 	return false, nil
 }
 
-// isOld reports whether the holds in a day's folder have expired.
-func isOld(folder string, now time.Time) bool {
+// holdsExpired reports whether the holds in a day's folder have expired.
+func holdsExpired(folder string, now time.Time) bool {
 	start, err := time.Parse(time.DateOnly, path.Base(folder))
 	return err == nil && now.Sub(start) >= holdDays*day
 }
@@ -80,7 +81,7 @@ func (s Store) ExpireHolds(ctx context.Context, now time.Time, done map[string]b
 	folders, err := s.Blobs.Subfolders(ctx, root)
 	errs := []error{err}
 	for _, folder := range folders {
-		if done[folder] || !isOld(folder, now) {
+		if done[folder] || !holdsExpired(folder, now) {
 			continue
 		}
 		err := s.Blobs.Walk(ctx, folder, func(o blob.Object) error { return s.expireEntry(ctx, o.Key, release) })

@@ -62,8 +62,8 @@ func contentKey(key string) string {
 	return contentRoot + path.Base(path.Dir(key)) + "/" + sum
 }
 
-// uploaded returns the files that an owner has uploaded on a day, by SHA-256.
-func (s Store) uploaded(ctx context.Context, at time.Time, owner string) (map[string]gang.Artifact, error) {
+// uploadedOn returns the files that an owner has uploaded on a day, keyed by SHA-256.
+func (s Store) uploadedOn(ctx context.Context, at time.Time, owner string) (map[string]gang.Artifact, error) {
 	objects, err := s.Blobs.Objects(ctx, dayFolder(at)+ownerFolder(owner))
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (s Store) uploaded(ctx context.Context, at time.Time, owner string) (map[st
 		if isReceipt {
 			file.Bytes, err = strconv.ParseInt(size, 10, 64)
 			if err != nil {
-				continue // a hold marker
+				continue // this is a hold marker, which has no size
 			}
 		}
 		files[sum] = file
@@ -93,7 +93,7 @@ func (s Store) Put(ctx context.Context, now time.Time, owner string, content io.
 	if err := os.Remove(spool.Name()); err != nil {
 		return gang.Artifact{}, err
 	}
-	buffered := bufio.NewWriterSize(struct{ io.Writer }{spool}, spoolBufferBytes) // File.ReadFrom would bypass the buffer
+	buffered := bufio.NewWriterSize(struct{ io.Writer }{spool}, spoolBufferBytes) // hide File.ReadFrom, which would bypass the buffer
 	size, err := io.Copy(buffered, io.LimitReader(content, gang.MaxFileBytes+1))
 	if err := cmp.Or(err, buffered.Flush()); err != nil {
 		return gang.Artifact{}, err
@@ -118,7 +118,7 @@ func (s Store) Put(ctx context.Context, now time.Time, owner string, content io.
 }
 
 func (s Store) checkQuota(ctx context.Context, now time.Time, owner, sum string, size int64) error {
-	files, err := s.uploaded(ctx, now, owner)
+	files, err := s.uploadedOn(ctx, now, owner)
 	if err != nil {
 		return err
 	}
@@ -135,11 +135,11 @@ func (s Store) checkQuota(ctx context.Context, now time.Time, owner, sum string,
 	return nil
 }
 
-// Available returns the files that the owner can refer to in a submission, by SHA-256.
+// Available returns the files that the owner can refer to in a submission, keyed by SHA-256.
 func (s Store) Available(ctx context.Context, now time.Time, owner string) (map[string]gang.Artifact, error) {
 	files := make(map[string]gang.Artifact)
 	for _, at := range []time.Time{now.Add(-day), now} {
-		uploaded, err := s.uploaded(ctx, at, owner)
+		uploaded, err := s.uploadedOn(ctx, at, owner)
 		if err != nil {
 			return nil, err
 		}

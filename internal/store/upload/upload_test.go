@@ -40,12 +40,12 @@ func TestAvailable_ListsOnlyTheOwnersUploads(t *testing.T) {
 	}{{"team/a", 0, a.Key}, {"team/a", day, a.Key}, {"team/a", 2 * day, ""}, {"team", 0, ""}, {"", 0, ""}} {
 		files, err := s.Available(t.Context(), noon.Add(c.after), c.owner)
 		if err != nil || files[a.SHA256].Key != c.want {
-			t.Errorf("%+v: got %v, %v", c, files, err)
+			t.Errorf("case %+v: Available = %v, %v", c, files, err)
 		}
 	}
 }
 
-func TestLimits(t *testing.T) {
+func TestPut_EnforcesQuotaAndFileSize(t *testing.T) {
 	s := newStore(t)
 	put(t, s, noon, "a", "0123456789")
 	put(t, s, noon, "a", "0123456789")
@@ -58,7 +58,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-func TestAFileIsStoredOnce(t *testing.T) {
+func TestPut_StoresFileOnce(t *testing.T) {
 	s := newStore(t)
 	first := put(t, s, noon, "a", "project")
 	put(t, s, noon.Add(5*day), "a", "project")
@@ -74,7 +74,7 @@ func TestCollect_KeepsAFileThatIsStillAvailable(t *testing.T) {
 	for days, want := range []bool{false, false, false, true} {
 		deleted, err := s.Collect(t.Context(), noon.Add(time.Duration(days)*day), a.Key)
 		if err != nil || deleted != want {
-			t.Errorf("after %d days: deleted = %t, %v", days, deleted, err)
+			t.Errorf("after %d days, Collect = %t, %v, want a deletion only after 3 days", days, deleted, err)
 		}
 	}
 	var released []string
@@ -84,11 +84,11 @@ func TestCollect_KeepsAFileThatIsStillAvailable(t *testing.T) {
 	})
 	left, listErr := s.Blobs.Keys(t.Context(), root)
 	if err := errors.Join(err, listErr); err != nil || len(left) > 0 || !slices.Equal(released, []string{a.Key}) {
-		t.Errorf("released %v, and left %v, %v", released, left, err)
+		t.Errorf("ExpireHolds released %v and left %v (error: %v), want the one file released and no markers", released, left, err)
 	}
 }
 
-func TestAnUploadSurvivesAConcurrentCollection(t *testing.T) {
+func TestPut_SurvivesConcurrentCollect(t *testing.T) {
 	s := newStore(t)
 	for round := range 5 {
 		now := noon.Add(time.Duration(round) * 10 * day)
@@ -101,7 +101,7 @@ func TestAnUploadSurvivesAConcurrentCollection(t *testing.T) {
 		again := put(t, s, now, "a", "project")
 		err := <-collected
 		if exists, statErr := s.Exists(t.Context(), again.Key); err != nil || !exists {
-			t.Fatalf("the upload is lost: %v, %v", err, statErr)
+			t.Fatalf("the uploaded file was deleted (Collect error: %v, Exists error: %v)", err, statErr)
 		}
 	}
 }

@@ -38,7 +38,7 @@ type S3 struct {
 // Credentials are the environment variables that a client of the server needs.
 var Credentials = []string{"AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test"}
 
-// NewS3 is StartS3 for clients in this process. It sets Credentials, so the test cannot be parallel.
+// NewS3 calls StartS3, and also sets Credentials in this process's environment. The test therefore cannot be parallel.
 func NewS3(t testing.TB) *S3 {
 	t.Helper()
 	for _, variable := range Credentials {
@@ -79,14 +79,14 @@ func (s *S3) Planned(method string) int {
 
 // ServeHTTP implements http.Handler.
 func (s *S3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if fault := s.next(r.Method); fault != nil {
+	if fault := s.nextFault(r.Method); fault != nil {
 		fault(http.HandlerFunc(s.serve), w, r)
 		return
 	}
 	s.serve(w, r)
 }
 
-func (s *S3) next(method string) (f Fault) {
+func (s *S3) nextFault(method string) (f Fault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if planned := s.faults[method]; len(planned) > 0 {
@@ -109,7 +109,7 @@ func (s *S3) serve(w http.ResponseWriter, r *http.Request) {
 	if strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked") {
 		r.Body = io.NopCloser(httputil.NewChunkedReader(bufio.NewReader(r.Body)))
 		r.Header.Set("Content-Length", r.Header.Get("X-Amz-Decoded-Content-Length"))
-		r.ContentLength, _ = strconv.ParseInt(r.Header.Get("Content-Length"), 10, 64) // gofakes3 refuses an invalid one
+		r.ContentLength, _ = strconv.ParseInt(r.Header.Get("Content-Length"), 10, 64) // ignore the error, because gofakes3 refuses an invalid length
 		r.Header.Del("Content-Encoding")
 	}
 	completes := r.Method == http.MethodPost && r.URL.Query().Has("uploadId")

@@ -24,13 +24,13 @@ type Server struct {
 	// Addr is the host:port of the HTTP API. It stays the same across restarts.
 	Addr string
 
-	binary, dir string
-	management  string // the initial management token; empty if ACLs are disabled
-	hcl         []string
-	ports       []int
-	process     *os.Process
-	exited      chan struct{}
-	log         output
+	binary, dir     string
+	managementToken string // the initial management token; empty if ACLs are disabled
+	hcl             []string
+	ports           []int
+	process         *os.Process
+	exited          chan struct{}
+	log             output
 }
 
 // output collects the server's output since its last start.
@@ -51,18 +51,20 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-// Start starts a server. bins is the directory in which `make tools` installed consul, and GANGD_BIN_DIR overrides
+// Start starts a server. binDir is the directory in which `make tools` installed consul, and GANGD_BIN_DIR overrides
 // it. hcl is added to the server's configuration.
-func Start(bins string, hcl ...string) (*Server, error) { return start(bins, "", hcl...) }
+func Start(binDir string, hcl ...string) (*Server, error) { return start(binDir, "", hcl...) }
 
-// StartSecured starts a server whose ACLs deny by default. management is the initial management token, a UUID.
-func StartSecured(bins, management string) (*Server, error) { return start(bins, management) }
+// StartSecured starts a server whose ACLs deny by default. managementToken is the initial management token, a UUID.
+func StartSecured(binDir, managementToken string) (*Server, error) {
+	return start(binDir, managementToken)
+}
 
-func start(bins, management string, hcl ...string) (*Server, error) {
+func start(binDir, managementToken string, hcl ...string) (*Server, error) {
 	if dir := os.Getenv("GANGD_BIN_DIR"); dir != "" {
-		bins = dir
+		binDir = dir
 	}
-	binary, err := filepath.Abs(filepath.Join(bins, "consul"))
+	binary, err := filepath.Abs(filepath.Join(binDir, "consul"))
 	if err == nil {
 		_, err = os.Stat(binary)
 	}
@@ -73,7 +75,7 @@ func start(bins, management string, hcl ...string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{binary: binary, dir: dir, management: management, hcl: hcl}
+	s := &Server{binary: binary, dir: dir, managementToken: managementToken, hcl: hcl}
 	// These ports are outside the ephemeral range, so no outgoing connection takes one while the server is down.
 	s.ports, err = freeport.Take(4)
 	if err == nil {
@@ -99,8 +101,8 @@ func (s *Server) Restart() error {
 	for _, hcl := range s.hcl {
 		cmd.Args = append(cmd.Args, "-hcl="+hcl)
 	}
-	if s.management != "" {
-		cmd.Args = append(cmd.Args, fmt.Sprintf(`-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, s.management))
+	if s.managementToken != "" {
+		cmd.Args = append(cmd.Args, fmt.Sprintf(`-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, s.managementToken))
 	}
 	cmd.Stdout = &s.log
 	cmd.Stderr = &s.log
@@ -109,20 +111,20 @@ func (s *Server) Restart() error {
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // it always ends by being killed
+		_ = cmd.Wait() // the error is expected, because the server always ends by being killed
 		close(exited)
 	}()
 	s.process = cmd.Process
 	s.exited = exited
-	if err := s.ready(); err != nil {
+	if err := s.awaitReady(); err != nil {
 		return fmt.Errorf("start Consul: %w\n%s", err, s.log.String())
 	}
 	return nil
 }
 
-// ready waits until the agent itself is a node in the catalog.
-func (s *Server) ready() error {
-	client, err := api.NewClient(&api.Config{Address: s.Addr, Token: s.management})
+// awaitReady waits until the agent itself is a node in the catalog.
+func (s *Server) awaitReady() error {
+	client, err := api.NewClient(&api.Config{Address: s.Addr, Token: s.managementToken})
 	if err != nil {
 		return err
 	}
