@@ -9,31 +9,32 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// attempt is one run of a gang. It stores its progress as of one instant and its rate from then on, so that the
-// result does not depend on how often the progress is updated.
+// attempt is one run of a gang. It stores its progress at one instant, and its rate from then on. The result
+// therefore does not depend on how often the progress is updated.
 type attempt struct {
-	job     *job
-	number  int
-	members gang.Placement
-	gpus    int
-	began   time.Duration
-	ready   time.Duration // when loading ends
-	// downloaded is when the attempt's nodes have the checkpoint.
-	downloaded time.Duration
-	// from is the instant at which the progress fields below apply. It is in the future while weights and checkpoints
-	// are loading.
-	from time.Duration
-	// ran is the attempt's wall-clock run time. done is the gang's progress, as run time at the preferred size and speed 1.
-	ran, done time.Duration
-	// savedRan and saved are the values of ran and done at the newest checkpoint.
-	savedRan, saved time.Duration
-	// rate is the progress that one second of running adds to done.
+	job       *job
+	number    int
+	members   gang.Placement
+	gpus      int
+	startedAt time.Duration
+	readyAt   time.Duration // when loading ends
+	// downloadedAt is when the attempt's nodes have the checkpoint.
+	downloadedAt time.Duration
+	// progressAt is the instant at which the progress fields below apply. It is in the future while weights and
+	// checkpoints are loading.
+	progressAt time.Duration
+	// runTime is the attempt's wall-clock run time. progress is the gang's progress, as run time at the preferred
+	// size and speed 1.
+	runTime, progress time.Duration
+	// savedRunTime and savedProgress are the values of runTime and progress at the newest checkpoint.
+	savedRunTime, savedProgress time.Duration
+	// rate is the progress that one second of running adds.
 	rate float64
 	// pausedFor is the total time for which the attempt has been paused.
 	pausedFor time.Duration
-	// order is the stop order, if any. paused is set while the attempt saves.
-	order  *scheduler.Stop
-	paused bool
+	// stopOrder is nil unless the attempt was ordered to stop. paused is set while the attempt saves.
+	stopOrder *scheduler.Stop
+	paused    bool
 	// awaitsUpload is set if the attempt has saved, and ends once the save is uploaded.
 	awaitsUpload bool
 	// generation identifies the attempt's current timer. Incrementing it cancels that timer.
@@ -46,16 +47,16 @@ func (w *world) start(j *job, d scheduler.Start) {
 	if d.Attempt == 1 {
 		j.began = w.now
 	}
-	setup, woken := w.lanes.setup(w, j.Spec, d)
-	download := j.download(d.Placement)
+	setup, woken := w.lanes.setupTime(w, j.Spec, d)
+	download := j.downloadTime(d.Placement)
 	a := &attempt{
-		job: j, number: d.Attempt, members: d.Placement, gpus: d.GPUs, began: w.now,
-		from: w.now + j.preparation(setup, download), done: j.done, saved: j.done,
+		job: j, number: d.Attempt, members: d.Placement, gpus: d.GPUs, startedAt: w.now,
+		progressAt: w.now + j.preparationTime(setup, download), progress: j.progress, savedProgress: j.progress,
 	}
 	j.attempt = a
-	a.ready = a.from
+	a.readyAt = a.progressAt
 	if download > 0 {
-		a.downloaded = w.now + download
+		a.downloadedAt = w.now + download
 		j.checkpoint.home = nodesOf(d.Placement)
 	}
 	if d.Warm == len(d.Placement) || j.Spec.Model == "" {
@@ -65,15 +66,15 @@ func (w *world) start(j *job, d scheduler.Start) {
 	}
 	w.setStage(j, running)
 	w.occupy(a, d.Rankings)
-	w.emit(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done), woken, Seconds(download)})
+	w.emit(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.progress), woken, Seconds(download)})
 	a.rate = w.rate(a)
 	w.scheduleNext(a)
 }
 
-// preparation returns the time until the first step. Members load their weights and restore the checkpoint in parallel.
-func (j *job) preparation(load, download time.Duration) time.Duration {
+// preparationTime returns the time until the first step. Members load their weights and restore the checkpoint in parallel.
+func (j *job) preparationTime(load, download time.Duration) time.Duration {
 	var restore time.Duration
-	if j.done > 0 && j.Spec.Checkpoint != nil {
+	if j.progress > 0 && j.Spec.Checkpoint != nil {
 		restore = download + j.Spec.Checkpoint.Restore
 	}
 	return max(load, restore)
@@ -88,37 +89,37 @@ func (w *world) coldStart(model string) time.Duration {
 	return w.scenario.Rules.Opening + w.models[model].Load
 }
 
-// rate returns an attempt's rate of progress, which is that of its slowest member.
+// rate returns an attempt's rate of progress, which is the rate of its slowest member.
 func (w *world) rate(a *attempt) float64 {
 	speeds := w.models[a.job.Spec.Model].Speed
 	slowest := math.Inf(1)
 	for _, m := range a.members {
 		n := w.nodes[m.Node]
-		slowest = min(slowest, gpumodel.Speed(speeds, n.spec.GPUs[0].Model)/n.factor)
+		slowest = min(slowest, gpumodel.Speed(speeds, n.spec.GPUs[0].Model)/n.slowdown)
 	}
 	return slowest * a.job.Spec.SpeedAt(a.gpus)
 }
 
 // updateProgress brings the progress up to now.
 func (a *attempt) updateProgress(now time.Duration) {
-	if now <= a.from {
+	if now <= a.progressAt {
 		return
 	}
 	if a.paused {
-		a.pausedFor += now - a.from
-		a.from = now
+		a.pausedFor += now - a.progressAt
+		a.progressAt = now
 		return
 	}
-	ran := a.ran + now - a.from
-	if c := a.job.Spec.Checkpoint; c != nil && c.Every > 0 && !a.job.hasSize() { // such saves take no time
-		if last := ran - ran%c.Every; last > a.ran {
-			a.savedRan = last
-			a.saved = a.done + scaled(last-a.ran, a.rate)
+	ran := a.runTime + now - a.progressAt
+	if c := a.job.Spec.Checkpoint; c != nil && c.Every > 0 && !a.job.hasCheckpointSize() { // saves without a checkpoint_size take no time, so they need no timer
+		if last := ran - ran%c.Every; last > a.runTime {
+			a.savedRunTime = last
+			a.savedProgress = a.progress + scaled(last-a.runTime, a.rate)
 		}
 	}
-	a.done += scaled(now-a.from, a.rate)
-	a.ran = ran
-	a.from = now
+	a.progress += scaled(now-a.progressAt, a.rate)
+	a.runTime = ran
+	a.progressAt = now
 }
 
 func scaled(d time.Duration, by float64) time.Duration {
@@ -128,22 +129,22 @@ func scaled(d time.Duration, by float64) time.Duration {
 // scheduleNext sets the attempt's timer to its next event: success, a member's exit, a periodic save or max_run.
 func (w *world) scheduleNext(a *attempt) {
 	j := a.job
-	at := a.reaches(j.Duration)
+	at := a.timeToReach(j.Duration)
 	do := func() { w.succeed(a) }
-	if e := j.Exit; e != nil && !j.exited && e.Member < len(a.members) && a.done <= e.After {
-		if t := a.reaches(e.After); t < at {
+	if e := j.Exit; e != nil && !j.exited && e.Member < len(a.members) && a.progress <= e.After {
+		if t := a.timeToReach(e.After); t < at {
 			at = t
 			do = func() { w.exit(a) }
 		}
 	}
-	if j.hasSize() {
-		if t := a.from + max(j.Spec.Checkpoint.Every-(a.ran-a.savedRan), 0); t < at {
+	if j.hasCheckpointSize() {
+		if t := a.progressAt + max(j.Spec.Checkpoint.Every-(a.runTime-a.savedRunTime), 0); t < at {
 			at = t
 			do = func() { w.pauseToSave(a) }
 		}
 	}
 	if limit := j.Spec.MaxRun; limit > 0 {
-		if t := a.from + max(limit-j.ran-a.ran, 0); t < at {
+		if t := a.progressAt + max(limit-j.runTime-a.runTime, 0); t < at {
 			at = t
 			do = func() {
 				w.end(a, CauseMaxRun)
@@ -157,17 +158,17 @@ func (w *world) scheduleNext(a *attempt) {
 	}
 }
 
-// reaches returns when the gang's progress reaches done.
-func (a *attempt) reaches(done time.Duration) time.Duration {
-	left := math.Ceil(float64(max(done-a.done, 0)) / a.rate)
-	if left >= float64(Forever-a.from) {
+// timeToReach returns the time at which the gang reaches the given progress.
+func (a *attempt) timeToReach(progress time.Duration) time.Duration {
+	left := math.Ceil(float64(max(progress-a.progress, 0)) / a.rate)
+	if left >= float64(Forever-a.progressAt) {
 		return Forever
 	}
-	return a.from + time.Duration(left)
+	return a.progressAt + time.Duration(left)
 }
 
 func (w *world) succeed(a *attempt) {
-	w.warmups.succeeded(a)
+	w.warmups.recordSuccess(a)
 	w.end(a, CauseFinished)
 	w.finish(a.job, Succeeded)
 }
@@ -182,7 +183,7 @@ func (w *world) exit(a *attempt) {
 // end ends a gang's last attempt. No work is repeated.
 func (w *world) end(a *attempt, cause scheduler.Cause) {
 	a.updateProgress(w.now)
-	w.close(a, cause, a.ran, 0)
+	w.closeAttempt(a, cause, a.runTime, 0)
 	if cause != CauseFinished && cause != CauseCancelled {
 		w.lanes.discard(a)
 	}
@@ -191,25 +192,25 @@ func (w *world) end(a *attempt, cause scheduler.Cause) {
 // endForRestart ends an attempt whose gang will resume from its newest checkpoint.
 func (w *world) endForRestart(a *attempt, cause scheduler.Cause) {
 	a.updateProgress(w.now)
-	lost := a.done - a.saved
-	a.job.done = a.saved
+	lost := a.progress - a.savedProgress
+	a.job.progress = a.savedProgress
 	if a.job.Spec.Checkpoint == nil {
-		lost = a.done
-		a.job.done = 0
+		lost = a.progress
+		a.job.progress = 0
 	}
-	if w.now < a.downloaded {
+	if w.now < a.downloadedAt {
 		a.job.checkpoint.home = nil
 	}
-	w.close(a, cause, a.savedRan, lost)
+	w.closeAttempt(a, cause, a.savedRunTime, lost)
 }
 
-// close releases an attempt's GPUs and charges for them. kept is the part of its run time that counts, and lost is
-// the progress that must be repeated.
-func (w *world) close(a *attempt, cause scheduler.Cause, kept, lost time.Duration) {
+// closeAttempt releases an attempt's GPUs and charges for them. usefulTime is the part of its run time that counts,
+// and lost is the progress that must be repeated.
+func (w *world) closeAttempt(a *attempt, cause scheduler.Cause, usefulTime, lost time.Duration) {
 	a.generation++
-	a.job.ran += a.ran
+	a.job.runTime += a.runTime
 	a.job.attempt = nil
-	w.account.charge(a, w.now, kept)
+	w.account.charge(a, w.now, usefulTime)
 	if cause == scheduler.Moved {
 		w.account.moves++
 	}

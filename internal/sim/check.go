@@ -18,12 +18,12 @@ import (
 // allocated twice or while it is unhealthy, a gang runs whole, a finished gang has no further records, and usage is
 // charged once. It sees only the scenario and the records, and is independent of the simulator's state.
 type Checker struct {
-	scenario *config.Scenario
-	at       time.Duration
-	done     bool
-	gangs    map[gang.ID]*checkedGang
-	cluster  *checkedCluster
-	tenants  map[string]int // GPUs held
+	scenario   *config.Scenario
+	at         time.Duration
+	done       bool
+	gangs      map[gang.ID]*checkedGang
+	cluster    *checkedCluster
+	tenantGPUs map[string]int // the GPUs that each tenant currently holds
 	// charged is the GPU time that each tenant's attempts held, in GPU-seconds.
 	charged            map[string]float64
 	preemptions, moves int
@@ -34,7 +34,7 @@ type checkedGang struct {
 	config.ScenarioGang
 	submitted, ended bool
 	attempts         int
-	run              *Started
+	currentStart     *Started
 	began            time.Duration
 	// saved is the progress of the last checkpoint that the records show.
 	saved     time.Duration
@@ -46,7 +46,7 @@ type checkedGang struct {
 func NewChecker(s *config.Scenario) *Checker {
 	c := &Checker{
 		scenario: s, gangs: make(map[gang.ID]*checkedGang), cluster: newCheckedCluster(s),
-		tenants: make(map[string]int), charged: make(map[string]float64),
+		tenantGPUs: make(map[string]int), charged: make(map[string]float64),
 	}
 	for _, g := range s.Gangs {
 		c.gangs[g.ID] = &checkedGang{ScenarioGang: g}
@@ -75,10 +75,10 @@ func (c *Checker) check(r Record) error {
 	c.at = r.At
 	if s, last := r.Fact.(*Summary); last {
 		c.done = true
-		return c.summary(s)
+		return c.checkSummary(s)
 	}
-	if f, is := r.Fact.(WarmupSubmitted); is {
-		return c.warmup(r.Gang, f)
+	if f, ok := r.Fact.(WarmupSubmitted); ok {
+		return c.trackWarmup(r.Gang, f)
 	}
 	g := c.gangs[r.Gang]
 	switch {
@@ -93,9 +93,9 @@ func (c *Checker) check(r Record) error {
 	return c.checkFact(g, r.Fact)
 }
 
-// warmup starts tracking a warm-up gang, which is not in the scenario.
-func (c *Checker) warmup(id gang.ID, f WarmupSubmitted) error {
-	if c.gangs[id] != nil || !c.cluster.exempt[f.Model] {
+// trackWarmup starts tracking a warm-up gang, which is not in the scenario.
+func (c *Checker) trackWarmup(id gang.ID, f WarmupSubmitted) error {
+	if c.gangs[id] != nil || !c.cluster.hasMinWarm[f.Model] {
 		return errors.New("a warm-up gang requires a new ID and a model with min_warm")
 	}
 	spec := &gang.Spec{Warmup: true, Tenant: gang.WarmupTenant, Tier: f.Tier, Template: f.Template, Model: f.Model, GPUs: f.GPUs, GPUsPerNode: f.GPUs}
@@ -116,22 +116,22 @@ func (c *Checker) checkFact(g *checkedGang, f Fact) error {
 			return errors.New("gang has already run")
 		}
 	case Pending, Reserved:
-		if g.run != nil {
+		if g.currentStart != nil {
 			return errors.New("gang is running")
 		}
 	case Started:
-		return c.started(g, f)
+		return c.checkStart(g, f)
 	case Finished:
-		return c.finished(g, f)
+		return c.checkFinish(g, f)
 	default:
-		return c.whileRunning(g, f)
+		return c.checkWhileRunning(g, f)
 	}
 	return nil
 }
 
-// whileRunning checks the records that are valid only for a running gang.
-func (c *Checker) whileRunning(g *checkedGang, f Fact) error {
-	if g.run == nil {
+// checkWhileRunning checks the records that are valid only for a running gang.
+func (c *Checker) checkWhileRunning(g *checkedGang, f Fact) error {
+	if g.currentStart == nil {
 		return errors.New("gang is not running")
 	}
 	switch f := f.(type) {
@@ -146,8 +146,8 @@ func (c *Checker) whileRunning(g *checkedGang, f Fact) error {
 	case CalledOff:
 		g.calledOff = true
 	case Resizing:
-		if f.From != g.run.GPUs || f.To == f.From {
-			return fmt.Errorf("gang has %d GPUs", g.run.GPUs)
+		if f.From != g.currentStart.GPUs || f.To == f.From {
+			return fmt.Errorf("gang has %d GPUs", g.currentStart.GPUs)
 		}
 	case Checkpointed:
 		done := time.Duration(f.Done)
@@ -156,15 +156,15 @@ func (c *Checker) whileRunning(g *checkedGang, f Fact) error {
 		}
 		g.saved = done
 	case Stopped:
-		return c.stopped(g, f)
+		return c.checkStop(g, f)
 	}
 	return nil
 }
 
-func (c *Checker) started(g *checkedGang, f Started) error {
+func (c *Checker) checkStart(g *checkedGang, f Started) error {
 	resumed := time.Duration(f.ResumedFrom)
 	switch {
-	case g.run != nil:
+	case g.currentStart != nil:
 		return errors.New("gang is already running")
 	case f.Attempt != g.attempts+1:
 		return fmt.Errorf("attempt %d follows attempt %d", f.Attempt, g.attempts)
@@ -179,17 +179,17 @@ func (c *Checker) started(g *checkedGang, f Started) error {
 	if err := c.cluster.allocate(g.Spec, f); err != nil {
 		return err
 	}
-	c.tenants[g.Spec.Tenant] += f.GPUs
+	c.tenantGPUs[g.Spec.Tenant] += f.GPUs
 	for _, t := range c.scenario.Rules.Tenants {
-		if t.Name == g.Spec.Tenant && t.MaxGPUs > 0 && c.tenants[t.Name] > t.MaxGPUs {
-			return fmt.Errorf("tenant %s would hold %d GPUs; its limit is %d", t.Name, c.tenants[t.Name], t.MaxGPUs)
+		if t.Name == g.Spec.Tenant && t.MaxGPUs > 0 && c.tenantGPUs[t.Name] > t.MaxGPUs {
+			return fmt.Errorf("tenant %s would hold %d GPUs; its limit is %d", t.Name, c.tenantGPUs[t.Name], t.MaxGPUs)
 		}
 	}
-	if err := c.withinOrganizationQuotas(); err != nil {
+	if err := c.checkOrganizationQuotas(); err != nil {
 		return err
 	}
 	g.attempts = f.Attempt
-	g.run = &f
+	g.currentStart = &f
 	g.began = c.at
 	g.saved = resumed
 	g.calledOff = false
@@ -202,12 +202,12 @@ func (c *Checker) mayLoseUpload(g *checkedGang) bool {
 	return g.Upload > 0 && (len(c.scenario.Capacity.Pools) > 0 || slices.ContainsFunc(c.scenario.Events, losesNode))
 }
 
-func (c *Checker) withinOrganizationQuotas() error {
+func (c *Checker) checkOrganizationQuotas() error {
 	for _, o := range c.scenario.Rules.Organizations {
 		held := 0
 		for _, t := range c.scenario.Rules.Tenants {
 			if t.Organization == o.Name {
-				held += c.tenants[t.Name]
+				held += c.tenantGPUs[t.Name]
 			}
 		}
 		if o.MaxGPUs > 0 && held > o.MaxGPUs {
@@ -237,11 +237,11 @@ func checkMembers(s *gang.Spec, f Started) error {
 	return nil
 }
 
-func (c *Checker) stopped(g *checkedGang, f Stopped) error {
-	run := g.run
-	g.run = nil
+func (c *Checker) checkStop(g *checkedGang, f Stopped) error {
+	run := g.currentStart
+	g.currentStart = nil
 	g.cause = f.Cause
-	c.tenants[g.Spec.Tenant] -= run.GPUs
+	c.tenantGPUs[g.Spec.Tenant] -= run.GPUs
 	c.charged[g.Spec.Tenant] += float64(run.GPUs) * (c.at - g.began).Seconds()
 	c.cluster.release(g.Spec, *run)
 	if f.Cause == scheduler.Preempted || f.Cause == scheduler.Moved {
@@ -254,14 +254,14 @@ func (c *Checker) stopped(g *checkedGang, f Stopped) error {
 		return errors.New("lost work is negative")
 	}
 	if f.Cause == CauseFinished {
-		return c.completed(g, *run)
+		return c.checkRunTime(g, *run)
 	}
 	return nil
 }
 
-// completed checks that the elapsed time matches the work that a gang had left. It skips the check if there were slow
-// nodes or cancelled stops, whose effect the records do not show.
-func (c *Checker) completed(g *checkedGang, run Started) error {
+// checkRunTime checks that the elapsed time matches the work that a gang had left. It skips the check if there were
+// slow nodes or cancelled stops, whose effect the records do not show.
+func (c *Checker) checkRunTime(g *checkedGang, run Started) error {
 	const slack = 2 * time.Microsecond
 	slow := slices.ContainsFunc(c.scenario.Events, func(e config.ScenarioEvent) bool { return e.Kind == config.Slow })
 	if slow || g.calledOff {
@@ -281,7 +281,7 @@ func (c *Checker) completed(g *checkedGang, run Started) error {
 	case run.Warm+run.Woken == len(run.Members):
 		slowest = wake
 		quickest = wake
-	case c.scenario.ParkedModels > 0: // the records do not show background loads
+	case c.scenario.ParkedModels > 0: // accept a range, because the records do not show background loads
 		slowest = cold
 		quickest = wake
 	default:
@@ -293,7 +293,7 @@ func (c *Checker) completed(g *checkedGang, run Started) error {
 		slowest = max(slowest, restore)
 		quickest = max(quickest, restore)
 	}
-	if saves := g.Spec.Checkpoint; g.Upload > 0 { // it paused for each periodic save
+	if saves := g.Spec.Checkpoint; g.Upload > 0 { // the gang paused for each periodic save
 		pauses := max(0, c.at-g.began-quickest-slack) / (saves.Every + saves.Cost) * saves.Cost
 		slowest += pauses
 		quickest += pauses
@@ -308,16 +308,16 @@ func (c *Checker) completed(g *checkedGang, run Started) error {
 	return nil
 }
 
-func (c *Checker) finished(g *checkedGang, f Finished) error {
+func (c *Checker) checkFinish(g *checkedGang, f Finished) error {
 	g.ended = true
 	want := Failed
 	switch {
-	case g.run != nil:
+	case g.currentStart != nil:
 		return errors.New("gang is still running")
 	case g.cause == CauseFinished:
 		want = Succeeded
 	case f.Outcome == Cancelled:
-		want = Cancelled // it was cancelled while pending, so the cause of its last stop does not matter
+		want = Cancelled // the gang was cancelled while pending, so the cause of its last stop does not matter
 	}
 	if f.Outcome != want || g.attempts == 0 && f.Outcome != Cancelled {
 		return fmt.Errorf("gang is reported as %s after a stop with cause %q", f.Outcome, g.cause)
@@ -325,12 +325,12 @@ func (c *Checker) finished(g *checkedGang, f Finished) error {
 	return nil
 }
 
-// summary checks that all GPU time was charged once, to the right tenant, and that the categories add up.
-func (c *Checker) summary(s *Summary) error {
+// checkSummary checks that all GPU time was charged once, to the right tenant, and that the categories add up.
+func (c *Checker) checkSummary(s *Summary) error {
 	total := 0.0
-	for _, w := range c.gangs {
-		if w.run != nil {
-			c.charged[w.Spec.Tenant] += float64(w.run.GPUs) * (c.at - w.began).Seconds()
+	for _, checked := range c.gangs {
+		if checked.currentStart != nil {
+			c.charged[checked.Spec.Tenant] += float64(checked.currentStart.GPUs) * (c.at - checked.began).Seconds()
 		}
 	}
 	for tenant, t := range s.PerTenant {
@@ -339,13 +339,13 @@ func (c *Checker) summary(s *Summary) error {
 		}
 		total += c.charged[tenant]
 	}
-	g := s.GPUSeconds
-	if used := g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving; !near(float64(used), total) {
+	gpuSeconds := s.GPUSeconds
+	if used := gpuSeconds.Useful + gpuSeconds.Lost + gpuSeconds.Wasted + gpuSeconds.Loading + gpuSeconds.Saving; !near(float64(used), total) {
 		return fmt.Errorf("%g GPU-seconds are accounted for, of %g that were held", used, total)
 	}
-	for _, part := range []Amount{g.Useful, g.Lost, g.Wasted, g.Loading, g.Saving, g.IdleWhilePending, g.Capacity - g.IdleWhilePending - Amount(total)} {
+	for _, part := range []Amount{gpuSeconds.Useful, gpuSeconds.Lost, gpuSeconds.Wasted, gpuSeconds.Loading, gpuSeconds.Saving, gpuSeconds.IdleWhilePending, gpuSeconds.Capacity - gpuSeconds.IdleWhilePending - Amount(total)} {
 		if part < -1e-3 {
-			return fmt.Errorf("negative value in %+v", g)
+			return fmt.Errorf("negative value in %+v", gpuSeconds)
 		}
 	}
 	if s.Moves != c.moves {
@@ -363,7 +363,7 @@ func near(a, b float64) bool { return math.Abs(a-b) <= 1e-3+1e-9*math.Abs(b) }
 func (c *Checker) Unfinished() []gang.ID {
 	var out []gang.ID
 	for _, g := range c.scenario.Gangs {
-		if w := c.gangs[g.ID]; w.submitted && !w.ended {
+		if checked := c.gangs[g.ID]; checked.submitted && !checked.ended {
 			out = append(out, g.ID)
 		}
 	}

@@ -15,169 +15,171 @@ import (
 
 // checkedCluster is the Checker's model of the cluster: which nodes and GPUs are unhealthy when, and which GPUs are allocated.
 type checkedCluster struct {
-	required func(*gang.Spec) string
-	at       time.Duration
-	levels   []string
-	nodes    map[string]*checkedNode
-	order    []*checkedNode
-	// changes lists the scenario's node events by time. The entries before next have been applied.
-	changes []change
+	requiredLevel func(*gang.Spec) string
+	at            time.Duration
+	levels        []string
+	nodes         map[string]*checkedNode
+	nodeList      []*checkedNode
+	// changes lists the scenario's node events, sorted by time. The entries before next have been applied.
+	changes []nodeChange
 	next    int
-	// laneIdle is nil if lanes never time out. Models with a min_warm are exempt.
-	laneIdle *time.Duration
-	exempt   map[string]bool
-	parks    bool
+	// laneIdle is nil if lanes never time out. The lanes of the models in hasMinWarm do not time out either.
+	laneIdle   *time.Duration
+	hasMinWarm map[string]bool
+	parks      bool
 }
 
 // checkedNode is a node of a checkedCluster.
 type checkedNode struct {
-	spec   cluster.Spec
-	down   bool
-	closed int // the reasons that it takes no new members, as bits
-	goneAt time.Duration
-	bad    cluster.Mask
-	held   cluster.Mask
-	need   gang.Need // the CPU and memory of all members on the node
+	spec          cluster.Spec
+	down          bool
+	closedReasons int // bits for the reasons why the node takes no new members
+	goneAt        time.Duration
+	badGPUs       cluster.Mask
+	heldGPUs      cluster.Mask
+	need          gang.Need // the CPU and memory of all members on the node
 	// uses lists the members that ran on the node, oldest first.
-	uses []use
+	uses []gpuUse
 }
 
-type use struct {
+// gpuUse records that a member ran on some of a node's GPUs.
+type gpuUse struct {
 	model, template string
 	gpus            cluster.Mask
 	ended           time.Duration
 }
 
-type change struct {
+// nodeChange is a scheduled change to a checkedNode. line is the event's line in the scenario, which breaks ties.
+type nodeChange struct {
 	at   time.Duration
 	line int
 	do   func()
 }
 
-// The bits of checkedNode.closed.
+// These are the bits of checkedNode.closedReasons.
 const (
-	byDrain = 1 << iota
-	byNotice
+	closedByDrain = 1 << iota
+	closedByNotice
 )
 
 func newCheckedCluster(s *config.Scenario) *checkedCluster {
-	g := &checkedCluster{levels: s.Rules.Levels, required: s.Rules.RequiredLevel, nodes: make(map[string]*checkedNode), laneIdle: s.LaneIdle, exempt: make(map[string]bool), parks: s.ParkedModels > 0}
+	c := &checkedCluster{levels: s.Rules.Levels, requiredLevel: s.Rules.RequiredLevel, nodes: make(map[string]*checkedNode), laneIdle: s.LaneIdle, hasMinWarm: make(map[string]bool), parks: s.ParkedModels > 0}
 	for _, m := range s.Rules.Models {
-		g.exempt[m.Name] = m.MinWarm > 0
+		c.hasMinWarm[m.Name] = m.MinWarm > 0
 	}
 	for _, spec := range s.Nodes {
-		p := &checkedNode{spec: spec}
-		g.nodes[spec.ID] = p
-		g.order = append(g.order, p)
+		n := &checkedNode{spec: spec}
+		c.nodes[spec.ID] = n
+		c.nodeList = append(c.nodeList, n)
 	}
 	for _, e := range s.Events {
-		if p := g.nodes[e.Node]; p != nil {
-			g.changes = append(g.changes, change{e.At, e.Line, func() { p.applyEvent(e) }})
+		if n := c.nodes[e.Node]; n != nil {
+			c.changes = append(c.changes, nodeChange{e.At, e.Line, func() { n.applyEvent(e) }})
 		}
-		if p := g.nodes[e.Node]; p != nil && e.Kind == config.SpotNotice {
+		if n := c.nodes[e.Node]; n != nil && e.Kind == config.SpotNotice {
 			gone := e.At + e.Notice
-			g.changes = append(g.changes, change{gone, e.Line, func() { p.down = p.down || p.closed&byNotice != 0 && p.goneAt == gone }})
+			c.changes = append(c.changes, nodeChange{gone, e.Line, func() { n.down = n.down || n.closedReasons&closedByNotice != 0 && n.goneAt == gone }})
 		}
 	}
-	slices.SortStableFunc(g.changes, func(a, b change) int {
+	slices.SortStableFunc(c.changes, func(a, b nodeChange) int {
 		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.line, b.line))
 	})
-	return g
+	return c
 }
 
-func (p *checkedNode) applyEvent(e config.ScenarioEvent) {
+func (n *checkedNode) applyEvent(e config.ScenarioEvent) {
 	switch e.Kind {
 	case config.NodeDown:
-		p.down = true
+		n.down = true
 	case config.NodeUp:
-		p.down = false
-		p.closed = p.closed &^ byNotice
+		n.down = false
+		n.closedReasons = n.closedReasons &^ closedByNotice
 	case config.GPUBad:
-		p.bad |= 1 << e.GPU
+		n.badGPUs |= 1 << e.GPU
 	case config.GPUOK:
-		p.bad &^= 1 << e.GPU
+		n.badGPUs &^= 1 << e.GPU
 	case config.Drain:
-		p.closed |= byDrain
+		n.closedReasons |= closedByDrain
 	case config.Undrain:
-		p.closed &^= byDrain
+		n.closedReasons &^= closedByDrain
 	case config.SpotNotice:
-		p.closed |= byNotice
-		p.goneAt = e.At + e.Notice // a later notice replaces an earlier one
+		n.closedReasons |= closedByNotice
+		n.goneAt = e.At + e.Notice // a later notice replaces an earlier one
 	}
 }
 
-// lost returns the allocated GPUs that are unhealthy or on a node that is down.
-func (p *checkedNode) lost() cluster.Mask {
-	if p.down {
-		return p.held
+// lostGPUs returns the allocated GPUs that are unhealthy or on a node that is down.
+func (n *checkedNode) lostGPUs() cluster.Mask {
+	if n.down {
+		return n.heldGPUs
 	}
-	return p.held & p.bad
+	return n.heldGPUs & n.badGPUs
 }
 
 // advance applies the scenario's events up to a time. It returns an error if a lost GPU stayed allocated beyond the
 // instant of its failure.
-func (g *checkedCluster) advance(to time.Duration) error {
-	for ; g.next < len(g.changes) && g.changes[g.next].at <= to; g.next++ {
-		if err := g.endInstant(g.changes[g.next].at); err != nil {
+func (c *checkedCluster) advance(to time.Duration) error {
+	for ; c.next < len(c.changes) && c.changes[c.next].at <= to; c.next++ {
+		if err := c.endInstant(c.changes[c.next].at); err != nil {
 			return err
 		}
-		g.changes[g.next].do()
+		c.changes[c.next].do()
 	}
-	return g.endInstant(to)
+	return c.endInstant(to)
 }
 
 // endInstant moves the clock to a time, after checking that no lost GPU is still allocated.
-func (g *checkedCluster) endInstant(to time.Duration) error {
-	if to == g.at {
+func (c *checkedCluster) endInstant(to time.Duration) error {
+	if to == c.at {
 		return nil
 	}
-	for _, p := range g.order {
-		if lost := p.lost(); lost != 0 {
-			return fmt.Errorf("GPUs %v of node %s became unhealthy at %s and are still allocated", lost.Indexes(), p.spec.ID, g.at)
+	for _, n := range c.nodeList {
+		if lost := n.lostGPUs(); lost != 0 {
+			return fmt.Errorf("GPUs %v of node %s became unhealthy at %s and are still allocated", lost.Indexes(), n.spec.ID, c.at)
 		}
 	}
-	g.at = to
+	c.at = to
 	return nil
 }
 
-func (g *checkedCluster) model(node string) string { return g.nodes[node].spec.GPUs[0].Model }
+func (c *checkedCluster) model(node string) string { return c.nodes[node].spec.GPUs[0].Model }
 
 // allocate gives an attempt its GPUs. It returns an error unless they exist, are free and healthy, and meet the
 // gang's requirements.
-func (g *checkedCluster) allocate(s *gang.Spec, f Started) error {
-	first := g.nodes[f.Members[0].Node]
+func (c *checkedCluster) allocate(s *gang.Spec, f Started) error {
+	first := c.nodes[f.Members[0].Node]
 	warm := 0
 	lanes := 0
 	for _, m := range f.Members {
-		p := g.nodes[m.Node]
+		n := c.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
 		switch {
-		case p == nil || !cluster.MaskOf(gpuIndexes(p.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
+		case n == nil || !cluster.MaskOf(gpuIndexes(n.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
 			return fmt.Errorf("GPUs %v of node %s are not in the cluster", m.GPUs, m.Node)
-		case p.held&gpus != 0:
-			return fmt.Errorf("GPUs %v of node %s are already allocated", (p.held & gpus).Indexes(), m.Node)
-		case p.down || p.closed != 0 || p.bad&gpus != 0:
+		case n.heldGPUs&gpus != 0:
+			return fmt.Errorf("GPUs %v of node %s are already allocated", (n.heldGPUs & gpus).Indexes(), m.Node)
+		case n.down || n.closedReasons != 0 || n.badGPUs&gpus != 0:
 			return fmt.Errorf("GPUs %v of node %s are unhealthy, or the node is unschedulable", m.GPUs, m.Node)
-		case !gpumodel.Matches(s.GPU, g.model(m.Node)) || g.model(m.Node) != g.model(first.spec.ID):
-			return fmt.Errorf("wrong GPU model %s", g.model(m.Node))
-		case gpumodel.NominalMemory(p.spec.GPUs[0].MemoryMiB) < s.GPUMemoryMiB:
+		case !gpumodel.Matches(s.GPU, c.model(m.Node)) || c.model(m.Node) != c.model(first.spec.ID):
+			return fmt.Errorf("wrong GPU model %s", c.model(m.Node))
+		case gpumodel.NominalMemory(n.spec.GPUs[0].MemoryMiB) < s.GPUMemoryMiB:
 			return fmt.Errorf("the GPUs of node %s have too little memory", m.Node)
 		}
-		p.need = p.need.Plus(s.MemberNeed)
-		switch has := p.spec.Capacity; {
-		case has.CPUMHz > 0 && p.need.CPUMHz > has.CPUMHz:
-			return fmt.Errorf("members need %d MHz of CPU on node %s, which has %d", p.need.CPUMHz, m.Node, has.CPUMHz)
-		case has.MemoryMiB > 0 && p.need.MemoryMiB > has.MemoryMiB:
-			return fmt.Errorf("members need %d MiB of memory on node %s, which has %d", p.need.MemoryMiB, m.Node, has.MemoryMiB)
+		n.need = n.need.Plus(s.MemberNeed)
+		switch has := n.spec.Capacity; {
+		case has.CPUMHz > 0 && n.need.CPUMHz > has.CPUMHz:
+			return fmt.Errorf("members need %d MHz of CPU on node %s, which has %d", n.need.CPUMHz, m.Node, has.CPUMHz)
+		case has.MemoryMiB > 0 && n.need.MemoryMiB > has.MemoryMiB:
+			return fmt.Errorf("members need %d MiB of memory on node %s, which has %d", n.need.MemoryMiB, m.Node, has.MemoryMiB)
 		}
-		if p.warm(s.Model, gpus) && !g.timedOut(p, s.Model, gpus) {
+		if n.canBeWarm(s.Model, gpus) && !c.timedOut(n, s.Model, gpus) {
 			warm++
 		}
-		if last := p.lastUse(gpus); g.parks && last != nil && last.gpus == gpus && last.template == s.Template {
+		if last := n.lastUse(gpus); c.parks && last != nil && last.gpus == gpus && last.template == s.Template {
 			lanes++
 		}
-		p.held |= gpus
-		p.uses = append(p.uses, use{model: s.Model, template: s.Template, gpus: gpus})
+		n.heldGPUs |= gpus
+		n.uses = append(n.uses, gpuUse{model: s.Model, template: s.Template, gpus: gpus})
 	}
 	if f.Warm > warm {
 		return fmt.Errorf("%d members are reported as warm, but %d can be", f.Warm, warm)
@@ -185,70 +187,70 @@ func (g *checkedCluster) allocate(s *gang.Spec, f Started) error {
 	if f.Woken > lanes {
 		return fmt.Errorf("%d members are reported as woken, but %d reuse a lane that parks", f.Woken, lanes)
 	}
-	return g.checkTopology(s, f)
+	return c.checkTopology(s, f)
 }
 
-func (g *checkedCluster) release(s *gang.Spec, f Started) {
+func (c *checkedCluster) release(s *gang.Spec, f Started) {
 	for _, m := range f.Members {
-		p := g.nodes[m.Node]
+		n := c.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
-		p.held &^= gpus
-		p.need = p.need.Minus(s.MemberNeed)
-		p.lastUse(gpus).ended = g.at
+		n.heldGPUs &^= gpus
+		n.need = n.need.Minus(s.MemberNeed)
+		n.lastUse(gpus).ended = c.at
 	}
 }
 
 // lastUse returns the latest use of any of the GPUs, or nil.
-func (p *checkedNode) lastUse(gpus cluster.Mask) *use {
-	for i := len(p.uses) - 1; i >= 0; i-- {
-		if p.uses[i].gpus&gpus != 0 {
-			return &p.uses[i]
+func (n *checkedNode) lastUse(gpus cluster.Mask) *gpuUse {
+	for i := len(n.uses) - 1; i >= 0; i-- {
+		if n.uses[i].gpus&gpus != 0 {
+			return &n.uses[i]
 		}
 	}
 	return nil
 }
 
 // timedOut reports whether a model's lane on the GPUs must have closed after lane_idle.
-func (g *checkedCluster) timedOut(p *checkedNode, model string, gpus cluster.Mask) bool {
-	if g.laneIdle == nil || g.exempt[model] || slices.Contains(p.spec.Warm, model) {
+func (c *checkedCluster) timedOut(n *checkedNode, model string, gpus cluster.Mask) bool {
+	if c.laneIdle == nil || c.hasMinWarm[model] || slices.Contains(n.spec.Warm, model) {
 		return false
 	}
-	last := p.lastUse(gpus)
-	return last == nil || g.at-last.ended >= *g.laneIdle
+	last := n.lastUse(gpus)
+	return last == nil || c.at-last.ended >= *c.laneIdle
 }
 
 func gpuIndexes(s cluster.Spec) []int {
 	var out []int
-	for _, g := range s.GPUs {
-		out = append(out, g.Index)
+	for _, gpu := range s.GPUs {
+		out = append(out, gpu.Index)
 	}
 	return out
 }
 
-// warm reports whether the model's weights can be on exactly these GPUs.
-func (p *checkedNode) warm(model string, gpus cluster.Mask) bool {
+// canBeWarm reports whether the model's weights can be on exactly these GPUs.
+func (n *checkedNode) canBeWarm(model string, gpus cluster.Mask) bool {
 	if model == "" {
 		return false
 	}
-	warm := slices.Contains(p.spec.Warm, model)
-	for _, u := range p.uses {
+	warm := slices.Contains(n.spec.Warm, model)
+	for _, u := range n.uses {
 		warm = u.model == model && u.gpus == gpus || warm && (u.model == model || u.gpus&gpus == 0)
 	}
 	return warm
 }
 
 // checkTopology checks a gang's topology requirements.
-func (g *checkedCluster) checkTopology(s *gang.Spec, f Started) error {
+func (c *checkedCluster) checkTopology(s *gang.Spec, f Started) error {
 	domain := func(i, level int) string {
-		return fmt.Sprintf("%q", g.nodes[f.Members[i].Node].spec.Domains[:level+1])
+		return fmt.Sprintf("%q", c.nodes[f.Members[i].Node].spec.Domains[:level+1])
 	}
-	required := slices.Index(g.levels, g.required(s))
+	required := slices.Index(c.levels, c.requiredLevel(s))
 	for i := range f.Members {
 		if required >= 0 && domain(i, required) != domain(0, required) {
-			return fmt.Errorf("its members are not in one %s", g.levels[required])
+			return fmt.Errorf("its members are not in one %s", c.levels[required])
 		}
 		segment := s.Topology.Segment
-		if segment > 0 && f.GPUs == s.GPUs && domain(i, len(g.levels)-1) != domain(i-i%segment, len(g.levels)-1) {
+		if segment > 0 && f.GPUs == s.GPUs && domain(i, len(c.levels)-1) != domain(i-i%segment, len(c.levels)-1) {
 			return errors.New("a segment spans multiple domains")
 		}
 	}

@@ -11,18 +11,18 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// recorded returns the records of a gang that is preempted and then resumes.
-func recorded(t *testing.T) (*config.Scenario, []Record) {
+// recordValidRun returns the records of a gang that is preempted and then resumes.
+func recordValidRun(t *testing.T) (*config.Scenario, []Record) {
 	t.Helper()
-	s := read(t, "cluster {\n node \"n\" {\n count = 2\n }\n node \"l\" {\n gpu = \"L40S\"\n gpu_memory = \"48GiB\"\n }\n}\n"+
-		"tenant \"default\" {\n max_gpus = 15\n}\n"+oneGang(saves)+
+	s := parseScenario(t, "cluster {\n node \"n\" {\n count = 2\n }\n node \"l\" {\n gpu = \"L40S\"\n gpu_memory = \"48GiB\"\n }\n}\n"+
+		"tenant \"default\" {\n max_gpus = 15\n}\n"+oneGang(checkpointBlock)+
 		"gang \"B\" {\n at = \"25s\"\n gpus = 8\n gpus_per_node = 4\n duration = \"10s\"\n gpu = \"H100-80GB\"\n gpu_memory = \"60GiB\"\n}\n"+
 		eventBlock("30s", "drain", "node = \"n-1\"")+eventBlock("50s", "node_down", "node = \"l\""))
 	var records []Record
 	e := &scriptedEngine{script: []timedDecision{
-		{0, start("A", 1, 8, "n-0")},
+		{0, startDecision("A", 1, 8, "n-0")},
 		{seconds(25), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Preempted, Mode: scheduler.Graceful, For: "B"}},
-		{seconds(27), start("B", 1, 4, "n-0", "n-1")}, {seconds(38), start("A", 2, 8, "n-0")},
+		{seconds(27), startDecision("B", 1, 4, "n-0", "n-1")}, {seconds(38), startDecision("A", 2, 8, "n-0")},
 	}, log: new(bytes.Buffer)}
 	checker := NewChecker(s)
 	_, err := Run(s, e, Options{Until: Forever}, func(r Record) error {
@@ -37,12 +37,12 @@ func recorded(t *testing.T) (*config.Scenario, []Record) {
 
 // membersOn returns a placement with the given number of GPUs on each node.
 func membersOn(gpus int, nodes ...string) Members {
-	return Members(start("", 1, gpus, nodes...).Placement)
+	return Members(startDecision("", 1, gpus, nodes...).Placement)
 }
 
 // Each case removes or replaces one record of a valid simulation. The checker must find the violation.
 func TestChecker_DetectsViolations(t *testing.T) {
-	s, valid := recorded(t)
+	s, valid := recordValidRun(t)
 	startedOn := func(gpus int, m Members) func(Record) []Record {
 		return func(r Record) []Record {
 			f := r.Fact.(Started)
@@ -58,7 +58,7 @@ func TestChecker_DetectsViolations(t *testing.T) {
 			return []Record{{r.At, r.Gang, f}}
 		}
 	}
-	instead := func(f Fact) func(Record) []Record {
+	replacedBy := func(f Fact) func(Record) []Record {
 		return func(r Record) []Record { return []Record{{r.At, r.Gang, f}} }
 	}
 	summary := func(change func(*Summary)) func(Record) []Record {
@@ -71,7 +71,7 @@ func TestChecker_DetectsViolations(t *testing.T) {
 	later := func(by float64) func(Record) []Record {
 		return func(r Record) []Record { return []Record{{r.At + seconds(by), r.Gang, r.Fact}} }
 	}
-	gone := func(Record) []Record { return nil }
+	removed := func(Record) []Record { return nil }
 	twice := func(r Record) []Record { return []Record{r, r} }
 	for _, c := range []struct {
 		gang   gang.ID
@@ -80,7 +80,7 @@ func TestChecker_DetectsViolations(t *testing.T) {
 		change func(Record) []Record
 		words  string
 	}{
-		{"B", "submitted", 1, gone, "first event"},
+		{"B", "submitted", 1, removed, "first event"},
 		{"B", "submitted", 1, twice, "occur once"},
 		{"B", "submitted", 1, later(1), "arrival at 25s"},
 		{"B", "submitted", 1, func(r Record) []Record { return []Record{{r.At, "C", r.Fact}} }, "no such gang"},
@@ -98,20 +98,20 @@ func TestChecker_DetectsViolations(t *testing.T) {
 		{"B", "started", 1, started(func(f *Started) { f.ResumedFrom = 1 }), "cannot have a checkpoint"},
 		{"A", "started", 1, started(func(f *Started) { f.Warm = 1 }), "warm"},
 		{"A", "started", 1, twice, "already running"},
-		{"A", "stopped", 1, gone, "already allocated"},
-		{"A", "checkpointed", 1, instead(Checkpointed{Seconds(seconds(70))}), "progress 1m10s"},
-		{"A", "stopped", 1, instead(Pending{client.WaitCapacity, "why not"}), "is running"},
-		{"A", "checkpointed", 1, instead(Resizing{16, 8}), "has 8 GPUs"},
+		{"A", "stopped", 1, removed, "already allocated"},
+		{"A", "checkpointed", 1, replacedBy(Checkpointed{Seconds(seconds(70))}), "progress 1m10s"},
+		{"A", "stopped", 1, replacedBy(Pending{client.WaitCapacity, "why not"}), "is running"},
+		{"A", "checkpointed", 1, replacedBy(Resizing{16, 8}), "has 8 GPUs"},
 		{"B", "stopped", 1, later(1), "ran for 11s"},
 		{"B", "stopped", 1, later(-13), "time went back"},
-		{"B", "stopped", 1, instead(Stopped{CauseFinished, -1}), "negative"},
-		{"B", "stopped", 1, instead(Stopped{CauseMaxRun, 0}), "reported as succeeded"},
-		{"B", "finished", 1, instead(Finished{Failed}), "reported as failed"},
+		{"B", "stopped", 1, replacedBy(Stopped{CauseFinished, -1}), "negative"},
+		{"B", "stopped", 1, replacedBy(Stopped{CauseMaxRun, 0}), "reported as succeeded"},
+		{"B", "finished", 1, replacedBy(Finished{Failed}), "reported as failed"},
 		{"B", "finished", 1, twice, "already finished"},
-		{"B", "stopped", 1, gone, "still running"},
-		{"B", "started", 1, gone, "not running"},
-		{"B", "stopped", 1, instead(Moving{}), "a move requires"},
-		{"A", "stopped", 1, instead(Stopped{scheduler.Moved, 0}), "0 moves"},
+		{"B", "stopped", 1, removed, "still running"},
+		{"B", "started", 1, removed, "not running"},
+		{"B", "stopped", 1, replacedBy(Moving{}), "a move requires"},
+		{"A", "stopped", 1, replacedBy(Stopped{scheduler.Moved, 0}), "0 moves"},
 		{"", "summary", 1, twice, "after the summary"},
 		{"", "summary", 1, summary(func(s *Summary) { s.Preemptions = 0 }), "0 preemptions"},
 		{"", "summary", 1, summary(func(s *Summary) { s.GPUSeconds.Lost++ }), "are accounted for"},
@@ -136,21 +136,21 @@ func TestChecker_DetectsViolations(t *testing.T) {
 			err = checker.Check(records[i])
 		}
 		if nth < c.nth || err == nil || !strings.Contains(err.Error(), c.words) {
-			t.Errorf("%s %s: %v, want %q", c.gang, c.event, err, c.words)
+			t.Errorf("after changing gang %s's %s record, the checker returned %v, want %q", c.gang, c.event, err, c.words)
 		}
 	}
 }
 
 // An attempt on a lost node or GPU must end at the instant of the loss.
 func TestChecker_DetectsGPUsHeldAfterAFailure(t *testing.T) {
-	for name, trouble := range map[string]string{
+	for name, failure := range map[string]string{
 		"node":  eventBlock("20s", "node_down", "node = \"n\""),
 		"GPU":   eventBlock("20s", "gpu_bad", "node = \"n\"\n gpu = 7"),
 		"spot":  eventBlock("10s", "spot_notice", "node = \"n\"\n notice = \"10s\""),
 		"cap":   "tenant \"default\" {\n max_gpus = 7\n}\n",
 		"start": eventBlock("0s", "gpu_bad", "node = \"n\"\n gpu = 7"),
 	} {
-		c := NewChecker(read(t, "cluster {\n node \"n\" {}\n}\n"+oneGang("")+trouble))
+		c := NewChecker(parseScenario(t, "cluster {\n node \"n\" {}\n}\n"+oneGang("")+failure))
 		err := error(nil)
 		for _, r := range []Record{
 			{0, "A", Submitted{"default", "production", 8}},
@@ -162,21 +162,21 @@ func TestChecker_DetectsGPUsHeldAfterAFailure(t *testing.T) {
 			}
 		}
 		if err == nil {
-			t.Errorf("%s: nothing was found", name)
+			t.Errorf("%s: the checker found no violation", name)
 		}
 	}
 }
 
 func TestChecker_CPUAndMemory(t *testing.T) {
 	for need, want := range map[string]string{`cpu = 3000`: "6000 MHz", `memory = "3GiB"`: "6144 MiB"} {
-		s := read(t, "cluster {\n node \"n\" {\n cpu = 5000\n memory = \"5GiB\"\n }\n}\n"+
+		s := parseScenario(t, "cluster {\n node \"n\" {\n cpu = 5000\n memory = \"5GiB\"\n }\n}\n"+
 			"gang \"A\" {\n count = 2\n gpus = 1\n duration = \"1m\"\n"+need+"\n}\n")
 		if out, _, err := simulate(s, scheduler.New(s.Rules), Forever); err != nil || !strings.Contains(out, `"makespan":120`) {
 			t.Errorf("%s: the gangs did not run one after the other: %v\n%s", need, err, out)
 		}
-		second := start("A-1", 1, 1, "n")
+		second := startDecision("A-1", 1, 1, "n")
 		second.Placement[0].GPUs = []int{1}
-		_, _, err := simulate(s, &scriptedEngine{[]timedDecision{{0, start("A-0", 1, 1, "n")}, {0, second}}, new(bytes.Buffer)}, Forever)
+		_, _, err := simulate(s, &scriptedEngine{[]timedDecision{{0, startDecision("A-0", 1, 1, "n")}, {0, second}}, new(bytes.Buffer)}, Forever)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", need, err, want)
 		}

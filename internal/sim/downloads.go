@@ -39,10 +39,10 @@ type downloads struct {
 	cached  []string
 	// prefetches lists the prefetches that have not been requested yet.
 	prefetches []config.StoredModel
-	down       map[string]bool // for every node seen so far
-	// next is the time of the next tick. Ticks continue until awake, and for as long as there are both running and
-	// pending gangs.
-	next, awake time.Duration
+	down       map[string]bool // has an entry for every node seen so far
+	// nextTick is the time of the next tick. Ticks continue until awakeUntil, and for as long as there are both
+	// running and pending gangs.
+	nextTick, awakeUntil time.Duration
 }
 
 type storedModel struct {
@@ -91,7 +91,7 @@ func (d *downloads) inUse(node, digest string) bool {
 	return slices.ContainsFunc(d.world.nodes[node].attempts, func(a *attempt) bool { return d.models[a.job.Spec.Model].pin.Digest == digest })
 }
 
-func (d *downloads) wake() { d.awake = d.world.now + downloadsLinger }
+func (d *downloads) wake() { d.awakeUntil = d.world.now + downloadsLinger }
 
 // track returns the node sets of a job that is being submitted.
 func (d *downloads) track(j *job) []string {
@@ -147,23 +147,24 @@ func (d *downloads) explain(id gang.ID, p Pending) Pending {
 	return Pending{r.Code, r.Detail}
 }
 
-// unfinished reports whether downloads remain, which keeps a simulation running after its last gang.
-func (d *downloads) unfinished() bool {
+// hasUnfinished reports whether downloads remain, which keeps a simulation running after its last gang.
+func (d *downloads) hasUnfinished() bool {
 	return d != nil && (len(d.prefetches) > 0 || d.stager.Tree().Active())
 }
 
-// stepBefore runs one tick if it is due before the next event and the end of the simulation. It reports whether it did.
-func (d *downloads) stepBefore(event time.Duration, due bool, end time.Duration) bool {
+// stepBefore runs one tick if the tick is due before eventAt and before the end of the simulation. It reports whether
+// it did. eventAt is ignored unless hasEvent is set.
+func (d *downloads) stepBefore(eventAt time.Duration, hasEvent bool, end time.Duration) bool {
 	if d == nil {
 		return false
 	}
 	w := d.world
-	at := max(d.next, w.now)
-	if due && at >= event || at > end || at > d.awake && (w.waiting == 0 || w.running == 0) {
+	at := max(d.nextTick, w.now)
+	if hasEvent && at >= eventAt || at > end || at > d.awakeUntil && (w.waiting == 0 || w.running == 0) {
 		return false
 	}
 	w.advance(at)
-	d.next = at + network.Tick
+	d.nextTick = at + network.Tick
 	if d.network.Step(at, func(node string, r weights.Report) { d.stager.Report(w.clock(), node, r) }) > 0 {
 		d.wake()
 	}

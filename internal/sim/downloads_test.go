@@ -47,7 +47,7 @@ func runDownloads(t *testing.T, src string) downloadRun {
 }
 
 // downloadCluster returns a cluster with models a, b and c, which take 25 s to download. A cache holds one of them.
-func downloadCluster(nodes, perLeaf int, ofA string) string {
+func downloadCluster(nodes, perLeaf int, attributesOfA string) string {
 	return fmt.Sprintf(`cluster {
   levels = ["spine", "leaf"]
   node "n" {
@@ -64,46 +64,46 @@ weights {
   model "b" { size = "%[3]dMiB" }
   model "c" { size = "%[3]dMiB" }
 }
-`, nodes, perLeaf, fiftyGBInMiB, ofA)
+`, nodes, perLeaf, fiftyGBInMiB, attributesOfA)
 }
 
-func modelGang(name, model string, gpus, at, duration int, more string) string {
-	return fmt.Sprintf("gang %q {\n model = %q\n gpus = %d\n at = \"%ds\"\n duration = \"%ds\"\n%s\n}\n", name, model, gpus, at, duration, more)
+func modelGang(name, model string, gpus, at, duration int, attributes string) string {
+	return fmt.Sprintf("gang %q {\n model = %q\n gpus = %d\n at = \"%ds\"\n duration = \"%ds\"\n%s\n}\n", name, model, gpus, at, duration, attributes)
 }
 
-func TestGPUsWorkDuringADownload(t *testing.T) {
+func TestDownloads_OtherGangsUseGPUsMeanwhile(t *testing.T) {
 	r := runDownloads(t, downloadCluster(1, 1, "")+modelGang("pinned", "a", 8, 0, 10, "")+modelGang("other", "local", 8, 1, 10, ""))
 	if r.started["other"] != time.Second || r.started["pinned"] < 25*time.Second || r.started["pinned"] > 35*time.Second {
-		t.Errorf("got %+v", r)
+		t.Errorf("got %+v, want other to start at 1s, and pinned between 25s and 35s", r)
 	}
 }
 
-func TestAGangWaitsForADiskOnlyIfThatIsFaster(t *testing.T) {
+func TestDownloads_GangWaitsForCachedNodeOnlyIfFaster(t *testing.T) {
 	for firstRuns, wantDownloads := range map[int]int{40: 1, 600: 2} {
 		r := runDownloads(t, downloadCluster(8, 4, "")+modelGang("first", "a", 8, 0, firstRuns, "")+modelGang("second", "a", 8, 60, 10, ""))
 		if d := r.downloads[0]; d.Downloads != wantDownloads || d.OriginCopies != 1 || r.started["second"] > 105*time.Second {
-			t.Errorf("behind a run of %d s: got %+v", firstRuns, r)
+			t.Errorf("behind a run of %d s: got %+v, want a second download only behind the long run, and a start within 105s", firstRuns, r)
 		}
 	}
 }
 
-func TestDownloadsGoWhereTheGangCanRun(t *testing.T) {
+func TestDownloads_TargetNodesWhereGangCanRun(t *testing.T) {
 	r := runDownloads(t, downloadCluster(8, 4, "")+modelGang("long", "local", 8, 0, 9000, "")+
 		modelGang("wide", "a", 32, 1, 10, `topology { require = "leaf" }`))
 	if r.downloads[0].Downloads != 4 || r.started["wide"] > time.Minute {
-		t.Errorf("got %+v", r)
+		t.Errorf("got %+v, want 4 downloads, and wide to start within 1m", r)
 	}
 }
 
-func TestAPreemptorDownloadsBeforeItPreempts(t *testing.T) {
+func TestDownloads_PreemptorDownloadsBeforePreempting(t *testing.T) {
 	r := runDownloads(t, downloadCluster(4, 4, "")+modelGang("fixed", "local", 24, 0, 900, `tier = "interactive"`)+
 		modelGang("victim", "local", 8, 1, 9000, `tier = "production"`)+modelGang("urgent", "a", 8, 5, 10, `tier = "interactive"`))
 	if r.downloads[0].Downloads != 1 || r.started["urgent"] < 45*time.Second || r.started["urgent"] > time.Minute {
-		t.Errorf("got %+v", r)
+		t.Errorf("got %+v, want 1 download, and urgent to start between 45s and 1m", r)
 	}
 }
 
-func TestModelsTakeTurnsInSmallCaches(t *testing.T) {
+func TestDownloads_AllGangsStartWithSmallCaches(t *testing.T) {
 	for seed := range uint64(10) {
 		src := downloadCluster(4, 2, "")
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -117,8 +117,8 @@ func TestModelsTakeTurnsInSmallCaches(t *testing.T) {
 	}
 }
 
-// 2 % of the nodes fail during the download, the first of them being the one that reads the origin.
-func TestFiftyGigabytesReachTwoThousandNodes(t *testing.T) {
+// Two percent of the nodes fail during the download. The node that reads the origin is among them.
+func TestDownloads_50GBReach2000NodesDespiteFailures(t *testing.T) {
 	const nodes, failures = 2000, 40
 	src := downloadCluster(nodes, 16, `prefetch_at = "0s"`)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -176,13 +176,13 @@ func BenchmarkRolloutAtPeak(b *testing.B) {
 	}
 }
 
-func TestDownloads_AStreamOfOneModelStarvesNoOther(t *testing.T) {
+func TestDownloads_StreamOfOneModelStarvesNoOther(t *testing.T) {
 	for _, gpus := range []int{1, 16} {
 		for seconds, limit := range map[int]time.Duration{60: 15 * time.Minute, 240: 26 * time.Minute} {
 			stream := fmt.Sprintf("count = %d\nevery = \"%ds\"", 4*2400/seconds, seconds/4)
 			r := runDownloads(t, downloadCluster(2, 2, "cached = true")+modelGang("stream", "a", 4, 0, seconds, stream)+modelGang("other", "b", gpus, 300, 10, ""))
 			if waited := r.started["other"] - 300*time.Second; waited > limit {
-				t.Errorf("%d GPUs waited %s beside gangs of %d s", gpus, waited, seconds)
+				t.Errorf("%d GPUs waited %s beside gangs of %d s, longer than the limit", gpus, waited, seconds)
 			}
 		}
 	}

@@ -21,221 +21,221 @@ type scenarioGenerator struct {
 
 // drawScenario draws a cluster, a workload and a set of failures. Every failure is eventually repaired.
 func drawScenario(t *rapid.T) string {
-	d := &scenarioGenerator{T: t, tiers: []string{"interactive", "production", "background"}}
-	d.cluster()
-	d.rules()
-	for i := range d.number("gangs", 1, 8) {
-		d.gang(fmt.Sprint("g", i))
+	gen := &scenarioGenerator{T: t, tiers: []string{"interactive", "production", "background"}}
+	gen.cluster()
+	gen.rules()
+	for i := range gen.number("gangs", 1, 8) {
+		gen.gang(fmt.Sprint("g", i))
 	}
-	for i := range d.number("troubles", 0, 8) {
-		d.failure(i)
+	for i := range gen.number("troubles", 0, 8) {
+		gen.failure(i)
 	}
-	return d.text.String()
+	return gen.text.String()
 }
 
-func (d *scenarioGenerator) add(format string, args ...any) {
-	fmt.Fprintf(&d.text, format+"\n", args...)
+func (gen *scenarioGenerator) add(format string, args ...any) {
+	fmt.Fprintf(&gen.text, format+"\n", args...)
 }
 
-func (d *scenarioGenerator) number(label string, low, high int) int {
-	return rapid.IntRange(low, high).Draw(d.T, label)
+func (gen *scenarioGenerator) number(label string, low, high int) int {
+	return rapid.IntRange(low, high).Draw(gen.T, label)
 }
 
-func (d *scenarioGenerator) chance(label string, percent int) bool {
-	return d.number(label, 1, 100) <= percent
+func (gen *scenarioGenerator) chance(label string, percent int) bool {
+	return gen.number(label, 1, 100) <= percent
 }
 
 // pick draws one of the choices.
-func pick[V any](d *scenarioGenerator, label string, choices ...V) V {
-	return rapid.SampledFrom(choices).Draw(d.T, label)
+func pick[V any](gen *scenarioGenerator, label string, choices ...V) V {
+	return rapid.SampledFrom(choices).Draw(gen.T, label)
 }
 
-func (d *scenarioGenerator) cluster() {
-	d.levels = pick(d, "levels", []string{"spine", "leaf"}, []string{"spine", "leaf"}, []string{"leaf"}, []string{"region", "spine", "leaf"})
-	quoted := make([]string, len(d.levels))
-	for i, l := range d.levels {
+func (gen *scenarioGenerator) cluster() {
+	gen.levels = pick(gen, "levels", []string{"spine", "leaf"}, []string{"spine", "leaf"}, []string{"leaf"}, []string{"region", "spine", "leaf"})
+	quoted := make([]string, len(gen.levels))
+	for i, l := range gen.levels {
 		quoted[i] = fmt.Sprintf("%q", l)
 	}
-	d.add("cluster {")
-	if len(d.levels) > 1 || d.chance("levels told", 50) {
-		d.add(" levels = [%s]", strings.Join(quoted, ", "))
+	gen.add("cluster {")
+	if len(gen.levels) > 1 || gen.chance("levels told", 50) {
+		gen.add(" levels = [%s]", strings.Join(quoted, ", "))
 	}
-	for d.blocks == 0 || d.blocks < 3 && d.chance("another block", 30) {
-		d.nodeBlock(string(rune('n' + d.blocks)))
-		d.blocks++
+	for gen.blocks == 0 || gen.blocks < 3 && gen.chance("another block", 30) {
+		gen.nodeBlock(string(rune('n' + gen.blocks)))
+		gen.blocks++
 	}
-	d.add("}")
+	gen.add("}")
 }
 
-func (d *scenarioGenerator) nodeBlock(name string) {
-	d.add(" node %q {", name)
-	if count := d.number("nodes", 0, 6); count > 0 {
-		d.add(" count = %d", count)
+func (gen *scenarioGenerator) nodeBlock(name string) {
+	gen.add(" node %q {", name)
+	if count := gen.number("nodes", 0, 6); count > 0 {
+		gen.add(" count = %d", count)
 		for i := range count {
-			d.nodes = append(d.nodes, fmt.Sprintf("%s-%d", name, i))
+			gen.nodes = append(gen.nodes, fmt.Sprintf("%s-%d", name, i))
 		}
 	} else {
-		d.nodes = append(d.nodes, name)
+		gen.nodes = append(gen.nodes, name)
 	}
-	switch pick(d, "where", "fanout", "fanout", "at", "") {
+	switch pick(gen, "where", "fanout", "fanout", "at", "") {
 	case "fanout":
-		parts := fmt.Sprintf("leaf = %d", d.number("leaf", 1, 3))
-		if len(d.levels) > 1 {
+		parts := fmt.Sprintf("leaf = %d", gen.number("leaf", 1, 3))
+		if len(gen.levels) > 1 {
 			parts += ", spine = 2"
 		}
-		if len(d.levels) > 2 {
+		if len(gen.levels) > 2 {
 			parts += ", region = 1"
 		}
-		d.add(" fanout = { %s }", parts)
+		gen.add(" fanout = { %s }", parts)
 	case "at":
-		d.add(" at = { leaf = \"n-l%d\" }", d.number("leaf", 0, 1))
+		gen.add(" at = { leaf = \"n-l%d\" }", gen.number("leaf", 0, 1))
 	}
-	switch kind := pick(d, "kind", "", "", "islands", "small", "other"); kind {
+	switch kind := pick(gen, "kind", "", "", "islands", "small", "other"); kind {
 	case "islands":
-		d.add(" nvlink = [[0, 1, 2, 3], [4, 5, 6, 7]]")
+		gen.add(" nvlink = [[0, 1, 2, 3], [4, 5, 6, 7]]")
 	case "small":
-		d.add(" gpus = %d\n nvlink = [[1, 0], [2]]", d.number("gpus", 3, 8))
+		gen.add(" gpus = %d\n nvlink = [[1, 0], [2]]", gen.number("gpus", 3, 8))
 	case "other":
-		d.add(" gpus = 4\n gpu = \"L40S-48GB\"\n gpu_memory = \"48GiB\"")
+		gen.add(" gpus = 4\n gpu = \"L40S-48GB\"\n gpu_memory = \"48GiB\"")
 	}
-	if d.chance("spot", 60) {
-		d.add(" spot = true")
+	if gen.chance("spot", 60) {
+		gen.add(" spot = true")
 	}
-	if d.chance("warm", 20) {
-		d.add(" warm = [\"wan\"]")
+	if gen.chance("warm", 20) {
+		gen.add(" warm = [\"wan\"]")
 	}
-	d.add(" }")
+	gen.add(" }")
 }
 
-func (d *scenarioGenerator) rules() {
-	if d.chance("parking", 30) {
-		d.add("parking { models = %d }", d.number("parked models", 1, 2))
+func (gen *scenarioGenerator) rules() {
+	if gen.chance("parking", 30) {
+		gen.add("parking { models = %d }", gen.number("parked models", 1, 2))
 	}
-	d.add("model \"ltx\" {\n load = \"20s\"\n min_warm = %d\n}", d.number("min_warm", 0, 2))
-	d.add("model \"wan\" {\n load = \"%ds\"\n speed = { \"L40S-48GB\" = 0.3 }\n}", d.number("load", 0, 30))
-	d.add("tier \"production\" {\n target_wait = \"30s\"\n protected = \"%ds\"\n}", d.number("protected", 0, 5))
-	d.add("tier \"background\" {\n min_share = %g\n}", pick(d, "min_share", 0, 0.05, 0.3))
-	if d.chance("own tier", 30) {
-		d.tiers = append(d.tiers, "own")
-		d.add("tier \"own\" {\n priority = %d\n grace = \"%ds\"\n min_share = %g", d.number("priority", 50, 350), d.number("grace", 0, 20), pick(d, "min_share", 0, 0.2))
-		d.add(" preempts = [%s]\n}", pick(d, "preempts", "", `"background"`, `"background", "production"`, `"interactive"`))
+	gen.add("model \"ltx\" {\n load = \"20s\"\n min_warm = %d\n}", gen.number("min_warm", 0, 2))
+	gen.add("model \"wan\" {\n load = \"%ds\"\n speed = { \"L40S-48GB\" = 0.3 }\n}", gen.number("load", 0, 30))
+	gen.add("tier \"production\" {\n target_wait = \"30s\"\n protected = \"%ds\"\n}", gen.number("protected", 0, 5))
+	gen.add("tier \"background\" {\n min_share = %g\n}", pick(gen, "min_share", 0, 0.05, 0.3))
+	if gen.chance("own tier", 30) {
+		gen.tiers = append(gen.tiers, "own")
+		gen.add("tier \"own\" {\n priority = %d\n grace = \"%ds\"\n min_share = %g", gen.number("priority", 50, 350), gen.number("grace", 0, 20), pick(gen, "min_share", 0, 0.2))
+		gen.add(" preempts = [%s]\n}", pick(gen, "preempts", "", `"background"`, `"background", "production"`, `"interactive"`))
 	}
 	for _, tenant := range []string{"a", "b"} {
-		d.add("tenant %q {\n weight = %g\n guaranteed = %d", tenant, pick(d, "weight", 0.5, 1, 3), pick(d, "guaranteed", 0, 0, 8, 16))
-		if d.chance("capped", 30) {
-			d.add(" max_gpus = %d", d.number("max_gpus", 1, 24))
+		gen.add("tenant %q {\n weight = %g\n guaranteed = %d", tenant, pick(gen, "weight", 0.5, 1, 3), pick(gen, "guaranteed", 0, 0, 8, 16))
+		if gen.chance("capped", 30) {
+			gen.add(" max_gpus = %d", gen.number("max_gpus", 1, 24))
 		}
-		d.add("}")
+		gen.add("}")
 	}
-	d.add("fairness {\n half_life = \"%dm\"\n preemption_plans_per_minute = %d\n}", d.number("half_life", 0, 2), d.number("plans", 0, 2))
+	gen.add("fairness {\n half_life = \"%dm\"\n preemption_plans_per_minute = %d\n}", gen.number("half_life", 0, 2), gen.number("plans", 0, 2))
 }
 
-func (d *scenarioGenerator) gang(name string) {
-	perNode := pick(d, "per_node", 1, 2, 3, 4, 8)
-	members := d.number("members", 1, 4)
-	explicit := d.chance("per node told", 80)
-	d.add("gang %q {\n count = %d\n at = \"%ds\"\n every = \"%ds\"\n gpus = %d", name, d.number("count", 1, 3), d.number("at", 0, 60), d.number("every", 0, 9), perNode*members)
+func (gen *scenarioGenerator) gang(name string) {
+	perNode := pick(gen, "per_node", 1, 2, 3, 4, 8)
+	members := gen.number("members", 1, 4)
+	explicit := gen.chance("per node told", 80)
+	gen.add("gang %q {\n count = %d\n at = \"%ds\"\n every = \"%ds\"\n gpus = %d", name, gen.number("count", 1, 3), gen.number("at", 0, 60), gen.number("every", 0, 9), perNode*members)
 	if explicit {
-		d.add(" gpus_per_node = %d", perNode)
+		gen.add(" gpus_per_node = %d", perNode)
 	}
-	d.add(" duration = \"%dms\"", d.number("duration", 0, 90_000))
-	d.add(" tier = %q\n tenant = %q", pick(d, "tier", d.tiers...), pick(d, "tenant", "a", "b", "c"))
-	if d.chance("elastic", 25) {
+	gen.add(" duration = \"%dms\"", gen.number("duration", 0, 90_000))
+	gen.add(" tier = %q\n tenant = %q", pick(gen, "tier", gen.tiers...), pick(gen, "tenant", "a", "b", "c"))
+	if gen.chance("elastic", 25) {
 		if explicit {
-			d.elastic(perNode, members)
+			gen.elastic(perNode, members)
 		} else {
-			d.elastic(perNode*members, 1)
+			gen.elastic(perNode*members, 1)
 		}
 	}
-	if d.chance("estimate", 20) {
-		d.add(" estimate = \"%ds\"", d.number("guess", 0, 90))
+	if gen.chance("estimate", 20) {
+		gen.add(" estimate = \"%ds\"", gen.number("guess", 0, 90))
 	}
-	if d.chance("model", 60) {
-		d.add(" model = %q", pick(d, "weights", "wan", "ltx"))
+	if gen.chance("model", 60) {
+		gen.add(" model = %q", pick(gen, "weights", "wan", "ltx"))
 	}
-	if d.chance("GPU model", 15) {
-		d.add(" gpu = %q", pick(d, "gpu", "H100-80GB", "L40S-48GB"))
+	if gen.chance("GPU model", 15) {
+		gen.add(" gpu = %q", pick(gen, "gpu", "H100-80GB", "L40S-48GB"))
 	}
-	if d.chance("memory", 15) {
-		d.add(" gpu_memory = \"%dGiB\"", pick(d, "gpu_memory", 40, 60))
+	if gen.chance("memory", 15) {
+		gen.add(" gpu_memory = \"%dGiB\"", pick(gen, "gpu_memory", 40, 60))
 	}
-	if d.chance("saves", 60) {
-		d.add(" checkpoint {\n every = \"%ds\"\n cost = \"%ds\"\n restore = \"%ds\"\n}", d.number("period", 0, 20), d.number("cost", 0, 12), d.number("restore", 0, 9))
-		if d.chance("uploads", 40) {
-			d.add(" checkpoint_size = \"%dGiB\"", d.number("checkpoint_size", 1, 10))
+	if gen.chance("saves", 60) {
+		gen.add(" checkpoint {\n every = \"%ds\"\n cost = \"%ds\"\n restore = \"%ds\"\n}", gen.number("period", 0, 20), gen.number("cost", 0, 12), gen.number("restore", 0, 9))
+		if gen.chance("uploads", 40) {
+			gen.add(" checkpoint_size = \"%dGiB\"", gen.number("checkpoint_size", 1, 10))
 		}
 	}
-	if d.chance("max_run", 20) {
-		d.add(" max_run = \"%ds\"", d.number("limit", 1, 90))
+	if gen.chance("max_run", 20) {
+		gen.add(" max_run = \"%ds\"", gen.number("limit", 1, 90))
 	}
-	if d.chance("exit", 20) {
+	if gen.chance("exit", 20) {
 		last := 0 // if the nodes determine the number of members, only member 0 is sure to exist
 		if explicit {
 			last = members - 1
 		}
-		d.add(" exit {\n member = %d\n after = \"%ds\"\n retryable = %t\n}", d.number("member", 0, last), d.number("after", 0, 60), d.chance("retryable", 70))
+		gen.add(" exit {\n member = %d\n after = \"%ds\"\n retryable = %t\n}", gen.number("member", 0, last), gen.number("after", 0, 60), gen.chance("retryable", 70))
 	}
-	d.topology(explicit && members%2 == 0)
-	d.add(" infra_retries = %d\n preemptible = %t\n}", d.number("retries", 0, 3), d.chance("preemptible", 80))
+	gen.topology(explicit && members%2 == 0)
+	gen.add(" infra_retries = %d\n preemptible = %t\n}", gen.number("retries", 0, 3), gen.chance("preemptible", 80))
 }
 
 // elastic draws elastic sizes: fewer members, part of one member, or more members than preferred.
-func (d *scenarioGenerator) elastic(perNode, members int) {
+func (gen *scenarioGenerator) elastic(perNode, members int) {
 	sizes := map[int]bool{perNode * members: true}
-	for range d.number("sizes", 1, 3) {
-		sizes[pick(d, "size", 1, perNode, 2*perNode, (members+1)*perNode)] = true
+	for range gen.number("sizes", 1, 3) {
+		sizes[pick(gen, "size", 1, perNode, 2*perNode, (members+1)*perNode)] = true
 	}
 	var table []string
 	for gpus := range 64 {
 		if sizes[gpus] && (gpus < perNode || gpus%perNode == 0) {
-			table = append(table, fmt.Sprintf("%q = \"%ds\"", fmt.Sprint(gpus), d.number("run", 20, 200)))
+			table = append(table, fmt.Sprintf("%q = \"%ds\"", fmt.Sprint(gpus), gen.number("run", 20, 200)))
 		}
 	}
-	d.add(" elastic = { %s }", strings.Join(table, ", "))
+	gen.add(" elastic = { %s }", strings.Join(table, ", "))
 }
 
-func (d *scenarioGenerator) topology(even bool) {
-	if !d.chance("topology", 40) {
+func (gen *scenarioGenerator) topology(even bool) {
+	if !gen.chance("topology", 40) {
 		return
 	}
-	d.add(" topology {")
-	if d.chance("require", 60) {
-		d.add(" require = %q", pick(d, "level", d.levels...))
+	gen.add(" topology {")
+	if gen.chance("require", 60) {
+		gen.add(" require = %q", pick(gen, "level", gen.levels...))
 	}
-	if d.chance("prefer", 40) {
-		d.add(" prefer = %q", pick(d, "level", d.levels...))
+	if gen.chance("prefer", 40) {
+		gen.add(" prefer = %q", pick(gen, "level", gen.levels...))
 	}
-	if even && d.chance("segment", 50) {
-		d.add(" segment = 2")
+	if even && gen.chance("segment", 50) {
+		gen.add(" segment = 2")
 	}
-	d.add(" }")
+	gen.add(" }")
 }
 
 // failure draws a failure and its repair.
-func (d *scenarioGenerator) failure(i int) {
+func (gen *scenarioGenerator) failure(i int) {
 	undo := map[string]string{"node_down": "node_up", "gpu_bad": "gpu_ok", "drain": "undrain", "spot_notice": "node_up", "slow": "slow"}
-	kind := pick(d, "kind", "node_down", "gpu_bad", "drain", "spot_notice", "slow", "cancel")
-	at := d.number("begins", 0, 150)
-	lasts := d.number("lasts", 0, 60)
-	where := fmt.Sprintf("node = %q", pick(d, "node", d.nodes...))
-	more := ""
-	after := ""
+	kind := pick(gen, "kind", "node_down", "gpu_bad", "drain", "spot_notice", "slow", "cancel")
+	at := gen.number("begins", 0, 150)
+	lasts := gen.number("lasts", 0, 60)
+	where := fmt.Sprintf("node = %q", pick(gen, "node", gen.nodes...))
+	failureAttributes := ""
+	repairAttributes := ""
 	switch kind {
 	case "cancel":
-		d.add("gang \"c%d\" {\n gpus = %d\n duration = \"60s\"\n at = \"%ds\"\n tier = %q\n}", i, pick(d, "gpus", 1, 8, 16), at, pick(d, "tier", d.tiers...))
-		d.add("event {\n at = \"%ds\"\n kind = \"cancel\"\n gang = \"c%d\"\n}", max(0, at+lasts-5), i)
+		gen.add("gang \"c%d\" {\n gpus = %d\n duration = \"60s\"\n at = \"%ds\"\n tier = %q\n}", i, pick(gen, "gpus", 1, 8, 16), at, pick(gen, "tier", gen.tiers...))
+		gen.add("event {\n at = \"%ds\"\n kind = \"cancel\"\n gang = \"c%d\"\n}", max(0, at+lasts-5), i)
 		return
 	case "gpu_bad":
-		more = fmt.Sprintf("gpu = %d", d.number("gpu", 0, 2))
-		after = more
+		failureAttributes = fmt.Sprintf("gpu = %d", gen.number("gpu", 0, 2))
+		repairAttributes = failureAttributes
 	case "spot_notice":
-		more = fmt.Sprintf("notice = \"%ds\"", d.number("notice", 0, 30))
+		failureAttributes = fmt.Sprintf("notice = \"%ds\"", gen.number("notice", 0, 30))
 	case "slow":
-		more = fmt.Sprintf("factor = %g", rapid.Float64Range(0.5, 4).Draw(d.T, "factor"))
-		after = "factor = 1"
+		failureAttributes = fmt.Sprintf("factor = %g", rapid.Float64Range(0.5, 4).Draw(gen.T, "factor"))
+		repairAttributes = "factor = 1"
 	}
-	d.add("event {\n at = \"%ds\"\n kind = %q\n %s\n %s\n}", at, kind, where, more)
+	gen.add("event {\n at = \"%ds\"\n kind = %q\n %s\n %s\n}", at, kind, where, failureAttributes)
 	for _, end := range slices.Compact([]int{at + lasts, 300}) {
-		d.add("event {\n at = \"%ds\"\n kind = %q\n %s\n %s\n}", end, undo[kind], where, after)
+		gen.add("event {\n at = \"%ds\"\n kind = %q\n %s\n %s\n}", end, undo[kind], where, repairAttributes)
 	}
 }

@@ -20,21 +20,21 @@ func (w *world) applyEvent(e config.ScenarioEvent) {
 		n.down = true
 	case config.NodeUp:
 		n.down = false
-		n.noticed = false
+		n.hasSpotNotice = false
 	case config.GPUBad:
-		n.bad |= 1 << e.GPU
+		n.badGPUs |= 1 << e.GPU
 	case config.GPUOK:
-		n.bad &^= 1 << e.GPU
+		n.badGPUs &^= 1 << e.GPU
 	case config.Drain:
 		n.drained = true
 	case config.Undrain:
 		n.drained = false
 	case config.SpotNotice:
-		n.noticed = true
+		n.hasSpotNotice = true
 		n.goneAt = w.now + e.Notice
 		w.timers.schedule(n.goneAt, e.Line, func() { w.reclaimSpot(n) })
 	case config.Slow:
-		n.factor = e.Factor
+		n.slowdown = e.Factor
 		w.updateRates(n)
 		return // the engine is not notified of slow nodes
 	}
@@ -51,7 +51,7 @@ func (w *world) applyEvent(e config.ScenarioEvent) {
 // reclaimSpot takes down a spot node whose notice has expired, unless the notice was withdrawn. Its gangs are
 // requeued without using up a retry.
 func (w *world) reclaimSpot(n *node) {
-	if !n.noticed || n.down || n.goneAt != w.now {
+	if !n.hasSpotNotice || n.down || n.goneAt != w.now {
 		return
 	}
 	n.down = true
@@ -67,7 +67,7 @@ func (w *world) reclaimSpot(n *node) {
 func (w *world) failAttempts(n *node, cause scheduler.Cause) {
 	for _, a := range slices.Clone(n.attempts) {
 		for _, m := range a.members {
-			if m.Node == n.spec.ID && (n.down || slices.ContainsFunc(m.GPUs, func(g int) bool { return n.bad.Has(1 << g) })) {
+			if m.Node == n.spec.ID && (n.down || slices.ContainsFunc(m.GPUs, func(g int) bool { return n.badGPUs.Has(1 << g) })) {
 				w.fail(a, cause, n.spec.ID, true)
 				break
 			}

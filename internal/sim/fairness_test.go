@@ -38,44 +38,44 @@ func TestFairShare_EachTenantGetsItsShare(t *testing.T) {
 			halfLives = halfLives[1:4]
 		}
 		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), rapid.SampledFrom(halfLives).Draw(t, "half-life"))
-		w.addRivals(turns)
+		w.addCompetingTenants(turns)
 		if rapid.Bool().Draw(t, "a tier above") {
-			w.stream(w.kinds("above", "interactive", 8, false, 1, 2, 4, 8), 0.2)
+			w.addStream(w.drawKinds("above", "interactive", 8, false, 1, 2, 4, 8), 0.2)
 		}
 		l := newLedger(w.scenario)
 		events := w.simulate(l.observe)
 		widest := slices.Max(slices.Collect(maps.Values(w.largest)))
 		for i, fair := range l.fairShares() {
-			p := l.tenants[i]
+			usage := l.tenants[i]
 			tolerance := widest
 			if h := w.scenario.Rules.HalfLife; !turns && h > 0 && h <= w.end/10 {
-				tolerance = w.largest[p.Name]
+				tolerance = w.largest[usage.Name]
 			}
-			if least := 0.95*fair - float64(tolerance)*p.queued; p.held < least {
-				t.Fatalf("tenant %s held %.0f GPU-seconds, which should be at least %.0f: 0.95 of %.0f, less a gang of %d for %.0f s", p.Name, p.held, least, fair, tolerance, p.queued)
+			if least := 0.95*fair - float64(tolerance)*usage.queued; usage.held < least {
+				t.Fatalf("tenant %s held %.0f GPU-seconds, which should be at least %.0f: 0.95 of %.0f, less a gang of %d for %.0f s", usage.Name, usage.held, least, fair, tolerance, usage.queued)
 			}
 		}
 		return events
 	})
 }
 
-// addRivals adds two to four tenants in one tier. Some request more than their share, some less, and some have a
-// quota. Their gangs are wider than their share only if turns is set.
-func (w *workload) addRivals(turns bool) {
+// addCompetingTenants adds two to four tenants in one tier. Some request more than their share, some less, and some
+// have a quota. Their gangs are wider than their share only if takeTurns is set.
+func (w *workload) addCompetingTenants(takeTurns bool) {
 	tenants := tenantNames[:rapid.IntRange(2, 4).Draw(w.T, "tenants")]
 	weights := make(map[string]float64)
-	all := 0.0
+	totalWeight := 0.0
 	for _, name := range tenants {
 		weights[name] = rapid.SampledFrom([]float64{0.5, 1, 1, 2, 3}).Draw(w.T, "weight")
-		all += weights[name]
+		totalWeight += weights[name]
 	}
 	for _, name := range tenants {
 		maxGPUs := w.gpus()
-		if !turns {
-			maxGPUs = max(1, int(float64(maxGPUs)*weights[name]/all))
+		if !takeTurns {
+			maxGPUs = max(1, int(float64(maxGPUs)*weights[name]/totalWeight))
 		}
-		kinds := w.kinds(name, "production", maxGPUs, true, 1, 2, 3, 4, 5, 8, 16, w.gpus())
-		w.stream(kinds, rapid.SampledFrom([]float64{0.1, 0.3, 0.6, 1.1, 1.1}).Draw(w.T, "load"))
+		kinds := w.drawKinds(name, "production", maxGPUs, true, 1, 2, 3, 4, 5, 8, 16, w.gpus())
+		w.addStream(kinds, rapid.SampledFrom([]float64{0.1, 0.3, 0.6, 1.1, 1.1}).Draw(w.T, "load"))
 		limit := 0
 		if rapid.IntRange(0, 4).Draw(w.T, "capped") == 0 {
 			limit = rapid.IntRange(w.largest[name], w.gpus()).Draw(w.T, "max_gpus")
@@ -89,26 +89,26 @@ func (w *workload) addRivals(turns bool) {
 // for other runs to end, because those are not preempted.
 //
 // No gang is wider than the guarantee or the min_share that covers it. TestMinShare_WideGangsStartOnCredit covers wider gangs.
-func TestGuaranteesAndMinSharesAreMet(t *testing.T) {
+func TestFairShare_GuaranteesAndMinSharesAreMet(t *testing.T) {
 	soak.Check(t, 150_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longestRun*time.Duration(rapid.IntRange(0, 20).Draw(t, "half-life")))
 		minShare := rapid.SampledFrom([]float64{0.125, 0.25, 0.4}).Draw(t, "min_share")
 		w.scenario.Rules.Tiers[2].MinShare = minShare // the background tier
-		least := minShare * float64(w.gpus())
+		minShareGPUs := minShare * float64(w.gpus())
 		guaranteed := rapid.IntRange(1, w.gpus()/2).Draw(t, "guaranteed")
 		tier := rapid.SampledFrom([]string{"interactive", "production"}).Draw(t, "tier")
-		w.stream(w.kinds("sure", tier, guaranteed, false, 1, 2, 4, 8, 16), 1.1)
-		w.stream(w.kinds("low", "background", int(least), false, 1, 2, 4, 8), 1.1)
-		w.stream(w.kinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 1.1)
-		w.stream(w.kinds("mid", "production", w.gpus(), false, 1, 2, 4, 8, 16), rapid.SampledFrom([]float64{0.3, 1.1}).Draw(t, "load"))
+		w.addStream(w.drawKinds("sure", tier, guaranteed, false, 1, 2, 4, 8, 16), 1.1)
+		w.addStream(w.drawKinds("low", "background", int(minShareGPUs), false, 1, 2, 4, 8), 1.1)
+		w.addStream(w.drawKinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 1.1)
+		w.addStream(w.drawKinds("mid", "production", w.gpus(), false, 1, 2, 4, 8, 16), rapid.SampledFrom([]float64{0.3, 1.1}).Draw(t, "load"))
 		w.addTenant(scheduler.Tenant{Name: "sure", Weight: 1, Guaranteed: guaranteed})
 		w.addTenant(scheduler.Tenant{Name: "low", Weight: 1})
 		l := newLedger(w.scenario)
 		events := w.simulate(l.observe)
-		for name, due := range map[string]float64{"sure": float64(guaranteed), "low": least} {
-			p := l.byName[name]
-			if want := (due-float64(w.largest[name]))*p.queued - due*longestRun.Seconds(); p.held < 0.95*want {
-				t.Fatalf("tenant %s held %.0f GPU-seconds of the %.0f that it is sure of", name, p.held, want)
+		for name, due := range map[string]float64{"sure": float64(guaranteed), "low": minShareGPUs} {
+			usage := l.byName[name]
+			if want := (due-float64(w.largest[name]))*usage.queued - due*longestRun.Seconds(); usage.held < 0.95*want {
+				t.Fatalf("tenant %s held %.0f GPU-seconds, want at least 95 %% of %.0f", name, usage.held, want)
 			}
 		}
 		return events
@@ -121,12 +121,12 @@ func TestGuaranteesAndMinSharesAreMet(t *testing.T) {
 func TestMinShare_WideGangsStartOnCredit(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longestRun)
-		least := rapid.SampledFrom([]float64{0.05, 0.1, 0.25}).Draw(t, "min_share") * float64(w.gpus())
-		w.scenario.Rules.Tiers[2].MinShare = least / float64(w.gpus())
-		wide := w.kinds("low", "background", w.gpus(), false, w.gpus(), w.gpus()-8, 8)[0]
+		minShareGPUs := rapid.SampledFrom([]float64{0.05, 0.1, 0.25}).Draw(t, "min_share") * float64(w.gpus())
+		w.scenario.Rules.Tiers[2].MinShare = minShareGPUs / float64(w.gpus())
+		wide := w.drawKinds("low", "background", w.gpus(), false, w.gpus(), w.gpus()-8, 8)[0]
 		wide.spec.GPUs = max(8, wide.spec.GPUs)
-		w.stream([]gangKind{wide}, 1.1)
-		w.stream(w.kinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 2)
+		w.addStream([]gangKind{wide}, 1.1)
+		w.addStream(w.drawKinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 2)
 		w.addTenant(scheduler.Tenant{Name: "low", Weight: 1})
 		l := newLedger(w.scenario)
 		starts := 0
@@ -142,9 +142,9 @@ func TestMinShare_WideGangsStartOnCredit(t *testing.T) {
 			}
 			return l.observe(r)
 		})
-		each := wide.work()/least + longestRun.Seconds() + wide.duration.Seconds()
-		if want := int(l.byName["low"].queued / each); starts < want {
-			t.Fatalf("%d gangs of %d GPUs started in %.0f s, one in %.0f s, and %d should have", starts, wide.spec.GPUs, l.byName["low"].queued, each, want)
+		secondsPerStart := wide.work()/minShareGPUs + longestRun.Seconds() + wide.duration.Seconds()
+		if want := int(l.byName["low"].queued / secondsPerStart); starts < want {
+			t.Fatalf("%d gangs of %d GPUs started in %.0f s, want one every %.0f s, at least %d in all", starts, wide.spec.GPUs, l.byName["low"].queued, secondsPerStart, want)
 		}
 		return events
 	})
@@ -156,41 +156,41 @@ func TestMinShare_WideGangsStartOnCredit(t *testing.T) {
 func TestFairShare_NewcomerGetsItsShareDespiteAFlood(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longestRun*time.Duration(rapid.IntRange(1, 60).Draw(t, "half-life")))
-		flood := w.kinds("flood", "production", w.gpus(), false, 1, 2, 4, 8, 16)
+		flood := w.drawKinds("flood", "production", w.gpus(), false, 1, 2, 4, 8, 16)
 		for n := range 10_000 {
 			w.arrive(0, flood[n%len(flood)])
 		}
 		weight := rapid.SampledFrom([]float64{0.5, 1, 3}).Draw(t, "weight")
 		share := float64(w.gpus()) * weight / (1 + weight)
-		late := w.kinds("late", "production", int(share), false, 1, 2, 4, 8)[0]
+		late := w.drawKinds("late", "production", int(share), false, 1, 2, 4, 8)[0]
 		at := time.Duration(rapid.IntRange(0, 5*int(longestRun/time.Second)).Draw(t, "arrival")) * time.Second
 		w.addTenant(scheduler.Tenant{Name: "flood", Weight: 1})
 		w.addTenant(scheduler.Tenant{Name: "late", Weight: weight})
 		gangs := int(share) / late.spec.GPUs
 		minGPUs := share - float64(w.largest["flood"]+late.spec.GPUs)
-		held := at + longestRun*time.Duration((gangs+3)/4)
-		w.end = held + longestRun
+		shareDueAt := at + longestRun*time.Duration((gangs+3)/4)
+		w.end = shareDueAt + longestRun
 		for done := at; done < w.end; done += late.duration { // enough gangs to fill the whole cluster
 			for range w.gpus() / late.spec.GPUs {
 				w.arrive(at, late)
 			}
 		}
 		l := newLedger(w.scenario)
-		first := time.Duration(-1)
+		firstStart := time.Duration(-1)
 		events := w.simulate(func(r Record) error {
 			before := l.byName["late"].running
-			over := r.At > held && l.at <= held
+			over := r.At > shareDueAt && l.at <= shareDueAt
 			err := l.observe(r)
-			if l.byName["late"].running > 0 && first < 0 {
-				first = r.At
+			if l.byName["late"].running > 0 && firstStart < 0 {
+				firstStart = r.At
 			}
 			if over && float64(before) < minGPUs {
-				return fmt.Errorf("at %s it holds %d GPUs of the %.1f that it is sure of", held, before, minGPUs)
+				return fmt.Errorf("at %s the late tenant holds %d GPUs, want at least %.1f", shareDueAt, before, minGPUs)
 			}
 			return err
 		})
-		if first > at+longestRun {
-			t.Fatalf("it came at %s, and starts at %s", at, first)
+		if firstStart > at+longestRun {
+			t.Fatalf("the late tenant arrived at %s and first started at %s, want a start within longestRun", at, firstStart)
 		}
 		return events
 	})

@@ -23,25 +23,25 @@ func TestBackfill_FalseEstimatesCauseBoundedDelay(t *testing.T) {
 	soak.Check(t, 200_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), longestRun)
 		w.scenario.Rules.Policy.Arrival = true
-		kinds := w.kinds("a", "production", w.gpus(), false, 1, 2, 4, 8)
+		kinds := w.drawKinds("a", "production", w.gpus(), false, 1, 2, 4, 8)
 		for range rapid.IntRange(1, 2).Draw(t, "wide kinds") {
-			kinds = append(kinds, w.kinds("a", "production", w.gpus(), false, 8, 16, w.gpus())...)
+			kinds = append(kinds, w.drawKinds("a", "production", w.gpus(), false, 8, 16, w.gpus())...)
 		}
-		w.stream(kinds, rapid.SampledFrom([]float64{0.5, 0.9, 1.2}).Draw(t, "load"))
+		w.addStream(kinds, rapid.SampledFrom([]float64{0.5, 0.9, 1.2}).Draw(t, "load"))
 		w.understateEstimates(rapid.Bool().Draw(t, "new names"))
-		p := &spanRecorder{spans: make(map[gang.ID]span)}
-		events := w.simulate(p.observe)
-		var before time.Duration // the latest end of all earlier gangs
+		recorder := &spanRecorder{spans: make(map[gang.ID]span)}
+		events := w.simulate(recorder.observe)
+		var earlierEnd time.Duration // the latest end of all earlier gangs
 		for _, g := range w.scenario.Gangs {
-			s := p.spans[g.ID]
-			limit := max(before, g.At) + 5*longestRun/2 + g.Spec.Estimate + 2*time.Second
+			s := recorder.spans[g.ID]
+			limit := max(earlierEnd, g.At) + 5*longestRun/2 + g.Spec.Estimate + 2*time.Second
 			if limit < w.end && !s.started || s.start > limit {
-				t.Fatalf("%s, of %d GPUs for %s, came at %s; all before it ended by %s; it started: %t, at %s", g.ID, g.Spec.GPUs, g.Spec.Estimate, g.At, before, s.started, s.start)
+				t.Fatalf("gang %s (%d GPUs, estimate %s) waited too long: it arrived at %s, and all earlier gangs ended by %s; started = %t, at %s", g.ID, g.Spec.GPUs, g.Spec.Estimate, g.At, earlierEnd, s.started, s.start)
 			}
 			if !s.ended {
-				break // it is then unknown when the later gangs became first
+				break // without this end, it is unknown when the later gangs reached the head of the queue
 			}
-			before = max(before, s.end)
+			earlierEnd = max(earlierEnd, s.end)
 		}
 		return events
 	})
@@ -57,7 +57,7 @@ func (w *workload) understateEstimates(newTenants bool) {
 		spec.Estimate = max(time.Second, time.Duration(parts[i%len(parts)]*float64(g.Duration)))
 		if newTenants {
 			spec.Tenant = string(g.ID)
-			w.addTenant(scheduler.Tenant{Name: spec.Tenant, Weight: 1}) // unconfigured tenants are limited to 1,000
+			w.addTenant(scheduler.Tenant{Name: spec.Tenant, Weight: 1}) // configure the tenant, because there may be only 1,000 unconfigured ones
 		}
 		g.Spec = &spec
 	}
@@ -71,8 +71,8 @@ type span struct {
 	start, end     time.Duration
 }
 
-func (p *spanRecorder) observe(r Record) error {
-	s := p.spans[r.Gang]
+func (recorder *spanRecorder) observe(r Record) error {
+	s := recorder.spans[r.Gang]
 	switch f := r.Fact.(type) {
 	case Rejected:
 		return fmt.Errorf("%s is rejected: %s", r.Gang, f.Reason)
@@ -85,6 +85,6 @@ func (p *spanRecorder) observe(r Record) error {
 	default:
 		return nil
 	}
-	p.spans[r.Gang] = s
+	recorder.spans[r.Gang] = s
 	return nil
 }

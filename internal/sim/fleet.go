@@ -27,9 +27,9 @@ type Scaler interface {
 type FleetOptions struct {
 	// Scaler sizes the pools. If it is nil, the capacity planner is used.
 	Scaler Scaler
-	// Initial is the number of ready nodes at the start, by pool. A pool has at least its minimum.
+	// Initial maps a pool's name to its number of ready nodes at the start. A pool has at least its minimum.
 	Initial map[string]int
-	// Seed selects boot times, stock-outs and reclaims.
+	// Seed seeds the random boot times, stock-outs and spot reclaims.
 	Seed uint64
 	// Observe, if not nil, is called after each scaling round.
 	Observe func(at time.Duration, plan capacity.Plan, groups []*cloud.Group)
@@ -47,11 +47,11 @@ type fleet struct {
 	engine  demandSource
 	ceiling *capacity.Ceiling
 	groups  []*cloud.Group
-	// due is set from a tick until the scheduler has decided on that tick's events.
-	due bool
-	// progress is the last time at which any gang was running or still to arrive.
-	progress time.Duration
-	// prefetches wait for the first report of the new nodes.
+	// scalingDue is set from a tick until the scheduler has decided on that tick's events.
+	scalingDue bool
+	// lastActive is the last time at which any gang was running or had yet to arrive.
+	lastActive time.Duration
+	// prefetches holds the downloads that wait for the first report of the new nodes.
 	prefetches []prefetch
 }
 
@@ -104,23 +104,23 @@ func (f *fleet) tick() {
 	for _, g := range f.groups {
 		g.Advance(w.now)
 	}
-	f.due = true
+	f.scalingDue = true
 	if w.waiting < w.unfinished {
-		f.progress = w.now
+		f.lastActive = w.now
 	}
-	if w.now-f.progress < scalingTimeout {
+	if w.now-f.lastActive < scalingTimeout {
 		w.timers.schedule(w.now+scalingInterval, 0, f.tick)
 	}
 }
 
-// scale runs a round once the scheduler has seen everything that happened.
+// scale runs a scaling round, once the scheduler has received all pending events.
 func (f *fleet) scale() {
-	if f == nil || !f.due || len(f.world.events) > 0 {
+	if f == nil || !f.scalingDue || len(f.world.events) > 0 {
 		return
 	}
 	w := f.world
-	f.due = false
-	in := capacity.Input{Now: w.clock(), Demand: f.engine.Demand(w.clock()), Nodes: f.members(), Deadline: f.deadline}
+	f.scalingDue = false
+	in := capacity.Input{Now: w.clock(), Demand: f.engine.Demand(w.clock()), Nodes: f.poolNodes(), Deadline: f.deadline}
 	plan := f.Scaler.Plan(in)
 	f.drain(in, plan.Drains)
 	f.prefetch(plan)
@@ -139,7 +139,7 @@ func (f *fleet) deadline(id gang.ID) time.Time {
 	return time.Time{}
 }
 
-func (f *fleet) members() []capacity.Node {
+func (f *fleet) poolNodes() []capacity.Node {
 	var nodes []capacity.Node
 	for _, g := range f.groups {
 		for _, m := range g.Machines() {
@@ -170,9 +170,9 @@ func (f *fleet) drain(in capacity.Input, drains []capacity.Drain) {
 			n.drained = evict
 			w.nodeChanged(n)
 		}
-		if n.cordoned && n.held == 0 && n.hasLanes {
+		if n.cordoned && n.heldGPUs == 0 && n.hasLanes {
 			n.hasLanes = false
-			w.queueEvents(scheduler.Warm{Place: gang.Member{Node: member.ID, GPUs: n.indexes()}})
+			w.queueEvents(scheduler.Warm{Place: gang.Member{Node: member.ID, GPUs: n.gpuIndexes()}})
 		}
 	}
 }
@@ -198,7 +198,7 @@ func (f *fleet) prefetch(plan capacity.Plan) {
 
 // Join implements cloud.Cluster.
 func (f *fleet) Join(g *cloud.Group, m *cloud.Machine) {
-	n := &node{spec: g.Pool.NodeSpec(f.world.scenario.Rules.Levels, m.Slot), factor: 1}
+	n := &node{spec: g.Pool.NodeSpec(f.world.scenario.Rules.Levels, m.Slot), slowdown: 1}
 	n.spec.ID = m.ID
 	n.spec.Name = m.ID
 	f.world.nodes[m.ID] = n
@@ -208,7 +208,7 @@ func (f *fleet) Join(g *cloud.Group, m *cloud.Machine) {
 // Notify implements cloud.Cluster.
 func (f *fleet) Notify(m *cloud.Machine) {
 	n := f.world.nodes[m.ID]
-	n.noticed = true
+	n.hasSpotNotice = true
 	n.goneAt = m.GoneAt
 	f.world.nodeChanged(n)
 }

@@ -51,11 +51,11 @@ type forecastingEngine struct {
 	*scheduler.Engine
 	tb          testing.TB
 	from, until time.Time
-	// every is the sampling interval in gangs. steps is the simulation's budget in decisions.
-	every, steps, queued int
-	traffic              forecast.Traffic
-	open                 map[gang.ID]*prediction
-	predictions          []*prediction
+	// One in sampleEvery queued gangs is sampled. maxSteps limits the decisions of each forecast.
+	sampleEvery, maxSteps, queued int
+	traffic                       forecast.Traffic
+	open                          map[gang.ID]*prediction
+	predictions                   []*prediction
 }
 
 func (e *forecastingEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
@@ -80,12 +80,12 @@ func (e *forecastingEngine) Apply(event scheduler.Event, now time.Time) ([]sched
 
 func (e *forecastingEngine) sample(g scheduler.Gang, now time.Time) {
 	e.queued++
-	if e.queued%e.every != 0 {
+	if e.queued%e.sampleEvery != 0 {
 		return
 	}
 	steps := 0
 	state := forecast.State{Rules: e.Rules(), Snapshot: e.Capture().Snapshot(), Now: now}
-	result, err := forecast.Queue(state, e.traffic, func() bool { steps++; return steps > e.steps })
+	result, err := forecast.Queue(state, e.traffic, func() bool { steps++; return steps > e.maxSteps })
 	if err != nil {
 		e.tb.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func forecastPeakMix(tb testing.TB, seed uint64, every, steps int) []*prediction
 	s := peakMixAt(tb, 50, 0.95, 90*time.Minute, seed)
 	e := &forecastingEngine{
 		Engine: scheduler.New(peakRules(s)), tb: tb, from: epoch.Add(10 * time.Minute), until: epoch.Add(time.Hour),
-		every: every, steps: steps, open: make(map[gang.ID]*prediction),
+		sampleEvery: every, maxSteps: steps, open: make(map[gang.ID]*prediction),
 	}
 	if _, err := Run(s, e, Options{Until: Forever, Brief: true}, func(Record) error { return nil }); err != nil {
 		tb.Fatal(err)

@@ -33,14 +33,14 @@ func TestOrganization_GetsItsGuaranteeWhateverPolicyAllows(t *testing.T) {
 			s.hostileStream(i)
 		}
 		gpus := rapid.SampledFrom([]int{1, 4, 8, s.guaranteed}).Draw(t, "gpus")
-		spec := sized(gang.Spec{Name: "sure", Tier: rapid.SampledFrom(builtInTiers).Draw(t, "tier"), Model: rapid.SampledFrom([]string{"", "m"}).Draw(t, "model")}, min(gpus, s.guaranteed))
+		spec := withGPUs(gang.Spec{Name: "sure", Tier: rapid.SampledFrom(builtInTiers).Draw(t, "tier"), Model: rapid.SampledFrom([]string{"", "m"}).Draw(t, "model")}, min(gpus, s.guaranteed))
 		spec.Estimate = rapid.SampledFrom([]time.Duration{longestRun / 4, veryLong}).Draw(t, "estimate")
 		at := time.Duration(rapid.IntRange(0, 120).Draw(t, "arrival")) * time.Second
 		for i := range 4 {
 			spec.Tenant = fmt.Sprint("sure-", i%2)
 			s.submit(at+time.Duration(i*i)*longestRun/2, spec, longestRun/4)
 		}
-		watch := guaranteeWatch{hostileWorkload: s, gpus: spec.GPUs, own: make(map[gang.ID]bool), since: -1}
+		watch := guaranteeWatch{hostileWorkload: s, gpus: spec.GPUs, guaranteedGangs: make(map[gang.ID]bool), since: -1}
 		watch.bound = time.Duration(s.guarantees+1)*(longestRun+modelLoad+s.slowestSave) + 10*modelLoad + 10*time.Second
 		e := &slowRestoreEngine{countingEngine{Engine: scheduler.New(s.scenario.Rules)}}
 		if _, err := Run(s.scenario, e, Options{Until: s.end, Brief: true}, watch.checkRecord); err != nil {
@@ -57,8 +57,8 @@ type hostileWorkload struct {
 	policy policy.Rules
 	// guaranteed is the guarantee of "sure", and guarantees counts the organizations that have one.
 	guaranteed, guarantees int
-	nonPreemptible         map[string]int // GPUs, by tenant
-	slowestSave            time.Duration  // among the gangs that can resize
+	nonPreemptible         map[string]int // the non-preemptible GPUs of each tenant
+	slowestSave            time.Duration  // the longest save among the gangs that can resize
 }
 
 func newHostileWorkload(t *rapid.T) *hostileWorkload {
@@ -90,7 +90,7 @@ func newHostileWorkload(t *rapid.T) *hostileWorkload {
 	return s
 }
 
-func sized(spec gang.Spec, gpus int) gang.Spec {
+func withGPUs(spec gang.Spec, gpus int) gang.Spec {
 	spec.GPUs = gpus
 	spec.GPUsPerNode = min(gpus, 8)
 	return spec
@@ -110,8 +110,8 @@ func (s *hostileWorkload) submit(at time.Duration, spec gang.Spec, runs time.Dur
 
 // slowResize submits a gang that grows once a brief one has ended. It cannot be preempted while it saves.
 func (s *hostileWorkload) slowResize() {
-	s.submit(0, sized(gang.Spec{Name: "brief", Tenant: "crowd-0", Tier: "production"}, 4), time.Second)
-	s.submit(time.Millisecond, sized(gang.Spec{
+	s.submit(0, withGPUs(gang.Spec{Name: "brief", Tenant: "crowd-0", Tier: "production"}, 4), time.Second)
+	s.submit(time.Millisecond, withGPUs(gang.Spec{
 		Name: "grows", Tenant: "crowd-0", Tier: "production", Estimate: 10 * veryLong,
 		Elastic:    []gang.Size{{GPUs: 4, Run: 20 * veryLong}, {GPUs: s.gpus(), Run: 10 * veryLong}},
 		Checkpoint: &gang.Checkpoint{Cost: rapid.SampledFrom([]time.Duration{veryLong, longestRun}).Draw(s.T, "cost")},
@@ -121,7 +121,7 @@ func (s *hostileWorkload) slowResize() {
 // hostileStream submits gangs that never finish by themselves, staggered so that they do not end together.
 func (s *hostileWorkload) hostileStream(n int) {
 	durations := func(label string, of ...time.Duration) time.Duration { return rapid.SampledFrom(of).Draw(s.T, label) }
-	spec := sized(gang.Spec{
+	spec := withGPUs(gang.Spec{
 		Name: fmt.Sprint("hostile", n), Tier: rapid.SampledFrom(builtInTiers).Draw(s.T, "tier"), Model: rapid.SampledFrom([]string{"", "m", "n"}).Draw(s.T, "model"),
 		Pinned: rapid.Bool().Draw(s.T, "non-preemptible"), MaxRun: durations("max_run", 0, 0, longestRun, 41*time.Second, veryLong),
 	}, rapid.SampledFrom([]int{s.gpus(), 8, 4, 2}).Draw(s.T, "gpus"))
@@ -153,10 +153,10 @@ func (s *hostileWorkload) hostileStream(n int) {
 // although they take no time.
 type slowRestoreEngine struct{ countingEngine }
 
-func (x *slowRestoreEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+func (e *slowRestoreEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	all, _ := event.(scheduler.Together)
 	for i, one := range all {
-		if submit, is := one.(scheduler.Submit); is && submit.Gang.Spec.Checkpoint != nil && submit.Gang.Seq%2 == 0 {
+		if submit, ok := one.(scheduler.Submit); ok && submit.Gang.Spec.Checkpoint != nil && submit.Gang.Seq%2 == 0 {
 			spec := *submit.Gang.Spec
 			checkpoint := *submit.Gang.Spec.Checkpoint
 			checkpoint.Restore = veryLong
@@ -165,7 +165,7 @@ func (x *slowRestoreEngine) Apply(event scheduler.Event, now time.Time) ([]sched
 			all[i] = submit
 		}
 	}
-	return x.countingEngine.Apply(event, now)
+	return e.countingEngine.Apply(event, now)
 }
 
 // guaranteeWatch measures how long "sure", whose gangs all have one size, waits within its guarantee.
@@ -173,19 +173,19 @@ type guaranteeWatch struct {
 	*hostileWorkload
 	bound            time.Duration
 	gpus             int
-	own              map[gang.ID]bool
-	pending, running int           // gangs
-	since            time.Duration // -1 while it is not waiting
+	guaranteedGangs  map[gang.ID]bool
+	pending, running int           // numbers of gangs
+	since            time.Duration // when the current wait began, or -1 if there is none
 }
 
 func (w *guaranteeWatch) checkRecord(r Record) error {
 	if w.since >= 0 && r.At-w.since > w.bound {
 		return fmt.Errorf("a gang has waited within the guarantee since %s; the bound is %s", w.since, w.bound)
 	}
-	if f, is := r.Fact.(Submitted); is && f.Tenant[:4] == "sure" {
-		w.own[r.Gang] = true
+	if f, ok := r.Fact.(Submitted); ok && f.Tenant[:4] == "sure" {
+		w.guaranteedGangs[r.Gang] = true
 	}
-	if !w.own[r.Gang] {
+	if !w.guaranteedGangs[r.Gang] {
 		return nil
 	}
 	switch r.Fact.(type) {

@@ -17,26 +17,27 @@ type job struct {
 	seq      uint64
 	attempts int
 	attempt  *attempt // nil unless it is running
-	// done is the progress in the newest checkpoint, at the preferred size and speed 1. ran is the wall-clock run
-	// time of all ended attempts.
-	done, ran  time.Duration
-	checkpoint checkpoint
-	// failures counts against the retry limit. exited is set once the scenario's member exit has happened.
-	failures int
-	exited   bool
-	avoid    []string
+	// progress is the progress in the newest checkpoint, at the preferred size and speed 1. runTime is the wall-clock
+	// run time of all ended attempts.
+	progress, runTime time.Duration
+	checkpoint        checkpoint
+	// failures is the number of failures that count against the retry limit. exited is set once the scenario's member
+	// exit has happened.
+	failures   int
+	exited     bool
+	avoidNodes []string
 
-	began    time.Duration // its first start, if any
+	began    time.Duration // the time of the first start, if any
 	ended    time.Duration
 	rejected bool
-	// held is all the GPU time that the gang has held, and kept is the part that was useful work. Both are in GPU-seconds.
-	held, kept float64
-	// lost is the run time that had to be repeated, and loading is the time spent loading weights and checkpoints.
-	// Both are in GPU-seconds.
-	lost, loading float64
-	// queued is when the current wait began. waited is the total of all earlier waits.
-	queued, waited time.Duration
-	outcome        Outcome
+	// heldGPUSeconds is all the GPU time that the gang has held, and usefulGPUSeconds is the part that was useful work.
+	heldGPUSeconds, usefulGPUSeconds float64
+	// lostGPUSeconds is the run time that had to be repeated, and loadingGPUSeconds is the time spent loading weights
+	// and checkpoints.
+	lostGPUSeconds, loadingGPUSeconds float64
+	// queuedAt is when the current wait began. waited is the total of all earlier waits.
+	queuedAt, waited time.Duration
+	outcome          Outcome
 
 	warmStarts, wakes int
 	firstStep         *time.Duration // nil until an attempt that got past loading is charged
@@ -54,7 +55,7 @@ const (
 
 // setStage changes a job's stage, and updates the counters and waits.
 func (w *world) setStage(j *job, to stage) {
-	if j.Spec.Warmup { // it neither counts as demand nor prolongs the simulation
+	if j.Spec.Warmup { // a warm-up gang neither counts as demand nor prolongs the simulation
 		j.stage = to
 		j.ended = w.now
 		return
@@ -70,10 +71,10 @@ func (w *world) setStage(j *job, to stage) {
 	count(j.stage, -1)
 	count(to, +1)
 	if j.stage == waiting {
-		j.waited += w.now - j.queued
+		j.waited += w.now - j.queuedAt
 	}
 	if to == waiting {
-		j.queued = w.now
+		j.queuedAt = w.now
 	}
 	j.stage = to
 	if to == finished {
@@ -104,8 +105,8 @@ func (w *world) arrive(j *job) {
 func (w *world) submit(j *job, notBefore time.Time) {
 	w.setStage(j, waiting)
 	w.queueEvents(scheduler.Submit{Gang: scheduler.Gang{
-		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.done,
-		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil || j.Spec.Warmup, Disfavor: j.avoid, Within: w.downloads.track(j),
+		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.progress,
+		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil || j.Spec.Warmup, Disfavor: j.avoidNodes, Within: w.downloads.track(j),
 		Home: j.checkpoint.home, Upload: j.uploadState(), UploadTime: j.Upload,
 	}})
 }
@@ -119,8 +120,8 @@ func (w *world) reject(j *job, reason string) {
 // finish ends a job. Unless it succeeded, its work counts as wasted.
 func (w *world) finish(j *job, outcome Outcome) {
 	if outcome != Succeeded {
-		w.account.useful -= j.kept
-		w.account.wasted += j.kept
+		w.account.useful -= j.usefulGPUSeconds
+		w.account.wasted += j.usefulGPUSeconds
 	}
 	w.setStage(j, finished)
 	j.outcome = outcome
@@ -170,7 +171,7 @@ func (w *world) fail(a *attempt, cause scheduler.Cause, node string, retryable b
 		w.finish(j, Failed)
 		return
 	}
-	j.avoid = gang.AddAvoided(j.avoid, node)
+	j.avoidNodes = gang.AddAvoided(j.avoidNodes, node)
 	w.endForRestart(a, cause)
 	w.submit(j, w.clock().Add(gang.Backoff(j.failures)))
 }

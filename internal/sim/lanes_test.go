@@ -38,8 +38,8 @@ func gangBlock(name, at string, gpus int, attributes ...string) string {
 func TestLanes_TimeToFirstStep(t *testing.T) {
 	const wan = `model = "wan"`
 	one := clusterOf(1, "")
-	plain := model("40s", "")
-	minWarm := model("40s", "min_warm = 1")
+	plain := modelBlock("40s", "")
+	minWarm := modelBlock("40s", "min_warm = 1")
 	first := gangBlock("first", "0s", 8, wan) // its lane is idle from 51 s
 	event := func(at, kind string) string {
 		return fmt.Sprintf("event {\n at = %q\n kind = %q\n node = \"n-0\"\n}\n", at, kind)
@@ -65,7 +65,7 @@ func TestLanes_TimeToFirstStep(t *testing.T) {
 			clusterOf(2, "") + minWarm + gangBlock("a", "0s", 16, wan) + gangBlock("b", "1h", 16, wan), []float64{41, 41},
 		},
 		"min_warm opens missing lanes": {
-			clusterOf(2, "") + model("40s", "min_warm = 2") + first + gangBlock("b", "1h", 16, wan), []float64{41, 0},
+			clusterOf(2, "") + modelBlock("40s", "min_warm = 2") + first + gangBlock("b", "1h", 16, wan), []float64{41, 0},
 		},
 		"min_warm keeps the most common width": {
 			clusterOf(2, "") + minWarm + first + gangBlock("b", "60s", 8, wan) + gangBlock("c", "65s", 2, wan) + gangBlock("d", "1h", 8, wan),
@@ -80,7 +80,7 @@ func TestLanes_TimeToFirstStep(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := read(t, c.src)
+			s := parseScenario(t, c.src)
 			s.UseAgentDefaults()
 			lives, _ := checkedRun(t, s, Forever)
 			var got []float64
@@ -95,14 +95,14 @@ func TestLanes_TimeToFirstStep(t *testing.T) {
 }
 
 func TestLanes_ScenarioDefaults(t *testing.T) {
-	s := read(t, clusterOf(1, "")+model("40s", "")+gangBlock("a", "0s", 8, `model = "wan"`)+gangBlock("b", "24h", 8, `model = "wan"`))
+	s := parseScenario(t, clusterOf(1, "")+modelBlock("40s", "")+gangBlock("a", "0s", 8, `model = "wan"`)+gangBlock("b", "24h", 8, `model = "wan"`))
 	if lives, _ := checkedRun(t, s, Forever); lives[0].FirstStep != 40*time.Second || lives[1].WarmStarts != 1 {
-		t.Errorf("want lanes that open at once and never time out, got %+v", lives)
+		t.Errorf("got %+v, want lanes that open immediately and never time out", lives)
 	}
 }
 
 func TestChecker_WarmStartAfterLaneIdle(t *testing.T) {
-	s := read(t, clusterOf(1, "")+model("40s", "")+gangBlock("a", "0s", 8, `model = "wan"`)+gangBlock("b", "1h", 8, `model = "wan"`))
+	s := parseScenario(t, clusterOf(1, "")+modelBlock("40s", "")+gangBlock("a", "0s", 8, `model = "wan"`)+gangBlock("b", "1h", 8, `model = "wan"`))
 	strict := *s
 	strict.LaneIdle = new(time.Minute)
 	if _, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, NewChecker(&strict).Check); err == nil {
@@ -111,9 +111,9 @@ func TestChecker_WarmStartAfterLaneIdle(t *testing.T) {
 }
 
 func TestChecker_WarmupWakesAParkedModel(t *testing.T) {
-	models := model("40s", "min_warm = 1") + "model \"other\" {\n load = \"20s\"\n}\nparking {\n models = 1\n}\n"
+	models := modelBlock("40s", "min_warm = 1") + "model \"other\" {\n load = \"20s\"\n}\nparking {\n models = 1\n}\n"
 	gangs := gangBlock("a", "0s", 8, `model = "wan"`) + gangBlock("b", "2m", 8, `model = "other"`) + gangBlock("c", "1h", 8, `model = "wan"`)
-	s := read(t, clusterOf(1, "")+models+gangs)
+	s := parseScenario(t, clusterOf(1, "")+models+gangs)
 	s.UseAgentDefaults()
 	if lives, _ := checkedRun(t, s, Forever); lives[2].FirstStep != time.Hour {
 		t.Errorf("want a warm start, got %+v", lives[2])

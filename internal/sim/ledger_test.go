@@ -26,7 +26,7 @@ type ledger struct {
 type tenantUsage struct {
 	scheduler.Tenant
 	running, waiting int
-	past             float64 // GPUs
+	past             float64 // the decayed average of the GPUs held
 	// held is the GPU time that the tenant held. fair integrates its share of the GPUs that all tenants held at each
 	// instant. attainable integrates its demand, limited to those GPUs. work is the total work of its gangs.
 	held, fair, attainable, work float64
@@ -40,9 +40,9 @@ func newLedger(s *config.Scenario) *ledger {
 		l.gangs[s.Gangs[i].ID] = &s.Gangs[i]
 	}
 	for _, t := range s.Rules.Tenants {
-		p := &tenantUsage{Tenant: t}
-		l.tenants = append(l.tenants, p)
-		l.byName[t.Name] = p
+		u := &tenantUsage{Tenant: t}
+		l.tenants = append(l.tenants, u)
+		l.byName[t.Name] = u
 	}
 	return l
 }
@@ -54,20 +54,20 @@ func (l *ledger) observe(r Record) error {
 	if g == nil || l.byName[g.Spec.Tenant] == nil {
 		return nil
 	}
-	p := l.byName[g.Spec.Tenant]
+	u := l.byName[g.Spec.Tenant]
 	switch f := r.Fact.(type) {
 	case Submitted:
-		p.waiting += g.Spec.GPUs
-		p.work += float64(g.Spec.GPUs) * g.Duration.Seconds()
+		u.waiting += g.Spec.GPUs
+		u.work += float64(g.Spec.GPUs) * g.Duration.Seconds()
 	case Rejected:
 		return fmt.Errorf("%s is rejected: %s", r.Gang, f.Reason)
 	case Started:
-		p.waiting -= f.GPUs
-		p.running += f.GPUs
+		u.waiting -= f.GPUs
+		u.running += f.GPUs
 	case Stopped:
-		p.running -= g.Spec.GPUs
+		u.running -= g.Spec.GPUs
 		if f.Cause != CauseFinished {
-			p.waiting += g.Spec.GPUs
+			u.waiting += g.Spec.GPUs
 		}
 	}
 	return nil
@@ -81,56 +81,56 @@ func (l *ledger) advance(to time.Duration) {
 	}
 	l.at = to
 	running := 0
-	for _, p := range l.tenants {
-		running += p.running
+	for _, u := range l.tenants {
+		running += u.running
 	}
 	decay := 0.0
 	if l.halfLife > 0 {
 		decay = math.Exp2(-d / l.halfLife.Seconds())
 	}
 	fair := l.divide(float64(running), (*tenantUsage).demand)
-	for i, p := range l.tenants {
-		p.held += float64(p.running) * d
-		p.fair += fair[i] * d
-		p.attainable += min(p.demand(), float64(running)) * d
-		if p.waiting > 0 {
-			p.queued += d
+	for i, u := range l.tenants {
+		u.held += float64(u.running) * d
+		u.fair += fair[i] * d
+		u.attainable += min(u.demand(), float64(running)) * d
+		if u.waiting > 0 {
+			u.queued += d
 		}
 		if l.halfLife > 0 {
-			p.past = float64(p.running) + (p.past-float64(p.running))*decay
+			u.past = float64(u.running) + (u.past-float64(u.running))*decay
 		}
 	}
 	l.total += float64(running) * d
 }
 
 // demand returns the GPUs that the tenant would hold now if it could.
-func (p *tenantUsage) demand() float64 {
-	if all := p.running + p.waiting; p.MaxGPUs == 0 || all < p.MaxGPUs {
+func (u *tenantUsage) demand() float64 {
+	if all := u.running + u.waiting; u.MaxGPUs == 0 || all < u.MaxGPUs {
 		return float64(all)
 	}
-	return float64(p.MaxGPUs)
+	return float64(u.MaxGPUs)
 }
 
 // share returns the tenant's usage per weight, which orders the queue.
-func (p *tenantUsage) share() float64 { return (float64(p.running) + p.past) / p.Weight }
+func (u *tenantUsage) share() float64 { return (float64(u.running) + u.past) / u.Weight }
 
 // divide returns each tenant's weighted max-min share of total, given its demand.
 func (l *ledger) divide(total float64, demand func(*tenantUsage) float64) []float64 {
 	out := make([]float64, len(l.tenants))
 	order := make([]int, len(l.tenants))
 	weights := 0.0
-	for i, p := range l.tenants {
+	for i, u := range l.tenants {
 		order[i] = i
-		weights += p.Weight
+		weights += u.Weight
 	}
 	slices.SortFunc(order, func(a, b int) int {
 		return cmp.Compare(demand(l.tenants[a])/l.tenants[a].Weight, demand(l.tenants[b])/l.tenants[b].Weight)
 	})
 	for _, i := range order {
-		p := l.tenants[i]
-		out[i] = min(demand(p), total*p.Weight/weights)
+		u := l.tenants[i]
+		out[i] = min(demand(u), total*u.Weight/weights)
 		total -= out[i]
-		weights -= p.Weight
+		weights -= u.Weight
 	}
 	return out
 }
@@ -139,9 +139,9 @@ func (l *ledger) divide(total float64, demand func(*tenantUsage) float64) []floa
 // instantaneous share, and its share of the total GPU time. The two differ for tenants that come and go, because a
 // tenant that held a lot before others arrived gets less afterwards.
 func (l *ledger) fairShares() []float64 {
-	out := l.divide(l.total, func(p *tenantUsage) float64 { return min(p.attainable, p.work) })
-	for i, p := range l.tenants {
-		out[i] = min(out[i], p.fair)
+	out := l.divide(l.total, func(u *tenantUsage) float64 { return min(u.attainable, u.work) })
+	for i, u := range l.tenants {
+		out[i] = min(out[i], u.fair)
 	}
 	return out
 }

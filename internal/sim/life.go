@@ -39,18 +39,18 @@ type Life struct {
 
 // lives returns the final statistics of all gangs.
 func (w *world) lives() []Life {
-	out := make([]Life, len(w.order))
-	for i, j := range w.order {
+	out := make([]Life, len(w.jobList))
+	for i, j := range w.jobList {
 		l := Life{
 			Gang: &j.ScenarioGang, Arrived: j.stage != notArrived, Rejected: j.rejected, Outcome: j.outcome, Attempts: j.attempts,
-			Began: j.began, Ended: j.ended, Waited: j.waited, Held: j.held, Lost: j.lost, Loading: j.loading,
+			Began: j.began, Ended: j.ended, Waited: j.waited, Held: j.heldGPUSeconds, Lost: j.lostGPUSeconds, Loading: j.loadingGPUSeconds,
 			Work: j.work(), MissedDeadline: w.missedDeadline(j),
 		}
 		if l.Arrived && j.stage != finished {
 			l.Ended = w.now
 		}
 		if j.stage == waiting {
-			l.Waited += w.now - j.queued
+			l.Waited += w.now - j.queuedAt
 		}
 		l.WarmStarts = j.warmStarts
 		l.Wakes = j.wakes
@@ -65,14 +65,14 @@ func (w *world) lives() []Life {
 
 // work computes Life.Work. The progress of a running attempt must be up to date.
 func (j *job) work() float64 {
-	progress := j.done
+	progress := j.progress
 	switch {
 	case j.outcome == Succeeded:
 		progress = j.Duration
 	case j.stage == finished:
 		return 0
 	case j.attempt != nil:
-		progress = j.attempt.done
+		progress = j.attempt.progress
 	}
 	gpus := float64(j.Spec.GPUs)
 	for _, size := range j.Spec.Elastic {

@@ -14,7 +14,7 @@ import (
 
 // A gang's wait includes the time in the queue after a preemption, not only before its first start.
 func TestLife_WaitIncludesRequeues(t *testing.T) {
-	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
+	s := parseScenario(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"low\" {\n gpus = 8\n duration = \"60s\"\n tier = \"background\"\n}\n"+
 		"gang \"high\" {\n at = \"1s\"\n gpus = 8\n duration = \"100s\"\n tier = \"interactive\"\n}\n"+
 		"gang \"wide\" {\n gpus = 16\n duration = \"1s\"\n}\n"+
@@ -44,13 +44,13 @@ func TestLife_WaitIncludesRequeues(t *testing.T) {
 // fakeEstimator always estimates an hour, and records its calls.
 type fakeEstimator struct{ calls []string }
 
-func (g *fakeEstimator) Estimate(of *config.ScenarioGang) time.Duration {
-	g.calls = append(g.calls, "estimate "+string(of.ID))
+func (e *fakeEstimator) Estimate(scenarioGang *config.ScenarioGang) time.Duration {
+	e.calls = append(e.calls, "estimate "+string(scenarioGang.ID))
 	return time.Hour
 }
 
-func (g *fakeEstimator) Finished(of *config.ScenarioGang) {
-	g.calls = append(g.calls, "finished "+string(of.ID))
+func (e *fakeEstimator) Finished(scenarioGang *config.ScenarioGang) {
+	e.calls = append(e.calls, "finished "+string(scenarioGang.ID))
 }
 
 // estimateSpy is an engine that records the estimate of each submitted gang.
@@ -71,22 +71,22 @@ func (e *estimateSpy) Apply(event scheduler.Event, now time.Time) ([]scheduler.D
 }
 
 // The engine receives the estimator's estimates, and the estimator learns of a gang only after it has succeeded.
-func TestEstimator(t *testing.T) {
-	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
+func TestEstimator_SuppliesEstimatesAndLearnsOfSuccesses(t *testing.T) {
+	s := parseScenario(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"a\" {\n count = 2\n every = \"15s\"\n gpus = 8\n duration = \"10s\"\n}\n"+
 		"gang \"fails\" {\n at = \"12s\"\n gpus = 4\n duration = \"20s\"\n exit {\n after = \"1s\"\n }\n}\n")
-	var g fakeEstimator
+	var estimator fakeEstimator
 	e := &estimateSpy{scheduler.New(s.Rules), make(map[gang.ID]time.Duration)}
-	if _, err := Run(s, e, Options{Until: Forever, Estimator: &g}, func(Record) error { return nil }); err != nil {
+	if _, err := Run(s, e, Options{Until: Forever, Estimator: &estimator}, func(Record) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"estimate a-0", "finished a-0", "estimate fails", "estimate a-1", "finished a-1"}; !slices.Equal(g.calls, want) {
-		t.Errorf("the estimator heard %q, not %q", g.calls, want)
+	if want := []string{"estimate a-0", "finished a-0", "estimate fails", "estimate a-1", "finished a-1"}; !slices.Equal(estimator.calls, want) {
+		t.Errorf("the estimator's calls are %q, want %q", estimator.calls, want)
 	}
 	if want := map[gang.ID]time.Duration{"a-0": time.Hour, "a-1": time.Hour, "fails": time.Hour}; !reflect.DeepEqual(e.byGang, want) {
-		t.Errorf("the engine knew %v, not %v", e.byGang, want)
+		t.Errorf("the engine received the estimates %v, want %v", e.byGang, want)
 	}
 	if s.Gangs[0].Spec.Estimate != 10*time.Second {
-		t.Errorf("the scenario now says %s", s.Gangs[0].Spec.Estimate)
+		t.Errorf("the scenario's own estimate was changed to %s, want 10s", s.Gangs[0].Spec.Estimate)
 	}
 }

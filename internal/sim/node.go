@@ -13,18 +13,19 @@ type node struct {
 	spec    cluster.Spec // as the scenario declares it
 	down    bool
 	drained bool
-	bad     cluster.Mask // the failed GPUs
-	// goneAt is when a spot node will be reclaimed. It is valid if noticed is set.
-	goneAt  time.Duration
-	noticed bool
-	// factor is the node's slowdown. Run times on it are multiplied by it.
-	factor float64
-	// cordoned is set if the node takes no new gangs. hasLanes is set from a start until a cordon closes the node's lanes.
+	badGPUs cluster.Mask // the failed GPUs
+	// goneAt is when a spot node will be reclaimed. It is valid if hasSpotNotice is set.
+	goneAt        time.Duration
+	hasSpotNotice bool
+	// slowdown is the factor by which run times on the node are multiplied.
+	slowdown float64
+	// cordoned is set if the node takes no new gangs. hasLanes is set from the first start on the node until a cordon
+	// closes its lanes.
 	cordoned, hasLanes bool
 	// reported holds the Spec that was last sent to the scheduler.
 	reported cluster.Node
 
-	held     cluster.Mask
+	heldGPUs cluster.Mask
 	attempts []*attempt // the attempts with a member on the node, oldest first
 	// capacity and idle are the node's contributions to account.capacity and account.idle.
 	capacity, idle int
@@ -35,19 +36,19 @@ func (n *node) observed() cluster.Spec {
 	s := n.spec
 	s.GPUs = slices.Clone(s.GPUs)
 	for i := range s.GPUs {
-		if g := &s.GPUs[i]; n.bad.Has(1 << g.Index) {
+		if g := &s.GPUs[i]; n.badGPUs.Has(1 << g.Index) {
 			g.Healthy = false
 			g.Reason = "it has failed"
 		}
 	}
 	s.Draining = n.drained
-	if n.noticed {
+	if n.hasSpotNotice {
 		s.GoneAt = epoch.Add(n.goneAt)
 	}
 	switch {
 	case n.down:
 		s.Why = "it is down"
-	case n.noticed:
+	case n.hasSpotNotice:
 		s.Why = "it will be taken away"
 	case n.drained:
 		s.Why = "it is drained"
@@ -60,13 +61,13 @@ func (n *node) observed() cluster.Spec {
 
 // usable returns the GPUs that a new member could have if no gang were running.
 func (n *node) usable() cluster.Mask {
-	if n.down || n.drained || n.noticed || n.cordoned {
+	if n.down || n.drained || n.hasSpotNotice || n.cordoned {
 		return 0
 	}
-	return cluster.MaskOf(n.indexes()) &^ n.bad
+	return cluster.MaskOf(n.gpuIndexes()) &^ n.badGPUs
 }
 
-func (n *node) indexes() []int {
+func (n *node) gpuIndexes() []int {
 	out := make([]int, len(n.spec.GPUs))
 	for i, g := range n.spec.GPUs {
 		out[i] = g.Index
@@ -88,8 +89,8 @@ func (w *world) nodeChanged(n *node) {
 // recount updates a node's capacity and idle GPUs in the account.
 func (w *world) recount(n *node) {
 	usable := n.usable()
-	capacity := (usable | n.held).Count()
-	idle := (usable &^ n.held).Count()
+	capacity := (usable | n.heldGPUs).Count()
+	idle := (usable &^ n.heldGPUs).Count()
 	w.account.capacity += capacity - n.capacity
 	w.account.idle += idle - n.idle
 	if notify := w.options.Capacity; notify != nil && capacity != n.capacity {
@@ -107,7 +108,7 @@ func (w *world) occupy(a *attempt, rankings [][]string) {
 			ranking = rankings[i]
 		}
 		n := w.nodes[m.Node]
-		n.held |= cluster.MaskOf(m.GPUs)
+		n.heldGPUs |= cluster.MaskOf(m.GPUs)
 		n.attempts = append(n.attempts, a)
 		n.hasLanes = true
 		w.lanes.take(n, cluster.MaskOf(m.GPUs), a, ranking)
@@ -119,7 +120,7 @@ func (w *world) occupy(a *attempt, rankings [][]string) {
 func (w *world) vacate(a *attempt) {
 	for i, m := range a.members {
 		n := w.nodes[m.Node]
-		n.held &^= cluster.MaskOf(m.GPUs)
+		n.heldGPUs &^= cluster.MaskOf(m.GPUs)
 		n.attempts = slices.DeleteFunc(n.attempts, func(o *attempt) bool { return o == a })
 		w.recount(n)
 		w.downloads.released(a.job, m.Node)

@@ -14,7 +14,7 @@ func (w *world) execute(d scheduler.Decision) error {
 	switch d := d.(type) {
 	case scheduler.Start:
 		j := w.jobs[d.ID]
-		if j == nil || j.stage != waiting || d.Attempt != j.attempts+1 || d.Placement.GPUs() != d.GPUs || !w.free(d.Placement) || !j.canRestore(d.Placement) {
+		if j == nil || j.stage != waiting || d.Attempt != j.attempts+1 || d.Placement.GPUs() != d.GPUs || !w.isFree(d.Placement) || !j.canRestore(d.Placement) {
 			return fmt.Errorf("the scheduler made an invalid start: attempt %d of gang %s on %v", d.Attempt, d.ID, d.Placement)
 		}
 		w.start(j, d)
@@ -47,12 +47,12 @@ func (w *world) execute(d scheduler.Decision) error {
 	return nil
 }
 
-// free reports whether all GPUs of a placement exist and are unallocated.
-func (w *world) free(p gang.Placement) bool {
+// isFree reports whether all GPUs of a placement exist and are unallocated.
+func (w *world) isFree(p gang.Placement) bool {
 	for _, m := range p {
 		n := w.nodes[m.Node]
 		gpus := cluster.MaskOf(m.GPUs)
-		if n == nil || !cluster.MaskOf(n.indexes()).Has(gpus) || n.held&gpus != 0 {
+		if n == nil || !cluster.MaskOf(n.gpuIndexes()).Has(gpus) || n.heldGPUs&gpus != 0 {
 			return false
 		}
 	}
@@ -80,8 +80,8 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 		w.emit(d.ID, Resizing{a.gpus, d.To})
 	}
 	saving := a.paused
-	a.order = &d
-	if d.Mode == scheduler.Hard || a.job.Spec.Checkpoint == nil || w.now < a.from {
+	a.stopOrder = &d
+	if d.Mode == scheduler.Hard || a.job.Spec.Checkpoint == nil || w.now < a.progressAt {
 		w.requeue(a)
 		return
 	}
@@ -103,8 +103,8 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 // evacuating its node keeps its GPUs until the upload ends.
 func (w *world) saveAndStop(a *attempt) {
 	w.save(a)
-	w.emit(a.job.ID, Checkpointed{Seconds(a.done)})
-	a.awaitsUpload = a.job.hasSize() && a.order.Cause.Evacuates()
+	w.emit(a.job.ID, Checkpointed{Seconds(a.progress)})
+	a.awaitsUpload = a.job.hasCheckpointSize() && a.stopOrder.Cause.Evacuates()
 	if !a.awaitsUpload {
 		w.requeue(a)
 	}
@@ -112,7 +112,7 @@ func (w *world) saveAndStop(a *attempt) {
 
 // requeue ends an attempt that was ordered to stop, and queues its gang again.
 func (w *world) requeue(a *attempt) {
-	w.endForRestart(a, a.order.Cause)
+	w.endForRestart(a, a.stopOrder.Cause)
 	w.submit(a.job, time.Time{})
 }
 
@@ -120,7 +120,7 @@ func (w *world) requeue(a *attempt) {
 func (w *world) resume(a *attempt) {
 	w.emit(a.job.ID, CalledOff{})
 	a.updateProgress(w.now)
-	a.order = nil
+	a.stopOrder = nil
 	a.paused = false
 	a.awaitsUpload = false
 	w.scheduleNext(a)

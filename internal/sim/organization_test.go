@@ -25,7 +25,7 @@ func TestOrganization_TenTenantsGetTheShareOfOne(t *testing.T) {
 		for i := range 10 {
 			w.addTenant(scheduler.Tenant{Name: fmt.Sprint("t", i), Organization: "ten", Weight: rapid.SampledFrom([]float64{1, 100}).Draw(t, "weight")})
 		}
-		kinds := w.kinds("single", "production", w.gpus()/2, true, 2, 3, 4, 8)
+		kinds := w.drawKinds("single", "production", w.gpus()/2, true, 2, 3, 4, 8)
 		gap := rapid.SampledFrom([]float64{0, 1 / float64(w.gpus())}).Draw(t, "seconds between GPU-seconds")
 		var ten, one float64
 		events := 0
@@ -51,13 +51,13 @@ func TestOrganization_TenTenantsGetTheShareOfOne(t *testing.T) {
 				return events
 			}
 		}
-		t.Fatalf("ten tenants held %.0f GPU-seconds, and one tenant %.0f", ten, one)
+		t.Fatalf("ten tenants held %.0f GPU-seconds, and one tenant %.0f, want about the same", ten, one)
 		return events
 	})
 }
 
 func TestOrganization_DividesItsShareAmongItsTenants(t *testing.T) {
-	source := nodesBlock(12) + block(`organization "o"`, "weight = 2") + member("a", "o", "weight = 3") + member("b", "o", "")
+	source := nodesBlock(12) + block(`organization "o"`, "weight = 2") + tenantBlock("a", "o", "weight = 3") + tenantBlock("b", "o", "")
 	for _, tenant := range []string{"a", "b", "c"} {
 		source += block(fmt.Sprintf("gang %q", tenant), fmt.Sprintf(`tenant = %q; gpus = 8; count = 200; duration = "1m"`, tenant))
 	}
@@ -72,18 +72,18 @@ func TestOrganization_DividesItsShareAmongItsTenants(t *testing.T) {
 	}
 }
 
-func member(tenant, organization, more string) string {
-	return block(fmt.Sprintf("tenant %q", tenant), fmt.Sprintf("organization = %q;%s", organization, more))
+func tenantBlock(tenant, organization, attributes string) string {
+	return block(fmt.Sprintf("tenant %q", tenant), fmt.Sprintf("organization = %q;%s", organization, attributes))
 }
 
 // No gang here has a max_run. Gang X must have its first step within the time given.
 func TestOrganization_BoundsTheWaitOfAGang(t *testing.T) {
-	sure := block(`organization "o"`, "guaranteed = 16") + member("a", "o", "guaranteed = 8") + member("b", "o", "")
+	sure := block(`organization "o"`, "guaranteed = 16") + tenantBlock("a", "o", "guaranteed = 8") + tenantBlock("b", "o", "")
 	for name, c := range map[string]struct {
 		source string
 		within time.Duration
 	}{
-		"a tenant without a guarantee reclaims its organization's": {
+		"a tenant without a guarantee reclaims its organization's guarantee": {
 			nodesBlock(2) + sure + block(`gang "other"`, `gpus = 8; count = 2; duration = "9h"`) + block(`gang "X"`, `tenant = "b"; gpus = 16; at = "1m"; duration = "1m"`),
 			time.Second,
 		},
@@ -95,15 +95,15 @@ func TestOrganization_BoundsTheWaitOfAGang(t *testing.T) {
 			nodesBlock(2) + sure + block(`gang "first"`, `gpus = 16; duration = "1m"`) +
 				block(`gang "liar"`, `tier = "background"; gpus = 16; at = "1s"; estimate = "1s"; duration = "9h"`) +
 				block(`gang "X"`, `tenant = "b"; gpus = 8; at = "2m"; duration = "1m"`),
-			3 * time.Minute, // its slice
+			3 * time.Minute, // the time for which min_share credit protects the other gang
 		},
 		"a wide gang, while narrow gangs of another tenant fill the quota": {
-			nodesBlock(4) + block(`organization "o"`, "max_gpus = 16") + member("a", "o", "") + member("b", "o", "") +
+			nodesBlock(4) + block(`organization "o"`, "max_gpus = 16") + tenantBlock("a", "o", "") + tenantBlock("b", "o", "") +
 				block(`gang "b"`, `tenant = "b"; gpus = 4; count = 200; every = "7s"; duration = "1m"`) + block(`gang "X"`, `tenant = "a"; gpus = 16; at = "2m"; duration = "1m"`),
 			time.Minute,
 		},
 		"below a flood that is spread over tenants": {
-			nodesBlock(2) + block(`organization "o"`, "") + member("a", "o", "weight = 1000") + member("b", "o", "weight = 1000") +
+			nodesBlock(2) + block(`organization "o"`, "") + tenantBlock("a", "o", "weight = 1000") + tenantBlock("b", "o", "weight = 1000") +
 				block(`gang "a"`, `tenant = "a"; tier = "interactive"; gpus = 8; count = 100; duration = "20s"`) +
 				block(`gang "b"`, `tenant = "b"; tier = "interactive"; gpus = 8; count = 100; duration = "20s"`) +
 				block(`gang "c"`, `tenant = "c"; tier = "interactive"; gpus = 8; duration = "40s"`) + block(`gang "X"`, `tenant = "c"; gpus = 8; at = "1m"; duration = "1m"`),
@@ -114,14 +114,14 @@ func TestOrganization_BoundsTheWaitOfAGang(t *testing.T) {
 			lives := simulateSource(t, c.source, time.Hour)
 			x := lives[slices.IndexFunc(lives, func(l Life) bool { return l.Gang.ID == "X" })]
 			if wait := x.FirstStep - x.Gang.At; x.Attempts == 0 || wait > c.within {
-				t.Errorf("it waits %s, want at most %s", wait, c.within)
+				t.Errorf("gang X waited %s, want at most %s", wait, c.within)
 			}
 		})
 	}
 }
 
 func TestOrganization_KeepsItsGuaranteeAgainstAReclaim(t *testing.T) {
-	source := nodesBlock(2) + block(`organization "o"`, "guaranteed = 8") + member("a", "o", "") + member("b", "o", "") + block(`tenant "c"`, "guaranteed = 16") +
+	source := nodesBlock(2) + block(`organization "o"`, "guaranteed = 8") + tenantBlock("a", "o", "") + tenantBlock("b", "o", "") + block(`tenant "c"`, "guaranteed = 16") +
 		block(`gang "a"`, `tenant = "a"; gpus = 8; duration = "1h"`) + block(`gang "b"`, `tenant = "b"; gpus = 8; duration = "1h"`) +
 		block(`gang "c"`, `tenant = "c"; gpus = 8; count = 2; at = "1m"; duration = "1h"`)
 	started := 0

@@ -46,6 +46,6 @@ func encode(r Record) ([]byte, error) {
 	if err := e.Encode(r.Fact); err != nil {
 		return nil, err
 	}
-	line := b.Bytes() // {head,{fact}\n
+	line := b.Bytes() // line is now {head,{fact}\n, so remove the second opening brace
 	return append(line[:start], line[start+1:]...), nil
 }

@@ -16,7 +16,7 @@ func TestParking_TimeToFirstStep(t *testing.T) {
 	}
 	const a, b, c = `model = "a"`, `model = "b"`, `model = "c"`
 	both := gangBlock("first", "0s", 8, a) + gangBlock("second", "60s", 8, b)
-	long := func(duration string) string { // it has loaded after 41 s
+	long := func(duration string) string { // its model has loaded after 41 s
 		return "gang \"long\" {\n gpus = 8\n model = \"a\"\n duration = \"" + duration + "\"\n}\n"
 	}
 	for name, c := range map[string]struct {
@@ -58,32 +58,33 @@ func withParking(s *config.Scenario) *config.Scenario {
 	return s
 }
 
-// shadowed repeats each decision in an engine without a cache, which is regularly restored from a snapshot.
-type shadowed struct {
+// shadowedEngine repeats each decision in a second engine, and compares the results. That engine has no cache, and is
+// regularly restored from a snapshot.
+type shadowedEngine struct {
 	*scheduler.Engine
 	t         *testing.T
 	shadow    *scheduler.Engine
 	decisions int
 }
 
-func (e *shadowed) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+func (e *shadowedEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	e.decisions++
 	if e.decisions%50 == 1 {
 		var err error
 		e.shadow, err = scheduler.Restore(e.Rules(), e.Snapshot())
 		if err != nil || e.Cluster().Check() != nil {
-			e.t.Fatalf("at %s: %v, %v", now, err, e.Cluster().Check())
+			e.t.Fatalf("at %s, Restore returned %v and the cluster's Check returned %v", now, err, e.Cluster().Check())
 		}
 		e.shadow.DisableCache()
 	}
 	got, err := e.Engine.Apply(event, now)
 	if want, _ := e.shadow.Apply(event, now); !reflect.DeepEqual(got, want) {
-		e.t.Fatalf("at %s: decided %+v, and the shadow %+v", now, got, want)
+		e.t.Fatalf("at %s the engine decided %+v, but the uncached engine decided %+v", now, got, want)
 	}
 	return got, err
 }
 
 func TestParking_SameDecisionsWithoutCacheAndAfterRestore(t *testing.T) {
 	s := withParking(peakHour(t, 16))
-	runPeakHour(t, s, &shadowed{Engine: scheduler.New(s.EngineRules()), t: t})
+	runPeakHour(t, s, &shadowedEngine{Engine: scheduler.New(s.EngineRules()), t: t})
 }

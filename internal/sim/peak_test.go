@@ -105,7 +105,7 @@ func runPeakHour(tb testing.TB, s *config.Scenario, e Engine) (goodput, delay fl
 	return goodput, delay / interactive
 }
 
-func TestWarmPoolsRaiseGoodputInThePeakHour(t *testing.T) {
+func TestPeakHour_WarmPoolsRaiseGoodput(t *testing.T) {
 	s := peakHour(t, 64)
 	rules := s.EngineRules()
 	goodput, delay := runPeakHour(t, s, scheduler.New(rules))
@@ -114,19 +114,19 @@ func TestWarmPoolsRaiseGoodputInThePeakHour(t *testing.T) {
 	}
 	rules.Policy.NoWarmPools = true
 	if g, d := runPeakHour(t, s, scheduler.New(rules)); goodput < g+0.1 || delay > d/5 {
-		t.Errorf("goodput %.3f and delay %.1f s; without warm pools %.3f and %.1f s", goodput, delay, g, d)
+		t.Errorf("goodput %.3f and delay %.1f s; without warm pools %.3f and %.1f s; want 0.1 more goodput and a fifth of the delay", goodput, delay, g, d)
 	}
 }
 
-// peakRules has the agent's defaults.
+// peakRules returns the scenario's rules with the agent's defaults.
 func peakRules(s *config.Scenario) scheduler.Config {
 	rules := s.EngineRules()
 	rules.Opening = time.Second
 	return rules
 }
 
-// If each background gang forces production gangs to evict idle lanes, goodput is below 87 %.
-func TestLowerTiersDoNotForceLoadsOnAFullCluster(t *testing.T) {
+// Goodput would be below 87 % if each background gang forced production gangs to evict idle lanes.
+func TestPeakHour_LowerTiersDoNotForceLoads(t *testing.T) {
 	s := peakHour(t, 200)
 	if goodput, delay := runPeakHour(t, s, scheduler.New(peakRules(s))); goodput < 0.875 || delay > 3 {
 		t.Errorf("goodput %.3f and delay %.1f s, want at least 0.875 and at most 3 s", goodput, delay)

@@ -16,7 +16,7 @@ import (
 // Under an endless stream of preemptors, a gang starts only a few times in a row from the same
 // checkpoint: protection doubles from 30 s until it covers the longest run.
 func TestPreemption_EveryGangMakesNetProgress(t *testing.T) {
-	const maxFruitless = 4
+	const maxStartsWithoutProgress = 4
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), 0)
 		w.end = 30 * longestRun
@@ -28,7 +28,7 @@ func TestPreemption_EveryGangMakesNetProgress(t *testing.T) {
 		}
 		w.addModel(tenantNames[0])
 		w.addModel(tenantNames[1])
-		w.streamModel("interactive", model("model of the preemptors"), rapid.SampledFrom([]float64{0.1, 0.5, 0.9}).Draw(t, "load"), 2, 8)
+		w.addModelStream("interactive", model("model of the preemptors"), rapid.SampledFrom([]float64{0.1, 0.5, 0.9}).Draw(t, "load"), 2, 8)
 		for range rapid.IntRange(1, 3).Draw(t, "victims") {
 			spec := &gang.Spec{
 				Name: "victim", Tenant: "b", Tier: rapid.SampledFrom([]string{"production", "background"}).Draw(t, "tier"), Model: model("model"),
@@ -38,16 +38,16 @@ func TestPreemption_EveryGangMakesNetProgress(t *testing.T) {
 			w.arrive(0, gangKind{spec, longestRun})
 		}
 		from := make(map[gang.ID]Seconds)
-		fruitless := make(map[gang.ID]int)
+		startsWithoutProgress := make(map[gang.ID]int)
 		return w.simulate(func(r Record) error {
-			if s, is := r.Fact.(Started); is {
-				fruitless[r.Gang]++
+			if s, ok := r.Fact.(Started); ok {
+				startsWithoutProgress[r.Gang]++
 				if s.ResumedFrom > from[r.Gang] {
 					from[r.Gang] = s.ResumedFrom
-					fruitless[r.Gang] = 1
+					startsWithoutProgress[r.Gang] = 1
 				}
-				if fruitless[r.Gang] > maxFruitless {
-					return fmt.Errorf("%s has started %d times from %s", r.Gang, fruitless[r.Gang], time.Duration(s.ResumedFrom))
+				if startsWithoutProgress[r.Gang] > maxStartsWithoutProgress {
+					return fmt.Errorf("gang %s has started %d times from the same progress, %s", r.Gang, startsWithoutProgress[r.Gang], time.Duration(s.ResumedFrom))
 				}
 			}
 			return nil

@@ -32,73 +32,73 @@ func (c *countingEngine) Apply(event scheduler.Event, now time.Time) ([]schedule
 // randomStopEngine wraps the engine, and adds random stops, resizes and cancellations of stops to its decisions.
 type randomStopEngine struct {
 	countingEngine
-	t       *rapid.T
-	at      time.Time
-	left    int
-	running []scheduler.Start
-	pinned  map[gang.ID]bool
-	ordered map[scheduler.Seat]bool
+	t          *rapid.T
+	at         time.Time
+	ordersLeft int
+	running    []scheduler.Start
+	pinned     map[gang.ID]bool
+	ordered    map[scheduler.Seat]bool
 }
 
 // Apply adds random orders to the engine's decisions.
-func (m *randomStopEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
-	m.dropEnded(event)
-	out, err := m.countingEngine.Apply(event, now)
+func (engine *randomStopEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	engine.dropEnded(event)
+	out, err := engine.countingEngine.Apply(event, now)
 	out = slices.DeleteFunc(out, func(d scheduler.Decision) bool { _, stops := d.(scheduler.Stop); return stops })
 	for _, d := range out {
 		if s, ok := d.(scheduler.Start); ok {
-			m.running = append(m.running, s)
+			engine.running = append(engine.running, s)
 		}
 	}
-	if m.left == 0 || now.Before(m.at) || len(m.running) == 0 {
+	if engine.ordersLeft == 0 || now.Before(engine.at) || len(engine.running) == 0 {
 		return out, err
 	}
-	m.left--
-	m.at = now.Add(time.Duration(rapid.IntRange(0, 20_000).Draw(m.t, "pause")) * time.Millisecond)
-	victim := rapid.SampledFrom(m.running).Draw(m.t, "victim")
+	engine.ordersLeft--
+	engine.at = now.Add(time.Duration(rapid.IntRange(0, 20_000).Draw(engine.t, "pause")) * time.Millisecond)
+	victim := rapid.SampledFrom(engine.running).Draw(engine.t, "victim")
 	seat := scheduler.Seat{ID: victim.ID, Attempt: victim.Attempt}
-	if m.ordered[seat] && rapid.Bool().Draw(m.t, "call off") {
-		delete(m.ordered, seat)
+	if engine.ordered[seat] && rapid.Bool().Draw(engine.t, "call off") {
+		delete(engine.ordered, seat)
 		return append(out, scheduler.CallOff{ID: victim.ID, Attempt: victim.Attempt}), err
 	}
 	causes := []scheduler.Cause{scheduler.Drained, scheduler.Spot, scheduler.Resized}
-	if !m.pinned[victim.ID] {
+	if !engine.pinned[victim.ID] {
 		causes = append(causes, scheduler.Preempted)
 	}
 	stop := scheduler.Stop{
-		ID: victim.ID, Attempt: victim.Attempt, Cause: rapid.SampledFrom(causes).Draw(m.t, "cause"),
-		Mode: rapid.SampledFrom([]scheduler.Mode{scheduler.Graceful, scheduler.Hard}).Draw(m.t, "mode"), For: "another", To: victim.GPUs + 1,
+		ID: victim.ID, Attempt: victim.Attempt, Cause: rapid.SampledFrom(causes).Draw(engine.t, "cause"),
+		Mode: rapid.SampledFrom([]scheduler.Mode{scheduler.Graceful, scheduler.Hard}).Draw(engine.t, "mode"), For: "another", To: victim.GPUs + 1,
 	}
-	if rapid.Bool().Draw(m.t, "hurry") {
-		stop.By = now.Add(time.Duration(rapid.IntRange(0, 5).Draw(m.t, "grace")) * time.Second)
+	if rapid.Bool().Draw(engine.t, "hurry") {
+		stop.By = now.Add(time.Duration(rapid.IntRange(0, 5).Draw(engine.t, "grace")) * time.Second)
 	}
-	m.ordered[seat] = true
+	engine.ordered[seat] = true
 	return append(out, stop), err
 }
 
 // dropEnded removes the attempts that an event releases.
-func (m *randomStopEngine) dropEnded(event scheduler.Event) {
+func (engine *randomStopEngine) dropEnded(event scheduler.Event) {
 	switch e := event.(type) {
 	case scheduler.Together:
 		for _, one := range e {
-			m.dropEnded(one)
+			engine.dropEnded(one)
 		}
 	case scheduler.Release:
-		m.running = slices.DeleteFunc(m.running, func(s scheduler.Start) bool { return s.ID == e.Seat.ID && s.Attempt == e.Seat.Attempt })
+		engine.running = slices.DeleteFunc(engine.running, func(s scheduler.Start) bool { return s.ID == e.Seat.ID && s.Attempt == e.Seat.Attempt })
 	}
 }
 
 // Next also returns the time at which the next random order may be added.
-func (m *randomStopEngine) Next() (time.Time, bool) {
-	at, wants := m.Engine.Next()
-	if m.left > 0 && len(m.running) > 0 && (!wants || m.at.Before(at)) {
-		return m.at, true
+func (engine *randomStopEngine) Next() (time.Time, bool) {
+	at, wants := engine.Engine.Next()
+	if engine.ordersLeft > 0 && len(engine.running) > 0 && (!wants || engine.at.Before(at)) {
+		return engine.at, true
 	}
 	return at, wants
 }
 
 // In random simulations, every gang finishes, all invariants hold, and a second run has the same output.
-func TestRandomScenarios(t *testing.T) {
+func TestRandomScenarios_FinishAndKeepInvariants(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
 		src := drawScenario(t)
 		s, err := config.ParseScenario("drawn.hcl", []byte(src))
@@ -111,14 +111,14 @@ func TestRandomScenarios(t *testing.T) {
 			t.Fatalf("%v; unfinished: %v\n%s\n%s", err, left, src, out)
 		}
 		if again, _, _ := simulate(s, scheduler.New(s.Rules), Forever); again != out {
-			t.Fatalf("played again it gives something else:\n%s\nand\n%s", out, again)
+			t.Fatalf("two runs have different output:\n%s\nand\n%s", out, again)
 		}
 		return e.events
 	})
 }
 
-// The same holds with stops of every kind at random times.
-func TestRandomScenariosWithStops(t *testing.T) {
+// Every gang also finishes, and all invariants hold, with stops of every kind at random times.
+func TestRandomScenarios_FinishDespiteRandomStops(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
 		src := drawScenario(t)
 		s, err := config.ParseScenario("drawn.hcl", []byte(src))
@@ -127,14 +127,14 @@ func TestRandomScenariosWithStops(t *testing.T) {
 		}
 		rules := s.Rules
 		rules.Policy.NoPreemption = true // so that no gang waits for victims that the engine itself would stop
-		m := &randomStopEngine{countingEngine: countingEngine{Engine: scheduler.New(rules)}, t: t, at: epoch, left: 30, pinned: make(map[gang.ID]bool), ordered: make(map[scheduler.Seat]bool)}
+		engine := &randomStopEngine{countingEngine: countingEngine{Engine: scheduler.New(rules)}, t: t, at: epoch, ordersLeft: 30, pinned: make(map[gang.ID]bool), ordered: make(map[scheduler.Seat]bool)}
 		for _, g := range s.Gangs {
-			m.pinned[g.ID] = g.Spec.Pinned
+			engine.pinned[g.ID] = g.Spec.Pinned
 		}
-		out, checker, err := simulate(s, m, Forever)
+		out, checker, err := simulate(s, engine, Forever)
 		if left := checker.Unfinished(); err != nil || len(left) > 0 {
 			t.Fatalf("%v; unfinished: %v\n%s\n%s", err, left, src, out)
 		}
-		return m.events
+		return engine.events
 	})
 }

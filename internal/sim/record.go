@@ -60,7 +60,7 @@ type Pending struct {
 	Reason string          `json:"reason"`
 }
 
-// Reserved records a gang's new or changed reservation. MovedBy is the cause if the start moved later.
+// Reserved records a gang's new or changed reservation. If the start moved to a later time, MovedBy names the cause.
 type Reserved struct {
 	Start   Seconds `json:"start"`
 	MovedBy string  `json:"moved_by,omitempty"`
@@ -127,7 +127,7 @@ type Stopped struct {
 	Lost Amount `json:"lost"`
 }
 
-// The causes of stops that the engine did not order.
+// These are the causes of stops that the engine did not order.
 const (
 	CauseFinished     scheduler.Cause = "finished"
 	CauseNodeLost     scheduler.Cause = "node_lost"
@@ -145,7 +145,7 @@ type Finished struct {
 // Outcome is how a gang ended.
 type Outcome string
 
-// The outcomes.
+// These are the possible outcomes.
 const (
 	Succeeded Outcome = "succeeded"
 	Failed    Outcome = "failed"

@@ -19,11 +19,11 @@ func TestReservation_NotDelayedByLaterGangs(t *testing.T) {
 	soak.Check(t, 100_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), 0)
 		for range rapid.IntRange(1, 3).Draw(t, "streams") {
-			w.stream(w.kinds("a", "production", w.gpus(), false, 1, 2, 4, 8, 16, 24, w.gpus()), rapid.SampledFrom([]float64{0.3, 0.6, 1.1}).Draw(t, "load"))
+			w.addStream(w.drawKinds("a", "production", w.gpus(), false, 1, 2, 4, 8, 16, 24, w.gpus()), rapid.SampledFrom([]float64{0.3, 0.6, 1.1}).Draw(t, "load"))
 		}
 		w.addTenant(scheduler.Tenant{Name: "a", Weight: 1})
-		p := reservationChecker{starts: make(map[gang.ID]time.Duration), position: make(map[gang.ID]int)}
-		return w.simulate(p.observe)
+		c := reservationChecker{starts: make(map[gang.ID]time.Duration), position: make(map[gang.ID]int)}
+		return w.simulate(c.observe)
 	})
 }
 
@@ -36,31 +36,31 @@ type reservationChecker struct {
 	first int
 }
 
-func (p *reservationChecker) observe(r Record) error {
-	if r.At > p.at {
-		p.at = r.At
-		p.first = len(p.position)
+func (c *reservationChecker) observe(r Record) error {
+	if r.At > c.at {
+		c.at = r.At
+		c.first = len(c.position)
 	}
 	switch f := r.Fact.(type) {
 	case Submitted:
-		p.position[r.Gang] = len(p.position)
+		c.position[r.Gang] = len(c.position)
 	case Reserved:
-		return p.moves(r.Gang, time.Duration(f.Start))
+		return c.checkMove(r.Gang, time.Duration(f.Start))
 	case Started:
-		err := p.moves(r.Gang, r.At)
-		delete(p.starts, r.Gang)
+		err := c.checkMove(r.Gang, r.At)
+		delete(c.starts, r.Gang)
 		return err
 	}
 	return nil
 }
 
-func (p *reservationChecker) moves(id gang.ID, to time.Duration) error {
-	position := p.position[id]
-	previous, before := p.starts[id]
-	p.starts[id] = to
-	if before && to > previous && p.first >= position {
-		return fmt.Errorf("%s was to start at %s, and at %s it is to at %s, though nothing changed for those before it", id, previous, p.at, to)
+func (c *reservationChecker) checkMove(id gang.ID, to time.Duration) error {
+	position := c.position[id]
+	previous, hadReservation := c.starts[id]
+	c.starts[id] = to
+	if hadReservation && to > previous && c.first >= position {
+		return fmt.Errorf("gang %s was reserved for %s; at %s that moved to %s, although nothing changed for the gangs before it", id, previous, c.at, to)
 	}
-	p.first = min(p.first, position)
+	c.first = min(c.first, position)
 	return nil
 }

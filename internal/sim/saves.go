@@ -11,10 +11,10 @@ import (
 )
 
 // checkpoint tracks the location of the saves of a gang with a checkpoint_size. A save counts once it is on the
-// nodes' disks, and is uploaded afterwards. A newer save replaces an upload in progress. The saves of other gangs are
-// available everywhere immediately, and leave this at its zero value.
+// nodes' disks, and is uploaded afterwards. A newer save replaces an upload in progress. A gang without a
+// checkpoint_size leaves this at its zero value, and its saves are available everywhere immediately.
 type checkpoint struct {
-	// home lists, by member, the nodes that have the newest save.
+	// home lists the nodes that have the newest save on disk, indexed by member.
 	home []string
 	// uploading is the upload of the newest save, or nil if none is in progress.
 	uploading *upload
@@ -22,14 +22,14 @@ type checkpoint struct {
 	durable time.Duration
 }
 
-// upload is one save on its way to the blob store.
+// upload is a save that is being uploaded to the blob store.
 type upload struct {
-	done time.Duration
-	gpus int
+	progress time.Duration
+	gpus     int
 }
 
-// hasSize reports whether the gang's saves take time to write and to upload.
-func (j *job) hasSize() bool { return j.Upload > 0 }
+// hasCheckpointSize reports whether the gang's saves take time to write and to upload.
+func (j *job) hasCheckpointSize() bool { return j.Upload > 0 }
 
 // uploadState returns the gang's upload state, which determines where it can start.
 func (j *job) uploadState() scheduler.Upload {
@@ -44,9 +44,9 @@ func (j *job) uploadState() scheduler.Upload {
 	return scheduler.UploadAtHome
 }
 
-// download returns the time that the members of a placement take to fetch the files that they lack.
-func (j *job) download(p gang.Placement) time.Duration {
-	if j.done == 0 {
+// downloadTime returns the time that the members of a placement take to fetch the files that they lack.
+func (j *job) downloadTime(p gang.Placement) time.Duration {
+	if j.progress == 0 {
 		return 0
 	}
 	home := j.checkpoint.home
@@ -81,7 +81,7 @@ func (w *world) pauseToSave(a *attempt) {
 	a.updateProgress(w.now)
 	a.paused = true
 	w.timers.scheduleAttempt(a, w.now+a.job.Spec.Checkpoint.Cost, func() {
-		if a.order != nil { // it was ordered to stop meanwhile
+		if a.stopOrder != nil { // the attempt was ordered to stop during the save
 			w.saveAndStop(a)
 			return
 		}
@@ -95,25 +95,25 @@ func (w *world) pauseToSave(a *attempt) {
 func (w *world) save(a *attempt) {
 	j := a.job
 	a.updateProgress(w.now)
-	a.savedRan = a.ran
-	a.saved = a.done
-	w.queueEvents(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.done, Upload: j.Upload})
-	if !j.hasSize() {
+	a.savedRunTime = a.runTime
+	a.savedProgress = a.progress
+	w.queueEvents(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.progress, Upload: j.Upload})
+	if !j.hasCheckpointSize() {
 		return
 	}
-	u := &upload{done: a.done, gpus: a.gpus}
+	u := &upload{progress: a.progress, gpus: a.gpus}
 	j.checkpoint.home = nodesOf(a.members)
 	j.checkpoint.uploading = u
 	w.uploading[j] = true
-	w.timers.schedule(w.now+j.Upload, 0, func() { w.uploaded(j, u) })
+	w.timers.schedule(w.now+j.Upload, 0, func() { w.completeUpload(j, u) })
 }
 
-// uploaded makes a save durable, unless it was replaced or lost.
-func (w *world) uploaded(j *job, u *upload) {
+// completeUpload makes a save durable, unless it was replaced or lost.
+func (w *world) completeUpload(j *job, u *upload) {
 	if j.checkpoint.uploading != u {
 		return
 	}
-	j.checkpoint.durable = u.done
+	j.checkpoint.durable = u.progress
 	w.endUpload(j)
 	if a := j.attempt; a != nil && a.awaitsUpload {
 		w.requeue(a)
@@ -124,11 +124,11 @@ func (w *world) endUpload(j *job) {
 	j.checkpoint.uploading = nil
 	delete(w.uploading, j)
 	if j.stage == waiting {
-		w.queueEvents(scheduler.CheckpointSet{ID: j.ID, Home: j.checkpoint.home, Done: j.done})
+		w.queueEvents(scheduler.CheckpointSet{ID: j.ID, Home: j.checkpoint.home, Done: j.progress})
 	}
 }
 
-// loseUploads rolls back the gangs whose uploads depend on a lost node to their durable checkpoints.
+// loseUploads handles the loss of a node. Each gang whose upload needs that node falls back to its durable checkpoint.
 func (w *world) loseUploads(n *node) {
 	for _, j := range slices.SortedFunc(maps.Keys(w.uploading), bySeq) {
 		if j.stage != finished && slices.Contains(j.checkpoint.home, n.spec.ID) {
@@ -143,16 +143,16 @@ func bySeq(a, b *job) int { return cmp.Compare(a.seq, b.seq) }
 func (w *world) fallBack(j *job) {
 	c := &j.checkpoint
 	if a := j.attempt; a != nil {
-		a.savedRan = max(0, a.savedRan-scaled(a.saved-c.durable, 1/a.rate))
-		a.saved = c.durable
+		a.savedRunTime = max(0, a.savedRunTime-scaled(a.savedProgress-c.durable, 1/a.rate))
+		a.savedProgress = c.durable
 	}
-	if j.done > c.durable { // earlier attempts counted the lost progress as useful
-		lost := min(j.kept, float64(c.uploading.gpus)*(j.done-c.durable).Seconds())
+	if j.progress > c.durable { // earlier attempts counted the lost progress as useful
+		lost := min(j.usefulGPUSeconds, float64(c.uploading.gpus)*(j.progress-c.durable).Seconds())
 		w.account.useful -= lost
 		w.account.lost += lost
-		j.kept -= lost
-		j.lost += lost
-		j.done = c.durable
+		j.usefulGPUSeconds -= lost
+		j.lostGPUSeconds += lost
+		j.progress = c.durable
 	}
 	c.home = nil
 	w.endUpload(j)

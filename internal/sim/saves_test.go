@@ -9,7 +9,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// At the default bandwidths, a checkpoint of 200 GB takes these times.
+// localSave and upload are the times that a checkpoint of 200 GB takes at the default bandwidths.
 const (
 	localSave = 66667 * time.Millisecond
 	upload    = 400 * time.Second
@@ -19,7 +19,7 @@ const (
 	shared = `checkpoint_size = "190735MiB"; checkpoint { layout = "shared" }`
 )
 
-func wantAbout(t *testing.T, what string, got, want time.Duration) {
+func checkAbout(t *testing.T, what string, got, want time.Duration) {
 	t.Helper()
 	if (got - want).Abs() > rounding {
 		t.Errorf("%s: got %s, want %s", what, got, want)
@@ -35,7 +35,8 @@ func TestSaves_WeekOfTrainingBesideDrafts(t *testing.T) {
 	s.Write(text)
 	h := s.Run(t, Week)
 	h.AllStartWithin("draft", localSave+rounding)
-	// Each hour has a draft, a restore and a periodic save. The draft costs a save, or the work of less than two.
+	// Each hour has a draft, a restore and a periodic save. A draft costs the training one save, or less than two
+	// save times of lost work.
 	want := 167 * (time.Hour - 30*time.Second - 6*localSave)
 	if saved := time.Duration(h.Gangs["training"].Last().ResumedFrom); saved < want {
 		t.Errorf("the training saved %s of work, want at least %s", saved, want)
@@ -48,9 +49,9 @@ func TestSaves_WhereAVictimResumes(t *testing.T) {
 		checkpoint                string
 		preemptor, wait, download time.Duration
 	}{
-		"at home, once a short preemptor ends": {large, 30 * time.Second, 30 * time.Second, 0},
-		"at home, once it has uploaded":        {shared, 30 * time.Second, upload, 0},
-		"elsewhere, once it has uploaded":      {large, Day, upload, upload / 2},
+		"on the same nodes, once a short preemptor ends": {large, 30 * time.Second, 30 * time.Second, 0},
+		"on the same nodes, after the upload":            {shared, 30 * time.Second, upload, 0},
+		"on other nodes, after the upload":               {large, Day, upload, upload / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := OnNodes(3)
@@ -61,14 +62,14 @@ func TestSaves_WhereAVictimResumes(t *testing.T) {
 			h.LosesNothing()
 			first := h.Gangs["training"].Attempts[0]
 			second := h.Gangs["training"].Last()
-			wantAbout(t, "the draft's wait", h.Gangs["draft"].Last().From-arrives, localSave)
-			wantAbout(t, "the training's wait", second.From-first.To, c.wait)
-			wantAbout(t, "the download", time.Duration(second.Download), c.download)
+			checkAbout(t, "the draft's wait", h.Gangs["draft"].Last().From-arrives, localSave)
+			checkAbout(t, "the training's wait", second.From-first.To, c.wait)
+			checkAbout(t, "the download", time.Duration(second.Download), c.download)
 		})
 	}
 }
 
-func TestSaves_LostNodeTakesItsUploadWithIt(t *testing.T) {
+func TestSaves_NodeLossLosesUnfinishedUpload(t *testing.T) {
 	const interval = 50 * localSave
 	for name, c := range map[string]struct{ lostAt, resumes time.Duration }{
 		"during the upload": {90*time.Minute + 3*time.Minute, interval},
@@ -80,7 +81,7 @@ func TestSaves_LostNodeTakesItsUploadWithIt(t *testing.T) {
 			s.Gang("draft", "app", 8, 90*time.Minute, 20*time.Minute, Interactive)
 			s.Outage(c.lostAt, 2*time.Hour, "n-1")
 			h := s.Run(t, 3*time.Hour)
-			wantAbout(t, "the checkpoint", time.Duration(h.Gangs["training"].Last().ResumedFrom), c.resumes)
+			checkAbout(t, "the checkpoint", time.Duration(h.Gangs["training"].Last().ResumedFrom), c.resumes)
 		})
 	}
 }
@@ -91,7 +92,7 @@ func TestSaves_DrainWaitsForTheUpload(t *testing.T) {
 	s.Block("event", `at = "10m"; kind = "drain"; node = "n-0"`)
 	h := s.Run(t, time.Hour)
 	h.LosesNothing()
-	wantAbout(t, "the stop", h.Gangs["training"].Attempts[0].To, 10*time.Minute+localSave+upload)
+	checkAbout(t, "the stop", h.Gangs["training"].Attempts[0].To, 10*time.Minute+localSave+upload)
 }
 
 func TestSaves_GangGrowsOnceAfterItsUpload(t *testing.T) {
@@ -109,8 +110,8 @@ func TestSaves_VictimKeepsItsPosition(t *testing.T) {
 		checkpoint string
 		wait       time.Duration
 	}{
-		"it can resume at home":   {large, 30*time.Second + rounding},
-		"it waits for its upload": {shared, Reviewed},
+		"the victim can resume on the same nodes": {large, 30*time.Second + rounding},
+		"the victim waits for its upload":         {shared, Reviewed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := OnNodes(2)
@@ -119,7 +120,7 @@ func TestSaves_VictimKeepsItsPosition(t *testing.T) {
 			s.Drafts(1, 30*time.Minute, 0)
 			training := s.Run(t, 3*time.Hour).Gangs["training"]
 			if wait := training.Waits[1].To - training.Waits[1].From; wait > c.wait {
-				t.Errorf("it waited %s behind later gangs, want at most %s", wait, c.wait)
+				t.Errorf("the victim waited %s behind later gangs, want at most %s", wait, c.wait)
 			}
 		})
 	}

@@ -25,7 +25,7 @@ type Engine interface {
 // Forever is the Options.Until of a simulation that runs until nothing more can happen.
 const Forever = time.Duration(math.MaxInt64)
 
-// Limits that stop a simulation that would never end.
+// These limits stop a simulation that would never end. A round is one call of the engine.
 const (
 	// A simulation may have maxRounds decisions, plus roundsPerItem for each gang and event.
 	maxRounds     = 1_000_000
@@ -63,7 +63,7 @@ type Estimator interface {
 // of each gang, in scenario order. An error from emit ends the simulation. Any other error means that the engine and
 // the simulator disagree.
 func Run(s *config.Scenario, e Engine, o Options, emit func(Record) error) ([]Life, error) {
-	if bare, is := e.(*scheduler.Engine); is && o.Brief { // a wrapper may record the waits
+	if bare, ok := e.(*scheduler.Engine); ok && o.Brief { // only an unwrapped engine, because a wrapper may record the waits
 		bare.OmitWaits()
 	}
 	w := newWorld(s, e, o, emit)
@@ -75,7 +75,7 @@ func Run(s *config.Scenario, e Engine, o Options, emit func(Record) error) ([]Li
 
 // run is the main loop. It advances the clock to the next timer, fires all timers that are due, and lets the engine decide.
 func (w *world) run(until time.Duration) error {
-	for (w.unfinished > 0 || w.downloads.unfinished()) && w.err == nil {
+	for (w.unfinished > 0 || w.downloads.hasUnfinished()) && w.err == nil {
 		at, due := w.next()
 		if w.downloads.stepBefore(at, due, until) {
 			continue
@@ -139,8 +139,8 @@ func (w *world) decide() error {
 		event = scheduler.Together(w.events)
 	}
 	w.events = nil
-	decisions, refused := w.engine.Apply(event, w.clock())
-	if err := w.rejectRefused(refused, decisions); err != nil {
+	decisions, refusals := w.engine.Apply(event, w.clock())
+	if err := w.rejectRefused(refusals, decisions); err != nil {
 		return err
 	}
 	for _, d := range decisions {

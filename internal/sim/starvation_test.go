@@ -27,7 +27,7 @@ func TestStarvation_BoundsTheWaitOfAGang(t *testing.T) {
 		source string
 		within time.Duration
 	}{
-		"behind a kept gang that has lost a node": {
+		"behind a gang that keeps the head of the queue but has lost a node": {
 			nodesBlock(2) + target + block(`gang "long"`, `gpus = 8; duration = "20m"`) + block(`gang "wide"`, `gpus = 16; at = "1s"; duration = "1m"`) +
 				block(`gang "s"`, `gpus = 8; count = 200; every = "25s"; at = "10m"; duration = "30s"`) +
 				block(`gang "X"`, `gpus = 8; at = "9m"; duration = "30m"`) + block("event", `at = "8m"; kind = "node_down"; node = "n-1"`),
@@ -62,7 +62,7 @@ func TestStarvation_BoundsTheWaitOfAGang(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, l := range simulateSource(t, c.source, 2*time.Hour) {
 				if wait := l.FirstStep - l.Gang.At; l.Gang.ID == "X" && wait > c.within {
-					t.Errorf("it waits %s, want at most %s", wait, c.within)
+					t.Errorf("gang X waited %s, want at most %s", wait, c.within)
 				}
 			}
 		})
@@ -79,7 +79,7 @@ func TestTargetWait_KeepsFairSharesBesideAHeavyTenant(t *testing.T) {
 		held[l.Gang.Spec.Tenant] += l.Held
 	}
 	if held["b"] < 0.95*held["a"] {
-		t.Errorf("GPU-seconds by tenant: %v", held)
+		t.Errorf("GPU-seconds by tenant: %v; want b to have at least 95 %% of a's", held)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestFairShare_HoldsAgainstAFloodOfNarrowGangs(t *testing.T) {
 			held[l.Gang.Spec.Tenant] += l.Held
 		}
 		if held["b"] < 2*held["a"] {
-			t.Errorf("GPU-seconds by tenant on %d nodes: %v; b has three times the weight", nodes, held)
+			t.Errorf("GPU-seconds by tenant on %d nodes: %v; want b, with three times the weight, to have at least twice a's", nodes, held)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 type Summary struct {
 	GPUSeconds  GPUSeconds `json:"gpu_seconds"`
 	Utilization Amount     `json:"utilization"` // the allocated fraction of the capacity
-	// Preemptions counts the attempts that were stopped for another gang or moved. Moves counts the latter.
+	// Preemptions counts the attempts that were stopped for another gang or moved. Moves counts only the moved ones.
 	Preemptions int                      `json:"preemptions"`
 	Moves       int                      `json:"moves,omitempty"`
 	PerTenant   map[string]TenantSummary `json:"per_tenant"`
@@ -58,7 +58,7 @@ type waits struct {
 	mean, p50, p99 *Seconds
 }
 
-// TenantSummary is what a tenant or organization held, and how long its gangs waited.
+// TenantSummary holds the GPU time of a tenant or organization, and the waits of its gangs.
 type TenantSummary struct {
 	GPUSeconds Amount   `json:"gpu_seconds"`
 	MeanWait   *Seconds `json:"mean_wait"`
@@ -67,7 +67,7 @@ type TenantSummary struct {
 	Organization string `json:"organization,omitempty"`
 }
 
-// TierSummary is how long the gangs of a tier waited.
+// TierSummary holds the waits of a tier's gangs.
 type TierSummary struct {
 	// Gangs counts the gangs that were not rejected, and Started counts those that started.
 	Gangs    int      `json:"gangs"`
@@ -92,38 +92,38 @@ type account struct {
 }
 
 // advance accounts for the capacity and the idle GPUs over an elapsed time.
-func (c *account) advance(d time.Duration, pending bool) {
-	c.capacitySeconds += float64(c.capacity) * d.Seconds()
+func (acct *account) advance(d time.Duration, pending bool) {
+	acct.capacitySeconds += float64(acct.capacity) * d.Seconds()
 	if pending {
-		c.idleSeconds += float64(c.idle) * d.Seconds()
+		acct.idleSeconds += float64(acct.idle) * d.Seconds()
 	}
 }
 
-// charge accounts for an attempt that has ended, or is still running at the end of the simulation. kept is the useful
-// part of its run time.
-func (c *account) charge(a *attempt, now, kept time.Duration) {
+// charge accounts for an attempt that has ended, or is still running at the end of the simulation. usefulTime is the
+// useful part of its run time.
+func (acct *account) charge(a *attempt, now, usefulTime time.Duration) {
 	gpus := float64(a.gpus)
-	held := now - a.began
-	if a.job.firstStep == nil && a.ready <= now {
-		a.job.firstStep = new(a.ready)
+	held := now - a.startedAt
+	if a.job.firstStep == nil && a.readyAt <= now {
+		a.job.firstStep = new(a.readyAt)
 	}
-	c.useful += gpus * kept.Seconds()
-	c.lost += gpus * (a.ran - kept).Seconds()
-	c.saving += gpus * a.pausedFor.Seconds()
-	c.loading += gpus * (held - a.ran - a.pausedFor).Seconds()
-	a.job.lost += gpus * (a.ran - kept).Seconds()
-	a.job.loading += gpus * (held - a.ran - a.pausedFor).Seconds()
-	a.job.kept += gpus * kept.Seconds()
-	a.job.held += gpus * held.Seconds()
+	acct.useful += gpus * usefulTime.Seconds()
+	acct.lost += gpus * (a.runTime - usefulTime).Seconds()
+	acct.saving += gpus * a.pausedFor.Seconds()
+	acct.loading += gpus * (held - a.runTime - a.pausedFor).Seconds()
+	a.job.lostGPUSeconds += gpus * (a.runTime - usefulTime).Seconds()
+	a.job.loadingGPUSeconds += gpus * (held - a.runTime - a.pausedFor).Seconds()
+	a.job.usefulGPUSeconds += gpus * usefulTime.Seconds()
+	a.job.heldGPUSeconds += gpus * held.Seconds()
 }
 
 // summary charges the attempts that are still running, and returns the totals.
 func (w *world) summary() *Summary {
 	makespan := time.Duration(0)
-	for _, j := range slices.Concat(w.order, w.warmups.jobs) {
+	for _, j := range slices.Concat(w.jobList, w.warmups.jobs) {
 		if j.attempt != nil {
 			j.attempt.updateProgress(w.now)
-			w.account.charge(j.attempt, w.now, j.attempt.ran)
+			w.account.charge(j.attempt, w.now, j.attempt.runTime)
 		}
 		if !j.Spec.Warmup {
 			makespan = max(makespan, j.ended)
@@ -132,22 +132,22 @@ func (w *world) summary() *Summary {
 	if w.unfinished > 0 {
 		makespan = w.now
 	}
-	c := &w.account
+	acct := &w.account
 	s := &Summary{
 		Deadlines: w.deadlines(), Downloads: w.downloads.summary(),
 		GPUSeconds: GPUSeconds{
-			Capacity: Amount(c.capacitySeconds), Useful: Amount(c.useful), Lost: Amount(c.lost), Wasted: Amount(c.wasted),
-			Loading: Amount(c.loading), Saving: Amount(c.saving), IdleWhilePending: Amount(c.idleSeconds),
+			Capacity: Amount(acct.capacitySeconds), Useful: Amount(acct.useful), Lost: Amount(acct.lost), Wasted: Amount(acct.wasted),
+			Loading: Amount(acct.loading), Saving: Amount(acct.saving), IdleWhilePending: Amount(acct.idleSeconds),
 		},
-		Preemptions: c.preemptions, Moves: c.moves,
+		Preemptions: acct.preemptions, Moves: acct.moves,
 		PerTenant: make(map[string]TenantSummary), PerTier: make(map[string]TierSummary),
 		Makespan: Seconds(makespan),
 	}
-	if c.capacitySeconds > 0 {
-		s.Utilization = Amount((c.useful + c.lost + c.wasted + c.loading + c.saving) / c.capacitySeconds)
+	if acct.capacitySeconds > 0 {
+		s.Utilization = Amount((acct.useful + acct.lost + acct.wasted + acct.loading + acct.saving) / acct.capacitySeconds)
 	}
 	tenants, tiers := make(map[string][]*job), make(map[string][]*job)
-	for _, j := range w.order {
+	for _, j := range w.jobList {
 		if j.stage != notArrived {
 			tenants[j.Spec.Tenant] = append(tenants[j.Spec.Tenant], j)
 			tiers[j.Spec.Tier] = append(tiers[j.Spec.Tier], j)
@@ -187,7 +187,7 @@ func (s *Summary) addOrganizations(tenants []scheduler.Tenant, byTenant map[stri
 
 func (w *world) deadlines() *DeadlineSummary {
 	var d DeadlineSummary
-	for _, j := range w.order {
+	for _, j := range w.jobList {
 		if j.hasDeadline() {
 			d.Gangs++
 		}
@@ -204,7 +204,7 @@ func (w *world) deadlines() *DeadlineSummary {
 func summarizeTenant(jobs []*job) TenantSummary {
 	var t TenantSummary
 	for _, j := range jobs {
-		t.GPUSeconds += Amount(j.held)
+		t.GPUSeconds += Amount(j.heldGPUSeconds)
 	}
 	w := waitsOf(jobs)
 	t.MeanWait = w.mean

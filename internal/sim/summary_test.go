@@ -38,11 +38,11 @@ func TestSummary_TierWaits(t *testing.T) {
 		}
 	}
 	if none := summarizeTier(scheduler.Tier{}, []*job{never}); none.MeanWait != nil || none.P99Wait != nil || none.TargetMet != nil || none.Gangs != 1 {
-		t.Errorf("of nothing: %+v", none)
+		t.Errorf("the summary of one gang that never started is %+v, want no waits", none)
 	}
 }
 
-func TestPercentiles(t *testing.T) {
+func TestPercentile_UsesNearestRank(t *testing.T) {
 	var hundred []time.Duration
 	for i := range 100 {
 		hundred = append(hundred, time.Duration(i+1))
@@ -53,12 +53,12 @@ func TestPercentiles(t *testing.T) {
 		}
 	}
 	if got := *percentile(hundred[:1], 99); got != 1 {
-		t.Errorf("p99 of one value is %d", got)
+		t.Errorf("p99 of one value is %d, want 1", got)
 	}
 }
 
 // Numbers are encoded without floating-point noise and without exponents.
-func TestNumberEncoding(t *testing.T) {
+func TestMarshalJSON_RoundsNumbers(t *testing.T) {
 	for value, want := range map[any]string{
 		Seconds(0): "0", Seconds(time.Microsecond): "0.000001", Seconds(100 * time.Millisecond): "0.1", Seconds(1499): "0.000001",
 		Seconds(1500): "0.000002", Seconds(33333333333): "33.333333", Seconds(87_600 * time.Hour): "315360000",

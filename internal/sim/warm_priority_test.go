@@ -21,17 +21,17 @@ func modelWorkload(t *rapid.T) *workload {
 	}
 	for i, demand := range []float64{0.5, 0.3, 0.1} {
 		w.addModel(tenantNames[i])
-		w.streamModel("production", tenantNames[i], demand, 8)
+		w.addModelStream("production", tenantNames[i], demand, 8)
 	}
 	return w
 }
 
-func (w *workload) streamModel(tier, model string, demand float64, sizes ...int) {
-	kinds := w.kinds("a", tier, w.gpus(), true, sizes...)
+func (w *workload) addModelStream(tier, model string, demand float64, sizes ...int) {
+	kinds := w.drawKinds("a", tier, w.gpus(), true, sizes...)
 	for _, k := range kinds {
 		k.spec.Model = model
 	}
-	w.stream(kinds, demand)
+	w.addStream(kinds, demand)
 }
 
 // observedEngine calls a function after each decision.
@@ -62,20 +62,20 @@ func TestWarmLanes_RespectTierPriority(t *testing.T) {
 		w := modelWorkload(t)
 		w.scenario.Rules.Policy.NoPreemption = true
 		production := w.scenario.Gangs
-		w.streamModel("background", rapid.SampledFrom([]string{"", tenantNames[0], tenantNames[2]}).Draw(t, "model"), 0.5, 8, 16, w.gpus())
+		w.addModelStream("background", rapid.SampledFrom([]string{"", tenantNames[0], tenantNames[2]}).Draw(t, "model"), 0.5, 8, 16, w.gpus())
 		background := make(map[gang.ID]bool)
 		for _, g := range w.scenario.Gangs[len(production):] {
 			background[g.ID] = true
 		}
 		return w.observe(func(e *scheduler.Engine, decisions []scheduler.Decision, now time.Time) {
 			for _, d := range decisions {
-				start, is := d.(scheduler.Start)
-				if !is || !background[start.ID] {
+				start, ok := d.(scheduler.Start)
+				if !ok || !background[start.ID] {
 					continue
 				}
 				for _, g := range production {
 					if due, _, _ := e.ExpectedTimes(g.ID, now); e.IsPending(g.ID) && (due.IsZero() || due.Sub(now) >= e.Load(g.Spec.Model)) {
-						t.Fatalf("at %s, %s starts before %s, which is due at %s", now, start.ID, g.ID, due)
+						t.Fatalf("at %s, background gang %s started before production gang %s, whose expected start is %s", now, start.ID, g.ID, due)
 					}
 				}
 			}
@@ -83,8 +83,8 @@ func TestWarmLanes_RespectTierPriority(t *testing.T) {
 	})
 }
 
-// The bound is one load time, and a second one only while loading would be slower than waiting.
-// A waiting gang is repriced once a second, so it may notice a second later.
+// A gang waits beside an idle node for at most one load time. It waits for a second one only while loading would be
+// slower than waiting. The scheduler reconsiders a waiting gang once a second, so it may act a second late.
 func TestWarmLanes_BoundTheWaitBesideAnIdleNode(t *testing.T) {
 	soak.Check(t, 5_000, func(t *rapid.T) int {
 		w := modelWorkload(t)
@@ -99,7 +99,7 @@ func TestWarmLanes_BoundTheWaitBesideAnIdleNode(t *testing.T) {
 				g := w.scenario.Gangs[p.gang]
 				waited := now.Sub(at) - time.Second
 				if waited > 2*e.Load(g.Spec.Model) || waited > e.Load(g.Spec.Model) && !dueSoon[g.ID] {
-					t.Fatalf("%s has waited beside idle node %d for %s, to save %s", g.ID, p.node, now.Sub(at), e.Load(g.Spec.Model))
+					t.Fatalf("gang %s has waited beside idle node %d for %s, too long to save a load of %s", g.ID, p.node, now.Sub(at), e.Load(g.Spec.Model))
 				}
 			}
 			next := make(map[pair]time.Time)

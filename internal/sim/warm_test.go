@@ -21,8 +21,8 @@ func (w *workload) addModel(name string) time.Duration {
 	return load
 }
 
-// The first gang in the order starts within its wait for warm lanes plus one run with its load, however rare its
-// model and however many warm gangs are behind it.
+// The gang at the head of the queue starts within its wait for warm lanes, plus one run including its load. That
+// holds however rare its model is, and however many warm gangs are behind it.
 func TestWarmLanes_StarveNoGang(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 6).Draw(t, "nodes"), 0)
@@ -30,11 +30,11 @@ func TestWarmLanes_StarveNoGang(t *testing.T) {
 		loads := make(map[string]time.Duration)
 		for i, demand := range []float64{1.1, 0.3, 0.05} {
 			loads[tenantNames[i]] = w.addModel(tenantNames[i])
-			kinds := w.kinds("a", "production", w.gpus(), false, 2, 4, 8, 8, 16, w.gpus())
+			kinds := w.drawKinds("a", "production", w.gpus(), false, 2, 4, 8, 8, 16, w.gpus())
 			for _, k := range kinds {
 				k.spec.Model = tenantNames[i]
 			}
-			w.stream(kinds, demand)
+			w.addStream(kinds, demand)
 		}
 		bounds := make(map[gang.ID]time.Duration)
 		for _, g := range w.scenario.Gangs {
@@ -45,7 +45,7 @@ func TestWarmLanes_StarveNoGang(t *testing.T) {
 		var firstSince time.Duration
 		return w.simulate(func(r Record) error {
 			if len(pending) > 0 && r.At-firstSince > bounds[pending[0]] {
-				return fmt.Errorf("%s has been first for %s; the bound is %s", pending[0], r.At-firstSince, bounds[pending[0]])
+				return fmt.Errorf("gang %s has been at the head of the queue for %s; the bound is %s", pending[0], r.At-firstSince, bounds[pending[0]])
 			}
 			at := -1
 			switch r.Fact.(type) {
@@ -65,10 +65,10 @@ func TestWarmLanes_StarveNoGang(t *testing.T) {
 }
 
 // The bound of TestFairShare_EachTenantGetsItsShare holds when moving GPUs between tenants costs a load.
-func TestTenantsWithAModelEachGetTheirShares(t *testing.T) {
+func TestFairShare_HoldsWithOneModelPerTenant(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		w := newWorkload(t, rapid.IntRange(1, 4).Draw(t, "nodes"), longestRun*time.Duration(rapid.IntRange(1, 5).Draw(t, "half-life")))
-		w.addRivals(false)
+		w.addCompetingTenants(false)
 		for _, tenant := range w.scenario.Rules.Tenants {
 			w.addModel(tenant.Name)
 		}

@@ -45,62 +45,62 @@ type minWarm struct {
 }
 
 func newMinWarm(w *world) *minWarm {
-	u := &minWarm{world: w, planner: warmups.New(), lanes: make(map[string][]*lane)}
+	mw := &minWarm{world: w, planner: warmups.New(), lanes: make(map[string][]*lane)}
 	if idle := w.scenario.LaneIdle; idle != nil && *idle > 0 {
 		for _, m := range w.scenario.Rules.Models {
 			if m.MinWarm > 0 {
-				u.lanes[m.Name] = nil
+				mw.lanes[m.Name] = nil
 			}
 		}
-		u.planner.Declare(catalog.Declaration{})
-		u.reconcile() // begins the models' histories
+		mw.planner.Declare(catalog.Declaration{})
+		mw.reconcile() // starts the planner's history of each model
 	}
-	return u
+	return mw
 }
 
-func (u *minWarm) succeeded(a *attempt) {
+func (mw *minWarm) recordSuccess(a *attempt) {
 	spec := *a.job.Spec
-	if spec.GPUsPerNode == 0 { // the agent resolves this on submission
+	if spec.GPUsPerNode == 0 { // fill in the member size, as the agent does on submission
 		spec.GPUsPerNode = len(a.members[0].GPUs)
 	}
-	u.planner.Succeeded(&spec)
+	mw.planner.Succeeded(&spec)
 }
 
-// changed schedules the planner if a model's min_warm applies, and reports whether it does.
-func (u *minWarm) changed(model string) bool {
-	_, applies := u.lanes[model]
-	if applies && !u.scheduled {
-		u.scheduled = true
-		u.world.timers.schedule(u.world.now.Truncate(warmups.MinWarmInterval)+warmups.MinWarmInterval, 0, u.reconcile)
+// notifyChange schedules the planner if a model's min_warm applies, and reports whether it applies.
+func (mw *minWarm) notifyChange(model string) bool {
+	_, applies := mw.lanes[model]
+	if applies && !mw.scheduled {
+		mw.scheduled = true
+		mw.world.timers.schedule(mw.world.now.Truncate(warmups.MinWarmInterval)+warmups.MinWarmInterval, 0, mw.reconcile)
 	}
 	return applies
 }
 
-func (u *minWarm) add(l *lane) {
-	if u.changed(l.Model) {
-		u.lanes[l.Model] = append(u.lanes[l.Model], l)
+func (mw *minWarm) add(l *lane) {
+	if mw.notifyChange(l.Model) {
+		mw.lanes[l.Model] = append(mw.lanes[l.Model], l)
 	}
 }
 
-func (u *minWarm) remove(l *lane) {
-	if u.changed(l.Model) {
-		u.lanes[l.Model] = slices.DeleteFunc(u.lanes[l.Model], func(o *lane) bool { return o == l })
+func (mw *minWarm) remove(l *lane) {
+	if mw.notifyChange(l.Model) {
+		mw.lanes[l.Model] = slices.DeleteFunc(mw.lanes[l.Model], func(o *lane) bool { return o == l })
 	}
 }
 
-func (u *minWarm) keeps(l *lane) bool {
-	open, applies := u.lanes[l.Model]
-	return applies && u.planner.Keeps(l.Lane, u.world.models[l.Model].MinWarm, func(string) int { return len(open) })
+func (mw *minWarm) keeps(l *lane) bool {
+	open, applies := mw.lanes[l.Model]
+	return applies && mw.planner.Keeps(l.Lane, mw.world.models[l.Model].MinWarm, func(string) int { return len(open) })
 }
 
-func (u *minWarm) lanesOf(model string) iter.Seq[warmups.Lane] {
+func (mw *minWarm) lanesOf(model string) iter.Seq[warmups.Lane] {
 	return func(yield func(warmups.Lane) bool) {
-		for _, l := range u.lanes[model] {
+		for _, l := range mw.lanes[model] {
 			view := l.Lane
-			view.Loaded = l.loaded <= u.world.now
+			view.Loaded = l.loadedAt <= mw.world.now
 			if !view.Loaded {
 				view.State = gang.LaneOpening
-				u.changed(model) // once loaded, it may displace an idle lane
+				mw.notifyChange(model) // plan again, because once loaded, this lane may replace an idle one
 			}
 			if !yield(view) {
 				return
@@ -109,50 +109,50 @@ func (u *minWarm) lanesOf(model string) iter.Seq[warmups.Lane] {
 	}
 }
 
-func (u *minWarm) reconcile() {
-	w := u.world
-	u.scheduled = false
+func (mw *minWarm) reconcile() {
+	w := mw.world
+	mw.scheduled = false
 	s := warmups.State{
 		Now: w.clock(), Models: w.scenario.Rules.Models, LaneIdle: *w.scenario.LaneIdle,
-		Lanes: u.lanesOf, Succeeded: slices.Values([]*gang.Spec{}),
+		Lanes: mw.lanesOf, Succeeded: slices.Values([]*gang.Spec{}),
 	}
-	u.recent = slices.DeleteFunc(u.recent, func(j *job) bool {
+	mw.recent = slices.DeleteFunc(mw.recent, func(j *job) bool {
 		return j.stage == finished && (j.outcome != Failed || w.now-j.ended >= warmups.Backoff)
 	})
-	for _, j := range u.recent {
+	for _, j := range mw.recent {
 		switch j.stage {
 		case waiting:
 			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Queued})
 		case finished:
 			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Failed, Ended: epoch.Add(j.ended)})
-			u.changed(j.Spec.Model) // until the back-off ends
+			mw.notifyChange(j.Spec.Model) // keep planning until the backoff ends
 		}
 	}
-	requests, needed := u.planner.Reconcile(s)
-	for _, j := range u.recent {
+	requests, needed := mw.planner.Reconcile(s)
+	for _, j := range mw.recent {
 		if j.stage == waiting && !needed[j.ID] {
 			w.cancel(j)
 		}
 	}
 	for _, r := range requests {
-		u.submit(r)
+		mw.submit(r)
 	}
 	for _, m := range s.Models {
-		w.lanes.review(slices.Clone(u.lanes[m.Name])...)
+		w.lanes.closeIfUnneeded(slices.Clone(mw.lanes[m.Name])...)
 	}
 }
 
-func (u *minWarm) submit(r warmups.Request) {
-	w := u.world
+func (mw *minWarm) submit(r warmups.Request) {
+	w := mw.world
 	for range r.Count {
-		id := gang.ID(fmt.Sprint(warmupPrefix, len(u.jobs)))
+		id := gang.ID(fmt.Sprint(warmupPrefix, len(mw.jobs)))
 		w.account.arrivals++
 		j := &job{ScenarioGang: config.ScenarioGang{ID: id, Spec: &r.Spec, At: w.now}, seq: w.account.arrivals}
 		w.jobs[id] = j
-		u.jobs = append(u.jobs, j)
-		u.recent = append(u.recent, j)
+		mw.jobs = append(mw.jobs, j)
+		mw.recent = append(mw.recent, j)
 		w.emit(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
 		w.submit(j, time.Time{})
 	}
-	u.planner.Submitted(r.Spec.Model, "")
+	mw.planner.Submitted(r.Spec.Model, "")
 }

@@ -32,7 +32,7 @@ func TestWideGangs_StartWithinABound(t *testing.T) {
 		for _, name := range tenants {
 			w.addTenant(scheduler.Tenant{Name: name, Weight: rapid.SampledFrom([]float64{0.5, 1, 2}).Draw(t, "weight")})
 			load := rapid.SampledFrom([]float64{0.3, 1.2}).Draw(t, "load")
-			w.stream(w.kinds(name, "production", small, false, small), load)
+			w.addStream(w.drawKinds(name, "production", small, false, small), load)
 		}
 		spec := &gang.Spec{Name: "wide", Tenant: "a", Tier: "production", GPUsPerNode: 8, Estimate: longestRun}
 		spec.GPUs = w.gpus() - 8*rapid.IntRange(0, len(w.scenario.Nodes)/3).Draw(t, "spared")
@@ -45,7 +45,7 @@ func TestWideGangs_StartWithinABound(t *testing.T) {
 			limit += keepsPlace + a.notFirst
 		}
 		if a.started < 0 && w.end-arrival > limit || a.started > arrival+limit {
-			t.Fatalf("%d of %d GPUs are asked for at %s, with %.0f GPU-seconds ahead, and had at %s", spec.GPUs, w.gpus(), arrival, a.work, a.started)
+			t.Fatalf("a gang of %d of the %d GPUs arrived at %s with %.0f GPU-seconds ahead of it, and started too late, at %s (negative means never)", spec.GPUs, w.gpus(), arrival, a.work, a.started)
 		}
 		return events
 	})
@@ -74,14 +74,14 @@ func newWorkAhead(w *workload, id gang.ID) *workAhead {
 }
 
 func (a *workAhead) observe(r Record) error {
-	if a.waits && slices.ContainsFunc(a.tenants, func(p *tenantUsage) bool { return p.waiting > 0 && a.lighter(p) }) {
+	if a.waits && slices.ContainsFunc(a.tenants, func(usage *tenantUsage) bool { return usage.waiting > 0 && a.hasLowerShare(usage) }) {
 		a.notFirst += r.At - a.at
 	}
 	a.advance(r.At)
 	switch f := r.Fact.(type) {
 	case Submitted:
 		a.seq[r.Gang] = len(a.seq)
-		if !a.waits && a.own(r.Gang) && r.Gang != a.gang {
+		if !a.waits && a.isSameTenant(r.Gang) && r.Gang != a.gang {
 			a.older++
 		}
 		if r.Gang == a.gang {
@@ -98,10 +98,10 @@ func (a *workAhead) observe(r Record) error {
 		if a.waits && a.precedes(r.Gang) {
 			a.work += float64(f.GPUs) * a.gangs[r.Gang].Duration.Seconds()
 		}
-		if a.own(r.Gang) && (!a.waits || a.seq[r.Gang] < a.seq[a.gang]) {
+		if a.isSameTenant(r.Gang) && (!a.waits || a.seq[r.Gang] < a.seq[a.gang]) {
 			a.older--
 		}
-		if a.waits && a.own(r.Gang) && a.older == 0 {
+		if a.waits && a.isSameTenant(r.Gang) && a.older == 0 {
 			a.passed[r.Gang] = true
 		}
 		a.until[r.Gang] = r.At + a.gangs[r.Gang].Duration
@@ -112,28 +112,28 @@ func (a *workAhead) observe(r Record) error {
 	return a.ledger.observe(r)
 }
 
-func (a *workAhead) own(id gang.ID) bool {
+func (a *workAhead) isSameTenant(id gang.ID) bool {
 	return a.gangs[id].Spec.Tenant == a.gangs[a.gang].Spec.Tenant
 }
 
 // precedes reports whether a gang that starts was before the wide gang in the order.
 func (a *workAhead) precedes(id gang.ID) bool {
-	if a.older > 0 || a.own(id) {
+	if a.older > 0 || a.isSameTenant(id) {
 		return a.older > 0
 	}
-	return a.lighter(a.byName[a.gangs[id].Spec.Tenant])
+	return a.hasLowerShare(a.byName[a.gangs[id].Spec.Tenant])
 }
 
-// lighter reports whether another tenant has lower usage per weight than the wide gang's tenant. Backfill past the
-// wide gang does not count against its tenant.
-func (a *workAhead) lighter(p *tenantUsage) bool {
+// hasLowerShare reports whether another tenant has lower usage per weight than the wide gang's tenant. Backfill past
+// the wide gang does not count against its tenant.
+func (a *workAhead) hasLowerShare(usage *tenantUsage) bool {
 	const rounding = 1e-9 // the engine sums the usage at different times
 	own := *a.byName[a.gangs[a.gang].Spec.Tenant]
-	if p.Name == own.Name {
+	if usage.Name == own.Name {
 		return false
 	}
 	for id := range a.passed {
 		own.running -= a.gangs[id].Spec.GPUs
 	}
-	return p.share() < own.share()+rounding
+	return usage.share() < own.share()+rounding
 }

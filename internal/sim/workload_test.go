@@ -62,9 +62,9 @@ func (w *workload) arrive(at time.Duration, k gangKind) gang.ID {
 	return id
 }
 
-// kinds draws up to three kinds of gangs with the given sizes, capped at maxGPUs. Each runs for between a quarter of
-// longestRun and all of it. If overestimate is set, one kind in three has an estimate that is too long.
-func (w *workload) kinds(tenant, tier string, maxGPUs int, overestimate bool, sizes ...int) []gangKind {
+// drawKinds draws up to three kinds of gangs with the given sizes, capped at maxGPUs. Each runs for between a quarter
+// of longestRun and all of it. If overestimate is set, one kind in three has an estimate that is too long.
+func (w *workload) drawKinds(tenant, tier string, maxGPUs int, overestimate bool, sizes ...int) []gangKind {
 	var out []gangKind
 	for i := range rapid.IntRange(1, 3).Draw(w.T, "kinds") {
 		gpus := min(rapid.SampledFrom(sizes).Draw(w.T, "gpus"), maxGPUs)
@@ -84,9 +84,9 @@ func (w *workload) kinds(tenant, tier string, maxGPUs int, overestimate bool, si
 	return out
 }
 
-// stream adds a tenant's arrivals until the end: as one flood, at the start or later; steadily; or in bursts. Their
-// total work is load times the cluster's capacity over that time.
-func (w *workload) stream(kinds []gangKind, load float64) {
+// addStream adds a tenant's arrivals until the end of the simulation. They come as one early or late flood, steadily,
+// or in bursts. Their total work is load times the cluster's capacity over that time.
+func (w *workload) addStream(kinds []gangKind, load float64) {
 	pattern := rapid.SampledFrom([]string{"flood", "steady", "bursts", "late flood"}).Draw(w.T, "pattern")
 	from := time.Duration(0)
 	burst := 1

@@ -22,16 +22,16 @@ type world struct {
 	// err is the first error, from the sink or from setting up the simulation.
 	err error
 
-	now    time.Duration
-	timers timerQueue
-	nodes  map[string]*node
-	jobs   map[gang.ID]*job
-	order  []*job // in scenario order
-	models map[string]scheduler.Model
+	now     time.Duration
+	timers  timerQueue
+	nodes   map[string]*node
+	jobs    map[gang.ID]*job
+	jobList []*job // in scenario order
+	models  map[string]scheduler.Model
 
 	downloads *downloads
 	fleet     *fleet
-	lanes     *lanes
+	lanes     *laneSet
 	warmups   *minWarm
 	// uploading holds the jobs whose checkpoints are being uploaded.
 	uploading map[*job]bool
@@ -45,7 +45,7 @@ type world struct {
 	// count subsets of them.
 	unfinished, waiting, running int
 	account                      account
-	// rounds counts the engine's decisions, instantRounds counts those at the current instant, and idleRounds counts
+	// rounds counts the calls of the engine, instantRounds counts those at the current instant, and idleRounds counts
 	// the consecutive ones without any effect.
 	rounds, instantRounds, idleRounds int
 	// stalled is set if the simulation ended with gangs that can never finish.
@@ -62,10 +62,10 @@ func newWorld(s *config.Scenario, e Engine, o Options, emit func(Record) error) 
 		w.models[m.Name] = m
 	}
 	w.downloads = newDownloads(w)
-	w.lanes = newLanes(w)
+	w.lanes = newLaneSet(w)
 	w.warmups = newMinWarm(w)
 	for _, spec := range s.Nodes {
-		n := &node{spec: spec, factor: 1}
+		n := &node{spec: spec, slowdown: 1}
 		w.nodes[spec.ID] = n
 		w.nodeChanged(n)
 		w.lanes.preload(n)
@@ -74,7 +74,7 @@ func newWorld(s *config.Scenario, e Engine, o Options, emit func(Record) error) 
 	for i := range s.Gangs {
 		j := &job{ScenarioGang: s.Gangs[i]}
 		w.jobs[j.ID] = j
-		w.order = append(w.order, j)
+		w.jobList = append(w.jobList, j)
 		w.timers.schedule(j.At, j.Line, func() { w.arrive(j) })
 	}
 	for _, e := range s.Events {
@@ -107,10 +107,10 @@ func (w *world) queueEvents(events ...scheduler.Event) { w.events = append(w.eve
 
 // rejectRefused rejects the gangs that the engine refused. The engine's errors are in submission order, so the first
 // error belongs to the first submitted gang that is neither pending nor started, and so on.
-func (w *world) rejectRefused(refused error, decisions []scheduler.Decision) error {
+func (w *world) rejectRefused(refusals error, decisions []scheduler.Decision) error {
 	submitted := w.submitted
 	w.submitted = nil
-	reasons := flattenErrors(refused)
+	reasons := flattenErrors(refusals)
 	if len(reasons) == 0 {
 		return nil
 	}

@@ -18,10 +18,11 @@ import (
 
 const pool = "gpu"
 
-// clusterLabel is on every node. It is the uniformity label of gangs that require no domain, and so constrains nothing.
+// clusterLabel has the same value on every node. Armada places a gang on nodes that agree in the gang's uniformity
+// label. Gangs that require no domain use clusterLabel for that, so they can run anywhere.
 const clusterLabel = "gangd.io/cluster"
 
-func label(level string) string { return "gangd.io/" + level }
+func levelLabel(level string) string { return "gangd.io/" + level }
 
 const gpuLabel = "gangd.io/gpu"
 
@@ -38,7 +39,7 @@ func WriteCluster(out io.Writer, s *config.Scenario) error {
 		}
 		fmt.Fprintf(w, "      - number: %d\n        labels:\n          %q: \"gangd\"\n", end-start, clusterLabel)
 		for i, level := range s.Rules.Levels {
-			fmt.Fprintf(w, "          %q: %q\n", label(level), strings.Join(node.Domains[:i+1], "."))
+			fmt.Fprintf(w, "          %q: %q\n", levelLabel(level), strings.Join(node.Domains[:i+1], "."))
 		}
 		fmt.Fprintf(w, "          %q: %q\n        totalResources:\n          resources:\n", gpuLabel, node.GPUs[0].Model)
 		writeResources(w, len(node.GPUs), "            ")
@@ -67,22 +68,22 @@ func WriteWorkload(out io.Writer, s *config.Scenario, seed uint64) error {
 		g := &s.Gangs[i]
 		queues[g.Spec.Tenant] = append(queues[g.Spec.Tenant], g)
 	}
-	largest := 0
+	largestNodeGPUs := 0
 	for _, n := range s.Nodes {
-		largest = max(largest, len(n.GPUs))
+		largestNodeGPUs = max(largestNodeGPUs, len(n.GPUs))
 	}
-	// Armada seeds from the clock if the seed is 0.
+	// Avoid a seed of 0, for which Armada seeds from the clock.
 	fmt.Fprintf(w, "name: \"gangd\"\nrandomSeed: %d\nqueues:\n", max(seed&(1<<62-1), 1))
 	for _, tenant := range slices.Sorted(maps.Keys(queues)) {
-		fmt.Fprintf(w, "  - name: %q\n    weight: %g\n    jobTemplates:\n", tenant, weight(s, tenant))
+		fmt.Fprintf(w, "  - name: %q\n    weight: %g\n    jobTemplates:\n", tenant, tenantWeight(s, tenant))
 		for _, g := range queues[tenant] {
-			writeTemplate(w, g, largest, s.Rules)
+			writeTemplate(w, g, largestNodeGPUs, s.Rules)
 		}
 	}
 	return w.Flush()
 }
 
-func weight(s *config.Scenario, tenant string) float64 {
+func tenantWeight(s *config.Scenario, tenant string) float64 {
 	at := slices.IndexFunc(s.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == tenant })
 	if at < 0 || s.Rules.Tenants[at].Weight == 0 {
 		return 1
@@ -90,14 +91,14 @@ func weight(s *config.Scenario, tenant string) float64 {
 	return s.Rules.Tenants[at].Weight
 }
 
-func writeTemplate(w io.Writer, g *config.ScenarioGang, largest int, rules scheduler.Config) {
-	perNode := max(g.Spec.PerNode(largest), 1)
+func writeTemplate(w io.Writer, g *config.ScenarioGang, largestNodeGPUs int, rules scheduler.Config) {
+	perNode := max(g.Spec.PerNode(largestNodeGPUs), 1)
 	members := g.Spec.GPUs / perNode
 	fmt.Fprintf(w, "      - id: %q\n        number: %d\n        jobSet: %q\n        priorityClassName: %q\n", g.ID, members, g.ID, g.Spec.Tier)
 	if members > 1 {
 		uniform := clusterLabel
 		if level := rules.RequiredLevel(g.Spec); slices.Contains(rules.Levels, level) {
-			uniform = label(level)
+			uniform = levelLabel(level)
 		}
 		fmt.Fprintf(w, "        gangCardinality: %d\n        gangNodeUniformityLabel: %q\n", members, uniform)
 	}
@@ -123,7 +124,7 @@ func WriteConfig(out io.Writer, s *config.Scenario) error {
 	}
 	fmt.Fprintf(w, "defaultPriorityClassName: %q\nindexedNodeLabels:\n  - %q\n  - %q\n", config.DefaultTier, clusterLabel, gpuLabel)
 	for _, level := range s.Rules.Levels {
-		fmt.Fprintf(w, "  - %q\n", label(level))
+		fmt.Fprintf(w, "  - %q\n", levelLabel(level))
 	}
 	fmt.Fprint(w, resources)
 	return w.Flush()

@@ -14,7 +14,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the expected files")
 
 // The files follow simulator.proto: field names are in camel case, and quantities and durations are strings.
-func TestExportMatchesGoldenFiles(t *testing.T) {
+func TestExport_MatchesGoldenFiles(t *testing.T) {
 	src, err := os.ReadFile("testdata/scenario.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestExportMatchesGoldenFiles(t *testing.T) {
 			t.Errorf("%s: got\n%s\nwant\n%s", name, got, want)
 		}
 		if strings.Contains(out[i].String(), "\t") || !strings.HasSuffix(out[i].String(), "\n") {
-			t.Errorf("%s is no YAML", name)
+			t.Errorf("%s has a tab or lacks a final newline", name)
 		}
 	}
 }
@@ -52,11 +52,11 @@ type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("the disk is full") }
 
-func TestExportReportsWriteErrors(t *testing.T) {
+func TestExport_ReportsWriteErrors(t *testing.T) {
 	s := &config.Scenario{}
 	for _, err := range []error{WriteCluster(failingWriter{}, s), WriteWorkload(failingWriter{}, s, 1), WriteConfig(failingWriter{}, s)} {
 		if err == nil {
-			t.Error("it is written to a disk that is full")
+			t.Error("the export succeeded although every write failed")
 		}
 	}
 }
