@@ -8,11 +8,11 @@ import (
 
 // chart is a time series chart, in the units of its viewBox. page.html refers to its exported fields and methods by name.
 type chart struct {
-	Label          string // alternative text for screen readers
+	Label          string // Label is the alternative text for screen readers.
 	Width, Height  float64
-	Left, Right    float64 // edges of the plot
+	Left, Right    float64 // Left, Right, Top and Bottom are the edges of the plot area.
 	Top, Bottom    float64
-	Unit           string // the unit of the y axis
+	Unit           string // Unit is the unit of the y axis.
 	XTicks, YTicks []tick
 	Areas, Lines   []shape
 	// Cells holds the cells of a heat map, drawn as strokes of width RowHeight.
@@ -30,25 +30,25 @@ type shape struct{ Class, Path string }
 func newChart(label, unit string, width, height float64, end time.Duration, highest float64) *chart {
 	c := &chart{Label: label, Unit: unit, Width: width, Height: height, Left: 56, Right: width - 14, Top: 22, Bottom: height - 24}
 	c.x = scale{0, max(end.Seconds(), 1e-3), c.Left, c.Right}
-	c.timeAxis(end)
-	up := numberTicks(highest, max(int(height/50), 2))
-	c.y = scale{0, up[len(up)-1], c.Bottom, c.Top}
-	for _, v := range up {
-		c.YTicks = append(c.YTicks, tick{At: tenth(c.y.at(v)), Label: formatNumber(v)})
+	c.setTimeTicks(end)
+	yValues := numberTicks(highest, max(int(height/50), 2))
+	c.y = scale{0, yValues[len(yValues)-1], c.Bottom, c.Top}
+	for _, v := range yValues {
+		c.YTicks = append(c.YTicks, tick{At: roundToTenth(c.y.at(v)), Label: formatNumber(v)})
 	}
 	return c
 }
 
-// timeAxis sets the ticks of the time axis.
-func (c *chart) timeAxis(end time.Duration) {
-	const labelWidth = 80 // the width of a label
+// setTimeTicks sets the ticks of the time axis, which runs from 0 to end.
+func (c *chart) setTimeTicks(end time.Duration) {
+	const labelWidth = 80 // in viewBox units
 	c.XTicks = nil
 	for _, t := range timeTicks(end, int((c.Right-c.Left)/labelWidth)) {
-		k := tick{At: tenth(c.x.at(t.Seconds())), Label: formatDuration(t), Anchor: "middle"}
-		if k.At+labelWidth/2-14 > c.Width { // otherwise the label would be cut off
-			k.Anchor = "end"
+		mark := tick{At: roundToTenth(c.x.at(t.Seconds())), Label: formatDuration(t), Anchor: "middle"}
+		if mark.At+labelWidth/2-14 > c.Width { // otherwise the label would be cut off
+			mark.Anchor = "end"
 		}
-		c.XTicks = append(c.XTicks, k)
+		c.XTicks = append(c.XTicks, mark)
 	}
 }
 
@@ -58,53 +58,53 @@ func (c *chart) YLabelX() float64 { return c.Left - 8 }
 // XLabelY returns the baseline of the time axis labels.
 func (c *chart) XLabelY() float64 { return c.Bottom + 17 }
 
-// steps returns the x positions of the boundaries of n columns.
-func (c *chart) steps(on *timeline, end time.Duration, n int) []float64 {
+// columnEdges returns the x positions of the n+1 boundaries of the first n columns of a timeline.
+func (c *chart) columnEdges(axis *timeline, end time.Duration, n int) []float64 {
 	out := make([]float64, n+1)
 	for i := range out {
-		out[i] = c.x.at(min(time.Duration(i)*on.width, end).Seconds())
+		out[i] = c.x.at(min(time.Duration(i)*axis.width, end).Seconds())
 	}
 	return out
 }
 
-// area fills the area between two series.
-func (c *chart) area(class string, steps, low, high []float64) {
+// addArea fills the area between the series low and high.
+func (c *chart) addArea(class string, edges, low, high []float64) {
 	p := newPath()
-	p.move(steps[0], c.y.at(low[0]))
+	p.move(edges[0], c.y.at(low[0]))
 	for i, v := range high {
 		p.vertical(c.y.at(v))
-		p.horizontal(steps[i+1])
+		p.horizontal(edges[i+1])
 	}
 	for i := len(low) - 1; i >= 0; i-- {
 		p.vertical(c.y.at(low[i]))
-		p.horizontal(steps[i])
+		p.horizontal(edges[i])
 	}
 	c.Areas = append(c.Areas, shape{class, p.close()})
 }
 
-// line draws a series as a step line.
-func (c *chart) line(class string, steps, values []float64) {
+// addLine draws a series as a step line.
+func (c *chart) addLine(class string, edges, values []float64) {
 	p := newPath()
-	p.move(steps[0], c.y.at(values[0]))
+	p.move(edges[0], c.y.at(values[0]))
 	for i, v := range values {
 		p.vertical(c.y.at(v))
-		p.horizontal(steps[i+1])
+		p.horizontal(edges[i+1])
 	}
 	c.Lines = append(c.Lines, shape{class, p.text()})
 }
 
-// stack draws series as stacked areas, the first at the bottom.
-func (c *chart) stack(steps []float64, classes []string, rows [][]float64) {
-	low := make([]float64, len(steps)-1)
+// addStack draws each of rows as an area on top of the previous one. classes holds the areas' CSS classes.
+func (c *chart) addStack(edges []float64, classes []string, rows [][]float64) {
+	low := make([]float64, len(edges)-1)
 	for i, row := range rows {
-		high := sum(low, row)
-		c.area(classes[i], steps, low, high)
+		high := sumSeries(low, row)
+		c.addArea(classes[i], edges, low, high)
 		low = high
 	}
 }
 
-// path builds the d attribute of an SVG path from horizontal and vertical segments, rounded to a tenth. It merges
-// consecutive horizontal segments and omits empty ones.
+// path builds the d attribute of an SVG path from horizontal and vertical segments. It rounds coordinates to one
+// decimal place, merges consecutive horizontal segments, and omits empty segments.
 type path struct {
 	buf      []byte
 	x, y     float64
@@ -118,20 +118,20 @@ func (p *path) write(command byte, v float64) {
 	p.buf = strconv.AppendFloat(p.buf, v, 'f', -1, 64)
 }
 
-func tenth(v float64) float64 { return math.Round(v*10) / 10 }
+func roundToTenth(v float64) float64 { return math.Round(v*10) / 10 }
 
 func (p *path) move(x, y float64) {
-	p.x = tenth(x)
-	p.y = tenth(y)
+	p.x = roundToTenth(x)
+	p.y = roundToTenth(y)
 	p.writtenX = p.x
 	p.write('M', p.x)
 	p.write(' ', p.y)
 }
 
-func (p *path) horizontal(x float64) { p.x = tenth(x) }
+func (p *path) horizontal(x float64) { p.x = roundToTenth(x) }
 
 func (p *path) vertical(y float64) {
-	y = tenth(y)
+	y = roundToTenth(y)
 	if y != p.y {
 		p.flush()
 		p.y = y
@@ -139,6 +139,7 @@ func (p *path) vertical(y float64) {
 	}
 }
 
+// flush writes the pending horizontal segment, if there is one.
 func (p *path) flush() {
 	if p.x != p.writtenX {
 		p.writtenX = p.x
@@ -151,4 +152,5 @@ func (p *path) text() string {
 	return string(p.buf)
 }
 
+// close returns the path as a closed outline.
 func (p *path) close() string { return p.text() + "Z" }

@@ -16,7 +16,7 @@ type figure struct {
 	Title, Note string
 	Legend      []legendEntry
 	Panels      []panel
-	Half        bool // two panels per row
+	Half        bool // Half lays out two panels per row.
 	Terms       []term
 }
 
@@ -41,15 +41,15 @@ const (
 	halfWidth = 490
 )
 
-// series returns the CSS class of the ith series color.
-func series(i int) string { return fmt.Sprint("s", i%8) }
+// seriesClass returns the CSS class that colors the ith series. The eight colors repeat.
+func seriesClass(i int) string { return fmt.Sprint("s", i%8) }
 
 // usageFigure shows the allocated GPUs by tier.
 func (r *Recorder) usageFigure() figure {
-	end := r.at
+	end := r.now
 	capacity := r.capacity.averages(end)
 	c := newChart("Allocated GPUs by tier over time", "GPUs", fullWidth, 250, end, slices.Max(capacity))
-	steps := c.steps(r.timeline, end, len(capacity))
+	edges := c.columnEdges(r.timeline, end, len(capacity))
 	f := figure{
 		Title: "GPUs in use",
 		Note:  "GPUs allocated to each tier. The line shows healthy capacity; the gap below it is idle.",
@@ -57,12 +57,12 @@ func (r *Recorder) usageFigure() figure {
 	var rows [][]float64
 	var classes []string
 	for _, t := range r.tiers {
-		rows = append(rows, t.held.averages(end))
+		rows = append(rows, t.heldGPUs.averages(end))
 		classes = append(classes, t.class)
 		f.Legend = append(f.Legend, legendEntry{t.class, t.name, false})
 	}
-	c.stack(steps, classes, rows)
-	c.line("limit", steps, capacity)
+	c.addStack(edges, classes, rows)
+	c.addLine("limit", edges, capacity)
 	f.Legend = append(f.Legend, legendEntry{"limit", "healthy", true})
 	f.Panels = []panel{{Chart: c}}
 	return f
@@ -70,7 +70,7 @@ func (r *Recorder) usageFigure() figure {
 
 // queueFigure shows the pending gangs by tier.
 func (r *Recorder) queueFigure() figure {
-	end := r.at
+	end := r.now
 	f := figure{Title: "Queue depth", Note: "Pending gangs by tier, including requeued gangs, and the GPUs that they request."}
 	var classes []string
 	for _, t := range r.tiers {
@@ -80,16 +80,16 @@ func (r *Recorder) queueFigure() figure {
 	for _, p := range []struct {
 		unit string
 		of   func(*group) *gauge
-	}{{"gangs", func(g *group) *gauge { return g.waiting }}, {"GPUs", func(g *group) *gauge { return g.wanted }}} {
+	}{{"gangs", func(g *group) *gauge { return g.pendingGangs }}, {"GPUs", func(g *group) *gauge { return g.pendingGPUs }}} {
 		var rows [][]float64
-		top := make([]float64, r.timeline.used(end))
+		top := make([]float64, r.timeline.usedColumns(end))
 		for _, t := range r.tiers {
 			row := p.of(t).averages(end)
 			rows = append(rows, row)
-			top = sum(top, row)
+			top = sumSeries(top, row)
 		}
 		c := newChart("Queue depth in "+p.unit+", by tier, over time", p.unit, halfWidth, 190, end, slices.Max(top))
-		c.stack(c.steps(r.timeline, end, len(top)), classes, rows)
+		c.addStack(c.columnEdges(r.timeline, end, len(top)), classes, rows)
 		f.Panels = append(f.Panels, panel{Chart: c})
 	}
 	f.Half = true
@@ -127,8 +127,8 @@ func waitsFigure(rep report.Report) figure {
 			for i, count := range row.WaitCounts {
 				shares[i] = float64(count) / float64(row.Gangs)
 			}
-			note := fmt.Sprintf("%s · mean %s · p99 %s", formatNumber(float64(row.Gangs)), seconds(row.Wait.Mean), seconds(row.Wait.P99))
-			b.row(row.Class, note, false, shares, classes, titles, true)
+			note := fmt.Sprintf("%s · mean %s · p99 %s", formatNumber(float64(row.Gangs)), formatSeconds(row.Wait.Mean), formatSeconds(row.Wait.P99))
+			b.addRow(row.Class, note, false, shares, classes, titles, true)
 		}
 	}
 	f.Panels = []panel{{Bars: b}}
@@ -137,7 +137,7 @@ func waitsFigure(rep report.Report) figure {
 
 // sharesFigure shows each tenant's allocation and entitlement.
 func (r *Recorder) sharesFigure() figure {
-	end := r.at
+	end := r.now
 	f := figure{
 		Title: "Shares and entitlements",
 		Note: "Each tenant's allocation and entitlement: its weighted max-min share of healthy GPUs, given the demand of all tenants. " +
@@ -146,26 +146,26 @@ func (r *Recorder) sharesFigure() figure {
 		Half:   true,
 	}
 	for _, s := range r.entitlements() {
-		t := s.account
+		account := s.account
 		held := s.held
 		entitled := s.entitled
 		title := s.account.Name
 		if s.kind != "tenant" {
 			title = s.kind + " " + title
 		}
-		c := newChart("GPUs allocated to "+s.kind+" "+t.Name+" and its entitlement over time", "GPUs", halfWidth, 150, end, max(slices.Max(held), slices.Max(entitled)))
-		steps := c.steps(r.timeline, end, len(held))
-		c.stack(steps, []string{"held"}, [][]float64{held})
-		c.line("limit", steps, entitled)
-		note := fmt.Sprintf("on average %s allocated, %s entitled; weight %s", formatShort(r.mean(held)), formatShort(r.mean(entitled)), formatNumber(t.Weight))
-		if t.Guaranteed > 0 {
-			note += fmt.Sprintf(", %d guaranteed", t.Guaranteed)
+		c := newChart("GPUs allocated to "+s.kind+" "+account.Name+" and its entitlement over time", "GPUs", halfWidth, 150, end, max(slices.Max(held), slices.Max(entitled)))
+		edges := c.columnEdges(r.timeline, end, len(held))
+		c.addStack(edges, []string{"held"}, [][]float64{held})
+		c.addLine("limit", edges, entitled)
+		note := fmt.Sprintf("on average %s allocated, %s entitled; weight %s", formatShort(r.mean(held)), formatShort(r.mean(entitled)), formatNumber(account.Weight))
+		if account.Guaranteed > 0 {
+			note += fmt.Sprintf(", %d guaranteed", account.Guaranteed)
 		}
-		if t.MaxGPUs > 0 {
-			note += fmt.Sprintf(", at most %d", t.MaxGPUs)
+		if account.MaxGPUs > 0 {
+			note += fmt.Sprintf(", at most %d", account.MaxGPUs)
 		}
-		if t.Organization != "" {
-			note += " in " + t.Organization
+		if account.Organization != "" {
+			note += " in " + account.Organization
 		}
 		f.Panels = append(f.Panels, panel{Title: title, Note: note, Chart: c})
 	}
@@ -176,16 +176,17 @@ func (r *Recorder) sharesFigure() figure {
 func (r *Recorder) mean(averages []float64) float64 {
 	total := 0.0
 	for i, v := range averages {
-		total += v * r.timeline.seconds(i, r.at)
+		total += v * r.timeline.coveredSeconds(i, r.now)
 	}
-	if r.at == 0 {
+	if r.now == 0 {
 		return 0
 	}
-	return total / r.at.Seconds()
+	return total / r.now.Seconds()
 }
 
-// cells lists the CSS classes of the heat map's cells, by the allocated fraction.
-var cells = []struct {
+// cellLevels lists the colors of the heat map. A cell gets the first level whose limit is above the allocated
+// fraction of its GPUs.
+var cellLevels = []struct {
 	class, text string
 	below       float64
 }{
@@ -196,7 +197,7 @@ const unhealthyClass = "mx"
 
 // topologyFigure shows a heat map of allocation, with a row for each group of nodes and a column for each time.
 func (r *Recorder) topologyFigure() figure {
-	end := r.at
+	end := r.now
 	rows := r.nodeGroups.rows
 	rowHeight := min(max(420/float64(len(rows)), 5), 18)
 	c := newChart("GPU allocation by topology position over time", "", fullWidth, 22+24+rowHeight*float64(len(rows)), end, 1)
@@ -205,19 +206,19 @@ func (r *Recorder) topologyFigure() figure {
 	c.Left = 120
 	c.Bottom = c.Top + rowHeight*float64(len(rows))
 	c.x.from = c.Left
-	c.timeAxis(end)
+	c.setTimeTicks(end)
 	paths := make(map[string]*path)
-	steps := c.steps(r.timeline, end, r.timeline.used(end))
+	edges := c.columnEdges(r.timeline, end, r.timeline.usedColumns(end))
 	for i, p := range rows {
 		y := c.Top + rowHeight*(float64(i)+0.5)
-		r.cells(p, steps, y, paths)
-		r.failures(p, steps, y, paths)
+		r.drawAllocation(p, edges, y, paths)
+		r.drawFailures(p, edges, y, paths)
 	}
 	f := figure{
 		Title: "The cluster over time",
 		Note:  fmt.Sprintf("Each row is %s, in topology order; lines separate domains. Stronger colour means more GPUs allocated.", r.nodeGroups.kind),
 	}
-	for _, cell := range cells {
+	for _, cell := range cellLevels {
 		f.Legend = append(f.Legend, legendEntry{cell.class, cell.text, false})
 		if p := paths[cell.class]; p != nil {
 			c.Cells = append(c.Cells, shape{cell.class, p.text()})
@@ -232,19 +233,20 @@ func (r *Recorder) topologyFigure() figure {
 	return f
 }
 
-// cells draws a row of the heat map, with one stroke for each run of columns of the same class.
-func (r *Recorder) cells(p *nodeGroup, steps []float64, y float64, paths map[string]*path) {
-	held, usable := p.held.averages(r.at), p.usable.averages(r.at)
+// drawAllocation draws a row of the heat map, with one stroke for each run of columns of the same class. paths holds
+// the path of each CSS class.
+func (r *Recorder) drawAllocation(row *nodeGroup, edges []float64, y float64, paths map[string]*path) {
+	held, usable := row.heldGPUs.averages(r.now), row.usableGPUs.averages(r.now)
 	class := func(i int) string {
-		if usable[i] <= p.gpus/2 {
+		if usable[i] <= row.gpus/2 {
 			return unhealthyClass
 		}
-		for _, c := range cells {
-			if held[i]/p.gpus < c.below {
+		for _, c := range cellLevels {
+			if held[i]/row.gpus < c.below {
 				return c.class
 			}
 		}
-		return cells[len(cells)-1].class
+		return cellLevels[len(cellLevels)-1].class
 	}
 	for from := 0; from < len(held); {
 		to := from + 1
@@ -256,8 +258,8 @@ func (r *Recorder) cells(p *nodeGroup, steps []float64, y float64, paths map[str
 		}
 		stroke := paths[class(from)]
 		stroke.flush()
-		stroke.move(steps[from], y)
-		stroke.horizontal(steps[to])
+		stroke.move(edges[from], y)
+		stroke.horizontal(edges[to])
 		from = to
 	}
 }
@@ -265,12 +267,12 @@ func (r *Recorder) cells(p *nodeGroup, steps []float64, y float64, paths map[str
 // failureWidth is the minimum width of a failure's mark.
 const failureWidth = 3
 
-// failures marks the columns in which a node or GPU of a row failed, however briefly. In a long simulation, few
-// failures last for half of a column, so they would otherwise be invisible.
-func (r *Recorder) failures(p *nodeGroup, steps []float64, y float64, paths map[string]*path) {
-	failed := make([]bool, len(steps)-1)
+// drawFailures marks the columns in which a node or GPU of a row failed, however briefly. drawAllocation shows only
+// drawFailures that last for half of a column, which few do in a long simulation.
+func (r *Recorder) drawFailures(row *nodeGroup, edges []float64, y float64, paths map[string]*path) {
+	failed := make([]bool, len(edges)-1)
 	for _, e := range r.scenario.Events {
-		if (e.Kind == config.NodeDown || e.Kind == config.GPUBad) && r.nodeGroups.byNode[e.Node] == p && e.At <= r.at {
+		if (e.Kind == config.NodeDown || e.Kind == config.GPUBad) && r.nodeGroups.byNode[e.Node] == row && e.At <= r.now {
 			failed[min(r.timeline.column(e.At), len(failed)-1)] = true
 		}
 	}
@@ -287,8 +289,8 @@ func (r *Recorder) failures(p *nodeGroup, steps []float64, y float64, paths map[
 		}
 		stroke := paths[unhealthyClass]
 		stroke.flush()
-		stroke.move(min(steps[from], steps[len(failed)]-failureWidth), y)
-		stroke.horizontal(max(steps[to], stroke.x+failureWidth))
+		stroke.move(min(edges[from], edges[len(failed)]-failureWidth), y)
+		stroke.horizontal(max(edges[to], stroke.x+failureWidth))
 		from = to
 	}
 }
@@ -296,45 +298,45 @@ func (r *Recorder) failures(p *nodeGroup, steps []float64, y float64, paths map[
 // labelRows labels the heat map's domains, or its rows if all are in one domain.
 func (c *chart) labelRows(rows []*nodeGroup, rowHeight float64) {
 	const minGap = 13 // the minimum distance at which labels do not overlap
-	last := c.Top - minGap
-	for i, p := range rows {
-		name := p.name
+	lastY := c.Top - minGap
+	for i, row := range rows {
+		name := row.name
 		if rows[0].domain != rows[len(rows)-1].domain && len(rows) > 1 {
-			if i > 0 && p.domain == rows[i-1].domain {
+			if i > 0 && row.domain == rows[i-1].domain {
 				continue
 			}
-			name = p.domain[strings.LastIndexByte(p.domain, '\x00')+1:]
+			name = row.domain[strings.LastIndexByte(row.domain, '\x00')+1:]
 			if i > 0 {
-				c.Marks = append(c.Marks, tenth(c.Top+rowHeight*float64(i)))
+				c.Marks = append(c.Marks, roundToTenth(c.Top+rowHeight*float64(i)))
 			}
 		}
-		if y := c.Top + rowHeight*(float64(i)+0.5); y-last >= minGap {
-			c.YTicks = append(c.YTicks, tick{At: tenth(y), Label: truncateLabel(name, c.Left-8)})
-			last = y
+		if y := c.Top + rowHeight*(float64(i)+0.5); y-lastY >= minGap {
+			c.YTicks = append(c.YTicks, tick{At: roundToTenth(y), Label: truncateLabel(name, c.Left-8)})
+			lastY = y
 		}
 	}
 }
 
 // lostWorkFigure shows the work that had to be repeated, and the breakdown of all GPU time.
 func (r *Recorder) lostWorkFigure() figure {
-	end := r.at
+	end := r.now
 	f := figure{Title: "Lost work", Note: "Cumulative run time that had to be repeated, by cause.", Half: true}
-	causes := slices.Sorted(maps.Keys(r.lost))
+	causes := slices.Sorted(maps.Keys(r.lostGPUSeconds))
 	var rows [][]float64
 	var classes []string
-	top := make([]float64, r.timeline.used(end))
+	top := make([]float64, r.timeline.usedColumns(end))
 	for i, cause := range causes {
-		row := r.lost[cause].cumulative(end)
+		row := r.lostGPUSeconds[cause].cumulative(end)
 		for i := range row {
 			row[i] /= 3600
 		}
 		rows = append(rows, row)
-		classes = append(classes, series(i+3))
-		top = sum(top, row)
-		f.Legend = append(f.Legend, legendEntry{series(i + 3), causeText(cause), false})
+		classes = append(classes, seriesClass(i+3))
+		top = sumSeries(top, row)
+		f.Legend = append(f.Legend, legendEntry{seriesClass(i + 3), causeText(cause), false})
 	}
 	c := newChart("GPU-hours lost so far, by cause, over time", "GPU-h", halfWidth, 190, end, slices.Max(top))
-	c.stack(c.steps(r.timeline, end, len(top)), classes, rows)
+	c.addStack(c.columnEdges(r.timeline, end, len(top)), classes, rows)
 	lost := panel{Title: "Lost so far", Chart: c}
 	if len(causes) == 0 {
 		lost = panel{Title: "Nothing was lost"}
@@ -362,7 +364,7 @@ func (r *Recorder) gpuTimeBars() *bars {
 		{"idle, gangs pending", float64(g.IdleWhilePending), "grey"}, {"idle, queue empty", float64(g.Capacity - held - g.IdleWhilePending), "grey"},
 	} {
 		share := max(row.of, 0) / max(float64(g.Capacity), 1e-9)
-		b.row(row.name, fmt.Sprintf("%s · %s GPU-h", percent(share), formatShort(max(row.of, 0)/3600)), false, []float64{share}, []string{row.class}, nil, false)
+		b.addRow(row.name, fmt.Sprintf("%s · %s GPU-h", formatPercent(share), formatShort(max(row.of, 0)/3600)), false, []float64{share}, []string{row.class}, nil, false)
 	}
 	return b
 }
@@ -384,13 +386,14 @@ func comparisonFigure(reports []report.Report) figure {
 			if r.Policy == report.DefaultPolicy {
 				class = "good"
 			}
-			b.row(r.Policy, m.text(m.value(r)), r.Policy == report.DefaultPolicy, []float64{m.value(r) / max(highest, 1e-9)}, []string{class}, nil, false)
+			b.addRow(r.Policy, m.text(m.value(r)), r.Policy == report.DefaultPolicy, []float64{m.value(r) / max(highest, 1e-9)}, []string{class}, nil, false)
 		}
 		f.Panels = append(f.Panels, panel{Title: m.title, Bars: b})
 	}
 	return f
 }
 
+// metric is a value by which comparisonFigure compares policies.
 type metric struct {
 	title string
 	value func(report.Report) float64
@@ -399,18 +402,18 @@ type metric struct {
 
 func metrics(reports []report.Report) []metric {
 	out := []metric{
-		{"Goodput (longer is better)", func(r report.Report) float64 { return r.Goodput }, percent},
-		{"Work per GPU-hour (longer is better)", func(r report.Report) float64 { return r.WorkPerGPUHour }, percent},
-		{"Warm starts (longer is better)", func(r report.Report) float64 { return r.All.WarmShare }, percent},
-		{"Delay, mean", func(r report.Report) float64 { return r.All.Delay.Mean }, seconds},
-		{"Delay, p99", func(r report.Report) float64 { return r.All.Delay.P99 }, seconds},
+		{"Goodput (longer is better)", func(r report.Report) float64 { return r.Goodput }, formatPercent},
+		{"Work per GPU-hour (longer is better)", func(r report.Report) float64 { return r.WorkPerGPUHour }, formatPercent},
+		{"Warm starts (longer is better)", func(r report.Report) float64 { return r.All.WarmShare }, formatPercent},
+		{"Delay, mean", func(r report.Report) float64 { return r.All.Delay.Mean }, formatSeconds},
+		{"Delay, p99", func(r report.Report) float64 { return r.All.Delay.P99 }, formatSeconds},
 		{"Bounded slowdown, mean", func(r report.Report) float64 { return r.All.Slowdown.Mean }, formatShort},
 	}
 	if len(reports[0].ByTier) > 1 {
-		out = append(out, metric{"Time to first step of " + reports[0].ByTier[0].Class + ", mean", func(r report.Report) float64 { return r.ByTier[0].FirstStep.Mean }, seconds})
+		out = append(out, metric{"Time to first step of " + reports[0].ByTier[0].Class + ", mean", func(r report.Report) float64 { return r.ByTier[0].FirstStep.Mean }, formatSeconds})
 	}
 	return append(out,
-		metric{fmt.Sprintf("Longest wait of %d-GPU gangs", reports[0].Widest.GPUs), func(r report.Report) float64 { return r.Widest.Wait }, seconds},
+		metric{fmt.Sprintf("Longest wait of %d-GPU gangs", reports[0].Widest.GPUs), func(r report.Report) float64 { return r.Widest.Wait }, formatSeconds},
 		metric{"Lost and loading, GPU-hours", func(r report.Report) float64 { return (r.All.Lost + r.All.Loading) / 3600 }, formatShort})
 }
 
@@ -428,11 +431,11 @@ func (r *Recorder) tiles(rep report.Report) []tile {
 	}
 	return []tile{
 		{"Gangs", formatNumber(float64(rep.All.Gangs)), unfinished},
-		{"GPU time allocated", percent(rep.Utilization), "of healthy GPU time"},
-		{"Goodput", percent(rep.Goodput), "of healthy GPU time"},
-		{"Warm starts", percent(rep.All.WarmShare), "of " + formatNumber(float64(rep.All.Starts)) + " starts"},
-		{"Time to first step, mean", seconds(rep.All.FirstStep.Mean), "median " + seconds(rep.All.FirstStep.P50)},
-		{"Delay, mean", seconds(rep.All.Delay.Mean), "p99 " + seconds(rep.All.Delay.P99)},
+		{"GPU time allocated", formatPercent(rep.Utilization), "of healthy GPU time"},
+		{"Goodput", formatPercent(rep.Goodput), "of healthy GPU time"},
+		{"Warm starts", formatPercent(rep.All.WarmShare), "of " + formatNumber(float64(rep.All.Starts)) + " starts"},
+		{"Time to first step, mean", formatSeconds(rep.All.FirstStep.Mean), "median " + formatSeconds(rep.All.FirstStep.P50)},
+		{"Delay, mean", formatSeconds(rep.All.Delay.Mean), "p99 " + formatSeconds(rep.All.Delay.P99)},
 		{"Slowdown, mean", formatShort(rep.All.Slowdown.Mean), "bounded"},
 		{"Preemptions", formatNumber(float64(rep.Preemptions)), stopped},
 	}

@@ -13,47 +13,48 @@ import (
 // maxNodeGroups limits the rows of the heat map.
 const maxNodeGroups = 64
 
-// nodeGroups holds the rows of the heat map, in topology order. A row is one node if there are few nodes, or else a
-// domain of the narrowest level, or else a fixed number of nodes.
+// nodeGroups holds the rows of the heat map, in topology order. Each row is one node if there are at most
+// maxNodeGroups nodes. Otherwise each row is a domain of the narrowest level, or a fixed number of nodes if there are
+// too many domains.
 type nodeGroups struct {
-	kind       string // describes a row, such as "a node"
+	kind       string // kind describes what a row is, such as "a node".
 	rows       []*nodeGroup
-	byNode     map[string]*nodeGroup // by node ID
-	capacities map[string]float64    // the last reported capacity, by node ID
+	byNode     map[string]*nodeGroup // byNode maps a node ID to its row.
+	capacities map[string]float64    // capacities maps a node ID to its last reported usable GPUs.
 }
 
 // nodeGroup is one row of the heat map.
 type nodeGroup struct {
-	name   string
-	domain string // the path of its first node's narrowest domain
-	gpus   float64
-	held   *gauge
-	usable *gauge
+	name       string
+	domain     string // domain is the domainPath of the row's first node.
+	gpus       float64
+	heldGPUs   *gauge
+	usableGPUs *gauge
 }
 
-func newNodeGroups(s *config.Scenario, on *timeline) *nodeGroups {
-	p := &nodeGroups{byNode: make(map[string]*nodeGroup), capacities: make(map[string]float64)}
+func newNodeGroups(s *config.Scenario, axis *timeline) *nodeGroups {
+	groups := &nodeGroups{byNode: make(map[string]*nodeGroup), capacities: make(map[string]float64)}
 	nodes := inTopologyOrder(s.Nodes)
-	p.kind = "a node"
-	part := func(i int) string { return nodes[i].ID }
+	groups.kind = "a node"
+	rowKey := func(i int) string { return nodes[i].ID }
 	if domains := countLeaves(nodes); len(nodes) > maxNodeGroups && domains <= maxNodeGroups {
-		p.kind = "a " + s.Rules.Levels[len(s.Rules.Levels)-1]
-		part = func(i int) string { return domainPath(nodes[i]) }
+		groups.kind = "a " + s.Rules.Levels[len(s.Rules.Levels)-1]
+		rowKey = func(i int) string { return domainPath(nodes[i]) }
 	} else if len(nodes) > maxNodeGroups {
 		size := (len(nodes) + maxNodeGroups - 1) / maxNodeGroups
-		p.kind = fmt.Sprintf("%d nodes", size)
-		part = func(i int) string { return nodes[i/size*size].ID }
+		groups.kind = fmt.Sprintf("%d nodes", size)
+		rowKey = func(i int) string { return nodes[i/size*size].ID }
 	}
 	for i, n := range nodes {
-		if i == 0 || part(i) != part(i-1) {
-			name := part(i)
-			p.rows = append(p.rows, &nodeGroup{name: name[strings.LastIndexByte(name, '\x00')+1:], domain: domainPath(n), held: newGauge(on), usable: newGauge(on)})
+		if i == 0 || rowKey(i) != rowKey(i-1) {
+			name := rowKey(i)
+			groups.rows = append(groups.rows, &nodeGroup{name: name[strings.LastIndexByte(name, '\x00')+1:], domain: domainPath(n), heldGPUs: newGauge(axis), usableGPUs: newGauge(axis)})
 		}
-		row := p.rows[len(p.rows)-1]
+		row := groups.rows[len(groups.rows)-1]
 		row.gpus += float64(len(n.GPUs))
-		p.byNode[n.ID] = row
+		groups.byNode[n.ID] = row
 	}
-	return p
+	return groups
 }
 
 // domainPath returns the names of a node's domains, widest first, joined with NUL bytes.
@@ -73,27 +74,30 @@ func inTopologyOrder(nodes []cluster.Spec) []cluster.Spec {
 	first := make(map[string]int)
 	positions := make(map[string][]int, len(nodes))
 	for i, n := range nodes {
-		var at []int
+		var position []int
 		for depth := range n.Domains {
 			key := strings.Join(n.Domains[:depth+1], "\x00")
 			if _, seen := first[key]; !seen {
 				first[key] = i
 			}
-			at = append(at, first[key])
+			position = append(position, first[key])
 		}
-		positions[n.ID] = append(at, i)
+		positions[n.ID] = append(position, i)
 	}
 	out := slices.Clone(nodes)
 	slices.SortFunc(out, func(a, b cluster.Spec) int { return slices.Compare(positions[a.ID], positions[b.ID]) })
 	return out
 }
 
-// capacity sets a node's number of usable GPUs, and returns the change.
-func (p *nodeGroups) capacity(at time.Duration, node string, gpus float64) float64 {
-	by := gpus - p.capacities[node]
-	p.capacities[node] = gpus
-	p.byNode[node].usable.add(at, by)
-	return by
+// setCapacity sets a node's number of usable GPUs, and returns the change.
+func (groups *nodeGroups) setCapacity(at time.Duration, node string, gpus float64) float64 {
+	delta := gpus - groups.capacities[node]
+	groups.capacities[node] = gpus
+	groups.byNode[node].usableGPUs.add(at, delta)
+	return delta
 }
 
-func (p *nodeGroups) hold(at time.Duration, node string, by float64) { p.byNode[node].held.add(at, by) }
+// addHeld changes the number of allocated GPUs in a node's row.
+func (groups *nodeGroups) addHeld(at time.Duration, node string, delta float64) {
+	groups.byNode[node].heldGPUs.add(at, delta)
+}

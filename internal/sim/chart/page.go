@@ -10,25 +10,26 @@ import (
 )
 
 //go:embed page.html
-var source string
+var pageSource string
 
-var pageTemplate = template.Must(template.New("page").Parse(source))
+var pageTemplate = template.Must(template.New("page").Parse(pageSource))
 
+// page is the data of page.html, which refers to its fields by name.
 type page struct {
 	Title, Subtitle string
 	Tiles           []tile
-	Words           string // defines the terms in the tiles
+	Words           string // Words is the text that defines the terms in the tiles.
 	Figures         []figure
-	Classes         []string // the CSS classes of all colors
+	Classes         []string // Classes lists the CSS classes of all colors.
 }
 
-// classes returns the CSS classes of all colors, each of which the page defines.
-func classes() []string {
+// colorClasses returns the CSS classes of all colors. The page has style rules for each of them.
+func colorClasses() []string {
 	out := []string{"held", "limit", "good", "bad", "grey", unhealthyClass}
 	for i := range 8 {
-		out = append(out, series(i), fmt.Sprint("w", i))
+		out = append(out, seriesClass(i), fmt.Sprint("w", i))
 	}
-	for _, c := range cells {
+	for _, c := range cellLevels {
 		out = append(out, c.class)
 	}
 	return out
@@ -46,9 +47,9 @@ func (r *Recorder) Write(out io.Writer, title string, simulated report.Report, a
 	}
 	p := page{
 		Title: title,
-		Subtitle: fmt.Sprintf("%s of virtual time on %s GPUs in %s nodes, under the policy %s", formatDuration(r.at), formatNumber(float64(gpus)),
+		Subtitle: fmt.Sprintf("%s of virtual time on %s GPUs in %s nodes, under the policy %s", formatDuration(r.now), formatNumber(float64(gpus)),
 			formatNumber(float64(len(r.scenario.Nodes))), simulated.Policy),
-		Tiles: r.tiles(simulated), Classes: classes(),
+		Tiles: r.tiles(simulated), Classes: colorClasses(),
 		Words: "Goodput is the GPU time that gangs spend running, less work that must be repeated, as a share of all GPU time. " +
 			"Delay is the time from submission to completion, minus the run time on an idle cluster. Slowdown is the time from submission " +
 			"to completion, divided by that run time or 10 s, whichever is longer.",

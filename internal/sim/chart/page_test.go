@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
-// simulate runs a scenario with a recorder.
+// simulate runs the scenario src with a Recorder, and returns the Recorder and the report.
 func simulate(t *testing.T, src string, until time.Duration) (*Recorder, report.Report) {
 	t.Helper()
 	s, err := config.ParseScenario("scenario.hcl", []byte(src))
@@ -77,7 +77,7 @@ event {
 }
 `
 
-func write(t *testing.T, r *Recorder, rep report.Report, all ...report.Report) string {
+func renderPage(t *testing.T, r *Recorder, rep report.Report, all ...report.Report) string {
 	t.Helper()
 	var out bytes.Buffer
 	if err := r.Write(&out, "the <play>", rep, append([]report.Report{rep}, all...)); err != nil {
@@ -87,11 +87,11 @@ func write(t *testing.T, r *Recorder, rep report.Report, all ...report.Report) s
 }
 
 // The page is complete, escapes its input, and loads no external resources.
-func TestPage(t *testing.T) {
+func TestWrite_RendersASelfContainedPage(t *testing.T) {
 	r, rep := simulate(t, busyScenario, sim.Forever)
 	other := rep
 	other.Policy = "fcfs"
-	page := write(t, r, rep, other)
+	page := renderPage(t, r, rep, other)
 	for _, want := range []string{
 		"<h1>the &lt;play&gt;</h1>", "GPUs in use", "Queue depth", "Queue wait times", "Shares and entitlements", "The cluster over time", "Lost work",
 		"Policies side by side", "weight 2, 8 guaranteed, at most 24", "node lost", "unhealthy", ">n-l1</text>", "prefers-color-scheme: dark",
@@ -102,12 +102,12 @@ func TestPage(t *testing.T) {
 	}
 	for _, bad := range []string{"NaN", "Inf", "ZgotmplZ", "http:", "https:", "src=", "<script", "%!"} {
 		if strings.Contains(page, bad) {
-			t.Errorf("the page has %q in it", bad)
+			t.Errorf("the page contains %q", bad)
 		}
 	}
 	for _, class := range regexp.MustCompile(`class="(?:fill|cell|line) (\w+)"`).FindAllStringSubmatch(page, -1) {
 		if strings.Count(page, "--"+class[1]+":") < 2 { // once each for the light and the dark theme
-			t.Errorf("there is no colour for %s", class[1])
+			t.Errorf("the page defines no color for class %s", class[1])
 		}
 	}
 	d := xml.NewDecoder(strings.NewReader(page[strings.Index(page, "<main>"):strings.Index(page, "</body>")]))
@@ -115,16 +115,16 @@ func TestPage(t *testing.T) {
 		if _, err := d.Token(); err == io.EOF {
 			break
 		} else if err != nil {
-			t.Fatalf("tags do not match: %v", err)
+			t.Fatalf("the page's tags are not balanced: %v", err)
 		}
 	}
-	if alone := write(t, r, rep); strings.Contains(alone, "side by side") {
-		t.Error("one policy is compared with itself")
+	if alone := renderPage(t, r, rep); strings.Contains(alone, "side by side") {
+		t.Error("the page compares policies although it has only one report")
 	}
 }
 
 // A failure is visible on the heat map, however long the simulation is.
-func TestHeatMapShowsBriefFailures(t *testing.T) {
+func TestHeatMap_ShowsBriefFailures(t *testing.T) {
 	for _, c := range []struct {
 		name, begins, ends string
 		red                bool
@@ -135,65 +135,65 @@ func TestHeatMapShowsBriefFailures(t *testing.T) {
 	} {
 		r, rep := simulate(t, "cluster {\n node \"n\" {}\n}\ngang \"g\" {\n gpus = 1\n duration = \"1200h\"\n checkpoint {\n every = \"1h\"\n }\n}\n"+
 			"event {\n at = \"700h\"\n node = \"n\"\n "+c.begins+"\n}\nevent {\n at = \"700.1h\"\n node = \"n\"\n "+c.ends+"\n}\n", sim.Forever)
-		drawn := regexp.MustCompile(`class="cell mx" stroke-width="\S+" d="M(\S+) \S+H(\S+)"`).FindStringSubmatch(write(t, r, rep))
+		drawn := regexp.MustCompile(`class="cell mx" stroke-width="\S+" d="M(\S+) \S+H(\S+)"`).FindStringSubmatch(renderPage(t, r, rep))
 		if (drawn != nil) != c.red {
-			t.Errorf("%s: drawn is %q", c.name, drawn)
+			t.Errorf("%s: failure mark = %q, want a mark for failures only", c.name, drawn)
 		}
 	}
 }
 
 // The recorded series match the allocated GPU time by tier, by tenant and by node group.
-func TestRecorderTotalsMatchTheSummary(t *testing.T) {
+func TestRecorder_TotalsMatchTheSummary(t *testing.T) {
 	for _, until := range []time.Duration{sim.Forever, 100 * time.Second} {
 		r, _ := simulate(t, busyScenario, until)
 		g := r.summary.GPUSeconds
 		held := float64(g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving)
-		total := func(levels ...*gauge) float64 {
+		total := func(gauges ...*gauge) float64 {
 			sum := 0.0
-			for _, l := range levels {
-				sum += r.mean(l.averages(r.at)) * r.at.Seconds()
+			for _, l := range gauges {
+				sum += r.mean(l.averages(r.now)) * r.now.Seconds()
 			}
 			return sum
 		}
-		var tiers, tenants, places, usable []*gauge
+		var tiers, tenants, groups, usable []*gauge
 		for _, x := range r.tiers {
-			tiers = append(tiers, x.held)
+			tiers = append(tiers, x.heldGPUs)
 		}
 		for _, x := range r.tenants {
-			tenants = append(tenants, x.held)
+			tenants = append(tenants, x.heldGPUs)
 		}
 		for _, x := range r.nodeGroups.rows {
-			places = append(places, x.held)
-			usable = append(usable, x.usable)
+			groups = append(groups, x.heldGPUs)
+			usable = append(usable, x.usableGPUs)
 		}
 		for what, pair := range map[string][2]float64{
-			"tiers": {total(tiers...), held}, "tenants": {total(tenants...), held}, "places": {total(places...), held},
+			"tiers": {total(tiers...), held}, "tenants": {total(tenants...), held}, "node groups": {total(groups...), held},
 			"capacity": {total(r.capacity), float64(g.Capacity)}, "usable": {total(usable...), float64(g.Capacity)},
 		} {
 			if math.Abs(pair[0]-pair[1]) > 1e-6*pair[1] {
-				t.Errorf("until %s, %s: %g GPU-seconds are drawn of %g", until, what, pair[0], pair[1])
+				t.Errorf("until %s, %s: the series total %g GPU-seconds, want %g", until, what, pair[0], pair[1])
 			}
 		}
 		lost := 0.0
-		for _, l := range r.lost {
-			row := l.cumulative(r.at)
+		for _, l := range r.lostGPUSeconds {
+			row := l.cumulative(r.now)
 			lost += row[len(row)-1]
 		}
 		if math.Abs(lost-float64(g.Lost)) > 1e-6 {
-			t.Errorf("until %s: %g GPU-seconds are drawn as lost of %g", until, lost, g.Lost)
+			t.Errorf("until %s: the lost work series total %g GPU-seconds, want %g", until, lost, g.Lost)
 		}
-		waits := 0.0
+		pending := 0.0
 		for _, x := range r.tiers {
-			waits += x.waiting.value
+			pending += x.pendingGangs.value
 		}
-		if until == sim.Forever && waits != 0 {
-			t.Errorf("%g gangs wait in the end", waits)
+		if until == sim.Forever && pending != 0 {
+			t.Errorf("%g gangs are pending at the end, want 0", pending)
 		}
 	}
 }
 
 // A page stays small, regardless of the simulation's size.
-func TestPageIsBounded(t *testing.T) {
+func TestWrite_BoundsThePageSize(t *testing.T) {
 	var src strings.Builder
 	src.WriteString("cluster {\n levels = [\"spine\", \"leaf\"]\n node \"n\" {\n count = 1000\n fanout = { leaf = 8, spine = 4 }\n }\n}\n")
 	for i := range 200 {
@@ -204,16 +204,16 @@ func TestPageIsBounded(t *testing.T) {
 	}
 	r, rep := simulate(t, src.String(), sim.Forever)
 	if len(r.nodeGroups.rows) > maxNodeGroups || len(r.tenants) > maxTenants+1 {
-		t.Errorf("%d places, %d tenants", len(r.nodeGroups.rows), len(r.tenants))
+		t.Errorf("got %d node groups and %d tenant groups, want at most maxNodeGroups and maxTenants+1", len(r.nodeGroups.rows), len(r.tenants))
 	}
-	const most = 512 << 10
-	if page := write(t, r, rep); len(page) > most || !strings.Contains(page, "GPU failure") {
-		t.Errorf("the page has %d bytes, and may have %d", len(page), most)
+	const maxBytes = 512 << 10
+	if page := renderPage(t, r, rep); len(page) > maxBytes || !strings.Contains(page, "GPU failure") {
+		t.Errorf("the page has %d bytes, want at most %d and a legend entry for GPU failures", len(page), maxBytes)
 	}
 }
 
 // Rows follow the topology, even if the scenario file does not.
-func TestNodeGroupsFollowTheTopology(t *testing.T) {
+func TestNodeGroups_FollowTheTopology(t *testing.T) {
 	node := func(name, at string) string { return fmt.Sprintf(" node %q {\n at = { %s }\n }\n", name, at) }
 	s, err := config.ParseScenario("s.hcl", []byte("cluster {\n levels = [\"spine\", \"leaf\"]\n"+
 		node("a", `spine = "s0", leaf = "l"`)+node("b", `spine = "s1", leaf = "l"`)+node("c", `spine = "s0", leaf = "k"`)+node("d", `spine = "s0", leaf = "l"`)+"}\n"))
@@ -230,9 +230,9 @@ func TestNodeGroupsFollowTheTopology(t *testing.T) {
 }
 
 // An unfinished simulation cannot be rendered.
-func TestWriteRefusesAnUnfinishedSimulation(t *testing.T) {
+func TestWrite_RefusesAnUnfinishedSimulation(t *testing.T) {
 	r := NewRecorder(&config.Scenario{})
 	if err := r.Write(io.Discard, "x", report.Report{}, nil); err == nil {
-		t.Error("it is drawn")
+		t.Error("Write succeeded for an unfinished simulation, want an error")
 	}
 }

@@ -15,35 +15,36 @@ import (
 
 // Recorder receives a simulation's records, and aggregates the data for the charts in bounded memory.
 type Recorder struct {
-	scenario   *config.Scenario
-	timeline   *timeline
-	at         time.Duration
-	gangs      map[gang.ID]*trackedGang
-	capacity   *gauge
-	tiers      []*group // the tiers that have gangs, by priority
-	tenants    []*group // the tenants with the most work, largest first, then groups for all others
-	warmups    *group
-	nodeGroups *nodeGroups
-	lost       map[scheduler.Cause]*counter // GPU-seconds
-	summary    *sim.Summary
+	scenario *config.Scenario
+	timeline *timeline
+	// now is the time of the latest record. When the page is drawn, it is the end of the simulation.
+	now            time.Duration
+	gangs          map[gang.ID]*trackedGang
+	capacity       *gauge
+	tiers          []*group // tiers lists the tiers that have gangs, highest priority first.
+	tenants        []*group // tenants lists the tenants with the most work, largest first, then the groups of all others.
+	warmups        *group
+	nodeGroups     *nodeGroups
+	lostGPUSeconds map[scheduler.Cause]*counter // lostGPUSeconds counts the work that had to be repeated.
+	summary        *sim.Summary
 }
 
 // trackedGang is a gang's state according to the records.
 type trackedGang struct {
 	tier, tenant *group
-	gpus         float64 // GPUs
+	gpus         float64
 	pending      bool
 	placement    gang.Placement
 }
 
 // group holds the allocation and demand of a tier or a tenant over time.
 type group struct {
-	name    string
-	class   string // a tier's CSS class, which is the same in every simulation with these tiers
-	tenant  scheduler.Tenant
-	held    *gauge // GPUs
-	wanted  *gauge // GPUs that pending gangs request
-	waiting *gauge // gangs
+	name         string
+	class        string // class is a tier's CSS class, which is the same in every simulation with these tiers.
+	tenant       scheduler.Tenant
+	heldGPUs     *gauge
+	pendingGPUs  *gauge // pendingGPUs is the number of GPUs that pending gangs request.
+	pendingGangs *gauge
 }
 
 // maxTenants limits the tenants that are drawn individually.
@@ -52,39 +53,40 @@ const maxTenants = 7
 // NewRecorder returns a recorder for one simulation of the scenario.
 func NewRecorder(s *config.Scenario) *Recorder {
 	r := &Recorder{
-		scenario: s, timeline: newTimeline(), gangs: make(map[gang.ID]*trackedGang, len(s.Gangs)), lost: make(map[scheduler.Cause]*counter),
+		scenario: s, timeline: newTimeline(), gangs: make(map[gang.ID]*trackedGang, len(s.Gangs)), lostGPUSeconds: make(map[scheduler.Cause]*counter),
 	}
 	r.capacity = newGauge(r.timeline)
-	r.warmups = r.group(gang.WarmupTenant)
+	r.warmups = r.newGroup(gang.WarmupTenant)
 	r.nodeGroups = newNodeGroups(s, r.timeline)
 	tiers := make(map[string]*group)
 	tenants := r.groupTenants()
 	for _, g := range s.Gangs {
 		if tiers[g.Spec.Tier] == nil {
-			tiers[g.Spec.Tier] = r.group(g.Spec.Tier)
+			tiers[g.Spec.Tier] = r.newGroup(g.Spec.Tier)
 		}
 		r.gangs[g.ID] = &trackedGang{tier: tiers[g.Spec.Tier], tenant: tenants[g.Spec.Tenant], gpus: float64(g.Spec.GPUs)}
 	}
-	ordered := config.BuiltInTiers() // these always get the first colors
+	ordered := config.BuiltInTiers() // the built-in tiers always get the first colors
 	for _, t := range s.Rules.Tiers {
-		at := slices.IndexFunc(ordered, func(o scheduler.Tier) bool { return o.Name == t.Name })
-		if at < 0 {
-			at = len(ordered)
+		color := slices.IndexFunc(ordered, func(o scheduler.Tier) bool { return o.Name == t.Name })
+		if color < 0 {
+			color = len(ordered)
 			ordered = append(ordered, t)
 		}
 		if g := tiers[t.Name]; g != nil {
-			g.class = series(at)
+			g.class = seriesClass(color)
 			r.tiers = append(r.tiers, g)
 		}
 	}
 	return r
 }
 
-func (r *Recorder) group(name string) *group {
-	return &group{name: name, held: newGauge(r.timeline), wanted: newGauge(r.timeline), waiting: newGauge(r.timeline)}
+func (r *Recorder) newGroup(name string) *group {
+	return &group{name: name, heldGPUs: newGauge(r.timeline), pendingGPUs: newGauge(r.timeline), pendingGangs: newGauge(r.timeline)}
 }
 
-// groupTenants finds the group of each tenant.
+// groupTenants fills r.tenants, and returns the group of each tenant. The maxTenants tenants with the most work get a
+// group each. The remaining tenants share one group per organization, unless only one remains.
 func (r *Recorder) groupTenants() map[string]*group {
 	work := make(map[string]float64)
 	for _, g := range r.scenario.Gangs {
@@ -96,12 +98,12 @@ func (r *Recorder) groupTenants() map[string]*group {
 	}
 	names := slices.SortedFunc(maps.Keys(work), func(a, b string) int { return cmp.Or(cmp.Compare(work[b], work[a]), cmp.Compare(a, b)) })
 	byTenant := make(map[string]*group)
-	others := make(map[string]*group) // by organization
+	others := make(map[string]*group) // the shared group of each organization's remaining tenants
 	for i, name := range names {
 		t := declared[name]
 		t.Weight = cmp.Or(t.Weight, 1)
 		if i < maxTenants || len(names) == maxTenants+1 {
-			g := r.group(name)
+			g := r.newGroup(name)
 			g.tenant = t
 			r.tenants = append(r.tenants, g)
 			byTenant[name] = g
@@ -109,7 +111,7 @@ func (r *Recorder) groupTenants() map[string]*group {
 		}
 		g := others[t.Organization]
 		if g == nil {
-			g = r.group("all others")
+			g = r.newGroup("all others")
 			if t.Organization != "" {
 				g.name = "others in " + t.Organization
 				g.tenant.Organization = t.Organization
@@ -123,20 +125,20 @@ func (r *Recorder) groupTenants() map[string]*group {
 	return byTenant
 }
 
-// Capacity records a node's number of usable GPUs from a time on. It fits sim.Options.Capacity.
+// Capacity records that a node has the given number of usable GPUs from time at onward. Pass it as sim.Options.Capacity.
 func (r *Recorder) Capacity(at time.Duration, node string, gpus int) {
-	r.at = at
-	r.capacity.add(at, r.nodeGroups.capacity(at, node, float64(gpus)))
+	r.now = at
+	r.capacity.add(at, r.nodeGroups.setCapacity(at, node, float64(gpus)))
 }
 
 // Observe adds the next record. It always returns nil, and has an error result only to fit sim.Run's callback.
 func (r *Recorder) Observe(rec sim.Record) error {
-	r.at = rec.At
+	r.now = rec.At
 	g := r.gangs[rec.Gang]
 	switch f := rec.Fact.(type) {
 	case sim.Submitted:
 		r.setPending(g, true)
-	case sim.WarmupSubmitted: // drawn in its tier, and under no tenant
+	case sim.WarmupSubmitted: // A warm-up gang is drawn in its tier, but not under any tenant.
 		tier := r.tiers[slices.IndexFunc(r.tiers, func(t *group) bool { return t.name == f.Tier })]
 		r.gangs[rec.Gang] = &trackedGang{tier: tier, tenant: r.warmups}
 	case sim.Rejected:
@@ -144,16 +146,16 @@ func (r *Recorder) Observe(rec sim.Record) error {
 	case sim.Started:
 		r.setPending(g, false)
 		g.placement = gang.Placement(f.Members)
-		r.hold(g, +1)
+		r.addHeld(g, +1)
 	case sim.Stopped:
-		r.hold(g, -1)
+		r.addHeld(g, -1)
 		g.placement = nil
 		r.setPending(g, true) // if the gang has finished, the Finished record follows immediately
 		if f.Lost > 0 {
-			if r.lost[f.Cause] == nil {
-				r.lost[f.Cause] = newCounter(r.timeline)
+			if r.lostGPUSeconds[f.Cause] == nil {
+				r.lostGPUSeconds[f.Cause] = newCounter(r.timeline)
 			}
-			r.lost[f.Cause].add(r.at, float64(f.Lost))
+			r.lostGPUSeconds[f.Cause].add(r.now, float64(f.Lost))
 		}
 	case sim.Finished:
 		r.setPending(g, false)
@@ -168,24 +170,24 @@ func (r *Recorder) setPending(g *trackedGang, pending bool) {
 	if g.pending == pending {
 		return
 	}
-	by := 1.0
+	delta := 1.0
 	if !pending {
-		by = -1
+		delta = -1
 	}
-	for _, of := range []*group{g.tier, g.tenant} {
-		of.waiting.add(r.at, by)
-		of.wanted.add(r.at, by*g.gpus)
+	for _, stats := range []*group{g.tier, g.tenant} {
+		stats.pendingGangs.add(r.now, delta)
+		stats.pendingGPUs.add(r.now, delta*g.gpus)
 	}
 	g.pending = pending
 }
 
-// hold adds a gang's GPUs to the allocation (sign +1), or removes them (-1).
-func (r *Recorder) hold(g *trackedGang, sign float64) {
+// addHeld adds a gang's GPUs to the allocation if sign is +1, and removes them if it is -1.
+func (r *Recorder) addHeld(g *trackedGang, sign float64) {
 	gpus := sign * float64(g.placement.GPUs())
-	g.tier.held.add(r.at, gpus)
-	g.tenant.held.add(r.at, gpus)
+	g.tier.heldGPUs.add(r.now, gpus)
+	g.tenant.heldGPUs.add(r.now, gpus)
 	for _, m := range g.placement {
-		r.nodeGroups.hold(r.at, m.Node, sign*float64(len(m.GPUs)))
+		r.nodeGroups.addHeld(r.now, m.Node, sign*float64(len(m.GPUs)))
 	}
 }
 
@@ -199,7 +201,7 @@ type share struct {
 // entitlements divides the capacity as the scheduler does, given every tenant's allocation and demand. It returns the
 // largest organizations, and then the tenants.
 func (r *Recorder) entitlements() []*share {
-	capacity := r.capacity.averages(r.at)
+	capacity := r.capacity.averages(r.now)
 	var settings []scheduler.Tenant
 	for _, g := range r.tenants {
 		settings = append(settings, g.tenant)
@@ -210,13 +212,13 @@ func (r *Recorder) entitlements() []*share {
 	var accounts []*fairshare.Account
 	var demand [][]float64
 	for _, g := range r.tenants {
-		s := &share{account: ledger.Account(g.name), kind: "tenant", held: g.held.averages(r.at)}
+		s := &share{account: ledger.Account(g.name), kind: "tenant", held: g.heldGPUs.averages(r.now)}
 		tenants = append(tenants, s)
 		accounts = append(accounts, s.account)
-		demand = append(demand, sum(s.held, g.wanted.averages(r.at)))
+		demand = append(demand, sumSeries(s.held, g.pendingGPUs.averages(r.now)))
 		org := s.account.Parent()
-		if at := slices.IndexFunc(organizations, func(o *share) bool { return o.account == org }); at >= 0 {
-			organizations[at].held = sum(organizations[at].held, s.held)
+		if i := slices.IndexFunc(organizations, func(o *share) bool { return o.account == org }); i >= 0 {
+			organizations[i].held = sumSeries(organizations[i].held, s.held)
 		} else if org != nil {
 			organizations = append(organizations, &share{account: org, kind: "organization", held: s.held})
 		}
@@ -236,7 +238,8 @@ func (r *Recorder) entitlements() []*share {
 	return out
 }
 
-func sum(a, b []float64) []float64 {
+// sumSeries returns the element-wise sum of two series.
+func sumSeries(a, b []float64) []float64 {
 	out := make([]float64, len(a))
 	for i := range a {
 		out[i] = a[i] + b[i]

@@ -25,11 +25,11 @@ func numberTicks(highest float64, count int) []float64 {
 		highest = 1
 	}
 	step := math.Pow(10, math.Floor(math.Log10(highest/float64(count))))
-	for _, by := range []float64{2, 2.5, 2} { // 1, 2, 5, 10
+	for _, factor := range []float64{2, 2.5, 2} { // these factors make the step 2, 5 and 10 times a power of ten
 		if step*float64(count) >= highest {
 			break
 		}
-		step *= by
+		step *= factor
 	}
 	out := []float64{0}
 	for out[len(out)-1] < highest {
@@ -86,7 +86,7 @@ func formatDuration(d time.Duration) string {
 	return "0 s"
 }
 
-func seconds(s float64) string { return formatDuration(time.Duration(s * float64(time.Second))) }
+func formatSeconds(s float64) string { return formatDuration(time.Duration(s * float64(time.Second))) }
 
 // truncateLabel shortens a name to fit a width. It keeps the end, where names usually differ.
 func truncateLabel(name string, width float64) string {
@@ -124,7 +124,7 @@ func formatShort(v float64) string {
 	return formatNumber(math.Round(v*100) / 100)
 }
 
-func percent(share float64) string {
+func formatPercent(share float64) string {
 	if share > 0 && share < 0.001 {
 		return "< 0.1 %"
 	}

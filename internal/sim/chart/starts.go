@@ -19,8 +19,8 @@ func startsFigure(rep report.Report) figure {
 		if row.Starts > 0 {
 			shares = []float64{row.WarmShare, 1 - row.WarmShare}
 		}
-		note := fmt.Sprintf("mean %s · p99 %s", seconds(row.FirstStep.Mean), seconds(row.FirstStep.P99))
-		b.row(row.Class, note, false, shares, classes, titles, true)
+		note := fmt.Sprintf("mean %s · p99 %s", formatSeconds(row.FirstStep.Mean), formatSeconds(row.FirstStep.P99))
+		b.addRow(row.Class, note, false, shares, classes, titles, true)
 	}
 	return figure{
 		Title: "Warm starts and time to first step",

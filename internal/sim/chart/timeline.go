@@ -9,20 +9,20 @@ const columns = 480
 // simulation outgrows them, adjacent columns are merged in pairs.
 type timeline struct {
 	width     time.Duration
-	allSeries []*[columns]float64 // every series, as sums by column
+	allSeries []*[columns]float64 // allSeries holds every series, as one sum per column.
 }
 
 func newTimeline() *timeline { return &timeline{width: time.Second} }
 
-// series adds an empty series and returns it.
-func (t *timeline) series() *[columns]float64 {
+// addSeries adds an empty series and returns it.
+func (t *timeline) addSeries() *[columns]float64 {
 	s := new([columns]float64)
 	t.allSeries = append(t.allSeries, s)
 	return s
 }
 
-// reach widens the columns until they cover a time.
-func (t *timeline) reach(at time.Duration) {
+// extendTo doubles the width of the columns until they cover the time at.
+func (t *timeline) extendTo(at time.Duration) {
 	for at > t.width*columns {
 		t.width *= 2
 		for _, s := range t.allSeries {
@@ -34,16 +34,17 @@ func (t *timeline) reach(at time.Duration) {
 	}
 }
 
-// column returns the column that contains a time. The last column includes its end.
+// column returns the index of the column that contains the time at. A time at the very end of the timeline is in the
+// last column.
 func (t *timeline) column(at time.Duration) int { return int(min(at/t.width, columns-1)) }
 
-// used returns the number of columns that a simulation ending at end has begun.
-func (t *timeline) used(end time.Duration) int {
+// usedColumns returns the number of columns that cover the time from 0 to end. It is at least 1.
+func (t *timeline) usedColumns(end time.Duration) int {
 	return max(int((end+t.width-1)/t.width), 1)
 }
 
-// seconds returns how much of a column a simulation ending at end has covered.
-func (t *timeline) seconds(column int, end time.Duration) float64 {
+// coveredSeconds returns how many seconds of a column lie before end.
+func (t *timeline) coveredSeconds(column int, end time.Duration) float64 {
 	return min(t.width, end-time.Duration(column)*t.width).Seconds()
 }
 
@@ -52,39 +53,39 @@ type gauge struct {
 	timeline *timeline
 	value    float64
 	since    time.Duration
-	sums     *[columns]float64 // value x seconds
+	sums     *[columns]float64 // sums holds each column's integral: the value multiplied by seconds.
 }
 
-func newGauge(on *timeline) *gauge { return &gauge{timeline: on, sums: on.series()} }
+func newGauge(axis *timeline) *gauge { return &gauge{timeline: axis, sums: axis.addSeries()} }
 
 // add changes the value at a time, which must not be before the last change.
-func (l *gauge) add(at time.Duration, by float64) {
-	l.advance(at)
-	l.value += by
+func (g *gauge) add(at time.Duration, delta float64) {
+	g.advance(at)
+	g.value += delta
 }
 
 // advance integrates the current value up to a time.
-func (l *gauge) advance(to time.Duration) {
-	l.timeline.reach(to)
-	if l.value == 0 {
-		l.since = max(to, l.since)
+func (g *gauge) advance(to time.Duration) {
+	g.timeline.extendTo(to)
+	if g.value == 0 {
+		g.since = max(to, g.since)
 		return
 	}
-	for l.since < to {
-		column := l.timeline.column(l.since)
-		until := min(to, time.Duration(column+1)*l.timeline.width)
-		l.sums[column] += l.value * (until - l.since).Seconds()
-		l.since = until
+	for g.since < to {
+		column := g.timeline.column(g.since)
+		until := min(to, time.Duration(column+1)*g.timeline.width)
+		g.sums[column] += g.value * (until - g.since).Seconds()
+		g.since = until
 	}
 }
 
 // averages returns the mean value in each column, for a simulation that ended at end.
-func (l *gauge) averages(end time.Duration) []float64 {
-	l.advance(end)
-	out := make([]float64, l.timeline.used(end))
+func (g *gauge) averages(end time.Duration) []float64 {
+	g.advance(end)
+	out := make([]float64, g.timeline.usedColumns(end))
 	for i := range out {
-		if s := l.timeline.seconds(i, end); s > 0 {
-			out[i] = l.sums[i] / s
+		if s := g.timeline.coveredSeconds(i, end); s > 0 {
+			out[i] = g.sums[i] / s
 		}
 	}
 	return out
@@ -96,20 +97,20 @@ type counter struct {
 	sums     *[columns]float64
 }
 
-func newCounter(on *timeline) *counter { return &counter{on, on.series()} }
+func newCounter(axis *timeline) *counter { return &counter{axis, axis.addSeries()} }
 
-func (t *counter) add(at time.Duration, amount float64) {
-	t.timeline.reach(at)
-	t.sums[t.timeline.column(at)] += amount
+func (c *counter) add(at time.Duration, amount float64) {
+	c.timeline.extendTo(at)
+	c.sums[c.timeline.column(at)] += amount
 }
 
 // cumulative returns the running total at the end of each column.
-func (t *counter) cumulative(end time.Duration) []float64 {
-	t.timeline.reach(end)
-	out := make([]float64, t.timeline.used(end))
+func (c *counter) cumulative(end time.Duration) []float64 {
+	c.timeline.extendTo(end)
+	out := make([]float64, c.timeline.usedColumns(end))
 	sum := 0.0
 	for i := range out {
-		sum += t.sums[i]
+		sum += c.sums[i]
 		out[i] = sum
 	}
 	return out

@@ -1,5 +1,5 @@
-// Package cloud simulates a provider's instance group behind the Nomad Autoscaler, with
-// boot delays, stock-outs and spot reclaims.
+// Package cloud simulates a provider's instance group behind the Nomad Autoscaler, with boot delays, stock-outs
+// (periods in which the provider launches no machines) and spot reclaims.
 package cloud
 
 import (
@@ -18,7 +18,7 @@ import (
 const (
 	// bootSpread is how far a boot time may be from its mean, as a fraction.
 	bootSpread = 0.1
-	// cooldown is how long the autoscaler ignores the count after it has acted.
+	// cooldown is how long the autoscaler ignores the requested count after it has scaled the group.
 	cooldown = 15 * time.Second
 	never    = time.Duration(math.MaxInt64)
 )
@@ -36,8 +36,11 @@ type Machine struct {
 
 // Cluster is the simulated cluster that a group's machines join and leave.
 type Cluster interface {
+	// Join adds a machine that has booted.
 	Join(*Group, *Machine)
+	// Notify delivers a spot notice for a joined machine.
 	Notify(*Machine)
+	// Leave removes a joined machine that was terminated.
 	Leave(*Machine)
 	// Empty reports whether a node has no allocation, not even an idle lane.
 	Empty(*Machine) bool
@@ -52,26 +55,27 @@ type Group struct {
 	desired  int
 	launched int
 
-	// Outages have their own random stream, so they do not depend on scaling decisions.
-	outages, chance           *rand.Rand
+	// outageRand draws the times of reclaims and stock-outs. It is separate from scalingRand, which draws boot times
+	// and the nodes to terminate, so that outages do not depend on scaling decisions.
+	outageRand, scalingRand   *rand.Rand
 	nextReclaim, nextStockout time.Duration
-	restocked, cooled         time.Duration
+	stockoutEnd, cooldownEnd  time.Duration
 }
 
-// NewGroup returns a group in which initial machines have already joined.
+// NewGroup returns a group that starts with the given initial number of machines, all already joined.
 func NewGroup(p capacity.Pool, m config.Market, c Cluster, initial int, seed uint64) *Group {
-	name := fnv.New64()
-	name.Write([]byte(p.Name))
+	nameHash := fnv.New64()
+	nameHash.Write([]byte(p.Name))
 	m.Boot = cmp.Or(m.Boot, p.Boot)
 	if !p.Spot {
 		m.ReclaimMean = 0
 	}
 	g := &Group{
 		Pool: p, market: m, cluster: c, desired: initial,
-		outages: rand.New(rand.NewPCG(seed, name.Sum64())), chance: rand.New(rand.NewPCG(^seed, name.Sum64())),
+		outageRand: rand.New(rand.NewPCG(seed, nameHash.Sum64())), scalingRand: rand.New(rand.NewPCG(^seed, nameHash.Sum64())),
 	}
-	g.nextReclaim = g.after(0, m.ReclaimMean)
-	g.nextStockout = g.after(0, m.StockoutMean)
+	g.nextReclaim = g.drawNextOutage(0, m.ReclaimMean)
+	g.nextStockout = g.drawNextOutage(0, m.StockoutMean)
 	g.launch(0, 0)
 	g.Advance(0)
 	return g
@@ -83,18 +87,20 @@ func (g *Group) Machines() []*Machine { return g.machines }
 // Desired returns the group's target size, including machines that could not be launched yet.
 func (g *Group) Desired() int { return g.desired }
 
-func (g *Group) after(now, mean time.Duration) time.Duration {
+// drawNextOutage returns a random time after now, with an exponentially distributed gap of the given mean. It returns
+// never if mean is 0.
+func (g *Group) drawNextOutage(now, mean time.Duration) time.Duration {
 	if mean == 0 {
 		return never
 	}
-	return now + time.Duration(g.outages.ExpFloat64()*float64(mean))
+	return now + time.Duration(g.outageRand.ExpFloat64()*float64(mean))
 }
 
 // Advance applies the stock-outs, reclaims and completed boots up to now.
 func (g *Group) Advance(now time.Duration) {
 	if now >= g.nextStockout {
-		g.restocked = max(g.restocked, now+g.market.Stockout)
-		g.nextStockout = g.after(now, g.market.StockoutMean)
+		g.stockoutEnd = max(g.stockoutEnd, now+g.market.Stockout)
+		g.nextStockout = g.drawNextOutage(now, g.market.StockoutMean)
 	}
 	if now >= g.nextReclaim {
 		g.reclaim(now)
@@ -110,9 +116,10 @@ func (g *Group) Advance(now time.Duration) {
 	}
 }
 
+// reclaim gives every machine a spot notice, and starts a stock-out.
 func (g *Group) reclaim(now time.Duration) {
-	g.restocked = max(g.restocked, now+g.market.Stockout)
-	g.nextReclaim = g.after(now, g.market.ReclaimMean)
+	g.stockoutEnd = max(g.stockoutEnd, now+g.market.Stockout)
+	g.nextReclaim = g.drawNextOutage(now, g.market.ReclaimMean)
 	for _, m := range g.machines {
 		if m.GoneAt != 0 {
 			continue
@@ -124,33 +131,34 @@ func (g *Group) reclaim(now time.Duration) {
 	}
 }
 
-// Scale sets the group's size as the autoscaler does. It lowers the desired number only by terminating randomly
-// chosen empty nodes, so a launch that is still unfilled is not cancelled.
+// Scale asks for count machines, as the autoscaler does. It lowers the desired number only by terminating randomly
+// chosen empty nodes, so it never cancels a launch that is waiting for a stock-out to end.
 func (g *Group) Scale(now time.Duration, count int) {
-	if before := g.desired; now >= g.cooled && count != before {
+	if before := g.desired; now >= g.cooldownEnd && count != before {
 		g.desired = max(g.desired, count)
 		empty := slices.DeleteFunc(slices.Clone(g.machines), func(m *Machine) bool { return !m.Joined || m.GoneAt != 0 || !g.cluster.Empty(m) })
-		for _, i := range g.chance.Perm(len(empty))[:min(len(empty), g.desired-count)] {
+		for _, i := range g.scalingRand.Perm(len(empty))[:min(len(empty), g.desired-count)] {
 			g.terminate(empty[i])
 			g.desired--
 		}
 		if g.desired != before {
-			g.cooled = now + cooldown
+			g.cooldownEnd = now + cooldown
 		}
 	}
-	if now >= g.restocked {
+	if now >= g.stockoutEnd {
 		g.launch(now, g.market.Boot)
 	}
 }
 
-// launch fills the lowest free slots. The machines stay sorted by slot.
+// launch starts machines in the lowest free slots until the group has its desired size. boot is their mean boot time.
+// g.machines stays sorted by slot.
 func (g *Group) launch(now, boot time.Duration) {
 	for slot := 0; len(g.machines) < g.desired; slot++ {
 		if slot < len(g.machines) && g.machines[slot].Slot == slot {
 			continue
 		}
-		took := time.Duration(float64(boot) * (1 + bootSpread*(2*g.chance.Float64()-1)))
-		g.machines = slices.Insert(g.machines, slot, &Machine{ID: fmt.Sprintf("%s#%d", g.Pool.Name, g.launched), Slot: slot, readyAt: now + took})
+		bootTime := time.Duration(float64(boot) * (1 + bootSpread*(2*g.scalingRand.Float64()-1)))
+		g.machines = slices.Insert(g.machines, slot, &Machine{ID: fmt.Sprintf("%s#%d", g.Pool.Name, g.launched), Slot: slot, readyAt: now + bootTime})
 		g.launched++
 	}
 }

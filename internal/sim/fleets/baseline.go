@@ -10,12 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// stabilization is how long a threshold fleet keeps its highest count. It is the Nomad
+// stabilization is how long a threshold fleet keeps its highest recommended size before it shrinks. It is the Nomad
 // Autoscaler's default cooldown.
 const stabilization = 5 * time.Minute
 
-// spread divides GPUs among pools: on-demand before spot, then by price per GPU.
-func spread(pools []capacity.Pool, gpus int) map[string]int {
+// nodeCounts returns how many nodes of each pool provide the given GPUs. Every pool gets its minimum. The remaining
+// GPUs come from on-demand pools before spot pools, and from the lowest price per GPU first.
+func nodeCounts(pools []capacity.Pool, gpus int) map[string]int {
 	counts := make(map[string]int)
 	for _, p := range pools {
 		counts[p.Name] = p.Min
@@ -27,45 +28,46 @@ func spread(pools []capacity.Pool, gpus int) map[string]int {
 	for _, spot := range []bool{false, true} {
 		for _, p := range byPrice {
 			if p.Spot == spot && gpus > 0 {
-				more := min(p.Max-p.Min, (gpus+p.GPUs-1)/p.GPUs)
-				counts[p.Name] = p.Min + more
-				gpus = gpus - more*p.GPUs
+				extraNodes := min(p.Max-p.Min, (gpus+p.GPUs-1)/p.GPUs)
+				counts[p.Name] = p.Min + extraNodes
+				gpus = gpus - extraNodes*p.GPUs
 			}
 		}
 	}
 	return counts
 }
 
-// fixed is a fleet that never changes its size.
-type fixed struct {
+// fixedScaler keeps each pool at a constant number of nodes.
+type fixedScaler struct {
 	pools  []capacity.Pool
 	counts map[string]int
 }
 
-func (f fixed) Plan(capacity.Input) (plan capacity.Plan) {
+func (f fixedScaler) Plan(capacity.Input) (plan capacity.Plan) {
 	for _, p := range f.pools {
 		plan.Pools = append(plan.Pools, capacity.PoolPlan{Name: p.Name, Wanted: f.counts[p.Name]})
 	}
 	return plan
 }
 
-// threshold sizes a fleet so that allocated GPUs are a target share of it. So that the fleet can grow from zero, it
-// also keeps capacity for the widest pending gang.
-type threshold struct {
+// thresholdScaler sizes a fleet so that the allocated GPUs are the share target of all its GPUs. It also keeps enough
+// free GPUs for the widest pending gang, because an empty fleet would otherwise never grow.
+type thresholdScaler struct {
 	pools     []capacity.Pool
 	target    float64
 	fixedGPUs int
-	// initial is the minimum number of GPUs during the first stabilization period.
-	initial int
-	recent  []recommendation
+	// initialGPUs is the minimum number of GPUs during the first stabilization period.
+	initialGPUs int
+	recent      []recommendation
 }
 
+// recommendation is the fleet size that thresholdScaler computed at one time.
 type recommendation struct {
 	at   time.Time
 	gpus int
 }
 
-func (t *threshold) Plan(in capacity.Input) capacity.Plan {
+func (t *thresholdScaler) Plan(in capacity.Input) capacity.Plan {
 	allocated := 0
 	widest := 0
 	for _, g := range in.Demand.Running {
@@ -74,18 +76,19 @@ func (t *threshold) Plan(in capacity.Input) capacity.Plan {
 	for _, g := range in.Demand.Pending {
 		widest = max(widest, g.GPUs)
 	}
-	gpus := max(int(math.Ceil(float64(allocated)/t.target)), allocated+widest, t.initial)
+	gpus := max(int(math.Ceil(float64(allocated)/t.target)), allocated+widest, t.initialGPUs)
 	t.recent = slices.DeleteFunc(t.recent, func(r recommendation) bool { return r.gpus <= gpus || in.Now.Sub(r.at) > stabilization })
 	t.recent = append(t.recent, recommendation{in.Now, gpus})
-	t.initial = 0
+	t.initialGPUs = 0
 
-	counts := spread(t.pools, t.recent[0].gpus-t.fixedGPUs)
-	plan := fixed{t.pools, counts}.Plan(in)
+	counts := nodeCounts(t.pools, t.recent[0].gpus-t.fixedGPUs)
+	plan := fixedScaler{t.pools, counts}.Plan(in)
 	plan.Drains = idleSurplus(in, counts)
 	return plan
 }
 
-// idleSurplus picks idle nodes beyond the counts: those already picked, then cold ones, then any.
+// idleSurplus picks the idle nodes to drain so that each pool shrinks to its size in counts. It prefers nodes that
+// are already draining, and then nodes with no models loaded.
 func idleSurplus(in capacity.Input, counts map[string]int) (drains []capacity.Drain) {
 	nodes := make(map[string]int)
 	var idle []capacity.Node
@@ -95,9 +98,9 @@ func idleSurplus(in capacity.Input, counts map[string]int) (drains []capacity.Dr
 			idle = append(idle, n)
 		}
 	}
-	value := func(n *cluster.Node) int { return n.Usable().Count() + len(n.Loaded()) }
+	keepScore := func(n *cluster.Node) int { return n.Usable().Count() + len(n.Loaded()) }
 	slices.SortStableFunc(idle, func(a, b capacity.Node) int {
-		return value(in.Demand.Cluster.Node(a.ID)) - value(in.Demand.Cluster.Node(b.ID))
+		return keepScore(in.Demand.Cluster.Node(a.ID)) - keepScore(in.Demand.Cluster.Node(b.ID))
 	})
 	for _, n := range idle {
 		if nodes[n.Pool] > counts[n.Pool] {

@@ -1,5 +1,6 @@
-// Package fleets compares the cost of a planned fleet with that of a fixed and a
-// threshold-based fleet that give the same service.
+// Package fleets compares the cost of three ways to size a fleet: the capacity planner, a fixed size, and a
+// utilization threshold. The last two are tuned to give the same service as the planner, which means that gangs start
+// as promptly.
 package fleets
 
 import (
@@ -16,7 +17,7 @@ import (
 const (
 	// ServiceLevel is the share of a tier's gangs that should start within its target.
 	ServiceLevel = 0.95
-	// Thresholds from 98 % down to 10 % are tried.
+	// The search tries utilization thresholds from 98 % down to 10 %, in thresholdSteps steps of thresholdStep percent.
 	thresholdStep, thresholdSteps = 2, 45
 )
 
@@ -30,7 +31,7 @@ type Comparison struct {
 	// Until ends each simulation early, unless it is sim.Forever.
 	Until time.Duration
 	Seed  uint64
-	// Exclude lists the periods whose arrivals do not count towards the service.
+	// Exclude lists periods to leave out of the service statistics. A gang is left out if it arrives in one of them.
 	Exclude []Period
 	// Estimator returns a new estimator. It may be nil.
 	Estimator func() sim.Estimator
@@ -43,8 +44,8 @@ func (c *Comparison) Planned(ctx context.Context) (*Result, error) {
 	return c.simulate(ctx, &Result{Fleet: "planned", SameService: true}, sim.FleetOptions{}, nil)
 }
 
-// Run returns the smallest fixed fleet and the highest threshold that match the planned
-// fleet's service, and the planned fleet.
+// Run returns three results: the smallest fixed fleet that matches the planned fleet's service, the threshold fleet
+// with the highest threshold that does so, and the planned fleet.
 func (c *Comparison) Run(ctx context.Context) ([]*Result, error) {
 	planned, err := c.Planned(ctx)
 	if err != nil {
@@ -70,27 +71,28 @@ func (c *Comparison) smallestFixed(ctx context.Context, planned *Result) (*Resul
 		maxGPUs = maxGPUs + p.Max*p.GPUs
 	}
 	return bisect(0, (maxGPUs+step-1)/step, func(i int) (*Result, error) {
-		counts := spread(pools, i*step)
-		return c.simulate(ctx, &Result{Fleet: "fixed"}, sim.FleetOptions{Scaler: fixed{pools, counts}, Initial: counts}, planned)
+		counts := nodeCounts(pools, i*step)
+		return c.simulate(ctx, &Result{Fleet: "fixed"}, sim.FleetOptions{Scaler: fixedScaler{pools, counts}, Initial: counts}, planned)
 	})
 }
 
-// bestThreshold starts each fleet at the size that the first hour needs, because a
-// threshold grows slowly from zero.
+// bestThreshold finds the highest threshold that matches the planned fleet's service. It starts each fleet at the
+// size that the first hour needs, because a threshold fleet grows slowly from zero.
 func (c *Comparison) bestThreshold(ctx context.Context, planned *Result) (*Result, error) {
 	load := 0.0
 	for _, g := range c.Scenario.Gangs {
 		load += float64(g.Spec.GPUs) * max(0, min(g.Duration, time.Hour-g.At)).Hours()
 	}
 	return bisect(1, thresholdSteps, func(i int) (*Result, error) {
-		t := &threshold{pools: c.Scenario.Capacity.Pools, target: float64(100-i*thresholdStep) / 100, fixedGPUs: c.fixedGPUs()}
-		t.initial = int(load / t.target)
-		o := sim.FleetOptions{Scaler: t, Initial: spread(t.pools, t.initial-t.fixedGPUs)}
+		t := &thresholdScaler{pools: c.Scenario.Capacity.Pools, target: float64(100-i*thresholdStep) / 100, fixedGPUs: c.fixedGPUs()}
+		t.initialGPUs = int(load / t.target)
+		o := sim.FleetOptions{Scaler: t, Initial: nodeCounts(t.pools, t.initialGPUs-t.fixedGPUs)}
 		return c.simulate(ctx, &Result{Fleet: "threshold", Threshold: t.target}, o, planned)
 	})
 }
 
-// bisect returns the first result in a range that gives the same service, or else the last.
+// bisect runs a binary search from low to high, and returns the first result that has SameService set. If there is
+// none, it returns the result for high.
 func bisect(low, high int, try func(int) (*Result, error)) (best *Result, err error) {
 	for low <= high {
 		middle := (low + high) / 2
@@ -117,11 +119,12 @@ func (c *Comparison) fixedGPUs() (gpus int) {
 	return gpus
 }
 
-func (c *Comparison) excluded(at time.Duration) bool {
+func (c *Comparison) isExcluded(at time.Duration) bool {
 	return slices.ContainsFunc(c.Exclude, func(p Period) bool { return p.From <= at && at < p.To })
 }
 
-// simulate fills in a result. Its service is compared with that of planned, unless planned is nil.
+// simulate runs the scenario on a fleet, and fills in and returns r. It compares the service with that of planned,
+// unless planned is nil.
 func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOptions, planned *Result) (*Result, error) {
 	rules := c.Scenario.EngineRulesUnder(c.Policy)
 	m := newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())
@@ -133,7 +136,7 @@ func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOpt
 	}
 	lives, err := sim.Run(c.Scenario, scheduler.New(rules), o, func(record sim.Record) error {
 		if s, last := record.Fact.(*sim.Summary); last {
-			m.close(r, s)
+			m.fillResult(r, s)
 		}
 		return ctx.Err()
 	})

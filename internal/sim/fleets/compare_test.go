@@ -17,7 +17,7 @@ pool "p" {
 }
 `
 
-func TestComparisonPaysForBoots(t *testing.T) {
+func TestComparison_CountsTheCostOfBooting(t *testing.T) {
 	s := must(config.ParseScenario("s.hcl", []byte(smallPool+`
 gang "fits" {
   gpus     = 16
@@ -37,7 +37,7 @@ gang "too-wide" {
 	}
 }
 
-func TestNewNodesPrefetchTheModelsInDemand(t *testing.T) {
+func TestPlannedFleet_PrefetchesModelsOnNewNodes(t *testing.T) {
 	s := must(config.ParseScenario("s.hcl", []byte(smallPool+`
 weights {
   model "m" { size = "1GiB" }

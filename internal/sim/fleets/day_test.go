@@ -26,7 +26,7 @@ var (
 
 const (
 	day = 24 * time.Hour
-	// dayRules has the agent's default of one protected minute.
+	// dayRules is the day's cluster file. Its tiers protect a gang for one minute, which is the agent's default.
 	dayRules = `
 cluster { levels = ["leaf"] }
 tier "interactive" {
@@ -62,10 +62,11 @@ pool %q {
 `
 )
 
-// The bursts fall on the rising flank, the peak and the falling flank.
+// bursts holds the start times of the bursts: one while the load rises, one at its peak and one while it falls.
 var bursts = []time.Duration{7 * time.Hour, 12*time.Hour + 30*time.Minute, 19 * time.Hour}
 
-// dayArrivals follows a 4:1 cycle. Of 50,000 videos, each burst has 15 a second for a minute.
+// dayArrivals returns sorted arrival times, whose rate at noon is four times that at midnight. Each burst adds
+// arrivals for one minute, 15 per second if there are 50,000 videos.
 func dayArrivals(rng *rand.Rand, videos int) (times []time.Duration) {
 	for _, at := range bursts {
 		for range videos * 900 / 50_000 {
@@ -81,7 +82,8 @@ func dayArrivals(rng *rand.Rand, videos int) (times []time.Duration) {
 	return times
 }
 
-// dayTrace has the models and interactive run times of the peak hour. Run times average three minutes.
+// dayTrace returns a day's trace as CSV. Its models and interactive run times are those of peakHour in package
+// targets. Run times average three minutes.
 func dayTrace(seed uint64, videos int) string {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	between := func(low, high float64) float64 { return low + (high-low)*rng.Float64() }
@@ -143,7 +145,8 @@ func reportMetrics(b *testing.B, r *Result) {
 	}
 }
 
-// BenchmarkDay plans the day. In both spot cases, a whole pool is reclaimed every three hours on average.
+// BenchmarkDay simulates the synthetic day on a planned fleet. In both spot cases, a whole pool is reclaimed every
+// three hours on average.
 func BenchmarkDay(b *testing.B) {
 	const share = "autoscaling { max_spot_share = 0.8 }\n"
 	for _, c := range []struct{ name, pools string }{
@@ -174,12 +177,12 @@ func BenchmarkBaselines(b *testing.B) {
 	}
 }
 
-func TestPlannedFleetFollowsTheMorning(t *testing.T) {
+func TestPlannedFleet_MeetsTargetsAsLoadRises(t *testing.T) {
 	c := syntheticDay(t, 20_000, dayRules)
 	c.Until = 8 * time.Hour
 	c.Exclude = append(c.Exclude, Period{0, 30 * time.Minute})
 	r := must(c.Planned(t.Context()))
 	if r.Goodput < 0.75 || r.Tiers[0].Met < 0.9 || r.Tiers[1].Met < ServiceLevel || r.Failed > 0 {
-		t.Errorf("goodput %.3f, targets met %.3f and %.3f, %d failed", r.Goodput, r.Tiers[0].Met, r.Tiers[1].Met, r.Failed)
+		t.Errorf("goodput %.3f, targets met %.3f and %.3f, %d failed; want at least 0.75, 0.9 and 0.95, and no failures", r.Goodput, r.Tiers[0].Met, r.Tiers[1].Met, r.Failed)
 	}
 }

@@ -8,31 +8,32 @@ import (
 	"github.com/gangd/gangd/internal/sim/cloud"
 )
 
-// seriesLength is about the number of values in a series.
+// seriesLength is the approximate number of values in each time series of a Result.
 const seriesLength = 240
 
-// meter records the machines that are paid for.
+// meter records how many machines are paid for over time.
 type meter struct {
 	pools     []capacity.Pool
 	fixedGPUs int
-	// changes lists the changes in each pool's size.
-	changes [][]change
-	peak    int
+	// changes holds, for each pool, the changes in its size in time order.
+	changes   [][]sizeChange
+	peakNodes int
 }
 
-type change struct {
+// sizeChange is a pool's size from time at onward. paid counts all machines, including the booting ones.
+type sizeChange struct {
 	at            time.Duration
 	paid, booting int
 }
 
 func newMeter(pools []capacity.Pool, fixedGPUs int) *meter {
-	return &meter{pools: pools, fixedGPUs: fixedGPUs, changes: make([][]change, len(pools))}
+	return &meter{pools: pools, fixedGPUs: fixedGPUs, changes: make([][]sizeChange, len(pools))}
 }
 
 func (m *meter) observe(at time.Duration, _ capacity.Plan, groups []*cloud.Group) {
 	total := 0
 	for i, g := range groups {
-		c := change{at: at, paid: len(g.Machines())}
+		c := sizeChange{at: at, paid: len(g.Machines())}
 		for _, machine := range g.Machines() {
 			if !machine.Joined {
 				c.booting++
@@ -43,13 +44,13 @@ func (m *meter) observe(at time.Duration, _ capacity.Plan, groups []*cloud.Group
 		}
 		total += c.paid
 	}
-	m.peak = max(m.peak, total)
+	m.peakNodes = max(m.peakNodes, total)
 }
 
-// close writes the costs until the end of the last gang into a result.
-func (m *meter) close(r *Result, s *sim.Summary) {
+// fillResult writes the costs and GPU time shares into r. They cover the time until the last gang ended.
+func (m *meter) fillResult(r *Result, s *sim.Summary) {
 	r.End = time.Duration(s.Makespan)
-	r.PeakNodes = m.peak
+	r.PeakNodes = m.peakNodes
 	r.Step = r.End/seriesLength + time.Millisecond
 	paid := float64(m.fixedGPUs) * r.End.Seconds()
 	booting := 0.0
@@ -69,7 +70,8 @@ func (m *meter) close(r *Result, s *sim.Summary) {
 	}
 }
 
-func integrate(p capacity.Pool, changes []change, step, end time.Duration) (use PoolUse, bootHours float64) {
+// integrate computes a pool's usage and cost until end. It also returns the node-hours spent booting.
+func integrate(p capacity.Pool, changes []sizeChange, step, end time.Duration) (use PoolUse, bootHours float64) {
 	use = PoolUse{Name: p.Name, Nodes: make([]float64, end/step+1)}
 	for i, c := range changes {
 		until := end

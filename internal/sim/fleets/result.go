@@ -15,7 +15,8 @@ type Result struct {
 	// Fleet is "fixed", "threshold" or "planned".
 	Fleet     string  `json:"fleet"`
 	Threshold float64 `json:"threshold,omitempty"`
-	// SameService is false if no fleet of this kind matches the planned one.
+	// SameService reports whether gangs start as promptly as on the planned fleet. In the results of Comparison.Run,
+	// it is false if no fleet of this kind does.
 	SameService bool    `json:"same_service"`
 	Cost        float64 `json:"cost"`
 	// Goodput, Booting and Loading are shares of the paid GPU time, which includes fixed nodes.
@@ -39,7 +40,7 @@ type PoolUse struct {
 	Name      string  `json:"name"`
 	NodeHours float64 `json:"node_hours"`
 	Cost      float64 `json:"cost"`
-	// Nodes and HourlyCost are series of means.
+	// Nodes and HourlyCost are time series, with one mean for each Result.Step.
 	Nodes, HourlyCost []float64 `json:"-"`
 }
 
@@ -49,10 +50,11 @@ type Service struct {
 	Gangs int    `json:"gangs"`
 	// Target is the tier's target_wait or, without one, the planned fleet's P95.
 	Target float64 `json:"target_s"`
-	Met    float64 `json:"target_met"`
-	P50    float64 `json:"p50_s"`
-	P95    float64 `json:"p95_s"`
-	// Series is the P95 by time of arrival, excluded periods included.
+	// Met is the share of the gangs that reached their first step within Target.
+	Met float64 `json:"target_met"`
+	P50 float64 `json:"p50_s"`
+	P95 float64 `json:"p95_s"`
+	// Series holds the P95 of the gangs that arrived in each Result.Step, including excluded periods.
 	Series []float64 `json:"-"`
 }
 
@@ -67,6 +69,7 @@ func (r *Result) Name() string {
 	return r.Fleet
 }
 
+// evaluate fills in r's outcome counts, its service by tier and SameService.
 func (c *Comparison) evaluate(r *Result, lives []sim.Life, planned *Result) {
 	byTier := make(map[string][]sim.Life)
 	for _, l := range lives {
@@ -92,20 +95,22 @@ func (c *Comparison) evaluate(r *Result, lives []sim.Life, planned *Result) {
 		if planned != nil {
 			reference = &planned.Tiers[len(r.Tiers)]
 		}
-		s := c.service(r, t, byTier[t.Name], reference)
+		s := c.tierService(r, t, byTier[t.Name], reference)
 		r.Tiers = append(r.Tiers, s)
 		r.SameService = r.SameService && (reference == nil || s.Met >= min(reference.Met, ServiceLevel))
 	}
 }
 
-func (c *Comparison) service(r *Result, t scheduler.Tier, lives []sim.Life, reference *Service) Service {
+// tierService returns the service that a tier's gangs received. reference is the planned fleet's service, or nil if r
+// is the planned fleet.
+func (c *Comparison) tierService(r *Result, t scheduler.Tier, lives []sim.Life, reference *Service) Service {
 	var waits []float64
 	columns := make([][]float64, r.End/r.Step+1)
 	for _, l := range lives {
 		wait := (l.FirstStep - l.Gang.At).Seconds()
 		i := l.Gang.At / r.Step
 		columns[i] = append(columns[i], wait)
-		if !c.excluded(l.Gang.At) {
+		if !c.isExcluded(l.Gang.At) {
 			waits = append(waits, wait)
 		}
 	}
@@ -125,7 +130,7 @@ func (c *Comparison) service(r *Result, t scheduler.Tier, lives []sim.Life, refe
 	return s
 }
 
-// quantile sorts the values. It returns 0 if there are none.
+// quantile sorts values in place and returns their q-quantile, or 0 if there are none.
 func quantile(values []float64, q float64) float64 {
 	if len(values) == 0 {
 		return 0

@@ -11,13 +11,14 @@ import (
 
 const (
 	month = 30 * Day
-	// overloaded is how long the busy tenants request more than the cluster has. Background work fills the rest of the month.
-	overloaded = 18 * Day
-	// slowest is the speed of the model on the slowest GPUs.
-	slowest = 0.4
+	// overloadPeriod is how long the busy tenants (see busyTenant) request more than the cluster has. Background work
+	// fills the rest of the month.
+	overloadPeriod = 18 * Day
+	// slowestSpeed is the relative speed of the video model on the slowest GPUs.
+	slowestSpeed = 0.4
 )
 
-// The tenants other than the busy ones.
+// These are the names of the tenants other than the busy ones.
 const (
 	owner    = "owner"    // has a guarantee, and uses it now and then
 	resident = "resident" // has a guarantee, and fills it with background work
@@ -27,7 +28,8 @@ const (
 	sweeps   = "sweeps"   // has a backlog of background work
 )
 
-// behavior is how the first busy tenant describes its gangs. The rest of the month is the same for each behavior.
+// behavior is how the first busy tenant describes its gangs. Everything else in a seed's workload is the same for
+// each behavior.
 type behavior string
 
 const (
@@ -40,36 +42,37 @@ const (
 // estimates are true, false or missing.
 type workload struct {
 	Scenario
-	random   *rand.Rand
-	behavior behavior
-	gangs    int
-	weights  []float64 // of the busy tenants
+	random    *rand.Rand
+	behavior  behavior
+	gangCount int
+	weights   []float64 // weights holds the fair-share weight of each busy tenant.
 }
 
+// busyTenant returns the name of the ith busy tenant. Busy tenants overload the production tier, and compete by weight.
 func busyTenant(i int) string { return fmt.Sprint("team", i) }
 
 // generate returns a seed's workload. One seed in twenty has 25 to 50 nodes, and the others 4 to 16.
-func generate(seed uint64, c behavior) *workload {
-	w := &workload{random: rand.New(rand.NewPCG(seed, 0)), behavior: c}
+func generate(seed uint64, b behavior) *workload {
+	w := &workload{random: rand.New(rand.NewPCG(seed, 0)), behavior: b}
 	nodes := 4 + w.random.IntN(13)
 	if seed%20 == 0 {
 		nodes = 25 + w.random.IntN(26)
 	}
-	small := max(1, nodes/8)
-	older := 1 + w.random.IntN(nodes/3)
-	newer := nodes - older - small
+	l40sNodes := max(1, nodes/8)
+	a100Nodes := 1 + w.random.IntN(nodes/3)
+	h100Nodes := nodes - a100Nodes - l40sNodes
 	w.Block("cluster", `node h {; count = %d; fanout = { leaf = 8 }; }; node a {; count = %d; %s; }; node l {; count = %d; gpus = 4; gpu = "L40S"; }`,
-		newer, older, OnA100, small)
-	w.Block("model video", `speed = { "A100-80GB" = 0.6, "L40S" = %g }`, slowest)
-	w.addOutages(newer)
+		h100Nodes, a100Nodes, OnA100, l40sNodes)
+	w.Block("model video", `speed = { "A100-80GB" = 0.6, "L40S" = %g }`, slowestSpeed)
+	w.addOutages(h100Nodes)
 
-	gpus := 8*nodes - 4*small
-	widest := min(8*newer, 64)
+	gpus := 8*nodes - 4*l40sNodes
+	widest := min(8*h100Nodes, 64)
 	w.addGuarantees(nodes)
 	w.addShortGangs(gpus)
 	w.Block("tenant "+capped, "max_gpus = 8")
-	w.overload(capped, 4, 8, month)
-	w.overload(sweeps, 0.3*float64(gpus), widest, month, Background)
+	w.addBacklog(capped, 4, 8, month)
+	w.addBacklog(sweeps, 0.3*float64(gpus), widest, month, Background)
 
 	total := 0.0
 	for i := range 2 + w.random.IntN(3) {
@@ -78,12 +81,12 @@ func generate(seed uint64, c behavior) *workload {
 	}
 	for i, weight := range w.weights {
 		w.Block("tenant "+busyTenant(i), "weight = %g", weight)
-		w.overload(busyTenant(i), 0.7*float64(gpus)*weight/total, widest, overloaded)
+		w.addBacklog(busyTenant(i), 0.7*float64(gpus)*weight/total, widest, overloadPeriod)
 	}
 	return w
 }
 
-// addOutages takes one H100 node down every few days, and all of them on some of those days.
+// addOutages adds an outage every few days. One in three takes down all H100 nodes, and the others take down one.
 func (w *workload) addOutages(nodes int) {
 	for at := w.between(Day, 4*Day); at < month; at += w.between(2*Day, 6*Day) {
 		first := w.random.IntN(nodes)
@@ -101,13 +104,13 @@ func (w *workload) addOutages(nodes int) {
 }
 
 func (w *workload) addGuarantees(nodes int) {
-	share := max(1, nodes/5)
-	w.Block("tenant "+owner, "guaranteed = %d", 8*share)
+	guaranteedNodes := max(1, nodes/5)
+	w.Block("tenant "+owner, "guaranteed = %d", 8*guaranteedNodes)
 	for at := time.Hour; at < month; at += w.between(time.Hour, Day) {
-		w.submit(owner, at, 8*share, Day)
+		w.submit(owner, at, 8*guaranteedNodes, Day)
 	}
-	w.Block("tenant "+resident, "guaranteed = %d", 8*share)
-	w.Gang(resident, resident, 4, 0, month, Series(2*share, 0), Background, Saves, unlimitedRetries)
+	w.Block("tenant "+resident, "guaranteed = %d", 8*guaranteedNodes)
+	w.Gang(resident, resident, 4, 0, month, Series(2*guaranteedNodes, 0), Background, Saves, unlimitedRetries)
 }
 
 func (w *workload) addShortGangs(gpus int) {
@@ -115,58 +118,60 @@ func (w *workload) addShortGangs(gpus int) {
 		w.submit(previews, at, 8, 10*time.Minute, Interactive)
 	}
 	for at := 5 * time.Hour; at < month; at += w.between(12*time.Hour, 2*Day) {
-		w.gangs++
-		name := fmt.Sprint(visitor, "-", w.gangs)
+		w.gangCount++
+		name := fmt.Sprint(visitor, "-", w.gangCount)
 		if w.random.IntN(2) == 0 {
 			w.Gang(name, visitor, 2, at, w.between(time.Minute, 20*time.Minute))
-		} else { // no more than its share, even beside twelve times its weight
+		} else { // This batch is within the visitor's fair share, even if the other tenants have twelve times its weight.
 			w.Gang(name, visitor, 1, at, 3*time.Hour, Series(max(2, gpus/30), 0), Saves)
 		}
 	}
 }
 
-// overload keeps a tenant's submissions five days ahead of what the given GPUs can do, until a time.
-func (w *workload) overload(tenant string, gpus float64, widest int, until time.Duration, more ...string) {
+// addBacklog submits gangs for a tenant, so that the given number of GPUs always has five days of work queued. The
+// work lasts until the time until.
+func (w *workload) addBacklog(tenant string, gpus float64, widest int, until time.Duration, attributes ...string) {
 	const ahead = 5 * Day
 	for at := -ahead; at < until-ahead; {
-		at += min(time.Duration(w.submit(tenant, max(at, 0), widest, Week, more...)/gpus), 2*Day)
+		at += min(time.Duration(w.submit(tenant, max(at, 0), widest, Week, attributes...)/gpus), 2*Day)
 	}
 }
 
 const unlimitedRetries = "infra_retries = 100"
 
-// submit adds a gang, and returns its GPUs times its duration.
-func (w *workload) submit(tenant string, at time.Duration, widest int, longest time.Duration, more ...string) float64 {
+// submit adds a random gang of at most widest GPUs that runs for at most longest. It returns the gang's work in
+// GPU-nanoseconds.
+func (w *workload) submit(tenant string, at time.Duration, widest int, longest time.Duration, attributes ...string) float64 {
 	gpus := 1
 	duration := w.between(30*time.Second, longest)
 	for 2*gpus <= widest && w.random.IntN(3) > 0 {
 		gpus *= 2
 	}
-	cheaply := Checkpoint(w.between(5*time.Minute, time.Hour), w.between(2*time.Second, 30*time.Second), w.between(5*time.Second, 2*time.Minute))
-	slowly := Checkpoint(w.between(time.Hour, 6*time.Hour), w.between(2*time.Minute, 20*time.Minute), w.between(time.Minute, 10*time.Minute))
-	saving := w.pick(cheaply, cheaply, cheaply, cheaply, slowly, "")
+	cheapCheckpoint := Checkpoint(w.between(5*time.Minute, time.Hour), w.between(2*time.Second, 30*time.Second), w.between(5*time.Second, 2*time.Minute))
+	slowCheckpoint := Checkpoint(w.between(time.Hour, 6*time.Hour), w.between(2*time.Minute, 20*time.Minute), w.between(time.Minute, 10*time.Minute))
+	checkpoint := w.pick(cheapCheckpoint, cheapCheckpoint, cheapCheckpoint, cheapCheckpoint, slowCheckpoint, "")
 	tooShort := fmt.Sprintf("estimate = %q", w.between(time.Second, duration))
 	tooLong := fmt.Sprintf("estimate = %q", w.between(duration, 10*duration))
 	estimate := w.pick("", "", NoEstimate, NoEstimate, tooShort, tooLong)
-	falsehood := w.pick(NoEstimate, tooShort, tooShort, tooLong)
+	falseEstimate := w.pick(NoEstimate, tooShort, tooShort, tooLong)
 	if tenant == busyTenant(0) {
 		estimate = ""
 		switch w.behavior {
 		case lying:
-			estimate = falsehood
+			estimate = falseEstimate
 		case neverSaves:
-			saving = ""
+			checkpoint = ""
 		}
 	}
-	more = append(more, saving, estimate, w.pick(OnH100, `model = "video"`, "", "", ""), unlimitedRetries, fmt.Sprintf("gpus_per_node = %d", min(gpus, 8)))
-	w.gangs++
-	w.Gang(fmt.Sprint(tenant, "-", w.gangs), tenant, gpus, at.Round(time.Second), duration, more...)
+	attributes = append(attributes, checkpoint, estimate, w.pick(OnH100, `model = "video"`, "", "", ""), unlimitedRetries, fmt.Sprintf("gpus_per_node = %d", min(gpus, 8)))
+	w.gangCount++
+	w.Gang(fmt.Sprint(tenant, "-", w.gangCount), tenant, gpus, at.Round(time.Second), duration, attributes...)
 	return float64(gpus) * float64(duration)
 }
 
 func (w *workload) pick(choices ...string) string { return choices[w.random.IntN(len(choices))] }
 
-// between draws from a log-uniform distribution.
+// between returns a random duration from low to high, with a log-uniform distribution.
 func (w *workload) between(low, high time.Duration) time.Duration {
 	return time.Duration(float64(low) * math.Pow(float64(high)/float64(low), w.random.Float64())).Round(time.Second)
 }

@@ -6,7 +6,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// history wraps a History with the checks for a month.
+// history adds the checks of TestMonth_Properties to a History.
 type history struct {
 	*History
 	t *testing.T

@@ -12,7 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// maxWait is the documented bound on a wait for lower tiers and borrowers. The checks allow a second more.
+// maxWait is the documented limit on how long a gang waits for lower tiers, or for gangs that borrow its guaranteed
+// GPUs. It includes one second of slack.
 const maxWait = 15*time.Minute + time.Second
 
 // TestMonth_Properties checks the rules of docs/start/tiers.md against the records of generated months.
@@ -25,31 +26,32 @@ func TestMonth_Properties(t *testing.T) {
 				behaviors = append(behaviors, neverSaves)
 			}
 			histories := make(map[behavior]*history)
-			for _, c := range behaviors {
-				t.Run(string(c), func(t *testing.T) {
-					w := generate(seed, c)
+			for _, b := range behaviors {
+				t.Run(string(b), func(t *testing.T) {
+					w := generate(seed, b)
 					h := &history{w.Run(t, month), t}
-					t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.Scenario.Nodes), w.gangs, len(h.Attempts), 100*h.Summary.Utilization)
+					t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.Scenario.Nodes), w.gangCount, len(h.Attempts), 100*h.Summary.Utilization)
 					h.checkTiers()
 					h.checkGuarantee()
 					h.checkIdleGPUs()
 					h.checkNewcomers(w.weights)
 					h.checkOverhead()
-					histories[c] = h
+					histories[b] = h
 				})
 			}
-			for _, c := range behaviors[1:] {
-				if histories[honest] != nil && histories[c] != nil {
-					checkGain(t, histories, c)
+			for _, b := range behaviors[1:] {
+				if histories[honest] != nil && histories[b] != nil {
+					checkGain(t, histories, b)
 				}
 			}
 		})
 	}
 }
 
-var ranks = map[string]int{"interactive": 0, "production": 1, "background": 2}
+// tierOrder numbers the tiers. A lower number is a higher priority.
+var tierOrder = map[string]int{"interactive": 0, "production": 1, "background": 2}
 
-func rank(g *Life) int { return ranks[g.Spec.Tier] }
+func tierIndex(g *Life) int { return tierOrder[g.Spec.Tier] }
 
 func hasGuarantee(g *Life) bool { return g.Spec.Tenant == owner || g.Spec.Tenant == resident }
 
@@ -62,18 +64,19 @@ func (h *history) gangsWhere(match func(*Life) bool) (out []*Life) {
 	return out
 }
 
-// checkTiers looks for a gang that has no competitor in the queue, and waits only for lower tiers.
+// checkTiers fails the test if a gang waits longer than maxWait only because lower tiers hold the GPUs, while no
+// pending gang competes with it.
 func (h *history) checkTiers() {
 	for _, w := range h.windows(maxWait) {
 		waiting := h.gangsWhere(w.waitsIn)
 		for _, g := range waiting {
-			rival := func(o *Life) bool { return o != g && (rank(o) <= rank(g) || hasGuarantee(o)) }
-			if g.Spec.Tenant == capped || !w.waitsThroughout(g) || slices.ContainsFunc(waiting, rival) {
+			competes := func(o *Life) bool { return o != g && (tierIndex(o) <= tierIndex(g) || hasGuarantee(o)) }
+			if g.Spec.Tenant == capped || !w.waitsThroughout(g) || slices.ContainsFunc(waiting, competes) {
 				continue
 			}
 			withinMinShare := g.Spec.Tenant != previews && float64(g.Spec.GPUs) <= 0.05*float64(w.capacity())
 			blocks := func(a *Attempt) bool {
-				return w.savesForAnother(a, g) || rank(a.Gang) <= rank(g) || hasGuarantee(a.Gang) || withinMinShare
+				return w.savesForAnother(a, g) || tierIndex(a.Gang) <= tierIndex(g) || hasGuarantee(a.Gang) || withinMinShare
 			}
 			if w.fits(g, blocks) && !w.fitsIdle(g) {
 				h.t.Errorf("tiers: %s waited for lower tiers from %s to %s", g.ID, w.From, w.To)
@@ -83,13 +86,15 @@ func (h *history) checkTiers() {
 	}
 }
 
-// guarantee returns the effective size of each of the two guarantees in a window.
+// guarantee returns the GPUs that are guaranteed to the owner in a window, and equally to the resident. An outage can
+// reduce them to half of the healthy GPUs.
 func (h *history) guarantee(w *window) int {
 	configured := h.Scenario.Rules.Tenants[slices.IndexFunc(h.Scenario.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == owner })].Guaranteed
 	return min(configured, w.capacity()/2)
 }
 
-// checkGuarantee looks for a wait during which all of the owner's gangs were within its guarantee.
+// checkGuarantee fails the test if one of the owner's gangs waits longer than maxWait for borrowers, while all of the
+// owner's gangs fit in its guarantee.
 func (h *history) checkGuarantee() {
 	owned := h.gangsWhere(func(g *Life) bool { return g.Spec.Tenant == owner })
 	for _, w := range h.windows(maxWait) {
@@ -100,14 +105,14 @@ func (h *history) checkGuarantee() {
 				demand += g.Spec.GPUs
 			}
 		}
-		if demand > guaranteed || !w.steady() {
+		if demand > guaranteed || !w.hasStableCapacity() {
 			continue
 		}
-		residents, _ := w.held(resident)
+		residentGPUs, _ := w.heldGPUs(resident)
 		for _, g := range owned {
-			borrows := residents > guaranteed && g.Spec.GPUs <= 4 // preempting one of the resident's gangs frees enough GPUs
+			borrows := residentGPUs > guaranteed && g.Spec.GPUs <= 4 // preempting one of the resident's gangs frees enough GPUs
 			blocks := func(a *Attempt) bool {
-				return w.savesForAnother(a, g) || rank(a.Gang) < rank(g) || a.Gang.Spec.Tenant == owner || a.Gang.Spec.Tenant == resident && !borrows
+				return w.savesForAnother(a, g) || tierIndex(a.Gang) < tierIndex(g) || a.Gang.Spec.Tenant == owner || a.Gang.Spec.Tenant == resident && !borrows
 			}
 			if w.waitsThroughout(g) && w.fits(g, blocks) && !w.awaitsFasterGPUs(g) {
 				h.t.Errorf("guarantee: %s waited for borrowers from %s to %s", g.ID, w.From, w.To)
@@ -122,24 +127,25 @@ func savesCheaply(g *Life) bool {
 	return c != nil && c.Cost+c.Restore <= 150*time.Second
 }
 
-// checkIdleGPUs looks for a gang that can yield, and waits for hours although GPUs and quota are unused.
+// checkIdleGPUs fails the test if a gang that saves cheaply waits for two hours although it fits on idle GPUs and
+// within its quota.
 func (h *history) checkIdleGPUs() {
 	for _, w := range h.windows(2 * time.Hour) {
-		_, quotaUsed := w.held(capped)
+		_, quotaUsed := w.heldGPUs(capped)
 		for _, g := range h.gangsWhere(w.waitsThroughout) {
 			if !savesCheaply(g) || w.awaitsFasterGPUs(g) || g.Spec.Tenant == capped && quotaUsed+g.Spec.GPUs > 8 {
 				continue
 			}
 			if w.fitsIdle(g) {
-				h.t.Errorf("idle: %s waited beside idle GPUs from %s to %s", g.ID, w.From, w.To)
+				h.t.Errorf("idle: %s waited from %s to %s although it fit on idle GPUs", g.ID, w.From, w.To)
 				return
 			}
 		}
 	}
 }
 
-// checkNewcomers checks that the visitor starts a short gang within 30 minutes, and a batch within an hour, if the
-// gangs of tenants above their share save cheaply and would free enough GPUs.
+// checkNewcomers checks that the visitor starts a short gang within 30 minutes, and a batch of gangs within an hour.
+// It does so only if enough GPUs are held by gangs that save cheaply and belong to tenants above their share.
 func (h *history) checkNewcomers(weights []float64) {
 	total := 0.0
 	for _, weight := range weights {
@@ -151,58 +157,59 @@ func (h *history) checkNewcomers(weights []float64) {
 			limit = time.Hour
 		}
 		w := h.window(g.At, limit)
-		if !w.waitsThroughout(g) || w.To > month || !w.steady() || w.changesHands() {
+		if !w.waitsThroughout(g) || w.To > month || !w.hasStableCapacity() || w.hasWideStart() {
 			continue
 		}
-		all := 0
+		busyGPUs := 0
 		for i := range weights {
-			_, held := w.held(busyTenant(i))
-			all += held
+			_, held := w.heldGPUs(busyTenant(i))
+			busyGPUs += held
 		}
 		excess := make(map[string]float64)
 		for i, weight := range weights {
-			held, _ := w.held(busyTenant(i))
-			excess[busyTenant(i)] = float64(held) - float64(all)*weight/total
+			held, _ := w.heldGPUs(busyTenant(i))
+			excess[busyTenant(i)] = float64(held) - float64(busyGPUs)*weight/total
 		}
 		batch := len(h.gangsWhere(func(o *Life) bool { return o.Spec.Tenant == visitor && o.At == g.At }))
 		blocks := func(a *Attempt) bool {
 			return !savesCheaply(a.Gang) || excess[a.Gang.Spec.Tenant] < float64(batch*g.Spec.GPUs)
 		}
-		share := float64(all) / (total + 3) // the visitor, the owner and the capped tenant have a weight of 1
+		share := float64(busyGPUs) / (total + 3) // the visitor, the owner and the capped tenant have a weight of 1
 		if float64(batch*g.Spec.GPUs) <= share && w.membersThatFit(g, blocks) >= batch {
-			h.t.Errorf("newcomer: %s waited from %s to %s", g.ID, w.From, w.To)
+			h.t.Errorf("newcomer: %s waited from %s to %s although tenants above their share could have been preempted", g.ID, w.From, w.To)
 			return
 		}
 	}
 }
 
-// checkGain compares the first busy tenant's useful GPU time with that of the month in which it is honest.
-// The months diverge by chance too, so it may gain a tenth, and its largest gang.
-func checkGain(t *testing.T, histories map[behavior]*history, c behavior) {
+// checkGain checks that the first busy tenant gains no useful GPU time from behavior b, compared with being honest.
+// The two simulations also diverge by chance, so the check tolerates a gain of 10% plus the work of the tenant's
+// largest gang.
+func checkGain(t *testing.T, histories map[behavior]*history, b behavior) {
 	tenant := busyTenant(0)
 	largest := 0.0
 	for _, g := range histories[honest].gangsWhere(func(g *Life) bool { return g.Spec.Tenant == tenant }) {
-		largest = math.Max(largest, float64(g.Spec.GPUs)*g.Duration.Seconds()/slowest)
+		largest = math.Max(largest, float64(g.Spec.GPUs)*g.Duration.Seconds()/slowestSpeed)
 	}
-	want := histories[honest].useful(tenant, overloaded)
-	got := histories[c].useful(tenant, overloaded)
-	t.Logf("a tenant that %s gets %.3f of what it would otherwise", c, got/want)
+	want := histories[honest].usefulGPUSeconds(tenant, overloadPeriod)
+	got := histories[b].usefulGPUSeconds(tenant, overloadPeriod)
+	t.Logf("a tenant that %s gets %.3f times the GPU time of an honest tenant", b, got/want)
 	if got > 1.1*want+largest {
-		t.Errorf("gain: a tenant that %s gets %.0f GPU-hours instead of %.0f", c, got/3600, want/3600)
+		t.Errorf("gain: a tenant that %s gets %.0f GPU-hours instead of %.0f", b, got/3600, want/3600)
 	}
 }
 
-// reclaimed reports whether the attempt was preempted within its tier.
-func reclaimed(a *Attempt) bool {
+// wasReclaimed reports whether a gang of the same tier preempted the attempt.
+func wasReclaimed(a *Attempt) bool {
 	return a.Cause == scheduler.Preempted && a.Preemptor.Spec.Tier == a.Gang.Spec.Tier
 }
 
-// checkOverhead adds up the saves and restores of moves and reclaims.
+// checkOverhead checks that moves and reclaims cost less than 5% of the allocated GPU time in saves, restores and lost work.
 func (h *history) checkOverhead() {
 	cost := 0.0
 	stops := 0
 	for _, a := range h.Attempts {
-		if c := a.Gang.Spec.Checkpoint; c != nil && (a.Cause == scheduler.Moved || reclaimed(a)) {
+		if c := a.Gang.Spec.Checkpoint; c != nil && (a.Cause == scheduler.Moved || wasReclaimed(a)) {
 			stops++
 			cost += float64(a.Lost) + float64(a.GPUs)*(a.To-a.Ordered+c.Restore).Seconds()
 		}
@@ -210,6 +217,6 @@ func (h *history) checkOverhead() {
 	share := cost / float64(h.Summary.Utilization*h.Summary.GPUSeconds.Capacity)
 	h.t.Logf("%d reclaims and %d moves cost %.2f%% of the allocated GPU time", stops-h.Summary.Moves, h.Summary.Moves, 100*share)
 	if share >= 0.05 {
-		h.t.Error("overhead: it is not under 5%")
+		h.t.Error("overhead: reclaims and moves cost at least 5 percent of the allocated GPU time, want less")
 	}
 }

@@ -38,7 +38,7 @@ func (h *history) window(from, length time.Duration) *window {
 	return w
 }
 
-// windows returns overlapping windows of a length that cover the month.
+// windows returns windows of the given length that cover the month. Each overlaps the next by half.
 func (h *history) windows(length time.Duration) (out []*window) {
 	for from := time.Duration(0); from+length < month; from += length / 2 {
 		out = append(out, h.window(from, length))
@@ -56,25 +56,25 @@ func (w *window) waitsIn(g *Life) bool {
 	return slices.ContainsFunc(g.Waits, func(s Span) bool { return s.Overlap(w.Span) > 0 })
 }
 
-// savesForAnother reports whether an attempt spent over a minute of the window saving for another gang.
+// savesForAnother reports whether attempt a spent over a minute of the window saving, because a gang other than g preempted it.
 func (w *window) savesForAnother(a *Attempt, g *Life) bool {
 	return a.Preemptor != nil && a.Preemptor != g && w.Overlap(Span{From: a.Ordered, To: a.To}) > time.Minute
 }
 
-// changesHands reports whether a gang of half the cluster starts in the window or soon after. Its reservation and its
-// minimum run then add to any other wait.
-func (w *window) changesHands() bool {
+// hasWideStart reports whether a gang of at least half the cluster starts in the window or soon after. That gang's
+// reservation and its minimum run time then lengthen the waits of other gangs.
+func (w *window) hasWideStart() bool {
 	return slices.ContainsFunc(w.h.Attempts, func(a *Attempt) bool {
 		return 2*a.GPUs >= w.capacity() && a.From > w.From && a.From < w.To+maxWait
 	})
 }
 
-// steady reports whether no node went down or came back in the window.
-func (w *window) steady() bool {
+// hasStableCapacity reports whether no node went down or came back in the window.
+func (w *window) hasStableCapacity() bool {
 	return !slices.ContainsFunc(w.h.Scenario.Events, func(e config.ScenarioEvent) bool { return e.At >= w.From && e.At <= w.To })
 }
 
-// capacity counts the GPUs that were healthy throughout.
+// capacity counts the GPUs that were healthy throughout the window.
 func (w *window) capacity() (gpus int) {
 	for _, n := range w.h.Scenario.Nodes {
 		if !w.down[n.ID] {
@@ -84,8 +84,9 @@ func (w *window) capacity() (gpus int) {
 	return gpus
 }
 
-// held counts the GPUs of a tenant's attempts that ran for the whole window, and of all that ran in it.
-func (w *window) held(tenant string) (least, most int) {
+// heldGPUs returns lower and upper bounds on the GPUs that a tenant held in the window. least counts the attempts
+// that ran for the whole window, and most counts all attempts that ran in it.
+func (w *window) heldGPUs(tenant string) (least, most int) {
 	for _, a := range w.attempts {
 		if a.Gang.Spec.Tenant != tenant {
 			continue
@@ -98,7 +99,7 @@ func (w *window) held(tenant string) (least, most int) {
 	return least, most
 }
 
-// fits reports whether a gang fits on the healthy GPUs that no blocking attempt used in the window.
+// fits reports whether a gang fits on the healthy GPUs, excluding those of the window's attempts for which blocks returns true.
 func (w *window) fits(g *Life, blocks func(*Attempt) bool) bool {
 	return w.membersThatFit(g, blocks) >= max(1, g.Spec.GPUs/8)
 }
@@ -109,7 +110,8 @@ func (w *window) fitsIdle(g *Life) bool { return w.fits(g, func(*Attempt) bool {
 // awaitsFasterGPUs reports whether a gang may have declined idle GPUs on which its model is slow.
 func (w *window) awaitsFasterGPUs(g *Life) bool { return g.Spec.Model != "" && w.fitsIdle(g) }
 
-// membersThatFit counts the members of a gang that fit on one GPU model. A gang of one member may fit several times on a node.
+// membersThatFit returns the most members of g that fit on GPUs of a single model, excluding the same GPUs as fits
+// does. The count can exceed the gang's own members.
 func (w *window) membersThatFit(g *Life, blocks func(*Attempt) bool) (most int) {
 	taken := make(map[string]map[int]bool)
 	for _, a := range w.attempts {
@@ -135,8 +137,8 @@ func (w *window) membersThatFit(g *Life, blocks func(*Attempt) bool) (most int) 
 	return most
 }
 
-// useful returns a tenant's GPU time before until that did not have to be repeated.
-func (h *history) useful(tenant string, until time.Duration) (gpuSeconds float64) {
+// usefulGPUSeconds returns a tenant's GPU time up to the time until, less the work that had to be repeated.
+func (h *history) usefulGPUSeconds(tenant string, until time.Duration) (gpuSeconds float64) {
 	for _, a := range h.Attempts {
 		if a.Gang.Spec.Tenant != tenant {
 			continue

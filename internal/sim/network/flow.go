@@ -9,28 +9,30 @@ import (
 
 // flow is one transfer during one Tick.
 type flow struct {
-	from, to  *node // from is nil for the origin
-	replica   *replica
-	available int64
+	from, to *node // from is nil if the source is the origin.
+	replica  *replica
+	// availableBytes is how much the source has that the receiver still lacks.
+	availableBytes int64
 }
 
+// crossesLeaves reports whether the flow uses the uplink of a leaf switch.
 func (f flow) crossesLeaves() bool { return f.from == nil || f.from.leaf != f.to.leaf }
 
 // flows lists the downloads whose source has data for them.
-func (w *Network) flows() (out []flow) {
-	for _, n := range w.active {
+func (net *Network) flows() (out []flow) {
+	for _, n := range net.active {
 		for _, r := range n.copies {
 			if r.State != weights.Downloading || n.speed == 0 {
 				continue
 			}
-			f := flow{from: w.byID[r.Source], to: n, replica: r}
+			f := flow{from: net.byID[r.Source], to: n, replica: r}
 			if r.Source == weights.Origin {
 				f.from = nil
-				f.available = r.Total - r.Bytes
+				f.availableBytes = r.Total - r.Bytes
 			} else if f.from != nil && f.from.find(r.Digest) != nil {
-				f.available = f.from.find(r.Digest).Bytes - r.Bytes
+				f.availableBytes = f.from.find(r.Digest).Bytes - r.Bytes
 			}
-			if f.available > 0 {
+			if f.availableBytes > 0 {
 				out = append(out, f)
 			}
 		}
@@ -38,14 +40,15 @@ func (w *Network) flows() (out []flow) {
 	return out
 }
 
-// nodeMbit is the rate of each direction of a node.
-func (w *Network) nodeMbit(n *node) float64 {
-	mbit := min(float64(w.hardware.LinkMbit)*n.speed, float64(w.hardware.DiskMbit))
-	return min(mbit, cmp.Or(float64(n.limit)/weights.BytesPerMbit, mbit))
+// nodeMbit returns a node's bandwidth in Mbit/s, which applies to sending and to receiving separately.
+func (net *Network) nodeMbit(n *node) float64 {
+	mbit := min(float64(net.hardware.LinkMbit)*n.speed, float64(net.hardware.DiskMbit))
+	return min(mbit, cmp.Or(float64(n.maxBytesPerSecond)/weights.BytesPerMbit, mbit))
 }
 
-func (w *Network) transfer(now time.Duration) (moved int64) {
-	flows := w.flows()
+// transfer advances all downloads by one Tick, and returns the bytes moved.
+func (net *Network) transfer(now time.Duration) (moved int64) {
+	flows := net.flows()
 	sending := make(map[*node]float64, len(flows))
 	receiving := make(map[*node]float64, len(flows))
 	leaving := make(map[string]float64)
@@ -61,33 +64,33 @@ func (w *Network) transfer(now time.Duration) (moved int64) {
 		}
 	}
 	for _, f := range flows {
-		supply := float64(w.hardware.OriginMbit)
+		sourceMbit := float64(net.hardware.OriginMbit)
 		uplinkShares := entering[f.to.leaf]
 		if f.from != nil {
-			supply = w.nodeMbit(f.from)
+			sourceMbit = net.nodeMbit(f.from)
 			uplinkShares = max(uplinkShares, leaving[f.from.leaf])
 		}
-		mbit := min(supply/sending[f.from], w.nodeMbit(f.to)/receiving[f.to])
+		mbit := min(sourceMbit/sending[f.from], net.nodeMbit(f.to)/receiving[f.to])
 		if f.crossesLeaves() {
-			mbit = min(mbit, float64(w.hardware.UplinkMbit)/uplinkShares)
+			mbit = min(mbit, float64(net.hardware.UplinkMbit)/uplinkShares)
 		}
-		bytes := min(f.available, int64(mbit*weights.BytesPerMbit*Tick.Seconds()))
-		w.receive(now, f, bytes)
+		bytes := min(f.availableBytes, int64(mbit*weights.BytesPerMbit*Tick.Seconds()))
+		net.receive(now, f, bytes)
 		moved += bytes
 	}
 	return moved
 }
 
-func (w *Network) receive(now time.Duration, f flow, bytes int64) {
+func (net *Network) receive(now time.Duration, f flow, bytes int64) {
 	r := f.replica
-	v := w.versions[f.replica.Digest]
+	v := net.versions[f.replica.Digest]
 	r.Bytes, r.Received = r.Bytes+bytes, r.Received+bytes
 	if f.from == nil {
 		v.OriginBytes += bytes
 	}
 	if r.Bytes == r.Total {
 		r.State = weights.Ready
-		r.used = now
+		r.lastUsed = now
 		f.to.reportAt = 0
 		v.Downloads = v.Downloads + 1
 		v.Completed = now

@@ -1,7 +1,8 @@
-// Package network simulates the links, disks and caches that execute download orders.
+// Package network simulates the network links, disks and caches with which nodes execute download orders for model weights.
 //
-// Transfers are fluid: each gets an equal share of every resource that it uses, and a share that it cannot use is
-// lost. Data advances one hop per Tick. Both simplifications make transfers slower than real ones.
+// The simulation models transfer rates, not packets. Each transfer gets an equal share of every resource that it
+// uses, and no other transfer gets the part that it leaves unused. Data advances one hop per Tick. Both
+// simplifications make transfers slower than real ones.
 package network
 
 import (
@@ -15,13 +16,13 @@ import (
 )
 
 const (
-	// Tick is the simulation's time step, which matches the leader's.
+	// Tick is the simulation's time step. It equals the interval at which the leader plans downloads.
 	Tick = 100 * time.Millisecond
 	// reportInterval is how often a real node reports its progress.
 	reportInterval = time.Second
 )
 
-// Network is a set of nodes and an origin.
+// Network is a set of nodes and the origin, which is the storage that holds every model version.
 type Network struct {
 	hardware config.Hardware
 	// inUse reports whether a lane holds a version.
@@ -42,19 +43,23 @@ type Version struct {
 
 type node struct {
 	id, leaf string
-	// speed scales the node's link: 1 is healthy, and 0 is down.
-	speed    float64
-	limit    int64
-	copies   []*replica
-	reportAt time.Duration
-	active   bool
+	// speed scales the node's bandwidth: 1 is healthy, and 0 is down.
+	speed float64
+	// maxBytesPerSecond is the rate limit of the node's order, or 0 if it has none.
+	maxBytesPerSecond int64
+	copies            []*replica
+	reportAt          time.Duration
+	active            bool
 }
 
+// replica is a node's complete or partial copy of a version.
 type replica struct {
 	weights.Copy
-	keep     []string
+	// keep lists the digests that must not be evicted to make space for this copy.
+	keep []string
+	// reserved is set once the copy has its space in the cache.
 	reserved bool
-	used     time.Duration
+	lastUsed time.Duration
 }
 
 // New returns a network without nodes or versions.
@@ -63,39 +68,40 @@ func New(h config.Hardware, inUse func(node, digest string) bool) *Network {
 }
 
 // AddVersion stores a version at the origin, and returns its live statistics.
-func (w *Network) AddVersion(digest string, bytes int64) *Version {
-	w.versions[digest] = &Version{Bytes: bytes}
-	return w.versions[digest]
+func (net *Network) AddVersion(digest string, bytes int64) *Version {
+	net.versions[digest] = &Version{Bytes: bytes}
+	return net.versions[digest]
 }
 
-// AddNode adds a healthy node that has some versions on disk.
-func (w *Network) AddNode(id string, domains []string, cached ...string) {
+// AddNode adds a healthy node. cached lists the digests of the versions that it already has on disk.
+func (net *Network) AddNode(id string, domains []string, cached ...string) {
 	n := &node{id: id, leaf: strings.Join(domains, "/"), speed: 1}
 	for _, digest := range cached {
-		size := w.versions[digest].Bytes
+		size := net.versions[digest].Bytes
 		n.copies = append(n.copies, &replica{Copy: weights.Copy{Digest: digest, State: weights.Ready, Bytes: size, Total: size}, reserved: true})
 	}
-	w.byID[id] = n
-	w.wake(n)
+	net.byID[id] = n
+	net.activate(n)
 }
 
-// SetSpeed scales a node's link, and triggers a report. At speed 0 the node neither transfers nor reports.
-func (w *Network) SetSpeed(id string, speed float64) {
-	w.byID[id].speed = speed
-	w.wake(w.byID[id])
+// SetSpeed scales a node's bandwidth, and triggers a report. At speed 0 the node neither transfers nor reports.
+func (net *Network) SetSpeed(id string, speed float64) {
+	net.byID[id].speed = speed
+	net.activate(net.byID[id])
 }
 
 // Touch records that a node has used a version.
-func (w *Network) Touch(now time.Duration, id, digest string) {
-	if r := w.byID[id].find(digest); r != nil {
-		r.used = now
+func (net *Network) Touch(now time.Duration, id, digest string) {
+	if r := net.byID[id].find(digest); r != nil {
+		r.lastUsed = now
 	}
 }
 
-func (w *Network) wake(n *node) {
+// activate makes a node report in the next Step.
+func (net *Network) activate(n *node) {
 	n.reportAt = 0
 	if !n.active {
-		w.active = append(w.active, n)
+		net.active = append(net.active, n)
 		n.active = true
 	}
 }
@@ -107,17 +113,17 @@ func (n *node) find(digest string) *replica {
 	return nil
 }
 
-// Order replaces a node's order.
-func (w *Network) Order(id string, o weights.Order) {
-	n := w.byID[id]
-	n.limit = o.BytesPerSecond
+// Order replaces a node's download order. Incomplete copies that the new order does not mention are deleted.
+func (net *Network) Order(id string, o weights.Order) {
+	n := net.byID[id]
+	n.maxBytesPerSecond = o.BytesPerSecond
 	for _, r := range n.copies {
 		r.Assignment = 0
 	}
 	for _, f := range o.Fetches {
 		r := n.find(f.Digest)
 		if r == nil {
-			r = &replica{Copy: weights.Copy{Digest: f.Digest, State: weights.Downloading, Total: w.versions[f.Digest].Bytes}}
+			r = &replica{Copy: weights.Copy{Digest: f.Digest, State: weights.Downloading, Total: net.versions[f.Digest].Bytes}}
 			n.copies = append(n.copies, r)
 		}
 		r.Assignment = f.Assignment
@@ -128,24 +134,24 @@ func (w *Network) Order(id string, o weights.Order) {
 	n.copies = slices.DeleteFunc(n.copies, func(r *replica) bool { return r.Assignment == 0 && r.State != weights.Ready })
 	for _, r := range slices.Clone(n.copies) {
 		if !r.reserved && r.State == weights.Downloading {
-			w.reserve(n, r)
+			net.reserve(n, r)
 		}
 	}
-	w.wake(n)
+	net.activate(n)
 }
 
 // reserve frees cache space for a download by evicting the least recently used versions. If that is not enough, it
 // fails the download.
-func (w *Network) reserve(n *node, r *replica) {
-	excess := r.Total - w.hardware.CacheBytes()
+func (net *Network) reserve(n *node, r *replica) {
+	excess := r.Total - net.hardware.CacheBytes()
 	for _, other := range n.copies {
 		if other.reserved {
 			excess += other.Total
 		}
 	}
-	oldestFirst := slices.SortedStableFunc(slices.Values(n.copies), func(a, b *replica) int { return cmp.Compare(a.used, b.used) })
+	oldestFirst := slices.SortedStableFunc(slices.Values(n.copies), func(a, b *replica) int { return cmp.Compare(a.lastUsed, b.lastUsed) })
 	kept := slices.DeleteFunc(oldestFirst, func(other *replica) bool {
-		evict := excess > 0 && other.State == weights.Ready && !slices.Contains(r.keep, other.Digest) && !w.inUse(n.id, other.Digest)
+		evict := excess > 0 && other.State == weights.Ready && !slices.Contains(r.keep, other.Digest) && !net.inUse(n.id, other.Digest)
 		if evict {
 			excess -= other.Total
 		}
@@ -161,15 +167,15 @@ func (w *Network) reserve(n *node, r *replica) {
 }
 
 // Active reports whether Step has anything to do.
-func (w *Network) Active() bool { return len(w.active) > 0 }
+func (net *Network) Active() bool { return len(net.active) > 0 }
 
 // Step simulates the Tick that ends now and delivers the reports that are due. It returns the bytes moved.
-func (w *Network) Step(now time.Duration, deliver func(node string, r weights.Report)) int64 {
-	moved := w.transfer(now)
-	w.active = slices.DeleteFunc(w.active, func(n *node) bool {
+func (net *Network) Step(now time.Duration, deliver func(node string, r weights.Report)) int64 {
+	moved := net.transfer(now)
+	net.active = slices.DeleteFunc(net.active, func(n *node) bool {
 		if n.speed > 0 && now >= n.reportAt {
 			n.reportAt = now + reportInterval
-			report := weights.Report{Address: n.id, CapacityBytes: w.hardware.CacheBytes()}
+			report := weights.Report{Address: n.id, CapacityBytes: net.hardware.CacheBytes()}
 			for _, r := range n.copies {
 				report.Copies = append(report.Copies, r.Copy)
 			}

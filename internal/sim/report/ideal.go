@@ -8,14 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
-// cluster holds the properties that determine a gang's run time on an otherwise idle cluster.
-type cluster struct {
-	memoryMiB map[string]int                // the largest GPU memory, by GPU model
-	speed     map[string]map[string]float64 // by model and GPU model
+// clusterSpeeds holds the properties that determine a gang's run time on an otherwise idle cluster.
+type clusterSpeeds struct {
+	memoryMiB map[string]int                // memoryMiB maps a GPU model to its largest memory size.
+	speed     map[string]map[string]float64 // speed maps a model, and then a GPU model, to a relative speed.
 }
 
-func speeds(s *config.Scenario) cluster {
-	c := cluster{make(map[string]int), make(map[string]map[string]float64)}
+func newClusterSpeeds(s *config.Scenario) clusterSpeeds {
+	c := clusterSpeeds{make(map[string]int), make(map[string]map[string]float64)}
 	for _, n := range s.Nodes {
 		for _, g := range n.GPUs {
 			c.memoryMiB[g.Model] = max(c.memoryMiB[g.Model], g.MemoryMiB)
@@ -31,7 +31,7 @@ func speeds(s *config.Scenario) cluster {
 }
 
 // idealRunTime returns a gang's run time with its weights loaded, on the fastest GPUs that it may use, at its fastest size.
-func (c cluster) idealRunTime(g *config.ScenarioGang) time.Duration {
+func (c clusterSpeeds) idealRunTime(g *config.ScenarioGang) time.Duration {
 	fastest := 0.0
 	for gpu, memory := range c.memoryMiB {
 		if !gpumodel.Matches(g.Spec.GPU, gpu) || gpumodel.NominalMemory(memory) < g.Spec.GPUMemoryMiB {
@@ -39,12 +39,12 @@ func (c cluster) idealRunTime(g *config.ScenarioGang) time.Duration {
 		}
 		fastest = max(fastest, gpumodel.Speed(c.speed[g.Spec.Model], gpu))
 	}
-	if fastest == 0 { // it cannot run here at all
+	if fastest == 0 { // no GPU in the cluster suits the gang
 		fastest = 1
 	}
-	size := 1.0
+	sizeSpeedup := 1.0
 	for _, s := range g.Spec.Elastic {
-		size = max(size, g.Spec.SpeedAt(s.GPUs))
+		sizeSpeedup = max(sizeSpeedup, g.Spec.SpeedAt(s.GPUs))
 	}
-	return time.Duration(math.Round(float64(g.Duration) / fastest / size))
+	return time.Duration(math.Round(float64(g.Duration) / fastest / sizeSpeedup))
 }

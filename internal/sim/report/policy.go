@@ -47,8 +47,8 @@ func PolicyNames() []string {
 // PolicyNamed returns the policy with the given name.
 func PolicyNamed(name string) (Policy, error) {
 	all := Policies()
-	if at := slices.IndexFunc(all, func(p Policy) bool { return p.Name == name }); at >= 0 {
-		return all[at], nil
+	if i := slices.IndexFunc(all, func(p Policy) bool { return p.Name == name }); i >= 0 {
+		return all[i], nil
 	}
 	return Policy{}, fmt.Errorf("unknown policy %q; available: %s", name, strings.Join(PolicyNames(), ", "))
 }

@@ -21,13 +21,13 @@ type Report struct {
 	// Goodput, it falls when an elastic gang runs at an inefficient size, and ignores idle GPUs.
 	WorkPerGPUHour float64 `json:"work_per_gpu_hour"`
 	Preemptions    int     `json:"preemptions"`
-	Moves          int     `json:"moves,omitempty"` // included in Preemptions
+	Moves          int     `json:"moves,omitempty"` // Moves also count as Preemptions.
 	// MakespanSeconds is when the last gang ended.
 	MakespanSeconds float64 `json:"makespan_s"`
 	All             Row     `json:"all"`
 	ByTier          []Row   `json:"by_tier"`
 	BySize          []Row   `json:"by_size"`
-	// ByOrganization has a row for each organization, followed by those of its tenants, as ORGANIZATION/TENANT.
+	// ByOrganization has a row for each organization, followed by a row for each of its tenants, named ORGANIZATION/TENANT.
 	ByOrganization []Row  `json:"by_organization,omitempty"`
 	Widest         Widest `json:"widest"`
 	// TookSeconds is the real time that the simulation took.
@@ -61,12 +61,12 @@ type Row struct {
 	// Deadlines counts the gangs that have a deadline, and DeadlinesMissed those that missed it.
 	Deadlines       int `json:"deadlines"`
 	DeadlinesMissed int `json:"deadlines_missed"`
-	// Starts counts all starts. WarmStarts counts those in which no member had to load a model, and WarmShare is
-	// their fraction.
+	// Starts counts all starts. WarmStarts counts the starts in which no member had to load a model, and WarmShare is
+	// WarmStarts divided by Starts.
 	Starts     int     `json:"starts"`
 	WarmStarts int     `json:"warm_starts"`
 	WarmShare  float64 `json:"warm_start_share"`
-	// Wakes counts the other starts in which every member had the model loaded or parked.
+	// Wakes counts the starts that were not warm, but in which every member had the model loaded or parked.
 	Wakes int `json:"wakes,omitempty"`
 	// Slowdown is the bounded slowdown: the time from submission to the end, divided by the run time on an idle
 	// cluster or by 10 s, whichever is longer. It is at least 1.
@@ -119,13 +119,13 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 		r.WorkPerGPUHour = r.All.Work / held
 	}
 	for _, t := range s.Rules.Tiers {
-		r.ByTier = addRow(r.ByTier, t.Name, results, func(f gangResult) bool { return f.Gang.Spec.Tier == t.Name })
+		r.ByTier = addRow(r.ByTier, t.Name, results, func(result gangResult) bool { return result.Gang.Spec.Tier == t.Name })
 	}
 	for i, row := range r.ByTier {
 		r.ByTier[i].TargetMet = (*float64)(sum.PerTier[row.Class].TargetMet)
 	}
-	for _, c := range sizes {
-		r.BySize = addRow(r.BySize, c.String(), results, func(f gangResult) bool { g := f.Gang.Spec.GPUs; return c.from <= g && g <= c.to })
+	for _, c := range sizeClasses {
+		r.BySize = addRow(r.BySize, c.String(), results, func(result gangResult) bool { g := result.Gang.Spec.GPUs; return c.from <= g && g <= c.to })
 	}
 	r.ByOrganization = organizationRows(s, results)
 	r.Widest = widestOf(results)
@@ -135,18 +135,18 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 func organizationRows(s *config.Scenario, results []gangResult) (rows []Row) {
 	for _, o := range s.Rules.Organizations {
 		var all []gangResult
-		var members []Row
+		var tenantRows []Row
 		for _, t := range s.Rules.Tenants {
 			if t.Organization != o.Name {
 				continue
 			}
-			if own := slices.DeleteFunc(slices.Clone(results), func(f gangResult) bool { return f.Gang.Spec.Tenant != t.Name }); len(own) > 0 {
-				all = append(all, own...)
-				members = append(members, rowOf(o.Name+"/"+t.Name, own))
+			if tenantResults := slices.DeleteFunc(slices.Clone(results), func(result gangResult) bool { return result.Gang.Spec.Tenant != t.Name }); len(tenantResults) > 0 {
+				all = append(all, tenantResults...)
+				tenantRows = append(tenantRows, rowOf(o.Name+"/"+t.Name, tenantResults))
 			}
 		}
 		if len(all) > 0 {
-			rows = append(append(rows, rowOf(o.Name, all)), members...)
+			rows = append(append(rows, rowOf(o.Name, all)), tenantRows...)
 		}
 	}
 	return rows
@@ -159,30 +159,31 @@ type gangResult struct {
 }
 
 func resultsOf(s *config.Scenario, lives []sim.Life) []gangResult {
-	fastest := speeds(s)
+	speeds := newClusterSpeeds(s)
 	out := make([]gangResult, 0, len(lives))
 	for _, l := range lives {
 		if !l.Arrived {
 			continue
 		}
-		f := gangResult{Life: l}
+		result := gangResult{Life: l}
 		if !l.Rejected {
-			ideal := fastest.idealRunTime(l.Gang)
+			ideal := speeds.idealRunTime(l.Gang)
 			turnaround := l.Ended - l.Gang.At
-			f.delay = max(turnaround-ideal, 0).Seconds()
-			f.wait = l.Waited.Seconds()
-			f.slowdown = max(turnaround.Seconds()/max(ideal, slowdownFloor).Seconds(), 1)
+			result.delay = max(turnaround-ideal, 0).Seconds()
+			result.wait = l.Waited.Seconds()
+			result.slowdown = max(turnaround.Seconds()/max(ideal, slowdownFloor).Seconds(), 1)
 		}
-		out = append(out, f)
+		out = append(out, result)
 	}
 	return out
 }
 
-func addRow(rows []Row, class string, results []gangResult, in func(gangResult) bool) []Row {
+// addRow appends a row for the results that match, unless there are none.
+func addRow(rows []Row, class string, results []gangResult, matches func(gangResult) bool) []Row {
 	var matching []gangResult
-	for _, f := range results {
-		if in(f) {
-			matching = append(matching, f)
+	for _, result := range results {
+		if matches(result) {
+			matching = append(matching, result)
 		}
 	}
 	if len(matching) == 0 {
@@ -194,36 +195,36 @@ func addRow(rows []Row, class string, results []gangResult, in func(gangResult) 
 func rowOf(class string, results []gangResult) Row {
 	r := Row{Class: class, WaitCounts: make([]int, len(WaitBounds)+1)}
 	var delays, waits, slowdowns, firstSteps []float64
-	for _, f := range results {
-		if f.Rejected {
+	for _, result := range results {
+		if result.Rejected {
 			r.Rejected++
 			continue
 		}
 		r.Gangs++
-		r.Starts += f.Attempts
-		r.WarmStarts += f.WarmStarts
-		r.Wakes += f.Wakes
-		firstSteps = append(firstSteps, (f.FirstStep - f.Gang.At).Seconds())
-		waits = append(waits, f.wait)
-		r.WaitCounts[waitClass(f.Waited)]++
-		switch f.Outcome {
+		r.Starts += result.Attempts
+		r.WarmStarts += result.WarmStarts
+		r.Wakes += result.Wakes
+		firstSteps = append(firstSteps, (result.FirstStep - result.Gang.At).Seconds())
+		waits = append(waits, result.wait)
+		r.WaitCounts[waitBucket(result.Waited)]++
+		switch result.Outcome {
 		case sim.Failed, sim.Cancelled:
 			r.Failed++
 		default:
-			delays = append(delays, f.delay)
-			slowdowns = append(slowdowns, f.slowdown)
+			delays = append(delays, result.delay)
+			slowdowns = append(slowdowns, result.slowdown)
 		}
-		if f.Outcome == "" {
+		if result.Outcome == "" {
 			r.Unfinished++
 		}
-		r.Lost += f.Lost
-		r.Loading += f.Loading
-		r.Held += f.Held
-		r.Work += f.Work
-		if f.Gang.Deadline > 0 {
+		r.Lost += result.Lost
+		r.Loading += result.Loading
+		r.Held += result.Held
+		r.Work += result.Work
+		if result.Gang.Deadline > 0 {
 			r.Deadlines++
 		}
-		if f.MissedDeadline {
+		if result.MissedDeadline {
 			r.DeadlinesMissed++
 		}
 	}
@@ -235,12 +236,13 @@ func rowOf(class string, results []gangResult) Row {
 	return r
 }
 
-func waitClass(waited time.Duration) int {
-	at := slices.IndexFunc(WaitBounds, func(bound time.Duration) bool { return waited < bound })
-	if at < 0 {
+// waitBucket returns the index in Row.WaitCounts for a wait.
+func waitBucket(waited time.Duration) int {
+	i := slices.IndexFunc(WaitBounds, func(bound time.Duration) bool { return waited < bound })
+	if i < 0 {
 		return len(WaitBounds)
 	}
-	return at
+	return i
 }
 
 func spreadOf(values []float64) Spread {
@@ -252,29 +254,29 @@ func spreadOf(values []float64) Spread {
 	for _, v := range values {
 		sum += v
 	}
-	at := func(share float64) float64 { return values[max(int(math.Ceil(share*float64(len(values)))), 1)-1] }
-	return Spread{Mean: sum / float64(len(values)), P50: at(0.5), P99: at(0.99), Max: values[len(values)-1]}
+	quantile := func(share float64) float64 { return values[max(int(math.Ceil(share*float64(len(values)))), 1)-1] }
+	return Spread{Mean: sum / float64(len(values)), P50: quantile(0.5), P99: quantile(0.99), Max: values[len(values)-1]}
 }
 
 func widestOf(results []gangResult) Widest {
 	var w Widest
-	for _, f := range results {
-		gpus := f.Gang.Spec.GPUs
-		if f.Rejected || gpus < w.GPUs {
+	for _, result := range results {
+		gpus := result.Gang.Spec.GPUs
+		if result.Rejected || gpus < w.GPUs {
 			continue
 		}
 		if gpus > w.GPUs {
 			w = Widest{GPUs: gpus}
 		}
 		w.Gangs++
-		w.Wait = max(w.Wait, f.wait)
-		w.Delay = max(w.Delay, f.delay)
+		w.Wait = max(w.Wait, result.wait)
+		w.Delay = max(w.Delay, result.delay)
 	}
 	return w
 }
 
-// sizes lists the size classes of the report, in GPUs.
-var sizes = []sizeClass{{1, 1}, {2, 7}, {8, 8}, {9, 16}, {17, 64}, {65, math.MaxInt}}
+// sizeClasses lists the size classes of the report, in GPUs.
+var sizeClasses = []sizeClass{{1, 1}, {2, 7}, {8, 8}, {9, 16}, {17, 64}, {65, math.MaxInt}}
 
 type sizeClass struct{ from, to int }
 

@@ -20,7 +20,7 @@ func parse(t *testing.T, src string) *config.Scenario {
 	return s
 }
 
-const cluster1 = "cluster {\n node \"n\" {}\n}\n"
+const oneNode = "cluster {\n node \"n\" {}\n}\n"
 
 func lifeOf(tier string, gpus int, run, ended, waited time.Duration) sim.Life {
 	return sim.Life{
@@ -29,43 +29,43 @@ func lifeOf(tier string, gpus int, run, ended, waited time.Duration) sim.Life {
 	}
 }
 
-func TestReport(t *testing.T) {
-	s := parse(t, cluster1)
-	stopped := lifeOf("production", 16, 100*time.Second, 250*time.Second, 80*time.Second) // it ran twice
+func TestNew_SummarizesGangsByTierAndSize(t *testing.T) {
+	s := parse(t, oneNode)
+	stopped := lifeOf("production", 16, 100*time.Second, 250*time.Second, 80*time.Second) // this gang ran twice
 	stopped.Attempts = 2
 	stopped.Lost = 1000
 	stopped.Loading = 30
-	open := lifeOf("production", 1, 100*time.Second, 60*time.Second, 60*time.Second)
-	open.Outcome = ""
-	open.Attempts = 0
+	unfinished := lifeOf("production", 1, 100*time.Second, 60*time.Second, 60*time.Second)
+	unfinished.Outcome = ""
+	unfinished.Attempts = 0
 	failed := lifeOf("production", 1, 100*time.Second, 40*time.Second, 0)
 	failed.Outcome = sim.Failed
 	rejected := lifeOf("production", 32, time.Second, 0, 0)
 	rejected.Outcome = ""
 	rejected.Rejected = true
 	lives := []sim.Life{
-		lifeOf("interactive", 1, time.Second, 3*time.Second, 2*time.Second), stopped, open, failed, rejected,
+		lifeOf("interactive", 1, time.Second, 3*time.Second, 2*time.Second), stopped, unfinished, failed, rejected,
 		{Gang: &config.ScenarioGang{Spec: &gang.Spec{Tier: "production", GPUs: 64}, At: time.Hour}},
 	}
 	got := New("easy", s, lives, &sim.Summary{Utilization: 0.5, Preemptions: 1, Makespan: sim.Seconds(time.Hour)}, 2*time.Second)
-	one := Row{Class: "interactive", Gangs: 1, Delay: Spread{2, 2, 2, 2}, Wait: Spread{2, 2, 2, 2}, WaitCounts: []int{0, 1, 0, 0, 0, 0, 0, 0}, Slowdown: Spread{1, 1, 1, 1}}
+	interactive := Row{Class: "interactive", Gangs: 1, Delay: Spread{2, 2, 2, 2}, Wait: Spread{2, 2, 2, 2}, WaitCounts: []int{0, 1, 0, 0, 0, 0, 0, 0}, Slowdown: Spread{1, 1, 1, 1}}
 	production := Row{
 		Class: "production", Gangs: 3, Rejected: 1, Unfinished: 1, Failed: 1,
 		Delay: Spread{75, 0, 150, 150}, Wait: Spread{140.0 / 3, 60, 80, 80}, WaitCounts: []int{1, 0, 0, 2, 0, 0, 0, 0}, Slowdown: Spread{1.75, 1, 2.5, 2.5}, Lost: 1000, Loading: 30,
 	}
-	one.Starts = 1
-	one.FirstStep = one.Wait
+	interactive.Starts = 1
+	interactive.FirstStep = interactive.Wait
 	production.Starts = 3
 	production.FirstStep = production.Wait
 	want := Report{
 		Policy: "easy", Utilization: 0.5, Preemptions: 1, MakespanSeconds: 3600, TookSeconds: 2, All: got.All,
-		ByTier: []Row{one, production}, BySize: got.BySize, Widest: Widest{16, 1, 80, 150},
+		ByTier: []Row{interactive, production}, BySize: got.BySize, Widest: Widest{16, 1, 80, 150},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	if got.All.Gangs != 4 || got.All.Rejected != 1 || got.All.Delay.Mean != 152.0/3 {
-		t.Errorf("all: %+v", got.All)
+		t.Errorf("All = %+v, want 4 gangs, 1 rejected and a mean delay of 152/3", got.All)
 	}
 	var sizes []string
 	for _, r := range got.BySize {
@@ -77,7 +77,7 @@ func TestReport(t *testing.T) {
 }
 
 // The ideal run time is on the fastest GPUs that the gang may use, at its fastest size.
-func TestIdealRunTime(t *testing.T) {
+func TestIdealRunTime_UsesTheFastestGPUsAndSize(t *testing.T) {
 	s := parse(t, "cluster {\n node \"h\" {}\n node \"a\" {\n gpu = \"A100\"\n gpu_memory = \"40GiB\"\n }\n}\n"+
 		"model \"wan\" {\n load = \"40s\"\n speed = { \"A100\" = 0.5, \"H100-80GB\" = 2 }\n}\nmodel \"old\" {\n speed = { \"H100-80GB\" = 0.5 }\n}\n"+
 		"gang \"any\" {\n gpus = 1\n duration = \"60s\"\n}\n"+
@@ -91,17 +91,17 @@ func TestIdealRunTime(t *testing.T) {
 		"any": 60 * time.Second, "wan": 30 * time.Second, "wan-a": 120 * time.Second, "old": 60 * time.Second, "old-large": 120 * time.Second,
 		"elastic": 40 * time.Second, "nowhere": 60 * time.Second,
 	}
-	c := speeds(s)
+	c := newClusterSpeeds(s)
 	for i := range s.Gangs {
 		if g := &s.Gangs[i]; c.idealRunTime(g) != want[g.Spec.Name] {
-			t.Errorf("%s alone: %s, want %s", g.ID, c.idealRunTime(g), want[g.Spec.Name])
+			t.Errorf("idealRunTime(%s) = %s, want %s", g.ID, c.idealRunTime(g), want[g.Spec.Name])
 		}
 	}
 }
 
-// Each policy disables the rule that its name says, as shown by a scenario in which that rule matters.
-func TestPolicies(t *testing.T) {
-	played := func(name, src string) Report {
+// Each policy disables the rule in its name. Each case is a scenario whose result depends on one rule.
+func TestPolicies_DisableTheNamedRule(t *testing.T) {
+	simulate := func(name, src string) Report {
 		p, err := PolicyNamed(name)
 		if err != nil {
 			t.Fatal(err)
@@ -119,12 +119,12 @@ func TestPolicies(t *testing.T) {
 		}
 		return New(name, s, lives, last, 0)
 	}
-	g := func(name, more string) string { return "gang \"" + name + "\" {\n" + more + "\n}\n" }
-	two := "cluster {\n node \"n\" {\n count = 2\n }\n}\n"
-	blocked := two + g("long", "gpus = 8\n duration = \"100s\"") + g("wide", "at = \"1s\"\n gpus = 16\n duration = \"10s\"") + g("small", "at = \"2s\"\n gpus = 8\n duration = \"20s\"")
-	preempts := cluster1 + g("low", "gpus = 8\n duration = \"100s\"\n tier = \"background\"\n checkpoint {\n every = \"10s\"\n }") + g("high", "at = \"55s\"\n gpus = 8\n duration = \"10s\"\n tier = \"interactive\"")
-	stream := two + g("s", "count = 40\n every = \"5s\"\n gpus = 8\n duration = \"15s\"\n tenant = \"a\"") + g("wide", "at = \"7s\"\n gpus = 16\n duration = \"10s\"\n tenant = \"b\"")
-	shared := cluster1 + g("a", "count = 4\n gpus = 8\n duration = \"10s\"\n tenant = \"a\"") + g("b", "at = \"1s\"\n gpus = 8\n duration = \"10s\"\n tenant = \"b\"")
+	gangBlock := func(name, body string) string { return "gang \"" + name + "\" {\n" + body + "\n}\n" }
+	twoNodes := "cluster {\n node \"n\" {\n count = 2\n }\n}\n"
+	blocked := twoNodes + gangBlock("long", "gpus = 8\n duration = \"100s\"") + gangBlock("wide", "at = \"1s\"\n gpus = 16\n duration = \"10s\"") + gangBlock("small", "at = \"2s\"\n gpus = 8\n duration = \"20s\"")
+	preempts := oneNode + gangBlock("low", "gpus = 8\n duration = \"100s\"\n tier = \"background\"\n checkpoint {\n every = \"10s\"\n }") + gangBlock("high", "at = \"55s\"\n gpus = 8\n duration = \"10s\"\n tier = \"interactive\"")
+	stream := twoNodes + gangBlock("s", "count = 40\n every = \"5s\"\n gpus = 8\n duration = \"15s\"\n tenant = \"a\"") + gangBlock("wide", "at = \"7s\"\n gpus = 16\n duration = \"10s\"\n tenant = \"b\"")
+	shared := oneNode + gangBlock("a", "count = 4\n gpus = 8\n duration = \"10s\"\n tenant = \"a\"") + gangBlock("b", "at = \"1s\"\n gpus = 8\n duration = \"10s\"\n tenant = \"b\"")
 	for _, c := range []struct {
 		name, src string
 		of        func(Report) float64
@@ -137,12 +137,12 @@ func TestPolicies(t *testing.T) {
 		{"reservations", stream, func(r Report) float64 { return r.Widest.Wait }, map[string]float64{DefaultPolicy: 13, "easy": 13, "no-reservations": 298}},
 	} {
 		for policy, want := range c.want {
-			if got := c.of(played(policy, c.src)); got != want {
-				t.Errorf("%s under %s: %g, want %g", c.name, policy, got, want)
+			if got := c.of(simulate(policy, c.src)); got != want {
+				t.Errorf("scenario %s under policy %s: got %g, want %g", c.name, policy, got, want)
 			}
 		}
 	}
 	if _, err := PolicyNamed("best"); err == nil {
-		t.Error("there is a policy named best")
+		t.Error("PolicyNamed accepted an unknown name")
 	}
 }

@@ -8,16 +8,16 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-func TestGoodput_CountsFailedGangsButNoLastSave(t *testing.T) {
+func TestGoodput_IncludesFailedGangsAndExcludesSaving(t *testing.T) {
 	summary := &sim.Summary{GPUSeconds: sim.GPUSeconds{Capacity: 128, Useful: 32, Wasted: 16, Lost: 8, Loading: 4, Saving: 2}}
-	if got := New(DefaultPolicy, parse(t, cluster1), nil, summary, 0).Goodput; got != 0.375 {
+	if got := New(DefaultPolicy, parse(t, oneNode), nil, summary, 0).Goodput; got != 0.375 {
 		t.Errorf("goodput is %g, want 48/128", got)
 	}
 }
 
-// Two gangs share one node: a load until 40 s, then runs until 70 s and 100 s.
-func TestGoodputAndFirstStep(t *testing.T) {
-	s := parse(t, cluster1+"model \"m\" { load = \"40s\" }\ngang \"g\" {\n count = 2\n gpus = 8\n model = \"m\"\n duration = \"30s\"\n}\n")
+// Two gangs run in turn on one node. The model loads until 40 s, the first gang runs until 70 s, and the second until 100 s.
+func TestNew_AccountsForLoadingInGoodputAndFirstStep(t *testing.T) {
+	s := parse(t, oneNode+"model \"m\" { load = \"40s\" }\ngang \"g\" {\n count = 2\n gpus = 8\n model = \"m\"\n duration = \"30s\"\n}\n")
 	for until, want := range map[time.Duration][3]float64{
 		sim.Forever:      {0.6, 0.5, 55},
 		50 * time.Second: {0.2, 0, 45},

@@ -9,16 +9,16 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// StartsWithin checks the time from a gang's submission to its first start.
+// StartsWithin fails the test unless a gang first started within limit of its submission.
 func (h *History) StartsWithin(id gang.ID, limit time.Duration) {
 	h.t.Helper()
-	h.within(id, "start", h.Gangs[id].Waits[0], limit)
+	h.checkWithin(id, "start", h.Gangs[id].Waits[0], limit)
 }
 
-// AllStartWithin is StartsWithin for the gangs of a series. It reports only the first that is late.
+// AllStartWithin applies StartsWithin to every gang of a series. It reports only the first gang that is late.
 func (h *History) AllStartWithin(series string, limit time.Duration) {
 	h.t.Helper()
-	if h.Gangs[gang.ID(series)] != nil { // a series of one has no number
+	if h.Gangs[gang.ID(series)] != nil { // the only gang of a series has no number in its ID
 		h.StartsWithin(gang.ID(series), limit)
 		return
 	}
@@ -27,19 +27,19 @@ func (h *History) AllStartWithin(series string, limit time.Duration) {
 		if g == nil && i == 0 {
 			h.t.Fatalf("the scenario has no series named %s", series)
 		}
-		if g == nil || !h.within(g.ID, "start", g.Waits[0], limit) {
+		if g == nil || !h.checkWithin(g.ID, "start", g.Waits[0], limit) {
 			return
 		}
 	}
 }
 
-// FinishesWithin checks the time from a gang's submission to its end.
+// FinishesWithin fails the test unless a gang ended within limit of its submission.
 func (h *History) FinishesWithin(id gang.ID, limit time.Duration) {
 	h.t.Helper()
-	h.within(id, "finish", h.Gangs[id].Span, limit)
+	h.checkWithin(id, "finish", h.Gangs[id].Span, limit)
 }
 
-func (h *History) within(id gang.ID, verb string, s Span, limit time.Duration) bool {
+func (h *History) checkWithin(id gang.ID, verb string, s Span, limit time.Duration) bool {
 	h.t.Helper()
 	switch {
 	case s.To == sim.Forever:
@@ -52,7 +52,7 @@ func (h *History) within(id gang.ID, verb string, s Span, limit time.Duration) b
 	return false
 }
 
-// Holds checks the number of GPUs that a tenant held at a time.
+// Holds fails the test unless a tenant held want GPUs at time at.
 func (h *History) Holds(tenant string, at time.Duration, want int) {
 	h.t.Helper()
 	got := h.HeldAt(tenant, at)
@@ -61,7 +61,7 @@ func (h *History) Holds(tenant string, at time.Duration, want int) {
 	}
 }
 
-// Stops checks how many of a tenant's attempts ended with a cause.
+// Stops fails the test unless exactly want of a tenant's attempts ended with the given cause.
 func (h *History) Stops(tenant string, cause scheduler.Cause, want int) {
 	h.t.Helper()
 	got := 0
@@ -75,7 +75,7 @@ func (h *History) Stops(tenant string, cause scheduler.Cause, want int) {
 	}
 }
 
-// LosesNothing checks that no work had to be repeated.
+// LosesNothing fails the test if any work had to be repeated.
 func (h *History) LosesNothing() {
 	h.t.Helper()
 	lost := h.Summary.GPUSeconds.Lost

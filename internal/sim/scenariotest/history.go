@@ -21,7 +21,7 @@ func (s Span) Overlap(o Span) time.Duration { return max(0, min(s.To, o.To)-max(
 // Life is a gang's history.
 type Life struct {
 	config.ScenarioGang
-	Span     // from submission to its end
+	Span     // Span runs from the gang's submission to its end.
 	Waits    []Span
 	Attempts []*Attempt
 }
@@ -44,13 +44,14 @@ type Attempt struct {
 type History struct {
 	Scenario *config.Scenario
 	Gangs    map[gang.ID]*Life
-	Attempts []*Attempt // by start
+	Attempts []*Attempt // Attempts is in order of start time.
 	Summary  *sim.Summary
 
 	t *testing.T
 }
 
-// Parse reads the scenario. With -artifacts, go test keeps the file for gangd sim.
+// Parse parses the scenario. It also writes the scenario file to the test's artifact directory, so that you can pass
+// it to gangd sim after go test -artifacts.
 func (s *Scenario) Parse(t *testing.T) *config.Scenario {
 	t.Helper()
 	text := []byte(s.String())
@@ -64,7 +65,7 @@ func (s *Scenario) Parse(t *testing.T) *config.Scenario {
 	return parsed
 }
 
-// Run simulates the scenario until a time.
+// Run simulates the scenario up to the time until, and fails the test if an invariant is violated.
 func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
 	t.Helper()
 	parsed := s.Parse(t)

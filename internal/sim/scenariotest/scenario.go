@@ -8,25 +8,27 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Durations of long gangs.
+// Day and Week are units for the durations of long gangs.
 const (
 	Day  = 24 * time.Hour
 	Week = 7 * Day
 )
 
-// The scheduler's documented times at default settings. They repeat its constants, so that a change fails a test.
+// These are the scheduler's documented times at default settings. They duplicate the scheduler's constants on
+// purpose, so that changing one of those fails a test.
 const (
-	// Grace is the time that every victim gets to save.
+	// Grace is the time that every preempted gang gets to save a checkpoint.
 	Grace = 10 * time.Second
-	// Review is the interval at which reclaims and moves are considered.
+	// Review is the interval at which the scheduler considers reclaiming GPUs and moving gangs.
 	Review = 5 * time.Minute
-	// MaxWait is the longest wait for a victim's protection and save together.
+	// MaxWait is the longest that a gang waits for the gang that it preempts, including that gang's protected time
+	// and its save.
 	MaxWait = 15 * time.Minute
-	// Reviewed is ample time for a review to complete a reclaim or a move.
+	// Reviewed is a time by which the scheduler has certainly completed a reclaim or a move that was due.
 	Reviewed = 30 * time.Minute
 )
 
-// Attributes of gangs and nodes.
+// These are HCL attributes to pass to Gang, Stream or OnNodes.
 const (
 	Interactive = `tier = "interactive"`
 	Background  = `tier = "background"`
@@ -38,36 +40,37 @@ const (
 )
 
 var (
-	// Saves gives a gang checkpoints that cost almost nothing, and a minimum run of 15 minutes.
+	// Saves is a checkpoint block that costs almost nothing. It results in a minimum run time of 15 minutes.
 	Saves = Checkpoint(20*time.Minute, 4*time.Second, 20*time.Second)
-	// SavesIn30s gives a gang the checkpoints of a typical training job.
+	// SavesIn30s is the checkpoint block of a typical training job.
 	SavesIn30s = Checkpoint(30*time.Minute, 30*time.Second, time.Minute)
 )
 
-// Series makes a gang the first of several, which are named NAME-0, NAME-1 and so on.
+// Series returns the attributes that repeat a gang count times, at the interval every. The gangs are named NAME-0,
+// NAME-1 and so on.
 func Series(count int, every time.Duration) string {
 	return fmt.Sprintf("count = %d; every = %q", count, every)
 }
 
-// Checkpoint gives a gang periodic checkpoints.
+// Checkpoint returns a gang's block for periodic checkpoints.
 func Checkpoint(every, cost, restore time.Duration) string {
 	return fmt.Sprintf("checkpoint {; every = %q; cost = %q; restore = %q; }", every, cost, restore)
 }
 
-// Estimate makes a gang state a run time other than its true one.
+// Estimate returns the attribute with which a gang states a run time other than its true one.
 func Estimate(d time.Duration) string { return fmt.Sprintf("estimate = %q", d) }
 
-// Scenario builds a scenario file. A semicolon stands for a line break.
+// Scenario builds a scenario file. In the HCL passed to its methods, a semicolon stands for a line break.
 type Scenario struct {
 	strings.Builder
-	// Policy switches rules off, as the baselines do.
+	// Policy disables scheduling rules, as the baseline policies of package report do.
 	Policy scheduler.Policy
 }
 
 // OnNodes returns a scenario with 8-GPU nodes, which are named n-0, n-1 and so on.
-func OnNodes(count int, more ...string) *Scenario {
+func OnNodes(count int, attributes ...string) *Scenario {
 	s := new(Scenario)
-	s.Block("cluster", "node n {; count = %d; %s; }", count, strings.Join(more, ";"))
+	s.Block("cluster", "node n {; count = %d; %s; }", count, strings.Join(attributes, ";"))
 	return s
 }
 
@@ -78,22 +81,22 @@ func OnOneH100Node(a100Nodes int) *Scenario {
 	return s
 }
 
-// Block adds any block.
+// Block adds an HCL block with the given header and formatted body.
 func (s *Scenario) Block(header, format string, args ...any) {
 	body := fmt.Sprintf(format, args...)
 	fmt.Fprintf(s, "%s {\n%s\n}\n", header, strings.ReplaceAll(body, ";", "\n"))
 }
 
-// Gang adds a gang, which is in the production tier and states its true duration unless more says otherwise.
-func (s *Scenario) Gang(name, tenant string, gpus int, at, duration time.Duration, more ...string) {
-	s.Block("gang "+name, "tenant = %q; gpus = %d; at = %q; duration = %q; %s", tenant, gpus, at, duration, strings.Join(more, ";"))
+// Gang adds a gang. Unless attributes say otherwise, the gang is in the production tier and its estimate is its true duration.
+func (s *Scenario) Gang(name, tenant string, gpus int, at, duration time.Duration, attributes ...string) {
+	s.Block("gang "+name, "tenant = %q; gpus = %d; at = %q; duration = %q; %s", tenant, gpus, at, duration, strings.Join(attributes, ";"))
 }
 
-// Stream adds a series of one-GPU gangs that keeps about gpus of them running until the given time. Each runs for the
-// duration each.
-func (s *Scenario) Stream(tenant string, gpus int, each, until time.Duration, more ...string) {
-	every := each / time.Duration(gpus)
-	s.Gang("stream", tenant, 1, 0, each, append(more, Series(int(until/every), every))...)
+// Stream adds a series of one-GPU gangs that each run for duration. They arrive often enough to keep about gpus GPUs
+// busy, up to the time until.
+func (s *Scenario) Stream(tenant string, gpus int, duration, until time.Duration, attributes ...string) {
+	every := duration / time.Duration(gpus)
+	s.Gang("stream", tenant, 1, 0, duration, append(attributes, Series(int(until/every), every))...)
 }
 
 // Drafts adds a series of interactive gangs named draft, each of 8 GPUs and 30 seconds.

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// Situation is a scenario at one scale. A long gang runs for Long, and the gang under test arrives at Late.
+// Situation is a scenario on a cluster of one of the sizes that AtScales tries. Tests use Long as the duration of
+// long gangs, and Late as the arrival time of the gang under test.
 type Situation struct {
 	Scenario
 	Nodes, GPUs int
 	Long, Late  time.Duration
 }
 
-// Clusters for AtScales. Each is a format string whose argument is half the number of nodes.
+// These are the clusters to pass to AtScales. Each is a format string whose argument is half the number of nodes.
 const (
 	Uniform = `node a { count = %[1]d }; node b { count = %[1]d }`
 	Mixed   = `node h { count = %[1]d }; node a {; count = %[1]d; ` + OnA100 + `; }`
@@ -34,7 +35,8 @@ func AtScales(t *testing.T, cluster string, test func(*testing.T, *Situation)) {
 	}
 }
 
-// GuaranteeHalves guarantees half of the cluster to red and half to blue. kind is "tenant" or "organization".
+// GuaranteeHalves guarantees half of the cluster to "red" and half to "blue". kind says what they are: "tenant" or
+// "organization".
 func (s *Situation) GuaranteeHalves(kind string) {
 	s.Block(kind+" red", "guaranteed = %d", s.GPUs/2)
 	s.Block(kind+" blue", "guaranteed = %d", s.GPUs/2)

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var duration = flag.Duration("soak", 0, "soak: additional time to test each property, from a fresh seed")
+var soakDuration = flag.Duration("soak", 0, "soak: additional time to test each property, from a fresh seed")
 
 // defaultSeed is the seed if none is given, so that the same code has the same test result each time.
 const defaultSeed = 1
@@ -25,7 +25,7 @@ func Seed(t testing.TB) uint64 {
 	}
 	switch {
 	case seed != 0:
-	case *duration > 0:
+	case *soakDuration > 0:
 		seed = uint64(time.Now().UnixNano())
 	default:
 		seed = defaultSeed
@@ -43,19 +43,19 @@ func Check(t *testing.T, minEvents int, property func(*rapid.T) int) {
 	if testing.Short() {
 		minEvents /= 5
 	}
-	given := flag.Lookup("rapid.seed").Value
-	before := given.String()
-	defer func() { _ = given.Set(before) }()
+	seedFlag := flag.Lookup("rapid.seed").Value
+	originalSeed := seedFlag.String()
+	defer func() { _ = seedFlag.Set(originalSeed) }()
 	first := Seed(t)
-	began := time.Now()
+	start := time.Now()
 	events := 0
 	rounds := 0
 	t.Cleanup(func() {
-		t.Logf("seed %d: %d events in %d rounds, %s", first, events, rounds, time.Since(began).Round(time.Millisecond))
+		t.Logf("seed %d: %d events in %d rounds, %s", first, events, rounds, time.Since(start).Round(time.Millisecond))
 	})
-	for events < minEvents || time.Since(began) < *duration {
+	for events < minEvents || time.Since(start) < *soakDuration {
 		before := events
-		if err := given.Set(strconv.FormatUint(first+uint64(rounds), 10)); err != nil {
+		if err := seedFlag.Set(strconv.FormatUint(first+uint64(rounds), 10)); err != nil {
 			t.Fatalf("set the flag rapid.seed: %v", err)
 		}
 		rapid.Check(t, func(t *rapid.T) { events += property(t) })
@@ -71,9 +71,9 @@ func Check(t *testing.T, minEvents int, property func(*rapid.T) int) {
 func Seeds(t testing.TB, minSeeds uint64) iter.Seq[uint64] {
 	t.Helper()
 	first := Seed(t)
-	began := time.Now()
+	start := time.Now()
 	return func(yield func(uint64) bool) {
-		for i := uint64(0); i < minSeeds || time.Since(began) < *duration; i++ {
+		for i := uint64(0); i < minSeeds || time.Since(start) < *soakDuration; i++ {
 			if !yield(first + i) {
 				return
 			}

@@ -10,7 +10,7 @@ func TestPeakHour_WithParking(t *testing.T) {
 		nodes, seeds       int
 		goodput, firstStep float64
 	}{
-		// These seeds give 0.72, and 0.64 without parking.
+		// These seeds give a goodput of 0.72 with parking, and 0.64 without.
 		{nodes: 10, seeds: 20, goodput: 0.70, firstStep: 6},
 		{nodes: 50, seeds: 2, goodput: 0.87, firstStep: 3},
 	} {
@@ -18,14 +18,14 @@ func TestPeakHour_WithParking(t *testing.T) {
 			var goodput, firstStep float64
 			for seed := 1; seed <= c.seeds; seed++ {
 				w := peakHour(c.nodes, seed)
-				w.parked = 3
-				w.wake = 3
+				w.parkedModels = 3
+				w.wakeSeconds = 3
 				r := w.simulate(t)
 				goodput += r.Goodput / float64(c.seeds)
 				firstStep += r.tier(interactive).FirstStep.Mean / float64(c.seeds)
 			}
-			atLeast(t, "goodput", goodput, c.goodput)
-			atMost(t, "mean first step of drafts, s", firstStep, c.firstStep)
+			checkAtLeast(t, "goodput", goodput, c.goodput)
+			checkAtMost(t, "mean first step of drafts, s", firstStep, c.firstStep)
 		})
 	}
 }

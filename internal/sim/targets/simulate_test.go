@@ -26,25 +26,25 @@ const (
 	gpusPerNode = 8
 )
 
-// job is a row of a trace. Times are in seconds. An estimate of 0 is the true run time.
+// job is a row of a trace. Times are in seconds. If estimate is 0, the scheduler gets the true run time.
 type job struct {
 	at                  float64
-	gpus, run           int
+	gpus, runSeconds    int
 	tenant, tier, model string
 	estimate, deadline  int
 	elastic             []size
 }
 
-type size struct{ gpus, run int }
+type size struct{ gpus, runSeconds int }
 
 // workload is a trace and its cluster.
 type workload struct {
 	nodes int
-	// loads are the models' load times in seconds.
-	loads map[string]int
-	// parked is the number of models that a lane parks, and wake their wake time in seconds.
-	parked, wake int
-	jobs         []job
+	// loadSeconds maps each model to its load time.
+	loadSeconds map[string]int
+	// parkedModels is the number of models that a lane parks, and wakeSeconds is the time to wake one.
+	parkedModels, wakeSeconds int
+	jobs                      []job
 	// until ends the simulation early, unless it is 0.
 	until time.Duration
 	// edit, if not nil, changes each gang before the scheduler sees it.
@@ -66,10 +66,10 @@ func (w workload) clusterFile() string {
   }
 }
 `, w.nodes)
-	for _, name := range slices.Sorted(maps.Keys(w.loads)) {
-		fmt.Fprintf(&b, "model %q {\n load = \"%ds\"\n wake = \"%ds\"\n}\n", name, w.loads[name], w.wake)
+	for _, name := range slices.Sorted(maps.Keys(w.loadSeconds)) {
+		fmt.Fprintf(&b, "model %q {\n load = \"%ds\"\n wake = \"%ds\"\n}\n", name, w.loadSeconds[name], w.wakeSeconds)
 	}
-	fmt.Fprintf(&b, "parking { models = %d }\n", w.parked)
+	fmt.Fprintf(&b, "parking { models = %d }\n", w.parkedModels)
 	return b.String()
 }
 
@@ -79,10 +79,10 @@ func (w workload) traceFile() string {
 	for _, j := range slices.SortedStableFunc(slices.Values(w.jobs), func(a, b job) int { return cmp.Compare(a.at, b.at) }) {
 		var sizes []string
 		for _, s := range j.elastic {
-			sizes = append(sizes, fmt.Sprintf("%d:%d", s.gpus, s.run))
+			sizes = append(sizes, fmt.Sprintf("%d:%d", s.gpus, s.runSeconds))
 		}
 		fmt.Fprintf(&b, "%.3f,%d,%d,%s,%s,%s,%d,%d,%s\n",
-			j.at, j.gpus, j.run, j.tenant, j.tier, j.model, j.estimate, j.deadline, strings.Join(sizes, ";"))
+			j.at, j.gpus, j.runSeconds, j.tenant, j.tier, j.model, j.estimate, j.deadline, strings.Join(sizes, ";"))
 	}
 	return b.String()
 }
@@ -110,14 +110,15 @@ func (w workload) scenario(t *testing.T) *config.Scenario {
 	return s
 }
 
-// simulate is gangd trace -checkpoint-every 10s -checkpoint-cost 1s -checkpoint-restore 2s.
+// simulate runs the workload as this command does: gangd trace -checkpoint-every 10s -checkpoint-cost 1s
+// -checkpoint-restore 2s.
 func (w workload) simulate(t *testing.T) result {
 	t.Helper()
 	s := w.scenario(t)
 	var summary *sim.Summary
 	engine := scheduler.New(s.EngineRulesUnder(scheduler.Policy{}))
 	lives, err := sim.Run(s, engine, sim.Options{Until: cmp.Or(w.until, sim.Forever), Brief: true}, func(r sim.Record) error {
-		summary, _ = r.Fact.(*sim.Summary) // the last record
+		summary, _ = r.Fact.(*sim.Summary) // the summary is the last record
 		return nil
 	})
 	if err != nil {
@@ -134,12 +135,12 @@ func (r result) tier(name string) report.Row {
 	return r.ByTier[slices.IndexFunc(r.ByTier, func(row report.Row) bool { return row.Class == name })]
 }
 
-func atLeast(t *testing.T, name string, got, want float64) {
+func checkAtLeast(t *testing.T, name string, got, want float64) {
 	t.Helper()
 	checkTarget(t, got >= want, "%s: %.3f, want at least %g", name, got, want)
 }
 
-func atMost(t *testing.T, name string, got, want float64) {
+func checkAtMost(t *testing.T, name string, got, want float64) {
 	t.Helper()
 	checkTarget(t, got <= want, "%s: %.3f, want at most %g", name, got, want)
 }
@@ -169,10 +170,10 @@ func (r random) weighted(weights ...float64) int {
 	for _, w := range weights {
 		total += w
 	}
-	left := r.Float64() * total
+	remaining := r.Float64() * total
 	for i, w := range weights {
-		left -= w
-		if left < 0 {
+		remaining -= w
+		if remaining < 0 {
 			return i
 		}
 	}

@@ -20,16 +20,16 @@ func TestBacklog_Goodput(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("nodes=%d,models=%d", c.nodes, c.models), func(t *testing.T) {
 			rng := newRandom(1)
-			w := workload{nodes: c.nodes, loads: make(map[string]int)}
+			w := workload{nodes: c.nodes, loadSeconds: make(map[string]int)}
 			for i := range c.models {
-				w.loads[numbered("m", i)] = 40
+				w.loadSeconds[numbered("m", i)] = 40
 			}
 			for range 600 {
 				w.jobs = append(w.jobs, job{
-					gpus: 8, run: rng.between(15, 35), tenant: numbered("t", rng.IntN(20)), tier: production, model: numbered("m", rng.IntN(c.models)),
+					gpus: 8, runSeconds: rng.between(15, 35), tenant: numbered("t", rng.IntN(20)), tier: production, model: numbered("m", rng.IntN(c.models)),
 				})
 			}
-			atLeast(t, "goodput", w.simulate(t).Goodput, c.goodput)
+			checkAtLeast(t, "goodput", w.simulate(t).Goodput, c.goodput)
 		})
 	}
 }
@@ -39,14 +39,14 @@ func TestWideRender_ProgressesAmongDrafts(t *testing.T) {
 	for _, c := range []struct{ nodes, load, gap int }{{nodes: 8, load: 60, gap: 120}} {
 		t.Run(fmt.Sprintf("nodes=%d,load=%d,gap=%d", c.nodes, c.load, c.gap), func(t *testing.T) {
 			rng := newRandom(1)
-			w := workload{nodes: c.nodes, loads: map[string]int{"big": c.load, "small": 30}, until: 2 * time.Hour}
-			w.jobs = []job{{gpus: gpusPerNode * c.nodes, run: 300, tenant: "film", tier: production, model: "big"}}
+			w := workload{nodes: c.nodes, loadSeconds: map[string]int{"big": c.load, "small": 30}, until: 2 * time.Hour}
+			w.jobs = []job{{gpus: gpusPerNode * c.nodes, runSeconds: 300, tenant: "film", tier: production, model: "big"}}
 			for i := range 7200 / c.gap {
-				w.jobs = append(w.jobs, job{at: float64(50+c.gap*i) + rng.uniform(0, 10), gpus: 8, run: 30, tenant: "app", tier: interactive, model: "small"})
+				w.jobs = append(w.jobs, job{at: float64(50+c.gap*i) + rng.uniform(0, 10), gpus: 8, runSeconds: 30, tenant: "app", tier: interactive, model: "small"})
 			}
 			r := w.simulate(t)
-			atMost(t, "delay of the render, s", r.tier(production).Delay.Max, float64(20*c.load))
-			atMost(t, "longest first step of a draft, s", r.tier(interactive).FirstStep.Max, float64(4*c.load))
+			checkAtMost(t, "delay of the render, s", r.tier(production).Delay.Max, float64(20*c.load))
+			checkAtMost(t, "longest first step of a draft, s", r.tier(interactive).FirstStep.Max, float64(4*c.load))
 		})
 	}
 }
@@ -55,29 +55,29 @@ func TestWideRender_ProgressesAmongDrafts(t *testing.T) {
 func TestDraft_PreemptsCheapVictim(t *testing.T) {
 	for _, nodes := range []int{4} {
 		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
-			w := workload{nodes: nodes, loads: map[string]int{"m": 40}}
+			w := workload{nodes: nodes, loadSeconds: map[string]int{"m": 40}}
 			for range nodes {
 				w.jobs = append(w.jobs,
-					job{at: 0, gpus: 8, run: 20, tenant: "a", tier: production, model: "m"},
-					job{at: 50, gpus: 8, run: 600, tenant: "a", tier: production, model: "m"})
+					job{at: 0, gpus: 8, runSeconds: 20, tenant: "a", tier: production, model: "m"},
+					job{at: 50, gpus: 8, runSeconds: 600, tenant: "a", tier: production, model: "m"})
 			}
-			w.jobs = append(w.jobs, job{at: 65, gpus: 8, run: 30, tenant: "b", tier: interactive, model: "m"})
-			atMost(t, "first step of the draft, s", w.simulate(t).tier(interactive).FirstStep.Max, 5)
+			w.jobs = append(w.jobs, job{at: 65, gpus: 8, runSeconds: 30, tenant: "b", tier: interactive, model: "m"})
+			checkAtMost(t, "first step of the draft, s", w.simulate(t).tier(interactive).FirstStep.Max, 5)
 		})
 	}
 }
 
-// videoSizes are xDiT's run times for HunyuanVideo, fastest last.
+// videoSizes holds the run times of the HunyuanVideo model on the xDiT inference engine, fastest last.
 var videoSizes = []size{{2, 925}, {4, 514}, {8, 338}}
 
-const videoLoad = 60
+const videoLoadSeconds = 60
 
-// videos submits a video of a preferred size every 15 s.
+// videos returns a workload that submits count gangs of the preferred size, one every 15 s.
 func videos(nodes, count int, preferred size, elastic []size) workload {
-	w := workload{nodes: nodes, loads: map[string]int{"m": videoLoad}}
+	w := workload{nodes: nodes, loadSeconds: map[string]int{"m": videoLoadSeconds}}
 	for i := range count {
 		w.jobs = append(w.jobs, job{
-			at: float64(15 * i), gpus: preferred.gpus, run: preferred.run, tenant: numbered("t", i%5), tier: production, model: "m", elastic: elastic,
+			at: float64(15 * i), gpus: preferred.gpus, runSeconds: preferred.runSeconds, tenant: numbered("t", i%5), tier: production, model: "m", elastic: elastic,
 		})
 	}
 	return w
@@ -97,11 +97,11 @@ func TestElastic_WidthFollowsLoad(t *testing.T) {
 			}
 			r := videos(c.nodes, count, fastest, c.sizes).simulate(t)
 			t.Logf("work per GPU-hour: %.3f", r.WorkPerGPUHour)
-			atLeast(t, "throughput relative to the best fixed width", best/r.MakespanSeconds, 0.95)
+			checkAtLeast(t, "throughput relative to the best fixed width", best/r.MakespanSeconds, 0.95)
 		})
 		t.Run(fmt.Sprintf("nodes=%d,queue=empty", c.nodes), func(t *testing.T) {
 			r := videos(c.nodes, 1, fastest, c.sizes).simulate(t)
-			atMost(t, "time relative to the fastest width", r.MakespanSeconds/float64(videoLoad+fastest.run), 1.02)
+			checkAtMost(t, "time relative to the fastest width", r.MakespanSeconds/float64(videoLoadSeconds+fastest.runSeconds), 1.02)
 		})
 	}
 }
@@ -111,12 +111,12 @@ func TestFlood_DoesNotShutOutLowerTiers(t *testing.T) {
 	for _, c := range []struct{ nodes, drafts int }{{nodes: 8, drafts: 1500}} {
 		t.Run(fmt.Sprintf("nodes=%d,drafts=%d", c.nodes, c.drafts), func(t *testing.T) {
 			rng := newRandom(1)
-			w := workload{nodes: c.nodes, loads: map[string]int{"m": 60}}
+			w := workload{nodes: c.nodes, loadSeconds: map[string]int{"m": 60}}
 			for range c.drafts {
-				w.jobs = append(w.jobs, job{gpus: 8, run: rng.between(30, 50), tenant: "a", tier: interactive, model: "m"})
+				w.jobs = append(w.jobs, job{gpus: 8, runSeconds: rng.between(30, 50), tenant: "a", tier: interactive, model: "m"})
 			}
-			w.jobs = append(w.jobs, job{at: 60, gpus: 8, run: 180, tenant: "b", tier: production, model: "m"})
-			atMost(t, "first step of the render, s", w.simulate(t).tier(production).FirstStep.Max, 600)
+			w.jobs = append(w.jobs, job{at: 60, gpus: 8, runSeconds: 180, tenant: "b", tier: production, model: "m"})
+			checkAtMost(t, "first step of the render, s", w.simulate(t).tier(production).FirstStep.Max, 600)
 		})
 	}
 }
@@ -125,14 +125,14 @@ func TestFlood_DoesNotShutOutLowerTiers(t *testing.T) {
 func TestMinShare_WideGangYieldsAndFinishes(t *testing.T) {
 	for _, nodes := range []int{8} {
 		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
-			w := workload{nodes: nodes, loads: map[string]int{"m": 40, "t": 40}}
+			w := workload{nodes: nodes, loadSeconds: map[string]int{"m": 40, "t": 40}}
 			for i := range 4000 {
-				w.jobs = append(w.jobs, job{at: float64(10 * i), gpus: 8, run: 30, tenant: "app", tier: interactive, model: "m"})
+				w.jobs = append(w.jobs, job{at: float64(10 * i), gpus: 8, runSeconds: 30, tenant: "app", tier: interactive, model: "m"})
 			}
-			w.jobs = append(w.jobs, job{at: 5, gpus: gpusPerNode * nodes, run: 900, tenant: "lab", tier: background, model: "t"})
+			w.jobs = append(w.jobs, job{at: 5, gpus: gpusPerNode * nodes, runSeconds: 900, tenant: "lab", tier: background, model: "t"})
 			r := w.simulate(t)
-			atMost(t, "longest first step of a draft, s", r.tier(interactive).FirstStep.Max, 400)
-			atMost(t, "delay of the background gang, s", r.tier(background).Delay.Max, 36000)
+			checkAtMost(t, "longest first step of a draft, s", r.tier(interactive).FirstStep.Max, 400)
+			checkAtMost(t, "delay of the background gang, s", r.tier(background).Delay.Max, 36000)
 		})
 	}
 }

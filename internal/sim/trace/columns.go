@@ -7,7 +7,7 @@ import (
 	"unicode"
 )
 
-// Column names.
+// These are the column names of gangd's own trace format. A file may use other titles for them (see Options.Titles).
 const (
 	ColumnSubmit   = "submit_s"
 	ColumnGPUs     = "gpus"
@@ -15,13 +15,13 @@ const (
 	ColumnTenant   = "tenant"
 	ColumnTier     = "tier"
 	ColumnModel    = "model"
-	ColumnTemplate = "template" // only matters with parking
+	ColumnTemplate = "template" // The template matters only if lanes park models.
 	ColumnElastic  = "elastic"
 	ColumnEstimate = "estimate"
 	ColumnDeadline = "deadline"
 	ColumnStart    = "start"
 	ColumnEnd      = "end"
-	ColumnWorkers  = "workers" // multiplies gpus
+	ColumnWorkers  = "workers" // If this column is present, ColumnGPUs counts GPUs per worker.
 
 	// noWorkers, as the title of ColumnWorkers, means that the GPU column holds totals.
 	noWorkers = "none"
@@ -33,16 +33,17 @@ const (
 )
 
 var (
-	required = []string{ColumnSubmit, ColumnGPUs, ColumnDuration}
-	optional = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnTemplate, ColumnElastic, ColumnEstimate, ColumnDeadline}
-	// auxiliary lists the columns from which the required ones can be computed.
-	auxiliary = []string{ColumnStart, ColumnEnd, ColumnWorkers}
+	requiredColumns = []string{ColumnSubmit, ColumnGPUs, ColumnDuration}
+	optionalColumns = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnTemplate, ColumnElastic, ColumnEstimate, ColumnDeadline}
+	// auxiliaryColumns lists the columns from which the required ones can be computed.
+	auxiliaryColumns = []string{ColumnStart, ColumnEnd, ColumnWorkers}
 )
 
 // Columns returns the names that Options.Titles can map.
-func Columns() []string { return slices.Concat(required, optional, auxiliary) }
+func Columns() []string { return slices.Concat(requiredColumns, optionalColumns, auxiliaryColumns) }
 
-// aliases are the folded titles that Slurm, spreadsheets and the Alibaba, Acme and Helios traces use, best first.
+// aliases maps a column name to the titles that Slurm, spreadsheets and the Alibaba, Acme and Helios traces use for
+// it. The titles are folded (see foldTitle), and the preferred one is first.
 var aliases = map[string][]string{
 	ColumnSubmit:   {"submit", "submittime", "submitted", "submittedtime", "submittedat", "submissiontime", "arrival", "arrivaltime", "creationtime", "createdat"},
 	ColumnGPUs:     {"gpunum", "numgpu", "numgpus", "ngpus", "gpucount", "gpurequest", "plangpu", "alloctres", "reqtres", "allocgres", "reqgres", "gpu"},
@@ -53,8 +54,8 @@ var aliases = map[string][]string{
 	ColumnEnd:      {"end", "ends", "endtime", "ended", "endedat", "finished", "finishedat", "finishtime", "deletiontime"},
 }
 
-// fold reduces a title to lowercase letters and digits.
-func fold(title string) string {
+// foldTitle reduces a title to lowercase letters and digits, so that titles match regardless of case and punctuation.
+func foldTitle(title string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) {
 			return unicode.ToLower(r)
@@ -63,38 +64,40 @@ func fold(title string) string {
 	}, decode(title))
 }
 
-// header locates columns in a row.
+// header maps gangd's column names to positions in a row. A title is the text that the file's header row has for a column.
 type header struct {
 	titles, folded []string
-	index          map[string]int
+	// index maps a column name to its position in a row.
+	index map[string]int
 	// inferred lists the columns that were found under an alias.
 	inferred []string
 }
 
-// newHeader matches titles to columns. If a column is missing, it returns the columns that it found along with the error.
+// newHeader matches titles to columns. mapped holds the titles that the user chose, by column name. If a column is
+// missing, newHeader returns the columns that it found along with the error.
 func newHeader(titles []string, mapped map[string]string) (*header, error) {
 	h := &header{index: make(map[string]int)}
 	for _, t := range titles {
 		h.titles = append(h.titles, strings.TrimSpace(decode(t)))
-		h.folded = append(h.folded, fold(t))
+		h.folded = append(h.folded, foldTitle(t))
 	}
 	for _, name := range Columns() {
 		if title, ok := mapped[name]; ok {
-			h.find(name, title)
-		} else if !slices.Contains(auxiliary, name) {
-			h.find(name, name)
+			h.assign(name, title)
+		} else if !slices.Contains(auxiliaryColumns, name) {
+			h.assign(name, name)
 		}
 	}
 	// A file in gangd's own format is read as it is: its "user" column does not become the tenant.
-	if !h.has(required...) {
+	if !h.has(requiredColumns...) {
 		h.inferAll()
 	}
-	if _, ok := mapped[ColumnWorkers]; !ok && h.perNode() {
+	if _, ok := mapped[ColumnWorkers]; !ok && h.mayCountPerNode() {
 		h.infer(ColumnWorkers, nodeCountTitles...)
 	}
-	h.find(columnGPUMilli, columnGPUMilli)
-	if h.slurm() && !h.find(columnJobID, "jobid") {
-		h.find(columnJobID, "jobidraw")
+	h.assign(columnGPUMilli, columnGPUMilli)
+	if h.isSlurm() && !h.assign(columnJobID, "jobid") {
+		h.assign(columnJobID, "jobidraw")
 	}
 	for _, name := range Columns() {
 		title, ok := mapped[name]
@@ -107,20 +110,22 @@ func newHeader(titles []string, mapped map[string]string) (*header, error) {
 		if !ok {
 			title = name
 		}
-		if ok && !h.find(name, title) || slices.Contains(required, name) && !h.has(name) && !derived {
-			return h, fmt.Errorf("no column %q among %.40q: %s", title, h.titles[:min(len(h.titles), 40)], h.advice(name))
+		if ok && !h.assign(name, title) || slices.Contains(requiredColumns, name) && !h.has(name) && !derived {
+			return h, fmt.Errorf("no column %q among %.40q: %s", title, h.titles[:min(len(h.titles), 40)], h.missingColumnAdvice(name))
 		}
 	}
 	return h, nil
 }
 
-func (h *header) advice(name string) string {
+// missingColumnAdvice tells the user how to supply a missing column.
+func (h *header) missingColumnAdvice(name string) string {
 	if slices.Contains(h.titles, "JobID") {
 		return "export with " + sacctCommand
 	}
 	return "map it with -column " + name + "=TITLE, or add a header row"
 }
 
+// inferAll looks for each unassigned column under its aliases.
 func (h *header) inferAll() {
 	for _, name := range Columns() {
 		h.infer(name, aliases[name]...)
@@ -128,24 +133,26 @@ func (h *header) inferAll() {
 	if h.has(ColumnStart) {
 		h.infer(ColumnSubmit, h.titles[h.index[ColumnStart]])
 	}
-	if h.titled(ColumnGPUs, "gpurequest", "plangpu") { // Alibaba counts these per worker
+	if h.hasTitle(ColumnGPUs, "gpurequest", "plangpu") { // Alibaba counts these per worker
 		h.infer(ColumnWorkers, "workernum", "instnum")
 	}
 }
 
+// infer assigns an unassigned column to the first of titles that the file has.
 func (h *header) infer(name string, titles ...string) {
 	for _, title := range titles {
-		if !h.has(name) && h.find(name, title) {
+		if !h.has(name) && h.assign(name, title) {
 			h.inferred = append(h.inferred, name)
 		}
 	}
 }
 
-// find assigns the column with a title to name. An exact match wins.
-func (h *header) find(name, title string) bool {
+// assign maps the column name to the position of title, and reports whether the file has that title. It prefers an
+// exact match to a folded one.
+func (h *header) assign(name, title string) bool {
 	i := slices.Index(h.titles, title)
-	if i < 0 && fold(title) != "" {
-		i = slices.Index(h.folded, fold(title))
+	if i < 0 && foldTitle(title) != "" {
+		i = slices.Index(h.folded, foldTitle(title))
 	}
 	if i >= 0 {
 		h.index[name] = i
@@ -157,18 +164,19 @@ func (h *header) has(names ...string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { _, ok := h.index[name]; return !ok })
 }
 
-// titled reports whether a column has one of the folded titles.
-func (h *header) titled(name string, titles ...string) bool {
+// hasTitle reports whether the column name has one of the given folded titles in this file.
+func (h *header) hasTitle(name string, titles ...string) bool {
 	i, ok := h.index[name]
 	return ok && slices.Contains(titles, h.folded[i])
 }
 
-func (h *header) slurm() bool {
-	return h.titled(ColumnGPUs, "alloctres", "reqtres", "allocgres", "reqgres")
+// isSlurm reports whether the GPU column is one of Slurm's resource lists.
+func (h *header) isSlurm() bool {
+	return h.hasTitle(ColumnGPUs, "alloctres", "reqtres", "allocgres", "reqgres")
 }
 
-// unused returns the titles of the columns that are not read.
-func (h *header) unused() []string {
+// unusedTitles returns the titles of the columns that are not read.
+func (h *header) unusedTitles() []string {
 	titles := slices.Clone(h.titles)
 	for _, i := range h.index {
 		titles[i] = ""

@@ -27,7 +27,7 @@ func TestWorkload_DeadlineOnSimulationClock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, _, err := (&Workload{Jobs: parsed.Jobs}).Scenario(scenario(t, twoNodes))
+	s, _, err := (&Workload{Jobs: parsed.Jobs}).Scenario(parseScenario(t, twoNodes))
 	if err != nil {
 		t.Fatal(err)
 	}

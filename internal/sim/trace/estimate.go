@@ -12,17 +12,17 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// NewEstimator returns the estimator with the given name: given, none, exact, class-median or factor:N. Each
-// simulation needs its own estimator. The result is nil for given, which keeps the users' estimates.
+// NewEstimator returns the estimator with the given name: "given", "none", "exact", "class-median" or "factor:N". For
+// "given" it returns nil, which keeps the users' estimates. Each simulation needs its own estimator.
 func NewEstimator(name string) (sim.Estimator, error) {
 	factor, byFactor := strings.CutPrefix(name, "factor:")
 	switch {
 	case name == "given":
 		return nil, nil
 	case name == "none":
-		return scaled(0), nil
+		return scaledEstimator(0), nil
 	case name == "exact":
-		return scaled(1), nil
+		return scaledEstimator(1), nil
 	case name == "class-median":
 		return newClassMedian(), nil
 	case byFactor:
@@ -30,16 +30,16 @@ func NewEstimator(name string) (sim.Estimator, error) {
 		if err != nil || !(f >= 0.01 && f <= 1000) {
 			return nil, fmt.Errorf("factor:%s: the factor must be a number from 0.01 to 1000", factor)
 		}
-		return scaled(f), nil
+		return scaledEstimator(f), nil
 	}
 	return nil, fmt.Errorf("invalid estimates %q: must be given, none, exact, class-median or factor:N", name)
 }
 
-// scaled estimates the true run time multiplied by a factor. A factor of 0 yields no estimate.
-type scaled float64
+// scaledEstimator estimates a gang's true run time multiplied by a factor. A factor of 0 yields no estimate.
+type scaledEstimator float64
 
 // Estimate is part of sim.Estimator.
-func (f scaled) Estimate(g *config.ScenarioGang) time.Duration {
+func (f scaledEstimator) Estimate(g *config.ScenarioGang) time.Duration {
 	if f == 0 {
 		return 0
 	}
@@ -47,7 +47,7 @@ func (f scaled) Estimate(g *config.ScenarioGang) time.Duration {
 }
 
 // Finished is part of sim.Estimator.
-func (scaled) Finished(*config.ScenarioGang) {}
+func (scaledEstimator) Finished(*config.ScenarioGang) {}
 
 // classMedian estimates the median run time of similar gangs that have finished. It uses the narrowest class that has
 // enough samples: the same tenant, tier, model and GPUs; then the same tier, model and GPUs; then the same tier; then
@@ -67,7 +67,7 @@ const (
 	minSamples = 5
 	// maxSamples is the number of recent run times that a class keeps.
 	maxSamples = 101
-	// fallbackEstimate applies until any class has minSamples.
+	// fallbackEstimate is the estimate until at least one class has minSamples run times.
 	fallbackEstimate = 10 * time.Minute
 )
 
@@ -109,7 +109,7 @@ func (h *history) add(d time.Duration) {
 		h.sorted = slices.Delete(h.sorted, oldest, oldest+1)
 		h.recent = slices.Delete(h.recent, 0, 1)
 	}
-	at, _ := slices.BinarySearch(h.sorted, d)
-	h.sorted = slices.Insert(h.sorted, at, d)
+	i, _ := slices.BinarySearch(h.sorted, d)
+	h.sorted = slices.Insert(h.sorted, i, d)
 	h.recent = append(h.recent, d)
 }

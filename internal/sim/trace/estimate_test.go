@@ -11,49 +11,49 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-func ofClass(tenant, tier string, gpus int, minutes float64) *config.ScenarioGang {
+func gangOfClass(tenant, tier string, gpus int, minutes float64) *config.ScenarioGang {
 	return &config.ScenarioGang{
 		Spec:     &gang.Spec{Tenant: tenant, Tier: tier, GPUs: gpus},
 		Duration: time.Duration(minutes * float64(time.Minute)),
 	}
 }
 
-func TestClassMedian(t *testing.T) {
+func TestClassMedian_UsesTheNarrowestClassWithEnoughSamples(t *testing.T) {
 	c := newClassMedian()
 	expect := func(what string, g *config.ScenarioGang, minutes float64) {
 		t.Helper()
 		if got := c.Estimate(g); got != time.Duration(minutes*float64(time.Minute)) {
-			t.Errorf("%s: estimated as %s, not %g minutes", what, got, minutes)
+			t.Errorf("%s: estimate = %s, want %g minutes", what, got, minutes)
 		}
 	}
-	a := ofClass("a", "production", 8, 999)
-	expect("nothing has finished", a, 10)
+	a := gangOfClass("a", "production", 8, 999)
+	expect("no gang has finished", a, 10)
 	for i := range 4 {
-		c.Finished(ofClass("b", "background", 1, float64(1+i)))
+		c.Finished(gangOfClass("b", "background", 1, float64(1+i)))
 	}
-	expect("too few have finished", a, 10)
-	c.Finished(ofClass("b", "background", 1, 100))
-	expect("only others have finished", a, 3)
+	expect("too few gangs have finished", a, 10)
+	c.Finished(gangOfClass("b", "background", 1, 100))
+	expect("only gangs of another tier have finished", a, 3)
 	for range 5 {
-		c.Finished(ofClass("b", "production", 2, 20))
+		c.Finished(gangOfClass("b", "production", 2, 20))
 	}
-	expect("its tier", a, 20)
+	expect("samples of the same tier", a, 20)
 	for range 5 {
-		c.Finished(ofClass("b", "production", 8, 30))
+		c.Finished(gangOfClass("b", "production", 8, 30))
 	}
-	expect("its tier and size", a, 30)
+	expect("samples of the same tier and size", a, 30)
 	for _, minutes := range []float64{50, 10, 40, 70, 60} {
-		c.Finished(ofClass("a", "production", 8, minutes))
+		c.Finished(gangOfClass("a", "production", 8, minutes))
 	}
-	expect("its tenant, tier and size", a, 50)
+	expect("samples of the same tenant, tier and size", a, 50)
 	for range maxSamples {
-		c.Finished(ofClass("a", "production", 8, 5))
+		c.Finished(gangOfClass("a", "production", 8, 5))
 	}
-	expect("the newest of its kind", a, 5)
+	expect("new samples replace old ones", a, 5)
 }
 
 // A history holds the most recent samples in sorted order, for any input.
-func TestHistory(t *testing.T) {
+func TestHistory_KeepsRecentSamplesSorted(t *testing.T) {
 	var h history
 	var all []time.Duration
 	for i := range 3*maxSamples + 7 {
@@ -62,47 +62,47 @@ func TestHistory(t *testing.T) {
 		all = append(all, d)
 		newest := slices.Sorted(slices.Values(all[max(len(all)-maxSamples, 0):]))
 		if !slices.Equal(h.sorted, newest) {
-			t.Fatalf("after %d it has %v, not %v", i, h.sorted, newest)
+			t.Fatalf("after sample %d, sorted = %v, want %v", i, h.sorted, newest)
 		}
 	}
 }
 
-func TestEstimatesByName(t *testing.T) {
-	g := ofClass("a", "production", 1, 10)
+func TestNewEstimator_ParsesNames(t *testing.T) {
+	g := gangOfClass("a", "production", 1, 10)
 	for name, want := range map[string]time.Duration{"exact": 10 * time.Minute, "factor:0.5": 5 * time.Minute, "factor:3": 30 * time.Minute} {
 		e, err := NewEstimator(name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := e.Estimate(g); got != want {
-			t.Errorf("%s estimates %s, not %s", name, got, want)
+			t.Errorf("%s: estimate = %s, want %s", name, got, want)
 		}
 	}
 	if e, err := NewEstimator("given"); e != nil || err != nil {
-		t.Errorf("given: %v, %v", e, err)
+		t.Errorf("NewEstimator(given) = %v, %v; want nil, nil", e, err)
 	}
 	for _, name := range []string{"", "true", "factor", "factor:", "factor:0", "factor:x", "factor:NaN", "factor:1e9"} {
 		if _, err := NewEstimator(name); err == nil {
-			t.Errorf("%q are estimates", name)
+			t.Errorf("NewEstimator(%q) succeeded, want an error", name)
 		}
 	}
 }
 
 // Only finished gangs count. The true run times of running and future gangs change no estimate.
 func TestClassMedian_UsesOnlyFinishedGangs(t *testing.T) {
-	jobs := func(later time.Duration) []Job {
+	jobs := func(unfinishedDuration time.Duration) []Job {
 		var out []Job
 		for i := range 12 {
 			out = append(out, Job{Line: 2 + i, At: time.Duration(i) * time.Minute, GPUs: 1, Duration: time.Minute})
 		}
 		for i := range 3 {
-			out = append(out, Job{Line: 20 + i, At: 6 * time.Minute, GPUs: 2, Duration: later})
+			out = append(out, Job{Line: 20 + i, At: 6 * time.Minute, GPUs: 2, Duration: unfinishedDuration})
 		}
 		return out
 	}
-	heard := func(later time.Duration) []time.Duration {
-		w := Workload{Jobs: jobs(later)}
-		s, _, err := w.Scenario(scenario(t, "cluster {\n node \"n\" {\n count = 2\n }\n}\n"))
+	estimates := func(unfinishedDuration time.Duration) []time.Duration {
+		w := Workload{Jobs: jobs(unfinishedDuration)}
+		s, _, err := w.Scenario(parseScenario(t, "cluster {\n node \"n\" {\n count = 2\n }\n}\n"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,13 +120,13 @@ func TestClassMedian_UsesOnlyFinishedGangs(t *testing.T) {
 		}
 		return out
 	}
-	one := heard(time.Hour)
-	other := heard(90 * time.Hour)
+	one := estimates(time.Hour)
+	other := estimates(90 * time.Hour)
 	if !slices.Equal(one, other) {
-		t.Errorf("estimates are %v, and %v where others run longer", one, other)
+		t.Errorf("estimates changed from %v to %v when the unfinished gangs ran longer", one, other)
 	}
 	if one[0] != fallbackEstimate || one[11] != time.Minute {
-		t.Errorf("the first is estimated as %s, the last as %s", one[0], one[11])
+		t.Errorf("the first and last estimates are %s and %s, want the fallback and 1m", one[0], one[11])
 	}
 }
 

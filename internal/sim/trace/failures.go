@@ -16,8 +16,7 @@ type Failures struct {
 	// GPUMean and NodeMean are the mean times between failures of one GPU and of one node. Repair is how long each
 	// failure lasts.
 	GPUMean, NodeMean, Repair time.Duration
-	// SlowMean is the mean time until a node becomes slow, by SlowFactor, for
-	// Repair.
+	// SlowMean is the mean time until a node becomes slow. The node then runs SlowFactor times slower, for the duration Repair.
 	SlowMean   time.Duration
 	SlowFactor float64
 	// SpotMean is the mean time until a spot node gets a termination notice. The node is reclaimed after Notice, and
@@ -31,45 +30,45 @@ const maxFailures = 1_000_000
 // The numbers of a node's random streams. The stream of GPU i is streamGPU + i.
 const (
 	streamOutage = iota
-	streamCause  // decides whether an outage is a failure or a spot reclaim
+	streamCause  // This stream decides whether an outage is a failure or a spot reclaim.
 	streamSlow
 	streamGPU
-	streams = streamGPU + cluster.MaxGPUsPerNode
+	streamsPerNode = streamGPU + cluster.MaxGPUsPerNode
 )
 
 // AddTo adds failure events to a scenario, up to a time by which it has most likely finished.
 func (f *Failures) AddTo(s *config.Scenario) {
-	d := &generator{Failures: f, until: horizon(s)}
+	gen := &generator{Failures: f, until: horizon(s)}
 	for i, n := range s.Nodes {
-		d.outages(i, n)
-		d.slowness(i, n)
+		gen.addOutages(i, n)
+		gen.addSlowdowns(i, n)
 		for _, g := range n.GPUs {
-			d.every(i, streamGPU+g.Index, f.GPUMean, func(at time.Duration) time.Duration {
-				d.add(config.ScenarioEvent{At: at, Kind: config.GPUBad, Node: n.ID, GPU: g.Index})
-				d.add(config.ScenarioEvent{At: at + f.Repair, Kind: config.GPUOK, Node: n.ID, GPU: g.Index})
+			gen.repeatFailures(i, streamGPU+g.Index, f.GPUMean, func(at time.Duration) time.Duration {
+				gen.add(config.ScenarioEvent{At: at, Kind: config.GPUBad, Node: n.ID, GPU: g.Index})
+				gen.add(config.ScenarioEvent{At: at + f.Repair, Kind: config.GPUOK, Node: n.ID, GPU: g.Index})
 				return at + f.Repair
 			})
 		}
 	}
-	s.Events = append(s.Events, d.events...)
+	s.Events = append(s.Events, gen.events...)
 }
 
 // horizon returns the time after which no failures are generated. It is generous, because events that are never
 // reached cost nothing.
 func horizon(s *config.Scenario) time.Duration {
-	var gpus, work float64 // GPU-nanoseconds
-	var last, longestRun time.Duration
+	var gpus, work float64 // work is in GPU-nanoseconds
+	var lastArrival, longestRun time.Duration
 	for _, n := range s.Nodes {
 		gpus += float64(len(n.GPUs))
 	}
 	for _, g := range s.Gangs {
-		last = max(last, g.At)
+		lastArrival = max(lastArrival, g.At)
 		longestRun = max(longestRun, g.Duration)
 		work += float64(g.Spec.GPUs) * float64(g.Duration)
 	}
-	const generous = 4
-	packed := time.Duration(min(work/max(gpus, 1), float64(maxTime)))
-	return min(last+generous*(min(longestRun, maxTime)+packed), 2*maxTime)
+	const safetyFactor = 4
+	minMakespan := time.Duration(min(work/max(gpus, 1), float64(maxTime)))
+	return min(lastArrival+safetyFactor*(min(longestRun, maxTime)+minMakespan), 2*maxTime)
 }
 
 // generator collects the failure events that have been generated.
@@ -79,55 +78,56 @@ type generator struct {
 	events []config.ScenarioEvent
 }
 
-func (d *generator) add(e config.ScenarioEvent) {
+func (gen *generator) add(e config.ScenarioEvent) {
 	const afterFiles = 1 << 30 // at the same instant, generated events follow those from files
-	e.Line = afterFiles + len(d.events)
-	d.events = append(d.events, e)
+	e.Line = afterFiles + len(gen.events)
+	gen.events = append(gen.events, e)
 }
 
-// every generates the repeated failures of one stream. fail adds a failure's events, and returns the time of recovery.
-func (d *generator) every(node, stream int, mean time.Duration, fail func(at time.Duration) time.Duration) {
+// repeatFailures generates the failures of one random stream of a node. fail adds a failure's events, and returns the
+// time of recovery.
+func (gen *generator) repeatFailures(node, stream int, mean time.Duration, fail func(at time.Duration) time.Duration) {
 	if mean <= 0 {
 		return
 	}
-	rng := d.stream(node, stream)
-	for at := exponential(rng, mean); at < d.until && len(d.events) < maxFailures; {
+	rng := gen.stream(node, stream)
+	for at := exponential(rng, mean); at < gen.until && len(gen.events) < maxFailures; {
 		at = fail(at) + exponential(rng, mean)
 	}
 }
 
-func (d *generator) stream(node, stream int) *rand.Rand {
-	return rand.New(rand.NewPCG(d.Seed, uint64(node)*streams+uint64(stream)))
+func (gen *generator) stream(node, stream int) *rand.Rand {
+	return rand.New(rand.NewPCG(gen.Seed, uint64(node)*streamsPerNode+uint64(stream)))
 }
 
-// outages generates the outages of a whole node: a failure or a spot reclaim, whichever comes first.
-func (d *generator) outages(i int, n cluster.Spec) {
-	fails, taken := rate(d.NodeMean), rate(d.SpotMean)
+// addOutages generates the outages of a whole node. Each is a failure or a spot reclaim, whichever comes first.
+func (gen *generator) addOutages(i int, n cluster.Spec) {
+	failureRate, reclaimRate := rate(gen.NodeMean), rate(gen.SpotMean)
 	if !n.Spot {
-		taken = 0
+		reclaimRate = 0
 	}
-	if fails+taken == 0 {
+	if failureRate+reclaimRate == 0 {
 		return
 	}
-	cause := d.stream(i, streamCause)
-	d.every(i, streamOutage, time.Duration(1/(fails+taken)), func(at time.Duration) time.Duration {
-		up := at + d.Repair
-		if cause.Float64()*(fails+taken) < fails {
-			d.add(config.ScenarioEvent{At: at, Kind: config.NodeDown, Node: n.ID})
+	cause := gen.stream(i, streamCause)
+	gen.repeatFailures(i, streamOutage, time.Duration(1/(failureRate+reclaimRate)), func(at time.Duration) time.Duration {
+		recovery := at + gen.Repair
+		if cause.Float64()*(failureRate+reclaimRate) < failureRate {
+			gen.add(config.ScenarioEvent{At: at, Kind: config.NodeDown, Node: n.ID})
 		} else {
-			d.add(config.ScenarioEvent{At: at, Kind: config.SpotNotice, Node: n.ID, Notice: d.Notice})
-			up += d.Notice
+			gen.add(config.ScenarioEvent{At: at, Kind: config.SpotNotice, Node: n.ID, Notice: gen.Notice})
+			recovery += gen.Notice
 		}
-		d.add(config.ScenarioEvent{At: up, Kind: config.NodeUp, Node: n.ID})
-		return up
+		gen.add(config.ScenarioEvent{At: recovery, Kind: config.NodeUp, Node: n.ID})
+		return recovery
 	})
 }
 
-func (d *generator) slowness(i int, n cluster.Spec) {
-	d.every(i, streamSlow, d.SlowMean, func(at time.Duration) time.Duration {
-		d.add(config.ScenarioEvent{At: at, Kind: config.Slow, Node: n.ID, Factor: d.SlowFactor})
-		d.add(config.ScenarioEvent{At: at + d.Repair, Kind: config.Slow, Node: n.ID, Factor: 1})
-		return at + d.Repair
+func (gen *generator) addSlowdowns(i int, n cluster.Spec) {
+	gen.repeatFailures(i, streamSlow, gen.SlowMean, func(at time.Duration) time.Duration {
+		gen.add(config.ScenarioEvent{At: at, Kind: config.Slow, Node: n.ID, Factor: gen.SlowFactor})
+		gen.add(config.ScenarioEvent{At: at + gen.Repair, Kind: config.Slow, Node: n.ID, Factor: 1})
+		return at + gen.Repair
 	})
 }
 

@@ -18,16 +18,16 @@ import (
 const (
 	// headBytes is how much of a file is examined to detect its format and locale.
 	headBytes = 256 << 10
-	// maxTitleLines is how many lines may precede the header.
-	maxTitleLines = 500
-	separators    = ",;\t|"
+	// maxPreambleLines is how many lines may precede the header.
+	maxPreambleLines = 500
+	separators       = ",;\t|"
 )
 
-// swfTitles are the 18 fields of the Standard Workload Format, version 2.
+// swfTitles names the 18 fields of the Standard Workload Format (SWF), version 2.
 var swfTitles = strings.Fields(`job submit_time wait_time run_time processors cpu_time memory requested_processors
 	requested_time requested_memory status user group executable queue partition preceding_job think_time`)
 
-// Positions in swfTitles.
+// These are indexes into swfTitles.
 const (
 	swfProcessors          = 4
 	swfRequestedProcessors = 7
@@ -43,8 +43,8 @@ type format struct {
 	offset, lines int
 }
 
-// open decompresses and decodes a file. It also returns the beginning of the text, without consuming it.
-func open(file string, in io.Reader) (text *bufio.Reader, head string, err error) {
+// openText decompresses and decodes a file. It also returns the first headBytes of the text as head, without consuming them.
+func openText(file string, in io.Reader) (text *bufio.Reader, head string, err error) {
 	raw := bufio.NewReader(in)
 	in = raw
 	switch magic, _ := raw.Peek(4); {
@@ -68,17 +68,17 @@ func open(file string, in io.Reader) (text *bufio.Reader, head string, err error
 	return text, head, nil
 }
 
-// detect finds the first line that is a header or an SWF record. If there is none,
-// the error describes the line that came closest.
-func detect(file, head string, mapped map[string]string) (format, error) {
+// detectFormat finds the first line that is a header or an SWF record. If there is none, the error describes the line
+// that looked most like a header.
+func detectFormat(file, head string, mapped map[string]string) (format, error) {
 	var f format
-	closest := &Error{File: file, Line: 1, Problem: "the trace is empty: it needs a header with at least the columns " + strings.Join(required, ", ")}
-	best := []int{0, 0}
+	closest := &Error{File: file, Line: 1, Problem: "the trace is empty: it needs a header with at least the columns " + strings.Join(requiredColumns, ", ")}
+	bestScore := []int{0, 0}
 	for line := range strings.Lines(head) {
 		if len(line) > MaxLineBytes {
 			return f, &Error{File: file, Line: f.lines + 1, Problem: errLongLine.Error()}
 		}
-		if isSWF(line) && (best[0] == 0 || strings.HasPrefix(head, ";")) {
+		if isSWF(line) && (bestScore[0] == 0 || strings.HasPrefix(head, ";")) {
 			return f.asSWF(file, mapped)
 		}
 		for _, separator := range separators {
@@ -93,24 +93,24 @@ func detect(file, head string, mapped map[string]string) (format, error) {
 				end := f.offset + int(c.InputOffset())
 				return format{header: h, separator: separator, offset: end, lines: strings.Count(head[:end], "\n")}, nil
 			}
-			if score := []int{len(h.index), len(titles)}; slices.Compare(score, best) > 0 {
-				best = score
+			if score := []int{len(h.index), len(titles)}; slices.Compare(score, bestScore) > 0 {
+				bestScore = score
 				closest.Line = f.lines + 1
 				closest.Problem = err.Error()
 			}
 		}
 		if _, err := newHeader(strings.Fields(line), mapped); err == nil {
-			best = []int{len(Columns())}
+			bestScore = []int{len(Columns())}
 			closest.Line = f.lines + 1
 			closest.Problem = "columns are separated by spaces: use commas, semicolons, tabs or | (sacct -P)"
 		}
 		f.offset += len(line)
 		f.lines++
-		if f.lines > maxTitleLines {
+		if f.lines > maxPreambleLines {
 			break
 		}
 	}
-	if first, _, _ := strings.Cut(strings.TrimSpace(head), "\n"); best[0] < len(required) && sacctRecord.MatchString(first) {
+	if first, _, _ := strings.Cut(strings.TrimSpace(head), "\n"); bestScore[0] < len(requiredColumns) && sacctRecord.MatchString(first) {
 		closest.Line = 1
 		closest.Problem = "this looks like sacct output without its header: omit -n (--noheader), as in " + sacctCommand
 	}

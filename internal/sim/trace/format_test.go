@@ -19,7 +19,8 @@ func gzipped(text string) string {
 	return b.String()
 }
 
-// formats holds made-up rows in real layouts. Each job is "arrival GPUs duration estimate tenant".
+// formats holds made-up rows in real layouts. jobs is the expected result of describeJobs, which writes each job as
+// "arrival GPUs duration estimate tenant;". note is part of an expected note.
 var formats = map[string]struct{ text, jobs, note string }{
 	"sacct": {"JobID|JobName|Account|Submit|Elapsed|Timelimit|AllocTRES|\n" +
 		"7_1|a \"b\"|lab|2024-03-01T09:00:00|1-00:30:00|2-00:00:00|cpu=8,gres/gpu:a100=4,gres/gpu=4,gres/gpumem=9G|\n" +
@@ -52,23 +53,23 @@ var formats = map[string]struct{ text, jobs, note string }{
 	"short row":      {"submit_s,gpus,duration_s,tenant\n1,2,3\n", "0 2 3 0 ;", "fewer fields than the header"},
 }
 
-func describe(jobs []Job) (s string) {
+func describeJobs(jobs []Job) (s string) {
 	for _, j := range jobs {
 		s += fmt.Sprintf("%g %d %g %g %s;", j.At.Seconds(), j.GPUs, j.Duration.Seconds(), j.Estimate.Seconds(), j.Tenant)
 	}
 	return s
 }
 
-func TestFormats(t *testing.T) {
+func TestRead_DetectsFormats(t *testing.T) {
 	for name, c := range formats {
 		got, err := Read("t", strings.NewReader(c.text), Options{})
-		if err != nil || describe(got.Jobs) != c.jobs || !strings.Contains(strings.Join(got.Notes, "\n"), c.note) {
-			t.Errorf("%s: got %q, %q, %v; want %q, %q", name, describe(got.Jobs), got.Notes, err, c.jobs, c.note)
+		if err != nil || describeJobs(got.Jobs) != c.jobs || !strings.Contains(strings.Join(got.Notes, "\n"), c.note) {
+			t.Errorf("%s: got %q, %q, %v; want %q, %q", name, describeJobs(got.Jobs), got.Notes, err, c.jobs, c.note)
 		}
 	}
 }
 
-func TestAmbiguousValuesNeedAnOption(t *testing.T) {
+func TestRead_AmbiguousValuesNeedALocale(t *testing.T) {
 	const text = "submit_s;gpus;duration_s\n01/02/2024;1;1,500\n01/03/2024;1;1\n"
 	for locale, want := range map[Locale]string{
 		{}:                                   `t:2:1: submit_s = "01/02/2024": is ambiguous: set -date-order to dmy or mdy`,
@@ -77,40 +78,40 @@ func TestAmbiguousValuesNeedAnOption(t *testing.T) {
 		{DateOrder: "dmy", Decimal: "comma"}: "0 1 1.5 0 ;2.5056e+06 1 1 0 ;",
 	} {
 		got, err := Read("t", strings.NewReader(text), Options{Locale: locale})
-		if describe(got.Jobs) != want && fmt.Sprint(err) != want {
-			t.Errorf("%+v: got %q, %v; want %s", locale, describe(got.Jobs), err, want)
+		if describeJobs(got.Jobs) != want && fmt.Sprint(err) != want {
+			t.Errorf("%+v: got %q, %v; want %s", locale, describeJobs(got.Jobs), err, want)
 		}
 	}
 }
 
-func TestFreeTextNamesStayDistinct(t *testing.T) {
+func TestToLabel_KeepsNamesDistinct(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, text := range []string{"a b", "a-b", "a@b", "研究", "映画", strings.Repeat("a", 99), strings.Repeat("a", 100)} {
-		name := label(text)
+		name := toLabel(text)
 		rule, err := ParseTierRule("x:tenant=" + text)
 		if seen[name] || !gang.IsLabel(name) || err != nil || rule.Tenant != name {
-			t.Errorf("%q becomes %q, and %q in a tier rule: %v", text, name, rule.Tenant, err)
+			t.Errorf("toLabel(%q) = %q, and a tier rule has %q (error %v); want the same valid, unique name", text, name, rule.Tenant, err)
 		}
 		seen[name] = true
 	}
 }
 
-func TestOversizedRecordIsRefusedEarly(t *testing.T) {
+func TestRead_RefusesOversizedRecordsEarly(t *testing.T) {
 	const header = "submit_s,gpus,duration_s\n"
 	for start, unit := range map[string]string{"": ",", header: ",", header + `"`: "a\n"} {
 		in := strings.NewReader(start + strings.Repeat(unit, 4<<20))
 		if _, err := Read("t", in, Options{}); err == nil || in.Size()-int64(in.Len()) > 1<<20 {
-			t.Errorf("%q: %v, with %d of %d bytes unread", start, err, in.Len(), in.Size())
+			t.Errorf("%q: got error %v with %d of %d bytes unread, want an error within the first MiB", start, err, in.Len(), in.Size())
 		}
 	}
 }
 
-func TestHeadAndMaxJobs(t *testing.T) {
+func TestRead_AppliesHeadAndMaxJobs(t *testing.T) {
 	text := "submit_s,gpus,duration_s\n" + strings.Repeat("1,1,1\n", 3)
 	if got, err := Read("t", strings.NewReader(text), Options{Head: 2, MaxJobs: 2}); err != nil || len(got.Jobs) != 2 {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("Read with Head = %+v, %v; want 2 jobs", got, err)
 	}
 	if _, err := Read("t", strings.NewReader(text), Options{MaxJobs: 2}); !strings.Contains(fmt.Sprint(err), "-max-jobs") {
-		t.Errorf("got %v", err)
+		t.Errorf("Read returned %v, want an error that mentions -max-jobs", err)
 	}
 }

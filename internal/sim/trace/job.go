@@ -12,23 +12,23 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// skip is an error that gives the reason for skipping a well-formed row.
-type skip string
+// skipReason is an error that says why a well-formed row is skipped.
+type skipReason string
 
-func (s skip) Error() string { return string(s) }
+func (s skipReason) Error() string { return string(s) }
 
 const (
-	skipText     skip = "comment, units, total or repeated header"
-	skipStep     skip = "step of another job"
-	skipNoGPUs   skip = "no GPUs"
-	skipTooWide  skip = "more GPUs than a gang can have"
-	skipNoRun    skip = "no run time"
-	skipNoSubmit skip = "no submission time"
-	skipReversed skip = "ends before it starts"
+	skipText     skipReason = "comment, units, total or repeated header"
+	skipStep     skipReason = "step of another job"
+	skipNoGPUs   skipReason = "no GPUs"
+	skipTooWide  skipReason = "more GPUs than a gang can have"
+	skipNoRun    skipReason = "no run time"
+	skipNoSubmit skipReason = "no submission time"
+	skipReversed skipReason = "ends before it starts"
 )
 
-// job reads the next row. Its error is io.EOF, a skip or an *Error.
-func (r *reader) job() (j Job, err error) {
+// readJob reads the next row. Its error is io.EOF, a skipReason or an *Error.
+func (r *reader) readJob() (j Job, err error) {
 	err = r.next()
 	if err != nil {
 		return j, err
@@ -64,7 +64,7 @@ func (r *reader) job() (j Job, err error) {
 		r.adjusted.add("fraction of a GPU rounded up", r.line)
 	}
 	r.countJob(&j, gpus)
-	if len(r.row) < len(r.titles) && filled(r.titles[len(r.row):]) > 0 {
+	if len(r.row) < len(r.titles) && countFilled(r.titles[len(r.row):]) > 0 {
 		r.adjusted.add("fewer fields than the header, the rest read as empty", r.line)
 	}
 	j.Tenant = r.label(ColumnTenant)
@@ -75,35 +75,37 @@ func (r *reader) job() (j Job, err error) {
 	return j, err
 }
 
-// checkRow filters out rows that do not describe a job.
+// checkRow returns a skipReason if the current row does not describe a job, and an *Error if it has the wrong number of fields.
 func (r *reader) checkRow() error {
 	switch {
 	case r.unaligned:
 		return skipUnaligned
-	case r.isText():
+	case r.isNonJobText():
 		return skipText
-	case len(r.row) > len(r.titles) && filled(r.row[len(r.titles):]) > 0, r.swf && len(r.row) != len(r.titles):
+	case len(r.row) > len(r.titles) && countFilled(r.row[len(r.titles):]) > 0, r.swf && len(r.row) != len(r.titles):
 		return r.rowError("%d fields, but the header has %d", len(r.row), len(r.titles))
 	case strings.Contains(r.text(columnJobID), "."):
 		return skipStep
-	case r.swf && slices.Contains([]string{"2", "3", "4"}, r.row[swfStatus]): // partial executions
+	case r.swf && slices.Contains([]string{"2", "3", "4"}, r.row[swfStatus]): // these statuses mark partial executions
 		return skipStep
 	}
 	return nil
 }
 
-func (r *reader) isText() bool {
+// isNonJobText reports whether the current row is a comment, a row of units or totals, or a repeated header.
+func (r *reader) isNonJobText() bool {
 	if submit := r.text(ColumnSubmit); submit != "" && '0' <= submit[0] && submit[0] <= '9' {
-		// A spreadsheet also sums numeric times. But a tenant or a job may be named "sum" or "total".
+		// A spreadsheet's totals row can have a number in the submit column, because it sums numeric times too. Match
+		// only the capitalized words here, because a tenant or a job may be named "sum" or "total".
 		return slices.Contains([]string{"Total", "TOTAL", "Totals", "Subtotal", "Grand Total"}, strings.TrimRight(r.row[0], ": "))
 	}
 	hasDigits := slices.ContainsFunc(r.row, func(cell string) bool { return strings.ContainsAny(cell, "0123456789") })
-	return !hasDigits || filled(r.row) == 1 || strings.HasPrefix(r.row[0], "#") || r.titled(ColumnGPUs, fold(r.text(ColumnGPUs))) ||
-		slices.Contains([]string{"total", "totals", "subtotal", "grandtotal", "sum", "average"}, fold(r.row[0]))
+	return !hasDigits || countFilled(r.row) == 1 || strings.HasPrefix(r.row[0], "#") || r.hasTitle(ColumnGPUs, foldTitle(r.text(ColumnGPUs))) ||
+		slices.Contains([]string{"total", "totals", "subtotal", "grandtotal", "sum", "average"}, foldTitle(r.row[0]))
 }
 
-// missing reports whether a cell holds one of the usual markers for no value.
-func missing(text string) bool {
+// isMissing reports whether a cell holds one of the usual markers for no value.
+func isMissing(text string) bool {
 	switch strings.ToLower(text) {
 	case "", "-", "na", "n/a", "#n/a", "nan", "nat", "null", "none", "unknown", `\n`:
 		return true
@@ -111,16 +113,16 @@ func missing(text string) bool {
 	return false
 }
 
-// gpus returns the job's total, which has a fraction if the job shared GPUs.
+// gpus returns the total GPUs of the current row's job. The result is fractional if the job shared GPUs.
 func (r *reader) gpus() (float64, error) {
 	text := r.text(ColumnGPUs)
-	if missing(text) {
+	if isMissing(text) {
 		return 0, skipNoGPUs
 	}
 	n, err := r.locale.number(text)
 	perJob := false
 	parseWorkers := r.locale.number
-	if r.slurm() {
+	if r.isSlurm() {
 		n, perJob, err = slurmGPUs(text)
 		if errors.Is(err, skipPerTask) {
 			return 0, err
@@ -128,18 +130,18 @@ func (r *reader) gpus() (float64, error) {
 		parseWorkers = slurmNodes
 	}
 	if err != nil || n > 1 && n != math.Trunc(n) {
-		return 0, r.cellError(ColumnGPUs, "%s", explain(err, "must be a whole number from 1 to "+strconv.Itoa(gang.MaxGPUs)))
+		return 0, r.cellError(ColumnGPUs, "%s", problemText(err, "must be a whole number from 1 to "+strconv.Itoa(gang.MaxGPUs)))
 	}
-	if text := r.text(ColumnWorkers); !missing(text) && !perJob {
+	if text := r.text(ColumnWorkers); !isMissing(text) && !perJob {
 		workers, err := parseWorkers(text)
 		if err != nil || workers != math.Trunc(workers) {
-			return 0, r.cellError(ColumnWorkers, "%s", explain(err, "must be a whole number"))
+			return 0, r.cellError(ColumnWorkers, "%s", problemText(err, "must be a whole number"))
 		}
 		n *= workers
-	} else if r.has(ColumnWorkers) && !perJob && n > 0 && r.perNode() {
+	} else if r.has(ColumnWorkers) && !perJob && n > 0 && r.mayCountPerNode() {
 		r.adjusted.add("no node count, read as one node", r.line)
 	}
-	if r.titled(ColumnGPUs, "plangpu") { // percent
+	if r.hasTitle(ColumnGPUs, "plangpu") { // this column is in percent of a GPU
 		n /= 100
 	}
 	if text := r.text(columnGPUMilli); n == 1 && text != "" {
@@ -156,8 +158,9 @@ func (r *reader) gpus() (float64, error) {
 	return n, nil
 }
 
+// runTime returns the current row's run time, from its duration or else from its start and end.
 func (r *reader) runTime(submit time.Duration) (time.Duration, error) {
-	if missing(r.text(ColumnDuration)) {
+	if isMissing(r.text(ColumnDuration)) {
 		start, end, err := r.interval()
 		return end - start, err
 	}
@@ -169,7 +172,7 @@ func (r *reader) runTime(submit time.Duration) (time.Duration, error) {
 		return 0, skipNoRun
 	}
 	// Acme's Kalos trace measures its durations from submission.
-	if r.titled(ColumnDuration, "duration") {
+	if r.hasTitle(ColumnDuration, "duration") {
 		if start, end, err := r.interval(); err == nil && start > submit && d == end-submit {
 			r.adjusted.add("queue time removed from the duration", r.line)
 			return end - start, nil
@@ -198,11 +201,11 @@ func (r *reader) interval() (start, end time.Duration, err error) {
 
 func (r *reader) estimate() (time.Duration, error) {
 	text := r.text(ColumnEstimate)
-	if missing(text) || slices.Contains([]string{"UNLIMITED", "PARTITION_LIMIT", "INVALID"}, strings.ToUpper(text)) {
+	if isMissing(text) || slices.Contains([]string{"UNLIMITED", "PARTITION_LIMIT", "INVALID"}, strings.ToUpper(text)) {
 		return 0, nil
 	}
 	d, err := r.duration(ColumnEstimate)
-	if r.titled(ColumnEstimate, "timelimitraw") { // minutes
+	if r.hasTitle(ColumnEstimate, "timelimitraw") { // this column is in minutes
 		d = min(d, maxTime/60) * 60
 	}
 	return d, err
@@ -211,14 +214,14 @@ func (r *reader) estimate() (time.Duration, error) {
 // deadline parses the deadline column. It ignores dates and Unix times, which other schedulers export under the same title.
 func (r *reader) deadline() (time.Duration, error) {
 	text := r.text(ColumnDeadline)
-	if missing(text) {
+	if isMissing(text) {
 		return 0, nil
 	}
 	d, err := r.duration(ColumnDeadline)
 	if err == nil {
 		return d, nil
 	}
-	if at, _, invalid := r.locale.instant(text); invalid == nil && at > maxTime {
+	if at, _, parseErr := r.locale.instant(text); parseErr == nil && at > maxTime {
 		r.adjusted.add("deadline ignored because it is a date, not a duration", r.line)
 		return 0, nil
 	}
@@ -233,19 +236,20 @@ func (r *reader) duration(column string) (time.Duration, error) {
 		return fromSeconds(s), nil
 	}
 	text := r.text(column)
-	if r.slurm() && strings.Count(text, ":") == 1 { // MM:SS
+	if r.isSlurm() && strings.Count(text, ":") == 1 { // Slurm writes short durations as MM:SS
 		text = "0:" + text
 	}
 	d, err := r.locale.duration(text)
 	if err != nil {
-		return 0, r.cellError(column, "%s", explain(err, "must be seconds or [DAYS-]HH:MM:SS, up to 10 years"))
+		return 0, r.cellError(column, "%s", problemText(err, "must be seconds or [DAYS-]HH:MM:SS, up to 10 years"))
 	}
 	return d, nil
 }
 
-func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
+// instant parses a column of the current row as a point in time. It returns ifMissing as the error if the cell has no value.
+func (r *reader) instant(column string, ifMissing skipReason) (time.Duration, error) {
 	text := r.text(column)
-	if missing(text) {
+	if isMissing(text) {
 		return 0, ifMissing
 	}
 	at, kind, err := r.locale.instant(text)
@@ -254,16 +258,16 @@ func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
 			return 0, r.cellError(column, "is out of range in the unit of its title")
 		}
 		at = fromSeconds(s)
-		kind = clockNumber
+		kind = timeNumber
 		err = nil
 	}
 	switch {
 	case err != nil:
-		return 0, r.cellError(column, "%s", explain(err, "must be seconds, a Unix time or a date such as 2024-03-01 09:00:00"))
-	case r.clock != "" && kind != r.clock:
-		return 0, r.cellError(column, "is %s, but the first time is %s", kind, r.clock)
+		return 0, r.cellError(column, "%s", problemText(err, "must be seconds, a Unix time or a date such as 2024-03-01 09:00:00"))
+	case r.timeKind != "" && kind != r.timeKind:
+		return 0, r.cellError(column, "is %s, but the first time is %s", kind, r.timeKind)
 	}
-	r.clock = kind
+	r.timeKind = kind
 	return at, nil
 }
 
@@ -272,7 +276,7 @@ func (r *reader) label(column string) string {
 	text := r.text(column)
 	if _, seen := r.labels[text]; !seen {
 		text = strings.Clone(text)
-		r.labels[text] = label(safetext.Unquote(text))
+		r.labels[text] = toLabel(safetext.Unquote(text))
 	}
 	return r.labels[text]
 }
@@ -280,24 +284,24 @@ func (r *reader) label(column string) string {
 // sizes parses a job's elastic sizes, as pairs of GPUs and seconds: "4:120;8:70".
 func (r *reader) sizes(preferred int) ([]gang.Size, error) {
 	text := r.text(ColumnElastic)
-	if missing(text) {
+	if isMissing(text) {
 		return nil, nil
 	}
 	if unit := r.units[ColumnElastic]; unit != 0 && unit != time.Second {
 		return nil, r.cellError(ColumnElastic, "must be in seconds, but its title names another unit")
 	}
 	var out []gang.Size
-	for one := range strings.SplitSeq(text, ";") {
-		count, run, _ := strings.Cut(one, ":")
+	for pair := range strings.SplitSeq(text, ";") {
+		count, run, _ := strings.Cut(pair, ":")
 		gpus, err := strconv.Atoi(strings.TrimSpace(count))
-		took, invalid := r.locale.duration(strings.TrimSpace(run))
-		if err != nil || gpus < 1 || gpus > gang.MaxGPUs || invalid != nil || took <= 0 || len(out) == gang.MaxSizes {
+		runTime, parseErr := r.locale.duration(strings.TrimSpace(run))
+		if err != nil || gpus < 1 || gpus > gang.MaxGPUs || parseErr != nil || runTime <= 0 || len(out) == gang.MaxSizes {
 			return nil, r.cellError(ColumnElastic, "must be at most %d sizes with their seconds, such as 4:120;8:70", gang.MaxSizes)
 		}
 		if len(out) > 0 && gpus <= out[len(out)-1].GPUs {
 			return nil, r.cellError(ColumnElastic, "sizes must be in ascending order")
 		}
-		out = append(out, gang.Size{GPUs: gpus, Run: took})
+		out = append(out, gang.Size{GPUs: gpus, Run: runTime})
 	}
 	if !slices.ContainsFunc(out, func(s gang.Size) bool { return s.GPUs == preferred }) {
 		return nil, r.cellError(ColumnElastic, "must include the job's requested size, %s = %d", ColumnGPUs, preferred)

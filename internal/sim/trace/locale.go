@@ -10,13 +10,14 @@ import (
 	"strings"
 )
 
-// Locale resolves values that have two readings, such as 1,234 and 01/02/2024.
-// While a field is empty, such values are errors.
+// Locale resolves ambiguous values, such as 1,234 and 01/02/2024. Such a value is an error if the field that resolves
+// it is empty.
 type Locale struct {
-	Decimal   string // "point" or "comma"
-	DateOrder string // "dmy" or "mdy"
+	Decimal   string // Decimal is "point" or "comma".
+	DateOrder string // DateOrder is "dmy" or "mdy".
 
-	// commaSeparated is set for files that are assumed to use a decimal point unless their values show otherwise.
+	// commaSeparated is set for comma-separated and SWF files. Such files are assumed to use a decimal point, unless
+	// their values show otherwise.
 	commaSeparated bool
 }
 
@@ -35,7 +36,7 @@ func (l Locale) validate() error {
 	return nil
 }
 
-// inferLocale completes l from the values in head that have only one reading.
+// inferLocale fills in the empty fields of l from the unambiguous values in head.
 func inferLocale(l Locale, f format, head string) Locale {
 	l.commaSeparated = f.separator == ',' || f.swf
 	sample := head[f.offset:]
@@ -43,7 +44,7 @@ func inferLocale(l Locale, f format, head string) Locale {
 		sample = sample[:strings.LastIndexByte(sample, '\n')+1]
 	}
 	for r := newRows("", strings.NewReader(sample), f, MaxBytes); r.next() == nil; {
-		for _, column := range slices.Concat(required, auxiliary, []string{ColumnEstimate, ColumnDeadline}) {
+		for _, column := range slices.Concat(requiredColumns, auxiliaryColumns, []string{ColumnEstimate, ColumnDeadline}) {
 			text := r.text(column)
 			l.Decimal = cmp.Or(l.Decimal, decimalOf(text))
 			l.DateOrder = cmp.Or(l.DateOrder, dateOrderOf(text))
@@ -52,16 +53,16 @@ func inferLocale(l Locale, f format, head string) Locale {
 	return l
 }
 
-// ambiguity is the error for a value with two readings. Its text explains how to choose one.
-type ambiguity string
+// ambiguityError is the error for a value that can be read in two ways. Its text explains how to choose one.
+type ambiguityError string
 
-func (a ambiguity) Error() string { return "is ambiguous: " + string(a) }
+func (a ambiguityError) Error() string { return "is ambiguous: " + string(a) }
 
 var errSyntax = errors.New("invalid value")
 
-// explain describes an ambiguity, and returns expected for any other error.
-func explain(err error, expected string) string {
-	if errors.As(err, new(ambiguity)) {
+// problemText returns the text of err if it is an ambiguityError, and expected otherwise.
+func problemText(err error, expected string) string {
+	if errors.As(err, new(ambiguityError)) {
 		return err.Error()
 	}
 	return expected
@@ -101,7 +102,7 @@ func (l Locale) number(text string) (float64, error) {
 	case decimal == decimalComma:
 		mark = ','
 	case decimal == "" && (strings.Contains(text, ",") || strings.Contains(text, ".") && !l.commaSeparated):
-		return 0, ambiguity("set -decimal to point or comma")
+		return 0, ambiguityError("set -decimal to point or comma")
 	}
 	n, err := strconv.ParseFloat(strings.Map(func(r rune) rune {
 		switch {

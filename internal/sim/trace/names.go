@@ -15,19 +15,20 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// decode reads a cell that is not UTF-8 as Windows-1252, and folds full-width characters.
+// decode converts a cell to normalized UTF-8. It reads invalid UTF-8 as Windows-1252, and replaces full-width
+// characters with their ordinary forms.
 func decode(cell string) string {
 	if !utf8.ValidString(cell) {
-		cell, _ = charmap.Windows1252.NewDecoder().String(cell) // accepts every byte
+		cell, _ = charmap.Windows1252.NewDecoder().String(cell) // this decoder accepts every byte, so it cannot fail
 	}
 	return norm.NFKC.String(cell)
 }
 
 var notInLabel = regexp.MustCompile(`[^A-Za-z0-9._/-]+`)
 
-// label converts free text to a valid name. A hash keeps different texts apart, and is
-// the same in every run, so a cluster file can use the name.
-func label(text string) string {
+// toLabel converts free text to a valid name. If it has to change the text, it appends a hash, which keeps different
+// texts apart. The result is the same in every run, so a cluster file can use the name.
+func toLabel(text string) string {
 	if text == "" || gang.IsLabel(text) {
 		return text
 	}
@@ -62,7 +63,7 @@ func caseConflicts(kind string, names []string) []string {
 		}
 		seen[strings.ToLower(name)] = name
 	}
-	return listing("Warning: these differ only in case, and count as separate "+kind, pairs)
+	return listNote("Warning: these differ only in case, and count as separate "+kind, pairs)
 }
 
 // tierNamed returns the configuration's spelling of a tier.

@@ -39,13 +39,13 @@ func (t tally) sentences(verb string) []string {
 	return out
 }
 
-// listing returns one note, or none if there are no items.
-func listing(title string, items []string) []string {
+// listNote returns a single note that lists the items after a title, or nil if there are no items.
+func listNote(title string, items []string) []string {
 	if len(items) == 0 {
 		return nil
 	}
-	if more := len(items) - maxListed; more > 0 {
-		items = append(items[:maxListed:maxListed], fmt.Sprintf("and %d more", more))
+	if omitted := len(items) - maxListed; omitted > 0 {
+		items = append(items[:maxListed:maxListed], fmt.Sprintf("and %d more", omitted))
 	}
 	return []string{title + ": " + strings.Join(items, ", ") + "."}
 }
@@ -58,13 +58,13 @@ func (r *reader) notes(jobs []Job) []string {
 	} else if r.lines > 1 {
 		notes = append(notes, fmt.Sprintf("Skipped the lines above the header on line %d.", r.lines))
 	}
-	if serialDates(jobs) {
+	if looksLikeSerialDates(jobs) {
 		notes = append(notes, "Warning: times are read as seconds, but look like a spreadsheet's day numbers. If they are, format them as dates.")
 	}
 	switch {
-	case r.perNode() && r.has(ColumnWorkers):
+	case r.mayCountPerNode() && r.has(ColumnWorkers):
 		notes = append(notes, "ReqGRES is read as GPUs per node. Some Slurm versions record the job's total: if yours does, pass -column workers="+noWorkers+".")
-	case r.perNode() && !slices.ContainsFunc(r.folded, func(title string) bool { return slices.Contains(nodeCountTitles, title) }):
+	case r.mayCountPerNode() && !slices.ContainsFunc(r.folded, func(title string) bool { return slices.Contains(nodeCountTitles, title) }):
 		notes = append(notes, "Warning: ReqGRES is read as the job's total. If it counts GPUs per node, add NNodes to the export.")
 	}
 	for _, name := range r.inferred {
@@ -75,11 +75,12 @@ func (r *reader) notes(jobs []Job) []string {
 			renamed = append(renamed, fmt.Sprintf("%q to %s", truncate(text), r.labels[text]))
 		}
 	}
-	return slices.Concat(notes, listing("Columns", inferred), listing("Unused columns", r.unused()), listing("Renamed", renamed),
+	return slices.Concat(notes, listNote("Columns", inferred), listNote("Unused columns", r.unusedTitles()), listNote("Renamed", renamed),
 		r.skipped.sentences("Skipped"), r.adjusted.sentences("Adjusted"), r.gpuTime.warnings(), r.tenantWarning(jobs))
 }
 
-// serialDates reports whether all arrivals, taken as days since 1900, fall in the years 2000 to 2049.
-func serialDates(jobs []Job) bool {
+// looksLikeSerialDates reports whether the arrival times may be a spreadsheet's day numbers: taken as days since
+// 1900, they all fall in the years 2000 to 2049.
+func looksLikeSerialDates(jobs []Job) bool {
 	return len(jobs) > 1 && !slices.ContainsFunc(jobs, func(j Job) bool { return j.At < 36526*time.Second || j.At > 54789*time.Second })
 }

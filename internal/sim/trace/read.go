@@ -13,10 +13,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Limits of a trace.
+// These are the limits of a trace.
 const (
-	MaxJobs      = 200_000  // the default limit
-	MaxBytes     = 64 << 20 // per MaxJobs allowed jobs, after decompression
+	MaxJobs      = 200_000  // Options.MaxJobs overrides this default.
+	MaxBytes     = 64 << 20 // This many decompressed bytes are allowed for every MaxJobs of the job limit.
 	MaxLineBytes = 64 << 10
 	// maxTime is the latest arrival and the longest duration of a job.
 	maxTime = 10 * 365 * 24 * time.Hour
@@ -31,7 +31,7 @@ type Job struct {
 	Duration time.Duration
 	// The remaining fields are zero if the trace does not have them.
 	Tenant, Tier, Model, Template string
-	// Elastic lists the sizes at which the job can run, in ascending order. It includes GPUs.
+	// Elastic lists the sizes at which the job can run, in ascending order. One of them equals the GPUs field.
 	Elastic []gang.Size
 	// Estimate is the user's run time estimate.
 	Estimate time.Duration
@@ -79,18 +79,18 @@ func Read(file string, in io.Reader, o Options) (Trace, error) {
 		return Trace{}, err
 	}
 	limit := cmp.Or(o.MaxJobs, MaxJobs)
-	text, head, err := open(file, in)
+	text, head, err := openText(file, in)
 	if err != nil {
 		return Trace{}, err
 	}
-	f, err := detect(file, head, o.Titles)
+	f, err := detectFormat(file, head, o.Titles)
 	if err != nil {
 		return Trace{}, err
 	}
 	_, _ = text.Discard(f.offset) // cannot fail, because the offset is within head
 	maxBytes := MaxBytes * int64(min((limit-1)/MaxJobs+1, 1<<20))
 	r := &reader{rows: newRows(file, text, f, maxBytes), locale: inferLocale(o.Locale, f, head), units: f.timeUnits(), labels: make(map[string]string)}
-	jobs, err := r.jobs(o.Head, limit)
+	jobs, err := r.readJobs(o.Head, limit)
 	if err != nil {
 		return Trace{}, err
 	}
@@ -108,19 +108,21 @@ func Read(file string, in io.Reader, o Options) (Trace, error) {
 type reader struct {
 	*rows
 	locale Locale
-	units  map[string]time.Duration // by column
-	// clock is the kind of the first time read. Times of different kinds are not comparable.
-	clock             clock
+	units  map[string]time.Duration // units maps a column name to the unit of time that its title names.
+	// timeKind is the kind of the first time that was read. All times must be of this kind, because different kinds
+	// are not comparable.
+	timeKind timeKind
+	// labels maps a cell's text to the valid name that toLabel made of it.
 	labels            map[string]string
 	skipped, adjusted tally
 	gpuTime           gpuTime
 }
 
-func (r *reader) jobs(head, limit int) ([]Job, error) {
+func (r *reader) readJobs(head, limit int) ([]Job, error) {
 	var jobs []Job
 	for head == 0 || len(jobs) < head {
-		j, err := r.job()
-		var reason skip
+		j, err := r.readJob()
+		var reason skipReason
 		switch {
 		case errors.As(err, &reason):
 			r.skipped.add(string(reason), r.line)

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestRead(t *testing.T) {
+func TestRead_ParsesCSVWithMappedTitles(t *testing.T) {
 	const text = "\ufeff\"id\",duration_s, submit_s,num_gpu,vc,tier,elastic,estimate\r\n" +
 		"x,61.5,20,16,acme,,,\r\n" +
 		"\r\n" +
@@ -38,27 +38,27 @@ func TestRead_Errors(t *testing.T) {
 		name, text, want string
 		titles           map[string]string
 	}{
-		{"nothing", "", "t.csv:1: the trace is empty: it needs a header with at least the columns submit_s, gpus, duration_s", nil},
-		{"no titles", "1,2,3\n", `t.csv:1: no column "submit_s" among ["1" "2" "3"]: map it with -column submit_s=TITLE, or add a header row`, nil},
-		{"another title", "submit_s,gpus,duration_s\n", `t.csv:1: no column "vc" among ["submit_s" "gpus" "duration_s"]: map it with -column tenant=TITLE, or add a header row`, map[string]string{"tenant": "vc"}},
-		{"another column", "submit_s,gpus,duration_s\n", `cannot map unknown column "vc"; valid columns: submit_s, gpus, duration_s, tenant, tier, model, template, elastic, estimate, deadline, start, end, workers`, map[string]string{"vc": "tenant"}},
+		{"empty file", "", "t.csv:1: the trace is empty: it needs a header with at least the columns submit_s, gpus, duration_s", nil},
+		{"no header row", "1,2,3\n", `t.csv:1: no column "submit_s" among ["1" "2" "3"]: map it with -column submit_s=TITLE, or add a header row`, nil},
+		{"mapped title is absent", "submit_s,gpus,duration_s\n", `t.csv:1: no column "vc" among ["submit_s" "gpus" "duration_s"]: map it with -column tenant=TITLE, or add a header row`, map[string]string{"tenant": "vc"}},
+		{"mapped column is unknown", "submit_s,gpus,duration_s\n", `cannot map unknown column "vc"; valid columns: submit_s, gpus, duration_s, tenant, tier, model, template, elastic, estimate, deadline, start, end, workers`, map[string]string{"vc": "tenant"}},
 		{"extra field", head + "1,2,3,,,,,,x\n", "t.csv:2: 9 fields, but the header has 8", nil},
-		{"all skipped", head + "1,1,0,,,,,\n", "t.csv:2: no usable jobs. Skipped 1 row: no run time (line 2).", nil},
-		{"mixed times", head + "1,1,1\n2017-10-03,1,1\n", `t.csv:3:1: submit_s = "2017-10-03": is a date without a time zone, but the first time is a number`, nil},
-		{"outlier", head + "0,1,1\n1730000000,1,1\n", "t.csv:3: the job arrives more than 10 years after the one on line 2", nil},
+		{"all rows skipped", head + "1,1,0,,,,,\n", "t.csv:2: no usable jobs. Skipped 1 row: no run time (line 2).", nil},
+		{"mixed time formats", head + "1,1,1\n2017-10-03,1,1\n", `t.csv:3:1: submit_s = "2017-10-03": is a date without a time zone, but the first time is a number`, nil},
+		{"arrival after 10 years", head + "0,1,1\n1730000000,1,1\n", "t.csv:3: the job arrives more than 10 years after the one on line 2", nil},
 		{"hours or minutes", head + "1,1,1:30\n", `t.csv:2:5: duration_s = "1:30": is ambiguous: write HH:MM:SS`, nil},
-		{"aligned", "Submit  Elapsed  AllocTRES\n", "t.csv:1: columns are separated by spaces: use commas, semicolons, tabs or | (sacct -P)", nil},
+		{"space-separated columns", "Submit  Elapsed  AllocTRES\n", "t.csv:1: columns are separated by spaces: use commas, semicolons, tabs or | (sacct -P)", nil},
 		{"workbook", "PK\x03\x04", "t.csv:1: the file is a workbook or a ZIP archive: save it as CSV", nil},
-		{"quotes", head + "1,\"2\" x,3,,,,,\n", `t.csv:2:5: invalid CSV: extraneous or missing " in quoted-field`, nil},
-		{"submit", head + "0,1,1,,,,,\n-1,1,1,,,,,\n", `t.csv:3:1: submit_s = "-1": must be seconds, a Unix time or a date such as 2024-03-01 09:00:00`, nil},
-		{"gpus", head + "1,1.5,1,,,,,\n", `t.csv:2:3: gpus = "1.5": must be a whole number from 1 to 1024`, nil},
-		{"estimate", head + "1,1,1,,,,,soon\n", `t.csv:2:11: estimate = "soon": must be seconds or [DAYS-]HH:MM:SS, up to 10 years`, nil},
-		{"elastic", head + "1,4,1,,,,4-120,\n", `t.csv:2:10: elastic = "4-120": must be at most 64 sizes with their seconds, such as 4:120;8:70`, nil},
-		{"elastic descends", head + "1,4,1,,,,4:9;2:12,\n", `t.csv:2:10: elastic = "4:9;2:12": sizes must be in ascending order`, nil},
-		{"elastic without its size", head + "1,4,1,,,,2:9;8:2,\n", `t.csv:2:10: elastic = "2:9;8:2": must include the job's requested size, gpus = 4`, nil},
+		{"stray quote", head + "1,\"2\" x,3,,,,,\n", `t.csv:2:5: invalid CSV: extraneous or missing " in quoted-field`, nil},
+		{"negative submission time", head + "0,1,1,,,,,\n-1,1,1,,,,,\n", `t.csv:3:1: submit_s = "-1": must be seconds, a Unix time or a date such as 2024-03-01 09:00:00`, nil},
+		{"fractional GPUs above one", head + "1,1.5,1,,,,,\n", `t.csv:2:3: gpus = "1.5": must be a whole number from 1 to 1024`, nil},
+		{"invalid estimate", head + "1,1,1,,,,,soon\n", `t.csv:2:11: estimate = "soon": must be seconds or [DAYS-]HH:MM:SS, up to 10 years`, nil},
+		{"invalid elastic sizes", head + "1,4,1,,,,4-120,\n", `t.csv:2:10: elastic = "4-120": must be at most 64 sizes with their seconds, such as 4:120;8:70`, nil},
+		{"descending elastic sizes", head + "1,4,1,,,,4:9;2:12,\n", `t.csv:2:10: elastic = "4:9;2:12": sizes must be in ascending order`, nil},
+		{"elastic sizes omit the requested size", head + "1,4,1,,,,2:9;8:2,\n", `t.csv:2:10: elastic = "2:9;8:2": must include the job's requested size, gpus = 4`, nil},
 		{"long line", head + "1,1,1," + strings.Repeat("a", MaxLineBytes) + ",,,,\n", "t.csv:2: the line is longer than 65536 bytes", nil},
-		{"UTF-16 without a mark", "i\x00d\x00", "t.csv:1: the file is binary, or UTF-16 without a byte-order mark: save it as CSV in UTF-8", nil},
-		{"long text", head + "1," + strings.Repeat("x", 100) + ",1,,,,,\n", `t.csv:2:3: gpus = "` + strings.Repeat("x", 80) + `..": must be a whole number from 1 to 1024`, nil},
+		{"UTF-16 without a byte-order mark", "i\x00d\x00", "t.csv:1: the file is binary, or UTF-16 without a byte-order mark: save it as CSV in UTF-8", nil},
+		{"long cell is truncated in the error", head + "1," + strings.Repeat("x", 100) + ",1,,,,,\n", `t.csv:2:3: gpus = "` + strings.Repeat("x", 80) + `..": must be a whole number from 1 to 1024`, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Read("t.csv", strings.NewReader(c.text), Options{Titles: c.titles})
@@ -73,15 +73,15 @@ func TestRead_Limits(t *testing.T) {
 	const head = "submit_s,gpus,duration_s,note\n"
 	lines := strings.Repeat("1,1,1,\n", MaxJobs)
 	if got, err := Read("t.csv", strings.NewReader(head+lines), Options{}); err != nil || len(got.Jobs) != MaxJobs {
-		t.Errorf("%d jobs: %v", len(got.Jobs), err)
+		t.Errorf("Read returned %d jobs and error %v, want MaxJobs jobs", len(got.Jobs), err)
 	}
-	var fault *Error
-	if _, err := Read("t.csv", strings.NewReader(head+lines+"1,1,1,\n"), Options{}); !errors.As(err, &fault) || fault.Line != MaxJobs+2 {
-		t.Errorf("a job too many: %v", err)
+	var traceErr *Error
+	if _, err := Read("t.csv", strings.NewReader(head+lines+"1,1,1,\n"), Options{}); !errors.As(err, &traceErr) || traceErr.Line != MaxJobs+2 {
+		t.Errorf("Read of MaxJobs+1 jobs returned %v, want an *Error on the last line", err)
 	}
 	wide := "1,1,1," + strings.Repeat("x", MaxLineBytes-100) + "\n"
-	if _, err := Read("t.csv", io.MultiReader(strings.NewReader(head), strings.NewReader(strings.Repeat(wide, MaxBytes/len(wide)+1))), Options{}); !errors.As(err, &fault) {
-		t.Errorf("a trace too large: %v", err)
+	if _, err := Read("t.csv", io.MultiReader(strings.NewReader(head), strings.NewReader(strings.Repeat(wide, MaxBytes/len(wide)+1))), Options{}); !errors.As(err, &traceErr) {
+		t.Errorf("Read of more than MaxBytes returned %v, want an *Error", err)
 	}
 }
 
@@ -97,16 +97,16 @@ func FuzzRead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		got, err := Read("t.csv", strings.NewReader(text), Options{})
 		if err != nil {
-			var fault *Error
-			if !errors.As(err, &fault) || fault.Line < 1 || fault.Problem == "" {
-				t.Errorf("a fault without its place: %#v", err)
+			var traceErr *Error
+			if !errors.As(err, &traceErr) || traceErr.Line < 1 || traceErr.Problem == "" {
+				t.Errorf("got %#v, want an *Error with a line and a problem", err)
 			}
 			return
 		}
 		last := time.Duration(0)
 		for _, j := range got.Jobs {
 			if j.At < last || j.At > maxTime || j.GPUs < 1 || j.GPUs > gang.MaxGPUs || j.Duration <= 0 || j.Duration > maxTime || j.Estimate < 0 {
-				t.Errorf("job %+v after %s", j, last)
+				t.Errorf("job %+v is invalid, or arrives before the previous job at %s", j, last)
 			}
 			last = j.At
 		}

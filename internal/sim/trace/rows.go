@@ -14,20 +14,20 @@ var errLongLine = fmt.Errorf("the line is longer than %d bytes", MaxLineBytes)
 
 // boundedReader limits a file and each record, because encoding/csv buffers a record of any size.
 type boundedReader struct {
-	in                 io.Reader
-	total, record, max int64
+	in                                io.Reader
+	totalBytes, recordBytes, maxBytes int64
 }
 
 func (b *boundedReader) Read(p []byte) (int, error) {
 	switch {
-	case b.total > b.max:
-		return 0, fmt.Errorf("the trace is larger than %d MiB: use -head or raise -max-jobs", b.max>>20)
-	case b.record > 2*MaxLineBytes: // allows for read-ahead
+	case b.totalBytes > b.maxBytes:
+		return 0, fmt.Errorf("the trace is larger than %d MiB: use -head or raise -max-jobs", b.maxBytes>>20)
+	case b.recordBytes > 2*MaxLineBytes: // twice the limit, because the buffered reader reads ahead
 		return 0, errLongLine
 	}
 	n, err := b.in.Read(p)
-	b.total += int64(n)
-	b.record += int64(n)
+	b.totalBytes += int64(n)
+	b.recordBytes += int64(n)
 	return n, err
 }
 
@@ -36,7 +36,7 @@ type rows struct {
 	format
 	file  string
 	input *boundedReader
-	// Either csv or plain reads the input.
+	// Exactly one of csv and plain is set. plain reads sacct output, and csv reads all other formats.
 	csv   *csv.Reader
 	plain *bufio.Reader
 	line  int
@@ -46,14 +46,14 @@ type rows struct {
 }
 
 func newRows(file string, in io.Reader, f format, maxBytes int64) *rows {
-	r := &rows{format: f, file: file, input: &boundedReader{in: in, max: maxBytes}, line: f.lines}
-	if f.sacct() {
+	r := &rows{format: f, file: file, input: &boundedReader{in: in, maxBytes: maxBytes}, line: f.lines}
+	if f.isSacct() {
 		r.plain = bufio.NewReader(r.input)
 		return r
 	}
 	r.csv = newCSV(r.input, f.separator)
 	if f.swf {
-		r.csv.LazyQuotes = true // for comments
+		r.csv.LazyQuotes = true // SWF comments may contain unbalanced quotes
 	}
 	return r
 }
@@ -61,21 +61,21 @@ func newRows(file string, in io.Reader, f format, maxBytes int64) *rows {
 // next advances to the next row that is not empty, or returns io.EOF.
 func (r *rows) next() error {
 	for {
-		if err := r.read(); err != nil || filled(r.row) > 0 {
+		if err := r.read(); err != nil || countFilled(r.row) > 0 {
 			return err
 		}
 	}
 }
 
 func (r *rows) read() (err error) {
-	r.input.record = 0
+	r.input.recordBytes = 0
 	if r.plain != nil {
 		return r.readSacct()
 	}
 	before := r.csv.InputOffset()
 	r.row, err = r.csv.Read()
 	if err != nil {
-		return r.locate(err)
+		return r.withPosition(err)
 	}
 	line, _ := r.csv.FieldPos(0)
 	r.line = r.lines + line
@@ -96,7 +96,7 @@ func (r *rows) readSacct() error {
 	for column, more := 0, true; more; {
 		line, err := r.plain.ReadString('\n')
 		if err != nil && (line == "" && record.Len() == 0 || !errors.Is(err, io.EOF)) {
-			return r.locate(err)
+			return r.withPosition(err)
 		}
 		record.WriteString(line)
 		r.line++
@@ -104,7 +104,7 @@ func (r *rows) readSacct() error {
 			return r.rowError("%v", errLongLine)
 		}
 		column += strings.Count(line, "|")
-		more = err == nil && column > 0 && r.continues(column)
+		more = err == nil && column > 0 && r.continuesOnNextLine(column)
 	}
 	row, aligned := r.splitSacct(strings.TrimRight(record.String(), "\r\n"))
 	r.row = row
@@ -112,13 +112,14 @@ func (r *rows) readSacct() error {
 	return nil
 }
 
-func (r *rows) locate(err error) error {
-	var bad *csv.ParseError
+// withPosition converts a read error to an *Error. It returns io.EOF unchanged.
+func (r *rows) withPosition(err error) error {
+	var parseErr *csv.ParseError
 	switch {
 	case errors.Is(err, io.EOF):
 		return err
-	case errors.As(err, &bad):
-		return &Error{File: r.file, Line: r.lines + bad.Line, Column: bad.Column, Problem: "invalid CSV: " + bad.Err.Error()}
+	case errors.As(err, &parseErr):
+		return &Error{File: r.file, Line: r.lines + parseErr.Line, Column: parseErr.Column, Problem: "invalid CSV: " + parseErr.Err.Error()}
 	}
 	return &Error{File: r.file, Line: r.line + 1, Problem: err.Error()}
 }
@@ -138,8 +139,8 @@ func swfFields(line string) []string {
 	return fields
 }
 
-// filled counts the cells that are not blank.
-func filled(cells []string) (n int) {
+// countFilled counts the cells that are not blank.
+func countFilled(cells []string) (n int) {
 	for _, c := range cells {
 		if strings.TrimSpace(c) != "" {
 			n++

@@ -31,8 +31,8 @@ func ParseTierRule(text string) (TierRule, error) {
 	if !hasConditions {
 		return r, nil
 	}
-	for one := range strings.SplitSeq(conditions, ",") {
-		if err := r.parseCondition(one); err != nil {
+	for condition := range strings.SplitSeq(conditions, ",") {
+		if err := r.parseCondition(condition); err != nil {
 			return r, err
 		}
 	}
@@ -40,10 +40,10 @@ func ParseTierRule(text string) (TierRule, error) {
 }
 
 func (r *TierRule) parseCondition(text string) error {
-	what, value, _ := strings.Cut(text, "=")
+	key, value, _ := strings.Cut(text, "=")
 	var err error
 	ok := true
-	switch what {
+	switch key {
 	case "min-gpus":
 		r.MinGPUs, err = strconv.Atoi(value)
 		ok = r.MinGPUs > 0
@@ -54,7 +54,7 @@ func (r *TierRule) parseCondition(text string) error {
 		r.MaxEstimate, err = timespan.Parse(value)
 		ok = r.MaxEstimate > 0
 	case "tenant":
-		r.Tenant = label(decode(value))
+		r.Tenant = toLabel(decode(value))
 		ok = value != ""
 	default:
 		ok = false

@@ -10,7 +10,7 @@ import (
 const (
 	sacctCommand = "sacct -P -o JobID,Account,Submit,Elapsed,Timelimit,AllocTRES"
 
-	skipUnaligned skip = "a | in free text makes the columns ambiguous; export without JobName and comments"
+	skipUnaligned skipReason = "a | in free text makes the columns ambiguous; export without JobName and comments"
 )
 
 // sacctRecord matches a row of sacct output: it has a resource list, or a job ID and then a time or a state.
@@ -23,8 +23,8 @@ var sacctFreeText = []string{"jobname", "comment", "admincomment", "systemcommen
 var (
 	sacctInstant  = regexp.MustCompile(`^(\d{4}-\d\d-\d\d[T ][\d:]+|\d{9,}|Unknown|None)$`)
 	sacctDuration = regexp.MustCompile(`^((\d+-)?[\d:]+|UNLIMITED|Partition_Limit|INVALID|)$`)
-	// sacctShapes holds the patterns of column values, which locate the columns that follow free text.
-	sacctShapes = map[string]*regexp.Regexp{
+	// sacctPatterns maps a column name to the pattern of its values. The patterns locate the columns that follow free text.
+	sacctPatterns = map[string]*regexp.Regexp{
 		ColumnSubmit: sacctInstant, ColumnStart: sacctInstant, ColumnEnd: sacctInstant,
 		ColumnDuration: sacctDuration, ColumnEstimate: sacctDuration,
 		ColumnGPUs:    regexp.MustCompile(`^([A-Za-z][\w/:.-]*[=:].*|gpu|` + gpuPluginID + `:.*|)$`),
@@ -33,12 +33,13 @@ var (
 	}
 )
 
-// sacct reports whether the rows are the output of sacct -P or -p, which is not CSV: it has no quoting.
-func (f format) sacct() bool { return f.separator == '|' && f.slurm() }
+// isSacct reports whether the rows are the output of sacct -P or -p, which is not CSV: it has no quoting.
+func (f format) isSacct() bool { return f.separator == '|' && f.isSlurm() }
 
-// continues reports whether a line that ends in a column is incomplete: the column is free text, and required ones follow.
-func (h *header) continues(column int) bool {
-	return slices.ContainsFunc(required, func(name string) bool { return h.index[name] > column }) && slices.Contains(sacctFreeText, h.folded[column])
+// continuesOnNextLine reports whether a record is incomplete if its line ends in the given column. That is so if the
+// column is free text, and required columns follow it.
+func (h *header) continuesOnNextLine(column int) bool {
+	return slices.ContainsFunc(requiredColumns, func(name string) bool { return h.index[name] > column }) && slices.Contains(sacctFreeText, h.folded[column])
 }
 
 // splitSacct splits a line into the header's columns. It returns false if the split is ambiguous.
@@ -53,20 +54,20 @@ func (h *header) splitSacct(line string) ([]string, bool) {
 		}
 	}
 	cells := strings.Split(line, "|")
-	if len(cells) <= len(h.titles) || filled(cells[len(h.titles):]) == 0 && h.fits(cells, 0, len(h.titles), 0) {
+	if len(cells) <= len(h.titles) || countFilled(cells[len(h.titles):]) == 0 && h.isPlausibleShift(cells, 0, len(h.titles), 0) {
 		return cells, true
 	}
-	var free []int
+	var freeTextColumns []int
 	for i, title := range h.folded {
 		if slices.Contains(sacctFreeText, title) {
-			free = append(free, i)
+			freeTextColumns = append(freeTextColumns, i)
 		}
 	}
-	for n, i := range free {
+	for n, i := range freeTextColumns {
 		surplus := len(cells) - len(h.titles)
 		ok := true
-		if n+1 < len(free) {
-			surplus, ok = h.shift(cells, i+1, free[n+1])
+		if n+1 < len(freeTextColumns) {
+			surplus, ok = h.findShift(cells, i+1, freeTextColumns[n+1])
 			if !ok {
 				return cells, false
 			}
@@ -76,29 +77,30 @@ func (h *header) splitSacct(line string) ([]string, bool) {
 	return cells, true
 }
 
-// shift finds how many cells to the right the columns between two free-text fields have moved.
-func (h *header) shift(cells []string, from, to int) (by int, ok bool) {
-	read := false
+// findShift returns how many cells to the right the columns in [from, to) have moved, because the free text before
+// them contains a |. ok is false unless exactly one shift is plausible.
+func (h *header) findShift(cells []string, from, to int) (shift int, ok bool) {
+	anyColumnRead := false
 	for _, i := range h.index {
-		read = read || from <= i && i < to
+		anyColumnRead = anyColumnRead || from <= i && i < to
 	}
-	if !read || len(cells) == len(h.titles) {
+	if !anyColumnRead || len(cells) == len(h.titles) {
 		return 0, true
 	}
 	matches := 0
 	for candidate := range len(cells) - len(h.titles) + 1 {
-		if h.fits(cells, from, to, candidate) {
-			by = candidate
+		if h.isPlausibleShift(cells, from, to, candidate) {
+			shift = candidate
 			matches = matches + 1
 		}
 	}
-	return by, matches == 1
+	return shift, matches == 1
 }
 
-// fits reports whether the columns in [from, to) have plausible values if they are shifted.
-func (h *header) fits(cells []string, from, to, shift int) bool {
+// isPlausibleShift reports whether the columns in [from, to) match sacctPatterns when they are read shift cells to the right.
+func (h *header) isPlausibleShift(cells []string, from, to, shift int) bool {
 	for name, i := range h.index {
-		if shape := sacctShapes[name]; shape != nil && from <= i && i < to && !shape.MatchString(strings.TrimSpace(cells[i+shift])) {
+		if pattern := sacctPatterns[name]; pattern != nil && from <= i && i < to && !pattern.MatchString(strings.TrimSpace(cells[i+shift])) {
 			return false
 		}
 	}

@@ -12,7 +12,7 @@ func readSacct(text string, titles map[string]string) string {
 	if err != nil {
 		return err.Error()
 	}
-	return describe(got.Jobs) + " " + strings.Join(got.Notes, " ")
+	return describeJobs(got.Jobs) + " " + strings.Join(got.Notes, " ")
 }
 
 func TestRead_SlurmGPUCounts(t *testing.T) {
@@ -56,7 +56,7 @@ func TestRead_ReqGRES(t *testing.T) {
 
 func TestRead_ReqGRESTotals(t *testing.T) {
 	if got := readSacct("Submit|Elapsed|ReqGRES|NNodes\n@|gpu:32|4\n", map[string]string{ColumnWorkers: "none"}); !strings.HasPrefix(got, "0 32 60 0 ; Columns: submit_s=Submit, gpus=ReqGRES, duration_s=Elapsed. Unused columns: NNodes.") {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want 32 GPUs with NNodes unused", got)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestRead_SacctFreeText(t *testing.T) {
 			for _, second := range texts {
 				line := fmt.Sprintf(row+"\n", first, second)
 				if got := readSacct(titles+"\n"+line+line, nil); !strings.HasPrefix(got, "0 2 60 0 lab;0 2 60 0 lab; ") {
-					t.Errorf("%q: got %s", line, got)
+					t.Errorf("%q: got %s, want two 2-GPU jobs of tenant lab", line, got)
 				}
 			}
 		}
@@ -98,7 +98,7 @@ func TestRead_SacctWithoutHeader(t *testing.T) {
 		"7            train        gpu        lab          8  COMPLETED      0:0\n",
 	} {
 		if got := readSacct(text, nil); !strings.HasPrefix(got, "t:1: this looks like sacct output without its header: omit -n") {
-			t.Errorf("%q: got %s", text, got)
+			t.Errorf("%q: got %s, want the error about a missing sacct header", text, got)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-const skipPerTask skip = "GPUs requested per task or socket; export AllocTRES or AllocGRES to include such jobs"
+const skipPerTask skipReason = "GPUs requested per task or socket; export AllocTRES or AllocGRES to include such jobs"
 
 // gpuPluginID is the number that some Slurm versions record instead of the name "gpu".
 const gpuPluginID = "7696487"
@@ -16,8 +16,8 @@ var nodeCountTitles = []string{"nnodes", "allocnodes", "reqnodes"}
 // gresDetail matches suffixes such as (IDX:0,2).
 var gresDetail = regexp.MustCompile(`\([^)]*\)`)
 
-// slurmGPUs counts the GPUs in a TRES list ("cpu=8,gres/gpu:a100=2,gres/gpu=2") or a GRES list ("gpu:a100:2").
-// perJob reports that the list explicitly gives the job's total.
+// slurmGPUs counts the GPUs in a list of Slurm's trackable resources (TRES, "cpu=8,gres/gpu:a100=2,gres/gpu=2") or
+// generic resources (GRES, "gpu:a100:2"). perJob reports that the list explicitly gives the job's total.
 func slurmGPUs(list string) (n float64, perJob bool, err error) {
 	for entry := range strings.SplitSeq(gresDetail.ReplaceAllString(strings.ToLower(list), ""), ",") {
 		entry := strings.TrimSpace(entry)
@@ -38,7 +38,7 @@ func slurmGPUs(list string) (n float64, perJob bool, err error) {
 		}
 		gpus, err := strconv.ParseUint(count, 10, 31)
 		perJob = scope == "per_job"
-		if err != nil || len(parts) == 1 { // the untyped entry is the total
+		if err != nil || len(parts) == 1 { // an entry without a GPU type is the total of all types
 			return float64(gpus), perJob, err
 		}
 		n += float64(gpus)
@@ -46,7 +46,7 @@ func slurmGPUs(list string) (n float64, perJob bool, err error) {
 	return n, perJob, nil
 }
 
-// gresCount removes the count from NAME[:TYPE][:COUNT]. It defaults to 1.
+// gresCount splits the count from the parts of NAME[:TYPE][:COUNT]. The count defaults to 1.
 func gresCount(parts []string) (count string, rest []string) {
 	last := len(parts) - 1
 	if last == 0 || last == 1 && strings.Trim(parts[1], "0123456789.-") != "" {
@@ -65,5 +65,6 @@ func slurmNodes(text string) (float64, error) {
 	return Locale{}.number(text)
 }
 
-// perNode reports whether the GPU column may count per node. Slurm's other columns are always totals.
-func (h *header) perNode() bool { return h.titled(ColumnGPUs, "reqgres") }
+// mayCountPerNode reports whether the GPU column is ReqGRES, which may count GPUs per node. Slurm's other columns are
+// always totals.
+func (h *header) mayCountPerNode() bool { return h.hasTitle(ColumnGPUs, "reqgres") }

@@ -12,24 +12,24 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// clock is a format for points in time.
-type clock string
+// timeKind is the way in which a trace writes points in time. Its values appear in error messages.
+type timeKind string
 
 const (
-	clockNumber clock = "a number"
-	clockLocal  clock = "a date without a time zone"
-	clockZoned  clock = "a date with a time zone"
+	timeNumber timeKind = "a number"
+	timeLocal  timeKind = "a date without a time zone"
+	timeZoned  timeKind = "a date with a time zone"
 )
 
 // maxUnixSeconds is in the year 2223, and fits in a time.Duration.
 const maxUnixSeconds = 8e9
 
 var (
-	// elapsed matches Slurm's 1-02:03:04, pandas' "1 days 02:03:04" and a spreadsheet's 26:03:04.
-	elapsed   = regexp.MustCompile(`^(?:(\d+)(?:-| days?,? ))?(\d+):([0-5]?\d):([0-5]?\d(?:\.\d+)?)$`)
-	twoFields = regexp.MustCompile(`^\d+:\d\d$`)
-	yearLast  = regexp.MustCompile(`^(\d\d?)([-./])(\d\d?)[-./](\d{4}|\d\d)\b`)
-	dateTime  = regexp.MustCompile(`^(.+?)(?:(?:T|,? )(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?([AP]M)? ?(Z|UTC|GMT|[-+][\d:]+)?(?: UTC)?)?$`)
+	// elapsedPattern matches Slurm's 1-02:03:04, pandas' "1 days 02:03:04" and a spreadsheet's 26:03:04.
+	elapsedPattern      = regexp.MustCompile(`^(?:(\d+)(?:-| days?,? ))?(\d+):([0-5]?\d):([0-5]?\d(?:\.\d+)?)$`)
+	twoFieldTimePattern = regexp.MustCompile(`^\d+:\d\d$`)
+	yearLastPattern     = regexp.MustCompile(`^(\d\d?)([-./])(\d\d?)[-./](\d{4}|\d\d)\b`)
+	dateTimePattern     = regexp.MustCompile(`^(.+?)(?:(?:T|,? )(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?([AP]M)? ?(Z|UTC|GMT|[-+][\d:]+)?(?: UTC)?)?$`)
 
 	dateLayouts = []string{
 		"2006-1-2", "2006/1/2", "2006.1.2", "2006年1月2日", "2-Jan-2006", "2-Jan-06", "2 Jan 2006", "2 January 2006",
@@ -37,7 +37,7 @@ var (
 	}
 )
 
-// fromSeconds rounds to the millisecond.
+// fromSeconds converts seconds to a duration, rounded to the millisecond.
 func fromSeconds(s float64) time.Duration {
 	return time.Duration(math.Round(s*1000)) * time.Millisecond
 }
@@ -55,30 +55,30 @@ func (l Locale) duration(text string) (time.Duration, error) {
 }
 
 func parseElapsed(text string) (seconds float64, err error) {
-	if m := elapsed.FindStringSubmatch(text); m != nil {
+	if m := elapsedPattern.FindStringSubmatch(text); m != nil {
 		for i, unit := range []float64{86400, 3600, 60, 1} {
 			n, _ := strconv.ParseFloat(m[i+1], 64) // 0 if there are no days
 			seconds += n * unit
 		}
 		return seconds, nil
 	}
-	if twoFields.MatchString(text) {
-		return 0, ambiguity("write HH:MM:SS")
+	if twoFieldTimePattern.MatchString(text) {
+		return 0, ambiguityError("write HH:MM:SS")
 	}
 	d, err := timespan.Parse(strings.ReplaceAll(text, " ", ""))
 	return d.Seconds(), err
 }
 
 // instant parses a point in time, as the time since 1970 or since the trace's own origin.
-func (l Locale) instant(text string) (time.Duration, clock, error) {
+func (l Locale) instant(text string) (time.Duration, timeKind, error) {
 	s, err := l.number(strings.TrimSpace(strings.TrimSuffix(text, "s")))
-	kind := clockNumber
+	kind := timeNumber
 	if errors.Is(err, errSyntax) {
 		var t time.Time
 		t, kind, err = l.date(text)
 		s = float64(t.UnixMilli()) / 1000
 	}
-	for kind == clockNumber && s >= 1e11 && s < 1e19 { // Unix milliseconds, microseconds or nanoseconds
+	for kind == timeNumber && s >= 1e11 && s < 1e19 { // convert Unix milliseconds, microseconds or nanoseconds to seconds
 		s /= 1000
 	}
 	if err == nil && (s < 0 || s > maxUnixSeconds) {
@@ -88,8 +88,8 @@ func (l Locale) instant(text string) (time.Duration, clock, error) {
 }
 
 // date parses a date with an optional time of day and zone. Without a zone, it is UTC.
-func (l Locale) date(text string) (time.Time, clock, error) {
-	m := dateTime.FindStringSubmatch(strings.ToUpper(strings.Join(strings.Fields(text), " ")))
+func (l Locale) date(text string) (time.Time, timeKind, error) {
+	m := dateTimePattern.FindStringSubmatch(strings.ToUpper(strings.Join(strings.Fields(text), " ")))
 	if m == nil {
 		return time.Time{}, "", errSyntax
 	}
@@ -97,11 +97,11 @@ func (l Locale) date(text string) (time.Time, clock, error) {
 	if err != nil {
 		return day, "", err
 	}
-	kind := clockZoned
+	kind := timeZoned
 	zone := strings.ReplaceAll(m[5], ":", "")
 	switch zone {
 	case "":
-		kind = clockLocal
+		kind = timeLocal
 		zone = "Z"
 	case "UTC", "GMT":
 		zone = "Z"
@@ -112,7 +112,7 @@ func (l Locale) date(text string) (time.Time, clock, error) {
 }
 
 func (l Locale) day(text string) (time.Time, error) {
-	m := yearLast.FindStringSubmatch(text)
+	m := yearLastPattern.FindStringSubmatch(text)
 	if m == nil || m[0] != text {
 		return parseTime(text, dateLayouts...)
 	}
@@ -121,14 +121,14 @@ func (l Locale) day(text string) (time.Time, error) {
 	case l.DateOrder == monthFirst:
 		day, month = month, day
 	case l.DateOrder == "" && day != month:
-		return time.Time{}, ambiguity("set -date-order to dmy or mdy")
+		return time.Time{}, ambiguityError("set -date-order to dmy or mdy")
 	}
 	return parseTime(day+" "+month+" "+m[4], "2 1 2006", "2 1 06")
 }
 
 // dateOrderOf returns the only order in which text can be a date, or "".
 func dateOrderOf(text string) string {
-	m := yearLast.FindStringSubmatch(text)
+	m := yearLastPattern.FindStringSubmatch(text)
 	if m == nil {
 		return ""
 	}

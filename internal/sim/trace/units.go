@@ -29,7 +29,7 @@ func titleUnit(title string) time.Duration {
 	words := titleWord.FindAllString(title, -1)
 	for i, word := range slices.Backward(words) {
 		word = strings.ToLower(word)
-		if i == 0 && len(words) > 1 && (word == "min" || len(word) == 1) { // min_runtime, Grid Engine's h_rt
+		if i == 0 && len(words) > 1 && (word == "min" || len(word) == 1) { // these prefixes are not units, as in min_runtime and Grid Engine's h_rt
 			break
 		}
 		for unit, names := range unitNames {

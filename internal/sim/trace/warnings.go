@@ -6,36 +6,39 @@ import (
 	"time"
 )
 
-// unfinishedShare is the share of the GPU time from which skipping unfinished jobs is worth a warning.
+// unfinishedShare is the warning threshold for skipped unfinished jobs, as a share of the trace's GPU time.
 const unfinishedShare = 0.05
 
 // gpuTime compares the load that is simulated with the load that the file records.
 type gpuTime struct {
-	// recorded and added are the GPU-seconds of the jobs that were read, and of rounding them up.
+	// recorded is the GPU-seconds of the jobs that were read. added is the GPU-seconds that rounding up to whole GPUs adds.
 	recorded, added float64
 	// last is the latest time in the trace.
-	last       time.Duration
+	last time.Duration
+	// unfinished counts the skipped jobs that may have been running when the trace ended.
 	unfinished int
-	// unfinishedGPUs and unfinishedStarts are sums over those jobs, of GPUs and of GPUs x start in seconds.
+	// unfinishedGPUs sums the GPUs of the unfinished jobs. unfinishedStarts sums their GPUs multiplied by their start
+	// time in seconds.
 	unfinishedGPUs, unfinishedStarts float64
 }
 
-// countJob adds the current row, which requested gpus before rounding.
+// countJob adds the current row's job to r.gpuTime. gpus is the job's request before rounding.
 func (r *reader) countJob(j *Job, gpus float64) {
 	t := &r.gpuTime
 	t.recorded += gpus * j.Duration.Seconds()
 	t.added += (float64(j.GPUs) - gpus) * j.Duration.Seconds()
-	start, _ := r.instant(ColumnStart, skipNoRun) // optional if there is a duration
+	start, _ := r.instant(ColumnStart, skipNoRun) // the start is optional if there is a duration
 	t.last = max(t.last, max(j.At, start)+j.Duration)
 }
 
-// countUnfinished adds the current row, which has no run time, if its job may have been running when the trace ended.
+// countUnfinished adds the current row, which has no run time, to r.gpuTime if its job may have been running when the
+// trace ended.
 func (r *reader) countUnfinished(start time.Duration, gpus float64) {
 	end := ColumnDuration
 	if r.has(ColumnEnd) {
 		end = ColumnEnd
 	}
-	if r.swf || !missing(r.text(end)) { // SWF omits the run time of jobs that were cancelled in the queue
+	if r.swf || !isMissing(r.text(end)) { // SWF omits the run time of jobs that were cancelled in the queue
 		return
 	}
 	if r.has(ColumnStart) {
@@ -65,7 +68,7 @@ func (t *gpuTime) warnings() (out []string) {
 	return out
 }
 
-// tenantWarning suggests a title if no job has a tenant.
+// tenantWarning returns a warning if no job has a tenant. The warning suggests a column to map, if the file has a likely one.
 func (h *header) tenantWarning(jobs []Job) []string {
 	if len(jobs) == 0 || slices.ContainsFunc(jobs, func(j Job) bool { return j.Tenant != "" }) {
 		return nil
@@ -83,7 +86,7 @@ func (h *header) tenantWarning(jobs []Job) []string {
 	return []string{"Warning: no tenant column" + effect + "Map one with -column tenant=" + title + "."}
 }
 
-// EstimateWarning reports the jobs whose true run time stands in for a missing estimate.
+// EstimateWarning returns a warning if some jobs have no estimate, because the scheduler then gets their true run time.
 func (t *Trace) EstimateWarning() []string {
 	missing := 0
 	for i := range t.Jobs {

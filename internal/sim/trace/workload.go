@@ -13,7 +13,7 @@ import (
 
 // Workload is a trace with the rules that convert its jobs to gangs.
 type Workload struct {
-	File string // for messages
+	File string // File is the trace's file name, for error messages.
 	Jobs []Job
 	// Tiers lists the rules that are tried, in order, for a job without a tier. A job that matches none gets the default tier.
 	Tiers []TierRule
@@ -34,16 +34,16 @@ func (w *Workload) Scenario(base *config.Scenario) (s *config.Scenario, widened 
 	s.Gangs = make([]config.ScenarioGang, 0, len(w.Jobs))
 	s.UseAgentDefaults()
 	s.Events = slices.DeleteFunc(slices.Clone(base.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
-	largest := 0
+	maxNodeGPUs := 0
 	for _, n := range s.Nodes {
-		largest = max(largest, len(n.GPUs))
+		maxNodeGPUs = max(maxNodeGPUs, len(n.GPUs))
 	}
 	for _, p := range s.Capacity.Pools {
-		largest = max(largest, p.GPUs)
+		maxNodeGPUs = max(maxNodeGPUs, p.GPUs)
 	}
 	for i := range w.Jobs {
 		j := &w.Jobs[i]
-		g, err := w.gang(j, largest, &s.Rules)
+		g, err := w.gang(j, maxNodeGPUs, &s.Rules)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -56,13 +56,14 @@ func (w *Workload) Scenario(base *config.Scenario) (s *config.Scenario, widened 
 	return s, widened, nil
 }
 
-func (w *Workload) gang(j *Job, largest int, rules *scheduler.Config) (config.ScenarioGang, error) {
+// gang converts a job to a gang. maxNodeGPUs is the number of GPUs of the largest node.
+func (w *Workload) gang(j *Job, maxNodeGPUs int, rules *scheduler.Config) (config.ScenarioGang, error) {
 	spec := &gang.Spec{
 		Name: fmt.Sprint("job-", j.Line), Tenant: cmp.Or(j.Tenant, config.DefaultTenant), Tier: tierNamed(w.tier(j), rules), GPUs: j.GPUs, Model: j.Model,
 		Estimate: j.userEstimate(), Elastic: j.Elastic, Checkpoint: w.Checkpoint, InfraRetries: gang.MaxRetries,
 	}
 	if len(j.Elastic) == 0 {
-		spec.GPUs, spec.GPUsPerNode = splitAcrossNodes(j.GPUs, largest)
+		spec.GPUs, spec.GPUsPerNode = splitAcrossNodes(j.GPUs, maxNodeGPUs)
 	}
 	if err := checkTier(spec.Tier, rules); err != nil {
 		return config.ScenarioGang{}, &Error{File: w.File, Line: j.Line, Problem: err.Error()}
@@ -100,11 +101,11 @@ func checkTier(tier string, rules *scheduler.Config) error {
 
 // splitAcrossNodes divides a job evenly among as few nodes as possible. If its GPUs do not divide evenly, the total
 // is rounded up.
-func splitAcrossNodes(gpus, largest int) (all, perNode int) {
-	if gpus <= largest || largest == 0 {
+func splitAcrossNodes(gpus, maxNodeGPUs int) (total, perNode int) {
+	if gpus <= maxNodeGPUs || maxNodeGPUs == 0 {
 		return gpus, gpus
 	}
-	members := (gpus + largest - 1) / largest
+	members := (gpus + maxNodeGPUs - 1) / maxNodeGPUs
 	perNode = (gpus + members - 1) / members
 	return members * perNode, perNode
 }
