@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// Tick is the simulation's time step. It equals the interval at which the leader plans downloads.
+	// Tick is the simulation's time step. It equals the tick interval of the leader's loop.
 	Tick = 100 * time.Millisecond
 	// reportInterval is how often a real node reports its progress.
 	reportInterval = time.Second

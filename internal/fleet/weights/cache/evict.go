@@ -71,7 +71,7 @@ func (c *Cache) shortfallOf(v *version) shortfall {
 }
 
 // evictFor removes the least recently used versions until v fits. It removes nothing if v would still not fit. The
-// caller holds c.structure.
+// caller holds c.structureMu.
 func (c *Cache) evictFor(v *version, keep []string) error {
 	if size := v.manifest.Bytes() + v.manifest.Unpacked(); size > c.capacityBytes {
 		return weights.TooLarge.Errorf("the version (%s) is larger than the cache (%s): increase weights_max_mib",
@@ -162,7 +162,7 @@ func (c *Cache) isLeased(digest string) bool {
 	return errors.Is(err, syscall.EWOULDBLOCK)
 }
 
-// remove deletes a version, with the files and layers that no other version shares. The caller holds c.structure.
+// remove deletes a version, with the files and layers that no other version shares. The caller holds c.structureMu.
 func (c *Cache) remove(v *version) (err error) {
 	// Remove the manifest first, because the next Open finishes the removal of any version without one.
 	paths := []string{c.dir.manifest(v.digest), c.dir.version(v.digest)}

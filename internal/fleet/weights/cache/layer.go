@@ -64,7 +64,7 @@ func (v *version) missingLayers() []*layer {
 }
 
 // invalidateUsers marks the versions that use a missing layer as not ready, and notifies their leases. The caller
-// holds c.structure.
+// holds c.structureMu.
 func (c *Cache) invalidateUsers(l *layer) {
 	for _, v := range c.versions {
 		if slices.Contains(v.layers, l) {

@@ -106,7 +106,7 @@ func (c *Cache) rescanPartial(f *file) bool {
 	return true
 }
 
-// discard removes a damaged file from every version. The caller holds c.structure.
+// discard removes a damaged file from every version. The caller holds c.structureMu.
 func (c *Cache) discard(f *file) {
 	f.diskMu.Lock()
 	defer f.diskMu.Unlock()
